@@ -59,7 +59,8 @@ func TestInterruptedAdoptionCanBeRepeated(t *testing.T) {
 		faulty := faultfs.New(fs)
 		fault := faulty.FailNth(n, syscall.EIO, faultfs.MkdirAll, faultfs.Write, faultfs.Sync, faultfs.Rename, faultfs.SyncDir)
 		err := adopt(t, faulty)
-		if hit = fault.Hits() > 0; !hit && err != nil {
+		hit = fault.Hits() > 0
+		if !hit && err != nil {
 			t.Fatalf("without a fault: %v", err)
 		}
 		for keep := range 2 {
@@ -119,7 +120,8 @@ func TestAdoptionRaisesLeaderEpochsAndProducerIDs(t *testing.T) {
 	n.start()
 	defer n.stop()
 	now := n.meta.metadata.Image()
-	if a, b := before.Topic("t"), now.Topic("t"); a.ID != b.ID || a.Partition(0).LeaderEpoch >= b.Partition(0).LeaderEpoch {
+	a, b := before.Topic("t"), now.Topic("t")
+	if a.ID != b.ID || a.Partition(0).LeaderEpoch >= b.Partition(0).LeaderEpoch {
 		t.Errorf("partition after the adoption: %+v; before: %+v", b.Partition(0), a.Partition(0))
 	}
 	if a, b := before.NextProducerID(), now.NextProducerID(); a == 0 || a >= b {
@@ -151,7 +153,8 @@ func TestRejectedStartChangesNoFiles(t *testing.T) {
 		},
 		"ZooKeeper": func(fs vfs.FS) error {
 			for _, dir := range []string{"/a/", "/b/"} {
-				if err := vfs.WriteFile(fs, dir+checkpoint.MetaPropertiesFile, []byte("version=0\nbroker.id=1\ncluster.id=abc\n")); err != nil {
+				err := vfs.WriteFile(fs, dir+checkpoint.MetaPropertiesFile, []byte("version=0\nbroker.id=1\ncluster.id=abc\n"))
+				if err != nil {
 					return err
 				}
 			}
@@ -229,7 +232,8 @@ func TestAdoptionReportsGapsAndConflicts(t *testing.T) {
 			}
 			continue
 		}
-		if topic := a.Topics[0]; c.want != "" || len(a.Topics) != 1 || len(topic.Missing) != c.missing || topic.TopicID.IsZero() || topic.Configs["retention.ms"] != "-1" {
+		topic := a.Topics[0]
+		if c.want != "" || len(a.Topics) != 1 || len(topic.Missing) != c.missing || topic.TopicID.IsZero() || topic.Configs["retention.ms"] != "-1" {
 			t.Errorf("%s: %+v", name, topic)
 		}
 		a.Close()
@@ -264,7 +268,8 @@ func TestAdoptionInfersOffsetsTopicPartitionCount(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer a.Close()
-		if topic := a.Topics[0]; topic.Name != kafka.ConsumerOffsetsTopic || topic.Partitions != 7 || len(topic.Missing) != 2 {
+		topic := a.Topics[0]
+		if topic.Name != kafka.ConsumerOffsetsTopic || topic.Partitions != 7 || len(topic.Missing) != 2 {
 			t.Errorf("configured %s: %+v", configured, topic)
 		}
 	}

@@ -70,7 +70,8 @@ func (n *testNode) grant(permission kmsg.ACLPermissionType) {
 			Pattern: acl.Pattern{Type: resourceType, Name: "t", PatternType: acl.Literal}, Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationRead, Permission: permission,
 		}.ToCreation())
 	}
-	if resp, err := req.RequestWith(n.t.Context(), n.client(loginAs("root"))); err != nil || resp.Results[0].ErrorCode != 0 {
+	resp, err := req.RequestWith(n.t.Context(), n.client(loginAs("root")))
+	if err != nil || resp.Results[0].ErrorCode != 0 {
 		n.t.Fatalf("%+v, %v", resp, err)
 	}
 	eventually(n.t, "the node has applied the ACLs", func() bool {
@@ -99,7 +100,8 @@ func TestBrokerOnlyNodeEnforcesACLs(t *testing.T) {
 	}
 	n.grant(acl.Deny) // The ACL changes while the partition is idle in alice's fetch session.
 	n.produce("t", 1, 1, loginAs("root"))
-	if got := reader.PollFetches(t.Context()); got.NumRecords() > 0 || !errors.Is(got.Err(), kerr.TopicAuthorizationFailed) {
+	got := reader.PollFetches(t.Context())
+	if got.NumRecords() > 0 || !errors.Is(got.Err(), kerr.TopicAuthorizationFailed) {
 		t.Errorf("after the deny ACL: got %d records and %v, want TOPIC_AUTHORIZATION_FAILED", got.NumRecords(), got.Err())
 	}
 	if _, _, err := reader.ProducerID(t.Context()); !errors.Is(err, kerr.ClusterAuthorizationFailed) {
@@ -114,7 +116,8 @@ func TestBrokerOnlyNodeEnforcesACLs(t *testing.T) {
 			t.Errorf("the log does not contain %q:\n%s", hint, logged())
 		}
 	}
-	if n.scrape().want(4, "kafka_server_plugins_acls_total_count"); n.scrape().value("moldau_authorizations_total", "result", "denied") < 2 {
+	n.scrape().want(4, "kafka_server_plugins_acls_total_count")
+	if n.scrape().value("moldau_authorizations_total", "result", "denied") < 2 {
 		t.Error("the denials are not counted")
 	}
 
@@ -130,7 +133,9 @@ func TestFetchSessionIsPrivateToItsPrincipal(t *testing.T) {
 	n := startNode(t, securedSettings("max.incremental.fetch.session.cache.slots=1")...)
 	fetch := func(user string, replica, session, epoch int32) *kmsg.FetchResponse {
 		req := kmsg.NewPtrFetchRequest()
-		req.ReplicaState.ID, req.SessionID, req.SessionEpoch = replica, session, epoch
+		req.ReplicaState.ID = replica
+		req.SessionID = session
+		req.SessionEpoch = epoch
 		req.Topics = []kmsg.FetchRequestTopic{{TopicID: [16]byte{1}, Partitions: make([]kmsg.FetchRequestTopicPartition, 1)}}
 		resp, err := req.RequestWith(t.Context(), n.client(loginAs(user)).SeedBrokers()[0])
 		if err != nil {
@@ -145,7 +150,8 @@ func TestFetchSessionIsPrivateToItsPrincipal(t *testing.T) {
 	if fetch("alice", 2, 0, 0).SessionID != 0 {
 		t.Error("alice evicted root's fetch session by posing as a follower")
 	}
-	if fetch("alice", -1, id, -1); fetch("root", -1, id, 1).ErrorCode != 0 {
+	fetch("alice", -1, id, -1)
+	if fetch("root", -1, id, 1).ErrorCode != 0 {
 		t.Error("alice closed root's fetch session")
 	}
 }
@@ -176,7 +182,8 @@ func TestControllerServesOnlySuperUsersBeforeACLsLoad(t *testing.T) {
 			return !errors.Is(err, peer.ErrNotDelivered)
 		})
 		cancel()
-		if <-ended; (err == nil) != (hint == "") || !strings.Contains(logged(), hint) {
+		<-ended
+		if (err == nil) != (hint == "") || !strings.Contains(logged(), hint) {
 			t.Errorf("%s: %v\n%s", settings, err, logged())
 		}
 	}

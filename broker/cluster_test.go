@@ -107,7 +107,8 @@ func (c *testCluster) start(nodes ...int) {
 	for i, index := range nodes {
 		starting.Go(func() {
 			node, err := Start(c.t.Context(), c.configs[index])
-			if errs[i] = err; err == nil {
+			errs[i] = err
+			if err == nil {
 				c.nodes[index] = &testNode{Node: node, t: c.t, cfg: c.configs[index]}
 			}
 		})
@@ -258,7 +259,8 @@ func TestControllersJoinARunningCluster(t *testing.T) {
 
 func TestFormatValidatesQuorumOptions(t *testing.T) {
 	t.Parallel()
-	dynamic, static := newTestCluster(t, 2, bootstrapServers).configs[0], newTestCluster(t, 2, staticVoters).configs[0]
+	dynamic := newTestCluster(t, 2, bootstrapServers).configs[0]
+	static := newTestCluster(t, 2, staticVoters).configs[0]
 	id := kafka.NewUUID()
 	withoutClusterID := static
 	withoutClusterID.Environ = nil
@@ -285,10 +287,12 @@ func TestFormatValidatesQuorumOptions(t *testing.T) {
 	if err != nil || f.DirectoryID != id.String() || f.ClusterID != "MoldauTestCluster00001" {
 		t.Errorf("%+v, %v", f, err)
 	}
-	if _, err := Format(t.Context(), dynamic, FormatOptions{Standalone: true}); err == nil || !strings.Contains(err.Error(), "formatted already") {
+	_, err = Format(t.Context(), dynamic, FormatOptions{Standalone: true})
+	if err == nil || !strings.Contains(err.Error(), "formatted already") {
 		t.Errorf("second format: %v", err)
 	}
-	if again, err := Format(t.Context(), dynamic, FormatOptions{Standalone: true, IgnoreFormatted: true}); err != nil || !again.Already || again.DirectoryID != id.String() {
+	again, err := Format(t.Context(), dynamic, FormatOptions{Standalone: true, IgnoreFormatted: true})
+	if err != nil || !again.Already || again.DirectoryID != id.String() {
 		t.Errorf("second format with IgnoreFormatted: %+v, %v", again, err)
 	}
 }

@@ -67,7 +67,8 @@ func (r *replay) normalize(resp kmsg.Response) kmsg.Response {
 
 func (r *replay) roundTrip(req kmsg.Request) (frame []byte) {
 	r.t.Helper()
-	if _, err := r.conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("9")).AppendRequest(nil, req, 0)); err != nil {
+	_, err := r.conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("9")).AppendRequest(nil, req, 0))
+	if err != nil {
 		r.t.Fatal(err)
 	}
 	var size [4]byte
@@ -155,10 +156,12 @@ func TestControllerResponsesMatchApacheKafka(t *testing.T) {
 			t.Fatalf("%s: %v", exchange.Note, err)
 		}
 		if registered, ok := got.(*kmsg.BrokerRegistrationResponse); ok && registered.ErrorCode == 0 {
-			r.capturedEpoch, r.currentEpoch = want.(*kmsg.BrokerRegistrationResponse).BrokerEpoch, registered.BrokerEpoch
+			r.capturedEpoch = want.(*kmsg.BrokerRegistrationResponse).BrokerEpoch
+			r.currentEpoch = registered.BrokerEpoch
 		}
 		if e, ok := req.(*kmsg.EnvelopeRequest); ok {
-			want, got := envelopeOutcome(t, e, want.(*kmsg.EnvelopeResponse).ResponseData), envelopeOutcome(t, e, got.(*kmsg.EnvelopeResponse).ResponseData)
+			want := envelopeOutcome(t, e, want.(*kmsg.EnvelopeResponse).ResponseData)
+			got := envelopeOutcome(t, e, got.(*kmsg.EnvelopeResponse).ResponseData)
 			if want != got {
 				t.Errorf("%s: %v, Apache Kafka %v", exchange.Note, got, want)
 			}

@@ -315,7 +315,8 @@ func TestDamagedPartitionCanBeDeleted(t *testing.T) {
 	if err := c.produce(damagedTopic, 1); err != nil {
 		t.Errorf("produce to the other partition: %v", err)
 	}
-	if r := n.shared.health.Readiness(); !r.OK || len(r.Reasons) != 1 || !strings.Contains(r.Reasons[0].Detail, "partition events-0 is offline, its log is damaged: /a/events-0/00000000000000000004.log") {
+	r := n.shared.health.Readiness()
+	if !r.OK || len(r.Reasons) != 1 || !strings.Contains(r.Reasons[0].Detail, "partition events-0 is offline, its log is damaged: /a/events-0/00000000000000000004.log") {
 		t.Errorf("ready: %+v", r)
 	}
 	dirs, err := n.admin().DescribeAllLogDirs(t.Context(), nil)

@@ -40,7 +40,8 @@ func TestAnyDiskErrorLosesNoAcknowledgedWrite(t *testing.T) {
 			})
 			fault := faulty.FailNth(n, syscall.EIO)
 			h, err := runNodeOnce(ctx, t, faulty)
-			if hit = fault.Hits() > 0; hit {
+			hit = fault.Hits() > 0
+			if hit {
 				t.Logf("%v failed: %v", failed, err)
 				faulty.Clear()
 				checkRecovery(t, faulty, h)
@@ -102,7 +103,8 @@ func (n *testNode) runWorkload(ctx context.Context, h *history) error {
 	h.topics[crashTopic] = created.ID
 	for i := range 12 {
 		value := fmt.Sprintf("%d", sequence.Add(1))
-		if err = cl.ProduceSync(ctx, &kgo.Record{Value: []byte(value), Partition: int32(i % crashPartitions)}).FirstErr(); err == nil {
+		err = cl.ProduceSync(ctx, &kgo.Record{Value: []byte(value), Partition: int32(i % crashPartitions)}).FirstErr()
+		if err == nil {
 			h.acked[value] = true
 		}
 	}

@@ -30,12 +30,17 @@ func TestSnapshotIsFetchedInChunks(t *testing.T) {
 	fetch := func(change func(*kmsg.FetchSnapshotRequestTopicPartition)) *kmsg.FetchSnapshotResponseTopicPartition {
 		t.Helper()
 		p := kmsg.NewFetchSnapshotRequestTopicPartition()
-		p.CurrentLeaderEpoch, p.SnapshotID.EndOffset, p.SnapshotID.Epoch = 1, int64(newest.Offset), int32(newest.Epoch)
+		p.CurrentLeaderEpoch = 1
+		p.SnapshotID.EndOffset = int64(newest.Offset)
+		p.SnapshotID.Epoch = int32(newest.Epoch)
 		change(&p)
 		topic := kmsg.NewFetchSnapshotRequestTopic()
-		topic.Topic, topic.Partitions = "__cluster_metadata", append(topic.Partitions, p)
+		topic.Topic = "__cluster_metadata"
+		topic.Partitions = append(topic.Partitions, p)
 		req := kmsg.NewPtrFetchSnapshotRequest()
-		req.Version, req.MaxBytes, req.Topics = 1, 1<<20, append(req.Topics, topic)
+		req.Version = 1
+		req.MaxBytes = 1 << 20
+		req.Topics = append(req.Topics, topic)
 		resp := req.ResponseKind().(*kmsg.FetchSnapshotResponse)
 		if _, err := protocol.DecodeResponse(resp, r.roundTrip(req)); err != nil {
 			t.Fatal(err)
@@ -60,8 +65,11 @@ func TestSnapshotIsFetchedInChunks(t *testing.T) {
 		change func(*kmsg.FetchSnapshotRequestTopicPartition)
 		want   *kerr.Error
 	}{
-		"unknown snapshot":    {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.SnapshotID.EndOffset++ }, kerr.SnapshotNotFound},
-		"bootstrap snapshot":  {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.SnapshotID.EndOffset, p.SnapshotID.Epoch = 0, 0 }, kerr.SnapshotNotFound},
+		"unknown snapshot": {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.SnapshotID.EndOffset++ }, kerr.SnapshotNotFound},
+		"bootstrap snapshot": {func(p *kmsg.FetchSnapshotRequestTopicPartition) {
+			p.SnapshotID.EndOffset = 0
+			p.SnapshotID.Epoch = 0
+		}, kerr.SnapshotNotFound},
 		"position at the end": {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.Position = int64(len(file)) }, kerr.PositionOutOfRange},
 		"old leader epoch":    {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.CurrentLeaderEpoch = 0 }, kerr.FencedLeaderEpoch},
 		"future leader epoch": {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.CurrentLeaderEpoch = 7 }, kerr.UnknownLeaderEpoch},

@@ -122,7 +122,8 @@ func TestFullDiskIsReportedByReadinessAndMetrics(t *testing.T) {
 	if err := c.produceBig("t", 0); !errors.Is(err, kerr.KafkaStorageError) {
 		t.Fatalf("produce on a full disk: %v", err)
 	}
-	if body := ready(); !strings.HasPrefix(body, "ok\nlog.dirs: /a has rejected writes since ") || !strings.Contains(body, "no space left on device") {
+	body := ready()
+	if !strings.HasPrefix(body, "ok\nlog.dirs: /a has rejected writes since ") || !strings.Contains(body, "no space left on device") {
 		t.Errorf("the readiness of a node with a full disk: %s", body)
 	}
 	n.scrape().want(1, "moldau_log_directory_refuses_writes", "logdirectory", "/a")
@@ -152,7 +153,9 @@ func (c *rawClient) createUntilRejected() int {
 	for i := 0; ; i++ {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		topic := kmsg.NewCreateTopicsRequestTopic()
-		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fmt.Sprintf("late-%d", i), 1, 1
+		topic.Topic = fmt.Sprintf("late-%d", i)
+		topic.NumPartitions = 1
+		topic.ReplicationFactor = 1
 		value := strings.Repeat("1:1,", 4000) + "1:1" // A long value fills the metadata log sooner.
 		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "leader.replication.throttled.replicas", Value: &value}}
 		req.TimeoutMillis, req.Topics = 5000, append(req.Topics, topic)

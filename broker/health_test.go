@@ -90,7 +90,8 @@ func TestReadinessReportsRecoveryProgress(t *testing.T) {
 	if status, body, _ := get(t, url+"/healthz", ""); status != http.StatusOK || body != "ok\n" {
 		t.Errorf("a node that recovers its logs is not healthy: %d %q", status, body)
 	}
-	if _, body, _ := get(t, url+"/metrics", ""); !strings.Contains(body, "kafka_log_logmanager_remaininglogstorecover 1\n") || !strings.Contains(body, "kafka_server_kafkaserver_brokerstate 2\n") {
+	_, body, _ := get(t, url+"/metrics", "")
+	if !strings.Contains(body, "kafka_log_logmanager_remaininglogstorecover 1\n") || !strings.Contains(body, "kafka_server_kafkaserver_brokerstate 2\n") {
 		t.Errorf("metrics during recovery:\n%s", body)
 	}
 	close(release)
@@ -158,7 +159,8 @@ func TestPprofIsDisabledUnlessConfigured(t *testing.T) {
 	t.Parallel()
 	for setting, want := range map[string]int{"false": http.StatusNotFound, "true": http.StatusOK} {
 		n := startNode(t, "moldau.http.listener=localhost:0", "moldau.http.pprof="+setting)
-		if status, _, _ := get(t, "http://"+n.HTTPAddr().String()+"/debug/pprof/goroutine?debug=1", ""); status != want {
+		status, _, _ := get(t, "http://"+n.HTTPAddr().String()+"/debug/pprof/goroutine?debug=1", "")
+		if status != want {
 			t.Errorf("moldau.http.pprof=%s: status %d, want %d", setting, status, want)
 		}
 	}

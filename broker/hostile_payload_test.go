@@ -79,7 +79,10 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 	n.createTopic("t", 1, nil)
 	c := n.raw()
 	join := kmsg.NewPtrJoinGroupRequest()
-	join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = "g", "consumer", 10_000, 500
+	join.Group = "g"
+	join.ProtocolType = "consumer"
+	join.SessionTimeoutMillis = 10_000
+	join.RebalanceTimeoutMillis = 500
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte{0, 1}}}
 	c.obtainMemberID(join)
 
@@ -139,8 +142,11 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 	before := heapInUse()
 	joined := sendRequest[*kmsg.JoinGroupResponse](c, &big)
 	sync := kmsg.NewPtrSyncGroupRequest()
-	sync.Group, sync.MemberID, sync.Generation = "big", joined.MemberID, joined.Generation
-	sync.ProtocolType, sync.Protocol = kmsg.StringPtr("consumer"), kmsg.StringPtr("range")
+	sync.Group = "big"
+	sync.MemberID = joined.MemberID
+	sync.Generation = joined.Generation
+	sync.ProtocolType = kmsg.StringPtr("consumer")
+	sync.Protocol = kmsg.StringPtr("range")
 	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: make([]byte, 2*mib)}}
 	if joined.ErrorCode == 0 {
 		resp := sendRequest[*kmsg.SyncGroupResponse](c, sync)

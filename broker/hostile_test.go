@@ -210,7 +210,9 @@ func TestClientsThatNeverReadGetBackpressure(t *testing.T) {
 		}
 	}
 	fetch := kmsg.NewPtrFetchRequest()
-	fetch.Version, fetch.MaxBytes, fetch.SessionEpoch = 16, 50*mib, -1
+	fetch.Version = 16
+	fetch.MaxBytes = 50 * mib
+	fetch.SessionEpoch = -1
 	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "good", TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 50 * mib, CurrentLeaderEpoch: -1}}}}
 	metadata := kmsg.NewPtrMetadataRequest()
 	metadata.Version = 12

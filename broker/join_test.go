@@ -33,7 +33,8 @@ func startJoining(t *testing.T, controller string, environ []string, overrides .
 	}()
 	t.Cleanup(func() {
 		cancel()
-		if <-j.started; j.err == nil {
+		<-j.started
+		if j.err == nil {
 			j.stop()
 		}
 	})
@@ -79,7 +80,8 @@ func TestJoiningBrokerNamesMissingACLs(t *testing.T) {
 	allow(kadm.OpAlter)
 	j.wantReadinessMessage("metadata from the controllers: " + denied)
 	allow(kadm.OpClusterAction)
-	if <-j.started; j.err != nil {
+	<-j.started
+	if j.err != nil {
 		t.Fatal(j.err)
 	}
 }
@@ -87,7 +89,9 @@ func TestJoiningBrokerNamesMissingACLs(t *testing.T) {
 func TestJoiningBrokerReportsWhyItCannotConnect(t *testing.T) {
 	t.Parallel()
 	ca, untrusted := newTestCA(t), newTestCA(t)
-	plaintext, withSASL, withTLS := startNode(t), startNode(t, securedSettings()...), startNode(t, ca.settings()...)
+	plaintext := startNode(t)
+	withSASL := startNode(t, securedSettings()...)
+	withTLS := startNode(t, ca.settings()...)
 	foreignKey := "ssl.keystore.location=" + untrusted.store("node", time.Hour)
 	wrongPassword := securedSettings(loginAtControllers("alice", "wrong"))
 	const controller, tlsFailed, dropped = "CONTROLLER", "the TLS handshake with", "reject or drop requests"

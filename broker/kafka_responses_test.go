@@ -29,7 +29,10 @@ func produceRequest(topic string, partition int32, records []byte) *kmsg.Produce
 	t := kmsg.NewProduceRequestTopic()
 	t.Topic, t.Partitions = topic, append(t.Partitions, p)
 	req := kmsg.NewPtrProduceRequest()
-	req.Version, req.Acks, req.TimeoutMillis, req.Topics = 12, -1, 5000, append(req.Topics, t)
+	req.Version = 12
+	req.Acks = -1
+	req.TimeoutMillis = 5000
+	req.Topics = append(req.Topics, t)
 	return req
 }
 
@@ -78,7 +81,11 @@ func fetchRequest(topic string, partition int32) *kmsg.FetchRequest {
 	t := kmsg.NewFetchRequestTopic()
 	t.Topic, t.Partitions = topic, append(t.Partitions, p)
 	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.ReplicaID, req.SessionEpoch, req.MaxBytes, req.Topics = 12, -1, -1, 1<<20, append(req.Topics, t)
+	req.Version = 12
+	req.ReplicaID = -1
+	req.SessionEpoch = -1
+	req.MaxBytes = 1 << 20
+	req.Topics = append(req.Topics, t)
 	return req
 }
 
@@ -116,7 +123,8 @@ func TestIsolationLevelsAreChecked(t *testing.T) {
 	c := n.rawWithTopicNames()
 	fetch := fetchRequest("t", 0)
 	fetch.IsolationLevel = 2
-	if code := sendRequest[*kmsg.FetchResponse](c, fetch).Topics[0].Partitions[0].ErrorCode; code != kerr.InvalidRequest.Code {
+	code := sendRequest[*kmsg.FetchResponse](c, fetch).Topics[0].Partitions[0].ErrorCode
+	if code != kerr.InvalidRequest.Code {
 		t.Errorf("fetch at level 2 has error code %d", code)
 	}
 	p := kmsg.NewListOffsetsRequestTopicPartition()

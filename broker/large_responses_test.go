@@ -123,7 +123,8 @@ func (c *bulkFiller) fill(v reflect.Value, name string, depth int) {
 			c.fill(v.Index(i), name, depth+1)
 		}
 	case reflect.String:
-		switch c.next++; {
+		c.next++
+		switch {
 		case !c.same:
 			v.SetString(fmt.Sprint("x", c.next))
 		case c.kind == 4 || c.kind == 8:

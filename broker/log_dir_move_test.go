@@ -72,7 +72,8 @@ func (n *testNode) awaitReplicaInDirs(dirs ...string) {
 
 func (n *testNode) throttleMoves(rate int64) {
 	n.t.Helper()
-	if _, err := n.admin().AlterBrokerConfigs(n.t.Context(), []kadm.AlterConfig{{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Value: new(fmt.Sprint(rate))}}); err != nil {
+	_, err := n.admin().AlterBrokerConfigs(n.t.Context(), []kadm.AlterConfig{{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Value: new(fmt.Sprint(rate))}})
+	if err != nil {
 		n.t.Fatal(err)
 	}
 	eventually(n.t, "the throttle is applied", func() bool {
@@ -170,7 +171,8 @@ func TestReplicasMoveBetweenLogDirsUnderLoad(t *testing.T) {
 	defer stop.Store(true)
 	producing.Go(func() {
 		for ; !stop.Load(); produced.Add(1) {
-			if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: moved.Topic, Value: fmt.Appendf(nil, "moved/%d", produced.Load())}).FirstErr(); err != nil {
+			err := client.ProduceSync(t.Context(), &kgo.Record{Topic: moved.Topic, Value: fmt.Appendf(nil, "moved/%d", produced.Load())}).FirstErr()
+			if err != nil {
 				t.Error(err)
 				return
 			}

@@ -43,7 +43,8 @@ func TestSCRAMOnlyClusterSurvivesFullRestart(t *testing.T) {
 		t.Fatalf("creating a token through the broker: %+v, %v", token, err)
 	}
 	for i, n := range slices.Backward(c.nodes) {
-		if c.nodes[i] = nil; i == 2 {
+		c.nodes[i] = nil
+		if i == 2 {
 			n.stop()
 		} else {
 			n.stopAbruptly()
@@ -55,10 +56,12 @@ func TestSCRAMOnlyClusterSurvivesFullRestart(t *testing.T) {
 	if err := job.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 		t.Errorf("producing to all replicas: %v", err)
 	}
-	if _, err := kadm.NewClient(job).RenewDelegationToken(t.Context(), token.HMAC, -1); !errors.Is(err, kerr.DelegationTokenRequestNotAllowed) {
+	_, err = kadm.NewClient(job).RenewDelegationToken(t.Context(), token.HMAC, -1)
+	if !errors.Is(err, kerr.DelegationTokenRequestNotAllowed) {
 		t.Errorf("renewal after a token login: got %v, want DELEGATION_TOKEN_REQUEST_NOT_ALLOWED", err)
 	}
-	if err := as(franzscram.Auth{User: "alice", Pass: "wrong"}).Ping(t.Context()); !errors.Is(err, kerr.SaslAuthenticationFailed) {
+	err = as(franzscram.Auth{User: "alice", Pass: "wrong"}).Ping(t.Context())
+	if !errors.Is(err, kerr.SaslAuthenticationFailed) {
 		t.Errorf("a wrong password: %v", err)
 	}
 }

@@ -140,7 +140,8 @@ func TestTopicMetricsMatchTraffic(t *testing.T) {
 	c := n.rawWithTopicNames()
 	size := c.write("events", map[int32][]byte{0: batchAt(time.Now(), 7), 1: batchAt(time.Now(), 30)})
 	otherSize := c.write("other", map[int32][]byte{0: batchAt(time.Now(), 5)})
-	if code := sendRequest[*kmsg.ProduceResponse](c, produceRequest("events", 0, []byte("nonsense"))).Topics[0].Partitions[0].ErrorCode; code == 0 {
+	code := sendRequest[*kmsg.ProduceResponse](c, produceRequest("events", 0, []byte("nonsense"))).Topics[0].Partitions[0].ErrorCode
+	if code == 0 {
 		t.Fatal("an invalid batch was accepted")
 	}
 
@@ -202,7 +203,8 @@ func TestGroupLagMetricsMatchCommits(t *testing.T) {
 		s.want(float64(lag), "moldau_group_lag", labels...)
 		s.want(float64(records-lag), "moldau_group_offset", labels...)
 		// Timestamps are in whole milliseconds.
-		low, high := before.Sub(oldest).Seconds()-0.002, after.Sub(oldest).Seconds()+0.002
+		low := before.Sub(oldest).Seconds() - 0.002
+		high := after.Sub(oldest).Seconds() + 0.002
 		if age := s.value("moldau_group_lag_seconds", labels...); age < low || age > high {
 			t.Errorf("the oldest record is %v seconds old, want %v to %v", age, low, high)
 		}
@@ -430,7 +432,8 @@ func TestGroupLagIncludesPartitionsOnOtherBrokers(t *testing.T) {
 	}
 	for p := range int32(3) {
 		for hours := range time.Duration(3) {
-			if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: p, Timestamp: time.Now().Add((hours - 3) * time.Hour)}).FirstErr(); err != nil {
+			err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: p, Timestamp: time.Now().Add((hours - 3) * time.Hour)}).FirstErr()
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

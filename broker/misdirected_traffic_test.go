@@ -22,7 +22,8 @@ func TestMisdirectedTrafficIsLoggedWithHint(t *testing.T) {
 		return string(kmsg.NewRequestFormatter(kmsg.FormatterClientID("billing")).AppendRequest(nil, req, 7))
 	}
 	introduced := kmsg.NewPtrApiVersionsRequest()
-	introduced.ClientSoftwareName, introduced.ClientSoftwareVersion = "sarama", "1.19"
+	introduced.ClientSoftwareName = "sarama"
+	introduced.ClientSoftwareVersion = "1.19"
 	tls, _ := hex.DecodeString("160301020001000001fc0303")
 	for name, test := range map[string]struct {
 		listener, send string

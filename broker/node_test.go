@@ -407,7 +407,8 @@ func TestLeaderRecoversAfterACrash(t *testing.T) {
 			if time.Now().After(deadline) {
 				t.Fatalf("partition %d is still recovering", p)
 			}
-			if err := crashed.meta.metadata.WaitOffset(t.Context(), crashed.meta.metadata.PublishedOffset()+1); err != nil {
+			err := crashed.meta.metadata.WaitOffset(t.Context(), crashed.meta.metadata.PublishedOffset()+1)
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -572,7 +573,8 @@ func TestLogDirsOfAnotherNodeOrClusterAreRejected(t *testing.T) {
 	other.stop()
 	cfg = n.cfg
 	cfg.Overrides = append(cfg.Overrides, "log.dirs="+n.dir+","+other.dir)
-	if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "choose the directories of one cluster") {
+	_, err := Start(t.Context(), cfg)
+	if err == nil || !strings.Contains(err.Error(), "choose the directories of one cluster") {
 		t.Errorf("directories of two clusters: %v", err)
 	}
 	file := n.dir + "/meta.properties"

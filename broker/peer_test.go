@@ -48,10 +48,12 @@ func TestPeerConnectionsCheckNodeAndClusterID(t *testing.T) {
 		}
 	}
 	plaintext := n.Addr("PLAINTEXT").String()
-	if err := describe(plaintext, "another", id); !errors.Is(err, peer.ErrNotDelivered) || !errors.Is(err, kerr.RebootstrapRequired) {
+	err := describe(plaintext, "another", id)
+	if !errors.Is(err, peer.ErrNotDelivered) || !errors.Is(err, kerr.RebootstrapRequired) {
 		t.Errorf("request for another cluster: %v", err)
 	}
-	if err := describe(plaintext, n.ClusterID(), id+1); !errors.Is(err, peer.ErrNotDelivered) || !errors.Is(err, kerr.RebootstrapRequired) {
+	err = describe(plaintext, n.ClusterID(), id+1)
+	if !errors.Is(err, peer.ErrNotDelivered) || !errors.Is(err, kerr.RebootstrapRequired) {
 		t.Errorf("request for another node: %v", err)
 	}
 }

@@ -43,8 +43,10 @@ func TestNewControllerIsObserverUntilAdded(t *testing.T) {
 	if follower.ID != 2 || follower.DirectoryID != c.nodes[1].shared.dirs.MetadataDirID() {
 		t.Fatalf("the observer is %+v", follower)
 	}
-	follower.Endpoints, follower.MaxKRaftVersion = c.nodes[1].controller.member.Endpoints, 1
-	if err := c.nodes[0].controller.quorum.AddVoter(t.Context(), follower); err != nil && !errors.Is(err, kerr.NotController) { // Adding the second voter may cause a new election.
+	follower.Endpoints = c.nodes[1].controller.member.Endpoints
+	follower.MaxKRaftVersion = 1
+	err := c.nodes[0].controller.quorum.AddVoter(t.Context(), follower)
+	if err != nil && !errors.Is(err, kerr.NotController) { // Adding the second voter may cause a new election.
 		t.Fatal(err)
 	}
 	eventually(t, "both voters have caught up", func() bool {
@@ -64,7 +66,8 @@ func TestBrokerWithStaleMetadataIsFenced(t *testing.T) {
 			c := newTestCluster(t, 3, func(all []string) string { return staticVoters(all[:voters]) },
 				"broker.heartbeat.interval.ms=100", "metadata.max.idle.interval.ms=50")
 			disk, third := faultfs.New(memfs.New()), &c.configs[2]
-			third.Internal, third.Overrides = nodehooks.Hooks{FS: disk}, append(third.Overrides, "broker.session.timeout.ms=1000")
+			third.Internal = nodehooks.Hooks{FS: disk}
+			third.Overrides = append(third.Overrides, "broker.session.timeout.ms=1000")
 			if role == "observer" {
 				third.Overrides = append(slices.Delete(third.Overrides, 1, 2), "process.roles=broker", "listeners=PLAINTEXT://"+c.addresses[2])
 			}
@@ -104,7 +107,8 @@ func TestNodeWithoutMajorityReportsUnavailableVoters(t *testing.T) {
 	eventually(t, "the readiness report names the missing voter", reports("this node; 2@127.0.0.1:"))
 
 	foreign := c.configs[1]
-	foreign.Internal, foreign.Environ = nodehooks.Hooks{FS: memfs.New()}, []string{"CLUSTER_ID=AnotherTestCluster0001"}
+	foreign.Internal = nodehooks.Hooks{FS: memfs.New()}
+	foreign.Environ = []string{"CLUSTER_ID=AnotherTestCluster0001"}
 	ctx, cancel := context.WithCancel(t.Context())
 	var starting sync.WaitGroup
 	defer starting.Wait()

@@ -67,15 +67,20 @@ func TestProducersAndConsumersAreThrottled(t *testing.T) {
 			t.Fatalf("want throttling %v, got response %+v", over, resp)
 		}
 	}
-	fetch, partition := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+	fetch := kmsg.NewPtrFetchRequest()
+	partition := kmsg.NewFetchRequestTopicPartition()
 	partition.PartitionMaxBytes = 1 << 20
-	fetch.SessionEpoch, fetch.Topics = 0, []kmsg.FetchRequestTopic{{Topic: "events", Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
+	fetch.SessionEpoch = 0
+	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "events", Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
 	first := requestOnNewConn[*kmsg.FetchResponse](n, fetch, 12)
 	if got := len(first.Topics[0].Partitions[0].RecordBatches); got < 7000 || got > 10_000 {
 		t.Fatalf("%d bytes at once, where the quota allows 10,000", got)
 	}
-	fetch.SessionID, fetch.SessionEpoch, fetch.Topics[0].Partitions[0].FetchOffset = first.SessionID, 1, int64(records)
-	if resp := requestOnNewConn[*kmsg.FetchResponse](n, fetch, 12); len(resp.Topics) > 0 || resp.ThrottleMillis == 0 || resp.SessionID != first.SessionID {
+	fetch.SessionID = first.SessionID
+	fetch.SessionEpoch = 1
+	fetch.Topics[0].Partitions[0].FetchOffset = int64(records)
+	resp := requestOnNewConn[*kmsg.FetchResponse](n, fetch, 12)
+	if len(resp.Topics) > 0 || resp.ThrottleMillis == 0 || resp.SessionID != first.SessionID {
 		t.Fatalf("over the quota: %d topics, throttle %d, session %d", len(resp.Topics), resp.ThrottleMillis, resp.SessionID)
 	}
 	for _, name := range []string{"produce_byte_rate", "produce_throttle_time", "fetch_byte_rate", "fetch_throttle_time"} {
@@ -146,8 +151,10 @@ func TestMutationQuotaAppliesOnEveryBroker(t *testing.T) {
 	for _, n := range c.nodes {
 		// The first topic exhausts the token bucket, unless an earlier request already has.
 		req := kmsg.NewPtrCreateTopicsRequest()
-		req.ValidateOnly, req.Topics = true, []kmsg.CreateTopicsRequestTopic{{Topic: "a", NumPartitions: 2, ReplicationFactor: 1}, {Topic: "b", NumPartitions: 1, ReplicationFactor: 1}}
-		if resp := requestOnNewConn[*kmsg.CreateTopicsResponse](n, req, 7); resp.Topics[1].ErrorCode != kerr.ThrottlingQuotaExceeded.Code || resp.ThrottleMillis == 0 {
+		req.ValidateOnly = true
+		req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "a", NumPartitions: 2, ReplicationFactor: 1}, {Topic: "b", NumPartitions: 1, ReplicationFactor: 1}}
+		resp := requestOnNewConn[*kmsg.CreateTopicsResponse](n, req, 7)
+		if resp.Topics[1].ErrorCode != kerr.ThrottlingQuotaExceeded.Code || resp.ThrottleMillis == 0 {
 			t.Errorf("node %d: %+v", n.shared.nodeID(), resp)
 		}
 		if resp := requestOnNewConn[*kmsg.CreateTopicsResponse](n, req, 4); resp.Topics[1].ErrorCode != 0 || resp.ThrottleMillis == 0 {

@@ -75,7 +75,9 @@ func (c *rawClient) produceBatch(topic string, partition int32, batch []byte) er
 	t.Topic, t.TopicID = topic, c.topicID(topic)
 	t.Partitions = append(t.Partitions, p)
 	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis, req.Topics = -1, 5000, append(req.Topics, t)
+	req.Acks = -1
+	req.TimeoutMillis = 5000
+	req.Topics = append(req.Topics, t)
 	resp := sendRequest[*kmsg.ProduceResponse](c, req)
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
@@ -89,7 +91,9 @@ func (c *rawClient) fetch(topic string, partition int32) ([]byte, error) {
 	t.Topic, t.TopicID = topic, c.topicID(topic)
 	t.Partitions = append(t.Partitions, p)
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxBytes, req.SessionEpoch, req.Topics = 1<<20, -1, append(req.Topics, t)
+	req.MaxBytes = 1 << 20
+	req.SessionEpoch = -1
+	req.Topics = append(req.Topics, t)
 	resp := sendRequest[*kmsg.FetchResponse](c, req)
 	fetched := resp.Topics[0].Partitions[0]
 	return fetched.RecordBatches, kerr.ErrorForCode(fetched.ErrorCode)

@@ -133,14 +133,17 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 		if leader.meta.metadata.Image().Topic("t").Partition(0).Leader != leader.shared.nodeID() {
 			leader = remote
 		}
-		polling, idle := roundTripperOn(leader.dial("PLAINTEXT")), roundTripperOn(remote.dial("PLAINTEXT"))
+		polling := roundTripperOn(leader.dial("PLAINTEXT"))
+		idle := roundTripperOn(remote.dial("PLAINTEXT"))
 		for _, roundTrip := range []sasl.RoundTrip{polling, idle} {
 			if _, err := sasl.Login(t.Context(), scramAs("alice"), "", roundTrip); err != nil {
 				t.Fatal(err)
 			}
 		}
 		fetch := kmsg.NewPtrFetchRequest()
-		fetch.Version, fetch.MinBytes, fetch.MaxWaitMillis = 4, 1<<20, 3_600_000
+		fetch.Version = 4
+		fetch.MinBytes = 1 << 20
+		fetch.MaxWaitMillis = 3_600_000
 		fetch.Topics = []kmsg.FetchRequestTopic{
 			{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1 << 20}}},
 		}
@@ -161,7 +164,8 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 	t.Run("a login cannot be completed after the deletion", func(t *testing.T) {
 		roundTrip, messages := roundTripperOn(remote.dial("PLAINTEXT")), 0
 		_, err := sasl.Login(t.Context(), scramAs("bob"), "", func(req kmsg.Request) (kmsg.Response, error) {
-			if messages++; messages == 3 { // This is the second SCRAM message, with the proof.
+			messages++
+			if messages == 3 { // This is the second SCRAM message, with the proof.
 				deleteUser(t, admin, "bob")
 				eventually(t, "the broker has applied the deletion", func() bool { return remote.meta.metadata.Image().ScramCredential(int8(kadm.ScramSha512), "bob") == nil })
 			}

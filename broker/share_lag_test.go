@@ -36,7 +36,8 @@ func TestShareGroupLagMatchesAcknowledgements(t *testing.T) {
 		t.Fatal(err)
 	}
 	seen, _ := observed.Get[observed.Partition](&resp.Topics[0].Partitions[0].UnknownTags)
-	if q := seen.Queue; q == nil || seen.Unread != 2 || q.Lag != 7 || q.Acquired != 7 || q.Accepted != 3 || q.AcquiredBy == "" {
+	q := seen.Queue
+	if q == nil || seen.Unread != 2 || q.Lag != 7 || q.Acquired != 7 || q.Accepted != 3 || q.AcquiredBy == "" {
 		t.Errorf("unread from %d: %+v", seen.Unread, q)
 	}
 

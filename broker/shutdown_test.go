@@ -38,7 +38,10 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 			fetch := fetchRequest("t", 0)
 			fetch.MinBytes, fetch.MaxWaitMillis = 1, 60_000
 			join := kmsg.NewPtrJoinGroupRequest()
-			join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = "g", "consumer", 30_000, 60_000
+			join.Group = "g"
+			join.ProtocolType = "consumer"
+			join.SessionTimeoutMillis = 30_000
+			join.RebalanceTimeoutMillis = 60_000
 			join.Protocols = append(join.Protocols, kmsg.JoinGroupRequestProtocol{Name: "range", Metadata: []byte{}})
 
 			results := make(chan error, 2)
@@ -124,7 +127,8 @@ func TestShutdownAcknowledgesAppendedRecords(t *testing.T) {
 		}
 		resp := kmsg.NewPtrProduceResponse()
 		resp.Version = 12
-		if err := resp.ReadFrom(frame[5:]); err != nil { // Skip the correlation ID and the empty tagged fields of the header.
+		err = resp.ReadFrom(frame[5:])
+		if err != nil { // Skip the correlation ID and the empty tagged fields of the header.
 			t.Fatal(err)
 		}
 		p := resp.Topics[0].Partitions[0]

@@ -122,11 +122,17 @@ func TestShutdownIsNotDelayedByBlockedRequests(t *testing.T) {
 	c := n.raw()
 	id := c.topicID("t")
 	join := kmsg.NewPtrJoinGroupRequest()
-	join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = "g", "consumer", 45_000, 300_000
+	join.Group = "g"
+	join.ProtocolType = "consumer"
+	join.SessionTimeoutMillis = 45_000
+	join.RebalanceTimeoutMillis = 300_000
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte{0, 1}}}
 	join.MemberID = c.obtainMemberID(join)
 	fetch := kmsg.NewPtrFetchRequest()
-	fetch.MaxWaitMillis, fetch.MinBytes, fetch.MaxBytes, fetch.SessionEpoch = 60_000, 1, 1<<20, -1
+	fetch.MaxWaitMillis = 60_000
+	fetch.MinBytes = 1
+	fetch.MaxBytes = 1 << 20
+	fetch.SessionEpoch = -1
 	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "t", TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1 << 20, CurrentLeaderEpoch: -1}}}}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

@@ -19,7 +19,8 @@ func (n *testNode) subscribeToClients(op kmsg.IncrementalAlterConfigOp) {
 			{Name: "metrics", Op: op, Value: new("*")}, {Name: "interval.ms", Op: op, Value: new("100")}, {Name: "match", Op: op, Value: new("client_id=app")},
 		},
 	}}}
-	if resp, err := req.RequestWith(n.t.Context(), n.client(kgo.DisableClientMetrics())); err != nil || resp.Resources[0].ErrorCode != 0 {
+	resp, err := req.RequestWith(n.t.Context(), n.client(kgo.DisableClientMetrics()))
+	if err != nil || resp.Resources[0].ErrorCode != 0 {
 		n.t.Fatal(resp, err)
 	}
 	if err := n.meta.metadata.WaitPublished(n.t.Context()); err != nil {

@@ -125,7 +125,10 @@ func TestFailedTLSHandshakesAreLoggedWithHint(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), test.clientError) {
 				t.Errorf("the client got %q, want %q", err, test.clientError)
 			}
-			eventually(t, "the log contains "+test.logged, func() bool { _, ok := matched.Load(true); return ok })
+			eventually(t, "the log contains "+test.logged, func() bool {
+				_, ok := matched.Load(true)
+				return ok
+			})
 			n.scrape().want(1, "kafka_server_socket_server_metrics_failed_authentication_total", "listener", "PLAINTEXT")
 		})
 	}

@@ -63,7 +63,8 @@ func TestTransactionsSurviveCoordinatorFailure(t *testing.T) {
 		must(ctx.Err())
 	}
 	slices.Sort(got)
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		t.Errorf("read %q, want the committed records %q", got, want)
 	}
 }

@@ -82,7 +82,10 @@ func (b *Broker) start() error {
 	}
 	watched := make(chan struct{})
 	b.mu.Lock()
-	b.node, b.tracker, b.stopExpected, b.exitHandled = node, tracker, false, watched
+	b.node = node
+	b.tracker = tracker
+	b.stopExpected = false
+	b.exitHandled = watched
 	b.mu.Unlock()
 	go func() {
 		defer close(watched)
@@ -168,7 +171,9 @@ func (b *Broker) crash(cutDisk func()) {
 // stopWith calls stop with the running node, if there is one, and waits until the node has exited.
 func (b *Broker) stopWith(stop func(node *broker.Node, tracker *connTracker)) {
 	b.mu.Lock()
-	node, tracker, watched := b.node, b.tracker, b.exitHandled
+	node := b.node
+	tracker := b.tracker
+	watched := b.exitHandled
 	b.node, b.stopExpected = nil, true
 	b.mu.Unlock()
 	if node == nil {

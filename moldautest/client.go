@@ -120,14 +120,17 @@ func createTopic(ctx context.Context, cl *kgo.Client, t topic) error {
 		}
 	}
 	create := kmsg.NewCreateTopicsRequestTopic()
-	create.Topic, create.NumPartitions, create.ReplicationFactor = t.name, int32(t.partitions), -1
+	create.Topic = t.name
+	create.NumPartitions = int32(t.partitions)
+	create.ReplicationFactor = -1
 	for key, value := range settings {
 		config := kmsg.NewCreateTopicsRequestTopicConfig()
 		config.Name, config.Value = key, value
 		create.Configs = append(create.Configs, config)
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics, req.TimeoutMillis = append(req.Topics, create), int32(operationTimeout/time.Millisecond)
+	req.Topics = append(req.Topics, create)
+	req.TimeoutMillis = int32(operationTimeout / time.Millisecond)
 	resp, err := req.RequestWith(ctx, cl)
 	if err != nil {
 		return fail(err)
@@ -147,7 +150,9 @@ func (b *Broker) metadataEntry() kmsg.MetadataResponseBroker {
 	self := kmsg.NewMetadataResponseBroker()
 	host, service, _ := net.SplitHostPort(b.Addr()) // The address is always a valid host:port pair.
 	port, _ := strconv.Atoi(service)
-	self.NodeID, self.Host, self.Port = int32(b.id), host, int32(port)
+	self.NodeID = int32(b.id)
+	self.Host = host
+	self.Port = int32(port)
 	return self
 }
 

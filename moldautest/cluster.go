@@ -67,7 +67,8 @@ func StartCluster(t testing.TB, size int, opts ...Option) *Cluster {
 	}
 	c.configure(o)
 	t.Cleanup(c.cleanup)
-	if err := forEachBroker(c.brokers, (*Broker).start); err != nil { // Start the brokers concurrently, because none becomes ready without a majority.
+	err := forEachBroker(c.brokers, (*Broker).start)
+	if err != nil { // Start the brokers concurrently, because none becomes ready without a majority.
 		t.Fatalf("moldautest: %v", err)
 	}
 	c.withClient(func(ctx context.Context, cl *kgo.Client) error {
@@ -178,8 +179,10 @@ func (c *Cluster) Controller() *Broker {
 	c.t.Helper()
 	return c.await("active controller", func(ctx context.Context, cl *kgo.Client) (int32, error) {
 		req := kmsg.NewPtrDescribeQuorumRequest()
-		topic, partition := kmsg.NewDescribeQuorumRequestTopic(), kmsg.NewDescribeQuorumRequestTopicPartition()
-		topic.Topic, topic.Partitions = kafka.ClusterMetadataTopic, append(topic.Partitions, partition)
+		topic := kmsg.NewDescribeQuorumRequestTopic()
+		partition := kmsg.NewDescribeQuorumRequestTopicPartition()
+		topic.Topic = kafka.ClusterMetadataTopic
+		topic.Partitions = append(topic.Partitions, partition)
 		req.Topics = append(req.Topics, topic)
 		resp, err := req.RequestWith(ctx, cl)
 		if err != nil {

@@ -16,7 +16,8 @@ func errorResponse(req kmsg.Request, err *kerr.Error, self kmsg.MetadataResponse
 	}
 	resp := protocol.ErrorResponse(req, err)
 	if metadata, ok := resp.(*kmsg.MetadataResponse); ok {
-		metadata.Brokers, metadata.ControllerID = []kmsg.MetadataResponseBroker{self}, self.NodeID
+		metadata.Brokers = []kmsg.MetadataResponseBroker{self}
+		metadata.ControllerID = self.NodeID
 	}
 	return resp
 }

@@ -24,7 +24,8 @@ func ExampleStart() {
 		t.Fatal(err)
 	}
 	defer cl.Close()
-	if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("one beer")}).FirstErr(); err != nil {
+	err = cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("one beer")}).FirstErr()
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, record := range cl.PollFetches(t.Context()).Records() {

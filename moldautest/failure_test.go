@@ -77,7 +77,8 @@ func TestUnexpectedBrokerExitFailsTheTest(t *testing.T) {
 	if !strings.Contains(r.failure(), "the broker stopped unexpectedly: ") || !strings.Contains(r.failure(), "input/output error") {
 		t.Errorf("the test has failed with %q", r.failure())
 	}
-	if r.mu.Lock(); !strings.Contains(r.log.String(), "level=ERROR") {
+	r.mu.Lock()
+	if !strings.Contains(r.log.String(), "level=ERROR") {
 		t.Errorf("the log has no error: %q", r.log.String())
 	}
 	r.mu.Unlock()
@@ -142,7 +143,8 @@ func TestWantRecordsReportsDifferences(t *testing.T) {
 			r.failed = ""
 			began := time.Now()
 			b.WantRecords("t", c.want...)
-			if took := time.Since(began); !strings.Contains(r.failed, c.text) || (c.text == "") != (r.failed == "") || took < c.at || took > c.at+time.Second {
+			took := time.Since(began)
+			if !strings.Contains(r.failed, c.text) || (c.text == "") != (r.failed == "") || took < c.at || took > c.at+time.Second {
 				t.Errorf("%q: after %v %s", c.want, took, r.failed)
 			}
 		}
@@ -169,7 +171,8 @@ func TestRecordOrderMattersOnlyWithinPartitions(t *testing.T) {
 	}
 	records := []*kgo.Record{record(0, 0, "a"), record(0, 1, "c"), record(1, 0, "b"), record(1, 1, "d")}
 	for want, text := range map[string]string{"a b c d": "", "b d a c": "", "b a d c": "", "c b a d": "partition 0 has its", "a d b c": "partition 1 has its"} {
-		if got, final := describeDifference(strings.Fields(want), records); !final || !strings.HasPrefix(got, text) || text == "" && got != "" {
+		got, final := describeDifference(strings.Fields(want), records)
+		if !final || !strings.HasPrefix(got, text) || text == "" && got != "" {
 			t.Errorf("%s: %q", want, got)
 		}
 	}
@@ -181,7 +184,8 @@ func TestWantRecordsFailsIfItCannotRead(t *testing.T) {
 		r := &recorder{TB: t}
 		b := Start(r, WithVirtualNetwork(), WithTopic("t", 1))
 		b.Stop()
-		if b.WantRecords("t", "never written"); !strings.Contains(r.failure(), "cannot be read") {
+		b.WantRecords("t", "never written")
+		if !strings.Contains(r.failure(), "cannot be read") {
 			t.Errorf("unexpected failure message %q", r.failure())
 		}
 	})
@@ -193,10 +197,12 @@ func TestWantRecordsReportsOpenTransaction(t *testing.T) {
 		r := &recorder{TB: t}
 		b := Start(r, WithVirtualNetwork(), WithTopic("t", 1))
 		cl := b.Client(kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
-		if err := errors.Join(cl.BeginTransaction(), cl.ProduceSync(t.Context(), kgo.StringRecord("a")).FirstErr()); err != nil {
+		err := errors.Join(cl.BeginTransaction(), cl.ProduceSync(t.Context(), kgo.StringRecord("a")).FirstErr())
+		if err != nil {
 			t.Fatal(err)
 		}
-		if b.WantRecords("t", "a"); !strings.Contains(r.failure(), "open transaction") {
+		b.WantRecords("t", "a")
+		if !strings.Contains(r.failure(), "open transaction") {
 			t.Errorf("unexpected failure message %q", r.failure())
 		}
 	})

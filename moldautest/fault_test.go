@@ -70,7 +70,9 @@ func TestDisconnectedRequestIsNotProcessed(t *testing.T) {
 	cl := b.Client(kgo.RequestRetries(0))
 	req := kmsg.NewPtrCreateTopicsRequest()
 	create := kmsg.NewCreateTopicsRequestTopic()
-	create.Topic, create.NumPartitions, create.ReplicationFactor = "t", 1, 1
+	create.Topic = "t"
+	create.NumPartitions = 1
+	create.ReplicationFactor = 1
 	req.Topics = append(req.Topics, create)
 	if _, err := req.RequestWith(t.Context(), cl); err == nil {
 		t.Error("got a response, want a closed connection")
@@ -170,7 +172,8 @@ func rawRequest(t *testing.T, b *moldautest.Broker, req kmsg.Request) kmsg.Respo
 	}
 	defer func() { _ = conn.Close() }()
 	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
-	if _, err := conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("raw")).AppendRequest(nil, req, 1)); err != nil {
+	_, err = conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("raw")).AppendRequest(nil, req, 1))
+	if err != nil {
 		t.Fatal(err)
 	}
 	size := make([]byte, 4)

@@ -96,7 +96,8 @@ func TestTopicsAreCreatedWithTheirConfigs(t *testing.T) {
 	}
 	for _, resource := range configs {
 		for _, c := range resource.Configs {
-			if want := map[string]string{"a": "1000", "b": "2000"}[resource.Name]; c.Key == "retention.ms" && c.MaybeValue() != want {
+			want := map[string]string{"a": "1000", "b": "2000"}[resource.Name]
+			if c.Key == "retention.ms" && c.MaybeValue() != want {
 				t.Errorf("retention.ms of %s is %s, want %s", resource.Name, c.MaybeValue(), want)
 			}
 		}

@@ -107,7 +107,8 @@ func (w *connTracker) Dial(ctx context.Context, network, address string) (net.Co
 	if err != nil {
 		return nil, err
 	}
-	if conn = w.track(conn); conn == nil {
+	conn = w.track(conn)
+	if conn == nil {
 		return nil, errors.New("the test has killed this broker")
 	}
 	return conn, nil

@@ -34,7 +34,8 @@ func retryUntil[Resp kmsg.Response](c groupCluster, req kmsg.Request, format fun
 	var got string
 	for i := range 200 {
 		resp, err := c.cl.SeedBrokers()[i%3].Request(c.t.Context(), req)
-		if got = fmt.Sprint(err); err == nil {
+		got = fmt.Sprint(err)
+		if err == nil {
 			got = format(resp.(Resp))
 		}
 		if strings.Contains(got, text) {
@@ -49,7 +50,8 @@ func TestShareGroupLagIsCollectedFromAllBrokers(t *testing.T) {
 	t.Parallel()
 	withGroupCluster(t, func(c groupCluster) {
 		for _, partition := range []int32{0, 1, 1, 2, 2, 2} {
-			if err := c.cl.ProduceSync(c.t.Context(), &kgo.Record{Topic: "t", Partition: partition}).FirstErr(); err != nil {
+			err := c.cl.ProduceSync(c.t.Context(), &kgo.Record{Topic: "t", Partition: partition}).FirstErr()
+			if err != nil {
 				c.t.Fatal(err)
 			}
 		}

@@ -55,7 +55,8 @@ func TestReplicationIsThrottled(t *testing.T) {
 				time.Sleep(time.Second)
 				began := time.Now()
 				for range 100 {
-					if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 20_000)}).FirstErr(); err != nil {
+					err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 20_000)}).FirstErr()
+					if err != nil {
 						t.Fatal(err)
 					}
 				}

@@ -132,13 +132,15 @@ func TestTransactionWithMaximumStateSizeTimesOut(t *testing.T) {
 				TransactionalID: id, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch,
 				Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{0}}},
 			}).RequestWith(t.Context(), cl)
-			if x.must(err); added.Topics[0].Partitions[0].ErrorCode != 0 {
+			x.must(err)
+			if added.Topics[0].Partitions[0].ErrorCode != 0 {
 				break
 			}
 			open = id
 		}
 		time.Sleep(2 * time.Second)
-		if described, err := kadm.NewClient(cl).DescribeTransactions(t.Context(), open); err != nil || described[open].State != "CompleteAbort" {
+		described, err := kadm.NewClient(cl).DescribeTransactions(t.Context(), open)
+		if err != nil || described[open].State != "CompleteAbort" {
 			t.Errorf("%+v, %v", described, err)
 		}
 	}, moldautest.WithTopic("t", 1), moldautest.WithConfig("message.max.bytes=200", "transaction.state.log.num.partitions=1"))
@@ -165,7 +167,8 @@ func TestTransactionWaitsForMarkersOfPreviousTransaction(t *testing.T) {
 		produces := x.leader.Inject(moldautest.Fault{Delay: time.Nanosecond}, "Produce")
 		x.commit()
 		x.must(x.producer.BeginTransaction())
-		if x.write(x.producer, "next"); produces.Hits() != 1 {
+		x.write(x.producer, "next")
+		if produces.Hits() != 1 {
 			x.t.Errorf("the batch was sent %d times", produces.Hits())
 		}
 		successor := &kmsg.InitProducerIDRequest{TransactionalID: new("x"), TransactionTimeoutMillis: 1000, ProducerID: -1, ProducerEpoch: -1}
@@ -184,7 +187,8 @@ func TestTransactionCommitsAfterTopicDeletion(t *testing.T) {
 		x.must(err)
 		x.commit()
 		time.Sleep(5 * time.Second)
-		if described, err := admin.DescribeTransactions(x.t.Context(), "x"); err != nil || described["x"].State != "CompleteCommit" {
+		described, err := admin.DescribeTransactions(x.t.Context(), "x")
+		if err != nil || described["x"].State != "CompleteCommit" {
 			x.t.Errorf("%+v, %v", described, err)
 		}
 	})
@@ -242,7 +246,8 @@ func TestLateMarkerDoesNotCommitNextTransaction(t *testing.T) {
 		}}}
 		resp, err := late.RequestWith(x.t.Context(), x.client(kgo.ClientID(fmt.Sprintf("broker-%d-txn-marker-sender", x.coordinator.ID()))).Broker(x.leader.ID()))
 		x.must(err)
-		if err := kerr.ErrorForCode(resp.Markers[0].Topics[0].Partitions[0].ErrorCode); !errors.Is(err, kerr.RequestTimedOut) {
+		err = kerr.ErrorForCode(resp.Markers[0].Topics[0].Partitions[0].ErrorCode)
+		if !errors.Is(err, kerr.RequestTimedOut) {
 			x.t.Errorf("the late marker: %v", err)
 		}
 		x.must(x.producer.EndTransaction(x.t.Context(), kgo.TryAbort))

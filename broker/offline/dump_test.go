@@ -64,7 +64,8 @@ func TestDumpDecodesEveryFileType(t *testing.T) {
 	if batches[4].Compression != "gzip" || batches[3].IsControl != true || batches[1].Position != int64(batches[0].Size) {
 		t.Errorf("batches %+v %+v", batches[3], batches[4])
 	}
-	if e := entriesOfType[*IndexEntry](t, w.dump(w.file(0, ".index"), DumpOptions{})); e[0].Position <= 0 || e[0].Offset <= 0 {
+	e := entriesOfType[*IndexEntry](t, w.dump(w.file(0, ".index"), DumpOptions{}))
+	if e[0].Position <= 0 || e[0].Offset <= 0 {
 		t.Errorf("index %+v", e[0])
 	}
 	if e := entriesOfType[*TimeIndexEntry](t, w.dump(w.file(0, ".timeindex"), DumpOptions{})); e[0].Timestamp < 1_000_000 {
@@ -130,7 +131,8 @@ func TestDumpRedactsCredentialsByDefault(t *testing.T) {
 		w.must(err)
 		return string(data) + string(tree)
 	}
-	if s := text(false); strings.Contains(s, "hush") || !strings.Contains(s, Redacted) || !strings.Contains(s, `"name":"PartitionRecord"`) {
+	s := text(false)
+	if strings.Contains(s, "hush") || !strings.Contains(s, Redacted) || !strings.Contains(s, `"name":"PartitionRecord"`) {
 		t.Error(s)
 	}
 	if s := text(true); strings.Count(s, "hush") != 2 {
@@ -159,7 +161,8 @@ func TestMetadataTreeNodeIsFoundByPath(t *testing.T) {
 			t.Errorf("%s is %s, %v; want %s", path, got, err, want)
 		}
 	}
-	if _, err := m.Root.Get("/topics/nothing/id"); err == nil || !strings.Contains(err.Error(), `no "nothing" in /topics/`) {
+	_, err = m.Root.Get("/topics/nothing/id")
+	if err == nil || !strings.Contains(err.Error(), `no "nothing" in /topics/`) {
 		t.Errorf("error %v", err)
 	}
 	if m.Offset != 4 || m.Epoch != 1 {
@@ -170,9 +173,13 @@ func TestMetadataTreeNodeIsFoundByPath(t *testing.T) {
 func TestCoordinatorRecordsAreDecoded(t *testing.T) {
 	t.Parallel()
 	group := kmsg.NewGroupMetadataValue()
-	group.Version, group.ProtocolType, group.Generation = 3, "consumer", 7
+	group.Version = 3
+	group.ProtocolType = "consumer"
+	group.Generation = 7
 	member := kmsg.NewGroupMetadataValueMember()
-	member.MemberID, member.ClientID, member.Subscription = "m", "c", []byte{1, 2}
+	member.MemberID = "m"
+	member.ClientID = "c"
+	member.Subscription = []byte{1, 2}
 	group.Members = append(group.Members, member)
 	key := kmsg.GroupMetadataKey{Version: 2, Group: "g"}
 	d, err := decodeRecord(kafka.ConsumerOffsetsTopic, key.AppendTo(nil), group.AppendTo(nil), false)
@@ -186,7 +193,8 @@ func TestCoordinatorRecordsAreDecoded(t *testing.T) {
 	if err != nil || d.Name != "TransactionLog" || !strings.Contains(string(d.Data), `"transactionTimeoutMs":60000`) {
 		t.Errorf("%+v, %v", d, err)
 	}
-	if d, err = decodeRecord(kafka.ConsumerOffsetsTopic, key.AppendTo(nil), nil, false); err != nil || string(d.Data) != "null" {
+	d, err = decodeRecord(kafka.ConsumerOffsetsTopic, key.AppendTo(nil), nil, false)
+	if err != nil || string(d.Data) != "null" {
 		t.Errorf("tombstone %+v, %v", d, err)
 	}
 	for name, b := range map[string][2][]byte{

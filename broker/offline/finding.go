@@ -116,7 +116,8 @@ func newReporter(partition string, emit func(*Finding) error) *reporter {
 // report emits a finding unless its file has reached maxPerKind or an earlier emit has failed.
 func (r *reporter) report(f *Finding) {
 	key := f.Code + " " + f.File
-	if r.counts[key]++; r.counts[key] > maxPerKind || r.err != nil {
+	r.counts[key]++
+	if r.counts[key] > maxPerKind || r.err != nil {
 		return
 	}
 	f.Partition = r.partition

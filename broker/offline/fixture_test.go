@@ -141,7 +141,10 @@ func (w *fixture) writeEvents() {
 		o := record.NewOptions(0)
 		o.Codec = codec
 		if producer >= 0 {
-			o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = producer, 3, sequence[producer], transactional
+			o.ProducerID = producer
+			o.ProducerEpoch = 3
+			o.BaseSequence = sequence[producer]
+			o.Transactional = transactional
 			sequence[producer] += 3
 		}
 		b := record.NewBuilder(o)

@@ -39,7 +39,9 @@ func redact(r metadata.Record) metadata.Record {
 	switch r := r.(type) {
 	case *metadata.UserScramCredentialRecord:
 		c := *r
-		c.Salt, c.StoredKey, c.ServerKey = nil, nil, nil
+		c.Salt = nil
+		c.StoredKey = nil
+		c.ServerKey = nil
 		return &c
 	case *metadata.ConfigRecord:
 		if r.Value != nil && isSecret(r.ResourceType, r.Name) {

@@ -91,21 +91,44 @@ func TestListReportsDamageAtLogEnd(t *testing.T) {
 		want []string
 	}{
 		{"a torn batch", func(w *fixture) { cut(w, 7) }, 599, []string{"error batch-torn"}},
-		{"a torn batch that is indexed", func(w *fixture) { indexed(w); cut(w, 7) }, 599, []string{"error batch-torn"}},
-		{"an indexed batch with a truncated header", func(w *fixture) { indexed(w); cut(w, 70) }, 599, []string{"error batch-torn"}},
-		{"an indexed batch with only its offset and length left", func(w *fixture) { indexed(w); cut(w, 66) }, 599, []string{"error batch-torn"}},
-		{"a torn batch after a crash", func(w *fixture) { cut(w, 7); w.removeCleanShutdown(); checkpoints(w, 590) }, 599, []string{"warning batch-torn"}},
-		{"a torn batch that was synced", func(w *fixture) { cut(w, 7); w.removeCleanShutdown() }, 599, []string{
+		{"a torn batch that is indexed", func(w *fixture) {
+			indexed(w)
+			cut(w, 7)
+		}, 599, []string{"error batch-torn"}},
+		{"an indexed batch with a truncated header", func(w *fixture) {
+			indexed(w)
+			cut(w, 70)
+		}, 599, []string{"error batch-torn"}},
+		{"an indexed batch with only its offset and length left", func(w *fixture) {
+			indexed(w)
+			cut(w, 66)
+		}, 599, []string{"error batch-torn"}},
+		{"a torn batch after a crash", func(w *fixture) {
+			cut(w, 7)
+			w.removeCleanShutdown()
+			checkpoints(w, 590)
+		}, 599, []string{"warning batch-torn"}},
+		{"a torn batch that was synced", func(w *fixture) {
+			cut(w, 7)
+			w.removeCleanShutdown()
+		}, 599, []string{
 			"warning batch-torn", "error high-watermark-beyond-end", "error recovery-point-beyond-end",
 		}},
-		{"a removed batch that is still in the index", func(w *fixture) { indexed(w); cut(w, 78); checkpoints(w, 599) }, 599, nil},
+		{"a removed batch that is still in the index", func(w *fixture) {
+			indexed(w)
+			cut(w, 78)
+			checkpoints(w, 599)
+		}, 599, nil},
 		{"zeros", func(w *fixture) { w.edit(last(w), func(b []byte) []byte { return append(b, 0, 0, 0) }) }, 600, []string{"error zero-bytes"}},
 		{"zeros after a crash", func(w *fixture) {
 			w.edit(last(w), func(b []byte) []byte { return append(b, 0, 0, 0) })
 			w.removeCleanShutdown()
 		}, 600, []string{"warning zero-bytes"}},
 		{"a flipped bit in the last batch", func(w *fixture) {
-			w.edit(last(w), func(b []byte) []byte { b[len(b)-1] ^= 1; return b })
+			w.edit(last(w), func(b []byte) []byte {
+				b[len(b)-1] ^= 1
+				return b
+			})
 		}, -1, []string{"error batch-crc"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -222,7 +222,8 @@ func (f *partitionDir) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, er
 		if lost && s.next < expectedOffset {
 			s.markLost(s.next, expectedOffset)
 		}
-		if epoch = s.epoch; s.hasChanges() {
+		epoch = s.epoch
+		if s.hasChanges() {
 			r.Segments = append(r.Segments, s.SegmentRepair)
 		}
 	}
@@ -328,7 +329,8 @@ func (s *segmentRepairer) addBatch(b *batch) bool {
 			return false
 		}
 		s.keep(b.position, b.end())
-		if s.next, s.end = b.Offset+1, b.end(); b.Magic == record.Magic {
+		s.next, s.end = b.Offset+1, b.end()
+		if b.Magic == record.Magic {
 			s.advancePast(b.v2(), b.end())
 		}
 		return true
@@ -357,7 +359,9 @@ func (s *segmentRepairer) addBatch(b *batch) bool {
 	case s.lost:
 		s.markLost(s.next, whole.BaseOffset())
 	default: // Either compaction left a gap or the base offset is corrupt. See closeOffsetGap.
-		s.gapBatch, s.expectedOffset, s.piecesBeforeGap = whole.Clone(), s.next, len(s.pieces)
+		s.gapBatch = whole.Clone()
+		s.expectedOffset = s.next
+		s.piecesBeforeGap = len(s.pieces)
 		s.pieces = append(s.pieces, piece{}) // The empty piece keeps this batch from being merged with the previous piece.
 	}
 	s.lost = false

@@ -52,7 +52,9 @@ func (w *fixture) readEvents() (end kafka.Offset, records int) {
 			if err := batch.Check(); err != nil || batch.BaseOffset() != next {
 				w.t.Fatalf("got base offset %d, want %d: %v", batch.BaseOffset(), next, err)
 			}
-			next, b, records = batch.NextOffset(), rest, records+int(batch.Count())
+			next = batch.NextOffset()
+			b = rest
+			records = records + int(batch.Count())
 		}
 	}
 	w.must(m.Close(context.Background(), 43))
@@ -105,7 +107,10 @@ func TestRepairKeepsReadableBatches(t *testing.T) {
 			"cut":     func(b []byte) []byte { return b[:len(b)/2] },
 			"emptied": func([]byte) []byte { return nil },
 			"zeroed":  func(b []byte) []byte { return make([]byte, len(b)) },
-			"a hole":  func(b []byte) []byte { clear(b[1000:3000]); return b },
+			"a hole": func(b []byte) []byte {
+				clear(b[1000:3000])
+				return b
+			},
 			"removed": nil,
 		} {
 			t.Run(fmt.Sprintf("%s %d", name, n), func(t *testing.T) {
@@ -138,14 +143,21 @@ func TestRepairRejectsDataLossOnReplicatedPartition(t *testing.T) {
 	for _, dir := range []string{testDir, testPartitionDir} {
 		w := newFixture(t)
 		change := metadata.NewPartitionChange(2, 0, testTopicID)
-		change.Replicas, change.Directories = []kafka.NodeID{1, 2}, []kafka.UUID{testDirectory, {2}}
+		change.Replicas = []kafka.NodeID{1, 2}
+		change.Directories = []kafka.UUID{testDirectory, {2}}
 		w.edit(testMetadataDir+"/"+segment.FileName(0, segment.LogSuffix), func(b []byte) []byte { return append(b, metadataBatches(5, change)...) })
 		path := w.file(1, segment.LogSuffix)
-		w.edit(path, func(b []byte) []byte { b[1000] ^= 1; return b })
+		w.edit(path, func(b []byte) []byte {
+			b[1000] ^= 1
+			return b
+		})
 		if len(w.repair()) != 1 {
 			t.Fatal("the flipped bit was not corrected")
 		}
-		w.edit(path, func(b []byte) []byte { clear(b[1000:3000]); return b })
+		w.edit(path, func(b []byte) []byte {
+			clear(b[1000:3000])
+			return b
+		})
 		damaged := w.read(path)
 		repairs, err := findRepairs(t.Context(), w.fs, []string{dir})
 		w.must(err)
@@ -176,7 +188,10 @@ func TestRepairOfMetadataLogNeverDropsRecords(t *testing.T) {
 			t.Fatalf("byte %d of %d (byte %d of its batch) was not corrected: %+v", at, len(intact), positionInBatch(intact, at), repairs)
 		}
 	}
-	w.edit(path, func(b []byte) []byte { clear(b[100:400]); return b })
+	w.edit(path, func(b []byte) []byte {
+		clear(b[100:400])
+		return b
+	})
 	damaged := w.read(path)
 	repairs, err := findRepairs(t.Context(), w.fs, []string{testDir})
 	w.must(err)

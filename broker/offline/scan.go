@@ -119,7 +119,9 @@ func scanDir(fsys vfs.FS, path string, report func(*Finding)) (*logDir, error) {
 				report(newFinding(codeUnreadable, filepath.Join(path, name), "%v", err))
 				continue
 			}
-			f.dir, f.tp, f.state = d, tp, state
+			f.dir = d
+			f.tp = tp
+			f.state = state
 			f.readTopicID(fsys, report)
 			d.partitionDirs = append(d.partitionDirs, f)
 		}

@@ -103,7 +103,8 @@ func parseMessage(words []string) (*message, int64, error) {
 func parseField(words []string) (*schemaField, error) {
 	f := &schemaField{name: words[0], tag: -1, null: versions{max: -1}}
 	var kind string
-	if kind, f.array = strings.CutPrefix(words[1], "[]"); kind[0] >= 'a' && kind[0] <= 'z' {
+	kind, f.array = strings.CutPrefix(words[1], "[]")
+	if kind[0] >= 'a' && kind[0] <= 'z' {
 		f.kind = kind
 	}
 	var err error

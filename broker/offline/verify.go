@@ -135,7 +135,9 @@ func (v *verifier) scan(dir string) (*logDir, error) {
 		}
 		if len(f.segments) > 0 || f.partitionMetadata { // A partition directory may have lost all of its segments.
 			d := &logDir{path: filepath.Dir(dir), partitionDirs: []*partitionDir{f}, single: true}
-			f.dir, f.tp, f.state = d, tp, state
+			f.dir = d
+			f.tp = tp
+			f.state = state
 			f.readTopicID(v.fs, v.report)
 			return d, nil
 		}
@@ -194,7 +196,10 @@ func (v *verifier) loadMetadata(ctx context.Context) error {
 				continue
 			}
 			v.checkQuorumState(f)
-			r := newReporter(f.tp.String(), func(f *Finding) error { v.report(f); return nil })
+			r := newReporter(f.tp.String(), func(f *Finding) error {
+				v.report(f)
+				return nil
+			})
 			m := metadataReader{fs: v.fs, partitionDir: f, report: func(f *Finding) {
 				// Other findings are reported later, when the metadata partition is verified like any other.
 				if strings.HasPrefix(f.Code, "metadata-") {

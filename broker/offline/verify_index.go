@@ -77,7 +77,8 @@ func (x *indexCursor) peek(s *segmentCheck) ([]byte, bool) {
 	if zeros && (x.position > 0 || x.window.size > int64(x.width)) {
 		f := newFinding(codeZeros, x.path, "the last %d bytes are zero", x.window.size-x.position).withPosition(x.position)
 		// Apache Kafka does not trim the indexes of the metadata log at shutdown, so zeros are normal there.
-		if x.broken = true; !s.needsRecovery && !s.isMetadata() {
+		x.broken = true
+		if !s.needsRecovery && !s.isMetadata() {
 			s.report(f)
 		}
 		return nil, false

@@ -358,7 +358,9 @@ func (s *segmentCheck) checkRecords(b *batch, v2 record.Batch) {
 	at := func(f *Finding, r *record.Record) *Finding {
 		return f.withPosition(b.position).withOffset(int64(v2.Offset(r)))
 	}
-	last, largest, count := int32(-1), record.NoTimestamp, int64(0)
+	last := int32(-1)
+	largest := record.NoTimestamp
+	count := int64(0)
 	dense := s.policy != policyCompact
 	for r, err := range v2.Records(record.DefaultMaxDecompressed) {
 		switch {

@@ -20,7 +20,9 @@ type producerCheck struct {
 }
 
 func (p *producerCheck) init(c *partitionCheck) {
-	p.c, p.state, p.snapshots = c, producerstate.New(c.tp, nil), c.partitionDir.snapshots
+	p.c = c
+	p.state = producerstate.New(c.tp, nil)
+	p.snapshots = c.partitionDir.snapshots
 }
 
 // compareUpTo compares each snapshot at or below offset with the replayed state. Call it before replaying the batch at

@@ -67,19 +67,34 @@ var damages = []struct {
 	want []string
 }{
 	{"a flipped bit in a value", func(w *fixture) {
-		w.edit(w.file(1, ".log"), func(b []byte) []byte { b[nthBatch(b, 3)+100] ^= 4; return b })
+		w.edit(w.file(1, ".log"), func(b []byte) []byte {
+			b[nthBatch(b, 3)+100] ^= 4
+			return b
+		})
 	}, []string{"error batch-crc"}},
 	{"a batch length beyond the end of the file", func(w *fixture) {
-		w.edit(w.file(1, ".log"), func(b []byte) []byte { b[nthBatch(b, 3)+8] = 0x70; return b })
+		w.edit(w.file(1, ".log"), func(b []byte) []byte {
+			b[nthBatch(b, 3)+8] = 0x70
+			return b
+		})
 	}, []string{"error batch-torn", "error records-unreadable"}},
 	{"an impossible length", func(w *fixture) {
-		w.edit(w.file(1, ".log"), func(b []byte) []byte { b[nthBatch(b, 3)+8] = 0xff; return b })
+		w.edit(w.file(1, ".log"), func(b []byte) []byte {
+			b[nthBatch(b, 3)+8] = 0xff
+			return b
+		})
 	}, []string{"error batch-framing", "error records-unreadable"}},
 	{"an invalid magic byte", func(w *fixture) {
-		w.edit(w.file(1, ".log"), func(b []byte) []byte { b[nthBatch(b, 3)+16] = 9; return b })
+		w.edit(w.file(1, ".log"), func(b []byte) []byte {
+			b[nthBatch(b, 3)+16] = 9
+			return b
+		})
 	}, []string{"error batch-framing", "error records-unreadable"}},
 	{"a hole of zeros", func(w *fixture) {
-		w.edit(w.file(1, ".log"), func(b []byte) []byte { clear(b[nthBatch(b, 3) : nthBatch(b, 5)+20]); return b })
+		w.edit(w.file(1, ".log"), func(b []byte) []byte {
+			clear(b[nthBatch(b, 3) : nthBatch(b, 5)+20])
+			return b
+		})
 	}, []string{"error batch-framing", "error records-unreadable"}},
 	{"zeros at the end of a segment", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte { return append(b, make([]byte, 100)...) })
@@ -155,10 +170,16 @@ var damages = []struct {
 		w.write(testPartitionDir+"/00000000000000099999.index", []byte("12345678"))
 	}, []string{"warning index-without-log"}},
 	{"a wrong position in an index entry", func(w *fixture) {
-		w.edit(w.file(1, ".index"), func(b []byte) []byte { b[15]++; return b })
+		w.edit(w.file(1, ".index"), func(b []byte) []byte {
+			b[15]++
+			return b
+		})
 	}, []string{"error index-position"}},
 	{"a wrong offset in an index entry", func(w *fixture) {
-		w.edit(w.file(1, ".index"), func(b []byte) []byte { b[11]--; return b })
+		w.edit(w.file(1, ".index"), func(b []byte) []byte {
+			b[11]--
+			return b
+		})
 	}, []string{"error index-offset"}},
 	{"index entries out of order", func(w *fixture) {
 		w.edit(w.file(1, ".index"), func(b []byte) []byte { return slices.Concat(b[:8], b[16:24], b[8:16], b[24:]) })
@@ -173,10 +194,16 @@ var damages = []struct {
 		w.edit(w.file(1, ".index"), func(b []byte) []byte { return append(b, make([]byte, 800)...) })
 	}, []string{"warning zero-bytes"}},
 	{"a wrong timestamp in the time index", func(w *fixture) {
-		w.edit(w.file(1, ".timeindex"), func(b []byte) []byte { b[19]++; return b })
+		w.edit(w.file(1, ".timeindex"), func(b []byte) []byte {
+			b[19]++
+			return b
+		})
 	}, []string{"error timeindex-mismatch"}},
 	{"time index entries out of order", func(w *fixture) {
-		w.edit(w.file(1, ".timeindex"), func(b []byte) []byte { b[12] = 0x80; return b })
+		w.edit(w.file(1, ".timeindex"), func(b []byte) []byte {
+			b[12] = 0x80
+			return b
+		})
 	}, []string{"error index-order"}},
 	{"a missing transaction index", func(w *fixture) {
 		w.must(w.fs.Remove(w.file(0, ".txnindex")))
@@ -190,7 +217,10 @@ var damages = []struct {
 		})
 	}, []string{"warning txnindex-extra-entry"}},
 	{"a transaction index of another version", func(w *fixture) {
-		w.edit(w.file(0, ".txnindex"), func(b []byte) []byte { b[1] = 7; return b })
+		w.edit(w.file(0, ".txnindex"), func(b []byte) []byte {
+			b[1] = 7
+			return b
+		})
 	}, []string{"error txnindex-format"}},
 	{"a torn producer snapshot", func(w *fixture) {
 		w.edit(w.file(1, ".snapshot"), func(b []byte) []byte { return b[:len(b)-5] })

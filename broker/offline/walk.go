@@ -187,9 +187,13 @@ const (
 
 // checksum computes the checksum of a batch, and sets b.data if the batch is at most maxBatchBytes long.
 func (w *walker) checksum(b *batch) error {
-	table, at, from := castagnoli, crcAtV2, crcFromV2
+	table := castagnoli
+	at := crcAtV2
+	from := crcFromV2
 	if b.Magic != record.Magic {
-		table, at, from = crc32.IEEETable, crcAtOld, crcFromOld
+		table = crc32.IEEETable
+		at = crcAtOld
+		from = crcFromOld
 	}
 	b.stored = binary.BigEndian.Uint32(b.header[at:])
 	if b.Size <= maxBatchBytes {
@@ -251,7 +255,8 @@ func (w *walker) search(ctx context.Context) (position int64, ok bool, err error
 		i := 0
 		for ; i+record.HeaderSize <= len(piece); i++ {
 			if size := w.plausibleBatchSize(piece[i:], w.size-at-int64(i)); size > 0 {
-				if budget -= int64(size); budget < 0 {
+				budget -= int64(size)
+				if budget < 0 {
 					return 0, false, nil
 				}
 				b := batch{Peeked: record.Peeked{Size: size, Magic: record.Magic}, position: at + int64(i), header: append([]byte(nil), piece[i:i+record.HeaderSize]...)}

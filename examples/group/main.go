@@ -43,7 +43,8 @@ func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 			fmt.Fprintf(out, "gained %s\n", list(gained))
 		}),
 		kgo.OnPartitionsRevoked(func(ctx context.Context, cl *kgo.Client, lost map[string][]int32) {
-			if err := cl.CommitMarkedOffsets(ctx); err != nil { // The next owner of the partitions continues from these offsets.
+			err := cl.CommitMarkedOffsets(ctx)
+			if err != nil { // The next owner of the partitions continues from these offsets.
 				fmt.Fprintf(out, "commit: %v\n", err)
 			}
 			fmt.Fprintf(out, "gave up %s\n", list(lost))

@@ -66,7 +66,10 @@ func TestMembersShareAndTakeOverPartitions(t *testing.T) {
 					t.Error(err)
 				}
 			}()
-			return func() { cancel(); <-done }
+			return func() {
+				cancel()
+				<-done
+			}
 		}
 		var first, second output
 		stopFirst := start(&first)

@@ -45,7 +45,8 @@ func TestEveryPaymentCountsOnce(t *testing.T) {
 	// The producer is idempotent by default, so a retried record is written only once.
 	cl := b.Client(kgo.DefaultProduceTopic("payments"))
 	for i, want := range []string{"1 payments: map[anna:10]", "2 payments: map[anna:20]", "3 payments: map[anna:30]", "4 payments: map[anna:40]"} {
-		if err := cl.ProduceSync(t.Context(), kgo.StringRecord(`{"account":"anna","amount":10}`)).FirstErr(); err != nil {
+		err := cl.ProduceSync(t.Context(), kgo.StringRecord(`{"account":"anna","amount":10}`)).FirstErr()
+		if err != nil {
 			t.Fatal(err)
 		}
 		if i == 1 {
@@ -57,7 +58,8 @@ func TestEveryPaymentCountsOnce(t *testing.T) {
 	if err := cl.ProduceSync(t.Context(), kgo.StringRecord("nonsense")).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	if err := run(t.Context(), b.Addr(), file, io.Discard); err == nil || !strings.Contains(err.Error(), "payment at offset 4") {
+	err := run(t.Context(), b.Addr(), file, io.Discard)
+	if err == nil || !strings.Contains(err.Error(), "payment at offset 4") {
 		t.Errorf("got %v, want an error for the invalid payment", err)
 	}
 }

@@ -23,7 +23,8 @@ func runMailer(t *testing.T, b *moldautest.Broker, count int, send func(to strin
 		if err := send(to); err != nil {
 			return err
 		}
-		if sent = append(sent, to); len(sent) == count {
+		sent = append(sent, to)
+		if len(sent) == count {
 			cancel()
 		}
 		return nil
@@ -61,7 +62,8 @@ func TestMailerSurvivesBrokerOutage(t *testing.T) {
 		b.Produce("signups", "anna")
 		var mailer sync.WaitGroup
 		mailer.Go(func() {
-			if sent, err := runMailer(t, b, 2, alwaysSucceed); err != nil || !slices.Equal(sent, []string{"anna", "bedřich"}) {
+			sent, err := runMailer(t, b, 2, alwaysSucceed)
+			if err != nil || !slices.Equal(sent, []string{"anna", "bedřich"}) {
 				t.Errorf("mails went to %v, %v", sent, err)
 			}
 		})

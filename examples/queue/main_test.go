@@ -25,7 +25,8 @@ func TestReleasedJobIsRedeliveredToNextMember(t *testing.T) {
 			var out strings.Builder
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			err := run(ctx, &out, kgo.SeedBrokers(b.Addr()), kgo.Dialer(b.DialContext))
-			if cancel(); err != nil || out.String() != want {
+			cancel()
+			if err != nil || out.String() != want {
 				t.Errorf("error: %v; got output\n%swant\n%s", err, &out, want)
 			}
 		}

@@ -52,7 +52,8 @@ func (a *adoption) run(ctx context.Context, cfg broker.Config, dryRun bool) erro
 	if err := a.printPlan(found); err != nil || dryRun {
 		return err
 	}
-	if err := a.confirm.Ask(ctx, "Import %s into a new cluster on node %d?", human.Count(len(found.Topics), "topic"), found.NodeID); err != nil {
+	err = a.confirm.Ask(ctx, "Import %s into a new cluster on node %d?", human.Count(len(found.Topics), "topic"), found.NodeID)
+	if err != nil {
 		return err
 	}
 	if err := found.Apply(); err != nil {

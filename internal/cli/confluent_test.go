@@ -60,10 +60,12 @@ func TestConfluentWireFormat(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		id, value := registered.ID, append(schema.AppendID(nil, registered.ID), payload...)
+		id := registered.ID
+		value := append(schema.AppendID(nil, registered.ID), payload...)
 		produced := func(via string, response any) {
 			origins = append(origins, fmt.Sprintf("%s by %s, with the response %s", g.Schema, via, response))
-			values, documents = append(values, hex.EncodeToString(value)), append(documents, string(g.Document))
+			values = append(values, hex.EncodeToString(value))
+			documents = append(documents, string(g.Document))
 		}
 		produced("Confluent", callHTTP(t, "POST", records,
 			fmt.Sprintf(`{"value":{"type":"BINARY","data":%q}}`, base64.StdEncoding.EncodeToString(value))))
@@ -96,7 +98,8 @@ func TestConfluentWireFormat(t *testing.T) {
 	}
 	for i, origin := range origins {
 		var value []byte
-		if unmarshal(t, []byte(raw[i]), &value); hex.EncodeToString(value) != values[i] {
+		unmarshal(t, []byte(raw[i]), &value)
+		if hex.EncodeToString(value) != values[i] {
 			t.Errorf("%s: wrote %x, want %s", origin, value, values[i])
 		}
 		if decoded[i] != documents[i] || printed[i] != documents[i] {

@@ -42,7 +42,8 @@ again to restart the cluster. A node whose data was deleted rejoins the cluster 
 			if l.count < 1 || l.count > maxLocalNodes {
 				return cmdline.Usagef("--nodes %d: want 1 to %d", l.count, maxLocalNodes)
 			}
-			l.countSet, l.portSet = cmd.Flags().Changed("nodes"), cmd.Flags().Changed("port")
+			l.countSet = cmd.Flags().Changed("nodes")
+			l.portSet = cmd.Flags().Changed("port")
 			return l.run(cmd.Context())
 		},
 	}
@@ -161,7 +162,8 @@ func (l *localCluster) loadNodes() error {
 		if len(b.AdvertisedListeners) == 0 {
 			return fmt.Errorf("%s is not the configuration of a broker", n.configFile())
 		}
-		n.kafkaAddr, n.httpAddr = fmt.Sprintf("%s:%d", b.AdvertisedListeners[0].Host, b.AdvertisedListeners[0].Port), b.HTTPListener
+		n.kafkaAddr = fmt.Sprintf("%s:%d", b.AdvertisedListeners[0].Host, b.AdvertisedListeners[0].Port)
+		n.httpAddr = b.HTTPListener
 		n.dataDir = b.MetadataDir
 		l.nodes = append(l.nodes, n)
 	}
@@ -181,7 +183,8 @@ func (l *localCluster) create(ctx context.Context) error {
 			if l.portSet && id == 1 {
 				return fmt.Errorf("one of the ports %d, %d and %d is in use: choose another port with --port, or omit the flag", port, port+1, port-defaultPort+defaultHTTPPort)
 			}
-			if port += localPortStep; port > 1<<16-localPortStep {
+			port += localPortStep
+			if port > 1<<16-localPortStep {
 				return errors.New("there are not enough free ports")
 			}
 		}
@@ -202,7 +205,8 @@ func (l *localCluster) create(ctx context.Context) error {
 	if err := os.MkdirAll(l.dir, 0o750); err != nil {
 		return err
 	}
-	if err := os.WriteFile(l.clientFile(), []byte("bootstrap.servers="+strings.Join(addresses, ",")+"\n"), 0o600); err != nil {
+	err := os.WriteFile(l.clientFile(), []byte("bootstrap.servers="+strings.Join(addresses, ",")+"\n"), 0o600)
+	if err != nil {
 		return err
 	}
 	clusterID := kafka.NewUUID().String()
@@ -319,7 +323,9 @@ func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	// Do not use CommandContext, which would kill the node. The node is stopped cleanly with SIGTERM.
 	cmd := exec.Command(program, append([]string{"start", n.configFile()}, flags...)...) //nolint:noctx // The node must stop cleanly.
 	cmd.Args[0] = os.Args[0]
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, childProcAttr()
+	cmd.Stdout = log
+	cmd.Stderr = log
+	cmd.SysProcAttr = childProcAttr()
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { // Remove the variables that would change the node's configuration.
 		return strings.HasPrefix(v, "KAFKA_") || strings.HasPrefix(v, "CLUSTER_ID=") || strings.HasPrefix(v, "NOTIFY_SOCKET=")
 	})

@@ -34,7 +34,8 @@ func TestLogFormatAndLevel(t *testing.T) {
 			continue
 		}
 		logger.Warn("disk", "took", 5*time.Millisecond)
-		if got := out.String(); !strings.Contains(got, test.want) || (test.want == "") != (got == "") || level.Level() != test.level {
+		got := out.String()
+		if !strings.Contains(got, test.want) || (test.want == "") != (got == "") || level.Level() != test.level {
 			t.Errorf("%s: %q at %v", name, got, level)
 		}
 	}

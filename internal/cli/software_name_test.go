@@ -24,7 +24,8 @@ func TestCommandsSendClientSoftwareName(t *testing.T) {
 		}}, "ApiVersions")
 	}
 	named, nameless := countRequests(true), countRequests(false)
-	if code := cli.Main([]string{"topics", "list", "-b", b.Addr()}, strings.NewReader(""), io.Discard, io.Discard); code != 0 {
+	code := cli.Main([]string{"topics", "list", "-b", b.Addr()}, strings.NewReader(""), io.Discard, io.Discard)
+	if code != 0 {
 		t.Fatalf("exit code %d", code)
 	}
 	if named.Hits() == 0 || nameless.Hits() > 0 {

@@ -98,7 +98,8 @@ func ListGroups(ctx context.Context, cl *kgo.Client) (map[string]*Group, error) 
 // DescribeGroups fills in the state and the members of groups whose name and type are set. It leaves a group unchanged
 // if the group no longer exists or has an unknown type. The returned error joins the errors of all groups.
 func DescribeGroups(ctx context.Context, cl *kgo.Client, groups ...*Group) error {
-	d, byType := groupDescriber{cl: cl, admin: kadm.NewClient(cl), groups: map[string]*Group{}}, map[string][]string{}
+	d := groupDescriber{cl: cl, admin: kadm.NewClient(cl), groups: map[string]*Group{}}
+	byType := map[string][]string{}
 	for _, g := range groups {
 		d.groups[g.Group], byType[g.Type] = g, append(byType[g.Type], g.Group)
 	}
@@ -144,7 +145,9 @@ func (d *groupDescriber) describeClassic(ctx context.Context, names []string) er
 	var large []*Group
 	for name, result := range described {
 		g := d.groupToFill(name, result.Coordinator.NodeID, result.Err)
-		g.State, g.ProtocolType, g.Assignor = result.State, result.ProtocolType, result.Protocol
+		g.State = result.State
+		g.ProtocolType = result.ProtocolType
+		g.Assignor = result.Protocol
 		for _, m := range result.Members {
 			assigned := Assignment{}
 			if a, ok := m.Assigned.AsConsumer(); ok {
@@ -213,7 +216,10 @@ func (d *groupDescriber) describeConsumer(ctx context.Context, names []string) (
 		}
 		for _, result := range shard.Resp.(*kmsg.ConsumerGroupDescribeResponse).Groups {
 			g := d.groupToFill(result.Group, shard.Meta.NodeID, kerr.ErrorForCode(result.ErrorCode))
-			g.State, g.Assignor, g.GroupEpoch, g.AssignmentEpoch = result.State, result.AssignorName, result.Epoch, result.AssignmentEpoch
+			g.State = result.State
+			g.Assignor = result.AssignorName
+			g.GroupEpoch = result.Epoch
+			g.AssignmentEpoch = result.AssignmentEpoch
 			for _, m := range result.Members {
 				g.Members = append(g.Members, Member{
 					MemberID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost, MemberEpoch: m.MemberEpoch,
@@ -232,7 +238,10 @@ func (d *groupDescriber) describeShare(ctx context.Context, names []string) (err
 		}
 		for _, result := range shard.Resp.(*kmsg.ShareGroupDescribeResponse).Groups {
 			g := d.groupToFill(result.GroupID, shard.Meta.NodeID, kerr.ErrorForCode(result.ErrorCode))
-			g.State, g.Assignor, g.GroupEpoch, g.AssignmentEpoch = result.GroupState, result.Assignor, result.GroupEpoch, result.AssignmentEpoch
+			g.State = result.GroupState
+			g.Assignor = result.Assignor
+			g.GroupEpoch = result.GroupEpoch
+			g.AssignmentEpoch = result.AssignmentEpoch
 			for _, m := range result.Members {
 				assigned := Assignment{}
 				for _, t := range m.Assignment.TopicPartitions {

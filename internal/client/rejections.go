@@ -63,7 +63,8 @@ func (r *Rejections) Message(record *kgo.Record, topicID [16]byte, err error) st
 // recordResponse stores the error messages of a Produce response. frame is the response without its size prefix.
 func (r *Rejections) recordResponse(frame []byte, version int16) {
 	resp, header := kmsg.ProduceResponse{Version: version}, kbin.Reader{Src: frame}
-	if header.Int32(); resp.IsFlexible() {
+	header.Int32()
+	if resp.IsFlexible() {
 		kmsg.SkipTags(&header)
 	}
 	if resp.ReadFrom(header.Src) != nil {

@@ -46,7 +46,8 @@ func TestTextAndCompatibilityMatchApacheAvro(t *testing.T) {
 		theirs, differing := strings.SplitAfter(string(out), "\n"), 0
 		for i := range pairs {
 			if ours[i] != theirs[i] {
-				if differing++; differing <= 5 {
+				differing++
+				if differing <= 5 {
 					t.Errorf("\n%sours:   %stheirs: %s", pairs[i], ours[i], theirs[i])
 				}
 			}
@@ -133,7 +134,8 @@ func (g *avroGenerator) named(r *rand.Rand, kind string, depth int, space string
 					g.pick(r, "", "", "", fmt.Sprintf(`"aliases": ["old", "%c%d"]`, names[1], i))))
 			}
 		}
-		kind, body = g.pick(r, kind, kind, kind, "error"), `"fields": [`+strings.Join(fields, ", ")+"]"
+		kind = g.pick(r, kind, kind, kind, "error")
+		body = `"fields": [` + strings.Join(fields, ", ") + "]"
 	}
 	return g.object(r, `"type": "`+kind+`"`, `"name": "`+name+`"`, namespace, aliases, body)
 }

@@ -124,7 +124,8 @@ func (p *avroParser) lookupType(name, namespace string) *AvroType {
 	if isAvroPrimitive(name) {
 		return &AvroType{Kind: name}
 	}
-	if t := cmp.Or(p.byName[newAvroName(name, namespace)], p.byName[newAvroName(name, "")]); t != nil && (t.complete || p.lax) {
+	t := cmp.Or(p.byName[newAvroName(name, namespace)], p.byName[newAvroName(name, "")])
+	if t != nil && (t.complete || p.lax) {
 		return t // Since Apache Avro 1.12, a type without a namespace is not found from within its own definition.
 	}
 	return p.declare(newAvroName(name, namespace))
@@ -176,7 +177,9 @@ func (p *avroParser) parseNamed(n *node, kind, namespace string, body func(*Avro
 		}
 		return nil, fmt.Errorf("%s is defined twice: define it once and refer to it by name elsewhere", t)
 	}
-	t.Kind, t.definition, t.imported = kind, n, p.importing
+	t.Kind = kind
+	t.definition = n
+	t.imported = p.importing
 	aliases, err := avroAliases(n)
 	if err != nil {
 		return nil, err

@@ -71,7 +71,8 @@ func (c *comparison) compareAvroUnion(reader, writer *AvroType, path string) (fo
 	c.spend(len(reader.Parts))
 	for _, branch := range reader.Parts {
 		if branch.canReadKind(writer) && c.namesMatch(branch, writer) {
-			if found = c.compareAvro(branch, writer, path); len(found) == 0 {
+			found = c.compareAvro(branch, writer, path)
+			if len(found) == 0 {
 				return nil
 			}
 		}

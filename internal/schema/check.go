@@ -95,7 +95,8 @@ func (b *budget) spend(steps int) bool {
 // enter increases the recursion depth, deducts steps, and reports whether the traversal may continue. The caller must
 // call leave afterwards, whatever the result.
 func (b *budget) enter(steps int) bool {
-	if b.depth++; b.depth > maxRecursion {
+	b.depth++
+	if b.depth > maxRecursion {
 		steps = maxSteps + 1
 	}
 	return b.spend(steps)

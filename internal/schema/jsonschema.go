@@ -31,7 +31,9 @@ func (s *jsonSchema) print(style style) string {
 func javaDecimal(literal string) string {
 	mantissa, exponent := splitExponent(literal)
 	whole, fraction, _ := strings.Cut(mantissa, ".")
-	digits, scale, sign := cmp.Or(strings.TrimLeft(whole+fraction, "-0"), "0"), len(fraction)-exponent, ""
+	digits := cmp.Or(strings.TrimLeft(whole+fraction, "-0"), "0")
+	scale := len(fraction) - exponent
+	sign := ""
 	if whole[0] == '-' && digits != "0" {
 		sign = "-"
 	}
@@ -180,7 +182,8 @@ func (l *jsonLinker) link(n *node) error {
 	if document == nil {
 		return fmt.Errorf("the $ref %.200q at %s is not among the references, and the registry does not fetch URLs: register that schema and add it as a reference", ref, n.path())
 	}
-	if n.target = cmp.Or(resolvePointer(document, fragment), l.known[l.base[document].String()+"#"+fragment]); !n.target.is(object | boolean) {
+	n.target = cmp.Or(resolvePointer(document, fragment), l.known[l.base[document].String()+"#"+fragment])
+	if !n.target.is(object | boolean) {
 		return fmt.Errorf("the $ref %.200q at %s does not point to a schema", ref, n.path())
 	}
 	return l.walk(n.target, l.base[document])

@@ -56,7 +56,8 @@ func (c jsonComparison) parts(f facet) (parts []facet) {
 		return parts
 	}
 	if s.target != nil {
-		if parts = append(parts, facet{schema: s.target}); c.ignoreRefSiblings {
+		parts = append(parts, facet{schema: s.target})
+		if c.ignoreRefSiblings {
 			return parts
 		}
 	}
@@ -219,7 +220,9 @@ func (c jsonComparison) compareLeaves(reader, writer facet) []Difference {
 
 func (c jsonComparison) compareBounds(reader, writer *node, keywords ...string) (found []Difference) {
 	for _, k := range keywords {
-		r, w, change := reader.get(k), writer.get(k), ""
+		r := reader.get(k)
+		w := writer.get(k)
+		change := ""
 		switch lower := strings.Contains(strings.ToLower(k), "min"); {
 		case r == nil || r.isFalse() || w != nil && r.text == w.text:
 		case w == nil || w.isFalse():
@@ -289,7 +292,8 @@ func (c jsonComparison) compareItems(reader, writer *node) []Difference {
 
 func (c jsonComparison) compareRequired(reader, writer *node) (found []Difference) {
 	for _, name := range c.missing(writer.get("required").strings(), reader.get("required").strings()) {
-		if property := reader.get("properties").get(name); property.get("default") == nil && len(found) < maxDifferences {
+		property := reader.get("properties").get(name)
+		if property.get("default") == nil && len(found) < maxDifferences {
 			found = mergeDifferences(found, newDifference("REQUIRED_ATTRIBUTE_ADDED", cmp.Or(property, reader).path(), "make it optional, or give it a default",
 				"requires %.80q in the reader but not in the writer", name))
 		}

@@ -196,7 +196,9 @@ func (v *validation) checkChildren(s, n *node, before []*node) (evaluated []*nod
 	first, others := itemSchemas(s)
 	unevaluated := s.get("unevaluatedItems")
 	if n.is(object) {
-		first, others, unevaluated = nil, s.get("additionalProperties"), s.get("unevaluatedProperties")
+		first = nil
+		others = s.get("additionalProperties")
+		unevaluated = s.get("unevaluatedProperties")
 	}
 	for i, item := range n.items {
 		var schemas []*node

@@ -50,7 +50,8 @@ func TestValidateMatchesJSONSchemaLibrary(t *testing.T) {
 		ours, theirs := parse(t, JSON, text), compiler.MustCompile("s.json")
 		for range 20 {
 			document := generateDocument(r)
-			if got, want := ours.Validate([]byte(document)), theirs.Validate(decode(document)); (got == nil) != (want == nil) {
+			got, want := ours.Validate([]byte(document)), theirs.Validate(decode(document))
+			if (got == nil) != (want == nil) {
 				t.Fatalf("document %s, schema %s: got %v, want %v", document, text, got, want)
 			}
 		}

@@ -143,7 +143,8 @@ func parseProtobuf(source Source) (_ *protoSchema, err error) {
 
 // decompile converts a serialized FileDescriptorProto to the text of a .proto file.
 func (l *protoLinker) decompile(descriptor []byte) (string, error) {
-	file, withOptions := new(descriptorpb.FileDescriptorProto), new(descriptorpb.FileDescriptorProto)
+	file := new(descriptorpb.FileDescriptorProto)
+	withOptions := new(descriptorpb.FileDescriptorProto)
 	decoder := proto.UnmarshalOptions{RecursionLimit: maxProtoDepth, DiscardUnknown: true}
 	if err := decoder.Unmarshal(descriptor, file); err != nil {
 		return "", fmt.Errorf("the schema is neither the text of a .proto file nor a file descriptor in Base64: %w", err)
@@ -241,8 +242,10 @@ func renameMapEntries(m *descriptorpb.DescriptorProto) {
 	}
 	for _, f := range m.Field {
 		start := strings.LastIndexByte(f.GetTypeName(), '.') + 1
-		if name, standard := f.GetTypeName()[start:], jsonName("_"+f.GetName())+"Entry"; entries[name] != nil && strings.EqualFold(name, standard) {
-			entries[name].Name, f.TypeName = &standard, new(f.GetTypeName()[:start]+standard)
+		name, standard := f.GetTypeName()[start:], jsonName("_"+f.GetName())+"Entry"
+		if entries[name] != nil && strings.EqualFold(name, standard) {
+			entries[name].Name = &standard
+			f.TypeName = new(f.GetTypeName()[:start] + standard)
 		}
 	}
 }
@@ -328,7 +331,8 @@ func (l *protoLinker) load(name string) (file linker.File, err error) {
 	}
 	l.files[name] = nil
 	_, known, _ := strings.Cut(wellKnown, "\n-- "+name+"\n")
-	if known, _, _ = strings.Cut(known, "\n-- "); known != "" {
+	known, _, _ = strings.Cut(known, "\n-- ")
+	if known != "" {
 		known = `syntax = "proto3";` + known
 	} else if l.lax && l.texts[name] == "" && len(l.files)*len(l.texts) < maxMisnamed {
 		// Other registries accept a reference whose name differs from the name in the import statement.

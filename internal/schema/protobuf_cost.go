@@ -51,7 +51,8 @@ var errLinkCost = fmt.Errorf("%w: linking it takes more than %d steps: import fe
 	ErrTooLarge, maxLinkSteps)
 
 func (c *linkCost) spend(steps int64) error {
-	if c.steps += steps; c.steps > maxLinkSteps {
+	c.steps += steps
+	if c.steps > maxLinkSteps {
 		return errLinkCost
 	}
 	return nil
@@ -83,7 +84,8 @@ func (c *linkCost) prepareText(text string) (string, error) {
 		}
 		column += len(passed)
 		prepared.WriteString(passed)
-		if c.columns += int64(column); c.columns > maxColumns && (token == ';' || token == ',' || token == '/') {
+		c.columns += int64(column)
+		if c.columns > maxColumns && (token == ';' || token == ',' || token == '/') {
 			prepared.WriteByte('\n')
 			column = 0
 		}

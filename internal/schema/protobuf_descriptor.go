@@ -108,7 +108,8 @@ func (d descriptorReader) field(f *descriptorpb.FieldDescriptorProto) *element {
 	field := newElement("field", f.GetName(), f.Options)
 	field.number = int64(f.GetNumber())
 	field.types = []string{cmp.Or(f.GetTypeName(), protoreflect.Kind(f.GetType()).String())}
-	if label := protoreflect.Cardinality(f.GetLabel()); label == protoreflect.Repeated || d == "proto2" || f.GetProto3Optional() {
+	label := protoreflect.Cardinality(f.GetLabel())
+	if label == protoreflect.Repeated || d == "proto2" || f.GetProto3Optional() {
 		field.label = label.String()
 	}
 	if f.DefaultValue != nil {

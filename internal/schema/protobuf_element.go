@@ -72,7 +72,8 @@ type astReader struct {
 
 func fileFromAST(tree *ast.FileNode) (*element, error) {
 	r, file := astReader{file: tree}, &element{keyword: "file"}
-	if r.read(file, tree, 0); r.tooDeep {
+	r.read(file, tree, 0)
+	if r.tooDeep {
 		return nil, fmt.Errorf("messages or options are nested more than %d levels deep", maxProtoDepth)
 	}
 	return file, nil
@@ -80,7 +81,8 @@ func fileFromAST(tree *ast.FileNode) (*element, error) {
 
 // read adds the declarations in the syntax node n to the element e.
 func (r *astReader) read(e *element, n ast.CompositeNode, depth int) {
-	if r.tooDeep = r.tooDeep || depth > maxProtoDepth; r.tooDeep {
+	r.tooDeep = r.tooDeep || depth > maxProtoDepth
+	if r.tooDeep {
 		return
 	}
 	for _, n := range n.Children() {
@@ -165,7 +167,8 @@ func declaration(n ast.Node) *element {
 }
 
 func (r *astReader) value(n ast.Node, depth int) *node {
-	if r.tooDeep = r.tooDeep || depth > maxProtoDepth; r.tooDeep {
+	r.tooDeep = r.tooDeep || depth > maxProtoDepth
+	if r.tooDeep {
 		return newLiteral("")
 	}
 	value := newLiteral("")

@@ -32,7 +32,8 @@ func (s protoNormalizer) normalize(e *element, scope string) *element {
 	case "extend":
 		n.name = "." + s.resolve(scope, e.name)
 	case "rpc":
-		m, stream := s.find(qualify(scope, e.name)).(protoreflect.MethodDescriptor), map[bool]string{true: "stream"}
+		m := s.find(qualify(scope, e.name)).(protoreflect.MethodDescriptor)
+		stream := map[bool]string{true: "stream"}
 		n.types = []string{joinWords(stream[m.IsStreamingClient()], "."+string(m.Input().FullName())), joinWords(stream[m.IsStreamingServer()], "."+string(m.Output().FullName()))}
 	case "field":
 		if f, ok := s.find(qualify(scope, e.name)).(protoreflect.FieldDescriptor); ok && f.IsMap() {
@@ -43,7 +44,8 @@ func (s protoNormalizer) normalize(e *element, scope string) *element {
 	}
 	extends := map[string]*element{}
 	for _, child := range e.children {
-		switch child = s.normalize(child, scope); {
+		child = s.normalize(child, scope)
+		switch {
 		case child == nil:
 		case len(child.spans) > 0:
 			for _, one := range child.spans {

@@ -63,7 +63,8 @@ func (p protoPrinter) declaration(e *element) string {
 		}
 		return joinWords(head, strings.Join(spans, ", "), p.optionList(e)) + ";"
 	case "rpc":
-		if head += " (" + e.types[0] + ") returns (" + e.types[1] + ")"; len(e.options) > 0 {
+		head += " (" + e.types[0] + ") returns (" + e.types[1] + ")"
+		if len(e.options) > 0 {
 			head = block(head, optionLines(e))
 		}
 		return head + ";"

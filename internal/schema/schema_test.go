@@ -86,7 +86,9 @@ func TestCheckDetectsChangeInImport(t *testing.T) {
 		Protobuf: {`import "I"; message M {optional I i=1;}`, "message I {optional bool a=1;}", "message I {optional string a=1;}"},
 		JSON:     {`{"$id":"http://example.com/a/m","items":{"$ref":"I#/$defs/a"}}`, `{"$defs":{"a":{"type":"null"}}}`, `{"$defs":{"a":{"type":"string"}}}`},
 	} {
-		if a, b := parse(t, typ, c[0], Import{"I", c[1]}), parse(t, typ, c[0], Import{"I", c[2]}); len(Check(a, b, "")) != 1 || Check(a, a, "") != nil {
+		a := parse(t, typ, c[0], Import{"I", c[1]})
+		b := parse(t, typ, c[0], Import{"I", c[2]})
+		if len(Check(a, b, "")) != 1 || Check(a, a, "") != nil {
 			t.Errorf("%s: %v", typ, Check(a, b, ""))
 		}
 	}
@@ -132,7 +134,8 @@ func TestRetagAddsAndRemovesTags(t *testing.T) {
 		Protobuf: {"message R {oneof o {int32 f=1;}}", "R.f"},
 		JSON:     {`{"items":{"properties":{"f":{}}}}`, "array.object.f"},
 	} {
-		s, tags := parse(t, typ, c[0]), []Tags{{Entity{c[1], fieldEntity}, []string{"PII"}}}
+		s := parse(t, typ, c[0])
+		tags := []Tags{{Entity{c[1], fieldEntity}, []string{"PII"}}}
 		tagged, err := s.Retag(nil, tags, nil)
 		if err != nil || fmt.Sprint(tagged.Tags()) != fmt.Sprint(tags) || s.Tags() != nil {
 			t.Fatalf("%s: %v", typ, err)
@@ -173,7 +176,8 @@ func TestMaliciousSchemasHitLimits(t *testing.T) {
 	}
 	for _, text := range []string{doubling + "}}", `{"$ref":"#"}`, `{"allOf":[{"$ref":"#"},{"$ref":"#"}]}`} {
 		s := parse(t, JSON, text)
-		if Check(s, s, ""); s.Validate([]byte("1")) == nil {
+		Check(s, s, "")
+		if s.Validate([]byte("1")) == nil {
 			t.Errorf("%.50s: Validate succeeded, want an error for the exhausted budget", text)
 		}
 	}
@@ -203,7 +207,11 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, text string) {
 		for _, typ := range []Type{Avro, Protobuf, JSON} {
 			if s, err := Parse(Source{Type: typ, Text: text, Lax: true}); err == nil {
-				_, _, _, _, _ = s.Normalized(), s.Format("serialized"), s.Tags(), s.Validate([]byte(text)), Check(s, s, "")
+				_ = s.Normalized()
+				_ = s.Format("serialized")
+				_ = s.Tags()
+				_ = s.Validate([]byte(text))
+				_ = Check(s, s, "")
 			}
 		}
 	})

@@ -87,7 +87,8 @@ func (n *node) tags() []string { return n.get(tagsKey).strings() }
 func (n *node) setTags(tags []string) { n.setTexts(tagsKey, tags) }
 
 func (n *node) setTexts(key string, texts []string) {
-	if n.set(key, newTexts(texts)); len(texts) == 0 {
+	n.set(key, newTexts(texts))
+	if len(texts) == 0 {
 		n.remove(key)
 	}
 }
@@ -183,7 +184,8 @@ func (e *element) setTags(tags []string) {
 		}
 		return true
 	})
-	if meta.setTexts("tags", tags); len(meta.items) > 0 {
+	meta.setTexts("tags", tags)
+	if len(meta.items) > 0 {
 		e.options = append(e.options, option{[]string{e.metaOption()}, meta})
 	}
 }

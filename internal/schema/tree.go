@@ -122,7 +122,8 @@ func (n *node) set(key string, member *node) {
 }
 
 func (n *node) remove(key string) {
-	n.items, n.index = slices.DeleteFunc(n.items, func(m *node) bool { return m.key == key }), nil
+	n.items = slices.DeleteFunc(n.items, func(m *node) bool { return m.key == key })
+	n.index = nil
 }
 
 func byKey(a, b *node) int { return strings.Compare(a.key, b.key) }
@@ -153,7 +154,8 @@ const (
 func parseTree(source string) (*node, error) {
 	p := treeParser{source: source, rest: source}
 	n, err := p.value(0)
-	if p.skipSpace(); err == nil && p.rest != "" {
+	p.skipSpace()
+	if err == nil && p.rest != "" {
 		return nil, p.expected("the end")
 	}
 	return n, err
@@ -167,7 +169,8 @@ func (p *treeParser) expected(expectation string) error {
 
 func (p *treeParser) skipSpace() {
 	for {
-		switch p.rest = strings.TrimLeft(p.rest, " \t\r\n"); {
+		p.rest = strings.TrimLeft(p.rest, " \t\r\n")
+		switch {
 		case strings.HasPrefix(p.rest, "//"):
 			_, p.rest, _ = strings.Cut(p.rest, "\n")
 		case strings.HasPrefix(p.rest, "/*"):
@@ -185,7 +188,8 @@ func (p *treeParser) consume(token string) (found bool) {
 }
 
 func (p *treeParser) value(depth int) (*node, error) {
-	switch p.nodes++; {
+	p.nodes++
+	switch {
 	case depth > maxDepth || p.nodes > maxNodes:
 		return nil, p.expected(fmt.Sprintf("at most %d levels and %d values", maxDepth, maxNodes))
 	case p.consume("{"):
@@ -203,7 +207,8 @@ func (p *treeParser) value(depth int) (*node, error) {
 		return &node{kind: boolean, text: "false"}, nil
 	}
 	digits := p.rest[:len(p.rest)-len(strings.TrimLeft(p.rest, "+-.0123456789eE"))]
-	if _, exponent := splitExponent(digits); !json.Valid([]byte(digits)) || len(digits) > maxDigits || exponent > maxDigits || exponent < -maxDigits {
+	_, exponent := splitExponent(digits)
+	if !json.Valid([]byte(digits)) || len(digits) > maxDigits || exponent > maxDigits || exponent < -maxDigits {
 		return nil, p.expected("a value")
 	}
 	p.rest = p.rest[len(digits):]

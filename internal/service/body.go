@@ -147,8 +147,10 @@ func NewStream(w http.ResponseWriter) *Stream {
 		resp.timeout.Stop()
 	}
 	s := &Stream{w: w, control: http.NewResponseController(w)}
-	w.Header().Set("X-Accel-Buffering", "no")                                              // This header disables response buffering in nginx.
-	_, _ = s.control.SetReadDeadline(time.Time{}), s.control.SetWriteDeadline(time.Time{}) // Not every ResponseWriter supports deadlines.
+	w.Header().Set("X-Accel-Buffering", "no") // This header disables response buffering in nginx.
+	// Not every ResponseWriter supports deadlines.
+	_ = s.control.SetReadDeadline(time.Time{})
+	_ = s.control.SetWriteDeadline(time.Time{})
 	return s
 }
 

@@ -93,7 +93,9 @@ func (c *conn) setState(state http.ConnState) {
 		c.lease.Renew()
 	case http.StateIdle:
 		c.headerLease.Release()
-		c.inHeader, c.headerCost, c.headerLease = true, 0, nil
+		c.inHeader = true
+		c.headerCost = 0
+		c.headerLease = nil
 		c.lease.Renew()
 	default:
 		c.headerLease.Release()

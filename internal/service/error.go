@@ -48,7 +48,8 @@ func AsError(err error) *Error {
 	if e, ok := errors.AsType[*kerr.Error](err); ok {
 		return &Error{Code: kafkaCode(e), Message: err.Error()}
 	}
-	if _, ok := errors.AsType[net.Error](err); ok || errors.Is(err, context.Canceled) || errors.Is(err, kgo.ErrRecordTimeout) {
+	_, ok := errors.AsType[net.Error](err)
+	if ok || errors.Is(err, context.Canceled) || errors.Is(err, kgo.ErrRecordTimeout) {
 		return &Error{Code: 50301, Message: "The cluster does not respond; " + HealthHint + ": " + err.Error()}
 	}
 	return &Error{Code: http.StatusInternalServerError, Message: err.Error()}

@@ -85,7 +85,8 @@ func TestStalledSendersDoNotLockOutTheirOwnAddress(t *testing.T) {
 func TestRequestOverFairShareIsStoppedWithReason(t *testing.T) {
 	t.Parallel()
 	s, handler := newServer(t, 8), newHostHandler(t, waitOrRespond)
-	greedy, other := servicetest.Listen(t, s, handler, "10.0.0.1"), servicetest.Listen(t, s, handler, "10.0.0.2")
+	greedy := servicetest.Listen(t, s, handler, "10.0.0.1")
+	other := servicetest.Listen(t, s, handler, "10.0.0.2")
 	oldest, err := http.Get("http://" + greedy + "/stream")
 	if err != nil {
 		t.Fatal(err)
@@ -102,7 +103,8 @@ func TestRequestOverFairShareIsStoppedWithReason(t *testing.T) {
 func TestStalledLargeBodiesAreEvicted(t *testing.T) {
 	t.Parallel()
 	s, handler := newServer(t, 8), newHostHandler(t, waitOrRespond)
-	greedy, other := servicetest.Listen(t, s, handler, "10.0.0.1"), servicetest.Listen(t, s, handler, "10.0.0.2")
+	greedy := servicetest.Listen(t, s, handler, "10.0.0.1")
+	other := servicetest.Listen(t, s, handler, "10.0.0.2")
 	post := func(size, sent int) string {
 		return fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n", size) +
 			strings.Repeat(" ", sent)
@@ -161,7 +163,9 @@ func TestUnfinishedHeadersShareALimit(t *testing.T) {
 
 func TestUnreadResponsesShareALimit(t *testing.T) {
 	t.Parallel()
-	s, large, ended := newServer(t, 100), make([]byte, 100<<20), make(chan struct{}, 3)
+	s := newServer(t, 100)
+	large := make([]byte, 100<<20)
+	ended := make(chan struct{}, 3)
 	port := servicetest.Listen(t, s, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Write(large)
 		ended <- struct{}{}
@@ -191,9 +195,11 @@ func TestMonitoringMayUseAnyHostName(t *testing.T) {
 		"curl/8.5.0": "kafka", "Mozilla/5.0": "localhost",
 	} {
 		for _, path := range []string{"/metrics", "/healthz"} {
-			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://"+host+":9080"+path, nil)
+			w := httptest.NewRecorder()
+			r := httptest.NewRequest(http.MethodGet, "http://"+host+":9080"+path, nil)
 			r.Header.Set("User-Agent", agent)
-			if handler.ServeHTTP(w, r); w.Code != http.StatusOK {
+			handler.ServeHTTP(w, r)
+			if w.Code != http.StatusOK {
 				t.Errorf("%s requested by %s at %s: got %s, want status 200", path, agent, host, w.Body)
 			}
 		}
@@ -218,14 +224,16 @@ func (w stalledWriter) Write([]byte) (int, error) {
 
 func TestSlowScrapeDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
-	handler, stalled := servicetest.Start(t, service.Services{}, 1)[0].Handler(), make(chan struct{})
+	handler := servicetest.Start(t, service.Services{}, 1)[0].Handler()
+	stalled := make(chan struct{})
 	scrape := func(w http.ResponseWriter) {
 		handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	}
 	go scrape(stalledWriter{httptest.NewRecorder(), stalled, t.Context().Done()})
 	<-stalled
 	w := httptest.NewRecorder()
-	if scrape(w); w.Code != http.StatusOK {
+	scrape(w)
+	if w.Code != http.StatusOK {
 		t.Error(w.Body)
 	}
 }

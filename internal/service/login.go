@@ -82,7 +82,8 @@ func (h *Host) identify(r *http.Request) (*Identity, error) {
 	var c credentials
 	if len(h.cluster.Mechanisms) > 0 {
 		var found bool
-		if c, found = headerCredentials(r); !found {
+		c, found = headerCredentials(r)
+		if !found {
 			return h.identifySession(r)
 		}
 	}

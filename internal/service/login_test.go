@@ -95,10 +95,12 @@ func addAlice(t *testing.T, node *servicetest.Node) *kadm.Client {
 	t.Helper()
 	admin, _ := kadm.NewOptClient(kgo.SeedBrokers(node.Kafka))
 	t.Cleanup(admin.Close)
-	if _, err := admin.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "secret"}}); err != nil {
+	_, err := admin.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "secret"}})
+	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := admin.CreateACLs(t.Context(), kadm.NewACLs().Allow("User:alice").AllowHosts().Topics("hers").Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral)); err != nil {
+	_, err = admin.CreateACLs(t.Context(), kadm.NewACLs().Allow("User:alice").AllowHosts().Topics("hers").Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral))
+	if err != nil {
 		t.Fatal(err)
 	}
 	return admin
@@ -153,7 +155,8 @@ func TestStandaloneHostLogsOutDeletedUser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := admin.AlterUserSCRAMs(t.Context(), []kadm.DeleteSCRAM{{User: "alice", Mechanism: kadm.ScramSha256}}, nil); err != nil {
+	_, err = admin.AlterUserSCRAMs(t.Context(), []kadm.DeleteSCRAM{{User: "alice", Mechanism: kadm.ScramSha256}}, nil)
+	if err != nil {
 		t.Fatal(err)
 	}
 	io.Copy(io.Discard, stream.Body)

@@ -76,9 +76,11 @@ func (id *Identity) invalidReason() error {
 // caller calls unbind.
 func (h *Host) bindToLogin(id *Identity, w *response, r *http.Request, cancel func()) (unbind func()) {
 	w.id = id
-	stopIdentity, stopSession := context.AfterFunc(id.ctx, cancel), func() bool { return false }
+	stopIdentity := context.AfterFunc(id.ctx, cancel)
+	stopSession := func() bool { return false }
 	if _, inHeader := headerCredentials(r); !inHeader && len(h.cluster.Mechanisms) > 0 {
-		if w.session = h.sessions.find(r); w.session != nil {
+		w.session = h.sessions.find(r)
+		if w.session != nil {
 			stopSession = context.AfterFunc(w.session.ctx, cancel)
 		} else {
 			cancel() // The session has ended since the request was identified.

@@ -71,7 +71,8 @@ func (s *sessions) begin(w http.ResponseWriter, r *http.Request, fresh *session)
 	fresh.ctx, fresh.end = context.WithTimeout(context.Background(), sessionLifetime)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if own := slices.DeleteFunc(slices.Clone(s.all), func(o *session) bool { return o.principal != fresh.principal }); len(own) >= maxSessionsPerUser {
+	own := slices.DeleteFunc(slices.Clone(s.all), func(o *session) bool { return o.principal != fresh.principal })
+	if len(own) >= maxSessionsPerUser {
 		s.endLocked(own[0])
 	}
 	for len(s.all) >= maxSessions || len(s.all) > 0 && s.all[0].ctx.Err() != nil {

@@ -30,7 +30,9 @@ func TestEveryConfigKeyIsUsedOrMarkedUnsupported(t *testing.T) {
 		}
 	}
 	plain := loadWith(t, nil)
-	least, most := groupWith("0", "1", "2", "100", "1000"), groupWith("2147483647") // Extreme group settings make the broker's minimum and maximum take effect.
+	// Extreme group settings make the broker's minimum and maximum take effect.
+	least := groupWith("0", "1", "2", "100", "1000")
+	most := groupWith("2147483647")
 	for _, k := range slices.Concat(config.BrokerKeys().Keys(), config.MoldauKeys().Keys()) {
 		if k.Name == "config.providers" || k.Name == "broker.id" {
 			continue // config.Load reads these keys itself.
@@ -113,7 +115,9 @@ func changed(a, b any) map[string]bool {
 	var compare func(a, b reflect.Value)
 	compare = func(a, b reflect.Value) {
 		for i := range a.NumField() {
-			field, x, y := a.Type().Field(i), a.Field(i), b.Field(i)
+			field := a.Type().Field(i)
+			x := a.Field(i)
+			y := b.Field(i)
 			if x.Kind() == reflect.Pointer && x.Type().Elem().Kind() == reflect.Struct {
 				x, y = x.Elem(), y.Elem()
 			}

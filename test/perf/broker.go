@@ -124,7 +124,9 @@ func (b *broker) start(pin int) error {
 		_ = cmd.Wait() // The benchmarks do not use the exit status.
 		close(exited)
 	}()
-	b.cmd, b.exited, b.paused = cmd, exited, false
+	b.cmd = cmd
+	b.exited = exited
+	b.paused = false
 	return nil
 }
 
@@ -218,7 +220,8 @@ func (b *broker) awaitReady(ctx context.Context) error {
 	admin := kadm.NewClient(client)
 	var last error
 	for n := 0; ; n++ {
-		if last = probe(ctx, admin, fmt.Sprintf("probe-%d-%d", time.Now().UnixNano(), n)); last == nil {
+		last = probe(ctx, admin, fmt.Sprintf("probe-%d-%d", time.Now().UnixNano(), n))
+		if last == nil {
 			return wait(ctx, settleDelay)
 		}
 		select {

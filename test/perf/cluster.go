@@ -126,7 +126,9 @@ func (c *testCluster) start(ctx context.Context) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = int32(clusterTimeout.Milliseconds())
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = clusterTopic, -1, -1
+	topic.Topic = clusterTopic
+	topic.NumPartitions = -1
+	topic.ReplicationFactor = -1
 	for p := range int32(clusterSize) {
 		assignment := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
 		assignment.Partition = p

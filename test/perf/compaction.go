@@ -46,7 +46,8 @@ func (s *suite) compactOn(ctx context.Context, b *broker) error {
 	defer client.Close()
 	// Shorten the cleaner's back-off so that the broker's idle CPU time during the back-off does not distort the
 	// result.
-	if _, err := kadm.NewClient(client).AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: "log.cleaner.backoff.ms", Value: new("200")}}); err != nil {
+	_, err = kadm.NewClient(client).AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: "log.cleaner.backoff.ms", Value: new("200")}})
+	if err != nil {
 		return err
 	}
 	if _, _, err := compact(ctx, b, client, "warm-up", s.options.compactionKeys/10); err != nil {
@@ -86,7 +87,8 @@ func compact(ctx context.Context, b *broker, client *kgo.Client, topic string, k
 		if err := errors.Join(err, wait(ctx, pollInterval)); err != nil {
 			return 0, 0, fmt.Errorf("wait for the cleaner: %w\n%s", err, b.logTail())
 		}
-		if rss = max(rss, now.RSS); bytes.Contains(checkpoint, clean) {
+		rss = max(rss, now.RSS)
+		if bytes.Contains(checkpoint, clean) {
 			_, err := admin.DeleteTopic(ctx, topic)
 			return (now.CPUSeconds - before.CPUSeconds) / (float64(size) / 1e9), rss, err
 		}
@@ -100,7 +102,9 @@ func fillTable(ctx context.Context, client *kgo.Client, topic string, keys int) 
 	if _, err := kadm.NewClient(client).CreateTopic(ctx, 1, 1, configs, topic); err != nil {
 		return 0, err
 	}
-	sent, value, now := kgo.AbortingFirstErrPromise(client), make([]byte, 100), time.Now()
+	sent := kgo.AbortingFirstErrPromise(client)
+	value := make([]byte, 100)
+	now := time.Now()
 	for i, n := range rand.New(rand.NewPCG(1, 1)).Perm(2 * keys) {
 		key := strconv.AppendInt(append(make([]byte, 0, 16), "customer"...), int64(10_000_000+n/2), 10)
 		size += int64(len(key) + len(value))

@@ -57,7 +57,8 @@ func (s *suite) measureFailoverOf(ctx context.Context, c *testCluster, round int
 		if err := victim.kill(); err != nil {
 			return err
 		}
-		if err := awaitPartitions(ctx, observer, func(p *partitionState) bool { return p.Leader > 0 && int(p.Leader) != index+1 }); err != nil {
+		err := awaitPartitions(ctx, observer, func(p *partitionState) bool { return p.Leader > 0 && int(p.Leader) != index+1 })
+		if err != nil {
 			return err
 		}
 		return c.awaitEndOffsets(ctx)

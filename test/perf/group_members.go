@@ -61,10 +61,12 @@ func withStableGroups(ctx context.Context, b *broker, specs []groupSpec, fn func
 	for err == nil && slices.ContainsFunc(g.groups, isUnstable) {
 		err = wait(running, time.Millisecond)
 	}
-	if g.timeToStable = time.Since(began); err == nil {
+	g.timeToStable = time.Since(began)
+	if err == nil {
 		err = fn(running, g)
 	}
-	if stop(); err != nil {
+	stop()
+	if err != nil {
 		closeConn()
 	}
 	if err = errors.Join(err, all.Wait()); err != nil {
@@ -95,7 +97,8 @@ func (t groupSpec) connect(ctx context.Context, b *broker) (members []*groupMemb
 	group := t.protocol + "-" + ids.NewUUID().String()
 	for range t.size {
 		a := &groupMember{spec: t, member: member{group: group, topic: t.topic}}
-		if a.current.Store(new(assignment)); t.protocol != client.ClassicGroup {
+		a.current.Store(new(assignment))
+		if t.protocol != client.ClassicGroup {
 			a.id = ids.NewUUID().String()
 		}
 		if a.conn, err = loadgen.Dial(ctx, b.addr); err != nil {
@@ -177,20 +180,33 @@ func (a *groupMember) beatClassic() (_ time.Duration, err error) {
 // beatConsumer sends a ConsumerGroupHeartbeat. Like the Java client, it sends only changed fields and acknowledges a
 // new assignment immediately.
 func (a *groupMember) beatConsumer() (time.Duration, error) {
-	req, resp := kmsg.NewPtrConsumerGroupHeartbeatRequest(), kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	req.Version, req.Group, req.MemberID, req.MemberEpoch, req.Topics = 1, a.group, a.id, a.generation, a.owned
+	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
+	req.Version = 1
+	req.Group = a.group
+	req.MemberID = a.id
+	req.MemberEpoch = a.generation
+	req.Topics = a.owned
 	if a.generation == 0 {
-		req.SubscribedTopicNames, req.RebalanceTimeoutMillis, req.Topics = []string{a.topic}, int32(rebalanceTimeout.Milliseconds()), []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		req.SubscribedTopicNames = []string{a.topic}
+		req.RebalanceTimeoutMillis = int32(rebalanceTimeout.Milliseconds())
+		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	}
 	if err := a.conn.Do(req, resp); err != nil || resp.ErrorCode != 0 {
 		return 0, cmp.Or(err, kerr.ErrorForCode(resp.ErrorCode))
 	}
-	current, next := *a.current.Load(), time.Duration(resp.HeartbeatIntervalMillis)*time.Millisecond
-	a.generation, current.epoch, a.owned = resp.MemberEpoch, resp.MemberEpoch, nil
+	current := *a.current.Load()
+	next := time.Duration(resp.HeartbeatIntervalMillis) * time.Millisecond
+	a.generation = resp.MemberEpoch
+	current.epoch = resp.MemberEpoch
+	a.owned = nil
 	if resp.Assignment != nil {
-		next, current.partitions, a.owned = 0, nil, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		next = 0
+		current.partitions = nil
+		a.owned = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		for _, t := range resp.Assignment.Topics {
-			current.partitions, a.owned = t.Partitions, append(a.owned, kmsg.ConsumerGroupHeartbeatRequestTopic(t))
+			current.partitions = t.Partitions
+			a.owned = append(a.owned, kmsg.ConsumerGroupHeartbeatRequestTopic(t))
 		}
 	}
 	a.current.Store(&current)
@@ -198,7 +214,8 @@ func (a *groupMember) beatConsumer() (time.Duration, error) {
 }
 
 func (a *groupMember) beatShare() (time.Duration, error) {
-	req, resp := &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: a.group, MemberID: a.id, MemberEpoch: a.generation}, kmsg.NewPtrShareGroupHeartbeatResponse()
+	req := &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: a.group, MemberID: a.id, MemberEpoch: a.generation}
+	resp := kmsg.NewPtrShareGroupHeartbeatResponse()
 	if a.generation == 0 {
 		req.SubscribedTopicNames = []string{a.topic}
 	}

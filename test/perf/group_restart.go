@@ -150,7 +150,8 @@ func (c *memberTracker) checkStable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	req, resp := kmsg.NewPtrDescribeGroupsRequest(), kmsg.NewPtrDescribeGroupsResponse()
+	req := kmsg.NewPtrDescribeGroupsRequest()
+	resp := kmsg.NewPtrDescribeGroupsResponse()
 	req.SetVersion(conn.Version(req))
 	for i := range classicGroups {
 		req.Groups = append(req.Groups, fmt.Sprintf("bench-%03d", i))
@@ -276,7 +277,8 @@ func (m *member) handleError(err error) bool {
 }
 
 func (m *member) findCoordinator() error {
-	req, resp := kmsg.NewPtrFindCoordinatorRequest(), kmsg.NewPtrFindCoordinatorResponse()
+	req := kmsg.NewPtrFindCoordinatorRequest()
+	resp := kmsg.NewPtrFindCoordinatorResponse()
 	const single = 3 // Version 3 is the last version of FindCoordinator that takes a single key.
 	req.SetVersion(min(m.conn.Version(req), single))
 	req.CoordinatorKey = m.group
@@ -289,8 +291,11 @@ func (m *member) findCoordinator() error {
 func (m *member) join() error {
 	req, resp := kmsg.NewPtrJoinGroupRequest(), kmsg.NewPtrJoinGroupResponse()
 	req.SetVersion(m.conn.Version(req))
-	req.Group, req.MemberID, req.ProtocolType = m.group, m.id, "consumer"
-	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = int32(sessionTimeout.Milliseconds()), int32(rebalanceTimeout.Milliseconds())
+	req.Group = m.group
+	req.MemberID = m.id
+	req.ProtocolType = "consumer"
+	req.SessionTimeoutMillis = int32(sessionTimeout.Milliseconds())
+	req.RebalanceTimeoutMillis = int32(rebalanceTimeout.Milliseconds())
 	subscription := kmsg.NewConsumerMemberMetadata()
 	subscription.Topics = []string{m.topic}
 	p := kmsg.NewJoinGroupRequestProtocol()
@@ -310,7 +315,9 @@ func (m *member) join() error {
 func (m *member) sync() error {
 	req, resp := kmsg.NewPtrSyncGroupRequest(), kmsg.NewPtrSyncGroupResponse()
 	req.SetVersion(m.conn.Version(req))
-	req.Group, req.MemberID, req.Generation = m.group, m.id, m.generation
+	req.Group = m.group
+	req.MemberID = m.id
+	req.Generation = m.generation
 	protocolType, protocol := "consumer", "range"
 	req.ProtocolType, req.Protocol = &protocolType, &protocol
 	for i, other := range m.groupMembers {
@@ -329,7 +336,9 @@ func (m *member) sync() error {
 func (m *member) heartbeat() error {
 	req, resp := kmsg.NewPtrHeartbeatRequest(), kmsg.NewPtrHeartbeatResponse()
 	req.SetVersion(m.conn.Version(req))
-	req.Group, req.MemberID, req.Generation = m.group, m.id, m.generation
+	req.Group = m.group
+	req.MemberID = m.id
+	req.Generation = m.generation
 	if err := m.conn.Do(req, resp); err != nil {
 		return err
 	}

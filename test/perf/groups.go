@@ -143,7 +143,8 @@ func (t groupSpec) configure(ctx context.Context, b *broker, group string) error
 	}
 	describe := kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: group, ConfigNames: []string{reset}}}}
 	for err = kerr.ErrorForCode(altered.Resources[0].ErrorCode); err == nil; err = wait(ctx, memberRetryDelay) {
-		if resp, err := describe.RequestWith(ctx, cl); err != nil || resp.Resources[0].Configs[0].Source == kmsg.ConfigSourceGroupConfig {
+		resp, err := describe.RequestWith(ctx, cl)
+		if err != nil || resp.Resources[0].Configs[0].Source == kmsg.ConfigSourceGroupConfig {
 			return err
 		}
 	}

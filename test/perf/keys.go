@@ -41,7 +41,8 @@ func (s *suite) measureKeySearch(ctx context.Context) (err error) {
 		return err
 	}
 	for round := range s.options.rounds {
-		if err := errors.Join(s.stopWithin(ctx, b), b.start(anyCPU), b.awaitReady(ctx), wait(ctx, pollInterval)); err != nil {
+		err := errors.Join(s.stopWithin(ctx, b), b.start(anyCPU), b.awaitReady(ctx), wait(ctx, pollInterval))
+		if err != nil {
 			return err
 		}
 		start := time.Now()

@@ -173,12 +173,15 @@ func manyName(i int) string { return fmt.Sprintf("many-%04d", i) }
 // createMany creates topicsPerRequest topics, starting at index first. For each topic, it returns the produce data for
 // one record per partition.
 func createMany(conn *loadgen.Conn, first int, replicas int16) ([]kmsg.ProduceRequestTopic, error) {
-	req, resp := kmsg.NewPtrCreateTopicsRequest(), kmsg.NewPtrCreateTopicsResponse()
+	req := kmsg.NewPtrCreateTopicsRequest()
+	resp := kmsg.NewPtrCreateTopicsResponse()
 	req.SetVersion(conn.Version(req))
 	req.TimeoutMillis = int32(manyTimeout.Milliseconds())
 	for i := range topicsPerRequest {
 		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.NumPartitions, t.ReplicationFactor = manyName(first+i), partitionsPerTopic, replicas
+		t.Topic = manyName(first + i)
+		t.NumPartitions = partitionsPerTopic
+		t.ReplicationFactor = replicas
 		req.Topics = append(req.Topics, t)
 	}
 	if err := conn.Do(req, resp); err != nil {

@@ -185,7 +185,8 @@ func (n *schemaNode) validationCost(ctx context.Context, codec compress.Codec) (
 		_, _ = random.Read(value[512:]) // ChaCha8.Read never returns an error.
 		batch.Append(time.Now().UnixMilli(), nil, value)
 	}
-	partitions, cpu := []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}}, map[string]float64{}
+	partitions := []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}}
+	cpu := map[string]float64{}
 	for _, topic := range slices.Repeat([]string{"checked", "unchecked", "unchecked", "checked"}, 3) {
 		req := kmsg.ProduceRequest{Version: 12, Acks: -1, TimeoutMillis: 10_000, Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: partitions}}}
 		seconds, err := n.cpuOf(func() (err error) {
@@ -197,7 +198,8 @@ func (n *schemaNode) validationCost(ctx context.Context, codec compress.Codec) (
 			}
 			return err
 		})
-		if cpu[topic] += seconds; err != nil {
+		cpu[topic] += seconds
+		if err != nil {
 			return 0, err
 		}
 	}

@@ -117,7 +117,8 @@ func (s *shareSession) fetch() error {
 			{FirstOffset: s.accepted, LastOffset: s.next - 1, AcknowledgeTypes: []int8{int8(kgo.AckAccept)}},
 		}
 	}
-	if s.closed = s.next > 0 && s.next == s.end; s.closed {
+	s.closed = s.next > 0 && s.next == s.end
+	if s.closed {
 		s.epoch = -1
 	}
 	resp := kmsg.NewPtrShareFetchResponse()

@@ -54,14 +54,16 @@ func TestOutcomeRatioAndStatus(t *testing.T) {
 func TestTableShowsTimedOutMeasurementAsLowerBound(t *testing.T) {
 	r := newResults("2026-01-01T00:00:00Z", "partitions-killed", []float64{3}, []float64{300})
 	r.Measurements[1].AtLeast = true
-	if text := formatTable(outcomes([]*runResults{r})); !strings.Contains(text, "| 3 (once) | more than 300 (once) | 1 : 100 | met |") {
+	text := formatTable(outcomes([]*runResults{r}))
+	if !strings.Contains(text, "| 3 (once) | more than 300 (once) | 1 : 100 | met |") {
 		t.Error(text)
 	}
 }
 
 func TestPageUsesLatestResultOfEachRow(t *testing.T) {
 	dir := t.TempDir()
-	results, page := filepath.Join(dir, "bench", "results"), filepath.Join(dir, "docs", "performance.md")
+	results := filepath.Join(dir, "bench", "results")
+	page := filepath.Join(dir, "docs", "performance.md")
 	if err := writePage(page, results); err != nil {
 		t.Fatal(err)
 	}

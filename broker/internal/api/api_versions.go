@@ -69,14 +69,18 @@ func (v *apiVersions) addFeatures(resp *kmsg.ApiVersionsResponse) {
 			continue
 		}
 		supported := kmsg.NewApiVersionsResponseSupportedFeature()
-		supported.Name, supported.MinVersion, supported.MaxVersion = f.Name, f.Min, f.Max
+		supported.Name = f.Name
+		supported.MinVersion = f.Min
+		supported.MaxVersion = f.Max
 		resp.SupportedFeatures = append(resp.SupportedFeatures, supported)
 	}
 	image := v.image()
 	resp.FinalizedFeaturesEpoch = int64(image.Offset())
 	finalize := func(name string, level int16) {
 		finalized := kmsg.NewApiVersionsResponseFinalizedFeature()
-		finalized.Name, finalized.MinVersionLevel, finalized.MaxVersionLevel = name, level, level
+		finalized.Name = name
+		finalized.MinVersionLevel = level
+		finalized.MaxVersionLevel = level
 		resp.FinalizedFeatures = append(resp.FinalizedFeatures, finalized)
 	}
 	for name, level := range image.Features() {
@@ -89,7 +93,9 @@ func (v *apiVersions) addFeatures(resp *kmsg.ApiVersionsResponse) {
 
 func keyOf(api *API) kmsg.ApiVersionsResponseApiKey {
 	key := kmsg.NewApiVersionsResponseApiKey()
-	key.ApiKey, key.MinVersion, key.MaxVersion = int16(api.Key), api.AdvertisedMin, api.Max
+	key.ApiKey = int16(api.Key)
+	key.MinVersion = api.AdvertisedMin
+	key.MaxVersion = api.Max
 	return key
 }
 

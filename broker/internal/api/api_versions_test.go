@@ -26,9 +26,14 @@ func TestApiVersionsChecksClusterAndNode(t *testing.T) {
 		"a node and no cluster":     {nil, 1, kerr.InvalidRequest},
 	} {
 		req := kmsg.NewPtrApiVersionsRequest()
-		req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion, req.ClusterID, req.NodeID = 5, "a", "1", test.cluster, test.node
+		req.Version = 5
+		req.ClientSoftwareName = "a"
+		req.ClientSoftwareVersion = "1"
+		req.ClusterID = test.cluster
+		req.NodeID = test.node
 		resp := request.Serve(t.Context(), &request.Context{}, v.ApiVersions, req)
-		if got := kerr.ErrorForCode(resp.ErrorCode); got != test.want { //nolint:errorlint // Each error code maps to a single error value.
+		got := kerr.ErrorForCode(resp.ErrorCode)
+		if got != test.want { //nolint:errorlint // Each error code maps to a single error value.
 			t.Errorf("%s: got %v, want %v", name, got, test.want)
 		}
 		if resp := request.Serve(t.Context(), &request.Context{OnControllerListener: true}, v.ApiVersions, req); resp.ErrorCode != 0 {

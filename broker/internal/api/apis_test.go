@@ -145,7 +145,8 @@ func TestAPIVersionsPermissionsAndQuotasMatchKafka(t *testing.T) {
 		if want := k.access(t); a.Access != want {
 			t.Errorf("%s: needs %v, in Kafka %v", k.name, a.Access, want)
 		}
-		if quota := map[Quota]string{RequestTime: "time", ProduceBytes: "produce", FetchBytes: "fetch", Mutations: "mutations", NoQuota: "none"}[a.Quota]; quota != k.quota {
+		quota := map[Quota]string{RequestTime: "time", ProduceBytes: "produce", FetchBytes: "fetch", Mutations: "mutations", NoQuota: "none"}[a.Quota]
+		if quota != k.quota {
 			t.Errorf("%s: is charged to the quota %s, in Kafka to %s", k.name, quota, k.quota)
 		}
 		if (a.Handle == nil) == (a.Raw == nil) {

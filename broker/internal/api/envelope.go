@@ -49,8 +49,13 @@ func (e *envelopeHandler) Envelope(ctx context.Context, rc *request.Context, req
 		return nil, kafka.Errorf(kerr.UnsupportedVersion, "The enveloped request cannot be read: %v.", err)
 	}
 	client := *rc
-	client.Key, client.Version, client.ClientID = header.Key, header.Version, header.ClientID
-	client.Principal, client.TokenAuthenticated, client.ClientHost, client.Forwarded = principal, byToken, network.ClientHost(host), true
+	client.Key = header.Key
+	client.Version = header.Version
+	client.ClientID = header.ClientID
+	client.Principal = principal
+	client.TokenAuthenticated = byToken
+	client.ClientHost = network.ClientHost(host)
+	client.Forwarded = true
 	innerResp := api.dispatch(ctx, &client, wrapped)
 	if errors.Is(client.Rejected, kerr.NotController) {
 		return nil, client.Rejected

@@ -38,7 +38,8 @@ func TestEnvelopeServesOnlyValidForwardedRequests(t *testing.T) {
 	}
 	elect := kmsg.NewPtrElectLeadersRequest()
 	elect.Version = 2
-	join, describe := kmsg.NewPtrJoinGroupRequest(), kmsg.NewPtrDescribeClusterRequest()
+	join := kmsg.NewPtrJoinGroupRequest()
+	describe := kmsg.NewPtrDescribeClusterRequest()
 	broken := wrapInEnvelope(elect)
 	broken.RequestData = broken.RequestData[:12]
 	badPrincipal := wrapInEnvelope(elect)
@@ -73,7 +74,8 @@ func TestEnvelopeServesOnlyValidForwardedRequests(t *testing.T) {
 			t.Errorf("%s: unexpected request context %+v", name, gotContext)
 		}
 		inner := elect.ResponseKind().(*kmsg.ElectLeadersResponse)
-		if id, err := protocol.DecodeResponse(inner, resp.ResponseData); err != nil || id != 42 || inner.ErrorCode != codeOf(test.inner) {
+		id, err := protocol.DecodeResponse(inner, resp.ResponseData)
+		if err != nil || id != 42 || inner.ErrorCode != codeOf(test.inner) {
 			t.Errorf("%s: got correlation ID %d, response %+v, error %v", name, id, inner, err)
 		}
 	}

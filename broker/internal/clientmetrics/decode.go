@@ -61,7 +61,8 @@ func countElements(encoded []byte, message protoreflect.MessageDescriptor, depth
 		if field := message.Fields().ByNumber(number); field != nil && kind == protowire.BytesType {
 			_, _, tagSize := protowire.ConsumeTag(encoded)
 			inner, _ := protowire.ConsumeBytes(encoded[tagSize:])
-			if n += countElements(inner, field.Message(), depth-1); field.IsList() {
+			n += countElements(inner, field.Message(), depth-1)
+			if field.IsList() {
 				n++
 			}
 		}

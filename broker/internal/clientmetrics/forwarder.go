@@ -73,7 +73,8 @@ func NewForwarder(r Receiver, logger *slog.Logger) *Forwarder {
 
 // add queues a push without blocking. It modifies data, and must not be called concurrently.
 func (f *Forwarder) add(data *otlp.MetricsData, c *Client) {
-	if data.ResourceMetrics = merge(data.ResourceMetrics); len(data.ResourceMetrics) > maxResources {
+	data.ResourceMetrics = merge(data.ResourceMetrics)
+	if len(data.ResourceMetrics) > maxResources {
 		f.lost.Add(1)
 		return
 	}
@@ -90,7 +91,8 @@ func (f *Forwarder) add(data *otlp.MetricsData, c *Client) {
 // merge combines consecutive equal resources, because the Java client repeats its resource for each metric.
 func merge(resources []*otlp.ResourceMetrics) (merged []*otlp.ResourceMetrics) {
 	for _, r := range resources {
-		if n := len(merged) - 1; n >= 0 && merged[n].SchemaUrl == r.SchemaUrl && proto.Equal(merged[n].Resource, r.Resource) {
+		n := len(merged) - 1
+		if n >= 0 && merged[n].SchemaUrl == r.SchemaUrl && proto.Equal(merged[n].Resource, r.Resource) {
 			merged[n].ScopeMetrics = append(merged[n].ScopeMetrics, r.ScopeMetrics...)
 		} else {
 			merged = append(merged, r)

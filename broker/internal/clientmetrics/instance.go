@@ -46,7 +46,9 @@ func (p *pacer) subscribe(now time.Time) error {
 	if now.Sub(p.last) < p.interval && !p.mustResubscribe {
 		return kerr.ThrottlingQuotaExceeded
 	}
-	p.last, p.subscribed, p.mustResubscribe = now, true, false
+	p.last = now
+	p.subscribed = true
+	p.mustResubscribe = false
 	return nil
 }
 
@@ -58,7 +60,9 @@ func (p *pacer) push(now time.Time, req *kmsg.PushTelemetryRequest) error {
 	if now.Sub(p.last) < p.interval && !p.subscribed && !req.Terminating {
 		return kerr.ThrottlingQuotaExceeded
 	}
-	p.last, p.subscribed, p.terminated = now, false, req.Terminating
+	p.last = now
+	p.subscribed = false
+	p.terminated = req.Terminating
 	switch {
 	case req.SubscriptionID != p.subscriptionID:
 		p.mustResubscribe = true

@@ -131,7 +131,9 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 // forge its metrics.
 func (m *Manager) admit(c *Client, decide func(*pacer, time.Time) error) (subscription, error) {
 	s, now := subscriptionFor(c, *m.subscriptions.Load()), time.Now()
-	c.ID, c.SoftwareName, c.SoftwareVersion = observed.Truncate(c.ID), observed.Truncate(c.SoftwareName), observed.Truncate(c.SoftwareVersion)
+	c.ID = observed.Truncate(c.ID)
+	c.SoftwareName = observed.Truncate(c.SoftwareName)
+	c.SoftwareVersion = observed.Truncate(c.SoftwareVersion)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.sweepLocked(now)
@@ -150,7 +152,8 @@ func (m *Manager) admit(c *Client, decide func(*pacer, time.Time) error) (subscr
 		in.Client, in.pacer = *c, pacer{subscriptionID: s.id, interval: s.interval}
 	}
 	err := decide(&in.pacer, now)
-	if in.expires = now.Add(max(minInstanceTTL, 3*s.interval)); in.terminated {
+	in.expires = now.Add(max(minInstanceTTL, 3*s.interval))
+	if in.terminated {
 		in.expires = now.Add(minInstanceTTL)
 	}
 	return s, err
@@ -178,7 +181,9 @@ func (m *Manager) storeSeries(id kafka.UUID, series []Series, omitted int) {
 func (m *Manager) setSeriesLocked(in *instance, series []Series, omitted int) {
 	m.series -= len(in.Series)
 	n := min(len(series), maxSeriesPerInstance, m.options.MaxSeries-m.series)
-	in.Series, in.Omitted = slices.Concat(series[:n]), omitted+len(series)-n // Copy the series, so that the dropped ones can be garbage collected.
+	// Copy the series, so that the dropped ones can be garbage collected.
+	in.Series = slices.Concat(series[:n])
+	in.Omitted = omitted + len(series) - n
 	m.series += n
 }
 
@@ -203,7 +208,8 @@ func (m *Manager) evictIfFullLocked() {
 	}
 	few := make([]*instance, 0, 16)
 	for _, in := range m.instances {
-		if few = append(few, in); len(few) == cap(few) {
+		few = append(few, in)
+		if len(few) == cap(few) {
 			break
 		}
 	}
@@ -232,7 +238,8 @@ func (m *Manager) Snapshot() Snapshot {
 	m.sweepLocked(time.Now())
 	s := Snapshot{Instances: len(m.instances)}
 	for _, in := range m.instances {
-		if s.Omitted += in.Omitted; len(in.Series) > 0 {
+		s.Omitted += in.Omitted
+		if len(in.Series) > 0 {
 			s.Reports = append(s.Reports, in.Report)
 		}
 	}

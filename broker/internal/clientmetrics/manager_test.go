@@ -93,7 +93,8 @@ func newPusher(t *testing.T, m *Manager) *pusher {
 func (p *pusher) subscribe(code string) {
 	p.t.Helper()
 	resp, err := p.m.Subscribe(p.Client)
-	if wantCode(p.t, err, code); err == nil {
+	wantCode(p.t, err, code)
+	if err == nil {
 		p.InstanceID, p.SubscriptionID = resp.ClientInstanceID, resp.SubscriptionID
 	}
 }
@@ -126,7 +127,9 @@ func TestClientInstanceLifecycle(t *testing.T) {
 		want(t, m.series, 2)
 
 		impostor, elsewhere := *p, *p
-		impostor.Principal, impostor.Terminating, elsewhere.m = "User:eve", true, newManager(10, nil)
+		impostor.Principal = "User:eve"
+		impostor.Terminating = true
+		elsewhere.m = newManager(10, nil)
 		impostor.push("", "INVALID_REQUEST")
 		elsewhere.push(gauges(1), "NONE")
 
@@ -202,7 +205,8 @@ func TestPushOfEmptyMessagesHasBoundedMemory(t *testing.T) {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		newPusher(t, newManager(10, nil)).push(string(payload), "TELEMETRY_TOO_LARGE")
-		if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 10<<20 {
+		runtime.ReadMemStats(&after)
+		if after.TotalAlloc-before.TotalAlloc > 10<<20 {
 			t.Errorf("%s: %d MiB", name, (after.TotalAlloc-before.TotalAlloc)>>20)
 		}
 	}

@@ -35,7 +35,8 @@ type Series struct {
 func seriesOf(data *otlp.MetricsData, c *Client, limit int) (all []Series, omitted int) {
 	seen, instanceID := map[string]bool{}, c.InstanceID.String()
 	add := func(r *otlp.ResourceMetrics, m *otlp.Metric, point *otlp.NumberDataPoint) bool {
-		if limit--; limit < 0 {
+		limit--
+		if limit < 0 {
 			return false
 		}
 		s, ok := newSeries(m, point, r.Resource.GetAttributes())
@@ -43,7 +44,8 @@ func seriesOf(data *otlp.MetricsData, c *Client, limit int) (all []Series, omitt
 		if !ok || seen[key] {
 			return false
 		}
-		s.Labels, s.Values = append(s.Labels, "client_id", "client_instance_id"), append(s.Values, c.ID, instanceID)
+		s.Labels = append(s.Labels, "client_id", "client_instance_id")
+		s.Values = append(s.Values, c.ID, instanceID)
 		seen[key], all = true, append(all, s)
 		return true
 	}
@@ -68,13 +70,16 @@ func newSeries(m *otlp.Metric, point *otlp.NumberDataPoint, resource []*common.K
 	}
 	for _, a := range slices.Concat(point.Attributes, resource) {
 		value := formatAttribute(a.Value)
-		if size += len(a.Key) + len(value); size > maxSeriesBytes {
+		size += len(a.Key) + len(value)
+		if size > maxSeriesBytes {
 			return Series{}, false
 		}
 		// Prometheus reserves label names that begin with underscores, and treats an empty value as a missing label.
 		label := strings.TrimLeft(sanitizeName(a.Key), "_0123456789")
-		if i, twice := slices.BinarySearch(s.Labels, label); !twice && label != "" && value != "" && label != "client_id" && label != "client_instance_id" {
-			s.Labels, s.Values = slices.Insert(s.Labels, i, label), slices.Insert(s.Values, i, value)
+		i, twice := slices.BinarySearch(s.Labels, label)
+		if !twice && label != "" && value != "" && label != "client_id" && label != "client_instance_id" {
+			s.Labels = slices.Insert(s.Labels, i, label)
+			s.Values = slices.Insert(s.Values, i, value)
 		}
 	}
 	s.Name = Prefix + sanitizeName(strings.TrimPrefix(m.Name, "org.apache.kafka."))

@@ -48,11 +48,13 @@ func subscriptionFor(c *Client, all []*config.ClientMetrics) subscription {
 	s, attributes := subscription{interval: longestInterval}, c.attributes()
 	for _, one := range all {
 		if matches(one, attributes) {
-			s.prefixes, s.interval = append(s.prefixes, one.MetricPrefixes...), min(s.interval, one.PushInterval)
+			s.prefixes = append(s.prefixes, one.MetricPrefixes...)
+			s.interval = min(s.interval, one.PushInterval)
 		}
 	}
 	slices.Sort(s.prefixes)
-	if s.prefixes = slices.Compact(s.prefixes); slices.Contains(s.prefixes, allMetrics) {
+	s.prefixes = slices.Compact(s.prefixes)
+	if slices.Contains(s.prefixes, allMetrics) {
 		s.prefixes = []string{allMetrics}
 		// Differs from Kafka: for franz-go, all metrics are requested with the empty prefix, because it pushes nothing
 		// for "*".

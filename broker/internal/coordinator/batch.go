@@ -99,7 +99,8 @@ func (p *partition[S, R]) append(now time.Time, r Result[R], w waiter) {
 			p.beginBatch(now, producer)
 			p.batch.proof = r.Proof
 		}
-		if err := p.recoverPanic(func() { p.shard.Replay(p.batch.builder.NextOffset(), producer, r.Records[i]) }); err != nil {
+		err := p.recoverPanic(func() { p.shard.Replay(p.batch.builder.NextOffset(), producer, r.Records[i]) })
+		if err != nil {
 			p.batch.waiters = append(p.batch.waiters, w)
 			p.abortBatch(now, err)
 			return

@@ -83,7 +83,8 @@ func (j *Journal) Commit(position int) {
 	n := position - j.committed
 	j.committed = position
 	clear(j.changes[:n])
-	if j.changes = j.changes[n:]; len(j.changes) == 0 {
+	j.changes = j.changes[n:]
+	if len(j.changes) == 0 {
 		j.changes = nil // Release the memory that a burst of writes allocated.
 	}
 }

@@ -195,7 +195,8 @@ func (l *loader[S, R]) replayControl(producer Producer, r record.Record) error {
 func (l *loader[S, R]) replayRecord(offset kafka.Offset, producer Producer, r record.Record) error {
 	decoded, err := l.p.rt.opts.Codec.Decode(r.Key, r.Value)
 	if errors.Is(err, ErrUnknownRecord) {
-		if l.unknown++; l.unknown == 1 {
+		l.unknown++
+		if l.unknown == 1 {
 			l.p.log.Warn("Skipped a record of an unknown type, which a newer version may have written", "offset", int64(offset), "error", err)
 		}
 		return nil

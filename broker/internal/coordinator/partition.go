@@ -152,7 +152,9 @@ func (p *partition[S, R]) dropShard(now time.Time, err error) {
 	p.cancelListener()
 	p.abortBatch(now, err)
 	waiting, reads := p.parked, p.reads
-	p.parked, p.reads, p.written = nil, nil, nil
+	p.parked = nil
+	p.reads = nil
+	p.written = nil
 	for _, w := range waiting {
 		p.complete(now, w.waiter, err)
 	}

@@ -227,12 +227,18 @@ func TestWriteCompletesOnlyWhenCommitted(t *testing.T) {
 		wantPending(t, first)
 		second := f.submit("b")
 		latest := make(chan error, 1)
-		go func() { _, err := f.latest(); latest <- err }()
+		go func() {
+			_, err := f.latest()
+			latest <- err
+		}()
 		wantPending(t, second)
 		wantPending(t, latest)
 		// This operation must wait for the uncommitted batches although no batch is open.
 		late := make(chan error, 1)
-		go func() { _, err := f.latest(); late <- err }()
+		go func() {
+			_, err := f.latest()
+			late <- err
+		}()
 		wantPending(t, late)
 		f.log.Commit(tp)
 		for _, outcome := range []<-chan error{first, second, latest, late} {
@@ -282,7 +288,8 @@ func TestQueuedWritesShareOneBatch(t *testing.T) {
 		for _, outcome := range outcomes {
 			wantErr(t, <-outcome, nil)
 		}
-		if batches := f.log.Batches(tp); len(batches) != 1 || batches[0].Count() != 100 || batches[0].LeaderEpoch() != 1 {
+		batches := f.log.Batches(tp)
+		if len(batches) != 1 || batches[0].Count() != 100 || batches[0].LeaderEpoch() != 1 {
 			t.Errorf("batches: %v", batches)
 		}
 	})
@@ -323,7 +330,8 @@ func TestBatchesRespectMaxBatchSize(t *testing.T) {
 		}
 		f.submit(word)
 		wantErr(t, <-f.submitResult(coordinator.Result[string]{Records: []string{word, word}, Atomic: true}), nil)
-		if batches = f.log.Batches(tp); batches[len(batches)-1].Count() != 2 {
+		batches = f.log.Batches(tp)
+		if batches[len(batches)-1].Count() != 2 {
 			t.Errorf("an atomic write was split: %v", batches)
 		}
 	})

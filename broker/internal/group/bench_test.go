@@ -22,7 +22,8 @@ func BenchmarkLoad(b *testing.B) {
 	const groups, topics, partitions = 1000, 10, 100
 	for _, rounds := range []int{1, 10} { // Each round commits the same partitions, as in an uncompacted log.
 		b.Run(fmt.Sprintf("commits=%d", rounds), func(b *testing.B) {
-			log, tp := coordinatortest.NewLog(), kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}
+			log := coordinatortest.NewLog()
+			tp := kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}
 			for n := range rounds * groups / 10 {
 				builder := record.NewBuilder(record.NewOptions(log.HighWatermark(tp)))
 				for g := range 10 {

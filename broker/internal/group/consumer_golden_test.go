@@ -118,7 +118,9 @@ func (s *consumerScenario) exchange(at time.Duration, request, response []byte) 
 	header := kbin.Reader{Src: request}
 	req := kmsg.RequestForKey(header.Int16())
 	req.SetVersion(header.Int16())
-	_, clientID, _ := header.Int32(), header.String(), header.Int8()
+	_ = header.Int32()
+	clientID := header.String()
+	_ = header.Int8()
 	want := req.ResponseKind()
 	if req.ReadFrom(header.Src) != nil || want.ReadFrom(response[5:]) != nil {
 		s.t.Fatalf("at %v: cannot decode the captured request or response", at)
@@ -144,14 +146,16 @@ func (s *consumerScenario) summarize(records []Record) (types []common.RecordTyp
 	for _, r := range records {
 		switch r := r.(type) {
 		case Metadata:
-			if types = append(types, 2); r.Value != nil {
+			types = append(types, 2)
+			if r.Value != nil {
 				values["classic"] = append(values["classic"], fmt.Sprint("generation ", r.Value.Generation))
 			}
 		case Modern:
 			if r.Type != consumer.Kind.Target || r.Value == nil {
 				text, _ := json.Marshal(r.Value)
 				key := fmt.Sprint(r.Type, " ", r.Name)
-				types, values[key] = append(types, r.Type), append(values[key], strings.ReplaceAll(clockOrOffset.ReplaceAllString(string(text), "$1"), "[]", "null"))
+				types = append(types, r.Type)
+				values[key] = append(values[key], strings.ReplaceAll(clockOrOffset.ReplaceAllString(string(text), "$1"), "[]", "null"))
 			}
 		}
 	}

@@ -248,7 +248,8 @@ func (r *consumerHarness) request(clientID string, req kmsg.Request, onResponse 
 		case err != nil:
 			reply(protocol.ErrorResponse(req, err))
 		case resp != nil:
-			if reply(resp); query != nil {
+			reply(resp)
+			if query != nil {
 				r.queries = append(r.queries, query)
 			}
 		}

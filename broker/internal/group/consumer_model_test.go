@@ -42,7 +42,8 @@ func (c *modelConsumer) send(req kmsg.Request, onResponse func(kmsg.Response)) {
 		c.sim.request("c", req, nil)
 	}
 	c.sim.request("c", req, func(resp kmsg.Response) {
-		if c.waiting = false; c.sim.dropsMessage() {
+		c.waiting = false
+		if c.sim.dropsMessage() {
 			c.needsResync = true
 		} else {
 			onResponse(resp)
@@ -54,14 +55,18 @@ func (c *modelConsumer) send(req kmsg.Request, onResponse func(kmsg.Response)) {
 func (c *modelConsumer) applyAssignment() {
 	if !slices.Equal(c.owned, c.assigned) {
 		revoked := slices.ContainsFunc(c.owned, func(p common.Partition) bool { return !c.assigned.Has(p) })
-		c.owned, c.ownedChanged, c.needsResync = c.assigned, true, c.needsResync || c.classic && revoked
+		c.owned = c.assigned
+		c.ownedChanged = true
+		c.needsResync = c.needsResync || c.classic && revoked
 	}
 }
 
 // receiveAssignment acquires new partitions immediately but delays revocation, which is the worst case for other
 // members.
 func (c *modelConsumer) receiveAssignment(a common.Assignment) {
-	c.assigned, c.owned, c.ownedChanged = a, common.NewAssignment(slices.Concat(c.owned, a)), true
+	c.assigned = a
+	c.owned = common.NewAssignment(slices.Concat(c.owned, a))
+	c.ownedChanged = true
 }
 
 func (c *modelConsumer) abandon() { c.owned, c.assigned = nil, nil }
@@ -71,7 +76,8 @@ func (c *modelConsumer) failed(code int16) bool {
 	case nil:
 		return false
 	case kerr.UnknownMemberID, kerr.FencedInstanceID, kerr.FencedMemberEpoch, kerr.GroupIDNotFound, kerr.IllegalGeneration:
-		if c.epoch = 0; c.classic && err != kerr.IllegalGeneration {
+		c.epoch = 0
+		if c.classic && err != kerr.IllegalGeneration {
 			c.id = ""
 		}
 		c.abandon()
@@ -103,7 +109,8 @@ func (c *modelConsumer) heartbeat() {
 	req := &kmsg.ConsumerGroupHeartbeatRequest{Version: c.version % 2, Group: "g", MemberID: c.id, MemberEpoch: c.epoch, InstanceID: c.instance, RebalanceTimeoutMillis: -1}
 	if c.needsResync {
 		req.RebalanceTimeoutMillis, req.ServerAssignor = c.timeoutMs, c.assignor
-		req.SubscribedTopicNames, req.SubscribedTopicRegex = append([]string{}, c.topics...), new(c.regex)
+		req.SubscribedTopicNames = append([]string{}, c.topics...)
+		req.SubscribedTopicRegex = new(c.regex)
 	}
 	if c.needsResync || c.ownedChanged {
 		req.Topics = reportOf(c.owned)
@@ -117,25 +124,33 @@ func (c *modelConsumer) heartbeat() {
 		if resp.MemberEpoch < max(c.epoch, 1) {
 			c.sim.fail("%s goes from epoch %d to %d", c.id, c.epoch, resp.MemberEpoch)
 		}
-		if c.epoch, c.due = resp.MemberEpoch, c.sim.now.Add(millis(resp.HeartbeatIntervalMillis)); resp.Assignment != nil {
+		c.epoch = resp.MemberEpoch
+		c.due = c.sim.now.Add(millis(resp.HeartbeatIntervalMillis))
+		if resp.Assignment != nil {
 			c.receiveAssignment(assignedIn(resp))
 		}
 	})
 }
 
 func (c *modelConsumer) join() {
-	if c.applyAssignment(); c.eager {
+	c.applyAssignment()
+	if c.eager {
 		c.abandon()
 	}
 	req := classicJoin(c.version, c.id, c.topics, c.owned, c.protocols...)
-	req.InstanceID, req.RebalanceTimeoutMillis, req.SessionTimeoutMillis, c.needsResync = c.instance, c.timeoutMs, c.sessionMs, false
+	req.InstanceID = c.instance
+	req.RebalanceTimeoutMillis = c.timeoutMs
+	req.SessionTimeoutMillis = c.sessionMs
+	c.needsResync = false
 	c.send(req, func(r kmsg.Response) {
 		resp := r.(*kmsg.JoinGroupResponse)
 		if resp.ErrorCode == kerr.MemberIDRequired.Code {
 			c.id = resp.MemberID
 		}
 		if !c.failed(resp.ErrorCode) {
-			c.id, c.epoch, c.joined = resp.MemberID, resp.Generation, resp
+			c.id = resp.MemberID
+			c.epoch = resp.Generation
+			c.joined = resp
 		}
 	})
 }
@@ -165,7 +180,8 @@ func (c *modelConsumer) lead(members []kmsg.JoinGroupResponseMember) (assignment
 	for t := range c.sim.image.Topics() {
 		for index := range t.Partitions() {
 			if ids := subscribers[t.Name]; len(ids) > 0 {
-				p, id := common.Partition{TopicID: t.ID, Index: index}, ids[int(index)%len(ids)]
+				p := common.Partition{TopicID: t.ID, Index: index}
+				id := ids[int(index)%len(ids)]
 				if slices.ContainsFunc(c.sim.consumers, func(other *modelConsumer) bool { return other.id != id && other.owned.Has(p) }) {
 					c.sim.leaderBehind = true
 				} else {

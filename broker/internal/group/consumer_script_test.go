@@ -37,7 +37,8 @@ func TestConsumerGroupProtocolScripts(t *testing.T) {
 			s.out.Reset()
 			s.d = d
 			from := len(s.stored)
-			if s.command(t); d.HasArg("unwritten") {
+			s.command(t)
+			if d.HasArg("unwritten") {
 				s.rollBack(0)
 			}
 			s.storeAll()
@@ -69,7 +70,8 @@ func (s *consumerScript) command(t *testing.T) {
 	switch s.d.Cmd {
 	case "join":
 		req := s.heartbeatRequest(member, common.JoinEpoch)
-		req.RebalanceTimeoutMillis, req.Topics = s.number("timeout", 300_000), reportOf(nil)
+		req.RebalanceTimeoutMillis = s.number("timeout", 300_000)
+		req.Topics = reportOf(nil)
 		send(req)
 	case "beat":
 		send(s.heartbeatRequest(member, epoch))
@@ -88,7 +90,8 @@ func (s *consumerScript) command(t *testing.T) {
 	case "heartbeat":
 		send(&kmsg.HeartbeatRequest{Group: "g", MemberID: s.classicIDs[member], Generation: epoch})
 	case "commit":
-		p, c := s.partitions([]string{s.word(1)})[0], commit{group: "g", at: s.now, expire: offset.NoExpiry}
+		p := s.partitions([]string{s.word(1)})[0]
+		c := commit{group: "g", at: s.now, expire: offset.NoExpiry}
 		c.add(nameOfID(p.TopicID), p.TopicID, p.Index, 1, -1, nil)
 		by := common.Commit{MemberID: member, MemberEpoch: epoch, Transactional: s.d.HasArg("txn"), Version: int16(s.number("version", 9))}
 		s.submit(result{Records: c.records}, s.validateCommit("g", by, c.records), func(err error) { s.print(protocol.Code(err), "ok") })
@@ -136,7 +139,8 @@ func (s *consumerScript) printResponse(member string, resp kmsg.Response) {
 		if resp.Assignment != nil {
 			text += ", assigned " + showPartitions(assignedIn(resp))
 		}
-		if s.print(resp.ErrorCode, text); resp.ErrorCode == 0 {
+		s.print(resp.ErrorCode, text)
+		if resp.ErrorCode == 0 {
 			s.epochs[member] = resp.MemberEpoch
 		}
 	case *kmsg.JoinGroupResponse:
@@ -191,7 +195,8 @@ func (s *consumerScript) show(record Record) string {
 func (s *consumerScript) word(index int) string {
 	for _, arg := range s.d.CmdArgs {
 		if len(arg.Vals) == 0 {
-			if index--; index < 0 {
+			index--
+			if index < 0 {
 				return arg.Key
 			}
 		}

@@ -79,12 +79,14 @@ func TestConsumerGroupStabilizesQuicklyAfterMassJoin(t *testing.T) {
 			sim.consumers = append(sim.consumers, &modelConsumer{sim: sim, id: sim.nextID(), topics: []string{"t0"}, timeoutMs: 60_000, needsResync: true})
 		}
 		for _, c := range sim.consumers {
-			if c.applyAssignment(); c.ownedChanged || !c.due.After(sim.now) {
+			c.applyAssignment()
+			if c.ownedChanged || !c.due.After(sim.now) {
 				c.step()
 			}
 		}
 		sim.storeAll()
-		if sim.checkOwners(); sim.now.Sub(start) > 2*time.Second {
+		sim.checkOwners()
+		if sim.now.Sub(start) > 2*time.Second {
 			sim.fail("%s", sim.unstableReason())
 		}
 	}
@@ -143,7 +145,8 @@ func (sim *consumerSim) randomStep() {
 	case n < 186 && len(sim.consumers) < sim.maxConsumers:
 		sim.start()
 	case n < 192:
-		if sim.consumers = slices.Delete(sim.consumers, i, i+1); n < 191 {
+		sim.consumers = slices.Delete(sim.consumers, i, i+1)
+		if n < 191 {
 			c.leave()
 		}
 	case n < 195:
@@ -188,7 +191,9 @@ func (sim *consumerSim) start() {
 }
 
 func (sim *consumerSim) subscribe(c *modelConsumer) {
-	if c.topics, c.needsResync = strings.Fields(sim.oneOf("t0", "t0", "t0 t1", "t1 t2 u0", "")), true; !c.classic {
+	c.topics = strings.Fields(sim.oneOf("t0", "t0", "t0 t1", "t1 t2 u0", ""))
+	c.needsResync = true
+	if !c.classic {
 		c.regex = sim.oneOf("", "", "", "t.", ".0", "none")
 	}
 }
@@ -232,7 +237,8 @@ func (sim *consumerSim) checkOwners() {
 // checkCommit verifies that a member can commit an owned partition with the last epoch that it received (KIP-1251).
 func (sim *consumerSim) checkCommit(c *modelConsumer, p common.Partition) {
 	record := OffsetCommit{Key: offset.Key{Partition: p.Index}, Value: &offset.Committed{TopicID: p.TopicID}}
-	if err := sim.validateCommit("g", common.Commit{MemberID: c.id, MemberEpoch: c.epoch, Version: 9}, []Record{record}); err != nil && !c.classic {
+	err := sim.validateCommit("g", common.Commit{MemberID: c.id, MemberEpoch: c.epoch, Version: 9}, []Record{record})
+	if err != nil && !c.classic {
 		sim.fail("%s may not commit %s: %v", c.id, showPartitions(common.Assignment{p}), err)
 	}
 }
@@ -287,7 +293,8 @@ func (sim *consumerSim) stopFaults() {
 		sim.checkOwners()
 		sim.advance(time.Second)
 	}
-	if sim.storeAll(); len(sim.consumers) > 0 && sim.unstableReason() != "" {
+	sim.storeAll()
+	if len(sim.consumers) > 0 && sim.unstableReason() != "" {
 		sim.fail("no progress: %s", sim.unstableReason())
 	}
 }

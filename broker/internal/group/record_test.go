@@ -64,12 +64,18 @@ func goldenOffset(adjust func(*offset.Committed)) OffsetCommit {
 
 func goldenGroup(adjust func(*kmsg.GroupMetadataValue)) Metadata {
 	m := kmsg.NewGroupMetadataValueMember()
-	m.MemberID, m.InstanceID, m.ClientID, m.ClientHost = "m-1", kmsg.StringPtr("inst"), "c", "/127.0.0.1"
+	m.MemberID = "m-1"
+	m.InstanceID = kmsg.StringPtr("inst")
+	m.ClientID = "c"
+	m.ClientHost = "/127.0.0.1"
 	m.RebalanceTimeoutMillis, m.SessionTimeoutMillis = 300000, 45000
 	m.Subscription, m.Assignment = []byte{1, 2}, []byte{3}
 	v := kmsg.NewGroupMetadataValue()
 	v.Version = 3
-	v.ProtocolType, v.Generation, v.Protocol, v.Leader = "consumer", 5, kmsg.StringPtr("range"), kmsg.StringPtr("m-1")
+	v.ProtocolType = "consumer"
+	v.Generation = 5
+	v.Protocol = kmsg.StringPtr("range")
+	v.Leader = kmsg.StringPtr("m-1")
 	v.CurrentStateTimestamp = goldenTime
 	v.Members = []kmsg.GroupMetadataValueMember{m}
 	adjust(&v)
@@ -80,20 +86,31 @@ func TestRecordEncodingMatchesKafka(t *testing.T) {
 	records := map[string]Record{
 		"offset-with-topic-id": goldenOffset(func(*offset.Committed) {}),
 		"offset-without-topic-id": goldenOffset(func(c *offset.Committed) {
-			c.LeaderEpoch, c.Metadata, c.TopicID = kafka.NoLeaderEpoch, "", kafka.UUID{}
+			c.LeaderEpoch = kafka.NoLeaderEpoch
+			c.Metadata = ""
+			c.TopicID = kafka.UUID{}
 		}),
 		"offset-with-expiry": goldenOffset(func(c *offset.Committed) { c.ExpireTimestamp = goldenExpiry }),
 		"offset-tombstone":   OffsetCommit{Key: offset.Key{Group: "group", Topic: "topic", Partition: 3}},
 		"group-tombstone":    Metadata{Group: "group"},
 		"group-new": goldenGroup(func(v *kmsg.GroupMetadataValue) {
-			v.ProtocolType, v.Generation, v.Protocol, v.Leader, v.Members = "", 0, nil, nil, nil
+			v.ProtocolType = ""
+			v.Generation = 0
+			v.Protocol = nil
+			v.Leader = nil
+			v.Members = nil
 		}),
 		"group-empty": goldenGroup(func(v *kmsg.GroupMetadataValue) {
-			v.Generation, v.Protocol, v.Leader, v.Members = 4, nil, nil, nil
+			v.Generation = 4
+			v.Protocol = nil
+			v.Leader = nil
+			v.Members = nil
 		}),
 		"group-stable": goldenGroup(func(v *kmsg.GroupMetadataValue) {
 			m := v.Members[0]
-			m.MemberID, m.InstanceID, m.ClientID = "m-2", nil, "d"
+			m.MemberID = "m-2"
+			m.InstanceID = nil
+			m.ClientID = "d"
 			m.RebalanceTimeoutMillis, m.SessionTimeoutMillis = 60000, 10000
 			m.Subscription, m.Assignment = []byte{9}, []byte{}
 			v.Members = append(v.Members, m)
@@ -121,12 +138,17 @@ func TestAllRecordVersionsAreDecoded(t *testing.T) {
 	}
 	want := map[string]Record{
 		"read-offset-v0": goldenOffset(old),
-		"read-offset-v1": goldenOffset(func(c *offset.Committed) { old(c); c.ExpireTimestamp = goldenExpiry }),
+		"read-offset-v1": goldenOffset(func(c *offset.Committed) {
+			old(c)
+			c.ExpireTimestamp = goldenExpiry
+		}),
 		"read-offset-v2": goldenOffset(old),
 		"read-offset-v3": goldenOffset(func(c *offset.Committed) { c.TopicID = kafka.UUID{} }),
 		"read-offset-v4": goldenOffset(func(*offset.Committed) {}),
 		"read-group-v0": version(0, func(v *kmsg.GroupMetadataValue, m *kmsg.GroupMetadataValueMember) {
-			v.CurrentStateTimestamp, m.RebalanceTimeoutMillis, m.InstanceID = -1, -1, nil
+			v.CurrentStateTimestamp = -1
+			m.RebalanceTimeoutMillis = -1
+			m.InstanceID = nil
 		}),
 		"read-group-v1": version(1, func(v *kmsg.GroupMetadataValue, m *kmsg.GroupMetadataValueMember) {
 			v.CurrentStateTimestamp, m.InstanceID = -1, nil
@@ -142,20 +164,23 @@ func TestAllRecordVersionsAreDecoded(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		if diff := cmp.Diff(w, got, cmpopts.IgnoreUnexported(offset.Committed{}, kmsg.Tags{}, Metadata{}, OffsetCommit{})); diff != "" {
+		diff := cmp.Diff(w, got, cmpopts.IgnoreUnexported(offset.Committed{}, kmsg.Tags{}, Metadata{}, OffsetCommit{}))
+		if diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
 	// The oldest brokers wrote the key of an offset with version 0.
 	key := append([]byte{0, 0}, golden["read-offset-v0"].key[2:]...)
-	if r, err := (codec{}).Decode(key, golden["read-offset-v0"].value); err != nil || r.(OffsetCommit).Group != "group" {
+	r, err := (codec{}).Decode(key, golden["read-offset-v0"].value)
+	if err != nil || r.(OffsetCommit).Group != "group" {
 		t.Errorf("legacy key: %v, %v", r, err)
 	}
 }
 
 func TestRecordsOfUnknownTypesAreSkipped(t *testing.T) {
 	for _, recordType := range []byte{9, 18, 100} { // Kafka has retired types 9 and 18.
-		if _, err := (codec{}).Decode([]byte{0, recordType, 0, 1, 'g'}, nil); !errors.Is(err, coordinator.ErrUnknownRecord) {
+		_, err := (codec{}).Decode([]byte{0, recordType, 0, 1, 'g'}, nil)
+		if !errors.Is(err, coordinator.ErrUnknownRecord) {
 			t.Errorf("type %d: %v, want ErrUnknownRecord", recordType, err)
 		}
 	}

@@ -233,7 +233,9 @@ func (s *Service) LeaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) *
 		responses = nil // The group does not exist.
 		for _, l := range leaving {
 			m := kmsg.NewLeaveGroupResponseMember()
-			m.MemberID, m.InstanceID, m.ErrorCode = l.MemberID, l.InstanceID, kerr.UnknownMemberID.Code
+			m.MemberID = l.MemberID
+			m.InstanceID = l.InstanceID
+			m.ErrorCode = kerr.UnknownMemberID.Code
 			responses = append(responses, m)
 		}
 	case err != nil:

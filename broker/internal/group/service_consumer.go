@@ -44,7 +44,8 @@ func newMemberID() string { return kafka.NewUUID().String() }
 // storeResolved passes a completed query to its group. If the write fails, the next heartbeat starts a new query.
 func (s *Service) storeResolved(q *consumer.Query, done func()) {
 	s.runtime.Submit(s.runtime.PartitionOf(q.Group), func(shard *Shard, now now) (result, error) { return shard.storeResolvedRegex(now, q) }, func(err error) {
-		if done(); errors.Is(err, kerr.MessageTooLarge) {
+		done()
+		if errors.Is(err, kerr.MessageTooLarge) {
 			s.opts.Logger.Warn("A regular expression matches more topics than can be stored", "group", q.Group, "error", err)
 		}
 	})

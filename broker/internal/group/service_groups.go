@@ -249,7 +249,8 @@ func (s *Service) fetchOffsets(ctx context.Context, groups []kmsg.OffsetFetchReq
 	errs := coordinator.WaitAll(ctx, len(tps), func(i int, done func(error)) {
 		var rejected error
 		fetch := func(shard *Shard) {
-			if rejected = shard.validateFetch(&groups[i]); rejected == nil {
+			rejected = shard.validateFetch(&groups[i])
+			if rejected == nil {
 				found[i] = shard.lookUpOffsets(groups[i].Group, groups[i].Topics, requireStable)
 			}
 		}

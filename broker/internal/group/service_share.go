@@ -23,7 +23,8 @@ const (
 
 // ShareGroupHeartbeat handles a ShareGroupHeartbeat request. State for new partitions is initialized in the background.
 func (s *Service) ShareGroupHeartbeat(ctx context.Context, c Client, req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
-	resp, err := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse), share.Validate(req)
+	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
+	err := share.Validate(req)
 	if err == nil {
 		err = s.decide(ctx, req.GroupID, func(shard *Shard, at now) error {
 			g, err := findOrCreate[*share.Group](shard, share.Kind, req.GroupID, req.MemberEpoch)

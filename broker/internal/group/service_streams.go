@@ -12,7 +12,8 @@ import (
 // needs. The caller must create them and must not modify the slice.
 func (s *Service) StreamsGroupHeartbeat(ctx context.Context, c Client, req *kmsg.StreamsGroupHeartbeatRequest) (_ *kmsg.StreamsGroupHeartbeatResponse, missing []kmsg.CreateTopicsRequestTopic) {
 	var topics []kmsg.CreateTopicsRequestTopic
-	resp, err := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse), streams.Validate(req)
+	resp := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
+	err := streams.Validate(req)
 	if err == nil {
 		err = s.decide(ctx, req.Group, func(shard *Shard, now now) error {
 			g, err := findOrCreate[*streams.Group](shard, streams.Kind, req.Group, req.MemberEpoch)

@@ -102,7 +102,9 @@ func (f *fixture) join(groupID, member string) *kmsg.JoinGroupResponse {
 func joinRequest(groupID, member string) *kmsg.JoinGroupRequest {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version = 9
-	req.Group, req.MemberID, req.ProtocolType = groupID, member, "consumer"
+	req.Group = groupID
+	req.MemberID = member
+	req.ProtocolType = "consumer"
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 10000, 60000
 	p := kmsg.NewJoinGroupRequestProtocol()
 	p.Name = "range"
@@ -124,7 +126,9 @@ func (f *fixture) joinWithID(groupID string) *kmsg.JoinGroupResponse {
 func (f *fixture) sync(groupID string, joined *kmsg.JoinGroupResponse, assignments map[string]string) *kmsg.SyncGroupResponse {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Version = 5
-	req.Group, req.MemberID, req.Generation = groupID, joined.MemberID, joined.Generation
+	req.Group = groupID
+	req.MemberID = joined.MemberID
+	req.Generation = joined.Generation
 	req.ProtocolType, req.Protocol = joined.ProtocolType, joined.Protocol
 	for member, work := range assignments {
 		a := kmsg.NewSyncGroupRequestGroupAssignment()
@@ -136,7 +140,9 @@ func (f *fixture) sync(groupID string, joined *kmsg.JoinGroupResponse, assignmen
 
 func (f *fixture) heartbeat(groupID string, joined *kmsg.JoinGroupResponse) int16 {
 	req := kmsg.NewPtrHeartbeatRequest()
-	req.Group, req.MemberID, req.Generation = groupID, joined.MemberID, joined.Generation
+	req.Group = groupID
+	req.MemberID = joined.MemberID
+	req.Generation = joined.Generation
 	return f.Heartbeat(f.ctx, req).ErrorCode
 }
 
@@ -220,7 +226,8 @@ func TestClassicGroupLifecycle(t *testing.T) {
 		if string(resp.MemberAssignment) != "x" || resp.Version != 5 || *resp.Protocol != "range" {
 			t.Errorf("the leader's sync: %+v", resp)
 		}
-		if resp = <-synced; string(resp.MemberAssignment) != "y" {
+		resp = <-synced
+		if string(resp.MemberAssignment) != "y" {
 			t.Errorf("the follower's sync: %+v", resp)
 		}
 		wantCode(t, "heartbeat", f.heartbeat("g", leader), nil)
@@ -231,7 +238,8 @@ func TestClassicGroupLifecycle(t *testing.T) {
 		if err != nil || len(list) != 1 || list[0].Group != "g" || list[0].GroupState != "Stable" || list[0].GroupType != "classic" {
 			t.Errorf("list: %+v, %v", list, err)
 		}
-		if list, _ = f.ListGroups(f.ctx, nil, []string{"consumer"}); len(list) != 0 {
+		list, _ = f.ListGroups(f.ctx, nil, []string{"consumer"})
+		if len(list) != 0 {
 			t.Errorf("consumer groups: %+v", list)
 		}
 
@@ -244,7 +252,9 @@ func TestClassicGroupLifecycle(t *testing.T) {
 		f.wantFetch("g", 42)
 
 		leave := kmsg.NewPtrLeaveGroupRequest()
-		leave.Version, leave.Group, leave.MemberID = 2, "g", leader.MemberID
+		leave.Version = 2
+		leave.Group = "g"
+		leave.MemberID = leader.MemberID
 		wantCode(t, "leave", f.LeaveGroup(f.ctx, leave).ErrorCode, nil)
 		wantCode(t, "leave again", f.LeaveGroup(f.ctx, leave).ErrorCode, kerr.UnknownMemberID)
 		wantCode(t, "heartbeat", f.heartbeat("g", follower), kerr.RebalanceInProgress)
@@ -258,7 +268,9 @@ func TestClassicGroupLifecycle(t *testing.T) {
 func TestInvalidRequestsAreRejected(t *testing.T) {
 	run(t, func(f *fixture) {
 		join := kmsg.NewPtrJoinGroupRequest()
-		join.Version, join.Group, join.SessionTimeoutMillis = 5, "g", 5999
+		join.Version = 5
+		join.Group = "g"
+		join.SessionTimeoutMillis = 5999
 		wantCode(t, "short session", f.JoinGroup(f.ctx, group.Client{}, join).ErrorCode, kerr.InvalidSessionTimeout)
 		join.SessionTimeoutMillis = 1800001
 		wantCode(t, "long session", f.JoinGroup(f.ctx, group.Client{}, join).ErrorCode, kerr.InvalidSessionTimeout)
@@ -315,7 +327,8 @@ func TestSimpleGroupsOnlyStoreOffsets(t *testing.T) {
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 || *resp.Topics[0].Partitions[1].Metadata != "äöüäöüäöüä" {
 			t.Errorf("all offsets: %+v", resp)
 		}
-		if list, _ := f.ListGroups(f.ctx, nil, nil); len(list) != 1 || list[0].ProtocolType != "" || list[0].GroupState != "Empty" {
+		list, _ := f.ListGroups(f.ctx, nil, nil)
+		if len(list) != 1 || list[0].ProtocolType != "" || list[0].GroupState != "Empty" {
 			t.Errorf("list: %+v", list)
 		}
 	})
@@ -329,7 +342,8 @@ func TestDuplicatePartitionsInRequestAreStoredOnce(t *testing.T) {
 		for o := range int64(5) {
 			req.Topics = append(req.Topics, commitRequest("g", "t", 0, o+2).Topics...)
 			topic := kmsg.NewOffsetDeleteRequestTopic()
-			topic.Topic, topic.Partitions = "t", make([]kmsg.OffsetDeleteRequestTopicPartition, 2)
+			topic.Topic = "t"
+			topic.Partitions = make([]kmsg.OffsetDeleteRequestTopicPartition, 2)
 			deletion.Topics = append(deletion.Topics, topic)
 		}
 		if resp := f.OffsetCommit(f.ctx, req); len(resp.Topics) != 6 {
@@ -431,7 +445,10 @@ func TestTransactionalOffsetsAreUnstableUntilTheMarker(t *testing.T) {
 	run(t, func(f *fixture) {
 		wantCode(t, "commit", f.commit("g", nil, 1), nil)
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
-		req.Version, req.Group, req.ProducerID, req.Generation = 3, "g", 77, -1
+		req.Version = 3
+		req.Group = "g"
+		req.ProducerID = 77
+		req.Generation = -1
 		topic := kmsg.NewTxnOffsetCommitRequestTopic()
 		topic.Topic = "t"
 		p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
@@ -445,7 +462,8 @@ func TestTransactionalOffsetsAreUnstableUntilTheMarker(t *testing.T) {
 		_, code = f.fetch("g")
 		wantCode(t, "fetch after failover", code, kerr.UnstableOffsetCommit)
 		marker := coordinator.Marker{Producer: coordinator.Producer{ID: 77}, Committed: true}
-		if err := coordinator.Wait(f.ctx, func(done func(error)) { f.EndTransaction(kafka.CoordinatorPartition("g", partitions), marker, done) }); err != nil {
+		err := coordinator.Wait(f.ctx, func(done func(error)) { f.EndTransaction(kafka.CoordinatorPartition("g", partitions), marker, done) })
+		if err != nil {
 			t.Error(err)
 		}
 		f.wantFetch("g", 2)
@@ -623,7 +641,9 @@ func TestCanceledRequestIsUnaffectedByBufferReuse(t *testing.T) {
 		ctx, cancel := context.WithCancel(f.ctx)
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Version = 4
-		req.Group, req.MemberID, req.Generation = "g", joined.MemberID, joined.Generation
+		req.Group = "g"
+		req.MemberID = joined.MemberID
+		req.Generation = joined.Generation
 		a := kmsg.NewSyncGroupRequestGroupAssignment()
 		a.MemberID, a.MemberAssignment = joined.MemberID, []byte("work")
 		req.GroupAssignment = append(req.GroupAssignment, a)

@@ -15,7 +15,8 @@ import (
 // expression must be resolved.
 func (s *Shard) consumerHeartbeat(now time.Time, h consumer.Heartbeat, resp *kmsg.ConsumerGroupHeartbeatResponse) (*consumer.Query, error) {
 	old, upgrade := s.groups[h.Group].(classicGroup)
-	if upgrade = upgrade && h.MemberEpoch == common.JoinEpoch && !old.isEmpty(); upgrade {
+	upgrade = upgrade && h.MemberEpoch == common.JoinEpoch && !old.isEmpty()
+	if upgrade {
 		s.write(old.tombstones()...)
 	}
 	g, err := findOrCreate[*consumer.Group](s, consumer.Kind, h.Group, h.MemberEpoch)

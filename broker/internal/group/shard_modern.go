@@ -39,7 +39,8 @@ func (s *Shard) replayModern(r Modern) {
 	case !ok && r.Value == nil:
 		return
 	case !ok:
-		if g.Group = r.live; r.live == nil {
+		g.Group = r.live
+		if r.live == nil {
 			g.Group = kind.New(kind, r.Group, s.modern)
 		}
 		coordinator.Set(s.journal, s.groups, r.Group, group(g))
@@ -109,7 +110,8 @@ func find[G common.Group](s *Shard, kind *common.Kind, id string) (G, error) {
 // findOrCreate is like find, but creates the group if memberEpoch indicates a join. It must be called inside decide.
 // The new group persists only if a record is written for it.
 func findOrCreate[G common.Group](s *Shard, kind *common.Kind, id string, memberEpoch int32) (G, error) {
-	if g, ok := s.groups[id].(classicGroup); ok && memberEpoch == common.JoinEpoch && kind.CommitsOffsets && g.isEmpty() {
+	g, ok := s.groups[id].(classicGroup)
+	if ok && memberEpoch == common.JoinEpoch && kind.CommitsOffsets && g.isEmpty() {
 		s.write(g.tombstones()...)
 	}
 	switch {
@@ -179,7 +181,8 @@ func (g modernGroup) validateCommit(c common.Commit) error {
 }
 
 func (g modernGroup) validateDelete() *kerr.Error {
-	if shared, ok := g.Group.(*share.Group); !g.isEmpty() || ok && shared.HasState() { // Service.deleteShareGroup deletes the share state and then retries.
+	shared, ok := g.Group.(*share.Group)
+	if !g.isEmpty() || ok && shared.HasState() { // Service.deleteShareGroup deletes the share state and then retries.
 		return kerr.NonEmptyGroup
 	}
 	return nil

@@ -135,7 +135,10 @@ func offsetFetchResponse(group string, topics []topicOffsets) kmsg.OffsetFetchRe
 		for i, partition := range t.Partitions {
 			rp := &rt.Partitions[i]
 			rp.Default()
-			rp.Partition, rp.Offset, rp.LeaderEpoch, rp.Metadata = partition, -1, -1, none
+			rp.Partition = partition
+			rp.Offset = -1
+			rp.LeaderEpoch = -1
+			rp.Metadata = none
 			c, ok := t.committed[partition]
 			switch {
 			case t.unstable[partition]:
@@ -144,7 +147,9 @@ func offsetFetchResponse(group string, topics []topicOffsets) kmsg.OffsetFetchRe
 				// There is no offset, or it belongs to a deleted topic with the same name.
 			default:
 				metadata := c.Metadata // Copy the string, so that c does not escape to the heap.
-				rp.Offset, rp.LeaderEpoch, rp.Metadata = int64(c.Offset), int32(c.LeaderEpoch), &metadata
+				rp.Offset = int64(c.Offset)
+				rp.LeaderEpoch = int32(c.LeaderEpoch)
+				rp.Metadata = &metadata
 			}
 		}
 		resp.Topics = append(resp.Topics, rt)

@@ -108,7 +108,10 @@ func simulate(t *rapid.T) {
 		"commit the log": func(*rapid.T) { s.log.Commit(simulated) },
 		"reject writes":  func(*rapid.T) { s.log.FailCheck(kerr.NotEnoughReplicas) },
 		"fail writes":    func(t *rapid.T) { s.log.FailAppends(nil, kerr.KafkaStorageError) },
-		"clear failures": func(*rapid.T) { s.log.FailCheck(nil); s.log.ClearFailures() },
+		"clear failures": func(*rapid.T) {
+			s.log.FailCheck(nil)
+			s.log.ClearFailures()
+		},
 		"move": func(*rapid.T) {
 			s.service.Follow(coordinatortest.MetadataWithLeader(kafka.ConsumerOffsetsTopic, 1, 2, s.epoch+1))
 			s.epoch++
@@ -178,7 +181,9 @@ func (s *simulation) commit(group string, producer *coordinator.Producer) {
 func (s *simulation) join(t *rapid.T, group string) {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version = rapid.SampledFrom([]int16{3, 9}).Draw(t, "version")
-	req.Group, req.ProtocolType, req.SessionTimeoutMillis = group, "consumer", 6000
+	req.Group = group
+	req.ProtocolType = "consumer"
+	req.SessionTimeoutMillis = 6000
 	req.RebalanceTimeoutMillis = rapid.SampledFrom([]int32{20000, 0, math.MinInt32, math.MaxInt32}).Draw(t, "rebalance timeout")
 	req.InstanceID = rapid.SampledFrom(instances).Draw(t, "instance")
 	p := kmsg.NewJoinGroupRequestProtocol()
@@ -216,8 +221,10 @@ func (s *simulation) check() {
 
 // committed computes the expected offsets from the committed part of the log.
 func (s *simulation) committed() map[offset.Key]kafka.Offset {
-	committed, pending := make(map[offset.Key]kafka.Offset), make(map[kafka.ProducerID]map[offset.Key]kafka.Offset)
-	at, end := make(map[offset.Key]kafka.Offset), max(s.loaded, s.log.HighWatermark(simulated))
+	committed := make(map[offset.Key]kafka.Offset)
+	pending := make(map[kafka.ProducerID]map[offset.Key]kafka.Offset)
+	at := make(map[offset.Key]kafka.Offset)
+	end := max(s.loaded, s.log.HighWatermark(simulated))
 	set := func(k offset.Key, position, value kafka.Offset) {
 		if old, ok := at[k]; !ok || position > old {
 			at[k], committed[k] = position, value

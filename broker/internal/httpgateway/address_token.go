@@ -122,7 +122,8 @@ func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 					rc.Conn.LogClientError("Cannot verify a connection that claims to act for an HTTP user", rc.ClientID, err)
 					return rc.Reject(req, kerr.InvalidRequest)
 				}
-				rc.Conn.ClientHost, rc.Conn.RequiredPrincipal = network.ClientHost(user.Addr), user.Principal
+				rc.Conn.ClientHost = network.ClientHost(user.Addr)
+				rc.Conn.RequiredPrincipal = user.Principal
 				r.ClientSoftwareVersion = service.SoftwareVersion
 			}
 			return row.Handle(ctx, rc, req)

@@ -101,7 +101,8 @@ func (g *Gateway) Listen(ctx context.Context) error {
 	for _, d := range g.options.Services {
 		// ServiceListeners has no entry for the main port, so the console gets no second port.
 		address := g.config.HTTP.ServiceListeners[d.ListenerKey]
-		if err := g.openPort(ctx, d.Name, "The "+d.Title+" is", d.ListenerKey, address, g.serviceHandler(d.Name)); err != nil {
+		err := g.openPort(ctx, d.Name, "The "+d.Title+" is", d.ListenerKey, address, g.serviceHandler(d.Name))
+		if err != nil {
 			return err
 		}
 	}

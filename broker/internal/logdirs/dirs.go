@@ -193,7 +193,8 @@ func (d *Dirs) Format() error {
 		dir.meta = checkpoint.MetaProperties{
 			Version: checkpoint.MetaPropertiesVersion, ClusterID: d.ClusterID, NodeID: d.config.NodeID, DirectoryID: kafka.NewUUID(),
 		}
-		if err := errors.Join(syncAncestors(d.fs, dir.path), checkpoint.WriteMetaProperties(d.fs, dir.path, dir.meta, time.Now())); err != nil {
+		err := errors.Join(syncAncestors(d.fs, dir.path), checkpoint.WriteMetaProperties(d.fs, dir.path, dir.meta, time.Now()))
+		if err != nil {
 			return newUnusableError(dir.path, err)
 		}
 		d.logger.Info("Formatted log directory", "dir", dir.path, "cluster.id", d.ClusterID, "new cluster", newCluster)

@@ -23,7 +23,8 @@ func TestParseSCRAMDerivesKeysAndHidesPasswordsInErrors(t *testing.T) {
 		"SCRAM-SHA-256=[name=a,saltedpassword=hush]":        "its salt",
 		"SCRAM-SHA-256=[name=a,password=hush,iterations=1]": "from 4096",
 	} {
-		if _, err := parseSCRAM(text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
+		_, err := parseSCRAM(text)
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
 			t.Errorf("%s: %v, want %q", text, err, want)
 		}
 	}

@@ -253,19 +253,34 @@ func (d *Delta) Configs() []ConfigResource {
 }
 
 // FeaturesChanged reports whether a feature level changed.
-func (d *Delta) FeaturesChanged() bool { _, c := d.visible(); return c.features }
+func (d *Delta) FeaturesChanged() bool {
+	_, c := d.visible()
+	return c.features
+}
 
 // ProducerIDsChanged reports whether a block of producer IDs was allocated.
-func (d *Delta) ProducerIDsChanged() bool { _, c := d.visible(); return c.producerIDs }
+func (d *Delta) ProducerIDsChanged() bool {
+	_, c := d.visible()
+	return c.producerIDs
+}
 
 // ClientQuotasChanged reports whether a client quota changed.
-func (d *Delta) ClientQuotasChanged() bool { _, c := d.visible(); return c.quotas }
+func (d *Delta) ClientQuotasChanged() bool {
+	_, c := d.visible()
+	return c.quotas
+}
 
 // ACLsChanged reports whether an ACL was added or removed.
-func (d *Delta) ACLsChanged() bool { _, c := d.visible(); return c.acls }
+func (d *Delta) ACLsChanged() bool {
+	_, c := d.visible()
+	return c.acls
+}
 
 // ScramChanged reports whether a SCRAM credential changed.
-func (d *Delta) ScramChanged() bool { _, c := d.visible(); return c.scram }
+func (d *Delta) ScramChanged() bool {
+	_, c := d.visible()
+	return c.scram
+}
 
 // ScramRemoved reports whether a replayed record removed the user's credential for a mechanism, even if a later
 // record set a new one. It is always false for the result of Diff, because a snapshot has no history.
@@ -275,7 +290,10 @@ func (d *Delta) ScramRemoved(mechanism int8, user string) bool {
 }
 
 // DelegationTokensChanged reports whether a delegation token changed.
-func (d *Delta) DelegationTokensChanged() bool { _, c := d.visible(); return c.tokens }
+func (d *Delta) DelegationTokensChanged() bool {
+	_, c := d.visible()
+	return c.tokens
+}
 
 // Diff returns the Delta from base to next, for an Image next that was loaded from a snapshot. Its cost is proportional
 // to the size of both Images.

@@ -409,7 +409,8 @@ func TestClearElrRecordEmptiesELR(t *testing.T) {
 	q := &PartitionRecord{TopicID: dirA, Replicas: nodes{1}, ELR: nodes{1}}
 	base := replay(t, EmptyImage(), &TopicRecord{Name: "a", TopicID: topicID}, p, &TopicRecord{Name: "b", TopicID: dirA}, q)
 	one := replay(t, base, &ClearElrRecord{TopicName: "a"})
-	if got := one.Topic("a").Partition(0); len(got.ELR)+len(got.LastKnownELR) != 0 || got.PartitionEpoch != 1 || got.LeaderEpoch != 0 {
+	got := one.Topic("a").Partition(0)
+	if len(got.ELR)+len(got.LastKnownELR) != 0 || got.PartitionEpoch != 1 || got.LeaderEpoch != 0 {
 		t.Errorf("a-0: %+v", got)
 	}
 	if len(one.Topic("b").Partition(0).ELR) != 1 {
@@ -451,7 +452,9 @@ func TestDeltaReportsRemovedReplicas(t *testing.T) {
 	}
 	move := func(topic, id int32, replicas ...kafka.NodeID) *PartitionChangeRecord {
 		c := NewPartitionChange(2, id, ids[topic])
-		c.Replicas, c.ISR, c.Directories = replicas, replicas, make([]kafka.UUID, len(replicas))
+		c.Replicas = replicas
+		c.ISR = replicas
+		c.Directories = make([]kafka.UUID, len(replicas))
 		return c
 	}
 	before := []Record{

@@ -98,7 +98,11 @@ func goldenRecords() map[string]Record {
 			Leader: 2, LeaderRecoveryState: LeaderRecovering, LeaderEpoch: 9, PartitionEpoch: 300,
 		}
 		c := NewPartitionChange(v, 1, topicID)
-		c.ISR, c.Leader, c.Replicas, c.RemovingReplicas, c.AddingReplicas = nodes{1, 2}, kafka.NoNode, nodes{4, 5}, nodes{}, nodes{6}
+		c.ISR = nodes{1, 2}
+		c.Leader = kafka.NoNode
+		c.Replicas = nodes{4, 5}
+		c.RemovingReplicas = nodes{}
+		c.AddingReplicas = nodes{6}
 		c.LeaderRecoveryState = LeaderRecovered
 		if v >= 1 {
 			p.Directories = []kafka.UUID{dirA, dirB, {}}

@@ -20,7 +20,8 @@ func (m *metric) aliases() []alias {
 	case strings.HasSuffix(name, "avgidlepercent"):
 		all = append(all, alias{strings.TrimSuffix(name, "percent") + "_percent", nil}, alias{name + "_oneminuterate", nil})
 	case strings.Contains(m.mbean, "#"):
-		kind, attribute := "", strings.ReplaceAll(m.mbean[strings.IndexByte(m.mbean, '#')+1:], "-", "_")
+		kind := ""
+		attribute := strings.ReplaceAll(m.mbean[strings.IndexByte(m.mbean, '#')+1:], "-", "_")
 		domain, keys, _ := m.splitMBean()
 		for _, kv := range keys {
 			if kv[0] == "type" {

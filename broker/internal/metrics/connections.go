@@ -164,7 +164,8 @@ func totalOf(servers []*network.Server) serversTotal {
 		if stats.MaxRequestBytes > 0 {
 			free = max(stats.MaxRequestBytes-stats.RequestBytes, 0)
 		}
-		if total.available += free; total.available < 0 {
+		total.available += free
+		if total.available < 0 {
 			total.available = unboundedMemory
 		}
 		for kind, n := range stats.Software {

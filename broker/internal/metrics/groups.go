@@ -97,7 +97,9 @@ func writeGroupCounts(e *exposition, s *group.Snapshot, service *group.Service) 
 		group.Type
 		state string
 	}
-	byState, byType, offsets := map[key]int{}, map[group.Type]int{group.Classic: 0}, 0
+	byState := map[key]int{}
+	byType := map[group.Type]int{group.Classic: 0}
+	offsets := 0
 	for _, t := range modernTypes {
 		byType[t.name] = 0
 	}

@@ -113,7 +113,8 @@ func (all partitionEnds) fetchRemote(ctx context.Context, brokers *peer.Client, 
 	}
 	for _, topic := range resp.(*kmsg.ListOffsetsResponse).Topics {
 		for _, p := range topic.Partitions {
-			if t := all[kafka.TopicPartition{Topic: topic.Topic, Partition: p.Partition}]; t != nil && p.ErrorCode == 0 {
+			t := all[kafka.TopicPartition{Topic: topic.Topic, Partition: p.Partition}]
+			if t != nil && p.ErrorCode == 0 {
 				t.known, t.highWatermark = true, kafka.Offset(p.Offset)
 				t.timestamps, _ = observed.Get[observed.Timestamps](&p.UnknownTags)
 			}

@@ -133,7 +133,8 @@ func (x *Exporter) writeCluster(e *exposition, image *metadata.Image) {
 	e.begin(topicPartitions)
 	shown := 0
 	for t := range image.Topics() {
-		if shown++; shown > x.options.Limits.Topics {
+		shown++
+		if shown > x.options.Limits.Topics {
 			break
 		}
 		e.sample(float64(t.NumPartitions()), t.Name)
@@ -173,7 +174,8 @@ func (m *raftSnapshot) write(e *exposition, now quorum.Stats, at time.Time, acti
 func writeLatency(e *exposition, average, longest id, last, now quorum.Latency) {
 	mean, most := math.NaN(), math.NaN()
 	if n := now.Count - last.Count; n > 0 {
-		mean, most = (now.Total-last.Total).Seconds()*1000/float64(n), now.Max.Seconds()*1000
+		mean = (now.Total - last.Total).Seconds() * 1000 / float64(n)
+		most = now.Max.Seconds() * 1000
 	}
 	e.writeSingle(average, mean)
 	e.writeSingle(longest, most)

@@ -18,7 +18,8 @@ func writeQuotas(e *exposition, m *quota.Manager) {
 		quota.Request: {requestTimeShare, requestThrottleTime}, quota.Mutation: {mutationTokens, mutationThrottleTime},
 	} {
 		all, sum := m.Usage(quota.Kind(kind))
-		if waited[kind] = seconds(sum); ids == nil {
+		waited[kind] = seconds(sum)
+		if ids == nil {
 			continue
 		}
 		slices.SortFunc(all, func(a, b quota.Usage) int { return cmp.Compare(b.Share, a.Share) })

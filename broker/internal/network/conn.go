@@ -99,12 +99,14 @@ func newConn(s *Server, conn net.Conn, listener string, ip netip.Addr) *Conn {
 	c.Number, c.OpenedAt = s.accepted.Add(1), time.Now()
 	number := strconv.FormatInt(c.Number, 10)
 	c.ID = c.local.String() + "-" + c.remote.String() + "-" + number
-	if c.ClientHost = "/" + c.remote.String(); ip.IsValid() {
+	c.ClientHost = "/" + c.remote.String()
+	if ip.IsValid() {
 		c.ClientHost = ClientHost(ip)
 	}
 	c.ctx, c.cancel = context.WithCancel(s.handlers)
 	c.markActive(time.Now())
-	if c.handler = s.options.Handler; s.options.WrapHandler != nil {
+	c.handler = s.options.Handler
+	if s.options.WrapHandler != nil {
 		c.handler = s.options.WrapHandler(c, c.handler)
 	}
 	return c

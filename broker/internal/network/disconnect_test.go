@@ -60,7 +60,8 @@ func TestShutdownDoesNotWaitForClientsThatDoNotRead(t *testing.T) {
 			for total < len(body) {
 				time.Sleep(500 * time.Millisecond)
 				n, err := io.ReadFull(slow, buf)
-				if total += n; err != nil {
+				total += n
+				if err != nil {
 					break
 				}
 			}

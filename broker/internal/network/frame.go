@@ -84,7 +84,12 @@ func (c *Conn) readRequest() (*Request, error) {
 		return nil, err
 	}
 	r := c.server.newRequest()
-	r.Conn, r.Header, r.Body, r.Size, r.ReceivedAt, r.frame = c, c.header, body, size, now, frame
+	r.Conn = c
+	r.Header = c.header
+	r.Body = body
+	r.Size = size
+	r.ReceivedAt = now
+	r.frame = frame
 	r.raw = c.framing.Raw
 	c.partial = partialFrame{}
 	return r, nil

@@ -79,7 +79,8 @@ func (s *Server) evictIdle(now time.Time, excess int) {
 	}
 	var idle []idleConn
 	for _, c := range s.openConns() {
-		if since, waitingForClient := c.idleSince(); waitingForClient && now.Sub(since) >= fdPressureMinIdle && c.phase.Load() == phaseOpen && !s.quotas.isProtected(c.Listener) {
+		since, waitingForClient := c.idleSince()
+		if waitingForClient && now.Sub(since) >= fdPressureMinIdle && c.phase.Load() == phaseOpen && !s.quotas.isProtected(c.Listener) {
 			idle = append(idle, idleConn{c, since})
 		}
 	}

@@ -78,7 +78,8 @@ func (b *blockingLink) readLoop() {
 		readAhead := r.err == nil && b.mayBlock.Load()
 		b.results <- r
 		b.conn.wake()
-		if r = (readResult{}); readAhead {
+		r = (readResult{})
+		if readAhead {
 			r = b.receive(ahead[:])
 		}
 	}

@@ -379,7 +379,8 @@ func (p *poller) poll() bool {
 	p.queue, p.scheduled, p.next = p.scheduled, p.queue[:0], 0
 	stopped := p.stopped
 	timeout := 0
-	if p.inEpollWait = len(p.queue) == 0 && !stopped; p.inEpollWait {
+	p.inEpollWait = len(p.queue) == 0 && !stopped
+	if p.inEpollWait {
 		timeout = -1
 	}
 	p.mu.Unlock()

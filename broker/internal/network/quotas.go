@@ -99,7 +99,8 @@ func (q *connectionQuotas) release(listener string, ip netip.Addr) {
 	q.mu.Lock()
 	q.total--
 	q.byListener[listener]--
-	if q.byIP[ip]--; q.byIP[ip] == 0 {
+	q.byIP[ip]--
+	if q.byIP[ip] == 0 {
 		delete(q.byIP, ip)
 	}
 	q.mu.Unlock()

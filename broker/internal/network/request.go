@@ -148,7 +148,10 @@ func (r *Request) complete(resp Response, hasResponse bool) {
 	if r.completed { // Call Assert only on failure, because its arguments would allocate.
 		invariant.Assert(false, "%s request completed twice", protocol.KeyName(r.Header.Key))
 	}
-	r.response, r.hasResponse, r.completed, r.forceComplete = resp, hasResponse, true, nil
+	r.response = resp
+	r.hasResponse = hasResponse
+	r.completed = true
+	r.forceComplete = nil
 	r.muteLocked(resp.Throttle)
 	if c.server.options.Observer != nil {
 		r.respondedAt = time.Now()

@@ -51,7 +51,10 @@ func (p *senderPool) get(requests *Request) *sender {
 	if !ok {
 		s = &sender{stage: make([]byte, 0, 4<<10)}
 	}
-	s.requests, s.started, s.request, s.part = requests, time.Now(), requests, beforeParts
+	s.requests = requests
+	s.started = time.Now()
+	s.request = requests
+	s.part = beforeParts
 	return s
 }
 
@@ -102,7 +105,8 @@ func (s *sender) fill(c *Conn) error {
 		switch {
 		case s.pieces != nil:
 			var more bool
-			if s.stage, more = s.pieces.Append(s.stage); !more {
+			s.stage, more = s.pieces.Append(s.stage)
+			if !more {
 				s.pieces = nil
 			}
 		case r.hasResponse && s.part == beforeParts:
@@ -143,7 +147,8 @@ func (s *sender) stageHeader(r *Request) (err error) {
 		size += r.response.Parts[i].size()
 	}
 	if r.raw {
-		s.stage, r.responseBytes = binary.BigEndian.AppendUint32(s.stage, uint32(size)), size+4
+		s.stage = binary.BigEndian.AppendUint32(s.stage, uint32(size))
+		r.responseBytes = size + 4
 		return nil
 	}
 	s.stage = protocol.AppendResponseHeader(s.stage, r.Header, int(size))

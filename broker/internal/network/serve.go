@@ -107,7 +107,8 @@ func (c *Conn) step() bool {
 		c.handleReadError(err)
 	default:
 		key := r.Header.Key
-		if c.handle(r); key != int16(kmsg.Produce) {
+		c.handle(r)
+		if key != int16(kmsg.Produce) {
 			c.flush()
 		}
 	}
@@ -210,7 +211,9 @@ func (c *Conn) takeCompleted() (run *Request) {
 
 // finishWrite releases the requests whose responses have just been written or abandoned.
 func (c *Conn) finishWrite() {
-	out, sent, n := c.out, time.Now(), 0
+	out := c.out
+	sent := time.Now()
+	n := 0
 	c.out = nil
 	c.markActive(sent)
 	for r := out.requests; r != nil; n++ {
@@ -371,7 +374,9 @@ func (c *Conn) teardown() {
 		}
 		r = next
 	}
-	c.head, c.tail, c.inFlight = nil, nil, 0
+	c.head = nil
+	c.tail = nil
+	c.inFlight = 0
 	c.mu.Unlock()
 	for now := time.Now(); completed != nil; {
 		next := completed.next

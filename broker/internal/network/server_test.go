@@ -53,7 +53,10 @@ func (l *memListener) Accept() (net.Conn, error) {
 	}
 }
 
-func (l *memListener) Close() error   { l.once.Do(func() { close(l.closed) }); return nil }
+func (l *memListener) Close() error {
+	l.once.Do(func() { close(l.closed) })
+	return nil
+}
 func (l *memListener) Addr() net.Addr { return &net.UnixAddr{Name: "memory"} }
 
 func (l *memListener) dial() net.Conn {
@@ -194,7 +197,8 @@ func serveOn(t testing.TB, o Options, l net.Listener) *Server {
 // closed. This detects code paths that miss a decrement.
 func (s *Server) expectNoLeaks(t testing.TB) {
 	t.Helper()
-	if stats := s.Stats(); s.Connections() != 0 || len(stats.Software) != 0 || stats.InFlight != 0 || stats.RequestBytes != 0 {
+	stats := s.Stats()
+	if s.Connections() != 0 || len(stats.Software) != 0 || stats.InFlight != 0 || stats.RequestBytes != 0 {
 		t.Errorf("%d connections are left, and %+v", s.Connections(), stats)
 	}
 	s.quotas.mu.Lock()

@@ -105,7 +105,8 @@ func (s *simulatedLink) read(b []byte) (int, error) {
 		return 0, s.end
 	}
 	n := copy(b, s.in)
-	if s.in = s.in[n:]; n == 0 {
+	s.in = s.in[n:]
+	if n == 0 {
 		return 0, errWouldBlock
 	}
 	s.changed.Broadcast()
@@ -121,7 +122,8 @@ func (s *simulatedLink) send(p *Part, _ bool) error {
 	n := min(len(p.Bytes), simulatedMax-len(s.out))
 	s.out = append(s.out, p.Bytes[:n]...)
 	s.changed.Broadcast()
-	if p.Bytes = p.Bytes[n:]; s.closed {
+	p.Bytes = p.Bytes[n:]
+	if s.closed {
 		return net.ErrClosed
 	}
 	if len(p.Bytes) > 0 {

@@ -71,7 +71,8 @@ func (s *tlsLink) read(b []byte) (n int, err error) {
 		m, err := s.tls.Read(b[n:])
 		n += m
 		s.records.callerSpace -= m
-		if _, s.needsInput = err.(wouldBlockError); err != nil && !s.needsInput { //nolint:errorlint // crypto/tls does not wrap this error.
+		_, s.needsInput = err.(wouldBlockError)
+		if err != nil && !s.needsInput { //nolint:errorlint // crypto/tls does not wrap this error.
 			s.err = err
 			s.conn.peerClosed.Store(true)
 		}
@@ -93,7 +94,8 @@ func (s *tlsLink) read(b []byte) (n int, err error) {
 func (s *tlsLink) continueHandshake() error {
 	_ = s.records.flush(false) // The next read detects a disconnected client.
 	// A client that disconnects without sending anything is a port probe, not a failed handshake.
-	if err := s.records.fill(); err == errWouldBlock || err != nil && s.tls == nil { //nolint:errorlint // Links never wrap this error.
+	err := s.records.fill()
+	if err == errWouldBlock || err != nil && s.tls == nil { //nolint:errorlint // Links never wrap this error.
 		return err
 	}
 	if s.tls == nil {
@@ -108,8 +110,11 @@ func (s *tlsLink) continueHandshake() error {
 	if l := s.conn.server.options.TLS[s.conn.Listener]; l.Done != nil && (l.Authenticates || s.err != nil) {
 		l.Done(s.conn, s.err)
 	}
-	s.resume, s.abandon, s.needsInput = nil, nil, false
-	if s.established = s.err == nil; !s.established {
+	s.resume = nil
+	s.abandon = nil
+	s.needsInput = false
+	s.established = s.err == nil
+	if !s.established {
 		s.reject()
 	}
 	return nil
@@ -125,7 +130,8 @@ func (s *tlsLink) handshake(yield func(struct{}) bool) {
 	s.records.yield = nil
 	if chain := s.tls.ConnectionState().PeerCertificates; s.err == nil && len(chain) > 0 {
 		s.conn.certificates.Store(&chain)
-		if current := listener.Context(); !current.HasSameTrustStore(context) { // Verify the certificate again if the trust store has changed during the handshake, because EvictUntrusted may have missed this connection.
+		current := listener.Context()
+		if !current.HasSameTrustStore(context) { // Verify the certificate again if the trust store has changed during the handshake, because EvictUntrusted may have missed this connection.
 			s.err = current.CheckClient(chain)
 		}
 	}
@@ -133,7 +139,8 @@ func (s *tlsLink) handshake(yield func(struct{}) bool) {
 		return
 	}
 	var principal string
-	if principal, s.err = context.Principal(s.tls.ConnectionState()); s.err == nil {
+	principal, s.err = context.Principal(s.tls.ConnectionState())
+	if s.err == nil {
 		s.conn.SetPrincipal(principal)
 	}
 }
@@ -254,7 +261,8 @@ func (r *recordConn) fill() error {
 		r.in = r.conn.server.buffers.get(min(withRecordOverhead(max(r.callerSpace, r.expectedBytes, readBufferBytes)), readAheadMax))
 	}
 	n, err := r.link.read(r.in.bytes)
-	if r.unread, r.expectedBytes = r.in.bytes[:n], 0; n == len(r.in.bytes) {
+	r.unread, r.expectedBytes = r.in.bytes[:n], 0
+	if n == len(r.in.bytes) {
 		r.expectedBytes = 8 * n
 	}
 	if err != errWouldBlock { //nolint:errorlint // Links never wrap this error.
@@ -276,7 +284,8 @@ func (r *recordConn) Read(b []byte) (int, error) {
 		}
 	}
 	n := copy(b, r.unread)
-	if r.unread = r.unread[n:]; len(r.unread) == 0 {
+	r.unread = r.unread[n:]
+	if len(r.unread) == 0 {
 		r.unread = nil
 		r.release(&r.in)
 	}

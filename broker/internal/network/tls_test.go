@@ -21,7 +21,8 @@ type truncatingConn struct {
 
 func (c *truncatingConn) Write(b []byte) (int, error) {
 	for i := range b {
-		if c.left--; c.left < 0 {
+		c.left--
+		if c.left < 0 {
 			return i, io.ErrShortWrite
 		}
 		c.sent = append(c.sent, b[i])
@@ -41,7 +42,8 @@ func dialTruncating(t testing.TB, address string, left int) *truncatingConn {
 func TestTruncatedHandshakesDoNotLeak(t *testing.T) {
 	for _, pollers := range []*Pollers{nil, startPollers(t)} {
 		w := tlsTransport(t, pollers)
-		w.server.Authenticates, w.client.CurvePreferences = true, []tls.CurveID{tls.X25519, tls.CurveP256}
+		w.server.Authenticates = true
+		w.client.CurvePreferences = []tls.CurveID{tls.X25519, tls.CurveP256}
 		_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) { respondWith(r, r.Conn.Principal()) })})
 		for _, w.client.MaxVersion = range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 			var ended []*truncatingConn
@@ -77,7 +79,9 @@ func TestClientCertificateDoesNotSetPrincipalWithSASL(t *testing.T) {
 // FuzzTLSHandshake replays a recorded handshake with corruptions. Its inputs are numbers instead of bytes, because the
 // fuzzer would otherwise spend its time minimizing inputs whose coverage depends only on scheduling.
 func FuzzTLSHandshake(f *testing.F) {
-	w, l, rejected := tlsTransport(f, nil), newMemListener(), make(chan struct{}, 1)
+	w := tlsTransport(f, nil)
+	l := newMemListener()
+	rejected := make(chan struct{}, 1)
 	w.server.Done = func(*Conn, error) { rejected <- struct{}{} }
 	w.client.CurvePreferences = []tls.CurveID{tls.X25519}
 	s, address := w.start(f, Options{Handler: handlerFunc(func(context.Context, *Request) { panic("a request without a handshake") })})

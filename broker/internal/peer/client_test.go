@@ -57,7 +57,8 @@ func TestCallbackMaySendNextRequest(t *testing.T) {
 			if err != nil || resp.(*kmsg.AllocateProducerIDsResponse).ProducerIDStart != next {
 				t.Errorf("%+v, %v", resp, err)
 			}
-			if next++; next == 50 {
+			next++
+			if next == 50 {
 				close(ended)
 				return
 			}
@@ -110,7 +111,8 @@ func (c *cutConn) Write(p []byte) (int, error) {
 		return c.Conn.Write(p)
 	}
 	n, err := c.Conn.Write(p[:min(len(p), c.write)])
-	if c.write -= n; c.write == 0 {
+	c.write -= n
+	if c.write == 0 {
 		c.end()
 		return n, net.ErrClosed
 	}
@@ -240,13 +242,19 @@ func TestInvalidResponsesFailTheRequest(t *testing.T) {
 		write func(conn net.Conn, frame []byte)
 		want  string
 	}{
-		"wrong correlation ID":           {func(conn net.Conn, frame []byte) { frame[7]++; _, _ = conn.Write(frame) }, "correlation ID"},
+		"wrong correlation ID": {func(conn net.Conn, frame []byte) {
+			frame[7]++
+			_, _ = conn.Write(frame)
+		}, "correlation ID"},
 		"HTTP response":                  {frame(0x48545450, "/1.1 400 Bad Request\r\n\r\n"), "claims to have 1213486160 bytes"},
 		"negative size":                  {frame(1<<32-1, "abcd"), "claims to have -1 bytes"},
 		"too short for a correlation ID": {frame(3, "abc"), "ends before the correlation id"},
 		"no body":                        {frame(5, "\x00\x00\x00\x02\x00"), "longer than"},
 		"duplicate response":             {func(conn net.Conn, frame []byte) { _, _ = conn.Write(append(frame, frame...)) }, "claims to have"},
-		"truncated response":             {func(conn net.Conn, frame []byte) { _, _ = conn.Write(frame[:9]); _ = conn.Close() }, "ends after"},
+		"truncated response": {func(conn net.Conn, frame []byte) {
+			_, _ = conn.Write(frame[:9])
+			_ = conn.Close()
+		}, "ends after"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -365,7 +373,8 @@ func TestImmediateRetriesAreRateLimited(t *testing.T) {
 				var attempts atomic.Int64
 				var again func(kmsg.Response, error)
 				again = func(_ kmsg.Response, err error) {
-					if attempts.Add(1); !errors.Is(err, net.ErrClosed) && !errors.Is(err, ErrDisconnected) {
+					attempts.Add(1)
+					if !errors.Is(err, net.ErrClosed) && !errors.Is(err, ErrDisconnected) {
 						_ = fx.client.Send(1, request(1), again)
 					}
 				}
@@ -386,7 +395,10 @@ func TestClientReconnectsAfterNodeRestart(t *testing.T) {
 		for i := range int64(5) {
 			s := fx.serve("one", &peertest.Server{})
 			fx.mustDo(i)
-			s.Handle = func(protocol.Header, kmsg.Request) kmsg.Response { go s.CloseConns(); return nil }
+			s.Handle = func(protocol.Header, kmsg.Request) kmsg.Response {
+				go s.CloseConns()
+				return nil
+			}
 			if _, took, err := fx.do(i); err == nil || errors.Is(err, ErrNotDelivered) || took > 0 {
 				t.Errorf("in flight: %v after %v", err, took)
 			}
@@ -401,7 +413,8 @@ func TestClientReconnectsAfterNodeRestart(t *testing.T) {
 func TestClientFollowsNodeAddressChange(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx := newFixture(t, Options{})
-		before, after := fx.serve("one", &peertest.Server{}), fx.serve("elsewhere", &peertest.Server{})
+		before := fx.serve("one", &peertest.Server{})
+		after := fx.serve("elsewhere", &peertest.Server{})
 		fx.mustDo(1)
 		fx.move(1, "elsewhere:9092")
 		fx.mustDo(2)
@@ -420,7 +433,8 @@ func TestClientFollowsNodeAddressChange(t *testing.T) {
 		for _, connected := range []bool{true, false} {
 			var errs []error
 			for i := range int64(2) {
-				if err := fx.client.Send(1, request(5+i), func(_ kmsg.Response, err error) { errs = append(errs, err) }); err != nil {
+				err := fx.client.Send(1, request(5+i), func(_ kmsg.Response, err error) { errs = append(errs, err) })
+				if err != nil {
 					t.Fatal(err)
 				}
 				synctest.Wait()
@@ -524,7 +538,8 @@ func TestVersionNegotiation(t *testing.T) {
 		for _, test := range []struct{ requested, want int16 }{{18, 18}, {12, 12}} {
 			req := kmsg.NewPtrFetchRequest()
 			req.Version = test.requested
-			if resp, err := fx.client.Do(t.Context(), 1, req); err != nil || got != test.want || resp.GetVersion() != test.want {
+			resp, err := fx.client.Do(t.Context(), 1, req)
+			if err != nil || got != test.want || resp.GetVersion() != test.want {
 				t.Errorf("version %d of Fetch was sent as %d: %v", test.requested, got, err)
 			}
 		}
@@ -539,7 +554,8 @@ func TestVersionNegotiation(t *testing.T) {
 	}{{kmsg.Fetch, 18, 16}, {kmsg.Fetch, 13, 13}, {kmsg.Fetch, 11, -1}, {kmsg.Vote, 0, -1}} {
 		req := test.key.Request()
 		req.SetVersion(test.version)
-		if err := v.negotiate(req); errors.Is(err, kerr.UnsupportedVersion) != (test.want < 0) || err == nil && req.GetVersion() != test.want {
+		err := v.negotiate(req)
+		if errors.Is(err, kerr.UnsupportedVersion) != (test.want < 0) || err == nil && req.GetVersion() != test.want {
 			t.Errorf("%v version %d: %d, %v", test.key.Name(), test.version, req.GetVersion(), err)
 		}
 	}
@@ -554,7 +570,8 @@ func TestReauthenticatesBeforeSessionExpires(t *testing.T) {
 			resp := req.ResponseKind()
 			if auth, ok := resp.(*kmsg.SASLAuthenticateResponse); ok {
 				logins.Add(1)
-				if auth.SessionLifetimeMillis = 100_000; !validPassword.Load() {
+				auth.SessionLifetimeMillis = 100_000
+				if !validPassword.Load() {
 					auth.ErrorCode = kerr.SaslAuthenticationFailed.Code
 				}
 			}
@@ -568,7 +585,8 @@ func TestReauthenticatesBeforeSessionExpires(t *testing.T) {
 			time.Sleep(step.after)
 			validPassword.Store(step.validPassword)
 			_, _, err := fx.do(1)
-			if rejected := errors.Is(err, ErrNotDelivered) && errors.Is(err, kerr.SaslAuthenticationFailed); step.validPassword && err != nil || !step.validPassword && !rejected {
+			rejected := errors.Is(err, ErrNotDelivered) && errors.Is(err, kerr.SaslAuthenticationFailed)
+			if step.validPassword && err != nil || !step.validPassword && !rejected {
 				t.Errorf("step %d: %v", i, err)
 			}
 			if logins.Load() != step.logins || s.Accepted.Load() != step.connections {
@@ -623,7 +641,9 @@ func randomFaults(t *testing.T, r *rand.Rand) {
 		done := func(resp kmsg.Response, err error) {
 			mu.Lock()
 			defer mu.Unlock()
-			result.ends, result.err, result.late = result.ends+1, err, time.Since(began)-o.RequestTimeout
+			result.ends = result.ends + 1
+			result.err = err
+			result.late = time.Since(began) - o.RequestTimeout
 			if err == nil && resp.(*kmsg.AllocateProducerIDsResponse).ProducerIDStart != epoch {
 				t.Errorf("request %d got the response to another request", epoch)
 			}

@@ -61,7 +61,8 @@ func (l *link) login(deadline time.Time) error {
 		resp := req.ResponseKind()
 		return resp, l.roundTrip(req, resp, new([]byte))
 	})
-	if l.reauthAt = (time.Time{}); lifetime > 0 {
+	l.reauthAt = (time.Time{})
+	if lifetime > 0 {
 		l.reauthAt = sentAt.Add(lifetime - lifetime/7)
 	}
 	return err

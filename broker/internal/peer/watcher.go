@@ -195,7 +195,10 @@ func (w *Watcher) Close() {
 
 // watch probes a process until it is no longer followed.
 func (w *Watcher) watch(ctx context.Context, p Process, address string) {
-	at, reached, refusals, wait := address, false, 0, firstPause
+	at := address
+	reached := false
+	refusals := 0
+	wait := firstPause
 	var firstRefusal time.Time
 	for {
 		dialing, cancel := context.WithTimeout(ctx, watchSetupTimeout)
@@ -215,7 +218,8 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 		case held >= refusalPause:
 			refusals, wait = 0, min(2*wait, watchBackoffMax)
 		case err == nil, reached && errors.Is(err, syscall.ECONNREFUSED):
-			if refusals++; refusals == 1 {
+			refusals++
+			if refusals == 1 {
 				firstRefusal = time.Now()
 			}
 			if refusals >= refusalsUntilDown {
@@ -228,7 +232,9 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 			wait = firstPause
 		default:
 			w.clearSuspect(p) // Other dial errors do not show that the process has ended, so stop making clients wait for a failover.
-			at, refusals, wait = address, 0, min(2*wait, watchBackoffMax)
+			at = address
+			refusals = 0
+			wait = min(2*wait, watchBackoffMax)
 		}
 		if pause.For(ctx, wait) != nil {
 			return

@@ -30,7 +30,8 @@ func (m *fakeHost) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	if err := m.dialErr.Load(); err != nil {
 		return nil, &net.OpError{Op: "dial", Err: *err}
 	}
-	if err := ctx.Err(); err != nil { // Check the context after dialErr, so that a canceled watch cannot connect once dialErr is cleared.
+	err := ctx.Err()
+	if err != nil { // Check the context after dialErr, so that a canceled watch cannot connect once dialErr is cleared.
 		return nil, err
 	}
 	near, far := net.Pipe()

@@ -63,7 +63,8 @@ func (l *ledger) entityOf(q *metadata.ClientQuota) rate.Entity {
 		if part.Type == metadata.QuotaClientID {
 			name, match = &e.ClientID, &e.ClientIDMatch
 		}
-		if *match = rate.Default; part.Name != nil {
+		*match = rate.Default
+		if part.Name != nil {
 			*name, *match = *part.Name, rate.Exact
 		}
 	}
@@ -164,9 +165,13 @@ func (l *ledger) recordThrottleLocked(a *account, now time.Time, wait time.Durat
 }
 
 func (l *ledger) logThrottle(c rate.Client, e rate.Entity, bound float64, wait time.Duration) {
-	message, first, attrs := "Throttling a client that exceeds its quota", metadata.QuotaUser, []any{"user", c.User, "client.id", c.ClientID}
+	message := "Throttling a client that exceeds its quota"
+	first := metadata.QuotaUser
+	attrs := []any{"user", c.User, "client.id", c.ClientID}
 	if l.kind == Connection {
-		message, first, attrs = "Rejected a connection because its address exceeds the connection rate quota", metadata.QuotaIP, []any{"address", c.User}
+		message = "Rejected a connection because its address exceeds the connection rate quota"
+		first = metadata.QuotaIP
+		attrs = []any{"address", c.User}
 	}
 	hint := fmt.Sprintf("to raise the quota: moldau quotas set%s%s %v=...", entityFlag(first, e.User, e.UserMatch), entityFlag(metadata.QuotaClientID, e.ClientID, e.ClientIDMatch), l.kind)
 	l.logger.Info(message, append(attrs, l.kind.String(), bound/l.kind.unit(), "throttle", wait.String(), "hint", hint)...) //nolint:sloglint // The message is one of two constants.

@@ -109,7 +109,8 @@ func (m *Manager) RecordFetch(c rate.Client, records, overhead int) (wait time.D
 		oversize := float64(records) > a.bound*m.ledgers[Fetch].windows.MinPeriod().Seconds()
 		due := a.used.PerSecond(now) == 0 || oversize && a.used.ThrottleTime(now, a.bound) == 0
 		wait := a.record(now, int64(records+overhead))
-		if withheld = wait > 0 && !due; withheld {
+		withheld = wait > 0 && !due
+		if withheld {
 			a.used.Record(now, -int64(records+overhead))
 		}
 		return wait

@@ -58,7 +58,8 @@ func TestFetchThroughputMatchesQuota(t *testing.T) {
 			got := 0
 			for began := time.Now(); time.Since(began) < 1000*time.Second; {
 				wait, withheld := m.RecordFetch(alice, size, 72)
-				if time.Sleep(wait + time.Millisecond); !withheld {
+				time.Sleep(wait + time.Millisecond)
+				if !withheld {
 					got += size
 				}
 			}

@@ -136,7 +136,8 @@ func (m *Manager) newAlterPartitionRequest(changes map[*Replica]*partition.ISRCh
 		}
 		p := kmsg.NewAlterPartitionRequestTopicPartition()
 		p.Partition = r.TopicPartition().Partition
-		p.LeaderEpoch, p.PartitionEpoch = int32(change.LeaderEpoch), int32(change.PartitionEpoch)
+		p.LeaderEpoch = int32(change.LeaderEpoch)
+		p.PartitionEpoch = int32(change.PartitionEpoch)
 		for _, member := range change.Members {
 			isr := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
 			isr.BrokerID, isr.BrokerEpoch = int32(member.ID), int64(member.BrokerEpoch)

@@ -144,7 +144,8 @@ func TestFlushMessagesDelaysCommitUntilSync(t *testing.T) {
 		r := fx.create(1)
 		release := fx.holdSyncs()
 		defer release()
-		all, leader := fx.await(fx.append(r, 2, AcksAll), time.Minute), fx.await(fx.append(r, 1, AcksLeader), time.Minute)
+		all := fx.await(fx.append(r, 2, AcksAll), time.Minute)
+		leader := fx.await(fx.append(r, 1, AcksLeader), time.Minute)
 		if all().completed || leader().completed || r.Log().HighWatermark() != 0 {
 			t.Fatalf("%+v %+v at high watermark %d", all(), leader(), r.Log().HighWatermark())
 		}
@@ -163,7 +164,8 @@ func TestOnlyReplicaAcknowledgesAfterLosingLeadership(t *testing.T) {
 		r := fx.create(1)
 		release := fx.holdSyncs()
 		defer release()
-		all, leader := fx.await(fx.append(r, 2, AcksAll), time.Minute), fx.await(fx.append(r, 1, AcksLeader), time.Minute)
+		all := fx.await(fx.append(r, 2, AcksAll), time.Minute)
+		leader := fx.await(fx.append(r, 1, AcksLeader), time.Minute)
 		fx.change(metadata.PartitionChangeRecord{Leader: kafka.NoNode})
 		if _, err := produce(r, batch(1), AcksAll); !errors.Is(err, kerr.NotLeaderForPartition) {
 			t.Fatalf("append without leadership: %v", err)
@@ -188,7 +190,8 @@ func TestOnlyReplicaDoesNotAcknowledgeAfterFailedSync(t *testing.T) {
 		fx.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync}, Err: fs.ErrInvalid})
 		release := fx.holdSyncs()
 		defer release()
-		all, leader := fx.await(fx.append(r, 2, AcksAll), time.Minute), fx.await(fx.append(r, 1, AcksLeader), time.Minute)
+		all := fx.await(fx.append(r, 2, AcksAll), time.Minute)
+		leader := fx.await(fx.append(r, 1, AcksLeader), time.Minute)
 		fx.change(metadata.PartitionChangeRecord{Leader: kafka.NoNode})
 		release()
 		for _, p := range []produced{all(), leader()} {
@@ -210,7 +213,8 @@ func TestAcksLeaderWaitsForSyncButNotForFollowers(t *testing.T) {
 		follower := fx.poll(t.Context(), params, FetchPartition{TopicPartition: events, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
 		release := fx.holdSyncs()
 		defer release()
-		leader, all := fx.await(fx.append(r, 1, AcksLeader), time.Minute), fx.await(fx.append(r, 1, AcksAll), time.Minute)
+		leader := fx.await(fx.append(r, 1, AcksLeader), time.Minute)
+		all := fx.await(fx.append(r, 1, AcksAll), time.Minute)
 		if follower.waiting() || follower.took != 0 {
 			t.Fatal("the follower's fetch was not woken by a new record")
 		}
@@ -238,7 +242,8 @@ func TestFailedSyncIsNeverAcknowledged(t *testing.T) {
 		fx.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync}, Err: fs.ErrInvalid})
 		release := fx.holdSyncs() // Delay the sync until both batches are appended.
 		defer release()
-		all, leader := fx.await(fx.append(r, 1, AcksAll), time.Minute), fx.await(fx.append(r, 1, AcksLeader), time.Minute)
+		all := fx.await(fx.append(r, 1, AcksAll), time.Minute)
+		leader := fx.await(fx.append(r, 1, AcksLeader), time.Minute)
 		release()
 		for _, p := range []produced{all(), leader()} {
 			if p.expired || !errors.Is(p.err, kerr.KafkaStorageError) {
@@ -248,7 +253,8 @@ func TestFailedSyncIsNeverAcknowledged(t *testing.T) {
 		if _, err := produce(r, batch(1), AcksAll); !errors.Is(err, kerr.KafkaStorageError) {
 			t.Fatal(err)
 		}
-		if r.advanceHighWatermark(); r.Log().HighWatermark() != 0 {
+		r.advanceHighWatermark()
+		if r.Log().HighWatermark() != 0 {
 			t.Fatalf("high watermark %d passed records that were never synced", r.Log().HighWatermark())
 		}
 	})
@@ -291,7 +297,9 @@ func TestDuplicateBatchIsAcknowledged(t *testing.T) {
 		r := fx.create(1, 2)
 		send := func() func() produced {
 			o := record.NewOptions(0)
-			o.ProducerID, o.ProducerEpoch, o.BaseSequence = 7, 0, 0
+			o.ProducerID = 7
+			o.ProducerEpoch = 0
+			o.BaseSequence = 0
 			b := record.NewBuilder(o)
 			b.Append(1_700_000_000_000, nil, make([]byte, 90))
 			a, err := produce(r, b.Build(), AcksAll)
@@ -327,7 +335,8 @@ func TestCoordinatorWithStaleEpochCannotAppend(t *testing.T) {
 		}
 		fx.change(metadata.PartitionChangeRecord{Leader: 2})
 		fx.change(metadata.PartitionChangeRecord{Leader: 1})
-		if _, err := r.append(batch(1), 5, AcksAll, producerstate.Append{Origin: record.Coordinator}, nil); !errors.Is(err, kerr.NotLeaderForPartition) {
+		_, err := r.append(batch(1), 5, AcksAll, producerstate.Append{Origin: record.Coordinator}, nil)
+		if !errors.Is(err, kerr.NotLeaderForPartition) {
 			t.Fatalf("a coordinator of leader epoch 5 appended in epoch 7: %v", err)
 		}
 		if err := log.CheckAppend(events, 5); !errors.Is(err, kerr.NotLeaderForPartition) {

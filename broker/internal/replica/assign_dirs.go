@@ -57,7 +57,8 @@ func (a *dirAssignments) restoreLost() (remaining bool) {
 	var restored []*Replica
 	a.mu.Lock()
 	for r := range a.lost {
-		if p := r.manager.Image().Partition(r.TopicPartition()); !r.Log().IsDiskFull() || r.isRetired() || p == nil || p.Leader == kafka.NoNode {
+		p := r.manager.Image().Partition(r.TopicPartition())
+		if !r.Log().IsDiskFull() || r.isRetired() || p == nil || p.Leader == kafka.NoNode {
 			delete(a.lost, r)
 			restored = append(restored, r)
 		}

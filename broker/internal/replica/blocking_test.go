@@ -31,7 +31,8 @@ func runOtherOperations(t *testing.T, fx *fixture, r *Replica) {
 	}
 	releaseAll(got)
 	for _, timestamp := range []int64{LatestTimestamp, EarliestTimestamp, 0} {
-		if _, err := fx.m.ListOffset(events, OffsetQuery{Timestamp: timestamp, CurrentLeaderEpoch: -1, Replica: kafka.NoNode}); err != nil {
+		_, err := fx.m.ListOffset(events, OffsetQuery{Timestamp: timestamp, CurrentLeaderEpoch: -1, Replica: kafka.NoNode})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -68,7 +69,10 @@ func TestFollowersAndReadersDoNotWaitForTheDisk(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		r := fx.create(1, 2, 3)
 		o := record.NewOptions(0)
-		o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = 7, 0, 0, true
+		o.ProducerID = 7
+		o.ProducerEpoch = 0
+		o.BaseSequence = 0
+		o.Transactional = true
 		b := record.NewBuilder(o)
 		b.Append(1_700_000_000_000, nil, make([]byte, 90))
 		if _, err := produce(r, b.Build(), AcksLeader); err != nil {

@@ -203,9 +203,18 @@ func (s *clusterSim) step() {
 			b.isolated = true
 			return true
 		}},
-		{3, "reconnect", func() bool { s.reconnectAll(); return true }},
-		{5, "reassignment", func() bool { s.reassign(s.randomAssignment()); return true }},
-		{1, "cancelled reassignment", func() bool { s.reassign(nil); return true }},
+		{3, "reconnect", func() bool {
+			s.reconnectAll()
+			return true
+		}},
+		{5, "reassignment", func() bool {
+			s.reassign(s.randomAssignment())
+			return true
+		}},
+		{1, "cancelled reassignment", func() bool {
+			s.reassign(nil)
+			return true
+		}},
 		{1, "deletion", func() bool {
 			if s.controller.partition() == nil {
 				return false
@@ -218,7 +227,10 @@ func (s *clusterSim) step() {
 		}},
 		{2, "deleted records", func() bool { return len(live) > 0 && s.deleteRecords(live[s.rng.IntN(len(live))]) }},
 		{2, "clean restart", func() bool { return len(live) > 0 && s.restartClean(live[s.rng.IntN(len(live))]) }},
-		{1, "latency", func() bool { s.net.SetLatency(time.Duration(s.rng.IntN(30)) * time.Millisecond); return true }},
+		{1, "latency", func() bool {
+			s.net.SetLatency(time.Duration(s.rng.IntN(30)) * time.Millisecond)
+			return true
+		}},
 	}
 	total := 0
 	for _, step := range steps {
@@ -226,7 +238,8 @@ func (s *clusterSim) step() {
 	}
 	n := s.rng.IntN(total)
 	for _, step := range steps {
-		if n -= step.weight; n < 0 {
+		n -= step.weight
+		if n < 0 {
 			if step.do() {
 				s.trace = append(s.trace, step.name)
 			}
@@ -342,7 +355,8 @@ func (s *clusterSim) checkWatermarks() {
 		}
 		_, epoch, leads := r.Leadership()
 		now := watermark{topicID: r.TopicID(), epoch: epoch, offset: r.Log().HighWatermark()}
-		if last, ok := s.watermarks[b]; leads && ok && last.topicID == now.topicID && last.epoch == now.epoch && now.offset < last.offset {
+		last, ok := s.watermarks[b]
+		if leads && ok && last.topicID == now.topicID && last.epoch == now.epoch && now.offset < last.offset {
 			s.fatalf("the high watermark of broker %d goes back from %d to %d in leader epoch %d", b.id, last.offset, now.offset, epoch)
 		}
 		delete(s.watermarks, b)
@@ -388,7 +402,9 @@ func (s *clusterSim) checkBatches(records []byte) {
 			leader, err = b.manager().Replica(events)
 		}
 	}
-	at, epoch, found := position{topicID: leader.TopicID()}, kafka.LeaderEpoch(0), 0
+	at := position{topicID: leader.TopicID()}
+	epoch := kafka.LeaderEpoch(0)
+	found := 0
 	if len(records) > 0 {
 		at.offset = record.Batch(records).BaseOffset()
 	}
@@ -399,7 +415,8 @@ func (s *clusterSim) checkBatches(records []byte) {
 			s.fatalf("%v follows offset %d of epoch %d", b, at.offset, epoch)
 		}
 		if crc, ok := s.batches[at]; ok {
-			if found++; crc != b.CRC() {
+			found++
+			if crc != b.CRC() {
 				s.fatalf("the batch at offset %d differs from the acknowledged batch", at.offset)
 			}
 		}

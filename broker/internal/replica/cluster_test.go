@@ -193,7 +193,8 @@ func newDisk(t testing.TB, id kafka.NodeID) *memfs.FS { return nthDisk(t, id, 1)
 func nthDisk(t testing.TB, id kafka.NodeID, n byte) *memfs.FS {
 	disk := memfs.New()
 	meta := checkpoint.MetaProperties{Version: 1, ClusterID: clusterID, NodeID: id, DirectoryID: kafka.UUID{byte(id), n}}
-	if err := errors.Join(disk.MkdirAll("/data", 0o755), disk.SyncDir("/"), checkpoint.WriteMetaProperties(disk, "/data", meta, time.Now())); err != nil {
+	err := errors.Join(disk.MkdirAll("/data", 0o755), disk.SyncDir("/"), checkpoint.WriteMetaProperties(disk, "/data", meta, time.Now()))
+	if err != nil {
 		t.Fatal(err)
 	}
 	return disk
@@ -354,7 +355,10 @@ func (b *broker) addressOf(id kafka.NodeID) (string, bool) {
 // register registers the broker. It retries until the session of the previous incarnation has expired.
 func (b *broker) register() bool {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.Version, req.BrokerID, req.ClusterID, req.PreviousBrokerEpoch = 4, int32(b.id), clusterID, -1
+	req.Version = 4
+	req.BrokerID = int32(b.id)
+	req.ClusterID = clusterID
+	req.PreviousBrokerEpoch = -1
 	req.PreviousBrokerEpoch = int64(b.cleanEpoch)
 	meta, err := checkpoint.ReadMetaProperties(b.disk, "/data")
 	if err != nil {
@@ -367,7 +371,9 @@ func (b *broker) register() bool {
 	req.Listeners = append(req.Listeners, l)
 	for _, f := range metadata.SupportedFeatures() {
 		rf := kmsg.NewBrokerRegistrationRequestFeature()
-		rf.Name, rf.MinSupportedVersion, rf.MaxSupportedVersion = f.Name, f.Min, f.Max
+		rf.Name = f.Name
+		rf.MinSupportedVersion = f.Min
+		rf.MaxSupportedVersion = f.Max
 		req.Features = append(req.Features, rf)
 	}
 	for b.ctx.Err() == nil {
@@ -456,7 +462,9 @@ func (tc *testCluster) tryCreate() error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = req.MaxVersion()
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = events.Topic, -1, -1
+	t.Topic = events.Topic
+	t.NumPartitions = -1
+	t.ReplicationFactor = -1
 	a := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
 	for id := range tc.replicationFactor {
 		a.Replicas = append(a.Replicas, id+1)
@@ -476,7 +484,8 @@ func (tc *testCluster) deleteTopic() {
 	t := kmsg.NewDeleteTopicsRequestTopic()
 	t.Topic = kmsg.StringPtr(events.Topic)
 	req.Topics = append(req.Topics, t)
-	if _, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.DeleteTopics(now, req) }); err != nil {
+	_, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.DeleteTopics(now, req) })
+	if err != nil {
 		tc.t.Fatal(err)
 	}
 }
@@ -612,7 +621,9 @@ func (tc *testCluster) readAll(r *replica.Replica, start kafka.Offset) []byte {
 		}
 		for len(records) > 0 {
 			b := record.Batch(records)
-			read, records, next = append(read, records[:b.Size()]...), records[b.Size():], b.NextOffset()
+			read = append(read, records[:b.Size()]...)
+			records = records[b.Size():]
+			next = b.NextOffset()
 		}
 	}
 	return read

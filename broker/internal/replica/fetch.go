@@ -478,7 +478,9 @@ func (r *Replica) checkDivergence(w *FetchPartition, f *FetchResult) error {
 		return kafka.Errorf(kerr.OffsetOutOfRange, "offset %d is below the log start offset %d of %v", w.Offset, start, w.TopicPartition)
 	}
 	if epoch < w.LastFetchedEpoch || end < w.Offset {
-		f.Diverging, f.DivergingEpoch, f.DivergingEnd = true, epoch, end
+		f.Diverging = true
+		f.DivergingEpoch = epoch
+		f.DivergingEnd = end
 	}
 	return nil
 }

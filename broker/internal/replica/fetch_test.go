@@ -89,7 +89,8 @@ func TestEventsThatEndALongPoll(t *testing.T) {
 					t.Fatal("the fetch is still waiting")
 				}
 				<-p.done
-				if got := p.results[0].Err; !errors.Is(got, test.err) || test.err == nil && got != nil || p.took != test.took {
+				got := p.results[0].Err
+				if !errors.Is(got, test.err) || test.err == nil && got != nil || p.took != test.took {
 					t.Fatalf("%v after %v, want %v after %v", got, p.took, test.err, test.took)
 				}
 			})
@@ -283,7 +284,8 @@ func TestFollowerStaysInISRUnderContinuousAppends(t *testing.T) {
 		for range 100 {
 			fx.append(r, 1, AcksLeader)
 			busy = true
-			if next = fx.follow(2, next).Records.UpperBound; busy {
+			next = fx.follow(2, next).Records.UpperBound
+			if busy {
 				t.Fatal("the fetch did not read")
 			}
 			time.Sleep(time.Second)

@@ -218,7 +218,8 @@ func (fx *fixture) create(replicas ...kafka.NodeID) *Replica {
 // change applies a partition change to events-0. The leader stays the same if change.Leader is zero.
 func (fx *fixture) change(change metadata.PartitionChangeRecord) {
 	fx.t.Helper()
-	change.TopicID, change.LeaderRecoveryState = fx.ids[events.Topic], metadata.RecoveryUnchanged
+	change.TopicID = fx.ids[events.Topic]
+	change.LeaderRecoveryState = metadata.RecoveryUnchanged
 	if change.Leader == 0 {
 		change.Leader = metadata.LeaderUnchanged
 	}
@@ -416,7 +417,9 @@ func (c *fakeController) AlterPartition(_ context.Context, req *kmsg.AlterPartit
 		for _, p := range t.Partitions {
 			result := kmsg.NewAlterPartitionResponseTopicPartition()
 			result.Partition, result.ErrorCode = p.Partition, c.partitionErr
-			result.LeaderID, result.LeaderEpoch, result.PartitionEpoch = int32(self), p.LeaderEpoch, p.PartitionEpoch+1
+			result.LeaderID = int32(self)
+			result.LeaderEpoch = p.LeaderEpoch
+			result.PartitionEpoch = p.PartitionEpoch + 1
 			for _, member := range p.NewEpochISR {
 				result.ISR = append(result.ISR, member.BrokerID)
 			}

@@ -22,7 +22,8 @@ func (r *Replica) follow(registration partition.Registration) {
 	if r.fetcher != nil && r.fetcher != next {
 		r.fetcher.unfollow(r)
 	}
-	if r.fetcher = next; next != nil {
+	r.fetcher = next
+	if next != nil {
 		next.follow(r, registration.LeaderEpoch)
 	} else {
 		r.lag.Store(0)
@@ -113,7 +114,8 @@ func (r *Replica) truncateDiverging(requested fetcher.Partition, diverging *kmsg
 	if _, ownEnd := r.Log().EndOffsetForEpoch(kafka.LeaderEpoch(diverging.Epoch)); ownEnd != kafka.UnknownOffset {
 		offset = min(offset, ownEnd)
 	}
-	if end := r.Log().LogEndOffset(); offset < 0 || offset >= end { // Reject a divergence that removes no records, because the same fetch would otherwise repeat in a tight loop.
+	end := r.Log().LogEndOffset()
+	if offset < 0 || offset >= end { // Reject a divergence that removes no records, because the same fetch would otherwise repeat in a tight loop.
 		return kafka.Errorf(kerr.InvalidRequest, "the leader of %v reports divergence at offset %d, but the local log ends at %d", r.TopicPartition(), offset, end)
 	}
 	log := r.manager.options.Logger

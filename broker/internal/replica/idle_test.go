@@ -57,7 +57,8 @@ func (tc *testCluster) append() {
 		batch := record.NewBuilder(record.NewOptions(0))
 		batch.Append(time.Now().UnixMilli(), nil, []byte("record"))
 		var appends replica.Appends
-		if _, err = appends.Append(r, batch.Build(), replica.AcksAll, producerstate.Append{Origin: record.Client}); err != nil {
+		_, err = appends.Append(r, batch.Build(), replica.AcksAll, producerstate.Append{Origin: record.Client})
+		if err != nil {
 			tc.fatalf("%v", err)
 		}
 		appends.Done()

@@ -80,10 +80,12 @@ func needsLogReports(p *metadata.Partition) bool {
 // reportLog updates the report of a replica after the partition metadata p was applied. A log without a leader is
 // fenced, so its end offset cannot change before the partition's metadata changes again.
 func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
-	log, report := r.Log(), newLogReport(r.topicID, r.TopicPartition().Partition, p)
+	log := r.Log()
+	report := newLogReport(r.topicID, r.TopicPartition().Partition, p)
 	switch {
 	case p.Leader == m.options.NodeID && len(p.FormerISR) > 0:
-		if report.State = logreport.Synced; m.reports.put(report) {
+		report.State = logreport.Synced
+		if m.reports.put(report) {
 			log.OnFlushed(func(err error) {
 				if err == nil { // After a failed sync, this node is about to lose the leadership.
 					m.publishLogReport(report)

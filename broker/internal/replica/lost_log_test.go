@@ -182,7 +182,8 @@ func TestCoordinatorLogHidesHighWatermarkOnFollower(t *testing.T) {
 		tc.produce(1)
 		tc.await("the replicas to converge", tc.converged)
 		for _, b := range tc.live() {
-			if got := (replica.CoordinatorLog{Manager: b.manager()}).HighWatermark(events); (got > 0) != (b == tc.leader()) {
+			got := (replica.CoordinatorLog{Manager: b.manager()}).HighWatermark(events)
+			if (got > 0) != (b == tc.leader()) {
 				t.Errorf("broker %d: %d", b.id, got)
 			}
 		}

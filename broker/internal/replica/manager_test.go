@@ -245,7 +245,8 @@ func TestCoordinatorReadsItsLog(t *testing.T) {
 		synctest.Wait()
 		cancel()
 		fx.append(r, 1, AcksAll)
-		if want := map[kafka.Offset]bool{3000: true, 6000: true, 9000: true, 12000: true, 15000: true}; !maps.Equal(seen, want) {
+		want := map[kafka.Offset]bool{3000: true, 6000: true, 9000: true, 12000: true, 15000: true}
+		if !maps.Equal(seen, want) {
 			t.Errorf("the listener saw the high watermarks %v", seen)
 		}
 		var bases []kafka.Offset
@@ -260,7 +261,8 @@ func TestCoordinatorReadsItsLog(t *testing.T) {
 		if _, err := log.Read(t.Context(), events, func(record.Batch) error { return stop }); !errors.Is(err, stop) {
 			t.Errorf("%v", err)
 		}
-		if _, err := eachBatch([]byte(strings.Repeat("garbage ", 20)), func(record.Batch) error { return nil }); err == nil {
+		_, err = eachBatch([]byte(strings.Repeat("garbage ", 20)), func(record.Batch) error { return nil })
+		if err == nil {
 			t.Error("eachBatch treated garbage as the end of the log")
 		}
 		fx.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Read}, Err: errors.New("broken disk")})

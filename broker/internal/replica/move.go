@@ -167,7 +167,8 @@ func (mv move) try(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := mv.future.Sync(ctx); err != nil { // Sync again, so that little is left to sync while producers are blocked.
+	err := mv.future.Sync(ctx)
+	if err != nil { // Sync again, so that little is left to sync while producers are blocked.
 		return err
 	}
 	if err := mv.replaceLog(ctx); err != nil {

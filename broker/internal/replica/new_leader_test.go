@@ -17,11 +17,14 @@ func TestFollowersFetchFromNewLeaderImmediately(t *testing.T) {
 		create.Version = create.MaxVersion()
 		for other := range int32(3) { // Each broker leads one of these topics.
 			topic := kmsg.NewCreateTopicsRequestTopic()
-			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = string(rune('a'+other)), -1, -1
+			topic.Topic = string(rune('a' + other))
+			topic.NumPartitions = -1
+			topic.ReplicationFactor = -1
 			topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1 + other, 1 + (other+1)%3, 1 + (other+2)%3}}}
 			create.Topics = append(create.Topics, topic)
 		}
-		if _, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.CreateTopics(now, create) }); err != nil {
+		_, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.CreateTopics(now, create) })
+		if err != nil {
 			t.Fatal(err)
 		}
 		tc.produce(1)

@@ -230,7 +230,8 @@ func (d *Deletion) isPending() bool {
 	r := d.replica
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if d.Err = r.core.CheckLeader(); d.Err != nil {
+	d.Err = r.core.CheckLeader()
+	if d.Err != nil {
 		d.LowWatermark = kafka.UnknownOffset
 		return false
 	}

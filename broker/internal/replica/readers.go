@@ -36,7 +36,9 @@ func (f *Fetch) RecordThrottle(delay time.Duration) {
 // offset from. It reads a few batch headers from the log.
 func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 	log, now := r.Log(), r.manager.now()
-	start, stable, end := log.LogStartOffset(), log.LastStableOffset(), log.HighWatermark()
+	start := log.LogStartOffset()
+	stable := log.LastStableOffset()
+	end := log.HighWatermark()
 	age := func(offset kafka.Offset) time.Duration {
 		if offset >= end {
 			return 0

@@ -138,7 +138,9 @@ func (f *replicaFetcher) newFetchRequest(next *fetcher.Request, maxWait time.Dur
 	req.Version = req.MaxVersion()
 	req.ReplicaID = int32(m.options.NodeID) // Fetch versions before 15 carry the replica ID in this top-level field.
 	req.ReplicaState.ID, req.ReplicaState.Epoch = int32(m.options.NodeID), int64(m.options.BrokerEpoch())
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(maxWait.Milliseconds()), int32(m.options.Fetch.MinBytes), int32(m.options.Fetch.MaxBytes)
+	req.MaxWaitMillis = int32(maxWait.Milliseconds())
+	req.MinBytes = int32(m.options.Fetch.MinBytes)
+	req.MaxBytes = int32(m.options.Fetch.MaxBytes)
 	req.SessionID, req.SessionEpoch = next.SessionID, next.SessionEpoch
 	for i := range next.Partitions {
 		wanted := &next.Partitions[i]
@@ -149,8 +151,10 @@ func (f *replicaFetcher) newFetchRequest(next *fetcher.Request, maxWait time.Dur
 		}
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.CurrentLeaderEpoch = wanted.Partition, int32(wanted.LeaderEpoch)
-		p.FetchOffset, p.LogStartOffset = int64(wanted.LogEndOffset), int64(wanted.LogStartOffset)
-		p.LastFetchedEpoch, p.PartitionMaxBytes = int32(wanted.LastFetchedEpoch), int32(m.options.Fetch.PartitionMaxBytes)
+		p.FetchOffset = int64(wanted.LogEndOffset)
+		p.LogStartOffset = int64(wanted.LogStartOffset)
+		p.LastFetchedEpoch = int32(wanted.LastFetchedEpoch)
+		p.PartitionMaxBytes = int32(m.options.Fetch.PartitionMaxBytes)
 		topic := &req.Topics[len(req.Topics)-1]
 		topic.Partitions = append(topic.Partitions, p)
 	}
@@ -338,7 +342,9 @@ func (f *replicaFetcher) handleOutOfRange(outOfRange []outcome) {
 			req.Topics = append(req.Topics, topic)
 		}
 		p := kmsg.NewListOffsetsRequestTopicPartition()
-		p.Partition, p.CurrentLeaderEpoch, p.Timestamp = tp.Partition, int32(o.requested.LeaderEpoch), EarliestTimestamp
+		p.Partition = tp.Partition
+		p.CurrentLeaderEpoch = int32(o.requested.LeaderEpoch)
+		p.Timestamp = EarliestTimestamp
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, p)
 	}
 	err := f.client.Send(f.leader, req, func(resp kmsg.Response, err error) {

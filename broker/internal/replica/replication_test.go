@@ -114,7 +114,8 @@ func TestFollowerRestartsAtLeaderLogStartOffset(t *testing.T) {
 		tc.produce(1)
 		tc.await("the replicas to converge", tc.converged)
 		tc.equalRecords()
-		if r, _ := tc.live()[2].manager().Replica(events); r.Log().LogStartOffset() != 22 || r.Log().LogEndOffset() != 42 {
+		r, _ := tc.live()[2].manager().Replica(events)
+		if r.Log().LogStartOffset() != 22 || r.Log().LogEndOffset() != 42 {
 			t.Errorf("%v", r.Log())
 		}
 	})
@@ -141,7 +142,8 @@ func TestOldLeaderTruncatesUncommittedRecords(t *testing.T) {
 		for range 5 {
 			b := record.NewBuilder(record.NewOptions(0))
 			b.Append(time.Now().UnixMilli(), nil, []byte("never committed"))
-			if _, err := appends.Append(r, b.Build(), replica.AcksLeader, producerstate.Append{Origin: record.Client}); err != nil {
+			_, err := appends.Append(r, b.Build(), replica.AcksLeader, producerstate.Append{Origin: record.Client})
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

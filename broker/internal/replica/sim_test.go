@@ -196,7 +196,8 @@ func (s *sim) step() {
 	}
 	n := s.rng.IntN(total)
 	for _, step := range steps {
-		if n -= step.weight; n < 0 {
+		n -= step.weight
+		if n < 0 {
 			s.trace = append(s.trace, step.name)
 			step.do()
 			return

@@ -60,7 +60,8 @@ func (t *topicStats) acquire(topic string) *TopicStats {
 // release removes a replica's reference. After the last reference, the topic's counters are merged into others, so they
 // remain in the total.
 func (t *topicStats) release(topic string, s *TopicStats) {
-	if s.replicas--; s.replicas > 0 {
+	s.replicas--
+	if s.replicas > 0 {
 		return
 	}
 	t.others.add(s)
@@ -72,7 +73,8 @@ func (t *topicStats) release(topic string, s *TopicStats) {
 func (m *Manager) TopicStats() (byName map[string]*TopicStats, total *TopicStats) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	byName, total = make(map[string]*TopicStats, len(m.topics.byName)), new(TopicStats)
+	byName = make(map[string]*TopicStats, len(m.topics.byName))
+	total = new(TopicStats)
 	total.add(&m.topics.others)
 	for name, s := range m.topics.byName {
 		byName[name] = s

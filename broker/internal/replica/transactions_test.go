@@ -24,7 +24,8 @@ func (fx *fixture) abort(r *Replica, transactions kafka.ProducerID) {
 		b := batch(1)
 		b.SetTransactional(id, 0, 0)
 		for _, b := range []record.Batch{b, record.NewEndTxnBatch(record.EndTxnMarker{}, b.MaxTimestamp(), id, 0)} {
-			if _, err := r.append(b, kafka.NoLeaderEpoch, AcksAll, producerstate.Append{Origin: record.Coordinator}, nil); err != nil {
+			_, err := r.append(b, kafka.NoLeaderEpoch, AcksAll, producerstate.Append{Origin: record.Coordinator}, nil)
+			if err != nil {
 				fx.t.Fatal(err)
 			}
 		}
@@ -46,7 +47,8 @@ func TestFetchListsOnlyAbortedTransactionsInItsRange(t *testing.T) {
 		fx.abort(r, transactions)
 		size := int(r.Log().Size() / transactions)
 		for maxBytes, want := range map[int]int{1: 1, 3 * size: 3, 3*size + 1: 4, 1 << 20: transactions - 10} {
-			if f := fx.readCommitted(20, maxBytes); f.Err != nil || len(f.Aborted) != want || f.Aborted[0].FirstOffset != 20 {
+			f := fx.readCommitted(20, maxBytes)
+			if f.Err != nil || len(f.Aborted) != want || f.Aborted[0].FirstOffset != 20 {
 				t.Errorf("%d bytes come with %d aborted transactions, want %d: %v", maxBytes, len(f.Aborted), want, f.Err)
 			}
 		}

@@ -9,7 +9,8 @@ import (
 func TestOpenFileSharesAddUpToLimit(t *testing.T) {
 	for _, limit := range []FileLimit{128, 256, 1024, 4096, 20_000, 1 << 20} {
 		clients, controllers := limit.Connections()
-		if sum := limit.Logs() + limit.HTTP() + reservedFiles + clients.Connections + controllers.Connections; sum != int(limit) {
+		sum := limit.Logs() + limit.HTTP() + reservedFiles + clients.Connections + controllers.Connections
+		if sum != int(limit) {
 			t.Errorf("the shares add up to %d, want %d", sum, limit)
 		}
 		if limit.Logs() < 32 || limit.HTTP() < 16 || clients.Connections < 28 || controllers.Connections < 4 || clients.Limit != int(limit) {

@@ -69,7 +69,8 @@ func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics 
 		cluster := image.Config(metadata.ConfigResource{Type: metadata.ResourceBroker})
 		broker := image.Config(metadata.ConfigResource{Type: metadata.ResourceBroker, Name: self})
 		next.broker = config.ResolveBroker(s.static, cluster, broker)
-		if ignored := append(config.IgnoredDynamic(cluster, false), config.IgnoredDynamic(broker, true)...); len(ignored) > 0 {
+		ignored := append(config.IgnoredDynamic(cluster, false), config.IgnoredDynamic(broker, true)...)
+		if len(ignored) > 0 {
 			s.logger.Warn("Ignoring dynamic configurations that cannot be applied to a running node", "names", ignored)
 		}
 		for _, values := range []map[string]string{cluster, broker} {

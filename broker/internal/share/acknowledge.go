@@ -26,7 +26,8 @@ func (s *Service) acknowledge(ctx context.Context, req *Request, resp *Response)
 	results := make([]ackResult, len(named))
 	for i, n := range named {
 		r := &results[i]
-		if r.name, r.err = s.resolveReadable(req, n.Partition); r.err == nil && len(n.Acknowledgements) > 0 {
+		r.name, r.err = s.resolveReadable(req, n.Partition)
+		if r.err == nil && len(n.Acknowledgements) > 0 {
 			r.err = s.apply(req, n, r)
 		}
 	}
@@ -39,7 +40,8 @@ func (s *Service) acknowledge(ctx context.Context, req *Request, resp *Response)
 		}
 		resp.outcomeFor(named[i].Partition, r.name).AcknowledgeErr = r.err
 		stats := s.opts.Replicas.StatsFor(r.name.Topic)
-		if stats.ShareAcknowledgements.Add(1); r.err != nil {
+		stats.ShareAcknowledgements.Add(1)
+		if r.err != nil {
 			stats.FailedShareAcknowledgements.Add(1)
 		}
 	}
@@ -104,7 +106,9 @@ func (r *ackResult) await(ctx context.Context) error {
 	for p := r.p; ; {
 		ended := context.Cause(p.ctx) // Read the cause first, because the partition may stop as soon as its state is saved.
 		p.mu.Lock()
-		saved, reset, progress := r.core.IsSaved(r.version), p.core != r.core, p.progress
+		saved := r.core.IsSaved(r.version)
+		reset := p.core != r.core
+		progress := p.progress
 		p.mu.Unlock()
 		switch {
 		case saved:

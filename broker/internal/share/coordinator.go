@@ -47,7 +47,8 @@ func newCoordinator(opts *Options, stats *Stats) *Coordinator {
 // Serve handles InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState and
 // ReadShareGroupStateSummary. It returns once the state that the response depends on is committed.
 func (c *Coordinator) Serve(ctx context.Context, req kmsg.Request) kmsg.Response {
-	if m := messageOf(req); m.GroupID == "" || slices.ContainsFunc(m.Topics, func(t messageTopic) bool { return len(t.Partitions) == 0 }) {
+	m := messageOf(req)
+	if m.GroupID == "" || slices.ContainsFunc(m.Topics, func(t messageTopic) bool { return len(t.Partitions) == 0 }) {
 		return req.ResponseKind() // Kafka also returns an empty response here.
 	}
 	return respond(req, func(all []sharestate.Request) []stateResult { return runAll(ctx, all, c.submit) })
@@ -69,14 +70,16 @@ func (c *Coordinator) submit(req sharestate.Request, done func(stateResult)) {
 
 // runAll starts all requests and waits until they complete or ctx is done.
 func runAll(ctx context.Context, all []sharestate.Request, begin func(sharestate.Request, func(stateResult))) []stateResult {
-	arriving, results := make([]stateResult, len(all)), make([]stateResult, len(all))
+	arriving := make([]stateResult, len(all))
+	results := make([]stateResult, len(all))
 	for i, err := range coordinator.WaitAll(ctx, len(all), func(i int, done func(error)) {
 		begin(all[i], func(a stateResult) {
 			arriving[i] = a
 			done(nil)
 		})
 	}) {
-		if results[i].err = kerr.CoordinatorNotAvailable; err == nil {
+		results[i].err = kerr.CoordinatorNotAvailable
+		if err == nil {
 			results[i] = arriving[i]
 		}
 	}

@@ -112,11 +112,13 @@ func (b *dlqWriter) findQueue(name string) error {
 			return kafka.Errorf(kerr.UnknownTopicOrPartition, "%v", err) // Retry, because the controller or some brokers are unavailable.
 		}
 	}
-	if b.queue = b.opts.Replicas.Image().Topic(name); b.queue == nil {
+	b.queue = b.opts.Replicas.Image().Topic(name)
+	if b.queue == nil {
 		return kerr.UnknownTopicOrPartition
 	}
 	topic := b.opts.TopicConfig(name)
-	if b.maxBatchSize = min(topic.MaxMessageBytes, topic.SegmentBytes); !topic.DeadLetterQueueGroupEnable {
+	b.maxBatchSize = min(topic.MaxMessageBytes, topic.SegmentBytes)
+	if !topic.DeadLetterQueueGroupEnable {
 		return errors.New("the topic must have errors.deadletterqueue.group.enable=true")
 	}
 	return nil
@@ -127,7 +129,8 @@ func (b *dlqWriter) seek(offset kafka.Offset) {
 	for len(b.pending) > 0 && b.pending[0].LastOffset < offset {
 		b.pending = b.pending[1:]
 	}
-	if b.next = offset; len(b.pending) > 0 {
+	b.next = offset
+	if len(b.pending) > 0 {
 		b.next = max(offset, b.pending[0].FirstOffset)
 	}
 }
@@ -142,7 +145,8 @@ func (b *dlqWriter) copyBatch() error {
 		return err
 	}
 	stored, err := got.Records.ReadAll(nil)
-	if got.Records.Release(); err != nil {
+	got.Records.Release()
+	if err != nil {
 		return kafka.Errorf(kerr.KafkaStorageError, "%v", err)
 	}
 	batch, _, err := record.Read(stored)
@@ -157,7 +161,8 @@ func (b *dlqWriter) copyBatch() error {
 		if unreadable != nil || !b.canAdd() {
 			break
 		}
-		if b.addHeadersOnly(batch.Offset(&r)); b.canAdd() && b.next == batch.Offset(&r) {
+		b.addHeadersOnly(batch.Offset(&r))
+		if b.canAdd() && b.next == batch.Offset(&r) {
 			b.add(r.Key, r.Value)
 		}
 	}
@@ -180,21 +185,23 @@ func (b *dlqWriter) add(key, value []byte) {
 	if b.pending[0].Rejected {
 		cause = "Offset rejected by client."
 	}
-	headers, size := []record.Header{
+	headers := []record.Header{
 		{Key: "__dlq.errors.topic", Value: []byte(b.replica.TopicPartition().Topic)},
 		{Key: "__dlq.errors.partition", Value: strconv.AppendInt(nil, int64(b.key.Partition), 10)},
 		{Key: "__dlq.errors.offset", Value: strconv.AppendInt(nil, int64(b.next), 10)},
 		{Key: "__dlq.errors.group", Value: []byte(b.key.Group)},
 		{Key: "__dlq.errors.delivery.count", Value: strconv.AppendInt(nil, int64(b.pending[0].DeliveryCount), 10)},
 		{Key: "__dlq.errors.message", Value: []byte(cause)},
-	}, framing
+	}
+	size := framing
 	for _, h := range headers {
 		size += len(h.Key) + len(h.Value)
 	}
 	if record.HeaderSize+size+len(key)+len(value) > b.maxBatchSize {
 		key, value = nil, nil
 	}
-	if b.full = b.batch.Count() > 0 && b.batch.Len()+size+len(key)+len(value) > min(b.maxBatchSize, maxDLQWriteSize); b.full {
+	b.full = b.batch.Count() > 0 && b.batch.Len()+size+len(key)+len(value) > min(b.maxBatchSize, maxDLQWriteSize)
+	if b.full {
 		return
 	}
 	b.batch.Append(time.Now().UnixMilli(), key, value, headers...)
@@ -216,7 +223,8 @@ func (b *dlqWriter) flush() error {
 // produce writes a batch to the queue with acks=all.
 func (b *dlqWriter) produce(batch record.Batch) error {
 	tp := kafka.TopicPartition{Topic: b.queue.Name, Partition: b.key.Partition % int32(b.queue.NumPartitions())}
-	leader, timeout := b.queue.Partition(tp.Partition).Leader, b.opts.Config().ShareCoordinatorWriteTimeout
+	leader := b.queue.Partition(tp.Partition).Leader
+	timeout := b.opts.Config().ShareCoordinatorWriteTimeout
 	switch leader {
 	case kafka.NoNode:
 		return kerr.LeaderNotAvailable
@@ -245,7 +253,8 @@ func (b *dlqWriter) appendLocal(tp kafka.TopicPartition, batch record.Batch, tim
 	}
 	var appends replica.Appends
 	appended, err := appends.Append(r, batch, replica.AcksAll, producerstate.Append{Origin: record.Client})
-	if appends.Done(); err != nil {
+	appends.Done()
+	if err != nil {
 		return err
 	}
 	replicated := newSignal()

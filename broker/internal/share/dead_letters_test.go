@@ -23,7 +23,8 @@ func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 		const size = 24 << 20
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // Let the background goroutines of closed clients finish sleeping.
 		c := moldautest.StartCluster(t, 2, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 1))
-		w, other := &fixture{Broker: c.Leader("t", 0), t: t, members: map[string]*member{}}, c.Brokers()[0]
+		w := &fixture{Broker: c.Leader("t", 0), t: t, members: map[string]*member{}}
+		other := c.Brokers()[0]
 		if other == w.Broker {
 			other = c.Brokers()[1]
 		}
@@ -47,7 +48,8 @@ func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 		w.must(err)
 		w.do("fetch", []string{"a"})
 
-		slow, before := other.Inject(moldautest.Fault{Delay: time.Second}, "Produce"), liveHeap()
+		slow := other.Inject(moldautest.Fault{Delay: time.Second}, "Produce")
+		before := liveHeap()
 		w.do("fetch", []string{"a", "wait=0", "0-2:reject"})
 		synctest.Wait()
 		if grown := liveHeap() - before; slow.Hits() != 1 || grown > size/2 {

@@ -57,10 +57,13 @@ func (s *Service) fetch(ctx context.Context, sn *session, req *Request, deadline
 		}
 		src.entry.mayOmit = src.err == nil
 		o := resp.outcomeFor(src.entry.Partition, src.name)
-		o.FetchErr, o.Records, o.Acquired = src.err, src.records, src.acquired
+		o.FetchErr = src.err
+		o.Records = src.records
+		o.Acquired = src.acquired
 		stats := s.opts.Replicas.StatsFor(src.name.Topic)
 		stats.BytesOut.Add(int64(src.records.Size))
-		if stats.ShareFetches.Add(1); src.err != nil {
+		stats.ShareFetches.Add(1)
+		if src.err != nil {
 			stats.FailedShareFetches.Add(1)
 		}
 	}
@@ -77,7 +80,8 @@ func (s *Service) fetchPartitions(sn *session, req *Request) []fetchPartition {
 	for i := range sources {
 		src := &sources[i]
 		src.entry = entries[(turn+i)%len(entries)]
-		if src.name, src.err = s.resolveReadable(req, src.entry.Partition); src.err == nil {
+		src.name, src.err = s.resolveReadable(req, src.entry.Partition)
+		if src.err == nil {
 			src.err = invalid
 		}
 	}
@@ -162,7 +166,8 @@ func (f *fetchState) forEachAvailable(visit func(*fetchPartition, *replica.Fetch
 		}
 		var got replica.FetchResult
 		src.p.lock()
-		if got, src.err = f.readLocked(src.partitionRef); got.Records.Size > 0 {
+		got, src.err = f.readLocked(src.partitionRef)
+		if got.Records.Size > 0 {
 			visit(src, &got)
 		}
 		src.p.unlock()
@@ -195,7 +200,9 @@ func (f *fetchState) readLocked(u partitionRef) (replica.FetchResult, error) {
 }
 
 func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.FetchResult) {
-	p, now, before := src.p, time.Now(), src.p.core.Version()
+	p := src.p
+	now := time.Now()
+	before := src.p.core.Version()
 	var seen []segment.Extent
 	var err error
 	demand := sharepartition.AcquireRequest{
@@ -218,7 +225,8 @@ func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.FetchResult
 		}
 		return
 	}
-	first, last := src.acquired[0].FirstOffset, src.acquired[len(src.acquired)-1].LastOffset
+	first := src.acquired[0].FirstOffset
+	last := src.acquired[len(src.acquired)-1].LastOffset
 	seen = slices.DeleteFunc(seen, func(e segment.Extent) bool { return e.End <= first || e.First > last })
 	src.records, got.Records = got.Records, storage.Slice{}
 	src.records.Narrow(seen[0], seen[len(seen)-1])

@@ -41,13 +41,18 @@ func (p *partition) load(tickets int) error {
 		if err != nil {
 			return err
 		}
-		core, p.storedStart, p.storedComplete = sharepartition.New(settings, stored), stored.StartOffset, countComplete(stored)
+		core = sharepartition.New(settings, stored)
+		p.storedStart = stored.StartOffset
+		p.storedComplete = countComplete(stored)
 		p.Stats.LoadTime.Observe(time.Since(startTime))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.confirmed = tickets; core != p.core {
-		p.core, p.isolation, p.activity = core, isolation, Activity{LoadedAt: time.Now()}
+	p.confirmed = tickets
+	if core != p.core {
+		p.core = core
+		p.isolation = isolation
+		p.activity = Activity{LoadedAt: time.Now()}
 		p.notifyProgressLocked()
 	}
 	p.waiting.wakeAll()

@@ -91,7 +91,8 @@ func (u *partitionRef) dropLocked() {
 	if u.p == nil {
 		return
 	}
-	if u.p.users--; u.p.users == 0 {
+	u.p.users--
+	if u.p.users == 0 {
 		u.p.work.notify()
 	}
 	u.p = nil
@@ -212,7 +213,8 @@ func (p *partition) save() error {
 	if _, err := p.persist(kmsg.WriteShareGroupState, update); err != nil {
 		return err
 	}
-	p.storedStart, p.storedComplete = update.StartOffset, update.DeliveryCompleteCount
+	p.storedStart = update.StartOffset
+	p.storedComplete = update.DeliveryCompleteCount
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.core.MarkSaved(version)
@@ -233,7 +235,8 @@ func (p *partition) scheduleWork(timer *time.Timer) (idle bool) {
 	defer p.mu.Unlock()
 	core, summary := p.core, p.core.Summary()
 	if now := time.Now(); !p.nextExpiry.After(now) || summary.Acquired > 0 && summary.NextExpiry.Before(p.nextExpiry) {
-		if p.nextExpiry = summary.NextExpiry; summary.Acquired > 0 {
+		p.nextExpiry = summary.NextExpiry
+		if summary.Acquired > 0 {
 			timer.Reset(p.nextExpiry.Sub(now))
 		}
 	}
@@ -243,7 +246,8 @@ func (p *partition) scheduleWork(timer *time.Timer) (idle bool) {
 			p.writeToDLQ(dead)
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			if p.dlqWriteInFlight = false; p.ctx.Err() == nil {
+			p.dlqWriteInFlight = false
+			if p.ctx.Err() == nil {
 				core.Archive(dead)
 			}
 			p.work.notify()

@@ -48,7 +48,9 @@ func newPersister(opts *Options, local *Coordinator, connect func(name string) *
 	p := &Persister{opts: opts, local: local, creating: make(chan struct{}, 1)}
 	for i := range p.senders {
 		c := &p.senders[i]
-		c.Client, c.Request, c.Parse = connect("Persister"), requestOf, resultsOf
+		c.Client = connect("Persister")
+		c.Request = requestOf
+		c.Parse = resultsOf
 		c.CanBatch = func(a, b sharestate.Request) bool { return a.API == b.API && a.Key.Group == b.Key.Group }
 	}
 	return p
@@ -89,7 +91,8 @@ func (p *Persister) execute(ctx context.Context, all ...sharestate.Request) []st
 		sent, at := all, indexes
 		all, indexes = nil, nil
 		for i, a := range runAll(ctx, sent, send) {
-			if results[at[i]] = a; p.isTransient(sent[i].Key, a.err) {
+			results[at[i]] = a
+			if p.isTransient(sent[i].Key, a.err) {
 				all, indexes = append(all, sent[i]), append(indexes, at[i])
 			}
 		}

@@ -47,7 +47,8 @@ func (q *waitQueue) wakeNext() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, w := range q.waiters {
-		if w.notify(); !w.mayKeepWaiting {
+		w.notify()
+		if !w.mayKeepWaiting {
 			return
 		}
 	}

@@ -73,7 +73,8 @@ func newFixture(t *testing.T, settings []string) *fixture {
 }
 
 func (f *fixture) must(err error) {
-	if f.t.Helper(); err != nil {
+	f.t.Helper()
+	if err != nil {
 		f.t.Fatal(err)
 	}
 }
@@ -168,8 +169,10 @@ func (f *fixture) fetchRequest(words []string) *kmsg.ShareFetchRequest {
 	if !req.IsRenewAck {
 		unit = 1
 	}
-	req.MaxWaitMillis, req.MaxRecords = 1000*intArg(words, "wait", unit), intArg(words, "max", unit*500)
-	req.MinBytes, req.MaxBytes = intArg(words, "min-bytes", unit), intArg(words, "max-bytes", unit<<20)
+	req.MaxWaitMillis = 1000 * intArg(words, "wait", unit)
+	req.MaxRecords = intArg(words, "max", unit*500)
+	req.MinBytes = intArg(words, "min-bytes", unit)
+	req.MaxBytes = intArg(words, "max-bytes", unit<<20)
 	req.ShareAcquireMode = int8(intArg(words, "mode", 0))
 	for i := range intArg(words, "others", 0) {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: i + 1})
@@ -193,7 +196,8 @@ func (m *member) fetch(req *kmsg.ShareFetchRequest) string {
 			if p.Partition > 0 && len(p.AcquiredRecords) > 0 {
 				output += fmt.Sprintf(" partition %d:", p.Partition)
 			}
-			if output += failure(p.ErrorCode); p.AcknowledgeErrorCode != 0 {
+			output += failure(p.ErrorCode)
+			if p.AcknowledgeErrorCode != 0 {
 				output += " not acknowledged: " + failure(p.AcknowledgeErrorCode)
 			}
 			for _, a := range p.AcquiredRecords {
@@ -207,7 +211,8 @@ func (m *member) fetch(req *kmsg.ShareFetchRequest) string {
 			}
 		}
 	}
-	if output = cmp.Or(strings.TrimSpace(output), "nothing"); resp.ThrottleMillis > 0 {
+	output = cmp.Or(strings.TrimSpace(output), "nothing")
+	if resp.ThrottleMillis > 0 {
 		output += ", throttled"
 	}
 	if took := time.Since(startTime).Round(time.Second); took > 0 {
@@ -294,7 +299,9 @@ func (f *fixture) adminStep(step string, words []string) string {
 	case "group", "topic":
 		r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g"}
 		if step == "topic" {
-			r.ResourceType, r.ResourceName, words = kmsg.ConfigResourceTypeTopic, words[0], words[1:]
+			r.ResourceType = kmsg.ConfigResourceTypeTopic
+			r.ResourceName = words[0]
+			words = words[1:]
 		}
 		for _, word := range words {
 			name, value, _ := strings.Cut(word, "=")

@@ -37,7 +37,8 @@ func (b *bug) overlay(t *testing.T) (path string) {
 	}
 	original, mutated := b.mutate(t)
 	dir := t.TempDir()
-	planted, path := filepath.Join(dir, "planted.go"), filepath.Join(dir, "overlay.json")
+	planted := filepath.Join(dir, "planted.go")
+	path = filepath.Join(dir, "overlay.json")
 	must(os.WriteFile(planted, mutated, 0o600))
 	overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{original: planted}})
 	must(err)

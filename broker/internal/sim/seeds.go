@@ -16,7 +16,8 @@ type Seeds struct{ First, End uint64 }
 func (s *Seeds) Set(text string) (err error) {
 	first, end, isRange := strings.Cut(text, ":")
 	s.First, err = strconv.ParseUint(first, 10, 64)
-	if s.End = s.First + 1; isRange && err == nil {
+	s.End = s.First + 1
+	if isRange && err == nil {
 		s.End, err = strconv.ParseUint(end, 10, 64)
 	}
 	if err != nil || s.End <= s.First {

@@ -69,7 +69,9 @@ func (l *Log) validate(b record.Batch, origin record.Origin, nowMs int64) (recor
 	v := validations.Get().(*record.Validation)
 	defer validations.Put(v)
 	*v = s.validation
-	v.Topic, v.NowMs, v.Origin = l.name, nowMs, origin
+	v.Topic = l.name
+	v.NowMs = nowMs
+	v.Origin = origin
 	result, err := v.Validate(b)
 	if err != nil {
 		return nil, result.RecordErrors, err
@@ -194,7 +196,8 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 	first := record.Batch(batches)
 	last, maxTimestamp := first.LastOffset(), record.NoTimestamp
 	for rest := batches; len(rest) > 0; rest = rest[record.Batch(rest).Size():] {
-		last, maxTimestamp = record.Batch(rest).LastOffset(), max(maxTimestamp, record.Batch(rest).MaxTimestamp())
+		last = record.Batch(rest).LastOffset()
+		maxTimestamp = max(maxTimestamp, record.Batch(rest).MaxTimestamp())
 	}
 	limits := l.limitsLocked()
 	roll, err := l.activeSegment().ShouldRoll(len(batches), last, maxTimestamp, nowMs, limits)
@@ -209,7 +212,8 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 			base = first.BaseOffset()
 		}
 		// If there is no space for a new segment, try to append to the current segment.
-		if err := l.rollLocked(base, nowMs); err != nil && (!l.dir.recordIfTransient(err) || !l.activeSegment().CanHoldOffset(last)) {
+		err := l.rollLocked(base, nowMs)
+		if err != nil && (!l.dir.recordIfTransient(err) || !l.activeSegment().CanHoldOffset(last)) {
 			return err
 		}
 	}

@@ -170,7 +170,10 @@ func TestFollowerRejectsMalformedTransactionMarker(t *testing.T) {
 	defer mustClose(t, m)
 	l := mustCreate(t, m, testPartition)
 	o := record.NewOptions(0)
-	o.ProducerID, o.ProducerEpoch, o.Transactional, o.Control = 7, 0, true, true
+	o.ProducerID = 7
+	o.ProducerEpoch = 0
+	o.Transactional = true
+	o.Control = true
 	b := record.NewBuilder(o)
 	b.Append(1, []byte{0, 0, 0, 0}, nil)
 	size := l.Size()

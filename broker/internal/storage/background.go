@@ -227,7 +227,8 @@ func (d *logDir) flushDueLogs() {
 	nowMs := d.env.nowMs()
 	for _, l := range d.logs() {
 		c := l.Config()
-		if end := l.LogEndOffset(); end > l.RecoveryPoint() && nowMs-l.lastFlush.Load() >= c.FlushMs && l.checkUsable() == nil {
+		end := l.LogEndOffset()
+		if end > l.RecoveryPoint() && nowMs-l.lastFlush.Load() >= c.FlushMs && l.checkUsable() == nil {
 			l.requestBackgroundSync(end)
 		}
 	}

@@ -208,7 +208,8 @@ func (m *Manager) recordStaleCheckpointEntries(d *logDir, c checkpoints, entries
 	for _, offsets := range []map[kafka.TopicPartition]kafka.Offset{c.recoveryPoint, c.logStart, c.highWatermark} {
 		for tp := range offsets {
 			if l := m.logs[tp]; l == nil || l.dir != d {
-				d.staleEntries[tp], d.missingLogs[tp] = true, max(c.recoveryPoint[tp], c.highWatermark[tp])
+				d.staleEntries[tp] = true
+				d.missingLogs[tp] = max(c.recoveryPoint[tp], c.highWatermark[tp])
 			}
 		}
 	}

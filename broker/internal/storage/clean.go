@@ -36,7 +36,9 @@ func (l *Log) Backlog() (compaction.Backlog, error) {
 
 func (l *Log) backlogLocked() (compaction.Backlog, error) {
 	err := l.checkReadyLocked()
-	list, c, firstDirty := l.segmentList(), l.Config(), l.FirstDirtyOffset()
+	list := l.segmentList()
+	c := l.Config()
+	firstDirty := l.FirstDirtyOffset()
 	segments := describeSegments(list)
 	for i := floorSegmentIndex(list, firstDirty); i < len(list); i++ {
 		if err == nil && c.MaxCompactionLagMs < math.MaxInt64 {
@@ -160,7 +162,8 @@ func (c *cleaning) beginPass() error {
 		}
 	}
 	c.cleaningStarted.Store(true)
-	c.sources, c.pass = list[:floorSegmentIndex(list, o.FirstUncleanableOffset)], compaction.NewPass(o)
+	c.sources = list[:floorSegmentIndex(list, o.FirstUncleanableOffset)]
+	c.pass = compaction.NewPass(o)
 	return nil
 }
 
@@ -247,7 +250,8 @@ func (c *cleaning) forEachBatch(s *segment.Segment, from kafka.Offset, each func
 			return false, corruptBatch(s, b, err)
 		}
 		next = b.NextOffset()
-		if c.unthrottled += len(b); c.unthrottled >= c.options.BufferSize || next == s.NextOffset() {
+		c.unthrottled += len(b)
+		if c.unthrottled >= c.options.BufferSize || next == s.NextOffset() {
 			if c.options.Throttle != nil {
 				c.options.Throttle(c.unthrottled)
 			}
@@ -302,7 +306,8 @@ func (c *cleaning) cleanGroup(old []*segment.Segment) error {
 func (m *merge) replace() error {
 	for _, s := range m.old {
 		after := m.unread - s.Size()
-		if err := m.forEachBatch(s, 0, func(b record.Batch) (bool, error) { return true, m.filterBatch(s, b) }); err != nil {
+		err := m.forEachBatch(s, 0, func(b record.Batch) (bool, error) { return true, m.filterBatch(s, b) })
+		if err != nil {
 			return err
 		}
 		if m.unread != after {
@@ -329,7 +334,8 @@ func (m *merge) filterBatch(s *segment.Segment, b record.Batch) error {
 	if err != nil {
 		return corruptBatch(s, b, err)
 	}
-	if m.unread -= int64(len(b)); kept == nil && m.unread == 0 {
+	m.unread -= int64(len(b))
+	if kept == nil && m.unread == 0 {
 		kept = m.pass.Placeholder(b)
 	}
 	m.stats.BytesRead += int64(len(b))
@@ -376,7 +382,8 @@ func (m *merge) beginOutput(end kafka.Offset) error {
 
 func (m *merge) write(b record.Batch) error {
 	m.unthrottled += len(b)
-	if m.buffer = append(m.buffer, b...); len(m.buffer) < m.options.BufferSize {
+	m.buffer = append(m.buffer, b...)
+	if len(m.buffer) < m.options.BufferSize {
 		return nil
 	}
 	return m.writeBuffer()
@@ -384,7 +391,8 @@ func (m *merge) write(b record.Batch) error {
 
 func (m *merge) writeBuffer() error {
 	batches := m.buffer
-	if m.buffer = m.buffer[:0]; len(batches) == 0 {
+	m.buffer = m.buffer[:0]
+	if len(batches) == 0 {
 		return nil
 	}
 	if m.out.Size()+int64(len(batches)) > math.MaxInt32 { // Setting a delete horizon can make records larger.

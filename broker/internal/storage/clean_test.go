@@ -50,13 +50,16 @@ func newCompactionFixture(t rapid.TB) *compactionFixture {
 // startOn opens the log on the given file system and returns a fixture with the same model.
 func (fx compactionFixture) startOn(mem *memfs.FS) *compactionFixture {
 	c := topicConfig(700)
-	c.Cleanup, c.IndexIntervalBytes, c.MaxCompactionLagMs = config.Cleanup{Compact: true}, 100, math.MaxInt64
+	c.Cleanup = config.Cleanup{Compact: true}
+	c.IndexIntervalBytes = 100
+	c.MaxCompactionLagMs = math.MaxInt64
 	fx.mem, fx.fs = mem, faultfs.New(mem)
 	fx.fs.SetHook(yieldRandomly)
 	var err error
 	fx.m, err = Open(context.Background(), testOptions(fx.fs, c, "/data", "/other"))
 	fx.must(err)
-	if fx.l, _ = fx.m.Log(testPartition); fx.l == nil {
+	fx.l, _ = fx.m.Log(testPartition)
+	if fx.l == nil {
 		fx.l, err = fx.m.Create(testPartition, kafka.NewUUID(), kafka.UUID{})
 		fx.must(err)
 	}
@@ -84,7 +87,8 @@ func (fx *compactionFixture) close() { fx.must(fx.m.Close(context.Background(), 
 // or more are transactional.
 func (fx *compactionFixture) put(id kafka.ProducerID, keys string) {
 	o := record.NewOptions(0)
-	if o.Codec = fx.codec; id > 0 {
+	o.Codec = fx.codec
+	if id > 0 {
 		o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = id, 0, int32(fx.l.LogEndOffset()), id >= 2
 	}
 	b := record.NewBuilder(o)
@@ -134,7 +138,8 @@ func (fx *compactionFixture) fillWithDirtyData() *compactionFixture {
 		fx.roll()
 		fx.endTxn(3, true)
 		fx.epoch++
-		if commitAll(fx.l); round == 0 {
+		commitAll(fx.l)
+		if round == 0 {
 			fx.must(fx.clean(1000, nil))
 		}
 	}
@@ -173,7 +178,8 @@ func viewOf(batches []record.Batch) view {
 		id, values := b.ProducerID(), map[string]string{}
 		v.epochs[b.LeaderEpoch()] = b.BaseOffset()
 		for r := range b.Records(1 << 20) {
-			v.records[b.Offset(&r)], values[string(r.Key)] = fmt.Sprintf("%d %q %q %v %d", b.Timestamp(&r), r.Key, r.Value, r.Headers, id), string(r.Value)
+			v.records[b.Offset(&r)] = fmt.Sprintf("%d %q %q %v %d", b.Timestamp(&r), r.Key, r.Value, r.Headers, id)
+			values[string(r.Key)] = string(r.Value)
 		}
 		if b.IsControl() {
 			_, commits[id] = values[string(record.ControlCommit.Key())]
@@ -217,7 +223,8 @@ func (fx *compactionFixture) check() {
 			fx.t.Fatalf("the transaction index %v has the wrong abort status for batch %v", index, b)
 		}
 		for r := range b.Records(1 << 20) {
-			if offset := b.Offset(&r); got.records[offset] != want.records[offset] || offset < fx.l.FirstDirtyOffset() && seen[string(r.Key)] {
+			offset := b.Offset(&r)
+			if got.records[offset] != want.records[offset] || offset < fx.l.FirstDirtyOffset() && seen[string(r.Key)] {
 				fx.t.Fatalf("the record at offset %d has changed, or its key occurs twice below offset %d", offset, fx.l.FirstDirtyOffset())
 			}
 			seen[string(r.Key)] = !b.IsControl()
@@ -229,7 +236,8 @@ func (fx *compactionFixture) check() {
 		}
 	}
 	for _, p := range fx.l.producers.ActiveProducers() {
-		if first, open := want.open[p.ProducerID]; open != (p.CurrentTxnFirstOffset >= 0) || open && first != p.CurrentTxnFirstOffset || max(p.LastSequence, 0) != want.sequences[p.ProducerID] {
+		first, open := want.open[p.ProducerID]
+		if open != (p.CurrentTxnFirstOffset >= 0) || open && first != p.CurrentTxnFirstOffset || max(p.LastSequence, 0) != want.sequences[p.ProducerID] {
 			fx.t.Fatalf("producer state %+v does not match the model", p)
 		}
 	}
@@ -241,7 +249,8 @@ func (fx *compactionFixture) checkNoLeftovers() {
 	if _, unfinished, err := listPartitionDir(fx.m.env, fx.l.Dir()); unfinished || err != nil {
 		fx.t.Fatalf("temporary compaction files are left (error %v)", err)
 	}
-	if fx.close(); fx.m.OpenFiles() > 0 {
+	fx.close()
+	if fx.m.OpenFiles() > 0 {
 		fx.t.Fatalf("%d files are left open", fx.m.OpenFiles())
 	}
 }
@@ -282,7 +291,8 @@ func TestCleaningMatchesModel(t *testing.T) {
 				fx.truncateModel()
 			},
 			"power failure": func(t *rapid.T) {
-				if fx.l.dir.flusher.wait(); rapid.Bool().Draw(t, "checkpoint") {
+				fx.l.dir.flusher.wait()
+				if rapid.Bool().Draw(t, "checkpoint") {
 					fx.l.dir.checkpointCleaned()
 				}
 				high := fx.l.HighWatermark()
@@ -315,7 +325,8 @@ func TestCleaningAndItsRecoverySurvivePowerFailure(t *testing.T) {
 	for _, first := range collectCrashStates(fx.mem, fx.fs, []int{50, 100}, func() { fx.must(fx.clean(1000, nil)) }) {
 		fs := faultfs.New(first)
 		for _, second := range collectCrashStates(first, fs, []int{60}, func() { fx.must(finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, fx.l.Dir())) }) {
-			if tried++; tried%faultStride(7) != 0 {
+			tried++
+			if tried%faultStride(7) != 0 {
 				continue
 			}
 			after := fx.startOn(second)
@@ -323,7 +334,8 @@ func TestCleaningAndItsRecoverySurvivePowerFailure(t *testing.T) {
 			after.checkNoLeftovers()
 		}
 	}
-	if fx.check(); fx.l.Size() >= before || tried < 500 {
+	fx.check()
+	if fx.l.Size() >= before || tried < 500 {
 		t.Errorf("got %d of %d bytes after cleaning and %d simulated crashes, want a smaller log and at least 500 crashes", fx.l.Size(), before, tried)
 	}
 	t.Log(tried, "crashes")
@@ -363,9 +375,12 @@ func TestCleaningSurvivesAnyIOError(t *testing.T) {
 // The test runs each operation that conflicts with a cleaning at every point at which the cleaner holds no lock.
 func TestConcurrentLogChangeAbortsCleaning(t *testing.T) {
 	for name, conflict := range map[string]func(*compactionFixture){
-		"truncation":      func(fx *compactionFixture) { fx.must(fx.l.TruncateTo(4)) },
-		"full truncation": func(fx *compactionFixture) { fx.must(fx.l.TruncateFullyAndStartAt(0)); fx.put(0, "n") },
-		"policy":          func(fx *compactionFixture) { changeConfig(fx.l, func(c *config.Topic) { c.Cleanup.Compact = false }) },
+		"truncation": func(fx *compactionFixture) { fx.must(fx.l.TruncateTo(4)) },
+		"full truncation": func(fx *compactionFixture) {
+			fx.must(fx.l.TruncateFullyAndStartAt(0))
+			fx.put(0, "n")
+		},
+		"policy": func(fx *compactionFixture) { changeConfig(fx.l, func(c *config.Topic) { c.Cleanup.Compact = false }) },
 		"retention": func(fx *compactionFixture) {
 			fx.must(fx.l.IncrementLogStartOffset(fx.l.activeSegment().BaseOffset()))
 			_, err := fx.l.DeleteOldSegments(time.Now())
@@ -388,16 +403,19 @@ func TestConcurrentLogChangeAbortsCleaning(t *testing.T) {
 			fx, steps := newCompactionFixture(t).fillWithDirtyData(), 0
 			var want []record.Batch
 			err := fx.clean(1000, func(int) {
-				if steps++; steps == n {
+				steps++
+				if steps == n {
 					conflict(fx)
 					want = fx.read()
 				}
 			})
-			if fx.checkNoLeftovers(); steps < n {
+			fx.checkNoLeftovers()
+			if steps < n {
 				break
 			}
 			fx = fx.startOn(fx.mem)
-			if got := fx.read(); !errors.Is(err, ErrCleaningAborted) || !bytes.Equal(slices.Concat(got...), slices.Concat(want...)) {
+			got := fx.read()
+			if !errors.Is(err, ErrCleaningAborted) || !bytes.Equal(slices.Concat(got...), slices.Concat(want...)) {
 				t.Fatalf("%s at step %d: %v; the log has\n%v, want\n%v", name, n, err, got, want)
 			}
 			fx.close()
@@ -442,7 +460,8 @@ func TestTruncationAndDeletionLowerCleanerCheckpoint(t *testing.T) {
 		fx := newCompactionFixture(t).fillWithDirtyData()
 		fx.must(fx.clean(1000, nil))
 		fx.close()
-		if fx = fx.startOn(fx.mem); fx.l.FirstDirtyOffset() != fx.l.activeSegment().BaseOffset() {
+		fx = fx.startOn(fx.mem)
+		if fx.l.FirstDirtyOffset() != fx.l.activeSegment().BaseOffset() {
 			t.Fatalf("the first dirty offset is %d after a restart", fx.l.FirstDirtyOffset())
 		}
 		if offset < 0 {
@@ -454,7 +473,8 @@ func TestTruncationAndDeletionLowerCleanerCheckpoint(t *testing.T) {
 		}
 		fx.put(0, strings.Repeat("n", 40))
 		mustSync(t, fx.l)
-		if fx = fx.startOn(fx.mem.CrashClone(memfs.CrashOptions{KeepPercent: 100})); fx.l.FirstDirtyOffset() > max(offset, 0) {
+		fx = fx.startOn(fx.mem.CrashClone(memfs.CrashOptions{KeepPercent: 100}))
+		if fx.l.FirstDirtyOffset() > max(offset, 0) {
 			t.Errorf("the first dirty offset is %d after a truncation to %d", fx.l.FirstDirtyOffset(), offset)
 		}
 		fx.close()
@@ -465,8 +485,14 @@ func TestTruncationAndDeletionLowerCleanerCheckpoint(t *testing.T) {
 // marker must have no effect while it is above the high watermark.
 func TestUnreplicatedAbortMarkerKeepsTransactionUnstable(t *testing.T) {
 	for name, forget := range map[string]func(*compactionFixture) *compactionFixture{
-		"restart":    func(fx *compactionFixture) *compactionFixture { fx.close(); return fx.startOn(fx.mem) },
-		"truncation": func(fx *compactionFixture) *compactionFixture { fx.must(fx.l.TruncateTo(3)); return fx },
+		"restart": func(fx *compactionFixture) *compactionFixture {
+			fx.close()
+			return fx.startOn(fx.mem)
+		},
+		"truncation": func(fx *compactionFixture) *compactionFixture {
+			fx.must(fx.l.TruncateTo(3))
+			return fx
+		},
 		"crash": func(fx *compactionFixture) *compactionFixture {
 			defer fx.close()
 			fx.must(fx.l.dir.writeRecoveryPoints())
@@ -484,14 +510,16 @@ func TestUnreplicatedAbortMarkerKeepsTransactionUnstable(t *testing.T) {
 			fx.put(0, "b")
 			mustSync(t, fx.l)
 			fx = forget(fx)
-			if fx.l.SetHighWatermark(2); fx.l.LastStableOffset() != 1 {
+			fx.l.SetHighWatermark(2)
+			if fx.l.LastStableOffset() != 1 {
 				t.Errorf("the last stable offset is %d, want 1", fx.l.LastStableOffset())
 			}
 			fx.must(fx.clean(1000, nil))
 			fx.must(fx.l.TruncateTo(2))
 			fx.truncateModel()
 			fx.endTxn(2, true)
-			if commitAll(fx.l); fx.l.LastStableOffset() != 3 {
+			commitAll(fx.l)
+			if fx.l.LastStableOffset() != 3 {
 				t.Errorf("the last stable offset is %d after the commit, want 3", fx.l.LastStableOffset())
 			}
 			fx.check()
@@ -547,7 +575,8 @@ func TestEmptyFirstSegmentPreservesLogStartOffset(t *testing.T) {
 		fx.must(vfs.WriteFile(fx.mem, fx.l.path.Join(segment.FileName(0, suffix)), nil))
 	}
 	fx = fx.startOn(fx.mem)
-	if fx.must(fx.clean(1000, nil)); fx.l.LogStartOffset() != 0 || fx.l.NumSegments() != 2 {
+	fx.must(fx.clean(1000, nil))
+	if fx.l.LogStartOffset() != 0 || fx.l.NumSegments() != 2 {
 		t.Errorf("got %v with %d segments, want start offset 0 and 2 segments", fx.l, fx.l.NumSegments())
 	}
 	fx.checkNoLeftovers()

@@ -153,13 +153,16 @@ func TestRetentionDeletesOldSegments(t *testing.T) {
 		high   kafka.Offset
 		want   kafka.Offset
 	}{
-		"no limits":                               {func(*config.Topic) {}, 0, 40, 0},
-		"below the log start offset":              {func(c *config.Topic) { c.Cleanup = config.Cleanup{} }, 25, 40, 25},
-		"by size":                                 {func(c *config.Topic) { c.RetentionBytes = 10_000 }, 0, 40, 30},
-		"by time":                                 {func(c *config.Topic) { c.RetentionMs = day }, 0, 40, 40},
-		"by time, some segments":                  {func(c *config.Topic) { c.RetentionMs = 10 * day }, 0, 40, 20},
-		"not above the high watermark":            {func(c *config.Topic) { c.RetentionMs = day }, 0, 15, 10},
-		"not without cleanup.policy=delete":       {func(c *config.Topic) { c.RetentionMs, c.Cleanup = day, config.Cleanup{Compact: true} }, 0, 40, 0},
+		"no limits":                    {func(*config.Topic) {}, 0, 40, 0},
+		"below the log start offset":   {func(c *config.Topic) { c.Cleanup = config.Cleanup{} }, 25, 40, 25},
+		"by size":                      {func(c *config.Topic) { c.RetentionBytes = 10_000 }, 0, 40, 30},
+		"by time":                      {func(c *config.Topic) { c.RetentionMs = day }, 0, 40, 40},
+		"by time, some segments":       {func(c *config.Topic) { c.RetentionMs = 10 * day }, 0, 40, 20},
+		"not above the high watermark": {func(c *config.Topic) { c.RetentionMs = day }, 0, 15, 10},
+		"not without cleanup.policy=delete": {func(c *config.Topic) {
+			c.RetentionMs = day
+			c.Cleanup = config.Cleanup{Compact: true}
+		}, 0, 40, 0},
 		"negative retention.bytes means no limit": {func(c *config.Topic) { c.RetentionBytes = -1 }, 0, 40, 0},
 		"all segments including the active one":   {func(c *config.Topic) { c.RetentionBytes = 0 }, 0, 40, 40},
 	} {
@@ -334,7 +337,8 @@ func TestTruncationFailsSyncWaitersOfTruncatedRecords(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	m := mustOpen(t, testOptions(fs, topicConfig(1<<20), "/data"))
 	l := mustCreate(t, m, testPartition)
-	kept, gone := mustAppend(t, l, newBatch(1, 10, 1)), mustAppend(t, l, newBatch(1, 10, 1))
+	kept := mustAppend(t, l, newBatch(1, 10, 1))
+	gone := mustAppend(t, l, newBatch(1, 10, 1))
 	// Block the sync until both waiters are registered and the log is truncated in memory.
 	held := make(chan struct{})
 	fs.SetHook(func(op faultfs.Op) {
@@ -372,7 +376,8 @@ func TestTruncationFailsSyncWaitersOfTruncatedRecords(t *testing.T) {
 func TestSyncWithFewerRequestsIsDeferredOnce(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(50_000), "/data"))
 	defer mustClose(t, m)
-	a, b := mustCreate(t, m, kafka.TopicPartition{Topic: "a"}), mustCreate(t, m, kafka.TopicPartition{Topic: "b"})
+	a := mustCreate(t, m, kafka.TopicPartition{Topic: "a"})
+	b := mustCreate(t, m, kafka.TopicPartition{Topic: "b"})
 	f := &a.dir.flusher
 	f.scheduler.workers = maxFlushWorkers // Pretend that all workers are busy, so that only the test takes logs from the queue.
 	wait := func(l *Log, clients int) {
@@ -555,7 +560,8 @@ func TestDeletionDuringTruncationKeepsDirectoryOnline(t *testing.T) {
 		}
 		seen, where := 0, ""
 		fs.SetHook(func(op faultfs.Op) {
-			if seen++; seen == n+1 && l.mu.TryLock() { // Delete would block if the truncation held the lock.
+			seen++
+			if seen == n+1 && l.mu.TryLock() { // Delete would block if the truncation held the lock.
 				l.mu.Unlock()
 				where = fmt.Sprint(op)
 				if err := m.Delete(testPartition); err != nil {

@@ -23,7 +23,9 @@ import (
 // requires a sync before every acknowledgment.
 func crashConfig() *config.Topic {
 	c := topicConfig(700)
-	c.FlushMessages, c.IndexIntervalBytes, c.FileDeleteDelayMs = 1, 100, 0
+	c.FlushMessages = 1
+	c.IndexIntervalBytes = 100
+	c.FileDeleteDelayMs = 0
 	return c
 }
 
@@ -260,7 +262,8 @@ func TestFailedSyncTakesItsDirectoryOfflineOnly(t *testing.T) {
 	var failed []string
 	o.OnDirFailure = func(dir string, _ kafka.UUID, _ error) { failed = append(failed, dir) }
 	m := mustOpen(t, o)
-	first, second := mustCreate(t, m, testPartition), mustCreate(t, m, kafka.TopicPartition{Topic: "orders", Partition: 4})
+	first := mustCreate(t, m, testPartition)
+	second := mustCreate(t, m, kafka.TopicPartition{Topic: "orders", Partition: 4})
 	if first.LogDir() == second.LogDir() {
 		t.Fatal("both logs are in one directory")
 	}

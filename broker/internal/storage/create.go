@@ -130,7 +130,8 @@ func (m *Manager) create(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	}
 	for _, other := range m.dirs { // Sync deletions in the other log directories, so that a power failure cannot restore a second copy of the partition.
 		if other != d && other.staleEntries[tp] && other.err() == nil {
-			if err := other.dirEntries.Sync(other.disk, func() error { return other.disk.SyncDir(other.path) }); err != nil {
+			err := other.dirEntries.Sync(other.disk, func() error { return other.disk.SyncDir(other.path) })
+			if err != nil {
 				return nil, other.handleError(fmt.Errorf("delete %v: %w", tp, err))
 			}
 		}
@@ -211,7 +212,8 @@ func (m *Manager) createIn(d *logDir, dirName string, tp kafka.TopicPartition, t
 		return nil, err
 	}
 	if !topicID.IsZero() {
-		if err := checkpoint.WritePartitionMetadataUnsynced(m.env.fs, path, checkpoint.PartitionMetadata{TopicID: topicID}); err != nil {
+		err := checkpoint.WritePartitionMetadataUnsynced(m.env.fs, path, checkpoint.PartitionMetadata{TopicID: topicID})
+		if err != nil {
 			d.removeIncomplete(path)
 			return nil, err
 		}

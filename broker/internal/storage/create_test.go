@@ -14,7 +14,9 @@ import (
 // If the log directory of a partition is offline or unknown, the error names the directory and includes a hint.
 func TestCreateErrorNamesUnavailableLogDirectory(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(1<<20), "/a", "/b"))
-	a, b, gone := kafka.UUID{1}, kafka.UUID{2}, kafka.UUID{3}
+	a := kafka.UUID{1}
+	b := kafka.UUID{2}
+	gone := kafka.UUID{3}
 	m.dirs[0].id, m.dirs[1].id = a, b
 	m.dirs[0].fail(syscall.EIO)
 	for id, want := range map[kafka.UUID]string{

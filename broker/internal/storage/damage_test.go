@@ -63,7 +63,10 @@ func TestDamagedLogGoesOfflineAndIsNotModified(t *testing.T) {
 	}
 	half := change(func(b []byte) []byte { return b[:len(b)/2] })
 	empty := change(func([]byte) []byte { return nil })
-	flip := change(func(b []byte) []byte { b[len(b)-20] ^= 4; return b })
+	flip := change(func(b []byte) []byte {
+		b[len(b)-20] ^= 4
+		return b
+	})
 	zero := change(func(b []byte) []byte { return make([]byte, len(b)) })
 	for _, test := range []struct {
 		name, file string
@@ -117,7 +120,8 @@ func TestDamagedLogGoesOfflineAndIsNotModified(t *testing.T) {
 					if l.Damage() == nil || !errors.Is(l.Offline(), kerr.KafkaStorageError) {
 						t.Fatalf("%v is online", l)
 					}
-					if _, err := m.Create(testPartition, l.TopicID(), kafka.UUID{}); !errors.Is(err, kerr.KafkaStorageError) {
+					_, err := m.Create(testPartition, l.TopicID(), kafka.UUID{})
+					if !errors.Is(err, kerr.KafkaStorageError) {
 						t.Errorf("Create: %v", err)
 					}
 					if l, _ := m.Log(other); len(readAll(t, l, 0)) != 11 {
@@ -204,7 +208,8 @@ func TestTopicIDWithAFlippedBitIsTakenFromTheMetadata(t *testing.T) {
 		}
 		o.FS = fs
 		m := mustOpen(t, o)
-		if l, err := m.Resume(testPartition, id, kafka.UUID{}); err != nil || l.LogEndOffset() != 1 || l.TopicID() != id {
+		l, err := m.Resume(testPartition, id, kafka.UUID{})
+		if err != nil || l.LogEndOffset() != 1 || l.TopicID() != id {
 			t.Errorf("bit %d: %v, %v", i, l, err)
 		}
 		if _, err := m.Resume(testPartition, kafka.NewUUID(), kafka.UUID{}); !errors.Is(err, kerr.InconsistentTopicID) {

@@ -112,7 +112,8 @@ func (l *Log) abortedTxns(from, upTo kafka.Offset) ([]AbortedTxn, error) {
 	list := l.segmentList()
 	for _, s := range list[floorSegmentIndex(list, from):] {
 		found, done, err := s.CollectAborted(all, from, upTo)
-		if all = found; err != nil || done {
+		all = found
+		if err != nil || done {
 			return all, err
 		}
 	}

@@ -14,10 +14,12 @@ import (
 // them.
 func twoDirs(t *testing.T) (mem *memfs.FS, ids map[string]kafka.UUID, write func(m *Manager, topicID kafka.UUID, dir string)) {
 	t.Helper()
-	mem, ids = memfs.New(), map[string]kafka.UUID{"/a": kafka.NewUUID(), "/b": kafka.NewUUID()}
+	mem = memfs.New()
+	ids = map[string]kafka.UUID{"/a": kafka.NewUUID(), "/b": kafka.NewUUID()}
 	for dir, id := range ids {
 		meta := checkpoint.MetaProperties{Version: 1, ClusterID: "cluster", DirectoryID: id}
-		if err := errors.Join(makeDurableDir(mem, dir), checkpoint.WriteMetaProperties(mem, dir, meta, time.Now())); err != nil {
+		err := errors.Join(makeDurableDir(mem, dir), checkpoint.WriteMetaProperties(mem, dir, meta, time.Now()))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -35,7 +37,8 @@ func twoDirs(t *testing.T) (mem *memfs.FS, ids map[string]kafka.UUID, write func
 
 func TestDeletedLogDoesNotReappearAfterRecreationInAnotherDirectory(t *testing.T) {
 	mem, _, write := twoDirs(t)
-	m, topicID := mustOpen(t, testOptions(mem, topicConfig(5000), "/a", "/b")), kafka.NewUUID()
+	m := mustOpen(t, testOptions(mem, topicConfig(5000), "/a", "/b"))
+	topicID := kafka.NewUUID()
 	defer mustClose(t, m)
 	write(m, topicID, "/a")
 	if err := m.Delete(testPartition); err != nil {
@@ -73,7 +76,8 @@ func TestMetadataResolvesDuplicatePartitionDirectories(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer mustClose(t, m)
-			if l, _ := m.Log(testPartition); l.LogDir() != test.want || len(m.strays) != 1 || m.strays[0].LogEndOffset != 1 {
+			l, _ := m.Log(testPartition)
+			if l.LogDir() != test.want || len(m.strays) != 1 || m.strays[0].LogEndOffset != 1 {
 				t.Errorf("got the log in %s and the strays %+v", l.LogDir(), m.strays)
 			}
 		})

@@ -47,7 +47,9 @@ func commitAll(l *Log) { l.SetHighWatermark(l.LogEndOffset()) }
 // producerBatch returns a batch with one record from an idempotent or transactional producer.
 func producerBatch(id kafka.ProducerID, sequence int32, transactional bool) record.Batch {
 	o := record.NewOptions(0)
-	o.ProducerID, o.BaseSequence, o.Transactional = id, sequence, transactional
+	o.ProducerID = id
+	o.BaseSequence = sequence
+	o.Transactional = transactional
 	o.ProducerEpoch = 0
 	b := record.NewBuilder(o)
 	b.Append(1_700_000_000_000, nil, []byte("value"))
@@ -394,7 +396,8 @@ func TestTransactionAbortedDuringCheckpointSurvivesCrash(t *testing.T) {
 	mem := memfs.New()
 	fs := faultfs.New(mem)
 	m := mustOpen(t, testOptions(fs, topicConfig(1<<20), "/data"))
-	l, other := mustCreate(t, m, testPartition), mustCreate(t, m, kafka.TopicPartition{Topic: "other"})
+	l := mustCreate(t, m, testPartition)
+	other := mustCreate(t, m, kafka.TopicPartition{Topic: "other"})
 	for _, l := range []*Log{l, other} {
 		mustAppend(t, l, newBatch(2, 10, 1))
 		commitAll(l)
@@ -402,7 +405,8 @@ func TestTransactionAbortedDuringCheckpointSurvivesCrash(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := other.IncrementLogStartOffset(1); err != nil { // This makes the checkpoint write the leader epochs of the other log.
+	err := other.IncrementLogStartOffset(1)
+	if err != nil { // This makes the checkpoint write the leader epochs of the other log.
 		t.Fatal(err)
 	}
 	var once sync.Once

@@ -65,11 +65,11 @@ func (d *logDir) recordIfTransient(err error) bool {
 			break
 		}
 	}
-	message, hint := "The disk of a log directory is full. Appends, new partitions and checkpoints are rejected until there is space. Reads continue.",
-		"delete topics or records, lower retention.ms or retention.bytes, or enlarge the disk"
+	message := "The disk of a log directory is full. Appends, new partitions and checkpoints are rejected until there is space. Reads continue."
+	hint := "delete topics or records, lower retention.ms or retention.bytes, or enlarge the disk"
 	if vfs.Classify(err) != vfs.Full {
-		message, hint = "The broker has too many open files. Operations that need to open a file in this log directory are rejected.",
-			"raise the limit of open files (ulimit -n, LimitNOFILE) and restart"
+		message = "The broker has too many open files. Operations that need to open a file in this log directory are rejected."
+		hint = "raise the limit of open files (ulimit -n, LimitNOFILE) and restart"
 	}
 	d.env.logger.Error(message, "dir", d.path, "error", err, "hint", hint) //nolint:sloglint // The message is one of two constants.
 	d.wakeUp()

@@ -89,7 +89,8 @@ func TestFullDiskIsReportedUntilSpaceIsFreed(t *testing.T) {
 		time.Sleep(time.Minute)
 		r.appendUntilRejected(t, l)
 		time.Sleep(time.Minute)
-		if s := r.Exhaustions(); len(s) != 1 || s[0].Dir != "/data" || !s[0].Since.Equal(since) || !errors.Is(s[0].Err, errNoSpace) {
+		s := r.Exhaustions()
+		if len(s) != 1 || s[0].Dir != "/data" || !s[0].Since.Equal(since) || !errors.Is(s[0].Err, errNoSpace) {
 			t.Errorf("on a full disk: %v", s)
 		}
 		r.mem.SetCapacity(-1)
@@ -98,7 +99,8 @@ func TestFullDiskIsReportedUntilSpaceIsFreed(t *testing.T) {
 		if s := r.Exhaustions(); s != nil {
 			t.Errorf("with space again: %v", s)
 		}
-		if text := r.logs.String(); strings.Count(text, "is full") != 1 || strings.Count(text, "is writable again") != 1 || !strings.Contains(text, "after=2m") {
+		text := r.logs.String()
+		if strings.Count(text, "is full") != 1 || strings.Count(text, "is writable again") != 1 || !strings.Contains(text, "after=2m") {
 			t.Error(text)
 		}
 		if err := l.Flush(t.Context(), l.LogEndOffset()); err != nil {
@@ -193,7 +195,8 @@ func TestRetentionLogsDeletionReason(t *testing.T) {
 				time.Sleep(time.Minute)
 				change(l)
 				synctest.Wait()
-				if text := r.logs.String(); strings.Count(text, "Deleting old segments") != 1 || !strings.Contains(text, want) {
+				text := r.logs.String()
+				if strings.Count(text, "Deleting old segments") != 1 || !strings.Contains(text, want) {
 					t.Error(text)
 				}
 			})

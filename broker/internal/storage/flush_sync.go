@@ -80,7 +80,8 @@ func syncWholeDisk(logs []*Log) {
 	d.renaming.RLock()
 	for i, l := range logs {
 		points[i] = l.syncPoint(math.MaxInt64)
-		if errs[i] = l.checkUsable(); errs[i] == nil {
+		errs[i] = l.checkUsable()
+		if errs[i] == nil {
 			_, err := l.writeAborted(l.RecoveryPoint())
 			errs[i] = d.ignoreTransient(err)
 			epochs[l.epochs] = points[i].end

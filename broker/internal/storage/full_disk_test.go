@@ -279,7 +279,8 @@ func TestFailedCreateLeavesNoDirectory(t *testing.T) {
 	mem := memfs.New()
 	m := mustOpen(t, testOptions(mem, topicConfig(5000), "/data"))
 	mem.SetCapacity(0)
-	if _, err := m.Create(testPartition, kafka.NewUUID(), kafka.UnassignedDirectory); !errors.Is(err, kerr.KafkaStorageError) {
+	_, err := m.Create(testPartition, kafka.NewUUID(), kafka.UnassignedDirectory)
+	if !errors.Is(err, kerr.KafkaStorageError) {
 		t.Fatalf("a new log on a full disk: %v", err)
 	}
 	if _, err := mem.Stat("/data/" + testPartition.String()); !isNotExist(err) {

@@ -185,7 +185,8 @@ func (f *Future) Promote(ctx context.Context) error {
 	if err := old.renameInUse(path); err != nil {
 		return old.ioError("move", err)
 	}
-	if d.retryOrFail(d.syncDirEntries); d.err() != nil {
+	d.retryOrFail(d.syncDirEntries)
+	if d.err() != nil {
 		return d.checkOnline() // It is unknown whether the rename is durable. The next startup resolves this.
 	}
 	f.replaceCurrent()
@@ -236,7 +237,9 @@ func (l *Log) copyStateFrom(from *Log) error {
 // replaceCurrent is the last step of a move. It renames the future log and registers it as the partition's log. It
 // cannot be undone, so a failure takes the destination directory offline. The caller must hold f.mu.
 func (f *Future) replaceCurrent() {
-	m, l, d := f.manager, f.log, f.log.dir
+	m := f.manager
+	l := f.log
+	d := f.log.dir
 	d.retryOrFail(func() error { return l.renameInUse(filepath.Join(d.path, l.name)) })
 	d.retryOrFail(d.syncDirEntries)
 	m.creating.Lock()
@@ -309,7 +312,8 @@ func (f *Future) HandleError(err error) bool {
 // cancel durably deletes the future log unless it has been promoted. The deletion must be durable because recovery
 // treats a future log without a source log as complete.
 func (f *Future) cancel() {
-	if d := f.log.dir; f.remove(f.manager.delete) == nil && d.err() == nil { // On failure, the log directory has already logged the error.
+	d := f.log.dir
+	if f.remove(f.manager.delete) == nil && d.err() == nil { // On failure, the log directory has already logged the error.
 		d.retryOrFail(d.syncDirEntries)
 	}
 }

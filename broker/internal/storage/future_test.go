@@ -71,7 +71,8 @@ func promote(t *testing.T, f *Future) *Log {
 	if describe(l) != describe(old) {
 		t.Fatalf("the log state was %s before the move and is %s after it", describe(old), describe(l))
 	}
-	if start := l.LogStartOffset(); !bytes.Equal(slices.Concat(readAll(t, old, start)...), slices.Concat(readAll(t, l, start)...)) {
+	start := l.LogStartOffset()
+	if !bytes.Equal(slices.Concat(readAll(t, old, start)...), slices.Concat(readAll(t, l, start)...)) {
 		t.Fatalf("%v and %v have different records", l, old)
 	}
 	return l
@@ -83,7 +84,9 @@ func TestFutureLogMatchesSourceAfterRandomOperations(t *testing.T) {
 	t.Parallel()
 	for seed := range testtier.Pick[uint64](6, 60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			rng, fs, epoch := rand.New(rand.NewPCG(seed, 0)), memfs.New(), kafka.LeaderEpoch(0)
+			rng := rand.New(rand.NewPCG(seed, 0))
+			fs := memfs.New()
+			epoch := kafka.LeaderEpoch(0)
 			m, l := openMoving(t, fs)
 			for i := range int64(200) {
 				f := m.Future(testPartition)
@@ -112,14 +115,17 @@ func TestFutureLogMatchesSourceAfterRandomOperations(t *testing.T) {
 				case n < 95:
 					epoch++
 					crashed := fs.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 50, TearPercent: 30})
-					if mustClose(t, m); n < 94 {
+					mustClose(t, m)
+					if n < 94 {
 						fs = crashed
 					}
-					if m, l = openMoving(t, fs); m.Future(testPartition) == nil {
+					m, l = openMoving(t, fs)
+					if m.Future(testPartition) == nil {
 						t.Fatal("the move was not resumed after the restart")
 					}
 				default:
-					if l = promote(t, f); partitionDirs(t, fs) != l.LogDir() {
+					l = promote(t, f)
+					if partitionDirs(t, fs) != l.LogDir() {
 						t.Fatalf("%v has the directories %s", l, partitionDirs(t, fs))
 					}
 				}
@@ -161,7 +167,8 @@ func moveWorkload(m *Manager, acked *atomic.Int64) error {
 		if err != nil && f.HandleError(err) {
 			err = f.Promote(ctx)
 		}
-		if m.removeAllDeleted(); err != nil {
+		m.removeAllDeleted()
+		if err != nil {
 			return errors.Join(err, appendSome())
 		}
 	}
@@ -202,7 +209,8 @@ func TestMoveSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		for _, keep := range []int{0, 50, 100} {
-			acked, crashed := acked.Load(), mem.CrashClone(memfs.CrashOptions{Seed: uint64(len(crashes)), KeepPercent: keep, TearPercent: 30})
+			acked := acked.Load()
+			crashed := mem.CrashClone(memfs.CrashOptions{Seed: uint64(len(crashes)), KeepPercent: keep, TearPercent: 30})
 			crashes = append(crashes, func() { verifyMoved(t, crashed, acked, op) })
 		}
 	})

@@ -43,7 +43,8 @@ func TestFollowerOfACompactedLogSurvivesACrash(t *testing.T) {
 // checkRecovery checks that recovery from the given recovery point yields an undamaged log with the given end offset.
 func checkRecovery(t *testing.T, fs *memfs.FS, o Options, point, end kafka.Offset) {
 	t.Helper()
-	if err := checkpoint.WriteOffsets(fs, "/data/"+checkpoint.RecoveryPointFile, map[kafka.TopicPartition]kafka.Offset{testPartition: point}); err != nil {
+	err := checkpoint.WriteOffsets(fs, "/data/"+checkpoint.RecoveryPointFile, map[kafka.TopicPartition]kafka.Offset{testPartition: point})
+	if err != nil {
 		t.Fatal(err)
 	}
 	m, l := reopen(t, fs, o)
@@ -61,7 +62,8 @@ func writeWithGaps(t *testing.T, fs vfs.FS, path string, id kafka.UUID) {
 		t.Fatal(err)
 	}
 	for _, offset := range []kafka.Offset{0, 10, 20} {
-		if err := vfs.WriteFile(fs, path+"/"+segment.FileName(offset, segment.LogSuffix), fetched(offset, 0)); err != nil {
+		err := vfs.WriteFile(fs, path+"/"+segment.FileName(offset, segment.LogSuffix), fetched(offset, 0))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

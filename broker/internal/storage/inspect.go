@@ -99,7 +99,8 @@ func ReadContent(fsys vfs.FS, path string) (Content, error) {
 		}
 	}
 	if last != kafka.UnknownOffset {
-		if c.LogEndOffset, c.LeaderEpoch, err = segment.FindEnd(fsys, filepath.Join(path, segment.FileName(last, segment.LogSuffix)), last); err != nil {
+		c.LogEndOffset, c.LeaderEpoch, err = segment.FindEnd(fsys, filepath.Join(path, segment.FileName(last, segment.LogSuffix)), last)
+		if err != nil {
 			return c, err
 		}
 	}

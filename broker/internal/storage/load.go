@@ -36,7 +36,8 @@ func loadLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k
 	if err := ld.load(); err != nil {
 		return nil, err
 	}
-	if l.checkpointedCleaned = k.cleaned; k.cleaned <= l.LogEndOffset() {
+	l.checkpointedCleaned = k.cleaned
+	if k.cleaned <= l.LogEndOffset() {
 		l.cleaned.Store(int64(k.cleaned))
 	} else {
 		d.cleanedChanged.Store(true) // The cleaner checkpoint is beyond the log end offset, so it is stale.
@@ -383,7 +384,8 @@ func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 	replayed := min(start, from)
 	if len(l.listing.snapshots) > 0 {
 		var err error
-		if replayed, err = l.producers.LoadListed(l.env.fs, l.Dir(), l.listing.snapshots, replayed, from, l.env.nowMs()); err != nil {
+		replayed, err = l.producers.LoadListed(l.env.fs, l.Dir(), l.listing.snapshots, replayed, from, l.env.nowMs())
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -400,7 +402,8 @@ func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 		s := list[i]
 		if i > first {
 			from = s.BaseOffset()
-			if _, err := l.producers.TakeSnapshot(l.env.fs, l.Dir(), from); err != nil && !l.dir.recordIfTransient(err) {
+			_, err := l.producers.TakeSnapshot(l.env.fs, l.Dir(), from)
+			if err != nil && !l.dir.recordIfTransient(err) {
 				return 0, err
 			}
 		}

@@ -146,7 +146,8 @@ func (l *Log) UpdateConfig(c *config.Topic) {
 	l.jitterMs.Store(jitter)
 	if old != nil {
 		l.syncIfDue()
-		if was := old.config; was.RetentionMs != c.RetentionMs || was.RetentionBytes != c.RetentionBytes || was.Cleanup != c.Cleanup {
+		was := old.config
+		if was.RetentionMs != c.RetentionMs || was.RetentionBytes != c.RetentionBytes || was.Cleanup != c.Cleanup {
 			l.requestRetention()
 		}
 	}
@@ -202,7 +203,9 @@ func (l *Log) String() string {
 
 // assertInvariantsLocked asserts the invariants of the log's offsets. It is called at the end of each change.
 func (l *Log) assertInvariantsLocked() {
-	start, high, end := l.LogStartOffset(), l.HighWatermark(), l.LogEndOffset()
+	start := l.LogStartOffset()
+	high := l.HighWatermark()
+	end := l.LogEndOffset()
 	invariant.Assert(start <= high && high <= end, "%v: log start offset %d <= high watermark %d <= log end offset %d", l.tp, start, high, end)
 	invariant.Assert(l.RecoveryPoint() <= end, "%v: recovery point %d <= log end offset %d", l.tp, l.RecoveryPoint(), end)
 }

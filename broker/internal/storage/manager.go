@@ -358,7 +358,8 @@ func (m *Manager) addLoadedLog(l *Log) (stale *Log, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if other, ok := m.logs[l.tp]; ok {
-		switch stale = m.pickStale(l, other); stale {
+		stale = m.pickStale(l, other)
+		switch stale {
 		case nil:
 			return nil, &duplicateError{l.tp, other.dir.path, l.dir.path}
 		case l:

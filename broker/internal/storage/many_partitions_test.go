@@ -45,7 +45,8 @@ func TestSyncCountDoesNotGrowWithPartitionCount(t *testing.T) {
 					if _, err := l.Lead(epoch); err != nil {
 						t.Fatal(err)
 					}
-					if _, err := l.AppendAsLeader(newBatch(1, 10, clock.t.UnixMilli()), epoch, clientAppend); err != nil {
+					_, err := l.AppendAsLeader(newBatch(1, 10, clock.t.UnixMilli()), epoch, clientAppend)
+					if err != nil {
 						t.Fatal(err)
 					}
 					commitAll(l)

@@ -51,7 +51,8 @@ func (lm *logModel) open(t *rapid.T) {
 		t.Fatalf("open: %v", err)
 	}
 	lm.m = m
-	if lm.log, _ = m.Log(testPartition); lm.log == nil {
+	lm.log, _ = m.Log(testPartition)
+	if lm.log == nil {
 		if lm.log, err = m.Create(testPartition, kafka.UUID{1}, kafka.UUID{}); err != nil {
 			t.Fatalf("create: %v", err)
 		}
@@ -89,7 +90,9 @@ func (lm *logModel) build(t *rapid.T) record.Batch {
 	n := rapid.IntRange(1, 4).Draw(t, "records")
 	id := kafka.ProducerID(rapid.IntRange(-3, 2).Draw(t, "producer"))
 	if id >= 0 {
-		o.ProducerID, o.ProducerEpoch, o.BaseSequence = id, 0, lm.sequences[id]
+		o.ProducerID = id
+		o.ProducerEpoch = 0
+		o.BaseSequence = lm.sequences[id]
 		lm.sequences[id] += int32(n)
 	}
 	b := record.NewBuilder(o)

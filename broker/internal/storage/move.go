@@ -69,7 +69,8 @@ func (m *Manager) Move(tp kafka.TopicPartition, path string) (*Future, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := f.log.ioError("move", f.log.syncDirEntries()); err != nil { // The future directory is the only record of the move, so it must be durable.
+	err = f.log.ioError("move", f.log.syncDirEntries())
+	if err != nil { // The future directory is the only record of the move, so it must be durable.
 		f.cancel()
 		return nil, err
 	}
@@ -191,7 +192,8 @@ func (m *Manager) futuresOf(tp kafka.TopicPartition) []*Future {
 }
 
 func (m *Manager) forgetFuturesLocked(tp kafka.TopicPartition, which func(*Future) bool) {
-	if m.futures[tp] = slices.DeleteFunc(m.futures[tp], which); len(m.futures[tp]) == 0 {
+	m.futures[tp] = slices.DeleteFunc(m.futures[tp], which)
+	if len(m.futures[tp]) == 0 {
 		delete(m.futures, tp)
 	}
 }

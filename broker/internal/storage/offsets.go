@@ -99,7 +99,8 @@ func (l *Log) updateUnstableLocked() {
 func (l *Log) restoreUnstableLocked() error {
 	if high, end := l.HighWatermark(), l.LogEndOffset(); high < end {
 		aborted, err := l.abortedTxns(high, end)
-		if _, corrupt := errors.AsType[*segment.CorruptError](err); err != nil && !corrupt { // Readers and the cleaner report a corrupt index when they encounter it.
+		_, corrupt := errors.AsType[*segment.CorruptError](err)
+		if err != nil && !corrupt { // Readers and the cleaner report a corrupt index when they encounter it.
 			return err
 		}
 		l.producers.TrackUnreplicated(aborted)

@@ -125,7 +125,10 @@ func listPartitionDir(e *env, path string) (f dirListing, unfinished bool, err e
 		if hadRecords && !deleted {
 			f.missing = append(f.missing, current.base)
 		}
-		current, indexes, hasLog, deleted = segmentFiles{base: -1}, nil, false, false
+		current = segmentFiles{base: -1}
+		indexes = nil
+		hasLog = false
+		deleted = false
 		return nil
 	}
 	for _, entry := range entries {

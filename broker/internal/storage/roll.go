@@ -41,7 +41,8 @@ func (l *Log) rollLocked(base kafka.Offset, nowMs int64) error {
 	}
 	// The producer snapshot lets recovery skip the earlier segments. It does not need to be synced yet, because
 	// recovery detects a torn snapshot and falls back to replaying more records.
-	if _, err := l.producers.TakeSnapshot(l.dir.env.fs, l.Dir(), l.LogEndOffset()); err != nil && !l.dir.recordIfTransient(err) {
+	_, err := l.producers.TakeSnapshot(l.dir.env.fs, l.Dir(), l.LogEndOffset())
+	if err != nil && !l.dir.recordIfTransient(err) {
 		return err
 	}
 	// Seal before creating the next file. If sealing fails on a full disk, appends continue in the active segment, and

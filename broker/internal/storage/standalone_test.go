@@ -42,7 +42,8 @@ func TestStandaloneLogWorksWithoutManager(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.RecoveryPoint, a.LogStartOffset = 7, 4
-	if l = open(); l.LogStartOffset() != 4 || l.LogEndOffset() != 7 || len(readAll(t, l, 4)) != 3 {
+	l = open()
+	if l.LogStartOffset() != 4 || l.LogEndOffset() != 7 || len(readAll(t, l, 4)) != 3 {
 		t.Errorf("got %v, want offsets 4 to 7", l)
 	}
 	if err := l.Close(); err != nil {

@@ -23,7 +23,8 @@ func (l *LoadProgress) Logs() (opened, found int) {
 // addFound counts the logs among the entries of a log directory, adds them to the total and returns the count.
 func (l *LoadProgress) addFound(entries []fs.DirEntry) (logs int) {
 	for _, e := range entries {
-		if tp, ok := parsePartitionDir(e.Name()); ok && tp.Topic != kafka.ClusterMetadataTopic && !IsSystemDir(e.Name()) {
+		tp, ok := parsePartitionDir(e.Name())
+		if ok && tp.Topic != kafka.ClusterMetadataTopic && !IsSystemDir(e.Name()) {
 			logs++
 		}
 	}

@@ -114,7 +114,9 @@ func readAll(t testing.TB, l *Log, from kafka.Offset) []record.Batch {
 			if err := batch.Check(); err != nil {
 				t.Fatal(err)
 			}
-			all, b, from = append(all, batch), rest, batch.NextOffset()
+			all = append(all, batch)
+			b = rest
+			from = batch.NextOffset()
 		}
 		if from == before {
 			t.Fatalf("read at %d of %d makes no progress", from, end)
@@ -216,7 +218,8 @@ func TestSymlinkedPartitionDirectoryIsOpened(t *testing.T) {
 	}
 	m = mustOpen(t, o)
 	defer mustClose(t, m)
-	if l, _ = m.Log(testPartition); l.LogEndOffset() != 1 {
+	l, _ = m.Log(testPartition)
+	if l.LogEndOffset() != 1 {
 		t.Errorf("got %v, want end offset 1", l)
 	}
 }

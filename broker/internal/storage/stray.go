@@ -132,7 +132,8 @@ func (m *Manager) ReportStrays() {
 	for _, s := range strays {
 		logger := m.env.logger.With("dir", s.Path, "topic.id", s.TopicID.String(), "logStartOffset", int64(s.LogStartOffset),
 			"logEndOffset", int64(s.LogEndOffset), "bytes", s.Bytes, "lastWritten", s.Written)
-		if other, ok := here[replica{s.TopicID, s.Partition.Partition}]; ok && !s.TopicID.IsZero() && s.LogEndOffset > 0 {
+		other, ok := here[replica{s.TopicID, s.Partition.Partition}]
+		if ok && !s.TopicID.IsZero() && s.LogEndOffset > 0 {
 			logger.Warn("A partition has two directories with records. The stray directory is not used.",
 				"other", other, "hint", "to use the stray directory instead, stop the node, move the other directory out of the log directory, and start the node again")
 			continue

@@ -258,7 +258,8 @@ func runWithTransientFault(t *testing.T, n, times int, cause error) bool {
 		return false
 	}
 	l, _ := m.Log(testPartition)
-	if got := readAll(t, l, l.LogStartOffset()); !slices.EqualFunc(got, p.h.now, func(a, b record.Batch) bool { return bytes.Equal(a, b) }) {
+	got := readAll(t, l, l.LogStartOffset())
+	if !slices.EqualFunc(got, p.h.now, func(a, b record.Batch) bool { return bytes.Equal(a, b) }) {
 		t.Errorf("operation %d: %v holds %v, want %v", n, l, got, p.h.now)
 	}
 	l.dir.flusher.wait()

@@ -38,7 +38,8 @@ func (s *Service) scanOpenTransactions(ctx context.Context) {
 	for speedup := s.waitForScan(ctx, 0); ctx.Err() == nil; speedup = s.waitForScan(ctx, speedup) {
 		now, before := time.Now(), since
 		since = map[openTxn]time.Time{}
-		suspects, late := map[openTxn]producerstate.Entry{}, map[kafka.TopicPartition]bool{}
+		suspects := map[openTxn]producerstate.Entry{}
+		late := map[kafka.TopicPartition]bool{}
 		for tp, e := range s.opts.Replicas.OpenTransactions() {
 			o := openTxn{tp, e.CurrentTxnFirstOffset}
 			since[o] = now
@@ -119,7 +120,8 @@ func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producers
 		}})
 	}
 	for i, failures := range s.WriteMarkers(ctx, hanging) {
-		if m := hanging[i]; len(failures) == 0 { // If the write failed, the transaction has ended meanwhile or the next scan finds it again.
+		m := hanging[i]
+		if len(failures) == 0 { // If the write failed, the transaction has ended meanwhile or the next scan finds it again.
 			s.Stats.HangingEnded.Add(1)
 			s.opts.Logger.Warn("Ended a hanging transaction that no coordinator was tracking", "partition", m.Partitions[0].String(),
 				"producer.id", int64(m.ID), "offset", int64(m.IfUnchanged.CurrentTxnFirstOffset), "committed", m.Committed,

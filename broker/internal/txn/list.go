@@ -44,7 +44,8 @@ type Listing struct {
 // partition is loading. matches runs on the event loops and must be fast.
 func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) bool) (Listing, error) {
 	tps := s.runtime.Partitions()
-	found, epochs := make([][]txnstate.Record, len(tps)), make([]kafka.LeaderEpoch, len(tps))
+	found := make([][]txnstate.Record, len(tps))
+	epochs := make([]kafka.LeaderEpoch, len(tps))
 	errs := coordinator.WaitAll(ctx, len(tps), func(i int, done func(error)) {
 		s.runtime.Read(tps[i], func(sh *shard) {
 			epochs[i] = sh.leaderEpoch()
@@ -59,7 +60,8 @@ func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) 
 	for i, err := range errs {
 		switch {
 		case err == nil:
-			l.Records, l.LeaderEpochs[tps[i].Partition] = append(l.Records, found[i]...), epochs[i]
+			l.Records = append(l.Records, found[i]...)
+			l.LeaderEpochs[tps[i].Partition] = epochs[i]
 		case !errors.Is(err, kerr.NotCoordinator): // NOT_COORDINATOR means that another broker now lists the partition.
 			return Listing{}, responseError(err)
 		}
@@ -90,7 +92,8 @@ func (l Listing) Encode() []byte {
 }
 
 func decodeListing(b []byte) (Listing, error) {
-	l, in := Listing{LeaderEpochs: map[int32]kafka.LeaderEpoch{}}, kbin.Reader{Src: b}
+	l := Listing{LeaderEpochs: map[int32]kafka.LeaderEpoch{}}
+	in := kbin.Reader{Src: b}
 	for range in.ArrayLen() {
 		partition := in.Int32()
 		l.LeaderEpochs[partition] = kafka.LeaderEpoch(in.Int32())

@@ -16,7 +16,8 @@ func FuzzDecodeListing(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again, err := decodeListing(l.Encode()); err != nil || !maps.Equal(again.LeaderEpochs, l.LeaderEpochs) || len(again.Records) != len(l.Records) {
+		again, err := decodeListing(l.Encode())
+		if err != nil || !maps.Equal(again.LeaderEpochs, l.LeaderEpochs) || len(again.Records) != len(l.Records) {
 			t.Errorf("round trip of %v returned %v, %v", l, again, err)
 		}
 	})

@@ -149,7 +149,8 @@ const clientWaitTimeout = time.Second
 
 // InitProducerID assigns a producer ID and epoch to the producer of a transactional ID.
 func (s *Service) InitProducerID(ctx context.Context, req txnstate.Request, timeoutMs int32) (txnstate.Producer, error) {
-	if maxTimeoutMs := s.opts.Config().TransactionMaxTimeout.Milliseconds(); isValidID(req.TransactionalID) && (timeoutMs <= 0 || int64(timeoutMs) > maxTimeoutMs) {
+	maxTimeoutMs := s.opts.Config().TransactionMaxTimeout.Milliseconds()
+	if isValidID(req.TransactionalID) && (timeoutMs <= 0 || int64(timeoutMs) > maxTimeoutMs) {
 		return coordinator.NoProducer, kafka.Errorf(kerr.InvalidTransactionTimeout,
 			"the producer's transaction.timeout.ms is %d, but must be between 1 and transaction.max.timeout.ms (%d)", timeoutMs, maxTimeoutMs)
 	}
@@ -182,7 +183,8 @@ func (s *Service) decide(
 		var d txnstate.Decision
 		var ended <-chan struct{}
 		err := s.runtime.Write(ctx, s.runtime.PartitionOf(req.TransactionalID), func(sh *shard, now time.Time) (txnstate.Result, error) {
-			if d = op(sh, now, req); errors.Is(d.Err, txnstate.ErrEnding) {
+			d = op(sh, now, req)
+			if errors.Is(d.Err, txnstate.ErrEnding) {
 				ended = sh.markersWrittenChan(req.TransactionalID)
 			}
 			return d.Result, nil

@@ -58,7 +58,8 @@ func (s *Service) startVerification(w *Write) (unknown []kafka.TopicPartition) {
 	v := producerstate.Verification{ProducerID: w.ID, ProducerEpoch: w.Epoch, SupportsEpochBump: w.Version == txnstate.V2, NowMs: time.Now().UnixMilli()}
 	for tp, b := range w.Batches {
 		v.BaseSequence = b.BaseSequence
-		if b.Proof.Guard, b.Err = s.opts.Replicas.StartVerification(tp, v); b.Proof.Guard != producerstate.NoGuard {
+		b.Proof.Guard, b.Err = s.opts.Replicas.StartVerification(tp, v)
+		if b.Proof.Guard != producerstate.NoGuard {
 			unknown = append(unknown, tp)
 		}
 		if w.Version == txnstate.V1 {

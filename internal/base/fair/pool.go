@@ -95,7 +95,8 @@ func (p *Pool) Acquire(ctx context.Context, units int64) (*Lease, error) {
 	p.mu.Lock()
 	l := p.newLeaseLocked(FromContext(ctx), units)
 	p.waiting = append(p.waiting, l)
-	if p.dispatchLocked(); l.state == active {
+	p.dispatchLocked()
+	if l.state == active {
 		p.mu.Unlock()
 		return l, nil
 	}
@@ -108,7 +109,8 @@ func (p *Pool) Acquire(ctx context.Context, units int64) (*Lease, error) {
 		case <-time.After(revocationDelay):
 			l.preempt()
 		case <-ctx.Done():
-			if l.Release(); errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			l.Release()
+			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				return nil, l.client.Stats.count(Error{Resource: p.limit.Name})
 			}
 			return nil, ctx.Err()
@@ -304,7 +306,8 @@ func (p *Pool) endLocked(l *Lease) {
 		if hadUnits {
 			a.lastServed = p.clock
 		}
-		if a.refs--; a.refs == 0 {
+		a.refs--
+		if a.refs == 0 {
 			delete(p.accounts, a.key)
 		}
 	}
@@ -323,7 +326,8 @@ func (p *Pool) setStateLocked(l *Lease, state leaseState) {
 		p.revocable.Remove(l.element)
 		l.element = nil
 	}
-	if l.state = state; state == active {
+	l.state = state
+	if state == active {
 		change += l.units
 		if p.limit.Revocable && l.client.Revoke != nil {
 			l.element, l.renewed = p.revocable.PushBack(l), time.Now()

@@ -74,7 +74,8 @@ func TestGreedyClientsReachEqualSharesInAnyOrder(t *testing.T) {
 }
 
 func TestOneClientMayUseAnIdlePool(t *testing.T) {
-	p, h := NewPool(Limit{Name: "things", Size: 10, Revocable: true}), newTestClient("User:ANONYMOUS", "10.0.0.1")
+	p := NewPool(Limit{Name: "things", Size: 10, Revocable: true})
+	h := newTestClient("User:ANONYMOUS", "10.0.0.1")
 	h.client.Stats = new(Stats)
 	for h.tryAcquire(p) {
 	}
@@ -98,7 +99,8 @@ func TestWaitersAreServedRoundRobin(t *testing.T) {
 			synctest.Wait()
 		}
 		first.Release()
-		if synctest.Wait(); order != "bcabaa" {
+		synctest.Wait()
+		if order != "bcabaa" {
 			t.Errorf("order %s", order)
 		}
 	})
@@ -110,7 +112,8 @@ func TestAcquireRevokesOnlyRevocableLeasesOfOthers(t *testing.T) {
 		revocable, granted bool
 	}{{"other", true, true}, {"other", false, false}, {"greedy", true, false}} {
 		bubble.Test(t, func(t *testing.T) {
-			p, greedy := NewPool(Limit{Size: 4, Revocable: test.revocable}), newTestClient("greedy", "10.0.0.1")
+			p := NewPool(Limit{Size: 4, Revocable: test.revocable})
+			greedy := newTestClient("greedy", "10.0.0.1")
 			for greedy.tryAcquire(p) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -78,7 +78,8 @@ func FuzzUnmarshal(f *testing.F) {
 	f.Add([]byte(`{"e":1,"n":-1,"b":true,"s":"1","x":1.5,"y":"YQ==","l":[{"m":{"a":1}}],"r":"1","a":"1"}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var got, want document
-		if _ = Unmarshal(data, &got); !json.Valid(data) {
+		_ = Unmarshal(data, &got)
+		if !json.Valid(data) {
 			return
 		}
 		converted := appendConverted(nil, bytes.TrimSpace(data), reflect.TypeOf(&got))

@@ -82,10 +82,12 @@ func (n *node) writeRE2(b *strings.Builder) {
 		}
 	case opRepeat:
 		list("(?:", "")
-		if fmt.Fprintf(b, "{%d,", n.minCount); n.maxCount < unbounded {
+		fmt.Fprintf(b, "{%d,", n.minCount)
+		if n.maxCount < unbounded {
 			fmt.Fprint(b, n.maxCount)
 		}
-		if b.WriteByte('}'); n.lazy {
+		b.WriteByte('}')
+		if n.lazy {
 			b.WriteByte('?')
 		}
 	default:

@@ -12,10 +12,14 @@ import (
 func (p *javaParser) parseClass() runeSet {
 	p.enterNesting()
 	negated := p.cut("^")
-	set, members, empty := runeSet{}.complement(), runeSet{}, true
+	set := runeSet{}.complement()
+	members := runeSet{}
+	empty := true
 	endOperand := func() {
 		if !empty { // Java ignores a missing left operand of &&.
-			set, members, empty = p.countRanges(set.intersect(union(members))), nil, true
+			set = p.countRanges(set.intersect(union(members)))
+			members = nil
+			empty = true
 		}
 	}
 	for first := true; first || !p.consume("]"); first = false {
@@ -35,7 +39,8 @@ func (p *javaParser) parseClass() runeSet {
 		}
 	}
 	endOperand()
-	if p.nesting--; negated {
+	p.nesting--
+	if negated {
 		return set.complement()
 	}
 	return set
@@ -51,7 +56,8 @@ func (p *javaParser) parseClassMember() runeSet {
 	first := p.parseLiteral()
 	last := first
 	if !p.peekIs("-]") && !p.peekIs("-[") && p.consume("-") {
-		if p.skip(); p.rest != "" {
+		p.skip()
+		if p.rest != "" {
 			last = p.parseLiteral()
 		}
 	}
@@ -65,7 +71,8 @@ func (p *javaParser) parseClassMember() runeSet {
 // countRanges adds the set's character ranges to the parser's total, and returns the set. Parsing fails if the total
 // exceeds maxRanges.
 func (p *javaParser) countRanges(set runeSet) runeSet {
-	if p.ranges += len(set); p.ranges > maxRanges {
+	p.ranges += len(set)
+	if p.ranges > maxRanges {
 		p.fail(errTooLarge)
 	}
 	return set

@@ -43,7 +43,8 @@ func backtrack(j *Java, text string) (bool, error) {
 
 // visit charges n visits to the budget and reports whether the search may continue.
 func (m *backtracker) visit(n int) bool {
-	if m.visits += n; m.visits >= visitsPerStep {
+	m.visits += n
+	if m.visits >= visitsPerStep {
 		m.exhausted = m.exhausted || !m.spend(m.visits/visitsPerStep)
 		m.visits %= visitsPerStep
 	}
@@ -88,7 +89,8 @@ func (m *backtracker) matchOp(n *node, at int, next func(int) bool) bool {
 	case opCapture:
 		return m.match(n.subs[0], at, func(end int) bool {
 			before := m.captures[n.group]
-			if m.captures[n.group] = [2]int{at, end}; next(end) {
+			m.captures[n.group] = [2]int{at, end}
+			if next(end) {
 				return true
 			}
 			m.captures[n.group] = before
@@ -102,7 +104,10 @@ func (m *backtracker) matchOp(n *node, at int, next func(int) bool) bool {
 		return m.visit(len(captured)/64) && strings.HasPrefix(m.text[at:], captured) && next(at+len(captured))
 	case opAtomic:
 		first := at
-		return m.match(n.subs[0], at, func(end int) bool { first = end; return true }) && next(first)
+		return m.match(n.subs[0], at, func(end int) bool {
+			first = end
+			return true
+		}) && next(first)
 	case opLookahead:
 		return m.match(n.subs[0], at, func(int) bool { return true }) != n.negated && next(at)
 	default:

@@ -56,7 +56,8 @@ const (
 func newNode(n node) *node {
 	var width, size int64
 	for _, sub := range n.subs {
-		if size += int64(sub.size); n.op == opAlternate {
+		size += int64(sub.size)
+		if n.op == opAlternate {
 			width = max(width, int64(sub.width))
 		} else {
 			width += int64(sub.width)
@@ -66,7 +67,8 @@ func newNode(n node) *node {
 	case opSet:
 		width, size = 1, int64(len(n.set)/16)
 	case opRepeat:
-		width, size = width*int64(n.maxCount), size*int64(max(1, n.minCount, n.maxCount%unbounded))
+		width = width * int64(n.maxCount)
+		size = size * int64(max(1, n.minCount, n.maxCount%unbounded))
 	case opBackreference:
 		width = unbounded
 	case opLookahead, opLookbehind:
@@ -102,7 +104,8 @@ func parseJava(expression string) (*javaParser, error) {
 	if len(expression) > maxSize {
 		return p, errTooLarge
 	}
-	if p.root = p.parseAlternatives(); p.rest != "" {
+	p.root = p.parseAlternatives()
+	if p.rest != "" {
 		p.failInvalid("unexpected )")
 	}
 	return p, p.err
@@ -153,7 +156,8 @@ func (p *javaParser) consume(operator string) bool { return p.peekIs(operator) &
 
 func (p *javaParser) next() rune {
 	r, size := utf8.DecodeRuneInString(p.rest)
-	if p.rest = p.rest[size:]; size == 0 {
+	p.rest = p.rest[size:]
+	if size == 0 {
 		p.failInvalid("it ends too early")
 	}
 	return r
@@ -162,7 +166,8 @@ func (p *javaParser) next() rune {
 // readUntil consumes the input through the next delimiter, and returns the text before the delimiter.
 func (p *javaParser) readUntil(delimiter string) string {
 	text, rest, found := strings.Cut(p.rest, delimiter)
-	if p.rest = rest; !found {
+	p.rest = rest
+	if !found {
 		p.failInvalid("missing closing " + delimiter)
 	}
 	return text
@@ -170,7 +175,8 @@ func (p *javaParser) readUntil(delimiter string) string {
 
 // enterNesting begins a group or class. The caller decrements nesting at its end.
 func (p *javaParser) enterNesting() {
-	if p.nesting++; p.nesting > maxNesting {
+	p.nesting++
+	if p.nesting > maxNesting {
 		p.fail(errTooLarge)
 	}
 }
@@ -211,7 +217,8 @@ func (p *javaParser) parseQuantifier(atom *node) *node {
 		n.maxCount = 1
 	case p.peekIsCount():
 		minCount, maxCount, isRange := strings.Cut(strings.TrimPrefix(p.readUntil("}"), "{"), ",")
-		if n.minCount = p.parseCount(minCount); !isRange {
+		n.minCount = p.parseCount(minCount)
+		if !isRange {
 			n.maxCount = n.minCount
 		} else if maxCount != "" {
 			n.maxCount = p.parseCount(maxCount)
@@ -222,7 +229,8 @@ func (p *javaParser) parseQuantifier(atom *node) *node {
 	default:
 		return atom
 	}
-	if n.lazy = p.consume("?"); !n.lazy && p.consume("+") {
+	n.lazy = p.consume("?")
+	if !n.lazy && p.consume("+") {
 		p.backtrackReason = "a possessive quantifier"
 		return newNode(node{op: opAtomic, subs: []*node{newNode(n)}})
 	}
@@ -296,9 +304,15 @@ func (p *javaParser) parseGroup() *node {
 	n, outerFlags := node{op: opConcat}, p.flags
 	switch {
 	case p.peekIs("?=") || p.peekIs("?!"):
-		n.op, n.negated, p.backtrackReason, p.rest = opLookahead, p.rest[1] == '!', "lookahead", p.rest[2:]
+		n.op = opLookahead
+		n.negated = p.rest[1] == '!'
+		p.backtrackReason = "lookahead"
+		p.rest = p.rest[2:]
 	case p.peekIs("?<=") || p.peekIs("?<!"):
-		n.op, n.negated, p.backtrackReason, p.rest = opLookbehind, p.rest[2] == '!', "lookbehind", p.rest[3:]
+		n.op = opLookbehind
+		n.negated = p.rest[2] == '!'
+		p.backtrackReason = "lookbehind"
+		p.rest = p.rest[3:]
 	case p.consume("?>"):
 		n.op, p.backtrackReason = opAtomic, "an atomic group"
 	case p.consume("?<"), p.consume("?P<"):
@@ -310,7 +324,8 @@ func (p *javaParser) parseGroup() *node {
 		}
 		p.groupNamed[n.text] = n.group
 	case p.consume("?"):
-		if p.setFlags(); p.cut(")") {
+		p.setFlags()
+		if p.cut(")") {
 			return nil
 		} else if !p.cut(":") {
 			p.failInvalid("unknown kind of group")
@@ -320,11 +335,13 @@ func (p *javaParser) parseGroup() *node {
 		n.op, n.group = opCapture, p.groups
 	}
 	p.enterNesting()
-	if n.subs = []*node{p.parseAlternatives()}; !p.consume(")") {
+	n.subs = []*node{p.parseAlternatives()}
+	if !p.consume(")") {
 		p.failInvalid("missing closing )")
 	}
 	p.nesting--
-	if p.flags = outerFlags; n.op == opConcat {
+	p.flags = outerFlags
+	if n.op == opConcat {
 		return n.subs[0]
 	}
 	return newNode(n)
@@ -348,7 +365,8 @@ func (p *javaParser) setFlags() {
 func (p *javaParser) parseBackreference() *node {
 	n := node{op: opBackreference}
 	if p.cut(`\k<`) {
-		if n.group = p.groupNamed[p.readUntil(">")]; n.group == 0 {
+		n.group = p.groupNamed[p.readUntil(">")]
+		if n.group == 0 {
 			p.failInvalid(`\k names no earlier group`)
 		}
 	} else {
@@ -358,7 +376,8 @@ func (p *javaParser) parseBackreference() *node {
 			n.group = 10*n.group + int(p.next()-'0')
 		}
 	}
-	if p.backtrackReason = "a backreference"; p.hasFlag('i') {
+	p.backtrackReason = "a backreference"
+	if p.hasFlag('i') {
 		p.failUnsupported("a backreference that ignores case")
 	}
 	return newNode(n)

@@ -12,7 +12,10 @@ import (
 // find runs an expression with a budget of 200,000 steps.
 func find(expression, s string) (bool, error) {
 	left := 200_000
-	j, err := CompileJava(expression, func(steps int) bool { left -= steps; return left >= 0 })
+	j, err := CompileJava(expression, func(steps int) bool {
+		left -= steps
+		return left >= 0
+	})
 	if err != nil {
 		return false, err
 	}

@@ -115,14 +115,16 @@ func (s runeSet) writeRE2(b *strings.Builder) {
 		b.WriteString(spell(s[0][0]))
 		return
 	}
-	if b.WriteByte('['); len(s) == 0 {
+	b.WriteByte('[')
+	if len(s) == 0 {
 		b.WriteString(`^\s\S`)
 	} else if others := s.complement(); 0 < len(others) && len(others) < len(s) {
 		b.WriteByte('^')
 		s = others
 	}
 	for _, r := range s {
-		if b.WriteString(spell(r[0])); r[1] > r[0] {
+		b.WriteString(spell(r[0]))
+		if r[1] > r[0] {
 			b.WriteString("-" + spell(r[1]))
 		}
 	}

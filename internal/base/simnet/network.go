@@ -166,7 +166,8 @@ func (h *Host) Listen(_ context.Context, network, address string) (net.Listener,
 		ip = h.ip
 	}
 	if at.port == 0 {
-		if at.port = h.freePortLocked(); at.port == 0 {
+		at.port = h.freePortLocked()
+		if at.port == 0 {
 			return fail(os.NewSyscallError("bind", syscall.EADDRINUSE))
 		}
 	}
@@ -210,7 +211,9 @@ func (h *Host) DialContext(ctx context.Context, network, address string) (net.Co
 func (n *Network) awaitPath(ctx context.Context, a, b *Host) error {
 	for {
 		n.mu.Lock()
-		forward, reverse, changed := n.linkLocked(a, b), n.linkLocked(b, a), n.changed
+		forward := n.linkLocked(a, b)
+		reverse := n.linkLocked(b, a)
+		changed := n.changed
 		n.mu.Unlock()
 		if !forward.Cut && !reverse.Cut {
 			roundTrip := forward.Delay + reverse.Delay
@@ -247,7 +250,8 @@ func (h *Host) connect(to endpoint, ip netip.Addr) (*Conn, *Listener, error) {
 	if ip.IsLoopback() {
 		own = ip
 	}
-	forward, reverse := newStream(n.linkLocked(h, to.host)), newStream(n.linkLocked(to.host, h))
+	forward := newStream(n.linkLocked(h, to.host))
+	reverse := newStream(n.linkLocked(to.host, h))
 	near, far := tcpAddr(own, h.nextEphemeralPortLocked()), tcpAddr(ip, to.port)
 	dialed := &Conn{network: n, near: h, far: to.host, local: near, remote: far, in: reverse, out: forward}
 	accepted := &Conn{network: n, near: to.host, far: h, local: far, remote: near, in: forward, out: reverse}
@@ -271,14 +275,16 @@ func (h *Host) resolveLocked(network, address string) (endpoint, netip.Addr, err
 	}
 	to, ip := h, loopback
 	if parsed, err := netip.ParseAddr(host); err == nil {
-		if ip = parsed.Unmap(); ip.IsUnspecified() {
+		ip = parsed.Unmap()
+		if ip.IsUnspecified() {
 			ip = h.ip
 		}
 		if !ip.IsLoopback() {
 			to = h.network.byIP[ip]
 		}
 	} else if host != "" && host != "localhost" {
-		if to = h.network.hosts[host]; to != nil {
+		to = h.network.hosts[host]
+		if to != nil {
 			ip = to.ip
 		}
 	}
@@ -301,7 +307,8 @@ func (h *Host) freePortLocked() uint16 {
 // nextEphemeralPortLocked returns the next ephemeral port in round-robin order.
 func (h *Host) nextEphemeralPortLocked() uint16 {
 	port := h.nextPort
-	if h.nextPort++; h.nextPort > lastPort {
+	h.nextPort++
+	if h.nextPort > lastPort {
 		h.nextPort = firstPort
 	}
 	return port

@@ -308,7 +308,8 @@ func TestLatencyDelaysDeliveryWithoutReordering(t *testing.T) {
 		check("both arrived", 10*time.Millisecond)
 		n.SetLatency(time.Second)
 		_ = d.Close()
-		if _, err := a.Read(make([]byte, 1)); err != io.EOF { //nolint:errorlint // An io.Reader must return io.EOF unwrapped.
+		_, err := a.Read(make([]byte, 1))
+		if err != io.EOF { //nolint:errorlint // An io.Reader must return io.EOF unwrapped.
 			t.Error(err)
 		}
 		check("closed", time.Second)
@@ -397,7 +398,9 @@ func TestSetLinkAffectsOneDirection(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := New()
 		dialed, accepted := newConnPair(t, n)
-		a, b, began := n.Host("a"), n.Host("b"), time.Now()
+		a := n.Host("a")
+		b := n.Host("b")
+		began := time.Now()
 		n.SetLink(a, b, Link{Cut: true})
 		n.SetLink(b, a, Link{Delay: time.Second})
 		time.AfterFunc(time.Minute, func() { n.SetLink(a, b, Link{}) })

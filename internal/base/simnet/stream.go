@@ -91,7 +91,8 @@ func (s *stream) takeLocked(p []byte, now time.Time) int {
 		first := &s.chunks[0]
 		copied := copy(p[n:], first.bytes)
 		n += copied
-		if first.bytes = first.bytes[copied:]; len(first.bytes) == 0 {
+		first.bytes = first.bytes[copied:]
+		if len(first.bytes) == 0 {
 			s.chunks[0] = chunk{}
 			s.chunks = s.chunks[1:]
 		}
@@ -156,7 +157,8 @@ func (s *stream) send(p []byte) (int, error) {
 		case s.size < maxBytesInFlight:
 			room := min(maxBytesInFlight-s.size, len(p)-n)
 			s.putLocked(p[n:n+room], now)
-			if n += room; n == len(p) {
+			n += room
+			if n == len(p) {
 				return n, nil
 			}
 		}

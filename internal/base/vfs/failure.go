@@ -32,7 +32,8 @@ func Classify(err error) Failure {
 		}
 		return worst
 	case interface{ Unwrap() error }:
-		if path, ok := err.(*fs.PathError); ok && path.Op == "sync" { //nolint:errorlint // Classify walks the error tree itself.
+		path, ok := err.(*fs.PathError)
+		if ok && path.Op == "sync" { //nolint:errorlint // Classify walks the error tree itself.
 			return Failed
 		}
 		return Classify(e.Unwrap())

@@ -94,7 +94,8 @@ func TestFilesAreReadAndWrittenByPosition(t *testing.T) {
 			t.Fatalf("after truncations %d, %v, %q", n, err, p[:n])
 		}
 		must(t, f.Preallocate(0, 1<<16))
-		if size, _ = f.Size(); size != 6 {
+		size, _ = f.Size()
+		if size != 6 {
 			t.Fatalf("size %d after Preallocate", size)
 		}
 		must(t, f.Sync())

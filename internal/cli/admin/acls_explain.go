@@ -51,7 +51,8 @@ func (e *aclsExplain) run(ctx context.Context, s *session, args []string) error 
 	return s.out.Write(result, func() error {
 		facts := cmdline.NewFacts(s.env)
 		facts.Add(decision, fmt.Sprintf("%s %s on %v", action.Principal, acl.Name(action.Operation), action.Resource))
-		if facts.Add("Rule", result.Rule); !result.Allowed {
+		facts.Add("Rule", result.Rule)
+		if !result.Allowed {
 			facts.Add("To change", result.Hint)
 		}
 		for _, note := range result.Notes {

@@ -52,9 +52,14 @@ func (s *session) writeStatus(c *admin.ClusterStatus) error {
 	}
 	nodes := cmdline.NewTable(s.env, ">NODE", "ADDRESS", "RACK", "ROLE", "STATE", ">LEADERS", ">PREFERRED", ">REPLICAS", ">LAG")
 	for _, n := range c.Nodes {
-		leaders, preferred, replicas, lag := any(n.Leaders), any(n.PreferredLeaders), any(n.Replicas), ""
+		leaders := any(n.Leaders)
+		preferred := any(n.PreferredLeaders)
+		replicas := any(n.Replicas)
+		lag := ""
 		if !n.Broker {
-			leaders, preferred, replicas = "", "", ""
+			leaders = ""
+			preferred = ""
+			replicas = ""
 		}
 		if c.Quorum != nil {
 			if r := c.Quorum.Replica(n.NodeID); r != nil {

@@ -27,7 +27,8 @@ registered node also blocks upgrades to features that it does not support.`,
 		if err != nil {
 			return err
 		}
-		if err := s.admin.UnregisterNode(ctx, admin.UnregisterNodeRequest{NodeID: id, Controller: controller}); err != nil {
+		err = s.admin.UnregisterNode(ctx, admin.UnregisterNodeRequest{NodeID: id, Controller: controller})
+		if err != nil {
 			return err
 		}
 		role := "broker"

@@ -52,7 +52,8 @@ func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string
 	g := plan.Group
 	rows := plan.Items
 	if !d.dryRun {
-		if err := d.confirm.Ask(ctx, "Remove %s of group %s?", human.Count(len(rows), offsetNoun(g.Type)), g.Group); err != nil {
+		err := d.confirm.Ask(ctx, "Remove %s of group %s?", human.Count(len(rows), offsetNoun(g.Type)), g.Group)
+		if err != nil {
 			return err
 		}
 		if err := s.admin.DeleteOffsets(ctx, plan); isFatal(err) {

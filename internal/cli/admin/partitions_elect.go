@@ -50,7 +50,8 @@ func (e *partitionsElect) run(ctx context.Context, s *session, args []string) er
 		return err
 	}
 	if e.unclean && !e.dryRun && len(plan.Items) > 0 {
-		if err := e.confirm.Ask(ctx, "Elect leaders of %s that may be missing acknowledged records?", human.Count(len(plan.Items), "partition")); err != nil {
+		err := e.confirm.Ask(ctx, "Elect leaders of %s that may be missing acknowledged records?", human.Count(len(plan.Items), "partition"))
+		if err != nil {
 			return err
 		}
 	}

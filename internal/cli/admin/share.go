@@ -32,7 +32,9 @@ share reset' created it. 'moldau configs describe group NAME --all' shows its se
 	examples := strings.NewReplacer("moldau groups", "moldau share", "billing", "workers", "orders:0,1", "jobs", "orders", "jobs", " --type classic", "")
 	for _, verb := range cmd.Commands() {
 		help := shareHelp[verb.Name()]
-		verb.Short, verb.Long, verb.Example = help.short, help.short+".\n\n"+help.more, examples.Replace(verb.Example)
+		verb.Short = help.short
+		verb.Long = help.short + ".\n\n" + help.more
+		verb.Example = examples.Replace(verb.Example)
 	}
 	return cmd
 }

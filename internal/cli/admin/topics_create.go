@@ -61,7 +61,8 @@ func (c *topicsCreate) run(ctx context.Context, s *session, args []string) error
 		return err
 	}
 	// All new topics have the same configuration, so check only one of them for ineffective settings.
-	if i := slices.IndexFunc(topics, func(t admin.ChangedTopic) bool { return t.Status == admin.StatusCreated }); i >= 0 {
+	i := slices.IndexFunc(topics, func(t admin.ChangedTopic) bool { return t.Status == admin.StatusCreated })
+	if i >= 0 {
 		s.writeNotes(s.admin.IneffectiveTopicSettings(ctx, topics[i].Topic, configs))
 	}
 	return err

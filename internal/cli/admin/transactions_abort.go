@@ -62,7 +62,8 @@ func (a *transactionsAbort) abortByID(ctx context.Context, s *session, name stri
 	if err != nil {
 		return err
 	}
-	if err := a.confirm.Ask(ctx, "Abort the transaction of %s, open for %s, and fence its producer?", name, formatOpenFor(t)); err != nil {
+	err = a.confirm.Ask(ctx, "Abort the transaction of %s, open for %s, and fence its producer?", name, formatOpenFor(t))
+	if err != nil {
 		return err
 	}
 	if err := s.admin.AbortTransaction(ctx, t); err != nil {

@@ -170,7 +170,8 @@ func (d *usersDelete) run(ctx context.Context, s *session, args []string) error 
 		for _, r := range rows {
 			users = append(users, r.User)
 		}
-		if err := d.confirm.Ask(ctx, "Delete the passwords of %s?", strings.Join(slices.Compact(users), ", ")); err != nil {
+		err := d.confirm.Ask(ctx, "Delete the passwords of %s?", strings.Join(slices.Compact(users), ", "))
+		if err != nil {
 			return err
 		}
 		if err := s.admin.DeleteUsers(ctx, plan); isFatal(err) {

@@ -22,7 +22,10 @@ has records is read as it is.`,
 	}
 	s := newSession(env, cmd)
 	var o loadgen.ConsumeOptions
-	fetch, fill, recordSize, batchSize := human.Size(1<<20), human.Size(1<<30), human.Size(1<<10), human.Size(64<<10)
+	fetch := human.Size(1 << 20)
+	fill := human.Size(1 << 30)
+	recordSize := human.Size(1 << 10)
+	batchSize := human.Size(64 << 10)
 	flags := cmd.Flags()
 	flags.IntVarP(&o.Consumers, "consumers", "c", 8, "number of concurrent consumers")
 	flags.Var(&fetch, "fetch-size", "maximum `size` to fetch per partition (max.partition.fetch.bytes)")
@@ -40,7 +43,10 @@ has records is read as it is.`,
 		if err := requirePositive(map[string]int{"consumers": o.Consumers}); err != nil {
 			return err
 		}
-		o.FetchBytes, o.Fill, o.RecordSize, o.BatchSize = int(fetch), int64(fill), int(recordSize), int(batchSize)
+		o.FetchBytes = int(fetch)
+		o.Fill = int64(fill)
+		o.RecordSize = int(recordSize)
+		o.BatchSize = int(batchSize)
 		return s.run(cmd.Context(), func(c *loadgen.Cluster, t loadgen.Topic, w loadgen.Window) (*loadgen.Result, error) {
 			o := o
 			o.Topic, o.Window = t, w

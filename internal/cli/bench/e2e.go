@@ -49,7 +49,8 @@ every record that had to wait for it.`,
 		case recordSize < loadgen.MinEndToEndRecord:
 			return cmdline.Usagef("--record-size %d: want at least %d bytes, because each record carries a timestamp", recordSize, loadgen.MinEndToEndRecord)
 		}
-		if err := requirePositive(map[string]int{"producers": o.Producers, "consumers": o.Consumers, "in-flight": o.InFlight}); err != nil {
+		err = requirePositive(map[string]int{"producers": o.Producers, "consumers": o.Consumers, "in-flight": o.InFlight})
+		if err != nil {
 			return err
 		}
 		o.RecordSize, o.BatchSize = int(recordSize), int(batchSize)

@@ -60,7 +60,8 @@ func notes(r *loadgen.Result) []string {
 	if r.Missing > 0 {
 		add("%s were acknowledged but never consumed.", human.Count(r.Missing, "record"))
 	}
-	if available := float64(r.Load.MaxProcs) * r.Seconds; r.Load.CPUSeconds > saturationThreshold*available && available > 0 {
+	available := float64(r.Load.MaxProcs) * r.Seconds
+	if r.Load.CPUSeconds > saturationThreshold*available && available > 0 {
 		add("The load generator used all its CPUs and may have been the bottleneck.")
 	}
 	return notes

@@ -59,7 +59,8 @@ ssl.principal.mapping.rules changes it. For PKCS12, set the password in $MOLDAU_
 
 func (f *certDir) read(files []string) ([]certInfo, error) {
 	if len(files) == 0 {
-		if files, _ = filepath.Glob(f.path("*.pem")); len(files) == 0 {
+		files, _ = filepath.Glob(f.path("*.pem"))
+		if len(files) == 0 {
 			return nil, cmdline.WithHint(fmt.Errorf("there are no certificates in %s", f.dir), "name files, or another --dir")
 		}
 	}

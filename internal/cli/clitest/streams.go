@@ -22,7 +22,11 @@ func stream(ts *testscript.TestScript, neg bool, args []string) {
 	none := []kmsg.TaskIDs{}
 	req := &kmsg.StreamsGroupHeartbeatRequest{Group: args[0], MemberID: "member", MemberEpoch: -1, RebalanceTimeoutMillis: 60_000}
 	if tasks >= 0 {
-		req.MemberEpoch, req.ProcessID, req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = 0, new("process"), none, none, none
+		req.MemberEpoch = 0
+		req.ProcessID = new("process")
+		req.ActiveTasks = none
+		req.StandbyTasks = none
+		req.WarmupTasks = none
 		req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
 			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: strings.Split(args[1], ",")}},
 		}
@@ -38,7 +42,8 @@ func stream(ts *testscript.TestScript, neg bool, args []string) {
 		if err = kerr.ErrorForCode(resp.ErrorCode); kerr.IsRetriable(err) {
 			continue
 		}
-		if ts.Check(err); tasks <= 0 || len(resp.ActiveTasks) > 0 && len(resp.ActiveTasks[0].Partitions) == tasks {
+		ts.Check(err)
+		if tasks <= 0 || len(resp.ActiveTasks) > 0 && len(resp.ActiveTasks[0].Partitions) == tasks {
 			return
 		}
 		req.MemberEpoch, req.Topology = resp.MemberEpoch, nil

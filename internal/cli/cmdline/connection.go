@@ -278,7 +278,8 @@ func isController(ctx context.Context, client *kgo.Client) bool {
 // without the name as an error.
 func newAPIVersionsRequest() kmsg.Request {
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = softwareName, softwareVersion
+	req.ClientSoftwareName = softwareName
+	req.ClientSoftwareVersion = softwareVersion
 	return req
 }
 
@@ -352,7 +353,8 @@ func (c *Connection) settings() (*settings, error) {
 		c.env.Notef("bootstrap servers: %s", list)
 	}
 	for seed := range strings.SplitSeq(list, ",") {
-		if _, address, ok := strings.Cut(seed, "://"); ok { // Accept a listener prefix such as PLAINTEXT://, as the Java clients do.
+		_, address, ok := strings.Cut(seed, "://")
+		if ok { // Accept a listener prefix such as PLAINTEXT://, as the Java clients do.
 			seed = strings.TrimSuffix(address, "/")
 		}
 		c.checkSeed(seed)

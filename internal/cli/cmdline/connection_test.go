@@ -173,7 +173,8 @@ func TestConnectionErrorsHaveCauseAndHint(t *testing.T) {
 
 func TestSlowResponseIsReportedBeforeTimeout(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, notes := connect(t, "-b", "127.0.0.1:1", "-X", "security.protocol=SSL"), new(bytes.Buffer)
+		c := connect(t, "-b", "127.0.0.1:1", "-X", "security.protocol=SSL")
+		notes := new(bytes.Buffer)
 		c.env.Err = notes
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()

@@ -57,7 +57,8 @@ func (i *failFastDialer) dial(ctx context.Context, network, address string) (net
 	})
 	conn, err := i.next(ctx, network, address)
 	if err != nil {
-		if timer.Stop(); unresponsive.Err() != nil {
+		timer.Stop()
+		if unresponsive.Err() != nil {
 			err = dialErr
 		}
 		return nil, err
@@ -76,7 +77,8 @@ type firstResponseConn struct {
 // Read implements net.Conn.
 func (c *firstResponseConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if c.timer.Stop(); n > 0 {
+	c.timer.Stop()
+	if n > 0 {
 		c.dialer.responded.Store(true)
 	}
 	return n, err

@@ -46,7 +46,8 @@ func (c *Connection) flagProperty(key string) string {
 // --command-config, $MOLDAU_BROKERS, the file of $MOLDAU_CONFIG, and the default. The files count only after readFile.
 func (c *Connection) brokerList() (string, origin) {
 	given := cmp.Or(cleanList(strings.Join(c.brokers, ",")), cleanList(c.flagProperty(bootstrapServers)))
-	inFile, variable := cleanList(c.fileValues[bootstrapServers]), cleanList(c.env.Getenv(BrokersVariable))
+	inFile := cleanList(c.fileValues[bootstrapServers])
+	variable := cleanList(c.env.Getenv(BrokersVariable))
 	switch {
 	case given != "":
 		return given, fromCommandLine

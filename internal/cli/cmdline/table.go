@@ -125,7 +125,8 @@ func truncate(cell string, width int) string {
 	plain := escapes.ReplaceAllString(cell, "")
 	end, room := 0, width-cellWidth("…")
 	for i, r := range plain {
-		if room -= runewidth.RuneWidth(r); room < 0 {
+		room -= runewidth.RuneWidth(r)
+		if room < 0 {
 			end = i
 			break
 		}

@@ -46,7 +46,8 @@ func TestTableTruncatesShrinkableColumns(t *testing.T) {
 	table := NewTable(testEnv(new(bytes.Buffer)), "~A", ">B", "~C")
 	table.Row(strings.Repeat("a", 40), "12345", strings.Repeat("c", 20))
 	table.shrink(50)
-	if got := table.rows[0]; got[0] != strings.Repeat("a", 20)+"…" || got[1] != "12345" || got[2] != strings.Repeat("c", 20) {
+	got := table.rows[0]
+	if got[0] != strings.Repeat("a", 20)+"…" || got[1] != "12345" || got[2] != strings.Repeat("c", 20) {
 		t.Errorf("got %q", got)
 	}
 	table.shrink(5)

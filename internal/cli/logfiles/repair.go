@@ -49,10 +49,12 @@ directories, also pass the one that contains __cluster_metadata-0.`,
 		if repairs == nil {
 			repairs = []*offline.Repair{}
 		}
-		if err := output.Write(repairs, func() error { return printRepairs(env, repairs) }); err != nil || dryRun || len(repairs) == 0 {
+		err = output.Write(repairs, func() error { return printRepairs(env, repairs) })
+		if err != nil || dryRun || len(repairs) == 0 {
 			return err
 		}
-		if err := confirm.Ask(cmd.Context(), "Repair %s? The original files are kept with the suffix .damaged.", human.Count(len(repairs), "partition")); err != nil {
+		err = confirm.Ask(cmd.Context(), "Repair %s? The original files are kept with the suffix .damaged.", human.Count(len(repairs), "partition"))
+		if err != nil {
 			return err
 		}
 		for _, r := range repairs {
@@ -81,7 +83,8 @@ func printRepairs(env *cmdline.Env, repairs []*offline.Repair) error {
 			}
 		}
 		if r.WouldDiverge() {
-			if err := env.Printf("  %s", env.Warn("other replicas may have these records: move the directory out of the log directory instead")); err != nil {
+			err := env.Printf("  %s", env.Warn("other replicas may have these records: move the directory out of the log directory instead"))
+			if err != nil {
 				return err
 			}
 		}

@@ -63,7 +63,8 @@ next startup.`,
 			return err
 		}
 		result.Summary = summary
-		if err := output.Write(result, func() error { return env.Printf("%s", summaryText(env, summary)) }); err != nil {
+		err = output.Write(result, func() error { return env.Printf("%s", summaryText(env, summary)) })
+		if err != nil {
 			return err
 		}
 		if summary.Errors > 0 {

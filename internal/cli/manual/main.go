@@ -32,7 +32,8 @@ func main() {
 func write(dir string) error {
 	root := cli.NewRoot(cmdline.NewEnv(os.Stdin, io.Discard, io.Discard))
 	root.DisableAutoGenTag = true
-	man, completions := filepath.Join(dir, "man/man1"), filepath.Join(dir, "completions")
+	man := filepath.Join(dir, "man/man1")
+	completions := filepath.Join(dir, "completions")
 	for _, d := range []string{man, completions} {
 		if err := os.MkdirAll(d, 0o755); err != nil {
 			return err
@@ -40,7 +41,8 @@ func write(dir string) error {
 	}
 	// Use a fixed date, so that the pages are reproducible.
 	date := time.Unix(0, 0).UTC()
-	if err := doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "Moldau", Manual: "Moldau", Date: &date}, man); err != nil {
+	err := doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "Moldau", Manual: "Moldau", Date: &date}, man)
+	if err != nil {
 		return fmt.Errorf("manual pages: %w", err)
 	}
 	for name, generate := range map[string]func(io.Writer) error{

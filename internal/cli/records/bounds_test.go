@@ -12,7 +12,9 @@ import (
 
 func TestCursorsCountUnfinishedPartitions(t *testing.T) {
 	c := newCursors()
-	a, b, empty := partitionID{Topic: "t", Partition: 0}, partitionID{Topic: "t", Partition: 1}, partitionID{Topic: "t", Partition: 2}
+	a := partitionID{Topic: "t", Partition: 0}
+	b := partitionID{Topic: "t", Partition: 1}
+	empty := partitionID{Topic: "t", Partition: 2}
 	c.add(a, 0, 10)
 	c.add(b, 5, 6)
 	c.add(empty, 3, 3)

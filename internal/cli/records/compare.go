@@ -71,14 +71,16 @@ func (c *compareCommand) run(ctx context.Context, leftTopic, rightTopic string) 
 	if err != nil {
 		return explainRead(err)
 	}
-	if err := c.output.Write(found, func() error { return c.print(found) }); err != nil || found.Changed+found.OnlyLeft+found.OnlyRight == 0 {
+	err = c.output.Write(found, func() error { return c.print(found) })
+	if err != nil || found.Changed+found.OnlyLeft+found.OnlyRight == 0 {
 		return err
 	}
 	return cmdline.ErrReported
 }
 
 func (c *compareCommand) print(found *browse.Comparison) error {
-	settings, keys := cmdline.NewTable(c.env, "SETTING", "LEFT", "RIGHT"), cmdline.NewTable(c.env, "KEY", "DIFFERENCE", "LEFT", "RIGHT")
+	settings := cmdline.NewTable(c.env, "SETTING", "LEFT", "RIGHT")
+	keys := cmdline.NewTable(c.env, "KEY", "DIFFERENCE", "LEFT", "RIGHT")
 	for _, s := range found.Settings {
 		settings.Row(s.Name, s.Left, s.Right)
 	}

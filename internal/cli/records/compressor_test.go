@@ -39,7 +39,8 @@ func TestHigherCompressionLevelProducesSmallerOutput(t *testing.T) {
 	}
 	// For lz4, level 9 is the default and, as in Java, the only level that uses the fast algorithm.
 	for codec, levels := range map[string][2]int{"gzip": {1, 9}, "lz4": {9, 17}, "zstd": {1, 19}} {
-		low, high := size(fmt.Sprintf("%s:%d", codec, levels[0])), size(fmt.Sprintf("%s:%d", codec, levels[1]))
+		low := size(fmt.Sprintf("%s:%d", codec, levels[0]))
+		high := size(fmt.Sprintf("%s:%d", codec, levels[1]))
 		if high >= low {
 			t.Errorf("%s: got %d bytes at level %d and %d at level %d, want fewer at the higher level", codec, low, levels[0], high, levels[1])
 		}

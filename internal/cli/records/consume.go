@@ -388,8 +388,14 @@ func (s *session) consume(ctx context.Context, cancel context.CancelCauseFunc) e
 		w := &watcher{env: s.command.env, admin: s.admin, selector: s.options.selector, interval: s.command.watchInterval, onTopics: s.assignNewPartitions}
 		watched := make(chan struct{})
 		watchCtx, stop := context.WithCancel(ctx)
-		defer func() { stop(); <-watched }()
-		go func() { defer close(watched); w.run(watchCtx, cancel) }()
+		defer func() {
+			stop()
+			<-watched
+		}()
+		go func() {
+			defer close(watched)
+			w.run(watchCtx, cancel)
+		}()
 	}
 	return s.reader.run(ctx)
 }

@@ -76,7 +76,8 @@ func TestParseFormatRejectsInvalidFormats(t *testing.T) {
 		`\`:          "lone backslash",
 		`%v\y`:       `\y is not an escape`,
 	} {
-		if _, err := parseFormat(format, encodingText, encodingText); err == nil || !strings.Contains(err.Error(), want) {
+		_, err := parseFormat(format, encodingText, encodingText)
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v, want %q", format, err, want)
 		}
 	}

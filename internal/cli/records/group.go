@@ -33,7 +33,9 @@ func (s *session) consumeGroup(ctx context.Context) (err error) {
 		if err := requireAPI(ctx, s.client, kmsg.ConsumerGroupHeartbeat, "the consumer group protocol"); err != nil {
 			return err
 		}
-		opts, s.reader.isAssignmentComplete, s.reader.assigned = append(opts, kgo.ServerSideBalancer()), s.isAssignmentComplete, true
+		opts = append(opts, kgo.ServerSideBalancer())
+		s.reader.isAssignmentComplete = s.isAssignmentComplete
+		s.reader.assigned = true
 	}
 	client, err := s.command.conn.Client(ctx, opts...)
 	if err != nil {
@@ -93,7 +95,8 @@ func (s *session) isAssignmentComplete(ctx context.Context) (bool, error) {
 		joined = joined || m.MemberID == self
 		for topic, partitions := range m.Assigned {
 			for _, p := range partitions {
-				if cur := s.reader.cursors.all[partitionID{Topic: topic, Partition: p}]; m.MemberID != self || cur != nil && cur.done {
+				cur := s.reader.cursors.all[partitionID{Topic: topic, Partition: p}]
+				if m.MemberID != self || cur != nil && cur.done {
 					covered.Add(topic, p)
 				}
 			}
@@ -170,7 +173,8 @@ func (s *session) addCursors(ctx context.Context, assigned map[string][]int32) {
 // the command started. It commits those offsets, so that the next member starts at the same position even if this one
 // exits before its first record. The client calls initOffsets after onAssigned, with the offsets that it fetched.
 func (s *session) initOffsets(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
-	initial, assigned := map[string]map[int32]kgo.EpochOffset{}, map[string][]int32{}
+	initial := map[string]map[int32]kgo.EpochOffset{}
+	assigned := map[string][]int32{}
 	for topic, partitions := range offsets {
 		for p, offset := range partitions {
 			assigned[topic] = append(assigned[topic], p)

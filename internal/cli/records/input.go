@@ -231,7 +231,9 @@ func (f *fileInput) read() ([]*kgo.Record, error) {
 			// The file is read-only, so a close error loses no data.
 			_ = f.file.Close()
 		}
-		f.current, f.file, f.names = nil, nil, f.names[1:]
+		f.current = nil
+		f.file = nil
+		f.names = f.names[1:]
 		switch {
 		case !errors.Is(err, io.EOF) && name != "-":
 			return records, fmt.Errorf("%s: %w", name, err)

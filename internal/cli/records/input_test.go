@@ -106,7 +106,9 @@ func TestFilesAreReadInSequence(t *testing.T) {
 		}
 		return path
 	}
-	one, empty, two := write("one", "1\n2"), write("empty", ""), write("two", "4\n")
+	one := write("one", "1\n2")
+	empty := write("empty", "")
+	two := write("two", "4\n")
 	open := newInput(inputLines, []byte("\n"), &template{}, time.Now)
 	got, err := readAll(&fileInput{stdin: strings.NewReader("3\n"), names: []string{one, empty, "-", two}, open: open})
 	if want := `null="1" null="2" null="3" null="4"`; err != nil || show(got) != want {
@@ -121,7 +123,8 @@ func TestFilesAreReadInSequence(t *testing.T) {
 		t.Errorf("got %s, %v; want %s", show(got), err, want)
 	}
 	json := newInput(inputJSON, nil, &template{}, time.Now)
-	if _, err = readAll(&fileInput{names: []string{one}, open: json}); err == nil || !strings.Contains(err.Error(), one+": record 1: ") {
+	_, err = readAll(&fileInput{names: []string{one}, open: json})
+	if err == nil || !strings.Contains(err.Error(), one+": record 1: ") {
 		t.Errorf("the error does not name the file: %v", err)
 	}
 }
@@ -137,7 +140,8 @@ func TestPartitionerMatchesJavaClient(t *testing.T) {
 		"21": -973932308, "foobar": -790332482, "a-little-bit-long-string": -985981536, "a-little-bit-longer-string": -1486304829, "abc": 479470107,
 	} {
 		want := int(uint32(hash) & 0x7fffffff % 1000)
-		if got := backup.PartitionByBackup(&kgo.Record{Key: []byte(key), Partition: anyPartition}, 1000, nil); got != want {
+		got := backup.PartitionByBackup(&kgo.Record{Key: []byte(key), Partition: anyPartition}, 1000, nil)
+		if got != want {
 			t.Errorf("%s goes to %d, want %d", key, got, want)
 		}
 	}

@@ -150,7 +150,8 @@ func (d *jsonRecord) record(keyAs, valueAs encoding, now time.Time) (*kgo.Record
 		r.Topic = *d.Topic
 	}
 	if d.Partition != nil {
-		if r.Partition = *d.Partition; r.Partition < 0 {
+		r.Partition = *d.Partition
+		if r.Partition < 0 {
 			return nil, fmt.Errorf("partition %d is negative", r.Partition)
 		}
 	}

@@ -97,7 +97,8 @@ func TestReadJSONRejectsInvalidInput(t *testing.T) {
 		"after an array":     {`[{"value":"v"}] x`, "not JSON"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if _, err := readJSON(c.in, encodingText, encodingText); err == nil || !strings.Contains(err.Error(), c.want) {
+			_, err := readJSON(c.in, encodingText, encodingText)
+			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("error %v, want %q", err, c.want)
 			}
 		})

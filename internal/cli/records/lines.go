@@ -70,7 +70,9 @@ func (s *splitter) fill() {
 		buf := make([]byte, max(size, chunkSize))
 		copy(buf, pending)
 		s.searched -= s.start
-		s.buf, s.start, s.end = buf, 0, len(pending)
+		s.buf = buf
+		s.start = 0
+		s.end = len(pending)
 	}
 	n, err := s.r.Read(s.buf[s.end:])
 	s.end += n

@@ -24,7 +24,10 @@ type printFlags struct {
 
 func (c *printFlags) addFlags(env *cmdline.Env, cmd *cobra.Command, conn *cmdline.Connection) {
 	flags := cmd.Flags()
-	c.env, c.flags, c.keyAs, c.valueAs = env, flags, encodingText, encodingText
+	c.env = env
+	c.flags = flags
+	c.keyAs = encodingText
+	c.valueAs = encodingText
 	c.output = cmdline.NewOutput(env, cmd, formatText, formatFull, cmdline.FormatJSON, cmdline.FormatJSONL)
 	flags.StringVarP(&c.format, "format", "f", "", "print each record in this `format`")
 	flags.StringVarP(&c.keySeparator, "key-separator", "K", "", "print the key before the value, and this `text` between them")

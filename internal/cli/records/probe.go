@@ -61,7 +61,9 @@ func (p *prober) request(cur *cursor) *kmsg.FetchRequest {
 	topic := kmsg.NewFetchRequestTopic()
 	topic.Topic, topic.TopicID = cur.id.Topic, p.topicIDs[cur.id.Topic]
 	partition := kmsg.NewFetchRequestTopicPartition()
-	partition.Partition, partition.FetchOffset, partition.PartitionMaxBytes = cur.id.Partition, cur.next, probeBytes
+	partition.Partition = cur.id.Partition
+	partition.FetchOffset = cur.next
+	partition.PartitionMaxBytes = probeBytes
 	topic.Partitions = append(topic.Partitions, partition)
 	req.Topics = append(req.Topics, topic)
 	return req

@@ -230,7 +230,10 @@ func (c *produceCommand) run(cmd *cobra.Command, args []string) error {
 		}
 	}
 	watched := make(chan struct{})
-	go func() { defer close(watched); s.watch(writing, cmd.Context(), c.deliveryTimeout, cancelWrites) }()
+	go func() {
+		defer close(watched)
+		s.watch(writing, cmd.Context(), c.deliveryTimeout, cancelWrites)
+	}()
 	err = c.pump(cmd.Context(), s, in)
 	cancelWrites(nil)
 	<-watched
@@ -277,7 +280,8 @@ func (c *produceCommand) template() (*template, error) {
 	if t.keySeparator, err = unescape(c.keySeparator); err != nil {
 		return nil, cmdline.Usagef("-K %s: %w", c.keySeparator, err)
 	}
-	if t.hasKey = c.flags.Changed("key"); t.hasKey {
+	t.hasKey = c.flags.Changed("key")
+	if t.hasKey {
 		if t.key, err = t.field("key", []byte(c.key), c.keyAs); err != nil {
 			return nil, cmdline.Usagef("-k: %w", err)
 		}

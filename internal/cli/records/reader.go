@@ -332,7 +332,8 @@ func (w *watcher) run(ctx context.Context, fail func(error)) {
 			return
 		case errors.As(err, &unknown):
 			// Require two misses, because a broker that has just started may not know the topic yet.
-			if missing++; missing >= 2 {
+			missing++
+			if missing >= 2 {
 				fail(fmt.Errorf("topic %s was deleted", unknown.name))
 				return
 			}

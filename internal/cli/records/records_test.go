@@ -150,12 +150,14 @@ func TestProduceReportsCauseOfRetries(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
-	if got := c.err.String(); strings.Count(got, "trying again") != 1 || !strings.HasSuffix(got, "\n1 record to t, partition 0, offset 0\n") {
+	got := c.err.String()
+	if strings.Count(got, "trying again") != 1 || !strings.HasSuffix(got, "\n1 record to t, partition 0, offset 0\n") {
 		t.Errorf("standard error has %q", got)
 	}
 	b.FillDisk()
 	err := c.run(t.Context(), "produce", "t", strings.Repeat("x", 100_000), "-X", "delivery.timeout.ms=5000")
-	if hint, _ := cmdline.Hint(err); !errors.Is(err, errStalled) || !errors.Is(err, kerr.KafkaStorageError) || !strings.Contains(hint, "log-dirs") {
+	hint, _ := cmdline.Hint(err)
+	if !errors.Is(err, errStalled) || !errors.Is(err, kerr.KafkaStorageError) || !strings.Contains(hint, "log-dirs") {
 		t.Errorf("got %v, hint %q", err, hint)
 	}
 }
@@ -288,7 +290,8 @@ func TestConsumeFailsWhenTopicIsDeleted(t *testing.T) {
 type closedPipe struct{ left int }
 
 func (p *closedPipe) Write(b []byte) (int, error) {
-	if p.left -= len(b); p.left < 0 {
+	p.left -= len(b)
+	if p.left < 0 {
 		return 0, syscall.EPIPE
 	}
 	return len(b), nil
@@ -357,7 +360,8 @@ func TestReaderRetriesTransientErrors(t *testing.T) {
 			}
 			time.Sleep(retryBackoff)
 		}
-		if got := c.err.String(); strings.Count(got, "consume t-0: the partition is offline") != 1 || !strings.Contains(got, "; trying again\n") || !strings.Contains(got, "moldau log repair") {
+		got := c.err.String()
+		if strings.Count(got, "consume t-0: the partition is offline") != 1 || !strings.Contains(got, "; trying again\n") || !strings.Contains(got, "moldau log repair") {
 			t.Errorf("standard error has %q", got)
 		}
 		r.bounded = true

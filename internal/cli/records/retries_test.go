@@ -11,11 +11,13 @@ import (
 func TestRetryLoggerCapturesOnlyWhileEnabled(t *testing.T) {
 	r := &retryLogger{}
 	produced := []any{"broker", "1", "to", "orders[0{0=>1}, 1{retrying@-1,3(KAFKA_STORAGE_ERROR: Disk error.)}]"}
-	if r.Log(kgo.LogLevelDebug, "produced", produced...); r.cause() != nil || r.Level() != kgo.LogLevelNone {
+	r.Log(kgo.LogLevelDebug, "produced", produced...)
+	if r.cause() != nil || r.Level() != kgo.LogLevelNone {
 		t.Errorf("got cause %v at level %v while disabled, want none", r.cause(), r.Level())
 	}
 	r.setCapturing(true)
-	if r.Log(kgo.LogLevelDebug, "produced", produced...); !errors.Is(r.cause(), kerr.KafkaStorageError) {
+	r.Log(kgo.LogLevelDebug, "produced", produced...)
+	if !errors.Is(r.cause(), kerr.KafkaStorageError) {
 		t.Errorf("got cause %v, want KAFKA_STORAGE_ERROR", r.cause())
 	}
 	r.Log(kgo.LogLevelInfo, "produce request failed", "err", kerr.NotEnoughReplicas)
@@ -24,7 +26,8 @@ func TestRetryLoggerCapturesOnlyWhileEnabled(t *testing.T) {
 	if !errors.Is(r.cause(), kerr.NotEnoughReplicas) {
 		t.Errorf("got cause %v, want NOT_ENOUGH_REPLICAS", r.cause())
 	}
-	if r.setCapturing(false); r.cause() != nil {
+	r.setCapturing(false)
+	if r.cause() != nil {
 		t.Errorf("got cause %v after disabling, want nil", r.cause())
 	}
 }

@@ -129,7 +129,9 @@ func (s *sender) options(dial client.Dial) []kgo.Opt {
 
 // connect sets the sender's client and the context for its writes.
 func (s *sender) connect(writing context.Context, client *kgo.Client) {
-	s.writeCtx, s.client, s.admin = writing, client, kadm.NewClient(client)
+	s.writeCtx = writing
+	s.client = client
+	s.admin = kadm.NewClient(client)
 }
 
 // send passes a record to the client, and blocks while too many records are in flight. If it returns an error, the
@@ -162,7 +164,9 @@ func (s *sender) send(r *kgo.Record) error {
 // The client's own delivery timeout is unsuitable, because it counts from the record's timestamp, which may be years in
 // the past.
 func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stalled func(error)) {
-	last, since, reported := int64(-1), time.Now(), ""
+	last := int64(-1)
+	since := time.Now()
+	reported := ""
 	for pause.For(ctx, redrawInterval) == nil {
 		s.mu.Lock()
 		settled, failures := s.total.records+s.failures, s.failures
@@ -172,7 +176,9 @@ func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stal
 				s.note("records are acknowledged again")
 			}
 			s.retries.setCapturing(false)
-			last, since, reported = settled, time.Now(), ""
+			last = settled
+			since = time.Now()
+			reported = ""
 			continue
 		}
 		if command.Err() != nil {
@@ -253,7 +259,8 @@ func (s *sender) prepareTopic(ctx context.Context, topic string) (partitions int
 	s.limits.set(topic, s.maxMessageBytes(ctx, topic))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.topics[topic], s.topicIDs[topic] = len(details[topic].Partitions), details[topic].ID
+	s.topics[topic] = len(details[topic].Partitions)
+	s.topicIDs[topic] = details[topic].ID
 	return s.topics[topic], nil
 }
 

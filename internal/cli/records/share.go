@@ -222,7 +222,9 @@ type idleTracker struct {
 func (l *idleTracker) reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.last, l.first, l.empty = time.Now(), time.Time{}, 0
+	l.last = time.Now()
+	l.first = time.Time{}
+	l.empty = 0
 }
 
 // OnBrokerE2E implements kgo.HookBrokerE2E.

@@ -40,7 +40,8 @@ func (c *produceCommand) beginTransaction(ctx context.Context, client *kgo.Clien
 func (c *produceCommand) endTransaction(ctx context.Context, client *kgo.Client, failure error) error {
 	// Check ctx too, because Ctrl-C also stops the program that feeds the pipe, which looks like a normal end of the
 	// input.
-	if failure = cmp.Or(failure, ctx.Err()); failure != nil {
+	failure = cmp.Or(failure, ctx.Err())
+	if failure != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 		defer cancel()
 		if client.AbortBufferedRecords(ctx) == nil {

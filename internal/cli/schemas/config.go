@@ -29,7 +29,9 @@ func (t *commandGroup) newConfig() *cobra.Command {
 	mode := flags.String("mode", "", "`mode`: readwrite, readonly or import")
 	cmdline.AllowEmpty(flags, "compatibility", "policy", "group", "alias", "mode")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		ctx, scope, changes := cmd.Context(), "", map[string]any{}
+		ctx := cmd.Context()
+		scope := ""
+		changes := map[string]any{}
 		if len(args) > 0 {
 			scope = "/" + url.PathEscape(args[0])
 		}

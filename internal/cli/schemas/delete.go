@@ -28,18 +28,24 @@ func (t *commandGroup) newDelete() *cobra.Command {
 	cmd.Flags().BoolVar(&permanent, "permanent", false, "permanently remove a soft-deleted subject or version")
 	confirm := cmdline.NewConfirmation(t.env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		target, description, versions := registryclient.SubjectPath(args[0]), args[0], []int32{0}
+		target := registryclient.SubjectPath(args[0])
+		description := args[0]
+		versions := []int32{0}
 		var resp any = &versions
 		if cmd.Flags().Changed("version") {
-			target, description, resp = target+"/versions/"+url.PathEscape(version), "version "+version+" of "+description, &versions[0]
+			target = target + "/versions/" + url.PathEscape(version)
+			description = "version " + version + " of " + description
+			resp = &versions[0]
 		}
 		if permanent {
 			description += " permanently"
-			if err := confirm.Ask(cmd.Context(), "Delete %s? Its records may become unreadable.", description); err != nil {
+			err := confirm.Ask(cmd.Context(), "Delete %s? Its records may become unreadable.", description)
+			if err != nil {
 				return err
 			}
 		}
-		if err := t.client.Do(cmd.Context(), http.MethodDelete, fmt.Sprint(target, "?permanent=", permanent), nil, resp); err != nil {
+		err := t.client.Do(cmd.Context(), http.MethodDelete, fmt.Sprint(target, "?permanent=", permanent), nil, resp)
+		if err != nil {
 			return err
 		}
 		return t.out.Write(versions, func() error { return t.env.Printf("Deleted %s.", description) })

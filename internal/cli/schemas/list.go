@@ -64,7 +64,8 @@ func (t *commandGroup) versions(ctx context.Context, prefix, query string) ([]ca
 	for all := []catalog.Version{}; ; {
 		var page []catalog.Version
 		err := t.client.Do(ctx, http.MethodGet, fmt.Sprintf("/schemas?subjectPrefix=%s&%s&offset=%d&limit=%d", url.QueryEscape(prefix), query, len(all), limit), nil, &page)
-		if all = append(all, page...); err != nil || len(page) != limit {
+		all = append(all, page...)
+		if err != nil || len(page) != limit {
 			return all, err
 		}
 	}
@@ -99,7 +100,8 @@ func (t *commandGroup) newShow() *cobra.Command {
 				target = registryclient.SubjectPath(args[0]) + "/versions/" + url.PathEscape(version)
 			}
 			var resp map[string]any
-			if err := t.client.Do(cmd.Context(), http.MethodGet, fmt.Sprintf("%s?format=%s&deleted=%t", target, url.QueryEscape(format), version != "latest"), nil, &resp); err != nil {
+			err := t.client.Do(cmd.Context(), http.MethodGet, fmt.Sprintf("%s?format=%s&deleted=%t", target, url.QueryEscape(format), version != "latest"), nil, &resp)
+			if err != nil {
 				return err
 			}
 			return t.out.Write(resp, func() error {

@@ -82,7 +82,8 @@ func (t *commandGroup) newRegister() *cobra.Command {
 }
 
 func (p *schemaFlags) register(ctx context.Context, subject string, content catalog.Content) error {
-	v, query := catalog.Version{Subject: catalog.Subject(subject)}, fmt.Sprint("?normalize=", p.normalize)
+	v := catalog.Version{Subject: catalog.Subject(subject)}
+	query := fmt.Sprint("?normalize=", p.normalize)
 	err := p.client.Do(ctx, http.MethodPost, registryclient.SubjectPath(subject)+"/versions"+query, content, &v)
 	if err == nil && v.Version == 0 { // Older registries return only the ID.
 		err = p.client.Do(ctx, http.MethodPost, registryclient.SubjectPath(subject)+query, content, &v)

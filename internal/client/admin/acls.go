@@ -132,7 +132,8 @@ func aclPrincipal(name string) string {
 
 // parseACLOperations parses a list such as "read,DescribeConfigs,ALTER_CONFIGS".
 func parseACLOperations(list string) (ops []kmsg.ACLOperation, err error) {
-	bare, words := strings.NewReplacer("-", "", "_", "").Replace, ACLOperationNames(-1)
+	bare := strings.NewReplacer("-", "", "_", "").Replace
+	words := ACLOperationNames(-1)
 	for word := range strings.SplitSeq(list, ",") {
 		i := slices.IndexFunc(words, func(w string) bool { return strings.EqualFold(bare(w), bare(word)) })
 		if i < 0 {

@@ -186,7 +186,8 @@ func (cl *Client) finishACLs(ctx context.Context, requested []acl.Binding, verb 
 	var failed failures
 	for i, b := range requested {
 		code, message := result(i)
-		if failed.add(client.ExplainError(kerr.ErrorForCode(code), orEmpty(message)), "%s %v", verb, b); code == 0 {
+		failed.add(client.ExplainError(kerr.ErrorForCode(code), orEmpty(message)), "%s %v", verb, b)
+		if code == 0 {
 			done = append(done, b)
 		}
 	}

@@ -81,7 +81,8 @@ func awaitAllBrokers[T any](ctx context.Context, cl *Client, list func(context.C
 	for _, broker := range brokers {
 		wg.Go(func() {
 			for {
-				if listed, err := list(ctx, cl.kgo.Broker(int(broker.NodeID))); err != nil || done(listed) || pause.For(ctx, pollInterval) != nil {
+				listed, err := list(ctx, cl.kgo.Broker(int(broker.NodeID)))
+				if err != nil || done(listed) || pause.For(ctx, pollInterval) != nil {
 					return
 				}
 			}

@@ -91,7 +91,8 @@ func TestPartialFailureReturnsResultAndItemErrors(t *testing.T) {
 	if len(created) != 2 || created[0].Status != StatusFailed || created[1].Status != StatusCreated {
 		t.Errorf("got %+v, want orders failed and payments created", created)
 	}
-	if rejected, ok := errors.AsType[*client.KafkaError](err); !ok || !errors.Is(rejected.Code, kerr.TopicAlreadyExists) {
+	rejected, ok := errors.AsType[*client.KafkaError](err)
+	if !ok || !errors.Is(rejected.Code, kerr.TopicAlreadyExists) {
 		t.Errorf("got %v, want a KafkaError with TOPIC_ALREADY_EXISTS", err)
 	}
 

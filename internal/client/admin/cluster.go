@@ -208,11 +208,13 @@ func (o *overview) addControllers() {
 			at = len(o.Nodes)
 			controller := Node{NodeID: r.NodeID}
 			if len(r.Endpoints) > 0 {
-				controller.Host, controller.Port = r.Endpoints[0].Host, int32(r.Endpoints[0].Port)
+				controller.Host = r.Endpoints[0].Host
+				controller.Port = int32(r.Endpoints[0].Port)
 			}
 			o.Nodes = append(o.Nodes, controller)
 		}
-		o.Nodes[at].Controller, o.Nodes[at].Active = true, r.NodeID == o.Quorum.LeaderID
+		o.Nodes[at].Controller = true
+		o.Nodes[at].Active = r.NodeID == o.Quorum.LeaderID
 	}
 }
 

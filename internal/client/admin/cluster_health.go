@@ -207,7 +207,8 @@ func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 
 // readAwaitedReplicas fills in WaitingFor. A cluster older than Kafka 3.8 does not provide the information.
 func (cl *Client) readAwaitedReplicas(ctx context.Context, h *ClusterHealth) {
-	req, leaderless := kmsg.NewPtrDescribeTopicPartitionsRequest(), map[replicaKey]*UnhealthyPartition{}
+	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
+	leaderless := map[replicaKey]*UnhealthyPartition{}
 	for i := range h.unhealthy {
 		if p := &h.unhealthy[i]; p.Leader < 0 {
 			leaderless[replicaKey{topic: p.Topic, partition: p.Partition}] = p

@@ -7,7 +7,8 @@ import (
 )
 
 func TestClusterHealthListsEachProblem(t *testing.T) {
-	broker, fenced := Node{NodeID: 1, Broker: true}, Node{NodeID: 2, Broker: true, Fenced: true}
+	broker := Node{NodeID: 1, Broker: true}
+	fenced := Node{NodeID: 2, Broker: true, Fenced: true}
 	led, leaderless := &Quorum{LeaderID: 3}, &Quorum{LeaderID: -1}
 	topics := kadm.TopicDetails{"t": {Topic: "t", Partitions: kadm.PartitionDetails{
 		0: {Leader: -1, Replicas: []int32{1, 2}},

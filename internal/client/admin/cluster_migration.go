@@ -28,7 +28,8 @@ func (cl *Client) CheckMigration(ctx context.Context) (_ []MigrationObstacle, er
 	} {
 		users, err := check.users(ctx)
 		failed.add(err, "look for %s", check.what)
-		if slices.Sort(users); len(users) > 0 {
+		slices.Sort(users)
+		if len(users) > 0 {
 			found = append(found, MigrationObstacle{check.what, slices.Compact(users), check.effect})
 		}
 	}

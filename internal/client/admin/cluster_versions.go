@@ -105,7 +105,9 @@ func (cl *Client) ListAPIVersions(ctx context.Context, broker int32) (_ []APIVer
 				a = &APIVersion{Key: key, Name: protocol.KeyName(key), Min: first, Max: last}
 				shared[key] = a
 			}
-			a.Min, a.Max, a.brokers = max(a.Min, first), min(a.Max, last), a.brokers+1
+			a.Min = max(a.Min, first)
+			a.Max = min(a.Max, last)
+			a.brokers = a.brokers + 1
 		})
 	}
 	if queried == 0 {

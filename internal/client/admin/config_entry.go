@@ -170,7 +170,8 @@ func IneffectiveSettings(entries []ConfigEntry) []string {
 	var warnings []string
 	seen := map[string]bool{}
 	for _, e := range entries {
-		if note, idle := config.IneffectiveNote(e.Key, orEmpty(e.Value), orEmpty(e.Documentation)); idle && !seen[note] {
+		note, idle := config.IneffectiveNote(e.Key, orEmpty(e.Value), orEmpty(e.Documentation))
+		if idle && !seen[note] {
 			seen[note] = true
 			warnings = append(warnings, note)
 		}

@@ -80,7 +80,8 @@ func ParseConfigChanges(args []string) ([]ConfigChange, error) {
 		} else if removed, is := strings.CutSuffix(key, "-"); is {
 			key, op = removed, kmsg.IncrementalAlterConfigOpSubtract
 		}
-		if key = strings.TrimSpace(key); !ok || key == "" || config.WithoutValue(key) != key {
+		key = strings.TrimSpace(key)
+		if !ok || key == "" || config.WithoutValue(key) != key {
 			return nil, invalidf("%q: want key=value, key+=value or key-=value", config.WithoutValue(arg))
 		}
 		if seen[key] {

@@ -155,7 +155,8 @@ func (cl *Client) sendDescribeConfigs(ctx context.Context, req *kmsg.DescribeCon
 		}
 		req.Resources = append(req.Resources, item)
 	}
-	described, failed := map[ConfigResource][]ConfigEntry{}, map[ConfigResource]error{}
+	described := map[ConfigResource][]ConfigEntry{}
+	failed := map[ConfigResource]error{}
 	var failures []error
 	for _, shard := range cl.kgo.RequestSharded(ctx, req) {
 		if shard.Err != nil {

@@ -203,7 +203,8 @@ func addAssigned(rows []GroupPartition, g *client.Group) []GroupPartition {
 					index[id] = at
 					rows = append(rows, GroupPartition{Topic: topic, Partition: p})
 				}
-				if rows[at].Members = append(rows[at].Members, m); rows[at].MemberID == nil {
+				rows[at].Members = append(rows[at].Members, m)
+				if rows[at].MemberID == nil {
 					rows[at].MemberID, rows[at].ClientID, rows[at].Host = &m.MemberID, &m.ClientID, &m.Host
 				}
 			}

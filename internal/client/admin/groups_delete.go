@@ -120,7 +120,8 @@ func (cl *Client) PlanDeleteOffsets(ctx context.Context, req DeleteOffsetsReques
 	rows := []DeletedOffset{}
 
 	for _, o := range fetched.Sorted() {
-		if partitions, ok := req.Topics[o.Topic]; ok && (partitions == nil || slices.Contains(partitions, o.Partition)) {
+		partitions, ok := req.Topics[o.Topic]
+		if ok && (partitions == nil || slices.Contains(partitions, o.Partition)) {
 			rows = append(rows, DeletedOffset{Group: name, Topic: o.Topic, Partition: o.Partition, Offset: o.At, Status: "would be removed"})
 		}
 	}

@@ -74,7 +74,8 @@ var groupScenarios = scenarios{
 			cl := s.join("worker")
 			for at := -1; at < 0 && s.ctx.Err() == nil; {
 				records := cl.PollFetches(s.ctx).Records()
-				if at = slices.IndexFunc(records, func(r *kgo.Record) bool { return r.Partition == 2 && r.Offset == 77 }); at >= 0 {
+				at = slices.IndexFunc(records, func(r *kgo.Record) bool { return r.Partition == 2 && r.Offset == 77 })
+				if at >= 0 {
 					records = records[:at]
 				}
 				cl.CommitRecords(s.ctx, records...)
@@ -89,7 +90,8 @@ var groupScenarios = scenarios{
 			s.sleep(15 * time.Second)
 			id, _ := cl.GroupMetadata()
 			req := kmsg.NewPtrLeaveGroupRequest()
-			req.Group, req.Members = s.name, []kmsg.LeaveGroupRequestMember{{MemberID: id, Reason: new("consumer poll timeout has expired.")}}
+			req.Group = s.name
+			req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: id, Reason: new("consumer poll timeout has expired.")}}
 			req.RequestWith(s.ctx, cl)
 			cl.Close()
 		}
@@ -159,7 +161,8 @@ var shareScenarios = scenarios{
 	lag.BusyMember: {"does not fetch", func(s groupFixture) {
 		began := time.Now()
 		s.consumeShared(500, func(cl *kgo.Client) {
-			if cl.MarkAcks(kgo.AckAccept); time.Since(began) > 20*time.Second {
+			cl.MarkAcks(kgo.AckAccept)
+			if time.Since(began) > 20*time.Second {
 				s.sleep(time.Hour)
 			}
 		})

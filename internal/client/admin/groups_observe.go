@@ -187,7 +187,8 @@ func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
 // add merges the response of one replica into the observation. A follower responds with an error code, but still
 // reports the consumers that fetch from it.
 func (o *observation) add(broker int32, topic string, partitionResp *kmsg.DescribeProducersResponseTopicPartition) error {
-	p, err := o.partitions[topic][partitionResp.Partition], kerr.ErrorForCode(partitionResp.ErrorCode)
+	p := o.partitions[topic][partitionResp.Partition]
+	err := kerr.ErrorForCode(partitionResp.ErrorCode)
 	seen, reported := observed.Get[observed.Partition](&partitionResp.UnknownTags)
 	leads := broker == o.topics[topic].Partitions[partitionResp.Partition].Leader
 	switch {
@@ -198,20 +199,25 @@ func (o *observation) add(broker int32, topic string, partitionResp *kmsg.Descri
 	case !reported || p == nil:
 		return nil
 	}
-	readers, crowded, growth := append(p.Readers, seen.Readers...), p.HasUntrackedReaders || seen.HasUntrackedReaders, p.Growth
+	readers := append(p.Readers, seen.Readers...)
+	crowded := p.HasUntrackedReaders || seen.HasUntrackedReaders
+	growth := p.Growth
 	if n := len(seen.Growth); n > 0 && (len(growth) == 0 || seen.Growth[n-1].Ago < growth[len(growth)-1].Ago) {
 		growth = seen.Growth
 	}
 	if err == nil {
 		p.Partition, p.Problem = seen, ""
 		if seen.Queue != nil {
-			p.Committed, p.LockOwner = seen.Queue.StartOffset, o.clients[seen.Queue.AcquiredBy]
+			p.Committed = seen.Queue.StartOffset
+			p.LockOwner = o.clients[seen.Queue.AcquiredBy]
 		} else if o.Share {
 			stored, _ := o.starts.Lag(topic, p.Index, p.HighWatermark) // The lag is zero before the group has a start offset.
 			p.StoredLag = &stored
 		}
 	}
-	p.Readers, p.HasUntrackedReaders, p.Growth = readers, crowded, growth
+	p.Readers = readers
+	p.HasUntrackedReaders = crowded
+	p.Growth = growth
 	for _, producer := range partitionResp.ActiveProducers {
 		if first := producer.CurrentTxnStartOffset; first >= 0 && first <= seen.LastStableOffset {
 			p.Producer = producer.ProducerID
@@ -223,7 +229,9 @@ func (o *observation) add(broker int32, topic string, partitionResp *kmsg.Descri
 // sampleKeys counts the keys of the newest records of a partition. The sample is optional, so errors are ignored.
 func (cl *Client) sampleKeys(ctx context.Context, topic kadm.TopicDetail, p *lag.Partition) {
 	wanted := kmsg.NewFetchRequestTopicPartition()
-	wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = p.Index, max(p.Unread, p.HighWatermark-sampleRecords), sampleBytes
+	wanted.Partition = p.Index
+	wanted.FetchOffset = max(p.Unread, p.HighWatermark-sampleRecords)
+	wanted.PartitionMaxBytes = sampleBytes
 	req := kmsg.NewPtrFetchRequest()
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: topic.Topic, TopicID: topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
 	resp, err := req.RequestWith(ctx, cl.kgo.Broker(int(topic.Partitions[p.Index].Leader)))
@@ -242,7 +250,8 @@ func (cl *Client) sampleKeys(ctx context.Context, topic kadm.TopicDetail, p *lag
 			if err != nil || p.Sampled == sampleRecords {
 				return
 			}
-			if p.Sampled++; r.Key != nil {
+			p.Sampled++
+			if r.Key != nil {
 				p.Keys[observed.Truncate(string(r.Key))]++
 			}
 		}

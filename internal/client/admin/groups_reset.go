@@ -180,14 +180,16 @@ func (cl *Client) planOffsets(ctx context.Context, req *ResetOffsetsRequest, fet
 	}
 	var at kadm.ListedOffsets
 	if instant, ok := req.Target.(ToTime); ok {
-		if at, err = cl.kadm.ListOffsetsAfterMilli(ctx, time.Time(instant).UnixMilli(), topics...); ignorePartial(err) != nil {
+		at, err = cl.kadm.ListOffsetsAfterMilli(ctx, time.Time(instant).UnixMilli(), topics...)
+		if ignorePartial(err) != nil {
 			return nil, err
 		}
 	}
 	rows := []MovedOffset{}
 	for _, topic := range wanted.Sorted() {
 		for _, p := range topic.Partitions {
-			start, end := listedOffset(logs.starts, topic.Topic, p), listedOffset(logs.ends, topic.Topic, p)
+			start := listedOffset(logs.starts, topic.Topic, p)
+			end := listedOffset(logs.ends, topic.Topic, p)
 			if start < 0 || end < 0 {
 				if _, exists := details[topic.Topic].Partitions[p]; exists {
 					return nil, fmt.Errorf("read the offsets of %s-%d: %w", topic.Topic, p, errNoLeader())
@@ -204,7 +206,8 @@ func (cl *Client) planOffsets(ctx context.Context, req *ResetOffsetsRequest, fet
 			case ToLatest:
 				row.Offset = end
 			case ToTime:
-				if row.Offset = listedOffset(at, topic.Topic, p); row.Offset < 0 {
+				row.Offset = listedOffset(at, topic.Topic, p)
+				if row.Offset < 0 {
 					return nil, fmt.Errorf("the cluster does not report the offset of %s-%d at %s", topic.Topic, p, human.Time(time.Time(target)))
 				}
 			case ToGroup, ToOffsets:
@@ -274,7 +277,8 @@ func partitionsToReset(req *ResetOffsetsRequest, details kadm.TopicDetails, fetc
 	}
 	wanted := kadm.TopicsSet{}
 	add := func(topic string, p int32) {
-		if partitions, ok := named[topic]; len(named) == 0 || ok && (partitions == nil || slices.Contains(partitions, p)) {
+		partitions, ok := named[topic]
+		if len(named) == 0 || ok && (partitions == nil || slices.Contains(partitions, p)) {
 			wanted.Add(topic, p)
 		}
 	}

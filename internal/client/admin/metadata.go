@@ -88,7 +88,8 @@ func requestAnyBroker[Req, Resp any](ctx context.Context, kafkaClient *kgo.Clien
 		}
 		select {
 		case a := <-results:
-			if failed++; a.err == nil || failed == len(brokers) {
+			failed++
+			if a.err == nil || failed == len(brokers) {
 				return a.resp, a.err
 			}
 		case <-time.After(nextBrokerAfter):

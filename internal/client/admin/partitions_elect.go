@@ -101,7 +101,9 @@ func (cl *Client) ElectLeaders(ctx context.Context, plan *ElectionPlan) (err err
 	for i := range elections {
 		one := &elections[i]
 		if err := errs[replicaKey{topic: one.Topic, partition: one.Partition}]; err != nil {
-			one.Status, one.Error, one.Leader = StatusFailed, errorText(err), one.Previous
+			one.Status = StatusFailed
+			one.Error = errorText(err)
+			one.Leader = one.Previous
 			plan.failed.add(err, "elect a leader of %s-%d", one.Topic, one.Partition)
 			continue
 		}

@@ -78,7 +78,8 @@ func (cl *Client) move(ctx context.Context, plan *ReassignmentPlan, opts MoveOpt
 		case len(left) > 0:
 			p.fail(fmt.Errorf("the replica is not in %s: the log of broker %d has the reason", left[0].LogDir.To, left[0].LogDir.Broker), &failed)
 		default:
-			if p.Status = "moved"; p.changesReplicas() {
+			p.Status = "moved"
+			if p.changesReplicas() {
 				lead.Add(p.Topic, p.Partition)
 			}
 		}
@@ -114,7 +115,8 @@ func (cl *Client) startMoves(ctx context.Context, plan *ReassignmentPlan) (movin
 			p.fail(client.ExplainError(got.Err, got.ErrMessage), &failed)
 			continue
 		}
-		p.Status, moving[replicaKey{topic: p.Topic, partition: p.Partition}] = "moving", true
+		p.Status = "moving"
+		moving[replicaKey{topic: p.Topic, partition: p.Partition}] = true
 		if err := cl.startLogDirMoves(ctx, p); err != nil {
 			p.fail(err, &failed)
 		}
@@ -134,10 +136,13 @@ func (cl *Client) awaitMoved(ctx context.Context, moving map[replicaKey]bool, re
 			}
 			if cl.opts.OnProgress != nil {
 				cl.addSizes(ctx, all)
-				copied, size, left := int64(0), int64(0), map[replicaKey]bool{}
+				copied := int64(0)
+				size := int64(0)
+				left := map[replicaKey]bool{}
 				for _, r := range all {
 					left[replicaKey{topic: r.Topic, partition: r.Partition}] = true
-					copied, size = copied+max(0, orUnknown(r.CopiedBytes)), size+max(0, orUnknown(r.SizeBytes))
+					copied = copied + max(0, orUnknown(r.CopiedBytes))
+					size = size + max(0, orUnknown(r.SizeBytes))
 				}
 				cl.progressf("%d of %s moved, %s of %s still to copy", len(moving)-len(left), human.Count(len(moving), "partition"), human.Bytes(size-copied), human.Bytes(size))
 			}

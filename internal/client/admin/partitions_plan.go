@@ -65,7 +65,8 @@ func (p *PlannedMove) Copies() int {
 func (p *PlannedMove) Destination() string {
 	all := make([]string, len(p.Replicas))
 	for i, broker := range p.Replicas {
-		if all[i] = human.Number(broker); len(p.LogDirs) > 0 && p.LogDirs[i] != AnyLogDir {
+		all[i] = human.Number(broker)
+		if len(p.LogDirs) > 0 && p.LogDirs[i] != AnyLogDir {
 			all[i] = inLogDir(broker, p.LogDirs[i])
 		}
 	}
@@ -162,7 +163,8 @@ func (cl *Client) placementCluster(ctx context.Context, details kadm.TopicDetail
 	for _, d := range details.Sorted() {
 		for _, p := range d.Partitions.Sorted() {
 			replicas := p.Replicas
-			if r := moving[replicaKey{topic: d.Topic, partition: p.Partition}]; r != nil { // A moving partition counts with its target replicas.
+			r := moving[replicaKey{topic: d.Topic, partition: p.Partition}]
+			if r != nil { // A moving partition counts with its target replicas.
 				replicas = slices.DeleteFunc(slices.Clone(r.Replicas), func(id int32) bool { return slices.Contains(r.Removing, id) })
 			}
 			c.Partitions = append(c.Partitions, placement.Partition{Topic: d.Topic, ID: p.Partition, Replicas: replicas, Fixed: !movable(d.Topic, p.Partition)})
@@ -215,10 +217,12 @@ func (cl *Client) completePlan(ctx context.Context, planned []PlannedMove, detai
 		if err := logs.check(&p); err != nil {
 			return nil, err
 		}
-		if p.Status, p.logDirMoves = "would move", logs.movesFor(&p); !p.changesReplicas() && len(p.logDirMoves) == 0 {
+		p.Status, p.logDirMoves = "would move", logs.movesFor(&p)
+		if !p.changesReplicas() && len(p.logDirMoves) == 0 {
 			continue
 		}
-		if log, known := logs.current[replicaKey{p.Topic, p.Partition, details[p.Topic].Partitions[p.Partition].Leader}]; known {
+		log, known := logs.current[replicaKey{p.Topic, p.Partition, details[p.Topic].Partitions[p.Partition].Leader}]
+		if known {
 			p.CopyBytes = new(log.Size * int64(p.Copies()))
 		}
 		plan.Partitions = append(plan.Partitions, p)

@@ -159,7 +159,8 @@ func (cl *Client) readQuorum(ctx context.Context) (*Quorum, error) {
 
 func (cl *Client) requestQuorum(ctx context.Context) (*Quorum, error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
-	topic, partition := kmsg.NewDescribeQuorumRequestTopic(), kmsg.NewDescribeQuorumRequestTopicPartition()
+	topic := kmsg.NewDescribeQuorumRequestTopic()
+	partition := kmsg.NewDescribeQuorumRequestTopicPartition()
 	topic.Topic = kafka.ClusterMetadataTopic
 	topic.Partitions = append(topic.Partitions, partition)
 	req.Topics = append(req.Topics, topic)

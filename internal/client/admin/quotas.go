@@ -82,7 +82,8 @@ func (cl *Client) ListQuotas(ctx context.Context, filter QuotaEntity) (_ []Quota
 func (cl *Client) describeQuotas(ctx context.Context, entity kadm.ClientQuotaEntity, strict bool) ([]Quota, error) {
 	filter := make([]kadm.DescribeClientQuotaComponent, len(entity))
 	for i, part := range entity {
-		if filter[i].Type, filter[i].MatchName = part.Type, part.Name; part.Name == nil {
+		filter[i].Type, filter[i].MatchName = part.Type, part.Name
+		if part.Name == nil {
 			filter[i].MatchType = kmsg.QuotasMatchTypeDefault
 		}
 	}
@@ -188,7 +189,9 @@ func checkQuotaKey(key string) error {
 
 // alterQuotas sets or deletes quotas, depending on status, and waits until a broker reports the change.
 func (cl *Client) alterQuotas(ctx context.Context, entity kadm.ClientQuotaEntity, changed []Quota, status string, dryRun bool) ([]Quota, error) {
-	entry, remove, alter := kadm.AlterClientQuotaEntry{Entity: entity}, status == "deleted", cl.kadm.AlterClientQuotas
+	entry := kadm.AlterClientQuotaEntry{Entity: entity}
+	remove := status == "deleted"
+	alter := cl.kadm.AlterClientQuotas
 	for _, l := range changed {
 		entry.Ops = append(entry.Ops, kadm.AlterClientQuotaOp{Key: l.Key, Value: l.Value, Remove: remove})
 	}

@@ -83,7 +83,8 @@ func (cl *Client) CreateToken(ctx context.Context, req CreateTokenRequest) (_ *T
 	create.MaxLifetimeMillis = periodMillis(req.MaxLifetime)
 	created := Token{Renewers: []string{}}
 	if req.Owner != "" {
-		create.OwnerPrincipalType, create.OwnerPrincipalName = new("User"), new(strings.TrimPrefix(req.Owner, "User:"))
+		create.OwnerPrincipalType = new("User")
+		create.OwnerPrincipalName = new(strings.TrimPrefix(req.Owner, "User:"))
 	}
 	for _, name := range req.Renewers {
 		name = strings.TrimPrefix(name, "User:")
@@ -97,8 +98,12 @@ func (cl *Client) CreateToken(ctx context.Context, req CreateTokenRequest) (_ *T
 	if err != nil {
 		return nil, fmt.Errorf("create a token: %w", err)
 	}
-	created.TokenID, created.Password, created.Owner = resp.TokenID, scram.TokenPassword(resp.HMAC), resp.PrincipalType+":"+resp.PrincipalName
-	created.IssueTimestampMs, created.ExpiryTimestampMs, created.MaxTimestampMs = resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp
+	created.TokenID = resp.TokenID
+	created.Password = scram.TokenPassword(resp.HMAC)
+	created.Owner = resp.PrincipalType + ":" + resp.PrincipalName
+	created.IssueTimestampMs = resp.IssueTimestamp
+	created.ExpiryTimestampMs = resp.ExpiryTimestamp
+	created.MaxTimestampMs = resp.MaxTimestamp
 	awaitAllBrokers(ctx, cl, readTokens, func(all map[string]Token) bool { return all[created.TokenID].hmac != nil })
 	return &created, nil
 }

@@ -150,7 +150,8 @@ func (l *partitionLogs) size(topic string, partition int32) int64 {
 // records returns the number of offsets in a partition, or -1 if it is unknown. A compacted topic has fewer records
 // than offsets, and transaction markers also use offsets.
 func (l *partitionLogs) records(topic string, partition int32) int64 {
-	start, end := listedOffset(l.starts, topic, partition), listedOffset(l.ends, topic, partition)
+	start := listedOffset(l.starts, topic, partition)
+	end := listedOffset(l.ends, topic, partition)
 	if start < 0 || end < 0 {
 		return -1
 	}

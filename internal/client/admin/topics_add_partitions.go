@@ -51,7 +51,9 @@ func (cl *Client) AddPartitions(ctx context.Context, req AddPartitionsRequest) (
 		total := int32(counts[name])
 		topic := ChangedTopic{Topic: name, Partitions: &total, Status: status}
 		if err := rejected[name]; err != nil {
-			topic.Status, topic.Error, topic.Partitions = StatusFailed, errorText(err), nil
+			topic.Status = StatusFailed
+			topic.Error = errorText(err)
+			topic.Partitions = nil
 			failed.add(err, "add partitions to topic %q", name)
 		} else {
 			grown[name] = counts[name]

@@ -38,7 +38,10 @@ type DeletedRecords struct {
 
 // fail marks the partition as unchanged because of err, and adds err to failed.
 func (r *DeletedRecords) fail(err error, failed *failures) {
-	r.Status, r.Error, r.After, r.Records = StatusFailed, errorText(err), r.Before, 0
+	r.Status = StatusFailed
+	r.Error = errorText(err)
+	r.After = r.Before
+	r.Records = 0
 	failed.add(err, "delete records of %s-%d", r.Topic, r.Partition)
 }
 
@@ -70,7 +73,8 @@ func (cl *Client) planStartOffsets(ctx context.Context, req *DeleteRecordsReques
 	}
 	targets := logs.ends
 	if !req.BeforeTime.IsZero() {
-		if targets, err = cl.kadm.ListOffsetsAfterMilli(ctx, req.BeforeTime.UnixMilli(), details.Names()...); ignorePartial(err) != nil {
+		targets, err = cl.kadm.ListOffsetsAfterMilli(ctx, req.BeforeTime.UnixMilli(), details.Names()...)
+		if ignorePartial(err) != nil {
 			return nil, err
 		}
 	}
@@ -85,7 +89,8 @@ func (cl *Client) planStartOffsets(ctx context.Context, req *DeleteRecordsReques
 			if len(req.Partitions) > 0 && !slices.Contains(req.Partitions, p.Partition) {
 				continue
 			}
-			start, end := listedOffset(logs.starts, topic.Topic, p.Partition), listedOffset(logs.ends, topic.Topic, p.Partition)
+			start := listedOffset(logs.starts, topic.Topic, p.Partition)
+			end := listedOffset(logs.ends, topic.Topic, p.Partition)
 			target := listedOffset(targets, topic.Topic, p.Partition)
 			if req.BeforeTime.IsZero() && req.BeforeOffset != EndOffset {
 				target = req.BeforeOffset
@@ -131,7 +136,9 @@ func (cl *Client) DeleteRecords(ctx context.Context, plan *Plan[DeletedRecords])
 		case response.Err != nil:
 			r.fail(client.ExplainError(response.Err, ""), &plan.failed)
 		default:
-			r.Status, r.After, r.Records = "deleted", response.LowWatermark, response.LowWatermark-r.Before
+			r.Status = "deleted"
+			r.After = response.LowWatermark
+			r.Records = response.LowWatermark - r.Before
 		}
 	}
 	return plan.Err()

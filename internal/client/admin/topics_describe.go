@@ -57,7 +57,8 @@ func (cl *Client) DescribeTopics(ctx context.Context, sel Selection) (_ []TopicD
 	for i, name := range names {
 		resources[i] = ConfigResource{kmsg.ConfigResourceTypeTopic, name}
 	}
-	configs, configFailures := map[ConfigResource][]ConfigEntry{}, map[ConfigResource]error{}
+	configs := map[ConfigResource][]ConfigEntry{}
+	configFailures := map[ConfigResource]error{}
 	if slices.ContainsFunc(names, func(name string) bool {
 		return cl.isAllowed(ctx, kmsg.ACLResourceTypeTopic, name, kmsg.ACLOperationDescribeConfigs)
 	}) {
@@ -77,7 +78,8 @@ func (cl *Client) DescribeTopics(ctx context.Context, sel Selection) (_ []TopicD
 // regular expression.
 func (cl *Client) findTopics(ctx context.Context, sel Selection) ([]string, failures, kadm.TopicDetails, error) {
 	if !sel.Regex {
-		if details, err := cl.kadm.ListTopicsWithInternal(ctx, sel.Names...); err == nil && details.Error() == nil && len(details) == len(sel.Names) {
+		details, err := cl.kadm.ListTopicsWithInternal(ctx, sel.Names...)
+		if err == nil && details.Error() == nil && len(details) == len(sel.Names) {
 			return details.Names(), nil, details, nil
 		}
 	}

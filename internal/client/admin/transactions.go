@@ -106,7 +106,8 @@ func (cl *Client) DescribeTransaction(ctx context.Context, id string) (_ *Transa
 		for _, partition := range topic.Partitions {
 			h := TransactionPartition{Topic: topic.Topic, Partition: partition}
 			if p, ok := open[producerKey{h.Topic, partition, t.ProducerID}]; ok {
-				h.StartOffset, h.HeldBack = &p.CurrentTxnStartOffset, knownOrNil(listedOffset(ends, h.Topic, partition)-p.CurrentTxnStartOffset)
+				h.StartOffset = &p.CurrentTxnStartOffset
+				h.HeldBack = knownOrNil(listedOffset(ends, h.Topic, partition) - p.CurrentTxnStartOffset)
 			}
 			held = append(held, h)
 		}

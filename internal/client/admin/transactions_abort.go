@@ -32,7 +32,8 @@ func (cl *Client) PlanAbortTransaction(ctx context.Context, id string) (_ *Trans
 func (cl *Client) AbortTransaction(ctx context.Context, t *Transaction) (err error) {
 	defer convertError(&err)
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID, req.TransactionTimeoutMillis = &t.TransactionalID, t.TimeoutMs
+	req.TransactionalID = &t.TransactionalID
+	req.TransactionTimeoutMillis = t.TimeoutMs
 	err = cl.retryCoordinator(ctx, func() error {
 		resp, err := req.RequestWith(ctx, cl.kgo)
 		if err != nil {

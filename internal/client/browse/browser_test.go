@@ -28,7 +28,8 @@ func TestSlowReaderLosesItsLargeBatchOnlyToAnotherClient(t *testing.T) {
 			t.Fatalf("the slow reader kept its lease: %v", err)
 		}
 		began := time.Now()
-		if _, err := acquireLease(requestContext(t, "eve"), b.largeBatches); err != nil || time.Since(began) != largeLeaseTime {
+		_, err := acquireLease(requestContext(t, "eve"), b.largeBatches)
+		if err != nil || time.Since(began) != largeLeaseTime {
 			t.Errorf("acquiring the next lease took %v: %v", time.Since(began), err)
 		}
 	})
@@ -46,7 +47,8 @@ func TestOneClientCanNeitherBlockNorStopAComparison(t *testing.T) {
 		if _, err := acquireLease(honest, b.comparisons); err != nil {
 			t.Fatal(err)
 		}
-		if fill(); honest.Err() != nil {
+		fill()
+		if honest.Err() != nil {
 			t.Error(context.Cause(honest))
 		}
 	})

@@ -185,7 +185,8 @@ func (t *keyTable) add(side int, r *kgo.Record) {
 		return
 	}
 	both[side] = keyVersion{maphash.Bytes(t.seeds[0], r.Value), r.Offset, r.Timestamp.UnixMilli(), r.Partition, true, r.Value != nil}
-	if t.newest[key] = both; len(t.newest) > t.maxKeys {
+	t.newest[key] = both
+	if len(t.newest) > t.maxKeys {
 		t.last = t.first + (t.last-t.first)/2
 		maps.DeleteFunc(t.newest, func(key [2]uint64, _ [2]keyVersion) bool { return key[0] > t.last })
 	}

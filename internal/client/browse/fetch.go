@@ -60,7 +60,9 @@ func (r *Reader) advance(timeout time.Duration) error {
 }
 
 func (r *Reader) sendFetches(wait time.Duration) {
-	wanted, behind, merging := map[int32][]*partition{}, map[int32]bool{}, map[int32]bool{}
+	wanted := map[int32][]*partition{}
+	behind := map[int32]bool{}
+	merging := map[int32]bool{}
 	for _, p := range r.partitions {
 		switch {
 		case len(p.queue) > 0:
@@ -88,15 +90,22 @@ func (r *Reader) sendFetch(broker int32, partitions []*partition, wait time.Dura
 	// The broker fills a response in request order, so put first the partitions that the merge is waiting for.
 	slices.SortStableFunc(partitions, func(a, b *partition) int { return cmp.Compare(a.lastTimestamp, b.lastTimestamp) })
 	req := kmsg.NewPtrFetchRequest()
-	req.MinBytes, req.MaxBytes, req.MaxWaitMillis, req.SessionEpoch = 1, fetchSize, int32(max(0, wait.Milliseconds())), -1
+	req.MinBytes = 1
+	req.MaxBytes = fetchSize
+	req.MaxWaitMillis = int32(max(0, wait.Milliseconds()))
+	req.SessionEpoch = -1
 	req.IsolationLevel = r.resolver().Isolation
 	a := fetchResult{broker: broker, large: r.wantsLarge[broker], offsets: map[*partition]int64{}}
 	for _, p := range partitions {
 		if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != p.id.Topic {
 			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.id.Topic, TopicID: p.topicID})
 		}
-		part, topic := kmsg.NewFetchRequestTopicPartition(), &req.Topics[len(req.Topics)-1]
-		part.Partition, part.CurrentLeaderEpoch, part.FetchOffset, part.PartitionMaxBytes = p.id.Partition, p.leaderEpoch, p.next, p.fetchSize
+		part := kmsg.NewFetchRequestTopicPartition()
+		topic := &req.Topics[len(req.Topics)-1]
+		part.Partition = p.id.Partition
+		part.CurrentLeaderEpoch = p.leaderEpoch
+		part.FetchOffset = p.next
+		part.PartitionMaxBytes = p.fetchSize
 		topic.Partitions, a.offsets[p] = append(topic.Partitions, part), p.next
 	}
 	client, delay := r.conn.Client, time.Until(r.notBefore)
@@ -110,7 +119,8 @@ func (r *Reader) sendFetch(broker int32, partitions []*partition, wait time.Dura
 		case <-r.ctx.Done():
 			return
 		}
-		if a.err = kerr.LeaderNotAvailable; broker >= 0 {
+		a.err = kerr.LeaderNotAvailable
+		if broker >= 0 {
 			a.resp, a.err = req.RequestWith(r.ctx, client.Broker(int(broker)))
 		}
 		select {

@@ -144,7 +144,9 @@ func (r *Reader) resolveStart() error {
 		resumed, err = r.query.Cursor.offsets(r.partitions[0].topicID)
 	}
 	for _, p := range r.partitions {
-		p.start, p.next, p.end = resolver.starts[p.id], from[p.id], resolver.ends[p.id]
+		p.start = resolver.starts[p.id]
+		p.next = from[p.id]
+		p.end = resolver.ends[p.id]
 		if resumed != nil {
 			p.next = resumed[p.id.Partition]
 		} else if r.query.Offsets != nil {
@@ -226,7 +228,8 @@ func (r *Reader) Next(timeout time.Duration) ([]byte, error) {
 		if err := r.advance(timeout); err != nil {
 			return nil, err
 		}
-		if p = r.nextPartition(); p == nil {
+		p = r.nextPartition()
+		if p == nil {
 			return nil, nil
 		}
 	}
@@ -235,7 +238,9 @@ func (r *Reader) Next(timeout time.Duration) ([]byte, error) {
 		return nil, first.err
 	}
 	p.queue[0] = result{}
-	p.queue, r.queued, r.returned = p.queue[1:], r.queued-len(first.rendered), r.returned+1
+	p.queue = p.queue[1:]
+	r.queued = r.queued - len(first.rendered)
+	r.returned = r.returned + 1
 	return first.rendered, nil
 }
 

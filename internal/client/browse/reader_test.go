@@ -96,7 +96,8 @@ func TestReaderHandlesTransactionsAndLargeBatches(t *testing.T) {
 		if err := writer.BeginTransaction(); err != nil {
 			t.Fatal(err)
 		}
-		if produce(t, writer, kgo.KeyStringRecord(value[:1], value)); value == "open" {
+		produce(t, writer, kgo.KeyStringRecord(value[:1], value))
+		if value == "open" {
 			break
 		}
 		if err := writer.EndTransaction(t.Context(), value[0] >= 'a'); err != nil {
@@ -120,7 +121,8 @@ func TestScanSkipsOffsetsRemovedByCompaction(t *testing.T) {
 	builder.SetLastOffset(19)
 	p := &partition{next: 13, end: 20}
 	s := scan{Reader: &Reader{partitions: []*partition{p}}}
-	if err := s.scanPartition(p, &kmsg.FetchResponseTopicPartition{RecordBatches: builder.Build()}); err != nil || p.next != 20 {
+	err := s.scanPartition(p, &kmsg.FetchResponseTopicPartition{RecordBatches: builder.Build()})
+	if err != nil || p.next != 20 {
 		t.Errorf("at %d: %v", p.next, err)
 	}
 }
@@ -167,7 +169,8 @@ func TestCompareWithSingleAndMultiplePasses(t *testing.T) {
 		for _, d := range found.Differences {
 			got += fmt.Sprintf(", %s %s", d.Key, d.Kind())
 		}
-		if want := "[{partitions 3 1} {retention.ms 604800000 -1}] 98 [0 1], 1 changed, 100 only right, 2 only left"; got != want {
+		want := "[{partitions 3 1} {retention.ms 604800000 -1}] 98 [0 1], 1 changed, 100 only right, 2 only left"
+		if got != want {
 			t.Errorf("with %d keys at once: %s", keys, got)
 		}
 	}

@@ -117,7 +117,9 @@ func (s *scan) advancePast(p *partition, offset, timestampMs int64, key []byte, 
 		return false
 	}
 	size := overhead + len(key) + valueSize
-	p.lastTimestamp, s.size, s.scanned = timestampMs, s.size+size, s.scanned+1
+	p.lastTimestamp = timestampMs
+	s.size = s.size + size
+	s.scanned = s.scanned + 1
 	if s.query.Key == nil {
 		return true
 	}
@@ -133,7 +135,10 @@ func (s *scan) render(p *partition, r *kgo.Record) {
 	if s.started.IsZero() {
 		s.started = time.Now()
 	}
-	r.Topic, r.Partition, r.Offset, r.Timestamp = p.id.Topic, p.id.Partition, p.next-1, time.UnixMilli(p.lastTimestamp)
+	r.Topic = p.id.Topic
+	r.Partition = p.id.Partition
+	r.Offset = p.next - 1
+	r.Timestamp = time.UnixMilli(p.lastTimestamp)
 	if rendered, err := s.query.Render(r); rendered != nil || err != nil {
 		p.queue = append(p.queue, result{r.Offset, p.lastTimestamp, rendered, err})
 		s.queued, s.queueBudget = s.queued+len(rendered), s.queueBudget-len(rendered)

@@ -22,7 +22,8 @@ func (q *analysis) retentionFinding(ps []*Partition) Finding {
 	slices.SortStableFunc(ps, func(a, b *Partition) int {
 		return cmp.Or(cmp.Compare(b.lostOffsets(), a.lostOffsets()), cmp.Compare(a.Retention.Time-a.UnreadAge, b.Retention.Time-b.UnreadAge))
 	})
-	p, f := ps[0], Finding{Cause: Retention, Hint: "Increase the retention until the group has caught up."}
+	p := ps[0]
+	f := Finding{Cause: Retention, Hint: "Increase the retention until the group has caught up."}
 	switch left := p.Retention.Time - p.UnreadAge; {
 	case p.lostOffsets() > 0:
 		f.Sentence = fmt.Sprintf("%s of %s were deleted before the group had committed them.", human.Count(p.lostOffsets(), "record"), p)
@@ -30,7 +31,8 @@ func (q *analysis) retentionFinding(ps []*Partition) Finding {
 		f.Hint = "The records are lost. With auto.offset.reset=latest, members would also skip the remaining records. Reset the group to the earliest offset, and increase the retention."
 		f.Command = fmt.Sprintf("moldau groups reset %s -t %s:%d --to-earliest", human.ShellQuote(q.Name), p.Topic, p.Index)
 		if q.Share { // Do not suggest a reset, because a share group would process acknowledged records again.
-			f.Hint, f.Command = "The records are lost, and the group continues with the remaining ones. Increase the retention.", ""
+			f.Hint = "The records are lost, and the group continues with the remaining ones. Increase the retention."
+			f.Command = ""
 		}
 	case p.expiresByTime():
 		when := "at any moment"
@@ -94,7 +96,8 @@ func (q *analysis) poisonRecordFinding(ps []*Partition) Finding {
 			suspects = append(suspects, "the next of "+human.Count(len(ps)-maxEvidence, "other partition"))
 		}
 		f.Sentence = fmt.Sprintf("One record stops %s each time: %s, or one soon after it.", member, strings.Join(suspects, ", or "))
-		f.Hint, f.Command = "The member's log shows which record it is. Fix the consumer, or stop the members and skip that record with 'moldau groups reset'.", ""
+		f.Hint = "The member's log shows which record it is. Fix the consumer, or stop the members and skip that record with 'moldau groups reset'."
+		f.Command = ""
 	}
 	return f
 }
@@ -118,7 +121,8 @@ func (q *analysis) rebalancesFinding(ps []*Partition) Finding {
 	counts, most := map[observed.Event]int{}, observed.Event{}
 	for _, e := range triggers {
 		e.Ago = 0
-		if counts[e]++; counts[e] >= counts[most] {
+		counts[e]++
+		if counts[e] >= counts[most] {
 			most = e
 		}
 	}
@@ -150,7 +154,8 @@ func (q *analysis) noConsumerFinding(ps []*Partition) Finding {
 		f.Sentence = fmt.Sprintf("No consumer has been reading for %s, since the last member, %s, %s.", formatDuration(last.Ago), formatClient(last.Client), last.Kind)
 		f.Evidence = append(f.Evidence, eventEvidence(q.departures[n-1:])...)
 	}
-	f.Hint, f.Command = "Start its consumers. If the group is no longer needed, delete it.", "moldau groups delete "+human.ShellQuote(q.Name)
+	f.Hint = "Start its consumers. If the group is no longer needed, delete it."
+	f.Command = "moldau groups delete " + human.ShellQuote(q.Name)
 	return f
 }
 

@@ -133,7 +133,9 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 	report := func(ps []*Partition, describe func([]*Partition) Finding) {
 		if len(ps) > 0 {
 			f := describe(ps)
-			f.Topic, f.Partition, f.Offset = ps[0].Topic, ps[0].Index, ps[0].Unread
+			f.Topic = ps[0].Topic
+			f.Partition = ps[0].Index
+			f.Offset = ps[0].Unread
 			e.Findings = append(e.Findings, f)
 		}
 	}

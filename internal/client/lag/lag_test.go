@@ -41,7 +41,8 @@ func addRestarts(g *Group, p *Partition, kind observed.Kind) {
 }
 
 func addCommits(g *Group, p *Partition, perMinute int64) {
-	g.Commits["t"][0], p.Readers[0].Last = []observed.Mark{at(61, 100-perMinute), at(1, 100)}, at(1, 110)
+	g.Commits["t"][0] = []observed.Mark{at(61, 100-perMinute), at(1, 100)}
+	p.Readers[0].Last = at(1, 110)
 }
 
 func TestExplainIdentifiesCauseOfLag(t *testing.T) {
@@ -59,10 +60,16 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 			p.Readers = append(p.Readers, observed.Reader{Client: worker, Start: at(118, 101), Last: at(0, 220)})
 		}, "nothing new for 2m", []Cause{NoCommits}},
 		{"member never fetched", func(_ *Group, p *Partition) { p.Readers = nil }, "does not fetch", []Cause{BusyMember}},
-		{"too many readers to track", func(_ *Group, p *Partition) { p.Readers, p.HasUntrackedReaders = nil, true }, "not yet seen enough", []Cause{Unknown}},
+		{"too many readers to track", func(_ *Group, p *Partition) {
+			p.Readers = nil
+			p.HasUntrackedReaders = true
+		}, "not yet seen enough", []Cause{Unknown}},
 		{"only transaction markers remain", func(_ *Group, p *Partition) { p.Unread = 220 }, "nothing to read", nil},
 		{"new records have old timestamps", func(_ *Group, p *Partition) { p.Growth = []observed.Mark{at(5, 100)} }, "none older than 5s", nil},
-		{"old records have no timestamps", func(_ *Group, p *Partition) { p.UnreadAge, p.Growth = 0, []observed.Mark{at(90, 130)} }, "busy", []Cause{BusyMember}},
+		{"old records have no timestamps", func(_ *Group, p *Partition) {
+			p.UnreadAge = 0
+			p.Growth = []observed.Mark{at(90, 130)}
+		}, "busy", []Cause{BusyMember}},
 		{"member crashes at a record", func(g *Group, p *Partition) { addRestarts(g, p, observed.SessionExpired) }, "Record 100 of t-0", []Cause{PoisonRecord}},
 		{"member crashes before reading its other partition", func(g *Group, p *Partition) {
 			addRestarts(g, p, observed.Left)
@@ -75,16 +82,23 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 		{"rebalances ended after a deployment", func(g *Group, _ *Partition) { addRebalances(g, observed.Left, 800, 300, 290, 280, 270) }, "busy", []Cause{BusyMember}},
 		{"one rebalance does not end", func(g *Group, _ *Partition) { g.State = "PreparingRebalance" }, "waiting for a member for 1h", []Cause{Rebalances}},
 		{"there are no members", func(g *Group, p *Partition) {
-			g.State, g.Members, p.Owner = "Empty", nil, nil
+			g.State = "Empty"
+			g.Members = nil
+			p.Owner = nil
 			addRebalances(g, observed.SessionExpired, 70)
 		}, "for 1m10s, since the last member, worker at 10.0.0.1, sent no heartbeat", []Cause{NoConsumer}},
 		{"client reads without membership", func(g *Group, p *Partition) {
-			g.State, g.Members, p.Owner, p.UnreadAge = "Empty", nil, nil, time.Second
+			g.State = "Empty"
+			g.Members = nil
+			p.Owner = nil
+			p.UnreadAge = time.Second
 			addCommits(g, p, 60)
 		}, "keeps up", nil},
 		{"the topic is no longer subscribed", func(_ *Group, p *Partition) { p.Owner = nil }, "No member reads t-0", []Cause{NoConsumer}},
 		{"a transaction is open", func(_ *Group, p *Partition) {
-			p.LastStableOffset, p.Producer, p.Readers[0].ReadCommitted = 100, 7, true
+			p.LastStableOffset = 100
+			p.Producer = 7
+			p.Readers[0].ReadCommitted = true
 		}, "of producer 7", []Cause{OpenTransaction}},
 		{"open transaction does not block read_uncommitted", func(_ *Group, p *Partition) { p.LastStableOffset = 100 }, "busy", []Cause{BusyMember}},
 		{"member is throttled", func(_ *Group, p *Partition) {
@@ -93,12 +107,20 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 		{"member is slower than producers", func(g *Group, p *Partition) { addCommits(g, p, 30) }, "with 1 member it reads 0.5 records/s", []Cause{TooFewMembers}},
 		{"other partition is idle", func(g *Group, p *Partition) {
 			addCommits(g, p, 30)
-			g.Partitions, p.Keys, p.Sampled = append(g.Partitions, &Partition{Topic: "t", Index: 1}), map[string]int{"eu": 6, "us": 4}, 10
+			g.Partitions = append(g.Partitions, &Partition{Topic: "t", Index: 1})
+			p.Keys = map[string]int{"eu": 6, "us": 4}
+			p.Sampled = 10
 		}, `gets 100 % of the records of t; key "eu" alone 60 %.`, []Cause{Skew}},
 		{"member is faster than producers", func(g *Group, p *Partition) { addCommits(g, p, 90) }, "done in about 4m", []Cause{CatchingUp}},
 		{"retention.ms is nearly reached", func(_ *Group, p *Partition) { p.Retention.Time = 150 * time.Second }, "in 30s", []Cause{Retention, BusyMember}},
-		{"retention.bytes is nearly reached", func(_ *Group, p *Partition) { p.Retention.Bytes, p.Retention.SizeBytes = 130, 220 }, "retention.bytes", []Cause{Retention, BusyMember}},
-		{"retention deleted unread records", func(_ *Group, p *Partition) { p.LogStartOffset, p.Unread = 220, 220 }, "120 records of t-0 were deleted", []Cause{Retention}},
+		{"retention.bytes is nearly reached", func(_ *Group, p *Partition) {
+			p.Retention.Bytes = 130
+			p.Retention.SizeBytes = 220
+		}, "retention.bytes", []Cause{Retention, BusyMember}},
+		{"retention deleted unread records", func(_ *Group, p *Partition) {
+			p.LogStartOffset = 220
+			p.Unread = 220
+		}, "120 records of t-0 were deleted", []Cause{Retention}},
 		{"there is no leader", func(_ *Group, p *Partition) { *p = Partition{Topic: "t", Problem: "none"} }, "No leader", []Cause{Unavailable}},
 		{"client ID contains control characters", func(_ *Group, p *Partition) { p.Owner = &observed.Client{ID: "\x1b[2J"} }, `"\x1b[2J"`, []Cause{BusyMember}},
 	} {
@@ -107,7 +129,8 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 		e := Explain(g, DefaultTolerance)
 		var got []Cause
 		for _, f := range e.Findings {
-			if got = append(got, f.Cause); len(f.Evidence) == 0 || f.Hint == "" {
+			got = append(got, f.Cause)
+			if len(f.Evidence) == 0 || f.Hint == "" {
 				t.Errorf("%s: evidence or hint is missing: %+v", c.name, f)
 			}
 		}

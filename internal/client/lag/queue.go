@@ -68,7 +68,8 @@ func (q *analysis) locksExpireFinding(ps []*Partition) Finding {
 }
 
 func (q *analysis) releasedFinding(ps []*Partition) Finding {
-	p, sentence := ps[0], fmt.Sprintf("Members release most records of %s.", formatPartitions(ps))
+	p := ps[0]
+	sentence := fmt.Sprintf("Members release most records of %s.", formatPartitions(ps))
 	if p.Queue.Deliveries > 1 {
 		sentence = fmt.Sprintf("Members release record %d of %s: it has been delivered %d times.", p.Queue.StartOffset, p, p.Queue.Deliveries)
 	}

@@ -13,19 +13,39 @@ func TestExplainShareGroupLag(t *testing.T) {
 		"With 1 member, the group is processing":        func(*Group, *Partition) {},
 		"The group keeps up: 90 records to acknowledge": func(_ *Group, p *Partition) { p.UnreadAge = time.Second },
 		"The group keeps up: there is nothing":          func(_ *Group, p *Partition) { p.Queue.Lag = 0 },
-		"No consumer is reading":                        func(g *Group, p *Partition) { g.Members, p.Owner, p.Queue = nil, nil, nil },
-		"w at h is assigned jobs-0 but":                 func(_ *Group, p *Partition) { p.Queue = nil },
-		"w at h is assigned jobs-0":                     func(_ *Group, p *Partition) { p.Queue.FetchedAgo = time.Hour },
-		"Locks on records of jobs-0":                    func(_ *Group, p *Partition) { p.Queue.Deliveries, p.Queue.Expired = 2, 5 },
-		"Members release record 10":                     func(_ *Group, p *Partition) { p.Queue.Deliveries, p.Queue.Released = 3, 2 },
-		"Members release most":                          func(_ *Group, p *Partition) { p.Queue.Released = 80 },
-		"w at h holds record 10":                        func(_ *Group, p *Partition) { p.Queue.AcquiredBy, p.Queue.AcknowledgedAgo = "m", time.Hour },
-		"x at h holds record 10": func(_ *Group, p *Partition) {
-			p.Queue.AcquiredBy, p.LockOwner, p.Queue.Acquired, p.Queue.Lag = "m", observed.NewClient("x", "h"), 1, 1
+		"No consumer is reading": func(g *Group, p *Partition) {
+			g.Members = nil
+			p.Owner = nil
+			p.Queue = nil
 		},
-		"An open transaction":    func(_ *Group, p *Partition) { p.LastStableOffset, p.UnstableAge = 10, time.Hour },
-		"The group is behind in": func(g *Group, p *Partition) { g.Topics, p.Owner, p.Queue = []string{"jobs"}, nil, nil }, // The member has just joined and has no assignment yet.
-		"The group is behind":    func(_ *Group, p *Partition) { p.Queue.Accepted = 0 },
+		"w at h is assigned jobs-0 but": func(_ *Group, p *Partition) { p.Queue = nil },
+		"w at h is assigned jobs-0":     func(_ *Group, p *Partition) { p.Queue.FetchedAgo = time.Hour },
+		"Locks on records of jobs-0": func(_ *Group, p *Partition) {
+			p.Queue.Deliveries = 2
+			p.Queue.Expired = 5
+		},
+		"Members release record 10": func(_ *Group, p *Partition) {
+			p.Queue.Deliveries = 3
+			p.Queue.Released = 2
+		},
+		"Members release most": func(_ *Group, p *Partition) { p.Queue.Released = 80 },
+		"w at h holds record 10": func(_ *Group, p *Partition) {
+			p.Queue.AcquiredBy = "m"
+			p.Queue.AcknowledgedAgo = time.Hour
+		},
+		"x at h holds record 10": func(_ *Group, p *Partition) {
+			p.Queue.AcquiredBy = "m"
+			p.LockOwner = observed.NewClient("x", "h")
+			p.Queue.Acquired = 1
+			p.Queue.Lag = 1
+		},
+		"An open transaction": func(_ *Group, p *Partition) { p.LastStableOffset, p.UnstableAge = 10, time.Hour },
+		"The group is behind in": func(g *Group, p *Partition) {
+			g.Topics = []string{"jobs"}
+			p.Owner = nil
+			p.Queue = nil
+		}, // The member has just joined and has no assignment yet.
+		"The group is behind": func(_ *Group, p *Partition) { p.Queue.Accepted = 0 },
 	} {
 		member := observed.NewClient("w", "h")
 		p := &Partition{Topic: "jobs", Committed: 10, Owner: &member, Partition: observed.Partition{

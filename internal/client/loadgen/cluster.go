@@ -214,7 +214,8 @@ func (c *Cluster) awaitTopic(ctx context.Context, t *topic) error {
 	defer cancel()
 	var last error
 	for {
-		if last = c.resolveLeaders(ctx, t); last == nil {
+		last = c.resolveLeaders(ctx, t)
+		if last == nil {
 			return nil
 		}
 		select {
@@ -252,7 +253,9 @@ func (c *Cluster) resolveLeaders(ctx context.Context, t *topic) error {
 	if err != nil {
 		return err
 	}
-	t.id, t.partitions, t.leaders = detail.ID, len(detail.Partitions), nil
+	t.id = detail.ID
+	t.partitions = len(detail.Partitions)
+	t.leaders = nil
 	for _, id := range slices.Sorted(maps.Keys(led)) {
 		t.leaders = append(t.leaders, leader{addr: addrs[id], partitions: led[id]})
 	}

@@ -142,7 +142,8 @@ func TestCreatedTopicsHaveShortRetention(t *testing.T) {
 	t.Parallel()
 	b, c := open(t)
 	o := small()
-	o.Topic.Keep, o.Topic.Configs = true, map[string]string{"segment.bytes": "10485760"}
+	o.Topic.Keep = true
+	o.Topic.Configs = map[string]string{"segment.bytes": "10485760"}
 	if _, err := c.Produce(t.Context(), ScenarioProduce, o); err != nil {
 		t.Fatal(err)
 	}
@@ -179,8 +180,16 @@ func TestProduceFailsOnDisconnect(t *testing.T) {
 	o := small()
 	o.Window = Window{Duration: time.Hour}
 	for name, load := range map[string]func() error{
-		"pipelined":     func() error { _, err := c.Produce(t.Context(), ScenarioProduce, o); return err },
-		"one at a time": func() error { o := o; o.InFlight = 1; _, err := c.Produce(t.Context(), ScenarioProduce, o); return err },
+		"pipelined": func() error {
+			_, err := c.Produce(t.Context(), ScenarioProduce, o)
+			return err
+		},
+		"one at a time": func() error {
+			o := o
+			o.InFlight = 1
+			_, err := c.Produce(t.Context(), ScenarioProduce, o)
+			return err
+		},
 	} {
 		b.Inject(moldautest.Fault{Disconnect: true, Skip: 10, Times: 1}, "Produce")
 		if err := load(); err == nil {
@@ -249,7 +258,8 @@ func TestConsumeDoesNotFillNonEmptyTopic(t *testing.T) {
 	b, c := open(t, moldautest.WithTopic("orders", 1))
 	client := b.Client()
 	for range 10 {
-		if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: make([]byte, 1000)}).FirstErr(); err != nil {
+		err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: make([]byte, 1000)}).FirstErr()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -286,7 +296,8 @@ func TestEndToEndReceivesEveryRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The measurement may overrun on a busy machine, so derive the expected number of records from its actual duration.
-	if due := 2000 * r.Seconds; r.Missing != 0 || float64(r.Records) < due*0.9-2000*r.BehindSeconds || r.Latency.Count != r.Records || !r.Latency.Corrected {
+	due := 2000 * r.Seconds
+	if r.Missing != 0 || float64(r.Records) < due*0.9-2000*r.BehindSeconds || r.Latency.Count != r.Records || !r.Latency.Corrected {
 		t.Errorf("%d records of about %.0f, %d missing, latency %+v", r.Records, due, r.Missing, r.Latency)
 	}
 	if left := topics(t, b); len(left) != 0 {
@@ -300,7 +311,10 @@ func TestEndToEndLatencyIncludesBrokerPause(t *testing.T) {
 	testtier.RequireFull(t)
 	b, c := open(t)
 	o := endToEndOptions()
-	o.Producers, o.Consumers, o.InFlight, o.Window = 1, 1, 1, Window{Duration: 2 * time.Second}
+	o.Producers = 1
+	o.Consumers = 1
+	o.InFlight = 1
+	o.Window = Window{Duration: 2 * time.Second}
 	b.Inject(moldautest.Fault{Delay: time.Second, Skip: 20, Times: 1}, "Produce")
 	r, err := c.EndToEnd(t.Context(), o)
 	if err != nil {

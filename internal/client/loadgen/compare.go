@@ -82,10 +82,12 @@ func compareResults(a, b []*Result) []Metric {
 	add := func(name, unit string, higher bool, of func(*Result) (float64, bool)) {
 		m := Metric{Name: name, Unit: unit, HigherIsBetter: higher}
 		var okA, okB bool
-		if m.A, okA = spreadOf(a, of); !okA {
+		m.A, okA = spreadOf(a, of)
+		if !okA {
 			return
 		}
-		if m.B, okB = spreadOf(b, of); !okB {
+		m.B, okB = spreadOf(b, of)
+		if !okB {
 			return
 		}
 		if m.B.Median != 0 {

@@ -162,12 +162,16 @@ func newFetchFrame(t *topic, partition int32, version int16, start int64, fetchB
 	encode := func(offset int64) (*kmsg.FetchRequest, []byte) {
 		req := kmsg.NewPtrFetchRequest()
 		req.SetVersion(version)
-		req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(fetchWait.Milliseconds()), 1, max(50<<20, int32(fetchBytes))
+		req.MaxWaitMillis = int32(fetchWait.Milliseconds())
+		req.MinBytes = 1
+		req.MaxBytes = max(50<<20, int32(fetchBytes))
 		req.SessionEpoch = -1 // Epoch -1 requests a full fetch without a fetch session (KIP-227).
 		data := kmsg.NewFetchRequestTopic()
 		data.Topic, data.TopicID = t.name, t.id
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, int32(fetchBytes)
+		p.Partition = partition
+		p.FetchOffset = offset
+		p.PartitionMaxBytes = int32(fetchBytes)
 		data.Partitions = append(data.Partitions, p)
 		req.Topics = append(req.Topics, data)
 		return req, frameOf(req)

@@ -126,7 +126,8 @@ func newE2EProducer(e *endToEnd, conn *Conn, i, n int) *e2eProducer {
 	interval := time.Duration(float64(time.Second) * float64(n) / e.options.Rate)
 	req := kmsg.NewPtrProduceRequest()
 	req.SetVersion(e.versions["Produce"])
-	req.Acks, req.TimeoutMillis = e.options.Acks, int32(drainTimeout.Milliseconds())
+	req.Acks = e.options.Acks
+	req.TimeoutMillis = int32(drainTimeout.Milliseconds())
 	t := kmsg.NewProduceRequestTopic()
 	t.Topic, t.TopicID = e.topic.name, e.topic.id
 	t.Partitions = []kmsg.ProduceRequestTopicPartition{kmsg.NewProduceRequestTopicPartition()}
@@ -150,13 +151,15 @@ func (s *e2eProducer) work(ctx context.Context) error {
 		return err
 	}
 	defer s.pacer.close()
-	slots, waiting := make(chan struct{}, s.options.InFlight), make(chan int, s.options.InFlight)
+	slots := make(chan struct{}, s.options.InFlight)
+	waiting := make(chan int, s.options.InFlight)
 	read := make(chan error, 1)
 	go func() {
 		var readErr error
 		for records := range waiting {
 			if readErr == nil {
-				if readErr = s.readAck(records); readErr != nil {
+				readErr = s.readAck(records)
+				if readErr != nil {
 					_ = s.conn.Close()
 				}
 			}
@@ -252,7 +255,9 @@ func newE2EConsumer(e *endToEnd, conn *Conn, i, n int) *e2eConsumer {
 	}
 	f.assign(i, n)
 	f.req.SetVersion(e.versions["Fetch"])
-	f.req.MaxWaitMillis, f.req.MinBytes, f.req.MaxBytes = int32(fetchWait.Milliseconds()), 1, 50<<20
+	f.req.MaxWaitMillis = int32(fetchWait.Milliseconds())
+	f.req.MinBytes = 1
+	f.req.MaxBytes = 50 << 20
 	t := kmsg.NewFetchRequestTopic()
 	t.Topic, t.TopicID = e.topic.name, e.topic.id
 	f.req.Topics = append(f.req.Topics, t)
@@ -297,7 +302,8 @@ func (f *e2eConsumer) fetch() error {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return fmt.Errorf("fetch: %w", err)
 	}
-	if f.epoch++; f.session != resp.SessionID {
+	f.epoch++
+	if f.session != resp.SessionID {
 		f.session, f.epoch = resp.SessionID, 1
 	}
 	for i := range resp.Topics {
@@ -320,7 +326,9 @@ func (f *e2eConsumer) buildRequest() *kmsg.FetchRequest {
 			continue
 		}
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, 1<<20
+		p.Partition = partition
+		p.FetchOffset = offset
+		p.PartitionMaxBytes = 1 << 20
 		t.Partitions = append(t.Partitions, p)
 	}
 	clear(f.changed)

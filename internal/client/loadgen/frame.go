@@ -108,7 +108,9 @@ func produceFrames(t *topic, partitions []int32, version int16, b batch, o Produ
 		count := end - begin
 		req := kmsg.NewPtrProduceRequest()
 		req.SetVersion(version)
-		req.TransactionID, req.Acks, req.TimeoutMillis = o.transactionalID, o.Acks, int32(drainTimeout.Milliseconds())
+		req.TransactionID = o.transactionalID
+		req.Acks = o.Acks
+		req.TimeoutMillis = int32(drainTimeout.Milliseconds())
 		data := kmsg.NewProduceRequestTopic()
 		data.Topic, data.TopicID = t.name, t.id
 		for _, partition := range partitions[begin:end] {

@@ -71,7 +71,8 @@ func TestProduceFramesWriteToEveryPartitionOnce(t *testing.T) {
 			for _, p := range req.Topics[0].Partitions {
 				written[p.Partition]++
 			}
-			if n := len(req.Topics[0].Partitions); f.records != n*b.records || f.bytes != n*len(b.bytes) || n > max(perRequest, 1) {
+			n := len(req.Topics[0].Partitions)
+			if f.records != n*b.records || f.bytes != n*len(b.bytes) || n > max(perRequest, 1) {
 				t.Errorf("%d per request: a frame with %d partitions reports %d records in %d bytes", perRequest, n, f.records, f.bytes)
 			}
 		}
@@ -91,7 +92,9 @@ func encodeProduceResponse(version int16, change func(*kmsg.ProduceResponse)) []
 	data.Topic, data.TopicID = "orders", [16]byte{1, 2, 3}
 	for partition := range int32(5) {
 		p := kmsg.NewProduceResponseTopicPartition()
-		p.Partition, p.BaseOffset, p.LogStartOffset = partition, 1234567+int64(partition), 17
+		p.Partition = partition
+		p.BaseOffset = 1234567 + int64(partition)
+		p.LogStartOffset = 17
 		data.Partitions = append(data.Partitions, p)
 	}
 	resp.Topics = append(resp.Topics, data)
@@ -146,7 +149,9 @@ func encodeFetchResponse(version int16, change func(*kmsg.FetchResponse)) []byte
 	data := kmsg.NewFetchResponseTopic()
 	data.Topic, data.TopicID = "orders", [16]byte{1, 2, 3}
 	p := kmsg.NewFetchResponseTopicPartition()
-	p.Partition, p.HighWatermark, p.LastStableOffset = 3, 100, 100
+	p.Partition = 3
+	p.HighWatermark = 100
+	p.LastStableOffset = 100
 	data.Partitions = append(data.Partitions, p)
 	resp.Topics = append(resp.Topics, data)
 	change(resp)
@@ -219,7 +224,10 @@ func TestFetchReturnsResponseErrors(t *testing.T) {
 			},
 		}
 		if version >= 7 {
-			changes["top-level error"] = func(r *kmsg.FetchResponse) { r.ErrorCode, r.Topics = kerr.OffsetOutOfRange.Code, nil }
+			changes["top-level error"] = func(r *kmsg.FetchResponse) {
+				r.ErrorCode = kerr.OffsetOutOfRange.Code
+				r.Topics = nil
+			}
 			changes["top-level error with topics"] = func(r *kmsg.FetchResponse) { r.ErrorCode = kerr.OffsetOutOfRange.Code }
 		}
 		for name, change := range changes {
@@ -237,7 +245,8 @@ func TestFetchRejectsResponsesWithInvalidLength(t *testing.T) {
 	payload := encodeFetchResponse(18, func(r *kmsg.FetchResponse) { r.Topics[0].Partitions[0].RecordBatches = batchesAt(0, 5) })
 	at := 4 + f.header + f.recordsAt
 	payload[at], payload[at+1] = 0xff, 0x7f
-	if _, err := f.discardResponse(&Conn{r: bufio.NewReader(bytes.NewReader(payload))}); err == nil || !strings.Contains(err.Error(), "wrong length") {
+	_, err := f.discardResponse(&Conn{r: bufio.NewReader(bytes.NewReader(payload))})
+	if err == nil || !strings.Contains(err.Error(), "wrong length") {
 		t.Errorf("got error %v, want an error about the length", err)
 	}
 	short := []byte{0, 0, 0, 6, 0, 0, 0, 1, 0, 0}

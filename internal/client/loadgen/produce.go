@@ -76,7 +76,8 @@ func (c *Cluster) produce(ctx context.Context, scenario string, t *topic, o Prod
 		if o.Transaction != nil {
 			o.transactionalID = new(fmt.Sprintf("%s-%d", t.name, i))
 			p.frames = produceFrames(t, partitions, version, batch, o)
-			if p.transactor, err = c.newTransactor(ctx, *o.transactionalID, *o.Transaction, p.frames, batch); err != nil {
+			p.transactor, err = c.newTransactor(ctx, *o.transactionalID, *o.Transaction, p.frames, batch)
+			if err != nil {
 				return nil, fmt.Errorf("initialize the transactional ID %s: %w", *o.transactionalID, err)
 			}
 			defer func() { _ = p.transactor.coordinator.Close() }()
@@ -200,13 +201,15 @@ func (p *producer) exchange(s pendingRequest) error {
 
 // pipeline sends requests while it reads responses, with at most p.inFlight requests outstanding.
 func (p *producer) pipeline() error {
-	slots, waiting := make(chan struct{}, p.inFlight), make(chan pendingRequest, p.inFlight)
+	slots := make(chan struct{}, p.inFlight)
+	waiting := make(chan pendingRequest, p.inFlight)
 	read := make(chan error, 1)
 	go func() {
 		var readErr error
 		for s := range waiting {
 			if readErr == nil {
-				if readErr = p.readAck(s); readErr != nil {
+				readErr = p.readAck(s)
+				if readErr != nil {
 					_ = p.conn.Close() // Closing the connection stops the writing goroutine.
 				}
 			}

@@ -270,7 +270,8 @@ func (r *run) watch(ctx context.Context) {
 		} else {
 			r.perSecond = append(r.perSecond, sum.bytes-before.bytes)
 			seconds := (now - last).Seconds()
-			p.Elapsed, p.Total = now-time.Duration(r.measureStart.Load()), r.window.Duration
+			p.Elapsed = now - time.Duration(r.measureStart.Load())
+			p.Total = r.window.Duration
 			p.Requests = float64(sum.requests-before.requests) / seconds
 			p.Records = float64(sum.records-before.records) / seconds
 			p.Bytes = float64(sum.bytes-before.bytes) / seconds
@@ -278,7 +279,8 @@ func (r *run) watch(ctx context.Context) {
 		before, last = sum, now
 		if r.window.Progress != nil {
 			h := r.meter.latency()
-			p.P50, p.P99 = time.Duration(h.ValueAtQuantile(50))*latencyUnit, time.Duration(h.ValueAtQuantile(99))*latencyUnit
+			p.P50 = time.Duration(h.ValueAtQuantile(50)) * latencyUnit
+			p.P99 = time.Duration(h.ValueAtQuantile(99)) * latencyUnit
 			r.window.Progress(p)
 		}
 	}

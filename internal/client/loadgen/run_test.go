@@ -64,7 +64,8 @@ func TestOpenLoopCountsDelayedRequests(t *testing.T) {
 			t.Errorf("%d of 200 requests were counted", got)
 		}
 		h := r.meter.latency()
-		if p50, p90 := units(h.ValueAtQuantile(50)), units(h.ValueAtQuantile(90)); p50 > 520*time.Millisecond || p90 < time.Second {
+		p50, p90 := units(h.ValueAtQuantile(50)), units(h.ValueAtQuantile(90))
+		if p50 > 520*time.Millisecond || p90 < time.Second {
 			t.Errorf("p50 %v, p90 %v: the latencies do not reflect the pause", p50, p90)
 		}
 	})
@@ -112,8 +113,14 @@ func TestWorkerErrorStopsAllWorkers(t *testing.T) {
 		broken := errors.New("broken")
 		r := newRun(Window{Warmup: time.Hour, Duration: time.Hour}, 0, closedLoop, noUsage)
 		err := r.execute(t.Context(), []func(context.Context) error{
-			func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
-			func(context.Context) error { time.Sleep(time.Second); return broken },
+			func(ctx context.Context) error {
+				<-ctx.Done()
+				return ctx.Err()
+			},
+			func(context.Context) error {
+				time.Sleep(time.Second)
+				return broken
+			},
 		})
 		if !errors.Is(err, broken) || r.now() > time.Minute {
 			t.Errorf("after %v: %v", r.now(), err)
@@ -142,7 +149,10 @@ func TestCanceledRunKeepsMeasurements(t *testing.T) {
 func TestRunFailsIfResponsesNeverArrive(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRun(Window{Duration: time.Second}, 0, closedLoop, noUsage)
-		err := r.execute(t.Context(), []func(context.Context) error{func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }})
+		err := r.execute(t.Context(), []func(context.Context) error{func(ctx context.Context) error {
+			<-ctx.Done()
+			return ctx.Err()
+		}})
 		if err == nil || errors.Is(err, context.Canceled) {
 			t.Errorf("got error %v, want an error about missing responses", err)
 		}
@@ -168,7 +178,8 @@ func TestProgressIsReportedEverySecond(t *testing.T) {
 		if len(reports) != 4 || !reports[0].WarmingUp || reports[1].WarmingUp {
 			t.Fatalf("got progress reports %+v", reports)
 		}
-		if p := reports[3]; p.Requests < 95 || p.Requests > 105 || p.P50 < 9*time.Millisecond || p.P50 > 11*time.Millisecond {
+		p := reports[3]
+		if p.Requests < 95 || p.Requests > 105 || p.P50 < 9*time.Millisecond || p.P50 > 11*time.Millisecond {
 			t.Errorf("got progress report %+v", p)
 		}
 		if n := len(r.perSecond); n != 3 {

@@ -38,7 +38,8 @@ func (b *saslBroker) serve() error {
 		}
 		req := kmsg.RequestForKey(int16(binary.BigEndian.Uint16(frame)))
 		req.SetVersion(int16(binary.BigEndian.Uint16(frame[2:])))
-		body, header := frame[8+2+len(clientID):], make([]byte, 4+responseHeaderSize(req))
+		body := frame[8+2+len(clientID):]
+		header := make([]byte, 4+responseHeaderSize(req))
 		if req.IsFlexible() {
 			body = body[1:]
 		}
@@ -63,19 +64,22 @@ func (b *saslBroker) respond(req kmsg.Request) kmsg.Response {
 	case *kmsg.SASLHandshakeRequest:
 		b.seen = append(b.seen, req.Mechanism)
 		if handshake := resp.(*kmsg.SASLHandshakeResponse); req.Mechanism != "PLAIN" {
-			handshake.ErrorCode, handshake.SupportedMechanisms = kerr.UnsupportedSaslMechanism.Code, []string{"PLAIN"}
+			handshake.ErrorCode = kerr.UnsupportedSaslMechanism.Code
+			handshake.SupportedMechanisms = []string{"PLAIN"}
 		}
 	case *kmsg.SASLAuthenticateRequest:
 		if string(req.SASLAuthBytes) != "\x00me\x00secret" {
 			authenticate := resp.(*kmsg.SASLAuthenticateResponse)
-			authenticate.ErrorCode, authenticate.ErrorMessage = kerr.SaslAuthenticationFailed.Code, kmsg.StringPtr("wrong password")
+			authenticate.ErrorCode = kerr.SaslAuthenticationFailed.Code
+			authenticate.ErrorMessage = kmsg.StringPtr("wrong password")
 		}
 	}
 	return resp
 }
 
 func TestLoadConnectionsAuthenticateWithSASL(t *testing.T) {
-	right, wrong := plain.Auth{User: "me", Pass: "secret"}.AsMechanism(), plain.Auth{User: "me", Pass: "else"}.AsMechanism()
+	right := plain.Auth{User: "me", Pass: "secret"}.AsMechanism()
+	wrong := plain.Auth{User: "me", Pass: "else"}.AsMechanism()
 	unknown := scram.Auth{User: "me", Pass: "secret"}.AsSha256Mechanism()
 	for _, test := range []struct {
 		name       string

@@ -46,7 +46,8 @@ func (c *Cluster) newTransactor(ctx context.Context, id string, length time.Dura
 		}
 	}
 	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID, req.TransactionTimeoutMillis = &id, int32((length + drainTimeout).Milliseconds())
+	req.TransactionalID = &id
+	req.TransactionTimeoutMillis = int32((length + drainTimeout).Milliseconds())
 	shard := c.client.RequestSharded(ctx, req)[0]
 	if shard.Err != nil {
 		return nil, shard.Err
@@ -57,7 +58,8 @@ func (c *Cluster) newTransactor(ctx context.Context, id string, length time.Dura
 	}
 	t.end = kmsg.EndTxnRequest{Version: endTxnV2, TransactionalID: id, ProducerID: resp.ProducerID, ProducerEpoch: resp.ProducerEpoch, Commit: true}
 	var err error
-	if t.coordinator, err = c.dial(ctx, net.JoinHostPort(shard.Meta.Host, strconv.Itoa(int(shard.Meta.Port))), readBuffer); err != nil {
+	t.coordinator, err = c.dial(ctx, net.JoinHostPort(shard.Meta.Host, strconv.Itoa(int(shard.Meta.Port))), readBuffer)
+	if err != nil {
 		return nil, err
 	}
 	if t.coordinator.Version(&t.end) < endTxnV2 {

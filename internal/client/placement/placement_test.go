@@ -140,7 +140,9 @@ func TestBalanceRandomClusters(t *testing.T) {
 			for _, id := range replicas {
 				inRack[id%int32(racks)]++
 			}
-			if most, fair := slices.Max(slices.Collect(maps.Values(inRack))), (len(replicas)+racks-1)/racks; len(replicas) != len(p.Replicas) || most > fair ||
+			most := slices.Max(slices.Collect(maps.Values(inRack)))
+			fair := (len(replicas) + racks - 1) / racks
+			if len(replicas) != len(p.Replicas) || most > fair ||
 				len(slices.Compact(slices.Sorted(slices.Values(replicas)))) != len(replicas) {
 				t.Fatalf("seed %d: %s-%d has %v, and had %v", seed, p.Topic, p.ID, replicas, p.Replicas)
 			}

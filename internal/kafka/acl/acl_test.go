@@ -65,13 +65,15 @@ func TestIndexMatchesLinearScan(t *testing.T) {
 				some := false
 				for _, name := range slices.Concat(names, []string{"", "z", "az", "abz", "abcz", "bz", "*z"}) {
 					a := Action{"User:a", host, op, Resource{Type: topic, Name: name}}
-					d, want := policy.Decide(x, a), decideByLinearScan(acls, policy.AllowIfNoACL, a)
+					d := policy.Decide(x, a)
+					want := decideByLinearScan(acls, policy.AllowIfNoACL, a)
 					if d.Allowed != want || d.Rule != nil && decideByLinearScan([]Binding{*d.Rule}, false, a) != want {
 						t.Fatalf("%+v: %v by %v", a, d.Allowed, d)
 					}
 					some = some || want
 				}
-				if a := (Action{"User:a", host, op, Resource{Type: topic, Any: true}}); policy.Decide(x, a).Allowed != some {
+				a := (Action{"User:a", host, op, Resource{Type: topic, Any: true}})
+				if policy.Decide(x, a).Allowed != some {
 					t.Fatalf("%+v: want %v", a, some)
 				}
 			}

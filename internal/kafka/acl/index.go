@@ -52,7 +52,9 @@ func (x *Index) Len() int { return x.size }
 
 func (p *patterns) add(r *rule) {
 	if p.all == nil {
-		p.literal, p.prefixed, p.all = map[string]principals{}, map[string]principals{}, principals{}
+		p.literal = map[string]principals{}
+		p.prefixed = map[string]principals{}
+		p.all = principals{}
 	}
 	byName := p.literal
 	if r.PatternType == Prefixed {

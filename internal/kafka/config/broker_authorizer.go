@@ -94,7 +94,8 @@ func authorizerSettings(v values) AuthorizerSettings {
 // them.
 func splitPrincipals(list string) (all []string) {
 	for p := range strings.SplitSeq(list, ";") {
-		if p = javaTrim(p); p != "" {
+		p = javaTrim(p)
+		if p != "" {
 			all = append(all, p)
 		}
 	}

@@ -114,7 +114,8 @@ func sslSettings(v values, raw map[string]string) SSLSettings {
 	s := SSLSettings{}
 	for i := range brokerDef.keys {
 		if k := &brokerDef.keys[i]; strings.HasPrefix(k.Name, "ssl.") && k.unsupported == nil {
-			if s[k.Name] = ""; v[k.Name] != nil {
+			s[k.Name] = ""
+			if v[k.Name] != nil {
 				s[k.Name] = format(v[k.Name])
 			}
 		}

@@ -161,7 +161,10 @@ func DescribeGroup(static *Static, dynDefault, dynBroker, group map[string]strin
 }
 
 func (d *describer) setOnBroker(k *Key) bool {
-	return slices.ContainsFunc(k.Synonyms, func(s string) bool { _, set := d.broker.raw[s]; return set })
+	return slices.ContainsFunc(k.Synonyms, func(s string) bool {
+		_, set := d.broker.raw[s]
+		return set
+	})
 }
 
 // DescribeClientMetrics lists the configuration of a client-metrics subscription with the given values.

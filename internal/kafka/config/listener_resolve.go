@@ -55,7 +55,10 @@ func addControllerProtocols(protocols map[string]SecurityProtocol, controllers, 
 		return ok && p != Plaintext
 	}
 	if slices.ContainsFunc(controllers, secured) ||
-		slices.ContainsFunc(listeners, func(l string) bool { name, _, _ := strings.Cut(l, ":"); return secured(name) }) {
+		slices.ContainsFunc(listeners, func(l string) bool {
+			name, _, _ := strings.Cut(l, ":")
+			return secured(name)
+		}) {
 		return
 	}
 	for _, name := range controllers {

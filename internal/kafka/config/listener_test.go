@@ -46,7 +46,8 @@ func TestParseListeners(t *testing.T) {
 		"PLAINTEXT://127.0.0.1:1,INNER://1.1.1.1:1,SSL://[::1]:1": "exactly one listener has an IPv4",
 		"PLAINTEXT://127.0.0.1:1,INNER://[::1]:1,SSL://:1":        "one needs to be IPv4 and the other IPv6",
 	} {
-		if _, err := ParseListeners(splitList(in), standardProtocols, true); err == nil || !strings.Contains(err.Error(), want) {
+		_, err := ParseListeners(splitList(in), standardProtocols, true)
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", in, err, want)
 		}
 	}
@@ -60,7 +61,8 @@ func TestListenersOnAllInterfaces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, c := s.Broker.AdvertisedListeners[0], s.Broker.AdvertisedControllerListeners[0]
+	l := s.Broker.AdvertisedListeners[0]
+	c := s.Broker.AdvertisedControllerListeners[0]
 	if l.Address() != "box:9092" || !l.Derived || c.Address() != "box:9093" {
 		t.Errorf("advertised %v, %v", l, c)
 	}

@@ -184,7 +184,8 @@ func (l *loader) adaptDefaults() {
 	}
 	l.addControllerListener(l.list("controller.listener.names"))
 	// A single node bootstraps from its own controller listener.
-	if own, ok := l.controllerListener(); ok && l.isExplicit("listeners") && !l.isExplicit("controller.quorum.bootstrap.servers") {
+	own, ok := l.controllerListener()
+	if ok && l.isExplicit("listeners") && !l.isExplicit("controller.quorum.bootstrap.servers") {
 		if own.isWildcard() {
 			own.Host = "localhost"
 		}

@@ -453,7 +453,8 @@ func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
 func TestPastedPrivateKeyIsNotLoggedOrDescribed(t *testing.T) {
 	const secret = "MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg"
 	s, warnings, err := Load(Sources{File: "f", Hostname: host, ReadFile: files(map[string]string{"f": combined + "ssl.keystore.key=-----BEGIN\n" + secret + "\n"})})
-	if output := fmt.Sprint(warnings, err, DescribeBroker(s, nil, nil)); strings.Contains(output, secret) || !strings.Contains(output, "(f:8) is not a setting") {
+	output := fmt.Sprint(warnings, err, DescribeBroker(s, nil, nil))
+	if strings.Contains(output, secret) || !strings.Contains(output, "(f:8) is not a setting") {
 		t.Errorf("%v, %v", warnings, err)
 	}
 }
@@ -463,7 +464,8 @@ func TestSecretFileEnvironmentVariables(t *testing.T) {
 		"KAFKA_SSL_KEYSTORE_FILENAME=node.jks", "KAFKA_SSL_KEYSTORE_CREDENTIALS=creds", "KAFKA_SSL_KEY_CREDENTIALS=hunter2",
 		"KAFKA_SSL_TRUSTSTORE_LOCATION=/own.jks", "KAFKA_SSL_TRUSTSTORE_FILENAME=trust.jks", "KAFKA_SSL_TRUSTSTORE_CREDENTIALS=creds",
 	}})
-	if output := fmt.Sprint(warnings); err != nil || !strings.Contains(output, "KAFKA_SSL_KEY_CREDENTIALS") || strings.Contains(output, "hunter2") {
+	output := fmt.Sprint(warnings)
+	if err != nil || !strings.Contains(output, "KAFKA_SSL_KEY_CREDENTIALS") || strings.Contains(output, "hunter2") {
 		t.Fatal(warnings, err)
 	}
 	for key, want := range map[string]string{
@@ -478,7 +480,8 @@ func TestSecretFileEnvironmentVariables(t *testing.T) {
 
 func TestCommaSeparatedSuperUsersCauseWarning(t *testing.T) {
 	for users, want := range map[string]int{"User:a,User:b": 1, "User:a, User:b;User:c": 1, "User:CN=a,OU=b;User:c": 0} {
-		if _, warnings, err := Load(Sources{Overrides: []string{"super.users=" + users}}); err != nil || len(warnings) != want {
+		_, warnings, err := Load(Sources{Overrides: []string{"super.users=" + users}})
+		if err != nil || len(warnings) != want {
 			t.Error(users, warnings, err)
 		}
 	}
@@ -486,7 +489,8 @@ func TestCommaSeparatedSuperUsersCauseWarning(t *testing.T) {
 
 func TestExternalRegistryDisablesRegistryListener(t *testing.T) {
 	s, _, err := Load(Sources{Overrides: []string{"moldau.registry.url=http://localhost:8081"}})
-	if h := s.Broker.HTTP; err != nil || h.ServiceListeners["moldau.registry.listener"] != "" || h.ServiceListeners["moldau.rest.listener"] == "" {
+	h := s.Broker.HTTP
+	if err != nil || h.ServiceListeners["moldau.registry.listener"] != "" || h.ServiceListeners["moldau.rest.listener"] == "" {
 		t.Error(h.ServiceListeners["moldau.registry.listener"], h.ServiceListeners["moldau.rest.listener"], err)
 	}
 }

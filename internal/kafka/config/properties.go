@@ -162,7 +162,8 @@ func unescape(b []byte) (string, error) {
 		c := b[i]
 		if c == '\\' && i+1 < len(b) {
 			i++
-			switch c = b[i]; c {
+			c = b[i]
+			switch c {
 			case 'u':
 				unit, ok := hex4(b[i+1:])
 				if !ok {

@@ -58,7 +58,8 @@ func TestConfigSynonymPrecedence(t *testing.T) {
 	if got := ResolveTopic(load(t, "log.flush.scheduler.interval.ms=9"), nil, nil, nil).FlushMs; got != 9 {
 		t.Errorf("flush.ms %d, want log.flush.scheduler.interval.ms", got)
 	}
-	if got := ResolveTopic(load(t, "log.flush.scheduler.interval.ms=9", "log.flush.interval.ms=8"), nil, nil, nil).FlushMs; got != 8 {
+	got := ResolveTopic(load(t, "log.flush.scheduler.interval.ms=9", "log.flush.interval.ms=8"), nil, nil, nil).FlushMs
+	if got != 8 {
 		t.Errorf("flush.ms %d, want log.flush.interval.ms", got)
 	}
 }
@@ -78,7 +79,8 @@ func TestResolveTopic(t *testing.T) {
 		}
 	}
 	// Invalid values are ignored.
-	if got := b.ResolveTopic(map[string]string{"retention.ms": "x", "segment.bytes": "1"}); got.RetentionMs != d.RetentionMs || got.SegmentBytes != d.SegmentBytes {
+	got := b.ResolveTopic(map[string]string{"retention.ms": "x", "segment.bytes": "1"})
+	if got.RetentionMs != d.RetentionMs || got.SegmentBytes != d.SegmentBytes {
 		t.Errorf("unusable values: %+v", got)
 	}
 	if got := b.ResolveTopic(map[string]string{"internal.segment.bytes": "100"}).SegmentBytes; got != 100 {

@@ -56,7 +56,8 @@ func checkSizesAndTimeouts(b *Broker, v values) []error {
 			b.ConnectionFailedAuthenticationDelay.Milliseconds(), b.ConnectionsMaxIdle.Milliseconds())
 	}
 	require(&errs, slices.Contains(b.RebalanceProtocols, "classic"), keyNames{"group.coordinator.rebalance.protocols"}, "Remove the line.", "Disabling the 'classic' protocol is not supported.")
-	cordoned, dirs := v.list("cordoned.log.dirs"), keyNames{"cordoned.log.dirs", "log.dirs", "log.dir"}
+	cordoned := v.list("cordoned.log.dirs")
+	dirs := keyNames{"cordoned.log.dirs", "log.dirs", "log.dir"}
 	if slices.Contains(cordoned, "*") {
 		require(&errs, len(cordoned) == 1, dirs[:1], "Use either * or a list of directories.", "When cordoned.log.dirs is set to *, it must not contain other values")
 	} else {
@@ -77,7 +78,9 @@ func checkGroupDefaults(v values) []error {
 	for _, group := range []string{"consumer", "share", "streams"} {
 		key := func(name string) string { return "group." + group + "." + name }
 		for _, name := range []string{"heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"} {
-			lowest, highest, value := key("min."+name), key("max."+name), key(name)
+			lowest := key("min." + name)
+			highest := key("max." + name)
+			value := key(name)
 			atMost(lowest, highest, notLess, highest, lowest)
 			atMost(lowest, value, notLess, value, lowest)
 			atMost(value, highest, notMore, value, highest)
@@ -86,7 +89,9 @@ func checkGroupDefaults(v values) []error {
 		require(&errs, v.int(heartbeat) < v.int(session), keyNames{heartbeat, session}, "Decrease the former or increase the latter.", "%s must be less than %s", heartbeat, session)
 	}
 	for _, name := range []string{"delivery.count.limit", "partition.max.record.locks", "record.lock.duration.ms"} {
-		lowest, highest, value := "group.share.min."+name, "group.share.max."+name, "group.share."+name
+		lowest := "group.share.min." + name
+		highest := "group.share.max." + name
+		value := "group.share." + name
 		atMost(value, highest, notLess, highest, value)
 		atMost(lowest, value, notLess, value, lowest)
 	}
@@ -173,7 +178,8 @@ func checkControllerOnly(b *Broker) []error {
 // checkBrokerListeners checks the advertised, inter-broker and early-start listeners.
 func checkBrokerListeners(b *Broker) []error {
 	var errs []error
-	advertised, listeners := listenerNames(b.AdvertisedListeners), listenerNames(b.Listeners)
+	advertised := listenerNames(b.AdvertisedListeners)
+	listeners := listenerNames(b.Listeners)
 	if b.IsBroker {
 		if len(advertised) == 0 {
 			require(&errs, false, keyNames{"listeners", "advertised.listeners", "controller.listener.names"}, "Add a listener for clients to listeners, for instance PLAINTEXT://localhost:9092.",

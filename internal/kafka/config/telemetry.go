@@ -25,7 +25,8 @@ func (b *Broker) setTelemetry(v values) error {
 	for pair := range strings.FieldsFuncSeq(headers, func(r rune) bool { return r == ',' }) {
 		name, escaped, ok := strings.Cut(pair, "=")
 		value, err := url.PathUnescape(escaped)
-		if name = strings.TrimSpace(name); !ok || name == "" || err != nil {
+		name = strings.TrimSpace(name)
+		if !ok || name == "" || err != nil {
 			return withKey(messageError("%s: expected comma-separated name=value pairs; in a value, write a comma as %%2C and a percent sign as %%25", key), key)
 		}
 		b.TelemetryHeaders[name] = strings.TrimSpace(value)

@@ -114,7 +114,8 @@ func (d *Def) markUnsupported(names func(*unsupportedFeature) []string) *Def {
 		for _, name := range names(&unsupportedFeatures[i]) {
 			prefix, all := strings.CutSuffix(name, "*")
 			for j := range d.keys {
-				if k := &d.keys[j]; k.unsupported == nil && (k.Name == name || all && strings.HasPrefix(k.Name, prefix)) {
+				k := &d.keys[j]
+				if k.unsupported == nil && (k.Name == name || all && strings.HasPrefix(k.Name, prefix)) {
 					k.unsupported = &unsupportedFeatures[i]
 				}
 			}

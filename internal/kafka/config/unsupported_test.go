@@ -55,7 +55,8 @@ func TestIneffectiveNoteIsExtractedFromKeyDocumentation(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, ineffective := IneffectiveNote(c.name, c.value, k.doc(value)); ineffective != (c.want != "") || ineffective && !strings.HasPrefix(got, c.want) {
+		got, ineffective := IneffectiveNote(c.name, c.value, k.doc(value))
+		if ineffective != (c.want != "") || ineffective && !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s=%s: %q %t, want %q", c.name, c.value, got, ineffective, c.want)
 		}
 	}

@@ -89,12 +89,14 @@ func checkTiered(broker, v values) error {
 		return messageError("Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list.")
 	}
 	for _, unit := range []string{"bytes", "ms"} {
-		if err := checkLocalRetention("local.retention."+unit, v.int64("local.retention."+unit), "retention."+unit, v.int64("retention."+unit)); err != nil {
+		err := checkLocalRetention("local.retention."+unit, v.int64("local.retention."+unit), "retention."+unit, v.int64("retention."+unit))
+		if err != nil {
 			return err
 		}
 	}
 	for _, unit := range []string{"bytes", "ms"} {
-		if err := checkCopyLag("remote.copy.lag."+unit, v.int64("remote.copy.lag."+unit), "local.retention."+unit, v.int64("local.retention."+unit), v.int64("retention."+unit)); err != nil {
+		err := checkCopyLag("remote.copy.lag."+unit, v.int64("remote.copy.lag."+unit), "local.retention."+unit, v.int64("local.retention."+unit), v.int64("retention."+unit))
+		if err != nil {
 			return err
 		}
 	}
@@ -191,7 +193,8 @@ func (b *Broker) checkAssignor(parsed map[string]any) error {
 // checkHeartbeats checks that each heartbeat interval is shorter than its session timeout.
 func (b *Broker) checkHeartbeats(parsed map[string]any) error {
 	for _, group := range []string{"consumer", "share", "streams"} {
-		sessionKey, heartbeatKey := group+".session.timeout.ms", group+".heartbeat.interval.ms"
+		sessionKey := group + ".session.timeout.ms"
+		heartbeatKey := group + ".heartbeat.interval.ms"
 		session, setSession := parsed[sessionKey].(int32)
 		heartbeat, setHeartbeat := parsed[heartbeatKey].(int32)
 		if !setSession {
@@ -265,7 +268,9 @@ func ValidateBroker(static *Static, dynDefault, dynBroker map[string]string, per
 	if err := ValidateBrokerDynamic(perBroker, next); err != nil {
 		return err
 	}
-	v, raw, before := static.values.clone(), maps.Clone(static.explicit), dynDefault
+	v := static.values.clone()
+	raw := maps.Clone(static.explicit)
+	before := dynDefault
 	if perBroker {
 		before = dynBroker
 		overlay(v, raw, applicableEntries(dynDefault, false))
@@ -387,10 +392,12 @@ func checkRetentionDefaults(_, to *Broker) error {
 	retention := map[string]int64{"ms": v.retentionMs(), "bytes": v.int64("log.retention.bytes")}
 	for _, unit := range []string{"ms", "bytes"} {
 		local := v.int64("log.local.retention." + unit)
-		if err := checkLocalRetention("log.local.retention."+unit, local, "log.retention."+unit, retention[unit]); err != nil {
+		err := checkLocalRetention("log.local.retention."+unit, local, "log.retention."+unit, retention[unit])
+		if err != nil {
 			return err
 		}
-		if err := checkCopyLag("log.remote.copy.lag."+unit, v.int64("log.remote.copy.lag."+unit), "log.local.retention."+unit, local, retention[unit]); err != nil {
+		err = checkCopyLag("log.remote.copy.lag."+unit, v.int64("log.remote.copy.lag."+unit), "log.local.retention."+unit, local, retention[unit])
+		if err != nil {
 			return err
 		}
 	}
@@ -399,7 +406,9 @@ func checkRetentionDefaults(_, to *Broker) error {
 
 // checkListenerChange checks that no advertised listener is removed and that no listener changes its security protocol.
 func checkListenerChange(from, to *Broker) error {
-	old, next, advertised := listenerNames(from.Listeners), listenerNames(to.Listeners), listenerNames(from.AdvertisedListeners)
+	old := listenerNames(from.Listeners)
+	next := listenerNames(to.Listeners)
+	advertised := listenerNames(from.AdvertisedListeners)
 	for _, name := range advertised {
 		if !slices.Contains(next, name) {
 			return messageError("Advertised listeners '%s' must be a subset of listeners '%s'", javaString(advertised), javaString(next))

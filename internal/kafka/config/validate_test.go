@@ -56,7 +56,9 @@ func TestAlterConfigsValidationMatchesKafka(t *testing.T) {
 		if err := json.Unmarshal([]byte(line), &fields); err != nil {
 			t.Fatalf("%s: %v", line, err)
 		}
-		resource, changes, want := fields[0]+" "+fields[1], fields[2:len(fields)-1], fields[len(fields)-1]
+		resource := fields[0] + " " + fields[1]
+		changes := fields[2 : len(fields)-1]
+		want := fields[len(fields)-1]
 		next := maps.Clone(state[resource])
 		for i := 0; i < len(changes); i += 2 {
 			next[changes[i]] = changes[i+1]
@@ -89,7 +91,8 @@ func TestStartupOnlyKeysRejectDynamicUpdates(t *testing.T) {
 	for name, value := range map[string]string{SuperUsersKey: "User:b", AllowIfNoACLKey: "false", "moldau.audit.file": "audit"} {
 		set := map[string]string{name: value}
 		for _, perBroker := range []bool{true, false} {
-			if got := formatResult(ValidateBroker(static, nil, nil, perBroker, set)); !strings.Contains(got, name+" is only read at startup") {
+			got := formatResult(ValidateBroker(static, nil, nil, perBroker, set))
+			if !strings.Contains(got, name+" is only read at startup") {
 				t.Errorf("%s: %s", name, got)
 			}
 			if err := ValidateBroker(static, set, set, perBroker, set); err != nil {

@@ -33,8 +33,13 @@ func ErrorResponse(req kmsg.Request, err error) kmsg.Response {
 	case *kmsg.InitProducerIDResponse:
 		resp.ProducerEpoch = int16(kafka.NoProducerEpoch)
 	case *kmsg.CreateDelegationTokenResponse:
-		resp.PrincipalType, resp.PrincipalName, resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName = "User", "ANONYMOUS", "User", "ANONYMOUS"
-		resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = -1, -1, -1
+		resp.PrincipalType = "User"
+		resp.PrincipalName = "ANONYMOUS"
+		resp.TokenRequesterPrincipalType = "User"
+		resp.TokenRequesterPrincipalName = "ANONYMOUS"
+		resp.IssueTimestamp = -1
+		resp.ExpiryTimestamp = -1
+		resp.MaxTimestamp = -1
 	}
 	return resp
 }

@@ -167,7 +167,8 @@ func TestEveryRequestHasAnErrorResponse(t *testing.T) {
 			t.Fatalf("%s v%d: %v", KeyName(h.Key), h.Version, err)
 		}
 		noErrorField := h.Key == int16(kmsg.DescribeLogDirs) && h.Version < 3
-		if text := fmt.Sprint(normalize(t, read)); resp.GetVersion() != h.Version || !noErrorField && !strings.Contains(text, "ErrorCode:44") {
+		text := fmt.Sprint(normalize(t, read))
+		if resp.GetVersion() != h.Version || !noErrorField && !strings.Contains(text, "ErrorCode:44") {
 			t.Errorf("%s v%d: %s", KeyName(h.Key), h.Version, text)
 		}
 		// An empty request must get an error response too.
@@ -176,7 +177,8 @@ func TestEveryRequestHasAnErrorResponse(t *testing.T) {
 		}
 	})
 	produce := kmsg.NewPtrProduceRequest()
-	if produce.Acks = 0; ErrorResponse(produce, kerr.PolicyViolation) != nil {
+	produce.Acks = 0
+	if ErrorResponse(produce, kerr.PolicyViolation) != nil {
 		t.Error("a Produce request with acks=0 got an error response")
 	}
 }

@@ -117,7 +117,8 @@ var firstFlexible = func() (first [MaxKey + 1]int16) {
 			continue
 		}
 		for version := int16(0); version <= req.MaxVersion(); version++ {
-			if req.SetVersion(version); req.IsFlexible() {
+			req.SetVersion(version)
+			if req.IsFlexible() {
 				first[key] = version
 				break
 			}

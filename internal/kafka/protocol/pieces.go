@@ -54,7 +54,8 @@ func splitResponse(resp kmsg.Response, minLength int) (*Pieces, error) {
 	var piece []byte
 	for p.next < p.all.Len() {
 		piece = p.appendElements(piece[:0])
-		if p.size += len(piece); p.size > math.MaxInt32-MaxResponseHeaderSize {
+		p.size += len(piece)
+		if p.size > math.MaxInt32-MaxResponseHeaderSize {
 			return nil, fmt.Errorf("the %s response is larger than %d bytes", KeyName(resp.Key()), math.MaxInt32)
 		}
 	}
@@ -122,7 +123,8 @@ func (p *Pieces) Append(dst []byte) (appended []byte, more bool) {
 	if p.next == 0 {
 		dst = p.appendLength(append(dst, p.prefix...), p.all.Len())
 	}
-	if dst = p.appendElements(dst); p.next < p.all.Len() {
+	dst = p.appendElements(dst)
+	if p.next < p.all.Len() {
 		return dst, true
 	}
 	p.list.Set(p.all)

@@ -127,7 +127,11 @@ func (r *RaftMessagesRequest) AppendTo(dst []byte) []byte {
 // ReadFrom implements kmsg.Request. src must already be validated. The decoded byte slices alias src.
 func (r *RaftMessagesRequest) ReadFrom(src []byte) error {
 	b := kbin.Reader{Src: src}
-	r.ClusterID, r.From, r.To, r.Host, r.Port = b.String(), b.Int32(), b.Int32(), b.String(), b.Uint16()
+	r.ClusterID = b.String()
+	r.From = b.Int32()
+	r.To = b.Int32()
+	r.Host = b.String()
+	r.Port = b.Uint16()
 	for n := b.ArrayLen(); n > 0 && b.Ok(); n-- {
 		m := RaftMessage{
 			Type: b.Int8(), From: uint64(b.Int64()), To: uint64(b.Int64()), Term: b.Int32(), LogTerm: b.Int32(),

@@ -22,7 +22,8 @@ func fill(v reflect.Value, r *rand.Rand, n int) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if f := v.Field(i); f.CanSet() && v.Type().Field(i).Name != "Version" && v.Type().Field(i).Name != "UnknownTags" {
+			f := v.Field(i)
+			if f.CanSet() && v.Type().Field(i).Name != "Version" && v.Type().Field(i).Name != "UnknownTags" {
 				fill(f, r, n)
 			}
 		}

@@ -90,7 +90,8 @@ func TestElementsCountsRetainedCapacity(t *testing.T) {
 				sent.Topics = []kmsg.FetchRequestTopic{{Partitions: make([]kmsg.FetchRequestTopicPartition, n/2)}}
 				sent.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{Partitions: make([]int32, n-n/2)}}
 			}
-			if err := DecodeInto(reused, Header{Key: sent.Key(), Version: sent.GetVersion()}, sent.AppendTo(nil)); err != nil {
+			err := DecodeInto(reused, Header{Key: sent.Key(), Version: sent.GetVersion()}, sent.AppendTo(nil))
+			if err != nil {
 				t.Fatal(err)
 			}
 			if got := Elements(reused); got < 1000 || got > 4000 {

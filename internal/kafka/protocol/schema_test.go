@@ -177,7 +177,8 @@ func (g *schemaWriter) kind(stmts []ast.Stmt) (kind string, nullableSince int, e
 		}
 	}
 	method := firstRead(stmts)
-	if kind = kinds[method]; kind == "" {
+	kind = kinds[method]
+	if kind == "" {
 		g.t.Fatalf("%s: unknown reader method %q", g.name, method)
 	}
 	return kind, 0, nil

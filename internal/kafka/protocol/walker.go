@@ -144,7 +144,8 @@ func (w *walker) array(f *field) bool {
 
 // count adds n array elements or tagged fields to the total, and fails if the total exceeds maxElements.
 func (w *walker) count(n int) bool {
-	if w.elements += n; w.elements > maxElements {
+	w.elements += n
+	if w.elements > maxElements {
 		return w.fail("more than %d elements", maxElements)
 	}
 	return true

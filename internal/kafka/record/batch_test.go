@@ -100,12 +100,21 @@ func TestSettersKeepChecksumValid(t *testing.T) {
 func TestCheckRejectsInvalidHeaders(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(b Batch){
-		"checksum":             func(b Batch) { b[len(b)-1]++ },
-		"length":               func(b Batch) { b[offLength+3]++ },
-		"magic":                func(b Batch) { b[offMagic] = 1 },
-		"codec":                func(b Batch) { b[offAttributes+1] |= 7; b.updateCRC() },
-		"last offset delta":    func(b Batch) { b[offLastOffsetDelta] = 0x80; b.updateCRC() },
-		"count":                func(b Batch) { b[offCount] = 0x80; b.updateCRC() },
+		"checksum": func(b Batch) { b[len(b)-1]++ },
+		"length":   func(b Batch) { b[offLength+3]++ },
+		"magic":    func(b Batch) { b[offMagic] = 1 },
+		"codec": func(b Batch) {
+			b[offAttributes+1] |= 7
+			b.updateCRC()
+		},
+		"last offset delta": func(b Batch) {
+			b[offLastOffsetDelta] = 0x80
+			b.updateCRC()
+		},
+		"count": func(b Batch) {
+			b[offCount] = 0x80
+			b.updateCRC()
+		},
 		"negative base offset": func(b Batch) { b.SetBaseOffset(-1) },
 		"last offset overflow": func(b Batch) { b.SetBaseOffset(math.MaxInt64 - 3) },
 	} {
@@ -326,7 +335,8 @@ func TestRecordsIteratorStopsOnBreak(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if n++; n == 2 {
+			n++
+			if n == 2 {
 				break
 			}
 		}

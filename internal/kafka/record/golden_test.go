@@ -145,7 +145,9 @@ func TestBuilderMatchesKafkaEncoding(t *testing.T) {
 	}
 
 	o := NewOptions(9)
-	o.LeaderEpoch, o.TimestampType, o.LogAppendTimeMs = 4, LogAppendTime, 1700000001234
+	o.LeaderEpoch = 4
+	o.TimestampType = LogAppendTime
+	o.LogAppendTimeMs = 1700000001234
 	appended := NewBuilder(o)
 	for _, r := range goldenRecords() {
 		appended.Append(r.Timestamp, r.Record.Key, r.Record.Value, r.Record.Headers...)

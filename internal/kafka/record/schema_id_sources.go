@@ -14,7 +14,9 @@ func (b Batch) VisitSchemaIDSources(keyHeader, valueHeader string, visit func(in
 		if err != nil || f.scan(payload, f.end) != "" {
 			return false
 		}
-		key, value, at := nullable(payload, f.keyAt, f.keyLen), nullable(payload, f.valueAt, f.valueLen), f.headersAt
+		key := nullable(payload, f.keyAt, f.keyLen)
+		value := nullable(payload, f.valueAt, f.valueLen)
+		at := f.headersAt
 		for range f.headers {
 			_, begin, end := readLength(payload, at)
 			length, valueAt, next := readLength(payload, end)

@@ -132,7 +132,9 @@ func TestValidateLogAppendTime(t *testing.T) {
 	for codec := compress.None; codec <= compress.Zstd; codec++ {
 		b := producerBatch(codec, 4)
 		v := validation()
-		v.TimestampType, v.BeforeMaxMs, v.AfterMaxMs = LogAppendTime, 0, 0
+		v.TimestampType = LogAppendTime
+		v.BeforeMaxMs = 0
+		v.AfterMaxMs = 0
 		result, err := v.Validate(b)
 		if err != nil {
 			t.Fatal(err)
@@ -288,7 +290,8 @@ func TestValidateRejectsUndecodablePayload(t *testing.T) {
 	t.Parallel()
 	for codec := compress.Gzip; codec <= compress.Zstd; codec++ {
 		b := modifyBatch(producerBatch(compress.None, 3), func(b Batch) { b[offAttributes+1] |= byte(codec) })
-		if _, err := validation().Validate(b); !errors.Is(err, kerr.InvalidRecord) || !strings.Contains(err.Error(), "decompress") {
+		_, err := validation().Validate(b)
+		if !errors.Is(err, kerr.InvalidRecord) || !strings.Contains(err.Error(), "decompress") {
 			t.Errorf("%v: %v", codec, err)
 		}
 	}
@@ -408,7 +411,9 @@ func TestValidateReportsPerRecordErrors(t *testing.T) {
 	}
 	for codec := compress.None; codec <= compress.Zstd; codec++ {
 		v := validation()
-		v.Compacted, v.BeforeMaxMs, v.AfterMaxMs = true, 5000, 1000
+		v.Compacted = true
+		v.BeforeMaxMs = 5000
+		v.AfterMaxMs = 1000
 		result, err := v.Validate(batch(codec))
 		if !errors.Is(err, kerr.InvalidTimestamp) || !strings.Contains(err.Error(), "One or more records have been rejected due to invalid timestamp") {
 			t.Errorf("%v: %v", codec, err)
@@ -575,7 +580,8 @@ func TestValidatePreservesRandomRecords(t *testing.T) {
 		if diff := cmp.Diff(records, readAll(t, result.Batch), ignoreDeltas); diff != "" {
 			rt.Fatal(diff)
 		}
-		if got := records[result.OffsetOfMaxTimestamp].Timestamp; got != result.MaxTimestamp || got != result.Batch.MaxTimestamp() {
+		got := records[result.OffsetOfMaxTimestamp].Timestamp
+		if got != result.MaxTimestamp || got != result.Batch.MaxTimestamp() {
 			rt.Fatal(got, result.MaxTimestamp)
 		}
 	})

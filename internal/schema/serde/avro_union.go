@@ -48,7 +48,8 @@ type documentPreparer struct {
 }
 
 func (p *documentPreparer) spend(steps int) bool {
-	if p.spent += steps; p.spent > maxJSON {
+	p.spent += steps
+	if p.spent > maxJSON {
 		p.err = cmp.Or(p.err, errTooLarge)
 	}
 	return p.err == nil

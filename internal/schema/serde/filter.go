@@ -66,7 +66,8 @@ func NewFilter(text string) (*Filter, error) {
 		return nil, err
 	}
 	m := meter{uses: map[string]bool{}, metered: map[ast.Node]bool{}}
-	if ast.Walk(&tree.Node, &m); m.err != nil {
+	ast.Walk(&tree.Node, &m)
+	if m.err != nil {
 		return nil, m.err
 	}
 	f, config := &Filter{uses: m.uses}, conf.CreateNew()
@@ -88,7 +89,8 @@ func checkExpandedSize(text string) error {
 		return err
 	}
 	var size sizer
-	if ast.Walk(&tree.Node, &size); size > maxExpandedSize {
+	ast.Walk(&tree.Node, &size)
+	if size > maxExpandedSize {
 		return errors.New("the filter is too complex: nest fewer ?: operators and chained comparisons")
 	}
 	return nil
@@ -105,7 +107,8 @@ func (s *sizer) Visit(node *ast.Node) {
 	if literal, ok := (*node).(*ast.StringNode); ok {
 		*s += sizer(len(literal.Value))
 	}
-	if *s++; *s > maxExpandedSize {
+	*s++
+	if *s > maxExpandedSize {
 		*node = &ast.NilNode{}
 	}
 }
@@ -123,7 +126,8 @@ func (f *Filter) Matches(ctx context.Context, r Record) (bool, error) {
 	if f.uses["headers"] {
 		headers := map[string]any{}
 		for _, h := range r.Headers {
-			if headers[h.Key] = nil; h.Value != nil {
+			headers[h.Key] = nil
+			if h.Value != nil {
 				headers[h.Key] = string(h.Value)
 			}
 		}
@@ -170,14 +174,16 @@ func (f *Filter) spend(arguments ...any) (any, error) {
 		return nil, context.Canceled
 	default:
 	}
-	if f.charge(arguments[0], as[int](arguments[1])); f.remaining < 0 {
+	f.charge(arguments[0], as[int](arguments[1]))
+	if f.remaining < 0 {
 		return nil, ErrBudget
 	}
 	return arguments[0], nil
 }
 
 func (f *Filter) charge(value any, cost int) {
-	if f.remaining -= stepCost; f.remaining < 0 {
+	f.remaining -= stepCost
+	if f.remaining < 0 {
 		return
 	}
 	switch value := value.(type) {
@@ -218,7 +224,8 @@ func (m *meter) Visit(node *ast.Node) {
 	}
 	switch n := (*node).(type) {
 	case *ast.IdentifierNode:
-		if m.uses[n.Value] = true; !slices.Contains(strings.Fields(variables), n.Value) {
+		m.uses[n.Value] = true
+		if !slices.Contains(strings.Fields(variables), n.Value) {
 			m.err = fmt.Errorf("unknown variable %s in the filter: use one of %s, or put text in quotes", n.Value, variables)
 		}
 	case *ast.BinaryNode:
@@ -230,7 +237,8 @@ func (m *meter) Visit(node *ast.Node) {
 			cost = m.patternCost(n.Right)
 		}
 		spend(&n.Left, cost)
-		if _, literal := n.Right.(*ast.StringNode); !literal { // A pattern must remain a literal, so that the library compiles it only once.
+		_, literal := n.Right.(*ast.StringNode)
+		if !literal { // A pattern must remain a literal, so that the library compiles it only once.
 			spend(&n.Right, 1)
 		}
 	case *ast.BuiltinNode:
@@ -288,12 +296,14 @@ func CheckPattern(text string) error {
 // in units of saferegexp.Size. It returns an error if there are more than 2,000 instructions or the cost exceeds maxSize.
 func measurePattern(text string, maxSize int) (steps, size int, err error) {
 	const maxInstructions = 2000
-	if size = saferegexp.FoldingSize(text); len(text) <= maxFilterSize && size <= maxSize {
+	size = saferegexp.FoldingSize(text)
+	if len(text) <= maxFilterSize && size <= maxSize {
 		parsed, err := syntax.Parse(text, syntax.Perl)
 		if err != nil {
 			return 0, 0, err
 		}
-		if steps, size = instructions(parsed), size+saferegexp.Size(parsed); steps <= maxInstructions && size <= maxSize {
+		steps, size = instructions(parsed), size+saferegexp.Size(parsed)
+		if steps <= maxInstructions && size <= maxSize {
 			return steps, size, nil
 		}
 	}

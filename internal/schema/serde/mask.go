@@ -39,7 +39,8 @@ type aliases map[alias]bool
 type alias struct{ shown, other string }
 
 func (a aliases) add(shown, other string) {
-	if shown, other = normalizeName(shown), normalizeName(other); shown != other {
+	shown, other = normalizeName(shown), normalizeName(other)
+	if shown != other {
 		a[alias{shown, other}] = true
 	}
 }
@@ -77,7 +78,8 @@ func (d *Data) mask(paths [][]string, aliases aliases) {
 	}
 	m := masker{in: json.NewDecoder(bytes.NewReader(d.Bytes)), aliases: aliases}
 	m.in.UseNumber()
-	if m.value(selection{paths: paths, byName: true}, 0); m.masked {
+	m.value(selection{paths: paths, byName: true}, 0)
+	if m.masked {
 		d.Bytes, d.Masked = m.out, true
 	}
 }

@@ -151,7 +151,8 @@ func (s *Schema) Encode(id int32, document []byte) ([]byte, error) {
 			return nil, err
 		}
 		message := dynamicpb.NewMessage(descriptor)
-		if err := (protojson.UnmarshalOptions{Resolver: s.types, RecursionLimit: maxDepth}).Unmarshal(document, message); err != nil {
+		err = (protojson.UnmarshalOptions{Resolver: s.types, RecursionLimit: maxDepth}).Unmarshal(document, message)
+		if err != nil {
 			return nil, err
 		}
 		return proto.MarshalOptions{Deterministic: true}.MarshalAppend(schema.AppendIndexes(out, []int{0}), message)
@@ -247,7 +248,8 @@ func (s *Schema) isWithinLimits(message protoreflect.MessageDescriptor, b []byte
 		}
 		_, _, tagSize := protowire.ConsumeTag(b)
 		value := b[tagSize:size]
-		if b = b[size:]; wire == protowire.BytesType {
+		b = b[size:]
+		if wire == protowire.BytesType {
 			value, _ = protowire.ConsumeBytes(value)
 		}
 		field := fields.ByNumber(number)

@@ -130,7 +130,8 @@ func FuzzView(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, view := range views {
-			if r := view.Decode(&kgo.Record{Key: b, Value: b}); b != nil && (r.Key.IsJSON() && !json.Valid(r.Key.Bytes) || r.Value.IsJSON() && !json.Valid(r.Value.Bytes)) {
+			r := view.Decode(&kgo.Record{Key: b, Value: b})
+			if b != nil && (r.Key.IsJSON() && !json.Valid(r.Key.Bytes) || r.Value.IsJSON() && !json.Valid(r.Value.Bytes)) {
 				t.Errorf("%s\n%s", r.Key.Bytes, r.Value.Bytes)
 			}
 		}
@@ -139,7 +140,8 @@ func FuzzView(f *testing.F) {
 
 func TestExpansionOfSmallInputIsLimited(t *testing.T) {
 	t.Parallel()
-	long, doubling := strings.Repeat("n", 1000), `{"type":"record","name":"R0","fields":[]}`
+	long := strings.Repeat("n", 1000)
+	doubling := `{"type":"record","name":"R0","fields":[]}`
 	for i := 1; i < 25; i++ {
 		doubling = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a%s","type":%s},{"name":"b","type":"R%d"}]}`, i, long, doubling, i-1)
 	}
@@ -235,7 +237,8 @@ func TestFilterResultsAndLimits(t *testing.T) {
 			f, err := NewFilter(text)
 			if err == nil {
 				matches, err := f.Matches(t.Context(), shown)
-				if got = fmt.Sprint(matches); errors.Is(err, ErrBudget) {
+				got = fmt.Sprint(matches)
+				if errors.Is(err, ErrBudget) {
 					got = "budget"
 				}
 			}

@@ -84,7 +84,8 @@ func (v *View) decodePart(r *kgo.Record, name string, b []byte, idHeader string)
 		}
 	} else if IsText(b) {
 		d.Type = String
-		if text := bytes.TrimSpace(b); len(b) <= maxDecoded && len(text) > 0 && (text[0] == '{' || text[0] == '[') && json.Valid(b) {
+		text := bytes.TrimSpace(b)
+		if len(b) <= maxDecoded && len(text) > 0 && (text[0] == '{' || text[0] == '[') && json.Valid(b) {
 			d.Type = JSON
 		}
 	}
@@ -126,7 +127,9 @@ func (v *View) decodePayload(d *Data, id schema.ID, subject string, payload []by
 	if err != nil {
 		return nil, err
 	}
-	d.Type, d.Bytes, d.Schema = s.Type(), document, id
+	d.Type = s.Type()
+	d.Bytes = document
+	d.Schema = id
 	return s, nil
 }
 

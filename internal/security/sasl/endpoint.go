@@ -37,7 +37,8 @@ func openEndpoint(address string, o *Options, entry map[string]string) (*endpoin
 		_, err := e.get()
 		return e, err
 	}
-	connect, read := cmp.Or(o.OAuth.ConnectTimeout, endpointTimeout), cmp.Or(o.OAuth.ReadTimeout, endpointTimeout)
+	connect := cmp.Or(o.OAuth.ConnectTimeout, endpointTimeout)
+	read := cmp.Or(o.OAuth.ReadTimeout, endpointTimeout)
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: connect}).DialContext, DisableKeepAlives: true}
 	if len(optionsWithPrefix(entry, "ssl.")) > 0 {
 		stores, err := ssl.Load(func(key string) string { return entry[key] })

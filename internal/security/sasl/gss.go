@@ -92,7 +92,8 @@ func (c *gssContext) verify(from gssSide, message []byte) error {
 	if err := token.Unmarshal(message, from == acceptor); err != nil {
 		return err
 	}
-	if ok, _ := token.Verify(c.key, from.usage()); !ok { // Discard gokrb5's error because it contains the correct signature.
+	ok, _ := token.Verify(c.key, from.usage())
+	if !ok { // Discard gokrb5's error because it contains the correct signature.
 		return errors.New("the message is not signed with the ticket's session key")
 	}
 	if len(token.Payload) < 4 || token.Payload[0]&noLayer == 0 {

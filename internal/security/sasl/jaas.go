@@ -78,7 +78,8 @@ const jaasSpace = " \t\r\n\f"
 // more skips white space and comments, and reports whether any input remains.
 func (p *jaasParser) more() bool {
 	for p.err == nil {
-		switch p.rest = strings.TrimLeft(p.rest, jaasSpace); {
+		p.rest = strings.TrimLeft(p.rest, jaasSpace)
+		switch {
 		case strings.HasPrefix(p.rest, "//"):
 			_, p.rest, _ = strings.Cut(p.rest, "\n")
 		case strings.HasPrefix(p.rest, "/*"):

@@ -166,7 +166,8 @@ func (k *webKey) verify(a algorithm, text, signature []byte) error {
 		fits = a.family == "EdDSA"
 		valid = fits && ed25519.Verify(key, text, signature)
 	case []byte:
-		if fits = a.family == "HS" && len(key) >= a.hash.Size(); fits {
+		fits = a.family == "HS" && len(key) >= a.hash.Size()
+		if fits {
 			mac := hmac.New(a.hash.New, key)
 			mac.Write(text)
 			valid = hmac.Equal(mac.Sum(nil), signature)

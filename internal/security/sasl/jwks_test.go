@@ -100,7 +100,8 @@ func keyCases() map[string]keyCase {
 	for short := false; !short; { // One EC key in 256 has an x coordinate with a leading zero byte.
 		key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 		point := must(key.PublicKey.Bytes())
-		if short = point[1] == 0; short {
+		short = point[1] == 0
+		if short {
 			token := signWith(jose.ES256, key)
 			cases["short coordinate"] = keyCase{keySet(key.Public(), claims{"x": rawURL(point[2:33])}), token, ok}
 			long := append([]byte{0}, point[1:33]...)

@@ -46,7 +46,8 @@ func openKerberosServer(o *Options, entry map[string]string) (Server, error) {
 	s := &kerberosServer{keytab: entry["keyTab"], defaultRealm: realm, skew: 5 * time.Minute, seen: cmp.Or(o.ReplayCache, new(ReplayCache))}
 	conf, err := readKrb5Conf(o.Kerberos.ConfFile)
 	if err == nil {
-		s.defaultRealm, s.skew = cmp.Or(conf.LibDefaults.DefaultRealm, realm), conf.LibDefaults.Clockskew
+		s.defaultRealm = cmp.Or(conf.LibDefaults.DefaultRealm, realm)
+		s.skew = conf.LibDefaults.Clockskew
 	} else if realm == "" || !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
@@ -71,7 +72,8 @@ func (s *kerberosServer) Begin(client netip.Addr) Exchange {
 	return func(_ context.Context, message []byte) Step {
 		if accepted == nil {
 			var rejection *Rejection
-			if accepted, rejection = s.accept(message, client); rejection != nil {
+			accepted, rejection = s.accept(message, client)
+			if rejection != nil {
 				return Step{Rejection: rejection}
 			}
 		}

@@ -37,7 +37,8 @@ func (r *realm) server() Server {
 
 func (r *realm) ticket(client, service string, validity time.Duration) *ticket {
 	name, realm := types.ParseSPNString(client)
-	begin, end := time.Now().UTC().Add(-2*time.Hour), time.Now().UTC().Add(validity)
+	begin := time.Now().UTC().Add(-2 * time.Hour)
+	end := time.Now().UTC().Add(validity)
 	sealed, key, err := messages.NewTicket(name, realm, types.NewPrincipalName(1, service), "EXAMPLE", types.NewKrbFlags(), r.keys, r.etype, 1, begin, begin, end, end)
 	return must(&ticket{sealed, key, name, realm}, err)
 }
@@ -50,8 +51,10 @@ func (t *ticket) logIn(server Server) (string, [][]byte) {
 func TestKerberosTicketValidation(t *testing.T) {
 	r := newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96)
 	server := r.server()
-	otherRealm, renamed := r.ticket("alice@OTHER", "kafka/node", time.Hour), r.ticket("alice@EXAMPLE", "kafka/node", time.Hour)
-	otherRealm.clientRealm, renamed.client = "EXAMPLE", types.NewPrincipalName(1, "admin")
+	otherRealm := r.ticket("alice@OTHER", "kafka/node", time.Hour)
+	renamed := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour)
+	otherRealm.clientRealm = "EXAMPLE"
+	renamed.client = types.NewPrincipalName(1, "admin")
 	short := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour)
 	short.EncPart.Cipher = []byte{1}
 	for want, ticket := range map[string]*ticket{
@@ -72,7 +75,8 @@ func TestKerberosTicketValidation(t *testing.T) {
 		}
 	}
 	weak := newRealm(t, etypeID.RC4_HMAC)
-	if got, _ := weak.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(weak.server()); !strings.Contains(got, "only AES") {
+	got, _ := weak.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(weak.server())
+	if !strings.Contains(got, "only AES") {
 		t.Errorf("RC4: %s", got)
 	}
 }

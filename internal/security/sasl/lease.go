@@ -98,7 +98,8 @@ func (r *renewer[T]) renew() {
 	next, err := r.fetch()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.err = err; err == nil {
+	r.err = err
+	if err == nil {
 		r.current = next
 		r.failures.Reset()
 		r.notBefore = time.Now().Add(minFetchInterval)

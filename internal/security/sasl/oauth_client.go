@@ -89,7 +89,9 @@ func openRetriever(o *Options, entry map[string]string) (func() (string, error),
 		}, nil
 	}
 	g := grant{OAuth: o.OAuth, from: from, bearer: strings.HasSuffix(o.Classes["sasl.oauthbearer.jwt.retriever.class"], ".JwtBearerJwtRetriever")}
-	g.ClientID, g.ClientSecret, g.Scope = cmp.Or(g.ClientID, entry["clientId"]), cmp.Or(g.ClientSecret, entry["clientSecret"]), cmp.Or(g.Scope, entry["scope"])
+	g.ClientID = cmp.Or(g.ClientID, entry["clientId"])
+	g.ClientSecret = cmp.Or(g.ClientSecret, entry["clientSecret"])
+	g.Scope = cmp.Or(g.Scope, entry["scope"])
 	if g.usesAssertion() {
 		_, err = assertion(g.Assertion)
 	} else if g.ClientID == "" || g.ClientSecret == "" {
@@ -121,7 +123,8 @@ func (g *grant) token() (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if user = ""; g.bearer {
+		user = ""
+		if g.bearer {
 			set("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer")
 			set("assertion", signed)
 		} else {
@@ -177,7 +180,8 @@ func assertion(a config.Assertion) (string, error) {
 }
 
 func assertionClaims(a config.Assertion, template claims) claims {
-	c, now := claims{"iss": a.Issuer, "sub": a.Subject, "aud": a.Audience}, time.Now()
+	c := claims{"iss": a.Issuer, "sub": a.Subject, "aud": a.Audience}
+	now := time.Now()
 	maps.DeleteFunc(c, func(_ string, value any) bool { return value == "" })
 	maps.Copy(c, template)
 	c["iat"], c["nbf"], c["exp"] = now.Unix(), now.Add(-a.NotBefore).Unix(), now.Add(a.Lifetime).Unix()

@@ -126,7 +126,8 @@ func (s *oauthServer) check(ctx context.Context, token string) Step {
 		rejection = s.checkClaims(claims, time.Now())
 	}
 	if rejection != nil {
-		rejection.User, rejection.Message = user, cmp.Or(rejection.Message, `{"status":"invalid_token"}`)
+		rejection.User = user
+		rejection.Message = cmp.Or(rejection.Message, `{"status":"invalid_token"}`)
 		return Step{Response: []byte(rejection.Message), Rejection: rejection}
 	}
 	identity := identityOf(user)

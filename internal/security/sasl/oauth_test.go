@@ -62,7 +62,8 @@ func TestSignedTokenClaimValidation(t *testing.T) {
 		} {
 			expectBearer(t, server, p.Token("alice", claims{test.claim: test.value}), test.want)
 		}
-		alice, admin := strings.Split(p.Token("alice", nil), "."), strings.Split(p.Token("admin", nil), ".")
+		alice := strings.Split(p.Token("alice", nil), ".")
+		admin := strings.Split(p.Token("admin", nil), ".")
 		expectBearer(t, server, alice[0]+"."+admin[1]+"."+alice[2], "not signed by")
 		// Try two downgrade attacks: an unsigned token, and an HMAC signature that uses the public key as its secret.
 		expectBearer(t, server, "eyJhbGciOiJub25lIn0."+admin[1]+".", `algorithm "none"`)
@@ -105,7 +106,8 @@ func TestCachedLeaseIsUsedDuringServiceOutage(t *testing.T) {
 		for _, step := range []struct{ at, value, took int32 }{{0, 1, 0}, {79, 1, 0}, {80, 1, 1}, {95, 1, 0}, {100, 0, 0}, {150, 3, 0}} {
 			at := began.Add(time.Duration(step.at) * time.Second)
 			time.Sleep(time.Until(at))
-			if got, err := r.get(t.Context(), nil); got != step.value || (err == nil) != (got > 0) || time.Since(at) != time.Duration(step.took)*time.Second {
+			got, err := r.get(t.Context(), nil)
+			if got != step.value || (err == nil) != (got > 0) || time.Since(at) != time.Duration(step.took)*time.Second {
 				t.Errorf("at %d s: got %d, %v after %v", step.at, got, err, time.Since(at))
 			}
 		}
@@ -113,7 +115,8 @@ func TestCachedLeaseIsUsedDuringServiceOutage(t *testing.T) {
 }
 
 func TestOAuthClientTokenSources(t *testing.T) {
-	p, key := sasltest.Start(t), must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	p := sasltest.Start(t)
+	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	encrypted := httptest.NewTLSServer(p)
 	defer encrypted.Close()
 	trust := writeTempFile(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: encrypted.Certificate().Raw}))
@@ -145,7 +148,8 @@ func TestOAuthClientTokenSources(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 		requests := p.Requests.Load()
-		if logIn(server, client); strings.HasPrefix(want, "User:") && p.Requests.Load() != requests {
+		logIn(server, client)
+		if strings.HasPrefix(want, "User:") && p.Requests.Load() != requests {
 			t.Errorf("%s: the client fetched a new token for the second login", want)
 		}
 	}

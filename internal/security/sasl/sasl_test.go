@@ -130,7 +130,8 @@ func TestSCRAMLogin(t *testing.T) {
 				t.Fatalf("%v, %s: got %q after %d messages, want %q after 2", m, test.entry, got, len(sent), test.want)
 			}
 			again := server.Begin(netip.Addr{})
-			if again(t.Context(), sent[0]); again(t.Context(), sent[1]).Rejection == nil {
+			again(t.Context(), sent[0])
+			if again(t.Context(), sent[1]).Rejection == nil {
 				t.Errorf("%v, %s: a replayed login was accepted", m, test.entry)
 			}
 		}
@@ -219,7 +220,8 @@ func TestInvalidSettingsAreReportedWithoutSecrets(t *testing.T) {
 		"in sasl.enabled.mechanisms": options(GSSAPI, ""),
 		"is not a keytab":            options(GSSAPI, `principal=a keyTab="`+writeTempFile(t, []byte("\x05\x02\x00\x00\x01\x00hush"))+`"`),
 	} {
-		if _, err := OpenServer(o, fakeUsers{}); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
+		_, err := OpenServer(o, fakeUsers{})
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
 			t.Errorf("got %v, want an error with %q and without the password", err, want)
 		}
 	}

@@ -142,7 +142,9 @@ func (s *scramServer) userAccount(name string) *account {
 		User: name, Reason: "the password is wrong", Hint: "correct the client's username and password, or set a password with " + set,
 	}}
 	if !known {
-		a.Credential, a.identity, a.rejection.Reason = decoy, nil, "there is no such user, or not for this mechanism"
+		a.Credential = decoy
+		a.identity = nil
+		a.rejection.Reason = "there is no such user, or not for this mechanism"
 	}
 	return a
 }

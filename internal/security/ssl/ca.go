@@ -102,7 +102,9 @@ func sign(c *x509.Certificate, validity time.Duration, issuer *Identity) (*Ident
 		issuer = &Identity{c, key}
 	}
 	now := time.Now()
-	c.NotBefore, c.NotAfter, c.BasicConstraintsValid = now.Add(min(validity, 0)-clockSkew), now.Add(validity), true
+	c.NotBefore = now.Add(min(validity, 0) - clockSkew)
+	c.NotAfter = now.Add(validity)
+	c.BasicConstraintsValid = true
 	der, err := x509.CreateCertificate(rand.Reader, c, issuer.Certificate, key.Public(), issuer.key)
 	if err != nil {
 		return nil, fmt.Errorf("create a certificate for %s: %w", c.Subject.CommonName, err)

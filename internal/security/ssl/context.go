@@ -50,7 +50,8 @@ func Load(get func(key string) string) (*Context, error) {
 		return nil, fmt.Errorf("ssl.principal.mapping.rules: %w", err)
 	}
 	c.server = c.config()
-	c.server.ClientCAs, c.server.GetConfigForClient = c.roots, c.policy.filterSuites
+	c.server.ClientCAs = c.roots
+	c.server.GetConfigForClient = c.policy.filterSuites
 	switch auth := get("ssl.client.auth"); strings.ToLower(auth) {
 	case "required":
 		c.server.ClientAuth = tls.RequireAndVerifyClientCert
@@ -75,7 +76,8 @@ func (c *Context) config() *tls.Config {
 // store in addition to everything that c trusts.
 func (c *Context) Anonymous() *Context {
 	a := *c
-	if a.own = nil; c.roots != nil {
+	a.own = nil
+	if c.roots != nil {
 		a.roots = c.roots.Clone()
 	} else if a.roots, _ = x509.SystemCertPool(); a.roots == nil {
 		a.roots = x509.NewCertPool()

@@ -49,7 +49,8 @@ func (a attribute) text() string {
 	if _, err := asn1.Unmarshal(a.Value.FullBytes, &value); err != nil || !known {
 		return keyword + "=#" + hex.EncodeToString(a.Value.FullBytes)
 	}
-	start, end := len(value)-len(strings.TrimLeft(value, " \r")), len(strings.TrimRight(value, " \r"))
+	start := len(value) - len(strings.TrimLeft(value, " \r"))
+	end := len(strings.TrimRight(value, " \r"))
 	text := []byte(keyword + "=")
 	for i, c := range []byte(value) {
 		switch {

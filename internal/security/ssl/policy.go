@@ -37,10 +37,12 @@ func parsePolicy(protocols, suites string) (p policy, err error) {
 		var served []uint16
 		for _, s := range slices.Concat(tls.CipherSuites(), tls.InsecureCipherSuites()) {
 			if slices.Contains(names, s.Name) && !strings.Contains(s.Name, "RC4") && !strings.Contains(s.Name, "3DES") {
-				p.suites, served = append(p.suites, s.ID), append(served, s.SupportedVersions...)
+				p.suites = append(p.suites, s.ID)
+				served = append(served, s.SupportedVersions...)
 			}
 		}
-		if versions = slices.DeleteFunc(versions, func(v uint16) bool { return !slices.Contains(served, v) }); len(versions) == 0 {
+		versions = slices.DeleteFunc(versions, func(v uint16) bool { return !slices.Contains(served, v) })
+		if len(versions) == 0 {
 			return p, fmt.Errorf("ssl.cipher.suites=%s contains no supported suite for ssl.enabled.protocols: "+
 				"add a suite such as TLS_AES_256_GCM_SHA384 for TLSv1.3, or TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 for TLSv1.2", suites)
 		}

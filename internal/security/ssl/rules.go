@@ -27,7 +27,8 @@ type rule struct {
 }
 
 func parseRules(text string) (all rules, err error) {
-	if text = strings.TrimSpace(text); text == "" {
+	text = strings.TrimSpace(text)
+	if text == "" {
 		return rules{{}}, nil
 	}
 	form := regexp.MustCompile(`^(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,[,\s]*|$)`)
@@ -57,7 +58,8 @@ func newRule(expression, replacement, letterCase string) (r rule, err error) {
 	if r.whole, err = regexp.Compile(`\A(?:` + expression + `)\z`); err != nil {
 		return r, err
 	}
-	r.template, r.letterCase = template(replacement, r.pattern.NumSubexp()), letterCase
+	r.template = template(replacement, r.pattern.NumSubexp())
+	r.letterCase = letterCase
 	r.matchesEnd, err = regexp.MatchString(`\A.(?:`+expression+`)\z`, "x")
 	return r, err
 }

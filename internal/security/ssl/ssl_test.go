@@ -74,7 +74,9 @@ func TestLoadStoresCreatedByKeytoolAndOpenSSL(t *testing.T) {
 		}
 		state, err := handshake(c, c.ClientForHost("localhost"))
 		expectError(t, name, err, "")
-		if got, want := must(c.Principal(state)), "User:"+string(must(os.ReadFile("name.txt"))); got != want || len(c.KeyStoreCertificates()) != 2 {
+		got := must(c.Principal(state))
+		want := "User:" + string(must(os.ReadFile("name.txt")))
+		if got != want || len(c.KeyStoreCertificates()) != 2 {
 			t.Errorf("%s: got %s with a chain of %d, want %s with a chain of 2", name, got, len(c.KeyStoreCertificates()), want)
 		}
 	}
@@ -82,7 +84,8 @@ func TestLoadStoresCreatedByKeytoolAndOpenSSL(t *testing.T) {
 
 func TestIssuerInKeyChainIsNotTrusted(t *testing.T) {
 	for _, file := range []string{"openssl.p12", "key.jks"} {
-		if trusted := must(load("truststore.location=testdata/"+file, "truststore.password=storepass")).Trusted(); len(trusted) != 1 || trusted[0].IsCA {
+		trusted := must(load("truststore.location=testdata/"+file, "truststore.password=storepass")).Trusted()
+		if len(trusted) != 1 || trusted[0].IsCA {
 			t.Errorf("%s: got %d trusted certificates, want only the leaf", file, len(trusted))
 		}
 	}
@@ -111,7 +114,8 @@ func TestLoadErrorsNameTheSettingAndOmitSecrets(t *testing.T) {
 		"principal.mapping.rules=RULE:(?!a)b/c/":                         "lookahead is not supported",
 	} {
 		_, err := load(strings.Fields(settings)...)
-		if expectError(t, settings, err, want); err != nil && strings.Contains(err.Error(), "hush") {
+		expectError(t, settings, err, want)
+		if err != nil && strings.Contains(err.Error(), "hush") {
 			t.Errorf("the error contains a secret: %v", err)
 		}
 	}
@@ -140,8 +144,11 @@ func contextWithCert(a *CA, s Subject, validity time.Duration, more ...string) *
 }
 
 func TestHandshakeVerifiesCertificates(t *testing.T) {
-	a, node := must(NewCA("ca", time.Hour)), Subject{"node", []string{"host", "10.0.0.1"}}
-	good, expired, untrusted := contextWithCert(a, node, time.Hour), contextWithCert(a, node, -time.Hour), contextWithCert(must(NewCA("ca", time.Hour)), node, time.Hour)
+	a := must(NewCA("ca", time.Hour))
+	node := Subject{"node", []string{"host", "10.0.0.1"}}
+	good := contextWithCert(a, node, time.Hour)
+	expired := contextWithCert(a, node, -time.Hour)
+	untrusted := contextWithCert(must(NewCA("ca", time.Hour)), node, time.Hour)
 	for name, test := range map[string]struct {
 		server *Context
 		client *tls.Config
@@ -171,7 +178,8 @@ func TestHandshakeUsesConfiguredVersionsAndCipherSuites(t *testing.T) {
 		for _, curves := range [][]tls.CurveID{nil, {tls.CurveP256}} { // The second curve list forces a HelloRetryRequest.
 			server := with("cipher.suites=TLS_DHE_RSA_WITH_AES_256_GCM_SHA384, " + suite)
 			server.server.CurvePreferences = curves
-			if state, err := handshake(server, with("").ClientForHost("node")); err != nil || tls.CipherSuiteName(state.CipherSuite) != suite {
+			state, err := handshake(server, with("").ClientForHost("node"))
+			if err != nil || tls.CipherSuiteName(state.CipherSuite) != suite {
 				t.Errorf("%s, %v: %s, %v", suite, curves, tls.CipherSuiteName(state.CipherSuite), err)
 			}
 		}

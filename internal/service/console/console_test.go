@@ -156,7 +156,8 @@ func TestOperationsMatchCLICommandsAndFlags(t *testing.T) {
 			continue
 		}
 		for _, flag := range c.params {
-			if flag, _, _ = strings.Cut(flag, "="); cmd.Flag(flag) == nil {
+			flag, _, _ = strings.Cut(flag, "=")
+			if cmd.Flag(flag) == nil {
 				t.Errorf("%s has no --%s", name, flag)
 			}
 		}

@@ -118,7 +118,8 @@ func (v *view) groupsPage(query url.Values) (any, error) {
 // pageOf returns the page that the query selects. The parameter q is a substring of the name, sort is a key of by, and
 // page counts from 1. A page number beyond the end selects the last page.
 func pageOf[R named](all []R, query url.Values, by sortOrders[R], keep func(R) bool) (page[R], error) {
-	order, wanted := by[cmp.Or(query.Get("sort"), "name")], strings.ToLower(query.Get("q"))
+	order := by[cmp.Or(query.Get("sort"), "name")]
+	wanted := strings.ToLower(query.Get("q"))
 	number, err := strconv.Atoi(cmp.Or(query.Get("page"), "1"))
 	if order == nil || err != nil || number < 1 {
 		return page[R]{}, service.Errorf(http.StatusBadRequest, "The page number must be at least 1, and sort must be one of %s", strings.Join(slices.Sorted(maps.Keys(by)), ", "))

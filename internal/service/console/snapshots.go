@@ -85,7 +85,8 @@ func (s *snapshotCache) lookup(id *service.Identity) (usable *view, next *refres
 	s.users = append(slices.Delete(s.users, 0, len(s.users)/maxCachedUsers), v)
 
 	if last := v.last; last != nil && last.began.After(s.lastChange) && time.Since(last.began) < maxSnapshotAge {
-		if usable = last; time.Since(last.began) < min(max(minRefreshInterval, refreshFactor*last.took), maxSnapshotAge/2) {
+		usable = last
+		if time.Since(last.began) < min(max(minRefreshInterval, refreshFactor*last.took), maxSnapshotAge/2) {
 			return usable, nil
 		}
 	}

@@ -57,7 +57,8 @@ func (g *groupRow) name() string { return g.Group }
 type named interface{ name() string }
 
 func find[R named](sorted []R, name string) (row R) {
-	if i, ok := slices.BinarySearchFunc(sorted, name, func(r R, name string) int { return strings.Compare(r.name(), name) }); ok {
+	i, ok := slices.BinarySearchFunc(sorted, name, func(r R, name string) int { return strings.Compare(r.name(), name) })
+	if ok {
 		row = sorted[i]
 	}
 	return row

@@ -45,7 +45,8 @@ type call struct {
 const maxBody = schema.MaxSize
 
 func (c *call) dispatch() (any, error) {
-	if c.subject = c.pathSubject(); slices.Contains(c.route.path, "subjects") {
+	c.subject = c.pathSubject()
+	if slices.Contains(c.route.path, "subjects") {
 		c.subject = c.Unalias(c.subject)
 	}
 	if c.route.permission != none {
@@ -151,7 +152,8 @@ func (c *call) decode(v any) error {
 func page[T any](c *call, list []T) []T {
 	offset, _ := strconv.Atoi(c.query.Get("offset")) // A parameter that is not a number is ignored.
 	limit, _ := strconv.Atoi(c.query.Get("limit"))
-	if list = list[min(max(offset, 0), len(list)):]; limit > 0 {
+	list = list[min(max(offset, 0), len(list)):]
+	if limit > 0 {
 		list = list[:min(limit, len(list))]
 	}
 	return append([]T{}, list...)
@@ -179,7 +181,10 @@ func (c *call) render(v *catalog.Version, err error) (*versionResponse, error) {
 	}
 	s := &versionResponse{Subject: v.Subject, Version: v.Version, ID: &v.ID, Content: v.Content}
 	if c.acceptsV8Fields {
-		s.GUID, s.Type, s.TimestampMs, s.Deleted = v.GUID.String(), cmp.Or(v.Type, schema.Avro), v.TimestampMs, &v.Deleted
+		s.GUID = v.GUID.String()
+		s.Type = cmp.Or(v.Type, schema.Avro)
+		s.TimestampMs = v.TimestampMs
+		s.Deleted = &v.Deleted
 	}
 	if strings.EqualFold(c.query.Get("referenceFormat"), "qualified") {
 		s.References = slices.Clone(s.References)
@@ -202,7 +207,8 @@ func (c *call) render(v *catalog.Version, err error) (*versionResponse, error) {
 		return s, nil
 	}
 	for _, t := range parsed.Tags() {
-		if t.Tags = slices.DeleteFunc(t.Tags, func(tag string) bool { return !slices.Contains(wanted, tag) && !slices.Contains(wanted, "*") }); len(t.Tags) > 0 {
+		t.Tags = slices.DeleteFunc(t.Tags, func(tag string) bool { return !slices.Contains(wanted, tag) && !slices.Contains(wanted, "*") })
+		if len(t.Tags) > 0 {
 			s.Tags = append(s.Tags, t)
 		}
 	}

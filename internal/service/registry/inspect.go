@@ -55,7 +55,8 @@ func (r *registry) Inspect(
 		if problem == "" {
 			return
 		}
-		if found.Count++; found.Count <= maxRecordErrors {
+		found.Count++
+		if found.Count <= maxRecordErrors {
 			found.Errors = append(found.Errors, record.RecordError{Index: index, Message: fmt.Sprintf("Record %d: its %s", index, problem)})
 		}
 	})
@@ -117,7 +118,8 @@ func (i *idValidator) validate(b []byte) string {
 	prefix := b[:len(b)-len(rest)]
 	problem, checked := i.problems[string(prefix)]
 	if !checked {
-		if problem = i.checkSubject(id, name); problem != "" || i.lastValid != nil {
+		problem = i.checkSubject(id, name)
+		if problem != "" || i.lastValid != nil {
 			if i.problems == nil {
 				i.problems = map[string]string{}
 			}
@@ -174,7 +176,8 @@ func (i *idValidator) checkSubject(id schema.ID, name string) string {
 	if v != nil && v.Subject == subject.InContext(v.Subject.Context()) {
 		return ""
 	}
-	switch i.needsRefresh = true; {
+	i.needsRefresh = true
+	switch {
 	case v == nil:
 		return fmt.Sprintf("%s has the schema id %v, which the registry does not know: check the producer's schema.registry.url", i.part, id)
 	case name == "":

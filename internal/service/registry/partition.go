@@ -152,7 +152,10 @@ type position struct {
 // fetch returns the records of at least one batch, up to about maxBytes. It waits up to 200 ms for data.
 func (p partition) fetch(ctx context.Context, from position, maxBytes int32) (records []catalog.Record, to position, _ error) {
 	req, part := kmsg.NewFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-	part.CurrentLeaderEpoch, part.FetchOffset, part.LastFetchedEpoch, part.PartitionMaxBytes = p.leaderEpoch, int64(from.end), int32(from.lastEpoch), maxBytes
+	part.CurrentLeaderEpoch = p.leaderEpoch
+	part.FetchOffset = int64(from.end)
+	part.LastFetchedEpoch = int32(from.lastEpoch)
+	part.PartitionMaxBytes = maxBytes
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: kafka.SchemasTopic, TopicID: p.topicID, Partitions: []kmsg.FetchRequestTopicPartition{part}}}
 	req.MinBytes, req.MaxWaitMillis = 1, 200
 	resp, err := req.RequestWith(ctx, p.broker())
@@ -172,7 +175,8 @@ func (p partition) fetch(ctx context.Context, from position, maxBytes int32) (re
 			if err != nil {
 				return nil, from, err
 			}
-			if r = r.Clone(); !batch.IsControl() && batch.Offset(&r) >= from.end {
+			r = r.Clone()
+			if !batch.IsControl() && batch.Offset(&r) >= from.end {
 				records = append(records, catalog.Record{Key: r.Key, Value: r.Value, TimestampMs: batch.Timestamp(&r)})
 			}
 		}
@@ -193,7 +197,9 @@ const fenceProducerID = 1 << 62
 // caller must read the log to learn whose batch was stored.
 func (p partition) produceAt(ctx context.Context, at kafka.Offset, records []catalog.Record) error {
 	options := record.NewOptions(0)
-	options.ProducerID, options.ProducerEpoch, options.BaseSequence = fenceProducerID+kafka.ProducerID(at), 0, 0
+	options.ProducerID = fenceProducerID + kafka.ProducerID(at)
+	options.ProducerEpoch = 0
+	options.BaseSequence = 0
 	batch, nowMs := record.NewBuilder(options), time.Now().UnixMilli()
 	for _, r := range records {
 		batch.Append(nowMs, r.Key, r.Value)

@@ -54,12 +54,14 @@ func TestSlowHandlerIsRetriedWithoutWriteLock(t *testing.T) {
 	expect(t, send(base, `PUT /config {"compatibility":"FULL"}`), "200")
 	r, decisions := <-opened, 0
 	_, err := writeStale(t, r, func(c *call) (any, error) {
-		if decisions++; decisions == 1 {
+		decisions++
+		if decisions == 1 {
 			await(t, "the write lock to time out", func() bool { return c.beginStep() != nil })
 			return nil, errors.New("a handler may report the timeout as a different error")
 		}
 		writing, err := r.writePool.TryAcquire(fair.Client{}, 1)
-		if writing.Release(); err != nil {
+		writing.Release()
+		if err != nil {
 			return nil, err
 		}
 		c.body = []byte(`{"compatibility":"NONE"}`)

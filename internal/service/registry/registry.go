@@ -136,7 +136,8 @@ func (r *registry) write(c *call, o outcome) (any, error) {
 		return nil, err
 	}
 	for o.err == nil && !o.isRead() {
-		if o = r.writeExclusively(c, o); !errors.Is(o.err, errBusy) || c.ctx.Err() != nil {
+		o = r.writeExclusively(c, o)
+		if !errors.Is(o.err, errBusy) || c.ctx.Err() != nil {
 			break
 		}
 		o = r.evaluate(c, o.base) // The handler is slow, so run it without blocking other writes.
@@ -158,7 +159,8 @@ func (r *registry) writeExclusively(c *call, o outcome) outcome {
 			return outcome{err: readError(err)}
 		}
 		if at.State != o.base.State {
-			if o = r.evaluateAsWriter(c, at); o.err != nil || o.isRead() {
+			o = r.evaluateAsWriter(c, at)
+			if o.err != nil || o.isRead() {
 				return o
 			}
 		}
@@ -191,7 +193,8 @@ func (r *registry) evaluate(c *call, at *snapshot) outcome {
 		requestLease.Release()
 	}()
 	return r.run(c, at, func() (err error) {
-		if cpuLease.Release(); requestLease == nil {
+		cpuLease.Release()
+		if requestLease == nil {
 			requestLease, err = r.requestPool.Acquire(c.ctx, 1)
 		}
 		if err == nil {
@@ -215,7 +218,8 @@ func (r *registry) evaluateAsWriter(c *call, at *snapshot) outcome {
 func (r *registry) run(c *call, at *snapshot, beginStep func() error) outcome {
 	timedOut := false
 	c.beginStep = func() error {
-		if timedOut = timedOut || beginStep() != nil; timedOut {
+		timedOut = timedOut || beginStep() != nil
+		if timedOut {
 			return errBusy
 		}
 		return nil

@@ -103,7 +103,8 @@ func TestEveryRouteIsDocumented(t *testing.T) {
 
 // A registry that was paused between computing and sending its records must not be able to append them later.
 func TestLeaderAcceptsOnlyOneBatchPerOffset(t *testing.T) {
-	s, ctx := newStore(connect(t, start(t, 1)[0]), slog.New(slog.DiscardHandler)), t.Context()
+	s := newStore(connect(t, start(t, 1)[0]), slog.New(slog.DiscardHandler))
+	ctx := t.Context()
 	mode := func(m string) catalog.Record {
 		return catalog.Record{Key: []byte(`{"keytype":"MODE","magic":0}`), Value: []byte(`{"mode":"` + m + `"}`)}
 	}

@@ -152,7 +152,8 @@ func (r *registry) newCall(req *http.Request) (_ *call, err error) {
 		if !slices.EqualFunc(c.route.path, c.path, func(want, have string) bool { return want == have || want[0] == '{' }) {
 			continue
 		}
-		if status = http.StatusMethodNotAllowed; c.route.method == req.Method || c.route.method == http.MethodGet && req.Method == http.MethodHead {
+		status = http.StatusMethodNotAllowed
+		if c.route.method == req.Method || c.route.method == http.MethodGet && req.Method == http.MethodHead {
 			if req.ContentLength != 0 {
 				c.body, err = io.ReadAll(io.LimitReader(req.Body, maxBody+1))
 			}

@@ -70,7 +70,8 @@ func (c *call) schemaByID() (any, error) {
 	if c.flag("fetchMaxId") {
 		s.MaxID, c.stable = c.HighestID(s.Subject.Context()), false
 	}
-	if s.ID = nil; !c.acceptsV8Fields {
+	s.ID = nil
+	if !c.acceptsV8Fields {
 		s.Subject, s.Version = "", 0
 	}
 	return s, nil
@@ -164,7 +165,8 @@ func (c *call) listSchemas() (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		if size += len(s.Schema); size > maxFormatted && i > 0 && c.query.Get("format") != "" {
+		size += len(s.Schema)
+		if size > maxFormatted && i > 0 && c.query.Get("format") != "" {
 			return nil, catalog.Errorf(catalog.TooLarge, "In this format the schemas are larger than %d bytes: request them in pages, and use limit=%d for this page", maxFormatted, i)
 		}
 		list[i], s.Aliases = s, c.filterReadable(slices.Clone(aliases[s.Subject]))

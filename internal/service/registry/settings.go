@@ -16,7 +16,9 @@ import (
 // configResponse returns config without the fields that version 8 added, unless the client accepts them.
 func (c *call) configResponse(config catalog.Config, err error) (any, error) {
 	if !c.acceptsV8Fields {
-		config.Policy, config.AliasForDEKs, config.ValidateNewSchemas = "", "", nil
+		config.Policy = ""
+		config.AliasForDEKs = ""
+		config.ValidateNewSchemas = nil
 	}
 	return config, err
 }

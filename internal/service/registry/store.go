@@ -121,7 +121,8 @@ func (s *store) tryCatchUp(ctx context.Context) (*snapshot, error) {
 			"hint", "import the missing schemas before their ids are assigned to new schemas")
 		s.read.State = nil
 	}
-	if s.failing.Store(err != nil); err != nil {
+	s.failing.Store(err != nil)
+	if err != nil {
 		return nil, err
 	}
 	at := s.read
@@ -177,7 +178,8 @@ func (s *store) readToEnd(ctx context.Context) error {
 			return err
 		}
 		state, skipped := r.Replay(records)
-		if r.State, r.position = state, to; len(skipped) > 0 {
+		r.State, r.position = state, to
+		if len(skipped) > 0 {
 			s.logger.Warn("The schema registry skipped records that it cannot parse", "topic", kafka.SchemasTopic, "records", len(skipped), "error", skipped[0])
 		}
 	}

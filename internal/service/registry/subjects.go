@@ -24,7 +24,8 @@ func (c *call) listSubjects() (any, error) {
 func (c *call) versionNumbers(versions []*catalog.Version, err error) (any, error) {
 	numbers := make([]int32, len(versions))
 	for i, v := range versions {
-		if numbers[i] = v.Version; v.Deleted && c.flag("deletedAsNegative") {
+		numbers[i] = v.Version
+		if v.Deleted && c.flag("deletedAsNegative") {
 			numbers[i] = -v.Version
 		}
 	}
@@ -120,7 +121,8 @@ func (c *call) registerResponse(v *catalog.Version, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.Subject = ""; !c.acceptsV8Fields && v.Metadata == nil && v.RuleSet == nil {
+	s.Subject = ""
+	if !c.acceptsV8Fields && v.Metadata == nil && v.RuleSet == nil {
 		s = &versionResponse{ID: s.ID}
 	}
 	return s, nil

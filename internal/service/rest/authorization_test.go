@@ -201,7 +201,8 @@ func TestCrossOriginAndDNSRebindingRequestsAreRejected(t *testing.T) {
 	u.with("Host", "a.example.com:80", "Origin", "http://a.example.com:80").want("POST /", 200)
 	for request, status := range map[string]int{"OPTIONS /topics": 204, "POST /": 200} {
 		resp := u.with("Origin", "https://shop.test", "Sec-Fetch-Site", "cross-site").open(request)
-		if resp.Body.Close(); resp.StatusCode != status || resp.Header.Get("Access-Control-Allow-Origin") != "https://shop.test" {
+		resp.Body.Close()
+		if resp.StatusCode != status || resp.Header.Get("Access-Control-Allow-Origin") != "https://shop.test" {
 			t.Errorf("%s from an allowed origin: got %+v", request, resp)
 		}
 	}

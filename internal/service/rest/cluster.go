@@ -109,7 +109,8 @@ func (c *call) reassignments() (found []object, err error) {
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			if at := (resourcePath{"topics", t.Topic, "partitions", p.Partition}); c.selects("topic", t.Topic) && c.selects("partition", p.Partition) {
+			at := (resourcePath{"topics", t.Topic, "partitions", p.Partition})
+			if c.selects("topic", t.Topic) && c.selects("partition", p.Partition) {
 				found = append(found, c.resource("KafkaReassignment", at.join("reassignment"), object{
 					"topic_name": t.Topic, "partition_id": p.Partition, "replicas": c.related(at.join("replicas")),
 					"adding_replicas": append([]int32{}, p.AddingReplicas...), "removing_replicas": append([]int32{}, p.RemovingReplicas...),

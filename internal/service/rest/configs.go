@@ -78,7 +78,8 @@ func (s configScope) configs(c *call) (found []object, err error) {
 			case "broker":
 				fields["broker_id"] = json.Number(r.Resource.Name)
 			default:
-				fields["config_type"], at = "BROKER", resourcePath{"broker-configs", config.Key}
+				fields["config_type"] = "BROKER"
+				at = resourcePath{"broker-configs", config.Key}
 			}
 			found = append(found, c.resource(s.kind, at, fields))
 		}
@@ -104,7 +105,8 @@ func (s configScope) alterOne(c *call) (any, error) {
 	if err := service.ReadJSON(c.r, &change); err != nil {
 		return nil, err
 	}
-	if change.Name = c.r.PathValue("name"); c.r.Method == http.MethodDelete {
+	change.Name = c.r.PathValue("name")
+	if c.r.Method == http.MethodDelete {
 		change.Operation = "DELETE"
 	}
 	return nil, s.alter(c, configChanges{Data: []configChange{change}})

@@ -56,7 +56,8 @@ func (k *consumer) seek(c *call) (any, error) {
 	}
 	to := positions{}
 	for _, o := range body.Offsets {
-		if to[kafka.TopicPartition(o.partitionJSON)] = o.Offset; o.Offset < 0 {
+		to[kafka.TopicPartition(o.partitionJSON)] = o.Offset
+		if o.Offset < 0 {
 			return nil, service.Errorf(http.StatusUnprocessableEntity, "An offset must not be negative. To seek to the beginning or end, use positions/beginning or positions/end")
 		}
 	}
@@ -113,7 +114,8 @@ func (k *consumer) findPositions(ctx context.Context, all positions) error {
 	for _, o := range committed {
 		all[kafka.TopicPartition(o.partitionJSON)] = o.Offset
 	}
-	if unresolved = slices.DeleteFunc(unresolved, func(id kafka.TopicPartition) bool { return all[id] != unknownOffset }); err != nil || len(unresolved) == 0 {
+	unresolved = slices.DeleteFunc(unresolved, func(id kafka.TopicPartition) bool { return all[id] != unknownOffset })
+	if err != nil || len(unresolved) == 0 {
 		return err
 	}
 	at, err := browse.ParsePosition(k.reset, time.Time{})
@@ -148,7 +150,8 @@ func (k *consumer) committedOffsets(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if assigned, _ := k.snapshot(); len(ids) == 0 { // Default to the assigned partitions, because many HTTP clients cannot send a GET with a body.
+	assigned, _ := k.snapshot()
+	if len(ids) == 0 { // Default to the assigned partitions, because many HTTP clients cannot send a GET with a body.
 		ids = sortedPartitions(assigned)
 	}
 	offsets, err := k.fetchCommitted(c.ctx, ids)
@@ -205,15 +208,19 @@ func (k *consumer) commit(ctx context.Context, member *kgo.Client, offsets []off
 		return nil
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()
-	if req.Group = k.name.group; member != nil {
+	req.Group = k.name.group
+	if member != nil {
 		req.MemberID, req.Generation = member.GroupMetadata()
 	}
 	for _, o := range offsets {
 		if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != o.Topic {
 			req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: o.Topic})
 		}
-		p, topic := kmsg.NewOffsetCommitRequestTopicPartition(), &req.Topics[len(req.Topics)-1]
-		p.Partition, p.Offset, p.Metadata = o.Partition, o.Offset, &o.Metadata
+		p := kmsg.NewOffsetCommitRequestTopicPartition()
+		topic := &req.Topics[len(req.Topics)-1]
+		p.Partition = o.Partition
+		p.Offset = o.Offset
+		p.Metadata = &o.Metadata
 		topic.Partitions = append(topic.Partitions, p)
 	}
 	k.mu.Lock() // The lock is needed because a rebalance commits concurrently with requests.

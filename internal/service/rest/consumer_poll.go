@@ -134,10 +134,12 @@ type polledHeader struct {
 }
 
 func (k *consumer) renderer(c *call) func(*kgo.Record) ([]byte, error) {
-	view, topic := serde.View{Schemas: c.schemas(c.ctx, k.owner), Raw: !k.format.HasSchema(), TaggedUnions: true}, ""
+	view := serde.View{Schemas: c.schemas(c.ctx, k.owner), Raw: !k.format.HasSchema(), TaggedUnions: true}
+	topic := ""
 	return func(r *kgo.Record) ([]byte, error) {
 		if r.Topic != topic {
-			topic, view.Mask = r.Topic, serde.MaskOf(c.host.Config, k.name.principal, r.Topic)
+			topic = r.Topic
+			view.Mask = serde.MaskOf(c.host.Config, k.name.principal, r.Topic)
 		}
 		decoded := view.Decode(r)
 		value, ok := k.embed(decoded.Value)

@@ -24,7 +24,9 @@ const (
 func TestConsumerInstanceIsReachableThroughAnyNode(t *testing.T) {
 	t.Parallel()
 	nodes := start(t, 3, "log.retention.ms=-1")
-	a, b, c := clientAt(t, nodes[0].REST), clientAt(t, nodes[1].REST), clientAt(t, nodes[2].Console+"/rest")
+	a := clientAt(t, nodes[0].REST)
+	b := clientAt(t, nodes[1].REST)
+	c := clientAt(t, nodes[2].Console+"/rest")
 	a.createTopic("t", 1)
 	awaitTopic(t, nodes)
 	a.withFormat("binary").want(`POST /topics/t {"records":[{"value":"MA==","timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},{"value":"MQ==","timestamp":5000},{"value":"ew=="},{"value":"Mw=="}]}`, 200)
@@ -86,7 +88,8 @@ func TestIdleConsumerIsClosed(t *testing.T) {
 func TestOneClientCannotMonopolizeConsumerInstances(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1, "moldau.http.kafka.listener=PLAINTEXT")[0]
-	greedy, other := clientFrom(t, node, "10.0.0.1"), clientFrom(t, node, "10.0.0.2")
+	greedy := clientFrom(t, node, "10.0.0.1")
+	other := clientFrom(t, node, "10.0.0.2")
 	greedy.want(`POST /consumers/g {"name":"i"}`, 200)
 	greedy.want(`POST /consumers/g {"name":"unused"}`, 200)
 	for range maxConsumers - 2 {
@@ -130,7 +133,9 @@ func TestGroupMemberKeepsItsIdentityWhenClientAddressChanges(t *testing.T) {
 		return ctx.(context.Context)
 	}
 
-	first, second, idle := caller("10.0.0.1"), caller("10.0.0.2"), caller("10.0.0.3")
+	first := caller("10.0.0.1")
+	second := caller("10.0.0.2")
+	idle := caller("10.0.0.3")
 	first.want(`POST /consumers/g {"name":"i"}`, 200)
 	first.want("POST "+instance+`/subscription {"topics":["t"]}`, 204)
 	second.want("GET "+instance+"/subscription", 200)

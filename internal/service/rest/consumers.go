@@ -229,13 +229,15 @@ func (c *call) queryNodes(name consumerName, nodes []int32) (int32, error) {
 	var wg sync.WaitGroup
 	for _, node := range nodes {
 		wg.Go(func() {
-			if resp, err := c.host.Call(ctx, c.id, node, service.REST, http.MethodGet, name.path(), nil); err == nil && resp.Status == http.StatusOK {
+			resp, err := c.host.Call(ctx, c.id, node, service.REST, http.MethodGet, name.path(), nil)
+			if err == nil && resp.Status == http.StatusOK {
 				found <- node
 				cancel()
 			}
 		})
 	}
-	if wg.Wait(); len(found) == 0 {
+	wg.Wait()
+	if len(found) == 0 {
 		return 0, name.notFound()
 	}
 	return <-found, nil

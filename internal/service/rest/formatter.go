@@ -51,7 +51,8 @@ type dataJSON struct {
 func (f formatter) record(r serde.Record) recordJSON {
 	fitting := 0
 	for room := f.maxBytes; fitting < min(len(r.Headers), maxRecords); fitting++ {
-		if room -= 1 + len(r.Headers[fitting].Key) + len(r.Headers[fitting].Value); room < 0 {
+		room -= 1 + len(r.Headers[fitting].Key) + len(r.Headers[fitting].Value)
+		if room < 0 {
 			break
 		}
 	}

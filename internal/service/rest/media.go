@@ -34,7 +34,8 @@ func formatOf(media string) (serde.Type, bool) {
 	if !isKafka || !isJSON {
 		return "", slices.Contains([]string{"", "application/json", "application/*", "*/json", "*/*"}, media)
 	}
-	if rest = strings.TrimSuffix(strings.TrimSuffix(rest, ".v2"), ".v1"); rest == "" {
+	rest = strings.TrimSuffix(strings.TrimSuffix(rest, ".v2"), ".v1")
+	if rest == "" {
 		return "", true
 	}
 	return parseFormat(rest[1:])

@@ -108,7 +108,8 @@ func (l *v2PartEncoder) encode(p *producer, data json.RawMessage) (b []byte, err
 		choice := encodingSpec{Type: l.format, part: l.name}
 		if l.format.HasSchema() {
 			id, _ := strconv.ParseInt(l.id, 10, 32) // A non-numeric schema ID is treated as missing.
-			if choice.ID, choice.Text = int32(id), l.text; id == 0 && l.text == "" {
+			choice.ID, choice.Text = int32(id), l.text
+			if id == 0 && l.text == "" {
 				return nil, service.Errorf(l.codeMissing, "A %s of the format %s needs %[1]s_schema or %[1]s_schema_id", l.name, l.format)
 			}
 		}

@@ -115,7 +115,8 @@ func (c *call) produceBatch() (any, error) {
 	}
 	successes, failures := []object{}, []object{}
 	for i, report := range p.deliver(body.Entries) {
-		if report["id"] = ids[i]; report["error_code"] != http.StatusOK {
+		report["id"] = ids[i]
+		if report["error_code"] != http.StatusOK {
 			failures = append(failures, report)
 			continue
 		}
@@ -185,7 +186,8 @@ func (p *producer) encodePart(name string, part *v3Part, asText bool, report obj
 	}
 	b, err := p.encode(e, part.Data)
 	details := object{"type": e.kind, "size": len(b)}
-	if report[name] = details; e.schema != nil {
+	report[name] = details
+	if e.schema != nil {
 		details["subject"], details["schema_id"], details["schema_version"] = e.version.Subject, e.version.ID, e.version.Version
 	}
 	return b, err

@@ -85,7 +85,8 @@ func (p *producer) record(e envelope, partition *int32) (*kgo.Record, error) {
 			return nil, service.JSONError(err)
 		}
 	}
-	if p.pendingHeaders += len(headers); p.pendingHeaders > maxHeaders {
+	p.pendingHeaders += len(headers)
+	if p.pendingHeaders > maxHeaders {
 		return nil, service.Errorf(http.StatusRequestEntityTooLarge, "The records have more than %d headers: send fewer at once", maxHeaders)
 	}
 	for _, h := range headers {
@@ -129,7 +130,8 @@ func (p *producer) resolveEncoding(spec encodingSpec) (*partEncoding, error) {
 		return p.encodings[spec], nil
 	}
 	if err := p.findSchema(e, spec); err != nil {
-		if status := service.AsError(err).Status(); status == http.StatusNotFound || status == http.StatusUnprocessableEntity {
+		status := service.AsError(err).Status()
+		if status == http.StatusNotFound || status == http.StatusUnprocessableEntity {
 			return nil, service.Errorf(42205, "Invalid schema of the %s: %v", e.part, err)
 		}
 		return nil, err
@@ -172,7 +174,8 @@ func (p *producer) findSchema(e *partEncoding, spec encodingSpec) (err error) {
 		return err
 	}
 	if id == 0 {
-		if id, err = p.registry.Register(subject, e.schema); err != nil && service.AsError(err).Status() == http.StatusConflict {
+		id, err = p.registry.Register(subject, e.schema)
+		if err != nil && service.AsError(err).Status() == http.StatusConflict {
 			return service.Errorf(40801, "Error when registering schema under %s: %v", subject, err)
 		} else if err != nil {
 			return err
@@ -199,7 +202,8 @@ func (p *producer) encode(e *partEncoding, data json.RawMessage) (b []byte, err 
 	case serde.String, serde.Binary:
 		var text string
 		err = json.Unmarshal(data, &text)
-		if b = []byte(text); err == nil && e.kind == serde.Binary {
+		b = []byte(text)
+		if err == nil && e.kind == serde.Binary {
 			b, err = base64.RawStdEncoding.DecodeString(strings.TrimRight(text, "="))
 		}
 	default:
@@ -213,7 +217,8 @@ func (p *producer) encode(e *partEncoding, data json.RawMessage) (b []byte, err 
 	if err != nil {
 		return nil, service.Errorf(http.StatusBadRequest, "The %s is not of type %s (STRING needs a JSON string, and BINARY a Base64 string): %v", e.part, e.kind, err)
 	}
-	if p.pendingBytes += int64(len(b)); p.pendingBytes > 2*p.host.Config.MaxRequestBytes { // Default values in a schema can make the encoded data larger than the request.
+	p.pendingBytes += int64(len(b))
+	if p.pendingBytes > 2*p.host.Config.MaxRequestBytes { // Default values in a schema can make the encoded data larger than the request.
 		return nil, &http.MaxBytesError{Limit: p.host.Config.MaxRequestBytes}
 	}
 	return b, p.r.Context().Err()

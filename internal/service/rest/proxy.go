@@ -222,7 +222,8 @@ type parameters struct {
 func (c *call) parameters() *parameters {
 	var p parameters
 	var err error
-	if p.Values, err = url.ParseQuery(c.r.URL.RawQuery); err != nil { // Reject a malformed query, because a silently dropped filter would match everything.
+	p.Values, err = url.ParseQuery(c.r.URL.RawQuery)
+	if err != nil { // Reject a malformed query, because a silently dropped filter would match everything.
 		p.err = service.Errorf(http.StatusBadRequest, "The query is not percent-encoded: %v", err)
 	}
 	return &p

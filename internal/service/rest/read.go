@@ -174,7 +174,8 @@ func (r *readRequest) run() error {
 			if !r.follow && atEnd {
 				timeout = min(timeout, left)
 			}
-			if since := time.Since(reportedAt); r.format == asEvents && since >= progressInterval && (r.progress() != reported || since >= heartbeatInterval) {
+			since := time.Since(reportedAt)
+			if r.format == asEvents && since >= progressInterval && (r.progress() != reported || since >= heartbeatInterval) {
 				reported, reportedAt = r.progress(), time.Now()
 				r.event("progress", reported)
 			}
@@ -218,7 +219,8 @@ func (r *readRequest) stream() *service.Stream {
 		if r.format == asLines {
 			r.w.Header().Set("Trailer", "Cursor")
 		}
-		if r.out = service.NewStream(r.w); r.format == asPage {
+		r.out = service.NewStream(r.w)
+		if r.format == asPage {
 			r.printf(`{"data":[`)
 		}
 	}
@@ -234,7 +236,8 @@ func (r *readRequest) event(name string, p progress) {
 }
 
 func (r *readRequest) record(record []byte) error {
-	switch r.delivered++; {
+	r.delivered++
+	switch {
 	case r.format == asEvents:
 		r.printf("id: %s\ndata: ", r.reader.Cursor())
 		defer r.printf("\n\n")
@@ -261,7 +264,8 @@ func (r *readRequest) finish(err error) {
 			r.event(name, p)
 		}
 	case asLines:
-		if _ = r.stream().Flush(); err != nil {
+		_ = r.stream().Flush()
+		if err != nil {
 			r.printf("%s\n", serde.Marshal(p))
 		}
 		r.w.Header().Set("Cursor", string(p.Cursor))
@@ -270,13 +274,16 @@ func (r *readRequest) finish(err error) {
 
 func (c *call) compare() (any, error) {
 	q := c.parameters()
-	left, right, limit := c.r.PathValue("topic"), q.Get("with"), min(q.number("limit", 100), 1000)
+	left := c.r.PathValue("topic")
+	right := q.Get("with")
+	limit := min(q.number("limit", 100), 1000)
 	style := formatter{maxBytes: math.MaxInt, asText: q.flag("text")}
 	if right == "" {
 		q.check("with", errors.New("it must name the topic to compare with"))
 	}
 	for _, topic := range []string{left, right} {
-		if err := cmp.Or(q.err, c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, topic, kmsg.ACLOperationDescribeConfigs)); err != nil {
+		err := cmp.Or(q.err, c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, topic, kmsg.ACLOperationDescribeConfigs))
+		if err != nil {
 			return nil, err
 		}
 		if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, topic, kmsg.ACLOperationRead); err != nil {

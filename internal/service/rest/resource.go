@@ -38,7 +38,8 @@ func (c *call) relatedBroker(id int32) object {
 func (c *call) resource(kind string, p resourcePath, fields object) object {
 	name := "crn:///kafka=" + c.clusterID
 	for pair := range slices.Chunk(p, 2) {
-		if name += "/" + strings.TrimSuffix(fmt.Sprint(pair[0]), "s"); len(pair) == 2 {
+		name += "/" + strings.TrimSuffix(fmt.Sprint(pair[0]), "s")
+		if len(pair) == 2 {
 			name += fmt.Sprint("=", pair[1])
 		}
 	}

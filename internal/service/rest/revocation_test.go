@@ -111,7 +111,8 @@ func (n *securedNode) withDelegationToken(t *testing.T, m kadm.ScramMechanism) *
 func (n *securedNode) withBearerToken(t *testing.T, expires time.Time) *credentialUser {
 	h := &credentialUser{securedNode: n, t: t, name: rand.Text()}
 	token := n.provider.Token(h.name, map[string]any{"exp": float64(expires.UnixMilli()) / 1000})
-	h.login, h.authorization = oauth.Auth{Token: token}.AsMechanism(), "Bearer "+token
+	h.login = oauth.Auth{Token: token}.AsMechanism()
+	h.authorization = "Bearer " + token
 	return h
 }
 
@@ -260,7 +261,8 @@ var (
 func (h *credentialUser) openPaths(paths []accessPath) (probes []func() bool, broken []string) {
 	for _, path := range paths {
 		works := path.open(h)
-		if probes = append(probes, works); !works() {
+		probes = append(probes, works)
+		if !works() {
 			broken = append(broken, path.name)
 		}
 	}

@@ -13,13 +13,17 @@ import (
 func TestProduceAndConsumeWithSchemas(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1, "moldau.http.masked.fields=masked:value.who.name")[0]
-	u, schemas := clientAt(t, node.REST), clientAt(t, node.Registry).with("Content-Type", "application/json")
+	u := clientAt(t, node.REST)
+	schemas := clientAt(t, node.Registry).with("Content-Type", "application/json")
 	for format, text := range map[string]string{
 		"avro":       `{"type":"record","name":"R","fields":[{"name":"n","type":"int"}]}`,
 		"protobuf":   `syntax="proto3"; message R { int32 n = 1; }`,
 		"jsonschema": `{"title":"R","properties":{"n":{"type":"integer"}}}`,
 	} {
-		u, send, path, consumer := u.withFormat(format), "POST /topics/"+format, v3+"/topics/"+format+"/records", "/consumers/"+format
+		u := u.withFormat(format)
+		send := "POST /topics/" + format
+		path := v3 + "/topics/" + format + "/records"
+		consumer := "/consumers/" + format
 		u.want(send+` {"records":[{"value":{"n":1}}]}`, 422, "42202")
 		u.want(send+` {"value_schema":"{","records":[{"value":{"n":1}}]}`, 422, "42205")
 		id := field(u.want(send+fmt.Sprintf(` {"value_schema":%q,"records":[{"value":{"n":1}}]}`, text), 200), "value_schema_id")
@@ -94,7 +98,8 @@ func TestSchemaContextCannotBypassMask(t *testing.T) {
 				request := fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, subject, text)
 				clientAt(t, node.Registry).as(user).await(request, 200, `{"id":1}`)
 			}
-			root, alice := clientAt(t, node.REST).as("root"), clientAt(t, node.REST).as("alice")
+			root := clientAt(t, node.REST).as("root")
+			alice := clientAt(t, node.REST).as("alice")
 			root.allow("User:alice", "READ", "TOPIC", "t", "*")
 			root.allow("User:alice", "WRITE", "TOPIC", "t", "*")
 			register("root", test.original, "card")
@@ -116,7 +121,8 @@ func TestSchemaContextCannotBypassMask(t *testing.T) {
 func TestSchemaReferenceCannotBypassMask(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1, "moldau.http.masked.fields=t:value.card")[0]
-	u, schemas := clientAt(t, node.REST), clientAt(t, node.Registry).with("Confluent-Accept-Unknown-Properties", "true")
+	u := clientAt(t, node.REST)
+	schemas := clientAt(t, node.Registry).with("Confluent-Accept-Unknown-Properties", "true")
 	register := func(context, name string) (guid string) {
 		text := `{"type":"record","name":"R","fields":[{"name":"` + name + `","type":"string"}]}`
 		schemas.want(fmt.Sprintf(`POST /subjects/:%s:r/versions {"schema":%q}`, context, text), 200)

@@ -42,7 +42,8 @@ func Attack(t *testing.T, handler http.Handler, probe string, routes []string) {
 	t.Helper()
 	server := &service.Server{MaxConnections: maxConnections, Logger: slog.New(slog.DiscardHandler)}
 	defer server.Close()
-	attacker, victim := Listen(t, server, handler, "10.0.0.1"), Listen(t, server, handler, "10.0.0.2")
+	attacker := Listen(t, server, handler, "10.0.0.1")
+	victim := Listen(t, server, handler, "10.0.0.2")
 	wildcard := regexp.MustCompile(`\{\w+\}`)
 	for _, route := range routes {
 		line := wildcard.ReplaceAllString(strings.TrimSuffix(route, "{$}"), "1") + " HTTP/1.1\r\n"

@@ -135,10 +135,12 @@ func startDemoNode(t *testing.T) *node {
 			Headers: []kgo.RecordHeader{{Key: "source", Value: []byte("web")}},
 		}
 		mirrored := r
-		if mirrored.Topic = "mirror"; i == 5 {
+		mirrored.Topic = "mirror"
+		if i == 5 {
 			mirrored.Value = []byte("{}")
 		}
-		if records = append(records, &r); i != 6 {
+		records = append(records, &r)
+		if i != 6 {
 			records = append(records, &mirrored)
 		}
 	}

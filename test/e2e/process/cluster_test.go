@@ -102,7 +102,8 @@ func TestClusterSurvivesActiveControllerKill(t *testing.T) {
 	if _, err := admin.CreateTopic(ctx, 3, 1, nil, "before"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := admin.CreateTopic(ctx, 3, 3, map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}, "replicated"); err != nil {
+	_, err := admin.CreateTopic(ctx, 3, 3, map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}, "replicated")
+	if err != nil {
 		t.Fatal(err)
 	}
 	const count = 3000

@@ -67,7 +67,8 @@ func TestConsumeErrorSuggestsLogRepair(t *testing.T) {
 		t.Errorf("repair: %s", out)
 	}
 	n = start(t, dir)
-	if out, code = runCommand(t, n, consume...); code != 0 {
+	out, code = runCommand(t, n, consume...)
+	if code != 0 {
 		t.Errorf("after the repair: exit code %d: %s", code, out)
 	}
 	stop(t, n)

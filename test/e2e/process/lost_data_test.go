@@ -199,7 +199,9 @@ func TestStartupFailsIfMetadataDiskIsMissing(t *testing.T) {
 // restored when the newer metadata returns.
 func TestStrayTopicIsRestoredWithItsMetadata(t *testing.T) {
 	dir := t.TempDir()
-	metadata, old, newer := filepath.Join(dir, "__cluster_metadata-0"), t.TempDir()+"/old", t.TempDir()+"/newer"
+	metadata := filepath.Join(dir, "__cluster_metadata-0")
+	old := t.TempDir() + "/old"
+	newer := t.TempDir() + "/newer"
 	stop(t, start(t, dir))
 	if err := os.CopyFS(old, os.DirFS(metadata)); err != nil {
 		t.Fatal(err)
@@ -210,7 +212,8 @@ func TestStrayTopicIsRestoredWithItsMetadata(t *testing.T) {
 	}
 	p := start(t, dir)
 	stop(t, p)
-	if strays, _ := filepath.Glob(dir + "/orders-*-stray"); len(strays) != 3 || !strings.Contains(p.Output(), "logEndOffset=10") {
+	strays, _ := filepath.Glob(dir + "/orders-*-stray")
+	if len(strays) != 3 || !strings.Contains(p.Output(), "logEndOffset=10") {
 		t.Fatalf("got the stray directories %v, want 3 and a log line with their end offset\n%s", strays, p.Output())
 	}
 	if err := errors.Join(os.RemoveAll(metadata), os.Rename(newer, metadata)); err != nil {

@@ -103,7 +103,8 @@ func (o *operator) client(at *moldau.Process) *kgo.Client {
 func TestNodesJoinWithoutConfigFile(t *testing.T) {
 	o := newOperator(t, 2)
 	first := o.start(t.TempDir(), "-o moldau.http.listener= -o listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://"+o.addresses[0])
-	dir, bootstrap := t.TempDir(), "-o controller.quorum.bootstrap.servers="+o.addresses[0]
+	dir := t.TempDir()
+	bootstrap := "-o controller.quorum.bootstrap.servers=" + o.addresses[0]
 	cl := o.client(first)
 	o.eventually(func() error { return kadm.NewClient(cl).FindGroupCoordinators(o.ctx, "g").Error() })
 	second := o.start(dir, bootstrap)
@@ -132,7 +133,8 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	o := newOperator(t, size+1)
 	var initial, dirs []string
 	for i := range size {
-		initial, dirs = append(initial, fmt.Sprintf("%d@%s:%v", i+1, o.addresses[i], kafka.NewUUID())), append(dirs, t.TempDir())
+		initial = append(initial, fmt.Sprintf("%d@%s:%v", i+1, o.addresses[i], kafka.NewUUID()))
+		dirs = append(dirs, t.TempDir())
 	}
 	common := " -o metadata.log.max.record.bytes.between.snapshots=1000 -o metadata.max.retention.bytes=1 -o moldau.http.listener=" +
 		" -o controller.quorum.auto.join.enable=false -o controller.quorum.bootstrap.servers=" + strings.Join(o.addresses[:size], ",")
@@ -141,7 +143,8 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	}
 	var controllers []*moldau.Process
 	for i := range size {
-		if out, err := o.command(dirs[i], "format -t MoldauTestCluster00001 -I "+strings.Join(initial, ",")+" "+flags(i)).CombinedOutput(); err != nil {
+		out, err := o.command(dirs[i], "format -t MoldauTestCluster00001 -I "+strings.Join(initial, ",")+" "+flags(i)).CombinedOutput()
+		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
 		controllers = append(controllers, o.launch(dirs[i], flags(i)))
@@ -168,7 +171,8 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 		}) {
 			topics++
 			o.eventually(func() error {
-				if _, err := admin.CreateTopic(o.ctx, 1, 1, nil, fmt.Sprint("t", topics)); !errors.Is(err, kerr.TopicAlreadyExists) {
+				_, err := admin.CreateTopic(o.ctx, 1, 1, nil, fmt.Sprint("t", topics))
+				if !errors.Is(err, kerr.TopicAlreadyExists) {
 					return err
 				}
 				return nil

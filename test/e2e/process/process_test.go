@@ -106,7 +106,8 @@ func TestCLIDetectsControllerListener(t *testing.T) {
 	if address == nil {
 		t.Fatal(p.Output())
 	}
-	if out, code := runCommand(t, p, "topics", "list", "-b", address[1]); code != 1 || !strings.Contains(out, address[1]+" is a controller's listener, not a broker's") {
+	out, code := runCommand(t, p, "topics", "list", "-b", address[1])
+	if code != 1 || !strings.Contains(out, address[1]+" is a controller's listener, not a broker's") {
 		t.Errorf("exit code %d: %s", code, out)
 	}
 }

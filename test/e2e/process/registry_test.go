@@ -81,7 +81,8 @@ func startRegistrars(o *operator) *registrars {
 
 func (r *registrars) register(ctx context.Context, subject, schema string) {
 	var acked schemaVersion
-	if status := r.request(ctx, r.addresses[rand.N(len(r.addresses))], "POST", "/subjects/"+subject+"/versions", fmt.Sprintf(`{"schema":%q}`, schema), &acked); status != http.StatusOK {
+	status := r.request(ctx, r.addresses[rand.N(len(r.addresses))], "POST", "/subjects/"+subject+"/versions", fmt.Sprintf(`{"schema":%q}`, schema), &acked)
+	if status != http.StatusOK {
 		if status/100 == 4 {
 			r.t.Errorf("registering %s under %s was rejected with status %d", schema, subject, status)
 		}
@@ -89,7 +90,8 @@ func (r *registrars) register(ctx context.Context, subject, schema string) {
 	}
 	for _, address := range r.addresses {
 		var found schemaVersion
-		if status := r.request(ctx, address, "GET", fmt.Sprint("/schemas/ids/", acked.ID), "", &found); status != 0 && status < 500 && found.Schema != schema {
+		status := r.request(ctx, address, "GET", fmt.Sprint("/schemas/ids/", acked.ID), "", &found)
+		if status != 0 && status < 500 && found.Schema != schema {
 			r.t.Errorf("ID %d was acknowledged for %s, but %s responds with %d %s", acked.ID, schema, address, status, found.Schema)
 		}
 	}
@@ -102,7 +104,10 @@ func (v schemaVersion) path() string { return fmt.Sprint(v.Subject, "/versions/"
 func (r *registrars) record(v schemaVersion) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if schema, id, other := r.schemas[v.ID], r.ids[v.Schema], r.versions[v.path()]; schema != "" && schema != v.Schema || id != 0 && id != v.ID || other != 0 && other != v.ID {
+	schema := r.schemas[v.ID]
+	id := r.ids[v.Schema]
+	other := r.versions[v.path()]
+	if schema != "" && schema != v.Schema || id != 0 && id != v.ID || other != 0 && other != v.ID {
 		r.t.Errorf("%+v conflicts with earlier results: the ID had the schema %s, the schema had the ID %d, and the version had the ID %d", v, schema, id, other)
 	}
 	r.schemas[v.ID], r.ids[v.Schema], r.versions[v.path()] = v.Schema, v.ID, v.ID
@@ -112,7 +117,8 @@ func (r *registrars) record(v schemaVersion) {
 func (o *operator) awaitThat(what string, holds func() bool) {
 	o.t.Helper()
 	for !holds() {
-		if time.Sleep(20 * time.Millisecond); o.ctx.Err() != nil {
+		time.Sleep(20 * time.Millisecond)
+		if o.ctx.Err() != nil {
 			o.t.Fatal("timed out waiting for", what)
 		}
 	}
@@ -141,7 +147,8 @@ func (r *registrars) verify() {
 			listed := map[string]bool{}
 			for offset := 0; ; offset += 1000 {
 				var page []schemaVersion
-				if r.request(r.ctx, address, "GET", fmt.Sprint("/schemas?offset=", offset), "", &page); len(page) == 0 {
+				r.request(r.ctx, address, "GET", fmt.Sprint("/schemas?offset=", offset), "", &page)
+				if len(page) == 0 {
 					return len(listed) == len(r.versions)
 				}
 				for _, v := range page {

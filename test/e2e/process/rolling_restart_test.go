@@ -27,7 +27,8 @@ func TestRollingRestartCausesNoErrorsOrDataLoss(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	admin := kadm.NewClient(c.client())
-	if _, err := admin.CreateTopic(ctx, rollingPartitions, clusterSize, map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}, rollingTopic); err != nil {
+	_, err := admin.CreateTopic(ctx, rollingPartitions, clusterSize, map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}, rollingTopic)
+	if err != nil {
 		t.Fatal(err)
 	}
 	ledger := history.NewLedger()

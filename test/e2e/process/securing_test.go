@@ -58,7 +58,8 @@ func TestSecuringRunningClusterCausesNoErrors(t *testing.T) {
 			w.must(member.CommitUncommittedOffsets(w.ctx))
 			member.Close()
 			intruder := w.client(append(w.clientOptions("billing"), kgo.DisableIdempotentWrite())...)
-			if err := intruder.ProduceSync(w.ctx, &kgo.Record{Topic: "orders"}).FirstErr(); !errors.Is(err, kerr.TopicAuthorizationFailed) {
+			err := intruder.ProduceSync(w.ctx, &kgo.Record{Topic: "orders"}).FirstErr()
+			if !errors.Is(err, kerr.TopicAuthorizationFailed) {
 				t.Errorf("a read-only user got %v from produce, want TOPIC_AUTHORIZATION_FAILED", err)
 			}
 			w.stop(w.ctx)
@@ -260,7 +261,8 @@ func (w *walkthrough) produce(ledger *history.Ledger, name string, opts ...kgo.O
 		cancel()
 		producing.Wait()
 		w.must(cl.Flush(w.ctx))
-		if cl.Close(); len(failures) > 0 {
+		cl.Close()
+		if len(failures) > 0 {
 			w.must(<-failures)
 		}
 	}

@@ -80,12 +80,14 @@ func TestContainerAcceptsKafkaImageSettings(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if err := os.WriteFile(filepath.Join(root, "bin", file), []byte(place(string(text))), 0o755); err != nil {
+				err = os.WriteFile(filepath.Join(root, "bin", file), []byte(place(string(text))), 0o755)
+				if err != nil {
 					t.Fatal(err)
 				}
 			}
 			if c.mounted != "" {
-				if err := os.WriteFile(filepath.Join(root, "config/server.properties"), []byte(strings.ReplaceAll(c.mounted, "ROOT", root)), 0o600); err != nil {
+				err := os.WriteFile(filepath.Join(root, "config/server.properties"), []byte(strings.ReplaceAll(c.mounted, "ROOT", root)), 0o600)
+				if err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -26,7 +26,8 @@ func TestStandaloneRESTProxyWhenDefaultPortIsInUse(t *testing.T) {
 	}
 	defer node.Kill()
 	if listenErr == nil { // Check the warning only if this test holds the port, because another process may have released it in the meantime.
-		if taken.Close(); !strings.Contains(node.Output(), "Set moldau.rest.listener to another one") {
+		taken.Close()
+		if !strings.Contains(node.Output(), "Set moldau.rest.listener to another one") {
 			t.Errorf("the log has no warning about the occupied port:\n%s", node.Output())
 		}
 	}

@@ -35,12 +35,14 @@ func TestClientsAuthenticateWithEverySASLMechanism(t *testing.T) {
 	good := []login{token(time.Hour), {"GSSAPI", "alice", "kafka", false}, {"OAUTHBEARER", "alice", secret, false}}
 	bad := []login{token(time.Millisecond), {"GSSAPI", "alice", "other", false}, {"OAUTHBEARER", "elsewhere", secret, false}, {"OAUTHBEARER", "expired", secret, false}}
 	for _, m := range mechanisms[:3] {
-		good, bad = append(good, login{m, "alice", secret, false}), append(bad, login{m, "alice", "wrong", false}, login{m, "unknown", secret, false})
+		good = append(good, login{m, "alice", secret, false})
+		bad = append(bad, login{m, "alice", "wrong", false}, login{m, "unknown", secret, false})
 	}
 	admin.Close()
 	rejected := regexp.MustCompile(`(?i)Authentication.failed|invalid_token|expired|unexpected data in oauth`)
 	for name, client := range map[string]func(string, []login) []string{"Java": f.java, "librdkafka": forEachLogin(f.librdkafka), "franz-go": forEachLogin(f.franzGo), "moldau": forEachLogin(f.cli)} {
-		reauthsBefore, all := n.metricSum("successful_reauthentication"), append(good, bad...)
+		reauthsBefore := n.metricSum("successful_reauthentication")
+		all := append(good, bad...)
 		for i, outcome := range client(n.broker, all) {
 			t.Logf("%s, %s as %s: %.150s", name, all[i].mechanism, all[i].user, strings.ReplaceAll(outcome, "\n", " "))
 			if outcome != noTokens && (i < len(good) && outcome != "ok" || i >= len(good) && !rejected.MatchString(outcome)) {

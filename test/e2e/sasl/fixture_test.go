@@ -143,7 +143,8 @@ func (f *fixture) settings(own string) map[string]string {
 	}
 	for _, listener := range []string{"PLAINTEXT", "CONTROLLER"} {
 		for _, m := range mechanisms {
-			prefix, entry := config.SASLPrefix(listener, m), f.jaas(login{m, node, secret, false})
+			prefix := config.SASLPrefix(listener, m)
+			entry := f.jaas(login{m, node, secret, false})
 			switch m {
 			case "GSSAPI":
 				entry = f.jaas(login{m, "kafka/localhost", "kafka", false})
@@ -195,7 +196,8 @@ func (f *fixture) start(own ...string) []process {
 		f.do(*binary, format...)
 		nodes[i].Process = must(moldau.Run(exec.Command(*binary, "start", file), nil))
 		f.Cleanup(func() {
-			if nodes[i].Kill(); f.Failed() || strings.Contains(nodes[i].Output(), secret) {
+			nodes[i].Kill()
+			if f.Failed() || strings.Contains(nodes[i].Output(), secret) {
 				f.Errorf("log of the node that uses %s (it must not contain the secret):\n%s", own[i], nodes[i].Output())
 			}
 		})

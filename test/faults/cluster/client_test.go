@@ -141,7 +141,8 @@ func startProgram(c *cluster, w *tracker, name string, args ...string) *program 
 		for lines := bufio.NewScanner(output); lines.Scan() && ctx.Err() == nil; {
 			w.check(handleLine(w, lines.Text()))
 		}
-		if _ = cmd.Wait(); ctx.Err() == nil {
+		_ = cmd.Wait()
+		if ctx.Err() == nil {
 			w.check(fmt.Errorf("the client exited unexpectedly: %v", cmd.ProcessState))
 		}
 	})

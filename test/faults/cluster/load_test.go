@@ -69,7 +69,8 @@ func startLoad(c *cluster) *load {
 func (c *cluster) createTopic(topic string, configs map[string]*string) {
 	c.topics++
 	c.eventually("a new topic", func(ctx context.Context) error {
-		if _, err := c.admin.CreateTopic(ctx, partitionsPerTopic, 3, configs, topic); !errors.Is(err, kerr.TopicAlreadyExists) {
+		_, err := c.admin.CreateTopic(ctx, partitionsPerTopic, 3, configs, topic)
+		if !errors.Is(err, kerr.TopicAlreadyExists) {
 			return err
 		}
 		return nil
@@ -79,7 +80,10 @@ func (c *cluster) createTopic(topic string, configs map[string]*string) {
 func (l *load) resume() {
 	ctx, cancel := context.WithCancel(l.c.t.Context())
 	var running sync.WaitGroup
-	l.pause = func() { cancel(); running.Wait() }
+	l.pause = func() {
+		cancel()
+		running.Wait()
+	}
 	every := func(interval time.Duration, do func(n int)) {
 		running.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
@@ -102,7 +106,8 @@ func (l *load) resume() {
 // commit cannot overwrite a newer one.
 func (l *load) commit(ctx context.Context) {
 	l.groups++
-	g, offset := history.GroupPartition{Group: fmt.Sprint("group-", l.groups), Partition: l.partitions[0]}, int64(l.groups)
+	g := history.GroupPartition{Group: fmt.Sprint("group-", l.groups), Partition: l.partitions[0]}
+	offset := int64(l.groups)
 	var offsets kadm.Offsets
 	offsets.AddOffset(g.Topic, g.Partition.Partition, offset, -1)
 	l.commits.Attempt(g, offset)

@@ -96,9 +96,11 @@ func (c *cluster) launch(nodes ...*node) {
 		voters = append(voters, fmt.Sprintf("%d@%s:%d", n.id, n.ip, controllerPort))
 	}
 	for _, n := range nodes {
-		roles, listeners := "broker", fmt.Sprintf("PLAINTEXT://%s:%d", n.ip, brokerPort)
+		roles := "broker"
+		listeners := fmt.Sprintf("PLAINTEXT://%s:%d", n.ip, brokerPort)
 		if slices.Contains(c.voters, n) {
-			roles, listeners = "broker,controller", fmt.Sprintf("%s,CONTROLLER://%s:%d", listeners, n.ip, controllerPort)
+			roles = "broker,controller"
+			listeners = fmt.Sprintf("%s,CONTROLLER://%s:%d", listeners, n.ip, controllerPort)
 		}
 		var err error
 		n.process, err = moldau.Launch(moldau.Options{

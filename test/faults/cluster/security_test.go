@@ -41,7 +41,8 @@ func (c *cluster) secure() (s securitySettings) {
 	librdkafka := []string{java[0], "ssl.ca.location=" + trust}
 	if *security == "SSL" {
 		run(c.t, *binary, "certs", "client", "client", "--dir", dir)
-		shared, keys["ssl.keystore.location"] = append(shared, "ssl.client.auth=required"), client
+		shared = append(shared, "ssl.client.auth=required")
+		keys["ssl.keystore.location"] = client
 		java = append(java, "ssl.keystore.type=PEM", "ssl.keystore.location="+client)
 		librdkafka = append(librdkafka, "ssl.key.location="+client, "ssl.certificate.location="+client)
 	} else {

@@ -67,7 +67,8 @@ func (t *transactions) step(a *application) {
 	ctx, cancel := context.WithTimeout(t.c.t.Context(), 2*transactionTimeout)
 	defer cancel()
 	committed, anomaly := a.Step(ctx)
-	if t.check(anomaly); committed {
+	t.check(anomaly)
+	if committed {
 		a.commits.Add(1)
 	}
 }

@@ -93,7 +93,10 @@ func (c *clients) end() {
 		cl.Close()
 	}
 	ended := make(chan struct{})
-	go func() { c.group.Wait(); close(ended) }()
+	go func() {
+		c.group.Wait()
+		close(ended)
+	}()
 	select {
 	case <-ended:
 	case <-time.After(timeout):

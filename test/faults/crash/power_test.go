@@ -75,7 +75,8 @@ func (f *powerFailure) hook(op faultfs.Op) {
 	if f.fsys != nil || !f.outage.matches(op) {
 		return
 	}
-	if f.left--; f.left > 0 {
+	f.left--
+	if f.left > 0 {
 		return
 	}
 	f.op, f.acked = op, f.expected.snapshot() // Copy the acknowledgements before the disk, so that the disk is at least as recent.
@@ -146,7 +147,8 @@ func randomCrashOptions(rng *rand.Rand) memfs.CrashOptions {
 	case 1:
 		crashOptions.KeepPercent = 100
 	default:
-		crashOptions.KeepPercent, crashOptions.TearPercent = rng.IntN(101), rng.IntN(101)
+		crashOptions.KeepPercent = rng.IntN(101)
+		crashOptions.TearPercent = rng.IntN(101)
 	}
 	return crashOptions
 }
@@ -196,7 +198,8 @@ type logTail struct {
 func (l *logTail) Write(line []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.lines = append(l.lines, string(line)); len(l.lines) > 500 {
+	l.lines = append(l.lines, string(line))
+	if len(l.lines) > 500 {
 		l.lines = slices.Clone(l.lines[len(l.lines)-250:])
 	}
 	return len(line), nil

@@ -169,7 +169,11 @@ func (a *attacker) giantArrays(ctx context.Context, rng *rand.Rand, conn net.Con
 		frame = Frame(req, 1)
 	case 2:
 		req := kmsg.NewPtrJoinGroupRequest()
-		req.Version, req.Group, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis, req.ProtocolType = 9, "victims", 10_000, 1000, "consumer"
+		req.Version = 9
+		req.Group = "victims"
+		req.SessionTimeoutMillis = 10_000
+		req.RebalanceTimeoutMillis = 1000
+		req.ProtocolType = "consumer"
 		req.Protocols = make([]kmsg.JoinGroupRequestProtocol, 50_000)
 		for i := range req.Protocols {
 			req.Protocols[i].Name = fmt.Sprint(i)
@@ -220,7 +224,9 @@ var bombs = sync.OnceValue(func() [][]byte {
 func (a *attacker) sendBombs(ctx context.Context, rng *rand.Rand, conn net.Conn) (sent int64) {
 	for ; sent < 20 && ctx.Err() == nil; sent++ {
 		req := kmsg.NewPtrProduceRequest()
-		req.Version, req.Acks, req.TimeoutMillis = 9, -1, 10_000
+		req.Version = 9
+		req.Acks = -1
+		req.TimeoutMillis = 10_000
 		batch := bombs()[rng.IntN(len(bombs()))]
 		req.Topics = []kmsg.ProduceRequestTopic{{
 			Topic: []string{"victim", "recompressed"}[rng.IntN(2)], Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}},
@@ -238,7 +244,10 @@ func (a *attacker) sendBombs(ctx context.Context, rng *rand.Rand, conn net.Conn)
 // bigFetch returns a Fetch request for all of bigTopic.
 func bigFetch() []byte {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.MaxBytes, req.SessionEpoch, req.MaxWaitMillis = 11, 64*mib, -1, 100
+	req.Version = 11
+	req.MaxBytes = 64 * mib
+	req.SessionEpoch = -1
+	req.MaxWaitMillis = 100
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: bigTopic, Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 64 * mib, CurrentLeaderEpoch: -1}}}}
 	return Frame(req, 1)
 }

@@ -92,7 +92,8 @@ func (f *Frames) fill(v reflect.Value, depth int) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if field := v.Type().Field(i); field.IsExported() && field.Name != "Version" && field.Name != "UnknownTags" {
+			field := v.Type().Field(i)
+			if field.IsExported() && field.Name != "Version" && field.Name != "UnknownTags" {
 				f.fill(v.Field(i), depth+1)
 			}
 		}

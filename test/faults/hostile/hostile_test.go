@@ -191,7 +191,10 @@ func (s *harness) watch() (stop func()) {
 			}
 		}
 	}()
-	return func() { cancel(); <-ended }
+	return func() {
+		cancel()
+		<-ended
+	}
 }
 
 // awaitCleanup waits until the node has released the goroutines that the attack created.

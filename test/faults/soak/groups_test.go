@@ -73,7 +73,8 @@ func (s *soak) runMember(ctx context.Context, g groupSpec, index int, lifetime t
 		poll, cancel := context.WithTimeout(ctx, 2*time.Second)
 		cl.PollFetches(poll).EachRecord(func(r *kgo.Record) {
 			p := history.Partition{Topic: r.Topic, Partition: r.Partition}
-			if err := s.deliveries.Delivered(history.GroupPartition{Group: g.name, Partition: p}, r.Offset, s.deletions.deletableBelow(p)); err != nil {
+			err := s.deliveries.Delivered(history.GroupPartition{Group: g.name, Partition: p}, r.Offset, s.deletions.deletableBelow(p))
+			if err != nil {
 				s.reportViolation(err)
 			}
 		})

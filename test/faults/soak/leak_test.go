@@ -86,7 +86,11 @@ func slope(samples []sample, c column) float64 {
 	for _, s := range samples {
 		if y := s.values[c]; y >= 0 {
 			x := s.at.Hours()
-			n, sx, sy, sxx, sxy = n+1, sx+x, sy+y, sxx+x*x, sxy+x*y
+			n = n + 1
+			sx = sx + x
+			sy = sy + y
+			sxx = sxx + x*x
+			sxy = sxy + x*y
 		}
 	}
 	if d := n*sxx - sx*sx; d > 0 {
@@ -135,7 +139,8 @@ func TestLeakCheckDetectsGrowth(t *testing.T) {
 		}
 		return all
 	}
-	if failures := checkLeaks(samples(func(h float64) float64 { return 100 + 3*h }), time.Hour).failures(); len(failures) > 0 {
+	failures := checkLeaks(samples(func(h float64) float64 { return 100 + 3*h }), time.Hour).failures()
+	if len(failures) > 0 {
 		t.Errorf("got the failures %v for stable values, want none", failures)
 	}
 	if failures := checkLeaks(samples(func(h float64) float64 { return 100 + 300*h }), time.Hour).failures(); len(failures) != len(bounds) {

@@ -124,7 +124,9 @@ func (m *sampler) take() sample {
 	p, generation, _ := m.node.current()
 	now := time.Now()
 	if generation != m.last.generation {
-		m.last.generation, m.last.generationBegan, m.last.cpu = generation, now, 0
+		m.last.generation = generation
+		m.last.generationBegan = now
+		m.last.cpu = 0
 	}
 	out := sample{at: now.Sub(m.began), up: now.Sub(m.last.generationBegan), generation: generation}
 	for i := range out.values {
@@ -150,7 +152,9 @@ func (m *sampler) take() sample {
 	v[disk], v[diskKept] = diskMiB(m.node.options.Dir)
 	acked, verified := m.stats.produced.Load(), m.stats.read.Load()
 	v[produced], v[read] = float64(acked-m.last.produced)/elapsed, float64(verified-m.last.read)/elapsed
-	m.last.produced, m.last.read, m.last.at = acked, verified, now
+	m.last.produced = acked
+	m.last.read = verified
+	m.last.at = now
 	latencies := m.latencies.produce.take(50, 99)
 	v[produceP50], v[produceP99] = latencies[0], latencies[1]
 	v[endToEndP99] = m.latencies.endToEnd.take(99)[0]

@@ -117,7 +117,8 @@ func (t *Table) CheckReplica(partition int32, batches []byte) (removed int, err 
 	defer t.mu.Unlock()
 	acked, want := t.acked[partition], newCompacted()
 	for offset := range int64(len(acked)) {
-		if _, present := got.rows[offset]; acked[offset] == nil || !present && !t.isCleanable(acked[offset], time.Now()) {
+		_, present := got.rows[offset]
+		if acked[offset] == nil || !present && !t.isCleanable(acked[offset], time.Now()) {
 			return 0, fmt.Errorf("compaction ran too early, or offset %d was never acknowledged", offset)
 		}
 		want.rows[offset] = rowOf(acked[offset])

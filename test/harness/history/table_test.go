@@ -37,11 +37,13 @@ func TestTableDetectsInvalidCompaction(t *testing.T) {
 				b.AppendAt(kafka.Offset(offset), r.Timestamp.UnixMilli(), r.Key, r.Value)
 			}
 		}
-		if _, err := table.CheckReplica(0, b.Build()); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		_, err := table.CheckReplica(0, b.Build())
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got error %v, want %q", left, err, want)
 		}
 	}
-	if table.Read(at(5, '2')); table.CheckReads() == nil {
+	table.Read(at(5, '2'))
+	if table.CheckReads() == nil {
 		t.Error("CheckReads accepted a consumer that missed an uncleanable record")
 	}
 }

@@ -97,7 +97,8 @@ func (h *Transactions) begin(transactionalID string, hasOffset bool) *transactio
 func (h *Transactions) write(t *transaction, s slot) *kgo.Record {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	w, value := &write{txn: t, slot: s, offset: -1}, fmt.Sprintf("record %d of %s", len(t.writes), t.name)
+	w := &write{txn: t, slot: s, offset: -1}
+	value := fmt.Sprintf("record %d of %s", len(t.writes), t.name)
 	t.writes, h.writes[value] = append(t.writes, w), w
 	return &kgo.Record{Topic: s.Topic, Partition: s.Partition.Partition, Key: []byte(s.key), Value: []byte(value)}
 }

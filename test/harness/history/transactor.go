@@ -57,7 +57,8 @@ func (a *Transactor) Step(ctx context.Context) (commits bool, anomaly error) {
 		a.end(ctx, kgo.TryAbort)
 	default:
 		a.History.setState(t, inDoubt)
-		if commits = a.end(ctx, kgo.TryCommit); commits {
+		commits = a.end(ctx, kgo.TryCommit)
+		if commits {
 			a.History.setState(t, committed)
 		}
 	}
@@ -119,12 +120,16 @@ func (a *Transactor) commitOffset(ctx context.Context, t *transaction) error {
 	}
 	if a.Version == 1 {
 		add := kmsg.AddOffsetsToTxnRequest{TransactionalID: a.id(), ProducerID: producerID, ProducerEpoch: epoch, Group: t.name}
-		if _, err := add.RequestWith(ctx, a.client); err != nil { // The error code is ignored on purpose. If the broker rejects this request, it must also reject the offset commit.
+		_, err := add.RequestWith(ctx, a.client)
+		if err != nil { // The error code is ignored on purpose. If the broker rejects this request, it must also reject the offset commit.
 			return err
 		}
 	}
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = a.id(), producerID, epoch, t.name
+	req.TransactionalID = a.id()
+	req.ProducerID = producerID
+	req.ProducerEpoch = epoch
+	req.Group = t.name
 	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{
 		Topic: a.History.Topics()[0], Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}},
 	}}

@@ -18,7 +18,8 @@ func FreeAddresses(count int) ([]string, error) {
 			continue
 		}
 		defer func() { _ = l.Close() }()
-		if found = append(found, addr); len(found) == count {
+		found = append(found, addr)
+		if len(found) == count {
 			return found, nil
 		}
 	}

@@ -126,7 +126,8 @@ func (m *matrix) run(d *datadriven.TestData) string {
 				routes.add(at+" v"+version, "  "+summary(m.send(root, at, m.request(d, root, version)))+"\n")
 			default:
 				summaries := m.sendAsAllUsers(d, at, version)
-				if routes.add(at+" v"+version, summaries); d.HasArg("same-as-controller") && m.denials != nil {
+				routes.add(at+" v"+version, summaries)
+				if d.HasArg("same-as-controller") && m.denials != nil {
 					if atController := m.sendAsAllUsers(d, "controller", version); atController != summaries {
 						routes.add("controller", atController)
 					}
@@ -143,7 +144,8 @@ func (m *matrix) sendAsAllUsers(d *datadriven.TestData, at, version string) stri
 	for _, u := range m.users {
 		req := m.request(d, u.name, version)
 		resp, logged := m.sendAndCheckLog(u.name, at, req)
-		if summaries[u] = summary(resp); !logged && denialPattern.MatchString(summaries[u]) && !d.HasArg("no-hint") {
+		summaries[u] = summary(resp)
+		if !logged && denialPattern.MatchString(summaries[u]) && !d.HasArg("no-hint") {
 			summaries[u] += ", and the log has no hint"
 		}
 		if d.HasArg("without-ids") {
@@ -152,7 +154,8 @@ func (m *matrix) sendAsAllUsers(d *datadriven.TestData, at, version string) stri
 		if summaries[u] != summaries[u.baseline] {
 			all.add(u.label, summaries[u])
 		}
-		if deleted, ok := resp.(*kmsg.DeleteTopicsResponse); ok && slices.ContainsFunc(deleted.Topics, func(t kmsg.DeleteTopicsResponseTopic) bool { return t.ErrorCode == 0 }) {
+		deleted, ok := resp.(*kmsg.DeleteTopicsResponse)
+		if ok && slices.ContainsFunc(deleted.Topics, func(t kmsg.DeleteTopicsResponseTopic) bool { return t.ErrorCode == 0 }) {
 			m.disposable = ""
 		}
 		m.sentKeys[at] = append(m.sentKeys[at], req.Key())
@@ -185,7 +188,8 @@ func (m *matrix) request(d *datadriven.TestData, username, version string) kmsg.
 		if protocol.KeyName(key) != d.Cmd {
 			continue
 		}
-		req, fields := kmsg.RequestForKey(key), json.NewDecoder(strings.NewReader(text))
+		req := kmsg.RequestForKey(key)
+		fields := json.NewDecoder(strings.NewReader(text))
 		fields.DisallowUnknownFields()
 		v, err := strconv.ParseInt(version, 10, 16)
 		if err = errors.Join(err, fields.Decode(req)); err != nil {

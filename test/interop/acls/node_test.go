@@ -81,7 +81,8 @@ func (n *node) send(username, at string, req kmsg.Request) kmsg.Response {
 		wrapped := n.send(root, "controller", &kmsg.EnvelopeRequest{
 			RequestData: frame[4:], RequestPrincipal: (&kmsg.DefaultPrincipalData{Type: "User", Name: username}).AppendTo(nil), ClientHostAddress: []byte{127, 0, 0, 1},
 		}).(*kmsg.EnvelopeResponse)
-		if respBytes = wrapped.ResponseData; wrapped.ErrorCode != 0 {
+		respBytes = wrapped.ResponseData
+		if wrapped.ErrorCode != 0 {
 			return wrapped
 		}
 	} else if respBytes = n.exchange(username, at, frame); respBytes == nil {
@@ -102,7 +103,8 @@ func (n *node) exchange(username, at string, frame []byte) []byte {
 		n.t.Cleanup(func() { conn.Close() })
 		n.conns[key] = conn
 		n.send(username, at, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"})
-		if got := summary(n.send(username, at, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00" + username + "\x00secret")})); got != "ok" {
+		got := summary(n.send(username, at, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00" + username + "\x00secret")}))
+		if got != "ok" {
 			n.t.Fatalf("%s cannot authenticate at the %s: %s", username, at, got)
 		}
 	}

@@ -26,7 +26,8 @@ func (n *node) checkRegularExpressions() {
 		for _, t := range described.Groups[0].Members[0].Assignment.TopicPartitions {
 			got = append(got, t.Topic)
 		}
-		if slices.Sort(got); !slices.Equal(got, want[u.label]) {
+		slices.Sort(got)
+		if !slices.Equal(got, want[u.label]) {
 			n.t.Errorf("user %s: the regex subscription resolved to %v, want %v", u.label, got, want[u.label])
 		}
 	}

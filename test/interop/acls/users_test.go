@@ -58,7 +58,9 @@ func users() []*user {
 		{"topic@10.0.0.0/8", "*", "10.0.0.0/8", acl.Literal},
 	} {
 		b := wildcardACL(acl.Allow, kmsg.ACLOperationAll, kmsg.ACLResourceTypeTopic)
-		b.Name, b.Host, b.PatternType = narrow.name, narrow.host, narrow.patternType
+		b.Name = narrow.name
+		b.Host = narrow.host
+		b.PatternType = narrow.patternType
 		both(narrow.what, b)
 	}
 	for i, u := range all {

@@ -37,7 +37,9 @@ func createTopic(topic string, change func(*kmsg.CreateTopicsRequestTopic)) *kms
 	req.SetVersion(7)
 	req.TimeoutMillis = 10_000
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = topic, 1, 1
+	t.Topic = topic
+	t.NumPartitions = 1
+	t.ReplicationFactor = 1
 	if change != nil {
 		change(&t)
 	}
@@ -120,7 +122,9 @@ func createTopics(c *client) {
 
 func withAssignments(partitions int32, factor int16, assignments ...kmsg.CreateTopicsRequestTopicReplicaAssignment) func(*kmsg.CreateTopicsRequestTopic) {
 	return func(t *kmsg.CreateTopicsRequestTopic) {
-		t.NumPartitions, t.ReplicationFactor, t.ReplicaAssignment = partitions, factor, assignments
+		t.NumPartitions = partitions
+		t.ReplicationFactor = factor
+		t.ReplicaAssignment = assignments
 	}
 }
 
@@ -216,7 +220,9 @@ func describeResource(kind kmsg.ConfigResourceType, name string, keys ...string)
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.SetVersion(4)
 	r := kmsg.NewDescribeConfigsRequestResource()
-	r.ResourceType, r.ResourceName, r.ConfigNames = kind, name, keys
+	r.ResourceType = kind
+	r.ResourceName = name
+	r.ConfigNames = keys
 	req.Resources = append(req.Resources, r)
 	return req
 }
@@ -502,7 +508,9 @@ func updateFeatures(c *client) {
 		req := kmsg.NewPtrUpdateFeaturesRequest()
 		req.TimeoutMillis, req.ValidateOnly = 10_000, true
 		f := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
-		f.Feature, f.MaxVersionLevel, f.UpgradeType = feature, level, upgrade
+		f.Feature = feature
+		f.MaxVersionLevel = level
+		f.UpgradeType = upgrade
 		req.FeatureUpdates = append(req.FeatureUpdates, f)
 		return req
 	}

@@ -43,7 +43,9 @@ func newBatch(records ...rec) *kmsg.RecordBatch {
 
 // withProducer sets the producer ID, epoch and base sequence of a batch.
 func withProducer(b *kmsg.RecordBatch, id int64, epoch int16, sequence int32) *kmsg.RecordBatch {
-	b.ProducerID, b.ProducerEpoch, b.FirstSequence = id, epoch, sequence
+	b.ProducerID = id
+	b.ProducerEpoch = epoch
+	b.FirstSequence = sequence
 	return b
 }
 

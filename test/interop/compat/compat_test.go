@@ -233,7 +233,8 @@ func splitValues(fields map[string]string) map[string][]string {
 func shorten(diff string) string {
 	var out []string
 	for line := range strings.Lines(diff) {
-		if trimmed := strings.TrimLeft(line, " \u00a0"); strings.HasPrefix(trimmed, "+") || strings.HasPrefix(trimmed, "-") {
+		trimmed := strings.TrimLeft(line, " \u00a0")
+		if strings.HasPrefix(trimmed, "+") || strings.HasPrefix(trimmed, "-") {
 			out = append(out, "  "+strings.TrimRight(trimmed, "\n"))
 		}
 	}

@@ -46,7 +46,9 @@ func (c *client) newConsumers(name string, version int16) *consumers {
 func (g *consumers) heartbeat(member string, epoch int32, changes ...func(*consumerHeartbeat)) *consumerHeartbeat {
 	req := &consumerHeartbeat{Version: g.version, Group: g.name, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1}
 	if epoch == 0 {
-		req.RebalanceTimeoutMillis, req.ServerAssignor, req.SubscribedTopicNames = 600_000, new("range"), []string{g.name}
+		req.RebalanceTimeoutMillis = 600_000
+		req.ServerAssignor = new("range")
+		req.SubscribedTopicNames = []string{g.name}
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	}
 	for _, change := range changes {
@@ -86,7 +88,9 @@ func (g *consumers) commitAndFetchOffsets(when, member string) {
 		for _, partition := range []int32{0, 3} {
 			g.callEachVersion(fmt.Sprint(step, "commit ", partition), 8, 10, func(int16) kmsg.Request {
 				req := offsetCommit(g.name, g.name, map[int32]int64{partition: 10 + int64(epoch)})
-				req.MemberID, req.Generation, req.Topics[0].TopicID = member, epoch, g.topicID
+				req.MemberID = member
+				req.Generation = epoch
+				req.Topics[0].TopicID = g.topicID
 				return req
 			})
 		}
@@ -172,7 +176,8 @@ func consumerStaticAndRegex(c *client) {
 	g.do("a is fenced", g.heartbeat("a", 2, static))
 	g.do("b leaves permanently", g.heartbeat("b", -1, static))
 	c.call("c joins", g.join("c", func(r *consumerHeartbeat) {
-		r.SubscribedTopicNames, r.SubscribedTopicRegex = nil, new("consumer-st.*|consumer")
+		r.SubscribedTopicNames = nil
+		r.SubscribedTopicRegex = new("consumer-st.*|consumer")
 	}))
 	c.retryUntil("the regular expression is resolved", g.describe(), func(r kmsg.Response) bool { return r.(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Epoch == 5 })
 	g.do("c receives the matching topics", g.heartbeat("c", 4))

@@ -57,7 +57,8 @@ func controllerAdmin(c *client) {
 	name := "at-controller"
 	gone := kmsg.NewPtrDeleteTopicsRequest()
 	gone.SetVersion(6)
-	gone.TimeoutMillis, gone.Topics = 10_000, []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}
+	gone.TimeoutMillis = 10_000
+	gone.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}
 	at.call("delete", gone)
 	at.call("delete again", gone)
 }
@@ -75,7 +76,10 @@ func (c *client) features() []kmsg.ApiVersionsResponseSupportedFeature {
 // registration returns a BrokerRegistration request for fakeNodeID.
 func (c *client) registration() *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.BrokerID, req.ClusterID, req.IncarnationID, req.LogDirs = fakeNodeID, c.node.clusterID, [16]byte{1}, [][16]byte{{fakeNodeID}}
+	req.BrokerID = fakeNodeID
+	req.ClusterID = c.node.clusterID
+	req.IncarnationID = [16]byte{1}
+	req.LogDirs = [][16]byte{{fakeNodeID}}
 	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "localhost", Port: 1}}
 	for _, f := range c.features() {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.MinVersion, MaxSupportedVersion: f.MaxVersion})
@@ -106,7 +110,11 @@ func brokerLifecycle(c *client) {
 	heartbeat := func(epoch, offset int64, fence, stop bool) func(int16) kmsg.Request {
 		return func(int16) kmsg.Request {
 			req := kmsg.NewPtrBrokerHeartbeatRequest()
-			req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset, req.WantFence, req.WantShutdown = fakeNodeID, epoch, offset, fence, stop
+			req.BrokerID = fakeNodeID
+			req.BrokerEpoch = epoch
+			req.CurrentMetadataOffset = offset
+			req.WantFence = fence
+			req.WantShutdown = stop
 			return req
 		}
 	}
@@ -217,13 +225,18 @@ func voters(c *client) {
 		for _, via := range []*client{c, at} {
 			via.callEachVersion("add a voter: "+voter.name, 0, 1, func(int16) kmsg.Request {
 				req := kmsg.NewPtrAddRaftVoterRequest()
-				req.ClusterID, req.TimeoutMillis, req.VoterID, req.VoterDirectoryID = voter.cluster, 5000, voter.id, voter.directory
+				req.ClusterID = voter.cluster
+				req.TimeoutMillis = 5000
+				req.VoterID = voter.id
+				req.VoterDirectoryID = voter.directory
 				req.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: voter.listener, Host: known.listener.Host, Port: known.listener.Port}}
 				return req
 			})
 			if voter.directory != known.directory || voter.cluster == &another || voter.id < 0 {
 				remove := kmsg.NewPtrRemoveRaftVoterRequest()
-				remove.ClusterID, remove.VoterID, remove.VoterDirectoryID = voter.cluster, voter.id, voter.directory
+				remove.ClusterID = voter.cluster
+				remove.VoterID = voter.id
+				remove.VoterDirectoryID = voter.directory
 				via.call("remove a voter: "+voter.name, remove)
 			}
 		}
@@ -232,8 +245,11 @@ func voters(c *client) {
 				continue
 			}
 			update := kmsg.NewPtrUpdateRaftVoterRequest()
-			update.ClusterID, update.VoterID, update.VoterDirectoryID = voter.cluster, voter.id, voter.directory
-			update.CurrentLeaderEpoch, update.KRaftVersionFeature.MaxSupportedVersion = known.epoch+epoch, 1
+			update.ClusterID = voter.cluster
+			update.VoterID = voter.id
+			update.VoterDirectoryID = voter.directory
+			update.CurrentLeaderEpoch = known.epoch + epoch
+			update.KRaftVersionFeature.MaxSupportedVersion = 1
 			update.Listeners = []kmsg.UpdateRaftVoterRequestListener{{Name: voter.listener, Host: known.listener.Host, Port: known.listener.Port}}
 			at.call(fmt.Sprintf("update a voter: %s, epoch %+d", voter.name, epoch), update)
 		}
@@ -252,7 +268,9 @@ func metadataLog(c *client) {
 			req := kmsg.NewPtrFetchRequest()
 			req.ReplicaID, req.MaxBytes = -1, 1<<20
 			p := kmsg.NewFetchRequestTopicPartition()
-			p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.PartitionMaxBytes = known.epoch, 0, 1<<20
+			p.CurrentLeaderEpoch = known.epoch
+			p.LastFetchedEpoch = 0
+			p.PartitionMaxBytes = 1 << 20
 			req.Topics = []kmsg.FetchRequestTopic{{Topic: metadataTopic, TopicID: [16]byte{15: 1}, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 			change(req, &req.Topics[0].Partitions[0])
 			return req
@@ -272,7 +290,10 @@ func metadataLog(c *client) {
 		{"with last fetched epoch -1", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.LastFetchedEpoch = -1 }},
 		{"another partition", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.Partition = 1 }},
 		{"another topic", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) { r.Topics[0].TopicID = [16]byte{1} }},
-		{"in a session", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) { r.SessionID, r.SessionEpoch = 5, 1 }},
+		{"in a session", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) {
+			r.SessionID = 5
+			r.SessionEpoch = 1
+		}},
 		{"a duplicate topic", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) {
 			r.Topics = append(r.Topics, r.Topics[0])
 		}},
@@ -284,7 +305,9 @@ func metadataLog(c *client) {
 	snapshot := func(topic string, partition, epoch int32, offset int64) func(int16) kmsg.Request {
 		return func(int16) kmsg.Request {
 			p := kmsg.NewFetchSnapshotRequestTopicPartition()
-			p.Partition, p.CurrentLeaderEpoch, p.SnapshotID.EndOffset = partition, epoch, offset
+			p.Partition = partition
+			p.CurrentLeaderEpoch = epoch
+			p.SnapshotID.EndOffset = offset
 			req := kmsg.NewPtrFetchSnapshotRequest()
 			req.ReplicaID, req.MaxBytes = -1, 1<<20
 			req.Topics = []kmsg.FetchSnapshotRequestTopic{{Topic: topic, Partitions: []kmsg.FetchSnapshotRequestTopicPartition{p}}}

@@ -69,7 +69,9 @@ func hasError(fields map[string]string) bool {
 func (c coverage) add(other coverage) {
 	for v, n := range other {
 		sum := c[v]
-		sum.sent, sum.succeeded, sum.failed = sum.sent+n.sent, sum.succeeded+n.succeeded, sum.failed+n.failed
+		sum.sent = sum.sent + n.sent
+		sum.succeeded = sum.succeeded + n.succeeded
+		sum.failed = sum.failed + n.failed
 		c[v] = sum
 	}
 }
@@ -139,7 +141,9 @@ func (c coverage) table() string {
 		low, high := int16(-1), int16(-1)
 		for _, v := range versions[r] {
 			n := c[v]
-			sum.sent, sum.succeeded, sum.failed = sum.sent+n.sent, sum.succeeded+n.succeeded, sum.failed+n.failed
+			sum.sent = sum.sent + n.sent
+			sum.succeeded = sum.succeeded + n.succeeded
+			sum.failed = sum.failed + n.failed
 			if n.succeeded > 0 {
 				if low < 0 || v.version < low {
 					low = v.version

@@ -44,7 +44,8 @@ func everyByte(c *client) {
 						continue // Coordinator types 1 and 2 would create __transaction_state and __share_group_state.
 					}
 					changed := c.frame(req)
-					if changed[at] = b; hasShortTimeout(changed) || isEmptyAddPartitions(changed) || c.describesAllUsersAtController(changed) {
+					changed[at] = b
+					if hasShortTimeout(changed) || isEmptyAddPartitions(changed) || c.describesAllUsersAtController(changed) {
 						continue
 					}
 					c.callFrame(fmt.Sprintf("%s v%d, byte %d is %#x", kmsg.NameForKey(key), v, at-begin, b), changed, req)

@@ -20,20 +20,26 @@ func fetch(id [16]byte, topic string, offset int64) *kmsg.FetchRequest {
 func fetchOf(topics ...kmsg.FetchRequestTopic) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.SetVersion(12)
-	req.ReplicaID, req.MaxBytes, req.SessionEpoch = -1, 50<<20, -1
+	req.ReplicaID = -1
+	req.MaxBytes = 50 << 20
+	req.SessionEpoch = -1
 	req.Topics = topics
 	return req
 }
 
 func fetchTopic(id [16]byte, topic string, partitions ...kmsg.FetchRequestTopicPartition) kmsg.FetchRequestTopic {
 	t := kmsg.NewFetchRequestTopic()
-	t.Topic, t.TopicID, t.Partitions = topic, id, partitions
+	t.Topic = topic
+	t.TopicID = id
+	t.Partitions = partitions
 	return t
 }
 
 func fetchPartition(partition int32, offset int64) kmsg.FetchRequestTopicPartition {
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, 10<<20
+	p.Partition = partition
+	p.FetchOffset = offset
+	p.PartitionMaxBytes = 10 << 20
 	return p
 }
 
@@ -166,7 +172,9 @@ func fetchWaiting(c *client) {
 		{"out of range", 7, 1, 1000, 5000, false},
 	} {
 		req := fetch(id, "fetch-waiting", test.offset)
-		req.MinBytes, req.MaxBytes, req.MaxWaitMillis = test.minBytes, test.maxBytes, test.maxWait
+		req.MinBytes = test.minBytes
+		req.MaxBytes = test.maxBytes
+		req.MaxWaitMillis = test.maxWait
 		start := time.Now()
 		c.call(test.name, req)
 		c.script.note(test.name+": it waited", isLongWait(start, test.maxWait))
@@ -257,7 +265,9 @@ func fetchSessions(c *client, version int16, topic string) {
 	call := func(name string, forgotten []kmsg.FetchRequestForgottenTopic, topics ...kmsg.FetchRequestTopic) kmsg.Response {
 		req := fetchOf(topics...)
 		req.SetVersion(version)
-		req.SessionID, req.SessionEpoch, req.ForgottenTopics = session, epoch, forgotten
+		req.SessionID = session
+		req.SessionEpoch = epoch
+		req.ForgottenTopics = forgotten
 		resp := c.call(name, req)
 		epoch++
 		return resp
@@ -341,7 +351,8 @@ func fetchReplica(c *client) {
 	for _, replica := range []int32{-2, 0, 1, 2, 99} {
 		c.callEachVersion(fmt.Sprintf("replica %d", replica), 4, 18, func(v int16) kmsg.Request {
 			req := fetch(id, "fetch-replica", 0)
-			if req.ReplicaID = replica; v >= 15 {
+			req.ReplicaID = replica
+			if v >= 15 {
 				req.ReplicaState.ID = replica
 			}
 			return req

@@ -256,7 +256,8 @@ func normalizeMetadataLog(r *kmsg.FetchResponse) {
 	for _, t := range r.Topics {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			p.HighWatermark, p.CurrentLeader.LeaderEpoch = min(p.HighWatermark, 1), min(p.CurrentLeader.LeaderEpoch, 1)
+			p.HighWatermark = min(p.HighWatermark, 1)
+			p.CurrentLeader.LeaderEpoch = min(p.CurrentLeader.LeaderEpoch, 1)
 			p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = min(p.DivergingEpoch.Epoch, 1), min(p.DivergingEpoch.EndOffset, 1)
 			p.RecordBatches = p.RecordBatches[:min(len(p.RecordBatches), 1)]
 		}

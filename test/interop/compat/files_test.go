@@ -123,7 +123,8 @@ func compareRemainingFiles(t *testing.T, kafka, moldau *node) result {
 func (c *client) appendBatches(topic string, id [16]byte, partition int32, batches ...[]byte) {
 	for _, b := range batches {
 		req := produce(topic, id, -1, nil)
-		req.Topics[0].Partitions[0].Partition, req.Topics[0].Partitions[0].Records = partition, b
+		req.Topics[0].Partitions[0].Partition = partition
+		req.Topics[0].Partitions[0].Records = b
 		if code := c.callUnrecorded(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode; code != 0 {
 			c.fail("produce to %s: %s", topic, codeName(code))
 		}
@@ -193,7 +194,9 @@ func fillOffsets(c *client) {
 	commit := func(group, member string, generation int32, partition int32, offset int64, metadata string) {
 		req := kmsg.NewPtrOffsetCommitRequest()
 		req.SetVersion(8)
-		req.Group, req.MemberID, req.Generation = group, member, generation
+		req.Group = group
+		req.MemberID = member
+		req.Generation = generation
 		req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "committed", Partitions: []kmsg.OffsetCommitRequestTopicPartition{
 			{Partition: partition, Offset: offset, LeaderEpoch: -1, Metadata: kmsg.StringPtr(metadata)},
 		}}}
@@ -207,8 +210,11 @@ func fillOffsets(c *client) {
 	joined := c.completeJoin("member", "range")
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.SetVersion(5)
-	sync.Group, sync.MemberID, sync.Generation = "member", joined.MemberID, joined.Generation
-	sync.ProtocolType, sync.Protocol = kmsg.StringPtr("consumer"), kmsg.StringPtr("range")
+	sync.Group = "member"
+	sync.MemberID = joined.MemberID
+	sync.Generation = joined.Generation
+	sync.ProtocolType = kmsg.StringPtr("consumer")
+	sync.Protocol = kmsg.StringPtr("range")
 	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: []byte("assigned")}}
 	c.callUnrecorded(sync)
 	commit("member", joined.MemberID, joined.Generation, 2, 77, "")
@@ -371,7 +377,9 @@ func offsetsFields(raw []byte) map[string]string {
 		var records []string
 		for range b.NumRecords {
 			record := kbin.Reader{Src: reader.Span(int(reader.Varint()))}
-			attributes, _, _ := record.Int8(), record.Varlong(), record.Varint()
+			attributes := record.Int8()
+			_ = record.Varlong()
+			_ = record.Varint()
 			key, value := record.VarintBytes(), record.VarintBytes()
 			records = append(records, fmt.Sprintf("attributes %d %s headers %d", attributes, offsetsRecord(key, value), record.Varint()))
 		}
@@ -441,7 +449,8 @@ func TestFileComparisonDetectsDifferences(t *testing.T) {
 			t.Errorf("%s: different contents compare as equal", name)
 		}
 	}
-	if got := slices.Sorted(maps.Keys(lineFields([]byte("version: 0\ntopic_id: abc\n")))); !slices.Equal(got, []string{"topic_id: ...", "version: 0"}) {
+	got := slices.Sorted(maps.Keys(lineFields([]byte("version: 0\ntopic_id: abc\n"))))
+	if !slices.Equal(got, []string{"topic_id: ...", "version: 0"}) {
 		t.Errorf("partition.metadata: got fields %q", got)
 	}
 }

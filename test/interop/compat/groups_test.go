@@ -46,7 +46,9 @@ func (c *client) awaitCoordinator(group string) {
 func join(group, member string, protocols ...string) *kmsg.JoinGroupRequest {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.SetVersion(9)
-	req.Group, req.MemberID, req.ProtocolType = group, member, "consumer"
+	req.Group = group
+	req.MemberID = member
+	req.ProtocolType = "consumer"
 	// The timeouts exceed the duration of all scenarios. No member may expire, because the stored group state is
 	// compared at the end.
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 1_700_000, 1_700_000
@@ -68,8 +70,11 @@ func subscription(topics ...string) []byte {
 func syncGroup(group, member string, generation int32, assignments ...string) *kmsg.SyncGroupRequest {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.SetVersion(5)
-	req.Group, req.MemberID, req.Generation = group, member, generation
-	req.ProtocolType, req.Protocol = kmsg.StringPtr("consumer"), kmsg.StringPtr("range")
+	req.Group = group
+	req.MemberID = member
+	req.Generation = generation
+	req.ProtocolType = kmsg.StringPtr("consumer")
+	req.Protocol = kmsg.StringPtr("range")
 	for i := 0; i < len(assignments); i += 2 {
 		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: assignments[i], MemberAssignment: []byte(assignments[i+1])})
 	}
@@ -79,7 +84,9 @@ func syncGroup(group, member string, generation int32, assignments ...string) *k
 func heartbeat(group, member string, generation int32) *kmsg.HeartbeatRequest {
 	req := kmsg.NewPtrHeartbeatRequest()
 	req.SetVersion(4)
-	req.Group, req.MemberID, req.Generation = group, member, generation
+	req.Group = group
+	req.MemberID = member
+	req.Generation = generation
 	return req
 }
 
@@ -115,8 +122,14 @@ func joinErrors(c *client) {
 		{"no protocol type", func(r *kmsg.JoinGroupRequest) { r.ProtocolType = "" }},
 		{"no protocols", func(r *kmsg.JoinGroupRequest) { r.Protocols = nil }},
 		{"a session timeout below 0", func(r *kmsg.JoinGroupRequest) { r.SessionTimeoutMillis = -1 }},
-		{"an empty protocol type and no protocols", func(r *kmsg.JoinGroupRequest) { r.ProtocolType, r.Protocols = "", nil }},
-		{"unknown member and no protocols", func(r *kmsg.JoinGroupRequest) { r.MemberID, r.Protocols = "unknown", nil }},
+		{"an empty protocol type and no protocols", func(r *kmsg.JoinGroupRequest) {
+			r.ProtocolType = ""
+			r.Protocols = nil
+		}},
+		{"unknown member and no protocols", func(r *kmsg.JoinGroupRequest) {
+			r.MemberID = "unknown"
+			r.Protocols = nil
+		}},
 	} {
 		c.callEachVersion(test.name, 0, 9, func(v int16) kmsg.Request {
 			req := join("join-errors", "", "range")
@@ -377,13 +390,17 @@ func groupProtocols(c *client) {
 func offsetCommit(group, topic string, offsets map[int32]int64) *kmsg.OffsetCommitRequest {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.SetVersion(9)
-	req.Group, req.Generation, req.RetentionTimeMillis = group, -1, -1
+	req.Group = group
+	req.Generation = -1
+	req.RetentionTimeMillis = -1
 	t := kmsg.NewOffsetCommitRequestTopic()
 	t.Topic = topic
 	for p := int32(-1); p < 10; p++ {
 		if offset, ok := offsets[p]; ok {
 			part := kmsg.NewOffsetCommitRequestTopicPartition()
-			part.Partition, part.Offset, part.Metadata = p, offset, kmsg.StringPtr("meta")
+			part.Partition = p
+			part.Offset = offset
+			part.Metadata = kmsg.StringPtr("meta")
 			t.Partitions = append(t.Partitions, part)
 		}
 	}
@@ -402,7 +419,9 @@ func offsetFetch(group, topic string, id [16]byte, partitions ...int32) *kmsg.Of
 	if topic != "" {
 		req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: topic, Partitions: partitions}}
 		t := kmsg.NewOffsetFetchRequestGroupTopic()
-		t.Topic, t.TopicID, t.Partitions = topic, id, partitions
+		t.Topic = topic
+		t.TopicID = id
+		t.Partitions = partitions
 		g.Topics = append(g.Topics, t)
 	}
 	req.Groups = append(req.Groups, g)
@@ -464,7 +483,11 @@ func offsetCommitErrors(c *client) {
 			r.Topics[0].Partitions[0].Metadata = kmsg.StringPtr(strings.Repeat("m", 4096))
 		}},
 		{"no group", func(r *kmsg.OffsetCommitRequest) { r.Group = "" }},
-		{"generation 1 of no group", func(r *kmsg.OffsetCommitRequest) { r.Group, r.Generation, r.MemberID = "commit-new", 1, "m" }},
+		{"generation 1 of no group", func(r *kmsg.OffsetCommitRequest) {
+			r.Group = "commit-new"
+			r.Generation = 1
+			r.MemberID = "m"
+		}},
 		{"generation 1 of an empty group", func(r *kmsg.OffsetCommitRequest) { r.Generation, r.MemberID = 1, "m" }},
 		{"a member without generation", func(r *kmsg.OffsetCommitRequest) { r.MemberID = "m" }},
 		{"generation 0", func(r *kmsg.OffsetCommitRequest) { r.Generation = 0 }},
@@ -476,7 +499,9 @@ func offsetCommitErrors(c *client) {
 		{"a topic twice", func(r *kmsg.OffsetCommitRequest) { r.Topics = append(r.Topics, r.Topics[0]) }},
 		{"a topic without partitions", func(r *kmsg.OffsetCommitRequest) { r.Topics[0].Partitions = nil }},
 		{"an unknown topic without partitions", func(r *kmsg.OffsetCommitRequest) {
-			r.Topics[0].Topic, r.Topics[0].TopicID, r.Topics[0].Partitions = "commit-unknown", [16]byte{1}, nil
+			r.Topics[0].Topic = "commit-unknown"
+			r.Topics[0].TopicID = [16]byte{1}
+			r.Topics[0].Partitions = nil
 		}},
 	} {
 		c.callEachVersion(test.name, 2, 10, func(int16) kmsg.Request {
@@ -576,7 +601,8 @@ func offsetDeleteSubscribed(c *client) {
 				req := kmsg.NewPtrOffsetDeleteRequest()
 				req.Group = group
 				t := kmsg.NewOffsetDeleteRequestTopic()
-				t.Topic, t.Partitions = topic, []kmsg.OffsetDeleteRequestTopicPartition{{Partition: p}}
+				t.Topic = topic
+				t.Partitions = []kmsg.OffsetDeleteRequestTopicPartition{{Partition: p}}
 				req.Topics = append(req.Topics, t)
 				c.call(fmt.Sprintf("%s, %s-%d", name, topic, p), req)
 			}

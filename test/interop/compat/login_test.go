@@ -80,7 +80,9 @@ func logins(c, _ *client) {
 		authenticate := func(message string) kmsg.Request {
 			return &kmsg.SASLAuthenticateRequest{Version: v, SASLAuthBytes: []byte(message)}
 		}
-		plain, bob, other := handshake("PLAIN"), authenticate("\x00bob\x00pw"), &kmsg.DescribeClusterRequest{}
+		plain := handshake("PLAIN")
+		bob := authenticate("\x00bob\x00pw")
+		other := &kmsg.DescribeClusterRequest{}
 		for i, conversation := range [][]kmsg.Request{
 			{plain, bob, bob},
 			{plain, bob, plain, bob},
@@ -145,7 +147,8 @@ func delegationTokens(c, broker *client) {
 		token := *created
 		c.script.recordResponse(step("create"), c.node, create, created, nil)
 		c.script.note(step("the HMAC is derived from the token ID"), string(token.HMAC) == string(scram.TokenHMAC("key", token.TokenID)))
-		describe, renew := &kmsg.DescribeDelegationTokenRequest{Version: v}, &kmsg.RenewDelegationTokenRequest{Version: min(v, 2), HMAC: token.HMAC, RenewTimeMillis: 2 * hourMs}
+		describe := &kmsg.DescribeDelegationTokenRequest{Version: v}
+		renew := &kmsg.RenewDelegationTokenRequest{Version: min(v, 2), HMAC: token.HMAC, RenewTimeMillis: 2 * hourMs}
 		expire := &kmsg.ExpireDelegationTokenRequest{Version: min(v, 2), HMAC: token.HMAC, ExpiryPeriodMillis: 30 * hourMs}
 		awaitKnown := func(known bool) { // Apache Kafka updates its token caches asynchronously from the metadata log.
 			c.awaitLogin(asUser("carol"))

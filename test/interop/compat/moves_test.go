@@ -93,7 +93,8 @@ func TestReassignPartitionsCommandOnMoldau(t *testing.T) {
 	client := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.UnknownTopicRetries(-1))
 	admin := kadm.NewClient(client)
 	for id := range int32(3) {
-		if _, err := admin.AlterBrokerReplicaLogDirs(t.Context(), id+1, kadm.AlterReplicaLogDirsReq{"/a": {"t": {0: {}}}}); err != nil {
+		_, err := admin.AlterBrokerReplicaLogDirs(t.Context(), id+1, kadm.AlterReplicaLogDirsReq{"/a": {"t": {0: {}}}})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

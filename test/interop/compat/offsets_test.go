@@ -135,7 +135,9 @@ func offsetForLeaderEpoch(c *client) {
 		t := kmsg.NewOffsetForLeaderEpochRequestTopic()
 		t.Topic = topic
 		p := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
-		p.Partition, p.CurrentLeaderEpoch, p.LeaderEpoch = partition, current, wanted
+		p.Partition = partition
+		p.CurrentLeaderEpoch = current
+		p.LeaderEpoch = wanted
 		t.Partitions = append(t.Partitions, p)
 		req.Topics = append(req.Topics, t)
 		return req
@@ -219,7 +221,9 @@ func initProducerID(c *client) {
 	c.newProducerID()
 	request := func(id int64, epoch int16) *kmsg.InitProducerIDRequest {
 		req := kmsg.NewPtrInitProducerIDRequest()
-		req.ProducerID, req.ProducerEpoch, req.TransactionTimeoutMillis = id, epoch, 60_000
+		req.ProducerID = id
+		req.ProducerEpoch = epoch
+		req.TransactionTimeoutMillis = 60_000
 		return req
 	}
 	c.callEachVersion("a new id", 0, 5, func(int16) kmsg.Request { return request(-1, -1) })

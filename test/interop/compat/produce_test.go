@@ -245,7 +245,11 @@ func produceMalformed(c *client) {
 		{"a bit of the header", flip(30)},
 		{"no records", encodeBatch(newBatch())},
 		{"no records, last offset delta 0", encodeBatch(empty)},
-		{"leader epoch", func() []byte { b := slices.Clone(good); b[15] = 9; return b }()},
+		{"leader epoch", func() []byte {
+			b := slices.Clone(good)
+			b[15] = 9
+			return b
+		}()},
 	} {
 		c.call(test.name, produce("malformed", id, -1, test.records))
 	}
@@ -305,9 +309,17 @@ func produceInvalidHeaders(c *client) {
 		{"max timestamp too high", func(b *kmsg.RecordBatch) { b.MaxTimestamp += 500 }},
 		{"max timestamp -1", func(b *kmsg.RecordBatch) { b.MaxTimestamp = -1 }},
 		{"producer without a sequence", func(b *kmsg.RecordBatch) { b.ProducerID, b.ProducerEpoch = 900, 0 }},
-		{"producer with sequence -2", func(b *kmsg.RecordBatch) { b.ProducerID, b.ProducerEpoch, b.FirstSequence = 901, 0, -2 }},
+		{"producer with sequence -2", func(b *kmsg.RecordBatch) {
+			b.ProducerID = 901
+			b.ProducerEpoch = 0
+			b.FirstSequence = -2
+		}},
 		{"producer without an epoch", func(b *kmsg.RecordBatch) { b.ProducerID, b.FirstSequence = 902, 0 }},
-		{"producer with epoch -2", func(b *kmsg.RecordBatch) { b.ProducerID, b.ProducerEpoch, b.FirstSequence = 903, -2, 0 }},
+		{"producer with epoch -2", func(b *kmsg.RecordBatch) {
+			b.ProducerID = 903
+			b.ProducerEpoch = -2
+			b.FirstSequence = 0
+		}},
 		{"sequence without a producer", func(b *kmsg.RecordBatch) { b.FirstSequence = 5 }},
 		{"producer id -2", func(b *kmsg.RecordBatch) { b.ProducerID = -2 }},
 	} {

@@ -35,7 +35,8 @@ func alterQuota(entity, key string, value float64) *kmsg.AlterClientQuotasReques
 	entry := kmsg.AlterClientQuotasRequestEntry{Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: value}}}
 	for part := range strings.FieldsSeq(entity) {
 		entityType, name, named := strings.Cut(part, "=")
-		if entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: entityType}); named {
+		entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: entityType})
+		if named {
 			entry.Entity[len(entry.Entity)-1].Name = &name
 		}
 	}

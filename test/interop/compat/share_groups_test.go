@@ -15,7 +15,10 @@ func shareAndStreamsScenarios() []scenario {
 	return []scenario{
 		{name: "Share groups: members and offsets", run: shareMembers},
 		{name: "Streams groups: invalid heartbeats", run: streamsErrors},
-		{name: "Streams groups: topics, tasks and offsets", run: func(c *client) { streamsLifecycle(c, 0); streamsLifecycle(c, 1) }},
+		{name: "Streams groups: topics, tasks and offsets", run: func(c *client) {
+			streamsLifecycle(c, 0)
+			streamsLifecycle(c, 1)
+		}},
 		{name: "Streams groups: static members and statuses", run: streamsStatic},
 		{name: "Streams groups: sizes of internal topics", run: streamsSizes},
 	}

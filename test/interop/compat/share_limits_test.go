@@ -46,7 +46,8 @@ func shareLimits(c *client) {
 		try(fmt.Sprint("MinBytes ", n), func(r *request) { r.MinBytes, r.MaxBytes = n, 300 })
 		for mode := range int8(2) {
 			try(fmt.Sprintf("MaxRecords %d in mode %d", n, mode), func(r *request) {
-				if r.MaxRecords, r.ShareAcquireMode = n, mode; n < 0 {
+				r.MaxRecords, r.ShareAcquireMode = n, mode
+				if n < 0 {
 					r.MaxWaitMillis = briefly
 				}
 			})
@@ -73,7 +74,8 @@ func shareLimits(c *client) {
 		s := topic.newGroup("no " + field)
 		nothing := func(acks ...shareAck) *request {
 			req := s.fetch(10, acks...)
-			if req.MaxWaitMillis = forever; field == "MaxBytes" {
+			req.MaxWaitMillis = forever
+			if field == "MaxBytes" {
 				req.MaxBytes = 0
 			} else {
 				req.MaxRecords = 0
@@ -95,7 +97,10 @@ func shareRenewals(c *client) {
 	s := topic.newGroup("renew")
 	renewal := func(acks ...shareAck) *kmsg.ShareFetchRequest {
 		req := s.fetch(0, acks...)
-		req.IsRenewAck, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = true, 0, 0, 0
+		req.IsRenewAck = true
+		req.MaxWaitMillis = 0
+		req.MinBytes = 0
+		req.MaxBytes = 0
 		return req
 	}
 	for _, n := range []int32{-1, 1} {

@@ -31,8 +31,12 @@ func (c *client) newApplication(name string, version int16) *application {
 func (a *application) heartbeat(step, member string, epoch int32, changes ...func(*streamsHeartbeat)) *kmsg.StreamsGroupHeartbeatResponse {
 	req := &streamsHeartbeat{Version: a.version, Group: a.name, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1, EndpointInformationEpoch: -1}
 	if epoch == 0 {
-		req.Topology, req.ProcessID, req.RebalanceTimeoutMillis = &kmsg.StreamsGroupHeartbeatRequestTopology{Epoch: 1, Subtopologies: a.subtopologies()}, &member, 1_700_000
-		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+		req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Epoch: 1, Subtopologies: a.subtopologies()}
+		req.ProcessID = &member
+		req.RebalanceTimeoutMillis = 1_700_000
+		req.ActiveTasks = []kmsg.TaskIDs{}
+		req.StandbyTasks = []kmsg.TaskIDs{}
+		req.WarmupTasks = []kmsg.TaskIDs{}
 	}
 	for _, change := range changes {
 		change(req)
@@ -48,7 +52,9 @@ func (a *application) describe(when string) {
 
 func owningAssignedTasks(assigned *kmsg.StreamsGroupHeartbeatResponse) func(*streamsHeartbeat) {
 	return func(r *streamsHeartbeat) {
-		r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = assigned.ActiveTasks, assigned.StandbyTasks, assigned.WarmupTasks
+		r.ActiveTasks = assigned.ActiveTasks
+		r.StandbyTasks = assigned.StandbyTasks
+		r.WarmupTasks = assigned.WarmupTasks
 	}
 }
 
@@ -114,7 +120,8 @@ func streamsLifecycle(c *client, version int16) {
 		}}
 	}
 	a.heartbeat("the first joins", "a", 0, func(r *streamsHeartbeat) {
-		r.UserEndpoint, r.RackID = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "a", Port: 1}, new("rack")
+		r.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "a", Port: 1}
+		r.RackID = new("rack")
 		r.ClientTags = []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: "east"}}
 	})
 	c.awaitTopic(repartition, 2)

@@ -17,7 +17,9 @@ func (c *client) createTopic(topic string, partitions int32, configs ...string) 
 	req.SetVersion(7)
 	req.TimeoutMillis = 10_000
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = topic, partitions, 1
+	t.Topic = topic
+	t.NumPartitions = partitions
+	t.ReplicationFactor = 1
 	for i := 0; i < len(configs); i += 2 {
 		config := kmsg.NewCreateTopicsRequestTopicConfig()
 		config.Name, config.Value = configs[i], &configs[i+1]

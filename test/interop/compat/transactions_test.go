@@ -56,11 +56,15 @@ func (x *transactor) do(name string, req kmsg.Request) {
 	switch resp := resp.(type) {
 	case *kmsg.InitProducerIDResponse:
 		if resp.ErrorCode == 0 {
-			x.id, x.epoch, x.sequence = resp.ProducerID, resp.ProducerEpoch, [2]int32{}
+			x.id = resp.ProducerID
+			x.epoch = resp.ProducerEpoch
+			x.sequence = [2]int32{}
 		}
 	case *kmsg.EndTxnResponse:
 		if resp.ErrorCode == 0 && resp.Version >= 5 {
-			x.id, x.epoch, x.sequence = resp.ProducerID, resp.ProducerEpoch, [2]int32{}
+			x.id = resp.ProducerID
+			x.epoch = resp.ProducerEpoch
+			x.sequence = [2]int32{}
 		}
 		x.awaitNot("Prepare")
 	case *kmsg.ProduceResponse:
@@ -115,7 +119,9 @@ func (x *transactor) write(v int16, partition int32, text string) *kmsg.ProduceR
 	b := withProducer(newBatch(value(text)), x.id, x.epoch, x.sequence[partition])
 	b.Attributes |= transactionalBit
 	req := produce(x.name, x.topicID, -1, encodeBatch(b))
-	req.Version, req.TransactionID, req.Topics[0].Partitions[0].Partition = v, &x.name, partition
+	req.Version = v
+	req.TransactionID = &x.name
+	req.Topics[0].Partitions[0].Partition = partition
 	return req
 }
 
@@ -213,7 +219,9 @@ func transactionErrors(c *client) {
 	internal := x.add(3, 0)
 	internal.Topics[0].Topic = "__consumer_offsets"
 	x.do("an internal topic", internal)
-	otherID, ahead, unknown := *x, *x, *x
+	otherID := *x
+	ahead := *x
+	unknown := *x
 	otherID.id += 1 << 20
 	otherID.tryAll("another producer id")
 	ahead.epoch++

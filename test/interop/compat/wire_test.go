@@ -175,7 +175,8 @@ func (c *client) read(req kmsg.Request) (kmsg.Response, error) {
 	}
 	resp := req.ResponseKind()
 	// A broker responds to an unsupported ApiVersions version with a v0 response.
-	if v := c.node.versions[req.Key()]; req.Key() == int16(kmsg.ApiVersions) && req.GetVersion() > v.MaxVersion && c.node.versions != nil {
+	v := c.node.versions[req.Key()]
+	if req.Key() == int16(kmsg.ApiVersions) && req.GetVersion() > v.MaxVersion && c.node.versions != nil {
 		resp.SetVersion(0)
 	}
 	if err := resp.ReadFrom(body); err != nil {

@@ -137,14 +137,17 @@ func (s fixture) restartBroker() {
 func (s fixture) launch(name string, args ...string) (kill func()) {
 	var out bytes.Buffer
 	cmd := exec.Command(name, args...)
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &out, &out, time.Second
+	cmd.Stdout = &out
+	cmd.Stderr = &out
+	cmd.WaitDelay = time.Second
 	s.must(cmd.Start())
 	kill = sync.OnceFunc(func() {
 		cmd.Process.Kill()
 		cmd.Wait()
 	})
 	s.Cleanup(func() {
-		if kill(); s.Failed() {
+		kill()
+		if s.Failed() {
 			s.Logf("output of %s:\n%s", name, out.Bytes()[max(out.Len()-8000, 0):])
 		}
 	})
@@ -185,7 +188,8 @@ func (s fixture) eventually(try func(context.Context) error) {
 	for began := time.Now(); ; time.Sleep(300 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(s.Context(), 10*time.Second)
 		err := try(ctx)
-		if cancel(); err == nil || time.Since(began) > timeout {
+		cancel()
+		if err == nil || time.Since(began) > timeout {
 			s.must(err)
 			return
 		}
@@ -219,7 +223,8 @@ func (s fixture) call(method, url, body string) (respBody string) {
 		}
 		defer resp.Body.Close()
 		text, err := io.ReadAll(resp.Body)
-		if respBody = string(text); resp.StatusCode >= 300 {
+		respBody = string(text)
+		if resp.StatusCode >= 300 {
 			return fmt.Errorf("%s %s: %s %s", method, url, resp.Status, text)
 		}
 		return err
@@ -246,7 +251,8 @@ func (c *counter) await(total int) {
 		for c.total < total && ctx.Err() == nil {
 			for r := range c.cl.PollFetches(ctx).RecordsAll() {
 				c.total++
-				if c.last[string(r.Key)]++; string(r.Value) != strconv.Itoa(c.last[string(r.Key)]) {
+				c.last[string(r.Key)]++
+				if string(r.Value) != strconv.Itoa(c.last[string(r.Key)]) {
 					c.Fatalf("not exactly once: record %d of key %q is %s", c.last[string(r.Key)], r.Key, r.Value)
 				}
 			}
@@ -269,7 +275,8 @@ func (c *counter) awaitOpen() (records int) {
 		records = 0
 		stable.Each(func(o kadm.ListedOffset) {
 			end := ends[o.Topic][o.Partition].Offset
-			if records += int(end); o.Err == nil && o.Offset < end {
+			records += int(end)
+			if o.Err == nil && o.Offset < end {
 				err = nil
 			}
 		})

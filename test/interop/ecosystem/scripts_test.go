@@ -105,7 +105,8 @@ func testStreamsJoins(s fixture) {
 // each word was counted exactly once.
 func countWords(s fixture, name string, meanwhile func(counts *counter)) {
 	s.createTopics(name+"-words", name+"-counts")
-	producer, counts := s.client(kgo.DefaultProduceTopic(name+"-words")), s.newCounter(name+"-counts")
+	producer := s.client(kgo.DefaultProduceTopic(name + "-words"))
+	counts := s.newCounter(name + "-counts")
 	sending, stop := context.WithCancel(s.Context())
 	defer stop()
 	sent := make(chan int, 1)
@@ -145,7 +146,9 @@ func crashAndRecover(output *counter, state string, start func() (kill func())) 
 func testConnect(s fixture) {
 	s.createTopics("numbers")
 	const converter = "org.apache.kafka.connect.storage.StringConverter"
-	address, numbers, created := s.freeAddress(), s.newCounter("numbers"), false
+	address := s.freeAddress()
+	numbers := s.newCounter("numbers")
+	created := false
 	properties := s.file("bootstrap.servers="+s.Addr(), "group.id=connect", "listeners=http://"+address, "exactly.once.source.support=enabled",
 		"key.converter="+converter, "value.converter="+converter, "scheduled.rebalance.max.delay.ms=0", "plugin.discovery=only_scan",
 		"config.storage.topic=connect-configs", "config.storage.replication.factor=1",

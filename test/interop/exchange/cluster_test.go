@@ -56,10 +56,13 @@ func TestApacheKafkaBrokerJoinsMoldauController(t *testing.T) {
 	defer cl.Close()
 	create := kmsg.NewPtrCreateTopicsRequest() // The Kafka broker forwards this request to the controller in an Envelope.
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "there", -1, -1
+	topic.Topic = "there"
+	topic.NumPartitions = -1
+	topic.ReplicationFactor = -1
 	for p := range int32(2) {
 		assignment := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
-		assignment.Partition, assignment.Replicas = p, [][]int32{{node, 1}, {1, node}}[p]
+		assignment.Partition = p
+		assignment.Replicas = [][]int32{{node, 1}, {1, node}}[p]
 		topic.ReplicaAssignment = append(topic.ReplicaAssignment, assignment)
 	}
 	create.Topics, create.TimeoutMillis = append(create.Topics, topic), 30_000

@@ -63,7 +63,8 @@ func (a *accounts) begin(ctx context.Context) {
 	var records []*kgo.Record
 	for i := range 4 {
 		r := kgo.KeyStringRecord(fmt.Sprint(a.begun+i), fmt.Sprint(a.begun))
-		if r.Timestamp = time.Now().Add(time.Duration(a.begun) * time.Minute); i == a.begun%4 {
+		r.Timestamp = time.Now().Add(time.Duration(a.begun) * time.Minute)
+		if i == a.begun%4 {
 			r.Value = nil
 		}
 		records, a.open[shorten(r.Key)] = append(records, r), shorten(r.Value)
@@ -72,7 +73,8 @@ func (a *accounts) begin(ctx context.Context) {
 }
 
 func (a *accounts) end(ctx context.Context, commit kgo.TransactionEndTry) {
-	if check(a.t, a.cl.EndTransaction(ctx, commit), "end"); commit {
+	check(a.t, a.cl.EndTransaction(ctx, commit), "end")
+	if commit {
 		maps.Copy(a.latest, a.open)
 	}
 }

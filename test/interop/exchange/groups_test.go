@@ -39,7 +39,8 @@ func TestGroupStateSurvivesBrokerSwitch(t *testing.T) {
 	g, left := &groups{}, ""
 	for i, kind := range []string{"kafka", "moldau", "kafka"} {
 		ch.runBroker(kind, func(ctx context.Context, w *writer) {
-			if g.writer = w; i == 0 {
+			g.writer = w
+			if i == 0 {
 				g.begin(ctx)
 			} else if diff := cmp.Diff(left, g.awaitStable(ctx)); diff != "" {
 				t.Errorf("group state differs (-before the restart, +on %s):\n%s", kind, diff)
@@ -151,8 +152,10 @@ func (g *groups) sendHeartbeats(ctx context.Context, m *heartbeats) {
 	}
 	m.share.MemberEpoch = send(ctx, g, &m.share, func(r *kmsg.ShareGroupHeartbeatResponse) int16 { return r.ErrorCode }).MemberEpoch
 	streams := send(ctx, g, &m.streams, func(r *kmsg.StreamsGroupHeartbeatResponse) int16 { return r.ErrorCode })
-	if m.streams.MemberEpoch, m.streams.Topology = streams.MemberEpoch, nil; streams.ActiveTasks != nil {
-		m.streams.ActiveTasks, m.streams.StandbyTasks = streams.ActiveTasks, streams.StandbyTasks
+	m.streams.MemberEpoch, m.streams.Topology = streams.MemberEpoch, nil
+	if streams.ActiveTasks != nil {
+		m.streams.ActiveTasks = streams.ActiveTasks
+		m.streams.StandbyTasks = streams.StandbyTasks
 	}
 	// Commit an offset, because Kafka only describes the computed partition counts of internal topics after the group's
 	// next write.

@@ -55,7 +55,9 @@ func (p *pinnedProducer) expectDuplicate(ctx context.Context, t *testing.T, w *w
 
 func (p *pinnedProducer) batch(sequence int32) record.Batch {
 	o := record.NewOptions(0)
-	o.ProducerID, o.ProducerEpoch, o.BaseSequence = p.id, 0, sequence
+	o.ProducerID = p.id
+	o.ProducerEpoch = 0
+	o.BaseSequence = sequence
 	b := record.NewBuilder(o)
 	for i := range 3 {
 		b.Append(time.Now().UnixMilli(), nil, fmt.Appendf(nil, "sequence %d", sequence+int32(i)))

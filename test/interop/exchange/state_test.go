@@ -162,12 +162,18 @@ func fetchAll(ctx context.Context, t *testing.T, cl *kgo.Client, topic string, i
 	records := []recordState{}
 	for at := from; at < to; {
 		req := kmsg.NewPtrFetchRequest()
-		req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = -1, 1000, 1, 4<<20
+		req.ReplicaID = -1
+		req.MaxWaitMillis = 1000
+		req.MinBytes = 1
+		req.MaxBytes = 4 << 20
 		req.IsolationLevel = isolationCode(isolation)
 		rt := kmsg.NewFetchRequestTopic()
 		rt.Topic, rt.TopicID = topic, id
 		rp := kmsg.NewFetchRequestTopicPartition()
-		rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes, rp.CurrentLeaderEpoch = partition, at, 4<<20, -1
+		rp.Partition = partition
+		rp.FetchOffset = at
+		rp.PartitionMaxBytes = 4 << 20
+		rp.CurrentLeaderEpoch = -1
 		rt.Partitions = append(rt.Partitions, rp)
 		req.Topics = append(req.Topics, rt)
 		resp, err := req.RequestWith(ctx, cl.Broker(apachekafka.NodeID))
@@ -266,7 +272,8 @@ func compare(t *testing.T, before, after *brokerState, grows func(topic string) 
 // must be a subset of the earlier records, and must include the last committed record of each key.
 func compareCompacted(t *testing.T, before, after *brokerState) {
 	t.Helper()
-	b, a := before.Topics[compactedTopic].Partitions[0], after.Topics[compactedTopic].Partitions[0]
+	b := before.Topics[compactedTopic].Partitions[0]
+	a := after.Topics[compactedTopic].Partitions[0]
 	if b.End != a.End || b.Stable != a.Stable {
 		t.Errorf("%s: stable offset and end were %d %d, are %d %d", compactedTopic, b.Stable, b.End, a.Stable, a.End)
 	}
@@ -296,10 +303,13 @@ func compareCompacted(t *testing.T, before, after *brokerState) {
 // reapplyDeletion removes from the later state the records that DeleteRecords had deleted before a kill. Such records
 // can reappear, because both brokers only checkpoint the log start offset once a minute.
 func reapplyDeletion(before, after *brokerState) {
-	b, a := before.Topics[trimmedTopic].Partitions[0], after.Topics[trimmedTopic].Partitions[0]
+	b := before.Topics[trimmedTopic].Partitions[0]
+	a := after.Topics[trimmedTopic].Partitions[0]
 	if a.Start < b.Start {
 		deleted := func(r recordState) bool { return r.Offset < b.Start }
-		a.Start, a.Records, a.Committed = b.Start, slices.DeleteFunc(a.Records, deleted), slices.DeleteFunc(a.Committed, deleted)
+		a.Start = b.Start
+		a.Records = slices.DeleteFunc(a.Records, deleted)
+		a.Committed = slices.DeleteFunc(a.Committed, deleted)
 	}
 }
 

@@ -54,7 +54,8 @@ func TestMoldauBrokerJoinsKafkaClusterWithACLs(t *testing.T) {
 	defer cl.Close()
 	for topic, want := range map[string]error{"secret": kerr.TopicAuthorizationFailed, "table": nil} {
 		req := kmsg.NewPtrCreatePartitionsRequest()
-		req.TimeoutMillis, req.Topics = 60_000, []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: 2}}
+		req.TimeoutMillis = 60_000
+		req.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: 2}}
 		resp, err := req.RequestWith(c.ctx, cl.SeedBrokers()[0])
 		check(t, err, "add partitions to "+topic)
 		if err := kerr.ErrorForCode(resp.Topics[0].ErrorCode); !errors.Is(err, want) {
@@ -86,8 +87,11 @@ func createCompactedTopicACLsAndGroup(c *cluster) {
 	check(c.t, err, "create ACLs")
 	c.eventually(func() error {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.RebalanceTimeoutMillis = "modern", "member", 60_000
-		req.SubscribedTopicNames, req.Topics = []string{"table"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		req.Group = "modern"
+		req.MemberID = "member"
+		req.RebalanceTimeoutMillis = 60_000
+		req.SubscribedTopicNames = []string{"table"}
+		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		resp, err := req.RequestWith(c.ctx, cl)
 		if err != nil {
 			return err

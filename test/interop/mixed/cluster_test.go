@@ -85,7 +85,8 @@ func newCluster(t *testing.T, quorum quorumKind, properties map[string]string, r
 		case quorum == static:
 			controllers = append(controllers, voter)
 		default:
-			controllers, c.initial = append(controllers, addresses[2*i+1]), append(c.initial, voter+":"+kafka.NewUUID().String())
+			controllers = append(controllers, addresses[2*i+1])
+			c.initial = append(c.initial, voter+":"+kafka.NewUUID().String())
 		}
 	}
 	for i, role := range roles {
@@ -136,8 +137,12 @@ func (c *cluster) launch(by program, n *node) {
 			return
 		}
 		m, err := moldau.Run(exec.CommandContext(c.ctx, binary, "start", n.settings.PropertiesFile()), nil)
-		if p.err = err; err == nil {
-			p.err, p.stop, p.kill, p.output = m.Await(c.ctx), m.Stop, m.Kill, m.Output
+		p.err = err
+		if err == nil {
+			p.err = m.Await(c.ctx)
+			p.stop = m.Stop
+			p.kill = m.Kill
+			p.output = m.Output
 		}
 	}()
 	c.t.Cleanup(func() {

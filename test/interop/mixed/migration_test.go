@@ -31,7 +31,9 @@ func TestDynamicQuorumMigratesToMoldauAndBack(t *testing.T) {
 	properties := maps.Clone(replicated)
 	properties["broker.session.timeout.ms"] = "60000" // Use a long session, because a slow JVM that gets fenced cannot be unfenced while no controller is active.
 	c := newCluster(t, dynamic, properties, "controller", "controller", "controller", "broker", "broker", "broker", "broker")
-	controllers, kafkaBrokers, moldauBrokers := c.nodes[:3], c.nodes[3:5], c.nodes[5:]
+	controllers := c.nodes[:3]
+	kafkaBrokers := c.nodes[3:5]
+	moldauBrokers := c.nodes[5:]
 	c.release = "4.3"
 	c.formatAndStart(controllers...) // Start the controllers first. A Kafka broker that sees the very first leader fail may never learn the voter set.
 	m := beginMigration(c, kafkaBrokers)
@@ -266,7 +268,8 @@ func (m *migration) compareCommits() error {
 		check(m.t, m.commits.Check(g, at.At, before), "committed offsets")
 	}
 	// Commit once with a new group, so that no later commit can hide the loss of this offset.
-	g, at := history.GroupPartition{Group: fmt.Sprint("once-", len(before)), Partition: history.Partition{Topic: loadTopic}}, int64(len(before))
+	g := history.GroupPartition{Group: fmt.Sprint("once-", len(before)), Partition: history.Partition{Topic: loadTopic}}
+	at := int64(len(before))
 	m.commits.Attempt(g, at)
 	err := m.admin.CommitAllOffsets(m.ctx, g.Group, kadm.Offsets{loadTopic: {0: {Topic: loadTopic, At: at, LeaderEpoch: -1}}})
 	if err == nil {

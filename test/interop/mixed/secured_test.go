@@ -23,7 +23,8 @@ func TestKafkaAndMoldauReplicateOverTLSAndSASL(t *testing.T) {
 		"ssl.truststore.location": stores + "/trust.p12", "ssl.truststore.password": "storepass", "ssl.truststore.type": "PKCS12",
 		"ssl.endpoint.identification.algorithm": "", "ssl.cipher.suites": "TLS_AES_256_GCM_SHA384", "ssl.protocol": "TLSv1.3",
 	}
-	client, file := "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.jaas.config="+jaas+"\n", filepath.Join(t.TempDir(), "client.properties")
+	client := "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.jaas.config=" + jaas + "\n"
+	file := filepath.Join(t.TempDir(), "client.properties")
 	for key, value := range settings {
 		client += key + "=" + value + "\n"
 	}

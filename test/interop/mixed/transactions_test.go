@@ -58,7 +58,8 @@ func TestTransactionsSpanKafkaAndMoldauBrokers(t *testing.T) {
 		check(t, c.ctx.Err(), "read")
 	}
 	slices.Sort(got)
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		t.Errorf("got records %q, want %q", got, want)
 	}
 }

@@ -34,7 +34,9 @@ func (h *Handlers) DescribeCluster(ctx context.Context, rc *request.Context, req
 		return nil, err
 	}
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
-	resp.EndpointType, resp.ClusterID, resp.ControllerID = expected, h.ClusterID, -1
+	resp.EndpointType = expected
+	resp.ClusterID = h.ClusterID
+	resp.ControllerID = -1
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = rc.AuthorizedOperations(request.Cluster)
 	}
@@ -50,7 +52,11 @@ func (h *Handlers) DescribeCluster(ctx context.Context, rc *request.Context, req
 			continue
 		}
 		rb := kmsg.NewDescribeClusterResponseBroker()
-		rb.NodeID, rb.Host, rb.Port, rb.Rack, rb.IsFenced = int32(b.ID), endpoint.Host, int32(endpoint.Port), b.Rack, b.Fenced
+		rb.NodeID = int32(b.ID)
+		rb.Host = endpoint.Host
+		rb.Port = int32(endpoint.Port)
+		rb.Rack = b.Rack
+		rb.IsFenced = b.Fenced
 		resp.Brokers = append(resp.Brokers, rb)
 		if !b.Fenced {
 			live = append(live, rb.NodeID)
@@ -70,7 +76,8 @@ func checkEndpoint(rc *request.Context, req *kmsg.DescribeClusterRequest, expect
 	if req.Version == 0 {
 		wanted = endpointBroker
 	}
-	unsupported, mismatched := kerr.UnsupportedEndpointType, kerr.MismatchedEndpointType
+	unsupported := kerr.UnsupportedEndpointType
+	mismatched := kerr.MismatchedEndpointType
 	if req.Version == 0 {
 		unsupported, mismatched = kerr.InvalidRequest, kerr.InvalidRequest
 	}
@@ -96,7 +103,9 @@ func (h *Handlers) addControllers(resp *kmsg.DescribeClusterResponse, image *met
 				continue
 			}
 			rb := kmsg.NewDescribeClusterResponseBroker()
-			rb.NodeID, rb.Host, rb.Port = int32(c.ID), endpoint.Host, int32(endpoint.Port)
+			rb.NodeID = int32(c.ID)
+			rb.Host = endpoint.Host
+			rb.Port = int32(endpoint.Port)
 			resp.Brokers = append(resp.Brokers, rb)
 			if c.ID == active {
 				resp.ControllerID = int32(active)

@@ -63,7 +63,8 @@ func (h *Handlers) addCleanerStatus(topics []kmsg.DescribeLogDirsResponseDirTopi
 			if p.IsFuture {
 				continue
 			}
-			if status, ok := h.Cleaner.Status(current[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}]); ok {
+			status, ok := h.Cleaner.Status(current[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}])
+			if ok {
 				cleanertag.SetStatus(&t.Partitions[i], status)
 			}
 		}

@@ -123,7 +123,8 @@ func TestDescribeClusterListsRequestedNodeType(t *testing.T) {
 		t.Error(got)
 	}
 	req.EndpointType = endpointController
-	if got := describe(&request.Context{Listener: "CONTROLLER", OnControllerListener: true}); got != "error 0 nodes [5] controller 5" {
+	got := describe(&request.Context{Listener: "CONTROLLER", OnControllerListener: true})
+	if got != "error 0 nodes [5] controller 5" {
 		t.Error(got)
 	}
 	req.EndpointType = endpointBroker
@@ -173,7 +174,8 @@ func TestDescribeLogDirsListsDirectoriesAndReplicas(t *testing.T) {
 	if got := found(nil); !slices.Equal(got, []string{"a-0", "b-0", "b-1"}) {
 		t.Errorf("all: %v", got)
 	}
-	if got := found([]kmsg.DescribeLogDirsRequestTopic{{Topic: "b", Partitions: []int32{1, 7}}, {Topic: "z", Partitions: []int32{0}}}); !slices.Equal(got, []string{"b-1"}) {
+	got := found([]kmsg.DescribeLogDirsRequestTopic{{Topic: "b", Partitions: []int32{1, 7}}, {Topic: "z", Partitions: []int32{0}}})
+	if !slices.Equal(got, []string{"b-1"}) {
 		t.Errorf("some: %v", got)
 	}
 	if got := found([]kmsg.DescribeLogDirsRequestTopic{}); got != nil {

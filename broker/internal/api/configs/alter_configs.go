@@ -41,7 +41,8 @@ func newAlteration(t kmsg.ConfigResourceType, name string) alteration {
 
 func (a *alteration) finish(err error) {
 	a.done = true
-	a.result.ErrorCode, a.result.ErrorMessage = protocol.Code(err), protocol.Message(err)
+	a.result.ErrorCode = protocol.Code(err)
+	a.result.ErrorMessage = protocol.Message(err)
 }
 
 // IncrementalAlterConfigs changes individual configs of resources (KIP-339).
@@ -55,7 +56,8 @@ func (h *Handlers) IncrementalAlterConfigs(
 	}
 	h.preprocess(rc, alterations, req.ValidateOnly)
 	remaining := *req
-	if remaining.Resources = resourcesToForward(alterations, req.Resources); len(remaining.Resources) > 0 {
+	remaining.Resources = resourcesToForward(alterations, req.Resources)
+	if len(remaining.Resources) > 0 {
 		applyResults(alterations, h.Forward(ctx, rc, &remaining).(*kmsg.IncrementalAlterConfigsResponse).Resources)
 	}
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
@@ -79,7 +81,8 @@ func (h *Handlers) AlterConfigs(ctx context.Context, rc *request.Context, req *k
 	}
 	h.preprocess(rc, alterations, req.ValidateOnly)
 	remaining := *req
-	if remaining.Resources = resourcesToForward(alterations, req.Resources); len(remaining.Resources) > 0 {
+	remaining.Resources = resourcesToForward(alterations, req.Resources)
+	if len(remaining.Resources) > 0 {
 		var results []resourceResult
 		for _, r := range h.Forward(ctx, rc, &remaining).(*kmsg.AlterConfigsResponse).Resources {
 			results = append(results, resourceResult(r))
@@ -212,7 +215,8 @@ func (h *Handlers) checkBroker(image *metadata.Image, a *alteration) error {
 		return err
 	}
 	cluster, node := h.dynamicConfigs(image)
-	if err := config.ValidateBroker(h.Config, cluster, node, perBroker, next); err != nil || !perBroker || h.CheckStores == nil {
+	err = config.ValidateBroker(h.Config, cluster, node, perBroker, next)
+	if err != nil || !perBroker || h.CheckStores == nil {
 		return err
 	}
 	var altered []string

@@ -20,7 +20,8 @@ func (h *Handlers) DescribeClientQuotas(_ context.Context, _ *request.Context, r
 		return nil, err
 	}
 	resp := req.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
-	resp.ErrorMessage, resp.Entries = new(""), []kmsg.DescribeClientQuotasResponseEntry{}
+	resp.ErrorMessage = new("")
+	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 	for q := range h.Image().ClientQuotas() {
 		if req.Strict && len(q.Entity) != len(req.Components) || !hasAll(q.Entity, req.Components) {
 			continue

@@ -104,7 +104,8 @@ func dedupResources(resources []kmsg.DescribeConfigsRequestResource) []kmsg.Desc
 	seen := make(map[metadata.ConfigResource]bool, len(resources))
 	return slices.DeleteFunc(slices.Clone(resources), func(r kmsg.DescribeConfigsRequestResource) bool {
 		resource := resourceOf(r.ResourceType, r.ResourceName)
-		if id, err := parseBrokerID(r.ResourceName); err == nil && (resource.Type == metadata.ResourceBroker || resource.Type == metadata.ResourceBrokerLogger) {
+		id, err := parseBrokerID(r.ResourceName)
+		if err == nil && (resource.Type == metadata.ResourceBroker || resource.Type == metadata.ResourceBrokerLogger) {
 			resource.Name = strconv.Itoa(int(id)) // Normalize the broker ID, which has many spellings, such as "1" and "+001".
 		}
 		again := seen[resource]
@@ -172,7 +173,12 @@ func (h *Handlers) describe(image *metadata.Image, resource metadata.ConfigResou
 
 func describeEntry(entry config.Entry, req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	c := kmsg.NewDescribeConfigsResponseResourceConfig()
-	c.Name, c.Value, c.ReadOnly, c.Source, c.IsSensitive, c.ConfigType = entry.Name, entry.Value, entry.ReadOnly, entry.Source, entry.Sensitive, entry.Type
+	c.Name = entry.Name
+	c.Value = entry.Value
+	c.ReadOnly = entry.ReadOnly
+	c.Source = entry.Source
+	c.IsSensitive = entry.Sensitive
+	c.ConfigType = entry.Type
 	c.IsDefault = req.Version == 0 && entry.Source == kmsg.ConfigSourceDefaultConfig
 	if req.IncludeDocumentation {
 		c.Documentation = &entry.Doc
@@ -182,7 +188,9 @@ func describeEntry(entry config.Entry, req *kmsg.DescribeConfigsRequest) kmsg.De
 	}
 	for _, synonym := range entry.Synonyms {
 		s := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
-		s.Name, s.Value, s.Source = synonym.Name, synonym.Value, synonym.Source
+		s.Name = synonym.Name
+		s.Value = synonym.Value
+		s.Source = synonym.Source
 		c.ConfigSynonyms = append(c.ConfigSynonyms, s)
 	}
 	return c

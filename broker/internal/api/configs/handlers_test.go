@@ -81,13 +81,18 @@ func startNode(t *testing.T) (*node, *Handlers) {
 	now := time.Now()
 	_, _ = n.do(core.Activate(now, metadata.BootstrapRecords(metadata.NewestMetadataVersion)))
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.Version, req.BrokerID, req.ClusterID, req.LogDirs = 4, int32(static.Broker.NodeID), "c", [][16]byte{{1, 2, 3}}
+	req.Version = 4
+	req.BrokerID = int32(static.Broker.NodeID)
+	req.ClusterID = "c"
+	req.LogDirs = [][16]byte{{1, 2, 3}}
 	l := kmsg.NewBrokerRegistrationRequestListener()
 	l.Name = "PLAINTEXT"
 	req.Listeners = append(req.Listeners, l)
 	for _, f := range metadata.SupportedFeatures() {
 		rf := kmsg.NewBrokerRegistrationRequestFeature()
-		rf.Name, rf.MinSupportedVersion, rf.MaxSupportedVersion = f.Name, f.Min, f.Max
+		rf.Name = f.Name
+		rf.MinSupportedVersion = f.Min
+		rf.MaxSupportedVersion = f.Max
 		req.Features = append(req.Features, rf)
 	}
 	if _, err := n.do(core.RegisterBroker(now, req)); err != nil {
@@ -95,7 +100,9 @@ func startNode(t *testing.T) (*node, *Handlers) {
 	}
 	heartbeat := kmsg.NewPtrBrokerHeartbeatRequest()
 	b := core.Image().Broker(static.Broker.NodeID)
-	heartbeat.BrokerID, heartbeat.BrokerEpoch, heartbeat.CurrentMetadataOffset = int32(b.ID), int64(b.Epoch), int64(n.next)
+	heartbeat.BrokerID = int32(b.ID)
+	heartbeat.BrokerEpoch = int64(b.Epoch)
+	heartbeat.CurrentMetadataOffset = int64(n.next)
 	if _, err := n.do(core.BrokerHeartbeat(now, heartbeat)); err != nil {
 		t.Fatal(err)
 	}
@@ -196,7 +203,8 @@ func TestLogLevelCanBeSetAndDescribed(t *testing.T) {
 	_, h := startNode(t)
 	id := fmt.Sprint(h.nodeID())
 	set := json.RawMessage(`{"Resources":[{"ResourceType":"BROKER_LOGGER","ResourceName":"` + id + `","Configs":[{"Name":"root","Op":"SET","Value":"DEBUG"}]}]}`)
-	if got := fmt.Sprint(serve(t, kmsg.NewPtrIncrementalAlterConfigsRequest(), set, h.IncrementalAlterConfigs)); !strings.Contains(got, "ErrorCode:0") {
+	got := fmt.Sprint(serve(t, kmsg.NewPtrIncrementalAlterConfigsRequest(), set, h.IncrementalAlterConfigs))
+	if !strings.Contains(got, "ErrorCode:0") {
 		t.Fatal(got)
 	}
 	if h.LogLevel.Level() != slog.LevelDebug {

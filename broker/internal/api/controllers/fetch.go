@@ -52,7 +52,9 @@ func (h *Handlers) Fetch(ctx context.Context, rc *request.Context, req *kmsg.Fet
 // the error INVALID_REQUEST.
 func rejectFetch(rc *request.Context, req *kmsg.FetchRequest, err error) *kmsg.FetchResponse {
 	resp := rc.Reject(req, err).(*kmsg.FetchResponse)
-	resp.ErrorCode, resp.SessionID, resp.Topics = protocol.Code(err), 0, nil
+	resp.ErrorCode = protocol.Code(err)
+	resp.SessionID = 0
+	resp.Topics = nil
 	return resp
 }
 
@@ -85,30 +87,38 @@ func (h *Handlers) fetchResponse(rc *request.Context, req *kmsg.FetchRequest, f 
 	resp := req.ResponseKind().(*kmsg.FetchResponse)
 	p := kmsg.NewFetchResponseTopicPartition()
 	p.ErrorCode = protocol.Code(f.Err)
-	p.HighWatermark, p.LogStartOffset, p.RecordBatches = int64(f.HighWatermark), int64(f.LogStartOffset), f.Records
+	p.HighWatermark = int64(f.HighWatermark)
+	p.LogStartOffset = int64(f.LogStartOffset)
+	p.RecordBatches = f.Records
 	p.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
 	if f.Records == nil {
 		p.RecordBatches = []byte{}
 	}
 	if d := f.Diverging; d != nil {
-		p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = int32(d.Epoch), int64(d.Offset)
+		p.DivergingEpoch.Epoch = int32(d.Epoch)
+		p.DivergingEpoch.EndOffset = int64(d.Offset)
 	}
 	if s := f.Snapshot; s != nil {
 		p.SnapshotID.Epoch, p.SnapshotID.EndOffset = int32(s.Epoch), int64(s.Offset)
 	}
-	p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = int32(kafka.NoNode), int32(f.Epoch)
+	p.CurrentLeader.LeaderID = int32(kafka.NoNode)
+	p.CurrentLeader.LeaderEpoch = int32(f.Epoch)
 	// Report the leader only if its endpoint is known. Apache Kafka brokers shut down if they receive a leader without
 	// an endpoint.
 	if endpoint, ok := h.Endpoint(f.Leader, rc.Listener); ok {
 		p.CurrentLeader.LeaderID = int32(f.Leader)
 		if req.Version >= fetchEndpoints {
 			leader := kmsg.NewFetchResponseBroker()
-			leader.NodeID, leader.Host, leader.Port = int32(f.Leader), endpoint.Host, int32(endpoint.Port)
+			leader.NodeID = int32(f.Leader)
+			leader.Host = endpoint.Host
+			leader.Port = int32(endpoint.Port)
 			resp.Brokers = append(resp.Brokers, leader)
 		}
 	}
 	topic := kmsg.NewFetchResponseTopic()
-	topic.Topic, topic.TopicID, topic.Partitions = req.Topics[0].Topic, req.Topics[0].TopicID, append(topic.Partitions, p)
+	topic.Topic = req.Topics[0].Topic
+	topic.TopicID = req.Topics[0].TopicID
+	topic.Partitions = append(topic.Partitions, p)
 	resp.Topics = append(resp.Topics, topic)
 	return resp
 }

@@ -29,7 +29,8 @@ func (h *Handlers) FetchSnapshot(_ context.Context, rc *request.Context, req *km
 	topic, wanted := &req.Topics[0], &req.Topics[0].Partitions[0]
 	p := kmsg.NewFetchSnapshotResponseTopicPartition()
 	p.Partition, p.Position = wanted.Partition, wanted.Position
-	p.SnapshotID.EndOffset, p.SnapshotID.Epoch = wanted.SnapshotID.EndOffset, wanted.SnapshotID.Epoch
+	p.SnapshotID.EndOffset = wanted.SnapshotID.EndOffset
+	p.SnapshotID.Epoch = wanted.SnapshotID.Epoch
 	leader, epoch, err := h.checkLeader(rc, kafka.LeaderEpoch(wanted.CurrentLeaderEpoch))
 	switch {
 	case topic.Topic != kafka.ClusterMetadataTopic || wanted.Partition != 0:
@@ -38,7 +39,8 @@ func (h *Handlers) FetchSnapshot(_ context.Context, rc *request.Context, req *km
 		err = h.readSnapshot(&p, min(int(req.MaxBytes), h.SnapshotMaxBytes))
 	}
 	p.ErrorCode = protocol.Code(err)
-	p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = int32(kafka.NoNode), int32(epoch)
+	p.CurrentLeader.LeaderID = int32(kafka.NoNode)
+	p.CurrentLeader.LeaderEpoch = int32(epoch)
 	endpoint, reachable := h.Endpoint(leader, rc.Listener)
 	if reachable {
 		p.CurrentLeader.LeaderID = int32(leader)
@@ -49,7 +51,9 @@ func (h *Handlers) FetchSnapshot(_ context.Context, rc *request.Context, req *km
 	resp.Topics = append(resp.Topics, t)
 	if reachable && req.Version >= snapshotEndpoints {
 		node := kmsg.NewFetchSnapshotResponseNodeEndpoint()
-		node.NodeID, node.Host, node.Port = int32(leader), endpoint.Host, endpoint.Port
+		node.NodeID = int32(leader)
+		node.Host = endpoint.Host
+		node.Port = endpoint.Port
 		resp.NodeEndpoints = append(resp.NodeEndpoints, node)
 	}
 	return resp, nil

@@ -72,9 +72,11 @@ func (h *Handlers) UpdateRaftVoter(ctx context.Context, rc *request.Context, req
 	if err != nil {
 		resp = rc.Reject(req, err).(*kmsg.UpdateRaftVoterResponse)
 	}
-	resp.CurrentLeader.LeaderID, resp.CurrentLeader.LeaderEpoch = int32(leader), int32(epoch)
+	resp.CurrentLeader.LeaderID = int32(leader)
+	resp.CurrentLeader.LeaderEpoch = int32(epoch)
 	if endpoint, ok := h.Endpoint(leader, rc.Listener); ok {
-		resp.CurrentLeader.Host, resp.CurrentLeader.Port = endpoint.Host, int32(endpoint.Port)
+		resp.CurrentLeader.Host = endpoint.Host
+		resp.CurrentLeader.Port = int32(endpoint.Port)
 	}
 	return resp, nil
 }

@@ -38,9 +38,11 @@ func (h *Handlers) DescribeUserScramCredentials(
 		}
 		switch {
 		case named[user] > 1:
-			result.ErrorCode, result.ErrorMessage = kerr.DuplicateResource.Code, new("Cannot describe SCRAM credentials for the same user twice in a single request: "+user)
+			result.ErrorCode = kerr.DuplicateResource.Code
+			result.ErrorMessage = new("Cannot describe SCRAM credentials for the same user twice in a single request: " + user)
 		case result.CredentialInfos == nil:
-			result.ErrorCode, result.ErrorMessage = kerr.ResourceNotFound.Code, new("Attempt to describe a user credential that does not exist: "+user)
+			result.ErrorCode = kerr.ResourceNotFound.Code
+			result.ErrorMessage = new("Attempt to describe a user credential that does not exist: " + user)
 		}
 		resp.Results = append(resp.Results, result)
 	}

@@ -43,7 +43,10 @@ func (h *Handlers) CreateDelegationToken(ctx context.Context, rc *request.Contex
 	if err == nil {
 		return h.Forward(ctx, rc, req)
 	}
-	resp.ErrorCode, resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = protocol.Code(err), -1, -1, -1
+	resp.ErrorCode = protocol.Code(err)
+	resp.IssueTimestamp = -1
+	resp.ExpiryTimestamp = -1
+	resp.MaxTimestamp = -1
 	return resp
 }
 

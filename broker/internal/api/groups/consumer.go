@@ -41,7 +41,9 @@ func (h *Handlers) ConsumerGroupDescribe(
 	}
 	failed := func(id string, err error) kmsg.ConsumerGroupDescribeResponseGroup {
 		g := kmsg.NewConsumerGroupDescribeResponseGroup()
-		g.Group, g.ErrorCode, g.ErrorMessage = id, protocol.Code(err), protocol.Message(err)
+		g.Group = id
+		g.ErrorCode = protocol.Code(err)
+		g.ErrorMessage = protocol.Message(err)
 		return g
 	}
 	ids, described := filterDescribable(rc, req.Groups, failed)

@@ -25,7 +25,8 @@ const endOffsetsTimeout = 10 * time.Second
 // fetchEndOffsets fetches the high watermarks of partitions from their leaders in parallel. It sorts partitions in place.
 func (h *Handlers) fetchEndOffsets(ctx context.Context, partitions []kafka.TopicPartition) map[kafka.TopicPartition]endOffset {
 	slices.SortFunc(partitions, kafka.TopicPartition.Compare)
-	ends, byLeader := map[kafka.TopicPartition]endOffset{}, map[kafka.NodeID][]kafka.TopicPartition{}
+	ends := map[kafka.TopicPartition]endOffset{}
+	byLeader := map[kafka.NodeID][]kafka.TopicPartition{}
 	for _, tp := range partitions {
 		switch p := h.Image().Partition(tp); {
 		case p != nil && p.Leader == h.NodeID:
@@ -69,7 +70,8 @@ func latestOffsetsRequest(sorted []kafka.TopicPartition) *kmsg.ListOffsetsReques
 		if i == 0 || tp.Topic != sorted[i-1].Topic {
 			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: tp.Topic})
 		}
-		t, p := &req.Topics[len(req.Topics)-1], kmsg.NewListOffsetsRequestTopicPartition()
+		t := &req.Topics[len(req.Topics)-1]
+		p := kmsg.NewListOffsetsRequestTopicPartition()
 		p.Partition, p.Timestamp = tp.Partition, replica.LatestTimestamp
 		t.Partitions = append(t.Partitions, p)
 	}

@@ -39,7 +39,9 @@ func (h *Handlers) FindCoordinator(ctx context.Context, rc *request.Context, req
 	f := coordinatorFinder{Handlers: h, rc: rc, keyType: req.CoordinatorType}
 	if req.Version < 4 {
 		n, err := f.coordinator(ctx, req.CoordinatorKey)
-		resp.NodeID, resp.Host, resp.Port = n.id, n.host, n.port
+		resp.NodeID = n.id
+		resp.Host = n.host
+		resp.Port = n.port
 		resp.ErrorCode, resp.ErrorMessage = protocol.Code(err), protocol.Message(err)
 		var code *kerr.Error
 		switch {
@@ -53,7 +55,10 @@ func (h *Handlers) FindCoordinator(ctx context.Context, rc *request.Context, req
 	for _, key := range req.CoordinatorKeys {
 		n, err := f.coordinator(ctx, key)
 		c := kmsg.NewFindCoordinatorResponseCoordinator()
-		c.Key, c.NodeID, c.Host, c.Port = key, n.id, n.host, n.port
+		c.Key = key
+		c.NodeID = n.id
+		c.Host = n.host
+		c.Port = n.port
 		c.ErrorCode, c.ErrorMessage = protocol.Code(err), protocol.Message(err)
 		if c.ErrorMessage == nil {
 			c.ErrorMessage = new(string)
@@ -121,13 +126,15 @@ func (f *coordinatorFinder) coordinator(ctx context.Context, key string) (node, 
 // the response includes the reason.
 func (f *coordinatorFinder) findTopic(ctx context.Context, name string) {
 	f.image = f.Image()
-	if f.topic = f.image.Topic(name); f.topic != nil {
+	f.topic = f.image.Topic(name)
+	if f.topic != nil {
 		return
 	}
 	var err error
 	f.rc.Wait(func() { err = f.CreateInternalTopic(ctx, name) })
 	f.image = f.Image()
-	if f.topic = f.image.Topic(name); f.topic != nil {
+	f.topic = f.image.Topic(name)
+	if f.topic != nil {
 		return
 	}
 	f.topicErr = kerr.CoordinatorNotAvailable

@@ -183,7 +183,8 @@ func (h *Handlers) OffsetDelete(ctx context.Context, rc *request.Context, req *k
 				continue
 			}
 			rp := kmsg.NewOffsetDeleteResponseTopicPartition()
-			rp.Partition, rp.ErrorCode = p.Partition, protocol.Code(cmp.Or(authErr, error(kerr.UnknownTopicOrPartition)))
+			rp.Partition = p.Partition
+			rp.ErrorCode = protocol.Code(cmp.Or(authErr, error(kerr.UnknownTopicOrPartition)))
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		if len(rt.Partitions) > 0 {

@@ -107,7 +107,9 @@ func commitRequest(version int16, topic string, id kafka.UUID, partitions ...int
 	t.Topic, t.TopicID = topic, id
 	for _, partition := range partitions {
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
-		p.Partition, p.Offset, p.LeaderEpoch = partition, int64(100+partition), 3
+		p.Partition = partition
+		p.Offset = int64(100 + partition)
+		p.LeaderEpoch = 3
 		t.Partitions = append(t.Partitions, p)
 	}
 	req.Topics = append(req.Topics, t)
@@ -170,15 +172,18 @@ func TestOffsetFetchReturnsOffsetsInEveryVersion(t *testing.T) {
 		topic.Topic, topic.Partitions = "t", []int32{1, 9}
 		old.Topics = append(old.Topics, topic)
 		resp := call(ctx, h.OffsetFetch, old)
-		if ps := resp.Topics[0].Partitions; ps[0].Offset != 101 || ps[0].LeaderEpoch != 3 || ps[1].Offset != -1 || ps[1].ErrorCode != 0 {
+		ps := resp.Topics[0].Partitions
+		if ps[0].Offset != 101 || ps[0].LeaderEpoch != 3 || ps[1].Offset != -1 || ps[1].ErrorCode != 0 {
 			t.Errorf("v5: %+v", resp)
 		}
 		old.Topics = nil
-		if resp = call(ctx, h.OffsetFetch, old); len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 {
+		resp = call(ctx, h.OffsetFetch, old)
+		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 {
 			t.Errorf("v5, all topics: %+v", resp)
 		}
 		old.Version = 1
-		if resp = call(ctx, h.OffsetFetch, old); len(resp.Topics) != 0 {
+		resp = call(ctx, h.OffsetFetch, old)
+		if len(resp.Topics) != 0 {
 			t.Errorf("v1 must not return all topics: %+v", resp)
 		}
 
@@ -191,11 +196,13 @@ func TestOffsetFetchReturnsOffsetsInEveryVersion(t *testing.T) {
 			gt.TopicID, gt.Partitions = id, []int32{0}
 			named.Topics = append(named.Topics, gt)
 		}
-		all, unknownGroup := kmsg.NewOffsetFetchRequestGroup(), kmsg.NewOffsetFetchRequestGroup()
+		all := kmsg.NewOffsetFetchRequestGroup()
+		unknownGroup := kmsg.NewOffsetFetchRequestGroup()
 		all.Group, unknownGroup.Group = "g", "unknown"
 		batched.Groups = append(batched.Groups, named, all, unknownGroup)
 		resp = call(ctx, h.OffsetFetch, batched)
-		if ts := resp.Groups[0].Topics; len(ts) != 2 || ts[0].Partitions[0].Offset != 100 || ts[1].Partitions[0].ErrorCode != kerr.UnknownTopicID.Code {
+		ts := resp.Groups[0].Topics
+		if len(ts) != 2 || ts[0].Partitions[0].Offset != 100 || ts[1].Partitions[0].ErrorCode != kerr.UnknownTopicID.Code {
 			t.Errorf("v10, by id: %+v", resp.Groups[0])
 		}
 		if ts := resp.Groups[1].Topics; len(ts) != 1 || ts[0].TopicID != topicID || len(ts[0].Partitions) != 2 {
@@ -207,15 +214,18 @@ func TestOffsetFetchReturnsOffsetsInEveryVersion(t *testing.T) {
 
 		h.Groups.Follow(coordinatortest.MetadataWithLeader(kafka.ConsumerOffsetsTopic, 1, 2, 9))
 		synctest.Wait()
-		if resp = call(ctx, h.OffsetFetch, batched); resp.Groups[0].ErrorCode != kerr.NotCoordinator.Code {
+		resp = call(ctx, h.OffsetFetch, batched)
+		if resp.Groups[0].ErrorCode != kerr.NotCoordinator.Code {
 			t.Errorf("v10, not the coordinator: %+v", resp.Groups[0])
 		}
 		old.Version = 2
-		if resp = call(ctx, h.OffsetFetch, old); resp.ErrorCode != kerr.NotCoordinator.Code {
+		resp = call(ctx, h.OffsetFetch, old)
+		if resp.ErrorCode != kerr.NotCoordinator.Code {
 			t.Errorf("v2, not the coordinator: %+v", resp)
 		}
 		old.Version, old.Topics = 1, append(old.Topics, topic)
-		if resp = call(ctx, h.OffsetFetch, old); resp.Topics[0].Partitions[1].ErrorCode != kerr.NotCoordinator.Code {
+		resp = call(ctx, h.OffsetFetch, old)
+		if resp.Topics[0].Partitions[1].ErrorCode != kerr.NotCoordinator.Code {
 			t.Errorf("v1, not the coordinator: %+v", resp)
 		}
 	})
@@ -244,7 +254,8 @@ func TestOffsetDeleteReturnsResultForEveryPartition(t *testing.T) {
 			}
 		}
 		unknown := kerr.UnknownTopicOrPartition.Error()
-		if want := []string{"t9 " + unknown, "t0 <nil>", "missing0 " + unknown, "missing9 " + unknown}; !slices.Equal(got, want) {
+		want := []string{"t9 " + unknown, "t0 <nil>", "missing0 " + unknown, "missing9 " + unknown}
+		if !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
@@ -254,7 +265,9 @@ func TestGroupsAreDescribedListedAndDeleted(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
 		call(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0))
 		describe := kmsg.NewPtrDescribeGroupsRequest()
-		describe.Version, describe.Groups, describe.IncludeAuthorizedOperations = 5, []string{"g"}, true
+		describe.Version = 5
+		describe.Groups = []string{"g"}
+		describe.IncludeAuthorizedOperations = true
 		if g := call(ctx, h.DescribeGroups, describe).Groups[0]; g.State != "Empty" || g.AuthorizedOperations != 3400 {
 			t.Errorf("described: %+v", g)
 		}
@@ -301,7 +314,8 @@ func TestFindCoordinatorReturnsLeaderOrTopicCreationError(t *testing.T) {
 		}
 		return request.Serve(t.Context(), &request.Context{Version: version, Listener: listener}, h.FindCoordinator, req)
 	}
-	if resp := find(2, GroupKey, "PLAINTEXT", "g"); resp.ErrorCode != 0 || resp.NodeID != 1 || resp.Host != "here" || resp.Port != 9092 {
+	resp := find(2, GroupKey, "PLAINTEXT", "g")
+	if resp.ErrorCode != 0 || resp.NodeID != 1 || resp.Host != "here" || resp.Port != 9092 {
 		t.Errorf("v2: %+v", resp)
 	}
 	if created != 1 {
@@ -354,7 +368,8 @@ func TestOffsetFetchIgnoresOffsetsOfRecreatedTopic(t *testing.T) {
 		recreated := d.Apply(20, 1)
 		h.Image = func() *metadata.Image { return recreated }
 
-		old, batched := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewPtrOffsetFetchRequest()
+		old := kmsg.NewPtrOffsetFetchRequest()
+		batched := kmsg.NewPtrOffsetFetchRequest()
 		old.Version, old.Group = 7, "g"
 		topic := kmsg.NewOffsetFetchRequestTopic()
 		topic.Topic, topic.Partitions = "t", []int32{0}
@@ -386,7 +401,8 @@ func TestDuplicateGroupsInRequestAreReturnedOnce(t *testing.T) {
 		}
 		fetch := kmsg.NewPtrOffsetFetchRequest()
 		fetch.Version = 9
-		all, some := kmsg.NewOffsetFetchRequestGroup(), kmsg.NewOffsetFetchRequestGroup()
+		all := kmsg.NewOffsetFetchRequestGroup()
+		some := kmsg.NewOffsetFetchRequestGroup()
 		all.Group, some.Group = "g", "g"
 		gt := kmsg.NewOffsetFetchRequestGroupTopic()
 		gt.Topic, gt.Partitions = "t", []int32{0}

@@ -97,7 +97,9 @@ func toLegacyTopics(topics []kmsg.OffsetFetchResponseGroupTopic) (flat []kmsg.Of
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetFetchResponseTopicPartition()
-			rp.Partition, rp.Offset, rp.LeaderEpoch = p.Partition, p.Offset, p.LeaderEpoch
+			rp.Partition = p.Partition
+			rp.Offset = p.Offset
+			rp.LeaderEpoch = p.LeaderEpoch
 			rp.Metadata, rp.ErrorCode = p.Metadata, p.ErrorCode
 			rt.Partitions = append(rt.Partitions, rp)
 		}
@@ -134,7 +136,9 @@ func resolveTopics(
 		rt.Topic, rt.TopicID = t.Topic, t.TopicID
 		for _, partition := range t.Partitions {
 			rp := kmsg.NewOffsetFetchResponseGroupTopicPartition()
-			rp.Partition, rp.Offset, rp.LeaderEpoch = partition, -1, -1
+			rp.Partition = partition
+			rp.Offset = -1
+			rp.LeaderEpoch = -1
 			rp.ErrorCode, rp.Metadata = err.Code, new(string)
 			rt.Partitions = append(rt.Partitions, rp)
 		}

@@ -36,7 +36,9 @@ func (h *Handlers) ShareGroupDescribe(ctx context.Context, rc *request.Context, 
 	}
 	failed := func(id string, err error) kmsg.ShareGroupDescribeResponseGroup {
 		d := kmsg.NewShareGroupDescribeResponseGroup()
-		d.GroupID, d.ErrorCode, d.ErrorMessage = id, protocol.Code(err), protocol.Message(err)
+		d.GroupID = id
+		d.ErrorCode = protocol.Code(err)
+		d.ErrorMessage = protocol.Message(err)
 		return d
 	}
 	ids, described := filterDescribable(rc, req.GroupIDs, failed)

@@ -28,7 +28,8 @@ func codeAndMessage(err error) (int16, *string) {
 // DescribeShareGroupOffsets returns the start offsets and lag of share groups. A group that is listed twice is
 // described only once.
 func (h *Handlers) DescribeShareGroupOffsets(ctx context.Context, rc *request.Context, req *kmsg.DescribeShareGroupOffsetsRequest) (*kmsg.DescribeShareGroupOffsetsResponse, error) {
-	resp, seen := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse), map[string]bool{}
+	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
+	seen := map[string]bool{}
 	for _, requested := range req.Groups {
 		if seen[requested.GroupID] {
 			continue
@@ -39,7 +40,8 @@ func (h *Handlers) DescribeShareGroupOffsets(ctx context.Context, rc *request.Co
 		if err == nil && requested.Topics == nil {
 			requested.Topics, err = h.shareGroupTopics(ctx, rc, g.GroupID)
 		}
-		if g.ErrorCode, g.ErrorMessage = codeAndMessage(err); err == nil {
+		g.ErrorCode, g.ErrorMessage = codeAndMessage(err)
+		if err == nil {
 			g.Topics = h.shareOffsets(ctx, rc, &requested)
 		}
 		resp.Groups = append(resp.Groups, g)
@@ -51,7 +53,8 @@ func (h *Handlers) DescribeShareGroupOffsets(ctx context.Context, rc *request.Co
 func (h *Handlers) shareGroupTopics(ctx context.Context, rc *request.Context, id string) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, err error) {
 	partitions, err := h.Groups.SharePartitions(ctx, id)
 	for topicID, indexes := range partitions.Topics() {
-		if topic := h.Image().TopicByID(topicID); topic != nil && rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic.Name)) {
+		topic := h.Image().TopicByID(topicID)
+		if topic != nil && rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic.Name)) {
 			topics = append(topics, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: topic.Name, Partitions: indexes})
 		}
 	}
@@ -102,12 +105,15 @@ func (h *Handlers) shareProgress(ctx context.Context, id string, partitions map[
 			started = append(started, partitions[p])
 		}
 	}
-	ends, progress := h.fetchEndOffsets(ctx, started), map[common.Partition]shareOffset{}
+	ends := h.fetchEndOffsets(ctx, started)
+	progress := map[common.Partition]shareOffset{}
 	for p, s := range summaries {
 		o := shareOffset{Partition: p.Index, StartOffset: s.StartOffset, LeaderEpoch: s.LeaderEpoch, Lag: -1}
 		switch end, requested := ends[partitions[p]]; {
 		case s.ErrorCode != 0:
-			o.StartOffset, o.ErrorCode, o.ErrorMessage = -1, s.ErrorCode, s.ErrorMessage
+			o.StartOffset = -1
+			o.ErrorCode = s.ErrorCode
+			o.ErrorMessage = s.ErrorMessage
 		case end.err != nil:
 			o.ErrorCode, o.ErrorMessage = codeAndMessage(end.err)
 		case requested:
@@ -137,7 +143,8 @@ func (h *Handlers) AlterShareGroupOffsets(ctx context.Context, rc *request.Conte
 	if err := h.authorizeShareGroup(rc, kmsg.ACLOperationRead, req.GroupID); err != nil {
 		return nil, err
 	}
-	resp, offsets := req.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse), map[common.Partition]int64{}
+	resp := req.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse)
+	offsets := map[common.Partition]int64{}
 	for _, t := range req.Topics {
 		rt := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic}
 		topic, topicErr := h.resolveReadableTopic(rc, t.Topic)
@@ -177,11 +184,13 @@ func (h *Handlers) DeleteShareGroupOffsets(ctx context.Context, rc *request.Cont
 	if err := h.authorizeShareGroup(rc, kmsg.ACLOperationDelete, req.GroupID); err != nil {
 		return nil, err
 	}
-	resp, chosen := req.ResponseKind().(*kmsg.DeleteShareGroupOffsetsResponse), map[kafka.UUID]bool{}
+	resp := req.ResponseKind().(*kmsg.DeleteShareGroupOffsetsResponse)
+	chosen := map[kafka.UUID]bool{}
 	for _, t := range req.Topics {
 		rt := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: t.Topic}
 		topic, err := h.resolveReadableTopic(rc, t.Topic)
-		if rt.ErrorCode, rt.ErrorMessage = codeAndMessage(err); err == nil {
+		rt.ErrorCode, rt.ErrorMessage = codeAndMessage(err)
+		if err == nil {
 			rt.TopicID, chosen[topic.ID] = topic.ID, true
 		}
 		resp.Topics = append(resp.Topics, rt)
@@ -198,7 +207,8 @@ func (h *Handlers) DeleteShareGroupOffsets(ctx context.Context, rc *request.Cont
 		if t := &resp.Topics[i]; t.ErrorCode == 0 {
 			err, had := byTopic[t.TopicID]
 			if !had {
-				t.TopicID, err = kafka.UUID{}, kafka.Errorf(kerr.UnknownTopicOrPartition, "The group has no offsets for this topic.")
+				t.TopicID = kafka.UUID{}
+				err = kafka.Errorf(kerr.UnknownTopicOrPartition, "The group has no offsets for this topic.")
 			}
 			t.ErrorCode, t.ErrorMessage = codeAndMessage(err)
 		}

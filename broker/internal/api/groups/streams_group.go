@@ -66,7 +66,9 @@ func (h *Handlers) StreamsGroupDescribe(ctx context.Context, rc *request.Context
 	}
 	failed := func(id string, err error) kmsg.StreamsGroupDescribeResponseGroup {
 		d := kmsg.NewStreamsGroupDescribeResponseGroup()
-		d.Group, d.ErrorCode, d.ErrorMessage = id, protocol.Code(err), protocol.Message(err)
+		d.Group = id
+		d.ErrorCode = protocol.Code(err)
+		d.ErrorMessage = protocol.Message(err)
 		return d
 	}
 	ids, described := filterDescribable(rc, req.Groups, failed)

@@ -34,7 +34,8 @@ func TestStreamsInternalTopicsRequireCreatePermissionOnAll(t *testing.T) {
 		}}
 		rc := &request.Context{}
 		rc.Node.Authorizer = test.allowed
-		if problem := h.createInternalTopics(rc, []kmsg.CreateTopicsRequestTopic{{Topic: "a"}, {Topic: "b"}}); created != test.want || strings.Contains(problem, "may not create b") == test.want {
+		problem := h.createInternalTopics(rc, []kmsg.CreateTopicsRequestTopic{{Topic: "a"}, {Topic: "b"}})
+		if created != test.want || strings.Contains(problem, "may not create b") == test.want {
 			t.Errorf("with CREATE on %v: got created=%v, status %q", test.allowed, created, problem)
 		}
 	}

@@ -102,7 +102,9 @@ func BenchmarkIdleFollower(b *testing.B) {
 			w.create("events", both...)
 			c, buf := w.dial(), make([]byte, 16<<20)
 			req := w.fetch(newestFetch, "events", ids(partitions)...)
-			req.ReplicaState.ID, req.ReplicaState.Epoch, req.SessionEpoch = 2, 102, 0
+			req.ReplicaState.ID = 2
+			req.ReplicaState.Epoch = 102
+			req.SessionEpoch = 0
 			req.SessionID = call[*kmsg.FetchResponse](c, req).SessionID
 			req.Topics = nil
 			b.ReportAllocs()

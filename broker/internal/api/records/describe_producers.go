@@ -19,7 +19,8 @@ func (h *Handlers) DescribeProducers(_ context.Context, rc *request.Context, req
 	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
 	seen := make(map[kafka.TopicPartition]bool)
 	var queues map[kafka.TopicPartition]*observed.Queue
-	if group, ok := observed.Get[observed.ShareGroup](&req.UnknownTags); ok && rc.Allows(kmsg.ACLOperationDescribe, request.Group(string(group))) {
+	group, ok := observed.Get[observed.ShareGroup](&req.UnknownTags)
+	if ok && rc.Allows(kmsg.ACLOperationDescribe, request.Group(string(group))) {
 		queues = h.Shares.Observe(string(group))
 	}
 	for _, t := range req.Topics {
@@ -54,13 +55,16 @@ func (h *Handlers) describeProducers(tp kafka.TopicPartition, err error) kmsg.De
 		err = lookupErr
 		for _, p := range producers {
 			active := kmsg.NewDescribeProducersResponseTopicPartitionActiveProducer()
-			active.ProducerID, active.ProducerEpoch = int64(p.ProducerID), int32(p.ProducerEpoch)
+			active.ProducerID = int64(p.ProducerID)
+			active.ProducerEpoch = int32(p.ProducerEpoch)
 			active.LastSequence, active.LastTimestamp = p.LastSequence, p.LastTimestamp
-			active.CoordinatorEpoch, active.CurrentTxnStartOffset = p.CoordinatorEpoch, int64(p.CurrentTxnFirstOffset)
+			active.CoordinatorEpoch = p.CoordinatorEpoch
+			active.CurrentTxnStartOffset = int64(p.CurrentTxnFirstOffset)
 			result.ActiveProducers = append(result.ActiveProducers, active)
 		}
 	}
-	result.ErrorCode, result.ErrorMessage = h.codeOf(kmsg.DescribeProducers, tp, err), protocol.Message(err)
+	result.ErrorCode = h.codeOf(kmsg.DescribeProducers, tp, err)
+	result.ErrorMessage = protocol.Message(err)
 	return result
 }
 

@@ -75,8 +75,12 @@ func newFetchRequest(h *Handlers, rc request.Context, r *network.Request) *fetch
 		f.releaseFunc, f.forceCompleteFunc = f.release, f.forceComplete
 		f.fetch.Done, f.fetch.Freed, f.fetch.RefreshPartitions = f.respond, f.release, f.addChangedPartitions
 	}
-	f.handlers, f.rc, f.request = h, rc, r
-	f.busy, f.throttleTime, f.forbidden = 0, 0, false
+	f.handlers = h
+	f.rc = rc
+	f.request = r
+	f.busy = 0
+	f.throttleTime = 0
+	f.forbidden = false
 	f.refs.Store(1)
 	return f
 }
@@ -95,11 +99,16 @@ func (f *fetchRequest) release() {
 	clear(f.fetch.Partitions)
 	clear(f.fetch.Results)
 	f.session.Reset()
-	f.rc, f.handlers, f.request, f.failed = request.Context{}, nil, nil, 0
+	f.rc = request.Context{}
+	f.handlers = nil
+	f.request = nil
+	f.failed = 0
 	f.response = fetchResponse{buf: f.response.buf[:0], gaps: f.response.gaps[:0]}
 	f.fetch.Partitions, f.fetch.Results = f.fetch.Partitions[:0], f.fetch.Results[:0]
 	f.hints, f.requested = f.hints[:0], f.requested[:0]
-	f.results, f.included, f.parts = f.results[:0], f.included[:0], f.parts[:0]
+	f.results = f.results[:0]
+	f.included = f.included[:0]
+	f.parts = f.parts[:0]
 	fetchRequestPool.Put(f)
 }
 
@@ -128,11 +137,13 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	f.fetch.Consumer = fetchstats.Fetcher{
 		Connection: r.Conn.ID, ClientID: rc.ClientID, Host: rc.ClientHost, ReadCommitted: f.req.IsolationLevel == readCommitted, AtMs: now.UnixMilli(),
 	}
-	if f.fetch.Session = nil; f.session.IsIncremental() {
+	f.fetch.Session = nil
+	if f.session.IsIncremental() {
 		f.fetch.Session = &f.session
 	}
 	ready := h.Replicas.Fetch(&f.fetch)
-	if f.busy = busyFor(began); ready {
+	f.busy = busyFor(began)
+	if ready {
 		f.respond()
 		return
 	}
@@ -371,7 +382,9 @@ func (f *fetchRequest) fail(p *fetchPartition, i int, err error) {
 	if !ok {
 		return
 	}
-	p.hasLeaderHint, p.leader, p.leaderEpoch = true, leader.id, epoch
+	p.hasLeaderHint = true
+	p.leader = leader.id
+	p.leaderEpoch = epoch
 	// Followers need no leader endpoints, because they have them in their metadata.
 	if !f.isFromReplica() && !slices.ContainsFunc(f.hints, func(n node) bool { return n.id == leader.id }) {
 		f.hints = append(f.hints, leader)

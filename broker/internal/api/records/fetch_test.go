@@ -60,7 +60,8 @@ func TestFetchSessionReturnsOnlyChangedPartitions(t *testing.T) {
 		}
 		call[*kmsg.ProduceResponse](w.dial(), w.produce(newestProduce, -1, "events", batchOf(1, 10), 1))
 		resp = next(func(*kmsg.FetchRequest) {})
-		if got := partitionsOf(resp); len(got) != 1 || got[0] != 1 || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
+		got := partitionsOf(resp)
+		if len(got) != 1 || got[0] != 1 || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
 			t.Fatalf("got partitions %v, want partition 1 with records", got)
 		}
 		if resp := next(func(req *kmsg.FetchRequest) { req.SessionEpoch += 5 }); resp.ErrorCode != kerr.InvalidFetchSessionEpoch.Code || resp.SessionID != 0 {
@@ -82,16 +83,22 @@ func TestFetchWithStaleSessionEpochIsRejected(t *testing.T) {
 		open.SessionEpoch = 0
 		id := call[*kmsg.FetchResponse](slow, open).SessionID
 		wait := w.fetch(newestFetch, "events")
-		wait.Topics, wait.SessionID, wait.SessionEpoch, wait.MaxWaitMillis = nil, id, 1, 60_000
+		wait.Topics = nil
+		wait.SessionID = id
+		wait.SessionEpoch = 1
+		wait.MaxWaitMillis = 60_000
 		slow.send(wait)
 		synctest.Wait()
 		again := w.fetch(newestFetch, "events")
-		again.Topics, again.SessionID, again.SessionEpoch = nil, id, 2
+		again.Topics = nil
+		again.SessionID = id
+		again.SessionEpoch = 2
 		if resp := call[*kmsg.FetchResponse](fast, again); resp.ErrorCode != 0 {
 			t.Fatalf("%+v", resp)
 		}
 		call[*kmsg.ProduceResponse](fast, w.produce(newestProduce, -1, "events", batchOf(1, 10), 0))
-		if resp := readResponse[*kmsg.FetchResponse](slow, wait); resp.ErrorCode != kerr.InvalidFetchSessionEpoch.Code || len(resp.Topics) != 0 {
+		resp := readResponse[*kmsg.FetchResponse](slow, wait)
+		if resp.ErrorCode != kerr.InvalidFetchSessionEpoch.Code || len(resp.Topics) != 0 {
 			t.Fatalf("%+v", resp)
 		}
 	})
@@ -105,12 +112,15 @@ func TestLongPollFetchWaitsUntilItCanComplete(t *testing.T) {
 		return req
 	}
 	withFixture(t, "a record arrives", func(t *testing.T, w *fixture) {
-		c, req, began := w.dial(), poll(w), time.Now()
+		c := w.dial()
+		req := poll(w)
+		began := time.Now()
 		c.send(req)
 		synctest.Wait()
 		call[*kmsg.ProduceResponse](w.dial(), w.produce(newestProduce, -1, "events", batchOf(1, 10), 1))
 		resp := readResponse[*kmsg.FetchResponse](c, req)
-		if p := resp.Topics[0].Partitions[1]; p.HighWatermark != 1 || len(p.RecordBatches) == 0 || time.Since(began) != 0 {
+		p := resp.Topics[0].Partitions[1]
+		if p.HighWatermark != 1 || len(p.RecordBatches) == 0 || time.Since(began) != 0 {
 			t.Fatalf("%+v after %v", p, time.Since(began))
 		}
 	})
@@ -138,7 +148,9 @@ func TestLongPollFetchWaitsUntilItCanComplete(t *testing.T) {
 		}
 	})
 	withFixture(t, "the node stops", func(t *testing.T, w *fixture) {
-		c, req, began := w.dial(), poll(w), time.Now()
+		c := w.dial()
+		req := poll(w)
+		began := time.Now()
 		c.send(req)
 		synctest.Wait()
 		stopped := make(chan error, 1)
@@ -190,7 +202,8 @@ func TestAbortedTransactionsAreNullUnlessReadCommitted(t *testing.T) {
 				t.Fatalf("version %d: got aborted transactions for a read_uncommitted fetch", version)
 			}
 			req.IsolationLevel = 1
-			if p := call[*kmsg.FetchResponse](c, req).Topics[0].Partitions[0]; p.AbortedTransactions == nil || len(p.RecordBatches) == 0 || p.LastStableOffset != 1 {
+			p := call[*kmsg.FetchResponse](c, req).Topics[0].Partitions[0]
+			if p.AbortedTransactions == nil || len(p.RecordBatches) == 0 || p.LastStableOffset != 1 {
 				t.Fatalf("version %d: %+v", version, p)
 			}
 		}
@@ -214,7 +227,10 @@ func TestIncrementalFetchSeesAllNewRecords(t *testing.T) {
 			named := w.fetch(newestFetch, "events").Topics
 			for epoch := int32(1); epoch < 100; epoch++ {
 				req := w.fetch(newestFetch, "events")
-				req.Topics, req.SessionID, req.SessionEpoch, req.MaxWaitMillis = named, id, epoch, 600_000
+				req.Topics = named
+				req.SessionID = id
+				req.SessionEpoch = epoch
+				req.MaxWaitMillis = 600_000
 				req.MinBytes = int32(1 + rng.IntN(2)*rng.IntN(1000))
 				consumer.send(req)
 				for bytes < int(req.MinBytes) {

@@ -260,7 +260,9 @@ func batchOf(records, size int) record.Batch {
 // produce returns a Produce request that appends batch to each of the given partitions.
 func (w *fixture) produce(version, acks int16, topic string, batch []byte, partitions ...int32) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
-	req.Version, req.Acks, req.TimeoutMillis = version, acks, 10_000
+	req.Version = version
+	req.Acks = acks
+	req.TimeoutMillis = 10_000
 	t := kmsg.NewProduceRequestTopic()
 	t.Topic, t.TopicID = topic, w.ids[topic]
 	for _, id := range partitions {
@@ -275,12 +277,20 @@ func (w *fixture) produce(version, acks int16, topic string, batch []byte, parti
 // fetch returns a Fetch request for all records of the given partitions.
 func (w *fixture) fetch(version int16, topic string, partitions ...int32) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = version, -1, 0, 1, 50<<20, -1
+	req.Version = version
+	req.ReplicaID = -1
+	req.MaxWaitMillis = 0
+	req.MinBytes = 1
+	req.MaxBytes = 50 << 20
+	req.SessionEpoch = -1
 	t := kmsg.NewFetchRequestTopic()
 	t.Topic, t.TopicID = topic, w.ids[topic]
 	for _, id := range partitions {
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.PartitionMaxBytes, p.CurrentLeaderEpoch, p.LogStartOffset = id, 10<<20, -1, -1
+		p.Partition = id
+		p.PartitionMaxBytes = 10 << 20
+		p.CurrentLeaderEpoch = -1
+		p.LogStartOffset = -1
 		t.Partitions = append(t.Partitions, p)
 	}
 	req.Topics = append(req.Topics, t)

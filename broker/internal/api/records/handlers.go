@@ -74,7 +74,9 @@ func (h *Handlers) leaderHint(tp kafka.TopicPartition, rc *request.Context) (lea
 		return leader, epoch, false
 	}
 	endpoint, ok := rc.Endpoint(b)
-	leader.host, leader.port, leader.rack = endpoint.Host, int32(endpoint.Port), b.Rack
+	leader.host = endpoint.Host
+	leader.port = int32(endpoint.Port)
+	leader.rack = b.Rack
 	return leader, epoch, ok
 }
 

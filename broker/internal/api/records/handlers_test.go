@@ -74,7 +74,9 @@ func TestListOffsetsHandlesOldVersionsAndDuplicatePartitions(t *testing.T) {
 			topic.Topic = "events"
 			for _, id := range partitions {
 				p := kmsg.NewListOffsetsRequestTopicPartition()
-				p.Partition, p.Timestamp, p.CurrentLeaderEpoch = id, timestamp, -1
+				p.Partition = id
+				p.Timestamp = timestamp
+				p.CurrentLeaderEpoch = -1
 				topic.Partitions = append(topic.Partitions, p)
 			}
 			req.Topics = append(req.Topics, topic)
@@ -102,7 +104,8 @@ func TestListOffsetsHandlesOldVersionsAndDuplicatePartitions(t *testing.T) {
 				t.Errorf("version %d, timestamp %d: %+v", test.version, test.timestamp, p)
 			}
 		}
-		if p := list(11, -1, 1)[0]; p.ErrorCode != kerr.NotLeaderForPartition.Code || p.Offset != -1 || p.Timestamp != -1 {
+		p := list(11, -1, 1)[0]
+		if p.ErrorCode != kerr.NotLeaderForPartition.Code || p.Offset != -1 || p.Timestamp != -1 {
 			t.Errorf("%+v", p)
 		}
 		for _, p := range list(11, -1, 0, 0) {
@@ -146,7 +149,8 @@ func TestDeleteRecordsAdvancesLogStartOffset(t *testing.T) {
 				t.Errorf("%d: %+v, want %+v", i, p, want)
 			}
 		}
-		if p := call[*kmsg.FetchResponse](c, w.fetch(newestFetch, "events", 0)).Topics[0].Partitions[0]; p.ErrorCode != kerr.OffsetOutOfRange.Code {
+		p := call[*kmsg.FetchResponse](c, w.fetch(newestFetch, "events", 0)).Topics[0].Partitions[0]
+		if p.ErrorCode != kerr.OffsetOutOfRange.Code {
 			t.Errorf("%+v", p)
 		}
 	})
@@ -159,7 +163,9 @@ func TestDescribeProducersDeduplicatesPartitions(t *testing.T) {
 		const producers = 100
 		for id := range producers {
 			o := record.NewOptions(0)
-			o.ProducerID, o.ProducerEpoch, o.BaseSequence = kafka.ProducerID(id), 0, 0
+			o.ProducerID = kafka.ProducerID(id)
+			o.ProducerEpoch = 0
+			o.BaseSequence = 0
 			b := record.NewBuilder(o)
 			b.Append(time.Now().UnixMilli(), nil, nil)
 			call[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "events", b.Build(), 0))

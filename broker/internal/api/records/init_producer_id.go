@@ -58,7 +58,8 @@ func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 func (h *Handlers) InitProducerID(ctx context.Context, rc *request.Context, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
 	err := authorizeProducer(rc, req)
 	var p txnstate.Producer
-	hasID, hasEpoch := req.ProducerID != int64(kafka.NoProducerID), req.ProducerEpoch != int16(kafka.NoProducerEpoch)
+	hasID := req.ProducerID != int64(kafka.NoProducerID)
+	hasEpoch := req.ProducerEpoch != int16(kafka.NoProducerEpoch)
 	switch {
 	case err != nil:
 	case req.Version >= 3 && hasID != hasEpoch:

@@ -53,7 +53,9 @@ const maxTimestamps = 20_000
 // retry. It usually needs only one fetch from each follower, or one fsync, to establish its high watermark.
 func (h *Handlers) ListOffsets(ctx context.Context, rc *request.Context, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
-	repeated, deadline, reads := repeatedPartitions(req), time.Now().Add(newLeaderWait), maxTimestamps
+	repeated := repeatedPartitions(req)
+	deadline := time.Now().Add(newLeaderWait)
+	reads := maxTimestamps
 	for _, t := range req.Topics {
 		if len(t.Partitions) == 0 {
 			continue
@@ -92,7 +94,8 @@ func (h *Handlers) ListOffsets(ctx context.Context, rc *request.Context, req *km
 var noOffsetResult = replica.OffsetResult{Offset: kafka.UnknownOffset, Timestamp: -1, LeaderEpoch: kafka.NoLeaderEpoch}
 
 func repeatedPartitions(req *kmsg.ListOffsetsRequest) map[kafka.TopicPartition]bool {
-	seen, repeated := map[kafka.TopicPartition]bool{}, map[kafka.TopicPartition]bool{}
+	seen := map[kafka.TopicPartition]bool{}
+	repeated := map[kafka.TopicPartition]bool{}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			tp := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}

@@ -23,7 +23,9 @@ func (h *Handlers) OffsetForLeaderEpoch(_ context.Context, rc *request.Context, 
 		}
 		for _, p := range t.Partitions {
 			tp := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
-			epoch, end, err := kafka.NoLeaderEpoch, kafka.UnknownOffset, authErr
+			epoch := kafka.NoLeaderEpoch
+			end := kafka.UnknownOffset
+			err := authErr
 			if authErr == nil {
 				epoch, end, err = h.Replicas.EpochEnd(tp, kafka.LeaderEpoch(p.CurrentLeaderEpoch), kafka.LeaderEpoch(p.LeaderEpoch))
 			}

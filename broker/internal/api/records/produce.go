@@ -68,7 +68,10 @@ func newProduceRequest(h *Handlers, rc request.Context, r *network.Request) *pro
 		p = new(produceRequest)
 		p.onVerified, p.onAcknowledged, p.onSent = p.appendVerified, p.finish, p.release
 	}
-	p.handlers, p.rc, p.request, p.failed = h, rc, r, 0
+	p.handlers = h
+	p.rc = rc
+	p.request = r
+	p.failed = 0
 	return p
 }
 
@@ -334,12 +337,15 @@ func (p *produceRequest) parseBatch(tp kafka.TopicPartition, records []byte) (re
 func (p *produceRequest) partitionResponse(tp kafka.TopicPartition, a *replica.Appended, err error) kmsg.ProduceResponseTopicPartition {
 	resp := kmsg.NewProduceResponseTopicPartition()
 	resp.Partition = tp.Partition
-	resp.BaseOffset, resp.LogAppendTime, resp.LogStartOffset = noOffset, noAppendTime, int64(a.LogStartOffset)
+	resp.BaseOffset = noOffset
+	resp.LogAppendTime = noAppendTime
+	resp.LogStartOffset = int64(a.LogStartOffset)
 	if err != nil {
 		p.failPartition(tp, &resp, err)
 		for _, bad := range a.RecordErrors {
 			entry := kmsg.NewProduceResponseTopicPartitionErrorRecord()
-			entry.RelativeOffset, entry.ErrorMessage = bad.Index, kmsg.StringPtr(bad.Message)
+			entry.RelativeOffset = bad.Index
+			entry.ErrorMessage = kmsg.StringPtr(bad.Message)
 			resp.ErrorRecords = append(resp.ErrorRecords, entry)
 		}
 		return resp
@@ -351,7 +357,8 @@ func (p *produceRequest) partitionResponse(tp kafka.TopicPartition, a *replica.A
 // failPartition sets an error in a partition's response entry, and adds a leader hint if this broker is not the leader.
 func (p *produceRequest) failPartition(tp kafka.TopicPartition, resp *kmsg.ProduceResponseTopicPartition, err error) {
 	p.failed++
-	resp.ErrorCode, resp.ErrorMessage = p.handlers.codeOf(kmsg.Produce, tp, err), protocol.Message(err)
+	resp.ErrorCode = p.handlers.codeOf(kmsg.Produce, tp, err)
+	resp.ErrorMessage = protocol.Message(err)
 	p.handlers.countError(kmsg.Produce, false, resp.ErrorCode, 1)
 	p.handlers.Replicas.StatsFor(tp.Topic).FailedProduces.Add(1)
 	resp.BaseOffset, resp.LogAppendTime = noOffset, noAppendTime
@@ -359,10 +366,14 @@ func (p *produceRequest) failPartition(tp kafka.TopicPartition, resp *kmsg.Produ
 		return
 	}
 	leader, epoch, ok := p.handlers.leaderHint(tp, &p.rc)
-	resp.CurrentLeader.LeaderID, resp.CurrentLeader.LeaderEpoch = int32(leader.id), int32(epoch)
+	resp.CurrentLeader.LeaderID = int32(leader.id)
+	resp.CurrentLeader.LeaderEpoch = int32(epoch)
 	if ok && !slices.ContainsFunc(p.resp.Brokers, func(b kmsg.ProduceResponseBroker) bool { return b.NodeID == int32(leader.id) }) {
 		broker := kmsg.NewProduceResponseBroker()
-		broker.NodeID, broker.Host, broker.Port, broker.Rack = int32(leader.id), leader.host, leader.port, leader.rack
+		broker.NodeID = int32(leader.id)
+		broker.Host = leader.host
+		broker.Port = leader.port
+		broker.Rack = leader.rack
 		p.resp.Brokers = append(p.resp.Brokers, broker)
 	}
 }
@@ -415,7 +426,9 @@ func (p *produceRequest) finishUnacknowledged() {
 var errUnacknowledged = errors.New("a produce request with acks=0 failed; closing the connection to notify the client")
 
 func (p *produceRequest) release() {
-	p.rc, p.request, p.handlers = request.Context{}, nil, nil
+	p.rc = request.Context{}
+	p.request = nil
+	p.handlers = nil
 	if protocol.Elements(&p.req) > maxPooledPartitions {
 		return
 	}

@@ -20,7 +20,10 @@ func TestProduceResponseEncodingMatchesKmsg(t *testing.T) {
 				topic.Topic, topic.TopicID = name, [16]byte{1, byte(i)}
 				for j := range int64(200 * i) {
 					p := kmsg.NewProduceResponseTopicPartition()
-					p.Partition, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = int32(j), j<<40, -1, j
+					p.Partition = int32(j)
+					p.BaseOffset = j << 40
+					p.LogAppendTime = -1
+					p.LogStartOffset = j
 					topic.Partitions = append(topic.Partitions, p)
 				}
 				resp.Topics = append(resp.Topics, topic)

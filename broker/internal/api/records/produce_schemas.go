@@ -35,7 +35,8 @@ const registryTimeout = 5 * time.Second
 // a schema ID that this node may not have replicated yet, checkSchemas returns immediately and finishes on another
 // goroutine.
 func (p *produceRequest) checkSchemas(ctx context.Context, next func(*produceRequest, context.Context)) {
-	if p.collectSchemaChecks(); len(p.schemaChecks) == 0 {
+	p.collectSchemaChecks()
+	if len(p.schemaChecks) == 0 {
 		next(p, ctx)
 		return
 	}
@@ -86,7 +87,8 @@ func (p *produceRequest) validateSchemaIDs(ctx context.Context, inspector valida
 	}
 	for i := range p.schemaChecks {
 		if in := &p.schemaChecks[i]; in.NeedsCatchUp {
-			if in.err = registryErr; registryErr == nil {
+			in.err = registryErr
+			if registryErr == nil {
 				in.Findings, in.err = inspector.Inspect(ctx, in.topic, in.rules, in.batch)
 				inconclusive = inconclusive || in.NeedsCatchUp
 			}

@@ -81,7 +81,8 @@ func TestPipelinedProduceResponsesAreOrdered(t *testing.T) {
 	follower := w.dial()
 	for offset := int64(0); offset < 2*rounds; {
 		resp := call[*kmsg.FetchResponse](follower, w.followerFetch("shared", offset))
-		if offset = resp.Topics[0].Partitions[0].HighWatermark; offset < 0 {
+		offset = resp.Topics[0].Partitions[0].HighWatermark
+		if offset < 0 {
 			t.Fatalf("%+v", resp)
 		}
 		// Advance the follower's fetch offset past the batches that it received.
@@ -108,13 +109,17 @@ func TestPipelinedProduceResponsesAreOrdered(t *testing.T) {
 func (w *fixture) followerFetch(topic string, offset int64) *kmsg.FetchRequest {
 	req := w.fetch(newestFetch, topic, 0)
 	req.ReplicaState.ID, req.ReplicaState.Epoch = 2, 102
-	req.Topics[0].Partitions[0].FetchOffset, req.Topics[0].Partitions[0].LogStartOffset = offset, 0
+	req.Topics[0].Partitions[0].FetchOffset = offset
+	req.Topics[0].Partitions[0].LogStartOffset = 0
 	return req
 }
 
 func transactionalBatch(id kafka.ProducerID) record.Batch {
 	options := record.NewOptions(0)
-	options.Transactional, options.ProducerID, options.ProducerEpoch, options.BaseSequence = true, id, 0, 0
+	options.Transactional = true
+	options.ProducerID = id
+	options.ProducerEpoch = 0
+	options.BaseSequence = 0
 	b := record.NewBuilder(options)
 	b.Append(1, nil, []byte("v"))
 	return b.Build()
@@ -138,12 +143,15 @@ func TestInvalidProduceRequestsAreRejected(t *testing.T) {
 		"other leader":      {change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Partition = 1 }, err: kerr.NotLeaderForPartition},
 		"unknown partition": {change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Partition = 2 }, err: kerr.UnknownTopicOrPartition},
 		"unknown topic id":  {change: func(r *kmsg.ProduceRequest) { r.Topics[0].TopicID = kafka.UUID{1} }, err: kerr.UnknownTopicID},
-		"unknown topic":     {change: func(r *kmsg.ProduceRequest) { r.Version, r.Topics[0].Topic = 12, "nope" }, err: kerr.UnknownTopicOrPartition},
-		"acks 2":            {change: func(r *kmsg.ProduceRequest) { r.Acks = 2 }, err: kerr.InvalidRequiredAcks},
-		"internal topic":    {change: func(r *kmsg.ProduceRequest) { r.Topics[0].TopicID = w.ids[kafka.ConsumerOffsetsTopic] }, err: kerr.InvalidTopicException},
-		"corrupt":           {change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = corrupt }, err: kerr.CorruptMessage},
-		"two batches":       {change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = two }, err: kerr.InvalidRecord},
-		"too large":         {change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = batchOf(1, 2<<20) }, err: kerr.MessageTooLarge},
+		"unknown topic": {change: func(r *kmsg.ProduceRequest) {
+			r.Version = 12
+			r.Topics[0].Topic = "nope"
+		}, err: kerr.UnknownTopicOrPartition},
+		"acks 2":         {change: func(r *kmsg.ProduceRequest) { r.Acks = 2 }, err: kerr.InvalidRequiredAcks},
+		"internal topic": {change: func(r *kmsg.ProduceRequest) { r.Topics[0].TopicID = w.ids[kafka.ConsumerOffsetsTopic] }, err: kerr.InvalidTopicException},
+		"corrupt":        {change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = corrupt }, err: kerr.CorruptMessage},
+		"two batches":    {change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = two }, err: kerr.InvalidRecord},
+		"too large":      {change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = batchOf(1, 2<<20) }, err: kerr.MessageTooLarge},
 		"transaction without id": {
 			change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = inTxn }, err: kerr.TransactionalIDAuthorizationFailed,
 		},
@@ -151,8 +159,11 @@ func TestInvalidProduceRequestsAreRejected(t *testing.T) {
 			r.TransactionID, r.Topics[0].Partitions[0].Records = &txnID, inTxn
 			r.Topics[0].Partitions = append(r.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: 1, Records: transactionalBatch(10)})
 		}, err: kerr.InvalidProducerIDMapping},
-		"acks 0 works":           {change: func(r *kmsg.ProduceRequest) { r.Acks = 0 }},
-		"acks 0 on other leader": {change: func(r *kmsg.ProduceRequest) { r.Acks, r.Topics[0].Partitions[0].Partition = 0, 1 }, closes: true},
+		"acks 0 works": {change: func(r *kmsg.ProduceRequest) { r.Acks = 0 }},
+		"acks 0 on other leader": {change: func(r *kmsg.ProduceRequest) {
+			r.Acks = 0
+			r.Topics[0].Partitions[0].Partition = 1
+		}, closes: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := w.dial()
@@ -216,17 +227,20 @@ func TestTransactionVerificationPreservesProduceOrder(t *testing.T) {
 			}
 			c, other := w.dial(), w.dial()
 			req := w.produce(newestProduce, test.acks, "events", batchOf(1, 10), 0, 1)
-			req.TransactionID, req.Topics[0].Partitions[1].Records = kmsg.StringPtr("txn"), transactionalBatch(9)
+			req.TransactionID = kmsg.StringPtr("txn")
+			req.Topics[0].Partitions[1].Records = transactionalBatch(9)
 			c.send(req)
 			var sending sync.WaitGroup
 			sending.Go(func() { c.send(w.produce(newestProduce, -1, "events", batchOf(1, 10), 0)) })
 			synctest.Wait()
-			if p := call[*kmsg.ProduceResponse](other, w.produce(newestProduce, -1, "events", batchOf(1, 10), 0)).Topics[0].Partitions[0]; p.BaseOffset != 0 {
+			p := call[*kmsg.ProduceResponse](other, w.produce(newestProduce, -1, "events", batchOf(1, 10), 0)).Topics[0].Partitions[0]
+			if p.BaseOffset != 0 {
 				t.Fatalf("another client's batch is at %d: something was appended before it was verified", p.BaseOffset)
 			}
 			verified(test.unverified)
 			if test.acks != 0 {
-				if p := readResponse[*kmsg.ProduceResponse](c, req).Topics[0].Partitions; p[0].BaseOffset != 1 || p[1].ErrorCode != protocol.Code(test.unverified) {
+				p := readResponse[*kmsg.ProduceResponse](c, req).Topics[0].Partitions
+				if p[0].BaseOffset != 1 || p[1].ErrorCode != protocol.Code(test.unverified) {
 					t.Errorf("the batches that were verified: %+v", p)
 				}
 			}
@@ -272,7 +286,8 @@ func TestDelayedProduceAlwaysCompletes(t *testing.T) {
 			c.send(req)
 			synctest.Wait()
 			test.event(w)
-			if p := readResponse[*kmsg.ProduceResponse](c, req).Topics[0].Partitions[0]; p.ErrorCode != test.err.Code || p.BaseOffset != -1 {
+			p := readResponse[*kmsg.ProduceResponse](c, req).Topics[0].Partitions[0]
+			if p.ErrorCode != test.err.Code || p.BaseOffset != -1 {
 				t.Fatalf("%+v, want %v", p, test.err)
 			}
 		})

@@ -84,7 +84,8 @@ func (h *Handlers) serveShareRequest(ctx context.Context, rc *request.Context, g
 	var lastErr error
 	req.Authorize = func(topic string) error {
 		if topic != last {
-			last, lastErr = topic, rc.Authorize(kmsg.ACLOperationRead, request.Topic(topic))
+			last = topic
+			lastErr = rc.Authorize(kmsg.ACLOperationRead, request.Topic(topic))
 		}
 		return lastErr
 	}

@@ -22,7 +22,9 @@ func (h *Handlers) ShareFetch(ctx context.Context, rc request.Context, r *networ
 		return
 	}
 	r.Release()
-	req, quotas, decoding := decoded.(*kmsg.ShareFetchRequest), rc.Node.Quotas, time.Since(r.ReceivedAt)
+	req := decoded.(*kmsg.ShareFetchRequest)
+	quotas := rc.Node.Quotas
+	decoding := time.Since(r.ReceivedAt)
 	got, err := h.serveShareRequest(ctx, &rc, req.GroupID, req.MemberID, shareFetchOf(req, min(h.FetchMaxBytes, quotas.FetchMaxBytes(rc.QuotaClient()))))
 	if err != nil {
 		got = &share.Response{Waited: time.Since(r.ReceivedAt) - decoding}
@@ -92,12 +94,14 @@ func (h *Handlers) shareFetchResponse(rc *request.Context, wait time.Duration, g
 			leader, epoch := h.shareLeader(rc, o, &hints)
 			b = appendError(appendError(kbin.AppendInt32(b, o.Partition.Partition), o.FetchErr), o.AcknowledgeErr)
 			b = append(kbin.AppendInt32(kbin.AppendInt32(b, leader), epoch), noTags)
-			if b = kbin.AppendCompactArrayLen(b, o.Records.Size); o.Records.Size > 0 {
+			b = kbin.AppendCompactArrayLen(b, o.Records.Size)
+			if o.Records.Size > 0 {
 				records, err := recordsPart(&o.Records)
 				if err != nil {
 					return nil, err
 				}
-				parts, b = append(parts, network.Part{Bytes: b[:len(b):len(b)]}, records), b[len(b):]
+				parts = append(parts, network.Part{Bytes: b[:len(b):len(b)]}, records)
+				b = b[len(b):]
 			}
 			b = kbin.AppendCompactArrayLen(b, len(o.Acquired))
 			for _, a := range o.Acquired {

@@ -67,7 +67,8 @@ func (f *fetchRequest) throttle() (withheld bool) {
 		}
 	}
 	client := f.rc.QuotaClient()
-	if f.throttleTime, withheld = quotas.RecordFetch(client, records, overhead); withheld {
+	f.throttleTime, withheld = quotas.RecordFetch(client, records, overhead)
+	if withheld {
 		records = 0
 	}
 	// Differs from Kafka: exceeding request_percentage throttles the client but does not withhold the records, because

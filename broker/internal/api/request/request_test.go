@@ -41,14 +41,16 @@ func TestAuthorizeRequiresPermissionOnEveryResource(t *testing.T) {
 		"the cluster":                      {kmsg.ACLOperationAlter, []Resource{Cluster}, kerr.ClusterAuthorizationFailed},
 		"no resources":                     {kmsg.ACLOperationAlter, nil, nil},
 	} {
-		if err := rc.Authorize(test.op, test.resources...); !errors.Is(err, test.want) || (err == nil) != (test.want == nil) {
+		err := rc.Authorize(test.op, test.resources...)
+		if !errors.Is(err, test.want) || (err == nil) != (test.want == nil) {
 			t.Errorf("%s: got %v, want %v", name, err, test.want)
 		}
 		if err := (&Context{}).Authorize(test.op, test.resources...); err != nil {
 			t.Errorf("%s: %v without an authorizer", name, err)
 		}
 	}
-	if message := protocol.Message(rc.Authorize(kmsg.ACLOperationAlter, Cluster)); message == nil || *message != "Request ElectLeaders needs ALTER permission." {
+	message := protocol.Message(rc.Authorize(kmsg.ACLOperationAlter, Cluster))
+	if message == nil || *message != "Request ElectLeaders needs ALTER permission." {
 		t.Errorf("message %v", message)
 	}
 	if bits := rc.AuthorizedOperations(Topic("a")); bits != 1<<kmsg.ACLOperationRead {

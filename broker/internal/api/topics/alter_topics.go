@@ -28,7 +28,9 @@ func (h *Handlers) CreateTopics(ctx context.Context, rc *request.Context, req *k
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		if t.ErrorCode == 0 && !rc.Allows(kmsg.ACLOperationDescribeConfigs, request.Topic(t.Topic)) {
-			t.ConfigErrorCode, t.NumPartitions, t.ReplicationFactor = kerr.TopicAuthorizationFailed.Code, -1, -1
+			t.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
+			t.NumPartitions = -1
+			t.ReplicationFactor = -1
 			t.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 		}
 	}
@@ -50,7 +52,8 @@ func (h *Handlers) DeleteTopics(ctx context.Context, rc *request.Context, req *k
 	if rc.Allows(kmsg.ACLOperationDelete, request.Cluster) {
 		return h.Forward(ctx, rc, req).(*kmsg.DeleteTopicsResponse), nil
 	}
-	d, allowed := deleteFilter{rc: rc, image: h.Image(), indexes: map[topicKey]int{}}, *req
+	d := deleteFilter{rc: rc, image: h.Image(), indexes: map[topicKey]int{}}
+	allowed := *req
 	allowed.TopicNames, _ = request.Split(req.TopicNames, func(name *string) bool { return d.allows(&kmsg.DeleteTopicsRequestTopic{Topic: name}) })
 	allowed.Topics, _ = request.Split(req.Topics, d.allows)
 	resp := h.Forward(ctx, rc, &allowed).(*kmsg.DeleteTopicsResponse)
@@ -84,7 +87,8 @@ func (d *deleteFilter) allows(t *kmsg.DeleteTopicsRequestTopic) bool {
 		index = len(d.rejected)
 		d.indexes[key], d.rejected = index, append(d.rejected, result)
 	}
-	d.rejected[index].ErrorCode, d.rejected[index].ErrorMessage = protocol.Code(err), protocol.Message(err)
+	d.rejected[index].ErrorCode = protocol.Code(err)
+	d.rejected[index].ErrorMessage = protocol.Message(err)
 	return false
 }
 

@@ -181,7 +181,8 @@ func (c *Creator) finish(w creation, err error) {
 	}
 	for _, t := range w.topics {
 		delete(c.waiting, t.Topic)
-		if delete(c.failed, t.Topic); err != nil {
+		delete(c.failed, t.Topic)
+		if err != nil {
 			c.failed[t.Topic] = failure{time.Now(), err}
 		}
 	}
@@ -195,14 +196,17 @@ func DefaultSettings(static *config.Static, name string) kmsg.CreateTopicsReques
 	t.Topic = name
 	switch name {
 	case kafka.ConsumerOffsetsTopic:
-		t.NumPartitions, t.ReplicationFactor = int32(b.OffsetsTopicNumPartitions), b.OffsetsTopicReplicationFactor
+		t.NumPartitions = int32(b.OffsetsTopicNumPartitions)
+		t.ReplicationFactor = b.OffsetsTopicReplicationFactor
 		addConfigs(&t, "cleanup.policy", "compact", "compression.type", "producer", "segment.bytes", strconv.Itoa(b.OffsetsTopicSegmentBytes))
 	case kafka.TransactionStateTopic:
-		t.NumPartitions, t.ReplicationFactor = int32(b.TransactionStateLogNumPartitions), b.TransactionStateLogReplicationFactor
+		t.NumPartitions = int32(b.TransactionStateLogNumPartitions)
+		t.ReplicationFactor = b.TransactionStateLogReplicationFactor
 		addConfigs(&t, "unclean.leader.election.enable", "false", "compression.type", "uncompressed", "cleanup.policy", "compact",
 			"min.insync.replicas", strconv.Itoa(b.TransactionStateLogMinISR), "segment.bytes", strconv.Itoa(b.TransactionStateLogSegmentBytes))
 	case kafka.ShareGroupStateTopic:
-		t.NumPartitions, t.ReplicationFactor = int32(b.ShareCoordinatorStateTopicNumPartitions), b.ShareCoordinatorStateTopicReplicationFactor
+		t.NumPartitions = int32(b.ShareCoordinatorStateTopicNumPartitions)
+		t.ReplicationFactor = b.ShareCoordinatorStateTopicReplicationFactor
 		addConfigs(&t, "cleanup.policy", "delete", "compression.type", "producer",
 			"min.insync.replicas", strconv.Itoa(int(b.ShareCoordinatorStateTopicMinISR)),
 			"segment.bytes", strconv.Itoa(b.ShareCoordinatorStateTopicSegmentBytes), "retention.ms", "-1")

@@ -107,12 +107,15 @@ func describeTopic(image *metadata.Image, rc *request.Context, name string, star
 			continue
 		}
 		p := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
-		p.Partition, p.LeaderID, p.LeaderEpoch = id, -1, int32(partition.LeaderEpoch)
+		p.Partition = id
+		p.LeaderID = -1
+		p.LeaderEpoch = int32(partition.LeaderEpoch)
 		if leader := image.Broker(partition.Leader); leader != nil && hasListener(leader, rc.Listener) {
 			p.LeaderID = int32(partition.Leader)
 		}
 		p.Replicas, p.ISR = int32s(partition.Replicas), int32s(partition.ISR)
-		p.EligibleLeaderReplicas, p.LastKnownELR = int32s(partition.ELR), int32s(partition.LastKnownELR)
+		p.EligibleLeaderReplicas = int32s(partition.ELR)
+		p.LastKnownELR = int32s(partition.LastKnownELR)
 		if partition.Leader == kafka.NoNode {
 			// Differs from Kafka: the last known ELR of a partition without a leader lists every replica that its
 			// election may wait for. Kafka lists only the last leader.

@@ -291,13 +291,16 @@ func TestMissingTopicsAreCreated(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			f.created = nil
 			req := kmsg.NewPtrMetadataRequest()
-			req.Version, req.AllowAutoTopicCreation, req.Topics = test.version, test.allow, test.topics
+			req.Version = test.version
+			req.AllowAutoTopicCreation = test.allow
+			req.Topics = test.topics
 			bubble.Test(t, func(t *testing.T) {
 				h.Creator = creator(t, f, "num.partitions=4")
 				resp := request.Serve(t.Context(), &request.Context{Listener: "PLAINTEXT"}, h.Metadata, req)
 				// The response is sent before the topics are created, so the client must retry.
 				for _, topic := range resp.Topics {
-					if want := kerr.UnknownTopicOrPartition.Code; *topic.Topic != "a" && *topic.Topic != "bad name" && topic.ErrorCode != want {
+					want := kerr.UnknownTopicOrPartition.Code
+					if *topic.Topic != "a" && *topic.Topic != "bad name" && topic.ErrorCode != want {
 						t.Errorf("%s: error %d, want %d", *topic.Topic, topic.ErrorCode, want)
 					}
 				}

@@ -155,7 +155,8 @@ func (d *describer) requestedTopic(key topicKey, byID bool) kmsg.MetadataRespons
 	t := kmsg.NewMetadataResponseTopic()
 	topic := d.image.Topic(key.name)
 	if byID {
-		if topic = d.image.TopicByID(key.id); topic == nil {
+		topic = d.image.TopicByID(key.id)
+		if topic == nil {
 			t.TopicID, t.ErrorCode = key.id, kerr.UnknownTopicID.Code
 			return t
 		}
@@ -172,7 +173,9 @@ func (d *describer) requestedTopic(key topicKey, byID bool) kmsg.MetadataRespons
 	if topic != nil {
 		return d.topic(topic)
 	}
-	t.Topic, t.IsInternal, t.ErrorCode = &key.name, kafka.IsInternalTopic(key.name), kerr.UnknownTopicOrPartition.Code
+	t.Topic = &key.name
+	t.IsInternal = kafka.IsInternalTopic(key.name)
+	t.ErrorCode = kerr.UnknownTopicOrPartition.Code
 	if kafka.ValidateTopicName(key.name) != nil {
 		t.ErrorCode = kerr.InvalidTopicException.Code
 	}
@@ -188,7 +191,9 @@ func (d *describer) setOperations(t *kmsg.MetadataResponseTopic) {
 
 func (d *describer) topic(topic *metadata.Topic) kmsg.MetadataResponseTopic {
 	t := kmsg.NewMetadataResponseTopic()
-	t.Topic, t.TopicID, t.IsInternal = &topic.Name, topic.ID, kafka.IsInternalTopic(topic.Name)
+	t.Topic = &topic.Name
+	t.TopicID = topic.ID
+	t.IsInternal = kafka.IsInternalTopic(topic.Name)
 	t.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, topic.NumPartitions())
 	for id, partition := range topic.Partitions() {
 		t.Partitions = append(t.Partitions, d.partition(id, partition))
@@ -199,7 +204,9 @@ func (d *describer) topic(topic *metadata.Topic) kmsg.MetadataResponseTopic {
 
 func (d *describer) partition(id int32, partition *metadata.Partition) kmsg.MetadataResponseTopicPartition {
 	p := kmsg.NewMetadataResponseTopicPartition()
-	p.Partition, p.Leader, p.LeaderEpoch = id, int32(partition.Leader), int32(partition.LeaderEpoch)
+	p.Partition = id
+	p.Leader = int32(partition.Leader)
+	p.LeaderEpoch = int32(partition.LeaderEpoch)
 	p.Replicas, p.ISR = int32s(partition.Replicas), int32s(partition.ISR)
 	p.OfflineReplicas = offlineReplicas(d.image, d.rc.Listener, partition)
 	if d.version == 0 {
@@ -268,7 +275,10 @@ func (d *describer) brokers() (brokers []kmsg.MetadataResponseBroker, controller
 	list := func(b *metadata.Broker) {
 		if endpoint, ok := d.rc.Endpoint(b); ok {
 			rb := kmsg.NewMetadataResponseBroker()
-			rb.NodeID, rb.Host, rb.Port, rb.Rack = int32(b.ID), endpoint.Host, int32(endpoint.Port), b.Rack
+			rb.NodeID = int32(b.ID)
+			rb.Host = endpoint.Host
+			rb.Port = int32(endpoint.Port)
+			rb.Rack = b.Rack
 			brokers = append(brokers, rb)
 		}
 	}

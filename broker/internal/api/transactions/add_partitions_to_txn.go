@@ -34,7 +34,8 @@ func (h *Handlers) AddPartitionsToTxn(ctx context.Context, rc *request.Context, 
 	partitions = txnstate.SortAndDedup(partitions)
 	failures := h.checkPartitions(partitions, denied)
 	if failures == nil {
-		if err := h.Transactions.AddPartitions(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), partitions); err != nil {
+		err := h.Transactions.AddPartitions(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), partitions)
+		if err != nil {
 			return nil, rc.TransactionError(err)
 		}
 	}

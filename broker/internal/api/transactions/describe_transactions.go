@@ -38,7 +38,11 @@ func (h *Handlers) describe(ctx context.Context, rc *request.Context, id string)
 	if err != nil {
 		return d, err
 	}
-	d.State, d.TimeoutMillis, d.StartTimestamp, d.ProducerID, d.ProducerEpoch = t.State.String(), t.TimeoutMs, t.StartMs, int64(t.ID), int16(t.Epoch)
+	d.State = t.State.String()
+	d.TimeoutMillis = t.TimeoutMs
+	d.StartTimestamp = t.StartMs
+	d.ProducerID = int64(t.ID)
+	d.ProducerEpoch = int16(t.Epoch)
 	for topic, partitions := range txnstate.ByTopic(t.Partitions) {
 		if rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic)) {
 			d.Topics = append(d.Topics, kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: topic, Partitions: partitions})

@@ -35,7 +35,8 @@ func (h *Handlers) AddOffsetsToTxn(ctx context.Context, rc *request.Context, req
 		return nil, err
 	}
 	offsets := []kafka.TopicPartition{h.PartitionOfGroup(req.Group)}
-	if err := h.Transactions.AddPartitions(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), offsets); err != nil {
+	err := h.Transactions.AddPartitions(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), offsets)
+	if err != nil {
 		return nil, rc.TransactionError(err)
 	}
 	return req.ResponseKind().(*kmsg.AddOffsetsToTxnResponse), nil

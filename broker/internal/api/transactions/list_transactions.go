@@ -22,7 +22,9 @@ func (h *Handlers) ListTransactions(ctx context.Context, rc *request.Context, re
 	if err != nil {
 		return nil, err
 	}
-	states, producers, nowMs := setOf(req.StateFilters), setOf(req.ProducerIDFilters), time.Now().UnixMilli()
+	states := setOf(req.StateFilters)
+	producers := setOf(req.ProducerIDFilters)
+	nowMs := time.Now().UnixMilli()
 	listing, err := h.Transactions.List(ctx, func(t *txnstate.Transaction) bool {
 		return (len(states) == 0 || states[t.State.String()]) && (len(producers) == 0 || producers[int64(t.ID)]) &&
 			(req.DurationFilterMillis < 0 || nowMs-t.StartMs > req.DurationFilterMillis)

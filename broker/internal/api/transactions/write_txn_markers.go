@@ -63,7 +63,8 @@ func (h *Handlers) WriteTxnMarkers(ctx context.Context, rc *request.Context, req
 // delayed marker would end the producer's next transaction in this partition only.
 func (h *Handlers) mayBeStale(rc *request.Context) bool {
 	var from kafka.NodeID
-	if _, err := fmt.Sscanf(rc.ClientID, txn.MarkerClientIDFormat, &from); err != nil || rc.Conn == nil || h.Image().Broker(from) == nil {
+	_, err := fmt.Sscanf(rc.ClientID, txn.MarkerClientIDFormat, &from)
+	if err != nil || rc.Conn == nil || h.Image().Broker(from) == nil {
 		return false
 	}
 	h.mu.Lock()

@@ -40,7 +40,10 @@ func TestSizesAreCountedCumulatively(t *testing.T) {
 func TestObserveDoesNotAllocate(t *testing.T) {
 	var d Durations
 	var s Sizes
-	if n := testing.AllocsPerRun(100, func() { d.Observe(time.Millisecond); s.Observe(100) }); n > 0 {
+	if n := testing.AllocsPerRun(100, func() {
+		d.Observe(time.Millisecond)
+		s.Observe(100)
+	}); n > 0 {
 		t.Errorf("got %v allocations, want 0", n)
 	}
 }

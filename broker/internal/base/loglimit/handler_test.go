@@ -128,7 +128,8 @@ func TestEachSourceHasItsOwnLimit(t *testing.T) {
 	}
 	f.now = f.now.Add(perSource.quietPeriod)
 	f.Info("other")
-	if got := f.lines(); len(got) != 2 || got[0] != `"Similar log lines were omitted" message=garbage omitted=59 source=10.0.0.1` {
+	got := f.lines()
+	if len(got) != 2 || got[0] != `"Similar log lines were omitted" message=garbage omitted=59 source=10.0.0.1` {
 		t.Errorf("%q", got)
 	}
 }

@@ -96,9 +96,13 @@ func TestCheckTriesOperationOnceDespiteDuplicateKeys(t *testing.T) {
 	p := New[string]("Produce")
 	tried := 0
 	ready := false
-	p.Watch(&Operation{TryComplete: func() bool { tried++; return ready }}, "a", "b", "a", "b", "a")
+	p.Watch(&Operation{TryComplete: func() bool {
+		tried++
+		return ready
+	}}, "a", "b", "a", "b", "a")
 	tried = 0
-	if p.Check("a"); tried != 1 {
+	p.Check("a")
+	if tried != 1 {
 		t.Errorf("tried %d times, want 1", tried)
 	}
 	ready = true
@@ -171,7 +175,8 @@ func TestReentrantCheckIsNotLost(t *testing.T) {
 	tries := 0
 	op := &Operation{}
 	op.TryComplete = func() bool {
-		if tries++; tries == 3 {
+		tries++
+		if tries == 3 {
 			p.Check("key") // Simulate a state change right after the condition was checked.
 			return false
 		}
@@ -365,7 +370,8 @@ func TestForceCompleteExpiresOperation(t *testing.T) {
 		if !p.Watch(&op.Operation, "key") || op.completed.Load() != 1 {
 			t.Error("a forced operation whose condition holds did not complete")
 		}
-		if op.ready.Store(false); p.Watch(&op.Operation, "key") {
+		op.ready.Store(false)
+		if p.Watch(&op.Operation, "key") {
 			t.Error("ForceComplete also affected the next Watch")
 		}
 		cancel()

@@ -146,7 +146,9 @@ func (l *Log) Read(ctx context.Context, tp kafka.TopicPartition, fn func(record.
 		l.mu.Unlock()
 		return 0, err
 	}
-	batches, end, resigned := append([]record.Batch(nil), p.batches...), p.end, p.resigned
+	batches := append([]record.Batch(nil), p.batches...)
+	end := p.end
+	resigned := p.resigned
 	l.mu.Unlock()
 	if resigned {
 		return 0, kerr.NotLeaderForPartition

@@ -34,8 +34,11 @@ func newScript() *script {
 		InitialRebalanceDelay: 3 * time.Second,
 		MaxSize:               1000,
 		Timers:                &coordinator.Timers{},
-		UniqueSuffix:          func() string { s.ids++; return strconv.Itoa(s.ids) },
-		Logger:                slog.New(slog.DiscardHandler),
+		UniqueSuffix: func() string {
+			s.ids++
+			return strconv.Itoa(s.ids)
+		},
+		Logger: slog.New(slog.DiscardHandler),
 	}
 	s.group = classic.NewGroup(s.now, "g", s.env)
 	return s
@@ -78,7 +81,9 @@ func (s *script) command(t *testing.T, d *datadriven.TestData) {
 		s.sync(t, d)
 	case "heartbeat":
 		req := kmsg.NewPtrHeartbeatRequest()
-		req.MemberID, req.Generation, req.InstanceID = arg(d, "member", ""), int32(number(t, d, "generation", 0)), instance(d)
+		req.MemberID = arg(d, "member", "")
+		req.Generation = int32(number(t, d, "generation", 0))
+		req.InstanceID = instance(d)
 		s.printf("%s\n", name(s.group.Heartbeat(s.now, req)))
 	case "leave":
 		m := kmsg.NewLeaveGroupRequestMember()
@@ -125,7 +130,9 @@ func (s *script) join(t *testing.T, d *datadriven.TestData) {
 	label := d.CmdArgs[0].Key
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version = int16(number(t, d, "version", 9))
-	req.Group, req.MemberID, req.InstanceID = "g", arg(d, "member", ""), instance(d)
+	req.Group = "g"
+	req.MemberID = arg(d, "member", "")
+	req.InstanceID = instance(d)
 	req.ProtocolType = arg(d, "type", "consumer")
 	req.SessionTimeoutMillis = int32(duration(t, d, "session", "10s").Milliseconds())
 	req.RebalanceTimeoutMillis = int32(duration(t, d, "rebalance", "60s").Milliseconds())
@@ -159,7 +166,9 @@ func (s *script) join(t *testing.T, d *datadriven.TestData) {
 func (s *script) sync(t *testing.T, d *datadriven.TestData) {
 	label := d.CmdArgs[0].Key
 	req := kmsg.NewPtrSyncGroupRequest()
-	req.Group, req.MemberID, req.InstanceID = "g", arg(d, "member", ""), instance(d)
+	req.Group = "g"
+	req.MemberID = arg(d, "member", "")
+	req.InstanceID = instance(d)
 	req.Generation = int32(number(t, d, "generation", 0))
 	if p := arg(d, "protocol", ""); p != "" {
 		req.Protocol = &p

@@ -275,7 +275,8 @@ func (g *Group) replaceStatic(instanceID, newID string) *member {
 // common with all other members. The caller checks that with supportsProtocols.
 func (g *Group) countProtocols(m *member, by int) {
 	for _, p := range m.protocols {
-		if g.supported[p.Name] += by; g.supported[p.Name] == 0 {
+		g.supported[p.Name] += by
+		if g.supported[p.Name] == 0 {
 			delete(g.supported, p.Name)
 		}
 	}

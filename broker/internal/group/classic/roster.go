@@ -82,7 +82,9 @@ func FromRoster(now time.Time, id string, r Roster, env *Env) (*Group, *kmsg.Gro
 	value := g.record(nil)
 	if r.Rebalancing {
 		absent := value.Members[0]
-		absent.MemberID, absent.InstanceID, absent.Assignment = "downgrade-"+env.UniqueSuffix(), nil, []byte{}
+		absent.MemberID = "downgrade-" + env.UniqueSuffix()
+		absent.InstanceID = nil
+		absent.Assignment = []byte{}
 		value.Members = append(value.Members, absent)
 		g.prepareRebalance(now, "the last member that used the consumer protocol has left")
 	}

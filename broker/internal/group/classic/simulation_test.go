@@ -33,7 +33,9 @@ type simMember struct {
 
 func (m *simMember) restart() {
 	m.incarnation++
-	m.id, m.leads, m.waiting = "", nil, false
+	m.id = ""
+	m.leads = nil
+	m.waiting = false
 }
 
 // simulation runs random members against one group, with delayed writes, failed writes and coordinator failovers.
@@ -187,7 +189,9 @@ func (s *simulation) join(m *simMember) {
 	r := m.params
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version = r.version
-	req.Group, req.MemberID, req.ProtocolType = "g", m.id, "consumer"
+	req.Group = "g"
+	req.MemberID = m.id
+	req.ProtocolType = "consumer"
 	if r.version >= 5 {
 		req.InstanceID = m.instance
 	}
@@ -207,7 +211,9 @@ func (s *simulation) join(m *simMember) {
 		m.waiting = false
 		switch err := kerr.ErrorForCode(resp.ErrorCode); {
 		case err == nil:
-			m.id, m.generation, m.leads = resp.MemberID, resp.Generation, nil
+			m.id = resp.MemberID
+			m.generation = resp.Generation
+			m.leads = nil
 			if resp.LeaderID == m.id && !resp.SkipAssignment {
 				for _, other := range resp.Members {
 					m.leads = append(m.leads, other.MemberID)
@@ -227,10 +233,14 @@ func (s *simulation) sync(m *simMember) {
 		return
 	}
 	req := kmsg.NewPtrSyncGroupRequest()
-	req.Group, req.MemberID, req.InstanceID, req.Generation = "g", m.id, m.instance, m.generation
+	req.Group = "g"
+	req.MemberID = m.id
+	req.InstanceID = m.instance
+	req.Generation = m.generation
 	for _, id := range m.leads {
 		a := kmsg.NewSyncGroupRequestGroupAssignment()
-		a.MemberID, a.MemberAssignment = id, fmt.Appendf(nil, "%s@%d", id, m.generation)
+		a.MemberID = id
+		a.MemberAssignment = fmt.Appendf(nil, "%s@%d", id, m.generation)
 		req.GroupAssignment = append(req.GroupAssignment, a)
 	}
 	m.waiting = true
@@ -264,7 +274,9 @@ func (s *simulation) heartbeat(m *simMember) {
 		return
 	}
 	req := kmsg.NewPtrHeartbeatRequest()
-	req.MemberID, req.InstanceID, req.Generation = m.id, m.instance, m.generation
+	req.MemberID = m.id
+	req.InstanceID = m.instance
+	req.Generation = m.generation
 	if err := s.group.Heartbeat(s.now, req); err != nil && !errors.Is(err, kerr.RebalanceInProgress) {
 		m.id = ""
 	}
@@ -364,7 +376,8 @@ func (s *simulation) stopFaults() {
 		return s.group.State() == classic.Stable && s.group.Size() == len(s.members) && s.open == 0
 	}
 	for range 700 { // Run for longer than any session timeout.
-		if s.runWellBehaved(1, true); settled() {
+		s.runWellBehaved(1, true)
+		if settled() {
 			break
 		}
 	}

@@ -52,7 +52,8 @@ func (b *Base[M, T, C]) CheckTopicLimit(names []string) error {
 		if b.Subscribed(name) {
 			continue
 		}
-		if n++; n > maxTopics {
+		n++
+		if n > maxTopics {
 			return InvalidRequestf("Group %s would subscribe to more than %d topics. Spread them over several groups.", b.ID, maxTopics)
 		}
 	}

@@ -74,7 +74,8 @@ func (f Format) Decode(key, value []byte) (Record, error) {
 	}
 	c := flex.Decoder(value[2:])
 	r.Value = f.New()
-	if r.Value.Code(&c); c.Err() != nil {
+	r.Value.Code(&c)
+	if c.Err() != nil {
 		return Record{}, fmt.Errorf("value of %s: %w", f.Name, c.Err())
 	}
 	return r, nil

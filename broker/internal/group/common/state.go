@@ -95,7 +95,8 @@ func Put[V Value](j *coordinator.Journal, m map[string]V, r Record) {
 
 // AddToCounter adds n to a counter in a journaled map, and deletes the counter if it reaches zero. Call it only from Replay.
 func AddToCounter[K comparable](j *coordinator.Journal, m map[K]int, key K, n int) {
-	if n += m[key]; n == 0 {
+	n += m[key]
+	if n == 0 {
 		coordinator.Delete(j, m, key)
 	} else {
 		coordinator.Set(j, m, key, n)
@@ -147,7 +148,8 @@ func (b *Base[M, T, C]) RecordStateChange(now time.Time, state, reason string) {
 	if state == b.phase {
 		return
 	}
-	if b.phase, b.since = state, now; state == "Rebalancing" {
+	b.phase, b.since = state, now
+	if state == "Rebalancing" {
 		b.History.Record(now, observed.Rebalance, observed.Client{}, reason)
 	}
 }

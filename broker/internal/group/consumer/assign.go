@@ -39,7 +39,9 @@ func (g *Group) assignor() string {
 
 // assign computes and stores the target assignment for the group epoch.
 func (g *Group) assign(now time.Time) {
-	ids, name, solve := g.MemberIDs(), g.assignor(), assignUniform
+	ids := g.MemberIDs()
+	name := g.assignor()
+	solve := assignUniform
 	if name == "range" {
 		solve = assignRanges
 	}

@@ -52,7 +52,8 @@ func TestAssignorsGiveEachPartitionToOneSubscriber(t *testing.T) {
 			if even {
 				solve = assignUniform
 			}
-			if reassign(p, solve); reassign(p, solve) > 0 {
+			reassign(p, solve)
+			if reassign(p, solve) > 0 {
 				t.Fatal("partitions move although nothing has changed")
 			}
 			surplus := 0

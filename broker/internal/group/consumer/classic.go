@@ -46,7 +46,10 @@ func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.Join
 		return nil, err
 	}
 	m := g.mergedMember(id, client, req.InstanceID, s.rack)
-	m.Topics, m.Regex, m.RebalanceTimeoutMs, m.Classic = s.topics, "", req.RebalanceTimeoutMillis, &Classic{req.SessionTimeoutMillis, protocols}
+	m.Topics = s.topics
+	m.Regex = ""
+	m.RebalanceTimeoutMs = req.RebalanceTimeoutMillis
+	m.Classic = &Classic{req.SessionTimeoutMillis, protocols}
 	if req.Version == 0 || m.RebalanceTimeoutMs == -1 {
 		m.RebalanceTimeoutMs = req.SessionTimeoutMillis
 	}
@@ -55,7 +58,9 @@ func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.Join
 	}
 	g.applyHeartbeat(now, id, m, ownedReport{true, s.owned})
 	g.startRebalanceTimer(now, id)
-	resp.Generation, resp.ProtocolType, resp.Protocol = g.current(id).MemberEpoch, &req.ProtocolType, &protocols[0].Name
+	resp.Generation = g.current(id).MemberEpoch
+	resp.ProtocolType = &req.ProtocolType
+	resp.Protocol = &protocols[0].Name
 	if g.mayDowngrade(nil) { // This member may have replaced the last KIP-848 member.
 		resp.Protocol = new(g.downgrade(now, nil))
 	}

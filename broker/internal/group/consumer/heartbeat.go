@@ -183,7 +183,9 @@ func (g *Group) checkEpoch(h Heartbeat) error {
 // replaceStaticMember transfers a static member's metadata and assignment to its new member ID.
 func (g *Group) replaceStaticMember(now time.Time, old, id string) {
 	g.recordEvent(now, observed.Restarted, old)
-	m, target, c := g.Members[old], g.target(old), g.current(old)
+	m := g.Members[old]
+	target := g.target(old)
+	c := g.current(old)
 	c.MemberEpoch, c.PreviousMemberEpoch = 0, 0
 	g.WriteRemoval(old)
 	g.Write(memberType, id, m)
@@ -211,7 +213,10 @@ func (g *Group) mergedMember(id string, client classic.Client, instanceID, rackI
 	if known := g.Members[id]; known != nil {
 		m = *known
 	}
-	m.ClientID, m.ClientHost, m.InstanceID, m.RackID = client.ID, client.Host, cmp.Or(instanceID, m.InstanceID), cmp.Or(rackID, m.RackID)
+	m.ClientID = client.ID
+	m.ClientHost = client.Host
+	m.InstanceID = cmp.Or(instanceID, m.InstanceID)
+	m.RackID = cmp.Or(rackID, m.RackID)
 	return m
 }
 
@@ -229,7 +234,9 @@ func (g *Group) applyHeartbeat(now time.Time, id string, m Member, owned ownedRe
 
 // update stores a member's metadata and reports whether its subscription changed.
 func (g *Group) update(now time.Time, id string, m *Member) (resubscribed bool) {
-	old, assignor, event := g.Members[id], g.assignor(), observed.Rejoined
+	old := g.Members[id]
+	assignor := g.assignor()
+	event := observed.Rejoined
 	if old == nil {
 		old, event = &Member{}, observed.Joined
 	}
@@ -270,7 +277,8 @@ func (g *Group) updateTargetAssignment(now time.Time) {
 // group.consumer.heartbeat.interval.ms and then grows back to the full value. A group that sets
 // consumer.heartbeat.interval.ms always uses exactly that value.
 func (g *Group) heartbeatInterval(now time.Time, c *Current) time.Duration {
-	configured, sinceChange := g.Config().ConsumerHeartbeatInterval, now.Sub(time.UnixMilli(g.AssignmentTimestamp))
+	configured := g.Config().ConsumerHeartbeatInterval
+	sinceChange := now.Sub(time.UnixMilli(g.AssignmentTimestamp))
 	switch {
 	case g.Env.Image.GroupConfig(g.ID)["consumer.heartbeat.interval.ms"] != "":
 		return configured

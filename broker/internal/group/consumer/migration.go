@@ -32,7 +32,8 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 	case len(from.Members) > g.Env.Broker().GroupConsumerMaxSize:
 		return g.upgradeError("the group size exceeds the consumer group maximum size")
 	}
-	parts, taken := make([]common.Assignment, len(from.Members)), make(map[common.Partition]bool)
+	parts := make([]common.Assignment, len(from.Members))
+	taken := make(map[common.Partition]bool)
 	claim := func(i int, partitions []common.Partition) {
 		for _, p := range partitions {
 			if !taken[p] {

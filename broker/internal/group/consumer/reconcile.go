@@ -29,7 +29,8 @@ func (r ownedReport) isSubsetOf(all OwnedPartitions) bool {
 // reconcile moves a member as close to its target assignment as is currently possible.
 func (g *Group) reconcile(now time.Time, id string, owned ownedReport, resubscribed bool) {
 	c := g.current(id)
-	reconciled, revoking := c.State == Stable && c.MemberEpoch == g.AssignmentEpoch, owned.mayOwn(c.Revoking)
+	reconciled := c.State == Stable && c.MemberEpoch == g.AssignmentEpoch
+	revoking := owned.mayOwn(c.Revoking)
 	next := c
 	switch {
 	case !reconciled && !revoking:
@@ -54,10 +55,13 @@ func (g *Group) reconcile(now time.Time, id string, owned ownedReport, resubscri
 func (g *Group) towardsTarget(id string, c Current, owned ownedReport) Current {
 	target := g.subscribedTarget(id)
 	next := Current{MemberEpoch: c.MemberEpoch, PreviousMemberEpoch: c.MemberEpoch, State: Unrevoked}
-	if next.Assigned, next.Revoking = c.Assigned.split(target.Has); owned.mayOwn(next.Revoking) {
+	next.Assigned, next.Revoking = c.Assigned.split(target.Has)
+	if owned.mayOwn(next.Revoking) {
 		return next
 	}
-	next.MemberEpoch, next.State, next.Revoking = g.AssignmentEpoch, Stable, nil
+	next.MemberEpoch = g.AssignmentEpoch
+	next.State = Stable
+	next.Revoking = nil
 	for _, p := range target {
 		switch _, has := c.Assigned.find(p); {
 		case has:
@@ -79,7 +83,8 @@ func (g *Group) withoutUnsubscribed(id string, c Current, owned ownedReport) Cur
 		return c
 	}
 	c.Assigned, c.PreviousMemberEpoch = kept, c.MemberEpoch
-	if unwanted = append(unwanted, c.Revoking...); owned.mayOwn(unwanted) {
+	unwanted = append(unwanted, c.Revoking...)
+	if owned.mayOwn(unwanted) {
 		unwanted.sort()
 		c.State, c.Revoking = Unrevoked, unwanted
 	}

@@ -85,7 +85,8 @@ func (v *Member) Code(c *flex.Codec) {
 	c.NullableString(&v.Assignor)
 	c.Tags(flex.Tagged(0, true, func() { // Always write the tagged field, because its default value is not null.
 		present := v.Classic != nil
-		if c.Bool(&present); !present {
+		c.Bool(&present)
+		if !present {
 			return
 		}
 		if c.Decoding() {
@@ -227,7 +228,8 @@ func (h *OwnedPartitions) code(c *flex.Codec, memberEpoch int32) {
 			topics = append(topics, topic{id: holding.TopicID})
 		}
 		t := &topics[len(topics)-1]
-		t.indexes, t.epochs = append(t.indexes, holding.Index), append(t.epochs, holding.Since)
+		t.indexes = append(t.indexes, holding.Index)
+		t.epochs = append(t.epochs, holding.Since)
 	}
 	flex.Array(c, &topics, 18, func(t *topic) {
 		c.UUID(&t.id)

@@ -170,7 +170,8 @@ func (pl *pool) distribute(p *assignorInput) {
 	give := func(partition common.Partition, rack string) bool {
 		for len(queues[rack]) > 0 {
 			s := queues[rack][0]
-			if queues[rack] = queues[rack][1:]; len(s.has) < s.quota {
+			queues[rack] = queues[rack][1:]
+			if len(s.has) < s.quota {
 				s.has, queues[rack] = append(s.has, partition), append(queues[rack], s)
 				return true
 			}

@@ -138,9 +138,12 @@ func (s *Harness) ApplyMetadata(records ...metadata.Record) {
 func (s *Harness) EnsureTopic(name string, partitions int32) {
 	var id kafka.UUID
 	binary.BigEndian.PutUint64(id[:], uint64(s.Image.Offset())+2)
-	records, has := []metadata.Record{&metadata.TopicRecord{Name: name, TopicID: id}}, int32(0)
+	records := []metadata.Record{&metadata.TopicRecord{Name: name, TopicID: id}}
+	has := int32(0)
 	if topic := s.Image.Topic(name); topic != nil {
-		records, has, id = nil, int32(topic.NumPartitions()), topic.ID
+		records = nil
+		has = int32(topic.NumPartitions())
+		id = topic.ID
 	}
 	for p := has; p < partitions; p++ {
 		records = append(records, &metadata.PartitionRecord{PartitionID: p, TopicID: id, Replicas: []kafka.NodeID{self}, ISR: []kafka.NodeID{self}, Leader: self})

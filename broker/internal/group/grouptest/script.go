@@ -34,7 +34,8 @@ func (s *Harness) RunScript(path string, custom func(d *datadriven.TestData) str
 		case "topics":
 			for _, arg := range d.CmdArgs {
 				var n int
-				if arg.Scan(t, 0, &n); n == 0 {
+				arg.Scan(t, 0, &n)
+				if n == 0 {
 					s.DeleteTopic(arg.Key)
 				} else {
 					s.EnsureTopic(arg.Key, int32(n))

@@ -225,7 +225,8 @@ func (gs offsetsByGroup) remove(j *coordinator.Journal, k Key) {
 }
 
 func (s *Store) removePending(id kafka.ProducerID, k Key) {
-	if s.pending[id].remove(s.journal, k); len(s.pending[id]) == 0 {
+	s.pending[id].remove(s.journal, k)
+	if len(s.pending[id]) == 0 {
 		coordinator.Delete(s.journal, s.pending, id)
 	}
 }

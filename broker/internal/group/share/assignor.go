@@ -21,7 +21,8 @@ func assign(members []*subscriber, partitions common.Assignment) {
 	subscribers, names := map[kafka.UUID][]*subscriber{}, map[kafka.UUID][]byte{}
 	for i, m := range members {
 		for _, id := range m.topics {
-			subscribers[id], names[id] = append(subscribers[id], m), binary.AppendUvarint(names[id], uint64(i))
+			subscribers[id] = append(subscribers[id], m)
+			names[id] = binary.AppendUvarint(names[id], uint64(i))
 		}
 	}
 	var order []string
@@ -43,11 +44,14 @@ func assign(members []*subscriber, partitions common.Assignment) {
 
 func assignPool(members []*subscriber, pool common.Assignment) {
 	sharing := (len(members) + len(pool) - 1) / len(pool)
-	quota, has, holders := common.NewQuota(sharing*len(pool), len(members)), make([]int, len(members)), make([][]int, len(pool))
+	quota := common.NewQuota(sharing*len(pool), len(members))
+	has := make([]int, len(members))
+	holders := make([][]int, len(pool))
 	give := func(p, m int) {
 		quota.RecordAssigned(has[m])
 		has[m]++
-		holders[p], members[m].assigned = append(holders[p], m), append(members[m].assigned, pool[p])
+		holders[p] = append(holders[p], m)
+		members[m].assigned = append(members[m].assigned, pool[p])
 	}
 	for p := range pool {
 		for m := 0; m < len(members) && len(holders[p]) < sharing; m++ {

@@ -34,7 +34,8 @@ func TestAssignmentsAreCompleteBalancedAndSticky(t *testing.T) {
 			var loads []int
 			var assigned common.Assignment
 			for _, m := range members {
-				if loads, assigned = append(loads, len(m.assigned)), union(assigned, m.assigned); len(without(m.previous, m.assigned)) > 0 {
+				loads, assigned = append(loads, len(m.assigned)), union(assigned, m.assigned)
+				if len(without(m.previous, m.assigned)) > 0 {
 					t.Fatalf("the assignment changed from %v to %v although the input did not", m.previous, m.assigned)
 				}
 			}

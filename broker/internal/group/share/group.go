@@ -95,7 +95,8 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.
 	if err := g.admit(req); err != nil {
 		return nil, err
 	}
-	if resp.MemberID = &id; req.MemberEpoch == common.LeaveEpoch {
+	resp.MemberID = &id
+	if req.MemberEpoch == common.LeaveEpoch {
 		g.remove(now, id, observed.Left)
 		resp.MemberEpoch = common.LeaveEpoch
 		return nil, nil
@@ -122,7 +123,8 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.
 	if len(after.Partitions) == 0 && (len(uninitialized) > 0 || g.Epoch > g.AssignmentEpoch) {
 		interval = min(interval, shortHeartbeatInterval)
 	}
-	resp.MemberEpoch, resp.HeartbeatIntervalMillis = after.MemberEpoch, int32(interval.Milliseconds())
+	resp.MemberEpoch = after.MemberEpoch
+	resp.HeartbeatIntervalMillis = int32(interval.Milliseconds())
 	// Differs from Kafka: a share group member that sends its previous epoch receives its assignment again. Kafka sends
 	// the assignment only once, so if that response is lost, the partitions may go unread until they are reassigned.
 	if req.SubscribedTopicNames != nil || req.MemberEpoch != before.MemberEpoch || !slices.Equal(before.Partitions, after.Partitions) {

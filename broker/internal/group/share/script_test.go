@@ -45,7 +45,9 @@ func run(t *testing.T, test func(*grouptest.Harness, *persister), settings ...st
 func (p *persister) setFaults(delay time.Duration, failResponses, failDeletes bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.delay, p.failResponses, p.failDeletes = delay, failResponses || failDeletes, failDeletes
+	p.delay = delay
+	p.failResponses = failResponses || failDeletes
+	p.failDeletes = failDeletes
 }
 
 func (p *persister) stored() map[common.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition {
@@ -76,7 +78,8 @@ func (p *persister) Initialize(ctx context.Context, req *kmsg.InitializeShareGro
 	for _, t := range req.Topics {
 		rt := kmsg.InitializeShareGroupStateResponseTopic{TopicID: t.TopicID}
 		for _, state := range t.Partitions {
-			key, code := common.Partition{TopicID: t.TopicID, Index: state.Partition}, kerr.FencedStateEpoch.Code
+			key := common.Partition{TopicID: t.TopicID, Index: state.Partition}
+			code := kerr.FencedStateEpoch.Code
 			if state.StateEpoch >= p.states[key].StateEpoch {
 				p.states[key], code = state, p.codeLocked(key.Index)
 			}
@@ -132,7 +135,8 @@ func TestShareGroupLifecycleMatchesKafkaCapture(t *testing.T) {
 
 func TestValidateRejectsOversizedSubscription(t *testing.T) {
 	for n, want := range map[int]int16{50_000: 0, 50_001: kerr.InvalidRequest.Code} {
-		if err := share.Validate(&kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: "a", SubscribedTopicNames: make([]string, n)}); protocol.Code(err) != want {
+		err := share.Validate(&kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: "a", SubscribedTopicNames: make([]string, n)})
+		if protocol.Code(err) != want {
 			t.Errorf("%d topics: %v", n, err)
 		}
 	}

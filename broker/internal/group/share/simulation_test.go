@@ -98,7 +98,8 @@ func (s *simulation) step() {
 		s.Log.FailAppends(kerr.NotEnoughReplicas)
 	case n < 96:
 		before := s.describe()
-		if s.Failover(s.Float64()); !reflect.DeepEqual(s.describe(), before) {
+		s.Failover(s.Float64())
+		if !reflect.DeepEqual(s.describe(), before) {
 			s.T.Fatalf("violation: the group was\n%+v\nand after a failover is\n%+v", before, s.describe())
 		}
 	default:
@@ -134,13 +135,15 @@ func (s *simulation) heartbeat(c *consumer, lost bool) {
 		s.ShareGroupHeartbeat(s.T.Context(), group.Client{}, req)
 	}
 	resp := s.ShareGroupHeartbeat(s.T.Context(), group.Client{}, req)
-	switch c.inSync = false; {
+	c.inSync = false
+	switch {
 	case lost, resp.ErrorCode == kerr.CoordinatorNotAvailable.Code:
 	case resp.ErrorCode == kerr.UnknownMemberID.Code, resp.ErrorCode == kerr.FencedMemberEpoch.Code, resp.ErrorCode == kerr.GroupIDNotFound.Code:
 		c.epoch, c.has = common.JoinEpoch, nil
 	default:
 		s.Must(kerr.ErrorForCode(resp.ErrorCode))
-		if c.epoch, c.inSync = resp.MemberEpoch, true; resp.Assignment == nil {
+		c.epoch, c.inSync = resp.MemberEpoch, true
+		if resp.Assignment == nil {
 			return
 		}
 		c.has = nil

@@ -55,7 +55,8 @@ func (g *Group) initialize(now time.Time, partitions common.Assignment) *Job {
 	}
 	known, offsets := topicsOf(g.Initialized()), map[common.Partition]int64{}
 	for _, p := range partitions {
-		if offsets[p] = -1; known[p.TopicID] { // The partition was added to a topic that the group already reads, so start at offset 0.
+		offsets[p] = -1
+		if known[p.TopicID] { // The partition was added to a topic that the group already reads, so start at offset 0.
 			offsets[p] = 0
 		}
 	}
@@ -98,7 +99,9 @@ func (g *Group) DeleteOffsets(now time.Time, chosen func(topicID kafka.UUID) boo
 	if err := g.validateIdle(now); err != nil {
 		return nil, err
 	}
-	initializing, initialized, deleting := flatten(g.state.Initializing), g.Initialized(), g.deleting()
+	initializing := flatten(g.state.Initializing)
+	initialized := g.Initialized()
+	deleting := g.deleting()
 	toDelete := slices.DeleteFunc(union(initializing, initialized, deleting), func(p common.Partition) bool {
 		return !chosen(p.TopicID) || g.Env.Image.TopicByID(p.TopicID) == nil
 	})
@@ -140,7 +143,8 @@ func (g *Group) Finish(now time.Time, job *Job, outcome Outcome) error {
 		return kerr.CoordinatorNotAvailable
 	}
 	done := slices.DeleteFunc(slices.Clone(job.Partitions), func(p common.Partition) bool { return outcome[p] != nil })
-	failed, initializing := topicsOf(without(job.Partitions, done)), flatten(g.state.Initializing)
+	failed := topicsOf(without(job.Partitions, done))
+	initializing := flatten(g.state.Initializing)
 	if job.StartOffsets != nil {
 		// Mark a topic as initialized only if all its partitions succeeded. Otherwise the failed partitions would later
 		// be treated as newly added and start at offset 0.
@@ -164,7 +168,8 @@ func (g *Group) TopicsDeleted(time.Time, map[string]kafka.UUID) {
 }
 
 func (g *Group) writeState(initializing, initialized, deleting common.Assignment) {
-	if next := (&state{g.withTopicNames(initializing), g.withTopicNames(initialized), g.withTopicNames(deleting)}); !common.EqualValues(next, g.state) {
+	next := (&state{g.withTopicNames(initializing), g.withTopicNames(initialized), g.withTopicNames(deleting)})
+	if !common.EqualValues(next, g.state) {
 		g.Write(stateType, "", next)
 	}
 }

@@ -76,7 +76,8 @@ func (a *assignor) tryAssignActive(t task, to []*worker, fits func(*worker) bool
 	if len(a.owners[t]) > 0 {
 		return
 	}
-	if w := bestWorker(to, func(w *worker) bool { return a.quota.Allows(len(w.assigned)) && fits(w) }, byLoad); w != nil {
+	w := bestWorker(to, func(w *worker) bool { return a.quota.Allows(len(w.assigned)) && fits(w) }, byLoad)
+	if w != nil {
 		a.quota.RecordAssigned(len(w.assigned))
 		a.assignTask(t, w, active)
 	}
@@ -88,7 +89,8 @@ func (a *assignor) tryAssignActive(t task, to []*worker, fits func(*worker) bool
 // Differs from Kafka: the copies of a task are spread over the values of streams.rack.aware.assignment.tags. Kafka 4.4
 // requires members to send these tags, but its assignor ignores them.
 func (a *assignor) assignStandby(stateful []task, standbys, fair int) {
-	withState, allWorkers := func(t task) []*worker { return a.withState[t] }, func(task) []*worker { return a.workers }
+	withState := func(t task) []*worker { return a.withState[t] }
+	allWorkers := func(task) []*worker { return a.workers }
 	fill := func(among func(task) []*worker, fits func(*worker, task) bool) {
 		for _, t := range stateful {
 			for len(a.owners[t]) <= standbys {

@@ -35,7 +35,9 @@ func (l *layout) describe(topics []kmsg.TopicInfo) []kmsg.TopicInfo {
 }
 
 func (g *Group) describeMember(id string) kmsg.StreamsGroupDescribeResponseGroupMember {
-	m, c, r := g.Members[id], g.current(id), cmp.Or(g.reports[id], &offsetReport{})
+	m := g.Members[id]
+	c := g.current(id)
+	r := cmp.Or(g.reports[id], &offsetReport{})
 	d := kmsg.StreamsGroupDescribeResponseGroupMember{
 		MemberID: id, MemberEpoch: c.MemberEpoch, InstanceID: m.InstanceID, RackID: m.RackID, ClientID: m.ClientID, ClientHost: m.ClientHost,
 		TopologyEpoch: m.TopologyEpoch, ProcessID: m.ProcessID, TaskOffsets: describeOffsets(r.offsets), TaskEndOffsets: describeOffsets(r.ends),

@@ -195,7 +195,8 @@ func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 	case key.Kind == delayTimer && g.inInitialDelay:
 		// The timer is not retried. If the assignment cannot be stored, the next heartbeat tries again and reports the
 		// error to its member.
-		if g.inInitialDelay = false; g.Size() > 0 {
+		g.inInitialDelay = false
+		if g.Size() > 0 {
 			g.maybeBumpEpoch(now, "")
 			g.assign(now)
 		}

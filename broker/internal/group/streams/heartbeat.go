@@ -37,10 +37,12 @@ func Validate(req *request) error {
 	if err := common.ValidateIDs(req.Group, req.MemberID, req.InstanceID, req.RackID); err != nil {
 		return err
 	}
-	lists, listed := slices.Concat(req.ActiveTasks, req.StandbyTasks, req.WarmupTasks), len(req.TaskOffsets)+len(req.TaskEndOffsets)
+	lists := slices.Concat(req.ActiveTasks, req.StandbyTasks, req.WarmupTasks)
+	listed := len(req.TaskOffsets) + len(req.TaskEndOffsets)
 	idSize := len(*cmp.Or(req.ProcessID, new("")))
 	for _, ids := range lists {
-		listed, idSize = listed+1+len(ids.Partitions), max(idSize, len(ids.SubtopologyID))
+		listed = listed + 1 + len(ids.Partitions)
+		idSize = max(idSize, len(ids.SubtopologyID))
 	}
 	switch joins, tasksOmitted := req.MemberEpoch == common.JoinEpoch, req.ActiveTasks == nil; {
 	case req.MemberEpoch < common.StaticLeaveEpoch:
@@ -66,7 +68,10 @@ func Validate(req *request) error {
 // Heartbeat handles a validated request and fills in resp. It returns the internal topics that must be created. The
 // caller must not modify the slice.
 func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *request, resp *response) (missing []kmsg.CreateTopicsRequestTopic, err error) {
-	id, has, wasEmpty, isNew := req.MemberID, reportedTasks(req), g.Size() == 0, !g.topology.stored
+	id := req.MemberID
+	has := reportedTasks(req)
+	wasEmpty := g.Size() == 0
+	isNew := !g.topology.stored
 	if err := g.admit(now, req, has); err != nil {
 		return nil, err
 	}
@@ -77,7 +82,9 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 		g.shutdownBy = id
 		g.Env.Logger.Warn("A member requested a shutdown of its streams application", "group", g.ID, "member", id, "hint", "see the log of that member")
 	}
-	resp.MemberID, resp.MemberEpoch, resp.Status = id, req.MemberEpoch, []Status{}
+	resp.MemberID = id
+	resp.MemberEpoch = req.MemberEpoch
+	resp.Status = []Status{}
 	if req.MemberEpoch < 0 {
 		g.leave(now, req)
 		return nil, nil
@@ -107,8 +114,10 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 
 	after := g.current(id)
 	changed := before != after && !maps.Equal(before.Assigned, after.Assigned)
-	resp.MemberEpoch, resp.HeartbeatIntervalMillis = after.MemberEpoch, int32(config.StreamsHeartbeatInterval.Milliseconds())
-	resp.TaskOffsetIntervalMillis, resp.AcceptableRecoveryLag = int32(config.StreamsTaskOffsetInterval.Milliseconds()), config.StreamsAcceptableRecoveryLag
+	resp.MemberEpoch = after.MemberEpoch
+	resp.HeartbeatIntervalMillis = int32(config.StreamsHeartbeatInterval.Milliseconds())
+	resp.TaskOffsetIntervalMillis = int32(config.StreamsTaskOffsetInterval.Milliseconds())
+	resp.AcceptableRecoveryLag = config.StreamsAcceptableRecoveryLag
 	// Differs from Kafka: a streams group member whose reported tasks differ from its assignment receives the
 	// assignment again. Kafka sends it only once, so if that response is lost, the tasks do not run until the next
 	// rebalance.
@@ -118,7 +127,8 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 	if !isNew && (g.endpointsMoved || changed && g.Members[id].UserEndpoint != nil) {
 		g.endpointEpoch++
 	}
-	if g.endpointsMoved, resp.EndpointInformationEpoch = false, g.endpointEpoch; req.EndpointInformationEpoch != g.endpointEpoch {
+	g.endpointsMoved, resp.EndpointInformationEpoch = false, g.endpointEpoch
+	if req.EndpointInformationEpoch != g.endpointEpoch {
 		resp.PartitionsByUserEndpoint = g.endpoints(id)
 	}
 	return g.layout().missing, nil
@@ -165,12 +175,16 @@ func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 	case g.current(holder).MemberEpoch != common.StaticLeaveEpoch || g.Members[req.MemberID] != nil:
 		return kafka.Errorf(kerr.UnreleasedInstanceID, "Member %s still has instance id %s; it must leave, or its session expire.", holder, *req.InstanceID)
 	}
-	m, target, c := g.Members[holder], g.Targets[holder], *g.current(holder)
+	m := g.Members[holder]
+	target := g.Targets[holder]
+	c := *g.current(holder)
 	g.recordEvent(now, observed.Restarted, holder)
 	g.WriteRemoval(holder)
 	// If the member has moved to another process, drop the tasks whose state directories another thread of that process
 	// already uses.
-	c.MemberEpoch, c.PreviousMemberEpoch, c.Assigned = common.JoinEpoch, common.JoinEpoch, maps.Clone(c.Assigned)
+	c.MemberEpoch = common.JoinEpoch
+	c.PreviousMemberEpoch = common.JoinEpoch
+	c.Assigned = maps.Clone(c.Assigned)
 	maps.DeleteFunc(c.Assigned, func(t task, _ role) bool {
 		return g.claims[claim{task: t, processID: *cmp.Or(req.ProcessID, &m.ProcessID)}] > 0
 	})
@@ -204,7 +218,9 @@ func (g *Group) leave(now time.Time, req *request) {
 		return
 	}
 	c := *g.current(req.MemberID)
-	c.MemberEpoch, c.PendingRevocation, c.AssignmentEpochs = common.StaticLeaveEpoch, nil, map[task]int32{}
+	c.MemberEpoch = common.StaticLeaveEpoch
+	c.PendingRevocation = nil
+	c.AssignmentEpochs = map[task]int32{}
 	for t, r := range c.Assigned {
 		if r == active {
 			c.AssignmentEpochs[t] = 0

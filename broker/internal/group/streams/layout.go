@@ -45,7 +45,8 @@ type layout struct {
 // newLayout computes the layout of a valid topology from the partition counts of its existing topics.
 func newLayout(t *Topology, partitions map[string]int32) *layout {
 	l := &layout{partitions: partitions, tasks: map[string]int32{}, stateful: map[string]bool{}}
-	if l.notReady = l.resolve(sortInKafkaOrder(t.Subtopologies)); l.notReady != nil {
+	l.notReady = l.resolve(sortInKafkaOrder(t.Subtopologies))
+	if l.notReady != nil {
 		l.tasks = nil
 	}
 	return l
@@ -56,7 +57,8 @@ func (l *layout) resolve(subtopologies []subtopology) (notReady *Status) {
 	for _, s := range subtopologies {
 		absent = append(absent, s.SourceTopics...)
 	}
-	if absent = slices.DeleteFunc(absent, func(topic string) bool { return l.partitions[topic] > 0 }); len(absent) > 0 {
+	absent = slices.DeleteFunc(absent, func(topic string) bool { return l.partitions[topic] > 0 })
+	if len(absent) > 0 {
 		return status(MissingSourceTopics, "Source topics %s are missing.", abbreviate(absent))
 	}
 	l.required = repartitionCounts(subtopologies, l.partitionCount)
@@ -75,7 +77,9 @@ func (l *layout) resolve(subtopologies []subtopology) (notReady *Status) {
 			internal[t.Topic] = t
 		}
 		for _, t := range s.StateChangelogTopics {
-			internal[t.Topic], l.required[t.Topic], l.stateful[id] = t, l.tasks[id], true
+			internal[t.Topic] = t
+			l.required[t.Topic] = l.tasks[id]
+			l.stateful[id] = true
 		}
 	}
 	for _, topic := range slices.Sorted(maps.Keys(internal)) {
@@ -120,7 +124,8 @@ func (l *layout) copartition(s *subtopology, c copartition) (notReady *Status) {
 		}
 	}
 	for _, topic := range given {
-		if n = l.partitionCount(given[0]); l.partitionCount(topic) != n {
+		n = l.partitionCount(given[0])
+		if l.partitionCount(topic) != n {
 			return status(IncorrectlyPartitionedTopics, "Topics %s and %s are joined, but have %d and %d partitions. Repartition one of them before the join.", given[0], topic, n, l.partitionCount(topic))
 		}
 	}
@@ -141,7 +146,8 @@ func topicToCreate(t kmsg.TopicInfo, partitions int32) kmsg.CreateTopicsRequestT
 // abbreviate lists the first few topics for an error message.
 func abbreviate(topics []string) string {
 	const maxShown = 3
-	if topics = distinct(topics); len(topics) > maxShown {
+	topics = distinct(topics)
+	if len(topics) > maxShown {
 		return fmt.Sprintf("%s and %d additional topics", strings.Join(topics[:maxShown], ", "), len(topics)-maxShown)
 	}
 	return strings.Join(topics, ", ")

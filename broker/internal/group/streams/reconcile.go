@@ -24,7 +24,8 @@ func (g *Group) claimsOf(id string) map[claim]int {
 	claims := map[claim]int{}
 	for _, held := range []tasks{c.Assigned, c.PendingRevocation} {
 		for t, r := range held {
-			if claims[claim{task: t, processID: m.ProcessID}] = 1; r == active {
+			claims[claim{task: t, processID: m.ProcessID}] = 1
+			if r == active {
 				claims[claim{task: t, running: true}] = 1
 			}
 		}
@@ -43,7 +44,8 @@ func (g *Group) reconcile(now time.Time, id string, has tasks) {
 	if common.EqualValues(before, after) {
 		return
 	}
-	if g.Write(currentType, id, after); after.State == unrevoked {
+	g.Write(currentType, id, after)
+	if after.State == unrevoked {
 		g.awaitRevocation(now, id)
 	}
 	g.RecordStateChange(now, g.State(), "")
@@ -72,7 +74,8 @@ func (g *Group) nextAssignment(id string, before *current, has tasks) *current {
 		}
 	}
 	if after.hasUnrevoked(has) {
-		if after.State, after.MemberEpoch = unrevoked, before.MemberEpoch; before.State == unrevoked {
+		after.State, after.MemberEpoch = unrevoked, before.MemberEpoch
+		if before.State == unrevoked {
 			after.MemberEpoch++ // The member finished one round of revocation, but the target has changed again.
 		}
 		return after

@@ -71,7 +71,8 @@ func codeMap(c *flex.Codec, m *map[string]string) {
 		value := (*m)[*key]
 		c.String(key)
 		c.String(&value)
-		if c.Tags(); c.Decoding() {
+		c.Tags()
+		if c.Decoding() {
 			(*m)[*key] = value
 		}
 	})
@@ -105,7 +106,8 @@ func (v *member) Code(c *flex.Codec) {
 	if v.UserEndpoint != nil {
 		present = 1
 	}
-	if c.Int8(&present); present >= 0 {
+	c.Int8(&present)
+	if present >= 0 {
 		if c.Decoding() {
 			v.UserEndpoint = &endpoint{}
 		}
@@ -135,12 +137,14 @@ func (ts tasks) codeLists(c *flex.Codec, of *current) {
 			}
 			c.String(&ids.SubtopologyID)
 			c.Int32s(&ids.Partitions)
-			if c.Tags(flex.Tagged(0, hasEpochs, func() { flex.NullableArray(c, &epochs, 4, c.Int32) })); !c.Decoding() {
+			c.Tags(flex.Tagged(0, hasEpochs, func() { flex.NullableArray(c, &epochs, 4, c.Int32) }))
+			if !c.Decoding() {
 				return
 			}
 			for i, partition := range ids.Partitions {
 				t := task{ids.SubtopologyID, partition}
-				switch ts[t] = r; {
+				ts[t] = r
+				switch {
 				case hasEpochs && i < len(epochs):
 					of.AssignmentEpochs[t] = epochs[i]
 				case hasEpochs: // The record predates assignment epochs.

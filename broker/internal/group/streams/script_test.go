@@ -147,7 +147,9 @@ func taskNames(list []kmsg.TaskIDs) (names []string) {
 func heartbeat(member string, epoch int32, process string, topology *streams.Topology) *kmsg.StreamsGroupHeartbeatRequest {
 	req := &kmsg.StreamsGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1}
 	if epoch == 0 {
-		req.Topology, req.ProcessID, req.RebalanceTimeoutMillis = topology, &process, 20_000
+		req.Topology = topology
+		req.ProcessID = &process
+		req.RebalanceTimeoutMillis = 20_000
 	}
 	return req
 }
@@ -155,7 +157,8 @@ func heartbeat(member string, epoch int32, process string, topology *streams.Top
 func parseHeartbeat(d *datadriven.TestData, topology *streams.Topology) *kmsg.StreamsGroupHeartbeatRequest {
 	id := d.CmdArgs[0].Key
 	req := heartbeat(id, number(value(d, "epoch")), cmp.Or(value(d, "process"), id), topology)
-	req.ShutdownApplication, req.EndpointInformationEpoch = d.HasArg("shutdown"), number(value(d, "endpoints"))
+	req.ShutdownApplication = d.HasArg("shutdown")
+	req.EndpointInformationEpoch = number(value(d, "endpoints"))
 	if req.MemberEpoch == 0 || slices.ContainsFunc([]string{"active", "standby", "warmup", "none"}, d.HasArg) {
 		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = parseTasks(values(d, "active")), parseTasks(values(d, "standby")), parseTasks(values(d, "warmup"))
 	}
@@ -186,7 +189,10 @@ func offsetReport(req *kmsg.StreamsGroupHeartbeatRequest, offsets []string) {
 }
 
 func commit(s *grouptest.Harness, d *datadriven.TestData) int16 {
-	id, epoch, topic, partition := d.CmdArgs[0].Key, number(value(d, "epoch")), value(d, "topic"), number(value(d, "partition"))
+	id := d.CmdArgs[0].Key
+	epoch := number(value(d, "epoch"))
+	topic := value(d, "topic")
+	partition := number(value(d, "partition"))
 	if d.HasArg("transaction") {
 		return s.TxnOffsetCommit(s.T.Context(), &kmsg.TxnOffsetCommitRequest{
 			Version: 5, Group: "g", MemberID: id, Generation: epoch,

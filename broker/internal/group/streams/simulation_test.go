@@ -94,7 +94,8 @@ func (s *simulation) randomTopology() {
 		}
 		if i > 0 {
 			name, writer := fmt.Sprint("repartition", i), &all[s.IntN(i)]
-			writer.RepartitionSinkTopics, sub.RepartitionSourceTopics = append(writer.RepartitionSinkTopics, name), []kmsg.TopicInfo{{Topic: name, NumPartitions: fixed}}
+			writer.RepartitionSinkTopics = append(writer.RepartitionSinkTopics, name)
+			sub.RepartitionSourceTopics = []kmsg.TopicInfo{{Topic: name, NumPartitions: fixed}}
 		}
 		if i > 0 && sub.SourceTopics != nil && fixed == 0 {
 			sub.CopartitionGroups = []copartition{{SourceTopics: []int16{0}, RepartitionSourceTopics: []int16{0}}}
@@ -151,11 +152,15 @@ func (s *simulation) step() {
 	case n < 85:
 		time.Sleep(time.Duration(s.IntN(5000)) * time.Millisecond)
 	case n < 89: // Restart the thread.
-		if th.epoch, th.has, th.assigned = -1, nil, nil; th.instanceID != nil {
+		th.epoch = -1
+		th.has = nil
+		th.assigned = nil
+		if th.instanceID != nil {
 			th.epoch = -2
 		}
 		s.heartbeat(th, true, false)
-		if th.id, th.epoch = s.newID(), 0; n < 87 { // The thread loses its state directory, and therefore its process ID.
+		th.id, th.epoch = s.newID(), 0
+		if n < 87 { // The thread loses its state directory, and therefore its process ID.
 			th.process, th.stateDirs = fmt.Sprint(s.IntN(4)), map[string]int{}
 		}
 	case n < 92:
@@ -190,18 +195,22 @@ func rolesOf(a kmsg.StreamsAssignment) map[string]int {
 func (s *simulation) heartbeat(th *thread, lost, caughtUp bool) {
 	req := heartbeat(th.id, th.epoch, th.process, s.topology)
 	req.Version, req.InstanceID = th.version, th.instanceID
-	req.UserEndpoint, req.EndpointInformationEpoch = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: th.id}, th.endpointEpoch
+	req.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: th.id}
+	req.EndpointInformationEpoch = th.endpointEpoch
 	var names [active + 1][]string
 	var offsets []string
 	maps.Copy(th.stateDirs, th.has)
 	for name := range th.stateDirs {
 		role := th.has[name]
-		if names[role] = append(names[role], name); role != active {
+		names[role] = append(names[role], name)
+		if role != active {
 			offsets = append(offsets, name+map[bool]string{true: ":50000/50000", false: ":0/50000"}[caughtUp && role > 0])
 		}
 	}
 	if th.sent == nil || !maps.Equal(th.sent, th.has) {
-		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = parseTasks(names[active]), parseTasks(names[standby]), parseTasks(names[warmup])
+		req.ActiveTasks = parseTasks(names[active])
+		req.StandbyTasks = parseTasks(names[standby])
+		req.WarmupTasks = parseTasks(names[warmup])
 	}
 	if th.version > 0 {
 		offsetReport(req, offsets)
@@ -210,15 +219,19 @@ func (s *simulation) heartbeat(th *thread, lost, caughtUp bool) {
 	for _, t := range missing {
 		s.EnsureTopic(t.Topic, t.NumPartitions)
 	}
-	switch th.sent = nil; {
+	th.sent = nil
+	switch {
 	case lost, resp.ErrorCode == kerr.CoordinatorNotAvailable.Code, resp.ErrorCode == kerr.UnreleasedInstanceID.Code:
 	case resp.ErrorCode == kerr.UnknownMemberID.Code, resp.ErrorCode == kerr.FencedMemberEpoch.Code:
-		th.epoch, th.has, th.assigned = 0, nil, nil
+		th.epoch = 0
+		th.has = nil
+		th.assigned = nil
 	case resp.ErrorCode != 0 || resp.MemberEpoch < th.epoch:
 		s.T.Fatalf("violation: %s in epoch %d: %s", th.id, th.epoch, showResponse(resp, nil))
 	default:
 		th.epoch, th.sent = resp.MemberEpoch, maps.Collect(maps.All(th.has))
-		if th.endpointEpoch = resp.EndpointInformationEpoch; resp.PartitionsByUserEndpoint != nil {
+		th.endpointEpoch = resp.EndpointInformationEpoch
+		if resp.PartitionsByUserEndpoint != nil {
 			th.endpoints = resp.PartitionsByUserEndpoint
 		}
 		if resp.ActiveTasks != nil {
@@ -245,7 +258,8 @@ func (s *simulation) checkExclusive() {
 			holders[resource] = th.id
 		}
 		for name, role := range th.has {
-			if hold(name + " in process " + th.process); role == active {
+			hold(name + " in process " + th.process)
+			if role == active {
 				hold(name + " active")
 			}
 		}
@@ -263,7 +277,8 @@ func (s *simulation) stopFaults() {
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		g := describe(s.Harness)
-		if stableRounds++; g.State != "Stable" || showGroup(g) != last || round < 13 { // The sessions of dead threads expire during the first 13 rounds.
+		stableRounds++
+		if g.State != "Stable" || showGroup(g) != last || round < 13 { // The sessions of dead threads expire during the first 13 rounds.
 			stableRounds, last = 0, showGroup(g)
 		}
 		if round > 200 {
@@ -276,7 +291,9 @@ func (s *simulation) stopFaults() {
 }
 
 func (s *simulation) checkComplete() {
-	got, want, processes := map[string][active + 1]int{}, map[string][active + 1]int{}, map[string]bool{}
+	got := map[string][active + 1]int{}
+	want := map[string][active + 1]int{}
+	processes := map[string]bool{}
 	loads := make([]int, len(s.threads))
 	for i, th := range s.threads {
 		processes[th.process] = true

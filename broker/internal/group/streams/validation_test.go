@@ -18,7 +18,9 @@ import (
 
 func join(id string, subtopologies ...subtopology) *kmsg.StreamsGroupHeartbeatRequest {
 	req := heartbeat(id, 0, id, &streams.Topology{Subtopologies: subtopologies})
-	req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = parseTasks(nil), parseTasks(nil), parseTasks(nil)
+	req.ActiveTasks = parseTasks(nil)
+	req.StandbyTasks = parseTasks(nil)
+	req.WarmupTasks = parseTasks(nil)
 	return req
 }
 
@@ -29,7 +31,9 @@ func TestValidateRejectsOversizedHeartbeats(t *testing.T) {
 		"long subtopology ID": func(_ *request, s *subtopology) { s.SubtopologyID = long },
 		"long process ID":     func(r *request, _ *subtopology) { r.ProcessID = &long },
 		"long task ID": func(r *request, _ *subtopology) {
-			r.MemberEpoch, r.Topology, r.ActiveTasks = 1, nil, []kmsg.TaskIDs{{SubtopologyID: long}}
+			r.MemberEpoch = 1
+			r.Topology = nil
+			r.ActiveTasks = []kmsg.TaskIDs{{SubtopologyID: long}}
 		},
 		"many tags": func(r *request, _ *subtopology) {
 			r.ClientTags = make([]kmsg.StreamsGroupHeartbeatRequestClientTag, 1000)
@@ -45,7 +49,8 @@ func TestValidateRejectsOversizedHeartbeats(t *testing.T) {
 		if err := streams.Validate(req); err != nil {
 			t.Fatal(err)
 		}
-		if change(req, &req.Topology.Subtopologies[0]); streams.Validate(req) == nil {
+		change(req, &req.Topology.Subtopologies[0])
+		if streams.Validate(req) == nil {
 			t.Errorf("%s: the request was accepted, want an error", name)
 		}
 	}
@@ -90,7 +95,8 @@ func FuzzTopology(f *testing.F) {
 			s.Failover(1)
 			s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, req)
 			runs := before.State == "Stable" && len(resp.ActiveTasks) == len(req.Topology.Subtopologies)
-			if after := describe(s); resp.ErrorCode != 0 || missing != nil || runs == (len(resp.Status) > 0) || showGroup(after) != showGroup(before) {
+			after := describe(s)
+			if resp.ErrorCode != 0 || missing != nil || runs == (len(resp.Status) > 0) || showGroup(after) != showGroup(before) {
 				s.T.Errorf("%s\n%s\nand after a failover %s", showResponse(resp, missing), showGroup(before), showGroup(after))
 			}
 		})

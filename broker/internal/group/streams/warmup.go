@@ -96,7 +96,8 @@ func (a *assignor) delayMovesForWarmup(l *layout, budget int, warm func(*worker,
 				delete(sibling.assigned, t)
 				to.assigned[t] = standby
 			}
-			if from.assigned[t] = active; budget > 0 {
+			from.assigned[t] = active
+			if budget > 0 {
 				to.assigned[t] = warmup
 				budget--
 			}

@@ -146,7 +146,9 @@ func useController(t *testing.T, c Controller, local *Local) {
 		t.Errorf("heartbeat of an old incarnation: %+v, %v", resp, err)
 	}
 	isr := kmsg.NewPtrAlterPartitionRequest()
-	isr.Version, isr.BrokerID, isr.BrokerEpoch = isr.MaxVersion(), 1, epoch
+	isr.Version = isr.MaxVersion()
+	isr.BrokerID = 1
+	isr.BrokerEpoch = epoch
 	if _, err := c.AlterPartition(t.Context(), isr); err != nil {
 		t.Errorf("AlterPartition: %v", err)
 	}
@@ -183,16 +185,19 @@ func TestForwardWaitsForNewController(t *testing.T) {
 				}
 				c := fx.newChannel(before.leader, nil)
 				// The channel does not retry heartbeats and ISR changes, because their callers retry with fresh state.
-				if _, err := c.BrokerHeartbeat(t.Context(), kmsg.NewPtrBrokerHeartbeatRequest()); !errors.Is(err, kerr.NotController) {
+				_, err := c.BrokerHeartbeat(t.Context(), kmsg.NewPtrBrokerHeartbeatRequest())
+				if !errors.Is(err, kerr.NotController) {
 					t.Errorf("heartbeat: %v", err)
 				}
 				began := time.Now()
-				if _, err := c.Forward(t.Context(), caller, createTopics(3000, "early")); !errors.Is(err, kerr.RequestTimedOut) || time.Since(began) < 3*time.Second {
+				_, err = c.Forward(t.Context(), caller, createTopics(3000, "early"))
+				if !errors.Is(err, kerr.RequestTimedOut) || time.Since(began) < 3*time.Second {
 					t.Errorf("got %v after %v, want REQUEST_TIMED_OUT after the request's timeout", err, time.Since(began))
 				}
 				began = time.Now()
 				time.AfterFunc(2*time.Second, func() { c.leader.Store(1) })
-				if _, err := c.Forward(t.Context(), caller, createTopics(30000, "a")); err != nil || time.Since(began) > 4*time.Second {
+				_, err = c.Forward(t.Context(), caller, createTopics(30000, "a"))
+				if err != nil || time.Since(began) > 4*time.Second {
 					t.Errorf("%v after %v", err, time.Since(began))
 				}
 			})
@@ -208,8 +213,14 @@ func TestRetriesWithNewLeaderImmediately(t *testing.T) {
 		c := fx.newChannel(9, local)
 		began, called := time.Now(), kafka.NoNode
 		_, err := callLeader(c.ControllerChannel,
-			func(*Local) (kmsg.Response, error) { c.leader.Store(1); return nil, kerr.NotController },
-			func(leader kafka.NodeID) (kmsg.Response, error) { called = leader; return nil, nil })
+			func(*Local) (kmsg.Response, error) {
+				c.leader.Store(1)
+				return nil, kerr.NotController
+			},
+			func(leader kafka.NodeID) (kmsg.Response, error) {
+				called = leader
+				return nil, nil
+			})
 		if err != nil || called != 1 || time.Since(began) > 0 {
 			t.Errorf("called node %d after %v: %v; want node 1 immediately", called, time.Since(began), err)
 		}
@@ -221,7 +232,8 @@ func TestEnvelopeRequestMatchesKafkaBytes(t *testing.T) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Version = 1
 	wrapped := newEnvelopeRequest(Caller{Principal: "User:ANONYMOUS", ClientID: "cli", Addr: netip.MustParseAddr("10.0.0.7")}, req)
-	if h, _, err := protocol.ParseHeader(wrapped.RequestData); err != nil || h.ClientID != "cli" || hex.EncodeToString(wrapped.ClientHostAddress) != "0a000007" {
+	h, _, err := protocol.ParseHeader(wrapped.RequestData)
+	if err != nil || h.ClientID != "cli" || hex.EncodeToString(wrapped.ClientHostAddress) != "0a000007" {
 		t.Errorf("client %q at %v, %v", h.ClientID, wrapped.ClientHostAddress, err)
 	}
 	if got := hex.EncodeToString(wrapped.RequestPrincipal); got != "000005557365720a414e4f4e594d4f55530000" {
@@ -233,7 +245,8 @@ func TestEnvelopeRequestMatchesKafkaBytes(t *testing.T) {
 		t.Fatalf("%d, %v", id, err)
 	}
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	if _, err := protocol.DecodeResponse(resp, inner.ResponseData); err != nil || len(resp.Resources) != 1 || resp.Resources[0].ResourceName != "t1" {
+	_, err = protocol.DecodeResponse(resp, inner.ResponseData)
+	if err != nil || len(resp.Resources) != 1 || resp.Resources[0].ResourceName != "t1" {
 		t.Errorf("%+v, %v", resp, err)
 	}
 }
@@ -314,7 +327,8 @@ func runRandomFailovers(t *testing.T, r *rand.Rand) {
 			if err != nil {
 				return err
 			}
-			if code := resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode; code != kerr.TopicAlreadyExists.Code { // A retry may find that the topic exists.
+			code := resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode
+			if code != kerr.TopicAlreadyExists.Code { // A retry may find that the topic exists.
 				return kerr.ErrorForCode(code)
 			}
 			return nil
@@ -323,7 +337,9 @@ func runRandomFailovers(t *testing.T, r *rand.Rand) {
 	epoch := int64(imageOf(local).Broker(1).Epoch)
 	every(time.Second, func(int) error {
 		heartbeatReq := kmsg.NewPtrBrokerHeartbeatRequest()
-		heartbeatReq.BrokerID, heartbeatReq.BrokerEpoch, heartbeatReq.CurrentMetadataOffset = 1, epoch, epoch
+		heartbeatReq.BrokerID = 1
+		heartbeatReq.BrokerEpoch = epoch
+		heartbeatReq.CurrentMetadataOffset = epoch
 		if _, err := c.BrokerHeartbeat(t.Context(), heartbeatReq); err != nil && !errors.Is(err, kerr.NotController) {
 			return err
 		}
@@ -366,7 +382,8 @@ func TestCloseFailsRequestInFlight(t *testing.T) {
 		fx.serve("one", &peertest.Server{Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
 		c := fx.newChannel(1, nil)
 		time.AfterFunc(time.Second, c.Close)
-		if _, err := c.BrokerHeartbeat(t.Context(), kmsg.NewPtrBrokerHeartbeatRequest()); !errors.Is(err, kerr.NotController) || errors.Is(err, peer.ErrNotDelivered) {
+		_, err := c.BrokerHeartbeat(t.Context(), kmsg.NewPtrBrokerHeartbeatRequest())
+		if !errors.Is(err, kerr.NotController) || errors.Is(err, peer.ErrNotDelivered) {
 			t.Error(err)
 		}
 	})

@@ -60,7 +60,9 @@ func describeNodes(status quorum.Status) []kmsg.DescribeQuorumResponseNode {
 		n.NodeID = int32(v.ID)
 		for _, e := range v.Endpoints {
 			listener := kmsg.NewDescribeQuorumResponseNodeListener()
-			listener.Name, listener.Host, listener.Port = e.Name, e.Host, e.Port
+			listener.Name = e.Name
+			listener.Host = e.Host
+			listener.Port = e.Port
 			n.Listeners = append(n.Listeners, listener)
 		}
 		all = append(all, n)
@@ -70,15 +72,21 @@ func describeNodes(status quorum.Status) []kmsg.DescribeQuorumResponseNode {
 
 func fillQuorumPartition(p *kmsg.DescribeQuorumResponseTopicPartition, status quorum.Status) {
 	p.ErrorMessage = kmsg.StringPtr("")
-	p.LeaderID, p.LeaderEpoch, p.HighWatermark = int32(status.Leader), int32(status.Epoch), int64(status.HighWatermark)
-	p.CurrentVoters, p.Observers = replicaStates(status.Voters), replicaStates(status.Observers)
+	p.LeaderID = int32(status.Leader)
+	p.LeaderEpoch = int32(status.Epoch)
+	p.HighWatermark = int64(status.HighWatermark)
+	p.CurrentVoters = replicaStates(status.Voters)
+	p.Observers = replicaStates(status.Observers)
 }
 
 func replicaStates(nodes []quorum.VoterStatus) (states []kmsg.DescribeQuorumResponseTopicPartitionReplicaState) {
 	for _, v := range nodes {
 		r := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
-		r.ReplicaID, r.ReplicaDirectoryID, r.LogEndOffset = int32(v.ID), v.DirectoryID, int64(v.LogEndOffset)
-		r.LastFetchTimestamp, r.LastCaughtUpTimestamp = unixMillis(v.LastFetch), unixMillis(v.LastCaughtUp)
+		r.ReplicaID = int32(v.ID)
+		r.ReplicaDirectoryID = v.DirectoryID
+		r.LogEndOffset = int64(v.LogEndOffset)
+		r.LastFetchTimestamp = unixMillis(v.LastFetch)
+		r.LastCaughtUpTimestamp = unixMillis(v.LastCaughtUp)
 		states = append(states, r)
 	}
 	return states

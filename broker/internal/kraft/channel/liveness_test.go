@@ -36,8 +36,11 @@ func stall(ctx context.Context, l *Local, d time.Duration) {
 }
 
 func heartbeat(ctx context.Context, l *Local) {
-	req, epoch := kmsg.NewPtrBrokerHeartbeatRequest(), int64(imageOf(l).Broker(1).Epoch)
-	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset = 1, epoch, epoch
+	req := kmsg.NewPtrBrokerHeartbeatRequest()
+	epoch := int64(imageOf(l).Broker(1).Epoch)
+	req.BrokerID = 1
+	req.BrokerEpoch = epoch
+	req.CurrentMetadataOffset = epoch
 	_, _ = l.BrokerHeartbeat(ctx, req)
 }
 
@@ -154,7 +157,8 @@ func TestFenceIfDisconnected(t *testing.T) {
 					inbound.Record(conn, peer.Process{Node: 1, BrokerEpoch: peer.NoBrokerEpoch})
 					return conn
 				}})
-				began, broker := time.Now(), peer.Process{Node: 1, BrokerEpoch: imageOf(l).Broker(1).Epoch}
+				began := time.Now()
+				broker := peer.Process{Node: 1, BrokerEpoch: imageOf(l).Broker(1).Epoch}
 				if err := l.FenceIfDisconnected(t.Context(), broker, inbound); err != nil {
 					t.Fatal(err)
 				}

@@ -148,7 +148,8 @@ func timeoutOf(req kmsg.Request) (timeout time.Duration, expired bool) {
 // disconnected and used the same log directory, it must have exited. Its session then ends immediately, so that its
 // partitions need not wait for the session timeout.
 func (l *Local) RegisterRemoteBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
-	if old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID)); old != nil && l.RecentlyDisconnected != nil && l.RecentlyDisconnected(peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) &&
+	old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID))
+	if old != nil && l.RecentlyDisconnected != nil && l.RecentlyDisconnected(peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) &&
 		old.IncarnationID != req.IncarnationID && len(req.LogDirs) > 0 && slices.Contains(old.Directories, req.LogDirs[0]) {
 		_ = l.endSession(ctx, peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) // The error is ignored, because the registration then fails too.
 	}

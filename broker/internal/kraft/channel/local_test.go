@@ -83,7 +83,10 @@ func unfenceBroker(t *testing.T, l Controller) {
 func registration(directory kafka.UUID) *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = req.MaxVersion()
-	req.BrokerID, req.ClusterID, req.IncarnationID, req.LogDirs = 1, "cluster", kafka.NewUUID(), [][16]byte{directory}
+	req.BrokerID = 1
+	req.ClusterID = "cluster"
+	req.IncarnationID = kafka.NewUUID()
+	req.LogDirs = [][16]byte{directory}
 	for _, f := range metadata.SupportedFeatures() {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
 	}
@@ -95,7 +98,9 @@ func createTopics(timeoutMs int32, names ...string) *kmsg.CreateTopicsRequest {
 	req.Version, req.TimeoutMillis = req.MaxVersion(), timeoutMs
 	for _, name := range names {
 		topic := kmsg.NewCreateTopicsRequestTopic()
-		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 3, 1
+		topic.Topic = name
+		topic.NumPartitions = 3
+		topic.ReplicationFactor = 1
 		req.Topics = append(req.Topics, topic)
 	}
 	return req
@@ -111,7 +116,8 @@ func TestForwardedChangeIsVisibleOnReturn(t *testing.T) {
 	if created.Version != createTopics(0).MaxVersion() || len(created.Topics) != 2 || created.Topics[0].ErrorCode != 0 {
 		t.Fatalf("%+v", created)
 	}
-	if topic := l.quorum.Metadata.Image().Topic("b"); topic == nil || topic.ID != kafka.UUID(created.Topics[1].TopicID) {
+	topic := l.quorum.Metadata.Image().Topic("b")
+	if topic == nil || topic.ID != kafka.UUID(created.Topics[1].TopicID) {
 		t.Fatalf("topic b in the image: %+v", topic)
 	}
 	again, err := l.Forward(t.Context(), caller, createTopics(5000, "a"))
@@ -127,7 +133,8 @@ func TestZeroTimeoutExpiresImmediately(t *testing.T) {
 	l := newLocal(t)
 	for i := range 100 { // Repeat the request to show that an expired request is never executed, regardless of scheduling.
 		name := fmt.Sprint("late-", i)
-		if _, err := l.Forward(t.Context(), caller, createTopics(int32(-i), name)); !errors.Is(err, kerr.RequestTimedOut) || l.quorum.Metadata.Image().Topic(name) != nil {
+		_, err := l.Forward(t.Context(), caller, createTopics(int32(-i), name))
+		if !errors.Is(err, kerr.RequestTimedOut) || l.quorum.Metadata.Image().Topic(name) != nil {
 			t.Fatalf("a timeout of %d: err %v, topic %v; want REQUEST_TIMED_OUT", -i, err, l.quorum.Metadata.Image().Topic(name))
 		}
 	}

@@ -99,7 +99,8 @@ func (c *RaftChannel) Close() {
 
 // Send implements quorum.Transport.
 func (c *RaftChannel) Send(to quorum.Voter, m *raftpb.Message) {
-	if _, known := c.configuredAddress(to.ID); !known && len(to.Endpoints) > 0 { // The recipient is being added as a voter.
+	_, known := c.configuredAddress(to.ID)
+	if !known && len(to.Endpoints) > 0 { // The recipient is being added as a voter.
 		c.setAnnounced(to.ID, to.Endpoints[0].Host, to.Endpoints[0].Port)
 	}
 	lane := &c.others
@@ -167,7 +168,8 @@ func (l *raftLane) sendNextLocked(to kafka.NodeID, q *raftQueue) {
 		size += q.waiting[n].size()
 		n++
 	}
-	if q.sending = n > 0; !q.sending {
+	q.sending = n > 0
+	if !q.sending {
 		return
 	}
 	batch := slices.Clone(q.waiting[:n])
@@ -187,7 +189,9 @@ func (l *raftLane) sendNextLocked(to kafka.NodeID, q *raftQueue) {
 		l.onResponse(to, q, batch, err)
 	})
 	if err != nil { // The request cannot be sent because the RaftChannel has been closed.
-		q.waiting, q.bytes, q.sending = nil, 0, false
+		q.waiting = nil
+		q.bytes = 0
+		q.sending = false
 	}
 }
 
@@ -306,7 +310,9 @@ func toWireMessage(m *raftpb.Message) protocol.RaftMessage {
 		Index: m.GetIndex(), Commit: m.GetCommit(), Reject: m.GetReject(), RejectHint: m.GetRejectHint(), Context: m.GetContext(),
 	}
 	if s := m.GetSnapshot(); m.GetType() == raftpb.MsgSnap {
-		w.Snapshot, w.Index, w.LogTerm = s.GetData(), s.GetMetadata().GetIndex(), int32(s.GetMetadata().GetTerm())
+		w.Snapshot = s.GetData()
+		w.Index = s.GetMetadata().GetIndex()
+		w.LogTerm = int32(s.GetMetadata().GetTerm())
 	}
 	for _, e := range m.GetEntries() {
 		w.Batches = append(w.Batches, e.GetData())
@@ -362,12 +368,19 @@ func fromWireMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
 func (c *RaftChannel) FetchSnapshot(ctx context.Context, from quorum.Voter, id snapshot.ID, w io.Writer) error {
 	for position := int64(0); ; {
 		partition := kmsg.NewFetchSnapshotRequestTopicPartition()
-		partition.CurrentLeaderEpoch, partition.Position = int32(kafka.NoLeaderEpoch), position // A joining controller knows no epoch yet.
-		partition.SnapshotID.EndOffset, partition.SnapshotID.Epoch = int64(id.Offset), int32(id.Epoch)
+		// A joining controller knows no epoch yet.
+		partition.CurrentLeaderEpoch = int32(kafka.NoLeaderEpoch)
+		partition.Position = position
+		partition.SnapshotID.EndOffset = int64(id.Offset)
+		partition.SnapshotID.Epoch = int32(id.Epoch)
 		topic := kmsg.NewFetchSnapshotRequestTopic()
-		topic.Topic, topic.Partitions = kafka.ClusterMetadataTopic, append(topic.Partitions, partition)
+		topic.Topic = kafka.ClusterMetadataTopic
+		topic.Partitions = append(topic.Partitions, partition)
 		req := kmsg.NewPtrFetchSnapshotRequest()
-		req.Version, req.ClusterID, req.ReplicaID, req.MaxBytes = req.MaxVersion(), &c.o.Peers.ClusterID, int32(c.o.NodeID), int32(c.o.SnapshotBytes)
+		req.Version = req.MaxVersion()
+		req.ClusterID = &c.o.Peers.ClusterID
+		req.ReplicaID = int32(c.o.NodeID)
+		req.MaxBytes = int32(c.o.SnapshotBytes)
 		req.Topics = append(req.Topics, topic)
 		resp, err := c.snapshots.Do(ctx, from.ID, req)
 		if err != nil {
@@ -380,7 +393,8 @@ func (c *RaftChannel) FetchSnapshot(ctx context.Context, from quorum.Voter, id s
 		if _, err := w.Write(part.Bytes); err != nil {
 			return err
 		}
-		if position += int64(len(part.Bytes)); position >= part.Size {
+		position += int64(len(part.Bytes))
+		if position >= part.Size {
 			return nil
 		}
 	}

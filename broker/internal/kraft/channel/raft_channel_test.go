@@ -113,7 +113,8 @@ func (v *voter) handle(_ protocol.Header, req kmsg.Request) kmsg.Response {
 		}
 		p.ErrorCode = protocol.Code(err)
 		topic := kmsg.NewFetchSnapshotResponseTopic()
-		topic.Topic, topic.Partitions = req.Topics[0].Topic, append(topic.Partitions, p)
+		topic.Topic = req.Topics[0].Topic
+		topic.Partitions = append(topic.Partitions, p)
 		resp.Topics = append(resp.Topics, topic)
 		return resp
 	}
@@ -207,7 +208,8 @@ func TestControllerJoinsOverTheNetwork(t *testing.T) {
 		if err := first.AddVoter(t.Context(), voterOf(2)); err != nil {
 			t.Fatal(err)
 		}
-		if err := joiner.Metadata.WaitOffset(t.Context(), first.HighWatermark()-1); err != nil || len(joiner.Voters()) != 2 {
+		err := joiner.Metadata.WaitOffset(t.Context(), first.HighWatermark()-1)
+		if err != nil || len(joiner.Voters()) != 2 {
 			t.Errorf("voters %v, %v", joiner.Voters(), err)
 		}
 		joiner.stop()
@@ -224,7 +226,8 @@ func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		received, release := make(chan []protocol.RaftMessage, 100), make(chan struct{})
+		received := make(chan []protocol.RaftMessage, 100)
+		release := make(chan struct{})
 		(&peertest.Server{Handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
 			messages := req.(*protocol.RaftMessagesRequest).Messages
 			if messages[0].Type == int8(raftpb.MsgApp) {

@@ -57,13 +57,16 @@ func (c *Core) DeleteACLs(_ time.Time, req *kmsg.DeleteACLsRequest) Result {
 	if !c.options.Config.Broker.HasAuthorizer {
 		return Result{Err: errNoAuthorizer}
 	}
-	all, byName := slices.Collect(c.image.ACLs()), map[string][]*metadata.AccessControlEntryRecord{}
+	all := slices.Collect(c.image.ACLs())
+	byName := map[string][]*metadata.AccessControlEntryRecord{}
 	for _, r := range all {
 		byName[r.ResourceName] = append(byName[r.ResourceName], r)
 	}
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
 	var records []metadata.Record
-	removed, compared, selected := map[kafka.UUID]bool{}, 0, 0
+	removed := map[kafka.UUID]bool{}
+	compared := 0
+	selected := 0
 	for _, f := range req.Filters {
 		filter, candidates := acl.Filter(f), all
 		if f.ResourceName != nil && f.ResourcePatternType != kmsg.ACLResourcePatternTypeMatch {
@@ -85,10 +88,12 @@ func (c *Core) DeleteACLs(_ time.Time, req *kmsg.DeleteACLsRequest) Result {
 				records = append(records, &metadata.RemoveAccessControlEntryRecord{ID: r.ID})
 			}
 		}
-		if selected += len(result.MatchingACLs); selected > maxRecordsPerOperation {
+		selected += len(result.MatchingACLs)
+		if selected > maxRecordsPerOperation {
 			return reject(kerr.InvalidRequest, "Cannot remove more than %d acls in a single delete operation.", maxRecordsPerOperation)
 		}
-		if compared += len(candidates); compared > maxACLComparisons {
+		compared += len(candidates)
+		if compared > maxACLComparisons {
 			return reject(kerr.InvalidRequest, "The request has too many filters for a cluster with %d ACLs. Send fewer filters per request.", len(all))
 		}
 		resp.Results = append(resp.Results, result)

@@ -35,7 +35,8 @@ func TestACLLimits(t *testing.T) {
 		c.Replay(result.Records...)
 		return result
 	}
-	if r := create(1, "10.0.0.0/8"); r.Records != nil || r.Response.(*kmsg.CreateACLsResponse).Results[0].ErrorCode != kerr.UnsupportedVersion.Code {
+	r := create(1, "10.0.0.0/8")
+	if r.Records != nil || r.Response.(*kmsg.CreateACLsResponse).Results[0].ErrorCode != kerr.UnsupportedVersion.Code {
 		t.Errorf("a CIDR range that older brokers would not enforce was not rejected: %+v", r.Response)
 	}
 	if r := create(maxRecordsPerOperation+1, "*"); !errors.Is(r.Err, kerr.PolicyViolation) {
@@ -45,9 +46,11 @@ func TestACLLimits(t *testing.T) {
 	if r := create(maxRecordsPerOperation+1, "*"); len(r.Records) != maxRecordsPerOperation || !r.Atomic {
 		t.Errorf("the maximum number of new ACLs: got %d records, %v", len(r.Records), r.Err)
 	}
-	all, none := kmsg.DeleteACLsRequestFilter(acl.MatchAll()), kmsg.DeleteACLsRequestFilter{}
+	all := kmsg.DeleteACLsRequestFilter(acl.MatchAll())
+	none := kmsg.DeleteACLsRequestFilter{}
 	for _, filters := range [][]kmsg.DeleteACLsRequestFilter{{all}, slices.Repeat([]kmsg.DeleteACLsRequestFilter{none}, 1000)} {
-		if r := c.DeleteACLs(time.Time{}, &kmsg.DeleteACLsRequest{Filters: filters}); !errors.Is(r.Err, kerr.InvalidRequest) || r.Records != nil {
+		r := c.DeleteACLs(time.Time{}, &kmsg.DeleteACLsRequest{Filters: filters})
+		if !errors.Is(r.Err, kerr.InvalidRequest) || r.Records != nil {
 			t.Errorf("%d filters: %d records, %v", len(filters), len(r.Records), r.Err)
 		}
 	}

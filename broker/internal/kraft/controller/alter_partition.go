@@ -105,7 +105,8 @@ func (c *Core) alterPartition(
 // broker is unfenced, which puts a replica that is missing committed records into the ISR.
 func (c *Core) bumpPartitionEpoch(topic *metadata.Topic, id int32, isr []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) metadata.Record {
 	for _, member := range isr {
-		if b := c.image.Broker(kafka.NodeID(member.BrokerID)); member.BrokerEpoch != -1 && (b == nil || member.BrokerEpoch != int64(b.Epoch)) {
+		b := c.image.Broker(kafka.NodeID(member.BrokerID))
+		if member.BrokerEpoch != -1 && (b == nil || member.BrokerEpoch != int64(b.Epoch)) {
 			return nil
 		}
 	}

@@ -69,7 +69,8 @@ func compareRejection(t *testing.T, n int, req string, resp any, result Result) 
 	if want := fmt.Sprintf(`"ErrorCode":%d`, protocol.Code(result.Err)); !strings.Contains(string(encoded), want) {
 		t.Errorf("line %d: %s: rejected with %v, want %s", n, req, result.Err, encoded)
 	}
-	if message := protocol.Message(result.Err); message != nil && strings.Contains(string(encoded), `"ErrorMessage":"`) && !strings.Contains(string(encoded), *message) {
+	message := protocol.Message(result.Err)
+	if message != nil && strings.Contains(string(encoded), `"ErrorMessage":"`) && !strings.Contains(string(encoded), *message) {
 		t.Errorf("line %d: %s: rejected with %v, want %s", n, req, result.Err, encoded)
 	}
 }

@@ -41,7 +41,8 @@ func TestMissingDirectoryLeavesELRDespiteCleanShutdown(t *testing.T) {
 	b, partition := withPartition(t, "[1, 2]", "")
 	b.kill(2)
 	b.register(2, 2, func(req *kmsg.BrokerRegistrationRequest) {
-		req.PreviousBrokerEpoch, req.LogDirs = int64(b.image.Broker(2).Epoch), [][16]byte{otherDirectory}
+		req.PreviousBrokerEpoch = int64(b.image.Broker(2).Epoch)
+		req.LogDirs = [][16]byte{otherDirectory}
 	})
 	if p := partition(); len(p.ELR) > 0 {
 		t.Error(show(p))

@@ -116,15 +116,21 @@ func operation[R kmsg.Request](b *harness, newRequest func() R, op func(time.Tim
 func registration(id int32, incarnation byte) *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4
-	req.BrokerID, req.ClusterID, req.PreviousBrokerEpoch = id, testCluster, -1
+	req.BrokerID = id
+	req.ClusterID = testCluster
+	req.PreviousBrokerEpoch = -1
 	req.IncarnationID = [16]byte{incarnation, byte(id), 15: 1}
 	req.LogDirs = [][16]byte{{0: byte(id), 1: 'D', 15: 255}}
 	l := kmsg.NewBrokerRegistrationRequestListener()
-	l.Name, l.Host, l.Port = "PLAINTEXT", "host", 9092
+	l.Name = "PLAINTEXT"
+	l.Host = "host"
+	l.Port = 9092
 	req.Listeners = append(req.Listeners, l)
 	for _, f := range metadata.SupportedFeatures() {
 		rf := kmsg.NewBrokerRegistrationRequestFeature()
-		rf.Name, rf.MinSupportedVersion, rf.MaxSupportedVersion = f.Name, f.Min, f.Max
+		rf.Name = f.Name
+		rf.MinSupportedVersion = f.Min
+		rf.MaxSupportedVersion = f.Max
 		req.Features = append(req.Features, rf)
 	}
 	return req
@@ -255,7 +261,8 @@ func (b *harness) alterISR(t *testing.T, d *datadriven.TestData) Result {
 	part := kmsg.NewAlterPartitionRequestTopicPartition()
 	part.Partition = int32(id)
 	if partition := topic.Partition(int32(id)); partition != nil {
-		part.LeaderEpoch, part.PartitionEpoch = int32(partition.LeaderEpoch), int32(partition.PartitionEpoch)
+		part.LeaderEpoch = int32(partition.LeaderEpoch)
+		part.PartitionEpoch = int32(partition.PartitionEpoch)
 	}
 	for _, member := range isr {
 		m := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()

@@ -319,7 +319,10 @@ func (c *Core) effectiveTopicConfigs(records []metadata.Record) []kmsg.CreateTop
 	described := make([]kmsg.CreateTopicsResponseTopicConfig, 0, len(entries))
 	for _, entry := range entries {
 		d := kmsg.NewCreateTopicsResponseTopicConfig()
-		d.Name, d.ReadOnly, d.IsSensitive, d.Source = entry.Name, entry.ReadOnly, entry.Sensitive, int8(entry.Source)
+		d.Name = entry.Name
+		d.ReadOnly = entry.ReadOnly
+		d.IsSensitive = entry.Sensitive
+		d.Source = int8(entry.Source)
 		if !entry.Sensitive {
 			d.Value = entry.Value
 		}

@@ -49,7 +49,9 @@ func TestDelegationTokenLifecycle(t *testing.T) {
 		{169, "tick", "", 0, "NONE", gone},
 		{169, "expire", "owner", -1, "DELEGATION_TOKEN_NOT_FOUND", gone},
 	} {
-		now, code, expiry := created.Add(step.atHour*time.Hour), int16(0), int64(gone)
+		now := created.Add(step.atHour * time.Hour)
+		code := int16(0)
+		expiry := int64(gone)
 		b.do(func() (r Result) {
 			switch step.op {
 			case "renew":
@@ -159,20 +161,24 @@ func TestDeletingAUserRevokesItsTokens(t *testing.T) {
 	owned, requested := create("bob", "alice"), create("alice", "bob")
 	other := b.createToken("User:bob", "alice").TokenID
 	exists := func(id string) bool { return b.image.DelegationToken(id) != nil }
-	if remove(1); !exists(owned) || !exists(requested) {
+	remove(1)
+	if !exists(owned) || !exists(requested) {
 		t.Error("tokens were removed although the user still has a credential")
 	}
-	if remove(2); exists(owned) || exists(requested) || !exists(other) {
+	remove(2)
+	if exists(owned) || exists(requested) || !exists(other) {
 		t.Errorf("tokens left: owned %v, requested %v, other %v", exists(owned), exists(requested), exists(other))
 	}
 	if create("alice", "bob") != "" || create("bob", "alice") != "" {
 		t.Error("a request that was in flight during the deletion created a token")
 	}
-	if set(1); create("alice", "alice") == "" {
+	set(1)
+	if create("alice", "alice") == "" {
 		t.Error("the user was created again and gets no token")
 	}
 	remove(1)
-	if b.now = b.now.Add(deletedUserBlockTime); create("alice", "alice") == "" {
+	b.now = b.now.Add(deletedUserBlockTime)
+	if create("alice", "alice") == "" {
 		t.Error("the name stays blocked for other mechanisms")
 	}
 }

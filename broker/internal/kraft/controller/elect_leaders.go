@@ -47,7 +47,9 @@ func (c *Core) ElectLeaders(_ time.Time, req *kmsg.ElectLeadersRequest) Result {
 				records, next = append(records, record), next.withRecords(record)
 			}
 			p := kmsg.NewElectLeadersResponseTopicPartition()
-			p.Partition, p.ErrorCode, p.ErrorMessage = id, protocol.Code(err), protocol.Message(err)
+			p.Partition = id
+			p.ErrorCode = protocol.Code(err)
+			p.ErrorMessage = protocol.Message(err)
 			rt.Partitions = append(rt.Partitions, p)
 		}
 		resp.Topics = append(resp.Topics, rt)
@@ -78,10 +80,12 @@ func (c *Core) electLeader(name string, id int32, electionType int8) (metadata.R
 		return nil, kafka.Errorf(kerr.UnknownTopicOrPartition, "No such partition as %s", partitionName(name, id))
 	}
 	p := c.newPartitionChange(topic, id, partition)
-	needed, failed := !partition.HasPreferredLeader(), kerr.PreferredLeaderNotAvailable
+	needed := !partition.HasPreferredLeader()
+	failed := kerr.PreferredLeaderNotAvailable
 	p.election = electPreferred
 	if electionType == electionUnclean {
-		needed, failed = partition.Leader == kafka.NoNode, kerr.EligibleLeadersNotAvailable
+		needed = partition.Leader == kafka.NoNode
+		failed = kerr.EligibleLeadersNotAvailable
 		p.election = electUnclean
 	}
 	if !needed {

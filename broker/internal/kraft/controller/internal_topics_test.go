@@ -33,7 +33,10 @@ func (b *harness) join(id int32) {
 
 // catchUp brings the live replicas of the transaction log into the ISR. The log must accept writes at every step.
 func (b *harness) catchUp() {
-	b.do(func() Result { r, _ := b.core.Tick(b.now); return r })
+	b.do(func() Result {
+		r, _ := b.core.Tick(b.now)
+		return r
+	})
 	b.expectWritableTransactionLog()
 	topic := b.transactionLog()
 	for index, p := range topic.Partitions() {
@@ -62,7 +65,8 @@ func (b *harness) expectWritableTransactionLog() {
 
 func (b *harness) expectTransactionLog(replicas, minISR int) {
 	b.t.Helper()
-	p, got := b.transactionLog().Partition(0), b.core.effectiveMinISR(b.transactionLog())
+	p := b.transactionLog().Partition(0)
+	got := b.core.effectiveMinISR(b.transactionLog())
 	if len(p.Replicas) != replicas || got != minISR {
 		b.t.Errorf("want %d replicas and a minimum ISR of %d, got %d: %s", replicas, minISR, got, show(p))
 	}

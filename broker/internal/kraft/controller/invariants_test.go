@@ -44,7 +44,10 @@ func (c *cluster) step() {
 		})
 	case 4:
 		c.now = c.now.Add(time.Duration(rapid.IntRange(1, 20).Draw(c.rt, "seconds")) * time.Second)
-		c.do(func() Result { r, _ := c.core.Tick(c.now); return r })
+		c.do(func() Result {
+			r, _ := c.core.Tick(c.now)
+			return r
+		})
 	case 5, 6:
 		c.createTopic()
 	case 7:
@@ -58,7 +61,8 @@ func (c *cluster) step() {
 	case 11:
 		c.do(func() Result {
 			req := kmsg.NewPtrElectLeadersRequest()
-			req.ElectionType, req.Topics = int8(rapid.IntRange(0, 1).Draw(c.rt, "kind")), nil
+			req.ElectionType = int8(rapid.IntRange(0, 1).Draw(c.rt, "kind"))
+			req.Topics = nil
 			return c.core.ElectLeaders(c.now, req)
 		})
 	case 12, 13:
@@ -88,7 +92,8 @@ func (c *cluster) createTopic() {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic = c.topic()
-	topic.NumPartitions, topic.ReplicationFactor = rapid.Int32Range(1, 3).Draw(c.rt, "partitions"), rapid.Int16Range(1, 4).Draw(c.rt, "factor")
+	topic.NumPartitions = rapid.Int32Range(1, 3).Draw(c.rt, "partitions")
+	topic.ReplicationFactor = rapid.Int16Range(1, 4).Draw(c.rt, "factor")
 	req.Topics = append(req.Topics, topic)
 	c.do(func() Result { return c.core.CreateTopics(c.now, req) })
 }
@@ -115,7 +120,9 @@ func (c *cluster) alterISR() {
 	rt := kmsg.NewAlterPartitionRequestTopic()
 	rt.TopicID = topic.ID
 	p := kmsg.NewAlterPartitionRequestTopicPartition()
-	p.Partition, p.LeaderEpoch, p.PartitionEpoch = id, int32(partition.LeaderEpoch), int32(partition.PartitionEpoch)
+	p.Partition = id
+	p.LeaderEpoch = int32(partition.LeaderEpoch)
+	p.PartitionEpoch = int32(partition.PartitionEpoch)
 	for _, member := range append(c.brokers("isr"), int32(partition.Leader)) {
 		m := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
 		m.BrokerID, m.BrokerEpoch = member, -1
@@ -134,7 +141,8 @@ func (c *cluster) reassign() {
 		return
 	}
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	req.Version, req.AllowReplicationFactorChange = 1, rapid.Bool().Draw(c.rt, "allow")
+	req.Version = 1
+	req.AllowReplicationFactorChange = rapid.Bool().Draw(c.rt, "allow")
 	rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
 	rt.Topic = topic.Name
 	for range rapid.IntRange(1, 2).Draw(c.rt, "mentions") {
@@ -166,7 +174,8 @@ func (c *cluster) setConfig() {
 	op.Name = uncleanLeaderElectionEnable
 	value := fmt.Sprint(rapid.Bool().Draw(c.rt, "unclean"))
 	if rapid.Bool().Draw(c.rt, "min isr") {
-		op.Name, value = minInSyncReplicas, fmt.Sprint(rapid.IntRange(1, 3).Draw(c.rt, "min"))
+		op.Name = minInSyncReplicas
+		value = fmt.Sprint(rapid.IntRange(1, 3).Draw(c.rt, "min"))
 	}
 	op.Value = &value
 	r.Configs = append(r.Configs, op)
@@ -325,7 +334,9 @@ func BenchmarkCreateTopicsSequentially(b *testing.B) {
 		n++
 		req := kmsg.NewPtrCreateTopicsRequest()
 		topic := kmsg.NewCreateTopicsRequestTopic()
-		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fmt.Sprintf("topic-%d", n), 10, 1
+		topic.Topic = fmt.Sprintf("topic-%d", n)
+		topic.NumPartitions = 10
+		topic.ReplicationFactor = 1
 		req.Topics = append(req.Topics, topic)
 		result := bench.core.CreateTopics(bench.now, req)
 		for _, r := range result.Records {

@@ -224,10 +224,13 @@ func (p *partitionChange) setELR(r *metadata.PartitionChangeRecord) {
 		leader = p.partition.Leader
 	}
 	if !p.elrEnabled || !p.core.image.ELREnabled() && leader != kafka.NoNode {
-		p.elr, p.lastKnownELR, p.formerISR = nil, nil, nil
+		p.elr = nil
+		p.lastKnownELR = nil
+		p.formerISR = nil
 	}
 	changed := func(wanted, current []kafka.NodeID) []kafka.NodeID {
-		if wanted = p.outsideISR(wanted); !slices.Equal(wanted, current) {
+		wanted = p.outsideISR(wanted)
+		if !slices.Equal(wanted, current) {
 			return notNil(wanted)
 		}
 		return nil
@@ -277,7 +280,10 @@ func (p *partitionChange) completeReassignment() {
 		len(p.adding) < len(p.removing) && !containsAll(isr, replicas) {
 		return
 	}
-	p.isr, p.replicas, p.removing, p.adding = isr, replicas, nil, nil
+	p.isr = isr
+	p.replicas = replicas
+	p.removing = nil
+	p.adding = nil
 }
 
 // without returns a copy of list without the given nodes.

@@ -56,7 +56,9 @@ func (c *Core) AlterClientQuotas(_ time.Time, req *kmsg.AlterClientQuotasRequest
 			continue // The entity is listed more than once, and the response already has an entry for it.
 		case count[name] > 1:
 			// Differs from Kafka: Kafka returns the same error, but stores the first of the duplicate entries.
-			count[name], altered, err = 0, nil, kafka.Errorf(kerr.InvalidRequest, "Ignoring duplicate entity %s", name)
+			count[name] = 0
+			altered = nil
+			err = kafka.Errorf(kerr.InvalidRequest, "Ignoring duplicate entity %s", name)
 		}
 		records = append(records, altered...)
 		re := kmsg.NewAlterClientQuotasResponseEntry()

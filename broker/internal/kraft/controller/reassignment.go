@@ -35,7 +35,9 @@ func (c *Core) AlterPartitionReassignments(_ time.Time, req *kmsg.AlterPartition
 				records, next = append(records, record), next.withRecords(record)
 			}
 			p := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
-			p.Partition, p.ErrorCode, p.ErrorMessage = t.Partitions[i].Partition, protocol.Code(err), protocol.Message(err)
+			p.Partition = t.Partitions[i].Partition
+			p.ErrorCode = protocol.Code(err)
+			p.ErrorMessage = protocol.Message(err)
 			rt.Partitions = append(rt.Partitions, p)
 		}
 		resp.Topics = append(resp.Topics, rt)
@@ -93,7 +95,8 @@ func (c *Core) changeReassignment(p *partitionChange, target []kafka.NodeID, all
 	removing := without(p.partition.Replicas, target...)
 	removing = slices.Sorted(slices.Values(without(removing, without(removing, keep...)...)))
 	p.replicas = slices.Concat(target, removing)
-	p.removing, p.adding = removing, slices.Sorted(slices.Values(without(target, original...)))
+	p.removing = removing
+	p.adding = slices.Sorted(slices.Values(without(target, original...)))
 	return nil
 }
 

@@ -206,7 +206,8 @@ type storedReport struct {
 func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logreport.Report) []metadata.Record {
 	state := c.brokers[id]
 	previous := state.reports
-	state.reports, state.noLogReports = make(map[logreport.Key]*storedReport, len(reports)), false
+	state.reports = make(map[logreport.Key]*storedReport, len(reports))
+	state.noLogReports = false
 	var records []metadata.Record
 	for _, report := range reports {
 		topic, partition := c.reportedPartition(&report)

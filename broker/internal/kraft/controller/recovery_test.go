@@ -177,7 +177,10 @@ func TestUncleanElectionTakesTheMostCompleteLiveReplica(t *testing.T) {
 		o.restart(2, readable(1000))
 		o.expectLeader(kafka.NoNode)
 		o.operations()[operation](request)
-		o.do(func() Result { r, _ := o.core.Tick(o.now); return r })
+		o.do(func() Result {
+			r, _ := o.core.Tick(o.now)
+			return r
+		})
 		o.expectLeader(2)
 	}
 }
@@ -202,7 +205,10 @@ func TestRecoveryLogsAwaitedBroker(t *testing.T) {
 	o.restart(2, readable(100))
 	for range 5 {
 		o.now = o.now.Add(time.Second)
-		o.do(func() Result { r, _ := o.core.Tick(o.now); return r })
+		o.do(func() Result {
+			r, _ := o.core.Tick(o.now)
+			return r
+		})
 	}
 	if n := strings.Count(lines.String(), `broker=3 reason="`+waitForBroker+`" partitions=1 first=t-0`); n != 1 {
 		t.Errorf("logged %d times:\n%s", n, &lines)

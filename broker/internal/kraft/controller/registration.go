@@ -189,7 +189,9 @@ func (c *Core) UnregisterBroker(_ time.Time, req *kmsg.UnregisterBrokerRequest) 
 	records = append(records, unregister)
 	delete(c.brokers, b.ID)
 	resp := kmsg.NewPtrUnregisterBrokerResponse()
-	resp.Version, resp.ErrorMessage = req.Version, kmsg.StringPtr("") // Apache Kafka sends an empty message instead of null.
+	// Apache Kafka sends an empty message instead of null.
+	resp.Version = req.Version
+	resp.ErrorMessage = kmsg.StringPtr("")
 	return Result{Records: records, Response: resp}.checkRecordLimit()
 }
 
@@ -213,7 +215,9 @@ func (c *Core) RegisterController(_ time.Time, req *kmsg.ControllerRegistrationR
 		record.Features = append(record.Features, metadata.FeatureRange{Name: f.Name, Min: f.MinSupportedVersion, Max: f.MaxSupportedVersion})
 	}
 	resp := kmsg.NewPtrControllerRegistrationResponse()
-	resp.Version, resp.ErrorMessage = req.Version, kmsg.StringPtr("") // Apache Kafka sends an empty message instead of null.
+	// Apache Kafka sends an empty message instead of null.
+	resp.Version = req.Version
+	resp.ErrorMessage = kmsg.StringPtr("")
 	return Result{Records: []metadata.Record{record}, Response: resp, Atomic: true}
 }
 
@@ -231,7 +235,9 @@ func (c *Core) UnregisterController(_ time.Time, req *kmsg.UnregisterControllerR
 		return reject(kerr.ControllerIDNotRegistered, "Controller ID %d is not currently registered.", id)
 	}
 	resp := kmsg.NewPtrUnregisterControllerResponse()
-	resp.Version, resp.ErrorMessage = req.Version, kmsg.StringPtr("") // Apache Kafka sends an empty message instead of null.
+	// Apache Kafka sends an empty message instead of null.
+	resp.Version = req.Version
+	resp.ErrorMessage = kmsg.StringPtr("")
 	return Result{Records: []metadata.Record{&metadata.UnregisterControllerRecord{ControllerID: id}}, Response: resp}
 }
 

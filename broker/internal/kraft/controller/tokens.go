@@ -69,11 +69,14 @@ func (c *Core) CreateDelegationToken(now time.Time, requester string, req *kmsg.
 	}
 	err := cmp.Or(c.checkTokensEnabled(), CheckRenewers(req), c.checkTokenBounds(t),
 		c.checkNotDeleted(now, requester), c.checkNotDeleted(now, owner))
-	if resp.ErrorCode = protocol.Code(err); err != nil {
+	resp.ErrorCode = protocol.Code(err)
+	if err != nil {
 		return Result{Response: resp}
 	}
 	resp.TokenID, resp.HMAC = t.TokenID, scram.TokenHMAC(settings.SecretKey, t.TokenID)
-	resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = t.IssueTimestamp, t.ExpirationTimestamp, t.MaxTimestamp
+	resp.IssueTimestamp = t.IssueTimestamp
+	resp.ExpiryTimestamp = t.ExpirationTimestamp
+	resp.MaxTimestamp = t.MaxTimestamp
 	return Result{Response: resp, Records: []metadata.Record{t}}
 }
 
@@ -85,7 +88,8 @@ func (c *Core) RenewDelegationToken(now time.Time, principal string, req *kmsg.R
 	if err == nil {
 		err = cmp.Or(checkUnexpired(t, now), checkRenewer(t, principal))
 	}
-	if resp.ErrorCode = protocol.Code(err); err != nil {
+	resp.ErrorCode = protocol.Code(err)
+	if err != nil {
 		return Result{Response: resp}
 	}
 	t = withExpiry(*t, millisAfter(now, clampPeriod(req.RenewTimeMillis, c.options.Config.Broker.DelegationTokens.ExpiryTimeMs)))
@@ -106,7 +110,8 @@ func (c *Core) ExpireDelegationToken(now time.Time, principal string, req *kmsg.
 	if err == nil && req.ExpiryPeriodMillis >= 0 {
 		err = checkUnexpired(t, now)
 	}
-	if resp.ErrorCode = protocol.Code(err); err != nil {
+	resp.ErrorCode = protocol.Code(err)
+	if err != nil {
 		return Result{Response: resp}
 	}
 	if req.ExpiryPeriodMillis < 0 {

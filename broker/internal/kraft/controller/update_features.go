@@ -149,7 +149,8 @@ func (c *Core) unsupportedReason(feature string, level int16) string {
 		if controller.ID == c.options.NodeID {
 			continue
 		}
-		if reason := checkRange(rangeOf(controller.Features, feature), level, "Controller "+strconv.Itoa(int(controller.ID))); reason != "" {
+		reason := checkRange(rangeOf(controller.Features, feature), level, "Controller "+strconv.Itoa(int(controller.ID)))
+		if reason != "" {
 			return reason
 		}
 	}

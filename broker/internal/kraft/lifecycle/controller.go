@@ -22,12 +22,17 @@ func RegisterController(ctx context.Context, o Options, incarnation kafka.UUID) 
 	req.ControllerID, req.IncarnationID = int32(o.NodeID), incarnation
 	for _, listener := range o.Listeners {
 		to := kmsg.NewControllerRegistrationRequestListener()
-		to.Name, to.Host, to.Port, to.SecurityProtocol = listener.Name, listener.Host, listener.Port, listener.SecurityProtocol
+		to.Name = listener.Name
+		to.Host = listener.Host
+		to.Port = listener.Port
+		to.SecurityProtocol = listener.SecurityProtocol
 		req.Listeners = append(req.Listeners, to)
 	}
 	for _, f := range metadata.SupportedFeatures() {
 		feature := kmsg.NewControllerRegistrationRequestFeature()
-		feature.Name, feature.MinSupportedVersion, feature.MaxSupportedVersion = f.Name, f.Min, f.Max
+		feature.Name = f.Name
+		feature.MinSupportedVersion = f.Min
+		feature.MaxSupportedVersion = f.Max
 		req.Features = append(req.Features, feature)
 	}
 	var retries backoff.Counter

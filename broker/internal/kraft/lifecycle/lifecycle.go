@@ -166,7 +166,8 @@ func (l *Lifecycle) registrationFailure(parent context.Context, lastErr error) e
 	if err := parent.Err(); err != nil {
 		return fmt.Errorf("register broker %d: %w: %w", l.o.NodeID, err, lastErr)
 	}
-	if b := l.o.Metadata.Image().Broker(l.o.NodeID); b != nil && len(b.Endpoints) > 0 && errors.Is(lastErr, kerr.DuplicateBrokerRegistration) {
+	b := l.o.Metadata.Image().Broker(l.o.NodeID)
+	if b != nil && len(b.Endpoints) > 0 && errors.Is(lastErr, kerr.DuplicateBrokerRegistration) {
 		lastErr = fmt.Errorf("%w The broker at %s, port %d, has this ID: give this node another node.id, and empty its log.dirs", lastErr, b.Endpoints[0].Host, b.Endpoints[0].Port)
 	}
 	return fmt.Errorf("register broker %d: no success within %v: %w", l.o.NodeID, l.o.RegistrationTimeout, lastErr)
@@ -189,16 +190,24 @@ func (l *Lifecycle) RegistrationError() error {
 func (l *Lifecycle) registrationRequest() *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = req.MaxVersion()
-	req.BrokerID, req.ClusterID, req.IncarnationID, req.Rack = int32(l.o.NodeID), l.o.ClusterID, l.incarnation, l.o.Rack
+	req.BrokerID = int32(l.o.NodeID)
+	req.ClusterID = l.o.ClusterID
+	req.IncarnationID = l.incarnation
+	req.Rack = l.o.Rack
 	req.PreviousBrokerEpoch = int64(l.o.PreviousBrokerEpoch)
 	for _, listener := range l.o.Listeners {
 		to := kmsg.NewBrokerRegistrationRequestListener()
-		to.Name, to.Host, to.Port, to.SecurityProtocol = listener.Name, listener.Host, listener.Port, listener.SecurityProtocol
+		to.Name = listener.Name
+		to.Host = listener.Host
+		to.Port = listener.Port
+		to.SecurityProtocol = listener.SecurityProtocol
 		req.Listeners = append(req.Listeners, to)
 	}
 	for _, f := range metadata.SupportedFeatures() {
 		feature := kmsg.NewBrokerRegistrationRequestFeature()
-		feature.Name, feature.MinSupportedVersion, feature.MaxSupportedVersion = f.Name, f.Min, f.Max
+		feature.Name = f.Name
+		feature.MinSupportedVersion = f.Min
+		feature.MaxSupportedVersion = f.Max
 		req.Features = append(req.Features, feature)
 	}
 	for _, dir := range l.o.LogDirs {
@@ -379,7 +388,8 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	req.BrokerID, req.BrokerEpoch = int32(l.o.NodeID), l.epoch.Load()
 	req.CurrentMetadataOffset = int64(l.o.Metadata.PublishedOffset())
 	l.mu.Lock()
-	req.WantFence, req.WantShutdown = !l.ready || l.HasStaleMetadata(), l.shuttingDown
+	req.WantFence = !l.ready || l.HasStaleMetadata()
+	req.WantShutdown = l.shuttingDown
 	for _, dir := range l.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, dir)
 	}

@@ -89,7 +89,9 @@ func createTopic(t *testing.T, c channel.Controller, name string) {
 	req.Version = req.MaxVersion()
 	req.TimeoutMillis = 5000
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 2, 1
+	topic.Topic = name
+	topic.NumPartitions = 2
+	topic.ReplicationFactor = 1
 	req.Topics = append(req.Topics, topic)
 	resp, err := c.Forward(context.Background(), channel.Caller{}, req)
 	if err != nil {
@@ -246,7 +248,8 @@ func (c *kafkaLikeController) BrokerHeartbeat(ctx context.Context, req *kmsg.Bro
 }
 
 func (c *kafkaLikeController) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
-	if b := c.Image().Broker(kafka.NodeID(req.BrokerID)); b != nil && b.IncarnationID != req.IncarnationID && time.Since(c.lastHeartbeat) < 9*time.Second {
+	b := c.Image().Broker(kafka.NodeID(req.BrokerID))
+	if b != nil && b.IncarnationID != req.IncarnationID && time.Since(c.lastHeartbeat) < 9*time.Second {
 		return nil, kerr.DuplicateBrokerRegistration
 	}
 	return c.Controller.RegisterBroker(ctx, req)
@@ -260,9 +263,11 @@ func TestRegisterWaitsForPreviousSession(t *testing.T) {
 		defer n.stop()
 		var log bytes.Buffer
 		o := options(n)
-		o.Controller, o.Logger = &kafkaLikeController{node: n, Controller: n.controller}, slog.New(slog.NewTextHandler(&log, nil))
+		o.Controller = &kafkaLikeController{node: n, Controller: n.controller}
+		o.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		l := New(o)
-		if err := errors.Join(l.Register(t.Context()), l.Unfence(t.Context()), l.ControlledShutdown(t.Context())); err != nil {
+		err := errors.Join(l.Register(t.Context()), l.Unfence(t.Context()), l.ControlledShutdown(t.Context()))
+		if err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
@@ -451,7 +456,8 @@ func TestLostRegistrationIsLoggedOnce(t *testing.T) {
 				var log bytes.Buffer
 				o := options(n)
 				c := &countingController{Controller: n.controller}
-				o.Controller, o.Logger = c, slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+				o.Controller = c
+				o.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 				l := New(o)
 				if err := errors.Join(l.Register(t.Context()), l.Unfence(t.Context())); err != nil {
 					t.Fatal(err)

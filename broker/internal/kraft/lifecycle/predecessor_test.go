@@ -37,7 +37,8 @@ func TestOnlyRestartedBrokerEndsPreviousSession(t *testing.T) {
 					t.Fatal(err)
 				}
 				o := options(n)
-				o.Controller, o.RegistrationTimeout = remoteController{n.controller.(*channel.Local)}, 2*retryBackoff.Min
+				o.Controller = remoteController{n.controller.(*channel.Local)}
+				o.RegistrationTimeout = 2 * retryBackoff.Min
 				c.change(&o)
 				err := New(o).Register(t.Context())
 				if fenced := n.Image().Broker(1).Fenced; (err == nil) != c.registers || fenced != c.registers {

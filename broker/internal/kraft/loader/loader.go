@@ -101,7 +101,9 @@ func (l *Loader) Run(ctx context.Context) error {
 		case <-l.wake:
 		}
 		l.mu.Lock()
-		delta, image, subscribers := l.pending, l.Image(), l.subscribers
+		delta := l.pending
+		image := l.Image()
+		subscribers := l.subscribers
 		l.pending = nil
 		l.mu.Unlock()
 		if delta == nil {

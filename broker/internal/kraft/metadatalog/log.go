@@ -93,7 +93,8 @@ func Reset(o Options, offset kafka.Offset) error {
 		return err
 	}
 	for _, e := range entries {
-		if _, _, ok := segment.ParseFileName(e.Name()); ok || e.Name() == leaderepoch.File || e.Name() == checkpoint.RecoveryPointFile {
+		_, _, ok := segment.ParseFileName(e.Name())
+		if ok || e.Name() == leaderepoch.File || e.Name() == checkpoint.RecoveryPointFile {
 			if err := vfs.RemoveIfExists(o.FS, filepath.Join(o.Dir, e.Name())); err != nil {
 				return err
 			}

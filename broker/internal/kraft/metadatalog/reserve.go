@@ -75,7 +75,8 @@ func (l *Log) EnsureSpace(n int64, p Priority) error {
 func (l *Log) MinPriority() Priority {
 	left, err := l.extendReserve(0)
 	p := PriorityIdle
-	if l.reserve.rejected = l.reserve.rejected && !l.hasSpace(); l.reserve.rejected {
+	l.reserve.rejected = l.reserve.rejected && !l.hasSpace()
+	if l.reserve.rejected {
 		p = PriorityGrowth
 	}
 	for err == nil && p < PriorityCritical && left < l.reservedAbove(p) { // After an error, leave it to EnsureSpace to report it.

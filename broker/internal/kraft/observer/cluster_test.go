@@ -177,7 +177,10 @@ func (c *testCluster) compact() {
 		if err != nil {
 			c.t.Error(err)
 		}
-		c.snapshot, c.file, c.image, c.batches = end, file, image, nil
+		c.snapshot = end
+		c.file = file
+		c.image = image
+		c.batches = nil
 	})
 }
 
@@ -261,7 +264,8 @@ func apiVersions(version int16) kmsg.Response {
 	resp.Version = version
 	for _, key := range []kmsg.Key{kmsg.Fetch, kmsg.ApiVersions, kmsg.FetchSnapshot} {
 		api := kmsg.NewApiVersionsResponseApiKey()
-		api.ApiKey, api.MaxVersion = int16(key), kmsg.RequestForKey(int16(key)).MaxVersion()
+		api.ApiKey = int16(key)
+		api.MaxVersion = kmsg.RequestForKey(int16(key)).MaxVersion()
 		resp.ApiKeys = append(resp.ApiKeys, api)
 	}
 	return resp
@@ -284,7 +288,9 @@ func (c *testCluster) fetch(ctx context.Context, id kafka.NodeID, req *kmsg.Fetc
 			resp.Topics = append(resp.Topics, topic)
 			if leader := p.CurrentLeader.LeaderID; leader >= 0 {
 				at := kmsg.NewFetchResponseBroker()
-				at.NodeID, at.Host, at.Port = leader, fmt.Sprintf("controller-%d", leader), 9093
+				at.NodeID = leader
+				at.Host = fmt.Sprintf("controller-%d", leader)
+				at.Port = 9093
 				resp.Brokers = append(resp.Brokers, at)
 			}
 			return resp
@@ -309,7 +315,9 @@ func (c *testCluster) responseLocked(id kafka.NodeID, requested *kmsg.FetchReque
 		hint = c.hint
 	}
 	p = kmsg.NewFetchResponseTopicPartition()
-	p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, p.HighWatermark = int32(hint.leader), int32(hint.epoch), -1
+	p.CurrentLeader.LeaderID = int32(hint.leader)
+	p.CurrentLeader.LeaderEpoch = int32(hint.epoch)
+	p.HighWatermark = -1
 	switch epoch := kafka.LeaderEpoch(requested.CurrentLeaderEpoch); {
 	case epoch < hint.epoch:
 		p.ErrorCode = kerr.FencedLeaderEpoch.Code
@@ -324,7 +332,8 @@ func (c *testCluster) responseLocked(id kafka.NodeID, requested *kmsg.FetchReque
 	p.HighWatermark = int64(c.highWatermark)
 	from := snapshot.ID{Offset: kafka.Offset(requested.FetchOffset), Epoch: kafka.LeaderEpoch(requested.LastFetchedEpoch)}
 	if from.Offset < c.snapshot.Offset {
-		p.SnapshotID.EndOffset, p.SnapshotID.Epoch = int64(c.snapshot.Offset), int32(c.snapshot.Epoch)
+		p.SnapshotID.EndOffset = int64(c.snapshot.Offset)
+		p.SnapshotID.Epoch = int32(c.snapshot.Epoch)
 		return p, false
 	}
 	last := c.snapshot // Find the end of the latest epoch that is not newer than the fetcher's.
@@ -334,7 +343,8 @@ func (c *testCluster) responseLocked(id kafka.NodeID, requested *kmsg.FetchReque
 		}
 	}
 	if last.Epoch != from.Epoch && from.Offset > 0 || last.Offset < from.Offset {
-		p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = int32(last.Epoch), int64(last.Offset)
+		p.DivergingEpoch.Epoch = int32(last.Epoch)
+		p.DivergingEpoch.EndOffset = int64(last.Offset)
 		return p, false
 	}
 	for _, b := range c.batches {

@@ -143,7 +143,10 @@ func (d *leaderDiscovery) invalidateLeader(now time.Time) {
 // ignores hints for an older epoch, and hints that contradict the known leader of the current epoch.
 func (d *leaderDiscovery) onResponse(now time.Time, id kafka.NodeID, hint leaderHint) (leaderChanged bool) {
 	c := d.stateOf(id)
-	c.inFlight, c.failures, c.retryAt, c.reportedEpoch = false, 0, time.Time{}, hint.epoch
+	c.inFlight = false
+	c.failures = 0
+	c.retryAt = time.Time{}
+	c.reportedEpoch = hint.epoch
 	switch {
 	case hint.epoch > d.epoch, hint.epoch == d.epoch && d.leader == kafka.NoNode && hint.leader != kafka.NoNode:
 		d.leader, d.epoch = hint.leader, hint.epoch

@@ -21,7 +21,8 @@ func simulateDiscovery(q *leaderDiscovery, from time.Time, spent time.Duration, 
 		at := now.Sub(from)
 		requests[to] = append(requests[to], at)
 		if hint, ok := respond(to, at); ok {
-			if q.onResponse(now, to, hint); hint.fromLeader {
+			q.onResponse(now, to, hint)
+			if hint.fromLeader {
 				q.delayNext(now, to, maxWait) // The leader holds the next fetch as a long poll.
 			}
 		} else {
@@ -98,7 +99,8 @@ func TestStaleLeaderHintsAreIgnored(t *testing.T) {
 		"no leader in the current epoch":   {leaderHint{leader: kafka.NoNode, epoch: 7}, false, 1, 7},
 	} {
 		q := newLeaderDiscovery(1, 7)
-		if changed := q.onResponse(now, 3, test.hint); changed != test.changed || q.leader != test.leader || q.epoch != test.epoch {
+		changed := q.onResponse(now, 3, test.hint)
+		if changed != test.changed || q.leader != test.leader || q.epoch != test.epoch {
 			t.Errorf("%s: got changed=%v, leader %d, epoch %d", name, changed, q.leader, q.epoch)
 		}
 	}

@@ -70,14 +70,19 @@ func (x *Observer) follow(ctx context.Context) error {
 func (x *Observer) fetch(ctx context.Context, to kafka.NodeID) {
 	end, epoch := x.logEnd(), x.discovery.epoch
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.CurrentLeaderEpoch, p.FetchOffset, p.LastFetchedEpoch = int32(epoch), int64(end.Offset), int32(end.Epoch)
-	p.ReplicaDirectoryID, p.HighWatermark = x.o.DirectoryID, int64(x.applied.Offset)
+	p.CurrentLeaderEpoch = int32(epoch)
+	p.FetchOffset = int64(end.Offset)
+	p.LastFetchedEpoch = int32(end.Epoch)
+	p.ReplicaDirectoryID = x.o.DirectoryID
+	p.HighWatermark = int64(x.applied.Offset)
 	topic := kmsg.NewFetchRequestTopic()
 	topic.Topic, topic.TopicID = kafka.ClusterMetadataTopic, kafka.MetadataTopicID
 	topic.Partitions = append(topic.Partitions, p)
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = req.MaxVersion()
-	req.ClusterID, req.MaxBytes, req.SessionEpoch = &x.o.ClusterID, int32(x.o.FetchBytes), -1
+	req.ClusterID = &x.o.ClusterID
+	req.MaxBytes = int32(x.o.FetchBytes)
+	req.SessionEpoch = -1
 	req.ReplicaID, req.ReplicaState.ID = int32(x.o.NodeID), int32(x.o.NodeID)
 	req.Topics = append(req.Topics, topic)
 	quorum.SetMinPriority(req, x.log.MinPriority())
@@ -87,7 +92,8 @@ func (x *Observer) fetch(ctx context.Context, to kafka.NodeID) {
 	x.fetches.Go(func() {
 		a := fetchResult{from: to, logEnd: end, epoch: epoch}
 		resp, err := x.client.Do(ctx, to, req)
-		if a.err = err; err == nil {
+		a.err = err
+		if err == nil {
 			a.resp = resp.(*kmsg.FetchResponse) // The client always returns the response type of the request.
 		}
 		select {
@@ -202,12 +208,14 @@ func (x *Observer) updateLeader(from kafka.NodeID, hint leaderHint) error {
 	if !x.discovery.leaderTrusted {
 		x.controllers.recordOutcome(from, errNoLeader)
 	}
-	if x.stateDirty = x.stateDirty || changed; !x.stateDirty {
+	x.stateDirty = x.stateDirty || changed
+	if !x.stateDirty {
 		return nil
 	}
 	// Persist the epoch before appending its records. If this node becomes a voter later, its log must not contain an
 	// epoch that its quorum state does not know.
-	if err := quorum.SaveLeader(x.o.FS, x.dir, x.discovery.leader, x.discovery.epoch, x.applied.KRaftVersion, x.controllers.voterList()); err != nil {
+	err := quorum.SaveLeader(x.o.FS, x.dir, x.discovery.leader, x.discovery.epoch, x.applied.KRaftVersion, x.controllers.voterList())
+	if err != nil {
 		return fmt.Errorf("write %s: %w", quorum.StateFile, err)
 	}
 	x.stateDirty = false

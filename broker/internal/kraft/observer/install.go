@@ -27,7 +27,8 @@ func (x *Observer) install(ctx context.Context, from kafka.NodeID, id snapshot.I
 	if err != nil {
 		return fatalf("%w. If the controllers have a newer version, upgrade this broker", err)
 	}
-	if err := x.Snapshots.Install(s.Header, func(id snapshot.ID) error { return x.log.TruncateFullyAndStartAt(id.Offset) }); err != nil {
+	err = x.Snapshots.Install(s.Header, func(id snapshot.ID) error { return x.log.TruncateFullyAndStartAt(id.Offset) })
+	if err != nil {
 		return err
 	}
 	x.o.Logger.Info("Installed a metadata snapshot of the leader", "snapshot", id.Name())
@@ -58,14 +59,18 @@ func (x *Observer) fetchSnapshot(ctx context.Context, from kafka.NodeID, id snap
 
 func (x *Observer) fetchChunk(ctx context.Context, from kafka.NodeID, id snapshot.ID, position int64) (*kmsg.FetchSnapshotResponseTopicPartition, error) {
 	p := kmsg.NewFetchSnapshotRequestTopicPartition()
-	p.CurrentLeaderEpoch, p.Position, p.ReplicaDirectoryID = int32(x.discovery.epoch), position, x.o.DirectoryID
+	p.CurrentLeaderEpoch = int32(x.discovery.epoch)
+	p.Position = position
+	p.ReplicaDirectoryID = x.o.DirectoryID
 	p.SnapshotID.EndOffset, p.SnapshotID.Epoch = int64(id.Offset), int32(id.Epoch)
 	topic := kmsg.NewFetchSnapshotRequestTopic()
 	topic.Topic = kafka.ClusterMetadataTopic
 	topic.Partitions = append(topic.Partitions, p)
 	req := kmsg.NewPtrFetchSnapshotRequest()
 	req.Version = req.MaxVersion()
-	req.ClusterID, req.ReplicaID, req.MaxBytes = &x.o.ClusterID, int32(x.o.NodeID), int32(x.o.FetchSnapshotBytes)
+	req.ClusterID = &x.o.ClusterID
+	req.ReplicaID = int32(x.o.NodeID)
+	req.MaxBytes = int32(x.o.FetchSnapshotBytes)
 	req.Topics = append(req.Topics, topic)
 	result, err := x.client.Do(ctx, from, req)
 	if err != nil {

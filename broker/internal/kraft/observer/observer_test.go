@@ -51,7 +51,8 @@ func TestObserverAppliesOnlyCommittedRecords(t *testing.T) {
 		if took := time.Since(began); took > 0 {
 			t.Errorf("a change took %v", took)
 		}
-		if leader, epoch := x.Leader(); leader != 1 || epoch != 1 || x.KRaftVersion() != 1 || len(x.Voters()) != 3 || x.LeaderError() != nil {
+		leader, epoch := x.Leader()
+		if leader != 1 || epoch != 1 || x.KRaftVersion() != 1 || len(x.Voters()) != 3 || x.LeaderError() != nil {
 			t.Errorf("leader %d of epoch %d, kraft.version %d, %d voters, %v", leader, epoch, x.KRaftVersion(), len(x.Voters()), x.LeaderError())
 		}
 	})
@@ -221,7 +222,8 @@ func TestLeaderErrorExplainsMissingLeader(t *testing.T) {
 		c.kill(3)
 		time.Sleep(10 * time.Second)
 		const want = "cannot reach any controller: start them, or correct controller.quorum.bootstrap.servers ("
-		if err := x.LeaderError(); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "controller-2:9093: ") {
+		err = x.LeaderError()
+		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "controller-2:9093: ") {
 			t.Errorf("without any controller: %v", err)
 		}
 		x.stop()
@@ -338,7 +340,8 @@ func TestFetchRequestsMatchApacheKafka(t *testing.T) {
 			t.Fatal(err)
 		}
 		image := x.Metadata.Image()
-		if b := image.Broker(7); b == nil || b.Fenced || b.Epoch != 4 || image.MetadataVersion() != metadata.NewestMetadataVersion {
+		b := image.Broker(7)
+		if b == nil || b.Fenced || b.Epoch != 4 || image.MetadataVersion() != metadata.NewestMetadataVersion {
 			t.Errorf("metadata.version %v, broker %+v", image.MetadataVersion(), b)
 		}
 		cancel()

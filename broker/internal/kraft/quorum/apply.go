@@ -21,7 +21,8 @@ func (q *Quorum) apply(entries []*raftpb.Entry) error {
 		if err != nil {
 			return err
 		}
-		if last := batches[len(batches)-1]; last.NextOffset() > end { // Apply a batch only when its last entry is committed.
+		last := batches[len(batches)-1]
+		if last.NextOffset() > end { // Apply a batch only when its last entry is committed.
 			end = last.BaseOffset()
 			continue
 		}

@@ -15,7 +15,8 @@ func BenchmarkDo(b *testing.B) {
 			dir := b.TempDir()
 			o := testOptions(b, vfs.Default)
 			o.Dir = dir
-			if err := Format(o.FS, dir, FormatOptions{Records: o.Bootstrap, Voters: []Voter{StandaloneVoter(1, testDirectory)}}, o.withDefaults().Now()); err != nil {
+			err := Format(o.FS, dir, FormatOptions{Records: o.Bootstrap, Voters: []Voter{StandaloneVoter(1, testDirectory)}}, o.withDefaults().Now())
+			if err != nil {
 				b.Fatal(err)
 			}
 			q := start(b, o)

@@ -271,7 +271,8 @@ func TestVoterWithNewDiskCatchesUp(t *testing.T) {
 		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
 		begin := func(id kafka.NodeID) *runningQuorum {
 			fsys := memfs.New()
-			if err := errors.Join(fsys.MkdirAll(testDir, 0o755), Format(fsys, testDir, FormatOptions{}, time.Now())); err != nil {
+			err := errors.Join(fsys.MkdirAll(testDir, 0o755), Format(fsys, testDir, FormatOptions{}, time.Now()))
+			if err != nil {
 				t.Fatal(err)
 			}
 			q := start(t, Options{

@@ -62,7 +62,9 @@ func (q *steppedQuorum) do(op Operation) error {
 }
 
 func smallSegments(o Options) Options {
-	o.SegmentBytes, o.SnapshotBytes, o.RetentionBytes = 1_500, 1_000, 4_000
+	o.SegmentBytes = 1_500
+	o.SnapshotBytes = 1_000
+	o.RetentionBytes = 4_000
 	return o
 }
 

@@ -66,7 +66,8 @@ func TestFetchWaitsForCommit(t *testing.T) {
 		began := time.Now()
 		mustDo(t, q, setConfig("b", "2"))
 		f := <-results
-		if b, _, err := record.Read(f.Records); err != nil || b.BaseOffset() != o.Offset || f.HighWatermark != o.Offset+1 || time.Since(began) > time.Second {
+		b, _, err := record.Read(f.Records)
+		if err != nil || b.BaseOffset() != o.Offset || f.HighWatermark != o.Offset+1 || time.Since(began) > time.Second {
 			t.Errorf("%+v after %v: %v", f, time.Since(began), err)
 		}
 		q.stop(t)
@@ -77,7 +78,9 @@ func TestFetchWaitsForCommit(t *testing.T) {
 func TestFetchRedirectsToSnapshot(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		o := testOptions(t, newFormattedFS(t))
-		o.SegmentBytes, o.SnapshotBytes, o.RetentionBytes = 2_000, 3_000, 4_000
+		o.SegmentBytes = 2_000
+		o.SnapshotBytes = 3_000
+		o.RetentionBytes = 4_000
 		q := start(t, o)
 		for i := range 200 {
 			mustDo(t, q, setConfig(fmt.Sprint("k", i), "v"))

@@ -66,7 +66,8 @@ func Format(fsys vfs.FS, dir string, o FormatOptions, now time.Time) error {
 	}
 	h := snapshot.Header{ID: snapshot.Bootstrap, Timestamp: now.UnixMilli()}
 	if len(o.Voters) > 0 || o.NoInitialVoters {
-		h.KRaftVersion, h.Voters = maxKRaftVersion, newVoterSet(maxKRaftVersion, o.Voters, kafka.UnknownOffset).voters
+		h.KRaftVersion = maxKRaftVersion
+		h.Voters = newVoterSet(maxKRaftVersion, o.Voters, kafka.UnknownOffset).voters
 	}
 	if err := snapshot.Write(fsys, partitionDir, h, slices.Values(o.Records), now); err != nil {
 		return fmt.Errorf("format %s: %w", dir, err)

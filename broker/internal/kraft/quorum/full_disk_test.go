@@ -69,7 +69,8 @@ func TestStartOnFullDiskWithoutReserveWaitsForSpace(t *testing.T) {
 	fillDisk(t, fsys)
 	rejected := false
 	for range 20_000 {
-		if rejected = q.do(removeConfig) != nil; rejected {
+		rejected = q.do(removeConfig) != nil
+		if rejected {
 			break
 		}
 	}

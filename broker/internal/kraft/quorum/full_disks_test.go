@@ -88,7 +88,8 @@ func TestQuorumRecoversAfterDisksAreFullForDays(t *testing.T) {
 			}
 			for _, op := range []Operation{growth, upkeep} {
 				for tries := 0; s.try(op) == nil; tries++ {
-					if s.advance(time.Second); tries > 1000 {
+					s.advance(time.Second)
+					if tries > 1000 {
 						t.Fatal("no operation was rejected on a full disk")
 					}
 				}
@@ -119,7 +120,8 @@ func TestQuorumRecoversAfterDisksAreFullForDays(t *testing.T) {
 
 			s.converge() // converge frees disk space, and then runs the cluster until it is idle.
 			end = s.leader().q.LogEndOffset()
-			if s.advance(time.Second); s.leader().q.LogEndOffset() == end {
+			s.advance(time.Second)
+			if s.leader().q.LogEndOffset() == end {
 				t.Error("no NoOp record is written with space again")
 			}
 			if err := s.try(growth); err != nil {

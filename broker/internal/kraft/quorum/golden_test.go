@@ -102,7 +102,8 @@ func withoutTimes(t *testing.T, b []byte) []byte {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if kind, err := record.ParseControlKey(r.Key); batch.IsControl() && err == nil && kind == record.ControlSnapshotHeader {
+			kind, err := record.ParseControlKey(r.Key)
+			if batch.IsControl() && err == nil && kind == record.ControlSnapshotHeader {
 				binary.BigEndian.PutUint64(r.Value[2:], 0)
 			}
 		}

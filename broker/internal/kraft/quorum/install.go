@@ -90,7 +90,9 @@ func (q *Quorum) installSnapshot(accepted *raftpb.Snapshot) error {
 		return err
 	}
 	q.setConf(voters)
-	q.applied, q.proposedEnd, q.offer = o.at, o.at.offset, nil
+	q.applied = o.at
+	q.proposedEnd = o.at.offset
+	q.offer = nil
 	q.logger.Info("Installed a metadata snapshot of the leader", "snapshot", o.header.Name())
 	q.Metadata.Load(o.image)
 	return nil

@@ -64,7 +64,8 @@ func (q *Quorum) transferLeadership(done func()) {
 	}
 	var alive []candidate
 	q.node.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
-		if lastHeard := q.lastHeard[id]; id != q.id && kind == raft.ProgressTypePeer && q.o.Now().Sub(lastHeard) < q.o.ElectionTimeout {
+		lastHeard := q.lastHeard[id]
+		if id != q.id && kind == raft.ProgressTypePeer && q.o.Now().Sub(lastHeard) < q.o.ElectionTimeout {
 			alive = append(alive, candidate{id, p.Match, lastHeard})
 		}
 	})

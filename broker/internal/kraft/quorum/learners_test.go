@@ -24,7 +24,8 @@ func TestRemovedVoterKeepsReplicating(t *testing.T) {
 		s.converge()
 		s.checkEnd()
 		leader := s.leader()
-		if got, _ := removed.q.Leader(); got != leader.id || removed.q.applied != leader.q.applied || len(leader.q.conf.voters) != 2 {
+		got, _ := removed.q.Leader()
+		if got != leader.id || removed.q.applied != leader.q.applied || len(leader.q.conf.voters) != 2 {
 			t.Fatalf("the removed voter follows %d up to %+v, but leader %d is at %+v", got, removed.q.applied, leader.id, leader.q.applied)
 		}
 	}

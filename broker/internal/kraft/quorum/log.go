@@ -91,7 +91,9 @@ func (l *metadataLog) load(at logPosition, voters voterSet) error {
 
 // reset makes the in-memory state describe an empty raft log at a position.
 func (l *metadataLog) reset(at logPosition, voters voterSet) {
-	l.floor, l.end, l.voters = at, at, voterHistory{voters}
+	l.floor = at
+	l.end = at
+	l.voters = voterHistory{voters}
 	l.epochs, l.recent = nil, recentBatches{}
 }
 
@@ -163,7 +165,8 @@ func (l *metadataLog) read(from, to kafka.Offset, maxBytes uint64) (found []reco
 			}
 		}
 		for _, b := range batches {
-			if size += uint64(len(b)); from >= to || len(found) > 0 && size > maxBytes {
+			size += uint64(len(b))
+			if from >= to || len(found) > 0 && size > maxBytes {
 				return found, nil
 			}
 			found, from = append(found, b), b.NextOffset()

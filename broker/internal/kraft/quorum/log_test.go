@@ -92,10 +92,12 @@ func TestLogFindsBatchesByIndex(t *testing.T) {
 		for i, e := range got {
 			index := from + uint64(i)
 			want := model[index]
-			if epoch, ok := l.epochOf(index); e.GetIndex() != index || !ok || epoch != want.LeaderEpoch() || e.GetTerm() != uint64(epoch) {
+			epoch, ok := l.epochOf(index)
+			if e.GetIndex() != index || !ok || epoch != want.LeaderEpoch() || e.GetTerm() != uint64(epoch) {
 				t.Fatalf("step %d: index %d of epoch %d, want %d of %d", step, e.GetIndex(), epoch, index, want.LeaderEpoch())
 			}
-			if first := index == uint64(want.BaseOffset())+1; first == isFiller(e) || first && !bytes.Equal(e.GetData(), want) {
+			first := index == uint64(want.BaseOffset())+1
+			if first == isFiller(e) || first && !bytes.Equal(e.GetData(), want) {
 				t.Fatalf("step %d: index %d has %x, and is in %v", step, index, e.GetData(), want)
 			}
 		}

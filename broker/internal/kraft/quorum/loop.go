@@ -183,7 +183,8 @@ func (q *Quorum) tick() error {
 			q.joining.target = q.log.end.index()
 		}
 	}
-	if status := q.node.BasicStatus(); q.transfer != nil && status.RaftState == raft.StateLeader && status.LeadTransferee == raft.None {
+	status := q.node.BasicStatus()
+	if q.transfer != nil && status.RaftState == raft.StateLeader && status.LeadTransferee == raft.None {
 		q.tryNextCandidate()
 	}
 	return nil
@@ -207,7 +208,8 @@ func (q *Quorum) setTimer(timer *deadlineTimer) {
 	if at.Equal(timer.at) {
 		return
 	}
-	if timer.at = at; at.IsZero() {
+	timer.at = at
+	if at.IsZero() {
 		timer.Stop()
 	} else {
 		timer.Reset(max(at.Sub(q.o.Now()), 0))
@@ -231,7 +233,9 @@ func (q *Quorum) runTimers() error {
 		q.stats.errors.Add(1)
 		q.logger.Error("The controller's periodic work failed", "err", result.Err)
 	} else if err := q.propose(result); errors.Is(err, kerr.KafkaStorageError) {
-		q.nextTick, q.idleSince = now.Add(maxCoreTick), now // Back off after the failure, because the periodic work would otherwise be due again immediately.
+		// Back off after the failure, because the periodic work would otherwise be due again immediately.
+		q.nextTick = now.Add(maxCoreTick)
+		q.idleSince = now
 		return nil
 	} else if err != nil {
 		return err

@@ -33,7 +33,10 @@ func (o *observers) recordFetch(node kafka.NodeID, directory kafka.UUID, offset,
 	if o.byNode == nil {
 		o.byNode = map[kafka.NodeID]VoterStatus{}
 	}
-	status.ID, status.DirectoryID, status.LogEndOffset, status.LastFetch = node, directory, offset, now
+	status.ID = node
+	status.DirectoryID = directory
+	status.LogEndOffset = offset
+	status.LastFetch = now
 	if offset >= highWatermark {
 		status.LastCaughtUp = now
 	}

@@ -160,7 +160,8 @@ func (q *Quorum) propose(result controller.Result) error {
 
 // proposeBatch passes a batch to raft. Raft accepts it only on a leader that is not transferring leadership.
 func (q *Quorum) proposeBatch(b record.Batch) error {
-	if err := q.node.Step(&raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(q.id), Entries: appendEntries(nil, b)}); err != nil {
+	err := q.node.Step(&raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(q.id), Entries: appendEntries(nil, b)})
+	if err != nil {
 		return fmt.Errorf("propose the batch at offset %d: %w", b.BaseOffset(), err)
 	}
 	q.proposedEnd = b.NextOffset()

@@ -146,7 +146,8 @@ func (q *Quorum) open() error {
 	if err != nil {
 		return err
 	}
-	if q.log, err = openLog(options, snapshots.Oldest().Offset, endOf(newest.Header), q.votersOf(newest.Header)); err != nil {
+	q.log, err = openLog(options, snapshots.Oldest().Offset, endOf(newest.Header), q.votersOf(newest.Header))
+	if err != nil {
 		return err
 	}
 	if end := q.log.end; q.state.epoch > 0 && end.epoch > q.state.epoch {
@@ -420,7 +421,10 @@ func (q *Quorum) ReportUnreachable(v Voter) {
 func (q *Quorum) runOnLoop(ctx context.Context, f func()) bool {
 	done := make(chan struct{})
 	select {
-	case q.calls <- func() { defer close(done); f() }:
+	case q.calls <- func() {
+		defer close(done)
+		f()
+	}:
 		<-done
 		return true
 	case <-ctx.Done():

@@ -56,7 +56,8 @@ func newFormattedFS(t testing.TB) *memfs.FS {
 
 func format(t testing.TB, fsys vfs.FS, voters ...Voter) {
 	t.Helper()
-	if err := Format(fsys, testDir, FormatOptions{Records: metadata.BootstrapRecords(metadata.NewestMetadataVersion), Voters: voters}, time.UnixMilli(1_000)); err != nil {
+	err := Format(fsys, testDir, FormatOptions{Records: metadata.BootstrapRecords(metadata.NewestMetadataVersion), Voters: voters}, time.UnixMilli(1_000))
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -157,16 +158,19 @@ func TestSingleVoterCommitsAndSurvivesRestart(t *testing.T) {
 
 // An adopted cluster is bootstrapped with all its topics, which may be more records than fit into one batch.
 func TestBootstrapMayNeedSeveralBatches(t *testing.T) {
-	fsys, records := newFormattedFS(t), metadata.BootstrapRecords(metadata.NewestMetadataVersion)
+	fsys := newFormattedFS(t)
+	records := metadata.BootstrapRecords(metadata.NewestMetadataVersion)
 	for i := range maxBatchRecords {
 		records = append(records, &metadata.TopicRecord{Name: fmt.Sprint("t", i), TopicID: kafka.NewUUID()})
 	}
-	if err := Format(fsys, testDir, FormatOptions{Records: records, Voters: []Voter{StandaloneVoter(1, testDirectory)}}, time.UnixMilli(1_000)); err != nil {
+	err := Format(fsys, testDir, FormatOptions{Records: records, Voters: []Voter{StandaloneVoter(1, testDirectory)}}, time.UnixMilli(1_000))
+	if err != nil {
 		t.Fatal(err)
 	}
 	q := start(t, testOptions(t, fsys))
 	mustDo(t, q, setConfig("a", "1"))
-	if image := q.Metadata.Image(); image.InTransaction() || image.Topic("t0") == nil || image.Topic(fmt.Sprint("t", maxBatchRecords-1)) == nil {
+	image := q.Metadata.Image()
+	if image.InTransaction() || image.Topic("t0") == nil || image.Topic(fmt.Sprint("t", maxBatchRecords-1)) == nil {
 		t.Errorf("topics are missing at offset %d", image.Offset())
 	}
 }

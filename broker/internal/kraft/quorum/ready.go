@@ -72,7 +72,8 @@ func (q *Quorum) StallError() error {
 }
 
 func (q *Quorum) persist(ctx context.Context, rd raft.Ready) error {
-	if err := q.saveState(rd); err != nil { // Save the epoch first, because Open treats records of an unknown epoch as corruption.
+	err := q.saveState(rd)
+	if err != nil { // Save the epoch first, because Open treats records of an unknown epoch as corruption.
 		return err
 	}
 	if !raft.IsEmptySnap(rd.Snapshot) {

@@ -376,7 +376,8 @@ func (s *simulation) beginStop(n *simNode) {
 	if n.leaving != nil {
 		return
 	}
-	n.leaving, n.leaveBy = make(chan struct{}), s.now.Add(time.Duration(s.rng.IntN(10_000))*time.Millisecond)
+	n.leaving = make(chan struct{})
+	n.leaveBy = s.now.Add(time.Duration(s.rng.IntN(10_000)) * time.Millisecond)
 	leaving := n.leaving
 	n.q.transferLeadership(func() { close(leaving) })
 }
@@ -550,7 +551,10 @@ func (s *simulation) checkEnd() {
 // all nodes are running again, the quorum must work.
 func TestControllersAgree(t *testing.T) {
 	seeds := testtier.Pick[uint64](2, 30)
-	acked, snapshots, epochs, changed := 0, 0, 0, 0
+	acked := 0
+	snapshots := 0
+	epochs := 0
+	changed := 0
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := newSimulation(t, seed, 5, int(1+2*(seed%2)))

@@ -140,7 +140,8 @@ func (h *voterHistory) apply(b record.Batch) error {
 			if err != nil {
 				return err
 			}
-			set, changed = newVoterSet(max(set.kraftVersion, 1), v.Voters, b.BaseOffset()+kafka.Offset(i)), true
+			set = newVoterSet(max(set.kraftVersion, 1), v.Voters, b.BaseOffset()+kafka.Offset(i))
+			changed = true
 		}
 	}
 	if changed {

@@ -159,7 +159,9 @@ func (s *Store) RecordCommit(h Header, image *metadata.Image, size int64) {
 	if s.due != nil || image.InTransaction() || s.size < s.o.Bytes && !byTime {
 		return
 	}
-	s.due, s.size, s.since = &pendingSnapshot{h, image}, 0, now
+	s.due = &pendingSnapshot{h, image}
+	s.size = 0
+	s.since = now
 	s.o.Logger.Info("Creating a metadata snapshot", "snapshot", h.Name(), "byTime", byTime)
 	s.notify()
 }

@@ -25,7 +25,8 @@ func (l boundListener) Addr() net.Addr {
 func TestMappedContainerPortCausesNoWarning(t *testing.T) {
 	const docker, kubernetes, image = "/.dockerenv", "KUBERNETES_SERVICE_HOST=x", "KAFKA_ADVERTISED_LISTENERS=x"
 	const mapped, warning = "mapping=29092:9092", "level=WARN"
-	refused, unresolved := syscall.ECONNREFUSED, &net.OpError{Err: &net.DNSError{IsNotFound: true}}
+	refused := syscall.ECONNREFUSED
+	unresolved := &net.OpError{Err: &net.DNSError{IsNotFound: true}}
 	for name, test := range map[string]struct {
 		marker, variable, bound string
 		err                     error

@@ -3,7 +3,9 @@ package rate
 import "testing"
 
 func TestQuotaPrecedenceMatchesKafka(t *testing.T) {
-	both, user, client := Client{"u", "c"}, Client{User: "u"}, Client{ClientID: "c"}
+	both := Client{"u", "c"}
+	user := Client{User: "u"}
+	client := Client{ClientID: "c"}
 	bounds := Bounds{{Client{"v", "c"}, Exact, Exact}: 99, {Client{ClientID: "d"}, Absent, Exact}: 99}
 	if _, _, _, ok := bounds.Find(both); ok {
 		t.Error("the quota of another client matched")
@@ -22,7 +24,8 @@ func TestQuotaPrecedenceMatchesKafka(t *testing.T) {
 		{Entity{both, Exact, Exact}, both},
 	} {
 		bounds[level.entity] = float64(i)
-		if e, sharers, bound, _ := bounds.Find(both); e != level.entity || sharers != level.sharers || bound != float64(i) {
+		e, sharers, bound, _ := bounds.Find(both)
+		if e != level.entity || sharers != level.sharers || bound != float64(i) {
 			t.Errorf("%+v: found %+v for %+v", level, e, sharers)
 		}
 	}

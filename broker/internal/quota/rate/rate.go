@@ -73,7 +73,9 @@ func (r *Rate) advance(now time.Time) time.Duration {
 	passed := now.Sub(r.began) / r.size
 	if passed < 0 || passed >= time.Duration(len(r.used)) { // The clock went backward, or all windows have expired.
 		clear(r.used)
-		r.total, r.began, passed = 0, now, 0
+		r.total = 0
+		r.began = now
+		passed = 0
 	}
 	for range passed {
 		r.newest = (r.newest + 1) % len(r.used)

@@ -35,14 +35,17 @@ func TestRateComputesThrottleTime(t *testing.T) {
 func TestSustainedRateConvergesToQuota(t *testing.T) {
 	const bound, seconds = 10_000, 1000
 	for _, w := range []Windows{{}, {Number: 1}, {Number: 2, Size: 5 * time.Second}} {
-		r, used, now := NewRate(w), 0.0, began
+		r := NewRate(w)
+		used := 0.0
+		now := began
 		for ; now.Sub(began) < seconds*time.Second; now = now.Add(10 * time.Millisecond) {
 			for r.ThrottleTime(now, bound) == 0 {
 				r.Record(now, 100)
 				used += 100
 			}
 		}
-		if mean, last := used/seconds, r.PerSecond(now.Add(-time.Millisecond)); math.Abs(mean/bound-1) > 0.02 || math.Abs(last/bound-1) > 0.02 {
+		mean, last := used/seconds, r.PerSecond(now.Add(-time.Millisecond))
+		if math.Abs(mean/bound-1) > 0.02 || math.Abs(last/bound-1) > 0.02 {
 			t.Errorf("%+v: got mean rate %v and final rate %v", w, mean, last)
 		}
 	}

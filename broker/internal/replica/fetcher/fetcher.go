@@ -98,7 +98,8 @@ func (f *Fetcher) Follow(key Key, epoch kafka.LeaderEpoch, state State) {
 	if p.followed && p.desired.LeaderEpoch >= epoch {
 		return
 	}
-	p.followed, p.desired = true, Partition{Key: key, LeaderEpoch: epoch, State: state}
+	p.followed = true
+	p.desired = Partition{Key: key, LeaderEpoch: epoch, State: state}
 	p.failures, p.resumeAt = 0, time.Time{}
 	f.markChanged(p)
 }
@@ -196,7 +197,8 @@ func (f *Fetcher) addAllToRequest(r *Request) {
 	f.sessionSize = 0
 	for i := range f.order {
 		p := f.order[(f.first+i)%len(f.order)]
-		if p.inSession = false; p.isActive() {
+		p.inSession = false
+		if p.isActive() {
 			f.addToRequest(r, p)
 		}
 	}

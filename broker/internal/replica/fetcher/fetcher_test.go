@@ -145,7 +145,9 @@ func TestLeaderSessionMatchesFollowedPartitions(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		f, now := New(time.Second), time.Unix(1000, 0)
-		session, wanted, epoch := map[Key]Partition{}, map[Key]Partition{}, 0
+		session := map[Key]Partition{}
+		wanted := map[Key]Partition{}
+		epoch := 0
 		pausing := map[Key]bool{}
 		for range 300 {
 			key := keyOf(rng.IntN(5))

@@ -178,7 +178,8 @@ func (c *Cache) create(r Request, now time.Time) *Session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.sessions) >= c.slots || !c.hasRoomLocked(r.FromReplica, len(r.Partitions)) {
-		if evicted = c.evictFor(r.FromReplica, len(r.Partitions), now); evicted == nil || !c.hasRoomLocked(r.FromReplica, len(r.Partitions)) {
+		evicted = c.evictFor(r.FromReplica, len(r.Partitions), now)
+		if evicted == nil || !c.hasRoomLocked(r.FromReplica, len(r.Partitions)) {
 			return nil
 		}
 	}

@@ -137,7 +137,8 @@ func (f *Fetch) recordResult(i int, r *Result) bool {
 	}
 	sent := SentState{HighWatermark: r.HighWatermark, LogStartOffset: r.LogStartOffset}
 	changed := r.Failed || r.HasRecords || r.Redirected || e.LastSent != sent
-	if e.LastSent = sent; r.Failed || r.Redirected {
+	e.LastSent = sent
+	if r.Failed || r.Redirected {
 		e.LastSent = nothingSent // Clients ignore the offsets in an error or redirect response, so they must be sent again later.
 	}
 	e.LastSent.Failed = r.Failed

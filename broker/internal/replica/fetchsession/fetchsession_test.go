@@ -94,7 +94,8 @@ func TestIncrementalFetchIncludesOnlyChangedPartitions(t *testing.T) {
 func TestFetchCanBeReusedAfterReset(t *testing.T) {
 	c := NewCache(10)
 	three, one := start(t, c, "a", "b", "c"), start(t, c, "d")
-	sessions, results := map[int32]string{three: "abc", one: "d"}, unchangedResults(3)
+	sessions := map[int32]string{three: "abc", one: "d"}
+	results := unchangedResults(3)
 	f := new(Fetch)
 	epoch := int32(0)
 	again := func() {
@@ -206,7 +207,8 @@ func TestWrongSessionEpochsAndIDsAreRejected(t *testing.T) {
 	if _, err := begin(c, Request{SessionID: id, Epoch: 2}, now); !errors.Is(err, kerr.InvalidFetchSessionEpoch) {
 		t.Fatal(err)
 	}
-	if _, err := begin(c, Request{SessionID: id, Epoch: 1, UsesTopicIDs: true}, now); !errors.Is(err, kerr.FetchSessionTopicIDError) {
+	_, err := begin(c, Request{SessionID: id, Epoch: 1, UsesTopicIDs: true}, now)
+	if !errors.Is(err, kerr.FetchSessionTopicIDError) {
 		t.Fatal(err)
 	}
 	if _, err := begin(c, Request{SessionID: id + 1, Epoch: 1}, now); !errors.Is(err, kerr.FetchSessionIDNotFound) {
@@ -279,7 +281,8 @@ func TestCacheServesMoreConcurrentClientsThanSlots(t *testing.T) {
 				if id, _, err = f.Finish(unchangedResults(2), at); err != nil {
 					t.Error(err)
 				}
-				if epoch = NextEpoch(epoch); id == NoSession {
+				epoch = NextEpoch(epoch)
+				if id == NoSession {
 					epoch = InitialEpoch
 				}
 				if sessions, _, _ := c.Stats(); sessions > 4 {
@@ -341,7 +344,8 @@ func TestConsumerSessionMemoryIsBounded(t *testing.T) {
 		if open(Request{Partitions: more}, now) != NoSession {
 			t.Errorf("a session was created with %s", what)
 		}
-		if _, err := begin(c, Request{SessionID: start(t, c, "b"), Epoch: 1, Partitions: more}, now); !errors.Is(err, kerr.FetchSessionIDNotFound) {
+		_, err := begin(c, Request{SessionID: start(t, c, "b"), Epoch: 1, Partitions: more}, now)
+		if !errors.Is(err, kerr.FetchSessionIDNotFound) {
 			t.Errorf("adding %s: got %v, want FETCH_SESSION_ID_NOT_FOUND", what, err)
 		}
 	}

@@ -54,7 +54,8 @@ func (e *entry) watch(w *Watchers) {
 	e.unwatch()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if e.nextWatcher = w.first; w.first != nil {
+	e.nextWatcher = w.first
+	if w.first != nil {
 		w.first.prevWatcher = e
 	}
 	e.watches, w.first = w, e
@@ -76,7 +77,9 @@ func (e *entry) unwatch() {
 	if e.nextWatcher != nil {
 		e.nextWatcher.prevWatcher = e.prevWatcher
 	}
-	e.watches, e.prevWatcher, e.nextWatcher = nil, nil, nil
+	e.watches = nil
+	e.prevWatcher = nil
+	e.nextWatcher = nil
 	w.count.Add(-1)
 }
 

@@ -21,7 +21,8 @@ func TestIdlePartitionsAreSkippedUntilTheyChange(t *testing.T) {
 	}
 	markIdle := func(f *Fetch, i int, w *Watchers) {
 		t.Helper()
-		if f.Watch(i, w); !f.MarkIdle(i) {
+		f.Watch(i, w)
+		if !f.MarkIdle(i) {
 			t.Fatalf("partition %d was not marked idle", i)
 		}
 	}
@@ -35,20 +36,23 @@ func TestIdlePartitionsAreSkippedUntilTheyChange(t *testing.T) {
 		t.Fatal("a change after Watch must wake the session and prevent MarkIdle")
 	}
 	markIdle(f, 1, &b)
-	if f = next(Request{}); names(f.Partitions()) != "ac" || !f.HasIdle() {
+	f = next(Request{})
+	if names(f.Partitions()) != "ac" || !f.HasIdle() {
 		t.Fatalf("%q", names(f.Partitions()))
 	}
 	if woken(&other) != 0 || woken(&b) != 1 || woken(&b) != 0 || !f.Refresh() || names(f.Partitions()) != "acb" {
 		t.Fatalf("%q after the change", names(f.Partitions()))
 	}
 	markIdle(f, 2, &b)
-	if f = next(Request{Partitions: partitionsNamed("b")}); names(f.Partitions()) != "acb" {
+	f = next(Request{Partitions: partitionsNamed("b")})
+	if names(f.Partitions()) != "acb" {
 		t.Fatalf("got partitions %q after the client listed b, want acb", names(f.Partitions()))
 	}
 	markIdle(f, 2, &b)
 	markIdle(f, 0, &other)
 	old := f
-	if f = next(Request{Forgotten: []Key{{Topic: "b"}}}); names(f.Partitions()) != "c" || woken(&b) != 0 {
+	f = next(Request{Forgotten: []Key{{Topic: "b"}}})
+	if names(f.Partitions()) != "c" || woken(&b) != 0 {
 		t.Fatalf("got partitions %q after the client removed b, want c", names(f.Partitions()))
 	}
 	if old.Refresh() || old.MarkIdle(0) {
@@ -87,7 +91,8 @@ func TestConcurrentPartitionChangesAreNotMissed(t *testing.T) {
 	}
 	var seen [3]int64
 	for seen != [3]int64{changes, changes, changes} {
-		if f.Refresh(); len(f.Partitions()) == 0 {
+		f.Refresh()
+		if len(f.Partitions()) == 0 {
 			<-wake
 			continue
 		}

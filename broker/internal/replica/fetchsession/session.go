@@ -96,7 +96,8 @@ func (s *Session) lessThan(other *Session) bool {
 func (s *Session) update(wanted []Partition, forgotten []Key) {
 	for _, w := range wanted {
 		if e, ok := s.byKey[w.Key]; ok {
-			if w.LastSent = e.LastSent; w.CurrentLeaderEpoch != e.CurrentLeaderEpoch {
+			w.LastSent = e.LastSent
+			if w.CurrentLeaderEpoch != e.CurrentLeaderEpoch {
 				w.LastSent = nothingSent // A follower discards responses from an older leader epoch, so send the offsets again.
 			}
 			e.Partition = w
@@ -135,7 +136,9 @@ func (s *Session) begin(f *Fetch) error {
 		return nil
 	}
 	s.epoch = NextEpoch(s.epoch)
-	f.session, f.epoch, f.size = s, s.epoch, len(s.byKey)
+	f.session = s
+	f.epoch = s.epoch
+	f.size = len(s.byKey)
 	s.listActive(f)
 	return nil
 }

@@ -71,7 +71,8 @@ func (t *Table) RecordFetch(f *Fetcher, offset, highWatermark kafka.Offset) {
 	r := t.findLocked(f)
 	begins := r == nil || offset < r.last.offset
 	if r == nil {
-		if r = t.slotLocked(f.AtMs); r == nil {
+		r = t.slotLocked(f.AtMs)
+		if r == nil {
 			return
 		}
 		*r = reader{connection: f.Connection, client: observed.NewClient(f.ClientID, f.Host)}
@@ -83,7 +84,8 @@ func (t *Table) RecordFetch(f *Fetcher, offset, highWatermark kafka.Offset) {
 	if offset != r.start.offset {
 		r.starts = 0
 	}
-	if r.start = r.last; offset < highWatermark {
+	r.start = r.last
+	if offset < highWatermark {
 		r.starts++
 	}
 }
@@ -141,7 +143,8 @@ func (t *Table) slotLocked(nowMs int64) *reader {
 		t.readers = append(t.readers, reader{})
 		return &t.readers[len(t.readers)-1]
 	}
-	if t.lastFullMs = nowMs; silentMs < evictAfter.Milliseconds() {
+	t.lastFullMs = nowMs
+	if silentMs < evictAfter.Milliseconds() {
 		return nil
 	}
 	return oldest

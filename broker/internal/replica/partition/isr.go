@@ -107,7 +107,8 @@ func (p *Partition) RecordFollowerFetch(f Fetch, leaderEnd kafka.Offset, now tim
 		state.lastCaughtUp = state.lastFetch
 	}
 	state.logEndOffset, state.logStartOffset = f.Offset, f.LogStartOffset
-	state.leaderEndAtLastFetch, state.lastFetch = max(leaderEnd, state.leaderEndAtLastFetch), now
+	state.leaderEndAtLastFetch = max(leaderEnd, state.leaderEndAtLastFetch)
+	state.lastFetch = now
 	state.brokerEpoch, state.idle = f.BrokerEpoch, f.Idle
 }
 
@@ -233,7 +234,9 @@ func (p *Partition) ReadReplica(offset kafka.Offset, near func(kafka.NodeID) boo
 	for i := range p.followers {
 		f := &p.followers[i]
 		if f.logEndOffset > best && f.logStartOffset <= offset && slices.Contains(p.registration.ISR, f.id) && near(f.id) {
-			id, best, ok = f.id, f.logEndOffset, true
+			id = f.id
+			best = f.logEndOffset
+			ok = true
 		}
 	}
 	return id, ok

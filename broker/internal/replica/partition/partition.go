@@ -76,7 +76,11 @@ func (p *Partition) Update(r Registration, logEndOffset kafka.Offset, now time.T
 
 // Retire marks the replica as neither leader nor follower, after the partition was deleted or reassigned to other
 // brokers.
-func (p *Partition) Retire() { p.role, p.followers, p.pending = retired, nil, nil }
+func (p *Partition) Retire() {
+	p.role = retired
+	p.followers = nil
+	p.pending = nil
+}
 
 // IsRetired reports whether Retire was called.
 func (p *Partition) IsRetired() bool { return p.role == retired }

@@ -31,7 +31,8 @@ func newLeader(t *testing.T, r Registration, logEnd kafka.Offset) *Partition {
 	if !p.BeginsEpoch(r) {
 		t.Fatal("the first registration does not begin an epoch")
 	}
-	if p.Update(r, logEnd, start); !p.IsLeader() || p.EpochStart() != logEnd {
+	p.Update(r, logEnd, start)
+	if !p.IsLeader() || p.EpochStart() != logEnd {
 		t.Fatalf("leader %v, from offset %d", p.IsLeader(), p.EpochStart())
 	}
 	return p
@@ -135,7 +136,8 @@ func TestFollowerLagIsMeasuredAgainstPreviousFetch(t *testing.T) {
 		now := start.Add(time.Duration(100+i) * time.Second)
 		fetch(p, 2, kafka.Offset(1000+i), kafka.Offset(2000+10*i), now)
 	}
-	if c := p.ProposeShrink(3000, limits, start.Add(160*time.Second)); c == nil || !slices.Equal(c.ISR, []kafka.NodeID{1}) {
+	c := p.ProposeShrink(3000, limits, start.Add(160*time.Second))
+	if c == nil || !slices.Equal(c.ISR, []kafka.NodeID{1}) {
 		t.Fatalf("%+v", c)
 	}
 }
@@ -160,11 +162,13 @@ func TestAcceptedISRChangeEndsLeaderRecovery(t *testing.T) {
 		t.Fatalf("%+v", c)
 	}
 	p.CompleteISRChange(c, nil, nil)
-	if c = p.ProposeRecovered(); c == nil {
+	c = p.ProposeRecovered()
+	if c == nil {
 		t.Fatal("a rejected change ended the recovery")
 	}
 	epoch := kafka.PartitionEpoch(11)
-	if p.CompleteISRChange(c, c.ISR, &epoch); p.ProposeRecovered() != nil || p.Registration().Recovering {
+	p.CompleteISRChange(c, c.ISR, &epoch)
+	if p.ProposeRecovered() != nil || p.Registration().Recovering {
 		t.Fatal("an accepted change did not end the recovery")
 	}
 }
@@ -173,7 +177,8 @@ func TestOlderMetadataIsIgnored(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2, 3), 100)
 	old := threeReplicas(1)
 	old.PartitionEpoch = 9
-	if p.Update(old, 120, start); len(p.Registration().ISR) != 3 {
+	p.Update(old, 120, start)
+	if len(p.Registration().ISR) != 3 {
 		t.Fatalf("%+v", p.Registration())
 	}
 	next := threeReplicas(1, 2)
@@ -181,7 +186,8 @@ func TestOlderMetadataIsIgnored(t *testing.T) {
 	if p.BeginsEpoch(next) {
 		t.Fatal("a change of the ISR begins an epoch")
 	}
-	if p.Update(next, 120, start); len(p.Registration().ISR) != 2 || p.EpochStart() != 100 {
+	p.Update(next, 120, start)
+	if len(p.Registration().ISR) != 2 || p.EpochStart() != 100 {
 		t.Fatalf("%+v from offset %d", p.Registration(), p.EpochStart())
 	}
 	moved := Registration{Leader: 2, LeaderEpoch: 6, PartitionEpoch: 12, Replicas: []kafka.NodeID{1, 2, 3}}
@@ -198,7 +204,8 @@ func TestOlderMetadataIsIgnored(t *testing.T) {
 func TestRetiredReplicaIsNotLeader(t *testing.T) {
 	p := newLeader(t, Registration{Leader: 1, Replicas: []kafka.NodeID{1}, ISR: []kafka.NodeID{1}}, 5)
 	p.Retire()
-	if _, ok := p.HighWatermark(9, limits, start); ok || !p.IsRetired() || p.IsOnlyReplica() || !errors.Is(p.CheckLeader(), kerr.NotLeaderForPartition) {
+	_, ok := p.HighWatermark(9, limits, start)
+	if ok || !p.IsRetired() || p.IsOnlyReplica() || !errors.Is(p.CheckLeader(), kerr.NotLeaderForPartition) {
 		t.Fatalf("%+v", p)
 	}
 }
@@ -284,7 +291,9 @@ func TestFollowerThatKeepsUpJoinsABusyLeader(t *testing.T) {
 	for _, roundTrip := range []time.Duration{time.Millisecond, 600 * time.Millisecond, 5 * time.Second} {
 		r, sole := threeReplicas(1), limits
 		sole.MinInSyncReplicas = 1
-		p, now, highWatermark := newLeader(t, r, 0), start, kafka.Offset(0)
+		p := newLeader(t, r, 0)
+		now := start
+		highWatermark := kafka.Offset(0)
 		for end := kafka.Offset(10); p.Pending() == nil; end += 10 {
 			if end > 100 {
 				t.Fatalf("a follower with a round trip of %v does not join", roundTrip)

@@ -127,7 +127,8 @@ func TestFullQueueStillAcceptsChangeEvents(t *testing.T) {
 	}
 	w.File.Flush(t.Context(), w.file)
 	got := w.take()
-	if kept := len(got) - 2; !strings.HasPrefix(got[kept], "change group g") || got[kept+1] != fmt.Sprint("lost ", flood-kept) {
+	kept := len(got) - 2
+	if !strings.HasPrefix(got[kept], "change group g") || got[kept+1] != fmt.Sprint("lost ", flood-kept) {
 		t.Errorf("after %d lines: %.40q", kept, got[kept:])
 	}
 }
@@ -236,7 +237,8 @@ func TestFileSinkRecoversFromAnyIOError(t *testing.T) {
 			text, _ := vfs.ReadFile(w.disk, w.file.generation(g))
 			all = append(all, text...)
 		}
-		if got := slices.Compact(strings.Fields(string(all))); len(got) < 18 || int64(len(all)) > w.file.MaxBytes || !slices.Equal(got, want[len(want)-len(got):]) {
+		got := slices.Compact(strings.Fields(string(all)))
+		if len(got) < 18 || int64(len(all)) > w.file.MaxBytes || !slices.Equal(got, want[len(want)-len(got):]) {
 			t.Fatalf("operation %d failed: %q", n, all)
 		}
 	}

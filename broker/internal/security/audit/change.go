@@ -35,7 +35,8 @@ func (t *Trail) RecordChanges(next request.Handler) request.Handler {
 				return
 			}
 			l := OriginOf(rc).line(kindChange)
-			l.Request, l.What = protocol.KeyName(rc.Key), Clip(fmt.Sprintf(format, args...))
+			l.Request = protocol.KeyName(rc.Key)
+			l.What = Clip(fmt.Sprintf(format, args...))
 			if code != 0 {
 				l.Error = protocol.ErrorName(code)
 			}
@@ -152,7 +153,8 @@ func (c changeRecorder) recordTransactions(rc *request.Context, req kmsg.Request
 	}
 	outcomes := map[int64]string{}
 	for _, m := range req.(*kmsg.WriteTxnMarkersRequest).Markers {
-		if outcomes[m.ProducerID] = "ABORT"; m.Committed {
+		outcomes[m.ProducerID] = "ABORT"
+		if m.Committed {
 			outcomes[m.ProducerID] = "COMMIT"
 		}
 	}

@@ -124,7 +124,8 @@ func (e event) line(count int64) Line {
 		return l
 	}
 	l.Request, l.Operation, l.Rule = e.RequestName(), acl.Name(e.action.Operation), Clip(e.decision.String())
-	l.ResourceType, l.Resource = e.action.Resource.Type.String(), e.action.Resource.Name
+	l.ResourceType = e.action.Resource.Type.String()
+	l.Resource = e.action.Resource.Name
 	return l
 }
 

@@ -78,7 +78,8 @@ func (o *Outlet) Run(ctx context.Context, sink Sink) error {
 		}
 		for since, done := time.Now(), false; !done; {
 			err := o.drain(ctx, sink)
-			if done = err == nil; !done && time.Since(since) > sinkTimeout {
+			done = err == nil
+			if !done && time.Since(since) > sinkTimeout {
 				since = time.Now()
 				o.logger.Error("Cannot write the audit trail; lines are queued, and dropped when the queue is full",
 					"to", loglimit.Source("moldau.audit."+o.Name), "error", err, "lost", o.Lost.Load())
@@ -132,7 +133,9 @@ func (o *Outlet) markWritten(n, size int) {
 	o.mu.Lock()
 	clear(o.lines[:n])
 	lost := o.unreported
-	o.lines, o.size, o.unreported = o.lines[n:], o.size-size, 0
+	o.lines = o.lines[n:]
+	o.size = o.size - size
+	o.unreported = 0
 	o.mu.Unlock()
 	if lost > 0 {
 		o.add(Line{Event: kindLost, Count: lost}.encode(o.trail.node), 2*maxQueued)

@@ -40,7 +40,9 @@ func (t Topic) Write(ctx context.Context, lines [][]byte) error {
 	if topic == nil {
 		return kerr.UnknownTopicOrPartition
 	}
-	batch, key, now := record.NewBuilder(record.NewOptions(0)), []byte(strconv.Itoa(int(t.NodeID))), time.Now().UnixMilli()
+	batch := record.NewBuilder(record.NewOptions(0))
+	key := []byte(strconv.Itoa(int(t.NodeID)))
+	now := time.Now().UnixMilli()
 	for _, line := range lines {
 		batch.Append(now, key, line)
 	}

@@ -57,7 +57,8 @@ func (c *conversation) Handle(ctx context.Context, r *network.Request) {
 		c.handshake(r)
 	case c.state == initial && key == kmsg.ApiVersions:
 		unnamed := r.Header.Version < 3
-		if c.apis.Handle(ctx, r); unnamed || r.Conn.Software().Name != "" { // If ApiVersions was rejected, the state stays the same so that the client can retry.
+		c.apis.Handle(ctx, r)
+		if unnamed || r.Conn.Software().Name != "" { // If ApiVersions was rejected, the state stays the same so that the client can retry.
 			c.state = awaitingHandshake
 		}
 	default:
@@ -205,7 +206,9 @@ func (c *conversation) startSession(r *network.Request, identity *sasl.Identity)
 	}
 	r.Conn.SetFraming(network.Framing{})
 	c.logins.o.Observe(c.event(r, identity.Principal, nil))
-	c.state, c.principal, c.exchange = authenticated, identity.Principal, nil
+	c.state = authenticated
+	c.principal = identity.Principal
+	c.exchange = nil
 	return max(c.expires.Sub(now), 0)
 }
 
@@ -251,7 +254,8 @@ func decode[Req kmsg.Request](c *conversation, r *network.Request) (req Req, ok 
 // reject fails the authentication and closes the connection after the configured delay. It first sends resp, unless
 // resp is nil or the exchange uses raw frames.
 func (c *conversation) reject(r *network.Request, resp kmsg.Response, rejection *sasl.Rejection) {
-	if c.reportFailure(r, rejection); c.raw && c.state == authenticating {
+	c.reportFailure(r, rejection)
+	if c.raw && c.state == authenticating {
 		resp = nil
 	}
 	// Measure the delay from the arrival of the request, so that the response time does not reveal the reason for the

@@ -67,7 +67,8 @@ func connect(t *testing.T, listener string) *fixture {
 		t.Fatal(err)
 	}
 	w.log.Reset()
-	server, simNet := network.New(network.Options{Handler: w, WrapHandler: logins.WrapHandler, Limits: network.DefaultLimits(), Logger: logger}), simnet.New()
+	server := network.New(network.Options{Handler: w, WrapHandler: logins.WrapHandler, Limits: network.DefaultLimits(), Logger: logger})
+	simNet := simnet.New()
 	l, _ := simNet.Host("node").Listen(t.Context(), "tcp", ":1")
 	go server.Serve(l, listener)
 	w.Conn, _ = simNet.Host("client").DialContext(t.Context(), "tcp", "node:1")
@@ -81,7 +82,8 @@ func connect(t *testing.T, listener string) *fixture {
 // observe records an event. It is deliberately slow for a failed first login, to check that this does not affect the
 // response time.
 func (w *fixture) observe(e Event) {
-	if w.events = append(w.events, e); e.Err != nil && !e.Reauthentication {
+	w.events = append(w.events, e)
+	if e.Err != nil && !e.Reauthentication {
 		time.Sleep(time.Millisecond)
 	}
 }
@@ -179,7 +181,8 @@ func replay(t *testing.T, lines []string) {
 			got, err := client().read()
 			if kind == "~" && len(got) == len(frame) {
 				at := len(got) - 9
-				if off := int64(binary.BigEndian.Uint64(got[at:]) - binary.BigEndian.Uint64(frame[at:])); max(off, -off) < 250 {
+				off := int64(binary.BigEndian.Uint64(got[at:]) - binary.BigEndian.Uint64(frame[at:]))
+				if max(off, -off) < 250 {
 					copy(got[at:], frame[at:])
 				}
 			}
@@ -207,10 +210,12 @@ func TestFailedLoginIsDelayedLoggedAndClosesConnection(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			w, began := connect(t, "REAUTH"), time.Now()
 			responses, closed := w.send(append(test.stream, bob, produce)...)
-			if took := time.Since(began); responses != test.responses || !closed || w.served > 0 || took != 100*time.Millisecond {
+			took := time.Since(began)
+			if responses != test.responses || !closed || w.served > 0 || took != 100*time.Millisecond {
 				t.Errorf("%s: %d responses, %d served, closed %v after %v", want, responses, w.served, closed, took)
 			}
-			if log := w.log.String(); !strings.Contains(log, want) || strings.Count(log, "\n") != 1 || strings.Contains(log, "hush") || w.events[len(w.events)-1].Err == nil {
+			log := w.log.String()
+			if !strings.Contains(log, want) || strings.Count(log, "\n") != 1 || strings.Contains(log, "hush") || w.events[len(w.events)-1].Err == nil {
 				t.Errorf("%s: events %+v, log %s", want, w.events, log)
 			}
 		})
@@ -221,10 +226,12 @@ func TestFrameSizeIsLimitedBeforeAuthentication(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		large := framed(slices.Concat(produce[4:], make([]byte, 512<<10)))
 		anonymousClient, user := connect(t, "SASL"), connect(t, "SASL")
-		if _, closed := anonymousClient.send(large[:4]); !closed || !strings.Contains(anonymousClient.log.String(), "sasl.server.max.receive.size") {
+		_, closed := anonymousClient.send(large[:4])
+		if !closed || !strings.Contains(anonymousClient.log.String(), "sasl.server.max.receive.size") {
 			t.Errorf("closed %v, log %s", closed, &anonymousClient.log)
 		}
-		if user.send(bob, large); user.served != 1 {
+		user.send(bob, large)
+		if user.served != 1 {
 			t.Errorf("not served: %s", &user.log)
 		}
 	})
@@ -233,7 +240,8 @@ func TestFrameSizeIsLimitedBeforeAuthentication(t *testing.T) {
 func TestClusterSecretSurvivesBrokerRestart(t *testing.T) {
 	secret := func(directory kafka.UUID) string {
 		delta := metadata.NewDelta(metadata.EmptyImage())
-		if err := delta.Replay(&metadata.RegisterBrokerRecord{IncarnationID: kafka.NewUUID(), LogDirs: []kafka.UUID{directory}}); err != nil {
+		err := delta.Replay(&metadata.RegisterBrokerRecord{IncarnationID: kafka.NewUUID(), LogDirs: []kafka.UUID{directory}})
+		if err != nil {
 			t.Fatal(err)
 		}
 		image := delta.Apply(1, 1)
@@ -260,7 +268,8 @@ func TestTruncatedLoginNeverSucceeds(t *testing.T) {
 			w := connect(t, "SASL")
 			w.send(stream)
 			w.Close()
-			if synctest.Wait(); slices.ContainsFunc(w.events, func(e Event) bool { return e.Err == nil }) {
+			synctest.Wait()
+			if slices.ContainsFunc(w.events, func(e Event) bool { return e.Err == nil }) {
 				t.Errorf("truncated login %q succeeded", stream)
 			}
 		}

@@ -82,7 +82,8 @@ type mechanism struct {
 // Open sets up the SASL listeners and reads the files that their settings refer to. The error lists every configuration
 // problem, each with a hint.
 func Open(o Options) (*Logins, error) {
-	b, all := o.Config, &Logins{o: o, sessions: sessions{image: o.Image, logger: o.Logger}}
+	b := o.Config
+	all := &Logins{o: o, sessions: sessions{image: o.Image, logger: o.Logger}}
 	var errs []error
 	for _, l := range b.Listeners {
 		if l.SecurityProtocol.SASL() && all.listener(l.Name) == nil {

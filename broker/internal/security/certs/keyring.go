@@ -190,7 +190,8 @@ func (k *Keyring) Check(b *config.Broker, altered []string) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, l := range k.listeners {
-		keys, prefix := l.sslConfigs(b), "listener.name."+strings.ToLower(l.name)+".ssl."
+		keys := l.sslConfigs(b)
+		prefix := "listener.name." + strings.ToLower(l.name) + ".ssl."
 		if maps.Equal(keys, l.configs) && !slices.ContainsFunc(altered, func(key string) bool { return strings.HasPrefix(key, prefix) }) {
 			continue
 		}

@@ -57,7 +57,8 @@ func TestKeyringReloadsFilesAndWarnsAboutExpiry(t *testing.T) {
 		}
 		after(time.Hour, "expires soon")
 		after(time.Hour, "has expired")
-		before, renewed := k.Context("SSL")(), issue("node", "localhost", 100*time.Hour)
+		before := k.Context("SSL")()
+		renewed := issue("node", "localhost", 100*time.Hour)
 		for want, text := range map[string][]byte{
 			"has no end": renewed[:len(renewed)-100], "DistinguishedName": issue("other", "localhost", time.Hour), "lacks localhost": issue("node", "other", time.Hour),
 		} {

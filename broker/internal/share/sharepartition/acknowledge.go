@@ -62,10 +62,13 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 		return AckCounts{}, kafka.Errorf(kerr.InvalidRequest, "this leader has not delivered offset %d: acknowledge acquired records only", acks[n-1].LastOffset)
 	}
 	// next collects the updated runs below offset at. remaining holds the old runs that extend beyond at.
-	next, remaining, at := p.spare[:0], p.runs, p.start
+	next := p.spare[:0]
+	remaining := p.runs
+	at := p.start
 	advance := func(to kafka.Offset) *run {
 		r := run{at, min(to, remaining[0].end), remaining[0].recordState}
-		if next, at = append(next, r), r.end; at == remaining[0].end {
+		next, at = append(next, r), r.end
+		if at == remaining[0].end {
 			remaining = remaining[1:]
 		}
 		return &next[len(next)-1]
@@ -87,7 +90,8 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 			if r.state != sharestate.Acquired || r.holder != member {
 				return AckCounts{}, ErrNotAcquired
 			}
-			if tally[v.kind] += int64(r.len()); v.kind == Renew {
+			tally[v.kind] += int64(r.len())
+			if v.kind == Renew {
 				r.deadline = now.Add(p.Config.LockDuration)
 			} else {
 				r.recordState = p.nextState(r.recordState, v.kind)
@@ -97,7 +101,8 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 	for at < p.end {
 		advance(p.end)
 	}
-	if p.runs, p.spare = next, p.runs; tally != (AckCounts{Renew: tally[Renew]}) {
+	p.runs, p.spare = next, p.runs
+	if tally != (AckCounts{Renew: tally[Renew]}) {
 		p.version++
 	}
 	p.compact()

@@ -69,7 +69,8 @@ func (p *Partition) Acquire(now time.Time, d AcquireRequest, log iter.Seq[LogBat
 			b.First = b.End
 		}
 		if b.First > at {
-			if p.archive(at, b.First, sharestate.Available); a.n == 0 {
+			p.archive(at, b.First, sharestate.Available)
+			if a.n == 0 {
 				p.compact()
 			}
 		}
@@ -110,11 +111,14 @@ func (a *acquisition) take(at, end kafka.Offset) bool {
 		portion, throttle := p.redeliveryLimit(r.recordState)
 		switch {
 		case a.n == 0 && throttle:
-			a.throttled, a.RecordLimit, a.MaxRecords = true, true, min(a.MaxRecords, portion)
+			a.throttled = true
+			a.RecordLimit = true
+			a.MaxRecords = min(a.MaxRecords, portion)
 		case (throttle || a.throttled) && r.count+1 != a.ranges[0].DeliveryCount:
 			return false
 		}
-		if r.end = min(r.end, end); a.RecordLimit {
+		r.end = min(r.end, end)
+		if a.RecordLimit {
 			r.end = min(r.end, r.first+kafka.Offset(a.MaxRecords-a.n))
 			if r.first == p.end {
 				r.end = min(r.end, p.start+kafka.Offset(p.Config.MaxRecordLocks))

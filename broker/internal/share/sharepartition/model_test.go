@@ -83,7 +83,9 @@ func (sim *simulation) produce() {
 
 func (sim *simulation) fetch() {
 	sim.Trim(sim.logStart)
-	d, n, end := AcquireRequest{sim.member(), 1 + sim.IntN(20), sim.IntN(2) == 0, sim.IntN(10)}, 0, sim.end
+	d := AcquireRequest{sim.member(), 1 + sim.IntN(20), sim.IntN(2) == 0, sim.IntN(10)}
+	n := 0
+	end := sim.end
 	for _, b := range sim.Acquire(sim.now, d, sim.unread()) {
 		for at := b.FirstOffset; at <= b.LastOffset; at++ {
 			o := &sim.offsets[at]
@@ -93,7 +95,9 @@ func (sim *simulation) fetch() {
 			if at >= end && int(at-sim.start) >= sim.Config.MaxRecordLocks+7 {
 				sim.t.Fatalf("%v is beyond the window from %d", b, sim.start)
 			}
-			o.holder, o.deadline, n = d.Member, sim.now.Add(sim.Config.LockDuration), n+1
+			o.holder = d.Member
+			o.deadline = sim.now.Add(sim.Config.LockDuration)
+			n = n + 1
 		}
 	}
 	if n > d.MaxRecords+7 || d.RecordLimit && n > d.MaxRecords {
@@ -106,11 +110,13 @@ func (sim *simulation) acknowledge() {
 	var acks []Acknowledgement
 	for at := sim.start; at < sim.end; at++ {
 		if holds := sim.offsets[at].holder == member; holds && sim.IntN(8) > 0 || sim.IntN(200) == 0 {
-			if valid = valid && holds; len(acks) == 0 || acks[len(acks)-1].LastOffset != at-1 {
+			valid = valid && holds
+			if len(acks) == 0 || acks[len(acks)-1].LastOffset != at-1 {
 				acks = append(acks, Acknowledgement{FirstOffset: at})
 			}
 			a := &acks[len(acks)-1]
-			a.LastOffset, a.Types = at, append(a.Types, []int8{Accept, Accept, Accept, Release, Release, Reject, Renew, Gap}[sim.IntN(8)])
+			a.LastOffset = at
+			a.Types = append(a.Types, []int8{Accept, Accept, Accept, Release, Release, Reject, Renew, Gap}[sim.IntN(8)])
 		}
 	}
 	if _, err := sim.Acknowledge(sim.now, member, acks); (err == nil) != valid {
@@ -160,7 +166,9 @@ func (sim *simulation) write() {
 		sim.respond()
 		sim.respond = nil
 	case !sim.IsSaved(sim.Version()):
-		update, version, then := sim.Unsaved(), sim.Version(), slices.Clone(sim.offsets)
+		update := sim.Unsaved()
+		version := sim.Version()
+		then := slices.Clone(sim.offsets)
 		sim.respond, sim.commit = func() { sim.MarkSaved(version) }, func() {
 			sim.store(update)
 			sim.written = append(sim.written, update)
@@ -175,7 +183,8 @@ func (sim *simulation) writeToDLQ() {
 	dead := sim.Archiving()
 	for _, d := range dead {
 		for at := d.FirstOffset; at <= d.LastOffset; at++ {
-			if sim.offsets[at].inDLQ = true; !sim.offsets[at].stored.needsDLQ {
+			sim.offsets[at].inDLQ = true
+			if !sim.offsets[at].stored.needsDLQ {
 				sim.t.Fatalf("offset %d was sent to the dead-letter queue, but has state %+v", at, sim.offsets[at])
 			}
 		}
@@ -192,7 +201,9 @@ func (sim *simulation) injectFault() {
 		member := sim.member()
 		sim.released(sim.ReleaseAll(member), func(o *offsetModel) bool { return o.holder == member })
 	case kind < 5:
-		sim.Partition, sim.commit, sim.respond = New(sim.Config, sim.stored), nil, nil
+		sim.Partition = New(sim.Config, sim.stored)
+		sim.commit = nil
+		sim.respond = nil
 		for i := range sim.offsets {
 			sim.offsets[i].holder, sim.offsets[i].now = "", sim.offsets[i].stored
 		}
@@ -227,7 +238,8 @@ func (sim *simulation) check() {
 		if r.first != at || r.len() <= 0 || (r.state == sharestate.Acquired) != (r.holder != "") {
 			sim.t.Fatalf("%+v follows offset %d", r, at)
 		}
-		if at = r.end; r.state.IsComplete() {
+		at = r.end
+		if r.state.IsComplete() {
 			complete(r.first, r.end)
 		}
 	}

@@ -175,7 +175,8 @@ func (p *Partition) Summary() Summary {
 		case r.state == sharestate.Archiving:
 			s.Archiving += r.len()
 		case r.state == sharestate.Acquired:
-			if s.Acquired += r.len(); s.NextExpiry.IsZero() || r.deadline.Before(s.NextExpiry) {
+			s.Acquired += r.len()
+			if s.NextExpiry.IsZero() || r.deadline.Before(s.NextExpiry) {
 				s.NextExpiry = r.deadline
 			}
 		}

@@ -114,14 +114,16 @@ func (f *fixture) do(words []string) any {
 }
 
 func BenchmarkAcquireAndAccept(b *testing.B) {
-	p, now := New(Config{LockDuration: time.Second, DeliveryCountLimit: 5, MaxRecordLocks: 2000}, sharestate.State{}), time.Now()
+	p := New(Config{LockDuration: time.Second, DeliveryCountLimit: 5, MaxRecordLocks: 2000}, sharestate.State{})
+	now := time.Now()
 	for b.Loop() {
 		got := p.Acquire(now, AcquireRequest{"a", 500, false, 500}, func(yield func(LogBatch) bool) {
 			for at := p.end; yield(LogBatch{First: at, End: at + 100}); {
 				at += 100
 			}
 		})
-		if _, err := p.Acknowledge(now, "a", []Acknowledgement{{got[0].FirstOffset, got[0].LastOffset, []int8{Accept}}}); err != nil {
+		_, err := p.Acknowledge(now, "a", []Acknowledgement{{got[0].FirstOffset, got[0].LastOffset, []int8{Accept}}})
+		if err != nil {
 			b.Fatal(err)
 		}
 		p.MarkSaved(p.Version())

@@ -72,7 +72,8 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 	}
 	c := flex.Decoder(value)
 	r.Value = &Value{State: State{DeliveryCompleteCount: -1}}
-	if r.Value.code(&c, r.Type); c.Err() != nil {
+	r.Value.code(&c, r.Type)
+	if c.Err() != nil {
 		return Record{}, fmt.Errorf("state of %v: %w", r.Key, c.Err())
 	}
 	return r, nil
@@ -80,7 +81,8 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 
 func (v *Value) code(c *flex.Codec, t RecordType) {
 	var version int16
-	if c.Int16(&version); version != 0 {
+	c.Int16(&version)
+	if version != 0 {
 		c.Fail(fmt.Errorf("unsupported value version %d; this broker supports version 0", version))
 	}
 	c.Int32(&v.SnapshotEpoch)

@@ -66,7 +66,9 @@ func (s *Shard) Replay(offset kafka.Offset, _ coordinator.Producer, r Record) {
 		coordinator.Delete(s.opts.Journal, s.states, r.Key)
 		return
 	case r.Type == Snapshot:
-		next.Value, next.snapshotAt, next.updates = *r.Value, offset, 0
+		next.Value = *r.Value
+		next.snapshotAt = offset
+		next.updates = 0
 		next.StateBatches = nil
 	case old == nil:
 		return // The update's snapshot was pruned, so a newer snapshot or a tombstone follows.
@@ -80,7 +82,8 @@ func (s *Shard) Replay(offset kafka.Offset, _ coordinator.Producer, r Record) {
 
 // withUpdate returns the state after an update.
 func (s State) withUpdate(update State) State {
-	s.LeaderEpoch, s.StartOffset = max(s.LeaderEpoch, update.LeaderEpoch), max(s.StartOffset, update.StartOffset)
+	s.LeaderEpoch = max(s.LeaderEpoch, update.LeaderEpoch)
+	s.StartOffset = max(s.StartOffset, update.StartOffset)
 	s.DeliveryCompleteCount = update.DeliveryCompleteCount
 	s.StateBatches = overlay(s.StartOffset, s.StateBatches, Combine(s.StartOffset, update.StateBatches))
 	return s
@@ -144,7 +147,8 @@ func (s *Shard) Decide(now time.Time, req Request) (State, Result, error) {
 
 func (s *Shard) check(req Request, old *storedState) error {
 	writes := req.API == kmsg.WriteShareGroupState
-	ofLeader, hasStateEpoch := writes || req.API == kmsg.ReadShareGroupState, writes || req.API == kmsg.InitializeShareGroupState
+	ofLeader := writes || req.API == kmsg.ReadShareGroupState
+	hasStateEpoch := writes || req.API == kmsg.InitializeShareGroupState
 	switch topic := s.image.TopicByID(req.Key.TopicID); {
 	case req.Key.Group == "" || len(req.Key.Group) > math.MaxInt16:
 		return kafka.Errorf(kerr.InvalidRequest, "the group ID must be 1 to %d bytes long", math.MaxInt16)
@@ -185,7 +189,8 @@ func initialize(now time.Time, req Request, old *storedState) []Record {
 func (s *Shard) write(now time.Time, key Key, old *storedState, update State) []Record {
 	switch {
 	case update.StartOffset < old.StartOffset: // A newer write has already advanced the start offset.
-		update.StartOffset, update.DeliveryCompleteCount = old.StartOffset, old.DeliveryCompleteCount
+		update.StartOffset = old.StartOffset
+		update.DeliveryCompleteCount = old.DeliveryCompleteCount
 	case update.StartOffset == old.StartOffset:
 		update.DeliveryCompleteCount = max(update.DeliveryCompleteCount, old.DeliveryCompleteCount)
 	}

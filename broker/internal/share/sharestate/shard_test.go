@@ -75,11 +75,14 @@ func TestRecordsMatchApacheKafka(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		fx, v, req := fixtures[scenario], want.Value, Request{API: kmsg.DeleteShareGroupState, Key: Key{want.Key.Group, topicID, 0}}
+		fx := fixtures[scenario]
+		v := want.Value
+		req := Request{API: kmsg.DeleteShareGroupState, Key: Key{want.Key.Group, topicID, 0}}
 		if v != nil {
 			req.API, req.State, fx.now = kmsg.InitializeShareGroupState, v.State, time.UnixMilli(v.WriteMs)
 			if len(v.StateBatches) > 0 {
-				req.API, req.StateEpoch = kmsg.WriteShareGroupState, fx.states[req.Key].StateEpoch
+				req.API = kmsg.WriteShareGroupState
+				req.StateEpoch = fx.states[req.Key].StateEpoch
 			}
 		}
 		_, r, err := fx.Decide(fx.now, req)
@@ -106,7 +109,8 @@ func FuzzDecode(f *testing.F) {
 }
 
 func TestShareStateScript(t *testing.T) {
-	fx, apis := newFixture(2), map[string]kmsg.Key{
+	fx := newFixture(2)
+	apis := map[string]kmsg.Key{
 		"initialize": kmsg.InitializeShareGroupState, "read": kmsg.ReadShareGroupState, "write": kmsg.WriteShareGroupState,
 		"delete": kmsg.DeleteShareGroupState, "summary": kmsg.ReadShareGroupStateSummary,
 	}
@@ -137,14 +141,16 @@ func TestShareStateScript(t *testing.T) {
 				req.StateBatches = append(req.StateBatches, b)
 			}
 			state, decided, err := fx.Decide(fx.now, req)
-			if r = decided; err != nil {
+			r = decided
+			if err != nil {
 				return protocol.ErrorName(protocol.Code(err))
 			} else if d.Cmd == "read" || d.Cmd == "summary" {
 				out = fmt.Sprintf("%+v\n", state)
 			}
 		}
 		for _, record := range fx.append(r) {
-			if out += fmt.Sprintf("partition %d: ", record.Key.Partition); record.Value == nil {
+			out += fmt.Sprintf("partition %d: ", record.Key.Partition)
+			if record.Value == nil {
 				out += "tombstone\n"
 			} else {
 				out += fmt.Sprintln([]string{"snapshot", "update"}[record.Type], record.Value.SnapshotEpoch, record.Value.State)
@@ -189,7 +195,8 @@ func TestRandomWritesMatchModel(t *testing.T) {
 			fx.now = fx.now.Add(time.Second)
 			fx.append(fx.Expire(fx.now, coordinator.TimerKey{}))
 			next := newFixture(0)
-			if next.append(Result{Records: fx.log[fx.OldestNeededOffset(kafka.Offset(len(fx.log))):]}); len(next.states) != len(models) {
+			next.append(Result{Records: fx.log[fx.OldestNeededOffset(kafka.Offset(len(fx.log))):]})
+			if len(next.states) != len(models) {
 				t.Fatalf("seed %d: %d states are loaded, want %d", seed, len(next.states), len(models))
 			}
 			for key, m := range models {

@@ -82,12 +82,16 @@ func (s State) End() kafka.Offset {
 // Below returns the state restricted to the offsets below end.
 func (s State) Below(end kafka.Offset) State {
 	batches := Combine(s.StartOffset, s.StateBatches)
-	s.StartOffset, s.StateBatches, s.DeliveryCompleteCount = min(s.StartOffset, end), nil, 0
+	s.StartOffset = min(s.StartOffset, end)
+	s.StateBatches = nil
+	s.DeliveryCompleteCount = 0
 	for _, b := range batches {
-		if b.LastOffset = min(b.LastOffset, end-1); b.Len() <= 0 {
+		b.LastOffset = min(b.LastOffset, end-1)
+		if b.Len() <= 0 {
 			break
 		}
-		if s.StateBatches = append(s.StateBatches, b); b.DeliveryState.IsComplete() {
+		s.StateBatches = append(s.StateBatches, b)
+		if b.DeliveryState.IsComplete() {
 			s.DeliveryCompleteCount += int32(b.Len())
 		}
 	}

@@ -53,8 +53,11 @@ func (sm *simulation) start(id kafka.NodeID, d *disk) {
 
 func (b *broker) register() {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.BrokerID, req.ClusterID, req.IncarnationID = int32(b.id), clusterID, b.incarnation
-	req.PreviousBrokerEpoch, req.LogDirs = int64(b.cleanEpoch), [][16]byte{b.directoryID}
+	req.BrokerID = int32(b.id)
+	req.ClusterID = clusterID
+	req.IncarnationID = b.incarnation
+	req.PreviousBrokerEpoch = int64(b.cleanEpoch)
+	req.LogDirs = [][16]byte{b.directoryID}
 	for _, f := range metadata.SupportedFeatures() {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
 	}
@@ -170,7 +173,8 @@ func (b *broker) apply() {
 			leader = p.Leader
 		}
 		for _, other := range b.simulation.brokers {
-			if f, key := b.links[other.id].core, (fetcher.Key{Partition: int32(i)}); other.id == leader && leader != b.id {
+			f, key := b.links[other.id].core, (fetcher.Key{Partition: int32(i)})
+			if other.id == leader && leader != b.id {
 				f.Follow(key, p.LeaderEpoch, b.logs[i].state())
 			} else {
 				f.Unfollow(key)

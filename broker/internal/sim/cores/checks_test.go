@@ -50,7 +50,8 @@ func (sm *simulation) onRecordsCommitted(r *replica) {
 		Partition: sim.Partition{TopicPartition: tp}, Node: r.broker.id, LeaderEpoch: r.core.LeaderEpoch(), HighWatermark: r.highWatermark, LogEndOffset: r.end(),
 		Unclean: tp.Topic == uncleanTopic || sm.destroyed[r.index],
 	}
-	if sm.check(sm.checker.CheckLeader(l)); tp.Topic == uncleanTopic {
+	sm.check(sm.checker.CheckLeader(l))
+	if tp.Topic == uncleanTopic {
 		return
 	}
 	both := min(len(known), int(r.highWatermark))
@@ -162,7 +163,8 @@ func (l *log) checkEpochs() error {
 func (sm *simulation) checkInSync() error {
 	image := sm.quorum.image
 	for _, b := range sm.brokers {
-		if known := image.Broker(b.id); b.dead || b.shuttingDown || known == nil || known.Epoch != b.epoch || !known.IsActive() {
+		known := image.Broker(b.id)
+		if b.dead || b.shuttingDown || known == nil || known.Epoch != b.epoch || !known.IsActive() {
 			return fmt.Errorf("broker %d is not active", b.id)
 		}
 	}

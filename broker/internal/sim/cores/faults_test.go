@@ -148,7 +148,8 @@ func (sm *simulation) reassign(*broker) {
 func (sm *simulation) elect(*broker) {
 	req := kmsg.NewPtrElectLeadersRequest()
 	if sm.OneIn(2) {
-		req.ElectionType, req.Topics = 1, []kmsg.ElectLeadersRequestTopic{{Topic: uncleanTopic, Partitions: []int32{0}}}
+		req.ElectionType = 1
+		req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: uncleanTopic, Partitions: []int32{0}}}
 	}
 	callController(sm.quorum, sm.operator, (*controller.Core).ElectLeaders, req, func(*kmsg.ElectLeadersResponse) {})
 }

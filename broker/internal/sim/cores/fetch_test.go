@@ -45,11 +45,13 @@ func (b *broker) fetch(leader *broker) {
 		return
 	}
 	req, ok := l.core.Next(b.now())
-	if l.inFlight = ok; !ok {
+	l.inFlight = ok
+	if !ok {
 		return
 	}
 	call(b.process, leader.process, func(respond func(*fetchResponse)) { respond(leader.serve(b, req)) }, func(resp *fetchResponse) {
-		switch l.inFlight = false; {
+		l.inFlight = false
+		switch {
 		case resp == nil:
 			l.core.RequestLost()
 		case resp.sessionID == fetchsession.NoSession:
@@ -115,7 +117,8 @@ func (b *broker) read(follower *broker, sm *fetcher.Partition) fetchedPartition 
 	if r == nil || known != nil && known.Epoch > follower.epoch {
 		return fetchedPartition{key: sm.Key, err: kerr.NotLeaderForPartition}
 	}
-	if err := cmp.Or(r.core.CheckEpoch(sm.LeaderEpoch), r.core.CheckLeader(), r.core.CheckFollower(follower.id, sm.LeaderEpoch)); err != nil {
+	err := cmp.Or(r.core.CheckEpoch(sm.LeaderEpoch), r.core.CheckLeader(), r.core.CheckFollower(follower.id, sm.LeaderEpoch))
+	if err != nil {
 		return fetchedPartition{key: sm.Key, err: err}
 	}
 	if epoch, end := r.epochs.EndOffsetFor(sm.LastFetchedEpoch, r.end()); sm.LogEndOffset > 0 && (epoch < sm.LastFetchedEpoch || end < sm.LogEndOffset) {

@@ -55,7 +55,8 @@ func (l *loop) advance(d time.Duration) {
 	end := l.elapsed + d
 	for len(l.events) > 0 && l.events[0].at <= end {
 		e := heap.Pop(&l.events).(*event)
-		switch l.elapsed = e.at; {
+		l.elapsed = e.at
+		switch {
 		case e.in.dead:
 		case e.in.pausedUntil > l.elapsed:
 			e.in.after(e.in.pausedUntil-l.elapsed+l.UpTo(time.Millisecond), e.do)

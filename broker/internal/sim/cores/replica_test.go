@@ -91,7 +91,9 @@ func (r *replica) advanceHighWatermark() {
 
 // alterPartition sends or retries the AlterPartition request for the pending ISR change.
 func (r *replica) alterPartition() {
-	b, change, tp := r.broker, r.core.Pending(), partitions[r.index]
+	b := r.broker
+	change := r.core.Pending()
+	tp := partitions[r.index]
 	if change == nil || r.altering {
 		return
 	}
@@ -105,7 +107,8 @@ func (r *replica) alterPartition() {
 		{TopicID: b.image.Topic(tp.Topic).ID, Partitions: []kmsg.AlterPartitionRequestTopicPartition{p}},
 	}}
 	callController(b.simulation.quorum, b.process, (*controller.Core).AlterPartition, req, func(resp *kmsg.AlterPartitionResponse) {
-		if r.altering = false; resp == nil {
+		r.altering = false
+		if resp == nil {
 			return
 		}
 		result := resp.Topics[0].Partitions[0]

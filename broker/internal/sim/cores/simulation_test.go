@@ -46,7 +46,9 @@ func TestMain(m *testing.M) {
 
 func TestSeeds(t *testing.T) {
 	seeds := cmp.Or(seeds, sim.Seeds{End: testtier.Pick[uint64](30, 300)})
-	static, passed, steps := staticConfig(t), 0, 0
+	static := staticConfig(t)
+	passed := 0
+	steps := 0
 	for seed := seeds.First; seed < seeds.End; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			var trace io.Writer

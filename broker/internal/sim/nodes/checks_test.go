@@ -253,7 +253,8 @@ func (c *cluster) noStrays() error {
 				return err
 			}
 			for _, e := range entries {
-				if partitionDir := path.Join(dir, e.Name()); e.IsDir() && !used[partitionDir] && !strings.HasSuffix(partitionDir, "-stray") && !strings.HasSuffix(partitionDir, "-delete") {
+				partitionDir := path.Join(dir, e.Name())
+				if e.IsDir() && !used[partitionDir] && !strings.HasSuffix(partitionDir, "-stray") && !strings.HasSuffix(partitionDir, "-delete") {
 					return fmt.Errorf("stray directory: %v still has %s", m, partitionDir)
 				}
 			}

@@ -142,7 +142,8 @@ func (c *cluster) check(err error) {
 
 // must is like check, but also stops the test after any violation. Only the test's own goroutine may call it.
 func (c *cluster) must(err error) {
-	if c.check(err); c.ctx.Err() != nil {
+	c.check(err)
+	if c.ctx.Err() != nil {
 		c.t.FailNow()
 	}
 }
@@ -161,7 +162,8 @@ func (c *cluster) image() *metadata.Image {
 // leader returns the machine that leads a partition, which may be the metadata partition. It returns nil if there is no
 // leader.
 func (c *cluster) leader(topic string, partition int32) *machine {
-	if p := c.image().Partition(kafka.TopicPartition{Topic: topic, Partition: partition}); p != nil && p.Leader != kafka.NoNode {
+	p := c.image().Partition(kafka.TopicPartition{Topic: topic, Partition: partition})
+	if p != nil && p.Leader != kafka.NoNode {
 		return c.machines[p.Leader-1]
 	}
 	for _, m := range c.controllers {

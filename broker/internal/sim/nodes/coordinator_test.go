@@ -99,7 +99,10 @@ func TestCoordinatorMovesWithLeadership(t *testing.T) {
 		do    func(*injection)
 		bound time.Duration
 	}{
-		"kill":          {func(s *injection) { s.victim.kill(); s.undoAtEnd(s.victim.release) }, time.Second},
+		"kill": {func(s *injection) {
+			s.victim.kill()
+			s.undoAtEnd(s.victim.release)
+		}, time.Second},
 		"restart":       {(*injection).restart, time.Second},
 		"reassignment":  {(*injection).drainCoordinator, 2 * time.Second},
 		"power failure": {(*injection).powerFailure, sessionTimeout + 2*time.Second},

@@ -322,7 +322,8 @@ func (s *injection) clockJump() {
 // reassignment repeatedly starts, replaces and cancels partition reassignments.
 func (s *injection) reassignment() {
 	for pause(s.active, s.UpTo(time.Second)) {
-		topic, partition := sim.Pick(s.RNG, keptTopic, trimmedTopic, balancesTopic, kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic, kafka.ShareGroupStateTopic), s.Int32N(partitions)
+		topic := sim.Pick(s.RNG, keptTopic, trimmedTopic, balancesTopic, kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic, kafka.ShareGroupStateTopic)
+		partition := s.Int32N(partitions)
 		var replicas []int32
 		for _, m := range sim.Sample(s.RNG, sim.Pick(s.RNG, 0, 2, 3, 3, 3), s.brokers) {
 			replicas = append(replicas, int32(m.id))
@@ -337,7 +338,8 @@ func (s *injection) reassignment() {
 // logDirMove makes all brokers move replicas between log directories, so that any crash may interrupt a move.
 func (s *injection) logDirMove() {
 	for pause(s.active, s.UpTo(500*time.Millisecond)) {
-		dir, topic := sim.Pick(s.RNG, s.dirs()...), sim.Pick(s.RNG, keptTopic, trimmedTopic, uncleanTopic, recreatedTopic, balancesTopic, kafka.ConsumerOffsetsTopic)
+		dir := sim.Pick(s.RNG, s.dirs()...)
+		topic := sim.Pick(s.RNG, keptTopic, trimmedTopic, uncleanTopic, recreatedTopic, balancesTopic, kafka.ConsumerOffsetsTopic)
 		_, err := s.admin.AlterAllReplicaLogDirs(s.active, kadm.AlterReplicaLogDirsReq{dir: {topic: {0: {}}}})
 		s.logEvent("move %s-0 to %s: %v", topic, dir, err)
 	}
@@ -391,7 +393,9 @@ func (s *injection) removeVoter() {
 	}
 	voter := sim.Pick(s.RNG, parts.Raft.Voters()...)
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
-	req.ClusterID, req.VoterID, req.VoterDirectoryID = new(clusterID), int32(voter.ID), voter.DirectoryID
+	req.ClusterID = new(clusterID)
+	req.VoterID = int32(voter.ID)
+	req.VoterDirectoryID = voter.DirectoryID
 	resp, err := req.RequestWith(s.active, s.operator)
 	s.logEvent("remove voter %d: %+v, %v", voter.ID, resp, err)
 }

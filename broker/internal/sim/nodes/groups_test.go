@@ -30,11 +30,13 @@ func committedOffsets(l *load) func() error {
 				return
 			}
 			offset++
-			g, coordinator := groupPartition(group, int32(offset%partitions)), cl.Broker(int(id))
+			g := groupPartition(group, int32(offset%partitions))
+			coordinator := cl.Broker(int(id))
 			commits.Attempt(g, offset)
 			err = l.commit(ctx, coordinator, g, offset, "", -1)
 			if err != nil {
-				if _, responded := errors.AsType[*kerr.Error](err); !responded { // A commit without a response may still arrive and overwrite later commits, so switch to a new group.
+				_, responded := errors.AsType[*kerr.Error](err)
+				if !responded { // A commit without a response may still arrive and overwrite later commits, so switch to a new group.
 					group = fmt.Sprint(name, "-", rng.Uint32())
 				}
 				return
@@ -101,7 +103,9 @@ func (c *cluster) commit(ctx context.Context, to kmsg.Requestor, g history.Group
 		return kerr.UnknownTopicOrPartition
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()
-	req.Group, req.MemberID, req.Generation = g.Group, member, generation
+	req.Group = g.Group
+	req.MemberID = member
+	req.Generation = generation
 	req.Topics = []kmsg.OffsetCommitRequestTopic{{
 		Topic: topic.Name, TopicID: topic.ID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: g.Partition.Partition, Offset: offset, LeaderEpoch: -1}},
 	}}

@@ -69,14 +69,17 @@ func (c *cluster) properties(m *machine) map[string]string {
 	}
 	var roles, listeners, voters, addresses []string
 	if m.isBroker {
-		roles, listeners = append(roles, "broker"), append(listeners, fmt.Sprintf("PLAINTEXT://%v:9092", m))
+		roles = append(roles, "broker")
+		listeners = append(listeners, fmt.Sprintf("PLAINTEXT://%v:9092", m))
 	}
 	if m.isController {
-		roles, listeners = append(roles, "controller"), append(listeners, fmt.Sprintf("CONTROLLER://%v:9093", m))
+		roles = append(roles, "controller")
+		listeners = append(listeners, fmt.Sprintf("CONTROLLER://%v:9093", m))
 	}
 	p["process.roles"], p["listeners"] = strings.Join(roles, ","), strings.Join(listeners, ",")
 	for _, v := range c.controllers {
-		voters, addresses = append(voters, v.voter()), append(addresses, fmt.Sprintf("%v:9093", v))
+		voters = append(voters, v.voter())
+		addresses = append(addresses, fmt.Sprintf("%v:9093", v))
 	}
 	if c.dynamicQuorum {
 		p["controller.quorum.bootstrap.servers"] = strings.Join(addresses, ",")

@@ -43,8 +43,14 @@ func (c *cluster) startProxy(m *machine) (stop func()) {
 		}
 		defer out.Close()
 		ctx, done := context.WithCancel(ctx)
-		c.running.Go(func() { io.Copy(in, out); done() })
-		c.running.Go(func() { io.Copy(out, in); done() })
+		c.running.Go(func() {
+			io.Copy(in, out)
+			done()
+		})
+		c.running.Go(func() {
+			io.Copy(out, in)
+			done()
+		})
 		<-ctx.Done()
 	}
 	c.running.Go(func() {

@@ -223,7 +223,8 @@ func (m *machine) fillDisk() (free func()) {
 	return func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if m.filled--; m.filled == 0 {
+		m.filled--
+		if m.filled == 0 {
 			m.disk.SetCapacity(-1)
 		}
 	}

@@ -65,7 +65,8 @@ func sharedRecords(l *load) func() error {
 	l.consume("share consumer", member, accept, func(context.Context) { l.recordSuccess("share consumer") })
 	var workers []*worker
 	for p := range int32(partitions) {
-		w, name := &worker{jobs: j, cl: l.client(int(p) % 2), partition: p}, fmt.Sprint("worker", p)
+		w := &worker{jobs: j, cl: l.client(int(p) % 2), partition: p}
+		name := fmt.Sprint("worker", p)
 		workers = append(workers, w)
 		l.repeat(name, 500*time.Millisecond, func(ctx context.Context, rng sim.RNG) {
 			if rng.OneIn(10) {
@@ -97,7 +98,8 @@ func sharedRecords(l *load) func() error {
 
 func (j *jobs) recordDeadLetter(r *kgo.Record) {
 	offset, err := strconv.ParseInt(string(r.Headers[2].Value), 10, 64)
-	if j.check(err); r.Value == nil {
+	j.check(err)
+	if r.Value == nil {
 		j.check(fmt.Errorf("the dead letter for offset %d of partition %d has no copy of the record", offset, r.Partition))
 	}
 	j.handled.Store(job{r.Partition, offset}, true)
@@ -111,7 +113,8 @@ func (j *jobs) checkDone(ctx context.Context, partition int32) error {
 		return fmt.Errorf("cannot describe the share group: %+v, %w", resp, err)
 	}
 	p := resp.Groups[0].Topics[0].Partitions[0]
-	if end := j.ledger.AckedEndOffsets()[history.Partition{Topic: keptTopic, Partition: partition}]; p.StartOffset < end || p.Lag != 0 {
+	end := j.ledger.AckedEndOffsets()[history.Partition{Topic: keptTopic, Partition: partition}]
+	if p.StartOffset < end || p.Lag != 0 {
 		return fmt.Errorf("the share group is stuck before offset %d: %+v", end, p)
 	}
 	for offset := range p.StartOffset {
@@ -139,7 +142,8 @@ type worker struct {
 // confirmed.
 func (w *worker) step(ctx context.Context, rng sim.RNG) (confirmed bool) {
 	if w.epoch == 0 {
-		if w.id, w.held, w.broker = fmt.Sprint(rng.Uint64()), nil, w.leader(keptTopic, w.partition); w.broker == nil {
+		w.id, w.held, w.broker = fmt.Sprint(rng.Uint64()), nil, w.leader(keptTopic, w.partition)
+		if w.broker == nil {
 			return false
 		}
 	}
@@ -158,7 +162,8 @@ func (w *worker) step(ctx context.Context, rng sim.RNG) (confirmed bool) {
 			TopicID: w.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{Partition: w.partition, AcknowledgementBatches: acks}},
 		}},
 	}).RequestWith(ctx, w.cl.SeedBrokers()[slices.Index(w.brokers, w.broker)])
-	if w.held, w.epoch = nil, w.epoch+1; err != nil || resp.ErrorCode != 0 || len(resp.Topics) > 0 && resp.Topics[0].Partitions[0].ErrorCode != 0 {
+	w.held, w.epoch = nil, w.epoch+1
+	if err != nil || resp.ErrorCode != 0 || len(resp.Topics) > 0 && resp.Topics[0].Partitions[0].ErrorCode != 0 {
 		w.epoch = 0
 	}
 	if err != nil || len(resp.Topics) == 0 {
@@ -166,7 +171,8 @@ func (w *worker) step(ctx context.Context, rng sim.RNG) (confirmed bool) {
 	}
 	p := resp.Topics[0].Partitions[0]
 	for _, a := range acks {
-		if confirmed = p.AcknowledgeErrorCode == 0; confirmed && a.AcknowledgeTypes[0] != sharepartition.Release {
+		confirmed = p.AcknowledgeErrorCode == 0
+		if confirmed && a.AcknowledgeTypes[0] != sharepartition.Release {
 			w.finished.Store(job{w.partition, a.FirstOffset}, sentAt)
 		}
 	}

@@ -24,7 +24,8 @@ const (
 func transactions(l *load) func() error {
 	l.createTopic(paymentsTopic, 3, nil)
 	l.createTopic(balancesTopic, 3, map[string]*string{"cleanup.policy": new("compact"), "min.cleanable.dirty.ratio": new("0.01")})
-	h, timeout := history.NewTransactions(paymentsTopic, balancesTopic), sim.Pick(l.RNG, time.Second, sessionTimeout, 3*sessionTimeout)
+	h := history.NewTransactions(paymentsTopic, balancesTopic)
+	timeout := sim.Pick(l.RNG, time.Second, sessionTimeout, 3*sessionTimeout)
 	from := func(host int) func(...kgo.Opt) *kgo.Client {
 		return func(opts ...kgo.Opt) *kgo.Client { return l.client(host, opts...) }
 	}
@@ -35,7 +36,8 @@ func transactions(l *load) func() error {
 		}
 		l.repeat(a.Name, 500*time.Millisecond, func(ctx context.Context, _ sim.RNG) {
 			committed, err := a.Step(ctx)
-			if l.check(err); committed {
+			l.check(err)
+			if committed {
 				l.recordSuccess(a.Name)
 			}
 		})

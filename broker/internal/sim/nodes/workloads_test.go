@@ -261,7 +261,8 @@ func transientTopics(l *load) func() error {
 		if rng.OneIn(4) {
 			_, _ = admin.DeleteTopic(ctx, recreatedTopic)
 		}
-		if _, err := admin.CreateTopic(ctx, 1, 3, nil, recreatedTopic); err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
+		_, err := admin.CreateTopic(ctx, 1, 3, nil, recreatedTopic)
+		if err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
 			cl.PurgeTopicsFromProducing(recreatedTopic)
 			if cl.ProduceSync(ctx, &kgo.Record{Topic: recreatedTopic, Value: fmt.Append(nil, rng.Uint64())}).FirstErr() == nil {
 				l.recordSuccess(recreatedTopic)

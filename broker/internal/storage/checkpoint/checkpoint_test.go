@@ -165,7 +165,8 @@ func TestLowerOffsetsIsCrashSafeOnFullDisk(t *testing.T) {
 			t.Fatalf("%v: %d partitions, %v", at, len(got), err)
 		}
 		for tp, offset := range got {
-			if want, ok := lower[tp]; !ok && offset != before[tp] || offset > before[tp] || ok && done && offset != min(want, before[tp]) {
+			want, ok := lower[tp]
+			if !ok && offset != before[tp] || offset > before[tp] || ok && done && offset != min(want, before[tp]) {
 				t.Errorf("%v: %v has offset %d, previous offset %d, target offset %d", at, tp, offset, before[tp], want)
 			}
 		}

@@ -71,7 +71,8 @@ func parseOffsets(name string, data []byte) ([]partitionOffset, error) {
 	if err != nil || last < 0 || entries[last].partition.Topic != checksumTopic {
 		return entries, err
 	}
-	enabled, sum := entries[last].partition.Partition == checksumEnabled, entries[last].offset
+	enabled := entries[last].partition.Partition == checksumEnabled
+	sum := entries[last].offset
 	entries = entries[:last]
 	if computed := checksumOf(entries); enabled && sum != computed {
 		return nil, corruptf(name, "checksum mismatch: stored %d, computed %d", sum, computed)

@@ -145,7 +145,8 @@ func (c *Cleaner) scan() (due []candidate) {
 			continue
 		}
 		c.checkInSync(l)
-		if compacted[l] = true; !c.canStart(l) {
+		compacted[l] = true
+		if !c.canStart(l) {
 			continue
 		}
 		backlog, err := l.Backlog()
@@ -211,18 +212,23 @@ func (c *Cleaner) canStart(l *storage.Log) bool {
 
 // clean performs one compaction pass over a log, if the log still needs it.
 func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
-	tp, settings, threads := l.TopicPartition(), c.options.Config(), max(c.threads(), 1)
+	tp := l.TopicPartition()
+	settings := c.options.Config()
+	threads := max(c.threads(), 1)
 	backlog, err := l.Backlog()
 	if err != nil || !backlog.Due || c.options.Logs.IsMoving(tp) {
 		return storage.ErrCleaningAborted
 	}
-	share, loadFactor := settings.LogCleanerDedupeBufferSize/int64(threads), settings.LogCleanerIOBufferLoadFactor
+	share := settings.LogCleanerDedupeBufferSize / int64(threads)
+	loadFactor := settings.LogCleanerIOBufferLoadFactor
 	memory, free, err := allocate(compaction.MemoryFor(int64(backlog.FirstUncleanableOffset-backlog.FirstDirtyOffset), share, loadFactor))
 	if err != nil {
 		return fmt.Errorf("allocate the offset map (log.cleaner.dedupe.buffer.size): %w", err)
 	}
 	defer free()
-	logger, began, inSync := c.options.Logger.With("partition", tp.String()), time.Now(), c.checkInSync(l)
+	logger := c.options.Logger.With("partition", tp.String())
+	began := time.Now()
+	inSync := c.checkInSync(l)
 	logger.Debug("Beginning cleaning of log", "dirtyBytes", backlog.DirtyBytes, "cleanBytes", backlog.CleanBytes)
 	rate := func() float64 { return c.options.Config().LogCleanerIOMaxBytesPerSecond }
 	done, err := l.Clean(ctx, storage.CleanOptions{

@@ -40,7 +40,8 @@ func (c *Cleaner) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.stats
-	s.UncleanablePartitions, s.UncleanableBytes = map[string]int64{}, map[string]int64{}
+	s.UncleanablePartitions = map[string]int64{}
+	s.UncleanableBytes = map[string]int64{}
 	for l, f := range c.uncleanable {
 		s.UncleanablePartitions[l.LogDir()]++
 		s.UncleanableBytes[l.LogDir()] += f.dirtyBytes
@@ -68,9 +69,11 @@ func (c *Cleaner) Status(l *storage.Log) (cleanertag.Status, bool) {
 	case failed != nil:
 		s.State, s.Reason = "uncleanable", failed.Error()
 	case c.threads() == 0:
-		s.State, s.Reason = "paused", "log.cleaner.enable is false, or log.cleaner.threads is 0"
+		s.State = "paused"
+		s.Reason = "log.cleaner.enable is false, or log.cleaner.threads is 0"
 	case c.options.Logs.IsMoving(tp):
-		s.State, s.Reason = "paused", "the replica is being moved to another log directory"
+		s.State = "paused"
+		s.Reason = "the replica is being moved to another log directory"
 	case backlog.Due:
 		s.State = "due"
 	case backlog.DirtyBytes > 0:

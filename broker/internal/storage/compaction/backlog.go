@@ -93,7 +93,8 @@ func GroupSize(segments []Segment, c *config.Topic) int {
 	indexable := int64(c.SegmentIndexBytes/timeEntrySize-1) * int64(max(c.IndexIntervalBytes, record.HeaderSize))
 	room := min(int64(c.SegmentBytes), indexable)
 	for i, s := range segments {
-		if room -= s.Size; i > 0 && (room < 0 || s.End-1-segments[0].BaseOffset > math.MaxInt32) {
+		room -= s.Size
+		if i > 0 && (room < 0 || s.End-1-segments[0].BaseOffset > math.MaxInt32) {
 			return i
 		}
 	}

@@ -102,7 +102,9 @@ func segmentsOf(input string) (all []Segment) {
 func (tr *trace) append(epoch kafka.LeaderEpoch, words []string) {
 	o := record.NewOptions(0)
 	if !strings.Contains(words[0], "=") {
-		o.Transactional, o.ProducerEpoch, o.BaseSequence = words[0][0] == 't', 0, 0
+		o.Transactional = words[0][0] == 't'
+		o.ProducerEpoch = 0
+		o.BaseSequence = 0
 		fmt.Sscanf(words[0][1:], "%d/%d", &o.ProducerID, &o.ProducerEpoch)
 		words = words[1:]
 	}
@@ -175,7 +177,9 @@ func TestOffsetMapMatchesGoMap(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
 		const base = 1000
 		m := newOffsetMap(base, make([]byte, rapid.IntRange(MinMemory, 3000).Draw(t, "memory")), rapid.Float64Range(-1, 2).Draw(t, "load"), [16]byte{})
-		latest, all, offset := map[string]kafka.Offset{}, map[kafka.Offset][]byte{}, kafka.Offset(base)
+		latest := map[string]kafka.Offset{}
+		all := map[kafka.Offset][]byte{}
+		offset := kafka.Offset(base)
 		for range 300 {
 			key := keys.Draw(t, "key")
 			if !m.put(key, offset) {
@@ -207,7 +211,8 @@ func TestKeyDigestResistsMD5Collisions(t *testing.T) {
 	const block = "4dc968ff0ee35c209572d4777b721587d36fa7b21bdc56b74a3dc0783e7b9518afbfa2%sa8284bf36e8e4b55b35f427593d849676da0d1%s5d8360fb5f07fea2"
 	a, _ := hex.DecodeString(fmt.Sprintf(block, "00", "55"))
 	b, _ := hex.DecodeString(fmt.Sprintf(block, "02", "d5"))
-	m, other := newOffsetMap(0, make([]byte, MinMemory), 1, [16]byte{1}), newOffsetMap(0, make([]byte, MinMemory), 1, [16]byte{2})
+	m := newOffsetMap(0, make([]byte, MinMemory), 1, [16]byte{1})
+	other := newOffsetMap(0, make([]byte, MinMemory), 1, [16]byte{2})
 	if m.digest(a) == m.digest(b) || m.digest(a) == other.digest(a) {
 		t.Error("digests are equal, or do not depend on the secret")
 	}
@@ -242,17 +247,21 @@ func TestBatchEnlargedByDeleteHorizonCanBeCleaned(t *testing.T) {
 	testtier.RequireFull(t)
 	build := func(codec compress.Codec, horizonMs int64, value []byte) record.Batch {
 		o := record.NewOptions(0)
-		o.Codec, o.HasDeleteHorizon, o.DeleteHorizonMs = codec, horizonMs > 0, horizonMs
+		o.Codec = codec
+		o.HasDeleteHorizon = horizonMs > 0
+		o.DeleteHorizonMs = horizonMs
 		b := record.NewBuilder(o)
 		b.Append(0, []byte{}, value)
 		return b.Build()
 	}
-	least, most := len(build(compress.None, 0, nil).Payload()), len(build(compress.None, math.MaxInt64, nil).Payload())
+	least := len(build(compress.None, 0, nil).Payload())
+	most := len(build(compress.None, math.MaxInt64, nil).Payload())
 	if record.DefaultMaxDecompressed/least*most > record.MaxStoredDecompressed {
 		t.Errorf("a record of %d bytes grows to %d", least, most)
 	}
 	p := NewPass(Options{FirstUncleanableOffset: 1, Memory: make([]byte, MinMemory)})
-	if _, err := p.Index(build(compress.Zstd, math.MaxInt64, make([]byte, record.DefaultMaxDecompressed-least-8))); err != nil {
+	_, err := p.Index(build(compress.Zstd, math.MaxInt64, make([]byte, record.DefaultMaxDecompressed-least-8)))
+	if err != nil {
 		t.Error(err)
 	}
 }

@@ -145,7 +145,8 @@ func (m *offsetMap) seek(position int, e entry) (int, entry) {
 		if found.high < e.high || found.high == e.high && found.low <= e.low {
 			return position, found
 		}
-		if position += entrySize; position == len(m.table) {
+		position += entrySize
+		if position == len(m.table) {
 			position = 0
 		}
 	}

@@ -195,7 +195,8 @@ func (p *Pass) filterData(b record.Batch) (kept record.Batch, err error) {
 			return nil, err
 		}
 	}
-	if producer, active := p.o.Producers[b.ProducerID()]; kept == nil && active && producer.LastDataOffset == b.LastOffset() {
+	producer, active := p.o.Producers[b.ProducerID()]
+	if kept == nil && active && producer.LastDataOffset == b.LastOffset() {
 		kept = p.emptyBatch(b, optionsOf(b))
 	}
 	if kept != nil && b.IsTransactional() {
@@ -242,7 +243,8 @@ func (p *Pass) rewrite(b record.Batch, o record.Options, retain func(offset kafk
 		if offset < next || offset > last {
 			return nil, fmt.Errorf("record offset %d is outside the expected range %d to %d", offset, next, last)
 		}
-		if next = offset + 1; retain(offset, r.Key, r.Value) {
+		next = offset + 1
+		if retain(offset, r.Key, r.Value) {
 			p.builder.AppendAt(offset, b.Timestamp(&r), r.Key, r.Value, r.Headers...)
 		}
 	}
@@ -279,7 +281,8 @@ func (p *Pass) isExpired(b record.Batch) bool {
 
 func (p *Pass) withHorizon(b record.Batch) record.Options {
 	o := optionsOf(b)
-	o.HasDeleteHorizon, o.DeleteHorizonMs = true, p.o.NowMs+min(p.o.DeleteRetentionMs, math.MaxInt64-p.o.NowMs)
+	o.HasDeleteHorizon = true
+	o.DeleteHorizonMs = p.o.NowMs + min(p.o.DeleteRetentionMs, math.MaxInt64-p.o.NowMs)
 	return o
 }
 

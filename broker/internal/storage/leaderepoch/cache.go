@@ -101,7 +101,8 @@ func (c *Cache) assign(entry Entry) bool {
 	if n < len(c.entries) {
 		c.markDirty(c.entries[n].StartOffset)
 	}
-	if c.entries = c.entries[:n]; n == 0 || c.entries[n-1].Epoch < entry.Epoch {
+	c.entries = c.entries[:n]
+	if n == 0 || c.entries[n-1].Epoch < entry.Epoch {
 		c.entries = append(c.entries, entry)
 	}
 	return true

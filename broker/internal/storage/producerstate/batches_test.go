@@ -29,7 +29,10 @@ type dataSpec struct {
 
 func (w dataSpec) batch() record.Batch {
 	o := record.NewOptions(w.offset)
-	o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = w.id, w.epoch, w.sequence, w.transactional
+	o.ProducerID = w.id
+	o.ProducerEpoch = w.epoch
+	o.BaseSequence = w.sequence
+	o.Transactional = w.transactional
 	b := record.NewBuilder(o)
 	for range max(1, w.count) {
 		b.Append(w.timestamp, []byte("k"), []byte("v"))

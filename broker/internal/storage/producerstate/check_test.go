@@ -153,7 +153,10 @@ func TestCheckValidatesTransactionMarkers(t *testing.T) {
 // controlBatch returns a control batch of producer 1 with a single record.
 func controlBatch(key, value []byte) record.Batch {
 	o := record.NewOptions(0)
-	o.ProducerID, o.ProducerEpoch, o.Control, o.Transactional = 1, 0, true, true
+	o.ProducerID = 1
+	o.ProducerEpoch = 0
+	o.Control = true
+	o.Transactional = true
 	b := record.NewBuilder(o)
 	b.Append(0, key, value)
 	return b.Build()

@@ -280,8 +280,12 @@ func (m *Manager) HasOngoingTransaction(id kafka.ProducerID, epoch kafka.Produce
 // CopyFrom copies the state of another log that ends with the same record. That state may include more than a replay
 // would restore, such as verifications and producers whose records were deleted.
 func (m *Manager) CopyFrom(other *Manager) {
-	m.producers, m.verifications, m.lastGuard = cloneEach(other.producers), cloneEach(other.verifications), other.lastGuard
-	m.ongoing, m.unreplicated, m.unstable = slices.Clone(other.ongoing), slices.Clone(other.unreplicated), nil
+	m.producers = cloneEach(other.producers)
+	m.verifications = cloneEach(other.verifications)
+	m.lastGuard = other.lastGuard
+	m.ongoing = slices.Clone(other.ongoing)
+	m.unreplicated = slices.Clone(other.unreplicated)
+	m.unstable = nil
 	m.senders = cloneEach(other.senders)
 	m.snapEnd = 0 // No existing snapshot contains the copied state.
 }
@@ -296,5 +300,8 @@ func cloneEach[T any](all map[kafka.ProducerID]*T) map[kafka.ProducerID]*T {
 
 // clear forgets all producers and transactions.
 func (m *Manager) clear() {
-	m.producers, m.ongoing, m.unreplicated, m.unstable = nil, nil, nil, nil
+	m.producers = nil
+	m.ongoing = nil
+	m.unreplicated = nil
+	m.unstable = nil
 }

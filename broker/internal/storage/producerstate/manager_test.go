@@ -49,7 +49,10 @@ func TestEmptyControlBatchIsSkipped(t *testing.T) {
 	// Compaction may remove a transaction marker but keep the header of its batch.
 	m := managerWith(dataSpec{id: 1, transactional: true}.batch())
 	o := record.NewOptions(1)
-	o.ProducerID, o.ProducerEpoch, o.Control, o.Transactional = 1, 0, true, true
+	o.ProducerID = 1
+	o.ProducerEpoch = 0
+	o.Control = true
+	o.Transactional = true
 	b := record.NewBuilder(o)
 	b.Append(0, nil, nil)
 	batch := b.Build()[:record.HeaderSize]

@@ -109,7 +109,9 @@ func (m *model) check(b record.Batch) (duplicate kafka.Offset, code *kerr.Error)
 
 func TestProducerStateMatchesModel(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
-		fsys, m, state := memfs.New(), &model{}, New(partition, nil)
+		fsys := memfs.New()
+		m := &model{}
+		state := New(partition, nil)
 		noError := func(err error) {
 			if err != nil {
 				t.Fatal(err)

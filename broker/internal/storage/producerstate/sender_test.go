@@ -12,11 +12,14 @@ import (
 
 func TestPossiblyDelayedBatchIsAdmittedOnRetry(t *testing.T) {
 	const nowMs = 100
-	a, b, fresh := Connection{Number: 1}, Connection{Number: 2}, Connection{Number: 3, OpenedMs: nowMs + 1}
+	a := Connection{Number: 1}
+	b := Connection{Number: 2}
+	fresh := Connection{Number: 3, OpenedMs: nowMs + 1}
 	m := New(partition, nil)
 	try := func(name string, origin record.Origin, epoch kafka.ProducerEpoch, c Connection, want error) {
 		t.Helper()
-		if err := m.Admit(dataSpec{id: 1, epoch: epoch, transactional: true}.batch(), Append{Origin: origin, Connection: c}, nowMs); !errors.Is(err, want) {
+		err := m.Admit(dataSpec{id: 1, epoch: epoch, transactional: true}.batch(), Append{Origin: origin, Connection: c}, nowMs)
+		if !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", name, err, want)
 		}
 	}
@@ -39,7 +42,8 @@ func TestPossiblyDelayedBatchIsAdmittedOnRetry(t *testing.T) {
 	try("with a new epoch", record.Client, 1, a, nil)
 	try("the first offsets", record.Coordinator, 2, b, nil)
 	try("offsets on another connection", record.Coordinator, 2, a, ErrMayBeLate)
-	if m.RemoveExpired(DefaultExpiration.Milliseconds()); len(m.senders) > 0 {
+	m.RemoveExpired(DefaultExpiration.Milliseconds())
+	if len(m.senders) > 0 {
 		t.Error("a sender outlives its producer")
 	}
 }
@@ -47,7 +51,8 @@ func TestPossiblyDelayedBatchIsAdmittedOnRetry(t *testing.T) {
 func TestConditionalMarkerIsRejectedAfterProducerStateChanges(t *testing.T) {
 	m := New(partition, nil)
 	m.Update(dataSpec{id: 1, transactional: true}.batch())
-	marker, seen := markerSpec{id: 1, epoch: 1, offset: 2}.batch(), Append{Origin: record.Coordinator, IfUnchanged: &m.OpenTransactions()[0]}
+	marker := markerSpec{id: 1, epoch: 1, offset: 2}.batch()
+	seen := Append{Origin: record.Coordinator, IfUnchanged: &m.OpenTransactions()[0]}
 	_, err := m.CheckAppend(marker, seen)
 	must(t, err)
 	m.Update(dataSpec{id: 1, sequence: 1, offset: 1, transactional: true}.batch())

@@ -97,11 +97,13 @@ func decodeSnapshot(b []byte) ([]snapshotEntry, error) {
 	if version := int16(binary.BigEndian.Uint16(b)); version != snapshotVersion {
 		return nil, corruptSnapshotf("unknown file version %d", version)
 	}
-	stored, computed := binary.BigEndian.Uint32(b[2:]), crc32.Checksum(b[snapshotCRCEnd:], castagnoli)
+	stored := binary.BigEndian.Uint32(b[2:])
+	computed := crc32.Checksum(b[snapshotCRCEnd:], castagnoli)
 	if stored != computed {
 		return nil, corruptSnapshotf("CRC is no longer valid, stored %d, computed %d", stored, computed)
 	}
-	count, rest := int32(binary.BigEndian.Uint32(b[snapshotCRCEnd:])), b[snapshotHeaderSize:]
+	count := int32(binary.BigEndian.Uint32(b[snapshotCRCEnd:]))
+	rest := b[snapshotHeaderSize:]
 	if count < 0 || int(count) > len(rest)/snapshotEntrySize {
 		return nil, corruptSnapshotf("%d entries in %d bytes", count, len(rest))
 	}
@@ -146,7 +148,8 @@ func (e *snapshotEntry) merge(next *producer) error {
 		return corruptSnapshotf("two entries of producer %d do not describe batches of the same epoch", e.id)
 	}
 	e.state.addBatch(next.epoch, *newer)
-	e.state.coordinatorEpoch, e.state.txnFirstOffset = next.coordinatorEpoch, next.txnFirstOffset
+	e.state.coordinatorEpoch = next.coordinatorEpoch
+	e.state.txnFirstOffset = next.txnFirstOffset
 	return nil
 }
 

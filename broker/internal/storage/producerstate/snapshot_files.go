@@ -118,7 +118,8 @@ func (m *Manager) TakeSnapshot(fsys vfs.FS, dir string, offset kafka.Offset) (bo
 	if offset <= m.snapEnd {
 		return false, nil
 	}
-	if err := vfs.WriteFile(fsys, filepath.Join(dir, SnapshotFileName(offset)), encodeSnapshot(m.producers)); err != nil {
+	err := vfs.WriteFile(fsys, filepath.Join(dir, SnapshotFileName(offset)), encodeSnapshot(m.producers))
+	if err != nil {
 		return false, err
 	}
 	m.snapEnd = offset

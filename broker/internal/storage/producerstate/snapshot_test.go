@@ -125,15 +125,39 @@ func TestDecodeSnapshotRejectsCorruption(t *testing.T) {
 	}
 	const first, second, third = snapshotHeaderSize, snapshotHeaderSize + snapshotEntrySize, snapshotHeaderSize + 2*snapshotEntrySize
 	for name, change := range map[string]func(b []byte) []byte{
-		"other version":     func(b []byte) []byte { b[1] = 2; return b },
-		"too many entries":  func(b []byte) []byte { binary.BigEndian.PutUint32(b[6:], 1<<30); return b },
-		"negative entries":  func(b []byte) []byte { binary.BigEndian.PutUint32(b[6:], 1<<31); return b },
-		"truncated entry":   func(b []byte) []byte { return b[:len(b)-1] },
-		"id twice":          func(b []byte) []byte { copy(b[second:second+8], b[first:]); return b },
-		"id again":          func(b []byte) []byte { copy(b[third:third+8], b[first:]); return b },
-		"negative id":       func(b []byte) []byte { b[first] = 0xff; return b },
-		"negative delta":    func(b []byte) []byte { b[first+22] = 0xff; return b },
-		"delta over offset": func(b []byte) []byte { b[first+23] = 1; return b },
+		"other version": func(b []byte) []byte {
+			b[1] = 2
+			return b
+		},
+		"too many entries": func(b []byte) []byte {
+			binary.BigEndian.PutUint32(b[6:], 1<<30)
+			return b
+		},
+		"negative entries": func(b []byte) []byte {
+			binary.BigEndian.PutUint32(b[6:], 1<<31)
+			return b
+		},
+		"truncated entry": func(b []byte) []byte { return b[:len(b)-1] },
+		"id twice": func(b []byte) []byte {
+			copy(b[second:second+8], b[first:])
+			return b
+		},
+		"id again": func(b []byte) []byte {
+			copy(b[third:third+8], b[first:])
+			return b
+		},
+		"negative id": func(b []byte) []byte {
+			b[first] = 0xff
+			return b
+		},
+		"negative delta": func(b []byte) []byte {
+			b[first+22] = 0xff
+			return b
+		},
+		"delta over offset": func(b []byte) []byte {
+			b[first+23] = 1
+			return b
+		},
 	} {
 		_, err := decodeSnapshot(modified(data, change))
 		if corrupt := (*CorruptSnapshotError)(nil); !errors.As(err, &corrupt) {

@@ -33,7 +33,8 @@ func (s *Slice) Extents(each func(Extent) bool) error {
 		e := Extent{First: low, End: h.lastOffset + 1, HasData: true, Transaction: kafka.NoProducerID, position: h.position, size: h.size}
 		if h.magic == record.Magic {
 			b := record.Batch(scan.buf[h.position-scan.bufStart:][:record.HeaderSize])
-			if e.First, e.HasData = h.baseOffset, !b.IsControl() && b.Count() > 0; b.IsTransactional() {
+			e.First, e.HasData = h.baseOffset, !b.IsControl() && b.Count() > 0
+			if b.IsTransactional() {
 				e.Transaction = b.ProducerID()
 			}
 		}
@@ -46,6 +47,7 @@ func (s *Slice) Extents(each func(Extent) bool) error {
 
 // Narrow shrinks the Slice to the batches from first to last inclusive, which must come from Extents.
 func (s *Slice) Narrow(first, last Extent) {
-	s.Position, s.Size = first.position, int(last.position-first.position)+last.size
+	s.Position = first.position
+	s.Size = int(last.position-first.position) + last.size
 	s.BaseOffset, s.UpperBound = first.First, last.End
 }

@@ -61,7 +61,8 @@ func FindEnd(fsys vfs.FS, path string, base kafka.Offset) (next kafka.Offset, ep
 		if err != nil {
 			return next, epoch, ignoreCorruption(err)
 		}
-		if next = h.lastOffset + 1; h.magic == record.Magic {
+		next = h.lastOffset + 1
+		if h.magic == record.Magic {
 			epoch = max(epoch, record.Batch(scan.buf[h.position-scan.bufStart:scan.bufLen]).LeaderEpoch())
 		}
 	}
@@ -81,7 +82,8 @@ func lastIndexed(fsys vfs.FS, log vfs.File, base kafka.Offset, size int64) int64
 	defer f.Close()
 	var b [offsetEntrySize]byte
 	end, err := f.Size()
-	if end -= end % offsetEntrySize; err != nil || end == 0 {
+	end -= end % offsetEntrySize
+	if err != nil || end == 0 {
 		return 0
 	}
 	if _, err := f.ReadAt(b[:], end-offsetEntrySize); err != nil {

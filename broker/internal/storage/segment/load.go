@@ -27,7 +27,8 @@ func (s *Segment) LoadTail(limits Limits) (consistent bool, err error) {
 	}
 	last := offsetEntry{}
 	if n > 0 {
-		if last = parseOffsetEntry(b); last.position <= 0 || int64(last.position) >= size || last.relative < 0 {
+		last = parseOffsetEntry(b)
+		if last.position <= 0 || int64(last.position) >= size || last.relative < 0 {
 			return false, nil
 		}
 	}
@@ -119,7 +120,8 @@ func (s *Segment) lastEntry(h *handle, suffix string, width int) (n int, entry [
 	}
 	defer s.dir.handles.unpin(h)
 	size, err := f.Size()
-	if n = int(size) / width; err != nil || n == 0 {
+	n = int(size) / width
+	if err != nil || n == 0 {
 		return 0, nil, err
 	}
 	entry = make([]byte, width)

@@ -152,7 +152,8 @@ func TestIndexFilesUseKafkaFormat(t *testing.T) {
 		t.Fatalf("%d bytes of .log, %v", len(log), err)
 	}
 	for ; len(index) > 0; index = index[8:] {
-		relative, position := binary.BigEndian.Uint32(index), binary.BigEndian.Uint32(index[4:])
+		relative := binary.BigEndian.Uint32(index)
+		position := binary.BigEndian.Uint32(index[4:])
 		if b, _, err := record.Read(log[position:]); err != nil || b.LastOffset() != 100+kafka.Offset(relative) {
 			t.Errorf("entry of %d points to %v, %v", relative, b, err)
 		}
@@ -380,7 +381,9 @@ func FuzzIndexFiles(f *testing.F) {
 		}
 		return b
 	}
-	log, index, times := read(LogSuffix), read(IndexSuffix), read(TimeIndexSuffix)
+	log := read(LogSuffix)
+	index := read(IndexSuffix)
+	times := read(TimeIndexSuffix)
 	f.Add(index, times, uint8(60))
 	f.Add(index[:len(index)-3], times[:len(times)-5], uint8(30))
 	f.Add(make([]byte, 80), make([]byte, 120), uint8(60))
@@ -399,7 +402,8 @@ func FuzzIndexFiles(f *testing.F) {
 		nothing := func(record.Batch) error { return nil }
 		for _, from := range []kafka.Offset{kafka.Offset(from), 0} {
 			s := Open(NewDir(fs, "/p-0", NewHandles(0)), 0, int64(len(log)), 0, 0)
-			if trailing, err := s.Recover(testLimits, from, nothing); err != nil || trailing.Bytes != 0 || s.NextOffset() != 60 {
+			trailing, err := s.Recover(testLimits, from, nothing)
+			if err != nil || trailing.Bytes != 0 || s.NextOffset() != 60 {
 				t.Fatalf("recovery from %d: %+v, ends at %d, %v", from, trailing, s.NextOffset(), err)
 			}
 			if from == 0 {
@@ -432,7 +436,8 @@ func TestTornTransactionIndexKeepsValidEntries(t *testing.T) {
 		for _, txn := range want {
 			b = txn.AppendTo(b)
 		}
-		if err := vfs.WriteFile(fsys, "/"+FileName(0, TxnIndexSuffix), append(b, make([]byte, txnEntrySize)...)); err != nil {
+		err := vfs.WriteFile(fsys, "/"+FileName(0, TxnIndexSuffix), append(b, make([]byte, txnEntrySize)...))
+		if err != nil {
 			t.Fatal(err)
 		}
 		s := Open(NewDir(fsys, "/", NewHandles(0)), 0, 1000, 20, 0)

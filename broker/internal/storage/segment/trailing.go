@@ -96,7 +96,8 @@ func hasCorruptLength(b []byte, next kafka.Offset) bool {
 		if i < 0 {
 			break
 		}
-		if end += i; record.Batch(b[:end]).HasValidChecksum() {
+		end += i
+		if record.Batch(b[:end]).HasValidChecksum() {
 			return true
 		}
 	}

@@ -165,7 +165,9 @@ func (s *Segment) truncateTxns(offset kafka.Offset) error {
 			return err
 		}
 		entries, _ := parseTxnEntries(b, s.base)
-		s.txns.loaded, s.txns.entries, s.txns.inFile = true, entries, len(entries)+1
+		s.txns.loaded = true
+		s.txns.entries = entries
+		s.txns.inFile = len(entries) + 1
 	}
 	keep := 0
 	for keep < len(s.txns.entries) && s.txns.entries[keep].LastOffset < offset {

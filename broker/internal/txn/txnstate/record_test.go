@@ -59,7 +59,8 @@ func TestRecordsMatchApacheKafka(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if before := f.shard.Get(r.TransactionalID); before == nil && r.Epoch == 0 || before != nil && r.Epoch-before.Epoch <= 1 {
+		before := f.shard.Get(r.TransactionalID)
+		if before == nil && r.Epoch == 0 || before != nil && r.Epoch-before.Epoch <= 1 {
 			decided := applyInferredRequest(f.shard, before, r).Records
 			if len(decided) != 1 {
 				t.Fatalf("line %d: %v does not lead to %v", i+2, before, r.Transaction)

@@ -71,7 +71,9 @@ func (s *Shard) InitProducerID(now time.Time, req Request, timeoutMs int32) Deci
 		return Decision{Result: s.fence(now, id, t), Err: ErrEnding}
 	}
 	next := t.transitionTo(Empty, now.UnixMilli())
-	next.TimeoutMs, next.StartMs, next.previousEpoch = timeoutMs, -1, req.Epoch
+	next.TimeoutMs = timeoutMs
+	next.StartMs = -1
+	next.previousEpoch = req.Epoch
 	switch {
 	case isRetry && t.Epoch <= lastEpoch:
 		next.PreviousID = req.ID // Allow another retry in case this response is lost too.
@@ -100,7 +102,8 @@ func (s *Shard) AddPartitions(now time.Time, req Request, partitions []kafka.Top
 		return Decision{}
 	}
 	next := t.transitionTo(Ongoing, now.UnixMilli())
-	next.Partitions, next.Version = SortAndDedup(slices.Concat(t.Partitions, partitions)), req.Version
+	next.Partitions = SortAndDedup(slices.Concat(t.Partitions, partitions))
+	next.Version = req.Version
 	if t.State != Ongoing {
 		next.StartMs = next.UpdateMs
 	}
@@ -210,7 +213,8 @@ func (t *Transaction) prepared(now time.Time, outcome Outcome, version Version) 
 	if t.State != Ongoing {
 		next.StartMs = next.UpdateMs
 	}
-	if next.Version = version; version == V2 {
+	next.Version = version
+	if version == V2 {
 		next.Epoch, next.previousEpoch = FencingEpoch(t.Epoch), t.Epoch
 	}
 	return next

@@ -131,7 +131,9 @@ func (s *Shard) MarkersWritten(now time.Time, id string, t *Transaction) Result 
 	if t.State == PrepareCommit {
 		next.State = CompleteCommit
 	}
-	next.Producer, next.NextID, next.Partitions = t.successor(), kafka.NoProducerID, nil
+	next.Producer = t.successor()
+	next.NextID = kafka.NoProducerID
+	next.Partitions = nil
 	return s.write(id, next)
 }
 

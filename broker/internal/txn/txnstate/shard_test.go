@@ -123,7 +123,9 @@ func (f *fixture) wait(until time.Time) {
 }
 
 func (f *fixture) request(t *testing.T, d *datadriven.TestData, decide func(Request) Decision) {
-	req, as, conn := Request{TransactionalID: testID, Version: V2}, "-1/-1", 1
+	req := Request{TransactionalID: testID, Version: V2}
+	as := "-1/-1"
+	conn := 1
 	if d.HasArg("as") {
 		d.ScanArgs(t, "as", &as)
 	}

@@ -85,7 +85,9 @@ func (t *Transaction) isComplete() bool { return t.State == CompleteCommit || t.
 // transitionTo returns a copy of t in the given state.
 func (t *Transaction) transitionTo(state kmsg.TransactionState, nowMs int64) *Transaction {
 	next := *t
-	next.State, next.UpdateMs, next.PreviousID = state, nowMs, t.ID
+	next.State = state
+	next.UpdateMs = nowMs
+	next.PreviousID = t.ID
 	return &next
 }
 

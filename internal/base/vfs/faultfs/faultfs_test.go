@@ -122,26 +122,56 @@ func TestEveryOperationCanFail(t *testing.T) {
 	}
 	fsys.Inject(Fault{Err: errBoom})
 	operations := map[Kind]func() error{
-		Open:        func() error { _, err := fsys.OpenFile("/f", os.O_RDONLY, 0); return err },
-		Create:      func() error { _, err := fsys.OpenFile("/f", os.O_CREATE, 0); return err },
-		Read:        func() error { _, err := f.ReadAt(nil, 0); return err },
-		Write:       func() error { _, err := f.WriteAt(nil, 0); return err },
+		Open: func() error {
+			_, err := fsys.OpenFile("/f", os.O_RDONLY, 0)
+			return err
+		},
+		Create: func() error {
+			_, err := fsys.OpenFile("/f", os.O_CREATE, 0)
+			return err
+		},
+		Read: func() error {
+			_, err := f.ReadAt(nil, 0)
+			return err
+		},
+		Write: func() error {
+			_, err := f.WriteAt(nil, 0)
+			return err
+		},
 		Sync:        f.Sync,
 		Truncate:    func() error { return f.Truncate(0) },
 		Preallocate: func() error { return f.Preallocate(0, 1) },
-		Size:        func() error { _, err := f.Size(); return err },
-		Close:       f.Close,
-		Remove:      func() error { return fsys.Remove("/f") },
-		RemoveAll:   func() error { return fsys.RemoveAll("/f") },
-		Rename:      func() error { return fsys.Rename("/f", "/g") },
-		MkdirAll:    func() error { return fsys.MkdirAll("/d", 0) },
-		ReadDir:     func() error { _, err := fsys.ReadDir("/"); return err },
-		Stat:        func() error { _, err := fsys.Stat("/f"); return err },
-		SyncDir:     func() error { return fsys.SyncDir("/") },
-		Lock:        func() error { _, err := fsys.Lock("/f"); return err },
-		DiskUsage:   func() error { _, _, err := fsys.DiskUsage("/"); return err },
-		OpenVolume:  func() error { _, err := fsys.OpenVolume("/"); return err },
-		SyncVolume:  volume.Sync,
+		Size: func() error {
+			_, err := f.Size()
+			return err
+		},
+		Close:     f.Close,
+		Remove:    func() error { return fsys.Remove("/f") },
+		RemoveAll: func() error { return fsys.RemoveAll("/f") },
+		Rename:    func() error { return fsys.Rename("/f", "/g") },
+		MkdirAll:  func() error { return fsys.MkdirAll("/d", 0) },
+		ReadDir: func() error {
+			_, err := fsys.ReadDir("/")
+			return err
+		},
+		Stat: func() error {
+			_, err := fsys.Stat("/f")
+			return err
+		},
+		SyncDir: func() error { return fsys.SyncDir("/") },
+		Lock: func() error {
+			_, err := fsys.Lock("/f")
+			return err
+		},
+		DiskUsage: func() error {
+			_, _, err := fsys.DiskUsage("/")
+			return err
+		},
+		OpenVolume: func() error {
+			_, err := fsys.OpenVolume("/")
+			return err
+		},
+		SyncVolume: volume.Sync,
 	}
 	for kind := range numKinds {
 		before := fsys.Count(kind)
@@ -152,7 +182,8 @@ func TestEveryOperationCanFail(t *testing.T) {
 			t.Errorf("%v was not counted", kind)
 		}
 	}
-	if fsys.Clear(); f.Close() == nil {
+	fsys.Clear()
+	if f.Close() == nil {
 		t.Error("the failed Close left the file open")
 	}
 }

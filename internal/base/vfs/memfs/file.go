@@ -118,7 +118,9 @@ func (n *node) truncate(size int64) {
 
 // sync makes the visible state of a file durable.
 func (n *node) sync() {
-	n.synced, n.syncedSize, n.syncedReserved = slices.Clone(n.blocks), n.size, n.reserved
+	n.synced = slices.Clone(n.blocks)
+	n.syncedSize = n.size
+	n.syncedReserved = n.reserved
 	n.dirty = nil
 }
 

@@ -138,7 +138,8 @@ func TestCrossDirectoryRenameNeedsBothDirectoriesSynced(t *testing.T) {
 
 func TestCrashTearsBlocks(t *testing.T) {
 	fsys := New()
-	old, current := bytes.Repeat([]byte("o"), 3*blockSize), bytes.Repeat([]byte("n"), 3*blockSize)
+	old := bytes.Repeat([]byte("o"), 3*blockSize)
+	current := bytes.Repeat([]byte("n"), 3*blockSize)
 	f := create(t, fsys, "/f", old)
 	must(t, f.Sync())
 	must(t, fsys.SyncDir("/"))
@@ -229,8 +230,14 @@ func TestOpenFailsAtOpenFileLimit(t *testing.T) {
 	fsys.SetMaxOpen(1)
 	f := create(t, fsys, "/f", nil)
 	for name, operation := range map[string]func() error{
-		"open":     func() error { _, err := fsys.OpenFile("/f", os.O_RDONLY, 0); return err },
-		"read dir": func() error { _, err := fsys.ReadDir("/"); return err },
+		"open": func() error {
+			_, err := fsys.OpenFile("/f", os.O_RDONLY, 0)
+			return err
+		},
+		"read dir": func() error {
+			_, err := fsys.ReadDir("/")
+			return err
+		},
 		"sync dir": func() error { return fsys.SyncDir("/") },
 	} {
 		if err := operation(); !errors.Is(err, syscall.EMFILE) || !vfs.IsTransient(err) {

@@ -24,7 +24,8 @@ type timedEvent struct {
 // Record adds an event to the group's history. client is the zero value for a Rebalance event.
 func (h *History) Record(now time.Time, kind Kind, client Client, reason string) {
 	isRebalance := func(e timedEvent) bool { return e.Kind == Rebalance }
-	if i := len(h.events) - maxEventsBetween; i >= 0 && kind != Rebalance && !slices.ContainsFunc(h.events[i:], isRebalance) {
+	i := len(h.events) - maxEventsBetween
+	if i >= 0 && kind != Rebalance && !slices.ContainsFunc(h.events[i:], isRebalance) {
 		h.events = slices.Delete(h.events, i, i+1)
 	}
 	h.events = append(slices.Delete(h.events, 0, len(h.events)/maxEvents), timedEvent{now, Event{Kind: kind, Client: client, Reason: Truncate(reason)}})

@@ -35,7 +35,8 @@ func TestEveryTypeRoundTripsAndPassesLibraryValidation(t *testing.T) {
 			library := compiler.MustCompile("s.json")
 			for _, value := range sample.Values {
 				document := rowtest.RoundTrip(t, c, value)
-				if err := library.Validate(rowtest.Must(jsonschema.UnmarshalJSON(bytes.NewReader(document)))); err != nil {
+				err := library.Validate(rowtest.Must(jsonschema.UnmarshalJSON(bytes.NewReader(document))))
+				if err != nil {
 					t.Errorf("the library rejects %s: %v", document, err)
 				}
 			}

@@ -98,7 +98,9 @@ func toTimestamp(value any) ([]any, error) {
 }
 
 func fromDate(fields []any) (any, error) {
-	year, month, day := int(fields[0].(int32)), time.Month(fields[1].(int32)), int(fields[2].(int32))
+	year := int(fields[0].(int32))
+	month := time.Month(fields[1].(int32))
+	day := int(fields[2].(int32))
 	t := time.Date(year, month, day, 0, 0, 0, 0, time.UTC)
 	// time.Date normalizes an invalid date, such as a partial date with the day 0.
 	if t.Month() != month || t.Day() != day || t.Year() != year || !isValidTimestamp(t.Unix()) {

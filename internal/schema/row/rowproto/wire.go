@@ -32,7 +32,8 @@ func consumeField(data []byte) (number protowire.Number, wire protowire.Type, va
 	if tagSize < 0 || number > protowire.MaxValidNumber {
 		return 0, 0, value, -1
 	}
-	if value, size = consumeValue(number, wire, data[tagSize:]); size >= 0 {
+	value, size = consumeValue(number, wire, data[tagSize:])
+	if size >= 0 {
 		size += tagSize
 	}
 	return number, wire, value, size

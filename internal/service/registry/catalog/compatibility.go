@@ -39,7 +39,8 @@ func (v *View) incompatibilities(c *candidate, earlier []*Version) ([]string, er
 		if level == "NONE" || len(messages) > 0 {
 			break
 		}
-		if group := c.config.Group; group != "" && version.Metadata.Property(group) != c.merged.Metadata.Property(group) {
+		group := c.config.Group
+		if group != "" && version.Metadata.Property(group) != c.merged.Metadata.Property(group) {
 			continue
 		}
 		old, err := v.Schema(version)

@@ -103,7 +103,8 @@ func (c Content) guid() schema.GUID {
 			add(r.Name, r.Doc, r.Kind, r.Mode, r.Type)
 			add(r.Tags...)
 			addMap(r.Params)
-			if add(r.Expr, r.OnSuccess, r.OnFailure); r.Disabled {
+			add(r.Expr, r.OnSuccess, r.OnFailure)
+			if r.Disabled {
 				add("\x01")
 			}
 		}
@@ -192,7 +193,9 @@ func mergeRules(layers ...*RuleSet) (merged *RuleSet) {
 		merged.remove(s.names())
 		for i, rules := range merged.phases() {
 			for _, r := range *s.phases()[i] {
-				r.Kind, r.Mode, r.Tags = cmp.Or(r.Kind, "TRANSFORM"), cmp.Or(r.Mode, "WRITEREAD"), sortedSet(r.Tags)
+				r.Kind = cmp.Or(r.Kind, "TRANSFORM")
+				r.Mode = cmp.Or(r.Mode, "WRITEREAD")
+				r.Tags = sortedSet(r.Tags)
 				*rules = append(*rules, r)
 			}
 		}

@@ -64,7 +64,8 @@ func (v *View) PurgeVersion(subject Subject, number int32) (*Version, error) {
 	if !version.Deleted {
 		return nil, Errorf(VersionNotSoftDeleted, "Subject '%s' Version %d was not deleted first before being permanently deleted", subject, version.Version)
 	}
-	if v.purge(version); len(v.subjects[subject]) == 1 {
+	v.purge(version)
+	if len(v.subjects[subject]) == 1 {
 		v.removeSettings(subject)
 	}
 	return version, v.checkDeletable(subject, version.Version, All)

@@ -101,7 +101,8 @@ func (s *State) VersionsWithID(id schema.ID, subject Subject) iter.Seq[*Version]
 		context, own := subject.Context(), s.VersionWithID(subject, id)
 		if own == nil && subject != "" {
 			for _, other := range s.Contexts() {
-				if own = s.VersionWithID(subject.InContext(other), id); own != nil {
+				own = s.VersionWithID(subject.InContext(other), id)
+				if own != nil {
 					context = other
 					break
 				}

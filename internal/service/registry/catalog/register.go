@@ -46,7 +46,9 @@ func (v *View) prepare(subject Subject, p Proposal, f Filter) (*candidate, error
 		if err != nil || p.Metadata == nil && p.RuleSet == nil && p.Version == 0 && len(p.AddTags)+len(p.RemoveTags) == 0 {
 			return nil, Errorf(InvalidSchema, "Empty schema")
 		}
-		p.Type, p.Schema, p.References = previous.Type, previous.Schema, previous.References
+		p.Type = previous.Type
+		p.Schema = previous.Schema
+		p.References = previous.References
 	}
 	c := &candidate{config: v.Config(subject), submitted: Content{Metadata: mergeMetadata(p.Metadata), RuleSet: mergeRules(p.RuleSet)}}
 	for _, r := range p.References {
@@ -61,7 +63,8 @@ func (v *View) prepare(subject Subject, p Proposal, f Filter) (*candidate, error
 		return nil, err
 	}
 	// An import copies a schema from another registry together with its ID, so the text is not normalized.
-	if c.submitted.Schema = c.parsed.Text(); (p.Normalize || isTrue(c.config.Normalize)) && v.Mode(subject) != Import {
+	c.submitted.Schema = c.parsed.Text()
+	if (p.Normalize || isTrue(c.config.Normalize)) && v.Mode(subject) != Import {
 		c.submitted.Schema = c.parsed.Normalized()
 		slices.SortStableFunc(c.submitted.References, func(a, b Reference) int {
 			return cmp.Or(cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Version, b.Version))
@@ -158,7 +161,9 @@ func (v *View) match(versions []*Version, contents ...Content) *Version {
 				if old.Schema != c.Schema || number != "" && number != fmt.Sprint(version.Version) {
 					continue
 				}
-				if old.Metadata, old.RuleSet = old.Metadata.withVersion(""), mergeRules(old.RuleSet); old.equal(c) {
+				old.Metadata = old.Metadata.withVersion("")
+				old.RuleSet = mergeRules(old.RuleSet)
+				if old.equal(c) {
 					return version
 				}
 			}
@@ -172,7 +177,8 @@ func (v *View) match(versions []*Version, contents ...Content) *Version {
 func (v *View) reformat(old *Version, like Content) Content {
 	c := old.Content
 	if parsed, err := v.Schema(old); err == nil {
-		if c.Schema = parsed.Text(); len(like.References) == 0 && len(c.References) > 0 {
+		c.Schema = parsed.Text()
+		if len(like.References) == 0 && len(c.References) > 0 {
 			c.Schema, c.References = parsed.Resolved(), nil
 		}
 	}
@@ -269,7 +275,8 @@ func (v *View) assignNext(version *Version, p Proposal, c *candidate) error {
 }
 
 func (v *View) assignImported(version *Version, p Proposal) error {
-	if version.ID = *p.ID; p.Version > 0 {
+	version.ID = *p.ID
+	if p.Version > 0 {
 		version.Version = p.Version
 	}
 	for _, k := range v.ids[contextID{version.Subject.Context(), version.ID}] {
@@ -313,7 +320,8 @@ type RetagRequest struct {
 // Retag applies the changes in r to the version old, and registers the result as a new version.
 func (v *View) Retag(old *Version, r RetagRequest) (*Version, error) {
 	p := Proposal{Content: old.Content, Version: cmp.Or(r.NewVersion, Latest), AddTags: r.Add, RemoveTags: r.Remove}
-	p.Metadata, p.RuleSet = cmp.Or(r.Metadata, old.Metadata).withVersion(""), r.RuleSet
+	p.Metadata = cmp.Or(r.Metadata, old.Metadata).withVersion("")
+	p.RuleSet = r.RuleSet
 	if r.MergeRules != nil || len(r.RemoveRules) > 0 {
 		latest, err := v.Version(old.Subject, Latest, Live)
 		if err != nil || r.RuleSet != nil {

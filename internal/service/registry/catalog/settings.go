@@ -112,7 +112,8 @@ func (v *View) Configure(subject Subject, changes map[string]json.RawMessage) er
 		fields["compatibilityLevel"] = level
 	}
 	err := jackson.Unmarshal(marshal(fields), &c)
-	c.Level, c.Policy = Level(strings.ToUpper(string(c.Level))), schema.Policy(strings.ToUpper(string(c.Policy)))
+	c.Level = Level(strings.ToUpper(string(c.Level)))
+	c.Policy = schema.Policy(strings.ToUpper(string(c.Policy)))
 	switch {
 	case err != nil:
 		return Errorf(InvalidConfig, "Invalid configuration: %v", err)
@@ -121,7 +122,8 @@ func (v *View) Configure(subject Subject, changes map[string]json.RawMessage) er
 	case !slices.Contains([]schema.Policy{"", schema.Strict, schema.Lenient}, c.Policy):
 		return Errorf(InvalidConfig, "Invalid compatibility policy %.40q. Valid values are STRICT and LENIENT", c.Policy)
 	}
-	if err := cmp.Or(c.DefaultRuleSet.check(), c.OverrideRuleSet.check(), v.checkWritable(subject), v.admit(subject)); err != nil {
+	err = cmp.Or(c.DefaultRuleSet.check(), c.OverrideRuleSet.check(), v.checkWritable(subject), v.admit(subject))
+	if err != nil {
 		return err
 	}
 	v.put(key{Type: configKey, Subject: subject}, value{Subject: subject, Config: c})

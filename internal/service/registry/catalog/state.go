@@ -107,7 +107,8 @@ func (s *State) replay(r Record) error {
 // store sets m[k] to v if present is true, and deletes the entry otherwise. It reports whether the entry existed
 // before.
 func store[K comparable, V any](m map[K]V, k K, v V, present bool) (existed bool) {
-	if _, existed = m[k]; present {
+	_, existed = m[k]
+	if present {
 		m[k] = v
 	} else {
 		delete(m, k)
@@ -123,7 +124,8 @@ func (s *State) trackKeyEncoding(k key, r Record, existed bool) {
 	if encodings == nil && existed {
 		encodings = []string{string(standard)}
 	}
-	if encodings = without(encodings, string(r.Key)); r.Value != nil {
+	encodings = without(encodings, string(r.Key))
+	if r.Value != nil {
 		encodings = append(encodings, string(r.Key))
 	}
 	store(s.keyEncodings, k, encodings, len(encodings) > 0)
@@ -156,7 +158,8 @@ func (s *State) replayVersion(k key, r Record) error {
 	if old != nil {
 		s.remove(old)
 	}
-	if s.trackKeyEncoding(k, r, old != nil); r.Value == nil {
+	s.trackKeyEncoding(k, r, old != nil)
+	if r.Value == nil {
 		return nil
 	}
 	v.Subject, v.Version, v.GUID = k.Subject, k.Version, v.guid()

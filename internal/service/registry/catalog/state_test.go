@@ -117,7 +117,9 @@ func errorOf[T any](_ T, err error) error { return err }
 
 func TestCompactionPreservesStateAndIDsAreNotReused(t *testing.T) {
 	for seed := range testtier.Pick[uint64](5, 20) {
-		r, log, texts := rand.New(rand.NewPCG(seed, 0)), legacyTopic(), map[contextID]string{}
+		r := rand.New(rand.NewPCG(seed, 0))
+		log := legacyTopic()
+		texts := map[contextID]string{}
 		log.do(func(v *View) error { return v.SetMode("", ReadWrite) }) // The first write removes the orphaned key encodings.
 		for step := range 60 {
 			subject, number := []Subject{"a", "b", ":.x:a"}[r.IntN(3)], 1+r.Int32N(3)

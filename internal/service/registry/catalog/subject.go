@@ -80,7 +80,8 @@ func (s Subject) covers(other Subject) bool {
 func (s Subject) scopes() []Subject { return []Subject{s, Subject("").InContext(s.Context()), global} }
 
 func (s Subject) check() error {
-	if name := s.Name(); len(s) > maxSubject || strings.ContainsFunc(string(s), func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }) ||
+	name := s.Name()
+	if len(s) > maxSubject || strings.ContainsFunc(string(s), func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }) ||
 		s.Context() == AnyContext || name == "__GLOBAL" || name == "__EMPTY" || name == "*" || name != "" && s.Context() == global.Context() {
 		return Errorf(InvalidSubject, "The subject %.80q is not valid: use up to %d bytes without control characters, and avoid the reserved names *, __GLOBAL and __EMPTY", s, maxSubject)
 	}

@@ -108,7 +108,8 @@ func (v *View) resolveImports(subject Subject, references []Reference) (imports 
 			if seen[r.Name] {
 				continue
 			}
-			if seen[r.Name] = true; len(seen) > MaxImports {
+			seen[r.Name] = true
+			if len(seen) > MaxImports {
 				return ErrTooManyImports
 			}
 			target, err := v.resolveReference(from, r, All)
