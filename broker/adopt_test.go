@@ -39,7 +39,8 @@ func filesWithoutMetadataLog(t *testing.T) (*memfs.FS, *history) {
 
 func adopt(t *testing.T, fs vfs.FS) error {
 	t.Helper()
-	a, err := findAdoption(t, prepareNodeOn(t, fs, syncEveryWrite, rollSegmentsOften, "offsets.topic.num.partitions=1").cfg)
+	a, err := findAdoption(t,
+		prepareNodeOn(t, fs, syncEveryWrite, rollSegmentsOften, "offsets.topic.num.partitions=1").cfg)
 	if err != nil {
 		return err
 	}
@@ -57,7 +58,8 @@ func TestInterruptedAdoptionCanBeRepeated(t *testing.T) {
 	for n, hit := 1, true; hit; n += step {
 		fs := base.CrashClone(memfs.CrashOptions{KeepPercent: 100})
 		faulty := faultfs.New(fs)
-		fault := faulty.FailNth(n, syscall.EIO, faultfs.MkdirAll, faultfs.Write, faultfs.Sync, faultfs.Rename, faultfs.SyncDir)
+		fault := faulty.FailNth(n, syscall.EIO, faultfs.MkdirAll, faultfs.Write, faultfs.Sync, faultfs.Rename,
+			faultfs.SyncDir)
 		err := adopt(t, faulty)
 		hit = fault.Hits() > 0
 		if !hit && err != nil {
@@ -153,7 +155,8 @@ func TestRejectedStartChangesNoFiles(t *testing.T) {
 		},
 		"ZooKeeper": func(fs vfs.FS) error {
 			for _, dir := range []string{"/a/", "/b/"} {
-				err := vfs.WriteFile(fs, dir+checkpoint.MetaPropertiesFile, []byte("version=0\nbroker.id=1\ncluster.id=abc\n"))
+				err := vfs.WriteFile(fs, dir+checkpoint.MetaPropertiesFile,
+					[]byte("version=0\nbroker.id=1\ncluster.id=abc\n"))
 				if err != nil {
 					return err
 				}
@@ -208,12 +211,18 @@ func TestAdoptionReportsGapsAndConflicts(t *testing.T) {
 		missing int
 		want    string // want is a substring of the expected error.
 	}{
-		"whole":                 {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/t-1": id}},
-		"without ids":           {ids: map[string]kafka.UUID{"/a/t-0": {}, "/b/t-1": {}}},
-		"missing partitions":    {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/t-4": {}}, missing: 3},
-		"re-created topic":      {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/t-1": other}, want: "deleted and created again"},
-		"duplicate topic ID":    {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/u-0": id}, want: "the same id"},
-		"huge partition number": {ids: map[string]kafka.UUID{"/a/t-2147483647": id}, want: "partitions without a directory"},
+		"whole":              {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/t-1": id}},
+		"without ids":        {ids: map[string]kafka.UUID{"/a/t-0": {}, "/b/t-1": {}}},
+		"missing partitions": {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/t-4": {}}, missing: 3},
+		"re-created topic": {
+			ids:  map[string]kafka.UUID{"/a/t-0": id, "/b/t-1": other},
+			want: "deleted and created again",
+		},
+		"duplicate topic ID": {ids: map[string]kafka.UUID{"/a/t-0": id, "/b/u-0": id}, want: "the same id"},
+		"huge partition number": {
+			ids:  map[string]kafka.UUID{"/a/t-2147483647": id},
+			want: "partitions without a directory",
+		},
 	} {
 		fs := memfs.New()
 		for path, id := range c.ids {
@@ -233,7 +242,8 @@ func TestAdoptionReportsGapsAndConflicts(t *testing.T) {
 			continue
 		}
 		topic := a.Topics[0]
-		if c.want != "" || len(a.Topics) != 1 || len(topic.Missing) != c.missing || topic.TopicID.IsZero() || topic.Configs["retention.ms"] != "-1" {
+		if c.want != "" || len(a.Topics) != 1 || len(topic.Missing) != c.missing || topic.TopicID.IsZero() ||
+			topic.Configs["retention.ms"] != "-1" {
 			t.Errorf("%s: %+v", name, topic)
 		}
 		a.Close()

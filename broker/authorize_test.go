@@ -34,9 +34,12 @@ func securedSettings(more ...string) []string {
 	const jaas = `.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required ` +
 		`username="root" password="hush-root" user_root="hush-root" user_alice="hush-alice";`
 	return append([]string{
-		withAuthorizer, "super.users=User:root", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0", "delegation.token.secret.key=hush-key",
-		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
-		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "sasl.mechanism.controller.protocol=PLAIN",
+		withAuthorizer, "super.users=User:root", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0",
+		"delegation.token.secret.key=hush-key",
+		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+		"inter.broker.listener.name=PLAINTEXT",
+		"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+		"sasl.mechanism.controller.protocol=PLAIN",
 		"listener.name.plaintext" + jaas, "listener.name.controller" + jaas,
 	}, more...)
 }
@@ -67,7 +70,11 @@ func (n *testNode) grant(permission kmsg.ACLPermissionType) {
 	req := kmsg.NewPtrCreateACLsRequest()
 	for _, resourceType := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup} {
 		req.Creations = append(req.Creations, acl.Binding{
-			Pattern: acl.Pattern{Type: resourceType, Name: "t", PatternType: acl.Literal}, Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationRead, Permission: permission,
+			Pattern:    acl.Pattern{Type: resourceType, Name: "t", PatternType: acl.Literal},
+			Principal:  "User:alice",
+			Host:       "*",
+			Operation:  kmsg.ACLOperationRead,
+			Permission: permission,
 		}.ToCreation())
 	}
 	resp, err := req.RequestWith(n.t.Context(), n.client(loginAs("root")))
@@ -85,11 +92,18 @@ func (n *testNode) grant(permission kmsg.ACLPermissionType) {
 func TestBrokerOnlyNodeEnforcesACLs(t *testing.T) {
 	t.Parallel()
 	controller := startNode(t, securedSettings("process.roles=controller", "listeners=CONTROLLER://localhost:0")...)
-	n := &testNode{t: t, cfg: Config{Overrides: securedSettings("process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0", "moldau.http.listener=",
-		"log.dirs="+t.TempDir(), "controller.quorum.bootstrap.servers="+controller.Addr("CONTROLLER").String())}}
+	n := &testNode{
+		t: t,
+		cfg: Config{
+			Overrides: securedSettings("process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0",
+				"moldau.http.listener=",
+				"log.dirs="+t.TempDir(), "controller.quorum.bootstrap.servers="+controller.Addr("CONTROLLER").String()),
+		},
+	}
 	logged := logToFile(t, &n.cfg)
 	n.start()
-	n.produce("t", 0, 1, loginAs("root"), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1))
+	n.produce("t", 0, 1, loginAs("root"), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(100*time.Millisecond),
+		kgo.UnknownTopicRetries(-1))
 	n.grant(acl.Allow)
 	n.restart()
 	n.consume("t", 1, loginAs("alice"), kgo.ConsumerGroup("t"))
@@ -102,7 +116,8 @@ func TestBrokerOnlyNodeEnforcesACLs(t *testing.T) {
 	n.produce("t", 1, 1, loginAs("root"))
 	got := reader.PollFetches(t.Context())
 	if got.NumRecords() > 0 || !errors.Is(got.Err(), kerr.TopicAuthorizationFailed) {
-		t.Errorf("after the deny ACL: got %d records and %v, want TOPIC_AUTHORIZATION_FAILED", got.NumRecords(), got.Err())
+		t.Errorf("after the deny ACL: got %d records and %v, want TOPIC_AUTHORIZATION_FAILED",
+			got.NumRecords(), got.Err())
 	}
 	if _, _, err := reader.ProducerID(t.Context()); !errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		t.Errorf("InitProducerID without write permission: got %v, want CLUSTER_AUTHORIZATION_FAILED", err)
@@ -111,7 +126,9 @@ func TestBrokerOnlyNodeEnforcesACLs(t *testing.T) {
 		resp.(*kmsg.DescribeClusterResponse).ErrorCode != kerr.ClusterAuthorizationFailed.Code {
 		t.Errorf("relay request from a client: got %+v, %v, want CLUSTER_AUTHORIZATION_FAILED", resp, err)
 	}
-	for _, hint := range []string{"moldau acls remove --deny User:alice read --topic t", "moldau acls allow User:alice write --topic NAME"} {
+	for _, hint := range []string{
+		"moldau acls remove --deny User:alice read --topic t", "moldau acls allow User:alice write --topic NAME",
+	} {
 		if !strings.Contains(logged(), hint) {
 			t.Errorf("the log does not contain %q:\n%s", hint, logged())
 		}
@@ -124,7 +141,8 @@ func TestBrokerOnlyNodeEnforcesACLs(t *testing.T) {
 	n.stop()
 	n.cfg.Overrides = n.cfg.Overrides[1:]
 	if _, err := Start(t.Context(), n.cfg); err == nil || !strings.Contains(err.Error(), withAuthorizer) {
-		t.Errorf("start without an authorizer in a cluster with ACLs: got %v, want an error that names the setting", err)
+		t.Errorf("start without an authorizer in a cluster with ACLs: got %v, want an error that names the setting",
+			err)
 	}
 }
 
@@ -136,7 +154,10 @@ func TestFetchSessionIsPrivateToItsPrincipal(t *testing.T) {
 		req.ReplicaState.ID = replica
 		req.SessionID = session
 		req.SessionEpoch = epoch
-		req.Topics = []kmsg.FetchRequestTopic{{TopicID: [16]byte{1}, Partitions: make([]kmsg.FetchRequestTopicPartition, 1)}}
+		req.Topics = []kmsg.FetchRequestTopic{{
+			TopicID:    [16]byte{1},
+			Partitions: make([]kmsg.FetchRequestTopicPartition, 1),
+		}}
 		resp, err := req.RequestWith(t.Context(), n.client(loginAs(user)).SeedBrokers()[0])
 		if err != nil {
 			t.Fatal(err)
@@ -192,8 +213,16 @@ func TestControllerServesOnlySuperUsersBeforeACLsLoad(t *testing.T) {
 func TestAuditLogRecordsEventsAndNoOutputLeaksSecrets(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "audit")
-	n := &testNode{t: t, cfg: Config{Overrides: securedSettings("listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "controller.quorum.bootstrap.servers=localhost:0",
-		"moldau.http.listener=", "log.dirs="+t.TempDir(), "moldau.audit.file="+file, "moldau.audit.topic=_audit", "ssl.key.password=hush-1", "plugin.password=hush-2")}}
+	n := &testNode{
+		t: t,
+		cfg: Config{
+			Overrides: securedSettings("listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0",
+				"controller.quorum.bootstrap.servers=localhost:0",
+				"moldau.http.listener=", "log.dirs="+t.TempDir(), "moldau.audit.file="+file,
+				"moldau.audit.topic=_audit",
+				"ssl.key.password=hush-1", "plugin.password=hush-2"),
+		},
+	}
 	logged := logToFile(t, &n.cfg)
 	n.start()
 	ctx, root := t.Context(), kadm.NewClient(n.client(loginAs("root")))
@@ -204,13 +233,22 @@ func TestAuditLogRecordsEventsAndNoOutputLeaksSecrets(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, key := range []string{"ssl.key.password", "listener.name.other.ssl.keystore.key", "listener.name.plaintext.plain.sasl.jaas.config", "plugin.token", "delegation.token.secret.key"} {
+	for _, key := range []string{
+		"ssl.key.password", "listener.name.other.ssl.keystore.key", "listener.name.plaintext.plain.sasl.jaas.config",
+		"plugin.token", "delegation.token.secret.key",
+	} {
 		for _, op := range []kadm.IncrementalOp{kadm.AppendConfig, kadm.SetConfig} {
 			show(root.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: op, Name: key, Value: new("hush-3")}}, 1))
 		}
 	}
 	show(root.DescribeBrokerConfigs(ctx, 1))
-	show(root.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "bob", Mechanism: kadm.ScramSha256, Iterations: 4096, Salt: []byte("hush"), SaltedPassword: []byte("hush")}}))
+	show(root.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{
+		User:           "bob",
+		Mechanism:      kadm.ScramSha256,
+		Iterations:     4096,
+		Salt:           []byte("hush"),
+		SaltedPassword: []byte("hush"),
+	}}))
 	show(root.DescribeUserSCRAMs(ctx))
 	show(nil, n.shared.metrics.Write(ctx, &shown))
 	n.client(loginAs("mallory")).Ping(ctx)
@@ -218,17 +256,22 @@ func TestAuditLogRecordsEventsAndNoOutputLeaksSecrets(t *testing.T) {
 	show(root.CreateTopic(ctx, 1, 1, nil, "his"))
 
 	want := map[string]bool{
-		"login User:mallory PLAIN": true, "login User:alice PLAIN": true, "denied User:alice CreateTopics hers": true,
-		"change User:root CreateTopics topic his": true, "change User:root AlterUserScramCredentials user bob: SET password for SCRAM-SHA-256": true,
+		"login User:mallory PLAIN":                true,
+		"login User:alice PLAIN":                  true,
+		"denied User:alice CreateTopics hers":     true,
+		"change User:root CreateTopics topic his": true,
+		"change User:root AlterUserScramCredentials user bob: SET password for SCRAM-SHA-256": true,
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	var records []string
-	for reader := n.client(loginAs("root"), kgo.ConsumeTopics("_audit"), kgo.MetadataMinAge(100*time.Millisecond)); len(want) > 0; {
+	for reader := n.client(loginAs("root"), kgo.ConsumeTopics("_audit"),
+		kgo.MetadataMinAge(100*time.Millisecond)); len(want) > 0; {
 		for _, r := range reader.PollFetches(ctx).Records() {
 			var l audit.Line
 			show(string(r.Value), json.Unmarshal(r.Value, &l))
-			delete(want, strings.Join(strings.Fields(fmt.Sprintln(l.Event, l.Principal, l.Mechanism, l.Request, l.Resource, l.What)), " "))
+			delete(want, strings.Join(
+				strings.Fields(fmt.Sprintln(l.Event, l.Principal, l.Mechanism, l.Request, l.Resource, l.What)), " "))
 			records = append(records, string(r.Value))
 		}
 		if ctx.Err() != nil {

@@ -37,7 +37,11 @@ func (b *brokerServer) serve(context.Context) error {
 	}
 	handlers.Records = b.recordHandlers()
 	handlers.Groups = b.groupHandlers(leaders)
-	handlers.Transactions = &transactions.Handlers{Transactions: b.transactions, Image: b.replicas.Image, PartitionOfGroup: b.groups.PartitionOf}
+	handlers.Transactions = &transactions.Handlers{
+		Transactions:     b.transactions,
+		Image:            b.replicas.Image,
+		PartitionOfGroup: b.groups.PartitionOf,
+	}
 
 	s.startServer(api.Broker, handlers, b.meta.quotas, func(next network.Handler) network.Handler {
 		next = staleMetadataGate{isStale: b.lifecycle.HasStaleMetadata, next: next}

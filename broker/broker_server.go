@@ -202,15 +202,18 @@ func (b *brokerServer) startReplicas(context.Context) error {
 	leaders := b.brokerPeers()
 	leaders.RequestTimeout = c.ReplicaSocketTimeout
 	b.replicas = replica.New(replica.Options{
-		NodeID:              c.NodeID,
-		Logs:                b.logs,
-		Logger:              s.logger,
-		ReplicaLagTimeMax:   c.ReplicaLagTimeMax,
-		Controller:          b.meta.controller,
-		BrokerEpoch:         b.lifecycle.BrokerEpoch,
-		OnLogReport:         b.lifecycle.TriggerHeartbeat,
-		ReplicationWindows:  rate.Windows{Number: c.ReplicationQuotaWindowNum, Size: c.ReplicationQuotaWindowSize},
-		AlterLogDirsWindows: rate.Windows{Number: c.AlterLogDirsReplicationQuotaWindowNum, Size: c.AlterLogDirsReplicationQuotaWindowSize},
+		NodeID:             c.NodeID,
+		Logs:               b.logs,
+		Logger:             s.logger,
+		ReplicaLagTimeMax:  c.ReplicaLagTimeMax,
+		Controller:         b.meta.controller,
+		BrokerEpoch:        b.lifecycle.BrokerEpoch,
+		OnLogReport:        b.lifecycle.TriggerHeartbeat,
+		ReplicationWindows: rate.Windows{Number: c.ReplicationQuotaWindowNum, Size: c.ReplicationQuotaWindowSize},
+		AlterLogDirsWindows: rate.Windows{
+			Number: c.AlterLogDirsReplicationQuotaWindowNum,
+			Size:   c.AlterLogDirsReplicationQuotaWindowSize,
+		},
 		AlterLogDirsThreads: cmp.Or(c.NumReplicaAlterLogDirsThreads, len(c.LogDirs)),
 		Fetch: replica.FetchOptions{
 			Leaders:           leaders,
@@ -349,7 +352,8 @@ func (b *brokerServer) openAuditTopic(context.Context) error {
 	s.tasks.OnStop("audit topic", func(ctx context.Context) error {
 		defer b.auditTopic.Brokers.Close()
 		if err := s.audit.Topic.Flush(ctx, b.auditTopic); err != nil {
-			s.logger.Warn("Cannot write the last lines of the audit trail to its topic", "error", err, "hint", "also set moldau.audit.file, which does not depend on other brokers")
+			s.logger.Warn("Cannot write the last lines of the audit trail to its topic",
+				"error", err, "hint", "also set moldau.audit.file, which does not depend on other brokers")
 		}
 		return nil
 	})
@@ -365,7 +369,8 @@ func (b *brokerServer) startAuditTopic(context.Context) error {
 		return nil
 	}
 	s.tasks.OnStop("audit topic", func(ctx context.Context) error {
-		_ = s.audit.Topic.Flush(ctx, b.auditTopic) // The stop function of openAuditTopic tries again and logs a failure.
+		// The stop function of openAuditTopic tries again and logs a failure.
+		_ = s.audit.Topic.Flush(ctx, b.auditTopic)
 		return nil
 	})
 	s.tasks.Go("audit topic", func(ctx context.Context) error { return s.audit.Topic.Run(ctx, b.auditTopic) })
@@ -378,7 +383,12 @@ func (b *brokerServer) checkAdvertisedListeners(context.Context) error {
 	if s.cfg.Listen != nil {
 		return nil // A custom listener need not be reachable over TCP.
 	}
-	check := listeners.AdvertisedCheck{Listeners: s.listeners, FS: s.cfg.hooks.FS, Environ: s.cfg.Environ, Logger: s.logger}
+	check := listeners.AdvertisedCheck{
+		Listeners: s.listeners,
+		FS:        s.cfg.hooks.FS,
+		Environ:   s.cfg.Environ,
+		Logger:    s.logger,
+	}
 	s.tasks.Go("check of advertised.listeners", func(ctx context.Context) error {
 		check.Run(ctx, s.static.Broker.AdvertisedListeners)
 		return nil

@@ -44,7 +44,9 @@ func bootstrapServers(controllers []string) string {
 }
 
 // newTestCluster configures a cluster with its data in memory, but does not start it.
-func newTestCluster(t *testing.T, size int, quorum func(controllers []string) string, overrides ...string) *testCluster {
+func newTestCluster(
+	t *testing.T, size int, quorum func(controllers []string) string, overrides ...string,
+) *testCluster {
 	t.Helper()
 	ports := reservePorts(t, 2*size)
 	c := &testCluster{t: t, nodes: make([]*testNode, size), addresses: ports[:size:size]}
@@ -55,7 +57,8 @@ func newTestCluster(t *testing.T, size int, quorum func(controllers []string) st
 			Listen:   testport.Listen,
 			Internal: nodehooks.Hooks{FS: memfs.New()},
 			Overrides: append([]string{
-				fmt.Sprint("node.id=", i+1), "listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + controllers[i],
+				fmt.Sprint("node.id=", i+1),
+				"listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + controllers[i],
 				quorum(controllers), "moldau.http.listener=", "log.dirs=/data",
 				"controller.quorum.election.timeout.ms=200",
 			}, overrides...),
@@ -114,7 +117,8 @@ func (c *testCluster) start(nodes ...int) {
 		})
 	}
 	starting.Wait()
-	c.t.Cleanup(func() { // Stop the nodes without a controlled shutdown, because the last nodes would wait for a majority.
+	// Stop the nodes without a controlled shutdown, because the last nodes would wait for a majority.
+	c.t.Cleanup(func() {
 		var stopping sync.WaitGroup
 		for _, index := range nodes {
 			if n := c.nodes[index]; n != nil {
@@ -206,7 +210,9 @@ func TestClusterSurvivesControllerFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(first)
-	eventually(t, "the restarted node knows the new topic", func() bool { return c.nodes[first].meta.metadata.Image().Topic("after") != nil })
+	eventually(t, "the restarted node knows the new topic", func() bool {
+		return c.nodes[first].meta.metadata.Image().Topic("after") != nil
+	})
 	for _, n := range c.nodes {
 		image := n.meta.metadata.Image()
 		if image.Topic("before") == nil || image.Broker(kafka.NodeID(first+1)) == nil {
@@ -269,12 +275,18 @@ func TestFormatValidatesQuorumOptions(t *testing.T) {
 		o    FormatOptions
 		want string
 	}{
-		"no initial controllers":                {dynamic, FormatOptions{}, "--standalone"},
-		"conflicting options":                   {dynamic, FormatOptions{Standalone: true, NoInitialControllers: true}, "one of"},
-		"standalone with static voters":         {static, FormatOptions{Standalone: true}, "controller.quorum.voters"},
-		"no cluster id":                         {withoutClusterID, FormatOptions{}, "--cluster-id"},
-		"initial controllers without this node": {dynamic, FormatOptions{InitialControllers: []string{"2@localhost:1:" + id.String()}}, "node.id is 1"},
-		"controller without directory ID":       {dynamic, FormatOptions{InitialControllers: []string{"1@localhost:9093"}}, "directory-id"},
+		"no initial controllers": {dynamic, FormatOptions{}, "--standalone"},
+		"conflicting options": {
+			dynamic, FormatOptions{Standalone: true, NoInitialControllers: true}, "one of",
+		},
+		"standalone with static voters": {static, FormatOptions{Standalone: true}, "controller.quorum.voters"},
+		"no cluster id":                 {withoutClusterID, FormatOptions{}, "--cluster-id"},
+		"initial controllers without this node": {
+			dynamic, FormatOptions{InitialControllers: []string{"2@localhost:1:" + id.String()}}, "node.id is 1",
+		},
+		"controller without directory ID": {
+			dynamic, FormatOptions{InitialControllers: []string{"1@localhost:9093"}}, "directory-id",
+		},
 		"duplicate controller": {dynamic, FormatOptions{InitialControllers: []string{
 			"1@localhost:1:" + id.String(), "1@localhost:2:" + kafka.NewUUID().String(),
 		}}, "twice"},
@@ -304,7 +316,11 @@ func TestStaticQuorumRejectsKRaftVersionUpgrade(t *testing.T) {
 	c.start(0)
 	for level, want := range []int16{0, kerr.InvalidUpdateVersion.Code} {
 		req := kmsg.NewPtrUpdateFeaturesRequest()
-		req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "kraft.version", MaxVersionLevel: int16(level), UpgradeType: 1}}
+		req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{
+			Feature:         "kraft.version",
+			MaxVersionLevel: int16(level),
+			UpgradeType:     1,
+		}}
 		if resp, err := req.RequestWith(t.Context(), c.client()); err != nil || resp.ErrorCode != want {
 			t.Errorf("to level %d: %+v, %v", level, resp, err)
 		}

@@ -25,7 +25,8 @@ type Config struct {
 	// single-node cluster.
 	Properties map[string]string
 	// Environ holds environment variables in the form of os.Environ. The KAFKA_* variables and CLUSTER_ID have the same
-	// meaning as in Apache Kafka's container image. The node never reads settings from the process's environment itself.
+	// meaning as in Apache Kafka's container image. The node never reads settings from the process's environment
+	// itself.
 	Environ []string
 	// Overrides holds settings in the form key=value. If a key occurs several times, the last value is used.
 	Overrides []string
@@ -65,7 +66,9 @@ type resolvedConfig struct {
 func (c Config) resolve() (*resolvedConfig, error) {
 	hooks, ok := c.Internal.(nodehooks.Hooks)
 	if !ok && c.Internal != nil {
-		return nil, &classifiedError{ErrInvalidConfig, fmt.Errorf("the field Config.Internal must be nil, but has the type %T", c.Internal)}
+		return nil, &classifiedError{
+			ErrInvalidConfig, fmt.Errorf("the field Config.Internal must be nil, but has the type %T", c.Internal),
+		}
 	}
 	if hooks.FS == nil {
 		hooks.FS = vfs.Default

@@ -57,7 +57,8 @@ func (r *replay) normalize(resp kmsg.Response) kmsg.Response {
 			for i := range topic.Partitions {
 				p := &topic.Partitions[i]
 				p.HighWatermark = min(p.HighWatermark, 0)
-				p.RecordBatches = p.RecordBatches[:min(len(p.RecordBatches), 8)] // Keep only the base offset of the first batch.
+				// Keep only the base offset of the first batch.
+				p.RecordBatches = p.RecordBatches[:min(len(p.RecordBatches), 8)]
 				p.DivergingEpoch.EndOffset = min(p.DivergingEpoch.EndOffset, 0)
 			}
 		}
@@ -118,7 +119,8 @@ func TestControllerResponsesMatchApacheKafka(t *testing.T) {
 	t.Parallel()
 	n := &testNode{t: t, dir: t.TempDir()}
 	n.cfg = Config{Logger: testLogger(t), Environ: []string{"CLUSTER_ID=MoldauWireCapture00001"}, Overrides: []string{
-		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=" + n.dir, "controller.quorum.bootstrap.servers=localhost:0",
+		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=" + n.dir,
+		"controller.quorum.bootstrap.servers=localhost:0",
 	}}
 	n.start()
 	r := &replay{t: t, conn: n.dial("CONTROLLER")}
@@ -167,10 +169,11 @@ func TestControllerResponsesMatchApacheKafka(t *testing.T) {
 			}
 			continue
 		}
-		if diff := cmp.Diff(r.normalize(want), r.normalize(got), cmpopts.EquateEmpty(), cmp.FilterPath(func(p cmp.Path) bool {
-			name := p.Last().String()
-			return name == ".UnknownTags" || name == ".ErrorMessage"
-		}, cmp.Ignore())); diff != "" {
+		if diff := cmp.Diff(r.normalize(want), r.normalize(got), cmpopts.EquateEmpty(),
+			cmp.FilterPath(func(p cmp.Path) bool {
+				name := p.Last().String()
+				return name == ".UnknownTags" || name == ".ErrorMessage"
+			}, cmp.Ignore())); diff != "" {
 			t.Errorf("%s (-Apache Kafka +Moldau):\n%s", exchange.Note, diff)
 		}
 	}

@@ -26,8 +26,8 @@ type controllerServer struct {
 	member      *membership.Member
 }
 
-// startControllerServer replays the metadata log, joins the quorum, and serves the controller listeners. It returns when
-// there is an active controller, however long that takes.
+// startControllerServer replays the metadata log, joins the quorum, and serves the controller listeners. It returns
+// when there is an active controller, however long that takes.
 func startControllerServer(ctx context.Context, s *sharedServer) (*controllerServer, *metadataLayer, error) {
 	s.health.SetPhase("replaying the metadata log")
 	c := &controllerServer{shared: s, incarnation: kafka.NewUUID()}
@@ -71,20 +71,26 @@ func (c *controllerServer) openQuorum() (err error) {
 	s := c.shared
 	b := s.static.Broker
 	endpoints := membership.Endpoints(s.listeners.Resolve(b.AdvertisedControllerListeners))
-	err = errors.Join(membership.CheckSecondCluster(s.cfg.hooks.FS, b.MetadataDir), s.dirs.InitMetadataLog(s.detection, endpoints))
+	err = errors.Join(membership.CheckSecondCluster(s.cfg.hooks.FS, b.MetadataDir),
+		s.dirs.InitMetadataLog(s.detection, endpoints))
 	if err != nil {
 		return err
 	}
 	transport := c.newRaftChannel(endpoints)
 	s.tasks.OnClose(transport.Close)
 	c.quorum, err = quorum.Open(quorum.Options{
-		FS:                 s.cfg.hooks.FS,
-		Dir:                b.MetadataDir,
-		NodeID:             b.NodeID,
-		DirectoryID:        s.dirs.MetadataDirID(),
-		Voters:             membership.StaticVoters(b),
-		Listeners:          slices.Clone(endpoints),
-		Core:               controller.New(controller.Options{ClusterID: s.dirs.ClusterID, NodeID: b.NodeID, Config: s.static, Logger: s.logger}),
+		FS:          s.cfg.hooks.FS,
+		Dir:         b.MetadataDir,
+		NodeID:      b.NodeID,
+		DirectoryID: s.dirs.MetadataDirID(),
+		Voters:      membership.StaticVoters(b),
+		Listeners:   slices.Clone(endpoints),
+		Core: controller.New(controller.Options{
+			ClusterID: s.dirs.ClusterID,
+			NodeID:    b.NodeID,
+			Config:    s.static,
+			Logger:    s.logger,
+		}),
 		Bootstrap:          metadata.BootstrapRecords(metadata.NewestMetadataVersion),
 		Transport:          transport,
 		Logger:             s.logger,
@@ -124,7 +130,12 @@ func (c *controllerServer) newRaftChannel(endpoints []quorum.Endpoint) *channel.
 	peers := c.shared.controllerPeers(c.controllerAddress)
 	peers.ClientID = "raft-client-" + peers.ClientID
 	peers.RequestTimeout = b.ControllerQuorumRequestTimeout
-	o := channel.RaftOptions{NodeID: b.NodeID, Peers: peers, SnapshotBytes: b.ControllerQuorumFetchSnapshotMaxBytes, Logger: c.shared.logger}
+	o := channel.RaftOptions{
+		NodeID:        b.NodeID,
+		Peers:         peers,
+		SnapshotBytes: b.ControllerQuorumFetchSnapshotMaxBytes,
+		Logger:        c.shared.logger,
+	}
 	if len(endpoints) > 0 {
 		o.Endpoint = endpoints[0]
 	}
@@ -136,15 +147,16 @@ func (c *controllerServer) controllerAddress(id kafka.NodeID) (string, bool) {
 }
 
 // hasAllACLs reports whether image contains everything that was committed before this controller started. That is the
-// case once the image has the registration of this incarnation. Controllers do not register before metadata.version 3.7,
-// so with an older version it is enough that the image has reached the current leader's epoch.
+// case once the image has the registration of this incarnation. Controllers do not register before metadata.version
+// 3.7, so with an older version it is enough that the image has reached the current leader's epoch.
 func (c *controllerServer) hasAllACLs(image *metadata.Image) bool {
 	if self := image.Controller(c.shared.nodeID()); self != nil && self.IncarnationID == c.incarnation {
 		return true
 	}
 	_, epoch := c.quorum.Leader()
 	version := image.MetadataVersion()
-	return version.IsSupported() && !version.ControllerRegistrationSupported() && c.member.NoControllerReason() == nil && image.Epoch() == epoch
+	return version.IsSupported() && !version.ControllerRegistrationSupported() &&
+		c.member.NoControllerReason() == nil && image.Epoch() == epoch
 }
 
 // serve starts to handle requests on the controller listeners.
@@ -179,7 +191,8 @@ func (c *controllerServer) register(active channel.Controller) {
 	}
 	s.tasks.Go("controller registration", func(ctx context.Context) error {
 		if err := lifecycle.RegisterController(ctx, options, c.incarnation); err != nil && ctx.Err() == nil {
-			s.logger.Warn("The controller is not registered, so tools that list the controllers do not show it", "error", err)
+			s.logger.Warn("The controller is not registered, so tools that list the controllers do not show it",
+				"error", err)
 		}
 		return nil
 	})

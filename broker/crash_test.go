@@ -63,7 +63,12 @@ func (c *crasher) hook(op faultfs.Op) {
 	default:
 		options.KeepPercent, options.TearPercent = c.rng.IntN(101), c.rng.IntN(101)
 	}
-	c.crashes = append(c.crashes, crash{fsys: c.mem.CrashClone(options), history: acknowledged, options: options, op: op})
+	c.crashes = append(c.crashes, crash{
+		fsys:    c.mem.CrashClone(options),
+		history: acknowledged,
+		options: options,
+		op:      op,
+	})
 	if len(c.crashes) == c.limit {
 		close(c.enough)
 	}
@@ -115,7 +120,8 @@ func crashesUnderLoad(t *testing.T, seed uint64, limit int) []crash {
 		})
 	}
 	for range 2 {
-		cl := n.client(kgo.DefaultProduceTopic(crashTopic), kgo.ProducerLinger(0), kgo.AllowIdempotentProduceCancellation())
+		cl := n.client(kgo.DefaultProduceTopic(crashTopic), kgo.ProducerLinger(0),
+			kgo.AllowIdempotentProduceCancellation())
 		load(func(ctx context.Context) error { return h.produceLoad(ctx, cl) })
 	}
 	load(func(ctx context.Context) error { return h.commitLoad(ctx, kadm.NewClient(n.client())) })
@@ -136,7 +142,14 @@ func crashesUnderLoad(t *testing.T, seed uint64, limit int) []crash {
 func checkCrash(t *testing.T, c crash, depth int) {
 	t.Logf("crash before %v with %d records acknowledged, %+v", c.op, len(c.history.acked), c.options)
 	rng := rand.New(rand.NewPCG(c.options.Seed, 2))
-	recovery := &crasher{mem: c.fsys, history: c.history.snapshot(), rng: rng, next: 1 + rng.IntN(600), limit: 1, enough: make(chan struct{})}
+	recovery := &crasher{
+		mem:     c.fsys,
+		history: c.history.snapshot(),
+		rng:     rng,
+		next:    1 + rng.IntN(600),
+		limit:   1,
+		enough:  make(chan struct{}),
+	}
 	faulty := faultfs.New(c.fsys)
 	faulty.SetHook(recovery.hook)
 	n := startNodeOn(t, faulty, syncEveryWrite, rollSegmentsOften, "offsets.topic.num.partitions=3")

@@ -104,7 +104,8 @@ func intactDisks(t *testing.T) map[string]*memfs.FS {
 		points, err := checkpoint.ReadOffsets(mem, "/a/"+checkpoint.RecoveryPointFile)
 		epochs, epochsErr := vfs.ReadFile(mem, "/a/events-0/leader-epoch-checkpoint")
 		return err == nil && epochsErr == nil && string(epochs) == fmt.Sprintf("0\n1\n0 %d\n", deletedRecords) &&
-			points[damagedPartition] == damagedRecords && points[kafka.TopicPartition{Topic: damagedTopic, Partition: 1}] == damagedRecords
+			points[damagedPartition] == damagedRecords &&
+			points[kafka.TopicPartition{Topic: damagedTopic, Partition: 1}] == damagedRecords
 	})
 	killed := mem.CrashClone(memfs.CrashOptions{KeepPercent: 100})
 	n.stop()
@@ -205,7 +206,10 @@ func TestLostMetadataLogDoesNotCreateNewCluster(t *testing.T) {
 // topics and configurations would be lost.
 func TestStartErrorNamesMisplacedMetadataLog(t *testing.T) {
 	t.Parallel()
-	for name, override := range map[string]string{"bootstrap servers": "node.id=1", "static voters": "controller.quorum.voters=1@localhost:9093"} {
+	for name, override := range map[string]string{
+		"bootstrap servers": "node.id=1",
+		"static voters":     "controller.quorum.voters=1@localhost:9093",
+	} {
 		t.Run(name, func(t *testing.T) {
 			fs := memfs.New()
 			n := startDamageTestNode(t, fs)
@@ -242,7 +246,8 @@ func checkDamage(t *testing.T, fs *memfs.FS, damaged string) {
 		checkPartition(t, n, 1)
 		checkPartition(t, n, 0)
 		n.stop()
-	} else if strings.HasPrefix(damaged, "/a/events-0") || strings.Contains(damaged, "checkpoint") && !strings.Contains(damaged, damagedMetadata) {
+	} else if strings.HasPrefix(damaged, "/a/events-0") ||
+		strings.Contains(damaged, "checkpoint") && !strings.Contains(damaged, damagedMetadata) {
 		t.Errorf("the node does not start: %v", err)
 	}
 	after := storedRecords(readFileTree(t, fs, "/a"))
@@ -316,7 +321,9 @@ func TestDamagedPartitionCanBeDeleted(t *testing.T) {
 		t.Errorf("produce to the other partition: %v", err)
 	}
 	r := n.shared.health.Readiness()
-	if !r.OK || len(r.Reasons) != 1 || !strings.Contains(r.Reasons[0].Detail, "partition events-0 is offline, its log is damaged: /a/events-0/00000000000000000004.log") {
+	if !r.OK || len(r.Reasons) != 1 ||
+		!strings.Contains(r.Reasons[0].Detail,
+			"partition events-0 is offline, its log is damaged: /a/events-0/00000000000000000004.log") {
 		t.Errorf("ready: %+v", r)
 	}
 	dirs, err := n.admin().DescribeAllLogDirs(t.Context(), nil)

@@ -30,7 +30,10 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	c := n.rawWithTopicNames()
 	sendRequest[*kmsg.FetchResponse](c, fetchRequest("nowhere", 0))
 	known := seriesOf(n.scrape())
-	for what, exprs := range map[string][]string{"deploy/grafana/moldau.json": dashboardQueries(t), "deploy/prometheus/alerts.yml": alertQueries(t)} {
+	for what, exprs := range map[string][]string{
+		"deploy/grafana/moldau.json":   dashboardQueries(t),
+		"deploy/prometheus/alerts.yml": alertQueries(t),
+	} {
 		if len(exprs) < 20 {
 			t.Errorf("%s has %d queries", what, len(exprs))
 		}
@@ -79,7 +82,9 @@ func TestPublicDashboardsFindTheirMetrics(t *testing.T) {
 func seriesOf(s *scrape) map[string]map[string]bool {
 	known := map[string]map[string]bool{"up": {"instance": true, "job": true}}
 	if runtime.GOOS != "linux" { // Some process metrics are available only on Linux.
-		for _, name := range []string{"resident_memory_bytes", "cpu_seconds_total", "open_fds", "max_fds", "start_time_seconds"} {
+		for _, name := range []string{
+			"resident_memory_bytes", "cpu_seconds_total", "open_fds", "max_fds", "start_time_seconds",
+		} {
 			known["process_"+name] = known["up"]
 		}
 	}
@@ -200,7 +205,8 @@ func alertQueries(t *testing.T) []string {
 				t.Errorf("%s has no description", r.Alert)
 			}
 			queries = append(queries, r.Expr)
-			for _, label := range regexp.MustCompile(`\$labels\.(\w+)`).FindAllStringSubmatch(r.Annotations["summary"]+r.Annotations["description"], -1) {
+			for _, label := range regexp.MustCompile(`\$labels\.(\w+)`).
+				FindAllStringSubmatch(r.Annotations["summary"]+r.Annotations["description"], -1) {
 				queries = append(queries, "sum by ("+label[1]+") ("+r.Expr+")")
 			}
 		}
@@ -215,7 +221,9 @@ var (
 	selectors = regexp.MustCompile(`([a-zA-Z_:][a-zA-Z0-9_:]*)\s*(\(|\{([^}]*)\})?`)
 	durations = regexp.MustCompile(`\[[^\]]*\]`)
 	matchers  = regexp.MustCompile(`(\w+)\s*(?:=~|!~|!=|=)`)
-	operators = []string{"and", "or", "unless", "on", "by", "without", "ignoring", "group_left", "group_right", "bool", "offset"}
+	operators = []string{
+		"and", "or", "unless", "on", "by", "without", "ignoring", "group_left", "group_right", "bool", "offset",
+	}
 )
 
 // checkQuery returns a message for each series and label in the query that is not known. It parses just enough PromQL
@@ -259,12 +267,20 @@ func checkQuery(query string, known map[string]map[string]bool) []string {
 }
 
 func TestCheckQueryFindsUnknownSeriesAndLabels(t *testing.T) {
-	known := map[string]map[string]bool{"a_total": {"topic": true, "instance": true}, "b_bucket": {"le": true, "request": true}}
+	known := map[string]map[string]bool{
+		"a_total":  {"topic": true, "instance": true},
+		"b_bucket": {"le": true, "request": true},
+	}
 	for query, problems := range map[string]int{
-		`rate(a_total{topic="x{y}"}[5m])`: 0, `sum by (topic) (rate(a_total[5m])) > 1 and on (instance) a_total`: 0,
+		`rate(a_total{topic="x{y}"}[5m])`:                                                                   0,
+		`sum by (topic) (rate(a_total[5m])) > 1 and on (instance) a_total`:                                  0,
 		`histogram_quantile(0.99, sum by (le, request) (rate(b_bucket{request=~"P.*"}[$__rate_interval])))`: 0,
-		`label_values(a_total{instance=~"$i"}, topic)`:                                                      0, `label_values(a_total, group)`: 1,
-		`rate(c_total[5m])`: 1, `a_total{group="g"}`: 1, `sum by (group) (a_total)`: 1, `a_total / a_totals`: 1,
+		`label_values(a_total{instance=~"$i"}, topic)`:                                                      0,
+		`label_values(a_total, group)`:                                                                      1,
+		`rate(c_total[5m])`:                                                                                 1,
+		`a_total{group="g"}`:                                                                                1,
+		`sum by (group) (a_total)`:                                                                          1,
+		`a_total / a_totals`:                                                                                1,
 	} {
 		if got := checkQuery(query, known); len(got) != problems {
 			t.Errorf("%s: %q, want %d problems", query, got, problems)

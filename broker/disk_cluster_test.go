@@ -28,8 +28,14 @@ func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 		fault    faultfs.Fault
 		recovers bool
 	}{
-		"failed": {faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync}, Path: "/b/*/*", Err: syscall.EIO}, false},
-		"full":   {faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write, faultfs.Create}, Path: "/b/*/*", Err: syscall.ENOSPC}, true},
+		"failed": {
+			faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync}, Path: "/b/*/*", Err: syscall.EIO},
+			false,
+		},
+		"full": {
+			faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write, faultfs.Create}, Path: "/b/*/*", Err: syscall.ENOSPC},
+			true,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -23,7 +23,8 @@ import (
 // acknowledged write.
 func TestAnyDiskErrorLosesNoAcknowledgedWrite(t *testing.T) {
 	t.Parallel()
-	step := testtier.Pick(23, 3) // The order of file system operations varies between runs, so repeated runs make each of them fail eventually.
+	// The order of file system operations varies between runs, so repeated runs make each of them fail eventually.
+	step := testtier.Pick(23, 3)
 	n := 1
 	for hit := true; hit; n += step {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {

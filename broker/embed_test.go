@@ -68,7 +68,12 @@ func TestCancelingStartContextDoesNotStopNode(t *testing.T) {
 func TestHandlerServesHealth(t *testing.T) {
 	t.Parallel()
 	n := startNodeOn(t, memfs.New())
-	for path, want := range map[string]int{"/": http.StatusOK, "/healthz": http.StatusOK, "/readyz": http.StatusOK, "/nothing": http.StatusNotFound} {
+	for path, want := range map[string]int{
+		"/":        http.StatusOK,
+		"/healthz": http.StatusOK,
+		"/readyz":  http.StatusOK,
+		"/nothing": http.StatusNotFound,
+	} {
 		w := httptest.NewRecorder()
 		n.Handler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
 		if w.Code != want {
@@ -77,8 +82,8 @@ func TestHandlerServesHealth(t *testing.T) {
 	}
 }
 
-// TestIdleNodeDoesNotBlockVirtualTime runs a node with Kafka's default intervals in a synctest bubble. If any of the node's
-// goroutines waited for an event outside the bubble, virtual time would not advance.
+// TestIdleNodeDoesNotBlockVirtualTime runs a node with Kafka's default intervals in a synctest bubble. If any of the
+// node's goroutines waited for an event outside the bubble, virtual time would not advance.
 func TestIdleNodeDoesNotBlockVirtualTime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		network := simnet.New()

@@ -33,7 +33,8 @@ func TestErrorsMatchTheirSentinel(t *testing.T) {
 	}
 	check("invalid setting", start(broker.Config{Overrides: []string{"node.id=x"}}), broker.ErrInvalidConfig)
 	check("foreign Internal value", start(broker.Config{Internal: 1}), broker.ErrInvalidConfig)
-	check("conflicting options", format(broker.FormatOptions{Standalone: true, NoInitialControllers: true}), broker.ErrInvalidConfig)
+	check("conflicting options",
+		format(broker.FormatOptions{Standalone: true, NoInitialControllers: true}), broker.ErrInvalidConfig)
 
 	node, err := broker.Start(t.Context(), valid)
 	if err != nil {

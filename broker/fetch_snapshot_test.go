@@ -16,7 +16,8 @@ import (
 // FetchSnapshot returns a metadata snapshot in chunks that may end at any byte.
 func TestSnapshotIsFetchedInChunks(t *testing.T) {
 	t.Parallel()
-	n := startNodeOnDisk(t, "metadata.log.max.record.bytes.between.snapshots=2000", "controller.quorum.fetch.snapshot.max.bytes=300")
+	n := startNodeOnDisk(t, "metadata.log.max.record.bytes.between.snapshots=2000",
+		"controller.quorum.fetch.snapshot.max.bytes=300")
 	for i := range 30 {
 		n.createTopic(fmt.Sprint("t", i), 1, nil)
 	}
@@ -53,7 +54,8 @@ func TestSnapshotIsFetchedInChunks(t *testing.T) {
 	var got []byte
 	for len(got) < len(file) {
 		p := fetch(func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.Position = int64(len(got)) })
-		if p.ErrorCode != 0 || p.Size != int64(len(file)) || p.Position != int64(len(got)) || len(p.Bytes) == 0 || len(p.Bytes) > 300 {
+		if p.ErrorCode != 0 || p.Size != int64(len(file)) || p.Position != int64(len(got)) || len(p.Bytes) == 0 ||
+			len(p.Bytes) > 300 {
 			t.Fatalf("at %d of %d: %+v", len(got), len(file), p)
 		}
 		got = append(got, p.Bytes...)
@@ -65,15 +67,30 @@ func TestSnapshotIsFetchedInChunks(t *testing.T) {
 		change func(*kmsg.FetchSnapshotRequestTopicPartition)
 		want   *kerr.Error
 	}{
-		"unknown snapshot": {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.SnapshotID.EndOffset++ }, kerr.SnapshotNotFound},
+		"unknown snapshot": {
+			func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.SnapshotID.EndOffset++ },
+			kerr.SnapshotNotFound,
+		},
 		"bootstrap snapshot": {func(p *kmsg.FetchSnapshotRequestTopicPartition) {
 			p.SnapshotID.EndOffset = 0
 			p.SnapshotID.Epoch = 0
 		}, kerr.SnapshotNotFound},
-		"position at the end": {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.Position = int64(len(file)) }, kerr.PositionOutOfRange},
-		"old leader epoch":    {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.CurrentLeaderEpoch = 0 }, kerr.FencedLeaderEpoch},
-		"future leader epoch": {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.CurrentLeaderEpoch = 7 }, kerr.UnknownLeaderEpoch},
-		"unknown partition":   {func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.Partition = 1 }, kerr.UnknownTopicOrPartition},
+		"position at the end": {
+			func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.Position = int64(len(file)) },
+			kerr.PositionOutOfRange,
+		},
+		"old leader epoch": {
+			func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.CurrentLeaderEpoch = 0 },
+			kerr.FencedLeaderEpoch,
+		},
+		"future leader epoch": {
+			func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.CurrentLeaderEpoch = 7 },
+			kerr.UnknownLeaderEpoch,
+		},
+		"unknown partition": {
+			func(p *kmsg.FetchSnapshotRequestTopicPartition) { p.Partition = 1 },
+			kerr.UnknownTopicOrPartition,
+		},
 	} {
 		if p := fetch(test.change); p.ErrorCode != test.want.Code || len(p.Bytes) > 0 {
 			t.Errorf("%s: %v, want %v", name, kerr.ErrorForCode(p.ErrorCode), test.want)

@@ -55,8 +55,9 @@ type Formatted struct {
 // such a node itself.
 //
 // The error matches [ErrInvalidConfig] if cfg or o is invalid, [ErrLogDirLocked] if the node is running, and
-// [ErrAlreadyFormatted] if the node is formatted and o.IgnoreFormatted is not set. In the last case the result describes
-// the node. Format also fails if a directory belongs to another node or cluster, or holds partitions without metadata.
+// [ErrAlreadyFormatted] if the node is formatted and o.IgnoreFormatted is not set. In the last case the result
+// describes the node. Format also fails if a directory belongs to another node or cluster, or holds partitions without
+// metadata.
 func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 	resolved, err := cfg.resolve()
 	if err != nil {
@@ -68,7 +69,12 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 	}
 	result, err := plan.Apply(resolved.hooks.FS, resolved.sources)
 	b := resolved.static.Broker
-	f := Formatted{ClusterID: result.ClusterID, NodeID: int32(b.NodeID), Dir: b.MetadataDir, Already: result.AlreadyFormatted}
+	f := Formatted{
+		ClusterID: result.ClusterID,
+		NodeID:    int32(b.NodeID),
+		Dir:       b.MetadataDir,
+		Already:   result.AlreadyFormatted,
+	}
 	if !result.DirectoryID.IsZero() {
 		f.DirectoryID = result.DirectoryID.String()
 	}

@@ -123,7 +123,8 @@ func TestFullDiskIsReportedByReadinessAndMetrics(t *testing.T) {
 		t.Fatalf("produce on a full disk: %v", err)
 	}
 	body := ready()
-	if !strings.HasPrefix(body, "ok\nlog.dirs: /a has rejected writes since ") || !strings.Contains(body, "no space left on device") {
+	if !strings.HasPrefix(body, "ok\nlog.dirs: /a has rejected writes since ") ||
+		!strings.Contains(body, "no space left on device") {
 		t.Errorf("the readiness of a node with a full disk: %s", body)
 	}
 	n.scrape().want(1, "moldau_log_directory_refuses_writes", "logdirectory", "/a")
@@ -157,7 +158,10 @@ func (c *rawClient) createUntilRejected() int {
 		topic.NumPartitions = 1
 		topic.ReplicationFactor = 1
 		value := strings.Repeat("1:1,", 4000) + "1:1" // A long value fills the metadata log sooner.
-		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "leader.replication.throttled.replicas", Value: &value}}
+		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{
+			Name:  "leader.replication.throttled.replicas",
+			Value: &value,
+		}}
 		req.TimeoutMillis, req.Topics = 5000, append(req.Topics, topic)
 		created := sendRequest[*kmsg.CreateTopicsResponse](c, req).Topics[0]
 		switch err := kerr.ErrorForCode(created.ErrorCode); {

@@ -47,7 +47,8 @@ func FuzzFrame(f *testing.F) {
 		if err != nil {
 			return // The node has closed the connection.
 		}
-		_ = conn.SetReadDeadline(time.Now().Add(5 * time.Millisecond)) // The timeout is short because some requests, such as Fetch, legitimately block.
+		// The timeout is short because some requests, such as Fetch, legitimately block.
+		_ = conn.SetReadDeadline(time.Now().Add(5 * time.Millisecond))
 		_, _ = readFrame(conn)
 		other, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", node.Addr("PLAINTEXT").String())
 		if err != nil {

@@ -91,7 +91,8 @@ func TestReadinessReportsRecoveryProgress(t *testing.T) {
 		t.Errorf("a node that recovers its logs is not healthy: %d %q", status, body)
 	}
 	_, body, _ := get(t, url+"/metrics", "")
-	if !strings.Contains(body, "kafka_log_logmanager_remaininglogstorecover 1\n") || !strings.Contains(body, "kafka_server_kafkaserver_brokerstate 2\n") {
+	if !strings.Contains(body, "kafka_log_logmanager_remaininglogstorecover 1\n") ||
+		!strings.Contains(body, "kafka_server_kafkaserver_brokerstate 2\n") {
 		t.Errorf("metrics during recovery:\n%s", body)
 	}
 	close(release)
@@ -109,7 +110,11 @@ func TestReadinessNamesAnOfflineLogDirectory(t *testing.T) {
 	faulty := faultfs.New(memfs.New())
 	n := startNodeOn(t, faulty, "moldau.http.listener=localhost:0")
 	n.createTopic("events", 4, nil)
-	faulty.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write}, Path: "/b/*/*", Err: io.ErrClosedPipe})
+	faulty.Inject(faultfs.Fault{
+		Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write},
+		Path:  "/b/*/*",
+		Err:   io.ErrClosedPipe,
+	})
 	c := n.raw()
 	for p := range int32(4) {
 		_ = c.produce("events", p) // The appends to the two partitions in /b fail.
@@ -121,7 +126,8 @@ func TestReadinessNamesAnOfflineLogDirectory(t *testing.T) {
 		t.Fatalf("%q: %v", body, err)
 	}
 	// The node stays ready, because it still serves the partitions in the other directory.
-	if status != http.StatusOK || !got.OK || len(got.Reasons) != 1 || got.Reasons[0].Component != "log.dirs" || !strings.Contains(got.Reasons[0].Detail, "/b is offline") {
+	if status != http.StatusOK || !got.OK || len(got.Reasons) != 1 || got.Reasons[0].Component != "log.dirs" ||
+		!strings.Contains(got.Reasons[0].Detail, "/b is offline") {
 		t.Errorf("%d %s", status, body)
 	}
 	s := n.scrape()
@@ -145,7 +151,9 @@ func TestReadinessReportsUnregisteredBroker(t *testing.T) {
 	url := "http://" + n.HTTPAddr().String()
 	eventually(t, "the node is not ready", func() bool {
 		status, body, _ := get(t, url+"/readyz", "")
-		return status == http.StatusServiceUnavailable && strings.Contains(body, "the broker is not registered any more (STALE_BROKER_EPOCH") && strings.Contains(body, "restart it")
+		return status == http.StatusServiceUnavailable &&
+			strings.Contains(body, "the broker is not registered any more (STALE_BROKER_EPOCH") &&
+			strings.Contains(body, "restart it")
 	})
 	if status, body, _ := get(t, url+"/healthz", ""); status != http.StatusOK {
 		t.Errorf("/healthz: got %d %q, want 200 because the controller still runs", status, body)
@@ -176,7 +184,8 @@ func TestRepeatedLogLinesAreRateLimited(t *testing.T) {
 		switch {
 		case strings.Contains(string(line), "Closing connection that sent an invalid request"):
 			garbage.Add(1)
-		case strings.Contains(string(line), "Auto topic creation failed") && strings.Contains(string(line), "lower default.replication.factor"):
+		case strings.Contains(string(line), "Auto topic creation failed") &&
+			strings.Contains(string(line), "lower default.replication.factor"):
 			topics.Add(1)
 		}
 	}), nil))
@@ -200,7 +209,8 @@ func TestRepeatedLogLinesAreRateLimited(t *testing.T) {
 	eventually(t, "both problems are logged", func() bool { return garbage.Load() >= 1 && topics.Load() >= 20 })
 	// The rate limit allows one more line per elapsed second.
 	most := int64(20 + time.Since(begun)/time.Second + 30)
-	if garbage.Load() > 4 || topics.Load() > most { // The limit for malformed traffic is lower, because all of it comes from one address.
+	if garbage.Load() > 4 || topics.Load() > most {
+		// The limit for malformed traffic is lower, because all of it comes from one address.
 		t.Errorf("%d and %d lines of 200 each, want 4 and %d at most", garbage.Load(), topics.Load(), most)
 	}
 }
@@ -232,11 +242,17 @@ func TestDefaultHTTPPortInUseIsAWarning(t *testing.T) {
 func TestUnsupportedSettingsAreRejectedOrLogged(t *testing.T) {
 	t.Parallel()
 	for setting, want := range map[string]struct{ rejected, warned string }{
-		"create.topic.policy.class.name=com.example.Policy":            {rejected: "Java classes are not supported. Remove it only if topic creation does not need to be restricted"},
-		"authorizer.class.name=com.example.Authorizer":                 {rejected: "which is built in"},
-		"metric.reporters=com.example.Reporter":                        {warned: "metric.reporters (metrics are served in Prometheus format"},
+		"create.topic.policy.class.name=com.example.Policy": {
+			rejected: "Java classes are not supported. Remove it only if topic creation does not need to be restricted",
+		},
+		"authorizer.class.name=com.example.Authorizer": {rejected: "which is built in"},
+		"metric.reporters=com.example.Reporter": {
+			warned: "metric.reporters (metrics are served in Prometheus format",
+		},
 		"metric.reporters=org.apache.kafka.common.metrics.JmxReporter": {},
-		"log.local.retention.ms=5":                                     {warned: "log.local.retention.ms (tiered storage is not supported yet)"},
+		"log.local.retention.ms=5": {
+			warned: "log.local.retention.ms (tiered storage is not supported yet)",
+		},
 	} {
 		var log bytes.Buffer
 		_, err := Config{Overrides: []string{setting}, Logger: slog.New(slog.NewTextHandler(&log, nil))}.resolve()

@@ -30,10 +30,13 @@ func startNodeOn(t *testing.T, fsys vfs.FS, overrides ...string) *testNode {
 // prepareNodeOn configures a node as startNodeOn does, but does not start it.
 func prepareNodeOn(t *testing.T, fsys vfs.FS, overrides ...string) *testNode {
 	t.Helper()
-	return &testNode{t: t, cfg: Config{Internal: nodehooks.Hooks{FS: fsys}, Logger: testLogger(t), Overrides: append([]string{
-		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=/a,/b",
-		"controller.quorum.bootstrap.servers=localhost:0",
-	}, overrides...)}}
+	return &testNode{
+		t: t,
+		cfg: Config{Internal: nodehooks.Hooks{FS: fsys}, Logger: testLogger(t), Overrides: append([]string{
+			"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=/a,/b",
+			"controller.quorum.bootstrap.servers=localhost:0",
+		}, overrides...)},
+	}
 }
 
 // history records the writes that a node has acknowledged to clients. It is safe for concurrent use.
@@ -50,13 +53,23 @@ type history struct {
 }
 
 func newHistory() *history {
-	return &history{acked: map[string]bool{}, topics: map[string]kadm.TopicID{}, deleted: map[string]bool{}, committed: map[int32]int64{}}
+	return &history{
+		acked:     map[string]bool{},
+		topics:    map[string]kadm.TopicID{},
+		deleted:   map[string]bool{},
+		committed: map[int32]int64{},
+	}
 }
 
 func (h *history) snapshot() *history {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return &history{acked: maps.Clone(h.acked), topics: maps.Clone(h.topics), deleted: maps.Clone(h.deleted), committed: maps.Clone(h.committed)}
+	return &history{
+		acked:     maps.Clone(h.acked),
+		topics:    maps.Clone(h.topics),
+		deleted:   maps.Clone(h.deleted),
+		committed: maps.Clone(h.committed),
+	}
 }
 
 func (h *history) update(f func()) {
@@ -131,7 +144,8 @@ func (h *history) topicLoad(ctx context.Context, admin *kadm.Client) error {
 		if i%3 != 0 {
 			continue
 		}
-		h.update(func() { delete(h.topics, topic) }) // While the deletion is in flight, the topic may or may not survive a crash.
+		// While the deletion is in flight, the topic may or may not survive a crash.
+		h.update(func() { delete(h.topics, topic) })
 		if _, err := admin.DeleteTopic(ctx, topic); err != nil {
 			return err
 		}
@@ -188,7 +202,8 @@ func (h *history) checkRecords(t *testing.T, byPartition map[int32][]*kgo.Record
 	for partition, records := range byPartition {
 		for i, r := range records {
 			if r.Offset != records[0].Offset+int64(i) {
-				t.Fatalf("partition %d: record %d has offset %d, the first one %d", partition, i, r.Offset, records[0].Offset)
+				t.Fatalf("partition %d: record %d has offset %d, the first one %d",
+					partition, i, r.Offset, records[0].Offset)
 			}
 			if seen[string(r.Value)] {
 				t.Errorf("record %.20s... is duplicated", r.Value)

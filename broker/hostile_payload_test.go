@@ -40,7 +40,11 @@ func TestDecompressionBombsAreRejected(t *testing.T) {
 	n := startNodeOn(t, memfs.New(), "message.max.bytes=100000000")
 	n.createTopic("t", 1, nil)
 	n.createTopic("recompressed", 1, map[string]*string{"compression.type": kadm.StringPtr("lz4")})
-	for name, codec := range map[string]compress.Codec{"zstd": compress.Zstd, "gzip": compress.Gzip, "lz4": compress.LZ4} {
+	for name, codec := range map[string]compress.Codec{
+		"zstd": compress.Zstd,
+		"gzip": compress.Gzip,
+		"lz4":  compress.LZ4,
+	} {
 		t.Run(name, func(t *testing.T) {
 			if codec != compress.LZ4 {
 				testtier.RequireFull(t)
@@ -89,7 +93,11 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 	commit := kmsg.NewPtrOffsetCommitRequest()
 	commit.Group, commit.Generation = "offsets", -1
 	metadata := strings.Repeat("m", 4097) // offset.metadata.max.bytes is 4096.
-	commit.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "t", TopicID: c.topicID("t"), Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1, Metadata: &metadata}}}}
+	commit.Topics = []kmsg.OffsetCommitRequestTopic{{
+		Topic:      "t",
+		TopicID:    c.topicID("t"),
+		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1, Metadata: &metadata}},
+	}}
 	eventually(t, "the commit is rejected", func() bool { // The first attempts fail while the coordinator is loading.
 		committed := sendRequest[*kmsg.OffsetCommitResponse](c, commit)
 		err := kerr.ErrorForCode(committed.Topics[0].Partitions[0].ErrorCode)
@@ -131,7 +139,8 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 	describe.Groups = []string{"g"}
 	members := len(sendRequest[*kmsg.DescribeGroupsResponse](c, describe).Groups[0].Members)
 	if rejected == 0 || members > 5 {
-		t.Errorf("%d of 10 members were rejected and %d are in the group, want at least 1 and at most 5", rejected, members)
+		t.Errorf("%d of 10 members were rejected and %d are in the group, want at least 1 and at most 5",
+			rejected, members)
 	}
 
 	// Join with member metadata that is larger than the maximum record size of __consumer_offsets.
@@ -147,7 +156,10 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 	sync.Generation = joined.Generation
 	sync.ProtocolType = kmsg.StringPtr("consumer")
 	sync.Protocol = kmsg.StringPtr("range")
-	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: make([]byte, 2*mib)}}
+	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{
+		MemberID:         joined.MemberID,
+		MemberAssignment: make([]byte, 2*mib),
+	}}
 	if joined.ErrorCode == 0 {
 		resp := sendRequest[*kmsg.SyncGroupResponse](c, sync)
 		t.Logf("sync of a giant assignment: %v", kerr.ErrorForCode(resp.ErrorCode))
@@ -155,7 +167,8 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 			t.Error("an assignment that fits no record was acknowledged")
 		}
 	}
-	t.Logf("join with giant metadata: %v; heap %d MiB before, %d after", kerr.ErrorForCode(joined.ErrorCode), before/mib, heapInUse()/mib)
+	t.Logf("join with giant metadata: %v; heap %d MiB before, %d after",
+		kerr.ErrorForCode(joined.ErrorCode), before/mib, heapInUse()/mib)
 	n.produce("t", 0, 10)
 }
 

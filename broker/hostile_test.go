@@ -136,7 +136,8 @@ func TestHostileFramesDoNotAffectOtherClients(t *testing.T) {
 	good := n.runWellBehavedClient(ctx)
 	wg.Wait()
 	top := peak()
-	t.Logf("%d hostile frames, %d records of the good client; heap %d MiB before, %d at its peak, %d after", sent.Load(), good, before/mib, top/mib, heapInUse()/mib)
+	t.Logf("%d hostile frames, %d records of the good client; heap %d MiB before, %d at its peak, %d after",
+		sent.Load(), good, before/mib, top/mib, heapInUse()/mib)
 	if sent.Load() < 100 || good < 10 {
 		t.Error("too few frames or records for a meaningful test")
 	}
@@ -146,11 +147,12 @@ func TestHostileFramesDoNotAffectOtherClients(t *testing.T) {
 	n.produce("good", 1_000_000, 10)
 }
 
-// runWellBehavedClient produces and fetches until ctx is canceled, and fails the test if a round trip fails or takes over 10
-// seconds. It returns the number of round trips.
+// runWellBehavedClient produces and fetches until ctx is canceled, and fails the test if a round trip fails or takes
+// over 10 seconds. It returns the number of round trips.
 func (n *testNode) runWellBehavedClient(ctx context.Context) (records int) {
 	n.t.Helper()
-	cl := n.client(kgo.DefaultProduceTopic("good"), kgo.ConsumeTopics("good"), kgo.ProducerLinger(0), kgo.FetchMaxWait(100*time.Millisecond))
+	cl := n.client(kgo.DefaultProduceTopic("good"), kgo.ConsumeTopics("good"), kgo.ProducerLinger(0),
+		kgo.FetchMaxWait(100*time.Millisecond))
 	defer cl.Close()
 	for ; ctx.Err() == nil; records++ {
 		round, cancel := context.WithTimeout(n.t.Context(), 10*time.Second)
@@ -183,7 +185,8 @@ func TestAnnouncedFrameSizeAllocatesNoMemory(t *testing.T) {
 	conns := make([]net.Conn, 50)
 	for i := range conns {
 		conns[i] = n.dial("PLAINTEXT")
-		_, _ = conns[i].Write(append(binary.BigEndian.AppendUint32(nil, 100*mib), frameOf(kmsg.NewPtrMetadataRequest(), 1)[4:]...))
+		_, _ = conns[i].Write(append(binary.BigEndian.AppendUint32(nil, 100*mib),
+			frameOf(kmsg.NewPtrMetadataRequest(), 1)[4:]...))
 	}
 	n.createTopic("good", 1, nil) // The node reads the size prefixes during this round trip.
 	n.produce("good", 0, 100)
@@ -213,7 +216,11 @@ func TestClientsThatNeverReadGetBackpressure(t *testing.T) {
 	fetch.Version = 16
 	fetch.MaxBytes = 50 * mib
 	fetch.SessionEpoch = -1
-	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "good", TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 50 * mib, CurrentLeaderEpoch: -1}}}}
+	fetch.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      "good",
+		TopicID:    id,
+		Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 50 * mib, CurrentLeaderEpoch: -1}},
+	}}
 	metadata := kmsg.NewPtrMetadataRequest()
 	metadata.Version = 12
 	before, peak := heapInUse(), peakHeap()

@@ -50,7 +50,11 @@ type interceptor struct {
 // Handle implements network.Handler.
 func (i *interceptor) Handle(ctx context.Context, r *network.Request) {
 	result := i.intercept(ctx, &ClientRequest{
-		Key: kmsg.Key(r.Header.Key), Version: r.Header.Version, ClientID: r.Header.ClientID, Listener: r.Conn.Listener, raw: r,
+		Key:      kmsg.Key(r.Header.Key),
+		Version:  r.Header.Version,
+		ClientID: r.Header.ClientID,
+		Listener: r.Conn.Listener,
+		raw:      r,
 	})
 	switch {
 	case result.Response != nil:

@@ -67,7 +67,8 @@ func loginAtControllers(user, password string) string {
 func TestJoiningBrokerNamesMissingACLs(t *testing.T) {
 	t.Parallel()
 	first := startNode(t, securedSettings()...)
-	j := startJoining(t, first.Addr("CONTROLLER").String(), nil, securedSettings(loginAtControllers("alice", "hush-alice"))...)
+	j := startJoining(t, first.Addr("CONTROLLER").String(), nil,
+		securedSettings(loginAtControllers("alice", "hush-alice"))...)
 	allow := func(op kadm.ACLOperation) {
 		acls := kadm.NewACLs().Allow("User:alice").Clusters().Operations(op).ResourcePatternType(kadm.ACLPatternLiteral)
 		results, err := kadm.NewClient(first.client(loginAs("root"))).CreateACLs(t.Context(), acls)

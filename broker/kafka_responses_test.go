@@ -64,9 +64,13 @@ func TestInvalidBatchErrorsMatchKafka(t *testing.T) {
 		"control batch": {"t", control, kerr.InvalidRecord, 0},
 		"checksum":      {"t", corrupt, kerr.CorruptMessage, -1},
 		"cut":           {"t", good[:len(good)-1], kerr.InvalidRecord, -1},
-		"unknown topic is checked before the batch":      {"nope", control, kerr.UnknownTopicOrPartition, -1},
-		"unknown topic is checked before internal topic": {"__transaction_state", good, kerr.UnknownTopicOrPartition, -1},
-		"transactional without transaction id":           {"t", transactional, kerr.TransactionalIDAuthorizationFailed, -1},
+		"unknown topic is checked before the batch": {"nope", control, kerr.UnknownTopicOrPartition, -1},
+		"unknown topic is checked before internal topic": {
+			"__transaction_state", good, kerr.UnknownTopicOrPartition, -1,
+		},
+		"transactional without transaction id": {
+			"t", transactional, kerr.TransactionalIDAuthorizationFailed, -1,
+		},
 	} {
 		p := sendRequest[*kmsg.ProduceResponse](c, produceRequest(test.topic, 0, test.records)).Topics[0].Partitions[0]
 		if err := kerr.ErrorForCode(p.ErrorCode); !errors.Is(err, test.want) || p.LogStartOffset != test.start {
@@ -132,7 +136,8 @@ func TestIsolationLevelsAreChecked(t *testing.T) {
 	list := kmsg.NewPtrListOffsetsRequest()
 	list.IsolationLevel, list.ReplicaID = 2, -1
 	list.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
-	if code := sendRequest[*kmsg.ListOffsetsResponse](c, list).Topics[0].Partitions[0].ErrorCode; code != kerr.InvalidRequest.Code {
+	if code := sendRequest[*kmsg.ListOffsetsResponse](c,
+		list).Topics[0].Partitions[0].ErrorCode; code != kerr.InvalidRequest.Code {
 		t.Errorf("list offsets at level 2 has error code %d", code)
 	}
 }

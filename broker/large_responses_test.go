@@ -35,7 +35,8 @@ func TestLargeResponsesUseBoundedMemory(t *testing.T) {
 	}
 	for _, key := range n.advertisedAPIs() {
 		switch kmsg.Key(key.ApiKey) {
-		case kmsg.UnregisterBroker, kmsg.JoinGroup, kmsg.Produce, kmsg.Fetch: // These APIs name only one item or have their own tests.
+		case kmsg.UnregisterBroker, kmsg.JoinGroup, kmsg.Produce, kmsg.Fetch:
+			// These APIs name only one item or have their own tests.
 			continue
 		}
 		if !testtier.IsFull() && kmsg.Key(key.ApiKey) != kmsg.Metadata {
@@ -48,7 +49,8 @@ func TestLargeResponsesUseBoundedMemory(t *testing.T) {
 					req.SetVersion(key.MaxVersion)
 					bulkFiller := bulkFiller{kind: kind, items: items, depth: depth, same: same}
 					bulkFiller.fill(reflect.ValueOf(req).Elem(), "", 0)
-					what := fmt.Sprintf("%s, resource type %d, depth %d, repeated %v", kmsg.NameForKey(key.ApiKey), kind, depth, same)
+					what := fmt.Sprintf("%s, resource type %d, depth %d, repeated %v",
+						kmsg.NameForKey(key.ApiKey), kind, depth, same)
 					n.checkMemory(what, frameOf(req, 1))
 				}
 			}
@@ -58,7 +60,8 @@ func TestLargeResponsesUseBoundedMemory(t *testing.T) {
 
 // resourceTypesOf returns the resource types with which to test an API.
 func resourceTypesOf(key int16) []int64 {
-	if key := kmsg.Key(key); key == kmsg.DescribeConfigs || key == kmsg.IncrementalAlterConfigs || key == kmsg.AlterConfigs {
+	if key := kmsg.Key(key); key == kmsg.DescribeConfigs || key == kmsg.IncrementalAlterConfigs ||
+		key == kmsg.AlterConfigs {
 		return []int64{2, 4, 8, 16, 32}
 	}
 	return []int64{0}
@@ -85,7 +88,8 @@ func (n *testNode) checkMemory(what string, frame []byte) {
 		n.t.Errorf("%s: no response: %v", what, err)
 	}
 	if grown > 50*mib {
-		n.t.Errorf("%s: a request of %d KiB has a response of %d KiB and uses %d MiB of heap", what, len(frame)>>10, respSize>>10, grown/mib)
+		n.t.Errorf("%s: a request of %d KiB has a response of %d KiB and uses %d MiB of heap",
+			what, len(frame)>>10, respSize>>10, grown/mib)
 	}
 }
 

@@ -31,7 +31,10 @@ func TestLogDirFailureAffectsOnlyItsPartitions(t *testing.T) {
 		"write an index":    {Kinds: []faultfs.Kind{faultfs.Write}, Path: "/b/t-*/*index"},
 		"write checkpoint":  {Kinds: []faultfs.Kind{faultfs.Write}, Path: "/b/*checkpoint*"},
 		"rename checkpoint": {Kinds: []faultfs.Kind{faultfs.Rename}, Path: "/b/*checkpoint"},
-		"everything":        {Path: "/b/*/*", Kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync, faultfs.Create, faultfs.Read, faultfs.Rename}},
+		"everything": {
+			Path:  "/b/*/*",
+			Kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync, faultfs.Create, faultfs.Read, faultfs.Rename},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "torn write" && name != "sync, once" && name != "write checkpoint" {
@@ -39,7 +42,8 @@ func TestLogDirFailureAffectsOnlyItsPartitions(t *testing.T) {
 			}
 			mem := memfs.New()
 			faulty := faultfs.New(mem)
-			n := startNodeOn(t, faulty, syncEveryWrite, rollSegmentsOften, "log.flush.offset.checkpoint.interval.ms=50", "log.index.interval.bytes=0")
+			n := startNodeOn(t, faulty, syncEveryWrite, rollSegmentsOften, "log.flush.offset.checkpoint.interval.ms=50",
+				"log.index.interval.bytes=0")
 			n.createTopic("t", 8, nil)
 			c := n.raw()
 			for p := range int32(8) {
@@ -56,7 +60,8 @@ func TestLogDirFailureAffectsOnlyItsPartitions(t *testing.T) {
 			eventually(t, "the log directory is offline", func() bool {
 				for _, p := range partitionsByDir["/b"] {
 					err := c.produce("t", p)
-					if err == nil && injected.Hits() > 0 && fault.Times != 1 && slices.Contains(fault.Kinds, faultfs.Sync) {
+					if err == nil && injected.Hits() > 0 && fault.Times != 1 &&
+						slices.Contains(fault.Kinds, faultfs.Sync) {
 						t.Fatalf("partition %d: acknowledged although a sync failed", p)
 					}
 				}
@@ -144,14 +149,19 @@ func TestNodeStopsWithoutWorkingLogDir(t *testing.T) {
 			}
 			admin := n.admin()
 			for _, path := range paths {
-				faulty.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync}, Path: path, Err: syscall.EIO})
+				faulty.Inject(faultfs.Fault{
+					Kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync},
+					Path:  path,
+					Err:   syscall.EIO,
+				})
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
 			go func() {
 				for p := int32(0); ctx.Err() == nil; p = 1 - p {
 					_, _ = admin.CreateTopic(ctx, 1, 1, nil, fmt.Sprintf("other-%d", sequence.Add(1)))
-					cl, err := kgo.NewClient(kgo.SeedBrokers(n.Addr("PLAINTEXT").String()), kgo.DefaultProduceTopic("t"), kgo.RecordRetries(0))
+					cl, err := kgo.NewClient(kgo.SeedBrokers(n.Addr("PLAINTEXT").String()),
+						kgo.DefaultProduceTopic("t"), kgo.RecordRetries(0))
 					if err == nil {
 						cl.ProduceSync(ctx, kgo.StringRecord("x"))
 						cl.Close()

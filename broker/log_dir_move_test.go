@@ -29,7 +29,8 @@ var moved = kafka.TopicPartition{Topic: "moved"}
 func startNodeWithThreeDisks(t *testing.T) (*testNode, *faultfs.FS) {
 	t.Helper()
 	disks := faultfs.New(memfs.New())
-	n := prepareNodeOn(t, disks, "log.dirs=/a,/b,/c", "alter.log.dirs.replication.quota.window.size.seconds=3600", "num.replica.alter.log.dirs.threads=1")
+	n := prepareNodeOn(t, disks, "log.dirs=/a,/b,/c", "alter.log.dirs.replication.quota.window.size.seconds=3600",
+		"num.replica.alter.log.dirs.threads=1")
 	n.start()
 	n.alterLogDir("/b", kerr.UnknownTopicOrPartition)
 	n.createTopic(moved.Topic, 1, map[string]*string{"internal.segment.bytes": new("2000")})
@@ -40,19 +41,21 @@ func startNodeWithThreeDisks(t *testing.T) (*testNode, *faultfs.FS) {
 
 func (n *testNode) alterLogDir(dir string, want error) {
 	n.t.Helper()
-	got, err := n.admin().AlterBrokerReplicaLogDirs(n.t.Context(), int32(n.shared.nodeID()), kadm.AlterReplicaLogDirsReq{dir: {moved.Topic: {0: {}}}})
+	got, err := n.admin().AlterBrokerReplicaLogDirs(n.t.Context(), int32(n.shared.nodeID()),
+		kadm.AlterReplicaLogDirsReq{dir: {moved.Topic: {0: {}}}})
 	if err := cmp.Or(err, got[moved.Topic][0].Err); !errors.Is(err, want) {
 		n.t.Fatalf("to %s: %v, want %v", dir, err, want)
 	}
 }
 
-// awaitReplicaInDirs waits until the replica has a leader and both DescribeLogDirs and the metadata place it in dirs[0]. Further
-// elements of dirs describe the expected future replicas.
+// awaitReplicaInDirs waits until the replica has a leader and both DescribeLogDirs and the metadata place it in
+// dirs[0]. Further elements of dirs describe the expected future replicas.
 func (n *testNode) awaitReplicaInDirs(dirs ...string) {
 	n.t.Helper()
 	admin := n.admin()
 	eventually(n.t, "the replica is in the expected log directories", func() bool {
-		described, err := admin.DescribeBrokerLogDirs(n.t.Context(), int32(n.shared.nodeID()), kadm.TopicsSet{moved.Topic: {0: {}}})
+		described, err := admin.DescribeBrokerLogDirs(n.t.Context(), int32(n.shared.nodeID()),
+			kadm.TopicsSet{moved.Topic: {0: {}}})
 		var got []string
 		for _, p := range described.SortedPartitions() {
 			if !p.IsFuture {
@@ -72,7 +75,10 @@ func (n *testNode) awaitReplicaInDirs(dirs ...string) {
 
 func (n *testNode) throttleMoves(rate int64) {
 	n.t.Helper()
-	_, err := n.admin().AlterBrokerConfigs(n.t.Context(), []kadm.AlterConfig{{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Value: new(fmt.Sprint(rate))}})
+	_, err := n.admin().AlterBrokerConfigs(n.t.Context(), []kadm.AlterConfig{{
+		Name:  "replica.alter.log.dirs.io.max.bytes.per.second",
+		Value: new(fmt.Sprint(rate)),
+	}})
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -126,11 +132,23 @@ func TestLogDirMoveSurvivesDiskFaults(t *testing.T) {
 		// a restart.
 		in string
 	}{
-		"the destination is full": {faultfs.Fault{Kinds: writes, Path: "/c/*/*500.snapshot", Err: syscall.ENOSPC}, "/b"},
-		"the destination fails":   {faultfs.Fault{Kinds: writes, Path: "/c/*/*500.snapshot", Err: syscall.EIO}, "/b"},
-		"the source is full":      {faultfs.Fault{Kinds: append(writes, faultfs.Rename), Path: "/b/moved*", Times: 1, Err: syscall.ENOSPC}, "/c"},
-		"the source fails":        {faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Rename}, Path: "/b/moved*", Err: syscall.EIO}, ""},
-		"the last step fails":     {faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Rename}, Path: "/c/moved*", Err: syscall.EIO}, ""},
+		"the destination is full": {
+			faultfs.Fault{Kinds: writes, Path: "/c/*/*500.snapshot", Err: syscall.ENOSPC},
+			"/b",
+		},
+		"the destination fails": {faultfs.Fault{Kinds: writes, Path: "/c/*/*500.snapshot", Err: syscall.EIO}, "/b"},
+		"the source is full": {
+			faultfs.Fault{Kinds: append(writes, faultfs.Rename), Path: "/b/moved*", Times: 1, Err: syscall.ENOSPC},
+			"/c",
+		},
+		"the source fails": {
+			faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Rename}, Path: "/b/moved*", Err: syscall.EIO},
+			"",
+		},
+		"the last step fails": {
+			faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Rename}, Path: "/c/moved*", Err: syscall.EIO},
+			"",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -142,7 +160,9 @@ func TestLogDirMoveSurvivesDiskFaults(t *testing.T) {
 			n.alterLogDir("/c", nil)
 			eventually(t, "the fault is triggered", func() bool { return injected.Hits() > 0 })
 			if test.in == "" {
-				eventually(t, "the partition has no leader", func() bool { return n.meta.metadata.Image().Partition(moved).Leader == kafka.NoNode })
+				eventually(t, "the partition has no leader", func() bool {
+					return n.meta.metadata.Image().Partition(moved).Leader == kafka.NoNode
+				})
 				disks.Clear()
 				n.restart()
 			}
@@ -161,7 +181,9 @@ func TestReplicasMoveBetweenLogDirsUnderLoad(t *testing.T) {
 	client := c.client(kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
 	admin := kadm.NewClient(client)
 	eventually(t, "every node has a replica", func() bool {
-		_, _ = admin.CreateTopic(t.Context(), 1, 3, map[string]*string{"internal.segment.bytes": new("20000"), "flush.messages": new("3")}, moved.Topic) // The creation is retried until it succeeds.
+		// The creation is retried until it succeeds.
+		_, _ = admin.CreateTopic(t.Context(), 1, 3,
+			map[string]*string{"internal.segment.bytes": new("20000"), "flush.messages": new("3")}, moved.Topic)
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return len(n.broker.replicas.Replicas()) == 0 })
 	})
 	var produced atomic.Int64
@@ -171,7 +193,10 @@ func TestReplicasMoveBetweenLogDirsUnderLoad(t *testing.T) {
 	defer stop.Store(true)
 	producing.Go(func() {
 		for ; !stop.Load(); produced.Add(1) {
-			err := client.ProduceSync(t.Context(), &kgo.Record{Topic: moved.Topic, Value: fmt.Appendf(nil, "moved/%d", produced.Load())}).FirstErr()
+			err := client.ProduceSync(t.Context(), &kgo.Record{
+				Topic: moved.Topic,
+				Value: fmt.Appendf(nil, "moved/%d", produced.Load()),
+			}).FirstErr()
 			if err != nil {
 				t.Error(err)
 				return
@@ -187,7 +212,9 @@ func TestReplicasMoveBetweenLogDirsUnderLoad(t *testing.T) {
 		}
 		if round%3 == 1 { // Try to change the leader. Errors are ignored because the controller may be busy.
 			first := round / 3
-			_, _ = admin.AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{moved.Topic: {0: {first + 1, (first+1)%3 + 1, (first+2)%3 + 1}}})
+			_, _ = admin.AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{
+				moved.Topic: {0: {first + 1, (first+1)%3 + 1, (first+2)%3 + 1}},
+			})
 			_, _ = admin.ElectLeaders(t.Context(), kadm.ElectPreferredReplica, nil)
 		}
 		for _, n := range c.nodes {

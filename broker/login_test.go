@@ -24,13 +24,20 @@ func TestSCRAMOnlyClusterSurvivesFullRestart(t *testing.T) {
 	t.Parallel()
 	const entry = ".scram-sha-512.sasl.jaas.config=" + sasl.SCRAMModule + ` required username="node" password="a,b";`
 	c := newTestCluster(t, 3, func(controllers []string) string { return staticVoters(controllers[:2]) },
-		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
-		"sasl.enabled.mechanisms=SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512", "sasl.mechanism.controller.protocol=SCRAM-SHA-512",
+		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+		"inter.broker.listener.name=PLAINTEXT",
+		"sasl.enabled.mechanisms=SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512",
+		"sasl.mechanism.controller.protocol=SCRAM-SHA-512",
 		"listener.name.plaintext"+entry, "listener.name.controller"+entry, "delegation.token.secret.key=key",
 		"min.insync.replicas=3", "controller.quorum.election.timeout.ms=1000")
-	c.configs[2].Overrides = append(c.configs[2].Overrides, "process.roles=broker", "listeners=PLAINTEXT://"+c.addresses[2])
+	c.configs[2].Overrides = append(c.configs[2].Overrides, "process.roles=broker",
+		"listeners=PLAINTEXT://"+c.addresses[2])
 	for _, cfg := range c.configs {
-		o := FormatOptions{AddSCRAM: []string{`SCRAM-SHA-512=[name=node,password="a,b"]`, "SCRAM-SHA-512=[name=alice,password=secret]"}}
+		o := FormatOptions{
+			AddSCRAM: []string{
+				`SCRAM-SHA-512=[name=node,password="a,b"]`, "SCRAM-SHA-512=[name=alice,password=secret]",
+			},
+		}
 		if _, err := Format(t.Context(), cfg, o); err != nil {
 			t.Fatal(err)
 		}

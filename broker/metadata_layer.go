@@ -26,8 +26,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// raftRole describes how a node takes part in the KRaft quorum: as a controller, or as an observer that only fetches the
-// metadata log.
+// raftRole describes how a node takes part in the KRaft quorum: as a controller, or as an observer that only fetches
+// the metadata log.
 type raftRole struct {
 	loader *loader.Loader
 	raft   metrics.Raft
@@ -99,7 +99,11 @@ func (m *metadataLayer) followQuotas() {
 func (m *metadataLayer) followTelemetrySubscriptions() {
 	s := m.shared
 	b := s.static.Broker
-	options := clientmetrics.Options{MaxBytes: b.TelemetryMaxBytes, MaxSeries: b.MetricsMaxClientSeries, Logger: s.logger}
+	options := clientmetrics.Options{
+		MaxBytes:  b.TelemetryMaxBytes,
+		MaxSeries: b.MetricsMaxClientSeries,
+		Logger:    s.logger,
+	}
 	if b.TelemetryURL != "" && b.IsBroker {
 		options.Forwarder = clientmetrics.NewForwarder(clientmetrics.Receiver{
 			URL:       b.TelemetryURL,
@@ -158,8 +162,10 @@ func (m *metadataLayer) loadACLs(ctx context.Context) error {
 		return nil
 	}
 	for range m.metadata.Image().ACLs() {
-		return errors.New("the cluster has ACLs, but this broker has no authorizer: set authorizer.class.name=" + config.StandardAuthorizer +
-			" and super.users as on the other nodes; or, only if every client that reaches the listeners may do everything, set authorizer.class.name= without a value")
+		return errors.New("the cluster has ACLs, but this broker has no authorizer: set authorizer.class.name=" +
+			config.StandardAuthorizer +
+			" and super.users as on the other nodes; or, only if every client that reaches the listeners may do " +
+			"everything, set authorizer.class.name= without a value")
 	}
 	return nil
 }
@@ -216,7 +222,11 @@ func (m *metadataLayer) commonHandlers(forward request.Handler, image func() *me
 			Forward: forward, Image: image, Config: s.static,
 			CheckStores: s.keyring.Check, LogLevel: s.cfg.LogLevel, Logger: s.logger,
 		},
-		Credentials: &credentials.Handlers{Forward: forward, Image: image, TokenKey: s.static.Broker.DelegationTokens.SecretKey},
+		Credentials: &credentials.Handlers{
+			Forward:  forward,
+			Image:    image,
+			TokenKey: s.static.Broker.DelegationTokens.SecretKey,
+		},
 		Cluster: &cluster.Handlers{
 			Image: image, ClusterID: clusterID,
 			ActiveController: func() kafka.NodeID {

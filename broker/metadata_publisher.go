@@ -17,8 +17,8 @@ type metadataPublisher struct {
 	latest *metadata.Image
 	// broker is nil until attach is called, and always on a node without the broker role.
 	broker *brokerServer
-	// removedReplicas holds the replicas that were moved away from this broker before attach, as far back as the local metadata
-	// log goes. Their directories may still exist.
+	// removedReplicas holds the replicas that were moved away from this broker before attach, as far back as the local
+	// metadata log goes. Their directories may still exist.
 	removedReplicas map[metadata.Replica]struct{}
 }
 
@@ -57,7 +57,9 @@ func (f *metadataPublisher) attach(b *brokerServer) {
 }
 
 // applyLocked applies a change to the broker. changedTopics and brokerChanged are the results of Settings.Follow.
-func (f *metadataPublisher) applyLocked(delta *metadata.Delta, image *metadata.Image, changedTopics []string, brokerChanged bool) {
+func (f *metadataPublisher) applyLocked(
+	delta *metadata.Delta, image *metadata.Image, changedTopics []string, brokerChanged bool,
+) {
 	b := f.broker
 	current := f.shared.settings
 	// Set the replication quotas before Apply starts the replicas that they throttle.

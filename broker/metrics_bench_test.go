@@ -16,13 +16,15 @@ import (
 // them.
 func BenchmarkScrape10000Partitions(b *testing.B) {
 	node, err := Start(b.Context(), Config{Internal: nodehooks.Hooks{FS: memfs.New()}, Overrides: []string{
-		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=/a", "controller.quorum.bootstrap.servers=localhost:0",
+		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=/a",
+		"controller.quorum.bootstrap.servers=localhost:0",
 	}})
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer func() { _ = node.Shutdown(b.Context()) }()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(node.Addr("PLAINTEXT").String()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(node.Addr("PLAINTEXT").String()),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		b.Fatal(err)
 	}

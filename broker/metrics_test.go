@@ -140,7 +140,8 @@ func TestTopicMetricsMatchTraffic(t *testing.T) {
 	c := n.rawWithTopicNames()
 	size := c.write("events", map[int32][]byte{0: batchAt(time.Now(), 7), 1: batchAt(time.Now(), 30)})
 	otherSize := c.write("other", map[int32][]byte{0: batchAt(time.Now(), 5)})
-	code := sendRequest[*kmsg.ProduceResponse](c, produceRequest("events", 0, []byte("nonsense"))).Topics[0].Partitions[0].ErrorCode
+	code := sendRequest[*kmsg.ProduceResponse](c,
+		produceRequest("events", 0, []byte("nonsense"))).Topics[0].Partitions[0].ErrorCode
 	if code == 0 {
 		t.Fatal("an invalid batch was accepted")
 	}
@@ -176,7 +177,8 @@ func TestTopicMetricsMatchTraffic(t *testing.T) {
 	}
 	eventually(t, "the metrics of a deleted topic are gone, but not from the total", func() bool {
 		s = n.scrape()
-		return !s.has("kafka_server_brokertopicmetrics_messagesin_total", "topic", "events") && s.value("kafka_server_brokertopicmetrics_messagesin_total") == 42
+		return !s.has("kafka_server_brokertopicmetrics_messagesin_total", "topic", "events") &&
+			s.value("kafka_server_brokertopicmetrics_messagesin_total") == 42
 	})
 }
 
@@ -275,20 +277,27 @@ func TestRequestsAreCountedByAPIVersionAndError(t *testing.T) {
 	s.want(2, "kafka_network_requestmetrics_requests_total", "request", "Produce", "version", "9")
 	s.want(5, "kafka_network_requestmetrics_errors_total", "request", "ListGroups", "error", "NONE")
 	s.want(1, "kafka_network_requestmetrics_errors_total", "request", "Produce", "error", "NONE")
-	if !s.has("kafka_network_requestmetrics_errors_total", "request", "Produce", "error", "UNKNOWN_TOPIC_OR_PARTITION") {
+	if !s.has("kafka_network_requestmetrics_errors_total", "request", "Produce", "error",
+		"UNKNOWN_TOPIC_OR_PARTITION") {
 		t.Errorf("errors of Produce: %v", s.values("kafka_network_requestmetrics_errors_total", "error"))
 	}
 	for request, count := range map[string]uint64{"ListGroups": 5, "Produce": 2, "FetchConsumer": 1} {
-		for _, phase := range []string{"totaltimems", "localtimems", "remotetimems", "responsequeuetimems", "responsesendtimems", "throttletimems", "requestbytes"} {
+		for _, phase := range []string{
+			"totaltimems", "localtimems", "remotetimems", "responsequeuetimems", "responsesendtimems", "throttletimems",
+			"requestbytes",
+		} {
 			name := "kafka_network_requestmetrics_" + phase
 			if got := s.find(name, "request", request).GetHistogram().GetSampleCount(); got != count {
 				t.Errorf("%s of %s counts %d requests, want %d", name, request, got, count)
 			}
 		}
 	}
-	total := s.find("kafka_network_requestmetrics_totaltimems", "request", "FetchConsumer").GetHistogram().GetSampleSum()
-	remote := s.find("kafka_network_requestmetrics_remotetimems", "request", "FetchConsumer").GetHistogram().GetSampleSum()
-	local := s.find("kafka_network_requestmetrics_localtimems", "request", "FetchConsumer").GetHistogram().GetSampleSum()
+	total := s.find("kafka_network_requestmetrics_totaltimems", "request", "FetchConsumer").GetHistogram().
+		GetSampleSum()
+	remote := s.find("kafka_network_requestmetrics_remotetimems", "request", "FetchConsumer").GetHistogram().
+		GetSampleSum()
+	local := s.find("kafka_network_requestmetrics_localtimems", "request", "FetchConsumer").GetHistogram().
+		GetSampleSum()
 	// The fetch waited on the goroutine that handles requests. That wait must count as remote time, not as local time.
 	if total < 199 || remote <= 0 || local > total-remote+1e-6 {
 		t.Errorf("a fetch that waited 200 ms took %v ms: %v local, %v remote", total, local, remote)
@@ -300,7 +309,8 @@ func TestConnectionsAreCounted(t *testing.T) {
 	n := startNode(t)
 	// Wait until the node has checked its advertised listener. Afterwards only this test opens and closes connections.
 	eventually(t, "the node has tried its own address", func() bool {
-		return n.scrape().value("kafka_server_socket_server_metrics_connection_close_total", "listener", "PLAINTEXT") == 1
+		return n.scrape().value("kafka_server_socket_server_metrics_connection_close_total", "listener",
+			"PLAINTEXT") == 1
 	})
 	open := func() float64 {
 		return n.scrape().value("kafka_server_socket_server_metrics_connection_count", "listener", "PLAINTEXT")
@@ -432,14 +442,20 @@ func TestGroupLagIncludesPartitionsOnOtherBrokers(t *testing.T) {
 	}
 	for p := range int32(3) {
 		for hours := range time.Duration(3) {
-			err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: p, Timestamp: time.Now().Add((hours - 3) * time.Hour)}).FirstErr()
+			err := cl.ProduceSync(t.Context(), &kgo.Record{
+				Topic:     "t",
+				Partition: p,
+				Timestamp: time.Now().Add((hours - 3) * time.Hour),
+			}).FirstErr()
 			if err != nil {
 				t.Fatal(err)
 			}
 		}
 		offsets.AddOffset("t", p, int64(p), -1)
 	}
-	eventually(t, "the offsets are committed", func() bool { return admin.CommitAllOffsets(t.Context(), "g", offsets) == nil })
+	eventually(t, "the offsets are committed", func() bool {
+		return admin.CommitAllOffsets(t.Context(), "g", offsets) == nil
+	})
 	var s *scrape
 	eventually(t, "one node shows all partitions", func() bool {
 		return slices.ContainsFunc(c.nodes, func(n *testNode) bool {

@@ -29,15 +29,45 @@ func TestMisdirectedTrafficIsLoggedWithHint(t *testing.T) {
 		listener, send string
 		want           []string
 	}{
-		"HTTP":                              {"PLAINTEXT", "GET /healthz HTTP/1.1\r\n\r\n", []string{"an HTTP request on a Kafka listener", "moldau.http.listener"}},
-		"TLS":                               {"PLAINTEXT", string(tls), []string{"a TLS handshake on a plaintext listener", "security.protocol=PLAINTEXT"}},
-		"text":                              {"PLAINTEXT", "hello\r\n", []string{`text starting with \"hell\"`, "not a Kafka client"}},
-		"old client":                        {"PLAINTEXT", request(kmsg.NewPtrFetchRequest(), 3), []string{"the client is too old: it sends version 3 of Fetch", "the oldest supported version is 4", "Upgrade the client", "client.id=billing"}},
-		"old client with a software name":   {"PLAINTEXT", request(introduced, 3) + request(kmsg.NewPtrFetchRequest(), 3), []string{`software="sarama 1.19"`}},
-		"newer client":                      {"PLAINTEXT", request(kmsg.NewPtrMetadataRequest(), 99), []string{"the newest supported version is 13"}},
-		"SASL on a plaintext listener":      {"PLAINTEXT", request(kmsg.NewPtrSASLHandshakeRequest(), 1), []string{"attempted SASL authentication", "security.protocol=PLAINTEXT"}},
-		"client on the controller listener": {"CONTROLLER", request(kmsg.NewPtrMetadataRequest(), 12), []string{"received Metadata on a controller listener", "bootstrap.servers"}},
-		"unsupported API":                   {"PLAINTEXT", request(kmsg.NewPtrVoteRequest(), 1), []string{"Vote is not supported"}},
+		"HTTP": {
+			"PLAINTEXT", "GET /healthz HTTP/1.1\r\n\r\n", []string{
+				"an HTTP request on a Kafka listener", "moldau.http.listener",
+			},
+		},
+		"TLS": {
+			"PLAINTEXT", string(tls), []string{
+				"a TLS handshake on a plaintext listener", "security.protocol=PLAINTEXT",
+			},
+		},
+		"text": {
+			"PLAINTEXT", "hello\r\n", []string{`text starting with \"hell\"`, "not a Kafka client"},
+		},
+		"old client": {
+			"PLAINTEXT", request(kmsg.NewPtrFetchRequest(), 3), []string{
+				"the client is too old: it sends version 3 of Fetch", "the oldest supported version is 4",
+				"Upgrade the client", "client.id=billing",
+			},
+		},
+		"old client with a software name": {
+			"PLAINTEXT", request(introduced, 3) + request(kmsg.NewPtrFetchRequest(), 3),
+			[]string{`software="sarama 1.19"`},
+		},
+		"newer client": {
+			"PLAINTEXT", request(kmsg.NewPtrMetadataRequest(), 99), []string{"the newest supported version is 13"},
+		},
+		"SASL on a plaintext listener": {
+			"PLAINTEXT", request(kmsg.NewPtrSASLHandshakeRequest(), 1), []string{
+				"attempted SASL authentication", "security.protocol=PLAINTEXT",
+			},
+		},
+		"client on the controller listener": {
+			"CONTROLLER", request(kmsg.NewPtrMetadataRequest(), 12), []string{
+				"received Metadata on a controller listener", "bootstrap.servers",
+			},
+		},
+		"unsupported API": {
+			"PLAINTEXT", request(kmsg.NewPtrVoteRequest(), 1), []string{"Vote is not supported"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := prepareNodeOn(t, memfs.New(), "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0")

@@ -29,11 +29,12 @@ type Node struct {
 // Start starts a node and returns when the node serves clients. Canceling ctx aborts a start that is in progress, but
 // has no effect after Start has returned. The caller must call [Node.Shutdown] on the result.
 //
-// A controller waits without a time limit for a majority of the controllers, because the nodes of a cluster may start in
-// any order. A broker fails if it cannot register within initial.broker.registration.timeout.ms.
+// A controller waits without a time limit for a majority of the controllers, because the nodes of a cluster may start
+// in any order. A broker fails if it cannot register within initial.broker.registration.timeout.ms.
 //
-// After an error, everything that Start has opened is closed again. The error matches [ErrInvalidConfig] if the settings
-// are invalid, [ErrLogDirLocked] if a log directory is in use, and syscall.EADDRINUSE if a configured port is in use.
+// After an error, everything that Start has opened is closed again. The error matches [ErrInvalidConfig] if the
+// settings are invalid, [ErrLogDirLocked] if a log directory is in use, and syscall.EADDRINUSE if a configured port is
+// in use.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
 	began := time.Now()
 	logLimiter := loglimit.New(cfg.logger().Handler())
@@ -54,7 +55,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	logLimiter.Start()
 	s.logger.Info("Node is ready", "node.id", int(s.nodeID()), "cluster.id", s.dirs.ClusterID,
-		"listeners", s.listeners.URLs(), "log.dirs", s.static.Broker.LogDirs, "took", time.Since(began).Round(time.Millisecond).String())
+		"listeners", s.listeners.URLs(), "log.dirs", s.static.Broker.LogDirs,
+		"took", time.Since(began).Round(time.Millisecond).String())
 	if onReady := resolved.hooks.OnReady; onReady != nil {
 		onReady(s.probe())
 	}
@@ -117,8 +119,8 @@ func (n *Node) ClusterID() string { return n.shared.dirs.ClusterID }
 // has no such listener.
 func (n *Node) Addr(name string) net.Addr { return n.shared.listeners.Addr(name) }
 
-// HTTPAddr returns the local address of moldau.http.listener. It returns nil if that setting is empty, or if the setting
-// has its default value and the port was in use.
+// HTTPAddr returns the local address of moldau.http.listener. It returns nil if that setting is empty, or if the
+// setting has its default value and the port was in use.
 func (n *Node) HTTPAddr() net.Addr { return n.shared.gateway.Addr() }
 
 // Handler returns the handler of moldau.http.listener, for a program that has its own HTTP server. It serves:

@@ -122,7 +122,8 @@ func (n *testNode) produce(topic string, from, count int, opts ...kgo.Opt) {
 // consume reads exactly count records from the start of the topic, and returns them by partition.
 func (n *testNode) consume(topic string, count int, opts ...kgo.Opt) map[int32][]*kgo.Record {
 	n.t.Helper()
-	cl := n.client(append([]kgo.Opt{kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())}, opts...)...)
+	cl := n.client(append([]kgo.Opt{kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())},
+		opts...)...)
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(n.t.Context(), 30*time.Second)
 	defer cancel()
@@ -143,8 +144,8 @@ func (n *testNode) consume(topic string, count int, opts ...kgo.Opt) map[int32][
 	return byPartition
 }
 
-// checkContiguous fails the test unless the offsets of each partition are contiguous from 0, and all values from "topic/0"
-// to "topic/count-1" are present.
+// checkContiguous fails the test unless the offsets of each partition are contiguous from 0, and all values from
+// "topic/0" to "topic/count-1" are present.
 func checkContiguous(t *testing.T, topic string, byPartition map[int32][]*kgo.Record, count int) {
 	t.Helper()
 	seen := map[string]bool{}
@@ -179,7 +180,11 @@ func TestEveryCodecRoundTripsAndSurvivesARestart(t *testing.T) {
 	t.Parallel()
 	n := startNodeOnDisk(t)
 	codecs := map[string]kgo.CompressionCodec{
-		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+		"none":   kgo.NoCompression(),
+		"gzip":   kgo.GzipCompression(),
+		"snappy": kgo.SnappyCompression(),
+		"lz4":    kgo.Lz4Compression(),
+		"zstd":   kgo.ZstdCompression(),
 	}
 	for name, codec := range codecs {
 		n.createTopic(name, 3, nil)
@@ -221,7 +226,8 @@ func TestConsumerGroupKeepsItsOffsetsAcrossRestart(t *testing.T) {
 	n.produce("orders", 0, 100)
 	read := func(want int) {
 		t.Helper()
-		cl := n.client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
+		cl := n.client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
 		defer cl.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
@@ -252,7 +258,8 @@ func TestGroupMembersSharePartitionsEvenly(t *testing.T) {
 	n.createTopic("shared", 6, nil)
 	var members []*kgo.Client
 	for range 3 {
-		members = append(members, n.client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("shared"), kgo.Balancers(kgo.CooperativeStickyBalancer())))
+		members = append(members, n.client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("shared"),
+			kgo.Balancers(kgo.CooperativeStickyBalancer())))
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -312,11 +319,14 @@ func TestAdminCreatesAltersAndDeletesTopics(t *testing.T) {
 		t.Fatalf("topics %v, %v", topics, err)
 	}
 	n.produce("a", 0, 50)
-	if _, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "max.message.bytes", Value: kadm.StringPtr("200")}}, "a"); err != nil {
+	if _, err := admin.AlterTopicConfigs(ctx,
+		[]kadm.AlterConfig{{Op: kadm.SetConfig, Name: "max.message.bytes", Value: kadm.StringPtr("200")}},
+		"a"); err != nil {
 		t.Fatal(err)
 	}
 	big := n.client(kgo.DefaultProduceTopic("a"), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	if err := big.ProduceSync(ctx, &kgo.Record{Value: make([]byte, 500)}).FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
+	if err := big.ProduceSync(ctx, &kgo.Record{Value: make([]byte, 500)}).
+		FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
 		t.Fatalf("a batch above max.message.bytes: %v", err)
 	}
 	configs, err := admin.DescribeTopicConfigs(ctx, "a")
@@ -342,14 +352,23 @@ func TestDynamicBrokerConfigurationTakesEffectAtOnce(t *testing.T) {
 	n := startNode(t)
 	n.createTopic("t", 1, nil)
 	ctx := t.Context()
-	if _, err := n.admin().AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "message.max.bytes", Value: kadm.StringPtr("300")}}); err != nil {
+	if _, err := n.admin().AlterBrokerConfigs(ctx, []kadm.AlterConfig{{
+		Op:    kadm.SetConfig,
+		Name:  "message.max.bytes",
+		Value: kadm.StringPtr("300"),
+	}}); err != nil {
 		t.Fatal(err)
 	}
 	cl := n.client(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	if err := cl.ProduceSync(ctx, &kgo.Record{Value: make([]byte, 500)}).FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
+	if err := cl.ProduceSync(ctx, &kgo.Record{Value: make([]byte, 500)}).
+		FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
 		t.Fatalf("a batch above message.max.bytes: %v", err)
 	}
-	results, err := n.admin().AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "max.connections.per.ip", Value: kadm.StringPtr("1")}})
+	results, err := n.admin().AlterBrokerConfigs(ctx, []kadm.AlterConfig{{
+		Op:    kadm.SetConfig,
+		Name:  "max.connections.per.ip",
+		Value: kadm.StringPtr("1"),
+	}})
 	if err != nil || results[0].Err != nil {
 		t.Fatal(err, results)
 	}
@@ -499,7 +518,8 @@ func TestRecreatedTopicDoesNotReuseOldLog(t *testing.T) {
 	n.produce("t", 0, 3)
 	checkContiguous(t, "t", n.consume("t", 3), 3)
 	strays, err := filepath.Glob(n.dir + "/t-0.*-stray")
-	if err != nil || len(strays) != 0 { // The old directory is deleted rather than renamed to -stray, because the metadata records the deletion.
+	if err != nil || len(strays) != 0 {
+		// The old directory is deleted rather than renamed to -stray, because the metadata records the deletion.
 		t.Fatalf("stray directories: %v, %v", strays, err)
 	}
 }
@@ -509,7 +529,8 @@ func TestUnreachableAdvertisedListenerIsLoggedWithHint(t *testing.T) {
 	address := reservePorts(t, 1)[0]
 	warnings := &warningLog{seen: make(chan string, 16)}
 	cfg := Config{Logger: slog.New(slog.NewTextHandler(warnings, nil)), Overrides: []string{
-		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "advertised.listeners=PLAINTEXT://" + address, "moldau.http.listener=",
+		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "advertised.listeners=PLAINTEXT://" + address,
+		"moldau.http.listener=",
 		"log.dirs=" + t.TempDir(), "controller.quorum.bootstrap.servers=localhost:0",
 	}}
 	n, err := Start(t.Context(), cfg)

@@ -29,7 +29,10 @@ func TestPeerConnectionsCheckNodeAndClusterID(t *testing.T) {
 		t.Errorf("the controller is registered at %s, but listens on %s", address, want)
 	}
 	describe := func(address, cluster string, node kafka.NodeID) error {
-		c := peer.New(peer.Options{ClusterID: cluster, Address: func(kafka.NodeID) (string, bool) { return address, true }})
+		c := peer.New(peer.Options{
+			ClusterID: cluster,
+			Address:   func(kafka.NodeID) (string, bool) { return address, true },
+		})
 		defer c.Close()
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.Version = req.MaxVersion()

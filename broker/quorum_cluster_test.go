@@ -51,7 +51,8 @@ func TestNewControllerIsObserverUntilAdded(t *testing.T) {
 	}
 	eventually(t, "both voters have caught up", func() bool {
 		s, _ := c.nodes[c.awaitActiveController()].controller.quorum.Status(t.Context())
-		return len(s.Observers) == 0 && len(s.Voters) == 2 && !s.Voters[0].LastCaughtUp.IsZero() && !s.Voters[1].LastCaughtUp.IsZero()
+		return len(s.Observers) == 0 && len(s.Voters) == 2 && !s.Voters[0].LastCaughtUp.IsZero() &&
+			!s.Voters[1].LastCaughtUp.IsZero()
 	})
 }
 
@@ -69,7 +70,8 @@ func TestBrokerWithStaleMetadataIsFenced(t *testing.T) {
 			third.Internal = nodehooks.Hooks{FS: disk}
 			third.Overrides = append(third.Overrides, "broker.session.timeout.ms=1000")
 			if role == "observer" {
-				third.Overrides = append(slices.Delete(third.Overrides, 1, 2), "process.roles=broker", "listeners=PLAINTEXT://"+c.addresses[2])
+				third.Overrides = append(slices.Delete(third.Overrides, 1, 2), "process.roles=broker",
+					"listeners=PLAINTEXT://"+c.addresses[2])
 			}
 			c.format(0, 1)
 			c.start(0, 1)
@@ -80,17 +82,26 @@ func TestBrokerWithStaleMetadataIsFenced(t *testing.T) {
 				return b == nil || b.Fenced
 			}
 			responds := func() bool {
-				_, err := peer.DoOnce(t.Context(), n.shared.controllerPeers(nil), c.addresses[2], kmsg.NewPtrMetadataRequest())
+				_, err := peer.DoOnce(t.Context(), n.shared.controllerPeers(nil), c.addresses[2],
+					kmsg.NewPtrMetadataRequest())
 				return err == nil
 			}
 			eventually(t, "the broker is unfenced", func() bool { return !fenced() })
-			disk.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: n.shared.static.Broker.MetadataDir + "/__cluster_metadata-0/*.log", Err: syscall.ENOSPC})
-			eventually(t, "the broker is fenced and stops responding", func() bool { return n.broker.lifecycle.HasStaleMetadata() && fenced() && !responds() })
+			disk.Inject(faultfs.Fault{
+				Kinds: []faultfs.Kind{faultfs.Write},
+				Path:  n.shared.static.Broker.MetadataDir + "/__cluster_metadata-0/*.log",
+				Err:   syscall.ENOSPC,
+			})
+			eventually(t, "the broker is fenced and stops responding", func() bool {
+				return n.broker.lifecycle.HasStaleMetadata() && fenced() && !responds()
+			})
 			if r := n.shared.health.Readiness(); r.OK || !strings.Contains(fmt.Sprint(r), "cannot keep up with") {
 				t.Errorf("unexpected readiness report: %v", r)
 			}
 			disk.Clear()
-			eventually(t, "the broker has recovered", func() bool { return !fenced() && n.shared.health.Readiness().OK && responds() })
+			eventually(t, "the broker has recovered", func() bool {
+				return !fenced() && n.shared.health.Readiness().OK && responds()
+			})
 		})
 	}
 }

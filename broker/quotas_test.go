@@ -25,7 +25,8 @@ var longWindows = []string{"quota.window.size.seconds=1000", "controller.quota.w
 func setDefaultQuota(t *testing.T, admin *kadm.Client, entityType, key string, value float64) {
 	t.Helper()
 	results, err := admin.AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
-		Entity: kadm.ClientQuotaEntity{{Type: entityType}}, Ops: []kadm.AlterClientQuotaOp{{Key: key, Value: value, Remove: value == 0}},
+		Entity: kadm.ClientQuotaEntity{{Type: entityType}},
+		Ops:    []kadm.AlterClientQuotaOp{{Key: key, Value: value, Remove: value == 0}},
 	}})
 	if err != nil || results[0].Err != nil {
 		t.Fatal(results, err)
@@ -81,16 +82,20 @@ func TestProducersAndConsumersAreThrottled(t *testing.T) {
 	fetch.Topics[0].Partitions[0].FetchOffset = int64(records)
 	resp := requestOnNewConn[*kmsg.FetchResponse](n, fetch, 12)
 	if len(resp.Topics) > 0 || resp.ThrottleMillis == 0 || resp.SessionID != first.SessionID {
-		t.Fatalf("over the quota: %d topics, throttle %d, session %d", len(resp.Topics), resp.ThrottleMillis, resp.SessionID)
+		t.Fatalf("over the quota: %d topics, throttle %d, session %d",
+			len(resp.Topics), resp.ThrottleMillis, resp.SessionID)
 	}
-	for _, name := range []string{"produce_byte_rate", "produce_throttle_time", "fetch_byte_rate", "fetch_throttle_time"} {
+	for _, name := range []string{
+		"produce_byte_rate", "produce_throttle_time", "fetch_byte_rate", "fetch_throttle_time",
+	} {
 		if n.scrape().value("kafka_server_"+name, "user", "ANONYMOUS", "client_id", "") == 0 {
 			t.Errorf("%s is 0", name)
 		}
 	}
 	setDefaultQuota(t, n.admin(), "user", "consumer_byte_rate", 0)
 	fetch.SessionEpoch, fetch.Topics = 2, nil
-	if resp := requestOnNewConn[*kmsg.FetchResponse](n, fetch, 12); len(resp.Topics) != 1 || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
+	if resp := requestOnNewConn[*kmsg.FetchResponse](n, fetch, 12); len(resp.Topics) != 1 ||
+		len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
 		t.Fatalf("the withheld records were not delivered: %+v", resp)
 	}
 }
@@ -98,11 +103,13 @@ func TestProducersAndConsumersAreThrottled(t *testing.T) {
 func TestThrottledConnectionIsMuted(t *testing.T) {
 	t.Parallel()
 	for key, req := range map[string]kmsg.Request{
-		"producer_byte_rate": produceRequest("events", 0, batchAt(time.Now(), 10_000)), "request_percentage": kmsg.NewPtrDescribeClusterRequest(),
+		"producer_byte_rate": produceRequest("events", 0, batchAt(time.Now(), 10_000)),
+		"request_percentage": kmsg.NewPtrDescribeClusterRequest(),
 	} {
 		n := startNode(t, longWindows...)
 		n.createTopic("events", 1, nil)
-		setDefaultQuota(t, n.admin(), "user", key, map[string]float64{"producer_byte_rate": 1, "request_percentage": 1e-12}[key])
+		setDefaultQuota(t, n.admin(), "user", key,
+			map[string]float64{"producer_byte_rate": 1, "request_percentage": 1e-12}[key])
 		conn := n.dial("PLAINTEXT")
 		_, _ = conn.Write(append(frameOf(req, 1), frameOf(kmsg.NewPtrApiVersionsRequest(), 2)...))
 		if _, err := readFrame(conn); err != nil {
@@ -134,7 +141,8 @@ func TestRequestQuotaExemptsInterBrokerRequests(t *testing.T) {
 	} {
 		_, err := n.client(loginAs(test.user), kgo.ClientID(id)).SeedBrokers()[0].Request(t.Context(), test.req)
 		accounts, _ := n.meta.quotas.Usage(quota.Request)
-		if err != nil || slices.ContainsFunc(accounts, func(u quota.Usage) bool { return u.ClientID == id }) != test.counts {
+		if err != nil ||
+			slices.ContainsFunc(accounts, func(u quota.Usage) bool { return u.ClientID == id }) != test.counts {
 			t.Errorf("%s: %v, %+v", id, err, accounts)
 		}
 	}
@@ -152,12 +160,16 @@ func TestMutationQuotaAppliesOnEveryBroker(t *testing.T) {
 		// The first topic exhausts the token bucket, unless an earlier request already has.
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.ValidateOnly = true
-		req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "a", NumPartitions: 2, ReplicationFactor: 1}, {Topic: "b", NumPartitions: 1, ReplicationFactor: 1}}
+		req.Topics = []kmsg.CreateTopicsRequestTopic{
+			{Topic: "a", NumPartitions: 2, ReplicationFactor: 1},
+			{Topic: "b", NumPartitions: 1, ReplicationFactor: 1},
+		}
 		resp := requestOnNewConn[*kmsg.CreateTopicsResponse](n, req, 7)
 		if resp.Topics[1].ErrorCode != kerr.ThrottlingQuotaExceeded.Code || resp.ThrottleMillis == 0 {
 			t.Errorf("node %d: %+v", n.shared.nodeID(), resp)
 		}
-		if resp := requestOnNewConn[*kmsg.CreateTopicsResponse](n, req, 4); resp.Topics[1].ErrorCode != 0 || resp.ThrottleMillis == 0 {
+		if resp := requestOnNewConn[*kmsg.CreateTopicsResponse](n, req,
+			4); resp.Topics[1].ErrorCode != 0 || resp.ThrottleMillis == 0 {
 			t.Errorf("node %d, an old client: %+v", n.shared.nodeID(), resp)
 		}
 	}

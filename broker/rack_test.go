@@ -27,7 +27,8 @@ func TestConsumerFetchesFromFollowerInItsRack(t *testing.T) {
 		near = (leader + 2) % 3 // Avoid the active controller, because this test is not about controller failover.
 	}
 	producer := c.client(kgo.DefaultProduceTopic("events"))
-	consumer := c.client(kgo.ConsumeTopics("events"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.Rack(fmt.Sprint("rack-", near+1)),
+	consumer := c.client(kgo.ConsumeTopics("events"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.Rack(fmt.Sprint("rack-", near+1)),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.RecheckPreferredReplicaInterval(time.Second))
 	bytesOut := func(index int) int64 { return c.nodes[index].broker.replicas.StatsFor("events").BytesOut.Load() }
 	consume := func() {

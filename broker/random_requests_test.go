@@ -22,7 +22,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-var robustness = flag.Duration("robustness", 0, "how long to send random requests to a node (default: depends on the test tier)")
+var robustness = flag.Duration("robustness", 0,
+	"how long to send random requests to a node (default: depends on the test tier)")
 
 // Whatever a request contains, the node either responds or closes that connection.
 func TestRandomRequestsDoNotCrashNode(t *testing.T) {
@@ -151,7 +152,8 @@ func (s *randomClient) fill(v reflect.Value, name string) {
 	case reflect.Array:
 		v.Set(reflect.ValueOf(pick(s, [16]byte{}, [16]byte{}, [16]byte{1}, s.topicID)))
 	case reflect.String:
-		v.SetString(pick(s, "", "t", "t", "t", "other", "__consumer_offsets", "__cluster_metadata", "not a name", "ü", "1", "consumer", "range",
+		v.SetString(pick(s, "", "t", "t", "t", "other", "__consumer_offsets", "__cluster_metadata", "not a name",
+			"ü", "1", "consumer", "range",
 			"retention.ms", "cleanup.policy", "compact", "metadata.version", strings.Repeat("x", 300)))
 	case reflect.Bool:
 		v.SetBool(s.rand.IntN(2) == 0)

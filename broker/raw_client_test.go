@@ -25,7 +25,12 @@ type rawClient struct {
 }
 
 func (n *testNode) raw() *rawClient {
-	return &rawClient{t: n.t, cl: n.client(kgo.RequestRetries(0)), ids: map[string]kadm.TopicID{}, history: newHistory()}
+	return &rawClient{
+		t:       n.t,
+		cl:      n.client(kgo.RequestRetries(0)),
+		ids:     map[string]kadm.TopicID{},
+		history: newHistory(),
+	}
 }
 
 // sendRequest sends a request to broker 1 and returns the response.

@@ -56,12 +56,15 @@ func TestLeaderFailureLosesNoAcknowledgedRecord(t *testing.T) {
 	c.nodes[leader] = nil
 	gone.stopAbruptly()
 	more()
-	eventually(t, "another node is the leader", func() bool { // The queried broker may learn of the election later than the new leader.
+	// The queried broker may learn of the election later than the new leader.
+	eventually(t, "another node is the leader", func() bool {
 		next := c.leaderOf("events")
 		return next >= 0 && next != leader
 	})
 	c.start(leader)
-	eventually(t, "the old leader is back in the ISR", func() bool { return len(c.nodes[leader].meta.metadata.Image().Partition(eventsPartition).ISR) == 3 })
+	eventually(t, "the old leader is back in the ISR", func() bool {
+		return len(c.nodes[leader].meta.metadata.Image().Partition(eventsPartition).ISR) == 3
+	})
 	more()
 	cancel()
 	producing.Wait()

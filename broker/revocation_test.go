@@ -101,7 +101,11 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 		ctx, expire := context.WithCancel(t.Context())
 		defer expire()
 		token := c.nodes[0].shared.gateway.IssueAddressToken(ctx, "User:alice", netip.MustParseAddr("10.1.2.3"))
-		greeting := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: service.Software, ClientSoftwareVersion: token}
+		greeting := &kmsg.ApiVersionsRequest{
+			Version:               3,
+			ClientSoftwareName:    service.Software,
+			ClientSoftwareVersion: token,
+		}
 		works := func(n *testNode, user string, afterLogin bool) bool {
 			roundTrip := roundTripperOn(n.dial("PLAINTEXT"))
 			greet := func() bool {
@@ -125,7 +129,9 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 			}
 		}
 		expire()
-		eventually(t, "the expired token is rejected", func() bool { return !works(c.nodes[0], "alice", false) && !works(remote, "alice", false) })
+		eventually(t, "the expired token is rejected", func() bool {
+			return !works(c.nodes[0], "alice", false) && !works(remote, "alice", false)
+		})
 	})
 
 	t.Run("a deletion ends a long poll at another broker", func(t *testing.T) {
@@ -167,7 +173,9 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 			messages++
 			if messages == 3 { // This is the second SCRAM message, with the proof.
 				deleteUser(t, admin, "bob")
-				eventually(t, "the broker has applied the deletion", func() bool { return remote.meta.metadata.Image().ScramCredential(int8(kadm.ScramSha512), "bob") == nil })
+				eventually(t, "the broker has applied the deletion", func() bool {
+					return remote.meta.metadata.Image().ScramCredential(int8(kadm.ScramSha512), "bob") == nil
+				})
 			}
 			return roundTrip(req)
 		})
@@ -179,7 +187,9 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 	t.Run("replication survives a change of the nodes' password", func(t *testing.T) {
 		setPassword(t, admin, "node", "new")
 		for _, n := range c.nodes {
-			eventually(t, "the node has applied the new password", func() bool { return n.meta.metadata.PublishedOffset() >= c.nodes[0].meta.metadata.Image().Offset() })
+			eventually(t, "the node has applied the new password", func() bool {
+				return n.meta.metadata.PublishedOffset() >= c.nodes[0].meta.metadata.Image().Offset()
+			})
 		}
 		replicate(t)
 		setPassword(t, admin, "node", "secret")
@@ -207,7 +217,9 @@ func TestRemovingACAClosesItsConnections(t *testing.T) {
 	if err != nil || results[0].Err != nil {
 		t.Fatal(results, err)
 	}
-	eventually(t, "the connection of the removed CA is closed", func() bool { return requestAPIVersions(leaving) != nil })
+	eventually(t, "the connection of the removed CA is closed", func() bool {
+		return requestAPIVersions(leaving) != nil
+	})
 	if err := requestAPIVersions(staying); err != nil {
 		t.Errorf("connection with a certificate of the remaining CA: %v", err)
 	}
@@ -230,7 +242,11 @@ func TestSASLLoginCannotImpersonateNodePrincipal(t *testing.T) {
 		outcomes map[string]string
 	}{
 		"distinguished names": {"ssl.principal.mapping.rules=DEFAULT", map[string]string{
-			"CN=node": "rejected", "CN=peer": "rejected", "CN=alice": "accepted", "admin": "accepted", "node": "accepted",
+			"CN=node":  "rejected",
+			"CN=peer":  "rejected",
+			"CN=alice": "accepted",
+			"admin":    "accepted",
+			"node":     "accepted",
 		}},
 		"short names":     {"ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/", map[string]string{"node": "warning"}},
 		"anonymous nodes": {"ssl.client.auth=none", map[string]string{"ANONYMOUS": "rejected", "alice": "accepted"}},

@@ -33,13 +33,15 @@ func TestConfigsWithoutEffectAreLogged(t *testing.T) {
 	n.stop()
 	for _, want := range []string{
 		`"Dynamic configurations have no effect here" configs="num.network.threads (`,
-		`"Configurations of topics have no effect here" configs="local.retention.ms (tiered storage is not supported yet)" topics=[profiles] count=1`,
+		`"Configurations of topics have no effect here" configs="local.retention.ms (tiered storage is not supported ` +
+			`yet)" topics=[profiles] count=1`,
 	} {
 		if strings.Count(log.String(), want) != 1 {
 			t.Errorf("want exactly one log line with %s", want)
 		}
 	}
-	if strings.Contains(log.String(), "plain") || strings.Contains(log.String(), "throttled") || strings.Contains(log.String(), "__consumer_offsets") || t.Failed() {
+	if strings.Contains(log.String(), "plain") || strings.Contains(log.String(), "throttled") ||
+		strings.Contains(log.String(), "__consumer_offsets") || t.Failed() {
 		t.Errorf("the log is\n%s", &log)
 	}
 }
@@ -51,10 +53,13 @@ func TestEachBrokerOfAClusterHasItsOwnConfigs(t *testing.T) {
 	c.start(0, 1, 2)
 	for _, n := range c.nodes {
 		id := int32(n.shared.nodeID())
-		altered, err := n.admin().AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "leader.replication.throttled.rate", Value: new(fmt.Sprint(id))}}, id)
+		altered, err := n.admin().AlterBrokerConfigs(t.Context(),
+			[]kadm.AlterConfig{{Name: "leader.replication.throttled.rate", Value: new(fmt.Sprint(id))}}, id)
 		if err != nil || altered[0].Err != nil {
 			t.Fatal(err, altered)
 		}
-		eventually(t, "the broker has applied its configuration", func() bool { return n.shared.settings.Broker().LeaderReplicationThrottledRate == int64(id) })
+		eventually(t, "the broker has applied its configuration", func() bool {
+			return n.shared.settings.Broker().LeaderReplicationThrottledRate == int64(id)
+		})
 	}
 }

@@ -11,7 +11,8 @@ import (
 
 func TestShareGroupLagMatchesAcknowledgements(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, "moldau.http.listener=localhost:0", "offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
+	n := startNode(t, "moldau.http.listener=localhost:0", "offsets.topic.num.partitions=1",
+		"share.coordinator.state.topic.num.partitions=1",
 		"group.share.record.lock.duration.ms=60000")
 	n.createTopic("jobs", 1, nil)
 	n.produce("jobs", 0, 10)
@@ -28,7 +29,9 @@ func TestShareGroupLagMatchesAcknowledgements(t *testing.T) {
 	member.MarkAcks(kgo.AckAccept, records[0], records[1], records[5])
 	member.FlushAcks(t.Context())
 
-	req := kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "jobs", Partitions: []int32{0}}}}
+	req := kmsg.DescribeProducersRequest{
+		Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "jobs", Partitions: []int32{0}}},
+	}
 	observed.Put(&req.UnknownTags, observed.ShareGroup("workers"))
 	observed.Put(&req.Topics[0].UnknownTags, observed.PartitionOffsets{})
 	resp, err := req.RequestWith(t.Context(), n.client().SeedBrokers()[0])

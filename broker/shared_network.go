@@ -45,16 +45,22 @@ func (s *sharedServer) controllerPeers(address func(kafka.NodeID) (string, bool)
 }
 
 // startServer serves all listeners of one kind. outer, if not nil, wraps the handler that dispatches the requests.
-func (s *sharedServer) startServer(kind api.Listener, handlers api.Handlers, quotas *quota.Manager, outer func(network.Handler) network.Handler) {
+func (s *sharedServer) startServer(
+	kind api.Listener, handlers api.Handlers, quotas *quota.Manager, outer func(network.Handler) network.Handler,
+) {
 	table := s.gateway.WithAddressTokens(api.Table(handlers))
 	for i := range table {
 		table[i].Handle = s.audit.RecordChanges(table[i].Handle)
 	}
 	node := request.Node{ID: s.nodeID(), SelfHost: s.selfHost, Quotas: quotas, Logger: s.logger}
-	if s.authorizer != nil { // Avoid storing a nil pointer in the interface, which must be nil if there is no authorizer.
+	if s.authorizer != nil {
+		// Avoid storing a nil pointer in the interface, which must be nil if there is no authorizer.
 		node.Authorizer = s.authorizer
 	}
-	handler := s.gateUntilACLsLoaded(api.NewServer(kind, table, api.ServerOptions{Node: node, CountErrors: s.metrics.CountErrors}))
+	handler := s.gateUntilACLsLoaded(api.NewServer(kind, table, api.ServerOptions{
+		Node:        node,
+		CountErrors: s.metrics.CountErrors,
+	}))
 	if outer != nil {
 		handler = outer(handler)
 	}
@@ -95,7 +101,9 @@ func (s *sharedServer) startServer(kind api.Listener, handlers api.Handlers, quo
 // authorization settings of the controller listener.
 func (s *sharedServer) serveWithoutQuorum(ctx context.Context, wrap func(network.Handler) network.Handler) error {
 	b := s.static.Broker
-	configured := slices.DeleteFunc(slices.Clone(b.Listeners), func(l config.Listener) bool { return l.Name != b.ControllerListenerNames[0] })
+	configured := slices.DeleteFunc(slices.Clone(b.Listeners), func(l config.Listener) bool {
+		return l.Name != b.ControllerListenerNames[0]
+	})
 	sockets, err := listeners.Open(ctx, configured, b.SocketListenBacklogSize, s.cfg.Listen)
 	if err != nil {
 		return err
@@ -134,7 +142,11 @@ func (s *sharedServer) tlsListeners() map[string]network.TLS {
 	all := map[string]network.TLS{}
 	for _, l := range s.static.Broker.Listeners {
 		if l.SecurityProtocol.TLS() {
-			all[l.Name] = network.TLS{Context: s.keyring.Context(l.Name), Authenticates: !l.SecurityProtocol.SASL(), Done: handshakeDone}
+			all[l.Name] = network.TLS{
+				Context:       s.keyring.Context(l.Name),
+				Authenticates: !l.SecurityProtocol.SASL(),
+				Done:          handshakeDone,
+			}
 		}
 	}
 	return all
@@ -186,7 +198,12 @@ func (s *sharedServer) selfHost(listener string, local net.Addr) string {
 func (s *sharedServer) registrationListeners(advertised []config.Listener) []lifecycle.Listener {
 	var all []lifecycle.Listener
 	for _, l := range s.listeners.Resolve(advertised) {
-		all = append(all, lifecycle.Listener{Name: l.Name, Host: l.Host, Port: uint16(l.Port), SecurityProtocol: int16(l.SecurityProtocol)})
+		all = append(all, lifecycle.Listener{
+			Name:             l.Name,
+			Host:             l.Host,
+			Port:             uint16(l.Port),
+			SecurityProtocol: int16(l.SecurityProtocol),
+		})
 	}
 	return all
 }

@@ -33,8 +33,8 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-// sharedServer holds the components that every node has, whatever its roles are. It corresponds to Kafka's SharedServer,
-// together with metadataLayer.
+// sharedServer holds the components that every node has, whatever its roles are. It corresponds to Kafka's
+// SharedServer, together with metadataLayer.
 type sharedServer struct {
 	cfg    *resolvedConfig
 	static *config.Static
@@ -85,7 +85,11 @@ func newSharedServer(cfg *resolvedConfig) *sharedServer {
 	s.metrics = metrics.New(metrics.Options{
 		NodeID: b.NodeID,
 		Roles:  roleNames(b),
-		Limits: metrics.Limits{Topics: b.MetricsMaxTopics, Partitions: b.MetricsMaxPartitions, Groups: b.MetricsMaxGroups},
+		Limits: metrics.Limits{
+			Topics:     b.MetricsMaxTopics,
+			Partitions: b.MetricsMaxPartitions,
+			Groups:     b.MetricsMaxGroups,
+		},
 	})
 	s.health = health.NewMonitor(s.tasks.Err, s.metrics, &s.loadProgress)
 	s.gateway = httpgateway.New(httpgateway.Options{
@@ -189,14 +193,17 @@ func (s *sharedServer) startAudit(ctx context.Context) error {
 	s.audit = audit.New(b, s.logger)
 	if s.audit == nil {
 		if b.AuditTopic != "" {
-			s.logger.Warn("This controller keeps no audit trail: only brokers write to moldau.audit.topic", "hint", "set moldau.audit.file")
+			s.logger.Warn("This controller keeps no audit trail: only brokers write to moldau.audit.topic",
+				"hint", "set moldau.audit.file")
 		}
 		return nil
 	}
 	if queue := s.audit.File; queue != nil {
 		file := audit.File{FS: s.cfg.hooks.FS, Name: b.AuditFile, MaxBytes: b.AuditMaxBytes}
 		if err := file.Write(ctx, nil); err != nil {
-			return fmt.Errorf("moldau.audit.file, set %s: %w; choose a file in an existing directory that this user may write to", s.static.OriginPhrase("moldau.audit.file"), err)
+			return fmt.Errorf(
+				"moldau.audit.file, set %s: %w; choose a file in an existing directory that this user may write to",
+				s.static.OriginPhrase("moldau.audit.file"), err)
 		}
 		s.tasks.OnStop("audit file", func(ctx context.Context) error { return queue.Flush(ctx, file) })
 		s.tasks.Go("audit file", func(ctx context.Context) error { return queue.Run(ctx, file) })
@@ -274,7 +281,8 @@ func (s *sharedServer) formatLogDirs(ctx context.Context) error {
 		}
 		s.dirs.ClusterID = id
 	case membership.HasSeveralControllers(b):
-		return fmt.Errorf("log directory %s is new, and the configuration names several controllers, which must have the same cluster id: "+
+		return fmt.Errorf("log directory %s is new, and the configuration names several controllers, which must have "+
+			"the same cluster id: "+
 			"set CLUSTER_ID in the environment; for a new cluster you can instead "+
 			"run moldau format with the same --cluster-id for each node", b.MetadataDir)
 	}

@@ -26,7 +26,8 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			before := goleak.IgnoreCurrent()
 			n := startNode(t, "group.initial.rebalance.delay.ms=60000")
-			old := kgo.MaxVersions(kversion.V2_0_0()) // Old versions of JoinGroup block on the first request, without a MEMBER_ID_REQUIRED round trip.
+			// Old versions of JoinGroup block on the first request, without a MEMBER_ID_REQUIRED round trip.
+			old := kgo.MaxVersions(kversion.V2_0_0())
 			admin := &rawClient{t: t, cl: n.client(old)}
 			if _, err := kadm.NewClient(admin.cl).CreateTopic(t.Context(), 1, 1, nil, "t"); err != nil {
 				t.Fatal(err)
@@ -34,7 +35,9 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 			sendRequest[*kmsg.FindCoordinatorResponse](admin, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"})
 			// FindCoordinator creates __consumer_offsets. JoinGroup would fail instead of blocking until that topic is
 			// loaded.
-			eventually(t, "the group coordinator has loaded", func() bool { return n.broker.groups.DescribeGroups(t.Context(), []string{"g"}, 0)[0].ErrorCode == 0 })
+			eventually(t, "the group coordinator has loaded", func() bool {
+				return n.broker.groups.DescribeGroups(t.Context(), []string{"g"}, 0)[0].ErrorCode == 0
+			})
 			fetch := fetchRequest("t", 0)
 			fetch.MinBytes, fetch.MaxWaitMillis = 1, 60_000
 			join := kmsg.NewPtrJoinGroupRequest()
@@ -73,7 +76,8 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 					t.Errorf("a request got no response: %v", err)
 				}
 			}
-			n.shutdownErr = nil // The error lists the skipped shutdown steps, and the test's cleanup would report it as a failure.
+			// The error lists the skipped shutdown steps, and the test's cleanup would report it as a failure.
+			n.shutdownErr = nil
 			for _, cl := range append(clients, admin.cl) {
 				cl.Close()
 			}
@@ -111,13 +115,17 @@ func TestShutdownAcknowledgesAppendedRecords(t *testing.T) {
 	for i := range int32(inFlight) {
 		send(i)
 	}
-	eventually(t, "all produce requests are waiting", func() bool { return n.broker.replicas.PurgatorySizes()["Produce"] == inFlight })
+	eventually(t, "all produce requests are waiting", func() bool {
+		return n.broker.replicas.PurgatorySizes()["Produce"] == inFlight
+	})
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
 		n.stop()
 	}()
-	eventually(t, "the node has given up leadership", func() bool { return n.broker.replicas.Image().Partition(tp).Leader != n.shared.nodeID() })
+	eventually(t, "the node has given up leadership", func() bool {
+		return n.broker.replicas.Image().Partition(tp).Leader != n.shared.nodeID()
+	})
 	send(inFlight) // Whether the node still reads this request depends on timing.
 	close(held)
 	for i := range int32(inFlight) {

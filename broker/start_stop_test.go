@@ -35,15 +35,37 @@ func TestFailedStartReleasesResources(t *testing.T) {
 		fault    faultfs.Fault
 		want     string
 	}{
-		"canceled":           {ctx: canceled, override: "node.id=1", want: "canceled"},
-		"broker port in use": {override: "listeners=PLAINTEXT://" + occupied.Addr().String() + ",CONTROLLER://localhost:0", want: "cannot listen on " + occupied.Addr().String() + ": bind: address already in use; is another broker running? Stop it, or choose another address with listeners"},
-		"second port in use": {override: "listeners=PLAINTEXT://localhost:0,CONTROLLER://" + occupied.Addr().String(), want: "another address with listeners"},
-		"http port in use":   {override: "moldau.http.listener=" + occupied.Addr().String(), want: "moldau.http.listener"},
-		"unusable directory": {override: "node.id=1", fault: faultfs.Fault{Kinds: []faultfs.Kind{faultfs.MkdirAll}, Path: "/a", Err: syscall.EROFS}, want: "log.dirs"},
-		"metadata log":       {override: "node.id=1", fault: faultfs.Fault{Path: "/a/__cluster_metadata-0/*.log", Err: syscall.EIO}, want: "input/output error"},
-		"unknown cluster":    {override: "controller.quorum.voters=7@localhost:1", want: "voters"},
-		"not a number":       {override: "num.partitions=many", want: "num.partitions"},
-		"no key store":       {override: "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT", want: "set ssl.keystore.location"},
+		"canceled": {ctx: canceled, override: "node.id=1", want: "canceled"},
+		"broker port in use": {
+			override: "listeners=PLAINTEXT://" + occupied.Addr().String() + ",CONTROLLER://localhost:0",
+			want: "cannot listen on " + occupied.Addr().String() +
+				": bind: address already in use; " +
+				"is another broker running? Stop it, or choose another address with listeners",
+		},
+		"second port in use": {
+			override: "listeners=PLAINTEXT://localhost:0,CONTROLLER://" + occupied.Addr().String(),
+			want:     "another address with listeners",
+		},
+		"http port in use": {
+			override: "moldau.http.listener=" + occupied.Addr().String(),
+			want:     "moldau.http.listener",
+		},
+		"unusable directory": {
+			override: "node.id=1",
+			fault:    faultfs.Fault{Kinds: []faultfs.Kind{faultfs.MkdirAll}, Path: "/a", Err: syscall.EROFS},
+			want:     "log.dirs",
+		},
+		"metadata log": {
+			override: "node.id=1",
+			fault:    faultfs.Fault{Path: "/a/__cluster_metadata-0/*.log", Err: syscall.EIO},
+			want:     "input/output error",
+		},
+		"unknown cluster": {override: "controller.quorum.voters=7@localhost:1", want: "voters"},
+		"not a number":    {override: "num.partitions=many", want: "num.partitions"},
+		"no key store": {
+			override: "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
+			want:     "set ssl.keystore.location",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			before := goleak.IgnoreCurrent()
@@ -133,7 +155,11 @@ func TestShutdownIsNotDelayedByBlockedRequests(t *testing.T) {
 	fetch.MinBytes = 1
 	fetch.MaxBytes = 1 << 20
 	fetch.SessionEpoch = -1
-	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "t", TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1 << 20, CurrentLeaderEpoch: -1}}}}
+	fetch.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      "t",
+		TopicID:    id,
+		Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1 << 20, CurrentLeaderEpoch: -1}},
+	}}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	var wg sync.WaitGroup

@@ -51,7 +51,8 @@ func (a *testCA) store(name string, validity time.Duration) string {
 // settings returns the settings of a node whose listeners both require client certificates.
 func (a *testCA) settings(more ...string) []string {
 	return append([]string{
-		"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL", "inter.broker.listener.name=PLAINTEXT", "ssl.client.auth=required",
+		"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL", "inter.broker.listener.name=PLAINTEXT",
+		"ssl.client.auth=required",
 		"ssl.keystore.location=" + a.store("node", 10*time.Hour), "ssl.truststore.location=" + a.trust,
 	}, more...)
 }
@@ -87,7 +88,8 @@ func TestReplicationOverMutualTLS(t *testing.T) {
 	alice := kgo.DialTLSConfig(a.client(a.store("alice", time.Hour)))
 	c.createTopic(c.client(alice), "events", 3, map[string]*string{"min.insync.replicas": new("3")})
 	soon := kgo.MetadataMinAge(50 * time.Millisecond)
-	c.nodes[0].produce("events", 0, 20_000, alice, soon, kgo.UnknownTopicRetries(-1), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	c.nodes[0].produce("events", 0, 20_000, alice, soon, kgo.UnknownTopicRetries(-1),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	c.nodes[1].consume("events", 20_000, alice, soon)
 }
 
@@ -100,18 +102,29 @@ func TestFailedTLSHandshakesAreLoggedWithHint(t *testing.T) {
 		client              *tls.Config // If client is nil, the test connects without TLS.
 		clientError, logged string
 	}{
-		"no certificate":                 {a.client(""), "certificate required", "give the client an ssl.keystore.location"},
-		"expired certificate":            {a.client(a.store("alice", -time.Hour)), "expired certificate", "CN=alice, issued by CN=ca, is not valid at this time: renew it"},
-		"untrusted CA":                   {a.client(untrusted.store("alice", time.Hour)), "unknown certificate authority", "add its CA to ssl.truststore.location"},
-		"no principal mapping rule":      {a.client(a.store("bob", time.Hour)), "", "applies to CN=bob: add a rule"},
-		"client does not trust the node": {untrusted.client(""), "unknown authority", "needs the CA in its ssl.truststore.location"},
-		"TLS 1.1":                        {old, "protocol version", "ssl.enabled.protocols"},
-		"plaintext":                      {nil, "\x15\x03\x03\x00\x02\x02\x50", "security.protocol=SSL"},
+		"no certificate": {
+			a.client(""), "certificate required", "give the client an ssl.keystore.location",
+		},
+		"expired certificate": {
+			a.client(a.store("alice", -time.Hour)), "expired certificate",
+			"CN=alice, issued by CN=ca, is not valid at this time: renew it",
+		},
+		"untrusted CA": {
+			a.client(untrusted.store("alice", time.Hour)), "unknown certificate authority",
+			"add its CA to ssl.truststore.location",
+		},
+		"no principal mapping rule": {a.client(a.store("bob", time.Hour)), "", "applies to CN=bob: add a rule"},
+		"client does not trust the node": {
+			untrusted.client(""), "unknown authority", "needs the CA in its ssl.truststore.location",
+		},
+		"TLS 1.1":   {old, "protocol version", "ssl.enabled.protocols"},
+		"plaintext": {nil, "\x15\x03\x03\x00\x02\x02\x50", "security.protocol=SSL"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := prepareNodeOn(t, memfs.New(), a.settings("ssl.principal.mapping.rules=RULE:CN=(alice|node)/$1/")...)
 			var matched sync.Map
-			n.cfg.Logger = slog.New(slog.NewTextHandler(writerFunc(func(line []byte) { matched.Store(strings.Contains(string(line), test.logged), nil) }), nil))
+			n.cfg.Logger = slog.New(slog.NewTextHandler(
+				writerFunc(func(line []byte) { matched.Store(strings.Contains(string(line), test.logged), nil) }), nil))
 			n.start()
 			var err error
 			if test.client != nil {
@@ -129,7 +142,8 @@ func TestFailedTLSHandshakesAreLoggedWithHint(t *testing.T) {
 				_, ok := matched.Load(true)
 				return ok
 			})
-			n.scrape().want(1, "kafka_server_socket_server_metrics_failed_authentication_total", "listener", "PLAINTEXT")
+			n.scrape().want(1, "kafka_server_socket_server_metrics_failed_authentication_total", "listener",
+				"PLAINTEXT")
 		})
 	}
 }
@@ -142,14 +156,18 @@ func TestCertificateIsRenewedByDynamicConfiguration(t *testing.T) {
 	before, _ := n.connectTLS(alice)
 	admin := kadm.NewClient(n.client(kgo.DialTLSConfig(alice)))
 	set := func(store string) kadm.AlterConfigsResponse {
-		results, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "listener.name.plaintext.ssl.keystore.location", Value: &store}}, int32(n.shared.nodeID()))
+		results, err := admin.AlterBrokerConfigs(t.Context(),
+			[]kadm.AlterConfig{{Name: "listener.name.plaintext.ssl.keystore.location", Value: &store}},
+			int32(n.shared.nodeID()))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return results[0]
 	}
 	for store, want := range map[string]string{
-		"/nonexistent": "no such file", a.store("other", time.Hour): "DistinguishedName does not match", a.store("node", -time.Hour): "valid only from",
+		"/nonexistent":                        "no such file",
+		a.store("other", time.Hour):           "DistinguishedName does not match",
+		a.store("node", -time.Hour):           "valid only from",
 		newTestCA(t).store("node", time.Hour): "the trust store does not accept",
 	} {
 		if r := set(store); !errors.Is(r.Err, kerr.InvalidRequest) || !strings.Contains(r.ErrMessage, want) {
@@ -171,7 +189,8 @@ func TestCertificateIsRenewedByDynamicConfiguration(t *testing.T) {
 		if time.Until(expires) < 40*time.Hour {
 			t.Errorf("the certificate is the old one: it expires at %v", expires)
 		}
-		n.scrape().want(float64(expires.Unix()), "moldau_certificate_expiry_timestamp_seconds", "listener", "PLAINTEXT", "store", "keystore", "subject", "CN=node")
+		n.scrape().want(float64(expires.Unix()), "moldau_certificate_expiry_timestamp_seconds", "listener", "PLAINTEXT",
+			"store", "keystore", "subject", "CN=node")
 		n.restart()
 	}
 }

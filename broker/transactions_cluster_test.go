@@ -25,17 +25,22 @@ func TestTransactionsSurviveCoordinatorFailure(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := newTestCluster(t, 3, staticVoters, "transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=3")
+	c := newTestCluster(t, 3, staticVoters, "transaction.state.log.num.partitions=1",
+		"transaction.state.log.replication.factor=3")
 	c.start(0, 1, 2)
 	c.createTopic(c.client(), "t", 3, nil)
 	quick := kgo.MetadataMinAge(10 * time.Millisecond)
 	producers := map[string]*kgo.Client{}
 	for id, versions := range map[string]*kversion.Versions{"v1": kversion.V3_5_0(), "v2": kversion.Stable()} {
-		producers[id] = c.client(kgo.TransactionalID(id), kgo.MaxVersions(versions), kgo.TransactionTimeout(5*time.Minute),
-			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1), kgo.RequestRetries(1000), kgo.RetryTimeout(3*time.Minute), quick)
+		producers[id] = c.client(kgo.TransactionalID(id), kgo.MaxVersions(versions),
+			kgo.TransactionTimeout(5*time.Minute),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1), kgo.RequestRetries(1000),
+			kgo.RetryTimeout(3*time.Minute), quick)
 	}
 	var want []string
-	for round, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort, kgo.TryCommit, kgo.TryAbort, kgo.TryCommit} {
+	for round, end := range []kgo.TransactionEndTry{
+		kgo.TryCommit, kgo.TryAbort, kgo.TryCommit, kgo.TryAbort, kgo.TryCommit,
+	} {
 		for id, p := range producers {
 			must(p.BeginTransaction())
 			var records []*kgo.Record
@@ -58,7 +63,8 @@ func TestTransactionsSurviveCoordinatorFailure(t *testing.T) {
 		}
 	}
 	var got []string
-	for reader := c.client(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()), quick); len(got) < len(want); {
+	for reader := c.client(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		quick); len(got) < len(want); {
 		reader.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
 		must(ctx.Err())
 	}

@@ -29,7 +29,8 @@ func TestStartingBrokerReportsUnreachableController(t *testing.T) {
 		}
 	}()
 	n := &testNode{t: t, cfg: Config{Logger: slog.New(slog.NewTextHandler(logged, nil)), Overrides: []string{
-		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0", "controller.quorum.bootstrap.servers=" + controllerAddress,
+		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0",
+		"controller.quorum.bootstrap.servers=" + controllerAddress,
 		"log.dirs=" + t.TempDir(), "moldau.http.listener=localhost:0",
 	}}}
 	started := make(chan error, 1)
@@ -39,12 +40,15 @@ func TestStartingBrokerReportsUnreachableController(t *testing.T) {
 		started <- err
 	}()
 	url := "http://" + <-address + "/readyz"
-	const want = "not ok\nstart: formatting the log directories: cannot reach any controller: start them, or correct controller.quorum.bootstrap.servers ("
+	const want = "not ok\nstart: formatting the log directories: cannot reach any controller: " +
+		"start them, or correct controller.quorum.bootstrap.servers ("
 	eventually(t, "/readyz reports the unreachable controller", func() bool {
 		status, body, _ := get(t, url, "")
-		return status == http.StatusServiceUnavailable && strings.HasPrefix(body, want+controllerAddress+": connect: connection refused)")
+		return status == http.StatusServiceUnavailable &&
+			strings.HasPrefix(body, want+controllerAddress+": connect: connection refused)")
 	})
-	controller := prepareNodeOn(t, memfs.New(), "process.roles=controller", "listeners=CONTROLLER://"+controllerAddress, "controller.quorum.bootstrap.servers="+controllerAddress)
+	controller := prepareNodeOn(t, memfs.New(), "process.roles=controller", "listeners=CONTROLLER://"+controllerAddress,
+		"controller.quorum.bootstrap.servers="+controllerAddress)
 	controller.cfg.Listen = testport.Listen
 	controller.start()
 	if err := <-started; err != nil {
@@ -60,12 +64,14 @@ func TestBrokerStartTimesOutWithoutControllers(t *testing.T) {
 	t.Parallel()
 	controllerAddress := reservePorts(t, 1)[0]
 	cfg := Config{Environ: []string{"CLUSTER_ID=abc"}, Overrides: []string{
-		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0", "controller.quorum.bootstrap.servers=" + controllerAddress,
+		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://localhost:0",
+		"controller.quorum.bootstrap.servers=" + controllerAddress,
 		"log.dirs=" + t.TempDir(), "moldau.http.listener=", "initial.broker.registration.timeout.ms=300",
 	}}
 	began := time.Now()
 	_, err := Start(t.Context(), cfg)
-	if err == nil || !strings.Contains(err.Error(), "cannot reach any controller") || !strings.Contains(err.Error(), controllerAddress) {
+	if err == nil || !strings.Contains(err.Error(), "cannot reach any controller") ||
+		!strings.Contains(err.Error(), controllerAddress) {
 		t.Errorf("after %v: %v", time.Since(began), err)
 	}
 }

@@ -74,8 +74,13 @@ func (b *Broker) start() error {
 	defer cancel()
 	tracker := newConnTracker(b.endpoint)
 	node, err := broker.Start(ctx, broker.Config{
-		Environ: []string{"CLUSTER_ID=" + b.clusterID}, Overrides: b.overrides, Logger: b.logger, Internal: nodehooks.Hooks{FS: b.disk.fileSystem()},
-		Listen: tracker.Listen, Dial: tracker.Dial, Intercept: b.intercept,
+		Environ:   []string{"CLUSTER_ID=" + b.clusterID},
+		Overrides: b.overrides,
+		Logger:    b.logger,
+		Internal:  nodehooks.Hooks{FS: b.disk.fileSystem()},
+		Listen:    tracker.Listen,
+		Dial:      tracker.Dial,
+		Intercept: b.intercept,
 	})
 	if err != nil {
 		return fmt.Errorf("start the broker: %w", err)

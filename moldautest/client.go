@@ -45,7 +45,9 @@ func (c *clients) DialContext(ctx context.Context, network, address string) (net
 // defaults.
 func (c *clients) Client(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.addresses...), kgo.Dialer(c.DialContext), kgo.MetadataMinAge(10 * time.Millisecond)}, opts...)...)
+	cl, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(c.addresses...), kgo.Dialer(c.DialContext), kgo.MetadataMinAge(10 * time.Millisecond),
+	}, opts...)...)
 	if err != nil {
 		c.t.Fatalf("moldautest: client: %v", err)
 	}
@@ -81,7 +83,8 @@ func (c *clients) withClient(f func(ctx context.Context, cl *kgo.Client) error, 
 func (c *clients) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(c.addresses...), kgo.Dialer(c.DialContext), kgo.ClientID(ownClientID),
-		kgo.MetadataMinAge(10 * time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return time.Millisecond }),
+		kgo.MetadataMinAge(10 * time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return time.Millisecond }),
 	}, opts...)...)
 }
 
@@ -96,7 +99,8 @@ func awaitCoordinator(ctx context.Context, cl *kgo.Client) error {
 	for {
 		_, err := req.RequestWith(ctx, cl)
 		// In a cluster, a broker may not yet know a topic that another broker has created.
-		if !errors.Is(err, kerr.CoordinatorNotAvailable) && !errors.Is(err, kerr.CoordinatorLoadInProgress) && !errors.Is(err, kerr.NotCoordinator) {
+		if !errors.Is(err, kerr.CoordinatorNotAvailable) && !errors.Is(err, kerr.CoordinatorLoadInProgress) &&
+			!errors.Is(err, kerr.NotCoordinator) {
 			return err
 		}
 		if pause.For(ctx, retryPause) != nil {

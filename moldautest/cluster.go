@@ -45,7 +45,9 @@ func StartCluster(t testing.TB, size int, opts ...Option) *Cluster {
 		opt(&o)
 	}
 	if !o.virtualNetwork && inBubble() {
-		t.Fatal("moldautest: a broker inside testing/synctest needs moldautest.WithVirtualNetwork(), and its clients must dial with Broker.DialContext, because virtual time does not advance while a goroutine waits for a real socket")
+		t.Fatal("moldautest: a broker inside testing/synctest needs moldautest.WithVirtualNetwork(), and its clients " +
+			"must dial with Broker.DialContext, because virtual time does not advance while a goroutine waits for a " +
+			"real socket")
 	}
 	if o.logger == nil {
 		o.logger = newLogger(t)
@@ -61,7 +63,13 @@ func StartCluster(t testing.TB, size int, opts ...Option) *Cluster {
 			t.Fatalf("moldautest: %v", err)
 		}
 		t.Cleanup(p.close)
-		b := &Broker{clients: clients{t: t, host: c.host, addresses: []string{p.kafka}}, id: id, logger: o.logger, endpoint: p, disk: newDisk(t, o.tempDir)}
+		b := &Broker{
+			clients:  clients{t: t, host: c.host, addresses: []string{p.kafka}},
+			id:       id,
+			logger:   o.logger,
+			endpoint: p,
+			disk:     newDisk(t, o.tempDir),
+		}
 		c.brokers = append(c.brokers, b)
 		c.addresses = append(c.addresses, p.kafka)
 	}
@@ -87,7 +95,9 @@ func (c *Cluster) configure(o options) {
 	size := len(c.brokers)
 	// A single broker needs no frequent heartbeats or no-op records. In a synctest bubble, they would use most of the
 	// CPU time.
-	common := []string{"metadata.max.idle.interval.ms=0", "broker.heartbeat.interval.ms=3600000", "broker.session.timeout.ms=86400000"}
+	common := []string{
+		"metadata.max.idle.interval.ms=0", "broker.heartbeat.interval.ms=3600000", "broker.session.timeout.ms=86400000",
+	}
 	// Port 0 means that no other node can know this controller, so it does not wait for an existing cluster.
 	common = append(common, "controller.quorum.bootstrap.servers=localhost:0")
 	if size > 1 {
@@ -97,15 +107,18 @@ func (c *Cluster) configure(o options) {
 		}
 		common = []string{
 			"controller.quorum.voters=" + strings.Join(voters, ","), "controller.quorum.election.timeout.ms=200",
-			"broker.heartbeat.interval.ms=200", "broker.session.timeout.ms=2000", fmt.Sprint("default.replication.factor=", min(size, 3)),
+			"broker.heartbeat.interval.ms=200", "broker.session.timeout.ms=2000",
+			fmt.Sprint("default.replication.factor=", min(size, 3)),
 		}
 	}
 	clusterID := kafka.NewUUID().String()
 	for _, b := range c.brokers {
 		b.clusterID = clusterID
 		b.overrides = slices.Concat([]string{
-			fmt.Sprint("node.id=", b.id), "listeners=PLAINTEXT://" + b.endpoint.kafka + ",CONTROLLER://" + b.endpoint.controller,
-			"moldau.http.listener=", "log.dirs=" + b.disk.dir, "offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
+			fmt.Sprint("node.id=", b.id),
+			"listeners=PLAINTEXT://" + b.endpoint.kafka + ",CONTROLLER://" + b.endpoint.controller,
+			"moldau.http.listener=", "log.dirs=" + b.disk.dir, "offsets.topic.num.partitions=1",
+			"share.coordinator.state.topic.num.partitions=1",
 		}, common, o.config)
 		if len(o.racks) > 0 {
 			b.overrides = append(b.overrides, "broker.rack="+o.racks[(b.id-1)%len(o.racks)])
@@ -152,25 +165,26 @@ func (c *Cluster) Brokers() []*Broker { return slices.Clone(c.brokers) }
 // test after 30 seconds.
 func (c *Cluster) Leader(topic string, partition int) *Broker {
 	c.t.Helper()
-	return c.await(fmt.Sprintf("leader of %s-%d", topic, partition), func(ctx context.Context, cl *kgo.Client) (int32, error) {
-		req := kmsg.NewPtrMetadataRequest()
-		requested := kmsg.NewMetadataRequestTopic()
-		requested.Topic = kmsg.StringPtr(topic)
-		req.Topics = append(req.Topics, requested)
-		resp, err := req.RequestWith(ctx, cl)
-		if err != nil {
-			return -1, err
-		}
-		if err := kerr.ErrorForCode(resp.Topics[0].ErrorCode); err != nil {
-			return -1, err
-		}
-		for _, p := range resp.Topics[0].Partitions {
-			if int(p.Partition) == partition {
-				return p.Leader, nil
+	return c.await(fmt.Sprintf("leader of %s-%d", topic, partition),
+		func(ctx context.Context, cl *kgo.Client) (int32, error) {
+			req := kmsg.NewPtrMetadataRequest()
+			requested := kmsg.NewMetadataRequestTopic()
+			requested.Topic = kmsg.StringPtr(topic)
+			req.Topics = append(req.Topics, requested)
+			resp, err := req.RequestWith(ctx, cl)
+			if err != nil {
+				return -1, err
 			}
-		}
-		return -1, fmt.Errorf("the topic has %d partitions", len(resp.Topics[0].Partitions))
-	})
+			if err := kerr.ErrorForCode(resp.Topics[0].ErrorCode); err != nil {
+				return -1, err
+			}
+			for _, p := range resp.Topics[0].Partitions {
+				if int(p.Partition) == partition {
+					return p.Leader, nil
+				}
+			}
+			return -1, fmt.Errorf("the topic has %d partitions", len(resp.Topics[0].Partitions))
+		})
 }
 
 // Controller returns the active controller. If it is down, Controller waits for a new one, and fails the test after 30

@@ -33,7 +33,11 @@ func TestClusterSurvivesRepeatedLeaderFailures(t *testing.T) {
 		for _, end := range []struct {
 			how string
 			end func(*moldautest.Broker)
-		}{{"stop", (*moldautest.Broker).Stop}, {"kill", (*moldautest.Broker).Kill}, {"kill", (*moldautest.Broker).Kill}} {
+		}{
+			{"stop", (*moldautest.Broker).Stop},
+			{"kill", (*moldautest.Broker).Kill},
+			{"kill", (*moldautest.Broker).Kill},
+		} {
 			leader := c.Leader("t", 0)
 			write(fmt.Sprintf("before the %s of %d", end.how, leader.ID()))
 			end.end(leader)

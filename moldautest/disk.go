@@ -106,9 +106,9 @@ func (b *Broker) setCapacity(bytes int64) {
 	b.disk.mem.SetCapacity(bytes)
 }
 
-// FailSync makes every fsync fail until [Broker.RepairSync] is called. As in Kafka, a failed sync takes the log directory
-// offline until the next start, and a broker without another log directory stops. This does not fail the test. To bring
-// the broker back, call RepairSync and then [Broker.Start].
+// FailSync makes every fsync fail until [Broker.RepairSync] is called. As in Kafka, a failed sync takes the log
+// directory offline until the next start, and a broker without another log directory stops. This does not fail the
+// test. To bring the broker back, call RepairSync and then [Broker.Start].
 func (b *Broker) FailSync() {
 	b.disk.mu.Lock()
 	defer b.disk.mu.Unlock()

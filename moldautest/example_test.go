@@ -74,7 +74,11 @@ func ExampleBroker_WantRecords() {
 func ExampleBroker_Records() {
 	b := moldautest.Start(t, moldautest.WithTopic("orders", 3))
 	cl := b.Client(kgo.DefaultProduceTopic("orders"))
-	cl.ProduceSync(t.Context(), &kgo.Record{Key: []byte("anna"), Value: []byte("one beer"), Headers: []kgo.RecordHeader{{Key: "table", Value: []byte("7")}}})
+	cl.ProduceSync(t.Context(), &kgo.Record{
+		Key:     []byte("anna"),
+		Value:   []byte("one beer"),
+		Headers: []kgo.RecordHeader{{Key: "table", Value: []byte("7")}},
+	})
 	for _, r := range b.Records("orders", 1) {
 		fmt.Printf("%s at %s %s: %s\n", r.Key, r.Headers[0].Key, r.Headers[0].Value, r.Value)
 	}

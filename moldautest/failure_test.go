@@ -74,7 +74,8 @@ func TestUnexpectedBrokerExitFailsTheTest(t *testing.T) {
 	for r.failure() == "" && ctx.Err() == nil {
 		time.Sleep(time.Millisecond)
 	}
-	if !strings.Contains(r.failure(), "the broker stopped unexpectedly: ") || !strings.Contains(r.failure(), "input/output error") {
+	if !strings.Contains(r.failure(), "the broker stopped unexpectedly: ") ||
+		!strings.Contains(r.failure(), "input/output error") {
 		t.Errorf("the test has failed with %q", r.failure())
 	}
 	r.mu.Lock()
@@ -90,20 +91,30 @@ func TestUnexpectedBrokerExitFailsTheTest(t *testing.T) {
 func TestMisuseFailsWithClearMessage(t *testing.T) {
 	t.Parallel()
 	for want, use := range map[string]func(r *recorder){
-		"num.partitions":                             func(r *recorder) { Start(r, WithConfig("num.partitions=many")) },
-		"retention.ms":                               func(r *recorder) { Start(r, WithTopic("t", 1, "retention.ms=never")) },
-		"key=value":                                  func(r *recorder) { Start(r, WithTopic("t", 1, "retention.ms")) },
-		"INVALID_PARTITIONS":                         func(r *recorder) { Start(r, WithTopic("t", 0)) },
-		"PowerFailure needs":                         func(r *recorder) { Start(r, WithTempDir()).PowerFailure() },
-		"FillDisk needs":                             func(r *recorder) { Start(r, WithTempDir()).FillDisk() },
-		"did you mean log.retention.ms?":             func(r *recorder) { Start(r, WithConfig("log.retention.msec=1")) },
-		"num.io.threads (Moldau does not use":        func(r *recorder) { Start(r, WithConfig("num.io.threads=1")) },
-		"local.retention.ms has no effect":           func(r *recorder) { Start(r, WithTopic("t", 1, "local.retention.ms=1000")) },
-		"Unknown topic config name":                  func(r *recorder) { Start(r, WithTopic("t", 1, "retention.msec=1")) },
+		"num.partitions": func(r *recorder) { Start(r, WithConfig("num.partitions=many")) },
+		"retention.ms": func(r *recorder) {
+			Start(r, WithTopic("t", 1, "retention.ms=never"))
+		},
+		"key=value":          func(r *recorder) { Start(r, WithTopic("t", 1, "retention.ms")) },
+		"INVALID_PARTITIONS": func(r *recorder) { Start(r, WithTopic("t", 0)) },
+		"PowerFailure needs": func(r *recorder) { Start(r, WithTempDir()).PowerFailure() },
+		"FillDisk needs":     func(r *recorder) { Start(r, WithTempDir()).FillDisk() },
+		"did you mean log.retention.ms?": func(r *recorder) {
+			Start(r, WithConfig("log.retention.msec=1"))
+		},
+		"num.io.threads (Moldau does not use": func(r *recorder) { Start(r, WithConfig("num.io.threads=1")) },
+		"local.retention.ms has no effect": func(r *recorder) {
+			Start(r, WithTopic("t", 1, "local.retention.ms=1000"))
+		},
+		"Unknown topic config name": func(r *recorder) {
+			Start(r, WithTopic("t", 1, "retention.msec=1"))
+		},
 		"did you mean NOT_LEADER_OR_FOLLOWER?":       func(r *recorder) { Start(r).Inject(Fault{Error: "NOT_LEADER"}) },
 		"mean AlterConfigs or IncrementalAlterConfi": func(r *recorder) { Start(r).Inject(Fault{}, "AlterConfig") },
 		`"x" is not a Kafka API`:                     func(r *recorder) { Start(r).Inject(Fault{}, "x") },
-		"TOPIC_ALREADY_EXISTS":                       func(r *recorder) { Start(r, WithTopic("t", 1)).CreateTopic("t", 1) },
+		"TOPIC_ALREADY_EXISTS": func(r *recorder) {
+			Start(r, WithTopic("t", 1)).CreateTopic("t", 1)
+		},
 	} {
 		t.Run(want, func(t *testing.T) {
 			if got := catchFatal(func() { use(&recorder{TB: t}) }); !strings.Contains(got, want) {
@@ -135,16 +146,25 @@ func TestWantRecordsReportsDifferences(t *testing.T) {
 			at   time.Duration
 		}{
 			{[]string{"a", `{"name":"anna","id":1}`, "c"}, "", 0},
-			{[]string{"a", `{"name":"anna","id":2}`, "c"}, "  a\n- {\"name\":\"anna\",\"id\":2}\n  c\n+ {\"id\": 1, \"name\": \"anna\"} (partition 0, offset 1)\n", 0},
+			{
+				[]string{"a", `{"name":"anna","id":2}`, "c"},
+				"  a\n- {\"name\":\"anna\",\"id\":2}\n  c\n+ {\"id\": 1, \"name\": \"anna\"} (partition 0, offset 1)\n",
+				0,
+			},
 			{[]string{"a", `{"name":"anna","id":1}`, "c", "d\n"}, "- \"d\\n\"\n", recordsTimeout},
 			{nil, "+ a (partition 0, offset 0)\n", 0},
-			{[]string{"c", `{"name":"anna","id":1}`, "a"}, "partition 0 has its records in another order:\n  a (partition 0, offset 0)\n", 0},
+			{
+				[]string{"c", `{"name":"anna","id":1}`, "a"},
+				"partition 0 has its records in another order:\n  a (partition 0, offset 0)\n",
+				0,
+			},
 		} {
 			r.failed = ""
 			began := time.Now()
 			b.WantRecords("t", c.want...)
 			took := time.Since(began)
-			if !strings.Contains(r.failed, c.text) || (c.text == "") != (r.failed == "") || took < c.at || took > c.at+time.Second {
+			if !strings.Contains(r.failed, c.text) || (c.text == "") != (r.failed == "") || took < c.at ||
+				took > c.at+time.Second {
 				t.Errorf("%q: after %v %s", c.want, took, r.failed)
 			}
 		}
@@ -170,7 +190,13 @@ func TestRecordOrderMattersOnlyWithinPartitions(t *testing.T) {
 		return &kgo.Record{Partition: partition, Offset: offset, Value: []byte(value)}
 	}
 	records := []*kgo.Record{record(0, 0, "a"), record(0, 1, "c"), record(1, 0, "b"), record(1, 1, "d")}
-	for want, text := range map[string]string{"a b c d": "", "b d a c": "", "b a d c": "", "c b a d": "partition 0 has its", "a d b c": "partition 1 has its"} {
+	for want, text := range map[string]string{
+		"a b c d": "",
+		"b d a c": "",
+		"b a d c": "",
+		"c b a d": "partition 0 has its",
+		"a d b c": "partition 1 has its",
+	} {
 		got, final := describeDifference(strings.Fields(want), records)
 		if !final || !strings.HasPrefix(got, text) || text == "" && got != "" {
 			t.Errorf("%s: %q", want, got)

@@ -145,7 +145,10 @@ func TestErrorCanBeInjectedIntoEveryAPI(t *testing.T) {
 			if produce, ok := req.(*kmsg.ProduceRequest); ok {
 				produce.Acks = 1 // A request with acks=0 has no response.
 			}
-			fault := b.Inject(moldautest.Fault{Error: "POLICY_VIOLATION", Match: func(r kmsg.Request) bool { return r.GetVersion() == version }}, protocol.KeyName(api.ApiKey))
+			fault := b.Inject(moldautest.Fault{
+				Error: "POLICY_VIOLATION",
+				Match: func(r kmsg.Request) bool { return r.GetVersion() == version },
+			}, protocol.KeyName(api.ApiKey))
 			resp := rawRequest(t, b, req)
 			fault.Remove()
 			if resp == nil {
@@ -201,7 +204,8 @@ func fillOneOfEach(v reflect.Value) {
 	for i := range v.NumField() {
 		f := v.Field(i)
 		switch {
-		case !v.Type().Field(i).IsExported() || v.Type().Field(i).Name == "Version" || f.Type() == reflect.TypeFor[kmsg.Tags]():
+		case !v.Type().Field(i).IsExported() || v.Type().Field(i).Name == "Version" ||
+			f.Type() == reflect.TypeFor[kmsg.Tags]():
 		case f.Kind() == reflect.String:
 			f.SetString("x")
 		case f.Kind() == reflect.Slice && f.Type().Elem().Kind() != reflect.Uint8:
@@ -224,7 +228,8 @@ func countInjectedErrors(v reflect.Value) int {
 	for i := range v.NumField() {
 		f := v.Field(i)
 		switch {
-		case strings.HasSuffix(v.Type().Field(i).Name, "ErrorCode") && f.Kind() == reflect.Int16 && f.Int() == int64(kerr.PolicyViolation.Code):
+		case strings.HasSuffix(v.Type().Field(i).Name, "ErrorCode") && f.Kind() == reflect.Int16 &&
+			f.Int() == int64(kerr.PolicyViolation.Code):
 			n++
 		case f.Kind() == reflect.Struct:
 			n += countInjectedErrors(f)
@@ -244,7 +249,8 @@ func TestFullDiskRejectsProduceUntilFreed(t *testing.T) {
 	b.FillDisk()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	cl := b.Client(kgo.DefaultProduceTopic("t"), kgo.RecordRetries(1), kgo.DisableIdempotentWrite(), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	cl := b.Client(kgo.DefaultProduceTopic("t"), kgo.RecordRetries(1), kgo.DisableIdempotentWrite(),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	large := strings.Repeat("x", 100_000)
 	if err := cl.ProduceSync(ctx, kgo.StringRecord(large)).FirstErr(); !errors.Is(err, kerr.KafkaStorageError) {
 		t.Errorf("produce on a full disk: %v", err)

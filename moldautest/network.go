@@ -34,7 +34,11 @@ type endpoint struct {
 
 func newEndpoint(network *simnet.Network, id int, virtual bool) (*endpoint, error) {
 	name := fmt.Sprintf("broker-%d%s", id, domain)
-	p := &endpoint{host: network.Host(name), kafka: net.JoinHostPort(name, kafkaPort), controller: net.JoinHostPort(name, controllerPort)}
+	p := &endpoint{
+		host:       network.Host(name),
+		kafka:      net.JoinHostPort(name, kafkaPort),
+		controller: net.JoinHostPort(name, controllerPort),
+	}
 	if virtual {
 		return p, nil
 	}

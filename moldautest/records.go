@@ -86,7 +86,8 @@ func errorSuffix(err error) string {
 func (c *clients) read(topic string, enough func([]*kgo.Record) bool) ([]*kgo.Record, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), recordsTimeout)
 	defer cancel()
-	cl, err := c.newClient(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
+	cl, err := c.newClient(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.KeepControlRecords())
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +152,8 @@ func (r *topicReader) stableEnds(ctx context.Context) (map[int32]int64, error) {
 func (r *topicReader) hasCompletingTransaction(ctx context.Context) bool {
 	list := kmsg.NewPtrListTransactionsRequest()
 	list.StateFilters = []string{"PrepareCommit", "PrepareAbort"}
-	listed, _ := list.RequestWith(ctx, r.cl) // Errors are ignored, because a coordinator that is down completes no transactions.
+	// Errors are ignored, because a coordinator that is down completes no transactions.
+	listed, _ := list.RequestWith(ctx, r.cl)
 	return listed != nil && len(listed.TransactionStates) > 0
 }
 
@@ -235,8 +237,8 @@ func (r *topicReader) listOffsets(ctx context.Context, timestamp int64, isolatio
 	return offsets, nil
 }
 
-// describeDifference compares the sorted records of a topic with the expected values, and describes the difference. The text is
-// empty if they match. final reports whether the result is final, which it is unless records are only missing.
+// describeDifference compares the sorted records of a topic with the expected values, and describes the difference. The
+// text is empty if they match. final reports whether the result is final, which it is unless records are only missing.
 func describeDifference(want []string, records []*kgo.Record) (text string, final bool) {
 	unmatched := map[string][]*kgo.Record{}
 	for _, r := range records {
@@ -268,7 +270,8 @@ func describeDifference(want []string, records []*kgo.Record) (text string, fina
 	return describeWrongOrder(want, records), true
 }
 
-// describeWrongOrder describes the first partition whose records are not in the expected order. It returns "" if there is none.
+// describeWrongOrder describes the first partition whose records are not in the expected order. It returns "" if there
+// is none.
 func describeWrongOrder(want []string, records []*kgo.Record) string {
 	for len(records) > 0 {
 		n := slices.IndexFunc(records, func(r *kgo.Record) bool { return r.Partition != records[0].Partition })
@@ -277,7 +280,9 @@ func describeWrongOrder(want []string, records []*kgo.Record) string {
 		}
 		partition, rest := records[:n], want
 		for _, r := range partition {
-			i := slices.IndexFunc(rest, func(value string) bool { return canonical(value) == canonical(string(r.Value)) })
+			i := slices.IndexFunc(rest, func(value string) bool {
+				return canonical(value) == canonical(string(r.Value))
+			})
 			if i < 0 {
 				lines := []string{fmt.Sprintf("partition %d has its records in another order:", r.Partition)}
 				for _, r := range partition {
@@ -321,7 +326,8 @@ func describe(r *kgo.Record) string {
 // formatValue formats a value on one line. It quotes unprintable values and truncates long ones.
 func formatValue(value string) string {
 	const maxRunes = 500
-	if value == "" || !utf8.ValidString(value) || strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }) {
+	if value == "" || !utf8.ValidString(value) ||
+		strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		value = fmt.Sprintf("%q", value)
 	}
 	if runes := []rune(value); len(runes) > maxRunes {

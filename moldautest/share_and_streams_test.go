@@ -56,13 +56,27 @@ func TestShareGroupLagIsCollectedFromAllBrokers(t *testing.T) {
 			}
 		}
 		for partition := range int32(3) {
-			retryUntil(c, &kmsg.AlterShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
-				{Topic: "t", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: partition, StartOffset: 1}}},
-			}}, func(r *kmsg.AlterShareGroupOffsetsResponse) string { return fmt.Sprintf("%+v", r.Topics) }, "ErrorCode:0")
+			retryUntil(c,
+				&kmsg.AlterShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+					{
+						Topic: "t",
+						Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{
+							Partition:   partition,
+							StartOffset: 1,
+						}},
+					},
+				}}, func(r *kmsg.AlterShareGroupOffsetsResponse) string { return fmt.Sprintf("%+v", r.Topics) },
+				"ErrorCode:0")
 		}
 		wantLag := func(want string) {
 			retryUntil(c, &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{
-				{GroupID: "g", Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: "t", Partitions: []int32{0, 1, 2}}}},
+				{
+					GroupID: "g",
+					Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{
+						Topic:      "t",
+						Partitions: []int32{0, 1, 2},
+					}},
+				},
 			}}, func(r *kmsg.DescribeShareGroupOffsetsResponse) string {
 				var lags []int64
 				for _, topic := range r.Groups[0].Topics {
@@ -78,7 +92,8 @@ func TestShareGroupLagIsCollectedFromAllBrokers(t *testing.T) {
 		wantLag("[0 1 2]")
 		c.Leader("__consumer_offsets", 0).Kill()
 		wantLag("[0 1 2]")
-		retryUntil(c, &kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, func(r *kmsg.DeleteGroupsResponse) string { return fmt.Sprintf("%+v", r) }, "ErrorCode:69")
+		retryUntil(c, &kmsg.DeleteGroupsRequest{Groups: []string{"g"}},
+			func(r *kmsg.DeleteGroupsResponse) string { return fmt.Sprintf("%+v", r) }, "ErrorCode:69")
 		wantLag("[-1 -1 -1]")
 	})
 }
@@ -90,9 +105,17 @@ func TestStreamsGroupCreatesTopicsAndSurvivesCoordinatorFailure(t *testing.T) {
 			none := []kmsg.TaskIDs{}
 			return &kmsg.StreamsGroupHeartbeatRequest{
 				Group: group, MemberID: "m", ActiveTasks: none, StandbyTasks: none, WarmupTasks: none,
-				Topology: &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
-					{SourceTopics: []string{"t"}, StateChangelogTopics: []kmsg.TopicInfo{{Topic: group + "-changelog", ReplicationFactor: replicas}}},
-				}},
+				Topology: &kmsg.StreamsGroupHeartbeatRequestTopology{
+					Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
+						{
+							SourceTopics: []string{"t"},
+							StateChangelogTopics: []kmsg.TopicInfo{{
+								Topic:             group + "-changelog",
+								ReplicationFactor: replicas,
+							}},
+						},
+					},
+				},
 			}
 		}
 		var epoch int32
@@ -103,6 +126,7 @@ func TestStreamsGroupCreatesTopicsAndSurvivesCoordinatorFailure(t *testing.T) {
 		retryUntil(c, join("greedy", 4), format, "INVALID_REPLICATION_FACTOR")
 		retryUntil(c, join("g", 3), format, "Partitions:[0 1 2]")
 		c.Leader("__consumer_offsets", 0).Kill()
-		retryUntil(c, &kmsg.StreamsGroupHeartbeatRequest{Group: "g", MemberID: "m", MemberEpoch: epoch}, format, fmt.Sprintf("MemberEpoch:%d ", epoch))
+		retryUntil(c, &kmsg.StreamsGroupHeartbeatRequest{Group: "g", MemberID: "m", MemberEpoch: epoch}, format,
+			fmt.Sprintf("MemberEpoch:%d ", epoch))
 	})
 }

@@ -33,7 +33,8 @@ func inBubble(t *testing.T, test func(t *testing.T, b *moldautest.Broker), opts 
 // days later.
 func TestRetentionDeletesSegments(t *testing.T) {
 	t.Parallel()
-	day := testtier.Pick(2*time.Hour, day) // Advancing virtual time costs CPU time, so the quick test tier uses a shorter duration for a day.
+	// Advancing virtual time costs CPU time, so the quick test tier uses a shorter duration for a day.
+	day := testtier.Pick(2*time.Hour, day)
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 		for range 3 {
 			produce(t, b, "t", "x")
@@ -95,7 +96,8 @@ func TestSilentMemberLosesItsPartitions(t *testing.T) {
 		time.Sleep(time.Minute)
 		wantAssignmentSizes(t, adm, map[string]int{"one": 2, "two": 2})
 		b.Inject(moldautest.Fault{Disconnect: true, ClientID: "two"})
-		time.Sleep(40 * time.Second) // The session of 45 seconds has not expired, because the last heartbeat was at most 3 seconds before the fault.
+		// The session of 45 seconds has not expired, because the last heartbeat was at most 3 seconds before the fault.
+		time.Sleep(40 * time.Second)
 		wantAssignmentSizes(t, adm, map[string]int{"one": 2, "two": 2})
 		time.Sleep(20 * time.Second)
 		wantAssignmentSizes(t, adm, map[string]int{"one": 4})
@@ -106,14 +108,16 @@ func TestSilentMemberLosesItsPartitions(t *testing.T) {
 // offsets.retention.minutes has passed, and is gone one day after.
 func TestCommittedOffsetsExpire(t *testing.T) {
 	t.Parallel()
-	day := testtier.Pick(time.Hour, day) // Advancing virtual time costs CPU time, so the quick test tier uses a shorter duration for a day.
+	// Advancing virtual time costs CPU time, so the quick test tier uses a shorter duration for a day.
+	day := testtier.Pick(time.Hour, day)
 	var retention []string
 	if !testtier.IsFull() {
 		retention = append(retention, fmt.Sprint("offsets.retention.minutes=", (7*day).Minutes()))
 	}
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 		produce(t, b, "t", "x")
-		cl := b.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+		cl := b.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 		poll(t, cl, 1)
 		if err := cl.CommitUncommittedOffsets(t.Context()); err != nil {
 			t.Fatal(err)
@@ -147,7 +151,10 @@ func TestCompressionWorksInConsecutiveBubbles(t *testing.T) {
 	for range 2 {
 		inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 			for topic, codec := range map[string]kgo.CompressionCodec{
-				"gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.NoCompression(),
+				"gzip":   kgo.GzipCompression(),
+				"snappy": kgo.SnappyCompression(),
+				"lz4":    kgo.Lz4Compression(),
+				"zstd":   kgo.NoCompression(),
 			} {
 				// The broker decompresses each batch, and compresses it with the topic's codec.
 				b.CreateTopic(topic, 1, "compression.type="+topic)

@@ -26,25 +26,63 @@ func TestReplicationIsThrottled(t *testing.T) {
 		inSync, raised bool
 		least, most    time.Duration
 	}{
-		"by the leader":                            {side: "leader", replicas: "0:1", least: 30 * time.Second, most: 36 * time.Second},
-		"by the follower":                          {side: "follower", replicas: "0:3, 0:2", least: 30 * time.Second, most: 36 * time.Second},
-		"not for other replicas":                   {side: "leader", replicas: "0:3,1:1", most: soon},
-		"leader rate is raised":                    {side: "leader", replicas: "*", raised: true, least: 5 * time.Second, most: 5*time.Second + soon},
-		"follower rate is raised":                  {side: "follower", replicas: "*", raised: true, least: 5 * time.Second, most: 5*time.Second + soon},
-		"in-sync traffic counts against the quota": {side: "leader", replicas: "*", inSync: true, least: 40 * time.Second, most: 47 * time.Second},
-		"in-sync replicas are not throttled":       {side: "follower", replicas: "*", inSync: true, least: 30 * time.Second, most: 36 * time.Second},
+		"by the leader": {
+			side:     "leader",
+			replicas: "0:1",
+			least:    30 * time.Second,
+			most:     36 * time.Second,
+		},
+		"by the follower": {
+			side:     "follower",
+			replicas: "0:3, 0:2",
+			least:    30 * time.Second,
+			most:     36 * time.Second,
+		},
+		"not for other replicas": {side: "leader", replicas: "0:3,1:1", most: soon},
+		"leader rate is raised": {
+			side:     "leader",
+			replicas: "*",
+			raised:   true,
+			least:    5 * time.Second,
+			most:     5*time.Second + soon,
+		},
+		"follower rate is raised": {
+			side:     "follower",
+			replicas: "*",
+			raised:   true,
+			least:    5 * time.Second,
+			most:     5*time.Second + soon,
+		},
+		"in-sync traffic counts against the quota": {
+			side:     "leader",
+			replicas: "*",
+			inSync:   true,
+			least:    40 * time.Second,
+			most:     47 * time.Second,
+		},
+		"in-sync replicas are not throttled": {
+			side:     "follower",
+			replicas: "*",
+			inSync:   true,
+			least:    30 * time.Second,
+			most:     36 * time.Second,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if test.raised || test.inSync {
 				testtier.RequireFull(t)
 			}
 			bubble.Test(t, func(t *testing.T) {
-				c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(), moldautest.WithConfig("replica.fetch.max.bytes=1"),
+				c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(),
+					moldautest.WithConfig("replica.fetch.max.bytes=1"),
 					moldautest.WithTopic("t", 1, test.side+".replication.throttled.replicas="+test.replicas))
 				client := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
 				admin := kadm.NewClient(client)
 				throttle := func(rate int) {
-					got, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: test.side + ".replication.throttled.rate", Value: new(fmt.Sprint(rate))}})
+					got, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{
+						Name:  test.side + ".replication.throttled.rate",
+						Value: new(fmt.Sprint(rate)),
+					}})
 					if err != nil || got[0].Err != nil {
 						t.Error(got, err)
 					}
@@ -55,7 +93,8 @@ func TestReplicationIsThrottled(t *testing.T) {
 				time.Sleep(time.Second)
 				began := time.Now()
 				for range 100 {
-					err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 20_000)}).FirstErr()
+					err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 20_000)}).
+						FirstErr()
 					if err != nil {
 						t.Fatal(err)
 					}

@@ -36,7 +36,8 @@ type txnFixture struct {
 
 func newTxnFixture(t *testing.T, client func(...kgo.Opt) *kgo.Client) *txnFixture {
 	x := &txnFixture{t: t, client: client}
-	x.producer = client(kgo.TransactionalID("x"), kgo.TransactionTimeout(transactionTimeout), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	x.producer = client(kgo.TransactionalID("x"), kgo.TransactionTimeout(transactionTimeout),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	_, _, err := x.producer.ProducerID(t.Context())
 	x.must(err)
 	return x
@@ -65,7 +66,8 @@ func (x *txnFixture) must(err error) {
 
 func (x *txnFixture) write(cl *kgo.Client, value string) {
 	x.t.Helper()
-	x.must(cl.ProduceSync(x.t.Context(), &kgo.Record{Topic: "t", Partition: x.partition, Value: []byte(value)}).FirstErr())
+	x.must(cl.ProduceSync(x.t.Context(), &kgo.Record{Topic: "t", Partition: x.partition, Value: []byte(value)}).
+		FirstErr())
 }
 
 // begin opens a transaction with the record "inside", and then writes the record "behind" from a non-transactional
@@ -101,7 +103,8 @@ func (x *txnFixture) wantRead(within time.Duration, want ...string) {
 func TestTransactionTimesOutAfterCoordinatorOrLeaderFailure(t *testing.T) {
 	t.Parallel()
 	for _, victim := range []func(*txnFixture) *moldautest.Broker{
-		func(x *txnFixture) *moldautest.Broker { return x.coordinator }, func(x *txnFixture) *moldautest.Broker { return x.leader },
+		func(x *txnFixture) *moldautest.Broker { return x.coordinator },
+		func(x *txnFixture) *moldautest.Broker { return x.leader },
 	} {
 		onThreeBrokers(t, func(x *txnFixture) {
 			earliest := time.Now().Add(transactionTimeout)
@@ -126,7 +129,12 @@ func TestTransactionWithMaximumStateSizeTimesOut(t *testing.T) {
 		x := &txnFixture{t: t}
 		cl, open := b.Client(kgo.MaxVersions(kversion.V3_5_0())), ""
 		for id := "x"; ; id += "x" {
-			p, err := (&kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: 1000, ProducerID: -1, ProducerEpoch: -1}).RequestWith(t.Context(), cl)
+			p, err := (&kmsg.InitProducerIDRequest{
+				TransactionalID:          &id,
+				TransactionTimeoutMillis: 1000,
+				ProducerID:               -1,
+				ProducerEpoch:            -1,
+			}).RequestWith(t.Context(), cl)
 			x.must(err)
 			added, err := (&kmsg.AddPartitionsToTxnRequest{
 				TransactionalID: id, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch,
@@ -143,7 +151,8 @@ func TestTransactionWithMaximumStateSizeTimesOut(t *testing.T) {
 		if err != nil || described[open].State != "CompleteAbort" {
 			t.Errorf("%+v, %v", described, err)
 		}
-	}, moldautest.WithTopic("t", 1), moldautest.WithConfig("message.max.bytes=200", "transaction.state.log.num.partitions=1"))
+	}, moldautest.WithTopic("t", 1),
+		moldautest.WithConfig("message.max.bytes=200", "transaction.state.log.num.partitions=1"))
 }
 
 func TestPendingMarkersSurviveCoordinatorFailure(t *testing.T) {
@@ -171,7 +180,12 @@ func TestTransactionWaitsForMarkersOfPreviousTransaction(t *testing.T) {
 		if produces.Hits() != 1 {
 			x.t.Errorf("the batch was sent %d times", produces.Hits())
 		}
-		successor := &kmsg.InitProducerIDRequest{TransactionalID: new("x"), TransactionTimeoutMillis: 1000, ProducerID: -1, ProducerEpoch: -1}
+		successor := &kmsg.InitProducerIDRequest{
+			TransactionalID:          new("x"),
+			TransactionTimeoutMillis: 1000,
+			ProducerID:               -1,
+			ProducerEpoch:            -1,
+		}
 		resp, err := successor.RequestWith(x.t.Context(), x.client().Broker(x.coordinator.ID()))
 		x.must(err)
 		x.must(kerr.ErrorForCode(resp.ErrorCode))
@@ -211,7 +225,8 @@ func TestTransactionWhoseCommitMarkerIsLostIsCommitted(t *testing.T) {
 	t.Parallel()
 	onThreeBrokers(t, func(x *txnFixture) {
 		x.begin()
-		x.leader.Inject(moldautest.Fault{Error: "INVALID_PRODUCER_EPOCH"}, "WriteTxnMarkers") // The coordinator treats this error as completion and does not retry the marker.
+		// The coordinator treats this error as completion and does not retry the marker.
+		x.leader.Inject(moldautest.Fault{Error: "INVALID_PRODUCER_EPOCH"}, "WriteTxnMarkers")
 		x.commit()
 		x.wantRead(cleanupInterval+time.Second, "inside", "behind")
 	})
@@ -235,16 +250,21 @@ func TestTransactionIsNotAbortedWhileCoordinatorIsDown(t *testing.T) {
 func TestLateMarkerDoesNotCommitNextTransaction(t *testing.T) {
 	t.Parallel()
 	onThreeBrokers(t, func(x *txnFixture) {
-		x.producer = x.client(kgo.TransactionalID("x"), kgo.MaxVersions(kversion.V3_5_0()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		x.producer = x.client(kgo.TransactionalID("x"), kgo.MaxVersions(kversion.V3_5_0()),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		x.begin()
 		x.commit()
 		x.begin()
 		id, epoch, err := x.producer.ProducerID(x.t.Context())
 		x.must(err)
 		late := &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{
-			ProducerID: id, ProducerEpoch: epoch, Committed: true, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{x.partition}}},
+			ProducerID:    id,
+			ProducerEpoch: epoch,
+			Committed:     true,
+			Topics:        []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{x.partition}}},
 		}}}
-		resp, err := late.RequestWith(x.t.Context(), x.client(kgo.ClientID(fmt.Sprintf("broker-%d-txn-marker-sender", x.coordinator.ID()))).Broker(x.leader.ID()))
+		resp, err := late.RequestWith(x.t.Context(), x.client(kgo.ClientID(fmt.Sprintf("broker-%d-txn-marker-sender",
+			x.coordinator.ID()))).Broker(x.leader.ID()))
 		x.must(err)
 		err = kerr.ErrorForCode(resp.Markers[0].Topics[0].Partitions[0].ErrorCode)
 		if !errors.Is(err, kerr.RequestTimedOut) {

@@ -78,14 +78,19 @@ var keepAllRecords = map[string]string{"cleanup.policy": "delete", "retention.ms
 // FindAdoption looks for topics in the log directories of the node that sources configures. It changes nothing. The
 // caller must close the result. FindAdoption fails if the node is running, still has a metadata log, or is configured
 // with other controllers.
-func FindAdoption(ctx context.Context, fsys vfs.FS, sources config.Sources, logger *slog.Logger) (_ *Adoption, err error) {
+func FindAdoption(
+	ctx context.Context, fsys vfs.FS, sources config.Sources, logger *slog.Logger,
+) (_ *Adoption, err error) {
 	static, err := settings.Load(sources, fsys, logger)
 	if err != nil {
 		return nil, err
 	}
 	b := static.Broker
 	if !membership.KnowsOnlyItself(b) {
-		return nil, errors.New("the configuration names other controllers, which have the cluster's metadata: start this node, and it will fetch the metadata from them. " + "If they are also lost, list only this node in controller.quorum.voters or controller.quorum.bootstrap.servers")
+		return nil, errors.New("the configuration names other controllers, which have the cluster's metadata: start " +
+			"this node, and it will fetch the metadata from them. " +
+			"If they are also lost, list only this node in controller.quorum.voters or " +
+			"controller.quorum.bootstrap.servers")
 	}
 	dirs, err := logdirs.Open(fsys, static, logger)
 	if err != nil {
@@ -102,7 +107,8 @@ func FindAdoption(ctx context.Context, fsys vfs.FS, sources config.Sources, logg
 	}()
 	for _, path := range b.LogDirs {
 		if !dirs.IsOnline(path) {
-			return nil, fmt.Errorf("log directory %s cannot be used, and its partitions would be missing: see the error above, or remove it from log.dirs", path)
+			return nil, fmt.Errorf("log directory %s cannot be used, and its partitions would be missing: "+
+				"see the error above, or remove it from log.dirs", path)
 		}
 	}
 	found, err := dirs.Scan()
@@ -111,7 +117,9 @@ func FindAdoption(ctx context.Context, fsys vfs.FS, sources config.Sources, logg
 	}
 	if found.MetadataDir != "" {
 		metadataLog := filepath.Join(b.MetadataDir, kafka.ClusterMetadataTopic+"-0")
-		return nil, fmt.Errorf("%s exists and already describes the topics: start the node. If it is damaged, and neither 'moldau log repair %s' nor a backup helps, move it out of the log directory first", metadataLog, metadataLog)
+		return nil, fmt.Errorf("%s exists and already describes the topics: start the node. If it is damaged, and "+
+			"neither 'moldau log repair %s' nor a backup helps, move it out of the log directory first",
+			metadataLog, metadataLog)
 	}
 	return a, a.collectTopics(ctx, found)
 }
@@ -140,7 +148,8 @@ func (a *Adoption) collectTopics(ctx context.Context, found *logdirs.Contents) e
 	slices.SortFunc(strays, func(x, y storage.Content) int { return cmp.Compare(y.LogEndOffset, x.LogEndOffset) })
 	for _, c := range strays {
 		other := byName[c.Partition.Topic]
-		if c.TopicID.IsZero() || c.LogEndOffset == 0 || c.NameIsTruncated() || other != nil && (other.TopicID != c.TopicID || other.hasPartition(c.Partition.Partition)) {
+		if c.TopicID.IsZero() || c.LogEndOffset == 0 || c.NameIsTruncated() ||
+			other != nil && (other.TopicID != c.TopicID || other.hasPartition(c.Partition.Partition)) {
 			a.LeftOut = append(a.LeftOut, c.Path)
 		} else if err := a.topicFor(byName, c).add(c); err != nil {
 			return err
@@ -193,7 +202,9 @@ func (a *Adoption) summarize(ctx context.Context, byName map[string]*AdoptedTopi
 			return err
 		}
 		if other := byID[t.TopicID]; other != nil {
-			return fmt.Errorf("the topics %s and %s have the same id %v, so one of them is a copy: move the directories of the topic that you do not need out of the log directories", other.Name, t.Name, t.TopicID)
+			return fmt.Errorf("the topics %s and %s have the same id %v, so one of them is a copy: move the "+
+				"directories of the topic that you do not need out of the log directories",
+				other.Name, t.Name, t.TopicID)
 		}
 		byID[t.TopicID] = t
 	}
@@ -205,7 +216,9 @@ func (a *Adoption) summarize(ctx context.Context, byName map[string]*AdoptedTopi
 func (t *AdoptedTopic) add(c storage.Content) error {
 	p := c.Partition.Partition
 	if other, ok := t.partitionDirs[p]; ok && other.LogEndOffset > 0 && c.LogEndOffset > 0 {
-		return fmt.Errorf("partition %v has records in %s and in %s: move the stale directory out of the log directories", c.Partition, other.Path, c.Path)
+		return fmt.Errorf(
+			"partition %v has records in %s and in %s: move the stale directory out of the log directories",
+			c.Partition, other.Path, c.Path)
 	} else if ok && c.LogEndOffset == 0 {
 		return nil
 	}
@@ -213,7 +226,8 @@ func (t *AdoptedTopic) add(c storage.Content) error {
 		t.TopicID = c.TopicID
 	}
 	if !c.TopicID.IsZero() && c.TopicID != t.TopicID {
-		return fmt.Errorf("topic %s was deleted and created again: %s has the topic id %v, but other directories have %v. Move the directories of the older topic out of the log directories",
+		return fmt.Errorf("topic %s was deleted and created again: %s has the topic id %v, but other directories "+
+			"have %v. Move the directories of the older topic out of the log directories",
 			t.Name, c.Path, c.TopicID, t.TopicID)
 	}
 	t.partitionDirs[p] = c
@@ -229,7 +243,9 @@ func (t *AdoptedTopic) summarize() error {
 		t.Bytes += c.Bytes
 	}
 	if int(highest)-len(t.partitionDirs) >= maxMissingPartitions {
-		return fmt.Errorf("%s would give topic %s more than %d partitions without a directory: move it out of the log directory", t.partitionDirs[highest].Path, t.Name, maxMissingPartitions)
+		return fmt.Errorf(
+			"%s would give topic %s more than %d partitions without a directory: move it out of the log directory",
+			t.partitionDirs[highest].Path, t.Name, maxMissingPartitions)
 	}
 	t.Partitions = max(t.Partitions, highest+1)
 	for p := range t.Partitions {
@@ -286,7 +302,8 @@ func (a *Adoption) Apply() error {
 		return err
 	}
 	a.ClusterID = a.dirs.ClusterID
-	return a.dirs.BootstrapCluster(membership.Endpoints(a.static.Broker.AdvertisedControllerListeners), a.records(time.Now())...)
+	return a.dirs.BootstrapCluster(membership.Endpoints(a.static.Broker.AdvertisedControllerListeners),
+		a.records(time.Now())...)
 }
 
 // records returns the initial metadata records of the new cluster, except for the feature levels.
@@ -299,13 +316,22 @@ func (a *Adoption) records(now time.Time) []metadata.Record {
 		}
 		for _, name := range slices.Sorted(maps.Keys(t.Configs)) {
 			value := t.Configs[name]
-			records = append(records, &metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: t.Name, Name: name, Value: &value})
+			records = append(records, &metadata.ConfigRecord{
+				ResourceType: metadata.ResourceTopic,
+				ResourceName: t.Name,
+				Name:         name,
+				Value:        &value,
+			})
 		}
 	}
 	// The logs still contain producer state. If a producer ID were assigned again, the new producer's first batches
 	// would be dropped as duplicates. IDs are assigned from 0 in blocks of 1,000, so no cluster has reached the current
 	// Unix time in milliseconds, and a later adoption starts higher still.
-	return append(records, &metadata.ProducerIDsRecord{BrokerID: kafka.NoNode, BrokerEpoch: -1, NextProducerID: kafka.ProducerID(now.UnixMilli())})
+	return append(records, &metadata.ProducerIDsRecord{
+		BrokerID:       kafka.NoNode,
+		BrokerEpoch:    -1,
+		NextProducerID: kafka.ProducerID(now.UnixMilli()),
+	})
 }
 
 // leaderEpochBump is added to the last leader epoch in an adopted partition's log. Every restart and election has
@@ -319,8 +345,13 @@ func (a *Adoption) partitionRecord(t *AdoptedTopic, p int32) *metadata.Partition
 		dir = ids[0]
 	}
 	return &metadata.PartitionRecord{
-		Version: metadata.NewestMetadataVersion.PartitionVersion(), PartitionID: p, TopicID: t.TopicID,
-		Replicas: []kafka.NodeID{a.NodeID}, ISR: []kafka.NodeID{a.NodeID}, Leader: a.NodeID, Directories: []kafka.UUID{dir},
+		Version:     metadata.NewestMetadataVersion.PartitionVersion(),
+		PartitionID: p,
+		TopicID:     t.TopicID,
+		Replicas:    []kafka.NodeID{a.NodeID},
+		ISR:         []kafka.NodeID{a.NodeID},
+		Leader:      a.NodeID,
+		Directories: []kafka.UUID{dir},
 		LeaderEpoch: min(max(c.LeaderEpoch, 0), math.MaxInt32-2*leaderEpochBump) + leaderEpochBump,
 	}
 }

@@ -33,7 +33,8 @@ func (a *Adoption) inferPartitionCount(ctx context.Context, t *AdoptedTopic) err
 			partitionOf[id] = p
 		}
 	}
-	counts := []int32{max(minCount, topics.DefaultSettings(a.static, t.Name).NumPartitions)} // The most likely count is tried first.
+	// The most likely count is tried first.
+	counts := []int32{max(minCount, topics.DefaultSettings(a.static, t.Name).NumPartitions)}
 	for n := range int32(maxMissingPartitions) {
 		counts = append(counts, minCount+n)
 	}
@@ -61,7 +62,8 @@ func sampleCoordinatorIDs(fsys vfs.FS, c storage.Content) ([]string, error) {
 	if c.Bytes == 0 {
 		return nil, nil
 	}
-	f, err := fsys.OpenFile(filepath.Join(c.Path, segment.FileName(c.LogStartOffset, segment.LogSuffix)), os.O_RDONLY, 0)
+	f, err := fsys.OpenFile(filepath.Join(c.Path, segment.FileName(c.LogStartOffset, segment.LogSuffix)), os.O_RDONLY,
+		0)
 	if err != nil {
 		return nil, err
 	}

@@ -55,7 +55,8 @@ func compareDump(t *testing.T, path string, lines []string) int {
 	}
 	var want []string
 	for _, line := range lines {
-		if strings.HasPrefix(line, "Log starting offset") || strings.HasPrefix(line, "Snapshot end offset") || strings.Contains(line, "offset: 0 position: 0") {
+		if strings.HasPrefix(line, "Log starting offset") || strings.HasPrefix(line, "Snapshot end offset") ||
+			strings.Contains(line, "offset: 0 position: 0") {
 			continue
 		}
 		want = append(want, normalizeLine(t, line))
@@ -149,10 +150,14 @@ func dumpLogLine(t *testing.T, e Entry) string {
 		if e.DeleteHorizonMs != nil {
 			horizon = *e.DeleteHorizonMs
 		}
-		return fmt.Sprintf("baseOffset: %d lastOffset: %d count: %d baseSequence: %d lastSequence: %d producerId: %d producerEpoch: %d partitionLeaderEpoch: %d "+
-			"isTransactional: %t isControl: %t deleteHorizonMs: %s position: %d %s: %d size: %d magic: %d compresscodec: %s crc: %d isvalid: %t",
-			e.BaseOffset, e.LastOffset, e.Count, e.BaseSequence, e.LastSequence, e.ProducerID, e.ProducerEpoch, e.PartitionLeaderEpoch,
-			e.IsTransactional, e.IsControl, optional(horizon), e.Position, e.TimestampType, e.MaxTimestamp, e.Size, e.Magic, e.Compression, e.CRC, e.IsValid)
+		return fmt.Sprintf("baseOffset: %d lastOffset: %d count: %d baseSequence: %d lastSequence: %d producerId: "+
+			"%d producerEpoch: %d partitionLeaderEpoch: %d "+
+			"isTransactional: %t isControl: %t deleteHorizonMs: %s position: %d %s: %d size: %d magic: "+
+			"%d compresscodec: %s crc: %d isvalid: %t",
+			e.BaseOffset, e.LastOffset, e.Count, e.BaseSequence, e.LastSequence, e.ProducerID, e.ProducerEpoch,
+			e.PartitionLeaderEpoch,
+			e.IsTransactional, e.IsControl, optional(horizon), e.Position, e.TimestampType, e.MaxTimestamp, e.Size,
+			e.Magic, e.Compression, e.CRC, e.IsValid)
 	case *Record:
 		return recordLine(t, e)
 	case *IndexEntry:
@@ -160,9 +165,11 @@ func dumpLogLine(t *testing.T, e Entry) string {
 	case *TimeIndexEntry:
 		return fmt.Sprintf("timestamp: %d offset: %d", e.Timestamp, e.Offset)
 	case *AbortedTxn:
-		return fmt.Sprintf("version: 0 producerId: %d firstOffset: %d lastOffset: %d lastStableOffset: %d", e.ProducerID, e.FirstOffset, e.LastOffset, e.LastStableOffset)
+		return fmt.Sprintf("version: 0 producerId: %d firstOffset: %d lastOffset: %d lastStableOffset: %d",
+			e.ProducerID, e.FirstOffset, e.LastOffset, e.LastStableOffset)
 	case *Producer:
-		line := fmt.Sprintf("producerId: %d producerEpoch: %d coordinatorEpoch: %d currentTxnFirstOffset: %s lastTimestamp: %d ",
+		line := fmt.Sprintf(
+			"producerId: %d producerEpoch: %d coordinatorEpoch: %d currentTxnFirstOffset: %s lastTimestamp: %d ",
 			e.ProducerID, e.ProducerEpoch, e.CoordinatorEpoch, optional(e.CurrentTxnFirstOffset), e.LastTimestamp)
 		if e.LastOffset >= 0 {
 			line += fmt.Sprintf("firstSequence: %d lastSequence: %d lastOffset: %d offsetDelta: %d timestamp: %d",
@@ -198,8 +205,14 @@ func recordLine(t *testing.T, r *Record) string {
 		return line + " " + name + " " + canonical(t, string(d.Data))
 	case d != nil && d.Key != nil:
 		kind := map[string]string{
-			"OffsetCommit": "1", "GroupMetadata": "2", "ConsumerGroupMetadata": "3", "ConsumerGroupMemberMetadata": "5",
-			"ConsumerGroupTargetAssignmentMetadata": "6", "ConsumerGroupTargetAssignmentMember": "7", "ConsumerGroupCurrentMemberAssignment": "8", "TransactionLog": "0",
+			"OffsetCommit":                          "1",
+			"GroupMetadata":                         "2",
+			"ConsumerGroupMetadata":                 "3",
+			"ConsumerGroupMemberMetadata":           "5",
+			"ConsumerGroupTargetAssignmentMetadata": "6",
+			"ConsumerGroupTargetAssignmentMember":   "7",
+			"ConsumerGroupCurrentMemberAssignment":  "8",
+			"TransactionLog":                        "0",
 		}[d.Name]
 		line += " key: " + canonical(t, fmt.Sprintf(`{"type":%q,"data":%s}`, kind, d.Key))
 		if d.Version == nil {
@@ -207,7 +220,8 @@ func recordLine(t *testing.T, r *Record) string {
 		}
 		return line + " payload: " + canonical(t, fmt.Sprintf(`{"version":"%d","data":%s}`, *d.Version, d.Data))
 	case d != nil:
-		return line + " payload: " + canonical(t, fmt.Sprintf(`{"type":%q,"version":%d,"data":%s}`, upperSnakeCase(d.Name), *d.Version, d.Data))
+		return line + " payload: " +
+			canonical(t, fmt.Sprintf(`{"type":%q,"version":%d,"data":%s}`, upperSnakeCase(d.Name), *d.Version, d.Data))
 	}
 	if r.Key != nil {
 		line += " key: " + *r.Key
@@ -250,7 +264,8 @@ func TestVerifyAcceptsApacheKafkaLogDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	retention, err := m.Root.Get("/configs/TOPIC/events/retention.ms")
-	if err != nil || string(retention.Value) != `"86400000"` || !strings.Contains(m.Snapshot, "00000000000000000080-0000000001.checkpoint") || m.Offset != 93 {
+	if err != nil || string(retention.Value) != `"86400000"` ||
+		!strings.Contains(m.Snapshot, "00000000000000000080-0000000001.checkpoint") || m.Offset != 93 {
 		t.Errorf("%+v, %v; %+v", retention, err, m)
 	}
 }

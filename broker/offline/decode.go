@@ -71,7 +71,8 @@ func decodeCoordinator(types map[int16]recordType, key, value []byte) (*Decoded,
 	}
 	version := int16(binary.BigEndian.Uint16(value))
 	if !t.value.valid.has(version) {
-		return nil, fmt.Errorf("the value of %s has version %d, but only versions %d to %d are supported", t.value.name, version, t.value.valid.min, t.value.valid.max)
+		return nil, fmt.Errorf("the value of %s has version %d, but only versions %d to %d are supported",
+			t.value.name, version, t.value.valid.min, t.value.valid.max)
 	}
 	d.Version = &version
 	if d.Data, err = t.value.decode(version, value[2:]); err != nil {
@@ -326,7 +327,9 @@ func voterIDs(ids []kafka.NodeID) []voterIDJSON {
 func votersOf(m *record.Voters) votersJSON {
 	all := votersJSON{Version: m.Version, Voters: make([]voterJSON, len(m.Voters))}
 	for i, v := range m.Voters {
-		all.Voters[i] = voterJSON{v.ID, v.DirectoryID, v.Endpoints, versionRangeJSON{v.MinKRaftVersion, v.MaxKRaftVersion}}
+		all.Voters[i] = voterJSON{
+			v.ID, v.DirectoryID, v.Endpoints, versionRangeJSON{v.MinKRaftVersion, v.MaxKRaftVersion},
+		}
 	}
 	return all
 }

@@ -131,7 +131,8 @@ func readSmallFile(fsys vfs.FS, path string) ([]byte, error) {
 		return nil, err
 	}
 	if info.Size() > maxSmallFileSize {
-		return nil, fmt.Errorf("%s has %d bytes, but the limit for this file type is %d", path, info.Size(), maxSmallFileSize)
+		return nil, fmt.Errorf("%s has %d bytes, but the limit for this file type is %d",
+			path, info.Size(), maxSmallFileSize)
 	}
 	return vfs.ReadFile(fsys, path)
 }
@@ -159,7 +160,8 @@ func (d *dumper) forEachIndexEntry(ctx context.Context, width int, each func(pos
 			}
 			// Only the first entry of an index can validly consist of zeros.
 			if zeros && (position > 0 || w.size > int64(width)) {
-				d.report(newFinding(codeZeros, d.path, "the last %d bytes are zero", w.size-position).withPosition(position))
+				d.report(newFinding(codeZeros, d.path, "the last %d bytes are zero", w.size-position).
+					withPosition(position))
 				return nil
 			}
 			if b, err = w.bytesAt(position, width); err != nil {
@@ -167,7 +169,8 @@ func (d *dumper) forEachIndexEntry(ctx context.Context, width int, each func(pos
 			}
 		}
 		if len(b) < width {
-			d.report(newFinding(codeIndexSize, d.path, "the last %d bytes are an incomplete entry", len(b)).withPosition(position))
+			d.report(newFinding(codeIndexSize, d.path, "the last %d bytes are an incomplete entry", len(b)).
+				withPosition(position))
 			return nil
 		}
 		each(position, b)
@@ -207,7 +210,9 @@ func (d *dumper) offsetIndexVisitor() func(int64, []byte) {
 func offsetOrderProblem(last *segment.OffsetIndexEntry, e segment.OffsetIndexEntry, base kafka.Offset) string {
 	switch {
 	case e.Offset < base || e.Position < 0:
-		return fmt.Sprintf("an entry has offset %d and position %d, which is before the start of the segment (base offset %d)", e.Offset, e.Position, base)
+		return fmt.Sprintf(
+			"an entry has offset %d and position %d, which is before the start of the segment (base offset %d)",
+			e.Offset, e.Position, base)
 	case last != nil && e.Offset <= last.Offset:
 		return fmt.Sprintf("offset %d follows offset %d", e.Offset, last.Offset)
 	case last != nil && e.Position <= last.Position:
@@ -233,7 +238,8 @@ func (d *dumper) timeIndexVisitor() func(int64, []byte) {
 func timeOrderProblem(last *segment.TimestampOffset, e segment.TimestampOffset, base kafka.Offset) string {
 	switch {
 	case e.Offset < base || e.Timestamp < 0:
-		return fmt.Sprintf("an entry has timestamp %d and offset %d, which is invalid in a segment with base offset %d", e.Timestamp, e.Offset, base)
+		return fmt.Sprintf("an entry has timestamp %d and offset %d, which is invalid in a segment with base offset %d",
+			e.Timestamp, e.Offset, base)
 	case last != nil && e.Timestamp <= last.Timestamp:
 		return fmt.Sprintf("timestamp %d follows timestamp %d", e.Timestamp, last.Timestamp)
 	case last != nil && e.Offset < last.Offset:
@@ -274,7 +280,12 @@ func (d *dumper) dumpSmallFile(data []byte) {
 			d.reportMalformed(err)
 		}
 		for _, e := range entries {
-			d.emitEntry(&PartitionOffset{Type: "partitionOffset", Topic: e.Partition.Topic, Partition: e.Partition.Partition, Offset: int64(e.Offset)})
+			d.emitEntry(&PartitionOffset{
+				Type:      "partitionOffset",
+				Topic:     e.Partition.Topic,
+				Partition: e.Partition.Partition,
+				Offset:    int64(e.Offset),
+			})
 		}
 	case KindPartitionMetadata:
 		m, err := checkpoint.ParsePartitionMetadata(d.path, data)
@@ -293,7 +304,12 @@ func (d *dumper) dumpSmallFile(data []byte) {
 			d.reportMalformed(err)
 			return
 		}
-		e := &MetaProperties{Type: "metaProperties", Version: m.Version, ClusterID: m.ClusterID, NodeID: int32(m.NodeID)}
+		e := &MetaProperties{
+			Type:      "metaProperties",
+			Version:   m.Version,
+			ClusterID: m.ClusterID,
+			NodeID:    int32(m.NodeID),
+		}
 		if !m.DirectoryID.IsZero() {
 			e.DirectoryID = m.DirectoryID.String()
 		}
@@ -304,7 +320,12 @@ func (d *dumper) dumpSmallFile(data []byte) {
 			d.reportMalformed(err)
 			return
 		}
-		e := &QuorumState{Type: "quorumState", LeaderID: int32(s.Leader), LeaderEpoch: int32(s.Epoch), VotedID: int32(s.Voted)}
+		e := &QuorumState{
+			Type:        "quorumState",
+			LeaderID:    int32(s.Leader),
+			LeaderEpoch: int32(s.Epoch),
+			VotedID:     int32(s.Voted),
+		}
 		if !s.VotedDirectory.IsZero() {
 			e.VotedDirectoryID = s.VotedDirectory.String()
 		}
@@ -327,9 +348,15 @@ func (d *dumper) dumpProducers(data []byte) {
 
 func producerOf(e producerstate.SnapshotEntry) *Producer {
 	return &Producer{
-		Type: "producer", ProducerID: int64(e.ProducerID), ProducerEpoch: int16(e.ProducerEpoch), LastSequence: e.LastSequence,
-		LastOffset: int64(e.LastOffset), OffsetDelta: e.OffsetDelta, LastTimestamp: e.LastTimestamp,
-		CoordinatorEpoch: e.CoordinatorEpoch, CurrentTxnFirstOffset: int64(e.CurrentTxnFirstOffset),
+		Type:                  "producer",
+		ProducerID:            int64(e.ProducerID),
+		ProducerEpoch:         int16(e.ProducerEpoch),
+		LastSequence:          e.LastSequence,
+		LastOffset:            int64(e.LastOffset),
+		OffsetDelta:           e.OffsetDelta,
+		LastTimestamp:         e.LastTimestamp,
+		CoordinatorEpoch:      e.CoordinatorEpoch,
+		CurrentTxnFirstOffset: int64(e.CurrentTxnFirstOffset),
 	}
 }
 

@@ -57,42 +57,54 @@ func TestDumpDecodesEveryFileType(t *testing.T) {
 	w := newFixture(t)
 	batches := entriesOfType[*Batch](t, w.dump(w.file(0, ".log"), DumpOptions{}))
 	b := batches[2]
-	if b.BaseOffset != 6 || b.LastOffset != 8 || b.Count != 3 || b.ProducerID != 200 || b.ProducerEpoch != 3 || b.BaseSequence != 0 ||
-		b.LastSequence != 2 || !b.IsTransactional || b.IsControl || !b.IsValid || b.MaxTimestamp != 1_000_062 || b.Compression != "none" {
+	if b.BaseOffset != 6 || b.LastOffset != 8 || b.Count != 3 || b.ProducerID != 200 || b.ProducerEpoch != 3 ||
+		b.BaseSequence != 0 ||
+		b.LastSequence != 2 || !b.IsTransactional || b.IsControl || !b.IsValid || b.MaxTimestamp != 1_000_062 ||
+		b.Compression != "none" {
 		t.Errorf("batch %+v", b)
 	}
-	if batches[4].Compression != "gzip" || batches[3].IsControl != true || batches[1].Position != int64(batches[0].Size) {
+	if batches[4].Compression != "gzip" || batches[3].IsControl != true ||
+		batches[1].Position != int64(batches[0].Size) {
 		t.Errorf("batches %+v %+v", batches[3], batches[4])
 	}
 	e := entriesOfType[*IndexEntry](t, w.dump(w.file(0, ".index"), DumpOptions{}))
 	if e[0].Position <= 0 || e[0].Offset <= 0 {
 		t.Errorf("index %+v", e[0])
 	}
-	if e := entriesOfType[*TimeIndexEntry](t, w.dump(w.file(0, ".timeindex"), DumpOptions{})); e[0].Timestamp < 1_000_000 {
+	if e := entriesOfType[*TimeIndexEntry](t,
+		w.dump(w.file(0, ".timeindex"), DumpOptions{})); e[0].Timestamp < 1_000_000 {
 		t.Errorf("time index %+v", e[0])
 	}
-	if e := entriesOfType[*AbortedTxn](t, w.dump(w.file(0, ".txnindex"), DumpOptions{})); e[0].ProducerID != 200 || e[0].FirstOffset != 16 || e[0].LastOffset != 19 {
+	if e := entriesOfType[*AbortedTxn](t, w.dump(w.file(0, ".txnindex"),
+		DumpOptions{})); e[0].ProducerID != 200 || e[0].FirstOffset != 16 || e[0].LastOffset != 19 {
 		t.Errorf("aborted transaction %+v", e[0])
 	}
-	if e := entriesOfType[*Producer](t, w.dump(w.file(2, ".snapshot"), DumpOptions{})); len(e) != 10 || e[0].ProducerID != 100 || e[9].CoordinatorEpoch != 2 || e[3].LastOffset >= e[4].LastOffset {
+	if e := entriesOfType[*Producer](t, w.dump(w.file(2, ".snapshot"), DumpOptions{})); len(e) != 10 ||
+		e[0].ProducerID != 100 || e[9].CoordinatorEpoch != 2 || e[3].LastOffset >= e[4].LastOffset {
 		t.Errorf("producers %+v", e)
 	}
-	if e := entriesOfType[*LeaderEpoch](t, w.dump(testPartitionDir+"/"+leaderepoch.File, DumpOptions{})); len(e) != 3 || *e[1] != (LeaderEpoch{"leaderEpoch", 1, 200}) {
+	if e := entriesOfType[*LeaderEpoch](t, w.dump(testPartitionDir+"/"+leaderepoch.File,
+		DumpOptions{})); len(e) != 3 || *e[1] != (LeaderEpoch{"leaderEpoch", 1, 200}) {
 		t.Errorf("leader epochs %+v", e)
 	}
-	if e := entriesOfType[*PartitionOffset](t, w.dump(testDir+"/recovery-point-offset-checkpoint", DumpOptions{})); e[0].Topic != "events" || e[0].Offset != 600 {
+	if e := entriesOfType[*PartitionOffset](t, w.dump(testDir+"/recovery-point-offset-checkpoint",
+		DumpOptions{})); e[0].Topic != "events" || e[0].Offset != 600 {
 		t.Errorf("offsets %+v", e)
 	}
-	if e := entriesOfType[*PartitionMetadata](t, w.dump(testPartitionDir+"/partition.metadata", DumpOptions{})); e[0].TopicID != testTopicID.String() {
+	if e := entriesOfType[*PartitionMetadata](t,
+		w.dump(testPartitionDir+"/partition.metadata", DumpOptions{})); e[0].TopicID != testTopicID.String() {
 		t.Errorf("partition.metadata %+v", e)
 	}
-	if e := entriesOfType[*MetaProperties](t, w.dump(testDir+"/meta.properties", DumpOptions{})); e[0].NodeID != 1 || e[0].ClusterID != "cluster" {
+	if e := entriesOfType[*MetaProperties](t,
+		w.dump(testDir+"/meta.properties", DumpOptions{})); e[0].NodeID != 1 || e[0].ClusterID != "cluster" {
 		t.Errorf("meta.properties %+v", e)
 	}
-	if e := entriesOfType[*QuorumState](t, w.dump(testMetadataDir+"/"+quorum.StateFile, DumpOptions{})); e[0].LeaderEpoch != 1 || e[0].VotedID != -1 {
+	if e := entriesOfType[*QuorumState](t,
+		w.dump(testMetadataDir+"/"+quorum.StateFile, DumpOptions{})); e[0].LeaderEpoch != 1 || e[0].VotedID != -1 {
 		t.Errorf("quorum-state %+v", e)
 	}
-	if e := entriesOfType[*CleanShutdown](t, w.dump(testDir+"/.kafka_cleanshutdown", DumpOptions{})); e[0].BrokerEpoch != 42 {
+	if e := entriesOfType[*CleanShutdown](t,
+		w.dump(testDir+"/.kafka_cleanshutdown", DumpOptions{})); e[0].BrokerEpoch != 42 {
 		t.Errorf("clean shutdown %+v", e)
 	}
 }
@@ -110,7 +122,8 @@ func TestDumpShowsRecords(t *testing.T) {
 		}
 	}
 	r := records[3]
-	if r.Offset != 3 || *r.Key != "key" || !strings.HasPrefix(*r.Value, "3-0 ") || r.Sequence != 0 || r.Headers[0].ValueEncoding != "base64" || *r.Headers[0].Value != "/w==" {
+	if r.Offset != 3 || *r.Key != "key" || !strings.HasPrefix(*r.Value, "3-0 ") || r.Sequence != 0 ||
+		r.Headers[0].ValueEncoding != "base64" || *r.Headers[0].Value != "/w==" {
 		t.Errorf("record %+v", r)
 	}
 	marker := records[9]
@@ -123,16 +136,19 @@ func TestDumpRedactsCredentialsByDefault(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t)
 	text := func(secrets bool) string {
-		data, err := json.Marshal(w.dump(testMetadataDir+"/00000000000000000000.log", DumpOptions{Records: true, Secrets: secrets}))
+		data, err := json.Marshal(w.dump(testMetadataDir+"/00000000000000000000.log",
+			DumpOptions{Records: true, Secrets: secrets}))
 		w.must(err)
-		m, err := loadMetadata(t.Context(), w.fs, []string{testDir}, MetadataOptions{Secrets: secrets}, func(f *Finding) { t.Error(f) })
+		m, err := loadMetadata(t.Context(), w.fs, []string{testDir}, MetadataOptions{Secrets: secrets},
+			func(f *Finding) { t.Error(f) })
 		w.must(err)
 		tree, err := json.Marshal(m.Root)
 		w.must(err)
 		return string(data) + string(tree)
 	}
 	s := text(false)
-	if strings.Contains(s, "hush") || !strings.Contains(s, Redacted) || !strings.Contains(s, `"name":"PartitionRecord"`) {
+	if strings.Contains(s, "hush") || !strings.Contains(s, Redacted) ||
+		!strings.Contains(s, `"name":"PartitionRecord"`) {
 		t.Error(s)
 	}
 	if s := text(true); strings.Count(s, "hush") != 2 {
@@ -143,7 +159,8 @@ func TestDumpRedactsCredentialsByDefault(t *testing.T) {
 func TestMetadataTreeNodeIsFoundByPath(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t)
-	m, err := loadMetadata(t.Context(), w.fs, []string{testMetadataDir}, MetadataOptions{}, func(f *Finding) { t.Error(f) })
+	m, err := loadMetadata(t.Context(), w.fs, []string{testMetadataDir}, MetadataOptions{},
+		func(f *Finding) { t.Error(f) })
 	w.must(err)
 	for path, want := range map[string]string{
 		"/topics/events/id":                  `"` + testTopicID.String() + `"`,
@@ -183,7 +200,8 @@ func TestCoordinatorRecordsAreDecoded(t *testing.T) {
 	group.Members = append(group.Members, member)
 	key := kmsg.GroupMetadataKey{Version: 2, Group: "g"}
 	d, err := decodeRecord(kafka.ConsumerOffsetsTopic, key.AppendTo(nil), group.AppendTo(nil), false)
-	if err != nil || d.Name != "GroupMetadata" || string(d.Key) != `{"group":"g"}` || *d.Version != 3 || !strings.Contains(string(d.Data), `"subscription":"AQI="`) {
+	if err != nil || d.Name != "GroupMetadata" || string(d.Key) != `{"group":"g"}` || *d.Version != 3 ||
+		!strings.Contains(string(d.Data), `"subscription":"AQI="`) {
 		t.Errorf("%+v, %v", d, err)
 	}
 	txn := kmsg.NewTxnMetadataValue()
@@ -212,8 +230,10 @@ func TestMetadataJSONUsesKafkaFieldNames(t *testing.T) {
 	t.Parallel()
 	r := &metadata.PartitionRecord{ISR: []kafka.NodeID{1}, ELR: []kafka.NodeID{2}}
 	got := string(metadataJSON(r, false))
-	want := `{"partitionId":0,"topicId":"AAAAAAAAAAAAAAAAAAAAAA","replicas":null,"isr":[1],"removingReplicas":null,"addingReplicas":null,"leader":0,` +
-		`"leaderRecoveryState":0,"leaderEpoch":0,"partitionEpoch":0,"directories":null,"eligibleLeaderReplicas":[2],"lastKnownElr":null}`
+	want := `{"partitionId":0,"topicId":"AAAAAAAAAAAAAAAAAAAAAA","replicas":null,"isr":[1],"removingReplicas":null,` +
+		`"addingReplicas":null,"leader":0,` +
+		`"leaderRecoveryState":0,"leaderEpoch":0,"partitionEpoch":0,"directories":null,"eligibleLeaderReplicas":[2],` +
+		`"lastKnownElr":null}`
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
@@ -222,9 +242,14 @@ func TestMetadataJSONUsesKafkaFieldNames(t *testing.T) {
 func TestKindIsInferredFromFileName(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]Kind{
-		"a/00000000000000000000.log": KindLog, "00000000000000000000.index.deleted": KindIndex, "00000000000000000000.log.swap": KindLog,
-		"leader-epoch-checkpoint": KindLeaderEpochs, "00000000000000000005-0000000002.checkpoint": KindMetadataSnapshot,
-		"replication-offset-checkpoint": KindOffsets, "x/quorum-state": KindQuorumState, "readme.md": "",
+		"a/00000000000000000000.log":                 KindLog,
+		"00000000000000000000.index.deleted":         KindIndex,
+		"00000000000000000000.log.swap":              KindLog,
+		"leader-epoch-checkpoint":                    KindLeaderEpochs,
+		"00000000000000000005-0000000002.checkpoint": KindMetadataSnapshot,
+		"replication-offset-checkpoint":              KindOffsets,
+		"x/quorum-state":                             KindQuorumState,
+		"readme.md":                                  "",
 	} {
 		if got, ok := KindOf(name); got != want || ok != (want != "") {
 			t.Errorf("%s: %q", name, got)
@@ -246,9 +271,12 @@ func FuzzDump(f *testing.F) {
 	kinds := Kinds()
 	for i, k := range kinds {
 		for _, path := range []string{
-			w.file(0, ".log"), w.file(0, ".index"), w.file(0, ".timeindex"), w.file(0, ".txnindex"), w.file(1, ".snapshot"),
-			testMetadataDir + "/00000000000000000000.log", testMetadataDir + "/00000000000000000000-0000000000.checkpoint", testPartitionDir + "/" + leaderepoch.File,
-			testDir + "/recovery-point-offset-checkpoint", testPartitionDir + "/partition.metadata", testDir + "/meta.properties", testMetadataDir + "/" + quorum.StateFile,
+			w.file(0, ".log"), w.file(0, ".index"), w.file(0, ".timeindex"), w.file(0, ".txnindex"),
+			w.file(1, ".snapshot"),
+			testMetadataDir + "/00000000000000000000.log",
+			testMetadataDir + "/00000000000000000000-0000000000.checkpoint", testPartitionDir + "/" + leaderepoch.File,
+			testDir + "/recovery-point-offset-checkpoint", testPartitionDir + "/partition.metadata",
+			testDir + "/meta.properties", testMetadataDir + "/" + quorum.StateFile,
 		} {
 			if kind, _ := KindOf(path); kind == k {
 				data := w.read(path)

@@ -87,7 +87,8 @@ func (f *Finding) withTailSeverity(truncatedAtStartup bool) *Finding {
 
 // newChecksumFinding returns the finding for a batch whose checksum does not match.
 func newChecksumFinding(file string, b *batch) *Finding {
-	return newFinding(codeBatchCRC, file, "the stored checksum is %d, but the computed checksum is %d", b.stored, b.computed).withPosition(b.position).withOffset(int64(b.Offset))
+	return newFinding(codeBatchCRC, file, "the stored checksum is %d, but the computed checksum is %d",
+		b.stored, b.computed).withPosition(b.position).withOffset(int64(b.Offset))
 }
 
 // newFinding returns a finding with the given code and a formatted problem description.
@@ -122,7 +123,8 @@ func (r *reporter) report(f *Finding) {
 	}
 	f.Partition = r.partition
 	if r.counts[key] == maxPerKind {
-		f.Problem += fmt.Sprintf(" (there may be more: only the first %d findings of each kind are reported per file)", maxPerKind)
+		f.Problem += fmt.Sprintf(" (there may be more: only the first %d findings of each kind are reported per file)",
+			maxPerKind)
 	}
 	r.err = r.emit(f)
 }

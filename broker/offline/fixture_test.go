@@ -82,22 +82,40 @@ func (w *fixture) must(err error) {
 func (w *fixture) writeMetadata() {
 	w.t.Helper()
 	w.must(quorum.Format(w.fs, testDir, quorum.FormatOptions{Records: []metadata.Record{
-		&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, Level: int16(metadata.NewestMetadataVersion)},
+		&metadata.FeatureLevelRecord{
+			Name:  metadata.FeatureMetadataVersion,
+			Level: int16(metadata.NewestMetadataVersion),
+		},
 	}}, time.UnixMilli(5)))
 	records := []metadata.Record{
-		&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, Level: int16(metadata.NewestMetadataVersion)},
+		&metadata.FeatureLevelRecord{
+			Name:  metadata.FeatureMetadataVersion,
+			Level: int16(metadata.NewestMetadataVersion),
+		},
 		&metadata.RegisterBrokerRecord{Version: 4, BrokerID: 1, LogDirs: []kafka.UUID{testDirectory}},
 		&metadata.TopicRecord{Name: "events", TopicID: testTopicID},
 		&metadata.PartitionRecord{
-			Version: 2, TopicID: testTopicID, Replicas: []kafka.NodeID{1}, ISR: []kafka.NodeID{1}, RemovingReplicas: []kafka.NodeID{},
-			AddingReplicas: []kafka.NodeID{}, Leader: 1, Directories: []kafka.UUID{testDirectory},
+			Version:          2,
+			TopicID:          testTopicID,
+			Replicas:         []kafka.NodeID{1},
+			ISR:              []kafka.NodeID{1},
+			RemovingReplicas: []kafka.NodeID{},
+			AddingReplicas:   []kafka.NodeID{},
+			Leader:           1,
+			Directories:      []kafka.UUID{testDirectory},
 		},
-		&metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, ResourceName: "1", Name: "ssl.key.password", Value: pointer("hush")},
+		&metadata.ConfigRecord{
+			ResourceType: metadata.ResourceBroker,
+			ResourceName: "1",
+			Name:         "ssl.key.password",
+			Value:        pointer("hush"),
+		},
 	}
 	log := metadataBatches(0, records...)
 	w.write(testMetadataDir+"/00000000000000000000.log", log)
 	w.write(testMetadataDir+"/"+leaderepoch.File, []byte("0\n1\n1 0\n"))
-	w.write(testMetadataDir+"/"+quorum.StateFile, []byte(`{"leaderId":1,"leaderEpoch":1,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}`))
+	w.write(testMetadataDir+"/"+quorum.StateFile, []byte(
+		`{"leaderId":1,"leaderEpoch":1,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}`))
 }
 
 func pointer(s string) *string { return &s }
@@ -119,13 +137,27 @@ func metadataBatches(base kafka.Offset, records ...metadata.Record) []byte {
 func (w *fixture) storage() *storage.Manager {
 	w.t.Helper()
 	topic := &config.Topic{
-		SegmentBytes: 20_000, SegmentMs: math.MaxInt64 / 2, SegmentIndexBytes: 10 << 20, IndexIntervalBytes: 1000,
-		FlushMessages: math.MaxInt64, FlushMs: math.MaxInt64, RetentionBytes: -1, RetentionMs: -1, FileDeleteDelayMs: 60_000,
-		Cleanup: config.Cleanup{Delete: true}, MaxMessageBytes: 16 << 20, CompressionType: "producer",
-		TimestampBeforeMaxMs: math.MaxInt64, TimestampAfterMaxMs: math.MaxInt64, MinInSyncReplicas: 1,
+		SegmentBytes:         20_000,
+		SegmentMs:            math.MaxInt64 / 2,
+		SegmentIndexBytes:    10 << 20,
+		IndexIntervalBytes:   1000,
+		FlushMessages:        math.MaxInt64,
+		FlushMs:              math.MaxInt64,
+		RetentionBytes:       -1,
+		RetentionMs:          -1,
+		FileDeleteDelayMs:    60_000,
+		Cleanup:              config.Cleanup{Delete: true},
+		MaxMessageBytes:      16 << 20,
+		CompressionType:      "producer",
+		TimestampBeforeMaxMs: math.MaxInt64,
+		TimestampAfterMaxMs:  math.MaxInt64,
+		MinInSyncReplicas:    1,
 	}
 	m, err := storage.Open(w.t.Context(), storage.Options{
-		FS: w.fs, Dirs: []string{testDir}, ConfigFor: func(string) *config.Topic { return topic }, Now: func() time.Time { return time.UnixMilli(2_000_000) },
+		FS:        w.fs,
+		Dirs:      []string{testDir},
+		ConfigFor: func(string) *config.Topic { return topic },
+		Now:       func() time.Time { return time.UnixMilli(2_000_000) },
 	})
 	w.must(err)
 	return m
@@ -150,13 +182,15 @@ func (w *fixture) writeEvents() {
 		b := record.NewBuilder(o)
 		for i := range 3 {
 			value := strings.Repeat(fmt.Sprintf("%d-%d ", l.LogEndOffset(), i), 40)
-			b.Append(1_000_000+int64(l.LogEndOffset())*10+int64(i), []byte("key"), []byte(value), record.Header{Key: "h", Value: []byte{0xff}})
+			b.Append(1_000_000+int64(l.LogEndOffset())*10+int64(i), []byte("key"), []byte(value),
+				record.Header{Key: "h", Value: []byte{0xff}})
 		}
 		_, err := l.AppendAsLeader(b.Build(), epoch, producerstate.Append{})
 		w.must(err)
 	}
 	end := func(epoch kafka.LeaderEpoch, producer kafka.ProducerID, commit bool) {
-		b := record.NewEndTxnBatch(record.EndTxnMarker{Commit: commit, CoordinatorEpoch: 2}, 1_000_000+int64(l.LogEndOffset())*10, producer, 3)
+		b := record.NewEndTxnBatch(record.EndTxnMarker{Commit: commit, CoordinatorEpoch: 2},
+			1_000_000+int64(l.LogEndOffset())*10, producer, 3)
 		_, err := l.AppendAsLeader(b, epoch, producerstate.Append{Origin: record.Coordinator})
 		w.must(err)
 	}
@@ -216,7 +250,10 @@ func (w *fixture) verify(dirs ...string) (findings []*Finding, s *Summary) {
 		dirs = []string{testDir}
 	}
 	v := &verifier{
-		fs: w.fs, isLocked: func(string) (bool, error) { return false, nil }, node: kafka.NoNode, progress: func(Progress) {},
+		fs:       w.fs,
+		isLocked: func(string) (bool, error) { return false, nil },
+		node:     kafka.NoNode,
+		progress: func(Progress) {},
 		emit: func(f *Finding) error {
 			findings = append(findings, f)
 			return nil

@@ -65,7 +65,8 @@ func KindOf(path string) (Kind, bool) {
 	switch name {
 	case leaderepoch.File:
 		return KindLeaderEpochs, true
-	case checkpoint.RecoveryPointFile, checkpoint.HighWatermarkFile, checkpoint.LogStartOffsetFile, checkpoint.CleanerOffsetFile:
+	case checkpoint.RecoveryPointFile, checkpoint.HighWatermarkFile, checkpoint.LogStartOffsetFile,
+		checkpoint.CleanerOffsetFile:
 		return KindOffsets, true
 	case checkpoint.PartitionMetadataFile:
 		return KindPartitionMetadata, true

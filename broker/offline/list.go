@@ -90,8 +90,15 @@ func (v *verifier) list(ctx context.Context, dirs []string, report func(*Finding
 func (v *verifier) describe(f *partitionDir, report func(*Finding)) (Partition, error) {
 	d := f.dir
 	p := Partition{
-		Topic: f.tp.Topic, Partition: f.tp.Partition, State: string(f.state), Dir: d.path, DirName: filepath.Base(f.path), Segments: len(f.segments),
-		Size: f.size, HighWatermark: -1, RecoveryPoint: -1,
+		Topic:         f.tp.Topic,
+		Partition:     f.tp.Partition,
+		State:         string(f.state),
+		Dir:           d.path,
+		DirName:       filepath.Base(f.path),
+		Segments:      len(f.segments),
+		Size:          f.size,
+		HighWatermark: -1,
+		RecoveryPoint: -1,
 	}
 	if !f.topicID.IsZero() {
 		p.TopicID = f.topicID.String()
@@ -156,8 +163,8 @@ func (v *verifier) logEnd(f *partitionDir, s *segmentFiles, report func(*Finding
 	return w.next, nil
 }
 
-// lastIndexedPosition returns the position of the last complete batch in the offset index, or 0 if the index has no valid
-// entry. It skips an indexed batch that is torn, because that batch does not show where the previous one ends.
+// lastIndexedPosition returns the position of the last complete batch in the offset index, or 0 if the index has no
+// valid entry. It skips an indexed batch that is torn, because that batch does not show where the previous one ends.
 func (v *verifier) lastIndexedPosition(f *partitionDir, s *segmentFiles, log *window) int64 {
 	const width = segment.OffsetIndexEntrySize
 	if s.index < width {

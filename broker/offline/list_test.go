@@ -119,7 +119,10 @@ func TestListReportsDamageAtLogEnd(t *testing.T) {
 			cut(w, 78)
 			checkpoints(w, 599)
 		}, 599, nil},
-		{"zeros", func(w *fixture) { w.edit(last(w), func(b []byte) []byte { return append(b, 0, 0, 0) }) }, 600, []string{"error zero-bytes"}},
+		{
+			"zeros", func(w *fixture) { w.edit(last(w), func(b []byte) []byte { return append(b, 0, 0, 0) }) }, 600,
+			[]string{"error zero-bytes"},
+		},
 		{"zeros after a crash", func(w *fixture) {
 			w.edit(last(w), func(b []byte) []byte { return append(b, 0, 0, 0) })
 			w.removeCleanShutdown()

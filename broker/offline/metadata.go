@@ -107,7 +107,9 @@ func (m *metadataReader) loadSnapshot(ctx context.Context, path string, s metada
 
 // walk calls visit for each valid batch in a file. If it encounters a corrupt batch, it reports a finding and returns
 // errUnreadableMetadata. A torn batch at the end of the file is reported and ends the walk without an error.
-func (m *metadataReader) walk(ctx context.Context, path string, from kafka.Offset, visit func(*batch, record.Batch) error) error {
+func (m *metadataReader) walk(
+	ctx context.Context, path string, from kafka.Offset, visit func(*batch, record.Batch) error,
+) error {
 	win, err := openWindow(m.fs, path)
 	if err != nil {
 		m.report(newFinding(codeUnreadable, path, "%v", err))
@@ -125,12 +127,14 @@ func (m *metadataReader) walk(ctx context.Context, path string, from kafka.Offse
 			return errUnreadableMetadata
 		}
 		if b.data == nil || b.Magic != record.Magic {
-			m.report(newFinding(codeBatchHeader, path, "unsupported batch with magic %d and %d bytes", b.Magic, b.Size).withPosition(b.position))
+			m.report(newFinding(codeBatchHeader, path, "unsupported batch with magic %d and %d bytes", b.Magic, b.Size).
+				withPosition(b.position))
 			return errUnreadableMetadata
 		}
 		v2 := record.Batch(b.data)
 		if err := v2.Check(); err != nil {
-			m.report(newFinding(codeBatchCRC, path, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+			m.report(newFinding(codeBatchCRC, path, "%s", errorReason(err)).withPosition(b.position).
+				withOffset(int64(b.Offset)))
 			return errUnreadableMetadata
 		}
 		return visit(b, v2)
@@ -141,7 +145,8 @@ func (m *metadataReader) walk(ctx context.Context, path string, from kafka.Offse
 func (m *metadataReader) replay(delta *metadata.Delta, path string, b *batch, v2 record.Batch) error {
 	for r, err := range v2.Records(maxBatchBytes) {
 		if err != nil {
-			m.report(newFinding(codeRecord, path, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+			m.report(newFinding(codeRecord, path, "%s", errorReason(err)).withPosition(b.position).
+				withOffset(int64(b.Offset)))
 			return errUnreadableMetadata
 		}
 		offset := int64(v2.Offset(&r))
@@ -151,7 +156,8 @@ func (m *metadataReader) replay(delta *metadata.Delta, path string, b *batch, v2
 			return errUnreadableMetadata
 		}
 		if err := delta.Replay(decoded); err != nil {
-			m.report(newFinding(codeMetaReplay, path, "%s: %v", recordName(decoded), err).withPosition(b.position).withOffset(offset))
+			m.report(newFinding(codeMetaReplay, path, "%s: %v", recordName(decoded), err).withPosition(b.position).
+				withOffset(offset))
 			return errUnreadableMetadata
 		}
 	}
@@ -164,7 +170,9 @@ func (m *metadataReader) replayLog(ctx context.Context, l *loadedMetadata) error
 	next, epoch := start, l.image.Epoch()
 	delta := metadata.NewDelta(l.image)
 	if n := len(m.partitionDir.segments); n > 0 && m.partitionDir.segments[0].base > start {
-		m.report(newFinding(codeMetaGap, m.partitionDir.path, "the log begins at offset %d, but the newest intact snapshot ends at %d", m.partitionDir.segments[0].base, start))
+		m.report(newFinding(codeMetaGap, m.partitionDir.path,
+			"the log begins at offset %d, but the newest intact snapshot ends at %d",
+			m.partitionDir.segments[0].base, start))
 		return errUnreadableMetadata
 	}
 	for i, s := range m.partitionDir.segments {
@@ -177,10 +185,12 @@ func (m *metadataReader) replayLog(ctx context.Context, l *loadedMetadata) error
 			case v2.NextOffset() <= start:
 				return nil
 			case v2.BaseOffset() != next && v2.BaseOffset() >= start:
-				m.report(newFinding(codeMetaGap, path, "offset %d follows %d", v2.BaseOffset(), next-1).withPosition(b.position).withOffset(int64(next)))
+				m.report(newFinding(codeMetaGap, path, "offset %d follows %d", v2.BaseOffset(), next-1).
+					withPosition(b.position).withOffset(int64(next)))
 				return errUnreadableMetadata
 			case v2.BaseOffset() < start:
-				m.report(newFinding(codeMetaGap, path, "the snapshot at offset %d ends within a batch", start).withPosition(b.position).withOffset(int64(start)))
+				m.report(newFinding(codeMetaGap, path, "the snapshot at offset %d ends within a batch", start).
+					withPosition(b.position).withOffset(int64(start)))
 				return errUnreadableMetadata
 			}
 			next, epoch = v2.NextOffset(), v2.LeaderEpoch()
@@ -204,7 +214,9 @@ func LoadMetadata(ctx context.Context, dirs []string, o MetadataOptions, report 
 	return loadMetadata(ctx, vfs.Default, dirs, o, report)
 }
 
-func loadMetadata(ctx context.Context, fsys vfs.FS, dirs []string, o MetadataOptions, report func(*Finding)) (*Metadata, error) {
+func loadMetadata(
+	ctx context.Context, fsys vfs.FS, dirs []string, o MetadataOptions, report func(*Finding),
+) (*Metadata, error) {
 	f, err := findMetadata(fsys, dirs)
 	if err != nil {
 		return nil, err
@@ -249,5 +261,6 @@ func findMetadata(fsys vfs.FS, dirs []string) (*partitionDir, error) {
 		f.tp = kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}
 		return f, nil
 	}
-	return nil, fmt.Errorf("no directory %s in %v: every node has one, including broker-only nodes, in metadata.log.dir or the first directory of log.dirs", metadataDirName, dirs)
+	return nil, fmt.Errorf("no directory %s in %v: every node has one, including broker-only nodes, in "+
+		"metadata.log.dir or the first directory of log.dirs", metadataDirName, dirs)
 }

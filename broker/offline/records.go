@@ -37,16 +37,19 @@ func (d *dumper) checkAndEmitRecords(b *batch) {
 		return
 	case b.Magic != record.Magic:
 		if d.Records {
-			d.report(newFinding(codeOldMagic, d.path, "magic %d", b.Magic).withPosition(b.position).withOffset(int64(b.Offset)))
+			d.report(newFinding(codeOldMagic, d.path, "magic %d", b.Magic).withPosition(b.position).
+				withOffset(int64(b.Offset)))
 		}
 		return
 	case b.data == nil:
-		d.report(newFinding(codeLargeBatch, d.path, "%d bytes", b.Size).withPosition(b.position).withOffset(int64(b.Offset)))
+		d.report(newFinding(codeLargeBatch, d.path, "%d bytes", b.Size).withPosition(b.position).
+			withOffset(int64(b.Offset)))
 		return
 	}
 	v2 := record.Batch(b.data)
 	if err := v2.Check(); err != nil {
-		d.report(newFinding(codeBatchHeader, d.path, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+		d.report(newFinding(codeBatchHeader, d.path, "%s", errorReason(err)).withPosition(b.position).
+			withOffset(int64(b.Offset)))
 		return
 	}
 	if !d.Records {
@@ -54,7 +57,8 @@ func (d *dumper) checkAndEmitRecords(b *batch) {
 	}
 	for r, err := range v2.Records(record.DefaultMaxDecompressed) {
 		if err != nil {
-			d.report(newFinding(codeRecord, d.path, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+			d.report(newFinding(codeRecord, d.path, "%s", errorReason(err)).withPosition(b.position).
+				withOffset(int64(b.Offset)))
 			return
 		}
 		d.emitEntry(d.newRecordEntry(b, v2, &r))
@@ -67,11 +71,23 @@ func (d *dumper) checkAndEmitRecords(b *batch) {
 // headerOf converts the header of a batch of any message format version to a Batch entry.
 func headerOf(b *batch) *Batch {
 	e := &Batch{
-		Type: "batch", BaseOffset: int64(b.Offset), LastOffset: int64(b.Offset), Count: 1, Position: b.position, Size: int64(b.Size),
-		Magic: b.Magic, PartitionLeaderEpoch: int32(kafka.NoLeaderEpoch), ProducerID: int64(kafka.NoProducerID),
-		ProducerEpoch: int16(kafka.NoProducerEpoch), BaseSequence: kafka.NoSequence, LastSequence: kafka.NoSequence,
-		TimestampType: "NoTimestampType", BaseTimestamp: record.NoTimestamp, MaxTimestamp: record.NoTimestamp,
-		CRC: b.stored, IsValid: b.isValid(),
+		Type:                 "batch",
+		BaseOffset:           int64(b.Offset),
+		LastOffset:           int64(b.Offset),
+		Count:                1,
+		Position:             b.position,
+		Size:                 int64(b.Size),
+		Magic:                b.Magic,
+		PartitionLeaderEpoch: int32(kafka.NoLeaderEpoch),
+		ProducerID:           int64(kafka.NoProducerID),
+		ProducerEpoch:        int16(kafka.NoProducerEpoch),
+		BaseSequence:         kafka.NoSequence,
+		LastSequence:         kafka.NoSequence,
+		TimestampType:        "NoTimestampType",
+		BaseTimestamp:        record.NoTimestamp,
+		MaxTimestamp:         record.NoTimestamp,
+		CRC:                  b.stored,
+		IsValid:              b.isValid(),
 	}
 	if b.Magic != record.Magic {
 		const attributesAt, timestampAt = 17, 18
@@ -86,9 +102,11 @@ func headerOf(b *batch) *Batch {
 	}
 	v2 := b.v2()
 	e.LastOffset, e.Count, e.PartitionLeaderEpoch = int64(v2.LastOffset()), v2.Count(), int32(v2.LeaderEpoch())
-	e.ProducerID, e.ProducerEpoch, e.BaseSequence, e.LastSequence = int64(v2.ProducerID()), int16(v2.ProducerEpoch()), v2.BaseSequence(), v2.LastSequence()
+	e.ProducerID, e.ProducerEpoch, e.BaseSequence, e.LastSequence = int64(v2.ProducerID()), int16(v2.ProducerEpoch()),
+		v2.BaseSequence(), v2.LastSequence()
 	e.IsTransactional, e.IsControl, e.Compression = v2.IsTransactional(), v2.IsControl(), v2.Codec().String()
-	e.TimestampType, e.BaseTimestamp, e.MaxTimestamp = v2.TimestampType().String(), v2.BaseTimestamp(), v2.MaxTimestamp()
+	e.TimestampType, e.BaseTimestamp, e.MaxTimestamp = v2.TimestampType().String(), v2.BaseTimestamp(),
+		v2.MaxTimestamp()
 	if horizon, ok := v2.DeleteHorizon(); ok {
 		e.DeleteHorizonMs = &horizon
 	}
@@ -96,7 +114,14 @@ func headerOf(b *batch) *Batch {
 }
 
 func (d *dumper) newRecordEntry(b *batch, v2 record.Batch, r *record.Record) *Record {
-	e := &Record{Type: "record", Offset: int64(v2.Offset(r)), Timestamp: v2.Timestamp(r), Sequence: kafka.NoSequence, KeySize: sizeOf(r.Key), ValueSize: sizeOf(r.Value)}
+	e := &Record{
+		Type:      "record",
+		Offset:    int64(v2.Offset(r)),
+		Timestamp: v2.Timestamp(r),
+		Sequence:  kafka.NoSequence,
+		KeySize:   sizeOf(r.Key),
+		ValueSize: sizeOf(r.Value),
+	}
 	if v2.BaseSequence() != kafka.NoSequence && r.OffsetDelta >= 0 {
 		e.Sequence = record.AddSequence(v2.BaseSequence(), r.OffsetDelta)
 	}
@@ -119,7 +144,8 @@ func (d *dumper) newRecordEntry(b *batch, v2 record.Batch, r *record.Record) *Re
 		case d.Topic == kafka.ClusterMetadataTopic:
 			code = codeMetaRecord
 		}
-		d.report(newFinding(code, d.path, "%v", err).withSeverity(Warning).withPosition(b.position).withOffset(e.Offset))
+		d.report(newFinding(code, d.path, "%v", err).withSeverity(Warning).withPosition(b.position).
+			withOffset(e.Offset))
 	}
 	if e.Decoded == nil {
 		e.Key, e.KeyEncoding = encodeText(r.Key)

@@ -47,7 +47,11 @@ type Repair struct {
 func (r *Repair) checkMetadata() error {
 	for _, s := range r.Segments {
 		if r.metadata && len(s.Lost) > 0 {
-			return fmt.Errorf("%s: cluster metadata records from offset %d are lost and cannot be replaced: restore %s from a backup. "+"If there are other controllers, you can instead move it out of the log directory, remove this controller from the quorum and let it rejoin. "+"If there are none, you can move it out and adopt the topics into a new cluster with 'moldau format --adopt'", s.File, s.Lost[0].First, r.Dir)
+			return fmt.Errorf("%s: cluster metadata records from offset %d are lost and cannot be replaced: restore "+
+				"%s from a backup. "+"If there are other controllers, you can instead move it out of the log "+
+				"directory, remove this controller from the quorum and let it rejoin. "+
+				"If there are none, you can move it out and adopt the topics into a new cluster with 'moldau format "+
+				"--adopt'", s.File, s.Lost[0].First, r.Dir)
 		}
 	}
 	return nil
@@ -57,7 +61,8 @@ func (r *Repair) checkMetadata() error {
 // undetected, because the replica keeps all offsets and stays in the ISR. Consumers would miss the records whenever
 // this replica is the leader.
 func (r *Repair) WouldDiverge() bool {
-	return len(r.Replicas) > 1 && slices.ContainsFunc(r.Segments, func(s *SegmentRepair) bool { return len(s.Lost) > 0 })
+	return len(r.Replicas) > 1 &&
+		slices.ContainsFunc(r.Segments, func(s *SegmentRepair) bool { return len(s.Lost) > 0 })
 }
 
 // SegmentRepair is the plan for repairing one segment.
@@ -119,7 +124,8 @@ func FindRepairs(ctx context.Context, dirs []string) ([]*Repair, error) {
 
 func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, error) {
 	v := &verifier{
-		fs: fsys, isLocked: func(string) (bool, error) { return false, nil }, // Skip the lock check here, because Apply takes the lock.
+		// Skip the lock check here, because Apply takes the lock.
+		fs: fsys, isLocked: func(string) (bool, error) { return false, nil },
 		emit: func(*Finding) error { return nil }, node: kafka.NoNode,
 	}
 	var all []*Repair
@@ -136,7 +142,8 @@ func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, er
 			d.clean, d.offsets = whole.clean, whole.offsets
 		}
 		for _, f := range d.partitionDirs {
-			if f.state != storage.DirOK || f.unfinished { // Missing records cannot be identified in these directories until the node has started.
+			if f.state != storage.DirOK || f.unfinished {
+				// Missing records cannot be identified in these directories until the node has started.
 				continue
 			}
 			if f.isMetadata() { // The metadata log keeps its recovery point in its own directory.
@@ -182,7 +189,14 @@ func findReplicas(ctx context.Context, fsys vfs.FS, dirs []string, all []*Repair
 }
 
 func (f *partitionDir) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, error) {
-	r := &Repair{Partition: f.tp.String(), Dir: f.path, fs: fsys, tp: f.tp, Segments: []*SegmentRepair{}, metadata: f.isMetadata()}
+	r := &Repair{
+		Partition: f.tp.String(),
+		Dir:       f.path,
+		fs:        fsys,
+		tp:        f.tp,
+		Segments:  []*SegmentRepair{},
+		metadata:  f.isMetadata(),
+	}
 	for _, path := range f.orphans {
 		info, err := fsys.Stat(path)
 		if err != nil {
@@ -194,7 +208,10 @@ func (f *partitionDir) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, er
 	}
 	recoveryPoint, _ := f.dir.offset(checkpoint.RecoveryPointFile, f.tp)
 	if len(f.segments) == 0 && recoveryPoint > 0 {
-		r.Segments = append(r.Segments, &SegmentRepair{File: f.filePath(recoveryPoint, segment.LogSuffix), Lost: []OffsetRange{{0, int64(recoveryPoint - 1)}}})
+		r.Segments = append(r.Segments, &SegmentRepair{
+			File: f.filePath(recoveryPoint, segment.LogSuffix),
+			Lost: []OffsetRange{{0, int64(recoveryPoint - 1)}},
+		})
 	}
 	epoch := kafka.NoLeaderEpoch
 	for i, files := range f.segments {
@@ -203,8 +220,12 @@ func (f *partitionDir) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, er
 			expectedOffset = f.segments[i+1].base
 		}
 		s := &segmentRepairer{
-			SegmentRepair: &SegmentRepair{File: f.filePath(files.base, segment.LogSuffix), Lost: []OffsetRange{}, epoch: epoch},
-			next:          files.base, torn: last && !f.dir.clean,
+			SegmentRepair: &SegmentRepair{
+				File:  f.filePath(files.base, segment.LogSuffix),
+				Lost:  []OffsetRange{},
+				epoch: epoch,
+			},
+			next: files.base, torn: last && !f.dir.clean,
 		}
 		if err := s.read(ctx, fsys); err != nil {
 			return nil, err
@@ -362,7 +383,8 @@ func (s *segmentRepairer) addBatch(b *batch) bool {
 		s.gapBatch = whole.Clone()
 		s.expectedOffset = s.next
 		s.piecesBeforeGap = len(s.pieces)
-		s.pieces = append(s.pieces, piece{}) // The empty piece keeps this batch from being merged with the previous piece.
+		// The empty piece keeps this batch from being merged with the previous piece.
+		s.pieces = append(s.pieces, piece{})
 	}
 	s.lost = false
 	if changed {
@@ -402,7 +424,9 @@ func (r *Repair) Apply() (err error) {
 		return err
 	}
 	if r.WouldDiverge() && !r.DespiteReplicas {
-		return fmt.Errorf("%s has other replicas, and this repair would permanently drop records that they may have: move %s out of its log directory and start the node, "+"which replicates the partition again. Use --despite-replicas only if the other replicas have also lost the records", r.Partition, r.Dir)
+		return fmt.Errorf("%s has other replicas, and this repair would permanently drop records that they may have: "+
+			"move %s out of its log directory and start the node, "+"which replicates the partition again. "+
+			"Use --despite-replicas only if the other replicas have also lost the records", r.Partition, r.Dir)
 	}
 	lock, err := r.fs.Lock(filepath.Join(filepath.Dir(r.Dir), lockFile))
 	if errors.Is(err, vfs.ErrLocked) {
@@ -412,7 +436,8 @@ func (r *Repair) Apply() (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if err := storage.RemoveLosslessFile(r.fs, r.Dir); err != nil { // Remove the lossless mark, because a repair may drop acknowledged records.
+	if err := storage.RemoveLosslessFile(r.fs, r.Dir); err != nil {
+		// Remove the lossless mark, because a repair may drop acknowledged records.
 		return err
 	}
 	for _, s := range r.Segments {

@@ -73,14 +73,16 @@ func TestRepairCorrectsFlippedBit(t *testing.T) {
 		intact := w.read(path)
 		at := rng.IntN(len(intact))
 		if i%2 == 0 {
-			at -= positionInBatch(intact, at) - rng.IntN(record.HeaderSize) // Half of the cases target the batch header, because it has the most special cases.
+			// Half of the cases target the batch header, because it has the most special cases.
+			at -= positionInBatch(intact, at) - rng.IntN(record.HeaderSize)
 		}
 		damaged := bytes.Clone(intact)
 		damaged[at] ^= 1 << rng.IntN(8)
 		w.write(path, damaged)
 		repairs := w.repair()
 		if now := w.read(path); !bytes.Equal(now, intact) && !isLeaderEpoch(positionInBatch(intact, at)) {
-			t.Errorf("byte %d, %d of its batch: %d bytes instead of %d after %+v", at, positionInBatch(intact, at), len(now), len(intact), repairs)
+			t.Errorf("byte %d, %d of its batch: %d bytes instead of %d after %+v",
+				at, positionInBatch(intact, at), len(now), len(intact), repairs)
 		}
 		w.write(path, intact)
 	}
@@ -145,7 +147,9 @@ func TestRepairRejectsDataLossOnReplicatedPartition(t *testing.T) {
 		change := metadata.NewPartitionChange(2, 0, testTopicID)
 		change.Replicas = []kafka.NodeID{1, 2}
 		change.Directories = []kafka.UUID{testDirectory, {2}}
-		w.edit(testMetadataDir+"/"+segment.FileName(0, segment.LogSuffix), func(b []byte) []byte { return append(b, metadataBatches(5, change)...) })
+		w.edit(testMetadataDir+"/"+segment.FileName(0, segment.LogSuffix), func(b []byte) []byte {
+			return append(b, metadataBatches(5, change)...)
+		})
 		path := w.file(1, segment.LogSuffix)
 		w.edit(path, func(b []byte) []byte {
 			b[1000] ^= 1
@@ -185,7 +189,8 @@ func TestRepairOfMetadataLogNeverDropsRecords(t *testing.T) {
 		damaged[at] ^= 1 << (at % 8)
 		w.write(path, damaged)
 		if repairs := w.repair(); !bytes.Equal(w.read(path), intact) {
-			t.Fatalf("byte %d of %d (byte %d of its batch) was not corrected: %+v", at, len(intact), positionInBatch(intact, at), repairs)
+			t.Fatalf("byte %d of %d (byte %d of its batch) was not corrected: %+v",
+				at, len(intact), positionInBatch(intact, at), repairs)
 		}
 	}
 	w.edit(path, func(b []byte) []byte {

@@ -92,7 +92,10 @@ func (f *partitionDir) filePath(base kafka.Offset, suffix string) string {
 }
 
 // checkpointFiles lists the names of the offset checkpoint files in a log directory.
-var checkpointFiles = []string{checkpoint.RecoveryPointFile, checkpoint.HighWatermarkFile, checkpoint.LogStartOffsetFile, checkpoint.CleanerOffsetFile}
+var checkpointFiles = []string{
+	checkpoint.RecoveryPointFile, checkpoint.HighWatermarkFile, checkpoint.LogStartOffsetFile,
+	checkpoint.CleanerOffsetFile,
+}
 
 // scanDir lists a log directory and parses its meta.properties and checkpoints. It passes problems with those files to
 // report, and returns an error only if the directory itself cannot be read.
@@ -126,7 +129,9 @@ func scanDir(fsys vfs.FS, path string, report func(*Finding)) (*logDir, error) {
 			d.partitionDirs = append(d.partitionDirs, f)
 		}
 	}
-	slices.SortFunc(d.partitionDirs, func(a, b *partitionDir) int { return cmp.Or(a.tp.Compare(b.tp), strings.Compare(a.path, b.path)) })
+	slices.SortFunc(d.partitionDirs, func(a, b *partitionDir) int {
+		return cmp.Or(a.tp.Compare(b.tp), strings.Compare(a.path, b.path))
+	})
 	return d, nil
 }
 
@@ -182,7 +187,11 @@ func scanPartitionDir(fsys vfs.FS, path string) (*partitionDir, error) {
 			f.segments = append(f.segments, s)
 			continue
 		}
-		for suffix, size := range map[string]int64{segment.IndexSuffix: s.index, segment.TimeIndexSuffix: s.timeIndex, segment.TxnIndexSuffix: s.txnIndex} {
+		for suffix, size := range map[string]int64{
+			segment.IndexSuffix:     s.index,
+			segment.TimeIndexSuffix: s.timeIndex,
+			segment.TxnIndexSuffix:  s.txnIndex,
+		} {
 			if size >= 0 {
 				f.orphans = append(f.orphans, f.filePath(base, suffix))
 			}

@@ -41,7 +41,9 @@ type message struct {
 // recordType holds the key and value schemas of a record type. The version prefix of a key identifies the type.
 type recordType struct{ key, value *message }
 
-var loadSchema = sync.OnceValues(func() (map[string]map[int16]recordType, error) { return parseSchema(coordinatorRecords) })
+var loadSchema = sync.OnceValues(func() (map[string]map[int16]recordType, error) {
+	return parseSchema(coordinatorRecords)
+})
 
 // parseSchema parses the content of coordinator_records.txt into record types, keyed by topic and type number.
 func parseSchema(text string) (map[string]map[int16]recordType, error) {

@@ -96,7 +96,8 @@ func newMetadata(l *loadedMetadata, o MetadataOptions) *Metadata {
 		Offset: int64(im.Offset()), Epoch: int32(im.Epoch()), Snapshot: l.snapshot,
 		Root: dirNode("",
 			featuresNode(im), brokersNode(im), controllersNode(im), topicsNode(im), configsNode(im, o), quotasNode(im),
-			dirNode("producerIds", leaf("nextProducerId", int64(im.NextProducerID()))), aclsNode(im), scramNode(im, o), tokensNode(im),
+			dirNode("producerIds", leaf("nextProducerId", int64(im.NextProducerID()))), aclsNode(im), scramNode(im, o),
+			tokensNode(im),
 		),
 	}
 }

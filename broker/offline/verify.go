@@ -147,7 +147,8 @@ func (v *verifier) scan(dir string) (*logDir, error) {
 		return nil, err
 	}
 	if len(d.partitionDirs) == 0 && !d.formatted {
-		return nil, fmt.Errorf("%s is not a log directory: it contains neither meta.properties nor partition directories", dir)
+		return nil, fmt.Errorf(
+			"%s is not a log directory: it contains neither meta.properties nor partition directories", dir)
 	}
 	locked, err := v.isLocked(filepath.Join(dir, lockFile))
 	if err != nil {
@@ -174,7 +175,8 @@ func (v *verifier) checkOwners() {
 			continue
 		}
 		if other := ids[d.meta.DirectoryID]; other != nil && !d.meta.DirectoryID.IsZero() {
-			v.report(newFinding(codeSameDirectory, d.path, "directory ID %v is also used by %s", d.meta.DirectoryID, other.path))
+			v.report(newFinding(codeSameDirectory, d.path, "directory ID %v is also used by %s",
+				d.meta.DirectoryID, other.path))
 		}
 		ids[d.meta.DirectoryID] = d
 		if first == nil {
@@ -182,7 +184,8 @@ func (v *verifier) checkOwners() {
 			continue
 		}
 		if d.meta.NodeID != first.meta.NodeID || d.meta.ClusterID != first.meta.ClusterID {
-			v.report(newFinding(codeMetaDiffer, d.path, "the directory belongs to node %d of cluster %s, but %s belongs to node %d of cluster %s",
+			v.report(newFinding(codeMetaDiffer, d.path,
+				"the directory belongs to node %d of cluster %s, but %s belongs to node %d of cluster %s",
 				d.meta.NodeID, d.meta.ClusterID, first.path, first.meta.NodeID, first.meta.ClusterID))
 		}
 	}

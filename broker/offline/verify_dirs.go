@@ -31,7 +31,8 @@ func (v *verifier) checkPartitionDirs() {
 		for _, name := range checkpointFiles {
 			for _, e := range d.offsets[name] {
 				if !inDir[e.Partition] {
-					v.report(newFinding(codeStaleCheckpoint, filepath.Join(d.path, name), "%v has offset %d, but no directory", e.Partition, e.Offset))
+					v.report(newFinding(codeStaleCheckpoint, filepath.Join(d.path, name),
+						"%v has offset %d, but no directory", e.Partition, e.Offset))
 				}
 			}
 		}
@@ -48,7 +49,8 @@ func (v *verifier) reportForPartition(f *partitionDir, finding *Finding) {
 func (v *verifier) checkPartitionDir(f *partitionDir) {
 	switch {
 	case f.state == storage.DirStray:
-		v.reportForPartition(f, newFinding(codeStray, f.path, "the directory was renamed to -stray and holds %d bytes", f.size))
+		v.reportForPartition(f,
+			newFinding(codeStray, f.path, "the directory was renamed to -stray and holds %d bytes", f.size))
 		return
 	case f.state != storage.DirOK || f.isMetadata() || v.image == nil:
 		return
@@ -61,13 +63,18 @@ func (v *verifier) checkPartitionDir(f *partitionDir) {
 	p := topic.Partition(f.tp.Partition)
 	switch {
 	case !f.topicID.IsZero() && topic.ID != f.topicID:
-		v.reportForPartition(f, newFinding(codeTopicID, f.path, "the directory has topic ID %v, but topic %s has ID %v in the cluster metadata", f.topicID, topic.Name, topic.ID))
+		v.reportForPartition(f, newFinding(codeTopicID, f.path,
+			"the directory has topic ID %v, but topic %s has ID %v in the cluster metadata",
+			f.topicID, topic.Name, topic.ID))
 	case p == nil:
-		v.reportForPartition(f, newFinding(codeStray, f.path, "topic %s has %d partitions", topic.Name, topic.NumPartitions()))
+		v.reportForPartition(f,
+			newFinding(codeStray, f.path, "topic %s has %d partitions", topic.Name, topic.NumPartitions()))
 	case v.node != kafka.NoNode && !p.HasReplica(v.node):
-		v.reportForPartition(f, newFinding(codeStray, f.path, "node %d is not among the partition's replicas %v", v.node, p.Replicas))
+		v.reportForPartition(f,
+			newFinding(codeStray, f.path, "node %d is not among the partition's replicas %v", v.node, p.Replicas))
 	case f.topicID.IsZero() && !f.dir.single:
-		v.reportForPartition(f, newFinding(codeTopicIDFile, filepath.Join(f.path, checkpoint.PartitionMetadataFile), "the topic ID is missing"))
+		v.reportForPartition(f, newFinding(codeTopicIDFile, filepath.Join(f.path, checkpoint.PartitionMetadataFile),
+			"the topic ID is missing"))
 	}
 }
 
@@ -93,11 +100,13 @@ func (v *verifier) checkMissing(seen map[kafka.TopicPartition]*partitionDir) {
 			path := filepath.Join(d.path, tp.String())
 			switch f := seen[tp]; {
 			case f == nil:
-				finding := newFinding(codeMissing, path, "the cluster metadata assigns the partition to this log directory")
+				finding := newFinding(codeMissing, path,
+					"the cluster metadata assigns the partition to this log directory")
 				finding.Partition = tp.String()
 				v.report(finding)
 			case f.dir != d:
-				v.reportForPartition(f, newFinding(codeMissing, f.path, "the cluster metadata assigns the partition to %s", d.path).withSeverity(Warning))
+				v.reportForPartition(f, newFinding(codeMissing, f.path,
+					"the cluster metadata assigns the partition to %s", d.path).withSeverity(Warning))
 			}
 		}
 	}

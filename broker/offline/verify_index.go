@@ -44,7 +44,8 @@ func (s *segmentCheck) openIndex(suffix string, width int, size int64) indexCurs
 	}
 	x.window, x.broken = win, false
 	if rest := win.size % int64(width); rest != 0 {
-		s.report(newFinding(codeIndexSize, x.path, "the size of %d bytes is not a multiple of the entry size %d", win.size, width).withPosition(win.size - rest))
+		s.report(newFinding(codeIndexSize, x.path, "the size of %d bytes is not a multiple of the entry size %d",
+			win.size, width).withPosition(win.size - rest))
 	}
 	return x
 }
@@ -75,7 +76,8 @@ func (x *indexCursor) peek(s *segmentCheck) ([]byte, bool) {
 		return nil, x.fail(s, newFinding(codeUnreadable, x.path, "%v", err))
 	}
 	if zeros && (x.position > 0 || x.window.size > int64(x.width)) {
-		f := newFinding(codeZeros, x.path, "the last %d bytes are zero", x.window.size-x.position).withPosition(x.position)
+		f := newFinding(codeZeros, x.path, "the last %d bytes are zero", x.window.size-x.position).
+			withPosition(x.position)
 		// Apache Kafka does not trim the indexes of the metadata log at shutdown, so zeros are normal there.
 		x.broken = true
 		if !s.needsRecovery && !s.isMetadata() {
@@ -140,12 +142,17 @@ func (x *indexCursor) checkUpToPosition(s *segmentCheck, b *batch) {
 		}
 		switch {
 		case e.Position < b.position && e.Position < s.lostFrom:
-			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, which is not the start of a batch", e.Position).withPosition(x.position).withOffset(int64(e.Offset)))
+			s.reportIndex(newFinding(codeIndexPosition, x.path,
+				"the entry points to byte %d, which is not the start of a batch", e.Position).withPosition(x.position).
+				withOffset(int64(e.Offset)))
 		case e.Position == b.position && b.Magic == record.Magic && b.isValid() && b.v2().LastOffset() != e.Offset:
-			f := newFinding(codeIndexOffset, x.path, "the entry has offset %d, but the batch at byte %d has offsets %d to %d",
-				e.Offset, e.Position, b.v2().BaseOffset(), b.v2().LastOffset()).withPosition(x.position).withOffset(int64(e.Offset))
+			f := newFinding(codeIndexOffset, x.path,
+				"the entry has offset %d, but the batch at byte %d has offsets %d to %d",
+				e.Offset, e.Position, b.v2().BaseOffset(), b.v2().LastOffset()).withPosition(x.position).
+				withOffset(int64(e.Offset))
 			if e.Offset >= b.v2().BaseOffset() {
-				f.withSeverity(Warning) // An offset inside the batch is only a warning, because lookups still find the batch.
+				// An offset inside the batch is only a warning, because lookups still find the batch.
+				f.withSeverity(Warning)
 			}
 			s.reportIndex(f)
 		}
@@ -177,9 +184,12 @@ func (x *indexCursor) checkTime(s *segmentCheck, e segment.TimestampOffset, v2 r
 			f = newFinding(codeTimeIndex, x.path, "the entry has offset %d, which is not in any batch", e.Offset)
 		}
 	case s.maxTimestamp > e.Timestamp:
-		f = newFinding(codeTimeIndex, x.path, "the entry for offset %d has maximum timestamp %d, but an earlier record has timestamp %d", e.Offset, e.Timestamp, s.maxTimestamp)
+		f = newFinding(codeTimeIndex, x.path,
+			"the entry for offset %d has maximum timestamp %d, but an earlier record has timestamp %d",
+			e.Offset, e.Timestamp, s.maxTimestamp)
 	case v2.MaxTimestamp() != e.Timestamp:
-		f = newFinding(codeTimeIndex, x.path, "the entry has timestamp %d, but the batch at offset %d has timestamp %d", e.Timestamp, e.Offset, v2.MaxTimestamp())
+		f = newFinding(codeTimeIndex, x.path, "the entry has timestamp %d, but the batch at offset %d has timestamp %d",
+			e.Timestamp, e.Offset, v2.MaxTimestamp())
 	}
 	if f != nil {
 		s.reportIndex(f.withPosition(x.position).withOffset(int64(e.Offset)))
@@ -196,14 +206,19 @@ func (x *indexCursor) finish(s *segmentCheck, end int64) {
 		switch {
 		case !ok || e.Position >= s.lostFrom:
 		case e.Position < end:
-			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, which is not the start of a batch", e.Position).withPosition(x.position).withOffset(int64(e.Offset)))
+			s.reportIndex(newFinding(codeIndexPosition, x.path,
+				"the entry points to byte %d, which is not the start of a batch", e.Position).withPosition(x.position).
+				withOffset(int64(e.Offset)))
 		default:
-			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, but the records end at byte %d", e.Position, end).withPosition(x.position).withOffset(int64(e.Offset)))
+			s.reportIndex(newFinding(codeIndexPosition, x.path,
+				"the entry points to byte %d, but the records end at byte %d", e.Position, end).
+				withPosition(x.position).withOffset(int64(e.Offset)))
 		}
 		return
 	}
 	if e, ok := x.timeEntry(s); ok && s.lostFrom > end {
-		s.reportIndex(newFinding(codeTimeIndex, x.path, "the entry has offset %d, but the segment ends at offset %d", e.Offset, s.next-1).withPosition(x.position).withOffset(int64(e.Offset)))
+		s.reportIndex(newFinding(codeTimeIndex, x.path, "the entry has offset %d, but the segment ends at offset %d",
+			e.Offset, s.next-1).withPosition(x.position).withOffset(int64(e.Offset)))
 	}
 }
 
@@ -223,7 +238,9 @@ func (s *segmentCheck) checkTxnIndex() {
 		expected[want.LastOffset] = true
 		got, ok := inFile[want.LastOffset]
 		if !ok || got.ProducerID != want.ProducerID || got.FirstOffset > want.FirstOffset {
-			s.reportIndex(newFinding(codeTxnMissing, path, "the index has no entry for the transaction of producer %d that began at offset %d and was aborted at offset %d", want.ProducerID, want.FirstOffset, want.LastOffset).
+			s.reportIndex(newFinding(codeTxnMissing, path, "the index has no entry for the transaction of producer "+
+				"%d that began at offset %d and was aborted at offset %d",
+				want.ProducerID, want.FirstOffset, want.LastOffset).
 				withOffset(want.LastOffset))
 		}
 	}
@@ -233,7 +250,8 @@ func (s *segmentCheck) checkTxnIndex() {
 		}
 		// The replay cannot see a transaction that began before the first record or that compaction removed.
 		if !expected[e.LastOffset] && kafka.Offset(e.FirstOffset) >= s.first && s.policy != policyCompact && !s.gaps {
-			s.reportIndex(newFinding(codeTxnExtra, path, "no transaction of producer %d was aborted at offset %d", e.ProducerID, e.LastOffset).
+			s.reportIndex(newFinding(codeTxnExtra, path, "no transaction of producer %d was aborted at offset %d",
+				e.ProducerID, e.LastOffset).
 				withPosition(int64(i) * txnEntrySize).withOffset(e.LastOffset))
 		}
 	}

@@ -54,12 +54,20 @@ type partitionCheck struct {
 }
 
 func newPartitionCheck(v *verifier, f *partitionDir, report func(*Finding)) *partitionCheck {
-	c := &partitionCheck{partitionDir: f, v: v, report: report, first: noOffset, next: noOffset, lastEpoch: kafka.NoLeaderEpoch}
+	c := &partitionCheck{
+		partitionDir: f,
+		v:            v,
+		report:       report,
+		first:        noOffset,
+		next:         noOffset,
+		lastEpoch:    kafka.NoLeaderEpoch,
+	}
 	c.recoveryPoint, _ = f.dir.offset(checkpoint.RecoveryPointFile, f.tp)
 	c.logStart, _ = f.dir.offset(checkpoint.LogStartOffsetFile, f.tp)
 	c.policy = v.cleanupPolicyOf(f.tp.Topic)
 	if cleaned, _ := f.dir.offset(checkpoint.CleanerOffsetFile, f.tp); cleaned > 0 || f.unfinished {
-		c.policy = policyCompact // The topic is compacted because of the broker's default policy, or was compacted in the past.
+		// The topic is compacted because of the broker's default policy, or was compacted in the past.
+		c.policy = policyCompact
 	}
 	c.producers.init(c)
 	return c
@@ -155,7 +163,14 @@ func (c *partitionCheck) checkSegment(ctx context.Context, i int) error {
 		c.first = s.base
 	}
 	c.next = max(c.next, s.base)
-	sc := segmentCheck{partitionCheck: c, segmentFiles: s, file: path, needsRecovery: c.needsRecovery(i), last: i+1 == len(c.segments), lostFrom: math.MaxInt64}
+	sc := segmentCheck{
+		partitionCheck: c,
+		segmentFiles:   s,
+		file:           path,
+		needsRecovery:  c.needsRecovery(i),
+		last:           i+1 == len(c.segments),
+		lostFrom:       math.MaxInt64,
+	}
 	defer sc.close()
 	sc.openIndexes()
 	w := walker{window: win, next: c.next, report: sc.reportBytes}
@@ -178,14 +193,16 @@ func (c *partitionCheck) checkSegment(ctx context.Context, i int) error {
 func (c *partitionCheck) checkContiguous(path string, position int64, base kafka.Offset) {
 	switch {
 	case base < c.next:
-		c.report(newFinding(codeOverlap, path, "offset %d follows offset %d", base, c.next-1).withPosition(position).withOffset(int64(base)))
+		c.report(newFinding(codeOverlap, path, "offset %d follows offset %d", base, c.next-1).withPosition(position).
+			withOffset(int64(base)))
 		c.lost = true
 	case base > c.next:
 		c.gaps = true
 		if c.policy == policyCompact || c.lost {
 			return
 		}
-		f := newFinding(codeGap, path, "offsets %d to %d are missing", c.next, base-1).withPosition(position).withOffset(int64(c.next))
+		f := newFinding(codeGap, path, "offsets %d to %d are missing", c.next, base-1).withPosition(position).
+			withOffset(int64(c.next))
 		if c.policy == policyUnknown {
 			f.withSeverity(Warning)
 		}
@@ -201,7 +218,8 @@ func (c *partitionCheck) checkEpoch(path string, b *batch, v2 record.Batch, need
 		return
 	}
 	if epoch < c.lastEpoch {
-		c.report(newFinding(codeEpochOrder, path, "leader epoch %d follows %d", epoch, c.lastEpoch).withPosition(b.position).withOffset(int64(b.Offset)))
+		c.report(newFinding(codeEpochOrder, path, "leader epoch %d follows %d", epoch, c.lastEpoch).
+			withPosition(b.position).withOffset(int64(b.Offset)))
 		return
 	}
 	if epoch == c.lastEpoch || v2.BaseOffset() < c.logStart {
@@ -223,9 +241,12 @@ func (c *partitionCheck) checkEpoch(path string, b *batch, v2 record.Batch, need
 	case needsRecovery && known < epoch:
 		return // The checkpoint may lag behind the log after a crash. The node completes it at startup.
 	}
-	f := newFinding(codeEpochWrong, file, "the batch at offset %d has leader epoch %d, but the file has no epoch for that offset", v2.BaseOffset(), epoch)
+	f := newFinding(codeEpochWrong, file,
+		"the batch at offset %d has leader epoch %d, but the file has no epoch for that offset", v2.BaseOffset(), epoch)
 	if known != kafka.NoLeaderEpoch {
-		f = newFinding(codeEpochWrong, file, "the batch at offset %d has leader epoch %d, but the file has epoch %d starting at offset %d", v2.BaseOffset(), epoch, known, start)
+		f = newFinding(codeEpochWrong, file,
+			"the batch at offset %d has leader epoch %d, but the file has epoch %d starting at offset %d",
+			v2.BaseOffset(), epoch, known, start)
 	}
 	if needsRecovery {
 		f.withSeverity(Warning).Hint = hintStart
@@ -238,7 +259,8 @@ func (c *partitionCheck) checkEnd() {
 	end := max(c.next, 0)
 	for _, e := range c.epochs {
 		if c.epochsRead && kafka.Offset(e.StartOffset) > end && !c.lost {
-			f := newFinding(codeEpochWrong, filepath.Join(c.path, leaderepoch.File), "epoch %d begins at offset %d, but the log ends at %d", e.Epoch, e.StartOffset, end)
+			f := newFinding(codeEpochWrong, filepath.Join(c.path, leaderepoch.File),
+				"epoch %d begins at offset %d, but the log ends at %d", e.Epoch, e.StartOffset, end)
 			if !c.dir.clean {
 				f.withSeverity(Warning).Hint = hintStart
 			}
@@ -260,10 +282,13 @@ func (f *partitionDir) checkCheckpoints(end kafka.Offset, report func(*Finding))
 		file string
 		code *Code
 	}{
-		{checkpoint.HighWatermarkFile, codeHighWatermark}, {checkpoint.RecoveryPointFile, codeRecoveryPoint}, {checkpoint.LogStartOffsetFile, codeLogStart},
+		{checkpoint.HighWatermarkFile, codeHighWatermark},
+		{checkpoint.RecoveryPointFile, codeRecoveryPoint},
+		{checkpoint.LogStartOffsetFile, codeLogStart},
 	} {
 		if offset, ok := f.dir.offset(c.file, f.tp); ok && offset > end {
-			report(newFinding(c.code, filepath.Join(f.dir.path, c.file), "the checkpoint has offset %d, but the log ends at %d", offset, end).withOffset(int64(offset)))
+			report(newFinding(c.code, filepath.Join(f.dir.path, c.file),
+				"the checkpoint has offset %d, but the log ends at %d", offset, end).withOffset(int64(offset)))
 		}
 	}
 }
@@ -320,7 +345,8 @@ func (s *segmentCheck) checkBatch(b *batch) {
 	}
 	if b.Magic != record.Magic {
 		if !s.oldFormat {
-			s.report(newFinding(codeOldMagic, s.file, "magic %d", b.Magic).withPosition(b.position).withOffset(int64(b.Offset)))
+			s.report(newFinding(codeOldMagic, s.file, "magic %d", b.Magic).withPosition(b.position).
+				withOffset(int64(b.Offset)))
 		}
 		s.oldFormat, s.damaged = true, true
 		s.next = b.Offset + 1
@@ -330,20 +356,23 @@ func (s *segmentCheck) checkBatch(b *batch) {
 	if b.data != nil {
 		v2 = record.Batch(b.data)
 		if err := v2.Check(); err != nil {
-			s.report(newFinding(codeBatchHeader, s.file, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+			s.report(newFinding(codeBatchHeader, s.file, "%s", errorReason(err)).withPosition(b.position).
+				withOffset(int64(b.Offset)))
 			s.lost, s.damaged = true, true
 			return
 		}
 	}
 	s.checkContiguous(s.file, b.position, v2.BaseOffset())
 	if v2.LastOffset()-s.base > math.MaxInt32 {
-		s.report(newFinding(codeOverlap, s.file, "offset %d is too far from the segment's base offset", v2.LastOffset()).withPosition(b.position).withOffset(int64(b.Offset)))
+		s.report(newFinding(codeOverlap, s.file, "offset %d is too far from the segment's base offset",
+			v2.LastOffset()).withPosition(b.position).withOffset(int64(b.Offset)))
 	}
 	s.checkEpoch(s.file, b, v2, s.needsRecovery)
 	s.producers.compareUpTo(v2.BaseOffset())
 	s.next = v2.NextOffset()
 	if b.data == nil {
-		s.report(newFinding(codeLargeBatch, s.file, "%d bytes", b.Size).withPosition(b.position).withOffset(int64(b.Offset)))
+		s.report(newFinding(codeLargeBatch, s.file, "%d bytes", b.Size).withPosition(b.position).
+			withOffset(int64(b.Offset)))
 		s.lost = s.lost || v2.IsControl()
 	} else {
 		s.checkRecords(b, v2)
@@ -365,17 +394,21 @@ func (s *segmentCheck) checkRecords(b *batch, v2 record.Batch) {
 	for r, err := range v2.Records(record.DefaultMaxDecompressed) {
 		switch {
 		case errors.Is(err, compress.ErrTooLarge):
-			s.report(at(newFinding(codeLargeBatch, s.file, "the records decompress to more than %d bytes", record.DefaultMaxDecompressed), &r))
+			s.report(at(newFinding(codeLargeBatch, s.file, "the records decompress to more than %d bytes",
+				record.DefaultMaxDecompressed), &r))
 			return
 		case err != nil:
-			s.report(newFinding(codeRecord, s.file, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+			s.report(newFinding(codeRecord, s.file, "%s", errorReason(err)).withPosition(b.position).
+				withOffset(int64(b.Offset)))
 			return
 		case r.OffsetDelta <= last || r.OffsetDelta > v2.LastOffsetDelta():
-			s.report(at(newFinding(codeRecordOffset, s.file, "offset %d in a batch of offsets %d to %d, after offset %d",
+			s.report(at(newFinding(codeRecordOffset, s.file,
+				"offset %d in a batch of offsets %d to %d, after offset %d",
 				v2.Offset(&r), v2.BaseOffset(), v2.LastOffset(), v2.BaseOffset()+kafka.Offset(last)), &r))
 			return
 		case dense && r.OffsetDelta != last+1 && s.policy == policyDelete:
-			s.report(at(newFinding(codeRecordOffset, s.file, "offset %d follows offset %d within a batch", v2.Offset(&r), v2.BaseOffset()+kafka.Offset(last)), &r).withSeverity(Warning))
+			s.report(at(newFinding(codeRecordOffset, s.file, "offset %d follows offset %d within a batch",
+				v2.Offset(&r), v2.BaseOffset()+kafka.Offset(last)), &r).withSeverity(Warning))
 			dense = false
 		}
 		last, largest = r.OffsetDelta, max(largest, v2.Timestamp(&r))
@@ -384,11 +417,13 @@ func (s *segmentCheck) checkRecords(b *batch, v2 record.Batch) {
 	}
 	s.v.records.Add(count)
 	if dense && s.policy == policyDelete && last != v2.LastOffsetDelta() {
-		s.report(newFinding(codeRecordOffset, s.file, "the batch ends at offset %d, but its last record has offset %d", v2.LastOffset(), v2.BaseOffset()+kafka.Offset(last)).
+		s.report(newFinding(codeRecordOffset, s.file, "the batch ends at offset %d, but its last record has offset %d",
+			v2.LastOffset(), v2.BaseOffset()+kafka.Offset(last)).
 			withPosition(b.position).withOffset(int64(b.Offset)).withSeverity(Warning))
 	}
 	if count > 0 && largest != v2.MaxTimestamp() && (largest > v2.MaxTimestamp() || dense) {
-		s.report(newFinding(codeTimestamp, s.file, "the batch header has maximum timestamp %d, but the records have %d", v2.MaxTimestamp(), largest).withPosition(b.position).withOffset(int64(b.Offset)))
+		s.report(newFinding(codeTimestamp, s.file, "the batch header has maximum timestamp %d, but the records have %d",
+			v2.MaxTimestamp(), largest).withPosition(b.position).withOffset(int64(b.Offset)))
 	}
 }
 
@@ -397,11 +432,13 @@ func (s *segmentCheck) checkDecodable(b *batch, v2 record.Batch, r *record.Recor
 	switch {
 	case v2.IsControl():
 		if _, _, err := decodeControl(r.Key, r.Value); err != nil {
-			s.report(newFinding(codeControl, s.file, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(v2.Offset(r))))
+			s.report(newFinding(codeControl, s.file, "%s", errorReason(err)).withPosition(b.position).
+				withOffset(int64(v2.Offset(r))))
 		}
 	case !s.isMetadata(): // Metadata records were already decoded when the metadata was loaded.
 		if _, err := decodeRecord(s.tp.Topic, r.Key, r.Value, false); err != nil {
-			s.report(newFinding(codeRecord, s.file, "%v", err).withPosition(b.position).withOffset(int64(v2.Offset(r))).withSeverity(Warning))
+			s.report(newFinding(codeRecord, s.file, "%v", err).withPosition(b.position).withOffset(int64(v2.Offset(r))).
+				withSeverity(Warning))
 		}
 	}
 }

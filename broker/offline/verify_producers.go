@@ -39,7 +39,8 @@ func (p *producerCheck) finish() {
 	p.compareUpTo(max(p.c.next, 0))
 	for _, offset := range p.snapshots {
 		if !p.c.lost {
-			p.c.report(newFinding(codeSnapshotLate, p.path(offset), "the log ends at %d", p.c.next).withOffset(int64(offset)))
+			p.c.report(newFinding(codeSnapshotLate, p.path(offset), "the log ends at %d", p.c.next).
+				withOffset(int64(offset)))
 		}
 	}
 }
@@ -58,7 +59,10 @@ func (p *producerCheck) replay(s *segmentCheck, v2 record.Batch) {
 	if completed != nil && completed.Aborted {
 		t := completed.AbortedTxn()
 		s.aborted = append(s.aborted, AbortedTxn{
-			ProducerID: int64(t.ProducerID), FirstOffset: int64(t.FirstOffset), LastOffset: int64(t.LastOffset), LastStableOffset: int64(t.LastStableOffset),
+			ProducerID:       int64(t.ProducerID),
+			FirstOffset:      int64(t.FirstOffset),
+			LastOffset:       int64(t.LastOffset),
+			LastStableOffset: int64(t.LastStableOffset),
 		})
 	}
 }
@@ -96,18 +100,23 @@ func (p *producerCheck) compare(offset kafka.Offset) {
 	for id, r := range replayed {
 		// A producer without an open transaction may be missing from the snapshot because it expired.
 		if r.CurrentTxnFirstOffset >= 0 {
-			p.c.report(newFinding(codeSnapshotWrong, path, "producer %d is missing, but has an open transaction that began at offset %d", id, r.CurrentTxnFirstOffset))
+			p.c.report(newFinding(codeSnapshotWrong, path,
+				"producer %d is missing, but has an open transaction that began at offset %d",
+				id, r.CurrentTxnFirstOffset))
 		}
 	}
 }
 
-// describeDifference describes how a producer's snapshot entry e differs from its replayed entry r, or returns "" if they are
-// consistent.
-func (p *producerCheck) describeDifference(offset kafka.Offset, e, r producerstate.SnapshotEntry, replayed bool) string {
+// describeDifference describes how a producer's snapshot entry e differs from its replayed entry r, or returns "" if
+// they are consistent.
+func (p *producerCheck) describeDifference(
+	offset kafka.Offset, e, r producerstate.SnapshotEntry, replayed bool,
+) string {
 	unknown := p.c.gaps || p.c.policy == policyCompact
 	switch {
 	case e.LastOffset >= offset || e.CurrentTxnFirstOffset >= offset:
-		return fmt.Sprintf("last offset %d and transaction start %d are not both below the snapshot's offset %d", e.LastOffset, e.CurrentTxnFirstOffset, offset)
+		return fmt.Sprintf("last offset %d and transaction start %d are not both below the snapshot's offset %d",
+			e.LastOffset, e.CurrentTxnFirstOffset, offset)
 	case !replayed && e.LastOffset >= p.c.first && !unknown:
 		return fmt.Sprintf("the snapshot has last offset %d, but the log has no batch from this producer", e.LastOffset)
 	case !replayed || unknown:
@@ -118,8 +127,10 @@ func (p *producerCheck) describeDifference(offset kafka.Offset, e, r producersta
 		return fmt.Sprintf("the snapshot has last offset %d, but the log has %d", e.LastOffset, r.LastOffset)
 	case e.LastSequence != r.LastSequence && r.LastOffset >= 0:
 		return fmt.Sprintf("the snapshot has last sequence %d, but the log has %d", e.LastSequence, r.LastSequence)
-	case e.CurrentTxnFirstOffset != r.CurrentTxnFirstOffset && (e.CurrentTxnFirstOffset < 0 || e.CurrentTxnFirstOffset >= max(p.c.first, p.c.logStart)):
-		return fmt.Sprintf("the snapshot has an open transaction from offset %d, but the log has %d (-1 means none)", e.CurrentTxnFirstOffset, r.CurrentTxnFirstOffset)
+	case e.CurrentTxnFirstOffset != r.CurrentTxnFirstOffset &&
+		(e.CurrentTxnFirstOffset < 0 || e.CurrentTxnFirstOffset >= max(p.c.first, p.c.logStart)):
+		return fmt.Sprintf("the snapshot has an open transaction from offset %d, but the log has %d (-1 means none)",
+			e.CurrentTxnFirstOffset, r.CurrentTxnFirstOffset)
 	default:
 		return ""
 	}
@@ -144,7 +155,8 @@ func (s *segmentCheck) readTxnIndex(path string) ([]AbortedTxn, bool) {
 		case err != nil:
 			problem = err.Error()
 		case t.FirstOffset > t.LastOffset:
-			problem = fmt.Sprintf("a transaction begins at offset %d, after its last offset %d", t.FirstOffset, t.LastOffset)
+			problem = fmt.Sprintf("a transaction begins at offset %d, after its last offset %d",
+				t.FirstOffset, t.LastOffset)
 		case len(entries) > 0 && int64(t.LastOffset) <= entries[len(entries)-1].LastOffset:
 			problem = fmt.Sprintf("offset %d follows offset %d", t.LastOffset, entries[len(entries)-1].LastOffset)
 		}
@@ -153,7 +165,10 @@ func (s *segmentCheck) readTxnIndex(path string) ([]AbortedTxn, bool) {
 			return nil, false
 		}
 		entries = append(entries, AbortedTxn{
-			ProducerID: int64(t.ProducerID), FirstOffset: int64(t.FirstOffset), LastOffset: int64(t.LastOffset), LastStableOffset: int64(t.LastStableOffset),
+			ProducerID:       int64(t.ProducerID),
+			FirstOffset:      int64(t.FirstOffset),
+			LastOffset:       int64(t.LastOffset),
+			LastStableOffset: int64(t.LastStableOffset),
 		})
 	}
 	return entries, true

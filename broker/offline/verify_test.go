@@ -135,7 +135,9 @@ var damages = []struct {
 	}, []string{"error record-offset"}},
 	{"a wrong maximum timestamp", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte {
-			return modifyBatch(b, nthBatch(b, 3), func(batch record.Batch) { batch.SetMaxTimestamp(record.CreateTime, batch.MaxTimestamp()-1) })
+			return modifyBatch(b, nthBatch(b, 3), func(batch record.Batch) {
+				batch.SetMaxTimestamp(record.CreateTime, batch.MaxTimestamp()-1)
+			})
 		})
 	}, []string{"warning batch-max-timestamp", "error timeindex-mismatch"}},
 	{"a missing segment", func(w *fixture) {
@@ -244,13 +246,15 @@ var damages = []struct {
 	{"a directory without files", func(w *fixture) {
 		w.must(w.fs.RemoveAll(testPartitionDir))
 		w.must(w.fs.MkdirAll(testPartitionDir, 0o755))
-		w.must(checkpoint.WritePartitionMetadata(w.fs, testPartitionDir, checkpoint.PartitionMetadata{TopicID: testTopicID}))
+		w.must(checkpoint.WritePartitionMetadata(w.fs, testPartitionDir,
+			checkpoint.PartitionMetadata{TopicID: testTopicID}))
 	}, []string{"error no-segments"}},
 	{"a directory that is missing", func(w *fixture) {
 		w.must(w.fs.RemoveAll(testPartitionDir))
 	}, []string{"error partition-missing"}},
 	{"a wrong topic ID", func(w *fixture) {
-		w.must(checkpoint.WritePartitionMetadata(w.fs, testPartitionDir, checkpoint.PartitionMetadata{TopicID: kafka.UUID{15: 99}}))
+		w.must(checkpoint.WritePartitionMetadata(w.fs, testPartitionDir,
+			checkpoint.PartitionMetadata{TopicID: kafka.UUID{15: 99}}))
 	}, []string{"error topic-id-mismatch"}},
 	{"a malformed topic ID", func(w *fixture) {
 		w.write(testPartitionDir+"/partition.metadata", []byte("version: 0\ntopic_id: x y\n"))
@@ -278,7 +282,13 @@ var damages = []struct {
 	}, []string{"error quorum-state"}},
 	{"a metadata record of an unknown type", func(w *fixture) {
 		w.edit(testMetadataDir+"/00000000000000000000.log", func(b []byte) []byte {
-			next := record.NewBuilder(record.Options{BaseOffset: 5, LeaderEpoch: 1, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1})
+			next := record.NewBuilder(record.Options{
+				BaseOffset:    5,
+				LeaderEpoch:   1,
+				ProducerID:    -1,
+				ProducerEpoch: -1,
+				BaseSequence:  -1,
+			})
 			next.Append(1000, nil, []byte{1, 99, 0})
 			return append(b, next.Build()...)
 		})
@@ -289,8 +299,10 @@ var damages = []struct {
 		})
 	}, []string{"error metadata-replay"}},
 	{"a torn metadata snapshot", func(w *fixture) {
-		w.edit(testMetadataDir+"/00000000000000000000-0000000000.checkpoint", func(b []byte) []byte { return b[:len(b)/2] })
-		w.must(w.fs.Rename(testMetadataDir+"/00000000000000000000-0000000000.checkpoint", testMetadataDir+"/00000000000000000003-0000000001.checkpoint"))
+		w.edit(testMetadataDir+"/00000000000000000000-0000000000.checkpoint",
+			func(b []byte) []byte { return b[:len(b)/2] })
+		w.must(w.fs.Rename(testMetadataDir+"/00000000000000000000-0000000000.checkpoint",
+			testMetadataDir+"/00000000000000000003-0000000001.checkpoint"))
 	}, []string{"error metadata-snapshot-corrupt"}},
 	{"a gap at the start of the metadata log", func(w *fixture) {
 		w.must(w.fs.Rename(testMetadataDir+"/00000000000000000000.log", testMetadataDir+"/00000000000000000004.log"))

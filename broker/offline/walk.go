@@ -49,7 +49,8 @@ func openWindow(fsys vfs.FS, path string) (*window, error) {
 
 func (w *window) close() { _ = w.file.Close() } // The file was only read, so the error does not matter.
 
-// bytesAt returns n bytes starting at position, or fewer at the end of the file. The slice is valid until the next call.
+// bytesAt returns n bytes starting at position, or fewer at the end of the file. The slice is valid until the next
+// call.
 func (w *window) bytesAt(position int64, n int) ([]byte, error) {
 	n = int(max(0, min(int64(n), w.size-position)))
 	if position >= w.start && position+int64(n) <= w.start+int64(len(w.buf)) {
@@ -159,19 +160,22 @@ func (w *walker) read() (*batch, *Finding, error) {
 	p, err := record.Peek(head)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return nil, newFinding(codeBatchTorn, name, "the last %d bytes are an incomplete batch header", w.size-w.position).withPosition(w.position), nil
+		return nil, newFinding(codeBatchTorn, name, "the last %d bytes are an incomplete batch header",
+			w.size-w.position).withPosition(w.position), nil
 	case err != nil:
-		return nil, newFinding(codeBatchFraming, name, "no batch begins here: %s", errorReason(err)).withPosition(w.position), nil
+		return nil, newFinding(codeBatchFraming, name, "no batch begins here: %s", errorReason(err)).
+			withPosition(w.position), nil
 	case int64(p.Size) > w.size-w.position:
-		return nil, newFinding(codeBatchTorn, name, "a batch of %d bytes is truncated after %d bytes", p.Size, w.size-w.position).
+		return nil, newFinding(codeBatchTorn, name, "a batch of %d bytes is truncated after %d bytes",
+			p.Size, w.size-w.position).
 			withPosition(w.position).withOffset(int64(p.Offset)), nil
 	}
 	b := &batch{Peeked: p, position: w.position, header: append([]byte(nil), head[:min(len(head), p.Size)]...)}
 	return b, nil, w.checksum(b)
 }
 
-// errorReason returns the message of err. For a record.CorruptError it omits the position, which is relative to the batch
-// rather than the file.
+// errorReason returns the message of err. For a record.CorruptError it omits the position, which is relative to the
+// batch rather than the file.
 func errorReason(err error) string {
 	if corrupt := (*record.CorruptError)(nil); errors.As(err, &corrupt) {
 		return corrupt.Reason
@@ -222,7 +226,8 @@ func (w *walker) resume(ctx context.Context, problem *Finding) (done bool, err e
 		return true, err
 	}
 	if zeros {
-		w.report(newFinding(codeZeros, w.file.Name(), "the last %d bytes are zero", w.size-w.position).withPosition(w.position))
+		w.report(newFinding(codeZeros, w.file.Name(), "the last %d bytes are zero", w.size-w.position).
+			withPosition(w.position))
 		return true, nil
 	}
 	w.report(problem)
@@ -234,8 +239,10 @@ func (w *walker) resume(ctx context.Context, problem *Finding) (done bool, err e
 	if err != nil {
 		return true, err
 	}
-	w.report(newFinding(codeLost, w.file.Name(), "%d bytes are unreadable; the next batch is at byte %d and begins with offset %d",
-		position-w.position, position, record.Batch(head).BaseOffset()).withPosition(w.position).withOffset(int64(w.next)))
+	w.report(newFinding(codeLost, w.file.Name(),
+		"%d bytes are unreadable; the next batch is at byte %d and begins with offset %d",
+		position-w.position, position, record.Batch(head).BaseOffset()).withPosition(w.position).
+		withOffset(int64(w.next)))
 	w.position = position
 	return false, nil
 }
@@ -259,7 +266,11 @@ func (w *walker) search(ctx context.Context) (position int64, ok bool, err error
 				if budget < 0 {
 					return 0, false, nil
 				}
-				b := batch{Peeked: record.Peeked{Size: size, Magic: record.Magic}, position: at + int64(i), header: append([]byte(nil), piece[i:i+record.HeaderSize]...)}
+				b := batch{
+					Peeked:   record.Peeked{Size: size, Magic: record.Magic},
+					position: at + int64(i),
+					header:   append([]byte(nil), piece[i:i+record.HeaderSize]...),
+				}
 				if err := w.checksum(&b); err != nil {
 					return 0, false, err
 				}
@@ -284,7 +295,8 @@ func (w *walker) plausibleBatchSize(b []byte, rest int64) int {
 		return 0
 	}
 	p, err := record.Peek(b)
-	if err != nil || int64(p.Size) > rest || p.Offset < w.next || p.Offset-w.next > 1<<31 || record.Batch(b[:record.HeaderSize]).LastOffsetDelta() < 0 {
+	if err != nil || int64(p.Size) > rest || p.Offset < w.next || p.Offset-w.next > 1<<31 ||
+		record.Batch(b[:record.HeaderSize]).LastOffsetDelta() < 0 {
 		return 0
 	}
 	return p.Size

@@ -26,7 +26,11 @@ func TestServesOwnAndBrokerEndpoints(t *testing.T) {
 			t.Fatalf("%v: %v", err, <-ended)
 		}
 		url = strings.TrimSpace(url)
-		for path, method := range map[string]string{"/visits": http.MethodPost, "/kafka/readyz": http.MethodGet, "/kafka/metrics": http.MethodGet} {
+		for path, method := range map[string]string{
+			"/visits":        http.MethodPost,
+			"/kafka/readyz":  http.MethodGet,
+			"/kafka/metrics": http.MethodGet,
+		} {
 			req, err := http.NewRequestWithContext(ctx, method, url+path, http.NoBody)
 			if err != nil {
 				t.Fatal(err)

@@ -53,7 +53,8 @@ func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 	if err != nil {
 		return err
 	}
-	defer cl.CloseAllowingRebalance() // Closing leaves the group, so the other members need not wait for the session timeout.
+	// Closing leaves the group, so the other members need not wait for the session timeout.
+	defer cl.CloseAllowingRebalance()
 
 	for {
 		fetches := cl.PollFetches(ctx)

@@ -44,7 +44,9 @@ func TestEveryPaymentCountsOnce(t *testing.T) {
 	b.Inject(moldautest.Fault{DropResponse: true, Skip: 1, Times: 2}, "Produce")
 	// The producer is idempotent by default, so a retried record is written only once.
 	cl := b.Client(kgo.DefaultProduceTopic("payments"))
-	for i, want := range []string{"1 payments: map[anna:10]", "2 payments: map[anna:20]", "3 payments: map[anna:30]", "4 payments: map[anna:40]"} {
+	for i, want := range []string{
+		"1 payments: map[anna:10]", "2 payments: map[anna:20]", "3 payments: map[anna:30]", "4 payments: map[anna:40]",
+	} {
 		err := cl.ProduceSync(t.Context(), kgo.StringRecord(`{"account":"anna","amount":10}`)).FirstErr()
 		if err != nil {
 			t.Fatal(err)

@@ -47,19 +47,22 @@ func (a *adoption) run(ctx context.Context, cfg broker.Config, dryRun bool) erro
 	}
 	defer found.Close()
 	if len(found.Topics) == 0 && found.ClusterID == "" {
-		return a.env.Printf("the log directories contain no partitions: run 'moldau start' to create a new cluster in them")
+		return a.env.Printf(
+			"the log directories contain no partitions: run 'moldau start' to create a new cluster in them")
 	}
 	if err := a.printPlan(found); err != nil || dryRun {
 		return err
 	}
-	err = a.confirm.Ask(ctx, "Import %s into a new cluster on node %d?", human.Count(len(found.Topics), "topic"), found.NodeID)
+	err = a.confirm.Ask(ctx, "Import %s into a new cluster on node %d?",
+		human.Count(len(found.Topics), "topic"), found.NodeID)
 	if err != nil {
 		return err
 	}
 	if err := found.Apply(); err != nil {
 		return err
 	}
-	a.env.Notef("Imported %s into cluster %s. Run 'moldau start' with the same arguments to serve them", human.Count(len(found.Topics), "topic"), found.ClusterID)
+	a.env.Notef("Imported %s into cluster %s. Run 'moldau start' with the same arguments to serve them",
+		human.Count(len(found.Topics), "topic"), found.ClusterID)
 	return nil
 }
 
@@ -85,15 +88,18 @@ func (a *adoption) printPlan(found *offline.Adoption) error {
 	}
 	for _, t := range found.Topics {
 		if missing := cmdline.Partitions(t.Missing); len(missing) > 0 {
-			a.env.Notef("%s has no directory for %s, which will be empty: %v", t.Name, human.Count(len(missing), "partition"), &missing)
+			a.env.Notef("%s has no directory for %s, which will be empty: %v",
+				t.Name, human.Count(len(missing), "partition"), &missing)
 		}
 	}
 	if len(found.LeftOut) > 0 {
-		a.env.Notef("These stray directories are not imported, because they are empty or a topic with the same name exists without them:\n  %s", strings.Join(found.LeftOut, "\n  "))
+		a.env.Notef("These stray directories are not imported, because they are empty or a topic with the same name "+
+			"exists without them:\n  %s", strings.Join(found.LeftOut, "\n  "))
 	}
 	brokers := human.ShellQuote(cmp.Or(found.Address, "HOST:PORT"))
 	if len(ordinary) > 0 {
-		a.env.Notef("The topics keep all records, because their configurations are lost.\nTo restore the broker's defaults, start the node and run:\n"+
+		a.env.Notef("The topics keep all records, because their configurations are lost.\n"+
+			"To restore the broker's defaults, start the node and run:\n"+
 			"  moldau configs unset topic %s cleanup.policy retention.ms retention.bytes -b %s", ordinary[0], brokers)
 	}
 	if len(compacted) > 0 {

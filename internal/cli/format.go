@@ -73,9 +73,11 @@ required. With a dynamic quorum, also pass --standalone, --initial-controllers o
 	flags.StringVarP(&file, "config", "c", "", "the node's properties `file`, as an alternative to the argument")
 	flags.StringVarP(&o.ClusterID, "cluster-id", "t", "", "cluster `ID`, the same on all nodes; random generates one")
 	flags.BoolVarP(&o.Standalone, "standalone", "s", false, "create the cluster with this node as the only controller")
-	flags.StringSliceVarP(&o.InitialControllers, "initial-controllers", "I", nil, "create the cluster with these `controllers`: id@host:port:directory-id,...")
+	flags.StringSliceVarP(&o.InitialControllers, "initial-controllers", "I", nil,
+		"create the cluster with these `controllers`: id@host:port:directory-id,...")
 	flags.BoolVarP(&o.NoInitialControllers, "no-initial-controllers", "N", false, "join an existing cluster")
-	flags.StringArrayVarP(&o.AddSCRAM, "add-scram", "S", nil, "create this `user`: 'SCRAM-SHA-512=[name=alice,password=secret]' (repeatable)")
+	flags.StringArrayVarP(&o.AddSCRAM, "add-scram", "S", nil,
+		"create this `user`: 'SCRAM-SHA-512=[name=alice,password=secret]' (repeatable)")
 	flags.BoolVarP(&o.IgnoreFormatted, "ignore-formatted", "g", false, "do not fail if the node is already formatted")
 	flags.StringVarP(&o.ReleaseVersion, "release-version", "r", "",
 		"use the feature levels of this Kafka `release`, such as 4.0 (default: the newest)")

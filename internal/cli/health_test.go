@@ -16,7 +16,8 @@ func TestHealthWaitsForTheCluster(t *testing.T) {
 	b.Stop()
 	health := func(flags ...string) (code int, out string) {
 		var stdout, stderr bytes.Buffer
-		code = cli.Main(append([]string{"cluster", "health", "-b", b.Addr()}, flags...), strings.NewReader(""), &stdout, &stderr)
+		code = cli.Main(append([]string{"cluster", "health", "-b", b.Addr()}, flags...), strings.NewReader(""),
+			&stdout, &stderr)
 		return code, stdout.String() + stderr.String()
 	}
 	if code, out := health(); code != 1 {

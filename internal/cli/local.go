@@ -49,8 +49,10 @@ again to restart the cluster. A node whose data was deleted rejoins the cluster 
 	}
 	cmd.Flags().IntVar(&l.count, "nodes", 3, "`number` of nodes")
 	cmd.Flags().StringVar(&l.dir, "dir", "moldau-cluster", "`directory` for the files of the nodes")
-	cmd.Flags().Uint16Var(&l.port, "port", defaultPort, "client `port` of the first node; if not set, ports in use are skipped")
-	cmd.Flags().StringArrayVar(&l.overrides, "override", nil, "set `key=value` in the server.properties of new nodes (repeatable)")
+	cmd.Flags().Uint16Var(&l.port, "port", defaultPort,
+		"client `port` of the first node; if not set, ports in use are skipped")
+	cmd.Flags().StringArrayVar(&l.overrides, "override", nil,
+		"set `key=value` in the server.properties of new nodes (repeatable)")
 	_ = cmd.MarkFlagDirname("dir") // MarkFlagDirname fails only for an unknown flag.
 	return cmd
 }
@@ -112,7 +114,8 @@ func (l *localCluster) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ended := make(chan *localNode, 2*maxLocalNodes) // Each node can exit twice without a receiver: during a restart and at shutdown.
+	// Each node can exit twice without a receiver: during a restart and at shutdown.
+	ended := make(chan *localNode, 2*maxLocalNodes)
 	defer l.stop()
 	if err := l.start(ctx, ended); err != nil {
 		return err
@@ -133,7 +136,8 @@ func (l *localCluster) run(ctx context.Context) error {
 			l.env.Notef("Stopping; the data stays in %s", l.dir)
 			return nil
 		case n := <-ended:
-			l.env.Notef("Node %d exited: %v. Press Enter to restart it, or run in another shell: moldau start %s", n.id, n.cmd.ProcessState, n.configFile())
+			l.env.Notef("Node %d exited: %v. Press Enter to restart it, or run in another shell: moldau start %s",
+				n.id, n.cmd.ProcessState, n.configFile())
 		case <-enter:
 			if err := l.start(ctx, ended); err != nil {
 				l.env.Report(err)
@@ -168,7 +172,8 @@ func (l *localCluster) loadNodes() error {
 		l.nodes = append(l.nodes, n)
 	}
 	if len(l.nodes) > 0 && (l.countSet && l.count != len(l.nodes) || l.portSet || len(l.overrides) > 0) {
-		return cmdline.WithHint(cmdline.Usagef("%s already contains a cluster of %s, which has its own settings", l.dir, human.Count(len(l.nodes), "node")),
+		return cmdline.WithHint(cmdline.Usagef("%s already contains a cluster of %s, which has its own settings",
+			l.dir, human.Count(len(l.nodes), "node")),
 			"omit the flags to restart that cluster, or choose another directory with --dir")
 	}
 	return nil
@@ -181,7 +186,9 @@ func (l *localCluster) create(ctx context.Context) error {
 	for id := 1; id <= l.count; id++ {
 		for !isPortFree(port) || !isPortFree(port+1) || !isPortFree(port-defaultPort+defaultHTTPPort) {
 			if l.portSet && id == 1 {
-				return fmt.Errorf("one of the ports %d, %d and %d is in use: choose another port with --port, or omit the flag", port, port+1, port-defaultPort+defaultHTTPPort)
+				return fmt.Errorf(
+					"one of the ports %d, %d and %d is in use: choose another port with --port, or omit the flag",
+					port, port+1, port-defaultPort+defaultHTTPPort)
 			}
 			port += localPortStep
 			if port > 1<<16-localPortStep {
@@ -190,8 +197,11 @@ func (l *localCluster) create(ctx context.Context) error {
 		}
 		dir := filepath.Join(l.dir, fmt.Sprint("node-", id))
 		l.nodes = append(l.nodes, &localNode{
-			id: id, dir: dir, dataDir: filepath.Join(dir, "data"),
-			kafkaAddr: fmt.Sprint("localhost:", port), httpAddr: fmt.Sprint("localhost:", port-defaultPort+defaultHTTPPort),
+			id:        id,
+			dir:       dir,
+			dataDir:   filepath.Join(dir, "data"),
+			kafkaAddr: fmt.Sprint("localhost:", port),
+			httpAddr:  fmt.Sprint("localhost:", port-defaultPort+defaultHTTPPort),
 		})
 		controller := fmt.Sprint("localhost:", port+1)
 		controllers = append(controllers, controller)
@@ -213,7 +223,10 @@ func (l *localCluster) create(ctx context.Context) error {
 	for i, n := range l.nodes {
 		err := n.writeConfig(l.count, controllers, l.overrides)
 		if err == nil {
-			_, err = broker.Format(ctx, broker.Config{File: n.configFile()}, broker.FormatOptions{ClusterID: clusterID, InitialControllers: initial})
+			_, err = broker.Format(ctx, broker.Config{File: n.configFile()}, broker.FormatOptions{
+				ClusterID:          clusterID,
+				InitialControllers: initial,
+			})
 		}
 		if err != nil {
 			for _, created := range l.nodes[:i+1] { // Do not leave a partially created cluster behind.
@@ -244,10 +257,12 @@ func (n *localNode) writeConfig(count int, controllers, overrides []string) erro
 	settings := slices.Concat([]string{
 		"# Written by 'moldau cluster local'. Changes take effect when the node restarts.",
 		fmt.Sprint("node.id=", n.id), "process.roles=broker,controller",
-		"listeners=PLAINTEXT://" + n.kafkaAddr + ",CONTROLLER://" + controllers[n.id-1], "controller.listener.names=CONTROLLER",
+		"listeners=PLAINTEXT://" + n.kafkaAddr + ",CONTROLLER://" + controllers[n.id-1],
+		"controller.listener.names=CONTROLLER",
 		"controller.quorum.bootstrap.servers=" + strings.Join(controllers, ","),
 		"log.dirs=" + n.dataDir, "moldau.http.listener=" + n.httpAddr, fmt.Sprint("broker.rack=rack-", n.id),
-		fmt.Sprint("default.replication.factor=", min(count, 3)), fmt.Sprint("min.insync.replicas=", max(1, min(count, 3)-1)),
+		fmt.Sprint("default.replication.factor=", min(count, 3)),
+		fmt.Sprint("min.insync.replicas=", max(1, min(count, 3)-1)),
 		"group.initial.rebalance.delay.ms=0",
 	}, overrides)
 	return os.WriteFile(n.configFile(), []byte(strings.Join(settings, "\n")+"\n"), 0o600)
@@ -293,9 +308,13 @@ func (l *localCluster) formatWiped(ctx context.Context, n *localNode) (flags []s
 		}
 	}
 	if kept <= len(l.nodes)/2 {
-		return nil, cmdline.WithHint(fmt.Errorf("the data of node %d is missing, and fewer than a majority of the nodes have the metadata", n.id), "remove %s to create a new cluster", l.dir)
+		return nil, cmdline.WithHint(fmt.Errorf(
+			"the data of node %d is missing, and fewer than a majority of the nodes have the metadata", n.id),
+			"remove %s to create a new cluster", l.dir)
 	}
-	l.env.Notef("The data of node %d is missing. The node rejoins the cluster and copies its replicas from the other nodes", n.id)
+	l.env.Notef(
+		"The data of node %d is missing. The node rejoins the cluster and copies its replicas from the other nodes",
+		n.id)
 	_, err = broker.Format(ctx, broker.Config{File: n.configFile()}, o)
 	return []string{"--override", "controller.quorum.auto.join.enable=true"}, err
 }
@@ -321,13 +340,16 @@ func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	}
 	defer func() { _ = log.Close() }() // The child process has its own file descriptor.
 	// Do not use CommandContext, which would kill the node. The node is stopped cleanly with SIGTERM.
-	cmd := exec.Command(program, append([]string{"start", n.configFile()}, flags...)...) //nolint:noctx // The node must stop cleanly.
+	//nolint:noctx // The node must stop cleanly.
+	cmd := exec.Command(program, append([]string{"start", n.configFile()}, flags...)...)
 	cmd.Args[0] = os.Args[0]
 	cmd.Stdout = log
 	cmd.Stderr = log
 	cmd.SysProcAttr = childProcAttr()
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { // Remove the variables that would change the node's configuration.
-		return strings.HasPrefix(v, "KAFKA_") || strings.HasPrefix(v, "CLUSTER_ID=") || strings.HasPrefix(v, "NOTIFY_SOCKET=")
+	// Remove the variables that would change the node's configuration.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool {
+		return strings.HasPrefix(v, "KAFKA_") || strings.HasPrefix(v, "CLUSTER_ID=") ||
+			strings.HasPrefix(v, "NOTIFY_SOCKET=")
 	})
 	if err := cmd.Start(); err != nil {
 		return err
@@ -356,9 +378,11 @@ func (n *localNode) awaitReady(ctx context.Context) error {
 		}
 		select {
 		case <-n.exited:
-			return cmdline.WithHint(fmt.Errorf("node %d exited during startup: %v", n.id, n.cmd.ProcessState), "see %s for the cause", n.logFile())
+			return cmdline.WithHint(fmt.Errorf("node %d exited during startup: %v", n.id, n.cmd.ProcessState),
+				"see %s for the cause", n.logFile())
 		case <-ctx.Done():
-			return cmdline.WithHint(fmt.Errorf("node %d is not ready: %w", n.id, ctx.Err()), "see %s for the cause", n.logFile())
+			return cmdline.WithHint(fmt.Errorf("node %d is not ready: %w", n.id, ctx.Err()), "see %s for the cause",
+				n.logFile())
 		case <-time.After(20 * time.Millisecond):
 		}
 	}

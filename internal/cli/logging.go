@@ -20,10 +20,13 @@ type logFlags struct{ format, level string }
 
 func (l *logFlags) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&l.format, "log-format", "text", "log `format`: text or json")
-	cmd.Flags().StringVar(&l.level, "log-level", "", "log `level`: trace, debug, info, warn, error or fatal (default $"+logLevelVariable+", or info)")
+	cmd.Flags().StringVar(&l.level, "log-level", "",
+		"log `level`: trace, debug, info, warn, error or fatal (default $"+logLevelVariable+", or info)")
 	// Registration fails only for an unknown flag.
-	_ = cmd.RegisterFlagCompletionFunc("log-format", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions([]string{"trace", "debug", "info", "warn", "error", "fatal"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("log-format",
+		cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(
+		[]string{"trace", "debug", "info", "warn", "error", "fatal"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
 // newLogger returns a logger that writes to w, and the variable through which its level can be changed.

@@ -18,9 +18,19 @@ func TestLogFormatAndLevel(t *testing.T) {
 		level    slog.Level
 	}{
 		"text": {logFlags{format: "text"}, "", `level=WARN msg=disk took=5ms`, slog.LevelInfo},
-		"json": {logFlags{format: "json", level: "debug"}, "", `"level":"WARN","msg":"disk","took":"5ms"`, slog.LevelDebug},
-		"level from the variable of Kafka's image":    {logFlags{format: "text"}, "ERROR", "", slog.LevelError},
-		"the flag takes precedence over the variable": {logFlags{format: "text", level: "warn"}, "ERROR", "WARN", slog.LevelWarn},
+		"json": {
+			logFlags{format: "json", level: "debug"},
+			"",
+			`"level":"WARN","msg":"disk","took":"5ms"`,
+			slog.LevelDebug,
+		},
+		"level from the variable of Kafka's image": {logFlags{format: "text"}, "ERROR", "", slog.LevelError},
+		"the flag takes precedence over the variable": {
+			logFlags{format: "text", level: "warn"},
+			"ERROR",
+			"WARN",
+			slog.LevelWarn,
+		},
 		"no such format":              {logFlags{format: "xml"}, "", "--log-format xml: want text or json", 0},
 		"no such level":               {logFlags{format: "text", level: "loud"}, "", "--log-level loud: want", 0},
 		"no such level in a variable": {logFlags{format: "text"}, "loud", "$KAFKA_LOG4J_ROOT_LOGLEVEL loud: want", 0},

@@ -124,11 +124,13 @@ The exit code is 0 on success, 1 if any operation failed, 2 for a usage error
 	root.SetOut(env.Out)
 	root.SetErr(env.Err)
 	env.AddFlags(root.PersistentFlags())
-	_ = root.RegisterFlagCompletionFunc("color", cobra.FixedCompletions([]string{"auto", "always", "never"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = root.RegisterFlagCompletionFunc("color",
+		cobra.FixedCompletions([]string{"auto", "always", "never"}, cobra.ShellCompDirectiveNoFileComp))
 	// Wrap the descriptions of flags at 100 columns, like the rest of the help.
 	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", ".FlagUsagesWrapped 100 "))
 	root.SetFlagErrorFunc(cmdline.FlagError)
-	root.Flags().Bool("version", false, "print the version") // Cobra's default version flag would claim the shorthand -v.
+	// Cobra's default version flag would claim the shorthand -v.
+	root.Flags().Bool("version", false, "print the version")
 	root.Version = newVersions().String()
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.AddGroup(
@@ -156,7 +158,8 @@ func withExtraSubcommands(env *cmdline.Env, commands []*cobra.Command) []*cobra.
 	for _, cmd := range commands {
 		switch cmd.Name() {
 		case "cluster":
-			cmdline.AddIndependent(cmd, newLocal(env)) // 'cluster local' starts a cluster, so it takes no connection flags.
+			// 'cluster local' starts a cluster, so it takes no connection flags.
+			cmdline.AddIndependent(cmd, newLocal(env))
 		case "share":
 			cmd.AddCommand(records.NewShareConsume(env))
 		}

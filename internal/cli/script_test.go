@@ -24,32 +24,41 @@ func TestSingleNodeScripts(t *testing.T) {
 // TestClusterScripts runs each script in testdata/cluster against a new cluster of three nodes.
 func TestClusterScripts(t *testing.T) {
 	t.Parallel()
-	clitest.Run(t, clitest.Params{Dir: "testdata/cluster", Software: clitest.Moldau, Cluster: func(t *testing.T) clitest.Cluster {
-		c := moldautest.StartCluster(t, 3, moldautest.WithRacks("a", "b", "c"), moldautest.WithConfig(
-			"log.dirs=/a,/b",
-			"offsets.topic.replication.factor=1", // The scripts move all replicas off one of the three brokers.
-			// Long quota windows keep a throttled move blocked until the script lifts the throttle.
-			"replication.quota.window.size.seconds=600", "alter.log.dirs.replication.quota.window.size.seconds=600",
-		))
-		do := func(action func(*moldautest.Broker)) func(int) error {
-			return func(id int) error {
-				action(c.Broker(id))
-				return nil
+	clitest.Run(t,
+		clitest.Params{Dir: "testdata/cluster", Software: clitest.Moldau, Cluster: func(t *testing.T) clitest.Cluster {
+			c := moldautest.StartCluster(t, 3, moldautest.WithRacks("a", "b", "c"), moldautest.WithConfig(
+				"log.dirs=/a,/b",
+				"offsets.topic.replication.factor=1", // The scripts move all replicas off one of the three brokers.
+				// Long quota windows keep a throttled move blocked until the script lifts the throttle.
+				"replication.quota.window.size.seconds=600", "alter.log.dirs.replication.quota.window.size.seconds=600",
+			))
+			do := func(action func(*moldautest.Broker)) func(int) error {
+				return func(id int) error {
+					action(c.Broker(id))
+					return nil
+				}
 			}
-		}
-		return clitest.Cluster{Address: c.Addr(), Kill: do((*moldautest.Broker).Kill), Start: do((*moldautest.Broker).Start)}
-	}})
+			return clitest.Cluster{
+				Address: c.Addr(),
+				Kill:    do((*moldautest.Broker).Kill),
+				Start:   do((*moldautest.Broker).Start),
+			}
+		}})
 }
 
 func startNode(t *testing.T) clitest.Cluster {
-	node, err := broker.Start(t.Context(), broker.Config{Internal: nodehooks.Hooks{FS: memfs.New()}, Overrides: []string{
-		"node.id=1", "log.dirs=/data", "listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "controller.quorum.bootstrap.servers=localhost:0",
-		"moldau.http.listener=", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=4", "share.coordinator.state.topic.num.partitions=2",
-		"offsets.topic.replication.factor=3",                                   // A production configuration must also work on a single node.
-		"transaction.abort.timed.out.transaction.cleanup.interval.ms=86400000", // The scripts abort hanging transactions themselves.
-		// Disable retention, which would delete the scripts' records because their timestamps are from 2020.
-		"log.retention.check.interval.ms=86400000", "log.initial.task.delay.ms=86400000",
-	}, LogLevel: new(slog.LevelVar)})
+	node, err := broker.Start(t.Context(),
+		broker.Config{Internal: nodehooks.Hooks{FS: memfs.New()}, Overrides: []string{
+			"node.id=1", "log.dirs=/data", "listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0",
+			"controller.quorum.bootstrap.servers=localhost:0",
+			"moldau.http.listener=", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=4",
+			"share.coordinator.state.topic.num.partitions=2",
+			"offsets.topic.replication.factor=3", // A production configuration must also work on a single node.
+			// The scripts abort hanging transactions themselves.
+			"transaction.abort.timed.out.transaction.cleanup.interval.ms=86400000",
+			// Disable retention, which would delete the scripts' records because their timestamps are from 2020.
+			"log.retention.check.interval.ms=86400000", "log.initial.task.delay.ms=86400000",
+		}, LogLevel: new(slog.LevelVar)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -74,8 +74,10 @@ moldau.registry.url to its URL.
 
 --override accepts the keys moldau.http.*, moldau.registry.* and moldau.rest.*,
 except for the listener keys. It also accepts ssl.* to configure HTTPS.`,
-		Example: fmt.Sprintf("  moldau %s -b kafka:9092\n  moldau %[1]s -b kafka:9092 --listen :8000 -o moldau.http.read.only=true", d.Name),
-		Args:    cmdline.Args(0, 0),
+		Example: fmt.Sprintf(
+			"  moldau %s -b kafka:9092\n  moldau %[1]s -b kafka:9092 --listen :8000 -o moldau.http.read.only=true",
+			d.Name),
+		Args: cmdline.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			logger, _, err := log.newLogger(cmd.ErrOrStderr(), os.Getenv)
 			if err != nil {
@@ -86,7 +88,8 @@ except for the listener keys. It also accepts ssl.* to configure HTTPS.`,
 	}
 	s.conn = cmdline.NewConnection(env, cmd)
 	cmd.Flags().StringVar(&s.listen, "listen", address, "`host:port` to listen on")
-	cmd.Flags().BoolVar(&s.noLogin, "no-login", false, "require no login: every HTTP client acts with the credentials from -X")
+	cmd.Flags().BoolVar(&s.noLogin, "no-login", false,
+		"require no login: every HTTP client acts with the credentials from -X")
 	log.addFlags(cmd)
 	addOverrides(cmd, &s.overrides)
 	cmdline.Check(cmd, func([]string) error { return checkServiceOverrides(s.overrides) })
@@ -143,7 +146,13 @@ func (s *standaloneService) run(ctx context.Context, logger *slog.Logger) error 
 		// Only the chosen service may start eagerly. The other services are hosted only so that it can call them.
 		hosted[i].Eager = hosted[i].Eager && hosted[i].Name == s.service
 	}
-	host := service.NewHost(service.Options{Config: static.Broker.HTTP, Services: hosted, Cluster: cluster, HostNames: []string{name}, Logger: logger})
+	host := service.NewHost(service.Options{
+		Config:    static.Broker.HTTP,
+		Services:  hosted,
+		Cluster:   cluster,
+		HostNames: []string{name},
+		Logger:    logger,
+	})
 	server.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/healthz" {
 			host.Serve(s.service, w, r)
@@ -157,8 +166,8 @@ func (s *standaloneService) run(ctx context.Context, logger *slog.Logger) error 
 	return nil
 }
 
-// clusterSettings returns the service's settings for connecting to the cluster. It tests the connection first, so that a
-// configuration mistake is reported at startup.
+// clusterSettings returns the service's settings for connecting to the cluster. It tests the connection first, so that
+// a configuration mistake is reported at startup.
 func (s *standaloneService) clusterSettings(ctx context.Context) (service.Cluster, error) {
 	client, err := s.conn.Client(ctx)
 	if err != nil {
@@ -184,7 +193,8 @@ func (s *standaloneService) clusterSettings(ctx context.Context) (service.Cluste
 	case auth == cmdline.AuthSASL:
 		cluster.Mechanisms = []string{"SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER"}
 	case auth == cmdline.AuthCertificate:
-		return cluster, cmdline.WithHint(errors.New("every client that can reach the port would have the permissions of this certificate"),
+		return cluster, cmdline.WithHint(
+			errors.New("every client that can reach the port would have the permissions of this certificate"),
 			"connect to a listener with SASL, or pass --no-login if this is intended")
 	}
 	return cluster, nil

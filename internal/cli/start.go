@@ -53,13 +53,20 @@ The node logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
 			if err != nil {
 				return err
 			}
-			cfg := broker.Config{Overrides: overrides, Environ: os.Environ(), Logger: logger, LogLevel: level, Internal: nodehooks.Hooks{Services: services()}}
+			cfg := broker.Config{
+				Overrides: overrides,
+				Environ:   os.Environ(),
+				Logger:    logger,
+				LogLevel:  level,
+				Internal:  nodehooks.Hooks{Services: services()},
+			}
 			if len(args) == 1 {
 				cfg.File = args[0]
 			}
 			if cmd.Flags().Changed("port") {
 				if cfg.File != "" {
-					return cmdline.Usagef("--port cannot be used with a configuration file: change listeners in %s", cfg.File)
+					return cmdline.Usagef("--port cannot be used with a configuration file: change listeners in %s",
+						cfg.File)
 				}
 				cfg.Overrides = slices.Concat(portOverrides(port), overrides)
 			}
@@ -71,7 +78,8 @@ The node logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
 			return runNode(cmd.Context(), cfg)
 		},
 	}
-	cmd.Flags().Uint16Var(&port, "port", defaultPort, "client `port`; also shifts the controller and HTTP ports, and stores data in ./moldau-data-PORT")
+	cmd.Flags().Uint16Var(&port, "port", defaultPort,
+		"client `port`; also shifts the controller and HTTP ports, and stores data in ./moldau-data-PORT")
 	log.addFlags(cmd)
 	addOverrides(cmd, &overrides)
 	return cmd
@@ -81,9 +89,11 @@ The node logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
 func addOverrides(cmd *cobra.Command, overrides *[]string) {
 	cmd.Flags().StringArrayVarP(overrides, "override", "o", nil, "set `key=value` as in server.properties (repeatable)")
 	// Registration fails only for an unknown flag.
-	_ = cmd.RegisterFlagCompletionFunc("override", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-		return cmdline.CompleteKeys(slices.Concat(config.BrokerKeys().Keys(), config.MoldauKeys().Keys()), "="), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
-	})
+	_ = cmd.RegisterFlagCompletionFunc("override",
+		func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+			return cmdline.CompleteKeys(slices.Concat(config.BrokerKeys().Keys(), config.MoldauKeys().Keys()), "="),
+				cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+		})
 }
 
 // checkOverrides returns a usage error if an override does not have the form key=value.
@@ -101,7 +111,8 @@ func checkOverrides(overrides []string) error {
 func portOverrides(port uint16) []string {
 	settings := []string{fmt.Sprintf("listeners=PLAINTEXT://localhost:%d", port)}
 	if http := int(port) - defaultPort + defaultHTTPPort; port != defaultPort && http > 0 {
-		settings = append(settings, fmt.Sprintf("log.dirs=./moldau-data-%d", port), fmt.Sprintf("moldau.http.listener=localhost:%d", http))
+		settings = append(settings, fmt.Sprintf("log.dirs=./moldau-data-%d", port),
+			fmt.Sprintf("moldau.http.listener=localhost:%d", http))
 		settings = append(settings, noServicePorts()...)
 	}
 	return settings

@@ -233,7 +233,8 @@ func TestEveryFlagIsUsedByAScript(t *testing.T) {
 	needsMore := map[string]bool{"despite-replicas": true, "no-keys": true, "endpoint": true, "no-login": true}
 	for _, cmd := range leaves(root) {
 		if cmd.Parent().Name() == "schemas" {
-			continue // The nodes that scripts run against have no schema registry. Package schemas tests the registry flags.
+			// The nodes that scripts run against have no schema registry. Package schemas tests the registry flags.
+			continue
 		}
 		var missing []string
 		cmd.InheritedFlags()

@@ -80,8 +80,12 @@ func ListGroups(ctx context.Context, cl *kgo.Client) (map[string]*Group, error) 
 			err = kerr.ErrorForCode(resp.ErrorCode)
 			for _, g := range resp.Groups {
 				groups[g.Group] = &Group{
-					Group: g.Group, Type: cmp.Or(strings.ToLower(g.GroupType), ClassicGroup), ProtocolType: g.ProtocolType, State: g.GroupState,
-					Coordinator: shard.Meta.NodeID, Members: []Member{},
+					Group:        g.Group,
+					Type:         cmp.Or(strings.ToLower(g.GroupType), ClassicGroup),
+					ProtocolType: g.ProtocolType,
+					State:        g.GroupState,
+					Coordinator:  shard.Meta.NodeID,
+					Members:      []Member{},
 				}
 			}
 		}
@@ -104,7 +108,10 @@ func DescribeGroups(ctx context.Context, cl *kgo.Client, groups ...*Group) error
 		d.groups[g.Group], byType[g.Type] = g, append(byType[g.Type], g.Group)
 	}
 	for groupType, describe := range map[string]func(context.Context, []string) error{
-		ClassicGroup: d.describeClassic, ConsumerGroup: d.describeConsumer, ShareGroup: d.describeShare, StreamsGroup: d.describeStreams,
+		ClassicGroup:  d.describeClassic,
+		ConsumerGroup: d.describeConsumer,
+		ShareGroup:    d.describeShare,
+		StreamsGroup:  d.describeStreams,
 	} {
 		if names := byType[groupType]; len(names) > 0 {
 			err := describe(ctx, names)
@@ -134,7 +141,8 @@ func (d *groupDescriber) groupToFill(name string, coordinator int32, err error) 
 	}
 	// The broker hides the members of a group from a user who may not describe one of its topics. That counts as a
 	// failure only if no other group was requested.
-	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) && (len(d.groups) == 1 || !errors.Is(err, kerr.TopicAuthorizationFailed)) {
+	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) &&
+		(len(d.groups) == 1 || !errors.Is(err, kerr.TopicAuthorizationFailed)) {
 		d.failed = append(d.failed, fmt.Errorf("describe group %q: %w", name, err))
 	}
 	return new(Group)
@@ -222,8 +230,14 @@ func (d *groupDescriber) describeConsumer(ctx context.Context, names []string) (
 			g.AssignmentEpoch = result.AssignmentEpoch
 			for _, m := range result.Members {
 				g.Members = append(g.Members, Member{
-					MemberID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost, MemberEpoch: m.MemberEpoch,
-					Classic: m.MemberType == 0, Assigned: assignmentOf(m.Assignment), Target: assignmentOf(m.TargetAssignment),
+					MemberID:    m.MemberID,
+					InstanceID:  m.InstanceID,
+					ClientID:    m.ClientID,
+					Host:        m.ClientHost,
+					MemberEpoch: m.MemberEpoch,
+					Classic:     m.MemberType == 0,
+					Assigned:    assignmentOf(m.Assignment),
+					Target:      assignmentOf(m.TargetAssignment),
 				})
 			}
 		}
@@ -268,18 +282,30 @@ func (d *groupDescriber) describeStreams(ctx context.Context, names []string) er
 		byCoordinator[found.NodeID] = append(byCoordinator[found.NodeID], name)
 	}
 	for coordinator, names := range byCoordinator {
-		resp, err := d.cl.Broker(int(coordinator)).RetriableRequest(ctx, &kmsg.StreamsGroupDescribeRequest{Groups: names})
+		resp, err := d.cl.Broker(int(coordinator)).RetriableRequest(ctx,
+			&kmsg.StreamsGroupDescribeRequest{Groups: names})
 		if err != nil {
 			return err
 		}
 		for _, result := range resp.(*kmsg.StreamsGroupDescribeResponse).Groups {
 			g := d.groupToFill(result.Group, coordinator, kerr.ErrorForCode(result.ErrorCode))
-			g.State, g.Assignor, g.GroupEpoch, g.AssignmentEpoch = result.State, *cmp.Or(result.AssignorName, new("")), result.Epoch, result.AssignmentEpoch
+			g.State, g.Assignor, g.GroupEpoch, g.AssignmentEpoch = result.State, *cmp.Or(result.AssignorName, new("")),
+				result.Epoch, result.AssignmentEpoch
 			for _, m := range result.Members {
-				tasks := &Tasks{tasksOf(m.Assignment.ActiveTasks), tasksOf(m.Assignment.StandbyTasks), tasksOf(m.Assignment.WarmupTasks)}
+				tasks := &Tasks{
+					tasksOf(m.Assignment.ActiveTasks), tasksOf(m.Assignment.StandbyTasks),
+					tasksOf(m.Assignment.WarmupTasks),
+				}
 				g.Members = append(g.Members, Member{
-					MemberID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost, MemberEpoch: m.MemberEpoch, Classic: m.IsClassic,
-					Tasks: tasks, Assigned: d.inputPartitions(ctx, result.Topology, tasks.Active), Target: d.inputPartitions(ctx, result.Topology, tasksOf(m.TargetAssignment.ActiveTasks)),
+					MemberID:    m.MemberID,
+					InstanceID:  m.InstanceID,
+					ClientID:    m.ClientID,
+					Host:        m.ClientHost,
+					MemberEpoch: m.MemberEpoch,
+					Classic:     m.IsClassic,
+					Tasks:       tasks,
+					Assigned:    d.inputPartitions(ctx, result.Topology, tasks.Active),
+					Target:      d.inputPartitions(ctx, result.Topology, tasksOf(m.TargetAssignment.ActiveTasks)),
 				})
 			}
 		}
@@ -320,9 +346,11 @@ func tasksOf(result []kmsg.TaskIDs) Assignment {
 	return a.sorted()
 }
 
-// inputPartitions returns the partitions that the tasks read. Task n reads partition n of each source topic that has such a
-// partition.
-func (d *groupDescriber) inputPartitions(ctx context.Context, topology *kmsg.StreamsGroupDescribeResponseGroupTopology, tasks Assignment) Assignment {
+// inputPartitions returns the partitions that the tasks read. Task n reads partition n of each source topic that has
+// such a partition.
+func (d *groupDescriber) inputPartitions(
+	ctx context.Context, topology *kmsg.StreamsGroupDescribeResponseGroupTopology, tasks Assignment,
+) Assignment {
 	a := Assignment{}
 	if topology == nil {
 		return a
@@ -334,7 +362,9 @@ func (d *groupDescriber) inputPartitions(ctx context.Context, topology *kmsg.Str
 		}
 		var topics kadm.TopicDetails
 		if len(sources) > 1 && len(numbers) > 0 {
-			topics, _ = d.admin.ListTopics(ctx, sources...) // The metadata comes from the client's cache. After an error, all source topics are assumed to have the same number of partitions.
+			// The metadata comes from the client's cache. After an error, all source topics are assumed to have the
+			// same number of partitions.
+			topics, _ = d.admin.ListTopics(ctx, sources...)
 		}
 		for _, topic := range sources {
 			n := int32(len(topics[topic].Partitions))

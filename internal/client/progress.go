@@ -49,7 +49,10 @@ func FetchProgress(ctx context.Context, cl *kgo.Client, groups ...*Group) map[st
 				if o.Err != nil {
 					o.StartOffset = -1
 				}
-				p.Offsets.Add(kadm.OffsetResponse{Offset: kadm.Offset{Topic: o.Topic, Partition: o.Partition, At: o.StartOffset}, Err: o.Err})
+				p.Offsets.Add(kadm.OffsetResponse{
+					Offset: kadm.Offset{Topic: o.Topic, Partition: o.Partition, At: o.StartOffset},
+					Err:    o.Err,
+				})
 			}
 		}
 		all[name] = p

@@ -57,7 +57,8 @@ func (r *Rejections) Message(record *kgo.Record, topicID [16]byte, err error) st
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return cmp.Or(r.messages[rejectionKey{"", topicID, record.Partition, code.Code}], r.messages[rejectionKey{record.Topic, [16]byte{}, record.Partition, code.Code}])
+	return cmp.Or(r.messages[rejectionKey{"", topicID, record.Partition, code.Code}],
+		r.messages[rejectionKey{record.Topic, [16]byte{}, record.Partition, code.Code}])
 }
 
 // recordResponse stores the error messages of a Produce response. frame is the response without its size prefix.

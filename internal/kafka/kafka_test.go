@@ -10,7 +10,14 @@ import (
 
 func TestHashCodeMatchesJava(t *testing.T) {
 	// The expected values come from java.lang.String.hashCode.
-	for s, want := range map[string]int32{"": 0, "a": 97, "group": 98629247, "grüße": 98768023, "😀": 1772899, "consumer-group-1": 147483020} {
+	for s, want := range map[string]int32{
+		"":                 0,
+		"a":                97,
+		"group":            98629247,
+		"grüße":            98768023,
+		"😀":                1772899,
+		"consumer-group-1": 147483020,
+	} {
 		if got := HashCode(s); got != want {
 			t.Errorf("HashCode(%q) = %d, want %d", s, got, want)
 		}
@@ -18,7 +25,8 @@ func TestHashCodeMatchesJava(t *testing.T) {
 }
 
 func TestCoordinatorPartitionMatchesKafka(t *testing.T) {
-	for id, want := range map[string]int32{ // The expected partitions were observed in Apache Kafka with a 4-partition offsets topic.
+	for id, want := range map[string]int32{
+		// The expected partitions were observed in Apache Kafka with a 4-partition offsets topic.
 		"classic": 2, "join-instance-6": 3, "join-instance-8": 1, "listed": 3, "protocols": 1,
 		"polygenelubricants": 0, // This ID hashes to MinInt32, which has no absolute value.
 	} {

@@ -38,10 +38,12 @@ func ValidateTopicName(topic string) error {
 		return Errorf(kerr.InvalidTopicException, "Topic name is invalid: '%s' is not allowed", topic)
 	case len(topic) > maxTopicNameLength:
 		return Errorf(kerr.InvalidTopicException,
-			"Topic name is invalid: the length of '%s' is longer than the max allowed length %d", topic, maxTopicNameLength)
+			"Topic name is invalid: the length of '%s' is longer than the max allowed length %d",
+			topic, maxTopicNameLength)
 	case strings.ContainsFunc(topic, func(r rune) bool { return !isLegalTopicRune(r) }):
 		return Errorf(kerr.InvalidTopicException,
-			"Topic name is invalid: '%s' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'", topic)
+			"Topic name is invalid: '%s' contains one or more characters other than ASCII alphanumerics, '.', '_' "+
+				"and '-'", topic)
 	}
 	return nil
 }

@@ -29,7 +29,8 @@ func TestTextAndCompatibilityMatchApacheAvro(t *testing.T) {
 		y, errY := Parse(Source{Text: b})
 		texts, result := "", "invalid"
 		if errX == nil && errY == nil {
-			texts = fmt.Sprint(x.Text(), "\t", y.Text(), "\t", x.CheckDefaults() == nil, "\t", y.CheckDefaults() == nil, "\t")
+			texts = fmt.Sprint(x.Text(), "\t", y.Text(), "\t", x.CheckDefaults() == nil, "\t",
+				y.CheckDefaults() == nil, "\t")
 			result = fmt.Sprint(Check(x, y, "") == nil, "\t", Check(y, x, "") == nil)
 		}
 		pairs, ours = append(pairs, a+"\t"+b+"\n"), append(ours, texts+result+"\n")
@@ -37,7 +38,8 @@ func TestTextAndCompatibilityMatchApacheAvro(t *testing.T) {
 	}
 	t.Log(counts)
 	if libs := os.Getenv("AVRO_LIBS"); libs != "" {
-		cmd := exec.Command("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", libs+"/*", "testdata/avro/Oracle.java")
+		cmd := exec.Command("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", libs+"/*",
+			"testdata/avro/Oracle.java")
 		cmd.Stdin, cmd.Stderr = strings.NewReader(strings.Join(pairs, "")), t.Output()
 		out, err := cmd.Output()
 		if err != nil {
@@ -83,14 +85,17 @@ func (g *avroGenerator) pick(r *rand.Rand, choices ...string) string {
 func (g *avroGenerator) object(r *rand.Rand, members ...string) string {
 	members = append(members,
 		g.pick(r, "", "", "", `"doc": ""`, `"doc": "a \"b\"\n\u001f/\u00e9 € <&>"`, `"doc": null`),
-		g.pick(r, "", "", "", `"z": {"b": [1.50, 1e7, 2.5E-4, -0.0], "a": null}`, `"a": 1234567890123456789`, `"avro.java.string": "String"`))
+		g.pick(r, "", "", "", `"z": {"b": [1.50, 1e7, 2.5E-4, -0.0], "a": null}`,
+			`"a": 1234567890123456789`, `"avro.java.string": "String"`))
 	r.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
 	return "{ " + strings.Join(nonEmpty(members), " , ") + " }"
 }
 
 func (g *avroGenerator) typ(seed uint64, depth int, space string, kinds ...string) string {
 	r := rand.New(rand.NewPCG(seed, 0))
-	inner := []string{"primitive", "primitive", "logical", "enum", "fixed", "mention", "record", "array", "map", "union", "union"}
+	inner := []string{
+		"primitive", "primitive", "logical", "enum", "fixed", "mention", "record", "array", "map", "union", "union",
+	}
 	if depth > 1 {
 		inner = inner[:6]
 	}
@@ -98,12 +103,16 @@ func (g *avroGenerator) typ(seed uint64, depth int, space string, kinds ...strin
 	case kind == "mention" && len(g.defined) > 0:
 		return `"` + strings.TrimPrefix(g.pick(r, g.defined...), g.pick(r, "", space+".")) + `"`
 	case kind == "logical":
-		return g.object(r, g.pick(r, `"type": "string"`, `"logicalType": "date", "type": "int"`, `"type": "long", "logicalType": "timestamp-millis"`,
-			`"scale": 2, "type": "bytes", "precision": 9, "logicalType": "decimal"`, `"type": "bytes", "logicalType": "decimal", "precision": 4`))
+		return g.object(r, g.pick(r, `"type": "string"`,
+			`"logicalType": "date", "type": "int"`, `"type": "long", "logicalType": "timestamp-millis"`,
+			`"scale": 2, "type": "bytes", "precision": 9, "logicalType": "decimal"`,
+			`"type": "bytes", "logicalType": "decimal", "precision": 4`))
 	case kind == "array" || kind == "map":
-		return g.object(r, `"type": "`+kind+`"`, `"`+avroPartKey(kind)+`": `+g.typ(r.Uint64(), depth+1, space, inner...))
+		return g.object(r, `"type": "`+kind+`"`,
+			`"`+avroPartKey(kind)+`": `+g.typ(r.Uint64(), depth+1, space, inner...))
 	case kind == "union":
-		return "[" + g.pick(r, "", `"null", `) + g.typ(r.Uint64(), depth+1, space, inner[:min(9, len(inner))]...) + g.pick(r, "", `, "long"`, `, "string", "double"`) + "]"
+		return "[" + g.pick(r, "", `"null", `) + g.typ(r.Uint64(), depth+1, space, inner[:min(9, len(inner))]...) +
+			g.pick(r, "", `, "long"`, `, "string", "double"`) + "]"
 	case kind == "record" || kind == "enum" || kind == "fixed":
 		return g.named(r, kind, depth, space, inner)
 	}
@@ -118,7 +127,9 @@ func (g *avroGenerator) named(r *rand.Rand, kind string, depth int, space string
 	}
 	full := newAvroName(name, space)
 	g.defined = append(g.defined, full.FullName())
-	aliases := strings.ReplaceAll(g.pick(r, "", "", `"aliases": []`, `"aliases": ["B#", "A#"]`, `"aliases": ["x.y.A#", "shop.B#", "B#"]`), "#", number)
+	aliases := strings.ReplaceAll(
+		g.pick(r, "", "", `"aliases": []`, `"aliases": ["B#", "A#"]`, `"aliases": ["x.y.A#", "shop.B#", "B#"]`), "#",
+		number)
 	body := `"size": ` + g.pick(r, "4", "16")
 	switch kind {
 	case "enum":
@@ -127,9 +138,12 @@ func (g *avroGenerator) named(r *rand.Rand, kind string, depth int, space string
 		var fields []string
 		for i := range 4 {
 			if r := rand.New(rand.NewPCG(r.Uint64(), 0)); g.pick(r, "", "there", "there") != "" {
-				names := g.pick(r, "fg", "fg", "gf") // Apache Avro throws an exception if a field has its own name as an alias.
-				fields = append(fields, g.object(r, fmt.Sprintf(`"name": "%c%d"`, names[0], i), `"type": `+g.typ(r.Uint64(), depth+1, full.namespace, inner...),
-					g.pick(r, "", "", "", `"default": null`, `"default": 1.10`, `"default": "7"`, `"default": {"k": [3]}`),
+				// Apache Avro throws an exception if a field has its own name as an alias.
+				names := g.pick(r, "fg", "fg", "gf")
+				fields = append(fields, g.object(r, fmt.Sprintf(`"name": "%c%d"`, names[0], i),
+					`"type": `+g.typ(r.Uint64(), depth+1, full.namespace, inner...),
+					g.pick(r, "", "", "", `"default": null`,
+						`"default": 1.10`, `"default": "7"`, `"default": {"k": [3]}`),
 					g.pick(r, "", "", "", `"order": "ascending"`, `"order": "IGNORE"`),
 					g.pick(r, "", "", "", fmt.Sprintf(`"aliases": ["old", "%c%d"]`, names[1], i))))
 			}

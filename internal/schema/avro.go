@@ -65,7 +65,8 @@ func parseAvro(source Source) (*avroSchema, error) {
 	}
 	for _, t := range p.namedTypes {
 		if t.Kind == "" {
-			return nil, fmt.Errorf("the type %q is not defined: define it, or add a reference to the schema that defines it", t.FullName())
+			return nil, fmt.Errorf(
+				"the type %q is not defined: define it, or add a reference to the schema that defines it", t.FullName())
 		}
 	}
 	return &p.avroSchema, nil
@@ -88,7 +89,8 @@ func (p *avroParser) parse(n *node, namespace string) (*AvroType, error) {
 	case n.is(array):
 		return p.parseUnion(n, namespace)
 	case !n.get("type").is(text):
-		return nil, fmt.Errorf(`%s is not a valid type: expected a name, an array, or an object whose "type" is a string`, n.path())
+		return nil, fmt.Errorf(
+			`%s is not a valid type: expected a name, an array, or an object whose "type" is a string`, n.path())
 	}
 	switch kind := n.get("type").text; kind {
 	case "record", "error":
@@ -147,7 +149,8 @@ func (p *avroParser) parseUnion(n *node, namespace string) (*AvroType, error) {
 		case err != nil:
 			return nil, err
 		case branch.Kind == "union":
-			return nil, fmt.Errorf("the union at %s contains another union: list all branches in a single union", n.path())
+			return nil, fmt.Errorf("the union at %s contains another union: list all branches in a single union",
+				n.path())
 		case seen[branch.String()]:
 			return nil, fmt.Errorf("the union at %s contains %s twice", n.path(), branch)
 		}
@@ -163,7 +166,8 @@ func (p *avroParser) parseNamed(n *node, kind, namespace string, body func(*Avro
 	}
 	name := newAvroName(n.get("name").string(), namespace)
 	if name.simple == "" || len(name.FullName()) > maxName || isAvroPrimitive(name.FullName()) {
-		return nil, fmt.Errorf(`the %s at %s needs a "name" of 1 to %d bytes that is not the name of a primitive type`, kind, n.path(), maxName)
+		return nil, fmt.Errorf(`the %s at %s needs a "name" of 1 to %d bytes that is not the name of a primitive type`,
+			kind, n.path(), maxName)
 	}
 	for part := range strings.SplitSeq(name.FullName(), ".") {
 		if err := p.checkName(part, n); err != nil {
@@ -210,7 +214,9 @@ func (p *avroParser) checkName(name string, at *node) error {
 		valid = valid && (p.lax || r == '_' || unicode.IsLetter(r) || i > 0 && unicode.IsDigit(r))
 	}
 	if !valid {
-		return fmt.Errorf("%.80q at %s is not a valid name: use letters, digits and underscores, and do not start with a digit", name, at.path())
+		return fmt.Errorf(
+			"%.80q at %s is not a valid name: use letters, digits and underscores, and do not start with a digit",
+			name, at.path())
 	}
 	return nil
 }

@@ -20,9 +20,11 @@ func (s *Schema) CheckDefaults() error {
 			switch value := f.definition.get("default"); {
 			case t.imported || value == nil || f.isValidDefault(value, &b):
 			case b.exhausted():
-				return fmt.Errorf("%w: the default of %s.%s is recursive, or takes more than %d steps to check", ErrTooLarge, t, f.Name, maxSteps)
+				return fmt.Errorf("%w: the default of %s.%s is recursive, or takes more than %d steps to check",
+					ErrTooLarge, t, f.Name, maxSteps)
 			default:
-				return fmt.Errorf(`the default of %s.%s is not a valid %s: change the default, or use a union with "null" to allow null`, t, f.Name, f.Type)
+				return fmt.Errorf(`the default of %s.%s is not a valid %s: `+
+					`change the default, or use a union with "null" to allow null`, t, f.Name, f.Type)
 			}
 		}
 	}

@@ -25,7 +25,9 @@ func (s *avroSchema) print(style style) string {
 
 // These attribute names are defined by Avro. Any other attribute is a custom property, which the printer preserves.
 var (
-	avroTypeKeys  = []string{"type", "name", "namespace", "doc", "aliases", "fields", "items", "values", "size", "symbols"}
+	avroTypeKeys = []string{
+		"type", "name", "namespace", "doc", "aliases", "fields", "items", "values", "size", "symbols",
+	}
 	avroFieldKeys = []string{"type", "name", "doc", "aliases", "default", "order"}
 )
 
@@ -69,14 +71,17 @@ func (p *avroPrinter) properties(t *AvroType) []*node {
 	})
 	if p.sorted && t.definition.get("logicalType") != nil {
 		first := []string{"scale", "precision", "logicalType"}
-		slices.SortStableFunc(properties, func(a, b *node) int { return slices.Index(first, b.key) - slices.Index(first, a.key) })
+		slices.SortStableFunc(properties, func(a, b *node) int {
+			return slices.Index(first, b.key) - slices.Index(first, a.key)
+		})
 	}
 	return properties
 }
 
 // relativeTo returns the shortest spelling of the name that is valid inside the given namespace.
 func (n avroName) relativeTo(namespace string) string {
-	if n.namespace != namespace || isAvroPrimitive(n.simple) || slices.Contains([]string{"record", "enum", "array", "map", "union", "fixed"}, n.simple) {
+	if n.namespace != namespace || isAvroPrimitive(n.simple) ||
+		slices.Contains([]string{"record", "enum", "array", "map", "union", "fixed"}, n.simple) {
 		return n.FullName()
 	}
 	return n.simple

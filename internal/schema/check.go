@@ -60,7 +60,8 @@ func (s *Schema) equivalent(other *Schema) bool {
 // compare compares the structures of two schemas.
 func compare(reader, writer *Schema, policy Policy) []Difference {
 	if reader.Type() != writer.Type() {
-		return newDifference("SCHEMA_TYPE_CHANGED", "the schema", "use a different subject", "is %s for the reader and %s for the writer", reader.Type(), writer.Type())
+		return newDifference("SCHEMA_TYPE_CHANGED", "the schema",
+			"use a different subject", "is %s for the reader and %s for the writer", reader.Type(), writer.Type())
 	}
 	c := &comparison{policy: policy, pairs: map[[2]any]*pairResult{}}
 	for {
@@ -71,7 +72,8 @@ func compare(reader, writer *Schema, policy Policy) []Difference {
 				"cannot be compared because of %v", c.patternErr)
 		}
 		if c.exhausted() {
-			return newDifference("TOO_COMPLEX", "the schema", "reduce the number of alternatives", "takes more than %d steps to compare", maxSteps)
+			return newDifference("TOO_COMPLEX", "the schema",
+				"reduce the number of alternatives", "takes more than %d steps to compare", maxSteps)
 		}
 		if len(found) > 0 || !c.wrongAssumption {
 			return found

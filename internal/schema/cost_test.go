@@ -18,9 +18,9 @@ func repeatTemplate(n int, form string) string {
 	return b.String()
 }
 
-// diamondImports returns n imports in which each refers to the two before it, so that the number of paths to the first import
-// grows exponentially. The first two imports use the template first. The others use the format string form, whose
-// arguments are the numbers of the import and of its two predecessors.
+// diamondImports returns n imports in which each refers to the two before it, so that the number of paths to the first
+// import grows exponentially. The first two imports use the template first. The others use the format string form,
+// whose arguments are the numbers of the import and of its two predecessors.
 func diamondImports(n int, first, form string) []Import {
 	var imports []Import
 	for i := range n {
@@ -85,7 +85,8 @@ func TestProtobufLinkingCostIsLimited(t *testing.T) {
 			repeatTemplate(1000, "(a#)=1,") + "(b)=1];}",
 		"oneofs":          "message M {" + repeatTemplate(15_000, "optional M f#=#;") + "}",
 		"long full names": "message " + long + " {" + repeatTemplate(15_000, "M f#=#;") + "}",
-		"lookups":         "package a.b.c.d;" + repeatTemplate(300, `import "#";`) + repeatTemplate(1000, "option (o#)=1;"),
+		"lookups": "package a.b.c.d;" + repeatTemplate(300, `import "#";`) +
+			repeatTemplate(1000, "option (o#)=1;"),
 	} {
 		_, err := Parse(Source{Type: Protobuf, Text: `syntax="proto3";` + text, Imports: empty})
 		if !errors.Is(err, errLinkCost) {
@@ -120,7 +121,8 @@ func TestRepeatedFieldNamesAreRejectedEarly(t *testing.T) {
 func TestOptionCostCountsOnlyReachableTypes(t *testing.T) {
 	t.Parallel()
 	const imports = `import "google/protobuf/descriptor.proto"; import "google/protobuf/any.proto";`
-	large := `syntax="proto3";` + imports + "enum E {Z=0;" + repeatTemplate(4000, "V#=#;") + "} message L {repeated E e=1;}"
+	large := `syntax="proto3";` + imports + "enum E {Z=0;" + repeatTemplate(4000, "V#=#;") +
+		"} message L {repeated E e=1;}"
 	option := `message M {option (o)={doc:"` + strings.Repeat("a", 250_000) + `"};}`
 	for field, want := range map[string]error{"bool": nil, "L": errLinkCost, "google.protobuf.Any": errLinkCost} {
 		declaration := "message O {string doc=1;" + field + " f=2;} extend google.protobuf.MessageOptions {O o=5000;}"
@@ -155,5 +157,6 @@ func TestMessageCanUseHundredsOfImports(t *testing.T) {
 		imports = append(imports, Import{fmt.Sprint(i + 1), fmt.Sprintf("package %s.rows; message R%d {}", root, i+1)})
 	}
 	fields := repeatTemplate(n, "optional "+root+".rows.R# r#=#;")
-	parse(t, Protobuf, "package "+root+".services;"+repeatTemplate(n, `import "#";`)+"message M {"+fields+"}", imports...)
+	parse(t, Protobuf,
+		"package "+root+".services;"+repeatTemplate(n, `import "#";`)+"message M {"+fields+"}", imports...)
 }

@@ -45,8 +45,8 @@ func javaDecimal(literal string) string {
 	return pointAt(len(digits) - scale)
 }
 
-// describeKeyword returns the JSON types that the value of a schema keyword may have, or 0 if any type is allowed. It also
-// returns the subschemas in that value.
+// describeKeyword returns the JSON types that the value of a schema keyword may have, or 0 if any type is allowed. It
+// also returns the subschemas in that value.
 func describeKeyword(member *node) (want kind, schemas []*node) {
 	switch member.key {
 	case "items":
@@ -54,7 +54,8 @@ func describeKeyword(member *node) (want kind, schemas []*node) {
 			return array, member.items
 		}
 		fallthrough
-	case "additionalProperties", "additionalItems", "unevaluatedProperties", "unevaluatedItems", "contains", "propertyNames", "not", "if", "then", "else":
+	case "additionalProperties", "additionalItems", "unevaluatedProperties", "unevaluatedItems", "contains",
+		"propertyNames", "not", "if", "then", "else":
 		return object | boolean, []*node{member}
 	case "properties", "patternProperties", "definitions", "$defs", "dependentSchemas":
 		return object, member.items
@@ -62,7 +63,8 @@ func describeKeyword(member *node) (want kind, schemas []*node) {
 		return object, slices.DeleteFunc(slices.Clone(member.items), func(n *node) bool { return n.is(array) })
 	case "allOf", "anyOf", "oneOf", "prefixItems":
 		return array, member.items
-	case "minimum", "maximum", "multipleOf", "minLength", "maxLength", "minItems", "maxItems", "minContains", "maxContains", "minProperties", "maxProperties":
+	case "minimum", "maximum", "multipleOf", "minLength", "maxLength", "minItems", "maxItems", "minContains",
+		"maxContains", "minProperties", "maxProperties":
 		want = number
 	case "exclusiveMinimum", "exclusiveMaximum":
 		want = number | boolean
@@ -148,7 +150,8 @@ func (l *jsonLinker) walk(n *node, base *url.URL) error {
 		l.referring = append(l.referring, n)
 	}
 	for _, name := range n.get("type").strings() {
-		if !l.lax && !slices.Contains([]string{"null", "boolean", "integer", "number", "string", "array", "object"}, name) {
+		if !l.lax &&
+			!slices.Contains([]string{"null", "boolean", "integer", "number", "string", "array", "object"}, name) {
 			return fmt.Errorf("%s has the type %.80q, which is not a JSON Schema type", n.path(), name)
 		}
 	}
@@ -180,7 +183,8 @@ func (l *jsonLinker) link(n *node) error {
 		}
 	}
 	if document == nil {
-		return fmt.Errorf("the $ref %.200q at %s is not among the references, and the registry does not fetch URLs: register that schema and add it as a reference", ref, n.path())
+		return fmt.Errorf("the $ref %.200q at %s is not among the references, and the registry does not fetch URLs: "+
+			"register that schema and add it as a reference", ref, n.path())
 	}
 	n.target = cmp.Or(resolvePointer(document, fragment), l.known[l.base[document].String()+"#"+fragment])
 	if !n.target.is(object | boolean) {

@@ -27,8 +27,14 @@ func (s *jsonSchema) compareWith(writer model, c *comparison) []Difference {
 // typeKeywords lists each JSON type followed by the keywords that apply to it. If a schema has no "type", its type is
 // inferred from these keywords.
 var typeKeywords = [][]string{
-	{"object", "properties", "required", "additionalProperties", "patternProperties", "unevaluatedProperties", "minProperties", "maxProperties", "dependencies", "dependentRequired", "dependentSchemas"},
-	{"array", "items", "prefixItems", "additionalItems", "unevaluatedItems", "uniqueItems", "minItems", "maxItems", "minContains", "maxContains"},
+	{
+		"object", "properties", "required", "additionalProperties", "patternProperties", "unevaluatedProperties",
+		"minProperties", "maxProperties", "dependencies", "dependentRequired", "dependentSchemas",
+	},
+	{
+		"array", "items", "prefixItems", "additionalItems", "unevaluatedItems", "uniqueItems", "minItems", "maxItems",
+		"minContains", "maxContains",
+	},
 	{"number", "minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf"},
 	{"string", "minLength", "maxLength", "pattern"},
 }
@@ -119,7 +125,8 @@ func (c jsonComparison) compareFacets(reader, writer facet) []Difference {
 			if len(c.compareAlternatives(reader, writer)) == 0 {
 				return nil
 			}
-			return newDifference("COMBINED_TYPE_CHANGED", reader.schema.path(), "keep anyOf", "must match exactly one alternative of the reader, but may match several of the writer")
+			return newDifference("COMBINED_TYPE_CHANGED", reader.schema.path(), "keep anyOf",
+				"must match exactly one alternative of the reader, but may match several of the writer")
 		case reader.isConjunction() && !reader.schema.isFalse():
 			for _, part := range c.parts(reader) {
 				found = mergeDifferences(found, c.compareFacets(part, writer))
@@ -137,8 +144,8 @@ func (c jsonComparison) compareFacets(reader, writer facet) []Difference {
 	})
 }
 
-// compareAlternatives returns nil if one branch of the reader accepts the writer, or if one constraint of the writer satisfies
-// the reader. Otherwise it returns the differences of the closest match.
+// compareAlternatives returns nil if one branch of the reader accepts the writer, or if one constraint of the writer
+// satisfies the reader. Otherwise it returns the differences of the closest match.
 func (c jsonComparison) compareAlternatives(reader, writer facet) []Difference {
 	var pairs [][2]facet
 	kind := "PRODUCT_TYPE_EXTENDED"
@@ -190,17 +197,20 @@ func (c jsonComparison) compareLeaves(reader, writer facet) []Difference {
 	r, w := reader.schema, writer.schema
 	switch {
 	case reader.constraint == "integer" && writer.constraint == "number":
-		return newDifference("TYPE_NARROWED", r.path(), "keep its type", "is an integer for the reader and any number for the writer")
+		return newDifference("TYPE_NARROWED", r.path(), "keep its type",
+			"is an integer for the reader and any number for the writer")
 	case reader.constraint == "number" && writer.constraint == "integer", reader.constraint == writer.constraint:
 	case r.get("connect.type").string() == "bytes" && w.get("connect.type").string() == "bytes":
 		return nil // Kafka Connect has used two different JSON types for its decimals.
 	default:
-		return newDifference("TYPE_CHANGED", r.path(), "keep its type, or allow both with oneOf", "is %.20s for the reader and %.20s for the writer", reader.constraint, writer.constraint)
+		return newDifference("TYPE_CHANGED", r.path(), "keep its type, or allow both with oneOf",
+			"is %.20s for the reader and %.20s for the writer", reader.constraint, writer.constraint)
 	}
 	switch reader.constraint {
 	case "enum":
 		if missing := c.missing(c.canonicalAll(enumValues(r)), c.canonicalAll(enumValues(w))); len(missing) > 0 {
-			return newDifference("ENUM_ARRAY_NARROWED", r.path(), "include the value in both schemas", "can be %.80s, which the reader does not allow", missing[0])
+			return newDifference("ENUM_ARRAY_NARROWED", r.path(), "include the value in both schemas",
+				"can be %.80s, which the reader does not allow", missing[0])
 		}
 	case "not":
 		if rn, wn := r.get("not"), w.get("not"); rn != nil && wn != nil && len(c.compareSchemas(wn, rn)) > 0 {
@@ -211,9 +221,12 @@ func (c jsonComparison) compareLeaves(reader, writer facet) []Difference {
 	case "number", "integer":
 		return c.compareBounds(r, w, "minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf")
 	case "array":
-		return mergeDifferences(c.compareBounds(r, w, "minItems", "maxItems", "minContains", "maxContains", "uniqueItems"), c.compareItems(r, w))
+		return mergeDifferences(
+			c.compareBounds(r, w, "minItems", "maxItems", "minContains", "maxContains", "uniqueItems"),
+			c.compareItems(r, w))
 	case "object":
-		return mergeDifferences(c.compareBounds(r, w, "minProperties", "maxProperties"), slices.Concat(c.compareRequired(r, w), c.compareProperties(r, w), c.compareDependencies(r, w)))
+		return mergeDifferences(c.compareBounds(r, w, "minProperties", "maxProperties"),
+			slices.Concat(c.compareRequired(r, w), c.compareProperties(r, w), c.compareDependencies(r, w)))
 	}
 	return nil
 }
@@ -294,7 +307,8 @@ func (c jsonComparison) compareRequired(reader, writer *node) (found []Differenc
 	for _, name := range c.missing(writer.get("required").strings(), reader.get("required").strings()) {
 		property := reader.get("properties").get(name)
 		if property.get("default") == nil && len(found) < maxDifferences {
-			found = mergeDifferences(found, newDifference("REQUIRED_ATTRIBUTE_ADDED", cmp.Or(property, reader).path(), "make it optional, or give it a default",
+			found = mergeDifferences(found, newDifference("REQUIRED_ATTRIBUTE_ADDED", cmp.Or(property, reader).path(),
+				"make it optional, or give it a default",
 				"requires %.80q in the reader but not in the writer", name))
 		}
 	}
@@ -324,13 +338,15 @@ func (c jsonComparison) compareProperties(reader, writer *node) (found []Differe
 		case written.get(property.key) == nil && c.acceptsAll(w):
 			if strict {
 				found = mergeDifferences(found, newDifference("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", r.path(),
-					`set the subject's compatibilityPolicy to LENIENT, or use "additionalProperties": false from the first version`,
+					`set the subject's compatibilityPolicy to LENIENT, or use "additionalProperties": `+
+						`false from the first version`,
 					"is declared only by the reader, while the writer allows any value for undeclared properties"))
 			}
 		case read.get(property.key) == nil && r.isFalse():
 			if strict {
 				found = mergeDifferences(found, newDifference("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", w.path(),
-					"declare it in both schemas, or set the subject's compatibilityPolicy to LENIENT", "is declared only by the writer, and the reader allows no additional properties"))
+					"declare it in both schemas, or set the subject's compatibilityPolicy to LENIENT",
+					"is declared only by the writer, and the reader allows no additional properties"))
 			}
 		default:
 			found = mergeDifferences(found, c.compareSchemas(r, w))

@@ -31,9 +31,11 @@ func (s *Schema) Validate(document []byte) error {
 	case v.patternErr != nil:
 		return fmt.Errorf("the document cannot be checked against %w", v.patternErr)
 	case v.exhausted():
-		return errors.New("the document takes too long to validate: the schema is infinitely recursive or has too many alternatives")
+		return errors.New(
+			"the document takes too long to validate: the schema is infinitely recursive or has too many alternatives")
 	case f != nil:
-		return fmt.Errorf("%s of the document does not meet %s of the schema (%.100s)", f.value.path(), f.rule.path(), v.canonical(f.rule))
+		return fmt.Errorf("%s of the document does not meet %s of the schema (%.100s)",
+			f.value.path(), f.rule.path(), v.canonical(f.rule))
 	}
 	return nil
 }
@@ -82,11 +84,13 @@ func (v *validation) satisfies(rule, n *node) bool {
 	switch key := rule.key; {
 	case key == "type":
 		types := rule.strings()
-		return slices.Contains(types, n.kind.String()) || n.is(number) && slices.Contains(types, "integer") && v.rational(n).IsInt()
+		return slices.Contains(types, n.kind.String()) ||
+			n.is(number) && slices.Contains(types, "integer") && v.rational(n).IsInt()
 	case key == "const":
 		return v.canonical(rule) == v.canonical(n)
 	case key == "enum" && n.is(text):
-		return v.spend(len(n.text)/64) && slices.ContainsFunc(rule.items, func(item *node) bool { return item.is(text) && item.text == n.text })
+		return v.spend(len(n.text)/64) &&
+			slices.ContainsFunc(rule.items, func(item *node) bool { return item.is(text) && item.text == n.text })
 	case key == "enum":
 		return slices.Contains(v.canonicalAll(rule.items), v.canonical(n))
 	case key == "pattern" && n.is(text):
@@ -101,17 +105,21 @@ func (v *validation) satisfies(rule, n *node) bool {
 		return v.satisfiesNumberRule(rule, n)
 	case n.is(text) && (key == "minLength" || key == "maxLength"):
 		return v.spend(len(n.text)/64) && v.isWithinLimit(rule, utf8.RuneCountInString(n.text))
-	case n.is(array) && (key == "minItems" || key == "maxItems"), n.is(object) && (key == "minProperties" || key == "maxProperties"):
+	case n.is(array) && (key == "minItems" || key == "maxItems"),
+		n.is(object) && (key == "minProperties" || key == "maxProperties"):
 		return v.isWithinLimit(rule, len(n.items))
 	}
 	return true
 }
 
 func (v *validation) hasAll(n, names *node) bool {
-	return !slices.ContainsFunc(names.items, func(name *node) bool { return !v.spend(1+len(name.text)/64) || n.get(name.text) == nil })
+	return !slices.ContainsFunc(names.items, func(name *node) bool {
+		return !v.spend(1+len(name.text)/64) || n.get(name.text) == nil
+	})
 }
 
-// isWithinLimit reports whether count satisfies a limit keyword such as minItems or maxLength. A nil rule sets no limit.
+// isWithinLimit reports whether count satisfies a limit keyword such as minItems or maxLength. A nil rule sets no
+// limit.
 func (v *validation) isWithinLimit(rule *node, count int) bool {
 	if !rule.is(number) {
 		return true
@@ -172,7 +180,8 @@ func (v *validation) apply(rule, n *node) (evaluated []*node, f *violation) {
 	case key == "contains" && n.is(array):
 		evaluated = slices.DeleteFunc(slices.Clone(n.items), func(item *node) bool { return !matches(rule, item) })
 		least, count := rule.parent.get("minContains"), len(evaluated)
-		ok = (least != nil || count > 0) && v.isWithinLimit(least, count) && v.isWithinLimit(rule.parent.get("maxContains"), count)
+		ok = (least != nil || count > 0) && v.isWithinLimit(least, count) &&
+			v.isWithinLimit(rule.parent.get("maxContains"), count)
 	case slices.Contains(dependencyKeywords, key):
 		for _, d := range rule.items {
 			if n.get(d.key) != nil && (d.is(array) && !v.hasAll(n, d) || !d.is(array) && !matches(d, n)) {
@@ -277,7 +286,10 @@ func (b *budget) canonical(n *node) string {
 	if b.exhausted() {
 		return ""
 	}
-	p := treePrinter{sorted: true, fraction: func(digits string) string { return b.rational(&node{text: digits}).RatString() }}
+	p := treePrinter{
+		sorted:   true,
+		fraction: func(digits string) string { return b.rational(&node{text: digits}).RatString() },
+	}
 	p.value(n)
 	b.spend(2 + p.Len()/4)
 	return p.String()

@@ -25,16 +25,21 @@ func generateJSONSchema(r *rand.Rand, depth int) string {
 	}
 	return expand(r, func() string {
 		return expand(r, func() string { return generateJSONSchema(r, r.IntN(depth)) },
-			`"type":"object"`, `"type":["array","null","number"]`, `"enum":[1,"a",[1.0]]`, `"const":{"a":1}`, `"minimum":1`, `"exclusiveMaximum":2.5`, `"multipleOf":0.5`,
-			`"maxLength":1`, `"pattern":"^a"`, `"minItems":2`, `"uniqueItems":true`, `"maxProperties":1`, `"required":["a"]`, `"dependentRequired":{"a":["b"]}`,
-			`"properties":{"a":@,"b":{"$ref":"#"}}`, `"patternProperties":{"^a":@}`, `"additionalProperties":@`, `"unevaluatedProperties":@`, `"propertyNames":@`,
-			`"dependentSchemas":{"b":@}`, `"prefixItems":[@]`, `"items":@`, `"unevaluatedItems":@`, `"contains":@`, `"maxContains":1`,
+			`"type":"object"`, `"type":["array","null","number"]`, `"enum":[1,"a",[1.0]]`, `"const":{"a":1}`,
+			`"minimum":1`, `"exclusiveMaximum":2.5`, `"multipleOf":0.5`,
+			`"maxLength":1`, `"pattern":"^a"`, `"minItems":2`, `"uniqueItems":true`, `"maxProperties":1`,
+			`"required":["a"]`, `"dependentRequired":{"a":["b"]}`,
+			`"properties":{"a":@,"b":{"$ref":"#"}}`, `"patternProperties":{"^a":@}`, `"additionalProperties":@`,
+			`"unevaluatedProperties":@`, `"propertyNames":@`,
+			`"dependentSchemas":{"b":@}`, `"prefixItems":[@]`, `"items":@`, `"unevaluatedItems":@`, `"contains":@`,
+			`"maxContains":1`,
 			`"allOf":[@,@]`, `"anyOf":[@,@]`, `"oneOf":[@,@]`, `"not":@`, `"if":@,"then":@,"else":@`)
 	}, "{@}", "{@,@}", "{@,@,@}")
 }
 
 func generateDocument(r *rand.Rand) string {
-	return expand(r, func() string { return generateDocument(r) }, "null", "true", "1", "1.0", "2.5", "0.3", `"a"`, `"é"`, `"ba"`, "[]", "[@]", "[@,@]", `{"a":@}`, `{"b":@,"ab":@}`)
+	return expand(r, func() string { return generateDocument(r) }, "null", "true", "1", "1.0", "2.5", "0.3", `"a"`,
+		`"é"`, `"ba"`, "[]", "[@]", "[@,@]", `{"a":@}`, `{"b":@,"ab":@}`)
 }
 
 func TestValidateMatchesJSONSchemaLibrary(t *testing.T) {

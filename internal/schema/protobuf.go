@@ -147,7 +147,8 @@ func (l *protoLinker) decompile(descriptor []byte) (string, error) {
 	withOptions := new(descriptorpb.FileDescriptorProto)
 	decoder := proto.UnmarshalOptions{RecursionLimit: maxProtoDepth, DiscardUnknown: true}
 	if err := decoder.Unmarshal(descriptor, file); err != nil {
-		return "", fmt.Errorf("the schema is neither the text of a .proto file nor a file descriptor in Base64: %w", err)
+		return "", fmt.Errorf("the schema is neither the text of a .proto file nor a file descriptor in Base64: %w",
+			err)
 	}
 	file.Name = new(protoFileName)
 	linked, err := l.link(file)
@@ -184,12 +185,13 @@ func (l *protoLinker) compile(name, text string) (*protoSchema, error) {
 		return nil, err
 	}
 	// Serializers send map fields in expanded form, with an explicit map_entry option. protoc would reject that option.
-	parsed, err := parser.ResultFromAST(tree, !l.lax && name == protoFileName, reporter.NewHandler(reporter.NewReporter(func(err reporter.ErrorWithPos) error {
-		if strings.Contains(err.Error(), "map_entry option") {
-			return nil
-		}
-		return err
-	}, nil)))
+	parsed, err := parser.ResultFromAST(tree, !l.lax && name == protoFileName,
+		reporter.NewHandler(reporter.NewReporter(func(err reporter.ErrorWithPos) error {
+			if strings.Contains(err.Error(), "map_entry option") {
+				return nil
+			}
+			return err
+		}, nil)))
 	if err != nil && !errors.Is(err, reporter.ErrInvalidSource) {
 		return nil, err
 	}
@@ -222,17 +224,19 @@ func mergeRepeatedImports(file *descriptorpb.FileDescriptorProto) {
 // the messages in the text. It also sets MapEntry for a message whose text has the map_entry option.
 func fixMapEntries(m *descriptorpb.DescriptorProto) {
 	isGenerated := func(m *descriptorpb.DescriptorProto) bool { return m.GetOptions().GetMapEntry() }
-	entries := slices.DeleteFunc(slices.Clone(m.NestedType), func(m *descriptorpb.DescriptorProto) bool { return !isGenerated(m) })
+	entries := slices.DeleteFunc(slices.Clone(m.NestedType),
+		func(m *descriptorpb.DescriptorProto) bool { return !isGenerated(m) })
 	m.NestedType = append(slices.DeleteFunc(m.NestedType, isGenerated), entries...)
 	for _, o := range m.GetOptions().GetUninterpretedOption() {
 		if o.Name[0].GetNamePart() == "map_entry" {
-			m.Options.MapEntry = new(o.GetIdentifierValue() == "true" && len(m.Field) == 2 && m.Field[0].GetNumber() == 1 && m.Field[1].GetNumber() == 2)
+			m.Options.MapEntry = new(o.GetIdentifierValue() == "true" && len(m.Field) == 2 &&
+				m.Field[0].GetNumber() == 1 && m.Field[1].GetNumber() == 2)
 		}
 	}
 }
 
-// renameMapEntries renames map entry messages to the names that protoc generates, which the linker requires. For example,
-// Confluent's Java library writes labelEntry instead of LabelEntry.
+// renameMapEntries renames map entry messages to the names that protoc generates, which the linker requires. For
+// example, Confluent's Java library writes labelEntry instead of LabelEntry.
 func renameMapEntries(m *descriptorpb.DescriptorProto) {
 	entries := map[string]*descriptorpb.DescriptorProto{}
 	for _, nested := range m.NestedType {
@@ -316,7 +320,8 @@ func (l *protoLinker) loadVisible(file *descriptorpb.FileDescriptorProto) (linke
 func visibleDescriptors(file protoreflect.FileDescriptor) map[protoreflect.FullName]protoreflect.Descriptor {
 	all := map[protoreflect.FullName]protoreflect.Descriptor{}
 	for _, f := range append(listOf(file.Imports()), protoreflect.FileImport{FileDescriptor: file}) {
-		_ = walk.Descriptors(f, func(d protoreflect.Descriptor) error { // Only the callback could cause an error, and it returns none.
+		// Only the callback could cause an error, and it returns none.
+		_ = walk.Descriptors(f, func(d protoreflect.Descriptor) error {
 			all[d.FullName()] = d
 			return nil
 		})
@@ -346,7 +351,8 @@ func (l *protoLinker) load(name string) (file linker.File, err error) {
 	case name == descriptor.Path():
 		file, err = linker.NewFileRecursive(descriptor)
 	case text == "":
-		return nil, fmt.Errorf("the import %.200q is not among the references: register that file and add it as a reference", name)
+		return nil, fmt.Errorf(
+			"the import %.200q is not among the references: register that file and add it as a reference", name)
 	default:
 		var s *protoSchema
 		if s, err = l.compile(name, text); err == nil {
@@ -395,7 +401,8 @@ func (s *protoSchema) serialize() string {
 			f.JsonName = nil
 		}
 	})
-	b, _ := proto.MarshalOptions{Deterministic: true, AllowPartial: true}.Marshal(file) // Marshaling a linked descriptor cannot fail.
+	// Marshaling a linked descriptor cannot fail.
+	b, _ := proto.MarshalOptions{Deterministic: true, AllowPartial: true}.Marshal(file)
 	return base64.StdEncoding.EncodeToString(b)
 }
 

@@ -16,8 +16,8 @@ import (
 //
 // The compiler library is written for trusted files. It cannot be cancelled, and it searches lists linearly, so 2 MiB
 // of input can keep it busy for minutes. Its work is bounded in two ways. Searches within a file follow from the shape
-// of the file, and chargeFile charges for them in advance. Searches through imports usually end early, so meteredFile counts
-// them as they happen.
+// of the file, and chargeFile charges for them in advance. Searches through imports usually end early, so meteredFile
+// counts them as they happen.
 type linkCost struct {
 	// steps counts the list elements that the linker has searched. One step takes a few nanoseconds.
 	steps int64
@@ -91,7 +91,8 @@ func (c *linkCost) prepareText(text string) (string, error) {
 		}
 		text = rest
 	}
-	return "", fmt.Errorf("%w: the limits are %d levels of brackets and %d punctuation tokens", ErrTooLarge, maxDepth, maxNodes)
+	return "", fmt.Errorf("%w: the limits are %d levels of brackets and %d punctuation tokens",
+		ErrTooLarge, maxDepth, maxNodes)
 }
 
 // skipToken returns the text after its leading punctuation character, string literal or comment.
@@ -171,7 +172,8 @@ func (c *linkCost) chargeFile(file *descriptorpb.FileDescriptorProto) error {
 // chargeLinked charges for the full names in a linked file, and for interpreting its options. The compiler searches for
 // each name in an option among the fields or enum values of the option's type.
 func (c *linkCost) chargeLinked(linked linker.Result) error {
-	_ = walk.Descriptors(linked, func(d protoreflect.Descriptor) error { // Only the callback could cause an error, and it returns none.
+	// Only the callback could cause an error, and it returns none.
+	_ = walk.Descriptors(linked, func(d protoreflect.Descriptor) error {
 		if f, ok := d.(protoreflect.FieldDescriptor); ok && f.IsExtension() {
 			c.addOptionType(f)
 		} else if ok && isOptionsMessage(f.ContainingMessage().FullName()) {
@@ -229,8 +231,8 @@ func countMapsAndGroups(m *descriptorpb.DescriptorProto) (n int) {
 	return n
 }
 
-// declaredNameSizes returns the size in bytes of the longest full name that is declared in m, and of all of them together.
-// scope is the size of the full name of m.
+// declaredNameSizes returns the size in bytes of the longest full name that is declared in m, and of all of them
+// together. scope is the size of the full name of m.
 func declaredNameSizes(m protoreflect.Message, scope int) (longest int, total int64) {
 	longest = scope
 	for _, part := range childMessages(m) {

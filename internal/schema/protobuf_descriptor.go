@@ -34,14 +34,20 @@ func fileFromDescriptor(f *descriptorpb.FileDescriptorProto) *element {
 		service := file.add(newElement("service", s.GetName(), s.Options))
 		for _, m := range s.Method {
 			service.add(newElement("rpc", m.GetName(), m.Options)).types = []string{
-				joinWords(stream[m.GetClientStreaming()], m.GetInputType()), joinWords(stream[m.GetServerStreaming()], m.GetOutputType()),
+				joinWords(stream[m.GetClientStreaming()], m.GetInputType()),
+				joinWords(stream[m.GetServerStreaming()], m.GetOutputType()),
 			}
 		}
 	}
 	return file
 }
 
-func (d descriptorReader) types(parent *element, messages []*descriptorpb.DescriptorProto, enums []*descriptorpb.EnumDescriptorProto, extensions []*descriptorpb.FieldDescriptorProto) {
+func (d descriptorReader) types(
+	parent *element,
+	messages []*descriptorpb.DescriptorProto,
+	enums []*descriptorpb.EnumDescriptorProto,
+	extensions []*descriptorpb.FieldDescriptorProto,
+) {
 	for _, m := range messages {
 		parent.add(d.message(m))
 	}
@@ -88,8 +94,16 @@ func (d descriptorReader) message(m *descriptorpb.DescriptorProto) *element {
 			field.label, parent = "", oneofs[i]
 		}
 		if f.GetType() == descriptorpb.FieldDescriptorProto_TYPE_GROUP {
-			body := message.children[slices.IndexFunc(message.children, func(e *element) bool { return strings.EqualFold(e.name, field.name) })]
-			field = &element{keyword: "group", label: field.label, name: body.name, number: field.number, children: body.children}
+			body := message.children[slices.IndexFunc(message.children, func(e *element) bool {
+				return strings.EqualFold(e.name, field.name)
+			})]
+			field = &element{
+				keyword:  "group",
+				label:    field.label,
+				name:     body.name,
+				number:   field.number,
+				children: body.children,
+			}
 			*body = element{}
 		}
 		parent.add(field)
@@ -99,7 +113,9 @@ func (d descriptorReader) message(m *descriptorpb.DescriptorProto) *element {
 	}
 	d.reserveNames(message, m.ReservedName)
 	for _, r := range m.ExtensionRange {
-		message.add(newElement("extensions", "", r.Options)).spans = []span{numberSpan(int64(r.GetStart()), int64(r.GetEnd())-1)}
+		message.add(newElement("extensions", "", r.Options)).spans = []span{
+			numberSpan(int64(r.GetStart()), int64(r.GetEnd())-1),
+		}
 	}
 	return message
 }
@@ -169,7 +185,8 @@ func optionsToNode(m protoreflect.Message, left, right string) *node {
 				entry.set("key", optionValueToNode(f.MapKey(), k.Value()))
 				entry.set("value", optionValueToNode(f.MapValue(), v))
 				if f.FullName() == "confluent.Meta.params" && (entry.key == "precision" || entry.key == "scale") {
-					slices.Reverse(entry.items) // Confluent's serializers print the value before the key for the parameters of a decimal.
+					// Confluent's serializers print the value before the key for the parameters of a decimal.
+					slices.Reverse(entry.items)
 				}
 				value.items = append(value.items, entry)
 			}

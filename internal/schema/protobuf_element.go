@@ -102,7 +102,8 @@ func (r *astReader) read(e *element, n ast.CompositeNode, depth int) {
 			}
 			e.options = append(e.options, o)
 		case *ast.RangeNode:
-			first, _ := n.StartValueAsInt32(math.MinInt32, math.MaxInt32) // The compiler reports numbers that are out of range.
+			// The compiler reports numbers that are out of range.
+			first, _ := n.StartValueAsInt32(math.MinInt32, math.MaxInt32)
 			last, _ := n.EndValueAsInt32(math.MinInt32, math.MaxInt32)
 			e.spans = append(e.spans, numberSpan(int64(first), int64(last)))
 		case ast.CompositeNode:
@@ -139,9 +140,20 @@ func declaration(n ast.Node) *element {
 	case *ast.ExtendNode:
 		return &element{keyword: "extend", name: identifier(n.Extendee)}
 	case *ast.FieldNode:
-		return &element{keyword: "field", label: keywordText(n.Label.KeywordNode), types: []string{identifier(n.FldType)}, name: n.Name.Val, number: tag(n.Tag)}
+		return &element{
+			keyword: "field",
+			label:   keywordText(n.Label.KeywordNode),
+			types:   []string{identifier(n.FldType)},
+			name:    n.Name.Val,
+			number:  tag(n.Tag),
+		}
 	case *ast.MapFieldNode:
-		return &element{keyword: "field", types: []string{n.MapType.KeyType.Val, identifier(n.MapType.ValueType)}, name: n.Name.Val, number: tag(n.Tag)}
+		return &element{
+			keyword: "field",
+			types:   []string{n.MapType.KeyType.Val, identifier(n.MapType.ValueType)},
+			name:    n.Name.Val,
+			number:  tag(n.Tag),
+		}
 	case *ast.GroupNode:
 		return &element{keyword: "group", label: keywordText(n.Label.KeywordNode), name: n.Name.Val, number: tag(n.Tag)}
 	case *ast.EnumValueNode:
@@ -149,7 +161,8 @@ func declaration(n ast.Node) *element {
 		return &element{keyword: "field", name: n.Name.Val, number: number}
 	case *ast.RPCNode:
 		return &element{keyword: "rpc", name: n.Name.Val, types: []string{
-			joinWords(keywordText(n.Input.Stream), identifier(n.Input.MessageType)), joinWords(keywordText(n.Output.Stream), identifier(n.Output.MessageType)),
+			joinWords(keywordText(n.Input.Stream), identifier(n.Input.MessageType)),
+			joinWords(keywordText(n.Output.Stream), identifier(n.Output.MessageType)),
 		}}
 	case *ast.ExtensionRangeNode:
 		return &element{keyword: "extensions"}

@@ -34,7 +34,10 @@ func (s protoNormalizer) normalize(e *element, scope string) *element {
 	case "rpc":
 		m := s.find(qualify(scope, e.name)).(protoreflect.MethodDescriptor)
 		stream := map[bool]string{true: "stream"}
-		n.types = []string{joinWords(stream[m.IsStreamingClient()], "."+string(m.Input().FullName())), joinWords(stream[m.IsStreamingServer()], "."+string(m.Output().FullName()))}
+		n.types = []string{
+			joinWords(stream[m.IsStreamingClient()], "."+string(m.Input().FullName())),
+			joinWords(stream[m.IsStreamingServer()], "."+string(m.Output().FullName())),
+		}
 	case "field":
 		if f, ok := s.find(qualify(scope, e.name)).(protoreflect.FieldDescriptor); ok && f.IsMap() {
 			n.label, n.types = "", []string{typeName(f.MapKey()), typeName(f.MapValue())}

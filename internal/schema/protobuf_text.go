@@ -27,7 +27,8 @@ func (s *protoSchema) print(style style) string {
 	if file.name != "" {
 		head += "package " + file.name + ";\n"
 	}
-	return head + paragraphs(p.all(file, "import"), optionLines(file), p.all(file, "message")+p.all(file, "enum"), p.all(file, "extend"), p.all(file, "service"))
+	return head + paragraphs(p.all(file, "import"), optionLines(file), p.all(file, "message")+p.all(file, "enum"),
+		p.all(file, "extend"), p.all(file, "service"))
 }
 
 func (p protoPrinter) all(parent *element, keyword string) string {
@@ -88,7 +89,9 @@ func optionLines(e *element) string {
 func (p protoPrinter) optionList(e *element) string {
 	options, last := slices.Clone(e.options), []string{"default", "json_name"}
 	if style(p) != normalized {
-		slices.SortStableFunc(options, func(a, b option) int { return slices.Index(last, a.name[0]) - slices.Index(last, b.name[0]) })
+		slices.SortStableFunc(options, func(a, b option) int {
+			return slices.Index(last, a.name[0]) - slices.Index(last, b.name[0])
+		})
 	}
 	switch len(options) {
 	case 0:

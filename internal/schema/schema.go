@@ -84,7 +84,8 @@ func Parse(source Source) (*Schema, error) {
 		size += len(i.Text)
 	}
 	if size > MaxSize {
-		return nil, fmt.Errorf("%w: it has %d bytes including its references, but the limit is %d", ErrTooLarge, size, MaxSize)
+		return nil, fmt.Errorf("%w: it has %d bytes including its references, but the limit is %d",
+			ErrTooLarge, size, MaxSize)
 	}
 	var (
 		m   model
@@ -124,7 +125,11 @@ func (s *Schema) Resolved() string { return s.model.print(resolved) }
 // Format returns the text for a value of the API parameter "format", which is "resolved" for Avro, and "serialized" or
 // "ignore_extensions" for Protobuf. For any other value it returns Text.
 func (s *Schema) Format(format string) string {
-	return s.model.print(map[string]style{"resolved": resolved, "serialized": serialized, "ignore_extensions": withoutExtensions}[format])
+	return s.model.print(map[string]style{
+		"resolved":          resolved,
+		"serialized":        serialized,
+		"ignore_extensions": withoutExtensions,
+	}[format])
 }
 
 // Name returns the record name that the subject name strategies use. This is the full name of the Avro type or of the

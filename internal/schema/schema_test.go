@@ -52,23 +52,41 @@ func TestCheckReportsIncompatibleChanges(t *testing.T) {
 		{Protobuf, message("int32 a=1;"), message("sint32 a=1;"), "FIELD_SCALAR_KIND_CHANGED M.a"},
 		{Protobuf, message("int32 a=1;"), message("repeated int32 a=1;"), "FIELD_NUMERIC_LABEL_CHANGED M.a"},
 		{Protobuf, message("optional int32 a=1;"), message(""), ""},
-		{Protobuf, message("map<string,M> a=1;"), message("map<string,bool> a=1;"), "FIELD_KIND_CHANGED M.AEntry.value"},
+		{
+			Protobuf, message("map<string,M> a=1;"), message("map<string,bool> a=1;"),
+			"FIELD_KIND_CHANGED M.AEntry.value",
+		},
 		{Protobuf, message("message N {}"), message(""), "MESSAGE_REMOVED M.N"},
 		{Protobuf, message("M a=1; M b=2;"), message("oneof o {M a=1; M b=2;}"), "MULTIPLE_FIELDS_MOVED_TO_ONEOF M.o"},
-		{Protobuf, message("oneof o {M a=1;} M b=2;"), message("oneof o {M a=1; M b=2;}"), "FIELD_MOVED_TO_EXISTING_ONEOF M.o"},
+		{
+			Protobuf, message("oneof o {M a=1;} M b=2;"), message("oneof o {M a=1; M b=2;}"),
+			"FIELD_MOVED_TO_EXISTING_ONEOF M.o",
+		},
 		{Protobuf, message("oneof o {M a=1; M b=2;}"), message("oneof o {M a=1;}"), "ONEOF_FIELD_REMOVED M.b"},
 		{Protobuf, "message M {}", "message M {required int32 a=1;}", "REQUIRED_FIELD_ADDED M.a"},
 		{Protobuf, "package a;", "package b;", "PACKAGE_CHANGED the package"},
 		{JSON, fmt.Sprintf(list, "integer"), fmt.Sprintf(list, "number"), ""},
 		{JSON, fmt.Sprintf(list, "number"), fmt.Sprintf(list, "integer"), "TYPE_NARROWED #/properties/v"},
-		{JSON, `{"type":"object"}`, `{"properties":{"a":{"type":"null"}}}`, "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL #/properties/a"},
+		{
+			JSON, `{"type":"object"}`, `{"properties":{"a":{"type":"null"}}}`,
+			"PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL #/properties/a",
+		},
 		{JSON, `{"additionalProperties":false}`, `{"properties":{"a":{"type":"null"}}}`, ""},
-		{JSON, `{"properties":{"a":{}}}`, `{"properties":{"a":{}},"required":["a"]}`, "REQUIRED_ATTRIBUTE_ADDED #/properties/a"},
+		{
+			JSON, `{"properties":{"a":{}}}`, `{"properties":{"a":{}},"required":["a"]}`,
+			"REQUIRED_ATTRIBUTE_ADDED #/properties/a",
+		},
 		{JSON, `{"type":"string"}`, `{"oneOf":[{"type":"null"},{"type":"string"}]}`, ""},
-		{JSON, `{"type":["string","null"],"maxLength":5}`, `{"type":["null","string"],"maxLength":4}`, "MAX_LENGTH_DECREASED #/maxLength"},
+		{
+			JSON, `{"type":["string","null"],"maxLength":5}`, `{"type":["null","string"],"maxLength":4}`,
+			"MAX_LENGTH_DECREASED #/maxLength",
+		},
 		{JSON, `{"type":"string","enum":["a","b"]}`, `{"type":"string","enum":["a"]}`, "ENUM_ARRAY_NARROWED #"},
 		{JSON, `{"multipleOf":0.3}`, `{"multipleOf":0.1}`, ""},
-		{JSON, `{"items":[{}]}`, `{"prefixItems":[{},{"type":"null"}]}`, "ITEM_ADDED_TO_OPEN_CONTENT_MODEL #/prefixItems/1"},
+		{
+			JSON, `{"items":[{}]}`, `{"prefixItems":[{},{"type":"null"}]}`,
+			"ITEM_ADDED_TO_OPEN_CONTENT_MODEL #/prefixItems/1",
+		},
 	} {
 		var got []string
 		for _, d := range Check(parse(t, c.typ, c.reader), parse(t, c.typ, c.writer), Strict) {
@@ -82,9 +100,15 @@ func TestCheckReportsIncompatibleChanges(t *testing.T) {
 
 func TestCheckDetectsChangeInImport(t *testing.T) {
 	for typ, c := range map[Type][3]string{
-		Avro:     {`["null","I"]`, `{"type":"fixed","name":"I","size":1}`, `{"type":"fixed","name":"I","size":2}`},
-		Protobuf: {`import "I"; message M {optional I i=1;}`, "message I {optional bool a=1;}", "message I {optional string a=1;}"},
-		JSON:     {`{"$id":"http://example.com/a/m","items":{"$ref":"I#/$defs/a"}}`, `{"$defs":{"a":{"type":"null"}}}`, `{"$defs":{"a":{"type":"string"}}}`},
+		Avro: {`["null","I"]`, `{"type":"fixed","name":"I","size":1}`, `{"type":"fixed","name":"I","size":2}`},
+		Protobuf: {
+			`import "I"; message M {optional I i=1;}`, "message I {optional bool a=1;}",
+			"message I {optional string a=1;}",
+		},
+		JSON: {
+			`{"$id":"http://example.com/a/m","items":{"$ref":"I#/$defs/a"}}`, `{"$defs":{"a":{"type":"null"}}}`,
+			`{"$defs":{"a":{"type":"string"}}}`,
+		},
 	} {
 		a := parse(t, typ, c[0], Import{"I", c[1]})
 		b := parse(t, typ, c[0], Import{"I", c[2]})
@@ -97,10 +121,17 @@ func TestCheckDetectsChangeInImport(t *testing.T) {
 func TestLaxParsingAcceptsLegacySchemas(t *testing.T) {
 	for _, s := range []Source{
 		{Text: `{"type":"fixed","name":"a-b.F","size":1}`},
-		{Text: `{"type":"record","name":"F","fields":[{"name":"r","type":{"type":"record","name":"a.R","fields":[{"name":"f","type":["null","F"]}]}}]}`},
+		{
+			Text: `{"type":"record","name":"F","fields":[{"name":"r","type":{"type":"record","name":"a.R",` +
+				`"fields":[{"name":"f","type":["null","F"]}]}}]}`,
+		},
 		{Type: JSON, Text: `{"required":true}`},
 		{Type: Protobuf, Text: `message M {int32 a=1;}`},
-		{Type: Protobuf, Text: `import "i.proto"; message M {optional I a=1;}`, Imports: []Import{{"other", "message I {}"}}},
+		{
+			Type:    Protobuf,
+			Text:    `import "i.proto"; message M {optional I a=1;}`,
+			Imports: []Import{{"other", "message I {}"}},
+		},
 	} {
 		for _, s.Lax = range []bool{false, true} {
 			if _, err := Parse(s); (err == nil) != s.Lax {
@@ -114,8 +145,10 @@ func TestLaxParsingAcceptsLegacySchemas(t *testing.T) {
 // field.
 func TestMapEntryWithNonstandardNameIsAccepted(t *testing.T) {
 	written := parse(t, Protobuf, `syntax="proto3"; message M { map<string,bool> label = 1; }`)
-	sent := parse(t, Protobuf, `syntax="proto3"; message M { repeated .M.labelEntry label = 1; message labelEntry { option map_entry = true; string key = 1; bool value = 2; } }`)
-	if sent.Normalized() != written.Normalized() || Check(sent, written, "") != nil || !strings.Contains(sent.Text(), "message labelEntry") {
+	sent := parse(t, Protobuf, `syntax="proto3"; message M { repeated .M.labelEntry label = 1; `+
+		`message labelEntry { option map_entry = true; string key = 1; bool value = 2; } }`)
+	if sent.Normalized() != written.Normalized() || Check(sent, written, "") != nil ||
+		!strings.Contains(sent.Text(), "message labelEntry") {
 		t.Errorf("%s\n%s\n%v", sent.Text(), sent.Normalized(), Check(sent, written, ""))
 	}
 }
@@ -151,13 +184,20 @@ func TestMaliciousSchemasHitLimits(t *testing.T) {
 	t.Parallel()
 	many := strings.Repeat
 	for name, s := range map[string]Source{
-		"deep JSON":                 {Text: many("[", 1_000_000)},
-		"large":                     {Text: `"int"` + many(" ", MaxSize)},
-		"huge exponent":             {Type: JSON, Text: `{"minimum":1e999999999}`},
-		"deep messages":             {Type: Protobuf, Text: many("message M {", 5000) + many("}", 5000)},
-		"deep option":               {Type: Protobuf, Text: "option (a) = " + many("{a:", 5000) + "1" + many("}", 5000) + ";"},
-		"long name":                 {Type: Protobuf, Text: "message " + many("M", 5000) + " {}"},
-		"import cycle":              {Type: Protobuf, Text: `import "a";`, Imports: []Import{{"a", `import "b";`}, {"b", `import "a";`}}},
+		"deep JSON":     {Text: many("[", 1_000_000)},
+		"large":         {Text: `"int"` + many(" ", MaxSize)},
+		"huge exponent": {Type: JSON, Text: `{"minimum":1e999999999}`},
+		"deep messages": {Type: Protobuf, Text: many("message M {", 5000) + many("}", 5000)},
+		"deep option": {
+			Type: Protobuf,
+			Text: "option (a) = " + many("{a:", 5000) + "1" + many("}", 5000) + ";",
+		},
+		"long name": {Type: Protobuf, Text: "message " + many("M", 5000) + " {}"},
+		"import cycle": {
+			Type:    Protobuf,
+			Text:    `import "a";`,
+			Imports: []Import{{"a", `import "b";`}, {"b", `import "a";`}},
+		},
 		"reference to a local file": {Type: JSON, Text: `{"$ref":"file:///etc/passwd"}`},
 	} {
 		if _, err := Parse(s); err == nil {
@@ -192,7 +232,8 @@ func TestMaliciousSchemasHitLimits(t *testing.T) {
 func TestIDAndMessageIndexesRoundTrip(t *testing.T) {
 	for _, want := range [][]int{{0}, {1}, {0, 70}} {
 		id, rest, _ := ReadID(append(AppendIndexes(AppendID(nil, 7), want), 'x'))
-		if got, rest, ok := ReadIndexes(rest); !ok || id.String() != "7" || !slices.Equal(got, want) || string(rest) != "x" {
+		if got, rest, ok := ReadIndexes(rest); !ok || id.String() != "7" || !slices.Equal(got, want) ||
+			string(rest) != "x" {
 			t.Errorf("indexes %v: got ID %v, indexes %v and payload %q", want, id, got, rest)
 		}
 	}
@@ -200,10 +241,13 @@ func TestIDAndMessageIndexesRoundTrip(t *testing.T) {
 
 func FuzzParse(f *testing.F) {
 	f.Add(generateAvro(1, 0))
-	f.Add(`{"properties":{"a":{"$ref":"#"}},"items":[{"enum":[1.5e3]}],"oneOf":[{"not":{"minimum":1}},{"pattern":"a"}],"type":["object"]}`)
-	f.Add(`package p; message M {map<string,M> m=1 [(a).b={c:[1]}]; oneof o {int32 i=2;} reserved 3 to max;} service S {rpc R(M) returns (stream M);}`)
+	f.Add(`{"properties":{"a":{"$ref":"#"}},"items":[{"enum":[1.5e3]}],"oneOf":[{"not":{"minimum":1}},` +
+		`{"pattern":"a"}],"type":["object"]}`)
+	f.Add(`package p; message M {map<string,M> m=1 [(a).b={c:[1]}]; ` +
+		`oneof o {int32 i=2;} reserved 3 to max;} service S {rpc R(M) returns (stream M);}`)
 	f.Add("CgdkZWZhdWx0Ig4KAU0SCQoBYRgBIAEoBQ==")
-	f.Add(`message M {repeated AEntry a=1; message AEntry {option map_entry=true;} oneof o {} enum E {} E e=2; int32 n;}`)
+	f.Add(
+		`message M {repeated AEntry a=1; message AEntry {option map_entry=true;} oneof o {} enum E {} E e=2; int32 n;}`)
 	f.Fuzz(func(_ *testing.T, text string) {
 		for _, typ := range []Type{Avro, Protobuf, JSON} {
 			if s, err := Parse(Source{Type: typ, Text: text, Lax: true}); err == nil {

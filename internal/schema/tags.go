@@ -100,7 +100,11 @@ func (s *avroSchema) tagTargets() (all []tagTarget) {
 		}
 		all = append(all, tagTarget{Entity{t.FullName(), recordEntity}, t.simple, t.definition})
 		for _, f := range t.Fields {
-			all = append(all, tagTarget{Entity{t.FullName() + "." + f.Name, fieldEntity}, t.simple + "." + f.Name, f.definition})
+			all = append(all, tagTarget{
+				Entity{t.FullName() + "." + f.Name, fieldEntity},
+				t.simple + "." + f.Name,
+				f.definition,
+			})
 		}
 	}
 	return all

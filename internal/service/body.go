@@ -111,7 +111,8 @@ func ReadJSON(r *http.Request, v any) error {
 // JSONError converts an error from decoding a request into the *Error that ReadJSON would return.
 func JSONError(err error) error {
 	if typeErr, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return Errorf(http.StatusUnprocessableEntity, "In the request, the field %q cannot be of type %s", typeErr.Field, typeErr.Value)
+		return Errorf(http.StatusUnprocessableEntity, "In the request, the field %q cannot be of type %s",
+			typeErr.Field, typeErr.Value)
 	}
 	if err != nil && AsError(err).Code == http.StatusInternalServerError {
 		return Errorf(http.StatusBadRequest, "The request is not valid JSON: %v", err)
@@ -157,7 +158,8 @@ func NewStream(w http.ResponseWriter) *Stream {
 func (s *Stream) Write(p []byte) (written int, err error) {
 	for began := time.Now(); written < len(p) && err == nil; {
 		if time.Since(began) > streamStallTimeout+time.Duration(written/minStreamRate)*time.Second {
-			_ = s.control.SetWriteDeadline(began) // The expired deadline makes the next write fail, so that no data can follow the skipped bytes.
+			// The expired deadline makes the next write fail, so that no data can follow the skipped bytes.
+			_ = s.control.SetWriteDeadline(began)
 			_, _ = s.w.Write(p[written:])
 			return written, cmp.Or(s.control.Flush(), os.ErrDeadlineExceeded)
 		}
@@ -175,4 +177,5 @@ func (s *Stream) Flush() error {
 	return s.control.Flush()
 }
 
-func (s *Stream) extendDeadline() { _ = s.control.SetWriteDeadline(time.Now().Add(streamStallTimeout)) } // Not every ResponseWriter supports deadlines.
+// Not every ResponseWriter supports deadlines.
+func (s *Stream) extendDeadline() { _ = s.control.SetWriteDeadline(time.Now().Add(streamStallTimeout)) }

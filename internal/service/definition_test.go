@@ -77,7 +77,8 @@ func TestEagerServiceIsRetriedUntilItOpens(t *testing.T) {
 		host := service.NewHost(service.Options{
 			Logger: slog.New(slog.NewTextHandler(&log, nil)),
 			Services: service.Services{
-				define("first", true, 0), define("lazy", false, 0), define("flaky", true, 2), define("broken", true, 1000),
+				define("first", true, 0), define("lazy", false, 0), define("flaky", true, 2),
+				define("broken", true, 1000),
 			},
 		})
 		host.Start()

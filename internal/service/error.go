@@ -19,7 +19,8 @@ type Error = httperror.Error
 
 var (
 	// ErrLogin is returned for a request without credentials when a login is required.
-	ErrLogin = Errorf(40101, "Log in as a user of the cluster, either with a user name and password (Authorization: Basic) or with a token (Authorization: Bearer)")
+	ErrLogin = Errorf(40101, "Log in as a user of the cluster, either with a user name and password (Authorization: "+
+		"Basic) or with a token (Authorization: Bearer)")
 	// ErrNotReady is returned while the node is starting or stopping.
 	ErrNotReady = Errorf(50301, "This node is starting or stopping: try again later, or use another node")
 )
@@ -43,7 +44,12 @@ func AsError(err error) *Error {
 		return &Error{Code: http.StatusTooManyRequests, Message: busy.Error()}
 	}
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return &Error{Code: http.StatusRequestEntityTooLarge, Message: fmt.Sprintf("The request is larger than %d bytes: send a smaller request, or raise moldau.http.max.request.bytes", large.Limit)}
+		return &Error{
+			Code: http.StatusRequestEntityTooLarge,
+			Message: fmt.Sprintf(
+				"The request is larger than %d bytes: send a smaller request, or raise moldau.http.max.request.bytes",
+				large.Limit),
+		}
 	}
 	if e, ok := errors.AsType[*kerr.Error](err); ok {
 		return &Error{Code: kafkaCode(e), Message: err.Error()}
@@ -59,7 +65,8 @@ func kafkaCode(e *kerr.Error) int {
 	switch e {
 	case kerr.SaslAuthenticationFailed:
 		return 40101
-	case kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed, kerr.TransactionalIDAuthorizationFailed:
+	case kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed,
+		kerr.TransactionalIDAuthorizationFailed:
 		return codeDenied
 	case kerr.UnknownTopicOrPartition, kerr.UnknownTopicID, kerr.GroupIDNotFound:
 		return 40403

@@ -17,7 +17,8 @@ const proxiedHeader = "Moldau-Passed-On"
 
 func openExternalRegistry(h *Host) (Handler, error) {
 	return &externalRegistry{host: h, client: http.Client{
-		Timeout: Timeout / 2, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: idleTimeout},
+		Timeout:   Timeout / 2,
+		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: idleTimeout},
 	}}, nil
 }
 
@@ -37,9 +38,11 @@ func (f *externalRegistry) proxy(w http.ResponseWriter, r *http.Request) error {
 		return Errorf(http.StatusBadRequest, "A path of the schema registry must not contain /../")
 	}
 	if r.Header.Get(proxiedHeader) != "" {
-		return Errorf(http.StatusLoopDetected, "moldau.registry.url leads to a node that has it set too, perhaps this node: set it to the URL of the registry itself, or remove it to use the built-in registry")
+		return Errorf(http.StatusLoopDetected, "moldau.registry.url leads to a node that has it set too, perhaps "+
+			"this node: set it to the URL of the registry itself, or remove it to use the built-in registry")
 	}
-	out, err := http.NewRequestWithContext(r.Context(), r.Method, strings.TrimSuffix(f.host.Config.RegistryURL, "/")+r.URL.RequestURI(), r.Body)
+	out, err := http.NewRequestWithContext(r.Context(), r.Method,
+		strings.TrimSuffix(f.host.Config.RegistryURL, "/")+r.URL.RequestURI(), r.Body)
 	if err != nil {
 		return err
 	}
@@ -60,6 +63,7 @@ func (f *externalRegistry) proxy(w http.ResponseWriter, r *http.Request) error {
 	defer resp.Body.Close()
 	w.Header().Set("Content-Type", resp.Header.Get("Content-Type"))
 	w.WriteHeader(resp.StatusCode)
-	_, _ = io.Copy(w, io.LimitReader(resp.Body, f.host.Config.MaxRequestBytes)) // A truncated body is invalid JSON, so the client notices the failure.
+	// A truncated body is invalid JSON, so the client notices the failure.
+	_, _ = io.Copy(w, io.LimitReader(resp.Body, f.host.Config.MaxRequestBytes))
 	return nil
 }

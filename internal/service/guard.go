@@ -44,11 +44,15 @@ func (g Guard) Protect(handler http.Handler) http.Handler {
 func (g Guard) check(service Name, w http.ResponseWriter, r *http.Request) (responded bool, err error) {
 	header := w.Header()
 	header.Set("X-Content-Type-Options", "nosniff")
-	if len(r.Host)+len(r.Header.Get("X-Forwarded-Proto"))+len(r.Header.Get("X-Forwarded-Host"))+len(r.Header.Get("X-Forwarded-Prefix")) > maxBaseURL {
-		return false, Errorf(http.StatusRequestHeaderFieldsTooLarge, "The headers Host, X-Forwarded-Proto, X-Forwarded-Host and X-Forwarded-Prefix together exceed %d bytes: use a shorter address for this server", maxBaseURL)
+	if len(r.Host)+len(r.Header.Get("X-Forwarded-Proto"))+len(r.Header.Get("X-Forwarded-Host"))+
+		len(r.Header.Get("X-Forwarded-Prefix")) > maxBaseURL {
+		return false, Errorf(http.StatusRequestHeaderFieldsTooLarge, "The headers Host, X-Forwarded-Proto, "+
+			"X-Forwarded-Host and X-Forwarded-Prefix together exceed %d bytes: use a shorter address for this server",
+			maxBaseURL)
 	}
 	if !isFromBrowser(r) {
-		return false, nil // Other clients may use any host name, because containers often use names that are not configured here.
+		// Other clients may use any host name, because containers often use names that are not configured here.
+		return false, nil
 	}
 	header.Set("X-Frame-Options", "DENY")
 	header.Add("Vary", "Origin")
@@ -57,14 +61,16 @@ func (g Guard) check(service Name, w http.ResponseWriter, r *http.Request) (resp
 		header.Set("Cache-Control", "no-store")
 	}
 	if host := (&url.URL{Host: r.Host}).Hostname(); !g.allowsHost(host) {
-		return false, Errorf(40303, "Browsers may not use the host name %q for this server, to prevent DNS rebinding: if the name is yours, add it to moldau.http.allowed.hosts", host)
+		return false, Errorf(40303, "Browsers may not use the host name %q for this server, to prevent DNS "+
+			"rebinding: if the name is yours, add it to moldau.http.allowed.hosts", host)
 	}
 	if g.isSameOrigin(service, r) {
 		return false, nil
 	}
 	origin := r.Header.Get("Origin")
 	if service == Console || origin == "" || !slices.Contains(g.origins, origin) && !slices.Contains(g.origins, "*") {
-		return false, Errorf(40304, "A page from %s may not use this server: if the page is yours, add its origin to moldau.http.allowed.origins", cmp.Or(origin, "another site"))
+		return false, Errorf(40304, "A page from %s may not use this server: "+
+			"if the page is yours, add its origin to moldau.http.allowed.origins", cmp.Or(origin, "another site"))
 	}
 	r.Header.Del("Cookie")
 	header.Set("Access-Control-Allow-Origin", origin)
@@ -82,7 +88,8 @@ func (g Guard) check(service Name, w http.ResponseWriter, r *http.Request) (resp
 // checks GET requests like POST requests, because a GET can poll a consumer or search gigabytes of records.
 func (g Guard) isSameOrigin(service Name, r *http.Request) bool {
 	dest := r.Header.Get("Sec-Fetch-Dest") // Browsers do not send this header over plain HTTP.
-	if service == Console && r.Method == http.MethodGet && (dest == "document" || dest == "" && r.Header.Get("Origin") == "") {
+	if service == Console && r.Method == http.MethodGet &&
+		(dest == "document" || dest == "" && r.Header.Get("Origin") == "") {
 		return true
 	}
 	if page, err := url.Parse(r.Referer()); dest == "" && (err != nil || page.Host != "" && page.Host != r.Host) {
@@ -128,8 +135,10 @@ func BaseURL(r *http.Request) string {
 		scheme = "https"
 	}
 	mount := ""
-	if r.RequestURI != "" { // An internal request from Host.Call has no RequestURI, and must not inherit its caller's mount point.
+	if r.RequestURI != "" {
+		// An internal request from Host.Call has no RequestURI, and must not inherit its caller's mount point.
 		mount, _ = r.Context().Value(mountKey{}).(string)
 	}
-	return cmp.Or(forwarded("Proto"), scheme) + "://" + cmp.Or(forwarded("Host"), r.Host) + strings.TrimSuffix(forwarded("Prefix"), "/") + mount
+	return cmp.Or(forwarded("Proto"), scheme) + "://" + cmp.Or(forwarded("Host"), r.Host) +
+		strings.TrimSuffix(forwarded("Prefix"), "/") + mount
 }

@@ -51,8 +51,8 @@ type Options struct {
 	HostNames []string
 	// MaxRequests limits the number of concurrent requests. The default is 1,024.
 	MaxRequests int
-	// RecheckInterval is how long a revoked credential may still be accepted if Cluster.PasswordVersion does not show the
-	// revocation. It is also the minimum time for which an unused identity is cached. The default is 30 seconds.
+	// RecheckInterval is how long a revoked credential may still be accepted if Cluster.PasswordVersion does not show
+	// the revocation. It is also the minimum time for which an unused identity is cached. The default is 30 seconds.
 	RecheckInterval time.Duration
 	// Stats, if not nil, counts the requests that were rejected or stopped at a limit.
 	Stats *fair.Stats
@@ -210,7 +210,8 @@ func (h *Host) ClusterID(ctx context.Context) (string, error) {
 // CheckWritable returns an error with the status 403 if moldau.http.read.only is set, and nil otherwise.
 func (h *Host) CheckWritable() error {
 	if h.Config.ReadOnly {
-		return Errorf(40302, "Changes over HTTP are disabled by moldau.http.read.only: use the moldau command or a Kafka client")
+		return Errorf(40302,
+			"Changes over HTTP are disabled by moldau.http.read.only: use the moldau command or a Kafka client")
 	}
 	return nil
 }
@@ -243,7 +244,8 @@ func (h *Host) Serve(service Name, w http.ResponseWriter, r *http.Request) {
 	defer afterFuncSync(ctx, resp.interrupt)()
 	ctx = fair.NewContext(ctx, fair.Client{Addr: remoteAddr(r), Revoke: cancel, Stats: h.stats})
 	if err := h.serve(service, resp, r.WithContext(ctx), cancel); err != nil {
-		if AsError(err).Status() == http.StatusUnauthorized && !isFromBrowser(r) { // Do not send WWW-Authenticate to a browser, because it would open its own login dialog.
+		if AsError(err).Status() == http.StatusUnauthorized && !isFromBrowser(r) {
+			// Do not send WWW-Authenticate to a browser, because it would open its own login dialog.
 			w.Header().Set("WWW-Authenticate", `Basic realm="Kafka", charset="UTF-8"`)
 		}
 		WriteError(resp, err)
@@ -352,7 +354,9 @@ func (h *Host) dispatch(service Name, id *Identity, w http.ResponseWriter, r *ht
 	if err != nil {
 		return err
 	}
-	handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), requestInfo{}, requestInfo{id, service, r.Method + " " + r.URL.Path})))
+	handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), requestInfo{}, requestInfo{
+		id, service, r.Method + " " + r.URL.Path,
+	})))
 	return nil
 }
 

@@ -47,7 +47,8 @@ func (s *Server) EnableTLS(b *config.Broker) error {
 			if next, err := load(); err == nil {
 				current = next
 			} else {
-				s.Logger.Warn("Cannot load the changed key store for HTTPS, so the previous one stays in use", "error", err)
+				s.Logger.Warn("Cannot load the changed key store for HTTPS, so the previous one stays in use",
+					"error", err)
 			}
 		}
 		return current.Server(), nil

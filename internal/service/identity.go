@@ -101,7 +101,8 @@ func (id *Identity) Client() *kgo.Client {
 
 func (id *Identity) clientLocked() *kgo.Client {
 	if id.shared == nil {
-		id.shared, _ = id.NewClient(kgo.WithContext(id.ctx)) // The options are valid, so this fails only for a Forwarded identity.
+		// The options are valid, so this fails only for a Forwarded identity.
+		id.shared, _ = id.NewClient(kgo.WithContext(id.ctx))
 	}
 	return id.shared
 }
@@ -117,7 +118,8 @@ func userDefaults() []kgo.Opt {
 // Forwarded identity.
 func (id *Identity) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	if id.Forwarded {
-		return nil, Errorf(500, "A request that another broker has relayed has no credentials: send it directly to this broker")
+		return nil, Errorf(500,
+			"A request that another broker has relayed has no credentials: send it directly to this broker")
 	}
 	// Each client needs its own compression option, because franz-go writes to the option's slice.
 	uncompressed := []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression())}
@@ -128,7 +130,12 @@ func (id *Identity) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 // that do not reach the cluster as a Kafka request of the user. The error of a denial names the missing ACL. Outside a
 // broker, the result may be cached for up to a second.
 func (id *Identity) Authorize(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
-	allowed, err := id.decide(ctx, Action{Kind: kind, Name: name, Operation: op, HTTPRequest: requestInfoOf(ctx).request})
+	allowed, err := id.decide(ctx, Action{
+		Kind:        kind,
+		Name:        name,
+		Operation:   op,
+		HTTPRequest: requestInfoOf(ctx).request,
+	})
 	if err != nil || allowed {
 		return err
 	}
@@ -145,8 +152,10 @@ func (id *Identity) IsAllowed(ctx context.Context, kind kmsg.ACLResourceType, na
 // unchanged, including authorization errors for another kind of resource.
 func (id *Identity) Explain(err error, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
 	authErr := map[kmsg.ACLResourceType]error{
-		kmsg.ACLResourceTypeTopic: kerr.TopicAuthorizationFailed, kmsg.ACLResourceTypeGroup: kerr.GroupAuthorizationFailed,
-		kmsg.ACLResourceTypeCluster: kerr.ClusterAuthorizationFailed, kmsg.ACLResourceTypeTransactionalId: kerr.TransactionalIDAuthorizationFailed,
+		kmsg.ACLResourceTypeTopic:           kerr.TopicAuthorizationFailed,
+		kmsg.ACLResourceTypeGroup:           kerr.GroupAuthorizationFailed,
+		kmsg.ACLResourceTypeCluster:         kerr.ClusterAuthorizationFailed,
+		kmsg.ACLResourceTypeTransactionalId: kerr.TransactionalIDAuthorizationFailed,
 	}[kind]
 	if err != nil && errors.Is(err, authErr) {
 		return id.deniedError(kind, name, op)
@@ -156,7 +165,8 @@ func (id *Identity) Explain(err error, kind kmsg.ACLResourceType, name string, o
 
 func (id *Identity) deniedError(kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
 	action := acl.Action{Principal: id.Principal, Operation: op, Resource: acl.Resource{Type: kind, Name: name}}
-	return Errorf(codeDenied, "%s does not have the ACL %v on %s %s. Unless a DENY rule applies, this command grants it: %s",
+	return Errorf(codeDenied,
+		"%s does not have the ACL %v on %s %s. Unless a DENY rule applies, this command grants it: %s",
 		id.Principal, op, acl.CLIName(kind), name, id.SuggestCommand(action.Hint(acl.Decision{})))
 }
 
@@ -200,7 +210,10 @@ func (id *Identity) decide(ctx context.Context, a Action) (bool, error) {
 func (id *Identity) fetchOperations(ctx context.Context, key resource) (int32, error) {
 	switch key.kind {
 	case kmsg.ACLResourceTypeTopic:
-		req := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &key.name}}, IncludeTopicAuthorizedOperations: true}
+		req := kmsg.MetadataRequest{
+			Topics:                           []kmsg.MetadataRequestTopic{{Topic: &key.name}},
+			IncludeTopicAuthorizedOperations: true,
+		}
 		resp, err := req.RequestWith(ctx, id.Client())
 		if err != nil || len(resp.Topics) != 1 {
 			return 0, err

@@ -32,7 +32,8 @@ const (
 	maxLogins = 8
 )
 
-var errCredentials = Errorf(40101, "The cluster rejected these credentials: check the user name and password, or get a new token")
+var errCredentials = Errorf(40101,
+	"The cluster rejected these credentials: check the user name and password, or get a new token")
 
 var errTokenExpired = Errorf(40101, "The bearer token has expired: get a new one from the identity provider")
 
@@ -44,7 +45,10 @@ func (c credentials) mechanisms(enabled []string) []sasl.Mechanism {
 	all := []sasl.Mechanism{oauth.Auth{Token: c.token}.AsMechanism()}
 	if c.token == "" {
 		salted := scram.Auth{User: c.user, Pass: c.password}
-		all = []sasl.Mechanism{salted.AsSha512Mechanism(), salted.AsSha256Mechanism(), plain.Auth{User: c.user, Pass: c.password}.AsMechanism()}
+		all = []sasl.Mechanism{
+			salted.AsSha512Mechanism(), salted.AsSha256Mechanism(),
+			plain.Auth{User: c.user, Pass: c.password}.AsMechanism(),
+		}
 	}
 	return slices.DeleteFunc(all, func(m sasl.Mechanism) bool { return !slices.Contains(enabled, m.Name()) })
 }
@@ -53,7 +57,8 @@ func (c credentials) mechanisms(enabled []string) []sasl.Mechanism {
 // the fields of SASL messages, so they could make the cluster authenticate another user than the one that the host
 // assumes.
 func (c credentials) isWellFormed() bool {
-	return (c.token != "" || c.user != "" && c.password != "") && !strings.ContainsFunc(c.user+c.password+c.token, unicode.IsControl)
+	return (c.token != "" || c.user != "" && c.password != "") &&
+		!strings.ContainsFunc(c.user+c.password+c.token, unicode.IsControl)
 }
 
 // principal returns the user that the credentials claim to be. It can be trusted once the cluster has accepted them.
@@ -136,7 +141,8 @@ func (p *identityCache) get(ctx context.Context, c credentials, addr netip.Addr)
 			return id, nil
 		}
 		id.Release()
-		if !errors.Is(err, errCredentials) { // After errCredentials, continue with a new login, because another mechanism may still accept the password.
+		if !errors.Is(err, errCredentials) {
+			// After errCredentials, continue with a new login, because another mechanism may still accept the password.
 			return nil, err
 		}
 	}
@@ -152,7 +158,8 @@ func (p *identityCache) get(ctx context.Context, c credentials, addr netip.Addr)
 		fresh.end()
 	}
 	if id == nil {
-		return nil, Errorf(http.StatusTooManyRequests, "This node already serves %d users: try again later, or use another node", maxIdentities)
+		return nil, Errorf(http.StatusTooManyRequests,
+			"This node already serves %d users: try again later, or use another node", maxIdentities)
 	}
 	return id, nil
 }
@@ -220,7 +227,8 @@ func (p *identityCache) tryLogin(ctx context.Context, id *Identity, opts ...kgo.
 	defer client.Close()
 	err = client.Ping(ctx)
 	// A broker rejects an OAUTHBEARER token with a challenge, for which franz-go has no typed error.
-	if errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, kerr.UnsupportedSaslMechanism) || err != nil && strings.Contains(err.Error(), "data in oauth response") {
+	if errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, kerr.UnsupportedSaslMechanism) ||
+		err != nil && strings.Contains(err.Error(), "data in oauth response") {
 		return errCredentials
 	}
 	return err
@@ -266,7 +274,8 @@ func (p *identityCache) watch(key identityKey, id *Identity) {
 	if !id.expires.IsZero() {
 		expiry = time.After(time.Until(id.expires))
 	}
-	_ = p.confirm(id.ctx, key, id) // Check once now, because PasswordsChanged could not see the identity while it was logging in.
+	// Check once now, because PasswordsChanged could not see the identity while it was logging in.
+	_ = p.confirm(id.ctx, key, id)
 	for ticks := time.Tick(p.recheck); id.ctx.Err() == nil; {
 		select {
 		case <-id.ctx.Done():
@@ -287,7 +296,8 @@ func (p *identityCache) watch(key identityKey, id *Identity) {
 		}
 	}
 	id.retireProducer()
-	id.Client().Close() // Client creates the client if necessary, so that a late request gets a closed client instead of leaking a new one.
+	// Client creates the client if necessary, so that a late request gets a closed client instead of leaking a new one.
+	id.Client().Close()
 }
 
 // Hold keeps the identity valid after the current request has returned, until Release is called.

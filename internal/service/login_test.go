@@ -38,7 +38,9 @@ func (echoIdentity) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		service.NewStream(w).Flush()
 		<-r.Context().Done()
 	default:
-		fmt.Fprint(w, id.Principal, " ", id.Authorize(r.Context(), kmsg.ACLResourceTypeTopic, r.URL.Path[1:], kmsg.ACLOperationRead), id.Client().Ping(r.Context()))
+		fmt.Fprint(w, id.Principal, " ",
+			id.Authorize(r.Context(), kmsg.ACLResourceTypeTopic, r.URL.Path[1:], kmsg.ACLOperationRead),
+			id.Client().Ping(r.Context()))
 	}
 }
 
@@ -50,15 +52,23 @@ func startSecured(t *testing.T, protocol string, settings ...string) (*servicete
 	t.Helper()
 	ca, _ := ssl.NewCA("test", time.Hour)
 	nodeCert, _ := ca.Issue(ssl.Subject{Name: "node", Hosts: []string{"127.0.0.1"}}, time.Hour)
-	node := servicetest.Start(t, service.Services{servicetest.Stub(service.REST, openEchoIdentity), servicetest.Stub(service.Console, openEchoIdentity)}, 1, append([]string{
-		"listeners=PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:" + protocol,
+	node := servicetest.Start(t, service.Services{
+		servicetest.Stub(service.REST, openEchoIdentity), servicetest.Stub(service.Console, openEchoIdentity),
+	}, 1, append([]string{
+		"listeners=PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:" + protocol,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
-		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER", "connection.failed.authentication.delay.ms=0",
+		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
+		"connection.failed.authentication.delay.ms=0",
 		"listener.name.out.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
-		"moldau.http.ssl.enable=true", "ssl.keystore.type=PEM", "ssl.keystore.key=" + string(nodeCert.PEM()), "ssl.keystore.certificate.chain=" + string(nodeCert.CertificatePEM()),
+		"moldau.http.ssl.enable=true", "ssl.keystore.type=PEM", "ssl.keystore.key=" + string(nodeCert.PEM()),
+		"ssl.keystore.certificate.chain=" + string(nodeCert.CertificatePEM()),
 	}, settings...)...)[0]
 	trust, err := ssl.Load(func(key string) string {
-		return map[string]string{"ssl.truststore.type": "PEM", "ssl.truststore.certificates": string(ca.CertificatePEM())}[key]
+		return map[string]string{
+			"ssl.truststore.type":         "PEM",
+			"ssl.truststore.certificates": string(ca.CertificatePEM()),
+		}[key]
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -95,11 +105,17 @@ func addAlice(t *testing.T, node *servicetest.Node) *kadm.Client {
 	t.Helper()
 	admin, _ := kadm.NewOptClient(kgo.SeedBrokers(node.Kafka))
 	t.Cleanup(admin.Close)
-	_, err := admin.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "secret"}})
+	_, err := admin.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{
+		User:       "alice",
+		Mechanism:  kadm.ScramSha256,
+		Iterations: 4096,
+		Password:   "secret",
+	}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = admin.CreateACLs(t.Context(), kadm.NewACLs().Allow("User:alice").AllowHosts().Topics("hers").Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral))
+	_, err = admin.CreateACLs(t.Context(), kadm.NewACLs().Allow("User:alice").AllowHosts().Topics("hers").
+		Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,13 +155,20 @@ func TestStandaloneHostLogsOutDeletedUser(t *testing.T) {
 	t.Parallel()
 	node, b := startSecured(t, "SASL_PLAINTEXT")
 	admin := addAlice(t, node)
-	host := service.NewHost(service.Options{Config: config.HTTP{MaxRequestBytes: 1000}, Services: service.Services{servicetest.Stub(service.Console, openEchoIdentity)}, RecheckInterval: 50 * time.Millisecond, Cluster: service.Cluster{
-		Mechanisms: []string{"PLAIN", "SCRAM-SHA-256"},
-		UserOpts: func(context.Context, string, netip.Addr) []kgo.Opt {
-			return []kgo.Opt{kgo.SeedBrokers(node.Addr("OUT").String())}
+	host := service.NewHost(service.Options{
+		Config:          config.HTTP{MaxRequestBytes: 1000},
+		Services:        service.Services{servicetest.Stub(service.Console, openEchoIdentity)},
+		RecheckInterval: 50 * time.Millisecond,
+		Cluster: service.Cluster{
+			Mechanisms: []string{"PLAIN", "SCRAM-SHA-256"},
+			UserOpts: func(context.Context, string, netip.Addr) []kgo.Opt {
+				return []kgo.Opt{kgo.SeedBrokers(node.Addr("OUT").String())}
+			},
 		},
-	}})
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { host.Serve(service.Console, w, r) }))
+	})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		host.Serve(service.Console, w, r)
+	}))
 	defer server.Close()
 	defer host.Close()
 	b.want("POST", server.URL+"/session", alice, "User:alice")
@@ -167,18 +190,30 @@ func TestOpenIDConnectLoginAndTokenRefresh(t *testing.T) {
 	t.Parallel()
 	token := func(user string, lifetime time.Duration) string {
 		part := base64.RawURLEncoding.EncodeToString
-		return part([]byte(`{"alg":"none"}`)) + "." + part(fmt.Appendf(nil, `{"sub":%q,"exp":%d}`, user, time.Now().Add(lifetime).Unix())) + "."
+		return part([]byte(`{"alg":"none"}`)) + "." +
+			part(fmt.Appendf(nil, `{"sub":%q,"exp":%d}`, user, time.Now().Add(lifetime).Unix())) + "."
 	}
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch self := "http://" + r.Host; {
-		case r.URL.Path == "/authorize": // The provider uses the PKCE challenge as the authorization code, so that it needs no state.
-			http.Redirect(w, r, r.FormValue("redirect_uri")+"?state="+r.FormValue("state")+"&code="+r.FormValue("code_challenge"), http.StatusFound)
+		case r.URL.Path == "/authorize":
+			// The provider uses the PKCE challenge as the authorization code, so that it needs no state.
+			http.Redirect(w, r,
+				r.FormValue("redirect_uri")+"?state="+r.FormValue("state")+"&code="+r.FormValue("code_challenge"),
+				http.StatusFound)
 		case r.FormValue("code") == oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")):
-			service.WriteJSON(w, 200, map[string]any{"access_token": token("first", time.Hour), "expires_in": 1, "refresh_token": "r"})
+			service.WriteJSON(w, 200, map[string]any{
+				"access_token":  token("first", time.Hour),
+				"expires_in":    1,
+				"refresh_token": "r",
+			})
 		case r.FormValue("refresh_token") == "r":
 			service.WriteJSON(w, 200, map[string]any{"access_token": token("renewed", time.Hour)})
 		default:
-			service.WriteJSON(w, 200, map[string]any{"issuer": self, "authorization_endpoint": self + "/authorize", "token_endpoint": self + "/token"})
+			service.WriteJSON(w, 200, map[string]any{
+				"issuer":                 self,
+				"authorization_endpoint": self + "/authorize",
+				"token_endpoint":         self + "/token",
+			})
 		}
 	}))
 	defer provider.Close()

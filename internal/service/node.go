@@ -72,8 +72,16 @@ func (a *BufferedResponse) Decode(v any) error {
 // Call sends a request to a service on behalf of id. node is LocalNode or, for a Relayable service, the ID of another
 // broker. target is the path with the query, and body is JSON or nil. An error means that no response arrived, and that
 // the request may still have taken effect.
-func (h *Host) Call(ctx context.Context, id *Identity, node int32, service Name, method, target string, body []byte) (*BufferedResponse, error) {
-	return h.send(ctx, id, node, call{Service: service, Method: method, Target: target, Header: http.Header{"Content-Type": {"application/json"}}, Body: body})
+func (h *Host) Call(
+	ctx context.Context, id *Identity, node int32, service Name, method, target string, body []byte,
+) (*BufferedResponse, error) {
+	return h.send(ctx, id, node, call{
+		Service: service,
+		Method:  method,
+		Target:  target,
+		Header:  http.Header{"Content-Type": {"application/json"}},
+		Body:    body,
+	})
 }
 
 // Forward passes a request to the same service on another broker, and writes its response to w. The caller may already
@@ -130,7 +138,8 @@ func (h *Host) HandleRelayed(ctx context.Context, message []byte) (resp []byte, 
 	defer h.serving.RUnlock()
 	defer func() { // Recover as net/http does, so that a panic in a service does not crash the broker.
 		if panicValue := recover(); panicValue != nil {
-			h.Logger.Error("A relayed request failed", "service", c.Service, "panic", panicValue, "stack", string(debug.Stack()))
+			h.Logger.Error("A relayed request failed",
+				"service", c.Service, "panic", panicValue, "stack", string(debug.Stack()))
 			err = fmt.Errorf("%s: %v", c.Service, panicValue)
 		}
 	}()
@@ -146,7 +155,8 @@ func (h *Host) HandleRelayed(ctx context.Context, message []byte) (resp []byte, 
 	}
 	defer slot.Release()
 	ctx = fair.NewContext(ctx, client)
-	return json.Marshal(h.serveCall(ctx, &Identity{Principal: c.Principal, Addr: c.Addr, Forwarded: true, host: h, ctx: h.ctx}, c))
+	return json.Marshal(h.serveCall(ctx,
+		&Identity{Principal: c.Principal, Addr: c.Addr, Forwarded: true, host: h, ctx: h.ctx}, c))
 }
 
 func (h *Host) serveCall(ctx context.Context, id *Identity, c call) *BufferedResponse {

@@ -14,7 +14,8 @@ import (
 
 // returnPage leads the browser back to the console. An HTTP redirect would not work, because after a redirect chain
 // that began at the provider a browser does not send the SameSite=Strict session cookie.
-const returnPage = `<!DOCTYPE html><html lang="en"><title>Moldau</title><meta http-equiv="refresh" content="0; url=../"><a href="../">Continue</a>`
+const returnPage = `<!DOCTYPE html><html lang="en"><title>Moldau</title><meta http-equiv="refresh" content="0; ` +
+	`url=../"><a href="../">Continue</a>`
 
 // serveOIDC handles both the start and the callback of the authorization code flow with PKCE (RFC 7636). Between the
 // two, only a cookie in the browser holds the state. The token is not trusted until the cluster has accepted it.
@@ -23,7 +24,8 @@ func (h *Host) serveOIDC(w http.ResponseWriter, r *http.Request) error {
 	ctx := context.WithValue(r.Context(), oauth2.HTTPClient, client)
 	endpoint, err := h.sessions.discover(ctx, client, h.Config.OIDCIssuer)
 	if err != nil {
-		return Errorf(http.StatusBadGateway, "Cannot get the configuration of the OpenID provider; check moldau.http.oidc.issuer: %v", err)
+		return Errorf(http.StatusBadGateway,
+			"Cannot get the configuration of the OpenID provider; check moldau.http.oidc.issuer: %v", err)
 	}
 	flow := oauth2.Config{
 		ClientID: h.Config.OIDCClientID, ClientSecret: h.Config.OIDCClientSecret, Scopes: h.Config.OIDCScopes,
@@ -40,15 +42,18 @@ func (h *Host) serveOIDC(w http.ResponseWriter, r *http.Request) error {
 	}
 	state, verifier, started := strings.Cut(cookieValue(r, "login"), ".")
 	if !started || state != query.Get("state") {
-		return Errorf(40101, "This login was not started in this browser, or was started more than ten minutes ago: log in again")
+		return Errorf(40101,
+			"This login was not started in this browser, or was started more than ten minutes ago: log in again")
 	}
 	dropCookie(w, r, "login")
 	if query.Has("error") {
-		return Errorf(40101, "The OpenID provider rejected the login: %s %s", query.Get("error"), query.Get("error_description"))
+		return Errorf(40101, "The OpenID provider rejected the login: %s %s",
+			query.Get("error"), query.Get("error_description"))
 	}
 	token, err := flow.Exchange(ctx, query.Get("code"), oauth2.VerifierOption(verifier))
 	if err != nil {
-		return Errorf(40101, "The OpenID provider did not issue a token; check moldau.http.oidc.client.id and moldau.http.oidc.client.secret: %v", err)
+		return Errorf(40101, "The OpenID provider did not issue a token; "+
+			"check moldau.http.oidc.client.id and moldau.http.oidc.client.secret: %v", err)
 	}
 	id, err := h.identities.get(r.Context(), credentials{token: token.AccessToken}, remoteAddr(r))
 	if err != nil {

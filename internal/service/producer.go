@@ -39,7 +39,8 @@ func (id *Identity) Producer(t *kmsg.MetadataResponseTopic) (_ *kgo.Client, done
 		stale, id.producer = p, nil
 	}
 	if id.producer == nil {
-		client, err := id.NewClient(kgo.MaxBufferedBytes(16<<20), id.Rejections.Intercept(id.clientLocked().OptValue(kgo.Dialer).(client.Dial)))
+		client, err := id.NewClient(kgo.MaxBufferedBytes(16<<20),
+			id.Rejections.Intercept(id.clientLocked().OptValue(kgo.Dialer).(client.Dial)))
 		if err != nil {
 			return nil, nil, err
 		}

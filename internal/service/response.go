@@ -14,7 +14,8 @@ import (
 // finalWriteTimeout is how long a client has to receive the remainder of a response after its request was stopped.
 const finalWriteTimeout = time.Second
 
-var errTimeout = Errorf(50003, "The request took longer than %v and was stopped. A change may have taken effect. "+"Try again, or request less data", Timeout)
+var errTimeout = Errorf(50003, "The request took longer than %v and was stopped. A change may have taken effect. "+
+	"Try again, or request less data", Timeout)
 
 // response is the http.ResponseWriter that a Host passes to its services. It ties the connection to the request's
 // context. When the context ends, reads and writes that wait for the client fail, so that the handler returns and

@@ -167,7 +167,8 @@ func (h *Host) serveSession(w http.ResponseWriter, r *http.Request) error {
 	case route == "GET /session/oidc" && methods.OIDC:
 		return h.serveOIDC(w, r)
 	default:
-		return Errorf(http.StatusNotFound, "This login method is not configured: GET /session lists the available methods")
+		return Errorf(http.StatusNotFound,
+			"This login method is not configured: GET /session lists the available methods")
 	}
 	if id != nil {
 		defer id.Release()

@@ -24,9 +24,11 @@ func TestEveryConfigKeyIsUsedOrMarkedUnsupported(t *testing.T) {
 		used := slices.ContainsFunc(slices.Collect(maps.Keys(fields)), func(name string) bool { return read[name] })
 		switch unsupported := k.UnsupportedReason(); {
 		case !used && unsupported == "":
-			t.Errorf("%s is accepted but never read (it changes %v): read it, or list it as unsupported in internal/kafka/config", k.Name, slices.Sorted(maps.Keys(fields)))
+			t.Errorf("%s is accepted but never read (it changes %v): "+
+				"read it, or list it as unsupported in internal/kafka/config", k.Name, slices.Sorted(maps.Keys(fields)))
 		case used && unsupported != "":
-			t.Errorf("%s now has an effect (%v): remove it from the unsupported keys in internal/kafka/config", k.Name, slices.Sorted(maps.Keys(fields)))
+			t.Errorf("%s now has an effect (%v): remove it from the unsupported keys in internal/kafka/config",
+				k.Name, slices.Sorted(maps.Keys(fields)))
 		}
 	}
 	plain := loadWith(t, nil)
@@ -45,7 +47,8 @@ func TestEveryConfigKeyIsUsedOrMarkedUnsupported(t *testing.T) {
 		check(k, fields)
 	}
 	for _, k := range config.GroupKeys().Keys() {
-		check(k, changed(plain.Broker.ResolveGroup(nil), plain.Broker.ResolveGroup(map[string]string{k.Name: otherValue(t, k)})))
+		check(k, changed(plain.Broker.ResolveGroup(nil),
+			plain.Broker.ResolveGroup(map[string]string{k.Name: otherValue(t, k)})))
 	}
 	for _, k := range config.DynamicQuotaKeys().Keys() {
 		check(k, changed(plain.Broker, config.ResolveBroker(plain, map[string]string{k.Name: otherValue(t, k)}, nil)))
@@ -56,7 +59,8 @@ func TestEveryConfigKeyIsUsedOrMarkedUnsupported(t *testing.T) {
 		check(k, changed(unset, set))
 	}
 	for _, k := range config.TopicKeys().Keys() {
-		check(k, changed(plain.Broker.TopicDefaults, plain.Broker.ResolveTopic(map[string]string{k.Name: otherValue(t, k)})))
+		check(k,
+			changed(plain.Broker.TopicDefaults, plain.Broker.ResolveTopic(map[string]string{k.Name: otherValue(t, k)})))
 	}
 }
 
@@ -64,8 +68,13 @@ func TestEveryConfigKeyIsUsedOrMarkedUnsupported(t *testing.T) {
 func loadWith(t *testing.T, more map[string]string) *config.Static {
 	t.Helper()
 	settings := map[string]string{
-		"process.roles": "broker,controller", "node.id": "1", "controller.listener.names": "CONTROLLER", "controller.quorum.bootstrap.servers": "localhost:9093",
-		"listeners": "PLAINTEXT://localhost:9092,OTHER://localhost:9094,CONTROLLER://localhost:9093", "log.dir": "/d",
+		"process.roles":                       "broker,controller",
+		"node.id":                             "1",
+		"controller.listener.names":           "CONTROLLER",
+		"controller.quorum.bootstrap.servers": "localhost:9093",
+		"listeners": "PLAINTEXT://localhost:9092,OTHER://localhost:9094,CONTROLLER:/" +
+			"/localhost:9093",
+		"log.dir":                        "/d",
 		"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT,CONTROLLER:PLAINTEXT",
 	}
 	maps.Copy(settings, more)
@@ -79,15 +88,33 @@ func loadWith(t *testing.T, more map[string]string) *config.Static {
 // otherValues holds non-default values for the keys that need a special syntax.
 var otherValues = map[string]string{
 	"replica.selector.class": config.RackAwareReplicaSelector,
-	"moldau.audit.events":    "login", "moldau.audit.max.bytes": "100000000",
-	"listeners": "PLAINTEXT://localhost:9092,OTHER://localhost:9095,CONTROLLER://localhost:9093", "advertised.listeners": "PLAINTEXT://a:1,OTHER://a:2",
-	"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OTHER:SSL,CONTROLLER:PLAINTEXT", "inter.broker.listener.name": "OTHER",
-	"controller.listener.names": "CONTROLLER,OTHER", "controller.quorum.voters": "1@localhost:9093", "controller.quorum.bootstrap.servers": "localhost:9095",
-	"max.connections.per.ip.overrides": "127.0.0.1:5", "moldau.http.listener": "localhost:1", "process.roles": "controller",
-	"moldau.registry.listener": "localhost:1", "moldau.rest.listener": "localhost:1", "moldau.registry.url": "http://a", "moldau.http.oidc.issuer": "http://a",
-	"moldau.http.masked.fields": "t:key", "moldau.telemetry.otlp.url": "http://a", "moldau.telemetry.otlp.headers": "a=b", "match": "client_id=a",
-	"consumer.session.timeout.ms": "50000", "share.session.timeout.ms": "50000", "streams.session.timeout.ms": "50000",
-	"consumer.heartbeat.interval.ms": "6000", "share.heartbeat.interval.ms": "6000", "streams.heartbeat.interval.ms": "6000",
+	"moldau.audit.events":    "login",
+	"moldau.audit.max.bytes": "100000000",
+	"listeners": "PLAINTEXT://localhost:9092,OTHER://localhost:9095,CONTROLLER:/" +
+		"/localhost:9093",
+	"advertised.listeners":                "PLAINTEXT://a:1,OTHER://a:2",
+	"listener.security.protocol.map":      "PLAINTEXT:PLAINTEXT,OTHER:SSL,CONTROLLER:PLAINTEXT",
+	"inter.broker.listener.name":          "OTHER",
+	"controller.listener.names":           "CONTROLLER,OTHER",
+	"controller.quorum.voters":            "1@localhost:9093",
+	"controller.quorum.bootstrap.servers": "localhost:9095",
+	"max.connections.per.ip.overrides":    "127.0.0.1:5",
+	"moldau.http.listener":                "localhost:1",
+	"process.roles":                       "controller",
+	"moldau.registry.listener":            "localhost:1",
+	"moldau.rest.listener":                "localhost:1",
+	"moldau.registry.url":                 "http://a",
+	"moldau.http.oidc.issuer":             "http://a",
+	"moldau.http.masked.fields":           "t:key",
+	"moldau.telemetry.otlp.url":           "http://a",
+	"moldau.telemetry.otlp.headers":       "a=b",
+	"match":                               "client_id=a",
+	"consumer.session.timeout.ms":         "50000",
+	"share.session.timeout.ms":            "50000",
+	"streams.session.timeout.ms":          "50000",
+	"consumer.heartbeat.interval.ms":      "6000",
+	"share.heartbeat.interval.ms":         "6000",
+	"streams.heartbeat.interval.ms":       "6000",
 }
 
 // otherValue returns a valid value for the key that differs from its default and from the value in loadWith.
@@ -97,8 +124,10 @@ func otherValue(t *testing.T, k config.Key) string {
 		return value
 	}
 	candidates := []string{
-		"7", "3", "2", "1", "0.25", "40000", "10001", "3000", "500", "10000001", "true", "false", "compact", "SSL", "gzip", "LogAppendTime", "required", "disabled", "ES256", "earliest",
-		"read_committed", "range", "classic", "*", "/other", "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+		"7", "3", "2", "1", "0.25", "40000", "10001", "3000", "500", "10000001", "true", "false", "compact", "SSL",
+		"gzip", "LogAppendTime", "required", "disabled", "ES256", "earliest",
+		"read_committed", "range", "classic", "*", "/other",
+		"io.confluent.kafka.serializers.subject.RecordNameStrategy",
 	}
 	for _, value := range candidates {
 		if parsed, err := k.Parse(value); err == nil && !reflect.DeepEqual(parsed, k.Default) {
@@ -149,7 +178,9 @@ func fieldsRead(t *testing.T) map[string]bool {
 			t.Fatal(err)
 		}
 		if slices.ContainsFunc(file.Imports, func(i *ast.ImportSpec) bool {
-			return i.Path.Value == `"moldau.dev/moldau/internal/kafka/config"` || strings.HasSuffix(i.Path.Value, `/group/common"`) // Package group/common passes the configuration on to its importers.
+			// Package group/common passes the configuration on to its importers.
+			return i.Path.Value == `"moldau.dev/moldau/internal/kafka/config"` ||
+				strings.HasSuffix(i.Path.Value, `/group/common"`)
 		}) {
 			readers[dir] = true
 		}

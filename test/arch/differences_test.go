@@ -75,7 +75,9 @@ func differences(file string) ([]difference, error) {
 		}
 		text, _, _ = strings.Cut(text, "\n\n")
 		found = append(found, difference{
-			symbol: symbolAt(parsed, group), context: strings.Join(strings.Fields(context), " "), text: strings.Join(strings.Fields(text), " "),
+			symbol:  symbolAt(parsed, group),
+			context: strings.Join(strings.Fields(context), " "),
+			text:    strings.Join(strings.Fields(text), " "),
 		})
 	}
 	return found, nil

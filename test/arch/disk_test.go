@@ -15,8 +15,10 @@ import (
 // os may be used anywhere.
 var disk = map[string][]string{
 	"os": {
-		"Chdir", "Chmod", "Chown", "Chtimes", "CopyFS", "Create", "CreateTemp", "DirFS", "Lchown", "Link", "Lstat", "Mkdir", "MkdirAll",
-		"MkdirTemp", "Open", "OpenFile", "OpenInRoot", "OpenRoot", "ReadDir", "ReadFile", "Readlink", "Remove", "RemoveAll", "Rename",
+		"Chdir", "Chmod", "Chown", "Chtimes", "CopyFS", "Create", "CreateTemp", "DirFS", "Lchown", "Link", "Lstat",
+		"Mkdir", "MkdirAll",
+		"MkdirTemp", "Open", "OpenFile", "OpenInRoot", "OpenRoot", "ReadDir", "ReadFile", "Readlink", "Remove",
+		"RemoveAll", "Rename",
 		"Stat", "Symlink", "Truncate", "WriteFile",
 	},
 	"path/filepath": {"EvalSymlinks", "Glob", "Walk", "WalkDir"},
@@ -26,10 +28,13 @@ var disk = map[string][]string{
 // that read files named by the user, to configuration files, and to test helpers.
 func mayBypassVFS(file, function string) bool {
 	switch {
-	case strings.HasPrefix(file, "internal/base/vfs/"), strings.HasPrefix(file, "internal/cli/"), strings.HasPrefix(file, "test/harness/docgen/"),
-		strings.HasPrefix(file, "internal/client/loadgen/"), strings.HasPrefix(file, "broker/internal/group/grouptest/"):
+	case strings.HasPrefix(file, "internal/base/vfs/"), strings.HasPrefix(file, "internal/cli/"),
+		strings.HasPrefix(file, "test/harness/docgen/"),
+		strings.HasPrefix(file, "internal/client/loadgen/"),
+		strings.HasPrefix(file, "broker/internal/group/grouptest/"):
 		return true
-	case strings.HasPrefix(file, "internal/security/sasl/"): // SASL reads the JAAS files, keytabs and krb5.conf named in server.properties.
+	case strings.HasPrefix(file, "internal/security/sasl/"):
+		// SASL reads the JAAS files, keytabs and krb5.conf named in server.properties.
 		return function == "os.ReadFile" || function == "os.ReadDir"
 	case file == "internal/security/ssl/store.go": // TLS reads key stores and trust stores.
 		return function == "os.Open" || function == "os.Stat"

@@ -27,7 +27,8 @@ func TestJSONNamesAreInCamelCase(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		text = bytes.ReplaceAll(text, []byte(`json:"log_dirs`), nil) // The plans of kafka-reassign-partitions have the field log_dirs.
+		// The plans of kafka-reassign-partitions have the field log_dirs.
+		text = bytes.ReplaceAll(text, []byte(`json:"log_dirs`), nil)
 		if tag := snakeCase.Find(text); tag != nil {
 			t.Errorf("%s has the field %s…: JSON names must be in camel case", file, tag)
 		}

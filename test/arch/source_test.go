@@ -89,7 +89,8 @@ func readPackages(t *testing.T) map[string]*pkg {
 }
 
 func addFile(packages map[string]*pkg, name string) error {
-	parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, name), nil, parser.ImportsOnly|parser.ParseComments)
+	parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, name), nil,
+		parser.ImportsOnly|parser.ParseComments)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,8 @@ func TestPrefaultMemoryKeepsOnePagePerChunk(t *testing.T) {
 			t.Fatal(err)
 		}
 		resident := make([]byte, size/page)
-		_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&prefaulted[0])), size, uintptr(unsafe.Pointer(&resident[0])))
+		_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&prefaulted[0])), size,
+			uintptr(unsafe.Pointer(&resident[0])))
 		if errno != 0 {
 			t.Fatal(errno)
 		}

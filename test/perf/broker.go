@@ -66,7 +66,8 @@ func (i *installation) newBrokerWith(ctx context.Context, kind string, propertie
 	if err != nil {
 		return nil, err
 	}
-	properties["listeners"], properties["controller.quorum.bootstrap.servers"] = "PLAINTEXT://"+addrs[0]+",CONTROLLER://"+addrs[1], addrs[1]
+	properties["listeners"], properties["controller.quorum.bootstrap.servers"] = "PLAINTEXT://"+addrs[0]+
+		",CONTROLLER://"+addrs[1], addrs[1]
 	return i.newNode(ctx, kind, addrs[0], properties)
 }
 
@@ -84,12 +85,18 @@ func (i *installation) newNode(ctx context.Context, kind, addr string, overrides
 	properties := maps.Clone(kafkaDefaults)
 	maps.Copy(properties, overrides)
 	_, static := properties["controller.quorum.voters"]
-	node, err := i.kafka.NewNode(apachekafka.Options{LogDirs: []string{data}, WorkDir: b.dir, StaticVoters: static, Properties: properties})
+	node, err := i.kafka.NewNode(apachekafka.Options{
+		LogDirs:      []string{data},
+		WorkDir:      b.dir,
+		StaticVoters: static,
+		Properties:   properties,
+	})
 	if err != nil {
 		return nil, err
 	}
 	b.command = func() *exec.Cmd {
-		cmd := exec.CommandContext(context.WithoutCancel(ctx), i.moldau, "start", node.PropertiesFile()) // The stop and kill methods end the process, not the context.
+		// The stop and kill methods end the process, not the context.
+		cmd := exec.CommandContext(context.WithoutCancel(ctx), i.moldau, "start", node.PropertiesFile())
 
 		// Set the cluster ID only for static quorums. A single node with a cluster ID would first wait for an existing
 		// cluster.

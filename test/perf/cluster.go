@@ -62,7 +62,9 @@ func (s *suite) measureOutagesOf(ctx context.Context, kind string, round int) (e
 			return err
 		}
 	}
-	for _, step := range []func(context.Context, func(string, float64)) error{c.killLeader, c.killController, c.stopLeader, c.pauseLeader} {
+	for _, step := range []func(context.Context, func(string, float64)) error{
+		c.killLeader, c.killController, c.stopLeader, c.pauseLeader,
+	} {
 		if err := c.restoreLeaders(ctx); err != nil {
 			return fmt.Errorf("wait until all replicas are in sync: %w", err)
 		}
@@ -95,8 +97,10 @@ func (i *installation) newCluster(ctx context.Context, kind string) (*testCluste
 	c := &testCluster{}
 	for n := range clusterSize {
 		b, err := i.newNode(ctx, kind, addrs[n], map[string]string{
-			"node.id": fmt.Sprint(n + 1), "listeners": "PLAINTEXT://" + addrs[n] + ",CONTROLLER://" + addrs[clusterSize+n],
-			"controller.quorum.voters": strings.Join(voters, ","), "offsets.topic.replication.factor": "3",
+			"node.id":                          fmt.Sprint(n + 1),
+			"listeners":                        "PLAINTEXT://" + addrs[n] + ",CONTROLLER://" + addrs[clusterSize+n],
+			"controller.quorum.voters":         strings.Join(voters, ","),
+			"offsets.topic.replication.factor": "3",
 		})
 		if err != nil {
 			return nil, errors.Join(err, remove(c.nodes))
@@ -159,7 +163,8 @@ func (c *testCluster) connect(options ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(options, kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 }
 
-// restoreLeaders restarts stopped nodes, and waits until all replicas are in sync and every node leads its own partition.
+// restoreLeaders restarts stopped nodes, and waits until all replicas are in sync and every node leads its own
+// partition.
 func (c *testCluster) restoreLeaders(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
@@ -179,7 +184,8 @@ func (c *testCluster) restoreLeaders(ctx context.Context) error {
 		if settled {
 			return wait(ctx, 2*settleDelay) // Allow time for failure detection and fetch sessions to be established.
 		}
-		_, _ = c.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil) // The election fails until the preferred replicas are in sync, so errors are ignored.
+		// The election fails until the preferred replicas are in sync, so errors are ignored.
+		_, _ = c.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil)
 		if err := wait(ctx, pollInterval); err != nil {
 			return err
 		}
@@ -242,7 +248,8 @@ func (c *testCluster) pauseLeader(ctx context.Context, report func(string, float
 	// the result.
 	failFast := *c
 	failFast.producerOpts = []kgo.Opt{
-		kgo.ProduceRequestTimeout(pollInterval), kgo.RequestTimeoutOverhead(2 * pollInterval), kgo.MetadataMinAge(pollInterval),
+		kgo.ProduceRequestTimeout(pollInterval), kgo.RequestTimeoutOverhead(2 * pollInterval),
+		kgo.MetadataMinAge(pollInterval),
 		kgo.DialTimeout(2 * pollInterval), kgo.RetryBackoffFn(func(int) time.Duration { return produceInterval }),
 	}
 	elapsed, err := failFast.measureOutage(ctx, (active+1)%clusterSize, (*broker).pause)
@@ -277,9 +284,11 @@ func (c *testCluster) killController(ctx context.Context, report func(string, fl
 
 func ms(d time.Duration) float64 { return d.Seconds() * 1e3 }
 
-// measureOutage applies fail to the node at index, and returns the time until the first record sent to its partition after the
-// failure is acknowledged. The concurrent functions start in their own goroutines right after the failure.
-func (c *testCluster) measureOutage(ctx context.Context, index int, fail func(*broker) error, concurrent ...func(killed time.Time)) (time.Duration, error) {
+// measureOutage applies fail to the node at index, and returns the time until the first record sent to its partition
+// after the failure is acknowledged. The concurrent functions start in their own goroutines right after the failure.
+func (c *testCluster) measureOutage(
+	ctx context.Context, index int, fail func(*broker) error, concurrent ...func(killed time.Time),
+) (time.Duration, error) {
 	p, err := c.produce(ctx, index)
 	if err != nil {
 		return 0, err
@@ -355,10 +364,12 @@ func (c *testCluster) produce(ctx context.Context, index int) (*producer, error)
 		defer close(p.done)
 		for wait(ctx, produceInterval) == nil {
 			sent := time.Now()
-			client.Produce(ctx, &kgo.Record{Topic: clusterTopic, Partition: int32(index), Value: make([]byte, 100)}, func(_ *kgo.Record, err error) { p.recordAck(sent, err) })
+			client.Produce(ctx, &kgo.Record{Topic: clusterTopic, Partition: int32(index), Value: make([]byte, 100)},
+				func(_ *kgo.Record, err error) { p.recordAck(sent, err) })
 		}
 	}()
-	for began := time.Now(); time.Since(began) < producerWarmup; { // After the warm-up, the client behaves like a long-running producer.
+	for began := time.Now(); time.Since(began) < producerWarmup; {
+		// After the warm-up, the client behaves like a long-running producer.
 		if _, err := p.firstAckAfter(ctx, time.Now()); err != nil {
 			p.stop()
 			return nil, err

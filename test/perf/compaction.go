@@ -17,8 +17,8 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// measureCompaction measures the log cleaner in isolation, on dedicated brokers. It fills a topic first and enables compaction
-// afterwards.
+// measureCompaction measures the log cleaner in isolation, on dedicated brokers. It fills a topic first and enables
+// compaction afterwards.
 func (s *suite) measureCompaction(ctx context.Context) error {
 	for _, kind := range s.kinds() {
 		b, err := s.installation.newBroker(ctx, kind)
@@ -39,14 +39,18 @@ func (s *suite) compactOn(ctx context.Context, b *broker) error {
 	if err := b.awaitReady(ctx); err != nil {
 		return err
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(64<<10), kgo.MetadataMinAge(pollInterval))
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.ProducerBatchMaxBytes(64<<10), kgo.MetadataMinAge(pollInterval))
 	if err != nil {
 		return err
 	}
 	defer client.Close()
 	// Shorten the cleaner's back-off so that the broker's idle CPU time during the back-off does not distort the
 	// result.
-	_, err = kadm.NewClient(client).AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: "log.cleaner.backoff.ms", Value: new("200")}})
+	_, err = kadm.NewClient(client).AlterBrokerConfigs(ctx, []kadm.AlterConfig{{
+		Name:  "log.cleaner.backoff.ms",
+		Value: new("200"),
+	}})
 	if err != nil {
 		return err
 	}
@@ -66,7 +70,9 @@ func (s *suite) compactOn(ctx context.Context, b *broker) error {
 
 // compact fills a new topic and waits until it is compacted. It returns the broker's CPU seconds per GB of keys and
 // values, and its peak resident memory in bytes.
-func compact(ctx context.Context, b *broker, client *kgo.Client, topic string, keys int) (perGB float64, rss int64, err error) {
+func compact(
+	ctx context.Context, b *broker, client *kgo.Client, topic string, keys int,
+) (perGB float64, rss int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Minute)
 	defer cancel()
 	size, err := fillTable(ctx, client, topic, keys)
@@ -78,11 +84,13 @@ func compact(ctx context.Context, b *broker, client *kgo.Client, topic string, k
 		return 0, 0, err
 	}
 	admin := kadm.NewClient(client)
-	if _, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}}, topic); err != nil {
+	if _, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}},
+		topic); err != nil {
 		return 0, 0, err
 	}
 	for clean := fmt.Appendf(nil, "\n%s 0 %d\n", topic, 2*keys); ; {
-		checkpoint, _ := os.ReadFile(filepath.Join(b.dir, "data", "cleaner-offset-checkpoint")) // The checkpoint file may not exist yet.
+		// The checkpoint file may not exist yet.
+		checkpoint, _ := os.ReadFile(filepath.Join(b.dir, "data", "cleaner-offset-checkpoint"))
 		now, err := loadgen.ReadProcess(b.pid())
 		if err := errors.Join(err, wait(ctx, pollInterval)); err != nil {
 			return 0, 0, fmt.Errorf("wait for the cleaner: %w\n%s", err, b.logTail())
@@ -98,7 +106,11 @@ func compact(ctx context.Context, b *broker, client *kgo.Client, topic string, k
 // fillTable creates a topic and writes each key twice, in random order. It then writes a record whose timestamp rolls
 // the active segment. It returns the total size of the keys and values in bytes.
 func fillTable(ctx context.Context, client *kgo.Client, topic string, keys int) (size int64, err error) {
-	configs := map[string]*string{"min.cleanable.dirty.ratio": new("0"), "segment.ms": new("1200000"), "file.delete.delay.ms": new("0")}
+	configs := map[string]*string{
+		"min.cleanable.dirty.ratio": new("0"),
+		"segment.ms":                new("1200000"),
+		"file.delete.delay.ms":      new("0"),
+	}
 	if _, err := kadm.NewClient(client).CreateTopic(ctx, 1, 1, configs, topic); err != nil {
 		return 0, err
 	}
@@ -109,12 +121,14 @@ func fillTable(ctx context.Context, client *kgo.Client, topic string, keys int) 
 		key := strconv.AppendInt(append(make([]byte, 0, 16), "customer"...), int64(10_000_000+n/2), 10)
 		size += int64(len(key) + len(value))
 		client.Produce(ctx, &kgo.Record{Topic: topic, Key: key, Value: value, Timestamp: now}, sent.Promise())
-		if i == 0 && sent.Err() != nil { // Wait for the first record, so that later batches cannot overtake it while the new leader is not ready.
+		if i == 0 && sent.Err() != nil {
+			// Wait for the first record, so that later batches cannot overtake it while the new leader is not ready.
 			break
 		}
 	}
 	if err := sent.Err(); err != nil {
 		return 0, err
 	}
-	return size, client.ProduceSync(ctx, &kgo.Record{Topic: topic, Key: value, Timestamp: now.Add(30 * time.Minute)}).FirstErr()
+	return size, client.ProduceSync(ctx, &kgo.Record{Topic: topic, Key: value, Timestamp: now.Add(30 * time.Minute)}).
+		FirstErr()
 }

@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// measureFailover measures how a three-node cluster with 10,000 partitions recovers when one node is killed and restarted. As
-// in onNewNodes, the data directories are deleted only after the last round.
+// measureFailover measures how a three-node cluster with 10,000 partitions recovers when one node is killed and
+// restarted. As in onNewNodes, the data directories are deleted only after the last round.
 func (s *suite) measureFailover(ctx context.Context) (err error) {
 	var brokers []*broker
 	defer func() { err = errors.Join(err, remove(brokers)) }()
@@ -57,7 +57,9 @@ func (s *suite) measureFailoverOf(ctx context.Context, c *testCluster, round int
 		if err := victim.kill(); err != nil {
 			return err
 		}
-		err := awaitPartitions(ctx, observer, func(p *partitionState) bool { return p.Leader > 0 && int(p.Leader) != index+1 })
+		err := awaitPartitions(ctx, observer, func(p *partitionState) bool {
+			return p.Leader > 0 && int(p.Leader) != index+1
+		})
 		if err != nil {
 			return err
 		}

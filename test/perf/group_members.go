@@ -35,7 +35,9 @@ type groupSet struct {
 }
 
 // withStableGroups starts new groups, waits until they are stable, and calls fn. The members then leave their groups.
-func withStableGroups(ctx context.Context, b *broker, specs []groupSpec, fn func(context.Context, *groupSet) error) error {
+func withStableGroups(
+	ctx context.Context, b *broker, specs []groupSpec, fn func(context.Context, *groupSet) error,
+) error {
 	connected, closeConn := context.WithTimeout(ctx, stableTimeout)
 	defer closeConn()
 	g := new(groupSet)
@@ -237,7 +239,8 @@ func (a *groupMember) beatShare() (time.Duration, error) {
 // leave removes the member from its group, so that its session does not expire during the next measurement.
 func (a *groupMember) leave() error {
 	if a.spec.protocol == client.ClassicGroup {
-		return a.conn.Do(&kmsg.LeaveGroupRequest{Version: 2, Group: a.group, MemberID: a.id}, kmsg.NewPtrLeaveGroupResponse())
+		return a.conn.Do(&kmsg.LeaveGroupRequest{Version: 2, Group: a.group, MemberID: a.id},
+			kmsg.NewPtrLeaveGroupResponse())
 	}
 	a.generation = -1
 	_, err := a.beat()

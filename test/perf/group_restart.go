@@ -26,8 +26,8 @@ const (
 	stableTimeout     = 3 * time.Minute
 )
 
-// measureGroupRestart measures how long classic groups take to become stable after a broker restart. The time runs from exec until
-// every member has had a successful heartbeat and DescribeGroups reports every group as stable and complete.
+// measureGroupRestart measures how long classic groups take to become stable after a broker restart. The time runs from
+// exec until every member has had a successful heartbeat and DescribeGroups reports every group as stable and complete.
 func (s *suite) measureGroupRestart(ctx context.Context) error {
 	const maxRounds = 3
 	for round := range min(s.options.rounds, maxRounds) {
@@ -321,8 +321,13 @@ func (m *member) sync() error {
 	protocolType, protocol := "consumer", "range"
 	req.ProtocolType, req.Protocol = &protocolType, &protocol
 	for i, other := range m.groupMembers {
-		a := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: m.topic, Partitions: []int32{int32(i)}}}}
-		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: other.MemberID, MemberAssignment: a.AppendTo(nil)})
+		a := kmsg.ConsumerMemberAssignment{
+			Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: m.topic, Partitions: []int32{int32(i)}}},
+		}
+		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{
+			MemberID:         other.MemberID,
+			MemberAssignment: a.AppendTo(nil),
+		})
 	}
 	if err := m.conn.Do(req, resp); err != nil {
 		return err

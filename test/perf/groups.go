@@ -29,7 +29,10 @@ const (
 func (s *suite) measureGroups(ctx context.Context) (err error) {
 	pair, err := s.warmPair(ctx, func(ctx context.Context, kind string) (*broker, error) {
 		ms := fmt.Sprint(fastHeartbeat.Milliseconds())
-		return s.installation.newBrokerWith(ctx, kind, map[string]string{"group.consumer.min.heartbeat.interval.ms": ms, "group.share.min.heartbeat.interval.ms": ms})
+		return s.installation.newBrokerWith(ctx, kind, map[string]string{
+			"group.consumer.min.heartbeat.interval.ms": ms,
+			"group.share.min.heartbeat.interval.ms":    ms,
+		})
 	}, s.warmGroups)
 	defer func() { err = errors.Join(err, remove(pair)) }()
 	if err != nil {
@@ -73,12 +76,14 @@ func (s *suite) largeGroup(protocol string, heartbeat time.Duration) groupSpec {
 
 // warmGroups creates the topics, and warms up the JVM with tens of thousands of heartbeats of each protocol.
 func (s *suite) warmGroups(ctx context.Context, b *broker) error {
-	if err := errors.Join(createTopic(ctx, b, "wide", int32(s.options.members)), createTopic(ctx, b, "narrow", membersEach),
+	if err := errors.Join(createTopic(ctx, b, "wide", int32(s.options.members)),
+		createTopic(ctx, b, "narrow", membersEach),
 		s.fillQueue(ctx, b, largeRecords), s.fillQueue(ctx, b, smallRecords)); err != nil {
 		return err
 	}
 	for _, warm := range []measure{
-		joinMeasure(s.largeGroup(client.ClassicGroup, fastHeartbeat), s.options.duration/2), joinMeasure(s.largeGroup(client.ConsumerGroup, fastHeartbeat), s.options.duration/2),
+		joinMeasure(s.largeGroup(client.ClassicGroup, fastHeartbeat), s.options.duration/2),
+		joinMeasure(s.largeGroup(client.ConsumerGroup, fastHeartbeat), s.options.duration/2),
 		s.drainMeasure(smallRecords), s.drainMeasure(smallRecords),
 	} {
 		if _, err := warm(ctx, b); err != nil {
@@ -100,7 +105,8 @@ func joinMeasure(t groupSpec, stay time.Duration) measure {
 	}
 }
 
-// measureIdleGroups measures the broker's CPU usage for heartbeats, in percent of a core. Each member has its own connection.
+// measureIdleGroups measures the broker's CPU usage for heartbeats, in percent of a core. Each member has its own
+// connection.
 func (s *suite) measureIdleGroups(ctx context.Context, b *broker) (percent float64, err error) {
 	var specs []groupSpec
 	for range s.options.members {
@@ -132,16 +138,28 @@ func (t groupSpec) configure(ctx context.Context, b *broker, group string) error
 	}
 	defer cl.Close()
 	const kind, reset = kmsg.ConfigResourceTypeGroupConfig, "share.auto.offset.reset"
-	alter := kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kind, ResourceName: group, Configs: []kmsg.AlterConfigsRequestResourceConfig{
-		{Name: t.protocol + ".heartbeat.interval.ms", Value: new(fmt.Sprint(t.heartbeat.Milliseconds()))},
-		{Name: t.protocol + ".assignment.interval.ms", Value: new(fmt.Sprint(t.heartbeat.Milliseconds()))},
-		{Name: reset, Value: new("earliest")},
-	}}}}
+	alter := kmsg.AlterConfigsRequest{
+		Resources: []kmsg.AlterConfigsRequestResource{{
+			ResourceType: kind,
+			ResourceName: group,
+			Configs: []kmsg.AlterConfigsRequestResourceConfig{
+				{Name: t.protocol + ".heartbeat.interval.ms", Value: new(fmt.Sprint(t.heartbeat.Milliseconds()))},
+				{Name: t.protocol + ".assignment.interval.ms", Value: new(fmt.Sprint(t.heartbeat.Milliseconds()))},
+				{Name: reset, Value: new("earliest")},
+			},
+		}},
+	}
 	altered, err := alter.RequestWith(ctx, cl)
 	if err != nil {
 		return err
 	}
-	describe := kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: group, ConfigNames: []string{reset}}}}
+	describe := kmsg.DescribeConfigsRequest{
+		Resources: []kmsg.DescribeConfigsRequestResource{{
+			ResourceType: kind,
+			ResourceName: group,
+			ConfigNames:  []string{reset},
+		}},
+	}
 	for err = kerr.ErrorForCode(altered.Resources[0].ErrorCode); err == nil; err = wait(ctx, memberRetryDelay) {
 		resp, err := describe.RequestWith(ctx, cl)
 		if err != nil || resp.Resources[0].Configs[0].Source == kmsg.ConfigSourceGroupConfig {

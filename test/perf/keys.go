@@ -28,7 +28,9 @@ func (s *suite) measureKeySearch(ctx context.Context) (err error) {
 		return err
 	}
 	b, err := s.installation.newNode(ctx, moldau, addrs[0], map[string]string{
-		"listeners": "PLAINTEXT://" + addrs[0] + ",CONTROLLER://" + addrs[1], "controller.quorum.bootstrap.servers": addrs[1], "moldau.rest.listener": addrs[2],
+		"listeners":                           "PLAINTEXT://" + addrs[0] + ",CONTROLLER://" + addrs[1],
+		"controller.quorum.bootstrap.servers": addrs[1],
+		"moldau.rest.listener":                addrs[2],
 	})
 	if err != nil {
 		return err
@@ -60,7 +62,9 @@ func fillSearchTopic(ctx context.Context, b *broker) error {
 		return err
 	}
 	defer client.Close()
-	described, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("searched")}}}).RequestWith(ctx, client)
+	described, err := (&kmsg.MetadataRequest{
+		Topics: []kmsg.MetadataRequestTopic{{Topic: new("searched")}},
+	}).RequestWith(ctx, client)
 	if err != nil {
 		return err
 	}
@@ -71,7 +75,11 @@ func fillSearchTopic(ctx context.Context, b *broker) error {
 			builder.Append(now, []byte(strconv.Itoa(n*searchedBatch+i)), value)
 		}
 		req := kmsg.ProduceRequest{Acks: -1, Topics: []kmsg.ProduceRequestTopic{{
-			TopicID: described.Topics[0].TopicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: int32(n % searchedPartitions), Records: builder.Build()}},
+			TopicID: described.Topics[0].TopicID,
+			Partitions: []kmsg.ProduceRequestTopicPartition{{
+				Partition: int32(n % searchedPartitions),
+				Records:   builder.Build(),
+			}},
 		}}}
 		resp, err := req.RequestWith(ctx, client)
 		if err == nil {
@@ -86,7 +94,8 @@ func fillSearchTopic(ctx context.Context, b *broker) error {
 
 // searchKey searches the whole topic for key, and returns an error unless it finds exactly that record.
 func searchKey(ctx context.Context, address string, key int) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s/v3/clusters/-/topics/searched/records?format=ndjson&key=%d", address, key), nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet,
+		fmt.Sprintf("http://%s/v3/clusters/-/topics/searched/records?format=ndjson&key=%d", address, key), nil)
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,8 @@ const (
 func (s *suite) measureProduce(ctx context.Context, b *broker, round int) error {
 	for _, partitions := range []int{8, 64} {
 		name := fmt.Sprintf("produce-%d", partitions)
-		r, err := s.load(ctx, b, name, round, "produce", "-p", strconv.Itoa(partitions), "--bytes", produceVolume, "--warmup", loadWarmup)
+		r, err := s.load(ctx, b, name, round, "produce", "-p", strconv.Itoa(partitions), "--bytes", produceVolume,
+			"--warmup", loadWarmup)
 		if err != nil {
 			return err
 		}
@@ -36,14 +37,18 @@ func (s *suite) measureProduce(ctx context.Context, b *broker, round int) error 
 // fetchArgs returns the `moldau bench` arguments for reading the topic that all fetch benchmarks share. The first load
 // creates and fills the topic.
 func (s *suite) fetchArgs(consumers int) []string {
-	return []string{"consume", "-t", "hot", "--keep", "--fill", fetchVolume, "--config", "retention.ms=-1", "-c", strconv.Itoa(consumers)}
+	return []string{
+		"consume", "-t", "hot", "--keep", "--fill", fetchVolume, "--config", "retention.ms=-1", "-c",
+		strconv.Itoa(consumers),
+	}
 }
 
 // measureFetch measures the broker's CPU time per GB fetched from the page cache.
 func (s *suite) measureFetch(ctx context.Context, b *broker, round int) error {
 	for _, consumers := range []int{1, 8, 100} {
 		name := fmt.Sprintf("fetch-%d", consumers)
-		r, err := s.load(ctx, b, name, round, append(s.fetchArgs(consumers), "-d", s.options.duration.String(), "--warmup", loadWarmup)...)
+		r, err := s.load(ctx, b, name, round,
+			append(s.fetchArgs(consumers), "-d", s.options.duration.String(), "--warmup", loadWarmup)...)
 		if err != nil {
 			return err
 		}
@@ -56,11 +61,17 @@ func (s *suite) measureFetch(ctx context.Context, b *broker, round int) error {
 func (s *suite) measureRequests(ctx context.Context, b *broker, round int) error {
 	for _, connections := range []int{1, 100, 1000} {
 		name := fmt.Sprintf("requests-%d", connections)
-		r, err := s.load(ctx, b, name, round, "requests", "-c", strconv.Itoa(connections), "-d", s.options.duration.String(), "--warmup", loadWarmup)
+		r, err := s.load(ctx, b, name, round, "requests", "-c", strconv.Itoa(connections), "-d",
+			s.options.duration.String(), "--warmup", loadWarmup)
 		if err != nil {
 			return err
 		}
-		s.record(measurement{Metric: name, Broker: b.kind, Round: round, Value: float64(r.Requests) / r.Broker.CPUSeconds})
+		s.record(measurement{
+			Metric: name,
+			Broker: b.kind,
+			Round:  round,
+			Value:  float64(r.Requests) / r.Broker.CPUSeconds,
+		})
 		if connections == 1 {
 			s.record(measurement{Metric: name + "-p50", Broker: b.kind, Round: round, Value: r.Latency.P50 * 1e3})
 		}
@@ -83,7 +94,8 @@ func (s *suite) measureFlush(ctx context.Context, b *broker, round int) error {
 func (s *suite) measureEndToEnd(ctx context.Context, b *broker, round int) error {
 	for _, rate := range []int{10_000, 30_000} {
 		name := fmt.Sprintf("e2e-%d", rate)
-		r, err := s.load(ctx, b, name, round, "e2e", "--rate", strconv.Itoa(rate), "-d", (2 * s.options.duration).String(), "--warmup", "2s",
+		r, err := s.load(ctx, b, name, round, "e2e", "--rate", strconv.Itoa(rate), "-d",
+			(2 * s.options.duration).String(), "--warmup", "2s",
 			"--config", keepFiles)
 		if err != nil {
 			return err
@@ -94,8 +106,8 @@ func (s *suite) measureEndToEnd(ctx context.Context, b *broker, round int) error
 	return nil
 }
 
-// measureTransactions measures the throughput of large transactions relative to non-transactional produce, and the rate of
-// single-record transactions.
+// measureTransactions measures the throughput of large transactions relative to non-transactional produce, and the rate
+// of single-record transactions.
 func (s *suite) measureTransactions(ctx context.Context, b *broker, round int) error {
 	flags := map[string][]string{"exactly-once": {"--transaction", "100ms"}}
 	// Alternate many short runs and delete their files immediately, because the machine's speed varies by more than the
@@ -105,7 +117,8 @@ func (s *suite) measureTransactions(ctx context.Context, b *broker, round int) e
 	for turn := range 9 {
 		throughput := map[string]float64{}
 		for _, name := range roundOrder(turn, []string{"at-least-once", "exactly-once"}) {
-			r, err := s.loadWithoutPrefault(ctx, []*broker{b}, s.options.loadCore, name, round, slices.Concat(short, flags[name])...)
+			r, err := s.loadWithoutPrefault(ctx, []*broker{b}, s.options.loadCore, name, round,
+				slices.Concat(short, flags[name])...)
 			if err != nil {
 				return err
 			}
@@ -114,12 +127,18 @@ func (s *suite) measureTransactions(ctx context.Context, b *broker, round int) e
 		percents = append(percents, 100*throughput["exactly-once"]/throughput["at-least-once"])
 	}
 	s.record(measurement{Metric: "exactly-once", Broker: b.kind, Round: round, Value: median(percents)})
-	r, err := s.load(ctx, b, groupTransactions, round, "requests", "-c", "64", "--transaction", "0s", "-d", s.options.duration.String(), "--warmup", loadWarmup)
+	r, err := s.load(ctx, b, groupTransactions, round, "requests", "-c", "64", "--transaction", "0s", "-d",
+		s.options.duration.String(), "--warmup", loadWarmup)
 	if err != nil {
 		return err
 	}
 	s.record(measurement{Metric: groupTransactions, Broker: b.kind, Round: round, Value: r.TransactionsPerSecond()})
-	s.record(measurement{Metric: "transactions-cpu", Broker: b.kind, Round: round, Value: float64(r.Transactions) / r.Broker.CPUSeconds})
+	s.record(measurement{
+		Metric: "transactions-cpu",
+		Broker: b.kind,
+		Round:  round,
+		Value:  float64(r.Transactions) / r.Broker.CPUSeconds,
+	})
 	return nil
 }
 

@@ -80,13 +80,18 @@ func parse(args []string) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.Usage = func() {
-		_, _ = fmt.Fprintf(flags.Output(), "usage: bench [flags] [group ...]\n\nBenchmark groups: %s. By default, all groups run.\n\n", strings.Join(groupNames(), ", "))
+		_, _ = fmt.Fprintf(flags.Output(),
+			"usage: bench [flags] [group ...]\n\nBenchmark groups: %s. By default, all groups run.\n\n",
+			strings.Join(groupNames(), ", "))
 		flags.PrintDefaults()
 	}
 	flags.IntVar(&o.rounds, "rounds", 5, "number of measurements of each benchmark on each broker")
-	flags.IntVar(&o.kafkaSlowRounds, "kafka-slow-rounds", 1, "number of rounds for Apache Kafka with 10,000 partitions; each takes about five minutes")
-	flags.IntVar(&o.compactionKeys, "compaction-keys", 10_000_000, "number of keys to compact; the table's labels assume the default")
-	flags.IntVar(&o.members, "members", 500, "number of members that join at once, which also scales the idle groups and share groups; the table's labels assume the default")
+	flags.IntVar(&o.kafkaSlowRounds, "kafka-slow-rounds", 1,
+		"number of rounds for Apache Kafka with 10,000 partitions; each takes about five minutes")
+	flags.IntVar(&o.compactionKeys, "compaction-keys", 10_000_000,
+		"number of keys to compact; the table's labels assume the default")
+	flags.IntVar(&o.members, "members", 500, "number of members that join at once, which also scales the idle groups "+
+		"and share groups; the table's labels assume the default")
 	flags.StringVar(&o.moldau, "moldau", "bin/moldau", "the Moldau `binary`, which is also the load generator")
 	flags.StringVar(&o.dir, "dir", "bin/bench", "`directory` for the brokers' data")
 	flags.StringVar(&o.results, "results", "test/perf/results", "`directory` for the result files")
@@ -95,8 +100,10 @@ func parse(args []string) (options, error) {
 	flags.DurationVar(&o.duration, "duration", 5*time.Second, "duration of each load that has no fixed volume")
 	flags.IntVar(&o.brokerCore, "broker-core", 0, "the CPU to pin the broker to")
 	flags.IntVar(&o.loadCore, "load-core", 1, "the CPU to pin the load generator to")
-	flags.BoolVar(&o.onlyTable, "table", false, "only regenerate the page from the latest stored results, without measuring")
-	flags.BoolVar(&o.writePage, "write", false, "regenerate the page even if only some groups ran; the other groups keep their latest results")
+	flags.BoolVar(&o.onlyTable, "table", false,
+		"only regenerate the page from the latest stored results, without measuring")
+	flags.BoolVar(&o.writePage, "write", false,
+		"regenerate the page even if only some groups ran; the other groups keep their latest results")
 	flags.BoolVar(&o.skipKafka, "skip-kafka", false, "measure only Moldau")
 	if err := flags.Parse(args); err != nil {
 		return o, err

@@ -51,7 +51,9 @@ func (s *suite) slowRounds(group string) iter.Seq2[int, string] {
 
 // onNewNodes calls measure on a new node in each slow round. It deletes the data directories only after the last round
 // or a failure, because deleting many files slows down the next round (see dropCaches).
-func (s *suite) onNewNodes(ctx context.Context, measure func(ctx context.Context, b *broker, round int) error) (err error) {
+func (s *suite) onNewNodes(
+	ctx context.Context, measure func(ctx context.Context, b *broker, round int) error,
+) (err error) {
 	var brokers []*broker
 	defer func() { err = errors.Join(err, remove(brokers)) }()
 	for round, kind := range s.slowRounds(groupPartitions) {
@@ -69,7 +71,9 @@ func (s *suite) onNewNodes(ctx context.Context, measure func(ctx context.Context
 
 // stopwatch returns a function that runs one step and records its duration in seconds. That function reports whether
 // the step finished before its timeout.
-func (s *suite) stopwatch(ctx context.Context, kind string, round int) func(metric string, work func() error) (bool, error) {
+func (s *suite) stopwatch(
+	ctx context.Context, kind string, round int,
+) func(metric string, work func() error) (bool, error) {
 	return func(metric string, work func() error) (bool, error) {
 		begin := time.Now()
 		err := work()
@@ -77,7 +81,13 @@ func (s *suite) stopwatch(ctx context.Context, kind string, round int) func(metr
 		if err != nil && !expired {
 			return false, fmt.Errorf("%s: %w", metric, err)
 		}
-		s.record(measurement{Metric: metric, Broker: kind, Round: round, Value: time.Since(begin).Seconds(), AtLeast: expired})
+		s.record(measurement{
+			Metric:  metric,
+			Broker:  kind,
+			Round:   round,
+			Value:   time.Since(begin).Seconds(),
+			AtLeast: expired,
+		})
 		return !expired, ctx.Err()
 	}
 }

@@ -43,13 +43,17 @@ func (s *suite) measureRegistry(ctx context.Context) (err error) {
 		return err
 	}
 	b, err := s.installation.newNode(ctx, moldau, addrs[0], map[string]string{
-		"listeners": "PLAINTEXT://" + addrs[0] + ",CONTROLLER://" + addrs[1], "controller.quorum.bootstrap.servers": addrs[1], "moldau.registry.listener": addrs[2],
+		"listeners":                           "PLAINTEXT://" + addrs[0] + ",CONTROLLER://" + addrs[1],
+		"controller.quorum.bootstrap.servers": addrs[1],
+		"moldau.registry.listener":            addrs[2],
 	})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.remove()) }()
-	n := &schemaNode{b, "http://" + addrs[2], http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: schemaReaders}}}
+	n := &schemaNode{
+		b, "http://" + addrs[2], http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: schemaReaders}},
+	}
 	if err := n.fill(ctx); err != nil {
 		return err
 	}
@@ -85,13 +89,16 @@ func (n *schemaNode) fill(ctx context.Context) error {
 	if err := n.awaitReady(ctx); err != nil {
 		return err
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(n.addr), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	client, err := kgo.NewClient(kgo.SeedBrokers(n.addr), kgo.ProducerLinger(0),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {
 		return err
 	}
 	defer client.Close()
 	for topic, configs := range map[string]map[string]*string{
-		"_schemas": {"cleanup.policy": new("compact")}, "checked": {"confluent.value.schema.validation": new("true")}, "unchecked": nil,
+		"_schemas":  {"cleanup.policy": new("compact")},
+		"checked":   {"confluent.value.schema.validation": new("true")},
+		"unchecked": nil,
 	} {
 		if _, err := kadm.NewClient(client).CreateTopic(ctx, 1, 1, configs, topic); err != nil {
 			return err
@@ -103,8 +110,10 @@ func (n *schemaNode) fill(ctx context.Context) error {
 	}
 	for id := 1; id <= manySchemas && err == nil; id++ {
 		err = client.ProduceSync(ctx, &kgo.Record{
-			Topic: "_schemas", Key: fmt.Appendf(nil, `{"keytype":"SCHEMA","subject":%q,"version":1,"magic":1}`, subject),
-			Value: fmt.Appendf(nil, `{"subject":%q,"version":1,"id":%d,"schema":%q,"deleted":false}`, subject, id, fmt.Sprintf(`{"type":"record","name":"R%d","fields":[%s]}`, id, fields[1:])),
+			Topic: "_schemas",
+			Key:   fmt.Appendf(nil, `{"keytype":"SCHEMA","subject":%q,"version":1,"magic":1}`, subject),
+			Value: fmt.Appendf(nil, `{"subject":%q,"version":1,"id":%d,"schema":%q,"deleted":false}`, subject, id,
+				fmt.Sprintf(`{"type":"record","name":"R%d","fields":[%s]}`, id, fields[1:])),
 		}).FirstErr()
 		subject = fmt.Sprint("topic", id, "-value")
 	}
@@ -188,7 +197,12 @@ func (n *schemaNode) validationCost(ctx context.Context, codec compress.Codec) (
 	partitions := []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}}
 	cpu := map[string]float64{}
 	for _, topic := range slices.Repeat([]string{"checked", "unchecked", "unchecked", "checked"}, 3) {
-		req := kmsg.ProduceRequest{Version: 12, Acks: -1, TimeoutMillis: 10_000, Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: partitions}}}
+		req := kmsg.ProduceRequest{
+			Version:       12,
+			Acks:          -1,
+			TimeoutMillis: 10_000,
+			Topics:        []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: partitions}},
+		}
 		seconds, err := n.cpuOf(func() (err error) {
 			for i := 0; i < checkedBatches && err == nil; i++ {
 				var resp kmsg.ProduceResponse

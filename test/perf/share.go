@@ -32,8 +32,10 @@ func (s *suite) fillQueue(ctx context.Context, b *broker, size int) error {
 	if err := createTopic(ctx, b, queueTopic(size), shareConsumers); err != nil {
 		return err
 	}
-	cl, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.DefaultProduceTopic(queueTopic(size)), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.ProducerBatchMaxBytes(queueBatchBytes), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ManualFlushing(), kgo.MaxBufferedRecords(1<<20))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.DefaultProduceTopic(queueTopic(size)),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchMaxBytes(queueBatchBytes), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.ManualFlushing(), kgo.MaxBufferedRecords(1<<20))
 	if err != nil {
 		return err
 	}
@@ -59,7 +61,12 @@ func (s *suite) drainMeasure(size int) measure {
 	return func(ctx context.Context, b *broker) (_ float64, err error) {
 		var records int64
 		var elapsed time.Duration
-		t := groupSpec{protocol: client.ShareGroup, topic: queueTopic(size), size: shareConsumers, heartbeat: fastHeartbeat}
+		t := groupSpec{
+			protocol:  client.ShareGroup,
+			topic:     queueTopic(size),
+			size:      shareConsumers,
+			heartbeat: fastHeartbeat,
+		}
 		for began := time.Now(); err == nil && time.Since(began) < s.options.duration/2; {
 			err = withStableGroups(ctx, b, []groupSpec{t}, func(ctx context.Context, g *groupSet) error {
 				var sessions []*shareSession
@@ -68,7 +75,12 @@ func (s *suite) drainMeasure(size int) measure {
 					if err != nil {
 						return err
 					}
-					sessions = append(sessions, &shareSession{conn: conn, group: a.group, member: a.id, assignment: a.current.Load()})
+					sessions = append(sessions, &shareSession{
+						conn:       conn,
+						group:      a.group,
+						member:     a.id,
+						assignment: a.current.Load(),
+					})
 				}
 				if err := fetchUntil(sessions, func(s *shareSession) bool { return s.next > 0 }); err != nil {
 					return err
@@ -125,7 +137,10 @@ func (s *shareSession) fetch() error {
 	if err := s.conn.Do(&kmsg.ShareFetchRequest{
 		Version: 2, GroupID: &s.group, MemberID: &s.member, ShareSessionEpoch: s.epoch,
 		MaxWaitMillis: 500, MinBytes: 1, MaxBytes: 50 << 20, MaxRecords: maxPollRecords, BatchSize: maxPollRecords,
-		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: s.assignment.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{p}}},
+		Topics: []kmsg.ShareFetchRequestTopic{{
+			TopicID:    s.assignment.topicID,
+			Partitions: []kmsg.ShareFetchRequestTopicPartition{p},
+		}},
 	}, resp); err != nil {
 		return err
 	}
@@ -136,7 +151,8 @@ func (s *shareSession) fetch() error {
 			code = cmp.Or(code, p.ErrorCode, p.AcknowledgeErrorCode)
 			for _, r := range p.AcquiredRecords {
 				if r.FirstOffset != s.next || len(p.Records) == 0 {
-					return fmt.Errorf("got offset %d with %d bytes of records, want offset %d", r.FirstOffset, len(p.Records), s.next)
+					return fmt.Errorf("got offset %d with %d bytes of records, want offset %d",
+						r.FirstOffset, len(p.Records), s.next)
 				}
 				s.next = r.LastOffset + 1
 			}

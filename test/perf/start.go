@@ -23,8 +23,8 @@ const (
 	retryDelay = time.Millisecond
 )
 
-// measureStartup measures the time from exec until the first record is acknowledged. The data directory and the topic exist
-// before the measurement.
+// measureStartup measures the time from exec until the first record is acknowledged. The data directory and the topic
+// exist before the measurement.
 func (s *suite) measureStartup(ctx context.Context) error {
 	var brokers []*broker
 	defer func() { _ = remove(brokers) }() // A cleanup error must not hide the benchmark's own error.
@@ -59,7 +59,12 @@ func (s *suite) measureStartup(ctx context.Context) error {
 			if err := awaitFirstAck(ctx, b); err != nil {
 				return err
 			}
-			s.record(measurement{Metric: groupStart, Broker: b.kind, Round: round, Value: time.Since(begin).Seconds() * 1e3})
+			s.record(measurement{
+				Metric: groupStart,
+				Broker: b.kind,
+				Round:  round,
+				Value:  time.Since(begin).Seconds() * 1e3,
+			})
 			if err := b.awaitReady(ctx); err != nil {
 				return err
 			}
@@ -168,8 +173,8 @@ const (
 	idleRounds = 3
 )
 
-// measureIdle measures the memory and CPU usage of freshly started nodes without clients. Both brokers run at the same time,
-// which is safe because no elapsed time is measured.
+// measureIdle measures the memory and CPU usage of freshly started nodes without clients. Both brokers run at the same
+// time, which is safe because no elapsed time is measured.
 func (s *suite) measureIdle(ctx context.Context) error {
 	for round := range min(s.options.rounds, idleRounds) {
 		if err := s.idleRound(ctx, round); err != nil {

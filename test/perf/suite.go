@@ -39,9 +39,16 @@ func newSuite(ctx context.Context, o options, dir string) (*suite, error) {
 	return &suite{
 		options: o, installation: &installation{kafka: install, moldau: o.moldau, dir: dir},
 		results: &runResults{
-			Schema: schema, Started: time.Now().UTC(), Machine: thisMachine(dir), Rounds: o.rounds, Properties: kafkaDefaults,
+			Schema:     schema,
+			Started:    time.Now().UTC(),
+			Machine:    thisMachine(dir),
+			Rounds:     o.rounds,
+			Properties: kafkaDefaults,
 			KafkaFlags: apachekafka.StartScriptFlags,
-			Versions:   map[string]string{moldau: strings.TrimSpace(string(version)), kafka: "Apache Kafka " + install.Version()},
+			Versions: map[string]string{
+				moldau: strings.TrimSpace(string(version)),
+				kafka:  "Apache Kafka " + install.Version(),
+			},
 		},
 	}, nil
 }
@@ -119,7 +126,8 @@ func (s *suite) dropCachesFor(group string) {
 	if err == nil {
 		return
 	}
-	note := fmt.Sprintf("%s: the kernel's caches could not be dropped before each round (%v), so previously deleted files may have slowed down file creation.", group, err)
+	note := fmt.Sprintf("%s: the kernel's caches could not be dropped before each round (%v), so previously deleted "+
+		"files may have slowed down file creation.", group, err)
 	if !slices.Contains(s.results.Notes, note) {
 		s.logf("%s", note)
 		s.results.Notes = append(s.results.Notes, note)
@@ -157,7 +165,11 @@ func roundOrder[T any](round int, items []T) []T {
 
 // warmPair starts both brokers pinned, warms them up, and pauses them. Both receive the same warm-up load, which lets
 // the JVM compile its hot paths.
-func (s *suite) warmPair(ctx context.Context, create func(context.Context, string) (*broker, error), warm func(context.Context, *broker) error) ([]*broker, error) {
+func (s *suite) warmPair(
+	ctx context.Context,
+	create func(context.Context, string) (*broker, error),
+	warm func(context.Context, *broker) error,
+) ([]*broker, error) {
 	var pair []*broker
 	for _, kind := range s.kinds() {
 		b, err := create(ctx, kind)
@@ -248,7 +260,9 @@ func (s *suite) load(ctx context.Context, b *broker, name string, round int, arg
 }
 
 // loadOn is like load, but runs against the brokers of one cluster. pin is the CPU to run on, or anyCPU.
-func (s *suite) loadOn(ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string) (*loadgen.Result, error) {
+func (s *suite) loadOn(
+	ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string,
+) (*loadgen.Result, error) {
 	if err := prefaultMemory(maxWriteVolume); err != nil {
 		return nil, err
 	}
@@ -257,7 +271,9 @@ func (s *suite) loadOn(ctx context.Context, brokers []*broker, pin int, name str
 
 // loadWithoutPrefault is like loadOn but does not prefault memory. Use it if the previous load has just released enough
 // memory.
-func (s *suite) loadWithoutPrefault(ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string) (*loadgen.Result, error) {
+func (s *suite) loadWithoutPrefault(
+	ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string,
+) (*loadgen.Result, error) {
 	b := brokers[0]
 	args = append([]string{"bench", args[0], "-b", b.addr, "-o", "json"}, args[1:]...)
 	for _, each := range brokers {
@@ -278,10 +294,16 @@ func (s *suite) loadWithoutPrefault(ctx context.Context, brokers []*broker, pin 
 		return nil, fmt.Errorf("moldau %s: %w", strings.Join(args, " "), err)
 	}
 	if result.Missing > 0 {
-		return nil, fmt.Errorf("moldau %s: %d acknowledged records were never received", strings.Join(args, " "), result.Missing)
+		return nil, fmt.Errorf("moldau %s: %d acknowledged records were never received",
+			strings.Join(args, " "), result.Missing)
 	}
 	if round >= 0 {
-		s.results.Loads = append(s.results.Loads, load{Name: name, Broker: b.kind, Round: round, Result: json.RawMessage(bytes.Clone(stdout.Bytes()))})
+		s.results.Loads = append(s.results.Loads, load{
+			Name:   name,
+			Broker: b.kind,
+			Round:  round,
+			Result: json.RawMessage(bytes.Clone(stdout.Bytes())),
+		})
 	}
 	return result, nil
 }

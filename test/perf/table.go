@@ -37,8 +37,14 @@ func outcomes(results []*runResults) []outcome {
 			}
 			theirs, theirsTimedOut := run.values(r.metric, kafka)
 			o = outcome{
-				row: r, run: run, ours: loadgen.NewSpread(ours), theirs: loadgen.NewSpread(theirs),
-				ourRounds: len(ours), theirRounds: len(theirs), oursTimedOut: oursTimedOut, theirsTimedOut: theirsTimedOut,
+				row:            r,
+				run:            run,
+				ours:           loadgen.NewSpread(ours),
+				theirs:         loadgen.NewSpread(theirs),
+				ourRounds:      len(ours),
+				theirRounds:    len(theirs),
+				oursTimedOut:   oursTimedOut,
+				theirsTimedOut: theirsTimedOut,
 			}
 			break
 		}
@@ -141,10 +147,12 @@ func (o outcome) formatRatio() string {
 // formatTable formats the outcomes as a Markdown table.
 func formatTable(all []outcome) string {
 	var b strings.Builder
-	b.WriteString("| Benchmark | Unit | Target | Moldau | Apache Kafka | Moldau : Kafka | Status |\n|---|---|---|---|---|---|---|\n")
+	b.WriteString("| Benchmark | Unit | Target | Moldau | Apache Kafka | Moldau : Kafka | Status |\n" +
+		"|---|---|---|---|---|---|---|\n")
 	for _, o := range all {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s |\n", o.row.title, o.row.unit, o.formatTarget(),
-			formatSpread(o.ours, o.ourRounds, o.oursTimedOut), formatSpread(o.theirs, o.theirRounds, o.theirsTimedOut), o.formatRatio(), o.status())
+			formatSpread(o.ours, o.ourRounds, o.oursTimedOut), formatSpread(o.theirs, o.theirRounds, o.theirsTimedOut),
+			o.formatRatio(), o.status())
 	}
 	return b.String()
 }
@@ -161,12 +169,13 @@ func formatSpread(s loadgen.Spread, rounds int, timedOut bool) string {
 	case 1:
 		return more + formatNumber(s.Median) + " (once)"
 	default:
-		return fmt.Sprintf("%s%s (%s … %s, %d×)", more, formatNumber(s.Median), formatNumber(s.Min), formatNumber(s.Max), rounds)
+		return fmt.Sprintf("%s%s (%s … %s, %d×)",
+			more, formatNumber(s.Median), formatNumber(s.Min), formatNumber(s.Max), rounds)
 	}
 }
 
-// formatNumber formats n with two or three significant digits. Values of 100 or more are rounded to integers with thousands
-// separators.
+// formatNumber formats n with two or three significant digits. Values of 100 or more are rounded to integers with
+// thousands separators.
 func formatNumber(n float64) string {
 	a := math.Abs(n)
 	switch {
@@ -233,8 +242,11 @@ func writeRuns(b *strings.Builder, results []*runResults, all []outcome) {
 			continue
 		}
 		name := r.Started.UTC().Format("2006-01-02T150405Z")
-		fmt.Fprintf(b, "| [%s](../test/perf/results/%s.json) | %s | %s, %d CPUs, %d GiB, %s, %s %s | %s; %s | %.0f min |\n", name, name, strings.Join(used, " "),
-			r.Machine.CPU, r.Machine.Processors, r.Machine.MemoryGiB, r.Machine.FileSystem, r.Machine.OS, r.Machine.Kernel,
+		fmt.Fprintf(b,
+			"| [%s](../test/perf/results/%s.json) | %s | %s, %d CPUs, %d GiB, %s, %s %s | %s; %s | %.0f min |\n",
+			name, name, strings.Join(used, " "),
+			r.Machine.CPU, r.Machine.Processors, r.Machine.MemoryGiB, r.Machine.FileSystem, r.Machine.OS,
+			r.Machine.Kernel,
 			r.Versions[moldau], r.Versions[kafka], r.Seconds/60)
 		notes = append(notes, r.Notes...)
 	}

@@ -15,7 +15,11 @@ func newResults(started string, metric string, ours, theirs []float64) *runResul
 	if err != nil {
 		panic(err)
 	}
-	r := &runResults{Schema: schema, Started: at, Versions: map[string]string{moldau: "moldau 1", kafka: "Apache Kafka 4"}}
+	r := &runResults{
+		Schema:   schema,
+		Started:  at,
+		Versions: map[string]string{moldau: "moldau 1", kafka: "Apache Kafka 4"},
+	}
 	for round, v := range ours {
 		r.Measurements = append(r.Measurements, measurement{Metric: metric, Broker: moldau, Round: round, Value: v})
 	}
@@ -43,7 +47,9 @@ func TestOutcomeRatioAndStatus(t *testing.T) {
 		{"bound, zero value", "idle-cpu", []float64{0}, []float64{5}, "–", "met"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			all := onlyMeasured(outcomes([]*runResults{newResults("2026-01-01T00:00:00Z", test.metric, test.ours, test.theirs)}))
+			all := onlyMeasured(outcomes([]*runResults{
+				newResults("2026-01-01T00:00:00Z", test.metric, test.ours, test.theirs),
+			}))
 			if len(all) != 1 || all[0].formatRatio() != test.ratio || all[0].status() != test.status {
 				t.Errorf("got ratio %q and status %q", all[0].formatRatio(), all[0].status())
 			}
@@ -90,8 +96,10 @@ func TestPageUsesLatestResultOfEachRow(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"900 (once) | 100 (once) | 9 : 1 | met", "50 (40 … 60, 3×) | 3,000 (once) | 1 : 60 | met", "**not measured**", fmt.Sprintf("2 of %d targets are met", len(rows)),
-		"[2026-01-03T000000Z](../test/perf/results/2026-01-03T000000Z.json) | flush |", "[2026-01-02T000000Z](../test/perf/results/2026-01-02T000000Z.json) | start |",
+		"900 (once) | 100 (once) | 9 : 1 | met", "50 (40 … 60, 3×) | 3,000 (once) | 1 : 60 | met", "**not measured**",
+		fmt.Sprintf("2 of %d targets are met", len(rows)),
+		"[2026-01-03T000000Z](../test/perf/results/2026-01-03T000000Z.json) | flush |",
+		"[2026-01-02T000000Z](../test/perf/results/2026-01-02T000000Z.json) | start |",
 	} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("the page does not contain %q:\n%s", want, text)

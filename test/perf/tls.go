@@ -17,12 +17,16 @@ const cipherSuite = "TLS_AES_256_GCM_SHA384"
 // measureTLS measures produce and fetch over TLS, on a dedicated pair of brokers.
 func (s *suite) measureTLS(ctx context.Context) (err error) {
 	certs := filepath.Join(s.installation.dir, "certs")
-	if out, err := exec.CommandContext(ctx, s.options.moldau, "certs", "node", "localhost", "--dir", certs).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(ctx, s.options.moldau, "certs", "node", "localhost", "--dir", certs).
+		CombinedOutput(); err != nil {
 		return fmt.Errorf("moldau certs: %w\n%s", err, out)
 	}
 	sslAddrs := map[*broker]string{}
 	both := func(ctx context.Context, b *broker, round int, volume string) error {
-		for i, args := range [][]string{{"produce", "-p", "8", "--bytes", volume}, append(s.fetchArgs(8), "-d", s.options.duration.String())} {
+		for i, args := range [][]string{
+			{"produce", "-p", "8", "--bytes", volume},
+			append(s.fetchArgs(8), "-d", s.options.duration.String()),
+		} {
 			name := []string{"tls-produce", "tls-fetch"}[i]
 			secured := *b
 			secured.addr = sslAddrs[b]
@@ -43,9 +47,13 @@ func (s *suite) measureTLS(ctx context.Context) (err error) {
 			return nil, err
 		}
 		b, err := s.installation.newNode(ctx, kind, addrs[0], map[string]string{
-			"listeners": "PLAINTEXT://" + addrs[0] + ",CONTROLLER://" + addrs[1] + ",SSL://" + addrs[2], "controller.quorum.bootstrap.servers": addrs[1],
-			"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL", "ssl.cipher.suites": cipherSuite,
-			"ssl.keystore.type": "PEM", "ssl.keystore.location": filepath.Join(certs, "localhost.pem"),
+			"listeners": "PLAINTEXT://" + addrs[0] + ",CONTROLLER://" + addrs[1] + ",SSL://" +
+				addrs[2],
+			"controller.quorum.bootstrap.servers": addrs[1],
+			"listener.security.protocol.map":      "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL",
+			"ssl.cipher.suites":                   cipherSuite,
+			"ssl.keystore.type":                   "PEM",
+			"ssl.keystore.location":               filepath.Join(certs, "localhost.pem"),
 		})
 		sslAddrs[b] = addrs[2]
 		return b, err
@@ -54,5 +62,7 @@ func (s *suite) measureTLS(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return s.alternate(ctx, pair, group{groupTLS, func(ctx context.Context, b *broker, round int) error { return both(ctx, b, round, produceVolume) }})
+	return s.alternate(ctx, pair, group{
+		groupTLS, func(ctx context.Context, b *broker, round int) error { return both(ctx, b, round, produceVolume) },
+	})
 }

@@ -30,7 +30,9 @@ type singleOpAuthorizer struct {
 	checked   []kmsg.ACLOperation
 }
 
-func (o *singleOpAuthorizer) Authorize(rc *request.Context, op kmsg.ACLOperation, resource request.Resource, purpose request.Purpose) bool {
+func (o *singleOpAuthorizer) Authorize(
+	rc *request.Context, op kmsg.ACLOperation, resource request.Resource, purpose request.Purpose,
+) bool {
 	if resource == request.Cluster && purpose == request.Required && rc.Principal == request.Anonymous {
 		o.checked = append(o.checked, op)
 	}
@@ -51,7 +53,10 @@ func TestClusterPermissionIsCheckedBeforeHandler(t *testing.T) {
 		if api.Listeners&Broker == 0 {
 			kind = Controller
 		}
-		for granted, want := range map[kmsg.ACLOperation]error{api.Access: kerr.PolicyViolation, kmsg.ACLOperationRead: kerr.ClusterAuthorizationFailed} {
+		for granted, want := range map[kmsg.ACLOperation]error{
+			api.Access:            kerr.PolicyViolation,
+			kmsg.ACLOperationRead: kerr.ClusterAuthorizationFailed,
+		} {
 			authorizer := &singleOpAuthorizer{operation: granted}
 			var req kmsg.Request = new(protocol.RaftMessagesRequest)
 			if api.Key.Int16() != protocol.RaftMessagesKey {
@@ -69,8 +74,10 @@ func TestClusterPermissionIsCheckedBeforeHandler(t *testing.T) {
 				err = resp.ReadFrom(body)
 			}
 			code := firstCode(reflect.ValueOf(resp).Elem())
-			if err != nil || code != protocol.Code(want) || len(authorizer.checked) != 1 || authorizer.checked[0] != api.Access {
-				t.Errorf("%s with permission %v: got %+v, %v, want %v; checked operations: %v", protocol.KeyName(api.Key.Int16()), granted, resp, err, want, authorizer.checked)
+			if err != nil || code != protocol.Code(want) || len(authorizer.checked) != 1 ||
+				authorizer.checked[0] != api.Access {
+				t.Errorf("%s with permission %v: got %+v, %v, want %v; checked operations: %v",
+					protocol.KeyName(api.Key.Int16()), granted, resp, err, want, authorizer.checked)
 			}
 		}
 	}

@@ -23,7 +23,9 @@ type apiVersions struct {
 }
 
 // ApiVersions returns the supported APIs and their version ranges (KIP-35, KIP-511, KIP-1242).
-func (v *apiVersions) ApiVersions(_ context.Context, rc *request.Context, req *kmsg.ApiVersionsRequest) (*kmsg.ApiVersionsResponse, error) {
+func (v *apiVersions) ApiVersions(
+	_ context.Context, rc *request.Context, req *kmsg.ApiVersionsRequest,
+) (*kmsg.ApiVersionsResponse, error) {
 	if err := v.check(rc, req); err != nil {
 		return nil, err
 	}
@@ -40,7 +42,9 @@ func (v *apiVersions) ApiVersions(_ context.Context, rc *request.Context, req *k
 			resp.ApiKeys = append(resp.ApiKeys, keyOf(api))
 		}
 	}
-	slices.SortFunc(resp.ApiKeys, func(a, b kmsg.ApiVersionsResponseApiKey) int { return int(a.ApiKey) - int(b.ApiKey) })
+	slices.SortFunc(resp.ApiKeys, func(a, b kmsg.ApiVersionsResponseApiKey) int {
+		return int(a.ApiKey) - int(b.ApiKey)
+	})
 	v.addFeatures(resp)
 	return resp, nil
 }
@@ -49,7 +53,8 @@ func (v *apiVersions) ApiVersions(_ context.Context, rc *request.Context, req *k
 // node.
 func (v *apiVersions) check(rc *request.Context, req *kmsg.ApiVersionsRequest) error {
 	switch {
-	case req.Version >= 3 && (!isValidSoftwareName(req.ClientSoftwareName) || !isValidSoftwareName(req.ClientSoftwareVersion)):
+	case req.Version >= 3 &&
+		(!isValidSoftwareName(req.ClientSoftwareName) || !isValidSoftwareName(req.ClientSoftwareVersion)):
 		return kerr.InvalidRequest
 	case req.Version < 5 || rc.OnControllerListener: // The cluster ID and node ID are checked only on broker listeners.
 		return nil
@@ -99,8 +104,8 @@ func keyOf(api *API) kmsg.ApiVersionsResponseApiKey {
 	return key
 }
 
-// isValidSoftwareName reports whether s is a valid client software name or version. Kafka allows letters, digits, dots and
-// dashes, and the first and last characters must be letters or digits.
+// isValidSoftwareName reports whether s is a valid client software name or version. Kafka allows letters, digits, dots
+// and dashes, and the first and last characters must be letters or digits.
 func isValidSoftwareName(s string) bool {
 	for i := range len(s) {
 		c := s[i]

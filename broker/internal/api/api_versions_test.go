@@ -36,8 +36,10 @@ func TestApiVersionsChecksClusterAndNode(t *testing.T) {
 		if got != test.want { //nolint:errorlint // Each error code maps to a single error value.
 			t.Errorf("%s: got %v, want %v", name, got, test.want)
 		}
-		if resp := request.Serve(t.Context(), &request.Context{OnControllerListener: true}, v.ApiVersions, req); resp.ErrorCode != 0 {
-			t.Errorf("%s: got %v on the controller listener, want no error as in Kafka", name, kerr.ErrorForCode(resp.ErrorCode))
+		if resp := request.Serve(t.Context(), &request.Context{OnControllerListener: true}, v.ApiVersions,
+			req); resp.ErrorCode != 0 {
+			t.Errorf("%s: got %v on the controller listener, want no error as in Kafka",
+				name, kerr.ErrorForCode(resp.ErrorCode))
 		}
 	}
 }

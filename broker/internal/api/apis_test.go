@@ -44,7 +44,14 @@ func kafkaAPIs(t *testing.T) []kafkaAPI {
 		if len(fields) != 7 {
 			t.Fatalf("line does not have seven fields: %s", line)
 		}
-		a := kafkaAPI{key: int16(len(all)), name: fields[1], versions: fields[2], permissions: fields[4], quota: fields[5], missing: fields[6]}
+		a := kafkaAPI{
+			key:         int16(len(all)),
+			name:        fields[1],
+			versions:    fields[2],
+			permissions: fields[4],
+			quota:       fields[5],
+			missing:     fields[6],
+		}
 		if fields[0] != strconv.Itoa(len(all)) {
 			t.Fatalf("got key %s, want %d", fields[0], len(all))
 		}
@@ -114,7 +121,8 @@ func tableByKey(t *testing.T) map[int16]API {
 			continue
 		}
 		if other, ok := byKey[a.Key.Int16()]; ok {
-			if other.Listeners&a.Listeners != 0 || other.Min != a.Min || other.Max != a.Max || other.Access != a.Access || other.Quota != a.Quota {
+			if other.Listeners&a.Listeners != 0 || other.Min != a.Min || other.Max != a.Max ||
+				other.Access != a.Access || other.Quota != a.Quota {
 				t.Errorf("key %d has conflicting table entries", a.Key)
 			}
 			other.Listeners |= a.Listeners
@@ -140,12 +148,19 @@ func TestAPIVersionsPermissionsAndQuotasMatchKafka(t *testing.T) {
 			t.Errorf("%s: advertises version %d and serves %d", k.name, a.AdvertisedMin, a.Min)
 		}
 		if a.Listeners == 0 || a.Listeners&^k.listener != 0 {
-			t.Errorf("%s: offered on listeners %s, in Kafka on %s", k.name, listeners(a.Listeners), listeners(k.listener))
+			t.Errorf("%s: offered on listeners %s, in Kafka on %s",
+				k.name, listeners(a.Listeners), listeners(k.listener))
 		}
 		if want := k.access(t); a.Access != want {
 			t.Errorf("%s: needs %v, in Kafka %v", k.name, a.Access, want)
 		}
-		quota := map[Quota]string{RequestTime: "time", ProduceBytes: "produce", FetchBytes: "fetch", Mutations: "mutations", NoQuota: "none"}[a.Quota]
+		quota := map[Quota]string{
+			RequestTime:  "time",
+			ProduceBytes: "produce",
+			FetchBytes:   "fetch",
+			Mutations:    "mutations",
+			NoQuota:      "none",
+		}[a.Quota]
 		if quota != k.quota {
 			t.Errorf("%s: is charged to the quota %s, in Kafka to %s", k.name, quota, k.quota)
 		}
@@ -175,7 +190,8 @@ func TestAPIsPageIsUpToDate(t *testing.T) {
 	}
 	docgen.Page(t, "docs/compat/apis.md", fmt.Sprintf(`# APIs
 
-This page lists every API key of Apache Kafka 4.4. `+"`make generate`"+` generates it from `+"`broker/internal/api/apis.go`"+`.
+This page lists every API key of Apache Kafka 4.4. `+"`make generate`"+` generates it from `+
+		"`broker/internal/api/apis.go`"+`.
 Moldau serves %d of the %d APIs and advertises only those. B stands for a listener for clients and brokers, and C for a
 controller listener. An exclamation mark means that Kafka considers the newest version unstable and disables it too.
 

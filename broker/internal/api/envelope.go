@@ -24,17 +24,21 @@ type envelopeHandler struct {
 // Envelope serves a client request that a broker has forwarded, as if the client had sent it to this controller
 // (KIP-590). Errors are returned in the inner response, except for NOT_CONTROLLER, which the forwarding broker must
 // see.
-func (e *envelopeHandler) Envelope(ctx context.Context, rc *request.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
+func (e *envelopeHandler) Envelope(
+	ctx context.Context, rc *request.Context, req *kmsg.EnvelopeRequest,
+) (*kmsg.EnvelopeResponse, error) {
 	if err := e.checkActive(); err != nil {
 		return nil, err
 	}
 	principal, byToken, err := protocol.DecodePrincipal(req.RequestPrincipal)
 	if err != nil {
-		return nil, kafka.Errorf(kerr.PrincipalDeserializationFailure, "The client's principal cannot be read: %v.", err)
+		return nil, kafka.Errorf(kerr.PrincipalDeserializationFailure, "The client's principal cannot be read: %v.",
+			err)
 	}
 	host, ok := netip.AddrFromSlice(req.ClientHostAddress)
 	if !ok {
-		return nil, kafka.Errorf(kerr.InvalidRequest, "The client address must have 4 or 16 bytes, but has %d.", len(req.ClientHostAddress))
+		return nil, kafka.Errorf(kerr.InvalidRequest, "The client address must have 4 or 16 bytes, but has %d.",
+			len(req.ClientHostAddress))
 	}
 	header, body, err := protocol.ParseHeader(req.RequestData)
 	if err != nil { // The broker closes the client's connection when it receives UNSUPPORTED_VERSION.
@@ -42,7 +46,8 @@ func (e *envelopeHandler) Envelope(ctx context.Context, rc *request.Context, req
 	}
 	api := e.findForwardable(header)
 	if api == nil {
-		return nil, kafka.Errorf(kerr.InvalidRequest, "%s version %d cannot be forwarded.", protocol.KeyName(header.Key), header.Version)
+		return nil, kafka.Errorf(kerr.InvalidRequest, "%s version %d cannot be forwarded.",
+			protocol.KeyName(header.Key), header.Version)
 	}
 	wrapped, err := protocol.Decode(header, body)
 	if err != nil {
@@ -65,12 +70,13 @@ func (e *envelopeHandler) Envelope(ctx context.Context, rc *request.Context, req
 	return resp, nil
 }
 
-// findForwardable returns the table entry for a request if brokers may forward it, and nil otherwise. An API can be forwarded if
-// both listener types offer it and it is marked as Remote.
+// findForwardable returns the table entry for a request if brokers may forward it, and nil otherwise. An API can be
+// forwarded if both listener types offer it and it is marked as Remote.
 func (e *envelopeHandler) findForwardable(h protocol.Header) *API {
 	for i := range e.table {
 		a := &e.table[i]
-		if a.Key.Int16() == h.Key && a.Listeners == Broker|Controller && a.Remote && h.Version >= a.Min && h.Version <= a.Max {
+		if a.Key.Int16() == h.Key && a.Listeners == Broker|Controller && a.Remote && h.Version >= a.Min &&
+			h.Version <= a.Max {
 			return a
 		}
 	}

@@ -52,9 +52,17 @@ func TestEnvelopeServesOnlyValidForwardedRequests(t *testing.T) {
 		outer *kerr.Error
 		inner *kerr.Error
 	}{
-		"served":                       {req: wrapInEnvelope(elect)},
-		"rejected":                     {req: wrapInEnvelope(elect), err: kerr.PolicyViolation, inner: kerr.PolicyViolation},
-		"another controller is active": {req: wrapInEnvelope(elect), err: kerr.NotController, outer: kerr.NotController},
+		"served": {req: wrapInEnvelope(elect)},
+		"rejected": {
+			req:   wrapInEnvelope(elect),
+			err:   kerr.PolicyViolation,
+			inner: kerr.PolicyViolation,
+		},
+		"another controller is active": {
+			req:   wrapInEnvelope(elect),
+			err:   kerr.NotController,
+			outer: kerr.NotController,
+		},
 		"broker-only API":              {req: wrapInEnvelope(join), outer: kerr.InvalidRequest},
 		"API that cannot be forwarded": {req: wrapInEnvelope(describe), outer: kerr.InvalidRequest},
 		"truncated request":            {req: broken, outer: kerr.UnsupportedVersion},
@@ -62,7 +70,12 @@ func TestEnvelopeServesOnlyValidForwardedRequests(t *testing.T) {
 		"invalid address":              {req: badAddress, outer: kerr.InvalidRequest},
 	} {
 		gotContext = request.Context{}
-		rc := &request.Context{Principal: "User:broker", ClientHost: "/10.0.0.1", Listener: "CONTROLLER", OnControllerListener: true}
+		rc := &request.Context{
+			Principal:            "User:broker",
+			ClientHost:           "/10.0.0.1",
+			Listener:             "CONTROLLER",
+			OnControllerListener: true,
+		}
 		resp := request.Serve(t.Context(), rc, newHandler(test.err).Envelope, test.req)
 		if resp.ErrorCode != codeOf(test.outer) {
 			t.Errorf("%s: got %v, want %v", name, kerr.ErrorForCode(resp.ErrorCode), test.outer)
@@ -70,7 +83,8 @@ func TestEnvelopeServesOnlyValidForwardedRequests(t *testing.T) {
 		if test.outer != nil {
 			continue
 		}
-		if gotContext.Principal != "User:alice" || gotContext.ClientHost != "/127.0.0.1" || gotContext.ClientID != "cli" || gotContext.Version != 2 || !gotContext.OnControllerListener {
+		if gotContext.Principal != "User:alice" || gotContext.ClientHost != "/127.0.0.1" ||
+			gotContext.ClientID != "cli" || gotContext.Version != 2 || !gotContext.OnControllerListener {
 			t.Errorf("%s: unexpected request context %+v", name, gotContext)
 		}
 		inner := elect.ResponseKind().(*kmsg.ElectLeadersResponse)

@@ -85,7 +85,15 @@ func (a *API) dispatch(ctx context.Context, rc *request.Context, req kmsg.Reques
 
 func (s *Server) context(r *network.Request) request.Context {
 	return request.Context{
-		Key: r.Header.Key, Version: r.Header.Version, ClientID: r.Header.ClientID, ClientHost: r.Conn.ClientHost,
-		Principal: r.Conn.Principal(), TokenAuthenticated: r.Conn.UsesDelegationToken(), Listener: r.Conn.Listener, OnControllerListener: s.listener == Controller, Conn: r.Conn, Node: s.options.Node,
+		Key:                  r.Header.Key,
+		Version:              r.Header.Version,
+		ClientID:             r.Header.ClientID,
+		ClientHost:           r.Conn.ClientHost,
+		Principal:            r.Conn.Principal(),
+		TokenAuthenticated:   r.Conn.UsesDelegationToken(),
+		Listener:             r.Conn.Listener,
+		OnControllerListener: s.listener == Controller,
+		Conn:                 r.Conn,
+		Node:                 s.options.Node,
 	}
 }

@@ -78,14 +78,18 @@ func testServer(t *testing.T, kind Listener) *Server {
 	t.Helper()
 	versions := &apiVersions{image: metadata.EmptyImage, clusterID: "cluster", nodeID: 1}
 	table := []API{
-		localAPI(kmsg.ApiVersions, 0, 4, Broker|Controller, Unrestricted, RequestTime, request.Adapt(versions.ApiVersions)),
+		localAPI(kmsg.ApiVersions, 0, 4, Broker|Controller, Unrestricted, RequestTime,
+			request.Adapt(versions.ApiVersions)),
 		localAPI(kmsg.SASLHandshake, 0, 1, Broker, Unrestricted, RequestTime, rejectSASL),
-		localAPI(kmsg.ListGroups, 3, 5, Broker, ByHandler, RequestTime, func(_ context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
-			if rc.ClientID != "test" || rc.Node.ID != 1 || rc.Version != req.GetVersion() || rc.OnControllerListener || rc.Listener != "PLAINTEXT" {
-				t.Errorf("unexpected request context %+v", rc)
-			}
-			return req.ResponseKind()
-		}),
+		localAPI(kmsg.ListGroups, 3, 5, Broker, ByHandler, RequestTime,
+			func(_ context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
+				if rc.ClientID != "test" || rc.Node.ID != 1 || rc.Version != req.GetVersion() ||
+					rc.OnControllerListener ||
+					rc.Listener != "PLAINTEXT" {
+					t.Errorf("unexpected request context %+v", rc)
+				}
+				return req.ResponseKind()
+			}),
 	}
 	versions.table = table
 	return NewServer(kind, table, ServerOptions{Node: request.Node{ID: 1}})
@@ -143,7 +147,8 @@ func TestApiVersionsRespondsToEveryVersion(t *testing.T) {
 		if err == nil {
 			err = resp.ReadFrom(body)
 		}
-		if err != nil || resp.ErrorCode != 0 || len(resp.ApiKeys) != 3 || resp.ApiKeys[0].ApiKey != int16(kmsg.ListGroups) || resp.ApiKeys[0].MinVersion != 3 {
+		if err != nil || resp.ErrorCode != 0 || len(resp.ApiKeys) != 3 ||
+			resp.ApiKeys[0].ApiKey != int16(kmsg.ListGroups) || resp.ApiKeys[0].MinVersion != 3 {
 			t.Fatalf("version %d: %+v, %v", version, resp, err)
 		}
 	}
@@ -154,7 +159,8 @@ func TestApiVersionsRespondsToEveryVersion(t *testing.T) {
 	if err == nil {
 		err = resp.ReadFrom(body)
 	}
-	if err != nil || resp.ErrorCode != kerr.UnsupportedVersion.Code || len(resp.ApiKeys) != 1 || resp.ApiKeys[0].MaxVersion != 4 {
+	if err != nil || resp.ErrorCode != kerr.UnsupportedVersion.Code || len(resp.ApiKeys) != 1 ||
+		resp.ApiKeys[0].MaxVersion != 4 {
 		t.Fatalf("%+v, %v", resp, err)
 	}
 }

@@ -14,11 +14,15 @@ import (
 // throttle charges a request to the client's request_percentage quota and returns the throttle time, which it also sets
 // in the response. If the controller has already set a longer throttle time in the response, that time is used.
 // decoding is the time it took to decode the request.
-func (a *API) throttle(rc *request.Context, r *network.Request, decoding time.Duration, resp kmsg.Response) (wait time.Duration) {
+func (a *API) throttle(
+	rc *request.Context, r *network.Request, decoding time.Duration, resp kmsg.Response,
+) (wait time.Duration) {
 	if !a.isExemptFromQuotas(rc) {
 		busy := time.Since(r.ReceivedAt) - rc.Waited
 		if a.Remote {
-			busy = 2 * decoding // Working time cannot be separated from waiting time, so assume that the response costs as much as decoding the request.
+			// Working time cannot be separated from waiting time, so assume that the response costs as much as decoding
+			// the request.
+			busy = 2 * decoding
 		}
 		wait = rc.Node.Quotas.RecordRequest(rc.QuotaClient(), busy, r.Size)
 	}
@@ -32,8 +36,8 @@ func (a *API) throttle(rc *request.Context, r *network.Request, decoding time.Du
 	return wait
 }
 
-// isExemptFromQuotas reports whether a request is exempt from quotas. On a broker listener, a request that failed cluster
-// authorization is never exempt.
+// isExemptFromQuotas reports whether a request is exempt from quotas. On a broker listener, a request that failed
+// cluster authorization is never exempt.
 //
 // Differs from Kafka: quotas never delay inter-node requests, such as broker heartbeats. They also do not delay
 // ApiVersions requests of anonymous clients, because every client is anonymous before it authenticates.
@@ -42,7 +46,8 @@ func (a *API) isExemptFromQuotas(rc *request.Context) bool {
 		return false
 	}
 	const batchedSince = 4 // From this version on, only brokers send AddPartitionsToTxn (KIP-890).
-	interNode := a.Access == kmsg.ACLOperationClusterAction || a.Key == kmsg.AddPartitionsToTxn && rc.Version >= batchedSince
+	interNode := a.Access == kmsg.ACLOperationClusterAction ||
+		a.Key == kmsg.AddPartitionsToTxn && rc.Version >= batchedSince
 	return a.Quota == NoQuota || a.Listeners == Controller || interNode && rc.Rejected == nil ||
 		a.Key == kmsg.ApiVersions && rc.Principal == request.Anonymous
 }

@@ -32,18 +32,25 @@ func decode(req *kmsg.PushTelemetryRequest, s *subscription, maxBytes int) (*otl
 		plain, err = compress.Decompress(nil, compress.Codec(req.CompressionType), req.Metrics, maxBytes)
 	}
 	data := new(otlp.MetricsData)
-	if errors.Is(err, compress.ErrTooLarge) || countElements(plain, data.ProtoReflect().Descriptor(), maxDepth) > maxBytes/elementBytes {
-		return nil, fmt.Errorf("the metrics exceed %d bytes; subscribe to fewer metrics, or raise telemetry.max.bytes: %w", maxBytes, kerr.TelemetryTooLarge)
+	if errors.Is(err, compress.ErrTooLarge) ||
+		countElements(plain, data.ProtoReflect().Descriptor(), maxDepth) > maxBytes/elementBytes {
+		return nil, fmt.Errorf(
+			"the metrics exceed %d bytes; subscribe to fewer metrics, or raise telemetry.max.bytes: %w",
+			maxBytes, kerr.TelemetryTooLarge)
 	}
 	if err == nil {
 		err = proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: maxDepth}.Unmarshal(plain, data)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the metrics are not valid OTLP (%w); upgrade the client, or set enable.metrics.push=false in it: %w", err, kerr.InvalidRecord)
+		return nil, fmt.Errorf(
+			"the metrics are not valid OTLP (%w); upgrade the client, or set enable.metrics.push=false in it: %w",
+			err, kerr.InvalidRecord)
 	}
 	data.ResourceMetrics = slices.DeleteFunc(data.ResourceMetrics, func(r *otlp.ResourceMetrics) bool {
 		r.ScopeMetrics = slices.DeleteFunc(r.ScopeMetrics, func(scope *otlp.ScopeMetrics) bool {
-			scope.Metrics = slices.DeleteFunc(scope.Metrics, func(m *otlp.Metric) bool { return m.Data == nil || !s.includes(m.Name) })
+			scope.Metrics = slices.DeleteFunc(scope.Metrics, func(m *otlp.Metric) bool {
+				return m.Data == nil || !s.includes(m.Name)
+			})
 			return len(scope.Metrics) == 0
 		})
 		return len(r.ScopeMetrics) == 0

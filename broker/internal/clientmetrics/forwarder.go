@@ -142,8 +142,10 @@ func (f *Forwarder) Run(ctx context.Context) error {
 		if err == nil {
 			f.forwarded.Add(pushes)
 		} else if f.lost.Add(pushes); !failing && ctx.Err() == nil {
-			f.logger.Warn("Cannot forward client metrics to the OTLP receiver; dropping them until it recovers", "error", err,
-				"hint", "check that the receiver is running, and check moldau.telemetry.otlp.url (HTTP, usually port 4318 and /v1/metrics) and moldau.telemetry.otlp.headers")
+			f.logger.Warn("Cannot forward client metrics to the OTLP receiver; dropping them until it recovers",
+				"error", err,
+				"hint", "check that the receiver is running, and check moldau.telemetry.otlp.url (HTTP, usually port "+
+					"4318 and /v1/metrics) and moldau.telemetry.otlp.headers")
 		}
 		failing = err != nil
 	}
@@ -157,7 +159,9 @@ func (f *Forwarder) deliver(ctx context.Context, batch []byte) error {
 	}
 	for attempt := 0; ; attempt++ {
 		after, retry, err := f.post(ctx, body)
-		if !retry || attempt == postAttempts-1 || pause.For(ctx, min(max(after, backoff.Policy{Min: firstBackoff, Max: maxBackoff}.Delay(attempt)), maxBackoff)) != nil {
+		if !retry || attempt == postAttempts-1 ||
+			pause.For(ctx,
+				min(max(after, backoff.Policy{Min: firstBackoff, Max: maxBackoff}.Delay(attempt)), maxBackoff)) != nil {
 			return err
 		}
 	}
@@ -178,11 +182,15 @@ func (f *Forwarder) post(ctx context.Context, body []byte) (after time.Duration,
 		return 0, true, err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	respBody, _ := io.ReadAll(io.LimitReader(resp.Body, 4096)) // The body is used only in the error message, so read errors are ignored.
+	// The body is used only in the error message, so read errors are ignored.
+	respBody, _ := io.ReadAll(io.LimitReader(resp.Body, 4096))
 	if resp.StatusCode/100 == 2 {
 		return 0, false, nil
 	}
 	seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After"))
-	retry = slices.Contains([]int{http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}, resp.StatusCode)
-	return time.Duration(seconds) * time.Second, retry, fmt.Errorf("%s responded with %s: %.200q", req.URL.Host, resp.Status, respBody)
+	retry = slices.Contains([]int{
+		http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout,
+	}, resp.StatusCode)
+	return time.Duration(seconds) * time.Second, retry, fmt.Errorf("%s responded with %s: %.200q",
+		req.URL.Host, resp.Status, respBody)
 }

@@ -20,11 +20,16 @@ import (
 type receiverFunc func(*http.Request) int
 
 func (f receiverFunc) RoundTrip(r *http.Request) (*http.Response, error) {
-	return &http.Response{StatusCode: f(r), Body: http.NoBody, Header: http.Header{"Retry-After": {"3"}, "Location": {"http://elsewhere"}}}, nil
+	return &http.Response{
+		StatusCode: f(r),
+		Body:       http.NoBody,
+		Header:     http.Header{"Retry-After": {"3"}, "Location": {"http://elsewhere"}},
+	}, nil
 }
 
 func newForwardingManager(receive receiverFunc) (*Manager, *Forwarder) {
-	f := NewForwarder(Receiver{URL: "http://receiver/v1/metrics", Transport: receive, NodeID: 3}, slog.New(slog.DiscardHandler))
+	f := NewForwarder(Receiver{URL: "http://receiver/v1/metrics", Transport: receive, NodeID: 3},
+		slog.New(slog.DiscardHandler))
 	return newManager(0, f), f
 }
 
@@ -45,14 +50,19 @@ func TestForwardedMetricsIdentifyTheClient(t *testing.T) {
 		for _, a := range got.ResourceMetrics[0].Resource.Attributes {
 			attrs[a.Key] += formatAttribute(a.Value)
 		}
-		want(t, []string{attrs["client_id"], attrs["principal"], attrs["node_id"], attrs["group.id"]}, []string{"app", "User:alice", "3", "g"})
-		want(t, []int{len(got.ResourceMetrics), len(got.ResourceMetrics[0].ScopeMetrics), int(m.Snapshot().Forwarded)}, []int{2, 3, 2})
+		want(t, []string{attrs["client_id"], attrs["principal"], attrs["node_id"], attrs["group.id"]},
+			[]string{"app", "User:alice", "3", "g"})
+		want(t, []int{len(got.ResourceMetrics), len(got.ResourceMetrics[0].ScopeMetrics), int(m.Snapshot().Forwarded)},
+			[]int{2, 3, 2})
 	})
 }
 
 func TestForwarderRetriesOnlyTransientErrors(t *testing.T) {
 	for wanted, statuses := range map[string][]int{
-		"[0s 3s] 1 0": {429, 200}, "[0s 3s 6s 10s] 0 1": {503, 502, 504, 503}, "[0s] 0 1": {400}, "[0s 3s] 0 1": {503, 307},
+		"[0s 3s] 1 0":        {429, 200},
+		"[0s 3s 6s 10s] 0 1": {503, 502, 504, 503},
+		"[0s] 0 1":           {400},
+		"[0s 3s] 0 1":        {503, 307},
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			began, times := time.Now(), []time.Duration{}
@@ -71,7 +81,10 @@ func TestForwarderRetriesOnlyTransientErrors(t *testing.T) {
 }
 
 func TestFullForwardQueueDropsPushes(t *testing.T) {
-	for room, payload := range map[int]string{16: gauge("org." + strings.Repeat("x", 1_000_000)), maxQueuedPushes: gauges(1)} {
+	for room, payload := range map[int]string{
+		16:              gauge("org." + strings.Repeat("x", 1_000_000)),
+		maxQueuedPushes: gauges(1),
+	} {
 		m, _ := newForwardingManager(nil)
 		for range room + 2 {
 			newPusher(t, m).push(payload, "NONE")
@@ -84,7 +97,10 @@ func TestOnePushCannotFillTheQueue(t *testing.T) {
 	var data otlp.MetricsData
 	for i := range 10_000 {
 		scopes := []*otlp.ScopeMetrics{{Metrics: []*otlp.Metric{{Name: "org.", Data: &otlp.Metric_Gauge{}}}}}
-		data.ResourceMetrics = append(data.ResourceMetrics, &otlp.ResourceMetrics{SchemaUrl: fmt.Sprint(i), ScopeMetrics: scopes})
+		data.ResourceMetrics = append(data.ResourceMetrics, &otlp.ResourceMetrics{
+			SchemaUrl:    fmt.Sprint(i),
+			ScopeMetrics: scopes,
+		})
 	}
 	_, f := newForwardingManager(nil)
 	f.add(&data, &Client{ID: strings.Repeat("x", 160)})

@@ -22,8 +22,8 @@ const (
 	maxInstances = 16384
 	// maxSeriesPerInstance limits the series per instance, so that one client cannot use up the overall limit.
 	maxSeriesPerInstance = 2000
-	// maxDecodeWait limits how long a push waits for other pushes to be decoded, because it delays later requests on the
-	// client's connection.
+	// maxDecodeWait limits how long a push waits for other pushes to be decoded, because it delays later requests on
+	// the client's connection.
 	maxDecodeWait = 50 * time.Millisecond
 )
 
@@ -48,7 +48,8 @@ type Manager struct {
 	// size.
 	decoding chan struct{}
 
-	mu        sync.Mutex // mu guards the following fields and the instances. No other lock is acquired while it is held.
+	// mu guards the following fields and the instances. No other lock is acquired while it is held.
+	mu        sync.Mutex
 	instances map[kafka.UUID]*instance
 	series    int
 	lastSweep time.Time
@@ -89,7 +90,9 @@ func (m *Manager) Subscribe(c Client) (*kmsg.GetTelemetrySubscriptionsResponse, 
 	return &kmsg.GetTelemetrySubscriptionsResponse{
 		ClientInstanceID: c.InstanceID, SubscriptionID: s.id, RequestedMetrics: s.prefixes,
 		PushIntervalMillis: int32(s.interval.Milliseconds()), TelemetryMaxBytes: int32(m.options.MaxBytes),
-		AcceptedCompressionTypes: []int8{int8(compress.Zstd), int8(compress.LZ4), int8(compress.Gzip), int8(compress.Snappy)},
+		AcceptedCompressionTypes: []int8{
+			int8(compress.Zstd), int8(compress.LZ4), int8(compress.Gzip), int8(compress.Snappy),
+		},
 	}, nil
 }
 
@@ -113,7 +116,8 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 	}
 	data, err := decode(req, &s, m.options.MaxBytes)
 	if err != nil {
-		m.options.Logger.Warn("Rejected the metrics of a client", "client", c.ID, "address", c.Address, "software", c.SoftwareName, "error", err)
+		m.options.Logger.Warn("Rejected the metrics of a client",
+			"client", c.ID, "address", c.Address, "software", c.SoftwareName, "error", err)
 		return err
 	}
 	series, omitted := seriesOf(data, &c, min(maxSeriesPerInstance, m.options.MaxSeries))

@@ -38,7 +38,11 @@ func wantCode(t *testing.T, err error, name string) {
 func subscriptions(lines ...string) (all []*config.ClientMetrics) {
 	for _, line := range lines {
 		words := append(strings.Fields(line), "")
-		s, _ := config.ResolveClientMetrics(map[string]string{"metrics": words[0], "interval.ms": words[1], "match": words[2]})
+		s, _ := config.ResolveClientMetrics(map[string]string{
+			"metrics":     words[0],
+			"interval.ms": words[1],
+			"match":       words[2],
+		})
 		all = append(all, s)
 	}
 	return all
@@ -53,7 +57,10 @@ func newManager(maxSeries int, f *Forwarder) *Manager {
 func attributes(pairs ...string) (all []*common.KeyValue) {
 	for _, pair := range pairs {
 		key, value, _ := strings.Cut(pair, "=")
-		all = append(all, &common.KeyValue{Key: key, Value: &common.AnyValue{Value: &common.AnyValue_StringValue{StringValue: value}}})
+		all = append(all, &common.KeyValue{
+			Key:   key,
+			Value: &common.AnyValue{Value: &common.AnyValue_StringValue{StringValue: value}},
+		})
 	}
 	return all
 }
@@ -62,8 +69,13 @@ func attributes(pairs ...string) (all []*common.KeyValue) {
 func gauge(name string, labels ...string) string {
 	point := &otlp.NumberDataPoint{Attributes: attributes(labels...), Value: &otlp.NumberDataPoint_AsInt{AsInt: 7}}
 	encoded, _ := proto.Marshal(&otlp.MetricsData{ResourceMetrics: []*otlp.ResourceMetrics{{
-		Resource:     &resource.Resource{Attributes: attributes("group.id=g", "client_id=forged")},
-		ScopeMetrics: []*otlp.ScopeMetrics{{Metrics: []*otlp.Metric{{Name: name, Data: &otlp.Metric_Gauge{Gauge: &otlp.Gauge{DataPoints: []*otlp.NumberDataPoint{point}}}}}}},
+		Resource: &resource.Resource{Attributes: attributes("group.id=g", "client_id=forged")},
+		ScopeMetrics: []*otlp.ScopeMetrics{{
+			Metrics: []*otlp.Metric{{
+				Name: name,
+				Data: &otlp.Metric_Gauge{Gauge: &otlp.Gauge{DataPoints: []*otlp.NumberDataPoint{point}}},
+			}},
+		}},
 	}}})
 	return string(encoded)
 }
@@ -106,8 +118,16 @@ func (p *pusher) push(payload, code string) {
 }
 
 func TestMatchingSubscriptionsAreMerged(t *testing.T) {
-	all := subscriptions("b,a 2000 client_id=app.*", "a,c 1000 client_id=app-1,client_source_port=1", "* 900000 client_id=.*all")
-	for id, wanted := range map[string]string{"other": "[] 5m0s", "my-app": "[] 5m0s", "app-12": "[a b] 2s", "app-1": "[a b c] 1s", "all": "[*] 5m0s", "app-all": "[*] 2s"} {
+	all := subscriptions("b,a 2000 client_id=app.*",
+		"a,c 1000 client_id=app-1,client_source_port=1", "* 900000 client_id=.*all")
+	for id, wanted := range map[string]string{
+		"other":   "[] 5m0s",
+		"my-app":  "[] 5m0s",
+		"app-12":  "[a b] 2s",
+		"app-1":   "[a b c] 1s",
+		"all":     "[*] 5m0s",
+		"app-all": "[*] 2s",
+	} {
 		s := subscriptionFor(&Client{ID: id, Port: "1"}, all)
 		want(t, fmt.Sprint(s.prefixes, s.interval), wanted)
 	}
@@ -170,11 +190,15 @@ func TestPushSizeLimitAppliesToEveryCodec(t *testing.T) {
 func TestPushedNamesAndLabelsAreSanitized(t *testing.T) {
 	m := newManager(10, nil)
 	p := newPusher(t, m)
-	p.push(gauge("org.apache.kafka.a-b", "__name__=x", "1=y", "a.b=1", "a-b=2", "none=")+gauge("org.apache.kafka.a.b", "a_b=1", "name__=x")+
-		gauge("unwanted")+gauge("org.long", "a="+strings.Repeat("x", maxSeriesBytes))+gauge("org.wide", make([]string, maxLabels)...), "NONE")
+	p.push(gauge("org.apache.kafka.a-b", "__name__=x", "1=y", "a.b=1", "a-b=2", "none=")+
+		gauge("org.apache.kafka.a.b", "a_b=1", "name__=x")+
+		gauge("unwanted")+gauge("org.long", "a="+strings.Repeat("x", maxSeriesBytes))+
+		gauge("org.wide", make([]string, maxLabels)...), "NONE")
 	want(t, m.Snapshot().Reports, []Report{{Client: p.Client, Omitted: 3, Series: []Series{{
-		Name: "kafka_client_a_b", Value: 7,
-		Labels: []string{"a_b", "group_id", "name__", "client_id", "client_instance_id"}, Values: []string{"1", "g", "x", "app", p.InstanceID.String()},
+		Name:   "kafka_client_a_b",
+		Value:  7,
+		Labels: []string{"a_b", "group_id", "name__", "client_id", "client_instance_id"},
+		Values: []string{"1", "g", "x", "app", p.InstanceID.String()},
 	}}}})
 }
 
@@ -190,7 +214,9 @@ func TestSeriesAndInstancesAreBounded(t *testing.T) {
 		time.Sleep(time.Second)
 		first.push(gauges(maxSeriesPerInstance+10), "NONE")
 		s := m.Snapshot()
-		want(t, []int{s.Instances, len(s.Reports), s.Omitted, m.series}, []int{maxInstances, 2, 13, maxSeriesPerInstance + 5})
+		want(t, []int{s.Instances, len(s.Reports), s.Omitted, m.series}, []int{
+			maxInstances, 2, 13, maxSeriesPerInstance + 5,
+		})
 	})
 }
 
@@ -232,7 +258,9 @@ func TestMissingCountersAreKeptAndMissingGaugesDropped(t *testing.T) {
 		proto.Unmarshal([]byte(gauge("org.total")), &data)
 		metric := data.ResourceMetrics[0].ScopeMetrics[0].Metrics[0]
 		metric.Data = &otlp.Metric_Sum{Sum: &otlp.Sum{
-			DataPoints: metric.GetGauge().DataPoints, IsMonotonic: true, AggregationTemporality: otlp.AggregationTemporality_AGGREGATION_TEMPORALITY_CUMULATIVE,
+			DataPoints:             metric.GetGauge().DataPoints,
+			IsMonotonic:            true,
+			AggregationTemporality: otlp.AggregationTemporality_AGGREGATION_TEMPORALITY_CUMULATIVE,
 		}}
 		counter, _ := proto.Marshal(&data)
 		p, got := newPusher(t, newManager(10, nil)), []int{}

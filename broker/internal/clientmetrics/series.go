@@ -83,8 +83,10 @@ func newSeries(m *otlp.Metric, point *otlp.NumberDataPoint, resource []*common.K
 		}
 	}
 	s.Name = Prefix + sanitizeName(strings.TrimPrefix(m.Name, "org.apache.kafka."))
-	s.Value = point.GetAsDouble() + float64(point.GetAsInt()) // Only one of the two values is set, and the other is zero.
-	s.Counter = m.GetSum().GetIsMonotonic() && m.GetSum().GetAggregationTemporality() == otlp.AggregationTemporality_AGGREGATION_TEMPORALITY_CUMULATIVE
+	// Only one of the two values is set, and the other is zero.
+	s.Value = point.GetAsDouble() + float64(point.GetAsInt())
+	s.Counter = m.GetSum().GetIsMonotonic() &&
+		m.GetSum().GetAggregationTemporality() == otlp.AggregationTemporality_AGGREGATION_TEMPORALITY_CUMULATIVE
 	return s, true
 }
 

@@ -62,7 +62,8 @@ func subscriptionFor(c *Client, all []*config.ClientMetrics) subscription {
 			s.prefixes = []string{""}
 		}
 	}
-	sum := crc32.Checksum(fmt.Appendf(nil, "[%s]%d", strings.Join(s.prefixes, ", "), s.interval.Milliseconds()), crc32.MakeTable(crc32.Castagnoli))
+	sum := crc32.Checksum(fmt.Appendf(nil, "[%s]%d", strings.Join(s.prefixes, ", "), s.interval.Milliseconds()),
+		crc32.MakeTable(crc32.Castagnoli))
 	for word := range slices.Chunk(c.InstanceID[:], 4) {
 		sum ^= binary.BigEndian.Uint32(word)
 	}
@@ -80,5 +81,7 @@ func matches(s *config.ClientMetrics, attributes map[string]string) bool {
 }
 
 func (s *subscription) includes(metric string) bool {
-	return slices.ContainsFunc(s.prefixes, func(prefix string) bool { return prefix == allMetrics || strings.HasPrefix(metric, prefix) })
+	return slices.ContainsFunc(s.prefixes, func(prefix string) bool {
+		return prefix == allMetrics || strings.HasPrefix(metric, prefix)
+	})
 }

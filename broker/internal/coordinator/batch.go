@@ -158,7 +158,8 @@ func (p *partition[S, R]) checkBatch(now time.Time, records []keyValue, reserve,
 		builder.Append(now.UnixMilli(), kv.key, kv.value)
 	}
 	if size := builder.Build().Size() + reserve; size > limit {
-		return kafka.Errorf(kerr.MessageTooLarge, "the records need a batch of %d bytes, but topic %s accepts at most %d; increase its max.message.bytes",
+		return kafka.Errorf(kerr.MessageTooLarge,
+			"the records need a batch of %d bytes, but topic %s accepts at most %d; increase its max.message.bytes",
 			size, p.tp.Topic, limit)
 	}
 	return nil
@@ -225,10 +226,11 @@ func (p *partition[S, R]) parkBatchWaiters(now time.Time, end kafka.Offset) {
 	p.commitToHighWatermark(now)
 }
 
-// reloadAfterDivergence reloads the shard after an append returned an unexpected end offset, which means that another writer has
-// appended to the log.
+// reloadAfterDivergence reloads the shard after an append returned an unexpected end offset, which means that another
+// writer has appended to the log.
 func (p *partition[S, R]) reloadAfterDivergence(now time.Time, end, want kafka.Offset) error {
-	p.log.Error("The coordinator's log has an unexpected end offset; reloading the state", "end", int64(end), "want", int64(want))
+	p.log.Error("The coordinator's log has an unexpected end offset; reloading the state",
+		"end", int64(end), "want", int64(want))
 	p.reload(now)
 	return fmt.Errorf("the log ends at offset %d, but the coordinator expected %d: %w", end, want, kerr.NotCoordinator)
 }
@@ -271,7 +273,11 @@ type Marker struct {
 func (m Marker) Batch(now time.Time) (record.Batch, producerstate.Append) {
 	end := record.EndTxnMarker{Commit: m.Committed, CoordinatorEpoch: m.CoordinatorEpoch}
 	return record.NewEndTxnBatch(end, now.UnixMilli(), m.ID, m.Epoch),
-		producerstate.Append{Origin: record.Coordinator, TransactionVersion: m.TransactionVersion, IfUnchanged: m.IfUnchanged}
+		producerstate.Append{
+			Origin:             record.Coordinator,
+			TransactionVersion: m.TransactionVersion,
+			IfUnchanged:        m.IfUnchanged,
+		}
 }
 
 // endTransaction appends and replays a marker.

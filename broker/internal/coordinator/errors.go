@@ -33,5 +33,6 @@ func ResponseError(err error) error {
 
 // isProducerError reports whether the log rejected a transactional batch because of its producer's state.
 func isProducerError(err error) bool {
-	return errors.Is(err, producerstate.ErrMayBeLate) || errors.Is(err, kerr.InvalidProducerEpoch) || errors.Is(err, kerr.InvalidTxnState)
+	return errors.Is(err, producerstate.ErrMayBeLate) || errors.Is(err, kerr.InvalidProducerEpoch) ||
+		errors.Is(err, kerr.InvalidTxnState)
 }

@@ -43,7 +43,14 @@ func (p *partition[S, R]) startLoad() {
 	go func() {
 		defer rt.mu.loaders.Done()
 		defer cancel()
-		l := loader[S, R]{p: p, env: Env{Journal: &Journal{disabled: true}, Timers: &Timers{}, LeaderEpoch: func() kafka.LeaderEpoch { return p.epoch }}}
+		l := loader[S, R]{
+			p: p,
+			env: Env{
+				Journal:     &Journal{disabled: true},
+				Timers:      &Timers{},
+				LeaderEpoch: func() kafka.LeaderEpoch { return p.epoch },
+			},
+		}
 		var err error
 		if panicErr := p.recoverPanic(func() { err = l.run(ctx) }); panicErr != nil {
 			err = panicErr
@@ -63,9 +70,9 @@ func (p *partition[S, R]) cancelLoad() {
 	}
 }
 
-// finishLoad installs the shard that the loader has built. Reads treat all loaded records as committed. The log contains
-// every write that the previous leader acknowledged, and these cannot be distinguished from unacknowledged writes until
-// the high watermark is known (KIP-207).
+// finishLoad installs the shard that the loader has built. Reads treat all loaded records as committed. The log
+// contains every write that the previous leader acknowledged, and these cannot be distinguished from unacknowledged
+// writes until the high watermark is known (KIP-207).
 func (p *partition[S, R]) finishLoad(now time.Time, l *loader[S, R], err error, start time.Time) {
 	if err != nil {
 		p.handleLoadFailure(now, err)
@@ -81,7 +88,8 @@ func (p *partition[S, R]) finishLoad(now time.Time, l *loader[S, R], err error, 
 	p.highWatermark.Store(0)
 	p.cancelListener = p.rt.opts.Log.OnHighWatermark(p.tp, p.onHighWatermark)
 	p.raiseHighWatermark(p.rt.opts.Log.HighWatermark(p.tp))
-	p.log.Log(context.Background(), p.lifecycleLogLevel(), "Loaded the coordinator's state", "epoch", int32(p.epoch), "records", l.records,
+	p.log.Log(context.Background(), p.lifecycleLogLevel(), "Loaded the coordinator's state",
+		"epoch", int32(p.epoch), "records", l.records,
 		"bytes", l.bytes, "skipped", l.unknown, "took", now.Sub(start))
 	_ = p.recoverPanic(func() { p.shard.Loaded(now) })
 	p.follow(now, nil, p.rt.image.Load())
@@ -129,7 +137,8 @@ func (p *partition[S, R]) handleLoadFailure(now time.Time, err error) {
 	delay := loadBackoff.Delay(p.loadRetries)
 	p.loadRetries++
 	p.retryAt = now.Add(delay)
-	p.log.Log(context.Background(), level, "Could not load the coordinator's state", "epoch", int32(p.epoch), "error", err, "retry_in", delay)
+	p.log.Log(context.Background(), level, "Could not load the coordinator's state",
+		"epoch", int32(p.epoch), "error", err, "retry_in", delay)
 }
 
 // loader replays a log into a new shard that no other goroutine can access yet.
@@ -197,7 +206,8 @@ func (l *loader[S, R]) replayRecord(offset kafka.Offset, producer Producer, r re
 	if errors.Is(err, ErrUnknownRecord) {
 		l.unknown++
 		if l.unknown == 1 {
-			l.p.log.Warn("Skipped a record of an unknown type, which a newer version may have written", "offset", int64(offset), "error", err)
+			l.p.log.Warn("Skipped a record of an unknown type, which a newer version may have written",
+				"offset", int64(offset), "error", err)
 		}
 		return nil
 	}

@@ -24,7 +24,9 @@ type Log interface {
 
 	// AppendAs is like Append, but for transactional batches and markers. It validates them against the partition's
 	// producer state.
-	AppendAs(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, batch record.Batch, as producerstate.Append) (end kafka.Offset, err error)
+	AppendAs(
+		tp kafka.TopicPartition, epoch kafka.LeaderEpoch, batch record.Batch, as producerstate.Append,
+	) (end kafka.Offset, err error)
 
 	// Read calls fn for every batch in the log, committed or not, and returns the log end offset. A batch is valid only
 	// until fn returns. Read stops early if fn returns an error or ctx is done.

@@ -171,7 +171,8 @@ func (p *partition[S, R]) dropShard(now time.Time, err error) {
 func (p *partition[S, R]) recoverPanic(f func()) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			p.log.Error("A coordinator operation panicked; this is a bug in Moldau", "panic", cause, "stack", string(debug.Stack()))
+			p.log.Error("A coordinator operation panicked; this is a bug in Moldau",
+				"panic", cause, "stack", string(debug.Stack()))
 			err = fmt.Errorf("%w: %v", kerr.UnknownServerError, cause)
 		}
 	}()
@@ -242,7 +243,8 @@ func (p *partition[S, R]) checkActive() error {
 
 // follow passes a metadata update to the shard.
 func (p *partition[S, R]) follow(now time.Time, topics []metadata.TopicChange, image *metadata.Image) {
-	p.execute(now, func(s S, now time.Time) (Result[R], error) { return s.Follow(now, topics, image), nil }, func(error) {})
+	p.execute(now, func(s S, now time.Time) (Result[R], error) { return s.Follow(now, topics, image), nil },
+		func(error) {})
 }
 
 // maxExpired limits the timers fired per loop iteration, so that requests are not starved.

@@ -78,7 +78,8 @@ type Runtime[S Shard[R], R any] struct {
 
 // New returns a Runtime that has no partitions yet.
 func New[S Shard[R], R any](opts Options[S, R]) *Runtime[S, R] {
-	invariant.Assert(opts.Topic != "" && opts.Log != nil && opts.Codec != nil && opts.NewShard != nil && opts.Logger != nil,
+	invariant.Assert(
+		opts.Topic != "" && opts.Log != nil && opts.Codec != nil && opts.NewShard != nil && opts.Logger != nil,
 		"runtime %q is missing a required option", opts.Name)
 	opts.Threads = max(opts.Threads, 1)
 	rt := &Runtime[S, R]{opts: opts, loading: make(chan struct{}, opts.Threads)}
@@ -223,13 +224,17 @@ func (rt *Runtime[S, R]) Partitions() []kafka.TopicPartition {
 // committed or when the operation has failed. done runs on an event loop and must not block. It receives an error from
 // op or from the log (see ResponseError), or COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR, COORDINATOR_NOT_AVAILABLE
 // or REQUEST_TIMED_OUT.
-func (rt *Runtime[S, R]) Submit(tp kafka.TopicPartition, op func(s S, now time.Time) (Result[R], error), done func(error)) {
+func (rt *Runtime[S, R]) Submit(
+	tp kafka.TopicPartition, op func(s S, now time.Time) (Result[R], error), done func(error),
+) {
 	rt.post(tp, func(p *partition[S, R], now time.Time) { p.execute(now, op, done) }, done)
 }
 
 // Write is like Submit but waits for the result. If ctx is done first, Write returns ctx.Err(). In that case op may
 // still run, so the caller must not read variables that op sets.
-func (rt *Runtime[S, R]) Write(ctx context.Context, tp kafka.TopicPartition, op func(s S, now time.Time) (Result[R], error)) error {
+func (rt *Runtime[S, R]) Write(
+	ctx context.Context, tp kafka.TopicPartition, op func(s S, now time.Time) (Result[R], error),
+) error {
 	return Wait(ctx, func(done func(error)) { rt.Submit(tp, op, done) })
 }
 

@@ -65,7 +65,9 @@ func (s *wordShard) Loaded(time.Time) {}
 
 func (s *wordShard) Unloaded(_ time.Time, err error) { s.onUnload(err) }
 
-func (s *wordShard) Follow(_ time.Time, topics []metadata.TopicChange, image *metadata.Image) (r coordinator.Result[string]) {
+func (s *wordShard) Follow(
+	_ time.Time, topics []metadata.TopicChange, image *metadata.Image,
+) (r coordinator.Result[string]) {
 	s.image = image
 	for _, t := range topics {
 		if t.New == nil {
@@ -132,8 +134,10 @@ func run(t *testing.T, adjust func(*coordinator.Options[*wordShard, string]), te
 		f := &fixture{t: t, log: coordinatortest.NewLog()}
 		opts := coordinator.Options[*wordShard, string]{
 			Name: "test", Topic: tp.Topic, NodeID: self, Log: f.log, Codec: wordCodec{}, Threads: 2,
-			Settings: func() coordinator.Settings { return coordinator.Settings{AppendLinger: coordinator.AdaptiveLinger} },
-			Logger:   slog.New(slog.DiscardHandler),
+			Settings: func() coordinator.Settings {
+				return coordinator.Settings{AppendLinger: coordinator.AdaptiveLinger}
+			},
+			Logger: slog.New(slog.DiscardHandler),
 			NewShard: func(_ kafka.TopicPartition, env coordinator.Env) *wordShard {
 				return &wordShard{
 					Env: env, list: make(map[int]string), pending: make(map[kafka.ProducerID][]string),
@@ -377,7 +381,8 @@ func TestShardPanicFailsOnlyTheOperation(t *testing.T) {
 	run(t, nil, func(f *fixture) {
 		wantErr(t, f.write("a"), nil)
 		wantErr(t, f.write("b", "unreplayable"), kerr.UnknownServerError)
-		err := f.rt.Write(f.t.Context(), tp, func(*wordShard, time.Time) (coordinator.Result[string], error) { panic("in the decision") })
+		err := f.rt.Write(f.t.Context(), tp,
+			func(*wordShard, time.Time) (coordinator.Result[string], error) { panic("in the decision") })
 		wantErr(t, err, kerr.UnknownServerError)
 		wantErr(t, <-f.submitResult(coordinator.Result[string]{
 			Records: []string{"c"}, Done: func(time.Time, error) { panic("in the hook") },

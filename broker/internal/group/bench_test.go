@@ -29,10 +29,17 @@ func BenchmarkLoad(b *testing.B) {
 				for g := range 10 {
 					for t := range topics {
 						for p := range int32(partitions / rounds) {
-							k := offset.Key{Group: fmt.Sprint("consumer-group-", (n*10+g)%groups), Topic: fmt.Sprint("topic-number-", t), Partition: p}
+							k := offset.Key{
+								Group:     fmt.Sprint("consumer-group-", (n*10+g)%groups),
+								Topic:     fmt.Sprint("topic-number-", t),
+								Partition: p,
+							}
 							key, value := codec{}.Encode(OffsetCommit{Key: k, Value: &offset.Committed{
-								Offset: kafka.Offset(n), LeaderEpoch: 3, CommitTimestamp: time.Now().UnixMilli(), ExpireTimestamp: offset.NoExpiry,
-								TopicID: kafka.UUID{byte(t), 1},
+								Offset:          kafka.Offset(n),
+								LeaderEpoch:     3,
+								CommitTimestamp: time.Now().UnixMilli(),
+								ExpireTimestamp: offset.NoExpiry,
+								TopicID:         kafka.UUID{byte(t), 1},
 							}})
 							builder.Append(time.Now().UnixMilli(), key, value)
 						}
@@ -70,7 +77,13 @@ func BenchmarkHeartbeatDuringLargeRequests(b *testing.B) {
 		return func(s *Service) {
 			t := commit
 			t.Partitions = t.Partitions[:n]
-			s.OffsetCommit(b.Context(), &kmsg.OffsetCommitRequest{Version: 9, Group: "g", Generation: -1, RetentionTimeMillis: -1, Topics: []kmsg.OffsetCommitRequestTopic{t}})
+			s.OffsetCommit(b.Context(), &kmsg.OffsetCommitRequest{
+				Version:             9,
+				Group:               "g",
+				Generation:          -1,
+				RetentionTimeMillis: -1,
+				Topics:              []kmsg.OffsetCommitRequestTopic{t},
+			})
 		}
 	}
 	for _, large := range []struct {
@@ -81,7 +94,10 @@ func BenchmarkHeartbeatDuringLargeRequests(b *testing.B) {
 		{"OffsetCommit", commits(many)},
 		{"OffsetCommit that fits", commits(10_000)},
 		{"OffsetFetch", func(s *Service) {
-			s.OffsetFetch(b.Context(), []kmsg.OffsetFetchRequestGroup{{Group: "g", Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: partitions}}}}, false)
+			s.OffsetFetch(b.Context(), []kmsg.OffsetFetchRequestGroup{{
+				Group:  "g",
+				Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: partitions}},
+			}}, false)
 		}},
 		{"DescribeGroups", func(s *Service) { s.DescribeGroups(b.Context(), ids, 6) }},
 		{"DeleteGroups", func(s *Service) { s.DeleteGroups(b.Context(), ids) }},

@@ -37,7 +37,11 @@ func (c *commit) add(topic string, topicID kafka.UUID, partition int32, at int64
 		return 0 // The commit is too large, so the whole request will be rejected.
 	}
 	r := OffsetCommit{Key: offset.Key{Group: c.group, Topic: topic, Partition: partition}, Value: &offset.Committed{
-		Offset: kafka.Offset(at), LeaderEpoch: kafka.LeaderEpoch(epoch), CommitTimestamp: c.at.UnixMilli(), ExpireTimestamp: c.expire, TopicID: topicID,
+		Offset:          kafka.Offset(at),
+		LeaderEpoch:     kafka.LeaderEpoch(epoch),
+		CommitTimestamp: c.at.UnixMilli(),
+		ExpireTimestamp: c.expire,
+		TopicID:         topicID,
 	}}
 	if metadata != nil {
 		r.Value.Metadata = *metadata

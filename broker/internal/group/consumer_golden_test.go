@@ -32,7 +32,9 @@ func TestConsumerGroupsMatchKafkaCapture(t *testing.T) {
 	}
 	for _, scenario := range strings.Split(string(file), "\nscenario ")[1:] {
 		name, lines, _ := strings.Cut(scenario, "\n")
-		t.Run(name, func(t *testing.T) { (&consumerScenario{t: t, consumerHarness: newConsumerHarness(nil)}).play(lines) })
+		t.Run(name, func(t *testing.T) {
+			(&consumerScenario{t: t, consumerHarness: newConsumerHarness(nil)}).play(lines)
+		})
 	}
 }
 
@@ -66,7 +68,8 @@ func (s *consumerScenario) play(lines string) {
 		case "grow":
 			s.topic("ga", ga, 5)
 		case "expire":
-			s.submit(s.Expire(s.now, coordinator.TimerKey{ID: f[1], Kind: common.SessionTimer, Member: f[2]}), nil, func(error) {})
+			s.submit(s.Expire(s.now, coordinator.TimerKey{ID: f[1], Kind: common.SessionTimer, Member: f[2]}), nil,
+				func(error) {})
 		case "request":
 			at, _ := time.ParseDuration(f[1] + "ms")
 			s.now = start.Add(at)
@@ -131,8 +134,10 @@ func (s *consumerScenario) exchange(at time.Duration, request, response []byte) 
 	var got kmsg.Response
 	s.request(clientID, req, func(resp kmsg.Response) { got = resp })
 	s.storeAll()
-	if diff := cmp.Diff(want, got, cmpopts.IgnoreUnexported(kmsg.Tags{}), cmpopts.EquateEmpty(), cmpopts.SortSlices(func(a, b int32) bool { return a < b }),
-		cmpopts.IgnoreFields(kmsg.ConsumerGroupHeartbeatResponse{}, "HeartbeatIntervalMillis", "ErrorMessage")); diff != "" {
+	if diff := cmp.Diff(want, got, cmpopts.IgnoreUnexported(kmsg.Tags{}), cmpopts.EquateEmpty(),
+		cmpopts.SortSlices(func(a, b int32) bool { return a < b }),
+		cmpopts.IgnoreFields(kmsg.ConsumerGroupHeartbeatResponse{}, "HeartbeatIntervalMillis",
+			"ErrorMessage")); diff != "" {
 		s.t.Errorf("at %v (-Kafka +Moldau):\n%s", at, diff)
 	}
 }
@@ -155,7 +160,8 @@ func (s *consumerScenario) summarize(records []Record) (types []common.RecordTyp
 				text, _ := json.Marshal(r.Value)
 				key := fmt.Sprint(r.Type, " ", r.Name)
 				types = append(types, r.Type)
-				values[key] = append(values[key], strings.ReplaceAll(clockOrOffset.ReplaceAllString(string(text), "$1"), "[]", "null"))
+				values[key] = append(values[key],
+					strings.ReplaceAll(clockOrOffset.ReplaceAllString(string(text), "$1"), "[]", "null"))
 			}
 		}
 	}

@@ -53,8 +53,12 @@ func newConsumerHarness(settings map[string]string) *consumerHarness {
 
 func (r *consumerHarness) configure(more map[string]string) {
 	settings := map[string]string{
-		"process.roles": "broker,controller", "node.id": "1", "controller.listener.names": "CONTROLLER", "log.dir": "/d",
-		"controller.quorum.bootstrap.servers": "localhost:9093", "listeners": "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
+		"process.roles":                       "broker,controller",
+		"node.id":                             "1",
+		"controller.listener.names":           "CONTROLLER",
+		"log.dir":                             "/d",
+		"controller.quorum.bootstrap.servers": "localhost:9093",
+		"listeners":                           "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
 	}
 	maps.Copy(settings, more)
 	static, _, err := config.Load(config.Sources{Properties: settings})
@@ -70,7 +74,8 @@ func (r *consumerHarness) nextID() string {
 // replayIntoNewShard returns a new shard that has replayed the records after an encoding round trip.
 func (r *consumerHarness) replayIntoNewShard(records []Record) *Shard {
 	log := slog.New(slog.NewTextHandler(&r.errors, &slog.HandlerOptions{Level: slog.LevelError}))
-	s := newShard(func() Config { return ConfigOf(r.broker) }, log, coordinator.Env{Journal: &coordinator.Journal{}, Timers: &coordinator.Timers{}}, r.nextID)
+	s := newShard(func() Config { return ConfigOf(r.broker) }, log,
+		coordinator.Env{Journal: &coordinator.Journal{}, Timers: &coordinator.Timers{}}, r.nextID)
 	s.newMemberID = r.nextID
 	for _, record := range records {
 		read, err := codec{}.Decode(codec{}.Encode(record))
@@ -193,7 +198,13 @@ func (r *consumerHarness) topic(name string, id kafka.UUID, partitions int) {
 		from = t.NumPartitions()
 	}
 	for p := from; p < partitions; p++ {
-		records = append(records, &metadata.PartitionRecord{PartitionID: int32(p), TopicID: id, Replicas: []kafka.NodeID{1}, ISR: []kafka.NodeID{1}, Leader: 1})
+		records = append(records, &metadata.PartitionRecord{
+			PartitionID: int32(p),
+			TopicID:     id,
+			Replicas:    []kafka.NodeID{1},
+			ISR:         []kafka.NodeID{1},
+			Leader:      1,
+		})
 	}
 	r.follow(records...)
 }

@@ -75,13 +75,15 @@ func (c *modelConsumer) failed(code int16) bool {
 	switch err := kerr.TypedErrorForCode(code); err {
 	case nil:
 		return false
-	case kerr.UnknownMemberID, kerr.FencedInstanceID, kerr.FencedMemberEpoch, kerr.GroupIDNotFound, kerr.IllegalGeneration:
+	case kerr.UnknownMemberID, kerr.FencedInstanceID, kerr.FencedMemberEpoch, kerr.GroupIDNotFound,
+		kerr.IllegalGeneration:
 		c.epoch = 0
 		if c.classic && err != kerr.IllegalGeneration {
 			c.id = ""
 		}
 		c.abandon()
-	case kerr.NotCoordinator, kerr.CoordinatorNotAvailable, kerr.RebalanceInProgress, kerr.MemberIDRequired, kerr.UnreleasedInstanceID:
+	case kerr.NotCoordinator, kerr.CoordinatorNotAvailable, kerr.RebalanceInProgress, kerr.MemberIDRequired,
+		kerr.UnreleasedInstanceID:
 	default:
 		c.sim.fail("%s gets %v", c.id, err)
 	}
@@ -99,14 +101,22 @@ func (c *modelConsumer) step() {
 	case c.needsResync:
 		c.join()
 	default:
-		c.send(&kmsg.HeartbeatRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, Generation: c.epoch}, func(resp kmsg.Response) {
-			c.failed(resp.(*kmsg.HeartbeatResponse).ErrorCode)
-		})
+		c.send(&kmsg.HeartbeatRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, Generation: c.epoch},
+			func(resp kmsg.Response) {
+				c.failed(resp.(*kmsg.HeartbeatResponse).ErrorCode)
+			})
 	}
 }
 
 func (c *modelConsumer) heartbeat() {
-	req := &kmsg.ConsumerGroupHeartbeatRequest{Version: c.version % 2, Group: "g", MemberID: c.id, MemberEpoch: c.epoch, InstanceID: c.instance, RebalanceTimeoutMillis: -1}
+	req := &kmsg.ConsumerGroupHeartbeatRequest{
+		Version:                c.version % 2,
+		Group:                  "g",
+		MemberID:               c.id,
+		MemberEpoch:            c.epoch,
+		InstanceID:             c.instance,
+		RebalanceTimeoutMillis: -1,
+	}
 	if c.needsResync {
 		req.RebalanceTimeoutMillis, req.ServerAssignor = c.timeoutMs, c.assignor
 		req.SubscribedTopicNames = append([]string{}, c.topics...)
@@ -156,7 +166,13 @@ func (c *modelConsumer) join() {
 }
 
 func (c *modelConsumer) sync() {
-	req := &kmsg.SyncGroupRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, Generation: c.epoch, GroupAssignment: c.lead(c.joined.Members)}
+	req := &kmsg.SyncGroupRequest{
+		Group:           "g",
+		MemberID:        c.id,
+		InstanceID:      c.instance,
+		Generation:      c.epoch,
+		GroupAssignment: c.lead(c.joined.Members),
+	}
 	req.ProtocolType, req.Protocol = c.joined.ProtocolType, c.joined.Protocol
 	c.joined = nil
 	c.send(req, func(r kmsg.Response) {
@@ -168,7 +184,9 @@ func (c *modelConsumer) sync() {
 
 // lead computes a round-robin assignment as the group leader. It withholds partitions that another member still owns
 // until the next rebalance (KIP-429).
-func (c *modelConsumer) lead(members []kmsg.JoinGroupResponseMember) (assignments []kmsg.SyncGroupRequestGroupAssignment) {
+func (c *modelConsumer) lead(
+	members []kmsg.JoinGroupResponseMember,
+) (assignments []kmsg.SyncGroupRequestGroupAssignment) {
 	subscribers, parts := map[string][]string{}, map[string]common.Assignment{}
 	for _, m := range members {
 		var s kmsg.ConsumerMemberMetadata
@@ -182,7 +200,9 @@ func (c *modelConsumer) lead(members []kmsg.JoinGroupResponseMember) (assignment
 			if ids := subscribers[t.Name]; len(ids) > 0 {
 				p := common.Partition{TopicID: t.ID, Index: index}
 				id := ids[int(index)%len(ids)]
-				if slices.ContainsFunc(c.sim.consumers, func(other *modelConsumer) bool { return other.id != id && other.owned.Has(p) }) {
+				if slices.ContainsFunc(c.sim.consumers, func(other *modelConsumer) bool {
+					return other.id != id && other.owned.Has(p)
+				}) {
 					c.sim.leaderBehind = true
 				} else {
 					parts[id] = append(parts[id], p)
@@ -191,7 +211,10 @@ func (c *modelConsumer) lead(members []kmsg.JoinGroupResponseMember) (assignment
 		}
 	}
 	for _, m := range members {
-		assignments = append(assignments, kmsg.SyncGroupRequestGroupAssignment{MemberID: m.MemberID, MemberAssignment: classicAssignment(parts[m.MemberID])})
+		assignments = append(assignments, kmsg.SyncGroupRequestGroupAssignment{
+			MemberID:         m.MemberID,
+			MemberAssignment: classicAssignment(parts[m.MemberID]),
+		})
 	}
 	return assignments
 }
@@ -199,11 +222,18 @@ func (c *modelConsumer) lead(members []kmsg.JoinGroupResponseMember) (assignment
 func (c *modelConsumer) leave() {
 	switch {
 	case c.classic:
-		c.sim.request("c", &kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{{MemberID: c.id}}}, nil)
+		c.sim.request("c",
+			&kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{{MemberID: c.id}}}, nil)
 	case c.instance != nil:
-		c.sim.request("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, MemberEpoch: common.StaticLeaveEpoch}, nil)
+		c.sim.request("c", &kmsg.ConsumerGroupHeartbeatRequest{
+			Group:       "g",
+			MemberID:    c.id,
+			InstanceID:  c.instance,
+			MemberEpoch: common.StaticLeaveEpoch,
+		}, nil)
 	default:
-		c.sim.request("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, MemberEpoch: common.LeaveEpoch}, nil)
+		c.sim.request("c",
+			&kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, MemberEpoch: common.LeaveEpoch}, nil)
 	}
 }
 
@@ -224,12 +254,24 @@ func assignedIn(resp *kmsg.ConsumerGroupHeartbeatResponse) (a common.Assignment)
 	return a
 }
 
-func classicJoin(version int16, id string, topics []string, owned common.Assignment, protocols ...string) *kmsg.JoinGroupRequest {
+func classicJoin(
+	version int16, id string, topics []string, owned common.Assignment, protocols ...string,
+) *kmsg.JoinGroupRequest {
 	s := kmsg.ConsumerMemberMetadata{Version: 1 + version%3, Topics: topics}
 	for id, indexes := range owned.Topics() {
-		s.OwnedPartitions = append(s.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: nameOfID(id), Partitions: indexes})
+		s.OwnedPartitions = append(s.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{
+			Topic:      nameOfID(id),
+			Partitions: indexes,
+		})
 	}
-	req := &kmsg.JoinGroupRequest{Version: version, Group: "g", MemberID: id, ProtocolType: "consumer", SessionTimeoutMillis: 30_000, RebalanceTimeoutMillis: 60_000}
+	req := &kmsg.JoinGroupRequest{
+		Version:                version,
+		Group:                  "g",
+		MemberID:               id,
+		ProtocolType:           "consumer",
+		SessionTimeoutMillis:   30_000,
+		RebalanceTimeoutMillis: 60_000,
+	}
 	if len(protocols) == 0 {
 		protocols = []string{"turns"}
 	}

@@ -18,8 +18,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// TestConsumerGroupProtocolScripts runs the scripts in testdata/consumer. A member sends the epoch from its last response unless
-// epoch= overrides it. The commands are:
+// TestConsumerGroupProtocolScripts runs the scripts in testdata/consumer. A member sends the epoch from its last
+// response unless epoch= overrides it. The commands are:
 //
 //	join|beat|leave a [topics=] [regex=] [instance=] [assignor=] [timeout=ms] [owns=(t-0,t-1)]
 //	classic a [owns=] [protocols=]                   join with the classic protocol, for topic t
@@ -32,7 +32,11 @@ import (
 // group's state.
 func TestConsumerGroupProtocolScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/consumer", func(t *testing.T, path string) {
-		s := &consumerScript{consumerHarness: newConsumerHarness(nil), epochs: map[string]int32{}, classicIDs: map[string]string{}}
+		s := &consumerScript{
+			consumerHarness: newConsumerHarness(nil),
+			epochs:          map[string]int32{},
+			classicIDs:      map[string]string{},
+		}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			s.out.Reset()
 			s.d = d
@@ -80,9 +84,14 @@ func (s *consumerScript) command(t *testing.T) {
 	case "classic":
 		send(classicJoin(3, s.classicIDs[member], []string{"t"}, s.partitions(s.list("owns")), s.list("protocols")...))
 	case "sync":
-		req := &kmsg.SyncGroupRequest{Group: "g", MemberID: s.classicIDs[member], Generation: epoch, GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{
-			{MemberID: s.classicIDs[member], MemberAssignment: classicAssignment(s.partitions(s.list("assign")))},
-		}}
+		req := &kmsg.SyncGroupRequest{
+			Group:      "g",
+			MemberID:   s.classicIDs[member],
+			Generation: epoch,
+			GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{
+				{MemberID: s.classicIDs[member], MemberAssignment: classicAssignment(s.partitions(s.list("assign")))},
+			},
+		}
 		if named := s.list("protocol"); len(named) > 0 {
 			req.Protocol = &named[0]
 		}
@@ -93,17 +102,33 @@ func (s *consumerScript) command(t *testing.T) {
 		p := s.partitions([]string{s.word(1)})[0]
 		c := commit{group: "g", at: s.now, expire: offset.NoExpiry}
 		c.add(nameOfID(p.TopicID), p.TopicID, p.Index, 1, -1, nil)
-		by := common.Commit{MemberID: member, MemberEpoch: epoch, Transactional: s.d.HasArg("txn"), Version: int16(s.number("version", 9))}
-		s.submit(result{Records: c.records}, s.validateCommit("g", by, c.records), func(err error) { s.print(protocol.Code(err), "ok") })
+		by := common.Commit{
+			MemberID:      member,
+			MemberEpoch:   epoch,
+			Transactional: s.d.HasArg("txn"),
+			Version:       int16(s.number("version", 9)),
+		}
+		s.submit(result{Records: c.records}, s.validateCommit("g", by, c.records), func(err error) {
+			s.print(protocol.Code(err), "ok")
+		})
 	case "fetch":
-		s.print(protocol.Code(s.validateFetch(&kmsg.OffsetFetchRequestGroup{Group: "g", MemberID: &member, MemberEpoch: epoch})), "ok")
+		s.print(protocol.Code(s.validateFetch(&kmsg.OffsetFetchRequestGroup{
+			Group:       "g",
+			MemberID:    &member,
+			MemberEpoch: epoch,
+		})), "ok")
 	case "delete":
 		send(&kmsg.DeleteGroupsRequest{Groups: []string{"g"}})
 	case "topic":
 		n, _ := strconv.Atoi(s.word(1))
 		s.topic(member, idOfName(member), n)
 	case "set":
-		s.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: member, Value: new(s.word(1))})
+		s.follow(&metadata.ConfigRecord{
+			ResourceType: metadata.ResourceGroup,
+			ResourceName: "g",
+			Name:         member,
+			Value:        new(s.word(1)),
+		})
 	case "broker":
 		s.configure(map[string]string{member: s.word(1)})
 	case "advance":
@@ -123,8 +148,15 @@ func (s *consumerScript) command(t *testing.T) {
 
 func (s *consumerScript) heartbeatRequest(member string, epoch int32) *kmsg.ConsumerGroupHeartbeatRequest {
 	req := &kmsg.ConsumerGroupHeartbeatRequest{
-		Version: 1, Group: "g", MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1, InstanceID: s.text("instance"),
-		SubscribedTopicNames: s.list("topics"), SubscribedTopicRegex: s.text("regex"), ServerAssignor: s.text("assignor"),
+		Version:                1,
+		Group:                  "g",
+		MemberID:               member,
+		MemberEpoch:            epoch,
+		RebalanceTimeoutMillis: -1,
+		InstanceID:             s.text("instance"),
+		SubscribedTopicNames:   s.list("topics"),
+		SubscribedTopicRegex:   s.text("regex"),
+		ServerAssignor:         s.text("assignor"),
 	}
 	if s.d.HasArg("owns") {
 		req.Topics = reportOf(s.partitions(s.list("owns")))
@@ -145,7 +177,8 @@ func (s *consumerScript) printResponse(member string, resp kmsg.Response) {
 		}
 	case *kmsg.JoinGroupResponse:
 		s.classicIDs[member], s.epochs[member] = resp.MemberID, resp.Generation
-		s.print(resp.ErrorCode, fmt.Sprintf("%s has joined generation %d, leader %q", resp.MemberID, resp.Generation, resp.LeaderID))
+		s.print(resp.ErrorCode,
+			fmt.Sprintf("%s has joined generation %d, leader %q", resp.MemberID, resp.Generation, resp.LeaderID))
 	case *kmsg.SyncGroupResponse:
 		s.print(resp.ErrorCode, "assigned "+showPartitions(syncedIn(resp)))
 	case *kmsg.HeartbeatResponse:
@@ -182,12 +215,14 @@ func (s *consumerScript) show(record Record) string {
 	case *common.Target:
 		return fmt.Sprintf("target of %s %s", r.Name, showPartitions(v.Partitions))
 	case *consumer.Current:
-		return fmt.Sprintf("%s is %s in epoch %d with %s, revoking %s", r.Name, []string{"stable", "unrevoked", "unreleased"}[v.State], v.MemberEpoch,
+		return fmt.Sprintf("%s is %s in epoch %d with %s, revoking %s",
+			r.Name, []string{"stable", "unrevoked", "unreleased"}[v.State], v.MemberEpoch,
 			showPartitions(v.Assigned.Partitions()), showPartitions(v.Revoking.Partitions()))
 	case *consumer.ResolvedRegex:
 		return fmt.Sprint(r.Name, " is ", v.Topics)
 	default:
-		return strings.TrimSpace("no " + strings.TrimPrefix(consumer.Kind.Formats[r.Type].Name, "ConsumerGroup") + " " + r.Name)
+		return strings.TrimSpace("no " + strings.TrimPrefix(consumer.Kind.Formats[r.Type].Name, "ConsumerGroup") + " " +
+			r.Name)
 	}
 }
 
@@ -249,11 +284,28 @@ func showPartitions(a common.Assignment) string {
 func TestIdleConsumerHeartbeatAllocatesNothing(t *testing.T) {
 	r := newConsumerHarness(nil)
 	r.topic("t", idOfName("t"), 100)
-	req := &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: "a", SubscribedTopicNames: []string{"t"}, Topics: reportOf(nil)}
+	req := &kmsg.ConsumerGroupHeartbeatRequest{
+		Version:              1,
+		Group:                "g",
+		MemberID:             "a",
+		SubscribedTopicNames: []string{"t"},
+		Topics:               reportOf(nil),
+	}
 	r.request("", req, nil)
-	r.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: new("50000")})
+	r.follow(&metadata.ConfigRecord{
+		ResourceType: metadata.ResourceGroup,
+		ResourceName: "g",
+		Name:         "consumer.session.timeout.ms",
+		Value:        new("50000"),
+	})
 	r.storeAll()
-	req = &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: "a", MemberEpoch: 2, RebalanceTimeoutMillis: -1}
+	req = &kmsg.ConsumerGroupHeartbeatRequest{
+		Version:                1,
+		Group:                  "g",
+		MemberID:               "a",
+		MemberEpoch:            2,
+		RebalanceTimeoutMillis: -1,
+	}
 	var resp kmsg.ConsumerGroupHeartbeatResponse
 	if n := testing.AllocsPerRun(1000, func() {
 		h, _ := consumer.NewHeartbeat(Client{Host: "/127.0.0.1"}, req, nil)
@@ -279,7 +331,13 @@ func TestSubscribedTopicsPerGroupAreLimited(t *testing.T) {
 		return topics
 	}
 	join := func(id string, topics []string) kmsg.Request {
-		return &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: id, SubscribedTopicNames: topics, Topics: reportOf(nil)}
+		return &kmsg.ConsumerGroupHeartbeatRequest{
+			Version:              1,
+			Group:                "g",
+			MemberID:             id,
+			SubscribedTopicNames: topics,
+			Topics:               reportOf(nil),
+		}
 	}
 	t1, t2 := names("t"), names("u")
 	for name, requests := range map[string][]kmsg.Request{

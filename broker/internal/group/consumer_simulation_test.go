@@ -20,7 +20,8 @@ import (
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
-var consumerSeeds = flag.Uint64("consumer-seeds", 0, "number of seeds for the consumer group simulation; 0 selects the default of the test tier")
+var consumerSeeds = flag.Uint64("consumer-seeds", 0,
+	"number of seeds for the consumer group simulation; 0 selects the default of the test tier")
 
 // consumerSim simulates one group with clients of both protocols. Clients join, leave, crash and lose responses, while
 // topics change, writes fail, and the coordinator fails over with a compacted log.
@@ -48,9 +49,11 @@ func TestConsumerGroupKeepsInvariantsUnderRandomFaults(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			sim := &consumerSim{t: t, Rand: rand.New(rand.NewPCG(seed, 0)), deleted: map[string]byte{}}
 			sim.settings = map[string]string{
-				"group.consumer.migration.policy": sim.oneOf("bidirectional", "bidirectional", "upgrade"),
-				"group.consumer.assignors":        sim.oneOf("uniform,range", "range,uniform"), "group.initial.rebalance.delay.ms": sim.oneOf("0", "3000"),
-				"group.consumer.session.timeout.ms": sim.oneOf("6000", "45000"), "group.consumer.min.session.timeout.ms": "6000",
+				"group.consumer.migration.policy":       sim.oneOf("bidirectional", "bidirectional", "upgrade"),
+				"group.consumer.assignors":              sim.oneOf("uniform,range", "range,uniform"),
+				"group.initial.rebalance.delay.ms":      sim.oneOf("0", "3000"),
+				"group.consumer.session.timeout.ms":     sim.oneOf("6000", "45000"),
+				"group.consumer.min.session.timeout.ms": "6000",
 			}
 			sim.consumerHarness = newConsumerHarness(sim.settings)
 			sim.classics, sim.maxConsumers = 4*sim.IntN(3), 2+sim.IntN(8)
@@ -76,7 +79,13 @@ func TestConsumerGroupStabilizesQuicklyAfterMassJoin(t *testing.T) {
 	sim.topic("t0", idOfName("t0"), 1000)
 	for start := sim.now; len(sim.consumers) < 500 || sim.unstableReason() != ""; sim.advance(50 * time.Millisecond) {
 		for range min(50, 500-len(sim.consumers)) {
-			sim.consumers = append(sim.consumers, &modelConsumer{sim: sim, id: sim.nextID(), topics: []string{"t0"}, timeoutMs: 60_000, needsResync: true})
+			sim.consumers = append(sim.consumers, &modelConsumer{
+				sim:         sim,
+				id:          sim.nextID(),
+				topics:      []string{"t0"},
+				timeoutMs:   60_000,
+				needsResync: true,
+			})
 		}
 		for _, c := range sim.consumers {
 			c.applyAssignment()
@@ -103,7 +112,8 @@ func (sim *consumerSim) fail(format string, args ...any) {
 		fmt.Fprintln(&b, new(consumerScript).show(r))
 	}
 	for _, c := range sim.consumers {
-		fmt.Fprintf(&b, "%q, classic %t, static %t, of %v %q has %s in epoch %d\n", c.id, c.classic, c.instance != nil, c.topics, c.regex, showPartitions(c.owned), c.epoch)
+		fmt.Fprintf(&b, "%q, classic %t, static %t, of %v %q has %s in epoch %d\n",
+			c.id, c.classic, c.instance != nil, c.topics, c.regex, showPartitions(c.owned), c.epoch)
 	}
 	sim.t.Fatalf("violation: %s, after\n%s", fmt.Sprintf(format, args...), &b)
 }
@@ -154,8 +164,18 @@ func (sim *consumerSim) randomStep() {
 	case n < 197:
 		sim.changeTopic()
 	case n < 198:
-		sim.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: new(sim.oneOf("6000", "20000", "60000"))})
-		sim.follow(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: "g", Name: "consumer.assignment.interval.ms", Value: new(sim.oneOf("0", "1000", "9000"))})
+		sim.follow(&metadata.ConfigRecord{
+			ResourceType: metadata.ResourceGroup,
+			ResourceName: "g",
+			Name:         "consumer.session.timeout.ms",
+			Value:        new(sim.oneOf("6000", "20000", "60000")),
+		})
+		sim.follow(&metadata.ConfigRecord{
+			ResourceType: metadata.ResourceGroup,
+			ResourceName: "g",
+			Name:         "consumer.assignment.interval.ms",
+			Value:        new(sim.oneOf("0", "1000", "9000")),
+		})
 	default:
 		sim.checkLog()
 		sim.setPolicy(sim.oneOf("bidirectional", "bidirectional", "upgrade", "downgrade"))
@@ -173,7 +193,14 @@ func (sim *consumerSim) setPolicy(policy string) {
 }
 
 func (sim *consumerSim) start() {
-	c := &modelConsumer{sim: sim, classic: sim.IntN(10) < sim.classics, eager: sim.IntN(2) == 0, version: int16(sim.IntN(10)), timeoutMs: 5000 + sim.Int32N(60_000), sessionMs: 6000 + sim.Int32N(50_000)}
+	c := &modelConsumer{
+		sim:       sim,
+		classic:   sim.IntN(10) < sim.classics,
+		eager:     sim.IntN(2) == 0,
+		version:   int16(sim.IntN(10)),
+		timeoutMs: 5000 + sim.Int32N(60_000),
+		sessionMs: 6000 + sim.Int32N(50_000),
+	}
 	c.protocols = strings.Fields(sim.oneOf("turns other", "turns other", "other turns"))
 	if !c.classic {
 		c.id = "m" + sim.nextID()
@@ -182,9 +209,12 @@ func (sim *consumerSim) start() {
 		c.assignor = new(sim.oneOf("range", "uniform"))
 	}
 	instance := sim.oneOf("i", "j", "", "")
-	if instance != "" && !slices.ContainsFunc(sim.consumers, func(c *modelConsumer) bool { return c.instance != nil && *c.instance == instance }) {
+	if instance != "" && !slices.ContainsFunc(sim.consumers, func(c *modelConsumer) bool {
+		return c.instance != nil && *c.instance == instance
+	}) {
 		c.instance, c.version = &instance, max(c.version, 5)
-		sim.leaderBehind = sim.leaderBehind || c.classic // A classic group ignores the subscription of a returning static member.
+		// A classic group ignores the subscription of a returning static member.
+		sim.leaderBehind = sim.leaderBehind || c.classic
 	}
 	sim.subscribe(c)
 	sim.consumers = append(sim.consumers, c)
@@ -201,7 +231,8 @@ func (sim *consumerSim) subscribe(c *modelConsumer) {
 func (sim *consumerSim) changeTopic() {
 	name := sim.oneOf("t0", "t1", "t2", "u0")
 	switch t := sim.image.Topic(name); {
-	case sim.deleted[name] > 0 && sim.classics > 0: // Do not re-create the topic, because the simulated classic members derive topic IDs from names.
+	case sim.deleted[name] > 0 && sim.classics > 0:
+		// Do not re-create the topic, because the simulated classic members derive topic IDs from names.
 	case t == nil:
 		id := idOfName(name)
 		id[len(id)-1] = sim.deleted[name]
@@ -246,7 +277,8 @@ func (sim *consumerSim) checkCommit(c *modelConsumer, p common.Partition) {
 func (sim *consumerSim) isMember(c *modelConsumer) bool {
 	if g, ok := sim.groups["g"].(classicGroup); ok {
 		roster := g.Roster()
-		missed := c.instance != nil && c.epoch < roster.Generation && g.State() != classic.PreparingRebalance // A static member that missed a rebalance stays in the group but has lost its partitions.
+		// A static member that missed a rebalance stays in the group but has lost its partitions.
+		missed := c.instance != nil && c.epoch < roster.Generation && g.State() != classic.PreparingRebalance
 		return !missed && slices.ContainsFunc(roster.Members, func(m classic.RosterMember) bool { return m.ID == c.id })
 	}
 	g := sim.Shard.consumerGroup("g")
@@ -260,7 +292,8 @@ func (sim *consumerSim) checkLog() {
 		if g == nil {
 			return ""
 		}
-		text := fmt.Sprintln(g.State(), g.Epoch, g.TargetMetadata, g.MetadataHash, g.Hash(), g.Topics(), g.Describe().AssignorName, len(g.Targets), len(g.Current))
+		text := fmt.Sprintln(g.State(), g.Epoch, g.TargetMetadata, g.MetadataHash, g.Hash(), g.Topics(),
+			g.Describe().AssignorName, len(g.Targets), len(g.Current))
 		for _, id := range g.MemberIDs() {
 			text += fmt.Sprintln(id, g.Members[id].Topics, g.Members[id].Regex, g.Targets[id], g.Current[id])
 		}

@@ -153,7 +153,8 @@ func TestAllRecordVersionsAreDecoded(t *testing.T) {
 		"read-group-v1": version(1, func(v *kmsg.GroupMetadataValue, m *kmsg.GroupMetadataValueMember) {
 			v.CurrentStateTimestamp, m.InstanceID = -1, nil
 		}),
-		"read-group-v2": version(2, func(_ *kmsg.GroupMetadataValue, m *kmsg.GroupMetadataValueMember) { m.InstanceID = nil }),
+		"read-group-v2": version(2,
+			func(_ *kmsg.GroupMetadataValue, m *kmsg.GroupMetadataValueMember) { m.InstanceID = nil }),
 		"read-group-v3": version(3, func(*kmsg.GroupMetadataValue, *kmsg.GroupMetadataValueMember) {}),
 		"read-group-v4": version(4, func(*kmsg.GroupMetadataValue, *kmsg.GroupMetadataValueMember) {}),
 	}

@@ -14,13 +14,21 @@ import (
 
 func TestSlowRegexDelaysOnlyItsOwnGroup(t *testing.T) {
 	const topics, slow = 100, 20 * time.Millisecond
-	options := grouptest.Options{Settings: []string{"group.coordinator.background.threads=1", "group.consumer.assignment.interval.ms=0"}}
+	options := grouptest.Options{
+		Settings: []string{"group.coordinator.background.threads=1", "group.consumer.assignment.interval.ms=0"},
+	}
 	grouptest.Run(t, options, func(s *grouptest.Harness) {
 		for i := range topics {
 			s.EnsureTopic(fmt.Sprint("t", i), 1)
 		}
 		subscribe := func(id, regex string, perTopic time.Duration) (assigned int) {
-			req := &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: id, MemberID: "m", SubscribedTopicRegex: &regex, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}
+			req := &kmsg.ConsumerGroupHeartbeatRequest{
+				Version:              1,
+				Group:                id,
+				MemberID:             "m",
+				SubscribedTopicRegex: &regex,
+				Topics:               []kmsg.ConsumerGroupHeartbeatRequestTopic{},
+			}
 			resp := s.ConsumerGroupHeartbeat(s.T.Context(), group.Client{}, req, func() func(string) bool {
 				return func(string) bool {
 					time.Sleep(perTopic)

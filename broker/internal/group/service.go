@@ -58,22 +58,30 @@ func NewService(opts Options) *Service {
 	for _, kind := range kinds {
 		rebalances[kind] = new(atomic.Int64)
 	}
-	return &Service{opts: opts, shareJobs: make(chan *share.Job, maxWaitingShareJobs), rebalances: rebalances, resolver: newResolver(), runtime: coordinator.New(coordinator.Options[*Shard, Record]{
-		Name:              "GroupCoordinator",
-		Topic:             kafka.ConsumerOffsetsTopic,
-		DefaultPartitions: c.Partitions,
-		NodeID:            opts.NodeID,
-		Log:               opts.Log,
-		Codec:             codec{},
-		NewShard: func(tp kafka.TopicPartition, env coordinator.Env) *Shard {
-			shard := newShard(opts.Config, opts.Logger.With("coordinator", "GroupCoordinator", "partition", tp.String()), env, opts.MemberIDSuffix)
-			shard.rebalances = rebalances
-			return shard
-		},
-		Logger:   opts.Logger,
-		Threads:  c.Threads,
-		Settings: func() coordinator.Settings { return opts.Config().Runtime },
-	})}
+	return &Service{
+		opts:       opts,
+		shareJobs:  make(chan *share.Job, maxWaitingShareJobs),
+		rebalances: rebalances,
+		resolver:   newResolver(),
+		runtime: coordinator.New(coordinator.Options[*Shard, Record]{
+			Name:              "GroupCoordinator",
+			Topic:             kafka.ConsumerOffsetsTopic,
+			DefaultPartitions: c.Partitions,
+			NodeID:            opts.NodeID,
+			Log:               opts.Log,
+			Codec:             codec{},
+			NewShard: func(tp kafka.TopicPartition, env coordinator.Env) *Shard {
+				shard := newShard(opts.Config,
+					opts.Logger.With("coordinator", "GroupCoordinator", "partition", tp.String()), env,
+					opts.MemberIDSuffix)
+				shard.rebalances = rebalances
+				return shard
+			},
+			Logger:   opts.Logger,
+			Threads:  c.Threads,
+			Settings: func() coordinator.Settings { return opts.Config().Runtime },
+		}),
+	}
 }
 
 // Run runs the coordinator's event loops and background jobs until ctx is done.
@@ -263,7 +271,8 @@ func (s *Service) clientError(api kmsg.Key, err error) *kerr.Error {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return kerr.CoordinatorNotAvailable
 	default:
-		s.opts.Logger.Error("Unexpected error in the group coordinator", "api", protocol.KeyName(api.Int16()), "error", err)
+		s.opts.Logger.Error("Unexpected error in the group coordinator",
+			"api", protocol.KeyName(api.Int16()), "error", err)
 		return kerr.UnknownServerError
 	}
 }

@@ -19,7 +19,9 @@ func (s *Service) ConsumerGroupHeartbeat(
 	ctx context.Context, c Client, req *kmsg.ConsumerGroupHeartbeatRequest, topicFilter func() func(topic string) bool,
 ) *kmsg.ConsumerGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
-	if req.Version == 0 && req.MemberID == "" && (req.MemberEpoch == common.JoinEpoch || req.MemberEpoch == common.StaticLeaveEpoch) { // Before KIP-1082, the coordinator generated the member ID.
+	if req.Version == 0 && req.MemberID == "" &&
+		(req.MemberEpoch == common.JoinEpoch || req.MemberEpoch == common.StaticLeaveEpoch) {
+		// Before KIP-1082, the coordinator generated the member ID.
 		req.MemberID = newMemberID()
 	}
 	var query *consumer.Query
@@ -43,20 +45,23 @@ func newMemberID() string { return kafka.NewUUID().String() }
 
 // storeResolved passes a completed query to its group. If the write fails, the next heartbeat starts a new query.
 func (s *Service) storeResolved(q *consumer.Query, done func()) {
-	s.runtime.Submit(s.runtime.PartitionOf(q.Group), func(shard *Shard, now now) (result, error) { return shard.storeResolvedRegex(now, q) }, func(err error) {
-		done()
-		if errors.Is(err, kerr.MessageTooLarge) {
-			s.opts.Logger.Warn("A regular expression matches more topics than can be stored", "group", q.Group, "error", err)
-		}
-	})
+	s.runtime.Submit(s.runtime.PartitionOf(q.Group),
+		func(shard *Shard, now now) (result, error) { return shard.storeResolvedRegex(now, q) }, func(err error) {
+			done()
+			if errors.Is(err, kerr.MessageTooLarge) {
+				s.opts.Logger.Warn("A regular expression matches more topics than can be stored",
+					"group", q.Group, "error", err)
+			}
+		})
 }
 
 // ConsumerGroupDescribe describes consumer groups. The IDs must be distinct.
 func (s *Service) ConsumerGroupDescribe(ctx context.Context, ids []string) []kmsg.ConsumerGroupDescribeResponseGroup {
-	return describe(ctx, s, consumer.Kind, ids, (*consumer.Group).Describe, func(id string, err error) kmsg.ConsumerGroupDescribeResponseGroup {
-		d := kmsg.NewConsumerGroupDescribeResponseGroup()
-		d.Group = id
-		d.ErrorCode, d.ErrorMessage = s.codeAndMessage(kmsg.ConsumerGroupDescribe, err)
-		return d
-	})
+	return describe(ctx, s, consumer.Kind, ids, (*consumer.Group).Describe,
+		func(id string, err error) kmsg.ConsumerGroupDescribeResponseGroup {
+			d := kmsg.NewConsumerGroupDescribeResponseGroup()
+			d.Group = id
+			d.ErrorCode, d.ErrorMessage = s.codeAndMessage(kmsg.ConsumerGroupDescribe, err)
+			return d
+		})
 }

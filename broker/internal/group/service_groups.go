@@ -96,7 +96,9 @@ func (s *Service) Observe(ctx context.Context, id string) (observed.Group, error
 
 // ListGroups lists the groups that this broker coordinates. It returns an error if any partition is still loading. An
 // empty filter matches every group.
-func (s *Service) ListGroups(ctx context.Context, states, types []string) ([]kmsg.ListGroupsResponseGroup, *kerr.Error) {
+func (s *Service) ListGroups(
+	ctx context.Context, states, types []string,
+) ([]kmsg.ListGroupsResponseGroup, *kerr.Error) {
 	tps := s.runtime.Partitions()
 	slices.SortFunc(tps, kafka.TopicPartition.Compare)
 	found := make([][]kmsg.ListGroupsResponseGroup, len(tps))
@@ -168,7 +170,8 @@ func (s *Service) newCommit(group string) *commit {
 // Differs from Kafka: Kafka returns UNKNOWN_SERVER_ERROR for an offset commit that does not fit in one batch.
 func (s *Service) store(ctx context.Context, c *commit, op func(*Shard, now) (result, error)) error {
 	if c.isTooLarge() {
-		s.opts.Logger.Warn("Rejected an offset commit that exceeds the maximum batch size", "group", c.group, "max.message.bytes", c.limit,
+		s.opts.Logger.Warn("Rejected an offset commit that exceeds the maximum batch size",
+			"group", c.group, "max.message.bytes", c.limit,
 			"hint", "commit fewer partitions at once, or raise max.message.bytes of "+kafka.ConsumerOffsetsTopic)
 		return kerr.InvalidCommitOffsetSize
 	}
@@ -188,12 +191,15 @@ func (s *Service) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitReques
 		rt.Topic, rt.TopicID = t.Topic, t.TopicID
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetCommitResponseTopicPartition()
-			rp.Partition, rp.ErrorCode = p.Partition, c.add(t.Topic, t.TopicID, p.Partition, p.Offset, p.LeaderEpoch, p.Metadata)
+			rp.Partition, rp.ErrorCode = p.Partition,
+				c.add(t.Topic, t.TopicID, p.Partition, p.Offset, p.LeaderEpoch, p.Metadata)
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	err := s.store(ctx, c, func(shard *Shard, now now) (result, error) { return shard.commitOffsets(now, req, c.records) })
+	err := s.store(ctx, c, func(shard *Shard, now now) (result, error) {
+		return shard.commitOffsets(now, req, c.records)
+	})
 	if err != nil {
 		return errorResponse[*kmsg.OffsetCommitResponse](s, req, err)
 	}
@@ -201,7 +207,9 @@ func (s *Service) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitReques
 }
 
 // TxnOffsetCommit handles a TxnOffsetCommit request. The caller must have verified the transaction.
-func (s *Service) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCommitRequest, proof producerstate.VerificationResult) *kmsg.TxnOffsetCommitResponse {
+func (s *Service) TxnOffsetCommit(
+	ctx context.Context, req *kmsg.TxnOffsetCommitRequest, proof producerstate.VerificationResult,
+) *kmsg.TxnOffsetCommitResponse {
 	c := s.newCommit(req.Group)
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	for _, t := range req.Topics {
@@ -209,12 +217,15 @@ func (s *Service) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCommit
 		rt.Topic, rt.TopicID = t.Topic, t.TopicID
 		for _, p := range t.Partitions {
 			rp := kmsg.NewTxnOffsetCommitResponseTopicPartition()
-			rp.Partition, rp.ErrorCode = p.Partition, c.add(t.Topic, t.TopicID, p.Partition, p.Offset, p.LeaderEpoch, p.Metadata)
+			rp.Partition, rp.ErrorCode = p.Partition,
+				c.add(t.Topic, t.TopicID, p.Partition, p.Offset, p.LeaderEpoch, p.Metadata)
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	err := s.store(ctx, c, func(shard *Shard, _ now) (result, error) { return shard.commitTxnOffsets(req, proof, c.records) })
+	err := s.store(ctx, c, func(shard *Shard, _ now) (result, error) {
+		return shard.commitTxnOffsets(req, proof, c.records)
+	})
 	if errors.Is(err, producerstate.ErrMayBeLate) {
 		// The client must retry with this coordinator. KafkaJS, which sends version 0 or 1, retries only on
 		// UNKNOWN_TOPIC_OR_PARTITION.
@@ -232,7 +243,9 @@ func (s *Service) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCommit
 // OffsetFetch returns the committed offsets of groups, in the layout of version 8. A nil topic list requests all of a
 // group's offsets. Errors are reported per group. With requireStable, the response waits for commits in progress, and
 // partitions with offsets in an open transaction return UNSTABLE_OFFSET_COMMIT (KIP-447).
-func (s *Service) OffsetFetch(ctx context.Context, groups []kmsg.OffsetFetchRequestGroup, requireStable bool) []kmsg.OffsetFetchResponseGroup {
+func (s *Service) OffsetFetch(
+	ctx context.Context, groups []kmsg.OffsetFetchRequestGroup, requireStable bool,
+) []kmsg.OffsetFetchResponseGroup {
 	responses := make([]kmsg.OffsetFetchResponseGroup, 0, len(groups))
 	for chunk := range slices.Chunk(groups, groupsPerChunk) {
 		responses = append(responses, s.fetchOffsets(ctx, chunk, requireStable)...)
@@ -240,7 +253,9 @@ func (s *Service) OffsetFetch(ctx context.Context, groups []kmsg.OffsetFetchRequ
 	return responses
 }
 
-func (s *Service) fetchOffsets(ctx context.Context, groups []kmsg.OffsetFetchRequestGroup, requireStable bool) []kmsg.OffsetFetchResponseGroup {
+func (s *Service) fetchOffsets(
+	ctx context.Context, groups []kmsg.OffsetFetchRequestGroup, requireStable bool,
+) []kmsg.OffsetFetchResponseGroup {
 	tps := make([]kafka.TopicPartition, len(groups))
 	for i := range groups {
 		tps[i] = s.runtime.PartitionOf(groups[i].Group)
@@ -269,7 +284,8 @@ func (s *Service) fetchOffsets(ctx context.Context, groups []kmsg.OffsetFetchReq
 		case err == nil:
 			responses[i] = offsetFetchResponse(groups[i].Group, found[i])
 			continue
-		case errors.Is(err, kerr.RequestTimedOut), errors.Is(err, kerr.NotEnoughReplicas), errors.Is(err, kerr.UnknownTopicOrPartition):
+		case errors.Is(err, kerr.RequestTimedOut), errors.Is(err, kerr.NotEnoughReplicas),
+			errors.Is(err, kerr.UnknownTopicOrPartition):
 			// Consumers older than 3.9 do not retry COORDINATOR_NOT_AVAILABLE for this API.
 			err = kerr.NotCoordinator
 		}

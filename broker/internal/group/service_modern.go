@@ -38,7 +38,14 @@ func errorResponseWithMessage[Resp kmsg.Response](s *Service, req kmsg.Request, 
 
 // describe returns a description for each ID. It calls describeOne on the committed state of each group of the given
 // kind, and failed for each ID that has an error.
-func describe[G common.Group, D any](ctx context.Context, s *Service, kind *common.Kind, ids []string, describeOne func(G) D, failed func(id string, err error) D) []D {
+func describe[G common.Group, D any](
+	ctx context.Context,
+	s *Service,
+	kind *common.Kind,
+	ids []string,
+	describeOne func(G) D,
+	failed func(id string, err error) D,
+) []D {
 	described := make([]D, 0, len(ids))
 	for chunk := range slices.Chunk(ids, groupsPerChunk) {
 		tps, idsOf := s.byPartition(chunk)

@@ -22,7 +22,9 @@ const (
 )
 
 // ShareGroupHeartbeat handles a ShareGroupHeartbeat request. State for new partitions is initialized in the background.
-func (s *Service) ShareGroupHeartbeat(ctx context.Context, c Client, req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
+func (s *Service) ShareGroupHeartbeat(
+	ctx context.Context, c Client, req *kmsg.ShareGroupHeartbeatRequest,
+) *kmsg.ShareGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
 	err := share.Validate(req)
 	if err == nil {
@@ -59,8 +61,10 @@ func (s *Service) runShareJobs(ctx context.Context) {
 		case job := <-s.shareJobs:
 			running.Go(func() error {
 				if outcome, err := s.executeShareJob(ctx, job); err == nil && outcome.Err() != nil {
-					s.opts.Logger.Warn("Could not initialize the state of a share group", "group", job.Group, "error", outcome.Err(),
-						"hint", "the broker will retry; make sure that "+kafka.ShareGroupStateTopic+" can be created and has enough in-sync replicas")
+					s.opts.Logger.Warn("Could not initialize the state of a share group",
+						"group", job.Group, "error", outcome.Err(),
+						"hint", "the broker will retry; make sure that "+kafka.ShareGroupStateTopic+
+							" can be created and has enough in-sync replicas")
 				}
 				return nil
 			})
@@ -81,12 +85,13 @@ func (s *Service) executeShareJob(ctx context.Context, job *share.Job) (share.Ou
 
 // ShareGroupDescribe describes share groups.
 func (s *Service) ShareGroupDescribe(ctx context.Context, ids []string) []kmsg.ShareGroupDescribeResponseGroup {
-	return describe(ctx, s, share.Kind, ids, (*share.Group).Describe, func(id string, err error) kmsg.ShareGroupDescribeResponseGroup {
-		d := kmsg.NewShareGroupDescribeResponseGroup()
-		d.GroupID = id
-		d.ErrorCode, d.ErrorMessage = s.codeAndMessage(kmsg.ShareGroupDescribe, err)
-		return d
-	})
+	return describe(ctx, s, share.Kind, ids, (*share.Group).Describe,
+		func(id string, err error) kmsg.ShareGroupDescribeResponseGroup {
+			d := kmsg.NewShareGroupDescribeResponseGroup()
+			d.GroupID = id
+			d.ErrorCode, d.ErrorMessage = s.codeAndMessage(kmsg.ShareGroupDescribe, err)
+			return d
+		})
 }
 
 // SharePartitions returns the partitions for which a share group has state. The result is empty if the ID is not that
@@ -105,7 +110,9 @@ func (s *Service) SharePartitions(ctx context.Context, id string) (common.Assign
 }
 
 // AlterShareOffsets resets an empty share group to the given start offsets. It creates the group if it does not exist.
-func (s *Service) AlterShareOffsets(ctx context.Context, id string, offsets map[common.Partition]int64) (share.Outcome, error) {
+func (s *Service) AlterShareOffsets(
+	ctx context.Context, id string, offsets map[common.Partition]int64,
+) (share.Outcome, error) {
 	return s.changeShareState(ctx, kmsg.AlterShareGroupOffsets, id, func(g *share.Group, now now) (*share.Job, error) {
 		return g.AlterOffsets(now, offsets)
 	})
@@ -113,13 +120,17 @@ func (s *Service) AlterShareOffsets(ctx context.Context, id string, offsets map[
 
 // DeleteShareOffsets deletes an empty share group's state for the chosen topics. The outcome omits topics for which the
 // group has no state.
-func (s *Service) DeleteShareOffsets(ctx context.Context, id string, chosen func(topicID kafka.UUID) bool) (share.Outcome, error) {
+func (s *Service) DeleteShareOffsets(
+	ctx context.Context, id string, chosen func(topicID kafka.UUID) bool,
+) (share.Outcome, error) {
 	return s.changeShareState(ctx, kmsg.DeleteShareGroupOffsets, id, func(g *share.Group, now now) (*share.Job, error) {
 		return g.DeleteOffsets(now, chosen)
 	})
 }
 
-func (s *Service) changeShareState(ctx context.Context, api kmsg.Key, id string, begin func(*share.Group, now) (*share.Job, error)) (outcome share.Outcome, err error) {
+func (s *Service) changeShareState(
+	ctx context.Context, api kmsg.Key, id string, begin func(*share.Group, now) (*share.Job, error),
+) (outcome share.Outcome, err error) {
 	if id == "" {
 		return nil, kafka.Errorf(kerr.InvalidGroupID, "The group id is empty.")
 	}

@@ -10,7 +10,9 @@ import (
 
 // StreamsGroupHeartbeat handles a StreamsGroupHeartbeat request. missing lists the internal topics that the group
 // needs. The caller must create them and must not modify the slice.
-func (s *Service) StreamsGroupHeartbeat(ctx context.Context, c Client, req *kmsg.StreamsGroupHeartbeatRequest) (_ *kmsg.StreamsGroupHeartbeatResponse, missing []kmsg.CreateTopicsRequestTopic) {
+func (s *Service) StreamsGroupHeartbeat(
+	ctx context.Context, c Client, req *kmsg.StreamsGroupHeartbeatRequest,
+) (_ *kmsg.StreamsGroupHeartbeatResponse, missing []kmsg.CreateTopicsRequestTopic) {
 	var topics []kmsg.CreateTopicsRequestTopic
 	resp := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
 	err := streams.Validate(req)
@@ -31,10 +33,11 @@ func (s *Service) StreamsGroupHeartbeat(ctx context.Context, c Client, req *kmsg
 
 // StreamsGroupDescribe describes streams groups.
 func (s *Service) StreamsGroupDescribe(ctx context.Context, ids []string) []kmsg.StreamsGroupDescribeResponseGroup {
-	return describe(ctx, s, streams.Kind, ids, (*streams.Group).Describe, func(id string, err error) kmsg.StreamsGroupDescribeResponseGroup {
-		d := kmsg.NewStreamsGroupDescribeResponseGroup()
-		d.Group = id
-		d.ErrorCode, d.ErrorMessage = s.codeAndMessage(kmsg.StreamsGroupDescribe, err)
-		return d
-	})
+	return describe(ctx, s, streams.Kind, ids, (*streams.Group).Describe,
+		func(id string, err error) kmsg.StreamsGroupDescribeResponseGroup {
+			d := kmsg.NewStreamsGroupDescribeResponseGroup()
+			d.Group = id
+			d.ErrorCode, d.ErrorMessage = s.codeAndMessage(kmsg.StreamsGroupDescribe, err)
+			return d
+		})
 }

@@ -63,10 +63,16 @@ func runOn(t *testing.T, wrap func(*coordinatortest.Log) coordinator.Log, test f
 			},
 			Config: func() group.Config {
 				return group.Config{
-					Threads: 2, Runtime: coordinator.Settings{AppendLinger: coordinator.AdaptiveLinger}, Partitions: partitions,
-					MinSessionTimeout: 6 * time.Second, MaxSessionTimeout: 30 * time.Minute,
-					InitialRebalanceDelay: 3 * time.Second, MaxSize: 1000, OffsetMetadataMaxSize: 10,
-					OffsetsRetention: 7 * 24 * time.Hour, OffsetsRetentionCheckInterval: 10 * time.Minute,
+					Threads:                       2,
+					Runtime:                       coordinator.Settings{AppendLinger: coordinator.AdaptiveLinger},
+					Partitions:                    partitions,
+					MinSessionTimeout:             6 * time.Second,
+					MaxSessionTimeout:             30 * time.Minute,
+					InitialRebalanceDelay:         3 * time.Second,
+					MaxSize:                       1000,
+					OffsetMetadataMaxSize:         10,
+					OffsetsRetention:              7 * 24 * time.Hour,
+					OffsetsRetentionCheckInterval: 10 * time.Minute,
 				}
 			},
 		})
@@ -123,7 +129,9 @@ func (f *fixture) joinWithID(groupID string) *kmsg.JoinGroupResponse {
 	return resp
 }
 
-func (f *fixture) sync(groupID string, joined *kmsg.JoinGroupResponse, assignments map[string]string) *kmsg.SyncGroupResponse {
+func (f *fixture) sync(
+	groupID string, joined *kmsg.JoinGroupResponse, assignments map[string]string,
+) *kmsg.SyncGroupResponse {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Version = 5
 	req.Group = groupID
@@ -217,7 +225,8 @@ func TestClassicGroupLifecycle(t *testing.T) {
 		if follower.LeaderID == follower.MemberID {
 			leader, follower = follower, leader
 		}
-		if len(leader.Members) != 2 || len(follower.Members) != 0 || leader.Generation != 1 || follower.Generation != 1 {
+		if len(leader.Members) != 2 || len(follower.Members) != 0 || leader.Generation != 1 ||
+			follower.Generation != 1 {
 			t.Fatalf("leader %+v, follower %+v", leader, follower)
 		}
 		synced := make(chan *kmsg.SyncGroupResponse, 1)
@@ -235,7 +244,8 @@ func TestClassicGroupLifecycle(t *testing.T) {
 		f.wantFetch("g", 42)
 
 		list, err := f.ListGroups(f.ctx, []string{"stable"}, []string{"Classic"})
-		if err != nil || len(list) != 1 || list[0].Group != "g" || list[0].GroupState != "Stable" || list[0].GroupType != "classic" {
+		if err != nil || len(list) != 1 || list[0].Group != "g" || list[0].GroupState != "Stable" ||
+			list[0].GroupType != "classic" {
 			t.Errorf("list: %+v, %v", list, err)
 		}
 		list, _ = f.ListGroups(f.ctx, nil, []string{"consumer"})
@@ -280,13 +290,15 @@ func TestInvalidRequestsAreRejected(t *testing.T) {
 		}).ErrorCode, kerr.InconsistentGroupProtocol)
 		join.Protocols = make([]kmsg.JoinGroupRequestProtocol, 101)
 		join.SessionTimeoutMillis = 6000
-		wantCode(t, "join with very many protocols", f.JoinGroup(f.ctx, group.Client{}, join).ErrorCode, kerr.InvalidRequest)
+		wantCode(t, "join with very many protocols",
+			f.JoinGroup(f.ctx, group.Client{}, join).ErrorCode, kerr.InvalidRequest)
 		wantCode(t, "join with unknown id", f.join("unknown", "ghost").ErrorCode, kerr.UnknownMemberID)
 		sync := kmsg.NewPtrSyncGroupRequest()
 		sync.Version, sync.Group = 5, "g"
 		wantCode(t, "sync without protocol", f.SyncGroup(f.ctx, sync).ErrorCode, kerr.InconsistentGroupProtocol)
 		sync.Group = ""
-		wantCode(t, "sync without protocol and group", f.SyncGroup(f.ctx, sync).ErrorCode, kerr.InconsistentGroupProtocol)
+		wantCode(t, "sync without protocol and group",
+			f.SyncGroup(f.ctx, sync).ErrorCode, kerr.InconsistentGroupProtocol)
 		sync.Version, sync.Group = 4, "g"
 		wantCode(t, "sync of an empty group", f.SyncGroup(f.ctx, sync).ErrorCode, kerr.UnknownMemberID)
 		wantCode(t, "heartbeat", f.heartbeat("unknown", &kmsg.JoinGroupResponse{}), kerr.UnknownMemberID)
@@ -309,22 +321,27 @@ func TestSimpleGroupsOnlyStoreOffsets(t *testing.T) {
 	run(t, func(f *fixture) {
 		req := commitRequest("simple", "t", 0, 7)
 		req.Generation = 3
-		wantCode(t, "commit with generation", f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.GroupIDNotFound)
+		wantCode(t, "commit with generation",
+			f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.GroupIDNotFound)
 		req.Version = 8
-		wantCode(t, "commit with generation, v8", f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.IllegalGeneration)
+		wantCode(t, "commit with generation, v8",
+			f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.IllegalGeneration)
 		wantCode(t, "commit", f.commit("simple", nil, 7), nil)
 		f.wantFetch("simple", 7)
 		f.wantFetch("other", -1)
 		req = commitRequest("simple", "t", 1, 8)
-		req.Topics[0].Partitions[0].Metadata = kmsg.StringPtr("äöüäöüäöüä") // The metadata has 10 characters but 20 bytes.
+		// The metadata has 10 characters but 20 bytes.
+		req.Topics[0].Partitions[0].Metadata = kmsg.StringPtr("äöüäöüäöüä")
 		wantCode(t, "metadata at the limit", f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode, nil)
 		req.Topics[0].Partitions[0].Metadata = kmsg.StringPtr("01234567890")
-		wantCode(t, "large metadata", f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.OffsetMetadataTooLarge)
+		wantCode(t, "large metadata",
+			f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode, kerr.OffsetMetadataTooLarge)
 
 		all := kmsg.NewOffsetFetchRequestGroup()
 		all.Group = "simple"
 		resp := f.OffsetFetch(f.ctx, []kmsg.OffsetFetchRequestGroup{all}, false)[0]
-		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 || *resp.Topics[0].Partitions[1].Metadata != "äöüäöüäöüä" {
+		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 ||
+			*resp.Topics[0].Partitions[1].Metadata != "äöüäöüäöüä" {
 			t.Errorf("all offsets: %+v", resp)
 		}
 		list, _ := f.ListGroups(f.ctx, nil, nil)
@@ -353,7 +370,10 @@ func TestDuplicatePartitionsInRequestAreStoredOnce(t *testing.T) {
 		wantCode(t, "delete", f.OffsetDelete(f.ctx, deletion).ErrorCode, nil)
 		f.wantFetch("g", -1)
 		stored := 0
-		for _, b := range f.log.Batches(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic, Partition: kafka.CoordinatorPartition("g", partitions)}) {
+		for _, b := range f.log.Batches(kafka.TopicPartition{
+			Topic:     kafka.ConsumerOffsetsTopic,
+			Partition: kafka.CoordinatorPartition("g", partitions),
+		}) {
 			stored += int(b.Count())
 		}
 		if stored != 2 {
@@ -395,7 +415,8 @@ func TestDeletingGroupRemovesItsOffsets(t *testing.T) {
 		topic.Topic = "t"
 		topic.Partitions = append(topic.Partitions, kmsg.NewOffsetDeleteRequestTopicPartition())
 		del.Topics = append(del.Topics, topic)
-		wantCode(t, "delete the offset of a subscribed topic", f.OffsetDelete(f.ctx, del).Topics[0].Partitions[0].ErrorCode, kerr.GroupSubscribedToTopic)
+		wantCode(t, "delete the offset of a subscribed topic",
+			f.OffsetDelete(f.ctx, del).Topics[0].Partitions[0].ErrorCode, kerr.GroupSubscribedToTopic)
 
 		time.Sleep(time.Minute) // Let the member's session expire.
 		wantCode(t, "delete the offset", f.OffsetDelete(f.ctx, del).Topics[0].Partitions[0].ErrorCode, nil)
@@ -434,7 +455,8 @@ func TestOffsetsOfAnEmptyGroupExpire(t *testing.T) {
 func TestOffsetsOfDeletedTopicsAreRemoved(t *testing.T) {
 	run(t, func(f *fixture) {
 		wantCode(t, "commit", f.commit("g", nil, 1), nil)
-		_, image := coordinatortest.ApplyRecords(metadata.EmptyImage(), &metadata.TopicRecord{Name: "t", TopicID: kafka.UUID{1}})
+		_, image := coordinatortest.ApplyRecords(metadata.EmptyImage(),
+			&metadata.TopicRecord{Name: "t", TopicID: kafka.UUID{1}})
 		f.Follow(coordinatortest.ApplyRecords(image, &metadata.RemoveTopicRecord{TopicID: kafka.UUID{1}}))
 		synctest.Wait()
 		f.wantFetch("g", -1)
@@ -455,14 +477,17 @@ func TestTransactionalOffsetsAreUnstableUntilTheMarker(t *testing.T) {
 		p.Offset = 2
 		topic.Partitions = append(topic.Partitions, p)
 		req.Topics = append(req.Topics, topic)
-		wantCode(t, "commit in a transaction", f.TxnOffsetCommit(f.ctx, req, producerstate.VerificationResult{}).Topics[0].Partitions[0].ErrorCode, nil)
+		wantCode(t, "commit in a transaction",
+			f.TxnOffsetCommit(f.ctx, req, producerstate.VerificationResult{}).Topics[0].Partitions[0].ErrorCode, nil)
 		_, code := f.fetch("g")
 		wantCode(t, "fetch", code, kerr.UnstableOffsetCommit)
 		f.failover(2)
 		_, code = f.fetch("g")
 		wantCode(t, "fetch after failover", code, kerr.UnstableOffsetCommit)
 		marker := coordinator.Marker{Producer: coordinator.Producer{ID: 77}, Committed: true}
-		err := coordinator.Wait(f.ctx, func(done func(error)) { f.EndTransaction(kafka.CoordinatorPartition("g", partitions), marker, done) })
+		err := coordinator.Wait(f.ctx, func(done func(error)) {
+			f.EndTransaction(kafka.CoordinatorPartition("g", partitions), marker, done)
+		})
 		if err != nil {
 			t.Error(err)
 		}
@@ -474,7 +499,8 @@ func TestLogErrorsMapToCoordinatorErrors(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.log.FailCheck(kerr.NotEnoughReplicas)
 		wantCode(t, "commit", f.commit("g", nil, 1), kerr.CoordinatorNotAvailable)
-		wantCode(t, "a new group", f.join("g", "").ErrorCode, kerr.MemberIDRequired) // The response is sent before the write fails.
+		// The response is sent before the write fails.
+		wantCode(t, "a new group", f.join("g", "").ErrorCode, kerr.MemberIDRequired)
 		if got := f.state("g"); got != "Dead" {
 			t.Errorf("a group that could not be written is %s", got)
 		}
@@ -541,14 +567,16 @@ func TestPanicResetsOnlyTheAffectedGroup(t *testing.T) {
 			wantCode(t, "commit", f.commit(id, joined, 7), nil)
 		}
 		newcomer, waits := f.join("g", ""), make(chan int16, 1)
-		go func() { waits <- f.join("g", newcomer.MemberID).ErrorCode }() // This join waits for the first member to rejoin.
+		// This join waits for the first member to rejoin.
+		go func() { waits <- f.join("g", newcomer.MemberID).ErrorCode }()
 		synctest.Wait()
 		f.broken.Store(true)
 		wantCode(t, "the join that panics", f.join("g", "").ErrorCode, kerr.UnknownMemberID)
 		f.broken.Store(false)
 		wantCode(t, "the join that waited", <-waits, kerr.UnknownMemberID)
 		if d := f.DescribeGroups(f.ctx, []string{"g"}, 6)[0]; d.State != "Empty" || d.ProtocolType != "consumer" {
-			t.Errorf("got state %s and protocol type %q, want Empty and consumer, so that offsets do not expire as in a simple group", d.State, d.ProtocolType)
+			t.Errorf("got state %s and protocol type %q, want Empty and consumer, so that offsets do not expire as "+
+				"in a simple group", d.State, d.ProtocolType)
 		}
 		wantCode(t, "heartbeat", f.heartbeat("g", first), kerr.UnknownMemberID)
 		wantCode(t, "heartbeat of the other group", f.heartbeat(other, second), nil)
@@ -700,7 +728,9 @@ func TestPendingJoinFailsWhenGroupIsRolledBack(t *testing.T) {
 		joinRolledBackGroup(t, func(*fixture) {}, func(f *fixture) { f.commit("g", nil, 1) })
 	})
 	t.Run("group replaces a deleted group", func(t *testing.T) {
-		joinRolledBackGroup(t, func(f *fixture) { f.commit("g", nil, 1) }, func(f *fixture) { f.DeleteGroups(f.ctx, []string{"g"}) })
+		joinRolledBackGroup(t, func(f *fixture) { f.commit("g", nil, 1) }, func(f *fixture) {
+			f.DeleteGroups(f.ctx, []string{"g"})
+		})
 	})
 }
 

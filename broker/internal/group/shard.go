@@ -72,8 +72,13 @@ func newShard(config func() Config, log *slog.Logger, env coordinator.Env, suffi
 		},
 	}
 	s.modern = &common.Env{
-		Journal: env.Journal, Timers: env.Timers, Logger: log, Broker: s.broker, Write: s.writeModern, Downgrade: s.downgrade,
-		Image: metadata.EmptyImage(),
+		Journal:   env.Journal,
+		Timers:    env.Timers,
+		Logger:    log,
+		Broker:    s.broker,
+		Write:     s.writeModern,
+		Downgrade: s.downgrade,
+		Image:     metadata.EmptyImage(),
 	}
 	return s
 }
@@ -263,7 +268,9 @@ func offsetTombstones(keys []offset.Key) []Record {
 
 // joinGroup handles JoinGroup. A request without a member ID creates the group if necessary. The new group replaces an
 // empty group of another type and inherits its offsets.
-func (s *Shard) joinGroup(now time.Time, c classic.Client, req *kmsg.JoinGroupRequest, reply classic.JoinReply) (result, error) {
+func (s *Shard) joinGroup(
+	now time.Time, c classic.Client, req *kmsg.JoinGroupRequest, reply classic.JoinReply,
+) (result, error) {
 	var replaced []Record
 	switch g := s.groups[req.Group].(type) {
 	case classicGroup:
@@ -275,7 +282,9 @@ func (s *Shard) joinGroup(now time.Time, c classic.Client, req *kmsg.JoinGroupRe
 		return r, err
 	case modernGroup:
 		if consumers := s.consumerGroup(req.Group); consumers != nil && !g.isEmpty() {
-			return decideAndReply(s, reply, func() (*kmsg.JoinGroupResponse, error) { return consumers.ClassicJoin(now, c, req, s.newMemberID()) })
+			return decideAndReply(s, reply, func() (*kmsg.JoinGroupResponse, error) {
+				return consumers.ClassicJoin(now, c, req, s.newMemberID())
+			})
 		}
 		if !g.isEmpty() || !g.Kind().CommitsOffsets {
 			return result{}, kerr.InconsistentGroupProtocol
@@ -329,7 +338,9 @@ func (s *Shard) heartbeat(now time.Time, req *kmsg.HeartbeatRequest) (result, er
 }
 
 // leaveGroup handles LeaveGroup.
-func (s *Shard) leaveGroup(now time.Time, id string, leaving []kmsg.LeaveGroupRequestMember) ([]kmsg.LeaveGroupResponseMember, result, error) {
+func (s *Shard) leaveGroup(
+	now time.Time, id string, leaving []kmsg.LeaveGroupRequestMember,
+) ([]kmsg.LeaveGroupResponseMember, result, error) {
 	var responses []kmsg.LeaveGroupResponseMember
 	if g := s.consumerGroup(id); g != nil {
 		r, err := s.decide(func() error {

@@ -13,7 +13,9 @@ import (
 
 // consumerHeartbeat handles ConsumerGroupHeartbeat and must be called inside decide. It returns a query if a regular
 // expression must be resolved.
-func (s *Shard) consumerHeartbeat(now time.Time, h consumer.Heartbeat, resp *kmsg.ConsumerGroupHeartbeatResponse) (*consumer.Query, error) {
+func (s *Shard) consumerHeartbeat(
+	now time.Time, h consumer.Heartbeat, resp *kmsg.ConsumerGroupHeartbeatResponse,
+) (*consumer.Query, error) {
 	old, upgrade := s.groups[h.Group].(classicGroup)
 	upgrade = upgrade && h.MemberEpoch == common.JoinEpoch && !old.isEmpty()
 	if upgrade {

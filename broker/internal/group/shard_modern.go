@@ -120,7 +120,8 @@ func findOrCreate[G common.Group](s *Shard, kind *common.Kind, id string, member
 		coordinator.Set(s.journal, s.groups, id, group(modernGroup{kind.New(kind, id, s.modern)}))
 	case memberEpoch > 0:
 		var none G
-		return none, kafka.Errorf(kerr.GroupIDNotFound, "%s group %s not found.", strings.ToUpper(kind.Type[:1])+kind.Type[1:], id)
+		return none, kafka.Errorf(kerr.GroupIDNotFound, "%s group %s not found.",
+			strings.ToUpper(kind.Type[:1])+kind.Type[1:], id)
 	}
 	return find[G](s, kind, id)
 }
@@ -172,9 +173,11 @@ func (g modernGroup) validateCommit(c common.Commit) error {
 	switch {
 	case !g.Kind().CommitsOffsets:
 		return kerr.GroupIDNotFound
-	case c.MemberEpoch < 0 && g.isEmpty(): // The commit comes from an admin tool or from a consumer with manually assigned partitions.
+	case c.MemberEpoch < 0 && g.isEmpty():
+		// The commit comes from an admin tool or from a consumer with manually assigned partitions.
 		return nil
-	case c.Transactional && c.MemberEpoch == -1 && c.MemberID == "" && c.InstanceID == nil: // Before KIP-447, transactional commits did not identify the member.
+	case c.Transactional && c.MemberEpoch == -1 && c.MemberID == "" && c.InstanceID == nil:
+		// Before KIP-447, transactional commits did not identify the member.
 		return nil
 	}
 	return g.ValidateCommit(c)

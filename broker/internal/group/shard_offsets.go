@@ -46,7 +46,12 @@ func (s *Shard) validateCommit(id string, c common.Commit, records []Record) err
 
 // commitOffsets handles OffsetCommit.
 func (s *Shard) commitOffsets(now time.Time, req *kmsg.OffsetCommitRequest, records []Record) (result, error) {
-	c := common.Commit{MemberID: req.MemberID, InstanceID: req.InstanceID, MemberEpoch: req.Generation, Version: req.Version}
+	c := common.Commit{
+		MemberID:    req.MemberID,
+		InstanceID:  req.InstanceID,
+		MemberEpoch: req.Generation,
+		Version:     req.Version,
+	}
 	if err := s.validateCommit(req.Group, c, records); err != nil {
 		return result{}, err
 	}
@@ -57,8 +62,16 @@ func (s *Shard) commitOffsets(now time.Time, req *kmsg.OffsetCommitRequest, reco
 }
 
 // commitTxnOffsets handles TxnOffsetCommit. The offsets stay pending until the transaction marker arrives.
-func (s *Shard) commitTxnOffsets(req *kmsg.TxnOffsetCommitRequest, proof producerstate.VerificationResult, records []Record) (result, error) {
-	c := common.Commit{MemberID: req.MemberID, InstanceID: req.InstanceID, MemberEpoch: req.Generation, Version: req.Version, Transactional: true}
+func (s *Shard) commitTxnOffsets(
+	req *kmsg.TxnOffsetCommitRequest, proof producerstate.VerificationResult, records []Record,
+) (result, error) {
+	c := common.Commit{
+		MemberID:      req.MemberID,
+		InstanceID:    req.InstanceID,
+		MemberEpoch:   req.Generation,
+		Version:       req.Version,
+		Transactional: true,
+	}
 	if err := s.validateCommit(req.Group, c, records); err != nil {
 		return result{}, err
 	}
@@ -84,9 +97,11 @@ type topicOffsets struct {
 	unstable map[int32]bool
 }
 
-// lookUpOffsets returns the offsets that an OffsetFetch request wants from a group, or all of the group's offsets if topics is
-// nil. Its cost is bounded by the number of stored offsets, however many partitions the request lists.
-func (s *Shard) lookUpOffsets(group string, topics []kmsg.OffsetFetchRequestGroupTopic, requireStable bool) []topicOffsets {
+// lookUpOffsets returns the offsets that an OffsetFetch request wants from a group, or all of the group's offsets if
+// topics is nil. Its cost is bounded by the number of stored offsets, however many partitions the request lists.
+func (s *Shard) lookUpOffsets(
+	group string, topics []kmsg.OffsetFetchRequestGroupTopic, requireStable bool,
+) []topicOffsets {
 	if topics == nil {
 		for _, topic := range s.offsets.Topics(group) {
 			t := kmsg.NewOffsetFetchRequestGroupTopic()

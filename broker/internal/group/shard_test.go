@@ -21,7 +21,8 @@ func testConfig() Config {
 
 func testShard(t testing.TB) *Shard {
 	t.Helper()
-	return newShard(testConfig, discard(), coordinator.Env{Journal: &coordinator.Journal{}, Timers: &coordinator.Timers{}}, randomSuffix)
+	return newShard(testConfig, discard(),
+		coordinator.Env{Journal: &coordinator.Journal{}, Timers: &coordinator.Timers{}}, randomSuffix)
 }
 
 func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }

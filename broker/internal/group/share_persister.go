@@ -24,7 +24,9 @@ type SharePersister interface {
 type ShareSummary = kmsg.ReadShareGroupStateSummaryResponseTopicPartition
 
 // ShareSummaries fetches a group's progress in the given partitions from the share coordinators.
-func (s *Service) ShareSummaries(ctx context.Context, id string, partitions common.Assignment) map[common.Partition]ShareSummary {
+func (s *Service) ShareSummaries(
+	ctx context.Context, id string, partitions common.Assignment,
+) map[common.Partition]ShareSummary {
 	if len(partitions) == 0 {
 		return nil
 	}
@@ -68,7 +70,9 @@ func (s *Service) initializeState(ctx context.Context, job *share.Job, outcome s
 		t := kmsg.InitializeShareGroupStateRequestTopic{TopicID: topicID}
 		for _, index := range indexes {
 			t.Partitions = append(t.Partitions, kmsg.InitializeShareGroupStateRequestTopicPartition{
-				Partition: index, StateEpoch: job.StateEpoch, StartOffset: job.StartOffsets[common.Partition{TopicID: topicID, Index: index}],
+				Partition:   index,
+				StateEpoch:  job.StateEpoch,
+				StartOffset: job.StartOffsets[common.Partition{TopicID: topicID, Index: index}],
 			})
 		}
 		req.Topics = append(req.Topics, t)

@@ -48,10 +48,11 @@ var simulated = kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}
 // instances lists the instance IDs of static members. The nil entry stands for a dynamic member.
 var instances = []*string{kmsg.StringPtr("i"), kmsg.StringPtr("j"), nil}
 
-// TestCoordinatorMatchesModelUnderWriteFailures checks three properties under write failures. Reads return exactly the committed state without
-// waiting, every request receives a response, and the coordinator never hangs.
+// TestCoordinatorMatchesModelUnderWriteFailures checks three properties under write failures. Reads return exactly the
+// committed state without waiting, every request receives a response, and the coordinator never hangs.
 func TestCoordinatorMatchesModelUnderWriteFailures(t *testing.T) {
-	for range testtier.Pick(3, 20) { // Use a new bubble for each round, because a bubble is limited to one day of virtual time.
+	for range testtier.Pick(3, 20) {
+		// Use a new bubble for each round, because a bubble is limited to one day of virtual time.
 		busy := time.AfterFunc(time.Minute, func() { panic("the coordinator's event loop is stuck") })
 		bubble.Test(t, func(t *testing.T) {
 			proptest.Check(struct{ testing.TB }{t}, simulate) // Hide t.Deadline, which is not available in a bubble.
@@ -62,7 +63,13 @@ func TestCoordinatorMatchesModelUnderWriteFailures(t *testing.T) {
 
 func simulate(t *rapid.T) {
 	s := &simulation{t: t, log: coordinatortest.NewLog(), open: make(map[string]int)}
-	s.service = NewService(Options{NodeID: 1, Log: s.log, Config: testConfig, Logger: discard(), MemberIDSuffix: s.memberIDSuffix})
+	s.service = NewService(Options{
+		NodeID:         1,
+		Log:            s.log,
+		Config:         testConfig,
+		Logger:         discard(),
+		MemberIDSuffix: s.memberIDSuffix,
+	})
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { _ = s.service.Run(ctx) })
@@ -73,10 +80,14 @@ func simulate(t *rapid.T) {
 	t.Repeat(map[string]func(*rapid.T){
 		"commit": func(t *rapid.T) { s.commit(groups.Draw(t, "group"), nil) },
 		"commit in transaction": func(t *rapid.T) {
-			s.commit(groups.Draw(t, "group"), &coordinator.Producer{ID: kafka.ProducerID(rapid.IntRange(1, 2).Draw(t, "producer"))})
+			s.commit(groups.Draw(t, "group"), &coordinator.Producer{
+				ID: kafka.ProducerID(rapid.IntRange(1, 2).Draw(t, "producer")),
+			})
 		},
 		"end transaction": func(t *rapid.T) {
-			m := coordinator.Marker{Producer: coordinator.Producer{ID: kafka.ProducerID(rapid.IntRange(1, 2).Draw(t, "producer"))}}
+			m := coordinator.Marker{
+				Producer: coordinator.Producer{ID: kafka.ProducerID(rapid.IntRange(1, 2).Draw(t, "producer"))},
+			}
 			m.Committed = rapid.Bool().Draw(t, "commit")
 			done := s.begin("a marker")
 			s.service.EndTransaction(simulated.Partition, m, done)
@@ -118,7 +129,8 @@ func simulate(t *rapid.T) {
 			s.lead()
 		},
 		"time": func(t *rapid.T) {
-			time.Sleep(time.Duration(rapid.SampledFrom([]int{1, 100, 4000, 6000, 700_000}).Draw(t, "ms")) * time.Millisecond)
+			time.Sleep(time.Duration(rapid.SampledFrom([]int{1, 100, 4000, 6000, 700_000}).Draw(t, "ms")) *
+				time.Millisecond)
 		},
 		"": func(*rapid.T) { s.check() },
 	})
@@ -171,7 +183,10 @@ func (s *simulation) commit(group string, producer *coordinator.Producer) {
 	r := result{Producer: producer, Records: []Record{OffsetCommit{
 		Key: offset.Key{Group: group, Topic: "t", Partition: int32(s.offset % 2)},
 		Value: &offset.Committed{
-			Offset: kafka.Offset(s.offset), CommitTimestamp: time.Now().UnixMilli(), ExpireTimestamp: offset.NoExpiry, TopicID: kafka.UUID{1},
+			Offset:          kafka.Offset(s.offset),
+			CommitTimestamp: time.Now().UnixMilli(),
+			ExpireTimestamp: offset.NoExpiry,
+			TopicID:         kafka.UUID{1},
 		},
 	}}}
 	s.submit("a commit", func(*Shard, now) (result, error) { return r, nil })
@@ -184,7 +199,8 @@ func (s *simulation) join(t *rapid.T, group string) {
 	req.Group = group
 	req.ProtocolType = "consumer"
 	req.SessionTimeoutMillis = 6000
-	req.RebalanceTimeoutMillis = rapid.SampledFrom([]int32{20000, 0, math.MinInt32, math.MaxInt32}).Draw(t, "rebalance timeout")
+	req.RebalanceTimeoutMillis = rapid.SampledFrom([]int32{20000, 0, math.MinInt32, math.MaxInt32}).
+		Draw(t, "rebalance timeout")
 	req.InstanceID = rapid.SampledFrom(instances).Draw(t, "instance")
 	p := kmsg.NewJoinGroupRequestProtocol()
 	p.Name = rapid.SampledFrom([]string{"range", "sticky"}).Draw(t, "protocol")

@@ -96,7 +96,13 @@ func (s *Service) Commits(ctx context.Context, ids []string) ([]Commit, error) {
 func (s *Shard) infos() []Info {
 	infos := make([]Info, 0, len(s.groups))
 	for id, g := range s.groups {
-		infos = append(infos, Info{ID: id, Type: g.groupType(), State: g.state(), Members: g.size(), Offsets: s.offsets.Len(id)})
+		infos = append(infos, Info{
+			ID:      id,
+			Type:    g.groupType(),
+			State:   g.state(),
+			Members: g.size(),
+			Offsets: s.offsets.Len(id),
+		})
 	}
 	return infos
 }
@@ -106,7 +112,11 @@ func (s *Shard) commits(ids []string) []Commit {
 	for _, id := range ids {
 		for _, k := range s.offsets.Keys(id) {
 			if c, ok := s.offsets.Get(k); ok {
-				all = append(all, Commit{Group: id, TopicPartition: kafka.TopicPartition{Topic: k.Topic, Partition: k.Partition}, Offset: c.Offset})
+				all = append(all, Commit{
+					Group:          id,
+					TopicPartition: kafka.TopicPartition{Topic: k.Topic, Partition: k.Partition},
+					Offset:         c.Offset,
+				})
 			}
 		}
 	}

@@ -76,7 +76,8 @@ func (g *Gateway) verifyToken(ctx context.Context, from netip.Addr, token string
 	var issuer int32
 	var random []byte
 	_, err = fmt.Sscanf(token, addressTokenFormat, &issuer, &random)
-	if err != nil || len(random) != addressTokenRandomBytes || token != fmt.Sprintf(addressTokenFormat, issuer, random) {
+	if err != nil || len(random) != addressTokenRandomBytes ||
+		token != fmt.Sprintf(addressTokenFormat, issuer, random) {
 		return user, errUnknownAddressToken
 	}
 	if issuer == int32(g.config.NodeID) {
@@ -119,7 +120,8 @@ func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 			if hasToken && !rc.OnControllerListener {
 				user, err := g.verifyToken(ctx, rc.Conn.IP(), token)
 				if err != nil {
-					rc.Conn.LogClientError("Cannot verify a connection that claims to act for an HTTP user", rc.ClientID, err)
+					rc.Conn.LogClientError("Cannot verify a connection that claims to act for an HTTP user",
+						rc.ClientID, err)
 					return rc.Reject(req, kerr.InvalidRequest)
 				}
 				rc.Conn.ClientHost = network.ClientHost(user.Addr)

@@ -18,11 +18,14 @@ func userListener(b *config.Broker, advertised []config.Listener) (config.Listen
 	if name := b.HTTP.KafkaListener; name != "" {
 		i := slices.IndexFunc(advertised, func(l config.Listener) bool { return l.Name == name })
 		if i < 0 {
-			return config.Listener{}, fmt.Errorf("moldau.http.kafka.listener=%s is not a client listener of this broker: set it to a name from advertised.listeners", name)
+			return config.Listener{}, fmt.Errorf("moldau.http.kafka.listener=%s is not a client listener of this "+
+				"broker: set it to a name from advertised.listeners", name)
 		}
 		return advertised[i], nil
 	}
-	return slices.MaxFunc(advertised, func(x, y config.Listener) int { return cmp.Compare(securityRank(b, x), securityRank(b, y)) }), nil
+	return slices.MaxFunc(advertised, func(x, y config.Listener) int {
+		return cmp.Compare(securityRank(b, x), securityRank(b, y))
+	}), nil
 }
 
 // securityRank returns a higher number for a listener that is a safer choice for HTTP users.
@@ -46,7 +49,8 @@ func securityRank(b *config.Broker, l config.Listener) int {
 // requiresClientCertificate reports whether a listener accepts only clients with a certificate. A SASL_SSL listener
 // does so only if ssl.client.auth is set with the listener's prefix (KIP-684).
 func requiresClientCertificate(b *config.Broker, l config.Listener) bool {
-	return l.SecurityProtocol.TLS() && strings.EqualFold(b.SSL.ForListener(l.Name, l.SecurityProtocol)["ssl.client.auth"], "required")
+	return l.SecurityProtocol.TLS() &&
+		strings.EqualFold(b.SSL.ForListener(l.Name, l.SecurityProtocol)["ssl.client.auth"], "required")
 }
 
 // admit returns an error if the Kafka listener l would not accept the HTTP client at the address from. bound is the
@@ -55,13 +59,17 @@ func admit(b *config.Broker, l config.Listener, bound, from netip.Addr) error {
 	const code = 40305
 	switch {
 	case requiresClientCertificate(b, l):
-		return service.Errorf(code, "The listener %s requires a client certificate, which cannot be forwarded from HTTP: add a listener with SASL, and name it in moldau.http.kafka.listener", l.Name)
+		return service.Errorf(code, "The listener %s requires a client certificate, which cannot be forwarded from "+
+			"HTTP: add a listener with SASL, and name it in moldau.http.kafka.listener", l.Name)
 	case b.HTTP.KafkaListener != "" || from.IsLoopback():
 		return nil
 	case bound.IsLoopback():
-		return service.Errorf(code, "The listener %s accepts only local connections, so the HTTP services do too: to allow remote HTTP clients, set moldau.http.kafka.listener=%[1]s", l.Name)
+		return service.Errorf(code, "The listener %s accepts only local connections, so the HTTP services do too: "+
+			"to allow remote HTTP clients, set moldau.http.kafka.listener=%[1]s", l.Name)
 	case l.SecurityProtocol.TLS() && !b.HTTP.SSLEnable:
-		return service.Errorf(code, "The listener %s is encrypted and this port is not: set moldau.http.ssl.enable=true or, behind a proxy that terminates TLS, moldau.http.kafka.listener=%[1]s", l.Name)
+		return service.Errorf(code, "The listener %s is encrypted and this port is not: set "+
+			"moldau.http.ssl.enable=true or, behind a proxy that terminates TLS, moldau.http.kafka.listener=%[1]s",
+			l.Name)
 	}
 	return nil
 }

@@ -94,7 +94,8 @@ func (g *Gateway) Listen(ctx context.Context) error {
 	if err := g.server.EnableTLS(g.config); err != nil {
 		return err
 	}
-	err := g.openPort(ctx, service.Console, "Health and metrics are", mainListenerKey, g.config.HTTPListener, g.Handler())
+	err := g.openPort(ctx, service.Console, "Health and metrics are",
+		mainListenerKey, g.config.HTTPListener, g.Handler())
 	if err != nil {
 		return err
 	}
@@ -111,14 +112,17 @@ func (g *Gateway) Listen(ctx context.Context) error {
 
 // openPort serves handler at address, unless address is empty. If the address is the default of key and is in use,
 // openPort only logs a warning. subject is the beginning of the log messages.
-func (g *Gateway) openPort(ctx context.Context, name service.Name, subject, key, address string, handler http.Handler) error {
+func (g *Gateway) openPort(
+	ctx context.Context, name service.Name, subject, key, address string, handler http.Handler,
+) error {
 	if address == "" {
 		return nil
 	}
 	logger := g.options.Logger
 	sockets, err := listeners.ListenTCP(ctx, address)
 	if g.options.Static.Origin(key) == "" && errors.Is(err, syscall.EADDRINUSE) {
-		message := subject + " not served on the default port, which is in use. Set " + key + " to another one, or leave it empty."
+		message := subject + " not served on the default port, which is in use. Set " + key +
+			" to another one, or leave it empty."
 		logger.Warn(message, "address", address) //nolint:sloglint // There is one fixed message for each service.
 		return nil
 	}
@@ -129,7 +133,8 @@ func (g *Gateway) openPort(ctx context.Context, name service.Name, subject, key,
 		g.server.Serve(socket, handler)
 	}
 	g.addrs[name] = sockets[0].Addr()
-	logger.Info(subject+" served", key, sockets[0].Addr().String()) //nolint:sloglint // There is one fixed message for each service.
+	//nolint:sloglint // There is one fixed message for each service.
+	logger.Info(subject+" served", key, sockets[0].Addr().String())
 	return nil
 }
 
@@ -207,7 +212,8 @@ func (g *Gateway) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	var err error
 	compress := strings.Contains(r.Header.Get("Accept-Encoding"), "gzip")
 	if compress {
-		compressed, _ := gzip.NewWriterLevel(&body, gzip.BestSpeed) // The error is ignored because the compression level is a valid constant.
+		// The error is ignored because the compression level is a valid constant.
+		compressed, _ := gzip.NewWriterLevel(&body, gzip.BestSpeed)
 		if err = g.options.Metrics.Write(ctx, compressed); err == nil {
 			err = compressed.Close()
 		}

@@ -50,13 +50,14 @@ func (g *Gateway) StartServices(backend Backend) error {
 		return err
 	}
 	host := service.NewHost(service.Options{
-		Config:      g.config.HTTP,
-		Services:    g.options.Services,
-		Cluster:     cluster,
-		HostNames:   hostNames(g.config),
-		Logger:      g.options.Logger,
-		Stats:       &g.rejections,
-		MaxRequests: g.options.MaxConnections * 3 / 4, // A quarter of the connections stays free for health checks and metrics.
+		Config:    g.config.HTTP,
+		Services:  g.options.Services,
+		Cluster:   cluster,
+		HostNames: hostNames(g.config),
+		Logger:    g.options.Logger,
+		Stats:     &g.rejections,
+		// A quarter of the connections stays free for health checks and metrics.
+		MaxRequests: g.options.MaxConnections * 3 / 4,
 		Node: &service.Node{
 			ID:        int32(g.config.NodeID),
 			ClusterID: backend.ClusterID,
@@ -91,7 +92,8 @@ func (g *Gateway) serviceHandler(name service.Name) http.Handler {
 // Inspector returns the schema registry as a validator for the topics that validate schema IDs.
 func (g *Gateway) Inspector() (validation.Inspector, error) {
 	if !g.options.Services.Has(service.Registry) {
-		return nil, errors.New("this program embeds the broker without a schema registry; disable the topic's schema validation")
+		return nil, errors.New(
+			"this program embeds the broker without a schema registry; disable the topic's schema validation")
 	}
 	if host := g.host.Load(); host != nil {
 		return host.Inspector()
@@ -115,8 +117,11 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 	if err != nil {
 		return service.Cluster{}, err
 	}
-	interBroker := advertised[slices.IndexFunc(advertised, func(l config.Listener) bool { return l.Name == b.InterBrokerListener })]
-	bound, _ := netip.ParseAddrPort(backend.Listeners.Addr(users.Name).String()) // An in-memory network has no IP addresses.
+	interBroker := advertised[slices.IndexFunc(advertised, func(l config.Listener) bool {
+		return l.Name == b.InterBrokerListener
+	})]
+	// An in-memory network has no IP addresses.
+	bound, _ := netip.ParseAddrPort(backend.Listeners.Addr(users.Name).String())
 	cluster := service.Cluster{
 		Brokers:         users.Address(),
 		ServiceOpts:     backend.connectOptions(b, interBroker, backend.Keyring.Dialer),
@@ -148,7 +153,9 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 // connectOptions returns the options of a client that bootstraps from an advertised listener of this broker. The client
 // reaches this broker at its local address, because the advertised address may work only from outside, as a container's
 // published port does. withTLS adds the listener's TLS settings to a dialer.
-func (be Backend) connectOptions(b *config.Broker, l config.Listener, withTLS func(string, certs.Dial) certs.Dial) []kgo.Opt {
+func (be Backend) connectOptions(
+	b *config.Broker, l config.Listener, withTLS func(string, certs.Dial) certs.Dial,
+) []kgo.Opt {
 	advertised := l.Address()
 	dial := be.Dial
 	if dial == nil {

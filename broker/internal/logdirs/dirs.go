@@ -50,7 +50,9 @@ func (d logDir) isFormatted() bool { return d.meta.ClusterID != "" }
 type LockedError struct{ Path string }
 
 func (e *LockedError) Error() string {
-	return fmt.Sprintf("log directory %s is in use by another process: stop that process, or choose another directory with log.dirs", e.Path)
+	return fmt.Sprintf(
+		"log directory %s is in use by another process: stop that process, or choose another directory with log.dirs",
+		e.Path)
 }
 
 // unusableError reports that a disk error or missing permissions prevent the use of a log directory.
@@ -65,7 +67,8 @@ func (e *unusableError) Unwrap() error { return e.err }
 
 func (e *unusableError) Error() string {
 	if errors.Is(e.err, fs.ErrPermission) {
-		return fmt.Sprintf("log directory %s is not writable: %v; give this user permission to write there, or choose another directory with log.dirs", e.path, e.err)
+		return fmt.Sprintf("log directory %s is not writable: %v; "+
+			"give this user permission to write there, or choose another directory with log.dirs", e.path, e.err)
 	}
 	return fmt.Sprintf("log directory %s cannot be used: %v; choose another directory with log.dirs", e.path, e.err)
 }
@@ -97,7 +100,8 @@ func Open(fsys vfs.FS, static *config.Static, logger *slog.Logger) (_ *Dirs, err
 		d.dirs = append(d.dirs, logDir{path: path, lock: lock})
 	}
 	if !slices.ContainsFunc(b.LogDirs, d.IsOnline) {
-		return nil, fmt.Errorf("none of the log directories %v can be used: see the errors above, or choose other directories with log.dirs", b.LogDirs)
+		return nil, fmt.Errorf("none of the log directories %v can be used: "+
+			"see the errors above, or choose other directories with log.dirs", b.LogDirs)
 	}
 	if err := d.readIdentities(static.ClusterID); err != nil {
 		return nil, err
@@ -132,16 +136,21 @@ func (d *Dirs) readIdentities(configuredClusterID string) error {
 		case err != nil:
 			return fmt.Errorf("log directory %s: %w", dir.path, err)
 		case meta.NodeID == kafka.NoNode || meta.ClusterID == "": // A file from a ZooKeeper cluster may be incomplete.
-			return fmt.Errorf("%s does not name a node and a cluster: restore the file (it needs version=1, node.id and cluster.id), or choose another directory with log.dirs",
+			return fmt.Errorf("%s does not name a node and a cluster: restore the file (it needs version=1, node.id "+
+				"and cluster.id), or choose another directory with log.dirs",
 				filepath.Join(dir.path, checkpoint.MetaPropertiesFile))
 		case meta.NodeID != d.config.NodeID:
-			return fmt.Errorf("log directory %s belongs to node %d, but node.id is %d: set node.id=%d, or choose another directory with log.dirs",
+			return fmt.Errorf("log directory %s belongs to node %d, but node.id is %d: "+
+				"set node.id=%d, or choose another directory with log.dirs",
 				dir.path, meta.NodeID, d.config.NodeID, meta.NodeID)
 		case configuredClusterID != "" && meta.ClusterID != configuredClusterID:
-			return fmt.Errorf("log directory %s belongs to cluster %s, not to cluster %s: if the directory is right, correct CLUSTER_ID or --cluster-id; otherwise choose another directory with log.dirs, or empty this one if it was formatted by mistake",
+			return fmt.Errorf("log directory %s belongs to cluster %s, not to cluster %s: if the directory is right, "+
+				"correct CLUSTER_ID or --cluster-id; otherwise choose another directory with log.dirs, or empty this "+
+				"one if it was formatted by mistake",
 				dir.path, meta.ClusterID, configuredClusterID)
 		case d.ClusterID != "" && meta.ClusterID != d.ClusterID:
-			return fmt.Errorf("log directory %s belongs to cluster %s, and the one before it to cluster %s: choose the directories of one cluster with log.dirs",
+			return fmt.Errorf("log directory %s belongs to cluster %s, and the one before it to cluster %s: "+
+				"choose the directories of one cluster with log.dirs",
 				dir.path, meta.ClusterID, d.ClusterID)
 		}
 		d.ClusterID = meta.ClusterID
@@ -191,9 +200,13 @@ func (d *Dirs) Format() error {
 			continue
 		}
 		dir.meta = checkpoint.MetaProperties{
-			Version: checkpoint.MetaPropertiesVersion, ClusterID: d.ClusterID, NodeID: d.config.NodeID, DirectoryID: kafka.NewUUID(),
+			Version:     checkpoint.MetaPropertiesVersion,
+			ClusterID:   d.ClusterID,
+			NodeID:      d.config.NodeID,
+			DirectoryID: kafka.NewUUID(),
 		}
-		err := errors.Join(syncAncestors(d.fs, dir.path), checkpoint.WriteMetaProperties(d.fs, dir.path, dir.meta, time.Now()))
+		err := errors.Join(syncAncestors(d.fs, dir.path),
+			checkpoint.WriteMetaProperties(d.fs, dir.path, dir.meta, time.Now()))
 		if err != nil {
 			return newUnusableError(dir.path, err)
 		}
@@ -208,7 +221,8 @@ func syncAncestors(fsys vfs.FS, path string) error {
 	for parent := filepath.Dir(path); parent != path; path, parent = parent, filepath.Dir(parent) {
 		err := fsys.SyncDir(parent)
 		if errors.Is(err, fs.ErrPermission) {
-			return nil // Stop at a directory that this user may not open, because the user cannot have created an entry in it.
+			// Stop at a directory that this user may not open, because the user cannot have created an entry in it.
+			return nil
 		}
 		if err != nil {
 			return err
@@ -232,7 +246,8 @@ func (d *Dirs) InitMetadataLog(detection membership.Detection, endpoints []quoru
 			"hint", "to create a new cluster instead, empty the log directories and run moldau format --standalone")
 		return quorum.Format(d.fs, b.MetadataDir, quorum.FormatOptions{NoInitialVoters: true}, time.Now())
 	case !membership.KnowsOnlyItself(b):
-		return fmt.Errorf("log directory %s has no metadata log, and controller.quorum.bootstrap.servers names several controllers: "+
+		return fmt.Errorf("log directory %s has no metadata log, and controller.quorum.bootstrap.servers names "+
+			"several controllers: "+
 			"run moldau format with the same cluster id on each node to set the initial voters", b.MetadataDir)
 	}
 	return d.BootstrapCluster(endpoints)

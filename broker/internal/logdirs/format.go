@@ -90,7 +90,8 @@ func PlanFormat(static *config.Static, o FormatOptions, logger *slog.Logger) (*F
 	if o.ClusterID != "" {
 		static.ClusterID = o.ClusterID
 	} else if static.ClusterID == "" && (joins || membership.HasSeveralControllers(b) || !b.IsController) {
-		return nil, errors.New("all nodes of a cluster must be formatted with the same cluster id: use --cluster-id random for the first node, and the ID that it prints for the others")
+		return nil, errors.New("all nodes of a cluster must be formatted with the same cluster id: " +
+			"use --cluster-id random for the first node, and the ID that it prints for the others")
 	}
 	return &FormatPlan{options: o, static: static, logger: logger, voters: voters, records: records, joins: joins}, nil
 }
@@ -178,13 +179,17 @@ func (o *FormatOptions) initialControllers(b *config.Broker) ([]quorum.Voter, er
 	switch {
 	case modes > 1:
 		return nil, fmt.Errorf("use only one of %s", flags)
-	case o.NoInitialControllers: // Kafka accepts this option for every node, and its documentation formats brokers with it.
+	case o.NoInitialControllers:
+		// Kafka accepts this option for every node, and its documentation formats brokers with it.
 	case modes > 0 && len(b.Voters) > 0:
-		return nil, errors.New("controller.quorum.voters already specifies the controllers: " + "omit --standalone and --initial-controllers, or set controller.quorum.bootstrap.servers instead")
+		return nil, errors.New("controller.quorum.voters already specifies the controllers: " +
+			"omit --standalone and --initial-controllers, or set controller.quorum.bootstrap.servers instead")
 	case o.Standalone && !b.IsController:
 		return nil, errors.New("this node is not a controller: omit --standalone")
 	case modes == 0 && b.IsController && len(b.Voters) == 0:
-		return nil, errors.New("the initial controllers are not specified: use --standalone if this node is the only one, --initial-controllers if there are others, " + "or --no-initial-controllers if this node joins a cluster")
+		return nil, errors.New("the initial controllers are not specified: use --standalone if this node is the only " +
+			"one, --initial-controllers if there are others, " +
+			"or --no-initial-controllers if this node joins a cluster")
 	}
 	var voters []quorum.Voter
 	for _, entry := range o.InitialControllers {
@@ -192,7 +197,9 @@ func (o *FormatOptions) initialControllers(b *config.Broker) ([]quorum.Voter, er
 		if err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(voters, func(other quorum.Voter) bool { return other.ID == v.ID || other.DirectoryID == v.DirectoryID }) {
+		if slices.ContainsFunc(voters, func(other quorum.Voter) bool {
+			return other.ID == v.ID || other.DirectoryID == v.DirectoryID
+		}) {
 			return nil, fmt.Errorf("--initial-controllers: node %d or its directory id is listed twice", v.ID)
 		}
 		voters = append(voters, v)
@@ -206,7 +213,9 @@ func (o *FormatOptions) initialControllers(b *config.Broker) ([]quorum.Voter, er
 
 // parseController parses a controller in the form id@host:port:directory-id.
 func parseController(s, listener string) (quorum.Voter, error) {
-	malformed := fmt.Errorf("--initial-controllers: %q is not of the form id@host:port:directory-id, such as 1@broker1:9093:%v", s, kafka.NewUUID())
+	malformed := fmt.Errorf(
+		"--initial-controllers: %q is not of the form id@host:port:directory-id, such as 1@broker1:9093:%v",
+		s, kafka.NewUUID())
 	id, addressAndDir, ok := strings.Cut(s, "@")
 	node, err := strconv.ParseInt(id, 10, 32)
 	colon := strings.LastIndexByte(addressAndDir, ':')
@@ -218,5 +227,9 @@ func parseController(s, listener string) (quorum.Voter, error) {
 	if err != nil || !ok || directory.IsZero() {
 		return quorum.Voter{}, malformed
 	}
-	return quorum.StandaloneVoter(kafka.NodeID(node), directory, quorum.Endpoint{Name: listener, Host: host, Port: uint16(port)}), nil
+	return quorum.StandaloneVoter(kafka.NodeID(node), directory, quorum.Endpoint{
+		Name: listener,
+		Host: host,
+		Port: uint16(port),
+	}), nil
 }

@@ -31,7 +31,8 @@ func (o *FormatOptions) bootstrapRecords(dynamicQuorum bool) ([]metadata.Record,
 	}
 	switch level, given := levels[metadata.FeatureKRaftVersion]; {
 	case given && (level > 0) != dynamicQuorum:
-		return nil, errors.New("kraft.version must be 0 with controller.quorum.voters and 1 without it: " + "omit --feature kraft.version")
+		return nil, errors.New("kraft.version must be 0 with controller.quorum.voters and 1 without it: " +
+			"omit --feature kraft.version")
 	case (o.Standalone || len(o.InitialControllers) > 0) && version < metadata.MetadataVersion39IV0:
 		return nil, tooOld("a dynamic quorum", metadata.MetadataVersion39IV0)
 	case len(users) > 0 && version < metadata.MetadataVersion35IV2:
@@ -47,7 +48,8 @@ func (o *FormatOptions) bootstrapRecords(dynamicQuorum bool) ([]metadata.Record,
 		}
 		switch {
 		case level == 0, f.Name == metadata.FeatureMetadataVersion:
-		case f.Name == metadata.FeatureKRaftVersion: // kraft.version is stored in the control records of the log instead.
+		case f.Name == metadata.FeatureKRaftVersion:
+			// kraft.version is stored in the control records of the log instead.
 		case version < f.RequiredMetadataVersion(level):
 			return nil, tooOld(fmt.Sprintf("%s=%d", f.Name, level), f.RequiredMetadataVersion(level))
 		default:

@@ -23,7 +23,9 @@ func (o *FormatOptions) scramRecords() ([]metadata.Record, error) {
 	for i, text := range o.AddSCRAM {
 		record, err := parseSCRAM(text)
 		if err != nil {
-			return nil, fmt.Errorf("--add-scram number %d: %w; the expected form is 'SCRAM-SHA-512=[name=alice,password=secret]'", i+1, err)
+			return nil, fmt.Errorf(
+				"--add-scram number %d: %w; the expected form is 'SCRAM-SHA-512=[name=alice,password=secret]'",
+				i+1, err)
 		}
 		records = append(records, record)
 	}
@@ -42,7 +44,8 @@ func parseSCRAM(text string) (metadata.Record, error) {
 	for list != "" {
 		found := field.FindStringSubmatch(list)
 		if found == nil {
-			return nil, errors.New("want only name, password, salt, saltedpassword and iterations, with quotes around values that contain a comma")
+			return nil, errors.New("want only name, password, salt, saltedpassword and iterations, with quotes " +
+				"around values that contain a comma")
 		}
 		fields[found[1]], list = found[2]+found[3], list[len(found[0]):]
 	}
@@ -50,7 +53,12 @@ func parseSCRAM(text string) (metadata.Record, error) {
 	if err != nil || iterations < scram.MinIterations || iterations > scram.MaxIterations {
 		return nil, fmt.Errorf("want iterations from %d to %d", scram.MinIterations, scram.MaxIterations)
 	}
-	u := kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: fields["name"], Mechanism: int8(m), Iterations: int32(iterations), Salt: scram.NewSalt()}
+	u := kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+		Name:       fields["name"],
+		Mechanism:  int8(m),
+		Iterations: int32(iterations),
+		Salt:       scram.NewSalt(),
+	}
 	if fields["salt"] != "" {
 		if u.Salt, err = base64.StdEncoding.DecodeString(fields["salt"]); err != nil {
 			return nil, fmt.Errorf("salt: %w", err)

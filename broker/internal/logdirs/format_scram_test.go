@@ -10,9 +10,12 @@ import (
 
 func TestParseSCRAMDerivesKeysAndHidesPasswordsInErrors(t *testing.T) {
 	// The user, the password and the salt are those of the example in RFC 7677.
-	for _, secret := range []string{"password=pencil", `saltedpassword="xKSVEDI6tPlSysH6mUQZOeeOp01r6B3fcJbodRPcYV0=",iterations=4096`} {
+	for _, secret := range []string{
+		"password=pencil", `saltedpassword="xKSVEDI6tPlSysH6mUQZOeeOp01r6B3fcJbodRPcYV0=",iterations=4096`,
+	} {
 		r, err := parseSCRAM(`SCRAM-SHA-256=[name="user",salt="W22ZaJ0SNY7soEsUEjb6gQ==",` + secret + "]")
-		if err != nil || base64.StdEncoding.EncodeToString(r.(*metadata.UserScramCredentialRecord).StoredKey) != "WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=" {
+		if err != nil || base64.StdEncoding.EncodeToString(r.(*metadata.UserScramCredentialRecord).StoredKey) !=
+			"WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=" {
 			t.Errorf("%s: %+v, %v", secret, r, err)
 		}
 	}

@@ -52,7 +52,9 @@ func (d *Dirs) Scan() (*Contents, error) {
 		}
 	}
 	if c.MetadataDir != "" && c.MetadataDir != b.MetadataDir {
-		return nil, fmt.Errorf("the metadata log is in %s, not in %s: set metadata.log.dir=%s, or put that directory first in log.dirs", c.MetadataDir, b.MetadataDir, c.MetadataDir)
+		return nil, fmt.Errorf(
+			"the metadata log is in %s, not in %s: set metadata.log.dir=%s, or put that directory first in log.dirs",
+			c.MetadataDir, b.MetadataDir, c.MetadataDir)
 	}
 	return c, nil
 }
@@ -99,19 +101,25 @@ func (d *Dirs) CheckStart(detection membership.Detection, sources config.Sources
 	}
 	createsCluster := c.MetadataDir == "" && membership.KnowsOnlyItself(b) && !detection.Joins
 	if createsCluster && len(c.Partitions) > 0 {
-		return fmt.Errorf("there is no metadata log in %s, but there are partitions (%s, %d in all), which a new cluster would not know: "+
-			"restore the directory %s-0, or set metadata.log.dir to its location; if it is lost, or the metadata was in ZooKeeper, "+
-			"adopt the topics into a new cluster with: %s", b.MetadataDir, c.Partitions[0], len(c.Partitions), kafka.ClusterMetadataTopic, adoptCommand(sources))
+		return fmt.Errorf("there is no metadata log in %s, but there are partitions (%s, %d in all), which a new "+
+			"cluster would not know: "+
+			"restore the directory %s-0, or set metadata.log.dir to its location; "+
+			"if it is lost, or the metadata was in ZooKeeper, "+
+			"adopt the topics into a new cluster with: %s",
+			b.MetadataDir, c.Partitions[0], len(c.Partitions), kafka.ClusterMetadataTopic, adoptCommand(sources))
 	}
 	formatted := slices.IndexFunc(d.dirs, logDir.isFormatted)
 	if createsCluster && formatted >= 0 && !d.metadataDir().isFormatted() {
-		return fmt.Errorf("log directory %s is new, but %s belongs to cluster %s, whose metadata log is missing: mount the disk that has it, "+
-			"or set metadata.log.dir to its location; if it is lost together with all topics, create a new cluster with: %s",
+		return fmt.Errorf("log directory %s is new, but %s belongs to cluster %s, whose metadata log is missing: "+
+			"mount the disk that has it, "+
+			"or set metadata.log.dir to its location; "+
+			"if it is lost together with all topics, create a new cluster with: %s",
 			b.MetadataDir, d.dirs[formatted].path, d.ClusterID, adoptCommand(sources))
 	}
 	if len(c.unformatted) > 0 {
 		dir, subdir := filepath.Split(c.unformatted[0])
-		return fmt.Errorf("log directory %s has no %s, but holds the directory %s: restore the file if this is a Kafka data directory, or choose an empty directory with log.dirs",
+		return fmt.Errorf("log directory %s has no %s, but holds the directory %s: "+
+			"restore the file if this is a Kafka data directory, or choose an empty directory with log.dirs",
 			filepath.Clean(dir), checkpoint.MetaPropertiesFile, subdir)
 	}
 	return nil
@@ -136,7 +144,8 @@ func adoptCommand(sources config.Sources) string {
 // shellQuote quotes s for a POSIX shell if it is empty or contains special characters.
 func shellQuote(s string) string {
 	special := func(r rune) bool {
-		return !strings.ContainsRune("_./:=,@%+-", r) && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z')
+		return !strings.ContainsRune("_./:=,@%+-", r) && (r < '0' || r > '9') && (r < 'a' || r > 'z') &&
+			(r < 'A' || r > 'Z')
 	}
 	if s != "" && !strings.ContainsFunc(s, special) {
 		return s

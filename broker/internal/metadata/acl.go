@@ -18,8 +18,15 @@ func ACLRecord(id kafka.UUID, b acl.Binding) *AccessControlEntryRecord {
 // Binding returns the ACL that the record adds.
 func (r *AccessControlEntryRecord) Binding() acl.Binding {
 	return acl.Binding{
-		Pattern:   acl.Pattern{Type: kmsg.ACLResourceType(r.ResourceType), Name: r.ResourceName, PatternType: kmsg.ACLResourcePatternType(r.PatternType)},
-		Principal: r.Principal, Host: r.Host, Operation: kmsg.ACLOperation(r.Operation), Permission: kmsg.ACLPermissionType(r.PermissionType),
+		Pattern: acl.Pattern{
+			Type:        kmsg.ACLResourceType(r.ResourceType),
+			Name:        r.ResourceName,
+			PatternType: kmsg.ACLResourcePatternType(r.PatternType),
+		},
+		Principal:  r.Principal,
+		Host:       r.Host,
+		Operation:  kmsg.ACLOperation(r.Operation),
+		Permission: kmsg.ACLPermissionType(r.PermissionType),
 	}
 }
 

@@ -220,7 +220,8 @@ func (d *Delta) RemovedReplicas(broker kafka.NodeID) iter.Seq[Replica] {
 	return func(yield func(Replica) bool) {
 		for _, f := range changed.former {
 			if f.partition != allPartitions {
-				if left(f.topic.ID, f.partition, f.topic.Partition(f.partition)) && !yield(Replica{f.topic.ID, f.partition}) {
+				if left(f.topic.ID, f.partition, f.topic.Partition(f.partition)) &&
+					!yield(Replica{f.topic.ID, f.partition}) {
 					return
 				}
 				continue

@@ -89,13 +89,21 @@ func (g *generator) record() Record {
 		return r
 	case 8:
 		return &RegisterBrokerRecord{
-			BrokerID: kafka.NodeID(rapid.IntRange(1, 3).Draw(g.t, "broker")), BrokerEpoch: kafka.BrokerEpoch(g.next), IncarnationID: g.uuid(),
-			Fenced: true, LogDirs: []kafka.UUID{dirB, dirA}, Endpoints: []Endpoint{{Name: "P", Host: "h", Port: 1}}, Features: []FeatureRange{{Name: "x", Max: 1}},
+			BrokerID:      kafka.NodeID(rapid.IntRange(1, 3).Draw(g.t, "broker")),
+			BrokerEpoch:   kafka.BrokerEpoch(g.next),
+			IncarnationID: g.uuid(),
+			Fenced:        true,
+			LogDirs:       []kafka.UUID{dirB, dirA},
+			Endpoints:     []Endpoint{{Name: "P", Host: "h", Port: 1}},
+			Features:      []FeatureRange{{Name: "x", Max: 1}},
 		}
 	case 9, 10:
 		return g.brokerChange()
 	case 11:
-		return &FeatureLevelRecord{Name: rapid.SampledFrom([]string{"share.version", "group.version"}).Draw(g.t, "feature"), Level: int16(rapid.IntRange(0, 2).Draw(g.t, "level"))}
+		return &FeatureLevelRecord{
+			Name:  rapid.SampledFrom([]string{"share.version", "group.version"}).Draw(g.t, "feature"),
+			Level: int16(rapid.IntRange(0, 2).Draw(g.t, "level")),
+		}
 	case 12:
 		return &ProducerIDsRecord{BrokerID: 1, NextProducerID: g.image.NextProducerID() + 1000}
 	case 13:
@@ -107,7 +115,14 @@ func (g *generator) record() Record {
 		if rapid.Bool().Draw(g.t, "remove") {
 			return &RemoveUserScramCredentialRecord{Name: name(), Mechanism: 1}
 		}
-		return &UserScramCredentialRecord{Name: name(), Mechanism: 1, Salt: []byte{1}, StoredKey: []byte{2}, ServerKey: []byte{3}, Iterations: 4096}
+		return &UserScramCredentialRecord{
+			Name:       name(),
+			Mechanism:  1,
+			Salt:       []byte{1},
+			StoredKey:  []byte{2},
+			ServerKey:  []byte{3},
+			Iterations: 4096,
+		}
 	case 15:
 		if rapid.Bool().Draw(g.t, "remove") {
 			return &RemoveDelegationTokenRecord{TokenID: name()}
@@ -129,8 +144,14 @@ func (g *generator) partition() Record {
 	}
 	replicas := g.nodes("replicas", 1)
 	return &PartitionRecord{
-		PartitionID: rapid.Int32Range(0, 12).Draw(g.t, "partition"), TopicID: topic.ID, Replicas: replicas, ISR: replicas[:1],
-		RemovingReplicas: []kafka.NodeID{}, AddingReplicas: []kafka.NodeID{}, Leader: replicas[0], Directories: slices.Repeat([]kafka.UUID{dirA}, len(replicas)),
+		PartitionID:      rapid.Int32Range(0, 12).Draw(g.t, "partition"),
+		TopicID:          topic.ID,
+		Replicas:         replicas,
+		ISR:              replicas[:1],
+		RemovingReplicas: []kafka.NodeID{},
+		AddingReplicas:   []kafka.NodeID{},
+		Leader:           replicas[0],
+		Directories:      slices.Repeat([]kafka.UUID{dirA}, len(replicas)),
 	}
 }
 
@@ -169,7 +190,10 @@ func (g *generator) brokerChange() Record {
 // Earlier Images stay unchanged, and the Delta of the records includes every change that Diff finds.
 func TestImagesAreDeterminedByTheirRecords(t *testing.T) {
 	proptest.Check(t, func(rt *rapid.T) {
-		start := replay(t, EmptyImage(), &FeatureLevelRecord{Name: FeatureMetadataVersion, Level: int16(NewestMetadataVersion)})
+		start := replay(t, EmptyImage(), &FeatureLevelRecord{
+			Name:  FeatureMetadataVersion,
+			Level: int16(NewestMetadataVersion),
+		})
 		g := &generator{t: rt, image: start}
 		var records []Record
 		images, dumps := []*Image{start}, [][]byte{dump(start)}
@@ -319,7 +343,8 @@ func checkBalance(t *rapid.T, n *treeNode[int, int]) int8 {
 
 func TestMetadataTransactionIsVisibleOnlyAfterCommit(t *testing.T) {
 	base := replay(t, EmptyImage(), &TopicRecord{Name: "before", TopicID: dirA})
-	open := replay(t, base, &TopicRecord{Name: "same-batch", TopicID: dirB}, &BeginTransactionRecord{}, &TopicRecord{Name: "inside", TopicID: topicID})
+	open := replay(t, base, &TopicRecord{Name: "same-batch", TopicID: dirB}, &BeginTransactionRecord{},
+		&TopicRecord{Name: "inside", TopicID: topicID})
 	if open.Topic("inside") != nil || open.Topic("same-batch") == nil || !open.InTransaction() {
 		t.Fatal("the Image exposes an open transaction, or hides the records before it")
 	}
@@ -345,7 +370,8 @@ func TestMetadataTransactionIsVisibleOnlyAfterCommit(t *testing.T) {
 }
 
 func TestReplayRejectsInconsistentRecords(t *testing.T) {
-	base := replay(t, EmptyImage(), &TopicRecord{Name: "a", TopicID: topicID}, &RegisterBrokerRecord{BrokerID: 1, BrokerEpoch: 5})
+	base := replay(t, EmptyImage(), &TopicRecord{Name: "a", TopicID: topicID},
+		&RegisterBrokerRecord{BrokerID: 1, BrokerEpoch: 5})
 	short := &PartitionRecord{TopicID: topicID, Replicas: nodes{1, 2}, Directories: []kafka.UUID{dirA}}
 	for want, r := range map[string]Record{
 		"exists already":                 &TopicRecord{Name: "a", TopicID: dirA},
@@ -389,7 +415,13 @@ func TestBootstrapRecordsMatchKafkaStorageFormat(t *testing.T) {
 }
 
 func TestMetadataVersionNames(t *testing.T) {
-	for v, want := range map[MetadataVersion]string{7: "3.3-IV3", 17: "3.7-IV2", 26: "4.1-IV0", 33: "4.4-IV2", 34: "level 34"} {
+	for v, want := range map[MetadataVersion]string{
+		7:  "3.3-IV3",
+		17: "3.7-IV2",
+		26: "4.1-IV0",
+		33: "4.4-IV2",
+		34: "level 34",
+	} {
 		if v.String() != want {
 			t.Errorf("%d: %v, want %s", int16(v), v, want)
 		}
@@ -407,7 +439,8 @@ func TestMetadataVersionNames(t *testing.T) {
 func TestClearElrRecordEmptiesELR(t *testing.T) {
 	p := &PartitionRecord{TopicID: topicID, Replicas: nodes{1, 2}, ELR: nodes{2}, LastKnownELR: nodes{1}}
 	q := &PartitionRecord{TopicID: dirA, Replicas: nodes{1}, ELR: nodes{1}}
-	base := replay(t, EmptyImage(), &TopicRecord{Name: "a", TopicID: topicID}, p, &TopicRecord{Name: "b", TopicID: dirA}, q)
+	base := replay(t, EmptyImage(), &TopicRecord{Name: "a", TopicID: topicID}, p,
+		&TopicRecord{Name: "b", TopicID: dirA}, q)
 	one := replay(t, base, &ClearElrRecord{TopicName: "a"})
 	got := one.Topic("a").Partition(0)
 	if len(got.ELR)+len(got.LastKnownELR) != 0 || got.PartitionEpoch != 1 || got.LeaderEpoch != 0 {
@@ -448,7 +481,14 @@ func BenchmarkPublishOneTopicAmong10000Partitions(b *testing.B) {
 func TestDeltaReportsRemovedReplicas(t *testing.T) {
 	ids := []kafka.UUID{{1}, {2}, {3}}
 	partition := func(topic, id int32, replicas ...kafka.NodeID) *PartitionRecord {
-		return &PartitionRecord{TopicID: ids[topic], PartitionID: id, Replicas: replicas, ISR: replicas, Leader: replicas[0], Directories: make([]kafka.UUID, len(replicas))}
+		return &PartitionRecord{
+			TopicID:     ids[topic],
+			PartitionID: id,
+			Replicas:    replicas,
+			ISR:         replicas,
+			Leader:      replicas[0],
+			Directories: make([]kafka.UUID, len(replicas)),
+		}
 	}
 	move := func(topic, id int32, replicas ...kafka.NodeID) *PartitionChangeRecord {
 		c := NewPartitionChange(2, id, ids[topic])
@@ -458,8 +498,13 @@ func TestDeltaReportsRemovedReplicas(t *testing.T) {
 		return c
 	}
 	before := []Record{
-		&TopicRecord{Name: "moved", TopicID: ids[0]}, partition(0, 0, 1, 2), partition(0, 1, 1, 2), partition(0, 2, 1, 2),
-		&TopicRecord{Name: "deleted", TopicID: ids[1]}, partition(1, 0, 1, 2), partition(1, 1, 2),
+		&TopicRecord{Name: "moved", TopicID: ids[0]},
+		partition(0, 0, 1, 2),
+		partition(0, 1, 1, 2),
+		partition(0, 2, 1, 2),
+		&TopicRecord{Name: "deleted", TopicID: ids[1]},
+		partition(1, 0, 1, 2),
+		partition(1, 1, 2),
 	}
 	after := []Record{
 		move(0, 0, 2, 3), move(0, 1, 2, 3), move(0, 1, 1, 2), &RemoveTopicRecord{TopicID: ids[1]},
@@ -479,7 +524,9 @@ func TestDeltaReportsRemovedReplicas(t *testing.T) {
 	later := replay(first, after...)
 	last := later.Apply(2, 1)
 	for name, d := range map[string]*Delta{
-		"in one change": replay(EmptyImage(), append(slices.Clone(before), after...)...), "in two": old.Then(later), "by a snapshot": Diff(first, last),
+		"in one change": replay(EmptyImage(), append(slices.Clone(before), after...)...),
+		"in two":        old.Then(later),
+		"by a snapshot": Diff(first, last),
 	} {
 		if got := slices.Collect(d.RemovedReplicas(1)); !slices.Equal(got, []Replica{{ids[0], 0}, {ids[1], 0}}) {
 			t.Errorf("%s: %v", name, got)

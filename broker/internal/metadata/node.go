@@ -73,7 +73,9 @@ func (b *Broker) HasOnlineDirectory(dir kafka.UUID) bool {
 // HasUncordonedDirectory reports whether new replicas can be placed on the broker.
 func (b *Broker) HasUncordonedDirectory() bool {
 	return len(b.Directories) == 0 || b.CordonedDirectories == nil ||
-		slices.ContainsFunc(b.Directories, func(d kafka.UUID) bool { return !slices.Contains(b.CordonedDirectories, d) })
+		slices.ContainsFunc(b.Directories, func(d kafka.UUID) bool {
+			return !slices.Contains(b.CordonedDirectories, d)
+		})
 }
 
 // Record returns the metadata record that holds the broker's complete registration.

@@ -82,14 +82,16 @@ func Decode(b []byte) (Record, error) {
 	case c.Err() != nil:
 		return nil, fmt.Errorf("metadata record header: %w", c.Err())
 	case frame != frameVersion:
-		return nil, fmt.Errorf("metadata record frame version %d is unknown; this software knows version %d", frame, frameVersion)
+		return nil, fmt.Errorf("metadata record frame version %d is unknown; this software knows version %d",
+			frame, frameVersion)
 	}
 	r, newest := newRecord(key, version)
 	switch {
 	case r == nil:
 		return nil, fmt.Errorf("metadata record key %d is unknown to this software", key)
 	case version > newest:
-		return nil, fmt.Errorf("metadata record %T version %d is newer than %d, the newest this software knows", r, version, newest)
+		return nil, fmt.Errorf("metadata record %T version %d is newer than %d, the newest this software knows",
+			r, version, newest)
 	}
 	c.version = int16(version)
 	r.code(c)

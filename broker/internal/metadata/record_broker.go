@@ -50,7 +50,8 @@ type RegisterBrokerRecord struct {
 	Fenced               bool
 	InControlledShutdown bool         // This field was added in version 1.
 	LogDirs              []kafka.UUID // This field was added in version 3.
-	CordonedLogDirs      []kafka.UUID // This field was added in version 4. It is nil until the broker has reported its cordoned directories.
+	// This field was added in version 4. It is nil until the broker has reported its cordoned directories.
+	CordonedLogDirs []kafka.UUID
 }
 
 // Key returns KeyRegisterBroker.

@@ -30,15 +30,32 @@ func goldenRecords() map[string]Record {
 			Version: 4, BrokerID: 1, BrokerEpoch: -1, Endpoints: []Endpoint{}, Features: []FeatureRange{},
 		},
 		"RegisterBrokerCordonNone v4": &RegisterBrokerRecord{
-			Version: 4, BrokerID: 1, BrokerEpoch: 5, Endpoints: []Endpoint{}, Features: []FeatureRange{}, Fenced: true, CordonedLogDirs: []kafka.UUID{},
+			Version:         4,
+			BrokerID:        1,
+			BrokerEpoch:     5,
+			Endpoints:       []Endpoint{},
+			Features:        []FeatureRange{},
+			Fenced:          true,
+			CordonedLogDirs: []kafka.UUID{},
 		},
 		"UnregisterBroker v0": &UnregisterBrokerRecord{BrokerID: 3, BrokerEpoch: 77},
 		"Topic v0":            &TopicRecord{Name: "grüße-topic", TopicID: topicID},
 		"PartitionMinimal v2": &PartitionRecord{
-			Version: 2, TopicID: topicID, Replicas: nodes{1}, ISR: nodes{1}, RemovingReplicas: nodes{}, AddingReplicas: nodes{}, Leader: 1,
-			Directories: []kafka.UUID{dirA},
+			Version:          2,
+			TopicID:          topicID,
+			Replicas:         nodes{1},
+			ISR:              nodes{1},
+			RemovingReplicas: nodes{},
+			AddingReplicas:   nodes{},
+			Leader:           1,
+			Directories:      []kafka.UUID{dirA},
 		},
-		"Config v0":              &ConfigRecord{ResourceType: ResourceTopic, ResourceName: "foo", Name: "retention.ms", Value: ptr("1000")},
+		"Config v0": &ConfigRecord{
+			ResourceType: ResourceTopic,
+			ResourceName: "foo",
+			Name:         "retention.ms",
+			Value:        ptr("1000"),
+		},
 		"ConfigDelete v0":        &ConfigRecord{ResourceType: ResourceBroker, Name: "x"},
 		"PartitionChangeNone v2": NewPartitionChange(2, 1, topicID),
 		"FenceBroker v0":         &FenceBrokerRecord{BrokerID: 2, BrokerEpoch: 1 << 40},
@@ -49,15 +66,29 @@ func goldenRecords() map[string]Record {
 			IssueTimestamp: 1, MaxTimestamp: 2, ExpirationTimestamp: 3, TokenID: "tok",
 		},
 		"UserScramCredential v0": &UserScramCredentialRecord{
-			Name: "alice", Mechanism: 1, Salt: []byte{1, 2}, StoredKey: []byte{3}, ServerKey: []byte{4, 5, 6}, Iterations: 4096,
+			Name:       "alice",
+			Mechanism:  1,
+			Salt:       []byte{1, 2},
+			StoredKey:  []byte{3},
+			ServerKey:  []byte{4, 5, 6},
+			Iterations: 4096,
 		},
 		"FeatureLevel v0": &FeatureLevelRecord{Name: "metadata.version", Level: 33},
 		"ClientQuota v0": &ClientQuotaRecord{
-			Entity: []QuotaEntity{{Type: "user", Name: ptr("alice")}, {Type: "client-id"}}, Name: "producer_byte_rate", Value: 1.5,
+			Entity: []QuotaEntity{{Type: "user", Name: ptr("alice")}, {Type: "client-id"}},
+			Name:   "producer_byte_rate",
+			Value:  1.5,
 		},
 		"ProducerIds v0": &ProducerIDsRecord{BrokerID: 1, BrokerEpoch: 12, NextProducerID: 2000},
 		"AccessControlEntry v0": &AccessControlEntryRecord{
-			ID: topicID, ResourceType: 2, ResourceName: "foo", PatternType: 3, Principal: "User:alice", Host: "*", Operation: 4, PermissionType: 3,
+			ID:             topicID,
+			ResourceType:   2,
+			ResourceName:   "foo",
+			PatternType:    3,
+			Principal:      "User:alice",
+			Host:           "*",
+			Operation:      4,
+			PermissionType: 3,
 		},
 		"RemoveAccessControlEntry v0":  &RemoveAccessControlEntryRecord{ID: topicID},
 		"NoOp v0":                      &NoOpRecord{},
@@ -79,8 +110,11 @@ func goldenRecords() map[string]Record {
 	for v := range int16(5) {
 		r := &RegisterBrokerRecord{
 			Version: v, BrokerID: 3, IncarnationID: topicID, BrokerEpoch: 77, Rack: ptr("r1"), Fenced: true,
-			Endpoints: []Endpoint{{Name: "PLAINTEXT", Host: "example.org", Port: 40000}, {Name: "SSL", Host: "h", Port: 9093, SecurityProtocol: 1}},
-			Features:  []FeatureRange{{Name: "metadata.version", Min: 7, Max: 33}},
+			Endpoints: []Endpoint{
+				{Name: "PLAINTEXT", Host: "example.org", Port: 40000},
+				{Name: "SSL", Host: "h", Port: 9093, SecurityProtocol: 1},
+			},
+			Features: []FeatureRange{{Name: "metadata.version", Min: 7, Max: 33}},
 		}
 		r.InControlledShutdown = v >= 1
 		r.IsMigratingZkBroker = v >= 2
@@ -94,8 +128,17 @@ func goldenRecords() map[string]Record {
 	}
 	for v := range int16(3) {
 		p := &PartitionRecord{
-			Version: v, PartitionID: 5, TopicID: topicID, Replicas: nodes{1, 2, 3}, ISR: nodes{2, 3}, RemovingReplicas: nodes{1}, AddingReplicas: nodes{3},
-			Leader: 2, LeaderRecoveryState: LeaderRecovering, LeaderEpoch: 9, PartitionEpoch: 300,
+			Version:             v,
+			PartitionID:         5,
+			TopicID:             topicID,
+			Replicas:            nodes{1, 2, 3},
+			ISR:                 nodes{2, 3},
+			RemovingReplicas:    nodes{1},
+			AddingReplicas:      nodes{3},
+			Leader:              2,
+			LeaderRecoveryState: LeaderRecovering,
+			LeaderEpoch:         9,
+			PartitionEpoch:      300,
 		}
 		c := NewPartitionChange(v, 1, topicID)
 		c.ISR = nodes{1, 2}
@@ -116,7 +159,13 @@ func goldenRecords() map[string]Record {
 		records[fmt.Sprintf("PartitionChange v%d", v)] = c
 	}
 	for v := range int16(4) {
-		r := &BrokerRegistrationChangeRecord{Version: v, BrokerID: 4, BrokerEpoch: 8, Fenced: Unfence, InControlledShutdown: v >= 1}
+		r := &BrokerRegistrationChangeRecord{
+			Version:              v,
+			BrokerID:             4,
+			BrokerEpoch:          8,
+			Fenced:               Unfence,
+			InControlledShutdown: v >= 1,
+		}
 		if v >= 2 {
 			r.LogDirs = []kafka.UUID{dirA}
 		}
@@ -202,10 +251,12 @@ func TestDecodeRejectsMalformedRecords(t *testing.T) {
 		"bytes at the end":         {"0114000000", "1 bytes too many"},
 		"a null where none may be": {"01020000" + strings.Repeat("00", 17), "non-nullable field is null"},
 		"a string beyond the end":  {"010200" + "ff7f" + "61", "exceeds the size of the record"},
-		"too many array elements":  {"010300" + "00000000" + strings.Repeat("00", 16) + "ff01", "exceeds the size of the record"},
-		"a tag beyond the end":     {"01140001" + "0009", "ends in the middle"},
-		"tags out of order":        {"01140002" + "050100" + "050100", "is out of order"},
-		"a tag with bytes left":    {"011700" + "01" + "0003" + "02" + "61" + "62", "trailing bytes"},
+		"too many array elements": {
+			"010300" + "00000000" + strings.Repeat("00", 16) + "ff01", "exceeds the size of the record",
+		},
+		"a tag beyond the end":  {"01140001" + "0009", "ends in the middle"},
+		"tags out of order":     {"01140002" + "050100" + "050100", "is out of order"},
+		"a tag with bytes left": {"011700" + "01" + "0003" + "02" + "61" + "62", "trailing bytes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, err := hex.DecodeString(test.digits)

@@ -104,7 +104,9 @@ func (r *PartitionRecord) code(c *codec) {
 	if c.version >= 1 {
 		c.uuids(&r.Directories)
 	}
-	known := []flex.Tag{flex.Tagged(0, r.LeaderRecoveryState != LeaderRecovered, func() { c.Int8((*int8)(&r.LeaderRecoveryState)) })}
+	known := []flex.Tag{
+		flex.Tagged(0, r.LeaderRecoveryState != LeaderRecovered, func() { c.Int8((*int8)(&r.LeaderRecoveryState)) }),
+	}
 	if c.version >= 2 {
 		known = append(
 			known,
@@ -112,7 +114,8 @@ func (r *PartitionRecord) code(c *codec) {
 			flex.Tagged(2, r.LastKnownELR != nil, func() { c.nullableNodes(&r.LastKnownELR) }),
 		)
 	}
-	known = append(known, flex.Tagged(extension.FormerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }))
+	known = append(known,
+		flex.Tagged(extension.FormerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }))
 	c.Tags(known...)
 }
 
@@ -186,7 +189,8 @@ func (r *PartitionChangeRecord) code(c *codec) {
 	if c.version >= 1 {
 		known = append(known, flex.Tagged(8, r.Directories != nil, func() { c.nullableUUIDs(&r.Directories) }))
 	}
-	known = append(known, flex.Tagged(extension.FormerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }))
+	known = append(known,
+		flex.Tagged(extension.FormerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }))
 	c.Tags(known...)
 }
 

@@ -46,11 +46,16 @@ func (d *Delta) Replay(record Record) error {
 // replayOther applies records about nodes and security.
 func (d *Delta) replayOther(record Record) error {
 	switch r := record.(type) {
-	case *RegisterBrokerRecord, *UnregisterBrokerRecord, *FenceBrokerRecord, *UnfenceBrokerRecord, *BrokerRegistrationChangeRecord:
+	case *RegisterBrokerRecord, *UnregisterBrokerRecord, *FenceBrokerRecord, *UnfenceBrokerRecord,
+		*BrokerRegistrationChangeRecord:
 		return d.replayBroker(record)
 	case *RegisterControllerRecord:
 		d.next.controllers = d.next.controllers.put(r.ControllerID, &Controller{
-			ID: r.ControllerID, IncarnationID: r.IncarnationID, ZkMigrationReady: r.ZkMigrationReady, Endpoints: r.Endpoints, Features: r.Features,
+			ID:               r.ControllerID,
+			IncarnationID:    r.IncarnationID,
+			ZkMigrationReady: r.ZkMigrationReady,
+			Endpoints:        r.Endpoints,
+			Features:         r.Features,
 		})
 		d.changes.controllers[r.ControllerID] = struct{}{}
 	case *UnregisterControllerRecord:
@@ -207,7 +212,8 @@ func (d *Delta) replayFeatureLevel(r *FeatureLevelRecord) error {
 	switch {
 	case r.Name == FeatureMetadataVersion:
 		if v := MetadataVersion(r.Level); !v.IsSupported() {
-			return fmt.Errorf("replay FeatureLevelRecord: metadata.version level %d is not supported; this software works with %v (level %d) to %v (level %d)",
+			return fmt.Errorf("replay FeatureLevelRecord: metadata.version level %d is not supported; "+
+				"this software works with %v (level %d) to %v (level %d)",
 				r.Level, OldestMetadataVersion, OldestMetadataVersion, NewestMetadataVersion, NewestMetadataVersion)
 		}
 		d.next.metadataVersion = MetadataVersion(r.Level)
@@ -252,9 +258,17 @@ func (d *Delta) replayBroker(record Record) error {
 		d.next.brokers = d.next.brokers.remove(r.BrokerID)
 		d.changes.brokers[r.BrokerID] = struct{}{}
 	case *FenceBrokerRecord:
-		return d.changeBroker(&BrokerRegistrationChangeRecord{BrokerID: r.BrokerID, BrokerEpoch: r.BrokerEpoch, Fenced: Fence})
+		return d.changeBroker(&BrokerRegistrationChangeRecord{
+			BrokerID:    r.BrokerID,
+			BrokerEpoch: r.BrokerEpoch,
+			Fenced:      Fence,
+		})
 	case *UnfenceBrokerRecord:
-		return d.changeBroker(&BrokerRegistrationChangeRecord{BrokerID: r.BrokerID, BrokerEpoch: r.BrokerEpoch, Fenced: Unfence})
+		return d.changeBroker(&BrokerRegistrationChangeRecord{
+			BrokerID:    r.BrokerID,
+			BrokerEpoch: r.BrokerEpoch,
+			Fenced:      Unfence,
+		})
 	case *BrokerRegistrationChangeRecord:
 		return d.changeBroker(r)
 	}
@@ -267,7 +281,8 @@ func (d *Delta) changeBroker(r *BrokerRegistrationChangeRecord) error {
 	case !ok:
 		return fmt.Errorf("replay change of broker %d: it is not registered", r.BrokerID)
 	case b.Epoch != r.BrokerEpoch:
-		return fmt.Errorf("replay change of broker %d: broker epoch %d is not the current one, %d", r.BrokerID, r.BrokerEpoch, b.Epoch)
+		return fmt.Errorf("replay change of broker %d: broker epoch %d is not the current one, %d",
+			r.BrokerID, r.BrokerEpoch, b.Epoch)
 	case r.Fenced < Unfence || r.Fenced > Fence:
 		return fmt.Errorf("replay change of broker %d: fencing change %d is unknown", r.BrokerID, r.Fenced)
 	}

@@ -22,7 +22,8 @@ func (im *Image) Records() iter.Seq[Record] {
 }
 
 func (im *Image) featureRecords(yield func(Record) bool) bool {
-	if im.metadataVersion != 0 && !yield(&FeatureLevelRecord{Name: FeatureMetadataVersion, Level: int16(im.metadataVersion)}) {
+	if im.metadataVersion != 0 &&
+		!yield(&FeatureLevelRecord{Name: FeatureMetadataVersion, Level: int16(im.metadataVersion)}) {
 		return false
 	}
 	for name, level := range im.features.all() {
@@ -68,7 +69,12 @@ func (im *Image) configRecords(yield func(Record) bool) bool {
 	for resource, configs := range im.Configs() {
 		for _, name := range slices.Sorted(maps.Keys(configs)) {
 			value := configs[name]
-			if !yield(&ConfigRecord{ResourceType: resource.Type, ResourceName: resource.Name, Name: name, Value: &value}) {
+			if !yield(&ConfigRecord{
+				ResourceType: resource.Type,
+				ResourceName: resource.Name,
+				Name:         name,
+				Value:        &value,
+			}) {
 				return false
 			}
 		}
@@ -84,7 +90,8 @@ func (im *Image) quotaRecords(yield func(Record) bool) bool {
 			}
 		}
 	}
-	return im.nextProducerID < 0 || yield(&ProducerIDsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: im.nextProducerID})
+	return im.nextProducerID < 0 ||
+		yield(&ProducerIDsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: im.nextProducerID})
 }
 
 func (im *Image) securityRecords(yield func(Record) bool) bool {

@@ -112,8 +112,8 @@ func PartitionOf(r *PartitionRecord) (*Partition, error) {
 	}, nil
 }
 
-// replicaDirectories validates that there is one log directory per replica. Records from before metadata.version 3.7-IV2 have
-// no directories, so every replica gets kafka.MigratingDirectory.
+// replicaDirectories validates that there is one log directory per replica. Records from before metadata.version
+// 3.7-IV2 have no directories, so every replica gets kafka.MigratingDirectory.
 func replicaDirectories(dirs []kafka.UUID, replicas int) ([]kafka.UUID, error) {
 	if !slices.ContainsFunc(dirs, func(d kafka.UUID) bool { return d != kafka.MigratingDirectory }) {
 		return slices.Repeat([]kafka.UUID{kafka.MigratingDirectory}, replicas), nil

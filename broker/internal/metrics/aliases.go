@@ -18,7 +18,8 @@ func (m *metric) aliases() []alias {
 	case m.isMeter():
 		all = append(all, alias{strings.TrimSuffix(name, "_total") + "persec", m.Labels()})
 	case strings.HasSuffix(name, "avgidlepercent"):
-		all = append(all, alias{strings.TrimSuffix(name, "percent") + "_percent", nil}, alias{name + "_oneminuterate", nil})
+		all = append(all, alias{strings.TrimSuffix(name, "percent") + "_percent", nil},
+			alias{name + "_oneminuterate", nil})
 	case strings.Contains(m.mbean, "#"):
 		kind := ""
 		attribute := strings.ReplaceAll(m.mbean[strings.IndexByte(m.mbean, '#')+1:], "-", "_")
@@ -38,11 +39,21 @@ func (m *metric) aliases() []alias {
 // exporterNames maps metric names to aliases that follow no general rule. They come from kafka_exporter, except for the
 // controller state, which Confluent's dashboards use.
 var exporterNames = map[string][]alias{
-	"kafka_server_raft_metrics_current_state":     {{"kafka_server_raft_metrics_current_state_info", []string{"state"}}},
-	"moldau_group_offset":                         {{"kafka_consumergroup_current_offset", []string{"consumergroup", "topic", "partition"}}},
-	"moldau_group_lag":                            {{"kafka_consumergroup_lag", []string{"consumergroup", "topic", "partition"}}},
-	"moldau_group_members":                        {{"kafka_consumergroup_members", []string{"consumergroup"}}},
-	"kafka_cluster_partition_replicascount":       {{"kafka_topic_partition_replicas", []string{"topic", "partition"}}},
-	"kafka_cluster_partition_insyncreplicascount": {{"kafka_topic_partition_in_sync_replica", []string{"topic", "partition"}}},
-	"kafka_cluster_partition_underreplicated":     {{"kafka_topic_partition_under_replicated_partition", []string{"topic", "partition"}}},
+	"kafka_server_raft_metrics_current_state": {{
+		"kafka_server_raft_metrics_current_state_info", []string{"state"},
+	}},
+	"moldau_group_offset": {{
+		"kafka_consumergroup_current_offset", []string{"consumergroup", "topic", "partition"},
+	}},
+	"moldau_group_lag": {{
+		"kafka_consumergroup_lag", []string{"consumergroup", "topic", "partition"},
+	}},
+	"moldau_group_members":                  {{"kafka_consumergroup_members", []string{"consumergroup"}}},
+	"kafka_cluster_partition_replicascount": {{"kafka_topic_partition_replicas", []string{"topic", "partition"}}},
+	"kafka_cluster_partition_insyncreplicascount": {{
+		"kafka_topic_partition_in_sync_replica", []string{"topic", "partition"},
+	}},
+	"kafka_cluster_partition_underreplicated": {{
+		"kafka_topic_partition_under_replicated_partition", []string{"topic", "partition"},
+	}},
 }

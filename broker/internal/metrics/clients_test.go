@@ -48,7 +48,12 @@ func FuzzPushedMetricsCanBeScraped(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, payload []byte, codec int8, clientID string) {
 		logger := slog.New(slog.DiscardHandler)
-		m := clientmetrics.New(clientmetrics.Options{MaxBytes: 1 << 16, MaxSeries: 100, Logger: logger, Forwarder: clientmetrics.NewForwarder(clientmetrics.Receiver{}, logger)})
+		m := clientmetrics.New(clientmetrics.Options{
+			MaxBytes:  1 << 16,
+			MaxSeries: 100,
+			Logger:    logger,
+			Forwarder: clientmetrics.NewForwarder(clientmetrics.Receiver{}, logger),
+		})
 		m.SetSubscriptions([]*config.ClientMetrics{{MetricPrefixes: []string{"*"}}})
 		s, _ := m.Subscribe(clientmetrics.Client{ID: clientID})
 		m.Push(t.Context(), clientmetrics.Client{ID: clientID, InstanceID: s.ClientInstanceID},
@@ -59,7 +64,8 @@ func FuzzPushedMetricsCanBeScraped(f *testing.F) {
 		e.flush()
 		parser := expfmt.NewTextParser(model.LegacyValidation)
 		families, err := parser.TextToMetricFamilies(bytes.NewReader(text.Bytes()))
-		if err != nil || m.Snapshot().Lost > 0 || codec == 0 && bytes.Equal(payload, plain) && len(families["kafka_client_x_y"].GetMetric()) != 2 {
+		if err != nil || m.Snapshot().Lost > 0 ||
+			codec == 0 && bytes.Equal(payload, plain) && len(families["kafka_client_x_y"].GetMetric()) != 2 {
 			t.Fatalf("%v\n%s", err, &text)
 		}
 		seen := map[string]bool{}

@@ -19,7 +19,8 @@ const maxSoftware = 50
 // ConnectionStats counts connections by listener. It is safe for concurrent use.
 // The zero value is ready to use.
 type ConnectionStats struct {
-	mu        sync.Mutex // mu guards listeners. It is taken once per connection event, and no other lock is acquired while it is held.
+	// mu guards listeners. It is taken once per connection event, and no other lock is acquired while it is held.
+	mu        sync.Mutex
 	listeners map[string]*listenerStats
 }
 
@@ -124,7 +125,8 @@ func (s *ConnectionStats) write(e *exposition, servers []*network.Server) {
 	}
 	total := totalOf(servers)
 	e.begin(connectionCount)
-	for _, name := range names { // Take the number of open connections from the servers. Subtracting closed from opened connections could drift.
+	for _, name := range names {
+		// Take the number of open connections from the servers. Subtracting closed from opened connections could drift.
 		e.sample(float64(total.connections(name)), name)
 	}
 	each(connectionCreation, func(l *listenerStats) float64 { return float64(l.created) })
@@ -207,11 +209,12 @@ var (
 	otherSoftware   = network.ClientSoftware{Name: "(others)", Version: "(others)"}
 )
 
-// mostCommonSoftware returns the most common client software versions. It adds the remaining ones to one otherSoftware entry
-// per listener.
+// mostCommonSoftware returns the most common client software versions. It adds the remaining ones to one otherSoftware
+// entry per listener.
 func mostCommonSoftware(software map[network.ListenerSoftware]int) []network.ListenerSoftware {
 	kinds := slices.SortedFunc(maps.Keys(software), func(a, b network.ListenerSoftware) int {
-		return cmp.Or(software[b]-software[a], cmp.Compare(a.Name, b.Name), cmp.Compare(a.Version, b.Version), cmp.Compare(a.Listener, b.Listener))
+		return cmp.Or(software[b]-software[a], cmp.Compare(a.Name, b.Name), cmp.Compare(a.Version, b.Version),
+			cmp.Compare(a.Listener, b.Listener))
 	})
 	if len(kinds) <= maxSoftware {
 		return kinds

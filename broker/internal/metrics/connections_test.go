@@ -10,15 +10,25 @@ import (
 
 // requestTimes holds the timings of a typical produce request with acks=all and two replicas.
 var requestTimes = network.RequestTimes{
-	Key: 0, Version: 13, RequestBytes: 1000, ResponseBytes: 60,
-	Received: time.Unix(1, 0), Handled: time.Unix(1, 40e3), Responded: time.Unix(1, 2e6), SendStarted: time.Unix(1, 2e6+1e3), Sent: time.Unix(1, 2e6+9e3),
+	Key:           0,
+	Version:       13,
+	RequestBytes:  1000,
+	ResponseBytes: 60,
+	Received:      time.Unix(1, 0),
+	Handled:       time.Unix(1, 40e3),
+	Responded:     time.Unix(1, 2e6),
+	SendStarted:   time.Unix(1, 2e6+1e3),
+	Sent:          time.Unix(1, 2e6+9e3),
 }
 
 func TestClientSoftwareSeriesAreBounded(t *testing.T) {
 	software := map[network.ListenerSoftware]int{}
 	total := 0
 	for i := range 10 * maxSoftware {
-		kind := network.ListenerSoftware{Listener: fmt.Sprint(i % 2), ClientSoftware: network.ClientSoftware{Name: "n", Version: fmt.Sprint(i)}}
+		kind := network.ListenerSoftware{
+			Listener:       fmt.Sprint(i % 2),
+			ClientSoftware: network.ClientSoftware{Name: "n", Version: fmt.Sprint(i)},
+		}
 		software[kind] = i
 		total += i
 	}
@@ -62,7 +72,9 @@ func TestRequestPhaseTimesAddUpToTotal(t *testing.T) {
 	s.RequestDone(nil, times)
 	a := s.api(0)
 	sum := 0.0
-	for _, h := range []float64{a.local.Snapshot().Sum, a.remote.Snapshot().Sum, a.responseQueue.Snapshot().Sum, a.responseSend.Snapshot().Sum} {
+	for _, h := range []float64{
+		a.local.Snapshot().Sum, a.remote.Snapshot().Sum, a.responseQueue.Snapshot().Sum, a.responseSend.Snapshot().Sum,
+	} {
 		sum += h
 	}
 	if total := a.total.Snapshot().Sum; sum < total-1e-9 || sum > total+1e-9 {

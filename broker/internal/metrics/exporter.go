@@ -93,7 +93,8 @@ type Exporter struct {
 	sourcesMu sync.Mutex // sourcesMu guards sources. No other lock is acquired while it is held.
 	sources   Sources
 
-	writing *fair.Pool // writing has a single permit, which Write holds. This limits the cost of scrapes and guards the following fields.
+	// writing has a single permit, which Write holds. This limits the cost of scrapes and guards the following fields.
+	writing *fair.Pool
 	cluster clusterCounts
 	raft    raftSnapshot
 	process prometheus.Gatherer // process is created by the first call to Write.

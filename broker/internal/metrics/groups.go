@@ -28,9 +28,17 @@ var modernTypes = []struct {
 	count, rebalances id
 	states            []string
 }{
-	{"consumer", consumerGroupCount, consumerGroupRebalances, []string{"Empty", "Assigning", "Reconciling", "Stable", "Dead"}},
+	{
+		"consumer", consumerGroupCount, consumerGroupRebalances, []string{
+			"Empty", "Assigning", "Reconciling", "Stable", "Dead",
+		},
+	},
 	{"share", shareGroupCount, shareGroupRebalances, []string{"Empty", "Stable", "Dead"}},
-	{"streams", streamsGroupCount, streamsGroupRebalances, []string{"Empty", "NotReady", "Assigning", "Reconciling", "Stable", "Dead"}},
+	{
+		"streams", streamsGroupCount, streamsGroupRebalances, []string{
+			"Empty", "NotReady", "Assigning", "Reconciling", "Stable", "Dead",
+		},
+	},
 }
 
 // writeGroups writes the state and lag of groups. It returns the numbers of omitted groups and omitted group
@@ -74,7 +82,8 @@ func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (
 	if s.Shares != nil {
 		// Skip share state whose group ID now belongs to another group, because it would produce duplicate series.
 		shared = slices.DeleteFunc(s.Shares.Positions(ctx), func(p sharestate.Position) bool {
-			_, taken := slices.BinarySearchFunc(commits, p.Group, func(c group.Commit, id string) int { return cmp.Compare(c.Group, id) })
+			_, taken := slices.BinarySearchFunc(commits, p.Group,
+				func(c group.Commit, id string) int { return cmp.Compare(c.Group, id) })
 			return taken
 		})
 	}

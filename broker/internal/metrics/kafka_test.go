@@ -48,7 +48,8 @@ func typeAndName(keys [][2]string) [][2]string {
 
 func TestRequestMetricLabelsMatchKafka(t *testing.T) {
 	kafkaNames := readList(t, "requests.txt")
-	removed := []string{"ControlledShutdown", "LeaderAndIsr", "StopReplica", "UpdateMetadata"} // Kafka removed these ZooKeeper-era APIs.
+	// Kafka removed these ZooKeeper-era APIs.
+	removed := []string{"ControlledShutdown", "LeaderAndIsr", "StopReplica", "UpdateMetadata"}
 	for key := range fetchFollower + 1 {
 		if name := requestName(key); !slices.Contains(kafkaNames, name) && !slices.Contains(removed, name) {
 			t.Errorf("request %d has the name %s, which Kafka does not use", key, name)
@@ -79,7 +80,8 @@ func TestNestedErrorCodesAreCounted(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		`{request="Metadata",error="UNKNOWN_TOPIC_OR_PARTITION"} 2`, `{request="Metadata",error="LEADER_NOT_AVAILABLE"} 3`,
+		`{request="Metadata",error="UNKNOWN_TOPIC_OR_PARTITION"} 2`,
+		`{request="Metadata",error="LEADER_NOT_AVAILABLE"} 3`,
 		`{request="Metadata",error="NONE"} 2`, // NONE occurs at the top level of the response and in one topic.
 		`{request="SaslHandshake",error="NONE"} 1`, `{request="FetchFollower",error="UNKNOWN_SERVER_ERROR"} 2`,
 		`{request="Produce",error="UNKNOWN_SERVER_ERROR"} 1`,

@@ -51,7 +51,12 @@ func (x *Exporter) computeLags(ctx context.Context, s *Sources, commits []group.
 	for i := range commits {
 		c := &commits[i]
 		t := ends[c.TopicPartition]
-		l := lag{Commit: c, partition: itoa(int(c.TopicPartition.Partition)), hasRecords: t.known, records: max(0, int64(t.highWatermark-c.Offset))}
+		l := lag{
+			Commit:     c,
+			partition:  itoa(int(c.TopicPartition.Partition)),
+			hasRecords: t.known,
+			records:    max(0, int64(t.highWatermark-c.Offset)),
+		}
 		if l.records == 0 {
 			l.hasAge = t.known
 		} else if timestamp, ok := t.timestamps[int64(c.Offset)]; ok {

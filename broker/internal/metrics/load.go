@@ -17,8 +17,8 @@ type cpuUsage struct {
 	used time.Duration
 }
 
-// idleFraction returns the fraction of the machine's CPU time that the process has not used since the previous call, from 0 to
-// 1.
+// idleFraction returns the fraction of the machine's CPU time that the process has not used since the previous call,
+// from 0 to 1.
 func (l *cpuUsage) idleFraction(now time.Time, used time.Duration) float64 {
 	share := 1.0
 	if span := now.Sub(l.at); !l.at.IsZero() && span > 0 {

@@ -73,7 +73,8 @@ func TestMetricsPageIsUpToDate(t *testing.T) {
 			fmt.Fprintf(&own, "| `%s` | %s | %s | %s |\n", m.Name(), m.kind, labels, m.help)
 			continue
 		}
-		fmt.Fprintf(&mbeans, "| `%s` | %s | %s | %s | `%s` |\n", m.Name(), m.kind, labels, m.help, strings.ReplaceAll(m.mbean, "#", " "))
+		fmt.Fprintf(&mbeans, "| `%s` | %s | %s | %s | `%s` |\n",
+			m.Name(), m.kind, labels, m.help, strings.ReplaceAll(m.mbean, "#", " "))
 	}
 	var others strings.Builder
 	for i := range metrics {

@@ -34,7 +34,9 @@ func (x *Exporter) writeProcess(e *exposition) error {
 	if x.process == nil {
 		registry := prometheus.NewRegistry()
 		// Use the deprecated constructors, because their replacements in package collectors import database/sql.
-		registry.MustRegister(prometheus.NewGoCollector(), prometheus.NewProcessCollector(prometheus.ProcessCollectorOpts{})) //nolint:staticcheck // The replacements import database/sql.
+		//nolint:staticcheck // The replacements import database/sql.
+		registry.MustRegister(prometheus.NewGoCollector(),
+			prometheus.NewProcessCollector(prometheus.ProcessCollectorOpts{}))
 		x.process = registry
 	}
 	e.end()

@@ -36,7 +36,8 @@ func (s *MetadataStats) RecordDelta(delta *metadata.Delta, self kafka.NodeID) {
 
 func (s *MetadataStats) recordPartitionChange(before, after *metadata.Partition, self kafka.NodeID) {
 	// An unclean election is the only event that moves a partition to the recovering state.
-	if before.LeaderRecoveryState != metadata.LeaderRecovering && after.LeaderRecoveryState == metadata.LeaderRecovering {
+	if before.LeaderRecoveryState != metadata.LeaderRecovering &&
+		after.LeaderRecoveryState == metadata.LeaderRecovering {
 		s.unclean.Add(1)
 	}
 	switch {

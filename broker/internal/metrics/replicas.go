@@ -74,7 +74,13 @@ func (x *Exporter) snapshotReplicas(replicas *replica.Manager) []replicaInfo {
 	image := replicas.Image()
 	all := make([]replicaInfo, 0, 64)
 	for _, r := range replicas.Replicas() {
-		h := replicaInfo{tp: r.TopicPartition(), partition: itoa(int(r.TopicPartition().Partition)), log: r.Log(), leader: kafka.NoNode, lag: r.Lag()}
+		h := replicaInfo{
+			tp:        r.TopicPartition(),
+			partition: itoa(int(r.TopicPartition().Partition)),
+			log:       r.Log(),
+			leader:    kafka.NoNode,
+			lag:       r.Lag(),
+		}
 		p := image.Partition(h.tp)
 		if p != nil {
 			h.leader = p.Leader
@@ -116,14 +122,19 @@ func writePartitions(e *exposition, all []replicaInfo, self kafka.NodeID) {
 	each(atMinISR, func(h *replicaInfo) (float64, bool) { return boolToFloat(h.atMinISR), h.leads })
 	each(replicasCount, func(h *replicaInfo) (float64, bool) { return float64(h.replicas), h.leads })
 	each(inSyncReplicasCount, func(h *replicaInfo) (float64, bool) { return float64(h.inSync), h.leads })
-	each(partitionCurrentOffset, func(h *replicaInfo) (float64, bool) { return float64(h.log.HighWatermark()), h.leads })
-	each(partitionOldestOffset, func(h *replicaInfo) (float64, bool) { return float64(h.log.LogStartOffset()), h.leads })
+	each(partitionCurrentOffset, func(h *replicaInfo) (float64, bool) {
+		return float64(h.log.HighWatermark()), h.leads
+	})
+	each(partitionOldestOffset, func(h *replicaInfo) (float64, bool) {
+		return float64(h.log.LogStartOffset()), h.leads
+	})
 	each(partitionLeader, func(h *replicaInfo) (float64, bool) { return float64(self), h.leads })
 	each(partitionLeaderIsPreferred, func(h *replicaInfo) (float64, bool) { return boolToFloat(h.preferred), h.leads })
 	e.begin(consumerLag)
 	for i := range all {
 		if h := &all[i]; !h.leads && h.leader != kafka.NoNode {
-			e.sample(float64(h.lag), "ReplicaFetcherThread-0-"+itoa(int(h.leader)), h.tp.Topic, h.partition) // The client ID label imitates the name of Kafka's replica fetcher thread.
+			// The client ID label imitates the name of Kafka's replica fetcher thread.
+			e.sample(float64(h.lag), "ReplicaFetcherThread-0-"+itoa(int(h.leader)), h.tp.Topic, h.partition)
 		}
 	}
 }

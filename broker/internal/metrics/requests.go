@@ -80,7 +80,8 @@ func (s *RequestStats) RequestDone(_ *network.Conn, t network.RequestTimes) {
 	if t.ResponseBytes > 0 {
 		a.responseBytes.Observe(t.ResponseBytes)
 	}
-	a.versions[min(max(t.Version, 0), maxVersion)].Add(1) // Count the request last, so that a scrape that sees it also sees its histogram samples.
+	// Count the request last, so that a scrape that sees it also sees its histogram samples.
+	a.versions[min(max(t.Version, 0), maxVersion)].Add(1)
 }
 
 // CountError counts n occurrences of an error code in a response. Code 0 is NONE.

@@ -212,17 +212,36 @@ const (
 
 // metrics is the table of all metrics, except for the Go runtime and process metrics that client_golang provides.
 var metrics = [numMetrics]metric{
-	buildInfo: {"moldau_build_info", []string{"version", "revision", "goversion"}, gauge, "Version and revision of this binary; always 1."},
-	nodeInfo:  {"moldau_node_info", []string{"cluster", "node", "roles"}, gauge, "Cluster ID, node ID and roles of this node; always 1."},
+	buildInfo: {
+		"moldau_build_info",
+		[]string{"version", "revision", "goversion"},
+		gauge,
+		"Version and revision of this binary; always 1.",
+	},
+	nodeInfo: {
+		"moldau_node_info",
+		[]string{"cluster", "node", "roles"},
+		gauge,
+		"Cluster ID, node ID and roles of this node; always 1.",
+	},
 	brokerState: {
 		"kafka.server:type=KafkaServer,name=BrokerState", nil, gauge,
-		"State of the broker: 0 not running, 1 starting, 2 recovering logs, 3 running, 6 controlled shutdown, 7 shutting down.",
+		"State of the broker: 0 not running, 1 starting, 2 recovering logs, 3 running, 6 controlled shutdown, 7 " +
+			"shutting down.",
 	},
 
-	requestHandlerIdle:   {"kafka.server:type=KafkaRequestHandlerPool,name=RequestHandlerAvgIdlePercent", nil, gauge, idleHelp},
+	requestHandlerIdle: {
+		"kafka.server:type=KafkaRequestHandlerPool,name=RequestHandlerAvgIdlePercent", nil, gauge, idleHelp,
+	},
 	networkProcessorIdle: {"kafka.network:type=SocketServer,name=NetworkProcessorAvgIdlePercent", nil, gauge, idleHelp},
-	diskReadBytes:        {"kafka.server:type=KafkaServer,name=linux-disk-read-bytes", nil, gauge, "Bytes that the process has read from disks. Linux only."},
-	diskWriteBytes:       {"kafka.server:type=KafkaServer,name=linux-disk-write-bytes", nil, gauge, "Bytes that the process has written to disks. Linux only."},
+	diskReadBytes: {
+		"kafka.server:type=KafkaServer,name=linux-disk-read-bytes", nil, gauge,
+		"Bytes that the process has read from disks. Linux only.",
+	},
+	diskWriteBytes: {
+		"kafka.server:type=KafkaServer,name=linux-disk-write-bytes", nil, gauge,
+		"Bytes that the process has written to disks. Linux only.",
+	},
 
 	messagesIn:    topicMeter("MessagesIn", "Records appended."),
 	bytesIn:       topicMeter("BytesIn", "Bytes appended, as producers sent them."),
@@ -232,7 +251,8 @@ var metrics = [numMetrics]metric{
 		"moldau_schema_invalid_records_total",
 		[]string{"topic"},
 		counter,
-		"Records that failed the schema validation of their topic, whether rejected or only counted. The series without a topic label is the total.",
+		"Records that failed the schema validation of their topic, whether rejected or only counted. " +
+			"The series without a topic label is the total.",
 	},
 	replicationBytesOut: {
 		"kafka.server:type=BrokerTopicMetrics,name=ReplicationBytesOutPerSec", nil, counter,
@@ -247,31 +267,51 @@ var metrics = [numMetrics]metric{
 	totalFetchRequests:    topicMeter("TotalFetchRequests", "Partitions in fetch requests."),
 	failedFetchRequests:   topicMeter("FailedFetchRequests", "Partitions in fetch requests that failed."),
 
-	requests: {"kafka.network:type=RequestMetrics,name=RequestsPerSec,request=*,version=*", nil, counter, "Completed requests, including those that need no response."},
+	requests: {
+		"kafka.network:type=RequestMetrics,name=RequestsPerSec,request=*,version=*", nil, counter,
+		"Completed requests, including those that need no response.",
+	},
 	errorsOfRequests: {
 		"kafka.network:type=RequestMetrics,name=ErrorsPerSec,request=*,error=*", nil, counter,
 		"Error codes in responses, including NONE. A response can have many, such as one per partition.",
 	},
-	totalTime:         requestTime("TotalTimeMs", "from receiving the complete request until the response was sent"),
-	localTime:         requestTime("LocalTimeMs", "that this broker spent processing the request"),
-	remoteTime:        requestTime("RemoteTimeMs", "that the request waited for replicas, records, the controller or a rebalance"),
-	responseQueueTime: requestTime("ResponseQueueTimeMs", "that the response waited for earlier responses on the same connection"),
-	responseSendTime:  requestTime("ResponseSendTimeMs", "spent writing the response to the connection"),
-	throttleTime:      requestTime("ThrottleTimeMs", "for which quotas muted the connection"),
-	requestBytes:      {"kafka.network:type=RequestMetrics,name=RequestBytes,request=*", nil, histogram, "Sizes of requests."},
-	responseBytes:     {"moldau_response_bytes", []string{"request"}, histogram, "Sizes of responses."},
-	requestsInFlight:  {"moldau_requests_in_flight", nil, gauge, "Requests that have been read but have no response yet."},
-	memoryPoolUsed:    {"kafka.network:type=SocketServer,name=MemoryPoolUsed", nil, gauge, "Bytes of requests in flight."},
+	totalTime: requestTime("TotalTimeMs", "from receiving the complete request until the response was sent"),
+	localTime: requestTime("LocalTimeMs", "that this broker spent processing the request"),
+	remoteTime: requestTime("RemoteTimeMs",
+		"that the request waited for replicas, records, the controller or a rebalance"),
+	responseQueueTime: requestTime("ResponseQueueTimeMs",
+		"that the response waited for earlier responses on the same connection"),
+	responseSendTime: requestTime("ResponseSendTimeMs", "spent writing the response to the connection"),
+	throttleTime:     requestTime("ThrottleTimeMs", "for which quotas muted the connection"),
+	requestBytes: {
+		"kafka.network:type=RequestMetrics,name=RequestBytes,request=*", nil, histogram, "Sizes of requests.",
+	},
+	responseBytes: {"moldau_response_bytes", []string{"request"}, histogram, "Sizes of responses."},
+	requestsInFlight: {
+		"moldau_requests_in_flight", nil, gauge, "Requests that have been read but have no response yet.",
+	},
+	memoryPoolUsed: {
+		"kafka.network:type=SocketServer,name=MemoryPoolUsed", nil, gauge, "Bytes of requests in flight.",
+	},
 	memoryPoolAvailable: {
 		"kafka.network:type=SocketServer,name=MemoryPoolAvailable", nil, gauge,
 		"Unused bytes of queued.max.request.bytes; 2^63-1 if there is no limit.",
 	},
 
-	connectionCount:    {"kafka.server:type=socket-server-metrics,listener=*#connection-count", nil, gauge, "Open connections."},
-	connectionCreation: {"kafka.server:type=socket-server-metrics,listener=*#connection-creation-total", nil, counter, "Connections that were accepted."},
-	connectionClose:    {"kafka.server:type=socket-server-metrics,listener=*#connection-close-total", nil, counter, "Connections that were closed."},
+	connectionCount: {
+		"kafka.server:type=socket-server-metrics,listener=*#connection-count", nil, gauge, "Open connections.",
+	},
+	connectionCreation: {
+		"kafka.server:type=socket-server-metrics,listener=*#connection-creation-total", nil, counter,
+		"Connections that were accepted.",
+	},
+	connectionClose: {
+		"kafka.server:type=socket-server-metrics,listener=*#connection-close-total", nil, counter,
+		"Connections that were closed.",
+	},
 	connectionsBySoftware: {
-		"kafka.server:type=socket-server-metrics,clientSoftwareName=*,clientSoftwareVersion=*,listener=*#connections", nil, gauge,
+		"kafka.server:type=socket-server-metrics,clientSoftwareName=*,clientSoftwareVersion=*,listener=*#connections",
+		nil, gauge,
 		"Open connections by client software name and version. Rare versions are aggregated as (others).",
 	},
 	connectionsClosed: {
@@ -280,30 +320,42 @@ var metrics = [numMetrics]metric{
 		counter,
 		"Closed connections by reason: client, idle, malformed, handler, io_error, shutdown, inter_broker, stalled.",
 	},
-	connectionsRejected: {"moldau_connections_refused_total", []string{"listener"}, counter, "Connections rejected because of max.connections.per.ip or the open file limit of the process."},
+	connectionsRejected: {
+		"moldau_connections_refused_total",
+		[]string{"listener"},
+		counter,
+		"Connections rejected because of max.connections.per.ip or the open file limit of the process.",
+	},
 	successfulAuthentication: {
-		"kafka.server:type=socket-server-metrics,listener=*#successful-authentication-total", nil, counter, "Connections that authenticated with TLS or SASL.",
+		"kafka.server:type=socket-server-metrics,listener=*#successful-authentication-total", nil, counter,
+		"Connections that authenticated with TLS or SASL.",
 	},
 	failedAuthentication: {
-		"kafka.server:type=socket-server-metrics,listener=*#failed-authentication-total", nil, counter, "TLS handshakes and SASL logins that failed.",
+		"kafka.server:type=socket-server-metrics,listener=*#failed-authentication-total", nil, counter,
+		"TLS handshakes and SASL logins that failed.",
 	},
 	successfulReauthentication: {
-		"kafka.server:type=socket-server-metrics,listener=*#successful-reauthentication-total", nil, counter, "Successful SASL re-authentications.",
+		"kafka.server:type=socket-server-metrics,listener=*#successful-reauthentication-total", nil, counter,
+		"Successful SASL re-authentications.",
 	},
 	failedReauthentication: {
-		"kafka.server:type=socket-server-metrics,listener=*#failed-reauthentication-total", nil, counter, "Failed SASL re-authentications.",
+		"kafka.server:type=socket-server-metrics,listener=*#failed-reauthentication-total", nil, counter,
+		"Failed SASL re-authentications.",
 	},
 	authenticationNoReauth: {
-		"kafka.server:type=socket-server-metrics,listener=*#successful-authentication-no-reauth-total", nil, counter, "SASL logins of clients that are too old to re-authenticate.",
+		"kafka.server:type=socket-server-metrics,listener=*#successful-authentication-no-reauth-total", nil, counter,
+		"SASL logins of clients that are too old to re-authenticate.",
 	},
 	expiredConnectionsKilled: {
-		"kafka.server:type=socket-server-metrics,listener=*#expired-connections-killed-count", nil, gauge, "Connections closed because they sent a request after their session had expired.",
+		"kafka.server:type=socket-server-metrics,listener=*#expired-connections-killed-count", nil, gauge,
+		"Connections closed because they sent a request after their session had expired.",
 	},
 	httpRejections: {
 		"moldau_http_rejections_total",
 		[]string{"resource", "action"},
 		counter,
-		"HTTP requests, connections and consumer instances that hit a limit and were rejected, or revoked in favor of another client.",
+		"HTTP requests, connections and consumer instances that hit a limit and were rejected, or revoked in favor " +
+			"of another client.",
 	},
 	certificateExpiry: {
 		"moldau_certificate_expiry_timestamp_seconds",
@@ -313,7 +365,8 @@ var metrics = [numMetrics]metric{
 	},
 	produceByteRate: {
 		"kafka.server:type=Produce,user=*,client-id=*#byte-rate", nil, gauge,
-		"Bytes per second that count against a producer_byte_rate. For each quota type, the 200 clients closest to their quota are exported.",
+		"Bytes per second that count against a producer_byte_rate. " +
+			"For each quota type, the 200 clients closest to their quota are exported.",
 	},
 	produceThrottleTime: {
 		"kafka.server:type=Produce,user=*,client-id=*#throttle-time", nil, gauge,
@@ -343,23 +396,33 @@ var metrics = [numMetrics]metric{
 		"kafka.server:type=ControllerMutation,user=*,client-id=*#throttle-time", nil, gauge,
 		"Recent mean throttle time of the client for its ControllerMutation quota, in milliseconds.",
 	},
-	throttled: {"moldau_quota_throttle_seconds_total", []string{"quota"}, counter, "Total throttle time of all clients."},
+	throttled: {
+		"moldau_quota_throttle_seconds_total", []string{"quota"}, counter, "Total throttle time of all clients.",
+	},
 	acceptorBlocked: {
 		"moldau_acceptor_blocked_seconds_total",
 		[]string{"listener"},
 		counter,
-		"Time for which a listener did not accept connections because of max.connections or max.connection.creation.rate.",
+		"Time for which a listener did not accept connections because of max.connections or " +
+			"max.connection.creation.rate.",
 	},
 
-	leaderCount:               replicaManager("LeaderCount", gauge, "Partitions that this broker leads."),
-	partitionCount:            replicaManager("PartitionCount", gauge, "Partitions with a replica on this broker."),
-	offlineReplicaCount:       replicaManager("OfflineReplicaCount", gauge, "Replicas of this broker whose log directory is offline."),
-	underReplicatedPartitions: replicaManager("UnderReplicatedPartitions", gauge, "Partitions led by this broker that have out-of-sync replicas."),
-	underMinISRPartitionCount: replicaManager("UnderMinIsrPartitionCount", gauge, "Partitions led by this broker that have fewer in-sync replicas than min.insync.replicas."),
-	atMinISRPartitionCount:    replicaManager("AtMinIsrPartitionCount", gauge, "Partitions led by this broker that have exactly min.insync.replicas in-sync replicas."),
-	reassigningPartitions:     replicaManager("ReassigningPartitions", gauge, "Partitions led by this broker that are being reassigned."),
-	isrShrinks:                replicaManager("IsrShrinksPerSec", counter, "ISR shrinks of partitions led by this broker."),
-	isrExpands:                replicaManager("IsrExpandsPerSec", counter, "ISR expansions of partitions led by this broker."),
+	leaderCount:    replicaManager("LeaderCount", gauge, "Partitions that this broker leads."),
+	partitionCount: replicaManager("PartitionCount", gauge, "Partitions with a replica on this broker."),
+	offlineReplicaCount: replicaManager("OfflineReplicaCount", gauge,
+		"Replicas of this broker whose log directory is offline."),
+	underReplicatedPartitions: replicaManager("UnderReplicatedPartitions", gauge,
+		"Partitions led by this broker that have out-of-sync replicas."),
+	underMinISRPartitionCount: replicaManager("UnderMinIsrPartitionCount", gauge,
+		"Partitions led by this broker that have fewer in-sync replicas than min.insync.replicas."),
+	atMinISRPartitionCount: replicaManager("AtMinIsrPartitionCount", gauge,
+		"Partitions led by this broker that have exactly min.insync.replicas in-sync replicas."),
+	reassigningPartitions: replicaManager("ReassigningPartitions", gauge,
+		"Partitions led by this broker that are being reassigned."),
+	isrShrinks: replicaManager("IsrShrinksPerSec", counter,
+		"ISR shrinks of partitions led by this broker."),
+	isrExpands: replicaManager("IsrExpandsPerSec", counter,
+		"ISR expansions of partitions led by this broker."),
 	maxLag: {
 		"kafka.server:type=ReplicaFetcherManager,name=MaxLag,clientId=*", nil, gauge,
 		"Largest lag of any follower replica on this broker, in committed records.",
@@ -380,66 +443,129 @@ var metrics = [numMetrics]metric{
 		"kafka.server:type=FetcherLagMetrics,name=ConsumerLag,clientId=*,topic=*,partition=*", nil, gauge,
 		"Lag of a follower replica on this broker, in committed records.",
 	},
-	producerIDCount: replicaManager("ProducerIdCount", gauge, "Idempotent producers whose state is kept, counted once for each partition."),
+	producerIDCount: replicaManager("ProducerIdCount", gauge,
+		"Idempotent producers whose state is kept, counted once for each partition."),
 	purgatorySize: {
 		"kafka.server:type=DelayedOperationPurgatory,name=PurgatorySize,delayedOperation=*", nil, gauge,
-		"Delayed requests, such as produce requests that wait for replication or fsync, and fetch requests that wait for records.",
+		"Delayed requests, such as produce requests that wait for replication or fsync, and fetch requests that wait " +
+			"for records.",
 	},
-	fetchSessions:          {"kafka.server:type=FetchSessionCache,name=NumIncrementalFetchSessions", nil, gauge, "Fetch sessions."},
-	fetchSessionPartitions: {"kafka.server:type=FetchSessionCache,name=NumIncrementalFetchPartitionsCached", nil, gauge, "Partitions in fetch sessions."},
+	fetchSessions: {
+		"kafka.server:type=FetchSessionCache,name=NumIncrementalFetchSessions", nil, gauge, "Fetch sessions.",
+	},
+	fetchSessionPartitions: {
+		"kafka.server:type=FetchSessionCache,name=NumIncrementalFetchPartitionsCached", nil, gauge,
+		"Partitions in fetch sessions.",
+	},
 	fetchSessionEvictions: {
 		"kafka.server:type=FetchSessionCache,name=IncrementalFetchSessionEvictionsPerSec", nil, counter,
 		"Fetch sessions evicted in favor of another session.",
 	},
 
-	aclCount:       {"kafka.server:type=plugins#acls-total-count", nil, gauge, "ACLs loaded by the node's authorizer."},
-	authorizations: {"moldau_authorizations_total", []string{"result"}, counter, "Authorization decisions, by result: allowed or denied. Kafka reports them as rates per minute."},
-	auditLines:     {"moldau_audit_lines_total", []string{"to", "result"}, counter, "Audit trail lines for the file or the topic, by result: written, or lost because the queue was full."},
+	aclCount: {"kafka.server:type=plugins#acls-total-count", nil, gauge, "ACLs loaded by the node's authorizer."},
+	authorizations: {
+		"moldau_authorizations_total",
+		[]string{"result"},
+		counter,
+		"Authorization decisions, by result: allowed or denied. Kafka reports them as rates per minute.",
+	},
+	auditLines: {
+		"moldau_audit_lines_total",
+		[]string{"to", "result"},
+		counter,
+		"Audit trail lines for the file or the topic, by result: written, or lost because the queue was full.",
+	},
 
-	logSize:             partitionLog("Size", "Bytes of records on disk."),
-	logStartOffset:      partitionLog("LogStartOffset", "Log start offset."),
-	logEndOffset:        partitionLog("LogEndOffset", "Log end offset, which is the offset of the next record."),
-	numLogSegments:      partitionLog("NumLogSegments", "Segments."),
-	lastStableOffsetLag: partition("LastStableOffsetLag", "Records below the high watermark that read_committed consumers cannot read yet."),
-	underReplicated:     partition("UnderReplicated", "1 if a partition led by this broker has out-of-sync replicas, else 0."),
-	underMinISR:         partition("UnderMinIsr", "1 if a partition led by this broker has fewer in-sync replicas than min.insync.replicas, else 0."),
+	logSize:        partitionLog("Size", "Bytes of records on disk."),
+	logStartOffset: partitionLog("LogStartOffset", "Log start offset."),
+	logEndOffset:   partitionLog("LogEndOffset", "Log end offset, which is the offset of the next record."),
+	numLogSegments: partitionLog("NumLogSegments", "Segments."),
+	lastStableOffsetLag: partition("LastStableOffsetLag",
+		"Records below the high watermark that read_committed consumers cannot read yet."),
+	underReplicated: partition("UnderReplicated",
+		"1 if a partition led by this broker has out-of-sync replicas, else 0."),
+	underMinISR: partition("UnderMinIsr",
+		"1 if a partition led by this broker has fewer in-sync replicas than min.insync.replicas, else 0."),
 
-	atMinISR:                   partition("AtMinIsr", "1 if a partition led by this broker has exactly min.insync.replicas in-sync replicas, else 0."),
-	replicasCount:              partition("ReplicasCount", "Replicas of a partition led by this broker."),
-	inSyncReplicasCount:        partition("InSyncReplicasCount", "In-sync replicas of a partition led by this broker."),
-	partitionCurrentOffset:     exporterPartition("current_offset", "High watermark of a partition led by this broker."),
-	partitionOldestOffset:      exporterPartition("oldest_offset", "Log start offset of a partition led by this broker."),
-	partitionLeader:            exporterPartition("leader", "Node ID of the partition's leader, which is this broker."),
-	partitionLeaderIsPreferred: exporterPartition("leader_is_preferred", "1 if the leader is the preferred (first) replica, else 0."),
+	atMinISR: partition("AtMinIsr",
+		"1 if a partition led by this broker has exactly min.insync.replicas in-sync replicas, else 0."),
+	replicasCount:       partition("ReplicasCount", "Replicas of a partition led by this broker."),
+	inSyncReplicasCount: partition("InSyncReplicasCount", "In-sync replicas of a partition led by this broker."),
+	partitionCurrentOffset: exporterPartition("current_offset",
+		"High watermark of a partition led by this broker."),
+	partitionOldestOffset: exporterPartition("oldest_offset",
+		"Log start offset of a partition led by this broker."),
+	partitionLeader: exporterPartition("leader", "Node ID of the partition's leader, which is this broker."),
+	partitionLeaderIsPreferred: exporterPartition("leader_is_preferred",
+		"1 if the leader is the preferred (first) replica, else 0."),
 
-	logFlush: {"kafka.log:type=LogFlushStats,name=LogFlushRateAndTimeMs", nil, histogram, "Time to sync a segment to disk."},
+	logFlush: {
+		"kafka.log:type=LogFlushStats,name=LogFlushRateAndTimeMs", nil, histogram, "Time to sync a segment to disk.",
+	},
 	remainingLogsToRecover: {
 		"kafka.log:type=LogManager,name=remainingLogsToRecover", nil, gauge,
 		"Logs that remain to be loaded during startup.",
 	},
-	offlineLogDirectoryCount: {"kafka.log:type=LogManager,name=OfflineLogDirectoryCount", nil, gauge, "Log directories that are offline."},
-	logDirectoryOffline:      {"kafka.log:type=LogManager,name=LogDirectoryOffline,logDirectory=*", nil, gauge, "Whether the log directory is offline."},
-	logDirSize:               logDirectory("size_bytes", "Bytes of records in the log directory."),
-	logDirTotal:              logDirectory("total_bytes", "Size of the file system that the log directory is on."),
-	logDirUsable:             logDirectory("usable_bytes", "Free space in the file system of the log directory. It is also 0 while the remaining space is too small for a write."),
-	logDirRejectsWrites:      logDirectory("refuses_writes", "1 if the log directory rejects writes because its disk is full or too many files are open. Reads continue, and writes resume automatically."),
-	logDirUnclean:            logDirectory("unclean_start", "1 if the logs in the directory were recovered at startup after an unclean shutdown, else 0."),
+	offlineLogDirectoryCount: {
+		"kafka.log:type=LogManager,name=OfflineLogDirectoryCount", nil, gauge, "Log directories that are offline.",
+	},
+	logDirectoryOffline: {
+		"kafka.log:type=LogManager,name=LogDirectoryOffline,logDirectory=*", nil, gauge,
+		"Whether the log directory is offline.",
+	},
+	logDirSize:  logDirectory("size_bytes", "Bytes of records in the log directory."),
+	logDirTotal: logDirectory("total_bytes", "Size of the file system that the log directory is on."),
+	logDirUsable: logDirectory("usable_bytes", "Free space in the file system of the log directory. "+
+		"It is also 0 while the remaining space is too small for a write."),
+	logDirRejectsWrites: logDirectory("refuses_writes", "1 if the log directory rejects writes because its disk "+
+		"is full or too many files are open. Reads continue, and writes resume automatically."),
+	logDirUnclean: logDirectory("unclean_start",
+		"1 if the logs in the directory were recovered at startup after an unclean shutdown, else 0."),
 
-	cleanerMaxDirty:          {"kafka.log:type=LogCleanerManager,name=max-dirty-percent", nil, gauge, "Highest percentage of any compacted log that is eligible for compaction and not yet compacted."},
-	cleanerSinceLastRun:      {"kafka.log:type=LogCleanerManager,name=time-since-last-run-ms", nil, gauge, "Time since the log cleaner last looked for a log to clean."},
-	uncleanablePartitions:    {"kafka.log:type=LogCleanerManager,name=uncleanable-partitions-count,logDirectory=*", nil, gauge, "Partitions whose last cleaning has failed."},
-	uncleanableBytes:         {"kafka.log:type=LogCleanerManager,name=uncleanable-bytes,logDirectory=*", nil, gauge, "Dirty bytes of the partitions whose last cleaning has failed."},
-	cleanerMaxDelay:          {"kafka.log:type=LogCleaner,name=max-compaction-delay-secs", nil, gauge, "Longest time by which a log exceeded max.compaction.lag.ms at the log cleaner's last check."},
-	cleanerCleanTime:         {"kafka.log:type=LogCleaner,name=max-clean-time-secs", nil, gauge, "How long the last cleaning took."},
-	cleanerBufferUtilization: {"kafka.log:type=LogCleaner,name=max-buffer-utilization-percent", nil, gauge, "Percentage of its share of log.cleaner.dedupe.buffer.size that the last cleaning used."},
-	cleanerRecopy:            {"kafka.log:type=LogCleaner,name=cleaner-recopy-percent", nil, gauge, "Percentage of the bytes read by the last cleaning that were retained."},
-	cleanerDeadThreads:       {"kafka.log:type=LogCleaner,name=DeadThreadCount", nil, gauge, "Always 0, because an error only marks the affected partition as uncleanable."},
-	openFiles:                {"moldau_log_open_files", nil, gauge, "Open log files."},
+	cleanerMaxDirty: {
+		"kafka.log:type=LogCleanerManager,name=max-dirty-percent", nil, gauge,
+		"Highest percentage of any compacted log that is eligible for compaction and not yet compacted.",
+	},
+	cleanerSinceLastRun: {
+		"kafka.log:type=LogCleanerManager,name=time-since-last-run-ms", nil, gauge,
+		"Time since the log cleaner last looked for a log to clean.",
+	},
+	uncleanablePartitions: {
+		"kafka.log:type=LogCleanerManager,name=uncleanable-partitions-count,logDirectory=*", nil, gauge,
+		"Partitions whose last cleaning has failed.",
+	},
+	uncleanableBytes: {
+		"kafka.log:type=LogCleanerManager,name=uncleanable-bytes,logDirectory=*", nil, gauge,
+		"Dirty bytes of the partitions whose last cleaning has failed.",
+	},
+	cleanerMaxDelay: {
+		"kafka.log:type=LogCleaner,name=max-compaction-delay-secs", nil, gauge,
+		"Longest time by which a log exceeded max.compaction.lag.ms at the log cleaner's last check.",
+	},
+	cleanerCleanTime: {
+		"kafka.log:type=LogCleaner,name=max-clean-time-secs", nil, gauge, "How long the last cleaning took.",
+	},
+	cleanerBufferUtilization: {
+		"kafka.log:type=LogCleaner,name=max-buffer-utilization-percent", nil, gauge,
+		"Percentage of its share of log.cleaner.dedupe.buffer.size that the last cleaning used.",
+	},
+	cleanerRecopy: {
+		"kafka.log:type=LogCleaner,name=cleaner-recopy-percent", nil, gauge,
+		"Percentage of the bytes read by the last cleaning that were retained.",
+	},
+	cleanerDeadThreads: {
+		"kafka.log:type=LogCleaner,name=DeadThreadCount", nil, gauge,
+		"Always 0, because an error only marks the affected partition as uncleanable.",
+	},
+	openFiles: {"moldau_log_open_files", nil, gauge, "Open log files."},
 
-	totalShareFetchRequests:            topicMeter("TotalShareFetchRequests", "Partitions in share fetch responses."),
-	failedShareFetchRequests:           topicMeter("FailedShareFetchRequests", "Partitions in share fetch requests that failed."),
-	totalShareAcknowledgementRequests:  topicMeter("TotalShareAcknowledgementRequests", "Partitions in requests with acknowledgements."),
-	failedShareAcknowledgementRequests: topicMeter("FailedShareAcknowledgementRequests", "Partitions whose acknowledgements failed."),
+	totalShareFetchRequests: topicMeter("TotalShareFetchRequests", "Partitions in share fetch responses."),
+	failedShareFetchRequests: topicMeter("FailedShareFetchRequests",
+		"Partitions in share fetch requests that failed."),
+	totalShareAcknowledgementRequests: topicMeter("TotalShareAcknowledgementRequests",
+		"Partitions in requests with acknowledgements."),
+	failedShareAcknowledgementRequests: topicMeter("FailedShareAcknowledgementRequests",
+		"Partitions whose acknowledgements failed."),
 	shareSessions: {
 		mbean: "kafka.server:type=ShareSessionCache,name=ShareSessionsCount", kind: gauge,
 		help: "Share sessions; at most group.share.max.share.sessions.",
@@ -481,16 +607,20 @@ var metrics = [numMetrics]metric{
 		help: "Records that were archived without being written to their dead-letter queue. The log has the reason.",
 	},
 	inFlightMessages: {
-		mbean: "kafka.server:type=SharePartitionMetrics,name=InFlightMessageCount,group=*,topic=*,partition=*", kind: gauge,
-		help: "Offsets between the oldest record that a share group has not completed and the newest that it has acquired.",
+		mbean: "kafka.server:type=SharePartitionMetrics,name=InFlightMessageCount,group=*,topic=*,partition=*",
+		kind:  gauge,
+		help: "Offsets between the oldest record that a share group has not completed and the newest that it has " +
+			"acquired.",
 	},
 	inFlightBatches: {
-		mbean: "kafka.server:type=SharePartitionMetrics,name=InFlightBatchCount,group=*,topic=*,partition=*", kind: gauge,
-		help: "Offset ranges that track the in-flight records.",
+		mbean: "kafka.server:type=SharePartitionMetrics,name=InFlightBatchCount,group=*,topic=*,partition=*",
+		kind:  gauge,
+		help:  "Offset ranges that track the in-flight records.",
 	},
 	acquisitionLockTimeouts: {
-		mbean: "kafka.server:type=SharePartitionMetrics,name=AcquisitionLockTimeoutPerSec,group=*,topic=*,partition=*", kind: counter,
-		help: "Records whose locks have expired since the share partition was loaded.",
+		mbean: "kafka.server:type=SharePartitionMetrics,name=AcquisitionLockTimeoutPerSec,group=*,topic=*,partition=*",
+		kind:  counter,
+		help:  "Records whose locks have expired since the share partition was loaded.",
 	},
 
 	transactionLoadTimeMax: {
@@ -510,8 +640,9 @@ var metrics = [numMetrics]metric{
 		help: "Transactions that are committing or aborting and whose markers are still being written.",
 	},
 	unknownDestinationQueueSize: {
-		mbean: "kafka.coordinator.transaction:type=TransactionMarkerChannelManager,name=UnknownDestinationQueueSize", kind: gauge,
-		help: "Transaction markers that wait for their partition to get a leader.",
+		mbean: "kafka.coordinator.transaction:type=TransactionMarkerChannelManager,name=UnknownDestinationQueueSize",
+		kind:  gauge,
+		help:  "Transaction markers that wait for their partition to get a leader.",
 	},
 	verificationFailures: {
 		mbean: "kafka.server:type=AddPartitionsToTxnManager,name=VerificationFailureRate", kind: counter,
@@ -523,35 +654,44 @@ var metrics = [numMetrics]metric{
 	},
 	partitionsWithLateTransactions: {
 		mbean: "kafka.server:type=ReplicaManager,name=PartitionsWithLateTransactionsCount", kind: gauge,
-		help: "Partitions led by this broker with a transaction that has been open five minutes longer than transaction.max.timeout.ms.",
+		help: "Partitions led by this broker with a transaction that has been open five minutes longer than " +
+			"transaction.max.timeout.ms.",
 	},
 	hangingTransactionsEnded: {
 		mbean: "moldau_transactions_hanging_ended_total", kind: counter,
 		help: "Hanging transactions that this leader ended because no coordinator knew them.",
 	},
 
-	numGroups:                    groupMetadata("NumGroups", "Groups."),
-	numGroupsPreparingRebalance:  groupMetadata("NumGroupsPreparingRebalance", "Classic groups that wait for members to join."),
-	numGroupsCompletingRebalance: groupMetadata("NumGroupsCompletingRebalance", "Classic groups that wait for the assignment."),
-	numGroupsStable:              groupMetadata("NumGroupsStable", "Classic groups that are stable."),
-	numGroupsEmpty:               groupMetadata("NumGroupsEmpty", "Classic groups without members."),
-	numGroupsDead:                groupMetadata("NumGroupsDead", "Classic groups that are being deleted."),
-	groupCount:                   {"kafka.server:type=group-coordinator-metrics,protocol=*#group-count", nil, gauge, "Groups by protocol."},
-	consumerGroupCount:           groupsByState("consumer"),
-	consumerGroupRebalances:      groupRebalances("consumer"),
-	shareGroupCount:              groupsByState("share"),
-	shareGroupRebalances:         groupRebalances("share"),
-	streamsGroupCount:            groupsByState("streams"),
-	streamsGroupRebalances:       groupRebalances("streams"),
-	numOffsets:                   groupMetadata("NumOffsets", "Committed offsets of the groups that this broker coordinates."),
+	numGroups: groupMetadata("NumGroups", "Groups."),
+	numGroupsPreparingRebalance: groupMetadata("NumGroupsPreparingRebalance",
+		"Classic groups that wait for members to join."),
+	numGroupsCompletingRebalance: groupMetadata("NumGroupsCompletingRebalance",
+		"Classic groups that wait for the assignment."),
+	numGroupsStable: groupMetadata("NumGroupsStable", "Classic groups that are stable."),
+	numGroupsEmpty:  groupMetadata("NumGroupsEmpty", "Classic groups without members."),
+	numGroupsDead:   groupMetadata("NumGroupsDead", "Classic groups that are being deleted."),
+	groupCount: {
+		"kafka.server:type=group-coordinator-metrics,protocol=*#group-count", nil, gauge, "Groups by protocol.",
+	},
+	consumerGroupCount:      groupsByState("consumer"),
+	consumerGroupRebalances: groupRebalances("consumer"),
+	shareGroupCount:         groupsByState("share"),
+	shareGroupRebalances:    groupRebalances("share"),
+	streamsGroupCount:       groupsByState("streams"),
+	streamsGroupRebalances:  groupRebalances("streams"),
+	numOffsets: groupMetadata("NumOffsets",
+		"Committed offsets of the groups that this broker coordinates."),
 	groupPartitions: {
 		"kafka.server:type=group-coordinator-metrics,state=*#num-partitions", nil, gauge,
 		"Partitions of __consumer_offsets that this broker coordinates: active, loading, or failed.",
 	},
 	groupState:   {"moldau_group_state", []string{"group", "state"}, gauge, "Current state of the group; always 1."},
 	groupMembers: {"moldau_group_members", []string{"group"}, gauge, "Members of the group."},
-	groupOffset:  groupPartition("offset", "Committed offset. For a share group, the first offset whose delivery is not complete."),
-	groupLag:     groupPartition("lag", "Records between the committed offset and the high watermark, excluding records that a share group has completed."),
+	groupOffset: groupPartition("offset",
+		"Committed offset. For a share group, the first offset whose delivery is not complete."),
+	groupLag: groupPartition("lag",
+		"Records between the committed offset and the high watermark, excluding records that a share group has "+
+			"completed."),
 	groupLagSeconds: groupPartition("lag_seconds",
 		"Age of the first record at or after the committed offset, based on its timestamp; 0 if there is no lag."),
 
@@ -576,34 +716,72 @@ var metrics = [numMetrics]metric{
 		"kafka.server:type=raft-metrics,current-state=*#current-state", nil, gauge,
 		"Raft state of this node: leader, candidate, prospective, follower, unattached or observer; always 1.",
 	},
-	raftCurrentVote:         raft("current-vote", "Node ID that this node has voted for in this epoch; -1 for none."),
-	raftAppendRecordsRate:   raft("append-records-rate", "Metadata records per second appended as the leader"+sinceScrape),
-	raftFetchRecordsRate:    raft("fetch-records-rate", "Metadata records per second fetched from the leader"+sinceScrape),
-	raftCommitLatencyAvg:    raft("commit-latency-avg", "Average time in milliseconds to commit metadata as the leader"+sinceScrape+orNaN),
-	raftCommitLatencyMax:    raft("commit-latency-max", "Maximum time in milliseconds to commit metadata as the leader"+sinceScrape+orNaN),
-	raftElectionLatencyAvg:  raft("election-latency-avg", "Average time in milliseconds for this node to win an election"+sinceScrape+orNaN),
-	raftElectionLatencyMax:  raft("election-latency-max", "Maximum time in milliseconds for this node to win an election"+sinceScrape+orNaN),
-	lastAppliedRecordLag:    kafkaController("LastAppliedRecordLagMs", "Age in milliseconds of the newest metadata record that this controller has applied; 0 on the active one."),
-	metadataErrorCount:      kafkaController("MetadataErrorCount", "Errors that this controller encountered while processing metadata."),
-	lastAppliedRecordOffset: {"kafka.server:type=broker-metadata-metrics#last-applied-record-offset", nil, gauge, "Last offset of the metadata that this broker has applied."},
-	metadataLag:             {"moldau_metadata_lag", nil, gauge, "Committed metadata records that this broker has not applied yet."},
+	raftCurrentVote: raft("current-vote", "Node ID that this node has voted for in this epoch; -1 for none."),
+	raftAppendRecordsRate: raft("append-records-rate",
+		"Metadata records per second appended as the leader"+sinceScrape),
+	raftFetchRecordsRate: raft("fetch-records-rate",
+		"Metadata records per second fetched from the leader"+sinceScrape),
+	raftCommitLatencyAvg: raft("commit-latency-avg",
+		"Average time in milliseconds to commit metadata as the leader"+sinceScrape+orNaN),
+	raftCommitLatencyMax: raft("commit-latency-max",
+		"Maximum time in milliseconds to commit metadata as the leader"+sinceScrape+orNaN),
+	raftElectionLatencyAvg: raft("election-latency-avg",
+		"Average time in milliseconds for this node to win an election"+sinceScrape+orNaN),
+	raftElectionLatencyMax: raft("election-latency-max",
+		"Maximum time in milliseconds for this node to win an election"+sinceScrape+orNaN),
+	lastAppliedRecordLag: kafkaController("LastAppliedRecordLagMs",
+		"Age in milliseconds of the newest metadata record that this controller has applied; 0 on the active one."),
+	metadataErrorCount: kafkaController("MetadataErrorCount",
+		"Errors that this controller encountered while processing metadata."),
+	lastAppliedRecordOffset: {
+		"kafka.server:type=broker-metadata-metrics#last-applied-record-offset", nil, gauge,
+		"Last offset of the metadata that this broker has applied.",
+	},
+	metadataLag: {
+		"moldau_metadata_lag", nil, gauge, "Committed metadata records that this broker has not applied yet.",
+	},
 
-	brokers:         {"kafka_brokers", nil, gauge, "Brokers in the cluster. Only the active controller exports this metric, to avoid duplicates."},
-	brokerInfo:      {"kafka_broker_info", []string{"id", "address"}, gauge, "ID and address of a broker; always 1. Only the active controller exports this metric."},
-	topicPartitions: {"kafka_topic_partitions", []string{"topic"}, gauge, "Partitions of the topic. Only the active controller exports this metric."},
+	brokers: {
+		"kafka_brokers", nil, gauge,
+		"Brokers in the cluster. Only the active controller exports this metric, to avoid duplicates.",
+	},
+	brokerInfo: {
+		"kafka_broker_info",
+		[]string{"id", "address"},
+		gauge,
+		"ID and address of a broker; always 1. Only the active controller exports this metric.",
+	},
+	topicPartitions: {
+		"kafka_topic_partitions",
+		[]string{"topic"},
+		gauge,
+		"Partitions of the topic. Only the active controller exports this metric.",
+	},
 
-	clientInstances: {"kafka.server:type=client-metrics#instance-count", nil, gauge, "Client instances that request telemetry subscriptions from this broker or push metrics to it."},
+	clientInstances: {
+		"kafka.server:type=client-metrics#instance-count", nil, gauge,
+		"Client instances that request telemetry subscriptions from this broker or push metrics to it.",
+	},
 	clientInfo: {
 		"moldau_client_info",
-		[]string{"client_id", "client_instance_id", "client_software_name", "client_software_version", "client_source_address", "principal"},
+		[]string{
+			"client_id", "client_instance_id", "client_software_name", "client_software_version",
+			"client_source_address", "principal",
+		},
 		gauge, "A client whose pushed metrics are exported with the prefix kafka_client_; always 1.",
 	},
-	clientPushesForwarded: {"moldau_client_pushes_forwarded_total", []string{"result"}, counter, "Client metrics pushes forwarded to moldau.telemetry.otlp.url, by result: sent or lost."},
+	clientPushesForwarded: {
+		"moldau_client_pushes_forwarded_total",
+		[]string{"result"},
+		counter,
+		"Client metrics pushes forwarded to moldau.telemetry.otlp.url, by result: sent or lost.",
+	},
 	dropped: {
 		"moldau_metrics_dropped",
 		[]string{"what"},
 		gauge,
-		"Topics, partitions, groups and client metrics that have no series of their own because of moldau.metrics.max.*.",
+		"Topics, partitions, groups and client metrics that have no series of their own because of " +
+			"moldau.metrics.max.*.",
 	},
 }
 
@@ -615,7 +793,10 @@ const (
 )
 
 func topicMeter(name, help string) metric {
-	return metric{"kafka.server:type=BrokerTopicMetrics,name=" + name + "PerSec,topic=*", nil, counter, help + " The series without a topic label is the total, including deleted topics."}
+	return metric{
+		"kafka.server:type=BrokerTopicMetrics,name=" + name + "PerSec,topic=*", nil, counter,
+		help + " The series without a topic label is the total, including deleted topics.",
+	}
 }
 
 func requestTime(name, help string) metric {
@@ -641,7 +822,8 @@ func exporterPartition(name, help string) metric {
 
 // idleHelp is the help text of the metrics that describe thread pools in Apache Kafka. Moldau has no such pools, so it
 // reports idle CPU time.
-const idleHelp = "Fraction of the machine's CPU time that this node has not used since the previous scrape, from 0 to 1."
+const idleHelp = "Fraction of the machine's CPU time that this node has not used since the previous scrape, from " +
+	"0 to 1."
 
 func logDirectory(name, help string) metric {
 	return metric{"moldau_log_directory_" + name, []string{"logdirectory"}, gauge, help}
@@ -652,11 +834,17 @@ func groupMetadata(name, help string) metric {
 }
 
 func groupsByState(groupType string) metric {
-	return metric{"kafka.server:type=group-coordinator-metrics,state=*#" + groupType + "-group-count", nil, gauge, "Groups of the " + groupType + " protocol, by state."}
+	return metric{
+		"kafka.server:type=group-coordinator-metrics,state=*#" + groupType + "-group-count", nil, gauge,
+		"Groups of the " + groupType + " protocol, by state.",
+	}
 }
 
 func groupRebalances(groupType string) metric {
-	return metric{"kafka.server:type=group-coordinator-metrics#" + groupType + "-group-rebalance-count", nil, gauge, "Rebalances (new group epochs) of " + groupType + " groups since startup."}
+	return metric{
+		"kafka.server:type=group-coordinator-metrics#" + groupType + "-group-rebalance-count", nil, gauge,
+		"Rebalances (new group epochs) of " + groupType + " groups since startup.",
+	}
 }
 
 func groupPartition(name, help string) metric {

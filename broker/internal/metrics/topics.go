@@ -24,7 +24,11 @@ var topicMetrics = []struct {
 	{totalShareFetchRequests, func(s *replica.TopicStats) int64 { return s.ShareFetches.Load() }},
 	{failedShareFetchRequests, func(s *replica.TopicStats) int64 { return s.FailedShareFetches.Load() }},
 	{totalShareAcknowledgementRequests, func(s *replica.TopicStats) int64 { return s.ShareAcknowledgements.Load() }},
-	{failedShareAcknowledgementRequests, func(s *replica.TopicStats) int64 { return s.FailedShareAcknowledgements.Load() }},
+	{
+		failedShareAcknowledgementRequests, func(s *replica.TopicStats) int64 {
+			return s.FailedShareAcknowledgements.Load()
+		},
+	},
 }
 
 // writeTopics writes the traffic metrics of each topic and their totals, and returns the number of omitted topics.

@@ -90,10 +90,14 @@ func TestUnreadResponseIsReleasedOnClose(t *testing.T) {
 			eachTransport(t, func(t *testing.T, w transport) {
 				observer := newCounters()
 				released, handled := make(chan struct{}), make(chan struct{})
-				s, address := w.start(t, Options{Observer: observer, Handler: handlerFunc(func(_ context.Context, r *Request) {
-					r.Respond(Response{Parts: []Part{{Bytes: make([]byte, exceedsSocketBuffers)}}, Done: func() { close(released) }})
-					close(handled)
-				})})
+				s, address := w.start(t,
+					Options{Observer: observer, Handler: handlerFunc(func(_ context.Context, r *Request) {
+						r.Respond(Response{
+							Parts: []Part{{Bytes: make([]byte, exceedsSocketBuffers)}},
+							Done:  func() { close(released) },
+						})
+						close(handled)
+					})})
 				c := w.dial(t, address)
 				if _, err := c.Write(fetchFrame(1, "large")); err != nil {
 					t.Fatal(err)

@@ -50,7 +50,8 @@ func bufferClass(n int) (class, size int) {
 	// Find the range [base, 2*base) that contains n-1, and divide it into quarters.
 	base := 1 << (bits.Len(uint(n-1)) - 1)
 	quarter := base / classesPerStep
-	k := (n - base + quarter - 1) / quarter // The number of quarters, k, is 1 to 4. The size of the class is base + k*quarter.
+	// The number of quarters, k, is 1 to 4. The size of the class is base + k*quarter.
+	k := (n - base + quarter - 1) / quarter
 	octave := bits.Len(uint(base)) - bits.Len(uint(minBufferBytes))
 	return octave*classesPerStep + k, base + k*quarter
 }

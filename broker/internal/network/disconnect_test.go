@@ -18,12 +18,13 @@ func TestClientDisconnectCancelsRequestContext(t *testing.T) {
 		limits.ConnectionsMaxIdle = 3 * time.Second // The sweeper runs 16 times per idle timeout.
 		began, ended := make(chan struct{}, 2), make(chan struct{}, 2)
 		observer := newCounters()
-		s, address := w.start(t, Options{Limits: limits, Observer: observer, Handler: handlerFunc(func(ctx context.Context, r *Request) {
-			began <- struct{}{}
-			<-ctx.Done()
-			ended <- struct{}{}
-			respondWith(r, "")
-		})})
+		s, address := w.start(t,
+			Options{Limits: limits, Observer: observer, Handler: handlerFunc(func(ctx context.Context, r *Request) {
+				began <- struct{}{}
+				<-ctx.Done()
+				ended <- struct{}{}
+				respondWith(r, "")
+			})})
 		leaving, staying := w.dial(t, address), w.dial(t, address)
 		_, _ = leaving.Write(frameOf(kmsg.JoinGroup, 0, 1, ""))
 		if w.pollers != nil {

@@ -137,7 +137,8 @@ func (c *Conn) beginFrame() error {
 	c.in.start += 4
 	room := reserved
 	if len(c.in.buffered()) < size {
-		room += readBufferBytes // Leave extra room in the buffer, because readRemainder reads past the end of the frame.
+		// Leave extra room in the buffer, because readRemainder reads past the end of the frame.
+		room += readBufferBytes
 	}
 	b := c.server.buffers.get(room)
 	n := copy(b.bytes[:reserved], c.in.buffered())
@@ -222,9 +223,13 @@ func (e *frameError) Error() string {
 		return e.hint
 	}
 	if e.size < 0 {
-		return fmt.Sprintf("request frame has negative size %d: the client does not use the Kafka protocol, or the stream is corrupt", e.size)
+		return fmt.Sprintf(
+			"request frame has negative size %d: the client does not use the Kafka protocol, or the stream is corrupt",
+			e.size)
 	}
-	return fmt.Sprintf("request frame of %d bytes is larger than %s (%d): raise the limit, or check what the client sends", e.size, e.key, e.limit)
+	return fmt.Sprintf(
+		"request frame of %d bytes is larger than %s (%d): raise the limit, or check what the client sends",
+		e.size, e.key, e.limit)
 }
 
 // protocolHint returns a message with a hint if the first bytes of a frame look like another protocol, such as HTTP or
@@ -235,17 +240,20 @@ func protocolHint(b []byte) string {
 	}
 	switch string(b[:4]) {
 	case "GET ", "POST", "HEAD", "PUT ", "DELE", "OPTI", "PATC", "CONN", "PRI ":
-		return "received an HTTP request on a Kafka listener: point health checks, scrapers and browsers at the address in moldau.http.listener"
+		return "received an HTTP request on a Kafka listener: " +
+			"point health checks, scrapers and browsers at the address in moldau.http.listener"
 	case "SSH-":
 		return "an SSH client connected to a Kafka listener: check the port"
 	case "PROX", "\r\n\r\n":
 		return "received a PROXY protocol header on a Kafka listener: disable the PROXY protocol in the load balancer"
 	}
 	if b[0] == 0x16 && b[1] == 3 {
-		return "received a TLS handshake on a plaintext listener: set security.protocol=PLAINTEXT in the client, or SASL_PLAINTEXT if it authenticates"
+		return "received a TLS handshake on a plaintext listener: " +
+			"set security.protocol=PLAINTEXT in the client, or SASL_PLAINTEXT if it authenticates"
 	}
 	if !bytes.ContainsFunc(b[:4], func(r rune) bool { return r < ' ' || r > '~' }) {
-		return fmt.Sprintf("received text starting with %q on a Kafka listener: the sender is not a Kafka client", b[:4])
+		return fmt.Sprintf("received text starting with %q on a Kafka listener: the sender is not a Kafka client",
+			b[:4])
 	}
 	return ""
 }

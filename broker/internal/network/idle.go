@@ -80,7 +80,8 @@ func (s *Server) evictIdle(now time.Time, excess int) {
 	var idle []idleConn
 	for _, c := range s.openConns() {
 		since, waitingForClient := c.idleSince()
-		if waitingForClient && now.Sub(since) >= fdPressureMinIdle && c.phase.Load() == phaseOpen && !s.quotas.isProtected(c.Listener) {
+		if waitingForClient && now.Sub(since) >= fdPressureMinIdle && c.phase.Load() == phaseOpen &&
+			!s.quotas.isProtected(c.Listener) {
 			idle = append(idle, idleConn{c, since})
 		}
 	}
@@ -89,7 +90,8 @@ func (s *Server) evictIdle(now time.Time, excess int) {
 	if len(idle) == 0 {
 		return
 	}
-	s.logOpenFilesLimit("Closing the longest-idle connections because the process is close to its limit on open files", "closed", len(idle))
+	s.logOpenFilesLimit("Closing the longest-idle connections because the process is close to its limit on open files",
+		"closed", len(idle))
 	for _, i := range idle {
 		i.conn.close(ClosedForOpenFiles)
 	}

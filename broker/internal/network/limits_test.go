@@ -81,7 +81,11 @@ func TestInvalidFramesAreRejectedAndLogged(t *testing.T) {
 		limits := DefaultLimits()
 		limits.MaxRequestBytes = 1000
 		var log syncBuffer
-		_, address := w.start(t, Options{Handler: handlerFunc(echo), Limits: limits, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		_, address := w.start(t, Options{
+			Handler: handlerFunc(echo),
+			Limits:  limits,
+			Logger:  slog.New(slog.NewTextHandler(&log, nil)),
+		})
 		largest := string(make([]byte, 1000-14))
 		c := w.dial(t, address)
 		c.send(1, largest)
@@ -280,7 +284,12 @@ func TestIdleConnectionsAreEvictedNearOpenFilesLimit(t *testing.T) {
 		limits.OpenFiles = OpenFiles{Connections: 16, Limit: 64}
 		observer := newCounters()
 		var log syncBuffer
-		s := serveOn(t, Options{Handler: handlerFunc(echo), Limits: limits, Observer: observer, Logger: slog.New(slog.NewTextHandler(&log, nil))}, l)
+		s := serveOn(t, Options{
+			Handler:  handlerFunc(echo),
+			Limits:   limits,
+			Observer: observer,
+			Logger:   slog.New(slog.NewTextHandler(&log, nil)),
+		}, l)
 		busy := &client{t, l.dial()}
 		defer busy.Close()
 		for range 15 {
@@ -291,7 +300,8 @@ func TestIdleConnectionsAreEvictedNearOpenFilesLimit(t *testing.T) {
 		}
 		rejected := &client{t, l.dial()}
 		rejected.expectClosed()
-		for range 3 * fdPressureMinIdle / time.Second { // Send requests regularly, like the heartbeats of a group member.
+		for range 3 * fdPressureMinIdle / time.Second {
+			// Send requests regularly, like the heartbeats of a group member.
 			time.Sleep(time.Second)
 			busy.send(2, "")
 			busy.expect(2, "")
@@ -303,7 +313,9 @@ func TestIdleConnectionsAreEvictedNearOpenFilesLimit(t *testing.T) {
 		defer late.Close()
 		late.send(3, "")
 		late.expect(3, "")
-		for _, want := range []string{"Rejected connection ", "Closing the longest-idle connections", `limit="ulimit -n 64"`, "LimitNOFILE"} {
+		for _, want := range []string{
+			"Rejected connection ", "Closing the longest-idle connections", `limit="ulimit -n 64"`, "LimitNOFILE",
+		} {
 			if !strings.Contains(log.String(), want) {
 				t.Errorf("no %q in the log:\n%s", want, log.String())
 			}
@@ -322,7 +334,8 @@ func TestConnReportsClientDetails(t *testing.T) {
 		c.send(1, "")
 		c.expect(1, "")
 		conn := <-conns
-		if conn.ClientHost != "/127.0.0.1" || conn.Listener != "PLAINTEXT" || conn.Principal() != "User:ANONYMOUS" || conn.Software() != (ClientSoftware{}) {
+		if conn.ClientHost != "/127.0.0.1" || conn.Listener != "PLAINTEXT" || conn.Principal() != "User:ANONYMOUS" ||
+			conn.Software() != (ClientSoftware{}) {
 			t.Errorf("%+v", conn)
 		}
 		if want := address + "-" + c.LocalAddr().String() + "-1"; conn.ID != want {
@@ -337,7 +350,11 @@ func TestConnReportsClientDetails(t *testing.T) {
 }
 
 func TestClientHostUsesJavaFormat(t *testing.T) {
-	for ip, want := range map[string]string{"10.0.0.1": "10.0.0.1", "::1": "0:0:0:0:0:0:0:1", "fe80::a:0:1": "fe80:0:0:0:0:a:0:1"} {
+	for ip, want := range map[string]string{
+		"10.0.0.1":    "10.0.0.1",
+		"::1":         "0:0:0:0:0:0:0:1",
+		"fe80::a:0:1": "fe80:0:0:0:0:a:0:1",
+	} {
 		if got := javaAddress(netip.MustParseAddr(ip)); got != want {
 			t.Errorf("%s is %s, want %s", ip, got, want)
 		}
@@ -346,7 +363,10 @@ func TestClientHostUsesJavaFormat(t *testing.T) {
 
 func TestServingAllocatesNothing(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
-		_, address := w.start(t, Options{Handler: &fixedHandler{parts: []Part{{Bytes: make([]byte, 40)}}}, Observer: newCounters()})
+		_, address := w.start(t, Options{
+			Handler:  &fixedHandler{parts: []Part{{Bytes: make([]byte, 40)}}},
+			Observer: newCounters(),
+		})
 		c := w.dial(t, address)
 		request, response := frame(1, make([]byte, 180)), make([]byte, 48)
 		n := testing.AllocsPerRun(200, func() {
@@ -390,7 +410,12 @@ func FuzzStream(f *testing.F) {
 	f.Fuzz(func(t *testing.T, stream []byte) {
 		for _, w := range []linkProvider{nil, simulatedPollers{}} {
 			l := newMemListener()
-			s := New(Options{Handler: handlerFunc(echo), Limits: limits, Logger: slog.New(slog.DiscardHandler), Pollers: w})
+			s := New(Options{
+				Handler: handlerFunc(echo),
+				Limits:  limits,
+				Logger:  slog.New(slog.DiscardHandler),
+				Pollers: w,
+			})
 			var run sync.WaitGroup
 			run.Go(func() { _ = s.Serve(l, "PLAINTEXT") })
 			c := l.dial()

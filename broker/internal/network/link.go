@@ -60,7 +60,13 @@ type readResult struct {
 
 // newBlockingLink attaches a blocking link to the connection and starts serving the connection.
 func newBlockingLink(c *Conn, conn net.Conn) {
-	b := &blockingLink{conn: c, Conn: conn, readRequests: make(chan []byte, 1), results: make(chan readResult, 1), run: c.runUntilIdle}
+	b := &blockingLink{
+		conn:         c,
+		Conn:         conn,
+		readRequests: make(chan []byte, 1),
+		results:      make(chan readResult, 1),
+		run:          c.runUntilIdle,
+	}
 	c.setLink(b)
 	c.server.wg.Go(b.readLoop)
 	c.wake()

@@ -29,7 +29,9 @@ func setBacklog(l net.Listener, backlog int) error {
 
 // isTemporary reports whether Accept may succeed after it has failed with err.
 func isTemporary(err error) bool {
-	for _, errno := range []syscall.Errno{unix.EMFILE, unix.ENFILE, unix.ENOBUFS, unix.ENOMEM, unix.ECONNABORTED, unix.EINTR, unix.EPROTO} {
+	for _, errno := range []syscall.Errno{
+		unix.EMFILE, unix.ENFILE, unix.ENOBUFS, unix.ENOMEM, unix.ECONNABORTED, unix.EINTR, unix.EPROTO,
+	} {
 		if errors.Is(err, errno) {
 			return true
 		}

@@ -170,8 +170,8 @@ func (a *frameProgress) isStalled(now time.Time) bool {
 	return late > 0 && float64(a.received) < late.Seconds()*stallRate
 }
 
-// isStalled reports whether the connection holds request memory while its client has stopped sending or does not read its
-// response.
+// isStalled reports whether the connection holds request memory while its client has stopped sending or does not read
+// its response.
 func (c *Conn) isStalled(now time.Time) bool {
 	if c.frameBytes.Load() <= stallExemptBytes || c.phase.Load() >= phaseClosing {
 		return false
@@ -189,7 +189,9 @@ func (c *Conn) isStalled(now time.Time) bool {
 func (s *Server) closeStalled(now time.Time) {
 	for _, c := range s.openConns() {
 		if c.isStalled(now) {
-			s.options.Logger.Warn("Closing connection that stalled during a large request while other connections wait for memory", "connection", c.ID, "listener", c.Listener,
+			s.options.Logger.Warn(
+				"Closing connection that stalled during a large request while other connections wait for memory",
+				"connection", c.ID, "listener", c.Listener,
 				"hint", "raise queued.max.request.bytes if this client is expected to be slow")
 			c.close(ClosedStalled)
 		}

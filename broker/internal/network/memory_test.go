@@ -14,7 +14,8 @@ func memoryServer(t *testing.T, l *memListener) *Server {
 	t.Helper()
 	limits := DefaultLimits()
 	limits.QueuedMaxRequestBytes, limits.MaxRequestBytes = 1<<20, 1<<20
-	return serveOn(t, Options{Handler: handlerFunc(echo), Limits: limits, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))}, l)
+	return serveOn(t,
+		Options{Handler: handlerFunc(echo), Limits: limits, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))}, l)
 }
 
 // sendPartialFrame opens a connection that announces a frame of 1 MiB and sends only n bytes of its body.
@@ -99,7 +100,8 @@ func TestPartialFramesDoNotDeadlockOnMemoryLimit(t *testing.T) {
 			clients = append(clients, c)
 			whole := frame(7, []byte(body))
 			busy.Go(func() {
-				for len(whole) > 0 { // Send slowly enough that the frames overlap, but fast enough not to count as stalled.
+				for len(whole) > 0 {
+					// Send slowly enough that the frames overlap, but fast enough not to count as stalled.
 					n := min(len(whole), 100<<10)
 					if _, err := c.Write(whole[:n]); err != nil {
 						return

@@ -86,7 +86,10 @@ func TestResponseOrderWithConcurrentCompletion(t *testing.T) {
 					respondWith(r, body)
 				})
 			case 5:
-				r.Respond(Response{Parts: []Part{{Bytes: []byte(body)}}, Throttle: time.Duration(rand.IntN(100)) * time.Microsecond})
+				r.Respond(Response{
+					Parts:    []Part{{Bytes: []byte(body)}},
+					Throttle: time.Duration(rand.IntN(100)) * time.Microsecond,
+				})
 			case 6:
 				r.RespondNothing()
 			}
@@ -170,7 +173,8 @@ func TestQueuedMaxRequestBytesAppliesBackPressure(t *testing.T) {
 		s := serveOn(t, Options{Handler: p, Limits: limits}, l)
 		a, b := &client{t, l.dial()}, &client{t, l.dial()}
 		defer a.Close()
-		a.send(1, string(make([]byte, 5000))) // The frame exceeds the limit, but is accepted because no memory is in use.
+		// The frame exceeds the limit, but is accepted because no memory is in use.
+		a.send(1, string(make([]byte, 5000)))
 		synctest.Wait()
 		go func() { _, _ = b.Write(frame(2, make([]byte, 5000))) }()
 		synctest.Wait()
@@ -226,7 +230,10 @@ func TestThrottleMutesAfterTheResponse(t *testing.T) {
 
 // If several responses throttle a connection, the longest throttle applies regardless of their order.
 func TestLongestThrottleApplies(t *testing.T) {
-	for _, throttles := range [][2]time.Duration{{200 * time.Millisecond, time.Millisecond}, {time.Millisecond, 200 * time.Millisecond}} {
+	for _, throttles := range [][2]time.Duration{
+		{200 * time.Millisecond, time.Millisecond},
+		{time.Millisecond, 200 * time.Millisecond},
+	} {
 		eachTransportConcurrently(t, func(t *testing.T, w transport) {
 			p := &parkingHandler{make(chan *Request, 10)}
 			_, address := w.start(t, Options{Handler: p})
@@ -271,7 +278,8 @@ func TestNextRequestIsDelayedUntilPark(t *testing.T) {
 				r.Release()
 				r.Park()
 			}
-			for _, i := range []int32{1, 2, 0} { // Complete the requests out of order. The responses must still arrive in order.
+			for _, i := range []int32{1, 2, 0} {
+				// Complete the requests out of order. The responses must still arrive in order.
 				respondWith(appended[i], "appended")
 			}
 			for i := range int32(3) {
@@ -283,7 +291,9 @@ func TestNextRequestIsDelayedUntilPark(t *testing.T) {
 
 func TestHandlerCanCloseConnection(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
-		_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) { r.Close(errors.New("no")) })})
+		_, address := w.start(t, Options{
+			Handler: handlerFunc(func(_ context.Context, r *Request) { r.Close(errors.New("no")) }),
+		})
 		c := w.dial(t, address)
 		c.send(1, "")
 		c.expectClosed()
@@ -299,8 +309,11 @@ func TestDoneAndReleaseAreCalledOnce(t *testing.T) {
 		var released, done atomic.Int64
 		respond := func(r *Request) {
 			r.Respond(Response{
-				Parts: []Part{{Bytes: []byte("a"), Release: func() { released.Add(1) }}, {Bytes: []byte("b"), Release: func() { released.Add(1) }}},
-				Done:  func() { done.Add(1) },
+				Parts: []Part{
+					{Bytes: []byte("a"), Release: func() { released.Add(1) }},
+					{Bytes: []byte("b"), Release: func() { released.Add(1) }},
+				},
+				Done: func() { done.Add(1) },
 			})
 		}
 		c.send(1, "")
@@ -355,7 +368,8 @@ func TestResponseWithFileRanges(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		f, content := segmentFile(t, 3<<20)
 		for _, size := range []int64{0, 1, 1000, sendfileMin - 1, sendfileMin, stageMax + 1, 2 << 20} {
-			want := "<" + string(content[100:100+size]) + "|" + string(content[:10]) + string(make([]byte, 100_000)) + ">"
+			want := "<" + string(content[100:100+size]) + "|" + string(content[:10]) + string(make([]byte, 100_000)) +
+				">"
 			_, address := w.start(t, Options{Handler: filePartsHandler(f, size)})
 			c := w.dial(t, address)
 			c.send(1, "")
@@ -378,7 +392,10 @@ func TestShortFileClosesTheConnection(t *testing.T) {
 		f, _ := segmentFile(t, 1<<20)
 		for _, size := range []int64{2 << 20, 1<<20 - 50} {
 			var log syncBuffer
-			_, address := w.start(t, Options{Handler: filePartsHandler(f, size), Logger: slog.New(slog.NewTextHandler(&log, nil))})
+			_, address := w.start(t, Options{
+				Handler: filePartsHandler(f, size),
+				Logger:  slog.New(slog.NewTextHandler(&log, nil)),
+			})
 			c := w.dial(t, address)
 			c.send(1, "")
 			if b, err := c.tryReceive(); err == nil {
@@ -422,11 +439,15 @@ func TestShutdownDeliversResponsesDespiteUnreadRequests(t *testing.T) {
 		entered, release := make(chan struct{}), make(chan struct{})
 		body := strings.Repeat("x", 128<<10)
 		counters := newCounters()
-		s, address := w.start(t, Options{Observer: counters, Limits: Limits{SendBufferBytes: 1 << 20}, Handler: handlerFunc(func(_ context.Context, r *Request) {
-			close(entered)
-			<-release
-			respondWith(r, body)
-		})})
+		s, address := w.start(t, Options{
+			Observer: counters,
+			Limits:   Limits{SendBufferBytes: 1 << 20},
+			Handler: handlerFunc(func(_ context.Context, r *Request) {
+				close(entered)
+				<-release
+				respondWith(r, body)
+			}),
+		})
 		c := w.dial(t, address)
 		// Keep most of the response in the server's socket buffer.
 		c.shrinkReadBuffer()

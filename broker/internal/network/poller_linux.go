@@ -164,7 +164,14 @@ func newPoller(ps *Pollers) (*poller, error) {
 	if err != nil {
 		return nil, errors.Join(os.NewSyscallError("eventfd", err), unix.Close(fd))
 	}
-	p := &poller{pollers: ps, fd: fd, wakeFD: wakeFD, sockets: make(map[int64]*socket), lastID: wakeID, done: make(chan struct{})}
+	p := &poller{
+		pollers: ps,
+		fd:      fd,
+		wakeFD:  wakeFD,
+		sockets: make(map[int64]*socket),
+		lastID:  wakeID,
+		done:    make(chan struct{}),
+	}
 	if err := p.epollAdd(wakeFD, wakeID, unix.EPOLLIN); err != nil {
 		return nil, errors.Join(err, p.close())
 	}
@@ -245,7 +252,9 @@ func (p *Pollers) runWatchdog(ctx context.Context) {
 func (p *Pollers) parkWatchdog(ctx context.Context) {
 	p.watchdogParked.Store(true)
 	for _, poller := range p.all {
-		if poller.activeSlice.Load() != 0 { // Check for work again, because the poller may have started to serve a connection before watchdogParked was set.
+		if poller.activeSlice.Load() != 0 {
+			// Check for work again, because the poller may have started to serve a connection before watchdogParked was
+			// set.
 			p.unparkWatchdog()
 		}
 	}
@@ -259,7 +268,8 @@ func (p *Pollers) parkWatchdog(ctx context.Context) {
 // slice starts.
 func (p *Pollers) unparkWatchdog() {
 	if p.watchdogParked.Load() && p.watchdogParked.CompareAndSwap(true, false) {
-		p.watchdogWake <- struct{}{} // Sending on watchdogWake never blocks, because the watchdog receives the previous value before it parks again.
+		// Sending on watchdogWake never blocks, because the watchdog receives the previous value before it parks again.
+		p.watchdogWake <- struct{}{}
 	}
 }
 
@@ -321,7 +331,8 @@ func (p *poller) schedule(s *socket) bool {
 func (p *poller) wakeLocked() {
 	if p.inEpollWait {
 		p.inEpollWait = false
-		_, _ = unix.Write(p.wakeFD, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // The write cannot fail, because the eventfd counter cannot overflow.
+		// The write cannot fail, because the eventfd counter cannot overflow.
+		_, _ = unix.Write(p.wakeFD, []byte{1, 0, 0, 0, 0, 0, 0, 0})
 	}
 }
 
@@ -337,7 +348,8 @@ func (p *poller) stop() {
 		case <-p.done:
 			return
 		case <-time.After(watchdogInterval):
-			p.handOff(p.activeSlice.Load()) // Start a new poller goroutine, because the current one may be blocked in a handler.
+			// Start a new poller goroutine, because the current one may be blocked in a handler.
+			p.handOff(p.activeSlice.Load())
 		}
 	}
 }
@@ -346,7 +358,9 @@ func (p *poller) stop() {
 // off to another goroutine.
 func (p *poller) loop() {
 	for more := true; more; more = p.poll() {
-		for p.next < len(p.queue) { // A goroutine that has taken over the poll loop first serves the sockets that its predecessor left in the run queue.
+		for p.next < len(p.queue) {
+			// A goroutine that has taken over the poll loop first serves the sockets that its predecessor left in the
+			// run queue.
 			s := p.queue[p.next]
 			p.queue[p.next] = nil
 			p.next++
@@ -397,7 +411,8 @@ func (p *poller) poll() bool {
 
 // epollWait returns the pending events. It waits for at most timeout milliseconds, or indefinitely if timeout is -1.
 func (p *poller) epollWait(timeout int) []unix.EpollEvent {
-	n, _ := unix.EpollWait(p.fd, p.events[:], timeout) // Ignore the error. If a signal interrupted epoll_wait, n is -1 and there are no events.
+	// Ignore the error. If a signal interrupted epoll_wait, n is -1 and there are no events.
+	n, _ := unix.EpollWait(p.fd, p.events[:], timeout)
 	return p.events[:max(n, 0)]
 }
 

@@ -31,7 +31,9 @@ func TestBlockedHandlerCausesPollerHandOff(t *testing.T) {
 			}
 		}
 		request := frame(id, "wait")
-		if id == 1 { // Before it handles a JoinGroup request, the server hands the poll loop to another goroutine without waiting for the watchdog.
+		if id == 1 {
+			// Before it handles a JoinGroup request, the server hands the poll loop to another goroutine without
+			// waiting for the watchdog.
 			request = frameOf(kmsg.JoinGroup, 0, id, "wait")
 		}
 		if _, err := stuck.Write(request); err != nil {

@@ -74,8 +74,8 @@ func (q *connectionQuotas) admit(listener string, ip netip.Addr) admission {
 	return admitted
 }
 
-// creationDelay counts a new connection against max.connection.creation.rate and returns how long the acceptor must wait before
-// it admits the connection.
+// creationDelay counts a new connection against max.connection.creation.rate and returns how long the acceptor must
+// wait before it admits the connection.
 func (q *connectionQuotas) creationDelay(listener string, now time.Time) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -107,8 +107,8 @@ func (q *connectionQuotas) release(listener string, ip netip.Addr) {
 	q.cond.Broadcast()
 }
 
-// excessConnections returns the number of connections above max.connections. It can be positive because inter-broker connections
-// are admitted above the limit.
+// excessConnections returns the number of connections above max.connections. It can be positive because inter-broker
+// connections are admitted above the limit.
 func (q *connectionQuotas) excessConnections() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -37,8 +37,9 @@ type Request struct {
 	FromFollower bool
 	Waited       time.Duration
 
-	frame   *buffer
-	dropped bool     // dropped is true if the server must close the connection instead of sending the response. See Drop.
+	frame *buffer
+	// dropped is true if the server must close the connection instead of sending the response. See Drop.
+	dropped bool
 	raw     bool     // raw is true if the frame has no header (see Framing.Raw).
 	next    *Request // next is the next in-flight request of the connection.
 
@@ -173,9 +174,18 @@ func (r *Request) times(started, sent time.Time) RequestTimes {
 		handled = r.respondedAt // The handler responded before Handle returned.
 	}
 	return RequestTimes{
-		Key: r.Header.Key, Version: r.Header.Version, FromFollower: r.FromFollower, Waited: r.Waited, Throttle: r.throttle,
-		RequestBytes: int64(r.Size), ResponseBytes: r.responseBytes,
-		Received: r.ReceivedAt, Handled: handled, Responded: r.respondedAt, SendStarted: started, Sent: sent,
+		Key:           r.Header.Key,
+		Version:       r.Header.Version,
+		FromFollower:  r.FromFollower,
+		Waited:        r.Waited,
+		Throttle:      r.throttle,
+		RequestBytes:  int64(r.Size),
+		ResponseBytes: r.responseBytes,
+		Received:      r.ReceivedAt,
+		Handled:       handled,
+		Responded:     r.respondedAt,
+		SendStarted:   started,
+		Sent:          sent,
 	}
 }
 

@@ -74,7 +74,9 @@ func (c *Conn) wake() {
 // false, another goroutine may already be serving the connection.
 func (c *Conn) run() (again bool) {
 	for range stepsPerSlice {
-		c.runState.Store(stateRunning) // Store the state before checking for work, so that a concurrent change is either seen now or triggers another run.
+		// Store the state before checking for work, so that a concurrent change is either seen now or triggers another
+		// run.
+		c.runState.Store(stateRunning)
 		if !c.step() {
 			return c.phase.Load() != phaseClosed && !c.runState.CompareAndSwap(stateRunning, stateIdle)
 		}
@@ -115,8 +117,8 @@ func (c *Conn) step() bool {
 	return true
 }
 
-// checkCanStart returns errWouldBlock if a request with the given API key cannot start yet. The connection is woken when the
-// blocking condition changes.
+// checkCanStart returns errWouldBlock if a request with the given API key cannot start yet. The connection is woken
+// when the blocking condition changes.
 func (c *Conn) checkCanStart(key int16) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

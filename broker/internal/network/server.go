@@ -37,8 +37,8 @@ type Options struct {
 	Logger *slog.Logger
 	// TLS holds the TLS settings of the encrypted listeners, by listener name.
 	TLS map[string]TLS
-	// CheckConnectionQuota, if not nil, counts a new connection against the quota of its IP address. It returns 0 to admit the
-	// connection, or the time for which to hold the connection open before closing it.
+	// CheckConnectionQuota, if not nil, counts a new connection against the quota of its IP address. It returns 0 to
+	// admit the connection, or the time for which to hold the connection open before closing it.
 	CheckConnectionQuota func(ip netip.Addr) time.Duration
 	// WrapHandler, if not nil, returns the handler for a new connection. The result is either next, or a handler that
 	// authenticates the client and then delegates to next.
@@ -69,7 +69,8 @@ type Server struct {
 	requests sync.Pool
 	senders  senderPool
 	accepted atomic.Int64
-	held     atomic.Int32 // held counts the rejected connections that are kept open for a while to slow down their clients.
+	// held counts the rejected connections that are kept open for a while to slow down their clients.
+	held atomic.Int32
 
 	// handlers is the parent context of all handlers. It is stored here because no caller's context spans the server's
 	// lifetime.
@@ -186,14 +187,16 @@ func (s *Server) admit(conn net.Conn, listener string) {
 			s.options.Observer.ConnectionRefused(listener)
 		}
 		s.options.Logger.Warn("Rejected connection because its address has reached the maximum number of connections",
-			"address", ip, "listener", listener, "hint", "raise max.connections.per.ip, or add the address to max.connections.per.ip.overrides")
+			"address", ip, "listener", listener,
+			"hint", "raise max.connections.per.ip, or add the address to max.connections.per.ip.overrides")
 		_ = conn.Close()
 		return
 	case rejectedOpenFiles:
 		if s.options.Observer != nil {
 			s.options.Observer.ConnectionRefused(listener)
 		}
-		s.logOpenFilesLimit("Rejected connection because the process has reached its limit on open files", "address", ip, "listener", listener)
+		s.logOpenFilesLimit("Rejected connection because the process has reached its limit on open files",
+			"address", ip, "listener", listener)
 		_ = conn.Close()
 		return
 	case quotasClosed:
@@ -214,8 +217,8 @@ func (s *Server) admit(conn net.Conn, listener string) {
 // connections are closed immediately.
 const maxHeld = 64
 
-// closeAfterDelay keeps a rejected connection open for the duration d without reading it, and then closes it. The delay keeps the
-// client from reconnecting immediately (KIP-612).
+// closeAfterDelay keeps a rejected connection open for the duration d without reading it, and then closes it. The delay
+// keeps the client from reconnecting immediately (KIP-612).
 func (s *Server) closeAfterDelay(conn net.Conn, listener string, d time.Duration) {
 	if s.options.Observer != nil {
 		s.options.Observer.ConnectionRefused(listener)
@@ -301,7 +304,9 @@ func (s *Server) addConn(c *Conn, conn net.Conn) bool {
 		return true
 	}
 	if !errors.Is(err, errors.ErrUnsupported) {
-		s.options.Logger.Warn("Cannot register connection with epoll, serving it with dedicated goroutines at a higher CPU cost", "connection", c.ID, "error", err,
+		s.options.Logger.Warn(
+			"Cannot register connection with epoll, serving it with dedicated goroutines at a higher CPU cost",
+			"connection", c.ID, "error", err,
 			"hint", "if the system is out of memory or epoll watches, raise fs.epoll.max_user_watches")
 	}
 	newBlockingLink(c, conn)

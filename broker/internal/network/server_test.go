@@ -108,12 +108,20 @@ func tlsTransport(t testing.TB, pollers *Pollers) transport {
 	t.Helper()
 	ca, _ := ssl.NewCA("ca", time.Hour)
 	node, _ := ca.Issue(ssl.Subject{Name: "node", Hosts: []string{"node"}}, time.Hour)
-	keys := map[string]string{"ssl.keystore.key": string(node.PEM()), "ssl.truststore.certificates": string(ca.CertificatePEM()), "ssl.client.auth": "required"}
+	keys := map[string]string{
+		"ssl.keystore.key":            string(node.PEM()),
+		"ssl.truststore.certificates": string(ca.CertificatePEM()),
+		"ssl.client.auth":             "required",
+	}
 	c, err := ssl.Load(func(key string) string { return keys[key] })
 	if err != nil {
 		t.Fatal(err)
 	}
-	return transport{pollers: pollers, server: &TLS{Context: func() *ssl.Context { return c }}, client: c.ClientForHost("node")}
+	return transport{
+		pollers: pollers,
+		server:  &TLS{Context: func() *ssl.Context { return c }},
+		client:  c.ClientForHost("node"),
+	}
 }
 
 // startPollers runs two pollers until the test ends.
@@ -358,7 +366,8 @@ func (c *counters) ConnectionRefused(string)              { c.count(&c.rejected)
 func (c *counters) AcceptorBlocked(string, time.Duration) {}
 
 func (c *counters) RequestDone(_ *Conn, t RequestTimes) {
-	if t.Received.IsZero() || t.Handled.Before(t.Received) || t.Responded.Before(t.Handled) || t.Sent.Before(t.SendStarted) {
+	if t.Received.IsZero() || t.Handled.Before(t.Received) || t.Responded.Before(t.Handled) ||
+		t.Sent.Before(t.SendStarted) {
 		panic("the request's timestamps are out of order")
 	}
 	c.count(&c.done)

@@ -9,8 +9,8 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 )
 
-// eachInMemoryLink runs a test in virtual time on an in-memory network, once with blocking links and once with simulated
-// non-blocking links.
+// eachInMemoryLink runs a test in virtual time on an in-memory network, once with blocking links and once with
+// simulated non-blocking links.
 func eachInMemoryLink(t *testing.T, test func(t *testing.T, l *memListener)) {
 	t.Run("blocking", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) { test(t, newMemListener()) })

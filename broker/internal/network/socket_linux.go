@@ -103,8 +103,8 @@ func (s *socket) send(p *Part, more bool) error {
 	return nil
 }
 
-// classifySendfileError classifies a sendfile error. It returns errCopyRequired if sendfile is unsupported, a system call
-// error if the socket failed, and a rangeError if the file could not be read.
+// classifySendfileError classifies a sendfile error. It returns errCopyRequired if sendfile is unsupported, a system
+// call error if the socket failed, and a rangeError if the file could not be read.
 func classifySendfileError(p *Part, err error) error {
 	switch err {
 	case unix.EINVAL, unix.ENOSYS, unix.EOPNOTSUPP: //nolint:errorlint // System calls return an unwrapped errno.
@@ -128,7 +128,8 @@ func (s *socket) sendSome(p *Part, more bool) (n int, err error) {
 	case more: // MSG_MORE delays the last partial packet until more data follows.
 		n, err = unix.SendmsgN(s.fd, p.Bytes, nil, nil, unix.MSG_MORE|unix.MSG_NOSIGNAL)
 	default:
-		n, err = syscall.Write(s.fd, p.Bytes) // Use package syscall, like package net, for its race detector annotations.
+		// Use package syscall, like package net, for its race detector annotations.
+		n, err = syscall.Write(s.fd, p.Bytes)
 	}
 	p.Bytes = p.Bytes[max(n, 0):]
 	return n, err

@@ -178,11 +178,12 @@ func TestSuspendAfterCloseForceCompletes(t *testing.T) {
 		handler := newSuspender()
 		observer := newCounters()
 		began, release := make(chan struct{}), make(chan struct{})
-		s, address := w.start(t, Options{Observer: observer, Handler: handlerFunc(func(ctx context.Context, r *Request) {
-			close(began)
-			<-release
-			handler.Handle(ctx, r)
-		})})
+		s, address := w.start(t,
+			Options{Observer: observer, Handler: handlerFunc(func(ctx context.Context, r *Request) {
+				close(began)
+				<-release
+				handler.Handle(ctx, r)
+			})})
 		c := w.dial(t, address)
 		if _, err := c.Write(fetchFrame(1, "poll")); err != nil {
 			t.Fatal(err)

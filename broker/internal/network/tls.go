@@ -101,7 +101,9 @@ func (s *tlsLink) continueHandshake() error {
 	if s.tls == nil {
 		s.resume, s.abandon = iter.Pull(s.handshake)
 	}
-	s.prepareToBlock() // Let another goroutine serve the other connections, because computing a signature takes as long as a hundred requests.
+	// Let another goroutine serve the other connections, because computing a signature takes as long as a hundred
+	// requests.
+	s.prepareToBlock()
 	_, pending := s.resume()
 	defer s.records.flush(false) //nolint:errcheck // The next read detects a disconnected client.
 	if pending {
@@ -131,7 +133,9 @@ func (s *tlsLink) handshake(yield func(struct{}) bool) {
 	if chain := s.tls.ConnectionState().PeerCertificates; s.err == nil && len(chain) > 0 {
 		s.conn.certificates.Store(&chain)
 		current := listener.Context()
-		if !current.HasSameTrustStore(context) { // Verify the certificate again if the trust store has changed during the handshake, because EvictUntrusted may have missed this connection.
+		if !current.HasSameTrustStore(context) {
+			// Verify the certificate again if the trust store has changed during the handshake, because EvictUntrusted
+			// may have missed this connection.
 			s.err = current.CheckClient(chain)
 		}
 	}
@@ -171,7 +175,8 @@ func (s *tlsLink) reject() {
 		// Send the alert internal_error, as Java does. Clients recognize it and report that the listener requires TLS.
 		_, _ = s.records.Write([]byte{21, 3, 3, 0, 2, 2, 80})
 	}
-	c.LogClientError("Failed authentication: SSL handshake failed", "", fmt.Errorf("%.400s: %s", s.err.Error(), ssl.Hint(s.err)))
+	c.LogClientError("Failed authentication: SSL handshake failed",
+		"", fmt.Errorf("%.400s: %s", s.err.Error(), ssl.Hint(s.err)))
 	s.err = errWouldBlock
 	c.setTimer(rejectDelay, func() { c.close(ClosedAuthentication) })
 }
@@ -258,7 +263,8 @@ func (r *recordConn) fill() error {
 		return r.err
 	}
 	if r.in == nil {
-		r.in = r.conn.server.buffers.get(min(withRecordOverhead(max(r.callerSpace, r.expectedBytes, readBufferBytes)), readAheadMax))
+		r.in = r.conn.server.buffers.get(min(withRecordOverhead(max(r.callerSpace, r.expectedBytes, readBufferBytes)),
+			readAheadMax))
 	}
 	n, err := r.link.read(r.in.bytes)
 	r.unread, r.expectedBytes = r.in.bytes[:n], 0

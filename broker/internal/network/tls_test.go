@@ -44,7 +44,9 @@ func TestTruncatedHandshakesDoNotLeak(t *testing.T) {
 		w := tlsTransport(t, pollers)
 		w.server.Authenticates = true
 		w.client.CurvePreferences = []tls.CurveID{tls.X25519, tls.CurveP256}
-		_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) { respondWith(r, r.Conn.Principal()) })})
+		_, address := w.start(t, Options{
+			Handler: handlerFunc(func(_ context.Context, r *Request) { respondWith(r, r.Conn.Principal()) }),
+		})
 		for _, w.client.MaxVersion = range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 			var ended []*truncatingConn
 			for left := 0; ; left += 1 + left/testtier.Pick(2, 8) {
@@ -70,7 +72,9 @@ func TestTruncatedHandshakesDoNotLeak(t *testing.T) {
 
 func TestClientCertificateDoesNotSetPrincipalWithSASL(t *testing.T) {
 	w := tlsTransport(t, nil)
-	_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) { respondWith(r, r.Conn.Principal()) })})
+	_, address := w.start(t, Options{
+		Handler: handlerFunc(func(_ context.Context, r *Request) { respondWith(r, r.Conn.Principal()) }),
+	})
 	c := w.dial(t, address)
 	c.send(1, "")
 	c.expect(1, anonymous)
@@ -84,7 +88,9 @@ func FuzzTLSHandshake(f *testing.F) {
 	rejected := make(chan struct{}, 1)
 	w.server.Done = func(*Conn, error) { rejected <- struct{}{} }
 	w.client.CurvePreferences = []tls.CurveID{tls.X25519}
-	s, address := w.start(f, Options{Handler: handlerFunc(func(context.Context, *Request) { panic("a request without a handshake") })})
+	s, address := w.start(f, Options{
+		Handler: handlerFunc(func(context.Context, *Request) { panic("a request without a handshake") }),
+	})
 	go s.Serve(l, "PLAINTEXT")
 	recorded := dialTruncating(f, address, 1<<20)
 	_ = tls.Client(recorded, w.client).Handshake()

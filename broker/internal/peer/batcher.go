@@ -90,7 +90,8 @@ func (c *Batcher[K, Item, Result]) takeBatch(to kafka.NodeID) (callbacks map[K]f
 	}
 	callbacks = map[K]func(Result, error){}
 	c.waiting[to] = slices.DeleteFunc(c.waiting[to], func(p pendingItem[K, Item, Result]) bool {
-		if callbacks[p.key] != nil || len(items) == MaxBatched || len(items) > 0 && c.CanBatch != nil && !c.CanBatch(items[0], p.item) {
+		if callbacks[p.key] != nil || len(items) == MaxBatched ||
+			len(items) > 0 && c.CanBatch != nil && !c.CanBatch(items[0], p.item) {
 			return false
 		}
 		callbacks[p.key], items = p.done, append(items, p.item)

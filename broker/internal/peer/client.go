@@ -148,7 +148,11 @@ func (c *Client) Do(ctx context.Context, to kafka.NodeID, req kmsg.Request) (kms
 		err  error
 	}
 	results := make(chan result, 1)
-	sent := &call{req: req, retainsResponse: true, done: func(resp kmsg.Response, err error) { results <- result{resp, err} }}
+	sent := &call{
+		req:             req,
+		retainsResponse: true,
+		done:            func(resp kmsg.Response, err error) { results <- result{resp, err} },
+	}
 	if err := c.send(to, sent); err != nil {
 		return nil, err
 	}

@@ -168,7 +168,9 @@ func TestSentAndQueuedRequestsTimeOut(t *testing.T) {
 	t.Run("node never responds", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			fx := newFixture(t, o)
-			s := fx.serve("one", &peertest.Server{Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
+			s := fx.serve("one", &peertest.Server{
+				Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil },
+			})
 			var waited atomic.Int32
 			if err := fx.client.Send(1, request(1), func(_ kmsg.Response, err error) {
 				if errors.Is(err, ErrNotDelivered) || !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -215,12 +217,15 @@ func TestSentAndQueuedRequestsTimeOut(t *testing.T) {
 	t.Run("context expires before the request timeout", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			fx := newFixture(t, o)
-			s := fx.serve("one", &peertest.Server{Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})
+			s := fx.serve("one", &peertest.Server{
+				Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil },
+			})
 			for i, want := range []bool{false, true} { // The second request is queued behind the first.
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				_, err := fx.client.Do(ctx, 1, request(int64(i)))
 				cancel()
-				if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrNotDelivered) != want || s.HasSeen(int64(i)) == want {
+				if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrNotDelivered) != want ||
+					s.HasSeen(int64(i)) == want {
 					t.Errorf("request %d: %v", i, err)
 				}
 			}
@@ -246,11 +251,16 @@ func TestInvalidResponsesFailTheRequest(t *testing.T) {
 			frame[7]++
 			_, _ = conn.Write(frame)
 		}, "correlation ID"},
-		"HTTP response":                  {frame(0x48545450, "/1.1 400 Bad Request\r\n\r\n"), "claims to have 1213486160 bytes"},
+		"HTTP response": {
+			frame(0x48545450, "/1.1 400 Bad Request\r\n\r\n"), "claims to have 1213486160 bytes",
+		},
 		"negative size":                  {frame(1<<32-1, "abcd"), "claims to have -1 bytes"},
 		"too short for a correlation ID": {frame(3, "abc"), "ends before the correlation id"},
 		"no body":                        {frame(5, "\x00\x00\x00\x02\x00"), "longer than"},
-		"duplicate response":             {func(conn net.Conn, frame []byte) { _, _ = conn.Write(append(frame, frame...)) }, "claims to have"},
+		"duplicate response": {
+			func(conn net.Conn, frame []byte) { _, _ = conn.Write(append(frame, frame...)) },
+			"claims to have",
+		},
 		"truncated response": {func(conn net.Conn, frame []byte) {
 			_, _ = conn.Write(frame[:9])
 			_ = conn.Close()
@@ -270,12 +280,14 @@ func TestInvalidResponsesFailTheRequest(t *testing.T) {
 					_, _ = conn.Write(frame)
 				}
 				_, took, err := fx.do(1)
-				if err == nil || errors.Is(err, ErrNotDelivered) || !strings.Contains(err.Error(), test.want) || took > 0 {
+				if err == nil || errors.Is(err, ErrNotDelivered) || !strings.Contains(err.Error(), test.want) ||
+					took > 0 {
 					t.Errorf("%v after %v, want %q", err, took, test.want)
 				}
 				fx.mustDo(2)
 				if n := s.Accepted.Load(); n != 2 {
-					t.Errorf("got %d connections, want 2 because a connection is not reused after an invalid response", n)
+					t.Errorf("got %d connections, want 2 because a connection is not reused after an invalid response",
+						n)
 				}
 			})
 		})
@@ -306,7 +318,9 @@ func FuzzNode(f *testing.F) {
 				return nil
 			}})
 			got, took, err := fx.do(1)
-			if took > o.RequestTimeout || err == nil && !strings.Contains(string(bytes), string(binary.BigEndian.AppendUint64(nil, uint64(got)))) {
+			if took > o.RequestTimeout ||
+				err == nil &&
+					!strings.Contains(string(bytes), string(binary.BigEndian.AppendUint64(nil, uint64(got)))) {
 				t.Errorf("got response %d, %v after %v", got, err, took)
 			}
 		})
@@ -350,7 +364,8 @@ func TestReconnectBackoff(t *testing.T) {
 		var pauses []time.Duration
 		for range 7 {
 			_, took, err := fx.do(1)
-			if !errors.Is(err, ErrNotDelivered) || !errors.Is(err, syscall.ECONNREFUSED) && !strings.Contains(err.Error(), "no such host") {
+			if !errors.Is(err, ErrNotDelivered) ||
+				!errors.Is(err, syscall.ECONNREFUSED) && !strings.Contains(err.Error(), "no such host") {
 				t.Fatal(err)
 			}
 			pauses = append(pauses, took/time.Millisecond)
@@ -445,7 +460,8 @@ func TestClientFollowsNodeAddressChange(t *testing.T) {
 				t.Errorf("the new address: %v after %v", err, took)
 			}
 			synctest.Wait()
-			if len(errs) != 2 || errors.Is(errs[0], ErrNotDelivered) == connected || !errors.Is(errs[0], ErrDisconnected) || !errors.Is(errs[1], ErrNotDelivered) {
+			if len(errs) != 2 || errors.Is(errs[0], ErrNotDelivered) == connected ||
+				!errors.Is(errs[0], ErrDisconnected) || !errors.Is(errs[1], ErrNotDelivered) {
 				t.Error(errs)
 			}
 			fx.move(1, "one:9092")
@@ -531,10 +547,11 @@ func TestVersionNegotiation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx := newFixture(t, Options{ClusterID: "cluster"})
 		var got int16
-		s := fx.serve("one", &peertest.Server{MaxVersions: 3, Handle: func(h protocol.Header, req kmsg.Request) kmsg.Response {
-			got = h.Version
-			return req.ResponseKind()
-		}})
+		s := fx.serve("one",
+			&peertest.Server{MaxVersions: 3, Handle: func(h protocol.Header, req kmsg.Request) kmsg.Response {
+				got = h.Version
+				return req.ResponseKind()
+			}})
 		for _, test := range []struct{ requested, want int16 }{{18, 18}, {12, 12}} {
 			req := kmsg.NewPtrFetchRequest()
 			req.Version = test.requested
@@ -581,7 +598,14 @@ func TestReauthenticatesBeforeSessionExpires(t *testing.T) {
 			after               time.Duration
 			validPassword       bool
 			logins, connections int32
-		}{{0, false, 1, 1}, {0, true, 2, 2}, {80 * time.Second, true, 2, 2}, {10 * time.Second, true, 3, 2}, {200 * time.Second, false, 4, 2}, {0, true, 5, 3}} {
+		}{
+			{0, false, 1, 1},
+			{0, true, 2, 2},
+			{80 * time.Second, true, 2, 2},
+			{10 * time.Second, true, 3, 2},
+			{200 * time.Second, false, 4, 2},
+			{0, true, 5, 3},
+		} {
 			time.Sleep(step.after)
 			validPassword.Store(step.validPassword)
 			_, _, err := fx.do(1)
@@ -596,8 +620,9 @@ func TestReauthenticatesBeforeSessionExpires(t *testing.T) {
 	})
 }
 
-// TestRequestsCompleteOnceUnderRandomFaults sends many requests to two nodes whose network, processes and addresses fail at random. Every
-// request must complete once and in time, ErrNotDelivered must be accurate, and the client must recover at the end.
+// TestRequestsCompleteOnceUnderRandomFaults sends many requests to two nodes whose network, processes and addresses
+// fail at random. Every request must complete once and in time, ErrNotDelivered must be accurate, and the client must
+// recover at the end.
 func TestRequestsCompleteOnceUnderRandomFaults(t *testing.T) {
 	for seed := range testtier.Pick[uint64](5, 30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -609,18 +634,25 @@ func TestRequestsCompleteOnceUnderRandomFaults(t *testing.T) {
 }
 
 func randomFaults(t *testing.T, r *rand.Rand) {
-	o := Options{RequestTimeout: 5 * time.Second, SetupTimeout: time.Second, SetupTimeoutMax: 2 * time.Second, MaxIdle: 3 * time.Second, MaxWaiting: 20}
+	o := Options{
+		RequestTimeout:  5 * time.Second,
+		SetupTimeout:    time.Second,
+		SetupTimeoutMax: 2 * time.Second,
+		MaxIdle:         3 * time.Second,
+		MaxWaiting:      20,
+	}
 	fx := newFixture(t, o)
 	hosts := []string{"one", "two"}
 	var servers [2]*peertest.Server
 	slow := make([]atomic.Int64, 2)
 	start := func(i int) {
-		servers[i] = fx.serve(hosts[i], &peertest.Server{Handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
-			time.Sleep(time.Duration(slow[i].Load()))
-			resp := req.ResponseKind().(*kmsg.AllocateProducerIDsResponse)
-			resp.ProducerIDStart = req.(*kmsg.AllocateProducerIDsRequest).BrokerEpoch
-			return resp
-		}})
+		servers[i] = fx.serve(hosts[i],
+			&peertest.Server{Handle: func(_ protocol.Header, req kmsg.Request) kmsg.Response {
+				time.Sleep(time.Duration(slow[i].Load()))
+				resp := req.ResponseKind().(*kmsg.AllocateProducerIDsResponse)
+				resp.ProducerIDStart = req.(*kmsg.AllocateProducerIDsRequest).BrokerEpoch
+				return resp
+			}})
 	}
 	start(0)
 	start(1)

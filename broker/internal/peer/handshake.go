@@ -19,13 +19,14 @@ type supportedVersions map[int16]versionRange
 
 type versionRange struct{ first, last int16 }
 
-// negotiate lowers the version of req to the highest one that the node supports. It returns UNSUPPORTED_VERSION if there
-// is none.
+// negotiate lowers the version of req to the highest one that the node supports. It returns UNSUPPORTED_VERSION if
+// there is none.
 func (v supportedVersions) negotiate(req kmsg.Request) error {
 	api, served := v[req.Key()]
 	version := min(req.GetVersion(), api.last)
 	if !served || version < api.first {
-		return kafka.Errorf(kerr.UnsupportedVersion, "The node does not support version %d of the %s API.", req.GetVersion(), protocol.KeyName(req.Key()))
+		return kafka.Errorf(kerr.UnsupportedVersion, "The node does not support version %d of the %s API.",
+			req.GetVersion(), protocol.KeyName(req.Key()))
 	}
 	req.SetVersion(version)
 	return nil

@@ -128,7 +128,8 @@ func (l *link) connect() error {
 	if err := pause.For(ctx, time.Until(l.attemptedAt.Add(reconnectDelay(l.attempts)))); err != nil {
 		return err
 	}
-	ctx, cancelSetup := context.WithTimeout(ctx, backoff.Policy{Min: o.SetupTimeout, Max: o.SetupTimeoutMax}.Delay(min(l.attempts, 10)))
+	ctx, cancelSetup := context.WithTimeout(ctx,
+		backoff.Policy{Min: o.SetupTimeout, Max: o.SetupTimeoutMax}.Delay(min(l.attempts, 10)))
 	defer cancelSetup()
 	l.attempts++
 	l.attemptedAt = time.Now()
@@ -153,7 +154,8 @@ func (l *link) firstDeadline() time.Time {
 	l.client.mu.Lock()
 	defer l.client.mu.Unlock()
 	if len(l.waiting) == 0 {
-		return pastDeadline // The queue is empty because the caller has canceled its request, so return a deadline that has passed.
+		// The queue is empty because the caller has canceled its request, so return a deadline that has passed.
+		return pastDeadline
 	}
 	return l.waiting[0].deadline
 }

@@ -85,7 +85,8 @@ func TestIdleConnectionIsReusedWithAndWithoutTLS(t *testing.T) {
 					t.Fatalf("request %d: %+v, %v", i, resp, err)
 				}
 				if i%20 == 0 {
-					time.Sleep(time.Millisecond) // Let the connection become idle. The result does not depend on this timing.
+					// Let the connection become idle. The result does not depend on this timing.
+					time.Sleep(time.Millisecond)
 				}
 			}
 			if n := s.Accepted.Load(); n != 1 {

@@ -231,7 +231,8 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 		case reached && errors.Is(err, syscall.ECONNRESET): // The listener closed during the connection attempt.
 			wait = firstPause
 		default:
-			w.clearSuspect(p) // Other dial errors do not show that the process has ended, so stop making clients wait for a failover.
+			// Other dial errors do not show that the process has ended, so stop making clients wait for a failover.
+			w.clearSuspect(p)
 			at = address
 			refusals = 0
 			wait = min(2*wait, watchBackoffMax)
@@ -242,8 +243,8 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 	}
 }
 
-// holdUntilClosed keeps a connection until it closes, and returns how long it lasted. The process stops being a suspect only after
-// refusalPause, because a process that is exiting, or its proxy, may still accept connections.
+// holdUntilClosed keeps a connection until it closes, and returns how long it lasted. The process stops being a suspect
+// only after refusalPause, because a process that is exiting, or its proxy, may still accept connections.
 func (w *Watcher) holdUntilClosed(ctx context.Context, p Process, conn net.Conn) time.Duration {
 	began := time.Now()
 	aliveTimer := time.AfterFunc(refusalPause, func() { w.clearSuspect(p) })

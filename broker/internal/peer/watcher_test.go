@@ -120,7 +120,8 @@ func TestWatcherToleratesBrieflyClosedListener(t *testing.T) {
 		m.dialErr.Store(nil)
 		time.Sleep(time.Minute)
 		if gone.Load() > 0 || m.dials.Load() != 4 {
-			t.Errorf("reported as down %d times after %d connection attempts, want 0 after 4", gone.Load(), m.dials.Load())
+			t.Errorf("reported as down %d times after %d connection attempts, want 0 after 4",
+				gone.Load(), m.dials.Load())
 		}
 		w.Close()
 	})

@@ -74,7 +74,8 @@ func (l *ledger) entityOf(q *metadata.ClientQuota) rate.Entity {
 	if ip, err := netip.ParseAddr(e.User); err == nil {
 		e.User = ip.Unmap().WithZone("").String()
 	} else {
-		l.logger.Warn("Ignoring a connection quota that is set for a host name", "host", e.User, "hint", "set the quota for the host's IP addresses: moldau quotas set --ip")
+		l.logger.Warn("Ignoring a connection quota that is set for a host name",
+			"host", e.User, "hint", "set the quota for the host's IP addresses: moldau quotas set --ip")
 	}
 	return e
 }
@@ -116,7 +117,8 @@ func (l *ledger) charge(c rate.Client, use func(a *account, now time.Time) time.
 	return wait
 }
 
-// truncateClient truncates the user name and client ID and makes them valid UTF-8, so that they can be stored and displayed.
+// truncateClient truncates the user name and client ID and makes them valid UTF-8, so that they can be stored and
+// displayed.
 func truncateClient(c rate.Client) rate.Client {
 	short := func(name string) string { return strings.ToValidUTF8(name[:min(len(name), maxNameBytes)], "?") }
 	return rate.Client{User: short(c.User), ClientID: short(c.ClientID)}
@@ -137,7 +139,10 @@ func (l *ledger) accountLocked(c rate.Client, now time.Time) *account {
 		l.accounts = map[rate.Client]*account{}
 	}
 	if l.accounts[c] == nil {
-		l.accounts[rate.Client{User: strings.Clone(c.User), ClientID: strings.Clone(c.ClientID)}] = &account{used: rate.NewRate(l.windows)}
+		l.accounts[rate.Client{
+			User:     strings.Clone(c.User),
+			ClientID: strings.Clone(c.ClientID),
+		}] = &account{used: rate.NewRate(l.windows)}
 	}
 	return l.accounts[c]
 }
@@ -173,8 +178,11 @@ func (l *ledger) logThrottle(c rate.Client, e rate.Entity, bound float64, wait t
 		first = metadata.QuotaIP
 		attrs = []any{"address", c.User}
 	}
-	hint := fmt.Sprintf("to raise the quota: moldau quotas set%s%s %v=...", entityFlag(first, e.User, e.UserMatch), entityFlag(metadata.QuotaClientID, e.ClientID, e.ClientIDMatch), l.kind)
-	l.logger.Info(message, append(attrs, l.kind.String(), bound/l.kind.unit(), "throttle", wait.String(), "hint", hint)...) //nolint:sloglint // The message is one of two constants.
+	hint := fmt.Sprintf("to raise the quota: moldau quotas set%s%s %v=...",
+		entityFlag(first, e.User, e.UserMatch), entityFlag(metadata.QuotaClientID, e.ClientID, e.ClientIDMatch), l.kind)
+	//nolint:sloglint // The message is one of two constants.
+	l.logger.Info(message,
+		append(attrs, l.kind.String(), bound/l.kind.unit(), "throttle", wait.String(), "hint", hint)...)
 }
 
 // entityFlag formats one part of a quota entity as a command-line flag.

@@ -26,7 +26,10 @@ const (
 
 // String returns the config key of the quota, such as producer_byte_rate.
 func (k Kind) String() string {
-	return [kinds]string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate"}[k]
+	return [kinds]string{
+		"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate",
+		"connection_creation_rate",
+	}[k]
 }
 
 // unit returns the measured amount that corresponds to a quota value of 1. For request_percentage, this is one percent
@@ -99,8 +102,8 @@ func (m *Manager) FetchMaxBytes(c rate.Client) int {
 	return math.MaxInt32
 }
 
-// RecordFetch records a fetch response with the given bytes of records and protocol overhead, and returns the throttle time.
-// If the response would exceed the quota, it is not recorded, and withheld is true.
+// RecordFetch records a fetch response with the given bytes of records and protocol overhead, and returns the throttle
+// time. If the response would exceed the quota, it is not recorded, and withheld is true.
 //
 // Differs from Kafka: a batch that is larger than the quota allows in one response is sent once the client is within
 // its quota. Kafka withholds such a batch forever.
@@ -133,8 +136,9 @@ const (
 	timePerKiB     = 500 * time.Nanosecond
 )
 
-// RecordRequest records a request that kept its handler busy for the given time and transferred size bytes, and returns the
-// throttle time. The result is capped at one quota window, so that a client is not penalized for a pause of the node.
+// RecordRequest records a request that kept its handler busy for the given time and transferred size bytes, and returns
+// the throttle time. The result is capped at one quota window, so that a client is not penalized for a pause of the
+// node.
 func (m *Manager) RecordRequest(c rate.Client, busy time.Duration, size int) time.Duration {
 	return m.charge(Request, c, func(a *account, now time.Time) time.Duration {
 		spent := busy + timePerRequest + time.Duration(size>>10)*timePerKiB
@@ -142,16 +146,16 @@ func (m *Manager) RecordRequest(c rate.Client, busy time.Duration, size int) tim
 	})
 }
 
-// RecordMutation records the creation or deletion of partitions, and returns the time until the client is within its quota
-// again.
+// RecordMutation records the creation or deletion of partitions, and returns the time until the client is within its
+// quota again.
 func (m *Manager) RecordMutation(c rate.Client, partitions int) time.Duration {
 	return m.charge(Mutation, c, func(a *account, now time.Time) time.Duration {
 		return rate.RefillTime(a.bucket.Take(now, float64(partitions), a.bound, m.ledgers[Mutation].windows), a.bound)
 	})
 }
 
-// TryRecordMutation records any number of partition mutations and returns 0 if the client is within its quota. Otherwise it
-// records nothing and returns the time after which to retry.
+// TryRecordMutation records any number of partition mutations and returns 0 if the client is within its quota.
+// Otherwise it records nothing and returns the time after which to retry.
 func (m *Manager) TryRecordMutation(c rate.Client, partitions int) time.Duration {
 	return m.charge(Mutation, c, func(a *account, now time.Time) time.Duration {
 		windows := m.ledgers[Mutation].windows
@@ -163,8 +167,8 @@ func (m *Manager) TryRecordMutation(c rate.Client, partitions int) time.Duration
 	})
 }
 
-// RecordConnection records a new connection and returns 0. If the connection exceeds the quota, Connect does not record it, and
-// returns how long to hold the connection before closing it.
+// RecordConnection records a new connection and returns 0. If the connection exceeds the quota, Connect does not record
+// it, and returns how long to hold the connection before closing it.
 func (m *Manager) RecordConnection(ip netip.Addr) time.Duration {
 	if !m.Has(Connection) || !ip.IsValid() {
 		return 0

@@ -16,7 +16,9 @@ import (
 var alice = ClientOf("User:alice", "app")
 
 // withQuota runs a test in virtual time with a Manager that has one quota. It returns the Manager's log output.
-func withQuota(t *testing.T, k Kind, value float64, test func(t *testing.T, m *Manager), entity ...metadata.QuotaEntity) string {
+func withQuota(
+	t *testing.T, k Kind, value float64, test func(t *testing.T, m *Manager), entity ...metadata.QuotaEntity,
+) string {
 	var log strings.Builder
 	bubble.Test(t, func(t *testing.T) {
 		m := New(rate.Windows{}, rate.Windows{}, slog.New(slog.NewTextHandler(&log, nil)))
@@ -38,7 +40,8 @@ func wantThrottle(t *testing.T, got, want time.Duration) {
 
 func TestProduceThrottleTimesMatchKafka(t *testing.T) {
 	log := withQuota(t, Produce, 10_000, func(t *testing.T, m *Manager) {
-		for _, want := range []time.Duration{0, 2 * time.Second, 8 * time.Second} { // These throttle times were measured on Apache Kafka.
+		for _, want := range []time.Duration{0, 2 * time.Second, 8 * time.Second} {
+			// These throttle times were measured on Apache Kafka.
 			wantThrottle(t, m.RecordProduce(alice, 60_000), want)
 		}
 		wantThrottle(t, m.RecordProduce(ClientOf("User:bob", "app"), 60_000), 0)
@@ -84,7 +87,9 @@ func TestMutationDebtOutlastsQuotaWindows(t *testing.T) {
 		wantThrottle(t, m.TryRecordMutation(alice, 1), 4*time.Second)
 		wantThrottle(t, m.RecordMutation(alice, 1000), 1004*time.Second)
 		time.Sleep(1000 * time.Second)
-		m.Usage(Mutation) // Usage removes the state of idle clients, but must keep this client's because its token bucket is still negative.
+		// Usage removes the state of idle clients, but must keep this client's because its token bucket is still
+		// negative.
+		m.Usage(Mutation)
 		wantThrottle(t, m.TryRecordMutation(alice, 1), 4*time.Second)
 		time.Sleep(4 * time.Second)
 		wantThrottle(t, m.TryRecordMutation(alice, 1), 0)

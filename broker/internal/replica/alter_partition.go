@@ -18,7 +18,9 @@ import (
 // Controller sends a broker's partition-related requests to the active controller.
 type Controller interface {
 	AlterPartition(ctx context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error)
-	AssignReplicasToDirs(ctx context.Context, req *kmsg.AssignReplicasToDirsRequest) (*kmsg.AssignReplicasToDirsResponse, error)
+	AssignReplicasToDirs(
+		ctx context.Context, req *kmsg.AssignReplicasToDirsRequest,
+	) (*kmsg.AssignReplicasToDirsResponse, error)
 }
 
 // controllerBackoff is the delay before a failed controller request is retried.

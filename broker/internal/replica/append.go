@@ -147,8 +147,8 @@ func (a *Appended) Acknowledged() (bool, error) {
 	return true, r.core.CheckEnoughReplicasAfterAppend(r.Log().Config().MinInSyncReplicas)
 }
 
-// isStillInLog reports whether the log still contains the batch. If this node was a follower in the meantime, the offsets
-// may now hold other records.
+// isStillInLog reports whether the log still contains the batch. If this node was a follower in the meantime, the
+// offsets may now hold other records.
 func (a *Appended) isStillInLog() bool {
 	epoch, ok := a.replica.Log().EpochForOffset(a.LastOffset)
 	return ok && epoch == a.epoch

@@ -26,7 +26,8 @@ func TestProduceWaitsForAllInSyncReplicas(t *testing.T) {
 		fx.follow(3, 0)
 		fx.follow(2, 3)
 		if p := result(); p.completed || r.Log().HighWatermark() != 0 {
-			t.Fatalf("got %+v at high watermark %d, want no response before replica 3 has the records", p, r.Log().HighWatermark())
+			t.Fatalf("got %+v at high watermark %d, want no response before replica 3 has the records",
+				p, r.Log().HighWatermark())
 		}
 		fx.follow(3, 3)
 		if p := result(); !p.acknowledged || p.err != nil || p.expired || r.Log().HighWatermark() != 3 {
@@ -96,7 +97,11 @@ func TestProduceFailsWhenLeadershipIsLost(t *testing.T) {
 		"other leader": func(fx *fixture) { fx.change(metadata.PartitionChangeRecord{Leader: 2}) },
 		"no leader":    func(fx *fixture) { fx.change(metadata.PartitionChangeRecord{Leader: kafka.NoNode}) },
 		"moved away": func(fx *fixture) {
-			fx.change(metadata.PartitionChangeRecord{Leader: 2, Replicas: []kafka.NodeID{2, 3}, Directories: []kafka.UUID{dirA, dirA}})
+			fx.change(metadata.PartitionChangeRecord{
+				Leader:      2,
+				Replicas:    []kafka.NodeID{2, 3},
+				Directories: []kafka.UUID{dirA, dirA},
+			})
 		},
 		"deleted": func(fx *fixture) { fx.apply(&metadata.RemoveTopicRecord{TopicID: fx.ids[events.Topic]}) },
 	} {
@@ -210,7 +215,11 @@ func TestAcksLeaderWaitsForSyncButNotForFollowers(t *testing.T) {
 		r := fx.create(1, 2)
 		params := followerParams(2)
 		params.MaxWait = time.Hour
-		follower := fx.poll(t.Context(), params, FetchPartition{TopicPartition: events, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
+		follower := fx.poll(t.Context(), params, FetchPartition{
+			TopicPartition:     events,
+			CurrentLeaderEpoch: 5,
+			LastFetchedEpoch:   -1,
+		})
 		release := fx.holdSyncs()
 		defer release()
 		leader := fx.await(fx.append(r, 1, AcksLeader), time.Minute)

@@ -156,7 +156,8 @@ func (m *Manager) sendAssignments(ctx context.Context, replicas []*Replica) (ok 
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
 	if err != nil && ctx.Err() == nil {
-		m.options.Logger.Warn("AssignReplicasToDirs request failed, retrying", "partitions", len(replicas), "error", err)
+		m.options.Logger.Warn("AssignReplicasToDirs request failed, retrying",
+			"partitions", len(replicas), "error", err)
 	}
 	return err == nil
 }

@@ -31,7 +31,11 @@ func runOtherOperations(t *testing.T, fx *fixture, r *Replica) {
 	}
 	releaseAll(got)
 	for _, timestamp := range []int64{LatestTimestamp, EarliestTimestamp, 0} {
-		_, err := fx.m.ListOffset(events, OffsetQuery{Timestamp: timestamp, CurrentLeaderEpoch: -1, Replica: kafka.NoNode})
+		_, err := fx.m.ListOffset(events, OffsetQuery{
+			Timestamp:          timestamp,
+			CurrentLeaderEpoch: -1,
+			Replica:            kafka.NoNode,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -120,7 +120,8 @@ func (s *clusterSim) produce(ctx context.Context, producer int, rng *rand.Rand) 
 	for n := 0; ctx.Err() == nil; n++ {
 		b := record.NewBuilder(record.NewOptions(0))
 		for i := range 1 + rng.IntN(3) {
-			b.Append(time.Now().UnixMilli(), nil, fmt.Appendf(nil, "record %d of batch %d of producer %d", i, n, producer))
+			b.Append(time.Now().UnixMilli(), nil,
+				fmt.Appendf(nil, "record %d of batch %d of producer %d", i, n, producer))
 		}
 		live := s.live()
 		rng.Shuffle(len(live), func(i, j int) { live[i], live[j] = live[j], live[i] })
@@ -248,8 +249,8 @@ func (s *clusterSim) step() {
 	}
 }
 
-// randomAssignment returns a random target for a reassignment. It returns a single broker only in durable mode, because a
-// single replica could otherwise lose unsynced records.
+// randomAssignment returns a random target for a reassignment. It returns a single broker only in durable mode, because
+// a single replica could otherwise lose unsynced records.
 func (s *clusterSim) randomAssignment() []int32 {
 	brokers := []int32{1, 2, 3, 4}
 	s.rng.Shuffle(4, func(i, j int) { brokers[i], brokers[j] = brokers[j], brokers[i] })
@@ -289,7 +290,8 @@ func (s *clusterSim) crashOne(b *broker) bool {
 	options := memfs.CrashOptions{Seed: s.rng.Uint64(), KeepPercent: []int{0, 50, 90}[s.rng.IntN(3)]}
 	if !s.durable {
 		live := s.live()
-		if len(live) < 4 || !s.inSync() || slices.ContainsFunc(live, func(b *broker) bool { return b.manager() == nil }) {
+		if len(live) < 4 || !s.inSync() ||
+			slices.ContainsFunc(live, func(b *broker) bool { return b.manager() == nil }) {
 			return false
 		}
 	}
@@ -357,7 +359,8 @@ func (s *clusterSim) checkWatermarks() {
 		now := watermark{topicID: r.TopicID(), epoch: epoch, offset: r.Log().HighWatermark()}
 		last, ok := s.watermarks[b]
 		if leads && ok && last.topicID == now.topicID && last.epoch == now.epoch && now.offset < last.offset {
-			s.fatalf("the high watermark of broker %d goes back from %d to %d in leader epoch %d", b.id, last.offset, now.offset, epoch)
+			s.fatalf("the high watermark of broker %d goes back from %d to %d in leader epoch %d",
+				b.id, last.offset, now.offset, epoch)
 		}
 		delete(s.watermarks, b)
 		if _, again, _ := r.Leadership(); leads && again == epoch {
@@ -430,5 +433,6 @@ func (s *clusterSim) checkBatches(records []byte) {
 	if found != acknowledged {
 		s.fatalf("%d batches were acknowledged, but %d were found", acknowledged, found)
 	}
-	s.t.Logf("%d batches acknowledged, %d found, end offset %d, leader epoch %d, steps %v", len(s.batches), found, at.offset, epoch, s.trace)
+	s.t.Logf("%d batches acknowledged, %d found, end offset %d, leader epoch %d, steps %v",
+		len(s.batches), found, at.offset, epoch, s.trace)
 }

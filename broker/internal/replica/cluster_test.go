@@ -60,11 +60,17 @@ type committed struct {
 }
 
 func newMetadataLog(t testing.TB) *metadataLog {
-	static, _, err := config.Load(config.Sources{Overrides: []string{"min.insync.replicas=2"}, Defaults: config.Defaults()})
+	static, _, err := config.Load(config.Sources{
+		Overrides: []string{"min.insync.replicas=2"},
+		Defaults:  config.Defaults(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &metadataLog{core: controller.New(controller.Options{ClusterID: clusterID, NodeID: 100, Config: static}), grown: make(chan struct{})}
+	l := &metadataLog{
+		core:  controller.New(controller.Options{ClusterID: clusterID, NodeID: 100, Config: static}),
+		grown: make(chan struct{}),
+	}
 	if _, err := l.do(func(c *controller.Core, now time.Time) controller.Result {
 		return c.Activate(now, metadata.BootstrapRecords(metadata.NewestMetadataVersion))
 	}); err != nil {
@@ -161,8 +167,13 @@ type broker struct {
 
 func newTestCluster(t testing.TB, topic config.Topic) *testCluster {
 	tc := &testCluster{
-		replicationFactor: 3, t: t, net: simnet.New(), controller: newMetadataLog(t), topic: topic, running: map[kafka.NodeID]*broker{},
-		lag: func() time.Duration { return time.Millisecond },
+		replicationFactor: 3,
+		t:                 t,
+		net:               simnet.New(),
+		controller:        newMetadataLog(t),
+		topic:             topic,
+		running:           map[kafka.NodeID]*broker{},
+		lag:               func() time.Duration { return time.Millisecond },
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	tc.wg.Go(func() { tc.controller.run(ctx) })
@@ -192,8 +203,14 @@ func newDisk(t testing.TB, id kafka.NodeID) *memfs.FS { return nthDisk(t, id, 1)
 
 func nthDisk(t testing.TB, id kafka.NodeID, n byte) *memfs.FS {
 	disk := memfs.New()
-	meta := checkpoint.MetaProperties{Version: 1, ClusterID: clusterID, NodeID: id, DirectoryID: kafka.UUID{byte(id), n}}
-	err := errors.Join(disk.MkdirAll("/data", 0o755), disk.SyncDir("/"), checkpoint.WriteMetaProperties(disk, "/data", meta, time.Now()))
+	meta := checkpoint.MetaProperties{
+		Version:     1,
+		ClusterID:   clusterID,
+		NodeID:      id,
+		DirectoryID: kafka.UUID{byte(id), n},
+	}
+	err := errors.Join(disk.MkdirAll("/data", 0o755), disk.SyncDir("/"),
+		checkpoint.WriteMetaProperties(disk, "/data", meta, time.Now()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -209,7 +226,15 @@ func (tc *testCluster) startAfter(cleanEpoch kafka.BrokerEpoch, id kafka.NodeID,
 	tc.mu.Lock()
 	defer tc.mu.Unlock()
 	tc.incarnations++
-	b := &broker{cluster: tc, id: id, disk: disk, host: tc.net.Host(fmt.Sprintf("broker-%d-%d", id, tc.incarnations)), image: metadata.EmptyImage(), applied: -1, done: make(chan struct{})}
+	b := &broker{
+		cluster: tc,
+		id:      id,
+		disk:    disk,
+		host:    tc.net.Host(fmt.Sprintf("broker-%d-%d", id, tc.incarnations)),
+		image:   metadata.EmptyImage(),
+		applied: -1,
+		done:    make(chan struct{}),
+	}
 	b.ctx, b.stop = context.WithCancel(context.Background())
 	tc.running[id], b.cleanEpoch = b, cleanEpoch
 	tc.wg.Go(b.run)
@@ -260,7 +285,9 @@ func (b *broker) manager() *replica.Manager {
 }
 
 // callController runs an operation on the controller, or fails if the broker cannot reach the controller.
-func callController[Resp any](b *broker, op func(*controller.Core, time.Time) controller.Result) (resp Resp, err error) {
+func callController[Resp any](
+	b *broker, op func(*controller.Core, time.Time) controller.Result,
+) (resp Resp, err error) {
 	b.cluster.mu.Lock()
 	out := b.dead || b.isolated
 	b.cluster.mu.Unlock()
@@ -276,12 +303,19 @@ func callController[Resp any](b *broker, op func(*controller.Core, time.Time) co
 }
 
 // AlterPartition and AssignReplicasToDirs implement replica.Controller.
-func (b *broker) AlterPartition(_ context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
-	return callController[*kmsg.AlterPartitionResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.AlterPartition(now, req) })
+func (b *broker) AlterPartition(
+	_ context.Context, req *kmsg.AlterPartitionRequest,
+) (*kmsg.AlterPartitionResponse, error) {
+	return callController[*kmsg.AlterPartitionResponse](b, func(c *controller.Core, now time.Time) controller.Result {
+		return c.AlterPartition(now, req)
+	})
 }
 
-func (b *broker) AssignReplicasToDirs(_ context.Context, req *kmsg.AssignReplicasToDirsRequest) (*kmsg.AssignReplicasToDirsResponse, error) {
-	return callController[*kmsg.AssignReplicasToDirsResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.AssignReplicasToDirs(now, req) })
+func (b *broker) AssignReplicasToDirs(
+	_ context.Context, req *kmsg.AssignReplicasToDirsRequest,
+) (*kmsg.AssignReplicasToDirsResponse, error) {
+	return callController[*kmsg.AssignReplicasToDirsResponse](b,
+		func(c *controller.Core, now time.Time) controller.Result { return c.AssignReplicasToDirs(now, req) })
 }
 
 func (b *broker) run() {
@@ -289,7 +323,11 @@ func (b *broker) run() {
 	if !b.register() {
 		return
 	}
-	logs, err := storage.Open(b.ctx, storage.Options{FS: b.disk, Dirs: []string{"/data"}, ConfigFor: func(string) *config.Topic { return &b.cluster.topic }})
+	logs, err := storage.Open(b.ctx, storage.Options{
+		FS:        b.disk,
+		Dirs:      []string{"/data"},
+		ConfigFor: func(string) *config.Topic { return &b.cluster.topic },
+	})
 	if err != nil {
 		if b.ctx.Err() == nil {
 			b.cluster.t.Errorf("broker %d: %v", b.id, err)
@@ -302,8 +340,18 @@ func (b *broker) run() {
 		NodeID: b.id, Logs: logs, Logger: logger, ReplicaLagTimeMax: 10 * time.Second, Controller: b,
 		BrokerEpoch: func() kafka.BrokerEpoch { return b.epoch },
 		Fetch: replica.FetchOptions{
-			Leaders:  peer.Options{ClusterID: clusterID, Address: b.addressOf, Dial: b.host.DialContext, RequestTimeout: 5 * time.Second},
-			Fetchers: 1, MaxWait: 500 * time.Millisecond, MinBytes: 1, MaxBytes: 10 << 20, PartitionMaxBytes: 500, Backoff: time.Second,
+			Leaders: peer.Options{
+				ClusterID:      clusterID,
+				Address:        b.addressOf,
+				Dial:           b.host.DialContext,
+				RequestTimeout: 5 * time.Second,
+			},
+			Fetchers:          1,
+			MaxWait:           500 * time.Millisecond,
+			MinBytes:          1,
+			MaxBytes:          10 << 20,
+			PartitionMaxBytes: 500,
+			Backoff:           time.Second,
 		},
 	})
 	listener, err := b.host.Listen(b.ctx, "tcp", ":9092")
@@ -334,12 +382,25 @@ func (b *broker) run() {
 
 func (b *broker) serve(m *replica.Manager, logger *slog.Logger) {
 	table := api.Table(api.Handlers{
-		Records: &records.Handlers{Replicas: m, Sessions: fetchsession.NewCache(100), FetchMaxBytes: 10 << 20, Logger: logger},
-		Groups:  &groups.Handlers{}, Topics: &topics.Handlers{}, Configs: &configs.Handlers{}, Cluster: &cluster.Handlers{},
-		Image: m.Image, ClusterID: clusterID, NodeID: b.id, KRaftVersion: func() int16 { return 1 },
+		Records: &records.Handlers{
+			Replicas:      m,
+			Sessions:      fetchsession.NewCache(100),
+			FetchMaxBytes: 10 << 20,
+			Logger:        logger,
+		},
+		Groups:       &groups.Handlers{},
+		Topics:       &topics.Handlers{},
+		Configs:      &configs.Handlers{},
+		Cluster:      &cluster.Handlers{},
+		Image:        m.Image,
+		ClusterID:    clusterID,
+		NodeID:       b.id,
+		KRaftVersion: func() int16 { return 1 },
 	})
 	b.server = network.New(network.Options{
-		Handler: api.NewServer(api.Broker, table, api.ServerOptions{Node: request.Node{ID: b.id}}), Limits: network.DefaultLimits(), Logger: logger,
+		Handler: api.NewServer(api.Broker, table, api.ServerOptions{Node: request.Node{ID: b.id}}),
+		Limits:  network.DefaultLimits(),
+		Logger:  logger,
 	})
 }
 
@@ -377,7 +438,8 @@ func (b *broker) register() bool {
 		req.Features = append(req.Features, rf)
 	}
 	for b.ctx.Err() == nil {
-		resp, err := callController[*kmsg.BrokerRegistrationResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.RegisterBroker(now, req) })
+		resp, err := callController[*kmsg.BrokerRegistrationResponse](b,
+			func(c *controller.Core, now time.Time) controller.Result { return c.RegisterBroker(now, req) })
 		if err == nil {
 			b.epoch = kafka.BrokerEpoch(resp.BrokerEpoch)
 			return true
@@ -399,7 +461,8 @@ func (b *broker) heartbeat() {
 		req.CurrentMetadataOffset = int64(b.applied)
 		b.cluster.mu.Unlock()
 		logreport.Attach(req, b.manager().LogReports())
-		_, _ = callController[*kmsg.BrokerHeartbeatResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.BrokerHeartbeat(now, req) })
+		_, _ = callController[*kmsg.BrokerHeartbeatResponse](b,
+			func(c *controller.Core, now time.Time) controller.Result { return c.BrokerHeartbeat(now, req) })
 		pause.For(b.ctx, time.Second)
 	}
 }
@@ -471,7 +534,9 @@ func (tc *testCluster) tryCreate() error {
 	}
 	t.ReplicaAssignment = append(t.ReplicaAssignment, a)
 	req.Topics = append(req.Topics, t)
-	resp, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.CreateTopics(now, req) })
+	resp, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result {
+		return c.CreateTopics(now, req)
+	})
 	if err == nil {
 		err = kerr.ErrorForCode(resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
 	}
@@ -484,7 +549,9 @@ func (tc *testCluster) deleteTopic() {
 	t := kmsg.NewDeleteTopicsRequestTopic()
 	t.Topic = kmsg.StringPtr(events.Topic)
 	req.Topics = append(req.Topics, t)
-	_, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.DeleteTopics(now, req) })
+	_, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result {
+		return c.DeleteTopics(now, req)
+	})
 	if err != nil {
 		tc.t.Fatal(err)
 	}
@@ -506,7 +573,9 @@ func (tc *testCluster) reassign(replicas []int32) {
 	})
 	elect := kmsg.NewPtrElectLeadersRequest()
 	elect.Version = elect.MaxVersion()
-	_, _ = tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.ElectLeaders(now, elect) })
+	_, _ = tc.controller.do(func(c *controller.Core, now time.Time) controller.Result {
+		return c.ElectLeaders(now, elect)
+	})
 }
 
 // startAll starts brokers with empty disks and waits until they are active.
@@ -631,9 +700,20 @@ func (tc *testCluster) readAll(r *replica.Replica, start kafka.Offset) []byte {
 
 func topicConfig() config.Topic {
 	return config.Topic{
-		SegmentBytes: 4000, SegmentMs: math.MaxInt64 / 2, SegmentIndexBytes: 1 << 20, IndexIntervalBytes: 500,
-		FlushMessages: math.MaxInt64, FlushMs: math.MaxInt64, RetentionBytes: -1, RetentionMs: -1, FileDeleteDelayMs: 60_000,
-		Cleanup: config.Cleanup{Delete: true}, MaxMessageBytes: 1 << 20, CompressionType: "producer",
-		TimestampBeforeMaxMs: math.MaxInt64, TimestampAfterMaxMs: math.MaxInt64, MinInSyncReplicas: 2,
+		SegmentBytes:         4000,
+		SegmentMs:            math.MaxInt64 / 2,
+		SegmentIndexBytes:    1 << 20,
+		IndexIntervalBytes:   500,
+		FlushMessages:        math.MaxInt64,
+		FlushMs:              math.MaxInt64,
+		RetentionBytes:       -1,
+		RetentionMs:          -1,
+		FileDeleteDelayMs:    60_000,
+		Cleanup:              config.Cleanup{Delete: true},
+		MaxMessageBytes:      1 << 20,
+		CompressionType:      "producer",
+		TimestampBeforeMaxMs: math.MaxInt64,
+		TimestampAfterMaxMs:  math.MaxInt64,
+		MinInSyncReplicas:    2,
 	}
 }

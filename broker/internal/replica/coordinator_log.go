@@ -12,7 +12,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// CoordinatorLog lets coordinators read and write the partitions of their internal topics. It implements coordinator.Log.
+// CoordinatorLog lets coordinators read and write the partitions of their internal topics. It implements
+// coordinator.Log.
 type CoordinatorLog struct{ *Manager }
 
 // CheckAppend returns an error if Append would currently reject a batch because of the leadership or the ISR size.
@@ -26,12 +27,16 @@ func (c CoordinatorLog) CheckAppend(tp kafka.TopicPartition, epoch kafka.LeaderE
 }
 
 // Append appends a coordinator's batch with acks=all, without waiting.
-func (c CoordinatorLog) Append(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, batch record.Batch) (kafka.Offset, error) {
+func (c CoordinatorLog) Append(
+	tp kafka.TopicPartition, epoch kafka.LeaderEpoch, batch record.Batch,
+) (kafka.Offset, error) {
 	return c.AppendAs(tp, epoch, batch, producerstate.Append{Origin: record.Coordinator})
 }
 
 // AppendAs is like Append, but also supports transactional batches and transaction markers.
-func (c CoordinatorLog) AppendAs(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, batch record.Batch, as producerstate.Append) (kafka.Offset, error) {
+func (c CoordinatorLog) AppendAs(
+	tp kafka.TopicPartition, epoch kafka.LeaderEpoch, batch record.Batch, as producerstate.Append,
+) (kafka.Offset, error) {
 	r, err := c.Replica(tp)
 	if err != nil {
 		return kafka.UnknownOffset, err
@@ -47,7 +52,9 @@ func (c CoordinatorLog) AppendAs(tp kafka.TopicPartition, epoch kafka.LeaderEpoc
 const coordinatorReadBytes = 1 << 20
 
 // Read calls fn with every batch from the log start to the log end.
-func (c CoordinatorLog) Read(ctx context.Context, tp kafka.TopicPartition, fn func(record.Batch) error) (kafka.Offset, error) {
+func (c CoordinatorLog) Read(
+	ctx context.Context, tp kafka.TopicPartition, fn func(record.Batch) error,
+) (kafka.Offset, error) {
 	r, err := c.Replica(tp)
 	if err != nil {
 		return kafka.UnknownOffset, err

@@ -102,7 +102,10 @@ type FetchResult struct {
 
 func errorResult(err error) FetchResult {
 	return FetchResult{
-		Err: err, HighWatermark: kafka.UnknownOffset, LastStableOffset: kafka.UnknownOffset, LogStartOffset: kafka.UnknownOffset,
+		Err:              err,
+		HighWatermark:    kafka.UnknownOffset,
+		LastStableOffset: kafka.UnknownOffset,
+		LogStartOffset:   kafka.UnknownOffset,
 	}
 }
 
@@ -127,9 +130,9 @@ func errorResult(err error) FetchResult {
 // # Sessions
 //
 // A fetch without a session watches each of its replicas in the purgatory. A fetch with a session watches only the
-// session, and Partitions holds only the session's active partitions. markIdlePartitions removes a partition from that list
-// if the client already has its current state. The next change of the replica reactivates the partition and wakes the
-// session (Replica.wakeFetches), and the fetch then calls RefreshPartitions to get the new list.
+// session, and Partitions holds only the session's active partitions. markIdlePartitions removes a partition from that
+// list if the client already has its current state. The next change of the replica reactivates the partition and wakes
+// the session (Replica.wakeFetches), and the fetch then calls RefreshPartitions to get the new list.
 //
 // # Invariants
 //
@@ -170,7 +173,8 @@ type Fetch struct {
 func (m *Manager) Fetch(f *Fetch) bool {
 	f.manager = m
 	if f.Session != nil {
-		m.fetches.Check(f.Session.Session()) // End the wait of the session's previous request, which this one supersedes.
+		// End the wait of the session's previous request, which this one supersedes.
+		m.fetches.Check(f.Session.Session())
 	}
 	f.lookupReplicas()
 	respond := f.readPartitions()
@@ -189,7 +193,8 @@ func (f *Fetch) canWait() bool {
 	if f.MaxWait <= 0 || f.MinBytes <= 0 {
 		return false
 	}
-	return f.Session != nil && f.Session.HasIdle() || slices.ContainsFunc(f.Partitions, func(w FetchPartition) bool { return w.Err == nil })
+	return f.Session != nil && f.Session.HasIdle() ||
+		slices.ContainsFunc(f.Partitions, func(w FetchPartition) bool { return w.Err == nil })
 }
 
 // partitionStatus summarizes a read or a probe of one partition. It is the input of Fetch.shouldRespond.
@@ -219,7 +224,8 @@ func (f *Fetch) shouldRespond(w *FetchPartition, status partitionStatus, bytesBe
 		return f.Session != nil && !w.LastSent.Failed
 	case status.failed, status.redirected, status.endsEarly:
 		return true
-	case f.RespondOnOffsetChange && (status.highWatermark != w.LastSent.HighWatermark || status.logStartOffset != w.LastSent.LogStartOffset):
+	case f.RespondOnOffsetChange &&
+		(status.highWatermark != w.LastSent.HighWatermark || status.logStartOffset != w.LastSent.LogStartOffset):
 		return true
 	default:
 		return status.size > 0 && bytesBefore+status.size >= f.MinBytes
@@ -357,8 +363,15 @@ func (m *Manager) readPartition(params FetchParams, w *FetchPartition, r **Repli
 
 // ReadAsLeader reads records for a consumer in the given leader epoch, without waiting. It reads at most maxBytes, but
 // at least one batch if any is available. It returns the same errors as a fetch.
-func (r *Replica) ReadAsLeader(epoch kafka.LeaderEpoch, isolation Isolation, offset kafka.Offset, maxBytes int) (FetchResult, error) {
-	w := FetchPartition{Offset: offset, MaxBytes: maxBytes, CurrentLeaderEpoch: epoch, LastFetchedEpoch: kafka.NoLeaderEpoch}
+func (r *Replica) ReadAsLeader(
+	epoch kafka.LeaderEpoch, isolation Isolation, offset kafka.Offset, maxBytes int,
+) (FetchResult, error) {
+	w := FetchPartition{
+		Offset:             offset,
+		MaxBytes:           maxBytes,
+		CurrentLeaderEpoch: epoch,
+		LastFetchedEpoch:   kafka.NoLeaderEpoch,
+	}
 	return r.readRecords(FetchParams{Replica: kafka.NoNode, Isolation: isolation, LeaderOnly: true}, &w, maxBytes, true)
 }
 
@@ -384,7 +397,8 @@ func (r *Replica) readRecords(params FetchParams, w *FetchPartition, left int, m
 	if params.Isolation == ReadCommitted && slice.Size > 0 {
 		if f.Aborted, err = r.Log().AbortedIn(&slice, w.Offset); err != nil {
 			f.Records.Release()
-			return FetchResult{}, err // Without the list of aborted transactions, the consumer would see aborted records.
+			// Without the list of aborted transactions, the consumer would see aborted records.
+			return FetchResult{}, err
 		}
 	}
 	return f, nil
@@ -405,9 +419,14 @@ func (r *Replica) prepareRead(params FetchParams, w *FetchPartition) (f FetchRes
 		return FetchResult{}, 0, err
 	}
 	f = FetchResult{
-		HighWatermark: r.Log().HighWatermark(), LastStableOffset: r.Log().LastStableOffset(), LogStartOffset: r.Log().LogStartOffset(),
-		leaderEnd: r.Log().LogEndOffset(), leaderEpoch: r.core.LeaderEpoch(), stats: r.stats, throttle: r.leaderThrottle(params),
-		mayIdle: !params.fromFollower() || r.core.InISR(params.Replica),
+		HighWatermark:    r.Log().HighWatermark(),
+		LastStableOffset: r.Log().LastStableOffset(),
+		LogStartOffset:   r.Log().LogStartOffset(),
+		leaderEnd:        r.Log().LogEndOffset(),
+		leaderEpoch:      r.core.LeaderEpoch(),
+		stats:            r.stats,
+		throttle:         r.leaderThrottle(params),
+		mayIdle:          !params.fromFollower() || r.core.InISR(params.Replica),
 	}
 	if w.LastFetchedEpoch >= 0 {
 		err = r.checkDivergence(w, &f)
@@ -475,7 +494,8 @@ func (r *Replica) checkDivergence(w *FetchPartition, f *FetchResult) error {
 			"the last fetched epoch %d of %v is unknown to this broker", w.LastFetchedEpoch, w.TopicPartition)
 	}
 	if start := r.Log().LogStartOffset(); w.Offset < start {
-		return kafka.Errorf(kerr.OffsetOutOfRange, "offset %d is below the log start offset %d of %v", w.Offset, start, w.TopicPartition)
+		return kafka.Errorf(kerr.OffsetOutOfRange, "offset %d is below the log start offset %d of %v",
+			w.Offset, start, w.TopicPartition)
 	}
 	if epoch < w.LastFetchedEpoch || end < w.Offset {
 		f.Diverging = true
@@ -494,7 +514,8 @@ func (f *Fetch) markIdlePartitions() {
 	for i, r := range f.replicas {
 		w, got := &f.Partitions[i], &f.Results[i]
 		current := fetchsession.SentState{HighWatermark: got.HighWatermark, LogStartOffset: got.LogStartOffset}
-		if r == nil || got.Err != nil || got.Diverging || got.Redirected || got.Records.Size > 0 || !got.mayIdle || w.LastSent != current {
+		if r == nil || got.Err != nil || got.Diverging || got.Redirected || got.Records.Size > 0 || !got.mayIdle ||
+			w.LastSent != current {
 			continue
 		}
 		f.Session.Watch(i, &r.sessions)
@@ -528,7 +549,8 @@ func (r *Replica) onFollowerFetch(params FetchParams, w *FetchPartition, got *Fe
 	wait := r.core.BeginJoin(params.Replica, r.limits(), now)
 	r.mu.Unlock()
 	if wait > 0 {
-		time.AfterFunc(wait, r.advanceHighWatermark) // Advance the high watermark even if the follower never fetches again.
+		// Advance the high watermark even if the follower never fetches again.
+		time.AfterFunc(wait, r.advanceHighWatermark)
 	}
 	r.advanceHighWatermark()
 	r.manager.deletes.Check(r)

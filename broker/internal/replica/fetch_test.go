@@ -34,35 +34,82 @@ func TestEventsThatEndALongPoll(t *testing.T) {
 		err      error
 		took     time.Duration
 	}{
-		{name: "a record", epoch: 5, minBytes: 1, end: func(fx *fixture, _ func()) { fx.append(fx.replica(events), 1, AcksAll) }},
-		{name: "a record of another partition", epoch: -1, minBytes: 1, end: func(fx *fixture, _ func()) { fx.append(fx.replica(other), 1, AcksAll) }},
+		{
+			name:     "a record",
+			epoch:    5,
+			minBytes: 1,
+			end:      func(fx *fixture, _ func()) { fx.append(fx.replica(events), 1, AcksAll) },
+		},
+		{
+			name:     "a record of another partition",
+			epoch:    -1,
+			minBytes: 1,
+			end:      func(fx *fixture, _ func()) { fx.append(fx.replica(other), 1, AcksAll) },
+		},
 		{name: "enough of both partitions", epoch: -1, minBytes: 300, end: func(fx *fixture, _ func()) {
 			fx.append(fx.replica(events), 1, AcksAll)
 			fx.append(fx.replica(other), 1, AcksAll)
 		}},
-		{name: "too few bytes", epoch: -1, minBytes: 5000, took: wait, end: func(fx *fixture, _ func()) { fx.append(fx.replica(events), 1, AcksAll) }},
+		{
+			name:     "too few bytes",
+			epoch:    -1,
+			minBytes: 5000,
+			took:     wait,
+			end:      func(fx *fixture, _ func()) { fx.append(fx.replica(events), 1, AcksAll) },
+		},
 		{name: "deleted", epoch: -1, minBytes: 1, err: kerr.UnknownTopicOrPartition, end: func(fx *fixture, _ func()) {
 			fx.apply(&metadata.RemoveTopicRecord{TopicID: fx.ids[events.Topic]})
 		}},
-		{name: "deleted and created again", epoch: -1, minBytes: 1, err: kerr.InconsistentTopicID, end: func(fx *fixture, _ func()) {
-			gone := &metadata.RemoveTopicRecord{TopicID: fx.ids[events.Topic]}
-			fx.apply(gone, fx.topicRecord(events.Topic), fx.partitionRecord(events, 1))
-		}},
+		{
+			name:     "deleted and created again",
+			epoch:    -1,
+			minBytes: 1,
+			err:      kerr.InconsistentTopicID,
+			end: func(fx *fixture, _ func()) {
+				gone := &metadata.RemoveTopicRecord{TopicID: fx.ids[events.Topic]}
+				fx.apply(gone, fx.topicRecord(events.Topic), fx.partitionRecord(events, 1))
+			},
+		},
 		{name: "moved away", epoch: -1, minBytes: 1, err: kerr.NotLeaderForPartition, end: func(fx *fixture, _ func()) {
-			fx.change(metadata.PartitionChangeRecord{Leader: 2, Replicas: []kafka.NodeID{2}, Directories: []kafka.UUID{dirA}, ISR: []kafka.NodeID{2}})
+			fx.change(metadata.PartitionChangeRecord{
+				Leader:      2,
+				Replicas:    []kafka.NodeID{2},
+				Directories: []kafka.UUID{dirA},
+				ISR:         []kafka.NodeID{2},
+			})
 		}},
 		{name: "another leader", epoch: 5, minBytes: 1, err: kerr.FencedLeaderEpoch, end: func(fx *fixture, _ func()) {
 			fx.change(metadata.PartitionChangeRecord{Leader: 2})
 		}},
-		{name: "another leader, old client", leaderOnly: true, epoch: -1, minBytes: 1, err: kerr.NotLeaderForPartition, end: func(fx *fixture, _ func()) {
-			fx.change(metadata.PartitionChangeRecord{Leader: 2})
-		}},
-		{name: "same leader, new epoch", epoch: 5, minBytes: 1, err: kerr.FencedLeaderEpoch, end: func(fx *fixture, _ func()) {
-			fx.change(metadata.PartitionChangeRecord{Leader: 1})
-		}},
-		{name: "records deleted", existing: 10, epoch: -1, minBytes: 1 << 19, err: kerr.OffsetOutOfRange, end: func(fx *fixture, _ func()) {
-			fx.m.DeleteRecords(context.Background(), 0, []Deletion{{TopicPartition: events, Offset: -1}})
-		}},
+		{
+			name:       "another leader, old client",
+			leaderOnly: true,
+			epoch:      -1,
+			minBytes:   1,
+			err:        kerr.NotLeaderForPartition,
+			end: func(fx *fixture, _ func()) {
+				fx.change(metadata.PartitionChangeRecord{Leader: 2})
+			},
+		},
+		{
+			name:     "same leader, new epoch",
+			epoch:    5,
+			minBytes: 1,
+			err:      kerr.FencedLeaderEpoch,
+			end: func(fx *fixture, _ func()) {
+				fx.change(metadata.PartitionChangeRecord{Leader: 1})
+			},
+		},
+		{
+			name:     "records deleted",
+			existing: 10,
+			epoch:    -1,
+			minBytes: 1 << 19,
+			err:      kerr.OffsetOutOfRange,
+			end: func(fx *fixture, _ func()) {
+				fx.m.DeleteRecords(context.Background(), 0, []Deletion{{TopicPartition: events, Offset: -1}})
+			},
+		},
 		{name: "shutdown", epoch: -1, minBytes: 1, end: func(_ *fixture, cancel func()) { cancel() }},
 		{name: "nothing", epoch: -1, minBytes: 1, took: wait, end: func(*fixture, func()) {}},
 	}
@@ -135,16 +182,40 @@ func TestFetchRespondsImmediatelyWithRecordsOrError(t *testing.T) {
 			wanted []FetchPartition
 			err    error
 		}{
-			"records":                 {wanted: wanted(func(*FetchPartition) {})},
-			"second batch":            {wanted: wanted(func(x *FetchPartition) { x.Offset = 1 })},
-			"beyond the end":          {wanted: wanted(func(x *FetchPartition) { x.Offset = 3 }), err: kerr.OffsetOutOfRange},
-			"negative":                {wanted: wanted(func(x *FetchPartition) { x.Offset = -1 }), err: kerr.OffsetOutOfRange},
-			"old epoch":               {wanted: wanted(func(x *FetchPartition) { x.CurrentLeaderEpoch = 4 }), err: kerr.FencedLeaderEpoch},
-			"new epoch":               {wanted: wanted(func(x *FetchPartition) { x.CurrentLeaderEpoch = 6 }), err: kerr.UnknownLeaderEpoch},
-			"unknown":                 {wanted: []FetchPartition{consume(kafka.TopicPartition{Topic: "nope"}, 0)}, err: kerr.UnknownTopicOrPartition},
-			"other topic's id":        {wanted: wanted(func(x *FetchPartition) { x.TopicID = kafka.UUID{1} }), err: kerr.InconsistentTopicID},
-			"error set by the caller": {wanted: wanted(func(x *FetchPartition) { x.Err = kerr.TopicAuthorizationFailed }), err: kerr.TopicAuthorizationFailed},
-			"unknown epoch":           {wanted: wanted(func(x *FetchPartition) { x.LastFetchedEpoch = 7 }), err: kerr.OffsetOutOfRange},
+			"records":      {wanted: wanted(func(*FetchPartition) {})},
+			"second batch": {wanted: wanted(func(x *FetchPartition) { x.Offset = 1 })},
+			"beyond the end": {
+				wanted: wanted(func(x *FetchPartition) { x.Offset = 3 }),
+				err:    kerr.OffsetOutOfRange,
+			},
+			"negative": {
+				wanted: wanted(func(x *FetchPartition) { x.Offset = -1 }),
+				err:    kerr.OffsetOutOfRange,
+			},
+			"old epoch": {
+				wanted: wanted(func(x *FetchPartition) { x.CurrentLeaderEpoch = 4 }),
+				err:    kerr.FencedLeaderEpoch,
+			},
+			"new epoch": {
+				wanted: wanted(func(x *FetchPartition) { x.CurrentLeaderEpoch = 6 }),
+				err:    kerr.UnknownLeaderEpoch,
+			},
+			"unknown": {
+				wanted: []FetchPartition{consume(kafka.TopicPartition{Topic: "nope"}, 0)},
+				err:    kerr.UnknownTopicOrPartition,
+			},
+			"other topic's id": {
+				wanted: wanted(func(x *FetchPartition) { x.TopicID = kafka.UUID{1} }),
+				err:    kerr.InconsistentTopicID,
+			},
+			"error set by the caller": {
+				wanted: wanted(func(x *FetchPartition) { x.Err = kerr.TopicAuthorizationFailed }),
+				err:    kerr.TopicAuthorizationFailed,
+			},
+			"unknown epoch": {
+				wanted: wanted(func(x *FetchPartition) { x.LastFetchedEpoch = 7 }),
+				err:    kerr.OffsetOutOfRange,
+			},
 		} {
 			p := fx.poll(t.Context(), consumerParams(time.Hour, 1), test.wanted...)
 			if p.waiting() {
@@ -200,7 +271,8 @@ func TestFetchRespectsByteLimits(t *testing.T) {
 			{3*size + 1, 1 << 20, 3 * size, 0},
 		} {
 			if got := read(test.maxBytes, test.partitionBytes); got != [2]int{test.first, test.second} {
-				t.Errorf("max %d, per partition %d: %v, want %d %d", test.maxBytes, test.partitionBytes, got, test.first, test.second)
+				t.Errorf("max %d, per partition %d: %v, want %d %d",
+					test.maxBytes, test.partitionBytes, got, test.first, test.second)
 			}
 		}
 	})
@@ -231,7 +303,12 @@ func TestDivergingFollowerIsNotInSync(t *testing.T) {
 		fx.append(r, 4, AcksLeader) // Epoch 5 has the offsets 0 to 3.
 		fx.change(metadata.PartitionChangeRecord{Leader: 1})
 		fx.append(r, 4, AcksLeader) // Epoch 6 has the offsets 4 to 7.
-		f := fx.fetchAs(2, FetchPartition{TopicPartition: events, Offset: 7, CurrentLeaderEpoch: 6, LastFetchedEpoch: 5})
+		f := fx.fetchAs(2, FetchPartition{
+			TopicPartition:     events,
+			Offset:             7,
+			CurrentLeaderEpoch: 6,
+			LastFetchedEpoch:   5,
+		})
 		if !f.Diverging || f.DivergingEpoch != 5 || f.DivergingEnd != 4 || f.Records.Size != 0 {
 			t.Fatalf("%+v", f)
 		}
@@ -302,7 +379,11 @@ func TestFollowerPositionIsRecordedOnlyOnArrival(t *testing.T) {
 		r := fx.create(1, 2)
 		params := followerParams(2)
 		params.MaxWait, params.MinBytes = time.Hour, 1000
-		waiting := fx.poll(t.Context(), params, FetchPartition{TopicPartition: events, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
+		waiting := fx.poll(t.Context(), params, FetchPartition{
+			TopicPartition:     events,
+			CurrentLeaderEpoch: 5,
+			LastFetchedEpoch:   -1,
+		})
 		fx.append(r, 1, AcksLeader)
 		fx.follow(2, 1) // This fetch simulates a second connection of the same follower.
 		if r.Log().HighWatermark() != 1 || !waiting.waiting() {
@@ -328,7 +409,8 @@ func TestReadCommittedReadsToTheLastStableOffset(t *testing.T) {
 		results := fx.fetch(t.Context(), params, []FetchPartition{wanted})
 		defer releaseAll(results)
 		f := results[0]
-		if f.Err != nil || f.LastStableOffset != 3 || f.Records.Size == 0 || f.Records.UpperBound != 3 || len(f.Aborted) != 0 {
+		if f.Err != nil || f.LastStableOffset != 3 || f.Records.Size == 0 || f.Records.UpperBound != 3 ||
+			len(f.Aborted) != 0 {
 			t.Fatalf("%+v", f)
 		}
 	})
@@ -357,7 +439,10 @@ func TestOfflineDirectoryFailsWaitingFetch(t *testing.T) {
 func TestShouldRespondDecidesWhetherToWait(t *testing.T) {
 	consumer := &Fetch{FetchParams: FetchParams{MinBytes: 100}}
 	inSession := &Fetch{FetchParams: FetchParams{MinBytes: 100}, Session: new(fetchsession.Fetch)}
-	follower := &Fetch{FetchParams: FetchParams{MinBytes: 100, RespondOnOffsetChange: true}, Session: new(fetchsession.Fetch)}
+	follower := &Fetch{
+		FetchParams: FetchParams{MinBytes: 100, RespondOnOffsetChange: true},
+		Session:     new(fetchsession.Fetch),
+	}
 	denied := FetchPartition{Err: kerr.TopicAuthorizationFailed}
 	deniedAgain := FetchPartition{Err: kerr.TopicAuthorizationFailed, LastSent: fetchsession.SentState{Failed: true}}
 	failed := partitionStatus{failed: true}
@@ -379,7 +464,12 @@ func TestShouldRespondDecidesWhetherToWait(t *testing.T) {
 		{"denied again in a session", inSession, deniedAgain, failed, 0, false},
 		{"new high watermark for a consumer", inSession, FetchPartition{}, partitionStatus{highWatermark: 1}, 0, false},
 		{"new high watermark for a follower", follower, FetchPartition{}, partitionStatus{highWatermark: 1}, 0, true},
-		{"new log start offset for a follower", follower, FetchPartition{}, partitionStatus{logStartOffset: 1}, 0, true},
+		{
+			"new log start offset for a follower", follower,
+			FetchPartition{},
+			partitionStatus{logStartOffset: 1},
+			0, true,
+		},
 		{"unchanged offsets for a follower", follower, FetchPartition{}, partitionStatus{}, 0, false},
 	} {
 		if got := test.fetch.shouldRespond(&test.wanted, test.status, test.bytesBefore); got != test.want {

@@ -71,8 +71,8 @@ func (f *fetchers) fetcherFor(leader kafka.NodeID, tp kafka.TopicPartition) *rep
 	return f.all[id]
 }
 
-// startFetches makes every fetcher without a request in flight send one. It is called only after a whole metadata change has
-// been applied, because an early long poll for one partition would delay the other partitions.
+// startFetches makes every fetcher without a request in flight send one. It is called only after a whole metadata
+// change has been applied, because an early long poll for one partition would delay the other partitions.
 func (f *fetchers) startFetches(image *metadata.Image) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -54,10 +54,21 @@ type fixture struct {
 
 func defaultConfig() config.Topic {
 	return config.Topic{
-		SegmentBytes: 1 << 20, SegmentMs: math.MaxInt64 / 2, SegmentIndexBytes: 1 << 20, IndexIntervalBytes: 4096,
-		FlushMessages: math.MaxInt64, FlushMs: math.MaxInt64, RetentionBytes: -1, RetentionMs: -1, FileDeleteDelayMs: 60_000,
-		Cleanup: config.Cleanup{Delete: true}, MaxMessageBytes: 1 << 20, CompressionType: "producer",
-		TimestampBeforeMaxMs: math.MaxInt64, TimestampAfterMaxMs: math.MaxInt64, MinInSyncReplicas: 1,
+		SegmentBytes:         1 << 20,
+		SegmentMs:            math.MaxInt64 / 2,
+		SegmentIndexBytes:    1 << 20,
+		IndexIntervalBytes:   4096,
+		FlushMessages:        math.MaxInt64,
+		FlushMs:              math.MaxInt64,
+		RetentionBytes:       -1,
+		RetentionMs:          -1,
+		FileDeleteDelayMs:    60_000,
+		Cleanup:              config.Cleanup{Delete: true},
+		MaxMessageBytes:      1 << 20,
+		CompressionType:      "producer",
+		TimestampBeforeMaxMs: math.MaxInt64,
+		TimestampAfterMaxMs:  math.MaxInt64,
+		MinInSyncReplicas:    1,
 	}
 }
 
@@ -83,7 +94,12 @@ func newFixture(t testing.TB, moreDirs ...string) *fixture {
 	if err := checkpoint.WriteMetaProperties(fx.fs, "/data", meta, time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	logs, err := storage.Open(t.Context(), storage.Options{FS: fx.fs, Dirs: append([]string{"/data"}, moreDirs...), ConfigFor: fx.configFor, Now: fx.now})
+	logs, err := storage.Open(t.Context(), storage.Options{
+		FS:        fx.fs,
+		Dirs:      append([]string{"/data"}, moreDirs...),
+		ConfigFor: fx.configFor,
+		Now:       fx.now,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +128,11 @@ func newFixture(t testing.TB, moreDirs ...string) *fixture {
 }
 
 func registration(id kafka.NodeID, epoch kafka.BrokerEpoch) *metadata.RegisterBrokerRecord {
-	return &metadata.RegisterBrokerRecord{BrokerID: id, BrokerEpoch: epoch, IncarnationID: kafka.UUID{byte(id), byte(epoch)}}
+	return &metadata.RegisterBrokerRecord{
+		BrokerID:      id,
+		BrokerEpoch:   epoch,
+		IncarnationID: kafka.UUID{byte(id), byte(epoch)},
+	}
 }
 
 // now is the clock of the logs. A log reads it before it validates a batch, which lets tests pause an append.
@@ -203,8 +223,14 @@ func (fx *fixture) partitionRecord(tp kafka.TopicPartition, replicas ...kafka.No
 		dirs[i] = dirA
 	}
 	return &metadata.PartitionRecord{
-		PartitionID: tp.Partition, TopicID: fx.ids[tp.Topic], Replicas: replicas, ISR: replicas, Leader: replicas[0], LeaderEpoch: 5, PartitionEpoch: 10,
-		Directories: dirs,
+		PartitionID:    tp.Partition,
+		TopicID:        fx.ids[tp.Topic],
+		Replicas:       replicas,
+		ISR:            replicas,
+		Leader:         replicas[0],
+		LeaderEpoch:    5,
+		PartitionEpoch: 10,
+		Directories:    dirs,
 	}
 }
 
@@ -291,7 +317,12 @@ func (fx *fixture) await(a Appended, timeout time.Duration) func() produced {
 
 // follow performs a follower's fetch that does not wait.
 func (fx *fixture) follow(id kafka.NodeID, offset kafka.Offset) FetchResult {
-	return fx.fetchAs(id, FetchPartition{TopicPartition: events, Offset: offset, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
+	return fx.fetchAs(id, FetchPartition{
+		TopicPartition:     events,
+		Offset:             offset,
+		CurrentLeaderEpoch: 5,
+		LastFetchedEpoch:   -1,
+	})
 }
 
 func (fx *fixture) fetchAs(id kafka.NodeID, wanted FetchPartition) FetchResult {
@@ -305,7 +336,12 @@ func (fx *fixture) fetchAs(id kafka.NodeID, wanted FetchPartition) FetchResult {
 
 func followerParams(id kafka.NodeID) FetchParams {
 	return FetchParams{
-		Replica: id, ReplicaEpoch: kafka.BrokerEpoch(100 + id), Isolation: ReadLogEnd, LeaderOnly: true, MinBytes: 1, MaxBytes: 1 << 20,
+		Replica:      id,
+		ReplicaEpoch: kafka.BrokerEpoch(100 + id),
+		Isolation:    ReadLogEnd,
+		LeaderOnly:   true,
+		MinBytes:     1,
+		MaxBytes:     1 << 20,
 	}
 }
 
@@ -403,7 +439,9 @@ func (c *fakeController) failure() error {
 	return err
 }
 
-func (c *fakeController) AlterPartition(_ context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
+func (c *fakeController) AlterPartition(
+	_ context.Context, req *kmsg.AlterPartitionRequest,
+) (*kmsg.AlterPartitionResponse, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.alters = append(c.alters, req)
@@ -430,7 +468,9 @@ func (c *fakeController) AlterPartition(_ context.Context, req *kmsg.AlterPartit
 	return resp, nil
 }
 
-func (c *fakeController) AssignReplicasToDirs(_ context.Context, req *kmsg.AssignReplicasToDirsRequest) (*kmsg.AssignReplicasToDirsResponse, error) {
+func (c *fakeController) AssignReplicasToDirs(
+	_ context.Context, req *kmsg.AssignReplicasToDirsRequest,
+) (*kmsg.AssignReplicasToDirsResponse, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.assign = append(c.assign, req)

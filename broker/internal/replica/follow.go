@@ -16,7 +16,8 @@ import (
 func (r *Replica) follow(registration partition.Registration) {
 	fetchers := r.manager.fetchers
 	var next *replicaFetcher
-	if registration.Leader != kafka.NoNode && registration.Leader != r.manager.options.NodeID && r.Log().Offline() == nil {
+	if registration.Leader != kafka.NoNode && registration.Leader != r.manager.options.NodeID &&
+		r.Log().Offline() == nil {
 		next = fetchers.fetcherFor(registration.Leader, r.TopicPartition())
 	}
 	if r.fetcher != nil && r.fetcher != next {
@@ -49,7 +50,11 @@ func (r *Replica) fetchKey() fetcher.Key {
 
 // fetchState returns the state of the log that fetch requests report to the leader.
 func (r *Replica) fetchState() fetcher.State {
-	return fetcher.State{LogEndOffset: r.Log().LogEndOffset(), LogStartOffset: r.Log().LogStartOffset(), LastFetchedEpoch: r.Log().LastEpoch()}
+	return fetcher.State{
+		LogEndOffset:     r.Log().LogEndOffset(),
+		LogStartOffset:   r.Log().LogStartOffset(),
+		LastFetchedEpoch: r.Log().LastEpoch(),
+	}
 }
 
 // isDurable reports whether the whole log may be reported to the leader as replicated. With flush.messages, records
@@ -109,22 +114,30 @@ func (r *Replica) followHighWatermark(epoch kafka.LeaderEpoch, highWatermark kaf
 // truncateDiverging removes the records that the leader does not have. The leader reports its largest epoch that does
 // not exceed the follower's last epoch, and the end offset of that epoch. The logs match up to that offset or up to the
 // epoch's end in the local log, whichever is lower (KIP-279).
-func (r *Replica) truncateDiverging(requested fetcher.Partition, diverging *kmsg.FetchResponseTopicPartitionDivergingEpoch) error {
+func (r *Replica) truncateDiverging(
+	requested fetcher.Partition, diverging *kmsg.FetchResponseTopicPartitionDivergingEpoch,
+) error {
 	offset := kafka.Offset(diverging.EndOffset)
 	if _, ownEnd := r.Log().EndOffsetForEpoch(kafka.LeaderEpoch(diverging.Epoch)); ownEnd != kafka.UnknownOffset {
 		offset = min(offset, ownEnd)
 	}
 	end := r.Log().LogEndOffset()
-	if offset < 0 || offset >= end { // Reject a divergence that removes no records, because the same fetch would otherwise repeat in a tight loop.
-		return kafka.Errorf(kerr.InvalidRequest, "the leader of %v reports divergence at offset %d, but the local log ends at %d", r.TopicPartition(), offset, end)
+	if offset < 0 || offset >= end {
+		// Reject a divergence that removes no records, because the same fetch would otherwise repeat in a tight loop.
+		return kafka.Errorf(kerr.InvalidRequest,
+			"the leader of %v reports divergence at offset %d, but the local log ends at %d",
+			r.TopicPartition(), offset, end)
 	}
 	log := r.manager.options.Logger
 	if highWatermark := r.Log().HighWatermark(); offset < highWatermark {
-		log.Warn("Truncating committed records because the new leader does not have them", "partition", r.TopicPartition().String(),
-			"offset", int64(offset), "highWatermark", int64(highWatermark), "leader.epoch", int32(requested.LeaderEpoch))
+		log.Warn("Truncating committed records because the new leader does not have them",
+			"partition", r.TopicPartition().String(),
+			"offset", int64(offset), "highWatermark", int64(highWatermark),
+			"leader.epoch", int32(requested.LeaderEpoch))
 	} else {
 		log.Info("Truncating records that were never committed", "partition", r.TopicPartition().String(),
-			"offset", int64(offset), "logEndOffset", int64(r.Log().LogEndOffset()), "leader.epoch", int32(requested.LeaderEpoch))
+			"offset", int64(offset), "logEndOffset", int64(r.Log().LogEndOffset()),
+			"leader.epoch", int32(requested.LeaderEpoch))
 	}
 	return r.writeLog(func(l *storage.Log) error { return l.TruncateAsFollower(offset, requested.LeaderEpoch) })
 }
@@ -137,7 +150,8 @@ func (r *Replica) restartAtLeaderStart(requested fetcher.Partition, leaderStart 
 		return kafka.Errorf(kerr.OffsetOutOfRange, "the leader of %v has no offset %d, although its log starts at %d",
 			r.TopicPartition(), requested.LogEndOffset, leaderStart)
 	}
-	r.manager.options.Logger.Info("Restarting the log at the leader's log start offset", "partition", r.TopicPartition().String(),
+	r.manager.options.Logger.Info("Restarting the log at the leader's log start offset",
+		"partition", r.TopicPartition().String(),
 		"offset", int64(leaderStart), "logEndOffset", int64(end))
 	return r.writeLog(func(l *storage.Log) error { return l.RestartAsFollower(leaderStart, requested.LeaderEpoch) })
 }

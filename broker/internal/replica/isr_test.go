@@ -18,7 +18,9 @@ import (
 var errNoController = errors.New("no controller")
 
 // isrOf returns the proposed ISR and the partition entry of a request that has exactly one partition.
-func isrOf(t *testing.T, req *kmsg.AlterPartitionRequest) (ids []int32, partition kmsg.AlterPartitionRequestTopicPartition) {
+func isrOf(
+	t *testing.T, req *kmsg.AlterPartitionRequest,
+) (ids []int32, partition kmsg.AlterPartitionRequestTopicPartition) {
 	t.Helper()
 	if len(req.Topics) != 1 || len(req.Topics[0].Partitions) != 1 {
 		t.Fatalf("%+v", req)
@@ -43,8 +45,10 @@ func TestLaggingFollowerLeavesAndRejoinsISR(t *testing.T) {
 			t.Fatalf("%d requests", len(requests))
 		}
 		ids, p := isrOf(t, requests[0])
-		if !slices.Equal(ids, []int32{1, 2}) || p.LeaderEpoch != 5 || p.PartitionEpoch != 10 || p.NewEpochISR[1].BrokerEpoch != 102 ||
-			requests[0].BrokerID != 1 || requests[0].BrokerEpoch != 101 || requests[0].Topics[0].TopicID != fx.ids[events.Topic] {
+		if !slices.Equal(ids, []int32{1, 2}) || p.LeaderEpoch != 5 || p.PartitionEpoch != 10 ||
+			p.NewEpochISR[1].BrokerEpoch != 102 ||
+			requests[0].BrokerID != 1 || requests[0].BrokerEpoch != 101 ||
+			requests[0].Topics[0].TopicID != fx.ids[events.Topic] {
 			t.Fatalf("%+v", requests[0])
 		}
 		if got := result(); !got.acknowledged || r.Log().HighWatermark() != 5 {
@@ -56,7 +60,8 @@ func TestLaggingFollowerLeavesAndRejoinsISR(t *testing.T) {
 		}
 		fx.follow(3, 5)
 		requests = fx.controller.alterRequests()
-		if ids, p := isrOf(t, requests[len(requests)-1]); !slices.Equal(ids, []int32{1, 2, 3}) || p.PartitionEpoch != 11 {
+		if ids, p := isrOf(t, requests[len(requests)-1]); !slices.Equal(ids, []int32{1, 2, 3}) ||
+			p.PartitionEpoch != 11 {
 			t.Fatalf("%+v", requests[len(requests)-1])
 		}
 	})
@@ -202,12 +207,21 @@ func TestDeleteRecordsWaitsForLiveReplicas(t *testing.T) {
 		fx.append(r, 10, AcksLeader)
 		fx.append(r, 10, AcksLeader)
 		fetch := func(id kafka.NodeID, start kafka.Offset) {
-			fx.fetchAs(id, FetchPartition{TopicPartition: events, Offset: 20, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1, LogStartOffset: start})
+			fx.fetchAs(id, FetchPartition{
+				TopicPartition:     events,
+				Offset:             20,
+				CurrentLeaderEpoch: 5,
+				LastFetchedEpoch:   -1,
+				LogStartOffset:     start,
+			})
 		}
 		fetch(2, 0)
 		fetch(3, 0)
 		remove := func(offset kafka.Offset, timeout time.Duration) (deletions []Deletion, done chan struct{}) {
-			deletions = []Deletion{{TopicPartition: events, Offset: offset}, {TopicPartition: kafka.TopicPartition{Topic: "nope"}}}
+			deletions = []Deletion{
+				{TopicPartition: events, Offset: offset},
+				{TopicPartition: kafka.TopicPartition{Topic: "nope"}},
+			}
 			done = make(chan struct{})
 			go func() {
 				defer close(done)
@@ -232,7 +246,8 @@ func TestDeleteRecordsWaitsForLiveReplicas(t *testing.T) {
 			t.Fatal("does not wait for replica 3")
 		}
 		fetch(3, 7)
-		if waits(done) || d[0].Err != nil || d[0].LowWatermark != 5 || !errors.Is(d[1].Err, kerr.UnknownTopicOrPartition) || d[1].LowWatermark != -1 {
+		if waits(done) || d[0].Err != nil || d[0].LowWatermark != 5 ||
+			!errors.Is(d[1].Err, kerr.UnknownTopicOrPartition) || d[1].LowWatermark != -1 {
 			t.Fatalf("%+v", d)
 		}
 
@@ -280,7 +295,9 @@ func TestDeleteRecordsRejectsInvalidRequests(t *testing.T) {
 			{TopicPartition: events, Offset: -1, Err: kerr.TopicAuthorizationFailed, LowWatermark: -1},
 		}
 		fx.m.DeleteRecords(t.Context(), time.Minute, deletions)
-		want := []error{kerr.OffsetOutOfRange, kerr.OffsetOutOfRange, kerr.PolicyViolation, nil, nil, kerr.TopicAuthorizationFailed}
+		want := []error{
+			kerr.OffsetOutOfRange, kerr.OffsetOutOfRange, kerr.PolicyViolation, nil, nil, kerr.TopicAuthorizationFailed,
+		}
 		for i, d := range deletions {
 			if !errors.Is(d.Err, want[i]) || (d.LowWatermark == -1) != (want[i] != nil) {
 				t.Errorf("%d: %v at %d, want %v", i, d.Err, d.LowWatermark, want[i])
@@ -305,7 +322,10 @@ func TestFencedFollowerDoesNotDelayProduce(t *testing.T) {
 			t.Fatalf("got %+v, want no response before replica 3 has the record", p)
 		}
 		fx.apply(&metadata.FenceBrokerRecord{BrokerID: 3, BrokerEpoch: 103}, &metadata.PartitionChangeRecord{
-			TopicID: fx.ids[events.Topic], ISR: []kafka.NodeID{1, 2}, Leader: metadata.LeaderUnchanged, LeaderRecoveryState: metadata.RecoveryUnchanged,
+			TopicID:             fx.ids[events.Topic],
+			ISR:                 []kafka.NodeID{1, 2},
+			Leader:              metadata.LeaderUnchanged,
+			LeaderRecoveryState: metadata.RecoveryUnchanged,
 		})
 		if p := result(); !p.acknowledged || p.err != nil {
 			t.Fatalf("got %+v, want an acknowledgement after replica 3 was fenced", p)

@@ -55,7 +55,8 @@ func (m *Manager) runLosslessMarks(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return nil
 			} else if err == nil {
-				m.lossless.enqueueIfStale(r) // The topic configuration may have changed again while the mark was being written.
+				// The topic configuration may have changed again while the mark was being written.
+				m.lossless.enqueueIfStale(r)
 			} else if !r.isRetired() {
 				m.options.Logger.Warn("Updating the lossless mark of a log failed",
 					"partition", r.TopicPartition().String(), "error", err)

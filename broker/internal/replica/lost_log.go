@@ -18,7 +18,9 @@ import (
 // Differs from Kafka: a replica that has lost its log stays offline until another replica is the leader. In Kafka, it
 // may be elected as the last known leader, and all other replicas then truncate their logs to match its empty log. The
 // replica also stays offline until its log report has made the controller remove it from the ELR.
-func (m *Manager) openLog(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool) (*storage.Log, error) {
+func (m *Manager) openLog(
+	tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool,
+) (*storage.Log, error) {
 	logs, self := m.options.Logs, m.options.NodeID
 	dir, _ := p.Directory(self)
 	hasOtherCopy := slices.ContainsFunc(p.Replicas, func(id kafka.NodeID) bool {
@@ -31,7 +33,8 @@ func (m *Manager) openLog(tp kafka.TopicPartition, topicID kafka.UUID, p *metada
 	case !hasOtherCopy || !logs.IsLost(tp, topicID, dir):
 		return logs.Resume(tp, topicID, dir)
 	case p.Leader == self || p.Leader == kafka.NoNode || slices.Contains(p.ELR, self):
-		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is missing from all log.dirs, and no other replica is the leader, so it cannot be replicated: "+
+		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is missing from all log.dirs, and no other "+
+			"replica is the leader, so it cannot be replicated: "+
 			"start the other replicas or restore the disk; 'moldau cluster status' shows what is missing", tp)
 	}
 	return logs.Resume(tp, topicID, kafka.UnassignedDirectory)
@@ -48,18 +51,21 @@ func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 			continue
 		}
 		lost.Topics = append(lost.Topics, kmsg.AssignReplicasToDirsRequestDirectoryTopic{
-			TopicID: image.Topic(tp.Topic).ID, Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: tp.Partition}},
+			TopicID:    image.Topic(tp.Topic).ID,
+			Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: tp.Partition}},
 		})
 	}
 	if len(lost.Topics) > 0 {
 		req := m.newAssignRequest(nil)
 		req.Directories = append(req.Directories, lost)
-		_, _ = m.options.Controller.AssignReplicasToDirs(ctx, req) // After a failure, the next call sends the request again.
+		// After a failure, the next call sends the request again.
+		_, _ = m.options.Controller.AssignReplicasToDirs(ctx, req)
 	}
 }
 
-// isRequiredOrElectable reports whether a partition needs the node's replica to commit records, or may elect it later. In the
-// second case, the loss of the log must be stored in the metadata, because the node forgets the loss when it restarts.
+// isRequiredOrElectable reports whether a partition needs the node's replica to commit records, or may elect it later.
+// In the second case, the loss of the log must be stored in the metadata, because the node forgets the loss when it
+// restarts.
 func isRequiredOrElectable(p *metadata.Partition, id kafka.NodeID) bool {
 	if p.Leader != kafka.NoNode {
 		return slices.Contains(p.ISR, id)

@@ -32,7 +32,8 @@ func forEachLogLoss(t *testing.T, test func(tc *testCluster, lose func(*broker) 
 		},
 		"directory removed after a crash": func(b *broker) *memfs.FS {
 			// Nothing was synced, so only the high watermark checkpoint shows that the log had records.
-			if err := errors.Join(b.disk.RemoveAll("/data/"+events.String()), checkpoint.RemoveCleanShutdown(b.disk, "/data"),
+			if err := errors.Join(b.disk.RemoveAll("/data/"+events.String()),
+				checkpoint.RemoveCleanShutdown(b.disk, "/data"),
 				checkpoint.WriteOffsets(b.disk, "/data/"+checkpoint.RecoveryPointFile, nil)); err != nil {
 				b.cluster.t.Fatal(err)
 			}
@@ -108,7 +109,9 @@ func TestLogLossIsRememberedAcrossRestart(t *testing.T) {
 func (tc *testCluster) electUnclean() {
 	elect := kmsg.NewPtrElectLeadersRequest()
 	elect.ElectionType = 1 // Type 1 is an unclean election.
-	_, _ = tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.ElectLeaders(now, elect) })
+	_, _ = tc.controller.do(func(c *controller.Core, now time.Time) controller.Result {
+		return c.ElectLeaders(now, elect)
+	})
 }
 
 func TestLeadershipMovesIfLogCannotBeOpened(t *testing.T) {

@@ -88,7 +88,9 @@ func New(options Options) *Manager {
 		lossless:    losslessMarks{newWorkQueue[struct{}]()},
 		moves:       newMoves(),
 		throttles: throttles{
-			leader: newThrottle(options.ReplicationWindows), follower: newThrottle(options.ReplicationWindows), alterLogDirs: newThrottle(options.AlterLogDirsWindows),
+			leader:       newThrottle(options.ReplicationWindows),
+			follower:     newThrottle(options.ReplicationWindows),
+			alterLogDirs: newThrottle(options.AlterLogDirsWindows),
 		},
 	}
 	m.image.Store(metadata.EmptyImage())
@@ -246,13 +248,19 @@ func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool) {
 
 func registrationOf(p *metadata.Partition) partition.Registration {
 	return partition.Registration{
-		Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, Replicas: p.Replicas, ISR: p.ISR,
-		Recovering: p.LeaderRecoveryState == metadata.LeaderRecovering,
+		Leader:         p.Leader,
+		LeaderEpoch:    p.LeaderEpoch,
+		PartitionEpoch: p.PartitionEpoch,
+		Replicas:       p.Replicas,
+		ISR:            p.ISR,
+		Recovering:     p.LeaderRecoveryState == metadata.LeaderRecovering,
 	}
 }
 
 // getOrCreateReplica returns the replica, and creates the replica and its log if necessary.
-func (m *Manager) getOrCreateReplica(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool) (*Replica, error) {
+func (m *Manager) getOrCreateReplica(
+	tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool,
+) (*Replica, error) {
 	m.mu.RLock()
 	r, ok := m.replicas[tp]
 	m.mu.RUnlock()
@@ -294,11 +302,13 @@ func (m *Manager) removeReplica(tp kafka.TopicPartition, topicID kafka.UUID) {
 	switch log, onDisk := m.options.Logs.Log(tp); {
 	case ok && r.topicID == topicID:
 		r.retire()
-	case ok || !onDisk || log.Damage() == nil || !log.MatchesTopicID(topicID): // A damaged log has no replica, but must be deleted too.
+	case ok || !onDisk || log.Damage() == nil || !log.MatchesTopicID(topicID):
+		// A damaged log has no replica, but must be deleted too.
 		return
 	}
 	if err := m.options.Logs.Delete(tp); err != nil {
-		m.options.Logger.Error("Failed to delete the log of a removed partition", "partition", tp.String(), "error", err)
+		m.options.Logger.Error("Failed to delete the log of a removed partition",
+			"partition", tp.String(), "error", err)
 	}
 }
 
@@ -311,7 +321,8 @@ func (m *Manager) RemoveStrays(image *metadata.Image, removed map[metadata.Repli
 	for _, log := range append(m.options.Logs.Logs(), m.options.Logs.AbandonedFutures()...) {
 		tp := log.TopicPartition()
 		topic := image.Topic(tp.Topic)
-		if topic != nil && topic.Partition(tp.Partition) != nil && topic.Partition(tp.Partition).HasReplica(m.options.NodeID) && log.MatchesTopicID(topic.ID) {
+		if topic != nil && topic.Partition(tp.Partition) != nil &&
+			topic.Partition(tp.Partition).HasReplica(m.options.NodeID) && log.MatchesTopicID(topic.ID) {
 			continue
 		}
 		remove := m.options.Logs.MarkStray
@@ -319,7 +330,8 @@ func (m *Manager) RemoveStrays(image *metadata.Image, removed map[metadata.Repli
 			remove = m.options.Logs.Delete
 		}
 		if err := remove(tp); err != nil {
-			m.options.Logger.Error("Failed to remove a stray log that is not assigned to this broker", "partition", tp.String(), "error", err)
+			m.options.Logger.Error("Failed to remove a stray log that is not assigned to this broker",
+				"partition", tp.String(), "error", err)
 		}
 	}
 }

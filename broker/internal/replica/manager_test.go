@@ -42,7 +42,13 @@ func TestReplicasFollowAssignmentChanges(t *testing.T) {
 		fx.create(1)
 		at := func(p int32) kafka.TopicPartition { return kafka.TopicPartition{Topic: events.Topic, Partition: p} }
 		fx.apply(fx.partitionRecord(at(1), 1, 2), fx.partitionRecord(at(2), 2, 3), fx.partitionRecord(at(3), 2, 1))
-		for p, want := range map[int32]error{0: nil, 1: nil, 2: kerr.NotLeaderForPartition, 3: nil, 4: kerr.UnknownTopicOrPartition} {
+		for p, want := range map[int32]error{
+			0: nil,
+			1: nil,
+			2: kerr.NotLeaderForPartition,
+			3: nil,
+			4: kerr.UnknownTopicOrPartition,
+		} {
 			if _, err := fx.m.Replica(at(p)); !errors.Is(err, want) || want == nil && err != nil {
 				t.Errorf("partition %d: %v, want %v", p, err, want)
 			}
@@ -52,7 +58,12 @@ func TestReplicasFollowAssignmentChanges(t *testing.T) {
 		}
 		fx.append(fx.replica(at(1)), 1, AcksLeader)
 		fx.apply(&metadata.PartitionChangeRecord{
-			TopicID: fx.ids[events.Topic], PartitionID: 1, Leader: 2, Replicas: []kafka.NodeID{2}, ISR: []kafka.NodeID{2}, Directories: []kafka.UUID{dirA},
+			TopicID:             fx.ids[events.Topic],
+			PartitionID:         1,
+			Leader:              2,
+			Replicas:            []kafka.NodeID{2},
+			ISR:                 []kafka.NodeID{2},
+			Directories:         []kafka.UUID{dirA},
 			LeaderRecoveryState: metadata.RecoveryUnchanged,
 		})
 		if _, err := fx.m.Replica(at(1)); !errors.Is(err, kerr.NotLeaderForPartition) {
@@ -130,7 +141,8 @@ func TestDirectoryAssignmentIsSentToController(t *testing.T) {
 			t.Fatalf("%d requests", len(assigned))
 		}
 		req := assigned[1]
-		if req.BrokerEpoch != 201 || len(req.Directories) != 1 || req.Directories[0].ID != dirA || req.Directories[0].Topics[0].TopicID != topic.TopicID ||
+		if req.BrokerEpoch != 201 || len(req.Directories) != 1 || req.Directories[0].ID != dirA ||
+			req.Directories[0].Topics[0].TopicID != topic.TopicID ||
 			req.Directories[0].Topics[0].Partitions[0].Partition != 0 {
 			t.Fatalf("%+v", req)
 		}
@@ -171,7 +183,11 @@ func TestListOffsetResolvesTimestamps(t *testing.T) {
 		// The leader of a new epoch has not established its high watermark yet.
 		fx.change(metadata.PartitionChangeRecord{Leader: 1})
 		for timestamp, want := range map[int64]error{
-			LatestTimestamp: kerr.OffsetNotAvailable, first + 10: kerr.OffsetNotAvailable, EarliestTimestamp: nil, first: nil, LatestTieredTimestamp: nil,
+			LatestTimestamp:       kerr.OffsetNotAvailable,
+			first + 10:            kerr.OffsetNotAvailable,
+			EarliestTimestamp:     nil,
+			first:                 nil,
+			LatestTieredTimestamp: nil,
 		} {
 			if _, err := query(timestamp, -1); !errors.Is(err, want) || want == nil && err != nil {
 				t.Errorf("timestamp %d: %v, want %v", timestamp, err, want)
@@ -184,7 +200,12 @@ func TestListOffsetResolvesTimestamps(t *testing.T) {
 			t.Error("the high watermark is known without the follower")
 		}
 		time.AfterFunc(time.Millisecond, func() {
-			fx.fetchAs(2, FetchPartition{TopicPartition: events, Offset: 20, CurrentLeaderEpoch: 6, LastFetchedEpoch: -1})
+			fx.fetchAs(2, FetchPartition{
+				TopicPartition:     events,
+				Offset:             20,
+				CurrentLeaderEpoch: 6,
+				LastFetchedEpoch:   -1,
+			})
 		})
 		if !fx.m.AwaitHighWatermark(t.Context(), events, time.Now().Add(time.Second)) {
 			t.Error("the follower's fetch has not ended the wait")

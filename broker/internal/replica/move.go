@@ -43,7 +43,9 @@ func newMoves() *moves {
 func (ms *moves) add(mv move) {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
-	ms.waiting = append(slices.DeleteFunc(ms.waiting, func(other move) bool { return other.replica.TopicPartition() == mv.replica.TopicPartition() }), mv)
+	ms.waiting = append(slices.DeleteFunc(ms.waiting, func(other move) bool {
+		return other.replica.TopicPartition() == mv.replica.TopicPartition()
+	}), mv)
 	ms.wake.notify()
 }
 
@@ -71,8 +73,8 @@ func (ms *moves) setPreferredDir(tp kafka.TopicPartition, dir string) {
 	ms.preferred[tp] = dir
 }
 
-// dirForNewReplica returns the log directory for a new replica. A directory requested with AlterLogDir takes precedence over
-// the directory assigned in the metadata.
+// dirForNewReplica returns the log directory for a new replica. A directory requested with AlterLogDir takes precedence
+// over the directory assigned in the metadata.
 func (m *Manager) dirForNewReplica(tp kafka.TopicPartition, assigned kafka.UUID) kafka.UUID {
 	m.moves.mu.Lock()
 	dir, ok := m.moves.preferred[tp]
@@ -140,7 +142,8 @@ func (m *Manager) runMoves(ctx context.Context) error {
 func (mv move) run(ctx context.Context) {
 	for {
 		err := mv.try(ctx)
-		if err == nil || ctx.Err() != nil || !mv.future.HandleError(err) || pause.For(ctx, offlineRetryInterval) != nil {
+		if err == nil || ctx.Err() != nil || !mv.future.HandleError(err) ||
+			pause.For(ctx, offlineRetryInterval) != nil {
 			return
 		}
 	}

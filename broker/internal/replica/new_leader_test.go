@@ -20,10 +20,14 @@ func TestFollowersFetchFromNewLeaderImmediately(t *testing.T) {
 			topic.Topic = string(rune('a' + other))
 			topic.NumPartitions = -1
 			topic.ReplicationFactor = -1
-			topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1 + other, 1 + (other+1)%3, 1 + (other+2)%3}}}
+			topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{
+				Replicas: []int32{1 + other, 1 + (other+1)%3, 1 + (other+2)%3},
+			}}
 			create.Topics = append(create.Topics, topic)
 		}
-		_, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.CreateTopics(now, create) })
+		_, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result {
+			return c.CreateTopics(now, create)
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -64,13 +64,14 @@ func (o *offlinePartitions) all() map[kafka.TopicPartition]bool {
 	return maps.Clone(o.partitions)
 }
 
-// updateOfflineState marks a partition as offline if err is not nil, and as online otherwise. It logs only changes of that
-// state.
+// updateOfflineState marks a partition as offline if err is not nil, and as online otherwise. It logs only changes of
+// that state.
 func (m *Manager) updateOfflineState(tp kafka.TopicPartition, isNew bool, err error) {
 	switch changed := m.offline.set(tp, isNew, err != nil); {
 	case !changed:
 	case err != nil:
-		m.options.Logger.Error("Partition is offline because its log cannot be opened", "partition", tp.String(), "error", err)
+		m.options.Logger.Error("Partition is offline because its log cannot be opened",
+			"partition", tp.String(), "error", err)
 	default:
 		m.options.Logger.Info("Partition is online again", "partition", tp.String())
 	}

@@ -85,8 +85,8 @@ func (m *Manager) AwaitHighWatermark(ctx context.Context, tp kafka.TopicPartitio
 	}, r)
 }
 
-// latestOffset returns the end offset that is visible to the requesting client. unavailable is the error to return if the
-// result depends on a high watermark that this leader has not established yet.
+// latestOffset returns the end offset that is visible to the requesting client. unavailable is the error to return if
+// the result depends on a high watermark that this leader has not established yet.
 func (r *Replica) latestOffset(q OffsetQuery) (latest OffsetResult, unavailable, err error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -100,8 +100,8 @@ func (r *Replica) latestOffset(q OffsetQuery) (latest OffsetResult, unavailable,
 	return OffsetResult{Offset: end, Timestamp: noTimestamp, LeaderEpoch: r.core.LeaderEpoch()}, unavailable, nil
 }
 
-// earliestOffset returns the log start offset. The result has a leader epoch only if the epoch history reaches back to that
-// offset.
+// earliestOffset returns the log start offset. The result has a leader epoch only if the epoch history reaches back to
+// that offset.
 func (r *Replica) earliestOffset() OffsetResult {
 	start := r.Log().LogStartOffset()
 	result := OffsetResult{Offset: start, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
@@ -122,7 +122,9 @@ func (r *Replica) offsetForTimestamp(timestamp int64) (OffsetResult, error) {
 
 // EpochEnd implements OffsetForLeaderEpoch. It returns the largest epoch that does not exceed the requested epoch, and
 // the end offset of that epoch (KIP-279).
-func (m *Manager) EpochEnd(tp kafka.TopicPartition, current, requested kafka.LeaderEpoch) (kafka.LeaderEpoch, kafka.Offset, error) {
+func (m *Manager) EpochEnd(
+	tp kafka.TopicPartition, current, requested kafka.LeaderEpoch,
+) (kafka.LeaderEpoch, kafka.Offset, error) {
 	r, err := m.Replica(tp)
 	if err != nil {
 		return kafka.NoLeaderEpoch, kafka.UnknownOffset, err
@@ -205,7 +207,8 @@ func (m *Manager) deleteRecords(d *Deletion) error {
 		return err
 	}
 	if policy := r.Log().Config().Cleanup; policy.Compact && !policy.Delete {
-		return kafka.Errorf(kerr.PolicyViolation, "records of %v cannot be deleted: its cleanup.policy is %v", d.TopicPartition, policy)
+		return kafka.Errorf(kerr.PolicyViolation, "records of %v cannot be deleted: its cleanup.policy is %v",
+			d.TopicPartition, policy)
 	}
 	if d.Offset == highWatermarkAsOffset {
 		d.Offset = r.Log().HighWatermark()
@@ -221,8 +224,8 @@ func (m *Manager) deleteRecords(d *Deletion) error {
 	return nil
 }
 
-// isPending updates LowWatermark and reports whether a live replica has not deleted the records yet. It sets Err if this
-// node has lost the leadership.
+// isPending updates LowWatermark and reports whether a live replica has not deleted the records yet. It sets Err if
+// this node has lost the leadership.
 func (d *Deletion) isPending() bool {
 	if d.Err != nil || d.replica == nil || d.LowWatermark >= d.Offset {
 		return false

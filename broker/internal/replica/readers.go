@@ -65,8 +65,8 @@ func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 // maxSkippedBatches limits the number of marker and aborted batches that firstVisibleOffset skips.
 const maxSkippedBatches = 32
 
-// firstVisibleOffset skips transaction markers and aborted batches from offset up to end, and returns the offset reached.
-// Many consumers never commit past such batches, which must not count as lag.
+// firstVisibleOffset skips transaction markers and aborted batches from offset up to end, and returns the offset
+// reached. Many consumers never commit past such batches, which must not count as lag.
 func firstVisibleOffset(log *storage.Log, offset, end kafka.Offset) kafka.Offset {
 	b := make(record.Batch, record.HeaderSize)
 	for n := 0; n < maxSkippedBatches && offset < end; n++ {

@@ -57,8 +57,8 @@ func (r *Replica) Stats() *TopicStats { return r.stats }
 // Log returns the replica's log, for reading its offsets and sizes.
 func (r *Replica) Log() *storage.Log { return r.log.Load() }
 
-// writeLog calls change with the current log and prevents the log from being replaced during the call. Only updates of the
-// high watermark may modify the log without this protection.
+// writeLog calls change with the current log and prevents the log from being replaced during the call. Only updates of
+// the high watermark may modify the log without this protection.
 func (r *Replica) writeLog(change func(*storage.Log) error) error {
 	r.writeMu.RLock()
 	defer r.writeMu.RUnlock()
@@ -125,8 +125,8 @@ func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	return true, sole
 }
 
-// recheckWaiters recomputes the high watermark and checks the waiting requests after a sync, a disk failure or a configuration
-// change.
+// recheckWaiters recomputes the high watermark and checks the waiting requests after a sync, a disk failure or a
+// configuration change.
 func (r *Replica) recheckWaiters() {
 	r.advanceHighWatermark()
 	r.manager.produces.Check(r) // Some produces wait only for a sync, or no longer need to wait.

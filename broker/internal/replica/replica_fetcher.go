@@ -42,7 +42,11 @@ type replicaFetcher struct {
 
 func newReplicaFetcher(m *Manager, leader kafka.NodeID, client *peer.Client) *replicaFetcher {
 	return &replicaFetcher{
-		manager: m, leader: leader, client: client, core: fetcher.New(m.options.Fetch.Backoff), replicas: map[fetcher.Key]*Replica{},
+		manager:   m,
+		leader:    leader,
+		client:    client,
+		core:      fetcher.New(m.options.Fetch.Backoff),
+		replicas:  map[fetcher.Key]*Replica{},
 		throttled: map[fetcher.Key]struct{}{},
 	}
 }
@@ -121,7 +125,8 @@ func (f *replicaFetcher) fetch() {
 		if pausing {
 			maxWait = min(maxWait, max(resumes.Sub(now), time.Millisecond))
 		}
-		f.inFlight = f.client.Send(f.leader, f.newFetchRequest(&next, maxWait), f.onResponse) == nil // Send fails only if the client is closed.
+		// Send fails only if the client is closed.
+		f.inFlight = f.client.Send(f.leader, f.newFetchRequest(&next, maxWait), f.onResponse) == nil
 		return
 	}
 	if pausing {
@@ -214,7 +219,8 @@ func (f *replicaFetcher) onRequestLost(err error) {
 		return
 	}
 	if !f.failing && !f.closed && len(f.replicas) > 0 {
-		f.manager.options.Logger.Warn("Failed to fetch from the leader, retrying", "leader", int32(f.leader), "partitions", len(f.replicas), "error", err)
+		f.manager.options.Logger.Warn("Failed to fetch from the leader, retrying",
+			"leader", int32(f.leader), "partitions", len(f.replicas), "error", err)
 	}
 	f.failing = true
 }
@@ -263,7 +269,10 @@ func (f *replicaFetcher) processResponse(fetchResp *kmsg.FetchResponse) (outOfRa
 
 // logPartitionError logs a partition's error, unless the error is expected during a leader change.
 func (f *replicaFetcher) logPartitionError(r *Replica, respErr error) {
-	for _, expected := range []error{kerr.NotLeaderForPartition, kerr.FencedLeaderEpoch, kerr.UnknownLeaderEpoch, kerr.UnknownTopicID, kerr.UnknownTopicOrPartition} {
+	for _, expected := range []error{
+		kerr.NotLeaderForPartition, kerr.FencedLeaderEpoch, kerr.UnknownLeaderEpoch, kerr.UnknownTopicID,
+		kerr.UnknownTopicOrPartition,
+	} {
 		if errors.Is(respErr, expected) {
 			return
 		}
@@ -324,8 +333,8 @@ func (f *replicaFetcher) awaitSyncs(done []outcome) {
 	}
 }
 
-// handleOutOfRange handles partitions whose fetch offset is out of range. It requests the leader's log start offsets and restarts
-// the local logs there.
+// handleOutOfRange handles partitions whose fetch offset is out of range. It requests the leader's log start offsets
+// and restarts the local logs there.
 func (f *replicaFetcher) handleOutOfRange(outOfRange []outcome) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version = req.MaxVersion()
@@ -352,7 +361,10 @@ func (f *replicaFetcher) handleOutOfRange(outOfRange []outcome) {
 		if err == nil {
 			for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
 				for i := range t.Partitions {
-					starts[kafka.TopicPartition{Topic: t.Topic, Partition: t.Partitions[i].Partition}] = &t.Partitions[i]
+					starts[kafka.TopicPartition{
+						Topic:     t.Topic,
+						Partition: t.Partitions[i].Partition,
+					}] = &t.Partitions[i]
 				}
 			}
 		}

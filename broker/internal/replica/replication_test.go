@@ -166,7 +166,9 @@ func TestOldLeaderTruncatesUncommittedRecords(t *testing.T) {
 				tc.net.Reconnect(old.host, b.host)
 			}
 		}
-		tc.await("the old leader to follow", func() bool { return tc.leader() != nil && tc.leader() != old && tc.inSync() })
+		tc.await("the old leader to follow", func() bool {
+			return tc.leader() != nil && tc.leader() != old && tc.inSync()
+		})
 		tc.produce(2)
 		tc.await("the replicas to converge", tc.converged)
 		tc.equalRecords()

@@ -107,14 +107,17 @@ func TestConcurrentProducesNeverMissAWakeUp(t *testing.T) {
 					completed := make(chan bool, 1)
 					fx.m.Await([]Appended{a}, time.Minute, func(expired bool) { completed <- expired })
 					if expired := <-completed; err != nil || expired {
-						t.Errorf("offset %d: got error %v or a missed wake-up at high watermark %d", a.LastOffset, err, r.Log().HighWatermark())
+						t.Errorf("offset %d: got error %v or a missed wake-up at high watermark %d",
+							a.LastOffset, err, r.Log().HighWatermark())
 					}
 				}
 			})
 		}
 		producers.Go(func() {
 			for i := range 40 {
-				fx.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = []int64{1, 3, 50, math.MaxInt64}[i%4] })
+				fx.configure(events.Topic, func(c *config.Topic) {
+					c.FlushMessages = []int64{1, 3, 50, math.MaxInt64}[i%4]
+				})
 				if i%10 == 0 {
 					fx.change(metadata.PartitionChangeRecord{Leader: 1})
 				}
@@ -130,7 +133,12 @@ func TestConcurrentProducesNeverMissAWakeUp(t *testing.T) {
 func (fx *fixture) replicateTo(ctx context.Context, id kafka.NodeID) {
 	params := followerParams(id)
 	params.MaxWait = time.Hour
-	next := FetchPartition{TopicPartition: events, CurrentLeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: -1, MaxBytes: 1 << 20}
+	next := FetchPartition{
+		TopicPartition:     events,
+		CurrentLeaderEpoch: kafka.NoLeaderEpoch,
+		LastFetchedEpoch:   -1,
+		MaxBytes:           1 << 20,
+	}
 	for ctx.Err() == nil {
 		got := fx.fetch(ctx, params, []FetchPartition{next})
 		records, err := got[0].Records.ReadAll(nil)
@@ -389,7 +397,8 @@ func (s *sim) replicate() {
 	s.ends = append(s.ends, b.NextOffset())
 }
 
-// finishAndCheck finishes all pending appends, syncs and fetches, and checks that all records are committed and acknowledged.
+// finishAndCheck finishes all pending appends, syncs and fetches, and checks that all records are committed and
+// acknowledged.
 func (s *sim) finishAndCheck() {
 	for len(s.paused) > 0 {
 		s.finishAppend()
@@ -414,7 +423,8 @@ func (s *sim) finishAndCheck() {
 // durableEnd returns the offset up to which flush.messages allows acknowledgements.
 func (s *sim) durableEnd() kafka.Offset {
 	flushMessages := s.flushMessages
-	if s.r.Log().IsLossless() { // A higher flush.messages applies only after the removal of the lossless mark is on disk.
+	if s.r.Log().IsLossless() {
+		// A higher flush.messages applies only after the removal of the lossless mark is on disk.
 		flushMessages = 1
 	}
 	if end := s.r.Log().LogEndOffset(); int64(end-s.r.Log().RecoveryPoint()) < flushMessages {

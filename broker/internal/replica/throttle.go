@@ -71,7 +71,8 @@ func (m *Manager) ThrottledRates() (leader, follower, alterLogDirs float64) {
 
 // leaderThrottle returns the throttle that applies to the records of a fetch, or nil.
 func (r *Replica) leaderThrottle(params FetchParams) *throttle {
-	if params.fromFollower() && r.Log().Config().LeaderThrottledReplicas.Has(r.TopicPartition().Partition, r.manager.options.NodeID) {
+	if params.fromFollower() &&
+		r.Log().Config().LeaderThrottledReplicas.Has(r.TopicPartition().Partition, r.manager.options.NodeID) {
 		return r.manager.throttles.leader
 	}
 	return nil

@@ -93,8 +93,8 @@ func (m *Manager) StatsFor(topic string) *TopicStats {
 	return &m.topics.others
 }
 
-// recordAppend counts an appended batch. It derives the message count from the offset range, because a client's batch has
-// one offset per record.
+// recordAppend counts an appended batch. It derives the message count from the offset range, because a client's batch
+// has one offset per record.
 func (s *TopicStats) recordAppend(size int, first, last kafka.Offset) {
 	s.BytesIn.Add(int64(size))
 	s.MessagesIn.Add(int64(last - first + 1))

@@ -8,7 +8,9 @@ import (
 )
 
 // StartVerification calls producerstate.Manager.StartVerification for a partition that this node leads.
-func (m *Manager) StartVerification(tp kafka.TopicPartition, v producerstate.Verification) (producerstate.Guard, error) {
+func (m *Manager) StartVerification(
+	tp kafka.TopicPartition, v producerstate.Verification,
+) (producerstate.Guard, error) {
 	r, err := m.Replica(tp)
 	if err == nil {
 		err = r.checkLeader()

@@ -49,7 +49,8 @@ func TestFetchListsOnlyAbortedTransactionsInItsRange(t *testing.T) {
 		for maxBytes, want := range map[int]int{1: 1, 3 * size: 3, 3*size + 1: 4, 1 << 20: transactions - 10} {
 			f := fx.readCommitted(20, maxBytes)
 			if f.Err != nil || len(f.Aborted) != want || f.Aborted[0].FirstOffset != 20 {
-				t.Errorf("%d bytes come with %d aborted transactions, want %d: %v", maxBytes, len(f.Aborted), want, f.Err)
+				t.Errorf("%d bytes come with %d aborted transactions, want %d: %v",
+					maxBytes, len(f.Aborted), want, f.Err)
 			}
 		}
 	})

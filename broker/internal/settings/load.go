@@ -45,7 +45,9 @@ func storedOrRandomNodeID(fsys vfs.FS, b *config.Broker) kafka.NodeID {
 // config reports the keys that can be ignored.
 func checkSupported(static *config.Static) error {
 	if dirs := static.Broker.CordonedDirs; len(dirs) > 0 {
-		return fmt.Errorf("cordoned.log.dirs=%v, set %s, is not supported yet: remove it, or take the directories out of log.dirs", dirs, static.OriginPhrase("cordoned.log.dirs"))
+		return fmt.Errorf(
+			"cordoned.log.dirs=%v, set %s, is not supported yet: remove it, or take the directories out of log.dirs",
+			dirs, static.OriginPhrase("cordoned.log.dirs"))
 	}
 	return nil
 }

@@ -52,7 +52,9 @@ func (l FileLimit) Connections() (broker, controller network.OpenFiles) {
 // WarnIfTooLow logs a warning if the limit does not allow one open file for each partition.
 func (l FileLimit) WarnIfTooLow(partitions int, logger *slog.Logger) {
 	if share := l.Logs(); share < segment.DefaultMaxOpen && partitions > share {
-		hint := fmt.Sprintf("raise the limit to at least %d with LimitNOFILE in the systemd unit, --ulimit nofile for the container, or ulimit -n in the shell", 4*min(partitions, segment.DefaultMaxOpen))
-		logger.Warn("The limit of open files is too low for this node's partitions, so it must close and reopen files, which is slow", "limit", int(l), "partitions", partitions, "hint", hint)
+		hint := fmt.Sprintf("raise the limit to at least %d with LimitNOFILE in the systemd unit, --ulimit nofile "+
+			"for the container, or ulimit -n in the shell", 4*min(partitions, segment.DefaultMaxOpen))
+		logger.Warn("The limit of open files is too low for this node's partitions, so it must close and reopen "+
+			"files, which is slow", "limit", int(l), "partitions", partitions, "hint", hint)
 	}
 }

@@ -13,8 +13,10 @@ func TestOpenFileSharesAddUpToLimit(t *testing.T) {
 		if sum != int(limit) {
 			t.Errorf("the shares add up to %d, want %d", sum, limit)
 		}
-		if limit.Logs() < 32 || limit.HTTP() < 16 || clients.Connections < 28 || controllers.Connections < 4 || clients.Limit != int(limit) {
-			t.Errorf("limit %d: a share is too small: logs %d, HTTP %d, clients %+v, controllers %+v", limit, limit.Logs(), limit.HTTP(), clients, controllers)
+		if limit.Logs() < 32 || limit.HTTP() < 16 || clients.Connections < 28 || controllers.Connections < 4 ||
+			clients.Limit != int(limit) {
+			t.Errorf("limit %d: a share is too small: logs %d, HTTP %d, clients %+v, controllers %+v",
+				limit, limit.Logs(), limit.HTTP(), clients, controllers)
 		}
 	}
 	unlimited := FileLimit(0)

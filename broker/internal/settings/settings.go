@@ -56,7 +56,8 @@ func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics 
 		case resource.Type == metadata.ResourceTopic:
 			topics = append(topics, resource.Name)
 			if kafka.IsInternalTopic(resource.Name) {
-				continue // The broker chose the configuration of an internal topic, so a warning would not help the user.
+				// The broker chose the configuration of an internal topic, so a warning would not help the user.
+				continue
 			}
 			if keys := config.TopicKeys().Ineffective(image.TopicConfig(resource.Name)); keys != "" {
 				ineffective[keys] = append(ineffective[keys], resource.Name)
@@ -81,7 +82,8 @@ func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics 
 	}
 	for _, keys := range slices.Sorted(maps.Keys(ineffective)) {
 		names := ineffective[keys]
-		s.logger.Warn("Configurations of topics have no effect here", "configs", keys, "topics", names[:min(len(names), maxLoggedTopics)], "count", len(names))
+		s.logger.Warn("Configurations of topics have no effect here",
+			"configs", keys, "topics", names[:min(len(names), maxLoggedTopics)], "count", len(names))
 	}
 	s.current.Store(next)
 	return topics, brokerChanged
@@ -143,8 +145,9 @@ func (s *Settings) NetworkLimits(files network.OpenFiles) network.Limits {
 	}
 	for _, l := range b.Listeners {
 		limits.Listeners[l.Name] = network.ListenerLimits{
-			MaxConnections:            listenerInt(b, l.Name, "max.connections", b.MaxConnections),
-			MaxConnectionCreationRate: listenerInt(b, l.Name, "max.connection.creation.rate", b.MaxConnectionCreationRate),
+			MaxConnections: listenerInt(b, l.Name, "max.connections", b.MaxConnections),
+			MaxConnectionCreationRate: listenerInt(b, l.Name, "max.connection.creation.rate",
+				b.MaxConnectionCreationRate),
 		}
 	}
 	return limits

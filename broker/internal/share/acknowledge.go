@@ -104,7 +104,8 @@ func (s *Service) apply(req *Request, n RequestPartition, r *ackResult) error {
 // await blocks until the acknowledgements are committed. After an error, they may still be committed later.
 func (r *ackResult) await(ctx context.Context) error {
 	for p := r.p; ; {
-		ended := context.Cause(p.ctx) // Read the cause first, because the partition may stop as soon as its state is saved.
+		// Read the cause first, because the partition may stop as soon as its state is saved.
+		ended := context.Cause(p.ctx)
 		p.mu.Lock()
 		saved := r.core.IsSaved(r.version)
 		reset := p.core != r.core
@@ -119,7 +120,8 @@ func (r *ackResult) await(ctx context.Context) error {
 			return ended
 		case ctx.Err() != nil:
 			return kafka.Errorf(kerr.CoordinatorNotAvailable,
-				"the acknowledgement is not yet committed in %s; the broker keeps retrying, but the records may be redelivered", kafka.ShareGroupStateTopic)
+				"the acknowledgement is not yet committed in %s; "+
+					"the broker keeps retrying, but the records may be redelivered", kafka.ShareGroupStateTopic)
 		}
 		select {
 		case <-progress:

@@ -26,9 +26,14 @@ type Coordinator struct {
 func newCoordinator(opts *Options, stats *Stats) *Coordinator {
 	b := opts.Config()
 	return &Coordinator{opts, stats, coordinator.New(coordinator.Options[*sharestate.Shard, sharestate.Record]{
-		Name: "ShareCoordinator", Topic: kafka.ShareGroupStateTopic, DefaultPartitions: int32(b.ShareCoordinatorStateTopicNumPartitions),
-		NodeID: opts.NodeID, Log: replica.CoordinatorLog{Manager: opts.Replicas}, Codec: sharestate.Codec{}, Logger: opts.Logger,
-		Threads: b.ShareCoordinatorThreads,
+		Name:              "ShareCoordinator",
+		Topic:             kafka.ShareGroupStateTopic,
+		DefaultPartitions: int32(b.ShareCoordinatorStateTopicNumPartitions),
+		NodeID:            opts.NodeID,
+		Log:               replica.CoordinatorLog{Manager: opts.Replicas},
+		Codec:             sharestate.Codec{},
+		Logger:            opts.Logger,
+		Threads:           b.ShareCoordinatorThreads,
 		NewShard: func(_ kafka.TopicPartition, env coordinator.Env) *sharestate.Shard {
 			return sharestate.NewShard(sharestate.Options{
 				Env: env, UpdatesPerSnapshot: b.ShareCoordinatorSnapshotUpdateRecordsPerSnapshot,
@@ -37,8 +42,10 @@ func newCoordinator(opts *Options, stats *Stats) *Coordinator {
 		},
 		Settings: func() coordinator.Settings {
 			return coordinator.Settings{
-				AppendLinger: max(b.ShareCoordinatorAppendLinger, coordinator.AdaptiveLinger), WriteTimeout: b.ShareCoordinatorWriteTimeout,
-				Compression: compress.Codec(b.ShareCoordinatorStateTopicCompressionCodec), MaxCachedBuffer: opts.Config().ShareCoordinatorCachedBufferMaxBytes,
+				AppendLinger:    max(b.ShareCoordinatorAppendLinger, coordinator.AdaptiveLinger),
+				WriteTimeout:    b.ShareCoordinatorWriteTimeout,
+				Compression:     compress.Codec(b.ShareCoordinatorStateTopicCompressionCodec),
+				MaxCachedBuffer: opts.Config().ShareCoordinatorCachedBufferMaxBytes,
 			}
 		},
 	})}
@@ -56,20 +63,24 @@ func (c *Coordinator) Serve(ctx context.Context, req kmsg.Request) kmsg.Response
 
 func (c *Coordinator) submit(req sharestate.Request, done func(stateResult)) {
 	var a stateResult
-	c.runtime.Submit(c.runtime.PartitionOf(req.Key.String()), func(s *sharestate.Shard, now time.Time) (r sharestate.Result, _ error) {
-		a.State, r, a.err = s.Decide(now, req) // A rejection also waits until the state that caused it is committed.
-		c.stats.StateWrites.Add(int64(len(r.Records)))
-		return r, nil
-	}, func(err error) {
-		if err != nil {
-			a.err = coordinator.ResponseError(err)
-		}
-		done(a)
-	})
+	c.runtime.Submit(c.runtime.PartitionOf(req.Key.String()),
+		func(s *sharestate.Shard, now time.Time) (r sharestate.Result, _ error) {
+			// A rejection also waits until the state that caused it is committed.
+			a.State, r, a.err = s.Decide(now, req)
+			c.stats.StateWrites.Add(int64(len(r.Records)))
+			return r, nil
+		}, func(err error) {
+			if err != nil {
+				a.err = coordinator.ResponseError(err)
+			}
+			done(a)
+		})
 }
 
 // runAll starts all requests and waits until they complete or ctx is done.
-func runAll(ctx context.Context, all []sharestate.Request, begin func(sharestate.Request, func(stateResult))) []stateResult {
+func runAll(
+	ctx context.Context, all []sharestate.Request, begin func(sharestate.Request, func(stateResult)),
+) []stateResult {
 	arriving := make([]stateResult, len(all))
 	results := make([]stateResult, len(all))
 	for i, err := range coordinator.WaitAll(ctx, len(all), func(i int, done func(error)) {
@@ -91,7 +102,8 @@ func (c *Coordinator) pruneLoop(ctx context.Context) {
 	for pause.For(ctx, c.opts.Config().ShareCoordinatorStateTopicPruneInterval) == nil {
 		for _, tp := range c.runtime.Partitions() {
 			if err := c.prune(ctx, tp); err != nil && ctx.Err() == nil && !kerr.IsRetriable(err) {
-				c.opts.Logger.Warn("Could not prune the share state log, so it keeps growing", "partition", tp.String(), "error", err,
+				c.opts.Logger.Warn("Could not prune the share state log, so it keeps growing",
+					"partition", tp.String(), "error", err,
 					"hint", "set cleanup.policy=delete on the topic")
 			}
 		}

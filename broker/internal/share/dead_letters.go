@@ -56,12 +56,16 @@ func (p *partition) writeToDLQ(dead []sharepartition.DeadLetters) {
 			return
 		}
 		log := p.opts.Logger.With("group", p.key.Group, "partition", p.replica.TopicPartition().String(),
-			"offset", int64(max(b.written, dead[0].FirstOffset)), "queue", p.opts.GroupConfig(p.key.Group).DeadLetterQueueTopicName, "error", err)
+			"offset", int64(max(b.written, dead[0].FirstOffset)),
+			"queue", p.opts.GroupConfig(p.key.Group).DeadLetterQueueTopicName, "error", err)
 		if kerr.IsRetriable(err) {
-			log.Warn("Records are waiting because their dead-letter queue is unavailable", "hint", "make sure that the dead-letter topic has leaders and min.insync.replicas in-sync replicas, or configure another topic for the group")
+			log.Warn("Records are waiting because their dead-letter queue is unavailable", "hint",
+				"make sure that the dead-letter topic has leaders and min.insync.replicas in-sync replicas, or "+
+					"configure another topic for the group")
 			continue
 		}
-		log.Warn("Records were archived without being written to their dead-letter queue", "hint", "fix the cause in the error field; brokers need the WRITE permission on the dead-letter topic")
+		log.Warn("Records were archived without being written to their dead-letter queue",
+			"hint", "fix the cause in the error field; brokers need the WRITE permission on the dead-letter topic")
 		for _, d := range dead {
 			p.Stats.DeadLettersDropped.Add(max(0, int64(d.LastOffset+1-max(d.FirstOffset, b.written))))
 		}
@@ -100,16 +104,20 @@ func (b *dlqWriter) findQueue(name string) error {
 	broker := b.opts.Config()
 	switch {
 	case name == "" || strings.HasPrefix(name, "__") || !strings.HasPrefix(name, broker.DeadLetterQueueTopicNamePrefix):
-		return fmt.Errorf("errors.deadletterqueue.topic.name of the group must begin with %q", broker.DeadLetterQueueTopicNamePrefix)
+		return fmt.Errorf("errors.deadletterqueue.topic.name of the group must begin with %q",
+			broker.DeadLetterQueueTopicNamePrefix)
 	case b.opts.Replicas.Image().Topic(name) != nil:
 	case !broker.DeadLetterQueueAutoCreateTopicsEnable:
-		return errors.New("the topic does not exist; create it, or set errors.deadletterqueue.auto.create.topics.enable")
+		return errors.New(
+			"the topic does not exist; create it, or set errors.deadletterqueue.auto.create.topics.enable")
 	default:
-		err := b.opts.CreateTopic(b.ctx, name, "errors.deadletterqueue.group.enable", "true", "message.timestamp.type", "CreateTime")
+		err := b.opts.CreateTopic(b.ctx, name, "errors.deadletterqueue.group.enable", "true", "message.timestamp.type",
+			"CreateTime")
 		if _, rejected := errors.AsType[*kerr.Error](err); rejected && !errors.Is(err, kerr.InvalidReplicationFactor) {
 			return err
 		} else if err != nil {
-			return kafka.Errorf(kerr.UnknownTopicOrPartition, "%v", err) // Retry, because the controller or some brokers are unavailable.
+			// Retry, because the controller or some brokers are unavailable.
+			return kafka.Errorf(kerr.UnknownTopicOrPartition, "%v", err)
 		}
 	}
 	b.queue = b.opts.Replicas.Image().Topic(name)
@@ -233,8 +241,13 @@ func (b *dlqWriter) produce(batch record.Batch) error {
 	}
 	const byTopicID = 13
 	resp, err := b.producer.Do(b.ctx, leader, &kmsg.ProduceRequest{
-		Version: byTopicID, Acks: int16(replica.AcksAll), TimeoutMillis: int32(timeout.Milliseconds()), Topics: []kmsg.ProduceRequestTopic{{
-			Topic: tp.Topic, TopicID: b.queue.ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: tp.Partition, Records: batch}},
+		Version:       byTopicID,
+		Acks:          int16(replica.AcksAll),
+		TimeoutMillis: int32(timeout.Milliseconds()),
+		Topics: []kmsg.ProduceRequestTopic{{
+			Topic:      tp.Topic,
+			TopicID:    b.queue.ID,
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: tp.Partition, Records: batch}},
 		}},
 	})
 	if err != nil {

@@ -21,7 +21,8 @@ import (
 func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const size = 24 << 20
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // Let the background goroutines of closed clients finish sleeping.
+		// Let the background goroutines of closed clients finish sleeping.
+		t.Cleanup(func() { time.Sleep(time.Minute) })
 		c := moldautest.StartCluster(t, 2, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 1))
 		w := &fixture{Broker: c.Leader("t", 0), t: t, members: map[string]*member{}}
 		other := c.Brokers()[0]
@@ -33,8 +34,12 @@ func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(other.ID())}}},
 		}}})
 		w.do("topic", []string{"dlq.g", "errors.deadletterqueue.group.enable=true", "max.message.bytes=500"})
-		w.do("group", []string{"errors.deadletterqueue.topic.name=dlq.g", "errors.deadletterqueue.copy.record.enable=true"})
-		w.topicID = w.request(&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}).(*kmsg.MetadataResponse).Topics[0].TopicID
+		w.do("group", []string{
+			"errors.deadletterqueue.topic.name=dlq.g", "errors.deadletterqueue.copy.record.enable=true",
+		})
+		w.topicID = w.request(&kmsg.MetadataRequest{
+			Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}},
+		}).(*kmsg.MetadataResponse).Topics[0].TopicID
 		o := record.NewOptions(0)
 		o.Codec = compress.LZ4
 		b := record.NewBuilder(o)
@@ -44,7 +49,8 @@ func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 		w.request(&kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{{
 			TopicID: w.topicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b.Build()}},
 		}}})
-		_, err := kadm.NewClient(c.Client()).AlterShareGroupOffsets(t.Context(), "g", kadm.Offsets{"t": {0: {Topic: "t"}}})
+		_, err := kadm.NewClient(c.Client()).AlterShareGroupOffsets(t.Context(), "g",
+			kadm.Offsets{"t": {0: {Topic: "t"}}})
 		w.must(err)
 		w.do("fetch", []string{"a"})
 
@@ -53,7 +59,8 @@ func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 		w.do("fetch", []string{"a", "wait=0", "0-2:reject"})
 		synctest.Wait()
 		if grown := liveHeap() - before; slow.Hits() != 1 || grown > size/2 {
-			t.Errorf("got %d waiting requests and %d bytes of heap growth, want 1 request and no retained batch", slow.Hits(), grown)
+			t.Errorf("got %d waiting requests and %d bytes of heap growth, want 1 request and no retained batch",
+				slow.Hits(), grown)
 		}
 		var values [][]byte
 		for _, r := range c.Records("dlq.g", 3) {

@@ -45,7 +45,8 @@ func (s *Service) fetch(ctx context.Context, sn *session, req *Request, deadline
 	f := fetchState{Fetch: *req.Fetch, session: sn, partitions: s.fetchPartitions(sn, req)}
 	f.MinBytes = min(f.MinBytes, f.MaxBytes)
 	f.waiter = waiter{newSignal(), f.MinBytes > 1 || f.MaxRecords < 0}
-	if ctx.Err() == nil && !f.tryAcquire() && slices.ContainsFunc(f.partitions, func(src fetchPartition) bool { return src.err == nil }) {
+	if ctx.Err() == nil && !f.tryAcquire() &&
+		slices.ContainsFunc(f.partitions, func(src fetchPartition) bool { return src.err == nil }) {
 		resp.Waited += f.await(ctx, deadline)
 	}
 	s.mu.Lock()
@@ -211,15 +212,21 @@ func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.FetchResult
 	src.acquired = p.core.Acquire(now, demand, func(yield func(sharepartition.LogBatch) bool) {
 		err = got.Records.Extents(func(e segment.Extent) bool {
 			seen = append(seen, e)
-			for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First { // Drop the aborted transactions that are already passed, to avoid quadratic work.
+			for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First {
+				// Drop the aborted transactions that are already passed, to avoid quadratic work.
 				got.Aborted = got.Aborted[1:]
 			}
-			return yield(sharepartition.LogBatch{First: e.First, End: e.End, Undeliverable: !e.HasData || isAborted(e, got.Aborted)})
+			return yield(sharepartition.LogBatch{
+				First:         e.First,
+				End:           e.End,
+				Undeliverable: !e.HasData || isAborted(e, got.Aborted),
+			})
 		})
 	})
 	if len(src.acquired) == 0 {
 		if err != nil {
-			src.err = kafka.Errorf(kerr.KafkaStorageError, "cannot read the log of %v; check it with moldau log verify", src.name)
+			src.err = kafka.Errorf(kerr.KafkaStorageError, "cannot read the log of %v; check it with moldau log verify",
+				src.name)
 		} else if p.core.Version() != before {
 			f.waiter.notify() // More records may follow the ones that were just archived.
 		}

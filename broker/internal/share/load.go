@@ -30,7 +30,8 @@ func (p *partition) load(tickets int) error {
 	settings, isolation := p.configuration()
 	// A group that was deleted and re-created can have the same state epoch and start offset as before, so also compare
 	// the number of complete records.
-	if core == nil || stored.StateEpoch != p.stateEpoch || stored.StartOffset != p.storedStart || countComplete(stored) < p.storedComplete {
+	if core == nil || stored.StateEpoch != p.stateEpoch || stored.StartOffset != p.storedStart ||
+		countComplete(stored) < p.storedComplete {
 		p.stateEpoch = stored.StateEpoch
 		switch end := min(diverging, p.replica.Log().LogEndOffset()); {
 		case stored.StartOffset < 0:
@@ -90,7 +91,8 @@ func (p *partition) findDivergence() (kafka.Offset, error) {
 	default:
 		p.opts.Logger.Warn("A share group may have skipped records", "group", p.key.Group,
 			"partition", p.replica.TopicPartition().String(), "from", int64(end), "to", int64(stored.End()),
-			"hint", "no action is needed if Apache Kafka led the partition; if its log lost records, reset the group to the offset in the from field")
+			"hint", "no action is needed if Apache Kafka led the partition; "+
+				"if its log lost records, reset the group to the offset in the from field")
 	}
 	return noDivergence, err
 }
@@ -104,9 +106,12 @@ func (p *partition) findDivergence() (kafka.Offset, error) {
 func (p *partition) rewind(stored sharestate.State, end kafka.Offset) (sharestate.State, error) {
 	p.opts.Logger.Warn("Rewinding a share group that is ahead of the end of the log", "group", p.key.Group,
 		"partition", p.replica.TopicPartition().String(), "from", int64(stored.End()), "to", int64(end),
-		"hint", "unless the group was reset to that offset, the log has lost records; see unclean.leader.election.enable and flush.messages")
+		"hint", "unless the group was reset to that offset, the log has lost records; "+
+			"see unclean.leader.election.enable and flush.messages")
 	stored = stored.Below(end)
-	for _, api := range []kmsg.Key{kmsg.InitializeShareGroupState, kmsg.ReadShareGroupState, kmsg.WriteShareGroupState} {
+	for _, api := range []kmsg.Key{
+		kmsg.InitializeShareGroupState, kmsg.ReadShareGroupState, kmsg.WriteShareGroupState,
+	} {
 		if _, err := p.persist(api, stored); err != nil {
 			return stored, err
 		}

@@ -76,7 +76,14 @@ func (s *Service) referencePartitionLocked(key sharestate.Key, tp kafka.TopicPar
 		p.cancel(kerr.NotLeaderForPartition)
 	}
 	if p == nil || p.ctx.Err() != nil {
-		p = &partition{Service: s, key: key, replica: r, leaderEpoch: epoch, work: newSignal(), progress: make(chan struct{})}
+		p = &partition{
+			Service:     s,
+			key:         key,
+			replica:     r,
+			leaderEpoch: epoch,
+			work:        newSignal(),
+			progress:    make(chan struct{}),
+		}
 		p.ctx, p.cancel = context.WithCancelCause(context.Background())
 		s.partitions[key] = p
 		s.tasks.Go(p.run)
@@ -124,7 +131,8 @@ func (p *partition) configuration() (sharepartition.Config, replica.Isolation) {
 	return sharepartition.Config{
 		LockDuration: g.ShareRecordLockDuration, DeliveryCountLimit: int16(g.ShareDeliveryCountLimit),
 		MaxRecordLocks: g.SharePartitionMaxRecordLocks, RenewEnabled: g.ShareRenewAcknowledgeEnable,
-		HasDeadLetterQueue: g.DeadLetterQueueTopicName != "" && p.opts.Replicas.Image().Feature(metadata.FeatureShareVersion) >= minDLQShareVersion,
+		HasDeadLetterQueue: g.DeadLetterQueueTopicName != "" &&
+			p.opts.Replicas.Image().Feature(metadata.FeatureShareVersion) >= minDLQShareVersion,
 	}, isolation
 }
 
@@ -262,7 +270,9 @@ func (p *partition) persist(api kmsg.Key, state sharestate.State) (sharestate.St
 	return p.persistAs(p.leaderEpoch, api, state)
 }
 
-func (p *partition) persistAs(leaderEpoch kafka.LeaderEpoch, api kmsg.Key, state sharestate.State) (sharestate.State, error) {
+func (p *partition) persistAs(
+	leaderEpoch kafka.LeaderEpoch, api kmsg.Key, state sharestate.State,
+) (sharestate.State, error) {
 	state.StateEpoch, state.LeaderEpoch = p.stateEpoch, leaderEpoch
 	for {
 		a := p.persister.execute(p.ctx, sharestate.Request{API: api, Key: p.key, State: state})[0]
@@ -274,10 +284,12 @@ func (p *partition) persistAs(leaderEpoch kafka.LeaderEpoch, api kmsg.Key, state
 		case !errors.Is(a.err, kerr.InvalidRequest):
 			p.opts.Logger.Warn("Could not read or write the state of a share partition", "group", p.key.Group,
 				"partition", p.replica.TopicPartition().String(), "error", a.err,
-				"hint", "make sure that "+kafka.ShareGroupStateTopic+" has leaders and min.insync.replicas in-sync replicas, and that brokers have the CLUSTER_ACTION permission")
+				"hint", "make sure that "+kafka.ShareGroupStateTopic+" has leaders and min.insync.replicas in-sync "+
+					"replicas, and that brokers have the CLUSTER_ACTION permission")
 		}
 		if !p.persister.isTransient(p.key, a.err) {
-			return a.State, kafka.Errorf(kerr.UnknownServerError, "%v", a.err) // Consumers treat unexpected error codes as fatal.
+			// Consumers treat unexpected error codes as fatal.
+			return a.State, kafka.Errorf(kerr.UnknownServerError, "%v", a.err)
 		}
 		if users, tickets := p.usage(); users == 0 && p.core == nil {
 			p.stopIfUnused(tickets)

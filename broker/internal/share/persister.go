@@ -57,17 +57,23 @@ func newPersister(opts *Options, local *Coordinator, connect func(name string) *
 }
 
 // Initialize creates or resets the state of share partitions.
-func (p *Persister) Initialize(ctx context.Context, req *kmsg.InitializeShareGroupStateRequest) *kmsg.InitializeShareGroupStateResponse {
+func (p *Persister) Initialize(
+	ctx context.Context, req *kmsg.InitializeShareGroupStateRequest,
+) *kmsg.InitializeShareGroupStateResponse {
 	return p.do(ctx, req).(*kmsg.InitializeShareGroupStateResponse)
 }
 
 // Delete removes the state of share partitions, if they have any.
-func (p *Persister) Delete(ctx context.Context, req *kmsg.DeleteShareGroupStateRequest) *kmsg.DeleteShareGroupStateResponse {
+func (p *Persister) Delete(
+	ctx context.Context, req *kmsg.DeleteShareGroupStateRequest,
+) *kmsg.DeleteShareGroupStateResponse {
 	return p.do(ctx, req).(*kmsg.DeleteShareGroupStateResponse)
 }
 
 // ReadSummary returns the progress of share partitions. The start offset is -1 for a partition without state.
-func (p *Persister) ReadSummary(ctx context.Context, req *kmsg.ReadShareGroupStateSummaryRequest) *kmsg.ReadShareGroupStateSummaryResponse {
+func (p *Persister) ReadSummary(
+	ctx context.Context, req *kmsg.ReadShareGroupStateSummaryRequest,
+) *kmsg.ReadShareGroupStateSummaryResponse {
 	return p.do(ctx, req).(*kmsg.ReadShareGroupStateSummaryResponse)
 }
 
@@ -107,7 +113,8 @@ func (p *Persister) isTransient(key sharestate.Key, err error) bool {
 		_, unknown := Partition{key.TopicID, key.Partition}.Resolve(p.opts.Replicas.Image())
 		return unknown == nil
 	}
-	return errors.Is(err, kerr.NotCoordinator) || errors.Is(err, kerr.CoordinatorNotAvailable) || errors.Is(err, kerr.CoordinatorLoadInProgress)
+	return errors.Is(err, kerr.NotCoordinator) || errors.Is(err, kerr.CoordinatorNotAvailable) ||
+		errors.Is(err, kerr.CoordinatorLoadInProgress)
 }
 
 func (p *Persister) ensureTopic(ctx context.Context) error {
@@ -139,7 +146,8 @@ func (p *Persister) send(req sharestate.Request, done func(stateResult)) {
 			if err != nil {
 				a = unavailableResult(err)
 			} else if !ok {
-				a.err = kafka.Errorf(kerr.InvalidRequest, "the share coordinator rejected the group ID %q", req.Key.Group)
+				a.err = kafka.Errorf(kerr.InvalidRequest, "the share coordinator rejected the group ID %q",
+					req.Key.Group)
 			}
 			done(a)
 		})

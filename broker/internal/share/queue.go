@@ -17,8 +17,8 @@ func (s signal) notify() {
 	}
 }
 
-// waitQueue holds the fetches that wait for a share partition, oldest first. Each record goes to only one member, so only
-// one fetch is woken. When that fetch leaves, it wakes the next one if records remain.
+// waitQueue holds the fetches that wait for a share partition, oldest first. Each record goes to only one member, so
+// only one fetch is woken. When that fetch leaves, it wakes the next one if records remain.
 type waitQueue struct {
 	mu      sync.Mutex // mu guards waiters. No other lock is acquired while it is held.
 	waiters []waiter

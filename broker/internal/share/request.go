@@ -136,11 +136,15 @@ func (s *Service) Serve(ctx context.Context, req *Request) (*Response, error) {
 	startTime, f := time.Now(), req.Fetch
 	switch {
 	case s.opts.Replicas.Image().Feature(metadata.FeatureShareVersion) == 0:
-		return nil, kafka.Errorf(kerr.UnsupportedVersion, "share groups are disabled; upgrade the share.version feature to enable them")
+		return nil, kafka.Errorf(kerr.UnsupportedVersion,
+			"share groups are disabled; upgrade the share.version feature to enable them")
 	case len(req.Group) > math.MaxInt16 || req.ID == "" || len(req.ID) > maxMemberID:
-		return nil, kafka.Errorf(kerr.InvalidRequest, "the request needs a group ID of at most %d bytes and a member ID of 1 to %d bytes", math.MaxInt16, maxMemberID)
+		return nil, kafka.Errorf(kerr.InvalidRequest,
+			"the request needs a group ID of at most %d bytes and a member ID of 1 to %d bytes",
+			math.MaxInt16, maxMemberID)
 	case req.Renews && f != nil && (f.MaxWait != 0 || f.MinBytes != 0 || f.MaxBytes != 0 || f.MaxRecords != 0):
-		return nil, kafka.Errorf(kerr.InvalidRequest, "a request that renews locks cannot fetch records; its wait time, byte limits and record limit must be 0")
+		return nil, kafka.Errorf(kerr.InvalidRequest,
+			"a request that renews locks cannot fetch records; its wait time, byte limits and record limit must be 0")
 	}
 	sn, err := s.findOrOpenSession(ctx, req)
 	if errors.Is(err, kerr.ShareSessionLimitReached) {
@@ -162,8 +166,8 @@ func (s *Service) Serve(ctx context.Context, req *Request) (*Response, error) {
 	return resp, nil
 }
 
-// resolveReadable resolves a partition's topic name. It returns an error if the partition does not exist or the client may not
-// read it.
+// resolveReadable resolves a partition's topic name. It returns an error if the partition does not exist or the client
+// may not read it.
 func (s *Service) resolveReadable(req *Request, p Partition) (kafka.TopicPartition, error) {
 	tp, err := p.Resolve(s.opts.Replicas.Image())
 	if tp.Topic != "" {

@@ -34,7 +34,8 @@ func TestShareConsumptionScripts(t *testing.T) {
 			for _, arg := range d.CmdArgs {
 				settings = append(settings, arg.String())
 			}
-			t.Cleanup(func() { time.Sleep(time.Minute) }) // Let the background goroutines of closed clients finish sleeping.
+			// Let the background goroutines of closed clients finish sleeping.
+			t.Cleanup(func() { time.Sleep(time.Minute) })
 			f := newFixture(t, settings)
 			for line := range strings.Lines(d.Input) {
 				words := strings.Fields(line)
@@ -65,9 +66,15 @@ type member struct {
 
 func newFixture(t *testing.T, settings []string) *fixture {
 	f := &fixture{t: t, members: map[string]*member{}}
-	f.Broker = moldautest.Start(t, moldautest.WithVirtualNetwork(), moldautest.WithConfig(settings...), moldautest.WithTopic("t", 2))
-	f.topicID = f.request(&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}).(*kmsg.MetadataResponse).Topics[0].TopicID
-	f.request(&kmsg.FindCoordinatorRequest{CoordinatorType: 2, CoordinatorKeys: []string{"g:" + kafka.UUID(f.topicID).String() + ":0"}})
+	f.Broker = moldautest.Start(t, moldautest.WithVirtualNetwork(), moldautest.WithConfig(settings...),
+		moldautest.WithTopic("t", 2))
+	f.topicID = f.request(&kmsg.MetadataRequest{
+		Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}},
+	}).(*kmsg.MetadataResponse).Topics[0].TopicID
+	f.request(&kmsg.FindCoordinatorRequest{
+		CoordinatorType: 2,
+		CoordinatorKeys: []string{"g:" + kafka.UUID(f.topicID).String() + ":0"},
+	})
 	time.Sleep(time.Second)
 	return f
 }
@@ -156,7 +163,9 @@ func (f *fixture) fetchRequest(words []string) *kmsg.ShareFetchRequest {
 		p := &named[len(named)-1]
 		var a kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
 		if _, err := fmt.Sscanf(word, "%d-%d:%s", &a.FirstOffset, &a.LastOffset, &word); err == nil {
-			a.AcknowledgeTypes = []int8{int8(slices.Index([]string{"gap", "accept", "release", "reject", "renew"}, word))}
+			a.AcknowledgeTypes = []int8{
+				int8(slices.Index([]string{"gap", "accept", "release", "reject", "renew"}, word)),
+			}
 			p.AcknowledgementBatches = append(p.AcknowledgementBatches, a)
 		}
 	}
@@ -175,7 +184,8 @@ func (f *fixture) fetchRequest(words []string) *kmsg.ShareFetchRequest {
 	req.MaxBytes = intArg(words, "max-bytes", unit<<20)
 	req.ShareAcquireMode = int8(intArg(words, "mode", 0))
 	for i := range intArg(words, "others", 0) {
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: i + 1})
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions,
+			kmsg.ShareFetchRequestTopicPartition{Partition: i + 1})
 	}
 	return req
 }
@@ -228,12 +238,21 @@ func (f *fixture) topicStep(step string, words []string) (output string) {
 		n, _ := strconv.Atoi(words[0])
 		b := record.NewBuilder(record.NewOptions(0))
 		for range n {
-			b.Append(time.Now().UnixMilli(), fmt.Append(nil, "k", intArg(words, "key", int32(f.produced))), fmt.Appendf(nil, "v%0*d", intArg(words, "size", 1), f.produced))
+			b.Append(time.Now().UnixMilli(), fmt.Append(nil, "k", intArg(words, "key", int32(f.produced))),
+				fmt.Appendf(nil, "v%0*d", intArg(words, "size", 1), f.produced))
 			f.produced++
 		}
-		return failure(f.request(&kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{{
-			TopicID: f.topicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: intArg(words, "partition", 0), Records: b.Build()}},
-		}}}).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
+		return failure(f.request(&kmsg.ProduceRequest{
+			Acks:          -1,
+			TimeoutMillis: 1000,
+			Topics: []kmsg.ProduceRequestTopic{{
+				TopicID: f.topicID,
+				Partitions: []kmsg.ProduceRequestTopicPartition{{
+					Partition: intArg(words, "partition", 0),
+					Records:   b.Build(),
+				}},
+			}},
+		}).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
 	case "begin":
 		if f.txnProducer == nil {
 			f.txnProducer = f.Client(kgo.TransactionalID("x"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -254,10 +273,14 @@ func (f *fixture) topicStep(step string, words []string) (output string) {
 		return "records:" + output
 	case "delete-records":
 		f.request(&kmsg.DeleteRecordsRequest{Topics: []kmsg.DeleteRecordsRequestTopic{{
-			Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: int64(intArg(words, "below", 0))}},
+			Topic:      "t",
+			Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: int64(intArg(words, "below", 0))}},
 		}}})
 	case "delete-topic":
-		f.request(&kmsg.DeleteTopicsRequest{TimeoutMillis: 10_000, Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: f.topicID}}})
+		f.request(&kmsg.DeleteTopicsRequest{
+			TimeoutMillis: 10_000,
+			Topics:        []kmsg.DeleteTopicsRequestTopic{{TopicID: f.topicID}},
+		})
 	case "pruned":
 		starts, err := kadm.NewClient(f.Client()).ListStartOffsets(ctx, kafka.ShareGroupStateTopic)
 		f.must(err)
@@ -269,35 +292,61 @@ func (f *fixture) topicStep(step string, words []string) (output string) {
 func (f *fixture) adminStep(step string, words []string) string {
 	switch step {
 	case "initialize":
-		return failure(f.request(&kmsg.InitializeShareGroupStateRequest{GroupID: "g", Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
-			TopicID: f.topicID, Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{
-				Partition: intArg(words, "partition", 0), StateEpoch: intArg(words, "epoch", 2), StartOffset: int64(intArg(words, "start", 0)),
+		return failure(f.request(&kmsg.InitializeShareGroupStateRequest{
+			GroupID: "g",
+			Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
+				TopicID: f.topicID, Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{
+					Partition:   intArg(words, "partition", 0),
+					StateEpoch:  intArg(words, "epoch", 2),
+					StartOffset: int64(intArg(words, "start", 0)),
+				}},
 			}},
-		}}}).(*kmsg.InitializeShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode)
+		}).(*kmsg.InitializeShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode)
 	case "lead": // Imitate an Apache Kafka leader, which keeps writing the epoch of its first fetch.
 		epoch := intArg(words, "epoch", 0)
 		f.request(&kmsg.ReadShareGroupStateRequest{GroupID: "g", Topics: []kmsg.ReadShareGroupStateRequestTopic{{
 			TopicID: f.topicID, Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{LeaderEpoch: epoch}},
 		}}})
-		return failure(f.request(&kmsg.WriteShareGroupStateRequest{GroupID: "g", Topics: []kmsg.WriteShareGroupStateRequestTopic{{
-			TopicID: f.topicID, Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{{StateEpoch: 2, LeaderEpoch: epoch, StartOffset: int64(intArg(words, "start", 0))}},
-		}}}).(*kmsg.WriteShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode)
+		return failure(f.request(&kmsg.WriteShareGroupStateRequest{
+			GroupID: "g",
+			Topics: []kmsg.WriteShareGroupStateRequestTopic{{
+				TopicID: f.topicID,
+				Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{{
+					StateEpoch:  2,
+					LeaderEpoch: epoch,
+					StartOffset: int64(intArg(words, "start", 0)),
+				}},
+			}},
+		}).(*kmsg.WriteShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode)
 	case "forget":
-		return failure(f.request(&kmsg.DeleteShareGroupStateRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupStateRequestTopic{{
-			TopicID: f.topicID, Partitions: []kmsg.DeleteShareGroupStateRequestTopicPartition{{}},
-		}}}).(*kmsg.DeleteShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode)
+		return failure(f.request(&kmsg.DeleteShareGroupStateRequest{
+			GroupID: "g",
+			Topics: []kmsg.DeleteShareGroupStateRequestTopic{{
+				TopicID: f.topicID, Partitions: []kmsg.DeleteShareGroupStateRequestTopicPartition{{}},
+			}},
+		}).(*kmsg.DeleteShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode)
 	case "stored":
-		p := f.request(&kmsg.ReadShareGroupStateSummaryRequest{GroupID: "g", Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
-			TopicID: f.topicID, Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{}},
-		}}}).(*kmsg.ReadShareGroupStateSummaryResponse).Topics[0].Partitions[0]
-		return cmp.Or(failure(p.ErrorCode), fmt.Sprintf("start %d, %d complete", p.StartOffset, p.DeliveryCompleteCount))
+		p := f.request(&kmsg.ReadShareGroupStateSummaryRequest{
+			GroupID: "g",
+			Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
+				TopicID: f.topicID, Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{}},
+			}},
+		}).(*kmsg.ReadShareGroupStateSummaryResponse).Topics[0].Partitions[0]
+		return cmp.Or(failure(p.ErrorCode),
+			fmt.Sprintf("start %d, %d complete", p.StartOffset, p.DeliveryCompleteCount))
 	case "quota":
 		return failure(f.request(&kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{
 			Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "client-id"}},
-			Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: "consumer_byte_rate", Value: float64(intArg(words, "bytes", 0))}},
+			Ops: []kmsg.AlterClientQuotasRequestEntryOp{{
+				Key:   "consumer_byte_rate",
+				Value: float64(intArg(words, "bytes", 0)),
+			}},
 		}}}).(*kmsg.AlterClientQuotasResponse).Entries[0].ErrorCode)
 	case "group", "topic":
-		r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g"}
+		r := kmsg.IncrementalAlterConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+			ResourceName: "g",
+		}
 		if step == "topic" {
 			r.ResourceType = kmsg.ConfigResourceTypeTopic
 			r.ResourceName = words[0]

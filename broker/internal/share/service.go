@@ -121,7 +121,8 @@ func (s *Service) Run(ctx context.Context) error {
 func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 	s.coordinator.runtime.Follow(delta, image)
 	for _, c := range s.clients {
-		c.Disconnect(func(node kafka.NodeID) bool { // Disconnect from fenced brokers, so that requests go to the new partition leaders.
+		// Disconnect from fenced brokers, so that requests go to the new partition leaders.
+		c.Disconnect(func(node kafka.NodeID) bool {
 			b := image.Broker(node)
 			return b == nil || b.Fenced
 		})
@@ -143,7 +144,9 @@ func (s *Service) allPartitions() []*partition {
 }
 
 // leaderReplica returns the replica and leader epoch of a partition, or an error if this broker does not lead it.
-func (s *Service) leaderReplica(topicID kafka.UUID, tp kafka.TopicPartition) (*replica.Replica, kafka.LeaderEpoch, error) {
+func (s *Service) leaderReplica(
+	topicID kafka.UUID, tp kafka.TopicPartition,
+) (*replica.Replica, kafka.LeaderEpoch, error) {
 	r, err := s.opts.Replicas.Replica(tp)
 	if err != nil {
 		return nil, kafka.NoLeaderEpoch, err

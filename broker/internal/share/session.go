@@ -42,11 +42,12 @@ type entry struct {
 	mayOmit bool
 }
 
-// maxUnknownPartitions is the number of partitions that a session may have beyond the partition count in this broker's metadata.
+// maxUnknownPartitions is the number of partitions that a session may have beyond the partition count in this broker's
+// metadata.
 const maxUnknownPartitions = 1000
 
-// findOrOpenSession finds or opens the request's session and advances its epoch. ctx is the context of the client's connection. A
-// session ends when the connection that opened it closes.
+// findOrOpenSession finds or opens the request's session and advances its epoch. ctx is the context of the client's
+// connection. A session ends when the connection that opened it closes.
 func (s *Service) findOrOpenSession(ctx context.Context, req *Request) (*session, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,7 +62,8 @@ func (s *Service) findOrOpenSession(ctx context.Context, req *Request) (*session
 			s.removeLocked(sn) // The member keeps its acquired records.
 		}
 		if limit := s.opts.Config().GroupShareMaxShareSessions; len(s.sessions) >= limit {
-			return nil, kafka.Errorf(kerr.ShareSessionLimitReached, "the broker has reached its limit of %d share sessions; increase group.share.max.share.sessions", limit)
+			return nil, kafka.Errorf(kerr.ShareSessionLimitReached,
+				"the broker has reached its limit of %d share sessions; increase group.share.max.share.sessions", limit)
 		}
 		sn = s.openLocked(ctx, req.Member)
 	case sn == nil:
@@ -82,7 +84,8 @@ func (s *Service) findOrOpenSession(ctx context.Context, req *Request) (*session
 		}
 		if len(sn.entries) >= limit {
 			s.removeLocked(sn)
-			return nil, kafka.Errorf(kerr.ShareSessionNotFound, "the share session has more partitions than the cluster; open a new session with only existing partitions")
+			return nil, kafka.Errorf(kerr.ShareSessionNotFound, "the share session has more partitions than the "+
+				"cluster; open a new session with only existing partitions")
 		}
 		e := &entry{Partition: n.Partition}
 		sn.entries, sn.byName[n.Partition] = append(sn.entries, e), e
@@ -110,7 +113,9 @@ func (sn *session) forgetLocked(partitions []Partition) {
 		}
 	}
 	if len(sn.byName) < len(sn.entries) {
-		sn.entries = slices.DeleteFunc(slices.Clone(sn.entries), func(e *entry) bool { return sn.byName[e.Partition] == nil })
+		sn.entries = slices.DeleteFunc(slices.Clone(sn.entries), func(e *entry) bool {
+			return sn.byName[e.Partition] == nil
+		})
 	}
 }
 
@@ -134,7 +139,8 @@ func (s *Service) closeSession(sn *session) bool {
 	if !open {
 		return false
 	}
-	for _, p := range s.allPartitions() { // Check all partitions, because the member may hold records of partitions that it removed from the session.
+	for _, p := range s.allPartitions() {
+		// Check all partitions, because the member may hold records of partitions that it removed from the session.
 		if p.key.Group == sn.Group {
 			p.releaseAll(sn.ID)
 		}

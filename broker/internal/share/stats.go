@@ -51,7 +51,9 @@ func (s *Service) Snapshot() (all []PartitionInfo) {
 		if p.core != nil {
 			summary := p.core.Summary()
 			lag := max(0, int64(p.replica.Log().HighWatermark()-summary.StartOffset)-int64(summary.Complete))
-			all = append(all, PartitionInfo{p.key.Group, p.replica.TopicPartition(), lag, p.core.Config.MaxRecordLocks, summary, p.activity})
+			all = append(all, PartitionInfo{
+				p.key.Group, p.replica.TopicPartition(), lag, p.core.Config.MaxRecordLocks, summary, p.activity,
+			})
 		}
 		p.mu.Unlock()
 	}

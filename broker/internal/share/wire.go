@@ -71,7 +71,11 @@ func respond(req kmsg.Request, handle func([]sharestate.Request) []stateResult) 
 	var all []sharestate.Request
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
-			all = append(all, sharestate.Request{API: kmsg.Key(req.Key()), Key: Partition{t.TopicID, p.Partition}.stateKey(m.GroupID), State: p.State})
+			all = append(all, sharestate.Request{
+				API:   kmsg.Key(req.Key()),
+				Key:   Partition{t.TopicID, p.Partition}.stateKey(m.GroupID),
+				State: p.State,
+			})
 		}
 	}
 	results := handle(all)
@@ -80,7 +84,9 @@ func respond(req kmsg.Request, handle func([]sharestate.Request) []stateResult) 
 			if a.err != nil {
 				a.State = sharestate.State{DeliveryCompleteCount: -1}
 			}
-			t.Partitions[i] = messagePartition{t.Partitions[i].Partition, protocol.Code(a.err), protocol.Message(a.err), a.State}
+			t.Partitions[i] = messagePartition{
+				t.Partitions[i].Partition, protocol.Code(a.err), protocol.Message(a.err), a.State,
+			}
 		}
 		results = results[len(t.Partitions):]
 	}

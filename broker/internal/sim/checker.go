@@ -26,7 +26,8 @@ type term struct {
 	highWatermark kafka.Offset
 }
 
-// LeaderState is the state of a node that considers itself the leader of a partition, which may be the metadata partition.
+// LeaderState is the state of a node that considers itself the leader of a partition, which may be the metadata
+// partition.
 type LeaderState struct {
 	Partition
 	Node                        kafka.NodeID
@@ -47,13 +48,15 @@ func (c *Checker) CheckImage(node kafka.NodeID, image *metadata.Image) error {
 	if !seen {
 		c.images[image.Offset()] = image
 	} else if !first.Equal(image) {
-		return fmt.Errorf("images differ: the metadata of node %d at offset %d is not the metadata observed there earlier", node, image.Offset())
+		return fmt.Errorf(
+			"images differ: the metadata of node %d at offset %d is not the metadata observed there earlier",
+			node, image.Offset())
 	}
 	return nil
 }
 
-// CheckLeader checks that a leader epoch has only one leader, that the leader's high watermark never decreases, and that the
-// leader's log reaches every offset committed by an earlier leader.
+// CheckLeader checks that a leader epoch has only one leader, that the leader's high watermark never decreases, and
+// that the leader's log reaches every offset committed by an earlier leader.
 func (c *Checker) CheckLeader(l LeaderState) error {
 	terms := c.terms[l.Partition]
 	if terms == nil {
@@ -66,14 +69,17 @@ func (c *Checker) CheckLeader(l LeaderState) error {
 		t = &term{leader: l.Node}
 		terms[l.LeaderEpoch] = t
 	case t.leader != l.Node:
-		return fmt.Errorf("two leaders: %d and %d lead %v in leader epoch %d", t.leader, l.Node, l.TopicPartition, l.LeaderEpoch)
+		return fmt.Errorf("two leaders: %d and %d lead %v in leader epoch %d",
+			t.leader, l.Node, l.TopicPartition, l.LeaderEpoch)
 	case l.HighWatermark < t.highWatermark:
-		return fmt.Errorf("high watermark decreased: from %d to %d in leader epoch %d of %v", t.highWatermark, l.HighWatermark, l.LeaderEpoch, l.TopicPartition)
+		return fmt.Errorf("high watermark decreased: from %d to %d in leader epoch %d of %v",
+			t.highWatermark, l.HighWatermark, l.LeaderEpoch, l.TopicPartition)
 	}
 	t.highWatermark = l.HighWatermark
 	for epoch := l.LeaderEpoch; epoch >= 0 && !l.Unclean; epoch-- {
 		if before := terms[epoch]; before != nil && before.highWatermark > l.LogEndOffset {
-			return fmt.Errorf("committed records are lost: node %d leads %v in leader epoch %d with a log that ends at %d, and node %d had committed up to %d in leader epoch %d",
+			return fmt.Errorf("committed records are lost: node %d leads %v in leader epoch %d with a log that ends "+
+				"at %d, and node %d had committed up to %d in leader epoch %d",
 				l.Node, l.TopicPartition, l.LeaderEpoch, l.LogEndOffset, before.leader, before.highWatermark, epoch)
 		}
 	}
@@ -83,7 +89,8 @@ func (c *Checker) CheckLeader(l LeaderState) error {
 // CheckInSync returns an error unless the partition has a leader and a full ISR, is not being reassigned, and is not
 // recovering from an unclean election.
 func CheckInSync(p *metadata.Partition) error {
-	if p.Leader == kafka.NoNode || len(p.ISR) < len(p.Replicas) || p.IsReassigning() || p.LeaderRecoveryState == metadata.LeaderRecovering {
+	if p.Leader == kafka.NoNode || len(p.ISR) < len(p.Replicas) || p.IsReassigning() ||
+		p.LeaderRecoveryState == metadata.LeaderRecovering {
 		return fmt.Errorf("not in sync: %+v", *p)
 	}
 	return nil

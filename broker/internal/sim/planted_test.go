@@ -17,7 +17,9 @@ func TestPlantedBugsAreCaught(t *testing.T) {
 	caught := regexp.MustCompile(`--- FAIL: Test\w+/(\d+).*\n.*violation: (.*)`)
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
-			args := append([]string{"test", "-overlay", b.overlay(t), "-tags=synctests", "-vet=off", "-failfast", "-run=TestSeeds"}, b.simulation...)
+			args := append([]string{
+				"test", "-overlay", b.overlay(t), "-tags=synctests", "-vet=off", "-failfast", "-run=TestSeeds",
+			}, b.simulation...)
 			out, _ := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
 			found := caught.FindSubmatch(out)
 			if found == nil || !regexp.MustCompile(b.violation).Match(found[2]) {

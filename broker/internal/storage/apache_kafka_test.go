@@ -40,7 +40,8 @@ func TestPreallocatedIndexesAreTrimmed(t *testing.T) {
 		for _, name := range []string{"00000000000000000000.index", "00000000000000000000.timeindex"} {
 			info, err := os.Stat(filepath.Join(partitionDir, name))
 			if err != nil || info.Size() > 1000 || (info.Size() > 0) != (batches > 0) {
-				t.Errorf("with %d batches, %s has %d bytes (error %v), want a trimmed index", batches, name, info.Size(), err)
+				t.Errorf("with %d batches, %s has %d bytes (error %v), want a trimmed index",
+					batches, name, info.Size(), err)
 			}
 		}
 		l, _ = m.Log(testPartition)

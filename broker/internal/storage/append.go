@@ -33,7 +33,11 @@ type AppendInfo struct {
 }
 
 func emptyAppendInfo() AppendInfo {
-	return AppendInfo{FirstOffset: kafka.UnknownOffset, LastOffset: kafka.UnknownOffset, LogAppendTime: record.NoTimestamp}
+	return AppendInfo{
+		FirstOffset:   kafka.UnknownOffset,
+		LastOffset:    kafka.UnknownOffset,
+		LogAppendTime: record.NoTimestamp,
+	}
 }
 
 // validations pools record.Validation values to avoid an allocation per append.
@@ -78,14 +82,17 @@ func (l *Log) validate(b record.Batch, origin record.Origin, nowMs int64) (recor
 	}
 	if int64(len(result.Batch)) > s.limits.SegmentBytes {
 		return nil, nil, kafka.Errorf(kerr.RecordListTooLarge,
-			"the batch of %d bytes is larger than segment.bytes of partition %v (%d)", len(result.Batch), l.tp, s.limits.SegmentBytes)
+			"the batch of %d bytes is larger than segment.bytes of partition %v (%d)",
+			len(result.Batch), l.tp, s.limits.SegmentBytes)
 	}
 	return result.Batch, nil, nil
 }
 
 // appendValidLocked appends a validated batch. It performs the steps that depend on the order of appends: checking the
 // leader epoch and the producer's sequence number, and assigning the offsets and the append time.
-func (l *Log) appendValidLocked(b record.Batch, epoch kafka.LeaderEpoch, a producerstate.Append, nowMs int64) (AppendInfo, error) {
+func (l *Log) appendValidLocked(
+	b record.Batch, epoch kafka.LeaderEpoch, a producerstate.Append, nowMs int64,
+) (AppendInfo, error) {
 	info := emptyAppendInfo()
 	if err := l.checkWritableLocked(epoch); err != nil {
 		return info, err
@@ -164,10 +171,12 @@ func (l *Log) checkFetched(batches []byte, currentLeaderEpoch kafka.LeaderEpoch)
 			err = b.Check()
 		}
 		if err == nil {
-			_, err = l.producers.CheckAppend(b, producerstate.Append{Origin: record.Replication}) // For replicated batches, CheckAppend reads no state and needs no lock.
+			// For replicated batches, CheckAppend reads no state and needs no lock.
+			_, err = l.producers.CheckAppend(b, producerstate.Append{Origin: record.Replication})
 		}
 		if err != nil {
-			return nil, kafka.Errorf(kerr.CorruptMessage, "invalid batch fetched for %v after offset %d: %v", l.tp, next, err)
+			return nil, kafka.Errorf(kerr.CorruptMessage, "invalid batch fetched for %v after offset %d: %v",
+				l.tp, next, err)
 		}
 		if currentLeaderEpoch != kafka.NoLeaderEpoch && b.LeaderEpoch() > currentLeaderEpoch {
 			break
@@ -187,7 +196,8 @@ func (l *Log) checkFetched(batches []byte, currentLeaderEpoch kafka.LeaderEpoch)
 }
 
 func (l *Log) overlapError(offset, end kafka.Offset) error {
-	return kafka.Errorf(kerr.OffsetOutOfRange, "the batch at offset %d overlaps the log of %v, which ends at offset %d", offset, l.tp, end)
+	return kafka.Errorf(kerr.OffsetOutOfRange, "the batch at offset %d overlaps the log of %v, which ends at offset %d",
+		offset, l.tp, end)
 }
 
 // appendLocked writes validated batches, after rolling the active segment if necessary, and applies them to the

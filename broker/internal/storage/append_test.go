@@ -75,7 +75,8 @@ func TestFlushMessagesLimitsUnsyncedAcknowledgedRecords(t *testing.T) {
 	m = mustOpen(t, testOptions(mem.CrashClone(memfs.CrashOptions{KeepPercent: 100}), &changed, "/data"))
 	l, _ = m.Log(testPartition)
 	if l.LogEndOffset() != 7 || l.DurableEnd() == 7 {
-		t.Fatalf("after a kill, got durable end %d and log end %d, want a durable end below log end 7", l.DurableEnd(), l.LogEndOffset())
+		t.Fatalf("after a kill, got durable end %d and log end %d, want a durable end below log end 7",
+			l.DurableEnd(), l.LogEndOffset())
 	}
 	synced := make(chan struct{}, 1)
 	l.OnDurableEnd(func() { synced <- struct{}{} })
@@ -157,7 +158,8 @@ func TestLogAppendTimeIsMonotonic(t *testing.T) {
 	last := int64(math.MinInt64)
 	for _, b := range readAll(t, l, 0) {
 		if b.MaxTimestamp() < last || b.Check() != nil {
-			t.Errorf("batch %v (check: %v) follows timestamp %d, want a valid batch with no earlier timestamp", b, b.Check(), last)
+			t.Errorf("batch %v (check: %v) follows timestamp %d, want a valid batch with no earlier timestamp",
+				b, b.Check(), last)
 		}
 		last = b.MaxTimestamp()
 	}

@@ -40,7 +40,11 @@ func (m *Manager) Run(ctx context.Context) error {
 				{every: m.opts.HighWatermarkInterval, do: d.checkpointHighWatermarks},
 				{every: idleCheckInterval, do: d.reclaimSpace, runOnWake: true},
 				{every: idleCheckInterval, do: d.checkpointCleaned, runOnWake: true},
-				{every: flushCheckInterval, do: d.flushDueLogs, idle: func() bool { return m.env.timedFlushes.Load() == 0 }},
+				{
+					every: flushCheckInterval,
+					do:    d.flushDueLogs,
+					idle:  func() bool { return m.env.timedFlushes.Load() == 0 },
+				},
 				{every: probeInterval, do: d.probe, idle: func() bool { return d.exhaustion.Load() == nil }},
 			}, d.wake)
 		})
@@ -105,7 +109,9 @@ func (d *logDir) deleteOldSegments(logs []*Log) {
 		}
 		return !d.checkRetentionError(l, err)
 	})
-	if d.disk.ShouldSyncAll(rolled) { // Sync the whole disk once if many logs have rolled. Otherwise each log syncs the directory entry of its own new segment.
+	if d.disk.ShouldSyncAll(rolled) {
+		// Sync the whole disk once if many logs have rolled. Otherwise each log syncs the directory entry of its own
+		// new segment.
 		_ = d.disk.Sync() // The error can be ignored here, because vfs.Disk stores it and returns it from later syncs.
 	}
 	old := make(map[*Log]expiredSegments)
@@ -133,7 +139,9 @@ func (l *Log) requestRetention() {
 // full disk it does so for all logs and all pending deletions.
 func (d *logDir) reclaimSpace() {
 	if requested := d.retentionRequested.Swap(false); requested || d.isFull() {
-		d.deleteOldSegments(slices.DeleteFunc(d.logs(), func(l *Log) bool { return !l.retentionRequested.Swap(false) && !d.isFull() }))
+		d.deleteOldSegments(slices.DeleteFunc(d.logs(), func(l *Log) bool {
+			return !l.retentionRequested.Swap(false) && !d.isFull()
+		}))
 	}
 	d.runPendingDeletions()
 }

@@ -12,7 +12,8 @@ import (
 
 // checkpoints holds the offsets read from the checkpoint files of a log directory, by partition.
 type checkpoints struct {
-	recoveryPoint, logStart, highWatermark, cleaned map[kafka.TopicPartition]kafka.Offset // A map is nil if its file is missing or corrupt.
+	// A map is nil if its file is missing or corrupt.
+	recoveryPoint, logStart, highWatermark, cleaned map[kafka.TopicPartition]kafka.Offset
 }
 
 // readCheckpoints reads the directory's checkpoint files. A corrupt file is treated as empty. In that case recovery
@@ -22,7 +23,12 @@ func (d *logDir) readCheckpoints() (checkpoints, error) {
 	for _, f := range []struct {
 		name string
 		into *map[kafka.TopicPartition]kafka.Offset
-	}{{checkpoint.RecoveryPointFile, &c.recoveryPoint}, {checkpoint.LogStartOffsetFile, &c.logStart}, {checkpoint.HighWatermarkFile, &c.highWatermark}, {checkpoint.CleanerOffsetFile, &c.cleaned}} {
+	}{
+		{checkpoint.RecoveryPointFile, &c.recoveryPoint},
+		{checkpoint.LogStartOffsetFile, &c.logStart},
+		{checkpoint.HighWatermarkFile, &c.highWatermark},
+		{checkpoint.CleanerOffsetFile, &c.cleaned},
+	} {
 		offsets, err := checkpoint.ReadOffsets(d.env.fs, filepath.Join(d.path, f.name))
 		if corrupt := (*checkpoint.CorruptError)(nil); errors.As(err, &corrupt) {
 			d.env.logger.Warn("Ignoring a corrupt checkpoint file", "dir", d.path, "file", f.name, "error", err)
@@ -39,7 +45,12 @@ func (d *logDir) readCheckpoints() (checkpoints, error) {
 }
 
 func (c *checkpoints) forPartition(tp kafka.TopicPartition) knownState {
-	k := knownState{recoveryPoint: c.recoveryPoint[tp], logStart: c.logStart[tp], highWatermark: c.highWatermark[tp], cleaned: c.cleaned[tp]}
+	k := knownState{
+		recoveryPoint: c.recoveryPoint[tp],
+		logStart:      c.logStart[tp],
+		highWatermark: c.highWatermark[tp],
+		cleaned:       c.cleaned[tp],
+	}
 	if c.logStart == nil {
 		k.logStart = kafka.UnknownOffset
 	}
@@ -64,12 +75,15 @@ func (d *logDir) writeRecoveryPointsLocked() error {
 		d.recoveryPointsChanged.Store(true)
 		return err
 	}
-	for _, l := range logs { // A truncation may have lowered a recovery point in the meantime. A higher one is not used, because its epochs and aborted transactions may not be durable yet.
+	for _, l := range logs {
+		// A truncation may have lowered a recovery point in the meantime. A higher one is not used, because its epochs
+		// and aborted transactions may not be durable yet.
 		offsets[l.tp] = min(offsets[l.tp], l.RecoveryPoint())
 	}
 	if err := d.write(checkpoint.RecoveryPointFile, offsets); err != nil {
 		for _, l := range logs {
-			l.checkpointed = max(l.checkpointed, offsets[l.tp]) // After a failed write, either the old or the new value may be on disk.
+			// After a failed write, either the old or the new value may be on disk.
+			l.checkpointed = max(l.checkpointed, offsets[l.tp])
 		}
 		d.recoveryPointsChanged.Store(true)
 		return err
@@ -173,20 +187,23 @@ func (d *logDir) lowerLogStart(l *Log) error {
 	if !d.recordIfTransient(err) || d.manager == nil {
 		return err
 	}
-	err = checkpoint.LowerOffsets(d.disk, filepath.Join(d.path, checkpoint.LogStartOffsetFile), map[kafka.TopicPartition]kafka.Offset{l.tp: start})
+	err = checkpoint.LowerOffsets(d.disk, filepath.Join(d.path, checkpoint.LogStartOffsetFile),
+		map[kafka.TopicPartition]kafka.Offset{l.tp: start})
 	if err == nil {
 		l.checkpointedStart = min(l.checkpointedStart, start)
 	}
 	return err
 }
 
-// removeStaleCheckpointEntry rewrites the checkpoints if they still have an entry for a partition whose log was deleted, so that a
-// new log of that partition does not inherit the old offsets.
+// removeStaleCheckpointEntry rewrites the checkpoints if they still have an entry for a partition whose log was
+// deleted, so that a new log of that partition does not inherit the old offsets.
 func (d *logDir) removeStaleCheckpointEntry(tp kafka.TopicPartition) error {
 	if !d.staleEntries[tp] {
 		return nil
 	}
-	for _, write := range []func() error{d.writeRecoveryPoints, d.writeLogStarts, d.writeHighWatermarks, d.writeCleanerOffsets} {
+	for _, write := range []func() error{
+		d.writeRecoveryPoints, d.writeLogStarts, d.writeHighWatermarks, d.writeCleanerOffsets,
+	} {
 		if err := write(); err != nil {
 			return err
 		}
@@ -195,8 +212,8 @@ func (d *logDir) removeStaleCheckpointEntry(tp kafka.TopicPartition) error {
 	return nil
 }
 
-// recordStaleCheckpointEntries records the partitions that appear in the checkpoints but have no log in the directory. entries is the
-// directory listing.
+// recordStaleCheckpointEntries records the partitions that appear in the checkpoints but have no log in the directory.
+// entries is the directory listing.
 func (m *Manager) recordStaleCheckpointEntries(d *logDir, c checkpoints, entries []fs.DirEntry) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -299,8 +316,8 @@ func (d *logDir) writeHighWatermarks() error {
 	return err
 }
 
-// writeCleanerOffsets checkpoints the offset up to which each log is compacted. An offset that is too low only costs time. An
-// offset that is too high would let the cleaner remove tombstones before the values that they delete.
+// writeCleanerOffsets checkpoints the offset up to which each log is compacted. An offset that is too low only costs
+// time. An offset that is too high would let the cleaner remove tombstones before the values that they delete.
 func (d *logDir) writeCleanerOffsets() error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
@@ -314,7 +331,8 @@ func (d *logDir) writeCleanerOffsetsLocked() error {
 	for _, l := range logs {
 		if cleaned := kafka.Offset(l.cleaned.Load()); cleaned > 0 {
 			offsets[l.tp], d.anyCleaned = cleaned, true
-			l.checkpointedCleaned = max(l.checkpointedCleaned, cleaned) // After a failed write, either the old or the new value may be on disk.
+			// After a failed write, either the old or the new value may be on disk.
+			l.checkpointedCleaned = max(l.checkpointedCleaned, cleaned)
 		}
 	}
 	if d.anyCleaned {
@@ -342,7 +360,8 @@ func (d *logDir) lowerCleanerOffset(l *Log) error {
 	if !d.recordIfTransient(err) {
 		return err
 	}
-	err = checkpoint.LowerOffsets(d.disk, filepath.Join(d.path, checkpoint.CleanerOffsetFile), map[kafka.TopicPartition]kafka.Offset{l.tp: cleaned})
+	err = checkpoint.LowerOffsets(d.disk, filepath.Join(d.path, checkpoint.CleanerOffsetFile),
+		map[kafka.TopicPartition]kafka.Offset{l.tp: cleaned})
 	if err == nil {
 		l.checkpointedCleaned = cleaned
 	}

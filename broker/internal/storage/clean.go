@@ -57,7 +57,12 @@ func (l *Log) backlogLocked() (compaction.Backlog, error) {
 func describeSegments(list []*segment.Segment) []compaction.Segment {
 	segments := make([]compaction.Segment, len(list))
 	for i, s := range list {
-		segments[i] = compaction.Segment{BaseOffset: s.BaseOffset(), End: s.NextOffset(), Size: s.Size(), FirstTimestampMs: record.NoTimestamp}
+		segments[i] = compaction.Segment{
+			BaseOffset:       s.BaseOffset(),
+			End:              s.NextOffset(),
+			Size:             s.Size(),
+			FirstTimestampMs: record.NoTimestamp,
+		}
 		if i > 0 {
 			segments[i-1].End = s.BaseOffset()
 		}
@@ -127,7 +132,8 @@ func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
 	case ended != nil: // The change that aborted the cleaning may also have removed files and so caused err.
 		err = ended
 	case errors.Is(err, ErrCleaningAborted), errors.As(err, &corrupt), isNotExist(err):
-	case vfs.IsTransient(err): // Do not report the disk as full, because the space used for the cleaning has been released.
+	case vfs.IsTransient(err):
+		// Do not report the disk as full, because the space used for the cleaning has been released.
 	default:
 		err = l.ioError("clean", err)
 	}
@@ -149,9 +155,14 @@ func (c *cleaning) beginPass() error {
 		return err
 	}
 	o := compaction.Options{
-		FirstDirtyOffset: backlog.FirstDirtyOffset, FirstUncleanableOffset: backlog.FirstUncleanableOffset,
-		Producers: c.producers.LastRecords(c.HighWatermark()), NowMs: c.dir.env.nowMs(), DeleteRetentionMs: c.Config().DeleteRetentionMs,
-		KeepDeletes: c.options.KeepDeletes, Memory: c.options.Memory, LoadFactor: c.options.LoadFactor,
+		FirstDirtyOffset:       backlog.FirstDirtyOffset,
+		FirstUncleanableOffset: backlog.FirstUncleanableOffset,
+		Producers:              c.producers.LastRecords(c.HighWatermark()),
+		NowMs:                  c.dir.env.nowMs(),
+		DeleteRetentionMs:      c.Config().DeleteRetentionMs,
+		KeepDeletes:            c.options.KeepDeletes,
+		Memory:                 c.options.Memory,
+		LoadFactor:             c.options.LoadFactor,
 	}
 	_, _ = rand.Read(o.Secret[:]) // crypto/rand.Read never fails.
 	list := c.segmentList()
@@ -167,13 +178,15 @@ func (c *cleaning) beginPass() error {
 	return nil
 }
 
-// checkAborted returns an error if the cleaning must stop, or if the first of the given segments is no longer part of the log.
+// checkAborted returns an error if the cleaning must stop, or if the first of the given segments is no longer part of
+// the log.
 func (c *cleaning) checkAborted(segments ...*segment.Segment) error {
 	if err := c.Offline(); err != nil {
 		return err
 	}
 	config, list := c.Config(), c.segmentList()
-	if c.closed.Load() || c.deleted.Load() || c.truncations.Load() != c.startTruncations || !config.Cleanup.Compact || config.MinCompactionLagMs > c.minLagMs ||
+	if c.closed.Load() || c.deleted.Load() || c.truncations.Load() != c.startTruncations || !config.Cleanup.Compact ||
+		config.MinCompactionLagMs > c.minLagMs ||
 		len(segments) > 0 && list[floorSegmentIndex(list, segments[0].BaseOffset())] != segments[0] {
 		return ErrCleaningAborted
 	}
@@ -234,11 +247,12 @@ func (c *cleaning) prepareRecovery() error {
 	if err := c.checkAborted(); err != nil {
 		return err
 	}
-	return c.producers.DeleteSnapshotsBefore(noDirSyncFS{c.dir.disk}, c.Dir(), end) // The segment swap syncs the directory first, so no sync is needed here.
+	// The segment swap syncs the directory first, so no sync is needed here.
+	return c.producers.DeleteSnapshotsBefore(noDirSyncFS{c.dir.disk}, c.Dir(), end)
 }
 
-// forEachBatch is like Segment.Batches, but throttled. It verifies each batch, so that corrupt data is never rewritten with a
-// valid checksum.
+// forEachBatch is like Segment.Batches, but throttled. It verifies each batch, so that corrupt data is never rewritten
+// with a valid checksum.
 func (c *cleaning) forEachBatch(s *segment.Segment, from kafka.Offset, each func(record.Batch) (bool, error)) error {
 	next := s.BaseOffset()
 	return s.ForEachBatch(max(from, next), func(b record.Batch) (bool, error) {
@@ -311,7 +325,11 @@ func (m *merge) replace() error {
 			return err
 		}
 		if m.unread != after {
-			return &segment.CorruptError{File: s.Path(), Err: errors.New("the segment has messages in a format older than Kafka 0.11, or offsets outside its range")}
+			return &segment.CorruptError{
+				File: s.Path(),
+				Err: errors.New(
+					"the segment has messages in a format older than Kafka 0.11, or offsets outside its range"),
+			}
 		}
 	}
 	if m.out == nil {

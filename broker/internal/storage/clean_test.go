@@ -121,12 +121,17 @@ func (fx *compactionFixture) roll() {
 
 func (fx *compactionFixture) clean(memory int, meanwhile func(int)) error {
 	fx.cleanable = max(fx.cleanable, min(fx.l.LastStableOffset(), fx.l.activeSegment().BaseOffset()))
-	_, err := fx.l.Clean(context.Background(), CleanOptions{Memory: make([]byte, memory), LoadFactor: 0.9, BufferSize: 150, Throttle: meanwhile})
+	_, err := fx.l.Clean(context.Background(), CleanOptions{
+		Memory:     make([]byte, memory),
+		LoadFactor: 0.9,
+		BufferSize: 150,
+		Throttle:   meanwhile,
+	})
 	return err
 }
 
-// fillWithDirtyData fills the log with two groups of segments that have transactions across segment boundaries and expired
-// tombstones.
+// fillWithDirtyData fills the log with two groups of segments that have transactions across segment boundaries and
+// expired tombstones.
 func (fx *compactionFixture) fillWithDirtyData() *compactionFixture {
 	for round := range 3 {
 		fx.put(0, "abcd"[round:])
@@ -172,7 +177,14 @@ type view struct {
 }
 
 func viewOf(batches []record.Batch) view {
-	v := view{map[kafka.Offset]string{}, map[string]string{}, map[kafka.Offset]bool{}, map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]int32{}, map[kafka.LeaderEpoch]kafka.Offset{}}
+	v := view{
+		map[kafka.Offset]string{},
+		map[string]string{},
+		map[kafka.Offset]bool{},
+		map[kafka.ProducerID]kafka.Offset{},
+		map[kafka.ProducerID]int32{},
+		map[kafka.LeaderEpoch]kafka.Offset{},
+	}
 	commits := map[kafka.ProducerID]bool{}
 	for _, b := range slices.Backward(batches) {
 		id, values := b.ProducerID(), map[string]string{}
@@ -206,7 +218,8 @@ func (fx *compactionFixture) check() {
 	fx.t.Helper()
 	batches := fx.read()
 	want, got := viewOf(fx.all), viewOf(batches)
-	if want, got := fmt.Sprint(want.latest, want.open, want.sequences, want.epochs), fmt.Sprint(got.latest, got.open, got.sequences, got.epochs); got != want {
+	if want, got := fmt.Sprint(want.latest, want.open, want.sequences,
+		want.epochs), fmt.Sprint(got.latest, got.open, got.sequences, got.epochs); got != want {
 		fx.t.Fatalf("values, open transactions, sequences and leader epochs are\n%s, want\n%s", got, want)
 	}
 	var index []segment.AbortedTxn
@@ -225,7 +238,8 @@ func (fx *compactionFixture) check() {
 		for r := range b.Records(1 << 20) {
 			offset := b.Offset(&r)
 			if got.records[offset] != want.records[offset] || offset < fx.l.FirstDirtyOffset() && seen[string(r.Key)] {
-				fx.t.Fatalf("the record at offset %d has changed, or its key occurs twice below offset %d", offset, fx.l.FirstDirtyOffset())
+				fx.t.Fatalf("the record at offset %d has changed, or its key occurs twice below offset %d",
+					offset, fx.l.FirstDirtyOffset())
 			}
 			seen[string(r.Key)] = !b.IsControl()
 		}
@@ -237,13 +251,15 @@ func (fx *compactionFixture) check() {
 	}
 	for _, p := range fx.l.producers.ActiveProducers() {
 		first, open := want.open[p.ProducerID]
-		if open != (p.CurrentTxnFirstOffset >= 0) || open && first != p.CurrentTxnFirstOffset || max(p.LastSequence, 0) != want.sequences[p.ProducerID] {
+		if open != (p.CurrentTxnFirstOffset >= 0) || open && first != p.CurrentTxnFirstOffset ||
+			max(p.LastSequence, 0) != want.sequences[p.ProducerID] {
 			fx.t.Fatalf("producer state %+v does not match the model", p)
 		}
 	}
 }
 
-// checkNoLeftovers checks that no .cleaned or .swap file is left, closes the Manager, and checks that no file is left open.
+// checkNoLeftovers checks that no .cleaned or .swap file is left, closes the Manager, and checks that no file is left
+// open.
 func (fx *compactionFixture) checkNoLeftovers() {
 	fx.t.Helper()
 	if _, unfinished, err := listPartitionDir(fx.m.env, fx.l.Dir()); unfinished || err != nil {
@@ -257,7 +273,9 @@ func (fx *compactionFixture) checkNoLeftovers() {
 
 // truncateModel truncates the model to the log end offset.
 func (fx *compactionFixture) truncateModel() {
-	fx.all = slices.DeleteFunc(slices.Clone(fx.all), func(b record.Batch) bool { return b.BaseOffset() >= fx.l.LogEndOffset() })
+	fx.all = slices.DeleteFunc(slices.Clone(fx.all), func(b record.Batch) bool {
+		return b.BaseOffset() >= fx.l.LogEndOffset()
+	})
 }
 
 func TestCleaningMatchesModel(t *testing.T) {
@@ -269,7 +287,8 @@ func TestCleaningMatchesModel(t *testing.T) {
 			"put": func(t *rapid.T) {
 				fx.codec = rapid.SampledFrom([]compress.Codec{compress.None, compress.Snappy}).Draw(t, "codec")
 				for range 4 {
-					fx.put(kafka.ProducerID(rapid.IntRange(0, 3).Draw(t, "producer")), rapid.StringMatching("[a-fA-C]{1,5}").Draw(t, "keys"))
+					fx.put(kafka.ProducerID(rapid.IntRange(0, 3).Draw(t, "producer")),
+						rapid.StringMatching("[a-fA-C]{1,5}").Draw(t, "keys"))
 				}
 			},
 			"end": func(t *rapid.T) {
@@ -296,7 +315,10 @@ func TestCleaningMatchesModel(t *testing.T) {
 					fx.l.dir.checkpointCleaned()
 				}
 				high := fx.l.HighWatermark()
-				fx = fx.startOn(fx.mem.CrashClone(memfs.CrashOptions{Seed: rapid.Uint64().Draw(t, "seed"), KeepPercent: 50}))
+				fx = fx.startOn(fx.mem.CrashClone(memfs.CrashOptions{
+					Seed:        rapid.Uint64().Draw(t, "seed"),
+					KeepPercent: 50,
+				}))
 				fx.l.SetHighWatermark(high)
 				fx.truncateModel()
 			},
@@ -311,7 +333,11 @@ func collectCrashStates(mem *memfs.FS, fs *faultfs.FS, keep []int, do func()) (l
 		mu.Lock()
 		defer mu.Unlock()
 		for i := 0; op.Kind.IsMutation() && i < len(keep); i++ {
-			left = append(left, mem.CrashClone(memfs.CrashOptions{Seed: uint64(len(left)), KeepPercent: keep[i], TearPercent: 100 - keep[i]}))
+			left = append(left, mem.CrashClone(memfs.CrashOptions{
+				Seed:        uint64(len(left)),
+				KeepPercent: keep[i],
+				TearPercent: 100 - keep[i],
+			}))
 		}
 	})
 	defer fs.SetHook(nil)
@@ -324,7 +350,9 @@ func TestCleaningAndItsRecoverySurvivePowerFailure(t *testing.T) {
 	before, tried := fx.l.Size(), 0
 	for _, first := range collectCrashStates(fx.mem, fx.fs, []int{50, 100}, func() { fx.must(fx.clean(1000, nil)) }) {
 		fs := faultfs.New(first)
-		for _, second := range collectCrashStates(first, fs, []int{60}, func() { fx.must(finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, fx.l.Dir())) }) {
+		for _, second := range collectCrashStates(first, fs, []int{60}, func() {
+			fx.must(finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, fx.l.Dir()))
+		}) {
 			tried++
 			if tried%faultStride(7) != 0 {
 				continue
@@ -336,7 +364,9 @@ func TestCleaningAndItsRecoverySurvivePowerFailure(t *testing.T) {
 	}
 	fx.check()
 	if fx.l.Size() >= before || tried < 500 {
-		t.Errorf("got %d of %d bytes after cleaning and %d simulated crashes, want a smaller log and at least 500 crashes", fx.l.Size(), before, tried)
+		t.Errorf(
+			"got %d of %d bytes after cleaning and %d simulated crashes, want a smaller log and at least 500 crashes",
+			fx.l.Size(), before, tried)
 	}
 	t.Log(tried, "crashes")
 	fx.checkNoLeftovers()
@@ -380,7 +410,9 @@ func TestConcurrentLogChangeAbortsCleaning(t *testing.T) {
 			fx.must(fx.l.TruncateFullyAndStartAt(0))
 			fx.put(0, "n")
 		},
-		"policy": func(fx *compactionFixture) { changeConfig(fx.l, func(c *config.Topic) { c.Cleanup.Compact = false }) },
+		"policy": func(fx *compactionFixture) {
+			changeConfig(fx.l, func(c *config.Topic) { c.Cleanup.Compact = false })
+		},
 		"retention": func(fx *compactionFixture) {
 			fx.must(fx.l.IncrementLogStartOffset(fx.l.activeSegment().BaseOffset()))
 			_, err := fx.l.DeleteOldSegments(time.Now())
@@ -469,7 +501,8 @@ func TestTruncationAndDeletionLowerCleanerCheckpoint(t *testing.T) {
 			fx.l = mustCreate(t, fx.m, testPartition)
 		} else {
 			fx.must(fx.l.TruncateTo(offset))
-			fx.startOn(fx.mem.CrashClone(memfs.CrashOptions{})).close() // A compaction gap at the end of the log must not be reported as damage.
+			// A compaction gap at the end of the log must not be reported as damage.
+			fx.startOn(fx.mem.CrashClone(memfs.CrashOptions{})).close()
 		}
 		fx.put(0, strings.Repeat("n", 40))
 		mustSync(t, fx.l)
@@ -529,7 +562,8 @@ func TestUnreplicatedAbortMarkerKeepsTransactionUnstable(t *testing.T) {
 }
 
 func TestCleaningLeavesCorruptSegmentUnchanged(t *testing.T) {
-	for _, position := range []int{7, 16, 70} { // These byte positions corrupt the base offset, the magic byte and a record.
+	for _, position := range []int{7, 16, 70} {
+		// These byte positions corrupt the base offset, the magic byte and a record.
 		fx := newCompactionFixture(t).fillWithDirtyData()
 		path := fx.l.segmentList()[0].Path()
 		data, _ := vfs.ReadFile(fx.mem, path)

@@ -54,7 +54,8 @@ func (m *Manager) closeDir(ctx context.Context, d *logDir, epoch kafka.BrokerEpo
 	err := m.closeLogs(ctx, d)
 	d.flusher.wait()
 	if err == nil || vfs.IsTransient(err) {
-		err = errors.Join(err, d.writeRecoveryPoints(), d.writeLogStarts(), d.writeHighWatermarks(), d.writeCleanerOffsets(), d.err())
+		err = errors.Join(err, d.writeRecoveryPoints(), d.writeLogStarts(), d.writeHighWatermarks(),
+			d.writeCleanerOffsets(), d.err())
 	}
 	if slices.ContainsFunc(m.logsIn(d), func(l *Log) bool { return l.damage != nil }) {
 		return err // Write no clean-shutdown marker, because it would also declare the damaged log intact.
@@ -63,7 +64,8 @@ func (m *Manager) closeDir(ctx context.Context, d *logDir, epoch kafka.BrokerEpo
 		err = checkpoint.WriteCleanShutdown(m.env.fs, d.path, epoch)
 	}
 	if vfs.IsTransient(err) {
-		m.env.logger.Warn("Could not complete a clean shutdown. The logs will be recovered at the next startup.", "dir", d.path, "error", err)
+		m.env.logger.Warn("Could not complete a clean shutdown. The logs will be recovered at the next startup.",
+			"dir", d.path, "error", err)
 		return nil
 	}
 	return err

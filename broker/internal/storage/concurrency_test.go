@@ -57,7 +57,8 @@ func TestConcurrentAppendsReadsAndGroupCommit(t *testing.T) {
 					t.Error(err)
 				}
 				if l.RecoveryPoint() <= info.LastOffset {
-					t.Errorf("offset %d is acknowledged, but the recovery point is %d", info.LastOffset, l.RecoveryPoint())
+					t.Errorf("offset %d is acknowledged, but the recovery point is %d",
+						info.LastOffset, l.RecoveryPoint())
 				}
 				if _, twice := seen.LoadOrStore(info.FirstOffset, true); twice {
 					t.Errorf("offset %d was assigned twice", info.FirstOffset)
@@ -292,7 +293,10 @@ func TestAppendDoesNotAllocate(t *testing.T) {
 
 func TestOpenHandlesDeletedAndStrayDirectories(t *testing.T) {
 	fs := memfs.New()
-	for _, name := range []string{"orders-1.0123456789abcdef0123456789abcdef-delete", "orders-2.0123456789abcdef0123456789abcdef-stray", "orders-3", "__cluster_metadata-0", "not a partition"} {
+	for _, name := range []string{
+		"orders-1.0123456789abcdef0123456789abcdef-delete", "orders-2.0123456789abcdef0123456789abcdef-stray",
+		"orders-3", "__cluster_metadata-0", "not a partition",
+	} {
 		if err := fs.MkdirAll("/data/"+name, 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -379,7 +383,8 @@ func TestSyncWithFewerRequestsIsDeferredOnce(t *testing.T) {
 	a := mustCreate(t, m, kafka.TopicPartition{Topic: "a"})
 	b := mustCreate(t, m, kafka.TopicPartition{Topic: "b"})
 	f := &a.dir.flusher
-	f.scheduler.workers = maxFlushWorkers // Pretend that all workers are busy, so that only the test takes logs from the queue.
+	// Pretend that all workers are busy, so that only the test takes logs from the queue.
+	f.scheduler.workers = maxFlushWorkers
 	wait := func(l *Log, clients int) {
 		mustAppend(t, l, newBatch(1, 10, 1))
 		for range clients {
@@ -460,7 +465,8 @@ func TestSlowDirectoriesSyncSeveralLogsAtATime(t *testing.T) {
 		f.scheduler.averageSyncTime = 0
 		f.observe(16 * slowSync)
 		if f.scheduler.averageSyncTime <= slowSync {
-			t.Errorf("got an average sync time of %v after a slow sync, want more than slowSync", f.scheduler.averageSyncTime)
+			t.Errorf("got an average sync time of %v after a slow sync, want more than slowSync",
+				f.scheduler.averageSyncTime)
 		}
 		fs.SetHook(nil)
 		mustClose(t, m)
@@ -594,7 +600,8 @@ func TestFlushOfTruncatedRecordsFails(t *testing.T) {
 	if err := l.Flush(ctx, info.LastOffset+1); !errors.Is(err, kerr.NotLeaderForPartition) {
 		t.Errorf("Flush of truncated records: got %v, want NOT_LEADER_OR_FOLLOWER", err)
 	}
-	l.requestBackgroundSync(info.LastOffset + 1) // A background task may request a sync with an end offset that it read before the truncation.
+	// A background task may request a sync with an end offset that it read before the truncation.
+	l.requestBackgroundSync(info.LastOffset + 1)
 	l.dir.flusher.wait()
 	mustClose(t, m)
 }

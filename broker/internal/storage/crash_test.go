@@ -59,7 +59,8 @@ func workload(m *Manager, acked func(end kafka.Offset)) error {
 	if err := appendSome(8); err != nil {
 		return err
 	}
-	acked(min(synced, 4)) // The truncation to offset 5 removes the whole batch that starts at 4, so only records below 4 must survive.
+	// The truncation to offset 5 removes the whole batch that starts at 4, so only records below 4 must survive.
+	acked(min(synced, 4))
 	if err := l.TruncateTo(5); err != nil {
 		return err
 	}
@@ -196,7 +197,9 @@ func failPowerAtAnyMoment(t *testing.T, config *config.Topic) {
 		defer mu.Unlock()
 		for _, keep := range testtier.Pick([]int{50}, []int{0, 50, 50, 90, 100}) {
 			seed++
-			crashes = append(crashes, crash{op, mem.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: keep, TearPercent: 30}), acked})
+			crashes = append(crashes, crash{
+				op, mem.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: keep, TearPercent: 30}), acked,
+			})
 		}
 	})
 	m := mustOpen(t, testOptions(fs, config, "/data"))
@@ -233,7 +236,8 @@ func TestAcknowledgedRecordsSurviveAnyIOError(t *testing.T) {
 				m, err := Open(context.Background(), testOptions(fs, crashConfig(), "/data"))
 				if err == nil {
 					err = workload(m, func(end kafka.Offset) { acked = end })
-					_ = m.Close(context.Background(), checkpoint.NoBrokerEpoch) // The injected fault may also make Close fail.
+					// The injected fault may also make Close fail.
+					_ = m.Close(context.Background(), checkpoint.NoBrokerEpoch)
 					for _, d := range m.dirs {
 						d.flusher.wait()
 					}
@@ -267,7 +271,11 @@ func TestFailedSyncTakesItsDirectoryOfflineOnly(t *testing.T) {
 	if first.LogDir() == second.LogDir() {
 		t.Fatal("both logs are in one directory")
 	}
-	fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync}, Path: first.LogDir() + "/orders-*/*.log", Err: errors.New("input/output error")})
+	fs.Inject(faultfs.Fault{
+		Kinds: []faultfs.Kind{faultfs.Sync},
+		Path:  first.LogDir() + "/orders-*/*.log",
+		Err:   errors.New("input/output error"),
+	})
 	info := mustAppend(t, first, newBatch(1, 10, 1))
 	if end := first.DurableEnd(); end != 0 {
 		t.Fatalf("got durable end %d with flush.messages=1 and a failed sync, want 0", end)
@@ -305,7 +313,12 @@ func TestRecordsAfterAFailedRollSurviveACrash(t *testing.T) {
 	m := mustOpen(t, testOptions(fs, crashConfig(), "/data"))
 	defer mustClose(t, m)
 	l := mustCreate(t, m, testPartition)
-	injected := fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Close}, Path: "*[1-9].log", Times: 1, Err: errNoSpace})
+	injected := fs.Inject(faultfs.Fault{
+		Kinds: []faultfs.Kind{faultfs.Close},
+		Path:  "*[1-9].log",
+		Times: 1,
+		Err:   errNoSpace,
+	})
 	for range 8 {
 		mustAppend(t, l, newBatch(2, 50, 1000))
 	}

@@ -42,7 +42,8 @@ func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	defer m.creating.Unlock()
 	if _, ok := m.Log(tp); !ok {
 		if d := m.offlineCandidate(dirID); d != nil {
-			return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v may be in log directory %s, which is offline", tp, d.path)
+			return nil, kafka.Errorf(kerr.KafkaStorageError,
+				"the log of %v may be in log directory %s, which is offline", tp, d.path)
 		}
 	}
 	if l, err := m.findOrRestoreLog(tp, topicID); l != nil || err != nil {
@@ -51,7 +52,8 @@ func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	for _, d := range m.dirs {
 		if end := d.missingLogs[tp]; end > 0 {
 			delete(d.missingLogs, tp)
-			m.env.logger.Error("The directory of a partition that had records is missing. The partition starts with an empty log.",
+			m.env.logger.Error(
+				"The directory of a partition that had records is missing. The partition starts with an empty log.",
 				"partition", tp.String(), "dir", d.path, "offset", int64(end))
 		}
 	}
@@ -89,8 +91,8 @@ func (m *Manager) offlineCandidate(dirID kafka.UUID) (offline *logDir) {
 	return offline
 }
 
-// adoptTopicID returns l if it can serve as the log of the given topic ID. If the log's own topic ID is unknown, adopt stores
-// the given one.
+// adoptTopicID returns l if it can serve as the log of the given topic ID. If the log's own topic ID is unknown, adopt
+// stores the given one.
 func (l *Log) adoptTopicID(topicID kafka.UUID) (*Log, error) {
 	have := l.TopicID()
 	switch {
@@ -102,7 +104,8 @@ func (l *Log) adoptTopicID(topicID kafka.UUID) (*Log, error) {
 		return nil, kafka.Errorf(kerr.InconsistentTopicID, "the log of %v has topic ID %v, not %v", l.tp, have, topicID)
 	}
 	l.topicID.Store(&topicID)
-	err := checkpoint.WritePartitionMetadataUnsynced(l.dir.env.fs, l.Dir(), checkpoint.PartitionMetadata{TopicID: topicID})
+	err := checkpoint.WritePartitionMetadataUnsynced(l.dir.env.fs, l.Dir(),
+		checkpoint.PartitionMetadata{TopicID: topicID})
 	l.markDirChanged()
 	return l, l.ioError("write the topic ID of", l.dir.ignoreTransient(err))
 }
@@ -128,7 +131,9 @@ func (m *Manager) create(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	if err != nil {
 		return nil, err
 	}
-	for _, other := range m.dirs { // Sync deletions in the other log directories, so that a power failure cannot restore a second copy of the partition.
+	for _, other := range m.dirs {
+		// Sync deletions in the other log directories, so that a power failure cannot restore a second copy of the
+		// partition.
 		if other != d && other.staleEntries[tp] && other.err() == nil {
 			err := other.dirEntries.Sync(other.disk, func() error { return other.disk.SyncDir(other.path) })
 			if err != nil {
@@ -188,14 +193,18 @@ func (m *Manager) pickDir(id kafka.UUID) (*logDir, error) {
 // noDirError returns an error that explains why no log directory is available for a new log, with a hint.
 func (m *Manager) noDirError(id kafka.UUID) error {
 	if isReserved(id) {
-		return kafka.Errorf(kerr.KafkaStorageError, "all log directories are offline: repair or replace the disks, and restart the broker")
+		return kafka.Errorf(kerr.KafkaStorageError,
+			"all log directories are offline: repair or replace the disks, and restart the broker")
 	}
 	for _, d := range m.dirs {
 		if d.id == id {
-			return kafka.Errorf(kerr.KafkaStorageError, "the partition's log directory %s is offline: repair or replace the disk, and restart the broker", d.path)
+			return kafka.Errorf(kerr.KafkaStorageError,
+				"the partition's log directory %s is offline: repair or replace the disk, and restart the broker",
+				d.path)
 		}
 	}
-	return kafka.Errorf(kerr.KafkaStorageError, "the partition's log directory (directory.id=%v in its meta.properties) is not listed in log.dirs: add it again, and restart the broker", id)
+	return kafka.Errorf(kerr.KafkaStorageError, "the partition's log directory (directory.id=%v in its "+
+		"meta.properties) is not listed in log.dirs: add it again, and restart the broker", id)
 }
 
 // createIn creates the partition directory with partition.metadata and an empty first segment. They are not synced
@@ -258,7 +267,8 @@ func (m *Manager) delete(l *Log) error {
 		l.discardFiles()
 		return l.dir.removePartitionDir(path)
 	})
-	m.env.logger.Info("Deleted the log of a partition. Its files are removed after file.delete.delay.ms, or immediately if the disk is full.", "partition", l.name, "dir", path)
+	m.env.logger.Info("Deleted the log of a partition. Its files are removed after file.delete.delay.ms, or "+
+		"immediately if the disk is full.", "partition", l.name, "dir", path)
 	return nil
 }
 
@@ -320,8 +330,8 @@ func (l *Log) markDeleted() {
 	d.highWatermarksChanged.Store(true)
 }
 
-// closeAndRename closes a log and renames its directory with the given suffix. It returns a nil log if no files remain for the
-// caller to handle.
+// closeAndRename closes a log and renames its directory with the given suffix. It returns a nil log if no files remain
+// for the caller to handle.
 func (m *Manager) closeAndRename(l *Log, suffix string) (_ *Log, path string, err error) {
 	if l == nil {
 		return nil, "", nil

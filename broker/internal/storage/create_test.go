@@ -20,7 +20,8 @@ func TestCreateErrorNamesUnavailableLogDirectory(t *testing.T) {
 	m.dirs[0].id, m.dirs[1].id = a, b
 	m.dirs[0].fail(syscall.EIO)
 	for id, want := range map[kafka.UUID]string{
-		a: "the partition's log directory /a is offline: repair or replace the disk", gone: "directory.id=" + gone.String() + " in its meta.properties) is not listed in log.dirs",
+		a:    "the partition's log directory /a is offline: repair or replace the disk",
+		gone: "directory.id=" + gone.String() + " in its meta.properties) is not listed in log.dirs",
 	} {
 		if _, err := m.Create(testPartition, kafka.NewUUID(), id); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)

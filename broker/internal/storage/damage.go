@@ -94,11 +94,15 @@ func (l *loader) checkSegmentEnd(i int, trailing segment.TrailingBytes) (found t
 	if reason == nil {
 		reason = fmt.Errorf("the records should continue up to offset %d", due)
 	}
-	return tailDamaged, &segment.CorruptError{File: s.Path(), Position: s.Size(), Err: fmt.Errorf("the record at offset %d is missing: %w", end, reason)}
+	return tailDamaged, &segment.CorruptError{
+		File:     s.Path(),
+		Position: s.Size(),
+		Err:      fmt.Errorf("the record at offset %d is missing: %w", end, reason),
+	}
 }
 
-// checkMissingSegments returns an error if a .log file is missing or empty although its indexes show that it held records that
-// the log must still have.
+// checkMissingSegments returns an error if a .log file is missing or empty although its indexes show that it held
+// records that the log must still have.
 func (l *loader) checkMissingSegments() error {
 	for _, base := range l.listing.missing {
 		end := l.known.recoveryPoint // Records are required up to this offset.
@@ -114,7 +118,10 @@ func (l *loader) checkMissingSegments() error {
 			continue // The records were deleted or never reached the disk.
 		}
 		name := l.path.Join(segment.FileName(base, segment.LogSuffix))
-		return &segment.CorruptError{File: name, Err: errors.New("the file is missing or empty, but its indexes show that it had records")}
+		return &segment.CorruptError{
+			File: name,
+			Err:  errors.New("the file is missing or empty, but its indexes show that it had records"),
+		}
 	}
 	return nil
 }

@@ -71,7 +71,8 @@ func TestDamagedLogGoesOfflineAndIsNotModified(t *testing.T) {
 	for _, test := range []struct {
 		name, file string
 		damage     func(*testing.T, vfs.FS, string)
-		unread     bool // unread marks damage that startup does not detect after a clean shutdown, because it does not read all bytes.
+		// unread marks damage that startup does not detect after a clean shutdown, because it does not read all bytes.
+		unread bool
 	}{
 		{"first segment missing", first, remove, false},
 		{"middle segment missing", middle, remove, false},

@@ -77,11 +77,14 @@ type logDir struct {
 	cleanedChanged        atomic.Bool
 	// renaming is read-locked by syncs, which access files by path, and write-locked while the directory of an open log
 	// is renamed. It is acquired before Log.fileOpsMu and checkpointing.
-	renaming           sync.RWMutex
-	checkpointing      sync.Mutex // checkpointing serializes checkpoint writes.
-	logStartsUncertain bool       // logStartsUncertain indicates that the log start offset checkpoint may be newer than Log.checkpointedStart. It is guarded by checkpointing.
-	anyCleaned         bool       // anyCleaned indicates that the cleaner offset checkpoint may have entries. It is guarded by checkpointing.
-	flushingEpochs     sync.Mutex // flushingEpochs serializes calls of flushEpochs. It is acquired after checkpointing.
+	renaming      sync.RWMutex
+	checkpointing sync.Mutex // checkpointing serializes checkpoint writes.
+	// logStartsUncertain indicates that the log start offset checkpoint may be newer than Log.checkpointedStart. It is
+	// guarded by checkpointing.
+	logStartsUncertain bool
+	// anyCleaned indicates that the cleaner offset checkpoint may have entries. It is guarded by checkpointing.
+	anyCleaned     bool
+	flushingEpochs sync.Mutex // flushingEpochs serializes calls of flushEpochs. It is acquired after checkpointing.
 
 	// staleEntries holds the partitions that have no log in this directory but may still appear in its checkpoint
 	// files. missingLogs holds the highest checkpointed offset of each partition whose log was missing at startup. Both
@@ -107,8 +110,12 @@ type logDir struct {
 // newLogDir returns a logDir for path. It does not read from the disk.
 func newLogDir(e *env, path string) *logDir {
 	d := &logDir{
-		env: e, path: path, brokerEpoch: checkpoint.NoBrokerEpoch,
-		staleEntries: make(map[kafka.TopicPartition]bool), missingLogs: make(map[kafka.TopicPartition]kafka.Offset), wake: make(chan struct{}, 1),
+		env:          e,
+		path:         path,
+		brokerEpoch:  checkpoint.NoBrokerEpoch,
+		staleEntries: make(map[kafka.TopicPartition]bool),
+		missingLogs:  make(map[kafka.TopicPartition]kafka.Offset),
+		wake:         make(chan struct{}, 1),
 	}
 	d.flusher.dir = d
 	return d

@@ -31,7 +31,14 @@ func (m *Manager) Dirs() []DirInfo {
 	infos := make([]DirInfo, len(m.dirs))
 	for i, d := range m.dirs {
 		infos[i] = DirInfo{
-			Path: d.path, ID: d.id, Err: d.err(), TotalBytes: -1, UsableBytes: -1, Clean: d.clean, Recovered: d.recovered, BrokerEpoch: d.brokerEpoch,
+			Path:        d.path,
+			ID:          d.id,
+			Err:         d.err(),
+			TotalBytes:  -1,
+			UsableBytes: -1,
+			Clean:       d.clean,
+			Recovered:   d.recovered,
+			BrokerEpoch: d.brokerEpoch,
 		}
 		if d.err() != nil {
 			continue

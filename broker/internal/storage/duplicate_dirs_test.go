@@ -12,7 +12,9 @@ import (
 
 // twoDirs formats the log directories /a and /b. It also returns a function that writes a durable record to one of
 // them.
-func twoDirs(t *testing.T) (mem *memfs.FS, ids map[string]kafka.UUID, write func(m *Manager, topicID kafka.UUID, dir string)) {
+func twoDirs(
+	t *testing.T,
+) (mem *memfs.FS, ids map[string]kafka.UUID, write func(m *Manager, topicID kafka.UUID, dir string)) {
 	t.Helper()
 	mem = memfs.New()
 	ids = map[string]kafka.UUID{"/a": kafka.NewUUID(), "/b": kafka.NewUUID()}

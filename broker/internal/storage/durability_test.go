@@ -146,7 +146,8 @@ var durabilityCases = map[string]durabilityCase{
 			if n, err := l.DeleteOldSegments(m.env.now()); n != 2 || err != nil {
 				t.Fatal(n, err)
 			}
-			l.dir.startOffsetsChanged.Store(true) // Mark the log start offset checkpoint as out of date, as any other log in the directory could.
+			// Mark the log start offset checkpoint as out of date, as any other log in the directory could.
+			l.dir.startOffsetsChanged.Store(true)
 			m.checkpointLogStarts()
 		},
 		check: hasOffsetRange(2, 6),
@@ -163,7 +164,11 @@ var durabilityCases = map[string]durabilityCase{
 		do: func(t *testing.T, m *Manager, fs *faultfs.FS) {
 			l := createFilledLog(t, m, 6)
 			must(t, l.IncrementLogStartOffset(4))
-			fault := fs.Inject(faultfs.Fault{Path: "*log-start-offset-checkpoint*", Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write}, Err: errNoSpace})
+			fault := fs.Inject(faultfs.Fault{
+				Path:  "*log-start-offset-checkpoint*",
+				Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write},
+				Err:   errNoSpace,
+			})
 			must(t, l.SyncLogStart())
 			if fault.Hits() == 0 {
 				t.Fatal("nothing was written")
@@ -188,7 +193,12 @@ var durabilityCases = map[string]durabilityCase{
 	"a truncation after a failed checkpoint of the recovery point": {
 		do: func(t *testing.T, m *Manager, fs *faultfs.FS) {
 			l := createFilledLog(t, m, 8)
-			fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.SyncDir}, Path: "/data", Err: syscall.EMFILE, Times: 1})
+			fs.Inject(faultfs.Fault{
+				Kinds: []faultfs.Kind{faultfs.SyncDir},
+				Path:  "/data",
+				Err:   syscall.EMFILE,
+				Times: 1,
+			})
 			m.dirs[0].checkpoint(m.dirs[0].writeRecoveryPoints)
 			must(t, l.TruncateTo(4))
 		},
@@ -198,7 +208,12 @@ var durabilityCases = map[string]durabilityCase{
 		do: func(t *testing.T, m *Manager, fs *faultfs.FS) {
 			l := createFilledLog(t, m, 8)
 			must(t, l.IncrementLogStartOffset(6))
-			fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.SyncDir}, Path: "/data", Err: syscall.EMFILE, Times: 1})
+			fs.Inject(faultfs.Fault{
+				Kinds: []faultfs.Kind{faultfs.SyncDir},
+				Path:  "/data",
+				Err:   syscall.EMFILE,
+				Times: 1,
+			})
 			m.checkpointLogStarts()
 			must(t, l.TruncateFullyAndStartAt(2))
 		},
@@ -240,7 +255,11 @@ var durabilityCases = map[string]durabilityCase{
 	"producer state after a shutdown without space for the snapshot": {
 		do: func(t *testing.T, m *Manager, fs *faultfs.FS) {
 			mustAppend(t, mustCreate(t, m, testPartition), producerBatch(7, 0, false))
-			fs.Inject(faultfs.Fault{Path: "*.snapshot", Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write}, Err: errNoSpace})
+			fs.Inject(faultfs.Fault{
+				Path:  "*.snapshot",
+				Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write},
+				Err:   errNoSpace,
+			})
 			mustClose(t, m)
 		},
 		check: isDuplicate(0),
@@ -317,7 +336,8 @@ func TestAbortedTransactionSurvivesAFullDisk(t *testing.T) {
 		{"clean shutdown", func(t *testing.T, m *Manager, _ *Log) { mustClose(t, m) }},
 		{"crash after a checkpoint", func(_ *testing.T, m *Manager, _ *Log) {
 			for range 3 {
-				m.dirs[0].checkpointRecoveryPoints() // Do not wait for the requested sync, because it may be retried for as long as the disk is full.
+				// Do not wait for the requested sync, because it may be retried for as long as the disk is full.
+				m.dirs[0].checkpointRecoveryPoints()
 			}
 		}},
 		{"roll", func(t *testing.T, m *Manager, l *Log) {
@@ -337,7 +357,11 @@ func TestAbortedTransactionSurvivesAFullDisk(t *testing.T) {
 			m := mustOpen(t, o)
 			l := mustCreate(t, m, testPartition)
 			mustAppend(t, l, producerBatch(7, 0, true))
-			fs.Inject(faultfs.Fault{Path: "*.txnindex", Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write}, Err: errNoSpace})
+			fs.Inject(faultfs.Fault{
+				Path:  "*.txnindex",
+				Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write},
+				Err:   errNoSpace,
+			})
 			mustAbort(t, l, 7)
 			if spaceFreed {
 				fs.Clear()
@@ -350,7 +374,8 @@ func TestAbortedTransactionSurvivesAFullDisk(t *testing.T) {
 			m.dirs[0].flusher.wait()
 			_, l = reopen(t, crashed, o)
 			if all, err := l.CollectAborted(0, l.LogEndOffset()); err != nil || len(all) != 1 {
-				t.Errorf("%s, spaceFreed=%v: got aborted transactions %v, %v, want one", test.name, spaceFreed, all, err)
+				t.Errorf("%s, spaceFreed=%v: got aborted transactions %v, %v, want one",
+					test.name, spaceFreed, all, err)
 			}
 		}
 	}
@@ -415,7 +440,11 @@ func TestTransactionAbortedDuringCheckpointSurvivesCrash(t *testing.T) {
 			return
 		}
 		once.Do(func() {
-			full := fs.Inject(faultfs.Fault{Path: "*.txnindex", Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write}, Err: errNoSpace})
+			full := fs.Inject(faultfs.Fault{
+				Path:  "*.txnindex",
+				Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write},
+				Err:   errNoSpace,
+			})
 			defer full.Remove()
 			mustAppend(t, l, producerBatch(7, 0, true))
 			mustAbort(t, l, 7)
@@ -451,7 +480,8 @@ func TestRecoverySurvivesSecondPowerFailure(t *testing.T) {
 		if err := l.Flush(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
-		for _, size := range []int{3000, 500} { // The second round uses smaller batches, so the segment boundaries differ.
+		for _, size := range []int{3000, 500} {
+			// The second round uses smaller batches, so the segment boundaries differ.
 			for range 12 {
 				mustAppend(t, l, newBatch(2, size, 1))
 			}

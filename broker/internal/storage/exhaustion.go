@@ -65,13 +65,16 @@ func (d *logDir) recordIfTransient(err error) bool {
 			break
 		}
 	}
-	message := "The disk of a log directory is full. Appends, new partitions and checkpoints are rejected until there is space. Reads continue."
+	message := "The disk of a log directory is full. " +
+		"Appends, new partitions and checkpoints are rejected until there is space. Reads continue."
 	hint := "delete topics or records, lower retention.ms or retention.bytes, or enlarge the disk"
 	if vfs.Classify(err) != vfs.Full {
-		message = "The broker has too many open files. Operations that need to open a file in this log directory are rejected."
+		message = "The broker has too many open files. " +
+			"Operations that need to open a file in this log directory are rejected."
 		hint = "raise the limit of open files (ulimit -n, LimitNOFILE) and restart"
 	}
-	d.env.logger.Error(message, "dir", d.path, "error", err, "hint", hint) //nolint:sloglint // The message is one of two constants.
+	//nolint:sloglint // The message is one of two constants.
+	d.env.logger.Error(message, "dir", d.path, "error", err, "hint", hint)
 	d.wakeUp()
 	return true
 }
@@ -109,10 +112,12 @@ const probeBytes = 1 << 20
 // succeeds. This lets a node without write traffic detect the recovery.
 func (d *logDir) probe() {
 	s := d.exhaustion.Load()
-	if s == nil || d.err() != nil || d.rejected.Swap(false) || d.tryWrite() != nil || !d.exhaustion.CompareAndSwap(s, nil) {
+	if s == nil || d.err() != nil || d.rejected.Swap(false) || d.tryWrite() != nil ||
+		!d.exhaustion.CompareAndSwap(s, nil) {
 		return
 	}
-	d.env.logger.Info("The log directory is writable again", "dir", d.path, "after", d.env.now().Sub(s.Since).Round(time.Second).String())
+	d.env.logger.Info("The log directory is writable again",
+		"dir", d.path, "after", d.env.now().Sub(s.Since).Round(time.Second).String())
 }
 
 // tryWrite writes and removes a test file. It uses the temporary name of the recovery point checkpoint, so that the

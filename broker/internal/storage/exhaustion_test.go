@@ -33,7 +33,10 @@ func startManager(t *testing.T, c *config.Topic) *runningManager {
 	r := &runningManager{mem: memfs.New()}
 	r.fs = faultfs.New(r.mem)
 	r.Manager = mustOpen(t, Options{
-		FS: r.fs, Dirs: []string{"/data"}, ConfigFor: func(string) *config.Topic { return c }, Logger: slog.New(slog.NewTextHandler(&r.logs, nil)),
+		FS:        r.fs,
+		Dirs:      []string{"/data"},
+		ConfigFor: func(string) *config.Topic { return c },
+		Logger:    slog.New(slog.NewTextHandler(&r.logs, nil)),
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
@@ -100,7 +103,8 @@ func TestFullDiskIsReportedUntilSpaceIsFreed(t *testing.T) {
 			t.Errorf("with space again: %v", s)
 		}
 		text := r.logs.String()
-		if strings.Count(text, "is full") != 1 || strings.Count(text, "is writable again") != 1 || !strings.Contains(text, "after=2m") {
+		if strings.Count(text, "is full") != 1 || strings.Count(text, "is writable again") != 1 ||
+			!strings.Contains(text, "after=2m") {
 			t.Error(text)
 		}
 		if err := l.Flush(t.Context(), l.LogEndOffset()); err != nil {
@@ -175,9 +179,13 @@ func changeConfig(l *Log, change func(*config.Topic)) {
 // Retention logs one line per log, with the reason for the deletion.
 func TestRetentionLogsDeletionReason(t *testing.T) {
 	for want, change := range map[string]func(l *Log){
-		`reason="their records were deleted"`:     func(l *Log) { _ = l.IncrementLogStartOffset(25) },
-		`retention.bytes=20000 breached by`:       func(l *Log) { changeConfig(l, func(c *config.Topic) { c.RetentionBytes = 20_000 }) },
-		`retention.ms=1000 breached, the largest`: func(l *Log) { changeConfig(l, func(c *config.Topic) { c.RetentionMs = 1000 }) },
+		`reason="their records were deleted"`: func(l *Log) { _ = l.IncrementLogStartOffset(25) },
+		`retention.bytes=20000 breached by`: func(l *Log) {
+			changeConfig(l, func(c *config.Topic) { c.RetentionBytes = 20_000 })
+		},
+		`retention.ms=1000 breached, the largest`: func(l *Log) {
+			changeConfig(l, func(c *config.Topic) { c.RetentionMs = 1000 })
+		},
 		`were deleted; retention.ms=1000 breached`: func(l *Log) {
 			_ = l.IncrementLogStartOffset(25)
 			changeConfig(l, func(c *config.Topic) { c.RetentionMs = 1000 })

@@ -58,9 +58,9 @@ import (
 // worker defers it once to the end of the foreground queue. This needs no timer. If no other log is waiting there,
 // the sync starts immediately.
 //
-// If many logs are queued (see vfs.Disk.ShouldSyncAll), one worker takes them all and replaces step 4 with a sync of the
-// whole file system. That can take long. In the meantime other workers serve new foreground requests, and background
-// requests accumulate for the next whole-disk sync.
+// If many logs are queued (see vfs.Disk.ShouldSyncAll), one worker takes them all and replaces step 4 with a sync of
+// the whole file system. That can take long. In the meantime other workers serve new foreground requests, and
+// background requests accumulate for the next whole-disk sync.
 //
 // # Errors and truncation
 //

@@ -26,7 +26,8 @@ type commitState struct {
 	// waiters wait for a sync. truncated holds former waiters whose records were truncated and that have not been
 	// notified yet.
 	waiters, truncated []syncWaiter
-	// requests counts the sync requests since the last sync began. lastRequests is the number that the last sync served.
+	// requests counts the sync requests since the last sync began. lastRequests is the number that the last sync
+	// served.
 	requests, lastRequests int
 	// deferred indicates that the last call of shouldDefer returned true.
 	deferred bool

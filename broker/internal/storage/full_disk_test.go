@@ -17,8 +17,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// collectPowerFailureStates runs do and returns the disk states that a power failure before each write operation could leave. The
-// returned disks have unlimited capacity.
+// collectPowerFailureStates runs do and returns the disk states that a power failure before each write operation could
+// leave. The returned disks have unlimited capacity.
 func collectPowerFailureStates(mem *memfs.FS, fs *faultfs.FS, do func()) (left []*memfs.FS) {
 	fs.SetHook(func(op faultfs.Op) {
 		for range testtier.Pick(1, 10) {
@@ -75,7 +75,8 @@ func TestTruncationSucceedsOnFullDisk(t *testing.T) {
 			}
 			fs.SetCapacity(-1)
 			m, l := reopen(t, fs, testOptions(fs, crashConfig(), "/data"))
-			if l.Damage() != nil || l.LogEndOffset() < end || l.LogEndOffset() > 10 || i+1 == len(left) && (l.LogStartOffset() != start || l.LogEndOffset() != end) {
+			if l.Damage() != nil || l.LogEndOffset() < end || l.LogEndOffset() > 10 ||
+				i+1 == len(left) && (l.LogStartOffset() != start || l.LogEndOffset() != end) {
 				t.Errorf("%s, power failure %d: %v, %v", name, i, l, l.Damage())
 			}
 			if l.Damage() == nil {
@@ -91,8 +92,10 @@ func TestTruncationSucceedsOnFullDisk(t *testing.T) {
 // renamed. A power failure during this must not leave a log that is reported as damaged.
 func TestRetentionFreesSpaceOnFullDisk(t *testing.T) {
 	t.Parallel()
-	for _, rejected := range []faultfs.Kind{faultfs.Lock, faultfs.Rename} { // Retention never locks a file, so faultfs.Lock stands for no fault.
-		for _, full := range []bool{false, true} { // If full is set, the disk stays full after the first segment is removed.
+	for _, rejected := range []faultfs.Kind{faultfs.Lock, faultfs.Rename} {
+		// Retention never locks a file, so faultfs.Lock stands for no fault.
+		for _, full := range []bool{false, true} {
+			// If full is set, the disk stays full after the first segment is removed.
 			name := fmt.Sprintf("%v rejected, full=%v", rejected, full)
 			mem := memfs.New()
 			fs := faultfs.New(mem)
@@ -154,7 +157,11 @@ func TestPendingDeletionDoesNotRemoveNewSegments(t *testing.T) {
 	if err := l.IncrementLogStartOffset(6); err != nil {
 		t.Fatal(err)
 	}
-	fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Rename, faultfs.Remove}, Path: "/data/orders-3/*", Err: syscall.EMFILE})
+	fs.Inject(faultfs.Fault{
+		Kinds: []faultfs.Kind{faultfs.Rename, faultfs.Remove},
+		Path:  "/data/orders-3/*",
+		Err:   syscall.EMFILE,
+	})
 	m.dirs[0].reclaimSpace()
 	if l.Segments()[0].BaseOffset == 0 {
 		t.Fatal("nothing was deleted")

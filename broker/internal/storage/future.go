@@ -103,7 +103,8 @@ func (f *Future) copyLocked() (size int, caughtUp bool, err error) {
 		return 0, false, err
 	}
 	if from < end && f.log.LogEndOffset() <= from {
-		return 0, false, kafka.Errorf(kerr.CorruptMessage, "the log of %v has no records between offset %d and its end offset %d", f.log.tp, from, end)
+		return 0, false, kafka.Errorf(kerr.CorruptMessage,
+			"the log of %v has no records between offset %d and its end offset %d", f.log.tp, from, end)
 	}
 	f.log.SetHighWatermark(max(f.current.HighWatermark(), start))
 	return slice.Size, f.log.LogEndOffset() == end, f.log.IncrementLogStartOffset(start)
@@ -145,7 +146,8 @@ func (f *Future) prepareAppend(start, from kafka.Offset, read *Slice) error {
 	if err := f.log.TruncateTo(from); err != nil || read.SegmentBase != from {
 		return err
 	}
-	return f.log.Roll() // Use the same segment boundaries as the source log, so that retention deletes the same records.
+	// Use the same segment boundaries as the source log, so that retention deletes the same records.
+	return f.log.Roll()
 }
 
 // Sync syncs both logs up to their current end, and checkpoints the log start offset and the high watermark of the
@@ -248,7 +250,8 @@ func (f *Future) replaceCurrent() {
 	defer m.mu.Unlock()
 	if old := f.current; old != nil {
 		if led, ok := old.epochs.LatestEntry(); ok {
-			l.epochs.Assign(led.Epoch, led.StartOffset) // Copy the latest epoch explicitly, because it may have no records yet.
+			// Copy the latest epoch explicitly, because it may have no records yet.
+			l.epochs.Assign(led.Epoch, led.StartOffset)
 		}
 		old.markDeleted()
 		old.dir.count--
@@ -257,7 +260,8 @@ func (f *Future) replaceCurrent() {
 	l.future.Store(false)
 	m.logs[l.tp] = l
 	d.count++
-	m.env.logger.Info("Moved a partition to another log directory", "partition", l.name, "dir", l.Dir(), "logEndOffset", int64(l.LogEndOffset()))
+	m.env.logger.Info("Moved a partition to another log directory",
+		"partition", l.name, "dir", l.Dir(), "logEndOffset", int64(l.LogEndOffset()))
 }
 
 // renameInUse is like rename, but first blocks the background work that accesses the log's files by path. The log's
@@ -294,13 +298,16 @@ func (d *logDir) retryOrFail(do func() error) {
 // Differs from Kafka: a move that fills the destination disk is canceled and its space is released immediately. Kafka
 // takes the log directory offline with all its partitions.
 func (f *Future) HandleError(err error) bool {
-	logger := f.manager.env.logger.With("partition", f.log.name, "from", f.current.dir.path, "to", f.log.dir.path, "error", err)
+	logger := f.manager.env.logger.With("partition", f.log.name, "from", f.current.dir.path, "to", f.log.dir.path,
+		"error", err)
 	switch {
 	case f.ended.Load():
 	case f.current.checkUsable() != nil:
-		logger.Error("Stopped moving a partition because its log is offline", "hint", "repair the disk and restart the broker to resume the move")
+		logger.Error("Stopped moving a partition because its log is offline",
+			"hint", "repair the disk and restart the broker to resume the move")
 	case f.Err() != nil, errors.Is(err, kerr.CorruptMessage), errors.Is(err, kerr.OffsetOutOfRange):
-		logger.Error("Canceled the move of a partition. It stays in its current log directory.", "hint", "fix the reported error or choose another log directory, then start the move again")
+		logger.Error("Canceled the move of a partition. It stays in its current log directory.",
+			"hint", "fix the reported error or choose another log directory, then start the move again")
 		f.cancel()
 	default:
 		logger.Warn("The move of a partition was interrupted and will be retried")
@@ -313,7 +320,8 @@ func (f *Future) HandleError(err error) bool {
 // treats a future log without a source log as complete.
 func (f *Future) cancel() {
 	d := f.log.dir
-	if f.remove(f.manager.delete) == nil && d.err() == nil { // On failure, the log directory has already logged the error.
+	if f.remove(f.manager.delete) == nil && d.err() == nil {
+		// On failure, the log directory has already logged the error.
 		d.retryOrFail(d.syncDirEntries)
 	}
 }

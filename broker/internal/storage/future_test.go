@@ -65,7 +65,8 @@ func promote(t *testing.T, f *Future) *Log {
 	t.Helper()
 	must(t, f.Promote(context.Background()))
 	describe := func(l *Log) string {
-		return fmt.Sprint(l.LogStartOffset(), l.HighWatermark(), l.LogEndOffset(), l.LastStableOffset(), l.LastEpoch(), l.ActiveProducers())
+		return fmt.Sprint(l.LogStartOffset(), l.HighWatermark(), l.LogEndOffset(), l.LastStableOffset(), l.LastEpoch(),
+			l.ActiveProducers())
 	}
 	old, l := f.current, f.Log()
 	if describe(l) != describe(old) {
@@ -210,7 +211,11 @@ func TestMoveSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
 		defer mu.Unlock()
 		for _, keep := range []int{0, 50, 100} {
 			acked := acked.Load()
-			crashed := mem.CrashClone(memfs.CrashOptions{Seed: uint64(len(crashes)), KeepPercent: keep, TearPercent: 30})
+			crashed := mem.CrashClone(memfs.CrashOptions{
+				Seed:        uint64(len(crashes)),
+				KeepPercent: keep,
+				TearPercent: 30,
+			})
 			crashes = append(crashes, func() { verifyMoved(t, crashed, acked, op) })
 		}
 	})
@@ -235,7 +240,8 @@ func TestMoveSurvivesAnyIOError(t *testing.T) {
 				err := moveWorkload(m, &acked)
 				injected.Remove()
 				crashed := mem.CrashClone(memfs.CrashOptions{})
-				_ = m.Close(context.Background(), checkpoint.NoBrokerEpoch) // Close may fail because a log directory is offline.
+				// Close may fail because a log directory is offline.
+				_ = m.Close(context.Background(), checkpoint.NoBrokerEpoch)
 				verifyMoved(t, crashed, acked.Load(), fmt.Sprint(cause, " of operation ", n, " and a power failure"))
 				verifyMoved(t, mem, acked.Load(), fmt.Sprint(cause, " of operation ", n))
 				if injected.Hits() == 0 {
@@ -312,7 +318,8 @@ func TestMissingLogIsReportedAsLostUnlessDeleted(t *testing.T) {
 		"between the renames of a move": {func(m *Manager, fs vfs.FS, l *Log) error {
 			f := mustMove(t, m, "/b")
 			_, _, err := f.Copy()
-			return errors.Join(err, f.Sync(t.Context()), fs.Rename(l.Dir(), "/a/"+suffixedDirName(testPartition, deleteSuffix)))
+			return errors.Join(err, f.Sync(t.Context()),
+				fs.Rename(l.Dir(), "/a/"+suffixedDirName(testPartition, deleteSuffix)))
 		}, false},
 	} {
 		fs := memfs.New()
@@ -321,18 +328,23 @@ func TestMissingLogIsReportedAsLostUnlessDeleted(t *testing.T) {
 		l.SetHighWatermark(1)
 		m.checkpointHighWatermarks()
 		must(t, test.remove(m, fs, l))
-		after := mustOpen(t, testOptions(fs.CrashClone(memfs.CrashOptions{KeepPercent: 100}), crashConfig(), "/a", "/b", "/c"))
+		after := mustOpen(t,
+			testOptions(fs.CrashClone(memfs.CrashOptions{KeepPercent: 100}), crashConfig(), "/a", "/b", "/c"))
 		if lost := after.IsLost(testPartition, movedTopic, kafka.UUID{}); lost != test.lost {
 			t.Errorf("%s: IsLost = %t", name, lost)
 		}
 		mustClose(t, after)
-		_ = m.Close(t.Context(), checkpoint.NoBrokerEpoch) // Close may fail because the partition directory was removed.
+		// Close may fail because the partition directory was removed.
+		_ = m.Close(t.Context(), checkpoint.NoBrokerEpoch)
 	}
 }
 
 func TestRemovingLogCancelsItsMove(t *testing.T) {
 	t.Parallel()
-	for want, remove := range map[string]func(*Manager, kafka.TopicPartition) error{"": (*Manager).Delete, "/a-stray": (*Manager).MarkStray} {
+	for want, remove := range map[string]func(*Manager, kafka.TopicPartition) error{
+		"":         (*Manager).Delete,
+		"/a-stray": (*Manager).MarkStray,
+	} {
 		fs := memfs.New()
 		m, _ := openMoving(t, fs)
 		f := mustMove(t, m, "/b")

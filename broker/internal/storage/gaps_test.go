@@ -43,7 +43,8 @@ func TestFollowerOfACompactedLogSurvivesACrash(t *testing.T) {
 // checkRecovery checks that recovery from the given recovery point yields an undamaged log with the given end offset.
 func checkRecovery(t *testing.T, fs *memfs.FS, o Options, point, end kafka.Offset) {
 	t.Helper()
-	err := checkpoint.WriteOffsets(fs, "/data/"+checkpoint.RecoveryPointFile, map[kafka.TopicPartition]kafka.Offset{testPartition: point})
+	err := checkpoint.WriteOffsets(fs, "/data/"+checkpoint.RecoveryPointFile,
+		map[kafka.TopicPartition]kafka.Offset{testPartition: point})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,11 @@ const (
 // ParseDirName parses the name of a subdirectory of a log directory. It returns false if the name is not that of a
 // partition directory. The topic name of a deleted or stray directory may be truncated.
 func ParseDirName(name string) (kafka.TopicPartition, DirState, bool) {
-	for suffix, state := range map[string]DirState{deleteSuffix: DirDeleted, straySuffix: DirStray, futureSuffix: DirFuture} {
+	for suffix, state := range map[string]DirState{
+		deleteSuffix: DirDeleted,
+		straySuffix:  DirStray,
+		futureSuffix: DirFuture,
+	} {
 		if tp, ok := parseSuffixedDir(name, suffix); ok {
 			return tp, state, true
 		}
@@ -42,7 +46,8 @@ func ParseDirName(name string) (kafka.TopicPartition, DirState, bool) {
 func IsSystemDir(name string) bool {
 	const trash, firstUser = ".Trash", 1000 // The name of a trash directory ends with a user ID.
 	tp, _, isPartition := ParseDirName(name)
-	return name == "lost+found" || strings.HasPrefix(name, ".") && (!isPartition || tp.Topic == trash && tp.Partition >= firstUser)
+	return name == "lost+found" ||
+		strings.HasPrefix(name, ".") && (!isPartition || tp.Topic == trash && tp.Partition >= firstUser)
 }
 
 // Content summarizes the contents of a partition directory.
@@ -99,7 +104,8 @@ func ReadContent(fsys vfs.FS, path string) (Content, error) {
 		}
 	}
 	if last != kafka.UnknownOffset {
-		c.LogEndOffset, c.LeaderEpoch, err = segment.FindEnd(fsys, filepath.Join(path, segment.FileName(last, segment.LogSuffix)), last)
+		c.LogEndOffset, c.LeaderEpoch, err = segment.FindEnd(fsys,
+			filepath.Join(path, segment.FileName(last, segment.LogSuffix)), last)
 		if err != nil {
 			return c, err
 		}

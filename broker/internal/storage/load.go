@@ -32,7 +32,13 @@ type loader struct {
 // log was closed cleanly. If the log is damaged, it returns a *segment.CorruptError and leaves the records unchanged.
 func loadLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k knownState) (*Log, error) {
 	l := newLog(d, tp, path, c)
-	ld := &loader{Log: l, env: d.env, known: k, logger: d.env.logger.With("partition", l.name), limits: l.limitsLocked()}
+	ld := &loader{
+		Log:    l,
+		env:    d.env,
+		known:  k,
+		logger: d.env.logger.With("partition", l.name),
+		limits: l.limitsLocked(),
+	}
 	if err := ld.load(); err != nil {
 		return nil, err
 	}
@@ -112,7 +118,8 @@ func (l *loader) load() error {
 		return err
 	}
 	if end < l.known.logStart && l.known.cleanShutdown {
-		l.logger.Warn("Ignoring the log start offset checkpoint because it is beyond the end of a cleanly closed log", "logEndOffset", int64(end), "logStartOffset", int64(l.known.logStart))
+		l.logger.Warn("Ignoring the log start offset checkpoint because it is beyond the end of a cleanly closed log",
+			"logEndOffset", int64(end), "logStartOffset", int64(l.known.logStart))
 		l.known.logStart = l.firstEpochStart()
 	}
 	if end < l.known.logStart {
@@ -174,8 +181,8 @@ func (l *loader) loadEpochs() error {
 	return nil
 }
 
-// firstEpochStart returns the start offset of the first leader epoch entry, which was the log start offset when the epoch
-// checkpoint was last written.
+// firstEpochStart returns the start offset of the first leader epoch entry, which was the log start offset when the
+// epoch checkpoint was last written.
 func (l *loader) firstEpochStart() kafka.Offset {
 	if entries := l.epochs.Entries(); len(entries) > 0 {
 		return entries[0].StartOffset
@@ -203,7 +210,8 @@ func (l *loader) checkEpochs() error {
 			return err
 		}
 		if !matches {
-			l.logger.Warn("Rebuilding the leader epoch checkpoint because it does not match the records", "offset", int64(offset))
+			l.logger.Warn("Rebuilding the leader epoch checkpoint because it does not match the records",
+				"offset", int64(offset))
 			return l.replayEpochs()
 		}
 	}
@@ -252,7 +260,9 @@ func (l *loader) openSegments() error {
 	if len(files) > 1 && files[1].base <= l.known.cleaned {
 		start = files[0].base
 	}
-	files = slices.DeleteFunc(files, func(f segmentFiles) bool { return f.size == 0 && f.base < l.known.requiredEnd() && f.base != start })
+	files = slices.DeleteFunc(files, func(f segmentFiles) bool {
+		return f.size == 0 && f.base < l.known.requiredEnd() && f.base != start
+	})
 	l.listing.segments = files
 	list := make([]*segment.Segment, len(files), max(len(files), 1))
 	for i, f := range files {
@@ -269,7 +279,11 @@ func (l *loader) openSegments() error {
 		}
 	}
 	if len(list) == 0 && l.known.requiredEnd() > 0 {
-		return &segment.CorruptError{File: l.Dir(), Err: fmt.Errorf("no .log file has records, but the log had records up to offset %d", l.known.requiredEnd())}
+		return &segment.CorruptError{
+			File: l.Dir(),
+			Err: fmt.Errorf("no .log file has records, but the log had records up to offset %d",
+				l.known.requiredEnd()),
+		}
 	}
 	if len(list) == 0 {
 		s, err := segment.Create(l.path, l.known.logStart, l.limits, nowMs)
@@ -281,7 +295,11 @@ func (l *loader) openSegments() error {
 		}
 		s.MarkNoTxnIndex()
 		list = append(list, s)
-		l.listing.segments = append(l.listing.segments, segmentFiles{base: l.known.logStart, index: true, timeIndex: true})
+		l.listing.segments = append(l.listing.segments, segmentFiles{
+			base:      l.known.logStart,
+			index:     true,
+			timeIndex: true,
+		})
 	}
 	l.segments.Store(&list)
 	return l.rebuildSealedIndexes()
@@ -344,7 +362,9 @@ func (l *loader) findEnd() (kafka.Offset, error) {
 		l.known.recoveryPoint = end
 		err = l.loadProducers(end)
 	} else {
-		l.logger.Warn("The last segment or its indexes are damaged although the shutdown was clean. Scanning the whole segment.", "segment", active.Path())
+		l.logger.Warn(
+			"The last segment or its indexes are damaged although the shutdown was clean. Scanning the whole segment.",
+			"segment", active.Path())
 		end, err = l.recover(last, active.BaseOffset())
 	}
 	return end, err
@@ -451,7 +471,8 @@ func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.
 	done := from
 	return s.Recover(l.limits, from, func(b record.Batch) error {
 		if b.NextOffset() <= done {
-			return nil // The batch is below the recovery point, or was already applied before a bad index forced a rescan.
+			// The batch is below the recovery point, or was already applied before a bad index forced a rescan.
+			return nil
 		}
 		done = b.NextOffset()
 		l.recordEpoch(b)
@@ -460,7 +481,10 @@ func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.
 		}
 		completed, err := l.producers.Replay(b)
 		if err != nil {
-			return &segment.CorruptError{File: s.Path(), Err: fmt.Errorf("the batch at offset %d: %w", b.BaseOffset(), err)}
+			return &segment.CorruptError{
+				File: s.Path(),
+				Err:  fmt.Errorf("the batch at offset %d: %w", b.BaseOffset(), err),
+			}
 		}
 		if completed == nil || !completed.Aborted {
 			return nil
@@ -469,8 +493,8 @@ func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.
 	})
 }
 
-// truncateAfterSegment makes segment i the last segment. It truncates the segment's trailing bytes and removes all later segments,
-// because they follow lost records.
+// truncateAfterSegment makes segment i the last segment. It truncates the segment's trailing bytes and removes all
+// later segments, because they follow lost records.
 func (l *loader) truncateAfterSegment(i int, trailing segment.TrailingBytes) (kafka.Offset, error) {
 	list := l.segmentList()
 	if trailing.Bytes > 0 {

@@ -69,7 +69,8 @@ type Log struct {
 	// acknowledged records. See Log.IsLossless.
 	lossless atomic.Bool
 
-	mu        sync.Mutex // mu guards the fields below and serializes changes to the log. It is acquired after Manager.mu.
+	// mu guards the fields below and serializes changes to the log. It is acquired after Manager.mu.
+	mu        sync.Mutex
 	producers *producerstate.Manager
 	epochs    *leaderepoch.Cache // The epoch cache has its own lock.
 	// leaderEpoch is the latest epoch passed to Lead or Follow. Appends for older epochs are rejected.
@@ -81,7 +82,8 @@ type Log struct {
 	// dirEntries tracks whether the entries of the partition directory are durable. partitionDir tracks whether the
 	// directory itself and its partition.metadata file are durable.
 	dirEntries, partitionDir vfs.Mark
-	lastFlush                atomic.Int64 // lastFlush is the time at which the log was last synced or opened, in Unix milliseconds.
+	// lastFlush is the time at which the log was last synced or opened, in Unix milliseconds.
+	lastFlush atomic.Int64
 	// lastSeenEnd is the log end offset at the previous run of syncIdleLogs.
 	lastSeenEnd atomic.Int64
 
@@ -198,7 +200,8 @@ func (l *Log) Segments() []SegmentInfo {
 }
 
 func (l *Log) String() string {
-	return fmt.Sprintf("Log(%s, start=%d, high watermark=%d, end=%d)", l.Dir(), l.LogStartOffset(), l.HighWatermark(), l.LogEndOffset())
+	return fmt.Sprintf("Log(%s, start=%d, high watermark=%d, end=%d)",
+		l.Dir(), l.LogStartOffset(), l.HighWatermark(), l.LogEndOffset())
 }
 
 // assertInvariantsLocked asserts the invariants of the log's offsets. It is called at the end of each change.
@@ -206,6 +209,8 @@ func (l *Log) assertInvariantsLocked() {
 	start := l.LogStartOffset()
 	high := l.HighWatermark()
 	end := l.LogEndOffset()
-	invariant.Assert(start <= high && high <= end, "%v: log start offset %d <= high watermark %d <= log end offset %d", l.tp, start, high, end)
-	invariant.Assert(l.RecoveryPoint() <= end, "%v: recovery point %d <= log end offset %d", l.tp, l.RecoveryPoint(), end)
+	invariant.Assert(start <= high && high <= end, "%v: log start offset %d <= high watermark %d <= log end offset %d",
+		l.tp, start, high, end)
+	invariant.Assert(l.RecoveryPoint() <= end, "%v: recovery point %d <= log end offset %d",
+		l.tp, l.RecoveryPoint(), end)
 }

@@ -20,7 +20,8 @@ func (l *Log) IsLossless() bool { return l.lossless.Load() }
 // MarkLossless syncs the log and marks it as lossless (see IsLossless). The caller must know that the log has lost no
 // acknowledged record so far. It returns the errors of Flush. It must not run at the same time as UnmarkLossless.
 func (l *Log) MarkLossless(ctx context.Context) error {
-	l.lossless.Store(true) // Set the flag first, so that no unsynced record is acknowledged between the sync and the creation of the file.
+	// Set the flag first, so that no unsynced record is acknowledged between the sync and the creation of the file.
+	l.lossless.Store(true)
 	if err := l.Flush(ctx, l.LogEndOffset()); err != nil {
 		l.lossless.Store(false)
 		l.notifyDurableEnd()

@@ -102,7 +102,8 @@ type Manager struct {
 	env  *env
 	dirs []*logDir // dirs is in the order of Options.Dirs and never changes.
 
-	creating sync.Mutex // creating serializes Create and Delete, including their file operations. It is acquired before mu.
+	// creating serializes Create and Delete, including their file operations. It is acquired before mu.
+	creating sync.Mutex
 
 	mu     sync.RWMutex // mu guards the fields below. It is acquired before Log.mu.
 	logs   map[kafka.TopicPartition]*Log
@@ -213,7 +214,8 @@ func (m *Manager) unlock() error {
 
 // onDirFailure is called once for each directory that goes offline.
 func (m *Manager) onDirFailure(d *logDir, err error) {
-	m.env.logger.Error("Log directory failed and is now offline. The other directories stay in service. Replace the disk and restart the broker.", "dir", d.path, "error", err)
+	m.env.logger.Error("Log directory failed and is now offline. The other directories stay in service. "+
+		"Replace the disk and restart the broker.", "dir", d.path, "error", err)
 	if m.opts.OnDirFailure != nil {
 		m.opts.OnDirFailure(d.path, d.id, err)
 	}
@@ -232,7 +234,8 @@ func (m *Manager) loadDir(ctx context.Context, d *logDir) error {
 	duplicate := (*duplicateError)(nil)
 	switch {
 	case err == nil:
-		m.env.logger.Info("Opened log directory", "dir", d.path, "logs", len(m.logsIn(d)), "clean", d.clean, "took", time.Since(started))
+		m.env.logger.Info("Opened log directory",
+			"dir", d.path, "logs", len(m.logsIn(d)), "clean", d.clean, "took", time.Since(started))
 		return nil
 	case errors.As(err, &duplicate), ctx.Err() != nil:
 		return err
@@ -250,7 +253,9 @@ type duplicateError struct {
 }
 
 func (e *duplicateError) Error() string {
-	return fmt.Sprintf("partition %v is in two log directories, %s and %s: move the stale copy out of its log directory", e.tp, e.a, e.b)
+	return fmt.Sprintf(
+		"partition %v is in two log directories, %s and %s: move the stale copy out of its log directory",
+		e.tp, e.a, e.b)
 }
 
 func (m *Manager) loadPartitionDirs(ctx context.Context, d *logDir) error {
@@ -283,7 +288,9 @@ func (m *Manager) loadPartitionDirs(ctx context.Context, d *logDir) error {
 			continue
 		}
 		if tp, ok := parseSuffixedDir(entry.Name(), futureSuffix); ok {
-			g.Go(func() error { return m.loadFuture(d, tp, filepath.Join(d.path, entry.Name()), known.forPartition(tp)) })
+			g.Go(func() error {
+				return m.loadFuture(d, tp, filepath.Join(d.path, entry.Name()), known.forPartition(tp))
+			})
 			continue
 		}
 		tp, ok := m.classifySubdir(d, entry.Name())
@@ -318,7 +325,8 @@ func (m *Manager) load(d *logDir, tp kafka.TopicPartition, path string, k knownS
 	config := m.opts.ConfigFor(tp.Topic)
 	l, err := loadLog(d, tp, path, config, k)
 	if damage := (*segment.CorruptError)(nil); errors.As(err, &damage) {
-		m.env.logger.Error("A partition is offline because its log is damaged. Its files were not modified. Restore them, or stop the node and run moldau log repair.",
+		m.env.logger.Error("A partition is offline because its log is damaged. Its files were not modified. "+
+			"Restore them, or stop the node and run moldau log repair.",
 			"partition", tp.String(), "dir", path, "error", err)
 		return newDamagedLog(d, tp, path, config, k, err), nil
 	}
@@ -328,15 +336,17 @@ func (m *Manager) load(d *logDir, tp kafka.TopicPartition, path string, k knownS
 	return l, nil
 }
 
-// classifySubdir reports whether a subdirectory holds a log that should be opened. It also schedules the removal of -delete
-// directories and registers -stray directories.
+// classifySubdir reports whether a subdirectory holds a log that should be opened. It also schedules the removal of
+// -delete directories and registers -stray directories.
 func (m *Manager) classifySubdir(d *logDir, name string) (kafka.TopicPartition, bool) {
 	path := filepath.Join(d.path, name)
 	if IsSystemDir(name) {
 		return kafka.TopicPartition{}, false
 	}
 	if tp, ok := parseSuffixedDir(name, deleteSuffix); ok {
-		d.scheduleDeletion(m.opts.ConfigFor(tp.Topic).FileDeleteDelayMs, func() error { return d.removePartitionDir(path) })
+		d.scheduleDeletion(m.opts.ConfigFor(tp.Topic).FileDeleteDelayMs, func() error {
+			return d.removePartitionDir(path)
+		})
 		return tp, false
 	}
 	if _, ok := parseSuffixedDir(name, straySuffix); ok {
@@ -373,9 +383,9 @@ func (m *Manager) addLoadedLog(l *Log) (stale *Log, err error) {
 	return stale, nil
 }
 
-// pickStale returns the stale one of two logs of the same partition, or nil if it cannot be determined. A log that never
-// held a record is left over from a failed creation. Otherwise one log was deleted while its directory was offline or
-// just before a power failure, and the partition was later created in another directory.
+// pickStale returns the stale one of two logs of the same partition, or nil if it cannot be determined. A log that
+// never held a record is left over from a failed creation. Otherwise one log was deleted while its directory was
+// offline or just before a power failure, and the partition was later created in another directory.
 //
 // Differs from Kafka: Kafka fails to start if a partition has two directories, regardless of the metadata.
 func (m *Manager) pickStale(a, b *Log) *Log {
@@ -427,7 +437,8 @@ func (l *Log) isUnused() bool {
 
 func (m *Manager) removeUnused(l *Log) {
 	path := l.Dir()
-	m.env.logger.Warn("A partition has two directories. Removing the one that never held a record.", "partition", l.name, "dir", path)
+	m.env.logger.Warn("A partition has two directories. Removing the one that never held a record.",
+		"partition", l.name, "dir", path)
 	l.deleted.Store(true)
 	l.close()
 	l.discardFiles()

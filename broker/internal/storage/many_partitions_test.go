@@ -38,7 +38,10 @@ func TestSyncCountDoesNotGrowWithPartitionCount(t *testing.T) {
 			}
 		}
 		// Delay each sync in virtual time, so that all logs have queued their requests before the first sync completes.
-		fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync, faultfs.SyncDir, faultfs.SyncVolume}, Delay: time.Millisecond})
+		fs.Inject(faultfs.Fault{
+			Kinds: []faultfs.Kind{faultfs.Sync, faultfs.SyncDir, faultfs.SyncVolume},
+			Delay: time.Millisecond,
+		})
 		for epoch := kafka.LeaderEpoch(1); epoch <= 2; epoch++ {
 			syncs("records of a new leader", func() {
 				for _, l := range logs {

@@ -63,7 +63,10 @@ func (lm *logModel) open(t *rapid.T) {
 func (lm *logModel) injectFault(t *rapid.T) {
 	cause := rapid.SampledFrom([]error{syscall.EMFILE, syscall.ENOSPC}).Draw(t, "cause")
 	lm.faults.Inject(faultfs.Fault{
-		Kinds: failingKinds(cause), Skip: rapid.IntRange(0, 8).Draw(t, "skip"), Times: rapid.IntRange(1, 3).Draw(t, "times"), Err: cause,
+		Kinds: failingKinds(cause),
+		Skip:  rapid.IntRange(0, 8).Draw(t, "skip"),
+		Times: rapid.IntRange(1, 3).Draw(t, "times"),
+		Err:   cause,
 	})
 }
 
@@ -301,7 +304,8 @@ func (lm *logModel) kill(t *rapid.T) {
 	if lm.log.LogEndOffset() != lm.end() {
 		t.Fatalf("the log ends at %d after a kill, want %d", lm.log.LogEndOffset(), lm.end())
 	}
-	lm.start = lm.log.LogStartOffset() // The log start offset may be lower, because it is checkpointed only periodically.
+	// The log start offset may be lower, because it is checkpointed only periodically.
+	lm.start = lm.log.LogStartOffset()
 	lm.log.SetHighWatermark(lm.end())
 }
 
@@ -407,10 +411,22 @@ func TestLogMatchesInMemoryModel(t *testing.T) {
 		lm := &logModel{fs: memfs.New(), config: c, clock: 1_700_000_000_000, sequences: map[kafka.ProducerID]int32{}}
 		lm.open(t)
 		t.Repeat(map[string]func(*rapid.T){
-			"append": lm.appendAsLeader, "append more": lm.appendAsLeader, "replicate": lm.appendAsFollower,
-			"flush": lm.flush, "roll": lm.roll, "checkpoint": lm.checkpointAll, "truncate": lm.truncate, "delete records": lm.deleteRecords,
-			"restart": lm.restart, "kill": lm.kill, "power failure": lm.powerFailure, "new leader": lm.newLeader,
-			"send again": lm.sendAgain, "inject fault": lm.injectFault, "close idle": lm.closeIdle, "": lm.check,
+			"append":         lm.appendAsLeader,
+			"append more":    lm.appendAsLeader,
+			"replicate":      lm.appendAsFollower,
+			"flush":          lm.flush,
+			"roll":           lm.roll,
+			"checkpoint":     lm.checkpointAll,
+			"truncate":       lm.truncate,
+			"delete records": lm.deleteRecords,
+			"restart":        lm.restart,
+			"kill":           lm.kill,
+			"power failure":  lm.powerFailure,
+			"new leader":     lm.newLeader,
+			"send again":     lm.sendAgain,
+			"inject fault":   lm.injectFault,
+			"close idle":     lm.closeIdle,
+			"":               lm.check,
 		})
 		lm.m.dirs[0].flusher.wait()
 	})

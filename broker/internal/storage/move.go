@@ -28,14 +28,16 @@ func (m *Manager) Destination(tp kafka.TopicPartition, path string) (kafka.UUID,
 
 func (m *Manager) destination(tp kafka.TopicPartition, path string) (*logDir, error) {
 	if !strings.HasPrefix(suffixedDirName(tp, futureSuffix), tp.String()+".") {
-		return nil, kafka.Errorf(kerr.InvalidTopicException, "the topic name is too long for a move between log directories: reassign the replica to another broker and back instead")
+		return nil, kafka.Errorf(kerr.InvalidTopicException, "the topic name is too long for a move between log "+
+			"directories: reassign the replica to another broker and back instead")
 	}
 	for _, d := range m.dirs {
 		if absolute, err := filepath.Abs(d.path); err == nil && absolute == path {
 			return d, d.checkOnline()
 		}
 	}
-	return nil, kafka.Errorf(kerr.LogDirNotFound, "%s is not listed in log.dirs: specify the absolute path of a configured log directory", path)
+	return nil, kafka.Errorf(kerr.LogDirNotFound,
+		"%s is not listed in log.dirs: specify the absolute path of a configured log directory", path)
 }
 
 // Move starts moving a partition's log to the log directory with the given absolute path, and cancels any move to
@@ -62,7 +64,8 @@ func (m *Manager) Move(tp kafka.TopicPartition, path string) (*Future, error) {
 	if current.dir == d {
 		return nil, nil
 	}
-	if err := current.ioError("move", current.syncDirEntries()); err != nil { // Make the source durable first, so that recovery never finds only the empty future log.
+	if err := current.ioError("move", current.syncDirEntries()); err != nil {
+		// Make the source durable first, so that recovery never finds only the empty future log.
 		return nil, err
 	}
 	f, err := m.createFuture(d, current)
@@ -74,7 +77,8 @@ func (m *Manager) Move(tp kafka.TopicPartition, path string) (*Future, error) {
 		f.cancel()
 		return nil, err
 	}
-	m.env.logger.Info("Moving a partition to another log directory", "partition", current.name, "from", current.dir.path, "to", d.path, "bytes", current.Size())
+	m.env.logger.Info("Moving a partition to another log directory",
+		"partition", current.name, "from", current.dir.path, "to", d.path, "bytes", current.Size())
 	return f, nil
 }
 
@@ -122,7 +126,8 @@ func (m *Manager) addFuture(l, current *Log) *Future {
 func (m *Manager) resumeMove(tp kafka.TopicPartition, topicID, dirID kafka.UUID) error {
 	futures := m.futuresOf(tp)
 	slices.SortFunc(futures, func(a, b *Future) int {
-		return cmp.Or(cmp.Compare(b.log.LastEpoch(), a.log.LastEpoch()), cmp.Compare(b.log.LogEndOffset(), a.log.LogEndOffset()))
+		return cmp.Or(cmp.Compare(b.log.LastEpoch(), a.log.LastEpoch()),
+			cmp.Compare(b.log.LogEndOffset(), a.log.LogEndOffset()))
 	})
 	current, ok := m.Log(tp)
 	var kept *Future
@@ -138,8 +143,9 @@ func (m *Manager) resumeMove(tp kafka.TopicPartition, topicID, dirID kafka.UUID)
 	}
 	// The future log is known to be complete only if no log directory, including offline ones, has the source log.
 	if d := m.offlineCandidate(kafka.UnassignedDirectory); d != nil {
-		return kafka.Errorf(kerr.KafkaStorageError, "%v was being moved, and its log may be in log directory %s, which is offline: "+
-			"repair the disk and restart, or remove the directory from log.dirs", tp, d.path)
+		return kafka.Errorf(kerr.KafkaStorageError,
+			"%v was being moved, and its log may be in log directory %s, which is offline: "+
+				"repair the disk and restart, or remove the directory from log.dirs", tp, d.path)
 	}
 	if _, err := m.pickDir(dirID); err != nil {
 		return err

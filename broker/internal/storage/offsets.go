@@ -129,7 +129,8 @@ func (l *Log) IncrementLogStartOffset(offset kafka.Offset) error {
 
 func (l *Log) incrementLogStartLocked(offset kafka.Offset) error {
 	if high := l.HighWatermark(); offset > high {
-		return kafka.Errorf(kerr.OffsetOutOfRange, "cannot move the log start offset of %v to %d: the high watermark is %d", l.tp, offset, high)
+		return kafka.Errorf(kerr.OffsetOutOfRange,
+			"cannot move the log start offset of %v to %d: the high watermark is %d", l.tp, offset, high)
 	}
 	if offset <= l.LogStartOffset() {
 		return nil
@@ -137,7 +138,8 @@ func (l *Log) incrementLogStartLocked(offset kafka.Offset) error {
 	l.logStart.Store(int64(offset))
 	l.epochs.TruncateFromStart(offset)
 	l.dir.startOffsetsChanged.Store(true)
-	l.dir.recoveryPointsChanged.Store(true) // The recovery point checkpoint also writes the leader epochs, which are the fallback for the log start offset.
+	// The recovery point checkpoint also writes the leader epochs, which are the fallback for the log start offset.
+	l.dir.recoveryPointsChanged.Store(true)
 	l.assertInvariantsLocked()
 	return nil
 }
@@ -195,7 +197,8 @@ func (l *Log) LastEpoch() kafka.LeaderEpoch {
 // kafka.NoLeaderEpoch skips the epoch check.
 func (l *Log) checkWritableLocked(epoch kafka.LeaderEpoch) error {
 	if epoch != kafka.NoLeaderEpoch && epoch < l.leaderEpoch {
-		return kafka.Errorf(kerr.NotLeaderForPartition, "leader epoch %d of %v is stale: the current epoch is %d", epoch, l.tp, l.leaderEpoch)
+		return kafka.Errorf(kerr.NotLeaderForPartition, "leader epoch %d of %v is stale: the current epoch is %d",
+			epoch, l.tp, l.leaderEpoch)
 	}
 	return l.checkReadyLocked()
 }

@@ -90,7 +90,8 @@ func (l *Log) readError(err error) error {
 
 func (l *Log) read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool) (Slice, error) {
 	if start, end := l.LogStartOffset(), l.LogEndOffset(); from < start || from > end {
-		return Slice{}, kafka.Errorf(kerr.OffsetOutOfRange, "offset %d is outside the range %d to %d of %v", from, start, end, l.tp)
+		return Slice{}, kafka.Errorf(kerr.OffsetOutOfRange, "offset %d is outside the range %d to %d of %v",
+			from, start, end, l.tp)
 	} else if from >= upTo || from == end {
 		return Slice{}, nil
 	}
@@ -123,8 +124,8 @@ func (l *Log) OffsetForTimestamp(timestamp int64) (Found, error) {
 // the log.
 func (l *Log) MaxTimestampOffset() (Found, error) { return l.findWithRetry(l.findLargest) }
 
-// findWithRetry calls find without the lock, and repeats the call under the lock if it failed or if the log was truncated
-// concurrently.
+// findWithRetry calls find without the lock, and repeats the call under the lock if it failed or if the log was
+// truncated concurrently.
 func (l *Log) findWithRetry(find func() (Found, error)) (found Found, err error) {
 	if err := l.ensureWritable(); err != nil {
 		return notFound, err
@@ -157,7 +158,8 @@ func (l *Log) findTimestamp(timestamp int64) (Found, error) {
 
 func (l *Log) findLargest() (Found, error) {
 	best := notFound
-	for _, s := range slices.Backward(l.segmentList()) { // The last segment usually has the largest timestamp, so no other segment's records are read.
+	for _, s := range slices.Backward(l.segmentList()) {
+		// The last segment usually has the largest timestamp, so no other segment's records are read.
 		largest, err := s.LargestTimestamp()
 		if err != nil {
 			return notFound, err

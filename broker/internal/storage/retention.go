@@ -64,7 +64,8 @@ func (e *expiredSegments) reason(l *Log) string {
 	c := l.Config()
 	add(e.belowStart, "their records were deleted")
 	add(e.bySize, "retention.bytes=%d breached by %d bytes", c.RetentionBytes, e.excess)
-	add(e.byTime, "retention.ms=%d breached, the largest timestamp is %s", c.RetentionMs, time.UnixMilli(e.newest).UTC().Format(time.RFC3339))
+	add(e.byTime, "retention.ms=%d breached, the largest timestamp is %s",
+		c.RetentionMs, time.UnixMilli(e.newest).UTC().Format(time.RFC3339))
 	return strings.Join(all, "; ")
 }
 
@@ -90,8 +91,8 @@ func (l *Log) rollExpired(now time.Time) (rolled bool, err error) {
 	return err == nil, l.readError(err)
 }
 
-// advanceStartForRetention raises the log start offset as far as retention allows. The segments that it returns may be deleted once the
-// new offset is on disk.
+// advanceStartForRetention raises the log start offset as far as retention allows. The segments that it returns may be
+// deleted once the new offset is on disk.
 func (l *Log) advanceStartForRetention(now time.Time) (expiredSegments, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -114,7 +115,8 @@ func (l *Log) advanceStartForRetention(now time.Time) (expiredSegments, error) {
 		}
 	}
 	if err == nil && old.segments == len(l.segmentList()) {
-		old = expiredSegments{} // The active segment has received records since rollExpired. Retry at the next retention check.
+		// The active segment has received records since rollExpired. Retry at the next retention check.
+		old = expiredSegments{}
 	}
 	if err == nil && old.segments > 0 {
 		err = l.incrementLogStartLocked(old.start)
@@ -168,8 +170,8 @@ func (l *Log) expiredLocked(nowMs int64) (expiredSegments, error) {
 	return old, nil
 }
 
-// retentionTimestamp returns the largest timestamp in a segment, in Unix milliseconds. If the records have no timestamps or are
-// corrupt, it returns the file's modification time.
+// retentionTimestamp returns the largest timestamp in a segment, in Unix milliseconds. If the records have no
+// timestamps or are corrupt, it returns the file's modification time.
 func retentionTimestamp(s *segment.Segment) (int64, error) {
 	largest, err := s.LargestTimestamp()
 	if corrupt := (*segment.CorruptError)(nil); errors.As(err, &corrupt) {
@@ -244,7 +246,8 @@ func (l *Log) detachExpired(old expiredSegments) ([]*segment.Segment, error) {
 		"logStartOffset", int64(old.start), "reason", old.reason(l))
 	// Keep the producer snapshot of the first retained segment, because replay starts there. The removal of older
 	// snapshots needs no sync. If a power failure restores one, it is below the log start offset and is ignored.
-	return gone, l.readError(l.dir.ignoreTransient(l.producers.DeleteSnapshotsBefore(noDirSyncFS{l.dir.disk}, l.Dir(), kept[0].BaseOffset())))
+	return gone, l.readError(l.dir.ignoreTransient(l.producers.DeleteSnapshotsBefore(noDirSyncFS{l.dir.disk}, l.Dir(),
+		kept[0].BaseOffset())))
 }
 
 // removePending removes the files of segments that could not be marked as deleted on a full disk, because the log start

@@ -37,7 +37,13 @@ type StandaloneOptions struct {
 // Open opens the standalone log. The caller must close it.
 func (a StandaloneOptions) Open() (*Log, error) {
 	o := Options{Logger: a.Logger, Now: a.Now}.withDefaults()
-	e := &env{fs: a.FS, handles: segment.NewHandles(0), logger: o.Logger, now: o.Now, producerConfig: new(producerstate.Config)}
+	e := &env{
+		fs:             a.FS,
+		handles:        segment.NewHandles(0),
+		logger:         o.Logger,
+		now:            o.Now,
+		producerConfig: new(producerstate.Config),
+	}
 	e.mayRoll = a.MayRoll
 	d := newLogDir(e, a.Dir)
 	err := makeDurableDir(a.FS, a.Dir)
@@ -52,7 +58,9 @@ func (a StandaloneOptions) Open() (*Log, error) {
 		return nil, errors.Join(err, d.disk.Close())
 	}
 	d.standalone, err = loadLog(d, a.Partition, a.Dir, a.Config, knownState{
-		recoveryPoint: max(a.RecoveryPoint, c.recoveryPoint[a.Partition]), logStart: a.LogStartOffset, highWatermark: a.LogStartOffset,
+		recoveryPoint: max(a.RecoveryPoint, c.recoveryPoint[a.Partition]),
+		logStart:      a.LogStartOffset,
+		highWatermark: a.LogStartOffset,
 	})
 	if err != nil {
 		return nil, errors.Join(err, d.disk.Close())

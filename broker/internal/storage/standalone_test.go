@@ -12,7 +12,12 @@ func TestStandaloneLogWorksWithoutManager(t *testing.T) {
 	mem := memfs.New()
 	m := mustOpen(t, testOptions(mem, topicConfig(1<<20), "/data"))
 	mustAppend(t, mustCreate(t, m, testPartition), newBatch(1, 10, 1))
-	a := StandaloneOptions{FS: mem, Dir: "/data/__cluster_metadata-0", Partition: kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}, Config: topicConfig(400)}
+	a := StandaloneOptions{
+		FS:        mem,
+		Dir:       "/data/__cluster_metadata-0",
+		Partition: kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic},
+		Config:    topicConfig(400),
+	}
 	open := func() *Log {
 		l, err := a.Open()
 		if err != nil {

@@ -64,7 +64,8 @@ func (l *Log) TimestampAt(offset kafka.Offset) (int64, error) {
 	switch {
 	case b.Magic() != record.Magic:
 		return record.NoTimestamp, nil
-	case b.TimestampType() == record.LogAppendTime, hasHorizon, b.Count() == 0: // The base timestamp does not apply, or compaction has overwritten it.
+	case b.TimestampType() == record.LogAppendTime, hasHorizon, b.Count() == 0:
+		// The base timestamp does not apply, or compaction has overwritten it.
 		return b.MaxTimestamp(), nil
 	}
 	return b.BaseTimestamp(), nil

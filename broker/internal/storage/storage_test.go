@@ -24,10 +24,21 @@ import (
 // topicConfig returns a default topic configuration with the given segment size.
 func topicConfig(segmentBytes int) *config.Topic {
 	return &config.Topic{
-		SegmentBytes: segmentBytes, SegmentMs: math.MaxInt64 / 2, SegmentIndexBytes: 10 << 20, IndexIntervalBytes: 4096,
-		FlushMessages: math.MaxInt64, FlushMs: math.MaxInt64, RetentionBytes: -1, RetentionMs: -1, FileDeleteDelayMs: 60_000,
-		Cleanup: config.Cleanup{Delete: true}, MaxMessageBytes: 16 << 20, CompressionType: "producer",
-		TimestampBeforeMaxMs: math.MaxInt64, TimestampAfterMaxMs: math.MaxInt64, MinInSyncReplicas: 1,
+		SegmentBytes:         segmentBytes,
+		SegmentMs:            math.MaxInt64 / 2,
+		SegmentIndexBytes:    10 << 20,
+		IndexIntervalBytes:   4096,
+		FlushMessages:        math.MaxInt64,
+		FlushMs:              math.MaxInt64,
+		RetentionBytes:       -1,
+		RetentionMs:          -1,
+		FileDeleteDelayMs:    60_000,
+		Cleanup:              config.Cleanup{Delete: true},
+		MaxMessageBytes:      16 << 20,
+		CompressionType:      "producer",
+		TimestampBeforeMaxMs: math.MaxInt64,
+		TimestampAfterMaxMs:  math.MaxInt64,
+		MinInSyncReplicas:    1,
 	}
 }
 

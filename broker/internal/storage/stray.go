@@ -27,8 +27,9 @@ func (m *Manager) addStray(d *logDir, path string) {
 	m.strays = append(m.strays, stray{d, c})
 }
 
-// findOrRestoreLog returns the partition's current log, or restores and returns a matching stray log. It returns nil if there
-// is neither. A stray log with records replaces a current log that never held any. The caller must hold m.creating.
+// findOrRestoreLog returns the partition's current log, or restores and returns a matching stray log. It returns nil if
+// there is neither. A stray log with records replaces a current log that never held any. The caller must hold
+// m.creating.
 func (m *Manager) findOrRestoreLog(tp kafka.TopicPartition, topicID kafka.UUID) (*Log, error) {
 	l, ok := m.Log(tp)
 	if ok && !l.isUnused() {
@@ -53,13 +54,14 @@ func (m *Manager) findOrRestoreLog(tp kafka.TopicPartition, topicID kafka.UUID) 
 	return restored.adoptTopicID(topicID)
 }
 
-// findStray returns the non-empty stray directory for the given partition and topic ID. If there are several, it returns
-// the one with the highest log end offset.
+// findStray returns the non-empty stray directory for the given partition and topic ID. If there are several, it
+// returns the one with the highest log end offset.
 func (m *Manager) findStray(tp kafka.TopicPartition, topicID kafka.UUID) (best stray, found bool) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for _, s := range m.strays {
-		if !m.closed && s.TopicID == topicID && !topicID.IsZero() && s.Partition.Partition == tp.Partition && s.dir.err() == nil && s.LogEndOffset > best.LogEndOffset {
+		if !m.closed && s.TopicID == topicID && !topicID.IsZero() && s.Partition.Partition == tp.Partition &&
+			s.dir.err() == nil && s.LogEndOffset > best.LogEndOffset {
 			best, found = s, true
 		}
 	}
@@ -88,8 +90,10 @@ func (m *Manager) restoreStray(s stray, tp kafka.TopicPartition) (*Log, error) {
 	m.mu.Lock()
 	m.strays = slices.DeleteFunc(m.strays, func(other stray) bool { return other.Path == s.Path })
 	m.mu.Unlock()
-	m.env.logger.Info("Restored a stray partition directory because the cluster metadata assigns the partition to this node again",
-		"partition", tp.String(), "dir", l.Dir(), "logStartOffset", int64(l.LogStartOffset()), "logEndOffset", int64(l.LogEndOffset()))
+	m.env.logger.Info(
+		"Restored a stray partition directory because the cluster metadata assigns the partition to this node again",
+		"partition", tp.String(), "dir", l.Dir(), "logStartOffset", int64(l.LogStartOffset()),
+		"logEndOffset", int64(l.LogEndOffset()))
 	return l, nil
 }
 
@@ -130,14 +134,17 @@ func (m *Manager) ReportStrays() {
 		here[replica{l.TopicID(), l.tp.Partition}] = l.Dir()
 	}
 	for _, s := range strays {
-		logger := m.env.logger.With("dir", s.Path, "topic.id", s.TopicID.String(), "logStartOffset", int64(s.LogStartOffset),
+		logger := m.env.logger.With("dir", s.Path, "topic.id", s.TopicID.String(),
+			"logStartOffset", int64(s.LogStartOffset),
 			"logEndOffset", int64(s.LogEndOffset), "bytes", s.Bytes, "lastWritten", s.Written)
 		other, ok := here[replica{s.TopicID, s.Partition.Partition}]
 		if ok && !s.TopicID.IsZero() && s.LogEndOffset > 0 {
 			logger.Warn("A partition has two directories with records. The stray directory is not used.",
-				"other", other, "hint", "to use the stray directory instead, stop the node, move the other directory out of the log directory, and start the node again")
+				"other", other, "hint", "to use the stray directory instead, stop the node, move the other directory "+
+					"out of the log directory, and start the node again")
 			continue
 		}
-		logger.Warn("A partition directory is marked as stray because the cluster metadata does not assign it to this node. It may be the only copy of its records.")
+		logger.Warn("A partition directory is marked as stray because the cluster metadata does not assign it to " +
+			"this node. It may be the only copy of its records.")
 	}
 }

@@ -120,7 +120,10 @@ func TestStrayLogDoesNotReplaceLogWithRecords(t *testing.T) {
 	}
 	checkRecords(t, l, 3)
 	m.ReportStrays()
-	for _, want := range []string{"two directories with records", "dir=" + m.strays[0].Path, "other=/b/orders-3", "topic.id=" + id.String(), "logEndOffset=20", "bytes=", "lastWritten="} {
+	for _, want := range []string{
+		"two directories with records", "dir=" + m.strays[0].Path, "other=/b/orders-3", "topic.id=" + id.String(),
+		"logEndOffset=20", "bytes=", "lastWritten=",
+	} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the log output does not contain %q: %s", want, log.String())
 		}
@@ -135,8 +138,11 @@ func TestStrayLogRestoreIsIdempotent(t *testing.T) {
 	id := createStray(t, testOptions(base, topicConfig(400), "/a"))
 	base = base.CrashClone(memfs.CrashOptions{KeepPercent: 100})
 	tested := 0
-	for cause, kinds := range map[error][]faultfs.Kind{ // The transient errors are not injected into syncs, because a failed sync is always permanent.
-		syscall.EIO: nil, syscall.ENOSPC: {faultfs.Create, faultfs.Write, faultfs.Rename}, syscall.EMFILE: {faultfs.Open, faultfs.Create},
+	for cause, kinds := range map[error][]faultfs.Kind{
+		// The transient errors are not injected into syncs, because a failed sync is always permanent.
+		syscall.EIO:    nil,
+		syscall.ENOSPC: {faultfs.Create, faultfs.Write, faultfs.Rename},
+		syscall.EMFILE: {faultfs.Open, faultfs.Create},
 	} {
 		for n, hit := 1, true; hit; n += faultStride(3) {
 			fs := base.CrashClone(memfs.CrashOptions{KeepPercent: 100})
@@ -214,8 +220,18 @@ func TestMarkStraySucceedsOnFullDisk(t *testing.T) {
 func TestIsSystemDirRecognizesPlatformDirectories(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]bool{
-		"lost+found": true, ".snapshot": true, ".Trash": true, ".Trash-1000": true, "..data": true, "..2026_12_17_20_57_40.123": true,
-		"orders-0": false, ".orders-0": false, ".Trash-0": false, "photos": false, "__cluster_metadata-0": false, "orders-0.0123456789abcdef0123456789abcdef-stray": false,
+		"lost+found":                true,
+		".snapshot":                 true,
+		".Trash":                    true,
+		".Trash-1000":               true,
+		"..data":                    true,
+		"..2026_12_17_20_57_40.123": true,
+		"orders-0":                  false,
+		".orders-0":                 false,
+		".Trash-0":                  false,
+		"photos":                    false,
+		"__cluster_metadata-0":      false,
+		"orders-0.0123456789abcdef0123456789abcdef-stray": false,
 	} {
 		if got := IsSystemDir(name); got != want {
 			t.Errorf("IsSystemDir(%q) = %v", name, got)

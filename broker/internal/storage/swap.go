@@ -110,7 +110,13 @@ func finishSwaps(d *logDir, path string) error {
 	for _, step := range []struct {
 		names []string
 		do    func(string) error
-	}{{steps.unfinished, d.disk.Remove}, {steps.cleaned, d.disk.Remove}, {steps.replaced, d.disk.Remove}, {steps.logs, rename}, {steps.indexes, rename}} {
+	}{
+		{steps.unfinished, d.disk.Remove},
+		{steps.cleaned, d.disk.Remove},
+		{steps.replaced, d.disk.Remove},
+		{steps.logs, rename},
+		{steps.indexes, rename},
+	} {
 		if len(step.names) == 0 {
 			continue
 		}

@@ -15,8 +15,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// TestFileOperationOrderMatchesGoldenFile compares the order of writes, syncs, renames and removals with a golden file. Change that file
-// only if you understand why the new order is still crash-safe.
+// TestFileOperationOrderMatchesGoldenFile compares the order of writes, syncs, renames and removals with a golden file.
+// Change that file only if you understand why the new order is still crash-safe.
 func TestFileOperationOrderMatchesGoldenFile(t *testing.T) {
 	datadriven.RunTest(t, "testdata/trace", newTracer(t).run)
 }

@@ -29,15 +29,15 @@ type history struct {
 	synced kafka.Offset
 }
 
-// validContents describes the valid log contents after a power failure. The log must be a contiguous range of one of the
-// histories and must reach the synced offset.
+// validContents describes the valid log contents after a power failure. The log must be a contiguous range of one of
+// the histories and must reach the synced offset.
 type validContents struct {
 	histories [][]record.Batch
 	synced    kafka.Offset
 }
 
-// validContentsDuring calls crash and returns the log contents that are valid afterwards, allowing for concurrent changes to the
-// history.
+// validContentsDuring calls crash and returns the log contents that are valid afterwards, allowing for concurrent
+// changes to the history.
 func (h *history) validContentsDuring(crash func()) validContents {
 	var a validContents
 	look := func() {
@@ -242,10 +242,15 @@ func runWithTransientFault(t *testing.T, n, times int, cause error) bool {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if len(crashes) < 12 { // Simulate crashes only shortly after the fault. Later crashes behave as they do without it.
+		if len(crashes) < 12 {
+			// Simulate crashes only shortly after the fault. Later crashes behave as they do without it.
 			c := crash{at: op}
 			c.want = p.h.validContentsDuring(func() {
-				c.fs = mem.CrashClone(memfs.CrashOptions{Seed: uint64(n*100 + len(crashes)), KeepPercent: 50, TearPercent: 20})
+				c.fs = mem.CrashClone(memfs.CrashOptions{
+					Seed:        uint64(n*100 + len(crashes)),
+					KeepPercent: 50,
+					TearPercent: 20,
+				})
 			})
 			crashes = append(crashes, c)
 		}

@@ -65,8 +65,8 @@ func (l *Log) truncate(epoch kafka.LeaderEpoch, beginLocked func() error) error 
 	return l.ensureWritable()
 }
 
-// ensureWritable returns an error if the log cannot be written to. It first finishes any interrupted truncation, which blocks on
-// syncs.
+// ensureWritable returns an error if the log cannot be written to. It first finishes any interrupted truncation, which
+// blocks on syncs.
 func (l *Log) ensureWritable() error {
 	if !l.isTruncating() {
 		return l.checkUsable()
@@ -132,8 +132,8 @@ func (l *Log) beginFullTruncationLocked(offset kafka.Offset) error {
 	return nil
 }
 
-// invalidateProducersLocked marks the producer state as stale after a truncation, so that it is reloaded. An empty state
-// remains valid.
+// invalidateProducersLocked marks the producer state as stale after a truncation, so that it is reloaded. An empty
+// state remains valid.
 func (l *Log) invalidateProducersLocked() {
 	if !l.producers.IsEmpty() {
 		l.producers.SetMapEndOffset(kafka.UnknownOffset)
@@ -286,8 +286,8 @@ func (l *Log) replayProducers(from, end kafka.Offset) error {
 	return nil
 }
 
-// noDirSyncFS wraps a file system and skips directory syncs. It is used when the caller syncs the directory later or needs
-// no sync.
+// noDirSyncFS wraps a file system and skips directory syncs. It is used when the caller syncs the directory later or
+// needs no sync.
 type noDirSyncFS struct{ vfs.FS }
 
 // SyncDir skips the directory sync and returns nil.

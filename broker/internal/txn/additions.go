@@ -25,7 +25,9 @@ func (s *Service) AddPartitions(ctx context.Context, req txnstate.Request, parti
 	return s.addPartitions(ctx, req, partitions, clientWaitTimeout)
 }
 
-func (s *Service) addPartitions(ctx context.Context, req txnstate.Request, partitions []kafka.TopicPartition, timeout time.Duration) error {
+func (s *Service) addPartitions(
+	ctx context.Context, req txnstate.Request, partitions []kafka.TopicPartition, timeout time.Duration,
+) error {
 	_, err := s.decide(ctx, req, timeout, func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
 		return sh.AddPartitions(now, req, partitions)
 	})
@@ -77,12 +79,14 @@ func (s *Service) sendToCoordinator(ctx context.Context, a Addition) Failures {
 		switch {
 		case p == nil || p.Leader == kafka.NoNode:
 			return FailAll(a.Partitions, kerr.CoordinatorNotAvailable)
-		case p.Leader == s.opts.NodeID || !isValidID(a.TransactionalID): // An invalid ID is rejected locally, so that it cannot fail a request shared with other producers.
+		case p.Leader == s.opts.NodeID || !isValidID(a.TransactionalID):
+			// An invalid ID is rejected locally, so that it cannot fail a request shared with other producers.
 			return s.addOrVerify(ctx, a, c.AddPartitionsToTxnRetryBackoffMax)
 		}
 		sentAt := time.Now()
 		failures := s.additions.send(p.Leader, a.TransactionalID, a.Partitions, a).await(ctx)
-		if a.Version == txnstate.V1 || failures.count(kerr.ConcurrentTransactions) == 0 || time.Since(start) >= c.AddPartitionsToTxnRetryBackoffMax ||
+		if a.Version == txnstate.V1 || failures.count(kerr.ConcurrentTransactions) == 0 ||
+			time.Since(start) >= c.AddPartitionsToTxnRetryBackoffMax ||
 			pause.For(ctx, c.AddPartitionsToTxnRetryBackoff-time.Since(sentAt)) != nil {
 			return failures
 		}
@@ -93,10 +97,16 @@ func additionsRequest(all []Addition) kmsg.Request {
 	req := &kmsg.AddPartitionsToTxnRequest{Version: 5}
 	for _, a := range all {
 		t := kmsg.AddPartitionsToTxnRequestTransaction{
-			TransactionalID: a.TransactionalID, ProducerID: int64(a.ID), ProducerEpoch: int16(a.Epoch), VerifyOnly: a.Version == txnstate.V1,
+			TransactionalID: a.TransactionalID,
+			ProducerID:      int64(a.ID),
+			ProducerEpoch:   int16(a.Epoch),
+			VerifyOnly:      a.Version == txnstate.V1,
 		}
 		for topic, partitions := range txnstate.ByTopic(a.Partitions) {
-			t.Topics = append(t.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: topic, Partitions: partitions})
+			t.Topics = append(t.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{
+				Topic:      topic,
+				Partitions: partitions,
+			})
 		}
 		req.Transactions = append(req.Transactions, t)
 	}

@@ -28,14 +28,22 @@ type shard struct {
 func (s *Service) newShard(tp kafka.TopicPartition, env coordinator.Env) *shard {
 	ctx, stop := context.WithCancel(context.Background())
 	c := s.opts.Config()
-	return &shard{leaderEpoch: env.LeaderEpoch, stop: stop, waiting: map[string]chan struct{}{}, Shard: txnstate.NewShard(txnstate.Options{
-		Env: env, IDExpiration: c.TransactionalIDExpiration, IDExpirationCheckInterval: c.TransactionRemoveExpiredCleanupInterval,
-		Logger: s.opts.Logger.With("coordinator", "TransactionCoordinator", "partition", tp.String()),
-		SendMarkers: func(id string, t *txnstate.Transaction) {
-			epoch := env.LeaderEpoch()
-			s.spawn(func() { s.completeTransaction(ctx, tp, epoch, id, t) })
-		},
-	})}
+	return &shard{
+		leaderEpoch: env.LeaderEpoch,
+		stop:        stop,
+		waiting:     map[string]chan struct{}{},
+		Shard: txnstate.NewShard(txnstate.Options{
+			Env:                       env,
+			IDExpiration:              c.TransactionalIDExpiration,
+			IDExpirationCheckInterval: c.TransactionRemoveExpiredCleanupInterval,
+			Logger: s.opts.Logger.With("coordinator", "TransactionCoordinator",
+				"partition", tp.String()),
+			SendMarkers: func(id string, t *txnstate.Transaction) {
+				epoch := env.LeaderEpoch()
+				s.spawn(func() { s.completeTransaction(ctx, tp, epoch, id, t) })
+			},
+		}),
+	}
 }
 
 func (sh *shard) markersWrittenChan(id string) <-chan struct{} {
@@ -73,13 +81,18 @@ var markerBackoff = backoff.Policy{Min: 5 * time.Millisecond, Max: 250 * time.Mi
 // warnInterval is the time between warnings about markers that cannot be delivered.
 const warnInterval = 30 * time.Second
 
-// completeTransaction delivers the markers of a committed or aborted transaction and then completes it. It stops early if ctx is
-// done.
-func (s *Service) completeTransaction(ctx context.Context, tp kafka.TopicPartition, epoch kafka.LeaderEpoch, id string, t *txnstate.Transaction) {
+// completeTransaction delivers the markers of a committed or aborted transaction and then completes it. It stops early
+// if ctx is done.
+func (s *Service) completeTransaction(
+	ctx context.Context, tp kafka.TopicPartition, epoch kafka.LeaderEpoch, id string, t *txnstate.Transaction,
+) {
 	s.Stats.Ending.Add(1)
 	defer s.Stats.Ending.Add(-1)
 	m := Markers{Partitions: t.Partitions, Marker: coordinator.Marker{
-		Producer: t.Producer, Committed: t.State == txnstate.PrepareCommit, CoordinatorEpoch: int32(epoch), TransactionVersion: int16(t.Version),
+		Producer:           t.Producer,
+		Committed:          t.State == txnstate.PrepareCommit,
+		CoordinatorEpoch:   int32(epoch),
+		TransactionVersion: int16(t.Version),
 	}}
 	quietSince := time.Now()
 	for retry := 0; ; retry++ {
@@ -90,9 +103,11 @@ func (s *Service) completeTransaction(ctx context.Context, tp kafka.TopicPartiti
 		m.Partitions = missing.partitions()
 		if time.Since(quietSince) >= warnInterval {
 			quietSince = time.Now()
-			s.opts.Logger.Warn("A transaction cannot complete because its markers could not be written", "transactional.id", id, "partitions", len(missing),
+			s.opts.Logger.Warn("A transaction cannot complete because its markers could not be written",
+				"transactional.id", id, "partitions", len(missing),
 				"error", fmt.Errorf("%v: %w", m.Partitions[0], missing[m.Partitions[0]]),
-				"hint", "make sure that the partition has a leader and min.insync.replicas in-sync replicas, and that brokers have the CLUSTER_ACTION permission; the markers are retried until then")
+				"hint", "make sure that the partition has a leader and min.insync.replicas in-sync replicas, and "+
+					"that brokers have the CLUSTER_ACTION permission; the markers are retried until then")
 		}
 		leaderless := missing.count(kerr.LeaderNotAvailable)
 		s.Stats.Leaderless.Add(leaderless)
@@ -113,8 +128,8 @@ func (s *Service) completeTransaction(ctx context.Context, tp kafka.TopicPartiti
 	}, func(error) {}) // If the write fails, this shard or the next coordinator retries it.
 }
 
-// deliverMarkers makes one attempt to send markers to the partition leaders, and returns the partitions that still need a
-// marker.
+// deliverMarkers makes one attempt to send markers to the partition leaders, and returns the partitions that still need
+// a marker.
 //
 // Differs from Kafka: a partition that has seen a newer producer epoch counts as done. In Kafka the transactional ID
 // stays stuck forever.

@@ -24,11 +24,12 @@ type openTxn struct {
 	offset kafka.Offset
 }
 
-// lateTransactionMargin is the margin that Kafka adds to transaction.max.timeout.ms before it counts a transaction as late.
+// lateTransactionMargin is the margin that Kafka adds to transaction.max.timeout.ms before it counts a transaction as
+// late.
 const lateTransactionMargin = 5 * time.Minute
 
-// scanOpenTransactions periodically scans the partitions that this broker leads for open transactions. It queries the coordinators
-// about any transaction that was also open in the previous scan.
+// scanOpenTransactions periodically scans the partitions that this broker leads for open transactions. It queries the
+// coordinators about any transaction that was also open in the previous scan.
 //
 // Differs from Kafka: the leader ends a hanging transaction, which no coordinator will complete, within
 // transaction.abort.timed.out.transaction.cleanup.interval.ms. In Kafka such a transaction blocks read_committed
@@ -55,7 +56,8 @@ func (s *Service) scanOpenTransactions(ctx context.Context) {
 			continue
 		}
 		if err := s.endHanging(ctx, suspects); err != nil && len(late) > 0 && ctx.Err() == nil {
-			s.opts.Logger.Warn("Transactions have been open for too long, and their coordinators could not be queried", "partitions", len(late), "error", err,
+			s.opts.Logger.Warn("Transactions have been open for too long, and their coordinators could not be queried",
+				"partitions", len(late), "error", err,
 				"hint", "run moldau transactions find-hanging")
 		}
 	}
@@ -85,7 +87,9 @@ func (s *Service) waitForScan(ctx context.Context, speedup int) int {
 func (s *Service) signalElections(delta *metadata.Delta) {
 	isRelevant := func(c metadata.TopicChange) bool {
 		return c.New != nil && (c.New.Name == kafka.TransactionStateTopic ||
-			slices.ContainsFunc(c.Partitions, func(id int32) bool { return c.New.Partition(id).Leader == s.opts.NodeID }))
+			slices.ContainsFunc(c.Partitions, func(id int32) bool {
+				return c.New.Partition(id).Leader == s.opts.NodeID
+			}))
 	}
 	if s.opts.Config().TransactionPartitionVerificationEnable && slices.ContainsFunc(delta.Topics(), isRelevant) {
 		select {
@@ -114,17 +118,21 @@ func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producers
 			continue
 		}
 		hanging = append(hanging, Markers{Partitions: []kafka.TopicPartition{o.tp}, Marker: coordinator.Marker{
-			Producer:         txnstate.Producer{ID: e.ProducerID, Epoch: txnstate.FencingEpoch(e.ProducerEpoch)},
-			Committed:        t != nil && t.IsCommitted(txnstate.Producer{ID: e.ProducerID, Epoch: e.ProducerEpoch}), // If the coordinator committed the transaction, the commit marker was lost.
+			Producer: txnstate.Producer{ID: e.ProducerID, Epoch: txnstate.FencingEpoch(e.ProducerEpoch)},
+			// If the coordinator committed the transaction, the commit marker was lost.
+			Committed:        t != nil && t.IsCommitted(txnstate.Producer{ID: e.ProducerID, Epoch: e.ProducerEpoch}),
 			CoordinatorEpoch: max(e.CoordinatorEpoch, 0), IfUnchanged: &e,
 		}})
 	}
 	for i, failures := range s.WriteMarkers(ctx, hanging) {
 		m := hanging[i]
-		if len(failures) == 0 { // If the write failed, the transaction has ended meanwhile or the next scan finds it again.
+		if len(failures) == 0 {
+			// If the write failed, the transaction has ended meanwhile or the next scan finds it again.
 			s.Stats.HangingEnded.Add(1)
-			s.opts.Logger.Warn("Ended a hanging transaction that no coordinator was tracking", "partition", m.Partitions[0].String(),
-				"producer.id", int64(m.ID), "offset", int64(m.IfUnchanged.CurrentTxnFirstOffset), "committed", m.Committed,
+			s.opts.Logger.Warn("Ended a hanging transaction that no coordinator was tracking",
+				"partition", m.Partitions[0].String(),
+				"producer.id", int64(m.ID), "offset", int64(m.IfUnchanged.CurrentTxnFirstOffset),
+				"committed", m.Committed,
 				"hint", "consumers resume automatically; see docs/ops/transactions.md for the possible causes")
 		}
 	}
@@ -134,7 +142,9 @@ func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producers
 // queryCoordinators returns the coordinators' state for the given producers. It fails unless every partition of
 // __transaction_state responds with a leader epoch at least as new as the one in this broker's metadata. A newer
 // coordinator cannot have verified a batch for this broker.
-func (s *Service) queryCoordinators(ctx context.Context, producers map[kafka.ProducerID]bool) (map[kafka.ProducerID]*txnstate.Transaction, error) {
+func (s *Service) queryCoordinators(
+	ctx context.Context, producers map[kafka.ProducerID]bool,
+) (map[kafka.ProducerID]*txnstate.Transaction, error) {
 	known := map[kafka.ProducerID]*txnstate.Transaction{}
 	topic := s.opts.Replicas.Image().Topic(kafka.TransactionStateTopic)
 	if topic == nil {
@@ -157,7 +167,8 @@ func (s *Service) queryCoordinators(ctx context.Context, producers map[kafka.Pro
 	for broker, l := range listings {
 		for _, r := range l.Records {
 			// Ignore entries from a broker that has not yet noticed that it lost the partition.
-			if topic.Partition(kafka.CoordinatorPartition(r.TransactionalID, int32(topic.NumPartitions()))).Leader == broker {
+			if topic.Partition(kafka.CoordinatorPartition(r.TransactionalID,
+				int32(topic.NumPartitions()))).Leader == broker {
 				known[r.ID] = r.Transaction
 			}
 		}
@@ -165,7 +176,9 @@ func (s *Service) queryCoordinators(ctx context.Context, producers map[kafka.Pro
 	return known, nil
 }
 
-func (s *Service) fetchListing(ctx context.Context, broker kafka.NodeID, producers map[kafka.ProducerID]bool) (l Listing, err error) {
+func (s *Service) fetchListing(
+	ctx context.Context, broker kafka.NodeID, producers map[kafka.ProducerID]bool,
+) (l Listing, err error) {
 	if broker == s.opts.NodeID {
 		return s.List(ctx, func(t *txnstate.Transaction) bool { return producers[t.ID] })
 	}

@@ -66,7 +66,9 @@ func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) 
 			return Listing{}, responseError(err)
 		}
 	}
-	slices.SortFunc(l.Records, func(a, b txnstate.Record) int { return strings.Compare(a.TransactionalID, b.TransactionalID) })
+	slices.SortFunc(l.Records, func(a, b txnstate.Record) int {
+		return strings.Compare(a.TransactionalID, b.TransactionalID)
+	})
 	return l, nil
 }
 

@@ -9,7 +9,10 @@ import (
 )
 
 func FuzzDecodeListing(f *testing.F) {
-	f.Add(Listing{LeaderEpochs: map[int32]kafka.LeaderEpoch{3: 7}, Records: []txnstate.Record{{TransactionalID: "x", Transaction: &txnstate.Transaction{}}}}.Encode())
+	f.Add(Listing{
+		LeaderEpochs: map[int32]kafka.LeaderEpoch{3: 7},
+		Records:      []txnstate.Record{{TransactionalID: "x", Transaction: &txnstate.Transaction{}}},
+	}.Encode())
 	f.Add([]byte{0x7f, 0xff, 0xff, 0xff})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		l, err := decodeListing(b)

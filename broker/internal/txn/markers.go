@@ -48,7 +48,8 @@ func (s *Service) WriteMarkers(ctx context.Context, all []Markers) []Failures {
 			switch {
 			case err != nil:
 			case m.ID < 0 || m.Epoch < 0:
-				err = kafka.Errorf(kerr.InvalidRequest, "a transaction marker requires a producer ID and a producer epoch")
+				err = kafka.Errorf(kerr.InvalidRequest,
+					"a transaction marker requires a producer ID and a producer epoch")
 			case tp.Topic == kafka.ConsumerOffsetsTopic:
 				offsets = append(offsets, target{i, tp})
 			default:
@@ -105,7 +106,10 @@ func markersRequest(all []Markers) kmsg.Request {
 			CoordinatorEpoch: m.CoordinatorEpoch, TransactionVersion: int8(m.TransactionVersion),
 		}
 		for topic, partitions := range txnstate.ByTopic(m.Partitions) {
-			marker.Topics = append(marker.Topics, kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: topic, Partitions: partitions})
+			marker.Topics = append(marker.Topics, kmsg.WriteTxnMarkersRequestMarkerTopic{
+				Topic:      topic,
+				Partitions: partitions,
+			})
 		}
 		req.Markers = append(req.Markers, marker)
 	}
@@ -116,7 +120,8 @@ func parseMarkersResponse(resp kmsg.Response, each func(kafka.ProducerID, kafka.
 	for _, m := range resp.(*kmsg.WriteTxnMarkersResponse).Markers {
 		for _, t := range m.Topics {
 			for _, p := range t.Partitions {
-				each(kafka.ProducerID(m.ProducerID), kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}, p.ErrorCode)
+				each(kafka.ProducerID(m.ProducerID), kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition},
+					p.ErrorCode)
 			}
 		}
 	}

@@ -64,13 +64,17 @@ const maxBatched = peer.MaxBatched
 // newBatchSender returns a batchSender. The parse function must report each partition's error code to its callback, and
 // return the top-level error of the response.
 func newBatchSender[K comparable, T any](
-	client *peer.Client, request func([]T) kmsg.Request, parse func(kmsg.Response, func(K, kafka.TopicPartition, int16)) error,
+	client *peer.Client,
+	request func([]T) kmsg.Request,
+	parse func(kmsg.Response, func(K, kafka.TopicPartition, int16)) error,
 ) *batchSender[K, T] {
 	c := new(batchSender[K, T])
 	c.Client, c.Request = client, request
 	c.Parse = func(resp kmsg.Response) (map[resultKey[K]]int16, error) {
 		codes := map[resultKey[K]]int16{}
-		return codes, parse(resp, func(key K, tp kafka.TopicPartition, code int16) { codes[resultKey[K]{key, tp}] = code })
+		return codes, parse(resp, func(key K, tp kafka.TopicPartition, code int16) {
+			codes[resultKey[K]{key, tp}] = code
+		})
 	}
 	return c
 }

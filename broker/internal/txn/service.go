@@ -78,10 +78,18 @@ const maxLoops = 4
 func NewService(opts Options) *Service {
 	s := &Service{opts: opts, elected: make(chan struct{}, 1)}
 	s.runtime = coordinator.New(coordinator.Options[*shard, txnstate.Record]{
-		Name: "TransactionCoordinator", Topic: kafka.TransactionStateTopic, DefaultPartitions: int32(opts.Config().TransactionStateLogNumPartitions),
-		NodeID: opts.NodeID, Log: replica.CoordinatorLog{Manager: opts.Replicas}, Codec: txnstate.Codec{}, NewShard: s.newShard, Logger: opts.Logger,
-		Threads:  min(runtime.GOMAXPROCS(0), maxLoops),
-		Settings: func() coordinator.Settings { return coordinator.Settings{AppendLinger: coordinator.AdaptiveLinger} },
+		Name:              "TransactionCoordinator",
+		Topic:             kafka.TransactionStateTopic,
+		DefaultPartitions: int32(opts.Config().TransactionStateLogNumPartitions),
+		NodeID:            opts.NodeID,
+		Log:               replica.CoordinatorLog{Manager: opts.Replicas},
+		Codec:             txnstate.Codec{},
+		NewShard:          s.newShard,
+		Logger:            opts.Logger,
+		Threads:           min(runtime.GOMAXPROCS(0), maxLoops),
+		Settings: func() coordinator.Settings {
+			return coordinator.Settings{AppendLinger: coordinator.AdaptiveLinger}
+		},
 	})
 	client := func(name string) *peer.Client {
 		o := opts.Brokers
@@ -113,7 +121,8 @@ func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 	s.runtime.Follow(delta, image)
 	s.signalElections(delta)
 	for _, c := range s.clients() {
-		c.Disconnect(func(node kafka.NodeID) bool { // Disconnect from fenced brokers, so that requests go to the new partition leaders.
+		// Disconnect from fenced brokers, so that requests go to the new partition leaders.
+		c.Disconnect(func(node kafka.NodeID) bool {
 			b := image.Broker(node)
 			return b == nil || b.Fenced
 		})
@@ -148,23 +157,30 @@ func (s *Service) spawn(f func()) {
 const clientWaitTimeout = time.Second
 
 // InitProducerID assigns a producer ID and epoch to the producer of a transactional ID.
-func (s *Service) InitProducerID(ctx context.Context, req txnstate.Request, timeoutMs int32) (txnstate.Producer, error) {
+func (s *Service) InitProducerID(
+	ctx context.Context, req txnstate.Request, timeoutMs int32,
+) (txnstate.Producer, error) {
 	maxTimeoutMs := s.opts.Config().TransactionMaxTimeout.Milliseconds()
 	if isValidID(req.TransactionalID) && (timeoutMs <= 0 || int64(timeoutMs) > maxTimeoutMs) {
 		return coordinator.NoProducer, kafka.Errorf(kerr.InvalidTransactionTimeout,
-			"the producer's transaction.timeout.ms is %d, but must be between 1 and transaction.max.timeout.ms (%d)", timeoutMs, maxTimeoutMs)
+			"the producer's transaction.timeout.ms is %d, but must be between 1 and transaction.max.timeout.ms (%d)",
+			timeoutMs, maxTimeoutMs)
 	}
-	return s.decide(ctx, req, clientWaitTimeout, func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
-		return sh.InitProducerID(now, req, timeoutMs)
-	})
+	return s.decide(ctx, req, clientWaitTimeout,
+		func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
+			return sh.InitProducerID(now, req, timeoutMs)
+		})
 }
 
 // EndTxn commits or aborts a transaction, and returns the producer ID and epoch for the next transaction. The markers
 // are written asynchronously.
-func (s *Service) EndTxn(ctx context.Context, req txnstate.Request, outcome txnstate.Outcome) (txnstate.Producer, error) {
-	return s.decide(ctx, req, clientWaitTimeout, func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
-		return sh.EndTxn(now, req, outcome)
-	})
+func (s *Service) EndTxn(
+	ctx context.Context, req txnstate.Request, outcome txnstate.Outcome,
+) (txnstate.Producer, error) {
+	return s.decide(ctx, req, clientWaitTimeout,
+		func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
+			return sh.EndTxn(now, req, outcome)
+		})
 }
 
 // isValidID reports whether a transactional ID is non-empty and fits in a record key.
@@ -173,7 +189,10 @@ func isValidID(id string) bool { return id != "" && len(id) <= math.MaxInt16 }
 // decide runs op on the shard of the request's transactional ID. If op needs a new producer ID, decide allocates one
 // and retries. If the previous transaction is still ending, it waits up to timeout and retries.
 func (s *Service) decide(
-	ctx context.Context, req txnstate.Request, timeout time.Duration, op func(*shard, time.Time, txnstate.Request) txnstate.Decision,
+	ctx context.Context,
+	req txnstate.Request,
+	timeout time.Duration,
+	op func(*shard, time.Time, txnstate.Request) txnstate.Decision,
 ) (txnstate.Producer, error) {
 	if !isValidID(req.TransactionalID) {
 		return coordinator.NoProducer, kerr.InvalidRequest
@@ -182,13 +201,14 @@ func (s *Service) decide(
 	for {
 		var d txnstate.Decision
 		var ended <-chan struct{}
-		err := s.runtime.Write(ctx, s.runtime.PartitionOf(req.TransactionalID), func(sh *shard, now time.Time) (txnstate.Result, error) {
-			d = op(sh, now, req)
-			if errors.Is(d.Err, txnstate.ErrEnding) {
-				ended = sh.markersWrittenChan(req.TransactionalID)
-			}
-			return d.Result, nil
-		})
+		err := s.runtime.Write(ctx, s.runtime.PartitionOf(req.TransactionalID),
+			func(sh *shard, now time.Time) (txnstate.Result, error) {
+				d = op(sh, now, req)
+				if errors.Is(d.Err, txnstate.ErrEnding) {
+					ended = sh.markersWrittenChan(req.TransactionalID)
+				}
+				return d.Result, nil
+			})
 		switch {
 		case err != nil:
 			return coordinator.NoProducer, responseError(err)

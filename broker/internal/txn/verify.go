@@ -55,7 +55,12 @@ func (s *Service) startVerification(w *Write) (unknown []kafka.TopicPartition) {
 	if w.Version == txnstate.V1 && !s.opts.Config().TransactionPartitionVerificationEnable {
 		return nil
 	}
-	v := producerstate.Verification{ProducerID: w.ID, ProducerEpoch: w.Epoch, SupportsEpochBump: w.Version == txnstate.V2, NowMs: time.Now().UnixMilli()}
+	v := producerstate.Verification{
+		ProducerID:        w.ID,
+		ProducerEpoch:     w.Epoch,
+		SupportsEpochBump: w.Version == txnstate.V2,
+		NowMs:             time.Now().UnixMilli(),
+	}
 	for tp, b := range w.Batches {
 		v.BaseSequence = b.BaseSequence
 		b.Proof.Guard, b.Err = s.opts.Replicas.StartVerification(tp, v)
@@ -77,8 +82,11 @@ func (w *Write) produceError(err error) error {
 		return kerr.InvalidProducerEpoch
 	case errors.Is(err, kerr.TransactionAbortable) && !w.SupportsAbortable:
 		return kafka.Errorf(kerr.InvalidTxnState, "Partition was not added to the transaction")
-	case isCoordinatorUnavailable(err), errors.Is(err, kerr.OperationNotAttempted), errors.Is(err, kerr.ConcurrentTransactions) && w.Version == txnstate.V1:
-		return kafka.Errorf(kerr.NotEnoughReplicas, "The transaction coordinator cannot currently verify that the partition is part of the transaction: %v", err)
+	case isCoordinatorUnavailable(err), errors.Is(err, kerr.OperationNotAttempted),
+		errors.Is(err, kerr.ConcurrentTransactions) && w.Version == txnstate.V1:
+		return kafka.Errorf(kerr.NotEnoughReplicas,
+			"The transaction coordinator cannot currently verify that the partition is part of the transaction: %v",
+			err)
 	default:
 		return err
 	}

@@ -22,8 +22,8 @@ type Limit struct {
 	// Revocable allows the pool to revoke leases. Set it if a client decides how long it holds the resource. Leave
 	// it unset for short computations, for which a fair queue is enough.
 	Revocable bool
-	// TimeSlice, if positive, is a time slice for a revocable pool that is too small to divide. A lease that has been held
-	// this long without Renew may be revoked by the first waiter in the queue, if that waiter's client holds fewer
+	// TimeSlice, if positive, is a time slice for a revocable pool that is too small to divide. A lease that has been
+	// held this long without Renew may be revoked by the first waiter in the queue, if that waiter's client holds fewer
 	// units.
 	TimeSlice time.Duration
 }
@@ -52,8 +52,8 @@ type account struct {
 	refs int
 	// held is the number of units in leases that are not pinned.
 	held int64
-	// lastServed is the logical time at which the account was created or last released units. It orders clients with equal
-	// holdings round-robin.
+	// lastServed is the logical time at which the account was created or last released units. It orders clients with
+	// equal holdings round-robin.
 	lastServed uint64
 }
 
@@ -220,11 +220,12 @@ func (l *Lease) mayRevoke(other *Lease) bool {
 	return false
 }
 
-// isNextAfterTimeSlice reports whether the other lease's time slice has expired and this lease is first in the queue. The caller
-// holds Pool.mu.
+// isNextAfterTimeSlice reports whether the other lease's time slice has expired and this lease is first in the queue.
+// The caller holds Pool.mu.
 func (l *Lease) isNextAfterTimeSlice(other *Lease) bool {
 	p := l.pool
-	return p.limit.TimeSlice > 0 && time.Since(other.renewed) >= p.limit.TimeSlice && len(p.waiting) > 0 && p.nextLocked() == l
+	return p.limit.TimeSlice > 0 && time.Since(other.renewed) >= p.limit.TimeSlice && len(p.waiting) > 0 &&
+		p.nextLocked() == l
 }
 
 // pickVictimLocked returns the least recently renewed eligible lease of the client that holds the most, or nil.

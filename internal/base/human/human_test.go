@@ -8,7 +8,15 @@ import (
 
 func TestBytesFormatsBinaryUnits(t *testing.T) {
 	for n, want := range map[int64]string{
-		0: "0 B", 1: "1 B", 1023: "1023 B", 1024: "1.0 KiB", 1536: "1.5 KiB", 1<<20 - 1: "1.0 MiB", 1 << 30: "1.0 GiB", -2048: "-2.0 KiB", math.MaxInt64: "8.0 EiB",
+		0:             "0 B",
+		1:             "1 B",
+		1023:          "1023 B",
+		1024:          "1.0 KiB",
+		1536:          "1.5 KiB",
+		1<<20 - 1:     "1.0 MiB",
+		1 << 30:       "1.0 GiB",
+		-2048:         "-2.0 KiB",
+		math.MaxInt64: "8.0 EiB",
 	} {
 		if got := Bytes(n); got != want {
 			t.Errorf("Bytes(%d) = %q, want %q", n, got, want)
@@ -18,8 +26,17 @@ func TestBytesFormatsBinaryUnits(t *testing.T) {
 
 func TestDurationFormatsAtMostTwoUnits(t *testing.T) {
 	for d, want := range map[time.Duration]string{
-		0: "0s", 1500 * time.Microsecond: "1ms", 250 * time.Millisecond: "250ms", 1500 * time.Millisecond: "1.5s", 59990 * time.Millisecond: "59.9s",
-		150 * time.Second: "2m30s", time.Hour: "1h", 90 * time.Minute: "1h30m", 7 * 24 * time.Hour: "7d", 76 * time.Hour: "3d4h", -time.Second: "-1s",
+		0:                        "0s",
+		1500 * time.Microsecond:  "1ms",
+		250 * time.Millisecond:   "250ms",
+		1500 * time.Millisecond:  "1.5s",
+		59990 * time.Millisecond: "59.9s",
+		150 * time.Second:        "2m30s",
+		time.Hour:                "1h",
+		90 * time.Minute:         "1h30m",
+		7 * 24 * time.Hour:       "7d",
+		76 * time.Hour:           "3d4h",
+		-time.Second:             "-1s",
 	} {
 		if got := Duration(d); got != want {
 			t.Errorf("Duration(%v) = %q, want %q", d, got, want)
@@ -30,7 +47,10 @@ func TestDurationFormatsAtMostTwoUnits(t *testing.T) {
 func TestCountPluralizesNoun(t *testing.T) {
 	for want, got := range map[string]string{
 		"2 batches": Count(2, "batch"),
-		"1 topic":   Count(1, "topic"), "0 topics": Count(0, "topic"), "2 entries": Count(2, "entry"), "1 entry": Count(int64(1), "entry"),
+		"1 topic":   Count(1, "topic"),
+		"0 topics":  Count(0, "topic"),
+		"2 entries": Count(2, "entry"),
+		"1 entry":   Count(int64(1), "entry"),
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -83,13 +103,20 @@ func TestParseInstantAcceptsAbsoluteAndRelativeTimes(t *testing.T) {
 
 func TestParseDurationAcceptsDaysAndWeeks(t *testing.T) {
 	for text, want := range map[string]time.Duration{
-		"250ms": 250 * time.Millisecond, "1h30m": 90 * time.Minute, "7d": 7 * 24 * time.Hour, "2w": 14 * 24 * time.Hour, "1d1s": 24*time.Hour + time.Second, "0s": 0,
+		"250ms": 250 * time.Millisecond,
+		"1h30m": 90 * time.Minute,
+		"7d":    7 * 24 * time.Hour,
+		"2w":    14 * 24 * time.Hour,
+		"1d1s":  24*time.Hour + time.Second,
+		"0s":    0,
 	} {
 		if got, err := ParseDuration(text); err != nil || got != want {
 			t.Errorf("%s: got %v, %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"", "1", "d", "-1d", "1h-2m", "-1s", "1d1w", "99999999999d", "200000w", "106751d24h"} {
+	for _, text := range []string{
+		"", "1", "d", "-1d", "1h-2m", "-1s", "1d1w", "99999999999d", "200000w", "106751d24h",
+	} {
 		if got, err := ParseDuration(text); err == nil {
 			t.Errorf("ParseDuration(%q) = %v, want an error", text, got)
 		}

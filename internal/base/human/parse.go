@@ -9,11 +9,13 @@ import (
 )
 
 // instantForms describes the formats that ParseInstant accepts, for error messages.
-const instantForms = "a time such as 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31 or 18:00 (local time unless a zone is given), " + "a duration before now (10m, 2h30m, 7d), milliseconds since 1970, or now"
+const instantForms = "a time such as 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31 or 18:00 (local time " +
+	"unless a zone is given), " + "a duration before now (10m, 2h30m, 7d), milliseconds since 1970, or now"
 
 // layouts lists the accepted date formats, most precise first.
 var layouts = [...]string{
-	time.RFC3339Nano, "2006-01-02T15:04:05.999999999", "2006-01-02 15:04:05.999999999Z07:00", "2006-01-02 15:04:05.999999999",
+	time.RFC3339Nano, "2006-01-02T15:04:05.999999999", "2006-01-02 15:04:05.999999999Z07:00",
+	"2006-01-02 15:04:05.999999999",
 	"2006-01-02T15:04", "2006-01-02 15:04", "2006-01-02",
 }
 
@@ -30,13 +32,16 @@ func ParseInstant(s string, now time.Time) (time.Time, error) {
 	}
 	for _, layout := range [...]string{"15:04", "15:04:05"} {
 		if t, err := time.Parse(layout, s); err == nil {
-			return time.Date(now.Year(), now.Month(), now.Day(), t.Hour(), t.Minute(), t.Second(), 0, now.Location()), nil
+			return time.Date(now.Year(), now.Month(), now.Day(), t.Hour(), t.Minute(), t.Second(), 0, now.Location()),
+				nil
 		}
 	}
 	if ms, err := strconv.ParseInt(s, 10, 64); err == nil {
 		// A small number is probably an offset or a duration without a unit, not a time in early 1970.
 		if ms < 1e9 {
-			return time.Time{}, fmt.Errorf("%q is neither a time nor milliseconds since 1970: write %ss for seconds ago", s, strings.TrimPrefix(s, "-"))
+			return time.Time{}, fmt.Errorf(
+				"%q is neither a time nor milliseconds since 1970: write %ss for seconds ago",
+				s, strings.TrimPrefix(s, "-"))
 		}
 		return time.UnixMilli(ms), nil
 	}

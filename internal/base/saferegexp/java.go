@@ -30,8 +30,8 @@ func ToRE2(expression string) (string, error) {
 	return re.String(), nil
 }
 
-// CompileJavaFullMatch returns a regexp that matches the names that an expression of java.util.regex matches as a whole. The
-// errors are those of ToRE2.
+// CompileJavaFullMatch returns a regexp that matches the names that an expression of java.util.regex matches as a
+// whole. The errors are those of ToRE2.
 func CompileJavaFullMatch(expression string) (*regexp.Regexp, error) {
 	translated, err := ToRE2(expression)
 	if err != nil {

@@ -8,7 +8,8 @@ import (
 	"unicode/utf16"
 )
 
-// parseClass parses a character class after its opening bracket. A ^ negates the whole class, including its intersections.
+// parseClass parses a character class after its opening bracket. A ^ negates the whole class, including its
+// intersections.
 func (p *javaParser) parseClass() runeSet {
 	p.enterNesting()
 	negated := p.cut("^")
@@ -78,7 +79,8 @@ func (p *javaParser) countRanges(set runeSet) runeSet {
 	return set
 }
 
-// foldCase adds case variants to the set if the flag i is set. It folds only ASCII letters unless the flag u is also set.
+// foldCase adds case variants to the set if the flag i is set. It folds only ASCII letters unless the flag u is also
+// set.
 func (p *javaParser) foldCase(set runeSet) runeSet {
 	if !p.hasFlag('i') {
 		return set
@@ -130,7 +132,9 @@ func (p *javaParser) propertySet(name string) runeSet {
 	}
 	// With the flag i, Java treats an uppercase, lowercase or titlecase class as the union of all three.
 	for _, cases := range [][]string{{"Lu", "Ll", "Lt"}, {"uppercase", "lowercase", "Lt"}} {
-		if slices.ContainsFunc(cases, func(c string) bool { return slices.Equal(p.countRanges(unicodeClass(c)), set) }) {
+		if slices.ContainsFunc(cases, func(c string) bool {
+			return slices.Equal(p.countRanges(unicodeClass(c)), set)
+		}) {
 			return union(unicodeClass(cases[0]), unicodeClass(cases[1]), unicodeClass(cases[2]))
 		}
 	}

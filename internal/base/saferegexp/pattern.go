@@ -1,7 +1,7 @@
 // Package saferegexp evaluates the regular expressions that clients and operators supply, at a bounded cost.
 //
-// [CompileFullMatch] takes the syntax of RE2, which Kafka uses for subscriptions and transactional IDs. Such an expression takes
-// time in proportion to its program, which x{1000} makes far larger than its text.
+// [CompileFullMatch] takes the syntax of RE2, which Kafka uses for subscriptions and transactional IDs. Such an
+// expression takes time in proportion to its program, which x{1000} makes far larger than its text.
 //
 // [ToRE2] and [CompileJava] take the syntax of java.util.regex, which Kafka's configuration and Confluent's services
 // use. Package regexp rejects some of it, such as \u0041, and silently reads some of it differently, such as
@@ -23,15 +23,16 @@ const maxSize = 16 << 10
 
 var errTooLarge = errors.New("it is too large: use fewer alternatives or smaller repetition counts")
 
-// CompileFullMatch compiles an RE2 expression and returns a function that reports whether the expression matches an entire name.
-// It returns an error if the expression is invalid or too large.
+// CompileFullMatch compiles an RE2 expression and returns a function that reports whether the expression matches an
+// entire name. It returns an error if the expression is invalid or too large.
 //
 // Differs from Kafka: a regular expression with more than 16,384 bytes or instructions is rejected.
 func CompileFullMatch(expression string) (func(name string) bool, error) {
 	if len(expression) > maxSize || FoldingSize(expression) > maxSize {
 		return nil, errTooLarge
 	}
-	expression = strings.ToValidUTF8(expression, "\ufffd") // Replace invalid UTF-8 as Java does when it decodes the string.
+	// Replace invalid UTF-8 as Java does when it decodes the string.
+	expression = strings.ToValidUTF8(expression, "\ufffd")
 	if parsed, err := syntax.Parse(expression, syntax.Perl); err == nil && Size(parsed) > maxSize {
 		return nil, errTooLarge
 	}

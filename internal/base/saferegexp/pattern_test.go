@@ -6,7 +6,12 @@ import (
 )
 
 func TestFullMatchRequiresEntireName(t *testing.T) {
-	for expression, want := range map[string]bool{"l|list.*?": true, "list": false, "isted": false, `[\w.-]{1,249}`: true} {
+	for expression, want := range map[string]bool{
+		"l|list.*?":     true,
+		"list":          false,
+		"isted":         false,
+		`[\w.-]{1,249}`: true,
+	} {
 		if matches, err := CompileFullMatch(expression); err != nil || matches("listed") != want {
 			t.Errorf("%s: %v, want %v", expression, err, want)
 		}

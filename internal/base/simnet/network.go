@@ -174,7 +174,13 @@ func (h *Host) Listen(_ context.Context, network, address string) (net.Listener,
 	if n.listeners[at] != nil {
 		return fail(os.NewSyscallError("bind", syscall.EADDRINUSE))
 	}
-	l := &Listener{network: n, at: at, addr: tcpAddr(ip, at.port), accept: make(chan *Conn, backlog), closed: make(chan struct{})}
+	l := &Listener{
+		network: n,
+		at:      at,
+		addr:    tcpAddr(ip, at.port),
+		accept:  make(chan *Conn, backlog),
+		closed:  make(chan struct{}),
+	}
 	n.listeners[at] = l
 	return l, nil
 }

@@ -96,8 +96,10 @@ func TestHostNamesAndAddressesAreResolved(t *testing.T) {
 		if got := conn.LocalAddr().(*net.TCPAddr).IP.String(); got != c.local {
 			t.Errorf("%s from %s: comes from %s", c.address, c.from.Name(), got)
 		}
-		if conn.LocalAddr().String() != peer.RemoteAddr().String() || conn.RemoteAddr().String() != peer.LocalAddr().String() {
-			t.Errorf("the ends disagree: %v-%v and %v-%v", conn.LocalAddr(), conn.RemoteAddr(), peer.LocalAddr(), peer.RemoteAddr())
+		if conn.LocalAddr().String() != peer.RemoteAddr().String() ||
+			conn.RemoteAddr().String() != peer.LocalAddr().String() {
+			t.Errorf("the ends disagree: %v-%v and %v-%v",
+				conn.LocalAddr(), conn.RemoteAddr(), peer.LocalAddr(), peer.RemoteAddr())
 		}
 		_, _ = conn.Close(), peer.Close()
 	}
@@ -185,12 +187,17 @@ func TestCloseBehavesLikeTCP(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantRead(t, a, "bye")
-		if n, err := a.Read(one); n != 0 || err != io.EOF { //nolint:errorlint // An io.Reader must return io.EOF unwrapped.
+		//nolint:errorlint // An io.Reader must return io.EOF unwrapped.
+		if n, err := a.Read(one); n != 0 || err != io.EOF {
 			t.Errorf("then %d, %v, want io.EOF", n, err)
 		}
 		_, err := a.Write(one)
 		wantErr(t, "write", err, syscall.EPIPE)
-		for what, err := range map[string]error{"close again": d.Close(), "deadline": d.SetDeadline(time.Now()), "close write": d.CloseWrite()} {
+		for what, err := range map[string]error{
+			"close again": d.Close(),
+			"deadline":    d.SetDeadline(time.Now()),
+			"close write": d.CloseWrite(),
+		} {
 			wantErr(t, what, err, net.ErrClosed)
 		}
 		_, err = d.Read(one)

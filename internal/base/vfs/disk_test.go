@@ -70,7 +70,11 @@ func TestFailedSyncFailsAllLaterSyncs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		fsys.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync, faultfs.SyncVolume}, Times: 1, Err: syscall.ENOSPC})
+		fsys.Inject(faultfs.Fault{
+			Kinds: []faultfs.Kind{faultfs.Sync, faultfs.SyncVolume},
+			Times: 1,
+			Err:   syscall.ENOSPC,
+		})
 		f, err := d.OpenFile("/f", os.O_RDWR|os.O_CREATE, 0o644)
 		if err != nil {
 			t.Fatal(err)

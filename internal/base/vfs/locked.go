@@ -6,8 +6,8 @@ import (
 	"os"
 )
 
-// IsLocked reports whether a process holds the exclusive lock on the named file. It neither creates the file nor acquires
-// the lock. It returns false on platforms that cannot query locks.
+// IsLocked reports whether a process holds the exclusive lock on the named file. It neither creates the file nor
+// acquires the lock. It returns false on platforms that cannot query locks.
 func IsLocked(name string) (bool, error) {
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -28,7 +28,8 @@ its group. Both imply describe.`,
   moldau acls explain billing write --topic orders`,
 	}
 	t := newCommandGroup(env, cmd)
-	cmd.AddCommand(t.newACLsList(), t.newACLsAdd(acl.Allow), t.newACLsAdd(acl.Deny), t.newACLsRemove(), t.newACLsExplain())
+	cmd.AddCommand(t.newACLsList(), t.newACLsAdd(acl.Allow), t.newACLsAdd(acl.Deny), t.newACLsRemove(),
+		t.newACLsExplain())
 	return cmd
 }
 
@@ -76,7 +77,8 @@ func (s *session) aclTable(all []admin.ACL) *cmdline.Table {
 	table := cmdline.NewTable(s.env, "PERMISSION", "PRINCIPAL", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST")
 	for _, a := range all {
 		b := a.Binding
-		table.Row(acl.CLIName(b.Permission), b.Principal, acl.CLIName(b.Operation), acl.CLIName(b.Type), b.Name, acl.CLIName(b.PatternType), b.Host)
+		table.Row(acl.CLIName(b.Permission), b.Principal, acl.CLIName(b.Operation), acl.CLIName(b.Type), b.Name,
+			acl.CLIName(b.PatternType), b.Host)
 	}
 	return table
 }

@@ -36,7 +36,8 @@ func (t *commandGroup) newACLsAdd(permission kmsg.ACLPermissionType) *cobra.Comm
 		Use:   verb + " PRINCIPAL OPERATION[,OPERATION]...",
 		Short: "Add ACLs that " + verb + " operations on resources",
 		Long: "Add an ACL for each operation on each resource, and wait until the brokers have them.\n" +
-			"The name '*' stands for all resources of a type. Flags may be repeated.\n\n" + human.Wrap("Operations: "+strings.Join(admin.ACLOperationNames(-1), ", ")+".", 88, ""),
+			"The name '*' stands for all resources of a type. Flags may be repeated.\n\n" +
+			human.Wrap("Operations: "+strings.Join(admin.ACLOperationNames(-1), ", ")+".", 88, ""),
 		Example: strings.ReplaceAll(`  moldau acls VERB billing read --topic orders --group billing
   moldau acls VERB shop write --topic shop. --transactional-id shop- --prefixed
   moldau acls VERB '*' describe,describe-configs --cluster --host 10.1.0.0/16`, "VERB", verb),

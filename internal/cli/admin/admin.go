@@ -50,7 +50,9 @@ type session struct {
 
 // run wraps f as the RunE function of a command that needs the cluster. It connects, calls f, and converts the error of
 // f for the terminal.
-func (t *commandGroup) run(f func(ctx context.Context, s *session, args []string) error) func(*cobra.Command, []string) error {
+func (t *commandGroup) run(
+	f func(ctx context.Context, s *session, args []string) error,
+) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		kafkaClient, err := t.conn.FailFastClient(cmd.Context())
 		if err != nil {
@@ -144,5 +146,6 @@ func (sel *selection) of(args []string) admin.Selection {
 }
 
 func (sel *selection) addFlags(cmd *cobra.Command, items string) {
-	cmd.Flags().BoolVarP(&sel.regex, "regex", "r", false, "treat the arguments as regular expressions that match whole names of "+items)
+	cmd.Flags().BoolVarP(&sel.regex, "regex", "r", false,
+		"treat the arguments as regular expressions that match whole names of "+items)
 }

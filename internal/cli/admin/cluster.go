@@ -24,7 +24,8 @@ directories.`,
 	}
 	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(
-		t.newClusterStatus(), t.newClusterHealth(), t.newClusterDescribe(), t.newClusterNodes(), t.newClusterFeatures(), t.newClusterAPIVersions(), t.newClusterLogDirs(),
+		t.newClusterStatus(), t.newClusterHealth(), t.newClusterDescribe(), t.newClusterNodes(), t.newClusterFeatures(),
+		t.newClusterAPIVersions(), t.newClusterLogDirs(),
 		t.newClusterUnregister(), t.newClusterCheckMigration(),
 	)
 	return cmd
@@ -123,13 +124,15 @@ func clusterNodes(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 	return s.out.Write(nodes, func() error {
-		table := cmdline.NewTable(s.env, ">NODE", "ADDRESS", "RACK", "ROLE", "STATE", ">LEADERS", ">REPLICAS", ">SIZE", "KAFKA")
+		table := cmdline.NewTable(s.env, ">NODE", "ADDRESS", "RACK", "ROLE", "STATE", ">LEADERS", ">REPLICAS",
+			">SIZE", "KAFKA")
 		for _, n := range nodes {
 			leaders, replicas := any(n.Leaders), any(n.Replicas)
 			if !n.Broker {
 				leaders, replicas = "", ""
 			}
-			table.Row(n.NodeID, n.Address(), orEmpty(n.Rack), nodeRoles(&n), paintNodeState(s.env, &n), leaders, replicas, formatKnownSize(orUnknown(n.SizeBytes)), n.Version)
+			table.Row(n.NodeID, n.Address(), orEmpty(n.Rack), nodeRoles(&n), paintNodeState(s.env, &n), leaders,
+				replicas, formatKnownSize(orUnknown(n.SizeBytes)), n.Version)
 		}
 		return table.Write()
 	})

@@ -50,7 +50,9 @@ start a cluster.`,
 
 // awaitHealth checks the cluster until it is healthy or wait has elapsed. It returns the result of the last check, or
 // the error of that check.
-func (t *commandGroup) awaitHealth(cmd *cobra.Command, args []string, wait time.Duration) (*admin.ClusterHealth, error) {
+func (t *commandGroup) awaitHealth(
+	cmd *cobra.Command, args []string, wait time.Duration,
+) (*admin.ClusterHealth, error) {
 	var health *admin.ClusterHealth
 	check := t.run(func(ctx context.Context, s *session, _ []string) error {
 		status, err := s.admin.ClusterStatus(ctx)

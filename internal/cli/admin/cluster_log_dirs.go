@@ -29,7 +29,8 @@ its size, and how far a replica is behind.`,
 		RunE: t.run(show.run),
 	}
 	cmd.Flags().Int32SliceVar(&show.brokers, "broker", nil, "only brokers with these comma-separated `ids`")
-	cmd.Flags().StringSliceVarP(&show.topics, "topic", "t", nil, "show the partitions of these comma-separated `topics`")
+	cmd.Flags().StringSliceVarP(&show.topics, "topic", "t", nil,
+		"show the partitions of these comma-separated `topics`")
 	t.env.CompleteFlag(cmd, "broker", t.conn.CompleteBrokers)
 	t.env.CompleteFlag(cmd, "topic", t.conn.CompleteTopics)
 	return cmd
@@ -60,7 +61,8 @@ func (c *clusterLogDirs) run(ctx context.Context, s *session, _ []string) error 
 			case d.Cordoned:
 				state = s.env.Warn("cordoned")
 			}
-			table.Row(d.Broker, d.Dir, d.Partitions, human.Bytes(d.SizeBytes), formatKnownSize(orUnknown(d.TotalBytes)), formatKnownSize(orUnknown(d.UsableBytes)), state)
+			table.Row(d.Broker, d.Dir, d.Partitions, human.Bytes(d.SizeBytes), formatKnownSize(orUnknown(d.TotalBytes)),
+				formatKnownSize(orUnknown(d.UsableBytes)), state)
 		}
 		return table.Write()
 	}), err)

@@ -50,7 +50,8 @@ func (s *session) writeStatus(c *admin.ClusterStatus) error {
 	if err := facts.Write(); err != nil {
 		return err
 	}
-	nodes := cmdline.NewTable(s.env, ">NODE", "ADDRESS", "RACK", "ROLE", "STATE", ">LEADERS", ">PREFERRED", ">REPLICAS", ">LAG")
+	nodes := cmdline.NewTable(s.env, ">NODE", "ADDRESS", "RACK", "ROLE", "STATE", ">LEADERS", ">PREFERRED",
+		">REPLICAS", ">LAG")
 	for _, n := range c.Nodes {
 		leaders := any(n.Leaders)
 		preferred := any(n.PreferredLeaders)
@@ -66,7 +67,8 @@ func (s *session) writeStatus(c *admin.ClusterStatus) error {
 				lag = formatOptional(r.Lag)
 			}
 		}
-		nodes.Row(n.NodeID, n.Address(), orEmpty(n.Rack), nodeRoles(&n), paintNodeState(s.env, &n), leaders, preferred, replicas, lag)
+		nodes.Row(n.NodeID, n.Address(), orEmpty(n.Rack), nodeRoles(&n), paintNodeState(s.env, &n), leaders, preferred,
+			replicas, lag)
 	}
 	if err := s.writeSection(nodes); err != nil || len(c.Unhealthy) == 0 {
 		return err

@@ -35,7 +35,9 @@ registered node also blocks upgrades to features that it does not support.`,
 		if controller {
 			role = "controller"
 		}
-		return s.out.Write(map[string]int32{"nodeId": id}, func() error { return s.env.Printf("Unregistered %s %d", role, id) })
+		return s.out.Write(map[string]int32{"nodeId": id}, func() error {
+			return s.env.Printf("Unregistered %s %d", role, id)
+		})
 	})
 	return cmd
 }

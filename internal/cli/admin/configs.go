@@ -39,7 +39,8 @@ func newConfigs(env *cmdline.Env) *cobra.Command {
   moldau configs set client-metrics producers metrics=org.apache.kafka.producer. interval.ms=30000`,
 	}
 	t := newCommandGroup(env, cmd)
-	cmd.AddCommand(t.newConfigsDescribe(), t.newConfigsGet(), t.newConfigsSet(), t.newConfigsUnset(), t.newConfigsSubscriptions())
+	cmd.AddCommand(t.newConfigsDescribe(), t.newConfigsGet(), t.newConfigsSet(), t.newConfigsUnset(),
+		t.newConfigsSubscriptions())
 	return cmd
 }
 
@@ -50,7 +51,8 @@ func (t *commandGroup) completeResource(end string) cobra.CompletionFunc {
 		switch len(args) {
 		case 0:
 			return []string{
-				"topic\ta topic", "broker\tone broker, or all of them (default)", "broker-logger\tlog levels of a broker",
+				"topic\ta topic", "broker\tone broker, or all of them (default)",
+				"broker-logger\tlog levels of a broker",
 				"group\ta group", "client-metrics\ta subscription to clients' metrics",
 			}, cobra.ShellCompDirectiveNoFileComp
 		case 1:
@@ -117,7 +119,11 @@ func (d *configsDescribe) run(ctx context.Context, s *session, args []string) er
 	if err != nil {
 		return err
 	}
-	described, err := s.admin.DescribeConfigs(ctx, admin.DescribeConfigsRequest{Resource: r, Keys: args[2:], All: d.all})
+	described, err := s.admin.DescribeConfigs(ctx, admin.DescribeConfigsRequest{
+		Resource: r,
+		Keys:     args[2:],
+		All:      d.all,
+	})
 	if err != nil {
 		return err
 	}
@@ -203,7 +209,11 @@ func (c *configsSet) run(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	return s.writeAltered(s.admin.AlterConfigs(ctx, admin.AlterConfigsRequest{Resource: r, Changes: changes, DryRun: c.dryRun}))
+	return s.writeAltered(s.admin.AlterConfigs(ctx, admin.AlterConfigsRequest{
+		Resource: r,
+		Changes:  changes,
+		DryRun:   c.dryRun,
+	}))
 }
 
 func (t *commandGroup) newConfigsUnset() *cobra.Command {
@@ -237,9 +247,14 @@ func (c *configsUnset) run(ctx context.Context, s *session, args []string) error
 	for _, key := range args[2:] {
 		changes = append(changes, admin.ConfigChange{Key: key, Op: kmsg.IncrementalAlterConfigOpDelete})
 	}
-	return s.writeAltered(s.admin.AlterConfigs(ctx, admin.AlterConfigsRequest{Resource: r, Changes: changes, DryRun: c.dryRun}))
+	return s.writeAltered(s.admin.AlterConfigs(ctx, admin.AlterConfigsRequest{
+		Resource: r,
+		Changes:  changes,
+		DryRun:   c.dryRun,
+	}))
 }
 
 func (t *commandGroup) completeTopicConfig(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-	return cmdline.CompleteKeys(admin.ConfigKeys(kmsg.ConfigResourceTypeTopic), "="), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+	return cmdline.CompleteKeys(admin.ConfigKeys(kmsg.ConfigResourceTypeTopic), "="),
+		cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }

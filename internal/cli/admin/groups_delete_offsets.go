@@ -26,7 +26,8 @@ At a terminal the command asks for confirmation. Elsewhere it needs -y.`,
 		ValidArgsFunction: t.conn.CompleteGroups,
 		RunE:              t.run(remove.run),
 	}
-	cmd.Flags().StringArrayVarP(&remove.topics, "topic", "t", nil, "`topic[:partitions]` whose offsets to remove, as orders or orders:0,3-5 (repeatable)")
+	cmd.Flags().StringArrayVarP(&remove.topics, "topic", "t", nil,
+		"`topic[:partitions]` whose offsets to remove, as orders or orders:0,3-5 (repeatable)")
 	cmd.Flags().BoolVar(&remove.dryRun, "dry-run", false, "show what would be removed, and remove nothing")
 	_ = cmd.MarkFlagRequired("topic")
 	t.env.CompleteFlag(cmd, "topic", t.conn.CompleteTopics)
@@ -45,7 +46,11 @@ func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string
 	if err != nil {
 		return err
 	}
-	plan, err := s.admin.PlanDeleteOffsets(ctx, admin.DeleteOffsetsRequest{Group: args[0], Type: s.groupType, Topics: wanted})
+	plan, err := s.admin.PlanDeleteOffsets(ctx, admin.DeleteOffsetsRequest{
+		Group:  args[0],
+		Type:   s.groupType,
+		Topics: wanted,
+	})
 	if err != nil {
 		return err
 	}

@@ -77,9 +77,12 @@ func (s *session) writeGroup(g admin.GroupDescription) error {
 	if err := facts.Write(); err != nil || len(g.Partitions) == 0 {
 		return err
 	}
-	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(g.Type), ">END", ">LAG", "~MEMBER", "~CLIENT", "HOST")
+	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(g.Type), ">END", ">LAG", "~MEMBER",
+		"~CLIENT", "HOST")
 	for _, p := range g.Partitions {
-		cells := []any{p.Topic, p.Partition, formatOptional(p.CommittedOffset), formatOptional(p.EndOffset), s.paintLag(p.Lag)}
+		cells := []any{
+			p.Topic, p.Partition, formatOptional(p.CommittedOffset), formatOptional(p.EndOffset), s.paintLag(p.Lag),
+		}
 		if n := len(p.Members); n > 1 {
 			cells = append(cells, human.Count(n, "member"))
 		} else if n == 1 {

@@ -35,8 +35,10 @@ to check retention. Brokers of Apache Kafka do not provide these observations.`,
 		ValidArgsFunction: t.conn.CompleteGroups,
 		RunE:              t.run(explain.run),
 	}
-	cmd.Flags().DurationVar(&explain.tolerance, "tolerance", lag.DefaultTolerance, "how `long` a record may wait for its commit before the group counts as behind")
-	cmd.Flags().BoolVar(&explain.noKeys, "no-keys", false, "do not read records, and so do not name the most frequent key")
+	cmd.Flags().DurationVar(&explain.tolerance, "tolerance", lag.DefaultTolerance,
+		"how `long` a record may wait for its commit before the group counts as behind")
+	cmd.Flags().BoolVar(&explain.noKeys, "no-keys", false,
+		"do not read records, and so do not name the most frequent key")
 	explain.addFlags(cmd, "groups")
 	return cmd
 }

@@ -35,7 +35,8 @@ records count.`,
 	}
 	t.env.CompleteFlag(cmd, "state", complete(admin.GroupStates...))
 	if t.groupType == "" {
-		cmd.Flags().StringSliceVar(&list.types, "type", nil, "only groups of one of these `types`: classic, consumer, share, streams")
+		cmd.Flags().StringSliceVar(&list.types, "type", nil,
+			"only groups of one of these `types`: classic, consumer, share, streams")
 		t.env.CompleteFlag(cmd, "type", complete(admin.GroupTypes...))
 	}
 	return cmd

@@ -40,14 +40,16 @@ ago: 10m, 2h30m, 7d.`,
 		RunE:              t.run(reset.run),
 	}
 	flags := cmd.Flags()
-	flags.StringArrayVarP(&reset.topics, "topic", "t", nil, "`topic[:partitions]` to move, as orders or orders:0,3-5 (repeatable; default all that the group has committed)")
+	flags.StringArrayVarP(&reset.topics, "topic", "t", nil, "`topic[:partitions]` to move, as orders or orders:0,3-5 "+
+		"(repeatable; default all that the group has committed)")
 	flags.BoolVar(&reset.earliest, toEarliest, false, "to the first record")
 	flags.BoolVar(&reset.latest, toLatest, false, "to the end, so that only new records are consumed")
 	flags.Int64Var(&reset.offset, toOffset, 0, "to this `offset`")
 	flags.StringVar(&reset.time, toTime, "", "to the first record at or after a `time`")
 	flags.Int64Var(&reset.shift, shiftBy, 0, "by this `number` of offsets, back if it is negative")
 	flags.StringVar(&reset.group, toGroup, "", "to the committed offsets of another `group`")
-	flags.StringVar(&reset.file, fromFile, "", "to the offsets in a `file` with lines of topic,partition,offset; - reads standard input")
+	flags.StringVar(&reset.file, fromFile, "",
+		"to the offsets in a `file` with lines of topic,partition,offset; - reads standard input")
 	flags.BoolVar(&reset.dryRun, "dry-run", false, "show the plan, and move nothing")
 	cmdline.OneOf(cmd, resetModes...)
 	t.env.CompleteFlag(cmd, "topic", t.conn.CompleteTopics)
@@ -116,7 +118,8 @@ func (r *groupsReset) run(ctx context.Context, s *session, args []string) error 
 			return err
 		}
 	}
-	if err := r.confirm.Ask(ctx, "Move %s of group %s?", human.Count(len(rows), offsetNoun(groupType)), name); err != nil {
+	if err := r.confirm.Ask(ctx, "Move %s of group %s?",
+		human.Count(len(rows), offsetNoun(groupType)), name); err != nil {
 		return err
 	}
 	err = s.admin.ResetOffsets(ctx, plan)

@@ -28,7 +28,8 @@ working. 'moldau partitions status' shows the progress, also from another machin
   moldau partitions elect`,
 	}
 	t := newCommandGroup(env, cmd)
-	cmd.AddCommand(t.newPartitionsStatus(), t.newPartitionsMove(), t.newPartitionsBalance(), t.newPartitionsThrottle(), t.newPartitionsElect(), t.newPartitionsCancel())
+	cmd.AddCommand(t.newPartitionsStatus(), t.newPartitionsMove(), t.newPartitionsBalance(), t.newPartitionsThrottle(),
+		t.newPartitionsElect(), t.newPartitionsCancel())
 	addNameFlags(cmd, "topic")
 	return cmd
 }
@@ -50,7 +51,6 @@ func (sel *partitionSelection) partitionsOf(args []string) admin.PartitionSelect
 
 // writeMoves prints moves with their progress.
 func (s *session) writeMoves(all []admin.Reassignment) error {
-
 	return s.out.Write(all, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", "REPLICAS", "ADDING", "REMOVING", ">COPIED", ">SIZE")
 		for _, r := range all {
@@ -58,7 +58,8 @@ func (s *session) writeMoves(all []admin.Reassignment) error {
 			if d := r.LogDir; d != nil {
 				adding, removing = inLogDir(d.Broker, d.To), inLogDir(d.Broker, d.From)
 			}
-			table.Row(r.Topic, r.Partition, joinIDs(r.Replicas), adding, removing, formatKnownSize(orUnknown(r.CopiedBytes)), formatKnownSize(orUnknown(r.SizeBytes)))
+			table.Row(r.Topic, r.Partition, joinIDs(r.Replicas), adding, removing,
+				formatKnownSize(orUnknown(r.CopiedBytes)), formatKnownSize(orUnknown(r.SizeBytes)))
 		}
 		return table.Write()
 	})
@@ -108,7 +109,9 @@ Completed moves are not undone. The throttles of the cancelled moves are removed
 					table.Row(r.Topic, r.Partition, inLogDir(d.Broker, d.From), inLogDir(d.Broker, d.To))
 					continue
 				}
-				stays := slices.DeleteFunc(slices.Clone(r.Replicas), func(id int32) bool { return slices.Contains(r.Adding, id) })
+				stays := slices.DeleteFunc(slices.Clone(r.Replicas), func(id int32) bool {
+					return slices.Contains(r.Adding, id)
+				})
 				table.Row(r.Topic, r.Partition, joinIDs(stays), joinIDs(r.Adding))
 			}
 			return table.Write()

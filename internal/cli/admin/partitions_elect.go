@@ -30,8 +30,10 @@ Apache Kafka elects the first live replica; if that one is empty, this command f
 		RunE:              t.run(elect.run),
 	}
 	elect.addFlags(t.env, cmd)
-	cmd.Flags().BoolVar(&elect.unclean, "unclean", false, "elect out-of-sync replicas for partitions that have no leader")
-	cmd.Flags().BoolVar(&elect.dryRun, "dry-run", false, "show which partitions would get another leader, and elect none")
+	cmd.Flags().BoolVar(&elect.unclean, "unclean", false,
+		"elect out-of-sync replicas for partitions that have no leader")
+	cmd.Flags().BoolVar(&elect.dryRun, "dry-run", false,
+		"show which partitions would get another leader, and elect none")
 	elect.confirm = cmdline.NewConfirmation(t.env, cmd)
 	return cmd
 }
@@ -50,7 +52,8 @@ func (e *partitionsElect) run(ctx context.Context, s *session, args []string) er
 		return err
 	}
 	if e.unclean && !e.dryRun && len(plan.Items) > 0 {
-		err := e.confirm.Ask(ctx, "Elect leaders of %s that may be missing acknowledged records?", human.Count(len(plan.Items), "partition"))
+		err := e.confirm.Ask(ctx, "Elect leaders of %s that may be missing acknowledged records?",
+			human.Count(len(plan.Items), "partition"))
 		if err != nil {
 			return err
 		}
@@ -66,7 +69,8 @@ func (s *session) writeElections(elections []admin.Election) error {
 	return s.out.Write(elections, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">FROM", ">TO", "STATUS")
 		for _, e := range elections {
-			table.Row(e.Topic, e.Partition, formatKnown(int64(e.Previous)), formatKnown(int64(e.Leader)), s.paintStatus(e.Status))
+			table.Row(e.Topic, e.Partition, formatKnown(int64(e.Previous)), formatKnown(int64(e.Leader)),
+				s.paintStatus(e.Status))
 		}
 		return table.Write()
 	})

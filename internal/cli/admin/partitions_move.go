@@ -69,10 +69,12 @@ func (m *partitionsMove) check(cmd *cobra.Command, args []string) error {
 	switch {
 	case changed("replicas") && m.replicas < 1:
 		return cmdline.Usagef("--replicas %d: want 1 at least", m.replicas)
-	case m.file != "" && (len(args) > 0 || changed("from") || changed("to") || changed("replicas") || changed("partitions")):
+	case m.file != "" &&
+		(len(args) > 0 || changed("from") || changed("to") || changed("replicas") || changed("partitions")):
 		return cmdline.Usagef("--plan cannot be combined with topics or other selection flags")
 	case m.file == "" && len(m.from)+len(m.to)+m.replicas == 0:
-		return cmdline.WithHint(cmdline.Usagef("no target given: want --from, --to, --replicas or --plan"), "'moldau partitions balance' chooses the targets itself")
+		return cmdline.WithHint(cmdline.Usagef("no target given: want --from, --to, --replicas or --plan"),
+			"'moldau partitions balance' chooses the targets itself")
 	}
 	return nil
 }
@@ -108,7 +110,8 @@ func (s *session) readPlan(name string) ([]admin.PlannedMove, error) {
 	}
 	var plan admin.ReassignmentPlan
 	if err := json.NewDecoder(io.LimitReader(in, maxPlanBytes)).Decode(&plan); err != nil {
-		return nil, cmdline.Usagef(`--plan %s: want JSON such as {"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2,3]}]}: %w`, name, err)
+		return nil, cmdline.Usagef(`--plan %s: want JSON such as `+
+			`{"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2,3]}]}: %w`, name, err)
 	}
 	return append([]admin.PlannedMove{}, plan.Partitions...), nil
 }
@@ -167,7 +170,6 @@ func (r *moveFlags) addPlanFlags(env *cmdline.Env, cmd *cobra.Command) {
 
 // execute shows the plan, prompts for confirmation, and moves the partitions.
 func (r *moveFlags) execute(ctx context.Context, s *session, plan *admin.ReassignmentPlan) error {
-
 	if len(plan.Partitions) == 0 || r.dryRun {
 		return s.writePlan(plan)
 	}
@@ -177,7 +179,8 @@ func (r *moveFlags) execute(ctx context.Context, s *session, plan *admin.Reassig
 		copies += p.Copies()
 		bytes += max(0, orUnknown(p.CopyBytes))
 	}
-	prompt := fmt.Sprintf("Move %s of %s (%s)?", human.Count(copies, "replica"), human.Count(len(plan.Partitions), "partition"), human.Bytes(bytes))
+	prompt := fmt.Sprintf("Move %s of %s (%s)?",
+		human.Count(copies, "replica"), human.Count(len(plan.Partitions), "partition"), human.Bytes(bytes))
 	if s.env.ErrIsTerminal() && !s.out.JSON() && s.env.InIsTerminal() { // Show the plan before the confirmation prompt.
 		if err := s.writePlan(plan); err != nil {
 			return err
@@ -197,7 +200,8 @@ func (s *session) writePlan(plan *admin.ReassignmentPlan) error {
 	return s.out.Write(plan, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", "FROM", "TO", ">COPY", "STATUS")
 		for _, p := range plan.Partitions {
-			table.Row(p.Topic, p.Partition, joinIDs(p.Previous), p.Destination(), formatKnownSize(orUnknown(p.CopyBytes)), s.paintStatus(p.Status))
+			table.Row(p.Topic, p.Partition, joinIDs(p.Previous), p.Destination(),
+				formatKnownSize(orUnknown(p.CopyBytes)), s.paintStatus(p.Status))
 		}
 		return table.Write()
 	})

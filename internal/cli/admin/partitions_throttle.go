@@ -28,7 +28,9 @@ a restart.`,
 			if args[0] != "off" && (rate.Set(args[0]) != nil || rate == 0) {
 				return cmdline.Usagef("%s: want bytes per second, such as 50MB, or off", args[0])
 			}
-			return t.run(func(ctx context.Context, s *session, _ []string) error { return s.changeThrottle(ctx, rate) })(cmd, args)
+			return t.run(func(ctx context.Context, s *session, _ []string) error {
+				return s.changeThrottle(ctx, rate)
+			})(cmd, args)
 		},
 	}
 }

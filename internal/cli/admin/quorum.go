@@ -61,7 +61,8 @@ func quorumDescribe(ctx context.Context, s *session, _ []string) error {
 		if err := facts.Write(); err != nil {
 			return err
 		}
-		table := cmdline.NewTable(s.env, ">NODE", "ROLE", "ADDRESS", ">LOG-END", ">LAG", "LAST-FETCH", "LAST-CAUGHT-UP", "DIRECTORY")
+		table := cmdline.NewTable(s.env, ">NODE", "ROLE", "ADDRESS", ">LOG-END", ">LAG", "LAST-FETCH", "LAST-CAUGHT-UP",
+			"DIRECTORY")
 		for _, r := range q.Replicas {
 			role := "observer"
 			switch {
@@ -70,7 +71,8 @@ func quorumDescribe(ctx context.Context, s *session, _ []string) error {
 			case r.Voter:
 				role = "voter"
 			}
-			table.Row(r.NodeID, role, r.Address(), formatOptional(r.LogEndOffset), formatOptional(r.Lag), orEmpty(r.LastFetch), orEmpty(r.LastCaughtUp), orEmpty(r.DirectoryID))
+			table.Row(r.NodeID, role, r.Address(), formatOptional(r.LogEndOffset), formatOptional(r.Lag),
+				orEmpty(r.LastFetch), orEmpty(r.LastCaughtUp), orEmpty(r.DirectoryID))
 		}
 		return s.writeSection(table)
 	})
@@ -80,7 +82,8 @@ func quorumDescribe(ctx context.Context, s *session, _ []string) error {
 func parseNodeID(arg string) (int32, error) {
 	id, err := strconv.ParseInt(arg, 10, 32)
 	if err != nil || id < 0 {
-		return 0, cmdline.WithHint(cmdline.Usagef("%q is not the node.id of a controller", arg), "'moldau quorum describe' lists them")
+		return 0, cmdline.WithHint(cmdline.Usagef("%q is not the node.id of a controller", arg),
+			"'moldau quorum describe' lists them")
 	}
 	return int32(id), nil
 }
@@ -100,7 +103,8 @@ controller listener. If that listener is not reachable from here, use --endpoint
 		Args: cmdline.Args(1, 1),
 		RunE: t.run(add.run),
 	}
-	cmd.Flags().StringSliceVar(&add.endpoints, "endpoint", nil, "where other controllers reach it, as `LISTENER://host:port`")
+	cmd.Flags().StringSliceVar(&add.endpoints, "endpoint", nil,
+		"where other controllers reach it, as `LISTENER://host:port`")
 	return cmd
 }
 
@@ -164,7 +168,8 @@ func (r *quorumRemove) run(ctx context.Context, s *session, args []string) error
 		return err
 	}
 	left := plan.Remaining
-	if err := r.confirm.Ask(ctx, "Remove controller %d from the voters? %s left, of which %d may fail.", node, human.Count(len(left), "voter"), max(0, len(left)-1)/2); err != nil {
+	if err := r.confirm.Ask(ctx, "Remove controller %d from the voters? %s left, of which %d may fail.",
+		node, human.Count(len(left), "voter"), max(0, len(left)-1)/2); err != nil {
 		return err
 	}
 	change, err := s.admin.RemoveVoter(ctx, plan)

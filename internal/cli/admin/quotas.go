@@ -41,9 +41,11 @@ A default applies to each entity that has no quota of its own.`,
 	t, q := newCommandGroup(env, cmd), &quotas{}
 	for i, entityType := range entityTypes {
 		cmd.PersistentFlags().StringVar(&q.names[i], entityType, "", "the quotas of this "+entityType)
-		cmd.PersistentFlags().BoolVar(&q.defaults[i], "default-"+entityType, false, "the quotas of each "+entityType+" that has none of its own")
+		cmd.PersistentFlags().BoolVar(&q.defaults[i], "default-"+entityType, false,
+			"the quotas of each "+entityType+" that has none of its own")
 	}
-	complete := cobra.FixedCompletions(admin.QuotaKeys, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace)
+	complete := cobra.FixedCompletions(admin.QuotaKeys,
+		cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace)
 	set := &cobra.Command{
 		Use: "set KEY=VALUE...", Short: "Set quotas, with immediate effect",
 		Example: `  moldau quotas set --default-user producer_byte_rate=1MiB consumer_byte_rate=5MiB
@@ -52,10 +54,14 @@ A default applies to each entity that has no quota of its own.`,
 		Args: cmdline.Args(1, cmdline.Many), ValidArgsFunction: complete, RunE: t.run(q.set),
 	}
 	remove := &cobra.Command{
-		Use: "delete [KEY...]", Aliases: []string{"rm", "remove", "unset"}, Short: "Delete some quotas of an entity, or all of them",
+		Use:     "delete [KEY...]",
+		Aliases: []string{"rm", "remove", "unset"},
+		Short:   "Delete some quotas of an entity, or all of them",
 		Example: `  moldau quotas delete --user alice producer_byte_rate
   moldau quotas delete --default-ip`,
-		Args: cmdline.Args(0, cmdline.Many), ValidArgsFunction: complete, RunE: t.run(q.remove),
+		Args:              cmdline.Args(0, cmdline.Many),
+		ValidArgsFunction: complete,
+		RunE:              t.run(q.remove),
 	}
 	for _, c := range []*cobra.Command{set, remove} {
 		c.Flags().BoolVar(&q.dryRun, "dry-run", false, "validate the request, and change nothing")
@@ -112,7 +118,11 @@ func (q *quotas) set(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	return s.writeChangedQuotas(s.admin.SetQuotas(ctx, admin.SetQuotasRequest{Entity: entity, Limits: limits, DryRun: q.dryRun}))
+	return s.writeChangedQuotas(s.admin.SetQuotas(ctx, admin.SetQuotasRequest{
+		Entity: entity,
+		Limits: limits,
+		DryRun: q.dryRun,
+	}))
 }
 
 func (q *quotas) remove(ctx context.Context, s *session, keys []string) error {
@@ -120,7 +130,11 @@ func (q *quotas) remove(ctx context.Context, s *session, keys []string) error {
 	if err != nil {
 		return err
 	}
-	return s.writeChangedQuotas(s.admin.DeleteQuotas(ctx, admin.DeleteQuotasRequest{Entity: entity, Keys: keys, DryRun: q.dryRun}))
+	return s.writeChangedQuotas(s.admin.DeleteQuotas(ctx, admin.DeleteQuotasRequest{
+		Entity: entity,
+		Keys:   keys,
+		DryRun: q.dryRun,
+	}))
 }
 
 // writeChangedQuotas prints the quotas that were set or deleted, unless the operation failed.
@@ -139,7 +153,9 @@ func (s *session) quotaTable(all []admin.Quota, more ...string) *cmdline.Table {
 		if strings.HasSuffix(l.Key, "byte_rate") && l.Value < math.MaxInt64 {
 			value = human.Bytes(int64(l.Value)) + "/s"
 		}
-		table.Row([]any{cmp.Or(l.User, "-"), cmp.Or(l.ClientID, "-"), cmp.Or(l.IP, "-"), l.Key, value, s.paintStatus(l.Status)}[:len(columns)]...)
+		table.Row([]any{
+			cmp.Or(l.User, "-"), cmp.Or(l.ClientID, "-"), cmp.Or(l.IP, "-"), l.Key, value, s.paintStatus(l.Status),
+		}[:len(columns)]...)
 	}
 	return table
 }

@@ -29,7 +29,8 @@ share reset' created it. 'moldau configs describe group NAME --all' shows its se
 	t := newCommandGroup(env, cmd)
 	t.groupType = client.ShareGroup
 	t.addGroupVerbs(cmd)
-	examples := strings.NewReplacer("moldau groups", "moldau share", "billing", "workers", "orders:0,1", "jobs", "orders", "jobs", " --type classic", "")
+	examples := strings.NewReplacer("moldau groups",
+		"moldau share", "billing", "workers", "orders:0,1", "jobs", "orders", "jobs", " --type classic", "")
 	for _, verb := range cmd.Commands() {
 		help := shareHelp[verb.Name()]
 		verb.Short = help.short
@@ -40,20 +41,40 @@ share reset' created it. 'moldau configs describe group NAME --all' shows its se
 }
 
 var shareHelp = map[string]struct{ short, more string }{
-	"list": {"List share groups with state, members and lag", "LAG counts the records that are neither accepted nor archived."},
-	"describe": {"Show the start offset and lag of a share group in each partition", `All records below START are processed. START is "-" until a member has fetched.
-LAG counts the records from START on that are neither accepted nor archived.`},
-	"explain": {"Explain why a share group lags, with evidence and a hint", `The command detects: no active consumer, expiring locks, records that are released
+	"list": {
+		"List share groups with state, members and lag",
+		"LAG counts the records that are neither accepted nor archived.",
+	},
+	"describe": {
+		"Show the start offset and lag of a share group in each partition",
+		`All records below START are processed. START is "-" until a member has fetched.
+LAG counts the records from START on that are neither accepted nor archived.`,
+	},
+	"explain": {
+		"Explain why a share group lags, with evidence and a hint",
+		`The command detects: no active consumer, expiring locks, records that are released
 repeatedly, a member that holds a record for long, an open transaction, too few members,
 and retention that is about to delete unread records. It needs Describe on the group, Read
-on its topics, and Moldau brokers.`},
-	"members": {"Show the members of share groups and what they consume", "Several members may have the same partition."},
-	"reset": {"Move the start offsets of a share group, or create the group", `The group must have no members. All records from the new offset on are delivered as if
+on its topics, and Moldau brokers.`,
+	},
+	"members": {
+		"Show the members of share groups and what they consume", "Several members may have the same partition.",
+	},
+	"reset": {
+		"Move the start offsets of a share group, or create the group",
+		`The group must have no members. All records from the new offset on are delivered as if
 for the first time. At a terminal the command shows the plan and asks for confirmation.
 Elsewhere it needs -y. A time is 2026-01-31T18:00:00Z, 2026-01-31, 18:00 or how long ago:
-10m, 7d.`},
-	"delete":         {"Delete share groups without members", "Consumers that return start at the position that the group's share.auto.offset.reset selects."},
-	"delete-offsets": {"Remove the start offsets of a share group for some topics", "The group must have no members. The offsets of all partitions of a topic are removed."},
+10m, 7d.`,
+	},
+	"delete": {
+		"Delete share groups without members",
+		"Consumers that return start at the position that the group's share.auto.offset.reset selects.",
+	},
+	"delete-offsets": {
+		"Remove the start offsets of a share group for some topics",
+		"The group must have no members. The offsets of all partitions of a topic are removed.",
+	},
 }
 
 // offsetNoun returns the term for the position of a group of that type in a partition.

@@ -44,7 +44,8 @@ func listTokens(ctx context.Context, s *session, _ []string) error {
 	return s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "TOKEN", "~OWNER", "~RENEWERS", "EXPIRES", "RENEWABLE UNTIL")
 		for _, t := range rows {
-			table.Row(t.TokenID, t.Owner, strings.Join(t.Renewers, ","), human.Timestamp(t.ExpiryTimestampMs), human.Timestamp(t.MaxTimestampMs))
+			table.Row(t.TokenID, t.Owner, strings.Join(t.Renewers, ","), human.Timestamp(t.ExpiryTimestampMs),
+				human.Timestamp(t.MaxTimestampMs))
 		}
 		return table.Write()
 	})
@@ -74,16 +75,24 @@ another day each time its owner or one of its renewers renews it.`,
 	}
 
 	owner := cmd.Flags().String("owner", "", "the `user` whose permissions the token has (default: you)")
-	renewers := cmd.Flags().StringArray("renewer", nil, "a `user` who may renew and expire the token, in addition to the owner (repeatable)")
-	lifetime := periodFlag(cmd, "lifetime", "the `time` after which it cannot be renewed, such as 2h (default and at most delegation.token.max.lifetime.ms)")
+	renewers := cmd.Flags().StringArray("renewer", nil,
+		"a `user` who may renew and expire the token, in addition to the owner (repeatable)")
+	lifetime := periodFlag(cmd, "lifetime", "the `time` after which it cannot be renewed, such as 2h (default and at "+
+		"most delegation.token.max.lifetime.ms)")
 	cmd.RunE = t.run(func(ctx context.Context, s *session, _ []string) error {
-		created, err := s.admin.CreateToken(ctx, admin.CreateTokenRequest{Owner: *owner, Renewers: *renewers, MaxLifetime: *lifetime})
+		created, err := s.admin.CreateToken(ctx, admin.CreateTokenRequest{
+			Owner:       *owner,
+			Renewers:    *renewers,
+			MaxLifetime: *lifetime,
+		})
 		if err != nil {
 			return err
 		}
 		return s.out.Write(created, func() error {
-			s.env.Notef("Token %s of %s expires at %s", created.TokenID, created.Owner, human.Timestamp(created.ExpiryTimestampMs))
-			return s.env.Printf("sasl.jaas.config=%s required tokenauth=true username=%q password=%q;", sasl.SCRAMModule, created.TokenID, created.Password)
+			s.env.Notef("Token %s of %s expires at %s",
+				created.TokenID, created.Owner, human.Timestamp(created.ExpiryTimestampMs))
+			return s.env.Printf("sasl.jaas.config=%s required tokenauth=true username=%q password=%q;",
+				sasl.SCRAMModule, created.TokenID, created.Password)
 		})
 	})
 	return cmd
@@ -96,7 +105,8 @@ func (t *commandGroup) newTokensRenew() *cobra.Command {
 		Example: "  moldau tokens renew KZ8S2o4yRJW9xN0pP3oOrg",
 		Args:    cmdline.Args(1, 1),
 	}
-	period := periodFlag(cmd, "for", "the `time` from now on, such as 2h (default and at most delegation.token.expiry.time.ms)")
+	period := periodFlag(cmd, "for",
+		"the `time` from now on, such as 2h (default and at most delegation.token.expiry.time.ms)")
 	cmd.RunE = t.run(func(ctx context.Context, s *session, args []string) error {
 		return s.writeTokenExpiry(s.admin.RenewToken(ctx, args[0], *period))
 	})

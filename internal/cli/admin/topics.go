@@ -42,6 +42,7 @@ func paintTopicHealth(env *cmdline.Env, h admin.TopicHealth) string {
 	case h.UnderReplicated == 0:
 		return env.Bad(human.Count(h.Offline, "partition") + " offline")
 	default:
-		return env.Bad(human.Count(h.Offline, "partition")+" offline") + ", " + env.Warn(human.Number(int64(h.UnderReplicated))+" under-replicated")
+		return env.Bad(human.Count(h.Offline, "partition")+" offline") + ", " +
+			env.Warn(human.Number(int64(h.UnderReplicated))+" under-replicated")
 	}
 }

@@ -22,7 +22,11 @@ func (a *alterFlags) changes() ([]admin.ConfigChange, error) {
 	for _, kind := range []struct {
 		pairs []string
 		op    kmsg.IncrementalAlterConfigOp
-	}{{a.set, kmsg.IncrementalAlterConfigOpSet}, {a.appended, kmsg.IncrementalAlterConfigOpAppend}, {a.subtracted, kmsg.IncrementalAlterConfigOpSubtract}} {
+	}{
+		{a.set, kmsg.IncrementalAlterConfigOpSet},
+		{a.appended, kmsg.IncrementalAlterConfigOpAppend},
+		{a.subtracted, kmsg.IncrementalAlterConfigOpSubtract},
+	} {
 		configs, err := admin.ParseConfigs(kind.pairs)
 		if err != nil {
 			return nil, err
@@ -65,7 +69,8 @@ default. 'moldau configs describe topic NAME --all --doc' explains all of them.`
 		t.env.CompleteFlag(cmd, flag, t.completeTopicConfig)
 	}
 	t.env.CompleteFlag(cmd, "unset", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-		return cmdline.CompleteKeys(admin.ConfigKeys(kmsg.ConfigResourceTypeTopic), ""), cobra.ShellCompDirectiveNoFileComp
+		return cmdline.CompleteKeys(admin.ConfigKeys(kmsg.ConfigResourceTypeTopic), ""),
+			cobra.ShellCompDirectiveNoFileComp
 	})
 	return cmd
 }

@@ -28,9 +28,12 @@ Without --partitions or --replicas, the cluster's defaults apply
 		RunE: t.run(create.run),
 	}
 	cmd.Flags().Int32VarP(&create.partitions, "partitions", "p", -1, "`number` of partitions (default: the cluster's)")
-	cmd.Flags().Int16VarP(&create.replicas, "replicas", "r", -1, "`number` of replicas of each partition (default: the cluster's)")
-	cmd.Flags().StringArrayVarP(&create.configs, "config", "c", nil, "a configuration of the topics, as `key=value` (repeatable)")
-	cmd.Flags().BoolVar(&create.ifNotExists, "if-not-exists", false, "leave an existing topic unchanged instead of failing")
+	cmd.Flags().Int16VarP(&create.replicas, "replicas", "r", -1,
+		"`number` of replicas of each partition (default: the cluster's)")
+	cmd.Flags().StringArrayVarP(&create.configs, "config", "c", nil,
+		"a configuration of the topics, as `key=value` (repeatable)")
+	cmd.Flags().BoolVar(&create.ifNotExists, "if-not-exists", false,
+		"leave an existing topic unchanged instead of failing")
 	cmd.Flags().BoolVar(&create.dryRun, "dry-run", false, "validate the request, and create nothing")
 	cmdline.HideDefault(cmd.Flags(), "partitions", "replicas")
 	t.env.CompleteFlag(cmd, "config", t.completeTopicConfig)

@@ -81,7 +81,8 @@ func (d *topicsDeleteRecords) run(ctx context.Context, s *session, args []string
 			total += r.Records
 			names = append(names, r.Topic)
 		}
-		err := d.confirm.Ask(ctx, "Delete %s of %s?", human.Count(total, "record"), strings.Join(slices.Compact(names), ", "))
+		err := d.confirm.Ask(ctx, "Delete %s of %s?",
+			human.Count(total, "record"), strings.Join(slices.Compact(names), ", "))
 		if err != nil {
 			return err
 		}

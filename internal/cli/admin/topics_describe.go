@@ -87,7 +87,8 @@ func (s *session) writeTopic(t admin.TopicDescription) error {
 		if len(p.ISR) < len(p.Replicas) {
 			isr = s.env.Warn(isr)
 		}
-		table.Row(p.Partition, leader, p.LeaderEpoch, joinIDs(p.Replicas), isr, formatOptional(p.StartOffset), formatOptional(p.EndOffset), formatKnownSize(orUnknown(p.SizeBytes)))
+		table.Row(p.Partition, leader, p.LeaderEpoch, joinIDs(p.Replicas), isr, formatOptional(p.StartOffset),
+			formatOptional(p.EndOffset), formatKnownSize(orUnknown(p.SizeBytes)))
 	}
 	if err := s.writeSection(table); err != nil {
 		return err
@@ -100,7 +101,8 @@ func (s *session) writeTopic(t admin.TopicDescription) error {
 
 // writeCleaner prints the log cleaner's state for the partitions that report it.
 func (s *session) writeCleaner(partitions []admin.PartitionDescription) error {
-	partitions = slices.DeleteFunc(slices.Clone(partitions), func(p admin.PartitionDescription) bool { return p.Cleaner == nil })
+	partitions = slices.DeleteFunc(slices.Clone(partitions),
+		func(p admin.PartitionDescription) bool { return p.Cleaner == nil })
 	if len(partitions) == 0 {
 		return nil
 	}
@@ -112,7 +114,8 @@ func (s *session) writeCleaner(partitions []admin.PartitionDescription) error {
 			state += s.env.Warn("; keeps tombstones until all replicas are in sync")
 		}
 		ratio := fmt.Sprintf("%.2f", float64(c.DirtyBytes)/float64(max(c.CleanBytes+c.DirtyBytes, 1)))
-		table.Row(p.Partition, formatOptional(&c.FirstDirtyOffset), formatKnownSize(c.CleanBytes), formatKnownSize(c.DirtyBytes), formatKnownSize(c.WaitingBytes), ratio, state)
+		table.Row(p.Partition, formatOptional(&c.FirstDirtyOffset), formatKnownSize(c.CleanBytes),
+			formatKnownSize(c.DirtyBytes), formatKnownSize(c.WaitingBytes), ratio, state)
 	}
 	return s.writeSection(table)
 }

@@ -30,7 +30,8 @@ not all replicas are in sync.`,
 	}
 	cmd.Flags().BoolVarP(&list.internal, "internal", "i", false, "with internal topics, such as __consumer_offsets")
 	t.addQuiet(cmd, &list.quiet)
-	cmd.Flags().BoolVar(&list.unhealthy, "unhealthy", false, "only topics with a partition that is offline or under-replicated")
+	cmd.Flags().BoolVar(&list.unhealthy, "unhealthy", false,
+		"only topics with a partition that is offline or under-replicated")
 	return cmd
 }
 
@@ -53,7 +54,8 @@ func (l *topicsList) run(ctx context.Context, s *session, args []string) error {
 	return s.out.Write(topics, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">REPLICAS", ">RECORDS", ">SIZE", "HEALTH")
 		for _, topic := range topics {
-			table.Row(topic.Topic, topic.Partitions, topic.Replicas, formatKnown(orUnknown(topic.Records)), formatKnownSize(orUnknown(topic.SizeBytes)), paintTopicHealth(s.env, topic.Health))
+			table.Row(topic.Topic, topic.Partitions, topic.Replicas, formatKnown(orUnknown(topic.Records)),
+				formatKnownSize(orUnknown(topic.SizeBytes)), paintTopicHealth(s.env, topic.Health))
 		}
 		return table.Write()
 	})

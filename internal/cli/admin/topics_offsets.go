@@ -53,7 +53,11 @@ func (o *topicsOffsets) run(ctx context.Context, s *session, args []string) erro
 			return cmdline.Usagef("--at: %w", err)
 		}
 	}
-	rows, err := s.admin.ListOffsets(ctx, admin.ListOffsetsRequest{Selection: o.of(args), At: at, MaxTimestamp: o.maxTimestamp})
+	rows, err := s.admin.ListOffsets(ctx, admin.ListOffsetsRequest{
+		Selection:    o.of(args),
+		At:           at,
+		MaxTimestamp: o.maxTimestamp,
+	})
 	if isFatal(err) {
 		return err
 	}
@@ -70,7 +74,9 @@ func (o *topicsOffsets) table(s *session, rows []admin.PartitionOffsets) *cmdlin
 	}
 	table := cmdline.NewTable(s.env, columns...)
 	for _, r := range rows {
-		cells := []any{r.Topic, r.Partition, formatOptional(r.StartOffset), formatOptional(r.EndOffset), formatOptional(r.Records)}
+		cells := []any{
+			r.Topic, r.Partition, formatOptional(r.StartOffset), formatOptional(r.EndOffset), formatOptional(r.Records),
+		}
 		if o.at != "" {
 			cells = append(cells, timestampCells(r.At)...)
 		}

@@ -65,7 +65,8 @@ match one of the regular expressions, each with its latest transaction.`,
 	cmd.Flags().DurationVar(&list.olderThan, "older-than", 0, "only transactions that have been open for this long")
 	t.addQuiet(cmd, &list.quiet)
 	cmdline.HideDefault(cmd.Flags(), "producer-id")
-	t.env.CompleteFlag(cmd, "state", cobra.FixedCompletions(admin.TransactionStates, cobra.ShellCompDirectiveNoFileComp))
+	t.env.CompleteFlag(cmd, "state",
+		cobra.FixedCompletions(admin.TransactionStates, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
@@ -94,9 +95,11 @@ func (l *transactionsList) run(ctx context.Context, s *session, args []string) e
 		return writeNames(s.env, names)
 	}
 	return s.out.Write(rows, func() error {
-		table := cmdline.NewTable(s.env, "~TRANSACTIONAL ID", "STATE", ">OPEN FOR", ">TIMEOUT", ">PRODUCER", ">EPOCH", ">COORDINATOR")
+		table := cmdline.NewTable(s.env, "~TRANSACTIONAL ID",
+			"STATE", ">OPEN FOR", ">TIMEOUT", ">PRODUCER", ">EPOCH", ">COORDINATOR")
 		for _, t := range rows {
-			table.Row(t.TransactionalID, t.State, formatOpenFor(&t), formatTransactionTimeout(&t), t.ProducerID, t.ProducerEpoch, t.Coordinator)
+			table.Row(t.TransactionalID, t.State, formatOpenFor(&t), formatTransactionTimeout(&t), t.ProducerID,
+				t.ProducerEpoch, t.Coordinator)
 		}
 		return table.Write()
 	})

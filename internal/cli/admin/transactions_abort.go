@@ -62,14 +62,17 @@ func (a *transactionsAbort) abortByID(ctx context.Context, s *session, name stri
 	if err != nil {
 		return err
 	}
-	err = a.confirm.Ask(ctx, "Abort the transaction of %s, open for %s, and fence its producer?", name, formatOpenFor(t))
+	err = a.confirm.Ask(ctx, "Abort the transaction of %s, open for %s, and fence its producer?",
+		name, formatOpenFor(t))
 	if err != nil {
 		return err
 	}
 	if err := s.admin.AbortTransaction(ctx, t); err != nil {
 		return err
 	}
-	return s.out.Write(t, func() error { return s.env.Printf("fenced the producer of %s: its open transaction is aborted", name) })
+	return s.out.Write(t, func() error {
+		return s.env.Printf("fenced the producer of %s: its open transaction is aborted", name)
+	})
 }
 
 // abortHanging aborts a hanging transaction. It prompts before the transaction is looked up, because the abort marker

@@ -40,7 +40,8 @@ func findHanging(ctx context.Context, s *session, args []string) error {
 	return cmp.Or(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">START OFFSET", ">PRODUCER", ">EPOCH", "LAST RECORD")
 		for _, t := range rows {
-			table.Row(t.Topic, t.Partition, t.StartOffset, t.ProducerID, t.ProducerEpoch, human.Timestamp(t.LastTimestamp))
+			table.Row(t.Topic, t.Partition, t.StartOffset, t.ProducerID, t.ProducerEpoch,
+				human.Timestamp(t.LastTimestamp))
 		}
 		return table.WriteUnlessEmpty()
 	}), err)

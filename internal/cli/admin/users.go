@@ -99,14 +99,16 @@ Open connections go on until they have to log in again (connections.max.reauth.m
 		RunE: t.run(set.run),
 	}
 	set.mechanisms.addTo(cmd)
-	cmd.Flags().Int32Var(&set.iterations, "iterations", scram.MinIterations, "how often the password is hashed: a `number` from 4096 to 16384")
+	cmd.Flags().Int32Var(&set.iterations, "iterations", scram.MinIterations,
+		"how often the password is hashed: a `number` from 4096 to 16384")
 	cmd.Flags().BoolVar(&set.generate, "generate", false, "generate a password and print it")
 	return cmd
 }
 
 func (u *usersSet) run(ctx context.Context, s *session, args []string) (err error) {
 	if u.iterations < scram.MinIterations || u.iterations > scram.MaxIterations {
-		return cmdline.Usagef("--iterations %d: want from %d to %d", u.iterations, scram.MinIterations, scram.MaxIterations)
+		return cmdline.Usagef("--iterations %d: want from %d to %d",
+			u.iterations, scram.MinIterations, scram.MaxIterations)
 	}
 	user, password := args[0], rand.Text()
 	if name, principal := strings.CutPrefix(user, "User:"); principal {

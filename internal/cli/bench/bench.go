@@ -80,7 +80,8 @@ func newSession(env *cmdline.Env, cmd *cobra.Command) *session {
 	f := cmd.Flags()
 	f.StringVarP(&s.topic.Name, "topic", "t", "", "use this `topic`; an existing topic is neither changed nor deleted")
 	f.IntVarP(&s.topic.Partitions, "partitions", "p", defaultPartitions, "`number` of partitions of a new topic")
-	f.IntVarP(&s.topic.ReplicationFactor, "replicas", "r", 0, "`number` of replicas of a new topic (default: the cluster's)")
+	f.IntVarP(&s.topic.ReplicationFactor, "replicas", "r", 0,
+		"`number` of replicas of a new topic (default: the cluster's)")
 	f.StringArrayVar(&s.configs, "config", nil, "configuration of a new topic, as `key=value` (repeatable)")
 	f.BoolVar(&s.topic.Keep, "keep", false, "do not delete a new topic afterwards")
 	f.DurationVarP(&s.window.Duration, "duration", "d", defaultDuration, "how long to measure")
@@ -88,7 +89,8 @@ func newSession(env *cmdline.Env, cmd *cobra.Command) *session {
 	f.Var(&s.bytes, "bytes", "stop after transferring this `size`, such as 2GB; without -d there is no time limit")
 	f.StringSliceVar(&s.against, "against", nil, "`host:port` of a second cluster to compare with, in alternating runs")
 	f.IntVar(&s.rounds, "rounds", defaultRounds, "number of runs on each cluster with --against")
-	f.IntSliceVar(&s.pids, "pid", nil, "process `IDs` of the brokers, to measure CPU (default: local processes on the brokers' ports)")
+	f.IntSliceVar(&s.pids, "pid", nil,
+		"process `IDs` of the brokers, to measure CPU (default: local processes on the brokers' ports)")
 	f.IntSliceVar(&s.againstPIDs, "against-pid", nil, "process `IDs` of the second cluster's brokers")
 	// Registration fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("topic", s.connection.CompleteTopics)
@@ -98,7 +100,8 @@ func newSession(env *cmdline.Env, cmd *cobra.Command) *session {
 
 // addMaxBytesFlag adds --max-bytes, which limits the data that a benchmark writes.
 func (s *session) addMaxBytesFlag(cmd *cobra.Command) {
-	cmd.Flags().Var(&s.maxBytes, "max-bytes", "stop after writing this `size`, including warm-up (default: half of the free space)")
+	cmd.Flags().Var(&s.maxBytes, "max-bytes",
+		"stop after writing this `size`, including warm-up (default: half of the free space)")
 }
 
 // prepare validates the common benchmark flags.
@@ -144,7 +147,9 @@ func requirePositive(numbers map[string]int) error {
 }
 
 // run runs a benchmark on one cluster, or alternately on two, and prints the result.
-func (s *session) run(ctx context.Context, load func(*loadgen.Cluster, loadgen.Topic, loadgen.Window) (*loadgen.Result, error)) error {
+func (s *session) run(
+	ctx context.Context, load func(*loadgen.Cluster, loadgen.Topic, loadgen.Window) (*loadgen.Result, error),
+) error {
 	defer runtime.KeepAlive(cmdline.NewBallast(ballast))
 	progress := s.env.NewProgress()
 	defer progress.Done()
@@ -228,5 +233,6 @@ func (s *session) progressLine(c *loadgen.Cluster, p loadgen.Progress) string {
 		return line + " of warm-up"
 	}
 	return fmt.Sprintf("%s  %s  %s requests/s  %s records/s  p50 %s  p99 %s", line,
-		formatThroughput(p.Bytes), formatThousands(p.Requests), formatThousands(p.Records), formatMillis(p.P50.Seconds()*1e3), formatMillis(p.P99.Seconds()*1e3))
+		formatThroughput(p.Bytes), formatThousands(p.Requests), formatThousands(p.Records),
+		formatMillis(p.P50.Seconds()*1e3), formatMillis(p.P99.Seconds()*1e3))
 }

@@ -47,11 +47,12 @@ has records is read as it is.`,
 		o.Fill = int64(fill)
 		o.RecordSize = int(recordSize)
 		o.BatchSize = int(batchSize)
-		return s.run(cmd.Context(), func(c *loadgen.Cluster, t loadgen.Topic, w loadgen.Window) (*loadgen.Result, error) {
-			o := o
-			o.Topic, o.Window = t, w
-			return c.Consume(cmd.Context(), o)
-		})
+		return s.run(cmd.Context(),
+			func(c *loadgen.Cluster, t loadgen.Topic, w loadgen.Window) (*loadgen.Result, error) {
+				o := o
+				o.Topic, o.Window = t, w
+				return c.Consume(cmd.Context(), o)
+			})
 	}
 	return cmd
 }

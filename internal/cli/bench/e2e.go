@@ -25,13 +25,15 @@ every record that had to wait for it.`,
 	recordSize, batchSize := human.Size(1<<10), human.Size(64<<10)
 	flags := cmd.Flags()
 	flags.Float64Var(&o.Rate, "rate", 10_000, "`records` per second, across all producers")
-	flags.IntVar(&o.Producers, "producers", 1, "number of producer connections; each sends records as soon as they are due")
+	flags.IntVar(&o.Producers, "producers", 1,
+		"number of producer connections; each sends records as soon as they are due")
 	flags.IntVar(&o.InFlight, "in-flight", 5, "maximum number of in-flight requests per producer")
 	flags.IntVarP(&o.Consumers, "consumers", "c", 1, "number of consumer connections, which share the partitions")
 	flags.Var(&recordSize, "record-size", "`size` of a record's value")
 	flags.Var(&batchSize, "batch-size", "maximum `size` of a batch")
 	flags.StringVar(&acks, "acks", "all", "required `acks`: all (in-sync replicas) or 1 (the leader)")
-	_ = cmd.RegisterFlagCompletionFunc("acks", cobra.FixedCompletions([]string{"all", "1"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("acks",
+		cobra.FixedCompletions([]string{"all", "1"}, cobra.ShellCompDirectiveNoFileComp))
 	s.addMaxBytesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := s.prepare(cmd); err != nil {
@@ -47,18 +49,24 @@ every record that had to wait for it.`,
 		case o.Rate <= 0:
 			return cmdline.Usagef("--rate %v: want a number above 0", o.Rate)
 		case recordSize < loadgen.MinEndToEndRecord:
-			return cmdline.Usagef("--record-size %d: want at least %d bytes, because each record carries a timestamp", recordSize, loadgen.MinEndToEndRecord)
+			return cmdline.Usagef("--record-size %d: want at least %d bytes, because each record carries a timestamp",
+				recordSize, loadgen.MinEndToEndRecord)
 		}
-		err = requirePositive(map[string]int{"producers": o.Producers, "consumers": o.Consumers, "in-flight": o.InFlight})
+		err = requirePositive(map[string]int{
+			"producers": o.Producers,
+			"consumers": o.Consumers,
+			"in-flight": o.InFlight,
+		})
 		if err != nil {
 			return err
 		}
 		o.RecordSize, o.BatchSize = int(recordSize), int(batchSize)
-		return s.run(cmd.Context(), func(c *loadgen.Cluster, t loadgen.Topic, w loadgen.Window) (*loadgen.Result, error) {
-			o := o
-			o.Topic, o.Window = t, w
-			return c.EndToEnd(cmd.Context(), o)
-		})
+		return s.run(cmd.Context(),
+			func(c *loadgen.Cluster, t loadgen.Topic, w loadgen.Window) (*loadgen.Result, error) {
+				o := o
+				o.Topic, o.Window = t, w
+				return c.EndToEnd(cmd.Context(), o)
+			})
 	}
 	return cmd
 }

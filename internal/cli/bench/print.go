@@ -15,19 +15,23 @@ import (
 // writeResult prints a benchmark result in human-readable form.
 func (s *session) writeResult(r *loadgen.Result) error {
 	facts := cmdline.NewFacts(s.env)
-	facts.Add("Throughput", joinNonEmpty(formatThroughput(r.BytesPerSecond()), formatThousands(r.RequestsPerSecond())+" requests/s", formatThousands(r.RecordsPerSecond())+" records/s"))
+	facts.Add("Throughput", joinNonEmpty(formatThroughput(r.BytesPerSecond()),
+		formatThousands(r.RequestsPerSecond())+" requests/s", formatThousands(r.RecordsPerSecond())+" records/s"))
 	if r.Transactions > 0 {
 		facts.Add("Commits", formatThousands(r.TransactionsPerSecond())+" transactions/s")
 	}
 	if l := r.Latency; l != nil {
-		facts.Add("Latency", joinNonEmpty("p50 "+formatMillis(l.P50), "p90 "+formatMillis(l.P90), "p99 "+formatMillis(l.P99), "p99.9 "+formatMillis(l.P999), "max "+formatMillis(l.Max)))
+		facts.Add("Latency", joinNonEmpty("p50 "+formatMillis(l.P50), "p90 "+formatMillis(l.P90),
+			"p99 "+formatMillis(l.P99), "p99.9 "+formatMillis(l.P999), "max "+formatMillis(l.Max)))
 	}
 	if l := r.Load.Late; l != nil {
-		facts.Add("Load", joinNonEmpty("woke up late by p50 "+formatMillis(l.P50), "p99 "+formatMillis(l.P99), "p99.9 "+formatMillis(l.P999), "max "+formatMillis(l.Max)))
+		facts.Add("Load", joinNonEmpty("woke up late by p50 "+formatMillis(l.P50), "p99 "+formatMillis(l.P99),
+			"p99.9 "+formatMillis(l.P999), "max "+formatMillis(l.Max)))
 	}
 	if u := r.Broker; u != nil {
-		facts.Add("Broker", joinNonEmpty(fmt.Sprintf("%.2f cores", u.Cores), formatCost(u.CPUMicrosPerRequest, "µs of CPU per request"),
-			formatCost(u.CPUSecondsPerGB, "s of CPU per GB"), "RSS "+human.Bytes(u.RSS), "pid "+formatPIDs(u.PIDs)))
+		facts.Add("Broker",
+			joinNonEmpty(fmt.Sprintf("%.2f cores", u.Cores), formatCost(u.CPUMicrosPerRequest, "µs of CPU per request"),
+				formatCost(u.CPUSecondsPerGB, "s of CPU per GB"), "RSS "+human.Bytes(u.RSS), "pid "+formatPIDs(u.PIDs)))
 	}
 	if err := facts.Write(); err != nil {
 		return err
@@ -55,7 +59,8 @@ func notes(r *loadgen.Result) []string {
 	}
 	const late = 0.1
 	if r.BehindSeconds > late {
-		add("The cluster could not sustain the rate: at the end, the load generator was %.1f s behind.", r.BehindSeconds)
+		add("The cluster could not sustain the rate: at the end, the load generator was %.1f s behind.",
+			r.BehindSeconds)
 	}
 	if r.Missing > 0 {
 		add("%s were acknowledged but never consumed.", human.Count(r.Missing, "record"))
@@ -71,12 +76,14 @@ func notes(r *loadgen.Result) []string {
 func (s *session) writeComparison(a, b *loadgen.Cluster, c *loadgen.Comparison) error {
 	t := cmdline.NewTable(s.env, "METRIC", "UNIT", ">A", "A MIN … MAX", ">B", "B MIN … MAX", ">A : B")
 	for _, m := range c.Metrics {
-		t.Row(m.Name, m.Unit, formatSignificant(m.A.Median), formatSpread(m.A), formatSignificant(m.B.Median), formatSpread(m.B), s.formatRatio(m))
+		t.Row(m.Name, m.Unit, formatSignificant(m.A.Median), formatSpread(m.A), formatSignificant(m.B.Median),
+			formatSpread(m.B), s.formatRatio(m))
 	}
 	if err := t.Write(); err != nil {
 		return err
 	}
-	s.env.Notef("A is %s, B is %s; medians of %s on each, alternating.", clusterLabel(a), clusterLabel(b), human.Count(len(c.A), "round"))
+	s.env.Notef("A is %s, B is %s; medians of %s on each, alternating.",
+		clusterLabel(a), clusterLabel(b), human.Count(len(c.A), "round"))
 	return nil
 }
 

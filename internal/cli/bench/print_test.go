@@ -8,7 +8,16 @@ import (
 )
 
 func TestNumberFormatting(t *testing.T) {
-	for n, want := range map[float64]string{0: "0", 0.01234: "0.0123", 0.5: "0.5", 1.234: "1.23", 12.34: "12.3", 123.4: "123", 1234.4: "1,234", 1234567: "1,234,567"} {
+	for n, want := range map[float64]string{
+		0:       "0",
+		0.01234: "0.0123",
+		0.5:     "0.5",
+		1.234:   "1.23",
+		12.34:   "12.3",
+		123.4:   "123",
+		1234.4:  "1,234",
+		1234567: "1,234,567",
+	} {
 		if got := formatSignificant(n); got != want {
 			t.Errorf("%v: %s, want %s", n, got, want)
 		}
@@ -28,8 +37,12 @@ func TestNumberFormatting(t *testing.T) {
 func TestNotesWarnAboutUnreliableResults(t *testing.T) {
 	result := func(change func(*loadgen.Result)) *loadgen.Result {
 		r := &loadgen.Result{
-			Scenario: "produce", Seconds: 10, Ended: loadgen.EndedByDuration, Cluster: loadgen.ClusterInfo{Bootstrap: []string{"a:9092"}},
-			Load: loadgen.LoadInfo{MaxProcs: 2, CPUSeconds: 5}, Latency: &loadgen.Latency{},
+			Scenario: "produce",
+			Seconds:  10,
+			Ended:    loadgen.EndedByDuration,
+			Cluster:  loadgen.ClusterInfo{Bootstrap: []string{"a:9092"}},
+			Load:     loadgen.LoadInfo{MaxProcs: 2, CPUSeconds: 5},
+			Latency:  &loadgen.Latency{},
 		}
 		change(r)
 		return r

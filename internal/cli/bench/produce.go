@@ -43,9 +43,11 @@ several Produce requests in flight.`,
 	f.addCommonFlags(cmd, 4, 4, 1<<10)
 	f.batchSize = 64 << 10
 	cmd.Flags().Var(&f.batchSize, "batch-size", "maximum `size` of a batch before compression (batch.size)")
-	cmd.Flags().IntVar(&f.options.BatchesPerRequest, "batches-per-request", 1, "how many partitions one request writes to")
+	cmd.Flags().IntVar(&f.options.BatchesPerRequest, "batches-per-request", 1,
+		"how many partitions one request writes to")
 	cmd.Flags().StringVarP(&f.codec, "compression", "z", "none", "`codec`: none, gzip, snappy, lz4 or zstd")
-	_ = cmd.RegisterFlagCompletionFunc("compression", cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("compression",
+		cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = f.runE(loadgen.ScenarioProduce)
 	return cmd
 }
@@ -76,7 +78,8 @@ func (f *produceFlags) addCommonFlags(cmd *cobra.Command, connections, inFlight 
 	flags.IntVar(&f.options.InFlight, "in-flight", inFlight, "maximum number of in-flight requests per connection")
 	flags.Var(&f.recordSize, "record-size", "`size` of a record's value")
 	flags.StringVar(&f.acks, "acks", "all", "required `acks`: all (in-sync replicas), 1 (the leader) or 0 (none)")
-	_ = cmd.RegisterFlagCompletionFunc("acks", cobra.FixedCompletions([]string{"all", "1", "0"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("acks",
+		cobra.FixedCompletions([]string{"all", "1", "0"}, cobra.ShellCompDirectiveNoFileComp))
 	flags.Float64Var(&f.options.Rate, "rate", 0, "`records` per second, across all connections (default: unlimited)")
 	flags.DurationVar(&f.transaction, "transaction", 0, "write in transactions of this length; 0s commits each request")
 	f.addMaxBytesFlag(cmd)
@@ -87,11 +90,12 @@ func (f *produceFlags) runE(scenario string) func(*cobra.Command, []string) erro
 		if err := f.resolve(cmd); err != nil {
 			return err
 		}
-		return f.run(cmd.Context(), func(c *loadgen.Cluster, t loadgen.Topic, w loadgen.Window) (*loadgen.Result, error) {
-			o := f.options
-			o.Topic, o.Window = t, w
-			return c.Produce(cmd.Context(), scenario, o)
-		})
+		return f.run(cmd.Context(),
+			func(c *loadgen.Cluster, t loadgen.Topic, w loadgen.Window) (*loadgen.Result, error) {
+				o := f.options
+				o.Topic, o.Window = t, w
+				return c.Produce(cmd.Context(), scenario, o)
+			})
 	}
 }
 

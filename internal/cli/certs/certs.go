@@ -59,8 +59,11 @@ A running node reloads the new file automatically.`,
 	}
 	cmd.PersistentFlags().StringVar(&f.dir, "dir", "certs", "directory of the certificates")
 	cmd.AddCommand(&cobra.Command{
-		Use: "ca [NAME]", Short: "Create the certificate authority (CA)", Example: `  moldau certs ca "Example Kafka CA" --days 1825`,
-		Args: cmdline.Args(0, 1), RunE: func(_ *cobra.Command, args []string) error {
+		Use:     "ca [NAME]",
+		Short:   "Create the certificate authority (CA)",
+		Example: `  moldau certs ca "Example Kafka CA" --days 1825`,
+		Args:    cmdline.Args(0, 1),
+		RunE: func(_ *cobra.Command, args []string) error {
 			_, err := f.createCA(cmp.Or(args...), cmp.Or(f.days, caDays))
 			return err
 		},
@@ -101,7 +104,8 @@ func (f *certDir) createCA(name string, days int) (*ssl.CA, error) {
 	for _, file := range []string{caKeyFile, trustFile} {
 		if _, err := os.Stat(f.path(file)); err == nil {
 			return nil, cmdline.WithHint(fmt.Errorf("a CA already exists: %s", f.path(file)),
-				"the CA issues certificates in the directory that contains %s; choose another --dir for a new CA", caKeyFile)
+				"the CA issues certificates in the directory that contains %s; choose another --dir for a new CA",
+				caKeyFile)
 		}
 	}
 	a, err := ssl.NewCA(cmp.Or(name, "Moldau CA "+f.env.Now().UTC().Format(time.DateTime)), time.Duration(days)*day)
@@ -117,7 +121,8 @@ func (f *certDir) createCA(name string, days int) (*ssl.CA, error) {
 	if err := f.write(trustFile, a.CertificatePEM(), 0o644, os.Rename); err != nil {
 		return nil, err
 	}
-	return a, f.env.Printf("Created the CA %s, valid until %s; keep %s secret", f.path(trustFile), a.Certificate.NotAfter.Format(time.DateOnly), f.path(caKeyFile))
+	return a, f.env.Printf("Created the CA %s, valid until %s; keep %s secret",
+		f.path(trustFile), a.Certificate.NotAfter.Format(time.DateOnly), f.path(caKeyFile))
 }
 
 func (f *certDir) loadCA() (*ssl.CA, error) {
@@ -179,7 +184,9 @@ func (f *certDir) issue(s ssl.Subject, properties string) error {
 		return err
 	}
 	if len(s.Hosts) == 0 && len(f.existingHosts(s.Name)) > 0 {
-		return cmdline.WithHint(fmt.Errorf("%s belongs to a node: its key would be overwritten, and the client would get the node's permissions", f.path(s.Name+".pem")), "choose another name")
+		return cmdline.WithHint(fmt.Errorf(
+			"%s belongs to a node: its key would be overwritten, and the client would get the node's permissions",
+			f.path(s.Name+".pem")), "choose another name")
 	}
 	a, err := f.loadCA()
 	if err != nil {
@@ -197,7 +204,8 @@ func (f *certDir) issue(s ssl.Subject, properties string) error {
 	if err := f.write(store, identity.PEM(), 0o600, os.Rename); err != nil {
 		return err
 	}
-	properties += fmt.Sprintf("ssl.keystore.type=PEM\nssl.keystore.location=%s\nssl.truststore.type=PEM\nssl.truststore.location=%s\n",
+	properties += fmt.Sprintf(
+		"ssl.keystore.type=PEM\nssl.keystore.location=%s\nssl.truststore.type=PEM\nssl.truststore.location=%s\n",
 		escape(filepath.Join(dir, store)), escape(filepath.Join(dir, trustFile)))
 	if err := f.write(settings, []byte(properties), 0o600, os.Link); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -206,7 +214,8 @@ func (f *certDir) issue(s ssl.Subject, properties string) error {
 	if len(s.Hosts) > 0 {
 		principal += " at " + strings.Join(s.Hosts, ", ")
 	}
-	return f.env.Printf("Created %s for %s, valid until %s; the settings are in %s", f.path(store), principal, identity.Certificate.NotAfter.Format(time.DateOnly), f.path(settings))
+	return f.env.Printf("Created %s for %s, valid until %s; the settings are in %s",
+		f.path(store), principal, identity.Certificate.NotAfter.Format(time.DateOnly), f.path(settings))
 }
 
 // escape escapes a value for a properties file, which Java reads as Latin-1.

@@ -61,17 +61,21 @@ func (f *certDir) read(files []string) ([]certInfo, error) {
 	if len(files) == 0 {
 		files, _ = filepath.Glob(f.path("*.pem"))
 		if len(files) == 0 {
-			return nil, cmdline.WithHint(fmt.Errorf("there are no certificates in %s", f.dir), "name files, or another --dir")
+			return nil, cmdline.WithHint(fmt.Errorf("there are no certificates in %s", f.dir),
+				"name files, or another --dir")
 		}
 	}
 	all := []certInfo{}
 	for _, file := range files {
 		certificates, err := ssl.ReadCertificates(file, os.Getenv("MOLDAU_STORE_PASSWORD"))
 		if err != nil {
-			return nil, cmdline.WithHint(err, "the supported formats are PEM, JKS, and PKCS12 with the password in $MOLDAU_STORE_PASSWORD")
+			return nil, cmdline.WithHint(err,
+				"the supported formats are PEM, JKS, and PKCS12 with the password in $MOLDAU_STORE_PASSWORD")
 		}
 		for _, c := range certificates {
-			all = append(all, certInfo{file, "User:" + ssl.Name(c.RawSubject), ssl.Name(c.RawIssuer), ssl.Hosts(c), c.NotAfter})
+			all = append(all, certInfo{
+				file, "User:" + ssl.Name(c.RawSubject), ssl.Name(c.RawIssuer), ssl.Hosts(c), c.NotAfter,
+			})
 		}
 	}
 	return all, nil

@@ -112,9 +112,18 @@ func Run(t *testing.T, p Params) {
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"moldau": moldau, "seed": seed, "join": join, "leave": leave, "await": await, "exits": exits, "capture": capture, "begin": begin, "hang": hang, "stream": stream,
-			"crash": onNode(func(c Cluster) func(int) error { return c.Kill }),
-			"start": onNode(func(c Cluster) func(int) error { return c.Start }),
+			"moldau":  moldau,
+			"seed":    seed,
+			"join":    join,
+			"leave":   leave,
+			"await":   await,
+			"exits":   exits,
+			"capture": capture,
+			"begin":   begin,
+			"hang":    hang,
+			"stream":  stream,
+			"crash":   onNode(func(c Cluster) func(int) error { return c.Kill }),
+			"start":   onNode(func(c Cluster) func(int) error { return c.Start }),
 		},
 	})
 }
@@ -176,7 +185,8 @@ func seed(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	count, err := strconv.Atoi(args[1])
 	ts.Check(err)
-	ctx, client := producer(ts, kgo.ManualFlushing(), kgo.MaxBufferedRecords(count+1), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	ctx, client := producer(ts, kgo.ManualFlushing(), kgo.MaxBufferedRecords(count+1),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	var failure error
 	for i := range count {
 		client.Produce(ctx, &kgo.Record{
@@ -234,7 +244,8 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 			return
 		}
 		if time.Now().After(deadline) {
-			ts.Fatalf("timed out waiting for %s to print %q; exit code %d\n%s\n%s", strings.Join(args[1:], " "), args[0], result.exitCode, result.stdout, result.stderr)
+			ts.Fatalf("timed out waiting for %s to print %q; exit code %d\n%s\n%s",
+				strings.Join(args[1:], " "), args[0], result.exitCode, result.stdout, result.stderr)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
@@ -253,8 +264,10 @@ func join(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	group := args[0]
 	assigned := make(chan struct{}, 1)
-	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(ts.Getenv("BROKER"), ",")...), kgo.ConsumerGroup(group), kgo.ConsumeTopics(args[1:]...),
-		kgo.ClientID("consumer"), kgo.DisableAutoCommit(), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.Balancers(kgo.RangeBalancer()),
+	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(ts.Getenv("BROKER"), ",")...), kgo.ConsumerGroup(group),
+		kgo.ConsumeTopics(args[1:]...),
+		kgo.ClientID("consumer"), kgo.DisableAutoCommit(), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.Balancers(kgo.RangeBalancer()),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
 			if len(partitions) > 0 {
 				select {
@@ -294,7 +307,8 @@ func leave(ts *testscript.TestScript, neg bool, args []string) {
 
 // Clean deletes all groups and topics of a cluster, so that the next script starts with an empty cluster.
 func Clean(ctx context.Context, address string) error {
-	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(address, ",")...), kgo.MetadataMinAge(10*time.Millisecond))
+	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(address, ",")...),
+		kgo.MetadataMinAge(10*time.Millisecond))
 	if err != nil {
 		return err
 	}

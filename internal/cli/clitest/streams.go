@@ -20,7 +20,12 @@ func stream(ts *testscript.TestScript, neg bool, args []string) {
 	tasks, err := strconv.Atoi(args[2])
 	ts.Check(err)
 	none := []kmsg.TaskIDs{}
-	req := &kmsg.StreamsGroupHeartbeatRequest{Group: args[0], MemberID: "member", MemberEpoch: -1, RebalanceTimeoutMillis: 60_000}
+	req := &kmsg.StreamsGroupHeartbeatRequest{
+		Group:                  args[0],
+		MemberID:               "member",
+		MemberEpoch:            -1,
+		RebalanceTimeoutMillis: 60_000,
+	}
 	if tasks >= 0 {
 		req.MemberEpoch = 0
 		req.ProcessID = new("process")
@@ -28,7 +33,10 @@ func stream(ts *testscript.TestScript, neg bool, args []string) {
 		req.StandbyTasks = none
 		req.WarmupTasks = none
 		req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
-			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: strings.Split(args[1], ",")}},
+			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{
+				SubtopologyID: "0",
+				SourceTopics:  strings.Split(args[1], ","),
+			}},
 		}
 	}
 	ctx, client := producer(ts)

@@ -47,7 +47,10 @@ func hang(ts *testscript.TestScript, neg bool, args []string) {
 	batch.SetTransactional(kafka.ProducerID(id), kafka.ProducerEpoch(epoch), 0)
 	req := kmsg.ProduceRequest{
 		TransactionID: new("unknown"), Acks: -1, TimeoutMillis: int32(waitTimeout.Milliseconds()),
-		Topics: []kmsg.ProduceRequestTopic{{Topic: args[0], Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}},
+		Topics: []kmsg.ProduceRequestTopic{{
+			Topic:      args[0],
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}},
+		}},
 	}
 	for {
 		resp, err := req.RequestWith(ctx, client)

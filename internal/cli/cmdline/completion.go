@@ -32,7 +32,9 @@ func (c *Connection) CompleteGroups(_ *cobra.Command, args []string, _ string) (
 }
 
 // CompleteTransactions completes transactional IDs that are not yet among the arguments.
-func (c *Connection) CompleteTransactions(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+func (c *Connection) CompleteTransactions(
+	_ *cobra.Command, args []string, _ string,
+) ([]string, cobra.ShellCompDirective) {
 	return c.complete(args, func(ctx context.Context, admin *kadm.Client) ([]string, error) {
 		listed, err := admin.ListTransactions(ctx, nil, nil)
 		return listed.TransactionalIDs(), err
@@ -66,7 +68,9 @@ func (c *Connection) CompleteBrokers(_ *cobra.Command, args []string, _ string) 
 
 // complete returns the names from list that are not in taken. After an error or a timeout it silently returns no
 // completions, because a message would disturb the line that the user is typing.
-func (c *Connection) complete(taken []string, list func(context.Context, *kadm.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
+func (c *Connection) complete(
+	taken []string, list func(context.Context, *kadm.Client) ([]string, error),
+) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(context.Background(), completionTimeout)
 	defer cancel()
 	admin, err := c.Admin(ctx)

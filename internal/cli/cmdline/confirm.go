@@ -35,7 +35,8 @@ func (c *Confirmation) Ask(ctx context.Context, format string, args ...any) erro
 	}
 	prompt := fmt.Sprintf(format, args...)
 	if !c.env.InIsTerminal() || !c.env.ErrIsTerminal() {
-		return WithHint(Usagef("%s Cannot ask for confirmation without a terminal", prompt), "add -y to skip the confirmation, or --dry-run to see what would be done")
+		return WithHint(Usagef("%s Cannot ask for confirmation without a terminal", prompt),
+			"add -y to skip the confirmation, or --dry-run to see what would be done")
 	}
 	if _, err := fmt.Fprintf(c.env.Err, "%s [y/N] ", prompt); err != nil {
 		return err

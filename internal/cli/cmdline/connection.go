@@ -70,8 +70,10 @@ func NewConnection(env *Env, cmd *cobra.Command, extra ...Property) *Connection 
 	flags := cmd.PersistentFlags()
 	flags.StringSliceVarP(&c.brokers, "brokers", "b", nil,
 		"bootstrap servers, as comma-separated `host:port` (default $"+BrokersVariable+", or "+defaultBrokers+")")
-	flags.StringArrayVarP(&c.pairs, "property", "X", nil, "set a Kafka client property, as `key=value` (repeatable; -X list shows all)")
-	flags.StringVar(&c.file, "command-config", "", "`file` with Kafka client properties; -X takes precedence (default $"+ConfigVariable+")")
+	flags.StringArrayVarP(&c.pairs, "property", "X", nil,
+		"set a Kafka client property, as `key=value` (repeatable; -X list shows all)")
+	flags.StringVar(&c.file, "command-config", "",
+		"`file` with Kafka client properties; -X takes precedence (default $"+ConfigVariable+")")
 	flags.CountVarP(&c.verbosity, "verbose", "v", "log the client's activity to standard error; -vv adds debug output")
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		env.root, env.conn = cmd.Root(), c
@@ -91,10 +93,13 @@ func NewConnection(env *Env, cmd *cobra.Command, extra ...Property) *Connection 
 	return c
 }
 
-// printProperties implements -X list. It prints the supported properties and returns ErrDone, so that the command does not run.
+// printProperties implements -X list. It prints the supported properties and returns ErrDone, so that the command does
+// not run.
 func (c *Connection) printProperties() error {
 	table := NewTable(c.env, "PROPERTY", "~MEANING")
-	for _, p := range slices.SortedFunc(slices.Values(c.properties()), func(a, b Property) int { return strings.Compare(a.Name, b.Name) }) {
+	for _, p := range slices.SortedFunc(slices.Values(c.properties()), func(a, b Property) int {
+		return strings.Compare(a.Name, b.Name)
+	}) {
 		table.Row(p.Name, p.Doc)
 	}
 	if err := table.Write(); err != nil {
@@ -247,7 +252,8 @@ func (c *Connection) ping(ctx context.Context, client *kgo.Client) error {
 			}
 			return err
 		case <-slow:
-			c.env.Notef("moldau: no response from %s yet. A starting node may be waiting for a majority of the controllers: check its log and /readyz", c.address())
+			c.env.Notef("moldau: no response from %s yet. A starting node may be waiting for a majority of the "+
+				"controllers: check its log and /readyz", c.address())
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -268,7 +274,9 @@ func isController(ctx context.Context, client *kgo.Client) bool {
 	for _, seed := range client.SeedBrokers() {
 		resp, err := seed.Request(ctx, newAPIVersionsRequest())
 		if versions, ok := resp.(*kmsg.ApiVersionsResponse); err == nil && ok && len(versions.ApiKeys) > 0 {
-			return !slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == int16(kmsg.Metadata) })
+			return !slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool {
+				return k.ApiKey == int16(kmsg.Metadata)
+			})
 		}
 	}
 	return false
@@ -308,8 +316,8 @@ func speaksHTTP(ctx context.Context, address string) bool {
 	return err == nil && string(resp) == greeting
 }
 
-// checkAdvertisedReachable checks that at least one of the first few brokers is reachable at its advertised address. Without
-// this check, the client would retry for a minute before it fails.
+// checkAdvertisedReachable checks that at least one of the first few brokers is reachable at its advertised address.
+// Without this check, the client would retry for a minute before it fails.
 func checkAdvertisedReachable(ctx context.Context, client *kgo.Client) error {
 	const maxBrokers = 3
 	brokers := client.DiscoveredBrokers()
@@ -342,7 +350,13 @@ func (c *Connection) settings() (*settings, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &settings{values: values, clientID: "moldau", requestTimeout: 30 * time.Second, apiTimeout: time.Minute, dialTimeout: 10 * time.Second}
+	s := &settings{
+		values:         values,
+		clientID:       "moldau",
+		requestTimeout: 30 * time.Second,
+		apiTimeout:     time.Minute,
+		dialTimeout:    10 * time.Second,
+	}
 	for _, key := range sortedKeys(values) {
 		if err := c.set(s, key, values[key]); err != nil {
 			return nil, err
@@ -375,7 +389,8 @@ func (c *Connection) settings() (*settings, error) {
 func (c *Connection) checkSeed(seed string) {
 	host, port, err := net.SplitHostPort(seed)
 	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
-		c.env.Notef("%s is a wildcard listen address, not an address to connect to: use localhost:%s for this machine", seed, port)
+		c.env.Notef("%s is a wildcard listen address, not an address to connect to: use localhost:%s for this machine",
+			seed, port)
 	}
 }
 

@@ -83,9 +83,15 @@ func certificate(t *testing.T) (key, cert []byte) {
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "broker"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
-		DNSNames: []string{"broker.example"}, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: "broker"},
+		IPAddresses:           []net.IP{net.IPv4(127, 0, 0, 1)},
+		NotBefore:             time.Now().Add(-time.Hour),
+		NotAfter:              time.Now().Add(time.Hour),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		DNSNames:              []string{"broker.example"},
+		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	if err != nil {
@@ -95,7 +101,8 @@ func certificate(t *testing.T) (key, cert []byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encoded}), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encoded}),
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
 // tlsListener returns a TLS listener and the path of its certificate.
@@ -110,7 +117,10 @@ func tlsListener(t *testing.T) (listener net.Listener, file string, err error) {
 	if err := os.WriteFile(file, cert, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	listener, err = tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12})
+	listener, err = tls.Listen("tcp", "127.0.0.1:0", &tls.Config{
+		Certificates: []tls.Certificate{pair},
+		MinVersion:   tls.VersionTLS12,
+	})
 	return listener, file, err
 }
 
@@ -145,11 +155,22 @@ func TestConnectionErrorsHaveCauseAndHint(t *testing.T) {
 		flags         []string
 		want, hint    string
 	}{
-		{"refused", "127.0.0.1:1", nil, "cannot reach 127.0.0.1:1: connection refused", "Start one with 'moldau start'"},
+		{
+			"refused", "127.0.0.1:1", nil, "cannot reach 127.0.0.1:1: connection refused",
+			"Start one with 'moldau start'",
+		},
 		{"TLS server closes without an alert", encrypted, nil, "closed the connection", "TLS or SASL"},
-		{"TLS server sends an alert", alerting, nil, " speaks TLS, and this connection is plain text", "security.protocol=SSL"},
+		{
+			"TLS server sends an alert", alerting, nil, " speaks TLS, and this connection is plain text",
+			"security.protocol=SSL",
+		},
 		{"HTTP server", web, nil, " speaks HTTP, not Kafka's protocol", "port of a Kafka listener"},
-		{"untrusted certificate", encrypted, []string{"-X", "security.protocol=SSL"}, "not signed by a trusted CA", "ssl.truststore.location"},
+		{
+			"untrusted certificate", encrypted,
+			[]string{"-X", "security.protocol=SSL"},
+			"not signed by a trusted CA",
+			"ssl.truststore.location",
+		},
 		{"server without TLS", web, []string{"-X", "security.protocol=SSL"}, "not a TLS endpoint", ""},
 		{"server closes immediately", closing, nil, "closed the connection", "TLS or SASL"},
 		{"silent", silent, []string{"-X", "request.timeout.ms=100"}, "did not respond in time", "request.timeout.ms"},
@@ -214,7 +235,8 @@ func TestUnreachableAdvertisedAddressHasHint(t *testing.T) {
 	c.dials.record("kafka:29092", refused)
 	err := c.Explain(refused)
 	hint, _ := Hint(err)
-	if err.Error() != "cannot reach kafka:29092: connection refused" || !strings.Contains(hint, "cluster.example:9092 responded") || !strings.Contains(hint, "advertised.listeners") {
+	if err.Error() != "cannot reach kafka:29092: connection refused" ||
+		!strings.Contains(hint, "cluster.example:9092 responded") || !strings.Contains(hint, "advertised.listeners") {
 		t.Errorf("got %q, hint %q", err, hint)
 	}
 }
@@ -230,9 +252,11 @@ func TestTLSConnection(t *testing.T) {
 		received <- n
 	})
 	for name, flags := range map[string][]string{
-		"matching host name":              {"-b", address},
-		"host name verification disabled": {"-b", strings.Replace(address, "127.0.0.1", "localhost", 1), "-X", "ssl.endpoint.identification.algorithm="},
-		"the certificate inline":          {"-b", address},
+		"matching host name": {"-b", address},
+		"host name verification disabled": {
+			"-b", strings.Replace(address, "127.0.0.1", "localhost", 1), "-X", "ssl.endpoint.identification.algorithm=",
+		},
+		"the certificate inline": {"-b", address},
 	} {
 		t.Run(name, func(t *testing.T) {
 			trust := "ssl.truststore.location=" + file
@@ -243,7 +267,8 @@ func TestTLSConnection(t *testing.T) {
 				}
 				trust = "ssl.truststore.certificates=" + string(text)
 			}
-			client, err := connect(t, append(flags, "-X", "security.protocol=SSL", "-X", "ssl.truststore.type=PEM", "-X", trust)...).Client(t.Context())
+			client, err := connect(t, append(flags, "-X", "security.protocol=SSL", "-X", "ssl.truststore.type=PEM",
+				"-X", trust)...).Client(t.Context())
 			if err == nil {
 				client.Close()
 				t.Fatal("got no error from a server that is not a broker")
@@ -253,7 +278,8 @@ func TestTLSConnection(t *testing.T) {
 			}
 		})
 	}
-	_, err = connect(t, "-b", strings.Replace(address, "127.0.0.1", "localhost", 1), "-X", "security.protocol=SSL", "-X", "ssl.truststore.location="+file).Client(t.Context())
+	_, err = connect(t, "-b", strings.Replace(address, "127.0.0.1", "localhost", 1), "-X", "security.protocol=SSL",
+		"-X", "ssl.truststore.location="+file).Client(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "is for another name") {
 		t.Errorf("got %v, want a host name mismatch", err)
 	}
@@ -265,13 +291,30 @@ func TestSecurityPropertiesAreValidated(t *testing.T) {
 		flags []string
 		want  string
 	}{
-		{"no user", []string{"-X", "security.protocol=SASL_SSL", "-X", "sasl.mechanism=PLAIN"}, "PLAIN needs a user and a password: set sasl.jaas.config="},
-		{"unknown mechanism", []string{"-X", "security.protocol=SASL_SSL", "-X", "sasl.mechanism=NTLM", "-X", `sasl.jaas.config=x required username="u" password="p";`}, `mechanism "NTLM": want PLAIN`},
+		{
+			"no user",
+			[]string{"-X", "security.protocol=SASL_SSL", "-X", "sasl.mechanism=PLAIN"},
+			"PLAIN needs a user and a password: set sasl.jaas.config=",
+		},
+		{
+			"unknown mechanism", []string{
+				"-X", "security.protocol=SASL_SSL", "-X", "sasl.mechanism=NTLM", "-X",
+				`sasl.jaas.config=x required username="u" password="p";`,
+			}, `mechanism "NTLM": want PLAIN`,
+		},
 		{"SASL properties with PLAINTEXT", []string{"-X", "sasl.mechanism=PLAIN"}, "does not use SASL"},
 		{"TLS properties with PLAINTEXT", []string{"-X", "ssl.truststore.location=x"}, "does not use TLS"},
-		{"unknown store type", []string{"-X", "security.protocol=SSL", "-X", "ssl.truststore.type=PKCS11"}, "want PEM, PKCS12 or JKS"},
+		{
+			"unknown store type",
+			[]string{"-X", "security.protocol=SSL", "-X", "ssl.truststore.type=PKCS11"},
+			"want PEM, PKCS12 or JKS",
+		},
 		{"unknown protocol", []string{"-X", "security.protocol=TLS"}, "want PLAINTEXT, SSL"},
-		{"missing trust store", []string{"-X", "security.protocol=SSL", "-X", "ssl.truststore.location=/nonexistent"}, "no such file"},
+		{
+			"missing trust store",
+			[]string{"-X", "security.protocol=SSL", "-X", "ssl.truststore.location=/nonexistent"},
+			"no such file",
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			_, err := connect(t, test.flags...).Options()
@@ -284,7 +327,8 @@ func TestSecurityPropertiesAreValidated(t *testing.T) {
 		})
 	}
 	c := connect(t, "-X", "security.protocol=sasl_plaintext", "-X", "sasl.mechanism=SCRAM-SHA-512",
-		"-X", `sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="u" password="a\"b;";`)
+		"-X", `sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="u" `+
+			`password="a\"b;";`)
 	if _, err := c.Options(); err != nil {
 		t.Fatal(err)
 	}
@@ -325,8 +369,14 @@ func TestKafkaErrorsAreReadable(t *testing.T) {
 		message    string
 		want, hint string
 	}{
-		{kerr.TopicAlreadyExists, "Topic 'x' already exists.", "Topic 'x' already exists. (TOPIC_ALREADY_EXISTS)", "--if-not-exists"},
-		{kerr.UnknownTopicOrPartition, "", "there is no such topic or partition (UNKNOWN_TOPIC_OR_PARTITION)", "topics list"},
+		{
+			kerr.TopicAlreadyExists, "Topic 'x' already exists.", "Topic 'x' already exists. (TOPIC_ALREADY_EXISTS)",
+			"--if-not-exists",
+		},
+		{
+			kerr.UnknownTopicOrPartition, "", "there is no such topic or partition (UNKNOWN_TOPIC_OR_PARTITION)",
+			"topics list",
+		},
 		{errors.Join(kerr.GroupIDNotFound), "", "there is no such group (GROUP_ID_NOT_FOUND)", "groups list"},
 		{kerr.InvalidPartitions, "", "(INVALID_PARTITIONS)", ""},
 		{syscall.EPIPE, "", "broken pipe", ""},

@@ -20,7 +20,8 @@ func (d *dialTracker) dialer(s *settings) dialContext {
 	dial := plain.DialContext
 	if s.tls != nil {
 		dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-			host, _, _ := net.SplitHostPort(address) // Ignore the error, because the dial itself reports an invalid address.
+			// Ignore the error, because the dial itself reports an invalid address.
+			host, _, _ := net.SplitHostPort(address)
 			return (&tls.Dialer{NetDialer: plain, Config: s.tls(host)}).DialContext(ctx, network, address)
 		}
 	}

@@ -71,9 +71,11 @@ func (c *Connection) explainDial(err error) error {
 	e := fmt.Errorf("cannot reach%s%s", sep, strings.Join(lines, "\n"))
 	if advertised {
 		return WithHint(e, "%s responded, and returned this address from a broker's advertised.listeners.\n"+
-			"Make the name resolve and the port reachable from here, or advertise another address", strings.Join(seeds, ","))
+			"Make the name resolve and the port reachable from here, or advertise another address",
+			strings.Join(seeds, ","))
 	}
-	return WithHint(e, "check that a broker is running there. Start one with 'moldau start', or choose another with -b host:port or $%s", BrokersVariable)
+	return WithHint(e, "check that a broker is running there. "+
+		"Start one with 'moldau start', or choose another with -b host:port or $%s", BrokersVariable)
 }
 
 // address returns the bootstrap servers for use in messages.
@@ -90,11 +92,13 @@ func (c *Connection) explainCertificate(err error) error {
 	var name x509.HostnameError
 	switch {
 	case errors.As(err, &unknownCA):
-		return WithHint(fmt.Errorf("%s: the broker's certificate is not signed by a trusted CA: %w", c.address(), unknownCA),
+		return WithHint(
+			fmt.Errorf("%s: the broker's certificate is not signed by a trusted CA: %w", c.address(), unknownCA),
 			"trust the CA certificate with -X ssl.truststore.location=ca.pem")
 	case errors.As(err, &name):
 		return WithHint(fmt.Errorf("%s: the broker's certificate is for another name: %w", c.address(), name),
-			"use a host name from the certificate, or disable host name verification with -X ssl.endpoint.identification.algorithm=")
+			"use a host name from the certificate, or disable host name verification with -X "+
+				"ssl.endpoint.identification.algorithm=")
 	case errors.As(err, new(*tls.CertificateVerificationError)), strings.Contains(err.Error(), "remote error: tls:"):
 		return WithHint(fmt.Errorf("%s: SSL handshake failed: %w", c.address(), err), "%s", ssl.Hint(err))
 	default:
@@ -139,11 +143,13 @@ func (c *Connection) explainStream(err error) error {
 		"The server may also be shutting down, or not be a Kafka broker. See the broker's log for the cause"
 	switch {
 	case strings.Contains(text, "appear to be a tls alert record"):
-		return WithHint(fmt.Errorf("%s speaks TLS, and this connection is plain text", address), "add -X security.protocol=SSL (or SASL_SSL)")
+		return WithHint(fmt.Errorf("%s speaks TLS, and this connection is plain text", address),
+			"add -X security.protocol=SSL (or SASL_SSL)")
 	case errors.As(err, &http):
 		return WithHint(http, "pass the port of a Kafka listener with -b")
 	case errors.As(err, &controller):
-		return WithHint(controller, "pass the port of a broker listener with -b; see 'listeners' in the node's configuration")
+		return WithHint(controller,
+			"pass the port of a broker listener with -b; see 'listeners' in the node's configuration")
 	case strings.Contains(text, "response size 1213486160"): // 1213486160 is the text "HTTP" read as a size prefix.
 		return c.explainStream(&httpError{address})
 	case errors.As(err, &eof):
@@ -155,9 +161,11 @@ func (c *Connection) explainStream(err error) error {
 	case errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET):
 		return WithHint(fmt.Errorf("%s closed the connection: %w", address, err), closed)
 	case errors.Is(err, context.DeadlineExceeded):
-		return WithHint(fmt.Errorf("%s did not respond in time", address), "raise -X request.timeout.ms and -X default.api.timeout.ms to wait longer, or add -v to log the client's attempts")
+		return WithHint(fmt.Errorf("%s did not respond in time", address), "raise -X request.timeout.ms and -X "+
+			"default.api.timeout.ms to wait longer, or add -v to log the client's attempts")
 	case strings.Contains(text, "broker is too old") || errors.Is(err, kerr.UnsupportedVersion):
-		return WithHint(fmt.Errorf("the cluster does not support this request: %w", err), "'moldau cluster api-versions' lists the supported requests")
+		return WithHint(fmt.Errorf("the cluster does not support this request: %w", err),
+			"'moldau cluster api-versions' lists the supported requests")
 	default:
 		return nil
 	}

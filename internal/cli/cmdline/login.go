@@ -21,10 +21,12 @@ var loginProperties = sync.OnceValue(func() []Property {
 	for _, k := range config.BrokerKeys().Keys() {
 		for _, prefix := range []string{
 			"login.", "client.", "kerberos.service.", "kerberos.ticket.", "kerberos.kinit.", "kerberos.min.",
-			"oauthbearer.token.", "oauthbearer.client.", "oauthbearer.scope", "oauthbearer.sub.", "oauthbearer.assertion.", "oauthbearer.jwt.",
+			"oauthbearer.token.", "oauthbearer.client.", "oauthbearer.scope", "oauthbearer.sub.",
+			"oauthbearer.assertion.", "oauthbearer.jwt.",
 		} {
 			if strings.HasPrefix(k.Name, "sasl."+prefix) {
-				doc := strings.NewReplacer("this node", "this client").Replace(strings.ToLower(k.Doc[:1]) + strings.TrimSuffix(k.Doc[1:], "."))
+				doc := strings.NewReplacer("this node", "this client").
+					Replace(strings.ToLower(k.Doc[:1]) + strings.TrimSuffix(k.Doc[1:], "."))
 				if k.UnsupportedReason() != "" {
 					doc = "has no effect"
 				}
@@ -46,7 +48,8 @@ func (p *security) login(properties map[string]string, env *Env) (sasl.Client, e
 	}
 	if !strings.HasPrefix(strings.ToUpper(properties["security.protocol"]), "SASL") {
 		if own["sasl.mechanism"]+own["sasl.jaas.config"] != "" {
-			return nil, WithHint(errors.New("sasl.* properties are set, but security.protocol does not use SASL"), "add -X security.protocol=SASL_SSL (or SASL_PLAINTEXT)")
+			return nil, WithHint(errors.New("sasl.* properties are set, but security.protocol does not use SASL"),
+				"add -X security.protocol=SASL_SSL (or SASL_PLAINTEXT)")
 		}
 		return nil, nil
 	}
@@ -62,7 +65,8 @@ func (p *security) login(properties map[string]string, env *Env) (sasl.Client, e
 	p.authorization = func(ctx context.Context) (string, error) { return sasl.Authorization(ctx, options) }
 	client, err := sasl.OpenClient(options)
 	if err != nil && own["sasl.mechanism"] == "" {
-		return nil, WithHint(fmt.Errorf("sasl.mechanism defaults to GSSAPI: %w", err), "set sasl.mechanism to %s", sasl.Mechanisms)
+		return nil, WithHint(fmt.Errorf("sasl.mechanism defaults to GSSAPI: %w", err), "set sasl.mechanism to %s",
+			sasl.Mechanisms)
 	}
 	return client, err
 }

@@ -17,7 +17,14 @@ func TestPartitionsFlagParsesListsAndRanges(t *testing.T) {
 		t.Errorf("got %v, %s", []int32(p), &p)
 	}
 	for in, want := range map[string]string{
-		"": "neither", "x": "neither", "1,": "neither", "5-3": "neither", "-1": "neither", "1-": "neither", "99999999999": "neither", "0-2147483647": "more than",
+		"":                "neither",
+		"x":               "neither",
+		"1,":              "neither",
+		"5-3":             "neither",
+		"-1":              "neither",
+		"1-":              "neither",
+		"99999999999":     "neither",
+		"0-2147483647":    "more than",
 		"0-99999,0-99999": "more than",
 	} {
 		if err := new(Partitions).Set(in); err == nil || !strings.Contains(err.Error(), want) {

@@ -14,8 +14,8 @@ import (
 // maxPasswordBytes limits the size of a password that is read from standard input.
 const maxPasswordBytes = 4 << 10
 
-// ReadNewPassword reads a new password, which may be empty. On a terminal it prompts twice without echo, and stops waiting
-// when ctx is canceled. Otherwise the password must be the only line of standard input.
+// ReadNewPassword reads a new password, which may be empty. On a terminal it prompts twice without echo, and stops
+// waiting when ctx is canceled. Otherwise the password must be the only line of standard input.
 func (e *Env) ReadNewPassword(ctx context.Context) (string, error) {
 	if !e.InIsTerminal() {
 		text, err := io.ReadAll(io.LimitReader(e.In, maxPasswordBytes))

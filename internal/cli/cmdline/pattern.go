@@ -6,7 +6,8 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// CompileNamePattern compiles a regular expression that must match a whole name. An invalid expression is a usage error.
+// CompileNamePattern compiles a regular expression that must match a whole name. An invalid expression is a usage
+// error.
 func CompileNamePattern(expression string) (*regexp.Regexp, error) {
 	pattern, err := client.CompileNamePattern(expression)
 	return pattern, AsUsage(err)

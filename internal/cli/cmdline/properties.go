@@ -29,20 +29,44 @@ type Property struct {
 func clientProperties() []Property {
 	return []Property{
 		{Name: bootstrapServers, Doc: "brokers as host:port,host:port"}, // Connection.brokerList reads this property.
-		{Name: "client.id", Doc: "the client name in broker logs, metrics and quotas", set: func(s *settings, value string) error {
-			s.clientID = value
-			return nil
-		}},
-		{Name: "client.rack", Doc: "the rack of this client, for fetching from the closest replica", Options: func(value string) ([]kgo.Opt, error) {
-			return []kgo.Opt{kgo.Rack(value)}, nil
-		}},
-		{Name: "request.timeout.ms", Doc: "how long one request may take (default 30000)", set: millisSetter(func(s *settings) *time.Duration { return &s.requestTimeout })},
-		{Name: "default.api.timeout.ms", Doc: "how long an operation may take with its retries (default 60000)", set: millisSetter(func(s *settings) *time.Duration { return &s.apiTimeout })},
-		{Name: "socket.connection.setup.timeout.ms", Doc: "how long to wait for a connection (default 10000)", set: millisSetter(func(s *settings) *time.Duration { return &s.dialTimeout })},
-		{Name: "connections.max.idle.ms", Doc: "how long a connection may be idle before it is closed", Options: func(value string) ([]kgo.Opt, error) {
-			d, err := parseMillis(value)
-			return []kgo.Opt{kgo.ConnIdleTimeout(d)}, err
-		}},
+		{
+			Name: "client.id",
+			Doc:  "the client name in broker logs, metrics and quotas",
+			set: func(s *settings, value string) error {
+				s.clientID = value
+				return nil
+			},
+		},
+		{
+			Name: "client.rack",
+			Doc:  "the rack of this client, for fetching from the closest replica",
+			Options: func(value string) ([]kgo.Opt, error) {
+				return []kgo.Opt{kgo.Rack(value)}, nil
+			},
+		},
+		{
+			Name: "request.timeout.ms",
+			Doc:  "how long one request may take (default 30000)",
+			set:  millisSetter(func(s *settings) *time.Duration { return &s.requestTimeout }),
+		},
+		{
+			Name: "default.api.timeout.ms",
+			Doc:  "how long an operation may take with its retries (default 60000)",
+			set:  millisSetter(func(s *settings) *time.Duration { return &s.apiTimeout }),
+		},
+		{
+			Name: "socket.connection.setup.timeout.ms",
+			Doc:  "how long to wait for a connection (default 10000)",
+			set:  millisSetter(func(s *settings) *time.Duration { return &s.dialTimeout }),
+		},
+		{
+			Name: "connections.max.idle.ms",
+			Doc:  "how long a connection may be idle before it is closed",
+			Options: func(value string) ([]kgo.Opt, error) {
+				d, err := parseMillis(value)
+				return []kgo.Opt{kgo.ConnIdleTimeout(d)}, err
+			},
+		},
 	}
 }
 

@@ -30,7 +30,11 @@ type Registry struct {
 const RegistryVariable = "MOLDAU_REGISTRY"
 
 // RegistryHelp is the help text that explains how a command finds the registry and authenticates to it.
-const RegistryHelp = "Name the registry with --registry, -X schema.registry.url or $MOLDAU_REGISTRY.\nBy default the command tries port 8081 of the brokers and the ports in their\nconfiguration, and uses only a registry that reports the ID of the cluster.\n\nA registry on a broker's host receives the cluster's credentials (sasl.*) if it\nuses HTTPS or runs on this machine. For any other registry, set\n-X basic.auth.user.info=USER:PASSWORD or -X bearer.auth.token, preferably in the\n--command-config file."
+const RegistryHelp = "Name the registry with --registry, -X schema.registry.url or $MOLDAU_REGISTRY.\nBy default the " +
+	"command tries port 8081 of the brokers and the ports in their\nconfiguration, and uses only a registry that " +
+	"reports the ID of the cluster.\n\nA registry on a broker's host receives the cluster's credentials (sasl.*) if " +
+	"it\nuses HTTPS or runs on this machine. For any other registry, set\n" +
+	"-X basic.auth.user.info=USER:PASSWORD or -X bearer.auth.token, preferably in the\n--command-config file."
 
 const registryPrefix = "schema.registry."
 
@@ -45,7 +49,10 @@ func registryProperties() []Property {
 		{Name: registryPrefix + "ssl.truststore.location", Doc: "file with the certificates to trust for the registry"},
 		{Name: registryPrefix + "ssl.truststore.password", Doc: "password of the registry trust store"},
 		{Name: "basic.auth.user.info", Doc: "user:password for the registry"},
-		{Name: "basic.auth.credentials.source", Doc: "SASL_INHERIT sends the cluster's credentials to the registry, on any host"},
+		{
+			Name: "basic.auth.credentials.source",
+			Doc:  "SASL_INHERIT sends the cluster's credentials to the registry, on any host",
+		},
 		{Name: "bearer.auth.token", Doc: "bearer token for the registry (default $MOLDAU_REGISTRY_TOKEN)"},
 	}
 }
@@ -91,8 +98,9 @@ func (r *Registry) transport(s *settings, base string) registryclient.Transport 
 		case errors.Is(err, registryclient.ErrInvalidURL):
 			return Usagef("%v", err)
 		case registryclient.StatusOf(err) == http.StatusUnauthorized:
-			return WithHint(err, "set basic.auth.user.info=USER:PASSWORD, or basic.auth.credentials.source=SASL_INHERIT, "+
-				"with -X or --command-config")
+			return WithHint(err,
+				"set basic.auth.user.info=USER:PASSWORD, or basic.auth.credentials.source=SASL_INHERIT, "+
+					"with -X or --command-config")
 		}
 		return err
 	}
@@ -138,7 +146,10 @@ func (r *Registry) authenticate(s *settings, req *http.Request) error {
 func (s *settings) httpClient(host string) (_ *http.Client, err error) {
 	secure := s.tls
 	if file := s.values[registryPrefix+"ssl.truststore.location"]; file != "" {
-		secure, err = sslKeys{"ssl.truststore.location": file, "ssl.truststore.password": s.values[registryPrefix+"ssl.truststore.password"]}.load()
+		secure, err = sslKeys{
+			"ssl.truststore.location": file,
+			"ssl.truststore.password": s.values[registryPrefix+"ssl.truststore.password"],
+		}.load()
 	} else if !s.hasBrokerAt(host) {
 		secure = nil
 	}

@@ -30,8 +30,10 @@ func TestClusterCredentialsAreSentOnlyToTrustedRegistries(t *testing.T) {
 	} {
 		cmd := new(cobra.Command)
 		r := NewRegistry(NewConnection(&Env{Getenv: func(string) string { return "" }}, cmd), cmd)
-		if err := cmd.ParseFlags(append(strings.Fields(flags), "-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=SCRAM-SHA-256",
-			`-Xsasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="alice" password="secret";`)); err != nil {
+		if err := cmd.ParseFlags(append(strings.Fields(flags), "-Xsecurity.protocol=SASL_PLAINTEXT",
+			"-Xsasl.mechanism=SCRAM-SHA-256",
+			`-Xsasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="alice" `+
+				`password="secret";`)); err != nil {
 			t.Fatal(err)
 		}
 		s, err := r.conn.settings()
@@ -53,7 +55,8 @@ func TestClusterCredentialsAreSentOnlyToTrustedRegistries(t *testing.T) {
 func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 	a := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
 	b := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
-	anonymous := httptest.NewServer(http.NotFoundHandler()) // This server acts as a registry that reports no cluster ID.
+	// This server acts as a registry that reports no cluster ID.
+	anonymous := httptest.NewServer(http.NotFoundHandler())
 	defer anonymous.Close()
 	fileOfA := filepath.Join(t.TempDir(), "a.properties")
 	text := "bootstrap.servers=" + a.Kafka + "\nschema.registry.url=" + a.Registry

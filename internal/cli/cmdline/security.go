@@ -31,19 +31,24 @@ var librdkafkaNames = map[string]string{
 
 const (
 	asKeyStore = "ssl.keystore.location to a file with both the key and the certificate"
-	asJAAS     = `sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="..." password="..."; (for PLAIN: plain.PlainLoginModule)`
+	asJAAS     = `sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="..." ` +
+		`password="..."; (for PLAIN: plain.PlainLoginModule)`
 )
 
 // securityProperties returns security.protocol and the TLS properties.
 func securityProperties() []Property {
 	return append([]Property{
-		{Name: "security.protocol", Doc: "PLAINTEXT (default), SSL, SASL_PLAINTEXT or SASL_SSL", set: func(s *settings, value string) error {
-			s.security.protocol = strings.ToUpper(value)
-			if !slices.Contains([]string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, s.security.protocol) {
-				return errors.New("want PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
-			}
-			return nil
-		}},
+		{
+			Name: "security.protocol",
+			Doc:  "PLAINTEXT (default), SSL, SASL_PLAINTEXT or SASL_SSL",
+			set: func(s *settings, value string) error {
+				s.security.protocol = strings.ToUpper(value)
+				if !slices.Contains([]string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, s.security.protocol) {
+					return errors.New("want PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
+				}
+				return nil
+			},
+		},
 	}, sslProperties()...)
 }
 
@@ -55,7 +60,8 @@ func (p *security) resolve(s *settings) error {
 			return err
 		}
 	} else if p.ssl.hasStores() {
-		return WithHint(errors.New("ssl.* properties are set, but security.protocol does not use TLS"), "add -X security.protocol=SSL (or SASL_SSL)")
+		return WithHint(errors.New("ssl.* properties are set, but security.protocol does not use TLS"),
+			"add -X security.protocol=SSL (or SASL_SSL)")
 	}
 	return nil
 }

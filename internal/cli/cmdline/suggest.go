@@ -41,7 +41,8 @@ func (c *Connection) clusterFlags(cmd *cobra.Command) (flags []string) {
 	}
 	// A URL with user information contains a password.
 	if url, origin := c.registryURL(); origin != fromFile && url != "" && !strings.Contains(url, "@") {
-		if cmd.Parent().PersistentFlags().Lookup("registry") != nil { // Other commands use --registry only for some encodings.
+		if cmd.Parent().PersistentFlags().Lookup("registry") != nil {
+			// Other commands use --registry only for some encodings.
 			flags = append(flags, "--registry", human.ShellQuote(url))
 		}
 	}

@@ -51,13 +51,22 @@ func TestTableTruncatesShrinkableColumns(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	table.shrink(5)
-	if got := table.rows[0]; len([]rune(got[0])) != minTruncatedWidth || len([]rune(got[2])) != minTruncatedWidth || got[1] != "12345" {
+	if got := table.rows[0]; len([]rune(got[0])) != minTruncatedWidth || len([]rune(got[2])) != minTruncatedWidth ||
+		got[1] != "12345" {
 		t.Errorf("got %q", got)
 	}
 }
 
 func TestReadConfirmation(t *testing.T) {
-	for text, want := range map[string]bool{"y\n": true, "Yes\n": true, "y": true, "\n": false, "n\n": false, "": false, "yep\n": false} {
+	for text, want := range map[string]bool{
+		"y\n":   true,
+		"Yes\n": true,
+		"y":     true,
+		"\n":    false,
+		"n\n":   false,
+		"":      false,
+		"yep\n": false,
+	} {
 		if got := readConfirmation(strings.NewReader(text)) == nil; got != want {
 			t.Errorf("%q: %v", text, got)
 		}

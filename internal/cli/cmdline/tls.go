@@ -50,7 +50,8 @@ func sslProperties() (all []Property) {
 type sslKeys map[string]string
 
 func (k sslKeys) hasStores() bool {
-	return k["ssl.truststore.location"]+k["ssl.truststore.certificates"]+k["ssl.keystore.location"]+k["ssl.keystore.key"] != ""
+	return k["ssl.truststore.location"]+k["ssl.truststore.certificates"]+k["ssl.keystore.location"]+
+		k["ssl.keystore.key"] != ""
 }
 
 // load reads the key store and the trust store, and returns a function that returns the TLS configuration for a host.

@@ -43,10 +43,13 @@ func Args(minArgs, maxArgs int) cobra.PositionalArgs {
 			return nil
 		case cmd.HasAvailableSubCommands():
 			return unknownCommand(cmd, args[0])
-		case maxArgs == 0 && strings.Contains(strings.Join(args, ""), "="): // Do not print the arguments, because they may be part of a JAAS entry with a password.
-			return WithHint(Usagef("%s takes no arguments, but got %d", commandName(cmd), n), "put a flag before each key=value, and quote values that contain spaces")
+		case maxArgs == 0 && strings.Contains(strings.Join(args, ""), "="):
+			// Do not print the arguments, because they may be part of a JAAS entry with a password.
+			return WithHint(Usagef("%s takes no arguments, but got %d", commandName(cmd), n),
+				"put a flag before each key=value, and quote values that contain spaces")
 		case maxArgs == 0:
-			return WithHint(Usagef("%s takes no arguments, but got %q", commandName(cmd), args), "see '%s --help'", cmd.CommandPath())
+			return WithHint(Usagef("%s takes no arguments, but got %q", commandName(cmd), args), "see '%s --help'",
+				cmd.CommandPath())
 		}
 		want := human.Count(minArgs, "argument")
 		switch {
@@ -55,11 +58,13 @@ func Args(minArgs, maxArgs int) cobra.PositionalArgs {
 		case minArgs != maxArgs:
 			want = "at most " + human.Count(maxArgs, "argument")
 		}
-		return WithHint(Usagef("%s requires %s, but got %d", commandName(cmd), want, n), "the usage is: %s", cmd.UseLine())
+		return WithHint(Usagef("%s requires %s, but got %d", commandName(cmd), want, n), "the usage is: %s",
+			cmd.UseLine())
 	}
 }
 
-// commandName returns the path of a command without the program name, which is already the prefix of every error message.
+// commandName returns the path of a command without the program name, which is already the prefix of every error
+// message.
 func commandName(cmd *cobra.Command) string {
 	return strings.TrimSpace(strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()))
 }
@@ -82,7 +87,8 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 // flag.
 func FlagError(cmd *cobra.Command, err error) error {
 	if args := cmd.Flags().Args(); cmd.HasAvailableSubCommands() && len(args) > 0 {
-		return unknownCommand(cmd, args[0]) // The subcommand is probably misspelled, and the flag belongs to the intended subcommand.
+		// The subcommand is probably misspelled, and the flag belongs to the intended subcommand.
+		return unknownCommand(cmd, args[0])
 	}
 	var unknown *pflag.NotExistError
 	var invalid *pflag.InvalidValueError

@@ -37,8 +37,10 @@ Corrupt data is reported at its position, and the exit code is then 1.`,
 	output := cmdline.NewOutput(env, cmd, cmdline.FormatTable, cmdline.FormatJSON, cmdline.FormatJSONL)
 	flags := cmd.Flags()
 	flags.BoolVarP(&o.Records, "records", "r", false, "print the records as well as the batch headers")
-	flags.StringVarP(&kind, "type", "t", "", "file `type`, if it cannot be inferred from the file name: "+strings.Join(kindNames(), ", "))
-	flags.StringVar(&o.Topic, "topic", "", "decode records as records of this `topic` instead of inferring it from the directory name; \"-\" disables decoding")
+	flags.StringVarP(&kind, "type", "t", "",
+		"file `type`, if it cannot be inferred from the file name: "+strings.Join(kindNames(), ", "))
+	flags.StringVar(&o.Topic, "topic", "", "decode records as records of this `topic` instead of inferring it from "+
+		"the directory name; \"-\" disables decoding")
 	flags.BoolVar(&o.Secrets, "secrets", false, "show the passwords and credentials in the cluster metadata")
 	cmdline.OnlyWith(cmd, "records", "topic", "secrets")
 	// Registration fails only for an unknown flag, and --type is defined above.
@@ -64,7 +66,9 @@ func kindNames() []string {
 	return names
 }
 
-func runDump(cmd *cobra.Command, env *cmdline.Env, output *cmdline.Output, o offline.DumpOptions, files []string) error {
+func runDump(
+	cmd *cobra.Command, env *cmdline.Env, output *cmdline.Output, o offline.DumpOptions, files []string,
+) error {
 	p := newPrinter(env, output.Format())
 	failed := false
 	for _, file := range files {

@@ -40,13 +40,15 @@ an error. The node repairs the causes of warnings at the next startup.`,
 			partitions = []offline.Partition{}
 		}
 		err = output.Write(partitions, func() error {
-			table := cmdline.NewTable(env, "TOPIC", ">PARTITION", "STATE", ">SEGMENTS", ">SIZE", ">START", ">END", ">HIGH-WATERMARK", "TOPIC-ID", "~DIR")
+			table := cmdline.NewTable(env, "TOPIC", ">PARTITION", "STATE", ">SEGMENTS", ">SIZE", ">START", ">END",
+				">HIGH-WATERMARK", "TOPIC-ID", "~DIR")
 			for _, p := range partitions {
 				highWatermark := any(p.HighWatermark)
 				if p.HighWatermark < 0 {
 					highWatermark = ""
 				}
-				table.Row(p.Topic, p.Partition, p.State, p.Segments, human.Bytes(p.Size), p.LogStartOffset, p.LogEndOffset, highWatermark, p.TopicID, p.Dir)
+				table.Row(p.Topic, p.Partition, p.State, p.Segments, human.Bytes(p.Size), p.LogStartOffset,
+					p.LogEndOffset, highWatermark, p.TopicID, p.Dir)
 			}
 			return table.Write()
 		})

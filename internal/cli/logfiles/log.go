@@ -59,5 +59,6 @@ func findingText(env *cmdline.Env, f *offline.Finding) string {
 
 // noteFinding prints a finding to standard error, so that it does not mix with the command's result.
 func noteFinding(env *cmdline.Env, f *offline.Finding) {
-	env.Notef("%s: %s\n  cause: %s\n  hint:  %s", f.Severity, strings.TrimPrefix(f.String(), string(f.Severity)+" "), f.Cause, f.Hint)
+	env.Notef("%s: %s\n  cause: %s\n  hint:  %s",
+		f.Severity, strings.TrimPrefix(f.String(), string(f.Severity)+" "), f.Cause, f.Hint)
 }

@@ -39,7 +39,8 @@ directories, also pass the one that contains __cluster_metadata-0.`,
 	}
 	output := cmdline.NewOutput(env, cmd)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the planned repairs without applying them")
-	cmd.Flags().BoolVar(&despiteReplicas, "despite-replicas", false, "drop lost records even if other replicas may still have them")
+	cmd.Flags().BoolVar(&despiteReplicas, "despite-replicas", false,
+		"drop lost records even if other replicas may still have them")
 	confirm := cmdline.NewConfirmation(env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		repairs, err := offline.FindRepairs(cmd.Context(), args)
@@ -53,7 +54,8 @@ directories, also pass the one that contains __cluster_metadata-0.`,
 		if err != nil || dryRun || len(repairs) == 0 {
 			return err
 		}
-		err = confirm.Ask(cmd.Context(), "Repair %s? The original files are kept with the suffix .damaged.", human.Count(len(repairs), "partition"))
+		err = confirm.Ask(cmd.Context(), "Repair %s? The original files are kept with the suffix .damaged.",
+			human.Count(len(repairs), "partition"))
 		if err != nil {
 			return err
 		}
@@ -83,7 +85,8 @@ func printRepairs(env *cmdline.Env, repairs []*offline.Repair) error {
 			}
 		}
 		if r.WouldDiverge() {
-			err := env.Printf("  %s", env.Warn("other replicas may have these records: move the directory out of the log directory instead"))
+			err := env.Printf("  %s",
+				env.Warn("other replicas may have these records: move the directory out of the log directory instead"))
 			if err != nil {
 				return err
 			}

@@ -14,8 +14,8 @@ import (
 
 func TestMain(m *testing.M) { clitest.Main(m) }
 
-// TestLogCommandScripts runs the scripts in testdata/script. Each script gets a directory named data, which is a copy of a log
-// directory that Apache Kafka wrote. The scripts can use two extra commands:
+// TestLogCommandScripts runs the scripts in testdata/script. Each script gets a directory named data, which is a copy
+// of a log directory that Apache Kafka wrote. The scripts can use two extra commands:
 //
 //	flip FILE POSITION   flip the lowest bit of the byte at POSITION
 //	cut FILE N           remove the last N bytes

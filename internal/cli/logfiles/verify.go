@@ -46,7 +46,8 @@ next startup.`,
 		progress := env.NewProgress()
 		result := verifyResult{Findings: []*offline.Finding{}}
 		summary, err := offline.Verify(cmd.Context(), args, offline.VerifyOptions{Progress: func(p offline.Progress) {
-			progress.Update("%d of %d partitions, %s of %s", p.Partitions, p.TotalPartitions, human.Bytes(p.Bytes), human.Bytes(p.TotalBytes))
+			progress.Update("%d of %d partitions, %s of %s",
+				p.Partitions, p.TotalPartitions, human.Bytes(p.Bytes), human.Bytes(p.TotalBytes))
 		}}, func(f *offline.Finding) error {
 			if quiet && f.Severity == offline.Info {
 				return nil
@@ -86,6 +87,7 @@ func summaryText(env *cmdline.Env, s *offline.Summary) string {
 	if s.Warnings > 0 {
 		status += ", " + env.Warn(human.Count(s.Warnings, "warning"))
 	}
-	return fmt.Sprintf("%s: %s, %s, %d batches, %s, %s", status, human.Count(s.Partitions, "partition"), human.Count(s.Segments, "segment"),
+	return fmt.Sprintf("%s: %s, %s, %d batches, %s, %s",
+		status, human.Count(s.Partitions, "partition"), human.Count(s.Segments, "segment"),
 		s.Batches, human.Count(s.Records, "record"), human.Bytes(s.Bytes))
 }

@@ -26,7 +26,8 @@ func TestEveryCommandHasManualPage(t *testing.T) {
 			return
 		}
 		if cmd.Short == "" || strings.HasSuffix(cmd.Short, ".") {
-			t.Errorf("%s: got summary %q, want a short description without a final period", cmd.CommandPath(), cmd.Short)
+			t.Errorf("%s: got summary %q, want a short description without a final period",
+				cmd.CommandPath(), cmd.Short)
 		}
 		if cmd.Runnable() && !cmd.HasSubCommands() && cmd.Example == "" && cmd.Name() != "version" {
 			t.Errorf("%s has no example", cmd.CommandPath())

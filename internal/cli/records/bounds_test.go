@@ -79,15 +79,40 @@ func TestInternalTopicRecordsAreDecoded(t *testing.T) {
 		wantKey, wantValue string
 	}{
 		"an offset": {
-			&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: offsetKey.AppendTo(nil), Value: offsetValue.AppendTo(nil)},
-			`{"type":"OffsetCommit","group":"g","topic":"t","partition":3}`, `{"offset":42,"leaderEpoch":5,"metadata":"m","commitTimestamp":7}`,
+			&kgo.Record{
+				Topic: kafka.ConsumerOffsetsTopic,
+				Key:   offsetKey.AppendTo(nil),
+				Value: offsetValue.AppendTo(nil),
+			},
+			`{"type":"OffsetCommit","group":"g","topic":"t","partition":3}`,
+			`{"offset":42,"leaderEpoch":5,"metadata":"m","commitTimestamp":7}`,
 		},
-		"a tombstone":         {&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: groupKey.AppendTo(nil)}, `{"type":"GroupMetadata","group":"g"}`, "<nil>"},
-		"a transaction":       {&kgo.Record{Topic: kafka.TransactionStateTopic, Key: transactionKey.AppendTo(nil)}, `{"type":"TransactionLog","transactionalId":"x"}`, "<nil>"},
-		"unknown record type": {&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: []byte{0, 9}, Value: []byte("v")}, "\x00\x09", "v"},
-		"truncated key":       {&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: []byte{0, 1, 0}, Value: []byte("v")}, "\x00\x01\x00", "v"},
-		"undecodable value":   {&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: offsetKey.AppendTo(nil), Value: []byte{0, 1}}, `{"type":"OffsetCommit","group":"g","topic":"t","partition":3}`, "\x00\x01"},
-		"no key":              {&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Value: []byte("v")}, "<nil>", "v"},
+		"a tombstone": {
+			&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: groupKey.AppendTo(nil)},
+			`{"type":"GroupMetadata","group":"g"}`,
+			"<nil>",
+		},
+		"a transaction": {
+			&kgo.Record{Topic: kafka.TransactionStateTopic, Key: transactionKey.AppendTo(nil)},
+			`{"type":"TransactionLog","transactionalId":"x"}`,
+			"<nil>",
+		},
+		"unknown record type": {
+			&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: []byte{0, 9}, Value: []byte("v")},
+			"\x00\x09",
+			"v",
+		},
+		"truncated key": {
+			&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: []byte{0, 1, 0}, Value: []byte("v")},
+			"\x00\x01\x00",
+			"v",
+		},
+		"undecodable value": {
+			&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: offsetKey.AppendTo(nil), Value: []byte{0, 1}},
+			`{"type":"OffsetCommit","group":"g","topic":"t","partition":3}`,
+			"\x00\x01",
+		},
+		"no key": {&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Value: []byte("v")}, "<nil>", "v"},
 	} {
 		got := decodeInternal(c.record)
 		key, value := string(got.Key), string(got.Value)

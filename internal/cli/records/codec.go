@@ -36,7 +36,11 @@ in schema:7. See 'moldau schemas --help' for how to connect to the registry.`
 // newCodec adds --key-as, --value-as and --registry to cmd. The phrases keys and values complete the help texts of the
 // first two flags.
 func newCodec(cmd *cobra.Command, conn *cmdline.Connection, keyAs, valueAs *encoding, keys, values string) *codec {
-	c := &codec{key: part{encoding: keyAs, name: "key"}, value: part{encoding: valueAs, name: "value"}, registry: cmdline.NewRegistry(conn, cmd)}
+	c := &codec{
+		key:      part{encoding: keyAs, name: "key"},
+		value:    part{encoding: valueAs, name: "value"},
+		registry: cmdline.NewRegistry(conn, cmd),
+	}
 	cmd.Long += "\n\n" + codecHelp
 	names := encodingNames() + ", " + string(encodingSchema)
 	cmd.Flags().Var(&c.key, "key-as", "`encoding` "+keys+": "+names)
@@ -97,7 +101,8 @@ func (c *codec) open(ctx context.Context) {
 // decode converts the key and value of a consumed record to JSON in place. Data without a schema ID is left unchanged.
 func (c *codec) decode(r *kgo.Record) error {
 	if err := c.convertParts(r, (*schemas).decode); err != nil {
-		return cmdline.WithHint(fmt.Errorf("%s: %w", appendPosition(nil, r), err), "choose another registry with --registry, or use the encoding hex to see the bytes")
+		return cmdline.WithHint(fmt.Errorf("%s: %w", appendPosition(nil, r), err),
+			"choose another registry with --registry, or use the encoding hex to see the bytes")
 	}
 	return nil
 }

@@ -39,7 +39,8 @@ without a key are only counted. The exit code is 1 if any key differs.`,
 	}
 	c.conn, c.output = cmdline.NewConnection(env, cmd), cmdline.NewOutput(env, cmd)
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
-	cmd.Flags().StringSliceVar(&c.rightBrokers, "right-brokers", nil, "`host:port` of another cluster that has the topic RIGHT; the same properties apply")
+	cmd.Flags().StringSliceVar(&c.rightBrokers, "right-brokers", nil,
+		"`host:port` of another cluster that has the topic RIGHT; the same properties apply")
 	cmd.Flags().Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+encodingNames())
 	cmd.Flags().IntVarP(&c.limit, "number", "n", 20, "list at most this `number` of keys")
 	cmdline.OnlyIf(cmd, func([]string) bool { return !c.output.JSON() }, "on JSON output", "key-as")
@@ -91,7 +92,8 @@ func (c *compareCommand) print(found *browse.Comparison) error {
 		return fmt.Sprintf("%d@%d", p.Partition, p.Offset)
 	}
 	for _, d := range found.Differences {
-		keys.Row(strconv.Quote(string(textOptions{}.append(nil, d.Key, c.keyAs))), d.Kind(), place(d.Left), place(d.Right))
+		keys.Row(strconv.Quote(string(textOptions{}.append(nil, d.Key, c.keyAs))), d.Kind(), place(d.Left),
+			place(d.Right))
 	}
 	var err error
 	if len(found.Settings) > 0 {
@@ -103,5 +105,6 @@ func (c *compareCommand) print(found *browse.Comparison) error {
 	if found.Keyless != [2]int64{} {
 		c.env.Notef("records without a key are not compared: %d left, %d right", found.Keyless[0], found.Keyless[1])
 	}
-	return errors.Join(err, c.env.Printf("keys: %d equal, %d changed, %d only left, %d only right", found.Equal, found.Changed, found.OnlyLeft, found.OnlyRight))
+	return errors.Join(err, c.env.Printf("keys: %d equal, %d changed, %d only left, %d only right",
+		found.Equal, found.Changed, found.OnlyLeft, found.OnlyRight))
 }

@@ -38,7 +38,9 @@ func parseCompressor(s string) (compressor, error) {
 }
 
 // Compress implements kgo.Compressor. A nil result leaves the batch uncompressed.
-func (c compressor) Compress(dst *bytes.Buffer, src []byte, flags ...kgo.CompressFlag) ([]byte, kgo.CompressionCodecType) {
+func (c compressor) Compress(
+	dst *bytes.Buffer, src []byte, flags ...kgo.CompressFlag,
+) ([]byte, kgo.CompressionCodecType) {
 	if c.codec == compress.None || c.codec == compress.Zstd && slices.Contains(flags, kgo.CompressDisableZstd) {
 		return nil, kgo.CodecNone
 	}

@@ -42,7 +42,8 @@ func TestHigherCompressionLevelProducesSmallerOutput(t *testing.T) {
 		low := size(fmt.Sprintf("%s:%d", codec, levels[0]))
 		high := size(fmt.Sprintf("%s:%d", codec, levels[1]))
 		if high >= low {
-			t.Errorf("%s: got %d bytes at level %d and %d at level %d, want fewer at the higher level", codec, low, levels[0], high, levels[1])
+			t.Errorf("%s: got %d bytes at level %d and %d at level %d, want fewer at the higher level",
+				codec, low, levels[0], high, levels[1])
 		}
 	}
 	if size("snappy") <= 0 {
@@ -55,8 +56,15 @@ func TestHigherCompressionLevelProducesSmallerOutput(t *testing.T) {
 
 func TestParseCompressor(t *testing.T) {
 	for in, want := range map[string]string{
-		"brotli": "want none", "": "want none", "zstd:": "a number", "zstd:x": "a number", "snappy:1": "a number", "none:1": "a number",
-		"gzip:10": "outside [1, 9]", "zstd:23": "outside [-131072, 22]", "lz4:18": "outside [1, 17]",
+		"brotli":   "want none",
+		"":         "want none",
+		"zstd:":    "a number",
+		"zstd:x":   "a number",
+		"snappy:1": "a number",
+		"none:1":   "a number",
+		"gzip:10":  "outside [1, 9]",
+		"zstd:23":  "outside [-131072, 22]",
+		"lz4:18":   "outside [1, 17]",
 	} {
 		if c, err := parseCompressor(in); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %+v, %v, want %q", in, c, err, want)

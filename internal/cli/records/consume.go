@@ -96,30 +96,39 @@ __share_group_state are decoded to JSON, unless you pass --value-as raw.`,
 	c.addFlags(env, cmd, c.conn)
 	flags := cmd.Flags()
 	flags.StringVarP(&c.group, "group", "g", "", "consume as a member of this `group`")
-	flags.StringVar(&c.groupProtocol, "group-protocol", classicProtocol, "group `protocol` for -g: classic, or consumer (KIP-848)")
+	flags.StringVar(&c.groupProtocol, "group-protocol", classicProtocol,
+		"group `protocol` for -g: classic, or consumer (KIP-848)")
 	flags.BoolVar(&c.regex, "regex", false, "treat the arguments as regular expressions that match whole topic names")
 	flags.StringVar(&c.from, "from", "start", "the `position` to start at")
 	flags.StringVar(&c.to, "to", "", "the `position` to stop at")
 	flags.Int64VarP(&c.number, "number", "n", 0, "stop after this `number` of records")
 	flags.BoolVar(&c.follow, "follow", true, "wait for new records at the end; --follow=false means --to end")
 	c.partitions = cmdline.NewPartitions(env, cmd)
-	flags.StringVar(&c.isolation, "isolation", "read_uncommitted", "`level`: read_uncommitted, or read_committed to skip open and aborted transactions")
+	flags.StringVar(&c.isolation, "isolation", "read_uncommitted",
+		"`level`: read_uncommitted, or read_committed to skip open and aborted transactions")
 	flags.StringVar(&c.key, "key", "", "print only records with this key")
-	flags.StringVar(&c.expression, "filter", "", "print only text, JSON or schema records that match an `expression`, such as value.amount > 100")
+	flags.StringVar(&c.expression, "filter", "",
+		"print only text, JSON or schema records that match an `expression`, such as value.amount > 100")
 	flags.StringVar(&c.grep, "grep", "", "print only records whose value matches this regular `expression`")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "do not print notes or the summary")
 	cmdline.AllowEmpty(flags, "key")
 	cmdline.OnlyWith(cmd, "group", "group-protocol")
 	// Registration fails only for an unknown flag.
-	_ = cmd.RegisterFlagCompletionFunc("group", func(cmd *cobra.Command, _ []string, toComplete string) ([]string, cobra.ShellCompDirective) {
-		return c.conn.CompleteGroups(cmd, nil, toComplete)
-	})
-	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions([]string{"start", "end", "-10", "10m", "1h"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("to", cobra.FixedCompletions([]string{"end"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("isolation", cobra.FixedCompletions([]string{"read_uncommitted", "read_committed"}, cobra.ShellCompDirectiveNoFileComp))
-	env.CompleteFlag(cmd, "group-protocol", cobra.FixedCompletions([]string{classicProtocol, consumerProtocol}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("group",
+		func(cmd *cobra.Command, _ []string, toComplete string) ([]string, cobra.ShellCompDirective) {
+			return c.conn.CompleteGroups(cmd, nil, toComplete)
+		})
+	_ = cmd.RegisterFlagCompletionFunc("from",
+		cobra.FixedCompletions([]string{"start", "end", "-10", "10m", "1h"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("to",
+		cobra.FixedCompletions([]string{"end"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("isolation",
+		cobra.FixedCompletions([]string{"read_uncommitted", "read_committed"}, cobra.ShellCompDirectiveNoFileComp))
+	env.CompleteFlag(cmd, "group-protocol",
+		cobra.FixedCompletions([]string{classicProtocol, consumerProtocol}, cobra.ShellCompDirectiveNoFileComp))
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
-	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "") // --from-beginning exists for users of kafka-console-consumer.
+	// --from-beginning exists for users of kafka-console-consumer.
+	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "")
 	_ = flags.MarkHidden("from-beginning")
 	cmdline.AddNameFlag(cmd, "topic")
 	return cmd
@@ -174,7 +183,8 @@ func (c *consumeCommand) run(cmd *cobra.Command, args []string) error {
 // isNormalExit reports whether err is a normal way for a consumer to stop: it has reached its limit, its output pipe
 // was closed, or it was interrupted.
 func isNormalExit(ctx context.Context, err error) bool {
-	return errors.Is(err, errStop) || errors.Is(err, syscall.EPIPE) || ctx.Err() != nil && errors.Is(err, context.Canceled)
+	return errors.Is(err, errStop) || errors.Is(err, syscall.EPIPE) ||
+		ctx.Err() != nil && errors.Is(err, context.Canceled)
 }
 
 // parse validates the flags and arguments.
@@ -348,7 +358,8 @@ func (s *session) prepare(ctx context.Context) (err error) {
 	}
 	if len(s.topics) == 0 {
 		if s.options.bounded {
-			return cmdline.WithHint(fmt.Errorf("no topic matches %s", s.options.selector.describe()), "'moldau topics list' lists the topics")
+			return cmdline.WithHint(fmt.Errorf("no topic matches %s", s.options.selector.describe()),
+				"'moldau topics list' lists the topics")
 		}
 		s.note("no topic matches %s yet; waiting for one", s.options.selector.describe())
 	}
@@ -375,8 +386,16 @@ func (s *session) consume(ctx context.Context, cancel context.CancelCauseFunc) e
 		return err
 	}
 	s.reader = &reader{
-		env: s.command.env, client: s.client, codec: s.command.codec, printer: s.options.printer, filter: s.options.filter, limit: s.command.number,
-		bounded: s.options.bounded, group: s.command.group != "", retryTimeout: timeout, cursors: newCursors(),
+		env:          s.command.env,
+		client:       s.client,
+		codec:        s.command.codec,
+		printer:      s.options.printer,
+		filter:       s.options.filter,
+		limit:        s.command.number,
+		bounded:      s.options.bounded,
+		group:        s.command.group != "",
+		retryTimeout: timeout,
+		cursors:      newCursors(),
 	}
 	if s.reader.group {
 		return s.consumeGroup(ctx)
@@ -385,7 +404,13 @@ func (s *session) consume(ctx context.Context, cancel context.CancelCauseFunc) e
 	s.reader.atEnd = func() { s.note("-- end of %s; waiting for more, Ctrl-C stops", s.options.selector.describe()) }
 	s.assign(s.partitions)
 	if !s.options.bounded {
-		w := &watcher{env: s.command.env, admin: s.admin, selector: s.options.selector, interval: s.command.watchInterval, onTopics: s.assignNewPartitions}
+		w := &watcher{
+			env:      s.command.env,
+			admin:    s.admin,
+			selector: s.options.selector,
+			interval: s.command.watchInterval,
+			onTopics: s.assignNewPartitions,
+		}
 		watched := make(chan struct{})
 		watchCtx, stop := context.WithCancel(ctx)
 		defer func() {

@@ -20,7 +20,10 @@ func TestEncodingRoundTrip(t *testing.T) {
 		{encodingLong, "\xff\xff\xff\xff\xff\xff\xff\xff", "-1"},
 		{encodingFloat, "\x3f\xc0\x00\x00", "1.5"},
 		{encodingDouble, "\x3f\xb9\x99\x99\x99\x99\x99\x9a", "0.1"},
-		{encodingUUID, "\x12\x3e\x45\x67\xe8\x9b\x12\xd3\xa4\x56\x42\x66\x14\x17\x40\x00", "123e4567-e89b-12d3-a456-426614174000"},
+		{
+			encodingUUID, "\x12\x3e\x45\x67\xe8\x9b\x12\xd3\xa4\x56\x42\x66\x14\x17\x40\x00",
+			"123e4567-e89b-12d3-a456-426614174000",
+		},
 		{encodingJSON, "[\n  1\n]", "[\n  1\n]"},
 	} {
 		if got := string(c.as.append(nil, []byte(c.bytes))); got != c.text {

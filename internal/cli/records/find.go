@@ -71,15 +71,21 @@ func (c *findCommand) run(ctx context.Context, topic, keyText string) error {
 	}
 	defer side.Conn.Close()
 	p := newPrinter(c.env.Out, printerConfig{
-		output: c.output.Format(), keyAs: c.keyAs, valueAs: c.valueAs, null: "null", terminal: c.env.OutIsTerminal(), colored: c.env.Colored(),
+		output:   c.output.Format(),
+		keyAs:    c.keyAs,
+		valueAs:  c.valueAs,
+		null:     "null",
+		terminal: c.env.OutIsTerminal(),
+		colored:  c.env.Colored(),
 	})
-	reader, err := side.Conn.Open(ctx, browse.Query{Topic: topic, From: from, Key: wanted.Key, Render: func(r *kgo.Record) ([]byte, error) {
-		if err := c.codec.decode(r); err != nil {
-			return nil, err
-		}
-		p.printed++
-		return p.append(nil, p.displayForm(r), p.printed), nil
-	}})
+	reader, err := side.Conn.Open(ctx,
+		browse.Query{Topic: topic, From: from, Key: wanted.Key, Render: func(r *kgo.Record) ([]byte, error) {
+			if err := c.codec.decode(r); err != nil {
+				return nil, err
+			}
+			p.printed++
+			return p.append(nil, p.displayForm(r), p.printed), nil
+		}})
 	if err != nil {
 		return explainRead(err)
 	}
@@ -89,14 +95,19 @@ func (c *findCommand) run(ctx context.Context, topic, keyText string) error {
 		return err
 	})
 	if err == nil && p.printed == 0 {
-		return cmdline.WithHint(fmt.Errorf("%s has no record with the key %s", topic, quoteShort([]byte(keyText))), "if the key is not text, set --key-as")
+		return cmdline.WithHint(fmt.Errorf("%s has no record with the key %s", topic, quoteShort([]byte(keyText))),
+			"if the key is not text, set --key-as")
 	}
 	return explainRead(err)
 }
 
 // connectTo connects to a cluster and checks that the topic exists. The caller must close the connection.
-func connectTo(ctx context.Context, browser *browse.Browser, to *cmdline.Connection, topic string, more ...kgo.Opt) (browse.Side, error) {
-	conn, err := browser.Connect(func(opts ...kgo.Opt) (*kgo.Client, error) { return to.Client(ctx, slices.Concat(more, opts)...) })
+func connectTo(
+	ctx context.Context, browser *browse.Browser, to *cmdline.Connection, topic string, more ...kgo.Opt,
+) (browse.Side, error) {
+	conn, err := browser.Connect(func(opts ...kgo.Opt) (*kgo.Client, error) {
+		return to.Client(ctx, slices.Concat(more, opts)...)
+	})
 	if err != nil {
 		return browse.Side{}, err
 	}

@@ -102,7 +102,8 @@ func parseVerb(s string, keyAs, valueAs encoding) (piece, int, error) {
 	case 'd':
 		p.time = timeUTC
 	default:
-		return p, 0, fmt.Errorf("%%%c is not a verb; want %%t %%p %%o %%e %%i %%k %%v %%s %%h %%K %%V %%S %%T %%d or %%%%", firstRune(s))
+		return p, 0, fmt.Errorf(
+			"%%%c is not a verb; want %%t %%p %%o %%e %%i %%k %%v %%s %%h %%K %%V %%S %%T %%d or %%%%", firstRune(s))
 	}
 	if !strings.HasPrefix(s[1:], "{") {
 		return p, 1, nil
@@ -126,7 +127,8 @@ func parseVerb(s string, keyAs, valueAs encoding) (piece, int, error) {
 	}
 }
 
-// textOptions holds the settings for printing keys and values: the placeholder for null, and whether the output is a terminal.
+// textOptions holds the settings for printing keys and values: the placeholder for null, and whether the output is a
+// terminal.
 type textOptions struct {
 	null     string
 	terminal bool

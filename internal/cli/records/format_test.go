@@ -58,7 +58,8 @@ func TestFormatEscapesForTerminal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := string(f.append(nil, &kgo.Record{Key: []byte("\x1b"), Value: []byte("\xff")}, 1, textOptions{terminal: true}))
+	got := string(f.append(nil, &kgo.Record{Key: []byte("\x1b"), Value: []byte("\xff")}, 1,
+		textOptions{terminal: true}))
 	if want := "\\x1b \\xff \xff"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -92,7 +93,13 @@ func FuzzFormat(f *testing.F) {
 		if err != nil {
 			return
 		}
-		r := &kgo.Record{Topic: "t", Key: key, Value: value, Timestamp: time.UnixMilli(0), Headers: []kgo.RecordHeader{{Key: "h", Value: value}}}
+		r := &kgo.Record{
+			Topic:     "t",
+			Key:       key,
+			Value:     value,
+			Timestamp: time.UnixMilli(0),
+			Headers:   []kgo.RecordHeader{{Key: "h", Value: value}},
+		}
 		parsed.append(nil, r, 1, textOptions{null: "null", terminal: true})
 	})
 }

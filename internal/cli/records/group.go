@@ -66,7 +66,8 @@ func (s *session) explainType(ctx context.Context, err error) error {
 	}
 	groups, _ := client.ListGroups(ctx, s.client) // If listing fails, the original error is returned.
 	if g := groups[s.command.group]; g != nil && (g.Type == client.ShareGroup || g.Type == client.StreamsGroup) {
-		return cmdline.WithHint(fmt.Errorf("%q is a %s group", g.Group, g.Type), "choose another group ID, or join a share group with 'moldau share consume'")
+		return cmdline.WithHint(fmt.Errorf("%q is a %s group", g.Group, g.Type),
+			"choose another group ID, or join a share group with 'moldau share consume'")
 	}
 	return err
 }
@@ -74,19 +75,23 @@ func (s *session) explainType(ctx context.Context, err error) error {
 // requireAPI returns an error if the cluster does not support the API with the given key.
 func requireAPI(ctx context.Context, cl *kgo.Client, key kmsg.Key, feature string) error {
 	resp, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, cl)
-	if err != nil || slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() && k.MaxVersion > 0 }) {
+	if err != nil || slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool {
+		return k.ApiKey == key.Int16() && k.MaxVersion > 0
+	}) {
 		return err
 	}
-	return cmdline.WithHint(fmt.Errorf("the cluster does not support %s", feature), "upgrade the brokers; 'moldau cluster api-versions' lists the APIs that they support")
+	return cmdline.WithHint(fmt.Errorf("the cluster does not support %s", feature),
+		"upgrade the brokers; 'moldau cluster api-versions' lists the APIs that they support")
 }
 
-// isAssignmentComplete reports whether every partition is assigned to a member and this member has read its partitions to the end.
-// With KIP-848, partitions are assigned incrementally, and the first assignment may be empty.
+// isAssignmentComplete reports whether every partition is assigned to a member and this member has read its partitions
+// to the end. With KIP-848, partitions are assigned incrementally, and the first assignment may be empty.
 func (s *session) isAssignmentComplete(ctx context.Context) (bool, error) {
 	self, _ := s.reader.client.GroupMetadata()
 	g := &client.Group{Group: s.command.group, Type: client.ConsumerGroup}
 	if err := client.DescribeGroups(ctx, s.client, g); errors.Is(err, kerr.TopicAuthorizationFailed) {
-		return false, cmdline.WithHint(err, "stopping at an end position requires the Describe permission on all topics of the group; -n does not")
+		return false, cmdline.WithHint(err,
+			"stopping at an end position requires the Describe permission on all topics of the group; -n does not")
 	}
 	s.reader.mu.Lock()
 	defer s.reader.mu.Unlock()
@@ -102,7 +107,10 @@ func (s *session) isAssignmentComplete(ctx context.Context) (bool, error) {
 			}
 		}
 	}
-	return joined && g.State == "Stable" && !slices.ContainsFunc(s.partitions, func(id partitionID) bool { return !covered.Lookup(id.Topic, id.Partition) }), nil
+	return joined && g.State == "Stable" &&
+		!slices.ContainsFunc(s.partitions, func(id partitionID) bool {
+			return !covered.Lookup(id.Topic, id.Partition)
+		}), nil
 }
 
 func (s *session) groupOptions() []kgo.Opt {
@@ -172,7 +180,9 @@ func (s *session) addCursors(ctx context.Context, assigned map[string][]int32) {
 // initOffsets sets the start offset of each partition without a committed offset to the position that --from had when
 // the command started. It commits those offsets, so that the next member starts at the same position even if this one
 // exits before its first record. The client calls initOffsets after onAssigned, with the offsets that it fetched.
-func (s *session) initOffsets(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+func (s *session) initOffsets(
+	ctx context.Context, offsets map[string]map[int32]kgo.Offset,
+) (map[string]map[int32]kgo.Offset, error) {
 	initial := map[string]map[int32]kgo.EpochOffset{}
 	assigned := map[string][]int32{}
 	for topic, partitions := range offsets {
@@ -189,18 +199,19 @@ func (s *session) initOffsets(ctx context.Context, offsets map[string]map[int32]
 			initial[topic][p] = kgo.EpochOffset{Epoch: -1, Offset: from}
 		}
 	}
-	s.member.CommitOffsetsSync(ctx, initial, func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, _ *kmsg.OffsetCommitResponse, err error) {
-		if err != nil { // The failure is not fatal, because offsets are committed again as records are read.
-			s.note("commit the initial offsets of the group: %v", err)
-		}
-	})
+	s.member.CommitOffsetsSync(ctx, initial,
+		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, _ *kmsg.OffsetCommitResponse, err error) {
+			if err != nil { // The failure is not fatal, because offsets are committed again as records are read.
+				s.note("commit the initial offsets of the group: %v", err)
+			}
+		})
 	s.addCursors(ctx, assigned)
 	return offsets, nil
 }
 
-// startOffsets returns the start offset of each assigned partition: the committed offset, or the --from position if there
-// is none. If the offsets cannot be fetched, the result is empty, so the cursors start at 0 and the prober advances
-// them.
+// startOffsets returns the start offset of each assigned partition: the committed offset, or the --from position if
+// there is none. If the offsets cannot be fetched, the result is empty, so the cursors start at 0 and the prober
+// advances them.
 func (s *session) startOffsets(ctx context.Context, assigned map[string][]int32) map[partitionID]int64 {
 	starts := map[partitionID]int64{}
 	offsets, err := s.admin.FetchOffsets(ctx, s.command.group)

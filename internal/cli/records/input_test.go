@@ -50,20 +50,57 @@ func TestTemplateParsesKeysAndValues(t *testing.T) {
 		want     string
 		err      string
 	}{
-		"values":                         {in: "a\n\nb", want: `null="a" null="" null="b"`},
-		"a key for all":                  {template: template{key: []byte("k"), hasKey: true}, in: "a\nb", want: `"k"="a" "k"="b"`},
-		"a null key for all":             {template: template{hasKey: true}, in: "a", want: `null="a"`},
-		"split at the first separator":   {template: template{keySeparator: []byte(":")}, in: "k:a:b\n:v\nk:", want: `"k"="a:b" ""="v" "k"=""`},
-		"no separator":                   {template: template{keySeparator: []byte(":")}, in: "k:v\nx", want: `"k"="v"`, err: `record 2: there is no key separator ":" in "x"`},
-		"null placeholder":               {template: template{keySeparator: []byte(":"), null: "NULL", hasNull: true}, in: "NULL:v\nk:NULL\nk:null", want: `null="v" "k"=null "k"="null"`},
-		"empty as null":                  {template: template{keySeparator: []byte(":"), hasNull: true}, in: "k:", want: `"k"=null`},
-		"tombstones":                     {template: template{tombstone: true}, in: "a\nb", want: `"a"=null "b"=null`},
-		"values in an encoding":          {template: template{valueAs: encodingShort}, in: "1", want: `null="\x00\x01"`},
-		"value invalid for its encoding": {template: template{valueAs: encodingShort}, in: "1\nx", want: `null="\x00\x01"`, err: `record 2: value: "x" is not a valid short: want a whole number of 16 bits`},
-		"keys and tombstones in hex":     {template: template{tombstone: true, keyAs: encodingHex}, in: "ff", want: `"\xff"=null`},
+		"values": {in: "a\n\nb", want: `null="a" null="" null="b"`},
+		"a key for all": {
+			template: template{key: []byte("k"), hasKey: true},
+			in:       "a\nb",
+			want:     `"k"="a" "k"="b"`,
+		},
+		"a null key for all": {template: template{hasKey: true}, in: "a", want: `null="a"`},
+		"split at the first separator": {
+			template: template{keySeparator: []byte(":")},
+			in:       "k:a:b\n:v\nk:",
+			want:     `"k"="a:b" ""="v" "k"=""`,
+		},
+		"no separator": {
+			template: template{keySeparator: []byte(":")},
+			in:       "k:v\nx",
+			want:     `"k"="v"`,
+			err:      `record 2: there is no key separator ":" in "x"`,
+		},
+		"null placeholder": {
+			template: template{keySeparator: []byte(":"), null: "NULL", hasNull: true},
+			in:       "NULL:v\nk:NULL\nk:null",
+			want:     `null="v" "k"=null "k"="null"`,
+		},
+		"empty as null": {
+			template: template{keySeparator: []byte(":"), hasNull: true},
+			in:       "k:",
+			want:     `"k"=null`,
+		},
+		"tombstones": {template: template{tombstone: true}, in: "a\nb", want: `"a"=null "b"=null`},
+		"values in an encoding": {
+			template: template{valueAs: encodingShort},
+			in:       "1",
+			want:     `null="\x00\x01"`,
+		},
+		"value invalid for its encoding": {
+			template: template{valueAs: encodingShort},
+			in:       "1\nx",
+			want:     `null="\x00\x01"`,
+			err:      `record 2: value: "x" is not a valid short: want a whole number of 16 bits`,
+		},
+		"keys and tombstones in hex": {
+			template: template{tombstone: true, keyAs: encodingHex},
+			in:       "ff",
+			want:     `"\xff"=null`,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := readAll(&lineInput{template: &c.template, splitter: newSplitter(strings.NewReader(c.in), []byte("\n"))})
+			got, err := readAll(&lineInput{
+				template: &c.template,
+				splitter: newSplitter(strings.NewReader(c.in), []byte("\n")),
+			})
 			if show(got) != c.want {
 				t.Errorf("got %s, want %s", show(got), c.want)
 			}
@@ -86,7 +123,10 @@ func TestLinesReturnsDistinctRecords(t *testing.T) {
 	for i := range n {
 		fmt.Fprintf(&in, "%d\n", i)
 	}
-	got, err := readAll(&lineInput{template: &template{}, splitter: newSplitter(strings.NewReader(in.String()), []byte("\n"))})
+	got, err := readAll(&lineInput{
+		template: &template{},
+		splitter: newSplitter(strings.NewReader(in.String()), []byte("\n")),
+	})
 	if err != nil || len(got) != n {
 		t.Fatalf("%d records, %v", len(got), err)
 	}
@@ -114,7 +154,10 @@ func TestFilesAreReadInSequence(t *testing.T) {
 	if want := `null="1" null="2" null="3" null="4"`; err != nil || show(got) != want {
 		t.Errorf("got %s, %v; want %s", show(got), err, want)
 	}
-	if _, err := readAll(&fileInput{names: []string{filepath.Join(dir, "none")}, open: open}); !errors.Is(err, os.ErrNotExist) {
+	if _, err := readAll(&fileInput{
+		names: []string{filepath.Join(dir, "none")},
+		open:  open,
+	}); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("missing file: got %v, want ErrNotExist", err)
 	}
 	whole := newInput(inputWhole, nil, &template{}, time.Now)
@@ -137,7 +180,11 @@ func TestPartitionerMatchesJavaClient(t *testing.T) {
 	}
 	// The hashes come from the Java client's murmur2 test. The topic has 1000 partitions.
 	for key, hash := range map[string]int32{
-		"21": -973932308, "foobar": -790332482, "a-little-bit-long-string": -985981536, "a-little-bit-longer-string": -1486304829, "abc": 479470107,
+		"21":                         -973932308,
+		"foobar":                     -790332482,
+		"a-little-bit-long-string":   -985981536,
+		"a-little-bit-longer-string": -1486304829,
+		"abc":                        479470107,
 	} {
 		want := int(uint32(hash) & 0x7fffffff % 1000)
 		got := backup.PartitionByBackup(&kgo.Record{Key: []byte(key), Partition: anyPartition}, 1000, nil)

@@ -225,7 +225,8 @@ func parseJSONTime(raw json.RawMessage, now time.Time) (time.Time, error) {
 	}
 	var s string
 	if err := json.Unmarshal(raw, &s); err != nil {
-		return time.Time{}, fmt.Errorf("timestamp: %s is neither milliseconds since 1970 nor a time as text", quoteShort(raw))
+		return time.Time{}, fmt.Errorf("timestamp: %s is neither milliseconds since 1970 nor a time as text",
+			quoteShort(raw))
 	}
 	t, err := human.ParseInstant(s, now)
 	if err != nil {

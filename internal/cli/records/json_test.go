@@ -13,7 +13,10 @@ import (
 )
 
 func readJSON(text string, keyAs, valueAs encoding) ([]*kgo.Record, error) {
-	d := jsonInput{reader: newJSONReader(strings.NewReader(text), keyAs, valueAs, func() time.Time { return time.Unix(1e9, 0).UTC() })}
+	d := jsonInput{
+		reader: newJSONReader(strings.NewReader(text), keyAs, valueAs,
+			func() time.Time { return time.Unix(1e9, 0).UTC() }),
+	}
 	var all []*kgo.Record
 	for {
 		records, err := d.read()
@@ -34,26 +37,62 @@ func TestReadJSON(t *testing.T) {
 		want    kgo.Record
 		noTopic bool
 	}{
-		"value":             {in: `{"value":"v"}`, want: kgo.Record{Partition: -1, Value: []byte("v")}},
-		"tombstone":         {in: `{"key":"k","value":null}`, want: kgo.Record{Partition: -1, Key: []byte("k")}},
-		"empty is not null": {in: `{"key":"","value":""}`, want: kgo.Record{Partition: -1, Key: []byte{}, Value: []byte{}}},
+		"value":     {in: `{"value":"v"}`, want: kgo.Record{Partition: -1, Value: []byte("v")}},
+		"tombstone": {in: `{"key":"k","value":null}`, want: kgo.Record{Partition: -1, Key: []byte("k")}},
+		"empty is not null": {
+			in:   `{"key":"","value":""}`,
+			want: kgo.Record{Partition: -1, Key: []byte{}, Value: []byte{}},
+		},
 		"all fields": {
-			in: `{"topic":"t","partition":2,"offset":9,"leaderEpoch":1,"timestampType":"LogAppendTime","timestamp":1577836800000,"key":"k","value":"v","headers":[{"key":"h","value":"1"},{"key":"h","value":null},{"key":"b","valueBase64":"/w=="}]}`,
+			in: `{"topic":"t","partition":2,"offset":9,"leaderEpoch":1,"timestampType":"LogAppendTime",` +
+				`"timestamp":1577836800000,"key":"k","value":"v","headers":[{"key":"h","value":"1"},{"key":"h",` +
+				`"value":null},{"key":"b","valueBase64":"/w=="}]}`,
 			want: kgo.Record{
-				Topic: "t", Partition: 2, Timestamp: time.UnixMilli(1577836800000), Key: []byte("k"), Value: []byte("v"),
-				Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("1")}, {Key: "h"}, {Key: "b", Value: []byte{0xff}}},
+				Topic:     "t",
+				Partition: 2,
+				Timestamp: time.UnixMilli(1577836800000),
+				Key:       []byte("k"),
+				Value:     []byte("v"),
+				Headers: []kgo.RecordHeader{
+					{Key: "h", Value: []byte("1")},
+					{Key: "h"},
+					{Key: "b", Value: []byte{0xff}},
+				},
 			},
 		},
 		"headers as an object": {
-			in:   `{"value":"v","headers":{"z":"1","a":2}}`,
-			want: kgo.Record{Partition: -1, Value: []byte("v"), Headers: []kgo.RecordHeader{{Key: "z", Value: []byte("1")}, {Key: "a", Value: []byte("2")}}},
+			in: `{"value":"v","headers":{"z":"1","a":2}}`,
+			want: kgo.Record{
+				Partition: -1,
+				Value:     []byte("v"),
+				Headers:   []kgo.RecordHeader{{Key: "z", Value: []byte("1")}, {Key: "a", Value: []byte("2")}},
+			},
 		},
-		"timestamp as text":  {in: `{"value":"v","timestamp":"2020-01-01T00:00:00Z"}`, want: kgo.Record{Partition: -1, Value: []byte("v"), Timestamp: time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)}},
-		"timestamp of 1970":  {in: `{"value":"v","timestamp":0}`, want: kgo.Record{Partition: -1, Value: []byte("v"), Timestamp: time.UnixMilli(0)}},
-		"embedded documents": {in: `{"key":7,"value":{"a" : [1, 2.50]}}`, want: kgo.Record{Partition: -1, Key: []byte("7"), Value: []byte(`{"a":[1,2.50]}`)}},
-		"base64":             {in: `{"keyBase64":"AAE=","valueBase64":""}`, want: kgo.Record{Partition: -1, Key: []byte{0, 1}, Value: []byte{}}},
-		"encodings":          {in: `{"value":258}`, as: encodingShort, want: kgo.Record{Partition: -1, Value: []byte{1, 2}}},
-		"escapes":            {in: `{"value":"a\n\u00e9\"\\"}`, want: kgo.Record{Partition: -1, Value: []byte("a\né\"\\")}},
+		"timestamp as text": {
+			in:   `{"value":"v","timestamp":"2020-01-01T00:00:00Z"}`,
+			want: kgo.Record{Partition: -1, Value: []byte("v"), Timestamp: time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)},
+		},
+		"timestamp of 1970": {
+			in:   `{"value":"v","timestamp":0}`,
+			want: kgo.Record{Partition: -1, Value: []byte("v"), Timestamp: time.UnixMilli(0)},
+		},
+		"embedded documents": {
+			in:   `{"key":7,"value":{"a" : [1, 2.50]}}`,
+			want: kgo.Record{Partition: -1, Key: []byte("7"), Value: []byte(`{"a":[1,2.50]}`)},
+		},
+		"base64": {
+			in:   `{"keyBase64":"AAE=","valueBase64":""}`,
+			want: kgo.Record{Partition: -1, Key: []byte{0, 1}, Value: []byte{}},
+		},
+		"encodings": {
+			in:   `{"value":258}`,
+			as:   encodingShort,
+			want: kgo.Record{Partition: -1, Value: []byte{1, 2}},
+		},
+		"escapes": {
+			in:   `{"value":"a\n\u00e9\"\\"}`,
+			want: kgo.Record{Partition: -1, Value: []byte("a\né\"\\")},
+		},
 		"over several lines": {in: "\n{\n \"value\":\n\"v\"}\n", want: kgo.Record{Partition: -1, Value: []byte("v")}},
 		"an array":           {in: ` [ {"value":"v"} ] `, want: kgo.Record{Partition: -1, Value: []byte("v")}},
 	} {
@@ -125,7 +164,8 @@ func TestWriteJSON(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := string(jsonWriter{c.keyAs, c.valueAs}.append(nil, r))
-			want := `{"topic":"orders","partition":3,"offset":42,"timestamp":1577836800123,` + c.want + `,"headers":[{"key":"h","value":"1"},{"key":"none","value":null}]}`
+			want := `{"topic":"orders","partition":3,"offset":42,"timestamp":1577836800123,` + c.want +
+				`,"headers":[{"key":"h","value":"1"},{"key":"none","value":null}]}`
 			if got != want {
 				t.Errorf("got  %s\nwant %s", got, want)
 			}
@@ -143,7 +183,14 @@ func FuzzJSONRoundTrip(f *testing.F) {
 		if as == encodingJSON {
 			as = encodingText // The JSON encoding removes white space, so it does not round-trip exactly.
 		}
-		r := &kgo.Record{Topic: "t", Partition: 1, Timestamp: time.UnixMilli(ms % (1 << 50)), Key: key, Value: value, Headers: []kgo.RecordHeader{{Key: "h", Value: header}}}
+		r := &kgo.Record{
+			Topic:     "t",
+			Partition: 1,
+			Timestamp: time.UnixMilli(ms % (1 << 50)),
+			Key:       key,
+			Value:     value,
+			Headers:   []kgo.RecordHeader{{Key: "h", Value: header}},
+		}
 		if r.Key == nil {
 			r.Key = []byte{}
 		}
@@ -183,7 +230,8 @@ func FuzzReadJSON(f *testing.F) {
 }
 
 func BenchmarkReadJSON(b *testing.B) {
-	line := []byte(`{"topic":"perf","partition":0,"offset":1999999,"timestamp":1795421283810,"key":null,"value":"` + string(bytes.Repeat([]byte{'x'}, 99)) + `"}` + "\n")
+	line := []byte(`{"topic":"perf","partition":0,"offset":1999999,"timestamp":1795421283810,"key":null,"value":"` +
+		string(bytes.Repeat([]byte{'x'}, 99)) + `"}` + "\n")
 	in := string(bytes.Repeat(line, 1000))
 	b.SetBytes(int64(len(in)))
 	for b.Loop() {

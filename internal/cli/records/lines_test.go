@@ -41,7 +41,9 @@ func TestSplitterSplitsAtDelimiter(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for readers, r := range map[string]io.Reader{
-				"whole": strings.NewReader(c.in), "half": iotest.HalfReader(strings.NewReader(c.in)), "data and EOF": iotest.DataErrReader(strings.NewReader(c.in)),
+				"whole":        strings.NewReader(c.in),
+				"half":         iotest.HalfReader(strings.NewReader(c.in)),
+				"data and EOF": iotest.DataErrReader(strings.NewReader(c.in)),
 			} {
 				got, err := split(r, c.delimiter)
 				if err != nil || !slices.Equal(got, c.want) {
@@ -130,7 +132,10 @@ func BenchmarkLines(b *testing.B) {
 	in := strings.Repeat(strings.Repeat("x", 99)+"\n", 10_000)
 	b.SetBytes(int64(len(in)))
 	for b.Loop() {
-		l := lineInput{template: &template{keyAs: encodingText, valueAs: encodingText}, splitter: newSplitter(strings.NewReader(in), []byte("\n"))}
+		l := lineInput{
+			template: &template{keyAs: encodingText, valueAs: encodingText},
+			splitter: newSplitter(strings.NewReader(in), []byte("\n")),
+		}
 		for {
 			if _, err := l.read(); err != nil {
 				break

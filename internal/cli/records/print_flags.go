@@ -30,7 +30,8 @@ func (c *printFlags) addFlags(env *cmdline.Env, cmd *cobra.Command, conn *cmdlin
 	c.valueAs = encodingText
 	c.output = cmdline.NewOutput(env, cmd, formatText, formatFull, cmdline.FormatJSON, cmdline.FormatJSONL)
 	flags.StringVarP(&c.format, "format", "f", "", "print each record in this `format`")
-	flags.StringVarP(&c.keySeparator, "key-separator", "K", "", "print the key before the value, and this `text` between them")
+	flags.StringVarP(&c.keySeparator, "key-separator", "K", "",
+		"print the key before the value, and this `text` between them")
 	flags.StringVarP(&c.delimiter, "delimiter", "d", `\n`, "the `text` to print after each record (default \\n)")
 	cmdline.HideDefault(flags, "delimiter")
 	c.codec = newCodec(cmd, conn, &c.keyAs, &c.valueAs, "to print keys in", "to print values in")

@@ -71,7 +71,8 @@ func (p *prober) request(cur *cursor) *kmsg.FetchRequest {
 
 func partitionResponse(resp kmsg.Response) (*kmsg.FetchResponseTopicPartition, bool) {
 	fetch, ok := resp.(*kmsg.FetchResponse)
-	if !ok || kerr.ErrorForCode(fetch.ErrorCode) != nil || len(fetch.Topics) != 1 || len(fetch.Topics[0].Partitions) != 1 {
+	if !ok || kerr.ErrorForCode(fetch.ErrorCode) != nil || len(fetch.Topics) != 1 ||
+		len(fetch.Topics[0].Partitions) != 1 {
 		return nil, false
 	}
 	return &fetch.Topics[0].Partitions[0], true

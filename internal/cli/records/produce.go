@@ -107,28 +107,37 @@ read_committed see all records, or none after a failure or an interrupt.`,
 	c.flags = flags
 	flags.StringArrayVarP(&c.files, "file", "f", nil, "read records from a `file`, - for standard input (repeatable)")
 	flags.VarP(&c.format, "input", "i", "`format` of the input: lines, json or whole")
-	flags.StringVarP(&c.delimiter, "delimiter", "d", `\n`, "the `text` that ends each record with -i lines (default \\n)")
+	flags.StringVarP(&c.delimiter, "delimiter", "d", `\n`,
+		"the `text` that ends each record with -i lines (default \\n)")
 	flags.StringVarP(&c.keySeparator, "key-separator", "K", "", "the `text` between key and value")
 	flags.StringVarP(&c.key, "key", "k", "", "the key of all records")
 	c.codec = newCodec(cmd, c.conn, &c.keyAs, &c.valueAs, "that keys are given in", "that values are given in")
 	flags.StringArrayVarP(&c.headers, "header", "H", nil, "add a header to all records, as `name=value` (repeatable)")
 	flags.Int32VarP(&c.partition, "partition", "p", anyPartition, "the `partition` of all records (default by key)")
 	cmdline.HideDefault(flags, "partition", "delimiter")
-	flags.StringVar(&c.timestamp, "timestamp", "", "`time` of all records: 2026-01-31T18:00:00Z, 10m (ago) or @UNIX_MILLIS (default now)")
+	flags.StringVar(&c.timestamp, "timestamp", "",
+		"`time` of all records: 2026-01-31T18:00:00Z, 10m (ago) or @UNIX_MILLIS (default now)")
 	flags.StringVar(&c.null, "null", "", "the `text` that represents a null key or value")
 	flags.BoolVar(&c.tombstone, "tombstone", false, "write null values, and read the input as keys")
-	flags.StringVarP(&c.compression, "compression", "z", "none", "`codec`: none, gzip, snappy, lz4 or zstd, with an optional level as in zstd:9")
+	flags.StringVarP(&c.compression, "compression", "z", "none",
+		"`codec`: none, gzip, snappy, lz4 or zstd, with an optional level as in zstd:9")
 	flags.StringVar(&c.acks, "acks", "all", "required `acks`: all (in-sync replicas), 1 (the leader) or 0 (none)")
-	flags.StringVar(&c.transactionalID, "transactional-id", "", "write all records in one transaction with this transactional `ID`")
+	flags.StringVar(&c.transactionalID, "transactional-id", "",
+		"write all records in one transaction with this transactional `ID`")
 	flags.BoolVar(&c.create, "create", false, "create the topic with the brokers' defaults if it does not exist")
 	flags.BoolVar(&c.repartition, "repartition", false, "ignore the partitions of JSON records")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "do not print progress or the summary")
 	c.addRules(cmd)
 	// Registration fails only for an unknown flag.
-	_ = cmd.RegisterFlagCompletionFunc("input", cobra.FixedCompletions([]string{"lines", "json", "whole"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("compression", cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("acks", cobra.FixedCompletions([]string{"all", "1", "0"}, cobra.ShellCompDirectiveNoFileComp))
-	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, toComplete string) ([]string, cobra.ShellCompDirective) {
+	_ = cmd.RegisterFlagCompletionFunc("input",
+		cobra.FixedCompletions([]string{"lines", "json", "whole"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("compression",
+		cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("acks",
+		cobra.FixedCompletions([]string{"all", "1", "0"}, cobra.ShellCompDirectiveNoFileComp))
+	cmd.ValidArgsFunction = func(
+		cmd *cobra.Command, args []string, toComplete string,
+	) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
@@ -155,7 +164,8 @@ func (c *produceCommand) addRules(cmd *cobra.Command) {
 
 func completeEncodings(cmd *cobra.Command, names string, flags ...string) {
 	for _, flag := range flags {
-		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(strings.Split(names, ", "), cobra.ShellCompDirectiveNoFileComp))
+		_ = cmd.RegisterFlagCompletionFunc(flag,
+			cobra.FixedCompletions(strings.Split(names, ", "), cobra.ShellCompDirectiveNoFileComp))
 	}
 }
 
@@ -172,14 +182,30 @@ func (c *produceCommand) properties() []cmdline.Property {
 		}
 	}
 	return []cmdline.Property{
-		{Name: "delivery.timeout.ms", Doc: "how long a record may wait for its acknowledgement (default 120000)", Options: duration(&c.deliveryTimeout, 1000)},
-		{Name: "linger.ms", Doc: "how long to wait for more records to fill a batch (default 10)", Options: duration(&c.linger, 0)},
-		{Name: "transaction.timeout.ms", Doc: "how long a transaction may stay open (default 60000)", Options: duration(&c.transactionTimeout, 1)},
-		{Name: "enable.idempotence", Doc: "if false, a retry may write a duplicate (default true with acks=all)", Options: func(value string) ([]kgo.Opt, error) {
-			on, err := strconv.ParseBool(value)
-			c.notIdempotent = !on
-			return nil, err
-		}},
+		{
+			Name:    "delivery.timeout.ms",
+			Doc:     "how long a record may wait for its acknowledgement (default 120000)",
+			Options: duration(&c.deliveryTimeout, 1000),
+		},
+		{
+			Name:    "linger.ms",
+			Doc:     "how long to wait for more records to fill a batch (default 10)",
+			Options: duration(&c.linger, 0),
+		},
+		{
+			Name:    "transaction.timeout.ms",
+			Doc:     "how long a transaction may stay open (default 60000)",
+			Options: duration(&c.transactionTimeout, 1),
+		},
+		{
+			Name: "enable.idempotence",
+			Doc:  "if false, a retry may write a duplicate (default true with acks=all)",
+			Options: func(value string) ([]kgo.Opt, error) {
+				on, err := strconv.ParseBool(value)
+				c.notIdempotent = !on
+				return nil, err
+			},
+		},
 	}
 }
 
@@ -259,7 +285,8 @@ func (c *produceCommand) parseOverrides(args []string) (recordOverrides, error) 
 		p, err := browse.ParsePosition(c.timestamp, c.env.Now())
 		at, isTime := p.Time()
 		if err != nil || !isTime {
-			return s, cmdline.Usagef("--timestamp %s: want 2026-01-31T18:00:00Z, 10m (ago) or @ and milliseconds since 1970", c.timestamp)
+			return s, cmdline.Usagef(
+				"--timestamp %s: want 2026-01-31T18:00:00Z, 10m (ago) or @ and milliseconds since 1970", c.timestamp)
 		}
 		s.timestamp = at
 	}
@@ -275,7 +302,13 @@ func (c *produceCommand) parseOverrides(args []string) (recordOverrides, error) 
 
 // template parses the flags that control how text is converted to records.
 func (c *produceCommand) template() (*template, error) {
-	t := &template{keyAs: c.keyAs, valueAs: c.valueAs, null: c.null, hasNull: c.flags.Changed("null"), tombstone: c.tombstone}
+	t := &template{
+		keyAs:     c.keyAs,
+		valueAs:   c.valueAs,
+		null:      c.null,
+		hasNull:   c.flags.Changed("null"),
+		tombstone: c.tombstone,
+	}
 	var err error
 	if t.keySeparator, err = unescape(c.keySeparator); err != nil {
 		return nil, cmdline.Usagef("-K %s: %w", c.keySeparator, err)
@@ -287,10 +320,12 @@ func (c *produceCommand) template() (*template, error) {
 		}
 	}
 	if t.hasKey && len(t.keySeparator) > 0 {
-		return nil, cmdline.Usagef("-k and -K exclude each other: -k sets one key for all records, and -K reads a key from each record")
+		return nil, cmdline.Usagef(
+			"-k and -K exclude each other: -k sets one key for all records, and -K reads a key from each record")
 	}
 	if t.tombstone && len(t.keySeparator) > 0 {
-		return nil, cmdline.Usagef("--tombstone and -K exclude each other: with --tombstone, each line is a key; use --null '' to turn empty values into tombstones")
+		return nil, cmdline.Usagef("--tombstone and -K exclude each other: with --tombstone, each line is a key; " +
+			"use --null '' to turn empty values into tombstones")
 	}
 	return t, nil
 }
@@ -305,7 +340,8 @@ func (c *produceCommand) input(t *template, args []string) (input, error) {
 	case len(values) > 0 && len(c.files) > 0:
 		return nil, cmdline.Usagef("values as arguments and -f exclude each other")
 	case c.format == inputJSON && (t.hasKey || t.hasNull || t.tombstone || len(t.keySeparator) > 0):
-		return nil, cmdline.Usagef("-i json cannot be combined with -k, -K, --null or --tombstone, because each record has its own key and value")
+		return nil, cmdline.Usagef("-i json cannot be combined with -k, -K, --null or --tombstone, because each " +
+			"record has its own key and value")
 	case c.tombstone && t.hasKey && (len(values) > 0 || len(c.files) > 0):
 		return nil, cmdline.Usagef("--tombstone with -k takes no values: it deletes that key")
 	case c.tombstone && t.hasKey:
@@ -346,12 +382,18 @@ func (c *produceCommand) options() ([]kgo.Opt, error) {
 	if c.linger >= 0 {
 		opts = append(opts, kgo.ProducerLinger(c.linger))
 	}
-	acks, ok := map[string]kgo.Acks{"all": kgo.AllISRAcks(), "-1": kgo.AllISRAcks(), "1": kgo.LeaderAck(), "0": kgo.NoAck()}[c.acks]
+	acks, ok := map[string]kgo.Acks{
+		"all": kgo.AllISRAcks(),
+		"-1":  kgo.AllISRAcks(),
+		"1":   kgo.LeaderAck(),
+		"0":   kgo.NoAck(),
+	}[c.acks]
 	if !ok {
 		return nil, cmdline.Usagef("--acks %s: want all, 1 or 0", c.acks)
 	}
 	if c.acks == "0" && c.output.Format() != formatSummary {
-		return nil, cmdline.Usagef("--acks 0: brokers return no offsets, so -o %s has nothing to show", c.output.Format())
+		return nil, cmdline.Usagef("--acks 0: brokers return no offsets, so -o %s has nothing to show",
+			c.output.Format())
 	}
 	// Idempotence requires acks=all.
 	switch idempotent := !c.notIdempotent && acks == kgo.AllISRAcks(); {
@@ -480,7 +522,8 @@ func (d *display) tick() error {
 	if !d.quiet {
 		records, bytes := d.sender.progress()
 		seconds := max(d.env.Now().Sub(d.start).Seconds(), 0.001)
-		d.sender.line.Update("%s, %s, %s/s", human.Count(records, "record"), human.Bytes(bytes), human.Bytes(int64(float64(bytes)/seconds)))
+		d.sender.line.Update("%s, %s, %s/s",
+			human.Count(records, "record"), human.Bytes(bytes), human.Bytes(int64(float64(bytes)/seconds)))
 	}
 	return d.sender.flushAcks()
 }

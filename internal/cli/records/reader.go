@@ -34,10 +34,12 @@ type reader struct {
 
 	// atEnd is called once, when all partitions have reached the end offsets that they had at startup.
 	atEnd func()
-	// isAssignmentComplete, if not nil, reports whether the group's assignment is complete. The reader does not stop before then.
+	// isAssignmentComplete, if not nil, reports whether the group's assignment is complete. The reader does not stop
+	// before then.
 	isAssignmentComplete func(context.Context) (bool, error)
 
-	mu      sync.Mutex // mu guards the fields below, which the rebalance callbacks also change. It is held while printing.
+	// mu guards the fields below, which the rebalance callbacks also change. It is held while printing.
+	mu      sync.Mutex
 	cursors *cursors
 	// assigned is true once the member has received its assignment.
 	assigned bool
@@ -187,8 +189,8 @@ func (r *reader) processPartition(p kgo.FetchTopicPartition) error {
 	return nil
 }
 
-// fatalError returns the first fatal error in fetches. The client retries other errors, so they are only reported to the
-// user.
+// fatalError returns the first fatal error in fetches. The client retries other errors, so they are only reported to
+// the user.
 func (r *reader) fatalError(fetches kgo.Fetches) error {
 	var failure error
 	r.retriable.backOff = false
@@ -200,7 +202,8 @@ func (r *reader) fatalError(fetches kgo.Fetches) error {
 		switch {
 		case failure != nil, errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		case errors.As(err, &loss):
-			r.env.Notef("%s-%d: records from offset %d on were lost; continuing at offset %d", topic, partition, loss.ConsumedTo, loss.ResetTo)
+			r.env.Notef("%s-%d: records from offset %d on were lost; continuing at offset %d",
+				topic, partition, loss.ConsumedTo, loss.ResetTo)
 		case errors.As(err, &session) && (!known || code.Retriable):
 			r.env.Notef("the group session failed: %v; trying again", session.Err)
 		case topic == "":
@@ -241,15 +244,19 @@ func explainFetch(topic string, partition int32, err error) error {
 	if partition >= 0 { // A negative partition means that the error applies to the whole topic.
 		where = fmt.Sprintf("%s-%d", topic, partition)
 	}
-	const repair = "stop the broker, run 'moldau log verify' to find the corruption, and run 'moldau log repair' to repair it"
+	const repair = "stop the broker, run 'moldau log verify' to find the corruption, and run 'moldau log repair' to " +
+		"repair it"
 	known := (*kerr.Error)(nil)
 	switch {
 	case errors.Is(err, kerr.KafkaStorageError):
 		text := "the partition is offline: its disk has failed, or its log is damaged"
-		return cmdline.WithHint(fmt.Errorf("consume %s: %w", where, cmdline.KafkaError(err, text)), "check the broker's /readyz and its log for the cause. If the log is damaged, %s", repair)
+		return cmdline.WithHint(fmt.Errorf("consume %s: %w", where, cmdline.KafkaError(err, text)),
+			"check the broker's /readyz and its log for the cause. If the log is damaged, %s", repair)
 	case errors.Is(err, kerr.CorruptMessage):
-		return cmdline.WithHint(fmt.Errorf("consume %s: %w", where, cmdline.KafkaError(err, "the records are damaged on the broker's disk")), repair)
-	case !errors.As(err, &known): // An error without a Kafka error code means that the client could not parse the records.
+		return cmdline.WithHint(fmt.Errorf("consume %s: %w",
+			where, cmdline.KafkaError(err, "the records are damaged on the broker's disk")), repair)
+	case !errors.As(err, &known):
+		// An error without a Kafka error code means that the client could not parse the records.
 		return cmdline.WithHint(fmt.Errorf("consume %s: the records are damaged: %w", where, err), repair)
 	default:
 		return fmt.Errorf("consume %s: %w", where, cmdline.KafkaError(err, ""))

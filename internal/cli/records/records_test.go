@@ -206,7 +206,8 @@ func TestProduceReportsFirstOfSeveralFailures(t *testing.T) {
 	b.Inject(moldautest.Fault{Error: "INVALID_RECORD"}, "Produce")
 	c := command{broker: b}
 	err := c.run(t.Context(), "produce", "t", "x", "y")
-	if err == nil || !strings.Contains(err.Error(), "record 1 to t: ") || !strings.Contains(err.Error(), "2 records failed") || !strings.Contains(err.Error(), "INVALID_RECORD") {
+	if err == nil || !strings.Contains(err.Error(), "record 1 to t: ") ||
+		!strings.Contains(err.Error(), "2 records failed") || !strings.Contains(err.Error(), "INVALID_RECORD") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -241,7 +242,8 @@ func TestConsumeFollowsNewPartitionsAndTopics(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The broker may learn about the new partition later than the controller.
-	for c := (&command{broker: b}); c.run(ctx, "produce", "t", "new", "-p", "1") != nil; time.Sleep(5 * time.Millisecond) {
+	for c := (&command{broker: b}); c.run(ctx, "produce", "t", "new", "-p",
+		"1") != nil; time.Sleep(5 * time.Millisecond) {
 		if t.Context().Err() != nil {
 			t.Fatal("no partition 1")
 		}
@@ -353,7 +355,9 @@ func TestReaderRetriesTransientErrors(t *testing.T) {
 		c := command{}
 		env := cmdline.NewEnv(strings.NewReader(""), io.Discard, &c.err)
 		r := &reader{env: env, retryTimeout: 30 * time.Second}
-		offline := kgo.Fetches{{Topics: []kgo.FetchTopic{{Topic: "t", Partitions: []kgo.FetchPartition{{Err: kerr.KafkaStorageError}}}}}}
+		offline := kgo.Fetches{{
+			Topics: []kgo.FetchTopic{{Topic: "t", Partitions: []kgo.FetchPartition{{Err: kerr.KafkaStorageError}}}},
+		}}
 		for range 600 {
 			if err := r.fatalError(offline); err != nil || !r.retriable.backOff {
 				t.Fatalf("unbounded reader: got %v, want nil and a back-off", err)
@@ -361,7 +365,8 @@ func TestReaderRetriesTransientErrors(t *testing.T) {
 			time.Sleep(retryBackoff)
 		}
 		got := c.err.String()
-		if strings.Count(got, "consume t-0: the partition is offline") != 1 || !strings.Contains(got, "; trying again\n") || !strings.Contains(got, "moldau log repair") {
+		if strings.Count(got, "consume t-0: the partition is offline") != 1 ||
+			!strings.Contains(got, "; trying again\n") || !strings.Contains(got, "moldau log repair") {
 			t.Errorf("standard error has %q", got)
 		}
 		r.bounded = true
@@ -402,7 +407,8 @@ func TestConsumeGroupMembersSplitPartitions(t *testing.T) {
 		if err := c.run(ctx, "produce", "t", "-K", ":"); err != nil {
 			t.Fatal(err)
 		}
-		for deadline := time.Now().Add(testTimeout); strings.Count(both(), "\n") < i+100; time.Sleep(5 * time.Millisecond) {
+		for deadline := time.Now().Add(
+			testTimeout); strings.Count(both(), "\n") < i+100; time.Sleep(5 * time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatalf("%d records are printed", strings.Count(both(), "\n"))
 			}

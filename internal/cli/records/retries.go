@@ -96,7 +96,8 @@ func isRemoteError(err error) bool {
 	var brokerErr *kerr.Error
 	var connection net.Error
 	var closed *kgo.ErrFirstReadEOF
-	return errors.As(err, &brokerErr) || errors.As(err, &connection) || errors.As(err, &closed) || errors.Is(err, io.EOF)
+	return errors.As(err, &brokerErr) || errors.As(err, &connection) || errors.As(err, &closed) ||
+		errors.Is(err, io.EOF)
 }
 
 // errorNamed returns the Kafka error with the given name, or nil.

@@ -22,7 +22,8 @@ func TestRetryLoggerCapturesOnlyWhileEnabled(t *testing.T) {
 	}
 	r.Log(kgo.LogLevelInfo, "produce request failed", "err", kerr.NotEnoughReplicas)
 	r.Log(kgo.LogLevelDebug, "read Metadata", "err", nil)
-	r.Log(kgo.LogLevelInfo, "producer ID failed due to a produce error", "id", 7, "err", errors.New("producer id needs reloading"))
+	r.Log(kgo.LogLevelInfo, "producer ID failed due to a produce error",
+		"id", 7, "err", errors.New("producer id needs reloading"))
 	if !errors.Is(r.cause(), kerr.NotEnoughReplicas) {
 		t.Errorf("got cause %v, want NOT_ENOUGH_REPLICAS", r.cause())
 	}

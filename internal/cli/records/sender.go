@@ -26,7 +26,8 @@ const defaultMaxBatch = 1_000_012
 // These constants limit the number and total size of unacknowledged records. Reading blocks at the limit.
 const (
 	maxBufferedRecords = 100_000
-	maxBufferedBytes   = 128 << 20 // The byte limit must exceed maxRecordSize, or the largest records could never be sent.
+	// The byte limit must exceed maxRecordSize, or the largest records could never be sent.
+	maxBufferedBytes = 128 << 20
 )
 
 // recordOverrides holds the fields that flags set on every record.
@@ -57,8 +58,8 @@ type sender struct {
 	sent   int64
 	limits batchLimits
 
-	// writeCtx is canceled when the delivery timeout expires. An interrupt does not cancel it, so that records that were
-	// already read are still written.
+	// writeCtx is canceled when the delivery timeout expires. An interrupt does not cancel it, so that records that
+	// were already read are still written.
 	writeCtx context.Context
 	failed   chan struct{} // failed is closed when the first record fails.
 
@@ -150,7 +151,8 @@ func (s *sender) send(r *kgo.Record) error {
 	}
 	if int(r.Partition) >= partitions {
 		err := fmt.Errorf("record %d: %w", s.sent, errNoPartition(r.Topic, r.Partition, partitions))
-		return cmdline.WithHint(err, "add partitions with 'moldau topics add-partitions', or pass --repartition to ignore the partitions of JSON records")
+		return cmdline.WithHint(err, "add partitions with 'moldau topics add-partitions', or pass --repartition to "+
+			"ignore the partitions of JSON records")
 	}
 	number := s.sent
 	s.client.Produce(s.writeCtx, r, func(r *kgo.Record, err error) { s.onResult(number, r, err) })
@@ -328,7 +330,9 @@ func (s *sender) finish() error {
 	case errors.Is(context.Cause(s.writeCtx), errStalled):
 		return s.stalledLocked()
 	case s.firstFailure != nil && s.failures > 1:
-		return cmdline.WithHint(fmt.Errorf("%w\n%d records failed; this is the first of them", s.firstFailure, s.failures), "%s", hintOf(s.firstFailure))
+		return cmdline.WithHint(
+			fmt.Errorf("%w\n%d records failed; this is the first of them", s.firstFailure, s.failures),
+			"%s", hintOf(s.firstFailure))
 	case s.firstFailure != nil:
 		return s.firstFailure
 	case flushErr != nil:
@@ -340,7 +344,8 @@ func (s *sender) finish() error {
 
 // stalledLocked returns the error for a delivery timeout, including the last cause of a retry.
 func (s *sender) stalledLocked() error {
-	err := fmt.Errorf("%w: of %s, %d are confirmed as written", errStalled, human.Count(s.sent, "record"), s.total.records)
+	err := fmt.Errorf("%w: of %s, %d are confirmed as written",
+		errStalled, human.Count(s.sent, "record"), s.total.records)
 	hint := "'moldau topics describe' shows whether the partitions have leaders"
 	if cause := s.retries.cause(); cause != nil {
 		explained := s.explain(cause)
@@ -367,11 +372,13 @@ func (s *sender) rejectionLocked(number int64, r *kgo.Record, err error) error {
 	switch reason := s.rejections.Message(r, s.topicIDs[r.Topic], err); {
 	case errors.Is(err, kerr.MessageTooLarge):
 		limit := s.limits.get(r.Topic)
-		text := fmt.Sprintf("the record (%s) is too large for the topic: max.message.bytes is %d", human.Bytes(size), limit)
+		text := fmt.Sprintf("the record (%s) is too large for the topic: max.message.bytes is %d",
+			human.Bytes(size), limit)
 		return cmdline.WithHint(fmt.Errorf("%s: %w", where, cmdline.KafkaError(kerr.MessageTooLarge, text)),
 			"raise the limit with 'moldau configs set topic %s max.message.bytes=%d'", r.Topic, size+batchOverhead)
 	case reason != "":
-		return fmt.Errorf("%s: %w", where, cmdline.KafkaError(err, "the broker rejected the batch that starts with this record: "+reason))
+		return fmt.Errorf("%s: %w",
+			where, cmdline.KafkaError(err, "the broker rejected the batch that starts with this record: "+reason))
 	default:
 		return fmt.Errorf("%s: %w", where, cmdline.KafkaError(err, ""))
 	}

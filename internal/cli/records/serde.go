@@ -46,7 +46,8 @@ func (s *schemas) decode(r *kgo.Record, p *part) error {
 		return errors.New(d.Problem)
 	}
 	// Remove the schema ID, whether it was a prefix or a header, because it does not describe the decoded bytes.
-	*p.field(r), r.Headers = d.Bytes, slices.DeleteFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == header })
+	*p.field(r), r.Headers = d.Bytes,
+		slices.DeleteFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == header })
 	return nil
 }
 
@@ -65,7 +66,8 @@ func (s *schemas) encode(r *kgo.Record, p *part) error {
 		return err
 	}
 	if *p.field(r), err = writer.Encode(id, *p.field(r)); err != nil {
-		return cmdline.WithHint(fmt.Errorf("the data does not match schema %d: %w", id, err), "'moldau schemas show --id %d' prints the schema", id)
+		return cmdline.WithHint(fmt.Errorf("the data does not match schema %d: %w", id, err),
+			"'moldau schemas show --id %d' prints the schema", id)
 	}
 	return nil
 }

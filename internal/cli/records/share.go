@@ -75,15 +75,21 @@ and a record that reaches the limit is not delivered again.`,
 	c.addFlags(env, cmd, c.conn)
 	flags := cmd.Flags()
 	flags.Int64VarP(&c.number, "number", "n", 0, "stop after this `number` of records")
-	flags.StringVar(&c.ack, "ack", "accept", "acknowledgement `type`: accept, release (deliver again) or reject (never deliver again)")
+	flags.StringVar(&c.ack, "ack", "accept",
+		"acknowledgement `type`: accept, release (deliver again) or reject (never deliver again)")
 	flags.DurationVar(&c.idle, "idle", 0, "stop when no record has been available for this `duration`")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "do not print notes or the summary")
-	env.CompleteFlag(cmd, "ack", cobra.FixedCompletions([]string{"accept", "release", "reject"}, cobra.ShellCompDirectiveNoFileComp))
+	env.CompleteFlag(cmd, "ack",
+		cobra.FixedCompletions([]string{"accept", "release", "reject"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
 func (c *shareCommand) run(ctx context.Context, group string, topics []string) error {
-	ack, known := map[string]kgo.AckStatus{"accept": kgo.AckAccept, "release": kgo.AckRelease, "reject": kgo.AckReject}[c.ack]
+	ack, known := map[string]kgo.AckStatus{
+		"accept":  kgo.AckAccept,
+		"release": kgo.AckRelease,
+		"reject":  kgo.AckReject,
+	}[c.ack]
 	switch {
 	case !known:
 		return cmdline.Usagef("--ack %s: want accept, release or reject", c.ack)
@@ -105,14 +111,17 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 	if err := c.check(ctx, group, topics); err != nil {
 		return err
 	}
-	signal.Ignore(syscall.SIGPIPE) // Turn a closed pipe into a write error, so that the printed records are still acknowledged.
+	// Turn a closed pipe into a write error, so that the printed records are still acknowledged.
+	signal.Ignore(syscall.SIGPIPE)
 	c.codec.open(ctx)
 	quiet := &idleTracker{last: time.Now()}
 	var ackErr atomic.Pointer[error]
 	// Acquiring a record counts as a delivery, so the client fetches only during a poll, and never more than -n
 	// records.
-	member, err := c.conn.Client(ctx, kgo.ShareGroup(group), kgo.ConsumeTopics(topics...), kgo.ShareMaxRecordsStrict(), kgo.ShareMaxRecords(int32(min(cmp.Or(c.number, shareMaxRecords), shareMaxRecords))),
-		kgo.FetchMaxWait(shareMaxWait), kgo.WithHooks(quiet), kgo.WithDecompressor(decompressor{kgo.DefaultDecompressor()}),
+	member, err := c.conn.Client(ctx, kgo.ShareGroup(group), kgo.ConsumeTopics(topics...), kgo.ShareMaxRecordsStrict(),
+		kgo.ShareMaxRecords(int32(min(cmp.Or(c.number, shareMaxRecords), shareMaxRecords))),
+		kgo.FetchMaxWait(shareMaxWait), kgo.WithHooks(quiet),
+		kgo.WithDecompressor(decompressor{kgo.DefaultDecompressor()}),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			if err := results.Error(); err != nil {
 				ackErr.Store(&err)
@@ -122,7 +131,8 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 		return err
 	}
 	defer member.Close()
-	err = c.consume(ctx, &reader{env: c.env, client: member, codec: c.codec, printer: printer, retryTimeout: timeout}, ack, quiet)
+	err = c.consume(ctx, &reader{env: c.env, client: member, codec: c.codec, printer: printer, retryTimeout: timeout},
+		ack, quiet)
 	exitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 	flushErr := member.FlushAcks(exitCtx)
@@ -130,7 +140,8 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 		return err
 	}
 	if err := *cmp.Or(ackErr.Load(), &flushErr); err != nil {
-		return cmdline.WithHint(fmt.Errorf("acknowledge records of group %s: %w", group, cmdline.KafkaError(err, "")), "the group will receive some of these records again")
+		return cmdline.WithHint(fmt.Errorf("acknowledge records of group %s: %w", group, cmdline.KafkaError(err, "")),
+			"the group will receive some of these records again")
 	}
 	if !c.quiet {
 		c.env.Notef("%s from %s", human.Count(printer.printed, "record"), selector{names: topics}.describe())
@@ -155,9 +166,11 @@ func (c *shareCommand) check(ctx context.Context, group string, topics []string)
 	groups, err := client.ListGroups(ctx, cl)
 	switch g := groups[group]; {
 	case g != nil && g.Type != client.ShareGroup:
-		return cmdline.WithHint(fmt.Errorf("%q is a %s group, not a share group", group, g.Type), "all group types share one namespace: choose another group ID")
+		return cmdline.WithHint(fmt.Errorf("%q is a %s group, not a share group", group, g.Type),
+			"all group types share one namespace: choose another group ID")
 	case g == nil && err == nil && !c.quiet: // A failure to list the groups is not fatal.
-		c.env.Notef("group %s is new, so by default it receives only new records; use 'moldau share reset' to start at another position", group)
+		c.env.Notef("group %s is new, so by default it receives only new records; "+
+			"use 'moldau share reset' to start at another position", group)
 	}
 	return nil
 }
@@ -179,7 +192,8 @@ func (c *shareCommand) consume(ctx context.Context, r *reader, ack kgo.AckStatus
 		case c.idle > 0 && empty >= c.idle:
 			return errStop
 		case c.idle > 0 && silent >= c.idle+r.retryTimeout:
-			return cmdline.WithHint(fmt.Errorf("no broker has responded to a share fetch for %v", silent.Round(time.Second)),
+			return cmdline.WithHint(
+				fmt.Errorf("no broker has responded to a share fetch for %v", silent.Round(time.Second)),
 				"check the brokers with 'moldau cluster status', and the assignment with 'moldau share members'")
 		}
 	}

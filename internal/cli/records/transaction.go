@@ -45,7 +45,8 @@ func (c *produceCommand) endTransaction(ctx context.Context, client *kgo.Client,
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 		defer cancel()
 		if client.AbortBufferedRecords(ctx) == nil {
-			_ = client.EndTransaction(ctx, kgo.TryAbort) // If the abort fails, the coordinator aborts the transaction when it times out.
+			// If the abort fails, the coordinator aborts the transaction when it times out.
+			_ = client.EndTransaction(ctx, kgo.TryAbort)
 		}
 		c.env.Notef("nothing is committed")
 		return failure
@@ -55,7 +56,8 @@ func (c *produceCommand) endTransaction(ctx context.Context, client *kgo.Client,
 	switch err := client.EndTransaction(ctx, kgo.TryCommit); {
 	case err == nil:
 		return nil
-	case errors.Is(err, kerr.ProducerFenced), errors.Is(err, kerr.InvalidProducerEpoch), errors.Is(err, kerr.InvalidTxnState):
+	case errors.Is(err, kerr.ProducerFenced), errors.Is(err, kerr.InvalidProducerEpoch),
+		errors.Is(err, kerr.InvalidTxnState):
 		return fmt.Errorf("commit: %w", cmdline.KafkaError(err, ""))
 	default:
 		return cmdline.WithHint(fmt.Errorf("commit: %w", cmdline.KafkaError(err, "")),

@@ -15,15 +15,18 @@ import (
 
 func (t *commandGroup) newConfig() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "config [SUBJECT]",
-		Short:   "Show or set compatibility and mode",
-		Long:    "Show or set the compatibility and mode of a subject. Without a subject, show or\nset the defaults. An empty value removes a setting.",
-		Example: "  moldau schemas config orders-value --compatibility full_transitive\n  moldau schemas config --mode readonly",
-		Args:    cmdline.Args(0, 1),
+		Use:   "config [SUBJECT]",
+		Short: "Show or set compatibility and mode",
+		Long: "Show or set the compatibility and mode of a subject. Without a subject, show or\nset the defaults. " +
+			"An empty value removes a setting.",
+		Example: "  moldau schemas config orders-value --compatibility full_transitive\n" +
+			"  moldau schemas config --mode readonly",
+		Args: cmdline.Args(0, 1),
 	}
 	flags := cmd.Flags()
 	flags.String("compatibility", "", "`level`: backward, forward or full, each also with _transitive, or none")
-	flags.String("policy", "", "`policy` for JSON Schema: strict, or lenient to allow adding and removing optional properties")
+	flags.String("policy", "",
+		"`policy` for JSON Schema: strict, or lenient to allow adding and removing optional properties")
 	flags.String("group", "", "compare only versions with the same value of this metadata `property`")
 	flags.String("alias", "", "make the subject an alias of this `subject`")
 	mode := flags.String("mode", "", "`mode`: readwrite, readonly or import")
@@ -35,7 +38,12 @@ func (t *commandGroup) newConfig() *cobra.Command {
 		if len(args) > 0 {
 			scope = "/" + url.PathEscape(args[0])
 		}
-		for name, field := range map[string]string{"compatibility": "compatibility", "policy": "compatibilityPolicy", "group": "compatibilityGroup", "alias": "alias"} {
+		for name, field := range map[string]string{
+			"compatibility": "compatibility",
+			"policy":        "compatibilityPolicy",
+			"group":         "compatibilityGroup",
+			"alias":         "alias",
+		} {
 			if value := flags.Lookup(name).Value.String(); value != "" {
 				changes[field] = value
 			} else if flags.Changed(name) {
@@ -46,7 +54,8 @@ func (t *commandGroup) newConfig() *cobra.Command {
 			err = t.client.Do(ctx, http.MethodPut, "/config"+scope, changes, new(any))
 		}
 		if err == nil && *mode != "" {
-			err = t.client.Do(ctx, http.MethodPut, "/mode"+scope, map[string]string{"mode": strings.ToUpper(*mode)}, new(any))
+			err = t.client.Do(ctx, http.MethodPut, "/mode"+scope,
+				map[string]string{"mode": strings.ToUpper(*mode)}, new(any))
 		} else if err == nil && flags.Changed("mode") {
 			err = t.client.Do(ctx, http.MethodDelete, "/mode"+scope, nil, new(any))
 		}

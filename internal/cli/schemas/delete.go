@@ -20,9 +20,13 @@ func (t *commandGroup) newDelete() *cobra.Command {
 		Use:     "delete SUBJECT",
 		Aliases: []string{"rm", "remove"},
 		Short:   "Delete a subject, or one version",
-		Long:    "Delete a subject or one of its versions. By default this is a soft delete.\nRecords with these schema IDs can still be read, and registering the schema\nagain restores its ID.\n\n--permanent removes a subject or version that is already soft-deleted. Records\nwith these IDs may then become unreadable, so the command asks for confirmation.\nWithout a terminal, confirm with -y.",
-		Example: "  moldau schemas delete orders-value --version 3\n  moldau schemas delete orders-value --version 3 --permanent",
-		Args:    cmdline.Args(1, 1),
+		Long: "Delete a subject or one of its versions. By default this is a soft delete.\nRecords with these " +
+			"schema IDs can still be read, and registering the schema\nagain restores its ID.\n\n--permanent removes " +
+			"a subject or version that is already soft-deleted. Records\nwith these IDs may then become unreadable, " +
+			"so the command asks for confirmation.\nWithout a terminal, confirm with -y.",
+		Example: "  moldau schemas delete orders-value --version 3\n" +
+			"  moldau schemas delete orders-value --version 3 --permanent",
+		Args: cmdline.Args(1, 1),
 	}
 	cmd.Flags().StringVar(&version, "version", "", "delete only the version with this `number`")
 	cmd.Flags().BoolVar(&permanent, "permanent", false, "permanently remove a soft-deleted subject or version")

@@ -28,7 +28,8 @@ func (t *commandGroup) newList() *cobra.Command {
 		Example: "  moldau schemas list\n  moldau schemas list orders --deleted",
 		Args:    cmdline.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			versions, err := t.versions(cmd.Context(), append(args, ":*:")[0], fmt.Sprint("latestOnly=true&deleted=", deleted))
+			versions, err := t.versions(cmd.Context(), append(args, ":*:")[0],
+				fmt.Sprint("latestOnly=true&deleted=", deleted))
 			if err != nil {
 				return err
 			}
@@ -47,14 +48,17 @@ func (t *commandGroup) newVersions() *cobra.Command {
 		Args:    cmdline.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var latest catalog.Version // The response contains the real subject if the argument is an alias.
-			if err := t.client.Do(cmd.Context(), http.MethodGet, registryclient.SubjectPath(args[0])+"/versions/latest?deleted=true", nil, &latest); err != nil {
+			if err := t.client.Do(cmd.Context(), http.MethodGet,
+				registryclient.SubjectPath(args[0])+"/versions/latest?deleted=true", nil, &latest); err != nil {
 				return err
 			}
 			versions, err := t.versions(cmd.Context(), string(latest.Subject), "deleted=true")
 			if err != nil {
 				return err
 			}
-			return t.writeVersions(slices.DeleteFunc(versions, func(v catalog.Version) bool { return v.Subject != latest.Subject }))
+			return t.writeVersions(slices.DeleteFunc(versions, func(v catalog.Version) bool {
+				return v.Subject != latest.Subject
+			}))
 		},
 	}
 }
@@ -63,7 +67,8 @@ func (t *commandGroup) versions(ctx context.Context, prefix, query string) ([]ca
 	const limit = 500
 	for all := []catalog.Version{}; ; {
 		var page []catalog.Version
-		err := t.client.Do(ctx, http.MethodGet, fmt.Sprintf("/schemas?subjectPrefix=%s&%s&offset=%d&limit=%d", url.QueryEscape(prefix), query, len(all), limit), nil, &page)
+		err := t.client.Do(ctx, http.MethodGet, fmt.Sprintf("/schemas?subjectPrefix=%s&%s&offset=%d&limit=%d",
+			url.QueryEscape(prefix), query, len(all), limit), nil, &page)
 		all = append(all, page...)
 		if err != nil || len(page) != limit {
 			return all, err
@@ -75,7 +80,8 @@ func (t *commandGroup) writeVersions(versions []catalog.Version) error {
 	return t.out.Write(versions, func() error {
 		table := cmdline.NewTable(t.env, "~SUBJECT", ">VERSION", ">ID", "TYPE", "STATE")
 		for _, v := range versions {
-			table.Row(string(v.Subject), v.Version, v.ID, string(cmp.Or(v.Type, schema.Avro)), map[bool]string{false: "live", true: "deleted"}[v.Deleted])
+			table.Row(string(v.Subject), v.Version, v.ID, string(cmp.Or(v.Type, schema.Avro)),
+				map[bool]string{false: "live", true: "deleted"}[v.Deleted])
 		}
 		return table.Write()
 	})
@@ -87,8 +93,9 @@ func (t *commandGroup) newShow() *cobra.Command {
 		Use:     "show [SUBJECT]",
 		Aliases: []string{"get", "describe"},
 		Short:   "Print a schema",
-		Example: "  moldau schemas show orders-value --version 2\n  moldau schemas show --id 7 -o json   # with references, metadata and rules",
-		Args:    cmdline.Args(0, 1),
+		Example: "  moldau schemas show orders-value --version 2\n" +
+			"  moldau schemas show --id 7 -o json   # with references, metadata and rules",
+		Args: cmdline.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (id == "") == (len(args) == 0) {
 				return cmdline.Usagef("specify either a subject or --id")
@@ -100,7 +107,9 @@ func (t *commandGroup) newShow() *cobra.Command {
 				target = registryclient.SubjectPath(args[0]) + "/versions/" + url.PathEscape(version)
 			}
 			var resp map[string]any
-			err := t.client.Do(cmd.Context(), http.MethodGet, fmt.Sprintf("%s?format=%s&deleted=%t", target, url.QueryEscape(format), version != "latest"), nil, &resp)
+			err := t.client.Do(cmd.Context(), http.MethodGet,
+				fmt.Sprintf("%s?format=%s&deleted=%t", target, url.QueryEscape(format), version != "latest"),
+				nil, &resp)
 			if err != nil {
 				return err
 			}
@@ -115,7 +124,8 @@ func (t *commandGroup) newShow() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&version, "version", "latest", "version `number`")
 	cmd.Flags().StringVar(&id, "id", "", "schema `id` or GUID, as found in records")
-	cmd.Flags().StringVar(&format, "format", "", "output `format`: resolved (Avro), serialized or ignore_extensions (Protobuf)")
+	cmd.Flags().StringVar(&format, "format", "",
+		"output `format`: resolved (Avro), serialized or ignore_extensions (Protobuf)")
 	cmdline.Excludes(cmd, "id", "version")
 	return cmd
 }

@@ -28,12 +28,18 @@ type schemaFlags struct {
 	normalize  bool
 }
 
-func (t *commandGroup) addSchemaFlags(cmd *cobra.Command, run func(p *schemaFlags, ctx context.Context, subject string, content catalog.Content) error) *cobra.Command {
+func (t *commandGroup) addSchemaFlags(
+	cmd *cobra.Command, run func(p *schemaFlags, ctx context.Context, subject string, content catalog.Content) error,
+) *cobra.Command {
 	p := &schemaFlags{commandGroup: t}
-	cmd.Flags().StringVar(&p.typ, "type", "", "schema `type`: avro, protobuf or json (default: from the file extension .avsc, .proto or .json)")
-	cmd.Flags().StringArrayVar(&p.references, "reference", nil, "a schema that this schema refers to, as `NAME=SUBJECT[@VERSION]`; may be repeated")
-	cmd.Flags().StringToStringVar(&p.properties, "metadata", nil, "a metadata property, as `NAME=VALUE`; may be repeated")
-	cmd.Flags().BoolVar(&p.normalize, "normalize", false, "normalize the schema, so that insignificant differences in order create no new version")
+	cmd.Flags().StringVar(&p.typ, "type", "",
+		"schema `type`: avro, protobuf or json (default: from the file extension .avsc, .proto or .json)")
+	cmd.Flags().StringArrayVar(&p.references, "reference", nil,
+		"a schema that this schema refers to, as `NAME=SUBJECT[@VERSION]`; may be repeated")
+	cmd.Flags().StringToStringVar(&p.properties, "metadata", nil,
+		"a metadata property, as `NAME=VALUE`; may be repeated")
+	cmd.Flags().BoolVar(&p.normalize, "normalize", false,
+		"normalize the schema, so that insignificant differences in order create no new version")
 	cmdline.HideDefault(cmd.Flags(), "metadata")
 	cmd.Args = cmdline.Args(2, 2)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -47,15 +53,21 @@ func (t *commandGroup) addSchemaFlags(cmd *cobra.Command, run func(p *schemaFlag
 }
 
 func (p *schemaFlags) read(file string) (c catalog.Content, err error) {
-	c.Type = cmp.Or(schema.Type(strings.ToUpper(p.typ)), map[string]schema.Type{".proto": schema.Protobuf, ".json": schema.JSON}[filepath.Ext(file)])
+	c.Type = cmp.Or(schema.Type(strings.ToUpper(p.typ)),
+		map[string]schema.Type{".proto": schema.Protobuf, ".json": schema.JSON}[filepath.Ext(file)])
 	for _, reference := range p.references {
 		name, target, named := strings.Cut(reference, "=")
 		subject, version, _ := strings.Cut(target, "@")
 		number, err := strconv.ParseInt(cmp.Or(version, "-1"), 10, 32)
 		if !named || err != nil {
-			return c, cmdline.Usagef("--reference %s must have the form NAME=SUBJECT[@VERSION], such as shop.Money=money@1", reference)
+			return c, cmdline.Usagef(
+				"--reference %s must have the form NAME=SUBJECT[@VERSION], such as shop.Money=money@1", reference)
 		}
-		c.References = append(c.References, catalog.Reference{Name: name, Subject: catalog.Subject(subject), Version: int32(number)})
+		c.References = append(c.References, catalog.Reference{
+			Name:    name,
+			Subject: catalog.Subject(subject),
+			Version: int32(number),
+		})
 	}
 	for name, value := range p.properties {
 		c.Metadata = cmp.Or(c.Metadata, &catalog.Metadata{Properties: map[string]string{}})
@@ -76,8 +88,10 @@ func (t *commandGroup) newRegister() *cobra.Command {
 		Use:     "register SUBJECT FILE",
 		Aliases: []string{"create", "add"},
 		Short:   "Register a schema as a subject's next version",
-		Long:    "Register a schema as the next version of a subject, unless the subject already\nhas that schema. If FILE is -, the schema is read from standard input.",
-		Example: "  moldau schemas register orders-value order.avsc\n  moldau schemas register orders-value order.proto --reference money.proto=money",
+		Long: "Register a schema as the next version of a subject, unless the subject already\nhas that schema. " +
+			"If FILE is -, the schema is read from standard input.",
+		Example: "  moldau schemas register orders-value order.avsc\n" +
+			"  moldau schemas register orders-value order.proto --reference money.proto=money",
 	}, (*schemaFlags).register)
 }
 
@@ -98,16 +112,18 @@ func (p *schemaFlags) register(ctx context.Context, subject string, content cata
 
 func (t *commandGroup) newCheck() *cobra.Command {
 	return t.addSchemaFlags(&cobra.Command{
-		Use:     "check SUBJECT FILE",
-		Short:   "Check whether a schema is compatible with a subject",
-		Long:    "Check whether a schema can be registered as the next version of a subject. If it\ncannot, the command prints the reasons and exits with code 1.",
+		Use:   "check SUBJECT FILE",
+		Short: "Check whether a schema is compatible with a subject",
+		Long: "Check whether a schema can be registered as the next version of a subject. If it\n" +
+			"cannot, the command prints the reasons and exits with code 1.",
 		Example: "  moldau schemas check orders-value order.avsc",
 	}, (*schemaFlags).check)
 }
 
 func (p *schemaFlags) check(ctx context.Context, subject string, content catalog.Content) error {
 	var resp map[string]any
-	if err := p.client.Do(ctx, http.MethodPost, fmt.Sprint("/compatibility", registryclient.SubjectPath(subject), "/versions?verbose=true&normalize=", p.normalize), content, &resp); err != nil {
+	if err := p.client.Do(ctx, http.MethodPost, fmt.Sprint("/compatibility", registryclient.SubjectPath(subject),
+		"/versions?verbose=true&normalize=", p.normalize), content, &resp); err != nil {
 		return err
 	}
 	compatible, _ := resp["is_compatible"].(bool)
@@ -116,7 +132,8 @@ func (p *schemaFlags) check(ctx context.Context, subject string, content catalog
 		if compatible {
 			return p.env.Printf("%s with %s.", p.env.Good("Compatible"), subject)
 		}
-		return p.env.Printf("%s with %s:"+strings.Repeat("\n  %v", len(messages)), append([]any{p.env.Bad("Not compatible"), subject}, messages...)...)
+		return p.env.Printf("%s with %s:"+strings.Repeat("\n  %v", len(messages)),
+			append([]any{p.env.Bad("Not compatible"), subject}, messages...)...)
 	})
 	if err == nil && !compatible {
 		return cmdline.ErrReported

@@ -20,7 +20,8 @@ func New(env *cmdline.Env) *cobra.Command {
 		Use:     "schemas",
 		Aliases: []string{"schema"},
 		Short:   "Register, check, show and delete schemas",
-		Long:    "Work with the schema registry of a Moldau cluster, or with any other registry\nthat has Confluent's API.\n\n" + cmdline.RegistryHelp,
+		Long: "Work with the schema registry of a Moldau cluster, or with any other registry\n" +
+			"that has Confluent's API.\n\n" + cmdline.RegistryHelp,
 		Example: `  moldau schemas register orders-value order.avsc
   moldau schemas check orders-value order.avsc   # check compatibility, e.g. in CI
   moldau schemas show --id 7`,
@@ -29,6 +30,7 @@ func New(env *cmdline.Env) *cobra.Command {
 	}
 	t := &commandGroup{env: env, out: cmdline.NewOutput(env, cmd)}
 	t.client.Transport = cmdline.NewRegistry(cmdline.NewConnection(env, cmd), cmd).Send
-	cmd.AddCommand(t.newList(), t.newVersions(), t.newShow(), t.newRegister(), t.newCheck(), t.newDelete(), t.newConfig())
+	cmd.AddCommand(t.newList(), t.newVersions(), t.newShow(), t.newRegister(), t.newCheck(), t.newDelete(),
+		t.newConfig())
 	return cmd
 }

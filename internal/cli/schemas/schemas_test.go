@@ -16,7 +16,10 @@ func TestCommandsRegisterCheckConfigureAndDeleteSubject(t *testing.T) {
 	node := servicetest.Start(t, service.Services{registry.Definition()}, 1)[0]
 	for _, step := range []struct{ line, in, want string }{
 		{"register money -", `{"type":"fixed","name":"Money","size":8}`, "version 1 of money and has the ID 1"},
-		{"register a/b - --reference Money=money --metadata owner=me", `["Money"]`, "version 1 of a/b and has the ID 2"},
+		{
+			"register a/b - --reference Money=money --metadata owner=me", `["Money"]`,
+			"version 1 of a/b and has the ID 2",
+		},
 		{"show --id 2 --format resolved", "", `"size": 8`},
 		{"show a/b -o json", "", `"owner": "me"`},
 		{"check a/b -", `"int"`, `(?s)Not compatible.*version 1's Money.*failed`},

@@ -48,7 +48,11 @@ func (r *ACLResources) Patterns() (all []acl.Pattern) {
 		}
 	}
 	if r.Cluster {
-		all = append(all, acl.Pattern{Type: kmsg.ACLResourceTypeCluster, Name: acl.ClusterName, PatternType: acl.Literal})
+		all = append(all, acl.Pattern{
+			Type:        kmsg.ACLResourceTypeCluster,
+			Name:        acl.ClusterName,
+			PatternType: acl.Literal,
+		})
 	}
 	return all
 }
@@ -60,11 +64,13 @@ func (r *ACLResources) validate() error {
 	return nil
 }
 
-// filterCovering returns the ACLs that cover at least one of the resources. If no resource is named, it returns all ACLs.
+// filterCovering returns the ACLs that cover at least one of the resources. If no resource is named, it returns all
+// ACLs.
 func (r *ACLResources) filterCovering(all []acl.Binding) []acl.Binding {
 	named := r.Patterns()
 	return slices.DeleteFunc(all, func(b acl.Binding) bool {
-		return named != nil && !slices.ContainsFunc(named, func(p acl.Pattern) bool { return b.Type == p.Type && b.Covers(p.Name) })
+		return named != nil &&
+			!slices.ContainsFunc(named, func(p acl.Pattern) bool { return b.Type == p.Type && b.Covers(p.Name) })
 	})
 }
 
@@ -84,7 +90,10 @@ type ACL struct {
 func toACLs(all []acl.Binding) []ACL {
 	listed := []ACL{}
 	for _, b := range all {
-		listed = append(listed, ACL{b.Permission.String(), b.Principal, acl.Name(b.Operation), b.Type.String(), b.Name, b.PatternType.String(), b.Host, b})
+		listed = append(listed, ACL{
+			b.Permission.String(), b.Principal, acl.Name(b.Operation), b.Type.String(), b.Name, b.PatternType.String(),
+			b.Host, b,
+		})
 	}
 	return listed
 }
@@ -106,7 +115,8 @@ func (cl *Client) ListACLs(ctx context.Context, req ListACLsRequest) (_ []ACL, e
 		return nil, err
 	}
 	return toACLs(slices.DeleteFunc(req.Resources.filterCovering(all), func(b acl.Binding) bool {
-		return req.Principal != nil && b.Principal != aclPrincipal(*req.Principal) && b.Principal != acl.WildcardPrincipal
+		return req.Principal != nil && b.Principal != aclPrincipal(*req.Principal) &&
+			b.Principal != acl.WildcardPrincipal
 	})), nil
 }
 

@@ -43,7 +43,8 @@ func (cl *Client) CreateACLs(ctx context.Context, req CreateACLsRequest) (_ []AC
 	defer convertError(&err)
 	principal := aclPrincipal(req.Principal)
 	if !strings.HasPrefix(principal, "User:") {
-		cl.warnf("%s matches no user, unless brokers of Apache Kafka have a principal.builder.class: a user is User:NAME, even if the name has colons", principal)
+		cl.warnf("%s matches no user, unless brokers of Apache Kafka have a principal.builder.class: "+
+			"a user is User:NAME, even if the name has colons", principal)
 	}
 	wanted, err := req.bindings(principal)
 	if err != nil {
@@ -60,9 +61,10 @@ func (cl *Client) CreateACLs(ctx context.Context, req CreateACLsRequest) (_ []AC
 	if err != nil {
 		return nil, err
 	}
-	done, failed := cl.finishACLs(ctx, wanted[:min(len(wanted), len(resp.Results))], "add", func(i int) (int16, *string) {
-		return resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage
-	})
+	done, failed := cl.finishACLs(ctx, wanted[:min(len(wanted), len(resp.Results))], "add",
+		func(i int) (int16, *string) {
+			return resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage
+		})
 	return done, failed.partialError()
 }
 
@@ -83,20 +85,28 @@ func (req *CreateACLsRequest) bindings(principal string) (all []acl.Binding, err
 	for _, p := range req.Resources.Patterns() {
 		for _, op := range ops {
 			for _, host := range hosts {
-				b := acl.Binding{Pattern: p, Principal: principal, Host: host, Operation: op, Permission: req.Permission}
+				b := acl.Binding{
+					Pattern:    p,
+					Principal:  principal,
+					Host:       host,
+					Operation:  op,
+					Permission: req.Permission,
+				}
 				if err := checkEffect(b); err != nil {
 					return nil, err
 				}
 				all = append(all, b)
 				size += len(principal) + len(p.Name) + len(host)
 				if len(all) > maxNewACLs || size > maxNewACLBytes {
-					return nil, invalidf("the request expands to more than %d ACLs or %d bytes: split it", maxNewACLs, maxNewACLBytes)
+					return nil, invalidf("the request expands to more than %d ACLs or %d bytes: split it",
+						maxNewACLs, maxNewACLBytes)
 				}
 			}
 		}
 	}
 	if all == nil {
-		return nil, invalidf("name a resource: --topic, --group, --transactional-id, --cluster, --user or --delegation-token")
+		return nil, invalidf(
+			"name a resource: --topic, --group, --transactional-id, --cluster, --user or --delegation-token")
 	}
 	return all, nil
 }
@@ -104,16 +114,19 @@ func (req *CreateACLsRequest) bindings(principal string) (all []acl.Binding, err
 func checkEffect(b acl.Binding) error {
 	has := acl.Operations(b.Type) | 1<<kmsg.ACLOperationAll
 	if b.Type == kmsg.ACLResourceTypeCluster {
-		has |= 1 << kmsg.ACLOperationDelete // Delete on the cluster allows deleting any topic, although brokers never list that operation.
+		// Delete on the cluster allows deleting any topic, although brokers never list that operation.
+		has |= 1 << kmsg.ACLOperationDelete
 	}
 	_, addrErr := netip.ParseAddr(b.Host)
 	switch {
 	case has&(1<<b.Operation) == 0:
-		return invalidf("a %s has no operation %s, only %s", acl.CLIName(b.Type), acl.CLIName(b.Operation), strings.Join(ACLOperationNames(has), ", "))
+		return invalidf("a %s has no operation %s, only %s",
+			acl.CLIName(b.Type), acl.CLIName(b.Operation), strings.Join(ACLOperationNames(has), ", "))
 	case strings.HasSuffix(b.Name, "*") && (b.Name != acl.Wildcard || b.PatternType == acl.Prefixed):
 		return invalidf("the * in %q would be matched literally: give the prefix and --prefixed, or '*' alone", b.Name)
 	case addrErr != nil && b.Host != acl.Wildcard && !b.HasRange():
-		return invalidf("brokers do not resolve host names such as %q: give an IP address, or a range such as 10.0.0.0/8", b.Host)
+		return invalidf(
+			"brokers do not resolve host names such as %q: give an IP address, or a range such as 10.0.0.0/8", b.Host)
 	}
 	return nil
 }
@@ -150,12 +163,14 @@ func (cl *Client) PlanDeleteACLs(ctx context.Context, req DeleteACLsRequest) (_ 
 		return nil, err
 	}
 	selected := slices.DeleteFunc(all, func(b acl.Binding) bool {
-		return req.Deny != (b.Permission == acl.Deny) || req.Resources.Prefixed && patterns == nil && b.PatternType != acl.Prefixed ||
+		return req.Deny != (b.Permission == acl.Deny) ||
+			req.Resources.Prefixed && patterns == nil && b.PatternType != acl.Prefixed ||
 			req.Principal != nil && b.Principal != aclPrincipal(*req.Principal) ||
 			excludes(ops, b.Operation) || excludes(patterns, b.Pattern) || excludes(req.Hosts, b.Host)
 	})
 	if len(selected) == 0 {
-		return nil, withHint(notFoundf("there is no such ACL"), "'moldau acls list' lists them; check --deny and --prefixed")
+		return nil, withHint(notFoundf("there is no such ACL"),
+			"'moldau acls list' lists them; check --deny and --prefixed")
 	}
 	return &Plan[ACL]{Items: toACLs(selected)}, nil
 }
@@ -174,14 +189,17 @@ func (cl *Client) DeleteACLs(ctx context.Context, plan *Plan[ACL]) (err error) {
 	if err != nil {
 		return err
 	}
-	plan.Items, plan.failed = cl.finishACLs(ctx, selected[:min(len(selected), len(resp.Results))], "remove", func(i int) (int16, *string) {
-		return resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage
-	})
+	plan.Items, plan.failed = cl.finishACLs(ctx, selected[:min(len(selected), len(resp.Results))], "remove",
+		func(i int) (int16, *string) {
+			return resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage
+		})
 	return plan.Err()
 }
 
 // finishACLs waits until the brokers have applied the changes, and returns the ACLs that were added or removed.
-func (cl *Client) finishACLs(ctx context.Context, requested []acl.Binding, verb string, result func(i int) (code int16, message *string)) ([]ACL, failures) {
+func (cl *Client) finishACLs(
+	ctx context.Context, requested []acl.Binding, verb string, result func(i int) (code int16, message *string),
+) ([]ACL, failures) {
 	var done []acl.Binding
 	var failed failures
 	for i, b := range requested {
@@ -192,7 +210,9 @@ func (cl *Client) finishACLs(ctx context.Context, requested []acl.Binding, verb 
 		}
 	}
 	awaitAllBrokers(ctx, cl, readACLs, func(has []acl.Binding) bool {
-		return !slices.ContainsFunc(done, func(b acl.Binding) bool { return slices.Contains(has, b) != (verb == "add") })
+		return !slices.ContainsFunc(done, func(b acl.Binding) bool {
+			return slices.Contains(has, b) != (verb == "add")
+		})
 	})
 	return toACLs(done), failed
 }

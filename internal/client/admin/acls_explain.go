@@ -78,13 +78,21 @@ func (req *ExplainACLRequest) action() (none acl.Action, err error) {
 	if _, err := netip.ParseAddr(req.Host); err != nil && req.Host != "" {
 		return none, invalidf("--host %s is not an IP address", req.Host)
 	}
-	return acl.Action{Principal: aclPrincipal(req.Principal), Host: req.Host, Operation: ops[0], Resource: acl.Resource{Type: on[0].Type, Name: on[0].Name}}, nil
+	return acl.Action{
+		Principal: aclPrincipal(req.Principal),
+		Host:      req.Host,
+		Operation: ops[0],
+		Resource:  acl.Resource{Type: on[0].Type, Name: on[0].Name},
+	}, nil
 }
 
 // readPolicy returns the authorizer settings with which the first broker was started, and notes about settings that
 // cannot be read.
 func (cl *Client) readPolicy(ctx context.Context) (_ acl.Policy, notes []string) {
-	unknown := []string{"super.users and " + config.AllowIfNoACLKey + " are ignored: reading them requires describe-configs on the cluster"}
+	unknown := []string{
+		"super.users and " + config.AllowIfNoACLKey +
+			" are ignored: reading them requires describe-configs on the cluster",
+	}
 	brokers, err := cl.kadm.ListBrokers(ctx)
 	if err != nil || len(brokers) == 0 {
 		return acl.Policy{}, unknown
@@ -99,7 +107,8 @@ func (cl *Client) readPolicy(ctx context.Context) (_ acl.Policy, notes []string)
 			notes = append(notes, c.Key+" is ignored: the broker hides its value")
 		}
 		for _, synonym := range c.Synonyms {
-			if synonym.Source == kmsg.ConfigSourceStaticBrokerConfig { // Brokers accept dynamic values for these keys, but ignore them.
+			if synonym.Source == kmsg.ConfigSourceStaticBrokerConfig {
+				// Brokers accept dynamic values for these keys, but ignore them.
 				set[synonym.Key] = orEmpty(synonym.Value)
 			}
 		}

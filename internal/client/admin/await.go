@@ -24,7 +24,9 @@ const (
 
 // awaitTopics polls the metadata of the topics until done reports true, so that the next operation can rely on the
 // change. state describes the expected state in messages. A timeout causes a warning, not an error.
-func (cl *Client) awaitTopics(ctx context.Context, topics []string, state string, done func(kadm.TopicDetails) bool) error {
+func (cl *Client) awaitTopics(
+	ctx context.Context, topics []string, state string, done func(kadm.TopicDetails) bool,
+) error {
 	if len(topics) == 0 || cl.opts.NoTopicWait {
 		return nil
 	}
@@ -36,7 +38,8 @@ func (cl *Client) awaitTopics(ctx context.Context, topics []string, state string
 			return nil
 		}
 		if cl.opts.Now().After(deadline) {
-			cl.warnf("%s still not %s after %v; 'moldau topics list' shows them", human.Count(len(topics), "topic"), state, propagationTimeout)
+			cl.warnf("%s still not %s after %v; 'moldau topics list' shows them",
+				human.Count(len(topics), "topic"), state, propagationTimeout)
 			return nil
 		}
 		cl.progressf("waiting for %s to be %s", human.Count(len(topics), "topic"), state)
@@ -73,11 +76,14 @@ func (cl *Client) awaitDeleted(ctx context.Context, topics []string) error {
 
 // awaitAllBrokers polls each broker with list until done reports true, so that the next client can rely on a change. It
 // ignores brokers that fail or lag. done is called concurrently.
-func awaitAllBrokers[T any](ctx context.Context, cl *Client, list func(context.Context, kmsg.Requestor) (T, error), done func(T) bool) {
+func awaitAllBrokers[T any](
+	ctx context.Context, cl *Client, list func(context.Context, kmsg.Requestor) (T, error), done func(T) bool,
+) {
 	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	brokers, _ := cl.kadm.ListBrokers(ctx) // Ignore the error, because the change has been made even if it cannot be confirmed.
+	// Ignore the error, because the change has been made even if it cannot be confirmed.
+	brokers, _ := cl.kadm.ListBrokers(ctx)
 	for _, broker := range brokers {
 		wg.Go(func() {
 			for {

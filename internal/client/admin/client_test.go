@@ -49,7 +49,9 @@ func wantError(t *testing.T, err error, hint string, kinds ...error) {
 	if !strings.Contains(typed.Hint, hint) {
 		t.Errorf("%v: got hint %q, want it to contain %q", err, typed.Hint, hint)
 	}
-	for _, kind := range []error{ErrInvalidRequest, ErrNotFound, ErrAlreadyExists, ErrGroupNotEmpty, ErrUnauthorized, ErrPartial} {
+	for _, kind := range []error{
+		ErrInvalidRequest, ErrNotFound, ErrAlreadyExists, ErrGroupNotEmpty, ErrUnauthorized, ErrPartial,
+	} {
 		if got, want := errors.Is(err, kind), slices.Contains(kinds, kind); got != want {
 			t.Errorf("errors.Is(%q, %q): got %v, want %v", err, kind, got, want)
 		}
@@ -182,7 +184,14 @@ func TestResetOffsetsIsClampedAndShowsInSnapshot(t *testing.T) {
 	for _, step := range []struct {
 		target ResetTarget
 		want   int64
-	}{{ToLatest{}, 3}, {ShiftBy(-10), 0}, {ToOffset(10), 3}, {ShiftBy(math.MaxInt64), 3}, {ToEarliest{}, 0}, {ToOffsets{"orders": {0: 1}}, 1}} {
+	}{
+		{ToLatest{}, 3},
+		{ShiftBy(-10), 0},
+		{ToOffset(10), 3},
+		{ShiftBy(math.MaxInt64), 3},
+		{ToEarliest{}, 0},
+		{ToOffsets{"orders": {0: 1}}, 1},
+	} {
 		plan, err := cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{
 			Group: "billing", Topics: map[string][]int32{"orders": nil}, Target: step.target,
 		})
@@ -226,7 +235,14 @@ func TestOperationsBypassTheMetadataCache(t *testing.T) {
 	for i, step := range []struct {
 		run  func() error
 		want error
-	}{{remove, ErrNotFound}, {describe, ErrNotFound}, {create, nil}, {describe, nil}, {remove, nil}, {describe, ErrNotFound}} {
+	}{
+		{remove, ErrNotFound},
+		{describe, ErrNotFound},
+		{create, nil},
+		{describe, nil},
+		{remove, nil},
+		{describe, ErrNotFound},
+	} {
 		if err := step.run(); !errors.Is(err, step.want) {
 			t.Fatalf("step %d: got %v, want %v", i, err, step.want)
 		}
@@ -313,7 +329,10 @@ func TestOfflinePartitionIsAFailure(t *testing.T) {
 		t.Errorf("got %v, want LEADER_NOT_AVAILABLE", err)
 	}
 
-	plan, err := cl.PlanDeleteRecords(t.Context(), DeleteRecordsRequest{Selection: named("orders"), BeforeOffset: EndOffset})
+	plan, err := cl.PlanDeleteRecords(t.Context(), DeleteRecordsRequest{
+		Selection:    named("orders"),
+		BeforeOffset: EndOffset,
+	})
 	mustSucceed(t, err)
 	wantError(t, cl.DeleteRecords(t.Context(), plan), "", ErrPartial)
 	if got := plan.Items[0].Status; got != StatusFailed {

@@ -168,7 +168,14 @@ func (cl *Client) readBrokers(ctx context.Context, metadata kadm.Metadata) ([]No
 	var nodes []Node
 	if err == nil {
 		for _, b := range resp.Brokers {
-			nodes = append(nodes, Node{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, Broker: true, Fenced: b.IsFenced})
+			nodes = append(nodes, Node{
+				NodeID: b.NodeID,
+				Host:   b.Host,
+				Port:   b.Port,
+				Rack:   b.Rack,
+				Broker: true,
+				Fenced: b.IsFenced,
+			})
 		}
 	} else {
 		for _, b := range metadata.Brokers {

@@ -36,7 +36,13 @@ func (cl *Client) ClusterStatus(ctx context.Context) (_ *ClusterStatus, err erro
 
 func (cl *Client) readStatus(ctx context.Context, o *overview) ClusterStatus {
 	h := cl.readHealth(ctx, o)
-	return ClusterStatus{ClusterID: o.ClusterID, Health: h, Quorum: o.Quorum, Nodes: o.Nodes, Unhealthy: nonNil(h.unhealthy)}
+	return ClusterStatus{
+		ClusterID: o.ClusterID,
+		Health:    h,
+		Quorum:    o.Quorum,
+		Nodes:     o.Nodes,
+		Unhealthy: nonNil(h.unhealthy),
+	}
 }
 
 // ClusterHealth is the result of a health check. Partitions are named as TOPIC-PARTITION.
@@ -97,7 +103,8 @@ func (h *ClusterHealth) Err() error {
 	} else if awaited := h.awaitedBrokers(); len(awaited) > 0 {
 		hint = fmt.Sprintf(awaitedHint, joinIDs(awaited))
 	} else if len(h.FullLogDirs) > 0 {
-		hint = "a broker with a full disk still serves reads, and accepts writes again as soon as there is space: delete topics or records,\n" + "lower retention.ms or retention.bytes, or enlarge the disk"
+		hint = "a broker with a full disk still serves reads, and accepts writes again as soon as there is space: " +
+			"delete topics or records,\n" + "lower retention.ms or retention.bytes, or enlarge the disk"
 	}
 	return withHint(errors.New("the cluster is unhealthy: "+strings.Join(h.Problems(), ", ")), "%s", hint)
 }
@@ -161,7 +168,15 @@ func (cl *Client) readHealth(ctx context.Context, o *overview) *ClusterHealth {
 }
 
 func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
-	h := &ClusterHealth{Brokers: []int32{}, Fenced: []int32{}, SilentVoters: []int32{}, Offline: []string{}, UnderReplicated: []string{}, UnderMinISR: []string{}, FullLogDirs: d.full}
+	h := &ClusterHealth{
+		Brokers:         []int32{},
+		Fenced:          []int32{},
+		SilentVoters:    []int32{},
+		Offline:         []string{},
+		UnderReplicated: []string{},
+		UnderMinISR:     []string{},
+		FullLogDirs:     d.full,
+	}
 	for _, n := range o.Nodes {
 		switch {
 		case n.Broker && n.Fenced:

@@ -25,11 +25,27 @@ func TestClusterHealthListsEachProblem(t *testing.T) {
 	}{
 		{overview{Nodes: []Node{broker}, Quorum: led}, none, ""},
 		{overview{Nodes: []Node{broker}}, none, ""},
-		{overview{Nodes: []Node{broker}, Quorum: led}, full, "the cluster is unhealthy: the disk of /data on broker 1 is full"},
-		{overview{Nodes: []Node{broker}, Quorum: leaderless}, none, "the cluster is unhealthy: there is no active controller"},
+		{
+			overview{Nodes: []Node{broker}, Quorum: led},
+			full,
+			"the cluster is unhealthy: the disk of /data on broker 1 is full",
+		},
+		{
+			overview{Nodes: []Node{broker}, Quorum: leaderless},
+			none,
+			"the cluster is unhealthy: there is no active controller",
+		},
 		{overview{Nodes: []Node{broker, fenced}, Quorum: led}, none, "the cluster is unhealthy: 1 broker fenced"},
-		{overview{Nodes: []Node{broker}, Quorum: led, Topics: topics}, none, "the cluster is unhealthy: 1 partition offline, 1 partition under-replicated"},
-		{overview{Nodes: []Node{broker}, Quorum: led, Topics: topics}, damaged, "the cluster is unhealthy: 2 partitions offline, 1 partition under-replicated"},
+		{
+			overview{Nodes: []Node{broker}, Quorum: led, Topics: topics},
+			none,
+			"the cluster is unhealthy: 1 partition offline, 1 partition under-replicated",
+		},
+		{
+			overview{Nodes: []Node{broker}, Quorum: led, Topics: topics},
+			damaged,
+			"the cluster is unhealthy: 2 partitions offline, 1 partition under-replicated",
+		},
 	} {
 		h := test.o.evaluateHealth(test.disks)
 		got := ""

@@ -40,8 +40,13 @@ func (cl *Client) ListLogDirs(ctx context.Context, brokers []int32) (_ []LogDir,
 			continue
 		}
 		dir := LogDir{
-			Broker: d.Broker, Dir: d.Dir, Partitions: len(d.Topics.Sorted()), SizeBytes: d.Size(), Cordoned: d.IsCordoned,
-			TotalBytes: knownOrNil(d.TotalBytes), UsableBytes: knownOrNil(d.UsableBytes),
+			Broker:      d.Broker,
+			Dir:         d.Dir,
+			Partitions:  len(d.Topics.Sorted()),
+			SizeBytes:   d.Size(),
+			Cordoned:    d.IsCordoned,
+			TotalBytes:  knownOrNil(d.TotalBytes),
+			UsableBytes: knownOrNil(d.UsableBytes),
 		}
 		if d.Err != nil {
 			err := client.ExplainError(d.Err, "")
@@ -93,7 +98,9 @@ func (cl *Client) ListReplicaLogs(ctx context.Context, req ListReplicaLogsReques
 			rows = append(rows, ReplicaLog{p.Topic, p.Partition, p.Broker, p.Dir, p.Size, p.OffsetLag, p.IsFuture})
 		}
 	}
-	slices.SortStableFunc(rows, func(a, b ReplicaLog) int { return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition) })
+	slices.SortStableFunc(rows, func(a, b ReplicaLog) int {
+		return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition)
+	})
 	return rows, failed.partialError()
 }
 

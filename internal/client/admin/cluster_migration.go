@@ -24,7 +24,10 @@ func (cl *Client) CheckMigration(ctx context.Context) (_ []MigrationObstacle, er
 		what, effect string
 		users        func(context.Context) ([]string, error)
 	}{
-		{"tiered storage", "records that exist only in remote storage cannot be read", cl.topicsWith("remote.storage.enable", "true")},
+		{
+			"tiered storage", "records that exist only in remote storage cannot be read",
+			cl.topicsWith("remote.storage.enable", "true"),
+		},
 	} {
 		users, err := check.users(ctx)
 		failed.add(err, "look for %s", check.what)
@@ -34,7 +37,8 @@ func (cl *Client) CheckMigration(ctx context.Context) (_ []MigrationObstacle, er
 		}
 	}
 	if len(found) > 0 {
-		failed = append(failed, withHint(errors.New("the cluster uses features that Moldau does not support yet"), "stop using them, or stay with Apache Kafka; see docs/ops/migrate.md"))
+		failed = append(failed, withHint(errors.New("the cluster uses features that Moldau does not support yet"),
+			"stop using them, or stay with Apache Kafka; see docs/ops/migrate.md"))
 	}
 	return found, failed.partialError()
 }

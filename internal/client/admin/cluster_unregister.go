@@ -44,7 +44,8 @@ func (cl *Client) UnregisterNode(ctx context.Context, req UnregisterNodeRequest)
 func (cl *Client) unregisterBroker(ctx context.Context, n *Node) error {
 	switch {
 	case n.Replicas > 0:
-		return withHint(fmt.Errorf("it has %s", human.Count(n.Replicas, "replica")), "'moldau partitions move --from %d' moves them to other brokers", n.NodeID)
+		return withHint(fmt.Errorf("it has %s", human.Count(n.Replicas, "replica")),
+			"'moldau partitions move --from %d' moves them to other brokers", n.NodeID)
 	case n.Broker && !n.Fenced:
 		return withHint(fmt.Errorf("it serves at %s", n.Address()), "stop it first")
 	}

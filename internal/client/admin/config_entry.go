@@ -64,7 +64,8 @@ func ParseConfigResource(kind, name string) (ConfigResource, error) {
 		}
 		if k == kmsg.ConfigResourceTypeBroker || k == kmsg.ConfigResourceTypeBrokerLogger {
 			if id, err := strconv.ParseInt(name, 10, 32); err != nil || id < 0 {
-				return ConfigResource{}, withHint(invalidf("%q is not a broker ID", name), "'moldau cluster nodes' lists the brokers; 'broker default' is all of them")
+				return ConfigResource{}, withHint(invalidf("%q is not a broker ID", name),
+					"'moldau cluster nodes' lists the brokers; 'broker default' is all of them")
 			}
 		}
 		return r, nil
@@ -150,13 +151,15 @@ func (e *ConfigEntry) IsSet() bool { return e.SourceCode != kmsg.ConfigSourceDef
 // overridesDefault reports whether the value is set on the resource itself, or is inherited from the broker and differs
 // from Kafka's default.
 func (e *ConfigEntry) overridesDefault(kind kmsg.ConfigResourceType) bool {
-	return e.isSetOnResource(kind) || e.IsSet() && (e.Sensitive || e.Value == nil || e.Default == nil || *e.Value != *e.Default)
+	return e.isSetOnResource(kind) ||
+		e.IsSet() && (e.Sensitive || e.Value == nil || e.Default == nil || *e.Value != *e.Default)
 }
 
 // isSetOnResource reports whether the value is set on the resource itself, so that it can be unset there.
 func (e *ConfigEntry) isSetOnResource(kind kmsg.ConfigResourceType) bool {
 	switch e.SourceCode {
-	case kmsg.ConfigSourceDynamicTopicConfig, kmsg.ConfigSourceGroupConfig, kmsg.ConfigSourceClientMetricsConfig, kmsg.ConfigSourceDynamicBrokerLoggerConfig:
+	case kmsg.ConfigSourceDynamicTopicConfig, kmsg.ConfigSourceGroupConfig, kmsg.ConfigSourceClientMetricsConfig,
+		kmsg.ConfigSourceDynamicBrokerLoggerConfig:
 		return true
 	case kmsg.ConfigSourceDynamicBrokerConfig, kmsg.ConfigSourceDynamicDefaultBrokerConfig:
 		return kind == kmsg.ConfigResourceTypeBroker
@@ -183,8 +186,15 @@ func toConfigEntries(kind kmsg.ConfigResourceType, configs []kmsg.DescribeConfig
 	list := make([]ConfigEntry, 0, len(configs))
 	for _, c := range configs {
 		e := ConfigEntry{
-			Key: c.Name, Value: c.Value, SourceCode: c.Source, Source: sourceName(c.Source), Type: strings.ToLower(c.ConfigType.String()),
-			ReadOnly: c.ReadOnly, Sensitive: c.IsSensitive, Synonyms: []ConfigSynonym{}, Documentation: c.Documentation,
+			Key:           c.Name,
+			Value:         c.Value,
+			SourceCode:    c.Source,
+			Source:        sourceName(c.Source),
+			Type:          strings.ToLower(c.ConfigType.String()),
+			ReadOnly:      c.ReadOnly,
+			Sensitive:     c.IsSensitive,
+			Synonyms:      []ConfigSynonym{},
+			Documentation: c.Documentation,
 		}
 		for _, syn := range c.ConfigSynonyms {
 			e.Synonyms = append(e.Synonyms, ConfigSynonym{syn.Name, syn.Value, sourceName(syn.Source), syn.Source})

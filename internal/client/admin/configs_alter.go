@@ -149,7 +149,9 @@ func (cl *Client) AlterTopicConfigs(ctx context.Context, req AlterTopicConfigsRe
 }
 
 // alterAll applies the same changes to each resource. It reports its own failures after the earlier ones in failed.
-func (cl *Client) alterAll(ctx context.Context, dryRun bool, changes []ConfigChange, resources []ConfigResource, failed failures) ([]AlteredConfigs, error) {
+func (cl *Client) alterAll(
+	ctx context.Context, dryRun bool, changes []ConfigChange, resources []ConfigResource, failed failures,
+) ([]AlteredConfigs, error) {
 	results := []AlteredConfigs{}
 	if len(resources) > 0 {
 		each := make(map[ConfigResource][]ConfigChange, len(resources))
@@ -180,14 +182,20 @@ func (cl *Client) alterAll(ctx context.Context, dryRun bool, changes []ConfigCha
 }
 
 // alterConfigs applies the changes of each resource, and returns the errors by resource.
-func (cl *Client) alterConfigs(ctx context.Context, dryRun bool, each map[ConfigResource][]ConfigChange) (map[ConfigResource]error, error) {
+func (cl *Client) alterConfigs(
+	ctx context.Context, dryRun bool, each map[ConfigResource][]ConfigChange,
+) (map[ConfigResource]error, error) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.ValidateOnly = dryRun
 	for r, changes := range each {
 		item := kmsg.NewIncrementalAlterConfigsRequestResource()
 		item.ResourceType, item.ResourceName = r.Type, r.Name
 		for _, c := range changes {
-			item.Configs = append(item.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.Key, Op: c.Op, Value: c.Value})
+			item.Configs = append(item.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+				Name:  c.Key,
+				Op:    c.Op,
+				Value: c.Value,
+			})
 		}
 		req.Resources = append(req.Resources, item)
 	}

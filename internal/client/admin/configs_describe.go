@@ -63,7 +63,8 @@ func (cl *Client) ListConfigs(ctx context.Context, resources []ConfigResource) (
 	if len(resources) == 0 {
 		return nil, nil
 	}
-	described, failed, err := cl.sendDescribeConfigs(ctx, &kmsg.DescribeConfigsRequest{IncludeSynonyms: true}, nil, resources)
+	described, failed, err := cl.sendDescribeConfigs(ctx, &kmsg.DescribeConfigsRequest{IncludeSynonyms: true},
+		nil, resources)
 	if err != nil {
 		return nil, err
 	}
@@ -140,13 +141,17 @@ func (cl *Client) describeKeys(ctx context.Context, r ConfigResource, names []st
 
 // describeConfigs returns the entries and the errors by resource. It requests the named keys, or all keys if names is
 // empty.
-func (cl *Client) describeConfigs(ctx context.Context, names []string, resources ...ConfigResource) (map[ConfigResource][]ConfigEntry, map[ConfigResource]error, error) {
+func (cl *Client) describeConfigs(
+	ctx context.Context, names []string, resources ...ConfigResource,
+) (map[ConfigResource][]ConfigEntry, map[ConfigResource]error, error) {
 	req := &kmsg.DescribeConfigsRequest{IncludeSynonyms: true, IncludeDocumentation: true}
 	return cl.sendDescribeConfigs(ctx, req, names, resources)
 }
 
 // sendDescribeConfigs adds the resources to req and sends it to the responsible brokers.
-func (cl *Client) sendDescribeConfigs(ctx context.Context, req *kmsg.DescribeConfigsRequest, names []string, resources []ConfigResource) (map[ConfigResource][]ConfigEntry, map[ConfigResource]error, error) {
+func (cl *Client) sendDescribeConfigs(
+	ctx context.Context, req *kmsg.DescribeConfigsRequest, names []string, resources []ConfigResource,
+) (map[ConfigResource][]ConfigEntry, map[ConfigResource]error, error) {
 	for _, r := range resources {
 		item := kmsg.NewDescribeConfigsRequestResource()
 		item.ResourceType, item.ResourceName = r.Type, r.Name

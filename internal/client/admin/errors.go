@@ -138,7 +138,8 @@ func (f *failures) add(err error, format string, args ...any) {
 	}
 }
 
-// partialError returns the failures as the error of an operation that also has a result. It returns nil if there are none.
+// partialError returns the failures as the error of an operation that also has a result. It returns nil if there are
+// none.
 func (f *failures) partialError() error { return f.asError(ErrPartial) }
 
 // fatalError returns the failures as the error of an operation that has no result. It returns nil if there are none.
@@ -183,7 +184,8 @@ func onlyIf(is func(error) bool, err error) error {
 }
 
 func isCoordinatorError(err error) bool {
-	return errors.Is(err, kerr.CoordinatorNotAvailable) || errors.Is(err, kerr.CoordinatorLoadInProgress) || errors.Is(err, kerr.NotCoordinator)
+	return errors.Is(err, kerr.CoordinatorNotAvailable) || errors.Is(err, kerr.CoordinatorLoadInProgress) ||
+		errors.Is(err, kerr.NotCoordinator)
 }
 
 func errorText(err error) *string {

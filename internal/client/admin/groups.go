@@ -26,7 +26,8 @@ func checkGroupType(g *client.Group, groupType string) error {
 	if groupType == "" || g.Type == groupType {
 		return nil
 	}
-	return withHint(fmt.Errorf("%q is a %s group, not a %s group", g.Group, g.Type, groupType), "'moldau groups' is for groups of every type")
+	return withHint(fmt.Errorf("%q is a %s group, not a %s group", g.Group, g.Type, groupType),
+		"'moldau groups' is for groups of every type")
 }
 
 // listGroups returns the groups of all brokers by name, without their members.
@@ -69,7 +70,9 @@ func (cl *Client) readMembers(ctx context.Context, groups ...*client.Group) erro
 }
 
 // fetchProgress returns the offsets of the groups, keyed by group name.
-func (cl *Client) fetchProgress(ctx context.Context, groups ...*client.Group) (all map[string]client.Progress, err error) {
+func (cl *Client) fetchProgress(
+	ctx context.Context, groups ...*client.Group,
+) (all map[string]client.Progress, err error) {
 	err = cl.retryCoordinator(ctx, func() (retryErr error) {
 		all = client.FetchProgress(ctx, cl.kgo, groups...)
 		for _, p := range all {
@@ -109,7 +112,9 @@ type GroupPartition struct {
 }
 
 // groupPartitions returns the committed and the assigned partitions of each group with their lag, keyed by group name.
-func (cl *Client) groupPartitions(ctx context.Context, groups []*client.Group) (map[string][]GroupPartition, failures, error) {
+func (cl *Client) groupPartitions(
+	ctx context.Context, groups []*client.Group,
+) (map[string][]GroupPartition, failures, error) {
 	var failed failures
 	rows, topics := map[string][]GroupPartition{}, map[string]bool{}
 	all, err := cl.fetchProgress(ctx, groups...)
@@ -121,7 +126,12 @@ func (cl *Client) groupPartitions(ctx context.Context, groups []*client.Group) (
 			failed.add(client.ExplainError(fetched.Err, ""), "offsets of group %q", name)
 		}
 		for _, o := range fetched.Offsets.Sorted() {
-			row := GroupPartition{Topic: o.Topic, Partition: o.Partition, CommittedOffset: knownOrNil(o.At), Metadata: o.Metadata}
+			row := GroupPartition{
+				Topic:           o.Topic,
+				Partition:       o.Partition,
+				CommittedOffset: knownOrNil(o.At),
+				Metadata:        o.Metadata,
+			}
 			if o.Err != nil {
 				row.Error = errorText(client.ExplainError(o.Err, ""))
 			}

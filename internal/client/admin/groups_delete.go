@@ -100,10 +100,16 @@ type DeletedOffset struct {
 	Error     *string `json:"error,omitempty"`
 }
 
-// PlanDeleteOffsets returns the committed offsets that the request selects. It fails with ErrNotFound if there are none.
-func (cl *Client) PlanDeleteOffsets(ctx context.Context, req DeleteOffsetsRequest) (_ *OffsetPlan[DeletedOffset], err error) {
+// PlanDeleteOffsets returns the committed offsets that the request selects. It fails with ErrNotFound if there are
+// none.
+func (cl *Client) PlanDeleteOffsets(
+	ctx context.Context, req DeleteOffsetsRequest,
+) (_ *OffsetPlan[DeletedOffset], err error) {
 	defer convertError(&err)
-	groups, failed, err := cl.selectGroups(ctx, GroupSelection{Selection: Selection{Names: []string{req.Group}}, Type: req.Type})
+	groups, failed, err := cl.selectGroups(ctx, GroupSelection{
+		Selection: Selection{Names: []string{req.Group}},
+		Type:      req.Type,
+	})
 	if err != nil || len(failed) > 0 {
 		return nil, firstError(err, failed)
 	}
@@ -122,11 +128,18 @@ func (cl *Client) PlanDeleteOffsets(ctx context.Context, req DeleteOffsetsReques
 	for _, o := range fetched.Sorted() {
 		partitions, ok := req.Topics[o.Topic]
 		if ok && (partitions == nil || slices.Contains(partitions, o.Partition)) {
-			rows = append(rows, DeletedOffset{Group: name, Topic: o.Topic, Partition: o.Partition, Offset: o.At, Status: "would be removed"})
+			rows = append(rows, DeletedOffset{
+				Group:     name,
+				Topic:     o.Topic,
+				Partition: o.Partition,
+				Offset:    o.At,
+				Status:    "would be removed",
+			})
 		}
 	}
 	if len(rows) == 0 {
-		return nil, withHint(notFoundf("group %s has committed nothing for %s", name, formatTopicPartitions(req.Topics)),
+		return nil, withHint(
+			notFoundf("group %s has committed nothing for %s", name, formatTopicPartitions(req.Topics)),
 			"'moldau groups describe %s' shows its committed offsets", human.ShellQuote(name))
 	}
 	return &OffsetPlan[DeletedOffset]{Plan: Plan[DeletedOffset]{Items: rows}, Group: g}, nil

@@ -66,7 +66,9 @@ func (cl *Client) ExplainGroups(ctx context.Context, req ExplainGroupsRequest) (
 	return explained, failed.partialError()
 }
 
-func (cl *Client) explainGroup(ctx context.Context, req *ExplainGroupsRequest, g *client.Group) (LagExplanation, error) {
+func (cl *Client) explainGroup(
+	ctx context.Context, req *ExplainGroupsRequest, g *client.Group,
+) (LagExplanation, error) {
 	obs, err := cl.observe(ctx, g)
 	if err != nil {
 		return LagExplanation{}, err
@@ -77,7 +79,8 @@ func (cl *Client) explainGroup(ctx context.Context, req *ExplainGroupsRequest, g
 		case f.Cause == lag.Skew && req.SampleKeys:
 			cl.sampleKeys(ctx, obs.topics[f.Topic], p)
 		case f.Cause == lag.OpenTransaction:
-			listed, _ := cl.kadm.ListTransactions(ctx, []int64{p.Producer}, nil) // If the lookup fails, the explanation identifies the transaction by its producer ID.
+			// If the lookup fails, the explanation identifies the transaction by its producer ID.
+			listed, _ := cl.kadm.ListTransactions(ctx, []int64{p.Producer}, nil)
 			for id := range listed {
 				p.TransactionalID = id
 			}
@@ -86,7 +89,9 @@ func (cl *Client) explainGroup(ctx context.Context, req *ExplainGroupsRequest, g
 	explained := LagExplanation{g.Group, lag.Explain(&obs.Group, req.Tolerance), []GroupEvent{}}
 
 	for _, event := range slices.Backward(obs.Events) {
-		explained.Events = append(explained.Events, GroupEvent{human.Time(obs.at.Add(-event.Ago)), lag.DescribeEvent(event)})
+		explained.Events = append(explained.Events, GroupEvent{
+			human.Time(obs.at.Add(-event.Ago)), lag.DescribeEvent(event),
+		})
 	}
 	return explained, nil
 }

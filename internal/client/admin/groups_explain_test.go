@@ -34,7 +34,8 @@ type groupFixture struct {
 }
 
 func (s groupFixture) join(clientID string, opts ...kgo.Opt) *kgo.Client {
-	return s.cluster.Client(append(slices.Concat(opts, s.protocol), kgo.ClientID(clientID), kgo.ConsumerGroup(s.name), kgo.ConsumeTopics(s.name),
+	return s.cluster.Client(append(slices.Concat(opts, s.protocol), kgo.ClientID(clientID), kgo.ConsumerGroup(s.name),
+		kgo.ConsumeTopics(s.name),
 		kgo.Balancers(kgo.RangeBalancer()), kgo.DisableAutoCommit())...)
 }
 
@@ -68,7 +69,11 @@ var groupScenarios = scenarios{
 		s.consume(cl, unlimited, 10)
 		cl.Close()
 	}},
-	lag.BusyMember: {"has been busy with the records from offset", func(s groupFixture) { s.consume(s.join("worker"), unlimited, 10) }},
+	lag.BusyMember: {
+		"has been busy with the records from offset", func(s groupFixture) {
+			s.consume(s.join("worker"), unlimited, 10)
+		},
+	},
 	lag.PoisonRecord: {"77 of poison-record-2", func(s groupFixture) {
 		for s.sleep(10 * time.Second) {
 			cl := s.join("worker")
@@ -84,14 +89,18 @@ var groupScenarios = scenarios{
 		}
 	}},
 	lag.Rebalances: {"left (consumer poll timeout has expired)", func(s groupFixture) {
-		for s.ctx.Err() == nil { // Leave the group as the Java client does when a batch takes longer than max.poll.interval.ms.
+		for s.ctx.Err() == nil {
+			// Leave the group as the Java client does when a batch takes longer than max.poll.interval.ms.
 			cl := s.join("worker")
 			cl.PollFetches(s.ctx)
 			s.sleep(15 * time.Second)
 			id, _ := cl.GroupMetadata()
 			req := kmsg.NewPtrLeaveGroupRequest()
 			req.Group = s.name
-			req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: id, Reason: new("consumer poll timeout has expired.")}}
+			req.Members = []kmsg.LeaveGroupRequestMember{{
+				MemberID: id,
+				Reason:   new("consumer poll timeout has expired."),
+			}}
 			req.RequestWith(s.ctx, cl)
 			cl.Close()
 		}
@@ -128,7 +137,8 @@ var groupScenarios = scenarios{
 		s.consume(s.join("worker", kgo.FetchMaxPartitionBytes(1)), 7, unlimited)
 	}},
 	lag.Retention: {"Retention may delete unread records of retention-", func(s groupFixture) {
-		_, err := kadm.NewClient(s.cluster.Client()).AlterTopicConfigs(s.ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: new("160000")}}, s.name)
+		_, err := kadm.NewClient(s.cluster.Client()).AlterTopicConfigs(s.ctx,
+			[]kadm.AlterConfig{{Name: "retention.ms", Value: new("160000")}}, s.name)
 		s.must(err)
 		s.consume(s.join("worker", kgo.FetchMaxPartitionBytes(1)), 1, unlimited)
 	}},
@@ -137,7 +147,8 @@ var groupScenarios = scenarios{
 // consumeShared runs a share group member that fetches the given number of records at a time and calls handle to
 // acknowledge them.
 func (s groupFixture) consumeShared(records int32, handle func(*kgo.Client)) {
-	cl := s.cluster.Client(kgo.ClientID("worker"), kgo.ShareGroup(s.name), kgo.ConsumeTopics(s.name), kgo.ShareMaxRecords(records), kgo.ShareMaxRecordsStrict(),
+	cl := s.cluster.Client(kgo.ClientID("worker"), kgo.ShareGroup(s.name), kgo.ConsumeTopics(s.name),
+		kgo.ShareMaxRecords(records), kgo.ShareMaxRecordsStrict(),
 		kgo.FetchMaxWait(500*time.Millisecond), kgo.ConnIdleTimeout(10*time.Minute))
 	defer cl.Close()
 	for s.ctx.Err() == nil {
@@ -154,10 +165,22 @@ func (s groupFixture) ackAfter(d time.Duration, ack kgo.AckStatus) func(*kgo.Cli
 }
 
 var shareScenarios = scenarios{
-	"healthy":         {"The group keeps up", func(s groupFixture) { s.consumeShared(500, s.ackAfter(time.Second, kgo.AckAccept)) }},
-	lag.TooFewMembers: {"With 1 member, the group is processing", func(s groupFixture) { s.consumeShared(4, s.ackAfter(time.Second, kgo.AckAccept)) }},
-	lag.LocksExpire:   {"expire before the records are acknowledged", func(s groupFixture) { s.consumeShared(500, s.ackAfter(32*time.Second, kgo.AckAccept)) }},
-	lag.Released:      {"Members release", func(s groupFixture) { s.consumeShared(4, s.ackAfter(time.Second, kgo.AckRelease)) }},
+	"healthy": {
+		"The group keeps up", func(s groupFixture) { s.consumeShared(500, s.ackAfter(time.Second, kgo.AckAccept)) },
+	},
+	lag.TooFewMembers: {
+		"With 1 member, the group is processing", func(s groupFixture) {
+			s.consumeShared(4, s.ackAfter(time.Second, kgo.AckAccept))
+		},
+	},
+	lag.LocksExpire: {
+		"expire before the records are acknowledged", func(s groupFixture) {
+			s.consumeShared(500, s.ackAfter(32*time.Second, kgo.AckAccept))
+		},
+	},
+	lag.Released: {
+		"Members release", func(s groupFixture) { s.consumeShared(4, s.ackAfter(time.Second, kgo.AckRelease)) },
+	},
 	lag.BusyMember: {"does not fetch", func(s groupFixture) {
 		began := time.Now()
 		s.consumeShared(500, func(cl *kgo.Client) {
@@ -202,7 +225,8 @@ func TestEachCauseOfLagIsNamed(t *testing.T) {
 func runScenarios(t *testing.T, selected scenarios, protocol ...kgo.Opt) {
 	bubble.Test(t, func(t *testing.T) {
 		cluster := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork())
-		producer := cluster.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		producer := cluster.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()),
+			kgo.ProducerBatchCompression(kgo.NoCompression()))
 		for cause := range selected {
 			cluster.CreateTopic(string(cause), 4)
 		}
@@ -237,7 +261,8 @@ func runScenarios(t *testing.T, selected scenarios, protocol ...kgo.Opt) {
 				t.Errorf("%s: the member has lost a partition", want)
 			}
 			if got != want || !strings.Contains(g.Sentence, selected[want].wantText) {
-				t.Errorf("%s is diagnosed as %s: got %q, want it to contain %q", want, got, g.Sentence, selected[want].wantText)
+				t.Errorf("%s is diagnosed as %s: got %q, want it to contain %q",
+					want, got, g.Sentence, selected[want].wantText)
 			}
 		}
 	})

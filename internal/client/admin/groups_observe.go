@@ -49,8 +49,10 @@ func (cl *Client) observe(ctx context.Context, g *client.Group) (*observation, e
 		return nil, err
 	}
 	o := &observation{
-		Group: lag.Group{Group: seen, Name: g.Group, State: g.State, Share: g.Type == client.ShareGroup}, at: cl.opts.Now(),
-		partitions: map[string]map[int32]*lag.Partition{}, clients: map[string]observed.Client{},
+		Group:      lag.Group{Group: seen, Name: g.Group, State: g.State, Share: g.Type == client.ShareGroup},
+		at:         cl.opts.Now(),
+		partitions: map[string]map[int32]*lag.Partition{},
+		clients:    map[string]observed.Client{},
 	}
 	if o.Share {
 		all, err := cl.fetchProgress(ctx, g)
@@ -88,7 +90,13 @@ func (cl *Client) observe(ctx context.Context, g *client.Group) (*observation, e
 			o.Missing = append(o.Missing, t.Topic)
 		}
 		for _, d := range t.Partitions.Sorted() {
-			p := &lag.Partition{Topic: t.Topic, Index: d.Partition, Committed: -1, Owner: owners[replicaKey{topic: t.Topic, partition: d.Partition}], Problem: "it has no leader"}
+			p := &lag.Partition{
+				Topic:     t.Topic,
+				Index:     d.Partition,
+				Committed: -1,
+				Owner:     owners[replicaKey{topic: t.Topic, partition: d.Partition}],
+				Problem:   "it has no leader",
+			}
 			if d.Leader >= 0 {
 				p.Problem = fmt.Sprintf("its leader, broker %d, does not respond for it", d.Leader)
 			}
@@ -186,14 +194,17 @@ func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
 
 // add merges the response of one replica into the observation. A follower responds with an error code, but still
 // reports the consumers that fetch from it.
-func (o *observation) add(broker int32, topic string, partitionResp *kmsg.DescribeProducersResponseTopicPartition) error {
+func (o *observation) add(
+	broker int32, topic string, partitionResp *kmsg.DescribeProducersResponseTopicPartition,
+) error {
 	p := o.partitions[topic][partitionResp.Partition]
 	err := kerr.ErrorForCode(partitionResp.ErrorCode)
 	seen, reported := observed.Get[observed.Partition](&partitionResp.UnknownTags)
 	leads := broker == o.topics[topic].Partitions[partitionResp.Partition].Leader
 	switch {
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		return withHint(client.ExplainError(err, ""), "observing the consumers of topic %s requires an ACL that allows Read on it", topic)
+		return withHint(client.ExplainError(err, ""),
+			"observing the consumers of topic %s requires an ACL that allows Read on it", topic)
 	case !reported && leads && err == nil:
 		return errNoObservations(broker)
 	case !reported || p == nil:
@@ -211,7 +222,8 @@ func (o *observation) add(broker int32, topic string, partitionResp *kmsg.Descri
 			p.Committed = seen.Queue.StartOffset
 			p.LockOwner = o.clients[seen.Queue.AcquiredBy]
 		} else if o.Share {
-			stored, _ := o.starts.Lag(topic, p.Index, p.HighWatermark) // The lag is zero before the group has a start offset.
+			// The lag is zero before the group has a start offset.
+			stored, _ := o.starts.Lag(topic, p.Index, p.HighWatermark)
 			p.StoredLag = &stored
 		}
 	}
@@ -233,7 +245,11 @@ func (cl *Client) sampleKeys(ctx context.Context, topic kadm.TopicDetail, p *lag
 	wanted.FetchOffset = max(p.Unread, p.HighWatermark-sampleRecords)
 	wanted.PartitionMaxBytes = sampleBytes
 	req := kmsg.NewPtrFetchRequest()
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: topic.Topic, TopicID: topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
+	req.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      topic.Topic,
+		TopicID:    topic.ID,
+		Partitions: []kmsg.FetchRequestTopicPartition{wanted},
+	}}
 	resp, err := req.RequestWith(ctx, cl.kgo.Broker(int(topic.Partitions[p.Index].Leader)))
 	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		return

@@ -43,7 +43,8 @@ func ParseTopicPartitions(args []string) (map[string][]int32, error) {
 		}
 		listed += len(partitions)
 		if listed > client.MaxListedPartitions {
-			return nil, invalidf("--topic lists more than %d partitions: name whole topics instead", client.MaxListedPartitions)
+			return nil, invalidf("--topic lists more than %d partitions: name whole topics instead",
+				client.MaxListedPartitions)
 		}
 		wanted[topic] = partitions
 	}

@@ -68,7 +68,9 @@ type MovedOffset struct {
 
 // PlanResetOffsets returns the new offset of each partition, clamped to the partition's log. It fails with
 // ErrGroupNotEmpty if the group has members, and with kerr.LeaderNotAvailable if a partition is offline.
-func (cl *Client) PlanResetOffsets(ctx context.Context, req ResetOffsetsRequest) (_ *OffsetPlan[MovedOffset], err error) {
+func (cl *Client) PlanResetOffsets(
+	ctx context.Context, req ResetOffsetsRequest,
+) (_ *OffsetPlan[MovedOffset], err error) {
 	defer convertError(&err)
 	switch target := req.Target.(type) {
 	case nil:
@@ -155,11 +157,15 @@ func (cl *Client) checkResettable(ctx context.Context, g *client.Group, groupTyp
 func errHasMembers(g *client.Group) error {
 	err := fmt.Errorf("it is %s with %s", g.State, human.Count(len(g.Members), "member"))
 	return withHint(&Error{Kind: ErrGroupNotEmpty, Err: err},
-		"stop its consumers first; 'moldau groups members %s' shows them and their hosts.\n"+"A member that stopped without leaving the group is removed after its session timeout", human.ShellQuote(g.Group))
+		"stop its consumers first; 'moldau groups members %s' shows them and their hosts.\n"+
+			"A member that stopped without leaving the group is removed after its session timeout",
+		human.ShellQuote(g.Group))
 }
 
 // planOffsets computes the new offset of each partition.
-func (cl *Client) planOffsets(ctx context.Context, req *ResetOffsetsRequest, fetched kadm.OffsetResponses) ([]MovedOffset, error) {
+func (cl *Client) planOffsets(
+	ctx context.Context, req *ResetOffsetsRequest, fetched kadm.OffsetResponses,
+) ([]MovedOffset, error) {
 	name := req.Group
 	explicit, err := cl.explicitOffsets(ctx, req)
 	if err != nil {
@@ -194,7 +200,8 @@ func (cl *Client) planOffsets(ctx context.Context, req *ResetOffsetsRequest, fet
 				if _, exists := details[topic.Topic].Partitions[p]; exists {
 					return nil, fmt.Errorf("read the offsets of %s-%d: %w", topic.Topic, p, errNoLeader())
 				}
-				return nil, notFoundf("partition %s-%d does not exist: 'moldau topics describe %s' shows the topic", topic.Topic, p, topic.Topic)
+				return nil, notFoundf("partition %s-%d does not exist: 'moldau topics describe %s' shows the topic",
+					topic.Topic, p, topic.Topic)
 			}
 			row := MovedOffset{Group: name, Topic: topic.Topic, Partition: p, Status: "would be moved"}
 			if o, ok := fetched.Lookup(topic.Topic, p); ok {
@@ -208,7 +215,8 @@ func (cl *Client) planOffsets(ctx context.Context, req *ResetOffsetsRequest, fet
 			case ToTime:
 				row.Offset = listedOffset(at, topic.Topic, p)
 				if row.Offset < 0 {
-					return nil, fmt.Errorf("the cluster does not report the offset of %s-%d at %s", topic.Topic, p, human.Time(time.Time(target)))
+					return nil, fmt.Errorf("the cluster does not report the offset of %s-%d at %s",
+						topic.Topic, p, human.Time(time.Time(target)))
 				}
 			case ToGroup, ToOffsets:
 				row.Offset = explicit[topic.Topic][p]
@@ -262,7 +270,12 @@ func (cl *Client) explicitOffsets(ctx context.Context, req *ResetOffsetsRequest)
 
 // partitionsToReset returns the partitions of explicit if that is not nil, restricted to the request's topics.
 // Otherwise it returns the request's topics or, if there are none, the partitions with committed offsets.
-func partitionsToReset(req *ResetOffsetsRequest, details kadm.TopicDetails, fetched kadm.OffsetResponses, explicit map[string]map[int32]int64) (kadm.TopicsSet, error) {
+func partitionsToReset(
+	req *ResetOffsetsRequest,
+	details kadm.TopicDetails,
+	fetched kadm.OffsetResponses,
+	explicit map[string]map[int32]int64,
+) (kadm.TopicsSet, error) {
 	named := req.Topics
 	for topic, partitions := range named {
 		d, ok := details[topic]
@@ -299,7 +312,8 @@ func partitionsToReset(req *ResetOffsetsRequest, details kadm.TopicDetails, fetc
 		fetched.Each(func(o kadm.OffsetResponse) { add(o.Topic, o.Partition) })
 	}
 	if len(wanted) == 0 {
-		return nil, withHint(notFoundf("group %q has committed nothing that could be moved", req.Group), "name topics with -t")
+		return nil, withHint(notFoundf("group %q has committed nothing that could be moved", req.Group),
+			"name topics with -t")
 	}
 	return wanted, nil
 }

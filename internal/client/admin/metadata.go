@@ -37,14 +37,26 @@ func (u uncachedClient) Metadata(ctx context.Context, topics ...string) (kadm.Me
 	}
 	slices.SortFunc(m.Brokers, func(a, b kgo.BrokerMetadata) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	for _, t := range resp.Topics {
-		d := kadm.TopicDetail{Topic: orEmpty(t.Topic), ID: t.TopicID, IsInternal: t.IsInternal, Partitions: kadm.PartitionDetails{}, Err: kerr.ErrorForCode(t.ErrorCode)}
+		d := kadm.TopicDetail{
+			Topic:      orEmpty(t.Topic),
+			ID:         t.TopicID,
+			IsInternal: t.IsInternal,
+			Partitions: kadm.PartitionDetails{},
+			Err:        kerr.ErrorForCode(t.ErrorCode),
+		}
 		if errors.Is(d.Err, kerr.TopicAuthorizationFailed) {
 			return kadm.Metadata{}, &kadm.AuthError{Err: d.Err}
 		}
 		for _, p := range t.Partitions {
 			d.Partitions[p.Partition] = kadm.PartitionDetail{
-				Topic: d.Topic, Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
-				Replicas: p.Replicas, ISR: p.ISR, OfflineReplicas: p.OfflineReplicas, Err: kerr.ErrorForCode(p.ErrorCode),
+				Topic:           d.Topic,
+				Partition:       p.Partition,
+				Leader:          p.Leader,
+				LeaderEpoch:     p.LeaderEpoch,
+				Replicas:        p.Replicas,
+				ISR:             p.ISR,
+				OfflineReplicas: p.OfflineReplicas,
+				Err:             kerr.ErrorForCode(p.ErrorCode),
 			}
 		}
 		m.Topics[d.Topic] = d
@@ -71,7 +83,12 @@ const nextBrokerAfter = time.Second
 // requestAnyBroker sends a read-only request to one broker after another and returns the first successful response.
 // franz-go would insist on the broker that the metadata names, and without an active controller the metadata still
 // names dead brokers. Requests that are still in flight end when the client is closed, at the latest.
-func requestAnyBroker[Req, Resp any](ctx context.Context, kafkaClient *kgo.Client, req *Req, send func(*Req, context.Context, kmsg.Requestor) (*Resp, error)) (*Resp, error) {
+func requestAnyBroker[Req, Resp any](
+	ctx context.Context,
+	kafkaClient *kgo.Client,
+	req *Req,
+	send func(*Req, context.Context, kmsg.Requestor) (*Resp, error),
+) (*Resp, error) {
 	type result struct {
 		resp *Resp
 		err  error

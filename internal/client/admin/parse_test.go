@@ -94,10 +94,26 @@ func TestConfigEntryOverridesDefault(t *testing.T) {
 		e    ConfigEntry
 		want bool
 	}{
-		{"default value", ConfigEntry{Value: &value, Default: &value, SourceCode: kmsg.ConfigSourceDefaultConfig}, false},
-		{"set on the topic to the default", ConfigEntry{Value: &value, Default: &value, SourceCode: kmsg.ConfigSourceDynamicTopicConfig}, true},
-		{"set on the broker to the default", ConfigEntry{Value: &value, Default: &value, SourceCode: kmsg.ConfigSourceStaticBrokerConfig}, false},
-		{"set on the broker", ConfigEntry{Value: &other, Default: &value, SourceCode: kmsg.ConfigSourceStaticBrokerConfig}, true},
+		{
+			"default value",
+			ConfigEntry{Value: &value, Default: &value, SourceCode: kmsg.ConfigSourceDefaultConfig},
+			false,
+		},
+		{
+			"set on the topic to the default",
+			ConfigEntry{Value: &value, Default: &value, SourceCode: kmsg.ConfigSourceDynamicTopicConfig},
+			true,
+		},
+		{
+			"set on the broker to the default",
+			ConfigEntry{Value: &value, Default: &value, SourceCode: kmsg.ConfigSourceStaticBrokerConfig},
+			false,
+		},
+		{
+			"set on the broker",
+			ConfigEntry{Value: &other, Default: &value, SourceCode: kmsg.ConfigSourceStaticBrokerConfig},
+			true,
+		},
 		{"hidden", ConfigEntry{Sensitive: true, SourceCode: kmsg.ConfigSourceStaticBrokerConfig}, true},
 	} {
 		if got := test.e.overridesDefault(topic); got != test.want {

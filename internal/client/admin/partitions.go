@@ -21,9 +21,11 @@ type PartitionSelection struct {
 	Partitions []int32
 }
 
-// selectPartitions returns the metadata of all topics, and a function that reports whether a partition is selected. Every
-// named topic must exist, because a partial plan would be misleading.
-func (cl *Client) selectPartitions(ctx context.Context, sel PartitionSelection) (kadm.TopicDetails, func(topic string, partition int32) bool, error) {
+// selectPartitions returns the metadata of all topics, and a function that reports whether a partition is selected.
+// Every named topic must exist, because a partial plan would be misleading.
+func (cl *Client) selectPartitions(
+	ctx context.Context, sel PartitionSelection,
+) (kadm.TopicDetails, func(topic string, partition int32) bool, error) {
 	names, failed, details, err := cl.selectTopics(ctx, sel.Selection)
 	if err != nil {
 		return nil, nil, err
@@ -83,7 +85,8 @@ func (cl *Client) CancelMoves(ctx context.Context, sel PartitionSelection) (_ []
 		if r.LogDir == nil {
 			req.CancelAssign(r.Topic, r.Partition)
 		} else {
-			logDirFailures.add(cl.alterLogDir(ctx, &r, r.LogDir.From), "%s-%d on broker %d", r.Topic, r.Partition, r.LogDir.Broker)
+			logDirFailures.add(cl.alterLogDir(ctx, &r, r.LogDir.From), "%s-%d on broker %d",
+				r.Topic, r.Partition, r.LogDir.Broker)
 		}
 	}
 	failed, err := cl.reassign(ctx, req)
@@ -109,10 +112,18 @@ func (cl *Client) readReassignments(ctx context.Context) ([]Reassignment, error)
 	all := []Reassignment{}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			all = append(all, Reassignment{Topic: t.Topic, Partition: p.Partition, Replicas: nonNil(p.Replicas), Adding: nonNil(p.AddingReplicas), Removing: nonNil(p.RemovingReplicas)})
+			all = append(all, Reassignment{
+				Topic:     t.Topic,
+				Partition: p.Partition,
+				Replicas:  nonNil(p.Replicas),
+				Adding:    nonNil(p.AddingReplicas),
+				Removing:  nonNil(p.RemovingReplicas),
+			})
 		}
 	}
-	slices.SortFunc(all, func(a, b Reassignment) int { return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition) })
+	slices.SortFunc(all, func(a, b Reassignment) int {
+		return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition)
+	})
 	return all, nil
 }
 
@@ -151,7 +162,8 @@ func (cl *Client) readMoves(ctx context.Context) ([]Reassignment, error) {
 	}
 	all = append(all, cl.readReplicaLogs(ctx).moves()...)
 	slices.SortFunc(all, func(a, b Reassignment) int {
-		return cmp.Or(comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition), slices.Compare(a.Replicas, b.Replicas))
+		return cmp.Or(comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition),
+			slices.Compare(a.Replicas, b.Replicas))
 	})
 	return all, nil
 }

@@ -61,7 +61,13 @@ func (cl *Client) PlanElections(ctx context.Context, req ElectionRequest) (_ *El
 			if !needed || !selected(d.Topic, p.Partition) {
 				continue
 			}
-			one := Election{Topic: d.Topic, Partition: p.Partition, Previous: p.Leader, Leader: preferredLeader(p), Status: "would be elected"}
+			one := Election{
+				Topic:     d.Topic,
+				Partition: p.Partition,
+				Previous:  p.Leader,
+				Leader:    preferredLeader(p),
+				Status:    "would be elected",
+			}
 			if req.Unclean {
 				one.Leader = -1 // The controller chooses among the live replicas.
 			}
@@ -133,7 +139,9 @@ func (cl *Client) ElectLeaders(ctx context.Context, plan *ElectionPlan) (err err
 // checkEmptyLeaders returns an error for each partition whose first live replica is empty and on a broker of Apache
 // Kafka, while another replica has records. Kafka would elect the empty replica, and the other replica would lose its
 // records.
-func (cl *Client) checkEmptyLeaders(ctx context.Context, details kadm.TopicDetails, elections []Election) (failed failures) {
+func (cl *Client) checkEmptyLeaders(
+	ctx context.Context, details kadm.TopicDetails, elections []Election,
+) (failed failures) {
 	l := cl.readReplicaLogs(ctx)
 	for _, e := range elections {
 		var logs []kadm.DescribedLogDirPartition
@@ -168,7 +176,9 @@ func (cl *Client) isMoldau(ctx context.Context, broker int32) bool {
 
 // electLeaders runs leader elections and returns the errors by partition. A partition that needs no election is not an
 // error.
-func (cl *Client) electLeaders(ctx context.Context, how kadm.ElectLeadersHow, set kadm.TopicsSet) (map[replicaKey]error, error) {
+func (cl *Client) electLeaders(
+	ctx context.Context, how kadm.ElectLeadersHow, set kadm.TopicsSet,
+) (map[replicaKey]error, error) {
 	results, err := cl.kadm.ElectLeaders(ctx, how, set)
 	failed := map[replicaKey]error{}
 	for _, partitions := range results {

@@ -33,7 +33,10 @@ type replicaLogs struct {
 }
 
 func (cl *Client) readReplicaLogs(ctx context.Context) *replicaLogs {
-	logs := &replicaLogs{current: map[replicaKey]kadm.DescribedLogDirPartition{}, future: map[replicaKey]kadm.DescribedLogDirPartition{}}
+	logs := &replicaLogs{
+		current: map[replicaKey]kadm.DescribedLogDirPartition{},
+		future:  map[replicaKey]kadm.DescribedLogDirPartition{},
+	}
 	logs.dirs, _ = cl.kadm.DescribeAllLogDirs(ctx, nil)
 	logs.dirs.Each(func(dir kadm.DescribedLogDir) {
 		dir.Topics.Each(func(p kadm.DescribedLogDirPartition) {
@@ -51,8 +54,14 @@ func (cl *Client) readReplicaLogs(ctx context.Context) *replicaLogs {
 func (l *replicaLogs) moveTo(at replicaKey, dir string) Reassignment {
 	size := l.current[at].Size
 	return Reassignment{
-		Topic: at.topic, Partition: at.partition, Replicas: []int32{at.broker}, Adding: []int32{}, Removing: []int32{},
-		LogDir: &LogDirMove{Broker: at.broker, From: l.current[at].Dir, To: dir}, SizeBytes: &size, CopiedBytes: new(min(l.future[at].Size, size)),
+		Topic:       at.topic,
+		Partition:   at.partition,
+		Replicas:    []int32{at.broker},
+		Adding:      []int32{},
+		Removing:    []int32{},
+		LogDir:      &LogDirMove{Broker: at.broker, From: l.current[at].Dir, To: dir},
+		SizeBytes:   &size,
+		CopiedBytes: new(min(l.future[at].Size, size)),
 	}
 }
 
@@ -81,7 +90,8 @@ func (l *replicaLogs) movesFor(p *PlannedMove) (all []Reassignment) {
 func (l *replicaLogs) check(p *PlannedMove) error {
 	for i, dir := range p.LogDirs {
 		if d, ok := l.dirs[p.Replicas[i]][dir]; dir != AnyLogDir && (!ok || d.Err != nil) {
-			return withHint(fmt.Errorf("broker %d has no log directory %s in service", p.Replicas[i], dir), "'moldau cluster log-dirs' lists them")
+			return withHint(fmt.Errorf("broker %d has no log directory %s in service", p.Replicas[i], dir),
+				"'moldau cluster log-dirs' lists them")
 		}
 	}
 	return nil
@@ -89,7 +99,8 @@ func (l *replicaLogs) check(p *PlannedMove) error {
 
 // alterLogDir requests that a broker keep its replica of a partition in the log directory dir.
 func (cl *Client) alterLogDir(ctx context.Context, m *Reassignment, dir string) error {
-	responses, err := cl.kadm.AlterBrokerReplicaLogDirs(ctx, m.LogDir.Broker, kadm.AlterReplicaLogDirsReq{dir: {m.Topic: {m.Partition: {}}}})
+	responses, err := cl.kadm.AlterBrokerReplicaLogDirs(ctx, m.LogDir.Broker,
+		kadm.AlterReplicaLogDirsReq{dir: {m.Topic: {m.Partition: {}}}})
 	if err != nil {
 		return err
 	}
@@ -100,7 +111,8 @@ func (cl *Client) alterLogDir(ctx context.Context, m *Reassignment, dir string) 
 func (cl *Client) preferLogDirs(ctx context.Context, p *PlannedMove) {
 	for _, m := range p.logDirMoves {
 		if !slices.Contains(p.Previous, m.LogDir.Broker) {
-			_ = cl.alterLogDir(ctx, &m, m.LogDir.To) // An error is expected, because the replica does not exist yet. startLogDirMoves repeats the request.
+			// An error is expected, because the replica does not exist yet. startLogDirMoves repeats the request.
+			_ = cl.alterLogDir(ctx, &m, m.LogDir.To)
 		}
 	}
 }
@@ -110,7 +122,8 @@ func (cl *Client) startLogDirMoves(ctx context.Context, p *PlannedMove) error {
 	deadline := cl.opts.Now().Add(propagationTimeout)
 	for _, m := range p.logDirMoves {
 		err := cl.alterLogDir(ctx, &m, m.LogDir.To)
-		for errors.Is(err, kerr.ReplicaNotAvailable) && cl.opts.Now().Before(deadline) && pause.For(ctx, pollInterval) == nil {
+		for errors.Is(err, kerr.ReplicaNotAvailable) && cl.opts.Now().Before(deadline) &&
+			pause.For(ctx, pollInterval) == nil {
 			err = cl.alterLogDir(ctx, &m, m.LogDir.To)
 		}
 		if err != nil {

@@ -42,7 +42,12 @@ func (cl *Client) moveThrottled(ctx context.Context, plan *ReassignmentPlan, opt
 		return nil, err
 	}
 	for _, p := range plan.Partitions {
-		moves = append(moves, Reassignment{Topic: p.Topic, Partition: p.Partition, Replicas: slices.Concat(p.Previous, p.addedReplicas()), Adding: p.addedReplicas()})
+		moves = append(moves, Reassignment{
+			Topic:     p.Topic,
+			Partition: p.Partition,
+			Replicas:  slices.Concat(p.Previous, p.addedReplicas()),
+			Adding:    p.addedReplicas(),
+		})
 		moves = append(moves, p.logDirMoves...)
 	}
 	var failed failures
@@ -63,7 +68,8 @@ func (cl *Client) move(ctx context.Context, plan *ReassignmentPlan, opts MoveOpt
 	if err != nil || opts.NoWait {
 		return failed, err
 	}
-	read := cl.readReassignments // readReassignments is cheaper than readMoves, which also describes all log directories.
+	// readReassignments is cheaper than readMoves, which also describes all log directories.
+	read := cl.readReassignments
 	if slices.ContainsFunc(plan.Partitions, func(p PlannedMove) bool { return len(p.logDirMoves) > 0 }) {
 		read = cl.readMoves
 	}
@@ -76,7 +82,8 @@ func (cl *Client) move(ctx context.Context, plan *ReassignmentPlan, opts MoveOpt
 		switch left := logs.movesFor(p); {
 		case p.Status == StatusFailed:
 		case len(left) > 0:
-			p.fail(fmt.Errorf("the replica is not in %s: the log of broker %d has the reason", left[0].LogDir.To, left[0].LogDir.Broker), &failed)
+			p.fail(fmt.Errorf("the replica is not in %s: the log of broker %d has the reason",
+				left[0].LogDir.To, left[0].LogDir.Broker), &failed)
 		default:
 			p.Status = "moved"
 			if p.changesReplicas() {
@@ -96,7 +103,9 @@ func (cl *Client) move(ctx context.Context, plan *ReassignmentPlan, opts MoveOpt
 }
 
 // startMoves starts the moves of the plan, and returns the partitions whose move has started.
-func (cl *Client) startMoves(ctx context.Context, plan *ReassignmentPlan) (moving map[replicaKey]bool, failed failures, err error) {
+func (cl *Client) startMoves(
+	ctx context.Context, plan *ReassignmentPlan,
+) (moving map[replicaKey]bool, failed failures, err error) {
 	var req kadm.AlterPartitionAssignmentsReq
 	for _, p := range plan.Partitions {
 		if p.changesReplicas() {
@@ -125,12 +134,16 @@ func (cl *Client) startMoves(ctx context.Context, plan *ReassignmentPlan) (movin
 }
 
 // awaitMoved waits until none of the given partitions is moving.
-func (cl *Client) awaitMoved(ctx context.Context, moving map[replicaKey]bool, read func(context.Context) ([]Reassignment, error)) error {
+func (cl *Client) awaitMoved(
+	ctx context.Context, moving map[replicaKey]bool, read func(context.Context) ([]Reassignment, error),
+) error {
 	defer cl.progressDone()
 	for {
 		all, err := read(ctx)
 		if err == nil {
-			all = slices.DeleteFunc(all, func(r Reassignment) bool { return !moving[replicaKey{topic: r.Topic, partition: r.Partition}] })
+			all = slices.DeleteFunc(all, func(r Reassignment) bool {
+				return !moving[replicaKey{topic: r.Topic, partition: r.Partition}]
+			})
 			if len(all) == 0 {
 				return nil
 			}
@@ -144,13 +157,15 @@ func (cl *Client) awaitMoved(ctx context.Context, moving map[replicaKey]bool, re
 					copied = copied + max(0, orUnknown(r.CopiedBytes))
 					size = size + max(0, orUnknown(r.SizeBytes))
 				}
-				cl.progressf("%d of %s moved, %s of %s still to copy", len(moving)-len(left), human.Count(len(moving), "partition"), human.Bytes(size-copied), human.Bytes(size))
+				cl.progressf("%d of %s moved, %s of %s still to copy", len(moving)-len(left),
+					human.Count(len(moving), "partition"), human.Bytes(size-copied), human.Bytes(size))
 			}
 			err = pause.For(ctx, 2*pollInterval)
 		}
 		if err != nil {
 			cl.progressDone()
-			cl.warnf("the cluster continues to move %s: 'moldau partitions status' shows the progress, 'moldau partitions cancel' stops it", human.Count(len(moving), "partition"))
+			cl.warnf("the cluster continues to move %s: 'moldau partitions status' shows the progress, 'moldau "+
+				"partitions cancel' stops it", human.Count(len(moving), "partition"))
 			return err
 		}
 	}

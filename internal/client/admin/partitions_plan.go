@@ -85,8 +85,8 @@ type MoveRequest struct {
 	From, To []int32
 	// Replicas, if not zero, is the new replication factor.
 	Replicas int
-	// Assignments, if not nil, is the exact target, and takes precedence over the fields above. Only Topic, Partition, Replicas
-	// and LogDirs of its elements are used.
+	// Assignments, if not nil, is the exact target, and takes precedence over the fields above. Only Topic, Partition,
+	// Replicas and LogDirs of its elements are used.
 	Assignments []PlannedMove
 }
 
@@ -139,7 +139,9 @@ func (cl *Client) PlanBalance(ctx context.Context, sel PartitionSelection) (_ *R
 }
 
 // placementCluster returns the brokers and partitions in the form that package placement plans with.
-func (cl *Client) placementCluster(ctx context.Context, details kadm.TopicDetails, movable func(topic string, partition int32) bool) (*placement.Cluster, error) {
+func (cl *Client) placementCluster(
+	ctx context.Context, details kadm.TopicDetails, movable func(topic string, partition int32) bool,
+) (*placement.Cluster, error) {
 	metadata, err := cl.kadm.BrokerMetadata(ctx)
 	if err != nil {
 		return nil, err
@@ -165,9 +167,16 @@ func (cl *Client) placementCluster(ctx context.Context, details kadm.TopicDetail
 			replicas := p.Replicas
 			r := moving[replicaKey{topic: d.Topic, partition: p.Partition}]
 			if r != nil { // A moving partition counts with its target replicas.
-				replicas = slices.DeleteFunc(slices.Clone(r.Replicas), func(id int32) bool { return slices.Contains(r.Removing, id) })
+				replicas = slices.DeleteFunc(slices.Clone(r.Replicas), func(id int32) bool {
+					return slices.Contains(r.Removing, id)
+				})
 			}
-			c.Partitions = append(c.Partitions, placement.Partition{Topic: d.Topic, ID: p.Partition, Replicas: replicas, Fixed: !movable(d.Topic, p.Partition)})
+			c.Partitions = append(c.Partitions, placement.Partition{
+				Topic:    d.Topic,
+				ID:       p.Partition,
+				Replicas: replicas,
+				Fixed:    !movable(d.Topic, p.Partition),
+			})
 		}
 	}
 	return c, nil
@@ -201,15 +210,24 @@ func checkAssignments(assignments []PlannedMove, c *placement.Cluster) ([]Planne
 			return nil, invalidf("%s-%d has no replicas", p.Topic, p.Partition)
 		}
 		if len(p.LogDirs) > 0 && len(p.LogDirs) != len(p.Replicas) {
-			return nil, invalidf(`%s-%d needs as many log_dirs as replicas; "any" lets the broker choose`, p.Topic, p.Partition)
+			return nil, invalidf(`%s-%d needs as many log_dirs as replicas; "any" lets the broker choose`,
+				p.Topic, p.Partition)
 		}
-		planned = append(planned, PlannedMove{Topic: p.Topic, Partition: p.Partition, Replicas: p.Replicas, LogDirs: p.LogDirs, Previous: c.Partitions[i].Replicas})
+		planned = append(planned, PlannedMove{
+			Topic:     p.Topic,
+			Partition: p.Partition,
+			Replicas:  p.Replicas,
+			LogDirs:   p.LogDirs,
+			Previous:  c.Partitions[i].Replicas,
+		})
 	}
 	return planned, nil
 }
 
 // completePlan adds the log directory moves and the sizes to the planned moves, and drops those that change nothing.
-func (cl *Client) completePlan(ctx context.Context, planned []PlannedMove, details kadm.TopicDetails) (*ReassignmentPlan, error) {
+func (cl *Client) completePlan(
+	ctx context.Context, planned []PlannedMove, details kadm.TopicDetails,
+) (*ReassignmentPlan, error) {
 	plan := &ReassignmentPlan{Version: 1, Partitions: []PlannedMove{}}
 	logs := cl.readReplicaLogs(ctx)
 

@@ -32,7 +32,8 @@ func (cl *Client) SetThrottle(ctx context.Context, rate int64) (_ []Reassignment
 	case rate == 0:
 		err = cl.removeAllThrottles(ctx)
 	case len(moves) == 0:
-		err = withHint(errors.New("no partition is moving"), "'moldau partitions move --throttle' throttles from the start")
+		err = withHint(errors.New("no partition is moving"),
+			"'moldau partitions move --throttle' throttles from the start")
 	default:
 		err = cl.setThrottles(ctx, moves, rate)
 	}
@@ -109,13 +110,17 @@ func (cl *Client) removeAllThrottles(ctx context.Context) error {
 	}
 	t := throttles{}
 	for name := range metadata.Topics {
-		t[ConfigResource{kmsg.ConfigResourceTypeTopic, name}] = map[string][]string{leaderReplicasKey: nil, followerReplicasKey: nil}
+		t[ConfigResource{kmsg.ConfigResourceTypeTopic, name}] = map[string][]string{
+			leaderReplicasKey:   nil,
+			followerReplicasKey: nil,
+		}
 	}
 	rates := map[string][]string{leaderRateKey: nil, followerRateKey: nil, logDirsRateKey: nil}
 	for _, b := range metadata.Brokers {
 		t[brokerResource(b.NodeID)] = rates
 	}
-	metadata.Topics.EachPartition(func(p kadm.PartitionDetail) { // The metadata omits brokers that are down, so also take brokers from the replica lists.
+	// The metadata omits brokers that are down, so also take brokers from the replica lists.
+	metadata.Topics.EachPartition(func(p kadm.PartitionDetail) {
 		for _, broker := range p.Replicas {
 			t[brokerResource(broker)] = rates
 		}
@@ -132,9 +137,11 @@ func (cl *Client) alterThrottles(ctx context.Context, op kmsg.IncrementalAlterCo
 	}
 	changes := map[ConfigResource][]ConfigChange{}
 	for r, keys := range t {
-		if r.Type == kmsg.ConfigResourceTypeBroker && !slices.ContainsFunc(metadata.Brokers.NodeIDs(), func(id int32) bool { return brokerResource(id) == r }) {
+		if r.Type == kmsg.ConfigResourceTypeBroker &&
+			!slices.ContainsFunc(metadata.Brokers.NodeIDs(), func(id int32) bool { return brokerResource(id) == r }) {
 			if len(keys) > 0 {
-				cl.warnf("%v is down and keeps its throttle: 'moldau partitions throttle' changes it when the broker is back", r)
+				cl.warnf("%v is down and keeps its throttle: "+
+					"'moldau partitions throttle' changes it when the broker is back", r)
 			}
 			continue
 		}

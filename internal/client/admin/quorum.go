@@ -104,7 +104,8 @@ func (q *Quorum) Voters() []int32 {
 var ErrNoController = errors.New("there is no active controller")
 
 const (
-	noControllerHint = "a majority of the controllers must run and reach each other; /readyz and the log of a node show which are missing.\n" + "Until then no leader is replaced, and brokers report their last known state"
+	noControllerHint = "a majority of the controllers must run and reach each other; /readyz and the log of a node " +
+		"show which are missing.\n" + "Until then no leader is replaced, and brokers report their last known state"
 	// electionTime is how long readQuorum waits for a leader election before it reports ErrNoController.
 	electionTime = 3 * time.Second
 )
@@ -139,12 +140,14 @@ func (cl *Client) WatchController(ctx context.Context) (stop func()) {
 // readQuorum describes the quorum, and waits for an election in progress. It returns ErrNoController if no leader is
 // elected, and kerr.UnsupportedVersion for a cluster without KRaft.
 func (cl *Client) readQuorum(ctx context.Context) (*Quorum, error) {
-	requestCtx, cancel := context.WithTimeout(ctx, voterTimeout) // Without a controller, a broker would hold the request for a minute.
+	// Without a controller, a broker would hold the request for a minute.
+	requestCtx, cancel := context.WithTimeout(ctx, voterTimeout)
 	defer cancel()
 	for began := time.Now(); ; {
 		q, err := cl.requestQuorum(requestCtx)
 		leaderless := err == nil && q.LeaderID < 0 || errors.Is(err, context.DeadlineExceeded) ||
-			errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.NotController) || errors.Is(err, kerr.RequestTimedOut)
+			errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.NotController) ||
+			errors.Is(err, kerr.RequestTimedOut)
 		if !leaderless {
 			return q, err
 		}
@@ -178,7 +181,12 @@ func (cl *Client) requestQuorum(ctx context.Context) (*Quorum, error) {
 	if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 		return nil, client.ExplainError(err, orEmpty(p.ErrorMessage))
 	}
-	q := &Quorum{LeaderID: p.LeaderID, LeaderEpoch: p.LeaderEpoch, HighWatermark: p.HighWatermark, Replicas: []QuorumReplica{}}
+	q := &Quorum{
+		LeaderID:      p.LeaderID,
+		LeaderEpoch:   p.LeaderEpoch,
+		HighWatermark: p.HighWatermark,
+		Replicas:      []QuorumReplica{},
+	}
 	end := int64(0)
 	for _, r := range slices.Concat(p.CurrentVoters, p.Observers) {
 		if r.ReplicaID == p.LeaderID {
@@ -188,9 +196,15 @@ func (cl *Client) requestQuorum(ctx context.Context) (*Quorum, error) {
 	add := func(replicas []kmsg.DescribeQuorumResponseTopicPartitionReplicaState, voter bool) {
 		for _, r := range replicas {
 			replica := QuorumReplica{
-				NodeID: r.ReplicaID, DirectoryID: textOrNil(uuid(r.ReplicaDirectoryID)), Voter: voter, LogEndOffset: knownOrNil(r.LogEndOffset),
-				LastFetch: textOrNil(human.Timestamp(r.LastFetchTimestamp)), LastCaughtUp: textOrNil(human.Timestamp(r.LastCaughtUpTimestamp)),
-				Endpoints: []Endpoint{}, directoryID: r.ReplicaDirectoryID, lastFetch: r.LastFetchTimestamp,
+				NodeID:       r.ReplicaID,
+				DirectoryID:  textOrNil(uuid(r.ReplicaDirectoryID)),
+				Voter:        voter,
+				LogEndOffset: knownOrNil(r.LogEndOffset),
+				LastFetch:    textOrNil(human.Timestamp(r.LastFetchTimestamp)),
+				LastCaughtUp: textOrNil(human.Timestamp(r.LastCaughtUpTimestamp)),
+				Endpoints:    []Endpoint{},
+				directoryID:  r.ReplicaDirectoryID,
+				lastFetch:    r.LastFetchTimestamp,
 			}
 			if r.LogEndOffset >= 0 {
 				lag := max(0, end-r.LogEndOffset)

@@ -40,10 +40,12 @@ func (cl *Client) AddVoter(ctx context.Context, req AddVoterRequest) (_ *VoterCh
 	switch {
 	case r == nil:
 		return nil, withHint(fmt.Errorf("controller %d does not follow the quorum", node),
-			"format it with 'moldau format --no-initial-controllers', with controller.quorum.bootstrap.servers naming the others, and start it")
+			"format it with 'moldau format --no-initial-controllers', with controller.quorum.bootstrap.servers "+
+				"naming the others, and start it")
 	case r.Voter:
 		return nil, withHint(fmt.Errorf("controller %d is a voter already", node),
-			"if its disk was replaced, the vote still belongs to the old disk: run 'moldau quorum remove %d' first", node)
+			"if its disk was replaced, the vote still belongs to the old disk: run 'moldau quorum remove %d' first",
+			node)
 	}
 	endpoints := req.Endpoints
 	if len(endpoints) == 0 {
@@ -55,7 +57,11 @@ func (cl *Client) AddVoter(ctx context.Context, req AddVoterRequest) (_ *VoterCh
 	add := kmsg.NewPtrAddRaftVoterRequest()
 	add.VoterID, add.VoterDirectoryID = node, r.directoryID
 	for _, e := range endpoints {
-		add.Listeners = append(add.Listeners, kmsg.AddRaftVoterRequestListener{Name: e.Listener, Host: e.Host, Port: e.Port})
+		add.Listeners = append(add.Listeners, kmsg.AddRaftVoterRequestListener{
+			Name: e.Listener,
+			Host: e.Host,
+			Port: e.Port,
+		})
 	}
 	resp, err := add.RequestWith(ctx, cl.kgo)
 	if err != nil {
@@ -89,7 +95,8 @@ func (cl *Client) controllerEndpoints(ctx context.Context, q *Quorum, node int32
 	req.EndpointType = 2 // Type 2 requests the controllers instead of the brokers.
 	raw, err := controller.SeedBrokers()[0].Request(ctx, req)
 	if err != nil {
-		return nil, hint(fmt.Errorf("query the active controller at %s for the address of controller %d: %w", leader.Address(), node, err))
+		return nil, hint(fmt.Errorf("query the active controller at %s for the address of controller %d: %w",
+			leader.Address(), node, err))
 	}
 	resp := raw.(*kmsg.DescribeClusterResponse)
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
@@ -132,7 +139,8 @@ func (cl *Client) RemoveVoter(ctx context.Context, plan *VoterRemoval) (_ *Voter
 	voter := plan.voter
 	node := voter.NodeID
 	if voter.directoryID == [16]byte{} {
-		return nil, withHint(fmt.Errorf("remove controller %d: the voters are a fixed set, that of controller.quorum.voters", node),
+		return nil, withHint(
+			fmt.Errorf("remove controller %d: the voters are a fixed set, that of controller.quorum.voters", node),
 			"to replace such a controller, start one with the same node.id and address")
 	}
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
@@ -153,7 +161,12 @@ func (cl *Client) voterChange(ctx context.Context, r *QuorumReplica, status stri
 	if err != nil {
 		return nil, err
 	}
-	return &VoterChange{NodeID: r.NodeID, DirectoryID: orEmpty(r.DirectoryID), Status: status, Voters: nonNil(q.Voters())}, nil
+	return &VoterChange{
+		NodeID:      r.NodeID,
+		DirectoryID: orEmpty(r.DirectoryID),
+		Status:      status,
+		Voters:      nonNil(q.Voters()),
+	}, nil
 }
 
 // awaitQuorum describes the quorum once it has a leader. Removing the current leader causes an election.

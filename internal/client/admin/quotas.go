@@ -17,7 +17,10 @@ import (
 )
 
 // QuotaKeys lists the quotas that can be set.
-var QuotaKeys = []string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate"}
+var QuotaKeys = []string{
+	"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate",
+	"connection_creation_rate",
+}
 
 // DefaultEntity is the name of the default entity of a type, as Kafka's tools write it.
 const DefaultEntity = "<default>"
@@ -28,7 +31,11 @@ type QuotaEntity struct{ User, ClientID, IP string }
 
 func (e QuotaEntity) components() kadm.ClientQuotaEntity {
 	var entity kadm.ClientQuotaEntity
-	for _, part := range []struct{ entityType, name string }{{"user", e.User}, {"client-id", e.ClientID}, {"ip", e.IP}} {
+	for _, part := range []struct{ entityType, name string }{
+		{"user", e.User},
+		{"client-id", e.ClientID},
+		{"ip", e.IP},
+	} {
 		switch name := part.name; name {
 		case "":
 		case DefaultEntity:
@@ -68,7 +75,13 @@ func quotaOf(entity kadm.ClientQuotaEntity, key string, value float64) Quota {
 	for _, part := range entity {
 		names[part.Type] = cmp.Or(orEmpty(part.Name), DefaultEntity)
 	}
-	return Quota{User: names["user"], ClientID: names["client-id"], IP: names["ip"], Key: key, Value: min(value, math.MaxFloat64)}
+	return Quota{
+		User:     names["user"],
+		ClientID: names["client-id"],
+		IP:       names["ip"],
+		Key:      key,
+		Value:    min(value, math.MaxFloat64),
+	}
 }
 
 // ListQuotas returns the quotas of all entities that have the components of filter. An empty filter selects all.
@@ -106,7 +119,8 @@ type QuotaLimit struct {
 	Value float64
 }
 
-// ParseQuotaLimits parses KEY=VALUE pairs. Values must be positive. A byte rate may have a unit, as in 10MiB or 10MiB/s.
+// ParseQuotaLimits parses KEY=VALUE pairs. Values must be positive. A byte rate may have a unit, as in 10MiB or
+// 10MiB/s.
 func ParseQuotaLimits(args []string) ([]QuotaLimit, error) {
 	var limits []QuotaLimit
 	for _, arg := range args {
@@ -188,7 +202,9 @@ func checkQuotaKey(key string) error {
 }
 
 // alterQuotas sets or deletes quotas, depending on status, and waits until a broker reports the change.
-func (cl *Client) alterQuotas(ctx context.Context, entity kadm.ClientQuotaEntity, changed []Quota, status string, dryRun bool) ([]Quota, error) {
+func (cl *Client) alterQuotas(
+	ctx context.Context, entity kadm.ClientQuotaEntity, changed []Quota, status string, dryRun bool,
+) ([]Quota, error) {
 	entry := kadm.AlterClientQuotaEntry{Entity: entity}
 	remove := status == "deleted"
 	alter := cl.kadm.AlterClientQuotas
@@ -209,7 +225,9 @@ func (cl *Client) alterQuotas(ctx context.Context, entity kadm.ClientQuotaEntity
 	}
 	for deadline := cl.opts.Now().Add(propagationTimeout); !dryRun && cl.opts.Now().Before(deadline); {
 		now, err := cl.describeQuotas(ctx, entity, true)
-		if err != nil || !slices.ContainsFunc(changed, func(l Quota) bool { return slices.Contains(now, l) == remove }) || pause.For(ctx, pollInterval) != nil {
+		if err != nil ||
+			!slices.ContainsFunc(changed, func(l Quota) bool { return slices.Contains(now, l) == remove }) ||
+			pause.For(ctx, pollInterval) != nil {
 			break // Ignore the error, because the change has been made even if it cannot be confirmed.
 		}
 	}

@@ -16,8 +16,8 @@ type Selection struct {
 	Regex bool
 }
 
-// resolve returns the existing names that the selection matches, sorted, and a failure for each entry that matches none.
-// noun names the kind of resource in errors.
+// resolve returns the existing names that the selection matches, sorted, and a failure for each entry that matches
+// none. noun names the kind of resource in errors.
 func (sel Selection) resolve(names []string, noun string) ([]string, failures, error) {
 	var picked []string
 	var failed failures

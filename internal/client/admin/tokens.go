@@ -88,7 +88,10 @@ func (cl *Client) CreateToken(ctx context.Context, req CreateTokenRequest) (_ *T
 	}
 	for _, name := range req.Renewers {
 		name = strings.TrimPrefix(name, "User:")
-		create.Renewers = append(create.Renewers, kmsg.CreateDelegationTokenRequestRenewer{PrincipalType: "User", PrincipalName: name})
+		create.Renewers = append(create.Renewers, kmsg.CreateDelegationTokenRequestRenewer{
+			PrincipalType: "User",
+			PrincipalName: name,
+		})
 		created.Renewers = append(created.Renewers, "User:"+name)
 	}
 	resp, err := create.RequestWith(ctx, cl.kgo)
@@ -149,7 +152,9 @@ func periodMillis(period time.Duration) int64 {
 
 // changeToken looks up the HMAC of a token, passes it to change, and waits until the brokers have the new expiry time.
 // The protocol identifies tokens by HMAC, but callers use the ID so that the secret stays out of the shell history.
-func (cl *Client) changeToken(ctx context.Context, id string, change func(hmac []byte) (expiryMs int64, err error)) (*Token, error) {
+func (cl *Client) changeToken(
+	ctx context.Context, id string, change func(hmac []byte) (expiryMs int64, err error),
+) (*Token, error) {
 	all, err := readTokens(ctx, cl.kgo)
 	if err != nil {
 		return nil, err

@@ -119,7 +119,10 @@ func (cl *Client) readLeaders(ctx context.Context, details kadm.TopicDetails) ma
 				for _, t := range dir.Topics {
 					for _, p := range t.Partitions {
 						if !p.IsFuture {
-							leaders[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = leaderLog{p.Size, cleanertag.StatusOf(&p)}
+							leaders[kafka.TopicPartition{
+								Topic:     t.Topic,
+								Partition: p.Partition,
+							}] = leaderLog{p.Size, cleanertag.StatusOf(&p)}
 						}
 					}
 				}

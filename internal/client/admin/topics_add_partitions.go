@@ -77,7 +77,9 @@ func (cl *Client) SetPartitionCount(ctx context.Context, topic string, count int
 }
 
 // createPartitions raises the partition counts of topics, and returns the errors by topic.
-func (cl *Client) createPartitions(ctx context.Context, dryRun bool, names []string, counts map[string]int) (map[string]error, error) {
+func (cl *Client) createPartitions(
+	ctx context.Context, dryRun bool, names []string, counts map[string]int,
+) (map[string]error, error) {
 	rejected := map[string]error{}
 	if len(names) == 0 {
 		return rejected, nil

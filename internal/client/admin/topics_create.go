@@ -78,7 +78,8 @@ func (cl *Client) CreateTopics(ctx context.Context, req CreateTopicsRequest) (_ 
 			topic.Status = "exists"
 		default:
 			message := orEmpty(r.ErrorMessage)
-			err = addKeyHint(client.ExplainError(err, message), message, kmsg.ConfigResourceTypeTopic, configKeyNames(req.Configs))
+			err = addKeyHint(client.ExplainError(err, message), message, kmsg.ConfigResourceTypeTopic,
+				configKeyNames(req.Configs))
 			topic.Status = StatusFailed
 			topic.Error = errorText(err)
 			failed.add(err, "create topic %q", name)
@@ -92,7 +93,9 @@ func (cl *Client) CreateTopics(ctx context.Context, req CreateTopicsRequest) (_ 
 }
 
 // createTopics sends the CreateTopics request and returns the responses by topic name.
-func (cl *Client) createTopics(ctx context.Context, req *CreateTopicsRequest) (map[string]kmsg.CreateTopicsResponseTopic, error) {
+func (cl *Client) createTopics(
+	ctx context.Context, req *CreateTopicsRequest,
+) (map[string]kmsg.CreateTopicsResponseTopic, error) {
 	topic := kmsg.CreateTopicsRequestTopic{NumPartitions: req.Partitions, ReplicationFactor: req.ReplicationFactor}
 	for _, p := range sortedKeys(req.Assignments) {
 		assignment := kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: req.Assignments[p]}

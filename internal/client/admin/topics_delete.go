@@ -42,8 +42,11 @@ func (cl *Client) PlanDeleteTopics(ctx context.Context, req DeleteTopicsRequest)
 	topics := []DeletedTopic{}
 	for _, name := range names {
 		topics = append(topics, DeletedTopic{
-			Topic: name, Partitions: len(details[name].Partitions), Status: "would be deleted",
-			Records: knownOrNil(sumPartitions(details[name], logs.records)), SizeBytes: knownOrNil(sumPartitions(details[name], logs.size)),
+			Topic:      name,
+			Partitions: len(details[name].Partitions),
+			Status:     "would be deleted",
+			Records:    knownOrNil(sumPartitions(details[name], logs.records)),
+			SizeBytes:  knownOrNil(sumPartitions(details[name], logs.size)),
 		})
 	}
 	return &Plan[DeletedTopic]{Items: topics, failed: failed}, nil

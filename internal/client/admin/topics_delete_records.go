@@ -47,7 +47,9 @@ func (r *DeletedRecords) fail(err error, failed *failures) {
 
 // PlanDeleteRecords returns the new start offset and the number of deleted records for each selected partition. An
 // offline partition gets StatusFailed.
-func (cl *Client) PlanDeleteRecords(ctx context.Context, req DeleteRecordsRequest) (_ *Plan[DeletedRecords], err error) {
+func (cl *Client) PlanDeleteRecords(
+	ctx context.Context, req DeleteRecordsRequest,
+) (_ *Plan[DeletedRecords], err error) {
 	defer convertError(&err)
 	if req.BeforeOffset < EndOffset {
 		return nil, invalidf("invalid offset %d", req.BeforeOffset)
@@ -66,7 +68,9 @@ func (cl *Client) PlanDeleteRecords(ctx context.Context, req DeleteRecordsReques
 }
 
 // planStartOffsets computes the new start offset of each partition.
-func (cl *Client) planStartOffsets(ctx context.Context, req *DeleteRecordsRequest, details kadm.TopicDetails, failed *failures) ([]DeletedRecords, error) {
+func (cl *Client) planStartOffsets(
+	ctx context.Context, req *DeleteRecordsRequest, details kadm.TopicDetails, failed *failures,
+) ([]DeletedRecords, error) {
 	logs, err := cl.readOffsets(ctx, details.Names())
 	if err != nil {
 		return nil, err
@@ -95,7 +99,13 @@ func (cl *Client) planStartOffsets(ctx context.Context, req *DeleteRecordsReques
 			if req.BeforeTime.IsZero() && req.BeforeOffset != EndOffset {
 				target = req.BeforeOffset
 			}
-			row := DeletedRecords{Topic: topic.Topic, Partition: p.Partition, Before: start, After: max(target, start), Status: "would be deleted"}
+			row := DeletedRecords{
+				Topic:     topic.Topic,
+				Partition: p.Partition,
+				Before:    start,
+				After:     max(target, start),
+				Status:    "would be deleted",
+			}
 			row.Records = min(row.After, end) - start
 			if start < 0 || end < 0 || target < 0 {
 				row.fail(errNoLeader(), failed)
@@ -119,7 +129,6 @@ func (cl *Client) DeleteRecords(ctx context.Context, plan *Plan[DeletedRecords])
 	}
 	responses := kadm.DeleteRecordsResponses{}
 	if len(offsets) > 0 {
-
 		if responses, err = cl.kadm.DeleteRecords(ctx, offsets); ignorePartial(err) != nil {
 			return err
 		}

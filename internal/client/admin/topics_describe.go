@@ -88,14 +88,27 @@ func (cl *Client) findTopics(ctx context.Context, sel Selection) ([]string, fail
 
 func describeTopic(d kadm.TopicDetail, logs *partitionLogs, configs []ConfigEntry) TopicDescription {
 	topic := TopicDescription{
-		Topic: d.Topic, TopicID: uuid(d.ID), Internal: d.IsInternal, Replicas: d.Partitions.NumReplicas(), Health: healthOf(d),
-		Records: knownOrNil(sumPartitions(d, logs.records)), SizeBytes: knownOrNil(sumPartitions(d, logs.size)), Configs: []ConfigEntry{},
+		Topic:     d.Topic,
+		TopicID:   uuid(d.ID),
+		Internal:  d.IsInternal,
+		Replicas:  d.Partitions.NumReplicas(),
+		Health:    healthOf(d),
+		Records:   knownOrNil(sumPartitions(d, logs.records)),
+		SizeBytes: knownOrNil(sumPartitions(d, logs.size)),
+		Configs:   []ConfigEntry{},
 	}
 	for _, p := range d.Partitions.Sorted() {
 		topic.Partitions = append(topic.Partitions, PartitionDescription{
-			Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: nonNil(p.Replicas), ISR: nonNil(p.ISR), OfflineReplicas: nonNil(p.OfflineReplicas),
-			StartOffset: knownOrNil(listedOffset(logs.starts, d.Topic, p.Partition)), EndOffset: knownOrNil(listedOffset(logs.ends, d.Topic, p.Partition)),
-			SizeBytes: knownOrNil(logs.size(d.Topic, p.Partition)), Cleaner: logs.leaders[kafka.TopicPartition{Topic: d.Topic, Partition: p.Partition}].cleaner,
+			Partition:       p.Partition,
+			Leader:          p.Leader,
+			LeaderEpoch:     p.LeaderEpoch,
+			Replicas:        nonNil(p.Replicas),
+			ISR:             nonNil(p.ISR),
+			OfflineReplicas: nonNil(p.OfflineReplicas),
+			StartOffset:     knownOrNil(listedOffset(logs.starts, d.Topic, p.Partition)),
+			EndOffset:       knownOrNil(listedOffset(logs.ends, d.Topic, p.Partition)),
+			SizeBytes:       knownOrNil(logs.size(d.Topic, p.Partition)),
+			Cleaner:         logs.leaders[kafka.TopicPartition{Topic: d.Topic, Partition: p.Partition}].cleaner,
 		})
 	}
 	for _, e := range configs {

@@ -62,7 +62,13 @@ func (cl *Client) ListTopics(ctx context.Context, req ListTopicsRequest) (_ []To
 
 func (l *partitionLogs) summary(d kadm.TopicDetail) TopicSummary {
 	return TopicSummary{
-		Topic: d.Topic, TopicID: uuid(d.ID), Internal: d.IsInternal, Partitions: len(d.Partitions), Replicas: d.Partitions.NumReplicas(),
-		Records: knownOrNil(sumPartitions(d, l.records)), SizeBytes: knownOrNil(sumPartitions(d, l.size)), Health: healthOf(d),
+		Topic:      d.Topic,
+		TopicID:    uuid(d.ID),
+		Internal:   d.IsInternal,
+		Partitions: len(d.Partitions),
+		Replicas:   d.Partitions.NumReplicas(),
+		Records:    knownOrNil(sumPartitions(d, l.records)),
+		SizeBytes:  knownOrNil(sumPartitions(d, l.size)),
+		Health:     healthOf(d),
 	}
 }

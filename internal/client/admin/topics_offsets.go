@@ -68,9 +68,13 @@ func (cl *Client) ListOffsets(ctx context.Context, req ListOffsetsRequest) (_ []
 	for _, d := range details.Sorted() {
 		for _, p := range d.Partitions.Sorted() {
 			row := PartitionOffsets{
-				Topic: d.Topic, Partition: p.Partition, Records: knownOrNil(logs.records(d.Topic, p.Partition)),
-				StartOffset: knownOrNil(listedOffset(logs.starts, d.Topic, p.Partition)), EndOffset: knownOrNil(listedOffset(logs.ends, d.Topic, p.Partition)),
-				At: timestampOffset(atTime, d.Topic, p.Partition), Max: timestampOffset(atMax, d.Topic, p.Partition),
+				Topic:       d.Topic,
+				Partition:   p.Partition,
+				Records:     knownOrNil(logs.records(d.Topic, p.Partition)),
+				StartOffset: knownOrNil(listedOffset(logs.starts, d.Topic, p.Partition)),
+				EndOffset:   knownOrNil(listedOffset(logs.ends, d.Topic, p.Partition)),
+				At:          timestampOffset(atTime, d.Topic, p.Partition),
+				Max:         timestampOffset(atMax, d.Topic, p.Partition),
 			}
 			if l, ok := logs.ends.Lookup(d.Topic, p.Partition); ok && l.Err != nil {
 				err := client.ExplainError(l.Err, "")

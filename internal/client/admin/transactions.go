@@ -67,7 +67,8 @@ func (cl *Client) ListTransactions(ctx context.Context, req ListTransactionsRequ
 		return nil, err
 	}
 	return slices.DeleteFunc(all, func(t Transaction) bool {
-		return !matches(req.States, t.State) || req.OlderThan > 0 && orUnknown(t.OpenForMs) < req.OlderThan.Milliseconds()
+		return !matches(req.States, t.State) ||
+			req.OlderThan > 0 && orUnknown(t.OpenForMs) < req.OlderThan.Milliseconds()
 	}), nil
 }
 
@@ -141,7 +142,9 @@ func (cl *Client) readTransactions(ctx context.Context, names []string) ([]Trans
 			} else if d.Err != nil {
 				return fmt.Errorf("describe %q: %w", d.TxnID, d.Err)
 			}
-			t := Transaction{d.TxnID, d.State, d.ProducerID, d.ProducerEpoch, d.TimeoutMillis, nil, d.Coordinator, d.Topics}
+			t := Transaction{
+				d.TxnID, d.State, d.ProducerID, d.ProducerEpoch, d.TimeoutMillis, nil, d.Coordinator, d.Topics,
+			}
 			if slices.Contains(openStates, d.State) && d.StartTimestamp >= 0 {
 				t.OpenForMs = new(max(cl.opts.Now().UnixMilli()-d.StartTimestamp, 0))
 			}

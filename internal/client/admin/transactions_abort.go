@@ -64,7 +64,9 @@ func (req AbortHangingRequest) String() string {
 //
 // The marker ends whichever transaction the producer has open when it is written. The check and the write are
 // therefore one call, and a caller that needs confirmation must obtain it beforehand.
-func (cl *Client) AbortHangingTransaction(ctx context.Context, req AbortHangingRequest) (_ *OpenTransaction, err error) {
+func (cl *Client) AbortHangingTransaction(
+	ctx context.Context, req AbortHangingRequest,
+) (_ *OpenTransaction, err error) {
 	defer convertError(&err)
 	partition := kadm.TopicsSet{req.Topic: {req.Partition: {}}}
 	open, failed, err := cl.partitionTransactions(ctx, partition)
@@ -73,15 +75,20 @@ func (cl *Client) AbortHangingTransaction(ctx context.Context, req AbortHangingR
 	}
 	i := slices.IndexFunc(open, func(t OpenTransaction) bool { return t.StartOffset == req.StartOffset })
 	if i < 0 {
-		return nil, withHint(fmt.Errorf("no open transaction starts at %s", req), "'moldau transactions find-hanging %s' shows where they do", req.Topic)
+		return nil, withHint(fmt.Errorf("no open transaction starts at %s", req),
+			"'moldau transactions find-hanging %s' shows where they do", req.Topic)
 	}
 	t := open[i]
 	if t.owner != "" {
-		return nil, withHint(fmt.Errorf("the transaction at %s does not hang, and aborting it in one partition would break its atomicity", req),
+		return nil, withHint(fmt.Errorf(
+			"the transaction at %s does not hang, and aborting it in one partition would break its atomicity", req),
 			"'moldau transactions abort %s' aborts all of it", human.ShellQuote(t.owner))
 	}
 	written, err := cl.kadm.WriteTxnMarkers(ctx, kadm.TxnMarkers{
-		ProducerID: t.ProducerID, ProducerEpoch: t.ProducerEpoch, CoordinatorEpoch: max(t.CoordinatorEpoch, 0), Topics: partition,
+		ProducerID:       t.ProducerID,
+		ProducerEpoch:    t.ProducerEpoch,
+		CoordinatorEpoch: max(t.CoordinatorEpoch, 0),
+		Topics:           partition,
 	})
 	if err == nil {
 		err = written[t.ProducerID].Topics[req.Topic].Partitions[req.Partition].Err

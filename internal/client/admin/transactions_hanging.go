@@ -48,7 +48,8 @@ func (cl *Client) FindHangingTransactions(ctx context.Context, topics []string) 
 	rows = slices.DeleteFunc(rows, func(t OpenTransaction) bool { return t.owner != "" })
 	if len(rows) > 0 {
 		failed = append(failed, withHint(fmt.Errorf("found %s", human.Count(len(rows), "hanging transaction")),
-			"'moldau transactions abort --topic %s --partition %d --start-offset %d' ends the first", rows[0].Topic, rows[0].Partition, rows[0].StartOffset))
+			"'moldau transactions abort --topic %s --partition %d --start-offset %d' ends the first",
+			rows[0].Topic, rows[0].Partition, rows[0].StartOffset))
 	}
 	return rows, failed.partialError()
 }
@@ -61,7 +62,9 @@ type producerKey struct {
 }
 
 // openTransactions returns the producers that have an open transaction, as reported by the partition leaders.
-func (cl *Client) openTransactions(ctx context.Context, partitions kadm.TopicsSet) (open map[producerKey]kadm.DescribedProducer, failed failures) {
+func (cl *Client) openTransactions(
+	ctx context.Context, partitions kadm.TopicsSet,
+) (open map[producerKey]kadm.DescribedProducer, failed failures) {
 	if len(partitions) == 0 {
 		return nil, nil
 	}
@@ -81,7 +84,9 @@ func (cl *Client) openTransactions(ctx context.Context, partitions kadm.TopicsSe
 
 // partitionTransactions returns the transactions that are open both before and after the coordinators are queried. A
 // transaction without an owner therefore really hangs and has not just ended, so no minimum age is needed.
-func (cl *Client) partitionTransactions(ctx context.Context, partitions kadm.TopicsSet) ([]OpenTransaction, failures, error) {
+func (cl *Client) partitionTransactions(
+	ctx context.Context, partitions kadm.TopicsSet,
+) ([]OpenTransaction, failures, error) {
 	all := []OpenTransaction{}
 	before, failed := cl.openTransactions(ctx, partitions)
 	if len(before) == 0 {
@@ -111,12 +116,14 @@ func (cl *Client) partitionTransactions(ctx context.Context, partitions kadm.Top
 	for at, p := range after {
 		if was, ok := before[at]; ok && was.CurrentTxnStartOffset == p.CurrentTxnStartOffset {
 			all = append(all, OpenTransaction{
-				p.Topic, p.Partition, p.CurrentTxnStartOffset, p.ProducerID, p.ProducerEpoch, p.CoordinatorEpoch, p.LastTimestamp, owners[at],
+				p.Topic, p.Partition, p.CurrentTxnStartOffset, p.ProducerID, p.ProducerEpoch, p.CoordinatorEpoch,
+				p.LastTimestamp, owners[at],
 			})
 		}
 	}
 	slices.SortFunc(all, func(a, b OpenTransaction) int {
-		return cmp.Or(comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition), cmp.Compare(a.StartOffset, b.StartOffset))
+		return cmp.Or(comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition),
+			cmp.Compare(a.StartOffset, b.StartOffset))
 	})
 	return all, append(failed, failedAfter...), nil
 }

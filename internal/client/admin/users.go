@@ -76,9 +76,16 @@ func (cl *Client) SetPassword(ctx context.Context, req SetPasswordRequest) (err 
 	}
 	var last Credential
 	for _, m := range req.Mechanisms {
-		set := kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: user, Mechanism: int8(m), Iterations: req.Iterations, Salt: scram.NewSalt()}
+		set := kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+			Name:       user,
+			Mechanism:  int8(m),
+			Iterations: req.Iterations,
+			Salt:       scram.NewSalt(),
+		}
 		if set.SaltedPassword, err = m.SaltedPassword(req.Password, set.Salt, set.Iterations); err == nil {
-			err = cl.alterCredential(ctx, kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{set}})
+			err = cl.alterCredential(ctx, kmsg.AlterUserSCRAMCredentialsRequest{
+				Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{set},
+			})
 		}
 		if err != nil {
 			return fmt.Errorf("set the password of %q for %v: %w", user, m, err)
@@ -147,7 +154,8 @@ func (cl *Client) PlanDeleteUsers(ctx context.Context, req DeleteUsersRequest) (
 	return plan, nil
 }
 
-// DeleteUsers deletes the credentials of the plan, and waits until the brokers have dropped them. It returns plan.Err().
+// DeleteUsers deletes the credentials of the plan, and waits until the brokers have dropped them. It returns
+// plan.Err().
 func (cl *Client) DeleteUsers(ctx context.Context, plan *Plan[DeletedCredential]) (err error) {
 	defer convertError(&err)
 	for i := range plan.Items {
@@ -160,7 +168,9 @@ func (cl *Client) DeleteUsers(ctx context.Context, plan *Plan[DeletedCredential]
 			plan.failed.add(err, "delete user %q", item.User)
 			continue
 		}
-		awaitAllBrokers(ctx, cl, readCredentials, func(all []Credential) bool { return !slices.Contains(all, item.Credential) })
+		awaitAllBrokers(ctx, cl, readCredentials, func(all []Credential) bool {
+			return !slices.Contains(all, item.Credential)
+		})
 		item.Status = "deleted"
 	}
 	return plan.Err()

@@ -91,7 +91,11 @@ func compare(ctx context.Context, sides [2]Side, limit, maxKeys int) (*Compariso
 	if err := c.compareSettings(ctx, sides); err != nil {
 		return nil, err
 	}
-	t := keyTable{last: math.MaxUint64, maxKeys: maxKeys, seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}}
+	t := keyTable{
+		last:    math.MaxUint64,
+		maxKeys: maxKeys,
+		seeds:   [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()},
+	}
 	for {
 		t.newest, t.keyless = map[[2]uint64][2]keyVersion{}, [2]int64{}
 		for i, side := range sides {
@@ -154,8 +158,8 @@ func (c *Comparison) compareSettings(ctx context.Context, sides [2]Side) error {
 	return nil
 }
 
-// keyTable holds the latest record of each key whose hash is between first and last. When it is full, it halves that range
-// and leaves the upper half to a later pass.
+// keyTable holds the latest record of each key whose hash is between first and last. When it is full, it halves that
+// range and leaves the upper half to a later pass.
 type keyTable struct {
 	seeds       [2]maphash.Seed
 	first, last uint64
@@ -184,7 +188,9 @@ func (t *keyTable) add(side int, r *kgo.Record) {
 	if old := both[side]; old.seen && old.partition != r.Partition && old.timestampMs > r.Timestamp.UnixMilli() {
 		return
 	}
-	both[side] = keyVersion{maphash.Bytes(t.seeds[0], r.Value), r.Offset, r.Timestamp.UnixMilli(), r.Partition, true, r.Value != nil}
+	both[side] = keyVersion{
+		maphash.Bytes(t.seeds[0], r.Value), r.Offset, r.Timestamp.UnixMilli(), r.Partition, true, r.Value != nil,
+	}
 	t.newest[key] = both
 	if len(t.newest) > t.maxKeys {
 		t.last = t.first + (t.last-t.first)/2
@@ -228,7 +234,10 @@ func (c *Comparison) findKeys(ctx context.Context, sides [2]Side) error {
 		if place == nil {
 			side, place = sides[1], d.Right
 		}
-		q := Query{Offsets: map[kafka.TopicPartition]int64{{Topic: side.Topic, Partition: place.Partition}: place.Offset}, Limit: 1}
+		q := Query{
+			Offsets: map[kafka.TopicPartition]int64{{Topic: side.Topic, Partition: place.Partition}: place.Offset},
+			Limit:   1,
+		}
 		if err := side.Conn.visit(ctx, q, func(r *kgo.Record) {
 			if r.Offset == place.Offset {
 				c.Differences[i].Key = bytes.Clone(r.Key[:min(len(r.Key), 4<<10)])

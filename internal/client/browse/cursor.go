@@ -13,7 +13,8 @@ import (
 type Cursor string
 
 // ErrCursor indicates that a cursor is malformed or belongs to a different topic.
-var ErrCursor = errors.New("the cursor is invalid, belongs to another topic, or the topic was re-created: start again without it")
+var ErrCursor = errors.New(
+	"the cursor is invalid, belongs to another topic, or the topic was re-created: start again without it")
 
 const cursorIDSize = 4
 

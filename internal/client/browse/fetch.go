@@ -88,7 +88,9 @@ func (r *Reader) sendFetches(wait time.Duration) {
 
 func (r *Reader) sendFetch(broker int32, partitions []*partition, wait time.Duration) {
 	// The broker fills a response in request order, so put first the partitions that the merge is waiting for.
-	slices.SortStableFunc(partitions, func(a, b *partition) int { return cmp.Compare(a.lastTimestamp, b.lastTimestamp) })
+	slices.SortStableFunc(partitions, func(a, b *partition) int {
+		return cmp.Compare(a.lastTimestamp, b.lastTimestamp)
+	})
 	req := kmsg.NewPtrFetchRequest()
 	req.MinBytes = 1
 	req.MaxBytes = fetchSize
@@ -144,7 +146,8 @@ func (r *Reader) handleResult(a fetchResult) error {
 		failures, a.err = nil, err
 	}
 	// franz-go has no error value for an oversized response, so match the message.
-	if a.err != nil && !a.large && (errors.Is(a.err, compress.ErrTooLarge) || strings.Contains(a.err.Error(), "large response size")) {
+	if a.err != nil && !a.large &&
+		(errors.Is(a.err, compress.ErrTooLarge) || strings.Contains(a.err.Error(), "large response size")) {
 		return r.acquireLargeLease(a.broker)
 	}
 	if len(failures) == 0 {
@@ -198,7 +201,8 @@ func (r *Reader) handleFailures(failures map[*partition]error) error {
 			p.failingSince = time.Now()
 		}
 		code, _ := errors.AsType[*kerr.Error](err)
-		if code != nil && !code.Retriable && code != kerr.OffsetOutOfRange || time.Since(p.failingSince) > leaderTimeout {
+		if code != nil && !code.Retriable && code != kerr.OffsetOutOfRange ||
+			time.Since(p.failingSince) > leaderTimeout {
 			return &PartitionError{p.id, err}
 		}
 		if code == kerr.OffsetOutOfRange {

@@ -113,7 +113,14 @@ func (c *Conn) Open(ctx context.Context, q Query) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{conn: c, query: q, inFlight: map[int32]bool{}, wantsLarge: map[int32]bool{}, results: make(chan fetchResult), notBefore: c.browser.charge(0)}
+	r := &Reader{
+		conn:       c,
+		query:      q,
+		inFlight:   map[int32]bool{},
+		wantsLarge: map[int32]bool{},
+		results:    make(chan fetchResult),
+		notBefore:  c.browser.charge(0),
+	}
 	r.slot = slot
 	r.ctx, r.stop = context.WithCancel(ctx)
 	if err := r.resolveStart(); err != nil {
@@ -267,8 +274,8 @@ func (r *Reader) Ready() (size int, ok bool) {
 	return 0, false
 }
 
-// nextPartition returns the partition with the oldest queued result. It returns nil if another partition may still produce an
-// older one.
+// nextPartition returns the partition with the oldest queued result. It returns nil if another partition may still
+// produce an older one.
 func (r *Reader) nextPartition() *partition {
 	var oldest *partition
 	horizon := int64(math.MaxInt64)

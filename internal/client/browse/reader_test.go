@@ -23,8 +23,10 @@ import (
 func connect(t *testing.T, b *Browser, addresses string) *Conn {
 	t.Helper()
 	conn, err := b.Connect(func(opts ...kgo.Opt) (*kgo.Client, error) {
-		return kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(addresses, ",")...), kgo.MetadataMinAge(10*time.Millisecond),
-			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(50_000))...)
+		return kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(addresses, ",")...),
+			kgo.MetadataMinAge(10*time.Millisecond),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("t"),
+			kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(50_000))...)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -64,7 +66,10 @@ func numbered(n int, partitions int32) (records []*kgo.Record, values []string) 
 	for i := range n {
 		values = append(values, fmt.Sprint(i))
 		records = append(records, &kgo.Record{
-			Partition: random.Int32N(1 + random.Int32N(partitions)), Timestamp: now.Add(time.Duration(i) * time.Millisecond), Key: fmt.Append(nil, i), Value: fmt.Appendf(nil, "%1000d", i),
+			Partition: random.Int32N(1 + random.Int32N(partitions)),
+			Timestamp: now.Add(time.Duration(i) * time.Millisecond),
+			Key:       fmt.Append(nil, i),
+			Value:     fmt.Appendf(nil, "%1000d", i),
 		})
 	}
 	return records, values
@@ -91,7 +96,8 @@ func TestPagesAreMergedByTimeWithoutGapsOrDuplicates(t *testing.T) {
 
 func TestReaderHandlesTransactionsAndLargeBatches(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
-	writer := b.Client(kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchMaxBytes(2*normalSize), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+	writer := b.Client(kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchMaxBytes(2*normalSize),
+		kgo.ProducerBatchCompression(kgo.ZstdCompression()))
 	for _, value := range []string{"a", "B", "c" + strings.Repeat(" ", normalSize), "D", "open"} {
 		if err := writer.BeginTransaction(); err != nil {
 			t.Fatal(err)
@@ -108,7 +114,12 @@ func TestReaderHandlesTransactionsAndLargeBatches(t *testing.T) {
 	for _, test := range []struct {
 		query Query
 		want  string
-	}{{Query{}, "[a c]"}, {Query{Uncommitted: true}, "[a B c D open]"}, {Query{Key: []byte("B")}, "[]"}, {Query{Key: []byte("B"), Uncommitted: true}, "[B]"}} {
+	}{
+		{Query{}, "[a c]"},
+		{Query{Uncommitted: true}, "[a B c D open]"},
+		{Query{Key: []byte("B")}, "[]"},
+		{Query{Key: []byte("B"), Uncommitted: true}, "[B]"},
+	} {
 		if got, _ := read(t, c, test.query); fmt.Sprint(got) != test.want {
 			t.Errorf("%+v: got %v, want %s", test.query, got, test.want)
 		}
@@ -155,7 +166,8 @@ func TestCompareWithSingleAndMultiplePasses(t *testing.T) {
 	c := connect(t, New(0), b.Addr())
 	left, _ := numbered(100, 3)
 	right, _ := numbered(102, 1)
-	right = append(right, kgo.KeyStringRecord("1", "other"), kgo.KeySliceRecord([]byte("2"), nil), kgo.KeySliceRecord([]byte("101"), nil), kgo.StringRecord("keyless"))
+	right = append(right, kgo.KeyStringRecord("1", "other"), kgo.KeySliceRecord([]byte("2"), nil),
+		kgo.KeySliceRecord([]byte("101"), nil), kgo.StringRecord("keyless"))
 	for _, r := range right {
 		r.Topic = "u"
 	}

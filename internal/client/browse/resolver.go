@@ -33,7 +33,9 @@ type Resolver struct {
 }
 
 // Resolve returns the offset of a position in each partition. Offsets outside a log are clamped to its start or end.
-func (r *Resolver) Resolve(ctx context.Context, p Position, partitions []kafka.TopicPartition) (map[kafka.TopicPartition]int64, error) {
+func (r *Resolver) Resolve(
+	ctx context.Context, p Position, partitions []kafka.TopicPartition,
+) (map[kafka.TopicPartition]int64, error) {
 	if err := r.load(ctx, partitions); err != nil {
 		return nil, err
 	}
@@ -78,7 +80,9 @@ func (r *Resolver) load(ctx context.Context, partitions []kafka.TopicPartition) 
 }
 
 // list sends ListOffsets requests to the leaders, and retries partitions with retriable errors.
-func (r *Resolver) list(ctx context.Context, timestamp int64, partitions []kafka.TopicPartition) (map[kafka.TopicPartition]int64, error) {
+func (r *Resolver) list(
+	ctx context.Context, timestamp int64, partitions []kafka.TopicPartition,
+) (map[kafka.TopicPartition]int64, error) {
 	found := make(map[kafka.TopicPartition]int64, len(partitions))
 	deadline := time.Now().Add(leaderTimeout)
 	for wanted := partitions; ; {
@@ -98,7 +102,9 @@ func (r *Resolver) list(ctx context.Context, timestamp int64, partitions []kafka
 
 // listOnce sends one round of ListOffsets requests and adds the offsets to found. It returns the partitions to retry
 // and the last error. An error without partitions is fatal.
-func (r *Resolver) listOnce(ctx context.Context, timestamp int64, partitions []kafka.TopicPartition, found map[kafka.TopicPartition]int64) ([]kafka.TopicPartition, error) {
+func (r *Resolver) listOnce(
+	ctx context.Context, timestamp int64, partitions []kafka.TopicPartition, found map[kafka.TopicPartition]int64,
+) ([]kafka.TopicPartition, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.IsolationLevel = r.Isolation
 	topics := map[string]int{}

@@ -83,7 +83,12 @@ func (s *scan) scanBatch(p *partition, data []byte, aborts *aborts) error {
 			return nil
 		}
 		if s.advancePast(p, offset, batch.Timestamp(&r), r.Key, len(r.Value)) && !hidden {
-			s.record = kgo.Record{Key: r.Key, Value: r.Value, Headers: s.record.Headers[:0], LeaderEpoch: int32(batch.LeaderEpoch())}
+			s.record = kgo.Record{
+				Key:         r.Key,
+				Value:       r.Value,
+				Headers:     s.record.Headers[:0],
+				LeaderEpoch: int32(batch.LeaderEpoch()),
+			}
 			for _, h := range r.Headers {
 				s.record.Headers = append(s.record.Headers, kgo.RecordHeader(h))
 			}
@@ -96,7 +101,8 @@ func (s *scan) scanBatch(p *partition, data []byte, aborts *aborts) error {
 
 // scanMessageSet scans a message in one of the formats before Kafka 0.11.
 func (s *scan) scanMessageSet(p *partition, data []byte) error {
-	got, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: p.next}, &kmsg.FetchResponseTopicPartition{RecordBatches: data}, kgo.DefaultDecompressor(), nil)
+	got, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: p.next},
+		&kmsg.FetchResponseTopicPartition{RecordBatches: data}, kgo.DefaultDecompressor(), nil)
 	for _, r := range got.Records {
 		if !s.shouldContinue(p) {
 			return nil

@@ -34,7 +34,8 @@ type cause struct {
 // causes returns the causes for a consumer group in order of precedence.
 func (q *analysis) causes() []cause {
 	unstable := q.isUnstable()
-	returns := len(q.Members) == 0 && q.assignmentAge <= q.tolerance && slices.ContainsFunc(q.Partitions, q.hasPoisonRecord)
+	returns := len(q.Members) == 0 && q.assignmentAge <= q.tolerance &&
+		slices.ContainsFunc(q.Partitions, q.hasPoisonRecord)
 	return []cause{
 		{func(p *Partition) bool { return p.Problem != "" }, q.unavailableFinding},
 		{q.hasPoisonRecord, q.poisonRecordFinding},
@@ -61,8 +62,8 @@ func (q *analysis) hasRetentionRisk(p *Partition) bool {
 	return p.lostOffsets() > 0 || p.waitTime() > q.tolerance && (p.expiresByTime() || p.expiresBySize())
 }
 
-// hasPoisonRecord reports whether reading restarts repeatedly at the committed offset because members exit or seek back.
-// Restarts that are caused by slow members or by rebalances do not count.
+// hasPoisonRecord reports whether reading restarts repeatedly at the committed offset because members exit or seek
+// back. Restarts that are caused by slow members or by rebalances do not count.
 func (q *analysis) hasPoisonRecord(p *Partition) bool {
 	starters, stuck := q.readersStartedAtCommit(p), q.sinceCommit(p)
 	if countStarts(starters) < manyStarts {
@@ -73,16 +74,19 @@ func (q *analysis) hasPoisonRecord(p *Partition) bool {
 		return false // The consumer has stopped retrying, or has moved past the record.
 	}
 	ends := filter(q.departures, func(e observed.Event) bool {
-		return e.Ago < stuck && !isPollTimeout(e) && slices.ContainsFunc(starters, func(r observed.Reader) bool { return r.Client == e.Client })
+		return e.Ago < stuck && !isPollTimeout(e) &&
+			slices.ContainsFunc(starters, func(r observed.Reader) bool { return r.Client == e.Client })
 	})
 	return len(ends) >= manyStarts-1 && len(starters) >= manyStarts ||
-		latest.Starts-len(q.rebalances) >= manyStarts && latest.Start.Ago < q.assignmentAge && p.waitTime() > q.tolerance
+		latest.Starts-len(q.rebalances) >= manyStarts && latest.Start.Ago < q.assignmentAge &&
+			p.waitTime() > q.tolerance
 }
 
 // readersStartedAtCommit returns the group's readers that started at the committed offset.
 func (q *analysis) readersStartedAtCommit(p *Partition) []observed.Reader {
 	return filter(p.Readers, func(r observed.Reader) bool {
-		return q.knownClients[r.Client] && r.Starts > 0 && r.Start.Offset == p.position() && r.Start.Ago <= q.sinceCommit(p) && !p.blocks(r)
+		return q.knownClients[r.Client] && r.Starts > 0 && r.Start.Offset == p.position() &&
+			r.Start.Ago <= q.sinceCommit(p) && !p.blocks(r)
 	})
 }
 
@@ -93,8 +97,8 @@ func countStarts(readers []observed.Reader) (n int) {
 	return n
 }
 
-// isPollTimeout reports whether a member left because max.poll.interval.ms expired, according to the coordinator or to the
-// leave reason of the Java client.
+// isPollTimeout reports whether a member left because max.poll.interval.ms expired, according to the coordinator or to
+// the leave reason of the Java client.
 func isPollTimeout(e observed.Event) bool {
 	return e.Kind == observed.RebalanceTimedOut || strings.Contains(e.Reason, "poll timeout")
 }
@@ -103,8 +107,8 @@ func (q *analysis) isRebalancing() bool {
 	return strings.HasSuffix(q.State, "Rebalance") || q.State == "Assigning" || q.State == "Reconciling"
 }
 
-// isUnstable reports whether the group is stuck in one rebalance or rebalances repeatedly. A series of rebalances counts
-// as ongoing if the time since the last one is comparable to the intervals between them.
+// isUnstable reports whether the group is stuck in one rebalance or rebalances repeatedly. A series of rebalances
+// counts as ongoing if the time since the last one is comparable to the intervals between them.
 func (q *analysis) isUnstable() bool {
 	n := len(q.rebalances)
 	if q.isRebalancing() && q.InState > q.tolerance {
@@ -118,11 +122,12 @@ func (q *analysis) isUnstable() bool {
 		intervals = append(intervals, q.rebalances[i-1].Ago-q.rebalances[i].Ago)
 	}
 	slices.Sort(intervals)
-	return q.rebalances[n-1].Ago <= 2*intervals[len(intervals)-2] // Ignore the longest interval, which may be the stable period before a deployment.
+	// Ignore the longest interval, which may be the stable period before a deployment.
+	return q.rebalances[n-1].Ago <= 2*intervals[len(intervals)-2]
 }
 
-// hasNoConsumer reports whether no member owns the partition and no client reads it without group membership, as Flink and
-// Spark do.
+// hasNoConsumer reports whether no member owns the partition and no client reads it without group membership, as Flink
+// and Spark do.
 func (q *analysis) hasNoConsumer(p *Partition) bool {
 	return p.Owner == nil && !q.isRebalancing() && q.reader(p) == nil
 }
@@ -137,8 +142,8 @@ func (q *analysis) isThrottled(p *Partition) bool {
 	return r != nil && r.Throttle > 0 && r.ThrottledAgo < r.Throttle+q.tolerance
 }
 
-// isStalled reports whether the committed offset has not advanced within the tolerance, although the assignment has been
-// stable for that long.
+// isStalled reports whether the committed offset has not advanced within the tolerance, although the assignment has
+// been stable for that long.
 func (q *analysis) isStalled(p *Partition) bool {
 	return min(q.sinceCommit(p), q.assignmentAge) > q.tolerance
 }
@@ -177,8 +182,10 @@ func (q *analysis) reader(p *Partition) *observed.Reader {
 		}
 		// Without members, attribute a reader to the group if the committed offset advances and the reader has fetched
 		// past it.
-		return len(q.Members) == 0 && q.sinceCommit(p) < min(q.assignmentAge, recentWindow) && len(q.Commits[p.Topic][p.Index]) > 1 &&
-			r.Last.Ago <= max(q.tolerance, q.sinceCommit(p)) && r.Start.Offset < p.Committed && p.Committed <= r.Last.Offset
+		return len(q.Members) == 0 && q.sinceCommit(p) < min(q.assignmentAge, recentWindow) &&
+			len(q.Commits[p.Topic][p.Index]) > 1 &&
+			r.Last.Ago <= max(q.tolerance, q.sinceCommit(p)) && r.Start.Offset < p.Committed &&
+			p.Committed <= r.Last.Offset
 	})
 	for _, fits := range []func(observed.Reader) bool{
 		func(r observed.Reader) bool { return r.Last.Ago <= q.assignmentAge },

@@ -20,16 +20,22 @@ const maxEvidence = 4
 
 func (q *analysis) retentionFinding(ps []*Partition) Finding {
 	slices.SortStableFunc(ps, func(a, b *Partition) int {
-		return cmp.Or(cmp.Compare(b.lostOffsets(), a.lostOffsets()), cmp.Compare(a.Retention.Time-a.UnreadAge, b.Retention.Time-b.UnreadAge))
+		return cmp.Or(cmp.Compare(b.lostOffsets(), a.lostOffsets()),
+			cmp.Compare(a.Retention.Time-a.UnreadAge, b.Retention.Time-b.UnreadAge))
 	})
 	p := ps[0]
 	f := Finding{Cause: Retention, Hint: "Increase the retention until the group has caught up."}
 	switch left := p.Retention.Time - p.UnreadAge; {
 	case p.lostOffsets() > 0:
-		f.Sentence = fmt.Sprintf("%s of %s were deleted before the group had committed them.", human.Count(p.lostOffsets(), "record"), p)
-		f.Evidence = []string{fmt.Sprintf("%s starts at offset %d; the group has committed %d", p, p.LogStartOffset, p.Committed)}
-		f.Hint = "The records are lost. With auto.offset.reset=latest, members would also skip the remaining records. Reset the group to the earliest offset, and increase the retention."
-		f.Command = fmt.Sprintf("moldau groups reset %s -t %s:%d --to-earliest", human.ShellQuote(q.Name), p.Topic, p.Index)
+		f.Sentence = fmt.Sprintf("%s of %s were deleted before the group had committed them.",
+			human.Count(p.lostOffsets(), "record"), p)
+		f.Evidence = []string{
+			fmt.Sprintf("%s starts at offset %d; the group has committed %d", p, p.LogStartOffset, p.Committed),
+		}
+		f.Hint = "The records are lost. With auto.offset.reset=latest, members would also skip the remaining " +
+			"records. Reset the group to the earliest offset, and increase the retention."
+		f.Command = fmt.Sprintf("moldau groups reset %s -t %s:%d --to-earliest",
+			human.ShellQuote(q.Name), p.Topic, p.Index)
 		if q.Share { // Do not suggest a reset, because a share group would process acknowledged records again.
 			f.Hint = "The records are lost, and the group continues with the remaining ones. Increase the retention."
 			f.Command = ""
@@ -40,12 +46,21 @@ func (q *analysis) retentionFinding(ps []*Partition) Finding {
 			when = "in " + formatDuration(left)
 		}
 		f.Sentence = fmt.Sprintf("Retention may delete unread records of %s %s.", p, when)
-		f.Evidence = []string{fmt.Sprintf("the first unread record, at offset %d, is %s old; retention.ms is %s", p.Unread, formatDuration(p.UnreadAge), formatDuration(p.Retention.Time))}
-		f.Command = fmt.Sprintf("moldau topics alter %s -c retention.ms=%d", p.Topic, 2*max(p.Retention.Time, p.UnreadAge).Milliseconds())
+		f.Evidence = []string{
+			fmt.Sprintf("the first unread record, at offset %d, is %s old; retention.ms is %s",
+				p.Unread, formatDuration(p.UnreadAge), formatDuration(p.Retention.Time)),
+		}
+		f.Command = fmt.Sprintf("moldau topics alter %s -c retention.ms=%d",
+			p.Topic, 2*max(p.Retention.Time, p.UnreadAge).Milliseconds())
 	default:
-		f.Sentence = fmt.Sprintf("Retention is about to delete unread records of %s: they fill most of retention.bytes.", p)
-		f.Evidence = []string{fmt.Sprintf("about %s are unread; retention.bytes is %s", human.Bytes(int64(p.unreadBytes())), human.Bytes(p.Retention.Bytes))}
-		f.Command = fmt.Sprintf("moldau topics alter %s -c retention.bytes=%d", p.Topic, 2*max(p.Retention.Bytes, p.Retention.SizeBytes))
+		f.Sentence = fmt.Sprintf(
+			"Retention is about to delete unread records of %s: they fill most of retention.bytes.", p)
+		f.Evidence = []string{
+			fmt.Sprintf("about %s are unread; retention.bytes is %s",
+				human.Bytes(int64(p.unreadBytes())), human.Bytes(p.Retention.Bytes)),
+		}
+		f.Command = fmt.Sprintf("moldau topics alter %s -c retention.bytes=%d",
+			p.Topic, 2*max(p.Retention.Bytes, p.Retention.SizeBytes))
 	}
 	if len(ps) > 1 {
 		f.Evidence = append(f.Evidence, "also in danger: "+human.Count(len(ps)-1, "other partition"))
@@ -61,15 +76,18 @@ func (*analysis) unavailableFinding(ps []*Partition) Finding {
 	}
 }
 
-// notReadyFinding returns the finding for a streams group that gets no tasks because the topics do not match its topology.
+// notReadyFinding returns the finding for a streams group that gets no tasks because the topics do not match its
+// topology.
 func (q *analysis) notReadyFinding() Finding {
 	f := Finding{
 		Cause: NotReady, Sentence: "No member gets tasks: the topics do not fit the topology.",
 		Evidence: append([]string{"the group is NotReady"}, eventEvidence(q.Events)...),
-		Hint:     "The application's log names the topic. Source topics must exist, joined topics need the same number of partitions, and the application needs permission to create its internal topics.",
+		Hint: "The application's log names the topic. Source topics must exist, joined topics need the same " +
+			"number of partitions, and the application needs permission to create its internal topics.",
 	}
 	if len(q.Missing) > 0 {
-		f.Sentence = "No member gets tasks: the topology needs " + printable(strings.Join(q.Missing, ", ")) + ", which the cluster does not have."
+		f.Sentence = "No member gets tasks: the topology needs " + printable(strings.Join(q.Missing, ", ")) +
+			", which the cluster does not have."
 	}
 	return f
 }
@@ -80,10 +98,13 @@ func (q *analysis) poisonRecordFinding(ps []*Partition) Finding {
 		Cause:    PoisonRecord,
 		Sentence: fmt.Sprintf("Record %d of %s, or one soon after it, stops %s each time.", p.Unread, p, member),
 		Evidence: append(partitionEvidence(ps, func(p *Partition) string {
-			return fmt.Sprintf("reading began %d times at offset %d; %s", countStarts(q.readersStartedAtCommit(p)), p.position(), q.commitEvidence(p))
+			return fmt.Sprintf("reading began %d times at offset %d; %s",
+				countStarts(q.readersStartedAtCommit(p)), p.position(), q.commitEvidence(p))
 		}), eventEvidence(q.departures)...),
-		Hint:    "Check the record and the member's log, and fix the consumer. Alternatively, stop the members and skip the record.",
-		Command: fmt.Sprintf("moldau groups reset %s -t %s:%d --to-offset %d", human.ShellQuote(q.Name), p.Topic, p.Index, p.Unread+1),
+		Hint: "Check the record and the member's log, and fix the consumer. " +
+			"Alternatively, stop the members and skip the record.",
+		Command: fmt.Sprintf("moldau groups reset %s -t %s:%d --to-offset %d",
+			human.ShellQuote(q.Name), p.Topic, p.Index, p.Unread+1),
 	}
 	// A crashing member also stalls its other partitions. Do not suggest a skip command, because it could skip a valid
 	// record.
@@ -95,8 +116,10 @@ func (q *analysis) poisonRecordFinding(ps []*Partition) Finding {
 		if len(ps) > maxEvidence {
 			suspects = append(suspects, "the next of "+human.Count(len(ps)-maxEvidence, "other partition"))
 		}
-		f.Sentence = fmt.Sprintf("One record stops %s each time: %s, or one soon after it.", member, strings.Join(suspects, ", or "))
-		f.Hint = "The member's log shows which record it is. Fix the consumer, or stop the members and skip that record with 'moldau groups reset'."
+		f.Sentence = fmt.Sprintf("One record stops %s each time: %s, or one soon after it.",
+			member, strings.Join(suspects, ", or "))
+		f.Hint = "The member's log shows which record it is. " +
+			"Fix the consumer, or stop the members and skip that record with 'moldau groups reset'."
 		f.Command = ""
 	}
 	return f
@@ -131,9 +154,11 @@ func (q *analysis) rebalancesFinding(ps []*Partition) Finding {
 	switch {
 	case isPollTimeout(most):
 	case most.Kind == observed.SessionExpired:
-		f.Hint = "The member is being killed, paused or disconnected. Check its host, or raise session.timeout.ms (a group setting, except in classic groups)."
+		f.Hint = "The member is being killed, paused or disconnected. " +
+			"Check its host, or raise session.timeout.ms (a group setting, except in classic groups)."
 	case most.Kind.IsDeparture():
-		f.Hint = "Check the member's log for the reason; max.poll.interval.ms may be too short. With group.instance.id, a restart causes no rebalance."
+		f.Hint = "Check the member's log for the reason; max.poll.interval.ms may be too short. " +
+			"With group.instance.id, a restart causes no rebalance."
 	default:
 		f.Hint = "Make all members subscribe once to the same topics, and keep their consumers open."
 	}
@@ -141,7 +166,10 @@ func (q *analysis) rebalancesFinding(ps []*Partition) Finding {
 }
 
 func (q *analysis) noConsumerFinding(ps []*Partition) Finding {
-	f := Finding{Cause: NoConsumer, Evidence: append([]string{lagEvidence(ps)}, partitionEvidence(ps, q.commitEvidence)...)}
+	f := Finding{
+		Cause:    NoConsumer,
+		Evidence: append([]string{lagEvidence(ps)}, partitionEvidence(ps, q.commitEvidence)...),
+	}
 	if len(q.Members) > 0 {
 		f.Sentence = fmt.Sprintf("No member reads %s: the members are assigned other partitions.", formatPartitions(ps))
 		f.Hint = "Subscribe to the topic again. If the group is done with it, remove its offsets."
@@ -151,7 +179,8 @@ func (q *analysis) noConsumerFinding(ps []*Partition) Finding {
 	f.Sentence = "No consumer is reading: the group has no members."
 	if n := len(q.departures); n > 0 {
 		last := q.departures[n-1]
-		f.Sentence = fmt.Sprintf("No consumer has been reading for %s, since the last member, %s, %s.", formatDuration(last.Ago), formatClient(last.Client), last.Kind)
+		f.Sentence = fmt.Sprintf("No consumer has been reading for %s, since the last member, %s, %s.",
+			formatDuration(last.Ago), formatClient(last.Client), last.Kind)
 		f.Evidence = append(f.Evidence, eventEvidence(q.departures[n-1:])...)
 	}
 	f.Hint = "Start its consumers. If the group is no longer needed, delete it."
@@ -164,11 +193,14 @@ func (q *analysis) openTransactionFinding(ps []*Partition) Finding {
 	f := Finding{
 		Cause: OpenTransaction,
 		Sentence: fmt.Sprintf("An open transaction of producer %s has been holding readers of %s back for %s.",
-			printable(cmp.Or(p.TransactionalID, strconv.FormatInt(p.Producer, 10))), p, formatDuration(cmp.Or(p.UnstableAge, p.waitTime()))),
+			printable(cmp.Or(p.TransactionalID, strconv.FormatInt(p.Producer, 10))), p,
+			formatDuration(cmp.Or(p.UnstableAge, p.waitTime()))),
 		Evidence: partitionEvidence(ps, func(p *Partition) string {
-			return fmt.Sprintf("the last stable offset is %d, the high watermark %d; %s reads with read_committed", p.LastStableOffset, p.HighWatermark, q.consumerName(p))
+			return fmt.Sprintf("the last stable offset is %d, the high watermark %d; %s reads with read_committed",
+				p.LastStableOffset, p.HighWatermark, q.consumerName(p))
 		}),
-		Hint:    "Make the producer commit or abort, or terminate the transaction. Otherwise it is aborted after transaction.timeout.ms.",
+		Hint: "Make the producer commit or abort, or terminate the transaction. " +
+			"Otherwise it is aborted after transaction.timeout.ms.",
 		Command: "moldau transactions list",
 	}
 	if p.TransactionalID != "" {
@@ -179,12 +211,15 @@ func (q *analysis) openTransactionFinding(ps []*Partition) Finding {
 
 func (q *analysis) quotaFinding(ps []*Partition) Finding {
 	return Finding{
-		Cause: Quota, Sentence: fmt.Sprintf("A quota slows %s down.", q.consumerName(ps[0])),
+		Cause:    Quota,
+		Sentence: fmt.Sprintf("A quota slows %s down.", q.consumerName(ps[0])),
 		Evidence: append(partitionEvidence(ps, func(p *Partition) string {
 			r := q.reader(p)
-			return fmt.Sprintf("%s was throttled for %s, %s ago", q.consumerName(p), formatDuration(r.Throttle), formatDuration(r.ThrottledAgo))
+			return fmt.Sprintf("%s was throttled for %s, %s ago",
+				q.consumerName(p), formatDuration(r.Throttle), formatDuration(r.ThrottledAgo))
 		}), lagEvidence(ps)),
-		Hint: "Raise consumer_byte_rate or request_percentage for its user or client ID.", Command: "moldau quotas list",
+		Hint:    "Raise consumer_byte_rate or request_percentage for its user or client ID.",
+		Command: "moldau quotas list",
 	}
 }
 
@@ -194,8 +229,10 @@ func (q *analysis) busyMemberFinding(ps []*Partition) Finding {
 		Cause: BusyMember,
 		Sentence: fmt.Sprintf("%s has been busy with the records from offset %d of %s for %s.",
 			q.consumerName(p), p.Unread, p, formatDuration(min(q.sinceCommit(p), q.assignmentAge, p.waitTime()))),
-		Evidence: append(partitionEvidence(ps, q.fetchEvidence), "the client is still a member, so it still sends heartbeats", lagEvidence(ps)),
-		Hint:     "Take a thread dump to see what the member is waiting for, and check whether it has paused the partition. If it is only slow, lower max.poll.records.",
+		Evidence: append(partitionEvidence(ps, q.fetchEvidence),
+			"the client is still a member, so it still sends heartbeats", lagEvidence(ps)),
+		Hint: "Take a thread dump to see what the member is waiting for, and check whether it has paused the " +
+			"partition. If it is only slow, lower max.poll.records.",
 	}
 	if q.reader(p) == nil {
 		f.Sentence = fmt.Sprintf("%s is assigned %s but does not fetch from it.", q.consumerName(p), p)
@@ -210,7 +247,9 @@ func (q *analysis) noCommitsFinding(ps []*Partition) Finding {
 		since = "has committed nothing new for " + formatDuration(d)
 	}
 	return Finding{
-		Cause: NoCommits, Sentence: fmt.Sprintf("%s reads %s, but %s.", q.consumerName(ps[0]), ps[0], since), Evidence: partitionEvidence(ps, q.fetchEvidence),
+		Cause:    NoCommits,
+		Sentence: fmt.Sprintf("%s reads %s, but %s.", q.consumerName(ps[0]), ps[0], since),
+		Evidence: partitionEvidence(ps, q.fetchEvidence),
 		Hint: "Commit after processing, or set enable.auto.commit=true: otherwise a restart loses the position. " +
 			"If the application does commit, its client has prefetched records while processing is stalled.",
 	}
@@ -219,13 +258,18 @@ func (q *analysis) noCommitsFinding(ps []*Partition) Finding {
 func (q *analysis) skewFinding(ps []*Partition) Finding {
 	p := ps[0]
 	f := Finding{
-		Cause: Skew, Sentence: fmt.Sprintf("Partition %d gets %.0f %% of the records of %s", p.Index, 100*q.trafficShare(p), p.Topic),
-		Evidence: append(partitionEvidence(ps, q.rateEvidence), fmt.Sprintf("all %d partitions together get %s", q.topics[p.Topic].partitions, formatRate(q.topics[p.Topic].produceRate))),
-		Hint:     "More members do not help, because a partition has only one consumer. Use a more selective key or another partitioner to spread the records.",
+		Cause: Skew,
+		Sentence: fmt.Sprintf("Partition %d gets %.0f %% of the records of %s",
+			p.Index, 100*q.trafficShare(p), p.Topic),
+		Evidence: append(partitionEvidence(ps, q.rateEvidence), fmt.Sprintf("all %d partitions together get %s",
+			q.topics[p.Topic].partitions, formatRate(q.topics[p.Topic].produceRate))),
+		Hint: "More members do not help, because a partition has only one consumer. " +
+			"Use a more selective key or another partitioner to spread the records.",
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.Keys)) {
 		if n := p.Keys[key]; 2*n > p.Sampled {
-			f.Sentence += fmt.Sprintf("; key %.60q alone %.0f %%", key, 100*q.trafficShare(p)*float64(n)/float64(p.Sampled))
+			f.Sentence += fmt.Sprintf("; key %.60q alone %.0f %%",
+				key, 100*q.trafficShare(p)*float64(n)/float64(p.Sampled))
 			f.Evidence = append(f.Evidence, fmt.Sprintf("%d of %d recent records of %s have that key", n, p.Sampled, p))
 		}
 	}
@@ -241,13 +285,16 @@ func (q *analysis) tooFewMembersFinding(ps []*Partition) Finding {
 	members, partitions := max(1, len(q.Members)), q.topics[ps[0].Topic].partitions
 	needed := max(members+1, int(math.Ceil(float64(members)*in/out)))
 	f := Finding{
-		Cause:    TooFewMembers,
-		Sentence: fmt.Sprintf("The group has too few members: %s come in, and with %s it reads %s.", formatRate(in), human.Count(members, "member"), formatRate(out)),
+		Cause: TooFewMembers,
+		Sentence: fmt.Sprintf("The group has too few members: %s come in, and with %s it reads %s.",
+			formatRate(in), human.Count(members, "member"), formatRate(out)),
 		Evidence: append(partitionEvidence(ps, q.rateEvidence), lagEvidence(ps)),
-		Hint:     fmt.Sprintf("Run at least %d members; %d partitions allow %d more than now.", needed, partitions, partitions-members),
+		Hint: fmt.Sprintf("Run at least %d members; %d partitions allow %d more than now.",
+			needed, partitions, partitions-members),
 	}
 	if needed > partitions {
-		f.Hint = fmt.Sprintf("The group needs %d members, but the topic has %s. Make processing faster, or add partitions and members. Adding partitions changes the partition of existing keys.",
+		f.Hint = fmt.Sprintf("The group needs %d members, but the topic has %s. Make processing faster, or add "+
+			"partitions and members. Adding partitions changes the partition of existing keys.",
 			needed, human.Count(partitions, "partition"))
 		f.Command = fmt.Sprintf("moldau topics add-partitions %s --to %d", ps[0].Topic, needed)
 	}
@@ -258,15 +305,22 @@ func (q *analysis) catchingUpFinding(ps []*Partition) Finding {
 	in, out := q.totalRates(ps)
 	seconds := min(float64(totalLag(ps))/(out-in), forever.Seconds()/2)
 	return Finding{
-		Cause: CatchingUp, Sentence: fmt.Sprintf("The group is catching up, and will be done in about %s.", formatDuration(time.Duration(seconds*float64(time.Second)))),
-		Evidence: append(partitionEvidence(ps, q.rateEvidence), lagEvidence(ps)), Hint: "Wait, or add members while there are more partitions than members.",
+		Cause: CatchingUp,
+		Sentence: fmt.Sprintf("The group is catching up, and will be done in about %s.",
+			formatDuration(time.Duration(seconds*float64(time.Second)))),
+		Evidence: append(partitionEvidence(ps, q.rateEvidence), lagEvidence(ps)),
+		Hint:     "Wait, or add members while there are more partitions than members.",
 	}
 }
 
 func (q *analysis) unknownFinding(ps []*Partition) Finding {
 	return Finding{
-		Cause: Unknown, Sentence: fmt.Sprintf("The group is behind in %s, but the brokers have not yet seen enough to determine the cause.", formatPartitions(ps)),
-		Evidence: append(partitionEvidence(ps, q.fetchEvidence), lagEvidence(ps)), Hint: "Try again in a minute. A rebalance or a leader change restarts the observation.",
+		Cause: Unknown,
+		Sentence: fmt.Sprintf(
+			"The group is behind in %s, but the brokers have not yet seen enough to determine the cause.",
+			formatPartitions(ps)),
+		Evidence: append(partitionEvidence(ps, q.fetchEvidence), lagEvidence(ps)),
+		Hint:     "Try again in a minute. A rebalance or a leader change restarts the observation.",
 	}
 }
 
@@ -292,7 +346,8 @@ func (q *analysis) fetchEvidence(p *Partition) string {
 	case q.Share:
 		return deliveryEvidence(p)
 	case r != nil:
-		return fmt.Sprintf("%s last fetched at offset %d of %d, %s ago; %s", q.consumerName(p), r.Last.Offset, p.HighWatermark, formatDuration(r.Last.Ago), q.commitEvidence(p))
+		return fmt.Sprintf("%s last fetched at offset %d of %d, %s ago; %s",
+			q.consumerName(p), r.Last.Offset, p.HighWatermark, formatDuration(r.Last.Ago), q.commitEvidence(p))
 	case p.HasUntrackedReaders:
 		return "the partition has more readers than the broker tracks; " + q.commitEvidence(p)
 	default:
@@ -301,11 +356,13 @@ func (q *analysis) fetchEvidence(p *Partition) string {
 }
 
 func (q *analysis) rateEvidence(p *Partition) string {
-	return fmt.Sprintf("%s come in, %s are committed, %d wait", formatRate(p.produceRate()), formatRate(q.commitRate(p)), p.lag())
+	return fmt.Sprintf("%s come in, %s are committed, %d wait",
+		formatRate(p.produceRate()), formatRate(q.commitRate(p)), p.lag())
 }
 
 func lagEvidence(ps []*Partition) string {
-	return fmt.Sprintf("waiting: %s in %s, the oldest for %s", human.Count(totalLag(ps), "record"), human.Count(len(ps), "partition"), formatDuration(longestWait(ps)))
+	return fmt.Sprintf("waiting: %s in %s, the oldest for %s",
+		human.Count(totalLag(ps), "record"), human.Count(len(ps), "partition"), formatDuration(longestWait(ps)))
 }
 
 func partitionEvidence(ps []*Partition, line func(*Partition) string) (lines []string) {

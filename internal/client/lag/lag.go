@@ -139,7 +139,8 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 			e.Findings = append(e.Findings, f)
 		}
 	}
-	report(filter(g.Partitions, q.hasRetentionRisk), q.retentionFinding) // Report a retention risk in addition to the cause of the lag.
+	// Report a retention risk in addition to the cause of the lag.
+	report(filter(g.Partitions, q.hasRetentionRisk), q.retentionFinding)
 	causes, verb := q.causes(), "commit"
 	if g.Share {
 		causes, verb = q.queueCauses(), "acknowledge"
@@ -158,14 +159,23 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 	case e.Lag == 0:
 		e.Sentence = "The group keeps up: there is nothing to read."
 	default:
-		e.Sentence = fmt.Sprintf("The group keeps up: %s to %s, none older than %s.", human.Count(e.Lag, "record"), verb, formatDuration(longestWait(open)))
+		e.Sentence = fmt.Sprintf("The group keeps up: %s to %s, none older than %s.",
+			human.Count(e.Lag, "record"), verb, formatDuration(longestWait(open)))
 	}
 	return e
 }
 
 func newAnalysis(g *Group, tolerance time.Duration) *analysis {
-	q := &analysis{Group: g, tolerance: tolerance, assignmentAge: cmp.Or(g.InState, forever), knownClients: map[observed.Client]bool{}, topics: map[string]traffic{}}
-	q.rebalances = filter(g.Events, func(e observed.Event) bool { return e.Kind == observed.Rebalance && e.Ago < recentWindow })
+	q := &analysis{
+		Group:         g,
+		tolerance:     tolerance,
+		assignmentAge: cmp.Or(g.InState, forever),
+		knownClients:  map[observed.Client]bool{},
+		topics:        map[string]traffic{},
+	}
+	q.rebalances = filter(g.Events, func(e observed.Event) bool {
+		return e.Kind == observed.Rebalance && e.Ago < recentWindow
+	})
 	q.departures = filter(g.Events, func(e observed.Event) bool { return e.Kind.IsDeparture() })
 	for _, m := range g.Members {
 		q.knownClients[m] = true

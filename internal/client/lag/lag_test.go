@@ -18,25 +18,43 @@ func at(secondsAgo int, offset int64) observed.Mark {
 // stuckGroup returns a group whose only member has neither fetched nor committed for two minutes, at offset 100 of 220.
 func stuckGroup() (*Group, *Partition) {
 	p := &Partition{Topic: "t", Committed: 100, Owner: &worker, Partition: observed.Partition{
-		HighWatermark: 220, LastStableOffset: 220, Unread: 100, UnreadAge: 2 * time.Minute, Growth: []observed.Mark{at(120, 100)},
-		Readers: []observed.Reader{{Client: worker, Start: at(3600, 0), Starts: 1, Last: at(119, 101)}},
+		HighWatermark:    220,
+		LastStableOffset: 220,
+		Unread:           100,
+		UnreadAge:        2 * time.Minute,
+		Growth:           []observed.Mark{at(120, 100)},
+		Readers:          []observed.Reader{{Client: worker, Start: at(3600, 0), Starts: 1, Last: at(119, 101)}},
 	}}
-	return &Group{Name: "g", State: "Stable", Members: []observed.Client{worker}, Partitions: []*Partition{p}, Group: observed.Group{
-		InState: time.Hour, Commits: map[string]map[int32][]observed.Mark{"t": {0: {at(200, 20), at(120, 100)}}},
-	}}, p
+	return &Group{
+		Name:       "g",
+		State:      "Stable",
+		Members:    []observed.Client{worker},
+		Partitions: []*Partition{p},
+		Group: observed.Group{
+			InState: time.Hour, Commits: map[string]map[int32][]observed.Mark{"t": {0: {at(200, 20), at(120, 100)}}},
+		},
+	}, p
 }
 
 func addRebalances(g *Group, kind observed.Kind, secondsAgo ...int) {
 	for _, s := range secondsAgo {
 		g.InState = time.Duration(s) * time.Second
-		g.Events = append(g.Events, observed.Event{Ago: g.InState, Kind: kind, Client: worker}, observed.Event{Ago: g.InState, Kind: observed.Rebalance})
+		g.Events = append(g.Events, observed.Event{Ago: g.InState, Kind: kind, Client: worker}, observed.Event{
+			Ago:  g.InState,
+			Kind: observed.Rebalance,
+		})
 	}
 }
 
 func addRestarts(g *Group, p *Partition, kind observed.Kind) {
 	for _, s := range []int{100, 80, 60, 40, 20} {
 		addRebalances(g, kind, s)
-		p.Readers = append(p.Readers, observed.Reader{Client: worker, Start: at(s-1, 100), Starts: 1, Last: at(s-1, 120)})
+		p.Readers = append(p.Readers, observed.Reader{
+			Client: worker,
+			Start:  at(s-1, 100),
+			Starts: 1,
+			Last:   at(s-1, 120),
+		})
 	}
 }
 
@@ -52,35 +70,66 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 		sentence string
 		want     []Cause
 	}{
-		{"member neither fetches nor commits", func(*Group, *Partition) {}, "worker at 10.0.0.1 has been busy with the records from offset 100 of t-0 for 2m.", []Cause{BusyMember}},
+		{
+			"member neither fetches nor commits", func(*Group, *Partition) {},
+			"worker at 10.0.0.1 has been busy with the records from offset 100 of t-0 for 2m.",
+			[]Cause{BusyMember},
+		},
 		{"client of another group has the same ID", func(_ *Group, p *Partition) {
 			p.Readers = append(p.Readers, observed.Reader{Client: worker, Start: at(3600, 0), Last: at(0, 220)})
 		}, "busy", []Cause{BusyMember}},
 		{"member continues on a new connection", func(_ *Group, p *Partition) {
 			p.Readers = append(p.Readers, observed.Reader{Client: worker, Start: at(118, 101), Last: at(0, 220)})
 		}, "nothing new for 2m", []Cause{NoCommits}},
-		{"member never fetched", func(_ *Group, p *Partition) { p.Readers = nil }, "does not fetch", []Cause{BusyMember}},
+		{
+			"member never fetched", func(_ *Group, p *Partition) { p.Readers = nil }, "does not fetch",
+			[]Cause{BusyMember},
+		},
 		{"too many readers to track", func(_ *Group, p *Partition) {
 			p.Readers = nil
 			p.HasUntrackedReaders = true
 		}, "not yet seen enough", []Cause{Unknown}},
 		{"only transaction markers remain", func(_ *Group, p *Partition) { p.Unread = 220 }, "nothing to read", nil},
-		{"new records have old timestamps", func(_ *Group, p *Partition) { p.Growth = []observed.Mark{at(5, 100)} }, "none older than 5s", nil},
+		{
+			"new records have old timestamps", func(_ *Group, p *Partition) { p.Growth = []observed.Mark{at(5, 100)} },
+			"none older than 5s", nil,
+		},
 		{"old records have no timestamps", func(_ *Group, p *Partition) {
 			p.UnreadAge = 0
 			p.Growth = []observed.Mark{at(90, 130)}
 		}, "busy", []Cause{BusyMember}},
-		{"member crashes at a record", func(g *Group, p *Partition) { addRestarts(g, p, observed.SessionExpired) }, "Record 100 of t-0", []Cause{PoisonRecord}},
+		{
+			"member crashes at a record", func(g *Group, p *Partition) { addRestarts(g, p, observed.SessionExpired) },
+			"Record 100 of t-0",
+			[]Cause{PoisonRecord},
+		},
 		{"member crashes before reading its other partition", func(g *Group, p *Partition) {
 			addRestarts(g, p, observed.Left)
-			g.Partitions = append(g.Partitions, &Partition{Partition: p.Partition, Topic: "t", Index: 1, Committed: 100})
+			g.Partitions = append(g.Partitions, &Partition{
+				Partition: p.Partition,
+				Topic:     "t",
+				Index:     1,
+				Committed: 100,
+			})
 		}, "each time: 100 of t-0, or 100 of t-1,", []Cause{PoisonRecord}},
 		{"member seeks back to a record", func(_ *Group, p *Partition) {
 			p.Readers[0] = observed.Reader{Client: worker, Start: at(1, 100), Starts: 9, Last: at(1, 220)}
 		}, "Record 100 of t-0", []Cause{PoisonRecord}},
-		{"member is removed for slow polling", func(g *Group, p *Partition) { addRestarts(g, p, observed.RebalanceTimedOut) }, "5 times in 1m40s", []Cause{Rebalances}},
-		{"rebalances ended after a deployment", func(g *Group, _ *Partition) { addRebalances(g, observed.Left, 800, 300, 290, 280, 270) }, "busy", []Cause{BusyMember}},
-		{"one rebalance does not end", func(g *Group, _ *Partition) { g.State = "PreparingRebalance" }, "waiting for a member for 1h", []Cause{Rebalances}},
+		{
+			"member is removed for slow polling",
+			func(g *Group, p *Partition) { addRestarts(g, p, observed.RebalanceTimedOut) }, "5 times in 1m40s",
+			[]Cause{Rebalances},
+		},
+		{
+			"rebalances ended after a deployment",
+			func(g *Group, _ *Partition) { addRebalances(g, observed.Left, 800, 300, 290, 280, 270) }, "busy",
+			[]Cause{BusyMember},
+		},
+		{
+			"one rebalance does not end", func(g *Group, _ *Partition) { g.State = "PreparingRebalance" },
+			"waiting for a member for 1h",
+			[]Cause{Rebalances},
+		},
 		{"there are no members", func(g *Group, p *Partition) {
 			g.State = "Empty"
 			g.Members = nil
@@ -94,25 +143,44 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 			p.UnreadAge = time.Second
 			addCommits(g, p, 60)
 		}, "keeps up", nil},
-		{"the topic is no longer subscribed", func(_ *Group, p *Partition) { p.Owner = nil }, "No member reads t-0", []Cause{NoConsumer}},
+		{
+			"the topic is no longer subscribed", func(_ *Group, p *Partition) { p.Owner = nil }, "No member reads t-0",
+			[]Cause{NoConsumer},
+		},
 		{"a transaction is open", func(_ *Group, p *Partition) {
 			p.LastStableOffset = 100
 			p.Producer = 7
 			p.Readers[0].ReadCommitted = true
 		}, "of producer 7", []Cause{OpenTransaction}},
-		{"open transaction does not block read_uncommitted", func(_ *Group, p *Partition) { p.LastStableOffset = 100 }, "busy", []Cause{BusyMember}},
+		{
+			"open transaction does not block read_uncommitted",
+			func(_ *Group, p *Partition) { p.LastStableOffset = 100 }, "busy",
+			[]Cause{BusyMember},
+		},
 		{"member is throttled", func(_ *Group, p *Partition) {
 			p.Readers[0].Throttle, p.Readers[0].ThrottledAgo = 3*time.Minute, 2*time.Minute
 		}, "quota", []Cause{Quota}},
-		{"member is slower than producers", func(g *Group, p *Partition) { addCommits(g, p, 30) }, "with 1 member it reads 0.5 records/s", []Cause{TooFewMembers}},
+		{
+			"member is slower than producers", func(g *Group, p *Partition) { addCommits(g, p, 30) },
+			"with 1 member it reads 0.5 records/s",
+			[]Cause{TooFewMembers},
+		},
 		{"other partition is idle", func(g *Group, p *Partition) {
 			addCommits(g, p, 30)
 			g.Partitions = append(g.Partitions, &Partition{Topic: "t", Index: 1})
 			p.Keys = map[string]int{"eu": 6, "us": 4}
 			p.Sampled = 10
 		}, `gets 100 % of the records of t; key "eu" alone 60 %.`, []Cause{Skew}},
-		{"member is faster than producers", func(g *Group, p *Partition) { addCommits(g, p, 90) }, "done in about 4m", []Cause{CatchingUp}},
-		{"retention.ms is nearly reached", func(_ *Group, p *Partition) { p.Retention.Time = 150 * time.Second }, "in 30s", []Cause{Retention, BusyMember}},
+		{
+			"member is faster than producers", func(g *Group, p *Partition) { addCommits(g, p, 90) },
+			"done in about 4m",
+			[]Cause{CatchingUp},
+		},
+		{
+			"retention.ms is nearly reached", func(_ *Group, p *Partition) { p.Retention.Time = 150 * time.Second },
+			"in 30s",
+			[]Cause{Retention, BusyMember},
+		},
 		{"retention.bytes is nearly reached", func(_ *Group, p *Partition) {
 			p.Retention.Bytes = 130
 			p.Retention.SizeBytes = 220
@@ -121,8 +189,16 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 			p.LogStartOffset = 220
 			p.Unread = 220
 		}, "120 records of t-0 were deleted", []Cause{Retention}},
-		{"there is no leader", func(_ *Group, p *Partition) { *p = Partition{Topic: "t", Problem: "none"} }, "No leader", []Cause{Unavailable}},
-		{"client ID contains control characters", func(_ *Group, p *Partition) { p.Owner = &observed.Client{ID: "\x1b[2J"} }, `"\x1b[2J"`, []Cause{BusyMember}},
+		{
+			"there is no leader", func(_ *Group, p *Partition) { *p = Partition{Topic: "t", Problem: "none"} },
+			"No leader",
+			[]Cause{Unavailable},
+		},
+		{
+			"client ID contains control characters",
+			func(_ *Group, p *Partition) { p.Owner = &observed.Client{ID: "\x1b[2J"} }, `"\x1b[2J"`,
+			[]Cause{BusyMember},
+		},
 	} {
 		g, p := stuckGroup()
 		c.change(g, p)

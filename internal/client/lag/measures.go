@@ -28,8 +28,8 @@ func (p *Partition) lag() int64 {
 // position returns the offset at which a new member would start to read.
 func (p *Partition) position() int64 { return max(p.Committed, p.LogStartOffset) }
 
-// lostOffsets returns the number of offsets that were deleted before they were committed. A single offset is ignored, because
-// it is usually a transaction marker.
+// lostOffsets returns the number of offsets that were deleted before they were committed. A single offset is ignored,
+// because it is usually a transaction marker.
 func (p *Partition) lostOffsets() int64 {
 	if n := p.LogStartOffset - p.Committed; p.Committed >= 0 && n > 1 {
 		return n
@@ -37,8 +37,8 @@ func (p *Partition) lostOffsets() int64 {
 	return 0
 }
 
-// waitTime returns how long the first unread record has been in the log. Producers can set any timestamp, so the observed
-// history of the high watermark takes precedence.
+// waitTime returns how long the first unread record has been in the log. Producers can set any timestamp, so the
+// observed history of the high watermark takes precedence.
 func (p *Partition) waitTime() time.Duration {
 	if p.lag() == 0 {
 		return 0

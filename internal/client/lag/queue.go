@@ -14,11 +14,18 @@ func (q *analysis) queueCauses() []cause {
 	return []cause{
 		{func(p *Partition) bool { return p.Problem != "" }, q.unavailableFinding},
 		{func(p *Partition) bool { return p.Owner == nil && !q.subscribes(p.Topic) }, q.noConsumerFinding},
-		{q.whenBehind(func(p *Partition) bool { return p.Owner == nil }), q.unknownFinding}, // A member subscribes to the topic, so the partition is about to be assigned.
-		{q.whenBehind(func(p *Partition) bool { return p.isRedelivering() && p.Queue.Expired > p.Queue.Released }), q.locksExpireFinding},
+		// A member subscribes to the topic, so the partition is about to be assigned.
+		{q.whenBehind(func(p *Partition) bool { return p.Owner == nil }), q.unknownFinding},
+		{
+			q.whenBehind(func(p *Partition) bool { return p.isRedelivering() && p.Queue.Expired > p.Queue.Released }),
+			q.locksExpireFinding,
+		},
 		{q.whenBehind((*Partition).isRedelivering), q.releasedFinding},
 		{q.whenBehind(q.hasStuckRecord), q.stuckRecordFinding},
-		{q.whenBehind(func(p *Partition) bool { return p.Queue == nil || p.Queue.FetchedAgo > q.tolerance }), q.noFetchesFinding},
+		{
+			q.whenBehind(func(p *Partition) bool { return p.Queue == nil || p.Queue.FetchedAgo > q.tolerance }),
+			q.noFetchesFinding,
+		},
 		{q.whenBehind(func(p *Partition) bool {
 			return p.Queue.Acquired == 0 && p.Queue.EndOffset == p.LastStableOffset && p.UnstableAge > q.tolerance
 		}), q.openTransactionFinding},
@@ -40,8 +47,8 @@ func (p *Partition) isRedelivering() bool {
 	return s != nil && (s.Deliveries > 1 || s.Expired+s.Released > s.Accepted+s.Rejected)
 }
 
-// hasStuckRecord reports whether a member holds the oldest record while either nothing is being acknowledged or nearly all later
-// records have been acknowledged.
+// hasStuckRecord reports whether a member holds the oldest record while either nothing is being acknowledged or nearly
+// all later records have been acknowledged.
 func (q *analysis) hasStuckRecord(p *Partition) bool {
 	if p.Queue == nil {
 		return false
@@ -52,18 +59,24 @@ func (q *analysis) hasStuckRecord(p *Partition) bool {
 
 func (q *analysis) noFetchesFinding(ps []*Partition) Finding {
 	return Finding{
-		Cause: BusyMember, Sentence: fmt.Sprintf("%s is assigned %s but does not fetch from it.", q.consumerName(ps[0]), ps[0]),
+		Cause:    BusyMember,
+		Sentence: fmt.Sprintf("%s is assigned %s but does not fetch from it.", q.consumerName(ps[0]), ps[0]),
 		Evidence: append(partitionEvidence(ps, deliveryEvidence), lagEvidence(ps)),
-		Hint:     "Take a thread dump to see what the member is waiting for. Check that it has permission to read the topic and can reach the leader.",
+		Hint: "Take a thread dump to see what the member is waiting for. " +
+			"Check that it has permission to read the topic and can reach the leader.",
 	}
 }
 
 func (q *analysis) locksExpireFinding(ps []*Partition) Finding {
 	return Finding{
-		Cause: LocksExpire, Sentence: fmt.Sprintf("Locks on records of %s expire before the records are acknowledged, so they are processed again.", formatPartitions(ps)),
+		Cause: LocksExpire,
+		Sentence: fmt.Sprintf(
+			"Locks on records of %s expire before the records are acknowledged, so they are processed again.",
+			formatPartitions(ps)),
 		Evidence: append(partitionEvidence(ps, deliveryEvidence), lagEvidence(ps)),
-		Hint:     "Fetch fewer records at a time (max.poll.records with share.acquire.mode=record_limit), renew the locks, or increase the lock duration.",
-		Command:  "moldau configs describe group " + human.ShellQuote(q.Name) + " share.record.lock.duration.ms",
+		Hint: "Fetch fewer records at a time (max.poll.records with share.acquire.mode=record_limit), renew the " +
+			"locks, or increase the lock duration.",
+		Command: "moldau configs describe group " + human.ShellQuote(q.Name) + " share.record.lock.duration.ms",
 	}
 }
 
@@ -71,22 +84,27 @@ func (q *analysis) releasedFinding(ps []*Partition) Finding {
 	p := ps[0]
 	sentence := fmt.Sprintf("Members release most records of %s.", formatPartitions(ps))
 	if p.Queue.Deliveries > 1 {
-		sentence = fmt.Sprintf("Members release record %d of %s: it has been delivered %d times.", p.Queue.StartOffset, p, p.Queue.Deliveries)
+		sentence = fmt.Sprintf("Members release record %d of %s: it has been delivered %d times.",
+			p.Queue.StartOffset, p, p.Queue.Deliveries)
 	}
 	return Finding{
 		Cause: Released, Sentence: sentence,
 		Evidence: append(partitionEvidence(ps, deliveryEvidence), eventEvidence(q.departures)...),
-		Hint:     "Check the record and the members' logs. Reject records that cannot be processed. Otherwise they are redelivered until share.delivery.count.limit.",
-		Command:  fmt.Sprintf("moldau consume %s -p %d --from %d -n 1 -o full", p.Topic, p.Index, p.Queue.StartOffset),
+		Hint: "Check the record and the members' logs. Reject records that cannot be processed. " +
+			"Otherwise they are redelivered until share.delivery.count.limit.",
+		Command: fmt.Sprintf("moldau consume %s -p %d --from %d -n 1 -o full", p.Topic, p.Index, p.Queue.StartOffset),
 	}
 }
 
 func (q *analysis) stuckRecordFinding(ps []*Partition) Finding {
 	p := ps[0]
 	f := Finding{
-		Cause: BusyMember, Sentence: fmt.Sprintf("%s holds record %d of %s, and does not acknowledge it.", formatClient(cmp.Or(p.LockOwner, *p.Owner)), p.Queue.StartOffset, p),
+		Cause: BusyMember,
+		Sentence: fmt.Sprintf("%s holds record %d of %s, and does not acknowledge it.",
+			formatClient(cmp.Or(p.LockOwner, *p.Owner)), p.Queue.StartOffset, p),
 		Evidence: append(partitionEvidence(ps, deliveryEvidence), lagEvidence(ps)),
-		Hint:     "Take a thread dump to see what the member is waiting for. Another member gets the record when the lock expires, unless it is renewed.",
+		Hint: "Take a thread dump to see what the member is waiting for. " +
+			"Another member gets the record when the lock expires, unless it is renewed.",
 	}
 	if p.isAtInFlightLimit() {
 		f.Hint += " Until then no member gets new records: raise the group's share.partition.max.record.locks."
@@ -96,8 +114,9 @@ func (q *analysis) stuckRecordFinding(ps []*Partition) Finding {
 
 func (q *analysis) backlogFinding(ps []*Partition) Finding {
 	f := Finding{
-		Cause:    TooFewMembers,
-		Sentence: fmt.Sprintf("With %s, the group is processing records that have waited for %s.", human.Count(len(q.Members), "member"), formatDuration(longestWait(ps))),
+		Cause: TooFewMembers,
+		Sentence: fmt.Sprintf("With %s, the group is processing records that have waited for %s.",
+			human.Count(len(q.Members), "member"), formatDuration(longestWait(ps))),
 		Evidence: append(partitionEvidence(ps, deliveryEvidence), lagEvidence(ps)),
 		Hint:     "If that time does not decrease, add members. A share group can have more members than partitions.",
 	}
@@ -116,6 +135,8 @@ func deliveryEvidence(p *Partition) string {
 	if s == nil {
 		return fmt.Sprintf("the start offset is %d; no member fetches from its leader", p.Committed)
 	}
-	return fmt.Sprintf("from offset %d, %d of at most %d are in flight and %d with members; in %s: %d accepted, %d released, %d rejected, %d timed out",
-		s.StartOffset, s.EndOffset-s.StartOffset, s.MaxInFlight, s.Acquired, formatDuration(s.Age), s.Accepted, s.Released, s.Rejected, s.Expired)
+	return fmt.Sprintf("from offset %d, %d of at most %d are in flight and %d with members; in %s: "+
+		"%d accepted, %d released, %d rejected, %d timed out",
+		s.StartOffset, s.EndOffset-s.StartOffset, s.MaxInFlight, s.Acquired, formatDuration(s.Age), s.Accepted,
+		s.Released, s.Rejected, s.Expired)
 }

@@ -61,10 +61,19 @@ func TestExplainShareGroupLag(t *testing.T) {
 }
 
 func TestExplainHandlesConsumerAndStreamsGroupStates(t *testing.T) {
-	for state, cause := range map[string]Cause{"Reconciling": Rebalances, "Assigning": Rebalances, "NotReady": NotReady} {
-		g := &Group{State: state, Group: observed.Group{InState: time.Hour}, Members: make([]observed.Client, 1), Partitions: []*Partition{
-			{Partition: observed.Partition{HighWatermark: 5, UnreadAge: time.Hour}},
-		}}
+	for state, cause := range map[string]Cause{
+		"Reconciling": Rebalances,
+		"Assigning":   Rebalances,
+		"NotReady":    NotReady,
+	} {
+		g := &Group{
+			State:   state,
+			Group:   observed.Group{InState: time.Hour},
+			Members: make([]observed.Client, 1),
+			Partitions: []*Partition{
+				{Partition: observed.Partition{HighWatermark: 5, UnreadAge: time.Hour}},
+			},
+		}
 		if got := Explain(g, DefaultTolerance).Findings; len(got) != 1 || got[0].Cause != cause {
 			t.Errorf("%s: %+v", state, got)
 		}

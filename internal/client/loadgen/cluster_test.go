@@ -26,7 +26,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func open(t *testing.T, opts ...moldautest.Option) (*moldautest.Broker, *Cluster) {
 	t.Helper()
 	b := moldautest.Start(t, opts...)
-	c, err := Open(t.Context(), Config{Options: []kgo.Opt{kgo.SeedBrokers(b.Addr()), kgo.Dialer(b.DialContext)}, PIDs: []int{os.Getpid()}})
+	c, err := Open(t.Context(), Config{
+		Options: []kgo.Opt{kgo.SeedBrokers(b.Addr()), kgo.Dialer(b.DialContext)},
+		PIDs:    []int{os.Getpid()},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +119,8 @@ func TestProduceWithoutAcksCountsSentRequests(t *testing.T) {
 	}
 	topic := topics(t, b)[0]
 	for records(t, b, topic) < r.Records && t.Context().Err() == nil {
-		time.Sleep(10 * time.Millisecond) // With acks=0 there is no response to wait for, so poll until the records arrive.
+		// With acks=0 there is no response to wait for, so poll until the records arrive.
+		time.Sleep(10 * time.Millisecond)
 	}
 }
 
@@ -263,7 +267,15 @@ func TestConsumeDoesNotFillNonEmptyTopic(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	o := ConsumeOptions{Topic: Topic{Name: "orders"}, Window: Window{Bytes: 50_000}, Consumers: 1, FetchBytes: 1 << 20, Fill: 1 << 20, RecordSize: 10, BatchSize: 100}
+	o := ConsumeOptions{
+		Topic:      Topic{Name: "orders"},
+		Window:     Window{Bytes: 50_000},
+		Consumers:  1,
+		FetchBytes: 1 << 20,
+		Fill:       1 << 20,
+		RecordSize: 10,
+		BatchSize:  100,
+	}
 	r, err := c.Consume(t.Context(), o)
 	if err != nil || r.Bytes < 50_000 || records(t, b, "orders") != 10 {
 		t.Errorf("%+v, %v; the topic has %d records", r, err, records(t, b, "orders"))
@@ -275,7 +287,13 @@ func TestConsumeReturnsBrokerError(t *testing.T) {
 	b, c := open(t)
 	b.Inject(moldautest.Fault{Error: "TOPIC_AUTHORIZATION_FAILED", Skip: 5}, "Fetch")
 	_, err := c.Consume(t.Context(), ConsumeOptions{
-		Topic: Topic{Partitions: 1}, Window: Window{Duration: time.Hour}, Consumers: 2, FetchBytes: 1000, Fill: 1000, RecordSize: 10, BatchSize: 100,
+		Topic:      Topic{Partitions: 1},
+		Window:     Window{Duration: time.Hour},
+		Consumers:  2,
+		FetchBytes: 1000,
+		Fill:       1000,
+		RecordSize: 10,
+		BatchSize:  100,
 	})
 	if !errors.Is(err, kerr.TopicAuthorizationFailed) {
 		t.Errorf("got error %v, want TOPIC_AUTHORIZATION_FAILED", err)
@@ -297,7 +315,8 @@ func TestEndToEndReceivesEveryRecord(t *testing.T) {
 	}
 	// The measurement may overrun on a busy machine, so derive the expected number of records from its actual duration.
 	due := 2000 * r.Seconds
-	if r.Missing != 0 || float64(r.Records) < due*0.9-2000*r.BehindSeconds || r.Latency.Count != r.Records || !r.Latency.Corrected {
+	if r.Missing != 0 || float64(r.Records) < due*0.9-2000*r.BehindSeconds || r.Latency.Count != r.Records ||
+		!r.Latency.Corrected {
 		t.Errorf("%d records of about %.0f, %d missing, latency %+v", r.Records, due, r.Missing, r.Latency)
 	}
 	if left := topics(t, b); len(left) != 0 {
@@ -357,7 +376,8 @@ func TestCompareAlternatesClusters(t *testing.T) {
 	if got := strings.Join(order, ""); got != "abbaab" {
 		t.Errorf("got order %s, want abbaab", got)
 	}
-	if len(comparison.A) != 3 || len(comparison.B) != 3 || comparison.Metrics[0].Name != "throughput" || comparison.Metrics[0].Ratio <= 0 {
+	if len(comparison.A) != 3 || len(comparison.B) != 3 || comparison.Metrics[0].Name != "throughput" ||
+		comparison.Metrics[0].Ratio <= 0 {
 		t.Errorf("%+v", comparison)
 	}
 	if _, err := json.Marshal(comparison); err != nil {
@@ -369,7 +389,8 @@ func TestCompareErrorNamesRoundAndCluster(t *testing.T) {
 	t.Parallel()
 	_, a := open(t)
 	broken := errors.New("broken")
-	_, err := Compare(t.Context(), a, a, 1, func(context.Context, *Cluster) (*Result, error) { return nil, broken }, func(int, *Cluster) {})
+	_, err := Compare(t.Context(), a, a, 1, func(context.Context, *Cluster) (*Result, error) { return nil, broken },
+		func(int, *Cluster) {})
 	if !errors.Is(err, broken) || !strings.Contains(err.Error(), "round 1 on") {
 		t.Errorf("got error %v, want the load's error with its round and cluster", err)
 	}
@@ -379,7 +400,9 @@ func TestOpenFailsForUnreachableCluster(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	_, err := Open(ctx, Config{Options: []kgo.Opt{kgo.SeedBrokers("127.0.0.1:1"), kgo.RetryTimeout(time.Second), kgo.RequestRetries(0)}})
+	_, err := Open(ctx, Config{
+		Options: []kgo.Opt{kgo.SeedBrokers("127.0.0.1:1"), kgo.RetryTimeout(time.Second), kgo.RequestRetries(0)},
+	})
 	if err == nil {
 		t.Error("Open succeeded, want an error")
 	}

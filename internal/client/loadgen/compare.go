@@ -49,7 +49,9 @@ func NewSpread(values []float64) Spread {
 
 // Compare runs the load alternately on a and b, so that changes in the machine's speed affect both clusters equally.
 // The order is reversed in every second round. Compare calls beforeRun before each run, and stops at the first error.
-func Compare(ctx context.Context, a, b *Cluster, rounds int, load Load, beforeRun func(round int, c *Cluster)) (*Comparison, error) {
+func Compare(
+	ctx context.Context, a, b *Cluster, rounds int, load Load, beforeRun func(round int, c *Cluster),
+) (*Comparison, error) {
 	comparison := &Comparison{Schema: Schema}
 	for round := range rounds {
 		order := []*Cluster{a, b}
@@ -115,7 +117,9 @@ func compareResults(a, b []*Result) []Metric {
 		}
 	}
 	add("throughput", "MB/s", true, always(func(r *Result) float64 { return r.BytesPerSecond() / 1e6 }))
-	add("transactions", "1/s", true, func(r *Result) (float64, bool) { return r.TransactionsPerSecond(), r.Transactions > 0 })
+	add("transactions", "1/s", true, func(r *Result) (float64, bool) {
+		return r.TransactionsPerSecond(), r.Transactions > 0
+	})
 	add("requests", "1/s", true, always((*Result).RequestsPerSecond))
 	add("records", "1/s", true, always((*Result).RecordsPerSecond))
 	add("latency p50", "ms", false, latency(func(l *Latency) float64 { return l.P50 }))

@@ -278,8 +278,8 @@ func (f *fetchFrame) recordsLength(b []byte) (length, width int) {
 	return max(int(u)-1, 0), width // The varint holds the length plus one, and 0 means null.
 }
 
-// discardBatches counts and discards length bytes of record batches, reading only their headers. It does not count a truncated
-// last batch, because the next fetch returns that batch in full.
+// discardBatches counts and discards length bytes of record batches, reading only their headers. It does not count a
+// truncated last batch, because the next fetch returns that batch in full.
 func (f *fetchFrame) discardBatches(c *Conn, length int) (counts, error) {
 	got := counts{requests: 1}
 	for length >= record.HeaderSize {

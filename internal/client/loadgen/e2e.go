@@ -55,7 +55,8 @@ func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, e
 	}
 	defer func() { err = errors.Join(err, c.releaseTopic(ctx, t, o.Topic)) }()
 	if !t.created {
-		return nil, fmt.Errorf("topic %s already exists; an end-to-end run needs a topic of its own because it reads the timestamps that it writes", t.name)
+		return nil, fmt.Errorf("topic %s already exists; "+
+			"an end-to-end run needs a topic of its own because it reads the timestamps that it writes", t.name)
 	}
 	producers, closeAll, err := c.connect(ctx, t, max(o.Producers, len(t.leaders)), readBuffer)
 	if err != nil {
@@ -68,7 +69,8 @@ func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, e
 	}
 	defer closeConsumers()
 	versions := map[string]int16{
-		"Produce": producers[0].Version(kmsg.NewPtrProduceRequest()), "Fetch": consumers[0].Version(kmsg.NewPtrFetchRequest()),
+		"Produce": producers[0].Version(kmsg.NewPtrProduceRequest()),
+		"Fetch":   consumers[0].Version(kmsg.NewPtrFetchRequest()),
 	}
 	r := newRun(o.Window, c.byteLimit(ctx, o.Window.MaxBytes), openLoop, c.usage)
 	e := &endToEnd{run: r, topic: t, options: o, versions: versions}
@@ -133,10 +135,17 @@ func newE2EProducer(e *endToEnd, conn *Conn, i, n int) *e2eProducer {
 	t.Partitions = []kmsg.ProduceRequestTopicPartition{kmsg.NewProduceRequestTopicPartition()}
 	req.Topics = []kmsg.ProduceRequestTopic{t}
 	return &e2eProducer{
-		endToEnd: e, conn: conn, partitions: e.topic.leaders[i%len(e.topic.leaders)].partitions, next: i / len(e.topic.leaders),
-		interval: interval, due: e.run.now() + interval*time.Duration(i)/time.Duration(n),
-		value: make([]byte, e.options.RecordSize), builder: record.NewBuilder(record.NewOptions(0)),
-		maxRecords: max(e.options.BatchSize/(e.options.RecordSize+recordOverhead), 1), req: req, header: responseHeaderSize(req),
+		endToEnd:   e,
+		conn:       conn,
+		partitions: e.topic.leaders[i%len(e.topic.leaders)].partitions,
+		next:       i / len(e.topic.leaders),
+		interval:   interval,
+		due:        e.run.now() + interval*time.Duration(i)/time.Duration(n),
+		value:      make([]byte, e.options.RecordSize),
+		builder:    record.NewBuilder(record.NewOptions(0)),
+		maxRecords: max(e.options.BatchSize/(e.options.RecordSize+recordOverhead), 1),
+		req:        req,
+		header:     responseHeaderSize(req),
 	}
 }
 
@@ -349,7 +358,8 @@ func (f *e2eConsumer) read(p *kmsg.FetchResponseTopicPartition, now time.Duratio
 			break // The last batch may be truncated. The next fetch returns it in full.
 		}
 		if int64(b.BaseOffset()) != f.offsets[p.Partition] {
-			return fmt.Errorf("partition %d: offset %d is followed by offset %d", p.Partition, f.offsets[p.Partition]-1, b.BaseOffset())
+			return fmt.Errorf("partition %d: offset %d is followed by offset %d",
+				p.Partition, f.offsets[p.Partition]-1, b.BaseOffset())
 		}
 		for r, err := range b.Records(record.DefaultMaxDecompressed) {
 			if err != nil {

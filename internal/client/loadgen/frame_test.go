@@ -46,22 +46,32 @@ func TestGeneratedBatchesHaveRealisticCompressionRatio(t *testing.T) {
 	plain := newBatch(1024, 64<<10, Codec(compress.None))
 	for _, codec := range []compress.Codec{compress.Gzip, compress.Snappy, compress.LZ4, compress.Zstd} {
 		b := newBatch(1024, 64<<10, Codec(codec))
-		if b.bytes.Codec() != codec || b.records != plain.records || len(b.bytes) > 2*len(plain.bytes)/3 || len(b.bytes) < len(plain.bytes)/5 {
-			t.Errorf("%v: got codec %v and %d records in %d bytes; the uncompressed batch has %d records in %d bytes", codec, b.bytes.Codec(), b.records, len(b.bytes), plain.records, len(plain.bytes))
+		if b.bytes.Codec() != codec || b.records != plain.records || len(b.bytes) > 2*len(plain.bytes)/3 ||
+			len(b.bytes) < len(plain.bytes)/5 {
+			t.Errorf("%v: got codec %v and %d records in %d bytes; the uncompressed batch has %d records in %d bytes",
+				codec, b.bytes.Codec(), b.records, len(b.bytes), plain.records, len(plain.bytes))
 		}
 	}
 }
 
 // testTopic returns a topic with five partitions on one leader.
 func testTopic() *topic {
-	return &topic{name: "orders", id: [16]byte{1, 2, 3}, partitions: 5, leaders: []leader{{addr: "a:1", partitions: []int32{0, 1, 2, 3, 4}}}}
+	return &topic{
+		name:       "orders",
+		id:         [16]byte{1, 2, 3},
+		partitions: 5,
+		leaders:    []leader{{addr: "a:1", partitions: []int32{0, 1, 2, 3, 4}}},
+	}
 }
 
 func TestProduceFramesWriteToEveryPartitionOnce(t *testing.T) {
 	b := newBatch(10, 0, 0)
 	for _, perRequest := range []int{0, 1, 2, 3, 5, 9} {
 		written := map[int32]int{}
-		for _, f := range produceFrames(testTopic(), []int32{0, 1, 2, 3, 4}, 13, b, ProduceOptions{Acks: -1, BatchesPerRequest: perRequest}) {
+		for _, f := range produceFrames(testTopic(), []int32{0, 1, 2, 3, 4}, 13, b, ProduceOptions{
+			Acks:              -1,
+			BatchesPerRequest: perRequest,
+		}) {
 			req := kmsg.NewPtrProduceRequest()
 			req.SetVersion(13)
 			body := f.request[4+8+2+len(clientID)+1:]
@@ -73,12 +83,14 @@ func TestProduceFramesWriteToEveryPartitionOnce(t *testing.T) {
 			}
 			n := len(req.Topics[0].Partitions)
 			if f.records != n*b.records || f.bytes != n*len(b.bytes) || n > max(perRequest, 1) {
-				t.Errorf("%d per request: a frame with %d partitions reports %d records in %d bytes", perRequest, n, f.records, f.bytes)
+				t.Errorf("%d per request: a frame with %d partitions reports %d records in %d bytes",
+					perRequest, n, f.records, f.bytes)
 			}
 		}
 		for partition := range int32(5) {
 			if written[partition] != 1 {
-				t.Errorf("%d per request: partition %d is written to %d times", perRequest, partition, written[partition])
+				t.Errorf("%d per request: partition %d is written to %d times",
+					perRequest, partition, written[partition])
 			}
 		}
 	}
@@ -111,13 +123,16 @@ func versioned(req kmsg.Request, version int16) kmsg.Request {
 
 func TestFrameCheckDetectsProduceErrors(t *testing.T) {
 	for version := int16(3); version <= kmsg.NewPtrProduceRequest().MaxVersion(); version++ {
-		frames := produceFrames(testTopic(), []int32{0, 1, 2, 3, 4}, version, newBatch(10, 0, 0), ProduceOptions{Acks: -1, BatchesPerRequest: 5})
+		frames := produceFrames(testTopic(), []int32{0, 1, 2, 3, 4}, version, newBatch(10, 0, 0),
+			ProduceOptions{Acks: -1, BatchesPerRequest: 5})
 		succeeded := encodeProduceResponse(version, func(*kmsg.ProduceResponse) {})
 		if err := frames[0].check(succeeded); err != nil {
 			t.Errorf("version %d: a successful response was rejected: %v", version, err)
 		}
 		if len(succeeded) != frames[0].size || len(frames[0].codes) != 5 {
-			t.Errorf("version %d: the precomputed layout does not match a successful response: %d bytes, error codes at %v", version, len(succeeded), frames[0].codes)
+			t.Errorf(
+				"version %d: the precomputed layout does not match a successful response: %d bytes, error codes at %v",
+				version, len(succeeded), frames[0].codes)
 		}
 		for at := range 5 {
 			for _, message := range []*string{nil, kmsg.StringPtr("a reason")} {
@@ -187,7 +202,9 @@ func TestFetchCountsOnlyCompleteBatches(t *testing.T) {
 		truncatedInRecords := append(bytes.Clone(complete), batchesAt(8, 10)[:70]...)
 		var stream []byte
 		for _, records := range [][]byte{complete, truncatedInHeader, truncatedInRecords, nil, {}} {
-			stream = append(stream, encodeFetchResponse(version, func(r *kmsg.FetchResponse) { r.Topics[0].Partitions[0].RecordBatches = records })...)
+			stream = append(stream, encodeFetchResponse(version, func(r *kmsg.FetchResponse) {
+				r.Topics[0].Partitions[0].RecordBatches = records
+			})...)
 		}
 		c := &Conn{r: bufio.NewReaderSize(bytes.NewReader(stream), 4096)}
 		for i := range 3 {
@@ -201,7 +218,8 @@ func TestFetchCountsOnlyCompleteBatches(t *testing.T) {
 		}
 		for range 2 {
 			if got, err := f.discardResponse(c); err != nil || got != (counts{requests: 1}) || f.offset != 0 {
-				t.Fatalf("version %d, response without records: got %+v, %v, next offset %d", version, got, err, f.offset)
+				t.Fatalf("version %d, response without records: got %+v, %v, next offset %d",
+					version, got, err, f.offset)
 			}
 		}
 	}
@@ -209,7 +227,9 @@ func TestFetchCountsOnlyCompleteBatches(t *testing.T) {
 
 func TestFetchRestartsAtHighWatermark(t *testing.T) {
 	f := newFetchFrame(testTopic(), 3, 18, 2, 1<<20)
-	stream := encodeFetchResponse(18, func(r *kmsg.FetchResponse) { r.Topics[0].Partitions[0].RecordBatches = batchesAt(90, 10) })
+	stream := encodeFetchResponse(18, func(r *kmsg.FetchResponse) {
+		r.Topics[0].Partitions[0].RecordBatches = batchesAt(90, 10)
+	})
 	if _, err := f.discardResponse(&Conn{r: bufio.NewReader(bytes.NewReader(stream))}); err != nil || f.offset != 2 {
 		t.Errorf("next offset %d, %v; want the start, 2", f.offset, err)
 	}
@@ -228,11 +248,15 @@ func TestFetchReturnsResponseErrors(t *testing.T) {
 				r.ErrorCode = kerr.OffsetOutOfRange.Code
 				r.Topics = nil
 			}
-			changes["top-level error with topics"] = func(r *kmsg.FetchResponse) { r.ErrorCode = kerr.OffsetOutOfRange.Code }
+			changes["top-level error with topics"] = func(r *kmsg.FetchResponse) {
+				r.ErrorCode = kerr.OffsetOutOfRange.Code
+			}
 		}
 		for name, change := range changes {
 			f := newFetchFrame(testTopic(), 3, version, 0, 1<<20)
-			_, err := f.discardResponse(&Conn{r: bufio.NewReader(bytes.NewReader(encodeFetchResponse(version, change)))})
+			_, err := f.discardResponse(&Conn{
+				r: bufio.NewReader(bytes.NewReader(encodeFetchResponse(version, change))),
+			})
 			if !errors.Is(err, kerr.OffsetOutOfRange) {
 				t.Errorf("version %d, %s: got %v", version, name, err)
 			}
@@ -242,7 +266,9 @@ func TestFetchReturnsResponseErrors(t *testing.T) {
 
 func TestFetchRejectsResponsesWithInvalidLength(t *testing.T) {
 	f := newFetchFrame(testTopic(), 3, 18, 0, 1<<20)
-	payload := encodeFetchResponse(18, func(r *kmsg.FetchResponse) { r.Topics[0].Partitions[0].RecordBatches = batchesAt(0, 5) })
+	payload := encodeFetchResponse(18, func(r *kmsg.FetchResponse) {
+		r.Topics[0].Partitions[0].RecordBatches = batchesAt(0, 5)
+	})
 	at := 4 + f.header + f.recordsAt
 	payload[at], payload[at+1] = 0xff, 0x7f
 	_, err := f.discardResponse(&Conn{r: bufio.NewReader(bytes.NewReader(payload))})

@@ -144,10 +144,21 @@ func (r *Result) rate(n int64) float64 {
 func (c *Cluster) result(scenario string, r *run, parameters any, versions map[string]int16) *Result {
 	sum := r.meter.counts()
 	result := &Result{
-		Schema: Schema, Scenario: scenario, Started: r.epoch.UTC(), Parameters: parameters, Cluster: c.info, APIVersions: versions,
-		Load: NewLoadInfo(), Seconds: r.seconds, Ended: r.endReason,
-		Requests: sum.requests, Records: sum.records, Bytes: sum.bytes, Transactions: sum.transactions, BytesEachSecond: r.perSecond,
-		Latency: newLatency(r.meter.latency(), r.loop),
+		Schema:          Schema,
+		Scenario:        scenario,
+		Started:         r.epoch.UTC(),
+		Parameters:      parameters,
+		Cluster:         c.info,
+		APIVersions:     versions,
+		Load:            NewLoadInfo(),
+		Seconds:         r.seconds,
+		Ended:           r.endReason,
+		Requests:        sum.requests,
+		Records:         sum.records,
+		Bytes:           sum.bytes,
+		Transactions:    sum.transactions,
+		BytesEachSecond: r.perSecond,
+		Latency:         newLatency(r.meter.latency(), r.loop),
 	}
 	result.Load.CPUSeconds = r.used.own
 	result.Load.Late = newLatency(r.wakeDelays.hist, openLoop)
@@ -171,8 +182,14 @@ func (c *Cluster) result(scenario string, r *run, parameters any, versions map[s
 // NewLoadInfo describes this process and the machine it runs on.
 func NewLoadInfo() LoadInfo {
 	info := LoadInfo{
-		Version: "(devel)", Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH, CPU: cpuModel(), Kernel: kernelRelease(),
-		Processors: onlineCPUs(), MaxProcs: runtime.GOMAXPROCS(0),
+		Version:    "(devel)",
+		Go:         runtime.Version(),
+		OS:         runtime.GOOS,
+		Arch:       runtime.GOARCH,
+		CPU:        cpuModel(),
+		Kernel:     kernelRelease(),
+		Processors: onlineCPUs(),
+		MaxProcs:   runtime.GOMAXPROCS(0),
 	}
 	if build, ok := debug.ReadBuildInfo(); ok && build.Main.Version != "" {
 		info.Version = build.Main.Version

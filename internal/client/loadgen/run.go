@@ -95,7 +95,14 @@ const unlimited = 1 << 62
 
 // newRun returns a run that transfers at most limit bytes, including the warm-up. A limit of 0 means no limit.
 func newRun(w Window, limit int64, l loop, used func() usage) *run {
-	r := &run{window: w, loop: l, usage: used, meter: newMeter(), wakeDelays: shard{hist: newHistogram()}, epoch: time.Now()}
+	r := &run{
+		window:     w,
+		loop:       l,
+		usage:      used,
+		meter:      newMeter(),
+		wakeDelays: shard{hist: newHistogram()},
+		epoch:      time.Now(),
+	}
 	r.bytesLeft.Store(unlimited)
 	if limit > 0 {
 		r.bytesLeft.Store(limit)

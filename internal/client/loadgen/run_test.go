@@ -162,7 +162,11 @@ func TestRunFailsIfResponsesNeverArrive(t *testing.T) {
 func TestProgressIsReportedEverySecond(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var reports []Progress
-		w := Window{Warmup: 1500 * time.Millisecond, Duration: 3 * time.Second, Progress: func(p Progress) { reports = append(reports, p) }}
+		w := Window{
+			Warmup:   1500 * time.Millisecond,
+			Duration: 3 * time.Second,
+			Progress: func(p Progress) { reports = append(reports, p) },
+		}
 		r := newRun(w, 0, closedLoop, noUsage)
 		err := r.execute(t.Context(), []func(context.Context) error{func(context.Context) error {
 			for !r.isStopped() {

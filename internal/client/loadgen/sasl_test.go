@@ -91,8 +91,18 @@ func TestLoadConnectionsAuthenticateWithSASL(t *testing.T) {
 		{"none", nil, nil, nil, ""},
 		{"right", []sasl.Mechanism{right}, []string{"PLAIN"}, nil, ""},
 		{"wrong", []sasl.Mechanism{wrong}, []string{"PLAIN"}, kerr.SaslAuthenticationFailed, "wrong password"},
-		{"second mechanism is supported", []sasl.Mechanism{unknown, right}, []string{"SCRAM-SHA-256", "PLAIN"}, nil, ""},
-		{"no mechanism is supported", []sasl.Mechanism{unknown}, []string{"SCRAM-SHA-256"}, kerr.UnsupportedSaslMechanism, "offers [PLAIN]"},
+		{
+			"second mechanism is supported",
+			[]sasl.Mechanism{unknown, right},
+			[]string{"SCRAM-SHA-256", "PLAIN"},
+			nil, "",
+		},
+		{
+			"no mechanism is supported",
+			[]sasl.Mechanism{unknown},
+			[]string{"SCRAM-SHA-256"},
+			kerr.UnsupportedSaslMechanism, "offers [PLAIN]",
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			client, err := kgo.NewClient(kgo.SASL(test.mechanisms...))

@@ -37,7 +37,9 @@ type transactor struct {
 
 // newTransactor initializes a transactional ID and locates the copies of batch b in frames. The caller must close the
 // transactor's connection to the coordinator.
-func (c *Cluster) newTransactor(ctx context.Context, id string, length time.Duration, frames []frame, b batch) (*transactor, error) {
+func (c *Cluster) newTransactor(
+	ctx context.Context, id string, length time.Duration, frames []frame, b batch,
+) (*transactor, error) {
 	t := &transactor{length: length, batches: map[*frame][]record.Batch{}, sequences: map[*frame]int32{}}
 	for i := range frames {
 		for remaining := frames[i].request; bytes.Contains(remaining, b.bytes); remaining = remaining[len(b.bytes):] {
@@ -56,14 +58,21 @@ func (c *Cluster) newTransactor(ctx context.Context, id string, length time.Dura
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return nil, err
 	}
-	t.end = kmsg.EndTxnRequest{Version: endTxnV2, TransactionalID: id, ProducerID: resp.ProducerID, ProducerEpoch: resp.ProducerEpoch, Commit: true}
+	t.end = kmsg.EndTxnRequest{
+		Version:         endTxnV2,
+		TransactionalID: id,
+		ProducerID:      resp.ProducerID,
+		ProducerEpoch:   resp.ProducerEpoch,
+		Commit:          true,
+	}
 	var err error
 	t.coordinator, err = c.dial(ctx, net.JoinHostPort(shard.Meta.Host, strconv.Itoa(int(shard.Meta.Port))), readBuffer)
 	if err != nil {
 		return nil, err
 	}
 	if t.coordinator.Version(&t.end) < endTxnV2 {
-		return nil, errors.Join(errors.New("transactional loads require Kafka 4.0 or later (KIP-890)"), t.coordinator.Close())
+		return nil, errors.Join(errors.New("transactional loads require Kafka 4.0 or later (KIP-890)"),
+			t.coordinator.Close())
 	}
 	return t, nil
 }

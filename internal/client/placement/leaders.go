@@ -56,7 +56,9 @@ type leaderMove struct {
 // shiftLeader moves one leadership from a broker to another that leads at least two fewer partitions, and reports
 // whether it found such a move. If the two brokers share no partition, a breadth-first search finds a chain of brokers
 // that each pass on one leadership.
-func (p *plan) shiftLeader(partitions []int, counts load, allowed func(i int, to int32) bool, lead func(i int, to int32)) bool {
+func (p *plan) shiftLeader(
+	partitions []int, counts load, allowed func(i int, to int32) bool, lead func(i int, to int32),
+) bool {
 	led := map[int32][]int{} // led maps each broker to the partitions that it leads.
 	for _, i := range partitions {
 		leader := p.partitions[i].Replicas[0]

@@ -144,8 +144,8 @@ func (p *plan) countInRack(i, slot int, broker int32) int {
 	return count
 }
 
-// bestBroker returns the best broker for the replica at index slot of partition i. It prefers a rack without other replicas
-// of the partition, and then the broker with the fewest replicas.
+// bestBroker returns the best broker for the replica at index slot of partition i. It prefers a rack without other
+// replicas of the partition, and then the broker with the fewest replicas.
 func (p *plan) bestBroker(i, slot int) (int32, bool) {
 	topic := p.topicLoad[p.partitions[i].Topic]
 	best, found := int32(0), false
@@ -195,7 +195,8 @@ func (p *plan) move(i, replicas int) error {
 }
 
 func (p *plan) errTooFewBrokers(replicas int) error {
-	return fmt.Errorf("the replication factor %d exceeds the number of eligible brokers (%d)", replicas, len(p.eligible))
+	return fmt.Errorf("the replication factor %d exceeds the number of eligible brokers (%d)",
+		replicas, len(p.eligible))
 }
 
 // replicaToRemove returns the index of the replica to remove first. It prefers a replica on a draining broker, then one
@@ -292,7 +293,8 @@ func (p *plan) shiftReplica(first, end int, counts load, allowed func(i int, fro
 			}
 			for i := first; i < end; i++ {
 				slot := slices.Index(p.partitions[i].Replicas, from)
-				if slot >= 0 && !p.partitions[i].Fixed && !slices.Contains(p.partitions[i].Replicas, to) && allowed(i, from, to) &&
+				if slot >= 0 && !p.partitions[i].Fixed && !slices.Contains(p.partitions[i].Replicas, to) &&
+					allowed(i, from, to) &&
 					p.countInRack(i, slot, to) <= p.countInRack(i, slot, from) {
 					p.replace(i, slot, to)
 					return true

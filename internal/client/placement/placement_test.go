@@ -44,7 +44,8 @@ func partitions(text string) []Partition {
 func describe(changes []Change) string {
 	var all []string
 	for _, c := range changes {
-		all = append(all, fmt.Sprintf("%s%d:%s", c.Topic, c.ID, strings.ReplaceAll(strings.Trim(fmt.Sprint(c.To), "[]"), " ", ",")))
+		all = append(all,
+			fmt.Sprintf("%s%d:%s", c.Topic, c.ID, strings.ReplaceAll(strings.Trim(fmt.Sprint(c.To), "[]"), " ", ",")))
 	}
 	return strings.Join(all, " ")
 }
@@ -63,11 +64,17 @@ func TestMoveDrainsBrokersAndChangesReplicationFactor(t *testing.T) {
 		"a broker that is down keeps its replicas":         {"-1 2! 3", "a:1,2", 0, "a0:3,2"},
 		"racks are kept apart":                             {"-1/x 2/y 3/y 4/x", "a:1,2 b:3,1", 0, "a0:4,2 b0:3,4"},
 		"a rack is shared if there is no alternative":      {"-1/x 2/y 3/y", "a:1,2", 0, "a0:3,2"},
-		"too few brokers remain":                           {"-1 2", "a:1,2", 0, "a-0: the replication factor 2 exceeds the number of eligible brokers (1)"},
-		"more replicas":                                    {"1/x 2/x 3/y", "a:1 a:3", 2, "a0:1,3 a1:3,2"},
-		"fewer replicas, and the same leaders":             {"1 2 3", "a:1,2,3 a:1,2,3 a:3,2,1", 2, "a0:1,3 a1:1,2 a2:3,2"},
-		"replicas on draining brokers are removed first":   {"-1 2 3", "a:1,2,3 a:2,1,3", 2, "a0:2,3 a1:2,3"},
-		"more replicas than brokers":                       {"1 2", "a:1", 3, "a-0: the replication factor 3 exceeds the number of eligible brokers (2)"},
+		"too few brokers remain": {
+			"-1 2", "a:1,2", 0, "a-0: the replication factor 2 exceeds the number of eligible brokers (1)",
+		},
+		"more replicas": {"1/x 2/x 3/y", "a:1 a:3", 2, "a0:1,3 a1:3,2"},
+		"fewer replicas, and the same leaders": {
+			"1 2 3", "a:1,2,3 a:1,2,3 a:3,2,1", 2, "a0:1,3 a1:1,2 a2:3,2",
+		},
+		"replicas on draining brokers are removed first": {"-1 2 3", "a:1,2,3 a:2,1,3", 2, "a0:2,3 a1:2,3"},
+		"more replicas than brokers": {
+			"1 2", "a:1", 3, "a-0: the replication factor 3 exceeds the number of eligible brokers (2)",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			changes, err := Move(Cluster{brokers(test.brokers), partitions(test.partitions)}, test.replicas)
@@ -84,13 +91,15 @@ func TestMoveDrainsBrokersAndChangesReplicationFactor(t *testing.T) {
 
 func TestBalanceSpreadsReplicasAndLeaders(t *testing.T) {
 	for name, test := range map[string]struct{ brokers, partitions, want string }{
-		"balanced already":                             {"1 2 3", "a:1,2 a:2,3 a:3,1", ""},
-		"a difference of one is balanced":              {"1 2", "a:1 a:2 a:1", ""},
-		"a new broker gets its share, and no more":     {"1 2 3", "a:1 a:2 a:1 a:2 a:1 a:2", "a0:3 a1:3"},
-		"each topic is spread":                         {"1 2", "a:1 a:1 b:2 b:2", "a0:2 b0:1"},
-		"single-partition topics are spread":           {"1 2", "a:1 b:1 c:1 d:1", "a0:2 b0:2"},
-		"leaders move without data":                    {"1 2 3", "a:1,2,3 a:1,2,3 a:1,2,3", "a0:2,1,3 a1:3,2,1"},
-		"leadership moves along a chain":               {"1 2 3", "a:1,2 b:1,2 =c:1,3 d:2,3 =e:3,1 =f:2,3", "a0:2,1 d0:3,2"},
+		"balanced already":                         {"1 2 3", "a:1,2 a:2,3 a:3,1", ""},
+		"a difference of one is balanced":          {"1 2", "a:1 a:2 a:1", ""},
+		"a new broker gets its share, and no more": {"1 2 3", "a:1 a:2 a:1 a:2 a:1 a:2", "a0:3 a1:3"},
+		"each topic is spread":                     {"1 2", "a:1 a:1 b:2 b:2", "a0:2 b0:1"},
+		"single-partition topics are spread":       {"1 2", "a:1 b:1 c:1 d:1", "a0:2 b0:2"},
+		"leaders move without data":                {"1 2 3", "a:1,2,3 a:1,2,3 a:1,2,3", "a0:2,1,3 a1:3,2,1"},
+		"leadership moves along a chain": {
+			"1 2 3", "a:1,2 b:1,2 =c:1,3 d:2,3 =e:3,1 =f:2,3", "a0:2,1 d0:3,2",
+		},
 		"replicas of a rack are separated":             {"1/x 2/x 3/y", "a:1,2", "a0:3,2"},
 		"rack awareness takes precedence over balance": {"1/x 2/x 3/y", "a:1,3 a:2,3 a:3,1 a:3,2", ""},
 		"a broker that is down is left alone":          {"1 2 3!", "a:3,1 a:3,2 a:3,1", ""},
@@ -114,7 +123,8 @@ func TestBalanceRandomClusters(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		c := Cluster{}
 		racks := 1 + random.IntN(3)
-		size := racks * (1 + random.IntN(3)) // Use racks of equal size, because balance and rack awareness would otherwise conflict.
+		// Use racks of equal size, because balance and rack awareness would otherwise conflict.
+		size := racks * (1 + random.IntN(3))
 		for id := range size {
 			c.Brokers = append(c.Brokers, Broker{ID: int32(id), Rack: fmt.Sprint("r", id%racks), Eligible: true})
 		}
@@ -173,7 +183,11 @@ func TestBalanceRandomClusters(t *testing.T) {
 func BenchmarkBalance(b *testing.B) {
 	c := Cluster{Brokers: brokers("1/a 2/b 3/c 4/a 5/b 6/c")}
 	for i := range int32(10_000) { // All replicas start on the first three brokers.
-		c.Partitions = append(c.Partitions, Partition{Topic: fmt.Sprint("t", i/10), ID: i % 10, Replicas: []int32{1 + i%3, 1 + (i+1)%3, 1 + (i+2)%3}})
+		c.Partitions = append(c.Partitions, Partition{
+			Topic:    fmt.Sprint("t", i/10),
+			ID:       i % 10,
+			Replicas: []int32{1 + i%3, 1 + (i+1)%3, 1 + (i+2)%3},
+		})
 	}
 	for b.Loop() {
 		Balance(c)

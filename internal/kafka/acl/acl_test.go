@@ -23,7 +23,13 @@ const (
 var (
 	clients = []string{"10.0.0.1", "10.1.0.1", "0:0:0:0:0:0:0:1"}
 	hosts   = map[string][]string{
-		"*": clients, "10.0.0.1": clients[:1], "10.0.0.9/16": clients[:1], "0.0.0.0/0": clients[:2], "::1": clients[2:], "::/64": clients[2:], "localhost": nil,
+		"*":           clients,
+		"10.0.0.1":    clients[:1],
+		"10.0.0.9/16": clients[:1],
+		"0.0.0.0/0":   clients[:2],
+		"::1":         clients[2:],
+		"::/64":       clients[2:],
+		"localhost":   nil,
 	}
 )
 
@@ -54,9 +60,14 @@ func TestIndexMatchesLinearScan(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
 		acls := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) Binding {
 			return Binding{
-				Pattern{drawOneOf(t, names...), drawOneOf(t, topic, topic, kmsg.ACLResourceTypeGroup), drawOneOf(t, Literal, Prefixed)},
+				Pattern{
+					drawOneOf(t, names...), drawOneOf(t, topic, topic, kmsg.ACLResourceTypeGroup),
+					drawOneOf(t, Literal, Prefixed),
+				},
 				drawOneOf(t, "User:a", "User:b", WildcardPrincipal),
-				drawOneOf(t, "*", "*", "10.0.0.1", "10.0.0.9/16", "0.0.0.0/0", "::1", "::/64", "localhost"), drawOneOf(t, read, write, describe, all), drawOneOf(t, Allow, Allow, Deny),
+				drawOneOf(t, "*", "*", "10.0.0.1", "10.0.0.9/16", "0.0.0.0/0", "::1", "::/64", "localhost"),
+				drawOneOf(t, read, write, describe, all),
+				drawOneOf(t, Allow, Allow, Deny),
 			}
 		}), 0, 30).Draw(t, "acls")
 		x, policy := NewIndex(acls), Policy{AllowIfNoACL: drawOneOf(t, false, true)}
@@ -83,7 +94,9 @@ func TestIndexMatchesLinearScan(t *testing.T) {
 
 func TestOnlySuperUsersBypassACLs(t *testing.T) {
 	policy := Policy{SuperUsers: []string{"User:root"}, AllowIfNoACL: true}
-	for _, x := range []*Index{nil, NewIndex([]Binding{{Pattern{"*", topic, Literal}, WildcardPrincipal, "*", all, Deny}})} {
+	for _, x := range []*Index{
+		nil, NewIndex([]Binding{{Pattern{"*", topic, Literal}, WildcardPrincipal, "*", all, Deny}}),
+	} {
 		for principal, want := range map[string]bool{"User:root": true, "User:Root": false, "Group:root": false} {
 			if d := policy.Decide(x, Action{principal, "", read, Resource{Type: topic, Name: "t"}}); d.Allowed != want {
 				t.Errorf("%s: %v by %v", principal, d.Allowed, d)
@@ -110,8 +123,14 @@ func TestHintsAreShellSafe(t *testing.T) {
 // sampleACLs returns n ACLs. They are a mix of per-team prefixes, single topics and one shared topic.
 func sampleACLs(n int) (acls []Binding) {
 	for i := range n {
-		pattern := []Pattern{{fmt.Sprintf("team-%d.", i), topic, Prefixed}, {fmt.Sprintf("team-%d.orders", i-1), topic, Literal}, {"team-0.orders", topic, Literal}}[i%3]
-		acls = append(acls, Binding{pattern, fmt.Sprint("User:service-", i), []string{"*", "10.0.0.0/8"}[i%2], read, Allow})
+		pattern := []Pattern{
+			{fmt.Sprintf("team-%d.", i), topic, Prefixed},
+			{fmt.Sprintf("team-%d.orders", i-1), topic, Literal},
+			{"team-0.orders", topic, Literal},
+		}[i%3]
+		acls = append(acls, Binding{
+			pattern, fmt.Sprint("User:service-", i), []string{"*", "10.0.0.0/8"}[i%2], read, Allow,
+		})
 	}
 	return acls
 }

@@ -71,11 +71,13 @@ func Operations(t kmsg.ACLResourceType) int32 {
 	)
 	switch t {
 	case kmsg.ACLResourceTypeTopic:
-		return common | 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationWrite | 1<<kmsg.ACLOperationCreate | 1<<kmsg.ACLOperationDelete | 1<<kmsg.ACLOperationAlter
+		return common | 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationWrite | 1<<kmsg.ACLOperationCreate |
+			1<<kmsg.ACLOperationDelete | 1<<kmsg.ACLOperationAlter
 	case kmsg.ACLResourceTypeGroup:
 		return common | 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationDelete
 	case kmsg.ACLResourceTypeCluster:
-		return common | 1<<kmsg.ACLOperationCreate | 1<<kmsg.ACLOperationAlter | 1<<kmsg.ACLOperationClusterAction | 1<<kmsg.ACLOperationIdempotentWrite
+		return common | 1<<kmsg.ACLOperationCreate | 1<<kmsg.ACLOperationAlter | 1<<kmsg.ACLOperationClusterAction |
+			1<<kmsg.ACLOperationIdempotentWrite
 	case kmsg.ACLResourceTypeTransactionalId:
 		return describe | 1<<kmsg.ACLOperationWrite | 1<<TwoPhaseCommit
 	case kmsg.ACLResourceTypeDelegationToken:
@@ -139,8 +141,10 @@ func (b Binding) String() string {
 
 // Compare orders ACLs by pattern, then by principal.
 func (b Binding) Compare(other Binding) int {
-	return cmp.Or(cmp.Compare(b.Type, other.Type), cmp.Compare(b.Name, other.Name), cmp.Compare(b.PatternType, other.PatternType),
-		cmp.Compare(b.Principal, other.Principal), cmp.Compare(b.Permission, other.Permission), cmp.Compare(b.Operation, other.Operation),
+	return cmp.Or(cmp.Compare(b.Type, other.Type), cmp.Compare(b.Name, other.Name),
+		cmp.Compare(b.PatternType, other.PatternType),
+		cmp.Compare(b.Principal, other.Principal), cmp.Compare(b.Permission, other.Permission),
+		cmp.Compare(b.Operation, other.Operation),
 		cmp.Compare(b.Host, other.Host))
 }
 
@@ -168,17 +172,20 @@ func (b Binding) Validate() error {
 	case b.Permission != Allow && b.Permission != Deny:
 		return invalid("Invalid permissionType %v", b.Permission)
 	case !strings.Contains(b.Principal, ":"):
-		return invalid("Could not parse principal from `%s` (no colon is present separating the principal type from the principal name)", b.Principal)
+		return invalid("Could not parse principal from `%s` (no colon is present separating the principal type from "+
+			"the principal name)", b.Principal)
 	case b.Host == "":
 		return invalid("Host pattern cannot be null or empty")
 	case b.HasRange() && !parseHostRange(b.Host).IsValid():
-		return invalid("Invalid CIDR notation '%s': write an address and a prefix length, as in 10.0.0.0/8 or 2001:db8::/32", b.Host)
+		return invalid(
+			"Invalid CIDR notation '%s': write an address and a prefix length, as in 10.0.0.0/8 or 2001:db8::/32",
+			b.Host)
 	}
 	return nil
 }
 
-// parseHostRange returns the address range of an ACL's host. It returns an invalid prefix if the host is not an IP address or
-// a CIDR range.
+// parseHostRange returns the address range of an ACL's host. It returns an invalid prefix if the host is not an IP
+// address or a CIDR range.
 //
 // Differs from Kafka: an IPv6 address in an ACL matches in any notation. In Kafka, 0:0:0:0:0:0:0:1 matches but ::1
 // never does.
@@ -203,7 +210,8 @@ func (b Binding) operations() uint32 {
 	case b.Operation == kmsg.ACLOperationAll:
 		return ^uint32(0)
 	case b.Permission == Deny:
-	case bits&(1<<kmsg.ACLOperationRead|1<<kmsg.ACLOperationWrite|1<<kmsg.ACLOperationDelete|1<<kmsg.ACLOperationAlter) != 0:
+	case bits&
+		(1<<kmsg.ACLOperationRead|1<<kmsg.ACLOperationWrite|1<<kmsg.ACLOperationDelete|1<<kmsg.ACLOperationAlter) != 0:
 		bits |= 1 << kmsg.ACLOperationDescribe
 	case b.Operation == kmsg.ACLOperationAlterConfigs:
 		bits |= 1 << kmsg.ACLOperationDescribeConfigs
@@ -223,19 +231,37 @@ func (b Binding) ToCreation() kmsg.CreateACLsRequestCreation {
 
 // FromCreation converts an entry of a CreateAcls request to a Binding.
 func FromCreation(c kmsg.CreateACLsRequestCreation) Binding {
-	return Binding{Pattern{c.ResourceName, c.ResourceType, c.ResourcePatternType}, c.Principal, c.Host, c.Operation, c.PermissionType}
+	return Binding{
+		Pattern{c.ResourceName, c.ResourceType, c.ResourcePatternType},
+		c.Principal,
+		c.Host,
+		c.Operation,
+		c.PermissionType,
+	}
 }
 
 // FromDeletion converts an entry of a DeleteAcls response to a Binding.
 func FromDeletion(m kmsg.DeleteACLsResponseResultMatchingACL) Binding {
-	return Binding{Pattern{m.ResourceName, m.ResourceType, m.ResourcePatternType}, m.Principal, m.Host, m.Operation, m.PermissionType}
+	return Binding{
+		Pattern{m.ResourceName, m.ResourceType, m.ResourcePatternType},
+		m.Principal,
+		m.Host,
+		m.Operation,
+		m.PermissionType,
+	}
 }
 
 // FromDescribeResponse returns the ACLs in a DescribeAcls response. The caller must check the response's error code.
 func FromDescribeResponse(resp *kmsg.DescribeACLsResponse) (all []Binding) {
 	for _, r := range resp.Resources {
 		for _, a := range r.ACLs {
-			all = append(all, Binding{Pattern{r.ResourceName, r.ResourceType, r.ResourcePatternType}, a.Principal, a.Host, a.Operation, a.PermissionType})
+			all = append(all, Binding{
+				Pattern{r.ResourceName, r.ResourceType, r.ResourcePatternType},
+				a.Principal,
+				a.Host,
+				a.Operation,
+				a.PermissionType,
+			})
 		}
 	}
 	return all

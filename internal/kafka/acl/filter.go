@@ -61,7 +61,8 @@ func isKnownEnum[T ~int8](value, last T) bool { return value > 0 && value <= las
 
 // Matches reports whether the filter selects the ACL.
 func (f Filter) Matches(b Binding) bool {
-	return f.matchesPattern(b.Pattern) && matchesOptional(f.Principal, b.Principal) && matchesOptional(f.Host, b.Host) &&
+	return f.matchesPattern(b.Pattern) && matchesOptional(f.Principal, b.Principal) &&
+		matchesOptional(f.Host, b.Host) &&
 		(f.Operation == kmsg.ACLOperationAny || f.Operation == b.Operation) &&
 		(f.PermissionType == kmsg.ACLPermissionTypeAny || f.PermissionType == b.Permission)
 }
@@ -73,7 +74,8 @@ func (f Filter) matchesPattern(p Pattern) bool {
 	case f.ResourcePatternType == kmsg.ACLResourcePatternTypeMatch:
 		return f.ResourceName == nil || p.Covers(*f.ResourceName)
 	default:
-		return (f.ResourcePatternType == kmsg.ACLResourcePatternTypeAny || f.ResourcePatternType == p.PatternType) && matchesOptional(f.ResourceName, p.Name)
+		return (f.ResourcePatternType == kmsg.ACLResourcePatternTypeAny || f.ResourcePatternType == p.PatternType) &&
+			matchesOptional(f.ResourceName, p.Name)
 	}
 }
 

@@ -91,7 +91,8 @@ func (a Action) Hint(d Decision) string {
 		return "moldau acls remove --deny " + d.Rule.arguments()
 	}
 	b := Binding{Pattern{a.Resource.Name, a.Resource.Type, Literal}, a.Principal, Wildcard, a.Operation, Allow}
-	if a.Resource.Any || b.Name == Wildcard { // Never suggest a wildcard ACL, even if the client requested a topic named "*".
+	if a.Resource.Any || b.Name == Wildcard {
+		// Never suggest a wildcard ACL, even if the client requested a topic named "*".
 		b.Name = "NAME"
 	}
 	return "moldau acls allow " + b.arguments()

@@ -85,14 +85,19 @@ func parseLZ4Header(src []byte) (lz4Frame, []byte, error) {
 	case len(src) < 4+size+1:
 		return lz4Frame{}, nil, fmt.Errorf("%w: lz4: truncated frame header", errCorrupt)
 	case flags>>6 != 1 || flags&lz4Reserved != 0 || descriptor&0x8f != 0 || blockSize < 4:
-		return lz4Frame{}, nil, fmt.Errorf("%w: lz4: unsupported frame descriptor %#02x %#02x", errCorrupt, flags, descriptor)
+		return lz4Frame{}, nil, fmt.Errorf("%w: lz4: unsupported frame descriptor %#02x %#02x",
+			errCorrupt, flags, descriptor)
 	case flags&lz4Independent == 0:
 		// Java consumers cannot read dependent blocks, so such batches must not be written to the log.
 		return lz4Frame{}, nil, fmt.Errorf("%w: lz4: dependent blocks are not supported", errCorrupt)
 	case byte(xxh32(src[4:4+size])>>8) != src[4+size]:
 		return lz4Frame{}, nil, fmt.Errorf("%w: lz4: frame header checksum mismatch", errCorrupt)
 	}
-	return lz4Frame{blockMax: 1 << (2*blockSize + 8), blockSums: flags&lz4BlockSums != 0, contentSum: flags&lz4ContentSum != 0}, src[4+size+1:], nil
+	return lz4Frame{
+		blockMax:   1 << (2*blockSize + 8),
+		blockSums:  flags&lz4BlockSums != 0,
+		contentSum: flags&lz4ContentSum != 0,
+	}, src[4+size+1:], nil
 }
 
 // decompressLZ4 stops at the end mark of the first frame, as Java does.

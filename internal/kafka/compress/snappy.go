@@ -45,7 +45,8 @@ func decompressSnappy(dst, src []byte, maxSize int) ([]byte, error) {
 	}
 	start := len(dst)
 	for len(src) > 0 {
-		if bytes.HasPrefix(src, xerialMagic) { // A header can appear more than once, because snappy streams may be concatenated.
+		if bytes.HasPrefix(src, xerialMagic) {
+			// A header can appear more than once, because snappy streams may be concatenated.
 			if len(src) < xerialHeaderSize {
 				return nil, fmt.Errorf("%w: snappy: truncated header", errCorrupt)
 			}

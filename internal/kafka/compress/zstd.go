@@ -107,7 +107,8 @@ func decompressZstd(dst, src []byte, maxSize int) ([]byte, error) {
 	case start == 0 && len(out) > 0:
 		return out, nil
 	default:
-		return append(dst, out...), nil // If dst had enough capacity, out is already in place and append does not allocate.
+		// If dst had enough capacity, out is already in place and append does not allocate.
+		return append(dst, out...), nil
 	}
 }
 

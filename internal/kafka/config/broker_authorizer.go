@@ -34,16 +34,29 @@ var auditKeys = []Key{
 	},
 	{
 		Name: "moldau.audit.topic", Type: String, Default: "", Importance: Medium, MoldauOnly: true,
-		Doc: "The topic to which the broker writes audit events, one record per event. The topic is created if it does not exist. If empty, no audit topic is written.",
+		Doc: "The topic to which the broker writes audit events, one record per event. " +
+			"The topic is created if it does not exist. If empty, no audit topic is written.",
 	},
 	{
-		Name: "moldau.audit.max.bytes", Type: Long, Default: int64(1 << 30), Validator: atLeast(16 << 20), Importance: Low, MoldauOnly: true,
-		Doc: "The maximum size in bytes of the audit log. The limit covers the audit file and its nine rotated files together, and is used as retention.bytes when the audit topic is created.",
+		Name:       "moldau.audit.max.bytes",
+		Type:       Long,
+		Default:    int64(1 << 30),
+		Validator:  atLeast(16 << 20),
+		Importance: Low,
+		MoldauOnly: true,
+		Doc: "The maximum size in bytes of the audit log. The limit covers the audit file and its nine rotated files " +
+			"together, and is used as retention.bytes when the audit topic is created.",
 	},
 	{
-		Name: "moldau.audit.events", Type: List, Default: []string{"login", "denied", "change", "allowed"}, Importance: Low, MoldauOnly: true,
-		Validator: listOf{allowed: []string{"login", "denied", "change", "allowed", "describe", "cluster"}},
-		Doc:       "The event types to audit: login (including failures), denied, change (to topics, groups, configurations, users or ACLs) and allowed. Allowed describe and CLUSTER_ACTION operations have their own types, describe and cluster.",
+		Name:       "moldau.audit.events",
+		Type:       List,
+		Default:    []string{"login", "denied", "change", "allowed"},
+		Importance: Low,
+		MoldauOnly: true,
+		Validator:  listOf{allowed: []string{"login", "denied", "change", "allowed", "describe", "cluster"}},
+		Doc: "The event types to audit: login (including failures), denied, change (to topics, groups, " +
+			"configurations, users or ACLs) and allowed. " +
+			"Allowed describe and CLUSTER_ACTION operations have their own types, describe and cluster.",
 	},
 	{
 		Name: "moldau.audit.exclude.principals", Type: String, Default: "", Importance: Low, MoldauOnly: true,
@@ -51,11 +64,19 @@ var auditKeys = []Key{
 	},
 	{
 		Name: "moldau.audit.resource.prefixes", Type: List, Default: []string{}, Importance: Low, MoldauOnly: true,
-		Doc: "Allowed operations are audited only for resources whose names start with one of these prefixes. If empty, all resources are audited.",
+		Doc: "Allowed operations are audited only for resources whose names start with one of these prefixes. " +
+			"If empty, all resources are audited.",
 	},
 	{
-		Name: "moldau.audit.repeat.interval.ms", Type: Long, Default: int64(60_000), Validator: atLeast(0), Importance: Low, MoldauOnly: true,
-		Doc: "The interval in milliseconds over which repeated audit events are aggregated. The first event is written immediately, and repeats are written once per interval with a count. 0 disables aggregation. Changes are never aggregated.",
+		Name:       "moldau.audit.repeat.interval.ms",
+		Type:       Long,
+		Default:    int64(60_000),
+		Validator:  atLeast(0),
+		Importance: Low,
+		MoldauOnly: true,
+		Doc: "The interval in milliseconds over which repeated audit events are aggregated. The first event is " +
+			"written immediately, and repeats are written once per interval with a count. 0 disables aggregation. " +
+			"Changes are never aggregated.",
 	},
 }
 
@@ -103,11 +124,17 @@ func splitPrincipals(list string) (all []string) {
 }
 
 func checkAuthorizer(b *Broker) (errs []error) {
-	require(&errs, !b.HasAuthorizer || b.values.text("authorizer.class.name") == StandardAuthorizer, keyNames{"authorizer.class.name"},
-		"Set "+StandardAuthorizer+", which is built in, and grant permissions with ACLs.", "A custom Java authorizer class is not supported")
-	require(&errs, !b.HasAuthorizer || !slices.ContainsFunc(Policy(b.raw).SuperUsers, func(p string) bool { return !strings.Contains(p, ":") }), keyNames{"authorizer.class.name"},
+	require(&errs, !b.HasAuthorizer || b.values.text("authorizer.class.name") == StandardAuthorizer,
+		keyNames{"authorizer.class.name"},
+		"Set "+StandardAuthorizer+", which is built in, and grant permissions with ACLs.",
+		"A custom Java authorizer class is not supported")
+	require(&errs, !b.HasAuthorizer ||
+		!slices.ContainsFunc(Policy(b.raw).SuperUsers, func(p string) bool { return !strings.Contains(p, ":") }),
+		keyNames{"authorizer.class.name"},
 		"Write super.users=User:alice;User:bob.", "super.users contains a principal without a type")
-	require(&errs, b.AuditTopic == "" || kafka.ValidateTopicName(b.AuditTopic) == nil && !kafka.IsInternalTopic(b.AuditTopic), keyNames{"moldau.audit.topic"},
+	require(&errs,
+		b.AuditTopic == "" || kafka.ValidateTopicName(b.AuditTopic) == nil && !kafka.IsInternalTopic(b.AuditTopic),
+		keyNames{"moldau.audit.topic"},
 		"Choose a name such as _audit.", "The audit topic must have a valid name and must not be an internal topic")
 	return errs
 }

@@ -3,12 +3,18 @@ package config
 // oauthKeys are the keys of SASL/OAUTHBEARER.
 var oauthKeys = []Key{
 	{
-		Name: "sasl.oauthbearer.jwt.retriever.class", Type: Class, Default: "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", Importance: Medium,
-		Doc: "The class that retrieves tokens for this node.",
+		Name:       "sasl.oauthbearer.jwt.retriever.class",
+		Type:       Class,
+		Default:    "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever",
+		Importance: Medium,
+		Doc:        "The class that retrieves tokens for this node.",
 	},
 	{
-		Name: "sasl.oauthbearer.jwt.validator.class", Type: Class, Default: "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", Importance: Medium,
-		Doc: "The class that validates tokens.",
+		Name:       "sasl.oauthbearer.jwt.validator.class",
+		Type:       Class,
+		Default:    "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
+		Importance: Medium,
+		Doc:        "The class that validates tokens.",
 	},
 	{
 		Name: "sasl.oauthbearer.scope", Type: String, Importance: Medium,
@@ -23,16 +29,24 @@ var oauthKeys = []Key{
 		Doc: "The client secret used to request tokens.",
 	},
 	{
-		Name: "sasl.oauthbearer.assertion.algorithm", Type: String, Default: "RS256", Validator: oneOfFold{"ES256", "RS256"}, Importance: Medium,
-		Doc: "The algorithm used to sign assertions: RS256 or ES256.",
+		Name:       "sasl.oauthbearer.assertion.algorithm",
+		Type:       String,
+		Default:    "RS256",
+		Validator:  oneOfFold{"ES256", "RS256"},
+		Importance: Medium,
+		Doc:        "The algorithm used to sign assertions: RS256 or ES256.",
 	},
 	{
 		Name: "sasl.oauthbearer.assertion.claim.aud", Type: String, Importance: Medium,
 		Doc: "The audience (aud) claim of generated assertions.",
 	},
 	{
-		Name: "sasl.oauthbearer.assertion.claim.exp.seconds", Type: Int, Default: int32(300), Validator: between{0, 86400}, Importance: Low,
-		Doc: "The lifetime in seconds of generated assertions.",
+		Name:       "sasl.oauthbearer.assertion.claim.exp.seconds",
+		Type:       Int,
+		Default:    int32(300),
+		Validator:  between{0, 86400},
+		Importance: Low,
+		Doc:        "The lifetime in seconds of generated assertions.",
 	},
 	{
 		Name: "sasl.oauthbearer.assertion.claim.iss", Type: String, Importance: Medium,
@@ -43,8 +57,13 @@ var oauthKeys = []Key{
 		Doc: "Whether each generated assertion includes a unique ID (jti) claim.",
 	},
 	{
-		Name: "sasl.oauthbearer.assertion.claim.nbf.seconds", Type: Int, Default: int32(60), Validator: between{0, 3600}, Importance: Low,
-		Doc: "The number of seconds by which the not-before (nbf) claim of an assertion is backdated to allow for clock skew.",
+		Name:       "sasl.oauthbearer.assertion.claim.nbf.seconds",
+		Type:       Int,
+		Default:    int32(60),
+		Validator:  between{0, 3600},
+		Importance: Low,
+		Doc: "The number of seconds by which the not-before (nbf) claim of an assertion is backdated to allow for " +
+			"clock skew.",
 	},
 	{
 		Name: "sasl.oauthbearer.assertion.claim.sub", Type: String, Importance: Medium,
@@ -103,8 +122,11 @@ var oauthKeys = []Key{
 		Doc: "Whether tokens are accepted when no expected audience is configured.",
 	},
 	{
-		Name: "sasl.oauthbearer.expected.audience", Type: List, Default: []string{}, Validator: listOf{allowEmpty: true},
-		Doc: "A comma-separated list of accepted audiences. A token must contain at least one of them.",
+		Name:      "sasl.oauthbearer.expected.audience",
+		Type:      List,
+		Default:   []string{},
+		Validator: listOf{allowEmpty: true},
+		Doc:       "A comma-separated list of accepted audiences. A token must contain at least one of them.",
 	},
 	{
 		Name: "sasl.oauthbearer.allow.unverified.issuer", Type: Boolean, Default: false, Importance: Medium,

@@ -9,16 +9,26 @@ var sslKeys = []Key{
 		Doc: "The Java classes that provide additional security algorithms.",
 	},
 	{
-		Name: "principal.builder.class", Type: Class, Default: "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Importance: Medium, Dynamic: PerBroker,
-		Doc: "The class that builds the principal from a SASL login or a client certificate.",
+		Name:       "principal.builder.class",
+		Type:       Class,
+		Default:    "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
+		Importance: Medium,
+		Dynamic:    PerBroker,
+		Doc:        "The class that builds the principal from a SASL login or a client certificate.",
 	},
 	{
-		Name: "ssl.client.auth", Type: String, Default: "none", Validator: oneOf{"required", "requested", "none"}, Importance: Medium, Dynamic: PerBroker,
-		Doc: "Whether clients must present a certificate: required, requested or none.",
+		Name:       "ssl.client.auth",
+		Type:       String,
+		Default:    "none",
+		Validator:  oneOf{"required", "requested", "none"},
+		Importance: Medium,
+		Dynamic:    PerBroker,
+		Doc:        "Whether clients must present a certificate: required, requested or none.",
 	},
 	{
 		Name: "ssl.principal.mapping.rules", Type: String, Default: "DEFAULT", Importance: Low,
-		Doc: "A comma-separated list of rules that map a certificate's distinguished name to a user name. DEFAULT uses the whole distinguished name.",
+		Doc: "A comma-separated list of rules that map a certificate's distinguished name to a user name. " +
+			"DEFAULT uses the whole distinguished name.",
 	},
 	{
 		Name: "ssl.allow.dn.changes", Type: Boolean, Default: false, Importance: Low,
@@ -37,8 +47,13 @@ var sslKeys = []Key{
 		Doc: "The Java security provider for TLS.",
 	},
 	{
-		Name: "ssl.enabled.protocols", Type: List, Default: []string{"TLSv1.2", "TLSv1.3"}, Validator: listOf{allowEmpty: true}, Importance: Medium, Dynamic: PerBroker,
-		Doc: "A comma-separated list of the accepted TLS versions.",
+		Name:       "ssl.enabled.protocols",
+		Type:       List,
+		Default:    []string{"TLSv1.2", "TLSv1.3"},
+		Validator:  listOf{allowEmpty: true},
+		Importance: Medium,
+		Dynamic:    PerBroker,
+		Doc:        "A comma-separated list of the accepted TLS versions.",
 	},
 	{
 		Name: "ssl.keystore.type", Type: String, Default: "JKS", Importance: Medium, Dynamic: PerBroker,
@@ -89,16 +104,26 @@ var sslKeys = []Key{
 		Doc: "The algorithm of the Java trust manager factory.",
 	},
 	{
-		Name: "ssl.endpoint.identification.algorithm", Type: String, Default: "https", Importance: Low, Dynamic: PerBroker,
-		Doc: "The algorithm that verifies a server's host name against its certificate. https enables verification, and an empty value disables it.",
+		Name:       "ssl.endpoint.identification.algorithm",
+		Type:       String,
+		Default:    "https",
+		Importance: Low,
+		Dynamic:    PerBroker,
+		Doc: "The algorithm that verifies a server's host name against its certificate. " +
+			"https enables verification, and an empty value disables it.",
 	},
 	{
 		Name: "ssl.secure.random.implementation", Type: String, Importance: Low, Dynamic: PerBroker,
 		Doc: "The Java SecureRandom implementation for TLS.",
 	},
 	{
-		Name: "ssl.cipher.suites", Type: List, Default: []string{}, Validator: listOf{allowEmpty: true}, Importance: Medium, Dynamic: PerBroker,
-		Doc: "A comma-separated list of the accepted cipher suites. If empty, a secure default set is used.",
+		Name:       "ssl.cipher.suites",
+		Type:       List,
+		Default:    []string{},
+		Validator:  listOf{allowEmpty: true},
+		Importance: Medium,
+		Dynamic:    PerBroker,
+		Doc:        "A comma-separated list of the accepted cipher suites. If empty, a secure default set is used.",
 	},
 	{
 		Name: "ssl.engine.factory.class", Type: Class, Importance: Low, Dynamic: PerBroker,

@@ -16,7 +16,8 @@ var transactionKeys = []Key{
 	},
 	{
 		Name: "transaction.state.log.replication.factor", Type: Short, Default: int16(3), Validator: atLeast(1),
-		Doc: "The replication factor of __transaction_state. The topic is not created until the cluster has this many brokers.",
+		Doc: "The replication factor of __transaction_state. " +
+			"The topic is not created until the cluster has this many brokers.",
 	},
 	{
 		Name: "transaction.state.log.num.partitions", Type: Int, Default: int32(50), Validator: atLeast(1),
@@ -27,16 +28,32 @@ var transactionKeys = []Key{
 		Doc: "The segment size in bytes of __transaction_state.",
 	},
 	{
-		Name: "transaction.partition.verification.enable", Type: Boolean, Default: true, Importance: Low, Dynamic: ClusterWide,
-		Doc: "Whether a partition leader verifies a transaction with the coordinator before accepting the transaction's first record.",
+		Name:       "transaction.partition.verification.enable",
+		Type:       Boolean,
+		Default:    true,
+		Importance: Low,
+		Dynamic:    ClusterWide,
+		Doc: "Whether a partition leader verifies a transaction with the coordinator before accepting the " +
+			"transaction's first record.",
 	},
 	{
-		Name: "producer.id.expiration.ms", Type: Int, Default: int32(86400000), Validator: atLeast(1), Importance: Low, Dynamic: ClusterWide,
-		Doc: "The time in milliseconds after which a partition discards the state of an inactive producer. Duplicates are detected only within this time.",
+		Name:       "producer.id.expiration.ms",
+		Type:       Int,
+		Default:    int32(86400000),
+		Validator:  atLeast(1),
+		Importance: Low,
+		Dynamic:    ClusterWide,
+		Doc: "The time in milliseconds after which a partition discards the state of an inactive producer. " +
+			"Duplicates are detected only within this time.",
 	},
 	{
-		Name: "producer.id.expiration.check.interval.ms", Type: Int, Default: int32(600000), Validator: atLeast(1), Importance: Low, Internal: true,
-		Doc: "The interval in milliseconds at which expired producer IDs are removed.",
+		Name:       "producer.id.expiration.check.interval.ms",
+		Type:       Int,
+		Default:    int32(600000),
+		Validator:  atLeast(1),
+		Importance: Low,
+		Internal:   true,
+		Doc:        "The interval in milliseconds at which expired producer IDs are removed.",
 	},
 	{
 		Name: "transactional.id.expiration.ms", Type: Int, Default: int32(604800000), Validator: atLeast(1),
@@ -47,12 +64,21 @@ var transactionKeys = []Key{
 		Doc: "The maximum transaction timeout in milliseconds that a producer can request.",
 	},
 	{
-		Name: "transaction.abort.timed.out.transaction.cleanup.interval.ms", Type: Int, Default: int32(10000), Validator: atLeast(1), Importance: Low,
-		Doc: "The time in milliseconds within which a partition leader ends a hanging transaction, which no coordinator tracks. Other transactions are aborted when they time out.",
+		Name:       "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+		Type:       Int,
+		Default:    int32(10000),
+		Validator:  atLeast(1),
+		Importance: Low,
+		Doc: "The time in milliseconds within which a partition leader ends a hanging transaction, which no " +
+			"coordinator tracks. Other transactions are aborted when they time out.",
 	},
 	{
-		Name: "transaction.remove.expired.transaction.cleanup.interval.ms", Type: Int, Default: int32(3600000), Validator: atLeast(1), Importance: Low,
-		Doc: "The interval in milliseconds at which the coordinator removes expired transactional IDs.",
+		Name:       "transaction.remove.expired.transaction.cleanup.interval.ms",
+		Type:       Int,
+		Default:    int32(3600000),
+		Validator:  atLeast(1),
+		Importance: Low,
+		Doc:        "The interval in milliseconds at which the coordinator removes expired transactional IDs.",
 	},
 	{
 		Name: "transaction.two.phase.commit.enable", Type: Boolean, Default: false, Importance: Low,
@@ -60,7 +86,8 @@ var transactionKeys = []Key{
 	},
 	{
 		Name: "add.partitions.to.txn.retry.backoff.max.ms", Type: Int, Default: int32(100), Validator: atLeast(0),
-		Doc: "The maximum total time in milliseconds for which a broker retries adding a partition to a transaction while the previous transaction is still completing.",
+		Doc: "The maximum total time in milliseconds for which a broker retries adding a partition to a transaction " +
+			"while the previous transaction is still completing.",
 	},
 	{
 		Name: "add.partitions.to.txn.retry.backoff.ms", Type: Int, Default: int32(20), Validator: atLeast(1),
@@ -88,18 +115,22 @@ type TransactionSettings struct {
 
 func transactionSettings(v values) TransactionSettings {
 	return TransactionSettings{
-		TransactionStateLogMinISR:               v.int("transaction.state.log.min.isr"),
-		TransactionStateLogReplicationFactor:    v.int16("transaction.state.log.replication.factor"),
-		TransactionStateLogNumPartitions:        v.int("transaction.state.log.num.partitions"),
-		TransactionStateLogSegmentBytes:         v.int("transaction.state.log.segment.bytes"),
-		ProducerIDExpiration:                    v.duration("producer.id.expiration.ms", time.Millisecond),
-		ProducerIDExpirationCheckInterval:       v.duration("producer.id.expiration.check.interval.ms", time.Millisecond),
-		TransactionPartitionVerificationEnable:  v.bool("transaction.partition.verification.enable"),
-		TransactionalIDExpiration:               v.duration("transactional.id.expiration.ms", time.Millisecond),
-		TransactionMaxTimeout:                   v.duration("transaction.max.timeout.ms", time.Millisecond),
-		TransactionAbortTimedOutCleanupInterval: v.duration("transaction.abort.timed.out.transaction.cleanup.interval.ms", time.Millisecond),
-		TransactionRemoveExpiredCleanupInterval: v.duration("transaction.remove.expired.transaction.cleanup.interval.ms", time.Millisecond),
-		AddPartitionsToTxnRetryBackoff:          v.duration("add.partitions.to.txn.retry.backoff.ms", time.Millisecond),
-		AddPartitionsToTxnRetryBackoffMax:       v.duration("add.partitions.to.txn.retry.backoff.max.ms", time.Millisecond),
+		TransactionStateLogMinISR:            v.int("transaction.state.log.min.isr"),
+		TransactionStateLogReplicationFactor: v.int16("transaction.state.log.replication.factor"),
+		TransactionStateLogNumPartitions:     v.int("transaction.state.log.num.partitions"),
+		TransactionStateLogSegmentBytes:      v.int("transaction.state.log.segment.bytes"),
+		ProducerIDExpiration:                 v.duration("producer.id.expiration.ms", time.Millisecond),
+		ProducerIDExpirationCheckInterval: v.duration("producer.id.expiration.check.interval.ms",
+			time.Millisecond),
+		TransactionPartitionVerificationEnable: v.bool("transaction.partition.verification.enable"),
+		TransactionalIDExpiration:              v.duration("transactional.id.expiration.ms", time.Millisecond),
+		TransactionMaxTimeout:                  v.duration("transaction.max.timeout.ms", time.Millisecond),
+		TransactionAbortTimedOutCleanupInterval: v.duration(
+			"transaction.abort.timed.out.transaction.cleanup.interval.ms", time.Millisecond),
+		TransactionRemoveExpiredCleanupInterval: v.duration(
+			"transaction.remove.expired.transaction.cleanup.interval.ms", time.Millisecond),
+		AddPartitionsToTxnRetryBackoff: v.duration("add.partitions.to.txn.retry.backoff.ms", time.Millisecond),
+		AddPartitionsToTxnRetryBackoffMax: v.duration("add.partitions.to.txn.retry.backoff.max.ms",
+			time.Millisecond),
 	}
 }

@@ -123,7 +123,13 @@ func DescribeTopic(static *Static, dynDefault, dynBroker, topic map[string]strin
 		if (k.Internal || k.MoldauOnly) && !own {
 			continue
 		}
-		e := Entry{Name: k.Name, Value: formatRedacted(v[k.Name], k.Sensitive()), Sensitive: k.Sensitive(), Type: k.Type, Doc: k.doc(v[k.Name])}
+		e := Entry{
+			Name:      k.Name,
+			Value:     formatRedacted(v[k.Name], k.Sensitive()),
+			Sensitive: k.Sensitive(),
+			Type:      k.Type,
+			Doc:       k.doc(v[k.Name]),
+		}
 		if own {
 			e.Synonyms = append(e.Synonyms, Synonym{Name: k.Name, Value: e.Value, Source: sourceTopic})
 		}
@@ -153,7 +159,11 @@ func DescribeGroup(static *Static, dynDefault, dynBroker, group map[string]strin
 		if len(k.Synonyms) > 0 {
 			e.Synonyms = append(e.Synonyms, d.synonyms(k.Synonyms[0], false)...)
 		} else if k.Default != nil {
-			e.Synonyms = append(e.Synonyms, Synonym{Name: k.Name, Value: formatRedacted(k.Default, false), Source: sourceDefault})
+			e.Synonyms = append(e.Synonyms, Synonym{
+				Name:   k.Name,
+				Value:  formatRedacted(k.Default, false),
+				Source: sourceDefault,
+			})
 		}
 		out = append(out, e.withSource())
 	}

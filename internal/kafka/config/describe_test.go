@@ -21,20 +21,39 @@ func TestDescribeConfigsMatchesKafka(t *testing.T) {
 		t.Fatal(err)
 	}
 	custom := map[string]string{
-		"retention.ms": "1000", "cleanup.policy": "compact,delete", "segment.ms": "5000", "min.cleanable.dirty.ratio": "0.75",
-		"compression.type": "zstd", "leader.replication.throttled.replicas": "*", "internal.segment.bytes": "1000000",
+		"retention.ms":                          "1000",
+		"cleanup.policy":                        "compact,delete",
+		"segment.ms":                            "5000",
+		"min.cleanable.dirty.ratio":             "0.75",
+		"compression.type":                      "zstd",
+		"leader.replication.throttled.replicas": "*",
+		"internal.segment.bytes":                "1000000",
 	}
-	group := map[string]string{"consumer.session.timeout.ms": "50000", "share.auto.offset.reset": "by_duration:PT1H", "streams.num.standby.replicas": "1"}
+	group := map[string]string{
+		"consumer.session.timeout.ms":  "50000",
+		"share.auto.offset.reset":      "by_duration:PT1H",
+		"streams.num.standby.replicas": "1",
+	}
 	metrics := map[string]string{"metrics": "org.apache.kafka.,x", "interval.ms": "1000"}
 	elr := map[string]string{"min.insync.replicas": "1"}
 	dynDefault := map[string]string{
-		"min.insync.replicas": "1", "log.retention.ms": "7200000", "message.max.bytes": "2000000", "num.io.threads": "5",
-		"max.connections": "77", "group.consumer.assignment.interval.ms": "2000", "unclean.leader.election.enable": "true",
-		"leader.replication.throttled.rate": "1000", "dynamic.plugin.secret": "x",
+		"min.insync.replicas":                   "1",
+		"log.retention.ms":                      "7200000",
+		"message.max.bytes":                     "2000000",
+		"num.io.threads":                        "5",
+		"max.connections":                       "77",
+		"group.consumer.assignment.interval.ms": "2000",
+		"unclean.leader.election.enable":        "true",
+		"leader.replication.throttled.rate":     "1000",
+		"dynamic.plugin.secret":                 "x",
 	}
 	dynBroker := map[string]string{
-		"log.retention.ms": "3600000", "log.roll.ms": "999999", "follower.replication.throttled.rate": "5000",
-		"listener.name.plaintext.max.connections": "50", "log.cleaner.io.max.bytes.per.second": "1.0E7", "log.cleanup.policy": "compact",
+		"log.retention.ms":                        "3600000",
+		"log.roll.ms":                             "999999",
+		"follower.replication.throttled.rate":     "5000",
+		"listener.name.plaintext.max.connections": "50",
+		"log.cleaner.io.max.bytes.per.second":     "1.0E7",
+		"log.cleanup.policy":                      "compact",
 	}
 	got := map[string][]Entry{
 		"static broker":       DescribeBroker(static, elr, nil),
@@ -84,7 +103,15 @@ func readGolden(t *testing.T) map[string][]string {
 // render formats entries like the golden file: sorted by name and without the moldau.* keys.
 func render(entries []Entry) []string {
 	slices.SortFunc(entries, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
-	sources := map[int8]string{1: "topic", 2: "broker", 3: "default-broker", 4: "static", 5: "default", 7: "client-metrics", 8: "group"}
+	sources := map[int8]string{
+		1: "topic",
+		2: "broker",
+		3: "default-broker",
+		4: "static",
+		5: "default",
+		7: "client-metrics",
+		8: "group",
+	}
 	value := func(v *string) string {
 		b, _ := json.Marshal(v)
 		return string(b)
@@ -105,7 +132,8 @@ func render(entries []Entry) []string {
 		if e.Type == 0 {
 			typeName = "unknown"
 		}
-		lines = append(lines, fmt.Sprintf("%s = %s %s from %s%s", e.Name, value(e.Value), typeName, sources[int8(e.Source)], flags))
+		lines = append(lines,
+			fmt.Sprintf("%s = %s %s from %s%s", e.Name, value(e.Value), typeName, sources[int8(e.Source)], flags))
 		for _, s := range e.Synonyms {
 			lines = append(lines, fmt.Sprintf("\t%s = %s from %s", s.Name, value(s.Value), sources[int8(s.Source)]))
 		}

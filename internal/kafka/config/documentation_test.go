@@ -13,7 +13,8 @@ func TestConfigReferenceIsCurrent(t *testing.T) {
 	var page strings.Builder
 	page.WriteString("# Configuration keys\n\n" +
 		"This page lists every configuration key. `make generate` creates it from `internal/kafka/config`.\n\n" +
-		"Moldau reads Apache Kafka's configuration files unchanged. Setting a key of an unsupported feature is an error\n" +
+		"Moldau reads Apache Kafka's configuration files unchanged. " +
+		"Setting a key of an unsupported feature is an error\n" +
 		"if security or data depend on the feature. Other unsupported keys and unknown keys cause a warning.\n\n" +
 		"*Update mode* shows how a broker key can be changed:\n\n" +
 		"- `read-only`: the change requires a restart.\n" +
@@ -36,7 +37,9 @@ func TestConfigReferenceIsCurrent(t *testing.T) {
 }
 
 func TestEveryKeyIsDocumented(t *testing.T) {
-	for _, def := range []*Def{BrokerKeys(), MoldauKeys(), DynamicQuotaKeys(), TopicKeys(), GroupKeys(), ClientMetricsKeys()} {
+	for _, def := range []*Def{
+		BrokerKeys(), MoldauKeys(), DynamicQuotaKeys(), TopicKeys(), GroupKeys(), ClientMetricsKeys(),
+	} {
 		for _, k := range def.Keys() {
 			if !k.Internal && !strings.HasSuffix(k.Doc, ".") {
 				t.Errorf("%s: the documentation %q does not end with a period", k.Name, k.Doc)

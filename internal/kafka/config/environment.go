@@ -59,8 +59,8 @@ func (l *loader) readEnvironment() {
 	l.readSecretFiles()
 }
 
-// readSecretFiles reads the variables with which the Apache and Confluent images name key stores, trust stores and password
-// files. A variable that sets the target key directly takes precedence.
+// readSecretFiles reads the variables with which the Apache and Confluent images name key stores, trust stores and
+// password files. A variable that sets the target key directly takes precedence.
 func (l *loader) readSecretFiles() {
 	const dir = "/etc/kafka/secrets/"
 	for _, v := range []struct{ name, key string }{
@@ -71,14 +71,17 @@ func (l *loader) readSecretFiles() {
 		{"ssl.truststore.credentials", "ssl.truststore.password"},
 	} {
 		origin := l.origins[v.name]
-		if l.explicit[v.name] == "" || !strings.HasPrefix(origin, originVariable) || strings.HasPrefix(l.origins[v.key], originVariable) {
+		if l.explicit[v.name] == "" || !strings.HasPrefix(origin, originVariable) ||
+			strings.HasPrefix(l.origins[v.key], originVariable) {
 			continue
 		}
 		value := dir + l.explicit[v.name]
 		if strings.HasSuffix(v.key, ".password") {
 			text, err := l.src.ReadFile(value)
-			if err != nil { // Do not log err. It contains the file name, which users sometimes set to the password by mistake.
-				l.warn("The %s has no effect because it does not name a readable file in %s: mount the password file there, or set %s", origin, dir, v.key)
+			if err != nil {
+				// Do not log err. It contains the file name, which users sometimes set to the password by mistake.
+				l.warn("The %s has no effect because it does not name a readable file in %s: "+
+					"mount the password file there, or set %s", origin, dir, v.key)
 				continue
 			}
 			value = javaTrim(string(text))
@@ -91,5 +94,6 @@ func (l *loader) readSecretFiles() {
 // such as KAFKA_PORT=tcp://10.0.0.1:9092.
 func isServiceLink(name, value string) bool {
 	return strings.HasPrefix(value, "tcp://") && strings.HasPrefix(name, "port") ||
-		strings.HasPrefix(name, "port.") || strings.HasPrefix(name, "service.host") || strings.HasPrefix(name, "service.port")
+		strings.HasPrefix(name, "port.") || strings.HasPrefix(name, "service.host") ||
+		strings.HasPrefix(name, "service.port")
 }

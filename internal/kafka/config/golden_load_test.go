@@ -14,7 +14,8 @@ var loadDifferences = map[string]string{
 	// Listener names are case-insensitive in Moldau.
 	"controller.listener.names=controller": "OK",
 	"listeners=nonsense":                   "Unable to parse nonsense to a broker endpoint",
-	"listeners=PLAINTEXT://:9092":          "controller.listener.names must only contain values appearing in the 'listeners' configuration",
+	"listeners=PLAINTEXT://:9092": "controller.listener.names must only contain values appearing in the " +
+		"'listeners' configuration",
 }
 
 func TestStartupValidationMatchesKafka(t *testing.T) {
@@ -36,7 +37,8 @@ func TestStartupValidationMatchesKafka(t *testing.T) {
 		}
 		_, _, err := Load(Sources{File: "f", ReadFile: files(map[string]string{"f": combined + add}), Hostname: host})
 		// Ignore the final period of Kafka's message, because Moldau appends details.
-		if want == "OK" && err != nil || want != "OK" && (err == nil || !strings.Contains(err.Error(), strings.TrimSuffix(want, "."))) {
+		if want == "OK" && err != nil ||
+			want != "OK" && (err == nil || !strings.Contains(err.Error(), strings.TrimSuffix(want, "."))) {
 			t.Errorf("%q:\n got %v\nwant %s", add, err, want)
 		}
 		cases++

@@ -11,60 +11,113 @@ import (
 // httpKeys are the keys of the schema registry, the REST proxy and the console.
 var httpKeys = []Key{
 	{
-		Name: "moldau.registry.listener", Type: String, Default: "localhost:8081", Validator: hostPortValidator{}, Importance: Medium, MoldauOnly: true,
-		Doc: "The dedicated host:port of the schema registry, or empty for none. The registry is also served under /registry/ on moldau.http.listener. If that listener is empty or uses port 0, the same applies to this one by default.",
+		Name:       "moldau.registry.listener",
+		Type:       String,
+		Default:    "localhost:8081",
+		Validator:  hostPortValidator{},
+		Importance: Medium,
+		MoldauOnly: true,
+		Doc: "The dedicated host:port of the schema registry, or empty for none. The registry is also served under " +
+			"/registry/ on moldau.http.listener. " +
+			"If that listener is empty or uses port 0, the same applies to this one by default.",
 	},
 	{
-		Name: "moldau.rest.listener", Type: String, Default: "localhost:8082", Validator: hostPortValidator{}, Importance: Medium, MoldauOnly: true,
-		Doc: "The dedicated host:port of the REST proxy, or empty for none. The proxy is also served under /rest/ on moldau.http.listener. If that listener is empty or uses port 0, the same applies to this one by default.",
+		Name:       "moldau.rest.listener",
+		Type:       String,
+		Default:    "localhost:8082",
+		Validator:  hostPortValidator{},
+		Importance: Medium,
+		MoldauOnly: true,
+		Doc: "The dedicated host:port of the REST proxy, or empty for none. The proxy is also served under /rest/ on " +
+			"moldau.http.listener. If that listener is empty or uses port 0, the same applies to this one by default.",
 	},
 	{
 		Name: "moldau.console.enable", Type: Boolean, Default: true, Importance: Medium, MoldauOnly: true,
-		Doc: "Whether moldau.http.listener serves the console, /registry/ and /rest/ in addition to health checks and metrics. If not set, they are served only when the listener's host is localhost or a loopback address.",
+		Doc: "Whether moldau.http.listener serves the console, /registry/ and /rest/ in addition to health checks " +
+			"and metrics. If not set, they are served only when the listener's host is localhost or a loopback " +
+			"address.",
 	},
 	{
 		Name: "moldau.registry.url", Type: String, Default: "", Validator: httpURL, Importance: Low, MoldauOnly: true,
-		Doc: "The URL of an external schema registry to use instead of the built-in one, with the user's credentials. Set it while another registry writes to _schemas. moldau.registry.listener then defaults to empty.",
+		Doc: "The URL of an external schema registry to use instead of the built-in one, with the user's " +
+			"credentials. Set it while another registry writes to _schemas. " +
+			"moldau.registry.listener then defaults to empty.",
 	},
 	{
 		Name: "moldau.http.kafka.listener", Type: String, Default: "", Importance: Medium, MoldauOnly: true,
-		Doc: "The listener through which registry, REST proxy and console users access the cluster. Users authenticate if it uses SASL, and are User:ANONYMOUS otherwise. Defaults to the most secure listener, so HTTP admits no client that it would reject.",
+		Doc: "The listener through which registry, REST proxy and console users access the cluster. Users " +
+			"authenticate if it uses SASL, and are User:ANONYMOUS otherwise. " +
+			"Defaults to the most secure listener, so HTTP admits no client that it would reject.",
 	},
 	{
 		Name: "moldau.http.ssl.enable", Type: Boolean, Default: false, Importance: Medium, MoldauOnly: true,
-		Doc: "Whether all HTTP ports use HTTPS. The key store is taken from listener.name.http.ssl.* or, if that is not set, from ssl.*.",
+		Doc: "Whether all HTTP ports use HTTPS. " +
+			"The key store is taken from listener.name.http.ssl.* or, if that is not set, from ssl.*.",
 	},
 	{
 		Name: "moldau.http.allowed.hosts", Type: List, Default: []string{}, Importance: Medium, MoldauOnly: true,
-		Doc: "The host names that browsers may use for the HTTP ports, in addition to IP addresses, localhost and the listener hosts. Other names are rejected to prevent DNS rebinding. *.example.com matches all hosts of a domain.",
+		Doc: "The host names that browsers may use for the HTTP ports, in addition to IP addresses, localhost and " +
+			"the listener hosts. Other names are rejected to prevent DNS rebinding. " +
+			"*.example.com matches all hosts of a domain.",
 	},
 	{
-		Name: "moldau.http.allowed.origins", Type: List, Default: []string{}, Validator: httpOrigins, Importance: Low, MoldauOnly: true,
-		Doc: "The origins, such as https://shop.example.com, that may send cross-origin (CORS) requests to the registry and the REST proxy. * allows every origin. Cookies are ignored in these requests.",
+		Name:       "moldau.http.allowed.origins",
+		Type:       List,
+		Default:    []string{},
+		Validator:  httpOrigins,
+		Importance: Low,
+		MoldauOnly: true,
+		Doc: "The origins, such as https://shop.example.com, that may send cross-origin (CORS) requests to the " +
+			"registry and the REST proxy. * allows every origin. Cookies are ignored in these requests.",
 	},
 	{
 		Name: "moldau.http.read.only", Type: Boolean, Default: false, Importance: Medium, MoldauOnly: true,
-		Doc: "Whether the registry, the REST proxy and the console reject all changes, regardless of the user's permissions.",
+		Doc: "Whether the registry, the REST proxy and the console reject all changes, regardless of the user's " +
+			"permissions.",
 	},
 	{
-		Name: "moldau.http.masked.fields", Type: List, Default: []string{}, Validator: httpMasks, Importance: Medium, MoldauOnly: true,
-		Doc: "The fields to mask in records read over HTTP, each as topic:field, such as payments*:value.card.number, *:headers.token or users:key. In a field path, * matches any name and ** matches any depth.",
+		Name:       "moldau.http.masked.fields",
+		Type:       List,
+		Default:    []string{},
+		Validator:  httpMasks,
+		Importance: Medium,
+		MoldauOnly: true,
+		Doc: "The fields to mask in records read over HTTP, each as topic:field, such as " +
+			"payments*:value.card.number, *:headers.token or users:key. " +
+			"In a field path, * matches any name and ** matches any depth.",
 	},
 	{
 		Name: "moldau.http.unmasked.users", Type: List, Default: []string{}, Importance: Low, MoldauOnly: true,
 		Doc: "The principals, such as User:auditor, that are exempt from moldau.http.masked.fields.",
 	},
 	{
-		Name: "moldau.http.read.bytes.per.second", Type: Long, Default: int64(512 << 20), Validator: atLeast(1024), Importance: Low, MoldauOnly: true,
-		Doc: "The maximum total rate in bytes per second at which HTTP reads and searches scan records on this node. Each user's quotas also apply.",
+		Name:       "moldau.http.read.bytes.per.second",
+		Type:       Long,
+		Default:    int64(512 << 20),
+		Validator:  atLeast(1024),
+		Importance: Low,
+		MoldauOnly: true,
+		Doc: "The maximum total rate in bytes per second at which HTTP reads and searches scan records on this node. " +
+			"Each user's quotas also apply.",
 	},
 	{
-		Name: "moldau.http.max.request.bytes", Type: Int, Default: int32(16 << 20), Validator: atLeast(1024), Importance: Low, MoldauOnly: true,
-		Doc: "The maximum size in bytes of an HTTP request body, and of each record in a streaming request.",
+		Name:       "moldau.http.max.request.bytes",
+		Type:       Int,
+		Default:    int32(16 << 20),
+		Validator:  atLeast(1024),
+		Importance: Low,
+		MoldauOnly: true,
+		Doc:        "The maximum size in bytes of an HTTP request body, and of each record in a streaming request.",
 	},
 	{
-		Name: "moldau.http.oidc.issuer", Type: String, Default: "", Validator: httpURL, Importance: Low, MoldauOnly: true,
-		Doc: "The issuer URL of the OpenID Connect provider for console login. The listener must accept the provider's access tokens through OAUTHBEARER.",
+		Name:       "moldau.http.oidc.issuer",
+		Type:       String,
+		Default:    "",
+		Validator:  httpURL,
+		Importance: Low,
+		MoldauOnly: true,
+		Doc: "The issuer URL of the OpenID Connect provider for console login. " +
+			"The listener must accept the provider's access tokens through OAUTHBEARER.",
 	},
 	{
 		Name: "moldau.http.oidc.client.id", Type: String, Default: "moldau", Importance: Low, MoldauOnly: true,
@@ -79,8 +132,13 @@ var httpKeys = []Key{
 		Doc: "The scopes that the console requests from the OpenID Connect provider.",
 	},
 	{
-		Name: "moldau.rest.consumer.instance.timeout.ms", Type: Int, Default: int32(300_000), Validator: atLeast(1), Importance: Low, MoldauOnly: true,
-		Doc: "The idle time in milliseconds after which the REST proxy closes a consumer instance.",
+		Name:       "moldau.rest.consumer.instance.timeout.ms",
+		Type:       Int,
+		Default:    int32(300_000),
+		Validator:  atLeast(1),
+		Importance: Low,
+		MoldauOnly: true,
+		Doc:        "The idle time in milliseconds after which the REST proxy closes a consumer instance.",
 	},
 }
 
@@ -168,7 +226,8 @@ func parseMaskedField(text string) (MaskedField, bool) {
 		m.Path = strings.SplitN(field, ".", 2)
 	}
 	_, err := path.Match(topics, "")
-	return m, err == nil && topics != "" && !slices.Contains(m.Path, "") && slices.Contains([]string{"key", "value", "headers"}, m.Path[0])
+	return m, err == nil && topics != "" && !slices.Contains(m.Path, "") &&
+		slices.Contains([]string{"key", "value", "headers"}, m.Path[0])
 }
 
 // formatValidator accepts strings, or lists of strings, that have a given format. It also accepts the empty string.

@@ -69,7 +69,8 @@ func (l *loader) isOwnController(server string) bool {
 	case sameHost(own), host == "", isWildcard(host):
 		return true
 	case port == advertisedPort && slices.ContainsFunc(advertised, sameHost):
-		return true // A different port on an advertised host may be mapped to another container, so the port must match too.
+		// A different port on an advertised host may be mapped to another container, so the port must match too.
+		return true
 	case isLoopback(host):
 		return own.isWildcard() || isLocalhost(host) && isLocalhost(own.Host)
 	case !own.isWildcard():

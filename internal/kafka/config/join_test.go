@@ -12,14 +12,20 @@ func TestBootstrapServersSelectJoinDefaults(t *testing.T) {
 		"one:9093 process.roles=broker":           "joins broker PLAINTEXT://:9092",
 		"one:9093 listeners=PLAINTEXT://two:9092": "joins broker PLAINTEXT://two:9092",
 
-		"one:9093 listeners=PLAINTEXT://two:9092,CONTROLLER://two:9093": "joins broker,controller PLAINTEXT://two:9092,CONTROLLER://two:9093",
-		"one:9093 listeners=PLAINTEXT://one:9092,CONTROLLER://one:9093": "begins broker,controller PLAINTEXT://one:9092,CONTROLLER://one:9093",
-		"127.0.0.1:9093 process.roles=controller":                       "begins controller CONTROLLER://localhost:9093",
+		"one:9093 listeners=PLAINTEXT://two:9092,CONTROLLER://two:9093": "joins broker,controller " +
+			"PLAINTEXT://two:9092,CONTROLLER://two:9093",
+		"one:9093 listeners=PLAINTEXT://one:9092,CONTROLLER://one:9093": "begins broker,controller " +
+			"PLAINTEXT://one:9092,CONTROLLER://one:9093",
+		"127.0.0.1:9093 process.roles=controller": "begins controller " +
+			"CONTROLLER://localhost:9093",
 
 		"one:9093 listeners=CONTROLLER://:9093 process.roles=controller":  "joins controller CONTROLLER://:9093",
 		"here:9093 listeners=CONTROLLER://:9093 process.roles=controller": "begins controller CONTROLLER://:9093",
 	} {
-		s, _, err := Load(Sources{Overrides: strings.Fields("controller.quorum.bootstrap.servers=" + overrides), Hostname: func() string { return "here" }})
+		s, _, err := Load(Sources{
+			Overrides: strings.Fields("controller.quorum.bootstrap.servers=" + overrides),
+			Hostname:  func() string { return "here" },
+		})
 		if err != nil {
 			t.Fatalf("%s: %v", overrides, err)
 		}

@@ -112,8 +112,10 @@ var (
 	).markUnsupported(func(l *unsupportedFeature) []string { return l.broker })
 	moldauDef = newDef(moldauKeys, httpKeys, auditKeys)
 	// dynamicQuotaDef holds the broker keys that exist only as dynamic configs.
-	dynamicQuotaDef  = newDef(dynamicQuotaKeys)
-	topicDef         = newDef(topicKeys, schemaKeys).markUnsupported(func(l *unsupportedFeature) []string { return l.topic })
+	dynamicQuotaDef = newDef(dynamicQuotaKeys)
+	topicDef        = newDef(topicKeys, schemaKeys).markUnsupported(func(l *unsupportedFeature) []string {
+		return l.topic
+	})
 	groupDef         = newDef(groupKeys).markUnsupported(func(l *unsupportedFeature) []string { return l.group })
 	clientMetricsDef = newDef(clientMetricsKeys)
 )

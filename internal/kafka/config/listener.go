@@ -112,7 +112,10 @@ func parseListener(entry string, protocols map[string]SecurityProtocol) (Listene
 	if err != nil || port < 0 || port > 65535 {
 		// Differs from Kafka: a port outside the valid range is rejected. Kafka accepts a negative port, and fails to
 		// bind one that is too large.
-		return Listener{}, &Error{Reason: "Unable to parse " + entry + " to a broker endpoint: the port must be between 0 and 65535", Hint: endpointForm}
+		return Listener{}, &Error{
+			Reason: "Unable to parse " + entry + " to a broker endpoint: the port must be between 0 and 65535",
+			Hint:   endpointForm,
+		}
 	}
 	l.Port = int(port)
 	protocol, ok := protocols[l.Name]
@@ -154,9 +157,11 @@ func checkPorts(listeners []Listener, list []string) error {
 		case names > 1:
 			return messageError("Each listener must have a different port, listeners: %s", javaString(list))
 		case v4+v6 == 2 && (v4 != 1 || names > 0):
-			return messageError("If you have two listeners on the same port then one needs to be IPv4 and the other IPv6, listeners: %s, port: %d", javaString(list), l.Port)
+			return messageError("If you have two listeners on the same port then one needs to be IPv4 and the other "+
+				"IPv6, listeners: %s, port: %d", javaString(list), l.Port)
 		case v4+v6 > 2:
-			return messageError("Each listener must have a different port unless exactly one listener has an IPv4 address and the other IPv6 address, listeners: %s, port: %d", javaString(list), l.Port)
+			return messageError("Each listener must have a different port unless exactly one listener has an IPv4 "+
+				"address and the other IPv6 address, listeners: %s, port: %d", javaString(list), l.Port)
 		case v4+v6 == 1 && names == 1:
 			// Differs from Kafka: an IP address and a host name on the same port are rejected. Kafka accepts them and
 			// then fails to bind.

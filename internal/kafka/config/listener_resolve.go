@@ -127,14 +127,17 @@ func (b *Broker) setInterBroker(v values) error {
 	if _, set := b.raw["security.inter.broker.protocol"]; set {
 		return &Error{
 			Reason: "Only one of inter.broker.listener.name and security.inter.broker.protocol should be set.",
-			Keys:   []string{"inter.broker.listener.name", "security.inter.broker.protocol"}, Hint: "Remove the latter.",
+			Keys:   []string{"inter.broker.listener.name", "security.inter.broker.protocol"},
+			Hint:   "Remove the latter.",
 		}
 	}
 	b.InterBrokerListener = strings.ToUpper(name)
 	if _, ok := b.ListenerProtocols[b.InterBrokerListener]; !ok {
 		return &Error{
-			Reason: fmt.Sprintf("Listener with name %s defined in inter.broker.listener.name not found in listener.security.protocol.map.", b.InterBrokerListener),
-			Keys:   []string{"inter.broker.listener.name"}, Hint: "Set it to the name of one of the listeners.",
+			Reason: fmt.Sprintf(
+				"Listener with name %s defined in inter.broker.listener.name not found in "+
+					"listener.security.protocol.map.", b.InterBrokerListener),
+			Keys: []string{"inter.broker.listener.name"}, Hint: "Set it to the name of one of the listeners.",
 		}
 	}
 	return nil

@@ -7,7 +7,13 @@ import (
 	"testing"
 )
 
-var standardProtocols = map[string]SecurityProtocol{"PLAINTEXT": Plaintext, "SSL": SSL, "SASL_PLAINTEXT": SASLPlaintext, "SASL_SSL": SASLSSL, "INNER": Plaintext}
+var standardProtocols = map[string]SecurityProtocol{
+	"PLAINTEXT":      Plaintext,
+	"SSL":            SSL,
+	"SASL_PLAINTEXT": SASLPlaintext,
+	"SASL_SSL":       SASLSSL,
+	"INNER":          Plaintext,
+}
 
 func TestParseListeners(t *testing.T) {
 	for _, c := range []struct {
@@ -32,7 +38,8 @@ func TestParseListeners(t *testing.T) {
 		}
 	}
 	for in, want := range map[string]string{
-		"PLAINTEXT//:9092":                                        "Unable to parse PLAINTEXT//:9092 to a broker endpoint",
+		"PLAINTEXT//:9092": "Unable to parse PLAINTEXT//:9092 to a broker " +
+			"endpoint",
 		"PLAINTEXT://host":                                        "Unable to parse",
 		"PLAINTEXT://ho st:1":                                     "Unable to parse",
 		"PLAINTEXT://:-1":                                         "between 0 and 65535",
@@ -57,7 +64,10 @@ func TestParseListeners(t *testing.T) {
 }
 
 func TestListenersOnAllInterfaces(t *testing.T) {
-	s, _, err := Load(Sources{Hostname: host, Overrides: []string{"listeners=PLAINTEXT://:9092,CONTROLLER://0.0.0.0:9093"}})
+	s, _, err := Load(Sources{
+		Hostname:  host,
+		Overrides: []string{"listeners=PLAINTEXT://:9092,CONTROLLER://0.0.0.0:9093"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +76,12 @@ func TestListenersOnAllInterfaces(t *testing.T) {
 	if l.Address() != "box:9092" || !l.Derived || c.Address() != "box:9093" {
 		t.Errorf("advertised %v, %v", l, c)
 	}
-	for local, want := range map[string]string{"127.0.0.1": "localhost", "::1": "localhost", "::ffff:127.0.0.1": "localhost", "10.0.0.1": "box"} {
+	for local, want := range map[string]string{
+		"127.0.0.1":        "localhost",
+		"::1":              "localhost",
+		"::ffff:127.0.0.1": "localhost",
+		"10.0.0.1":         "box",
+	} {
 		if got := l.HostFor(netip.MustParseAddr(local)); got != want {
 			t.Errorf("HostFor(%s) = %s, want %s", local, got, want)
 		}

@@ -40,12 +40,13 @@ type Warning string
 // machine. Internal topics keep Kafka's replication factors, and gain replicas as other brokers join.
 func Defaults() map[string]string {
 	return map[string]string{
-		"process.roles":                         "broker,controller",
-		"node.id":                               "1",
-		"listeners":                             "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
-		"controller.listener.names":             "CONTROLLER",
-		"controller.quorum.bootstrap.servers":   "localhost:9093",
-		"listener.security.protocol.map":        "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL",
+		"process.roles":                       "broker,controller",
+		"node.id":                             "1",
+		"listeners":                           "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
+		"controller.listener.names":           "CONTROLLER",
+		"controller.quorum.bootstrap.servers": "localhost:9093",
+		"listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL," +
+			"SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL",
 		"log.dirs":                              "./moldau-data",
 		"transaction.state.log.min.isr":         "1",
 		"share.coordinator.state.topic.min.isr": "1",
@@ -117,7 +118,8 @@ func (l *loader) readSources() error {
 	if l.src.File != "" {
 		text, err := l.src.ReadFile(l.src.File)
 		if err != nil {
-			return fmt.Errorf("read the configuration: %w. Pass the path of a server.properties file, or omit it to start with the defaults", err)
+			return fmt.Errorf("read the configuration: %w. "+
+				"Pass the path of a server.properties file, or omit it to start with the defaults", err)
 		}
 		properties, err := parseProperties(text)
 		if err != nil {
@@ -213,7 +215,8 @@ func (l *loader) addControllerListener(controllers []string) {
 		}
 	}
 	if len(listeners) > 0 {
-		l.explicit["listeners"] = strings.Join(append(listeners, fmt.Sprintf("%s://localhost:%d", controllers[0], port)), ",")
+		l.explicit["listeners"] = strings.Join(
+			append(listeners, fmt.Sprintf("%s://localhost:%d", controllers[0], port)), ",")
 	}
 }
 
@@ -259,7 +262,8 @@ func (l *loader) parse() values {
 		value, err := k.Parse(l.explicit[name])
 		if err != nil {
 			l.invalidKeys[name] = true
-			if name != "broker.id" || l.explicit["node.id"] != l.explicit[name] { // Skip broker.id if it is a copy of node.id, whose error is reported.
+			if name != "broker.id" || l.explicit["node.id"] != l.explicit[name] {
+				// Skip broker.id if it is a copy of node.id, whose error is reported.
 				l.fail(l.explain(k, err))
 			}
 			continue
@@ -274,7 +278,8 @@ func (l *loader) parse() values {
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.explicit)) {
 		if feature := rejectedFeature(name, l.explicit[name]); feature != nil {
-			l.fail(fmt.Errorf("%s=%s%s requires an unsupported feature: %s. %s", name, l.explicit[name], l.originSuffix(name), feature.reason, feature.hint))
+			l.fail(fmt.Errorf("%s=%s%s requires an unsupported feature: %s. %s",
+				name, l.explicit[name], l.originSuffix(name), feature.reason, feature.hint))
 		}
 	}
 	if ineffective := brokerDef.Ineffective(l.explicit); ineffective != "" {
@@ -341,15 +346,16 @@ func (l *loader) reportConflicts(errs []error) {
 				settings = append(settings, value)
 			}
 		}
-		l.fail(fmt.Errorf("%s (%s). %s", strings.TrimSuffix(err.Error(), "."), cmp.Or(strings.Join(settings, ", "), "not set"), e.Hint))
+		l.fail(fmt.Errorf("%s (%s). %s",
+			strings.TrimSuffix(err.Error(), "."), cmp.Or(strings.Join(settings, ", "), "not set"), e.Hint))
 	}
 	for _, key := range conflicting {
 		l.invalidKeys[key] = true
 	}
 }
 
-// describeSetting formats a key with its value and origin for an error message. It returns "" if the key is not set and has no
-// default.
+// describeSetting formats a key with its value and origin for an error message. It returns "" if the key is not set and
+// has no default.
 func (l *loader) describeSetting(key string) string {
 	k, _ := brokerDef.Lookup(key)
 	value, set := l.explicit[key]
@@ -427,7 +433,8 @@ func (l *loader) checkRequired() {
 		"controller.listener.names": "Set it to the name of the controller listener, for instance CONTROLLER.",
 	}
 	if _, zookeeper := l.explicit[zookeeperConnect]; zookeeper && l.explicit["process.roles"] == "" {
-		l.fail(l.zookeeperError(), "process.roles", "node.id", "controller.listener.names", "controller.quorum.bootstrap.servers")
+		l.fail(l.zookeeperError(), "process.roles", "node.id", "controller.listener.names",
+			"controller.quorum.bootstrap.servers")
 		if l.explicit["listeners"] == "" {
 			l.invalidKeys["listeners"] = true // The ZooKeeper migration error already suggests a value for listeners.
 		}
@@ -435,7 +442,10 @@ func (l *loader) checkRequired() {
 	}
 	for _, k := range brokerDef.keys {
 		if _, set := l.explicit[k.Name]; k.Required && !set {
-			l.fail(&Error{Reason: fmt.Sprintf("Missing required configuration %q which has no default value. %s", k.Name, hints[k.Name])}, k.Name)
+			l.fail(&Error{
+				Reason: fmt.Sprintf("Missing required configuration %q which has no default value. %s",
+					k.Name, hints[k.Name]),
+			}, k.Name)
 		}
 	}
 }
@@ -446,7 +456,8 @@ const zookeeperConnect = "zookeeper.connect"
 // zookeeperError returns an error that lists the properties, or environment variables, which convert a ZooKeeper-mode
 // configuration to KRaft.
 func (l *loader) zookeeperError() error {
-	listeners := cmp.Or(l.explicit["listeners"], wildcardListeners(l.explicit["advertised.listeners"]), "PLAINTEXT://:9092")
+	listeners := cmp.Or(l.explicit["listeners"], wildcardListeners(l.explicit["advertised.listeners"]),
+		"PLAINTEXT://:9092")
 	port := 9093
 	for strings.Contains(listeners+",", fmt.Sprintf(":%d,", port)) {
 		port++
@@ -467,12 +478,15 @@ func (l *loader) zookeeperError() error {
 			key, value, _ := strings.Cut(line, "=")
 			name := strings.TrimPrefix(l.origins[key], originVariable)
 			if sets, ok := EnvironmentKey(name); !ok || sets != key { // node.id may come from broker.id.
-				name = strings.TrimSuffix(variable, "ZOOKEEPER_CONNECT") + strings.ToUpper(strings.ReplaceAll(key, ".", "_"))
+				name = strings.TrimSuffix(variable, "ZOOKEEPER_CONNECT") +
+					strings.ToUpper(strings.ReplaceAll(key, ".", "_"))
 			}
 			lines[i] = name + "=" + value
 		}
 	}
-	return errors.New("This configuration uses ZooKeeper, which Kafka removed in version 4.0.\n" + "To run a single-node cluster, replace zookeeper.*, broker.id and listeners with these lines:\n" + strings.Join(lines, "\n"))
+	return errors.New("This configuration uses ZooKeeper, which Kafka removed in version 4.0.\n" +
+		"To run a single-node cluster, replace zookeeper.*, broker.id and listeners with these lines:\n" +
+		strings.Join(lines, "\n"))
 }
 
 // wildcardListeners derives listeners on all interfaces from the advertised listeners, as container images do when

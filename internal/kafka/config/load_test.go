@@ -25,17 +25,21 @@ func TestDefaultConfigurationIsValid(t *testing.T) {
 		t.Fatalf("Load: %v, warnings %q", err, warnings)
 	}
 	b := s.Broker
-	if !b.IsBroker || !b.IsController || b.NodeID != 1 || !slices.Equal(b.LogDirs, []string{"./moldau-data"}) || b.MetadataDir != "./moldau-data" {
+	if !b.IsBroker || !b.IsController || b.NodeID != 1 || !slices.Equal(b.LogDirs, []string{"./moldau-data"}) ||
+		b.MetadataDir != "./moldau-data" {
 		t.Errorf("roles, id or dirs: %+v", b)
 	}
-	if len(b.AdvertisedListeners) != 1 || b.AdvertisedListeners[0].String() != "PLAINTEXT://localhost:9092" || b.InterBrokerListener != "PLAINTEXT" {
+	if len(b.AdvertisedListeners) != 1 || b.AdvertisedListeners[0].String() != "PLAINTEXT://localhost:9092" ||
+		b.InterBrokerListener != "PLAINTEXT" {
 		t.Errorf("advertised %v, between brokers %v", b.AdvertisedListeners, b.InterBrokerListener)
 	}
-	if len(b.AdvertisedControllerListeners) != 1 || b.AdvertisedControllerListeners[0].String() != "CONTROLLER://localhost:9093" {
+	if len(b.AdvertisedControllerListeners) != 1 ||
+		b.AdvertisedControllerListeners[0].String() != "CONTROLLER://localhost:9093" {
 		t.Errorf("controller %v", b.AdvertisedControllerListeners)
 	}
 	if b.HTTPListener != "localhost:9080" || b.OffsetsTopicReplicationFactor != 3 || b.GroupInitialRebalanceDelay != 0 {
-		t.Errorf("http %q, offsets %d, delay %v", b.HTTPListener, b.OffsetsTopicReplicationFactor, b.GroupInitialRebalanceDelay)
+		t.Errorf("http %q, offsets %d, delay %v",
+			b.HTTPListener, b.OffsetsTopicReplicationFactor, b.GroupInitialRebalanceDelay)
 	}
 }
 
@@ -46,11 +50,26 @@ func TestDefaultsAdaptToOverrides(t *testing.T) {
 		want      string
 		set       bool
 	}{
-		{[]string{"listeners=PLAINTEXT://localhost:1,CONTROLLER://127.0.0.1:2"}, "controller.quorum.bootstrap.servers", "127.0.0.1:2", true},
-		{[]string{"listeners=PLAINTEXT://:1,CONTROLLER://:2"}, "controller.quorum.bootstrap.servers", "localhost:2", true},
+		{
+			[]string{"listeners=PLAINTEXT://localhost:1,CONTROLLER://127.0.0.1:2"},
+			"controller.quorum.bootstrap.servers",
+			"127.0.0.1:2",
+			true,
+		},
+		{
+			[]string{"listeners=PLAINTEXT://:1,CONTROLLER://:2"},
+			"controller.quorum.bootstrap.servers",
+			"localhost:2",
+			true,
+		},
 		{[]string{"controller.quorum.voters=1@localhost:9093"}, "controller.quorum.bootstrap.servers", "", true},
 		{[]string{"process.roles=broker"}, "listeners", "PLAINTEXT://localhost:9092", true},
-		{[]string{"process.roles=broker", "listeners=PLAINTEXT://localhost:1"}, "listeners", "PLAINTEXT://localhost:1", true},
+		{
+			[]string{"process.roles=broker", "listeners=PLAINTEXT://localhost:1"},
+			"listeners",
+			"PLAINTEXT://localhost:1",
+			true,
+		},
 		{[]string{"process.roles=controller"}, "listeners", "CONTROLLER://localhost:9093", true},
 		{[]string{"log.dir=/d"}, "log.dirs", "", false},
 		{[]string{"log.dir=/d"}, "log.dir", "/d", true},
@@ -75,19 +94,26 @@ log.dirs=/d
 `
 
 func TestConfigSourcesApplyInOrderOfPrecedence(t *testing.T) {
-	read := files(map[string]string{"f": combined + "num.partitions=2\nnum.io.threads=2\nnum.network.threads=2\nbackground.threads=2"})
+	read := files(map[string]string{
+		"f": combined + "num.partitions=2\nnum.io.threads=2\nnum.network.threads=2\nbackground.threads=2",
+	})
 	s, _, err := Load(Sources{
 		File: "f", ReadFile: read,
 		Properties: map[string]string{"num.io.threads": "3", "num.network.threads": "3", "background.threads": "3"},
-		Environ:    []string{"KAFKA_NUM_NETWORK_THREADS=4", "KAFKA_BACKGROUND_THREADS=4", "CLUSTER_ID=abc", "KAFKA_HEAP_OPTS=-Xmx1G", "PATH=/bin"},
-		Overrides:  []string{"background.threads = 5"},
+		Environ: []string{
+			"KAFKA_NUM_NETWORK_THREADS=4", "KAFKA_BACKGROUND_THREADS=4", "CLUSTER_ID=abc", "KAFKA_HEAP_OPTS=-Xmx1G",
+			"PATH=/bin",
+		},
+		Overrides: []string{"background.threads = 5"},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range map[string][2]string{
-		"num.partitions": {"2", "f:7"}, "num.io.threads": {"3", "the program"},
-		"num.network.threads": {"4", "environment variable KAFKA_NUM_NETWORK_THREADS"}, "background.threads": {"5", "--override"},
+		"num.partitions":             {"2", "f:7"},
+		"num.io.threads":             {"3", "the program"},
+		"num.network.threads":        {"4", "environment variable KAFKA_NUM_NETWORK_THREADS"},
+		"background.threads":         {"5", "--override"},
 		"default.replication.factor": {"1", ""},
 	} {
 		value, _ := s.Get(name)
@@ -115,7 +141,11 @@ func TestEnvironmentVariablesMapToConfigKeys(t *testing.T) {
 			t.Errorf("%s: %q, want %q", variable, got, want)
 		}
 	}
-	s, _, err := Load(Sources{Environ: []string{"KAFKA_PORT=tcp://10.0.0.1:9092", "KAFKA_SERVICE_HOST=10.0.0.1", "KAFKA_PORT_9092_TCP_PROTO=tcp"}})
+	s, _, err := Load(Sources{
+		Environ: []string{
+			"KAFKA_PORT=tcp://10.0.0.1:9092", "KAFKA_SERVICE_HOST=10.0.0.1", "KAFKA_PORT_9092_TCP_PROTO=tcp",
+		},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,9 +159,12 @@ func TestEnvironmentVariablesMapToConfigKeys(t *testing.T) {
 // Bitnami's image uses the prefix KAFKA_CFG_ and its own variable for the cluster ID.
 func TestBitnamiEnvironmentVariables(t *testing.T) {
 	s, warnings, err := Load(Sources{Environ: []string{
-		"KAFKA_CFG_PROCESS_ROLES=broker,controller", "KAFKA_CFG_NODE_ID=7", "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=7@localhost:9093",
-		"KAFKA_CFG_LISTENERS=PLAINTEXT://localhost:9092,CONTROLLER://:9093", "KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER",
-		"KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT", "KAFKA_KRAFT_CLUSTER_ID=abc", "KAFKA_ENABLE_KRAFT=yes",
+		"KAFKA_CFG_PROCESS_ROLES=broker,controller", "KAFKA_CFG_NODE_ID=7",
+		"KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=7@localhost:9093",
+		"KAFKA_CFG_LISTENERS=PLAINTEXT://localhost:9092,CONTROLLER://:9093",
+		"KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER",
+		"KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
+		"KAFKA_KRAFT_CLUSTER_ID=abc", "KAFKA_ENABLE_KRAFT=yes",
 	}})
 	if err != nil || len(warnings) > 0 {
 		t.Fatal(warnings, err)
@@ -145,14 +178,17 @@ func TestBitnamiEnvironmentVariables(t *testing.T) {
 func TestEnvironmentReplacesDefaults(t *testing.T) {
 	s, _, err := Load(Sources{Environ: []string{
 		"KAFKA_PROCESS_ROLES=broker,controller", "KAFKA_NODE_ID=3", "KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093,3@b:9093",
-		"KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093", "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://b:9092", "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
+		"KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093", "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://b:9092",
+		"KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	b := s.Broker
-	if b.OffsetsTopicReplicationFactor != 3 || b.HTTPListener != "localhost:9080" || len(b.BootstrapServers) != 0 || b.NodeID != 3 {
-		t.Errorf("replication factor %d, http %q, bootstrap %v, id %d", b.OffsetsTopicReplicationFactor, b.HTTPListener, b.BootstrapServers, b.NodeID)
+	if b.OffsetsTopicReplicationFactor != 3 || b.HTTPListener != "localhost:9080" || len(b.BootstrapServers) != 0 ||
+		b.NodeID != 3 {
+		t.Errorf("replication factor %d, http %q, bootstrap %v, id %d",
+			b.OffsetsTopicReplicationFactor, b.HTTPListener, b.BootstrapServers, b.NodeID)
 	}
 	if got := b.AdvertisedControllerListeners[0].Address(); got != "b:9093" {
 		t.Errorf("the controller is at %s, want its address among the voters", got)
@@ -161,41 +197,108 @@ func TestEnvironmentReplacesDefaults(t *testing.T) {
 
 func TestLoadErrorMessages(t *testing.T) {
 	for _, c := range []struct{ add, want string }{
-		{"num.io.threads=0", "Invalid value 0 for configuration num.io.threads: Value must be at least 1 (set at f:7). Set a number of 1 or more, or remove the line for the default, 8."},
-		{"num.io.threads=x", "Invalid value x for configuration num.io.threads: Not a number of type INT (set at f:7). Set a number of 1 or more"},
+		{
+			"num.io.threads=0", "Invalid value 0 for configuration num.io.threads: " +
+				"Value must be at least 1 (set at f:7). " +
+				"Set a number of 1 or more, or remove the line for the default, 8.",
+		},
+		{
+			"num.io.threads=x", "Invalid value x for configuration num.io.threads: " +
+				"Not a number of type INT (set at f:7). Set a number of 1 or more",
+		},
 		{`num.io.threads="8"`, "(set at f:7). Remove the quotes"},
 		{"group.share.max.size=5000", "Set a number from 1 to 1000"},
 		{"auto.create.topics.enable=yes", "Expected value to be either true or false (set at f:7). Set true or false"},
-		{"log.cleanup.policy=keep", "String must be one of: compact, delete (set at f:7). Set a comma-separated list of compact, delete"},
+		{
+			"log.cleanup.policy=keep",
+			"String must be one of: compact, delete (set at f:7). Set a comma-separated list of compact, delete",
+		},
 		{"sasl.login.refresh.window.factor=x", "Set a number, or remove"},
-		{"listeners=PLAINTEXT://:9092", "controller.listener.names must only contain values appearing in the 'listeners' configuration when running the KRaft controller role (process.roles=broker,controller at f:1, controller.listener.names=CONTROLLER at f:5, listeners=PLAINTEXT://:9092 at f:7). Add CONTROLLER://:9093 to listeners."},
-		{"listeners=nonsense", "Unable to parse nonsense to a broker endpoint (listeners=nonsense at f:7). Write NAME://host:port"},
-		{"listeners=FOO://:1,CONTROLLER://:2", "No security protocol defined for listener FOO (listeners=FOO://:1,CONTROLLER://:2 at f:7). Add the listener's name to listener.security.protocol.map, for instance FOO:PLAINTEXT."},
+		{
+			"listeners=PLAINTEXT://:9092", "controller.listener.names must only contain values appearing in the " +
+				"'listeners' configuration when running the KRaft controller role (process.roles=broker,controller " +
+				"at f:1, controller.listener.names=CONTROLLER at f:5, listeners=PLAINTEXT://:9092 at f:7). " +
+				"Add CONTROLLER://:9093 to listeners.",
+		},
+		{
+			"listeners=nonsense",
+			"Unable to parse nonsense to a broker endpoint (listeners=nonsense at f:7). Write NAME://host:port",
+		},
+		{
+			"listeners=FOO://:1,CONTROLLER://:2", "No security protocol defined for listener FOO " +
+				"(listeners=FOO://:1,CONTROLLER://:2 at f:7). " +
+				"Add the listener's name to listener.security.protocol.map, for instance FOO:PLAINTEXT.",
+		},
 		{"listeners=PLAINTEXT://:1,CONTROLLER://:1", "Each listener must have a different port"},
 		{"listeners=PLAINTEXT://:1,PLAINTEXT://:2", "Each listener must have a different name"},
 		{"listeners=CONTROLLER://:9093", "There must be at least one broker advertised listener."},
-		{"advertised.listeners=PLAINTEXT://0.0.0.0:9092", "advertised.listeners cannot use the nonroutable meta-address 0.0.0.0. Use a routable IP address (advertised.listeners=PLAINTEXT://0.0.0.0:9092 at f:7). Clients connect to the advertised address"},
+		{
+			"advertised.listeners=PLAINTEXT://0.0.0.0:9092", "advertised.listeners cannot use the nonroutable " +
+				"meta-address 0.0.0.0. Use a routable IP address (advertised.listeners=PLAINTEXT://0.0.0.0:9092 at " +
+				"f:7). Clients connect to the advertised address",
+		},
 		{"advertised.listeners=PLAINTEXT://[::]:9092", "nonroutable meta-address ::"},
-		{"advertised.listeners=SSL://a:1", "inter.broker.listener.name must be a listener name defined in advertised.listeners"},
+		{
+			"advertised.listeners=SSL://a:1",
+			"inter.broker.listener.name must be a listener name defined in advertised.listeners",
+		},
 		{"inter.broker.listener.name=NOPE", "Listener with name NOPE defined in inter.broker.listener.name not found"},
-		{"inter.broker.listener.name=PLAINTEXT\nsecurity.inter.broker.protocol=PLAINTEXT", "Only one of inter.broker.listener.name and security.inter.broker.protocol should be set (inter.broker.listener.name=PLAINTEXT at f:7, security.inter.broker.protocol=PLAINTEXT at f:8). Remove the latter."},
+		{
+			"inter.broker.listener.name=PLAINTEXT\nsecurity.inter.broker.protocol=PLAINTEXT",
+			"Only one of inter.broker.listener.name and security.inter.broker.protocol should be set " +
+				"(inter.broker.listener.name=PLAINTEXT at f:7, security.inter.broker.protocol=PLAINTEXT at f:8). " +
+				"Remove the latter.",
+		},
 		{"broker.id=7", "`node.id` and `broker.id` must be set to the same value."},
-		{"controller.quorum.voters=2@localhost:9093", "the node id 1 must be included in the set of voters controller.quorum.voters=Set(2) (process.roles=broker,controller at f:1, node.id=1 at f:2, controller.quorum.voters=2@localhost:9093 at f:7). Correct node.id, or add the entry 1@host:port."},
-		{"controller.quorum.voters=localhost:9093", "Each entry should be in the form `{id}@{host}:{port}` (set at f:7)"},
-		{"controller.quorum.bootstrap.servers=localhost", "Failed to parse host name from localhost for the configuration controller.quorum.bootstrap.servers."},
-		{"controller.quorum.bootstrap.servers=", "either controller.quorum.bootstrap.servers must contain the set of bootstrap controllers"},
-		{"process.roles=broker", "controller.listener.names must not contain a value appearing in the 'listeners' configuration when running KRaft with just the broker role"},
+		{
+			"controller.quorum.voters=2@localhost:9093", "the node id 1 must be included in the set of voters " +
+				"controller.quorum.voters=Set(2) (process.roles=broker,controller at f:1, node.id=1 at f:2, " +
+				"controller.quorum.voters=2@localhost:9093 at f:7). Correct node.id, or add the entry 1@host:port.",
+		},
+		{
+			"controller.quorum.voters=localhost:9093",
+			"Each entry should be in the form `{id}@{host}:{port}` (set at f:7)",
+		},
+		{
+			"controller.quorum.bootstrap.servers=localhost",
+			"Failed to parse host name from localhost for the configuration controller.quorum.bootstrap.servers.",
+		},
+		{
+			"controller.quorum.bootstrap.servers=",
+			"either controller.quorum.bootstrap.servers must contain the set of bootstrap controllers",
+		},
+		{
+			"process.roles=broker", "controller.listener.names must not contain a value appearing in the 'listeners' " +
+				"configuration when running KRaft with just the broker role",
+		},
 		{"process.roles=controller", "must only contain KRaft controller listeners"},
 		{"process.roles=king", "String must be one of: broker, controller"},
-		{"listener.security.protocol.map=PLAINTEXT:FOO", "Invalid security protocol `FOO` defined in listener.security.protocol.map (listener.security.protocol.map=PLAINTEXT:FOO at f:7). Use one of PLAINTEXT, SSL"},
-		{"queued.max.request.bytes=5", "queued.max.request.bytes must be larger or equal to socket.request.max.bytes (queued.max.request.bytes=5 at f:7, socket.request.max.bytes=104857600 by default). Increase the former"},
+		{
+			"listener.security.protocol.map=PLAINTEXT:FOO", "Invalid security protocol `FOO` defined in " +
+				"listener.security.protocol.map (listener.security.protocol.map=PLAINTEXT:FOO at f:7). " +
+				"Use one of PLAINTEXT, SSL",
+		},
+		{
+			"queued.max.request.bytes=5", "queued.max.request.bytes must be larger or equal to " +
+				"socket.request.max.bytes (queued.max.request.bytes=5 at f:7, socket.request.max.bytes=104857600 by " +
+				"default). Increase the former",
+		},
 		{"max.connections.per.ip=0", "max.connections.per.ip can be set to zero only if"},
 		{"log.roll.ms=0", "log.roll.ms must be greater than or equal to 1"},
 		{"log.retention.hours=0", "log.retention.ms must be unlimited (-1) or, greater than or equal to 1"},
-		{"replica.fetch.wait.max.ms=60000", "replica.fetch.wait.max.ms should always be less than or equal to replica.lag.time.max.ms"},
-		{"group.consumer.session.timeout.ms=5000", "group.consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms"},
+		{
+			"replica.fetch.wait.max.ms=60000",
+			"replica.fetch.wait.max.ms should always be less than or equal to replica.lag.time.max.ms",
+		},
+		{
+			"group.consumer.session.timeout.ms=5000",
+			"group.consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms",
+		},
 		{"cordoned.log.dirs=/x", "Missing entries : /x"},
-		{"group.coordinator.rebalance.protocols=consumer", "Disabling the 'classic' protocol is not supported (group.coordinator.rebalance.protocols=consumer at f:7). Remove the line."},
+		{
+			"group.coordinator.rebalance.protocols=consumer", "Disabling the 'classic' protocol is not supported " +
+				"(group.coordinator.rebalance.protocols=consumer at f:7). Remove the line.",
+		},
 		{"moldau.http.listener=9080", "Expected host:port, for instance localhost:9080"},
 		{"a=\\u12", `line 7: malformed \uxxxx encoding`},
 	} {
@@ -205,8 +308,14 @@ func TestLoadErrorMessages(t *testing.T) {
 		}
 	}
 	// A wildcard controller address that is derived from controller.quorum.voters causes only a warning.
-	voters := combined + "advertised.listeners=PLAINTEXT://a:9092\ncontroller.quorum.voters=1@0.0.0.0:9093\ncontroller.quorum.bootstrap.servers=\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\n"
-	if _, warnings, err := Load(Sources{File: "f", ReadFile: files(map[string]string{"f": voters}), Hostname: host}); err != nil || !strings.Contains(fmt.Sprint(warnings), "controller.quorum.voters=1@0.0.0.0:9093 is a wildcard address") {
+	voters := combined + "advertised.listeners=PLAINTEXT://a:9092\ncontroller.quorum.voters=1@0.0.0.0:9093\n" +
+		"controller.quorum.bootstrap.servers=\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\n"
+	if _, warnings, err := Load(Sources{
+		File:     "f",
+		ReadFile: files(map[string]string{"f": voters}),
+		Hostname: host,
+	}); err != nil ||
+		!strings.Contains(fmt.Sprint(warnings), "controller.quorum.voters=1@0.0.0.0:9093 is a wildcard address") {
 		t.Errorf("0.0.0.0 among the voters: %v, %v", warnings, err)
 	}
 	_, _, err := Load(Sources{File: "missing", ReadFile: files(nil)})
@@ -214,7 +323,9 @@ func TestLoadErrorMessages(t *testing.T) {
 		t.Errorf("missing file: got %v", err)
 	}
 	_, _, err = Load(Sources{Properties: map[string]string{"num.io.threads": "0"}})
-	for _, want := range []string{"num.io.threads", `"process.roles" which has no default value`, `"node.id"`, `"controller.listener.names"`} {
+	for _, want := range []string{
+		"num.io.threads", `"process.roles" which has no default value`, `"node.id"`, `"controller.listener.names"`,
+	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v does not contain %s", err, want)
 		}
@@ -238,20 +349,27 @@ num.partitions=${vault:a:b}
 listeners=PLAINTEXT://:9092
 `
 	s, warnings, err := Load(Sources{
-		File: "f", ReadFile: files(map[string]string{"f": text}), Hostname: host,
-		Environ: []string{"KAFKA_GROUP_MAX_SIZE=none"}, Overrides: []string{"inter.broker.listener.name=NOPE", "novalue", "max.connections.per.ip.overrides=a"},
+		File:      "f",
+		ReadFile:  files(map[string]string{"f": text}),
+		Hostname:  host,
+		Environ:   []string{"KAFKA_GROUP_MAX_SIZE=none"},
+		Overrides: []string{"inter.broker.listener.name=NOPE", "novalue", "max.connections.per.ip.overrides=a"},
 	})
 	if s == nil || err == nil {
 		t.Fatalf("%v, %v", s, err)
 	}
 	for _, want := range []string{
 		"line 11: malformed", `--override "novalue"`, `config.providers names "vault"`,
-		"configuration num.io.threads: Value must be at least 1 (set at f:7)", "configuration log.retention.bytes: Not a number of type LONG (set at f:8)",
+		"configuration num.io.threads: Value must be at least 1 (set at f:7)",
+		"configuration log.retention.bytes: Not a number of type LONG (set at f:8)",
 		"configuration group.max.size: Not a number of type INT (set by environment variable KAFKA_GROUP_MAX_SIZE)",
 		"is not supported (authorizer.class.name=com.example.Authorizer at f:12)",
-		"(replica.socket.timeout.ms=30000 by default, replica.fetch.wait.max.ms=60000 at f:9)", "(replica.fetch.wait.max.ms=60000 at f:9, replica.lag.time.max.ms=30000 by default)",
-		"log.roll.ms must be greater than or equal to 1 (log.roll.ms=0 at f:10)", `"a" has no colon (max.connections.per.ip.overrides=a by --override)`,
-		"inter.broker.listener.name not found in listener.security.protocol.map (inter.broker.listener.name=NOPE by --override)",
+		"(replica.socket.timeout.ms=30000 by default, replica.fetch.wait.max.ms=60000 at f:9)",
+		"(replica.fetch.wait.max.ms=60000 at f:9, replica.lag.time.max.ms=30000 by default)",
+		"log.roll.ms must be greater than or equal to 1 (log.roll.ms=0 at f:10)",
+		`"a" has no colon (max.connections.per.ip.overrides=a by --override)`,
+		"inter.broker.listener.name not found in listener.security.protocol.map (inter.broker.listener.name=NOPE by " +
+			"--override)",
 		"must only contain values appearing in the 'listeners' configuration",
 	} {
 		if strings.Count(err.Error(), want) != 1 {
@@ -264,7 +382,10 @@ listeners=PLAINTEXT://:9092
 }
 
 func TestSecretsStayOutOfErrors(t *testing.T) {
-	_, _, err := Load(Sources{File: "f", ReadFile: files(map[string]string{"f": combined + "ssl.keystore.password=hunter2\nnum.io.threads=0"})})
+	_, _, err := Load(Sources{
+		File:     "f",
+		ReadFile: files(map[string]string{"f": combined + "ssl.keystore.password=hunter2\nnum.io.threads=0"}),
+	})
 	if err == nil || strings.Contains(err.Error(), "hunter2") {
 		t.Errorf("error %v", err)
 	}
@@ -272,52 +393,104 @@ func TestSecretsStayOutOfErrors(t *testing.T) {
 
 func TestLoadWarnings(t *testing.T) {
 	for _, c := range []struct{ add, want string }{
-		{"zookeeper.connect=localhost:2181", "zookeeper.connect (f:7) has no effect: there is no ZooKeeper since Kafka 4.0"},
+		{
+			"zookeeper.connect=localhost:2181",
+			"zookeeper.connect (f:7) has no effect: there is no ZooKeeper since Kafka 4.0",
+		},
 		{"zookeeper.session.timeout.ms=1", "there is no ZooKeeper"},
 		{"inter.broker.protocol.version=3.0", "metadata.version"},
 		{"log.message.format.version=3.0", "one record format"},
 		{"broker.id=1", ""},
-		{"num.io.thread=3", "num.io.thread (f:7) is not a known configuration and has no effect; did you mean num.io.threads?"},
+		{
+			"num.io.thread=3",
+			"num.io.thread (f:7) is not a known configuration and has no effect; did you mean num.io.threads?",
+		},
 		{"ssl.keystore.locatoin=x", "did you mean ssl.keystore.location?"},
 		{"retention.ms=3", "it is a topic configuration; the broker-level default for all topics is log.retention.ms"},
 		{"totally.different.thing.of.a.plugin=1", "is not a known configuration and has no effect"},
-		{"num.partitions=1\nnum.partitions=2", "num.partitions is set twice, at f:7 and at f:8; the last value is used"},
-		{"broker.heartbeat.interval.ms=8000", "broker.heartbeat.interval.ms (8000 ms) must be less than or equal to half"},
-		{"controller.quorum.voters=1@0.0.0.0:9093", "controller.quorum.voters=1@0.0.0.0:9093 is a wildcard address, which other nodes cannot connect to: set 1@box:9093"},
+		{
+			"num.partitions=1\nnum.partitions=2",
+			"num.partitions is set twice, at f:7 and at f:8; the last value is used",
+		},
+		{
+			"broker.heartbeat.interval.ms=8000",
+			"broker.heartbeat.interval.ms (8000 ms) must be less than or equal to half",
+		},
+		{
+			"controller.quorum.voters=1@0.0.0.0:9093", "controller.quorum.voters=1@0.0.0.0:9093 is a wildcard " +
+				"address, which other nodes cannot connect to: set 1@box:9093",
+		},
 		{"controller.quorum.bootstrap.servers=[::]:9093", "other nodes cannot connect to: set box:9093"},
 		{"controller.quorum.bootstrap.servers=:9093", "set box:9093"},
 		{"listener.name.plaintext.max.connections=5", ""},
-		{"listener.name.plaintext.ssl.provider=x", "have no effect: listener.name.plaintext.ssl.provider (Moldau uses Go's TLS"},
-		{"listener.name.plaintext.sasl.kerberos.kinit.cmd=x", "have no effect: listener.name.plaintext.sasl.kerberos.kinit.cmd (tickets"},
+		{
+			"listener.name.plaintext.ssl.provider=x",
+			"have no effect: listener.name.plaintext.ssl.provider (Moldau uses Go's TLS",
+		},
+		{
+			"listener.name.plaintext.sasl.kerberos.kinit.cmd=x",
+			"have no effect: listener.name.plaintext.sasl.kerberos.kinit.cmd (tickets",
+		},
 		{"listener.name.http.ssl.client.auth=required\nlistener.name.controller.scram-sha-512.sasl.jaas.config=x", ""},
-		{"listener.name.CONTROLLER.ssl.client.auth=required", "listener.name.CONTROLLER.ssl.client.auth (f:7) has no effect: write the key in lower case"},
+		{
+			"listener.name.CONTROLLER.ssl.client.auth=required",
+			"listener.name.CONTROLLER.ssl.client.auth (f:7) has no effect: write the key in lower case",
+		},
 		{"listener.name.controller.PLAIN.sasl.jaas.config=x", "write the key in lower case"},
-		{"listener.name.controler.ssl.client.auth=required", "has no effect: it does not name a listener in listener.security.protocol.map"},
-		{"listener.name.controller.ssl.client.auht=required", "has no effect: ssl.client.auht is not a known configuration; did you mean ssl.client.auth?"},
-		{"listener.name.controller.scram.sha.512.sasl.jaas.config=x", "scram.sha.512.sasl.jaas.config is not a known configuration"},
-		{"listener.name.controller.plain.ssl.client.auth=required", "plain.ssl.client.auth is not a known configuration"},
-		{"listener.name.controller.sasl.jaas.config=x", "has no effect: it must be set as listener.name.<listener>.<mechanism>.sasl.jaas.config"},
+		{
+			"listener.name.controler.ssl.client.auth=required",
+			"has no effect: it does not name a listener in listener.security.protocol.map",
+		},
+		{
+			"listener.name.controller.ssl.client.auht=required",
+			"has no effect: ssl.client.auht is not a known configuration; did you mean ssl.client.auth?",
+		},
+		{
+			"listener.name.controller.scram.sha.512.sasl.jaas.config=x",
+			"scram.sha.512.sasl.jaas.config is not a known configuration",
+		},
+		{
+			"listener.name.controller.plain.ssl.client.auth=required",
+			"plain.ssl.client.auth is not a known configuration",
+		},
+		{
+			"listener.name.controller.sasl.jaas.config=x",
+			"has no effect: it must be set as listener.name.<listener>.<mechanism>.sasl.jaas.config",
+		},
 		{"sasl.jaas.config=x", "sasl.jaas.config (f:7) has no effect: it must be set as"},
 		{"super.users=User:a", ""},
 		{"num.io.threads=8\nnum.network.threads=3", ""},
 		{
 			"num.io.threads=16\nlog.local.retention.ms=5\nnum.network.threads=8",
-			"These settings have no effect: log.local.retention.ms (tiered storage is not supported yet); " + "num.io.threads, num.network.threads (Moldau does not use these thread pools",
+			"These settings have no effect: log.local.retention.ms (tiered storage is not supported yet); " +
+				"num.io.threads, num.network.threads (Moldau does not use these thread pools",
 		},
-		{"sasl.enabled.mechanisms=PLAIN,PLAIN", "sasl.enabled.mechanisms contains duplicates, which are ignored: PLAIN"},
+		{
+			"sasl.enabled.mechanisms=PLAIN,PLAIN",
+			"sasl.enabled.mechanisms contains duplicates, which are ignored: PLAIN",
+		},
 		{"listeners=PLAINTEXT://:9092,CONTROLLER://localhost:9093", "remote clients are directed to box:9092"},
 	} {
-		_, warnings, err := Load(Sources{File: "f", ReadFile: files(map[string]string{"f": combined + c.add}), Hostname: host})
+		_, warnings, err := Load(Sources{
+			File:     "f",
+			ReadFile: files(map[string]string{"f": combined + c.add}),
+			Hostname: host,
+		})
 		if err != nil {
 			t.Errorf("%s: %v", c.add, err)
 		}
 		// The base configuration also sets listeners. Ignore the warning about the duplicate.
-		warnings = slices.DeleteFunc(warnings, func(w Warning) bool { return strings.HasPrefix(string(w), "listeners is set twice") })
+		warnings = slices.DeleteFunc(warnings, func(w Warning) bool {
+			return strings.HasPrefix(string(w), "listeners is set twice")
+		})
 		if got := fmt.Sprint(warnings); c.want == "" && len(warnings) > 0 || !strings.Contains(got, c.want) {
 			t.Errorf("%s:\n got %s\nwant %s", c.add, got, c.want)
 		}
 	}
-	_, warnings, err := Load(Sources{File: "f", ReadFile: files(map[string]string{"f": strings.Replace(combined, "node.id", "broker.id", 1)})})
+	_, warnings, err := Load(Sources{
+		File:     "f",
+		ReadFile: files(map[string]string{"f": strings.Replace(combined, "node.id", "broker.id", 1)}),
+	})
 	if err != nil || len(warnings) != 1 || !strings.Contains(string(warnings[0]), "use node.id") {
 		t.Errorf("broker.id alone: %v, %q", err, warnings)
 	}
@@ -338,7 +511,12 @@ ssl.truststore.password=${file:/etc/passwd:root}
 `
 	s, _, err := Load(Sources{
 		File: "f", Environ: []string{"MY_RACK=7", "HOME=/root"},
-		ReadFile: files(map[string]string{"f": text, "/secrets/a.properties": "password=p\\u0041", "/secrets/key": "k\n", "/etc/passwd": "root=x"}),
+		ReadFile: files(map[string]string{
+			"f":                     text,
+			"/secrets/a.properties": "password=p\\u0041",
+			"/secrets/key":          "k\n",
+			"/etc/passwd":           "root=x",
+		}),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -369,7 +547,8 @@ ssl.truststore.password=${file:/etc/passwd:root}
 
 func FuzzLoad(f *testing.F) {
 	f.Add(combined)
-	f.Add(combined + "listener.name.x.sasl.jaas.config=a\nmax.connections.per.ip.overrides=a:1,::1:2\nlog.roll.jitter.ms=5")
+	f.Add(combined +
+		"listener.name.x.sasl.jaas.config=a\nmax.connections.per.ip.overrides=a:1,::1:2\nlog.roll.jitter.ms=5")
 	f.Add("config.providers=a\nconfig.providers.a.class=EnvVarConfigProvider\nx=${a:b}")
 	f.Fuzz(func(t *testing.T, text string) {
 		s, _, err := Load(Sources{File: "f", ReadFile: files(map[string]string{"f": text}), Hostname: host})
@@ -403,7 +582,11 @@ func TestControllerListenerIsDerivedFromClientListener(t *testing.T) {
 
 // The replacement lines in the error about a ZooKeeper configuration form a valid KRaft configuration.
 func TestConfigurationWithZooKeeperIsTranslated(t *testing.T) {
-	old := map[string]string{"broker.id": "3", "listeners": "PLAINTEXT://localhost:9192", "zookeeper.connect": "localhost:2181"}
+	old := map[string]string{
+		"broker.id":         "3",
+		"listeners":         "PLAINTEXT://localhost:9192",
+		"zookeeper.connect": "localhost:2181",
+	}
 	_, _, err := Load(Sources{Properties: old})
 	if err == nil {
 		t.Fatal("accepted")
@@ -426,8 +609,10 @@ func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
 	for _, prefix := range []string{"KAFKA_", "KAFKA_CFG_"} {
 		old := []string{
 			prefix + "BROKER_ID=3", prefix + "ZOOKEEPER_CONNECT=zookeeper:2181",
-			prefix + "ADVERTISED_LISTENERS=INSIDE://broker:9093,OUTSIDE://localhost:9092", "KAFKA_INTER_BROKER_LISTENER_NAME=INSIDE",
-			"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT", // Bitnami's image takes both prefixes.
+			prefix + "ADVERTISED_LISTENERS=INSIDE://broker:9093,OUTSIDE://localhost:9092",
+			"KAFKA_INTER_BROKER_LISTENER_NAME=INSIDE",
+			// Bitnami's image takes both prefixes.
+			"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT",
 		}
 		_, _, err := Load(Sources{Environ: old})
 		if err == nil || strings.Contains(err.Error(), "must be equal to or a subset") {
@@ -437,14 +622,16 @@ func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
 			if variable, _, ok := strings.Cut(line, "="); ok && strings.HasPrefix(variable, "KAFKA_") {
 				at := slices.IndexFunc(old, func(entry string) bool { return strings.HasPrefix(entry, variable+"=") })
 				if at < 0 {
-					old = append([]string{line}, old...) // Prepend the variable, because the result must not depend on the order of the environment.
+					// Prepend the variable, because the result must not depend on the order of the environment.
+					old = append([]string{line}, old...)
 				} else {
 					old[at] = line
 				}
 			}
 		}
 		s, _, err := Load(Sources{Environ: old})
-		if err != nil || s.Broker.NodeID != 3 || javaString(listenerNames(s.Broker.Listeners)) != javaString([]string{"INSIDE", "OUTSIDE", "CONTROLLER"}) {
+		if err != nil || s.Broker.NodeID != 3 ||
+			javaString(listenerNames(s.Broker.Listeners)) != javaString([]string{"INSIDE", "OUTSIDE", "CONTROLLER"}) {
 			t.Fatalf("%v: %v", old, err)
 		}
 	}
@@ -452,7 +639,11 @@ func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
 
 func TestPastedPrivateKeyIsNotLoggedOrDescribed(t *testing.T) {
 	const secret = "MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg"
-	s, warnings, err := Load(Sources{File: "f", Hostname: host, ReadFile: files(map[string]string{"f": combined + "ssl.keystore.key=-----BEGIN\n" + secret + "\n"})})
+	s, warnings, err := Load(Sources{
+		File:     "f",
+		Hostname: host,
+		ReadFile: files(map[string]string{"f": combined + "ssl.keystore.key=-----BEGIN\n" + secret + "\n"}),
+	})
 	output := fmt.Sprint(warnings, err, DescribeBroker(s, nil, nil))
 	if strings.Contains(output, secret) || !strings.Contains(output, "(f:8) is not a setting") {
 		t.Errorf("%v, %v", warnings, err)
@@ -460,17 +651,25 @@ func TestPastedPrivateKeyIsNotLoggedOrDescribed(t *testing.T) {
 }
 
 func TestSecretFileEnvironmentVariables(t *testing.T) {
-	s, warnings, err := Load(Sources{ReadFile: files(map[string]string{"/etc/kafka/secrets/creds": "secret\n"}), Environ: []string{
-		"KAFKA_SSL_KEYSTORE_FILENAME=node.jks", "KAFKA_SSL_KEYSTORE_CREDENTIALS=creds", "KAFKA_SSL_KEY_CREDENTIALS=hunter2",
-		"KAFKA_SSL_TRUSTSTORE_LOCATION=/own.jks", "KAFKA_SSL_TRUSTSTORE_FILENAME=trust.jks", "KAFKA_SSL_TRUSTSTORE_CREDENTIALS=creds",
-	}})
+	s, warnings, err := Load(Sources{
+		ReadFile: files(map[string]string{"/etc/kafka/secrets/creds": "secret\n"}),
+		Environ: []string{
+			"KAFKA_SSL_KEYSTORE_FILENAME=node.jks", "KAFKA_SSL_KEYSTORE_CREDENTIALS=creds",
+			"KAFKA_SSL_KEY_CREDENTIALS=hunter2",
+			"KAFKA_SSL_TRUSTSTORE_LOCATION=/own.jks", "KAFKA_SSL_TRUSTSTORE_FILENAME=trust.jks",
+			"KAFKA_SSL_TRUSTSTORE_CREDENTIALS=creds",
+		},
+	})
 	output := fmt.Sprint(warnings)
 	if err != nil || !strings.Contains(output, "KAFKA_SSL_KEY_CREDENTIALS") || strings.Contains(output, "hunter2") {
 		t.Fatal(warnings, err)
 	}
 	for key, want := range map[string]string{
-		"ssl.keystore.location": "/etc/kafka/secrets/node.jks", "ssl.keystore.password": "secret", "ssl.key.password": "",
-		"ssl.truststore.location": "/own.jks", "ssl.truststore.password": "secret",
+		"ssl.keystore.location":   "/etc/kafka/secrets/node.jks",
+		"ssl.keystore.password":   "secret",
+		"ssl.key.password":        "",
+		"ssl.truststore.location": "/own.jks",
+		"ssl.truststore.password": "secret",
 	} {
 		if got := s.explicit[key]; got != want {
 			t.Errorf("%s=%s, want %s", key, got, want)
@@ -479,7 +678,11 @@ func TestSecretFileEnvironmentVariables(t *testing.T) {
 }
 
 func TestCommaSeparatedSuperUsersCauseWarning(t *testing.T) {
-	for users, want := range map[string]int{"User:a,User:b": 1, "User:a, User:b;User:c": 1, "User:CN=a,OU=b;User:c": 0} {
+	for users, want := range map[string]int{
+		"User:a,User:b":         1,
+		"User:a, User:b;User:c": 1,
+		"User:CN=a,OU=b;User:c": 0,
+	} {
 		_, warnings, err := Load(Sources{Overrides: []string{"super.users=" + users}})
 		if err != nil || len(warnings) != want {
 			t.Error(users, warnings, err)
@@ -490,7 +693,8 @@ func TestCommaSeparatedSuperUsersCauseWarning(t *testing.T) {
 func TestExternalRegistryDisablesRegistryListener(t *testing.T) {
 	s, _, err := Load(Sources{Overrides: []string{"moldau.registry.url=http://localhost:8081"}})
 	h := s.Broker.HTTP
-	if err != nil || h.ServiceListeners["moldau.registry.listener"] != "" || h.ServiceListeners["moldau.rest.listener"] == "" {
+	if err != nil || h.ServiceListeners["moldau.registry.listener"] != "" ||
+		h.ServiceListeners["moldau.rest.listener"] == "" {
 		t.Error(h.ServiceListeners["moldau.registry.listener"], h.ServiceListeners["moldau.rest.listener"], err)
 	}
 }

@@ -9,7 +9,8 @@ import (
 // mode. All other keys can be altered at any time.
 func (d *Def) Markdown() string {
 	var out strings.Builder
-	out.WriteString("| Key | Type | Default | Valid values | Importance | Update mode | Description |\n|---|---|---|---|---|---|---|\n")
+	out.WriteString("| Key | Type | Default | Valid values | Importance | Update mode | Description |\n" +
+		"|---|---|---|---|---|---|---|\n")
 	broker := d == brokerDef || d == moldauDef
 	for i := range d.keys {
 		k := &d.keys[i]
@@ -21,7 +22,8 @@ func (d *Def) Markdown() string {
 			changes = k.Dynamic.String()
 		}
 		fmt.Fprintf(&out, "| `%s` | %s | %s | %s | %s | %s | %s |\n", k.Name, strings.ToLower(k.Type.String()),
-			k.describeDefault(), escapeCell(k.describeValidValues()), k.Importance, changes, escapeCell(k.Doc+k.unsupportedNote()))
+			k.describeDefault(), escapeCell(k.describeValidValues()), k.Importance, changes,
+			escapeCell(k.Doc+k.unsupportedNote()))
 	}
 	return out.String()
 }

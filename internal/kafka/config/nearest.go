@@ -27,8 +27,8 @@ func Nearest(name string, candidates iter.Seq[string]) (string, bool) {
 	return best, best != ""
 }
 
-// editDistance returns the edit distance (optimal string alignment) between a and b. It may stop early and return limit if
-// the distance is at least limit.
+// editDistance returns the edit distance (optimal string alignment) between a and b. It may stop early and return limit
+// if the distance is at least limit.
 func editDistance(a, b string, limit int) int {
 	if len(a)-len(b) >= limit || len(b)-len(a) >= limit {
 		return limit

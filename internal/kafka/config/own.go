@@ -3,48 +3,88 @@ package config
 // moldauKeys are the configuration keys that Moldau has and Apache Kafka does not.
 var moldauKeys = []Key{
 	{
-		Name: "moldau.http.listener", Type: String, Default: "localhost:9080", Validator: hostPortValidator{}, Importance: Medium, MoldauOnly: true,
-		Doc: "The host:port on which the node serves /healthz, /readyz and /metrics over HTTP, and the console if moldau.console.enable allows it. If empty, the listener is disabled.",
+		Name:       "moldau.http.listener",
+		Type:       String,
+		Default:    "localhost:9080",
+		Validator:  hostPortValidator{},
+		Importance: Medium,
+		MoldauOnly: true,
+		Doc: "The host:port on which the node serves /healthz, /readyz and /metrics over HTTP, and the console if " +
+			"moldau.console.enable allows it. If empty, the listener is disabled.",
 	},
 	{
 		Name: "moldau.http.pprof", Type: Boolean, Default: false, Importance: Low, MoldauOnly: true,
-		Doc: "Whether moldau.http.listener serves Go profiles under /debug/pprof/. Profiles reveal internal details, so enable this only on a listener that untrusted clients cannot reach.",
+		Doc: "Whether moldau.http.listener serves Go profiles under /debug/pprof/. " +
+			"Profiles reveal internal details, so enable this only on a listener that untrusted clients cannot reach.",
 	},
 	{
 		Name: "moldau.network.epoll.enable", Type: Boolean, Default: true, Importance: Low, MoldauOnly: true,
-		Doc: "Whether the node serves TCP connections with its own epoll loop on Linux. If false, each connection has its own goroutines, as on other systems, which costs more CPU time. Disable it to rule out the loop as the cause of a problem.",
+		Doc: "Whether the node serves TCP connections with its own epoll loop on Linux. If false, each connection " +
+			"has its own goroutines, as on other systems, which costs more CPU time. " +
+			"Disable it to rule out the loop as the cause of a problem.",
 	},
 	{
 		Name: "moldau.sasl.jaas.file", Type: String, Importance: Low, MoldauOnly: true,
-		Doc: "A JAAS file with a KafkaServer section, used for mechanisms that have no sasl.jaas.config. It can also be set with -Djava.security.auth.login.config in KAFKA_OPTS.",
+		Doc: "A JAAS file with a KafkaServer section, used for mechanisms that have no sasl.jaas.config. " +
+			"It can also be set with -Djava.security.auth.login.config in KAFKA_OPTS.",
 	},
 	{
 		Name: "moldau.sasl.kerberos.conf", Type: String, Default: "/etc/krb5.conf", Importance: Low, MoldauOnly: true,
-		Doc: "The Kerberos configuration file, which lists the realms and their KDCs. It can also be set with -Djava.security.krb5.conf in KAFKA_OPTS.",
+		Doc: "The Kerberos configuration file, which lists the realms and their KDCs. " +
+			"It can also be set with -Djava.security.krb5.conf in KAFKA_OPTS.",
 	},
 	{
-		Name: "moldau.metrics.max.topics", Type: Int, Default: int32(1000), Validator: atLeast(0), Importance: Low, MoldauOnly: true,
-		Doc: "The maximum number of topics with per-topic series in /metrics. Totals always include all topics.",
+		Name:       "moldau.metrics.max.topics",
+		Type:       Int,
+		Default:    int32(1000),
+		Validator:  atLeast(0),
+		Importance: Low,
+		MoldauOnly: true,
+		Doc:        "The maximum number of topics with per-topic series in /metrics. Totals always include all topics.",
 	},
 	{
-		Name: "moldau.metrics.max.partitions", Type: Int, Default: int32(10000), Validator: atLeast(0), Importance: Low, MoldauOnly: true,
-		Doc: "The maximum number of partitions with per-partition series in /metrics. The limit applies separately to log metrics and to group lag metrics.",
+		Name:       "moldau.metrics.max.partitions",
+		Type:       Int,
+		Default:    int32(10000),
+		Validator:  atLeast(0),
+		Importance: Low,
+		MoldauOnly: true,
+		Doc: "The maximum number of partitions with per-partition series in /metrics. " +
+			"The limit applies separately to log metrics and to group lag metrics.",
 	},
 	{
-		Name: "moldau.metrics.max.groups", Type: Int, Default: int32(1000), Validator: atLeast(0), Importance: Low, MoldauOnly: true,
-		Doc: "The maximum number of groups with per-group series in /metrics.",
+		Name:       "moldau.metrics.max.groups",
+		Type:       Int,
+		Default:    int32(1000),
+		Validator:  atLeast(0),
+		Importance: Low,
+		MoldauOnly: true,
+		Doc:        "The maximum number of groups with per-group series in /metrics.",
 	},
 	{
-		Name: "moldau.metrics.max.client.series", Type: Int, Default: int32(20000), Validator: atLeast(0), Importance: Low, MoldauOnly: true,
-		Doc: "The maximum total number of series in /metrics for metrics that clients push. Each client is limited to 2000 series.",
+		Name:       "moldau.metrics.max.client.series",
+		Type:       Int,
+		Default:    int32(20000),
+		Validator:  atLeast(0),
+		Importance: Low,
+		MoldauOnly: true,
+		Doc: "The maximum total number of series in /metrics for metrics that clients push. " +
+			"Each client is limited to 2000 series.",
 	},
 	{
-		Name: "moldau.telemetry.otlp.url", Type: String, Default: "", Validator: httpURL, Importance: Low, MoldauOnly: true,
-		Doc: "The OTLP/HTTP endpoint to which client metrics are forwarded, such as http://collector:4318/v1/metrics. If empty, they are not forwarded.",
+		Name:       "moldau.telemetry.otlp.url",
+		Type:       String,
+		Default:    "",
+		Validator:  httpURL,
+		Importance: Low,
+		MoldauOnly: true,
+		Doc: "The OTLP/HTTP endpoint to which client metrics are forwarded, such as " +
+			"http://collector:4318/v1/metrics. If empty, they are not forwarded.",
 	},
 	{
 		Name: "moldau.telemetry.otlp.headers", Type: Password, Importance: Low, MoldauOnly: true,
-		Doc: "The HTTP headers for moldau.telemetry.otlp.url as comma-separated name=value pairs, such as Authorization=Bearer abc. The format is that of OTEL_EXPORTER_OTLP_HEADERS.",
+		Doc: "The HTTP headers for moldau.telemetry.otlp.url as comma-separated name=value pairs, such as " +
+			"Authorization=Bearer abc. The format is that of OTEL_EXPORTER_OTLP_HEADERS.",
 	},
 }
 

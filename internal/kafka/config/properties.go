@@ -167,7 +167,8 @@ func unescape(b []byte) (string, error) {
 			case 'u':
 				unit, ok := hex4(b[i+1:])
 				if !ok {
-					return "", fmt.Errorf(`malformed \uxxxx encoding: write four hexadecimal digits after \u, or \\ for a backslash`)
+					return "", fmt.Errorf(
+						`malformed \uxxxx encoding: write four hexadecimal digits after \u, or \\ for a backslash`)
 				}
 				i += 4
 				units = append(units, unit)

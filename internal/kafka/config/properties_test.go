@@ -88,7 +88,8 @@ func FuzzProperties(f *testing.F) {
 				t.Errorf("%q is on line %d", p.Name, p.Line)
 			}
 		}
-		if err != nil || strings.ContainsAny(string(b), "\\\r\f\x00") || bytes.ContainsRune(latin1UTF8(b), 0x85) || bytes.ContainsRune(latin1UTF8(b), 0xa0) {
+		if err != nil || strings.ContainsAny(string(b), "\\\r\f\x00") || bytes.ContainsRune(latin1UTF8(b), 0x85) ||
+			bytes.ContainsRune(latin1UTF8(b), 0xa0) {
 			return
 		}
 		for _, p := range list {

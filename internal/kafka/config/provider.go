@@ -95,7 +95,8 @@ func (l *loader) newProvider(name string) (provider, error) {
 		return l.directoryProvider(splitList(l.explicit[prefix+".param.allowed.paths"])), nil
 	}
 	return nil, fmt.Errorf("config.providers names %q, but %s.class is %q. Set it to one of Kafka's providers: "+
-		"org.apache.kafka.common.config.provider.EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider", name, prefix, class)
+		"org.apache.kafka.common.config.provider.EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider",
+		name, prefix, class)
 }
 
 func (l *loader) environmentProvider(allowed string) (provider, error) {
@@ -165,7 +166,8 @@ func (l *loader) directoryProvider(allowed []string) provider {
 		}
 		text, err := l.src.ReadFile(filepath.Join(path, key))
 		if err != nil {
-			return "", false, fmt.Errorf("could not read file %s for the directory config provider: %w", filepath.Join(path, key), err)
+			return "", false, fmt.Errorf("could not read file %s for the directory config provider: %w",
+				filepath.Join(path, key), err)
 		}
 		return string(text), true, nil
 	}

@@ -35,12 +35,14 @@ func ParseHostPort(s string) (host string, port int, ok bool) {
 }
 
 func parseVoters(list []string) ([]Voter, error) {
-	const form = " for the configuration controller.quorum.voters. Each entry should be in the form `{id}@{host}:{port}`."
+	const form = " for the configuration controller.quorum.voters. " +
+		"Each entry should be in the form `{id}@{host}:{port}`."
 	voters := make([]Voter, 0, len(list))
 	for _, entry := range list {
 		id, address, ok := strings.Cut(entry, "@")
 		if !ok || id == "" || address == "" || strings.Contains(address, "@") {
-			return nil, messageError("Invalid configuration value for controller.quorum.voters. Each entry should be in the form `{id}@{host}:{port}`.")
+			return nil, messageError("Invalid configuration value for controller.quorum.voters. " +
+				"Each entry should be in the form `{id}@{host}:{port}`.")
 		}
 		n, err := parseInt(id, 32)
 		if err != nil {
@@ -73,7 +75,8 @@ func (bootstrapServers) Check(name string, value any) error {
 	list, _ := value.([]string)
 	for _, entry := range list {
 		if _, _, ok := ParseHostPort(entry); !ok {
-			return messageError("Failed to parse host name from %s for the configuration %s. Each entry should be in the form \"{host}:{port}\"", entry, name)
+			return messageError("Failed to parse host name from %s for the configuration %s. "+
+				"Each entry should be in the form \"{host}:{port}\"", entry, name)
 		}
 	}
 	return nil

@@ -69,7 +69,8 @@ func clampIntervals(v values, raw map[string]string) {
 	for _, group := range []string{"consumer", "share", "streams"} {
 		name := "group." + group + ".assignment.interval.ms"
 		n := v.int(name)
-		clamped := max(min(n, v.int("group."+group+".max.assignment.interval.ms")), v.int("group."+group+".min.assignment.interval.ms"))
+		clamped := max(min(n, v.int("group."+group+".max.assignment.interval.ms")),
+			v.int("group."+group+".min.assignment.interval.ms"))
 		if _, set := raw[name]; set && clamped != n {
 			v[name] = int32(clamped)
 			raw[name] = format(v[name])

@@ -26,7 +26,8 @@ func TestTopicConfigPrecedence(t *testing.T) {
 	dynBroker := map[string]string{"log.segment.bytes": "4000000"}
 	topic := map[string]string{"segment.bytes": "5000000"}
 	for i, got := range []*Topic{
-		ResolveTopic(load(t), nil, nil, nil), ResolveTopic(static, nil, nil, nil), ResolveTopic(static, dynDefault, nil, nil),
+		ResolveTopic(load(t), nil, nil, nil), ResolveTopic(static, nil, nil, nil),
+		ResolveTopic(static, dynDefault, nil, nil),
 		ResolveTopic(static, dynDefault, dynBroker, nil), ResolveTopic(static, dynDefault, dynBroker, topic),
 	} {
 		if want := []int{1 << 30, 2000000, 3000000, 4000000, 5000000}[i]; got.SegmentBytes != want {
@@ -47,12 +48,19 @@ func TestConfigSynonymPrecedence(t *testing.T) {
 		{[]string{"log.retention.hours=2", "log.retention.minutes=3"}, nil, 168 * hour, 3 * minute},
 		{[]string{"log.retention.minutes=3", "log.retention.ms=4", "log.roll.ms=5", "log.roll.hours=6"}, nil, 5, 4},
 		{[]string{"log.retention.hours=-1"}, nil, 168 * hour, -1},
-		{[]string{"log.retention.hours=2", "log.roll.hours=6"}, map[string]string{"log.retention.ms": "7", "log.roll.ms": "8"}, 8, 7},
-		{nil, map[string]string{"log.retention.hours": "1", "log.roll.hours": "1"}, 168 * hour, 168 * hour}, // The keys in hours cannot be set dynamically.
+		{
+			[]string{"log.retention.hours=2", "log.roll.hours=6"},
+			map[string]string{"log.retention.ms": "7", "log.roll.ms": "8"},
+			8,
+			7,
+		},
+		// The keys in hours cannot be set dynamically.
+		{nil, map[string]string{"log.retention.hours": "1", "log.roll.hours": "1"}, 168 * hour, 168 * hour},
 	} {
 		got := ResolveTopic(load(t, c.static...), c.dynamic, nil, nil)
 		if got.SegmentMs != c.roll || got.RetentionMs != c.retention {
-			t.Errorf("%v %v: roll %d, retention %d; want %d, %d", c.static, c.dynamic, got.SegmentMs, got.RetentionMs, c.roll, c.retention)
+			t.Errorf("%v %v: roll %d, retention %d; want %d, %d",
+				c.static, c.dynamic, got.SegmentMs, got.RetentionMs, c.roll, c.retention)
 		}
 	}
 	if got := ResolveTopic(load(t, "log.flush.scheduler.interval.ms=9"), nil, nil, nil).FlushMs; got != 9 {
@@ -73,7 +81,11 @@ func TestResolveTopic(t *testing.T) {
 	if d.Cleanup != (Cleanup{Delete: true}) || d.FlushMessages != math.MaxInt64 || d.TimestampType != CreateTime {
 		t.Errorf("defaults: %+v", d)
 	}
-	for policy, want := range map[string]Cleanup{"": {}, "compact": {Compact: true}, "delete,compact": {Delete: true, Compact: true}} {
+	for policy, want := range map[string]Cleanup{
+		"":               {},
+		"compact":        {Compact: true},
+		"delete,compact": {Delete: true, Compact: true},
+	} {
 		if got := b.ResolveTopic(map[string]string{"cleanup.policy": policy}).Cleanup; got != want {
 			t.Errorf("cleanup.policy %q: %+v", policy, got)
 		}
@@ -100,12 +112,27 @@ func TestResolveBrokerAppliesDynamicConfigs(t *testing.T) {
 	if ResolveBroker(s, nil, nil) != s.Broker {
 		t.Error("ResolveBroker without dynamic configurations did not return the static Broker")
 	}
-	b := ResolveBroker(s, map[string]string{"num.io.threads": "9", "max.connections": "5", "listeners": "x", "group.consumer.assignment.interval.ms": "99999"},
-		map[string]string{"num.io.threads": "10", "node.id": "7", "max.connections.per.ip": "no", "listener.name.plaintext.max.connections": "3", "leader.replication.throttled.rate": "42"})
+	b := ResolveBroker(s, map[string]string{
+		"num.io.threads":                        "9",
+		"max.connections":                       "5",
+		"listeners":                             "x",
+		"group.consumer.assignment.interval.ms": "99999",
+	},
+		map[string]string{
+			"num.io.threads":         "10",
+			"node.id":                "7",
+			"max.connections.per.ip": "no",
+			"listener.name.plaintext.max.connections": "3",
+			"leader.replication.throttled.rate":       "42",
+		})
 	if b.MaxConnections != 5 || b.NodeID != 1 || b.MaxConnectionsPerIP != math.MaxInt32 {
 		t.Errorf("connections %d, id %d, per ip %d", b.MaxConnections, b.NodeID, b.MaxConnectionsPerIP)
 	}
-	for key, want := range map[string]string{"num.io.threads": "10", "leader.replication.throttled.rate": "42", "group.consumer.assignment.interval.ms": "15000"} {
+	for key, want := range map[string]string{
+		"num.io.threads":                        "10",
+		"leader.replication.throttled.rate":     "42",
+		"group.consumer.assignment.interval.ms": "15000",
+	} {
 		if v, _ := b.Value(key); v != want {
 			t.Errorf("%s is %s, want %s", key, v, want)
 		}
@@ -116,7 +143,12 @@ func TestResolveBrokerAppliesDynamicConfigs(t *testing.T) {
 	if v, _ := b.ListenerValue("OTHER", "max.connections"); v != "5" {
 		t.Errorf("max.connections of another listener: %s", v)
 	}
-	got := IgnoredDynamic(map[string]string{"node.id": "7", "max.connections": "x", "num.io.threads": "3", "listeners": "PLAINTEXT://:1"}, false)
+	got := IgnoredDynamic(map[string]string{
+		"node.id":         "7",
+		"max.connections": "x",
+		"num.io.threads":  "3",
+		"listeners":       "PLAINTEXT://:1",
+	}, false)
 	if want := []string{"listeners", "max.connections", "node.id"}; !slices.Equal(got, want) {
 		t.Errorf("ignored %v, want %v", got, want)
 	}
@@ -128,7 +160,9 @@ func TestResolveBrokerToleratesArbitraryValues(t *testing.T) {
 	names := slices.Sorted(maps.Keys(brokerDef.index))
 	proptest.Check(t, func(t *rapid.T) {
 		level := func(label string) map[string]string {
-			return rapid.MapOf(rapid.SampledFrom(names), rapid.OneOf(rapid.SampledFrom([]string{"0", "1", "-1", "7", "true", "delete", "", "1.5", "9223372036854775807"}), rapid.String())).Draw(t, label)
+			return rapid.MapOf(rapid.SampledFrom(names), rapid.OneOf(
+				rapid.SampledFrom([]string{"0", "1", "-1", "7", "true", "delete", "", "1.5", "9223372036854775807"}),
+				rapid.String())).Draw(t, label)
 		}
 		dynDefault, dynBroker := level("default"), level("broker")
 		b := ResolveBroker(s, dynDefault, dynBroker)

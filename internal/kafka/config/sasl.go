@@ -80,7 +80,9 @@ func SASLPrefix(listener, mechanism string) string {
 // value.
 func (b *Broker) SASLOf(listener, mechanism string) (SASL, error) {
 	v := b.values.clone()
-	for _, prefix := range []string{"listener.name." + strings.ToLower(listener) + ".", SASLPrefix(listener, mechanism)} {
+	for _, prefix := range []string{
+		"listener.name." + strings.ToLower(listener) + ".", SASLPrefix(listener, mechanism),
+	} {
 		v["sasl.jaas.config"] = nil
 		if err := v.setPrefixed(b.raw, prefix); err != nil {
 			return SASL{}, err

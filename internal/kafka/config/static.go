@@ -45,8 +45,8 @@ func (s *Static) Explicit() map[string]string { return maps.Clone(s.explicit) }
 // "--override". It returns "" for a default.
 func (s *Static) Origin(name string) string { return s.origins[name] }
 
-// OriginPhrase is like Origin but returns a phrase for use in a sentence, such as "at server.properties:12", "by --override"
-// or "by default".
+// OriginPhrase is like Origin but returns a phrase for use in a sentence, such as "at server.properties:12", "by
+// --override" or "by default".
 func (s *Static) OriginPhrase(name string) string { return originPhrase(s.origins[name]) }
 
 func originPhrase(origin string) string {

@@ -17,8 +17,10 @@ type TelemetrySettings struct {
 
 func (b *Broker) setTelemetry(v values) error {
 	b.TelemetrySettings = TelemetrySettings{
-		TelemetryMaxBytes: v.int("telemetry.max.bytes"), MetricsMaxClientSeries: v.int("moldau.metrics.max.client.series"),
-		TelemetryURL: v.text("moldau.telemetry.otlp.url"), TelemetryHeaders: map[string]string{},
+		TelemetryMaxBytes:      v.int("telemetry.max.bytes"),
+		MetricsMaxClientSeries: v.int("moldau.metrics.max.client.series"),
+		TelemetryURL:           v.text("moldau.telemetry.otlp.url"),
+		TelemetryHeaders:       map[string]string{},
 	}
 	const key = "moldau.telemetry.otlp.headers"
 	headers, _ := b.Value(key)
@@ -27,7 +29,8 @@ func (b *Broker) setTelemetry(v values) error {
 		value, err := url.PathUnescape(escaped)
 		name = strings.TrimSpace(name)
 		if !ok || name == "" || err != nil {
-			return withKey(messageError("%s: expected comma-separated name=value pairs; in a value, write a comma as %%2C and a percent sign as %%25", key), key)
+			return withKey(messageError("%s: expected comma-separated name=value pairs; "+
+				"in a value, write a comma as %%2C and a percent sign as %%25", key), key)
 		}
 		b.TelemetryHeaders[name] = strings.TrimSpace(value)
 	}
@@ -36,9 +39,10 @@ func (b *Broker) setTelemetry(v values) error {
 
 // ClientMetrics is a client-metrics subscription (KIP-714).
 type ClientMetrics struct {
-	MetricPrefixes []string                  // metrics
-	PushInterval   time.Duration             // interval.ms
-	ClientPatterns map[string]*regexp.Regexp // ClientPatterns is the value of the key match, parsed by ParseClientMatch.
+	MetricPrefixes []string      // metrics
+	PushInterval   time.Duration // interval.ms
+	// ClientPatterns is the value of the key match, parsed by ParseClientMatch.
+	ClientPatterns map[string]*regexp.Regexp
 }
 
 // ResolveClientMetrics parses the values of a subscription and fills in the defaults. It returns an error if a value is

@@ -22,41 +22,52 @@ type unsupportedFeature struct {
 // code. If two entries match a key, the first one applies.
 var unsupportedFeatures = []unsupportedFeature{
 	{
-		reason: "Java classes are not supported", hint: "Remove it only if topic creation does not need to be restricted.",
+		reason: "Java classes are not supported",
+		hint:   "Remove it only if topic creation does not need to be restricted.",
 		broker: []string{"create.topic.policy.class.name"},
 	},
 	{
-		reason: "Java classes are not supported", hint: "Remove it only if configuration changes do not need to be restricted.",
+		reason: "Java classes are not supported",
+		hint:   "Remove it only if configuration changes do not need to be restricted.",
 		broker: []string{"alter.config.policy.class.name"},
 	},
 	{
-		reason: "Java classes are not supported", hint: "Remove it, and map principals with ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules.",
+		reason: "Java classes are not supported",
+		hint: "Remove it, and map principals with ssl.principal.mapping.rules or " +
+			"sasl.kerberos.principal.to.local.rules.",
 		broker: []string{"principal.builder.class"},
 	},
 	{
-		reason: "Java classes are not supported", hint: "Remove it, and configure certificates with ssl.keystore.location and ssl.truststore.location.",
+		reason: "Java classes are not supported",
+		hint:   "Remove it, and configure certificates with ssl.keystore.location and ssl.truststore.location.",
 		broker: []string{"ssl.engine.factory.class"},
 	},
 	{
 		reason: "Moldau uses Go's TLS implementation, and ssl.enabled.protocols selects the versions",
 		broker: []string{
-			"ssl.protocol", "ssl.provider", "security.providers", "ssl.keymanager.algorithm", "ssl.trustmanager.algorithm", "ssl.secure.random.implementation",
+			"ssl.protocol", "ssl.provider", "security.providers", "ssl.keymanager.algorithm",
+			"ssl.trustmanager.algorithm", "ssl.secure.random.implementation",
 		},
 	},
 	{
-		reason: "tiered storage is not supported yet", hint: "Remove it, and make sure that log.dirs has enough space for all retained data.",
+		reason: "tiered storage is not supported yet",
+		hint:   "Remove it, and make sure that log.dirs has enough space for all retained data.",
 		broker: []string{"remote.log.storage.system.enable"},
 	},
 	{
 		reason: "tiered storage is not supported yet",
-		broker: []string{"remote.*", "log.local.retention.*", "log.remote.copy.lag.*", "follower.fetch.last.tiered.offset.enable"},
-		topic:  []string{"remote.*", "local.retention.*"},
+		broker: []string{
+			"remote.*", "log.local.retention.*", "log.remote.copy.lag.*", "follower.fetch.last.tiered.offset.enable",
+		},
+		topic: []string{"remote.*", "local.retention.*"},
 	},
 	{
-		reason: "tickets and tokens are renewed at the first login after the window factor of their lifetime has elapsed",
+		reason: "tickets and tokens are renewed at the first login after the window factor of their lifetime has " +
+			"elapsed",
 		broker: []string{
 			"sasl.kerberos.kinit.cmd", "sasl.kerberos.ticket.renew.jitter", "sasl.kerberos.min.time.before.relogin",
-			"sasl.login.refresh.window.jitter", "sasl.login.refresh.min.period.seconds", "sasl.login.refresh.buffer.seconds",
+			"sasl.login.refresh.window.jitter", "sasl.login.refresh.min.period.seconds",
+			"sasl.login.refresh.buffer.seconds",
 		},
 	},
 	{
@@ -72,7 +83,8 @@ var unsupportedFeatures = []unsupportedFeature{
 		broker: []string{"transaction.two.phase.commit.enable"},
 	},
 	{
-		reason: "Java classes are not supported, and the equivalents of Apache Kafka's built-in classes are always used",
+		reason: "Java classes are not supported, and the equivalents of Apache Kafka's built-in classes are " +
+			"always used",
 		broker: []string{
 			"group.share.assignors", "group.share.persister.class.name", "group.share.dlq.manager.class.name",
 			"group.streams.assignors", "group.streams.topology.description.plugin.class",
@@ -81,27 +93,36 @@ var unsupportedFeatures = []unsupportedFeature{
 	},
 	{
 		reason: "assignments are always computed on the coordinator's own threads",
-		broker: []string{"group.consumer.assignor.offload.enable", "group.share.assignor.offload.enable", "group.streams.assignor.offload.enable"},
-		group:  []string{"consumer.assignor.offload.enable", "share.assignor.offload.enable", "streams.assignor.offload.enable"},
+		broker: []string{
+			"group.consumer.assignor.offload.enable", "group.share.assignor.offload.enable",
+			"group.streams.assignor.offload.enable",
+		},
+		group: []string{
+			"consumer.assignor.offload.enable", "share.assignor.offload.enable", "streams.assignor.offload.enable",
+		},
 	},
 	{
 		reason: "communication between nodes does not use these timeouts and sizes",
 		broker: []string{
-			"controller.quorum.fetch.timeout.ms", "controller.quorum.election.backoff.max.ms", "controller.quorum.append.linger.ms",
+			"controller.quorum.fetch.timeout.ms", "controller.quorum.election.backoff.max.ms",
+			"controller.quorum.append.linger.ms",
 			"controller.quorum.retry.backoff.ms", "controller.socket.timeout.ms", "replica.socket.receive.buffer.bytes",
 			"log.dir.failure.timeout.ms",
 		},
 	},
 	{
-		reason: "metrics are served in Prometheus format at /metrics on moldau.http.listener, not through Java reporters",
+		reason: "metrics are served in Prometheus format at /metrics on moldau.http.listener, not through Java " +
+			"reporters",
 		broker: []string{"metric.reporters", "metrics.*", "kafka.metrics.*"},
 	},
 	{
 		reason: "Moldau does not use these thread pools, queues and buffers",
 		broker: []string{
-			"num.io.threads", "num.network.threads", "background.threads", "queued.max.requests", "fetch.purgatory.purge.interval.requests",
+			"num.io.threads", "num.network.threads", "background.threads", "queued.max.requests",
+			"fetch.purgatory.purge.interval.requests",
 			"producer.purgatory.purge.interval.requests", "delete.records.purgatory.purge.interval.requests",
-			"offsets.load.buffer.size", "log.initial.task.delay.ms", "controller.performance.*", "server.max.startup.time.ms",
+			"offsets.load.buffer.size", "log.initial.task.delay.ms", "controller.performance.*",
+			"server.max.startup.time.ms",
 			"share.fetch.purgatory.purge.interval.requests", "share.coordinator.load.buffer.size",
 			"transaction.state.log.load.buffer.size", "internal.metadata.*", "unstable.*",
 		},
@@ -184,7 +205,8 @@ func (d *Def) Ineffective(set map[string]string) string {
 	names := map[*unsupportedFeature][]string{}
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		k, ok := d.Lookup(name)
-		for _, overridden := range brokerSynonyms(name, true) { // Resolve a listener override to the key that it overrides.
+		for _, overridden := range brokerSynonyms(name, true) {
+			// Resolve a listener override to the key that it overrides.
 			if !ok && d == brokerDef {
 				k, ok = d.Lookup(overridden)
 			}

@@ -7,8 +7,9 @@ import (
 
 func TestUnsupportedFeaturesNameExistingKeys(t *testing.T) {
 	defs := map[*Def]func(*unsupportedFeature) []string{
-		brokerDef: func(l *unsupportedFeature) []string { return l.broker }, topicDef: func(l *unsupportedFeature) []string { return l.topic },
-		groupDef: func(l *unsupportedFeature) []string { return l.group },
+		brokerDef: func(l *unsupportedFeature) []string { return l.broker },
+		topicDef:  func(l *unsupportedFeature) []string { return l.topic },
+		groupDef:  func(l *unsupportedFeature) []string { return l.group },
 	}
 	for def, names := range defs {
 		for i := range unsupportedFeatures {
@@ -16,7 +17,8 @@ func TestUnsupportedFeaturesNameExistingKeys(t *testing.T) {
 				prefix, all := strings.CutSuffix(name, "*")
 				found := 0
 				for _, k := range def.keys {
-					if k.unsupported == &unsupportedFeatures[i] && (k.Name == name || all && strings.HasPrefix(k.Name, prefix)) {
+					if k.unsupported == &unsupportedFeatures[i] &&
+						(k.Name == name || all && strings.HasPrefix(k.Name, prefix)) {
 						found++
 					}
 				}
@@ -35,8 +37,14 @@ func TestIneffectiveListsUnsupportedSettings(t *testing.T) {
 	}{
 		{map[string]string{"cleanup.policy": "delete", "retention.ms": "1", "nonsense": "1"}, ""},
 		{map[string]string{"local.retention.ms": "-2"}, ""},
-		{map[string]string{"local.retention.bytes": "5", "local.retention.ms": "5"}, "local.retention.bytes, local.retention.ms (tiered storage is not"},
-		{map[string]string{"errors.deadletterqueue.group.enable": "true", "local.retention.ms": "5"}, "local.retention.ms (tiered storage is not supported yet)"},
+		{
+			map[string]string{"local.retention.bytes": "5", "local.retention.ms": "5"},
+			"local.retention.bytes, local.retention.ms (tiered storage is not",
+		},
+		{
+			map[string]string{"errors.deadletterqueue.group.enable": "true", "local.retention.ms": "5"},
+			"local.retention.ms (tiered storage is not supported yet)",
+		},
 	} {
 		if got := topicDef.Ineffective(c.set); !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%v: %q, want %q", c.set, got, c.want)

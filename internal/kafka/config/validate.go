@@ -67,15 +67,19 @@ func validateTopic(broker values, existing, topic map[string]string) error {
 	}
 	v := topicValues(broker, topic)
 	if lowest, highest := v.int64("min.compaction.lag.ms"), v.int64("max.compaction.lag.ms"); lowest > highest {
-		return kafka.Errorf(kerr.InvalidConfig, "conflict topic config setting min.compaction.lag.ms (%d) > max.compaction.lag.ms (%d)", lowest, highest)
+		return kafka.Errorf(kerr.InvalidConfig,
+			"conflict topic config setting min.compaction.lag.ms (%d) > max.compaction.lag.ms (%d)", lowest, highest)
 	}
 	if v.bool("remote.storage.enable") {
 		return invalidConfig(checkTiered(broker, v))
 	}
 	if strings.EqualFold(existing["remote.storage.enable"], "true") && !v.bool("remote.log.delete.on.disable") {
-		return kafka.Errorf(kerr.InvalidConfig, "It is invalid to disable remote storage without deleting remote data. "+
-			"If you want to keep the remote data and turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. "+
-			"If you want to disable remote storage and delete all remote data, please set `remote.storage.enable=false,remote.log.delete.on.disable=true`.")
+		return kafka.Errorf(kerr.InvalidConfig,
+			"It is invalid to disable remote storage without deleting remote data. "+
+				"If you want to keep the remote data and turn to read only, please set "+
+				"`remote.storage.enable=true,remote.log.copy.disable=true`. "+
+				"If you want to disable remote storage and delete all remote data, please set "+
+				"`remote.storage.enable=false,remote.log.delete.on.disable=true`.")
 	}
 	return nil
 }
@@ -83,19 +87,23 @@ func validateTopic(broker values, existing, topic map[string]string) error {
 // checkTiered checks the constraints on topics with tiered storage.
 func checkTiered(broker, v values) error {
 	if !broker.bool("remote.log.storage.system.enable") {
-		return messageError("Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.")
+		return messageError("Tiered Storage functionality is disabled in the broker. " +
+			"Topic cannot be configured with remote log storage.")
 	}
 	if policy := v.list("cleanup.policy"); len(policy) > 0 && !slices.Equal(policy, []string{"delete"}) {
-		return messageError("Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list.")
+		return messageError(
+			"Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list.")
 	}
 	for _, unit := range []string{"bytes", "ms"} {
-		err := checkLocalRetention("local.retention."+unit, v.int64("local.retention."+unit), "retention."+unit, v.int64("retention."+unit))
+		err := checkLocalRetention("local.retention."+unit, v.int64("local.retention."+unit), "retention."+unit,
+			v.int64("retention."+unit))
 		if err != nil {
 			return err
 		}
 	}
 	for _, unit := range []string{"bytes", "ms"} {
-		err := checkCopyLag("remote.copy.lag."+unit, v.int64("remote.copy.lag."+unit), "local.retention."+unit, v.int64("local.retention."+unit), v.int64("retention."+unit))
+		err := checkCopyLag("remote.copy.lag."+unit, v.int64("remote.copy.lag."+unit), "local.retention."+unit,
+			v.int64("local.retention."+unit), v.int64("retention."+unit))
 		if err != nil {
 			return err
 		}
@@ -103,7 +111,9 @@ func checkTiered(broker, v values) error {
 	if v.bool("remote.log.copy.disable") {
 		for _, unit := range []string{"bytes", "ms"} {
 			if local := v.int64("local.retention." + unit); local != -2 && local != v.int64("retention."+unit) {
-				return messageError("When `remote.log.copy.disable` is set to true, the `local.retention.%s` and `retention.%s` must be set to the identical value because there will be no more logs copied to the remote storage.", unit, unit)
+				return messageError("When `remote.log.copy.disable` is set to true, the `local.retention.%s` and "+
+					"`retention.%s` must be set to the identical value because there will be no more logs copied to "+
+					"the remote storage.", unit, unit)
 			}
 		}
 	}
@@ -115,10 +125,18 @@ func checkLocalRetention(name string, local int64, allName string, all int64) er
 		return nil
 	}
 	if local == -1 {
-		return &Error{Name: name, Value: "-1", Reason: "Value must not be -1 as " + allName + " value is set as " + format(all) + "."}
+		return &Error{
+			Name:   name,
+			Value:  "-1",
+			Reason: "Value must not be -1 as " + allName + " value is set as " + format(all) + ".",
+		}
 	}
 	if local > all {
-		return &Error{Name: name, Value: format(local), Reason: "Value must not be more than " + allName + " property value: " + format(all)}
+		return &Error{
+			Name:   name,
+			Value:  format(local),
+			Reason: "Value must not be more than " + allName + " property value: " + format(all),
+		}
 	}
 	return nil
 }
@@ -128,7 +146,11 @@ func checkCopyLag(name string, lag int64, localName string, local, all int64) er
 		local = all
 	}
 	if lag > 0 && local >= 0 && lag > local {
-		return &Error{Name: name, Value: format(lag), Reason: "Value must not exceed " + localName + " (effective value: " + format(local) + ")"}
+		return &Error{
+			Name:   name,
+			Value:  format(lag),
+			Reason: "Value must not exceed " + localName + " (effective value: " + format(local) + ")",
+		}
 	}
 	return nil
 }
@@ -153,7 +175,8 @@ func (b *Broker) ValidateGroup(group map[string]string) error {
 		}
 	}
 	if topic, _ := parsed["errors.deadletterqueue.topic.name"].(string); strings.HasPrefix(topic, "__") {
-		return kafka.Errorf(kerr.InvalidConfig, "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'")
+		return kafka.Errorf(kerr.InvalidConfig,
+			"errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'")
 	}
 	return nil
 }
@@ -185,7 +208,9 @@ func (b *Broker) checkGroupBounds(parsed map[string]any) error {
 func (b *Broker) checkAssignor(parsed map[string]any) error {
 	name, set := parsed["streams.assignor.name"].(string)
 	if known := b.values.list("group.streams.assignors"); set && !slices.Contains(known, name) {
-		return messageError("streams.assignor.name '%s' is not a registered task assignor. Registered assignors are: %s.", name, javaString(known))
+		return messageError(
+			"streams.assignor.name '%s' is not a registered task assignor. Registered assignors are: %s.",
+			name, javaString(known))
 	}
 	return nil
 }
@@ -212,13 +237,15 @@ func (b *Broker) checkHeartbeats(parsed map[string]any) error {
 
 // clientMatchKeys are the client attributes that a client-metrics subscription can match.
 var clientMatchKeys = []string{
-	"client_instance_id", "client_id", "client_software_name", "client_software_version", "client_source_address", "client_source_port",
+	"client_instance_id", "client_id", "client_software_name", "client_software_version", "client_source_address",
+	"client_source_port",
 }
 
 // ValidateClientMetrics validates the new values of a subscription. Errors are INVALID_REQUEST or INVALID_CONFIG with
 // Kafka's message.
 func ValidateClientMetrics(subscription map[string]string) error {
-	if err := clientMetricsDef.checkNames(subscription, kerr.InvalidRequest, "Unknown client metrics configuration"); err != nil {
+	if err := clientMetricsDef.checkNames(subscription, kerr.InvalidRequest,
+		"Unknown client metrics configuration"); err != nil {
 		return err
 	}
 	parsed, err := clientMetricsDef.parseAll(subscription)
@@ -226,7 +253,8 @@ func ValidateClientMetrics(subscription map[string]string) error {
 		return invalidConfig(err)
 	}
 	if ms, set := parsed["interval.ms"].(int32); set && (ms < 100 || ms > 3600000) {
-		return kafka.Errorf(kerr.InvalidRequest, "Invalid value %d for interval.ms, interval must be between 100 and 3600000 (1 hour)", ms)
+		return kafka.Errorf(kerr.InvalidRequest,
+			"Invalid value %d for interval.ms, interval must be between 100 and 3600000 (1 hour)", ms)
 	}
 	match, _ := parsed["match"].([]string)
 	_, err = ParseClientMatch(match)
@@ -264,7 +292,9 @@ func invalidRequest(format string, args ...any) error {
 // ValidateBroker validates a change to this broker's dynamic configuration or, if perBroker is false, to the
 // cluster-wide defaults. dynDefault and dynBroker are the current configurations, and next is the complete new content
 // of the altered one. Errors are INVALID_REQUEST with Kafka's message.
-func ValidateBroker(static *Static, dynDefault, dynBroker map[string]string, perBroker bool, next map[string]string) error {
+func ValidateBroker(
+	static *Static, dynDefault, dynBroker map[string]string, perBroker bool, next map[string]string,
+) error {
 	if err := ValidateBrokerDynamic(perBroker, next); err != nil {
 		return err
 	}
@@ -364,8 +394,10 @@ func checkNeedsRestart(from, to *Broker) error {
 }
 
 var threadKeys = []string{
-	"num.io.threads", "num.network.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir", "background.threads", "log.cleaner.threads",
-	"remote.log.reader.threads", "remote.log.manager.copier.thread.pool.size", "remote.log.manager.expiration.thread.pool.size",
+	"num.io.threads", "num.network.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir",
+	"background.threads", "log.cleaner.threads",
+	"remote.log.reader.threads", "remote.log.manager.copier.thread.pool.size",
+	"remote.log.manager.expiration.thread.pool.size",
 	"remote.log.manager.follower.thread.pool.size",
 }
 
@@ -396,7 +428,8 @@ func checkRetentionDefaults(_, to *Broker) error {
 		if err != nil {
 			return err
 		}
-		err = checkCopyLag("log.remote.copy.lag."+unit, v.int64("log.remote.copy.lag."+unit), "log.local.retention."+unit, local, retention[unit])
+		err = checkCopyLag("log.remote.copy.lag."+unit, v.int64("log.remote.copy.lag."+unit),
+			"log.local.retention."+unit, local, retention[unit])
 		if err != nil {
 			return err
 		}
@@ -411,7 +444,8 @@ func checkListenerChange(from, to *Broker) error {
 	advertised := listenerNames(from.AdvertisedListeners)
 	for _, name := range advertised {
 		if !slices.Contains(next, name) {
-			return messageError("Advertised listeners '%s' must be a subset of listeners '%s'", javaString(advertised), javaString(next))
+			return messageError("Advertised listeners '%s' must be a subset of listeners '%s'",
+				javaString(advertised), javaString(next))
 		}
 	}
 	for _, name := range next {

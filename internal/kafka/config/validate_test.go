@@ -14,15 +14,27 @@ import (
 // messageDifferences maps Kafka's error messages to Moldau's where they differ. Most of these Kafka messages expose a
 // Java exception or a missing Java class.
 var messageDifferences = map[string]string{
-	"/ by zero": "Invalid dynamic configuration: Dynamic thread count update validation failed for log.cleaner.threads=0, value should be at least 1",
-	"Invalid dynamic configuration: Log cleaner threads cannot be increased to more than double the current value 1": "Invalid dynamic configuration: Dynamic thread count update validation failed for log.cleaner.threads=9, value should not be greater than double the current value 1",
-	"Error parsing configuration property 'max.connections.per.ip.overrides': begin 0, end -1, length 1":             `Error parsing configuration property 'max.connections.per.ip.overrides': "a" has no colon`,
+	"/ by zero": "Invalid dynamic configuration: " +
+		"Dynamic thread count update validation failed for log.cleaner.threads=0, value should be at least 1",
+	"Invalid dynamic configuration: Log cleaner threads cannot be increased to more than double the current " +
+		"value 1": "Invalid dynamic configuration: Dynamic thread count update validation failed for " +
+		"log.cleaner.threads=9, value should not be greater than double the current value 1",
+	"Error parsing configuration property 'max.connections.per.ip.overrides': begin 0, end -1, " +
+		"length 1": `Error parsing configuration property 'max.connections.per.ip.overrides': "a" has no colon`,
 	`For input string: "x"`: `max.connections.per.ip.overrides: the limit "x" of a is not a number`,
-	"Invalid dynamic configuration: Validation of dynamic config update of Set(metric.reporters) failed with class class kafka.server.DynamicMetricsReporters": "OK",
-	"Invalid value x.y for configuration principal.builder.class: Class x.y could not be found.":                                                               "Invalid dynamic configuration: principal.builder.class requires an unsupported feature: Java classes are not supported. Remove it, and map principals with ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules.",
-	"Configuration 'sasl.enabled.mechanisms' values must not be duplicated.":                                                                                   "OK",
-	"Cannot update these configs dynamically: [node.id, log.dirs]":                                                                                             "Cannot update these configs dynamically: [log.dirs, node.id]",
-	"Invalid dynamic configuration: Security protocol cannot be updated for existing listener ListenerName(PLAINTEXT)":                                         "Invalid dynamic configuration: Security protocol cannot be updated for existing listener PLAINTEXT",
+	"Invalid dynamic configuration: Validation of dynamic config update of Set(metric.reporters) failed with class " +
+		"class kafka.server.DynamicMetricsReporters": "OK",
+	"Invalid value x.y for configuration principal.builder.class: Class x.y could not " +
+		"be found.": "Invalid dynamic configuration: principal.builder.class requires an unsupported feature: Java " +
+		"classes are not supported. " +
+		"Remove it, and map principals with ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules.",
+	"Configuration 'sasl.enabled.mechanisms' values must not be " +
+		"duplicated.": "OK",
+	"Cannot update these configs dynamically: [node.id, " +
+		"log.dirs]": "Cannot update these configs dynamically: [log.dirs, node.id]",
+	"Invalid dynamic configuration: Security protocol cannot be updated for existing listener " +
+		"ListenerName(PLAINTEXT)": "Invalid dynamic configuration: " +
+		"Security protocol cannot be updated for existing listener PLAINTEXT",
 }
 
 // The golden file starts from the dynamic configurations that are set at the end of TestDescribeConfigsMatchesKafka.
@@ -33,13 +45,23 @@ func TestAlterConfigsValidationMatchesKafka(t *testing.T) {
 	}
 	state := map[string]map[string]string{
 		"broker ": {
-			"min.insync.replicas": "1", "log.retention.ms": "7200000", "message.max.bytes": "2000000", "num.io.threads": "5",
-			"max.connections": "77", "group.consumer.assignment.interval.ms": "2000", "unclean.leader.election.enable": "true",
-			"leader.replication.throttled.rate": "1000", "dynamic.plugin.secret": "x",
+			"min.insync.replicas":                   "1",
+			"log.retention.ms":                      "7200000",
+			"message.max.bytes":                     "2000000",
+			"num.io.threads":                        "5",
+			"max.connections":                       "77",
+			"group.consumer.assignment.interval.ms": "2000",
+			"unclean.leader.election.enable":        "true",
+			"leader.replication.throttled.rate":     "1000",
+			"dynamic.plugin.secret":                 "x",
 		},
 		"broker 1": {
-			"log.retention.ms": "3600000", "log.roll.ms": "999999", "follower.replication.throttled.rate": "5000",
-			"listener.name.plaintext.max.connections": "50", "log.cleaner.io.max.bytes.per.second": "1.0E7", "log.cleanup.policy": "compact",
+			"log.retention.ms":                        "3600000",
+			"log.roll.ms":                             "999999",
+			"follower.replication.throttled.rate":     "5000",
+			"listener.name.plaintext.max.connections": "50",
+			"log.cleaner.io.max.bytes.per.second":     "1.0E7",
+			"log.cleanup.policy":                      "compact",
 		},
 		"topic plain": {}, "group g1": {}, "metrics m1": {},
 	}
@@ -66,7 +88,8 @@ func TestAlterConfigsValidationMatchesKafka(t *testing.T) {
 		got := formatResult(alter(static, state, resource, next))
 		want = expectedResult(want)
 		if want == "OK" && changes[0] == "listeners" {
-			want = "INVALID_REQUEST|Invalid dynamic configuration: listeners is only read at startup: change it in server.properties and restart the node"
+			want = "INVALID_REQUEST|Invalid dynamic configuration: listeners is only read at startup: " +
+				"change it in server.properties and restart the node"
 		}
 		if got != want {
 			t.Errorf("%s %q:\n got %s\nwant %s", resource, changes, got, want)
@@ -88,7 +111,11 @@ func TestStartupOnlyKeysRejectDynamicUpdates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, value := range map[string]string{SuperUsersKey: "User:b", AllowIfNoACLKey: "false", "moldau.audit.file": "audit"} {
+	for name, value := range map[string]string{
+		SuperUsersKey:       "User:b",
+		AllowIfNoACLKey:     "false",
+		"moldau.audit.file": "audit",
+	} {
 		set := map[string]string{name: value}
 		for _, perBroker := range []bool{true, false} {
 			got := formatResult(ValidateBroker(static, nil, nil, perBroker, set))
@@ -139,7 +166,8 @@ func expectedResult(want string) string {
 		return want
 	}
 	if reason, ok := strings.CutPrefix(message, "Invalid value org.apache.kafka.common.config.ConfigException: "); ok {
-		message = "Invalid dynamic configuration: " + strings.TrimSuffix(reason, " for configuration Invalid dynamic configuration")
+		message = "Invalid dynamic configuration: " +
+			strings.TrimSuffix(reason, " for configuration Invalid dynamic configuration")
 	}
 	if other, ok := messageDifferences[message]; ok {
 		message = other

@@ -192,7 +192,8 @@ func (throttledReplicas) Check(name string, value any) error {
 	items, _ := value.([]string)
 	bad := slices.ContainsFunc(items, func(s string) bool { return !throttledReplica.MatchString(javaTrim(s)) })
 	if bad && javaTrim(strings.Join(items, "")) != "*" {
-		return valueError(name, value, name+" must be the literal '*' or a list of replicas in the following format: "+throttledReplicas{}.String())
+		return valueError(name, value, name+" must be the literal '*' or a list of replicas in the following format: "+
+			throttledReplicas{}.String())
 	}
 	return nil
 }
@@ -207,7 +208,8 @@ type offsetReset struct{}
 func (offsetReset) Check(name string, value any) error {
 	s, _ := value.(string)
 	if _, _, err := ParseOffsetReset(s); err != nil {
-		return valueError(name, value, fmt.Sprintf("Invalid value `%s` for configuration %s. The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.", s, name))
+		return valueError(name, value, fmt.Sprintf("Invalid value `%s` for configuration %s. "+
+			"The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.", s, name))
 	}
 	return nil
 }
@@ -244,7 +246,9 @@ func ParseOffsetReset(s string) (OffsetReset, time.Duration, error) {
 	return ResetByDuration, d, err
 }
 
-var isoDuration = regexp.MustCompile(`(?i)^([-+]?)P(?:([-+]?[0-9]+)D)?(T(?:([-+]?[0-9]+)H)?(?:([-+]?[0-9]+)M)?(?:([-+]?[0-9]+)(?:[.,]([0-9]{0,9}))?S)?)?$`)
+var isoDuration = regexp.MustCompile(
+	`(?i)^([-+]?)P(?:([-+]?[0-9]+)D)?(T(?:([-+]?[0-9]+)H)?(?:([-+]?[0-9]+)M)?(?:([-+]?[0-9]+)(?:[.,` +
+		`]([0-9]{0,9}))?S)?)?$`)
 
 // parseISODuration parses like java.time.Duration.parse. It accepts days, hours, minutes and seconds with up to nine
 // decimals, each with an optional sign.

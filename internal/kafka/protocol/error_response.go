@@ -60,12 +60,13 @@ func requestedElements(req kmsg.Request) reflect.Value {
 	return reflect.ValueOf(all)
 }
 
-// errorPlacement reports whether a response carries the error at the top level, and whether it carries it in each requested
-// element. Some APIs do both, and others have moved the error between versions.
+// errorPlacement reports whether a response carries the error at the top level, and whether it carries it in each
+// requested element. Some APIs do both, and others have moved the error between versions.
 func errorPlacement(req kmsg.Request, resp reflect.Value) (top, each bool) {
 	version := req.GetVersion()
 	switch kmsg.Key(req.Key()) {
-	case kmsg.Metadata, kmsg.ElectLeaders, kmsg.AlterPartitionAssignments, kmsg.ListPartitionReassignments, kmsg.DescribeUserSCRAMCredentials:
+	case kmsg.Metadata, kmsg.ElectLeaders, kmsg.AlterPartitionAssignments, kmsg.ListPartitionReassignments,
+		kmsg.DescribeUserSCRAMCredentials:
 		return true, true
 	case kmsg.Fetch:
 		return true, version < fetchTopicIDs
@@ -84,9 +85,19 @@ func errorPlacement(req kmsg.Request, resp reflect.Value) (top, each bool) {
 var (
 	// identityFields maps the fields that identify a response element to the corresponding request fields.
 	identityFields = map[string]string{
-		"Topic": "Topic", "TopicID": "TopicID", "Partition": "Partition", "Group": "Group", "GroupID": "GroupID", "Key": "Key",
-		"ResourceType": "ResourceType", "ResourceName": "ResourceName", "Type": "Type", "Name": "Name", "User": "Name",
-		"ProducerID": "ProducerID", "TransactionalID": "TransactionalID",
+		"Topic":           "Topic",
+		"TopicID":         "TopicID",
+		"Partition":       "Partition",
+		"Group":           "Group",
+		"GroupID":         "GroupID",
+		"Key":             "Key",
+		"ResourceType":    "ResourceType",
+		"ResourceName":    "ResourceName",
+		"Type":            "Type",
+		"Name":            "Name",
+		"User":            "Name",
+		"ProducerID":      "ProducerID",
+		"TransactionalID": "TransactionalID",
 	}
 	// requestListNames maps response lists to the request lists that they mirror, for lists whose names can differ.
 	requestListNames = map[string][]string{
@@ -141,7 +152,8 @@ func (r *responseError) shapeOf(blank reflect.Value, from reflect.Type, here, be
 			field.Set(reflect.New(field.Type().Elem()))
 		case slices.Contains(nonNullFields, name):
 			field.Set(reflect.MakeSlice(field.Type(), 0, 0))
-		case isList(field.Type()) && (below || name == "Entity"): // A quota entity is identified by a list, which must be copied too.
+		case isList(field.Type()) && (below || name == "Entity"):
+			// A quota entity is identified by a list, which must be copied too.
 			s.lists = append(s.lists, r.listsOf(i, blank.Type().Field(i), from)...)
 		case !top && identityFields[name] != "":
 			if source, ok := sourceOf(field.Type(), from, identityFields[name]); ok {
@@ -184,7 +196,11 @@ func (r *responseError) listsOf(to int, list reflect.StructField, from reflect.T
 		blank := reflect.New(list.Type.Elem())
 		blank.Interface().(interface{ Default() }).Default()
 		here := blank.Elem().FieldByName("ErrorCode").IsValid()
-		links = append(links, link{to: to, from: f.Index[0], shape: r.shapeOf(blank.Elem(), f.Type.Elem(), here, !here)})
+		links = append(links, link{
+			to:    to,
+			from:  f.Index[0],
+			shape: r.shapeOf(blank.Elem(), f.Type.Elem(), here, !here),
+		})
 	}
 	return links
 }

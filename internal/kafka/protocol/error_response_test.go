@@ -30,7 +30,8 @@ func fillDistinct(v reflect.Value, next *int) {
 		for i := range v.NumField() {
 			// Skip the fields that Apache Kafka rejects in some versions in which kmsg writes them.
 			if !slices.Contains([]string{
-				"Version", "UnknownTags", "ReplicaState", "ReplicaDirectoryID", "HighWatermark", "OfflineLogDirs", "CordonedLogDirs",
+				"Version", "UnknownTags", "ReplicaState", "ReplicaDirectoryID", "HighWatermark", "OfflineLogDirs",
+				"CordonedLogDirs",
 			}, v.Type().Field(i).Name) {
 				fillDistinct(v.Field(i), next)
 			}
@@ -172,7 +173,8 @@ func TestEveryRequestHasAnErrorResponse(t *testing.T) {
 			t.Errorf("%s v%d: %s", KeyName(h.Key), h.Version, text)
 		}
 		// An empty request must get an error response too.
-		if resp := ErrorResponse(kmsg.RequestForKey(h.Key), kerr.PolicyViolation); resp == nil && h.Key != int16(kmsg.Produce) {
+		if resp := ErrorResponse(kmsg.RequestForKey(h.Key),
+			kerr.PolicyViolation); resp == nil && h.Key != int16(kmsg.Produce) {
 			t.Errorf("%s: got no error response", KeyName(h.Key))
 		}
 	})

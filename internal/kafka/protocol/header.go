@@ -53,7 +53,11 @@ func ParseHeader(frame []byte) (Header, []byte, error) {
 // h.ClientID if the ID is unchanged, which avoids one allocation per request.
 func (h *Header) Parse(frame []byte) (body []byte, err error) {
 	if len(frame) < 8 {
-		return nil, &MalformedError{Key: -1, Version: -1, Reason: fmt.Sprintf("the frame has only %d bytes, less than the smallest header", len(frame))}
+		return nil, &MalformedError{
+			Key:     -1,
+			Version: -1,
+			Reason:  fmt.Sprintf("the frame has only %d bytes, less than the smallest header", len(frame)),
+		}
 	}
 	h.Key = int16(binary.BigEndian.Uint16(frame))
 	h.Version = int16(binary.BigEndian.Uint16(frame[2:]))

@@ -8,7 +8,10 @@ import (
 
 // principalSchema is the schema of Kafka's DefaultPrincipalData, without the leading version.
 var principalSchema = []field{
-	{kind: text, last: forever}, {kind: text, last: forever}, {kind: fixed1, last: forever}, {kind: tags, last: forever},
+	{kind: text, last: forever},
+	{kind: text, last: forever},
+	{kind: fixed1, last: forever},
+	{kind: tags, last: forever},
 }
 
 // DecodePrincipal decodes the principal of an Envelope request, such as User:alice. It also reports whether the

@@ -95,7 +95,8 @@ func TestEveryRequestOfEveryVersionDecodes(t *testing.T) {
 			}
 			for cut := range len(body) {
 				if _, err := Decode(h, body[:cut]); err == nil {
-					t.Fatalf("%s v%d: accepted after truncation from %d to %d bytes", KeyName(h.Key), h.Version, len(body), cut)
+					t.Fatalf("%s v%d: accepted after truncation from %d to %d bytes",
+						KeyName(h.Key), h.Version, len(body), cut)
 				}
 			}
 		}
@@ -110,17 +111,60 @@ func TestDecodeRejectsInvalidLengthsAndCounts(t *testing.T) {
 		body   []byte
 		reason string
 	}{
-		{"array count beyond the frame", Header{Key: 3, Version: 1}, []byte{0x7f, 0xff, 0xff, 0xff}, "longer than the frame"},
-		{"compact array count beyond the frame", Header{Key: 3, Version: 9}, []byte{0xff, 0xff, 0xff, 0xff, 0x0f}, "longer than the frame"},
-		{"negative array count that is not nullable", Header{Key: 3, Version: 0}, []byte{0xff, 0xff, 0xff, 0xfe}, "not nullable"},
+		{
+			"array count beyond the frame",
+			Header{Key: 3, Version: 1},
+			[]byte{0x7f, 0xff, 0xff, 0xff},
+			"longer than the frame",
+		},
+		{
+			"compact array count beyond the frame",
+			Header{Key: 3, Version: 9},
+			[]byte{0xff, 0xff, 0xff, 0xff, 0x0f},
+			"longer than the frame",
+		},
+		{
+			"negative array count that is not nullable",
+			Header{Key: 3, Version: 0},
+			[]byte{0xff, 0xff, 0xff, 0xfe},
+			"not nullable",
+		},
 		{"null array that is not nullable", Header{Key: 3, Version: 0}, []byte{0xff, 0xff, 0xff, 0xff}, "not nullable"},
-		{"null string that is not nullable", Header{Key: 3, Version: 1}, []byte{0, 0, 0, 1, 0xff, 0xff}, "not nullable"},
-		{"too many elements", Header{Key: 3, Version: 1}, append([]byte{0, 0x0f, 0x42, 0x41}, make([]byte, 2_000_002)...), "more than 1000000 elements"},
-		{"four billion declared tags", Header{Key: 18, Version: 3}, []byte{1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f}, "tagged fields"},
-		{"too many tags", Header{Key: 18, Version: 3}, append([]byte{1, 1, 0x91, 0x4e}, make([]byte, 20_002)...), "10001 tagged fields"},
+		{
+			"null string that is not nullable",
+			Header{Key: 3, Version: 1},
+			[]byte{0, 0, 0, 1, 0xff, 0xff},
+			"not nullable",
+		},
+		{
+			"too many elements",
+			Header{Key: 3, Version: 1},
+			append([]byte{0, 0x0f, 0x42, 0x41}, make([]byte, 2_000_002)...), "more than 1000000 elements",
+		},
+		{
+			"four billion declared tags",
+			Header{Key: 18, Version: 3},
+			[]byte{1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f},
+			"tagged fields",
+		},
+		{
+			"too many tags",
+			Header{Key: 18, Version: 3},
+			append([]byte{1, 1, 0x91, 0x4e}, make([]byte, 20_002)...),
+			"10001 tagged fields",
+		},
 		{"tag beyond the frame", Header{Key: 18, Version: 3}, []byte{1, 1, 1, 7, 100}, "longer than"},
-		{"truncated known tag", Header{Key: 1, Version: 15}, append(append(make([]byte, 4+4+4+1+4+4), 1, 1, 1), 1, 1, 2, 0, 0), "longer than"},
-		{"long string", Header{Key: 18, Version: 3}, append([]byte{0x81, 0x80, 0x02}, make([]byte, 40000)...), "longer than 32767"},
+		{
+			"truncated known tag",
+			Header{Key: 1, Version: 15},
+			append(append(make([]byte, 4+4+4+1+4+4), 1, 1, 1), 1, 1, 2, 0, 0), "longer than",
+		},
+		{
+			"long string",
+			Header{Key: 18, Version: 3},
+			append([]byte{0x81, 0x80, 0x02}, make([]byte, 40000)...),
+			"longer than 32767",
+		},
 		{"unterminated varint", Header{Key: 18, Version: 3}, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, "varint"},
 		{"version kmsg does not know", Header{Key: 18, Version: 99}, nil, "unknown version"},
 	}
@@ -225,7 +269,8 @@ func TestEveryResponseOfEveryVersionDecodes(t *testing.T) {
 			}
 			for cut := range len(frame) {
 				if _, err := DecodeResponse(req.ResponseKind(), frame[:cut]); err == nil {
-					t.Fatalf("%s v%d: accepted after truncation from %d to %d bytes", KeyName(h.Key), h.Version, len(frame), cut)
+					t.Fatalf("%s v%d: accepted after truncation from %d to %d bytes",
+						KeyName(h.Key), h.Version, len(frame), cut)
 				}
 			}
 		}

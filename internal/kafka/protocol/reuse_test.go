@@ -56,10 +56,16 @@ func TestReusedRequestsAllocateNothing(t *testing.T) {
 			switch sent := sent.(type) {
 			case *kmsg.ProduceRequest:
 				sent.TransactionID = kmsg.StringPtr("transaction")
-				sent.Topics = []kmsg.ProduceRequestTopic{{Topic: "topic", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: []byte("records")}, {}}}}
+				sent.Topics = []kmsg.ProduceRequestTopic{{
+					Topic:      "topic",
+					Partitions: []kmsg.ProduceRequestTopicPartition{{Records: []byte("records")}, {}},
+				}}
 			case *kmsg.FetchRequest:
 				sent.Rack = "rack"
-				sent.Topics = []kmsg.FetchRequestTopic{{Topic: "topic", Partitions: make([]kmsg.FetchRequestTopicPartition, 2)}}
+				sent.Topics = []kmsg.FetchRequestTopic{{
+					Topic:      "topic",
+					Partitions: make([]kmsg.FetchRequestTopicPartition, 2),
+				}}
 				sent.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{Topic: "topic", Partitions: []int32{1}}}
 			}
 			h, body := Header{Key: sent.Key(), Version: version}, sent.AppendTo(nil)

@@ -54,7 +54,8 @@ const (
 	attrTransactional Attributes = 0x10
 	attrControl       Attributes = 0x20
 	attrDeleteHorizon Attributes = 0x40
-	attrKnown                    = attrCodecMask | attrLogAppendTime | attrTransactional | attrControl | attrDeleteHorizon
+	attrKnown                    = attrCodecMask | attrLogAppendTime | attrTransactional | attrControl |
+		attrDeleteHorizon
 )
 
 // TimestampType indicates whether the producer or the broker set the timestamps of a batch.
@@ -275,8 +276,10 @@ func (b Batch) String() string {
 	if len(b) < HeaderSize {
 		return fmt.Sprintf("Batch(%d bytes)", len(b))
 	}
-	return fmt.Sprintf("Batch(offsets=[%d, %d], count=%d, sequence=[%d, %d], producer=%d/%d, leaderEpoch=%d, transactional=%t, control=%t, codec=%v, timestampType=%v, crc=%d)",
-		b.BaseOffset(), b.LastOffset(), b.Count(), b.BaseSequence(), b.LastSequence(), b.ProducerID(), b.ProducerEpoch(),
+	return fmt.Sprintf("Batch(offsets=[%d, %d], count=%d, sequence=[%d, %d], producer=%d/%d, leaderEpoch=%d, "+
+		"transactional=%t, control=%t, codec=%v, timestampType=%v, crc=%d)",
+		b.BaseOffset(), b.LastOffset(), b.Count(), b.BaseSequence(), b.LastSequence(), b.ProducerID(),
+		b.ProducerEpoch(),
 		b.LeaderEpoch(), b.IsTransactional(), b.IsControl(), b.Codec(), b.TimestampType(), b.CRC())
 }
 

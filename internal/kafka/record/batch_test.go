@@ -89,7 +89,8 @@ func TestSettersKeepChecksumValid(t *testing.T) {
 		t.Error(b)
 	}
 	b.SetMaxTimestamp(LogAppendTime, 123)
-	if b.TimestampType() != LogAppendTime || b.MaxTimestamp() != 123 || !b.IsTransactional() || b.Codec() != compress.Snappy {
+	if b.TimestampType() != LogAppendTime || b.MaxTimestamp() != 123 || !b.IsTransactional() ||
+		b.Codec() != compress.Snappy {
 		t.Error(b)
 	}
 	if err := b.Check(); err != nil {
@@ -191,7 +192,9 @@ func TestVarintEncodingAndDecoding(t *testing.T) {
 			t.Errorf("%x was read", bad)
 		}
 	}
-	for _, bad := range []string{"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02", "\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80\x01"} {
+	for _, bad := range []string{
+		"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02", "\x80\x80\x80\x80\x80\x80\x80\x80\x80\x80\x01",
+	} {
 		if _, at := readVarlong([]byte(bad), 0); at != -1 {
 			t.Errorf("%x was read", bad)
 		}
@@ -208,7 +211,9 @@ func genRecords(t *rapid.T) []absoluteRecord {
 		s.Record.Key = nullable.Draw(t, "key")
 		s.Record.Value = nullable.Draw(t, "value")
 		for range rapid.IntRange(0, 3).Draw(t, "headers") {
-			s.Record.Headers = append(s.Record.Headers, Header{rapid.StringN(0, 10, -1).Draw(t, "header"), nullable.Draw(t, "header value")})
+			s.Record.Headers = append(s.Record.Headers, Header{
+				rapid.StringN(0, 10, -1).Draw(t, "header"), nullable.Draw(t, "header value"),
+			})
 		}
 		all = append(all, s)
 		offset += 1 + kafka.Offset(rapid.IntRange(0, 2).Draw(t, "gap"))
@@ -239,7 +244,8 @@ func TestBuiltBatchesRoundTrip(t *testing.T) {
 		if err := b.Check(); err != nil {
 			rt.Fatal(err)
 		}
-		if b.ProducerID() != o.ProducerID || b.BaseSequence() != o.BaseSequence || b.IsControl() != o.Control || b.IsTransactional() != o.Transactional {
+		if b.ProducerID() != o.ProducerID || b.BaseSequence() != o.BaseSequence || b.IsControl() != o.Control ||
+			b.IsTransactional() != o.Transactional {
 			rt.Fatal(b)
 		}
 		read, rest, err := Read(append(b.Clone(), 1, 2, 3))
@@ -262,8 +268,10 @@ func TestBuilderMatchesKmsgEncoding(t *testing.T) {
 		if err := batch.ReadFrom(b); err != nil {
 			t.Fatal(err)
 		}
-		if batch.FirstOffset != int64(b.BaseOffset()) || batch.NumRecords != b.Count() || batch.LastOffsetDelta != b.LastOffsetDelta() ||
-			batch.FirstTimestamp != b.BaseTimestamp() || batch.MaxTimestamp != b.MaxTimestamp() || batch.CRC != int32(b.CRC()) ||
+		if batch.FirstOffset != int64(b.BaseOffset()) || batch.NumRecords != b.Count() ||
+			batch.LastOffsetDelta != b.LastOffsetDelta() ||
+			batch.FirstTimestamp != b.BaseTimestamp() || batch.MaxTimestamp != b.MaxTimestamp() ||
+			batch.CRC != int32(b.CRC()) ||
 			batch.Length != int32(len(b)-LogOverhead) || batch.ProducerID != -1 || batch.PartitionLeaderEpoch != -1 {
 			t.Fatalf("%+v\n%v", batch, b)
 		}
@@ -277,7 +285,8 @@ func TestBuilderMatchesKmsgEncoding(t *testing.T) {
 			if err := r.ReadFrom(rest); err != nil {
 				t.Fatal(err)
 			}
-			if r.OffsetDelta != int32(want.Offset-b.BaseOffset()) || r.TimestampDelta64 != want.Timestamp-b.BaseTimestamp() ||
+			if r.OffsetDelta != int32(want.Offset-b.BaseOffset()) ||
+				r.TimestampDelta64 != want.Timestamp-b.BaseTimestamp() ||
 				!bytes.Equal(r.Key, want.Record.Key) || (r.Key == nil) != (want.Record.Key == nil) ||
 				!bytes.Equal(r.Value, want.Record.Value) || (r.Value == nil) != (want.Record.Value == nil) ||
 				len(r.Headers) != len(want.Record.Headers) {

@@ -15,7 +15,8 @@ func (b Batch) CorrectSingleBitError() bool {
 		return false
 	}
 	syndrome := b.computeCRC() ^ b.CRC()
-	if bits.OnesCount32(syndrome) == 1 { // A syndrome with one bit set means that the stored checksum itself has the flipped bit.
+	if bits.OnesCount32(syndrome) == 1 {
+		// A syndrome with one bit set means that the stored checksum itself has the flipped bit.
 		b.updateCRC()
 		return b.Check() == nil
 	}

@@ -18,7 +18,9 @@ func TestCorrectSingleBitErrorAtEveryPosition(t *testing.T) {
 			t.Fatalf("bit %d of byte %d was not corrected", i%8, i/8)
 		}
 	}
-	for _, broken := range []Batch{nil, intact[:HeaderSize-1], append(intact[:70:70], make([]byte, len(intact)-70)...)} {
+	for _, broken := range []Batch{
+		nil, intact[:HeaderSize-1], append(intact[:70:70], make([]byte, len(intact)-70)...),
+	} {
 		if broken.Clone().CorrectSingleBitError() {
 			t.Errorf("a batch with more than one flipped bit was reported as corrected: %v", broken)
 		}

@@ -95,7 +95,8 @@ func (b *Builder) AppendAt(offset kafka.Offset, timestampMs int64, key, value []
 	delta := offset - b.opts.BaseOffset
 	// The condition is tested outside Assert, because Assert's arguments are allocated on every call.
 	if offset < b.nextOffset || delta > math.MaxInt32 {
-		invariant.Assert(false, "record at offset %d in a batch at %d whose next offset is %d", offset, b.opts.BaseOffset, b.nextOffset)
+		invariant.Assert(false, "record at offset %d in a batch at %d whose next offset is %d",
+			offset, b.opts.BaseOffset, b.nextOffset)
 	}
 	if b.count == 0 && !b.opts.HasDeleteHorizon {
 		b.baseTimestamp = timestampMs

@@ -28,7 +28,9 @@ const (
 
 // String returns Kafka's name for the control record type.
 func (t ControlType) String() string {
-	names := [...]string{"ABORT", "COMMIT", "LEADER_CHANGE", "SNAPSHOT_HEADER", "SNAPSHOT_FOOTER", "KRAFT_VERSION", "KRAFT_VOTERS"}
+	names := [...]string{
+		"ABORT", "COMMIT", "LEADER_CHANGE", "SNAPSHOT_HEADER", "SNAPSHOT_FOOTER", "KRAFT_VERSION", "KRAFT_VOTERS",
+	}
 	if t < 0 || int(t) >= len(names) {
 		return fmt.Sprintf("UNKNOWN(%d)", int16(t))
 	}

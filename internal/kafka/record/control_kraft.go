@@ -172,7 +172,11 @@ func ParseVoters(value []byte) (*Voters, error) {
 	for n := r.CompactArrayLen(); n > 0 && r.Ok(); n-- {
 		v := Voter{ID: kafka.NodeID(r.Int32()), DirectoryID: r.Uuid()}
 		for e := r.CompactArrayLen(); e > 0 && r.Ok(); e-- {
-			v.Endpoints = append(v.Endpoints, VoterEndpoint{Name: r.CompactString(), Host: r.CompactString(), Port: r.Uint16()})
+			v.Endpoints = append(v.Endpoints, VoterEndpoint{
+				Name: r.CompactString(),
+				Host: r.CompactString(),
+				Port: r.Uint16(),
+			})
 			skipTags(&r)
 		}
 		v.MinKRaftVersion, v.MaxKRaftVersion = r.Int16(), r.Int16()

@@ -86,7 +86,10 @@ func (f *frame) record(payload []byte, headers []Header) Record {
 	for range f.headers {
 		_, begin, end := readLength(payload, at)
 		length, valueAt, next := readLength(payload, end)
-		r.Headers = append(r.Headers, Header{Key: string(payload[begin:end]), Value: nullable(payload, valueAt, length)})
+		r.Headers = append(r.Headers, Header{
+			Key:   string(payload[begin:end]),
+			Value: nullable(payload, valueAt, length),
+		})
 		at = next
 	}
 	return r

@@ -57,7 +57,8 @@ func FuzzRecords(f *testing.F) {
 		for r, err := range b.Records(1 << 16) {
 			if err != nil {
 				var corrupt *CorruptError
-				if !errors.As(err, &corrupt) && !errors.Is(err, compress.ErrTooLarge) && !errors.Is(err, compress.ErrUnknownCodec) {
+				if !errors.As(err, &corrupt) && !errors.Is(err, compress.ErrTooLarge) &&
+					!errors.Is(err, compress.ErrUnknownCodec) {
 					t.Fatal(err)
 				}
 				return
@@ -78,7 +79,8 @@ func FuzzValidate(f *testing.F) {
 		f.Add([]byte(producerBatch(c, 3)), int8(ProducerCodec), false)
 		f.Add([]byte(producerBatch(c, 3)), int8(compress.Zstd), true)
 	}
-	f.Add([]byte(batchWithPayload(compress.None, 2, encodeRecords(Record{OffsetDelta: 1}, Record{OffsetDelta: 1}))), int8(-1), false)
+	f.Add([]byte(batchWithPayload(compress.None, 2, encodeRecords(Record{OffsetDelta: 1}, Record{OffsetDelta: 1}))),
+		int8(-1), false)
 	f.Fuzz(func(t *testing.T, in []byte, target int8, compacted bool) {
 		b, _, err := Read(bytes.Clone(in))
 		if err != nil || target < -1 || target > 4 {

@@ -82,8 +82,15 @@ func goldenBuilder(codec compress.Codec) *Builder {
 func TestReadKafkaGoldenBatches(t *testing.T) {
 	t.Parallel()
 	for name, codec := range map[string]compress.Codec{
-		"none": compress.None, "gzip": compress.Gzip, "snappy": compress.Snappy, "lz4": compress.LZ4, "zstd": compress.Zstd,
-		"gzip-level1": compress.Gzip, "lz4-level17": compress.LZ4, "zstd-level22": compress.Zstd, "zstd-level-7": compress.Zstd,
+		"none":         compress.None,
+		"gzip":         compress.Gzip,
+		"snappy":       compress.Snappy,
+		"lz4":          compress.LZ4,
+		"zstd":         compress.Zstd,
+		"gzip-level1":  compress.Gzip,
+		"lz4-level17":  compress.LZ4,
+		"zstd-level22": compress.Zstd,
+		"zstd-level-7": compress.Zstd,
 	} {
 		b, rest, err := Read(golden(t)[name])
 		if err != nil || len(rest) != 0 {
@@ -105,11 +112,14 @@ func TestReadKafkaGoldenBatches(t *testing.T) {
 			Txn, Control, PID bool
 		}
 		got := headerFields{
-			b.BaseOffset(), b.LastOffset(), b.NextOffset(), b.LeaderEpoch(), b.Codec(), b.ProducerID(), b.ProducerEpoch(),
+			b.BaseOffset(), b.LastOffset(), b.NextOffset(), b.LeaderEpoch(), b.Codec(), b.ProducerID(),
+			b.ProducerEpoch(),
 			b.BaseSequence(), b.LastSequence(), b.Count(), b.BaseTimestamp(), b.MaxTimestamp(), b.TimestampType(),
 			b.IsTransactional(), b.IsControl(), b.HasProducerID(),
 		}
-		want := headerFields{42, 46, 47, 5, codec, 7, 3, 11, 15, 5, 1700000000000, 1700000000007, CreateTime, true, false, true}
+		want := headerFields{
+			42, 46, 47, 5, codec, 7, 3, 11, 15, 5, 1700000000000, 1700000000007, CreateTime, true, false, true,
+		}
 		if got != want {
 			t.Errorf("%s: header\n got %+v\nwant %+v", name, got, want)
 		}
@@ -161,7 +171,15 @@ func TestBuilderMatchesKafkaEncoding(t *testing.T) {
 		}
 	}
 
-	empty := NewBuilder(Options{BaseOffset: 42, LeaderEpoch: 5, ProducerID: 7, ProducerEpoch: 3, BaseSequence: 11, Transactional: true, Codec: compress.Zstd})
+	empty := NewBuilder(Options{
+		BaseOffset:    42,
+		LeaderEpoch:   5,
+		ProducerID:    7,
+		ProducerEpoch: 3,
+		BaseSequence:  11,
+		Transactional: true,
+		Codec:         compress.Zstd,
+	})
 	if b := empty.Build(); b != nil {
 		t.Errorf("nothing was appended: %v", b)
 	}
@@ -248,7 +266,9 @@ func TestControlRecordsMatchKafkaEncoding(t *testing.T) {
 
 	r := control("leader-change", ControlLeaderChange)
 	leader, err := ParseLeaderChange(r.Value)
-	check("leader-change", r.Value, leader, &LeaderChange{LeaderID: 2, Voters: []kafka.NodeID{1, 2}, GrantingVoters: []kafka.NodeID{2}}, leader.Value(), err)
+	check("leader-change", r.Value, leader,
+		&LeaderChange{LeaderID: 2, Voters: []kafka.NodeID{1, 2}, GrantingVoters: []kafka.NodeID{2}},
+		leader.Value(), err)
 
 	r = control("snapshot-header", ControlSnapshotHeader)
 	head, err := ParseSnapshotHeader(r.Value)

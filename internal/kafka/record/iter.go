@@ -47,7 +47,9 @@ func (b Batch) RecordsThrottled(maxDecompressed int) iter.Seq2[Record, error] {
 	return b.records(Batch.decompressThrottled, maxDecompressed)
 }
 
-func (b Batch) records(decompress func(Batch, int) ([]byte, *scratch, error), maxDecompressed int) iter.Seq2[Record, error] {
+func (b Batch) records(
+	decompress func(Batch, int) ([]byte, *scratch, error), maxDecompressed int,
+) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		payload, scratch, err := decompress(b, maxDecompressed)
 		defer scratch.release()

@@ -43,7 +43,8 @@ func ReadProduce(records []byte, version int16) (Batch, error) {
 	if p.Size < len(records) {
 		// Differs from Kafka: Kafka silently drops bytes after the batch, unless they form another complete batch.
 		return nil, kafka.Errorf(kerr.InvalidRecord,
-			"Produce requests with version %d are only allowed to contain exactly one record batch per partition", version)
+			"Produce requests with version %d are only allowed to contain exactly one record batch per partition",
+			version)
 	}
 	return b, nil
 }

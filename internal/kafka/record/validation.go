@@ -190,7 +190,8 @@ func (v *Validation) checkHeader(b Batch) error {
 	case b.Count() <= 0:
 		return v.reject(kerr.InvalidRecord, "Invalid reported count for record batch: %d", b.Count())
 	case int64(b.LastOffsetDelta())+1 != int64(b.Count()):
-		return v.reject(kerr.InvalidRecord, "Inconsistent batch offset range [%d, %d] and count of records %d", first, last, b.Count())
+		return v.reject(kerr.InvalidRecord, "Inconsistent batch offset range [%d, %d] and count of records %d",
+			first, last, b.Count())
 	}
 	if v.Origin != Client {
 		return nil
@@ -199,7 +200,8 @@ func (v *Validation) checkHeader(b Batch) error {
 	case b.IsControl():
 		return v.reject(kerr.InvalidRecord, "Clients are not allowed to write control records")
 	case b.HasProducerID() && b.BaseSequence() < 0:
-		return v.reject(kerr.InvalidRecord, "Invalid sequence number %d in record batch with producerId %d", b.BaseSequence(), b.ProducerID())
+		return v.reject(kerr.InvalidRecord, "Invalid sequence number %d in record batch with producerId %d",
+			b.BaseSequence(), b.ProducerID())
 	}
 	return nil
 }
@@ -321,8 +323,8 @@ type validationPass struct {
 	badTimestamp bool
 }
 
-// validateRecords checks that the payload consists of exactly the number of well-formed records stated in the header, and
-// validates each record against the topic's configuration.
+// validateRecords checks that the payload consists of exactly the number of well-formed records stated in the header,
+// and validates each record against the topic's configuration.
 //
 // Differs from Kafka: field lengths must fit within the record's size even in compressed batches, where Kafka skips the
 // fields unchecked. Only the length -1 means null. A record with more than 2²⁰ headers is rejected, because it could
@@ -341,10 +343,12 @@ func (c *validationPass) validateRecords() error {
 			return c.malformedError(reason, i, at)
 		}
 		if f.size > largest {
-			return c.v.reject(kerr.InvalidRecord, "Invalid record size: %d exceeds the configured maximum record size of %d", f.size, largest)
+			return c.v.reject(kerr.InvalidRecord,
+				"Invalid record size: %d exceeds the configured maximum record size of %d", f.size, largest)
 		}
 		if f.headers > maxHeaders {
-			return c.v.reject(kerr.InvalidRecord, "Invalid number of record headers: %d exceeds the maximum of %d", f.headers, maxHeaders)
+			return c.v.reject(kerr.InvalidRecord, "Invalid number of record headers: %d exceeds the maximum of %d",
+				f.headers, maxHeaders)
 		}
 		at = f.end
 		if f.offsetDelta != i {
@@ -356,7 +360,8 @@ func (c *validationPass) validateRecords() error {
 		}
 		if f.keyLen < 0 && c.v.Compacted {
 			c.rejectMissingKey(i)
-		} else if appended || (timestamp != NoTimestamp && c.v.TimestampType == CreateTime && c.v.isTimestampOutOfRange(timestamp)) {
+		} else if appended ||
+			(timestamp != NoTimestamp && c.v.TimestampType == CreateTime && c.v.isTimestampOutOfRange(timestamp)) {
 			c.rejectTimestamp(i, timestamp, &f)
 		}
 	}
@@ -377,15 +382,16 @@ func (v *Validation) maxRecord(b Batch) int32 {
 	return math.MaxInt32
 }
 
-// isTimestampOutOfRange reports whether a timestamp is too far from NowMs. It uses the same arithmetic as Kafka, including integer
-// overflow.
+// isTimestampOutOfRange reports whether a timestamp is too far from NowMs. It uses the same arithmetic as Kafka,
+// including integer overflow.
 func (v *Validation) isTimestampOutOfRange(timestamp int64) bool {
 	age := v.NowMs - timestamp
 	return age > v.BeforeMaxMs || -age > v.AfterMaxMs
 }
 
 func (c *validationPass) malformedError(reason string, index int32, at int) error {
-	return c.v.reject(kerr.InvalidRecord, "Record %d of the batch is malformed at byte %d of its records: %s", index, at, reason)
+	return c.v.reject(kerr.InvalidRecord, "Record %d of the batch is malformed at byte %d of its records: %s",
+		index, at, reason)
 }
 
 func (c *validationPass) add(index int32, format string, args ...any) {
@@ -408,8 +414,9 @@ func (c *validationPass) rejectTimestamp(index int32, timestamp int64, f *frame)
 	c.badTimestamp = true
 	offset := c.batch.BaseOffset() + kafka.Offset(f.offsetDelta)
 	if c.batch.TimestampType() == LogAppendTime {
-		c.add(index, "Invalid timestamp type in message DefaultRecord(offset=%d, timestamp=%d, key=%d bytes, value=%d bytes). "+
-			"Producer should not set timestamp type to LogAppendTime.",
+		c.add(index,
+			"Invalid timestamp type in message DefaultRecord(offset=%d, timestamp=%d, key=%d bytes, value=%d bytes). "+
+				"Producer should not set timestamp type to LogAppendTime.",
 			offset, c.batch.MaxTimestamp(), max(f.keyLen, 0), max(f.valueLen, 0))
 		return
 	}
@@ -428,7 +435,8 @@ func (c *validationPass) batchError() error {
 		shown = append(shown, fmt.Sprintf("RecordError(batchIndex=%d, message='%s')", e.Index, e.Message))
 	}
 	return kafka.Errorf(kerr.InvalidRecord,
-		"One or more records have been rejected due to %d record errors in total, and only showing the first three errors at most: [%s]",
+		"One or more records have been rejected due to %d record errors in total, and only showing the first three "+
+			"errors at most: [%s]",
 		c.total, strings.Join(shown, ", "))
 }
 

@@ -90,7 +90,8 @@ func TestValidateReusesInputBatch(t *testing.T) {
 			if &result.Batch[0] != &b[0] || !bytes.Equal(want, b) {
 				t.Errorf("%v to %v: a valid batch was changed", codec, target)
 			}
-			if result.Count != 10 || result.MaxTimestamp != testNow-994 || result.OffsetOfMaxTimestamp != 6 || result.RecordErrors != nil {
+			if result.Count != 10 || result.MaxTimestamp != testNow-994 || result.OffsetOfMaxTimestamp != 6 ||
+				result.RecordErrors != nil {
 				t.Errorf("%v: %+v", codec, result)
 			}
 		}
@@ -168,8 +169,10 @@ func TestValidateRecompresses(t *testing.T) {
 			if !bytes.Equal(before, b) {
 				t.Errorf("%v to %v: the producer's bytes were changed", from, to)
 			}
-			if got.Codec() != to || got.Check() != nil || got.Count() != 5 || got.ProducerID() != 7 || got.ProducerEpoch() != 3 ||
-				got.BaseSequence() != 11 || !got.IsTransactional() || got.LastOffsetDelta() != 4 || got.MaxTimestamp() != 1700000000007 {
+			if got.Codec() != to || got.Check() != nil || got.Count() != 5 || got.ProducerID() != 7 ||
+				got.ProducerEpoch() != 3 ||
+				got.BaseSequence() != 11 || !got.IsTransactional() || got.LastOffsetDelta() != 4 ||
+				got.MaxTimestamp() != 1700000000007 {
 				t.Errorf("%v to %v: %v", from, to, got)
 			}
 			got.SetBaseOffset(42)
@@ -195,13 +198,21 @@ func TestValidateRepairsOffsetDeltas(t *testing.T) {
 		}
 		want := []absoluteRecord{
 			{0, testNow, Record{Key: []byte("a")}},
-			{1, testNow + 9, Record{OffsetDelta: 1, Value: []byte("b"), Headers: []Header{{Key: "h"}}, TimestampDelta: 9}},
+			{
+				1, testNow + 9, Record{
+					OffsetDelta:    1,
+					Value:          []byte("b"),
+					Headers:        []Header{{Key: "h"}},
+					TimestampDelta: 9,
+				},
+			},
 			{2, testNow, Record{OffsetDelta: 2, Attributes: 3}},
 		}
 		if diff := cmp.Diff(want, readAll(t, result.Batch)); diff != "" {
 			t.Errorf("%v: %s", codec, diff)
 		}
-		if result.Batch.Codec() != codec || result.MaxTimestamp != testNow+9 || result.OffsetOfMaxTimestamp != 1 || result.Batch.Check() != nil {
+		if result.Batch.Codec() != codec || result.MaxTimestamp != testNow+9 || result.OffsetOfMaxTimestamp != 1 ||
+			result.Batch.Check() != nil {
 			t.Errorf("%v: %+v", codec, result)
 		}
 	}
@@ -215,18 +226,41 @@ func TestValidateRejectsInvalidBatchHeaders(t *testing.T) {
 		code        *kerr.Error
 		wantMessage string
 	}{
-		"short":           {none()[:40], kerr.CorruptMessage, "incomplete"},
-		"cut":             {none()[:len(none())-1], kerr.CorruptMessage, "incomplete"},
-		"old magic":       {modifyBatch(none(), func(b Batch) { b[offMagic] = 1 }), kerr.InvalidRecord, "magic 1"},
-		"checksum":        {Batch(append(none()[:len(none())-1], 'x')), kerr.CorruptMessage, "Record is corrupt (stored crc = "},
-		"base offset":     {modifyBatch(none(), func(b Batch) { b.SetBaseOffset(1) }), kerr.InvalidRecord, "orders-3 should be 0, but it is 1"},
-		"codec 5":         {modifyBatch(none(), func(b Batch) { b[offAttributes+1] = 5 }), kerr.UnsupportedCompressionType, "5"},
-		"negative range":  {modifyBatch(none(), put32(offLastOffsetDelta, -1)), kerr.InvalidRecord, "invalid offset range: [0, -1] in topic partition orders-3"},
-		"no records":      {modifyBatch(none(), put32(offCount, 0)), kerr.InvalidRecord, "Invalid reported count for record batch: 0"},
-		"negative count":  {modifyBatch(none(), put32(offCount, -3)), kerr.InvalidRecord, "Invalid reported count for record batch: -3"},
-		"count too large": {modifyBatch(none(), put32(offCount, 4)), kerr.InvalidRecord, "Inconsistent batch offset range [0, 2] and count of records 4"},
-		"count too small": {modifyBatch(none(), put32(offCount, 2)), kerr.InvalidRecord, "Inconsistent batch offset range [0, 2] and count of records 2"},
-		"control":         {modifyBatch(none(), func(b Batch) { b[offAttributes+1] |= byte(attrControl) }), kerr.InvalidRecord, "Clients are not allowed to write control records"},
+		"short":     {none()[:40], kerr.CorruptMessage, "incomplete"},
+		"cut":       {none()[:len(none())-1], kerr.CorruptMessage, "incomplete"},
+		"old magic": {modifyBatch(none(), func(b Batch) { b[offMagic] = 1 }), kerr.InvalidRecord, "magic 1"},
+		"checksum": {
+			Batch(append(none()[:len(none())-1], 'x')), kerr.CorruptMessage, "Record is corrupt (stored crc = ",
+		},
+		"base offset": {
+			modifyBatch(none(), func(b Batch) { b.SetBaseOffset(1) }), kerr.InvalidRecord,
+			"orders-3 should be 0, but it is 1",
+		},
+		"codec 5": {
+			modifyBatch(none(), func(b Batch) { b[offAttributes+1] = 5 }), kerr.UnsupportedCompressionType, "5",
+		},
+		"negative range": {
+			modifyBatch(none(), put32(offLastOffsetDelta, -1)), kerr.InvalidRecord,
+			"invalid offset range: [0, -1] in topic partition orders-3",
+		},
+		"no records": {
+			modifyBatch(none(), put32(offCount, 0)), kerr.InvalidRecord, "Invalid reported count for record batch: 0",
+		},
+		"negative count": {
+			modifyBatch(none(), put32(offCount, -3)), kerr.InvalidRecord, "Invalid reported count for record batch: -3",
+		},
+		"count too large": {
+			modifyBatch(none(), put32(offCount, 4)), kerr.InvalidRecord,
+			"Inconsistent batch offset range [0, 2] and count of records 4",
+		},
+		"count too small": {
+			modifyBatch(none(), put32(offCount, 2)), kerr.InvalidRecord,
+			"Inconsistent batch offset range [0, 2] and count of records 2",
+		},
+		"control": {
+			modifyBatch(none(), func(b Batch) { b[offAttributes+1] |= byte(attrControl) }), kerr.InvalidRecord,
+			"Clients are not allowed to write control records",
+		},
 		"no sequence": {
 			modifyBatch(none(), func(b Batch) { binary.BigEndian.PutUint64(b[offProducerID:], 9) }), kerr.InvalidRecord,
 			"Invalid sequence number -1 in record batch with producerId 9",
@@ -241,18 +275,23 @@ func TestValidateRejectsInvalidBatchHeaders(t *testing.T) {
 
 func TestValidateRejectsMalformedRecords(t *testing.T) {
 	t.Parallel()
-	good := encodeRecords(Record{Key: []byte("k"), Value: []byte("v"), Headers: []Header{{Key: "h", Value: []byte("x")}}})
+	good := encodeRecords(Record{
+		Key:     []byte("k"),
+		Value:   []byte("v"),
+		Headers: []Header{{Key: "h", Value: []byte("x")}},
+	})
 	body := func(b ...byte) []byte { return append(appendVarint(nil, int32(len(b))), b...) }
 	for name, records := range map[string][]byte{
-		"nothing":                     {},
-		"cut":                         good[:len(good)-1],
-		"trailing byte":               append(bytes.Clone(good), 0),
-		"second record":               append(bytes.Clone(good), good...),
-		"negative length":             {1, 0},
-		"empty record":                {0},
-		"endless length":              {0xff, 0xff, 0xff, 0xff, 0xff, 0xff},
-		"huge length":                 {0xfe, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0},
-		"endless timestamp":           body(0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 1, 1, 0),
+		"nothing":         {},
+		"cut":             good[:len(good)-1],
+		"trailing byte":   append(bytes.Clone(good), 0),
+		"second record":   append(bytes.Clone(good), good...),
+		"negative length": {1, 0},
+		"empty record":    {0},
+		"endless length":  {0xff, 0xff, 0xff, 0xff, 0xff, 0xff},
+		"huge length":     {0xfe, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0},
+		"endless timestamp": body(0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 1,
+			1, 0),
 		"key longer than record":      body(0, 0, 0, 100, 1, 0),
 		"key length -2":               body(0, 0, 0, 3, 1, 0),
 		"value longer than record":    body(0, 0, 0, 1, 100, 0),
@@ -406,8 +445,11 @@ func TestValidateReportsPerRecordErrors(t *testing.T) {
 	}
 	noKey := RecordError{1, "Compacted topic cannot accept message without key in topic partition orders-3"}
 	outOfRange := func(i int32, ms int64) RecordError {
-		return RecordError{i, fmt.Sprintf("Timestamp %d of message with offset %d is out of range. The timestamp should be within [%d, %d]",
-			ms, i, int64(testNow-5000), int64(testNow+1000))}
+		return RecordError{
+			i, fmt.Sprintf(
+				"Timestamp %d of message with offset %d is out of range. The timestamp should be within [%d, %d]",
+				ms, i, int64(testNow-5000), int64(testNow+1000)),
+		}
 	}
 	for codec := compress.None; codec <= compress.Zstd; codec++ {
 		v := validation()
@@ -415,7 +457,8 @@ func TestValidateReportsPerRecordErrors(t *testing.T) {
 		v.BeforeMaxMs = 5000
 		v.AfterMaxMs = 1000
 		result, err := v.Validate(batch(codec))
-		if !errors.Is(err, kerr.InvalidTimestamp) || !strings.Contains(err.Error(), "One or more records have been rejected due to invalid timestamp") {
+		if !errors.Is(err, kerr.InvalidTimestamp) ||
+			!strings.Contains(err.Error(), "One or more records have been rejected due to invalid timestamp") {
 			t.Errorf("%v: %v", codec, err)
 		}
 		want := []RecordError{noKey, outOfRange(2, testNow-5001), outOfRange(3, testNow+1001)}
@@ -425,7 +468,8 @@ func TestValidateReportsPerRecordErrors(t *testing.T) {
 
 		v.TimestampType = LogAppendTime
 		result, err = v.Validate(batch(codec))
-		wantMessage := "One or more records have been rejected due to 1 record errors in total, and only showing the first three errors at most: " +
+		wantMessage := "One or more records have been rejected due to 1 record errors in total, and only showing the " +
+			"first three errors at most: " +
 			"[RecordError(batchIndex=1, message='" + noKey.Message + "')]"
 		if !errors.Is(err, kerr.InvalidRecord) || !strings.HasSuffix(err.Error(), wantMessage) {
 			t.Errorf("%v: %v", codec, err)
@@ -462,8 +506,11 @@ func TestValidateRejectsLogAppendTimeFromClient(t *testing.T) {
 		if !errors.Is(err, kerr.InvalidTimestamp) {
 			t.Errorf("%v: %v", topic, err)
 		}
-		want := []RecordError{{0, "Invalid timestamp type in message DefaultRecord(offset=0, timestamp=77, key=5 bytes, value=20 bytes). " +
-			"Producer should not set timestamp type to LogAppendTime."}}
+		want := []RecordError{{
+			0,
+			"Invalid timestamp type in message DefaultRecord(offset=0, timestamp=77, key=5 bytes, value=20 bytes). " +
+				"Producer should not set timestamp type to LogAppendTime.",
+		}}
 		if diff := cmp.Diff(want, result.RecordErrors); diff != "" {
 			t.Errorf("%v: %s", topic, diff)
 		}

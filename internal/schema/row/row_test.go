@@ -65,7 +65,10 @@ func TestCheckRejectsMalformedTypes(t *testing.T) {
 		"the unit of a time":           {Kind: row.Time, Unit: time.Second},
 		"the key of a map":             {Kind: row.Map, Key: &row.Type{Kind: row.Bytes}, Elem: text},
 		`"A" must be unique`:           {Kind: row.Enum, Symbols: []string{"A", "A"}},
-		"a: invalid default":           {Kind: row.Struct, Fields: []row.Field{{Name: "a", Type: text, HasDefault: true}}},
+		"a: invalid default": {
+			Kind:   row.Struct,
+			Fields: []row.Field{{Name: "a", Type: text, HasDefault: true}},
+		},
 	} {
 		rowtest.CheckError(t, typ.Check(), want)
 	}
@@ -93,7 +96,9 @@ func TestParseDecimalIsExact(t *testing.T) {
 			t.Errorf("%s: got %v and error %v, want %s", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", "-", "1000", "0.001", "1e", "1.2.3", "1x1", "--1", "1e2000000000", "1e-2000000000"} {
+	for _, text := range []string{
+		"", "-", "1000", "0.001", "1e", "1.2.3", "1x1", "--1", "1e2000000000", "1e-2000000000",
+	} {
 		if got, err := row.ParseDecimal(text, 5, 2); err == nil {
 			t.Errorf("%s: got %v, want an error", text, got)
 		}

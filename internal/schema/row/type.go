@@ -95,7 +95,8 @@ type Type struct {
 
 // Field is a field of a struct.
 type Field struct {
-	// Name is unique within the struct, and has 1 to MaxNameSize bytes. Avro and Protobuf further restrict its characters.
+	// Name is unique within the struct, and has 1 to MaxNameSize bytes. Avro and Protobuf further restrict its
+	// characters.
 	Name string
 	Type *Type
 	// Doc is the optional documentation of the field.
@@ -185,7 +186,8 @@ func (t *Type) check(depth int, size *int) error {
 		return InField("element", t.Elem.check(depth+1, size))
 	case Map:
 		key := t.Key
-		if key == nil || key.Nullable || key.Kind != Boolean && key.Kind != Int32 && key.Kind != Int64 && key.Kind != String {
+		if key == nil || key.Nullable ||
+			key.Kind != Boolean && key.Kind != Int32 && key.Kind != Int64 && key.Kind != String {
 			return errors.New("the key of a map must be a boolean, int32, int64 or string that is not nullable")
 		}
 		return InField("value", t.Elem.check(depth+1, size))

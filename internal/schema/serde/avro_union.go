@@ -14,7 +14,8 @@ import (
 
 // isChoice reports whether t is a union with more than one non-null branch.
 func isChoice(t *schema.AvroType) bool {
-	return t.Kind == "union" && (len(t.Parts) > 2 || len(t.Parts) == 2 && t.Parts[0].Kind != "null" && t.Parts[1].Kind != "null")
+	return t.Kind == "union" &&
+		(len(t.Parts) > 2 || len(t.Parts) == 2 && t.Parts[0].Kind != "null" && t.Parts[1].Kind != "null")
 }
 
 func isFloat(t *schema.AvroType) bool { return t.Kind == "float" || t.Kind == "double" }
@@ -65,7 +66,8 @@ func (p *documentPreparer) value(t *schema.AvroType, v any) any {
 		}
 	case "bytes", "fixed":
 		if _, exponent, ok := strings.Cut(strings.ToLower(string(as[json.Number](v))), "e"); ok {
-			size, _ := strconv.ParseUint(strings.TrimLeft(exponent, "+-"), 10, 30) // ParseUint returns the maximum for an exponent that is out of range.
+			// ParseUint returns the maximum for an exponent that is out of range.
+			size, _ := strconv.ParseUint(strings.TrimLeft(exponent, "+-"), 10, 30)
 			p.spend(int(size))
 		}
 	case "array":
@@ -106,7 +108,8 @@ func (p *documentPreparer) union(t *schema.AvroType, v any) any {
 	}
 	switch {
 	case len(candidates) > 1:
-		p.err = fmt.Errorf(`%.80s matches both %s and %s in its union: name the branch, as in {"%[3]s": …}`, Marshal(v), candidates[0], candidates[1])
+		p.err = fmt.Errorf(`%.80s matches both %s and %s in its union: name the branch, as in {"%[3]s": …}`,
+			Marshal(v), candidates[0], candidates[1])
 	case len(candidates) == 0:
 		p.err = fmt.Errorf("%.80s matches no branch of its union", Marshal(v))
 	case !isChoice(t):
@@ -126,7 +129,9 @@ func namedBranch(t *schema.AvroType, members map[string]any) (*schema.AvroType, 
 	for name, member := range members {
 		i := slices.IndexFunc(t.Parts, func(branch *schema.AvroType) bool { return branch.String() == name })
 		if i < 0 {
-			i = slices.IndexFunc(t.Parts, func(branch *schema.AvroType) bool { return strings.HasSuffix(branch.FullName(), "."+name) })
+			i = slices.IndexFunc(t.Parts, func(branch *schema.AvroType) bool {
+				return strings.HasSuffix(branch.FullName(), "."+name)
+			})
 		}
 		// The member is not a branch name if the branch needs an object and the member has another type. It may then be
 		// a record field with the same name as a record, or the map key "map".
@@ -147,7 +152,8 @@ func couldMatch(t *schema.AvroType, v any) bool {
 		return isFloat(t) || decimalSize(t) > 0 ||
 			err == nil && (t.Kind == "long" || t.Kind == "int" && n == int64(int32(n)))
 	case string:
-		return t.Kind == "string" || t.Kind == "bytes" || t.HasSymbol(v) || t.Kind == "fixed" && utf8.RuneCountInString(v) == t.Size ||
+		return t.Kind == "string" || t.Kind == "bytes" || t.HasSymbol(v) ||
+			t.Kind == "fixed" && utf8.RuneCountInString(v) == t.Size ||
 			isFloat(t) && (v == "NaN" || strings.TrimPrefix(v, "-") == "Infinity")
 	case []any:
 		return t.Kind == "array"

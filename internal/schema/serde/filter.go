@@ -31,12 +31,14 @@ const (
 	budget, stepCost = 50_000_000, 100
 	// functions lists the allowed built-in functions of expr. Their work and their results are no larger than their
 	// arguments.
-	functions = "abs all any ceil count filter find first float floor get hasPrefix hasSuffix indexOf int keys last len lower max mean min none one round sum trimPrefix trimSuffix type upper values"
+	functions = "abs all any ceil count filter find first float floor get hasPrefix hasSuffix indexOf int keys last " +
+		"len lower max mean min none one round sum trimPrefix trimSuffix type upper values"
 	variables = "key value headers partition offset timestamp"
 )
 
 // ErrBudget indicates that a filter needs too much work for one record.
-var ErrBudget = errors.New("the filter exceeds its budget for one record: use fewer nested loops, or a simpler regular expression")
+var ErrBudget = errors.New(
+	"the filter exceeds its budget for one record: use fewer nested loops, or a simpler regular expression")
 
 // Filter is a condition on a record, written in the language of github.com/expr-lang/expr. It is not safe for
 // concurrent use.
@@ -116,7 +118,11 @@ func (s *sizer) Visit(node *ast.Node) {
 // Matches reports whether the filter is true for a record. A record does not match if a field is missing or has an
 // unexpected type. Matches returns ErrBudget if the evaluation needs too much work, and ctx.Err() if ctx ends first.
 func (f *Filter) Matches(ctx context.Context, r Record) (bool, error) {
-	env := map[string]any{"partition": int(r.Partition), "offset": int(r.Offset), "timestamp": int(r.Timestamp.UnixMilli())}
+	env := map[string]any{
+		"partition": int(r.Partition),
+		"offset":    int(r.Offset),
+		"timestamp": int(r.Timestamp.UnixMilli()),
+	}
 	if f.uses["key"] {
 		env["key"] = convertNumbers(r.Key.tree())
 	}
@@ -139,7 +145,8 @@ func (f *Filter) Matches(ctx context.Context, r Record) (bool, error) {
 	if err := ctx.Err(); err != nil {
 		return false, err
 	}
-	if f.remaining < 0 || err != nil && strings.HasPrefix(err.Error(), "memory budget") { // The library's error for its memory budget has no distinct type.
+	if f.remaining < 0 || err != nil && strings.HasPrefix(err.Error(), "memory budget") {
+		// The library's error for its memory budget has no distinct type.
 		return false, fmt.Errorf("offset %d of partition %d: %w", r.Offset, r.Partition, ErrBudget)
 	}
 	return as[bool](result), nil
@@ -226,7 +233,8 @@ func (m *meter) Visit(node *ast.Node) {
 	case *ast.IdentifierNode:
 		m.uses[n.Value] = true
 		if !slices.Contains(strings.Fields(variables), n.Value) {
-			m.err = fmt.Errorf("unknown variable %s in the filter: use one of %s, or put text in quotes", n.Value, variables)
+			m.err = fmt.Errorf("unknown variable %s in the filter: use one of %s, or put text in quotes",
+				n.Value, variables)
 		}
 	case *ast.BinaryNode:
 		cost := 1
@@ -243,7 +251,8 @@ func (m *meter) Visit(node *ast.Node) {
 		}
 	case *ast.BuiltinNode:
 		if !slices.Contains(strings.Fields(functions), n.Name) {
-			m.err = fmt.Errorf("filters do not support the function %s; the available functions are: %s", n.Name, functions)
+			m.err = fmt.Errorf("filters do not support the function %s; the available functions are: %s",
+				n.Name, functions)
 		}
 		for i, argument := range n.Arguments {
 			if predicate, ok := argument.(*ast.PredicateNode); ok {
@@ -264,9 +273,11 @@ func (m *meter) Visit(node *ast.Node) {
 		for i := range n.Nodes {
 			spend(&n.Nodes[i], 1)
 		}
-	case *ast.NilNode, *ast.BoolNode, *ast.IntegerNode, *ast.FloatNode, *ast.StringNode, *ast.ChainNode, *ast.PredicateNode, *ast.PointerNode:
+	case *ast.NilNode, *ast.BoolNode, *ast.IntegerNode, *ast.FloatNode, *ast.StringNode, *ast.ChainNode,
+		*ast.PredicateNode, *ast.PointerNode:
 	default:
-		m.err = fmt.Errorf("a filter must be a single condition that declares no variables or objects and calls only these functions: %s", functions)
+		m.err = fmt.Errorf("a filter must be a single condition that declares no variables or objects and calls only "+
+			"these functions: %s", functions)
 	}
 }
 
@@ -293,7 +304,8 @@ func CheckPattern(text string) error {
 }
 
 // measurePattern returns the approximate number of instructions of a regular expression, and the cost of compiling it
-// in units of saferegexp.Size. It returns an error if there are more than 2,000 instructions or the cost exceeds maxSize.
+// in units of saferegexp.Size. It returns an error if there are more than 2,000 instructions or the cost exceeds
+// maxSize.
 func measurePattern(text string, maxSize int) (steps, size int, err error) {
 	const maxInstructions = 2000
 	size = saferegexp.FoldingSize(text)

@@ -48,7 +48,8 @@ const (
 
 const anyName = "google.protobuf.Any"
 
-var errTooLarge = fmt.Errorf("the result would be larger than %d MiB or nested more than %d levels deep", maxJSON>>20, maxDepth)
+var errTooLarge = fmt.Errorf("the result would be larger than %d MiB or nested more than %d levels deep",
+	maxJSON>>20, maxDepth)
 
 // Schema is a parsed schema. It is safe for concurrent use.
 type Schema struct {
@@ -228,9 +229,9 @@ type protobufWalk struct {
 	undeclared bool
 }
 
-// isWithinLimits reports whether decoding the message b stays within the limits on size and depth. It deducts the memory
-// of each message, and the names that JSON repeats, from the budget. It leaves malformed input for the decoder to
-// reject.
+// isWithinLimits reports whether decoding the message b stays within the limits on size and depth. It deducts the
+// memory of each message, and the names that JSON repeats, from the budget. It leaves malformed input for the decoder
+// to reject.
 func (s *Schema) isWithinLimits(message protoreflect.MessageDescriptor, b []byte, walk *protobufWalk, depth int) bool {
 	const messageSize = 100
 	budget := &walk.budget
@@ -261,7 +262,9 @@ func (s *Schema) isWithinLimits(message protoreflect.MessageDescriptor, b []byte
 			}
 		}
 		if s.hasAny && field != nil && field.Message() != nil && field.Cardinality() != protoreflect.Repeated {
-			if seen[number] { // The decoder would merge both occurrences, which could create an Any that this function has not checked.
+			if seen[number] {
+				// The decoder would merge both occurrences, which could create an Any that this function has not
+				// checked.
 				return false
 			}
 			seen[number] = true

@@ -38,15 +38,20 @@ var samples = []struct {
 	schema, document, invalid string
 }{
 	{
-		Avro, `{"type":"record","name":"a.R","fields":[{"name":"id","type":"long"},{"name":"b","type":"bytes"},{"name":"f","type":{"type":"fixed","name":"b.F","size":1}},
+		Avro,
+		`{"type":"record","name":"a.R","fields":[{"name":"id","type":"long"},{"name":"b","type":"bytes"},{"name":"f","type":{"type":"fixed","name":"b.F","size":1}},
 		{"name":"e","type":{"type":"enum","name":"E","symbols":["X","Y"]}},{"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}},
 		{"name":"d","type":{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}},
 		{"name":"all","type":{"type":"array","items":["null","boolean","int","long","float","double","string","E","b.F","R",{"type":"map","values":"int"}]}}]}`,
-		`{"id":9007199254740993,"b":"ÿ\u0000","f":"a","e":"Y","at":5,"d":"\u0001","all":[null,{"boolean":true},{"long":1},{"float":0.1},{"double":"NaN"},{"string":"<é\""},{"a.E":"X"},{"b.F":"b"},{"map":{"k":-1}}]}`, `{"id":1}`,
+		`{"id":9007199254740993,"b":"ÿ\u0000","f":"a","e":"Y","at":5,"d":"\u0001","all":[null,{"boolean":true},` +
+			`{"long":1},{"float":0.1},{"double":"NaN"},{"string":"<é\""},{"a.E":"X"},{"b.F":"b"},{"map":{"k":-1}}]}`,
+		`{"id":1}`,
 	},
 	{
-		Protobuf, `syntax="proto3"; import "google/protobuf/any.proto"; message M { int64 big_id = 1; repeated M more = 2; E e = 3; google.protobuf.Any any = 4; } message N { bool b = 1; } enum E { X = 0; }`,
-		`{"bigId":"9007199254740993","more":[{"bigId":"0","more":[],"e":"X"}],"e":"X","any":{"@type":"x/N","b":true}}`, `{"other":1}`,
+		Protobuf, `syntax="proto3"; import "google/protobuf/any.proto"; message M { int64 big_id = 1; ` +
+			`repeated M more = 2; E e = 3; google.protobuf.Any any = 4; } message N { bool b = 1; } enum E { X = 0; }`,
+		`{"bigId":"9007199254740993","more":[{"bigId":"0","more":[],"e":"X"}],"e":"X","any":{"@type":"x/N","b":true}}`,
+		`{"other":1}`,
 	},
 	{JSONSchema, `{"properties":{"id":{"type":"integer"}}}`, `{"id":9007199254740993}`, `{"id":"a"}`},
 }
@@ -58,7 +63,11 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 		if _, invalid := s.Encode(7, []byte(sample.invalid)); err != nil || invalid == nil {
 			t.Fatalf("%s: got error %v for the valid document and %v for the invalid one", sample.kind, err, invalid)
 		}
-		shown := view.Decode(&kgo.Record{Key: b, Value: b[5:], Headers: []kgo.RecordHeader{{Key: schema.ValueIDHeader, Value: b[:5]}}})
+		shown := view.Decode(&kgo.Record{
+			Key:     b,
+			Value:   b[5:],
+			Headers: []kgo.RecordHeader{{Key: schema.ValueIDHeader, Value: b[:5]}},
+		})
 		for _, d := range []*Data{shown.Key, shown.Value} {
 			if string(d.Bytes) != sample.document || d.Type != sample.kind || d.Schema.Number != 7 {
 				t.Errorf("%s: %s %s", sample.kind, d.Bytes, d.Problem)
@@ -69,7 +78,8 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 
 func TestAmbiguousUnionValueIsRejected(t *testing.T) {
 	record := func(name, field string) string {
-		return `{"type":"record","name":"a.` + name + `","fields":[{"name":"` + field + `","type":["null","long"],"default":null}]}`
+		return `{"type":"record","name":"a.` + name + `","fields":[{"name":"` + field +
+			`","type":["null","long"],"default":null}]}`
 	}
 	events := `["null",` + record("Paid", "sum") + "," + record("Sent", "id") + "," + record("Lost", "id") + "]"
 	for _, test := range [][3]string{
@@ -78,7 +88,10 @@ func TestAmbiguousUnionValueIsRejected(t *testing.T) {
 		{events, `{"id":1}`, `matches both a.Sent and a.Lost`},
 		{events, `{"other":1}`, `matches no branch`},
 		{events, `null`, `null`},
-		{`{"type":"array","items":[` + record("Paid", "sum") + "," + record("Sent", "id") + "]}", `[{"id":1}]`, `[{"a.Sent":{"id":{"long":1}}}]`},
+		{
+			`{"type":"array","items":[` + record("Paid", "sum") + "," + record("Sent", "id") + "]}", `[{"id":1}]`,
+			`[{"a.Sent":{"id":{"long":1}}}]`,
+		},
 		{`{"type":"map","values":["long","double","string"]}`, `{"a":0.5}`, `{"a":{"double":0.5}}`},
 		{`["float","double"]`, `0.1`, `matches both float and double`},
 		{`["string","bytes"]`, `"ÿ"`, `matches both string and bytes`},
@@ -96,7 +109,9 @@ func TestAmbiguousUnionValueIsRejected(t *testing.T) {
 }
 
 func TestEncodeIgnoresInvalidDefaultsAndLogicalTypes(t *testing.T) {
-	for _, field := range []string{`"type":"bytes","default":null`, `"type":{"type":"bytes","logicalType":"decimal","precision":0,"scale":"2"}`} {
+	for _, field := range []string{
+		`"type":"bytes","default":null`, `"type":{"type":"bytes","logicalType":"decimal","precision":0,"scale":"2"}`,
+	} {
 		_, s := viewOf(t, Avro, `{"type":"record","name":"R","fields":[{"name":"b",`+field+`}]}`)
 		if b, err := s.Encode(1, []byte(`{"b":"x"}`)); err != nil || string(b[5:]) != "\x02x" {
 			t.Errorf("%s: %q %v", field, b, err)
@@ -131,7 +146,8 @@ func FuzzView(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, view := range views {
 			r := view.Decode(&kgo.Record{Key: b, Value: b})
-			if b != nil && (r.Key.IsJSON() && !json.Valid(r.Key.Bytes) || r.Value.IsJSON() && !json.Valid(r.Value.Bytes)) {
+			if b != nil &&
+				(r.Key.IsJSON() && !json.Valid(r.Key.Bytes) || r.Value.IsJSON() && !json.Valid(r.Value.Bytes)) {
 				t.Errorf("%s\n%s", r.Key.Bytes, r.Value.Bytes)
 			}
 		}
@@ -143,28 +159,35 @@ func TestExpansionOfSmallInputIsLimited(t *testing.T) {
 	long := strings.Repeat("n", 1000)
 	doubling := `{"type":"record","name":"R0","fields":[]}`
 	for i := 1; i < 25; i++ {
-		doubling = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a%s","type":%s},{"name":"b","type":"R%d"}]}`, i, long, doubling, i-1)
+		doubling = fmt.Sprintf(
+			`{"type":"record","name":"R%d","fields":[{"name":"a%s","type":%s},{"name":"b","type":"R%d"}]}`, i, long,
+			doubling, i-1)
 	}
 	for name, test := range map[string]struct {
 		kind    Type
 		schema  string
 		payload []byte
 	}{
-		"nulls":      {Avro, `{"type":"array","items":"null"}`, binary.AppendVarint(nil, 1<<60)},
-		"doubling":   {Avro, doubling, nil},
-		"recursive":  {Avro, `{"type":"record","name":"R","fields":[{"name":"r","type":"R"}]}`, nil},
-		"long names": {Protobuf, `syntax="proto3"; message M { repeated M ` + long + ` = 1; }`, append([]byte{0}, bytes.Repeat([]byte{10, 0}, 1<<20)...)},
+		"nulls":     {Avro, `{"type":"array","items":"null"}`, binary.AppendVarint(nil, 1<<60)},
+		"doubling":  {Avro, doubling, nil},
+		"recursive": {Avro, `{"type":"record","name":"R","fields":[{"name":"r","type":"R"}]}`, nil},
+		"long names": {
+			Protobuf, `syntax="proto3"; message M { repeated M ` + long + ` = 1; }`,
+			append([]byte{0}, bytes.Repeat([]byte{10, 0}, 1<<20)...),
+		},
 	} {
 		_, s := viewOf(t, test.kind, test.schema)
 		if _, err := s.decode(test.payload, false); !errors.Is(err, errTooLarge) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	_, s := viewOf(t, Avro, `{"type":"array","items":{"type":"record","name":"R","fields":[{"name":"s","type":"string","default":"`+long+`"}]}}`)
+	_, s := viewOf(t, Avro, `{"type":"array","items":{"type":"record","name":"R","fields":[{"name":"s",`+
+		`"type":"string","default":"`+long+`"}]}}`)
 	if _, err := s.Encode(1, []byte("[{}"+strings.Repeat(",{}", 100_000)+"]")); !errors.Is(err, errTooLarge) {
 		t.Errorf("defaults: %v", err)
 	}
-	_, s = viewOf(t, Avro, `{"type":"array","items":{"type":"bytes","logicalType":"decimal","precision":65000,"scale":60000}}`)
+	_, s = viewOf(t, Avro,
+		`{"type":"array","items":{"type":"bytes","logicalType":"decimal","precision":65000,"scale":60000}}`)
 	if _, err := s.Encode(1, []byte("[1"+strings.Repeat(",1", 1000)+"]")); !errors.Is(err, errTooLarge) {
 		t.Errorf("decimals: %v", err)
 	}
@@ -176,7 +199,8 @@ func TestExpansionOfSmallInputIsLimited(t *testing.T) {
 
 // The Protobuf library decodes each Any from a copy of its bytes, and does not limit how deeply they are nested.
 func TestNestedAnyDepthIsLimited(t *testing.T) {
-	_, s := viewOf(t, Protobuf, `import "google/protobuf/any.proto"; message M { optional google.protobuf.Any a = 1; extensions 2; } extend M { optional google.protobuf.Any x = 2; }`)
+	_, s := viewOf(t, Protobuf, `import "google/protobuf/any.proto"; message M { optional google.protobuf.Any a = 1; `+
+		`extensions 2; } extend M { optional google.protobuf.Any x = 2; }`)
 	in := func(number protowire.Number, parts ...[]byte) []byte {
 		return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), slices.Concat(parts...))
 	}
@@ -198,8 +222,14 @@ func TestNestedAnyDepthIsLimited(t *testing.T) {
 
 func TestMaskHidesMatchingJSONFields(t *testing.T) {
 	for _, test := range [][3]string{
-		{"a.b", `{"z":9007199254740993,"a":[{"b":{"x":1},"c":2}],"b":3}`, `{"z":9007199254740993,"a":[{"b":"***","c":2}],"b":3}`},
-		{"**.card_no", `{"x":{"y":{"cardNo":1}},"CARD_NO":2,"n":null}`, `{"x":{"y":{"cardNo":"***"}},"CARD_NO":"***","n":null}`},
+		{
+			"a.b", `{"z":9007199254740993,"a":[{"b":{"x":1},"c":2}],"b":3}`,
+			`{"z":9007199254740993,"a":[{"b":"***","c":2}],"b":3}`,
+		},
+		{
+			"**.card_no", `{"x":{"y":{"cardNo":1}},"CARD_NO":2,"n":null}`,
+			`{"x":{"y":{"cardNo":"***"}},"CARD_NO":"***","n":null}`,
+		},
 		{"*.b", `{"\u0061":{"\u0062":1},"a":2}`, `{"a":{"b":"***"},"a":2}`},
 		{"a.b", `{"a":"{\"b\":1}"}`, `{"a":"***"}`},
 		{"a", `{"a":1`, `***`},
@@ -214,20 +244,26 @@ func TestMaskHidesMatchingJSONFields(t *testing.T) {
 
 func TestFilterResultsAndLimits(t *testing.T) {
 	t.Parallel()
-	shown := new(View).Decode(kgo.KeyStringRecord("Key", `{"n":5,"items":[{"sku":"A1"}],"s":"`+strings.Repeat("a", 1<<20)+`","l":[0`+strings.Repeat(",0", 999)+`]}`))
+	shown := new(View).Decode(kgo.KeyStringRecord("Key",
+		`{"n":5,"items":[{"sku":"A1"}],"s":"`+strings.Repeat("a", 1<<20)+`","l":[0`+strings.Repeat(",0", 999)+`]}`))
 	for want, filters := range map[string][]string{
 		"true": {
-			`value.n > 4.5 && lower(key) == "key"`, `any(value.items, .sku startsWith "A")`, `key matches "^K.y$"`, `value.n in [1, 5]`, `value.x?.y == nil`,
-			`(value.x ?? 1) == 1`, `not (value.s contains "b")`, `key[0:1] == "K" ? offset == 0 : false`, `value.l[-1] == 0 and len(headers) == 0`, `key not in ["a"]`,
+			`value.n > 4.5 && lower(key) == "key"`, `any(value.items, .sku startsWith "A")`, `key matches "^K.y$"`,
+			`value.n in [1, 5]`, `value.x?.y == nil`,
+			`(value.x ?? 1) == 1`, `not (value.s contains "b")`, `key[0:1] == "K" ? offset == 0 : false`,
+			`value.l[-1] == 0 and len(headers) == 0`, `key not in ["a"]`,
 			`1 < value.n + 1 < 7`, `(value.n == 5) ?: false`, `key matches "(?i)^[a-zа-я]+$"`,
 		},
 		"false": {`value.x.y > 1`, `value.n`, `key > 1`, `offset % 0 == 1`},
 		"budget": {
-			`all(value.l, all(value.l, all(value.l, all(value.l, true))))`, `all(value.l, value.s + value.s != "")`, `value.s matches "(a?){300}b"`, `all(value.l, value == value)`,
+			`all(value.l, all(value.l, all(value.l, all(value.l, true))))`, `all(value.l, value.s + value.s != "")`,
+			`value.s matches "(a?){300}b"`, `all(value.l, value == value)`,
 		},
 		"rejected": {
-			`let a = key + key; a + a`, `all(1..1000000, true)`, `repeat(key, 999999)`, `reduce(value.l, #acc + #acc, key)`, `map(value.l, value)`, `key matches value.s`,
-			`spend(key, -9)`, `$env`, `key.Len()`, `amount > 5`, `key matches "(abcdefgh){999}"`, `key matches "("`, strings.Repeat("!", 3000) + "true",
+			`let a = key + key; a + a`, `all(1..1000000, true)`, `repeat(key, 999999)`,
+			`reduce(value.l, #acc + #acc, key)`, `map(value.l, value)`, `key matches value.s`,
+			`spend(key, -9)`, `$env`, `key.Len()`, `amount > 5`, `key matches "(abcdefgh){999}"`, `key matches "("`,
+			strings.Repeat("!", 3000) + "true",
 			`key matches "^\\pL{990}$"`, strings.Repeat(`key matches "\\pL{40}" || `, 10) + "true",
 			`key matches "(?i)[` + strings.Repeat("B-\U0001e942", 10) + `]"`,
 		},

@@ -52,8 +52,13 @@ type View struct {
 // object or array, is text, or is binary.
 func (v *View) Decode(r *kgo.Record) Record {
 	headers := v.Mask.headers(r.Headers)
-	masked := !slices.EqualFunc(headers, r.Headers, func(a, b kgo.RecordHeader) bool { return bytes.Equal(a.Value, b.Value) })
-	return Record{r, v.decodePart(r, "key", r.Key, schema.KeyIDHeader), v.decodePart(r, "value", r.Value, schema.ValueIDHeader), headers, masked}
+	masked := !slices.EqualFunc(headers, r.Headers, func(a, b kgo.RecordHeader) bool {
+		return bytes.Equal(a.Value, b.Value)
+	})
+	return Record{
+		r, v.decodePart(r, "key", r.Key, schema.KeyIDHeader), v.decodePart(r, "value", r.Value, schema.ValueIDHeader),
+		headers, masked,
+	}
 }
 
 func (v *View) decodePart(r *kgo.Record, name string, b []byte, idHeader string) *Data {
@@ -65,7 +70,8 @@ func (v *View) decodePart(r *kgo.Record, name string, b []byte, idHeader string)
 		return &raw
 	}
 	d, framed := raw, b
-	for _, h := range slices.Backward(r.Headers) { // The last ID header takes precedence, as in deserializers and in the broker's validation.
+	for _, h := range slices.Backward(r.Headers) {
+		// The last ID header takes precedence, as in deserializers and in the broker's validation.
 		if h.Key == idHeader && h.Value != nil && len(b) <= maxDecoded {
 			framed = slices.Concat(h.Value, b)
 			break
@@ -135,7 +141,8 @@ func (v *View) decodePayload(d *Data, id schema.ID, subject string, payload []by
 
 // IsText reports whether b is valid UTF-8 without control characters other than tabs and line breaks.
 func IsText(b []byte) bool {
-	return !slices.ContainsFunc(b, func(c byte) bool { return c < ' ' && c != '\t' && c != '\n' && c != '\r' }) && utf8.Valid(b)
+	return !slices.ContainsFunc(b, func(c byte) bool { return c < ' ' && c != '\t' && c != '\n' && c != '\r' }) &&
+		utf8.Valid(b)
 }
 
 // IsJSON reports whether Bytes are a JSON document.

@@ -23,7 +23,7 @@ type Findings struct {
 	Count int
 	// Errors describes the first invalid records.
 	Errors []record.RecordError
-	// NeedsCatchUp is true if some of the records may become valid after CatchUp, so that the caller should call CatchUp
-	// and inspect the batch again.
+	// NeedsCatchUp is true if some of the records may become valid after CatchUp, so that the caller should call
+	// CatchUp and inspect the batch again.
 	NeedsCatchUp bool
 }

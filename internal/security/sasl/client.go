@@ -34,7 +34,11 @@ func OpenClient(o Options) (Client, error) {
 	case GSSAPI:
 		return openKerberosClient(&o, entry)
 	}
-	auth := franzscram.Auth{User: entry["username"], Pass: entry["password"], IsToken: strings.EqualFold(entry["tokenauth"], "true")}
+	auth := franzscram.Auth{
+		User:    entry["username"],
+		Pass:    entry["password"],
+		IsToken: strings.EqualFold(entry["tokenauth"], "true"),
+	}
 	switch {
 	case auth.User == "" || auth.Pass == "":
 		return nil, o.missingOptionsError("a user and a password", `username="..." password="..."`)
@@ -68,7 +72,9 @@ type RoundTrip func(kmsg.Request) (kmsg.Response, error)
 
 // Login authenticates or re-authenticates (KIP-368) a connection to address. It returns the session lifetime, where 0
 // means unlimited. If the broker rejects the login, the error wraps the broker's kerr code.
-func Login(ctx context.Context, client Client, address string, roundTrip RoundTrip) (lifetime time.Duration, err error) {
+func Login(
+	ctx context.Context, client Client, address string, roundTrip RoundTrip,
+) (lifetime time.Duration, err error) {
 	session, message, err := client.Authenticate(ctx, address)
 	if err == nil {
 		err = handshake(client.Name(), roundTrip)

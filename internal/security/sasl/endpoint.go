@@ -39,7 +39,11 @@ func openEndpoint(address string, o *Options, entry map[string]string) (*endpoin
 	}
 	connect := cmp.Or(o.OAuth.ConnectTimeout, endpointTimeout)
 	read := cmp.Or(o.OAuth.ReadTimeout, endpointTimeout)
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: connect}).DialContext, DisableKeepAlives: true}
+	transport := &http.Transport{
+		Proxy:             http.ProxyFromEnvironment,
+		DialContext:       (&net.Dialer{Timeout: connect}).DialContext,
+		DisableKeepAlives: true,
+	}
 	if len(optionsWithPrefix(entry, "ssl.")) > 0 {
 		stores, err := ssl.Load(func(key string) string { return entry[key] })
 		if err != nil {
@@ -47,12 +51,17 @@ func openEndpoint(address string, o *Options, entry map[string]string) (*endpoin
 		}
 		transport.TLSClientConfig = stores.ClientForHost(u.Hostname())
 	}
-	e.client = &http.Client{Transport: transport, Timeout: connect + read, CheckRedirect: func(req *http.Request, via []*http.Request) error {
-		if req.URL.Scheme != u.Scheme || via[0].Method != http.MethodGet || len(via) > 5 { // A redirect must not downgrade from TLS or forward credentials to another URL.
-			return http.ErrUseLastResponse
-		}
-		return nil
-	}}
+	e.client = &http.Client{
+		Transport: transport,
+		Timeout:   connect + read,
+		CheckRedirect: func(req *http.Request, via []*http.Request) error {
+			if req.URL.Scheme != u.Scheme || via[0].Method != http.MethodGet || len(via) > 5 {
+				// A redirect must not downgrade from TLS or forward credentials to another URL.
+				return http.ErrUseLastResponse
+			}
+			return nil
+		},
+	}
 	return e, nil
 }
 

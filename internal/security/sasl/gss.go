@@ -71,9 +71,15 @@ type gssContext struct {
 func (c *gssContext) sign(from gssSide) ([]byte, error) {
 	etype, err := crypto.GetEtype(c.key.KeyType)
 	if err != nil || c.key.KeyType == etypeID.RC4_HMAC || c.key.KeyType == etypeID.DES3_CBC_SHA1_KD {
-		return nil, fmt.Errorf("the session key has encryption type %d, but only AES is supported (RFC 8429)", c.key.KeyType)
+		return nil, fmt.Errorf("the session key has encryption type %d, but only AES is supported (RFC 8429)",
+			c.key.KeyType)
 	}
-	token := gssapi.WrapToken{Flags: byte(from), EC: uint16(etype.GetHMACBitLength() / 8), SndSeqNum: uint64(c.sequence), Payload: []byte{noLayer, 0, 0, 0}}
+	token := gssapi.WrapToken{
+		Flags:     byte(from),
+		EC:        uint16(etype.GetHMACBitLength() / 8),
+		SndSeqNum: uint64(c.sequence),
+		Payload:   []byte{noLayer, 0, 0, 0},
+	}
 	if err := token.SetCheckSum(c.key, from.usage()); err != nil {
 		return nil, err
 	}

@@ -21,7 +21,8 @@ func Authorization(ctx context.Context, o Options) (string, error) {
 		return "", err
 	}
 	_, message, err := client.Authenticate(ctx, "")
-	_, header, _ := strings.Cut(string(message), "\x01auth=") // The auth field of RFC 7628 has the format of the HTTP header.
+	// The auth field of RFC 7628 has the format of the HTTP header.
+	_, header, _ := strings.Cut(string(message), "\x01auth=")
 	header, _, _ = strings.Cut(header, "\x01")
 	return header, err
 }

@@ -21,7 +21,8 @@ func readKeytab(file string) (*keytab.Keytab, error) {
 		return nil, fmt.Errorf("keyTab: %w", err)
 	}
 	keys := keytab.New()
-	if catchPanic(func() error { return keys.Unmarshal(data) }) != nil { // Discard gokrb5's error because it quotes the keys.
+	if catchPanic(func() error { return keys.Unmarshal(data) }) != nil {
+		// Discard gokrb5's error because it quotes the keys.
 		return nil, fmt.Errorf("%s is not a keytab: create one with the ktadd command of kadmin", file)
 	}
 	return keys, nil
@@ -66,7 +67,8 @@ func readSections(file string, depth int, sections map[string]string) error {
 	for line := range strings.Lines(string(text)) {
 		switch words := strings.Fields(line); {
 		case len(words) == 0, strings.ContainsAny(words[0][:1], "#;"):
-		case strings.HasPrefix(words[0], "dns_canonicalize_hostname"): // Skip this setting. Host names are never canonicalized, and gokrb5 rejects some valid values.
+		case strings.HasPrefix(words[0], "dns_canonicalize_hostname"):
+			// Skip this setting. Host names are never canonicalized, and gokrb5 rejects some valid values.
 		case words[0][0] == '[':
 			section = words[0]
 		case len(words) == 2 && words[0] == "include" && depth > 0:
@@ -111,7 +113,13 @@ func parseNameRules(texts []string) ([]nameRule, error) {
 		if m == nil {
 			return nil, fmt.Errorf("%q is neither DEFAULT nor of the form RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//", text)
 		}
-		r := nameRule{components: int(m[1][0] - '0'), format: m[2], to: goReplacement(m[6]), replaceAll: m[7] != "", letterCase: m[8]}
+		r := nameRule{
+			components: int(m[1][0] - '0'),
+			format:     m[2],
+			to:         goReplacement(m[6]),
+			replaceAll: m[7] != "",
+			letterCase: m[8],
+		}
 		var err error
 		if m[3] != "" {
 			r.match, err = saferegexp.CompileJavaFullMatch(m[3])

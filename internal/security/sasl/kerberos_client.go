@@ -46,12 +46,16 @@ func ticketOf(reply *messages.KDCRepFields) ticket {
 
 func openKerberosClient(o *Options, entry map[string]string) (Client, error) {
 	c := &kerberosClient{
-		options: o, service: cmp.Or(entry["serviceName"], o.Kerberos.ServiceName), principal: entry["principal"], keytab: entry["keyTab"],
-		cache: cmp.Or(entry["ticketCache"], o.Kerberos.TicketCache, "/tmp/krb5cc_"+strconv.Itoa(os.Getuid())),
+		options:   o,
+		service:   cmp.Or(entry["serviceName"], o.Kerberos.ServiceName),
+		principal: entry["principal"],
+		keytab:    entry["keyTab"],
+		cache:     cmp.Or(entry["ticketCache"], o.Kerberos.TicketCache, "/tmp/krb5cc_"+strconv.Itoa(os.Getuid())),
 	}
 	switch {
 	case c.service == "":
-		return nil, errors.New("GSSAPI needs the service name of the nodes' principals: set sasl.kerberos.service.name, usually to kafka")
+		return nil, errors.New(
+			"GSSAPI needs the service name of the nodes' principals: set sasl.kerberos.service.name, usually to kafka")
 	case c.keytab != "" && c.principal == "":
 		return nil, o.missingOptionsError("a principal", `useKeyTab=true keyTab="..." principal="NAME@REALM"`)
 	}
@@ -68,13 +72,14 @@ func (c *kerberosClient) Authenticate(ctx context.Context, address string) (fran
 		return nil, nil, err
 	}
 	host = strings.ToLower(host)
-	tickets, _ := c.tickets.LoadOrStore(host, &renewer[ticket]{retry: c.options.Retry, fetch: func() (l lease[ticket], err error) {
-		err = catchPanic(func() error {
-			l, err = c.fetch(host)
-			return err
-		})
-		return l, err
-	}})
+	tickets, _ := c.tickets.LoadOrStore(host,
+		&renewer[ticket]{retry: c.options.Retry, fetch: func() (l lease[ticket], err error) {
+			err = catchPanic(func() error {
+				l, err = c.fetch(host)
+				return err
+			})
+			return l, err
+		}})
 	t, err := tickets.(*renewer[ticket]).get(ctx, nil)
 	if err != nil {
 		return nil, nil, fmt.Errorf("get a ticket for %s/%s: %w", c.service, host, err)
@@ -94,7 +99,10 @@ func (t *ticket) startLogin() (franz.Session, []byte, error) {
 	}
 	auth.SeqNumber &= 1<<30 - 1 // Some Kerberos implementations treat the sequence number as signed.
 	noBinding := [20]byte{16}   // This is an empty channel binding (RFC 4121, section 4.1.1).
-	auth.Cksum = types.Checksum{CksumType: chksumtype.GSSAPI, Checksum: binary.LittleEndian.AppendUint32(noBinding[:], gssapi.ContextFlagInteg)}
+	auth.Cksum = types.Checksum{
+		CksumType: chksumtype.GSSAPI,
+		Checksum:  binary.LittleEndian.AppendUint32(noBinding[:], gssapi.ContextFlagInteg),
+	}
 	req, err := messages.NewAPReq(t.Ticket, t.key, auth)
 	if err != nil {
 		return nil, nil, err
@@ -123,7 +131,8 @@ func (c *kerberosClient) fetch(host string) (lease[ticket], error) {
 	defer client.Destroy()
 	realm := cmp.Or(c.conf.ResolveRealm(host), tgt.clientRealm)
 	if realm != tgt.clientRealm {
-		_, reply, err := client.TGSREQGenerateAndExchange(grantingService(realm), tgt.clientRealm, tgt.Ticket, tgt.key, false)
+		_, reply, err := client.TGSREQGenerateAndExchange(grantingService(realm), tgt.clientRealm, tgt.Ticket,
+			tgt.key, false)
 		if err != nil {
 			return lease[ticket]{}, err
 		}
@@ -131,7 +140,8 @@ func (c *kerberosClient) fetch(host string) (lease[ticket], error) {
 	}
 	service := types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, c.service+"/"+host)
 	_, reply, err := client.TGSREQGenerateAndExchange(service, realm, tgt.Ticket, tgt.key, false)
-	return leaseUntil(ticketOf(&reply.KDCRepFields), reply.DecryptedEncPart.EndTime, c.options.Kerberos.RenewWindowFactor), err
+	return leaseUntil(ticketOf(&reply.KDCRepFields), reply.DecryptedEncPart.EndTime,
+		c.options.Kerberos.RenewWindowFactor), err
 }
 
 func grantingService(realm string) types.PrincipalName {
@@ -145,7 +155,8 @@ func (c *kerberosClient) loginByKeytab() (*krbclient.Client, ticket, error) {
 	}
 	name, realm := types.ParseSPNString(c.principal)
 	realm = cmp.Or(realm, c.conf.LibDefaults.DefaultRealm)
-	client := krbclient.NewWithKeytab(name.PrincipalNameString(), realm, keys, c.conf, krbclient.DisablePAFXFAST(true)) // Active Directory does not support PA-FX-FAST.
+	// Active Directory does not support PA-FX-FAST.
+	client := krbclient.NewWithKeytab(name.PrincipalNameString(), realm, keys, c.conf, krbclient.DisablePAFXFAST(true))
 	req, err := messages.NewASReqForTGT(realm, c.conf, name)
 	if err != nil {
 		return nil, ticket{}, err
@@ -162,7 +173,9 @@ func (c *kerberosClient) loginByCache() (*krbclient.Client, ticket, error) {
 	}
 	entry, ok := cache.GetEntry(grantingService(cache.GetClientRealm()))
 	if err != nil || !ok {
-		return nil, ticket{}, fmt.Errorf("there is no ticket in %s: run kinit with KRB5CCNAME=FILE:..., or name a keyTab in %s", c.cache, c.options.key("sasl.jaas.config"))
+		return nil, ticket{}, fmt.Errorf(
+			"there is no ticket in %s: run kinit with KRB5CCNAME=FILE:..., or name a keyTab in %s",
+			c.cache, c.options.key("sasl.jaas.config"))
 	}
 	t := ticket{key: entry.Key, client: cache.GetClientPrincipalName(), clientRealm: cache.GetClientRealm()}
 	if err := t.Unmarshal(entry.Ticket); err != nil {

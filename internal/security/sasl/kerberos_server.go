@@ -40,10 +40,16 @@ type kerberosServer struct {
 func openKerberosServer(o *Options, entry map[string]string) (Server, error) {
 	if entry["keyTab"] == "" || entry["principal"] == "" {
 		return nil, fmt.Errorf("%w or name other mechanisms in sasl.enabled.mechanisms",
-			o.missingOptionsError("the node's key", `useKeyTab=true storeKey=true keyTab="..." principal="kafka/HOST@REALM"`))
+			o.missingOptionsError("the node's key",
+				`useKeyTab=true storeKey=true keyTab="..." principal="kafka/HOST@REALM"`))
 	}
 	name, realm := types.ParseSPNString(entry["principal"])
-	s := &kerberosServer{keytab: entry["keyTab"], defaultRealm: realm, skew: 5 * time.Minute, seen: cmp.Or(o.ReplayCache, new(ReplayCache))}
+	s := &kerberosServer{
+		keytab:       entry["keyTab"],
+		defaultRealm: realm,
+		skew:         5 * time.Minute,
+		seen:         cmp.Or(o.ReplayCache, new(ReplayCache)),
+	}
 	conf, err := readKrb5Conf(o.Kerberos.ConfFile)
 	if err == nil {
 		s.defaultRealm = cmp.Or(conf.LibDefaults.DefaultRealm, realm)
@@ -83,7 +89,13 @@ func (s *kerberosServer) Begin(client netip.Addr) Exchange {
 			return Step{Response: resp}
 		}
 		if err := accepted.verify(initiator, message); err != nil {
-			return Step{Rejection: &Rejection{User: accepted.user, Reason: err.Error(), Hint: "configure the client for authentication only (qop auth), and use SASL_SSL for encryption"}}
+			return Step{
+				Rejection: &Rejection{
+					User:   accepted.user,
+					Reason: err.Error(),
+					Hint:   "configure the client for authentication only (qop auth), and use SASL_SSL for encryption",
+				},
+			}
 		}
 		return Step{Identity: identityOf(accepted.user)}
 	}
@@ -105,22 +117,36 @@ func (s *kerberosServer) accept(token []byte, client netip.Addr) (*acceptedTicke
 	}
 	if err := catchPanic(func() error { return s.verify(&req, client) }); err != nil {
 		return nil, &Rejection{
-			Reason: fmt.Sprintf("the ticket for %.200s@%.100s was rejected: %.500v", req.Ticket.SName.PrincipalNameString(), req.Ticket.Realm, err),
-			Hint:   "check that this is the node's principal, that " + s.keytab + " has its newest key (kvno, klist -k), and that the clocks are synchronized; then run kinit again",
+			Reason: fmt.Sprintf("the ticket for %.200s@%.100s was rejected: %.500v",
+				req.Ticket.SName.PrincipalNameString(), req.Ticket.Realm, err),
+			Hint: "check that this is the node's principal, that " + s.keytab +
+				" has its newest key (kvno, klist -k), and that the clocks are synchronized; then run kinit again",
 		}
 	}
 	// Take the principal from the ticket, because the client can put any realm into the authenticator.
 	ticket := &req.Ticket.DecryptedEncPart
 	principal := ticket.CName.PrincipalNameString() + "@" + ticket.CRealm
 	if !s.seen.add(req.EncryptedAuthenticator.Cipher, 2*s.skew) {
-		return nil, &Rejection{User: principal, Reason: "the login is a replay of an earlier one", Hint: "check the network for eavesdropping, and use SASL_SSL"}
+		return nil, &Rejection{
+			User:   principal,
+			Reason: "the login is a replay of an earlier one",
+			Hint:   "check the network for eavesdropping, and use SASL_SSL",
+		}
 	}
 	accepted := &acceptedTicket{gssContext: gssContext{ticket.Key, uint32(req.Authenticator.SeqNumber)}}
 	if accepted.user, ok = localName(s.rules, ticket.CName.NameString, ticket.CRealm, s.defaultRealm); !ok {
-		return nil, &Rejection{User: principal, Reason: "no rule maps the principal to a name without / and @", Hint: "add a rule to sasl.kerberos.principal.to.local.rules"}
+		return nil, &Rejection{
+			User:   principal,
+			Reason: "no rule maps the principal to a name without / and @",
+			Hint:   "add a rule to sasl.kerberos.principal.to.local.rules",
+		}
 	}
 	if err := catchPanic(func() error { return accepted.prepareResponses(&req) }); err != nil {
-		return nil, &Rejection{User: principal, Reason: err.Error(), Hint: "give the principals AES keys, and permit AES in the client's krb5.conf"}
+		return nil, &Rejection{
+			User:   principal,
+			Reason: err.Error(),
+			Hint:   "give the principals AES keys, and permit AES in the client's krb5.conf",
+		}
 	}
 	return accepted, nil
 }
@@ -140,11 +166,16 @@ func (s *kerberosServer) verify(req *messages.APReq, client netip.Addr) error {
 func (accepted *acceptedTicket) prepareResponses(req *messages.APReq) error {
 	auth := &req.Authenticator
 	if req.APOptions.At(flags.APOptionMutualRequired) == 1 {
-		part, err := asn1.Marshal(messages.EncAPRepPart{CTime: auth.CTime, Cusec: auth.Cusec, SequenceNumber: int64(accepted.sequence)})
+		part, err := asn1.Marshal(messages.EncAPRepPart{
+			CTime:          auth.CTime,
+			Cusec:          auth.Cusec,
+			SequenceNumber: int64(accepted.sequence),
+		})
 		if err != nil {
 			return err
 		}
-		sealed, err := crypto.GetEncryptedData(asn1tools.AddASNAppTag(part, asnAppTag.EncAPRepPart), accepted.key, keyusage.AP_REP_ENCPART, 0)
+		sealed, err := crypto.GetEncryptedData(asn1tools.AddASNAppTag(part, asnAppTag.EncAPRepPart), accepted.key,
+			keyusage.AP_REP_ENCPART, 0)
 		if err != nil {
 			return err
 		}
@@ -152,7 +183,8 @@ func (accepted *acceptedTicket) prepareResponses(req *messages.APReq) error {
 		if err != nil {
 			return err
 		}
-		accepted.responses = append(accepted.responses, gssToken(gssReply, asn1tools.AddASNAppTag(reply, asnAppTag.APREP)))
+		accepted.responses = append(accepted.responses,
+			gssToken(gssReply, asn1tools.AddASNAppTag(reply, asnAppTag.APREP)))
 	}
 	if len(auth.SubKey.KeyValue) > 0 {
 		accepted.key = auth.SubKey

@@ -32,14 +32,16 @@ func newRealm(t testing.TB, etype int32) *realm {
 }
 
 func (r *realm) server() Server {
-	return must(OpenServer(options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(r.t, must(r.keys.Marshal()))+`"`), nil))
+	return must(OpenServer(
+		options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(r.t, must(r.keys.Marshal()))+`"`), nil))
 }
 
 func (r *realm) ticket(client, service string, validity time.Duration) *ticket {
 	name, realm := types.ParseSPNString(client)
 	begin := time.Now().UTC().Add(-2 * time.Hour)
 	end := time.Now().UTC().Add(validity)
-	sealed, key, err := messages.NewTicket(name, realm, types.NewPrincipalName(1, service), "EXAMPLE", types.NewKrbFlags(), r.keys, r.etype, 1, begin, begin, end, end)
+	sealed, key, err := messages.NewTicket(name, realm, types.NewPrincipalName(1, service), "EXAMPLE",
+		types.NewKrbFlags(), r.keys, r.etype, 1, begin, begin, end, end)
 	return must(&ticket{sealed, key, name, realm}, err)
 }
 
@@ -116,10 +118,17 @@ func TestGSSAPISecurityLayerChoiceIsVerified(t *testing.T) {
 
 func TestKerberosPrincipalToLocalRules(t *testing.T) {
 	rules := must(parseNameRules([]string{
-		"RULE:[1:$1@$0](.*@AD)s/@.*///L", `RULE:[2:$1](App\..*)s/App\.(.*)/$1_x/g`, "RULE:[2:$2](aa)s/a/b/U", "RULE:[1:$1@$0](.*@RAW)", "DEFAULT",
+		"RULE:[1:$1@$0](.*@AD)s/@.*///L", `RULE:[2:$1](App\..*)s/App\.(.*)/$1_x/g`, "RULE:[2:$2](aa)s/a/b/U",
+		"RULE:[1:$1@$0](.*@RAW)", "DEFAULT",
 	}))
 	for principal, want := range map[string]string{
-		"Bob@AD": "bob", "Bob@AD.EVIL": "", "App.pay/h@X": "pay_x", "x/aa@X": "BA", "a@RAW": "", "kafka/h@HOME": "kafka", "a/b/c@HOME": "",
+		"Bob@AD":       "bob",
+		"Bob@AD.EVIL":  "",
+		"App.pay/h@X":  "pay_x",
+		"x/aa@X":       "BA",
+		"a@RAW":        "",
+		"kafka/h@HOME": "kafka",
+		"a/b/c@HOME":   "",
 	} {
 		name, realm := types.ParseSPNString(principal)
 		if got, ok := localName(rules, name.NameString, realm, "HOME"); ok != (want != "") || ok && got != want {
@@ -131,8 +140,10 @@ func TestKerberosPrincipalToLocalRules(t *testing.T) {
 func TestKrb5ConfIncludesAreMerged(t *testing.T) {
 	included := writeTempFile(t, []byte("[libdefaults]\n default_realm = A\n[realms]\n A = {\n kdc = a:88\n }"))
 	must(0, os.WriteFile(included+".bak", []byte("[libdefaults]\n default_realm = OLD\n"), 0o600))
-	conf := must(readKrb5Conf(writeTempFile(t, []byte("includedir "+filepath.Dir(included)+"\n[libdefaults]\n dns_canonicalize_hostname = fallback\n[realms]\n B = {\n kdc = b\n }\n"))))
+	conf := must(readKrb5Conf(writeTempFile(t, []byte("includedir "+filepath.Dir(included)+
+		"\n[libdefaults]\n dns_canonicalize_hostname = fallback\n[realms]\n B = {\n kdc = b\n }\n"))))
 	if conf.LibDefaults.DefaultRealm != "A" || len(conf.Realms) != 2 {
-		t.Errorf("got default realm %s and realms %+v, want A and two realms", conf.LibDefaults.DefaultRealm, conf.Realms)
+		t.Errorf("got default realm %s and realms %+v, want A and two realms",
+			conf.LibDefaults.DefaultRealm, conf.Realms)
 	}
 }

@@ -66,7 +66,8 @@ func (r *renewer[T]) get(ctx context.Context, sufficient func(T) bool) (value T,
 	case r.err != nil:
 		return value, r.err
 	}
-	return value, errors.New("the newest token or ticket has already expired: renew it, or correct this machine's clock")
+	return value, errors.New(
+		"the newest token or ticket has already expired: renew it, or correct this machine's clock")
 }
 
 // lastError returns the error of the latest fetch. get hides that error while the previous value is still valid.

@@ -45,7 +45,8 @@ func openOAuthClient(o *Options, entry map[string]string) (Client, error) {
 	c.tokens.fetch = func() (lease[string], error) {
 		token, err := retrieve()
 		_, payload, _ := splitToken(token)
-		return leaseUntil(token, cmp.Or(payload.time("exp"), time.Now().Add(opaqueLifetime)), o.OAuth.RefreshWindowFactor), err
+		return leaseUntil(token, cmp.Or(payload.time("exp"), time.Now().Add(opaqueLifetime)),
+			o.OAuth.RefreshWindowFactor), err
 	}
 	return c, nil
 }
@@ -73,7 +74,8 @@ func openRetriever(o *Options, entry map[string]string) (func() (string, error),
 	if o.OAuth.TokenURL == "" {
 		options := optionsWithPrefix(entry, "unsecuredLogin")
 		if len(options) == 0 {
-			return nil, fmt.Errorf("OAUTHBEARER needs tokens: set %s to the token_endpoint of the identity provider, or to a file: URL that contains a token", o.key(key))
+			return nil, fmt.Errorf("OAUTHBEARER needs tokens: set %s to the token_endpoint of the identity provider, "+
+				"or to a file: URL that contains a token", o.key(key))
 		}
 		_, err := unsecuredToken(options)
 		return func() (string, error) { return unsecuredToken(options) }, err
@@ -88,14 +90,19 @@ func openRetriever(o *Options, entry map[string]string) (func() (string, error),
 			return strings.TrimSpace(string(text)), err
 		}, nil
 	}
-	g := grant{OAuth: o.OAuth, from: from, bearer: strings.HasSuffix(o.Classes["sasl.oauthbearer.jwt.retriever.class"], ".JwtBearerJwtRetriever")}
+	g := grant{
+		OAuth:  o.OAuth,
+		from:   from,
+		bearer: strings.HasSuffix(o.Classes["sasl.oauthbearer.jwt.retriever.class"], ".JwtBearerJwtRetriever"),
+	}
 	g.ClientID = cmp.Or(g.ClientID, entry["clientId"])
 	g.ClientSecret = cmp.Or(g.ClientSecret, entry["clientSecret"])
 	g.Scope = cmp.Or(g.Scope, entry["scope"])
 	if g.usesAssertion() {
 		_, err = assertion(g.Assertion)
 	} else if g.ClientID == "" || g.ClientSecret == "" {
-		err = fmt.Errorf("OAUTHBEARER needs an account at the identity provider: set %s and .secret", o.key("sasl.oauthbearer.client.credentials.client.id"))
+		err = fmt.Errorf("OAUTHBEARER needs an account at the identity provider: set %s and .secret",
+			o.key("sasl.oauthbearer.client.credentials.client.id"))
 	}
 	return g.token, err
 }
@@ -167,11 +174,13 @@ func assertion(a config.Assertion) (string, error) {
 		return "", fmt.Errorf("sasl.oauthbearer.assertion.private.key.file: %w", err)
 	}
 	delete(template.Header, "alg")
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.SignatureAlgorithm(a.Algorithm), Key: key}, (&jose.SignerOptions{ExtraHeaders: template.Header}).WithType("JWT"))
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.SignatureAlgorithm(a.Algorithm), Key: key},
+		(&jose.SignerOptions{ExtraHeaders: template.Header}).WithType("JWT"))
 	if err != nil {
 		return "", fmt.Errorf("sasl.oauthbearer.assertion.algorithm=%s does not fit the key: %w", a.Algorithm, err)
 	}
-	payload, _ := json.Marshal(assertionClaims(a, template.Payload)) // Marshal cannot fail on strings, numbers and decoded JSON.
+	// Marshal cannot fail on strings, numbers and decoded JSON.
+	payload, _ := json.Marshal(assertionClaims(a, template.Payload))
 	signed, err := signer.Sign(payload)
 	if err != nil {
 		return "", err

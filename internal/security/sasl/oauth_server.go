@@ -38,11 +38,14 @@ func openOAuthServer(o *Options, entry map[string]string) (Server, error) {
 		entry != nil && entry["username"] == "" && handler+s.JWKSURL+s.Issuer == "" && len(s.Audiences) == 0:
 		return newUnsecuredServer(optionsWithPrefix(entry, "unsecuredValidator"))
 	case s.JWKSURL == "":
-		return nil, fmt.Errorf("OAUTHBEARER needs the keys of the identity provider: set %s to its jwks_uri", o.key(jwks))
+		return nil, fmt.Errorf("OAUTHBEARER needs the keys of the identity provider: set %s to its jwks_uri",
+			o.key(jwks))
 	case len(s.Audiences) == 0 && !s.AnyAudience:
-		return nil, fmt.Errorf("tokens for any other service would be accepted: set %s, or sasl.oauthbearer.allow.unverified.audience=true", o.key("sasl.oauthbearer.expected.audience"))
+		return nil, fmt.Errorf("tokens for any other service would be accepted: "+
+			"set %s, or sasl.oauthbearer.allow.unverified.audience=true", o.key("sasl.oauthbearer.expected.audience"))
 	case s.Issuer == "" && !s.AnyIssuer:
-		return nil, fmt.Errorf("tokens of any issuer with these keys would be accepted: set %s, or sasl.oauthbearer.allow.unverified.issuer=true", o.key("sasl.oauthbearer.expected.issuer"))
+		return nil, fmt.Errorf("tokens of any issuer with these keys would be accepted: "+
+			"set %s, or sasl.oauthbearer.allow.unverified.issuer=true", o.key("sasl.oauthbearer.expected.issuer"))
 	}
 	from, err := openEndpoint(s.JWKSURL, o, entry)
 	if err != nil {
@@ -61,7 +64,10 @@ func newUnsecuredServer(options map[string]string) (Server, error) {
 		return nil, errors.New("unsecuredValidatorAllowableClockSkewMs: want milliseconds")
 	}
 	return &oauthServer{
-		OAuth:  config.OAuth{SubjectClaim: cmp.Or(options["PrincipalClaimName"], "sub"), ClockSkew: time.Duration(skewMs) * time.Millisecond},
+		OAuth: config.OAuth{
+			SubjectClaim: cmp.Or(options["PrincipalClaimName"], "sub"),
+			ClockSkew:    time.Duration(skewMs) * time.Millisecond,
+		},
 		scopes: strings.Fields(options["RequiredScope"]), scopeClaim: cmp.Or(options["ScopeClaimName"], "scope"),
 	}, nil
 }
@@ -84,7 +90,8 @@ func (s *oauthServer) Begin(netip.Addr) Exchange {
 		}
 		_, user, _ := strings.Cut(step.Identity.Principal, ":")
 		step = rejectImpersonation(user)
-		step.Rejection.Message = fmt.Sprintf("Authentication failed: Client requested an authorization id (%.256s) that is different from the token's principal name (%.256s)", authzID, user)
+		step.Rejection.Message = fmt.Sprintf("Authentication failed: Client requested an authorization id (%.256s) "+
+			"that is different from the token's principal name (%.256s)", authzID, user)
 		return step
 	}
 }
@@ -105,7 +112,8 @@ func parseBearerMessage(message string) (authzID, token string, ok bool) {
 	}
 	for pair := range strings.SplitSeq(pairs, "\x01") {
 		name, value, _ := strings.Cut(pair, "=")
-		if name == "" || value == "" || strings.ContainsFunc(name, func(r rune) bool { return r|0x20 < 'a' || r|0x20 > 'z' }) {
+		if name == "" || value == "" ||
+			strings.ContainsFunc(name, func(r rune) bool { return r|0x20 < 'a' || r|0x20 > 'z' }) {
 			return "", "", false
 		}
 		if name == "auth" {
@@ -142,12 +150,18 @@ const maxTokenBytes = 128 << 10
 // verifyToken checks a token's format and signature, and returns its claims.
 func (s *oauthServer) verifyToken(ctx context.Context, token string) (claims, *Rejection) {
 	if len(token) > maxTokenBytes {
-		return nil, &Rejection{Reason: fmt.Sprintf("the token has more than %d bytes", maxTokenBytes), Hint: "configure the identity provider to put fewer claims into the token"}
+		return nil, &Rejection{
+			Reason: fmt.Sprintf("the token has more than %d bytes", maxTokenBytes),
+			Hint:   "configure the identity provider to put fewer claims into the token",
+		}
 	}
 	header, payload, signature := splitToken(token)
 	if IsUnsecured(s) {
 		if header.text("alg") != "none" || signature != "" {
-			return nil, &Rejection{Reason: "the listener accepts only unsigned JSON Web Tokens", Hint: "set sasl.oauthbearer.jwks.endpoint.url to accept signed tokens"}
+			return nil, &Rejection{
+				Reason: "the listener accepts only unsigned JSON Web Tokens",
+				Hint:   "set sasl.oauthbearer.jwks.endpoint.url to accept signed tokens",
+			}
 		}
 		return payload, nil
 	}
@@ -225,15 +239,20 @@ func (s *oauthServer) checkClaims(c claims, now time.Time) *Rejection {
 		return reject("set sasl.oauthbearer.sub.claim.name to the claim that contains the user name",
 			"the token has no claim %q whose value is a string", s.SubjectClaim)
 	case c.time("exp").IsZero(), c.time("iat").IsZero() && !IsUnsecured(s):
-		return reject("configure the identity provider to set both claims", "the token is missing a numeric claim exp or iat")
+		return reject("configure the identity provider to set both claims",
+			"the token is missing a numeric claim exp or iat")
 	case !now.Add(-s.ClockSkew).Before(c.time("exp")):
-		return reject("let the client get a new token; if the token is new, "+clocks, "the token has expired at %s", c.time("exp").Format(time.RFC3339))
+		return reject("let the client get a new token; if the token is new, "+clocks, "the token has expired at %s",
+			c.time("exp").Format(time.RFC3339))
 	case c.time("nbf").After(latest), c.time("iat").After(latest) && IsUnsecured(s):
 		return reject(clocks, "the token is not valid yet")
 	case s.Issuer != "" && c["iss"] != s.Issuer:
-		return reject("correct sasl.oauthbearer.expected.issuer, or the client's token endpoint", "the token's issuer is %q, not %q", c.text("iss"), s.Issuer)
-	case len(s.Audiences) > 0 && !slices.ContainsFunc(c.list("aud"), func(a string) bool { return slices.Contains(s.Audiences, a) }):
-		return reject("correct sasl.oauthbearer.expected.audience, or the client's scope", "the token is for %q, not for one of %q", c.list("aud"), s.Audiences)
+		return reject("correct sasl.oauthbearer.expected.issuer, or the client's token endpoint",
+			"the token's issuer is %q, not %q", c.text("iss"), s.Issuer)
+	case len(s.Audiences) > 0 &&
+		!slices.ContainsFunc(c.list("aud"), func(a string) bool { return slices.Contains(s.Audiences, a) }):
+		return reject("correct sasl.oauthbearer.expected.audience, or the client's scope",
+			"the token is for %q, not for one of %q", c.list("aud"), s.Audiences)
 	case slices.ContainsFunc(s.scopes, func(scope string) bool { return !slices.Contains(scopes, scope) }):
 		rejection := reject("add them to the client's token", "the token is missing some of the scopes %q", s.scopes)
 		rejection.Message = fmt.Sprintf(`{"status":"insufficient_scope", "scope":"[%s]"}`, strings.Join(s.scopes, ", "))

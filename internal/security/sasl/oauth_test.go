@@ -26,7 +26,8 @@ import (
 
 func oauthServerOf(keys string) Server {
 	return must(OpenServer(options(OAuthBearer, " ", "sasl.oauthbearer.jwks.endpoint.url="+keys,
-		"sasl.oauthbearer.expected.audience=another,"+sasltest.Audience, "sasl.oauthbearer.expected.issuer="+sasltest.Issuer), nil))
+		"sasl.oauthbearer.expected.audience=another,"+sasltest.Audience,
+		"sasl.oauthbearer.expected.issuer="+sasltest.Issuer), nil))
 }
 
 func expectBearer(t *testing.T, server Server, token, want string) {
@@ -79,7 +80,8 @@ func TestOAuthKeyRotation(t *testing.T) {
 		server := oauthServerOf("file://" + file)
 		expectBearer(t, server, old.Token("a", nil), "User:a")
 		os.WriteFile(file, next.Keys(), 0o600)
-		expectBearer(t, server, next.Token("a", nil), "not signed by") // Fetches of the key set are rate-limited, even for an unknown key.
+		// Fetches of the key set are rate-limited, even for an unknown key.
+		expectBearer(t, server, next.Token("a", nil), "not signed by")
 		time.Sleep(minFetchInterval)
 		expectBearer(t, server, next.Token("a", nil), "User:a")
 		expectBearer(t, server, old.Token("a", nil), "not signed by")
@@ -95,19 +97,30 @@ func TestOAuthKeyRotation(t *testing.T) {
 func TestCachedLeaseIsUsedDuringServiceOutage(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var fetches atomic.Int32
-		r := renewer[int32]{retry: config.Backoff{First: time.Minute, Max: time.Minute}, fetch: func() (lease[int32], error) {
-			if n := fetches.Add(1); n != 2 {
-				return leaseUntil(n, time.Now().Add(100*time.Second), 0.8), nil
-			}
-			time.Sleep(10 * time.Second)
-			return lease[int32]{}, errors.New("unavailable")
-		}}
+		r := renewer[int32]{
+			retry: config.Backoff{First: time.Minute, Max: time.Minute},
+			fetch: func() (lease[int32], error) {
+				if n := fetches.Add(1); n != 2 {
+					return leaseUntil(n, time.Now().Add(100*time.Second), 0.8), nil
+				}
+				time.Sleep(10 * time.Second)
+				return lease[int32]{}, errors.New("unavailable")
+			},
+		}
 		began := time.Now()
-		for _, step := range []struct{ at, value, took int32 }{{0, 1, 0}, {79, 1, 0}, {80, 1, 1}, {95, 1, 0}, {100, 0, 0}, {150, 3, 0}} {
+		for _, step := range []struct{ at, value, took int32 }{
+			{0, 1, 0},
+			{79, 1, 0},
+			{80, 1, 1},
+			{95, 1, 0},
+			{100, 0, 0},
+			{150, 3, 0},
+		} {
 			at := began.Add(time.Duration(step.at) * time.Second)
 			time.Sleep(time.Until(at))
 			got, err := r.get(t.Context(), nil)
-			if got != step.value || (err == nil) != (got > 0) || time.Since(at) != time.Duration(step.took)*time.Second {
+			if got != step.value || (err == nil) != (got > 0) ||
+				time.Since(at) != time.Duration(step.took)*time.Second {
 				t.Errorf("at %d s: got %d, %v after %v", step.at, got, err, time.Since(at))
 			}
 		}
@@ -121,27 +134,35 @@ func TestOAuthClientTokenSources(t *testing.T) {
 	defer encrypted.Close()
 	trust := writeTempFile(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: encrypted.Certificate().Raw}))
 	asserted := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		signed := must(jose.ParseSignedCompact(r.FormValue("assertion")+r.FormValue("client_assertion"), []jose.SignatureAlgorithm{jose.ES256}))
+		signed := must(jose.ParseSignedCompact(r.FormValue("assertion")+r.FormValue("client_assertion"),
+			[]jose.SignatureAlgorithm{jose.ES256}))
 		c := parseClaims(must(signed.Verify(key.Public())))
-		fmt.Fprintf(w, `{"access_token":%q}`, p.Token(c.text("iss")+c.text("more")+signed.Signatures[0].Header.KeyID+" "+r.FormValue("grant_type"), nil))
+		fmt.Fprintf(w, `{"access_token":%q}`,
+			p.Token(c.text("iss")+c.text("more")+signed.Signatures[0].Header.KeyID+" "+r.FormValue("grant_type"), nil))
 	}))
 	defer asserted.Close()
-	const from, account, prefix = "sasl.oauthbearer.token.endpoint.url=", "clientSecret=" + sasltest.Secret + " clientId=", "sasl.oauthbearer.assertion."
+	const from, account, prefix = "sasl.oauthbearer.token.endpoint.url=", "clientSecret=" + sasltest.Secret +
+		" clientId=", "sasl.oauthbearer.assertion."
 	asserting := []string{
 		from + asserted.URL, prefix + "algorithm=es256", prefix + "claim.iss=a",
-		prefix + "private.key.file=" + writeTempFile(t, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})),
+		prefix + "private.key.file=" + writeTempFile(t,
+			pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})),
 		prefix + "template.file=" + writeTempFile(t, []byte(`{"payload":{"more":"b"},"header":{"kid":"c"}}`)),
 	}
 	server := oauthServerOf(p.URL + "/keys")
 	for want, o := range map[string]Options{
-		"User:secret":                     options(OAuthBearer, account+"secret extension_a=b", from+p.URL),
-		"User:trusting":                   options(OAuthBearer, account+`trusting ssl.truststore.location="`+trust+`"`, from+encrypted.URL),
+		"User:secret": options(OAuthBearer, account+"secret extension_a=b", from+p.URL),
+		"User:trusting": options(OAuthBearer, account+`trusting ssl.truststore.location="`+trust+`"`,
+			from+encrypted.URL),
 		"certificate":                     options(OAuthBearer, account+"wary", from+encrypted.URL),
 		"401 Unauthorized invalid_client": options(OAuthBearer, "clientId=a clientSecret=wrong", from+p.URL),
 		"already expired":                 options(OAuthBearer, account+"expired", from+p.URL),
-		"User:filed":                      options(OAuthBearer, "", from+"file:"+writeTempFile(t, []byte(p.Token("filed", nil)+"\n"))),
-		"User:abc client_credentials":     options(OAuthBearer, "", asserting...),
-		"User:abc urn:ietf:params:oauth":  options(OAuthBearer, "", append(asserting, "sasl.oauthbearer.jwt.retriever.class="+kafkaClasses+"oauthbearer.JwtBearerJwtRetriever")...),
+		"User:filed": options(OAuthBearer, "",
+			from+"file:"+writeTempFile(t, []byte(p.Token("filed", nil)+"\n"))),
+		"User:abc client_credentials": options(OAuthBearer, "", asserting...),
+		"User:abc urn:ietf:params:oauth": options(OAuthBearer, "",
+			append(asserting,
+				"sasl.oauthbearer.jwt.retriever.class="+kafkaClasses+"oauthbearer.JwtBearerJwtRetriever")...),
 	} {
 		client := must(OpenClient(o))
 		if got, _ := logIn(server, client); !strings.Contains(got, want) {
@@ -158,7 +179,8 @@ func TestOAuthClientTokenSources(t *testing.T) {
 func TestUnsecuredTokenNeedsRequiredScopes(t *testing.T) {
 	server := must(OpenServer(options(OAuthBearer, `unsecuredValidatorRequiredScope="a b"`), nil))
 	for scopes, want := range map[string]string{"|a|b": "User:alice", "|a": "scopes"} {
-		client := must(OpenClient(options(OAuthBearer, "unsecuredLoginStringClaim_sub=alice unsecuredLoginListClaim_scope="+scopes)))
+		client := must(OpenClient(options(OAuthBearer,
+			"unsecuredLoginStringClaim_sub=alice unsecuredLoginListClaim_scope="+scopes)))
 		if got, _ := logIn(server, client); !strings.Contains(got, want) || !IsUnsecured(server) {
 			t.Errorf("got %q, want %q", got, want)
 		}

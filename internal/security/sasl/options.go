@@ -58,9 +58,11 @@ func (o *Options) module() string {
 	return map[string]string{Plain: plainModule, OAuthBearer: oauthModule, GSSAPI: kerberosModule}[o.Mechanism]
 }
 
-// missingOptionsError returns the error for an incomplete JAAS entry. The message shows an example entry with the given options.
+// missingOptionsError returns the error for an incomplete JAAS entry. The message shows an example entry with the given
+// options.
 func (o *Options) missingOptionsError(requirement, options string) error {
-	return fmt.Errorf("%s needs %s: set %s=%s required %s", o.Mechanism, requirement, o.key("sasl.jaas.config"), o.module(), options+";")
+	return fmt.Errorf("%s needs %s: set %s=%s required %s",
+		o.Mechanism, requirement, o.key("sasl.jaas.config"), o.module(), options+";")
 }
 
 // entry returns the options of the mechanism's JAAS entry, or nil if there is no entry. It returns an error if the
@@ -71,7 +73,8 @@ func (o *Options) entry() (map[string]string, error) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(o.Classes)) {
 		if class := o.Classes[key]; class != "" && !strings.HasPrefix(class, kafkaClasses) {
-			return nil, fmt.Errorf("%s=%s: Java classes are not supported. Remove the setting if Apache Kafka's default behavior is sufficient", o.key(key), class)
+			return nil, fmt.Errorf("%s=%s: Java classes are not supported. "+
+				"Remove the setting if Apache Kafka's default behavior is sufficient", o.key(key), class)
 		}
 	}
 	entries, err := o.entries()
@@ -83,9 +86,12 @@ func (o *Options) entry() (map[string]string, error) {
 		switch {
 		case e.module == o.module():
 			options = e.options
-		case o.Listener != "" && !slices.Contains([]string{plainModule, SCRAMModule, oauthModule, kerberosModule}, e.module):
-			return nil, fmt.Errorf("the login module %s is a Java class that is not supported: the module for %s is %s", e.module, o.Mechanism, o.module())
-		case options == nil && e.options["username"] != "": // Kafka's Java code takes the user name and password from any login module.
+		case o.Listener != "" &&
+			!slices.Contains([]string{plainModule, SCRAMModule, oauthModule, kerberosModule}, e.module):
+			return nil, fmt.Errorf("the login module %s is a Java class that is not supported: the module for %s is %s",
+				e.module, o.Mechanism, o.module())
+		case options == nil && e.options["username"] != "":
+			// Kafka's Java code takes the user name and password from any login module.
 			options = map[string]string{"username": e.options["username"], "password": e.options["password"]}
 		}
 	}
@@ -104,7 +110,8 @@ func (o *Options) entries() ([]jaasEntry, error) {
 	if o.JAASConfig != "" {
 		entry, err := parseJAASConfig(o.JAASConfig)
 		if err != nil {
-			return nil, fmt.Errorf(`%s: %w. It has the form %s required name="value";`, o.key("sasl.jaas.config"), err, o.module())
+			return nil, fmt.Errorf(`%s: %w. It has the form %s required name="value";`,
+				o.key("sasl.jaas.config"), err, o.module())
 		}
 		return []jaasEntry{entry}, nil
 	}

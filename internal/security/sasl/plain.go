@@ -51,7 +51,9 @@ func (s *plainServer) check(user, password string) Step {
 	want, known := s.passwords[sha256.Sum256([]byte(user))]
 	got := sha256.Sum256([]byte(password))
 	reject := func(message, reason, hint string) Step {
-		return Step{Rejection: &Rejection{Message: "Authentication failed: " + message, User: user, Reason: reason, Hint: hint}}
+		return Step{
+			Rejection: &Rejection{Message: "Authentication failed: " + message, User: user, Reason: reason, Hint: hint},
+		}
 	}
 	switch correct := hmac.Equal(want[:], got[:]); {
 	case user == "":
@@ -59,9 +61,11 @@ func (s *plainServer) check(user, password string) Step {
 	case password == "":
 		return reject("password not specified", "the client sent no password", "set the client's password")
 	case !known:
-		return reject("Invalid username or password", "there is no such user", `correct the client's username, or add user_NAME="..." to `+s.key)
+		return reject("Invalid username or password",
+			"there is no such user", `correct the client's username, or add user_NAME="..." to `+s.key)
 	case !correct:
-		return reject("Invalid username or password", "the password is wrong", "give the client the password from "+s.key)
+		return reject("Invalid username or password",
+			"the password is wrong", "give the client the password from "+s.key)
 	}
 	return Step{Response: []byte{}, Identity: identityOf(user)}
 }

@@ -139,10 +139,14 @@ func TestSCRAMLogin(t *testing.T) {
 }
 
 func TestSCRAMChallengeDoesNotRevealUnknownUsers(t *testing.T) {
-	for salt, form := range map[string]string{"1jk7i6a6z55nrubvsfmo0hr0ab": `^.{32,36},i=5000$`, strings.Repeat("\xff", 48): `^.{64},i=5000$`} {
+	for salt, form := range map[string]string{
+		"1jk7i6a6z55nrubvsfmo0hr0ab": `^.{32,36},i=5000$`,
+		strings.Repeat("\xff", 48):   `^.{64},i=5000$`,
+	} {
 		users := newFakeUsers(scram.SHA256, []byte(salt))
 		challenge := func(user string) string { // Each call uses a new server to simulate another node.
-			step := must(OpenServer(options("SCRAM-SHA-256", ""), users)).Begin(netip.Addr{})(t.Context(), []byte("n,,n="+user+",r=x"))
+			step := must(OpenServer(options("SCRAM-SHA-256", ""), users)).
+				Begin(netip.Addr{})(t.Context(), []byte("n,,n="+user+",r=x"))
 			_, salt, _ := strings.Cut(string(step.Response), ",s=")
 			if !regexp.MustCompile(form).MatchString(salt) {
 				t.Errorf("user %s: the challenge %q has an unexpected format", user, step.Response)
@@ -176,7 +180,8 @@ func TestSCRAMDecoySaltsAreUnpredictable(t *testing.T) {
 }
 
 func TestParseJAASConfig(t *testing.T) {
-	e, err := parseJAASConfig("a.B$C /* why */ REQUIRED\n user_a-b = \"x \\\"y\\\\;//\\101\\t\" 'user_a@b'='ü' on=true empty=\"\"; // end")
+	e, err := parseJAASConfig(
+		"a.B$C /* why */ REQUIRED\n user_a-b = \"x \\\"y\\\\;//\\101\\t\" 'user_a@b'='ü' on=true empty=\"\"; // end")
 	want := map[string]string{"user_a-b": "x \"y\\;//A\t", "user_a@b": "ü", "on": "true", "empty": ""}
 	if diff := cmp.Diff(want, e.options); err != nil || e.module != "a.B$C" || diff != "" {
 		t.Errorf("%s, %v\n%s", e.module, err, diff)
@@ -191,7 +196,10 @@ func TestJAASFileSectionSelection(t *testing.T) {
 		Client { org.apache.zookeeper.server.auth.DigestLoginModule required; };`))
 	settings := must(config.ClientSASL(nil, "-Xmx1g -Djava.security.auth.login.config="+file))
 	for want, o := range map[string]Options{
-		"scram": {settings, "SCRAM-SHA-512", "L", nil}, "plain": {settings, Plain, "L", nil}, "inner": {settings, Plain, "INNER", nil}, "client": {settings, "SCRAM-SHA-256", "", nil},
+		"scram":  {settings, "SCRAM-SHA-512", "L", nil},
+		"plain":  {settings, Plain, "L", nil},
+		"inner":  {settings, Plain, "INNER", nil},
+		"client": {settings, "SCRAM-SHA-256", "", nil},
 	} {
 		if entry, err := o.entry(); err != nil || entry["username"] != want {
 			t.Errorf("got %v, %v; want username %s", entry, err, want)
@@ -204,21 +212,24 @@ func TestInvalidSettingsAreReportedWithoutSecrets(t *testing.T) {
 	for want, o := range map[string]Options{
 		"want PLAIN": options("NTLM", ""),
 		"set listener.name.l.plain.sasl.jaas.config=": options(Plain, ""),
-		"semicolon":                  options(Plain, "", jaas+` required user_a="hush"`),
-		"more than one":              options(Plain, `user_a="hush"; b required`),
-		"not followed by required":   options(Plain, "", jaas+` hush;`),
-		"no value":                   options(Plain, `user_a=a hush`),
-		"not closed":                 options(Plain, `user_a="hush`),
-		"file:3: a semicolon":        options(Plain, "", "moldau.sasl.jaas.file="+writeTempFile(t, []byte("A {\nb required c=hush;\n}"))),
-		"login module com.Ldap":      options(Plain, "", "sasl.jaas.config=com.Ldap required a=hush;"),
-		"handler.class=com.Ldap":     options(Plain, "user_a=hush", "sasl.server.callback.handler.class=com.Ldap"),
-		"needs the keys":             options(OAuthBearer, ""),
-		"jwks_uri":                   options(OAuthBearer, " ", "sasl.server.callback.handler.class="+kafkaClasses+"oauthbearer.OAuthBearerValidatorCallbackHandler"),
+		"semicolon":                options(Plain, "", jaas+` required user_a="hush"`),
+		"more than one":            options(Plain, `user_a="hush"; b required`),
+		"not followed by required": options(Plain, "", jaas+` hush;`),
+		"no value":                 options(Plain, `user_a=a hush`),
+		"not closed":               options(Plain, `user_a="hush`),
+		"file:3: a semicolon": options(Plain, "",
+			"moldau.sasl.jaas.file="+writeTempFile(t, []byte("A {\nb required c=hush;\n}"))),
+		"login module com.Ldap":  options(Plain, "", "sasl.jaas.config=com.Ldap required a=hush;"),
+		"handler.class=com.Ldap": options(Plain, "user_a=hush", "sasl.server.callback.handler.class=com.Ldap"),
+		"needs the keys":         options(OAuthBearer, ""),
+		"jwks_uri": options(OAuthBearer, " ",
+			"sasl.server.callback.handler.class="+kafkaClasses+"oauthbearer.OAuthBearerValidatorCallbackHandler"),
 		"jwks.endpoint.url":          options(OAuthBearer, " ", "sasl.oauthbearer.expected.issuer=a"),
 		"expected.audience":          options(OAuthBearer, " ", keys),
 		"expected.issuer":            options(OAuthBearer, " ", keys, "sasl.oauthbearer.expected.audience=a"),
 		"in sasl.enabled.mechanisms": options(GSSAPI, ""),
-		"is not a keytab":            options(GSSAPI, `principal=a keyTab="`+writeTempFile(t, []byte("\x05\x02\x00\x00\x01\x00hush"))+`"`),
+		"is not a keytab": options(GSSAPI,
+			`principal=a keyTab="`+writeTempFile(t, []byte("\x05\x02\x00\x00\x01\x00hush"))+`"`),
 	} {
 		_, err := OpenServer(o, fakeUsers{})
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
@@ -227,8 +238,8 @@ func TestInvalidSettingsAreReportedWithoutSecrets(t *testing.T) {
 	}
 }
 
-// FuzzSASLMessages sends two messages to every mechanism, and also parses the second as a JAAS file and as a name rule. The
-// seeds use credentials that the servers do not accept, so no login may succeed.
+// FuzzSASLMessages sends two messages to every mechanism, and also parses the second as a JAAS file and as a name rule.
+// The seeds use credentials that the servers do not accept, so no login may succeed.
 func FuzzSASLMessages(f *testing.F) {
 	provider := sasltest.New(f)
 	servers := []Server{
@@ -239,7 +250,8 @@ func FuzzSASLMessages(f *testing.F) {
 	}
 	f.Add([]byte("\x00alice\x00secret"), []byte(`A { b required c="d\101" /* */ e=f; };`))
 	f.Add([]byte("n,,n=alice,r=x,tokenauth=true"), []byte("c=biws,r=x,p=AAAA"))
-	f.Add([]byte("n,a=alice,\x01auth=Bearer "+provider.Token("alice", map[string]any{"exp": 1})+"\x01a=b\x01\x01"), []byte("RULE:[1:$1@$0](.*)s/@(.*)/$1/g/L"))
+	f.Add([]byte("n,a=alice,\x01auth=Bearer "+provider.Token("alice", map[string]any{"exp": 1})+"\x01a=b\x01\x01"),
+		[]byte("RULE:[1:$1@$0](.*)s/@(.*)/$1/g/L"))
 	other := newRealm(f, 18)
 	_, sent := other.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(other.server())
 	f.Add(sent[0], sent[1])

@@ -88,10 +88,13 @@ const maxSCRAMBytes = 8 << 10
 func (s *scramServer) Begin(netip.Addr) Exchange {
 	var claimed *account
 	find := s.userAccount
-	server, _ := xdg.HashGeneratorFcn(s.mechanism.Hash).NewServer(func(name string) (xdg.StoredCredentials, error) { // NewServer never fails.
+	// NewServer never fails.
+	server, _ := xdg.HashGeneratorFcn(s.mechanism.Hash).NewServer(func(name string) (xdg.StoredCredentials, error) {
 		claimed = find(name)
 		return xdg.StoredCredentials{
-			KeyFactors: xdg.KeyFactors{Salt: string(claimed.Salt), Iters: int(claimed.Iterations)}, StoredKey: claimed.StoredKey, ServerKey: claimed.ServerKey,
+			KeyFactors: xdg.KeyFactors{Salt: string(claimed.Salt), Iters: int(claimed.Iterations)},
+			StoredKey:  claimed.StoredKey,
+			ServerKey:  claimed.ServerKey,
 		}, nil
 	})
 	conversation := server.NewConversation()
@@ -103,7 +106,8 @@ func (s *scramServer) Begin(netip.Addr) Exchange {
 		if first && slices.Contains(strings.Split(strings.ToLower(string(message)), ","), "tokenauth=true") {
 			find = s.tokenAccount
 		}
-		resp, err := conversation.Step(string(message)) // Do not log this error, because it quotes the client's message.
+		// Do not log this error, because it quotes the client's message.
+		resp, err := conversation.Step(string(message))
 		switch authzID, user := conversation.AuthzID(), conversation.Username(); {
 		case conversation.Valid() && claimed.identity != nil:
 			return Step{Response: []byte(resp), Identity: claimed.identity}
@@ -112,7 +116,8 @@ func (s *scramServer) Begin(netip.Addr) Exchange {
 		case !first && resp == xdg.ErrOtherError:
 			return Step{Rejection: &Rejection{
 				User: user, Reason: "the client's proof does not use the nonce that the server sent",
-				Hint: "upgrade the client: librdkafka before 2.6.1 has this bug, and Apache Kafka also rejects it since 4.0",
+				Hint: "upgrade the client: librdkafka before 2.6.1 has this bug, and Apache Kafka also rejects it " +
+					"since 4.0",
 			}}
 		case err != nil:
 			return rejectMalformed(s.mechanism.String())
@@ -123,8 +128,8 @@ func (s *scramServer) Begin(netip.Addr) Exchange {
 	}
 }
 
-// userAccount returns the account for a user name. It does the same work for known and unknown users, so that timing does not
-// reveal which users exist.
+// userAccount returns the account for a user name. It does the same work for known and unknown users, so that timing
+// does not reveal which users exist.
 func (s *scramServer) userAccount(name string) *account {
 	decoy := s.decoy(name)
 	credential, known := s.users.Credential(s.mechanism, name)
@@ -139,7 +144,9 @@ func (s *scramServer) userAccount(name string) *account {
 		identity.StoredKey = credential.StoredKey
 	}
 	a := &account{credential, identity, Rejection{
-		User: name, Reason: "the password is wrong", Hint: "correct the client's username and password, or set a password with " + set,
+		User:   name,
+		Reason: "the password is wrong",
+		Hint:   "correct the client's username and password, or set a password with " + set,
 	}}
 	if !known {
 		a.Credential = decoy
@@ -149,22 +156,29 @@ func (s *scramServer) userAccount(name string) *account {
 	return a
 }
 
-// tokenAccount returns the account for a delegation token. It may take longer for an existing token, which is safe because
-// token IDs cannot be guessed.
+// tokenAccount returns the account for a delegation token. It may take longer for an existing token, which is safe
+// because token IDs cannot be guessed.
 //
 // Differs from Kafka: an expired delegation token is rejected. Kafka accepts the login until the token is purged, and
 // closes the connection at its first request.
 func (s *scramServer) tokenAccount(id string) *account {
-	a := &account{Credential: s.decoyTemplate, rejection: Rejection{User: id, Hint: "create a new token with moldau tokens create"}}
-	a.Salt = scram.NewSalt() // Use a random salt. Returning the decoy salt for this name would let a client detect unknown users by comparing salts.
+	a := &account{
+		Credential: s.decoyTemplate,
+		rejection:  Rejection{User: id, Hint: "create a new token with moldau tokens create"},
+	}
+	// Use a random salt. Returning the decoy salt for this name would let a client detect unknown users by comparing
+	// salts.
+	a.Salt = scram.NewSalt()
 	switch password, owner := s.users.Token(id); {
 	case owner == nil:
 		a.rejection.Reason = "there is no such delegation token, or this node has no delegation.token.secret.key"
 	case time.Now().After(owner.Expires):
-		a.rejection.Reason = fmt.Sprintf("the delegation token has expired at %s", owner.Expires.UTC().Format(time.RFC3339))
+		a.rejection.Reason = fmt.Sprintf("the delegation token has expired at %s",
+			owner.Expires.UTC().Format(time.RFC3339))
 	default:
 		a.rejection.Reason = "the password of the delegation token is wrong"
-		a.rejection.Hint = "the password is the token's HMAC in base64, and all nodes need the same delegation.token.secret.key"
+		a.rejection.Hint = "the password is the token's HMAC in base64, and all nodes need the same " +
+			"delegation.token.secret.key"
 		if credential, err := s.mechanism.Derive(password, a.Salt, scram.MinIterations); err == nil {
 			a.Credential, a.identity = credential, owner
 		}

@@ -55,7 +55,8 @@ func (r *Rejection) Error() string { return r.Reason + ": " + r.Hint }
 // rejectMalformed returns the rejection for a message that is not valid for the mechanism.
 func rejectMalformed(mechanism string) Step {
 	return Step{Rejection: &Rejection{
-		Reason: fmt.Sprintf("the message is not a valid message of %s", mechanism), Hint: "check that the client's sasl.jaas.config matches its sasl.mechanism",
+		Reason: fmt.Sprintf("the message is not a valid message of %s", mechanism),
+		Hint:   "check that the client's sasl.jaas.config matches its sasl.mechanism",
 	}}
 }
 

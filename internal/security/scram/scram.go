@@ -89,7 +89,12 @@ type Credential struct {
 func (m Mechanism) Credential(saltedPassword, salt []byte, iterations int32) Credential {
 	stored := m.Hash()
 	stored.Write(m.HMAC(saltedPassword, "Client Key"))
-	return Credential{Salt: salt, StoredKey: stored.Sum(nil), ServerKey: m.HMAC(saltedPassword, "Server Key"), Iterations: iterations}
+	return Credential{
+		Salt:       salt,
+		StoredKey:  stored.Sum(nil),
+		ServerKey:  m.HMAC(saltedPassword, "Server Key"),
+		Iterations: iterations,
+	}
 }
 
 // Derive returns the credential to store for a password. It combines SaltedPassword and Credential.

@@ -24,7 +24,8 @@ type Identity struct {
 
 // PEM returns a PEM key store with the unencrypted private key and the certificate.
 func (i *Identity) PEM() []byte {
-	der, _ := x509.MarshalPKCS8PrivateKey(i.key) // Marshaling cannot fail, because the key has a type that x509 supports.
+	// Marshaling cannot fail, because the key has a type that x509 supports.
+	der, _ := x509.MarshalPKCS8PrivateKey(i.key)
 	return append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), i.CertificatePEM()...)
 }
 
@@ -39,7 +40,10 @@ type CA struct{ *Identity }
 // NewCA creates a self-signed CA with the given common name. Its certificate expires after validity.
 func NewCA(name string, validity time.Duration) (*CA, error) {
 	identity, err := sign(&x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, IsCA: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+		Subject:        pkix.Name{CommonName: name},
+		IsCA:           true,
+		MaxPathLenZero: true,
+		KeyUsage:       x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}, validity, nil)
 	if err != nil {
 		return nil, err
@@ -76,7 +80,9 @@ type Subject struct {
 // certificate. A negative validity produces an expired certificate.
 func (a *CA) Issue(s Subject, validity time.Duration) (*Identity, error) {
 	c := &x509.Certificate{
-		Subject: pkix.Name{CommonName: s.Name}, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		Subject:     pkix.Name{CommonName: s.Name},
+		KeyUsage:    x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
 	if len(s.Hosts) > 0 {
 		c.ExtKeyUsage = append(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth)

@@ -68,7 +68,8 @@ func (c *Context) config() *tls.Config {
 	return &tls.Config{
 		Certificates: c.own, RootCAs: c.roots, VerifyConnection: c.policy.check,
 		MinVersion: c.policy.minVersion, MaxVersion: c.policy.maxVersion, CipherSuites: c.policy.suites,
-		DynamicRecordSizingDisabled: true, // Small TLS records do not help, because Kafka clients wait for the whole response.
+		// Small TLS records do not help, because Kafka clients wait for the whole response.
+		DynamicRecordSizingDisabled: true,
 	}
 }
 
@@ -139,7 +140,11 @@ func (c *Context) client(host string, identify func(leaf *x509.Certificate) erro
 }
 
 func (c *Context) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) error {
-	_, err := chain[0].Verify(x509.VerifyOptions{Roots: c.roots, Intermediates: poolOf(chain[1:]), KeyUsages: []x509.ExtKeyUsage{usage}})
+	_, err := chain[0].Verify(x509.VerifyOptions{
+		Roots:         c.roots,
+		Intermediates: poolOf(chain[1:]),
+		KeyUsages:     []x509.ExtKeyUsage{usage},
+	})
 	return err
 }
 
@@ -179,7 +184,8 @@ func (c *Context) Principal(state tls.ConnectionState) (string, error) {
 	return "User:" + name, nil
 }
 
-// KeyStoreCertificates returns the certificates of the key store. Each leaf certificate is followed by its CA certificates.
+// KeyStoreCertificates returns the certificates of the key store. Each leaf certificate is followed by its CA
+// certificates.
 func (c *Context) KeyStoreCertificates() (all []*x509.Certificate) {
 	for _, own := range c.own {
 		all = append(all, parseChain(own)...)
@@ -188,7 +194,8 @@ func (c *Context) KeyStoreCertificates() (all []*x509.Certificate) {
 }
 
 func parseChain(own tls.Certificate) []*x509.Certificate {
-	chain, _ := x509.ParseCertificates(slices.Concat(own.Certificate...)) // Load has already parsed these certificates successfully.
+	// Load has already parsed these certificates successfully.
+	chain, _ := x509.ParseCertificates(slices.Concat(own.Certificate...))
 	return chain
 }
 
@@ -235,11 +242,14 @@ func (c *Context) CheckRenewal(next *Context, allowed AllowedChanges, now time.T
 		switch oldName, newName := Name(old.RawSubject), Name(renewed.RawSubject); {
 		case old.Equal(renewed):
 		case !strings.EqualFold(oldName, newName) && !allowed.Name:
-			return fmt.Errorf("the Keystore DistinguishedName does not match: existing=%s, new=%s; restart the node, or start it with ssl.allow.dn.changes=true", oldName, newName)
+			return fmt.Errorf("the Keystore DistinguishedName does not match: existing=%s, new=%s; "+
+				"restart the node, or start it with ssl.allow.dn.changes=true", oldName, newName)
 		case len(lost) > 0 && !allowed.AlternativeNames:
-			return fmt.Errorf("the Keystore SubjectAltNames do not match: the new certificate is missing %s; restart the node, or start it with ssl.allow.san.changes=true", strings.Join(lost, ", "))
+			return fmt.Errorf("the Keystore SubjectAltNames do not match: the new certificate is missing %s; "+
+				"restart the node, or start it with ssl.allow.san.changes=true", strings.Join(lost, ", "))
 		case now.Before(renewed.NotBefore) || now.After(renewed.NotAfter):
-			return fmt.Errorf("the new certificate is valid only from %s to %s", renewed.NotBefore.Format(time.RFC3339), renewed.NotAfter.Format(time.RFC3339))
+			return fmt.Errorf("the new certificate is valid only from %s to %s",
+				renewed.NotBefore.Format(time.RFC3339), renewed.NotAfter.Format(time.RFC3339))
 		}
 	}
 	return nil

@@ -67,7 +67,8 @@ func decodePEM(text string, p passwords) (s store, err error) {
 	}
 	for _, block := range blocks {
 		kind := block[1]
-		der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(strings.ReplaceAll(block[2], `\n`, "")), ""))
+		der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(strings.ReplaceAll(block[2], `\n`, "")),
+			""))
 		switch isKey := strings.HasSuffix(kind, "PRIVATE KEY") && p.wantKeys; {
 		case isKey && strings.Contains(block[2], "DEK-Info"):
 			err = errors.New("it uses OpenSSL's legacy PEM encryption: " + convertKeyHint)
@@ -127,7 +128,8 @@ func decodePKCS12(data []byte, p passwords) (store, error) {
 	switch {
 	case err == nil:
 		s := store{keys: []any{key}, certificates: append([]*x509.Certificate{first}, others...)}
-		for _, raw := range s.chain(first)[1:] { // A CA certificate that is also trusted appears twice, so remove only one copy.
+		for _, raw := range s.chain(first)[1:] {
+			// A CA certificate that is also trusted appears twice, so remove only one copy.
 			i := slices.IndexFunc(s.certificates, func(c *x509.Certificate) bool { return bytes.Equal(c.Raw, raw) })
 			s.issuers = append(s.issuers, s.certificates[i])
 			s.certificates = slices.Delete(s.certificates, i, i+1)

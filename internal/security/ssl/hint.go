@@ -15,12 +15,15 @@ var ErrHandshake = errors.New("SSL handshake")
 func Hint(err error) string {
 	if verifyErr, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		leaf := verifyErr.UnverifiedCertificates[0]
-		return fmt.Sprintf("the certificate of %.200s, issued by %.200s, %s", Name(leaf.RawSubject), Name(leaf.RawIssuer), certificateHint(verifyErr.Err))
+		return fmt.Sprintf("the certificate of %.200s, issued by %.200s, %s",
+			Name(leaf.RawSubject), Name(leaf.RawIssuer), certificateHint(verifyErr.Err))
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-		return "the peer does not use TLS: a client needs security.protocol=SSL or SASL_SSL, and all nodes need the same listener.security.protocol.map"
+		return "the peer does not use TLS: a client needs security.protocol=SSL or SASL_SSL, and all nodes need the " +
+			"same listener.security.protocol.map"
 	}
-	contains := func(text string) bool { return strings.Contains(err.Error(), text) } // crypto/tls has no error types for these failures.
+	// crypto/tls has no error types for these failures.
+	contains := func(text string) bool { return strings.Contains(err.Error(), text) }
 	switch {
 	case errors.Is(err, errNoRule):
 		return "add a rule for this name, or DEFAULT at the end"
@@ -28,22 +31,29 @@ func Hint(err error) string {
 		return "the peer's certificate is malformed or uses a key type that only Java supports: " +
 			"have it reissued with an RSA, Ed25519 or NIST ECDSA key"
 	case contains("didn't provide a certificate"), contains("certificate required"):
-		return "ssl.client.auth is required: give the client an ssl.keystore.location with a certificate from a CA in the node's trust store; clients do not send certificates from other CAs"
+		return "ssl.client.auth is required: give the client an ssl.keystore.location with a certificate from a CA " +
+			"in the node's trust store; clients do not send certificates from other CAs"
 	case contains("version"):
-		return "the two sides have no TLS version in common: compare their ssl.enabled.protocols; versions before TLSv1.2 are not supported"
+		return "the two sides have no TLS version in common: compare their ssl.enabled.protocols; " +
+			"versions before TLSv1.2 are not supported"
 	case contains("cipher suite"), contains("handshake failure"):
-		return "compare ssl.cipher.suites on both sides, and check that the suites match the node's key type; or the node requires a client certificate (ssl.client.auth)"
-	case contains("remote error"), contains("bad record MAC"): // OpenSSL sends its alert unencrypted, which Go reports as a bad record MAC.
-		return "the peer does not accept this side's certificate: the peer needs the CA in its ssl.truststore.location, " +
+		return "compare ssl.cipher.suites on both sides, and check that the suites match the node's key type; " +
+			"or the node requires a client certificate (ssl.client.auth)"
+	case contains("remote error"), contains("bad record MAC"):
+		// OpenSSL sends its alert unencrypted, which Go reports as a bad record MAC.
+		return "the peer does not accept this side's certificate: " +
+			"the peer needs the CA in its ssl.truststore.location, " +
 			"and the certificate must not have expired, and must name the host that clients connect to"
 	default:
-		return "the peer closed the connection, so check its log: usually it does not accept the certificate, or does not use TLS on this port"
+		return "the peer closed the connection, so check its log: " +
+			"usually it does not accept the certificate, or does not use TLS on this port"
 	}
 }
 
 func certificateHint(err error) string {
 	if name, ok := errors.AsType[x509.HostnameError](err); ok {
-		return "is for other hosts: issue a certificate that includes " + name.Host + ", or advertise a name that the certificate includes"
+		return "is for other hosts: issue a certificate that includes " + name.Host +
+			", or advertise a name that the certificate includes"
 	}
 	if _, ok := errors.AsType[x509.UnhandledCriticalExtension](err); ok {
 		return "has a critical extension that is not supported: have it reissued with that extension not critical"
@@ -56,7 +66,8 @@ func certificateHint(err error) string {
 	case ok && invalid.Reason == x509.Expired:
 		return "is not valid at this time: renew it, or correct the clock"
 	case ok && invalid.Reason == x509.IncompatibleUsage:
-		return "is for another purpose: its extended key usage must have clientAuth for a client, and also serverAuth for a node"
+		return "is for another purpose: its extended key usage must have clientAuth for a client, and also " +
+			"serverAuth for a node"
 	case ok:
 		return "has a chain that violates a constraint of one of its CAs: have the chain reissued"
 	default:

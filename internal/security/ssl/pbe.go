@@ -29,7 +29,8 @@ func decryptTripleDES(der []byte, password string) (key any, ok bool) {
 	const maxIterations = 10_000_000
 	_, err := asn1.Unmarshal(der, &info)
 	p := info.Algorithm.Parameters
-	if err != nil || info.Algorithm.ID.String() != "1.2.840.113549.1.12.1.3" || len(info.Data)%des.BlockSize != 0 || p.Iterations > maxIterations {
+	if err != nil || info.Algorithm.ID.String() != "1.2.840.113549.1.12.1.3" || len(info.Data)%des.BlockSize != 0 ||
+		p.Iterations > maxIterations {
 		return nil, false
 	}
 	var secret []byte
@@ -37,9 +38,11 @@ func decryptTripleDES(der []byte, password string) (key any, ok bool) {
 		secret = binary.BigEndian.AppendUint16(secret, unit)
 	}
 	const forKey, forIV = 1, 2
-	block, _ := des.NewTripleDESCipher(derive(forKey, secret, p.Salt, p.Iterations, 3*des.BlockSize)) // The key size is correct, so NewTripleDESCipher cannot fail.
+	// The key size is correct, so NewTripleDESCipher cannot fail.
+	block, _ := des.NewTripleDESCipher(derive(forKey, secret, p.Salt, p.Iterations, 3*des.BlockSize))
 	plain := make([]byte, len(info.Data))
-	cipher.NewCBCDecrypter(block, derive(forIV, secret, p.Salt, p.Iterations, des.BlockSize)).CryptBlocks(plain, info.Data)
+	cipher.NewCBCDecrypter(block, derive(forIV, secret, p.Salt, p.Iterations, des.BlockSize)).
+		CryptBlocks(plain, info.Data)
 	key, err = x509.ParsePKCS8PrivateKey(plain) // The parser ignores the padding after the key.
 	return key, err == nil
 }

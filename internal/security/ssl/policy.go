@@ -31,7 +31,8 @@ func parsePolicy(protocols, suites string) (p policy, err error) {
 		}
 	}
 	if len(versions) == 0 {
-		return p, fmt.Errorf("ssl.enabled.protocols=%s contains no secure version: want TLSv1.2, TLSv1.3 or both", protocols)
+		return p, fmt.Errorf("ssl.enabled.protocols=%s contains no secure version: want TLSv1.2, TLSv1.3 or both",
+			protocols)
 	}
 	if names := splitList(suites); len(names) > 0 {
 		var served []uint16
@@ -44,7 +45,8 @@ func parsePolicy(protocols, suites string) (p policy, err error) {
 		versions = slices.DeleteFunc(versions, func(v uint16) bool { return !slices.Contains(served, v) })
 		if len(versions) == 0 {
 			return p, fmt.Errorf("ssl.cipher.suites=%s contains no supported suite for ssl.enabled.protocols: "+
-				"add a suite such as TLS_AES_256_GCM_SHA384 for TLSv1.3, or TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 for TLSv1.2", suites)
+				"add a suite such as TLS_AES_256_GCM_SHA384 for TLSv1.3, or TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 "+
+				"for TLSv1.2", suites)
 		}
 	}
 	p.minVersion, p.maxVersion = slices.Min(versions), slices.Max(versions)

@@ -35,7 +35,8 @@ func parseRules(text string) (all rules, err error) {
 	for text != "" {
 		m := form.FindStringSubmatch(text)
 		if m == nil {
-			return nil, fmt.Errorf("invalid rule `%s`: want DEFAULT or RULE:pattern/replacement/, optionally followed by L for lower case or U for upper case", text)
+			return nil, fmt.Errorf("invalid rule `%s`: want DEFAULT or RULE:pattern/replacement/, optionally "+
+				"followed by L for lower case or U for upper case", text)
 		}
 		var r rule
 		if m[1] == "" {

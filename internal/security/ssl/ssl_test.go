@@ -56,18 +56,27 @@ func TestLoadStoresCreatedByKeytoolAndOpenSSL(t *testing.T) {
 	t.Chdir("testdata")
 	text := string(must(os.ReadFile("pkcs1.pem")))
 	for name, settings := range map[string][]string{
-		"PKCS#1 with the CA first":                     {"keystore.location=pkcs1.pem"},
-		"PEM on one line":                              {"keystore.key=" + strings.ReplaceAll(text, "\n", " ")},
-		"PEM from the environment":                     {"keystore.key=" + strings.ReplaceAll(text, "\n", `\n`)},
-		"AES-encrypted key":                            {"keystore.location=aes.pem", "key.password=keypass"},
-		"Triple DES-encrypted key":                     {"keystore.location=3des.pem", "key.password=keypass"},
-		"PKCS12 declared as JKS":                       {"keystore.type=JKS", "keystore.location=openssl.p12", "truststore.location=trust.p12"},
+		"PKCS#1 with the CA first": {"keystore.location=pkcs1.pem"},
+		"PEM on one line":          {"keystore.key=" + strings.ReplaceAll(text, "\n", " ")},
+		"PEM from the environment": {"keystore.key=" + strings.ReplaceAll(text, "\n", `\n`)},
+		"AES-encrypted key":        {"keystore.location=aes.pem", "key.password=keypass"},
+		"Triple DES-encrypted key": {"keystore.location=3des.pem", "key.password=keypass"},
+		"PKCS12 declared as JKS": {
+			"keystore.type=JKS", "keystore.location=openssl.p12", "truststore.location=trust.p12",
+		},
 		"one PKCS12 file as key store and trust store": {"keystore.location=both.p12", "truststore.location=both.p12"},
-		"JKS":                                {"keystore.location=key.jks", "key.password=keypass", "truststore.location=trust.jks"},
-		"a negative serial number":           {"keystore.location=pkcs1.pem", "truststore.location=negative.pem"},
-		"JKS trust store without a password": {"keystore.location=pkcs1.pem", "truststore.location=trust.jks", "truststore.password="},
+		"JKS": {
+			"keystore.location=key.jks", "key.password=keypass", "truststore.location=trust.jks",
+		},
+		"a negative serial number": {"keystore.location=pkcs1.pem", "truststore.location=negative.pem"},
+		"JKS trust store without a password": {
+			"keystore.location=pkcs1.pem", "truststore.location=trust.jks", "truststore.password=",
+		},
 	} {
-		c, err := load(append([]string{"client.auth=required", "truststore.location=ca.pem", "keystore.password=storepass", "truststore.password=storepass"}, settings...)...)
+		c, err := load(append([]string{
+			"client.auth=required", "truststore.location=ca.pem", "keystore.password=storepass",
+			"truststore.password=storepass",
+		}, settings...)...)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -77,7 +86,8 @@ func TestLoadStoresCreatedByKeytoolAndOpenSSL(t *testing.T) {
 		got := must(c.Principal(state))
 		want := "User:" + string(must(os.ReadFile("name.txt")))
 		if got != want || len(c.KeyStoreCertificates()) != 2 {
-			t.Errorf("%s: got %s with a chain of %d, want %s with a chain of 2", name, got, len(c.KeyStoreCertificates()), want)
+			t.Errorf("%s: got %s with a chain of %d, want %s with a chain of 2",
+				name, got, len(c.KeyStoreCertificates()), want)
 		}
 	}
 }
@@ -140,7 +150,8 @@ func TestPrincipalMappingRules(t *testing.T) {
 }
 
 func contextWithCert(a *CA, s Subject, validity time.Duration, more ...string) *Context {
-	return must(load(append(more, "keystore.key="+string(must(a.Issue(s, validity)).PEM()), "truststore.certificates="+string(a.CertificatePEM()))...))
+	return must(load(append(more, "keystore.key="+string(must(a.Issue(s, validity)).PEM()),
+		"truststore.certificates="+string(a.CertificatePEM()))...))
 }
 
 func TestHandshakeVerifiesCertificates(t *testing.T) {
@@ -157,12 +168,20 @@ func TestHandshakeVerifiesCertificates(t *testing.T) {
 		"matching IP address":                      {good, good.ClientForHost("10.0.0.1"), ""},
 		"wrong IP address":                         {good, good.ClientForHost("10.0.0.2"), "not 10.0.0.2"},
 		"common name is ignored if there are SANs": {good, good.ClientForHost("node"), "not node"},
-		"any name":                            {good, good.ClientWithoutHostCheck("other"), ""},
-		"any name, expired":                   {expired, good.ClientWithoutHostCheck("host"), "expired"},
-		"any name, untrusted CA":              {untrusted, good.ClientWithoutHostCheck("host"), "unknown authority"},
-		"client certificate used by a server": {contextWithCert(a, Subject{Name: "host"}, time.Hour), good.ClientForHost("host"), "key usage"},
-		"anonymous":                           {contextWithCert(a, node, time.Hour, "client.auth=required"), good.Anonymous().ClientForHost("host"), "didn't provide"},
-		"optional client certificate from an untrusted CA": {contextWithCert(a, node, time.Hour, "client.auth=requested"), &tls.Config{InsecureSkipVerify: true, Certificates: untrusted.own}, "unknown authority"},
+		"any name":               {good, good.ClientWithoutHostCheck("other"), ""},
+		"any name, expired":      {expired, good.ClientWithoutHostCheck("host"), "expired"},
+		"any name, untrusted CA": {untrusted, good.ClientWithoutHostCheck("host"), "unknown authority"},
+		"client certificate used by a server": {
+			contextWithCert(a, Subject{Name: "host"}, time.Hour), good.ClientForHost("host"), "key usage",
+		},
+		"anonymous": {
+			contextWithCert(a, node, time.Hour, "client.auth=required"), good.Anonymous().ClientForHost("host"),
+			"didn't provide",
+		},
+		"optional client certificate from an untrusted CA": {
+			contextWithCert(a, node, time.Hour, "client.auth=requested"),
+			&tls.Config{InsecureSkipVerify: true, Certificates: untrusted.own}, "unknown authority",
+		},
 	} {
 		_, err := handshake(test.server, test.client)
 		expectError(t, name, err, test.want)
@@ -174,8 +193,11 @@ func TestHandshakeUsesConfiguredVersionsAndCipherSuites(t *testing.T) {
 	with := func(setting string) *Context {
 		return contextWithCert(a, Subject{"node", []string{"node"}}, time.Hour, setting)
 	}
-	for _, suite := range []string{"TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"} {
-		for _, curves := range [][]tls.CurveID{nil, {tls.CurveP256}} { // The second curve list forces a HelloRetryRequest.
+	for _, suite := range []string{
+		"TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
+	} {
+		for _, curves := range [][]tls.CurveID{nil, {tls.CurveP256}} {
+			// The second curve list forces a HelloRetryRequest.
 			server := with("cipher.suites=TLS_DHE_RSA_WITH_AES_256_GCM_SHA384, " + suite)
 			server.server.CurvePreferences = curves
 			state, err := handshake(server, with("").ClientForHost("node"))

@@ -55,7 +55,8 @@ func (f files) open(get func(string) string, prefix, text string, p passwords) (
 	path, data := get(prefix+".location"), []byte(text)
 	switch kind := get(prefix + ".type"); {
 	case !slices.Contains([]string{"", "JKS", "PKCS12", "PEM"}, strings.ToUpper(kind)):
-		return s, prefix + ".type=" + kind, errors.New("want PEM, PKCS12 or JKS; keytool -importkeystore converts others")
+		return s, prefix + ".type=" + kind, errors.New(
+			"want PEM, PKCS12 or JKS; keytool -importkeystore converts others")
 	case path == "" && text == "":
 		return s, "", nil
 	case path == "":
@@ -92,7 +93,9 @@ func (f files) keyStore(get func(string) string) ([]tls.Certificate, error) {
 }
 
 func (f files) trustStore(get func(string) string) ([]*x509.Certificate, error) {
-	s, source, err := f.open(get, "ssl.truststore", get("ssl.truststore.certificates"), passwords{store: get("ssl.truststore.password")})
+	s, source, err := f.open(get, "ssl.truststore", get("ssl.truststore.certificates"), passwords{
+		store: get("ssl.truststore.password"),
+	})
 	if err == nil && source != "" && len(s.certificates) == 0 {
 		err = errors.New("it contains no certificate")
 	}
@@ -134,12 +137,17 @@ func (s store) identities() (all []tls.Certificate, err error) {
 		if !ok {
 			return nil, fmt.Errorf("a key of type %T cannot sign: want RSA, ECDSA or Ed25519", key)
 		}
-		public := signer.Public().(interface{ Equal(crypto.PublicKey) bool }) // All public key types of the standard library have an Equal method.
+		// All public key types of the standard library have an Equal method.
+		public := signer.Public().(interface{ Equal(crypto.PublicKey) bool })
 		i := slices.IndexFunc(s.certificates, func(c *x509.Certificate) bool { return public.Equal(c.PublicKey) })
 		if i < 0 {
 			return nil, errors.New("none of its certificates belongs to its private key")
 		}
-		all = append(all, tls.Certificate{PrivateKey: key, Leaf: s.certificates[i], Certificate: s.chain(s.certificates[i])})
+		all = append(all, tls.Certificate{
+			PrivateKey:  key,
+			Leaf:        s.certificates[i],
+			Certificate: s.chain(s.certificates[i]),
+		})
 	}
 	return all, nil
 }

@@ -22,7 +22,8 @@ import (
 var dist embed.FS
 
 // contentSecurityPolicy forbids loading resources from other origins, and running scripts that a record may contain.
-const contentSecurityPolicy = "default-src 'self'; img-src 'self' data:; object-src 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
+const contentSecurityPolicy = "default-src 'self'; img-src 'self' data:; object-src 'none'; base-uri 'none'; " +
+	"form-action 'self'; frame-ancestors 'none'"
 
 type asset struct {
 	// mediaType is empty for files that are not served directly, such as index.html.
@@ -32,7 +33,12 @@ type asset struct {
 }
 
 func readAssets() (map[string]asset, error) {
-	media := map[string]string{".js": "text/javascript", ".css": "text/css", ".svg": "image/svg+xml", ".txt": "text/plain"}
+	media := map[string]string{
+		".js":  "text/javascript",
+		".css": "text/css",
+		".svg": "image/svg+xml",
+		".txt": "text/plain",
+	}
 	files, err := dist.ReadDir("dist")
 	assets := map[string]asset{}
 	for _, file := range files {
@@ -61,7 +67,8 @@ func (c *console) servePage(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", contentSecurityPolicy)
 	w.Header().Set("Cache-Control", "no-store")
-	_, _ = w.Write(bytes.Replace(c.assets["index.html"].plain, []byte("SESSION"), []byte(html.EscapeString(string(session))), 1))
+	_, _ = w.Write(bytes.Replace(c.assets["index.html"].plain, []byte("SESSION"),
+		[]byte(html.EscapeString(string(session))), 1))
 }
 
 func (c *console) serveAsset(w http.ResponseWriter, r *http.Request) {

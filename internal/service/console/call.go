@@ -35,14 +35,16 @@ type call struct {
 // checkParams rejects query parameters that the operation does not list, and too many arguments.
 func (op *operation) checkParams(query url.Values) error {
 	if len(query["arg"]) > maxArgs {
-		return service.Errorf(http.StatusBadRequest, "The console takes up to %d arguments: send fewer at once", maxArgs)
+		return service.Errorf(http.StatusBadRequest, "The console takes up to %d arguments: send fewer at once",
+			maxArgs)
 	}
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		for _, value := range query[name] {
 			listed := slices.Contains(op.params, name) || slices.Contains(op.params, name+"="+value)
 			if name != "arg" && (!listed || strings.Contains(name, "=")) {
 				return service.Errorf(http.StatusBadRequest,
-					"The console does not take --%s=%s here, only %q: run the command in a shell", name, value, op.params)
+					"The console does not take --%s=%s here, only %q: run the command in a shell",
+					name, value, op.params)
 			}
 		}
 	}

@@ -39,7 +39,8 @@ func requester(t *testing.T, node *servicetest.Node) func(request string, status
 		if !strings.HasPrefix(parts[1], "/") {
 			parts[1] = "/api/v1/" + parts[1]
 		}
-		req, _ := http.NewRequest(parts[0], fmt.Sprint("http://127.0.0.1:", node.HTTPAddr().(*net.TCPAddr).Port, parts[1]), strings.NewReader(parts[2]))
+		req, _ := http.NewRequest(parts[0],
+			fmt.Sprint("http://127.0.0.1:", node.HTTPAddr().(*net.TCPAddr).Port, parts[1]), strings.NewReader(parts[2]))
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
@@ -107,7 +108,10 @@ func TestUnlistedOperationsAndParametersAreRejected(t *testing.T) {
 	t.Parallel()
 	want := start(t, "moldau.http.read.only=true")
 	want("POST quorum/remove?arg=1", 404)
-	for _, flag := range []string{"brokers=elsewhere:1", "command-config=/etc/passwd", "property=a=b", "from-file=/etc/passwd", "from-file%3D-=x", "dry-run=false"} {
+	for _, flag := range []string{
+		"brokers=elsewhere:1", "command-config=/etc/passwd", "property=a=b", "from-file=/etc/passwd", "from-file%3D-=x",
+		"dry-run=false",
+	} {
 		want("GET groups/reset?arg=g&dry-run=true&"+flag, 400, "does not take")
 	}
 	want("GET topics/describe?arg=--command-config=/etc/passwd", 404, "there is no topic")
@@ -131,7 +135,8 @@ func TestConsoleIsDisabledByDefaultOnPublicListener(t *testing.T) {
 
 func TestDenialNamesTheMissingACL(t *testing.T) {
 	t.Parallel()
-	want := start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
+	want := start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true")
 	want("POST topics/create?arg=seen&arg=hidden", 200)
 	want("POST groups/reset?arg=g&topic=seen&to-earliest=true", 200, "!problem")
 	want("POST groups/reset?arg=h&topic=hidden&to-earliest=true", 200, "!problem")

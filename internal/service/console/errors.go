@@ -61,7 +61,8 @@ func errorCode(err error) int {
 	switch code := service.AsError(err).Code; {
 	case isUnlisted(err):
 		return http.StatusNotFound
-	case code == http.StatusInternalServerError: // The error comes from a check in package admin, not from the cluster or the network.
+	case code == http.StatusInternalServerError:
+		// The error comes from a check in package admin, not from the cluster or the network.
 		return http.StatusUnprocessableEntity
 	default:
 		return code
@@ -74,8 +75,8 @@ func isUnlisted(err error) bool {
 	return len(itemErrors(err)) == 1 && errors.Is(err, admin.ErrNotFound) && !errors.As(err, new(*kerr.Error))
 }
 
-// missingACLError returns an error that names the ACL whose absence caused err. It returns nil if err has another cause.
-// problem is the text of err.
+// missingACLError returns an error that names the ACL whose absence caused err. It returns nil if err has another
+// cause. problem is the text of err.
 func (c *console) missingACLError(ctx context.Context, call *call, needs permission, err error, problem string) error {
 	codes := map[kmsg.ACLResourceType]*kerr.Error{
 		topic: kerr.TopicAuthorizationFailed, group: kerr.GroupAuthorizationFailed,

@@ -44,7 +44,11 @@ func resetOffsets(ctx context.Context, c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	plan, err := c.admin.PlanResetOffsets(ctx, admin.ResetOffsetsRequest{Group: c.args[0], Topics: topics, Target: target})
+	plan, err := c.admin.PlanResetOffsets(ctx, admin.ResetOffsetsRequest{
+		Group:  c.args[0],
+		Topics: topics,
+		Target: target,
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -46,8 +46,10 @@ func TestInvalidParameterValuesAreRejected(t *testing.T) {
 
 func TestSecurityOperations(t *testing.T) {
 	t.Parallel()
-	want := start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
-	want("POST acls/deny?arg=alice&arg=read,write&topic=a.&prefixed=true&host=10.0.0.1", 200, "DENY", "PREFIXED", "10.0.0.1")
+	want := start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:ANONYMOUS")
+	want("POST acls/deny?arg=alice&arg=read,write&topic=a.&prefixed=true&host=10.0.0.1",
+		200, "DENY", "PREFIXED", "10.0.0.1")
 	want("GET acls/explain?arg=bob&arg=read&topic=b", 200, `"allowed":false`, "moldau acls allow", " -b 127.0.0.1:")
 	want("POST acls/remove?arg=alice&arg=read&topic=a.&prefixed=true&deny=true", 200, "READ", "!WRITE")
 	want("GET acls/list", 200, "WRITE", "!READ")

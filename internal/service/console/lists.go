@@ -53,7 +53,9 @@ func topicOrders() sortOrders[*topicRow] {
 		"out":        func(t *topicRow) float64 { return orZero(t.Out) },
 		"groups":     func(t *topicRow) float64 { return float64(t.Groups) },
 		"lag":        func(t *topicRow) float64 { return float64(orZero(t.Lag)) },
-		"health":     func(t *topicRow) float64 { return 1e6*float64(t.Health.Offline) + float64(t.Health.UnderReplicated) },
+		"health": func(t *topicRow) float64 {
+			return 1e6*float64(t.Health.Offline) + float64(t.Health.UnderReplicated)
+		},
 	}
 }
 
@@ -103,7 +105,9 @@ func (v *view) brokersPage(url.Values) (any, error) {
 }
 
 func (v *view) topicsPage(query url.Values) (any, error) {
-	return pageOf(v.topics, query, topicOrders(), func(t *topicRow) bool { return !t.Internal || query.Get("internal") == "true" })
+	return pageOf(v.topics, query, topicOrders(), func(t *topicRow) bool {
+		return !t.Internal || query.Get("internal") == "true"
+	})
 }
 
 func (v *view) groupsPage(query url.Values) (any, error) {
@@ -122,9 +126,13 @@ func pageOf[R named](all []R, query url.Values, by sortOrders[R], keep func(R) b
 	wanted := strings.ToLower(query.Get("q"))
 	number, err := strconv.Atoi(cmp.Or(query.Get("page"), "1"))
 	if order == nil || err != nil || number < 1 {
-		return page[R]{}, service.Errorf(http.StatusBadRequest, "The page number must be at least 1, and sort must be one of %s", strings.Join(slices.Sorted(maps.Keys(by)), ", "))
+		return page[R]{}, service.Errorf(http.StatusBadRequest,
+			"The page number must be at least 1, and sort must be one of %s",
+			strings.Join(slices.Sorted(maps.Keys(by)), ", "))
 	}
-	rows := filterAndSort(all, order, func(r R) bool { return keep(r) && strings.Contains(strings.ToLower(r.name()), wanted) })
+	rows := filterAndSort(all, order, func(r R) bool {
+		return keep(r) && strings.Contains(strings.ToLower(r.name()), wanted)
+	})
 	first := pageRows * min(number-1, max(0, len(rows)-1)/pageRows)
 	return page[R]{Rows: rows[first:min(first+pageRows, len(rows))], First: first, Total: len(rows)}, nil
 }

@@ -81,7 +81,9 @@ func (s *snapshotCache) lookup(id *service.Identity) (usable *view, next *refres
 	if i := slices.IndexFunc(s.users, func(v *userCache) bool { return v.id == id }); i >= 0 {
 		v = s.users[i]
 	}
-	s.users = slices.DeleteFunc(s.users, func(other *userCache) bool { return other == v || other.id.Context().Err() != nil })
+	s.users = slices.DeleteFunc(s.users, func(other *userCache) bool {
+		return other == v || other.id.Context().Err() != nil
+	})
 	s.users = append(slices.Delete(s.users, 0, len(s.users)/maxCachedUsers), v)
 
 	if last := v.last; last != nil && last.began.After(s.lastChange) && time.Since(last.began) < maxSnapshotAge {

@@ -57,7 +57,9 @@ func (g *groupRow) name() string { return g.Group }
 type named interface{ name() string }
 
 func find[R named](sorted []R, name string) (row R) {
-	i, ok := slices.BinarySearchFunc(sorted, name, func(r R, name string) int { return strings.Compare(r.name(), name) })
+	i, ok := slices.BinarySearchFunc(sorted, name, func(r R, name string) int {
+		return strings.Compare(r.name(), name)
+	})
 	if ok {
 		row = sorted[i]
 	}
@@ -119,7 +121,9 @@ func (v *view) addRates(previous *view) {
 			point[1], point[2] = point[1]+orZero(t.In), point[2]+orZero(t.Out)
 		}
 	}
-	v.traffic = slices.DeleteFunc(slices.Clone(previous.traffic), func(p [3]float64) bool { return point[0]-p[0] > float64(trafficHistory.Milliseconds()) })
+	v.traffic = slices.DeleteFunc(slices.Clone(previous.traffic), func(p [3]float64) bool {
+		return point[0]-p[0] > float64(trafficHistory.Milliseconds())
+	})
 	if elapsed >= minRefreshInterval.Seconds() {
 		v.traffic = append(v.traffic, point)
 	}

@@ -80,7 +80,8 @@ func (c *call) authorizeUnnamed(subject catalog.Subject, op kmsg.ACLOperation, d
 	if denied.Status() != http.StatusForbidden {
 		return err
 	}
-	return service.Errorf(denied.Code, "%s does not have the ACL %v on the topic of %s: ask an administrator to grant it",
+	return service.Errorf(denied.Code,
+		"%s does not have the ACL %v on the topic of %s: ask an administrator to grant it",
 		c.identity.Principal, op, description)
 }
 
@@ -98,7 +99,8 @@ func (c *call) authorize(subject catalog.Subject, op kmsg.ACLOperation) error {
 
 func (c *call) canRead(subject catalog.Subject) bool {
 	topic := subject.Topic()
-	return c.identity.IsAllowed(c.ctx, kmsg.ACLResourceTypeTopic, topic, read) || c.identity.IsAllowed(c.ctx, kmsg.ACLResourceTypeTopic, topic, write)
+	return c.identity.IsAllowed(c.ctx, kmsg.ACLResourceTypeTopic, topic, read) ||
+		c.identity.IsAllowed(c.ctx, kmsg.ACLResourceTypeTopic, topic, write)
 }
 
 func (c *call) segment(name string) string {
@@ -135,7 +137,8 @@ func (c *call) versionNumber() (int32, error) {
 	case text == "" || err == nil && n > 0:
 		return int32(n), nil
 	}
-	return 0, catalog.Errorf(catalog.InvalidVersion, `The specified version '%.40s' is not a valid version id. Allowed values are between [1, 2^31-1] and the string "latest"`, text)
+	return 0, catalog.Errorf(catalog.InvalidVersion, `The specified version '%.40s' is not a valid version id. `+
+		`Allowed values are between [1, 2^31-1] and the string "latest"`, text)
 }
 
 func (c *call) decode(v any) error {
@@ -207,7 +210,9 @@ func (c *call) render(v *catalog.Version, err error) (*versionResponse, error) {
 		return s, nil
 	}
 	for _, t := range parsed.Tags() {
-		t.Tags = slices.DeleteFunc(t.Tags, func(tag string) bool { return !slices.Contains(wanted, tag) && !slices.Contains(wanted, "*") })
+		t.Tags = slices.DeleteFunc(t.Tags, func(tag string) bool {
+			return !slices.Contains(wanted, tag) && !slices.Contains(wanted, "*")
+		})
 		if len(t.Tags) > 0 {
 			s.Tags = append(s.Tags, t)
 		}

@@ -6,11 +6,10 @@ import (
 	"errors"
 	"fmt"
 
-	"moldau.dev/moldau/internal/schema/validation"
-
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/validation"
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
@@ -41,25 +40,29 @@ func (r *registry) Inspect(
 	}}
 	keys := idValidator{view: &view, topic: topic, part: "key", strategy: rules.KeySubject}
 	values := idValidator{view: &view, topic: topic, part: "value", strategy: rules.ValueSubject}
-	wellFormed := batch.VisitSchemaIDSources(schema.KeyIDHeader, schema.ValueIDHeader, func(index int32, key, value []byte) {
-		if timeoutErr != nil {
-			return
-		}
-		problem := ""
-		if rules.ChecksKeys && !keys.isKnownValid(key) {
-			problem = keys.validate(key)
-		}
-		if rules.ChecksValues && problem == "" && !values.isKnownValid(value) {
-			problem = values.validate(value)
-		}
-		if problem == "" {
-			return
-		}
-		found.Count++
-		if found.Count <= maxRecordErrors {
-			found.Errors = append(found.Errors, record.RecordError{Index: index, Message: fmt.Sprintf("Record %d: its %s", index, problem)})
-		}
-	})
+	wellFormed := batch.VisitSchemaIDSources(schema.KeyIDHeader, schema.ValueIDHeader,
+		func(index int32, key, value []byte) {
+			if timeoutErr != nil {
+				return
+			}
+			problem := ""
+			if rules.ChecksKeys && !keys.isKnownValid(key) {
+				problem = keys.validate(key)
+			}
+			if rules.ChecksValues && problem == "" && !values.isKnownValid(value) {
+				problem = values.validate(value)
+			}
+			if problem == "" {
+				return
+			}
+			found.Count++
+			if found.Count <= maxRecordErrors {
+				found.Errors = append(found.Errors, record.RecordError{
+					Index:   index,
+					Message: fmt.Sprintf("Record %d: its %s", index, problem),
+				})
+			}
+		})
 	if timeoutErr != nil || !wellFormed || found.Count > 0 && !batch.HasValidChecksum() {
 		return validation.Findings{}, timeoutErr
 	}
@@ -68,7 +71,8 @@ func (r *registry) Inspect(
 	return found, nil
 }
 
-var errParseTimeout = errors.New("the registry is busy with other schemas: try again, or send fewer schemas in one request")
+var errParseTimeout = errors.New(
+	"the registry is busy with other schemas: try again, or send fewer schemas in one request")
 
 // parseThrottled returns a schema from the cache, or waits for a slot in cpuPool and parses it. It returns
 // errParseTimeout if ctx ends first.
@@ -179,12 +183,16 @@ func (i *idValidator) checkSubject(id schema.ID, name string) string {
 	i.needsRefresh = true
 	switch {
 	case v == nil:
-		return fmt.Sprintf("%s has the schema id %v, which the registry does not know: check the producer's schema.registry.url", i.part, id)
+		return fmt.Sprintf(
+			"%s has the schema id %v, which the registry does not know: check the producer's schema.registry.url",
+			i.part, id)
 	case name == "":
-		return fmt.Sprintf("%s has schema %v, which has no record name, but the topic's subject name strategy needs one", i.part, id)
+		return fmt.Sprintf(
+			"%s has schema %v, which has no record name, but the topic's subject name strategy needs one", i.part, id)
 	case i.strategy != config.TopicNameStrategy: // The subject contains the record name, which is part of the schema.
 		return fmt.Sprintf("%s has schema %v, which is not registered under the subject for its record name: "+
 			"register it there", i.part, id)
 	}
-	return fmt.Sprintf("%s has schema %v, which is not a version of %s: register it there, or produce to the topic that it belongs to", i.part, id, subject)
+	return fmt.Sprintf("%s has schema %v, which is not a version of %s: "+
+		"register it there, or produce to the topic that it belongs to", i.part, id, subject)
 }

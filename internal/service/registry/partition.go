@@ -45,7 +45,9 @@ var (
 
 func describePartition(ctx context.Context, client *kgo.Client, broker kmsg.Requestor) (partition, error) {
 	p := partition{client: client, leaderEpoch: -1}
-	resp, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new(kafka.SchemasTopic)}}}).RequestWith(ctx, broker)
+	resp, err := (&kmsg.MetadataRequest{
+		Topics: []kmsg.MetadataRequestTopic{{Topic: new(kafka.SchemasTopic)}},
+	}).RequestWith(ctx, broker)
 	if err != nil || len(resp.Topics) != 1 || len(resp.Brokers) == 0 {
 		return p, cmp.Or(err, errMissingPartition)
 	}
@@ -59,7 +61,9 @@ func describePartition(ctx context.Context, client *kgo.Client, broker kmsg.Requ
 	case err != nil:
 		return p, err
 	case len(t.Partitions) != 1:
-		return p, catalog.Errorf(catalog.StoreFailed, "The topic %s has %d partitions and must have one: copy its records into a new one", kafka.SchemasTopic, len(t.Partitions))
+		return p, catalog.Errorf(catalog.StoreFailed,
+			"The topic %s has %d partitions and must have one: copy its records into a new one",
+			kafka.SchemasTopic, len(t.Partitions))
 	case t.Partitions[0].Leader < 0:
 		return p, kerr.LeaderNotAvailable
 	}
@@ -101,14 +105,20 @@ func (p partition) create(ctx context.Context) error {
 // checkCleanupPolicy returns an error if retention could delete schemas from the topic.
 func (p partition) checkCleanupPolicy(ctx context.Context) error {
 	resp, err := (&kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{
-		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: kafka.SchemasTopic, ConfigNames: []string{"cleanup.policy"}},
+		{
+			ResourceType: kmsg.ConfigResourceTypeTopic,
+			ResourceName: kafka.SchemasTopic,
+			ConfigNames:  []string{"cleanup.policy"},
+		},
 	}}).RequestWith(ctx, p.broker())
 	if err != nil || len(resp.Resources) != 1 {
 		return cmp.Or(err, errMissingPartition)
 	}
 	for _, c := range resp.Resources[0].Configs {
 		if c.Value != nil && *c.Value != "compact" {
-			return catalog.Errorf(catalog.StoreFailed, "The topic %s has cleanup.policy=%s, so retention would delete schemas: set it to compact", kafka.SchemasTopic, *c.Value)
+			return catalog.Errorf(catalog.StoreFailed,
+				"The topic %s has cleanup.policy=%s, so retention would delete schemas: set it to compact",
+				kafka.SchemasTopic, *c.Value)
 		}
 	}
 	return kerr.ErrorForCode(resp.Resources[0].ErrorCode)
@@ -120,7 +130,9 @@ func (p partition) checkNoOtherRegistry(ctx context.Context) error {
 	groups, err := kadm.NewClient(p.client).ListGroups(ctx, "Stable", "PreparingRebalance", "CompletingRebalance")
 	for _, g := range groups {
 		if g.ProtocolType == "sr" {
-			return catalog.Errorf(catalog.StoreFailed, "Another schema registry wrote the last record of %s and is still running (group %s), so ids could collide: stop it, or set moldau.registry.url to its address", kafka.SchemasTopic, g.Group)
+			return catalog.Errorf(catalog.StoreFailed, "Another schema registry wrote the last record of %s and is "+
+				"still running (group %s), so ids could collide: stop it, or set moldau.registry.url to its address",
+				kafka.SchemasTopic, g.Group)
 		}
 	}
 	return err
@@ -132,7 +144,10 @@ func (p partition) broker() *kgo.Broker { return p.client.Broker(int(p.leader)) 
 // latest offset is never lower than an offset that an earlier leader has acknowledged (KIP-207).
 func (p partition) listOffset(ctx context.Context, timestamp int64) (kafka.Offset, error) {
 	req := kmsg.NewListOffsetsRequest()
-	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: kafka.SchemasTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: p.leaderEpoch, Timestamp: timestamp}}}}
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{
+		Topic:      kafka.SchemasTopic,
+		Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: p.leaderEpoch, Timestamp: timestamp}},
+	}}
 	resp, err := req.RequestWith(ctx, p.broker())
 	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		return 0, cmp.Or(err, errMissingPartition)
@@ -150,13 +165,19 @@ type position struct {
 }
 
 // fetch returns the records of at least one batch, up to about maxBytes. It waits up to 200 ms for data.
-func (p partition) fetch(ctx context.Context, from position, maxBytes int32) (records []catalog.Record, to position, _ error) {
+func (p partition) fetch(
+	ctx context.Context, from position, maxBytes int32,
+) (records []catalog.Record, to position, _ error) {
 	req, part := kmsg.NewFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 	part.CurrentLeaderEpoch = p.leaderEpoch
 	part.FetchOffset = int64(from.end)
 	part.LastFetchedEpoch = int32(from.lastEpoch)
 	part.PartitionMaxBytes = maxBytes
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: kafka.SchemasTopic, TopicID: p.topicID, Partitions: []kmsg.FetchRequestTopicPartition{part}}}
+	req.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      kafka.SchemasTopic,
+		TopicID:    p.topicID,
+		Partitions: []kmsg.FetchRequestTopicPartition{part},
+	}}
 	req.MinBytes, req.MaxWaitMillis = 1, 200
 	resp, err := req.RequestWith(ctx, p.broker())
 	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
@@ -183,7 +204,8 @@ func (p partition) fetch(ctx context.Context, from position, maxBytes int32) (re
 		to = position{batch.NextOffset(), batch.LeaderEpoch(), batch.ProducerID() < fenceProducerID}
 	}
 	if to == from {
-		return nil, from, cmp.Or(kerr.ErrorForCode(result.ErrorCode), fmt.Errorf("no valid batch at offset %d", from.end))
+		return nil, from, cmp.Or(kerr.ErrorForCode(result.ErrorCode),
+			fmt.Errorf("no valid batch at offset %d", from.end))
 	}
 	return records, to, nil
 }
@@ -204,9 +226,17 @@ func (p partition) produceAt(ctx context.Context, at kafka.Offset, records []cat
 	for _, r := range records {
 		batch.Append(nowMs, r.Key, r.Value)
 	}
-	resp, err := (&kmsg.ProduceRequest{Acks: -1, TimeoutMillis: int32(attemptTimeout.Milliseconds()), Topics: []kmsg.ProduceRequestTopic{
-		{Topic: kafka.SchemasTopic, TopicID: p.topicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}}},
-	}}).RequestWith(ctx, p.broker())
+	resp, err := (&kmsg.ProduceRequest{
+		Acks:          -1,
+		TimeoutMillis: int32(attemptTimeout.Milliseconds()),
+		Topics: []kmsg.ProduceRequestTopic{
+			{
+				Topic:      kafka.SchemasTopic,
+				TopicID:    p.topicID,
+				Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}},
+			},
+		},
+	}).RequestWith(ctx, p.broker())
 	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		return cmp.Or(err, errMissingPartition)
 	}
@@ -215,9 +245,12 @@ func (p partition) produceAt(ctx context.Context, at kafka.Offset, records []cat
 	case errors.Is(err, kerr.OutOfOrderSequenceNumber), errors.Is(err, kerr.DuplicateSequenceNumber):
 		return nil
 	case errors.Is(err, kerr.MessageTooLarge), errors.Is(err, kerr.RecordListTooLarge):
-		return catalog.Errorf(catalog.TooLarge, "The write needs %d bytes, which is too large for the topic %s: raise its max.message.bytes", batch.Len(), kafka.SchemasTopic)
+		return catalog.Errorf(catalog.TooLarge,
+			"The write needs %d bytes, which is too large for the topic %s: raise its max.message.bytes",
+			batch.Len(), kafka.SchemasTopic)
 	case err == nil && result.BaseOffset != int64(at):
-		return catalog.Errorf(catalog.StoreFailed, "Another schema registry has concurrently written offset %d of %s, so ids could collide: stop it, or set moldau.registry.url to its address", at, kafka.SchemasTopic)
+		return catalog.Errorf(catalog.StoreFailed, "Another schema registry has concurrently written offset %d of "+
+			"%s, so ids could collide: stop it, or set moldau.registry.url to its address", at, kafka.SchemasTopic)
 	default:
 		return err
 	}

@@ -8,18 +8,17 @@ import (
 	"testing"
 	"time"
 
-	"moldau.dev/moldau/internal/schema/validation"
-
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/schema/validation"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry/catalog"
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-// startAndCaptureRegistry starts a node. It returns the URL of the node's registry, and a channel that receives the registry
-// instance after the first request.
+// startAndCaptureRegistry starts a node. It returns the URL of the node's registry, and a channel that receives the
+// registry instance after the first request.
 func startAndCaptureRegistry(t *testing.T, settings ...string) (string, <-chan *registry) {
 	opened := make(chan *registry, 1)
 	open := func(host *service.Host) (service.Handler, error) {
@@ -28,7 +27,8 @@ func startAndCaptureRegistry(t *testing.T, settings ...string) (string, <-chan *
 		return handler, err
 	}
 	t.Parallel()
-	return servicetest.Start(t, service.Services{servicetest.Stub(service.Registry, open)}, 1, settings...)[0].Registry, opened
+	return servicetest.Start(t, service.Services{servicetest.Stub(service.Registry, open)}, 1, settings...)[0].Registry,
+		opened
 }
 
 // writeStale calls write with an outcome that is based on an outdated snapshot, so that the handler has to run again.

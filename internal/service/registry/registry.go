@@ -55,9 +55,12 @@ func Open(host *service.Host) (service.Handler, error) {
 	}
 	r := &registry{
 		host: host, store: newStore(client, host.Logger), routes: routes(),
-		parsed:      schema.Cache[*schema.Schema]{MaxSize: parseCacheSize},
-		writePool:   fair.NewPool(fair.Limit{Name: "registry writes", Size: 1}),
-		cpuPool:     fair.NewPool(fair.Limit{Name: "schema computations", Size: int64(max(1, runtime.GOMAXPROCS(0)/2))}),
+		parsed:    schema.Cache[*schema.Schema]{MaxSize: parseCacheSize},
+		writePool: fair.NewPool(fair.Limit{Name: "registry writes", Size: 1}),
+		cpuPool: fair.NewPool(fair.Limit{
+			Name: "schema computations",
+			Size: int64(max(1, runtime.GOMAXPROCS(0)/2)),
+		}),
 		requestPool: fair.NewPool(fair.Limit{Name: "schema requests", Size: maxDecodedRequests, Revocable: true}),
 	}
 	r.poller.Go(func() { r.poll(host.Context()) })
@@ -172,7 +175,9 @@ func (r *registry) writeExclusively(c *call, o outcome) outcome {
 		if appended {
 			shortCtx, cancel := context.WithTimeout(c.ctx, staleReadTimeout)
 			defer cancel()
-			_, _ = r.store.tryCatchUp(shortCtx) // Read the write back, so that this node stops serving a deleted ID at once. The write is durable even if this read fails.
+			// Read the write back, so that this node stops serving a deleted ID at once. The write is durable even if
+			// this read fails.
+			_, _ = r.store.tryCatchUp(shortCtx)
 			return o
 		}
 	}
@@ -181,7 +186,8 @@ func (r *registry) writeExclusively(c *call, o outcome) outcome {
 // maxDecodedRequests limits the number of concurrent requests that hold a decoded body.
 const maxDecodedRequests = 8
 
-var errBusy = catalog.Errorf(catalog.TimedOut, "The registry is busy with other schemas, or this subject has too many versions to compare with: try again")
+var errBusy = catalog.Errorf(catalog.TimedOut,
+	"The registry is busy with other schemas, or this subject has too many versions to compare with: try again")
 
 // evaluate runs the handler of a call on a snapshot. The call queues for cpuPool before it decodes its body and before
 // each schema that it parses, so other principals wait for one such step and not for the whole call. The outcome has
@@ -244,8 +250,11 @@ func storeError(code int, problem string, err error) error {
 		return err
 	}
 	if errors.Is(err, kerr.TopicAuthorizationFailed) {
-		return catalog.Errorf(catalog.StoreFailed, "The registry is not authorized to use the topic %s: add its principal (in a broker, the inter-broker principal) to super.users, "+
-			"or run: moldau acls allow NAME create,read,write,describe-configs --topic %[1]s -b BROKER", kafka.SchemasTopic)
+		return catalog.Errorf(catalog.StoreFailed, "The registry is not authorized to use the topic %s: "+
+			"add its principal (in a broker, the inter-broker principal) to super.users, "+
+			"or run: moldau acls allow NAME create,read,write,describe-configs --topic %[1]s -b BROKER",
+			kafka.SchemasTopic)
 	}
-	return catalog.Errorf(code, "The topic %s %s; try again, %s: %v", kafka.SchemasTopic, problem, service.HealthHint, err)
+	return catalog.Errorf(code, "The topic %s %s; try again, %s: %v",
+		kafka.SchemasTopic, problem, service.HealthHint, err)
 }

@@ -60,7 +60,8 @@ func send(base, line string) string {
 	req.Header.Set("Confluent-Accept-Unknown-Properties", fmt.Sprint(modern))
 	resp := must(http.DefaultClient.Do(req))
 	defer resp.Body.Close()
-	return strings.TrimSpace(fmt.Sprintf("%d %s", resp.StatusCode, timestamps.ReplaceAll(must(io.ReadAll(resp.Body)), []byte(`"ts":0`))))
+	return strings.TrimSpace(fmt.Sprintf("%d %s",
+		resp.StatusCode, timestamps.ReplaceAll(must(io.ReadAll(resp.Body)), []byte(`"ts":0`))))
 }
 
 var timestamps = regexp.MustCompile(`"ts":\d+`)
@@ -89,7 +90,8 @@ func TestAPIResponsesMatchGoldenFile(t *testing.T) {
 		}
 		return responses
 	})
-	expect(t, send(node.Registry, "POST /subjects/large/versions {\"schema\":`{\"type\":\"int\",\"a\":\""+strings.Repeat("a", 1100_000)+"\"}`}"), "raise its max.message.bytes")
+	expect(t, send(node.Registry, "POST /subjects/large/versions {\"schema\":`{\"type\":\"int\",\"a\":\""+
+		strings.Repeat("a", 1100_000)+"\"}`}"), "raise its max.message.bytes")
 }
 
 func TestEveryRouteIsDocumented(t *testing.T) {
@@ -145,7 +147,8 @@ func TestWritesAreRejectedWhileConfluentRegistryRuns(t *testing.T) {
 		resp, err := join.RequestWith(ctx, other)
 		return err == nil && resp.ErrorCode == 0
 	})
-	expect(t, send(node.Registry, `PUT /config {"compatibility":"NONE"}`), "200 ") // The other registry has not written to _schemas yet, so it may be using a different topic.
+	// The other registry has not written to _schemas yet, so it may be using a different topic.
+	expect(t, send(node.Registry, `PUT /config {"compatibility":"NONE"}`), "200 ")
 	must(other.ProduceSync(ctx, &kgo.Record{Topic: "_schemas", Key: []byte(`{"keytype":"NOOP","magic":0}`)}).First())
 	expect(t, send(node.Registry, `PUT /config {"compatibility":"FULL"}`), "group theirs")
 	expect(t, send(node.Registry, "GET /config"), "NONE")
@@ -169,9 +172,12 @@ func TestUnauthorizedRegistryReportsRequiredACLs(t *testing.T) {
 
 func TestResolvedSchemaListHasSizeLimit(t *testing.T) {
 	base := start(t, 1)[0].Registry
-	expect(t, send(base, "POST /subjects/large/versions {\"schema\":`{\"type\":\"fixed\",\"name\":\"F\",\"size\":1,\"doc\":\""+strings.Repeat("a", 900_000)+"\"}`}"), "200")
+	expect(t, send(base, "POST /subjects/large/versions "+
+		"{\"schema\":`{\"type\":\"fixed\",\"name\":\"F\",\"size\":1,\"doc\":\""+strings.Repeat("a", 900_000)+"\"}`}"),
+		"200")
 	for i := range 5 {
-		expect(t, send(base, fmt.Sprint("POST /subjects/s", i, `/versions {"schema":"\"F\"","references":[{"name":"F","subject":"large","version":1}]}`)), "200")
+		expect(t, send(base, fmt.Sprint("POST /subjects/s",
+			i, `/versions {"schema":"\"F\"","references":[{"name":"F","subject":"large","version":1}]}`)), "200")
 	}
 	expect(t, send(base, "GET /schemas?format=resolved"), "limit=4")
 	expect(t, send(base, "GET /schemas?format=resolved&limit=4"), "200 [{")
@@ -245,7 +251,11 @@ func TestSubjectsUseACLsOfTheirTopic(t *testing.T) {
 		{"GET /schemas/ids/1/subjects", "403"},
 		{"GET /subjects/orders-key/versions/1", "READ on the topic of the subject that this alias refers to"},
 		{`POST /subjects/wages-value/versions {"schema":"\"long\""}`, "WRITE on topic wages"},
-		{`POST /subjects/orders-value/versions {"schema":"\"int\"","references":[{"name":"w","subject":"wages-value","version":1}]}`, "READ on topic wages"},
+		{
+			`POST /subjects/orders-value/versions ` +
+				`{"schema":"\"int\"","references":[{"name":"w","subject":"wages-value","version":1}]}`,
+			"READ on topic wages",
+		},
 		{"DELETE /subjects/orders-value", "DELETE on topic orders"},
 		{"PUT /config {}", "ALTER_CONFIGS on cluster"},
 		{`PUT /mode/orders-value?force=true {"mode":"IMPORT"}`, "ALTER_CONFIGS on cluster"},
@@ -260,15 +270,26 @@ func TestSchemaIDsAreCheckedAtProduce(t *testing.T) {
 	const values, strategy = "confluent.value.schema.validation=true", "confluent.value.subject.name.strategy=io.confluent.kafka.serializers.subject."
 	ids := map[string][16]byte{}
 	for name, settings := range map[string][]string{
-		"orders": {values}, "keys": {"confluent.key.schema.validation=true"}, "counted": {values, "moldau.schema.validation.count.only=true"},
-		"named": {values, strategy + "RecordNameStrategy"}, "both": {values, strategy + "TopicRecordNameStrategy"},
+		"orders":  {values},
+		"keys":    {"confluent.key.schema.validation=true"},
+		"counted": {values, "moldau.schema.validation.count.only=true"},
+		"named":   {values, strategy + "RecordNameStrategy"},
+		"both":    {values, strategy + "TopicRecordNameStrategy"},
 	} {
-		topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1}}}}
+		topic := kmsg.CreateTopicsRequestTopic{
+			Topic:             name,
+			NumPartitions:     -1,
+			ReplicationFactor: -1,
+			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1}}},
+		}
 		for _, setting := range settings {
 			key, value, _ := strings.Cut(setting, "=")
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
 		}
-		ids[name] = must((&kmsg.CreateTopicsRequest{TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}).RequestWith(t.Context(), client)).Topics[0].TopicID
+		ids[name] = must((&kmsg.CreateTopicsRequest{
+			TimeoutMillis: 60_000,
+			Topics:        []kmsg.CreateTopicsRequestTopic{topic},
+		}).RequestWith(t.Context(), client)).Topics[0].TopicID
 	}
 	// produce returns the error code and the record errors. Each record uses the same bytes as key and value.
 	produce := func(topic string, header []byte, payloads ...[]byte) (outcome string) {
@@ -276,9 +297,18 @@ func TestSchemaIDsAreCheckedAtProduce(t *testing.T) {
 		options.Codec = compress.LZ4
 		batch := record.NewBuilder(options)
 		for _, payload := range payloads {
-			batch.Append(time.Now().UnixMilli(), payload, payload, record.Header{Key: schema.ValueIDHeader, Value: header})
+			batch.Append(time.Now().UnixMilli(), payload, payload, record.Header{
+				Key:   schema.ValueIDHeader,
+				Value: header,
+			})
 		}
-		req := kmsg.ProduceRequest{Topics: []kmsg.ProduceRequestTopic{{Topic: topic, TopicID: ids[topic], Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}}}}}
+		req := kmsg.ProduceRequest{
+			Topics: []kmsg.ProduceRequestTopic{{
+				Topic:      topic,
+				TopicID:    ids[topic],
+				Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}},
+			}},
+		}
 		await(t, "a final produce response", func() bool {
 			p := must(req.RequestWith(t.Context(), client.Broker(1))).Topics[0].Partitions[0]
 			outcome = fmt.Sprint("code ", p.ErrorCode)
@@ -291,19 +321,23 @@ func TestSchemaIDsAreCheckedAtProduce(t *testing.T) {
 	}
 	id := func(n int32, more ...byte) []byte { return append(schema.AppendID(nil, n), more...) }
 
-	expect(t, produce("orders", nil, id(1)), "code 87 [0] Record 0: its value has the schema id 1, which the registry does not know")
+	expect(t, produce("orders", nil, id(1)),
+		"code 87 [0] Record 0: its value has the schema id 1, which the registry does not know")
 	// A schema that is registered through the other node is accepted by this node immediately.
 	registered := send(nodes[1].Registry, `8 POST /subjects/orders-value/versions {"schema":"\"int\""}`)
 	expect(t, produce("orders", nil, id(1, 2), nil, id(1)), "code 0")
 	for _, subject := range []string{"p.B", "both-p.A"} {
-		expect(t, send(nodes[1].Registry, "POST /subjects/"+subject+`/versions {"schemaType":"PROTOBUF","schema":"package p; message A {} message B {}"}`), `{"id":2}`)
+		expect(t, send(nodes[1].Registry, "POST /subjects/"+subject+
+			`/versions {"schemaType":"PROTOBUF","schema":"package p; message A {} message B {}"}`), `{"id":2}`)
 	}
-	expect(t, produce("orders", nil, id(1), id(2), id(1)), "code 87 [1] Record 1: its value has schema 2, which is not a version of orders-value")
+	expect(t, produce("orders", nil, id(1), id(2), id(1)),
+		"code 87 [1] Record 1: its value has schema 2, which is not a version of orders-value")
 	expect(t, produce("orders", nil, id(1), []byte{}), "code 87 [1] Record 1: its value has no schema id")
 	guid, _ := schema.ParseGUID(regexp.MustCompile(`[-0-9a-f]{36}`).FindString(registered))
 	expect(t, produce("orders", append([]byte{1}, guid[:]...), []byte("x")), "code 0")
 	expect(t, produce("orders", id(2), id(1)), "code 87")
-	expect(t, produce("keys", nil, nil, id(1)), "code 87 [1] Record 1: its key has schema 1, which is not a version of keys-key")
+	expect(t, produce("keys", nil, nil, id(1)),
+		"code 87 [1] Record 1: its key has schema 1, which is not a version of keys-key")
 	const unregistered = "code 87 [1] Record 1: its value has schema 2, which is not registered under the subject for"
 	expect(t, produce("named", nil, id(2, 2, 2), id(2, 0)), unregistered)
 	expect(t, produce("both", nil, id(2, 0), id(2, 2, 2)), unregistered)

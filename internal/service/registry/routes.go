@@ -92,7 +92,9 @@ func routes() []route {
 const apiVersion = "8.0.0"
 
 // mediaTypes lists the supported content types. Responses use the first unless the Accept header names another.
-var mediaTypes = []string{"application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"}
+var mediaTypes = []string{
+	"application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json",
+}
 
 type object = map[string]any
 
@@ -101,7 +103,8 @@ type plainText string
 
 func (r *registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	accept := req.Header.Get("Accept")
-	w.Header().Set("Content-Type", mediaTypes[max(0, slices.IndexFunc(mediaTypes, func(t string) bool { return strings.Contains(accept, t) }))])
+	w.Header().Set("Content-Type",
+		mediaTypes[max(0, slices.IndexFunc(mediaTypes, func(t string) bool { return strings.Contains(accept, t) }))])
 	var resp any
 	c, err := r.newCall(req)
 	if err == nil {
@@ -140,7 +143,11 @@ func contextName(segment string) string {
 
 func (r *registry) newCall(req *http.Request) (_ *call, err error) {
 	c := &call{
-		ctx: req.Context(), host: r.host, identity: service.IdentityOf(req), path: segments(req.URL.EscapedPath()), query: req.URL.Query(),
+		ctx:             req.Context(),
+		host:            r.host,
+		identity:        service.IdentityOf(req),
+		path:            segments(req.URL.EscapedPath()),
+		query:           req.URL.Query(),
 		acceptsV8Fields: strings.EqualFold(req.Header.Get("Confluent-Accept-Unknown-Properties"), "true"),
 	}
 	if len(c.path) > 2 && c.path[0] == "contexts" {
@@ -149,7 +156,9 @@ func (r *registry) newCall(req *http.Request) (_ *call, err error) {
 	status := http.StatusNotFound
 	for i := range r.routes {
 		c.route = &r.routes[i]
-		if !slices.EqualFunc(c.route.path, c.path, func(want, have string) bool { return want == have || want[0] == '{' }) {
+		if !slices.EqualFunc(c.route.path, c.path, func(want, have string) bool {
+			return want == have || want[0] == '{'
+		}) {
 			continue
 		}
 		status = http.StatusMethodNotAllowed
@@ -158,7 +167,9 @@ func (r *registry) newCall(req *http.Request) (_ *call, err error) {
 				c.body, err = io.ReadAll(io.LimitReader(req.Body, maxBody+1))
 			}
 			if len(c.body) > maxBody {
-				err = cmp.Or(err, catalog.Errorf(catalog.TooLarge, "The request is larger than %d bytes: split the schema into several schemas that use references", maxBody))
+				err = cmp.Or(err, catalog.Errorf(catalog.TooLarge,
+					"The request is larger than %d bytes: split the schema into several schemas that use references",
+					maxBody))
 			}
 			return c, err
 		}

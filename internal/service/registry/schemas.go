@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// readableVersionsWithID returns the versions that have the schema ID in the request path and that the caller may read. It returns at
-// least one version or an error. If limit is not 0, it returns at most limit versions.
+// readableVersionsWithID returns the versions that have the schema ID in the request path and that the caller may read.
+// It returns at least one version or an error. If limit is not 0, it returns at most limit versions.
 func (c *call) readableVersionsWithID(limit int) (visible []*catalog.Version, _ error) {
 	id, ok := parseID(c.segment("{id}"), c.segment("{guid}"))
 	if !ok {
@@ -81,7 +81,8 @@ func (c *call) schemaByID() (any, error) {
 func listUses[T comparable](c *call, f catalog.Filter, project func(*catalog.Version) T) (any, error) {
 	uses, err := c.readableVersionsWithID(0)
 	slices.SortFunc(uses, func(a, b *catalog.Version) int {
-		return cmp.Or(cmp.Compare(a.Subject.Context(), b.Subject.Context()), cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Version, b.Version))
+		return cmp.Or(cmp.Compare(a.Subject.Context(), b.Subject.Context()), cmp.Compare(a.Subject, b.Subject),
+			cmp.Compare(a.Version, b.Version))
 	})
 	var list []T
 	for _, v := range uses {
@@ -155,7 +156,8 @@ func (c *call) listSchemas() (any, error) {
 			matching = matching[max(0, len(matching)-1):]
 		}
 		versions = append(versions, slices.DeleteFunc(matching, func(v *catalog.Version) bool {
-			return ruleType != "" && !slices.ContainsFunc(v.RuleSet.Rules(), func(r catalog.Rule) bool { return r.Type == ruleType })
+			return ruleType != "" &&
+				!slices.ContainsFunc(v.RuleSet.Rules(), func(r catalog.Rule) bool { return r.Type == ruleType })
 		})...)
 	}
 	versions = page(c, versions)
@@ -167,7 +169,8 @@ func (c *call) listSchemas() (any, error) {
 		}
 		size += len(s.Schema)
 		if size > maxFormatted && i > 0 && c.query.Get("format") != "" {
-			return nil, catalog.Errorf(catalog.TooLarge, "In this format the schemas are larger than %d bytes: request them in pages, and use limit=%d for this page", maxFormatted, i)
+			return nil, catalog.Errorf(catalog.TooLarge, "In this format the schemas are larger than %d bytes: "+
+				"request them in pages, and use limit=%d for this page", maxFormatted, i)
 		}
 		list[i], s.Aliases = s, c.filterReadable(slices.Clone(aliases[s.Subject]))
 	}

@@ -131,5 +131,10 @@ func (c *call) deleteContext() (any, error) {
 
 func (c *call) clusterIDs() (any, error) {
 	id, err := c.host.ClusterID(c.ctx)
-	return object{"scope": object{"path": []string{}, "clusters": object{"kafka-cluster": id, "schema-registry-cluster": "schema-registry"}}}, err
+	return object{
+		"scope": object{
+			"path":     []string{},
+			"clusters": object{"kafka-cluster": id, "schema-registry-cluster": "schema-registry"},
+		},
+	}, err
 }

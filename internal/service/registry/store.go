@@ -117,7 +117,8 @@ func (s *store) tryCatchUp(ctx context.Context) (*snapshot, error) {
 		err = s.readToEnd(ctx)
 	}
 	if errors.Is(err, errDiverged) {
-		s.logger.Error("The topic of the schema registry has lost records and will be read again from the start", "topic", kafka.SchemasTopic, "readUpTo", s.read.end,
+		s.logger.Error("The topic of the schema registry has lost records and will be read again from the start",
+			"topic", kafka.SchemasTopic, "readUpTo", s.read.end,
 			"hint", "import the missing schemas before their ids are assigned to new schemas")
 		s.read.State = nil
 	}
@@ -180,7 +181,8 @@ func (s *store) readToEnd(ctx context.Context) error {
 		state, skipped := r.Replay(records)
 		r.State, r.position = state, to
 		if len(skipped) > 0 {
-			s.logger.Warn("The schema registry skipped records that it cannot parse", "topic", kafka.SchemasTopic, "records", len(skipped), "error", skipped[0])
+			s.logger.Warn("The schema registry skipped records that it cannot parse",
+				"topic", kafka.SchemasTopic, "records", len(skipped), "error", skipped[0])
 		}
 	}
 	return nil
@@ -212,7 +214,9 @@ func (s *store) append(ctx context.Context, base *snapshot, records []catalog.Re
 			}
 		}
 		stored, _, err := at.fetch(ctx, base.position, 1)
-		appended = slices.EqualFunc(stored, records, func(a, b catalog.Record) bool { return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value) })
+		appended = slices.EqualFunc(stored, records, func(a, b catalog.Record) bool {
+			return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value)
+		})
 		return err
 	})
 	return appended, err

@@ -15,7 +15,8 @@ func (c *call) filterReadable(subjects []catalog.Subject) []catalog.Subject {
 
 func (c *call) listSubjects() (any, error) {
 	prefix := c.prefix()
-	if !c.query.Has("subjectPrefix") { // Without a prefix, the list of subjects covers all contexts, unlike the list of schemas.
+	if !c.query.Has("subjectPrefix") {
+		// Without a prefix, the list of subjects covers all contexts, unlike the list of schemas.
 		prefix = catalog.Subject("").InContext(cmp.Or(c.context, catalog.AnyContext))
 	}
 	return page(c, c.filterReadable(c.Subjects(prefix, c.filter()))), nil
@@ -55,7 +56,10 @@ func (c *call) versionByMetadata() (any, error) {
 		return nil, err
 	}
 	for _, v := range slices.Backward(versions) {
-		if v.Metadata != nil && slices.EqualFunc(c.query["key"], c.query["value"], func(key, value string) bool { return string(v.Metadata.Property(key)) == value }) {
+		if v.Metadata != nil &&
+			slices.EqualFunc(c.query["key"], c.query["value"], func(key, value string) bool {
+				return string(v.Metadata.Property(key)) == value
+			}) {
 			return c.render(v, nil)
 		}
 	}
@@ -77,8 +81,8 @@ func (c *call) referencedBy() (any, error) {
 	return page(c, slices.Compact(ids)), nil
 }
 
-// decodeProposal decodes the schema in the request body. The caller needs read permission on each referenced subject, because
-// a schema exposes the content of its references.
+// decodeProposal decodes the schema in the request body. The caller needs read permission on each referenced subject,
+// because a schema exposes the content of its references.
 func (c *call) decodeProposal() (catalog.Proposal, error) {
 	p := catalog.Proposal{Normalize: c.flag("normalize"), Force: c.flag("force")}
 	if err := c.decode(&p); err != nil {

@@ -25,8 +25,13 @@ type binding struct {
 
 func (b binding) query() url.Values {
 	return url.Values{
-		"resource_type": {b.ResourceType.String()}, "resource_name": {b.ResourceName}, "pattern_type": {b.PatternType.String()},
-		"principal": {b.Principal}, "host": {b.Host}, "operation": {b.Operation.String()}, "permission": {b.Permission.String()},
+		"resource_type": {b.ResourceType.String()},
+		"resource_name": {b.ResourceName},
+		"pattern_type":  {b.PatternType.String()},
+		"principal":     {b.Principal},
+		"host":          {b.Host},
+		"operation":     {b.Operation.String()},
+		"permission":    {b.Permission.String()},
 	}
 }
 
@@ -47,14 +52,21 @@ func (c *call) acl(b binding) object {
 func (c *call) aclFilter() (f kmsg.DeleteACLsRequestFilter, err error) {
 	q := c.parameters()
 	for name, field := range map[string]encoding.TextUnmarshaler{
-		"resource_type": &f.ResourceType, "pattern_type": &f.ResourcePatternType, "operation": &f.Operation, "permission": &f.PermissionType,
+		"resource_type": &f.ResourceType,
+		"pattern_type":  &f.ResourcePatternType,
+		"operation":     &f.Operation,
+		"permission":    &f.PermissionType,
 	} {
 		if q.Get(name) == "" && c.r.Method == http.MethodDelete {
 			q.check(name, errors.New("it is missing; use ANY to match all values"))
 		}
 		q.check(name, field.UnmarshalText([]byte(cmp.Or(q.Get(name), "ANY"))))
 	}
-	for name, field := range map[string]**string{"resource_name": &f.ResourceName, "principal": &f.Principal, "host": &f.Host} {
+	for name, field := range map[string]**string{
+		"resource_name": &f.ResourceName,
+		"principal":     &f.Principal,
+		"host":          &f.Host,
+	} {
 		if value := q.Get(name); value != "" {
 			*field = &value
 		}
@@ -77,7 +89,10 @@ func (c *call) acls() (found []object, err error) {
 	}
 	for _, r := range resp.Resources {
 		for _, a := range r.ACLs {
-			found = append(found, c.acl(binding{r.ResourceType, r.ResourceName, r.ResourcePatternType, a.Principal, a.Host, a.Operation, a.PermissionType}))
+			found = append(found, c.acl(binding{
+				r.ResourceType, r.ResourceName, r.ResourcePatternType, a.Principal, a.Host, a.Operation,
+				a.PermissionType,
+			}))
 		}
 	}
 	return found, c.explainClusterError(responseError(resp.ErrorCode, resp.ErrorMessage), kmsg.ACLOperationDescribe)
@@ -107,9 +122,11 @@ func (c *call) createACLs() (any, error) {
 func (c *call) createBindings(bindings []binding) error {
 	var req kmsg.CreateACLsRequest
 	for _, b := range bindings {
-		if b.ResourceType <= kmsg.ACLResourceTypeAny || b.PatternType <= kmsg.ACLResourcePatternTypeMatch || b.Operation <= kmsg.ACLOperationAny ||
+		if b.ResourceType <= kmsg.ACLResourceTypeAny || b.PatternType <= kmsg.ACLResourcePatternTypeMatch ||
+			b.Operation <= kmsg.ACLOperationAny ||
 			b.Permission <= kmsg.ACLPermissionTypeAny || b.Host == "" {
-			return service.Errorf(http.StatusBadRequest, "An ACL needs resource_type, resource_name, pattern_type, principal, host, operation and permission, and none of them may be ANY or MATCH")
+			return service.Errorf(http.StatusBadRequest, "An ACL needs resource_type, resource_name, pattern_type, "+
+				"principal, host, operation and permission, and none of them may be ANY or MATCH")
 		}
 		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
 			ResourceType: b.ResourceType, ResourceName: b.ResourceName, ResourcePatternType: b.PatternType,
@@ -140,7 +157,10 @@ func (c *call) deleteACLs() (any, error) {
 		err = cmp.Or(err, responseError(result.ErrorCode, result.ErrorMessage))
 		for _, a := range result.MatchingACLs {
 			err = cmp.Or(err, responseError(a.ErrorCode, a.ErrorMessage))
-			deleted = append(deleted, c.acl(binding{a.ResourceType, a.ResourceName, a.ResourcePatternType, a.Principal, a.Host, a.Operation, a.PermissionType}))
+			deleted = append(deleted, c.acl(binding{
+				a.ResourceType, a.ResourceName, a.ResourcePatternType, a.Principal, a.Host, a.Operation,
+				a.PermissionType,
+			}))
 		}
 	}
 	return object{"data": deleted}, c.explainClusterError(err, kmsg.ACLOperationAlter)

@@ -23,7 +23,9 @@ func (u testClient) as(name string) testClient {
 
 func (u testClient) allow(principal, operation, kind, name, host string) {
 	u.t.Helper()
-	u.want(fmt.Sprintf(`POST %s/acls {"principal":%q,"operation":%q,"resource_type":%q,"resource_name":%q,"host":%q,"pattern_type":"LITERAL","permission":"ALLOW"}`,
+	u.want(fmt.Sprintf(`POST %s/acls `+
+		`{"principal":%q,"operation":%q,"resource_type":%q,"resource_name":%q,"host":%q,"pattern_type":"LITERAL",`+
+		`"permission":"ALLOW"}`,
 		v3, principal, operation, kind, name, host), 201)
 }
 
@@ -94,10 +96,15 @@ func TestRequestsAreAuthorizedWithCallersACLs(t *testing.T) {
 	root.want("GET "+records+"?key=k", 200) // This read builds the key index, which serves later key searches.
 	alice.want("GET /topics", 200, "[]")
 	denied := map[string]string{
-		send: "write --topic t", "GET " + records + "?key=k": "read --topic t", "DELETE " + v3 + "/topics/t": "delete --topic t",
-		"GET " + v3 + "/topics/t/configs": "describe-configs --topic t", "GET " + v3 + "/acls": "describe --cluster",
-		"POST " + v3 + `/topics {"topic_name":"u"}`: "create --topic u", "GET " + v3 + "/consumer-groups/g/lags": "describe --group g",
-		"PUT " + v3 + `/broker-configs/log.retention.ms {"value":1}`: "alter-configs --cluster", "GET " + v3 + "/topics/t/compare?with=t": "describe-configs --topic t",
+		send:                                        "write --topic t",
+		"GET " + records + "?key=k":                 "read --topic t",
+		"DELETE " + v3 + "/topics/t":                "delete --topic t",
+		"GET " + v3 + "/topics/t/configs":           "describe-configs --topic t",
+		"GET " + v3 + "/acls":                       "describe --cluster",
+		"POST " + v3 + `/topics {"topic_name":"u"}`: "create --topic u",
+		"GET " + v3 + "/consumer-groups/g/lags":     "describe --group g",
+		"PUT " + v3 + `/broker-configs/log.retention.ms {"value":1}`: "alter-configs --cluster",
+		"GET " + v3 + "/topics/t/compare?with=t":                     "describe-configs --topic t",
 	}
 	for range 2 {
 		for request, acl := range denied {
@@ -144,7 +151,8 @@ func TestRequestsAreAuthorizedWithCallersACLs(t *testing.T) {
 	}
 
 	root.want("DELETE "+v3+"/acls?principal=User:bob", 400)
-	root.want("DELETE "+v3+"/acls?principal=User:bob&resource_type=ANY&pattern_type=ANY&operation=READ&permission=ANY", 200, "10.1.2.3", "!WRITE")
+	root.want("DELETE "+v3+"/acls?principal=User:bob&resource_type=ANY&pattern_type=ANY&operation=READ&permission=ANY",
+		200, "10.1.2.3", "!WRITE")
 	remote.await("GET "+records, 403)
 }
 
@@ -165,7 +173,8 @@ func TestReadOnlyModeRejectsEveryChange(t *testing.T) {
 	t.Parallel()
 	u := clientAt(t, start(t, 1, "moldau.http.read.only=true")[0].REST)
 	for _, route := range routes() {
-		request := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(strings.NewReplacer("{$}", "", "{cluster}", "-").Replace(route.pattern), "1")
+		request := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(
+			strings.NewReplacer("{$}", "", "{cluster}", "-").Replace(route.pattern), "1")
 		if !strings.HasPrefix(request, "GET") || strings.Contains(request, "/instances/") {
 			u.want(request, 403, "moldau.http.read.only")
 		}
@@ -176,28 +185,36 @@ func TestReadOnlyModeRejectsEveryChange(t *testing.T) {
 
 func TestCrossOriginAndDNSRebindingRequestsAreRejected(t *testing.T) {
 	t.Parallel()
-	u := clientAt(t, start(t, 1, "moldau.http.allowed.hosts=*.example.com", "moldau.http.allowed.origins=https://shop.test")[0].REST)
+	u := clientAt(t,
+		start(t, 1, "moldau.http.allowed.hosts=*.example.com", "moldau.http.allowed.origins=https://shop.test")[0].REST)
 	for attack, header := range map[string][]string{
-		"form":                              {"Origin", "https://evil.test", "Sec-Fetch-Site", "cross-site", "Content-Type", "text/plain"},
-		"form over plain HTTP":              {"Origin", "http://evil.test"},
-		"sandboxed frame":                   {"Origin", "null"},
-		"image":                             {"Sec-Fetch-Site", "cross-site"},
-		"image over plain HTTP":             {"Referer", "http://evil.test/"},
-		"another port":                      {"Origin", "http://127.0.0.1:3", "Sec-Fetch-Site", "same-site"},
-		"rebinding":                         {"Host", "evil.test", "Origin", "http://evil.test"},
-		"rebinding with GET":                {"Host", "evil.test", "User-Agent", "Mozilla/5.0"},
-		"rebinding with another User-Agent": {"Host", "evil.test", "Accept-Language", ""},
+		"form": {
+			"Origin", "https://evil.test", "Sec-Fetch-Site", "cross-site", "Content-Type", "text/plain",
+		},
+		"form over plain HTTP":                     {"Origin", "http://evil.test"},
+		"sandboxed frame":                          {"Origin", "null"},
+		"image":                                    {"Sec-Fetch-Site", "cross-site"},
+		"image over plain HTTP":                    {"Referer", "http://evil.test/"},
+		"another port":                             {"Origin", "http://127.0.0.1:3", "Sec-Fetch-Site", "same-site"},
+		"rebinding":                                {"Host", "evil.test", "Origin", "http://evil.test"},
+		"rebinding with GET":                       {"Host", "evil.test", "User-Agent", "Mozilla/5.0"},
+		"rebinding with another User-Agent":        {"Host", "evil.test", "Accept-Language", ""},
 		"rebinding with an allowed host as prefix": {"Host", "a.example.com.evil.test", "User-Agent", "Mozilla/5.0"},
-		"rebinding with X-Forwarded-Host":          {"Host", "evil.test", "X-Forwarded-Host", "localhost", "User-Agent", "Mozilla/5.0"},
+		"rebinding with X-Forwarded-Host": {
+			"Host", "evil.test", "X-Forwarded-Host", "localhost", "User-Agent", "Mozilla/5.0",
+		},
 	} {
-		for _, request := range []string{"POST " + v3 + `/topics {"topic_name":"t"}`, "GET /topics", "OPTIONS /topics"} {
+		for _, request := range []string{
+			"POST " + v3 + `/topics {"topic_name":"t"}`, "GET /topics", "OPTIONS /topics",
+		} {
 			if _, err := u.with(header...).try(request, 403, "moldau.http.allowed."); err != nil {
 				t.Errorf("%s: %v", attack, err)
 			}
 		}
 	}
 	u.with("Host", "kafka").want("GET /topics", 200, "[]")
-	u.with("Host", "kafka", "Accept-Language", "*", "Sec-Fetch-Mode", "cors", "User-Agent", "node").want("GET /topics", 200)
+	u.with("Host", "kafka", "Accept-Language", "*", "Sec-Fetch-Mode", "cors", "User-Agent", "node").
+		want("GET /topics", 200)
 	u.with("Host", "a.example.com:80", "Origin", "http://a.example.com:80").want("POST /", 200)
 	for request, status := range map[string]int{"OPTIONS /topics": 204, "POST /": 200} {
 		resp := u.with("Origin", "https://shop.test", "Sec-Fetch-Site", "cross-site").open(request)

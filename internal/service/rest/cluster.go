@@ -12,8 +12,12 @@ func (c *call) clusters() ([]object, error) {
 		return nil, err
 	}
 	return []object{c.resource("KafkaCluster", nil, object{
-		"controller": c.relatedBroker(cluster.ControllerID), "acls": c.related(resourcePath{"acls"}), "brokers": c.related(resourcePath{"brokers"}),
-		"broker_configs": c.related(resourcePath{"broker-configs"}), "consumer_groups": c.related(resourcePath{"consumer-groups"}), "topics": c.related(resourcePath{"topics"}),
+		"controller":              c.relatedBroker(cluster.ControllerID),
+		"acls":                    c.related(resourcePath{"acls"}),
+		"brokers":                 c.related(resourcePath{"brokers"}),
+		"broker_configs":          c.related(resourcePath{"broker-configs"}),
+		"consumer_groups":         c.related(resourcePath{"consumer-groups"}),
+		"topics":                  c.related(resourcePath{"topics"}),
 		"partition_reassignments": c.related(resourcePath{"topics", "-", "partitions", "-", "reassignment"}),
 	})}, nil
 }
@@ -24,7 +28,9 @@ func (c *call) selectedBrokers() ([]kmsg.MetadataResponseBroker, error) {
 	if err != nil {
 		return nil, err
 	}
-	brokers := slices.DeleteFunc(cluster.Brokers, func(b kmsg.MetadataResponseBroker) bool { return !c.selects("broker", b.NodeID) })
+	brokers := slices.DeleteFunc(cluster.Brokers, func(b kmsg.MetadataResponseBroker) bool {
+		return !c.selects("broker", b.NodeID)
+	})
 	if len(brokers) == 0 {
 		return nil, c.notFound()
 	}
@@ -66,9 +72,10 @@ func (c *call) partitions() (found []object, err error) {
 
 func (c *call) offsets() (any, error) {
 	id, start, end, err := c.offsetRange()
-	return c.resource("KafkaPartitionWithOffsets", resourcePath{"topics", id.Topic, "partitions", id.Partition, "offset"}, object{
-		"topic_name": id.Topic, "partition_id": id.Partition, "earliest_offset": start, "latest_offset": end,
-	}), err
+	return c.resource("KafkaPartitionWithOffsets",
+		resourcePath{"topics", id.Topic, "partitions", id.Partition, "offset"}, object{
+			"topic_name": id.Topic, "partition_id": id.Partition, "earliest_offset": start, "latest_offset": end,
+		}), err
 }
 
 func (c *call) replicas() (found []object, err error) {
@@ -77,10 +84,15 @@ func (c *call) replicas() (found []object, err error) {
 		for _, p := range t.Partitions {
 			for _, broker := range p.Replicas {
 				if c.selects("partition", p.Partition) && c.selects("broker", broker) {
-					found = append(found, c.resource("KafkaReplica", resourcePath{"topics", *t.Topic, "partitions", p.Partition, "replicas", broker}, object{
-						"topic_name": t.Topic, "partition_id": p.Partition, "broker_id": broker, "broker": c.relatedBroker(broker),
-						"is_leader": broker == p.Leader, "is_in_sync": slices.Contains(p.ISR, broker),
-					}))
+					found = append(found, c.resource("KafkaReplica",
+						resourcePath{"topics", *t.Topic, "partitions", p.Partition, "replicas", broker}, object{
+							"topic_name":   t.Topic,
+							"partition_id": p.Partition,
+							"broker_id":    broker,
+							"broker":       c.relatedBroker(broker),
+							"is_leader":    broker == p.Leader,
+							"is_in_sync":   slices.Contains(p.ISR, broker),
+						}))
 				}
 			}
 		}
@@ -112,8 +124,11 @@ func (c *call) reassignments() (found []object, err error) {
 			at := (resourcePath{"topics", t.Topic, "partitions", p.Partition})
 			if c.selects("topic", t.Topic) && c.selects("partition", p.Partition) {
 				found = append(found, c.resource("KafkaReassignment", at.join("reassignment"), object{
-					"topic_name": t.Topic, "partition_id": p.Partition, "replicas": c.related(at.join("replicas")),
-					"adding_replicas": append([]int32{}, p.AddingReplicas...), "removing_replicas": append([]int32{}, p.RemovingReplicas...),
+					"topic_name":        t.Topic,
+					"partition_id":      p.Partition,
+					"replicas":          c.related(at.join("replicas")),
+					"adding_replicas":   append([]int32{}, p.AddingReplicas...),
+					"removing_replicas": append([]int32{}, p.RemovingReplicas...),
 				}))
 			}
 		}

@@ -44,9 +44,10 @@ func (c *call) explainConfigError(err error, name string, op kmsg.ACLOperation) 
 }
 
 func (c *call) describeConfigs(resource kmsg.ConfigResourceType, names []string) ([]admin.ConfigListing, error) {
-	listings, err := c.operations(adminTimeout).ListConfigs(c.ctx, mapSlice(names, func(name string) admin.ConfigResource {
-		return admin.ConfigResource{Type: resource, Name: name}
-	}))
+	listings, err := c.operations(adminTimeout).ListConfigs(c.ctx,
+		mapSlice(names, func(name string) admin.ConfigResource {
+			return admin.ConfigResource{Type: resource, Name: name}
+		}))
 	for _, l := range listings {
 		err = cmp.Or(err, c.explainConfigError(brokerError(l.Err), l.Resource.Name, kmsg.ACLOperationDescribeConfigs))
 	}
@@ -65,8 +66,12 @@ func (s configScope) configs(c *call) (found []object, err error) {
 				continue
 			}
 			fields := object{
-				"name": config.Key, "value": config.Value, "source": config.SourceCode.String(), "is_default": config.SourceCode == kmsg.ConfigSourceDefaultConfig,
-				"is_read_only": config.ReadOnly, "is_sensitive": config.Sensitive,
+				"name":         config.Key,
+				"value":        config.Value,
+				"source":       config.SourceCode.String(),
+				"is_default":   config.SourceCode == kmsg.ConfigSourceDefaultConfig,
+				"is_read_only": config.ReadOnly,
+				"is_sensitive": config.Sensitive,
 				"synonyms": mapSlice(config.Synonyms, func(s admin.ConfigSynonym) object {
 					return object{"name": s.Key, "value": s.Value, "source": s.SourceCode.String()}
 				}),
@@ -121,7 +126,8 @@ func (s configScope) alter(c *call, changes configChanges) error {
 	for _, change := range changes.Data {
 		op, err := kmsg.ParseIncrementalAlterConfigOp(cmp.Or(change.Operation, "SET"))
 		if err != nil {
-			return service.Errorf(http.StatusBadRequest, "The operation on %s must be SET or DELETE, not %s", change.Name, change.Operation)
+			return service.Errorf(http.StatusBadRequest, "The operation on %s must be SET or DELETE, not %s",
+				change.Name, change.Operation)
 		}
 		req.Changes = append(req.Changes, admin.ConfigChange{Key: change.Name, Op: op, Value: change.Value})
 	}

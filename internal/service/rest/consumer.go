@@ -89,9 +89,9 @@ func (k *consumer) run() {
 	k.owner.Release()
 }
 
-// switchToCallerAddress moves the instance to the client address of a request. The cluster then checks host ACLs against that
-// address and writes it to the audit trail. An instance cannot be bound to one address, because the address of a client
-// behind a pool of proxies changes between requests.
+// switchToCallerAddress moves the instance to the client address of a request. The cluster then checks host ACLs
+// against that address and writes it to the audit trail. An instance cannot be bound to one address, because the
+// address of a client behind a pool of proxies changes between requests.
 //
 // Some requests, such as a seek, change the instance without contacting the cluster. The new address must therefore be
 // allowed to read everything that the instance reads. The group membership keeps the address that subscribed, since a
@@ -138,7 +138,8 @@ func (k *consumer) delete(c *call) (any, error) {
 func (k *consumer) unsubscribe(c *call) (any, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, leaveTimeout)
 	defer cancel()
-	_ = k.maybeAutoCommit(ctx, k.member) // As in Kafka's consumer, a failed auto-commit only causes records to be redelivered.
+	// As in Kafka's consumer, a failed auto-commit only causes records to be redelivered.
+	_ = k.maybeAutoCommit(ctx, k.member)
 	k.leave()
 	return nil, nil
 }
@@ -150,7 +151,8 @@ func (k *consumer) leave() {
 	if k.member != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 		defer cancel()
-		_ = k.member.LeaveGroupContext(ctx) // If leaving fails, the coordinator removes the member after the session timeout.
+		// If leaving fails, the coordinator removes the member after the session timeout.
+		_ = k.member.LeaveGroupContext(ctx)
 		k.cancelMember()
 		k.member.Close()
 		k.subscriber.Release()
@@ -189,7 +191,8 @@ func (k *consumer) setPositions(revision int, to positions) bool {
 	return true
 }
 
-var errMixedSubscription = service.Errorf(40903, "Illegal state: topics, topic_pattern and assigned partitions are mutually exclusive. DELETE the consumer's subscription before you switch between them")
+var errMixedSubscription = service.Errorf(40903, "Illegal state: topics, topic_pattern and assigned partitions are "+
+	"mutually exclusive. DELETE the consumer's subscription before you switch between them")
 
 func (k *consumer) subscribe(c *call) (any, error) {
 	var body struct {
@@ -232,7 +235,9 @@ func (k *consumer) subscribe(c *call) (any, error) {
 
 // memberOptions returns the options for a Kafka client that takes part in the group but fetches no records.
 func (k *consumer) memberOptions() []kgo.Opt {
-	callback := func(change func(positions, kafka.TopicPartition)) func(context.Context, *kgo.Client, map[string][]int32) {
+	callback := func(
+		change func(positions, kafka.TopicPartition),
+	) func(context.Context, *kgo.Client, map[string][]int32) {
 		return func(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
 			k.reassign(func(p positions) {
 				for topic, numbers := range topics {
@@ -247,9 +252,12 @@ func (k *consumer) memberOptions() []kgo.Opt {
 	var ctx context.Context
 	ctx, k.cancelMember = context.WithCancel(context.Background())
 	return []kgo.Opt{
-		kgo.WithContext(ctx), kgo.ConsumerGroup(k.name.group), kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer()), kgo.DisableAutoCommit(),
+		kgo.WithContext(ctx), kgo.ConsumerGroup(k.name.group),
+		kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer()), kgo.DisableAutoCommit(),
 		kgo.HeartbeatInterval(time.Second), kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(15 * time.Second),
-		kgo.AdjustFetchOffsetsFn(func(context.Context, map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+		kgo.AdjustFetchOffsetsFn(func(
+			context.Context, map[string]map[int32]kgo.Offset,
+		) (map[string]map[int32]kgo.Offset, error) {
 			return nil, nil
 		}),
 		kgo.OnPartitionsAssigned(callback(func(p positions, id kafka.TopicPartition) { p[id] = unknownOffset })),
@@ -311,5 +319,8 @@ func (k *consumer) assign(c *call) (any, error) {
 
 func (k *consumer) assignment(*call) (any, error) {
 	assigned, _ := k.snapshot()
-	return object{"partitions": mapSlice(sortedPartitions(assigned), func(id kafka.TopicPartition) partitionJSON { return partitionJSON(id) })}, nil
+	return object{
+		"partitions": mapSlice(sortedPartitions(assigned),
+			func(id kafka.TopicPartition) partitionJSON { return partitionJSON(id) }),
+	}, nil
 }

@@ -58,11 +58,14 @@ func (k *consumer) seek(c *call) (any, error) {
 	for _, o := range body.Offsets {
 		to[kafka.TopicPartition(o.partitionJSON)] = o.Offset
 		if o.Offset < 0 {
-			return nil, service.Errorf(http.StatusUnprocessableEntity, "An offset must not be negative. To seek to the beginning or end, use positions/beginning or positions/end")
+			return nil, service.Errorf(http.StatusUnprocessableEntity, "An offset must not be negative. "+
+				"To seek to the beginning or end, use positions/beginning or positions/end")
 		}
 	}
 	for _, t := range body.Timestamps {
-		found, err := k.resolve(c.ctx, browse.Since(t.Timestamp.Time), []kafka.TopicPartition{kafka.TopicPartition(t.partitionJSON)})
+		found, err := k.resolve(c.ctx, browse.Since(t.Timestamp.Time), []kafka.TopicPartition{
+			kafka.TopicPartition(t.partitionJSON),
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -91,7 +94,9 @@ func (k *consumer) seekAssigned(ids []kafka.TopicPartition, find func() (positio
 	assigned, revision := k.snapshot()
 	for _, id := range ids {
 		if _, ok := assigned[id]; !ok {
-			return service.Errorf(40903, "Illegal state: no current assignment for partition %v. Assign it, or poll until the group assigns it", id)
+			return service.Errorf(40903,
+				"Illegal state: no current assignment for partition %v. Assign it, or poll until the group assigns it",
+				id)
 		}
 	}
 	to, err := find()
@@ -120,7 +125,9 @@ func (k *consumer) findPositions(ctx context.Context, all positions) error {
 	}
 	at, err := browse.ParsePosition(k.reset, time.Time{})
 	if err != nil {
-		return service.Errorf(40903, "Illegal state: the group has no offset for %v, and auto.offset.reset is none. Seek to an offset first", unresolved[0])
+		return service.Errorf(40903,
+			"Illegal state: the group has no offset for %v, and auto.offset.reset is none. Seek to an offset first",
+			unresolved[0])
 	}
 	found, err := k.resolve(ctx, at, unresolved)
 	maps.Copy(all, found)
@@ -235,7 +242,8 @@ func (k *consumer) commit(ctx context.Context, member *kgo.Client, offsets []off
 			switch code := kerr.TypedErrorForCode(p.ErrorCode); code {
 			case nil:
 			case kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.UnknownMemberID:
-				return service.Errorf(40903, "Illegal state: the group has rebalanced, or has active members and this instance is not one of them. Poll, and commit again (%s)", code.Message)
+				return service.Errorf(40903, "Illegal state: the group has rebalanced, or has active members and "+
+					"this instance is not one of them. Poll, and commit again (%s)", code.Message)
 			default:
 				return owner.Explain(code, kmsg.ACLResourceTypeTopic, t.Topic, kmsg.ACLOperationRead)
 			}

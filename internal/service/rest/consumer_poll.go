@@ -28,7 +28,8 @@ const (
 // poll responds with the available records, after waiting until fetch.min.bytes have arrived or the timeout expires.
 func (k *consumer) poll(c *call) (any, error) {
 	if accepted := c.acceptedFormats(); !slices.Contains(accepted, k.format) && !slices.Contains(accepted, "") {
-		return nil, service.Errorf(40601, "The format of the consumer instance does not match the Accept header: send Accept: %s", mediaOf(k.format))
+		return nil, service.Errorf(40601,
+			"The format of the consumer instance does not match the Accept header: send Accept: %s", mediaOf(k.format))
 	}
 	q := c.parameters()
 	deadline := time.Now().Add(min(time.Duration(q.number("timeout", k.waitMs))*time.Millisecond, maxPollWait))
@@ -44,7 +45,8 @@ func (k *consumer) poll(c *call) (any, error) {
 	for {
 		from, revision := k.snapshot()
 		if k.member == nil && len(from) == 0 {
-			return nil, service.Errorf(40903, "Illegal state: the consumer has no topics or partitions. POST its subscription or assignments first")
+			return nil, service.Errorf(40903,
+				"Illegal state: the consumer has no topics or partitions. POST its subscription or assignments first")
 		}
 		if err := cmp.Or(k.fatalGroupError(), k.findPositions(c.ctx, from)); err != nil {
 			return nil, err
@@ -67,7 +69,10 @@ func (k *consumer) fatalGroupError() error {
 	}
 	var noWait context.Context // A nil context makes PollFetches return without waiting.
 	for _, e := range k.member.PollFetches(noWait).Errors() {
-		for _, fatal := range []error{kerr.GroupAuthorizationFailed, kerr.InconsistentGroupProtocol, kerr.GroupMaxSizeReached, kerr.InvalidGroupID, kerr.InvalidSessionTimeout} {
+		for _, fatal := range []error{
+			kerr.GroupAuthorizationFailed, kerr.InconsistentGroupProtocol, kerr.GroupMaxSizeReached,
+			kerr.InvalidGroupID, kerr.InvalidSessionTimeout,
+		} {
 			if errors.Is(e.Err, fatal) {
 				return fatal
 			}
@@ -78,8 +83,15 @@ func (k *consumer) fatalGroupError() error {
 
 // deliver fetches records and writes them to the response, unless the assignment changes meanwhile. The reader stays
 // open until the records are written, so that they count against the reader's limits.
-func (k *consumer) deliver(c *call, from positions, revision int, deadline time.Time, maxBytes int) (sent bool, err error) {
-	reader, err := k.conn.Open(c.ctx, browse.Query{Offsets: from, Follow: true, Uncommitted: k.readUncommitted, Render: k.renderer(c)})
+func (k *consumer) deliver(
+	c *call, from positions, revision int, deadline time.Time, maxBytes int,
+) (sent bool, err error) {
+	reader, err := k.conn.Open(c.ctx, browse.Query{
+		Offsets:     from,
+		Follow:      true,
+		Uncommitted: k.readUncommitted,
+		Render:      k.renderer(c),
+	})
 	if err != nil {
 		return false, err
 	}
@@ -95,7 +107,8 @@ func (k *consumer) deliver(c *call, from positions, revision int, deadline time.
 				return false, nil
 			}
 			late, atEnd := time.Now().After(deadline), reader.Remaining() == 0
-			if late && (atEnd || records != nil || time.Since(deadline) > time.Second) || atEnd && len(records) >= max(k.minBytes, 1) {
+			if late && (atEnd || records != nil || time.Since(deadline) > time.Second) ||
+				atEnd && len(records) >= max(k.minBytes, 1) {
 				break
 			}
 		}
@@ -144,13 +157,18 @@ func (k *consumer) renderer(c *call) func(*kgo.Record) ([]byte, error) {
 		decoded := view.Decode(r)
 		value, ok := k.embed(decoded.Value)
 		if !ok {
-			return nil, service.Errorf(42207, "Offset %d of %s-%d: value deserialization error for format %s. Seek past it, or read it as binary. %s",
+			return nil, service.Errorf(42207, "Offset %d of %s-%d: value deserialization error for format %s. "+
+				"Seek past it, or read it as binary. %s",
 				r.Offset, r.Topic, r.Partition, strings.ToLower(string(k.format)), decoded.Value.Problem)
 		}
-		key, _ := k.embed(decoded.Key) // Ignore a format mismatch in the key, because topics often combine plain text keys with schema-encoded values.
-		return serde.Marshal(polledRecord{r.Topic, key, value, r.Partition, r.Offset, r.Timestamp.UnixMilli(), mapSlice(decoded.Headers, func(h kgo.RecordHeader) polledHeader {
-			return polledHeader(h)
-		})}), nil
+		// Ignore a format mismatch in the key, because topics often combine plain text keys with schema-encoded values.
+		key, _ := k.embed(decoded.Key)
+		return serde.Marshal(polledRecord{
+			r.Topic, key, value, r.Partition, r.Offset, r.Timestamp.UnixMilli(),
+			mapSlice(decoded.Headers, func(h kgo.RecordHeader) polledHeader {
+				return polledHeader(h)
+			}),
+		}), nil
 	}
 }
 

@@ -29,7 +29,9 @@ func TestConsumerInstanceIsReachableThroughAnyNode(t *testing.T) {
 	c := clientAt(t, nodes[2].Console+"/rest")
 	a.createTopic("t", 1)
 	awaitTopic(t, nodes)
-	a.withFormat("binary").want(`POST /topics/t {"records":[{"value":"MA==","timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},{"value":"MQ==","timestamp":5000},{"value":"ew=="},{"value":"Mw=="}]}`, 200)
+	a.withFormat("binary").want(`POST /topics/t `+
+		`{"records":[{"value":"MA==","timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},{"value":"MQ==",`+
+		`"timestamp":5000},{"value":"ew=="},{"value":"Mw=="}]}`, 200)
 	a.withFormat("binary").want(`POST /topics/t {"records":[{"value":"MA==","partition":"7"}]}`, 404)
 	create := `POST /consumers/g {"name":"i","format":"json","auto.offset.reset":"earliest"}`
 	b.want(create, 200, b.base+instance)
@@ -37,7 +39,8 @@ func TestConsumerInstanceIsReachableThroughAnyNode(t *testing.T) {
 	c.want(poll, 409, "40903")
 	c.want("POST "+instance+`/subscription {"topic_pattern":"\\u0074|u"}`, 204)
 	a.with("Accept", "application/vnd.kafka.avro.v2+json").want(poll, 406, "40601")
-	a.await(poll, 200, `[{"topic":"t","key":null,"value":0,"partition":0,"offset":0,"timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},`, `"offset":1`, `!"offset":3`)
+	a.await(poll, 200, `[{"topic":"t","key":null,"value":0,"partition":0,"offset":0,"timestamp":4000,`+
+		`"headers":[{"key":"h","value":"eA=="}]},`, `"offset":1`, `!"offset":3`)
 	c.want("GET "+instance+"/subscription", 200, `["t"]`)
 	c.want("GET "+instance+"/offsets", 200, `"offsets":[]`) // Auto-commit happens only at the next poll.
 	c.want(poll, 422, "Offset 2 of t-0")
@@ -47,7 +50,9 @@ func TestConsumerInstanceIsReachableThroughAnyNode(t *testing.T) {
 	a.want(poll, 200, `"value":3`)
 	a.want("POST "+instance+`/offsets {"offsets":[{"topic":"t","partition":0,"offset":0,"metadata":"m"}]}`, 200)
 	a.want("GET "+instance+`/offsets {"partitions":[{"topic":"t","partition":0}]}`, 200, `"offset":1,"metadata":"m"`)
-	a.want("POST "+instance+`/positions {"timestamps":[{"topic":"t","partition":0,"timestamp":"1970-01-01T00:00:05Z"}]}`, 204)
+	a.want(
+		"POST "+instance+`/positions {"timestamps":[{"topic":"t","partition":0,"timestamp":"1970-01-01T00:00:05Z"}]}`,
+		204)
 	a.want(poll, 200, `"value":1`, `!"value":0`)
 	a.want("POST "+instance+`/positions/beginning {"partitions":[{"topic":"t","partition":1}]}`, 409)
 	a.want("POST "+instance+"/positions/end", 204)
@@ -64,7 +69,8 @@ func TestConsumerInstancesRebalanceAndResumeAtCommittedOffsets(t *testing.T) {
 	t.Parallel()
 	u := clientAt(t, start(t, 1)[0].REST).withFormat("json")
 	u.createTopic("t", 2)
-	const other, send = "/consumers/g/instances/j", `POST /topics/t {"records":[{"value":1,"partition":0},{"value":1,"partition":1}]}`
+	const other, send = "/consumers/g/instances/j", `POST /topics/t ` +
+		`{"records":[{"value":1,"partition":0},{"value":1,"partition":1}]}`
 	u.want(send, 200)
 	u.want(`POST /consumers/g {"name":"i","auto.offset.reset":"earliest"}`, 200)
 	u.want(`POST /consumers/g {"name":"j","auto.offset.reset":"none"}`, 200)
@@ -116,10 +122,13 @@ func TestGroupMemberKeepsItsIdentityWhenClientAddressChanges(t *testing.T) {
 	host := service.NewHost(service.Options{
 		Config:   config.HTTP{MaxRequestBytes: 1 << 20, ConsumerInstanceTimeout: time.Hour},
 		Services: service.Services{Definition()}, RecheckInterval: 10 * time.Millisecond,
-		Cluster: service.Cluster{ServiceOpts: seed, UserOpts: func(ctx context.Context, _ string, from netip.Addr) []kgo.Opt {
-			lifetimes.Store(from.String(), ctx)
-			return seed
-		}},
+		Cluster: service.Cluster{
+			ServiceOpts: seed,
+			UserOpts: func(ctx context.Context, _ string, from netip.Addr) []kgo.Opt {
+				lifetimes.Store(from.String(), ctx)
+				return seed
+			},
+		},
 	})
 	defer host.Close()
 	server := &service.Server{MaxConnections: 100, Logger: slog.New(slog.DiscardHandler)}

@@ -53,7 +53,8 @@ func (cs *consumers) get(name consumerName) *consumer {
 	return cs.local[name]
 }
 
-var errConsumerExists = service.Errorf(40902, "The group already has a consumer instance with this name: delete that instance, or choose another name")
+var errConsumerExists = service.Errorf(40902,
+	"The group already has a consumer instance with this name: delete that instance, or choose another name")
 
 func (cs *consumers) add(k *consumer) error {
 	cs.mu.Lock()
@@ -103,9 +104,15 @@ func (c *call) createConsumer() (any, error) {
 		"isolation.level": {body.Isolation},
 	}}
 	k := &consumer{
-		proxy: c.proxy, owner: c.id, name: c.consumerName(), requests: make(chan (<-chan struct{})), done: make(chan struct{}),
-		reset: q.choice("auto.offset.reset", "latest", "earliest", "none"), autoCommit: q.choice("auto.commit.enable", "true", "false") == "true",
-		minBytes: q.number("fetch.min.bytes", 1), waitMs: q.number("consumer.request.timeout.ms", 1000),
+		proxy:           c.proxy,
+		owner:           c.id,
+		name:            c.consumerName(),
+		requests:        make(chan (<-chan struct{})),
+		done:            make(chan struct{}),
+		reset:           q.choice("auto.offset.reset", "latest", "earliest", "none"),
+		autoCommit:      q.choice("auto.commit.enable", "true", "false") == "true",
+		minBytes:        q.number("fetch.min.bytes", 1),
+		waitMs:          q.number("consumer.request.timeout.ms", 1000),
 		readUncommitted: q.choice("isolation.level", "read_uncommitted", "read_committed") == "read_uncommitted",
 	}
 	k.revoked = make(chan struct{})
@@ -118,7 +125,8 @@ func (c *call) createConsumer() (any, error) {
 	}
 	k.name.instance = cmp.Or(body.ID, body.Name, "rest-consumer-"+strings.ToLower(rand.Text()))
 	if len(k.name.instance)+len(k.name.group) > 1000 {
-		return nil, service.Errorf(42204, "The group name and instance name together exceed 1,000 bytes: choose shorter names")
+		return nil, service.Errorf(42204,
+			"The group name and instance name together exceed 1,000 bytes: choose shorter names")
 	}
 	// Authorize first, because an instance uses a slot of a limited pool and may evict the instance of another user.
 	if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeGroup, k.name.group, kmsg.ACLOperationRead); err != nil {
@@ -188,7 +196,8 @@ func onInstance(serve func(*consumer, *call) (any, error)) func(*call) (any, err
 		case <-k.done:
 			return nil, name.notFound()
 		case <-c.ctx.Done():
-			return nil, service.Errorf(http.StatusTooManyRequests, "The consumer instance is busy: send it one request at a time")
+			return nil, service.Errorf(http.StatusTooManyRequests,
+				"The consumer instance is busy: send it one request at a time")
 		}
 	}
 }
@@ -208,7 +217,8 @@ func (c *call) locate(name consumerName) (int32, error) {
 		_, err = c.queryNodes(name, []int32{node})
 	}
 	if !known || err != nil {
-		node, err = c.queryNodes(name, slices.DeleteFunc(c.host.Node.Brokers(), func(id int32) bool { return id == c.host.Node.ID }))
+		node, err = c.queryNodes(name,
+			slices.DeleteFunc(c.host.Node.Brokers(), func(id int32) bool { return id == c.host.Node.ID }))
 	}
 	if err != nil {
 		return 0, err

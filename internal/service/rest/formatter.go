@@ -57,9 +57,14 @@ func (f formatter) record(r serde.Record) recordJSON {
 		}
 	}
 	return recordJSON{
-		Partition: r.Partition, Offset: f.offset(r.Offset), Timestamp: formatTime(r.Timestamp), Key: f.data(r.Key), Value: f.data(r.Value),
+		Partition:        r.Partition,
+		Offset:           f.offset(r.Offset),
+		Timestamp:        formatTime(r.Timestamp),
+		Key:              f.data(r.Key),
+		Value:            f.data(r.Value),
 		HeadersMasked:    r.HeadersMasked,
-		HeadersTruncated: fitting < len(r.Headers), Headers: mapSlice(r.Headers[:fitting], func(h kgo.RecordHeader) headerJSON {
+		HeadersTruncated: fitting < len(r.Headers),
+		Headers: mapSlice(r.Headers[:fitting], func(h kgo.RecordHeader) headerJSON {
 			out := headerJSON{Name: h.Key, Value: h.Value}
 			if h.Value != nil && serde.IsText(h.Value) {
 				out.Text = new(string(h.Value))
@@ -87,7 +92,14 @@ func (f formatter) data(d *serde.Data) *dataJSON {
 	if d == nil {
 		return nil
 	}
-	out := &dataJSON{Type: d.Type, Size: d.Size, SchemaID: d.Schema.Number, Truncated: len(d.Bytes) > f.maxBytes, Masked: d.Masked, Problem: d.Problem}
+	out := &dataJSON{
+		Type:      d.Type,
+		Size:      d.Size,
+		SchemaID:  d.Schema.Number,
+		Truncated: len(d.Bytes) > f.maxBytes,
+		Masked:    d.Masked,
+		Problem:   d.Problem,
+	}
 	if d.Schema.GUID != (schema.GUID{}) {
 		out.SchemaGUID = d.Schema.GUID.String()
 	}

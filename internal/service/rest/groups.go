@@ -26,7 +26,8 @@ func (c *call) describeGroups() ([]*client.Group, error) {
 	name := c.r.PathValue("group")
 	groups, err := c.findGroups(name)
 	groups = slices.DeleteFunc(groups, func(g *client.Group) bool {
-		return g.State == "Dead" || g.Type == client.ClassicGroup && g.ProtocolType != "" && g.ProtocolType != "consumer"
+		return g.State == "Dead" ||
+			g.Type == client.ClassicGroup && g.ProtocolType != "" && g.ProtocolType != "consumer"
 	})
 	if name != "" && len(groups) == 0 && err == nil {
 		return nil, c.notFound()
@@ -60,10 +61,16 @@ func (c *call) groups() ([]object, error) {
 	return mapSlice(groups, func(g *client.Group) object {
 		at := resourcePath{"consumer-groups", g.Group}
 		return c.resource("KafkaConsumerGroup", at, object{
-			"consumer_group_id": g.Group, "is_simple": g.ProtocolType == "", "partition_assignor": g.Assignor,
-			"state": strings.ToUpper(strings.NewReplacer("Rebalance", "_Rebalance", "Ready", "_Ready").Replace(g.State)), "type": strings.ToUpper(g.Type),
+			"consumer_group_id":  g.Group,
+			"is_simple":          g.ProtocolType == "",
+			"partition_assignor": g.Assignor,
+			"state": strings.ToUpper(strings.NewReplacer("Rebalance", "_Rebalance", "Ready",
+				"_Ready").Replace(g.State)),
+			"type":                    strings.ToUpper(g.Type),
 			"is_mixed_consumer_group": slices.ContainsFunc(g.Members, func(m client.Member) bool { return m.Classic }),
-			"coordinator":             c.relatedBroker(g.Coordinator), "consumers": c.related(at.join("consumers")), "lag_summary": c.related(at.join("lag-summary")),
+			"coordinator":             c.relatedBroker(g.Coordinator),
+			"consumers":               c.related(at.join("consumers")),
+			"lag_summary":             c.related(at.join("lag-summary")),
 		})
 	}), err
 }
@@ -73,7 +80,9 @@ func (c *call) selectedMembers() ([]client.Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(groups[0].Members, func(m client.Member) bool { return !c.selects("consumer", m.MemberID) }), nil
+	return slices.DeleteFunc(groups[0].Members, func(m client.Member) bool {
+		return !c.selects("consumer", m.MemberID)
+	}), nil
 }
 
 // groupResource returns a v3 resource that belongs to the group named in the request path.
@@ -90,7 +99,10 @@ func (c *call) members() ([]object, error) {
 	members, err := c.selectedMembers()
 	return mapSlice(members, func(m client.Member) object {
 		return c.groupResource("KafkaConsumer", resourcePath{"consumers", m.MemberID}, object{
-			"consumer_id": m.MemberID, "instance_id": m.InstanceID, "client_id": m.ClientID, "assignments": c.related(c.groupPath("consumers", m.MemberID, "assignments")),
+			"consumer_id": m.MemberID,
+			"instance_id": m.InstanceID,
+			"client_id":   m.ClientID,
+			"assignments": c.related(c.groupPath("consumers", m.MemberID, "assignments")),
 		})
 	}), err
 }
@@ -103,10 +115,14 @@ func (c *call) assignments() (found []object, err error) {
 	for _, topic := range slices.Sorted(maps.Keys(members[0].Assigned)) {
 		for _, p := range members[0].Assigned[topic] {
 			if c.selects("topic", topic) && c.selects("partition", p) {
-				found = append(found, c.groupResource("KafkaConsumerAssignment", resourcePath{"consumers", members[0].MemberID, "assignments", topic, "partitions", p}, object{
-					"consumer_id": members[0].MemberID, "topic_name": topic, "partition_id": p,
-					"partition": c.related(resourcePath{"topics", topic, "partitions", p}), "lag": c.related(c.groupPath("lags", topic, "partitions", p)),
-				}))
+				found = append(found, c.groupResource("KafkaConsumerAssignment",
+					resourcePath{"consumers", members[0].MemberID, "assignments", topic, "partitions", p}, object{
+						"consumer_id":  members[0].MemberID,
+						"topic_name":   topic,
+						"partition_id": p,
+						"partition":    c.related(resourcePath{"topics", topic, "partitions", p}),
+						"lag":          c.related(c.groupPath("lags", topic, "partitions", p)),
+					}))
 			}
 		}
 	}
@@ -169,8 +185,14 @@ func (c *call) lags() ([]object, error) {
 	lags, err := c.selectedLags()
 	return mapSlice(lags, func(l partitionLag) object {
 		return c.groupResource("KafkaConsumerLag", resourcePath{"lags", l.Topic, "partitions", l.Partition}, object{
-			"topic_name": l.Topic, "partition_id": l.Partition, "current_offset": l.At, "log_end_offset": l.End, "lag": l.Lag,
-			"consumer_id": l.Member.MemberID, "instance_id": l.Member.InstanceID, "client_id": l.Member.ClientID,
+			"topic_name":     l.Topic,
+			"partition_id":   l.Partition,
+			"current_offset": l.At,
+			"log_end_offset": l.End,
+			"lag":            l.Lag,
+			"consumer_id":    l.Member.MemberID,
+			"instance_id":    l.Member.InstanceID,
+			"client_id":      l.Member.ClientID,
 		})
 	}), err
 }
@@ -178,16 +200,22 @@ func (c *call) lags() ([]object, error) {
 func (c *call) lagSummary() (any, error) {
 	lags, err := c.selectedLags()
 	if len(lags) == 0 {
-		return nil, cmp.Or(err, service.Errorf(http.StatusNotFound, "Group %s has not committed any offsets yet, so it has no lag", c.r.PathValue("group")))
+		return nil, cmp.Or(err, service.Errorf(http.StatusNotFound,
+			"Group %s has not committed any offsets yet, so it has no lag", c.r.PathValue("group")))
 	}
 	worst, total := lags[0], int64(0)
 	for _, lag := range lags {
 		total += lag.Lag
 	}
 	return c.groupResource("KafkaConsumerGroupLagSummary", resourcePath{"lag-summary"}, object{
-		"total_lag": total, "max_lag": worst.Lag, "max_lag_topic_name": worst.Topic, "max_lag_partition_id": worst.Partition,
-		"max_lag_consumer_id": worst.Member.MemberID, "max_lag_instance_id": worst.Member.InstanceID, "max_lag_client_id": worst.Member.ClientID,
-		"max_lag_consumer":  c.related(c.groupPath("consumers", worst.Member.MemberID)),
-		"max_lag_partition": c.related(resourcePath{"topics", worst.Topic, "partitions", worst.Partition}),
+		"total_lag":            total,
+		"max_lag":              worst.Lag,
+		"max_lag_topic_name":   worst.Topic,
+		"max_lag_partition_id": worst.Partition,
+		"max_lag_consumer_id":  worst.Member.MemberID,
+		"max_lag_instance_id":  worst.Member.InstanceID,
+		"max_lag_client_id":    worst.Member.ClientID,
+		"max_lag_consumer":     c.related(c.groupPath("consumers", worst.Member.MemberID)),
+		"max_lag_partition":    c.related(resourcePath{"topics", worst.Topic, "partitions", worst.Partition}),
 	}), err
 }

@@ -14,7 +14,8 @@ func TestGroupEndpointsCoverConsumerAndShareGroups(t *testing.T) {
 	for name, opts := range map[string][]kgo.Opt{
 		"CONSUMER": {kgo.ConsumerGroup("CONSUMER"), kgo.ServerSideBalancer()}, "SHARE": {kgo.ShareGroup("SHARE")},
 	} {
-		member, err := kgo.NewClient(append(opts, kgo.SeedBrokers(node.Kafka), kgo.ConsumeTopics("t"), kgo.ClientID("worker"))...)
+		member, err := kgo.NewClient(append(opts, kgo.SeedBrokers(node.Kafka), kgo.ConsumeTopics("t"),
+			kgo.ClientID("worker"))...)
 		if err != nil {
 			t.Fatal(err)
 		}

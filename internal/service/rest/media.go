@@ -53,7 +53,8 @@ func (c *call) acceptedFormats() (formats []serde.Type) {
 
 func (c *call) negotiate() error {
 	if len(c.acceptedFormats()) == 0 {
-		return service.Errorf(http.StatusNotAcceptable, "The Accept header contains no supported media type: use %s", plainMedia)
+		return service.Errorf(http.StatusNotAcceptable, "The Accept header contains no supported media type: use %s",
+			plainMedia)
 	}
 	if c.r.Header.Get("Accept") != "application/json" {
 		c.w.Header().Set("Content-Type", plainMedia)
@@ -66,7 +67,9 @@ func (c *call) requestFormat() (serde.Type, error) {
 	media := c.r.Header.Get("Content-Type")
 	format, ok := formatOf(media)
 	if !ok && media != "application/octet-stream" {
-		return "", service.Errorf(http.StatusUnsupportedMediaType, "Content-Type %s is not supported: send %s, or the same with binary, avro, protobuf or jsonschema", media, mediaOf(serde.JSON))
+		return "", service.Errorf(http.StatusUnsupportedMediaType,
+			"Content-Type %s is not supported: send %s, or the same with binary, avro, protobuf or jsonschema",
+			media, mediaOf(serde.JSON))
 	}
 	return cmp.Or(format, serde.Binary), nil
 }

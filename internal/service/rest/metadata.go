@@ -32,10 +32,16 @@ func (c *call) metadata(req kmsg.MetadataRequest) (*kmsg.MetadataResponse, error
 		return nil, err
 	}
 	sorted := *resp // Sort a copy, because the Kafka client retains parts of the response.
-	sorted.Brokers = slices.SortedFunc(slices.Values(resp.Brokers), func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
-	sorted.Topics = slices.SortedFunc(slices.Values(resp.Topics), func(a, b topicMetadata) int { return cmp.Compare(*a.Topic, *b.Topic) })
+	sorted.Brokers = slices.SortedFunc(slices.Values(resp.Brokers), func(a, b kmsg.MetadataResponseBroker) int {
+		return cmp.Compare(a.NodeID, b.NodeID)
+	})
+	sorted.Topics = slices.SortedFunc(slices.Values(resp.Topics), func(a, b topicMetadata) int {
+		return cmp.Compare(*a.Topic, *b.Topic)
+	})
 	for i, t := range sorted.Topics {
-		sorted.Topics[i].Partitions = slices.SortedFunc(slices.Values(t.Partitions), func(a, b partitionMetadata) int { return cmp.Compare(a.Partition, b.Partition) })
+		sorted.Topics[i].Partitions = slices.SortedFunc(slices.Values(t.Partitions), func(a, b partitionMetadata) int {
+			return cmp.Compare(a.Partition, b.Partition)
+		})
 	}
 	return &sorted, nil
 }
@@ -62,7 +68,8 @@ func (c *call) topicsMetadata(req kmsg.MetadataRequest, op kmsg.ACLOperation) ([
 		if err = kerr.UnknownTopicOrPartition; len(resp.Topics) == 1 {
 			err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 		}
-		if kerr.IsRetriable(err) && (attempt < 4 || req.AllowAutoTopicCreation && attempt < 40) && pause.For(c.ctx, retryDelay) == nil {
+		if kerr.IsRetriable(err) && (attempt < 4 || req.AllowAutoTopicCreation && attempt < 40) &&
+			pause.For(c.ctx, retryDelay) == nil {
 			continue
 		}
 		if errors.Is(err, kerr.UnknownTopicOrPartition) {
@@ -96,7 +103,8 @@ func (c *call) topicMetadata() (*topicMetadata, error) {
 func (c *call) partitionOf(t *topicMetadata) (*partitionMetadata, error) {
 	number, err := strconv.ParseInt(c.r.PathValue("partition"), 10, 32)
 	if err != nil {
-		return nil, service.Errorf(http.StatusNotFound, "The partition must be a number, not %q", c.r.PathValue("partition"))
+		return nil, service.Errorf(http.StatusNotFound, "The partition must be a number, not %q",
+			c.r.PathValue("partition"))
 	}
 	if err := checkPartition(t, int32(number)); err != nil {
 		return nil, err
@@ -106,7 +114,8 @@ func (c *call) partitionOf(t *topicMetadata) (*partitionMetadata, error) {
 
 func checkPartition(t *topicMetadata, number int32) error {
 	if number < 0 || int(number) >= len(t.Partitions) {
-		return service.Errorf(40402, "Partition %d not found: topic %s has partitions 0 to %d", number, *t.Topic, len(t.Partitions)-1)
+		return service.Errorf(40402, "Partition %d not found: topic %s has partitions 0 to %d",
+			number, *t.Topic, len(t.Partitions)-1)
 	}
 	return nil
 }

@@ -24,7 +24,10 @@ func TestBrokerTimesOutBeforeTheHTTPRequest(t *testing.T) {
 	seed := []kgo.Opt{kgo.SeedBrokers(broker.Addr())}
 	host := service.NewHost(service.Options{
 		Config: config.HTTP{MaxRequestBytes: 1 << 20}, Services: service.Services{Definition()}, MaxRequests: 8,
-		Cluster: service.Cluster{ServiceOpts: seed, UserOpts: func(context.Context, string, netip.Addr) []kgo.Opt { return seed }},
+		Cluster: service.Cluster{
+			ServiceOpts: seed,
+			UserOpts:    func(context.Context, string, netip.Addr) []kgo.Opt { return seed },
+		},
 	})
 	defer host.Close()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

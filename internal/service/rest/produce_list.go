@@ -34,8 +34,10 @@ func (c *call) produceList() (any, error) {
 	if err := cmp.Or(err, service.ReadJSON(c.r, &body)); err != nil {
 		return nil, err
 	}
-	if len(body.Records) == 0 || slices.ContainsFunc(body.Records, func(r v2Record) bool { return r.Key == nil && r.Value == nil }) {
-		return nil, service.Errorf(http.StatusUnprocessableEntity, `The request must contain records, each with a key or a value: {"records":[{"value":…}]}`)
+	if len(body.Records) == 0 ||
+		slices.ContainsFunc(body.Records, func(r v2Record) bool { return r.Key == nil && r.Value == nil }) {
+		return nil, service.Errorf(http.StatusUnprocessableEntity,
+			`The request must contain records, each with a key or a value: {"records":[{"value":…}]}`)
 	}
 	p, err := c.newProducer()
 	if err != nil {
@@ -110,7 +112,8 @@ func (l *v2PartEncoder) encode(p *producer, data json.RawMessage) (b []byte, err
 			id, _ := strconv.ParseInt(l.id, 10, 32) // A non-numeric schema ID is treated as missing.
 			choice.ID, choice.Text = int32(id), l.text
 			if id == 0 && l.text == "" {
-				return nil, service.Errorf(l.codeMissing, "A %s of the format %s needs %[1]s_schema or %[1]s_schema_id", l.name, l.format)
+				return nil, service.Errorf(l.codeMissing, "A %s of the format %s needs %[1]s_schema or %[1]s_schema_id",
+					l.name, l.format)
 			}
 		}
 		if l.encoding, err = p.resolveEncoding(choice); err != nil {

@@ -107,7 +107,8 @@ func (c *call) produceBatch() (any, error) {
 		return named.ID
 	})
 	if len(ids) == 0 || len(distinct) < len(ids) || distinct[""] {
-		return nil, service.Errorf(42208, `A batch must contain entries, each with a unique id: {"entries":[{"id":"1","value":…}]}`)
+		return nil, service.Errorf(42208,
+			`A batch must contain entries, each with a unique id: {"entries":[{"id":"1","value":…}]}`)
 	}
 	p, err := c.newProducer()
 	if err != nil {
@@ -141,8 +142,10 @@ func (p *producer) deliver(entries []json.RawMessage) []object {
 		reports[i] = object{"error_code": http.StatusOK, "cluster_id": p.clusterID, "topic_name": p.topic.Topic}
 		var e v3Record
 		invalid := service.JSONError(jackson.Unmarshal(raw, &e))
-		if invalid == nil && e.Key == nil && e.Value == nil && !bytes.Contains(raw, []byte("null")) && e.Headers == nil {
-			invalid = service.Errorf(http.StatusBadRequest, `A record must have a key, a value or headers: {"value":{"type":"JSON","data":…}}`)
+		if invalid == nil && e.Key == nil && e.Value == nil && !bytes.Contains(raw, []byte("null")) &&
+			e.Headers == nil {
+			invalid = service.Errorf(http.StatusBadRequest,
+				`A record must have a key, a value or headers: {"value":{"type":"JSON","data":…}}`)
 		}
 		r, err := p.record(e.envelope, e.Partition)
 		if err = cmp.Or(invalid, err); err == nil {
@@ -159,7 +162,8 @@ func (p *producer) deliver(entries []json.RawMessage) []object {
 	}
 	for i, err := range p.send(records) {
 		if r, report := records[i], reports[indexes[i]]; err == nil {
-			report["partition_id"], report["offset"], report["timestamp"] = r.Partition, r.Offset, formatTime(r.Timestamp)
+			report["partition_id"], report["offset"], report["timestamp"] = r.Partition, r.Offset,
+				formatTime(r.Timestamp)
 		} else {
 			reports[indexes[i]] = errorReport(err)
 		}
@@ -173,7 +177,8 @@ func (p *producer) encodePart(name string, part *v3Part, asText bool, report obj
 		return nil, nil
 	}
 	if part.Truncated || part.Masked {
-		return nil, service.Errorf(42206, "The %s was truncated or masked when it was read, so it differs from the original: read it in full, or remove the fields truncated and masked", name)
+		return nil, service.Errorf(42206, "The %s was truncated or masked when it was read, so it differs from the "+
+			"original: read it in full, or remove the fields truncated and masked", name)
 	}
 	part.part = name
 	e, err := p.resolveEncoding(part.encodingSpec)
@@ -188,7 +193,8 @@ func (p *producer) encodePart(name string, part *v3Part, asText bool, report obj
 	details := object{"type": e.kind, "size": len(b)}
 	report[name] = details
 	if e.schema != nil {
-		details["subject"], details["schema_id"], details["schema_version"] = e.version.Subject, e.version.ID, e.version.Version
+		details["subject"], details["schema_id"], details["schema_version"] = e.version.Subject, e.version.ID,
+			e.version.Version
 	}
 	return b, err
 }

@@ -51,7 +51,12 @@ func (c *call) newProducer() (*producer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &producer{call: c, topic: &topics[0], registry: c.schemas(c.r.Context(), c.id), encodings: map[encodingSpec]*partEncoding{}}, nil
+	return &producer{
+		call:      c,
+		topic:     &topics[0],
+		registry:  c.schemas(c.r.Context(), c.id),
+		encodings: map[encodingSpec]*partEncoding{},
+	}, nil
 }
 
 // envelope holds the record fields that have the same format in API v2 and v3.
@@ -87,7 +92,8 @@ func (p *producer) record(e envelope, partition *int32) (*kgo.Record, error) {
 	}
 	p.pendingHeaders += len(headers)
 	if p.pendingHeaders > maxHeaders {
-		return nil, service.Errorf(http.StatusRequestEntityTooLarge, "The records have more than %d headers: send fewer at once", maxHeaders)
+		return nil, service.Errorf(http.StatusRequestEntityTooLarge,
+			"The records have more than %d headers: send fewer at once", maxHeaders)
 	}
 	for _, h := range headers {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: cmp.Or(h.Name, h.Key), Value: h.Value})
@@ -125,7 +131,8 @@ func (p *producer) resolveEncoding(spec encodingSpec) (*partEncoding, error) {
 	case plain && spec == encodingSpec{Type: spec.Type, part: spec.part}:
 		return e, nil
 	case !e.kind.HasSchema() && (e.kind != "" || spec.Text != ""):
-		return nil, service.Errorf(http.StatusBadRequest, "The type of the %s must be BINARY, STRING or JSON without a schema, or AVRO, PROTOBUF or JSONSCHEMA with a schema", e.part)
+		return nil, service.Errorf(http.StatusBadRequest, "The type of the %s must be BINARY, STRING or JSON without "+
+			"a schema, or AVRO, PROTOBUF or JSONSCHEMA with a schema", e.part)
 	case p.encodings[spec] != nil:
 		return p.encodings[spec], nil
 	}
@@ -165,7 +172,8 @@ func (p *producer) findSchema(e *partEncoding, spec encodingSpec) (err error) {
 	case spec.Strategy == "TOPIC_RECORD_NAME" && e.schema != nil:
 		subject = *p.topic.Topic + "-" + e.schema.Name()
 	default:
-		return service.Errorf(http.StatusBadRequest, "subject_name_strategy must be TOPIC_NAME or, if schema or schema_id is set, RECORD_NAME or TOPIC_RECORD_NAME")
+		return service.Errorf(http.StatusBadRequest, "subject_name_strategy must be TOPIC_NAME or, if schema or "+
+			"schema_id is set, RECORD_NAME or TOPIC_RECORD_NAME")
 	}
 	if e.schema == nil {
 		if e.version, err = p.registry.Version(subject, cmp.Or(spec.Version, -1)); err == nil {
@@ -187,7 +195,8 @@ func (p *producer) findSchema(e *partEncoding, spec encodingSpec) (err error) {
 		return nil
 	}
 	if e.version, err = p.registry.VersionOf(subject, id); err == nil && e.version.ID == 0 {
-		return service.Errorf(http.StatusNotFound, "schema %d is not a version of the subject %s; register it under that subject", id, subject)
+		return service.Errorf(http.StatusNotFound,
+			"schema %d is not a version of the subject %s; register it under that subject", id, subject)
 	}
 	return err
 }
@@ -211,14 +220,18 @@ func (p *producer) encode(e *partEncoding, data json.RawMessage) (b []byte, err 
 			return nil, timeoutErr
 		}
 		if err != nil {
-			return nil, service.Errorf(p.byVersion(42203, http.StatusBadRequest), "The %s does not match schema %d: %v", e.part, e.version.ID, err)
+			return nil, service.Errorf(p.byVersion(42203, http.StatusBadRequest), "The %s does not match schema %d: %v",
+				e.part, e.version.ID, err)
 		}
 	}
 	if err != nil {
-		return nil, service.Errorf(http.StatusBadRequest, "The %s is not of type %s (STRING needs a JSON string, and BINARY a Base64 string): %v", e.part, e.kind, err)
+		return nil, service.Errorf(http.StatusBadRequest,
+			"The %s is not of type %s (STRING needs a JSON string, and BINARY a Base64 string): %v",
+			e.part, e.kind, err)
 	}
 	p.pendingBytes += int64(len(b))
-	if p.pendingBytes > 2*p.host.Config.MaxRequestBytes { // Default values in a schema can make the encoded data larger than the request.
+	if p.pendingBytes > 2*p.host.Config.MaxRequestBytes {
+		// Default values in a schema can make the encoded data larger than the request.
 		return nil, &http.MaxBytesError{Limit: p.host.Config.MaxRequestBytes}
 	}
 	return b, p.r.Context().Err()
@@ -240,7 +253,8 @@ func (p *producer) send(records []*kgo.Record) []error {
 		done(cmp.Or(errs...))
 	}
 	for i, err := range errs {
-		if errors.Is(err, kerr.ClusterAuthorizationFailed) { // A user who may not write to any topic is denied a producer ID with this error.
+		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+			// A user who may not write to any topic is denied a producer ID with this error.
 			err = kerr.TopicAuthorizationFailed
 		}
 		if message := p.id.Rejections.Message(records[i], p.topic.TopicID, err); message != "" {
@@ -273,7 +287,8 @@ func sizeOf(r *kgo.Record) int {
 // produce sends the records and returns one error per record. It returns as soon as ctx is done, although an idempotent
 // producer keeps waiting for requests in flight.
 func produce(ctx context.Context, kafkaClient *kgo.Client, records []*kgo.Record) []error {
-	timeoutErr := service.Errorf(50003, "The cluster did not respond in time, so the record may or may not have been written: %s",
+	timeoutErr := service.Errorf(50003,
+		"The cluster did not respond in time, so the record may or may not have been written: %s",
 		service.HealthHint)
 	errs := slices.Repeat([]error{timeoutErr}, len(records))
 	outcomes := make(chan func(), len(records))
@@ -281,7 +296,8 @@ func produce(ctx context.Context, kafkaClient *kgo.Client, records []*kgo.Record
 		if ctx.Err() != nil {
 			break
 		}
-		r.Context = context.Background() // Canceling the record's context would also fail the queued records of other requests.
+		// Canceling the record's context would also fail the queued records of other requests.
+		r.Context = context.Background()
 		kafkaClient.Produce(ctx, r, func(_ *kgo.Record, err error) { outcomes <- func() { errs[i] = err } })
 	}
 	for range records {
@@ -295,8 +311,8 @@ func produce(ctx context.Context, kafkaClient *kgo.Client, records []*kgo.Record
 	return errs
 }
 
-// boundedList is a JSON list with at most maxRecords elements. The limit is needed because three bytes of JSON can decode
-// to a record that uses hundreds of bytes.
+// boundedList is a JSON list with at most maxRecords elements. The limit is needed because three bytes of JSON can
+// decode to a record that uses hundreds of bytes.
 type boundedList[T any] []T
 
 func (l *boundedList[T]) UnmarshalJSON(b []byte) error {
@@ -305,7 +321,8 @@ func (l *boundedList[T]) UnmarshalJSON(b []byte) error {
 		return service.Errorf(http.StatusBadRequest, "Records and headers must be lists of objects")
 	}
 	if len(count) > maxRecords {
-		return service.Errorf(http.StatusRequestEntityTooLarge, "A list has more than %d elements: send fewer at once", maxRecords)
+		return service.Errorf(http.StatusRequestEntityTooLarge, "A list has more than %d elements: send fewer at once",
+			maxRecords)
 	}
 	return jackson.Unmarshal(b, (*[]T)(l))
 }

@@ -58,11 +58,13 @@ func Open(host *service.Host) (service.Handler, error) {
 	for path, allowed := range methods {
 		p.mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Allow", strings.Join(allowed, ", "))
-			service.WriteError(w, service.Errorf(http.StatusMethodNotAllowed, "This path supports %s, not %s", strings.Join(allowed, ", "), r.Method))
+			service.WriteError(w, service.Errorf(http.StatusMethodNotAllowed, "This path supports %s, not %s",
+				strings.Join(allowed, ", "), r.Method))
 		})
 	}
 	p.mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
-		service.WriteError(w, service.Errorf(http.StatusNotFound, "The REST proxy has no such path: start at /topics or /v3/clusters"))
+		service.WriteError(w,
+			service.Errorf(http.StatusNotFound, "The REST proxy has no such path: start at /topics or /v3/clusters"))
 	})
 	return p, nil
 }
@@ -130,10 +132,12 @@ func (c *call) admit(route route) (err error) {
 		return err
 	}
 	if forInstance && c.r.Method == http.MethodHead {
-		return service.Errorf(http.StatusMethodNotAllowed, "A consumer instance does not support HEAD, which would discard records: use GET")
+		return service.Errorf(http.StatusMethodNotAllowed,
+			"A consumer instance does not support HEAD, which would discard records: use GET")
 	}
 	if c.r.ContentLength > maxPlainBody && !route.isProduce() {
-		return service.Errorf(http.StatusRequestEntityTooLarge, "A request without records is limited to %d bytes: send less at once", maxPlainBody)
+		return service.Errorf(http.StatusRequestEntityTooLarge,
+			"A request without records is limited to %d bytes: send less at once", maxPlainBody)
 	}
 	// The cluster checks this permission too, but only after filters and schemas have been compiled and records have
 	// been encoded. A search by key may be served from the index without contacting the cluster at all.
@@ -149,7 +153,9 @@ func (c *call) admit(route route) (err error) {
 		return err
 	}
 	if named := c.r.PathValue("cluster"); named != "" && named != "-" && named != c.clusterID {
-		return service.Errorf(http.StatusNotFound, "Cluster %s cannot be found: the ID of this cluster is %s, and - can be used in its place", named, c.clusterID)
+		return service.Errorf(http.StatusNotFound,
+			"Cluster %s cannot be found: the ID of this cluster is %s, and - can be used in its place",
+			named, c.clusterID)
 	}
 	return nil
 }
@@ -193,15 +199,16 @@ func (c *call) admin() *kadm.Client { return kadm.NewClient(c.id.Client()) }
 
 // schemas returns a schema registry client that acts as the given user.
 func (p *proxy) schemas(ctx context.Context, id *service.Identity) *serde.Schemas {
-	return serde.NewSchemas(ctx, &p.parsed, func(ctx context.Context, method, target string, body []byte, out any) error {
-		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-		defer cancel()
-		resp, err := p.host.Call(ctx, id, service.LocalNode, service.Registry, method, target, body)
-		if err != nil {
-			return err
-		}
-		return resp.Decode(out)
-	})
+	return serde.NewSchemas(ctx, &p.parsed,
+		func(ctx context.Context, method, target string, body []byte, out any) error {
+			ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+			defer cancel()
+			resp, err := p.host.Call(ctx, id, service.LocalNode, service.Registry, method, target, body)
+			if err != nil {
+				return err
+			}
+			return resp.Decode(out)
+		})
 }
 
 // responseError returns the error for a Kafka error code, with the broker's message if there is one. It returns nil for

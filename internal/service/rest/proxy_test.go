@@ -90,7 +90,8 @@ func (u testClient) try(request string, status int, parts ...string) (string, er
 		ok = ok && found
 	}
 	if !ok {
-		return body, errors.Join(err, fmt.Errorf("%.300s\n got %d %.1500s\nwant %d %s", request, resp.StatusCode, body, status, parts))
+		return body, errors.Join(err,
+			fmt.Errorf("%.300s\n got %d %.1500s\nwant %d %s", request, resp.StatusCode, body, status, parts))
 	}
 	return body, nil
 }
@@ -130,7 +131,9 @@ func awaitTopic(t *testing.T, nodes []*servicetest.Node) {
 		client, _ := kgo.NewClient(kgo.SeedBrokers(node.Kafka))
 		defer client.Close()
 		for ; ; time.Sleep(10 * time.Millisecond) {
-			resp, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}).RequestWith(ctx, client.SeedBrokers()[0])
+			resp, err := (&kmsg.MetadataRequest{
+				Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}},
+			}).RequestWith(ctx, client.SeedBrokers()[0])
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -152,7 +155,8 @@ func TestEveryEndpointIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	short := strings.NewReplacer("/v3/clusters/{cluster}/", "…/", "/consumers/{group}/instances/{instance}/", "…/", "{$}", "")
+	short := strings.NewReplacer("/v3/clusters/{cluster}/", "…/", "/consumers/{group}/instances/{instance}/", "…/",
+		"{$}", "")
 	for _, route := range routes() {
 		method, path, _ := strings.Cut(short.Replace(route.pattern), " ")
 		if !regexp.MustCompile(`(?m)^\|[A-Z, ]*` + method + `[^|]*` + regexp.QuoteMeta("`"+path+"`")).Match(page) {
@@ -171,16 +175,23 @@ func TestTopicAndConfigAdminEndpoints(t *testing.T) {
 	u.want("POST "+v3+`/topics {"topic_name":"t","validate_only":true}`, 200)
 	u.want("GET "+v3+"/topics/t", 404, "40403")
 	u.want("GET /topics/t/partitions", 404, "40401")
-	u.want("POST "+v3+`/topics {"topic_name":"t","replicas_assignments":{"0":[1]},"configs":[{"name":"retention.ms","value":5000000}]}`, 201, `"partitions_count":1`)
+	u.want("POST "+v3+`/topics `+
+		`{"topic_name":"t","replicas_assignments":{"0":[1]},"configs":[{"name":"retention.ms","value":5000000}]}`, 201,
+		`"partitions_count":1`)
 	u.want("POST "+v3+`/topics {"topic_name":"t"}`, 400, "40002", "already exists")
 	u.want("PATCH "+v3+`/topics/t {"partitions_count":2}`, 200, `"partitions_count":2`)
-	u.want("GET /topics/t", 200, `"retention.ms":"5000000"`, `"partition":1,"replicas":[{"broker":1,"in_sync":true,"leader":true}]`)
+	u.want("GET /topics/t",
+		200, `"retention.ms":"5000000"`, `"partition":1,"replicas":[{"broker":1,"in_sync":true,"leader":true}]`)
 	u.want("GET /topics/t/partitions/2", 404, "40402")
 	u.want("GET /brokers", 200, `{"brokers":[1]}`)
 	u.want("GET "+v3+"/topics/t?include_authorized_operations=true", 200, `"READ"`)
 	u.want("GET "+v3+"/topics/t/partitions/1/replicas/1", 200, `/topic=t/partition=1/replica=1"`)
 	u.want("GET "+v3+"/brokers/2/partition-replicas", 404)
-	for path, name := range map[string]string{"/topics/t/configs": "max.message.bytes", "/brokers/1/configs": "message.max.bytes", "/broker-configs": "log.retention.bytes"} {
+	for path, name := range map[string]string{
+		"/topics/t/configs":  "max.message.bytes",
+		"/brokers/1/configs": "message.max.bytes",
+		"/broker-configs":    "log.retention.bytes",
+	} {
 		u.want("PUT "+v3+path+"/"+name+` {"value":"77777"}`, 204)
 		u.want("POST "+v3+path+`:alter {"validate_only":true,"data":[{"name":"`+name+`","operation":"DELETE"}]}`, 204)
 		u.await("GET "+v3+path+"/"+name, 200, `"source":"DYNAMIC_`, `"value":"77777"`)
@@ -189,7 +200,8 @@ func TestTopicAndConfigAdminEndpoints(t *testing.T) {
 	}
 	u.want("PUT "+v3+`/topics/t/configs/retention.ms {"value":"soon"}`, 400, "soon")
 	u.want("GET "+v3+"/topics/-/configs", 200, `"topic_name":"t"`)
-	clientAt(t, node.Console).with("X-Forwarded-Proto", "https", "X-Forwarded-Host", "h", "X-Forwarded-Prefix", "/p").want("GET /rest"+v3, 200, `"https://h/p/rest/v3/clusters/`)
+	clientAt(t, node.Console).with("X-Forwarded-Proto", "https", "X-Forwarded-Host", "h", "X-Forwarded-Prefix", "/p").
+		want("GET /rest"+v3, 200, `"https://h/p/rest/v3/clusters/`)
 	u.want("DELETE "+v3+"/topics/t", 204)
 	u.want("GET /topics", 200, "[]")
 }

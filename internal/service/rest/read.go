@@ -38,7 +38,11 @@ const (
 )
 
 func (f readFormat) media() string {
-	return map[readFormat]string{asPage: "application/json", asLines: "application/x-ndjson", asEvents: "text/event-stream"}[f]
+	return map[readFormat]string{
+		asPage:   "application/json",
+		asLines:  "application/x-ndjson",
+		asEvents: "text/event-stream",
+	}[f]
 }
 
 // readRequest is one request to the stateless read endpoint.
@@ -111,7 +115,8 @@ func (r *readRequest) parse(q *parameters) (err error) {
 	}
 	r.query.From, err = browse.ParsePosition(cmp.Or(q.Get("from"), "earliest"), time.Now().UTC())
 	q.check("from", err)
-	for text := range strings.FieldsFuncSeq(strings.Join(q.Values["partition"], ","), func(c rune) bool { return c == ',' }) {
+	for text := range strings.FieldsFuncSeq(strings.Join(q.Values["partition"], ","),
+		func(c rune) bool { return c == ',' }) {
 		number, err := strconv.ParseUint(text, 10, 31)
 		q.check("partition", err)
 		r.query.Partitions = append(r.query.Partitions, int32(number))
@@ -135,7 +140,8 @@ func (c *call) view(topic string) serde.View {
 }
 
 func maskedError(topic string) error {
-	return service.Errorf(40306, "This request would reveal masked fields of %s: only users in moldau.http.unmasked.users may make it", topic)
+	return service.Errorf(40306,
+		"This request would reveal masked fields of %s: only users in moldau.http.unmasked.users may make it", topic)
 }
 
 func (c *call) newRenderer(q *parameters, view serde.View) (func(*kgo.Record) ([]byte, error), error) {
@@ -175,7 +181,8 @@ func (r *readRequest) run() error {
 				timeout = min(timeout, left)
 			}
 			since := time.Since(reportedAt)
-			if r.format == asEvents && since >= progressInterval && (r.progress() != reported || since >= heartbeatInterval) {
+			if r.format == asEvents && since >= progressInterval &&
+				(r.progress() != reported || since >= heartbeatInterval) {
 				reported, reportedAt = r.progress(), time.Now()
 				r.event("progress", reported)
 			}
@@ -207,7 +214,12 @@ func (r *readRequest) run() error {
 const liveLinger = 8 * time.Millisecond
 
 func (r *readRequest) progress() progress {
-	return progress{Cursor: r.reader.Cursor(), End: r.reader.Remaining() == 0, Scanned: r.reader.Scanned(), Remaining: r.reader.Remaining()}
+	return progress{
+		Cursor:    r.reader.Cursor(),
+		End:       r.reader.Remaining() == 0,
+		Scanned:   r.reader.Scanned(),
+		Remaining: r.reader.Remaining(),
+	}
 }
 
 // stream returns the response stream, and starts the response on the first call. Write errors are sticky, so callers
@@ -260,7 +272,8 @@ func (r *readRequest) finish(err error) {
 	case asPage:
 		r.printf("],%s\n", serde.Marshal(p)[1:])
 	case asEvents:
-		if p.Error == nil || p.Status() != http.StatusServiceUnavailable { // Send no final event after a 503 error, so that the browser reconnects automatically.
+		if p.Error == nil || p.Status() != http.StatusServiceUnavailable {
+			// Send no final event after a 503 error, so that the browser reconnects automatically.
 			r.event(name, p)
 		}
 	case asLines:
@@ -299,19 +312,27 @@ func (c *call) compare() (any, error) {
 	}
 	defer conn.Close()
 	out := service.NewStream(c.w)
-	found, err := browse.Compare(c.r.Context(), browse.Side{Conn: conn, Topic: left}, browse.Side{Conn: conn, Topic: right}, limit)
+	found, err := browse.Compare(c.r.Context(), browse.Side{Conn: conn, Topic: left},
+		browse.Side{Conn: conn, Topic: right}, limit)
 	if err != nil {
 		return nil, err
 	}
 	view := c.view(left)
 	c.w.Header().Set("Content-Type", "application/json")
 	_, _ = out.Write(serde.Marshal(object{ // A write error means that the client has disconnected.
-		"configs": found.Settings, "equal": found.Equal, "only_left": found.OnlyLeft, "only_right": found.OnlyRight, "changed": found.Changed,
-		"keyless_left": found.Keyless[0], "keyless_right": found.Keyless[1],
+		"configs":       found.Settings,
+		"equal":         found.Equal,
+		"only_left":     found.OnlyLeft,
+		"only_right":    found.OnlyRight,
+		"changed":       found.Changed,
+		"keyless_left":  found.Keyless[0],
+		"keyless_right": found.Keyless[1],
 		"differences": mapSlice(found.Differences, func(d browse.Difference) object {
 			return object{
-				"kind": strings.ReplaceAll(d.Kind(), " ", "_"), "key": style.data(view.Decode(&kgo.Record{Topic: left, Key: d.Key}).Key),
-				"left": style.position(d.Left), "right": style.position(d.Right),
+				"kind":  strings.ReplaceAll(d.Kind(), " ", "_"),
+				"key":   style.data(view.Decode(&kgo.Record{Topic: left, Key: d.Key}).Key),
+				"left":  style.position(d.Left),
+				"right": style.position(d.Right),
 			}
 		}),
 	}))

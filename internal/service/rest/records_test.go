@@ -22,15 +22,28 @@ func TestProduceAndReadRecords(t *testing.T) {
 		{"partition_id":7,"value":null}
 		{"partition_id":1,"timestamp":"2020-01-01T00:00:03Z","key":{"type":"BINARY","data":""}} {"broken`,
 		200, `"error_code":200`, `"offset":0`, "40402", `"offset":1`, `"error_code":400`)
-	u.withFormat("binary").want(`POST /topics/t/partitions/0 {"records":[{"value":"/w==","timestamp":1577836802000,"headers":[{"key":"b","value":""}]}]}`, 200,
+	u.withFormat("binary").want(`POST /topics/t/partitions/0 `+
+		`{"records":[{"value":"/w==","timestamp":1577836802000,"headers":[{"key":"b","value":""}]}]}`, 200,
 		`"offsets":[{"partition":0,"offset":0,"error_code":null,"error":null}]`)
 	u.want("GET "+records, 200,
-		`{"partition_id":1,"offset":0,"timestamp":"2020-01-01T00:00:01.000Z","headers":[{"name":"a","value":"eA==","text":"x"},{"name":"n","value":null}]`, `"data":{"id":9007199254740993}`,
-		`{"name":"b","value":"","text":""}],"key":null,"value":{"type":"BINARY","data":"/w==","size":1}`, `"key":{"type":"STRING","data":"","size":0},"value":null`, `"end":true`)
+		`{"partition_id":1,"offset":0,"timestamp":"2020-01-01T00:00:01.000Z","headers":[{"name":"a","value":"eA==",`+
+			`"text":"x"},{"name":"n","value":null}]`, `"data":{"id":9007199254740993}`,
+		`{"name":"b","value":"","text":""}],"key":null,"value":{"type":"BINARY","data":"/w==","size":1}`,
+		`"key":{"type":"STRING","data":"","size":0},"value":null`, `"end":true`)
 	for query, seconds := range map[string]string{
-		"from=2020-01-01T00:00:02Z": "23", "from=1": "3", "from=-1": "23", "from=latest&wait=20": "", "partition=0": "2", "key=k": "1", "key_base64=": "3", "limit=2": "12",
-		"filter=" + url.QueryEscape(`value.id == 9007199254740993 && headers.a == "x"`): "1", "filter=value.id==9007199254740992": "", "format=ndjson": "123",
-		"cursor=" + field(u.want("GET "+records+"?limit=1", 200, `"end":false`), "cursor"): "23", "format=sse&follow=false": "123",
+		"from=2020-01-01T00:00:02Z": "23",
+		"from=1":                    "3",
+		"from=-1":                   "23",
+		"from=latest&wait=20":       "",
+		"partition=0":               "2",
+		"key=k":                     "1",
+		"key_base64=":               "3",
+		"limit=2":                   "12",
+		"filter=" + url.QueryEscape(`value.id == 9007199254740993 && headers.a == "x"`):    "1",
+		"filter=value.id==9007199254740992":                                                "",
+		"format=ndjson":                                                                    "123",
+		"cursor=" + field(u.want("GET "+records+"?limit=1", 200, `"end":false`), "cursor"): "23",
+		"format=sse&follow=false":                                                          "123",
 	} {
 		got := ""
 		for _, rest := range strings.Split(u.want("GET "+records+"?"+query, 200), "T00:00:0")[1:] {
@@ -44,12 +57,16 @@ func TestProduceAndReadRecords(t *testing.T) {
 		u.want("GET "+records+"?"+query, 400)
 	}
 	u.want("GET "+records+"?partition=2", 404)
-	u.want("GET "+records+"?text=true&max_bytes=6&limit=1", 200, `"offset":"0"`, `"data":"{\"id\":","size":23,"truncated":true`)
+	u.want("GET "+records+"?text=true&max_bytes=6&limit=1", 200, `"offset":"0"`,
+		`"data":"{\"id\":","size":23,"truncated":true`)
 
 	u.createTopic("copy", 2)
 	u.want("POST "+v3+"/topics/copy/records "+u.want("GET "+records+"?format=ndjson&type=BINARY", 200), 200, "!message")
-	u.want("GET "+v3+"/topics/t/compare?with=copy", 200, `"changed":0,"configs":[],"differences":[],"equal":1,"keyless_left":1`)
-	u.want("POST "+v3+`/topics/copy/records:batch {"entries":[{"id":"a","key":{"type":"STRING","data":"k"},"value":{"type":"JSON","data":1}},{"id":"b","value":{"type":"X","data":1}}]}`,
+	u.want("GET "+v3+"/topics/t/compare?with=copy", 200,
+		`"changed":0,"configs":[],"differences":[],"equal":1,"keyless_left":1`)
+	u.want("POST "+v3+`/topics/copy/records:batch `+
+		`{"entries":[{"id":"a","key":{"type":"STRING","data":"k"},"value":{"type":"JSON","data":1}},{"id":"b",`+
+		`"value":{"type":"X","data":1}}]}`,
 		207, `"failures":[{"error_code":400,"id":"b"`, `"successes"`, `"id":"a"`)
 	u.want("GET "+v3+"/topics/t/compare?with=copy", 200, `"data":"k"`, `"kind":"changed"`)
 }
@@ -77,16 +94,19 @@ func TestRequestBodySizeIsLimited(t *testing.T) {
 	t.Parallel()
 	u := clientAt(t, start(t, 1, "moldau.http.max.request.bytes=100000")[0].REST)
 	record := func(size int) string { return `{"value":{"type":"STRING","data":"` + strings.Repeat("x", size) + `"}}` }
-	for _, path := range []string{"/topics/t", "/topics/%2Fv3%2Fclusters%2Frecords"} { // The second path resembles the streaming endpoint but must not be treated as one.
+	for _, path := range []string{"/topics/t", "/topics/%2Fv3%2Fclusters%2Frecords"} {
+		// The second path resembles the streaming endpoint but must not be treated as one.
 		u.want("POST "+path+" "+record(100_000), 413, "moldau.http.max.request.bytes")
 	}
-	u.want("POST "+records+" "+strings.Repeat(record(90_000), 10)+strings.Repeat(record(10), 3000)+record(200_000), 200, `"offset":3009`, `"error_code":413`)
+	u.want("POST "+records+" "+strings.Repeat(record(90_000), 10)+strings.Repeat(record(10), 3000)+record(200_000), 200,
+		`"offset":3009`, `"error_code":413`)
 }
 
 func TestMemoryAmplifyingRequestsAreRejected(t *testing.T) {
 	t.Parallel()
 	u := clientAt(t, start(t, 1)[0].REST)
-	u.with("X-Forwarded-Prefix", strings.Repeat("p", 2000)).want("GET "+v3, 431) // The prefix is limited because every link in the response repeats it.
+	// The prefix is limited because every link in the response repeats it.
+	u.with("X-Forwarded-Prefix", strings.Repeat("p", 2000)).want("GET "+v3, 431)
 	u.want(`POST /consumers/g {"name":"i"}`, 200)
 	u.want("POST "+instance+`/subscription {"topic_pattern":"(abcdefgh){999}"}`, 422, "repetitions")
 	u.want("POST "+instance+`/assignments {"partitions":[{"topic":"`+strings.Repeat("t", 300_000)+`"}]}`, 413)
@@ -110,9 +130,12 @@ func TestEventStreamResumesAtAnotherNode(t *testing.T) {
 	defer reports.Body.Close()
 	id := ""
 	for n := 0; n < 8; n += 2 {
-		events := clientAt(t, nodes[n/2%2].REST).with("Accept", "text/event-stream", "Last-Event-ID", id).open("GET " + records)
+		events := clientAt(t, nodes[n/2%2].REST).with("Accept", "text/event-stream", "Last-Event-ID", id).
+			open("GET " + records)
 		lines := bufio.NewScanner(events.Body)
-		for next := n; next < n+2; { // Read two records: one that was produced before the stream opened and one that is produced while it is open.
+		for next := n; next < n+2; {
+			// Read two records: one that was produced before the stream opened and one that is produced while it is
+			// open.
 			if !lines.Scan() {
 				t.Fatalf("the stream ended before r%d", next)
 			}
@@ -133,15 +156,21 @@ func TestEventStreamResumesAtAnotherNode(t *testing.T) {
 func TestFieldMasksApplyToEveryReadEndpoint(t *testing.T) {
 	t.Parallel()
 	u := clientAt(t, start(t, 1, "moldau.http.masked.fields=t*:value.card,t:key,t:headers.token")[0].REST)
-	u.withFormat("json").want(`POST /topics/t {"records":[{"key":"secret","value":{"n":1,"card":"secret"},"headers":[{"key":"token","value":"c2VjcmV0"}]},{"value":"secret"}]}`, 200)
+	u.withFormat("json").want(`POST /topics/t `+
+		`{"records":[{"key":"secret","value":{"n":1,"card":"secret"},"headers":[{"key":"token","value":"c2VjcmV0"}]},`+
+		`{"value":"secret"}]}`, 200)
 	for _, query := range []string{"", "type=BINARY", "format=ndjson&text=true", "format=sse&follow=false"} {
 		u.want("GET "+records+"?"+query, 200, `"masked":true`, "!secret", "!c2VjcmV0", "!BINARY")
 	}
-	u.want("GET "+records+"?filter="+url.QueryEscape(`key contains "sec" || headers.token == "secret" || value.card == "secret"`), 200, `"data":[]`)
+	u.want("GET "+records+"?filter="+
+		url.QueryEscape(`key contains "sec" || headers.token == "secret" || value.card == "secret"`), 200, `"data":[]`)
 	u.want("GET "+records+"?key=secret", 403)
 	u.want("GET "+v3+"/topics/other/compare?with=t", 403)
 	u.want("POST "+records+" "+u.want("GET "+records+"?format=ndjson", 200), 200, "42206", "!offset")
-	for format, want := range map[string]string{"json": `"key":"***","value":{"n":1,"card":"***"}`, "binary": `"key":"Kioq","value":"eyJuIjoxLCJjYXJkIjoiKioqIn0="`} {
+	for format, want := range map[string]string{
+		"json":   `"key":"***","value":{"n":1,"card":"***"}`,
+		"binary": `"key":"Kioq","value":"eyJuIjoxLCJjYXJkIjoiKioqIn0="`,
+	} {
 		u.want(`POST /consumers/`+format+` {"name":"i","auto.offset.reset":"earliest","format":"`+format+`"}`, 200)
 		u.want(`POST /consumers/`+format+`/instances/i/assignments {"partitions":[{"topic":"t","partition":0}]}`, 204)
 		u.want(`GET /consumers/`+format+`/instances/i/records?timeout=20000`, 200, want, "!secret", "!c2VjcmV0")

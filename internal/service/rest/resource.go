@@ -43,7 +43,10 @@ func (c *call) resource(kind string, p resourcePath, fields object) object {
 			name += fmt.Sprint("=", pair[1])
 		}
 	}
-	fields["kind"], fields["cluster_id"], fields["metadata"] = kind, c.clusterID, object{"self": c.url(p), "resource_name": name}
+	fields["kind"], fields["cluster_id"], fields["metadata"] = kind, c.clusterID, object{
+		"self":          c.url(p),
+		"resource_name": name,
+	}
 	return fields
 }
 
@@ -58,7 +61,9 @@ func listHandler(kind string, find func(*call) ([]object, error)) func(*call) (a
 	return func(c *call) (any, error) {
 		found, err := find(c)
 		return object{
-			"kind": kind + "List", "metadata": object{"self": service.BaseURL(c.r) + c.r.URL.RequestURI(), "next": nil}, "data": append([]object{}, found...),
+			"kind":     kind + "List",
+			"metadata": object{"self": service.BaseURL(c.r) + c.r.URL.RequestURI(), "next": nil},
+			"data":     append([]object{}, found...),
 		}, err
 	}
 }
@@ -78,5 +83,6 @@ func itemHandler(find func(*call) ([]object, error)) func(*call) (any, error) {
 }
 
 func (c *call) notFound() error {
-	return service.Errorf(http.StatusNotFound, "%s was not found: request the parent collection to list the existing resources", c.r.URL.Path)
+	return service.Errorf(http.StatusNotFound,
+		"%s was not found: request the parent collection to list the existing resources", c.r.URL.Path)
 }

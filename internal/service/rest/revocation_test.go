@@ -242,7 +242,11 @@ var (
 		return func() bool { return isAccepted(browser, "GET /rest/topics") }
 	}}
 	httpPaths = []accessPath{
-		{name: "stream", background: true, open: func(h *credentialUser) func() bool { return h.follow(h.overHTTP(), "") }},
+		{
+			name:       "stream",
+			background: true,
+			open:       func(h *credentialUser) func() bool { return h.follow(h.overHTTP(), "") },
+		},
 		{name: "consumer instance", background: true, open: func(h *credentialUser) func() bool {
 			isAccepted(h.overHTTP().withFormat("json"), `POST /consumers/g {"name":"i"}`)
 			return func() bool { return h.proxy.Load().consumers.get(consumerName{"User:" + h.name, "g", "i"}) != nil }
@@ -356,10 +360,18 @@ func TestRevokedCredentialsLoseAccess(t *testing.T) {
 			{name: "removed by the owner", apply: func(h *credentialUser) { h.expireToken(h.ownerLogin, -1) }},
 			{name: "removed by a super user", apply: func(h *credentialUser) { h.expireToken(root, -1) }},
 			{name: "expired now", apply: func(h *credentialUser) { h.expireToken(h.ownerLogin, 0) }, delayed: true},
-			{name: "expired soon by a super user", apply: func(h *credentialUser) { h.expireToken(root, 50) }, delayed: true},
+			{
+				name:    "expired soon by a super user",
+				apply:   func(h *credentialUser) { h.expireToken(root, 50) },
+				delayed: true,
+			},
 			{name: "owner deleted", apply: deleteUser},
 			{name: "owner deleted and created again", apply: recreateUser},
-			{name: "shortened", apply: func(h *credentialUser) { h.expireToken(h.ownerLogin, 3_600_000) }, harmless: true},
+			{
+				name:     "shortened",
+				apply:    func(h *credentialUser) { h.expireToken(h.ownerLogin, 3_600_000) },
+				harmless: true,
+			},
 			{name: "owner's password changed", apply: changePassword, harmless: true},
 			{name: "owner's other mechanism deleted", apply: deleteOtherMechanism, harmless: true},
 		} {

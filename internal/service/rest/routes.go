@@ -90,8 +90,14 @@ func routes() []route {
 		{"GET " + group, itemHandler((*call).groups)},
 		{"GET " + group + "/consumers", listHandler("KafkaConsumer", (*call).members)},
 		{"GET " + group + "/consumers/{consumer}", itemHandler((*call).members)},
-		{"GET " + group + "/consumers/{consumer}/assignments", listHandler("KafkaConsumerAssignment", (*call).assignments)},
-		{"GET " + group + "/consumers/{consumer}/assignments/{topic}/partitions/{partition}", itemHandler((*call).assignments)},
+		{
+			"GET " + group + "/consumers/{consumer}/assignments",
+			listHandler("KafkaConsumerAssignment", (*call).assignments),
+		},
+		{
+			"GET " + group + "/consumers/{consumer}/assignments/{topic}/partitions/{partition}",
+			itemHandler((*call).assignments),
+		},
 		{"GET " + group + "/lags", listHandler("KafkaConsumerLag", (*call).lags)},
 		{"GET " + group + "/lags/{topic}/partitions/{partition}", itemHandler((*call).lags)},
 		{"GET " + group + "/lag-summary", (*call).lagSummary},

@@ -13,7 +13,9 @@ func (c *call) brokerIDs() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return object{"brokers": mapSlice(cluster.Brokers, func(b kmsg.MetadataResponseBroker) int32 { return b.NodeID })}, nil
+	return object{
+		"brokers": mapSlice(cluster.Brokers, func(b kmsg.MetadataResponseBroker) int32 { return b.NodeID }),
+	}, nil
 }
 
 func (c *call) topicNames() (any, error) { return c.nonInternalTopics() }
@@ -23,7 +25,8 @@ func (c *call) nonInternalTopics() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return mapSlice(slices.DeleteFunc(all.Topics, func(t topicMetadata) bool { return t.IsInternal }), func(t topicMetadata) string { return *t.Topic }), nil
+	return mapSlice(slices.DeleteFunc(all.Topics, func(t topicMetadata) bool { return t.IsInternal }),
+		func(t topicMetadata) string { return *t.Topic }), nil
 }
 
 func (c *call) topicSummary() (any, error) {
@@ -58,9 +61,13 @@ func (c *call) partitionSummary() (any, error) {
 }
 
 func summarize(p partitionMetadata) object {
-	return object{"partition": p.Partition, "leader": p.Leader, "replicas": mapSlice(p.Replicas, func(broker int32) object {
-		return object{"broker": broker, "leader": broker == p.Leader, "in_sync": slices.Contains(p.ISR, broker)}
-	})}
+	return object{
+		"partition": p.Partition,
+		"leader":    p.Leader,
+		"replicas": mapSlice(p.Replicas, func(broker int32) object {
+			return object{"broker": broker, "leader": broker == p.Leader, "in_sync": slices.Contains(p.ISR, broker)}
+		}),
+	}
 }
 
 func (c *call) offsetSummary() (any, error) {

@@ -15,12 +15,16 @@ import (
 
 func (c *call) topics() (found []object, err error) {
 	q := c.parameters()
-	req := kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: q.flag("include_authorized_operations") || q.flag("includeAuthorizedOperations")}
+	req := kmsg.MetadataRequest{
+		IncludeTopicAuthorizedOperations: q.flag("include_authorized_operations") ||
+			q.flag("includeAuthorizedOperations"),
+	}
 	topics, err := c.topicsMetadata(req, kmsg.ACLOperationDescribe)
 	for _, t := range topics {
 		if len(t.Partitions) > 0 && (!t.IsInternal || c.r.PathValue("topic") != "") {
 			topic := c.topic(*t.Topic, len(t.Partitions), len(t.Partitions[0].Replicas))
-			topic["is_internal"], topic["authorized_operations"] = t.IsInternal, mapSlice(kadm.DecodeACLOperations(t.AuthorizedOperations), kmsg.ACLOperation.String)
+			topic["is_internal"], topic["authorized_operations"] = t.IsInternal,
+				mapSlice(kadm.DecodeACLOperations(t.AuthorizedOperations), kmsg.ACLOperation.String)
 			found = append(found, topic)
 		}
 	}
@@ -30,8 +34,13 @@ func (c *call) topics() (found []object, err error) {
 func (c *call) topic(name string, partitions, replicationFactor int) object {
 	at := resourcePath{"topics", name}
 	return c.resource("KafkaTopic", at, object{
-		"topic_name": name, "is_internal": false, "partitions_count": partitions, "replication_factor": replicationFactor, "authorized_operations": []string{},
-		"partitions": c.related(at.join("partitions")), "configs": c.related(at.join("configs")),
+		"topic_name":              name,
+		"is_internal":             false,
+		"partitions_count":        partitions,
+		"replication_factor":      replicationFactor,
+		"authorized_operations":   []string{},
+		"partitions":              c.related(at.join("partitions")),
+		"configs":                 c.related(at.join("configs")),
 		"partition_reassignments": c.related(at.join("partitions", "-", "reassignment")),
 	})
 }
@@ -81,7 +90,9 @@ func (c *call) addPartitions() (any, error) {
 
 func (c *call) deleteTopic() (any, error) {
 	name := c.r.PathValue("topic")
-	err := c.operations(adminTimeout).DeleteTopics(c.ctx, &admin.Plan[admin.DeletedTopic]{Items: []admin.DeletedTopic{{Topic: name}}})
+	err := c.operations(adminTimeout).DeleteTopics(c.ctx, &admin.Plan[admin.DeletedTopic]{
+		Items: []admin.DeletedTopic{{Topic: name}},
+	})
 	if rejected, ok := errors.AsType[*client.KafkaError](err); ok {
 		err = rejected.Code // This endpoint reports the standard text of the code, not the broker's message.
 	}

@@ -23,12 +23,17 @@ const maxConnections, maxRequests = 12, 4
 
 // AttackService runs Attack against one service, on a separate host that uses the node as its cluster. Every service
 // should have a test that passes it all of its routes.
-func (n *Node) AttackService(t *testing.T, services service.Services, target service.Name, probe string, routes []string) {
+func (n *Node) AttackService(
+	t *testing.T, services service.Services, target service.Name, probe string, routes []string,
+) {
 	t.Helper()
 	seed := []kgo.Opt{kgo.SeedBrokers(n.Kafka)}
 	host := service.NewHost(service.Options{
 		Config: config.HTTP{MaxRequestBytes: 1 << 20}, Services: services, MaxRequests: maxRequests,
-		Cluster: service.Cluster{ServiceOpts: seed, UserOpts: func(context.Context, string, netip.Addr) []kgo.Opt { return seed }},
+		Cluster: service.Cluster{
+			ServiceOpts: seed,
+			UserOpts:    func(context.Context, string, netip.Addr) []kgo.Opt { return seed },
+		},
 	})
 	defer host.Close()
 	serve := func(w http.ResponseWriter, r *http.Request) { host.Serve(target, w, r) }
@@ -68,7 +73,8 @@ func Attack(t *testing.T, handler http.Handler, probe string, routes []string) {
 			if status := Status(conn); status != http.StatusOK {
 				t.Errorf("%s whose %s: another client got status %d, want 200", route, name, status)
 			}
-			_, _ = io.Copy(io.Discard, conn) // The server closes the connection after the request has released its resources.
+			// The server closes the connection after the request has released its resources.
+			_, _ = io.Copy(io.Discard, conn)
 			for _, c := range append(held, last, conn) {
 				_ = c.(*net.TCPConn).SetLinger(0) // Thousands of sockets in TIME_WAIT would use up the ports.
 				_ = c.Close()

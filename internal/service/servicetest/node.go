@@ -27,24 +27,35 @@ type Node struct {
 func Start(t testing.TB, services service.Services, n int, settings ...string) []*Node {
 	t.Helper()
 	var nodes []*Node
-	role := []string{"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "controller.quorum.bootstrap.servers=127.0.0.1:0"}
+	role := []string{
+		"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "controller.quorum.bootstrap.servers=127.0.0.1:0",
+	}
 	for id := 1; id <= n; id++ {
 		var probe nodehooks.Probe
 		hooks := nodehooks.Hooks{Services: services, FS: memfs.New(), OnReady: func(p nodehooks.Probe) { probe = p }}
-		started, err := broker.Start(t.Context(), broker.Config{Internal: hooks, Overrides: slices.Concat(role, []string{
-			fmt.Sprint("node.id=", id), "log.dirs=/data", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
-			"moldau.http.listener=127.0.0.1:0", "moldau.registry.listener=127.0.0.1:0", "moldau.rest.listener=127.0.0.1:0",
-		}, settings)})
+		started, err := broker.Start(t.Context(),
+			broker.Config{Internal: hooks, Overrides: slices.Concat(role, []string{
+				fmt.Sprint("node.id=", id), "log.dirs=/data", "offsets.topic.num.partitions=1",
+				"transaction.state.log.num.partitions=1",
+				"moldau.http.listener=127.0.0.1:0", "moldau.registry.listener=127.0.0.1:0",
+				"moldau.rest.listener=127.0.0.1:0",
+			}, settings)})
 		if err != nil {
 			t.Fatal(err)
 		}
 		node := &Node{
-			Node: started, Kafka: started.Addr("PLAINTEXT").String(),
-			Console: probe.ServiceURL(service.Console), Registry: probe.ServiceURL(service.Registry), REST: probe.ServiceURL(service.REST),
+			Node:     started,
+			Kafka:    started.Addr("PLAINTEXT").String(),
+			Console:  probe.ServiceURL(service.Console),
+			Registry: probe.ServiceURL(service.Registry),
+			REST:     probe.ServiceURL(service.REST),
 		}
 		t.Cleanup(node.Stop)
 		nodes = append(nodes, node)
-		role = []string{"process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0", "controller.quorum.bootstrap.servers=" + nodes[0].Addr("CONTROLLER").String()}
+		role = []string{
+			"process.roles=broker", "listeners=PLAINTEXT://127.0.0.1:0",
+			"controller.quorum.bootstrap.servers=" + nodes[0].Addr("CONTROLLER").String(),
+		}
 	}
 	return nodes
 }

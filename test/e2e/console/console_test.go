@@ -28,7 +28,8 @@ import (
 var (
 	binary   = flag.String("binary", "", "path of the moldau binary under test")
 	pictures = flag.String("pictures", "", "directory to write a screenshot of each page to")
-	topics   = flag.Int("topics", 1000, "number of topics in TestConsolePerformance, each with ten partitions and a group")
+	topics   = flag.Int("topics", 1000,
+		"number of topics in TestConsolePerformance, each with ten partitions and a group")
 )
 
 // node is a moldau process together with a client that has all permissions.
@@ -47,13 +48,17 @@ func start(t *testing.T, overrides ...string) *node {
 	n.must(err)
 	n.kafka, n.http = ports[0], ports[1]
 	p, err := moldau.Start(t.Context(), moldau.Options{Binary: *binary, Dir: t.TempDir(), Overrides: append([]string{
-		fmt.Sprintf("listeners=PLAINTEXT://%s,PEOPLE://%s,CONTROLLER://%s", n.kafka, ports[2], ports[3]), "controller.quorum.bootstrap.servers=" + ports[3],
-		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PEOPLE:PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=PLAINTEXT",
-		"moldau.http.listener=" + n.http, "moldau.registry.listener=", "moldau.rest.listener=", "group.initial.rebalance.delay.ms=0",
+		fmt.Sprintf("listeners=PLAINTEXT://%s,PEOPLE://%s,CONTROLLER://%s", n.kafka, ports[2], ports[3]),
+		"controller.quorum.bootstrap.servers=" + ports[3],
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PEOPLE:PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"inter.broker.listener.name=PLAINTEXT",
+		"moldau.http.listener=" + n.http, "moldau.registry.listener=", "moldau.rest.listener=",
+		"group.initial.rebalance.delay.ms=0",
 	}, overrides...)})
 	n.must(err)
 	t.Cleanup(p.Kill)
-	n.client = n.connect(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	n.client = n.connect(kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	return n
 }
 
@@ -99,7 +104,10 @@ func (n *node) produceAtRate(topic string, perSecond float64) {
 	began, sent := time.Now(), 0.0
 	n.repeatInBackground(func(ctx context.Context) {
 		for ; sent < time.Since(began).Seconds()*perSecond; sent++ {
-			n.client.Produce(ctx, &kgo.Record{Topic: topic, Value: fmt.Appendf(nil, `{"sent":%d,"page":"/shop/%.0f"}`, time.Now().UnixMilli(), sent)}, nil)
+			n.client.Produce(ctx, &kgo.Record{
+				Topic: topic,
+				Value: fmt.Appendf(nil, `{"sent":%d,"page":"/shop/%.0f"}`, time.Now().UnixMilli(), sent),
+			}, nil)
 		}
 		time.Sleep(time.Duration(float64(time.Second) / perSecond))
 	})
@@ -107,21 +115,35 @@ func (n *node) produceAtRate(topic string, perSecond float64) {
 
 func (n *node) runBrowserScript(script string, args ...string) {
 	cmd := exec.Command("node", append([]string{"../../../internal/service/console/ui/test/" + script}, args...)...)
-	cmd.Env = append(os.Environ(), "MOLDAU_BROKERS="+n.kafka, "PATH="+filepath.Dir(*binary)+string(os.PathListSeparator)+os.Getenv("PATH"))
+	cmd.Env = append(os.Environ(), "MOLDAU_BROKERS="+n.kafka,
+		"PATH="+filepath.Dir(*binary)+string(os.PathListSeparator)+os.Getenv("PATH"))
 	cmd.Stdout, cmd.Stderr = n.Output(), n.Output()
 	n.must(cmd.Run())
 }
 
 // startDemoNode starts a node with authentication and with sample data for every console page.
 func startDemoNode(t *testing.T) *node {
-	n := start(t, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PEOPLE:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "sasl.enabled.mechanisms=SCRAM-SHA-512",
-		"listener.name.people.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS;User:admin",
-		"moldau.http.masked.fields=payments:value.card", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
+	n := start(t, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PEOPLE:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"sasl.enabled.mechanisms=SCRAM-SHA-512",
+		"listener.name.people.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule "+
+			"required;",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:ANONYMOUS;User:admin",
+		"moldau.http.masked.fields=payments:value.card", "offsets.topic.num.partitions=1",
+		"transaction.state.log.num.partitions=1",
 		"share.coordinator.state.topic.num.partitions=1")
-	n.runCommands("users set admin", "topics create orders -p 3", "topics create clicks oddities payments", "topics create mirror -p 3 -c retention.ms=86400000")
+	n.runCommands("users set admin", "topics create orders -p 3",
+		"topics create clicks oddities payments", "topics create mirror -p 3 -c retention.ms=86400000")
 	records := []*kgo.Record{
-		{Topic: "oddities", Key: []byte("gone"), Headers: []kgo.RecordHeader{{Key: "none"}, {Key: "blank", Value: []byte{}}, {Key: "bytes", Value: []byte{0xff}}}},
+		{
+			Topic: "oddities",
+			Key:   []byte("gone"),
+			Headers: []kgo.RecordHeader{
+				{Key: "none"},
+				{Key: "blank", Value: []byte{}},
+				{Key: "bytes", Value: []byte{0xff}},
+			},
+		},
 		{Topic: "oddities", Value: []byte{}},
 		{Topic: "oddities", Value: []byte(strings.Repeat("large ", 20_000) + "THE END")},
 		{Topic: "oddities", Value: []byte(`<img src=x onerror="alert(1)">`)},
@@ -130,9 +152,12 @@ func startDemoNode(t *testing.T) *node {
 	}
 	for i := range int64(60) {
 		r := kgo.Record{
-			Topic: "orders", Partition: int32(i % 3), Key: fmt.Appendf(nil, "order-%d", i), Timestamp: time.Now().Add(time.Duration(i-59) * time.Hour),
-			Value:   fmt.Appendf(nil, `{"id":%d,"amount":%d,"city":"Praha","items":["tea","honey"]}`, 1<<53+i, 10*i),
-			Headers: []kgo.RecordHeader{{Key: "source", Value: []byte("web")}},
+			Topic:     "orders",
+			Partition: int32(i % 3),
+			Key:       fmt.Appendf(nil, "order-%d", i),
+			Timestamp: time.Now().Add(time.Duration(i-59) * time.Hour),
+			Value:     fmt.Appendf(nil, `{"id":%d,"amount":%d,"city":"Praha","items":["tea","honey"]}`, 1<<53+i, 10*i),
+			Headers:   []kgo.RecordHeader{{Key: "source", Value: []byte("web")}},
 		}
 		mirrored := r
 		mirrored.Topic = "mirror"
@@ -148,12 +173,14 @@ func startDemoNode(t *testing.T) *node {
 
 	n.runCommands("groups reset billing -t orders --to-latest -y", "groups reset billing -t orders:1 --to-offset 12 -y")
 	for range 3 { // Simulate a consumer that repeatedly crashes on the same record.
-		member := n.connect(kgo.ClientID("invoicer"), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		member := n.connect(kgo.ClientID("invoicer"), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"),
+			kgo.DisableAutoCommit())
 		n.must(member.PollFetches(t.Context()).Err())
 		member.Close()
 	}
 	n.produceAtRate("clicks", 2)
-	reader := n.connect(kgo.ClientID("counter"), kgo.ConsumerGroup("analytics"), kgo.ConsumeTopics("clicks"), kgo.AutoCommitInterval(time.Second), kgo.ServerSideBalancer())
+	reader := n.connect(kgo.ClientID("counter"), kgo.ConsumerGroup("analytics"), kgo.ConsumeTopics("clicks"),
+		kgo.AutoCommitInterval(time.Second), kgo.ServerSideBalancer())
 	n.repeatInBackground(func(ctx context.Context) { reader.PollFetches(ctx) })
 	n.runCommands("share reset packers -t mirror --to-offset 15 -y")
 	worker := n.connect(kgo.ClientID("archiver"), kgo.ShareGroup("archive"), kgo.ConsumeTopics("clicks"))
@@ -172,7 +199,9 @@ func TestConsoleWalkthrough(t *testing.T) {
 	t.Run("keyboard behind a proxy", func(t *testing.T) {
 		n := startDemoNode(t)
 		forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.http})
-		forward.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+		forward.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) {
+			w.WriteHeader(http.StatusBadGateway)
+		}
 		proxy := httptest.NewServer(http.StripPrefix("/tools/kafka", forward))
 		defer proxy.Close()
 		n.runBrowserScript("walk.js", proxy.URL+"/tools/kafka/", "keyboard", "dark", "320", *pictures)

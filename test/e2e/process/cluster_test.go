@@ -54,8 +54,12 @@ func (c *cluster) launch(i int) {
 		voters = append(voters, fmt.Sprintf("%d@%s", n+1, address))
 	}
 	p, err := moldau.Launch(moldau.Options{
-		Binary: binary, Dir: c.dirs[i], Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"}, Overrides: append([]string{
-			fmt.Sprint("node.id=", i+1), "listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + c.addresses[clusterSize+i],
+		Binary:  binary,
+		Dir:     c.dirs[i],
+		Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
+		Overrides: append([]string{
+			fmt.Sprint("node.id=", i+1),
+			"listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + c.addresses[clusterSize+i],
 			"controller.quorum.voters=" + strings.Join(voters, ","),
 		}, c.overrides...),
 	})
@@ -110,11 +114,12 @@ func TestClusterSurvivesActiveControllerKill(t *testing.T) {
 	produce := func(from int) {
 		t.Helper()
 		for i := range count {
-			cl.Produce(ctx, &kgo.Record{Topic: "replicated", Value: fmt.Append(nil, from+i)}, func(_ *kgo.Record, err error) {
-				if err != nil {
-					t.Errorf("produce: %v", err)
-				}
-			})
+			cl.Produce(ctx, &kgo.Record{Topic: "replicated", Value: fmt.Append(nil, from+i)},
+				func(_ *kgo.Record, err error) {
+					if err != nil {
+						t.Errorf("produce: %v", err)
+					}
+				})
 		}
 		if err := cl.Flush(ctx); err != nil {
 			t.Fatal(err)
@@ -175,7 +180,8 @@ func TestStatusReportsPausedBrokerWithoutQuorum(t *testing.T) {
 	c.nodes[0].Signal(syscall.SIGSTOP)
 	c.nodes[1].Kill()
 	out, code := runCommand(t, c.nodes[2], "cluster", "status")
-	if code != 1 || !strings.Contains(out, "there is no active controller") || !regexp.MustCompile(`(?m)^ +1 .* unreachable `).MatchString(out) {
+	if code != 1 || !strings.Contains(out, "there is no active controller") ||
+		!regexp.MustCompile(`(?m)^ +1 .* unreachable `).MatchString(out) {
 		t.Errorf("exit code %d: %s", code, out)
 	}
 }

@@ -51,15 +51,18 @@ func TestConsumeErrorSuggestsLogRepair(t *testing.T) {
 		t.Fatal(out)
 	}
 	consume := []string{"consume", "events", "--to", "end", "-X", "request.timeout.ms=2000"}
-	corruptByte(t, filepath.Join(dir, "events-0", "00000000000000000000.log"), 70) // Byte 70 is inside the first record.
+	// Byte 70 is inside the first record.
+	corruptByte(t, filepath.Join(dir, "events-0", "00000000000000000000.log"), 70)
 	out, code := runCommand(t, n, consume...)
-	if code != 1 || !strings.Contains(out, "consume events-0: ") || !strings.Contains(out, "damaged") || !strings.Contains(out, "moldau log repair") {
+	if code != 1 || !strings.Contains(out, "consume events-0: ") || !strings.Contains(out, "damaged") ||
+		!strings.Contains(out, "moldau log repair") {
 		t.Errorf("consume a corrupt batch: exit code %d: %s", code, out)
 	}
 	n.Kill() // After an unclean shutdown, the next start validates the log.
 	n = start(t, dir)
 	out, code = runCommand(t, n, consume...)
-	if code != 1 || !strings.Contains(out, "consume events-0: the partition is offline") || !strings.Contains(out, "moldau log repair") {
+	if code != 1 || !strings.Contains(out, "consume events-0: the partition is offline") ||
+		!strings.Contains(out, "moldau log repair") {
 		t.Errorf("consume an offline partition: exit code %d: %s", code, out)
 	}
 	stop(t, n)

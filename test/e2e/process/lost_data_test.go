@@ -25,14 +25,17 @@ const (
 )
 
 // withNode starts a node, calls use with clients for it, and stops the node.
-func withNode(t *testing.T, dirs string, overrides []string, use func(ctx context.Context, cl *kgo.Client, admin *kadm.Client)) {
+func withNode(
+	t *testing.T, dirs string, overrides []string, use func(ctx context.Context, cl *kgo.Client, admin *kadm.Client),
+) {
 	t.Helper()
 	p, err := moldau.Launch(moldau.Options{Binary: binary, Dir: dirs, Overrides: overrides})
 	if err != nil {
 		t.Fatal(err)
 	}
 	await(t, p)
-	cl, err := kgo.NewClient(kgo.SeedBrokers(p.Addr()), kgo.ConsumeTopics(lostTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+	cl, err := kgo.NewClient(kgo.SeedBrokers(p.Addr()), kgo.ConsumeTopics(lostTopic),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.DefaultProduceTopic(lostTopic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	if err != nil {
 		t.Fatal(err)
@@ -90,7 +93,10 @@ func checkDataIntact(t *testing.T, dirs string, overrides ...string) {
 // startMustFail starts a node that is expected to exit with an error, and returns its output.
 func startMustFail(t *testing.T, dirs string, overrides ...string) string {
 	t.Helper()
-	args := []string{"start", "-o", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "-o", "moldau.http.listener=", "-o", "log.dirs=" + dirs}
+	args := []string{
+		"start", "-o", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "-o", "moldau.http.listener=",
+		"-o", "log.dirs=" + dirs,
+	}
 	for _, o := range overrides {
 		args = append(args, "-o", o)
 	}
@@ -113,18 +119,27 @@ func TestStartupHintRecoversFromLostMetadata(t *testing.T) {
 		overrides []string
 		damage    func(a, b string) error
 		dirs      string // dirs is the value of log.dirs after the damage. A, B and NEW stand for directories.
-		hint      string // hint is the override that the error must suggest. If it is empty, the error must suggest a command instead.
+		// hint is the override that the error must suggest. If it is empty, the error must suggest a command instead.
+		hint string
 	}{
 		"log.dirs is reordered":           {dirs: "B,A", hint: "metadata.log.dir=A"},
 		"a new disk is first in log.dirs": {dirs: "NEW,A,B", hint: "metadata.log.dir=A"},
-		"metadata.log.dir is lost": {dirs: "A,B", overrides: []string{"metadata.log.dir=NEW"}, damage: func(a, _ string) error {
-			return os.RemoveAll(filepath.Join(filepath.Dir(a), "new"))
-		}},
-		metadata + " is lost": {dirs: "A,B", damage: func(a, _ string) error { return os.RemoveAll(filepath.Join(a, metadata)) }},
+		"metadata.log.dir is lost": {
+			dirs:      "A,B",
+			overrides: []string{"metadata.log.dir=NEW"},
+			damage: func(a, _ string) error {
+				return os.RemoveAll(filepath.Join(filepath.Dir(a), "new"))
+			},
+		},
+		metadata + " is lost": {
+			dirs:   "A,B",
+			damage: func(a, _ string) error { return os.RemoveAll(filepath.Join(a, metadata)) },
+		},
 		"directories from a ZooKeeper cluster": {dirs: "A,B", damage: func(a, b string) error {
 			err := os.RemoveAll(filepath.Join(a, metadata))
 			for _, dir := range []string{a, b} {
-				err = errors.Join(err, os.WriteFile(filepath.Join(dir, "meta.properties"), []byte("version=0\nbroker.id=1\ncluster.id=4L6g3nShT-eMCtK--X86sw\n"), 0o600))
+				err = errors.Join(err, os.WriteFile(filepath.Join(dir, "meta.properties"),
+					[]byte("version=0\nbroker.id=1\ncluster.id=4L6g3nShT-eMCtK--X86sw\n"), 0o600))
 				ids, _ := filepath.Glob(dir + "/*/partition.metadata")
 				for _, file := range ids {
 					err = errors.Join(err, os.Remove(file))

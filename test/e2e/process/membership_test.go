@@ -102,7 +102,8 @@ func (o *operator) client(at *moldau.Process) *kgo.Client {
 // too.
 func TestNodesJoinWithoutConfigFile(t *testing.T) {
 	o := newOperator(t, 2)
-	first := o.start(t.TempDir(), "-o moldau.http.listener= -o listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://"+o.addresses[0])
+	first := o.start(t.TempDir(),
+		"-o moldau.http.listener= -o listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://"+o.addresses[0])
 	dir := t.TempDir()
 	bootstrap := "-o controller.quorum.bootstrap.servers=" + o.addresses[0]
 	cl := o.client(first)
@@ -136,14 +137,18 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 		initial = append(initial, fmt.Sprintf("%d@%s:%v", i+1, o.addresses[i], kafka.NewUUID()))
 		dirs = append(dirs, t.TempDir())
 	}
-	common := " -o metadata.log.max.record.bytes.between.snapshots=1000 -o metadata.max.retention.bytes=1 -o moldau.http.listener=" +
-		" -o controller.quorum.auto.join.enable=false -o controller.quorum.bootstrap.servers=" + strings.Join(o.addresses[:size], ",")
+	common := " -o metadata.log.max.record.bytes.between.snapshots=1000 -o metadata.max.retention.bytes=1 -o " +
+		"moldau.http.listener=" +
+		" -o controller.quorum.auto.join.enable=false -o controller.quorum.bootstrap.servers=" +
+		strings.Join(o.addresses[:size], ",")
 	flags := func(i int) string {
-		return fmt.Sprintf("-o process.roles=controller -o node.id=%d -o listeners=CONTROLLER://%s", i+1, o.addresses[i]) + common
+		return fmt.Sprintf("-o process.roles=controller -o node.id=%d -o listeners=CONTROLLER://%s",
+			i+1, o.addresses[i]) + common
 	}
 	var controllers []*moldau.Process
 	for i := range size {
-		out, err := o.command(dirs[i], "format -t MoldauTestCluster00001 -I "+strings.Join(initial, ",")+" "+flags(i)).CombinedOutput()
+		out, err := o.command(dirs[i], "format -t MoldauTestCluster00001 -I "+strings.Join(initial, ",")+" "+flags(i)).
+			CombinedOutput()
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
@@ -151,14 +156,16 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	}
 	broker, laggingDir := o.start(t.TempDir(), common), t.TempDir()
 	lagging := o.start(laggingDir, common+" -o node.id=9")
-	o.setFeature(broker, "eligible.leader.replicas.version", 0, moldau.SafeDowngrade) // A feature change requires that all five controllers have registered.
+	// A feature change requires that all five controllers have registered.
+	o.setFeature(broker, "eligible.leader.replicas.version", 0, moldau.SafeDowngrade)
 	o.setFeature(lagging, "eligible.leader.replicas.version", 1, moldau.Upgrade)
 	o.awaitOutput(broker, "cluster unregister 9", "stop it first")
 
 	o.must(lagging.Stop(o.ctx))
 	controllers[3].Kill()
 	controllers[4].Kill()
-	snapshots := func(dir string) []string { // The snapshot file names are sorted from oldest to newest. The metadata log starts at the oldest snapshot.
+	// The snapshot file names are sorted from oldest to newest. The metadata log starts at the oldest snapshot.
+	snapshots := func(dir string) []string {
 		names, err := fs.Glob(os.DirFS(dir), "moldau-data/__cluster_metadata-0/*.checkpoint")
 		o.must(err)
 		return names
@@ -179,7 +186,8 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 			})
 		}
 	}
-	controllers[0].Kill() // Force an election, so that the controller that changes its address knows neither the leader nor its epoch.
+	// Force an election, so that the controller that changes its address knows neither the leader nor its epoch.
+	controllers[0].Kill()
 	controllers[3] = o.start(dirs[3], flags(3))
 	o.addresses[4] = o.addresses[size]
 	controllers[4], lagging = o.start(dirs[4], flags(4)), o.start(laggingDir, common)
@@ -194,7 +202,8 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	}
 
 	o.awaitOutput(broker, "cluster unregister --controller 1", "it is a voter")
-	o.awaitOutput(broker, "quorum remove 1 --yes", "is not a voter") // The first attempt removes the voter, and the second attempt prints the expected output.
+	// The first attempt removes the voter, and the second attempt prints the expected output.
+	o.awaitOutput(broker, "quorum remove 1 --yes", "is not a voter")
 	o.awaitOutput(broker, "cluster unregister --controller 1", "CONTROLLER_ID_NOT_REGISTERED")
 	controllers[1].Kill() // The two restarted controllers are now needed for a majority.
 	o.setFeature(lagging, "group.version", 0, moldau.SafeDowngrade)

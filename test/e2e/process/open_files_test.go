@@ -23,7 +23,8 @@ func TestIdleConnectionsDoNotExhaustFileDescriptors(t *testing.T) {
 	}
 	web := addresses[0]
 	cmd := exec.Command("sh", "-c", `ulimit -n 256 && exec "$0" "$@"`, binary, "start", "-o", "log.dirs="+t.TempDir(),
-		"-o", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "-o", "controller.quorum.bootstrap.servers=127.0.0.1:0", "-o", "moldau.http.listener="+web)
+		"-o", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "-o",
+		"controller.quorum.bootstrap.servers=127.0.0.1:0", "-o", "moldau.http.listener="+web)
 	p, err := moldau.Run(cmd, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -48,7 +49,8 @@ func TestIdleConnectionsDoNotExhaustFileDescriptors(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	for { // Retry, because a connection counts as idle only after several seconds without traffic.
-		out, err := exec.CommandContext(ctx, binary, "produce", "events", "--create", "-b", p.Addr(), "hello").CombinedOutput()
+		out, err := exec.CommandContext(ctx, binary, "produce", "events", "--create", "-b", p.Addr(), "hello").
+			CombinedOutput()
 		if err == nil {
 			break
 		}

@@ -81,10 +81,12 @@ func TestSignalsStopCleanly(t *testing.T) {
 
 func TestPortInUseErrorHasHint(t *testing.T) {
 	p := start(t, t.TempDir())
-	out, err := exec.CommandContext(t.Context(), binary, "start", "-o", "log.dirs="+t.TempDir(), "-o", "listeners=PLAINTEXT://"+p.Addr()+",CONTROLLER://localhost:0",
+	out, err := exec.CommandContext(t.Context(), binary, "start", "-o", "log.dirs="+t.TempDir(), "-o",
+		"listeners=PLAINTEXT://"+p.Addr()+",CONTROLLER://localhost:0",
 		"-o", "moldau.http.listener=").CombinedOutput()
 	exit := (*exec.ExitError)(nil)
-	if !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.Contains(string(out), "another address with listeners") {
+	if !errors.As(err, &exit) || exit.ExitCode() != 1 ||
+		!strings.Contains(string(out), "another address with listeners") {
 		t.Fatalf("%v: %s", err, out)
 	}
 }

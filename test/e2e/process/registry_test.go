@@ -24,7 +24,8 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-var registryFaults = flag.Int("registry-faults", 2, "number of failures of the _schemas leader; every third is a pause, and the others are kills")
+var registryFaults = flag.Int("registry-faults", 2,
+	"number of failures of the _schemas leader; every third is a pause, and the others are kills")
 
 // registrars runs eight clients that register schemas at random registries, and checks the responses for conflicts.
 type registrars struct {
@@ -62,7 +63,13 @@ func (r *registrars) request(ctx context.Context, address, method, path, body st
 
 func startRegistrars(o *operator) *registrars {
 	ctx, stop := context.WithCancel(o.ctx)
-	r := &registrars{operator: o, stop: stop, schemas: map[int]string{}, ids: map[string]int{}, versions: map[string]int{}}
+	r := &registrars{
+		operator: o,
+		stop:     stop,
+		schemas:  map[int]string{},
+		ids:      map[string]int{},
+		versions: map[string]int{},
+	}
 	o.t.Cleanup(func() {
 		stop()
 		r.running.Wait()
@@ -71,7 +78,8 @@ func startRegistrars(o *operator) *registrars {
 		r.running.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				// Clients share subjects, and two clients register each schema, so that registrations race.
-				r.register(ctx, fmt.Sprint("no+topic", n/4, "-", client%3), fmt.Sprintf(`{"type":"int","n":%d}`, 4*n+client/2))
+				r.register(ctx, fmt.Sprint("no+topic", n/4, "-", client%3),
+					fmt.Sprintf(`{"type":"int","n":%d}`, 4*n+client/2))
 				time.Sleep(20 * time.Millisecond) // The sleep limits the request rate.
 			}
 		})
@@ -81,7 +89,8 @@ func startRegistrars(o *operator) *registrars {
 
 func (r *registrars) register(ctx context.Context, subject, schema string) {
 	var acked schemaVersion
-	status := r.request(ctx, r.addresses[rand.N(len(r.addresses))], "POST", "/subjects/"+subject+"/versions", fmt.Sprintf(`{"schema":%q}`, schema), &acked)
+	status := r.request(ctx, r.addresses[rand.N(len(r.addresses))], "POST", "/subjects/"+subject+"/versions",
+		fmt.Sprintf(`{"schema":%q}`, schema), &acked)
 	if status != http.StatusOK {
 		if status/100 == 4 {
 			r.t.Errorf("registering %s under %s was rejected with status %d", schema, subject, status)
@@ -92,7 +101,8 @@ func (r *registrars) register(ctx context.Context, subject, schema string) {
 		var found schemaVersion
 		status := r.request(ctx, address, "GET", fmt.Sprint("/schemas/ids/", acked.ID), "", &found)
 		if status != 0 && status < 500 && found.Schema != schema {
-			r.t.Errorf("ID %d was acknowledged for %s, but %s responds with %d %s", acked.ID, schema, address, status, found.Schema)
+			r.t.Errorf("ID %d was acknowledged for %s, but %s responds with %d %s",
+				acked.ID, schema, address, status, found.Schema)
 		}
 	}
 	r.record(schemaVersion{subject, schema, acked.Version, acked.ID})
@@ -108,7 +118,8 @@ func (r *registrars) record(v schemaVersion) {
 	id := r.ids[v.Schema]
 	other := r.versions[v.path()]
 	if schema != "" && schema != v.Schema || id != 0 && id != v.ID || other != 0 && other != v.ID {
-		r.t.Errorf("%+v conflicts with earlier results: the ID had the schema %s, the schema had the ID %d, and the version had the ID %d", v, schema, id, other)
+		r.t.Errorf("%+v conflicts with earlier results: "+
+			"the ID had the schema %s, the schema had the ID %d, and the version had the ID %d", v, schema, id, other)
 	}
 	r.schemas[v.ID], r.ids[v.Schema], r.versions[v.path()] = v.Schema, v.ID, v.ID
 	r.acknowledged++
@@ -187,7 +198,9 @@ func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
 		r.awaitMore(20)
 		var leader int
 		r.awaitThat("three replicas in sync", func() bool {
-			resp, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new(kafka.SchemasTopic)}}}).RequestWith(o.ctx, client)
+			resp, err := (&kmsg.MetadataRequest{
+				Topics: []kmsg.MetadataRequestTopic{{Topic: new(kafka.SchemasTopic)}},
+			}).RequestWith(o.ctx, client)
 			if err != nil || len(resp.Topics[0].Partitions) == 0 {
 				return false
 			}
@@ -197,7 +210,9 @@ func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
 		})
 		if fault%3 == 0 {
 			c.nodes[leader].Signal(syscall.SIGSTOP)
-			r.awaitMore(9) // At most eight requests are in flight, so the ninth registration must have been sent after the leader was paused.
+			// At most eight requests are in flight, so the ninth registration must have been sent after the leader was
+			// paused.
+			r.awaitMore(9)
 			c.nodes[leader].Signal(syscall.SIGCONT)
 			continue
 		}

@@ -27,7 +27,8 @@ func TestRollingRestartCausesNoErrorsOrDataLoss(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	admin := kadm.NewClient(c.client())
-	_, err := admin.CreateTopic(ctx, rollingPartitions, clusterSize, map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}, rollingTopic)
+	_, err := admin.CreateTopic(ctx, rollingPartitions, clusterSize,
+		map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}, rollingTopic)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +41,11 @@ func TestRollingRestartCausesNoErrorsOrDataLoss(t *testing.T) {
 		go func() {
 			defer func() { done <- cl }()
 			ledger.Produce(producing, cl, history.SteadyProducer{
-				Name: fmt.Sprint("producer-", i), Topic: rollingTopic, Partitions: rollingPartitions, Interval: 2 * time.Millisecond, Fail: func(err error) { t.Error(err) },
+				Name:       fmt.Sprint("producer-", i),
+				Topic:      rollingTopic,
+				Partitions: rollingPartitions,
+				Interval:   2 * time.Millisecond,
+				Fail:       func(err error) { t.Error(err) },
 			})
 		}()
 	}

@@ -53,7 +53,8 @@ func TestSecuringRunningClusterCausesNoErrors(t *testing.T) {
 
 			t.Logf("%d records were acknowledged", ledger.AckedRecords())
 			w.must(ledger.ReadAll(w.ctx, w.client(w.clientOptions("billing")...)))
-			member := w.client(append(w.clientOptions("billing"), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"))...)
+			member := w.client(append(w.clientOptions("billing"), kgo.ConsumerGroup("billing"),
+				kgo.ConsumeTopics("orders"))...)
 			w.must(member.PollFetches(w.ctx).Err())
 			w.must(member.CommitUncommittedOffsets(w.ctx))
 			member.Close()
@@ -91,7 +92,12 @@ type walkthrough struct {
 func newWalkthrough(t *testing.T, quorum string) *walkthrough {
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	t.Cleanup(cancel)
-	w := &walkthrough{cluster: &cluster{t: t, nodes: make([]*moldau.Process, clusterSize)}, ctx: ctx, dir: t.TempDir(), quorum: quorum}
+	w := &walkthrough{
+		cluster: &cluster{t: t, nodes: make([]*moldau.Process, clusterSize)},
+		ctx:     ctx,
+		dir:     t.TempDir(),
+		quorum:  quorum,
+	}
 	page, err := os.ReadFile("../../../docs/ops/security.md")
 	w.must(err)
 	w.blocks = regexp.MustCompile("(?s)```(\\w+)\n(.*?)```").FindAllStringSubmatch(string(page), -1)
@@ -112,7 +118,8 @@ func newWalkthrough(t *testing.T, quorum string) *walkthrough {
 			pairs = append(pairs, fixedQuorum, quorum, fmt.Sprint(i+1, "@"), "")
 		}
 	}
-	w.localize, w.exports = strings.NewReplacer(pairs...), "export MOLDAU_BROKERS="+strings.Join(w.addressesFor(9092), ",")+"\n"
+	w.localize, w.exports = strings.NewReplacer(pairs...),
+		"export MOLDAU_BROKERS="+strings.Join(w.addressesFor(9092), ",")+"\n"
 	return w
 }
 
@@ -163,7 +170,8 @@ func (w *walkthrough) shell(script string) {
 func (w *walkthrough) configure() {
 	w.settings += w.nextBlock("properties")
 	for i, name := range nodeNames {
-		text := fmt.Sprintf("node.id=%d\nprocess.roles=broker,controller\nlog.dirs=%s\nmoldau.http.listener=\n", i+1, filepath.Join(w.dir, name)) +
+		text := fmt.Sprintf("node.id=%d\nprocess.roles=broker,controller\nlog.dirs=%s\nmoldau.http.listener=\n", i+1,
+			filepath.Join(w.dir, name)) +
 			"offsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n"
 		set := map[string]string{}
 		for line := range strings.Lines(w.localize.Replace(strings.ReplaceAll(w.settings, "NODE", name))) {
@@ -245,17 +253,24 @@ func (w *walkthrough) produce(ledger *history.Ledger, name string, opts ...kgo.O
 	// A stopping broker may close a connection that it has just accepted. By default, franz-go interprets that as a
 	// missing TLS setting and fails the records.
 	opts = append(opts, kgo.AlwaysRetryEOF())
-	cl := w.client(append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond))...)
+	cl := w.client(append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MetadataMinAge(100*time.Millisecond))...)
 	ctx, cancel := context.WithCancel(w.ctx)
 	failures := make(chan error, 1)
 	var producing sync.WaitGroup
 	producing.Go(func() {
-		ledger.Produce(ctx, cl, history.SteadyProducer{Name: name, Topic: "orders", Partitions: 3, Interval: 5 * time.Millisecond, Fail: func(err error) {
-			select {
-			case failures <- err:
-			default:
-			}
-		}})
+		ledger.Produce(ctx, cl, history.SteadyProducer{
+			Name:       name,
+			Topic:      "orders",
+			Partitions: 3,
+			Interval:   5 * time.Millisecond,
+			Fail: func(err error) {
+				select {
+				case failures <- err:
+				default:
+				}
+			},
+		})
 	})
 	return func() {
 		cancel()
@@ -277,8 +292,10 @@ func (w *walkthrough) checkAudit() {
 	}
 	intruder := `"denied".*User:billing.*"WRITE".*"orders"`
 	for _, want := range []string{
-		`"allowed".*User:ANONYMOUS.*"Produce"`, `"login","allowed":true.*User:CN=two.*"QUORUM".*"SSL"`, `"login","allowed":true.*User:shop.*SCRAM-SHA-512`,
-		`"change".*User:CN=admin.*user shop`, `"change".*User:CN=admin.*ALLOW User:shop WRITE`, `"allowed".*User:shop.*"Produce"`, intruder,
+		`"allowed".*User:ANONYMOUS.*"Produce"`, `"login","allowed":true.*User:CN=two.*"QUORUM".*"SSL"`,
+		`"login","allowed":true.*User:shop.*SCRAM-SHA-512`,
+		`"change".*User:CN=admin.*user shop`, `"change".*User:CN=admin.*ALLOW User:shop WRITE`,
+		`"allowed".*User:shop.*"Produce"`, intruder,
 	} {
 		if !slices.ContainsFunc(lines, regexp.MustCompile(want).MatchString) {
 			w.t.Errorf("no line of the audit log matches %s", want)

@@ -54,14 +54,18 @@ func TestContainerAcceptsKafkaImageSettings(t *testing.T) {
 		},
 		"variables for a whole node": {
 			environ: []string{
-				"KAFKA_NODE_ID=1", "KAFKA_PROCESS_ROLES=broker,controller", "KAFKA_LISTENERS=INSIDE://localhost:0,CONTROLLER://localhost:0",
-				"KAFKA_ADVERTISED_LISTENERS=INSIDE://localhost:9092", "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER", "KAFKA_INTER_BROKER_LISTENER_NAME=INSIDE",
-				"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=INSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT", "KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9093",
+				"KAFKA_NODE_ID=1", "KAFKA_PROCESS_ROLES=broker,controller",
+				"KAFKA_LISTENERS=INSIDE://localhost:0,CONTROLLER://localhost:0",
+				"KAFKA_ADVERTISED_LISTENERS=INSIDE://localhost:9092", "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
+				"KAFKA_INTER_BROKER_LISTENER_NAME=INSIDE",
+				"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=INSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT",
+				"KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9093",
 				"KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1", "KAFKA_HEAP_OPTS=-Xmx1G",
 			}, dir: "data",
 		},
 		"a mounted file": {
-			mounted: "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\nlisteners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0\n" +
+			mounted: "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n" +
+				"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0\n" +
 				"controller.quorum.bootstrap.servers=localhost:0\nlog.dirs=ROOT/elsewhere\n", dir: "elsewhere",
 		},
 	} {
@@ -73,7 +77,8 @@ func TestContainerAcceptsKafkaImageSettings(t *testing.T) {
 				}
 			}
 			// Also replace the ports in the image's default configuration, because they may be in use on this machine.
-			place := strings.NewReplacer("/mnt/shared/config", root+"/config", "/var/lib/kafka/data", root+"/data", "/etc/kafka/docker", root+"/bin",
+			place := strings.NewReplacer("/mnt/shared/config", root+"/config", "/var/lib/kafka/data", root+"/data",
+				"/etc/kafka/docker", root+"/bin",
 				"://:9092", "://localhost:0", "localhost:9093", "localhost:0").Replace
 			for _, file := range []string{"run", "server.properties"} {
 				text, err := os.ReadFile(filepath.Join("../../../deploy/docker", file))
@@ -86,7 +91,8 @@ func TestContainerAcceptsKafkaImageSettings(t *testing.T) {
 				}
 			}
 			if c.mounted != "" {
-				err := os.WriteFile(filepath.Join(root, "config/server.properties"), []byte(strings.ReplaceAll(c.mounted, "ROOT", root)), 0o600)
+				err := os.WriteFile(filepath.Join(root, "config/server.properties"),
+					[]byte(strings.ReplaceAll(c.mounted, "ROOT", root)), 0o600)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -96,7 +102,9 @@ func TestContainerAcceptsKafkaImageSettings(t *testing.T) {
 			}
 			cmd := exec.Command(filepath.Join(root, "bin/run"))
 			cmd.Dir = filepath.Join(root, "data")
-			cmd.Env = append([]string{"PATH=" + root + "/bin:" + os.Getenv("PATH"), "KAFKA_MOLDAU_HTTP_LISTENER=localhost:0"}, c.environ...)
+			cmd.Env = append(
+				[]string{"PATH=" + root + "/bin:" + os.Getenv("PATH"), "KAFKA_MOLDAU_HTTP_LISTENER=localhost:0"},
+				c.environ...)
 			p, err := moldau.Run(cmd, nil)
 			if err != nil {
 				t.Fatal(err)

@@ -20,12 +20,18 @@ func TestStandaloneRESTProxyWhenDefaultPortIsInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	taken, listenErr := net.Listen("tcp", "127.0.0.1:8082")
-	node, err := moldau.Start(t.Context(), moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{"moldau.http.listener=" + addresses[0], "moldau.registry.listener="}})
+	node, err := moldau.Start(t.Context(), moldau.Options{
+		Binary:    binary,
+		Dir:       t.TempDir(),
+		Overrides: []string{"moldau.http.listener=" + addresses[0], "moldau.registry.listener="},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer node.Kill()
-	if listenErr == nil { // Check the warning only if this test holds the port, because another process may have released it in the meantime.
+	if listenErr == nil {
+		// Check the warning only if this test holds the port, because another process may have released it in the
+		// meantime.
 		taken.Close()
 		if !strings.Contains(node.Output(), "Set moldau.rest.listener to another one") {
 			t.Errorf("the log has no warning about the occupied port:\n%s", node.Output())
@@ -36,7 +42,8 @@ func TestStandaloneRESTProxyWhenDefaultPortIsInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer proxy.Kill()
-	for deadline := time.Now().Add(time.Minute); !strings.Contains(proxy.Output(), "Service is ready"); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); !strings.Contains(proxy.Output(),
+		"Service is ready"); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal(proxy.Output())
 		}
@@ -50,7 +57,8 @@ func TestStandaloneRESTProxyWhenDefaultPortIsInUse(t *testing.T) {
 		body, _ := io.ReadAll(resp.Body)
 		return string(body)
 	}
-	sent := text(http.Post("http://"+addresses[1]+path, "application/json", strings.NewReader(`{"value":{"type":"AVRO","schema":"\"long\"","data":7}}`)))
+	sent := text(http.Post("http://"+addresses[1]+path, "application/json",
+		strings.NewReader(`{"value":{"type":"AVRO","schema":"\"long\"","data":7}}`)))
 	for _, base := range []string{addresses[1], addresses[0] + "/rest"} {
 		if got := text(http.Get("http://" + base + path)); !strings.Contains(got, `"type":"AVRO","data":7`) {
 			t.Errorf("sent %s, read %s", sent, got)

@@ -33,19 +33,29 @@ func TestClientsAuthenticateWithEverySASLMechanism(t *testing.T) {
 		return login{"SCRAM-SHA-512", created.TokenID, scram.TokenPassword(created.HMAC), true}
 	}
 	good := []login{token(time.Hour), {"GSSAPI", "alice", "kafka", false}, {"OAUTHBEARER", "alice", secret, false}}
-	bad := []login{token(time.Millisecond), {"GSSAPI", "alice", "other", false}, {"OAUTHBEARER", "elsewhere", secret, false}, {"OAUTHBEARER", "expired", secret, false}}
+	bad := []login{
+		token(time.Millisecond), {"GSSAPI", "alice", "other", false}, {"OAUTHBEARER", "elsewhere", secret, false}, {
+			"OAUTHBEARER", "expired", secret, false,
+		},
+	}
 	for _, m := range mechanisms[:3] {
 		good = append(good, login{m, "alice", secret, false})
 		bad = append(bad, login{m, "alice", "wrong", false}, login{m, "unknown", secret, false})
 	}
 	admin.Close()
 	rejected := regexp.MustCompile(`(?i)Authentication.failed|invalid_token|expired|unexpected data in oauth`)
-	for name, client := range map[string]func(string, []login) []string{"Java": f.java, "librdkafka": forEachLogin(f.librdkafka), "franz-go": forEachLogin(f.franzGo), "moldau": forEachLogin(f.cli)} {
+	for name, client := range map[string]func(string, []login) []string{
+		"Java":       f.java,
+		"librdkafka": forEachLogin(f.librdkafka),
+		"franz-go":   forEachLogin(f.franzGo),
+		"moldau":     forEachLogin(f.cli),
+	} {
 		reauthsBefore := n.metricSum("successful_reauthentication")
 		all := append(good, bad...)
 		for i, outcome := range client(n.broker, all) {
 			t.Logf("%s, %s as %s: %.150s", name, all[i].mechanism, all[i].user, strings.ReplaceAll(outcome, "\n", " "))
-			if outcome != noTokens && (i < len(good) && outcome != "ok" || i >= len(good) && !rejected.MatchString(outcome)) {
+			if outcome != noTokens &&
+				(i < len(good) && outcome != "ok" || i >= len(good) && !rejected.MatchString(outcome)) {
 				t.Errorf("%s, %+v: %s", name, all[i], outcome)
 			}
 		}
@@ -54,7 +64,8 @@ func TestClientsAuthenticateWithEverySASLMechanism(t *testing.T) {
 		}
 	}
 	// The CLI can also authenticate with the ticket cache that kinit created.
-	f.do(*binary, "topics", "list", "-b", n.broker, "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.kerberos.service.name=kafka")
+	f.do(*binary, "topics", "list", "-b", n.broker, "-X", "security.protocol=SASL_PLAINTEXT", "-X",
+		"sasl.kerberos.service.name=kafka")
 }
 
 // Five Moldau nodes, each authenticating with a different mechanism, and an Apache Kafka broker replicate from each
@@ -77,7 +88,8 @@ func TestNodesAuthenticateWithEverySASLMechanism(t *testing.T) {
 	defer client.Close()
 	must(kadm.NewClient(client).CreateTopic(f.ctx, 6, 6, map[string]*string{"min.insync.replicas": new("6")}, "t"))
 	for _, n := range nodes {
-		for before := n.metricSum("successful_reauthentication"); n.metricSum("successful_reauthentication") < before+len(nodes); time.Sleep(sessionLifetime / 10) {
+		for before := n.metricSum("successful_reauthentication"); n.metricSum("successful_reauthentication") <
+			before+len(nodes); time.Sleep(sessionLifetime / 10) {
 			for p := range int32(6) {
 				must(0, client.ProduceSync(f.ctx, &kgo.Record{Topic: "t", Partition: p}).FirstErr())
 			}
@@ -97,8 +109,8 @@ func forEachLogin(one func(broker string, l login) string) func(string, []login)
 	}
 }
 
-// sendDuration returns how long a client keeps sending requests. For one mechanism, it exceeds the session lifetime, which
-// forces a reauthentication.
+// sendDuration returns how long a client keeps sending requests. For one mechanism, it exceeds the session lifetime,
+// which forces a reauthentication.
 func (l login) sendDuration() time.Duration {
 	if l.mechanism == "SCRAM-SHA-256" {
 		return sessionLifetime * 3 / 2
@@ -122,9 +134,13 @@ func (f *fixture) cli(broker string, l login) string {
 }
 
 func (f *fixture) java(broker string, logins []login) []string {
-	args := []string{"-XX:+UseSerialGC", "-Dlog4j2.level=OFF", "-cp", filepath.Join(os.Getenv("KAFKA_LIBS"), "*"), "testdata/Login.java"}
+	args := []string{
+		"-XX:+UseSerialGC", "-Dlog4j2.level=OFF", "-cp", filepath.Join(os.Getenv("KAFKA_LIBS"), "*"),
+		"testdata/Login.java",
+	}
 	for i, l := range logins {
-		args = append(args, f.write(fmt.Sprint("java", i), append(f.properties(broker, l), fmt.Sprint("stay.ms=", l.sendDuration().Milliseconds()))...))
+		args = append(args, f.write(fmt.Sprint("java", i),
+			append(f.properties(broker, l), fmt.Sprint("stay.ms=", l.sendDuration().Milliseconds()))...))
 	}
 	out, err := exec.CommandContext(f.ctx, "java", args...).CombinedOutput()
 	var outcomes []string
@@ -142,14 +158,17 @@ const noTokens = "the client does not support delegation tokens"
 // librdkafka authenticates with Python's librdkafka. That build has no GSSAPI support, so GSSAPI uses kcat with the
 // system's librdkafka.
 func (f *fixture) librdkafka(broker string, l login) string {
-	args := append([]string{"testdata/login.py", fmt.Sprint("stay.ms=", l.sendDuration().Milliseconds())}, f.properties(broker, l)[:4]...)
+	args := append([]string{"testdata/login.py", fmt.Sprint("stay.ms=", l.sendDuration().Milliseconds())},
+		f.properties(broker, l)[:4]...)
 	switch {
 	case l.token:
 		return noTokens
 	case l.mechanism == "GSSAPI":
-		return f.try("kcat", "-L", "-b", broker, "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.kerberos.service.name="+l.password, "-X", "sasl.kerberos.kinit.cmd=true")
+		return f.try("kcat", "-L", "-b", broker, "-X", "security.protocol=SASL_PLAINTEXT", "-X",
+			"sasl.kerberos.service.name="+l.password, "-X", "sasl.kerberos.kinit.cmd=true")
 	case l.mechanism == "OAUTHBEARER":
-		args = append(args, "sasl.oauthbearer.method=oidc", "sasl.oauthbearer.client.id="+l.user, "sasl.oauthbearer.client.secret="+l.password)
+		args = append(args, "sasl.oauthbearer.method=oidc", "sasl.oauthbearer.client.id="+l.user,
+			"sasl.oauthbearer.client.secret="+l.password)
 	default:
 		args = append(args, "sasl.username="+l.user, "sasl.password="+l.password)
 	}
@@ -163,7 +182,8 @@ func (f *fixture) franzGo(broker string, l login) string {
 	client := f.franz(broker, l)
 	defer client.Close()
 	err := client.Ping(f.ctx)
-	for end := time.Now().Add(l.sendDuration()); err == nil && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(
+		l.sendDuration()); err == nil && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		err = client.Ping(f.ctx)
 	}
 	if err != nil {
@@ -175,8 +195,11 @@ func (f *fixture) franzGo(broker string, l login) string {
 func (f *fixture) franz(broker string, l login) *kgo.Client {
 	auth := franzscram.Auth{User: l.user, Pass: l.password, IsToken: l.token}
 	mechanism := map[string]sasl.Mechanism{
-		"PLAIN": plain.Auth{User: l.user, Pass: l.password}.AsMechanism(), "SCRAM-SHA-256": auth.AsSha256Mechanism(), "SCRAM-SHA-512": auth.AsSha512Mechanism(),
-		"OAUTHBEARER": oauth.Auth{Token: f.provider.Token(l.user, sasltest.InvalidClaims(l.user))}.AsMechanism(),
+		"PLAIN":         plain.Auth{User: l.user, Pass: l.password}.AsMechanism(),
+		"SCRAM-SHA-256": auth.AsSha256Mechanism(),
+		"SCRAM-SHA-512": auth.AsSha512Mechanism(),
+		"OAUTHBEARER":   oauth.Auth{Token: f.provider.Token(l.user, sasltest.InvalidClaims(l.user))}.AsMechanism(),
 	}[l.mechanism]
-	return must(kgo.NewClient(kgo.SeedBrokers(broker), kgo.SASL(mechanism), kgo.RecordPartitioner(kgo.ManualPartitioner())))
+	return must(kgo.NewClient(kgo.SeedBrokers(broker), kgo.SASL(mechanism),
+		kgo.RecordPartitioner(kgo.ManualPartitioner())))
 }

@@ -61,13 +61,15 @@ func newFixture(t *testing.T) *fixture {
 	f := &fixture{t, ctx, t.TempDir(), sasltest.Start(t)}
 	address := must(moldau.FreeAddresses(1))[0]
 	conf := f.write("krb5.conf",
-		"[libdefaults]", "default_realm = EXAMPLE", "udp_preference_limit = 1", "rdns = false", "dns_canonicalize_hostname = false", `qualify_shortname = ""`, "dns_lookup_kdc = false",
+		"[libdefaults]", "default_realm = EXAMPLE", "udp_preference_limit = 1",
+		"rdns = false", "dns_canonicalize_hostname = false", `qualify_shortname = ""`, "dns_lookup_kdc = false",
 		"[realms]", "EXAMPLE = {", "kdc = "+address, "kdc_listen = "+address, "kdc_tcp_listen = "+address,
 		"database_name = "+f.path("principals"), "key_stash_file = "+f.path("stash"), "}")
 	t.Setenv("KRB5_CONFIG", conf)
 	t.Setenv("KRB5_KDC_PROFILE", conf)
 	t.Setenv("KRB5CCNAME", "FILE:"+f.path("tickets"))
-	t.Setenv("JDK_JAVA_OPTIONS", "-XX:TieredStopAtLevel=1 -Djava.security.krb5.conf="+conf+" -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls="+f.provider.URL+"/keys,"+f.provider.URL+"/token")
+	t.Setenv("JDK_JAVA_OPTIONS", "-XX:TieredStopAtLevel=1 -Djava.security.krb5.conf="+conf+
+		" -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls="+f.provider.URL+"/keys,"+f.provider.URL+"/token")
 	t.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin")
 	f.do("kdb5_util", "create", "-s", "-P", secret)
 	for _, principal := range []string{"kafka/localhost", "other/localhost", "alice"} {
@@ -77,7 +79,9 @@ func newFixture(t *testing.T) *fixture {
 	kdc := exec.CommandContext(ctx, "krb5kdc", "-n")
 	must(0, kdc.Start())
 	t.Cleanup(func() { kdc.Wait() })
-	f.await("the KDC responds", func() bool { return exec.Command("kinit", "-kt", f.path("keytab"), "alice").Run() == nil })
+	f.await("the KDC responds", func() bool {
+		return exec.Command("kinit", "-kt", f.path("keytab"), "alice").Run() == nil
+	})
 	return f
 }
 
@@ -121,25 +125,35 @@ type login struct {
 func (f *fixture) jaas(l login) string {
 	switch l.mechanism {
 	case "GSSAPI":
-		return fmt.Sprintf(`com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab=%q principal="%s@EXAMPLE" serviceName=%q`, f.path("keytab"), l.user, l.password)
+		return fmt.Sprintf(`com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true `+
+			`keyTab=%q principal="%s@EXAMPLE" serviceName=%q`, f.path("keytab"), l.user, l.password)
 	case "OAUTHBEARER":
-		return fmt.Sprintf("%soauthbearer.OAuthBearerLoginModule required clientId=%q clientSecret=%q", classes, l.user, l.password)
+		return fmt.Sprintf("%soauthbearer.OAuthBearerLoginModule required clientId=%q clientSecret=%q",
+			classes, l.user, l.password)
 	case "PLAIN":
 		return fmt.Sprintf("%splain.PlainLoginModule required username=%q password=%q", classes, l.user, l.password)
 	}
-	return fmt.Sprintf("%sscram.ScramLoginModule required username=%q password=%q tokenauth=%v", classes, l.user, l.password, l.token)
+	return fmt.Sprintf("%sscram.ScramLoginModule required username=%q password=%q tokenauth=%v",
+		classes, l.user, l.password, l.token)
 }
 
 // settings returns the configuration of a Moldau or Apache Kafka node that accepts all SASL mechanisms. The argument is
 // the mechanism that the node uses to connect to other nodes.
 func (f *fixture) settings(own string) map[string]string {
 	s := map[string]string{
-		"listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name": "PLAINTEXT",
-		"sasl.enabled.mechanisms": strings.Join(mechanisms, ","), "sasl.mechanism.inter.broker.protocol": own, "sasl.mechanism.controller.protocol": own,
-		"sasl.oauthbearer.jwks.endpoint.url": f.provider.URL + "/keys", "sasl.oauthbearer.token.endpoint.url": f.provider.URL + "/token",
-		"sasl.oauthbearer.expected.audience": sasltest.Audience, "sasl.oauthbearer.expected.issuer": sasltest.Issuer,
-		"sasl.kerberos.service.name": "kafka", "moldau.sasl.kerberos.conf": f.path("krb5.conf"),
-		"delegation.token.secret.key": "key", "connections.max.reauth.ms": strconv.Itoa(int(sessionLifetime.Milliseconds())),
+		"listener.security.protocol.map":       "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+		"inter.broker.listener.name":           "PLAINTEXT",
+		"sasl.enabled.mechanisms":              strings.Join(mechanisms, ","),
+		"sasl.mechanism.inter.broker.protocol": own,
+		"sasl.mechanism.controller.protocol":   own,
+		"sasl.oauthbearer.jwks.endpoint.url":   f.provider.URL + "/keys",
+		"sasl.oauthbearer.token.endpoint.url":  f.provider.URL + "/token",
+		"sasl.oauthbearer.expected.audience":   sasltest.Audience,
+		"sasl.oauthbearer.expected.issuer":     sasltest.Issuer,
+		"sasl.kerberos.service.name":           "kafka",
+		"moldau.sasl.kerberos.conf":            f.path("krb5.conf"),
+		"delegation.token.secret.key":          "key",
+		"connections.max.reauth.ms":            strconv.Itoa(int(sessionLifetime.Milliseconds())),
 	}
 	for _, listener := range []string{"PLAINTEXT", "CONTROLLER"} {
 		for _, m := range mechanisms {
@@ -151,7 +165,8 @@ func (f *fixture) settings(own string) map[string]string {
 			case "PLAIN":
 				entry += fmt.Sprintf(" user_%s=%q user_alice=%[2]q", node, secret)
 			case "OAUTHBEARER":
-				s[prefix+"sasl.server.callback.handler.class"] = classes + "oauthbearer.OAuthBearerValidatorCallbackHandler"
+				s[prefix+"sasl.server.callback.handler.class"] = classes +
+					"oauthbearer.OAuthBearerValidatorCallbackHandler"
 				s[prefix+"sasl.login.callback.handler.class"] = classes + "oauthbearer.OAuthBearerLoginCallbackHandler"
 			}
 			s[prefix+"sasl.jaas.config"] = entry + ";"
@@ -182,8 +197,10 @@ func (f *fixture) start(own ...string) []process {
 	}
 	for i, n := range nodes {
 		lines := []string{
-			fmt.Sprint("node.id=", 10+i), "process.roles=broker,controller", "controller.listener.names=CONTROLLER", "log.dirs=" + f.TempDir(),
-			"listeners=PLAINTEXT://" + n.broker + ",CONTROLLER://" + n.controller, "controller.quorum.voters=" + voters(nodes), "moldau.http.listener=" + n.http,
+			fmt.Sprint("node.id=", 10+i), "process.roles=broker,controller", "controller.listener.names=CONTROLLER",
+			"log.dirs=" + f.TempDir(),
+			"listeners=PLAINTEXT://" + n.broker + ",CONTROLLER://" + n.controller,
+			"controller.quorum.voters=" + voters(nodes), "moldau.http.listener=" + n.http,
 		}
 		for key, value := range f.settings(own[i]) {
 			lines = append(lines, key+"="+value)
@@ -198,7 +215,8 @@ func (f *fixture) start(own ...string) []process {
 		f.Cleanup(func() {
 			nodes[i].Kill()
 			if f.Failed() || strings.Contains(nodes[i].Output(), secret) {
-				f.Errorf("log of the node that uses %s (it must not contain the secret):\n%s", own[i], nodes[i].Output())
+				f.Errorf("log of the node that uses %s (it must not contain the secret):\n%s",
+					own[i], nodes[i].Output())
 			}
 		})
 	}
@@ -222,7 +240,8 @@ func voters(nodes []process) string {
 func (p process) metricSum(metric string) (n int) {
 	resp := must(http.Get("http://" + p.http + "/metrics"))
 	defer resp.Body.Close()
-	for _, m := range regexp.MustCompile(`(?m)_`+metric+`\w*\{.*\} (\d+)$`).FindAllSubmatch(must(io.ReadAll(resp.Body)), -1) {
+	for _, m := range regexp.MustCompile(`(?m)_`+metric+`\w*\{.*\} (\d+)$`).
+		FindAllSubmatch(must(io.ReadAll(resp.Body)), -1) {
 		n += must(strconv.Atoi(string(m[1])))
 	}
 	return n

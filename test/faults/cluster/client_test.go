@@ -37,8 +37,11 @@ var libraries = []struct {
 }{
 	{"franz-go", 200, func(c *cluster, w *tracker) client {
 		return consume(c.connect(
-			kgo.WithLogger(kgo.BasicLogger(newLog(c.t, w.name), kgo.LogLevelInfo, func() string { return time.Now().Format("15:04:05.000 ") })),
-			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1), kgo.StopProducerOnDataLossDetected(),
+			kgo.WithLogger(kgo.BasicLogger(newLog(c.t, w.name), kgo.LogLevelInfo, func() string {
+				return time.Now().Format("15:04:05.000 ")
+			})),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
+			kgo.StopProducerOnDataLossDetected(),
 			kgo.ConsumerGroup(w.name), kgo.ConsumeTopics(topicNames()...), kgo.HeartbeatInterval(time.Second),
 			kgo.SessionTimeout(2*requestTimeout), kgo.RebalanceTimeout(2*requestTimeout),
 		), w)
@@ -60,8 +63,10 @@ func topicNames() []string { return slices.Sorted(maps.Keys(topics)) }
 func (c *cluster) connect(opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(c.bootstrap()...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(100 * time.Millisecond),
-		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }), kgo.FetchMaxWait(500 * time.Millisecond),
-		kgo.DialTimeout(requestTimeout / 2), kgo.RequestTimeoutOverhead(requestTimeout / 2), kgo.ProduceRequestTimeout(requestTimeout / 2),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
+		kgo.FetchMaxWait(500 * time.Millisecond),
+		kgo.DialTimeout(requestTimeout / 2), kgo.RequestTimeoutOverhead(requestTimeout / 2),
+		kgo.ProduceRequestTimeout(requestTimeout / 2),
 	}, c.secured.options, opts)...)
 	must(c.t, err)
 	c.t.Cleanup(cl.Close)
@@ -127,7 +132,8 @@ type program struct {
 
 func startProgram(c *cluster, w *tracker, name string, args ...string) *program {
 	ctx, kill := context.WithCancel(c.t.Context())
-	args = slices.Concat(args, []string{strings.Join(c.bootstrap(), ","), fmt.Sprint(requestTimeout.Milliseconds())}, topicNames())
+	args = slices.Concat(args, []string{strings.Join(c.bootstrap(), ","), fmt.Sprint(requestTimeout.Milliseconds())},
+		topicNames())
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = append(cmd.Environ(), c.secured.environ...)
 	cmd.Stderr = newLog(c.t, w.name)

@@ -6,7 +6,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-
 	"os"
 	"os/exec"
 	"regexp"
@@ -38,7 +37,9 @@ var topologies = []topology{{3, 3}, {5, 3}, {5, 5}}
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if *binary != "" && os.Getenv(inNamespacesEnv) == "" {
-		fmt.Fprintf(os.Stderr, "cannot create namespaces: %v: run the test as root on Linux with util-linux installed\n", reexecInNamespaces())
+		fmt.Fprintf(os.Stderr,
+			"cannot create namespaces: %v: run the test as root on Linux with util-linux installed\n",
+			reexecInNamespaces())
 		os.Exit(1)
 	}
 	m.Run()
@@ -87,7 +88,9 @@ func injectFaults(c *cluster, r *result) {
 	c.load.awaitProgress()
 	c.awaitRecoveryAndVerify()
 	r.survived = map[string]int{}
-	chosen := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !regexp.MustCompile(*only).MatchString(f.name) })
+	chosen := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
+		return !regexp.MustCompile(*only).MatchString(f.name)
+	})
 	for range *rounds {
 		for _, i := range c.rng.Perm(len(chosen)) {
 			c.load.resume()

@@ -34,10 +34,12 @@ type table struct {
 func startTable(c *cluster) *table {
 	t := &table{Table: history.NewTable(tableTopic, time.Second), c: c, ended: make(chan struct{})}
 	c.createTopic(tableTopic, t.Configs())
-	t.client = c.connect(kgo.ConsumeTopics(tableTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
+	t.client = c.connect(kgo.ConsumeTopics(tableTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.UnknownTopicRetries(-1))
 	go func() {
 		defer close(t.ended)
-		for fetches := (kgo.Fetches{}); !fetches.IsClientClosed(); fetches = t.client.PollFetches(context.Background()) {
+		for fetches := (kgo.Fetches{}); !fetches.IsClientClosed(); fetches = t.client.PollFetches(
+			context.Background()) {
 			fetches.EachRecord(t.Read)
 		}
 	}()
@@ -50,14 +52,15 @@ func (t *table) step(n int) {
 		return
 	}
 	for range 10 {
-		t.client.Produce(context.Background(), t.Record(int32(n%partitionsPerTopic), rand.IntN), func(r *kgo.Record, err error) {
-			if err == nil {
-				err = t.Acked(r)
-			}
-			if err != nil && !errors.Is(err, kgo.ErrClientClosed) {
-				t.c.t.Error(err)
-			}
-		})
+		t.client.Produce(context.Background(), t.Record(int32(n%partitionsPerTopic), rand.IntN),
+			func(r *kgo.Record, err error) {
+				if err == nil {
+					err = t.Acked(r)
+				}
+				if err != nil && !errors.Is(err, kgo.ErrClientClosed) {
+					t.c.t.Error(err)
+				}
+			})
 	}
 }
 
@@ -103,9 +106,12 @@ func (c *cluster) compareBatches(ctx context.Context, topic string, leader, foll
 	}
 	described, err := c.admin.DescribeTopicConfigs(ctx, topic)
 	for _, d := range described {
-		if slices.ContainsFunc(d.Configs, func(c kadm.Config) bool { return c.Key == "cleanup.policy" && c.MaybeValue() == "compact" }) {
+		if slices.ContainsFunc(d.Configs, func(c kadm.Config) bool {
+			return c.Key == "cleanup.policy" && c.MaybeValue() == "compact"
+		}) {
 			return history.CompareCompacted(leader, follower)
 		}
 	}
-	return errors.Join(fmt.Errorf("the follower's %d bytes differ from the leader's %d bytes", len(follower), len(leader)), err)
+	return errors.Join(
+		fmt.Errorf("the follower's %d bytes differ from the leader's %d bytes", len(follower), len(leader)), err)
 }

@@ -27,15 +27,18 @@ const faultDuration = sessionTimeout * 3 / 2
 const staysWritable = " All partitions must accept writes during the fault."
 
 var faults = []fault{
-	{"kill -9", "The active controller is killed. After it has restarted, a random node is killed." + staysWritable, func(c *cluster) {
-		for _, n := range []*node{c.activeController(), c.others()[0]} {
-			c.awaitInSync()
-			c.kill(n)
-			c.load.awaitProgress()
-			c.launch(n)
-			c.awaitReady()
-		}
-	}},
+	{
+		"kill -9", "The active controller is killed. After it has restarted, a random node is killed." + staysWritable,
+		func(c *cluster) {
+			for _, n := range []*node{c.activeController(), c.others()[0]} {
+				c.awaitInSync()
+				c.kill(n)
+				c.load.awaitProgress()
+				c.launch(n)
+				c.awaitReady()
+			}
+		},
+	},
 	{"kill -9 of all nodes", "All nodes are killed at the same time.", func(c *cluster) {
 		c.kill(c.nodes...)
 		c.launch(c.others()...)
@@ -47,7 +50,10 @@ var faults = []fault{
 			c.awaitReady()
 		}
 	}},
-	{"restart storm", "One or two nodes are killed and restarted ten times, without waiting for recovery.", restartStorm},
+	{
+		"restart storm", "One or two nodes are killed and restarted ten times, without waiting for recovery.",
+		restartStorm,
+	},
 	{"SIGSTOP", "A node is paused, and resumes after it has lost its leaderships." + staysWritable, func(c *cluster) {
 		n := c.randomVictim()
 		c.signal(syscall.SIGSTOP, n)
@@ -61,27 +67,36 @@ var faults = []fault{
 		c.load.awaitProgress()
 		n.clearDropRules()
 	}},
-	{"partition", "The active controller is cut off from the majority, together with one other node in a cluster of five. Clients can reach both sides.", func(c *cluster) {
-		controller := c.activeController()
-		minority := append(c.others(controller)[:len(c.nodes)/2-1], controller)
-		c.cut(minority, c.others(minority...), "")
-		c.cut(c.others(minority...), minority, "")
-		c.reconnectAfter(faultDuration)
-	}},
-	{"one-way partition", "A node can connect to the other nodes but they cannot connect to it, or the reverse.", func(c *cluster) {
-		from := []*node{c.randomVictim()}
-		to := c.others(from...)
-		if c.rng.IntN(2) == 0 {
-			from, to = to, from
-		}
-		c.cut(from, to, fmt.Sprintf("tcp dport { %d, %d }", brokerPort, controllerPort))
-		c.reconnectAfter(faultDuration)
-	}},
-	{"partial partition", "Packets from one node to one other node are dropped. All other links work.", func(c *cluster) {
-		n := c.randomVictim()
-		c.cut([]*node{n}, c.others(n)[:1], "")
-		c.reconnectAfter(faultDuration)
-	}},
+	{
+		"partition", "The active controller is cut off from the majority, together with one other node in a cluster " +
+			"of five. Clients can reach both sides.", func(c *cluster) {
+			controller := c.activeController()
+			minority := append(c.others(controller)[:len(c.nodes)/2-1], controller)
+			c.cut(minority, c.others(minority...), "")
+			c.cut(c.others(minority...), minority, "")
+			c.reconnectAfter(faultDuration)
+		},
+	},
+	{
+		"one-way partition", "A node can connect to the other nodes but they cannot connect to it, or the reverse.",
+		func(c *cluster) {
+			from := []*node{c.randomVictim()}
+			to := c.others(from...)
+			if c.rng.IntN(2) == 0 {
+				from, to = to, from
+			}
+			c.cut(from, to, fmt.Sprintf("tcp dport { %d, %d }", brokerPort, controllerPort))
+			c.reconnectAfter(faultDuration)
+		},
+	},
+	{
+		"partial partition", "Packets from one node to one other node are dropped. All other links work.",
+		func(c *cluster) {
+			n := c.randomVictim()
+			c.cut([]*node{n}, c.others(n)[:1], "")
+			c.reconnectAfter(faultDuration)
+		},
+	},
 	{"slow disk", "Each write and sync on one node first takes 100 ms and then hangs.", func(c *cluster) {
 		n := c.randomVictim()
 		for _, delay := range []time.Duration{100 * time.Millisecond, waitTimeout} {
@@ -90,20 +105,24 @@ var faults = []fault{
 			end()
 		}
 	}},
-	{"full disk", "One node's disk has no free blocks. In half of the cases, the node is also killed and restarted on the full disk." + staysWritable, func(c *cluster) {
-		n := c.randomVictim()
-		c.logf("the disk of %v is full", n)
-		free := n.fill()
-		time.Sleep(sessionTimeout) // Wait until the partly used last blocks of the node's files are full too.
-		c.load.awaitProgress()
-		if c.rng.IntN(2) == 0 {
-			c.kill(n)
-			c.launch(n)
-			time.Sleep(sessionTimeout)
+	{
+		"full disk", "One node's disk has no free blocks. " +
+			"In half of the cases, the node is also killed and restarted on the full disk." + staysWritable,
+		func(c *cluster) {
+			n := c.randomVictim()
+			c.logf("the disk of %v is full", n)
+			free := n.fill()
+			time.Sleep(sessionTimeout) // Wait until the partly used last blocks of the node's files are full too.
 			c.load.awaitProgress()
-		}
-		free()
-	}},
+			if c.rng.IntN(2) == 0 {
+				c.kill(n)
+				c.launch(n)
+				time.Sleep(sessionTimeout)
+				c.load.awaitProgress()
+			}
+			free()
+		},
+	},
 	{"lost disk", "A node is killed and restarts with an empty disk." + staysWritable, func(c *cluster) {
 		n := c.randomVictim()
 		c.kill(n)
@@ -111,13 +130,16 @@ var faults = []fault{
 		must(c.t, os.RemoveAll(n.dir()))
 		c.launch(n)
 	}},
-	{"reassignment", "All partitions, including those of the internal topics, are reassigned to two replicas and then to three others while a node is killed.", func(c *cluster) {
-		n := c.randomVictim()
-		c.reassign(2)
-		c.reassign(3)
-		c.kill(n)
-		c.launch(n)
-	}},
+	{
+		"reassignment", "All partitions, including those of the internal topics, are reassigned to two replicas and " +
+			"then to three others while a node is killed.", func(c *cluster) {
+			n := c.randomVictim()
+			c.reassign(2)
+			c.reassign(3)
+			c.kill(n)
+			c.launch(n)
+		},
+	},
 }
 
 func restartStorm(c *cluster) {

@@ -36,7 +36,8 @@ func newHosts(t *testing.T, network, count int) []*host {
 		name := fmt.Sprintf("host%d-%d", network, i)
 		h := &host{t: t, name: name, ip: fmt.Sprintf("10.0.%d.%d", network, i), disk: filepath.Join(scratch, name)}
 		run(t, "ip", "netns", "add", name)
-		run(t, "ip", "link", "add", "name", name, "up", "master", bridge, "type", "veth", "peer", "name", "eth0", "netns", name)
+		run(t, "ip", "link", "add", "name", name, "up", "master", bridge, "type", "veth", "peer", "name", "eth0",
+			"netns", name)
 		run(t, "ip", "-n", name, "address", "add", h.ip+"/24", "dev", "eth0")
 		run(t, "ip", "-n", name, "link", "set", "eth0", "up")
 		run(t, "ip", "-n", name, "link", "set", "lo", "up")
@@ -66,7 +67,8 @@ func (h *host) fill() (free func()) {
 	path := filepath.Join(h.disk, "ballast")
 	var disk syscall.Statfs_t
 	must(h.t, syscall.Statfs(h.disk, &disk))
-	const written = 8 << 20 // The node keeps writing, so the exact free space is unknown. The last 8 MiB are filled block by block.
+	// The node keeps writing, so the exact free space is unknown. The last 8 MiB are filled block by block.
+	const written = 8 << 20
 	run(h.t, "fallocate", "--length", fmt.Sprint(disk.Bavail*uint64(disk.Bsize)-written), path)
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
 	must(h.t, err)

@@ -43,7 +43,14 @@ type load struct {
 }
 
 func startLoad(c *cluster) *load {
-	l := &load{c: c, ledger: history.NewLedger(), commits: history.NewCommits(), transactions: startTransactions(c), table: startTable(c), pause: func() {}}
+	l := &load{
+		c:            c,
+		ledger:       history.NewLedger(),
+		commits:      history.NewCommits(),
+		transactions: startTransactions(c),
+		table:        startTable(c),
+		pause:        func() {},
+	}
 	c.t.Cleanup(l.stop)
 	for topic, configs := range topics {
 		c.createTopic(topic, configs)
@@ -146,10 +153,14 @@ func (l *load) expectedEndOffsets() counts {
 // verify waits until all records are acknowledged and consumed, and then checks them. The load must be paused.
 func (l *load) verify() {
 	for _, w := range l.trackers {
-		l.c.eventually("all acknowledgements for "+w.name, func(context.Context) error { return w.ackedUpTo(w.sentSoFar()) })
+		l.c.eventually("all acknowledgements for "+w.name, func(context.Context) error {
+			return w.ackedUpTo(w.sentSoFar())
+		})
 	}
 	for _, w := range l.trackers {
-		l.c.eventually("the consumer of "+w.name, func(context.Context) error { return w.verify(l.expectedEndOffsets()) })
+		l.c.eventually("the consumer of "+w.name, func(context.Context) error {
+			return w.verify(l.expectedEndOffsets())
+		})
 	}
 	l.c.eventually("committed offsets", l.verifyCommits)
 	l.transactions.verify()

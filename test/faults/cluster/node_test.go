@@ -43,8 +43,9 @@ type cluster struct {
 
 type node struct {
 	*host
-	id      int32
-	log     *os.File        // log receives the output of all of the node's processes. "go test -artifacts" keeps the file.
+	id int32
+	// log receives the output of all of the node's processes. "go test -artifacts" keeps the file.
+	log     *os.File
 	process *moldau.Process // process is nil while the node is intentionally down.
 }
 
@@ -104,14 +105,20 @@ func (c *cluster) launch(nodes ...*node) {
 		}
 		var err error
 		n.process, err = moldau.Launch(moldau.Options{
-			Wrapper: n.inNamespace(), Binary: *binary, Dir: n.dir(), Log: n.log, Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
+			Wrapper: n.inNamespace(),
+			Binary:  *binary,
+			Dir:     n.dir(),
+			Log:     n.log,
+			Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
 			Overrides: append([]string{
 				fmt.Sprint("node.id=", n.id), "process.roles=" + roles, "listeners=" + listeners,
 				"controller.quorum.bootstrap.servers=", "controller.quorum.voters=" + strings.Join(voters, ","),
-				fmt.Sprint("broker.session.timeout.ms=", sessionTimeout.Milliseconds()), "broker.heartbeat.interval.ms=500",
+				fmt.Sprint("broker.session.timeout.ms=", sessionTimeout.Milliseconds()),
+				"broker.heartbeat.interval.ms=500",
 				fmt.Sprint("replica.lag.time.max.ms=", sessionTimeout.Milliseconds()),
 				"min.insync.replicas=2", "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=5",
-				"transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2", "transaction.state.log.num.partitions=3",
+				"transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2",
+				"transaction.state.log.num.partitions=3",
 				"group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false", "log.cleaner.backoff.ms=1000",
 			}, c.secured.nodes[n]...),
 		})
@@ -196,8 +203,8 @@ func (c *cluster) others(except ...*node) []*node {
 	return nodes
 }
 
-// randomVictim returns the active controller in half of the cases, and a random other node otherwise. Every node leads some
-// partitions.
+// randomVictim returns the active controller in half of the cases, and a random other node otherwise. Every node leads
+// some partitions.
 func (c *cluster) randomVictim() *node {
 	controller := c.activeController()
 	if c.rng.IntN(2) == 0 {

@@ -57,7 +57,8 @@ At the end, all records are read once more, and ` + "`moldau log verify`" + ` ch
 // renderReport returns the report as Markdown.
 func renderReport(results []result) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, introduction, *rounds, time.Now().UTC().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(),
+	fmt.Fprintf(&b, introduction, *rounds, time.Now().UTC().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH,
+		runtime.NumCPU(),
 		runtime.Version(), *seed, sessionTimeout, requestTimeout)
 	row := func(title string, cell func(i int) any) {
 		fmt.Fprintf(&b, "| %s |", title)
@@ -78,7 +79,8 @@ func renderReport(results []result) string {
 	}
 	row("offset commits acknowledged and present at the end", func(i int) any { return results[i].commits })
 	row("transactions committed and complete", func(i int) any { return results[i].transactions })
-	row("transactions aborted, fenced or abandoned, and not visible", func(i int) any { return results[i].notCommitted })
+	row("transactions aborted, fenced or abandoned, and not visible",
+		func(i int) any { return results[i].notCommitted })
 	row("MiB of replicas verified to be equal at the end", func(i int) any { return results[i].compared >> 20 })
 	b.WriteString("\n")
 	head("faults survived")

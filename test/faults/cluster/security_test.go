@@ -14,9 +14,11 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-var security = flag.String("security", "", "security `protocol` of all listeners: SSL (mutual TLS) or SASL_SSL; empty for PLAINTEXT")
+var security = flag.String("security", "",
+	"security `protocol` of all listeners: SSL (mutual TLS) or SASL_SSL; empty for PLAINTEXT")
 
-const login = `org.apache.kafka.common.security.plain.PlainLoginModule required username="%s" password="secret" user_node="secret" user_client="secret";`
+const login = `org.apache.kafka.common.security.plain.PlainLoginModule required username="%s" password="secret" ` +
+	`user_node="secret" user_client="secret";`
 
 // securitySettings holds the node and client settings for the -security flag. The zero value means PLAINTEXT.
 type securitySettings struct {
@@ -34,7 +36,8 @@ func (c *cluster) secure() (s securitySettings) {
 	dir := c.t.TempDir()
 	trust, client := filepath.Join(dir, "ca.pem"), filepath.Join(dir, "client.pem")
 	shared := []string{
-		"listener.security.protocol.map=PLAINTEXT:" + *security + ",CONTROLLER:" + *security, "inter.broker.listener.name=PLAINTEXT", "ssl.truststore.location=" + trust,
+		"listener.security.protocol.map=PLAINTEXT:" + *security + ",CONTROLLER:" + *security,
+		"inter.broker.listener.name=PLAINTEXT", "ssl.truststore.location=" + trust,
 	}
 	keys := map[string]string{"ssl.truststore.location": trust}
 	java := []string{"security.protocol=" + *security, "ssl.truststore.type=PEM", "ssl.truststore.location=" + trust}
@@ -47,7 +50,8 @@ func (c *cluster) secure() (s securitySettings) {
 		librdkafka = append(librdkafka, "ssl.key.location="+client, "ssl.certificate.location="+client)
 	} else {
 		jaas := ".plain.sasl.jaas.config=" + fmt.Sprintf(login, "node")
-		shared = append(shared, "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN", "sasl.mechanism.controller.protocol=PLAIN",
+		shared = append(shared, "sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol=PLAIN",
+			"sasl.mechanism.controller.protocol=PLAIN",
 			"listener.name.plaintext"+jaas, "listener.name.controller"+jaas)
 		java = append(java, "sasl.mechanism=PLAIN", "sasl.jaas.config="+fmt.Sprintf(login, "client"))
 		librdkafka = append(librdkafka, "sasl.mechanism=PLAIN", "sasl.username=client", "sasl.password=secret")
@@ -62,6 +66,8 @@ func (c *cluster) secure() (s securitySettings) {
 	context, err := ssl.Load(func(key string) string { return keys[key] })
 	must(c.t, err)
 	s.options = append(s.options, kgo.DialTLSConfig(context.Client()))
-	s.environ = []string{"JAVA_SETTINGS=" + strings.Join(java, "\n"), "LIBRDKAFKA_SETTINGS=" + strings.Join(librdkafka, "\n")}
+	s.environ = []string{
+		"JAVA_SETTINGS=" + strings.Join(java, "\n"), "LIBRDKAFKA_SETTINGS=" + strings.Join(librdkafka, "\n"),
+	}
 	return s
 }

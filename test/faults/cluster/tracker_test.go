@@ -27,8 +27,9 @@ type tracker struct {
 
 	mu          sync.Mutex // mu guards the fields below.
 	sent, acked counts
-	waiting     map[int64]history.Attempt // waiting holds the unacknowledged records, keyed by the ticket number that identifies each send.
-	tickets     int64
+	// waiting holds the unacknowledged records, keyed by the ticket number that identifies each send.
+	waiting map[int64]history.Attempt
+	tickets int64
 	// unverified holds consumed records until all sent records are acknowledged. Only then can the test detect that a
 	// record was read at an offset that was finally assigned to a different record.
 	unverified []*kgo.Record
@@ -112,7 +113,8 @@ func (w *tracker) verify(ends counts) error {
 		if w.readers[p] == nil {
 			w.readers[p] = w.ledger.Reader()
 		}
-		if r.Offset < w.readers[p].Next(p) { // The consumer lost its assignment and resumed from its last committed offset.
+		if r.Offset < w.readers[p].Next(p) {
+			// The consumer lost its assignment and resumed from its last committed offset.
 			w.readers[p] = w.ledger.Reader()
 			w.check(w.readers[p].SkipTo(p, r.Offset, r.Offset))
 		}

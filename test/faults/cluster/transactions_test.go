@@ -40,17 +40,27 @@ type application struct {
 
 func startTransactions(c *cluster) *transactions {
 	c.createTopic(paymentsTopic, nil)
-	c.createTopic(balancesTopic, map[string]*string{"cleanup.policy": new("compact"), "segment.ms": new("3000"), "min.cleanable.dirty.ratio": new("0.01")})
+	c.createTopic(balancesTopic, map[string]*string{
+		"cleanup.policy":            new("compact"),
+		"segment.ms":                new("3000"),
+		"min.cleanable.dirty.ratio": new("0.01"),
+	})
 	t := &transactions{Transactions: history.NewTransactions(paymentsTopic, balancesTopic), c: c}
 	for _, version := range []int{1, 2} {
 		t.applications = append(t.applications, &application{Transactor: history.Transactor{
-			History: t.Transactions, Name: fmt.Sprint("transactor-v", version), Version: version, Partitions: partitionsPerTopic,
-			Timeout: transactionTimeout, Random: rand.New(rand.NewPCG(*seed, uint64(version))), Connect: c.connect,
+			History:    t.Transactions,
+			Name:       fmt.Sprint("transactor-v", version),
+			Version:    version,
+			Partitions: partitionsPerTopic,
+			Timeout:    transactionTimeout,
+			Random:     rand.New(rand.NewPCG(*seed, uint64(version))),
+			Connect:    c.connect,
 		}})
 	}
 	t.reader = c.connect(kgo.ConsumeTopics(t.Topics()...), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	t.reading.Go(func() {
-		for fetches := (kgo.Fetches{}); !fetches.IsClientClosed(); fetches = t.reader.PollFetches(context.Background()) {
+		for fetches := (kgo.Fetches{}); !fetches.IsClientClosed(); fetches = t.reader.PollFetches(
+			context.Background()) {
 			fetches.EachRecord(func(r *kgo.Record) { t.check(t.Read(r)) })
 		}
 	})

@@ -22,8 +22,8 @@ const internalTopics = 2
 // assignment maps each partition to its replicas.
 type assignment map[history.Partition][]int32
 
-// awaitRecoveryAndVerify waits until the cluster has recovered, pauses the producers, and runs all checks. It returns the
-// total size of all replicas in bytes.
+// awaitRecoveryAndVerify waits until the cluster has recovered, pauses the producers, and runs all checks. It returns
+// the total size of all replicas in bytes.
 func (c *cluster) awaitRecoveryAndVerify() (compared int64) {
 	c.awaitReady()
 	replicas := c.awaitInSync()
@@ -74,7 +74,8 @@ func (c *cluster) checkInSync(ctx context.Context, n *node, reported assignment)
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			name := history.Partition{Topic: *t.Topic, Partition: p.Partition}
-			if len(p.Replicas) != 3 || len(p.ISR) != 3 || p.Leader != p.Replicas[0] || reported[name] != nil && !slices.Equal(reported[name], p.Replicas) {
+			if len(p.Replicas) != 3 || len(p.ISR) != 3 || p.Leader != p.Replicas[0] ||
+				reported[name] != nil && !slices.Equal(reported[name], p.Replicas) {
 				return fmt.Errorf("%v has leader %d, replicas %v, in sync %v", name, p.Leader, p.Replicas, p.ISR)
 			}
 			reported[name] = p.Replicas
@@ -83,8 +84,8 @@ func (c *cluster) checkInSync(ctx context.Context, n *node, reported assignment)
 	return nil
 }
 
-// compareReplicas checks that all replicas have the same batches, regardless of segment boundaries, and that no other node has
-// data of the partition.
+// compareReplicas checks that all replicas have the same batches, regardless of segment boundaries, and that no other
+// node has data of the partition.
 func (c *cluster) compareReplicas(ctx context.Context, p history.Partition, replicas []int32) (size int64, err error) {
 	leader := c.nodes[replicas[0]-1]
 	want, err := leader.segments(p)

@@ -49,7 +49,9 @@ func (expected *expectedState) check(t *testing.T, addr string) (records int64, 
 }
 
 // endOffsets returns the end offsets of the partitions that have records or are expected to have records.
-func (expected *expectedState) endOffsets(ctx context.Context, adm *kadm.Client, listed kadm.TopicDetails) (map[history.Partition]int64, error) {
+func (expected *expectedState) endOffsets(
+	ctx context.Context, adm *kadm.Client, listed kadm.TopicDetails,
+) (map[history.Partition]int64, error) {
 	var names []string
 	for name := range listed {
 		if !listed[name].IsInternal {
@@ -66,7 +68,8 @@ func (expected *expectedState) endOffsets(ctx context.Context, adm *kadm.Client,
 		return ends, nil
 	}
 	offsets, err := adm.ListEndOffsets(ctx, names...)
-	for err == nil && errors.Is(offsets.Error(), kerr.OffsetNotAvailable) { // The recovered records are still being synced.
+	for err == nil && errors.Is(offsets.Error(), kerr.OffsetNotAvailable) {
+		// The recovered records are still being synced.
 		offsets, err = adm.ListEndOffsets(ctx, names...)
 	}
 	if err != nil {
@@ -81,7 +84,9 @@ func (expected *expectedState) endOffsets(ctx context.Context, adm *kadm.Client,
 	return ends, err
 }
 
-func (expected *expectedState) checkCommitted(ctx context.Context, adm *kadm.Client, ends map[history.Partition]int64) error {
+func (expected *expectedState) checkCommitted(
+	ctx context.Context, adm *kadm.Client, ends map[history.Partition]int64,
+) error {
 	before := expected.commits.Snapshot()
 	offsets, err := adm.FetchOffsets(ctx, loadGroup)
 	if err != nil && (!errors.Is(err, kerr.GroupIDNotFound) || len(before) > 0) {
@@ -99,14 +104,18 @@ func (expected *expectedState) checkCommitted(ctx context.Context, adm *kadm.Cli
 			return err
 		}
 		if end := ends[gp.Partition]; o.At > end {
-			return fmt.Errorf("%v ends at %d, but offset %d is committed, so the group has read records that are now lost", gp.Partition, end, o.At)
+			return fmt.Errorf(
+				"%v ends at %d, but offset %d is committed, so the group has read records that are now lost",
+				gp.Partition, end, o.At)
 		}
 	}
 	return nil
 }
 
 // checkRecords reads every partition from its start to its end.
-func (expected *expectedState) checkRecords(ctx context.Context, t *testing.T, addr string, ends map[history.Partition]int64) (int64, error) {
+func (expected *expectedState) checkRecords(
+	ctx context.Context, t *testing.T, addr string, ends map[history.Partition]int64,
+) (int64, error) {
 	t.Helper()
 	from, todo := map[string]map[int32]kgo.Offset{}, map[history.Partition]int64{}
 	for p, end := range ends {

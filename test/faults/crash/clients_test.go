@@ -41,7 +41,8 @@ func withTimeout(t *testing.T) (context.Context, context.CancelFunc) {
 func client(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(addr), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ConsiderMissingTopicDeletedAfter(0),
+		kgo.SeedBrokers(addr), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(50 * time.Millisecond),
+		kgo.ConsiderMissingTopicDeletedAfter(0),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
 		// Retry if a crash closes the connection before its first response. franz-go would otherwise assume a
 		// configuration error.
@@ -111,7 +112,9 @@ func (c *clients) client(opts ...kgo.Opt) *kgo.Client {
 }
 
 func producerOptions(codec kgo.CompressionCodec) []kgo.Opt {
-	return []kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(codec)}
+	return []kgo.Opt{
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(codec),
+	}
 }
 
 // producer is an idempotent producer that retries until it gets a response or its client is closed.
@@ -135,7 +138,8 @@ func (p *producer) run(ctx context.Context, c *clients) {
 			return
 		}
 		p.send(c, history.Partition{Topic: loadTopic, Partition: rand.Int32N(loadPartitions)})
-		time.Sleep(rand.N(2 * time.Millisecond)) // Limit the rate, because each round rereads the records of all earlier rounds.
+		// Limit the rate, because each round rereads the records of all earlier rounds.
+		time.Sleep(rand.N(2 * time.Millisecond))
 	}
 }
 
@@ -169,14 +173,17 @@ func (p *producer) flush(t *testing.T) {
 
 func (c *clients) groupClient(opts ...kgo.Opt) *kgo.Client {
 	return client(c.t, c.addr, append([]kgo.Opt{
-		kgo.ConsumerGroup(loadGroup), kgo.ConsumeTopics(loadTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(),
-		kgo.BlockRebalanceOnPoll(), kgo.FetchMaxWait(50 * time.Millisecond), kgo.SessionTimeout(600 * time.Millisecond), kgo.HeartbeatInterval(100 * time.Millisecond),
-		kgo.RebalanceTimeout(time.Second), kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { c.notify(joining) }),
+		kgo.ConsumerGroup(loadGroup), kgo.ConsumeTopics(loadTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.DisableAutoCommit(),
+		kgo.BlockRebalanceOnPoll(), kgo.FetchMaxWait(50 * time.Millisecond), kgo.SessionTimeout(600 * time.Millisecond),
+		kgo.HeartbeatInterval(100 * time.Millisecond),
+		kgo.RebalanceTimeout(time.Second),
+		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { c.notify(joining) }),
 	}, opts...)...)
 }
 
-// runMember consumes and commits as a static group member, which can rejoin after a crash without waiting for its session
-// to expire.
+// runMember consumes and commits as a static group member, which can rejoin after a crash without waiting for its
+// session to expire.
 func (c *clients) runMember(ctx context.Context, instance string) {
 	cl := c.groupClient(kgo.InstanceID(instance))
 	defer cl.CloseAllowingRebalance()
@@ -192,7 +199,8 @@ func (c *clients) runTransientMembers(ctx context.Context) {
 		c.readAndCommit(memberCtx, cl)
 		cancel()
 		if ctx.Err() == nil {
-			leave, cancel := context.WithTimeout(ctx, time.Second) // The request gets no response if the node has crashed in the meantime.
+			// The request gets no response if the node has crashed in the meantime.
+			leave, cancel := context.WithTimeout(ctx, time.Second)
 			_ = cl.LeaveGroupContext(leave)
 			cancel()
 		}
@@ -214,7 +222,10 @@ func (c *clients) commit(ctx context.Context, cl *kgo.Client) {
 		return
 	}
 	at := func(topic string, partition int32) history.GroupPartition {
-		return history.GroupPartition{Group: loadGroup, Partition: history.Partition{Topic: topic, Partition: partition}}
+		return history.GroupPartition{
+			Group:     loadGroup,
+			Partition: history.Partition{Topic: topic, Partition: partition},
+		}
 	}
 	for topic, partitions := range offsets {
 		for partition, o := range partitions {
@@ -222,19 +233,20 @@ func (c *clients) commit(ctx context.Context, cl *kgo.Client) {
 		}
 	}
 	c.notify(committing)
-	cl.CommitOffsetsSync(ctx, offsets, func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
-		if err != nil {
-			return // The group is rebalancing, or the node has crashed.
-		}
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				if kerr.ErrorForCode(p.ErrorCode) == nil {
-					c.expected.commits.Acked(at(t.Topic, p.Partition), offsets[t.Topic][p.Partition].Offset)
-					c.notify(committed)
+	cl.CommitOffsetsSync(ctx, offsets,
+		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
+			if err != nil {
+				return // The group is rebalancing, or the node has crashed.
+			}
+			for _, t := range resp.Topics {
+				for _, p := range t.Partitions {
+					if kerr.ErrorForCode(p.ErrorCode) == nil {
+						c.expected.commits.Acked(at(t.Topic, p.Partition), offsets[t.Topic][p.Partition].Offset)
+						c.notify(committed)
+					}
 				}
 			}
-		}
-	})
+		})
 }
 
 // topicNumbers makes topic names unique across all rounds and kinds of crashes.
@@ -253,7 +265,9 @@ func (c *clients) churnTopics(ctx context.Context) {
 	}
 }
 
-func (c *clients) topicLifecycle(ctx context.Context, cl *kgo.Client, adm *kadm.Client, topic string, deleted bool) error {
+func (c *clients) topicLifecycle(
+	ctx context.Context, cl *kgo.Client, adm *kadm.Client, topic string, deleted bool,
+) error {
 	c.notify(creating)
 	created, err := adm.CreateTopic(ctx, 2, 1, nil, topic)
 	if err != nil {

@@ -54,7 +54,11 @@ func newExpectedState() *expectedState {
 
 // snapshot returns a copy of the current expected state.
 func (expected *expectedState) snapshot() *expectedState {
-	return &expectedState{ledger: expected.ledger.Snapshot(), commits: expected.commits.Clone(), topics: expected.topics.Snapshot()}
+	return &expectedState{
+		ledger:  expected.ledger.Snapshot(),
+		commits: expected.commits.Clone(),
+		topics:  expected.topics.Snapshot(),
+	}
 }
 
 const (
@@ -65,7 +69,8 @@ const (
 
 // settings make logs roll often and let group sessions expire quickly.
 var settings = []string{
-	"log.roll.ms=100", "offsets.topic.num.partitions=2", "group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=500",
+	"log.roll.ms=100", "offsets.topic.num.partitions=2", "group.initial.rebalance.delay.ms=0",
+	"group.min.session.timeout.ms=500",
 	"log.flush.offset.checkpoint.interval.ms=500", "log.flush.start.offset.checkpoint.interval.ms=500",
 }
 

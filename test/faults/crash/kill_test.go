@@ -59,11 +59,21 @@ func TestKilledProcessLosesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := &killTest{t: t, expected: newExpectedState(), addr: addresses[0], options: moldau.Options{Binary: binary, Dir: t.TempDir()}}
+	k := &killTest{
+		t:        t,
+		expected: newExpectedState(),
+		addr:     addresses[0],
+		options:  moldau.Options{Binary: binary, Dir: t.TempDir()},
+	}
 	for i, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.ZstdCompression()} {
 		cl := client(t, k.addr, producerOptions(codec)...)
 		t.Cleanup(cl.Close)
-		k.steady = append(k.steady, &producer{name: fmt.Sprintf("steady-%d", i), cl: cl, inFlight: make(chan struct{}, 6), steady: true})
+		k.steady = append(k.steady, &producer{
+			name:     fmt.Sprintf("steady-%d", i),
+			cl:       cl,
+			inFlight: make(chan struct{}, 6),
+			steady:   true,
+		})
 	}
 	for round := range *rounds {
 		k.runRound(round)
@@ -158,7 +168,8 @@ func (k *killTest) runRound(round int) {
 	case <-p.Exited():
 		k.t.Fatalf("the node exited unexpectedly:\n%s", p.Output())
 	case <-time.After(timeout):
-		k.t.Fatalf("the clients are stuck with %d events left before the kill point %q:\n%s", left.Load(), m.name, p.Output())
+		k.t.Fatalf("the clients are stuck with %d events left before the kill point %q:\n%s",
+			left.Load(), m.name, p.Output())
 	}
 	if m.signal != 0 {
 		p.Signal(m.signal)

@@ -25,10 +25,11 @@ import (
 
 // outage selects the file system operation just before which the power fails.
 type outage struct {
-	name   string
-	kinds  []faultfs.Kind
-	path   string // path is a substring of the operation's path. An empty path matches every operation.
-	maxOps int    // The power fails just before an operation that is chosen at random from the first maxOps matching operations.
+	name  string
+	kinds []faultfs.Kind
+	path  string // path is a substring of the operation's path. An empty path matches every operation.
+	// The power fails just before an operation that is chosen at random from the first maxOps matching operations.
+	maxOps int
 }
 
 // outages are used in turn, one per round.
@@ -36,9 +37,24 @@ var outages = []outage{
 	{name: "append", kinds: []faultfs.Kind{faultfs.Write}, path: "/load-", maxOps: 200},
 	{name: "group commit", kinds: []faultfs.Kind{faultfs.Sync}, path: "/load-", maxOps: 100},
 	{name: "segment roll", kinds: []faultfs.Kind{faultfs.Create}, path: "/load-", maxOps: 40},
-	{name: "offset commit", kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync}, path: "/__consumer_offsets-", maxOps: 60},
-	{name: "metadata change", kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync}, path: "/__cluster_metadata-", maxOps: 30},
-	{name: "topic creation or deletion", kinds: []faultfs.Kind{faultfs.MkdirAll, faultfs.Rename, faultfs.RemoveAll}, path: "/topic-", maxOps: 20},
+	{
+		name:   "offset commit",
+		kinds:  []faultfs.Kind{faultfs.Write, faultfs.Sync},
+		path:   "/__consumer_offsets-",
+		maxOps: 60,
+	},
+	{
+		name:   "metadata change",
+		kinds:  []faultfs.Kind{faultfs.Write, faultfs.Sync},
+		path:   "/__cluster_metadata-",
+		maxOps: 30,
+	},
+	{
+		name:   "topic creation or deletion",
+		kinds:  []faultfs.Kind{faultfs.MkdirAll, faultfs.Rename, faultfs.RemoveAll},
+		path:   "/topic-",
+		maxOps: 20,
+	},
 	{name: "checkpoint", kinds: []faultfs.Kind{faultfs.Rename}, path: "checkpoint", maxOps: 8},
 	{name: "directory sync", kinds: []faultfs.Kind{faultfs.SyncDir}, maxOps: 40},
 	{name: "startup", maxOps: 150},
@@ -59,7 +75,8 @@ type powerFailure struct {
 	expected     *expectedState
 	crashOptions memfs.CrashOptions
 
-	mu   sync.Mutex // mu guards the fields below. It is held while the disk is cloned, so that no operation changes the disk meanwhile.
+	// mu guards the fields below. It is held while the disk is cloned, so that no operation changes the disk meanwhile.
+	mu   sync.Mutex
 	left int
 	op   faultfs.Op
 	// fsys is the file system after the power failure, and acked is the state that was acknowledged before it.
@@ -79,7 +96,8 @@ func (f *powerFailure) hook(op faultfs.Op) {
 	if f.left > 0 {
 		return
 	}
-	f.op, f.acked = op, f.expected.snapshot() // Copy the acknowledgements before the disk, so that the disk is at least as recent.
+	// Copy the acknowledgements before the disk, so that the disk is at least as recent.
+	f.op, f.acked = op, f.expected.snapshot()
 	f.fsys = f.mem.CrashClone(f.crashOptions)
 	close(f.taken)
 }
@@ -113,7 +131,14 @@ func runPowerFailureRound(t *testing.T, mem *memfs.FS, expected *expectedState, 
 	t.Helper()
 	rng := newRoundRNG("power", round)
 	o := outages[round%len(outages)]
-	f := &powerFailure{outage: o, mem: mem, expected: expected, left: 1 + rng.IntN(o.maxOps), taken: make(chan struct{}), crashOptions: randomCrashOptions(rng)}
+	f := &powerFailure{
+		outage:       o,
+		mem:          mem,
+		expected:     expected,
+		left:         1 + rng.IntN(o.maxOps),
+		taken:        make(chan struct{}),
+		crashOptions: randomCrashOptions(rng),
+	}
 	faulty := faultfs.New(mem)
 	faulty.SetHook(f.hook)
 	n := startNode(t, faulty)
@@ -168,10 +193,16 @@ func startNode(t *testing.T, fsys vfs.FS) *memNode {
 	ctx, cancel := withTimeout(t)
 	defer cancel()
 	log := &logTail{}
-	node, err := broker.Start(ctx, broker.Config{Internal: nodehooks.Hooks{FS: fsys}, Logger: slog.New(slog.NewTextHandler(log, nil)), Overrides: append([]string{
-		"log.dirs=" + dataDir + "/a," + dataDir + "/b", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "moldau.http.listener=",
-		"controller.quorum.bootstrap.servers=127.0.0.1:0", syncEveryWrite,
-	}, settings...)})
+	node, err := broker.Start(ctx, broker.Config{
+		Internal: nodehooks.Hooks{FS: fsys},
+		Logger:   slog.New(slog.NewTextHandler(log, nil)),
+		Overrides: append([]string{
+			"log.dirs=" + dataDir + "/a," + dataDir + "/b",
+			"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+			"moldau.http.listener=",
+			"controller.quorum.bootstrap.servers=127.0.0.1:0", syncEveryWrite,
+		}, settings...),
+	})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, log.text())
 	}

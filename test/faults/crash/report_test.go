@@ -87,7 +87,8 @@ func inspect(t *testing.T, r *tally, dir string, logDirs ...string) {
 // recovered after a crash.
 func verify(ctx context.Context, t *testing.T, logDirs []string) {
 	t.Helper()
-	out, err := exec.CommandContext(ctx, binary, append([]string{"log", "verify", "--output", "json"}, logDirs...)...).Output()
+	out, err := exec.CommandContext(ctx, binary, append([]string{"log", "verify", "--output", "json"}, logDirs...)...).
+		Output()
 	exit := (*exec.ExitError)(nil)
 	if err != nil && (!errors.As(err, &exit) || exit.ExitCode() != 1) {
 		t.Fatalf("moldau log verify: %v", err)
@@ -110,14 +111,27 @@ func verify(ctx context.Context, t *testing.T, logDirs []string) {
 func renderReport() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Crashes\n\nWritten by `make crash ROUNDS=%d` on %s, %s/%s, %d CPUs, %s, seed %d.\n\n",
-		*rounds, time.Now().UTC().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version(), *seed)
-	b.WriteString("After every crash, all data is read and compared with the acknowledgements that clients received:\n\n" + "- No acknowledged record is lost, altered, duplicated or at a different offset.\n" + "- Each producer's records are in order, and offsets are contiguous.\n" + "- Each committed offset is an acknowledged or attempted commit, and is not beyond the end of the log.\n" + "- Created topics exist with their original IDs, and deleted topics are gone.\n\n" + "At the end, `moldau log verify` checks every byte, and Apache Kafka's dump tool reads every file.\n\n")
+		*rounds, time.Now().UTC().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(),
+		runtime.Version(), *seed)
+	b.WriteString("After every crash, all data is read and compared with the acknowledgements that clients " +
+		"received:\n\n" + "- No acknowledged record is lost, altered, duplicated or at a different offset.\n" +
+		"- Each producer's records are in order, and offsets are contiguous.\n" +
+		"- Each committed offset is an acknowledged or attempted commit, and is not beyond the end of the log.\n" +
+		"- Created topics exist with their original IDs, and deleted topics are gone.\n\n" +
+		"At the end, `moldau log verify` checks every byte, and Apache Kafka's dump tool reads every file.\n\n")
 	for _, part := range []struct {
 		title, description string
 		r                  *tally
 	}{
-		{"Killed processes", "`bin/moldau` is killed with SIGKILL under load. Idempotent producers keep running and retry their\n" + "unacknowledged records. A third of the processes run with `flush.messages=1`.", &results.kill},
-		{"Power failures", "A broker runs on an in-memory file system with `flush.messages=1`. The power fails just before a file\n" + "system operation, and unsynced data is lost, kept or torn.", &results.power},
+		{
+			"Killed processes", "`bin/moldau` is killed with SIGKILL under load. Idempotent producers keep running " +
+				"and retry their\n" + "unacknowledged records. A third of the processes run with `flush.messages=1`.",
+			&results.kill,
+		},
+		{
+			"Power failures", "A broker runs on an in-memory file system with `flush.messages=1`. The power fails " +
+				"just before a file\n" + "system operation, and unsynced data is lost, kept or torn.", &results.power,
+		},
 	} {
 		fmt.Fprintf(&b, "## %s\n\n%s\n\n", part.title, part.description)
 		part.r.write(&b)

@@ -38,7 +38,8 @@ type attacker struct {
 type attack struct {
 	name        string
 	connections int
-	run         func(*attacker, context.Context, *rand.Rand, net.Conn) int64 // run returns the number of attempts to add to the attack's count.
+	// run returns the number of attempts to add to the attack's count.
+	run func(*attacker, context.Context, *rand.Rand, net.Conn) int64
 }
 
 // attacks lists all attacks, which run concurrently. Each attack reconnects when its connection is closed.
@@ -61,7 +62,8 @@ func selectedAttacks() []attack {
 
 // attackProcess is the main function of the attacking process. It prints the attack counts as JSON.
 func attackProcess(addrs []string) int {
-	_ = syscall.Setpriority(syscall.PRIO_PROCESS, 0, 10) // Lower the priority, so that the attacker does not simply starve the well-behaved client of CPU.
+	// Lower the priority, so that the attacker does not simply starve the well-behaved client of CPU.
+	_ = syscall.Setpriority(syscall.PRIO_PROCESS, 0, 10)
 	a := &attacker{addrs: addrs, counts: map[string]int64{}}
 	a.nextSeed.Store(*seed)
 	bombs()
@@ -69,7 +71,8 @@ func attackProcess(addrs []string) int {
 	a.attackFor(*duration, selectedAttacks())
 	// In a short run on a busy machine, some attacks may not have run yet.
 	for range 10 {
-		a.attackFor(4*time.Second, slices.DeleteFunc(selectedAttacks(), func(kind attack) bool { return a.counts[kind.name] > 0 }))
+		a.attackFor(4*time.Second,
+			slices.DeleteFunc(selectedAttacks(), func(kind attack) bool { return a.counts[kind.name] > 0 }))
 	}
 	if err := json.NewEncoder(os.Stdout).Encode(a.counts); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -95,7 +98,9 @@ func (a *attacker) attackFor(d time.Duration, kinds []attack) {
 func (a *attacker) keepAttacking(ctx context.Context, kind attack) {
 	rng := rand.New(rand.NewPCG(a.nextSeed.Add(1), 0))
 	for ctx.Err() == nil {
-		conn, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(ctx, "tcp", a.addrs[a.pickListener(rng, kind)])
+		conn, err := (&net.Dialer{
+			Timeout: 10 * time.Second,
+		}).DialContext(ctx, "tcp", a.addrs[a.pickListener(rng, kind)])
 		if err != nil {
 			sleep(ctx, 100*time.Millisecond)
 			continue
@@ -165,7 +170,10 @@ func (a *attacker) giantArrays(ctx context.Context, rng *rand.Rand, conn net.Con
 	case 1:
 		req := kmsg.NewPtrFetchRequest()
 		req.Version = 16
-		req.Topics = []kmsg.FetchRequestTopic{{TopicID: [16]byte{1}, Partitions: make([]kmsg.FetchRequestTopicPartition, 100_000)}}
+		req.Topics = []kmsg.FetchRequestTopic{{
+			TopicID:    [16]byte{1},
+			Partitions: make([]kmsg.FetchRequestTopicPartition, 100_000),
+		}}
 		frame = Frame(req, 1)
 	case 2:
 		req := kmsg.NewPtrJoinGroupRequest()
@@ -184,7 +192,10 @@ func (a *attacker) giantArrays(ctx context.Context, rng *rand.Rand, conn net.Con
 		req.Version = 7
 		req.Topics = make([]kmsg.ListOffsetsRequestTopic, 100)
 		for i := range req.Topics {
-			req.Topics[i] = kmsg.ListOffsetsRequestTopic{Topic: "victim", Partitions: make([]kmsg.ListOffsetsRequestTopicPartition, 1000)}
+			req.Topics[i] = kmsg.ListOffsetsRequestTopic{
+				Topic:      "victim",
+				Partitions: make([]kmsg.ListOffsetsRequestTopicPartition, 1000),
+			}
 		}
 		frame = Frame(req, 1)
 	case 4: // The request announces two billion elements but contains only a few bytes.
@@ -202,7 +213,10 @@ func (a *attacker) giantArrays(ctx context.Context, rng *rand.Rand, conn net.Con
 
 // giantLengths announces a frame of about the maximum allowed size or larger, and sends almost none of it.
 func (a *attacker) giantLengths(ctx context.Context, rng *rand.Rand, conn net.Conn) int64 {
-	sizes := []uint32{maxRequestBytes, maxRequestBytes, maxRequestBytes - 1, maxRequestBytes + 1, math.MaxInt32, 1 << 31, math.MaxUint32}
+	sizes := []uint32{
+		maxRequestBytes, maxRequestBytes, maxRequestBytes - 1, maxRequestBytes + 1, math.MaxInt32, 1 << 31,
+		math.MaxUint32,
+	}
 	frame := append(binary.BigEndian.AppendUint32(nil, sizes[rng.IntN(len(sizes))]), make([]byte, rng.IntN(2000))...)
 	if _, err := conn.Write(frame); err != nil {
 		return 0
@@ -229,7 +243,8 @@ func (a *attacker) sendBombs(ctx context.Context, rng *rand.Rand, conn net.Conn)
 		req.TimeoutMillis = 10_000
 		batch := bombs()[rng.IntN(len(bombs()))]
 		req.Topics = []kmsg.ProduceRequestTopic{{
-			Topic: []string{"victim", "recompressed"}[rng.IntN(2)], Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}},
+			Topic:      []string{"victim", "recompressed"}[rng.IntN(2)],
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}},
 		}}
 		if _, err := conn.Write(Frame(req, 1)); err != nil {
 			return sent
@@ -248,7 +263,10 @@ func bigFetch() []byte {
 	req.MaxBytes = 64 * mib
 	req.SessionEpoch = -1
 	req.MaxWaitMillis = 100
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: bigTopic, Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 64 * mib, CurrentLeaderEpoch: -1}}}}
+	req.Topics = []kmsg.FetchRequestTopic{{
+		Topic:      bigTopic,
+		Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 64 * mib, CurrentLeaderEpoch: -1}},
+	}}
 	return Frame(req, 1)
 }
 

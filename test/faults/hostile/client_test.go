@@ -29,8 +29,9 @@ func (l *latencies) percentile(p float64) time.Duration {
 func (s *harness) measure(d time.Duration, l *latencies) {
 	s.t.Helper()
 	l.h = hdrhistogram.New(1, int64(time.Hour/time.Microsecond), 3)
-	cl, err := kgo.NewClient(kgo.SeedBrokers(s.process.Addr()), kgo.DefaultProduceTopic(goodTopic), kgo.ProducerLinger(0), kgo.ConsumePartitions(
-		map[string]map[int32]kgo.Offset{goodTopic: {0: kgo.NewOffset().AtStart()}}))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(s.process.Addr()), kgo.DefaultProduceTopic(goodTopic),
+		kgo.ProducerLinger(0), kgo.ConsumePartitions(
+			map[string]map[int32]kgo.Offset{goodTopic: {0: kgo.NewOffset().AtStart()}}))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -44,9 +45,11 @@ func (s *harness) measure(d time.Duration, l *latencies) {
 		value := strconv.FormatInt(sequence.Add(1), 10)
 		sent := time.Now()
 		if err := roundTrip(cl, value); err != nil {
-			s.t.Fatalf("the well-behaved client failed on record %s after %v: %v\n%s", value, time.Since(began), err, s.process.Output())
+			s.t.Fatalf("the well-behaved client failed on record %s after %v: %v\n%s",
+				value, time.Since(began), err, s.process.Output())
 		}
-		_ = l.h.RecordValue(time.Since(sent).Microseconds()) // RecordValue cannot fail, because the histogram's range exceeds roundTripTimeout.
+		// RecordValue cannot fail, because the histogram's range exceeds roundTripTimeout.
+		_ = l.h.RecordValue(time.Since(sent).Microseconds())
 	}
 }
 

@@ -74,13 +74,16 @@ func resize(frame []byte) []byte {
 
 // names holds valid and invalid names of topics, groups and configuration keys.
 var names = []string{
-	"", "victim", "group", "member", "\x00\xff", "a:b:0", "__consumer_offsets", "__cluster_metadata", "consumer", "range",
+	"", "victim", "group", "member", "\x00\xff", "a:b:0", "__consumer_offsets", "__cluster_metadata", "consumer",
+	"range",
 	"retention.ms", "cleanup.policy", "segment.bytes", "metadata.version", "no such name",
 }
 
 // numbers holds edge-case integers. It omits 1, the node's ID, because requests for that ID could legitimately disrupt
 // the node.
-var numbers = []int64{0, -1, 2, 3, 7, 100, math.MaxInt16, math.MinInt16, math.MaxInt32, math.MinInt32, math.MaxInt64, math.MinInt64}
+var numbers = []int64{
+	0, -1, 2, 3, 7, 100, math.MaxInt16, math.MinInt16, math.MaxInt32, math.MinInt32, math.MaxInt64, math.MinInt64,
+}
 
 // fill sets every field of a request to a random value.
 func (f *Frames) fill(v reflect.Value, depth int) {

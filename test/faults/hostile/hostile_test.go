@@ -51,28 +51,33 @@ const mib = 1 << 20
 
 // These constants describe the limits of the node under attack.
 const (
-	maxConnections    = 5500
-	maxRequestBytes   = 16 * mib
-	queuedBytes       = 64 * mib
-	fetchBytes        = 4 * mib
-	maxMessageBytes   = mib
-	idleAfter         = 10 * time.Second
-	bombsAtOnce       = 2 // bombsAtOnce is the maximum number of large batches that package record decompresses concurrently.
-	bombBytes         = record.DefaultMaxDecompressed
-	connectionBytes   = 40 << 10 // connectionBytes is the memory allowed for an idle connection, including its goroutine.
+	maxConnections  = 5500
+	maxRequestBytes = 16 * mib
+	queuedBytes     = 64 * mib
+	fetchBytes      = 4 * mib
+	maxMessageBytes = mib
+	idleAfter       = 10 * time.Second
+	// bombsAtOnce is the maximum number of large batches that package record decompresses concurrently.
+	bombsAtOnce = 2
+	bombBytes   = record.DefaultMaxDecompressed
+	// connectionBytes is the memory allowed for an idle connection, including its goroutine.
+	connectionBytes   = 40 << 10
 	idleBytes         = 64 * mib // idleBytes is an upper bound on the memory of an idle node.
 	collectorOverhead = 2        // The garbage collector lets the heap grow to twice the live size.
 )
 
 // memoryBound is the memory that the node's configuration allows. It covers the queued requests plus one request beyond
 // the queue limit, the batches being decompressed, the connections, and the idle baseline.
-const memoryBound = collectorOverhead*(queuedBytes+maxRequestBytes+bombsAtOnce*bombBytes+maxConnections*connectionBytes) + idleBytes
+const memoryBound = collectorOverhead*
+	(queuedBytes+maxRequestBytes+bombsAtOnce*bombBytes+maxConnections*connectionBytes) + idleBytes
 
 // settings configures the node under attack.
 var settings = []string{
 	fmt.Sprintf("max.connections=%d", maxConnections), fmt.Sprintf("socket.request.max.bytes=%d", maxRequestBytes),
-	fmt.Sprintf("queued.max.request.bytes=%d", queuedBytes), fmt.Sprintf("fetch.max.bytes=%d", fetchBytes), fmt.Sprintf("message.max.bytes=%d", maxMessageBytes),
-	fmt.Sprintf("connections.max.idle.ms=%d", idleAfter.Milliseconds()), "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=2",
+	fmt.Sprintf("queued.max.request.bytes=%d", queuedBytes), fmt.Sprintf("fetch.max.bytes=%d", fetchBytes),
+	fmt.Sprintf("message.max.bytes=%d", maxMessageBytes),
+	fmt.Sprintf("connections.max.idle.ms=%d", idleAfter.Milliseconds()), "group.initial.rebalance.delay.ms=0",
+	"offsets.topic.num.partitions=2",
 }
 
 // harness holds the node under attack and the measurements of one run.
@@ -147,7 +152,8 @@ func (s *harness) attack(addresses []string) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), *duration+2*time.Minute)
 	defer cancel()
-	attacker := exec.CommandContext(ctx, self, "-attack", strings.Join(addresses, ","), "-duration", duration.String(), "-seed", strconv.FormatUint(*seed, 10), "-only", *only)
+	attacker := exec.CommandContext(ctx, self, "-attack", strings.Join(addresses, ","), "-duration", duration.String(),
+		"-seed", strconv.FormatUint(*seed, 10), "-only", *only)
 	attacker.Stderr = os.Stderr
 	out, err := attacker.StdoutPipe()
 	if err != nil {

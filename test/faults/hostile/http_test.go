@@ -37,7 +37,8 @@ func TestHostileBrowsersDoNotHarmOthers(t *testing.T) {
 	}
 	s := &harness{t: t, http: addresses[0]}
 	if s.process, err = moldau.Start(t.Context(), moldau.Options{Binary: program, Dir: t.TempDir(), Overrides: []string{
-		"moldau.http.listener=" + s.http, "moldau.registry.listener=", "moldau.rest.listener=", "message.max.bytes=104000000",
+		"moldau.http.listener=" + s.http, "moldau.registry.listener=", "moldau.rest.listener=",
+		"message.max.bytes=104000000",
 	}}); err != nil {
 		t.Fatal(err)
 	}
@@ -45,9 +46,13 @@ func TestHostileBrowsersDoNotHarmOthers(t *testing.T) {
 	s.createTopics(t.Context())
 	s.fillForBrowsers()
 	loops := func(depth int) string {
-		return "lists/records?filter=" + url.QueryEscape("!"+strings.Repeat("all(value, ", depth)+"true"+strings.Repeat(")", depth))
+		return "lists/records?filter=" +
+			url.QueryEscape("!"+strings.Repeat("all(value, ", depth)+"true"+strings.Repeat(")", depth))
 	}
-	for target, want := range map[string]string{loops(9): "budget", "huge/records?format=ndjson&max_bytes=3": `"data":"xxx","size":100000000,"truncated":true`} {
+	for target, want := range map[string]string{
+		loops(9):                                 "budget",
+		"huge/records?format=ndjson&max_bytes=3": `"data":"xxx","size":100000000,"truncated":true`,
+	} {
 		if got := s.get(t.Context(), target); !strings.Contains(got, want) {
 			t.Errorf("%s: unexpected response: %s", target, got)
 		}
@@ -79,7 +84,8 @@ func TestHostileBrowsersDoNotHarmOthers(t *testing.T) {
 		stop()
 		cancel()
 		clients.Wait()
-		t.Logf("%s: p50 %v, p99 %v, %d MiB", attack.name, s.during.percentile(50), s.during.percentile(99), s.peakRSS/mib)
+		t.Logf("%s: p50 %v, p99 %v, %d MiB",
+			attack.name, s.during.percentile(50), s.during.percentile(99), s.peakRSS/mib)
 		if s.peakRSS > httpMemoryBound {
 			t.Errorf("%s: peak memory of %d MiB exceeds the bound", attack.name, s.peakRSS/mib)
 		}
@@ -90,8 +96,11 @@ func TestHostileBrowsersDoNotHarmOthers(t *testing.T) {
 }
 
 func (s *harness) fillForBrowsers() {
-	client, err := kgo.NewClient(kgo.SeedBrokers(s.process.Addr()), kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.RequestTimeoutOverhead(time.Minute), kgo.ProducerBatchMaxBytesFn(func(topic string) int32 { return 64<<10 + map[string]int32{"huge": hugeBytes}[topic] }))
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.process.Addr()), kgo.AllowAutoTopicCreation(),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.RequestTimeoutOverhead(time.Minute), kgo.ProducerBatchMaxBytesFn(func(topic string) int32 {
+			return 64<<10 + map[string]int32{"huge": hugeBytes}[topic]
+		}))
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -37,7 +37,8 @@ func (s *soak) churnTopics(ctx context.Context) {
 func (s *soak) topicLifecycle(ctx context.Context, name string, n int) error {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
-	cl := s.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.AllowIdempotentProduceCancellation())
+	cl := s.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
+		kgo.AllowIdempotentProduceCancellation())
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
 	created, err := adm.CreateTopic(ctx, 1+rand.Int32N(4), 1, configs("retention.ms", strconv.Itoa(100_000+n)), name)
@@ -153,7 +154,8 @@ func (s *soak) changeConfigs(ctx context.Context) {
 		}
 		for i, want := range expected {
 			if got, err := changes[i].get(reqCtx, adm); err == nil && got != want {
-				s.reportViolation(fmt.Errorf("%s of topic %q is %q, want %q", changes[i].key, changes[i].topic, got, want))
+				s.reportViolation(fmt.Errorf("%s of topic %q is %q, want %q",
+					changes[i].key, changes[i].topic, got, want))
 			}
 		}
 		cancel()
@@ -237,7 +239,8 @@ func (s *soak) deleteOnce(ctx context.Context, adm *kadm.Client) {
 	case !ok || r.Err != nil:
 		s.stats.adminFailed.Add(1)
 	case r.LowWatermark < before:
-		s.reportViolation(fmt.Errorf("%v: records before %d were deleted, but the log starts at %d", p, before, r.LowWatermark))
+		s.reportViolation(fmt.Errorf("%v: records before %d were deleted, but the log starts at %d",
+			p, before, r.LowWatermark))
 	default:
 		s.stats.recordsDeleted.Add(1)
 	}
@@ -296,7 +299,8 @@ func (w *logWatch) check(ctx context.Context) {
 // Kafka, a kill may restore records that DeleteRecords deleted after the last checkpoint.
 func (w *logWatch) checkStart(p history.Partition, now start) {
 	if allowed := w.deletions.deletableBelow(p); now.offset > allowed && p.Topic != probeTopic {
-		w.reportViolation(fmt.Errorf("%v starts at %d, but records at or above %d must not be deleted yet", p, now.offset, allowed))
+		w.reportViolation(fmt.Errorf("%v starts at %d, but records at or above %d must not be deleted yet",
+			p, now.offset, allowed))
 	}
 	before := w.starts[p]
 	if now.offset < before.offset && (p.Topic != trimmedTopic || now.generation == before.generation) {
@@ -315,7 +319,8 @@ func (w *logWatch) checkSizes(ctx context.Context) {
 		dir.Topics.Each(func(d kadm.DescribedLogDirPartition) {
 			p := history.Partition{Topic: d.Topic, Partition: d.Partition}
 			if p.Topic == sizedTopic && w.starts[p].offset > 0 && d.Size < sizedRetention {
-				w.reportViolation(fmt.Errorf("%v has %d bytes, want at least retention.bytes=%d", p, d.Size, sizedRetention))
+				w.reportViolation(fmt.Errorf("%v has %d bytes, want at least retention.bytes=%d",
+					p, d.Size, sizedRetention))
 			}
 		})
 	})

@@ -28,7 +28,11 @@ type mark struct {
 }
 
 func newDeletions() *deletions {
-	return &deletions{marks: map[history.Partition][]mark{}, trimmed: map[history.Partition]int64{}, next: map[history.Partition]int64{}}
+	return &deletions{
+		marks:   map[history.Partition][]mark{},
+		trimmed: map[history.Partition]int64{},
+		next:    map[history.Partition]int64{},
+	}
 }
 
 // recordWrite records the timestamp and offset of an acknowledged record.
@@ -59,7 +63,8 @@ func (d *deletions) recordVerified(p history.Partition, next int64) {
 	d.next[p] = next
 }
 
-// describeUnverified describes a partition that has not been verified up to its end offset, or returns "" if there is none.
+// describeUnverified describes a partition that has not been verified up to its end offset, or returns "" if there is
+// none.
 func (d *deletions) describeUnverified(ends map[history.Partition]int64) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()

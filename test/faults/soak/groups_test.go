@@ -29,7 +29,13 @@ type groupSpec struct {
 
 var groups = []groupSpec{
 	{name: "steady", topics: []string{keptTopic, timedTopic}, steady: 2, balancer: kgo.CooperativeStickyBalancer()},
-	{name: "transient", topics: []string{keptTopic}, steady: 1, transient: 3, balancer: kgo.CooperativeStickyBalancer()},
+	{
+		name:      "transient",
+		topics:    []string{keptTopic},
+		steady:    1,
+		transient: 3,
+		balancer:  kgo.CooperativeStickyBalancer(),
+	},
 	{name: "eager", topics: []string{keptTopic, timedTopic}, transient: 2, balancer: kgo.RangeBalancer()},
 	{name: "static", topics: []string{keptTopic}, transient: 3, static: true, balancer: kgo.StickyBalancer()},
 }
@@ -58,8 +64,10 @@ func (s *soak) runMember(ctx context.Context, g groupSpec, index int, lifetime t
 	ctx, cancel := context.WithTimeout(ctx, lifetime)
 	defer cancel()
 	opts := []kgo.Opt{
-		kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topics...), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(),
-		kgo.Balancers(g.balancer), kgo.BlockRebalanceOnPoll(), kgo.SessionTimeout(4 * time.Second), kgo.HeartbeatInterval(time.Second), kgo.RebalanceTimeout(10 * time.Second),
+		kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topics...), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.DisableAutoCommit(),
+		kgo.Balancers(g.balancer), kgo.BlockRebalanceOnPoll(), kgo.SessionTimeout(4 * time.Second),
+		kgo.HeartbeatInterval(time.Second), kgo.RebalanceTimeout(10 * time.Second),
 		kgo.FetchMinBytes(16 << 10), kgo.FetchMaxWait(500 * time.Millisecond),
 		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { s.stats.assignments.Add(1) }),
 	}
@@ -73,7 +81,8 @@ func (s *soak) runMember(ctx context.Context, g groupSpec, index int, lifetime t
 		poll, cancel := context.WithTimeout(ctx, 2*time.Second)
 		cl.PollFetches(poll).EachRecord(func(r *kgo.Record) {
 			p := history.Partition{Topic: r.Topic, Partition: r.Partition}
-			err := s.deliveries.Delivered(history.GroupPartition{Group: g.name, Partition: p}, r.Offset, s.deletions.deletableBelow(p))
+			err := s.deliveries.Delivered(history.GroupPartition{Group: g.name, Partition: p}, r.Offset,
+				s.deletions.deletableBelow(p))
 			if err != nil {
 				s.reportViolation(err)
 			}
@@ -94,22 +103,28 @@ func (s *soak) commit(group string, cl *kgo.Client) {
 	defer cancel()
 	for topic, partitions := range offsets {
 		for partition, o := range partitions {
-			s.commits.Attempt(history.GroupPartition{Group: group, Partition: history.Partition{Topic: topic, Partition: partition}}, o.Offset)
+			s.commits.Attempt(
+				history.GroupPartition{Group: group, Partition: history.Partition{Topic: topic, Partition: partition}},
+				o.Offset)
 		}
 	}
-	cl.CommitOffsetsSync(ctx, offsets, func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
-		if err != nil {
-			return
-		}
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				if kerr.ErrorForCode(p.ErrorCode) == nil {
-					s.stats.commits.Add(1)
-					s.commits.Acked(history.GroupPartition{Group: group, Partition: history.Partition{Topic: t.Topic, Partition: p.Partition}}, offsets[t.Topic][p.Partition].Offset)
+	cl.CommitOffsetsSync(ctx, offsets,
+		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
+			if err != nil {
+				return
+			}
+			for _, t := range resp.Topics {
+				for _, p := range t.Partitions {
+					if kerr.ErrorForCode(p.ErrorCode) == nil {
+						s.stats.commits.Add(1)
+						s.commits.Acked(history.GroupPartition{
+							Group:     group,
+							Partition: history.Partition{Topic: t.Topic, Partition: p.Partition},
+						}, offsets[t.Topic][p.Partition].Offset)
+					}
 				}
 			}
-		}
-	})
+		})
 }
 
 // watchGroups periodically fetches the committed offsets and checks that they never decrease.

@@ -103,7 +103,8 @@ func (v leakReport) failures() []string {
 	var lines []string
 	for _, l := range v.trends {
 		if v.conclusive && !l.isStable() {
-			lines = append(lines, fmt.Sprintf("%s grows: %.4g in the second quarter, %.4g in the last", columnNames[l.column], l.second, l.last))
+			lines = append(lines, fmt.Sprintf("%s grows: %.4g in the second quarter, %.4g in the last",
+				columnNames[l.column], l.second, l.last))
 		}
 	}
 	return lines
@@ -111,7 +112,8 @@ func (v leakReport) failures() []string {
 
 func (v leakReport) text() string {
 	var b strings.Builder
-	b.WriteString("| | second quarter | last quarter | fitted growth per hour | allowed growth | result |\n|---|---|---|---|---|---|\n")
+	b.WriteString("| | second quarter | last quarter | fitted growth per hour | allowed growth | result |\n" +
+		"|---|---|---|---|---|---|\n")
 	for _, l := range v.trends {
 		status := "stable"
 		switch {
@@ -122,7 +124,8 @@ func (v leakReport) text() string {
 		case !l.isStable():
 			status = "GROWING"
 		}
-		fmt.Fprintf(&b, "| %s | %.4g | %.4g | %+.3g | %.0f %% + %.0f | %s |\n", columnNames[l.column], l.second, l.last, l.slope, 100*l.fraction, l.amount, status)
+		fmt.Fprintf(&b, "| %s | %.4g | %.4g | %+.3g | %.0f %% + %.0f | %s |\n",
+			columnNames[l.column], l.second, l.last, l.slope, 100*l.fraction, l.amount, status)
 	}
 	return b.String()
 }
@@ -143,7 +146,8 @@ func TestLeakCheckDetectsGrowth(t *testing.T) {
 	if len(failures) > 0 {
 		t.Errorf("got the failures %v for stable values, want none", failures)
 	}
-	if failures := checkLeaks(samples(func(h float64) float64 { return 100 + 300*h }), time.Hour).failures(); len(failures) != len(bounds) {
+	if failures := checkLeaks(samples(func(h float64) float64 { return 100 + 300*h }), time.Hour).
+		failures(); len(failures) != len(bounds) {
 		t.Errorf("got the failures %v for growing values, want one per bound", failures)
 	}
 }

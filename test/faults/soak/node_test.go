@@ -33,8 +33,10 @@ func startNode(dir string) (*node, error) {
 	n.options = moldau.Options{Binary: binary, Dir: dir, Log: io.Discard, Overrides: []string{
 		"listeners=PLAINTEXT://" + n.addr + ",CONTROLLER://127.0.0.1:0", "moldau.http.listener=" + n.http,
 		"offsets.topic.num.partitions=4", "group.initial.rebalance.delay.ms=300", "group.min.session.timeout.ms=1000",
-		"log.retention.check.interval.ms=2000", "log.segment.delete.delay.ms=1000", "log.flush.offset.checkpoint.interval.ms=5000",
-		"log.flush.start.offset.checkpoint.interval.ms=5000", "producer.id.expiration.ms=300000", "producer.id.expiration.check.interval.ms=30000",
+		"log.retention.check.interval.ms=2000", "log.segment.delete.delay.ms=1000",
+		"log.flush.offset.checkpoint.interval.ms=5000",
+		"log.flush.start.offset.checkpoint.interval.ms=5000", "producer.id.expiration.ms=300000",
+		"producer.id.expiration.check.interval.ms=30000",
 	}}
 	return n, n.start()
 }

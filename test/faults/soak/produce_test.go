@@ -38,12 +38,39 @@ const (
 )
 
 var topics = []topicSpec{
-	{name: keptTopic, partitions: 4, rate: 40, size: 150, codecs: []kgo.CompressionCodec{kgo.NoCompression(), kgo.ZstdCompression()}},
-	{name: timedTopic, partitions: 4, rate: 160, size: 500, codecs: []kgo.CompressionCodec{kgo.Lz4Compression(), kgo.NoCompression(), kgo.SnappyCompression()}, configs: configs(
-		"retention.ms", strconv.Itoa(int(timedRetention.Milliseconds())), "segment.ms", "10000")},
-	{name: sizedTopic, partitions: 2, rate: 200, size: 1000, codecs: []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression()}, configs: configs(
-		"retention.bytes", strconv.Itoa(sizedRetention), "segment.bytes", "1048576")},
-	{name: trimmedTopic, partitions: 2, rate: 120, size: 300, codecs: []kgo.CompressionCodec{kgo.SnappyCompression()}, configs: configs("segment.ms", "15000")},
+	{
+		name:       keptTopic,
+		partitions: 4,
+		rate:       40,
+		size:       150,
+		codecs:     []kgo.CompressionCodec{kgo.NoCompression(), kgo.ZstdCompression()},
+	},
+	{
+		name:       timedTopic,
+		partitions: 4,
+		rate:       160,
+		size:       500,
+		codecs:     []kgo.CompressionCodec{kgo.Lz4Compression(), kgo.NoCompression(), kgo.SnappyCompression()},
+		configs: configs(
+			"retention.ms", strconv.Itoa(int(timedRetention.Milliseconds())), "segment.ms", "10000"),
+	},
+	{
+		name:       sizedTopic,
+		partitions: 2,
+		rate:       200,
+		size:       1000,
+		codecs:     []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression()},
+		configs: configs(
+			"retention.bytes", strconv.Itoa(sizedRetention), "segment.bytes", "1048576"),
+	},
+	{
+		name:       trimmedTopic,
+		partitions: 2,
+		rate:       120,
+		size:       300,
+		codecs:     []kgo.CompressionCodec{kgo.SnappyCompression()},
+		configs:    configs("segment.ms", "15000"),
+	},
 	{name: probeTopic, partitions: 1, configs: configs("retention.ms", "60000", "segment.ms", "20000")},
 }
 
@@ -70,7 +97,8 @@ func (s *soak) runProducers(ctx context.Context, topic topicSpec, index int, cod
 
 // produce writes at the topic's rate until ctx is done, and then waits for the acknowledgements.
 func (s *soak) produce(ctx context.Context, name string, topic topicSpec, codec kgo.CompressionCodec) {
-	cl := s.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(100*time.Millisecond),
+	cl := s.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(codec),
+		kgo.ProducerLinger(100*time.Millisecond),
 		kgo.MaxBufferedRecords(500))
 	defer cl.Close()
 	const step = 200 * time.Millisecond
@@ -114,8 +142,9 @@ func (s *soak) send(cl *kgo.Client, producer string, topic topicSpec) {
 
 // probe produces single records, reads them back, and measures the produce and end-to-end latencies.
 func (s *soak) probe(ctx context.Context) {
-	cl := s.client(kgo.DefaultProduceTopic(probeTopic), kgo.ProducerLinger(0), kgo.AllowIdempotentProduceCancellation(), kgo.ConsumePartitions(
-		map[string]map[int32]kgo.Offset{probeTopic: {0: kgo.NewOffset().AtEnd()}}))
+	cl := s.client(kgo.DefaultProduceTopic(probeTopic), kgo.ProducerLinger(0), kgo.AllowIdempotentProduceCancellation(),
+		kgo.ConsumePartitions(
+			map[string]map[int32]kgo.Offset{probeTopic: {0: kgo.NewOffset().AtEnd()}}))
 	defer cl.Close()
 	done := make(chan struct{})
 	go func() {

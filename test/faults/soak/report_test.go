@@ -18,7 +18,11 @@ func (s *soak) write(dir string, samples []sample, v leakReport) error {
 	for _, p := range samples {
 		csv.WriteString(p.csv() + "\n")
 	}
-	for name, text := range map[string]string{"soak.csv": csv.String(), "soak.svg": renderSVG(samples), "soak.md": s.renderReport(v)} {
+	for name, text := range map[string]string{
+		"soak.csv": csv.String(),
+		"soak.svg": renderSVG(samples),
+		"soak.md":  s.renderReport(v),
+	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			return err
 		}
@@ -30,8 +34,10 @@ func (s *soak) write(dir string, samples []sample, v leakReport) error {
 func (s *soak) renderReport(v leakReport) string {
 	var b strings.Builder
 	d := &s.stats
-	fmt.Fprintf(&b, "# Soak test\n\nWritten by `make soak DURATION=%v` on %s, %s/%s, %d CPUs, %s. Raw data: [soak.csv](soak.csv).\n\n",
-		*duration, s.began.UTC().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version())
+	fmt.Fprintf(&b, "# Soak test\n\nWritten by `make soak DURATION=%v` on %s, %s/%s, %d CPUs, %s. Raw data: "+
+		"[soak.csv](soak.csv).\n\n",
+		*duration, s.began.UTC().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(),
+		runtime.Version())
 	b.WriteString("![Resource usage, throughput and latency over time](soak.svg)\n\n## Workload\n\n| | |\n|---|---|\n")
 	for _, row := range []struct {
 		description string
@@ -54,14 +60,22 @@ func (s *soak) renderReport(v leakReport) string {
 	} {
 		fmt.Fprintf(&b, "| %s | %d |\n", row.description, row.count)
 	}
-	b.WriteString("\nEach of the following counts as a violation:\n\n" + "- An acknowledged record is lost, other than through retention or DeleteRecords.\n" + "- A record is duplicated, altered, out of order, or not at its acknowledged offset.\n" + "- Offsets are not contiguous, or a log starts too late or ends too early.\n" + "- A committed offset decreases, or a group misses a record.\n" + "- A configuration does not have the value that was set.\n" + "- A request fails despite unlimited retries.\n" + "- A clean shutdown fails.\n")
+	b.WriteString("\nEach of the following counts as a violation:\n\n" +
+		"- An acknowledged record is lost, other than through retention or DeleteRecords.\n" +
+		"- A record is duplicated, altered, out of order, or not at its acknowledged offset.\n" +
+		"- Offsets are not contiguous, or a log starts too late or ends too early.\n" +
+		"- A committed offset decreases, or a group misses a record.\n" +
+		"- A configuration does not have the value that was set.\n" + "- A request fails despite unlimited retries.\n" +
+		"- A clean shutdown fails.\n")
 	if len(s.violations) > 0 {
 		b.WriteString("\nThe first violations in this run were:\n\n")
 	}
 	for _, violation := range s.violations[:min(len(s.violations), 20)] {
 		fmt.Fprintf(&b, "- %s\n", violation)
 	}
-	fmt.Fprintf(&b, "\n## Leak check\n\nThe table compares medians within the period without restarts, from %v to %v.\n\n%s", steadyBegin(*duration).Round(time.Second),
+	fmt.Fprintf(&b,
+		"\n## Leak check\n\nThe table compares medians within the period without restarts, from %v to %v.\n\n%s",
+		steadyBegin(*duration).Round(time.Second),
 		steadyEnd(*duration).Round(time.Second), v.text())
 	return b.String()
 }
@@ -92,13 +106,15 @@ var colors = []string{"#1f77b4", "#d62728", "#2ca02c"}
 func renderSVG(samples []sample) string {
 	var b strings.Builder
 	height := float64(len(charts)) * (chartHeight + chartTop + 10)
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f %.0f" font-family="sans-serif" font-size="11">`+"\n", chartWidth+chartLeft+20, height+20)
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f %.0f" font-family="sans-serif" `+
+		`font-size="11">`+"\n", chartWidth+chartLeft+20, height+20)
 	fmt.Fprintf(&b, `<rect width="100%%" height="100%%" fill="white"/>`+"\n")
 	if len(samples) > 0 {
 		for i, c := range charts {
 			c.draw(&b, samples, chartTop+float64(i)*(chartHeight+chartTop+10))
 		}
-		fmt.Fprintf(&b, `<text x="%.0f" y="%.0f" text-anchor="end">%.0f minutes</text>`+"\n", chartLeft+chartWidth, height+10, samples[len(samples)-1].at.Minutes())
+		fmt.Fprintf(&b, `<text x="%.0f" y="%.0f" text-anchor="end">%.0f minutes</text>`+"\n",
+			chartLeft+chartWidth, height+10, samples[len(samples)-1].at.Minutes())
 	}
 	b.WriteString("</svg>\n")
 	return b.String()
@@ -112,8 +128,10 @@ func (c chart) draw(b *strings.Builder, samples []sample, top float64) {
 		}
 	}
 	x := func(s sample) float64 { return chartLeft + chartWidth*s.at.Seconds()/end }
-	fmt.Fprintf(b, `<rect x="%.0f" y="%.0f" width="%.0f" height="%.0f" fill="none" stroke="#999"/>`+"\n", chartLeft, top, chartWidth, chartHeight)
-	fmt.Fprintf(b, `<text x="%.0f" y="%.0f" text-anchor="end">%.4g</text><text x="%.0f" y="%.0f" text-anchor="end">0</text>`+"\n",
+	fmt.Fprintf(b, `<rect x="%.0f" y="%.0f" width="%.0f" height="%.0f" fill="none" stroke="#999"/>`+"\n",
+		chartLeft, top, chartWidth, chartHeight)
+	fmt.Fprintf(b,
+		`<text x="%.0f" y="%.0f" text-anchor="end">%.4g</text><text x="%.0f" y="%.0f" text-anchor="end">0</text>`+"\n",
 		chartLeft-4, top+10, maxValue, chartLeft-4, top+chartHeight)
 	for i := 1; i < len(samples); i++ {
 		if samples[i].generation != samples[i-1].generation {

@@ -51,7 +51,8 @@ const (
 
 // columnNames holds the CSV column headers.
 var columnNames = [columns]string{
-	"rss_mib", "go_heap_inuse_mib", "goroutines", "open_files", "threads", "broker_cpu_percent", "load_cpu_percent", "disk_mib", "disk_kept_mib", "records_acked_per_s", "records_verified_per_s",
+	"rss_mib", "go_heap_inuse_mib", "goroutines", "open_files", "threads", "broker_cpu_percent", "load_cpu_percent",
+	"disk_mib", "disk_kept_mib", "records_acked_per_s", "records_verified_per_s",
 	"produce_p50_ms", "produce_p99_ms", "end_to_end_p99_ms",
 }
 
@@ -69,7 +70,8 @@ func (l *latency) add(d time.Duration) {
 	if l.h == nil {
 		l.h = hdrhistogram.New(1, int64(time.Hour/time.Microsecond), 3)
 	}
-	_ = l.h.RecordValue(max(1, d.Microseconds())) // RecordValue cannot fail, because no latency here reaches the histogram's limit of one hour.
+	// RecordValue cannot fail, because no latency here reaches the histogram's limit of one hour.
+	_ = l.h.RecordValue(max(1, d.Microseconds()))
 }
 
 // take returns the percentiles, in milliseconds, of the latencies recorded since the last call. The values are -1 if

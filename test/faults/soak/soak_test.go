@@ -66,8 +66,12 @@ func TestSoakHasNoDataLossOrLeaks(t *testing.T) {
 		dir = t.TempDir()
 	}
 	s := &soak{
-		t: t, began: time.Now(), ledger: history.NewLedger(topicsWithDeletion()...), commits: history.NewCommits(), deliveries: history.NewDeliveries(),
-		deletions: newDeletions(),
+		t:          t,
+		began:      time.Now(),
+		ledger:     history.NewLedger(topicsWithDeletion()...),
+		commits:    history.NewCommits(),
+		deliveries: history.NewDeliveries(),
+		deletions:  newDeletions(),
 	}
 	var err error
 	if s.node, err = startNode(dir); err != nil {
@@ -105,7 +109,8 @@ func (s *soak) reportViolation(err error) {
 // client returns a new client for the node, whose address does not change across restarts.
 func (s *soak) client(opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(s.node.addr), kgo.UnknownTopicRetries(-1), kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
+		kgo.SeedBrokers(s.node.addr), kgo.UnknownTopicRetries(-1),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
 		kgo.MetadataMinAge(250 * time.Millisecond),
 		// Retry if a kill closes the connection before its first response. franz-go would otherwise assume a
 		// configuration error.
@@ -129,7 +134,8 @@ func (s *soak) createTopics() {
 	}
 }
 
-// runLoad runs all workloads for the configured duration, waits for their outstanding requests, and returns the samples.
+// runLoad runs all workloads for the configured duration, waits for their outstanding requests, and returns the
+// samples.
 func (s *soak) runLoad() []sample {
 	ctx, cancel := context.WithTimeout(context.Background(), *duration)
 	defer cancel()
@@ -142,7 +148,9 @@ func (s *soak) runLoad() []sample {
 	for _, g := range groups {
 		load.Go(func() { s.runGroup(ctx, g) })
 	}
-	for _, loop := range []func(context.Context){s.probe, s.churnTopics, s.changeConfigs, s.deleteRecords, s.watchGroups, s.watchLogs, s.runRestarts} {
+	for _, loop := range []func(context.Context){
+		s.probe, s.churnTopics, s.changeConfigs, s.deleteRecords, s.watchGroups, s.watchLogs, s.runRestarts,
+	} {
 		load.Go(func() { loop(ctx) })
 	}
 	watching, stop := context.WithCancel(context.Background())
@@ -157,8 +165,8 @@ func (s *soak) runLoad() []sample {
 	return samples
 }
 
-// sleepWithJitter sleeps for a random time between d/2 and 3d/2, and reports whether ctx is still active. The jitter varies how
-// the workloads interleave.
+// sleepWithJitter sleeps for a random time between d/2 and 3d/2, and reports whether ctx is still active. The jitter
+// varies how the workloads interleave.
 func sleepWithJitter(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d/2 + rand.N(d)):
@@ -173,7 +181,8 @@ func (s *soak) awaitVerified() {
 	deadline := time.Now().Add(time.Minute)
 	for s.deletions.describeUnverified(s.ledger.AckedEndOffsets()) != "" {
 		if time.Now().After(deadline) {
-			s.reportViolation(errors.New("some acknowledged records cannot be read: " + s.deletions.describeUnverified(s.ledger.AckedEndOffsets())))
+			s.reportViolation(errors.New("some acknowledged records cannot be read: " +
+				s.deletions.describeUnverified(s.ledger.AckedEndOffsets())))
 			return
 		}
 		time.Sleep(50 * time.Millisecond)

@@ -15,8 +15,10 @@ import (
 var dumpExtensions = []string{".log", ".index", ".timeindex", ".txnindex", ".snapshot", ".checkpoint"}
 
 // problemPattern matches the messages and exceptions that DumpLogSegments prints for invalid files.
-var problemPattern = regexp.MustCompile(`Exception|invalid bytes at the end|Mismatches in|Non-consecutive offsets|Found timestamp mismatch|` +
-	`Found out of order timestamp|indexed offset is not found|Ignoring unknown file|isvalid: false|isValid: false|[Cc]orrupt|UNKNOWN`)
+var problemPattern = regexp.MustCompile(`Exception|invalid bytes at the end|Mismatches in|Non-consecutive ` +
+	`offsets|Found timestamp mismatch|` +
+	`Found out of order timestamp|indexed offset is not found|Ignoring unknown file|isvalid: false|isValid: ` +
+	`false|[Cc]orrupt|UNKNOWN`)
 
 // filesPerRun limits the length of the command line and the amount of output of one DumpLogSegments run.
 const filesPerRun = 500
@@ -24,7 +26,9 @@ const filesPerRun = 500
 // Dump runs DumpLogSegments, with every applicable decoder and check, on all files of a data directory or metadata log
 // directory. The node must be stopped. Dump returns the number of files read and the problems that the tool reported.
 // Offset gaps are allowed in the topics listed in compacted.
-func (i *Install) Dump(ctx context.Context, dir string, compacted ...string) (files int, complaints []string, err error) {
+func (i *Install) Dump(
+	ctx context.Context, dir string, compacted ...string,
+) (files int, complaints []string, err error) {
 	data, offsets, metadata, indexes, err := dumpFiles(dir)
 	if err != nil {
 		return 0, nil, fmt.Errorf("list the data directory: %w", err)
@@ -53,7 +57,8 @@ func dumpFiles(dir string) (data, offsets, metadata, indexes []string, err error
 		parent := filepath.Base(filepath.Dir(path))
 		ext := filepath.Ext(path)
 		switch {
-		case err != nil || d.IsDir() || !slices.Contains(dumpExtensions, ext) || !strings.Contains(parent, "-") || strings.HasSuffix(parent, "-delete"):
+		case err != nil || d.IsDir() || !slices.Contains(dumpExtensions, ext) || !strings.Contains(parent, "-") ||
+			strings.HasSuffix(parent, "-delete"):
 			return err
 		case strings.HasPrefix(parent, "__cluster_metadata-"):
 			metadata = append(metadata, path)
@@ -82,7 +87,8 @@ func (i *Install) dump(ctx context.Context, files, compacted []string, flags ...
 			dumping = line
 		}
 		if text, _, _ := strings.Cut(line, " payload: "); len(found) < 10 && problemPattern.MatchString(text) {
-			found = append(found, fmt.Sprintf("dump-log %v: %.500s (%s)", flags, strings.TrimSpace(line), strings.TrimSpace(dumping)))
+			found = append(found,
+				fmt.Sprintf("dump-log %v: %.500s (%s)", flags, strings.TrimSpace(line), strings.TrimSpace(dumping)))
 		}
 	}
 	if n := strings.Count(stdout, "Dumping "); n != len(files) {
@@ -104,7 +110,9 @@ func withoutExpectedGaps(stderr string, compactedTopics []string) string {
 			continue
 		}
 		base, _ := strconv.ParseInt(strings.TrimSuffix(filepath.Base(file), ".log"), 10, 64)
-		compacted := slices.ContainsFunc(compactedTopics, func(topic string) bool { return strings.Contains(file, "/"+topic+"-") })
+		compacted := slices.ContainsFunc(compactedTopics, func(topic string) bool {
+			return strings.Contains(file, "/"+topic+"-")
+		})
 		for ; i+1 < len(lines) && strings.HasPrefix(lines[i+1], "  "); i++ {
 			begins := strings.TrimSpace(lines[i+1]) == "-1 is followed by "+strconv.FormatInt(base, 10)
 			if !begins && !compacted {

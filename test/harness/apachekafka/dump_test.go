@@ -7,7 +7,8 @@ import "testing"
 func TestDumpDetectsProblems(t *testing.T) {
 	for _, stderr := range []string{
 		"Mismatches in :/d/a-0/00000000000000000000.index\n", "Found timestamp mismatch in :/d/a-0/0.timeindex\n",
-		"Non-consecutive offsets in /d/a-0/00000000000000000000.log\n  4 is followed by 6\n", "Exception in thread \"main\" java.lang\n",
+		"Non-consecutive offsets in /d/a-0/00000000000000000000.log\n  4 is followed by 6\n",
+		"Exception in thread \"main\" java.lang\n",
 	} {
 		if !problemPattern.MatchString(withoutExpectedGaps(stderr, nil)) {
 			t.Errorf("problem not detected: %s", stderr)

@@ -47,7 +47,8 @@ type Install struct {
 func Find() (*Install, error) {
 	libs := os.Getenv(LibsVariable)
 	if libs == "" {
-		return nil, fmt.Errorf("%w: %s is not set; run `make exchange` to download the jars", ErrNotInstalled, LibsVariable)
+		return nil, fmt.Errorf("%w: %s is not set; run `make exchange` to download the jars",
+			ErrNotInstalled, LibsVariable)
 	}
 	libs, err := filepath.Abs(libs)
 	if err != nil {
@@ -109,14 +110,15 @@ func (i *Install) jvm(ctx context.Context, libs, log4j string, flags []string, c
 	return exec.CommandContext(ctx, i.java, append(all, args...)...)
 }
 
-// RunTool runs an Apache Kafka command-line tool and waits for it to exit. If the tool fails, the error includes the end
-// of its output.
+// RunTool runs an Apache Kafka command-line tool and waits for it to exit. If the tool fails, the error includes the
+// end of its output.
 func (i *Install) RunTool(ctx context.Context, class string, args ...string) (stdout, stderr string, err error) {
 	var out, errs bytes.Buffer
 	cmd := i.command(ctx, "", class, args...)
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	if err := cmd.Run(); err != nil {
-		return out.String(), errs.String(), fmt.Errorf("%s: %w\n%s%s", class[strings.LastIndex(class, ".")+1:], err, tail(out.String()), tail(errs.String()))
+		return out.String(), errs.String(), fmt.Errorf("%s: %w\n%s%s",
+			class[strings.LastIndex(class, ".")+1:], err, tail(out.String()), tail(errs.String()))
 	}
 	return out.String(), errs.String(), nil
 }

@@ -53,17 +53,28 @@ func (i *Install) NewNode(o Options) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		install: i, opts: o, addr: fmt.Sprintf("localhost:%d", ports[0]), controller: fmt.Sprintf("localhost:%d", ports[1]),
-		file: filepath.Join(o.WorkDir, "server.properties"), log4j: filepath.Join(o.WorkDir, "log4j2.properties"),
+		install:    i,
+		opts:       o,
+		addr:       fmt.Sprintf("localhost:%d", ports[0]),
+		controller: fmt.Sprintf("localhost:%d", ports[1]),
+		file:       filepath.Join(o.WorkDir, "server.properties"),
+		log4j:      filepath.Join(o.WorkDir, "log4j2.properties"),
 	}
 	p := map[string]string{
-		"node.id": fmt.Sprint(NodeID), "process.roles": "broker,controller", "log.dirs": strings.Join(o.LogDirs, ","),
-		"listeners": "PLAINTEXT://" + n.addr + ",CONTROLLER://" + n.controller, "controller.listener.names": "CONTROLLER",
-		"offsets.topic.replication.factor": "1", "offsets.topic.num.partitions": "4",
-		"transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1", "transaction.state.log.num.partitions": "4",
-		"share.coordinator.state.topic.replication.factor": "1", "share.coordinator.state.topic.min.isr": "1",
-		"share.coordinator.state.topic.num.partitions": "4",
-		"group.initial.rebalance.delay.ms":             "0",
+		"node.id":                                          fmt.Sprint(NodeID),
+		"process.roles":                                    "broker,controller",
+		"log.dirs":                                         strings.Join(o.LogDirs, ","),
+		"listeners":                                        "PLAINTEXT://" + n.addr + ",CONTROLLER://" + n.controller,
+		"controller.listener.names":                        "CONTROLLER",
+		"offsets.topic.replication.factor":                 "1",
+		"offsets.topic.num.partitions":                     "4",
+		"transaction.state.log.replication.factor":         "1",
+		"transaction.state.log.min.isr":                    "1",
+		"transaction.state.log.num.partitions":             "4",
+		"share.coordinator.state.topic.replication.factor": "1",
+		"share.coordinator.state.topic.min.isr":            "1",
+		"share.coordinator.state.topic.num.partitions":     "4",
+		"group.initial.rebalance.delay.ms":                 "0",
 	}
 	if o.StaticVoters {
 		p["controller.quorum.voters"] = fmt.Sprintf("%d@%s", NodeID, n.controller)
@@ -71,7 +82,8 @@ func (i *Install) NewNode(o Options) (*Node, error) {
 		p["controller.quorum.bootstrap.servers"] = n.controller
 	}
 	if o.Controllers != "" {
-		p["process.roles"], p["listeners"], p["controller.quorum.bootstrap.servers"] = "broker", "PLAINTEXT://"+n.addr, o.Controllers
+		p["process.roles"], p["listeners"], p["controller.quorum.bootstrap.servers"] = "broker", "PLAINTEXT://"+n.addr,
+			o.Controllers
 	}
 	if o.ControllerOnly {
 		p["process.roles"], p["listeners"] = "controller", "CONTROLLER://"+n.controller

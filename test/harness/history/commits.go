@@ -63,9 +63,11 @@ func (c *Commits) Check(g GroupPartition, offset int64, before map[GroupPartitio
 	case known && offset < 0:
 		return fmt.Errorf("group %s: the committed offset %d of %v is lost", g.Group, least, g.Partition)
 	case offset < least && known:
-		return fmt.Errorf("group %s: the committed offset of %v went back from %d to %d", g.Group, g.Partition, least, offset)
+		return fmt.Errorf("group %s: the committed offset of %v went back from %d to %d",
+			g.Group, g.Partition, least, offset)
 	case offset > c.attempted[g]:
-		return fmt.Errorf("group %s: the committed offset of %v is %d, but the highest offset sent was %d", g.Group, g.Partition, offset, c.attempted[g])
+		return fmt.Errorf("group %s: the committed offset of %v is %d, but the highest offset sent was %d",
+			g.Group, g.Partition, offset, c.attempted[g])
 	}
 	if offset >= 0 {
 		c.committed[g] = max(c.committed[g], offset) // Once a broker has returned an offset, it must not lose it.
@@ -92,7 +94,8 @@ func (d *Deliveries) Delivered(g GroupPartition, offset, deletedBelow int64) err
 	end := d.ends[g]
 	d.ends[g] = max(end, offset+1)
 	if offset > max(end, deletedBelow) {
-		return fmt.Errorf("group %s: %v: offset %d was delivered, but offsets %d to %d were skipped", g.Group, g.Partition, offset, end, offset-1)
+		return fmt.Errorf("group %s: %v: offset %d was delivered, but offsets %d to %d were skipped",
+			g.Group, g.Partition, offset, end, offset-1)
 	}
 	return nil
 }

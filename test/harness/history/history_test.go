@@ -48,10 +48,14 @@ func TestReaderDetectsAnomalies(t *testing.T) {
 			return []*kgo.Record{consumedAt(a[0], 0), consumedAt(a[1], 1), consumedAt(a[3], 2)}
 		}, "was acknowledged with offset 3, but is at 2"},
 		"adjacent duplicate": {func(a []Attempt) []*kgo.Record {
-			return []*kgo.Record{consumedAt(a[0], 0), consumedAt(a[1], 1), consumedAt(a[2], 2), consumedAt(a[3], 3), consumedAt(a[3], 4)}
+			return []*kgo.Record{
+				consumedAt(a[0], 0), consumedAt(a[1], 1), consumedAt(a[2], 2), consumedAt(a[3], 3), consumedAt(a[3], 4),
+			}
 		}, "a second time"},
 		"later duplicate": {func(a []Attempt) []*kgo.Record {
-			return []*kgo.Record{consumedAt(a[0], 0), consumedAt(a[1], 1), consumedAt(a[2], 2), consumedAt(a[3], 3), consumedAt(a[2], 4)}
+			return []*kgo.Record{
+				consumedAt(a[0], 0), consumedAt(a[1], 1), consumedAt(a[2], 2), consumedAt(a[3], 3), consumedAt(a[2], 4),
+			}
 		}, "twice or out of order"},
 		"value changed": {func(a []Attempt) []*kgo.Record {
 			r := consumedAt(a[1], 1)
@@ -97,8 +101,8 @@ func TestReaderDetectsAnomalies(t *testing.T) {
 	}
 }
 
-// TestLedgerChecksTopicWithRetention covers acknowledgements that arrive before and after the record is read, and records that
-// are deleted before they are read.
+// TestLedgerChecksTopicWithRetention covers acknowledgements that arrive before and after the record is read, and
+// records that are deleted before they are read.
 func TestLedgerChecksTopicWithRetention(t *testing.T) {
 	l := NewLedger("t")
 	r := l.Reader()
@@ -140,7 +144,14 @@ func TestLedgerSnapshotIgnoresLaterAcks(t *testing.T) {
 
 func TestCommitsDetectInvalidOffsets(t *testing.T) {
 	g := GroupPartition{"g", p0}
-	for offset, want := range map[int64]string{4: "went back from 5 to 4", 5: "", 6: "", 7: "", 8: "highest offset sent was 7", -1: "is lost"} {
+	for offset, want := range map[int64]string{
+		4:  "went back from 5 to 4",
+		5:  "",
+		6:  "",
+		7:  "",
+		8:  "highest offset sent was 7",
+		-1: "is lost",
+	} {
 		c := NewCommits()
 		c.Attempt(g, 5)
 		c.Acked(g, 5)

@@ -146,7 +146,8 @@ func (l *Ledger) Snapshot() *Ledger {
 	return s
 }
 
-// checkNoneAcked returns an error if an acknowledged record has an offset in [from, to). The caller must hold the Ledger's lock.
+// checkNoneAcked returns an error if an acknowledged record has an offset in [from, to). The caller must hold the
+// Ledger's lock.
 func (t *partitionState) checkNoneAcked(from, to int64) error {
 	var offsets []int64
 	for offset := range t.acked {
@@ -158,5 +159,6 @@ func (t *partitionState) checkNoneAcked(from, to int64) error {
 		return nil
 	}
 	slices.Sort(offsets)
-	return fmt.Errorf("%d acknowledged records are lost, the first is %v at offset %d", len(offsets), t.acked[offsets[0]], offsets[0])
+	return fmt.Errorf("%d acknowledged records are lost, the first is %v at offset %d",
+		len(offsets), t.acked[offsets[0]], offsets[0])
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// SteadyProducer configures a producer that writes one record per Interval to the partitions of a topic in round-robin order.
-// Every error is passed to Fail.
+// SteadyProducer configures a producer that writes one record per Interval to the partitions of a topic in round-robin
+// order. Every error is passed to Fail.
 type SteadyProducer struct {
 	Name, Topic string
 	Partitions  int32

@@ -47,7 +47,8 @@ func (r *Reader) Read(record *kgo.Record) error {
 	case known && last == i.number:
 		return fmt.Errorf("%v: offset %d holds %v a second time", p, record.Offset, i)
 	case known && last > i.number:
-		return fmt.Errorf("%v: offset %d holds %v after record %d: it was written twice or out of order", p, record.Offset, i, last)
+		return fmt.Errorf("%v: offset %d holds %v after record %d: it was written twice or out of order",
+			p, record.Offset, i, last)
 	}
 	r.last[p][i.producer] = i.number
 	return r.ledger.read(i, record.Offset)

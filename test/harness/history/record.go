@@ -64,7 +64,8 @@ func (i id) record(size int) *kgo.Record {
 func identify(r *kgo.Record) (id, error) {
 	fields := strings.SplitN(string(r.Value[:min(len(r.Value), 300)]), " ", 6)
 	wrong := func() (id, error) {
-		return id{}, fmt.Errorf("%s-%d: offset %d holds a record that was never sent: %.60q", r.Topic, r.Partition, r.Offset, r.Value)
+		return id{}, fmt.Errorf("%s-%d: offset %d holds a record that was never sent: %.60q",
+			r.Topic, r.Partition, r.Offset, r.Value)
 	}
 	if len(fields) != 6 {
 		return wrong()
@@ -79,11 +80,14 @@ func identify(r *kgo.Record) (id, error) {
 	}
 	i := id{stream{fields[0], Partition{fields[1], int32(numbers[0])}}, numbers[1]}
 	if i.Topic != r.Topic || i.Partition.Partition != r.Partition {
-		return i, fmt.Errorf("%s-%d: offset %d holds %v, which was sent to another partition", r.Topic, r.Partition, r.Offset, i)
+		return i, fmt.Errorf("%s-%d: offset %d holds %v, which was sent to another partition",
+			r.Topic, r.Partition, r.Offset, i)
 	}
 	sent := i.record(int(min(numbers[2], 16<<20)))
-	if !bytes.Equal(sent.Value, r.Value) || !bytes.Equal(sent.Key, r.Key) || (sent.Key == nil) != (r.Key == nil) || !sameHeaders(sent.Headers, r.Headers) {
-		return i, fmt.Errorf("%s-%d: offset %d holds %v, but its content has changed", r.Topic, r.Partition, r.Offset, i)
+	if !bytes.Equal(sent.Value, r.Value) || !bytes.Equal(sent.Key, r.Key) || (sent.Key == nil) != (r.Key == nil) ||
+		!sameHeaders(sent.Headers, r.Headers) {
+		return i, fmt.Errorf("%s-%d: offset %d holds %v, but its content has changed",
+			r.Topic, r.Partition, r.Offset, i)
 	}
 	return i, nil
 }

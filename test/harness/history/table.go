@@ -42,8 +42,11 @@ func NewTable(topic string, minLag time.Duration) *Table {
 // Configs returns the configuration to create the topic with. It makes compaction frequent and tombstones short-lived.
 func (t *Table) Configs() map[string]*string {
 	return map[string]*string{
-		"cleanup.policy": new("compact"), "min.cleanable.dirty.ratio": new("0.1"), "delete.retention.ms": new("1000"),
-		"min.compaction.lag.ms": new(fmt.Sprint(t.minLag.Milliseconds())), "max.compaction.lag.ms": new(fmt.Sprint(2 * t.minLag.Milliseconds())),
+		"cleanup.policy":            new("compact"),
+		"min.cleanable.dirty.ratio": new("0.1"),
+		"delete.retention.ms":       new("1000"),
+		"min.compaction.lag.ms":     new(fmt.Sprint(t.minLag.Milliseconds())),
+		"max.compaction.lag.ms":     new(fmt.Sprint(2 * t.minLag.Milliseconds())),
 	}
 }
 
@@ -53,7 +56,12 @@ func (t *Table) Record(partition int32, choose func(n int) int) *kgo.Record {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.made++
-	r := &kgo.Record{Topic: t.topic, Partition: partition, Key: fmt.Append(nil, t.made/16+choose(8)), Timestamp: time.Now()}
+	r := &kgo.Record{
+		Topic:     t.topic,
+		Partition: partition,
+		Key:       fmt.Append(nil, t.made/16+choose(8)),
+		Timestamp: time.Now(),
+	}
 	if choose(3) > 0 {
 		r.Value = fmt.Append(nil, "value ", t.made)
 	}
@@ -90,11 +98,13 @@ func (t *Table) CheckReads() error {
 	for _, r := range t.read {
 		acked := t.acked[r.Partition]
 		if sent := acked[r.Offset]; sent == nil || r.Offset < r.from || rowOf(sent) != rowOf(r.Record) {
-			return fmt.Errorf("compaction has changed a record: the consumer of %s-%d got %v for offset %d", t.topic, r.Partition, rowOf(r.Record), r.from)
+			return fmt.Errorf("compaction has changed a record: the consumer of %s-%d got %v for offset %d",
+				t.topic, r.Partition, rowOf(r.Record), r.from)
 		}
 		for offset := r.from; offset < r.Offset; offset++ {
 			if !t.isCleanable(acked[offset], r.at) {
-				return fmt.Errorf("compaction ran too early: the consumer of %s-%d has missed offset %d", t.topic, r.Partition, offset)
+				return fmt.Errorf("compaction ran too early: the consumer of %s-%d has missed offset %d",
+					t.topic, r.Partition, offset)
 			}
 		}
 	}
@@ -127,8 +137,8 @@ func (t *Table) CheckReplica(partition int32, batches []byte) (removed int, err 
 	return len(want.rows) - len(got.rows), want.compare(got)
 }
 
-// CompareCompacted compares the batches of two replicas that were compacted independently. The replicas must agree on the
-// end offset, on the records that both still have, on the latest committed value of each key, and on the open
+// CompareCompacted compares the batches of two replicas that were compacted independently. The replicas must agree on
+// the end offset, on the records that both still have, on the latest committed value of each key, and on the open
 // transactions.
 func CompareCompacted(leader, follower []byte) error {
 	if bytes.Equal(leader, follower) {
@@ -231,7 +241,8 @@ func (c *compacted) compare(got *compacted) error {
 	for _, side := range []*compacted{c, got} {
 		for key, r := range side.latest {
 			if !r.tombstone && c.latest[key] != got.latest[key] {
-				return fmt.Errorf("compaction has changed the latest value of key %q: %+v became %+v", key, c.latest[key], got.latest[key])
+				return fmt.Errorf("compaction has changed the latest value of key %q: %+v became %+v",
+					key, c.latest[key], got.latest[key])
 			}
 		}
 	}

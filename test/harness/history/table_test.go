@@ -17,7 +17,11 @@ func TestTableDetectsInvalidCompaction(t *testing.T) {
 	const keys, values = "ababcc", "112-12"
 	now := time.Now()
 	at := func(offset int, value rune) *kgo.Record {
-		r := &kgo.Record{Offset: int64(offset), Key: []byte{keys[offset]}, Timestamp: now.Add(time.Duration(offset/4-1) * 2 * time.Hour)}
+		r := &kgo.Record{
+			Offset:    int64(offset),
+			Key:       []byte{keys[offset]},
+			Timestamp: now.Add(time.Duration(offset/4-1) * 2 * time.Hour),
+		}
 		if value != '-' {
 			r.Value = []byte{byte(value)}
 		}
@@ -28,8 +32,14 @@ func TestTableDetectsInvalidCompaction(t *testing.T) {
 		table.Acked(at(offset, value))
 	}
 	for left, want := range map[string]string{
-		values: "", "  2-12": "", "  2 12": "",
-		" 12 12": "latest value", "1  -12": "latest value", "   -12": "latest value", "912-12": "changed a record", "  2- 2": "too early",
+		values:   "",
+		"  2-12": "",
+		"  2 12": "",
+		" 12 12": "latest value",
+		"1  -12": "latest value",
+		"   -12": "latest value",
+		"912-12": "changed a record",
+		"  2- 2": "too early",
 	} {
 		b := record.NewBuilder(record.NewOptions(0))
 		for offset, value := range left {

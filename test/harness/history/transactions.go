@@ -197,7 +197,8 @@ func stableEnds(ctx context.Context, admin *kadm.Client, topics []string) (map[P
 	for _, end := range all.Offsets().Sorted() {
 		p := Partition{end.Topic, end.Partition}
 		if at := stable[p.Topic][p.Partition].Offset; at != end.At {
-			return nil, fmt.Errorf("stuck last stable offset: %v has last stable offset %d and high watermark %d", p, at, end.At)
+			return nil, fmt.Errorf("stuck last stable offset: %v has last stable offset %d and high watermark %d",
+				p, at, end.At)
 		}
 		if end.At > 0 {
 			ends[p] = end.At
@@ -216,7 +217,10 @@ func (h *Transactions) readOffsets(ctx context.Context, cl *kgo.Client) (map[str
 	for _, t := range h.all {
 		if t.hasOffset {
 			g := kmsg.NewOffsetFetchRequestGroup()
-			g.Group, g.Topics = t.name, []kmsg.OffsetFetchRequestGroupTopic{{Topic: h.Topics()[0], Partitions: []int32{0}}}
+			g.Group, g.Topics = t.name, []kmsg.OffsetFetchRequestGroupTopic{{
+				Topic:      h.Topics()[0],
+				Partitions: []int32{0},
+			}}
 			req.Groups = append(req.Groups, g)
 		}
 	}

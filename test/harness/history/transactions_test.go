@@ -41,7 +41,10 @@ func TestTransactionsDetectAnomalies(t *testing.T) {
 		first, later := h.begin("a", true), h.begin("a", false)
 		first.state, later.state = c.state, inDoubt
 		records := map[rune]*kgo.Record{
-			'p': write(first, "plain", 0), 'c': write(first, "compacted", 0), 'P': write(later, "plain", 2), 'C': write(later, "compacted", 2),
+			'p': write(first, "plain", 0),
+			'c': write(first, "compacted", 0),
+			'P': write(later, "plain", 2),
+			'C': write(later, "compacted", 2),
 		}
 		records['d'] = new(*records['p'])
 		records['d'].Offset = 1

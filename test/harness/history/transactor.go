@@ -119,9 +119,16 @@ func (a *Transactor) commitOffset(ctx context.Context, t *transaction) error {
 		return err
 	}
 	if a.Version == 1 {
-		add := kmsg.AddOffsetsToTxnRequest{TransactionalID: a.id(), ProducerID: producerID, ProducerEpoch: epoch, Group: t.name}
+		add := kmsg.AddOffsetsToTxnRequest{
+			TransactionalID: a.id(),
+			ProducerID:      producerID,
+			ProducerEpoch:   epoch,
+			Group:           t.name,
+		}
 		_, err := add.RequestWith(ctx, a.client)
-		if err != nil { // The error code is ignored on purpose. If the broker rejects this request, it must also reject the offset commit.
+		if err != nil {
+			// The error code is ignored on purpose. If the broker rejects this request, it must also reject the offset
+			// commit.
 			return err
 		}
 	}
@@ -131,7 +138,8 @@ func (a *Transactor) commitOffset(ctx context.Context, t *transaction) error {
 	req.ProducerEpoch = epoch
 	req.Group = t.name
 	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{
-		Topic: a.History.Topics()[0], Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}},
+		Topic:      a.History.Topics()[0],
+		Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1}},
 	}}
 	resp, err := req.RequestWith(ctx, a.client)
 	if err != nil {

@@ -12,7 +12,10 @@ import (
 // Metadata response is an arbitrary broker.
 func ActiveController(ctx context.Context, cluster kmsg.Requestor) (int32, error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
+		Topic:      "__cluster_metadata",
+		Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+	}}
 	resp, err := req.RequestWith(ctx, cluster)
 	if err != nil {
 		return 0, err

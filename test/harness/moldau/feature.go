@@ -17,12 +17,20 @@ const (
 // ApiVersions, so the caller should retry.
 func SetFeature(ctx context.Context, broker kmsg.Requestor, name string, level int16, upgradeType int8) error {
 	req := kmsg.NewPtrUpdateFeaturesRequest()
-	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: name, MaxVersionLevel: level, UpgradeType: upgradeType}}
+	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{
+		Feature:         name,
+		MaxVersionLevel: level,
+		UpgradeType:     upgradeType,
+	}}
 	resp, err := req.RequestWith(ctx, broker)
 	if err != nil {
 		return err
 	}
-	versions, err := (&kmsg.ApiVersionsRequest{ClientSoftwareName: "test", ClientSoftwareVersion: "1", NodeID: -1}).RequestWith(ctx, broker)
+	versions, err := (&kmsg.ApiVersionsRequest{
+		ClientSoftwareName:    "test",
+		ClientSoftwareVersion: "1",
+		NodeID:                -1,
+	}).RequestWith(ctx, broker)
 	if err != nil {
 		return err
 	}
@@ -33,7 +41,8 @@ func SetFeature(ctx context.Context, broker kmsg.Requestor, name string, level i
 		}
 	}
 	if advertised != level || resp.ErrorCode != 0 || versions.ErrorCode != 0 {
-		return fmt.Errorf("%s is at level %d, want %d; error codes %d (UpdateFeatures) and %d (ApiVersions)", name, advertised, level, resp.ErrorCode, versions.ErrorCode)
+		return fmt.Errorf("%s is at level %d, want %d; error codes %d (UpdateFeatures) and %d (ApiVersions)",
+			name, advertised, level, resp.ErrorCode, versions.ErrorCode)
 	}
 	return nil
 }

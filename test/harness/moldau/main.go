@@ -15,7 +15,8 @@ func Main(m *testing.M, binary *string) int {
 	flag.StringVar(binary, "binary", "", "the absolute `path` of the moldau binary")
 	flag.Parse()
 	if *binary == "" {
-		fmt.Fprintln(os.Stderr, "These tests need the moldau binary. Run make e2e, or pass -binary with an absolute path.")
+		fmt.Fprintln(os.Stderr,
+			"These tests need the moldau binary. Run make e2e, or pass -binary with an absolute path.")
 		return 2
 	}
 	return m.Run()

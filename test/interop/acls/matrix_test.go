@@ -34,7 +34,10 @@ func TestMoldauAuthorizationMatrix(t *testing.T) {
 	n := newNode(t, slices.Repeat([]string{"127.0.0.1:0"}, 4))
 	hooks := nodehooks.Hooks{FS: memfs.New(), OnReady: func(p nodehooks.Probe) { n.denials = p.AuthorizationDenials }}
 	running, err := broker.Start(t.Context(), broker.Config{
-		Properties: n.settings, Overrides: []string{"log.dirs=/data", "moldau.http.listener="}, Internal: hooks, LogLevel: new(slog.LevelVar),
+		Properties: n.settings,
+		Overrides:  []string{"log.dirs=/data", "moldau.http.listener="},
+		Internal:   hooks,
+		LogLevel:   new(slog.LevelVar),
 	})
 	check(t, err)
 	n.addresses["broker"], n.addresses["controller"] = running.Addr("B").String(), running.Addr("C").String()
@@ -43,7 +46,9 @@ func TestMoldauAuthorizationMatrix(t *testing.T) {
 	for at := range n.addresses {
 		for _, key := range n.advertisedAPIs(at) {
 			if !slices.Contains(m.sentKeys[at], key) {
-				t.Errorf("the %[2]s serves %[1]s, but its authorization is not tested: add a request to testdata/matrix", protocol.KeyName(key), at)
+				t.Errorf(
+					"the %[2]s serves %[1]s, but its authorization is not tested: add a request to testdata/matrix",
+					protocol.KeyName(key), at)
 			}
 		}
 	}
@@ -58,7 +63,11 @@ func TestApacheKafkaAuthorizationMatrix(t *testing.T) {
 	addresses, err := moldau.FreeAddresses(4)
 	check(t, err)
 	n := newNode(t, addresses)
-	kafka, err := install.NewNode(apachekafka.Options{LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), Properties: n.settings})
+	kafka, err := install.NewNode(apachekafka.Options{
+		LogDirs:    []string{t.TempDir()},
+		WorkDir:    t.TempDir(),
+		Properties: n.settings,
+	})
 	check(t, err)
 	check(t, kafka.Format(t.Context(), "4L6g3nShT-eMCtK--X86sw", ""))
 	running, err := kafka.Start(t.Context())
@@ -89,16 +98,20 @@ func runMatrix(n *node) *matrix {
 	}
 	n.retryUntilOK("broker", grant, "")
 	m := &matrix{node: n, sentKeys: map[string][]int16{}, values: []string{
-		"$t1", formatUUIDBytes(n.createTopic("t1")), "$t2", formatUUIDBytes(n.createTopic("t2")), "$unknown", formatUUIDBytes([16]byte{1, 2, 3}),
-		"$batch", batch(record.NewOptions(0)), "$transactional", batch(record.Options{Transactional: true, ProducerID: 999}),
+		"$t1", formatUUIDBytes(n.createTopic("t1")), "$t2", formatUUIDBytes(n.createTopic("t2")), "$unknown",
+		formatUUIDBytes([16]byte{1, 2, 3}),
+		"$batch", batch(record.NewOptions(0)), "$transactional",
+		batch(record.Options{Transactional: true, ProducerID: 999}),
 	}}
 	var differences []string
 	for _, file := range []string{"testdata/matrix", "testdata/acls"} {
 		datadriven.RunTest(n.t, file, func(_ *testing.T, d *datadriven.TestData) string {
 			got := m.run(d)
 			if got != d.Expected && flag.Lookup("rewrite").Value.String() != "true" {
-				differences = append(differences, fmt.Sprintf("%s: %s\nwant (from Apache Kafka):\n%s\ngot:\n%s", d.Pos, d.Cmd, d.Expected, got))
-				return d.Expected // Return the expected text so that datadriven continues with the remaining directives.
+				differences = append(differences,
+					fmt.Sprintf("%s: %s\nwant (from Apache Kafka):\n%s\ngot:\n%s", d.Pos, d.Cmd, d.Expected, got))
+				// Return the expected text so that datadriven continues with the remaining directives.
+				return d.Expected
 			}
 			return got
 		})
@@ -120,7 +133,8 @@ func (m *matrix) run(d *datadriven.TestData) string {
 			switch {
 			case d.HasArg("prepare"):
 				if resp, ok := m.retryUntilOK(at, m.request(d, root, version), "").(*kmsg.InitProducerIDResponse); ok {
-					m.values = append(m.values, "$producer", fmt.Sprint(resp.ProducerID), "$epoch", fmt.Sprint(resp.ProducerEpoch))
+					m.values = append(m.values, "$producer", fmt.Sprint(resp.ProducerID), "$epoch",
+						fmt.Sprint(resp.ProducerEpoch))
 				}
 			case d.HasArg("root"):
 				routes.add(at+" v"+version, "  "+summary(m.send(root, at, m.request(d, root, version)))+"\n")
@@ -155,7 +169,8 @@ func (m *matrix) sendAsAllUsers(d *datadriven.TestData, at, version string) stri
 			all.add(u.label, summaries[u])
 		}
 		deleted, ok := resp.(*kmsg.DeleteTopicsResponse)
-		if ok && slices.ContainsFunc(deleted.Topics, func(t kmsg.DeleteTopicsResponseTopic) bool { return t.ErrorCode == 0 }) {
+		if ok && slices.ContainsFunc(deleted.Topics,
+			func(t kmsg.DeleteTopicsResponseTopic) bool { return t.ErrorCode == 0 }) {
 			m.disposable = ""
 		}
 		m.sentKeys[at] = append(m.sentKeys[at], req.Key())
@@ -183,7 +198,8 @@ func (m *matrix) request(d *datadriven.TestData, username, version string) kmsg.
 		m.disposable = m.newName()
 		m.disposableID = m.createTopic(m.disposable)
 	}
-	text := strings.NewReplacer(append(m.values, "$disposableID", formatUUIDBytes(m.disposableID), "$disposable", m.disposable, "$user", username, "$new", m.newName())...).Replace(d.Input)
+	text := strings.NewReplacer(append(m.values, "$disposableID", formatUUIDBytes(m.disposableID), "$disposable",
+		m.disposable, "$user", username, "$new", m.newName())...).Replace(d.Input)
 	for key := range int16(kmsg.MaxKey + 1) {
 		if protocol.KeyName(key) != d.Cmd {
 			continue

@@ -41,26 +41,52 @@ type node struct {
 // listeners carry internal traffic without SASL. The other two are the broker and controller listeners for the test
 // users.
 func newNode(t *testing.T, at []string) *node {
-	n := &node{t: t, users: users(), addresses: map[string]string{"broker": at[2], "controller": at[3]}, conns: map[[2]string]net.Conn{}}
+	n := &node{
+		t:         t,
+		users:     users(),
+		addresses: map[string]string{"broker": at[2], "controller": at[3]},
+		conns:     map[[2]string]net.Conn{},
+	}
 	jaas := `org.apache.kafka.common.security.plain.PlainLoginModule required user_root="secret"`
 	for _, u := range n.users {
 		jaas += ` user_` + u.name + `="secret"`
 	}
 	n.settings = map[string]string{
-		"node.id": "1", "process.roles": "broker,controller", "controller.quorum.bootstrap.servers": at[1],
-		"listeners":                      fmt.Sprintf("PLAINTEXT://%s,CONTROLLER://%s,B://%s,C://%s", at[0], at[1], at[2], at[3]),
-		"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,B:SASL_PLAINTEXT,C:SASL_PLAINTEXT",
-		"controller.listener.names":      "CONTROLLER,C", "sasl.enabled.mechanisms": "PLAIN", "delegation.token.secret.key": "secret",
-		"listener.name.b.plain.sasl.jaas.config": jaas + ";", "listener.name.c.plain.sasl.jaas.config": jaas + ";",
-		"authorizer.class.name": config.StandardAuthorizer, "super.users": "User:ANONYMOUS;User:" + root,
-		"share.coordinator.state.topic.num.partitions": "1", "share.coordinator.state.topic.replication.factor": "1", "share.coordinator.state.topic.min.isr": "1",
-		"group.consumer.session.timeout.ms": "1700000", "group.consumer.max.session.timeout.ms": "1700000", "group.consumer.assignment.interval.ms": "0",
-		"group.share.assignment.interval.ms": "0", "group.streams.assignment.interval.ms": "0",
-		"group.share.session.timeout.ms": "1700000", "group.share.max.session.timeout.ms": "1700000", "group.streams.initial.rebalance.delay.ms": "0",
-		"group.streams.session.timeout.ms": "1700000", "group.streams.max.session.timeout.ms": "1700000",
-		"offsets.topic.num.partitions": "1", "offsets.topic.replication.factor": "1",
-		"transaction.state.log.num.partitions": "1", "transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1",
-		"transaction.max.timeout.ms": "3600000", "broker.session.timeout.ms": "600000", "connections.max.idle.ms": "3600000",
+		"node.id":                             "1",
+		"process.roles":                       "broker,controller",
+		"controller.quorum.bootstrap.servers": at[1],
+		"listeners": fmt.Sprintf("PLAINTEXT://%s,CONTROLLER://%s,B://%s,C://%s", at[0], at[1],
+			at[2], at[3]),
+		"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT," +
+			"B:SASL_PLAINTEXT,C:SASL_PLAINTEXT",
+		"controller.listener.names":                        "CONTROLLER,C",
+		"sasl.enabled.mechanisms":                          "PLAIN",
+		"delegation.token.secret.key":                      "secret",
+		"listener.name.b.plain.sasl.jaas.config":           jaas + ";",
+		"listener.name.c.plain.sasl.jaas.config":           jaas + ";",
+		"authorizer.class.name":                            config.StandardAuthorizer,
+		"super.users":                                      "User:ANONYMOUS;User:" + root,
+		"share.coordinator.state.topic.num.partitions":     "1",
+		"share.coordinator.state.topic.replication.factor": "1",
+		"share.coordinator.state.topic.min.isr":            "1",
+		"group.consumer.session.timeout.ms":                "1700000",
+		"group.consumer.max.session.timeout.ms":            "1700000",
+		"group.consumer.assignment.interval.ms":            "0",
+		"group.share.assignment.interval.ms":               "0",
+		"group.streams.assignment.interval.ms":             "0",
+		"group.share.session.timeout.ms":                   "1700000",
+		"group.share.max.session.timeout.ms":               "1700000",
+		"group.streams.initial.rebalance.delay.ms":         "0",
+		"group.streams.session.timeout.ms":                 "1700000",
+		"group.streams.max.session.timeout.ms":             "1700000",
+		"offsets.topic.num.partitions":                     "1",
+		"offsets.topic.replication.factor":                 "1",
+		"transaction.state.log.num.partitions":             "1",
+		"transaction.state.log.replication.factor":         "1",
+		"transaction.state.log.min.isr":                    "1",
+		"transaction.max.timeout.ms":                       "3600000",
+		"broker.session.timeout.ms":                        "600000",
+		"connections.max.idle.ms":                          "3600000",
 	}
 	return n
 }
@@ -79,7 +105,9 @@ func (n *node) send(username, at string, req kmsg.Request) kmsg.Response {
 	var respBytes []byte
 	if at == "envelope" {
 		wrapped := n.send(root, "controller", &kmsg.EnvelopeRequest{
-			RequestData: frame[4:], RequestPrincipal: (&kmsg.DefaultPrincipalData{Type: "User", Name: username}).AppendTo(nil), ClientHostAddress: []byte{127, 0, 0, 1},
+			RequestData:       frame[4:],
+			RequestPrincipal:  (&kmsg.DefaultPrincipalData{Type: "User", Name: username}).AppendTo(nil),
+			ClientHostAddress: []byte{127, 0, 0, 1},
 		}).(*kmsg.EnvelopeResponse)
 		respBytes = wrapped.ResponseData
 		if wrapped.ErrorCode != 0 {
@@ -103,7 +131,9 @@ func (n *node) exchange(username, at string, frame []byte) []byte {
 		n.t.Cleanup(func() { conn.Close() })
 		n.conns[key] = conn
 		n.send(username, at, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"})
-		got := summary(n.send(username, at, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00" + username + "\x00secret")}))
+		got := summary(n.send(username, at, &kmsg.SASLAuthenticateRequest{
+			SASLAuthBytes: []byte("\x00" + username + "\x00secret"),
+		}))
 		if got != "ok" {
 			n.t.Fatalf("%s cannot authenticate at the %s: %s", username, at, got)
 		}
@@ -150,7 +180,8 @@ func (n *node) retryAs(username, at string, req kmsg.Request, good func(kmsg.Res
 func (n *node) awaitMetadata() {
 	mark := wildcardACL(acl.Allow, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeDelegationToken)
 	mark.Principal = "Mark:" + n.newName()
-	n.retryUntilOK("broker", &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{mark.ToCreation()}}, "")
+	n.retryUntilOK("broker",
+		&kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{mark.ToCreation()}}, "")
 	describe := mark.Filter().Request()
 	describe.Version = 3
 	n.retryUntilOK("broker", describe, "Mark:")
@@ -163,7 +194,11 @@ func (n *node) newName() string {
 }
 
 func (n *node) createTopic(name string) [16]byte {
-	req := &kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: 120_000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}}}
+	req := &kmsg.CreateTopicsRequest{
+		Version:       7,
+		TimeoutMillis: 120_000,
+		Topics:        []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}},
+	}
 	id := n.retryUntilOK("broker", req, "").(*kmsg.CreateTopicsResponse).Topics[0].TopicID
 	n.retryUntilOK("broker", &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{TopicID: id}}}, "")
 	return id
@@ -172,7 +207,8 @@ func (n *node) createTopic(name string) [16]byte {
 // advertisedAPIs returns the keys of the Kafka APIs that a listener advertises.
 func (n *node) advertisedAPIs(at string) (keys []int16) {
 	for _, k := range n.send(root, at, new(kmsg.ApiVersionsRequest)).(*kmsg.ApiVersionsResponse).ApiKeys {
-		if kmsg.RequestForKey(k.ApiKey) != nil { // Skip Moldau's own APIs. The tests of the API table check that they require CLUSTER_ACTION.
+		if kmsg.RequestForKey(k.ApiKey) != nil {
+			// Skip Moldau's own APIs. The tests of the API table check that they require CLUSTER_ACTION.
 			keys = append(keys, k.ApiKey)
 		}
 	}

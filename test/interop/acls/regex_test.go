@@ -15,14 +15,19 @@ func (n *node) checkRegularExpressions() {
 			continue
 		}
 		join := &kmsg.ConsumerGroupHeartbeatRequest{
-			Version: 1, Group: n.newName(), MemberID: "m", SubscribedTopicRegex: new("t[12]"), Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{},
+			Version:              1,
+			Group:                n.newName(),
+			MemberID:             "m",
+			SubscribedTopicRegex: new("t[12]"),
+			Topics:               []kmsg.ConsumerGroupHeartbeatRequestTopic{},
 		}
 		n.retryAs(u.name, "broker", join, func(resp kmsg.Response) bool {
 			assignment := resp.(*kmsg.ConsumerGroupHeartbeatResponse).Assignment
 			return assignment != nil && len(assignment.Topics) > 0
 		})
 		var got []string
-		described := n.retryUntilOK("broker", &kmsg.ConsumerGroupDescribeRequest{Groups: []string{join.Group}}, "").(*kmsg.ConsumerGroupDescribeResponse)
+		described := n.retryUntilOK("broker", &kmsg.ConsumerGroupDescribeRequest{Groups: []string{join.Group}},
+			"").(*kmsg.ConsumerGroupDescribeResponse)
 		for _, t := range described.Groups[0].Members[0].Assignment.TopicPartitions {
 			got = append(got, t.Topic)
 		}

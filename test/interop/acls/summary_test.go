@@ -17,11 +17,14 @@ import (
 var (
 	// identityFields are the response fields that identify a resource. A summary includes their values.
 	identityFields = []string{
-		"Topic", "Group", "GroupID", "Key", "TransactionalID", "PrincipalName", "ResourceType", "ResourceName", "ResourcePatternType",
+		"Topic", "Group", "GroupID", "Key", "TransactionalID", "PrincipalName", "ResourceType", "ResourceName",
+		"ResourcePatternType",
 		"Principal", "Host", "Operation", "PermissionType",
 	}
 	// bulkyFields are the lists for which a summary only shows whether they are non-empty.
-	bulkyFields   = []string{"Configs", "ApiKeys", "SupportedFeatures", "FinalizedFeatures", "Dirs", "Nodes", "CurrentVoters", "Brokers"}
+	bulkyFields = []string{
+		"Configs", "ApiKeys", "SupportedFeatures", "FinalizedFeatures", "Dirs", "Nodes", "CurrentVoters", "Brokers",
+	}
 	generatedName = regexp.MustCompile(`\b(new|u)\d+`)
 )
 

@@ -19,7 +19,12 @@ type user struct {
 }
 
 func wildcardACL(permission kmsg.ACLPermissionType, op kmsg.ACLOperation, t kmsg.ACLResourceType) acl.Binding {
-	b := acl.Binding{Pattern: acl.Pattern{Type: t, Name: acl.Wildcard, PatternType: acl.Literal}, Host: acl.Wildcard, Operation: op, Permission: permission}
+	b := acl.Binding{
+		Pattern:    acl.Pattern{Type: t, Name: acl.Wildcard, PatternType: acl.Literal},
+		Host:       acl.Wildcard,
+		Operation:  op,
+		Permission: permission,
+	}
 	if t == kmsg.ACLResourceTypeCluster {
 		b.Name = acl.ClusterName
 	}
@@ -41,7 +46,8 @@ func users() []*user {
 	}
 	for t := kmsg.ACLResourceTypeTopic; t <= kmsg.ACLResourceTypeUser; t++ {
 		for op := kmsg.ACLOperationAll; op <= acl.TwoPhaseCommit; op++ {
-			if op == kmsg.ACLOperationAll || acl.Operations(t)&(1<<op) != 0 || op == kmsg.ACLOperationDelete && t == kmsg.ACLResourceTypeCluster {
+			if op == kmsg.ACLOperationAll || acl.Operations(t)&(1<<op) != 0 ||
+				op == kmsg.ACLOperationDelete && t == kmsg.ACLResourceTypeCluster {
 				both(acl.CLIName(t)+":"+acl.CLIName(op), wildcardACL(acl.Allow, op, t))
 			}
 		}

@@ -13,7 +13,8 @@ import (
 
 func adminScenarios() []scenario {
 	return []scenario{
-		{name: "GetTelemetrySubscriptions, PushTelemetry", run: clientTelemetry}, // This scenario must run before the scenarios that leave client metrics subscriptions behind.
+		// This scenario must run before the scenarios that leave client metrics subscriptions behind.
+		{name: "GetTelemetrySubscriptions, PushTelemetry", run: clientTelemetry},
 		{name: "CreateTopics", run: createTopics},
 		{name: "CreateTopics: validate only, and every version", run: createTopicsVersions},
 		{name: "DeleteTopics", run: deleteTopics},
@@ -27,7 +28,11 @@ func adminScenarios() []scenario {
 		{name: "ElectLeaders", needs: []kmsg.Key{kmsg.ElectLeaders}, run: electLeaders},
 		{name: "UpdateFeatures", needs: []kmsg.Key{kmsg.UpdateFeatures}, run: updateFeatures},
 		{name: "DescribeQuorum", needs: []kmsg.Key{kmsg.DescribeQuorum}, run: describeQuorum},
-		{name: "AlterPartitionReassignments and ListPartitionReassignments", needs: []kmsg.Key{kmsg.AlterPartitionAssignments, kmsg.ListPartitionReassignments}, run: reassignments},
+		{
+			name:  "AlterPartitionReassignments and ListPartitionReassignments",
+			needs: []kmsg.Key{kmsg.AlterPartitionAssignments, kmsg.ListPartitionReassignments},
+			run:   reassignments,
+		},
 		{name: "UnregisterBroker", needs: []kmsg.Key{kmsg.UnregisterBroker}, run: unregisterBroker},
 	}
 }
@@ -100,7 +105,10 @@ func createTopics(c *client) {
 		{"a null value", "c-23", withConfigs(kmsg.CreateTopicsRequestTopicConfig{Name: "retention.ms"})},
 		{"an empty config name", "c-24", withConfigs(config("", "1"))},
 		{"a config twice", "c-25", withConfigs(config("retention.ms", "1"), config("retention.ms", "2"))},
-		{"conflicting configs", "c-26", withConfigs(config("local.retention.ms", "2000"), config("retention.ms", "1000"))},
+		{
+			"conflicting configs", "c-26",
+			withConfigs(config("local.retention.ms", "2000"), config("retention.ms", "1000")),
+		},
 		{"compact,delete", "c-27", withConfigs(config("cleanup.policy", "compact,delete"))},
 		{"no cleanup policy", "c-28", withConfigs(config("cleanup.policy", ""))},
 		{"an unknown cleanup policy", "c-29", withConfigs(config("cleanup.policy", "keep"))},
@@ -120,7 +128,9 @@ func createTopics(c *client) {
 	}
 }
 
-func withAssignments(partitions int32, factor int16, assignments ...kmsg.CreateTopicsRequestTopicReplicaAssignment) func(*kmsg.CreateTopicsRequestTopic) {
+func withAssignments(
+	partitions int32, factor int16, assignments ...kmsg.CreateTopicsRequestTopicReplicaAssignment,
+) func(*kmsg.CreateTopicsRequestTopic) {
 	return func(t *kmsg.CreateTopicsRequestTopic) {
 		t.NumPartitions = partitions
 		t.ReplicationFactor = factor
@@ -145,7 +155,9 @@ func createTopicsVersions(c *client) {
 		again.ValidateOnly = true
 		c.call(fmt.Sprintf("an existing topic, v%d", v), again)
 	}
-	c.callEachVersion("an invalid config", 2, 7, func(int16) kmsg.Request { return createTopic("wrong", withConfigs(config("retention.ms", "long"))) })
+	c.callEachVersion("an invalid config", 2, 7, func(int16) kmsg.Request {
+		return createTopic("wrong", withConfigs(config("retention.ms", "long")))
+	})
 }
 
 func deleteTopics(c *client) {
@@ -229,9 +241,12 @@ func describeResource(kind kmsg.ConfigResourceType, name string, keys ...string)
 
 func describeConfigs(c *client) {
 	c.createTopic("described", 1, "retention.ms", "1000")
-	c.callEachVersion("a topic", 1, 4, func(int16) kmsg.Request { return describeResource(kmsg.ConfigResourceTypeTopic, "described") })
+	c.callEachVersion("a topic", 1, 4, func(int16) kmsg.Request {
+		return describeResource(kmsg.ConfigResourceTypeTopic, "described")
+	})
 	c.callEachVersion("synonyms", 1, 4, func(int16) kmsg.Request {
-		req := describeResource(kmsg.ConfigResourceTypeTopic, "described", "retention.ms", "segment.bytes", "cleanup.policy", "unknown")
+		req := describeResource(kmsg.ConfigResourceTypeTopic, "described", "retention.ms", "segment.bytes",
+			"cleanup.policy", "unknown")
 		req.IncludeSynonyms = true
 		return req
 	})
@@ -251,7 +266,10 @@ func describeConfigs(c *client) {
 		{"another broker", describeResource(kmsg.ConfigResourceTypeBroker, "9")},
 		{"a non-numeric broker ID", describeResource(kmsg.ConfigResourceTypeBroker, "one")},
 		{"the cluster-wide broker defaults", describeResource(kmsg.ConfigResourceTypeBroker, "")},
-		{"a broker's keys", describeResource(kmsg.ConfigResourceTypeBroker, "1", "log.retention.hours", "node.id", "compression.type", "min.insync.replicas", "unknown")},
+		{
+			"a broker's keys", describeResource(kmsg.ConfigResourceTypeBroker, "1", "log.retention.hours", "node.id",
+				"compression.type", "min.insync.replicas", "unknown"),
+		},
 		{"loggers of another broker", describeResource(kmsg.ConfigResourceTypeBrokerLogger, "9")},
 		{"loggers without a broker", describeResource(kmsg.ConfigResourceTypeBrokerLogger, "")},
 		{"an unknown group", describeResource(kmsg.ConfigResourceTypeGroupConfig, "described-group")},
@@ -277,10 +295,14 @@ func describeConfigs(c *client) {
 	c.callEachVersion("a key twice", 1, 4, func(int16) kmsg.Request {
 		return describeResource(kmsg.ConfigResourceTypeTopic, "described", "retention.ms", "retention.ms")
 	})
-	c.callEachVersion("every key of the broker", 1, 4, func(int16) kmsg.Request { return describeResource(kmsg.ConfigResourceTypeBroker, "1") })
+	c.callEachVersion("every key of the broker", 1, 4, func(int16) kmsg.Request {
+		return describeResource(kmsg.ConfigResourceTypeBroker, "1")
+	})
 }
 
-func alterKey(kind kmsg.ConfigResourceType, name, key string, op kmsg.IncrementalAlterConfigOp, value *string) *kmsg.IncrementalAlterConfigsRequest {
+func alterKey(
+	kind kmsg.ConfigResourceType, name, key string, op kmsg.IncrementalAlterConfigOp, value *string,
+) *kmsg.IncrementalAlterConfigsRequest {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.SetVersion(1)
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
@@ -333,7 +355,10 @@ func incrementalAlterConfigs(c *client) {
 		{"a non-numeric broker ID", broker, "one", "log.cleaner.threads", set, v("1")},
 		{"all brokers", broker, "", "log.retention.ms", set, v("86400000")},
 		{"reset a cluster-wide default", broker, "", "log.retention.ms", remove, nil},
-		{"a per-broker config as a cluster-wide default", broker, "", "advertised.listeners", set, v("PLAINTEXT://localhost:1")},
+		{
+			"a per-broker config as a cluster-wide default", broker, "", "advertised.listeners", set,
+			v("PLAINTEXT://localhost:1"),
+		},
 		{"a logger of another broker", logger, "9", "root", set, v("INFO")},
 		{"a logger without a broker", logger, "", "root", set, v("INFO")},
 		{"an unknown log level", logger, "1", "root", set, v("NOISY")},
@@ -365,7 +390,8 @@ func incrementalAlterConfigs(c *client) {
 	twice.Resources = append(twice.Resources, twice.Resources[0])
 	c.call("a resource twice", twice)
 	several := alterKey(topic, "altered", "retention.ms", set, v("1"))
-	several.Resources = append(several.Resources, alterKey(topic, "altered-not", "retention.ms", set, v("1")).Resources...)
+	several.Resources = append(several.Resources,
+		alterKey(topic, "altered-not", "retention.ms", set, v("1")).Resources...)
 	c.call("one of two resources is invalid", several)
 	c.call("nothing", &kmsg.IncrementalAlterConfigsRequest{Version: 1})
 }
@@ -378,7 +404,10 @@ func alterConfigs(c *client) {
 		r := kmsg.NewAlterConfigsRequestResource()
 		r.ResourceType, r.ResourceName = kind, name
 		for i := 0; i < len(configs); i += 2 {
-			r.Configs = append(r.Configs, kmsg.AlterConfigsRequestResourceConfig{Name: configs[i], Value: &configs[i+1]})
+			r.Configs = append(r.Configs, kmsg.AlterConfigsRequestResourceConfig{
+				Name:  configs[i],
+				Value: &configs[i+1],
+			})
 		}
 		req.Resources = append(req.Resources, r)
 		return req
@@ -396,8 +425,14 @@ func alterConfigs(c *client) {
 		{"another broker", request(kmsg.ConfigResourceTypeBroker, "9", "log.cleaner.threads", "1")},
 		{"loggers", request(kmsg.ConfigResourceTypeBrokerLogger, "1", "root", "INFO")},
 		{"an unknown type", request(99, "x", "y", "z")},
-		{"a group", request(kmsg.ConfigResourceTypeGroupConfig, "replaced-group", "consumer.session.timeout.ms", "46000")},
-		{"an invalid group config value", request(kmsg.ConfigResourceTypeGroupConfig, "replaced-group", "consumer.session.timeout.ms", "x")},
+		{
+			"a group",
+			request(kmsg.ConfigResourceTypeGroupConfig, "replaced-group", "consumer.session.timeout.ms", "46000"),
+		},
+		{
+			"an invalid group config value",
+			request(kmsg.ConfigResourceTypeGroupConfig, "replaced-group", "consumer.session.timeout.ms", "x"),
+		},
 		{"client metrics", request(kmsg.ConfigResourceTypeClientMetrics, "replaced-metrics", "interval.ms", "1000")},
 		{"an empty topic", request(topic, "", "segment.ms", "1")},
 		{"all brokers", request(kmsg.ConfigResourceTypeBroker, "", "log.cleaner.threads", "1")},
@@ -430,22 +465,25 @@ func listConfigResources(c *client) {
 			return req
 		})
 	}
-	c.callEachVersion("client metrics", 0, 0, func(int16) kmsg.Request { return kmsg.NewPtrListConfigResourcesRequest() })
+	c.callEachVersion("client metrics", 0, 0, func(int16) kmsg.Request {
+		return kmsg.NewPtrListConfigResourcesRequest()
+	})
 }
 
 func describeCluster(c *client) {
 	for _, endpoint := range []int8{0, 1, 2, 3, -1} {
 		for _, fenced := range []bool{false, true} {
-			c.callEachVersion(fmt.Sprintf("endpoint type %d, fenced %v", endpoint, fenced), 0, 2, func(v int16) kmsg.Request {
-				req := kmsg.NewPtrDescribeClusterRequest()
-				if v >= 1 {
-					req.EndpointType = endpoint
-				}
-				if v >= 2 {
-					req.IncludeFencedBrokers = fenced
-				}
-				return req
-			})
+			c.callEachVersion(fmt.Sprintf("endpoint type %d, fenced %v", endpoint, fenced), 0, 2,
+				func(v int16) kmsg.Request {
+					req := kmsg.NewPtrDescribeClusterRequest()
+					if v >= 1 {
+						req.EndpointType = endpoint
+					}
+					if v >= 2 {
+						req.IncludeFencedBrokers = fenced
+					}
+					return req
+				})
 		}
 	}
 	c.callEachVersion("with operations", 0, 2, func(int16) kmsg.Request {
@@ -464,7 +502,8 @@ func describeLogDirs(c *client) {
 		return req
 	}
 	c.callEachVersion("partitions", 1, 5, func(int16) kmsg.Request { return request("dirs", 0, 1) })
-	c.callEachVersion("known and unknown partitions", 1, 5, func(int16) kmsg.Request { return request("dirs", 0, 9, -1) })
+	c.callEachVersion("known and unknown partitions",
+		1, 5, func(int16) kmsg.Request { return request("dirs", 0, 9, -1) })
 	c.callEachVersion("unknown topic", 1, 5, func(int16) kmsg.Request { return request("dirs-not", 0) })
 	c.callEachVersion("no partitions", 1, 5, func(int16) kmsg.Request { return request("dirs") })
 	c.callEachVersion("no topics", 1, 5, func(int16) kmsg.Request {
@@ -485,11 +524,17 @@ func electLeaders(c *client) {
 	c.callEachVersion("unknown type", 1, 2, func(int16) kmsg.Request { return request(5, "elect", 0) })
 	c.callEachVersion("unknown partition", 0, 2, func(int16) kmsg.Request { return request(0, "elect", 0, 7) })
 	c.callEachVersion("unknown topic", 0, 2, func(int16) kmsg.Request { return request(0, "elect-not", 0) })
-	c.callEachVersion("a partition twice, and -1", 0, 2, func(int16) kmsg.Request { return request(0, "elect", 0, 0, -1) })
+	c.callEachVersion("a partition twice, and -1", 0, 2, func(int16) kmsg.Request {
+		return request(0, "elect", 0, 0, -1)
+	})
 	c.callEachVersion("a topic without partitions", 0, 2, func(int16) kmsg.Request { return request(0, "elect") })
 	c.callEachVersion("all", 0, 2, func(int16) kmsg.Request { return &kmsg.ElectLeadersRequest{TimeoutMillis: 5000} })
 	c.callEachVersion("no topics and an unknown type", 1, 2, func(int16) kmsg.Request {
-		return &kmsg.ElectLeadersRequest{TimeoutMillis: 5000, ElectionType: 5, Topics: []kmsg.ElectLeadersRequestTopic{}}
+		return &kmsg.ElectLeadersRequest{
+			TimeoutMillis: 5000,
+			ElectionType:  5,
+			Topics:        []kmsg.ElectLeadersRequestTopic{},
+		}
 	})
 	for _, timeout := range []int32{0, -1} {
 		c.callEachVersion(fmt.Sprintf("a timeout of %d", timeout), 0, 2, func(int16) kmsg.Request {
@@ -534,18 +579,24 @@ func updateFeatures(c *client) {
 		{"nonsense", 0, 2},
 		{"", 1, 1},
 	} {
-		c.callEachVersion(fmt.Sprintf("%q to %d, kind %d", test.name, test.level, test.kind), 1, 2, func(int16) kmsg.Request { return request(test.name, test.level, test.kind) })
+		c.callEachVersion(fmt.Sprintf("%q to %d, kind %d", test.name, test.level, test.kind), 1, 2,
+			func(int16) kmsg.Request { return request(test.name, test.level, test.kind) })
 	}
 	twice := request("group.version", 1, 1)
 	twice.FeatureUpdates = append(twice.FeatureUpdates, twice.FeatureUpdates[0])
 	c.callEachVersion("a feature twice", 1, 2, func(int16) kmsg.Request { return twice })
-	c.callEachVersion("nothing", 1, 2, func(int16) kmsg.Request { return &kmsg.UpdateFeaturesRequest{TimeoutMillis: 1000, ValidateOnly: true} })
+	c.callEachVersion("nothing", 1, 2, func(int16) kmsg.Request {
+		return &kmsg.UpdateFeaturesRequest{TimeoutMillis: 1000, ValidateOnly: true}
+	})
 }
 
 func describeQuorum(c *client) {
 	request := func(topic string, partition int32) *kmsg.DescribeQuorumRequest {
 		req := kmsg.NewPtrDescribeQuorumRequest()
-		req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: topic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{Partition: partition}}}}
+		req.Topics = []kmsg.DescribeQuorumRequestTopic{{
+			Topic:      topic,
+			Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{Partition: partition}},
+		}}
 		return req
 	}
 	c.callEachVersion("the metadata log", 0, 2, func(int16) kmsg.Request { return request("__cluster_metadata", 0) })
@@ -571,7 +622,10 @@ func reassignments(c *client) {
 		req.TimeoutMillis = 10_000
 		p := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
 		p.Partition, p.Replicas = partition, replicas
-		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{p}}}
+		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
+			Topic:      topic,
+			Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{p},
+		}}
 		return req
 	}
 	for _, test := range []struct {
@@ -602,7 +656,10 @@ func reassignments(c *client) {
 	list := kmsg.NewPtrListPartitionReassignmentsRequest()
 	list.TimeoutMillis = 10_000
 	c.call("list all", list)
-	list.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: "reassign", Partitions: []int32{0, 9}}, {Topic: "reassign-not", Partitions: []int32{0}}}
+	list.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{
+		{Topic: "reassign", Partitions: []int32{0, 9}},
+		{Topic: "reassign-not", Partitions: []int32{0}},
+	}
 	c.call("list some", list)
 	list.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{}
 	c.call("list none", list)

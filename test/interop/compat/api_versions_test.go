@@ -53,7 +53,9 @@ func apiVersionsSoftware(c *client) {
 		{"-", "1"},
 		{"a..b", "1--2"},
 	} {
-		c.callEachVersion(fmt.Sprintf("%q %q", names[0], names[1]), 2, 5, func(int16) kmsg.Request { return apiVersions(names[0], names[1]) })
+		c.callEachVersion(fmt.Sprintf("%q %q", names[0], names[1]), 2, 5, func(int16) kmsg.Request {
+			return apiVersions(names[0], names[1])
+		})
 	}
 }
 
@@ -109,7 +111,18 @@ func unknownRequests(c *client) {
 	for _, api := range []struct {
 		key       int16
 		low, high int16
-	}{{0, 2, 14}, {1, 3, 19}, {2, 0, 12}, {3, -1, 14}, {8, 1, 11}, {9, 0, 11}, {10, -1, 7}, {11, -1, 10}, {19, 1, 8}, {22, -1, 7}} {
+	}{
+		{0, 2, 14},
+		{1, 3, 19},
+		{2, 0, 12},
+		{3, -1, 14},
+		{8, 1, 11},
+		{9, 0, 11},
+		{10, -1, 7},
+		{11, -1, 10},
+		{19, 1, 8},
+		{22, -1, 7},
+	} {
 		for _, v := range []int16{api.low, api.high} {
 			req := kmsg.RequestForKey(api.key)
 			req.SetVersion(v)

@@ -34,8 +34,15 @@ func newBatch(records ...rec) *kmsg.RecordBatch {
 	b.MaxTimestamp = b.FirstTimestamp
 	for i, r := range records {
 		b.MaxTimestamp = max(b.MaxTimestamp, b.FirstTimestamp+r.ms)
-		record := kmsg.Record{TimestampDelta64: r.ms, OffsetDelta: int32(i) + r.delta, Key: r.key, Value: r.value, Headers: r.headers}
-		record.Length = int32(len(record.AppendTo(nil)) - 1) // Subtract the one byte that encodes the Length field while it is still 0.
+		record := kmsg.Record{
+			TimestampDelta64: r.ms,
+			OffsetDelta:      int32(i) + r.delta,
+			Key:              r.key,
+			Value:            r.value,
+			Headers:          r.headers,
+		}
+		// Subtract the one byte that encodes the Length field while it is still 0.
+		record.Length = int32(len(record.AppendTo(nil)) - 1)
 		b.Records = record.AppendTo(b.Records)
 	}
 	return b

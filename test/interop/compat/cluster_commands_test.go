@@ -61,12 +61,23 @@ func newKafkaCluster(t *testing.T, install *apachekafka.Install) *kafkaCluster {
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
 	for i := range size {
-		node, err := install.NewNode(apachekafka.Options{LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), StaticVoters: true, Properties: map[string]string{
-			"node.id": fmt.Sprint(i + 1), "broker.rack": string(rune('a' + i)), "controller.quorum.voters": strings.Join(voters, ","),
-			"listeners":                        "PLAINTEXT://" + ports[i] + ",CONTROLLER://" + ports[size+i],
-			"offsets.topic.replication.factor": "3", "broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500",
-			"log.retention.check.interval.ms": "86400000", "log.initial.task.delay.ms": "86400000", "replication.quota.window.size.seconds": "600",
-		}})
+		node, err := install.NewNode(apachekafka.Options{
+			LogDirs:      []string{t.TempDir()},
+			WorkDir:      t.TempDir(),
+			StaticVoters: true,
+			Properties: map[string]string{
+				"node.id":                               fmt.Sprint(i + 1),
+				"broker.rack":                           string(rune('a' + i)),
+				"controller.quorum.voters":              strings.Join(voters, ","),
+				"listeners":                             "PLAINTEXT://" + ports[i] + ",CONTROLLER://" + ports[size+i],
+				"offsets.topic.replication.factor":      "3",
+				"broker.session.timeout.ms":             "3000",
+				"broker.heartbeat.interval.ms":          "500",
+				"log.retention.check.interval.ms":       "86400000",
+				"log.initial.task.delay.ms":             "86400000",
+				"replication.quota.window.size.seconds": "600",
+			},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -30,11 +30,17 @@ func TestCommandsOnApacheKafka(t *testing.T) {
 	if err := os.Mkdir(data, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	node, err := install.NewNode(apachekafka.Options{LogDirs: []string{data}, WorkDir: work, Properties: map[string]string{
-		// The scripts write records with timestamps from 2020, which retention would delete. Delay retention, and also
-		// the log cleaner, which applies retention to topics with cleanup.policy=compact,delete.
-		"log.retention.check.interval.ms": "86400000", "log.initial.task.delay.ms": "86400000", "log.cleaner.backoff.ms": "86400000",
-	}})
+	node, err := install.NewNode(apachekafka.Options{
+		LogDirs: []string{data},
+		WorkDir: work,
+		Properties: map[string]string{
+			// The scripts write records with timestamps from 2020, which retention would delete. Delay retention, and
+			// also the log cleaner, which applies retention to topics with cleanup.policy=compact,delete.
+			"log.retention.check.interval.ms": "86400000",
+			"log.initial.task.delay.ms":       "86400000",
+			"log.cleaner.backoff.ms":          "86400000",
+		},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

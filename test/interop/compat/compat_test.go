@@ -41,7 +41,8 @@ var advertisedAt func(controller bool) map[int16]kmsg.ApiVersionsResponseApiKey
 // scenarios returns the scenarios that share the first pair of brokers, in execution order.
 func scenarios() []scenario {
 	return slices.Concat(
-		apiVersionsScenarios(), produceScenarios(), fetchScenarios(), offsetScenarios(), metadataScenarios(), groupScenarios(), adminScenarios(), quotaScenarios(), everyScenarios(), controllerScenarios(),
+		apiVersionsScenarios(), produceScenarios(), fetchScenarios(), offsetScenarios(), metadataScenarios(),
+		groupScenarios(), adminScenarios(), quotaScenarios(), everyScenarios(), controllerScenarios(),
 	)
 }
 
@@ -109,17 +110,20 @@ func TestResponsesMatchApacheKafka(t *testing.T) {
 		results = append(results, compareOnNewBrokers(t, install, settings, coordinators)...)
 	})
 	t.Run("ShareAndStreams", func(t *testing.T) {
-		results = append(results, compareOnNewBrokers(t, install, immediateAssignmentSettings(), shareAndStreamsScenarios())...)
+		results = append(results,
+			compareOnNewBrokers(t, install, immediateAssignmentSettings(), shareAndStreamsScenarios())...)
 	})
 	t.Run("Files", func(t *testing.T) { results = append(results, compareFiles(t, install)...) })
 	t.Run("Logins", func(t *testing.T) { results = append(results, compareLogins(t, install)...) })
 	t.Run("AlterReplicaLogDirs", func(t *testing.T) { results = append(results, compareMoves(t, install)) })
-	if len(results) < len(all)+2+len(shareAndStreamsScenarios())+len(fileScenarios())+len(loginScenarios())+len(coordinators) {
+	if len(results) <
+		len(all)+2+len(shareAndStreamsScenarios())+len(fileScenarios())+len(loginScenarios())+len(coordinators) {
 		return // The -run flag selected only some scenarios, so the checks for completeness do not apply.
 	}
 	for i := range deviations {
 		if d := &deviations[i]; !d.used {
-			t.Errorf("unused deviation: no difference matches scenario %q, step %q, field %q", d.scenario, d.step, d.field)
+			t.Errorf("unused deviation: no difference matches scenario %q, step %q, field %q",
+				d.scenario, d.step, d.field)
 		}
 	}
 	covered := coverage{}
@@ -137,7 +141,9 @@ func TestResponsesMatchApacheKafka(t *testing.T) {
 }
 
 // compareOnNewBrokers runs scenarios on a new pair of brokers.
-func compareOnNewBrokers(t *testing.T, install *apachekafka.Install, settings map[string]string, scenarios []scenario) (results []result) {
+func compareOnNewBrokers(
+	t *testing.T, install *apachekafka.Install, settings map[string]string, scenarios []scenario,
+) (results []result) {
 	t.Helper()
 	kafka, moldau := startBothWith(t, install, settings, nil)
 	for _, s := range scenarios {

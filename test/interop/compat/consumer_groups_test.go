@@ -33,8 +33,10 @@ type consumerHeartbeat = kmsg.ConsumerGroupHeartbeatRequest
 func (c *client) newConsumers(name string, version int16) *consumers {
 	g := &consumers{c, name, c.createTopic(name, 4), version}
 	c.awaitCoordinator(name)
-	c.callUnrecorded(alterKey(kmsg.ConfigResourceTypeGroupConfig, name, "consumer.assignment.interval.ms", kmsg.IncrementalAlterConfigOpSet, new("0")))
-	c.callUnrecorded(alterKey(kmsg.ConfigResourceTypeGroupConfig, name, "consumer.heartbeat.interval.ms", kmsg.IncrementalAlterConfigOpSet, new("7000")))
+	c.callUnrecorded(alterKey(kmsg.ConfigResourceTypeGroupConfig, name, "consumer.assignment.interval.ms",
+		kmsg.IncrementalAlterConfigOpSet, new("0")))
+	c.callUnrecorded(alterKey(kmsg.ConfigResourceTypeGroupConfig, name, "consumer.heartbeat.interval.ms",
+		kmsg.IncrementalAlterConfigOpSet, new("7000")))
 	c.retryUntil("the coordinator has the group's configuration", g.join("probe"), func(r kmsg.Response) bool {
 		return r.(*kmsg.ConsumerGroupHeartbeatResponse).HeartbeatIntervalMillis == 7000
 	})
@@ -44,7 +46,13 @@ func (c *client) newConsumers(name string, version int16) *consumers {
 }
 
 func (g *consumers) heartbeat(member string, epoch int32, changes ...func(*consumerHeartbeat)) *consumerHeartbeat {
-	req := &consumerHeartbeat{Version: g.version, Group: g.name, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1}
+	req := &consumerHeartbeat{
+		Version:                g.version,
+		Group:                  g.name,
+		MemberID:               member,
+		MemberEpoch:            epoch,
+		RebalanceTimeoutMillis: -1,
+	}
 	if epoch == 0 {
 		req.RebalanceTimeoutMillis = 600_000
 		req.ServerAssignor = new("range")
@@ -68,7 +76,11 @@ func (g *consumers) owning(partitions ...int32) func(*consumerHeartbeat) {
 }
 
 func (g *consumers) describe(others ...string) kmsg.Request {
-	return &kmsg.ConsumerGroupDescribeRequest{Version: g.version, Groups: append(others, g.name), IncludeAuthorizedOperations: true}
+	return &kmsg.ConsumerGroupDescribeRequest{
+		Version:                     g.version,
+		Groups:                      append(others, g.name),
+		IncludeAuthorizedOperations: true,
+	}
 }
 
 func (g *consumers) delete() kmsg.Request {
@@ -152,8 +164,18 @@ func consumerLifecycle(c *client) {
 		for _, member := range []string{"a", "b", ""} {
 			g.commitAndFetchOffsets("member "+member, member)
 		}
-		g.do("list", &kmsg.ListGroupsRequest{Version: 5, TypesFilter: []string{"Consumer"}, StatesFilter: []string{"stable"}})
-		deleteOffsets := &kmsg.OffsetDeleteRequest{Group: g.name, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: g.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}}
+		g.do("list", &kmsg.ListGroupsRequest{
+			Version:      5,
+			TypesFilter:  []string{"Consumer"},
+			StatesFilter: []string{"stable"},
+		})
+		deleteOffsets := &kmsg.OffsetDeleteRequest{
+			Group: g.name,
+			Topics: []kmsg.OffsetDeleteRequestTopic{{
+				Topic:      g.name,
+				Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}},
+			}},
+		}
 		g.do("delete offsets of a subscribed topic", deleteOffsets)
 		g.do("delete a non-empty group", g.delete())
 		g.do("a leaves", g.heartbeat("a", -1))
@@ -179,9 +201,12 @@ func consumerStaticAndRegex(c *client) {
 		r.SubscribedTopicNames = nil
 		r.SubscribedTopicRegex = new("consumer-st.*|consumer")
 	}))
-	c.retryUntil("the regular expression is resolved", g.describe(), func(r kmsg.Response) bool { return r.(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Epoch == 5 })
+	c.retryUntil("the regular expression is resolved", g.describe(), func(r kmsg.Response) bool {
+		return r.(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Epoch == 5
+	})
 	g.do("c receives the matching topics", g.heartbeat("c", 4))
-	g.do("c unsubscribes", g.heartbeat("c", 5, g.owning(), func(r *consumerHeartbeat) { r.SubscribedTopicRegex = new("") }))
+	g.do("c unsubscribes",
+		g.heartbeat("c", 5, g.owning(), func(r *consumerHeartbeat) { r.SubscribedTopicRegex = new("") }))
 	g.do("c leaves", g.heartbeat("c", -1))
 
 	c.awaitCoordinator("consumer-plain")
@@ -196,11 +221,18 @@ func consumerMigration(c *client) {
 	g := c.newConsumers("consumer-migration", 1)
 	classic := func(member string, owned ...int32) *kmsg.JoinGroupRequest {
 		req := join(g.name, member, "range")
-		s := kmsg.ConsumerMemberMetadata{Version: 3, Topics: []string{g.name}, OwnedPartitions: []kmsg.ConsumerMemberMetadataOwnedPartition{{Topic: g.name, Partitions: owned}}}
+		s := kmsg.ConsumerMemberMetadata{
+			Version:         3,
+			Topics:          []string{g.name},
+			OwnedPartitions: []kmsg.ConsumerMemberMetadataOwnedPartition{{Topic: g.name, Partitions: owned}},
+		}
 		req.Protocols[0].Metadata = s.AppendTo(nil)
 		return req
 	}
-	all := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: g.name, Partitions: []int32{0, 1, 2, 3}}}, UserData: []byte("own")}
+	all := kmsg.ConsumerMemberAssignment{
+		Topics:   []kmsg.ConsumerMemberAssignmentTopic{{Topic: g.name, Partitions: []int32{0, 1, 2, 3}}},
+		UserData: []byte("own"),
+	}
 	old := c.callUnrecorded(classic("")).(*kmsg.JoinGroupResponse).MemberID
 	g.do("classic join", classic(old))
 	g.do("sync with user data", syncGroup(g.name, old, 1, old, string(all.AppendTo(nil))))

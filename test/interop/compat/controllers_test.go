@@ -31,13 +31,14 @@ func controllerAdmin(c *client) {
 	at := c.atController()
 	defer at.close()
 	for _, endpoint := range []int8{0, 1, 2, 3} {
-		at.callEachVersion(fmt.Sprintf("describe the cluster, endpoint type %d", endpoint), 0, 2, func(v int16) kmsg.Request {
-			req := kmsg.NewPtrDescribeClusterRequest()
-			if v >= 1 {
-				req.EndpointType = endpoint
-			}
-			return req
-		})
+		at.callEachVersion(fmt.Sprintf("describe the cluster, endpoint type %d", endpoint), 0, 2,
+			func(v int16) kmsg.Request {
+				req := kmsg.NewPtrDescribeClusterRequest()
+				if v >= 1 {
+					req.EndpointType = endpoint
+				}
+				return req
+			})
 	}
 	at.callEachVersion("versions", 0, 6, func(int16) kmsg.Request { return apiVersions("compat", "1") })
 	at.call("create", createTopic("at-controller", nil))
@@ -45,9 +46,12 @@ func controllerAdmin(c *client) {
 	c.awaitTopic("at-controller", 1)
 	at.call("describe configs", describeResource(kmsg.ConfigResourceTypeTopic, "at-controller"))
 	set := kmsg.IncrementalAlterConfigOpSet
-	at.call("alter", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller", "retention.ms", set, kmsg.StringPtr("1000")))
-	at.call("alter to an invalid value", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller", "retention.ms", set, kmsg.StringPtr("x")))
-	at.call("alter an unknown topic", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller-not", "retention.ms", set, kmsg.StringPtr("1000")))
+	at.call("alter",
+		alterKey(kmsg.ConfigResourceTypeTopic, "at-controller", "retention.ms", set, kmsg.StringPtr("1000")))
+	at.call("alter to an invalid value",
+		alterKey(kmsg.ConfigResourceTypeTopic, "at-controller", "retention.ms", set, kmsg.StringPtr("x")))
+	at.call("alter an unknown topic",
+		alterKey(kmsg.ConfigResourceTypeTopic, "at-controller-not", "retention.ms", set, kmsg.StringPtr("1000")))
 	grow := kmsg.NewPtrCreatePartitionsRequest()
 	grow.SetVersion(3)
 	grow.TimeoutMillis = 10_000
@@ -82,7 +86,11 @@ func (c *client) registration() *kmsg.BrokerRegistrationRequest {
 	req.LogDirs = [][16]byte{{fakeNodeID}}
 	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "localhost", Port: 1}}
 	for _, f := range c.features() {
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.MinVersion, MaxSupportedVersion: f.MaxVersion})
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.MinVersion,
+			MaxSupportedVersion: f.MaxVersion,
+		})
 	}
 	return req
 }
@@ -101,7 +109,8 @@ func brokerLifecycle(c *client) {
 	register("register in another cluster", func(r *kmsg.BrokerRegistrationRequest) { r.ClusterID = "another" })
 	register("register without features", func(r *kmsg.BrokerRegistrationRequest) { r.Features = nil })
 	register("register without log directories", func(r *kmsg.BrokerRegistrationRequest) { r.LogDirs = nil })
-	register("register with a reserved directory id", func(r *kmsg.BrokerRegistrationRequest) { r.LogDirs = [][16]byte{{15: 1}} })
+	register("register with a reserved directory id",
+		func(r *kmsg.BrokerRegistrationRequest) { r.LogDirs = [][16]byte{{15: 1}} })
 	at.callEachVersion("register", 0, newest, func(int16) kmsg.Request { return at.registration() })
 	req := at.registration()
 	req.SetVersion(newest)
@@ -133,12 +142,18 @@ func brokerLifecycle(c *client) {
 			if v < 3 {
 				p.NewISR = []int32{fakeNodeID}
 			} else {
-				p.NewEpochISR = []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{{BrokerID: fakeNodeID, BrokerEpoch: e}}
+				p.NewEpochISR = []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{{
+					BrokerID:    fakeNodeID,
+					BrokerEpoch: e,
+				}}
 			}
 			req := kmsg.NewPtrAlterPartitionRequest()
 			req.BrokerID, req.BrokerEpoch = fakeNodeID, e
 			for _, id := range [][16]byte{topic, {1}} {
-				req.Topics = append(req.Topics, kmsg.AlterPartitionRequestTopic{TopicID: id, Partitions: []kmsg.AlterPartitionRequestTopicPartition{p}})
+				req.Topics = append(req.Topics, kmsg.AlterPartitionRequestTopic{
+					TopicID:    id,
+					Partitions: []kmsg.AlterPartitionRequestTopicPartition{p},
+				})
 			}
 			return req
 		})
@@ -148,7 +163,8 @@ func brokerLifecycle(c *client) {
 		directory := kmsg.AssignReplicasToDirsRequestDirectory{ID: [16]byte{fakeNodeID}}
 		for _, id := range [][16]byte{topic, {1}} {
 			directory.Topics = append(directory.Topics, kmsg.AssignReplicasToDirsRequestDirectoryTopic{
-				TopicID: id, Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: 0}, {Partition: 1}},
+				TopicID:    id,
+				Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: 0}, {Partition: 1}},
 			})
 		}
 		assign.Directories = append(assign.Directories, directory)
@@ -176,10 +192,17 @@ type quorum struct {
 func (c *client) quorum() quorum {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.SetVersion(2)
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: metadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
+		Topic:      metadataTopic,
+		Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+	}}
 	resp := c.callUnrecorded(req).(*kmsg.DescribeQuorumResponse)
 	p := resp.Topics[0].Partitions[0]
-	return quorum{epoch: p.LeaderEpoch, directory: p.CurrentVoters[0].ReplicaDirectoryID, listener: resp.Nodes[0].Listeners[0]}
+	return quorum{
+		epoch:     p.LeaderEpoch,
+		directory: p.CurrentVoters[0].ReplicaDirectoryID,
+		listener:  resp.Nodes[0].Listeners[0],
+	}
 }
 
 func voters(c *client) {
@@ -189,7 +212,11 @@ func voters(c *client) {
 	register.ControllerID, register.IncarnationID = fakeNodeID, [16]byte{1}
 	register.Listeners = []kmsg.ControllerRegistrationRequestListener{{Name: "CONTROLLER", Host: "localhost", Port: 1}}
 	for _, f := range c.features() {
-		register.Features = append(register.Features, kmsg.ControllerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.MinVersion, MaxSupportedVersion: f.MaxVersion})
+		register.Features = append(register.Features, kmsg.ControllerRegistrationRequestFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.MinVersion,
+			MaxSupportedVersion: f.MaxVersion,
+		})
 	}
 	unregister := func(id int32) kmsg.Request {
 		req := kmsg.NewPtrUnregisterControllerRequest()
@@ -229,7 +256,11 @@ func voters(c *client) {
 				req.TimeoutMillis = 5000
 				req.VoterID = voter.id
 				req.VoterDirectoryID = voter.directory
-				req.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: voter.listener, Host: known.listener.Host, Port: known.listener.Port}}
+				req.Listeners = []kmsg.AddRaftVoterRequestListener{{
+					Name: voter.listener,
+					Host: known.listener.Host,
+					Port: known.listener.Port,
+				}}
 				return req
 			})
 			if voter.directory != known.directory || voter.cluster == &another || voter.id < 0 {
@@ -250,7 +281,11 @@ func voters(c *client) {
 			update.VoterDirectoryID = voter.directory
 			update.CurrentLeaderEpoch = known.epoch + epoch
 			update.KRaftVersionFeature.MaxSupportedVersion = 1
-			update.Listeners = []kmsg.UpdateRaftVoterRequestListener{{Name: voter.listener, Host: known.listener.Host, Port: known.listener.Port}}
+			update.Listeners = []kmsg.UpdateRaftVoterRequestListener{{
+				Name: voter.listener,
+				Host: known.listener.Host,
+				Port: known.listener.Port,
+			}}
 			at.call(fmt.Sprintf("update a voter: %s, epoch %+d", voter.name, epoch), update)
 		}
 	}
@@ -271,7 +306,11 @@ func metadataLog(c *client) {
 			p.CurrentLeaderEpoch = known.epoch
 			p.LastFetchedEpoch = 0
 			p.PartitionMaxBytes = 1 << 20
-			req.Topics = []kmsg.FetchRequestTopic{{Topic: metadataTopic, TopicID: [16]byte{15: 1}, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+			req.Topics = []kmsg.FetchRequestTopic{{
+				Topic:      metadataTopic,
+				TopicID:    [16]byte{15: 1},
+				Partitions: []kmsg.FetchRequestTopicPartition{p},
+			}}
 			change(req, &req.Topics[0].Partitions[0])
 			return req
 		}
@@ -281,15 +320,28 @@ func metadataLog(c *client) {
 		change func(*kmsg.FetchRequest, *kmsg.FetchRequestTopicPartition)
 	}{
 		{"from the beginning", func(*kmsg.FetchRequest, *kmsg.FetchRequestTopicPartition) {}},
-		{"with an old epoch", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.CurrentLeaderEpoch-- }},
+		{
+			"with an old epoch",
+			func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.CurrentLeaderEpoch-- },
+		},
 		{"with a new epoch", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.CurrentLeaderEpoch++ }},
 		{"from beyond the log end", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) {
 			p.FetchOffset, p.LastFetchedEpoch = 1<<40, known.epoch
 		}},
-		{"from before the beginning", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.FetchOffset = -1 }},
-		{"with last fetched epoch -1", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.LastFetchedEpoch = -1 }},
+		{
+			"from before the beginning",
+			func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.FetchOffset = -1 },
+		},
+		{
+			"with last fetched epoch -1",
+			func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.LastFetchedEpoch = -1 },
+		},
 		{"another partition", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.Partition = 1 }},
-		{"another topic", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) { r.Topics[0].TopicID = [16]byte{1} }},
+		{
+			"another topic", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) {
+				r.Topics[0].TopicID = [16]byte{1}
+			},
+		},
 		{"in a session", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) {
 			r.SessionID = 5
 			r.SessionEpoch = 1
@@ -310,7 +362,10 @@ func metadataLog(c *client) {
 			p.SnapshotID.EndOffset = offset
 			req := kmsg.NewPtrFetchSnapshotRequest()
 			req.ReplicaID, req.MaxBytes = -1, 1<<20
-			req.Topics = []kmsg.FetchSnapshotRequestTopic{{Topic: topic, Partitions: []kmsg.FetchSnapshotRequestTopicPartition{p}}}
+			req.Topics = []kmsg.FetchSnapshotRequestTopic{{
+				Topic:      topic,
+				Partitions: []kmsg.FetchSnapshotRequestTopicPartition{p},
+			}}
 			return req
 		}
 	}
@@ -341,13 +396,18 @@ func sendEnvelopes(c *client) {
 		{"a request that is rejected", gone, unchanged},
 		{"an API that only brokers serve", kmsg.NewPtrHeartbeatRequest(), unchanged},
 		{"an API that is not forwardable", kmsg.NewPtrDescribeClusterRequest(), unchanged},
-		{"a truncated request", gone, func(r *kmsg.EnvelopeRequest) { r.RequestData = r.RequestData[:len(r.RequestData)-3] }},
+		{
+			"a truncated request", gone, func(r *kmsg.EnvelopeRequest) {
+				r.RequestData = r.RequestData[:len(r.RequestData)-3]
+			},
+		},
 		{"a truncated header", gone, func(r *kmsg.EnvelopeRequest) { r.RequestData = r.RequestData[:7] }},
 		{"a truncated principal", list, func(r *kmsg.EnvelopeRequest) { r.RequestPrincipal = r.RequestPrincipal[:7] }},
 		{"a truncated address", list, func(r *kmsg.EnvelopeRequest) { r.ClientHostAddress = r.ClientHostAddress[:3] }},
 	} {
 		req := kmsg.NewPtrEnvelopeRequest()
-		req.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID("forwarded")).AppendRequest(nil, test.inner, 42)[4:]
+		req.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID("forwarded")).
+			AppendRequest(nil, test.inner, 42)[4:]
 		req.RequestPrincipal = []byte("\x00\x00\x05User\x0aANONYMOUS\x00\x00")
 		req.ClientHostAddress = []byte{127, 0, 0, 1}
 		test.change(req)

@@ -110,7 +110,8 @@ func neverSucceeds(api apiVersion) bool {
 	case kmsg.AddRaftVoter, kmsg.RemoveRaftVoter, kmsg.UpdateRaftVoter:
 		return true // Changing the voters requires a second controller.
 	case kmsg.Fetch:
-		return api.controller && api.version < 13 // The metadata log can only be fetched by topic ID, which requires v13.
+		// The metadata log can only be fetched by topic ID, which requires v13.
+		return api.controller && api.version < 13
 	case kmsg.FetchSnapshot:
 		return true // The first snapshot is only created after an hour.
 	case kmsg.BrokerRegistration:
@@ -154,7 +155,8 @@ func (c coverage) table() string {
 		if high < 0 {
 			continue // Omit APIs for which no request succeeded.
 		}
-		fmt.Fprintf(&b, "| %s | %s | %d to %d | %d | %d | %d |\n", r.key.Name(), listener(r.controller), low, high, sum.sent, sum.succeeded, sum.failed)
+		fmt.Fprintf(&b, "| %s | %s | %d to %d | %d | %d | %d |\n",
+			r.key.Name(), listener(r.controller), low, high, sum.sent, sum.succeeded, sum.failed)
 	}
 	return b.String()
 }
@@ -180,7 +182,10 @@ func TestCoverageReportsGaps(t *testing.T) {
 	step(1, map[string]string{"outcome": "connection closed"})
 	step(2, map[string]string{"outcome": "response", "ErrorCode": "NONE"})
 	step(3, map[string]string{"outcome": "response", "Groups[0].ErrorCode": "GROUP_ID_NOT_FOUND"})
-	want := []string{"ListGroups v2 is not tested with a failing request", "ListGroups v3 is not tested with a successful request", "ListGroups v4 is not tested"}
+	want := []string{
+		"ListGroups v2 is not tested with a failing request", "ListGroups v3 is not tested with a successful request",
+		"ListGroups v4 is not tested",
+	}
 	if got := c.gaps(n); !slices.Equal(got, want) {
 		t.Errorf("got gaps %q, want %q", got, want)
 	}

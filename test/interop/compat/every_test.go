@@ -16,10 +16,19 @@ import (
 
 func everyScenarios() []scenario {
 	return []scenario{
-		{name: "Every API and version: empty and full requests, unknown tags, truncated and oversized frames", run: everyAPI},
-		{name: "Every API and version, on the controller's listener", run: func(c *client) { everyAPI(c.atController()) }},
+		{
+			name: "Every API and version: empty and full requests, unknown tags, truncated and oversized frames",
+			run:  everyAPI,
+		},
+		{
+			name: "Every API and version, on the controller's listener",
+			run:  func(c *client) { everyAPI(c.atController()) },
+		},
 		{name: "Every API and version: every byte mutated", run: everyByte},
-		{name: "Every API and version, on the controller's listener: every byte mutated", run: func(c *client) { everyByte(c.atController()) }},
+		{
+			name: "Every API and version, on the controller's listener: every byte mutated",
+			run:  func(c *client) { everyByte(c.atController()) },
+		},
 	}
 }
 
@@ -30,7 +39,8 @@ func everyByte(c *client) {
 	advertised := advertisedAt(c.node.controller)
 	for _, key := range slices.Sorted(maps.Keys(advertised)) {
 		if key == int16(kmsg.UnregisterBroker) || key == int16(kmsg.ControllerRegistration) {
-			continue // These requests would unregister the only broker or replace the registration of the only controller.
+			// These requests would unregister the only broker or replace the registration of the only controller.
+			continue
 		}
 		for v := advertised[key].MinVersion; v <= advertised[key].MaxVersion; v++ {
 			req := kmsg.RequestForKey(key)
@@ -45,10 +55,12 @@ func everyByte(c *client) {
 					}
 					changed := c.frame(req)
 					changed[at] = b
-					if hasShortTimeout(changed) || isEmptyAddPartitions(changed) || c.describesAllUsersAtController(changed) {
+					if hasShortTimeout(changed) || isEmptyAddPartitions(changed) ||
+						c.describesAllUsersAtController(changed) {
 						continue
 					}
-					c.callFrame(fmt.Sprintf("%s v%d, byte %d is %#x", kmsg.NameForKey(key), v, at-begin, b), changed, req)
+					c.callFrame(fmt.Sprintf("%s v%d, byte %d is %#x", kmsg.NameForKey(key), v, at-begin, b), changed,
+						req)
 				}
 			}
 		}
@@ -154,7 +166,8 @@ func populate(v reflect.Value) {
 		for i := range v.NumField() {
 			switch f := v.Type().Field(i); {
 			case f.Name == "TimeoutMillis":
-				v.Field(i).SetInt(0x07070707) // This timeout stays long enough no matter which one of its bytes is mutated.
+				// This timeout stays long enough no matter which one of its bytes is mutated.
+				v.Field(i).SetInt(0x07070707)
 			case f.IsExported() && !slices.Contains(notPopulated, f.Name):
 				populate(v.Field(i))
 			}
@@ -183,8 +196,9 @@ func populate(v reflect.Value) {
 var notPopulated = []string{
 	"Version", "UnknownTags",
 	"TransactionID", "TransactionalID", // Transactions are tested on a separate pair of brokers.
-	"IsolationLevel",                                      // Isolation levels have their own scenarios.
-	"ReplicaState", "ReplicaDirectoryID", "HighWatermark", // The encoder writes these tagged fields of Fetch in every version.
+	"IsolationLevel", // Isolation levels have their own scenarios.
+	// The encoder writes these tagged fields of Fetch in every version.
+	"ReplicaState", "ReplicaDirectoryID", "HighWatermark",
 	"OfflineLogDirs", "CordonedLogDirs", // The encoder writes these tagged fields of BrokerHeartbeat in every version.
 	"SecurityProtocol", // Apache Kafka's controller resigns if it receives an unknown security protocol.
 }

@@ -70,7 +70,8 @@ func (c *client) fill(topic string, id [16]byte, batches, size int) {
 func fetchVersions(c *client) {
 	id := c.createTopic("fetch-versions", 1)
 	c.fill("fetch-versions", id, 2, 10)
-	c.callUnrecorded(produce("fetch-versions", id, -1, encodeBatch(withCompression(newBatch(value("a"), value("b")), kgo.ZstdCompression(), 4))))
+	c.callUnrecorded(produce("fetch-versions", id, -1,
+		encodeBatch(withCompression(newBatch(value("a"), value("b")), kgo.ZstdCompression(), 4))))
 	c.callEachVersion("from 0", 0, 19, func(int16) kmsg.Request { return fetch(id, "fetch-versions", 0) })
 	c.callEachVersion("within a batch", 4, 18, func(int16) kmsg.Request { return fetch(id, "fetch-versions", 3) })
 	c.callEachVersion("at the end", 4, 18, func(int16) kmsg.Request { return fetch(id, "fetch-versions", 4) })
@@ -110,8 +111,11 @@ func fetchUnknown(c *client) {
 		call("the zero id", fetchTopic([16]byte{}, "", fetchPartition(0, 0)))
 		call("unknown partition", fetchTopic(id, "fetch-known", fetchPartition(2, 0)))
 		call("partition -1", fetchTopic(id, "fetch-known", fetchPartition(-1, 0)))
-		call("known and unknown", fetchTopic(id, "fetch-known", fetchPartition(1, 0), fetchPartition(7, 0), fetchPartition(0, 0)), fetchTopic([16]byte{1}, "unknown", fetchPartition(0, 0)))
-		call("a topic twice", fetchTopic(id, "fetch-known", fetchPartition(0, 0)), fetchTopic(id, "fetch-known", fetchPartition(1, 0)))
+		call("known and unknown",
+			fetchTopic(id, "fetch-known", fetchPartition(1, 0), fetchPartition(7, 0), fetchPartition(0, 0)),
+			fetchTopic([16]byte{1}, "unknown", fetchPartition(0, 0)))
+		call("a topic twice",
+			fetchTopic(id, "fetch-known", fetchPartition(0, 0)), fetchTopic(id, "fetch-known", fetchPartition(1, 0)))
 	}
 }
 
@@ -120,7 +124,9 @@ func fetchLimits(c *client) {
 	for p := range int32(3) {
 		for range 3 {
 			req := produce("", id, -1, nil)
-			req.Topics[0] = produceTopic("fetch-limits", id, map[int32][]byte{p: encodeBatch(newBatch(value(strings.Repeat("x", 1000))))})
+			req.Topics[0] = produceTopic("fetch-limits", id, map[int32][]byte{
+				p: encodeBatch(newBatch(value(strings.Repeat("x", 1000)))),
+			})
 			c.callUnrecorded(req)
 		}
 	}
@@ -179,7 +185,8 @@ func fetchWaiting(c *client) {
 		c.call(test.name, req)
 		c.script.note(test.name+": it waited", isLongWait(start, test.maxWait))
 	}
-	req := fetchOf(fetchTopic(id, "fetch-waiting", fetchPartition(1, 0)), fetchTopic([16]byte{1}, "unknown", fetchPartition(0, 0)))
+	req := fetchOf(fetchTopic(id, "fetch-waiting", fetchPartition(1, 0)),
+		fetchTopic([16]byte{1}, "unknown", fetchPartition(0, 0)))
 	req.MinBytes, req.MaxWaitMillis = 1, 5000
 	start := time.Now()
 	c.call("another topic is unknown", req)
@@ -262,7 +269,9 @@ func fetchSessions(c *client, version int16, topic string) {
 	id, otherID := c.createTopic(topic, 3), c.createTopic(topic+"-other", 2)
 	c.fill(topic, id, 1, 10)
 	session, epoch := int32(0), int32(0)
-	call := func(name string, forgotten []kmsg.FetchRequestForgottenTopic, topics ...kmsg.FetchRequestTopic) kmsg.Response {
+	call := func(
+		name string, forgotten []kmsg.FetchRequestForgottenTopic, topics ...kmsg.FetchRequestTopic,
+	) kmsg.Response {
 		req := fetchOf(topics...)
 		req.SetVersion(version)
 		req.SessionID = session

@@ -26,24 +26,64 @@ import (
 // masks lists the values that are normalized before the comparison, with the reasons. It is printed in the report.
 var masks = []struct{ what, why string }{
 	{"Topic IDs", "Each broker generates its own, so an ID is replaced by the name of its topic."},
-	{"Cluster IDs, directory IDs and ports", "Each broker has its own. A port is compared with the port that the broker listens on."},
+	{
+		"Cluster IDs, directory IDs and ports",
+		"Each broker has its own. A port is compared with the port that the broker listens on.",
+	},
 	{"Member IDs", "The random suffix is masked and the prefix is compared."},
-	{"Producer IDs", "Each broker allocates its own blocks of IDs. The test compares which IDs are equal to each other."},
-	{"Timestamps from the broker's clock", "The brokers handle a request at different times. Timestamps that the test sets are compared."},
+	{
+		"Producer IDs",
+		"Each broker allocates its own blocks of IDs. The test compares which IDs are equal to each other.",
+	},
+	{
+		"Timestamps from the broker's clock",
+		"The brokers handle a request at different times. Timestamps that the test sets are compared.",
+	},
 	{"Invalid UTF-8 in strings", "Java converts invalid bytes to replacement characters, while Go keeps them."},
-	{"The last digits of throttle times", "Throttle times decrease while the test runs, so they are rounded to tenths of a quota window."},
-	{"IDs, HMACs and timestamps of delegation tokens", "They are random or come from the broker's clock. The test compares their lengths, the derivation of the HMAC, and the timestamps rounded to hours."},
+	{
+		"The last digits of throttle times",
+		"Throttle times decrease while the test runs, so they are rounded to tenths of a quota window.",
+	},
+	{
+		"IDs, HMACs and timestamps of delegation tokens", "They are random or come from the broker's clock. " +
+			"The test compares their lengths, the derivation of the HMAC, and the timestamps rounded to hours.",
+	},
 	{"Fetch session IDs", "They are random. The test compares whether a session exists."},
-	{"Broker settings for addresses and directories, and `moldau.*` settings", "Each broker has its own addresses and directories, and only Moldau has `moldau.*` settings."},
+	{
+		"Broker settings for addresses and directories, and `moldau.*` settings",
+		"Each broker has its own addresses and directories, and only Moldau has `moldau.*` settings.",
+	},
 	{"Log directory paths and volume sizes", "Each broker has its own."},
-	{"The text of error messages and status details", "The text is meant for humans. The test compares whether a message is present."},
-	{"The bytes of compressed records", "If the broker compresses, the bytes depend on the compression library. The decompressed records are compared."},
-	{"APIs that Moldau does not advertise", "They are removed from ApiVersions responses. Moldau advertises only the APIs that it implements."},
-	{"The API that carries Raft messages between Moldau's controllers", "It is removed from the ApiVersions responses of the controller listener, because Apache Kafka has no such API."},
+	{
+		"The text of error messages and status details",
+		"The text is meant for humans. The test compares whether a message is present.",
+	},
+	{
+		"The bytes of compressed records",
+		"If the broker compresses, the bytes depend on the compression library. The decompressed records are compared.",
+	},
+	{
+		"APIs that Moldau does not advertise",
+		"They are removed from ApiVersions responses. Moldau advertises only the APIs that it implements.",
+	},
+	{
+		"The API that carries Raft messages between Moldau's controllers",
+		"It is removed from the ApiVersions responses of the controller listener, because Apache Kafka has no " +
+			"such API.",
+	},
 	{"The order of topics and partitions", "Clients look them up by name, and Kafka returns them in hash map order."},
-	{"Timestamps and random IDs in group coordinator records", "They are masked when files are compared. All other bytes of these records, and all bytes of other logs and indexes, are compared."},
-	{"All but the last entry of each producer in a producer snapshot", "Moldau keeps the last five batches of a producer across a restart, so that in-flight batches are not duplicated. Kafka uses only the last entry."},
-	{"Broker epochs, the finalized features epoch, and the leader epoch, end offset and records of the metadata log", "They depend on the offsets and elections of the metadata log, to which each broker writes different records."},
+	{
+		"Timestamps and random IDs in group coordinator records", "They are masked when files are compared. " +
+			"All other bytes of these records, and all bytes of other logs and indexes, are compared.",
+	},
+	{
+		"All but the last entry of each producer in a producer snapshot", "Moldau keeps the last five batches of a " +
+			"producer across a restart, so that in-flight batches are not duplicated. Kafka uses only the last entry.",
+	},
+	{
+		"Broker epochs, the finalized features epoch, and the leader epoch, end offset and records of the metadata log",
+		"They depend on the offsets and elections of the metadata log, to which each broker writes different records.",
+	},
 }
 
 // ownSettings lists the settings that necessarily differ between the two brokers.
@@ -95,7 +135,8 @@ func (s *script) recordResponse(name string, from *node, req kmsg.Request, resp 
 func (s *script) record(name string, from *node, resp kmsg.Response, err error) {
 	fields := map[string]string{}
 	switch {
-	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE):
+	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) ||
+		errors.Is(err, syscall.EPIPE):
 		fields["outcome"] = "connection closed"
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		fields["outcome"] = "no response"
@@ -126,7 +167,9 @@ func (s *script) normalize(from *node, resp kmsg.Response) {
 		})
 	case *kmsg.ProduceResponse:
 		for _, t := range r.Topics {
-			sortBy(t.Partitions, func(p kmsg.ProduceResponseTopicPartition) string { return sortableNumber(p.Partition) })
+			sortBy(t.Partitions, func(p kmsg.ProduceResponseTopicPartition) string {
+				return sortableNumber(p.Partition)
+			})
 		}
 		sortBy(r.Topics, func(t kmsg.ProduceResponseTopic) string { return t.Topic + s.names.topic(t.TopicID) })
 	case *kmsg.FetchResponse:
@@ -144,11 +187,15 @@ func (s *script) normalize(from *node, resp kmsg.Response) {
 		r.CurrentLeader.LeaderEpoch = min(r.CurrentLeader.LeaderEpoch, 1)
 	case *kmsg.DeleteRecordsResponse:
 		for _, t := range r.Topics {
-			sortBy(t.Partitions, func(p kmsg.DeleteRecordsResponseTopicPartition) string { return sortableNumber(p.Partition) })
+			sortBy(t.Partitions, func(p kmsg.DeleteRecordsResponseTopicPartition) string {
+				return sortableNumber(p.Partition)
+			})
 		}
 	case *kmsg.MetadataResponse:
 		for _, t := range r.Topics {
-			sortBy(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) string { return sortableNumber(p.Partition) })
+			sortBy(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) string {
+				return sortableNumber(p.Partition)
+			})
 		}
 		sortBy(r.Topics, func(t kmsg.MetadataResponseTopic) string {
 			if t.Topic == nil {
@@ -186,7 +233,9 @@ func (s *script) normalize(from *node, resp kmsg.Response) {
 	case *kmsg.DescribeConfigsResponse:
 		for i := range r.Resources {
 			keys := &r.Resources[i].Configs
-			*keys = slices.DeleteFunc(*keys, func(c kmsg.DescribeConfigsResponseResourceConfig) bool { return strings.HasPrefix(c.Name, "moldau.") })
+			*keys = slices.DeleteFunc(*keys, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
+				return strings.HasPrefix(c.Name, "moldau.")
+			})
 			for k := range *keys {
 				if c := &(*keys)[k]; slices.Contains(ownSettings, c.Name) && c.Value != nil {
 					c.Value = kmsg.StringPtr("its own")
@@ -213,19 +262,25 @@ func (s *script) normalize(from *node, resp kmsg.Response) {
 		})
 	case *kmsg.ElectLeadersResponse:
 		for _, t := range r.Topics {
-			sortBy(t.Partitions, func(p kmsg.ElectLeadersResponseTopicPartition) string { return sortableNumber(p.Partition) })
+			sortBy(t.Partitions, func(p kmsg.ElectLeadersResponseTopicPartition) string {
+				return sortableNumber(p.Partition)
+			})
 		}
 		sortBy(r.Topics, func(t kmsg.ElectLeadersResponseTopic) string { return t.Topic })
 	case *kmsg.AlterReplicaLogDirsResponse:
 		for _, t := range r.Topics {
-			sortBy(t.Partitions, func(p kmsg.AlterReplicaLogDirsResponseTopicPartition) string { return sortableNumber(p.Partition) })
+			sortBy(t.Partitions, func(p kmsg.AlterReplicaLogDirsResponseTopicPartition) string {
+				return sortableNumber(p.Partition)
+			})
 		}
 		sortBy(r.Topics, func(t kmsg.AlterReplicaLogDirsResponseTopic) string { return t.Topic })
 	case *kmsg.DescribeLogDirsResponse:
 		sortBy(r.Dirs, func(d kmsg.DescribeLogDirsResponseDir) string { return d.Dir })
 		for _, d := range r.Dirs {
 			for _, t := range d.Topics {
-				sortBy(t.Partitions, func(p kmsg.DescribeLogDirsResponseDirTopicPartition) string { return sortableNumber(p.Partition) })
+				sortBy(t.Partitions, func(p kmsg.DescribeLogDirsResponseDirTopicPartition) string {
+					return sortableNumber(p.Partition)
+				})
 			}
 			sortBy(d.Topics, func(t kmsg.DescribeLogDirsResponseDirTopic) string { return t.Topic })
 		}
@@ -258,7 +313,8 @@ func normalizeMetadataLog(r *kmsg.FetchResponse) {
 			p := &t.Partitions[i]
 			p.HighWatermark = min(p.HighWatermark, 1)
 			p.CurrentLeader.LeaderEpoch = min(p.CurrentLeader.LeaderEpoch, 1)
-			p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = min(p.DivergingEpoch.Epoch, 1), min(p.DivergingEpoch.EndOffset, 1)
+			p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = min(p.DivergingEpoch.Epoch, 1),
+				min(p.DivergingEpoch.EndOffset, 1)
 			p.RecordBatches = p.RecordBatches[:min(len(p.RecordBatches), 1)]
 		}
 	}
@@ -469,7 +525,10 @@ func (w *flattener) batch(b []byte) string {
 		crc = "bad CRC"
 	}
 	sum := sha256.Sum256(payload)
-	return fmt.Sprintf("base %d, %s, epoch %d, magic %d, %s, attributes %x, last %d, times %s %s, %s epoch %d sequence %d, %d records %s",
-		batch.FirstOffset, size, batch.PartitionLeaderEpoch, batch.Magic, crc, batch.Attributes, batch.LastOffsetDelta, formatTimestamp(batch.FirstTimestamp),
-		formatTimestamp(batch.MaxTimestamp), w.names.producer(batch.ProducerID), batch.ProducerEpoch, batch.FirstSequence, batch.NumRecords, hex.EncodeToString(sum[:4]))
+	return fmt.Sprintf("base %d, %s, epoch %d, magic %d, %s, attributes %x, last %d, times %s %s, %s epoch %d "+
+		"sequence %d, %d records %s",
+		batch.FirstOffset, size, batch.PartitionLeaderEpoch, batch.Magic, crc, batch.Attributes, batch.LastOffsetDelta,
+		formatTimestamp(batch.FirstTimestamp),
+		formatTimestamp(batch.MaxTimestamp), w.names.producer(batch.ProducerID), batch.ProducerEpoch,
+		batch.FirstSequence, batch.NumRecords, hex.EncodeToString(sum[:4]))
 }

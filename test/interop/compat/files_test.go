@@ -40,7 +40,10 @@ func fileScenarios() []fileScenario {
 		{scenario{name: "Files: codecs", run: fillCodecs}, []string{"codecs-0"}},
 		{scenario{name: "Files: idempotent producers", run: fillIdempotent}, []string{"idempotent-0"}},
 		{scenario{name: "Files: deleted records", run: fillDeleted}, []string{"deleted-0"}},
-		{scenario{name: "Files: committed offsets", run: fillOffsets}, []string{"__consumer_offsets-0", "__consumer_offsets-1", "__consumer_offsets-2", "__consumer_offsets-3"}},
+		{
+			scenario{name: "Files: committed offsets", run: fillOffsets},
+			[]string{"__consumer_offsets-0", "__consumer_offsets-1", "__consumer_offsets-2", "__consumer_offsets-3"},
+		},
 		// This scenario compares the checkpoint files that cover all partitions of the preceding scenarios.
 		{scenario{name: "Files: checkpoints", run: func(*client) {}}, []string{"."}},
 	}
@@ -91,7 +94,8 @@ func compareFiles(t *testing.T, install *apachekafka.Install) []result {
 //   - topics in which the broker sets timestamps or compresses records
 //   - topics of the scenarios in which the brokers differ on purpose
 //   - the offsets partition of the groups that commit a duplicate partition, which is stored only once
-var excludedDirs = regexp.MustCompile(`^(__cluster_metadata-0|__consumer_offsets-3|.*-delete|(list-)?append-time-0|codec-.*|(twice|surplus|deltas|marked)-0)$`)
+var excludedDirs = regexp.MustCompile(`^(__cluster_metadata-0|__consumer_offsets-3|.*-delete|(list-)?append-time-0|` +
+	`codec-.*|(twice|surplus|deltas|marked)-0)$`)
 
 // compareRemainingFiles stops both brokers and compares the partition directories that the scenarios have left.
 func compareRemainingFiles(t *testing.T, kafka, moldau *node) result {
@@ -133,7 +137,8 @@ func (c *client) appendBatches(topic string, id [16]byte, partition int32, batch
 
 // fillSegments writes batches of many sizes that span several segments and index entries.
 func fillSegments(c *client) {
-	id := c.createTopic("segments", 2, "segment.bytes", "1048576", "index.interval.bytes", "512", "segment.index.bytes", "1024")
+	id := c.createTopic("segments", 2, "segment.bytes", "1048576", "index.interval.bytes", "512",
+		"segment.index.bytes", "1024")
 	for partition := range int32(2) {
 		for i := range 400 {
 			records := []rec{keyed(fmt.Sprint("key-", i), strings.Repeat("v", 1+(i*37)%(3000+2000*int(partition))))}
@@ -152,8 +157,12 @@ func fillSegments(c *client) {
 // fillCodecs writes one batch per compression codec. The broker must store the batches unchanged.
 func fillCodecs(c *client) {
 	id := c.createTopic("codecs", 1)
-	for attribute, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
-		b := newBatch(value(strings.Repeat("some text ", 200)), rec{key: []byte("k"), headers: []kmsg.Header{{Key: "h", Value: []byte("v")}}}, rec{})
+	for attribute, codec := range []kgo.CompressionCodec{
+		kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(),
+		kgo.ZstdCompression(),
+	} {
+		b := newBatch(value(strings.Repeat("some text ", 200)),
+			rec{key: []byte("k"), headers: []kmsg.Header{{Key: "h", Value: []byte("v")}}}, rec{})
 		if attribute > 0 {
 			b = withCompression(b, codec, int16(attribute))
 		}
@@ -181,7 +190,10 @@ func fillDeleted(c *client) {
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.SetVersion(2)
 	req.TimeoutMillis = 5000
-	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "deleted", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: 0, Offset: 45}}}}
+	req.Topics = []kmsg.DeleteRecordsRequestTopic{{
+		Topic:      "deleted",
+		Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: 0, Offset: 45}},
+	}}
 	c.callUnrecorded(req)
 }
 
@@ -197,9 +209,12 @@ func fillOffsets(c *client) {
 		req.Group = group
 		req.MemberID = member
 		req.Generation = generation
-		req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "committed", Partitions: []kmsg.OffsetCommitRequestTopicPartition{
-			{Partition: partition, Offset: offset, LeaderEpoch: -1, Metadata: kmsg.StringPtr(metadata)},
-		}}}
+		req.Topics = []kmsg.OffsetCommitRequestTopic{{
+			Topic: "committed",
+			Partitions: []kmsg.OffsetCommitRequestTopicPartition{
+				{Partition: partition, Offset: offset, LeaderEpoch: -1, Metadata: kmsg.StringPtr(metadata)},
+			},
+		}}
 		if code := c.callUnrecorded(req).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode; code != 0 {
 			c.fail("commit: %s", codeName(code))
 		}
@@ -215,7 +230,10 @@ func fillOffsets(c *client) {
 	sync.Generation = joined.Generation
 	sync.ProtocolType = kmsg.StringPtr("consumer")
 	sync.Protocol = kmsg.StringPtr("range")
-	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: []byte("assigned")}}
+	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{
+		MemberID:         joined.MemberID,
+		MemberAssignment: []byte("assigned"),
+	}}
 	c.callUnrecorded(sync)
 	commit("member", joined.MemberID, joined.Generation, 2, 77, "")
 	leave := kmsg.NewPtrLeaveGroupRequest()
@@ -247,7 +265,9 @@ func (s *script) readDir(root, dir string) error {
 		}
 		list[entry.Name()] = fmt.Sprint(len(raw), " bytes")
 		if dir == "." || strings.HasPrefix(dir, "__") || strings.HasSuffix(entry.Name(), ".snapshot") {
-			list[entry.Name()] = "present" // Compare only the presence of these files, because their sizes depend on random IDs and on masked snapshot entries.
+			// Compare only the presence of these files, because their sizes depend on random IDs and on masked snapshot
+			// entries.
+			list[entry.Name()] = "present"
 		}
 		steps = append(steps, step{name: filepath.Join(dir, entry.Name()), fields: fileFields(dir, entry.Name(), raw)})
 	}
@@ -256,8 +276,8 @@ func (s *script) readDir(root, dir string) error {
 	return nil
 }
 
-// align makes the sorted step names of both scripts equal. It adds a "missing" step for each file that only the other broker
-// has.
+// align makes the sorted step names of both scripts equal. It adds a "missing" step for each file that only the other
+// broker has.
 func align(scripts [2]*script) {
 	for i, s := range scripts {
 		for _, theirs := range scripts[1-i].steps {
@@ -308,7 +328,8 @@ func logFields(raw []byte) map[string]string {
 // snapshotFields returns the last entry of each producer in a producer snapshot. Apache Kafka uses only that entry.
 func snapshotFields(raw []byte) map[string]string {
 	const header, entry = 2 + 4 + 4, 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8
-	if len(raw) < header || (len(raw)-header)%entry != 0 || int(binary.BigEndian.Uint32(raw[6:])) != (len(raw)-header)/entry ||
+	if len(raw) < header || (len(raw)-header)%entry != 0 ||
+		int(binary.BigEndian.Uint32(raw[6:])) != (len(raw)-header)/entry ||
 		binary.BigEndian.Uint32(raw[2:]) != crc32.Checksum(raw[6:], crc32.MakeTable(crc32.Castagnoli)) {
 		return map[string]string{"broken": hex.EncodeToString(raw)}
 	}
@@ -351,7 +372,8 @@ func jsonFields(raw []byte) map[string]string {
 	}
 	fields := map[string]string{}
 	for key, value := range object {
-		fields[key] = fmt.Sprintf("%T", value) // Compare only the type, because the broker epoch is an offset in the metadata log.
+		// Compare only the type, because the broker epoch is an offset in the metadata log.
+		fields[key] = fmt.Sprintf("%T", value)
 	}
 	return fields
 }
@@ -371,7 +393,8 @@ func offsetsFields(raw []byte) map[string]string {
 		}
 		raw = raw[size:]
 		name := fmt.Sprintf("batch %d", n)
-		fields[name] = fmt.Sprintf("offset %d epoch %d attributes %d last %d producer %d/%d/%d records %d", b.FirstOffset, b.PartitionLeaderEpoch,
+		fields[name] = fmt.Sprintf("offset %d epoch %d attributes %d last %d producer %d/%d/%d records %d",
+			b.FirstOffset, b.PartitionLeaderEpoch,
 			b.Attributes, b.LastOffsetDelta, b.ProducerID, b.ProducerEpoch, b.FirstSequence, b.NumRecords)
 		reader := kbin.Reader{Src: b.Records}
 		var records []string
@@ -381,7 +404,8 @@ func offsetsFields(raw []byte) map[string]string {
 			_ = record.Varlong()
 			_ = record.Varint()
 			key, value := record.VarintBytes(), record.VarintBytes()
-			records = append(records, fmt.Sprintf("attributes %d %s headers %d", attributes, offsetsRecord(key, value), record.Varint()))
+			records = append(records,
+				fmt.Sprintf("attributes %d %s headers %d", attributes, offsetsRecord(key, value), record.Varint()))
 		}
 		slices.Sort(records) // Kafka writes the records of a batch in hash map order.
 		fields[name+" records"] = strings.Join(records, "; ")
@@ -425,9 +449,11 @@ func offsetsRecord(key, value []byte) string {
 		for i := range v.Members {
 			v.Members[i].MemberID = randomID.ReplaceAllString(v.Members[i].MemberID, "random")
 		}
-		sortBy(v.Members, func(m kmsg.GroupMetadataValueMember) string { return m.MemberID }) // Kafka writes the members in hash map order.
+		// Kafka writes the members in hash map order.
+		sortBy(v.Members, func(m kmsg.GroupMetadataValueMember) string { return m.MemberID })
 		value = v.AppendTo(nil)
-	case (kind == 6 || kind == 12 || kind == 20) && len(value) == 17: // Keep the assignment epoch, and drop the tagged field with the assignment timestamp.
+	case (kind == 6 || kind == 12 || kind == 20) && len(value) == 17:
+		// Keep the assignment epoch, and drop the tagged field with the assignment timestamp.
 		value = value[:9]
 	}
 	return fmt.Sprintf("key %q value %q", key, value)

@@ -33,13 +33,16 @@ func (c *client) awaitCoordinator(group string) {
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.SetVersion(3)
 	req.CoordinatorKey = group
-	c.retryUntil("there is a coordinator", req, func(r kmsg.Response) bool { return r.(*kmsg.FindCoordinatorResponse).ErrorCode == 0 })
+	c.retryUntil("there is a coordinator", req, func(r kmsg.Response) bool {
+		return r.(*kmsg.FindCoordinatorResponse).ErrorCode == 0
+	})
 	beat := kmsg.NewPtrHeartbeatRequest()
 	beat.SetVersion(3)
 	beat.Group, beat.MemberID = group, "unknown"
 	c.retryUntil("the coordinator has loaded", beat, func(r kmsg.Response) bool {
 		code := codeName(r.(*kmsg.HeartbeatResponse).ErrorCode)
-		return code != "COORDINATOR_LOAD_IN_PROGRESS" && code != "NOT_COORDINATOR" && code != "COORDINATOR_NOT_AVAILABLE"
+		return code != "COORDINATOR_LOAD_IN_PROGRESS" && code != "NOT_COORDINATOR" &&
+			code != "COORDINATOR_NOT_AVAILABLE"
 	})
 }
 
@@ -76,7 +79,10 @@ func syncGroup(group, member string, generation int32, assignments ...string) *k
 	req.ProtocolType = kmsg.StringPtr("consumer")
 	req.Protocol = kmsg.StringPtr("range")
 	for i := 0; i < len(assignments); i += 2 {
-		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: assignments[i], MemberAssignment: []byte(assignments[i+1])})
+		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{
+			MemberID:         assignments[i],
+			MemberAssignment: []byte(assignments[i+1]),
+		})
 	}
 	return req
 }
@@ -134,7 +140,8 @@ func joinErrors(c *client) {
 		c.callEachVersion(test.name, 0, 9, func(v int16) kmsg.Request {
 			req := join("join-errors", "", "range")
 			if test.name == "no member id" && v < 4 {
-				req.SessionTimeoutMillis = 0 // Before v4, a request without a member ID would join the group, so make it invalid.
+				// Before v4, a request without a member ID would join the group, so make it invalid.
+				req.SessionTimeoutMillis = 0
 			}
 			test.change(req)
 			return req
@@ -171,7 +178,9 @@ func joinErrors(c *client) {
 			first, ok = c.call(fmt.Sprintf("odd %d again", i), req).(*kmsg.JoinGroupResponse)
 		}
 		if req.RebalanceTimeoutMillis <= 0 {
-			continue // Skip this case, because with such a timeout the coordinator removes the member at an unpredictable time unless it has sent SyncGroup.
+			// Skip this case, because with such a timeout the coordinator removes the member at an unpredictable time
+			// unless it has sent SyncGroup.
+			continue
 		}
 		c.call(fmt.Sprintf("odd %d, the group", i), describe(req.Group))
 		if ok && first.ErrorCode == 0 {
@@ -202,7 +211,8 @@ func groupVersions(c *client) {
 		}
 		resp, ok := c.call(step("join"), at(join(group, "", "range", "roundrobin"), 9)).(*kmsg.JoinGroupResponse)
 		if ok && codeName(resp.ErrorCode) == "MEMBER_ID_REQUIRED" {
-			resp, ok = c.call(step("join again"), at(join(group, resp.MemberID, "range", "roundrobin"), 9)).(*kmsg.JoinGroupResponse)
+			resp, ok = c.call(step("join again"),
+				at(join(group, resp.MemberID, "range", "roundrobin"), 9)).(*kmsg.JoinGroupResponse)
 		}
 		if !ok {
 			c.fail("no response to JoinGroup")
@@ -257,7 +267,8 @@ func groupLifecycle(c *client) {
 	a.call("heartbeat while it rebalances", heartbeat("life", first.MemberID, first.Generation))
 	a.call("sync while it rebalances", syncGroup("life", first.MemberID, first.Generation))
 	a.call("commit while it rebalances", memberCommit("life", first.MemberID, first.Generation))
-	again := a.call("the first joins again", join("life", first.MemberID, "range", "roundrobin")).(*kmsg.JoinGroupResponse)
+	again := a.call("the first joins again",
+		join("life", first.MemberID, "range", "roundrobin")).(*kmsg.JoinGroupResponse)
 	b.receive("the second has joined", second)
 	generation := again.Generation
 	a.call("commit before the sync", memberCommit("life", first.MemberID, generation))
@@ -294,7 +305,8 @@ func groupStatic(c *client) {
 	synced := syncGroup("static", first.MemberID, first.Generation, first.MemberID, "all")
 	synced.InstanceID = kmsg.StringPtr("one")
 	c.call("sync", synced)
-	second := c.call("the same instance without member id", instance(join("static", "", "range"), "one")).(*kmsg.JoinGroupResponse)
+	second := c.call("the same instance without member id",
+		instance(join("static", "", "range"), "one")).(*kmsg.JoinGroupResponse)
 	c.call("the old member joins", instance(join("static", first.MemberID, "range"), "one"))
 	beat := heartbeat("static", second.MemberID, second.Generation)
 	beat.InstanceID = kmsg.StringPtr("one")
@@ -312,7 +324,12 @@ func groupStatic(c *client) {
 	c.call("sync of the old member", synced)
 	c.call("describe", describe("static"))
 	gone := leave("static")
-	for _, m := range []struct{ member, instance string }{{"", "two"}, {first.MemberID, "one"}, {"unknown", ""}, {"", "one"}} {
+	for _, m := range []struct{ member, instance string }{
+		{"", "two"},
+		{first.MemberID, "one"},
+		{"unknown", ""},
+		{"", "one"},
+	} {
 		entry := kmsg.LeaveGroupRequestMember{MemberID: m.member}
 		if m.instance != "" {
 			entry.InstanceID = &m.instance
@@ -334,15 +351,31 @@ func groupErrors(c *client) {
 	}
 	joined := c.completeJoin("wrong", "range")
 	c.callUnrecorded(syncGroup("wrong", joined.MemberID, joined.Generation, joined.MemberID, "all"))
-	c.callEachVersion("unknown member, heartbeat", 0, 4, func(int16) kmsg.Request { return heartbeat("wrong", "m", joined.Generation) })
-	c.callEachVersion("unknown member, sync", 0, 5, func(int16) kmsg.Request { return syncGroup("wrong", "m", joined.Generation) })
+	c.callEachVersion("unknown member, heartbeat", 0, 4, func(int16) kmsg.Request {
+		return heartbeat("wrong", "m", joined.Generation)
+	})
+	c.callEachVersion("unknown member, sync", 0, 5, func(int16) kmsg.Request {
+		return syncGroup("wrong", "m", joined.Generation)
+	})
 	c.callEachVersion("unknown member, leave", 0, 5, func(int16) kmsg.Request { return leave("wrong", "m") })
-	c.callEachVersion("no member, heartbeat", 0, 4, func(int16) kmsg.Request { return heartbeat("wrong", "", joined.Generation) })
+	c.callEachVersion("no member, heartbeat", 0, 4, func(int16) kmsg.Request {
+		return heartbeat("wrong", "", joined.Generation)
+	})
 	for _, generation := range []int32{-1, 0, joined.Generation + 1} {
-		c.callEachVersion(fmt.Sprintf("generation %d, heartbeat", generation), 0, 4, func(int16) kmsg.Request { return heartbeat("wrong", joined.MemberID, generation) })
-		c.callEachVersion(fmt.Sprintf("generation %d, sync", generation), 0, 5, func(int16) kmsg.Request { return syncGroup("wrong", joined.MemberID, generation) })
+		c.callEachVersion(fmt.Sprintf("generation %d, heartbeat", generation), 0, 4, func(int16) kmsg.Request {
+			return heartbeat("wrong", joined.MemberID, generation)
+		})
+		c.callEachVersion(fmt.Sprintf("generation %d, sync", generation), 0, 5, func(int16) kmsg.Request {
+			return syncGroup("wrong", joined.MemberID, generation)
+		})
 	}
-	for _, names := range [][2]*string{{nil, nil}, {kmsg.StringPtr("connect"), kmsg.StringPtr("range")}, {kmsg.StringPtr("consumer"), kmsg.StringPtr("other")}, {nil, kmsg.StringPtr("range")}, {kmsg.StringPtr(""), kmsg.StringPtr("")}} {
+	for _, names := range [][2]*string{
+		{nil, nil},
+		{kmsg.StringPtr("connect"), kmsg.StringPtr("range")},
+		{kmsg.StringPtr("consumer"), kmsg.StringPtr("other")},
+		{nil, kmsg.StringPtr("range")},
+		{kmsg.StringPtr(""), kmsg.StringPtr("")},
+	} {
 		req := syncGroup("wrong", joined.MemberID, joined.Generation)
 		req.ProtocolType, req.Protocol = names[0], names[1]
 		text := func(s *string) string {
@@ -360,7 +393,8 @@ func groupErrors(c *client) {
 	})
 	c.call("leave twice", leave("wrong", joined.MemberID, joined.MemberID))
 	again := c.completeJoin("wrong", "range")
-	c.call("sync with assignments for an unknown member and twice for a member", syncGroup("wrong", again.MemberID, again.Generation, "unknown", "a", again.MemberID, "b", again.MemberID, "c"))
+	c.call("sync with assignments for an unknown member and twice for a member",
+		syncGroup("wrong", again.MemberID, again.Generation, "unknown", "a", again.MemberID, "b", again.MemberID, "c"))
 	c.call("sync again", syncGroup("wrong", again.MemberID, again.Generation))
 	c.call("describe", describe("wrong"))
 	c.call("leave", leave("wrong", again.MemberID))
@@ -437,7 +471,9 @@ func offsetsSimple(c *client) {
 		req.Topics[0].Partitions[0].LeaderEpoch = int32(v)
 		req.SetVersion(v)
 		c.call(fmt.Sprintf("commit, v%d", v), req)
-		c.callEachVersion(fmt.Sprintf("fetch after the commit in v%d", v), 1, 10, func(int16) kmsg.Request { return offsetFetch("simple-group", "simple", id, 0, 1, 2) })
+		c.callEachVersion(fmt.Sprintf("fetch after the commit in v%d", v), 1, 10, func(int16) kmsg.Request {
+			return offsetFetch("simple-group", "simple", id, 0, 1, 2)
+		})
 	}
 	c.callEachVersion("fetch all", 2, 10, func(int16) kmsg.Request { return offsetFetch("simple-group", "", id) })
 	c.callEachVersion("fetch nothing", 1, 10, func(int16) kmsg.Request {
@@ -512,7 +548,8 @@ func offsetCommitErrors(c *client) {
 		})
 	}
 	member := c.completeJoin("commit-errors-group", "range")
-	c.call("without a member while there is one", offsetCommit("commit-errors-group", "commit-errors", map[int32]int64{0: 1}))
+	c.call("without a member while there is one",
+		offsetCommit("commit-errors-group", "commit-errors", map[int32]int64{0: 1}))
 	c.call("an unknown member", func() kmsg.Request {
 		req := offsetCommit("commit-errors-group", "commit-errors", map[int32]int64{0: 1})
 		req.MemberID, req.Generation = "m", member.Generation
@@ -524,26 +561,38 @@ func offsetCommitErrors(c *client) {
 func offsetFetchErrors(c *client) {
 	id := c.createTopic("offset-fetch", 2)
 	c.awaitCoordinator("offset-fetch-group")
-	c.callEachVersion("an unknown group", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-none", "offset-fetch", id, 0) })
-	c.callEachVersion("an unknown group, all", 2, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-none", "", id) })
+	c.callEachVersion("an unknown group", 1, 10, func(int16) kmsg.Request {
+		return offsetFetch("offset-fetch-none", "offset-fetch", id, 0)
+	})
+	c.callEachVersion("an unknown group, all", 2, 10, func(int16) kmsg.Request {
+		return offsetFetch("offset-fetch-none", "", id)
+	})
 	c.callEachVersion("no group", 1, 10, func(int16) kmsg.Request { return offsetFetch("", "offset-fetch", id, 0) })
 	c.callUnrecorded(offsetCommit("offset-fetch-group", "offset-fetch", map[int32]int64{0: 1}))
-	c.callEachVersion("an unknown topic", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-group", "offset-unknown", [16]byte{1}, 0) })
-	c.callEachVersion("an unknown partition", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-group", "offset-fetch", id, 0, 9, -1) })
+	c.callEachVersion("an unknown topic", 1, 10, func(int16) kmsg.Request {
+		return offsetFetch("offset-fetch-group", "offset-unknown", [16]byte{1}, 0)
+	})
+	c.callEachVersion("an unknown partition", 1, 10, func(int16) kmsg.Request {
+		return offsetFetch("offset-fetch-group", "offset-fetch", id, 0, 9, -1)
+	})
 	c.callEachVersion("several groups", 8, 10, func(int16) kmsg.Request {
 		req := offsetFetch("offset-fetch-group", "offset-fetch", id, 0)
 		req.Groups = append(req.Groups, offsetFetch("offset-fetch-none", "offset-fetch", id, 0).Groups...)
 		req.Groups = append(req.Groups, offsetFetch("offset-fetch-group", "", id).Groups...)
 		return req
 	})
-	c.callEachVersion("a partition twice", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-group", "offset-fetch", id, 0, 0) })
+	c.callEachVersion("a partition twice", 1, 10, func(int16) kmsg.Request {
+		return offsetFetch("offset-fetch-group", "offset-fetch", id, 0, 0)
+	})
 	c.callEachVersion("a topic twice", 1, 10, func(int16) kmsg.Request {
 		req := offsetFetch("offset-fetch-group", "offset-fetch", id, 0)
 		req.Topics = append(req.Topics, req.Topics[0])
 		req.Groups[0].Topics = append(req.Groups[0].Topics, req.Groups[0].Topics[0])
 		return req
 	})
-	c.callEachVersion("a topic without partitions", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-group", "offset-fetch", id) })
+	c.callEachVersion("a topic without partitions", 1, 10, func(int16) kmsg.Request {
+		return offsetFetch("offset-fetch-group", "offset-fetch", id)
+	})
 	c.callEachVersion("no groups", 8, 10, func(int16) kmsg.Request { return &kmsg.OffsetFetchRequest{} })
 	for _, epoch := range []int32{-1, 0, 5} {
 		c.callEachVersion(fmt.Sprintf("a member and epoch %d", epoch), 9, 10, func(int16) kmsg.Request {
@@ -583,7 +632,9 @@ func offsetDelete(c *client) {
 	mixed.Topics = append(mixed.Topics, request("", "offset-delete-unknown", 0, 1).Topics[0])
 	c.call("known and unknown partitions", mixed)
 	c.callUnrecorded(offsetCommit("offset-delete-group", "offset-delete", map[int32]int64{2: 3}))
-	member := c.callUnrecorded(join("offset-delete-group", c.callUnrecorded(join("offset-delete-group", "", "range")).(*kmsg.JoinGroupResponse).MemberID, "range")).(*kmsg.JoinGroupResponse)
+	member := c.callUnrecorded(join("offset-delete-group",
+		c.callUnrecorded(join("offset-delete-group", "", "range")).(*kmsg.JoinGroupResponse).MemberID,
+		"range")).(*kmsg.JoinGroupResponse)
 	c.callUnrecorded(syncGroup("offset-delete-group", member.MemberID, member.Generation, member.MemberID, ""))
 	c.call("of a stable group that does not subscribe", request("offset-delete-group", "offset-delete", 1))
 	c.call("fetch", offsetFetch("offset-delete-group", "", [16]byte{}))
@@ -643,7 +694,12 @@ func offsetDeleteSubscribed(c *client) {
 		c.awaitCoordinator(group)
 		commit(group)
 		member := enter(group, kind.protocolType, kind.metadata)
-		c.call(kind.name+", a heartbeat", &kmsg.HeartbeatRequest{Version: 4, Group: group, MemberID: member.MemberID, Generation: member.Generation})
+		c.call(kind.name+", a heartbeat", &kmsg.HeartbeatRequest{
+			Version:    4,
+			Group:      group,
+			MemberID:   member.MemberID,
+			Generation: member.Generation,
+		})
 		call(kind.name+", while it rebalances", group, 0)
 		sync := syncGroup(group, member.MemberID, member.Generation, member.MemberID, "")
 		sync.ProtocolType = kmsg.StringPtr(kind.protocolType)
@@ -661,7 +717,9 @@ func describeGroups(c *client) {
 	c.callUnrecorded(offsetCommit("listed-simple", "listed", map[int32]int64{0: 1}))
 	member := c.completeJoin("listed", "range")
 	c.callUnrecorded(syncGroup("listed", member.MemberID, member.Generation, member.MemberID, "x"))
-	c.callEachVersion("describe", 0, 6, func(int16) kmsg.Request { return describe("listed", "listed-simple", "listed-not", "") })
+	c.callEachVersion("describe", 0, 6, func(int16) kmsg.Request {
+		return describe("listed", "listed-simple", "listed-not", "")
+	})
 	c.callEachVersion("describe a group twice", 0, 6, func(int16) kmsg.Request { return describe("listed", "listed") })
 	c.callEachVersion("describe with operations", 3, 6, func(int16) kmsg.Request {
 		req := describe("listed", "listed-not")
@@ -671,10 +729,21 @@ func describeGroups(c *client) {
 	c.callEachVersion("describe nothing", 0, 6, func(int16) kmsg.Request { return describe() })
 	c.callEachVersion("list", 0, 5, func(int16) kmsg.Request { return &kmsg.ListGroupsRequest{} })
 	for _, states := range [][]string{{"Stable"}, {"stable"}, {"Empty"}, {"Empty", "Stable"}, {"Nonsense"}, {""}} {
-		c.callEachVersion(fmt.Sprintf("list %v", states), 4, 5, func(int16) kmsg.Request { return &kmsg.ListGroupsRequest{StatesFilter: states} })
+		c.callEachVersion(fmt.Sprintf("list %v", states), 4, 5, func(int16) kmsg.Request {
+			return &kmsg.ListGroupsRequest{StatesFilter: states}
+		})
 	}
-	for _, types := range [][]string{{"classic"}, {"Classic"}, {"consumer"}, {"share"}, {"nonsense"}, {"classic", "consumer"}} {
-		c.callEachVersion(fmt.Sprintf("list types %v", types), 5, 5, func(int16) kmsg.Request { return &kmsg.ListGroupsRequest{TypesFilter: types} })
+	for _, types := range [][]string{
+		{"classic"},
+		{"Classic"},
+		{"consumer"},
+		{"share"},
+		{"nonsense"},
+		{"classic", "consumer"},
+	} {
+		c.callEachVersion(fmt.Sprintf("list types %v", types), 5, 5, func(int16) kmsg.Request {
+			return &kmsg.ListGroupsRequest{TypesFilter: types}
+		})
 	}
 	c.call("leave", leave("listed", member.MemberID))
 }

@@ -22,9 +22,14 @@ import (
 func compareLogins(t *testing.T, install *apachekafka.Install) (results []result) {
 	t.Helper()
 	more := map[string]string{
-		"listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name": "PLAINTEXT",
-		"sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol": "PLAIN", "sasl.mechanism.controller.protocol": "PLAIN",
-		"delegation.token.secret.key": "key", "connections.max.reauth.ms": "3600000", "connection.failed.authentication.delay.ms": "0",
+		"listener.security.protocol.map":            "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+		"inter.broker.listener.name":                "PLAINTEXT",
+		"sasl.enabled.mechanisms":                   "PLAIN,SCRAM-SHA-512",
+		"sasl.mechanism.inter.broker.protocol":      "PLAIN",
+		"sasl.mechanism.controller.protocol":        "PLAIN",
+		"delegation.token.secret.key":               "key",
+		"connections.max.reauth.ms":                 "3600000",
+		"connection.failed.authentication.delay.ms": "0",
 	}
 	for _, prefix := range []string{"listener.name.plaintext.", "listener.name.controller."} {
 		more[prefix+"scram-sha-512.sasl.jaas.config"] = sasl.SCRAMModule + " required;"
@@ -48,9 +53,15 @@ func loginScenarios() []scenario {
 		}
 	}
 	return []scenario{
-		{name: "SaslHandshake, SaslAuthenticate: valid and invalid request sequences, on both listeners", run: atBoth(logins)},
+		{
+			name: "SaslHandshake, SaslAuthenticate: valid and invalid request sequences, on both listeners",
+			run:  atBoth(logins),
+		},
 		{name: "AlterUserScramCredentials, DescribeUserScramCredentials: on both listeners", run: atBoth(scramUsers)},
-		{name: "Delegation tokens: created, described, used, renewed and expired, on both listeners", run: atBoth(delegationTokens)},
+		{
+			name: "Delegation tokens: created, described, used, renewed and expired, on both listeners",
+			run:  atBoth(delegationTokens),
+		},
 	}
 }
 
@@ -113,19 +124,41 @@ func scramUsers(c, broker *client) {
 	broker.awaitLogin(asUser("alice"))
 	salted, _ := scram.SHA512.SaltedPassword("pw", []byte("salt"), 5000)
 	user := func(name string, mechanism int8, iterations int32) set {
-		return set{Name: name, Mechanism: mechanism, Iterations: iterations, Salt: []byte("salt"), SaltedPassword: salted}
+		return set{
+			Name:           name,
+			Mechanism:      mechanism,
+			Iterations:     iterations,
+			Salt:           []byte("salt"),
+			SaltedPassword: salted,
+		}
 	}
 	all := &kmsg.DescribeUserSCRAMCredentialsRequest{}
 	alter := func(name string, left int, deletions []remove, upsertions ...set) {
 		c.call(name, &kmsg.AlterUserSCRAMCredentialsRequest{Deletions: deletions, Upsertions: upsertions})
-		broker.retryUntil("the users are known", all, func(r kmsg.Response) bool { return len(r.(*kmsg.DescribeUserSCRAMCredentialsResponse).Results) == left })
+		broker.retryUntil("the users are known", all, func(r kmsg.Response) bool {
+			return len(r.(*kmsg.DescribeUserSCRAMCredentialsResponse).Results) == left
+		})
 		broker.call("after "+name, all)
 	}
 	alter("one", 1, nil, user("a=,ü", 2, 5000))
-	alter("one valid entry among invalid ones", 2, []remove{{Name: "missing", Mechanism: 1}, {Name: "a=,ü", Mechanism: 2}}, user("good", 2, 5000), user("a=,ü", 1, 4096),
-		user("few", 1, 4095), user("many", 2, 16385), user("", 1, 4096), user("unknown", 3, 4096), user("twice", 1, 4096), user("twice", 2, 4096))
-	broker.call("by name", &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "good"}, {Name: "a=,ü"}, {Name: "x"}, {Name: "good"}}})
-	for _, auth := range []franzscram.Auth{{User: "good", Pass: "no"}, {User: "x", Pass: "pw"}, {User: "good", Pass: "pw", IsToken: true}} {
+	alter("one valid entry among invalid ones", 2,
+		[]remove{{Name: "missing", Mechanism: 1}, {Name: "a=,ü", Mechanism: 2}}, user("good", 2, 5000),
+		user("a=,ü", 1, 4096),
+		user("few", 1, 4095), user("many", 2, 16385), user("", 1, 4096), user("unknown", 3, 4096),
+		user("twice", 1, 4096), user("twice", 2, 4096))
+	broker.call("by name", &kmsg.DescribeUserSCRAMCredentialsRequest{
+		Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{
+			{Name: "good"},
+			{Name: "a=,ü"},
+			{Name: "x"},
+			{Name: "good"},
+		},
+	})
+	for _, auth := range []franzscram.Auth{
+		{User: "good", Pass: "no"},
+		{User: "x", Pass: "pw"},
+		{User: "good", Pass: "pw", IsToken: true},
+	} {
 		c.script.note(fmt.Sprint("log in as ", auth), c.logIn(auth.AsSha512Mechanism()))
 	}
 	c.awaitLogin(franzscram.Auth{User: "good", Pass: "pw"}.AsSha512Mechanism())
@@ -138,32 +171,54 @@ func delegationTokens(c, broker *client) {
 	for v := int16(1); v <= 3; v++ {
 		step := func(name string) string { return fmt.Sprintf("%s, v%d: %s", listener(c.node.controller), v, name) }
 		create := &kmsg.CreateDelegationTokenRequest{
-			Version: v, OwnerPrincipalType: new("User"), OwnerPrincipalName: new("dave"), MaxLifetimeMillis: int64(v-1) * 20 * hourMs,
-			Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "User", PrincipalName: "bob"}},
+			Version:            v,
+			OwnerPrincipalType: new("User"),
+			OwnerPrincipalName: new("dave"),
+			MaxLifetimeMillis:  int64(v-1) * 20 * hourMs,
+			Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{
+				PrincipalType: "User",
+				PrincipalName: "bob",
+			}},
 		}
 		c.awaitLogin(asUser("alice"))
-		c.call(step("a renewer that is not a user principal"), &kmsg.CreateDelegationTokenRequest{Version: v, Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "Group"}}})
+		c.call(step("a renewer that is not a user principal"), &kmsg.CreateDelegationTokenRequest{
+			Version:  v,
+			Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "Group"}},
+		})
 		created := c.callUnrecorded(create).(*kmsg.CreateDelegationTokenResponse)
 		token := *created
 		c.script.recordResponse(step("create"), c.node, create, created, nil)
-		c.script.note(step("the HMAC is derived from the token ID"), string(token.HMAC) == string(scram.TokenHMAC("key", token.TokenID)))
+		c.script.note(step("the HMAC is derived from the token ID"),
+			string(token.HMAC) == string(scram.TokenHMAC("key", token.TokenID)))
 		describe := &kmsg.DescribeDelegationTokenRequest{Version: v}
 		renew := &kmsg.RenewDelegationTokenRequest{Version: min(v, 2), HMAC: token.HMAC, RenewTimeMillis: 2 * hourMs}
-		expire := &kmsg.ExpireDelegationTokenRequest{Version: min(v, 2), HMAC: token.HMAC, ExpiryPeriodMillis: 30 * hourMs}
+		expire := &kmsg.ExpireDelegationTokenRequest{
+			Version:            min(v, 2),
+			HMAC:               token.HMAC,
+			ExpiryPeriodMillis: 30 * hourMs,
+		}
 		awaitKnown := func(known bool) { // Apache Kafka updates its token caches asynchronously from the metadata log.
 			c.awaitLogin(asUser("carol"))
 			c.retryUntil("the controller has applied the token change", renew, func(r kmsg.Response) bool {
-				return known != (r.(*kmsg.RenewDelegationTokenResponse).ErrorCode == protocol.Code(kerr.DelegationTokenNotFound))
+				return known !=
+					(r.(*kmsg.RenewDelegationTokenResponse).ErrorCode == protocol.Code(kerr.DelegationTokenNotFound))
 			})
 			broker.retryUntil("the broker has applied the token change", describe, func(r kmsg.Response) bool {
 				return known == (len(r.(*kmsg.DescribeDelegationTokenResponse).TokenDetails) > 0)
 			})
 		}
 		awaitKnown(true)
-		for _, owners := range [][]kmsg.DescribeDelegationTokenRequestOwner{nil, {}, {{PrincipalType: "User", PrincipalName: "bob"}}, {{PrincipalType: "User", PrincipalName: "x"}}} {
-			broker.call(step(fmt.Sprint("describe ", owners == nil, owners)), &kmsg.DescribeDelegationTokenRequest{Version: v, Owners: owners})
+		for _, owners := range [][]kmsg.DescribeDelegationTokenRequestOwner{
+			nil, {}, {{PrincipalType: "User", PrincipalName: "bob"}}, {{PrincipalType: "User", PrincipalName: "x"}},
+		} {
+			broker.call(step(fmt.Sprint("describe ", owners == nil, owners)),
+				&kmsg.DescribeDelegationTokenRequest{Version: v, Owners: owners})
 		}
-		byToken := franzscram.Auth{User: token.TokenID, Pass: scram.TokenPassword(token.HMAC), IsToken: true}.AsSha512Mechanism()
+		byToken := franzscram.Auth{
+			User:    token.TokenID,
+			Pass:    scram.TokenPassword(token.HMAC),
+			IsToken: true,
+		}.AsSha512Mechanism()
 		c.awaitLogin(byToken)
 		c.call(step("create with a token"), create)
 		for i, login := range []sasl.Client{byToken, asUser("carol"), asUser("alice"), asUser("bob")} {

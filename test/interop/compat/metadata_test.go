@@ -16,7 +16,11 @@ func metadataScenarios() []scenario {
 		{name: "Metadata: no topics", run: metadataNone},
 		{name: "Metadata: auto-creation", run: metadataAutoCreate},
 		{name: "Metadata: authorized operations", run: metadataOperations},
-		{name: "DescribeTopicPartitions", needs: []kmsg.Key{kmsg.DescribeTopicPartitions}, run: describeTopicPartitions},
+		{
+			name:  "DescribeTopicPartitions",
+			needs: []kmsg.Key{kmsg.DescribeTopicPartitions},
+			run:   describeTopicPartitions,
+		},
 		{name: "FindCoordinator", run: findCoordinator},
 	}
 }
@@ -147,7 +151,8 @@ func describeTopicPartitions(c *client) {
 		call(fmt.Sprintf("limit %d", limit), limit, nil, all...)
 	}
 	for _, cursor := range []*kmsg.DescribeTopicPartitionsRequestCursor{
-		at("dtp-a", 0), at("dtp-a", 3), at("dtp-a", 5), at("dtp-a", 99), at("dtp-b", 1), at("dtp-c", 0), at("dtp-d", 0), at("dtp-0", 2), at("", 0), at("dtp-b", -1), at("dtp-aa", 1),
+		at("dtp-a", 0), at("dtp-a", 3), at("dtp-a", 5), at("dtp-a", 99), at("dtp-b", 1), at("dtp-c", 0), at("dtp-d", 0),
+		at("dtp-0", 2), at("", 0), at("dtp-b", -1), at("dtp-aa", 1),
 	} {
 		call(fmt.Sprintf("cursor %s %d", cursor.Topic, cursor.Partition), 2000, cursor, all...)
 		call(fmt.Sprintf("cursor %s %d, limit 2", cursor.Topic, cursor.Partition), 2, cursor, all...)
@@ -164,7 +169,9 @@ func findCoordinator(c *client) {
 	first := kmsg.NewPtrFindCoordinatorRequest()
 	first.SetVersion(3)
 	first.CoordinatorKey = "g"
-	c.retryUntil("there is a coordinator", first, func(r kmsg.Response) bool { return r.(*kmsg.FindCoordinatorResponse).ErrorCode == 0 })
+	c.retryUntil("there is a coordinator", first, func(r kmsg.Response) bool {
+		return r.(*kmsg.FindCoordinatorResponse).ErrorCode == 0
+	})
 	c.awaitTopic("__consumer_offsets", 4)
 	for _, key := range []string{"g", "", "another group"} {
 		c.callEachVersion(fmt.Sprintf("group %q", key), 0, 6, func(int16) kmsg.Request {
@@ -177,10 +184,16 @@ func findCoordinator(c *client) {
 	c.callEachVersion("no keys", 4, 6, func(int16) kmsg.Request { return &kmsg.FindCoordinatorRequest{} })
 	for _, kind := range []int8{3, -1, 100} {
 		c.callEachVersion(fmt.Sprintf("type %d", kind), 1, 6, func(int16) kmsg.Request {
-			return &kmsg.FindCoordinatorRequest{CoordinatorKey: "k", CoordinatorKeys: []string{"k"}, CoordinatorType: kind}
+			return &kmsg.FindCoordinatorRequest{
+				CoordinatorKey:  "k",
+				CoordinatorKeys: []string{"k"},
+				CoordinatorType: kind,
+			}
 		})
 	}
-	for _, key := range []string{"k", "g:AAAAAAAAAAAAAAAAAAAAAQ:0", ":AAAAAAAAAAAAAAAAAAAAAQ:0", "g::0", "g:AAAAAAAAAAAAAAAAAAAAAQ:x"} {
+	for _, key := range []string{
+		"k", "g:AAAAAAAAAAAAAAAAAAAAAQ:0", ":AAAAAAAAAAAAAAAAAAAAAQ:0", "g::0", "g:AAAAAAAAAAAAAAAAAAAAAQ:x",
+	} {
 		c.callEachVersion(fmt.Sprintf("share key %q before it is known", key), 1, 5, func(int16) kmsg.Request {
 			return &kmsg.FindCoordinatorRequest{CoordinatorKey: key, CoordinatorKeys: []string{key}, CoordinatorType: 2}
 		})

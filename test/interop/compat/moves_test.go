@@ -28,25 +28,36 @@ func compareMoves(t *testing.T, install *apachekafka.Install) result {
 
 func alterReplicaLogDirs(c *client) {
 	to := func(suffix, topic string, partitions ...int32) kmsg.AlterReplicaLogDirsRequestDir {
-		return kmsg.AlterReplicaLogDirsRequestDir{Dir: c.node.dir + suffix, Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: topic, Partitions: partitions}}}
+		return kmsg.AlterReplicaLogDirsRequestDir{
+			Dir:    c.node.dir + suffix,
+			Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: topic, Partitions: partitions}},
+		}
 	}
 	alter := func(name string, dirs ...kmsg.AlterReplicaLogDirsRequestDir) {
 		c.callEachVersion(name, 1, 2, func(int16) kmsg.Request { return &kmsg.AlterReplicaLogDirsRequest{Dirs: dirs} })
 	}
 	describe := func(partition int32) *kmsg.DescribeLogDirsRequest {
-		return &kmsg.DescribeLogDirsRequest{Version: 4, Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: "moved", Partitions: []int32{partition}}}}
+		return &kmsg.DescribeLogDirsRequest{
+			Version: 4,
+			Topics:  []kmsg.DescribeLogDirsRequestTopic{{Topic: "moved", Partitions: []int32{partition}}},
+		}
 	}
 	await := func(what string, partition int32, suffix string, future bool) {
 		c.retryUntil(what, describe(partition), func(resp kmsg.Response) bool {
-			return slices.ContainsFunc(resp.(*kmsg.DescribeLogDirsResponse).Dirs, func(d kmsg.DescribeLogDirsResponseDir) bool {
-				return d.Dir == c.node.dir+suffix && len(d.Topics) > 0 && d.Topics[0].Partitions[0].IsFuture == future && d.Topics[0].Partitions[0].Size > 0
-			})
+			return slices.ContainsFunc(resp.(*kmsg.DescribeLogDirsResponse).Dirs,
+				func(d kmsg.DescribeLogDirsResponseDir) bool {
+					return d.Dir == c.node.dir+suffix && len(d.Topics) > 0 &&
+						d.Topics[0].Partitions[0].IsFuture == future && d.Topics[0].Partitions[0].Size > 0
+				})
 		})
 	}
 	throttle := func(rate string) {
 		c.callUnrecorded(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1",
-			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Value: &rate}},
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{
+				Name:  "replica.alter.log.dirs.io.max.bytes.per.second",
+				Value: &rate,
+			}},
 		}}})
 	}
 	throttle("1")
@@ -100,7 +111,10 @@ func TestReassignPartitionsCommandOnMoldau(t *testing.T) {
 	}
 	// Set the throttle in advance. The tool does not wait until the broker has applied its throttle, and an in-memory
 	// copy would finish before that.
-	if _, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Value: new("1")}}); err != nil {
+	if _, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{
+		Name:  "replica.alter.log.dirs.io.max.bytes.per.second",
+		Value: new("1"),
+	}}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := admin.CreateTopic(t.Context(), 1, 1, nil, "t"); err != nil {
@@ -113,14 +127,17 @@ func TestReassignPartitionsCommandOnMoldau(t *testing.T) {
 		}
 	}
 	plan, leader := filepath.Join(t.TempDir(), "plan.json"), c.Leader("t", 0).ID()
-	text := fmt.Appendf(nil, `{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[%d,%d],"log_dirs":["/b","/b"]}]}`, leader, leader%3+1)
+	text := fmt.Appendf(nil,
+		`{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[%d,%d],"log_dirs":["/b","/b"]}]}`,
+		leader, leader%3+1)
 	if err := os.WriteFile(plan, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	run := func(tries int, args string, want ...string) {
 		t.Helper()
 		for ; ; tries-- {
-			out, _, err := install.RunTool(t.Context(), apachekafka.ReassignCommand, append(strings.Fields(args), "--bootstrap-server", c.Addr(), "--reassignment-json-file", plan)...)
+			out, _, err := install.RunTool(t.Context(), apachekafka.ReassignCommand,
+				append(strings.Fields(args), "--bootstrap-server", c.Addr(), "--reassignment-json-file", plan)...)
 			t.Logf("%s\n%s", args, out)
 			if err == nil && !slices.ContainsFunc(want, func(s string) bool { return !strings.Contains(out, s) }) {
 				return
@@ -131,10 +148,14 @@ func TestReassignPartitionsCommandOnMoldau(t *testing.T) {
 		}
 	}
 	replica := fmt.Sprint("replica t-0-", leader)
-	run(1, "--execute --throttle 1 --replica-alter-log-dirs-throttle 1", "started partition reassignment", "started moving log directory")
+	run(1, "--execute --throttle 1 --replica-alter-log-dirs-throttle 1",
+		"started partition reassignment", "started moving log directory")
 	run(1, "--verify", "partition t-0 is still in progress", replica+" is still in progress")
-	run(1, "--cancel", "cancelled partition reassignment", "moving log directory to /a", "Clearing topic-level throttles")
-	run(1, "--execute --throttle 100000000 --replica-alter-log-dirs-throttle 100000000", "started partition reassignment")
-	run(10, "--verify", "partition t-0 is completed", replica+" completed successfully", "Clearing broker-level throttles")
+	run(1, "--cancel", "cancelled partition reassignment",
+		"moving log directory to /a", "Clearing topic-level throttles")
+	run(1, "--execute --throttle 100000000 --replica-alter-log-dirs-throttle 100000000",
+		"started partition reassignment")
+	run(10, "--verify", "partition t-0 is completed",
+		replica+" completed successfully", "Clearing broker-level throttles")
 	c.WantRecords("t", values...)
 }

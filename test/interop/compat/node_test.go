@@ -28,14 +28,22 @@ const (
 
 // settings is the default configuration of both brokers.
 var settings = map[string]string{
-	"quota.window.size.seconds": fmt.Sprint(quotaWindow.Seconds()), "controller.quota.window.size.seconds": fmt.Sprint(quotaWindow.Seconds()),
+	"quota.window.size.seconds":            fmt.Sprint(quotaWindow.Seconds()),
+	"controller.quota.window.size.seconds": fmt.Sprint(quotaWindow.Seconds()),
 	// These long intervals prevent session expiry and retention during the scenarios, even on a slow machine.
-	"group.consumer.session.timeout.ms": "1700000", "group.consumer.max.session.timeout.ms": "1700000",
-	"group.share.session.timeout.ms": "1700000", "group.share.max.session.timeout.ms": "1700000",
-	"group.streams.session.timeout.ms": "1700000", "group.streams.max.session.timeout.ms": "1700000",
-	"log.initial.task.delay.ms": "3600000", "log.retention.check.interval.ms": "3600000", "log.segment.delete.delay.ms": "0",
+	"group.consumer.session.timeout.ms":                           "1700000",
+	"group.consumer.max.session.timeout.ms":                       "1700000",
+	"group.share.session.timeout.ms":                              "1700000",
+	"group.share.max.session.timeout.ms":                          "1700000",
+	"group.streams.session.timeout.ms":                            "1700000",
+	"group.streams.max.session.timeout.ms":                        "1700000",
+	"log.initial.task.delay.ms":                                   "3600000",
+	"log.retention.check.interval.ms":                             "3600000",
+	"log.segment.delete.delay.ms":                                 "0",
 	"transaction.abort.timed.out.transaction.cleanup.interval.ms": "200",
-	"group.min.session.timeout.ms":                                "100", "alter.log.dirs.replication.quota.window.size.seconds": "600", "num.replica.alter.log.dirs.threads": "1",
+	"group.min.session.timeout.ms":                                "100",
+	"alter.log.dirs.replication.quota.window.size.seconds":        "600",
+	"num.replica.alter.log.dirs.threads":                          "1",
 }
 
 // startBoth starts Apache Kafka and Moldau with the default settings. Both stop at the end of the test at the latest.
@@ -46,7 +54,9 @@ func startBoth(t *testing.T, install *apachekafka.Install, suffixes ...string) (
 }
 
 // startBothWith is like startBoth, but takes the settings and, if they require SASL, the credentials to log in with.
-func startBothWith(t *testing.T, install *apachekafka.Install, settings map[string]string, login sasl.Client, suffixes ...string) (kafka, moldau *node) {
+func startBothWith(
+	t *testing.T, install *apachekafka.Install, settings map[string]string, login sasl.Client, suffixes ...string,
+) (kafka, moldau *node) {
 	t.Helper()
 	binary := *binaryPath
 	if binary == "" {
@@ -114,7 +124,8 @@ func stop(t *testing.T, name string, stop func(context.Context) error, output fu
 func startMoldau(ctx context.Context, t *testing.T, binary, properties string) (end func()) {
 	t.Helper()
 	cmd := exec.Command(binary, "start", properties, "--override", "moldau.http.listener=")
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") }) // The node would read inherited KAFKA_ variables as settings.
+	// The node would read inherited KAFKA_ variables as settings.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") })
 	stderr, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -147,7 +158,8 @@ func startMoldau(ctx context.Context, t *testing.T, binary, properties string) (
 	}
 	end = sync.OnceFunc(func() {
 		stop(t, "Moldau", func(ctx context.Context) error {
-			_ = cmd.Process.Signal(syscall.SIGTERM) // The signal fails if the process has already exited. The exited channel reports that case.
+			// The signal fails if the process has already exited. The exited channel reports that case.
+			_ = cmd.Process.Signal(syscall.SIGTERM)
 			select {
 			case err := <-exited:
 				return err

@@ -29,18 +29,22 @@ func offsetScenarios() []scenario {
 
 func listOffsetsSpecial(c *client) {
 	id := c.createTopic("list-special", 1)
-	c.callUnrecorded(produce("list-special", id, -1, encodeBatch(newBatch(value("a"), rec{value: []byte("b"), ms: 100}, rec{value: []byte("c"), ms: 50}))))
+	c.callUnrecorded(produce("list-special", id, -1,
+		encodeBatch(newBatch(value("a"), rec{value: []byte("b"), ms: 100}, rec{value: []byte("c"), ms: 50}))))
 	c.callUnrecorded(produce("list-special", id, -1, encodeBatch(newBatch(value("d")))))
 	for timestamp := int64(-8); timestamp < 2; timestamp++ {
-		c.callEachVersion(fmt.Sprint(timestamp), 0, 12, func(int16) kmsg.Request { return listOffsets("list-special", map[int32]int64{0: timestamp}) })
+		c.callEachVersion(fmt.Sprint(timestamp), 0, 12, func(int16) kmsg.Request {
+			return listOffsets("list-special", map[int32]int64{0: timestamp})
+		})
 	}
 	for _, isolation := range []int8{1, 2, -1} {
 		for _, timestamp := range []int64{-1, -2, -3, startMillis - 10_000} {
-			c.callEachVersion(fmt.Sprintf("%s at isolation level %d", formatTimestamp(timestamp), isolation), 2, 11, func(int16) kmsg.Request {
-				req := listOffsets("list-special", map[int32]int64{0: timestamp})
-				req.IsolationLevel = isolation
-				return req
-			})
+			c.callEachVersion(fmt.Sprintf("%s at isolation level %d", formatTimestamp(timestamp), isolation), 2, 11,
+				func(int16) kmsg.Request {
+					req := listOffsets("list-special", map[int32]int64{0: timestamp})
+					req.IsolationLevel = isolation
+					return req
+				})
 		}
 	}
 }
@@ -53,12 +57,20 @@ func listOffsetsTimes(c *client) {
 		b.FirstTimestamp = first
 		return b
 	}
-	c.callUnrecorded(produce("list-times", id, -1, encodeBatch(at(startMillis-10_000, value("a"), rec{value: []byte("b"), ms: 100}, rec{value: []byte("c"), ms: 50}))))
-	c.callUnrecorded(produce("list-times", id, -1, encodeBatch(withCompression(at(startMillis-9000, value("d"), rec{value: []byte("e"), ms: 1000}, rec{value: []byte("f"), ms: 500}), kgo.Lz4Compression(), 3))))
+	c.callUnrecorded(produce("list-times", id, -1, encodeBatch(at(startMillis-10_000, value("a"),
+		rec{value: []byte("b"), ms: 100}, rec{value: []byte("c"), ms: 50}))))
+	c.callUnrecorded(produce("list-times", id, -1, encodeBatch(withCompression(
+		at(startMillis-9000, value("d"), rec{value: []byte("e"), ms: 1000}, rec{value: []byte("f"), ms: 500}),
+		kgo.Lz4Compression(), 3))))
 	c.callUnrecorded(produce("list-times", id, -1, encodeBatch(at(startMillis-8500, value("g")))))
 	c.callUnrecorded(produce("list-times", id, -1, encodeBatch(at(-1, value("h")))))
-	c.callUnrecorded(produce("list-times", id, -1, encodeBatch(at(startMillis-8000, value("i"), rec{value: []byte("j"), ms: 0}))))
-	for _, timestamp := range []int64{0, startMillis - 20_000, startMillis - 10_000, startMillis - 9999, startMillis - 9900, startMillis - 9899, startMillis - 9000, startMillis - 8999, startMillis - 8500, startMillis - 8000, startMillis - 7999, math.MaxInt64, -3} {
+	c.callUnrecorded(produce("list-times", id, -1,
+		encodeBatch(at(startMillis-8000, value("i"), rec{value: []byte("j"), ms: 0}))))
+	for _, timestamp := range []int64{
+		0, startMillis - 20_000, startMillis - 10_000, startMillis - 9999, startMillis - 9900, startMillis - 9899,
+		startMillis - 9000, startMillis - 8999, startMillis - 8500, startMillis - 8000, startMillis - 7999,
+		math.MaxInt64, -3,
+	} {
 		for _, v := range []int16{1, 4, 7, 11} {
 			req := listOffsets("list-times", map[int32]int64{0: timestamp})
 			req.SetVersion(v)
@@ -76,9 +88,15 @@ func listOffsetsTimes(c *client) {
 
 func listOffsetsErrors(c *client) {
 	c.createTopic("list-errors", 2)
-	c.callEachVersion("unknown topic", 1, 11, func(int16) kmsg.Request { return listOffsets("list-unknown", map[int32]int64{0: -1}) })
-	c.callEachVersion("unknown partition", 1, 11, func(int16) kmsg.Request { return listOffsets("list-errors", map[int32]int64{0: -1, 7: -1, -1: -1}) })
-	c.callEachVersion("invalid topic", 1, 11, func(int16) kmsg.Request { return listOffsets("a topic", map[int32]int64{0: -1}) })
+	c.callEachVersion("unknown topic", 1, 11, func(int16) kmsg.Request {
+		return listOffsets("list-unknown", map[int32]int64{0: -1})
+	})
+	c.callEachVersion("unknown partition", 1, 11, func(int16) kmsg.Request {
+		return listOffsets("list-errors", map[int32]int64{0: -1, 7: -1, -1: -1})
+	})
+	c.callEachVersion("invalid topic", 1, 11, func(int16) kmsg.Request {
+		return listOffsets("a topic", map[int32]int64{0: -1})
+	})
 	c.callEachVersion("a partition twice", 1, 11, func(int16) kmsg.Request {
 		req := listOffsets("list-errors", map[int32]int64{0: -1, 1: -2})
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, listOffsetsPartition(0, -2))
@@ -146,19 +164,25 @@ func offsetForLeaderEpoch(c *client) {
 	c.fill("epochs", id, 3, 10)
 	for _, wanted := range []int32{-2, -1, 0, 1, 9} {
 		for _, current := range []int32{-2, -1, 0, 1} {
-			c.callEachVersion(fmt.Sprintf("epoch %d, the leader's %d", wanted, current), 2, 4, func(int16) kmsg.Request { return request("epochs", 0, current, wanted, -1) })
+			c.callEachVersion(fmt.Sprintf("epoch %d, the leader's %d", wanted, current), 2, 4,
+				func(int16) kmsg.Request { return request("epochs", 0, current, wanted, -1) })
 		}
 	}
-	c.callEachVersion("unknown topic", 0, 5, func(int16) kmsg.Request { return request("epochs-unknown", 0, -1, 0, -1) })
+	c.callEachVersion("unknown topic", 0, 5, func(int16) kmsg.Request {
+		return request("epochs-unknown", 0, -1, 0, -1)
+	})
 	c.callEachVersion("unknown partition", 2, 4, func(int16) kmsg.Request { return request("epochs", 5, -1, 0, -1) })
 	c.callEachVersion("no topics", 2, 4, func(int16) kmsg.Request { return kmsg.NewPtrOffsetForLeaderEpochRequest() })
 	c.callEachVersion("a partition twice, and -1", 2, 4, func(int16) kmsg.Request {
 		req := request("epochs", 0, -1, 0, -1)
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, req.Topics[0].Partitions[0], request("epochs", -1, -1, 0, -1).Topics[0].Partitions[0])
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, req.Topics[0].Partitions[0],
+			request("epochs", -1, -1, 0, -1).Topics[0].Partitions[0])
 		return req
 	})
 	for _, replica := range []int32{-2, 0, 1, 7} {
-		c.callEachVersion(fmt.Sprintf("replica %d", replica), 3, 4, func(int16) kmsg.Request { return request("epochs", 0, -1, 0, replica) })
+		c.callEachVersion(fmt.Sprintf("replica %d", replica), 3, 4, func(int16) kmsg.Request {
+			return request("epochs", 0, -1, 0, replica)
+		})
 	}
 }
 
@@ -183,15 +207,27 @@ func deleteRecordsCases(c *client) {
 		c.callUnrecorded(produce("delete", id, -1, plain()))
 	}
 	for _, offset := range []int64{0, 1, 1, 0, 3, 7, -1, 6, -2, math.MaxInt64, 5} {
-		c.callEachVersion(fmt.Sprintf("offset %d", offset), 0, 2, func(int16) kmsg.Request { return deleteRecords("delete", map[int32]int64{0: offset}) })
+		c.callEachVersion(fmt.Sprintf("offset %d", offset), 0, 2, func(int16) kmsg.Request {
+			return deleteRecords("delete", map[int32]int64{0: offset})
+		})
 	}
-	c.callEachVersion("several", 0, 2, func(int16) kmsg.Request { return deleteRecords("delete", map[int32]int64{0: 6, 1: 0, 2: 0}) })
-	c.callEachVersion("unknown topic", 0, 2, func(int16) kmsg.Request { return deleteRecords("delete-unknown", map[int32]int64{0: 1}) })
-	c.callEachVersion("invalid topic", 0, 2, func(int16) kmsg.Request { return deleteRecords("not a name", map[int32]int64{0: 1}) })
+	c.callEachVersion("several", 0, 2, func(int16) kmsg.Request {
+		return deleteRecords("delete", map[int32]int64{0: 6, 1: 0, 2: 0})
+	})
+	c.callEachVersion("unknown topic", 0, 2, func(int16) kmsg.Request {
+		return deleteRecords("delete-unknown", map[int32]int64{0: 1})
+	})
+	c.callEachVersion("invalid topic", 0, 2, func(int16) kmsg.Request {
+		return deleteRecords("not a name", map[int32]int64{0: 1})
+	})
 	c.callEachVersion("no topics", 0, 2, func(int16) kmsg.Request { return kmsg.NewPtrDeleteRecordsRequest() })
 	c.callEachVersion("no partitions", 0, 2, func(int16) kmsg.Request { return deleteRecords("delete", nil) })
-	c.callEachVersion("partition -1", 0, 2, func(int16) kmsg.Request { return deleteRecords("delete", map[int32]int64{-1: 1}) })
-	c.callEachVersion("the metadata log", 0, 2, func(int16) kmsg.Request { return deleteRecords("__cluster_metadata", map[int32]int64{0: 1}) })
+	c.callEachVersion("partition -1", 0, 2, func(int16) kmsg.Request {
+		return deleteRecords("delete", map[int32]int64{-1: 1})
+	})
+	c.callEachVersion("the metadata log", 0, 2, func(int16) kmsg.Request {
+		return deleteRecords("__cluster_metadata", map[int32]int64{0: 1})
+	})
 	c.callEachVersion("a partition twice", 0, 2, func(int16) kmsg.Request {
 		req := deleteRecords("delete", map[int32]int64{1: 0})
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, req.Topics[0].Partitions[0])
@@ -250,7 +286,8 @@ func initProducerID(c *client) {
 func initProducerAgain(c *client) {
 	id := c.createTopic("again", 1)
 	call := func(name string, producer int64, epoch int16, sequence int32) {
-		c.call(name, produce("again", id, -1, encodeBatch(withProducer(newBatch(value("a"), value("b")), producer, epoch, sequence))))
+		c.call(name, produce("again", id, -1,
+			encodeBatch(withProducer(newBatch(value("a"), value("b")), producer, epoch, sequence))))
 	}
 	again := func(name string, producer int64, epoch int16) int64 {
 		req := kmsg.NewPtrInitProducerIDRequest()
@@ -281,7 +318,8 @@ func initProducerAgain(c *client) {
 func describeProducers(c *client) {
 	id := c.createTopic("producers", 2)
 	first, second := c.newProducerID(), c.newProducerID()
-	c.callUnrecorded(produce("producers", id, -1, encodeBatch(withProducer(newBatch(value("a"), value("b")), first, 3, 0))))
+	c.callUnrecorded(produce("producers", id, -1,
+		encodeBatch(withProducer(newBatch(value("a"), value("b")), first, 3, 0))))
 	c.callUnrecorded(produce("producers", id, -1, encodeBatch(withProducer(newBatch(value("a")), first, 3, 2))))
 	request := func(topic string, partitions ...int32) *kmsg.DescribeProducersRequest {
 		req := kmsg.NewPtrDescribeProducersRequest()
@@ -293,7 +331,8 @@ func describeProducers(c *client) {
 	c.call("one producer", request("producers", 0))
 	c.call("none", request("producers", 1))
 	c.callUnrecorded(produce("producers", id, -1, encodeBatch(withProducer(newBatch(value("a")), second, 0, 9))))
-	c.script.note("two producers", len(c.callUnrecorded(request("producers", 0)).(*kmsg.DescribeProducersResponse).Topics[0].Partitions[0].ActiveProducers))
+	c.script.note("two producers", len(c.callUnrecorded(request("producers",
+		0)).(*kmsg.DescribeProducersResponse).Topics[0].Partitions[0].ActiveProducers))
 	c.call("unknown partition", request("producers", 1, 5, -1))
 	c.call("unknown topic", request("producers-unknown", 0))
 	c.call("invalid topic", request("not a name", 0))

@@ -67,7 +67,10 @@ var plain = func() []byte { return encodeBatch(newBatch(value("a"), value("b")))
 
 func produceDecompressed(c *client) {
 	id := c.createTopic("decompressed", 1, "max.decompressed.message.bytes", "500")
-	for attribute, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
+	for attribute, codec := range []kgo.CompressionCodec{
+		kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(),
+		kgo.ZstdCompression(),
+	} {
 		for _, size := range []int{400, 480, 490, 493, 494, 495, 496, 500, 600} {
 			b := newBatch(value("a"), value(strings.Repeat("b", size)))
 			if attribute > 0 {
@@ -87,7 +90,12 @@ func produceAcks(c *client) {
 	c.sendWithoutAcks("acks=0 and an invalid batch", produce("acks", id, 0, []byte("none")))
 	c.sendWithoutAcks("acks=0 and an unknown topic", produce("acks-unknown", id, 0, plain()))
 	c.call("no topics", &kmsg.ProduceRequest{Version: 9, Acks: 1, TimeoutMillis: 1000})
-	c.call("no partitions", &kmsg.ProduceRequest{Version: 9, Acks: 1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{{Topic: "acks"}}})
+	c.call("no partitions", &kmsg.ProduceRequest{
+		Version:       9,
+		Acks:          1,
+		TimeoutMillis: 1000,
+		Topics:        []kmsg.ProduceRequestTopic{{Topic: "acks"}},
+	})
 	c.call("a timeout of 0", func() *kmsg.ProduceRequest {
 		r := produce("acks", id, -1, plain())
 		r.TimeoutMillis = 0
@@ -101,8 +109,8 @@ func produceAcks(c *client) {
 	c.call("the end offset", listOffsets("acks", map[int32]int64{0: -1}))
 }
 
-// sendWithoutAcks sends an acks=0 request followed by an ApiVersions request. The recorded step shows whether the broker
-// responded to the second request or closed the connection.
+// sendWithoutAcks sends an acks=0 request followed by an ApiVersions request. The recorded step shows whether the
+// broker responded to the second request or closed the connection.
 func (c *client) sendWithoutAcks(name string, req kmsg.Request) {
 	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID))
 	if err := c.write(formatter.AppendRequest(nil, req, c.last+1)); err != nil {
@@ -114,20 +122,29 @@ func (c *client) sendWithoutAcks(name string, req kmsg.Request) {
 func produceVersions(c *client) {
 	id := c.createTopic("versions", 1)
 	c.callEachVersion("a batch", 0, 14, func(int16) kmsg.Request { return produce("versions", id, -1, plain()) })
-	c.callEachVersion("an invalid batch", 3, 13, func(int16) kmsg.Request { return produce("versions", id, -1, plain()[:60]) })
-	c.callEachVersion("an unknown topic", 3, 13, func(int16) kmsg.Request { return produce("versions-not", [16]byte{1}, -1, plain()) })
+	c.callEachVersion("an invalid batch", 3, 13, func(int16) kmsg.Request {
+		return produce("versions", id, -1, plain()[:60])
+	})
+	c.callEachVersion("an unknown topic", 3, 13, func(int16) kmsg.Request {
+		return produce("versions-not", [16]byte{1}, -1, plain())
+	})
 	c.callEachVersion("an invalid record", 3, 13, func(int16) kmsg.Request {
 		b := newBatch(value("a"), value("b"))
 		b.FirstTimestamp, b.MaxTimestamp = startMillis+2*hour, startMillis+2*hour
 		return produce("versions", id, -1, encodeBatch(b))
 	})
-	c.callEachVersion("the end offset", 4, 4, func(int16) kmsg.Request { return listOffsets("versions", map[int32]int64{0: -1}) })
+	c.callEachVersion("the end offset", 4, 4, func(int16) kmsg.Request {
+		return listOffsets("versions", map[int32]int64{0: -1})
+	})
 }
 
 func produceUnknown(c *client) {
 	id := c.createTopic("known", 1)
 	name := func(topic string) *kmsg.ProduceRequest { return produce(topic, id, -1, plain()) }
-	for _, topic := range []string{"unknown", "", ".", "..", "white space", strings.Repeat("x", 250), "__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"} {
+	for _, topic := range []string{
+		"unknown", "", ".", "..", "white space", strings.Repeat("x", 250), "__consumer_offsets", "__transaction_state",
+		"__share_group_state", "__cluster_metadata",
+	} {
 		c.call(fmt.Sprintf("topic %.20q", topic), name(topic))
 	}
 	for _, partition := range []int32{1, 2} {
@@ -183,7 +200,8 @@ func produceDeltas(c *client) {
 	for _, name := range slices.Sorted(maps.Keys(batches)) {
 		c.call(name, produce("deltas", id, -1, encodeBatch(batches[name]())))
 		for _, codec := range codecs {
-			c.call(name+", "+codec.name, produce("deltas", id, -1, encodeBatch(withCompression(batches[name](), codec.codec, codec.attribute))))
+			c.call(name+", "+codec.name,
+				produce("deltas", id, -1, encodeBatch(withCompression(batches[name](), codec.codec, codec.attribute))))
 		}
 	}
 	c.call("log contents", fetch(id, "deltas", 0))
@@ -273,7 +291,13 @@ func legacyMessage(magic int8) []byte {
 		m := kmsg.MessageV0{Offset: 0, MessageSize: 4 + 1 + 1 + 4 + 4 + 1, Magic: 0, Value: []byte("v")}
 		return m.AppendTo(nil)
 	}
-	m := kmsg.MessageV1{Offset: 0, MessageSize: 4 + 1 + 1 + 8 + 4 + 4 + 1, Magic: 1, Timestamp: startMillis, Value: []byte("v")}
+	m := kmsg.MessageV1{
+		Offset:      0,
+		MessageSize: 4 + 1 + 1 + 8 + 4 + 4 + 1,
+		Magic:       1,
+		Timestamp:   startMillis,
+		Value:       []byte("v"),
+	}
 	return m.AppendTo(nil)
 }
 
@@ -338,7 +362,16 @@ func produceInvalidRecords(c *client) {
 	}{
 		{"null value", newBatch(rec{key: []byte("k")})},
 		{"null key and value", newBatch(rec{})},
-		{"headers", newBatch(rec{value: []byte("a"), headers: []kmsg.Header{{Key: "h", Value: []byte("1")}, {Key: "", Value: nil}, {Key: "h", Value: []byte{}}}})},
+		{
+			"headers", newBatch(rec{
+				value: []byte("a"),
+				headers: []kmsg.Header{
+					{Key: "h", Value: []byte("1")},
+					{Key: "", Value: nil},
+					{Key: "h", Value: []byte{}},
+				},
+			}),
+		},
 		{"a record longer than the batch", withRawRecords(newBatch(value("a")), 0x7e, 0, 0, 0, 1, 2, 'a', 0)},
 		{"a record of length 0", withRawRecords(newBatch(value("a")), 0)},
 		{"a record of length -1", withRawRecords(newBatch(value("a")), 1)},
@@ -368,7 +401,8 @@ const hour = 60 * 60 * 1000
 
 func produceTimes(c *client) {
 	id := c.createTopic("times", 1)
-	bounded := c.createTopic("times-bounded", 1, "message.timestamp.before.max.ms", "1800000", "message.timestamp.after.max.ms", "1800000")
+	bounded := c.createTopic("times-bounded", 1, "message.timestamp.before.max.ms", "1800000",
+		"message.timestamp.after.max.ms", "1800000")
 	at := func(first int64, records ...rec) []byte {
 		b := newBatch(records...)
 		b.MaxTimestamp += first - b.FirstTimestamp
@@ -385,8 +419,15 @@ func produceTimes(c *client) {
 		{"two hours ago", at(startMillis-2*hour, value("a"))},
 		{"30 s ago", at(startMillis-30_000, value("a"))},
 		{"in two hours", at(startMillis+2*hour, value("a"))},
-		{"one of three in two hours", at(startMillis-10, value("a"), rec{value: []byte("b"), ms: 2 * hour}, value("c"))},
-		{"two of three in two hours", at(startMillis-10, value("a"), rec{value: []byte("b"), ms: 2 * hour}, rec{value: []byte("c"), ms: 2 * hour})},
+		{
+			"one of three in two hours",
+			at(startMillis-10, value("a"), rec{value: []byte("b"), ms: 2 * hour}, value("c")),
+		},
+		{
+			"two of three in two hours",
+			at(startMillis-10, value("a"), rec{value: []byte("b"), ms: 2 * hour},
+				rec{value: []byte("c"), ms: 2 * hour}),
+		},
 		{"one of two two hours ago", at(startMillis-10, value("a"), rec{value: []byte("b"), ms: -2 * hour})},
 		{"the largest time", at(math.MaxInt64, value("a"))},
 		{"the smallest time", at(math.MinInt64, value("a"))},
@@ -402,7 +443,9 @@ func produceLogAppendTime(c *client) {
 	id := c.createTopic("append-time", 1, "message.timestamp.type", "LogAppendTime")
 	old := newBatch(value("a"), value("b"))
 	old.FirstTimestamp, old.MaxTimestamp = 1000, 1000
-	c.callEachVersion("a batch", 3, 13, func(int16) kmsg.Request { return produce("append-time", id, -1, encodeBatch(old)) })
+	c.callEachVersion("a batch", 3, 13, func(int16) kmsg.Request {
+		return produce("append-time", id, -1, encodeBatch(old))
+	})
 	c.call("a time of -1", produce("append-time", id, -1, func() []byte {
 		b := newBatch(value("a"))
 		b.FirstTimestamp, b.MaxTimestamp = -1, -1
@@ -411,15 +454,18 @@ func produceLogAppendTime(c *client) {
 	marked := newBatch(value("a"))
 	marked.Attributes |= 8
 	c.call("the attribute is set", produce("append-time", id, -1, encodeBatch(marked)))
-	c.call("compressed", produce("append-time", id, -1, encodeBatch(withCompression(newBatch(value("a"), value("b")), kgo.GzipCompression(), 1))))
+	c.call("compressed", produce("append-time", id, -1,
+		encodeBatch(withCompression(newBatch(value("a"), value("b")), kgo.GzipCompression(), 1))))
 	c.call("in two hours", produce("append-time", id, -1, func() []byte {
 		b := newBatch(value("a"))
 		b.FirstTimestamp, b.MaxTimestamp = startMillis+2*hour, startMillis+2*hour
 		return encodeBatch(b)
 	}()))
 	producer := c.newProducerID()
-	c.call("an idempotent producer's", produce("append-time", id, -1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
-	c.call("the same again", produce("append-time", id, -1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
+	c.call("an idempotent producer's",
+		produce("append-time", id, -1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
+	c.call("the same again",
+		produce("append-time", id, -1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
 	c.call("log contents", fetch(id, "append-time", 0))
 }
 
@@ -431,7 +477,8 @@ func produceSizes(c *client) {
 		c.call(fmt.Sprintf("a batch of %d bytes", n), produce("sizes", id, -1, large(n-base)))
 	}
 	c.callEachVersion("too large", 3, 13, func(int16) kmsg.Request { return produce("sizes", id, -1, large(3000)) })
-	c.call("too large, but not when compressed", produce("sizes", id, -1, encodeBatch(withCompression(newBatch(rec{value: make([]byte, 3000)}), kgo.GzipCompression(), 1))))
+	c.call("too large, but not when compressed", produce("sizes", id, -1,
+		encodeBatch(withCompression(newBatch(rec{value: make([]byte, 3000)}), kgo.GzipCompression(), 1))))
 	segment := c.createTopic("sizes-segment", 1, "segment.bytes", "1048576", "max.message.bytes", "3000000")
 	c.call("larger than a segment", produce("sizes-segment", segment, -1, large(1_100_000)))
 	c.call("the default limit", produce("sizes-default", c.createTopic("sizes-default", 1), -1, large(1_048_589)))
@@ -467,7 +514,10 @@ var codecs = []struct {
 	codec     kgo.CompressionCodec
 	attribute int16
 }{
-	{"gzip", kgo.GzipCompression(), 1}, {"snappy", kgo.SnappyCompression(), 2}, {"lz4", kgo.Lz4Compression(), 3}, {"zstd", kgo.ZstdCompression(), 4},
+	{"gzip", kgo.GzipCompression(), 1},
+	{"snappy", kgo.SnappyCompression(), 2},
+	{"lz4", kgo.Lz4Compression(), 3},
+	{"zstd", kgo.ZstdCompression(), 4},
 }
 
 func produceCodecs(c *client) {
@@ -476,7 +526,9 @@ func produceCodecs(c *client) {
 		batch := func(records ...rec) []byte {
 			return encodeBatch(withCompression(newBatch(records...), codec.codec, codec.attribute))
 		}
-		c.callEachVersion(codec.name, 3, 13, func(int16) kmsg.Request { return produce("codecs", id, -1, batch(keyed("a", "b"), keyed("c", "d"))) })
+		c.callEachVersion(codec.name, 3, 13, func(int16) kmsg.Request {
+			return produce("codecs", id, -1, batch(keyed("a", "b"), keyed("c", "d")))
+		})
 		c.call(codec.name+", one record", produce("codecs", id, -1, batch(value("a"))))
 		b := withCompression(newBatch(value("a"), value("b")), codec.codec, codec.attribute)
 		b.NumRecords, b.LastOffsetDelta = 3, 2
@@ -499,7 +551,8 @@ func produceRecompressed(c *client) {
 		id := c.createTopic(topic, 1, "compression.type", to)
 		c.call("plain to "+to, produce(topic, id, -1, plain()))
 		for _, codec := range codecs {
-			c.call(codec.name+" to "+to, produce(topic, id, -1, encodeBatch(withCompression(newBatch(keyed("a", "b"), value("c")), codec.codec, codec.attribute))))
+			c.call(codec.name+" to "+to, produce(topic, id, -1,
+				encodeBatch(withCompression(newBatch(keyed("a", "b"), value("c")), codec.codec, codec.attribute))))
 		}
 		b := newBatch(value("a"), value("b"))
 		b.MaxTimestamp += 77
@@ -528,7 +581,8 @@ func produceIdempotent(c *client) {
 		if records == nil {
 			records = []rec{value("a"), value("b")}
 		}
-		c.call(name, produce("idempotent", id, -1, encodeBatch(withProducer(newBatch(records...), producer, epoch, sequence))))
+		c.call(name,
+			produce("idempotent", id, -1, encodeBatch(withProducer(newBatch(records...), producer, epoch, sequence))))
 	}
 	call("first", 0, 0)
 	call("next", 0, 2)
@@ -558,9 +612,12 @@ func produceIdempotent(c *client) {
 	call("the largest id", math.MaxInt16, 0)
 	producer = c.newProducerID()
 	c.call("acks=1", produce("idempotent", id, 1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
-	c.call("acks=1, the same again", produce("idempotent", id, 1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
-	c.sendWithoutAcks("acks=0, the same again", produce("idempotent", id, 0, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
-	c.sendWithoutAcks("acks=0, a gap", produce("idempotent", id, 0, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 9))))
+	c.call("acks=1, the same again",
+		produce("idempotent", id, 1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
+	c.sendWithoutAcks("acks=0, the same again",
+		produce("idempotent", id, 0, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
+	c.sendWithoutAcks("acks=0, a gap",
+		produce("idempotent", id, 0, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 9))))
 	c.callEachVersion("a duplicate", 3, 13, func(int16) kmsg.Request {
 		return produce("idempotent", id, -1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0)))
 	})

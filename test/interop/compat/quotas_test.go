@@ -22,7 +22,10 @@ func tenthsOfQuotaWindow(ms int64) float64 {
 func quotaScenarios() []scenario {
 	return []scenario{
 		{name: "AlterClientQuotas", run: alterClientQuotas},
-		{name: "AlterClientQuotas, on the controller's listener", run: func(c *client) { alterClientQuotas(c.atController()) }},
+		{
+			name: "AlterClientQuotas, on the controller's listener",
+			run:  func(c *client) { alterClientQuotas(c.atController()) },
+		},
 		{name: "DescribeClientQuotas", run: describeClientQuotas},
 		{name: "Quotas: throttle times of bytes and of request time", run: throttledBytes},
 		{name: "Quotas: partitions created and deleted", run: throttledMutations},
@@ -94,8 +97,12 @@ func alterClientQuotas(c *client) {
 		req.ValidateOnly = true
 		c.callEachVersion(name, 0, 1, func(int16) kmsg.Request { return req })
 	}
-	for _, entity := range []string{"user=a", "user client-id=b", "ip", "ip=::1", "ip=192.0.2.1 user=a", "host=a", "user=", "", "user=a user=b"} {
-		for _, key := range []string{"producer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate", "speed"} {
+	for _, entity := range []string{
+		"user=a", "user client-id=b", "ip", "ip=::1", "ip=192.0.2.1 user=a", "host=a", "user=", "", "user=a user=b",
+	} {
+		for _, key := range []string{
+			"producer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate", "speed",
+		} {
 			for _, value := range []float64{-1, 0, 1.5, 7, 1e30} {
 				validate(fmt.Sprintf("%s: %s=%v", entity, key, value), alterQuota(entity, key, value))
 			}
@@ -113,14 +120,19 @@ func alterClientQuotas(c *client) {
 }
 
 func describeClientQuotas(c *client) {
-	entities := []string{"user=a", "user=a client-id=b", "user=a client-id", "user client-id=b", "user", "client-id=b", "client-id"}
+	entities := []string{
+		"user=a", "user=a client-id=b", "user=a client-id", "user client-id=b", "user", "client-id=b", "client-id",
+	}
 	for i, entity := range entities {
 		defer c.setQuota(entity, "consumer_byte_rate", 1e9+float64(i))()
 	}
 	defer c.setQuota("ip=192.0.2.1", "connection_creation_rate", 5)()
-	for _, filter := range append(entities, "", "user=*", "user=* client-id=*", "user=z", "ip=*", "ip", "ip=* user=a", "user=a user=b", "host=a", "=a") {
+	for _, filter := range append(entities, "", "user=*", "user=* client-id=*",
+		"user=z", "ip=*", "ip", "ip=* user=a", "user=a user=b", "host=a", "=a") {
 		for _, strict := range []bool{false, true} {
-			c.callEachVersion(fmt.Sprintf("%q, strict %v", filter, strict), 0, 1, func(int16) kmsg.Request { return describeQuotas(filter, strict) })
+			c.callEachVersion(fmt.Sprintf("%q, strict %v", filter, strict), 0, 1, func(int16) kmsg.Request {
+				return describeQuotas(filter, strict)
+			})
 		}
 	}
 }
@@ -139,7 +151,8 @@ func throttledBytes(c *client) {
 	defer c.setQuota("user client-id=favoured", "producer_byte_rate", 2)()
 	defer c.setQuota("client-id=reader", "consumer_byte_rate", 1)()
 	defer c.setQuota("client-id=busy", "request_percentage", 1e-12)()
-	id := c.createTopic("throttled", 1) // Once the broker has this topic, it has also applied the earlier quota changes.
+	// Once the broker has this topic, it has also applied the earlier quota changes.
+	id := c.createTopic("throttled", 1)
 	write := produce("throttled", id, -1, encodeBatch(newBatch(value(strings.Repeat("x", 60_000)))))
 	read := fetch(id, "throttled", 0)
 	read.Topics[0].Partitions[0].PartitionMaxBytes = 1
@@ -162,11 +175,17 @@ func throttledBytes(c *client) {
 }
 
 func throttledMutations(c *client) {
-	defer c.setQuota("client-id=maker", "controller_mutation_rate", 1e-5)() // This rate allows a burst of 1.1 partition mutations.
+	// This rate allows a burst of 1.1 partition mutations.
+	defer c.setQuota("client-id=maker", "controller_mutation_rate", 1e-5)()
 	c.createTopic("mutated", 1)
 	create := createTopic("mutations", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = 3 })
 	create.ValidateOnly = true
-	grow := &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 10_000, ValidateOnly: true, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "mutated", Count: 3}}}
+	grow := &kmsg.CreatePartitionsRequest{
+		Version:       3,
+		TimeoutMillis: 10_000,
+		ValidateOnly:  true,
+		Topics:        []kmsg.CreatePartitionsRequestTopic{{Topic: "mutated", Count: 3}},
+	}
 	remove := &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: 10_000, TopicNames: []string{"mutated"}}
 	create.SetVersion(6)
 	c.callAs("maker", "more than the bucket holds", create)

@@ -13,7 +13,9 @@ import (
 func writeReport(file string, results []result, covered coverage) error {
 	var b strings.Builder
 	b.WriteString("# Responses compared with Apache Kafka\n\n")
-	b.WriteString("`make compat` generates this page by running `test/interop/compat`. The test sends the same requests to Moldau and to\n" + "Apache Kafka 4.4.0 and compares every field of the responses. It then stops both brokers cleanly and compares the files\n" + "in their data directories byte by byte.\n\n")
+	b.WriteString("`make compat` generates this page by running `test/interop/compat`. The test sends the same " +
+		"requests to Moldau and to\n" + "Apache Kafka 4.4.0 and compares every field of the responses. It then stops " +
+		"both brokers cleanly and compares the files\n" + "in their data directories byte by byte.\n\n")
 	b.WriteString("| scenario | requests | result |\n|---|---|---|\n")
 	requests, same := 0, 0
 	for _, r := range results {
@@ -34,10 +36,14 @@ func writeReport(file string, results []result, covered coverage) error {
 		}
 		fmt.Fprintf(&b, "| %s | %d | %s |\n", r.name, r.requests, outcome)
 	}
-	fmt.Fprintf(&b, "\nThe test sent %d requests in %d scenarios. In %d scenarios, every field is identical.\n", requests, len(results), same)
-	b.WriteString("\n## Coverage\n\n" + "Every API version that Moldau advertises is tested with requests that succeed on Apache Kafka and with requests that\n" + "fail there. A request fails if the response has an error code or the broker closes the connection.\n\n")
+	fmt.Fprintf(&b, "\nThe test sent %d requests in %d scenarios. In %d scenarios, every field is identical.\n",
+		requests, len(results), same)
+	b.WriteString("\n## Coverage\n\n" + "Every API version that Moldau advertises is tested with requests that " +
+		"succeed on Apache Kafka and with requests that\n" +
+		"fail there. A request fails if the response has an error code or the broker closes the connection.\n\n")
 	b.WriteString(covered.table())
-	b.WriteString("\n## Masked values\n\nThe following values cannot be equal on both brokers, so the test normalizes them before the comparison.\n\n")
+	b.WriteString("\n## Masked values\n\nThe following values cannot be equal on both brokers, so the test " +
+		"normalizes them before the comparison.\n\n")
 	for _, m := range masks {
 		fmt.Fprintf(&b, "- **%s.** %s\n", m.what, m.why)
 	}

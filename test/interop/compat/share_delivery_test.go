@@ -33,8 +33,8 @@ type shareMember struct {
 	epoch         int32
 }
 
-// newShareMember creates a topic with six batches of four records, waits for the share coordinator, and returns a member
-// of the topic's share group.
+// newShareMember creates a topic with six batches of four records, waits for the share coordinator, and returns a
+// member of the topic's share group.
 func (c *client) newShareMember(name string, version int16) *shareMember {
 	s := &shareMember{client: c, group: name, member: "a", topicID: c.createTopic(name, 1), version: version}
 	for range 6 {
@@ -42,7 +42,11 @@ func (c *client) newShareMember(name string, version int16) *shareMember {
 		req.Version = 12
 		c.callUnrecorded(req)
 	}
-	find := &kmsg.FindCoordinatorRequest{Version: 6, CoordinatorType: 2, CoordinatorKeys: []string{fmt.Sprintf("%s:%v:0", name, s.topicID)}}
+	find := &kmsg.FindCoordinatorRequest{
+		Version:         6,
+		CoordinatorType: 2,
+		CoordinatorKeys: []string{fmt.Sprintf("%s:%v:0", name, s.topicID)},
+	}
 	c.retryUntil("there is a share coordinator", find, func(resp kmsg.Response) bool {
 		return resp.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode == 0
 	})
@@ -69,31 +73,50 @@ func (s *shareMember) fetch(records int32, acks ...shareAck) *kmsg.ShareFetchReq
 	return &kmsg.ShareFetchRequest{
 		Version: s.version, GroupID: &s.group, MemberID: &s.member, ShareSessionEpoch: s.epoch,
 		MaxWaitMillis: 12_000, MinBytes: 1, MaxBytes: 1 << 20, MaxRecords: records, BatchSize: 4,
-		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: s.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{AcknowledgementBatches: acks}}}},
+		Topics: []kmsg.ShareFetchRequestTopic{{
+			TopicID:    s.topicID,
+			Partitions: []kmsg.ShareFetchRequestTopicPartition{{AcknowledgementBatches: acks}},
+		}},
 	}
 }
 
 func (s *shareMember) acknowledge(acks ...shareAck) *kmsg.ShareAcknowledgeRequest {
 	var p kmsg.ShareAcknowledgeRequestTopicPartition
 	for _, a := range acks {
-		p.AcknowledgementBatches = append(p.AcknowledgementBatches, kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch(a))
+		p.AcknowledgementBatches = append(p.AcknowledgementBatches,
+			kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch(a))
 	}
 	return &kmsg.ShareAcknowledgeRequest{
 		Version: s.version, GroupID: &s.group, MemberID: &s.member, ShareSessionEpoch: s.epoch,
-		Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: s.topicID, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{p}}},
+		Topics: []kmsg.ShareAcknowledgeRequestTopic{{
+			TopicID:    s.topicID,
+			Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{p},
+		}},
 	}
 }
 
 func (s *shareMember) initialize(stateEpoch int32, start int64) kmsg.Request {
-	return &kmsg.InitializeShareGroupStateRequest{GroupID: s.group, Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
-		TopicID: s.topicID, Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{StateEpoch: stateEpoch, StartOffset: start}},
-	}}}
+	return &kmsg.InitializeShareGroupStateRequest{
+		GroupID: s.group,
+		Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
+			TopicID: s.topicID,
+			Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{
+				StateEpoch:  stateEpoch,
+				StartOffset: start,
+			}},
+		}},
+	}
 }
 
 func (s *shareMember) summary(partition int32) kmsg.Request {
-	return &kmsg.ReadShareGroupStateSummaryRequest{Version: s.version - 1, GroupID: s.group, Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
-		TopicID: s.topicID, Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{Partition: partition}},
-	}}}
+	return &kmsg.ReadShareGroupStateSummaryRequest{
+		Version: s.version - 1,
+		GroupID: s.group,
+		Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
+			TopicID:    s.topicID,
+			Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{Partition: partition}},
+		}},
+	}
 }
 
 func shareDelivery(c *client) {
@@ -108,7 +131,13 @@ func shareDelivery(c *client) {
 		a.do("opened with acknowledgements", a.fetch(1, acked(0, 0, accept)))
 		a.do("whole batches", a.fetch(5))
 		b.do("another member", b.fetch(4))
-		for _, wrong := range []shareMember{{member: "a", epoch: 7}, {member: "x", epoch: 1}, {member: "x", epoch: -1}, {}, {member: strings.Repeat("x", 37)}} {
+		for _, wrong := range []shareMember{
+			{member: "a", epoch: 7},
+			{member: "x", epoch: 1},
+			{member: "x", epoch: -1},
+			{},
+			{member: strings.Repeat("x", 37)},
+		} {
 			x := *a
 			x.member, x.epoch = wrong.member, wrong.epoch
 			x.do(fmt.Sprintf("%q fetches in epoch %d", x.member, x.epoch), x.fetch(1))
@@ -165,35 +194,55 @@ func shareStates(c *client) {
 		s := c.newShareMember(fmt.Sprint("states", version), version)
 		read := func(leaderEpoch int32) kmsg.Request {
 			return &kmsg.ReadShareGroupStateRequest{GroupID: s.group, Topics: []kmsg.ReadShareGroupStateRequestTopic{{
-				TopicID: s.topicID, Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{LeaderEpoch: leaderEpoch}},
+				TopicID:    s.topicID,
+				Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{LeaderEpoch: leaderEpoch}},
 			}}}
 		}
 		write := func(stateEpoch, leaderEpoch int32, start int64, batches ...batch) kmsg.Request {
-			return &kmsg.WriteShareGroupStateRequest{Version: version - 1, GroupID: s.group, Topics: []kmsg.WriteShareGroupStateRequestTopic{{
-				TopicID: s.topicID, Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{{
-					StateEpoch: stateEpoch, LeaderEpoch: leaderEpoch, StartOffset: start, DeliveryCompleteCount: int32(start), StateBatches: batches,
+			return &kmsg.WriteShareGroupStateRequest{
+				Version: version - 1,
+				GroupID: s.group,
+				Topics: []kmsg.WriteShareGroupStateRequestTopic{{
+					TopicID: s.topicID, Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{{
+						StateEpoch:            stateEpoch,
+						LeaderEpoch:           leaderEpoch,
+						StartOffset:           start,
+						DeliveryCompleteCount: int32(start),
+						StateBatches:          batches,
+					}},
 				}},
-			}}}
+			}
 		}
 		remove := func(partition int32) kmsg.Request {
-			return &kmsg.DeleteShareGroupStateRequest{GroupID: s.group, Topics: []kmsg.DeleteShareGroupStateRequestTopic{{
-				TopicID: s.topicID, Partitions: []kmsg.DeleteShareGroupStateRequestTopicPartition{{Partition: partition}},
-			}}}
+			return &kmsg.DeleteShareGroupStateRequest{
+				GroupID: s.group,
+				Topics: []kmsg.DeleteShareGroupStateRequestTopic{{
+					TopicID:    s.topicID,
+					Partitions: []kmsg.DeleteShareGroupStateRequestTopicPartition{{Partition: partition}},
+				}},
+			}
 		}
 		for i, req := range []kmsg.Request{
-			s.summary(0), read(0), write(2, 0, 0), remove(0), s.initialize(-1, 0), s.initialize(2, -1), s.initialize(1, 0), s.summary(0),
+			s.summary(0), read(0), write(2, 0, 0), remove(0), s.initialize(-1, 0), s.initialize(2, -1),
+			s.initialize(1, 0), s.summary(0),
 			read(-1), read(3), read(2), write(2, 2, 0), write(1, 3, 0),
-			write(2, 3, 2, batch{LastOffset: 9, DeliveryCount: 2}, batch{FirstOffset: 4, LastOffset: 5, DeliveryState: 2, DeliveryCount: 2}),
+			write(2, 3, 2, batch{LastOffset: 9, DeliveryCount: 2}, batch{
+				FirstOffset:   4,
+				LastOffset:    5,
+				DeliveryState: 2,
+				DeliveryCount: 2,
+			}),
 			write(2, 3, 1, batch{FirstOffset: 8, LastOffset: 12, DeliveryState: 4, DeliveryCount: 1}),
 			read(3), s.summary(0), s.initialize(5, 1), s.summary(0), read(2), read(4), remove(0), s.summary(0),
 		} {
 			s.do(fmt.Sprint(i, " ", kmsg.NameForKey(req.Key())), req)
 		}
 		for _, partition := range []int32{-1, 7} {
-			c.retryUntil("the partition's share coordinator is loaded", s.summary(partition), func(resp kmsg.Response) bool {
-				code := resp.(*kmsg.ReadShareGroupStateSummaryResponse).Topics[0].Partitions[0].ErrorCode
-				return code != kerr.CoordinatorLoadInProgress.Code && code != kerr.NotCoordinator.Code
-			})
+			c.retryUntil("the partition's share coordinator is loaded",
+				s.summary(partition), func(resp kmsg.Response) bool {
+					code := resp.(*kmsg.ReadShareGroupStateSummaryResponse).Topics[0].Partitions[0].ErrorCode
+					return code != kerr.CoordinatorLoadInProgress.Code && code != kerr.NotCoordinator.Code
+				})
 			s.do(fmt.Sprint("summary of partition ", partition), s.summary(partition))
 			s.do(fmt.Sprint("delete partition ", partition), remove(partition))
 		}

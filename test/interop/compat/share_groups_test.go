@@ -53,25 +53,45 @@ func shareMembers(c *client) {
 	c.awaitMetadata(name)
 	c.awaitGroups(name)
 	beat := func(step, member string, epoch int32, topics ...string) {
-		c.call(step, &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: name, MemberID: member, MemberEpoch: epoch, SubscribedTopicNames: topics})
+		c.call(step, &kmsg.ShareGroupHeartbeatRequest{
+			Version:              1,
+			GroupID:              name,
+			MemberID:             member,
+			MemberEpoch:          epoch,
+			SubscribedTopicNames: topics,
+		})
 	}
 	offsets := func(version int16, topics ...string) kmsg.Request {
 		g := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: name}
 		for _, topic := range topics {
-			g.Topics = append(g.Topics, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: topic, Partitions: []int32{0}})
+			g.Topics = append(g.Topics, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{
+				Topic:      topic,
+				Partitions: []int32{0},
+			})
 		}
-		return &kmsg.DescribeShareGroupOffsetsRequest{Version: version, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{g}}
+		return &kmsg.DescribeShareGroupOffsetsRequest{
+			Version: version,
+			Groups:  []kmsg.DescribeShareGroupOffsetsRequestGroup{g},
+		}
 	}
 	inspect := func(when string) {
-		c.call(when+": describe", &kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: []string{name}, IncludeAuthorizedOperations: true})
+		c.call(when+": describe", &kmsg.ShareGroupDescribeRequest{
+			Version:                     1,
+			GroupIDs:                    []string{name},
+			IncludeAuthorizedOperations: true,
+		})
 		c.callEachVersion(when+": all offsets", 0, 1, func(v int16) kmsg.Request { return offsets(v) })
 	}
 	change := func(when, topic string, partition int32) {
-		c.call(when+": alter", &kmsg.AlterShareGroupOffsetsRequest{GroupID: name, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
-			{Topic: topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: partition}}},
-		}})
+		c.call(when+": alter",
+			&kmsg.AlterShareGroupOffsetsRequest{GroupID: name, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+				{Topic: topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: partition}}},
+			}})
 		c.callEachVersion(when+": offsets", 0, 1, func(v int16) kmsg.Request { return offsets(v, name, "absent") })
-		c.call(when+": delete offsets", &kmsg.DeleteShareGroupOffsetsRequest{GroupID: name, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}}})
+		c.call(when+": delete offsets", &kmsg.DeleteShareGroupOffsetsRequest{
+			GroupID: name,
+			Topics:  []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}},
+		})
 	}
 	inspect("no group")
 	beat("no group", "a", 1)
@@ -79,7 +99,11 @@ func shareMembers(c *client) {
 	beat("no member id", "", 0, name)
 	beat("a long member id", strings.Repeat("a", 37), 0, name)
 	beat("epoch -2", "a", -2)
-	c.retryUntil("there is a share coordinator", &kmsg.FindCoordinatorRequest{Version: 6, CoordinatorType: 2, CoordinatorKeys: []string{"g:AAAAAAAAAAAAAAAAAAAAAQ:0"}}, func(r kmsg.Response) bool {
+	c.retryUntil("there is a share coordinator", &kmsg.FindCoordinatorRequest{
+		Version:         6,
+		CoordinatorType: 2,
+		CoordinatorKeys: []string{"g:AAAAAAAAAAAAAAAAAAAAAQ:0"},
+	}, func(r kmsg.Response) bool {
 		return r.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode == 0
 	})
 	beat("the first joins", "a", 0, name)
@@ -120,9 +144,10 @@ func normalizeShareAndStreamsGroups(resp kmsg.Response) {
 	case *kmsg.StreamsGroupHeartbeatResponse:
 		sortBy(r.ActiveTasks, func(t kmsg.TaskIDs) string { return t.SubtopologyID })
 		for _, e := range r.PartitionsByUserEndpoint {
-			sortBy(e.ActivePartitions, func(p kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition) string {
-				return p.Topic
-			})
+			sortBy(e.ActivePartitions,
+				func(p kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition) string {
+					return p.Topic
+				})
 		}
 	case *kmsg.StreamsGroupDescribeResponse:
 		for _, g := range r.Groups {

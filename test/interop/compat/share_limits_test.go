@@ -61,7 +61,8 @@ func shareLimits(c *client) {
 	s := topic.newGroup("empty")
 	s.do("all other records", s.fetch(100))
 	for i, n := range []int32{math.MinInt32, -1, 0} {
-		s.do("accept a record", s.acknowledge(acked(int64(i), int64(i), 1))) // This acknowledgement lets Kafka complete the previous fetch.
+		// This acknowledgement lets Kafka complete the previous fetch.
+		s.do("accept a record", s.acknowledge(acked(int64(i), int64(i), 1)))
 		req := s.fetch(10)
 		req.MinBytes, req.MaxWaitMillis = n, forever
 		s.do(fmt.Sprint("MinBytes ", n), req)

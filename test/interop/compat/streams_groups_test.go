@@ -25,11 +25,24 @@ func (c *client) newApplication(name string, version int16) *application {
 	c.createTopic(name, 2)
 	c.awaitMetadata(name)
 	c.awaitGroups(name)
-	return &application{c, name, version, func() []subtopology { return []subtopology{{SubtopologyID: "0", SourceTopics: []string{name}}} }}
+	return &application{
+		c, name, version, func() []subtopology {
+			return []subtopology{{SubtopologyID: "0", SourceTopics: []string{name}}}
+		},
+	}
 }
 
-func (a *application) heartbeat(step, member string, epoch int32, changes ...func(*streamsHeartbeat)) *kmsg.StreamsGroupHeartbeatResponse {
-	req := &streamsHeartbeat{Version: a.version, Group: a.name, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1, EndpointInformationEpoch: -1}
+func (a *application) heartbeat(
+	step, member string, epoch int32, changes ...func(*streamsHeartbeat),
+) *kmsg.StreamsGroupHeartbeatResponse {
+	req := &streamsHeartbeat{
+		Version:                  a.version,
+		Group:                    a.name,
+		MemberID:                 member,
+		MemberEpoch:              epoch,
+		RebalanceTimeoutMillis:   -1,
+		EndpointInformationEpoch: -1,
+	}
 	if epoch == 0 {
 		req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Epoch: 1, Subtopologies: a.subtopologies()}
 		req.ProcessID = &member
@@ -46,7 +59,10 @@ func (a *application) heartbeat(step, member string, epoch int32, changes ...fun
 
 func (a *application) describe(when string) {
 	a.call(a.name+": describe, "+when, &kmsg.StreamsGroupDescribeRequest{
-		Version: a.version, Groups: []string{a.name}, IncludeAuthorizedOperations: true, IncludeTopologyDescription: true,
+		Version:                     a.version,
+		Groups:                      []string{a.name},
+		IncludeAuthorizedOperations: true,
+		IncludeTopologyDescription:  true,
 	})
 }
 
@@ -74,13 +90,21 @@ func streamsErrors(c *client) {
 		{"owned tasks when joining", func(r *streamsHeartbeat) { r.ActiveTasks = []kmsg.TaskIDs{{}} }},
 		{"no list of warm-ups", func(r *streamsHeartbeat) { r.WarmupTasks = nil }},
 		{"a pattern", func(r *streamsHeartbeat) { first(r).SourceTopicRegex = []string{".*"} }},
-		{"an internal topic as the source", func(r *streamsHeartbeat) { first(r).SourceTopics[0] = "__consumer_offsets" }},
+		{
+			"an internal topic as the source", func(r *streamsHeartbeat) {
+				first(r).SourceTopics[0] = "__consumer_offsets"
+			},
+		},
 		{"an invalid topic name", func(r *streamsHeartbeat) { first(r).SourceTopics[0] = "a b" }},
 		{"no source", func(r *streamsHeartbeat) { first(r).SourceTopics = nil }},
 		{"a changelog with a partition count", func(r *streamsHeartbeat) {
 			first(r).StateChangelogTopics = []kmsg.TopicInfo{{Topic: "t", NumPartitions: 1}}
 		}},
-		{"a repartition topic without a writer", func(r *streamsHeartbeat) { first(r).RepartitionSourceTopics = []kmsg.TopicInfo{{Topic: "t"}} }},
+		{
+			"a repartition topic without a writer", func(r *streamsHeartbeat) {
+				first(r).RepartitionSourceTopics = []kmsg.TopicInfo{{Topic: "t"}}
+			},
+		},
 	} {
 		a.heartbeat(test.name, "a", 0, test.change)
 	}
@@ -96,7 +120,8 @@ func streamsErrors(c *client) {
 	a.heartbeat("no such task", "a", 2, owningAssignedTasks(assigned), func(r *streamsHeartbeat) {
 		r.StandbyTasks = []kmsg.TaskIDs{{SubtopologyID: "0", Partitions: []int32{2}}}
 	})
-	a.heartbeat("the response was lost", "a", 2, owningAssignedTasks(assigned), func(r *streamsHeartbeat) { r.ActiveTasks = []kmsg.TaskIDs{} })
+	a.heartbeat("the response was lost",
+		"a", 2, owningAssignedTasks(assigned), func(r *streamsHeartbeat) { r.ActiveTasks = []kmsg.TaskIDs{} })
 	a.heartbeat("another topology", "b", 0, func(r *streamsHeartbeat) { first(r).SubtopologyID = "1" })
 	a.heartbeat("a newer topology", "b", 0, func(r *streamsHeartbeat) { r.Topology.Epoch++ })
 	c.call("a classic member", join(a.name, "", "range"))
@@ -114,10 +139,17 @@ func streamsLifecycle(c *client, version int16) {
 	a := c.newApplication(fmt.Sprint("streams-life-", version), version)
 	repartition, changelog := a.name+"-repartition", a.name+"-changelog"
 	a.subtopologies = func() []subtopology {
-		return []subtopology{{SubtopologyID: "0", SourceTopics: []string{a.name}, RepartitionSinkTopics: []string{repartition}}, {
-			SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: repartition}},
-			StateChangelogTopics: []kmsg.TopicInfo{{Topic: changelog, ReplicationFactor: -1, Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}}},
-		}}
+		return []subtopology{
+			{SubtopologyID: "0", SourceTopics: []string{a.name}, RepartitionSinkTopics: []string{repartition}},
+			{
+				SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: repartition}},
+				StateChangelogTopics: []kmsg.TopicInfo{{
+					Topic:             changelog,
+					ReplicationFactor: -1,
+					Configs:           []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}},
+				}},
+			},
+		}
 	}
 	a.heartbeat("the first joins", "a", 0, func(r *streamsHeartbeat) {
 		r.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "a", Port: 1}
@@ -142,22 +174,41 @@ func streamsLifecycle(c *client, version int16) {
 	a.describe("stable")
 	for _, epoch := range []int32{-1, 2, 3, 4, 5} {
 		for partition := range int32(2) {
-			c.callEachVersion(fmt.Sprintf("%s: commit of partition %d in epoch %d", a.name, partition, epoch), 8, 9, func(int16) kmsg.Request {
-				return &kmsg.OffsetCommitRequest{Group: a.name, MemberID: "a", Generation: epoch, Topics: []kmsg.OffsetCommitRequestTopic{
-					{Topic: a.name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition, Offset: int64(epoch)}}},
-				}}
-			})
+			c.callEachVersion(fmt.Sprintf("%s: commit of partition %d in epoch %d", a.name, partition, epoch), 8, 9,
+				func(int16) kmsg.Request {
+					return &kmsg.OffsetCommitRequest{
+						Group:      a.name,
+						MemberID:   "a",
+						Generation: epoch,
+						Topics: []kmsg.OffsetCommitRequestTopic{
+							{
+								Topic: a.name,
+								Partitions: []kmsg.OffsetCommitRequestTopicPartition{{
+									Partition: partition,
+									Offset:    int64(epoch),
+								}},
+							},
+						},
+					}
+				})
 		}
-		c.call(fmt.Sprint(a.name, ": offsets in epoch ", epoch), &kmsg.OffsetFetchRequest{Version: 9, Groups: []kmsg.OffsetFetchRequestGroup{
-			{Group: a.name, MemberID: new("a"), MemberEpoch: epoch, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: a.name, Partitions: []int32{0, 1}}}},
-		}})
+		c.call(fmt.Sprint(a.name, ": offsets in epoch ", epoch),
+			&kmsg.OffsetFetchRequest{Version: 9, Groups: []kmsg.OffsetFetchRequestGroup{
+				{
+					Group:       a.name,
+					MemberID:    new("a"),
+					MemberEpoch: epoch,
+					Topics:      []kmsg.OffsetFetchRequestGroupTopic{{Topic: a.name, Partitions: []int32{0, 1}}},
+				},
+			}})
 	}
 	for _, member := range []string{"a", "b"} {
 		a.heartbeat(member+" leaves", member, -1)
 		a.describe("without " + member)
-		c.call(a.name+": delete offsets without "+member, &kmsg.OffsetDeleteRequest{Group: a.name, Topics: []kmsg.OffsetDeleteRequestTopic{
-			{Topic: a.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}},
-		}})
+		c.call(a.name+": delete offsets without "+member,
+			&kmsg.OffsetDeleteRequest{Group: a.name, Topics: []kmsg.OffsetDeleteRequestTopic{
+				{Topic: a.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}},
+			}})
 		c.call(a.name+": delete without "+member, &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{a.name}})
 	}
 }
@@ -173,7 +224,8 @@ func streamsStatic(c *client) {
 	a.heartbeat("the replaced member", "a", 2, static)
 	a.heartbeat("an unknown instance", "b", 2, func(r *streamsHeartbeat) { r.InstanceID = new("j") })
 	a.heartbeat("an older topology", "c", 0, func(r *streamsHeartbeat) { r.Topology.Epoch-- })
-	a.heartbeat("a member leaves and requests an application shutdown", "c", -1, func(r *streamsHeartbeat) { r.ShutdownApplication = true })
+	a.heartbeat("a member leaves and requests an application shutdown",
+		"c", -1, func(r *streamsHeartbeat) { r.ShutdownApplication = true })
 	a.heartbeat("the other member receives the shutdown status", "b", 2, static)
 	a.heartbeat("leave permanently", "b", -1, static)
 
@@ -181,7 +233,9 @@ func streamsStatic(c *client) {
 	a.subtopologies = func() []subtopology {
 		return []subtopology{{
 			SubtopologyID: "0", SourceTopics: []string{a.name, "streams-late"},
-			CopartitionGroups: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup{{SourceTopics: []int16{0, 1}}},
+			CopartitionGroups: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup{{
+				SourceTopics: []int16{0, 1},
+			}},
 		}}
 	}
 	a.heartbeat("a source is missing", "a", 0)
@@ -206,11 +260,22 @@ func streamsSizes(c *client) {
 			{SubtopologyID: "10", SourceTopics: []string{a.name}, RepartitionSinkTopics: []string{fixed, merged}},
 			{SubtopologyID: "2", SourceTopics: []string{wide}, RepartitionSinkTopics: []string{joined, merged}},
 			{
-				SubtopologyID: "3", SourceTopics: []string{narrow}, RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: joined}}, RepartitionSinkTopics: []string{behind},
-				CopartitionGroups: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup{{SourceTopics: []int16{0}, RepartitionSourceTopics: []int16{0}}},
+				SubtopologyID:           "3",
+				SourceTopics:            []string{narrow},
+				RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: joined}},
+				RepartitionSinkTopics:   []string{behind},
+				CopartitionGroups: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup{{
+					SourceTopics:            []int16{0},
+					RepartitionSourceTopics: []int16{0},
+				}},
 			},
 			{
-				SubtopologyID: "4", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: behind}, {Topic: fixed, NumPartitions: 4}, {Topic: merged}},
+				SubtopologyID: "4",
+				RepartitionSourceTopics: []kmsg.TopicInfo{
+					{Topic: behind},
+					{Topic: fixed, NumPartitions: 4},
+					{Topic: merged},
+				},
 				StateChangelogTopics: []kmsg.TopicInfo{{Topic: changelog}},
 			},
 		}

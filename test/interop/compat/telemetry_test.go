@@ -15,17 +15,23 @@ func clientTelemetry(c *client) {
 	subscribe := func(name string, configs ...string) {
 		r := kmsg.AlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeClientMetrics, ResourceName: name}
 		for i := 0; i < len(configs); i += 2 {
-			r.Configs = append(r.Configs, kmsg.AlterConfigsRequestResourceConfig{Name: configs[i], Value: &configs[i+1]})
+			r.Configs = append(r.Configs, kmsg.AlterConfigsRequestResourceConfig{
+				Name:  configs[i],
+				Value: &configs[i+1],
+			})
 		}
 		c.callUnrecorded(&kmsg.AlterConfigsRequest{Version: 2, Resources: []kmsg.AlterConfigsRequestResource{r}})
 	}
 	await := func(intervalMs int32) {
-		c.retryUntil("the subscription is known", new(kmsg.GetTelemetrySubscriptionsRequest), func(r kmsg.Response) bool {
-			return r.(*kmsg.GetTelemetrySubscriptionsResponse).PushIntervalMillis == intervalMs
-		})
+		c.retryUntil("the subscription is known",
+			new(kmsg.GetTelemetrySubscriptionsRequest), func(r kmsg.Response) bool {
+				return r.(*kmsg.GetTelemetrySubscriptionsResponse).PushIntervalMillis == intervalMs
+			})
 	}
 	get := func(name string) int32 {
-		return c.call(name, &kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: instance}).(*kmsg.GetTelemetrySubscriptionsResponse).SubscriptionID
+		return c.call(name, &kmsg.GetTelemetrySubscriptionsRequest{
+			ClientInstanceID: instance,
+		}).(*kmsg.GetTelemetrySubscriptionsResponse).SubscriptionID
 	}
 	push := func(name string, req kmsg.PushTelemetryRequest) {
 		req.ClientInstanceID = instance
@@ -48,7 +54,10 @@ func clientTelemetry(c *client) {
 	await(280_000)
 	for codec := range int8(6) {
 		next()
-		push("each codec, and an unknown one", kmsg.PushTelemetryRequest{SubscriptionID: get("two subscriptions"), CompressionType: codec})
+		push("each codec, and an unknown one", kmsg.PushTelemetryRequest{
+			SubscriptionID:  get("two subscriptions"),
+			CompressionType: codec,
+		})
 	}
 	get("after an unknown codec")
 	next()

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// createTopic creates a topic, waits until its partitions have leaders, and returns its ID. Later steps record the ID as "id
-// of <topic>".
+// createTopic creates a topic, waits until its partitions have leaders, and returns its ID. Later steps record the ID
+// as "id of <topic>".
 func (c *client) createTopic(topic string, partitions int32, configs ...string) [16]byte {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.SetVersion(7)

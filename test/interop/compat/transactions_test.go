@@ -37,9 +37,11 @@ type transactor struct {
 func (c *client) newTransactor(name string) *transactor {
 	x := &transactor{client: c, name: name, topicID: c.createTopic(name, 2), id: -1, epoch: -1}
 	c.awaitCoordinator(name)
-	c.retryUntil("there is a coordinator", &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: name}, func(resp kmsg.Response) bool {
-		return resp.(*kmsg.FindCoordinatorResponse).ErrorCode == 0
-	})
+	c.retryUntil("there is a coordinator",
+		&kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: name},
+		func(resp kmsg.Response) bool {
+			return resp.(*kmsg.FindCoordinatorResponse).ErrorCode == 0
+		})
 	x.do("init", x.init(5))
 	return x
 }
@@ -100,7 +102,13 @@ func (x *transactor) awaitNot(state string) {
 }
 
 func (x *transactor) init(v int16) *kmsg.InitProducerIDRequest {
-	return &kmsg.InitProducerIDRequest{Version: v, TransactionalID: &x.name, TransactionTimeoutMillis: 600_000, ProducerID: x.id, ProducerEpoch: x.epoch}
+	return &kmsg.InitProducerIDRequest{
+		Version:                  v,
+		TransactionalID:          &x.name,
+		TransactionTimeoutMillis: 600_000,
+		ProducerID:               x.id,
+		ProducerEpoch:            x.epoch,
+	}
 }
 
 // add returns an AddPartitionsToTxn request. Clients send versions up to 3, and brokers send versions 4 and later.
@@ -128,13 +136,23 @@ func (x *transactor) write(v int16, partition int32, text string) *kmsg.ProduceR
 const transactionalBit, controlBit = 0x10, 0x20
 
 func (x *transactor) addOffsets(v int16) *kmsg.AddOffsetsToTxnRequest {
-	return &kmsg.AddOffsetsToTxnRequest{Version: v, TransactionalID: x.name, ProducerID: x.id, ProducerEpoch: x.epoch, Group: x.name}
+	return &kmsg.AddOffsetsToTxnRequest{
+		Version:         v,
+		TransactionalID: x.name,
+		ProducerID:      x.id,
+		ProducerEpoch:   x.epoch,
+		Group:           x.name,
+	}
 }
 
 func (x *transactor) offset(v int16, offset int64) *kmsg.TxnOffsetCommitRequest {
 	return &kmsg.TxnOffsetCommitRequest{
 		Version: v, TransactionalID: x.name, ProducerID: x.id, ProducerEpoch: x.epoch, Group: x.name, Generation: -1,
-		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: x.name, TopicID: x.topicID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}}},
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{
+			Topic:      x.name,
+			TopicID:    x.topicID,
+			Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}},
+		}},
 	}
 }
 
@@ -164,7 +182,9 @@ func (x *transactor) stableOffset() *kmsg.OffsetFetchRequest {
 func (x *transactor) inspect(when string) {
 	latest := listOffsets(x.name, map[int32]int64{0: -1})
 	latest.Version, latest.IsolationLevel = 7, 1
-	producers := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: x.name, Partitions: []int32{0}}}}
+	producers := &kmsg.DescribeProducersRequest{
+		Topics: []kmsg.DescribeProducersRequestTopic{{Topic: x.name, Partitions: []int32{0}}},
+	}
 	for _, req := range []kmsg.Request{x.describe(), x.read(), latest, x.stableOffset(), producers} {
 		x.do(kmsg.NameForKey(req.Key())+" "+when, req)
 	}
@@ -173,7 +193,8 @@ func (x *transactor) inspect(when string) {
 // tryAll sends every request type of a transactional producer, in each version in which the response changes.
 func (x *transactor) tryAll(label string) {
 	for _, req := range []kmsg.Request{
-		x.add(1, 1), x.add(3, 1), x.add(5, 1), x.addOffsets(1), x.addOffsets(4), x.write(10, 1, "z"), x.write(11, 0, "z"), x.write(13, 1, "z"),
+		x.add(1, 1), x.add(3, 1), x.add(5, 1), x.addOffsets(1), x.addOffsets(4), x.write(10, 1, "z"),
+		x.write(11, 0, "z"), x.write(13, 1, "z"),
 		x.offset(3, 9), x.offset(6, 9), x.commit(1), x.abort(4), x.commit(5),
 	} {
 		x.do(kmsg.NameForKey(req.Key())+" of "+label, req)
@@ -211,7 +232,10 @@ func transactionErrors(c *client) {
 		req.TransactionTimeoutMillis = timeout
 		x.do(fmt.Sprint("a timeout of ", timeout), req)
 	}
-	for _, req := range []kmsg.Request{x.write(10, 0, "a"), x.write(11, 0, "a"), x.offset(3, 1), x.offset(4, 1), x.commit(4), x.abort(4), x.commit(5), x.abort(5)} {
+	for _, req := range []kmsg.Request{
+		x.write(10, 0, "a"), x.write(11, 0, "a"), x.offset(3, 1), x.offset(4, 1), x.commit(4), x.abort(4),
+		x.commit(5), x.abort(5),
+	} {
 		x.do(kmsg.NameForKey(req.Key())+" without a transaction", req)
 	}
 	x.do("no such partition", x.add(3, 0, 7))
@@ -256,7 +280,10 @@ func transactionFencing(c *client) {
 	again := x.init(5)
 	x.do("recover", again)
 	x.do("recover again", again)
-	for _, resume := range []func() kmsg.Request{func() kmsg.Request { return x.abort(5) }, func() kmsg.Request { return x.init(5) }} {
+	for _, resume := range []func() kmsg.Request{
+		func() kmsg.Request { return x.abort(5) },
+		func() kmsg.Request { return x.init(5) },
+	} {
 		shortTimeout := x.init(5)
 		shortTimeout.TransactionTimeoutMillis = 1
 		x.do("a short timeout", shortTimeout)
@@ -372,7 +399,8 @@ func (x *transactor) noteCommitted() {
 		var open []string
 		var b kmsg.RecordBatch
 		var r kmsg.Record
-		for rest := p.RecordBatches; b.ReadFrom(rest) == nil && r.ReadFrom(b.Records) == nil; rest = rest[12+b.Length:] {
+		for rest := p.RecordBatches; b.ReadFrom(rest) == nil &&
+			r.ReadFrom(b.Records) == nil; rest = rest[12+b.Length:] {
 			switch {
 			case b.Attributes&controlBit == 0:
 				open = append(open, string(r.Value))
@@ -388,17 +416,23 @@ func (x *transactor) noteCommitted() {
 
 func transactionUpgrade(c *client) {
 	level := func(to int16, upgradeType int8) {
-		c.call(fmt.Sprint("to level ", to), &kmsg.UpdateFeaturesRequest{Version: 2, TimeoutMillis: 60_000, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{
-			{Feature: "transaction.version", MaxVersionLevel: to, UpgradeType: upgradeType},
-		}})
-		c.retryUntil("the broker knows", &kmsg.ApiVersionsRequest{Version: 4, ClientSoftwareName: "a", ClientSoftwareVersion: "1"}, func(resp kmsg.Response) bool {
-			for _, f := range resp.(*kmsg.ApiVersionsResponse).FinalizedFeatures {
-				if f.Name == "transaction.version" {
-					return f.MaxVersionLevel == to
-				}
-			}
-			return to == 0
+		c.call(fmt.Sprint("to level ", to), &kmsg.UpdateFeaturesRequest{
+			Version:       2,
+			TimeoutMillis: 60_000,
+			FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{
+				{Feature: "transaction.version", MaxVersionLevel: to, UpgradeType: upgradeType},
+			},
 		})
+		c.retryUntil("the broker knows",
+			&kmsg.ApiVersionsRequest{Version: 4, ClientSoftwareName: "a", ClientSoftwareVersion: "1"},
+			func(resp kmsg.Response) bool {
+				for _, f := range resp.(*kmsg.ApiVersionsResponse).FinalizedFeatures {
+					if f.Name == "transaction.version" {
+						return f.MaxVersionLevel == to
+					}
+				}
+				return to == 0
+			})
 	}
 	const upgrade, downgrade = 1, 2
 	level(0, downgrade)
@@ -421,7 +455,9 @@ func normalizeTransactions(resp kmsg.Response) {
 	switch r := resp.(type) {
 	case *kmsg.AddPartitionsToTxnResponse:
 		for _, t := range r.Topics {
-			sortBy(t.Partitions, func(p kmsg.AddPartitionsToTxnResponseTopicPartition) string { return sortableNumber(p.Partition) })
+			sortBy(t.Partitions, func(p kmsg.AddPartitionsToTxnResponseTopicPartition) string {
+				return sortableNumber(p.Partition)
+			})
 		}
 		for _, x := range r.Transactions {
 			for _, t := range x.Topics {
@@ -434,7 +470,9 @@ func normalizeTransactions(resp kmsg.Response) {
 	case *kmsg.WriteTxnMarkersResponse:
 		for _, m := range r.Markers {
 			for _, t := range m.Topics {
-				sortBy(t.Partitions, func(p kmsg.WriteTxnMarkersResponseMarkerTopicPartition) string { return sortableNumber(p.Partition) })
+				sortBy(t.Partitions, func(p kmsg.WriteTxnMarkersResponseMarkerTopicPartition) string {
+					return sortableNumber(p.Partition)
+				})
 			}
 		}
 	case *kmsg.DescribeTransactionsResponse:
@@ -445,6 +483,7 @@ func normalizeTransactions(resp kmsg.Response) {
 			sortBy(x.Topics, func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) string { return t.Topic })
 		}
 	case *kmsg.ListTransactionsResponse:
-		sortBy(r.TransactionStates, func(x kmsg.ListTransactionsResponseTransactionState) string { return x.TransactionalID })
+		sortBy(r.TransactionStates,
+			func(x kmsg.ListTransactionsResponseTransactionState) string { return x.TransactionalID })
 	}
 }

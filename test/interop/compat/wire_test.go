@@ -105,8 +105,8 @@ func (c *client) callEachVersion(name string, first, last int16, request func(ve
 	}
 }
 
-// callUnrecorded sends a setup request and returns the response without recording it. It aborts the scenario if there is no
-// response.
+// callUnrecorded sends a setup request and returns the response without recording it. It aborts the scenario if there
+// is no response.
 func (c *client) callUnrecorded(req kmsg.Request) kmsg.Response {
 	resp, err := c.send(req)
 	if err != nil {

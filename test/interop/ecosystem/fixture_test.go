@@ -53,7 +53,8 @@ func TestStreamsConnectAndRegistrySurviveCrashes(t *testing.T) {
 		})
 	}
 	t.Run("three nodes", func(t *testing.T) {
-		cluster := moldautest.StartCluster(t, 3, moldautest.WithConfig("group.streams.heartbeat.interval.ms=1000", "group.streams.min.heartbeat.interval.ms=1000"))
+		cluster := moldautest.StartCluster(t, 3, moldautest.WithConfig("group.streams.heartbeat.interval.ms=1000",
+			"group.streams.min.heartbeat.interval.ms=1000"))
 		testStreamsFailover(fixture{t, &broker{kind: "moldau", cluster: cluster}})
 	})
 }
@@ -78,12 +79,23 @@ func newBroker(t *testing.T, kind string) *broker {
 	s := fixture{t, &broker{kind: kind, kill: func() {}}}
 	install, err := apachekafka.Find()
 	s.must(err)
-	s.Node, err = install.NewNode(apachekafka.Options{LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), Properties: map[string]string{
-		"log.roll.ms": "1000", "log.cleaner.backoff.ms": "500", "log.cleaner.min.cleanable.ratio": "0.01", "log.cleaner.dedupe.buffer.size": "2000000",
-		"broker.heartbeat.interval.ms": "500", "broker.session.timeout.ms": "4000", "auto.create.topics.enable": "false",
-		"group.streams.session.timeout.ms": "15000", "group.streams.min.session.timeout.ms": "15000",
-		"group.streams.heartbeat.interval.ms": "1000", "group.streams.min.heartbeat.interval.ms": "1000",
-	}})
+	s.Node, err = install.NewNode(apachekafka.Options{
+		LogDirs: []string{t.TempDir()},
+		WorkDir: t.TempDir(),
+		Properties: map[string]string{
+			"log.roll.ms":                             "1000",
+			"log.cleaner.backoff.ms":                  "500",
+			"log.cleaner.min.cleanable.ratio":         "0.01",
+			"log.cleaner.dedupe.buffer.size":          "2000000",
+			"broker.heartbeat.interval.ms":            "500",
+			"broker.session.timeout.ms":               "4000",
+			"auto.create.topics.enable":               "false",
+			"group.streams.session.timeout.ms":        "15000",
+			"group.streams.min.session.timeout.ms":    "15000",
+			"group.streams.heartbeat.interval.ms":     "1000",
+			"group.streams.min.heartbeat.interval.ms": "1000",
+		},
+	})
 	s.must(err)
 	if kind == "kafka" {
 		s.must(s.Format(t.Context(), kafka.NewUUID().String(), ""))
@@ -155,7 +167,10 @@ func (s fixture) launch(name string, args ...string) (kill func()) {
 }
 
 func (s fixture) java(args ...string) (kill func()) {
-	flags := []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-Dlog4j2.level=WARN", "-Djava.io.tmpdir=" + s.TempDir(), "-cp", *jars + ":" + *jars + "/*"}
+	flags := []string{
+		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-Dlog4j2.level=WARN",
+		"-Djava.io.tmpdir=" + s.TempDir(), "-cp", *jars + ":" + *jars + "/*",
+	}
 	return s.launch("java", append(flags, args...)...)
 }
 
@@ -172,7 +187,8 @@ func (s fixture) freeAddress() string {
 }
 
 func (s fixture) client(opts ...kgo.Opt) *kgo.Client {
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(s.Addr(), ",")...), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(s.Addr(), ",")...),
+		kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
 	s.must(err)
 	s.Cleanup(cl.Close)
 	return cl
@@ -196,7 +212,8 @@ func (s fixture) eventually(try func(context.Context) error) {
 	}
 }
 
-// checkCompacted returns nil if the first records of a topic have an offset gap, which shows that the topic was compacted.
+// checkCompacted returns nil if the first records of a topic have an offset gap, which shows that the topic was
+// compacted.
 func (s fixture) checkCompacted(ctx context.Context, topic string) error {
 	cl := s.client(kgo.ConsumeTopics(topic), kgo.KeepControlRecords())
 	defer cl.Close()
@@ -242,7 +259,12 @@ type counter struct {
 }
 
 func (s fixture) newCounter(topic string) *counter {
-	return &counter{fixture: s, topic: topic, last: map[string]int{}, cl: s.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))}
+	return &counter{
+		fixture: s,
+		topic:   topic,
+		last:    map[string]int{},
+		cl:      s.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted())),
+	}
 }
 
 func (c *counter) await(total int) {

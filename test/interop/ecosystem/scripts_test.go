@@ -15,22 +15,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// testStreamsWordCount runs a Kafka Streams word count through a crash while input keeps arriving. Each instance starts without
-// local state.
+// testStreamsWordCount runs a Kafka Streams word count through a crash while input keeps arriving. Each instance starts
+// without local state.
 func testStreamsWordCount(s fixture, protocol string) {
 	countWords(s, protocol, func(counts *counter) {
-		crashAndRecover(counts, protocol+"-store-changelog", func() func() { return s.java("Count", s.Addr(), s.TempDir(), protocol, protocol) })
+		crashAndRecover(counts, protocol+"-store-changelog", func() func() {
+			return s.java("Count", s.Addr(), s.TempDir(), protocol, protocol)
+		})
 	})
 }
 
-// testStreamsFailover adds a second instance to a streams group with standby and warm-up replicas. It then kills the group
-// coordinator, and finally the first instance.
+// testStreamsFailover adds a second instance to a streams group with standby and warm-up replicas. It then kills the
+// group coordinator, and finally the first instance.
 func testStreamsFailover(s fixture) {
 	const name = "handover"
 	cl := s.client()
 	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: name, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
-			{Name: "streams.num.standby.replicas", Value: new("1")}, {Name: "streams.num.warmup.replicas", Value: new("1")},
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: name,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "streams.num.standby.replicas", Value: new("1")},
+			{Name: "streams.num.warmup.replicas", Value: new("1")},
 		},
 	}}}).RequestWith(s.Context(), cl)
 	s.must(err)
@@ -40,13 +45,17 @@ func testStreamsFailover(s fixture) {
 	await := func(want ...[3]int) {
 		s.eventually(func(ctx context.Context) error {
 			coordinator := kadm.NewClient(cl).FindGroupCoordinators(ctx, name)[name].NodeID
-			resp, err := (&kmsg.StreamsGroupDescribeRequest{Groups: []string{name}}).RequestWith(ctx, cl.Broker(int(coordinator)))
+			resp, err := (&kmsg.StreamsGroupDescribeRequest{
+				Groups: []string{name},
+			}).RequestWith(ctx, cl.Broker(int(coordinator)))
 			if err != nil {
 				return err
 			}
 			got := make([][3]int, len(resp.Groups[0].Members))
 			for i, m := range resp.Groups[0].Members {
-				for role, list := range [][]kmsg.TaskIDs{m.Assignment.ActiveTasks, m.Assignment.StandbyTasks, m.Assignment.WarmupTasks} {
+				for role, list := range [][]kmsg.TaskIDs{
+					m.Assignment.ActiveTasks, m.Assignment.StandbyTasks, m.Assignment.WarmupTasks,
+				} {
 					for _, ids := range list {
 						got[i][role] += len(ids.Partitions)
 					}
@@ -77,7 +86,8 @@ func testStreamsFailover(s fixture) {
 	})
 }
 
-// testStreamsJoins runs a topology with every kind of internal topic and checks the partition counts that the broker computes.
+// testStreamsJoins runs a topology with every kind of internal topic and checks the partition counts that the broker
+// computes.
 func testStreamsJoins(s fixture) {
 	s.createTopics("joins-left", "joins-global", "joins-out")
 	cl := s.client()
@@ -92,8 +102,13 @@ func testStreamsJoins(s fixture) {
 	topics, err := admin.ListTopics(s.Context())
 	s.must(err)
 	for name, want := range map[string]int{
-		"rekeyed-repartition": 3, "fixed-repartition": 1, "days-changelog": 1, "rows-changelog": 2,
-		"foreign-subscription-registration-topic": 3, "foreign-subscription-store-changelog": 3, "foreign-subscription-response-topic": 2,
+		"rekeyed-repartition":                     3,
+		"fixed-repartition":                       1,
+		"days-changelog":                          1,
+		"rows-changelog":                          2,
+		"foreign-subscription-registration-topic": 3,
+		"foreign-subscription-store-changelog":    3,
+		"foreign-subscription-response-topic":     2,
 	} {
 		if got := len(topics["joins-"+name].Partitions); got != want {
 			s.Errorf("%s has %d partitions, want %d; all topics: %v", name, got, want, topics.Names())
@@ -112,7 +127,9 @@ func countWords(s fixture, name string, meanwhile func(counts *counter)) {
 	sent := make(chan int, 1)
 	go func() {
 		n := 0
-		for ; sending.Err() == nil && producer.ProduceSync(s.Context(), kgo.KeyStringRecord(fmt.Sprint(n), fmt.Sprint("word", n%17))).FirstErr() == nil; n++ {
+		for ; sending.Err() == nil &&
+			producer.ProduceSync(s.Context(), kgo.KeyStringRecord(fmt.Sprint(n), fmt.Sprint("word", n%17))).
+				FirstErr() == nil; n++ {
 			time.Sleep(20 * time.Millisecond)
 		}
 		sent <- n
@@ -149,8 +166,10 @@ func testConnect(s fixture) {
 	address := s.freeAddress()
 	numbers := s.newCounter("numbers")
 	created := false
-	properties := s.file("bootstrap.servers="+s.Addr(), "group.id=connect", "listeners=http://"+address, "exactly.once.source.support=enabled",
-		"key.converter="+converter, "value.converter="+converter, "scheduled.rebalance.max.delay.ms=0", "plugin.discovery=only_scan",
+	properties := s.file("bootstrap.servers="+s.Addr(), "group.id=connect", "listeners=http://"+address,
+		"exactly.once.source.support=enabled",
+		"key.converter="+converter, "value.converter="+converter, "scheduled.rebalance.max.delay.ms=0",
+		"plugin.discovery=only_scan",
 		"config.storage.topic=connect-configs", "config.storage.replication.factor=1",
 		"offset.storage.topic=connect-offsets", "offset.storage.replication.factor=1", "offset.storage.partitions=2",
 		"status.storage.topic=connect-status", "status.storage.replication.factor=1", "status.storage.partitions=2")
@@ -158,7 +177,8 @@ func testConnect(s fixture) {
 		kill := s.java("org.apache.kafka.connect.cli.ConnectDistributed", properties)
 		if !created {
 			s.call("PUT", address+"/connectors/numbers/config",
-				`{"connector.class": "Numbers", "exactly.once.support": "required", "transaction.boundary": "interval", "transaction.boundary.interval.ms": "1000"}`)
+				`{"connector.class": "Numbers", "exactly.once.support": "required", "transaction.boundary": `+
+					`"interval", "transaction.boundary.interval.ms": "1000"}`)
 		}
 		created = true
 		return kill
@@ -176,7 +196,9 @@ func testSchemaRegistry(s fixture) {
 	kill := s.launch(*registry, s.Addr(), port)
 	for _, subject := range []string{"gone", "hidden", "kept"} {
 		for version := range 3 {
-			schema := fmt.Sprintf(`{"type": "record", "name": %q, "fields": [{"name": "f%d", "type": "int", "default": 0}]}`, subject, version)
+			schema := fmt.Sprintf(
+				`{"type": "record", "name": %q, "fields": [{"name": "f%d", "type": "int", "default": 0}]}`,
+				subject, version)
 			s.call("POST", address+"/subjects/"+subject+"/versions", fmt.Sprintf(`{"schema": %q}`, schema))
 		}
 	}
@@ -184,11 +206,14 @@ func testSchemaRegistry(s fixture) {
 		s.call("DELETE", address+"/subjects/"+path, "")
 	}
 	s.eventually(func(ctx context.Context) error {
-		s.call("PUT", address+"/config/kept", `{"compatibility": "FULL"}`) // The repeated write also rolls the active segment, so that it can be compacted.
+		// The repeated write also rolls the active segment, so that it can be compacted.
+		s.call("PUT", address+"/config/kept", `{"compatibility": "FULL"}`)
 		return s.checkCompacted(ctx, "_schemas")
 	})
 	state := func() (all string) {
-		for _, path := range []string{"/subjects", "/subjects/kept/versions", "/subjects/kept/versions/latest", "/schemas/ids/5", "/config/kept"} {
+		for _, path := range []string{
+			"/subjects", "/subjects/kept/versions", "/subjects/kept/versions/latest", "/schemas/ids/5", "/config/kept",
+		} {
 			all += s.call("GET", address+path, "") + "\n"
 		}
 		return all
@@ -197,7 +222,8 @@ func testSchemaRegistry(s fixture) {
 	kill()
 	s.restartBroker()
 	s.launch(*registry, s.Addr(), port)
-	id := s.call("POST", address+"/subjects/new/versions", `{"schema": "\"int\""}`) // The registry only accepts a write after it has read the whole topic.
+	// The registry only accepts a write after it has read the whole topic.
+	id := s.call("POST", address+"/subjects/new/versions", `{"schema": "\"int\""}`)
 	s.call("DELETE", address+"/subjects/new", "")
 	if after := state(); after != before {
 		s.Errorf("registry state before the restart:\n%safter the restart:\n%s", before, after)

@@ -51,10 +51,12 @@ func TestApacheKafkaBrokerJoinsMoldauController(t *testing.T) {
 		}
 	}()
 
-	cl, err := kgo.NewClient(kgo.SeedBrokers(guest.Addr(), controller.Addr()), kgo.ConsumeTopics("there"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(guest.Addr(), controller.Addr()), kgo.ConsumeTopics("there"),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	check(t, err, "client")
 	defer cl.Close()
-	create := kmsg.NewPtrCreateTopicsRequest() // The Kafka broker forwards this request to the controller in an Envelope.
+	// The Kafka broker forwards this request to the controller in an Envelope.
+	create := kmsg.NewPtrCreateTopicsRequest()
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic = "there"
 	topic.NumPartitions = -1
@@ -112,7 +114,11 @@ func TestApacheKafkaQuorumToolAddsAndRemovesVoter(t *testing.T) {
 	id := mkafka.NewUUID().String()
 	t.Setenv("CLUSTER_ID", id)
 	node := func(properties map[string]string) *apachekafka.Node {
-		n, err := kafka.NewNode(apachekafka.Options{LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), Properties: properties})
+		n, err := kafka.NewNode(apachekafka.Options{
+			LogDirs:    []string{t.TempDir()},
+			WorkDir:    t.TempDir(),
+			Properties: properties,
+		})
 		check(t, err, "settings")
 		return n
 	}
@@ -121,7 +127,8 @@ func TestApacheKafkaQuorumToolAddsAndRemovesVoter(t *testing.T) {
 	check(t, err, "start node 1")
 	defer func() { _ = one.Kill() }()
 	second := node(map[string]string{"node.id": "2", "controller.quorum.bootstrap.servers": first.ControllerAddr()})
-	out, err := exec.CommandContext(ctx, binary, "format", "--no-initial-controllers", second.PropertiesFile()).CombinedOutput()
+	out, err := exec.CommandContext(ctx, binary, "format", "--no-initial-controllers", second.PropertiesFile()).
+		CombinedOutput()
 	check(t, err, string(out))
 	started := make(chan error, 1)
 	var two *moldau
@@ -132,7 +139,8 @@ func TestApacheKafkaQuorumToolAddsAndRemovesVoter(t *testing.T) {
 	}()
 	tool := func(args ...string) string {
 		t.Helper()
-		stdout, stderr, err := kafka.RunTool(ctx, apachekafka.QuorumCommand, append([]string{"--bootstrap-controller", first.ControllerAddr()}, args...)...)
+		stdout, stderr, err := kafka.RunTool(ctx, apachekafka.QuorumCommand,
+			append([]string{"--bootstrap-controller", first.ControllerAddr()}, args...)...)
 		check(t, err, stdout+stderr)
 		return stdout
 	}

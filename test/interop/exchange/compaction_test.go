@@ -26,10 +26,14 @@ func TestCompactedLogAndOpenTransactionSurviveBrokerSwitch(t *testing.T) {
 		ch.runBroker(kind, func(ctx context.Context, w *writer) {
 			if i == 0 {
 				w.createTopic(ctx, compactedTopic, 1, map[string]*string{
-					"cleanup.policy": new("compact"), "segment.ms": new("1"), "min.cleanable.dirty.ratio": new("0"), "delete.retention.ms": new("0"),
+					"cleanup.policy":            new("compact"),
+					"segment.ms":                new("1"),
+					"min.cleanable.dirty.ratio": new("0"),
+					"delete.retention.ms":       new("0"),
 				})
 				captureOffsets(ctx, t, w.adm, &brokerState{}) // Fetching offsets creates __consumer_offsets.
-				a.cl = dial(t, ch.node.Addr(), kgo.TransactionalID("accounts"), kgo.TransactionTimeout(10*time.Minute), kgo.DefaultProduceTopic(compactedTopic))
+				a.cl = dial(t, ch.node.Addr(), kgo.TransactionalID("accounts"), kgo.TransactionTimeout(10*time.Minute),
+					kgo.DefaultProduceTopic(compactedTopic))
 			} else {
 				a.check(w.readPartition(ctx, compactedTopic))
 				a.end(ctx, kgo.TryCommit)
@@ -89,7 +93,8 @@ func (a *accounts) check(p *partitionState) {
 		maps.DeleteFunc(values, func(_, value string) bool { return value == shorten(nil) })
 	}
 	if !maps.Equal(got, a.latest) || p.Start != 0 || p.End-p.Stable != int64(len(a.open)) {
-		a.t.Errorf("start offset %d, last stable offset %d, end offset %d, got values\n%v, want\n%v", p.Start, p.Stable, p.End, got, a.latest)
+		a.t.Errorf("start offset %d, last stable offset %d, end offset %d, got values\n%v, want\n%v",
+			p.Start, p.Stable, p.End, got, a.latest)
 	}
 }
 

@@ -69,10 +69,12 @@ func TestDataDirectorySurvivesBrokerSwitch(t *testing.T) {
 				ch.runBroker("moldau", func(ctx context.Context, w *writer) {
 					ch.writeMore(ctx, w)
 					ch.recreateTopic(ctx, w)
-					if ch.kill { // Convert the group to the classic protocol. Apache Kafka converts it back in the next round.
+					if ch.kill {
+						// Convert the group to the classic protocol. Apache Kafka converts it back in the next round.
 						w.consume(ctx, consumerGroup, "codec-zstd")
 					} else {
-						w.consume(ctx, consumerGroup, "codec-zstd", kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer()))
+						w.consume(ctx, consumerGroup, "codec-zstd", kgo.ServerSideBalancer(),
+							kgo.Balancers(kgo.RangeBalancer()))
 					}
 				})
 				if ch.last.ClusterID != id {
@@ -128,7 +130,12 @@ func newChain(t *testing.T, c scenario) *chain {
 		properties["metadata.log.max.record.bytes.between.snapshots"] = "3000"
 	}
 	var err error
-	ch.node, err = kafka.NewNode(apachekafka.Options{LogDirs: ch.dirs, WorkDir: t.TempDir(), StaticVoters: c.static, Properties: properties})
+	ch.node, err = kafka.NewNode(apachekafka.Options{
+		LogDirs:      ch.dirs,
+		WorkDir:      t.TempDir(),
+		StaticVoters: c.static,
+		Properties:   properties,
+	})
 	check(t, err, "settings")
 	return ch
 }
@@ -159,7 +166,8 @@ func (ch *chain) runBroker(kind string, work func(ctx context.Context, w *writer
 	w.cl.Close()
 	ch.stopBroker(b)
 	ch.checkLog(kind, b.Output())
-	ch.t.Logf("round %s: %.1f s for startup and comparison, %.1f s in total", w.round, started.Seconds(), time.Since(began).Seconds())
+	ch.t.Logf("round %s: %.1f s for startup and comparison, %.1f s in total",
+		w.round, started.Seconds(), time.Since(began).Seconds())
 	if ch.t.Failed() {
 		ch.t.FailNow() // Later rounds would only report the same failure again.
 	}
@@ -204,13 +212,17 @@ func (ch *chain) compareWithLast(now *brokerState) {
 	if ch.last.Topics[compactedTopic] != nil {
 		compareCompacted(ch.t, ch.last, now)
 	}
-	compare(ch.t, ch.last, now, func(topic string) bool { return strings.HasPrefix(topic, "__") || topic == openTxnTopic })
+	compare(ch.t, ch.last, now, func(topic string) bool {
+		return strings.HasPrefix(topic, "__") || topic == openTxnTopic
+	})
 }
 
 // logProblems matches log lines that indicate a problem with the data directory. For Apache Kafka it only matches the
 // classes that read the directory, because other classes log unrelated warnings during startup.
-var logProblems = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ (Log|UnifiedLog|LocalLog|ProducerStateManager|KafkaMetadataLog|KafkaRaft|Recording|Snapshot|` +
-	`Metadata|CoordinatorRuntime|GroupMetadata|OffsetMetadata|ShareCoordinatorShard|TransactionState|OffsetIndex|TimeIndex|BrokerMetadata|DynamicConfig|TopicConfig).*$|level=(WARN|ERROR).*$`)
+var logProblems = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ ` +
+	`(Log|UnifiedLog|LocalLog|ProducerStateManager|KafkaMetadataLog|KafkaRaft|Recording|Snapshot|` +
+	`Metadata|CoordinatorRuntime|GroupMetadata|OffsetMetadata|ShareCoordinatorShard|TransactionState|OffsetIndex|` +
+	`TimeIndex|BrokerMetadata|DynamicConfig|TopicConfig).*$|level=(WARN|ERROR).*$`)
 
 // expectedWarnings matches the expected warnings:
 //   - Moldau writes no index files for small segments.

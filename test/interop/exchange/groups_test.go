@@ -28,7 +28,8 @@ func TestGroupStateSurvivesBrokerSwitch(t *testing.T) {
 		t.Skip(kafkaError)
 	}
 	properties := map[string]string{
-		"broker.rack": "süd", "group.share.delivery.count.limit": "10", // The rack is part of the metadata hash of a group's topics, so both brokers must hash it identically.
+		// The rack is part of the metadata hash of a group's topics, so both brokers must hash it identically.
+		"broker.rack": "süd", "group.share.delivery.count.limit": "10",
 		"group.streams.initial.rebalance.delay.ms": "0", "group.streams.num.standby.replicas": "1",
 	}
 	for _, kind := range []string{"group.consumer.", "group.share.", "group.streams."} {
@@ -88,37 +89,67 @@ func (g *groups) begin(ctx context.Context) {
 	created, err := g.adm.CreateTopic(ctx, 3, 1, nil, "jobs")
 	check(g.t, err, "create the topic")
 	g.topicID = created.ID
-	for kind, key := range map[int8]string{0: "share", 2: fmt.Sprintf("share:%v:0", mkafka.UUID(created.ID))} { // FindCoordinator creates the internal topic of each coordinator type.
-		send(ctx, g, &kmsg.FindCoordinatorRequest{CoordinatorType: kind, CoordinatorKeys: []string{key}}, func(r *kmsg.FindCoordinatorResponse) int16 { return r.Coordinators[0].ErrorCode })
+	for kind, key := range map[int8]string{0: "share", 2: fmt.Sprintf("share:%v:0", mkafka.UUID(created.ID))} {
+		// FindCoordinator creates the internal topic of each coordinator type.
+		send(ctx, g, &kmsg.FindCoordinatorRequest{CoordinatorType: kind, CoordinatorKeys: []string{key}},
+			func(r *kmsg.FindCoordinatorResponse) int16 { return r.Coordinators[0].ErrorCode })
 	}
-	send(ctx, g, &kmsg.AlterShareGroupOffsetsRequest{GroupID: "share", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
-		{Topic: "jobs", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: 0}, {Partition: 1}, {Partition: 2}}},
-	}}, func(r *kmsg.AlterShareGroupOffsetsResponse) int16 {
-		if r.ErrorCode != 0 {
-			return r.ErrorCode
-		}
-		return r.Topics[0].Partitions[0].ErrorCode
-	})
+	send(ctx, g,
+		&kmsg.AlterShareGroupOffsetsRequest{GroupID: "share", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+			{
+				Topic: "jobs",
+				Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{
+					{Partition: 0},
+					{Partition: 1},
+					{Partition: 2},
+				},
+			},
+		}}, func(r *kmsg.AlterShareGroupOffsetsResponse) int16 {
+			if r.ErrorCode != 0 {
+				return r.ErrorCode
+			}
+			return r.Topics[0].Partitions[0].ErrorCode
+		})
 }
 
 func (g *groups) join(id string) {
 	topics, none := []string{"jobs"}, []kmsg.TaskIDs{}
 	g.members = append(g.members, &heartbeats{
 		kmsg.ConsumerGroupHeartbeatRequest{
-			Group: "consumer", MemberID: id, InstanceID: &id, RackID: &id, RebalanceTimeoutMillis: 600_000, SubscribedTopicNames: topics,
-			Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{},
+			Group:                  "consumer",
+			MemberID:               id,
+			InstanceID:             &id,
+			RackID:                 &id,
+			RebalanceTimeoutMillis: 600_000,
+			SubscribedTopicNames:   topics,
+			Topics:                 []kmsg.ConsumerGroupHeartbeatRequestTopic{},
 		},
 		kmsg.ShareGroupHeartbeatRequest{GroupID: "share", MemberID: id, RackID: &id, SubscribedTopicNames: topics},
 		kmsg.StreamsGroupHeartbeatRequest{
-			Group: "streams", MemberID: id, ProcessID: &id, RebalanceTimeoutMillis: 600_000, ActiveTasks: none, StandbyTasks: none, WarmupTasks: none,
-			UserEndpoint: &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: id, Port: 40_000},
-			ClientTags:   []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: id}},
-			Topology: &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
-				{SubtopologyID: "0", SourceTopics: topics, RepartitionSinkTopics: []string{"repartition"}},
-				{SubtopologyID: "1", RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "repartition"}}, StateChangelogTopics: []kmsg.TopicInfo{
-					{Topic: "changelog", Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}},
-				}},
-			}},
+			Group:                  "streams",
+			MemberID:               id,
+			ProcessID:              &id,
+			RebalanceTimeoutMillis: 600_000,
+			ActiveTasks:            none,
+			StandbyTasks:           none,
+			WarmupTasks:            none,
+			UserEndpoint:           &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: id, Port: 40_000},
+			ClientTags:             []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: id}},
+			Topology: &kmsg.StreamsGroupHeartbeatRequestTopology{
+				Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
+					{SubtopologyID: "0", SourceTopics: topics, RepartitionSinkTopics: []string{"repartition"}},
+					{
+						SubtopologyID:           "1",
+						RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "repartition"}},
+						StateChangelogTopics: []kmsg.TopicInfo{
+							{
+								Topic:   "changelog",
+								Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}},
+							},
+						},
+					},
+				},
+			},
 		},
 	})
 }
@@ -130,9 +161,12 @@ func (g *groups) awaitStable(ctx context.Context) (described string) {
 		for _, m := range g.members {
 			g.sendHeartbeats(ctx, m)
 		}
-		consumer := send(ctx, g, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"consumer"}}, func(r *kmsg.ConsumerGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
-		share := send(ctx, g, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{"share"}}, func(r *kmsg.ShareGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
-		streams := send(ctx, g, &kmsg.StreamsGroupDescribeRequest{Groups: []string{"streams"}}, func(r *kmsg.StreamsGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
+		consumer := send(ctx, g, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"consumer"}},
+			func(r *kmsg.ConsumerGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
+		share := send(ctx, g, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{"share"}},
+			func(r *kmsg.ShareGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
+		streams := send(ctx, g, &kmsg.StreamsGroupDescribeRequest{Groups: []string{"streams"}},
+			func(r *kmsg.StreamsGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
 		text, err := json.Marshal([]any{consumer, share, streams})
 		check(g.t, err, "print the groups")
 		var tree any
@@ -150,7 +184,8 @@ func (g *groups) sendHeartbeats(ctx context.Context, m *heartbeats) {
 	for _, t := range consumer.Assignment.Topics {
 		m.consumer.Topics = append(m.consumer.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic(t))
 	}
-	m.share.MemberEpoch = send(ctx, g, &m.share, func(r *kmsg.ShareGroupHeartbeatResponse) int16 { return r.ErrorCode }).MemberEpoch
+	m.share.MemberEpoch = send(ctx, g, &m.share,
+		func(r *kmsg.ShareGroupHeartbeatResponse) int16 { return r.ErrorCode }).MemberEpoch
 	streams := send(ctx, g, &m.streams, func(r *kmsg.StreamsGroupHeartbeatResponse) int16 { return r.ErrorCode })
 	m.streams.MemberEpoch, m.streams.Topology = streams.MemberEpoch, nil
 	if streams.ActiveTasks != nil {
@@ -159,9 +194,14 @@ func (g *groups) sendHeartbeats(ctx context.Context, m *heartbeats) {
 	}
 	// Commit an offset, because Kafka only describes the computed partition counts of internal topics after the group's
 	// next write.
-	send(ctx, g, &kmsg.OffsetCommitRequest{Group: "streams", MemberID: streams.MemberID, Generation: streams.MemberEpoch, Topics: []kmsg.OffsetCommitRequestTopic{
-		{Topic: "jobs", TopicID: g.topicID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}},
-	}}, func(r *kmsg.OffsetCommitResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
+	send(ctx, g, &kmsg.OffsetCommitRequest{
+		Group:      "streams",
+		MemberID:   streams.MemberID,
+		Generation: streams.MemberEpoch,
+		Topics: []kmsg.OffsetCommitRequestTopic{
+			{Topic: "jobs", TopicID: g.topicID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}},
+		},
+	}, func(r *kmsg.OffsetCommitResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
 }
 
 // formatSorted formats a JSON value with all lists sorted, because Kafka returns lists in hash map order.
@@ -183,15 +223,24 @@ func formatSorted(tree any) string {
 	return "(" + strings.Join(parts, "\n") + ")"
 }
 
-// processShareRecords produces two records, acquires all available records in the share group, and accepts all of them except offset
-// 0, which it releases.
+// processShareRecords produces two records, acquires all available records in the share group, and accepts all of them
+// except offset 0, which it releases.
 func (g *groups) processShareRecords(ctx context.Context, round int64) {
 	const accept, release = 1, 2
 	check(g.t, g.cl.ProduceSync(ctx, &kgo.Record{Topic: "jobs"}, &kgo.Record{Topic: "jobs"}).FirstErr(), "produce")
 	deliveries, last := map[int64]int16{}, 2*round+1
 	fetch := &kmsg.ShareFetchRequest{
-		GroupID: new("share"), MemberID: &g.members[0].share.MemberID, MaxWaitMillis: 500, MinBytes: 1, MaxBytes: 1 << 20, MaxRecords: 100, BatchSize: 100,
-		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: g.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}},
+		GroupID:       new("share"),
+		MemberID:      &g.members[0].share.MemberID,
+		MaxWaitMillis: 500,
+		MinBytes:      1,
+		MaxBytes:      1 << 20,
+		MaxRecords:    100,
+		BatchSize:     100,
+		Topics: []kmsg.ShareFetchRequestTopic{{
+			TopicID:    g.topicID,
+			Partitions: []kmsg.ShareFetchRequestTopicPartition{{}},
+		}},
 	}
 	g.poll(ctx, "the records", func() bool {
 		for _, t := range send(ctx, g, fetch, func(r *kmsg.ShareFetchResponse) int16 { return r.ErrorCode }).Topics {
@@ -209,11 +258,15 @@ func (g *groups) processShareRecords(ctx context.Context, round int64) {
 	}
 	send(ctx, g, &kmsg.ShareAcknowledgeRequest{
 		GroupID: fetch.GroupID, MemberID: fetch.MemberID, ShareSessionEpoch: fetch.ShareSessionEpoch,
-		Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: g.topicID, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{{
-			AcknowledgementBatches: []kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{
-				{AcknowledgeTypes: []int8{release}}, {FirstOffset: max(last-1, 1), LastOffset: last, AcknowledgeTypes: []int8{accept}},
-			},
-		}}}},
+		Topics: []kmsg.ShareAcknowledgeRequestTopic{{
+			TopicID: g.topicID,
+			Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{{
+				AcknowledgementBatches: []kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{
+					{AcknowledgeTypes: []int8{release}},
+					{FirstOffset: max(last-1, 1), LastOffset: last, AcknowledgeTypes: []int8{accept}},
+				},
+			}},
+		}},
 	}, func(r *kmsg.ShareAcknowledgeResponse) int16 {
 		check(g.t, kerr.ErrorForCode(r.ErrorCode), "the share session")
 		return r.Topics[0].Partitions[0].ErrorCode

@@ -65,7 +65,9 @@ func (p *pinnedProducer) batch(sequence int32) record.Batch {
 	return b.Build()
 }
 
-func (p *pinnedProducer) produce(ctx context.Context, t *testing.T, w *writer, b record.Batch) (code int16, offset int64) {
+func (p *pinnedProducer) produce(
+	ctx context.Context, t *testing.T, w *writer, b record.Batch,
+) (code int16, offset int64) {
 	t.Helper()
 	meta, err := w.adm.Metadata(ctx, pinnedTopic)
 	check(t, err, "metadata")

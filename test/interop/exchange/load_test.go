@@ -19,11 +19,13 @@ import (
 
 // These are the topics that the tests use.
 const (
-	txnTopic       = "transactions"     // txnTopic contains committed and aborted transactions, and no open transaction.
+	// txnTopic contains committed and aborted transactions, and no open transaction.
+	txnTopic       = "transactions"
 	openTxnTopic   = "open-transaction" // openTxnTopic contains a transaction that its producer never ends.
 	compactedTopic = "compacted"
 	deletedTopic   = "deleted"
-	recreatedTopic = "reborn"  // recreatedTopic is created with custom configs, then deleted and re-created without them.
+	// recreatedTopic is created with custom configs, then deleted and re-created without them.
+	recreatedTopic = "reborn"
 	trimmedTopic   = "trimmed" // The oldest records of trimmedTopic are deleted with DeleteRecords.
 	appendTime     = "log-append-time"
 	pinnedTopic    = "idempotent" // pinnedTopic is written by one idempotent producer across all broker restarts.
@@ -31,9 +33,11 @@ const (
 
 // These are the groups that the tests use.
 const (
-	classicGroup  = "classic"    // classicGroup uses the classic group protocol. Its members join and leave.
-	simpleGroup   = "memberless" // simpleGroup only has offsets that an admin client committed. Its name has a negative hash code, which tests the mapping to a partition of __consumer_offsets.
-	consumerGroup = "consumer"   // consumerGroup uses the consumer group protocol of KIP-848.
+	classicGroup = "classic" // classicGroup uses the classic group protocol. Its members join and leave.
+	// simpleGroup only has offsets that an admin client committed. Its name has a negative hash code, which tests the
+	// mapping to a partition of __consumer_offsets.
+	simpleGroup   = "memberless"
+	consumerGroup = "consumer" // consumerGroup uses the consumer group protocol of KIP-848.
 )
 
 var groupNames = []string{classicGroup, simpleGroup, consumerGroup}
@@ -46,7 +50,10 @@ var codecs = map[string]kgo.CompressionCodec{
 
 // smallSegments is a topic configuration with the smallest segment size that Kafka allows, so that little data fills
 // several segments.
-var smallSegments = map[string]*string{"segment.bytes": kadm.StringPtr("1048576"), "index.interval.bytes": kadm.StringPtr("2048")}
+var smallSegments = map[string]*string{
+	"segment.bytes":        kadm.StringPtr("1048576"),
+	"index.interval.bytes": kadm.StringPtr("2048"),
+}
 
 // writer writes test data to the currently running broker.
 type writer struct {
@@ -79,10 +86,14 @@ func (w *writer) createTopics(ctx context.Context) {
 	}
 	w.createTopic(ctx, deletedTopic, 1, nil)
 	w.createTopic(ctx, appendTime, 1, map[string]*string{
-		"message.timestamp.type": kadm.StringPtr("LogAppendTime"), "compression.type": kadm.StringPtr("zstd"), "segment.bytes": kadm.StringPtr("1048576"),
+		"message.timestamp.type": kadm.StringPtr("LogAppendTime"),
+		"compression.type":       kadm.StringPtr("zstd"),
+		"segment.bytes":          kadm.StringPtr("1048576"),
 	})
 	w.createTopic(ctx, compactedTopic, 1, map[string]*string{
-		"cleanup.policy": kadm.StringPtr("compact"), "segment.bytes": kadm.StringPtr("1048576"), "min.cleanable.dirty.ratio": kadm.StringPtr("0.01"),
+		"cleanup.policy":            kadm.StringPtr("compact"),
+		"segment.bytes":             kadm.StringPtr("1048576"),
+		"min.cleanable.dirty.ratio": kadm.StringPtr("0.01"),
 	})
 }
 
@@ -142,13 +153,17 @@ func (w *writer) produceAll(ctx context.Context, bytes int) {
 // writeTransactions writes alternately committed and aborted transactions with one transactional ID.
 func (w *writer) writeTransactions(ctx context.Context) {
 	w.t.Helper()
-	cl := dial(w.t, w.cl.OptValue(kgo.SeedBrokers).([]string)[0], kgo.TransactionalID("exchange"), kgo.DefaultProduceTopic(txnTopic))
+	cl := dial(w.t, w.cl.OptValue(kgo.SeedBrokers).([]string)[0], kgo.TransactionalID("exchange"),
+		kgo.DefaultProduceTopic(txnTopic))
 	defer cl.Close()
 	for i := range 6 {
 		check(w.t, cl.BeginTransaction(), "begin")
 		end := kgo.TransactionEndTry(i%2 == 0)
 		for j := range 5 {
-			r := &kgo.Record{Key: fmt.Appendf(nil, "%s-%d", w.round, i), Value: fmt.Appendf(nil, "%d committed %t", j, bool(end))}
+			r := &kgo.Record{
+				Key:   fmt.Appendf(nil, "%s-%d", w.round, i),
+				Value: fmt.Appendf(nil, "%d committed %t", j, bool(end)),
+			}
 			check(w.t, cl.ProduceSync(ctx, r).FirstErr(), "produce in a transaction")
 		}
 		check(w.t, cl.EndTransaction(ctx, end), "end")
@@ -173,7 +188,8 @@ func (w *writer) awaitStable(ctx context.Context, topic string) {
 // openTransaction begins a transaction and leaves it open.
 func (w *writer) openTransaction(ctx context.Context) {
 	w.t.Helper()
-	cl := dial(w.t, w.cl.OptValue(kgo.SeedBrokers).([]string)[0], kgo.TransactionalID("open "+w.round), kgo.DefaultProduceTopic(openTxnTopic), kgo.TransactionTimeout(10*time.Minute))
+	cl := dial(w.t, w.cl.OptValue(kgo.SeedBrokers).([]string)[0], kgo.TransactionalID("open "+w.round),
+		kgo.DefaultProduceTopic(openTxnTopic), kgo.TransactionTimeout(10*time.Minute))
 	check(w.t, cl.BeginTransaction(), "begin")
 	check(w.t, cl.ProduceSync(ctx, kgo.StringRecord("in doubt "+w.round)).FirstErr(), "produce in a transaction")
 	w.produce(ctx, openTxnTopic, 1, 10_000)
@@ -184,7 +200,8 @@ func (w *writer) openTransaction(ctx context.Context) {
 func (w *writer) consume(ctx context.Context, group, topic string, opts ...kgo.Opt) int64 {
 	w.t.Helper()
 	cl := dial(w.t, w.cl.OptValue(kgo.SeedBrokers).([]string)[0], append([]kgo.Opt{
-		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(),
+		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.DisableAutoCommit(),
 		kgo.FetchMaxPartitionBytes(50_000), kgo.FetchMaxBytes(100_000), kgo.MaxConcurrentFetches(1),
 	}, opts...)...)
 	first := int64(-1)
@@ -240,7 +257,8 @@ func (w *writer) deleteTopic(ctx context.Context, name string) {
 
 func (w *writer) alterTopic(ctx context.Context, topic, key, value string) {
 	w.t.Helper()
-	resps, err := w.adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: key, Value: &value}}, topic)
+	resps, err := w.adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: key, Value: &value}},
+		topic)
 	check(w.t, err, "alter "+topic)
 	for _, r := range resps {
 		check(w.t, r.Err, "alter "+topic)
@@ -249,7 +267,8 @@ func (w *writer) alterTopic(ctx context.Context, topic, key, value string) {
 
 func (w *writer) alterBroker(ctx context.Context, key, value string, brokers ...int32) {
 	w.t.Helper()
-	resps, err := w.adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: key, Value: &value}}, brokers...)
+	resps, err := w.adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: key, Value: &value}},
+		brokers...)
 	check(w.t, err, "alter broker")
 	for _, r := range resps {
 		check(w.t, r.Err, "alter broker")

@@ -50,8 +50,12 @@ type moldau struct {
 
 // startMoldau starts moldau with the given server.properties and waits until it is ready.
 func startMoldau(ctx context.Context, properties string) (*moldau, error) {
-	m := &moldau{cmd: exec.Command(binary, "start", properties, "--override", "moldau.http.listener="), exited: make(chan struct{})}
-	m.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") }) // The node would read inherited KAFKA_ variables as settings.
+	m := &moldau{
+		cmd:    exec.Command(binary, "start", properties, "--override", "moldau.http.listener="),
+		exited: make(chan struct{}),
+	}
+	// The node would read inherited KAFKA_ variables as settings.
+	m.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") })
 	stderr, err := m.cmd.StderrPipe()
 	if err != nil {
 		return nil, err

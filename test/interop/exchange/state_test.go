@@ -24,9 +24,10 @@ import (
 
 // brokerState is the client-visible state of a broker, which must survive a switch to the other broker.
 type brokerState struct {
-	ClusterID     string
-	Topics        map[string]*topicState
-	Offsets       map[string]string // Offsets maps "group topic-partition" to the committed offset, leader epoch and metadata.
+	ClusterID string
+	Topics    map[string]*topicState
+	// Offsets maps "group topic-partition" to the committed offset, leader epoch and metadata.
+	Offsets       map[string]string
 	BrokerConfigs map[string]string // BrokerConfigs maps "broker key" to the value of a dynamic broker config.
 	Features      map[string]int16  // Features maps feature names to finalized levels.
 }
@@ -62,13 +63,22 @@ func capture(ctx context.Context, t *testing.T, addr string) *brokerState {
 	adm := kadm.NewClient(cl)
 	meta, err := adm.Metadata(ctx)
 	check(t, err, "metadata")
-	w := &brokerState{ClusterID: meta.Cluster, Topics: map[string]*topicState{}, Offsets: map[string]string{}, BrokerConfigs: map[string]string{}}
+	w := &brokerState{
+		ClusterID:     meta.Cluster,
+		Topics:        map[string]*topicState{},
+		Offsets:       map[string]string{},
+		BrokerConfigs: map[string]string{},
+	}
 	names := meta.Topics.Names()
 	configs, err := adm.DescribeTopicConfigs(ctx, names...)
 	check(t, err, "describe topic configs")
 	for name, topic := range meta.Topics {
 		check(t, topic.Err, "metadata of "+name)
-		state := &topicState{ID: topic.ID.String(), Configs: map[string]string{}, Partitions: map[int32]*partitionState{}}
+		state := &topicState{
+			ID:         topic.ID.String(),
+			Configs:    map[string]string{},
+			Partitions: map[int32]*partitionState{},
+		}
 		for _, c := range configs {
 			check(t, c.Err, "configs of "+c.Name)
 			for _, entry := range c.Configs {
@@ -102,7 +112,8 @@ func captureBrokerConfigs(ctx context.Context, t *testing.T, adm *kadm.Client, w
 		for _, resource := range resources {
 			check(t, resource.Err, "broker configs")
 			for _, c := range resource.Configs {
-				if c.Source == kmsg.ConfigSourceDynamicBrokerConfig || c.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig {
+				if c.Source == kmsg.ConfigSourceDynamicBrokerConfig ||
+					c.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig {
 					w.BrokerConfigs[fmt.Sprintf("%q %s", resource.Name, c.Key)] = c.MaybeValue()
 				}
 			}
@@ -120,12 +131,15 @@ func captureOffsets(ctx context.Context, t *testing.T, adm *kadm.Client, w *brok
 		check(t, err, "offsets of "+name)
 		offsets.Each(func(o kadm.OffsetResponse) {
 			check(t, o.Err, "offsets of "+name)
-			w.Offsets[fmt.Sprintf("%s %s-%d", name, o.Topic, o.Partition)] = fmt.Sprintf("%d epoch %d %q", o.At, o.LeaderEpoch, o.Metadata)
+			w.Offsets[fmt.Sprintf("%s %s-%d",
+				name, o.Topic, o.Partition)] = fmt.Sprintf("%d epoch %d %q", o.At, o.LeaderEpoch, o.Metadata)
 		})
 	}
 }
 
-func capturePartition(ctx context.Context, t *testing.T, cl *kgo.Client, topic string, id kadm.TopicID, partition int32) *partitionState {
+func capturePartition(
+	ctx context.Context, t *testing.T, cl *kgo.Client, topic string, id kadm.TopicID, partition int32,
+) *partitionState {
 	t.Helper()
 	adm := kadm.NewClient(cl)
 	at := func(list func(context.Context, ...string) (kadm.ListedOffsets, error)) int64 {
@@ -137,7 +151,12 @@ func capturePartition(ctx context.Context, t *testing.T, cl *kgo.Client, topic s
 		}
 		return o.Offset
 	}
-	s := &partitionState{Start: at(adm.ListStartOffsets), Stable: at(adm.ListCommittedOffsets), End: at(adm.ListEndOffsets), EpochEnds: map[int32]string{}}
+	s := &partitionState{
+		Start:     at(adm.ListStartOffsets),
+		Stable:    at(adm.ListCommittedOffsets),
+		End:       at(adm.ListEndOffsets),
+		EpochEnds: map[int32]string{},
+	}
 	s.Records = fetchAll(ctx, t, cl, topic, id, partition, kgo.ReadUncommitted(), s.Start, s.End)
 	s.Committed = fetchAll(ctx, t, cl, topic, id, partition, kgo.ReadCommitted(), s.Start, s.Stable)
 	for _, r := range s.Records {
@@ -157,7 +176,16 @@ func capturePartition(ctx context.Context, t *testing.T, cl *kgo.Client, topic s
 
 // fetchAll reads a range of a partition with raw Fetch requests. Unlike a consumer, this exposes the fetch position
 // even if the last records are filtered out.
-func fetchAll(ctx context.Context, t *testing.T, cl *kgo.Client, topic string, id kadm.TopicID, partition int32, isolation kgo.IsolationLevel, from, to int64) []recordState {
+func fetchAll(
+	ctx context.Context,
+	t *testing.T,
+	cl *kgo.Client,
+	topic string,
+	id kadm.TopicID,
+	partition int32,
+	isolation kgo.IsolationLevel,
+	from, to int64,
+) []recordState {
 	t.Helper()
 	records := []recordState{}
 	for at := from; at < to; {
@@ -211,8 +239,13 @@ func stateOf(r *kgo.Record) recordState {
 		fmt.Fprintf(&headers, "%s=%q ", h.Key, h.Value)
 	}
 	return recordState{
-		Offset: r.Offset, Timestamp: r.Timestamp.UnixMilli(), LeaderEpoch: r.LeaderEpoch, Attributes: fmt.Sprintf("%08b", attributesOf(r)),
-		Key: shorten(r.Key), Value: shorten(r.Value), Headers: headers.String(),
+		Offset:      r.Offset,
+		Timestamp:   r.Timestamp.UnixMilli(),
+		LeaderEpoch: r.LeaderEpoch,
+		Attributes:  fmt.Sprintf("%08b", attributesOf(r)),
+		Key:         shorten(r.Key),
+		Value:       shorten(r.Value),
+		Headers:     headers.String(),
 	}
 }
 
@@ -327,7 +360,8 @@ func compareTopic(t *testing.T, name string, b, a *topicState) {
 		if ap == nil {
 			continue
 		}
-		if bp.Start != ap.Start || bp.Stable != ap.Stable || bp.End != ap.End || !maps.Equal(bp.EpochEnds, ap.EpochEnds) {
+		if bp.Start != ap.Start || bp.Stable != ap.Stable || bp.End != ap.End ||
+			!maps.Equal(bp.EpochEnds, ap.EpochEnds) {
 			t.Errorf("%s-%d: start, stable, end: were %d %d %d %v, are %d %d %d %v", name, id,
 				bp.Start, bp.Stable, bp.End, bp.EpochEnds, ap.Start, ap.Stable, ap.End, ap.EpochEnds)
 		}
@@ -349,7 +383,8 @@ func compareRecords(t *testing.T, where string, before, after []recordState) {
 	}
 }
 
-// withoutLaterRecords returns a copy of the later state a without the records that were appended after the earlier state b.
+// withoutLaterRecords returns a copy of the later state a without the records that were appended after the earlier
+// state b.
 func withoutLaterRecords(b, a *topicState) *topicState {
 	cut := &topicState{ID: a.ID, Configs: a.Configs, Partitions: map[int32]*partitionState{}}
 	for id, ap := range a.Partitions {

@@ -21,7 +21,8 @@ import (
 // from joining, and the brokers that do join must respect them.
 func TestMoldauBrokerJoinsKafkaClusterWithACLs(t *testing.T) {
 	c := newCluster(t, static, map[string]string{
-		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true",
+		"authorizer.class.name":          "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found": "true",
 	}, "broker,controller")
 	kafkaNode := c.nodes[0]
 	c.formatAndStart(kafkaNode)
@@ -35,7 +36,10 @@ func TestMoldauBrokerJoinsKafkaClusterWithACLs(t *testing.T) {
 	})
 
 	join := func(args ...string) (*moldau.Process, error) {
-		cmd := exec.CommandContext(c.ctx, binary, append([]string{"start", "-o", "controller.quorum.bootstrap.servers=" + kafkaNode.controller, "-o", "listeners=PLAINTEXT://127.0.0.1:0", "-o", "moldau.http.listener="}, args...)...)
+		cmd := exec.CommandContext(c.ctx, binary, append([]string{
+			"start", "-o", "controller.quorum.bootstrap.servers=" + kafkaNode.controller, "-o",
+			"listeners=PLAINTEXT://127.0.0.1:0", "-o", "moldau.http.listener=",
+		}, args...)...)
 		cmd.Dir = t.TempDir()
 		p, err := moldau.Run(cmd, nil)
 		check(t, err, "start moldau")
@@ -64,7 +68,8 @@ func TestMoldauBrokerJoinsKafkaClusterWithACLs(t *testing.T) {
 	}
 
 	// A Moldau broker with an authorizer enforces the ACLs that Apache Kafka has written.
-	p, err = join("-o", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "-o", "allow.everyone.if.no.acl.found=true")
+	p, err = join("-o", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "-o",
+		"allow.everyone.if.no.acl.found=true")
 	check(t, err, "join with the authorizer")
 	check(t, cl.UpdateSeedBrokers(p.Addr()), "update the seed brokers")
 	req := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("secret")}, {Topic: new("table")}}}
@@ -82,8 +87,9 @@ func createCompactedTopicACLsAndGroup(c *cluster) {
 	admin := kadm.NewClient(cl)
 	_, err := admin.CreateTopic(c.ctx, 1, 1, map[string]*string{"cleanup.policy": new("compact")}, "table")
 	check(c.t, err, "create a compacted topic")
-	_, err = admin.CreateACLs(c.ctx, kadm.NewACLs().Topics("secret").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpAll).
-		Allow("User:*").AllowHosts("*").Deny("User:ANONYMOUS").DenyHosts("127.0.0.1"))
+	_, err = admin.CreateACLs(c.ctx,
+		kadm.NewACLs().Topics("secret").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpAll).
+			Allow("User:*").AllowHosts("*").Deny("User:ANONYMOUS").DenyHosts("127.0.0.1"))
 	check(c.t, err, "create ACLs")
 	c.eventually(func() error {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()

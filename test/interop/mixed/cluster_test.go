@@ -92,14 +92,26 @@ func newCluster(t *testing.T, quorum quorumKind, properties map[string]string, r
 	for i, role := range roles {
 		n := &node{id: i + 1, roles: role, dir: t.TempDir(), addr: addresses[2*i], controller: addresses[2*i+1]}
 		all := map[string]string{
-			"node.id": fmt.Sprint(n.id), "process.roles": role, string(quorum): strings.Join(controllers, ","), "moldau.http.listener": "",
-			"listeners":    strings.NewReplacer("broker", "PLAINTEXT://"+n.addr, "controller", "CONTROLLER://"+n.controller).Replace(role),
-			snapshotsEvery: fmt.Sprint(1000 + 900*i), // Use a different interval on each node, so that their snapshots differ.
+			"node.id":              fmt.Sprint(n.id),
+			"process.roles":        role,
+			string(quorum):         strings.Join(controllers, ","),
+			"moldau.http.listener": "",
+			"listeners": strings.NewReplacer("broker", "PLAINTEXT://"+n.addr, "controller",
+				"CONTROLLER://"+n.controller).Replace(role),
+			// Use a different interval on each node, so that their snapshots differ.
+			snapshotsEvery: fmt.Sprint(1000 + 900*i),
 			// These timeouts are long because several JVMs start slowly on a busy machine.
-			"initial.broker.registration.timeout.ms": "900000", "controller.quorum.fetch.timeout.ms": "4000", "log.cleaner.dedupe.buffer.size": "2000000",
+			"initial.broker.registration.timeout.ms": "900000",
+			"controller.quorum.fetch.timeout.ms":     "4000",
+			"log.cleaner.dedupe.buffer.size":         "2000000",
 		}
 		maps.Copy(all, properties)
-		n.settings, err = install.NewNode(apachekafka.Options{LogDirs: []string{n.dir}, WorkDir: t.TempDir(), StaticVoters: quorum == static, Properties: all})
+		n.settings, err = install.NewNode(apachekafka.Options{
+			LogDirs:      []string{n.dir},
+			WorkDir:      t.TempDir(),
+			StaticVoters: quorum == static,
+			Properties:   all,
+		})
 		check(t, err, "settings")
 		c.nodes = append(c.nodes, n)
 	}
@@ -114,7 +126,10 @@ func (c *cluster) logf(format string, args ...any) {
 // formatAndStart formats the nodes with Apache Kafka's storage tool and starts them as Apache Kafka nodes.
 func (c *cluster) formatAndStart(nodes ...*node) {
 	for _, n := range nodes {
-		args := []string{"format", "--cluster-id", "MoldauMixedCluster0001", "--release-version", c.release, "--config", n.settings.PropertiesFile()}
+		args := []string{
+			"format", "--cluster-id", "MoldauMixedCluster0001", "--release-version", c.release, "--config",
+			n.settings.PropertiesFile(),
+		}
 		if n.roles != "broker" && len(c.initial) > 0 {
 			args = append(args, "--initial-controllers", strings.Join(c.initial, ","))
 		}

@@ -29,13 +29,16 @@ import (
 // controllers migrate in both directions and while metadata.version changes.
 func TestDynamicQuorumMigratesToMoldauAndBack(t *testing.T) {
 	properties := maps.Clone(replicated)
-	properties["broker.session.timeout.ms"] = "60000" // Use a long session, because a slow JVM that gets fenced cannot be unfenced while no controller is active.
-	c := newCluster(t, dynamic, properties, "controller", "controller", "controller", "broker", "broker", "broker", "broker")
+	// Use a long session, because a slow JVM that gets fenced cannot be unfenced while no controller is active.
+	properties["broker.session.timeout.ms"] = "60000"
+	c := newCluster(t, dynamic, properties, "controller", "controller", "controller", "broker", "broker",
+		"broker", "broker")
 	controllers := c.nodes[:3]
 	kafkaBrokers := c.nodes[3:5]
 	moldauBrokers := c.nodes[5:]
 	c.release = "4.3"
-	c.formatAndStart(controllers...) // Start the controllers first. A Kafka broker that sees the very first leader fail may never learn the voter set.
+	// Start the controllers first. A Kafka broker that sees the very first leader fail may never learn the voter set.
+	c.formatAndStart(controllers...)
 	m := beginMigration(c, kafkaBrokers)
 
 	c.start(byMoldau, moldauBrokers...)
@@ -95,17 +98,26 @@ type migration struct {
 func beginMigration(c *cluster, brokers []*node) *migration {
 	c.formatAndStart(brokers...)
 	m := &migration{
-		cluster: c, serving: brokers, admin: kadm.NewClient(c.client()), ledger: history.NewLedger(), commits: history.NewCommits(),
-		stored: map[history.Partition]map[int64]record.Batch{},
+		cluster: c,
+		serving: brokers,
+		admin:   kadm.NewClient(c.client()),
+		ledger:  history.NewLedger(),
+		commits: history.NewCommits(),
+		stored:  map[history.Partition]map[int64]record.Batch{},
 	}
 	m.create(loadTopic, loadPartitions)
 	producer := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))
-	consumer := c.client(kgo.ConsumeTopics(loadTopic), kgo.ConsumerGroup(loadGroup), kgo.DisableAutoCommit(), kgo.FetchMaxWait(500*time.Millisecond))
+	consumer := c.client(kgo.ConsumeTopics(loadTopic), kgo.ConsumerGroup(loadGroup), kgo.DisableAutoCommit(),
+		kgo.FetchMaxWait(500*time.Millisecond))
 	ctx, cancel := context.WithCancel(c.ctx)
 	var load sync.WaitGroup
 	load.Go(func() {
 		m.ledger.Produce(ctx, producer, history.SteadyProducer{
-			Name: "producer", Topic: loadTopic, Partitions: loadPartitions, Interval: 20 * time.Millisecond, Fail: func(err error) {
+			Name:       "producer",
+			Topic:      loadTopic,
+			Partitions: loadPartitions,
+			Interval:   20 * time.Millisecond,
+			Fail: func(err error) {
 				if c.ctx.Err() == nil {
 					c.t.Error(err)
 				}
@@ -131,7 +143,10 @@ func beginMigration(c *cluster, brokers []*node) *migration {
 func (m *migration) consume(ctx context.Context, cl *kgo.Client) {
 	deliveries := history.NewDeliveries()
 	of := func(r *kgo.Record) history.GroupPartition {
-		return history.GroupPartition{Group: loadGroup, Partition: history.Partition{Topic: r.Topic, Partition: r.Partition}}
+		return history.GroupPartition{
+			Group:     loadGroup,
+			Partition: history.Partition{Topic: r.Topic, Partition: r.Partition},
+		}
 	}
 	for pace := time.Tick(100 * time.Millisecond); ctx.Err() == nil; <-pace {
 		records := cl.PollFetches(ctx).Records()
@@ -184,7 +199,8 @@ func (m *migration) drain(to []*node) {
 }
 
 func (m *migration) decommission(brokers []*node) {
-	m.run("partitions", "move", "--from", ids(brokers), "--yes") // Move the partitions of topics that were created since the brokers were drained.
+	// Move the partitions of topics that were created since the brokers were drained.
+	m.run("partitions", "move", "--from", ids(brokers), "--yes")
 	m.stop(brokers...)
 	for _, n := range brokers {
 		m.run("cluster", "unregister", fmt.Sprint(n.id))
@@ -222,7 +238,8 @@ func (m *migration) checkWithKafkaTools(n *node) {
 	}
 	snapshots, err := filepath.Glob(filepath.Join(dir, "*.checkpoint"))
 	check(m.t, err, "list the snapshots")
-	topics, _, err := m.kafka.RunTool(m.ctx, apachekafka.MetadataShell, "--snapshot", slices.Max(snapshots), "ls", "/image/topics/byName")
+	topics, _, err := m.kafka.RunTool(m.ctx, apachekafka.MetadataShell, "--snapshot", slices.Max(snapshots), "ls",
+		"/image/topics/byName")
 	if newest := m.markerTopics[len(m.markerTopics)-1]; err != nil || !strings.Contains(topics, newest) {
 		m.t.Errorf("the metadata shell does not find %s: %v\n%s", newest, err, topics)
 	}
@@ -236,7 +253,8 @@ func (m *migration) awaitProgress() {
 		for i := range int32(loadPartitions) {
 			p := history.Partition{Topic: loadTopic, Partition: i}
 			if at := committed[history.GroupPartition{Group: loadGroup, Partition: p}]; at < ends[p]+5 {
-				return fmt.Errorf("%v makes no progress: acknowledged up to %d, committed %d", p, m.ledger.AckedEndOffsets()[p], at)
+				return fmt.Errorf("%v makes no progress: acknowledged up to %d, committed %d",
+					p, m.ledger.AckedEndOffsets()[p], at)
 			}
 		}
 		return nil
@@ -271,7 +289,9 @@ func (m *migration) compareCommits() error {
 	g := history.GroupPartition{Group: fmt.Sprint("once-", len(before)), Partition: history.Partition{Topic: loadTopic}}
 	at := int64(len(before))
 	m.commits.Attempt(g, at)
-	err := m.admin.CommitAllOffsets(m.ctx, g.Group, kadm.Offsets{loadTopic: {0: {Topic: loadTopic, At: at, LeaderEpoch: -1}}})
+	err := m.admin.CommitAllOffsets(m.ctx, g.Group, kadm.Offsets{
+		loadTopic: {0: {Topic: loadTopic, At: at, LeaderEpoch: -1}},
+	})
 	if err == nil {
 		m.commits.Acked(g, at)
 	}
@@ -298,7 +318,8 @@ func (m *migration) compareFiles(p history.Partition, end int64) error {
 		}
 	}
 	if complete != 2 {
-		return fmt.Errorf("%v: %d of the nodes %s have the log up to offset %d, want 2", p, complete, ids(m.serving), end)
+		return fmt.Errorf("%v: %d of the nodes %s have the log up to offset %d, want 2",
+			p, complete, ids(m.serving), end)
 	}
 	return nil
 }

@@ -49,7 +49,10 @@ const snapshotsEvery = "metadata.log.max.record.bytes.between.snapshots"
 
 // withEachController runs a test once with an Apache Kafka controller and once with a Moldau controller.
 func withEachController(t *testing.T, test func(ctx context.Context, t *testing.T, c controller)) {
-	for name, configure := range map[string]func(ctx context.Context, t *testing.T) controller{"Apache Kafka": kafkaController, "Moldau": moldauController} {
+	for name, configure := range map[string]func(ctx context.Context, t *testing.T) controller{
+		"Apache Kafka": kafkaController,
+		"Moldau":       moldauController,
+	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 			defer cancel()
@@ -63,26 +66,34 @@ func kafkaController(ctx context.Context, t *testing.T) controller {
 	if err != nil {
 		t.Skip(err)
 	}
-	node, err := kafka.NewNode(apachekafka.Options{LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), ControllerOnly: true, Properties: map[string]string{
-		snapshotsEvery: "2000",
-	}})
+	node, err := kafka.NewNode(apachekafka.Options{
+		LogDirs:        []string{t.TempDir()},
+		WorkDir:        t.TempDir(),
+		ControllerOnly: true,
+		Properties: map[string]string{
+			snapshotsEvery: "2000",
+		},
+	})
 	check(t, err, "settings of the controller")
 	check(t, node.Format(ctx, "MoldauMixedCluster0001", ""), "format the controller")
-	return controller{node.ControllerAddr(), 9 * time.Second, func(ctx context.Context) (func(context.Context) error, error) {
-		p, err := node.Start(ctx)
-		if err != nil {
-			return nil, err
-		}
-		t.Cleanup(func() { _ = p.Kill() })
-		return p.Stop, nil
-	}}
+	return controller{
+		node.ControllerAddr(), 9 * time.Second, func(ctx context.Context) (func(context.Context) error, error) {
+			p, err := node.Start(ctx)
+			if err != nil {
+				return nil, err
+			}
+			t.Cleanup(func() { _ = p.Kill() })
+			return p.Stop, nil
+		},
+	}
 }
 
 func moldauController(_ context.Context, t *testing.T) controller {
 	addresses, err := moldau.FreeAddresses(1)
 	check(t, err, "find a port")
 	options := moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
-		"process.roles=controller", "listeners=CONTROLLER://" + addresses[0], "controller.quorum.bootstrap.servers=" + addresses[0],
+		"process.roles=controller", "listeners=CONTROLLER://" + addresses[0],
+		"controller.quorum.bootstrap.servers=" + addresses[0],
 		snapshotsEvery + "=2000",
 	}}
 	return controller{addresses[0], 0, func(ctx context.Context) (func(context.Context) error, error) {
@@ -102,10 +113,18 @@ func TestBrokerSurvivesRestartsAndControllerOutage(t *testing.T) {
 func testRestartsAndOutage(ctx context.Context, t *testing.T, c controller) {
 	addresses, err := moldau.FreeAddresses(1)
 	check(t, err, "find a port")
-	f := &fixture{t: t, ctx: ctx, controller: c, addr: addresses[0], options: moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
-		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://" + addresses[0], "controller.quorum.bootstrap.servers=" + c.addr,
-		"offsets.topic.num.partitions=4", "offsets.topic.replication.factor=1", // Apache Kafka requires as many brokers as the replication factor.
-	}}}
+	f := &fixture{
+		t:          t,
+		ctx:        ctx,
+		controller: c,
+		addr:       addresses[0],
+		options: moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
+			"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://" + addresses[0],
+			"controller.quorum.bootstrap.servers=" + c.addr,
+			// Apache Kafka requires as many brokers as the replication factor.
+			"offsets.topic.num.partitions=4", "offsets.topic.replication.factor=1",
+		}},
+	}
 	f.stopController, err = c.start(ctx)
 	check(t, err, "start the controller")
 	f.startBroker()
@@ -188,7 +207,11 @@ func (f *fixture) produce(topic string, from, to int) {
 	defer cl.Close()
 	var records []*kgo.Record
 	for i := from; i < to; i++ {
-		records = append(records, &kgo.Record{Topic: topic, Key: fmt.Append(nil, i), Value: fmt.Append(nil, "value ", i)})
+		records = append(records, &kgo.Record{
+			Topic: topic,
+			Key:   fmt.Append(nil, i),
+			Value: fmt.Append(nil, "value ", i),
+		})
 	}
 	ctx, cancel := context.WithTimeout(f.ctx, 20*time.Second)
 	defer cancel()
@@ -200,7 +223,8 @@ func (f *fixture) produce(topic string, from, to int) {
 // consume reads a topic with a new group and checks that it receives count distinct records.
 func (f *fixture) consume(topic string, count int) {
 	f.t.Helper()
-	cl := f.client(kgo.ConsumeTopics(topic), kgo.ConsumerGroup(fmt.Sprint("group-", topic, count)), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	cl := f.client(kgo.ConsumeTopics(topic), kgo.ConsumerGroup(fmt.Sprint("group-", topic, count)),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(f.ctx, 20*time.Second)
 	defer cancel()
@@ -226,7 +250,8 @@ func (f *fixture) reconfigure(topic string) {
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
 	alter := func(value string) {
-		resp, err := adm.AlterTopicConfigs(f.ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "max.message.bytes", Value: &value}}, topic)
+		resp, err := adm.AlterTopicConfigs(f.ctx,
+			[]kadm.AlterConfig{{Op: kadm.SetConfig, Name: "max.message.bytes", Value: &value}}, topic)
 		check(f.t, err, "alter "+topic)
 		check(f.t, resp[0].Err, "alter "+topic)
 	}

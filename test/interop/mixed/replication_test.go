@@ -35,14 +35,16 @@ func replicate(ctx context.Context, t *testing.T, c controller) {
 	}
 	for i := range nodes {
 		options[i] = moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
-			"process.roles=broker", fmt.Sprint("node.id=", 10+i), "listeners=PLAINTEXT://" + addresses[i], "controller.quorum.bootstrap.servers=" + c.addr,
+			"process.roles=broker", fmt.Sprint("node.id=", 10+i), "listeners=PLAINTEXT://" + addresses[i],
+			"controller.quorum.bootstrap.servers=" + c.addr,
 		}}
 		if i < size {
 			start(i)
 			defer func() { nodes[i].Kill() }()
 		}
 	}
-	cl, err := kgo.NewClient(kgo.SeedBrokers(addresses...), kgo.DefaultProduceTopic("events"), kgo.MetadataMinAge(100*time.Millisecond), kgo.RecordDeliveryTimeout(time.Minute))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(addresses...), kgo.DefaultProduceTopic("events"),
+		kgo.MetadataMinAge(100*time.Millisecond), kgo.RecordDeliveryTimeout(time.Minute))
 	check(t, err, "client")
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
@@ -98,7 +100,8 @@ func replicate(ctx context.Context, t *testing.T, c controller) {
 	if log := nodes[size].Output(); !strings.Contains(log, "Installed a metadata snapshot of the leader") {
 		t.Errorf("the new broker did not load a snapshot:\n%s", log)
 	}
-	consumer, err := kgo.NewClient(kgo.SeedBrokers(addresses[size]), kgo.ConsumeTopics("events"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(addresses[size]), kgo.ConsumeTopics("events"),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	check(t, err, "client")
 	defer consumer.Close()
 	for got := 0; got < produced; {

@@ -18,7 +18,10 @@ import (
 // An Apache Kafka broker and a Moldau broker each coordinate transactions, in both protocol versions, that write to the
 // other broker. Apache Kafka then takes over the transactions that Moldau left open.
 func TestTransactionsSpanKafkaAndMoldauBrokers(t *testing.T) {
-	c := newCluster(t, static, map[string]string{"transaction.state.log.num.partitions": "2", "transaction.state.log.replication.factor": "2"},
+	c := newCluster(t, static, map[string]string{
+		"transaction.state.log.num.partitions":     "2",
+		"transaction.state.log.replication.factor": "2",
+	},
 		"broker,controller", "broker")
 	c.formatAndStart(c.nodes[0])
 	c.start(byMoldau, c.nodes[1])
@@ -26,23 +29,33 @@ func TestTransactionsSpanKafkaAndMoldauBrokers(t *testing.T) {
 	_, err := admin.CreateTopic(c.ctx, 2, 2, nil, "t")
 	check(t, err, "create a topic")
 	producers := map[string]*kgo.Client{}
-	for i, versions := range []*kversion.Versions{kversion.V3_5_0(), kversion.V3_5_0(), kversion.Stable(), kversion.Stable()} {
+	for i, versions := range []*kversion.Versions{
+		kversion.V3_5_0(), kversion.V3_5_0(), kversion.Stable(), kversion.Stable(),
+	} {
 		id := fmt.Sprint(i) // Consecutive IDs hash to different partitions of __transaction_state.
-		producers[id] = c.client(kgo.TransactionalID(id), kgo.MaxVersions(versions), kgo.TransactionTimeout(10*time.Minute), kgo.RequestRetries(1000), kgo.RetryTimeout(5*time.Minute),
-			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(100*time.Millisecond))
+		producers[id] = c.client(kgo.TransactionalID(id), kgo.MaxVersions(versions),
+			kgo.TransactionTimeout(10*time.Minute), kgo.RequestRetries(1000), kgo.RetryTimeout(5*time.Minute),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
+			kgo.MetadataMinAge(100*time.Millisecond))
 	}
 	var want, got []string
 	for round, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort, kgo.TryCommit} {
 		for id, p := range producers {
 			value := fmt.Append(nil, id, "/", round)
 			check(t, p.BeginTransaction(), "begin")
-			check(t, p.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: value}, &kgo.Record{Topic: "t", Partition: 1, Value: value}).FirstErr(), "produce")
+			check(t, p.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: value}, &kgo.Record{
+				Topic:     "t",
+				Partition: 1,
+				Value:     value,
+			}).FirstErr(), "produce")
 			if end == kgo.TryCommit {
 				want = append(want, string(value), string(value))
 			}
 		}
 		if round == 2 {
-			for _, dir := range []string{"t-0", "t-1", kafka.TransactionStateTopic + "-0", kafka.TransactionStateTopic + "-1"} {
+			for _, dir := range []string{
+				"t-0", "t-1", kafka.TransactionStateTopic + "-0", kafka.TransactionStateTopic + "-1",
+			} {
 				if len(c.readBatches(c.nodes[1], dir)) == 0 {
 					t.Errorf("Moldau has no batches in %s", dir)
 				}
@@ -53,7 +66,8 @@ func TestTransactionsSpanKafkaAndMoldauBrokers(t *testing.T) {
 			check(t, p.EndTransaction(c.ctx, end), "end")
 		}
 	}
-	for reader := c.client(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted())); len(got) < len(want); {
+	for reader := c.client(kgo.ConsumeTopics("t"),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted())); len(got) < len(want); {
 		reader.PollFetches(c.ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
 		check(t, c.ctx.Err(), "read")
 	}

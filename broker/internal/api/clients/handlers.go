@@ -23,18 +23,24 @@ type Handlers struct{ Telemetry *clientmetrics.Manager }
 func (h *Handlers) Enabled() bool { return h != nil && h.Telemetry.Enabled() }
 
 // GetTelemetrySubscriptions returns the metrics that a client should push, and the push interval.
-func (h *Handlers) GetTelemetrySubscriptions(_ context.Context, rc *request.Context, req *kmsg.GetTelemetrySubscriptionsRequest) (*kmsg.GetTelemetrySubscriptionsResponse, error) {
+func (h *Handlers) GetTelemetrySubscriptions(
+	_ context.Context, rc *request.Context, req *kmsg.GetTelemetrySubscriptionsRequest,
+) (*kmsg.GetTelemetrySubscriptionsResponse, error) {
 	return h.Telemetry.Subscribe(clientOf(rc, req.ClientInstanceID))
 }
 
 // PushTelemetry accepts the metrics that a client pushes.
-func (h *Handlers) PushTelemetry(ctx context.Context, rc *request.Context, req *kmsg.PushTelemetryRequest) (*kmsg.PushTelemetryResponse, error) {
-	return req.ResponseKind().(*kmsg.PushTelemetryResponse), h.Telemetry.Push(ctx, clientOf(rc, req.ClientInstanceID), req)
+func (h *Handlers) PushTelemetry(
+	ctx context.Context, rc *request.Context, req *kmsg.PushTelemetryRequest,
+) (*kmsg.PushTelemetryResponse, error) {
+	return req.ResponseKind().(*kmsg.PushTelemetryResponse),
+		h.Telemetry.Push(ctx, clientOf(rc, req.ClientInstanceID), req)
 }
 
 func clientOf(rc *request.Context, instanceID kafka.UUID) clientmetrics.Client {
 	software := rc.Conn.Software()
-	_, port, _ := net.SplitHostPort(rc.Conn.RemoteAddr().String()) // The error is ignored because in-memory connections have no port.
+	// The error is ignored because in-memory connections have no port.
+	_, port, _ := net.SplitHostPort(rc.Conn.RemoteAddr().String())
 	return clientmetrics.Client{
 		InstanceID: instanceID, ID: rc.ClientID, SoftwareName: software.Name, SoftwareVersion: software.Version,
 		Address: strings.TrimPrefix(rc.ClientHost, "/"), Port: port, Principal: rc.Principal,

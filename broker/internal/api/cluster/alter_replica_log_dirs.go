@@ -14,7 +14,9 @@ import (
 
 // AlterReplicaLogDirs starts moving replicas of this broker to other log directories (KIP-113). DescribeLogDirs reports
 // the progress. If the request lists a partition twice, the last entry takes effect.
-func (h *Handlers) AlterReplicaLogDirs(_ context.Context, _ *request.Context, req *kmsg.AlterReplicaLogDirsRequest) (*kmsg.AlterReplicaLogDirsResponse, error) {
+func (h *Handlers) AlterReplicaLogDirs(
+	_ context.Context, _ *request.Context, req *kmsg.AlterReplicaLogDirsRequest,
+) (*kmsg.AlterReplicaLogDirsResponse, error) {
 	dirs := map[kafka.TopicPartition]string{}
 	for _, d := range req.Dirs {
 		for _, t := range d.Topics {

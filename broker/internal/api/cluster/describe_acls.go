@@ -13,7 +13,9 @@ import (
 )
 
 // DescribeACLs returns the ACLs on this node that match the filter, grouped by resource pattern.
-func (h *Handlers) DescribeACLs(_ context.Context, _ *request.Context, req *kmsg.DescribeACLsRequest) (*kmsg.DescribeACLsResponse, error) {
+func (h *Handlers) DescribeACLs(
+	_ context.Context, _ *request.Context, req *kmsg.DescribeACLsRequest,
+) (*kmsg.DescribeACLsResponse, error) {
 	if h.EnforcedACLImage == nil {
 		return nil, kafka.Errorf(kerr.SecurityDisabled, "No Authorizer is configured on the broker")
 	}
@@ -26,10 +28,19 @@ func (h *Handlers) DescribeACLs(_ context.Context, _ *request.Context, req *kmsg
 	slices.SortFunc(selected, acl.Binding.Compare)
 	for i, b := range selected {
 		if i == 0 || b.Pattern != selected[i-1].Pattern {
-			resp.Resources = append(resp.Resources, kmsg.DescribeACLsResponseResource{ResourceType: b.Type, ResourceName: b.Name, ResourcePatternType: b.PatternType})
+			resp.Resources = append(resp.Resources, kmsg.DescribeACLsResponseResource{
+				ResourceType:        b.Type,
+				ResourceName:        b.Name,
+				ResourcePatternType: b.PatternType,
+			})
 		}
 		r := &resp.Resources[len(resp.Resources)-1]
-		r.ACLs = append(r.ACLs, kmsg.DescribeACLsResponseResourceACL{Principal: b.Principal, Host: b.Host, Operation: b.Operation, PermissionType: b.Permission})
+		r.ACLs = append(r.ACLs, kmsg.DescribeACLsResponseResourceACL{
+			Principal:      b.Principal,
+			Host:           b.Host,
+			Operation:      b.Operation,
+			PermissionType: b.Permission,
+		})
 	}
 	return resp, nil
 }

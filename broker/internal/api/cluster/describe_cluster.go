@@ -22,7 +22,9 @@ var endpointNames = map[int8]string{endpointBroker: "BROKER", endpointController
 
 // DescribeCluster returns the brokers, or the controllers if the request arrived on a controller listener. Each node is
 // listed with its endpoint for the client's listener.
-func (h *Handlers) DescribeCluster(ctx context.Context, rc *request.Context, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
+func (h *Handlers) DescribeCluster(
+	ctx context.Context, rc *request.Context, req *kmsg.DescribeClusterRequest,
+) (*kmsg.DescribeClusterResponse, error) {
 	if message := relayMessage(&req.UnknownTags); message != nil && h.HandleRelayed != nil {
 		return h.relay(ctx, rc, req, message)
 	}
@@ -90,7 +92,9 @@ func checkEndpoint(rc *request.Context, req *kmsg.DescribeClusterRequest, expect
 	case endpointNames[wanted] == "":
 		return kafka.Errorf(unsupported, "Unsupported endpoint type %d", wanted)
 	case wanted != expected:
-		return kafka.Errorf(mismatched, "The request was sent to an endpoint of type %s, but we wanted an endpoint of type %s", endpointNames[expected], endpointNames[wanted])
+		return kafka.Errorf(mismatched,
+			"The request was sent to an endpoint of type %s, but we wanted an endpoint of type %s",
+			endpointNames[expected], endpointNames[wanted])
 	}
 	return nil
 }

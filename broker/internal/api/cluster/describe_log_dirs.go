@@ -17,7 +17,9 @@ import (
 
 // DescribeLogDirs returns the log directories of this node, their disk usage, and the size of each replica in them
 // (KIP-113, KIP-827).
-func (h *Handlers) DescribeLogDirs(_ context.Context, rc *request.Context, req *kmsg.DescribeLogDirsRequest) (*kmsg.DescribeLogDirsResponse, error) {
+func (h *Handlers) DescribeLogDirs(
+	_ context.Context, rc *request.Context, req *kmsg.DescribeLogDirsRequest,
+) (*kmsg.DescribeLogDirsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
 	if h.Logs == nil {
 		return resp, nil
@@ -57,7 +59,9 @@ func (h *Handlers) DescribeLogDirs(_ context.Context, rc *request.Context, req *
 }
 
 // addCleanerStatus adds the log cleaner's status to each partition in the response.
-func (h *Handlers) addCleanerStatus(topics []kmsg.DescribeLogDirsResponseDirTopic, current map[kafka.TopicPartition]*storage.Log) {
+func (h *Handlers) addCleanerStatus(
+	topics []kmsg.DescribeLogDirsResponseDirTopic, current map[kafka.TopicPartition]*storage.Log,
+) {
 	for _, t := range topics {
 		for i, p := range t.Partitions {
 			if p.IsFuture {
@@ -96,9 +100,12 @@ func (h *Handlers) isCordoned(dir kafka.UUID) bool {
 
 // topicsOf groups logs by topic and sorts them by partition. A log that is not in current is reported as a future
 // replica.
-func topicsOf(logs []*storage.Log, current map[kafka.TopicPartition]*storage.Log) []kmsg.DescribeLogDirsResponseDirTopic {
+func topicsOf(
+	logs []*storage.Log, current map[kafka.TopicPartition]*storage.Log,
+) []kmsg.DescribeLogDirsResponseDirTopic {
 	slices.SortFunc(logs, func(a, b *storage.Log) int {
-		return cmp.Or(cmp.Compare(a.TopicPartition().Topic, b.TopicPartition().Topic), cmp.Compare(a.TopicPartition().Partition, b.TopicPartition().Partition))
+		return cmp.Or(cmp.Compare(a.TopicPartition().Topic, b.TopicPartition().Topic),
+			cmp.Compare(a.TopicPartition().Partition, b.TopicPartition().Partition))
 	})
 	var topics []kmsg.DescribeLogDirsResponseDirTopic
 	for _, log := range logs {

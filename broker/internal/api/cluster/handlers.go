@@ -28,7 +28,8 @@ type Handlers struct {
 	Cleaner *cleaner.Cleaner
 	// AlterLogDir starts moving a replica of this broker to the log directory with the path dir.
 	AlterLogDir func(tp kafka.TopicPartition, dir string) error
-	// EnforcedACLImage returns the metadata image whose ACLs are currently enforced. It is nil on a node without an authorizer.
+	// EnforcedACLImage returns the metadata image whose ACLs are currently enforced. It is nil on a node without an
+	// authorizer.
 	EnforcedACLImage func() *metadata.Image
 	// HandleRelayed handles the message in a RelayRequest and returns the reply. It is nil on a controller listener.
 	HandleRelayed func(ctx context.Context, rc *request.Context, message []byte) ([]byte, error)

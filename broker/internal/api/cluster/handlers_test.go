@@ -34,7 +34,9 @@ func image(t *testing.T, records ...metadata.Record) *metadata.Image {
 
 func broker(id kafka.NodeID, fenced bool) metadata.Record {
 	return &metadata.RegisterBrokerRecord{
-		BrokerID: id, Fenced: fenced, Endpoints: []metadata.Endpoint{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9092}},
+		BrokerID:  id,
+		Fenced:    fenced,
+		Endpoints: []metadata.Endpoint{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9092}},
 	}
 }
 
@@ -65,7 +67,8 @@ func TestResponsesMatchApacheKafka(t *testing.T) {
 		if err := json.Unmarshal(line.Req, req); err != nil {
 			t.Fatal(err)
 		}
-		encoded, err := json.Marshal(request.Serve(t.Context(), &request.Context{Listener: "PLAINTEXT"}, h.DescribeCluster, req))
+		encoded, err := json.Marshal(request.Serve(t.Context(), &request.Context{Listener: "PLAINTEXT"},
+			h.DescribeCluster, req))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +87,8 @@ func normalize(v any) any {
 	case map[string]any:
 		normalized := map[string]any{}
 		for key, value := range v {
-			if !slices.Contains([]string{"UnknownTags", "ThrottleMillis", "Version", "ClusterID", "Host", "Port"}, key) {
+			if !slices.Contains([]string{"UnknownTags", "ThrottleMillis", "Version", "ClusterID", "Host", "Port"},
+				key) {
 				normalized[key] = normalize(value)
 			}
 		}
@@ -103,7 +107,10 @@ func normalize(v any) any {
 func TestDescribeClusterListsRequestedNodeType(t *testing.T) {
 	h := handlers(image(
 		t, broker(1, false), broker(2, true),
-		&metadata.RegisterControllerRecord{ControllerID: 5, Endpoints: []metadata.Endpoint{{Name: "CONTROLLER", Host: "h5", Port: 9093}}},
+		&metadata.RegisterControllerRecord{
+			ControllerID: 5,
+			Endpoints:    []metadata.Endpoint{{Name: "CONTROLLER", Host: "h5", Port: 9093}},
+		},
 	))
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.Version, req.EndpointType = 2, endpointBroker
@@ -128,7 +135,10 @@ func TestDescribeClusterListsRequestedNodeType(t *testing.T) {
 		t.Error(got)
 	}
 	req.EndpointType = endpointBroker
-	if got := describe(&request.Context{Listener: "CONTROLLER", OnControllerListener: true}); got != "error 114 nodes [] controller -1" {
+	if got := describe(&request.Context{
+		Listener:             "CONTROLLER",
+		OnControllerListener: true,
+	}); got != "error 114 nodes [] controller -1" {
 		t.Error(got)
 	}
 }
@@ -146,7 +156,11 @@ func TestDescribeLogDirsListsDirectoriesAndReplicas(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = logs.Close(context.Background(), 1) }()
-	for _, tp := range []kafka.TopicPartition{{Topic: "b", Partition: 1}, {Topic: "b", Partition: 0}, {Topic: "a", Partition: 0}} {
+	for _, tp := range []kafka.TopicPartition{
+		{Topic: "b", Partition: 1},
+		{Topic: "b", Partition: 0},
+		{Topic: "a", Partition: 0},
+	} {
 		if _, err := logs.Create(tp, kafka.UUID{tp.Topic[0]}, kafka.UUID{}); err != nil {
 			t.Fatal(err)
 		}
@@ -174,7 +188,10 @@ func TestDescribeLogDirsListsDirectoriesAndReplicas(t *testing.T) {
 	if got := found(nil); !slices.Equal(got, []string{"a-0", "b-0", "b-1"}) {
 		t.Errorf("all: %v", got)
 	}
-	got := found([]kmsg.DescribeLogDirsRequestTopic{{Topic: "b", Partitions: []int32{1, 7}}, {Topic: "z", Partitions: []int32{0}}})
+	got := found([]kmsg.DescribeLogDirsRequestTopic{
+		{Topic: "b", Partitions: []int32{1, 7}},
+		{Topic: "z", Partitions: []int32{0}},
+	})
 	if !slices.Equal(got, []string{"b-1"}) {
 		t.Errorf("some: %v", got)
 	}

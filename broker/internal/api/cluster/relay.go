@@ -49,7 +49,9 @@ func relayMessage(tags *kmsg.Tags) (message []byte) {
 	return message
 }
 
-func (h *Handlers) relay(ctx context.Context, rc *request.Context, req *kmsg.DescribeClusterRequest, message []byte) (*kmsg.DescribeClusterResponse, error) {
+func (h *Handlers) relay(
+	ctx context.Context, rc *request.Context, req *kmsg.DescribeClusterRequest, message []byte,
+) (*kmsg.DescribeClusterResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {
 		return nil, err
 	}

@@ -35,7 +35,8 @@ type resourceResult = kmsg.IncrementalAlterConfigsResponseResource
 func newAlteration(t kmsg.ConfigResourceType, name string) alteration {
 	a := alteration{resource: resourceOf(t, name), result: kmsg.NewIncrementalAlterConfigsResponseResource()}
 	a.result.ResourceType, a.result.ResourceName = t, name
-	a.result.ErrorCode = kerr.UnknownServerError.Code // This default remains only if neither this node nor the controller sets a result.
+	// This default remains only if neither this node nor the controller sets a result.
+	a.result.ErrorCode = kerr.UnknownServerError.Code
 	return a
 }
 
@@ -68,7 +69,9 @@ func (h *Handlers) IncrementalAlterConfigs(
 }
 
 // AlterConfigs replaces all configs of the given resources. It is the predecessor of IncrementalAlterConfigs.
-func (h *Handlers) AlterConfigs(ctx context.Context, rc *request.Context, req *kmsg.AlterConfigsRequest) (*kmsg.AlterConfigsResponse, error) {
+func (h *Handlers) AlterConfigs(
+	ctx context.Context, rc *request.Context, req *kmsg.AlterConfigsRequest,
+) (*kmsg.AlterConfigsResponse, error) {
 	alterations := make([]alteration, len(req.Resources))
 	for i, r := range req.Resources {
 		alterations[i] = newAlteration(r.ResourceType, r.ResourceName)
@@ -135,7 +138,8 @@ func (h *Handlers) preprocess(rc *request.Context, alterations []alteration, val
 		}
 		err := a.checkOps()
 		switch a.resource.Type {
-		case metadata.ResourceTopic, metadata.ResourceClientMetrics, metadata.ResourceGroup, metadata.ResourceBroker, metadata.ResourceBrokerLogger:
+		case metadata.ResourceTopic, metadata.ResourceClientMetrics, metadata.ResourceGroup, metadata.ResourceBroker,
+			metadata.ResourceBrokerLogger:
 		default:
 			err = unknownTypeError(rc, a.resource)
 		}
@@ -173,7 +177,8 @@ func authorizeAlteration(rc *request.Context, resource metadata.ConfigResource) 
 	return rc.Authorize(kmsg.ACLOperationAlterConfigs, aclResourceOf(resource))
 }
 
-// unknownTypeError returns the error for an unknown config resource type. Controllers and brokers use different error codes.
+// unknownTypeError returns the error for an unknown config resource type. Controllers and brokers use different error
+// codes.
 func unknownTypeError(rc *request.Context, resource metadata.ConfigResource) error {
 	code := kerr.InvalidRequest
 	if rc.OnControllerListener {
@@ -208,7 +213,8 @@ func (h *Handlers) checkBroker(image *metadata.Image, a *alteration) error {
 		if _, err := strconv.ParseInt(a.resource.Name, 10, 32); err != nil {
 			return kafka.Errorf(kerr.InvalidRequest, "Node id must be an integer, but it is: %s", a.resource.Name)
 		}
-		return kafka.Errorf(kerr.InvalidRequest, "Unexpected broker id, expected %d, but received %s", h.nodeID(), a.resource.Name)
+		return kafka.Errorf(kerr.InvalidRequest, "Unexpected broker id, expected %d, but received %s",
+			h.nodeID(), a.resource.Name)
 	}
 	next, err := a.applyTo(image.Config(a.resource))
 	if err != nil {
@@ -259,7 +265,8 @@ func (a *alteration) applyTo(existing map[string]string) (map[string]string, err
 func alterList(op kmsg.IncrementalAlterConfigsRequestResourceConfig, existing map[string]string) (string, error) {
 	key, ok := config.BrokerKeys().Lookup(op.Name)
 	if !ok || !config.BrokerKeys().IsList(key.Name) {
-		return "", kafka.Errorf(kerr.InvalidConfig, "Config value %s is not allowed for config key: %s", strings.ToLower(op.Op.String()), op.Name)
+		return "", kafka.Errorf(kerr.InvalidConfig, "Config value %s is not allowed for config key: %s",
+			strings.ToLower(op.Op.String()), op.Name)
 	}
 	var current *string
 	if value, ok := existing[op.Name]; ok {

@@ -15,7 +15,9 @@ import (
 
 // DescribeClientQuotas returns the quotas of the entities that match every component of the filter (KIP-546). A strict
 // filter excludes entities with additional components.
-func (h *Handlers) DescribeClientQuotas(_ context.Context, _ *request.Context, req *kmsg.DescribeClientQuotasRequest) (*kmsg.DescribeClientQuotasResponse, error) {
+func (h *Handlers) DescribeClientQuotas(
+	_ context.Context, _ *request.Context, req *kmsg.DescribeClientQuotasRequest,
+) (*kmsg.DescribeClientQuotasResponse, error) {
 	if err := checkQuotaFilter(req.Components); err != nil {
 		return nil, err
 	}
@@ -28,10 +30,12 @@ func (h *Handlers) DescribeClientQuotas(_ context.Context, _ *request.Context, r
 		}
 		var entry kmsg.DescribeClientQuotasResponseEntry
 		for _, part := range q.Entity {
-			entry.Entity = append(entry.Entity, kmsg.DescribeClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
+			entry.Entity = append(entry.Entity,
+				kmsg.DescribeClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
 		}
 		for _, key := range slices.Sorted(maps.Keys(q.Values)) {
-			entry.Values = append(entry.Values, kmsg.DescribeClientQuotasResponseEntryValue{Key: key, Value: q.Values[key]})
+			entry.Values = append(entry.Values,
+				kmsg.DescribeClientQuotasResponseEntryValue{Key: key, Value: q.Values[key]})
 		}
 		resp.Entries = append(resp.Entries, entry)
 	}
@@ -47,11 +51,13 @@ func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) er
 		case seen[t]:
 			return kafka.Errorf(kerr.InvalidRequest, "The filter has the entity type %s more than once.", t)
 		case t != metadata.QuotaUser && t != metadata.QuotaClientID && t != metadata.QuotaIP:
-			return kafka.Errorf(kerr.UnsupportedVersion, "Unsupported entity type %.100s. The supported types are user, client-id and ip.", t)
+			return kafka.Errorf(kerr.UnsupportedVersion,
+				"Unsupported entity type %.100s. The supported types are user, client-id and ip.", t)
 		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny:
 			return kafka.Errorf(kerr.InvalidRequest, "Unknown match type %d", c.MatchType)
 		case (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
-			return kafka.Errorf(kerr.InvalidRequest, "An exact match requires a name, and other match types must not have one.")
+			return kafka.Errorf(kerr.InvalidRequest,
+				"An exact match requires a name, and other match types must not have one.")
 		}
 		seen[c.EntityType] = true
 	}

@@ -16,7 +16,9 @@ import (
 )
 
 // DescribeConfigs returns the configs of resources and the source of each value.
-func (h *Handlers) DescribeConfigs(_ context.Context, rc *request.Context, req *kmsg.DescribeConfigsRequest) (*kmsg.DescribeConfigsResponse, error) {
+func (h *Handlers) DescribeConfigs(
+	_ context.Context, rc *request.Context, req *kmsg.DescribeConfigsRequest,
+) (*kmsg.DescribeConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	d := describer{Handlers: h, image: h.Image(), req: req, shared: make(map[metadata.ConfigResource]description)}
 	resources := dedupResources(req.Resources)
@@ -31,7 +33,8 @@ func (h *Handlers) DescribeConfigs(_ context.Context, rc *request.Context, req *
 		}
 		r.ErrorCode, r.ErrorMessage = protocol.Code(err), protocol.Message(err)
 		if r.ErrorMessage == nil {
-			r.ErrorMessage = new(string) // Unlike other APIs, DescribeConfigs returns an empty string instead of a null error message.
+			// Unlike other APIs, DescribeConfigs returns an empty string instead of a null error message.
+			r.ErrorMessage = new(string)
 		}
 		resp.Resources = append(resp.Resources, r)
 	}
@@ -54,7 +57,9 @@ type description struct {
 }
 
 // configs returns the named configs of a resource, or all its configs if names is empty.
-func (d *describer) configs(resource metadata.ConfigResource, names []string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+func (d *describer) configs(
+	resource metadata.ConfigResource, names []string,
+) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	if err := d.checkResource(d.image, resource); err != nil {
 		return nil, err
 	}
@@ -88,7 +93,8 @@ func (d *describer) cacheKey(resource metadata.ConfigResource) (name metadata.Co
 	switch resource.Type {
 	case metadata.ResourceBroker, metadata.ResourceBrokerLogger:
 		if resource.Name != "" {
-			resource.Name = nodeName(d.nodeID()) // Normalize the broker ID, which has many spellings, such as "1" and "+001".
+			// Normalize the broker ID, which has many spellings, such as "1" and "+001".
+			resource.Name = nodeName(d.nodeID())
 		}
 		return resource, true
 	default:
@@ -106,7 +112,8 @@ func dedupResources(resources []kmsg.DescribeConfigsRequestResource) []kmsg.Desc
 		resource := resourceOf(r.ResourceType, r.ResourceName)
 		id, err := parseBrokerID(r.ResourceName)
 		if err == nil && (resource.Type == metadata.ResourceBroker || resource.Type == metadata.ResourceBrokerLogger) {
-			resource.Name = strconv.Itoa(int(id)) // Normalize the broker ID, which has many spellings, such as "1" and "+001".
+			// Normalize the broker ID, which has many spellings, such as "1" and "+001".
+			resource.Name = strconv.Itoa(int(id))
 		}
 		again := seen[resource]
 		seen[resource] = again || len(r.ConfigNames) == 0
@@ -133,7 +140,8 @@ func (h *Handlers) checkResource(image *metadata.Image, resource metadata.Config
 			return err
 		}
 		if id != h.nodeID() {
-			return kafka.Errorf(kerr.InvalidRequest, "Unexpected broker id, expected %d or empty string, but received %s", h.nodeID(), resource.Name)
+			return kafka.Errorf(kerr.InvalidRequest,
+				"Unexpected broker id, expected %d or empty string, but received %s", h.nodeID(), resource.Name)
 		}
 	case metadata.ResourceBrokerLogger:
 		return h.checkLogger(resource.Name)
@@ -199,11 +207,14 @@ func describeEntry(entry config.Entry, req *kmsg.DescribeConfigsRequest) kmsg.De
 // listableTypes holds the resource types that ListConfigResources supports. Version 0 supports only client metrics
 // subscriptions.
 var listableTypes = []metadata.ResourceType{
-	metadata.ResourceGroup, metadata.ResourceClientMetrics, metadata.ResourceBrokerLogger, metadata.ResourceBroker, metadata.ResourceTopic,
+	metadata.ResourceGroup, metadata.ResourceClientMetrics, metadata.ResourceBrokerLogger, metadata.ResourceBroker,
+	metadata.ResourceTopic,
 }
 
 // ListConfigResources lists the resources that have, or may have, configs (KIP-1142).
-func (h *Handlers) ListConfigResources(_ context.Context, rc *request.Context, req *kmsg.ListConfigResourcesRequest) (*kmsg.ListConfigResourcesResponse, error) {
+func (h *Handlers) ListConfigResources(
+	_ context.Context, rc *request.Context, req *kmsg.ListConfigResourcesRequest,
+) (*kmsg.ListConfigResourcesResponse, error) {
 	supported := listableTypes
 	if req.Version == 0 {
 		supported = []metadata.ResourceType{metadata.ResourceClientMetrics}

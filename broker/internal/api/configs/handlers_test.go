@@ -77,7 +77,13 @@ func startNode(t *testing.T) (*node, *Handlers) {
 	core := controller.New(controller.Options{ClusterID: "c", NodeID: static.Broker.NodeID, Config: static})
 	n := &node{t: t, core: core}
 	level := &slog.LevelVar{}
-	h := &Handlers{Forward: request.Forward(n), Image: core.Image, Config: static, LogLevel: level, Logger: slog.New(slog.DiscardHandler)}
+	h := &Handlers{
+		Forward:  request.Forward(n),
+		Image:    core.Image,
+		Config:   static,
+		LogLevel: level,
+		Logger:   slog.New(slog.DiscardHandler),
+	}
 	now := time.Now()
 	_, _ = n.do(core.Activate(now, metadata.BootstrapRecords(metadata.NewestMetadataVersion)))
 	req := kmsg.NewPtrBrokerRegistrationRequest()
@@ -152,9 +158,10 @@ func TestResponsesMatchApacheKafka(t *testing.T) {
 		var got any
 		switch line.Op {
 		case "create-topics":
-			serve(t, kmsg.NewPtrCreateTopicsRequest(), line.Req, func(ctx context.Context, _ *request.Context, req *kmsg.CreateTopicsRequest) (kmsg.Response, error) {
-				return n.Forward(ctx, channel.Caller{}, req)
-			})
+			serve(t, kmsg.NewPtrCreateTopicsRequest(), line.Req,
+				func(ctx context.Context, _ *request.Context, req *kmsg.CreateTopicsRequest) (kmsg.Response, error) {
+					return n.Forward(ctx, channel.Caller{}, req)
+				})
 		case "incremental":
 			got = serve(t, kmsg.NewPtrIncrementalAlterConfigsRequest(), line.Req, h.IncrementalAlterConfigs)
 		case "alter-configs":
@@ -202,7 +209,8 @@ func normalize(v any) any {
 func TestLogLevelCanBeSetAndDescribed(t *testing.T) {
 	_, h := startNode(t)
 	id := fmt.Sprint(h.nodeID())
-	set := json.RawMessage(`{"Resources":[{"ResourceType":"BROKER_LOGGER","ResourceName":"` + id + `","Configs":[{"Name":"root","Op":"SET","Value":"DEBUG"}]}]}`)
+	set := json.RawMessage(`{"Resources":[{"ResourceType":"BROKER_LOGGER","ResourceName":"` + id +
+		`","Configs":[{"Name":"root","Op":"SET","Value":"DEBUG"}]}]}`)
 	got := fmt.Sprint(serve(t, kmsg.NewPtrIncrementalAlterConfigsRequest(), set, h.IncrementalAlterConfigs))
 	if !strings.Contains(got, "ErrorCode:0") {
 		t.Fatal(got)
@@ -211,7 +219,8 @@ func TestLogLevelCanBeSetAndDescribed(t *testing.T) {
 		t.Errorf("got level %v, want DEBUG", h.LogLevel.Level())
 	}
 	describe := json.RawMessage(`{"Resources":[{"ResourceType":"BROKER_LOGGER","ResourceName":"` + id + `"}]}`)
-	if got := fmt.Sprint(serve(t, kmsg.NewPtrDescribeConfigsRequest(), describe, h.DescribeConfigs)); !strings.Contains(got, "Value:DEBUG") {
+	if got := fmt.Sprint(serve(t, kmsg.NewPtrDescribeConfigsRequest(), describe,
+		h.DescribeConfigs)); !strings.Contains(got, "Value:DEBUG") {
 		t.Error(got)
 	}
 }
@@ -251,7 +260,8 @@ func TestUnknownResourceTypesAndOperationsAreRejected(t *testing.T) {
 			t.Errorf("resource %d: %d", i, r.ErrorCode)
 		}
 	}
-	at := request.Serve(t.Context(), &request.Context{OnControllerListener: true}, h.IncrementalAlterConfigs, req).Resources
+	at := request.Serve(t.Context(), &request.Context{OnControllerListener: true}, h.IncrementalAlterConfigs,
+		req).Resources
 	if at[0].ErrorCode != kerr.UnsupportedVersion.Code || at[1].ErrorCode != kerr.InvalidRequest.Code {
 		t.Errorf("at the controller's listener: %d, %d", at[0].ErrorCode, at[1].ErrorCode)
 	}

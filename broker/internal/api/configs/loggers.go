@@ -74,11 +74,13 @@ func (h *Handlers) requestedLevel(op kmsg.IncrementalAlterConfigsRequestResource
 	case !exists:
 		return 0, kafka.Errorf(kerr.InvalidConfig, "Logger %s does not exist!", op.Name)
 	case op.Op == kmsg.IncrementalAlterConfigOpDelete:
-		return 0, kafka.Errorf(kerr.InvalidRequest, "Removing the log level of the %s logger is not allowed", rootLogger)
+		return 0, kafka.Errorf(kerr.InvalidRequest, "Removing the log level of the %s logger is not allowed",
+			rootLogger)
 	}
 	if level, ok := config.ParseLogLevel(*op.Value); ok {
 		return level, nil
 	}
-	return 0, kafka.Errorf(kerr.InvalidConfig, "Cannot set the log level of %s to %s as it is not a supported log level. "+
-		"Valid log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN", op.Name, *op.Value)
+	return 0, kafka.Errorf(kerr.InvalidConfig,
+		"Cannot set the log level of %s to %s as it is not a supported log level. "+
+			"Valid log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN", op.Name, *op.Value)
 }

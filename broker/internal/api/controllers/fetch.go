@@ -16,7 +16,9 @@ import (
 
 // Fetch returns records of the metadata log to a node that replicates it (KIP-595). The long poll blocks the
 // connection's goroutine, which is acceptable because there is only one such connection per broker.
-func (h *Handlers) Fetch(ctx context.Context, rc *request.Context, req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
+func (h *Handlers) Fetch(
+	ctx context.Context, rc *request.Context, req *kmsg.FetchRequest,
+) (*kmsg.FetchResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {
 		return nil, err
 	}
@@ -80,10 +82,13 @@ func metadataPartition(req *kmsg.FetchRequest) (*kmsg.FetchRequestTopicPartition
 			return &topic.Partitions[0], nil
 		}
 	}
-	return nil, kafka.Errorf(kerr.InvalidRequest, "A controller serves only partition 0 of %s, with the topic ID %v.", kafka.ClusterMetadataTopic, kafka.UUID(kafka.MetadataTopicID))
+	return nil, kafka.Errorf(kerr.InvalidRequest, "A controller serves only partition 0 of %s, with the topic ID %v.",
+		kafka.ClusterMetadataTopic, kafka.UUID(kafka.MetadataTopicID))
 }
 
-func (h *Handlers) fetchResponse(rc *request.Context, req *kmsg.FetchRequest, f *quorum.FetchResult) *kmsg.FetchResponse {
+func (h *Handlers) fetchResponse(
+	rc *request.Context, req *kmsg.FetchRequest, f *quorum.FetchResult,
+) *kmsg.FetchResponse {
 	resp := req.ResponseKind().(*kmsg.FetchResponse)
 	p := kmsg.NewFetchResponseTopicPartition()
 	p.ErrorCode = protocol.Code(f.Err)

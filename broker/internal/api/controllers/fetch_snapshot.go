@@ -19,7 +19,9 @@ import (
 const snapshotEndpoints = 1
 
 // FetchSnapshot returns a chunk of a metadata snapshot file (KIP-630).
-func (h *Handlers) FetchSnapshot(_ context.Context, rc *request.Context, req *kmsg.FetchSnapshotRequest) (*kmsg.FetchSnapshotResponse, error) {
+func (h *Handlers) FetchSnapshot(
+	_ context.Context, rc *request.Context, req *kmsg.FetchSnapshotRequest,
+) (*kmsg.FetchSnapshotResponse, error) {
 	if err := h.Quorum.CheckCluster(req.ClusterID); err != nil {
 		return nil, err
 	}
@@ -35,7 +37,8 @@ func (h *Handlers) FetchSnapshot(_ context.Context, rc *request.Context, req *km
 	switch {
 	case topic.Topic != kafka.ClusterMetadataTopic || wanted.Partition != 0:
 		err = kerr.UnknownTopicOrPartition
-	case err == nil || wanted.CurrentLeaderEpoch < 0 && leader == rc.Node.ID: // A controller that is joining the quorum does not know the leader epoch yet.
+	case err == nil || wanted.CurrentLeaderEpoch < 0 && leader == rc.Node.ID:
+		// A controller that is joining the quorum does not know the leader epoch yet.
 		err = h.readSnapshot(&p, min(int(req.MaxBytes), h.SnapshotMaxBytes))
 	}
 	p.ErrorCode = protocol.Code(err)

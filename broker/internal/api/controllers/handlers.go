@@ -34,7 +34,9 @@ func (h *Handlers) CheckActive() error { return h.Quorum.CheckActive() }
 
 // IfActive returns a handler that calls decide if this node is the active controller, and fails with NOT_CONTROLLER
 // otherwise.
-func IfActive[Req kmsg.Request, Resp kmsg.Response](h *Handlers, decide func(*channel.Local, context.Context, Req) (Resp, error)) request.Handler {
+func IfActive[Req kmsg.Request, Resp kmsg.Response](
+	h *Handlers, decide func(*channel.Local, context.Context, Req) (Resp, error),
+) request.Handler {
 	return request.Adapt(func(ctx context.Context, _ *request.Context, req Req) (none Resp, err error) {
 		if err := h.CheckActive(); err != nil {
 			return none, err
@@ -45,7 +47,9 @@ func IfActive[Req kmsg.Request, Resp kmsg.Response](h *Handlers, decide func(*ch
 
 // checkLeader returns the current quorum leader and epoch. It also returns an error unless this node is the leader in
 // the requested epoch.
-func (h *Handlers) checkLeader(rc *request.Context, requested kafka.LeaderEpoch) (leader kafka.NodeID, epoch kafka.LeaderEpoch, err error) {
+func (h *Handlers) checkLeader(
+	rc *request.Context, requested kafka.LeaderEpoch,
+) (leader kafka.NodeID, epoch kafka.LeaderEpoch, err error) {
 	leader, epoch = h.Quorum.Leader()
 	switch {
 	case requested < epoch:
@@ -60,7 +64,9 @@ func (h *Handlers) checkLeader(rc *request.Context, requested kafka.LeaderEpoch)
 
 // UpdateRaftVoter updates the endpoints of a voter (KIP-853). The response includes the current leader even if the
 // update fails.
-func (h *Handlers) UpdateRaftVoter(ctx context.Context, rc *request.Context, req *kmsg.UpdateRaftVoterRequest) (*kmsg.UpdateRaftVoterResponse, error) {
+func (h *Handlers) UpdateRaftVoter(
+	ctx context.Context, rc *request.Context, req *kmsg.UpdateRaftVoterRequest,
+) (*kmsg.UpdateRaftVoterResponse, error) {
 	leader, epoch, err := h.checkLeader(rc, kafka.LeaderEpoch(req.CurrentLeaderEpoch))
 	if clusterErr := h.Quorum.CheckCluster(req.ClusterID); clusterErr != nil {
 		err = clusterErr
@@ -85,7 +91,8 @@ func (h *Handlers) UpdateRaftVoter(ctx context.Context, rc *request.Context, req
 // Unlike request.Forward, it does not look for the active controller. The sender must do that after NOT_CONTROLLER.
 func (h *Handlers) Forward(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 	var err error
-	if kmsg.Key(req.Key()) != kmsg.DescribeQuorum { // DescribeQuorum reports a non-leader with its own error code instead of NOT_CONTROLLER.
+	if kmsg.Key(req.Key()) != kmsg.DescribeQuorum {
+		// DescribeQuorum reports a non-leader with its own error code instead of NOT_CONTROLLER.
 		err = h.CheckActive()
 	}
 	if err == nil {

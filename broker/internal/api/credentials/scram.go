@@ -33,13 +33,17 @@ func (h *Handlers) DescribeUserScramCredentials(
 		for _, m := range scram.Mechanisms() {
 			if c := image.ScramCredential(int8(m), user); c != nil && named[user] == 1 {
 				result.CredentialInfos = append(result.CredentialInfos,
-					kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{Mechanism: c.Mechanism, Iterations: c.Iterations})
+					kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{
+						Mechanism:  c.Mechanism,
+						Iterations: c.Iterations,
+					})
 			}
 		}
 		switch {
 		case named[user] > 1:
 			result.ErrorCode = kerr.DuplicateResource.Code
-			result.ErrorMessage = new("Cannot describe SCRAM credentials for the same user twice in a single request: " + user)
+			result.ErrorMessage = new("Cannot describe SCRAM credentials for the same user twice in a single " +
+				"request: " + user)
 		case result.CredentialInfos == nil:
 			result.ErrorCode = kerr.ResourceNotFound.Code
 			result.ErrorMessage = new("Attempt to describe a user credential that does not exist: " + user)

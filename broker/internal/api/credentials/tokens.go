@@ -53,7 +53,11 @@ func (h *Handlers) CreateDelegationToken(ctx context.Context, rc *request.Contex
 // RenewDelegationToken forwards the request to the controller, which checks that the client may renew the token.
 func (h *Handlers) RenewDelegationToken(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 	if err := checkLogin(rc); err != nil {
-		return &kmsg.RenewDelegationTokenResponse{Version: req.GetVersion(), ErrorCode: protocol.Code(err), ExpiryTimestamp: -1}
+		return &kmsg.RenewDelegationTokenResponse{
+			Version:         req.GetVersion(),
+			ErrorCode:       protocol.Code(err),
+			ExpiryTimestamp: -1,
+		}
 	}
 	return h.Forward(ctx, rc, req)
 }
@@ -61,7 +65,11 @@ func (h *Handlers) RenewDelegationToken(ctx context.Context, rc *request.Context
 // ExpireDelegationToken forwards the request to the controller, which checks that the client may expire the token.
 func (h *Handlers) ExpireDelegationToken(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 	if err := checkLogin(rc); err != nil {
-		return &kmsg.ExpireDelegationTokenResponse{Version: req.GetVersion(), ErrorCode: protocol.Code(err), ExpiryTimestamp: -1}
+		return &kmsg.ExpireDelegationTokenResponse{
+			Version:         req.GetVersion(),
+			ErrorCode:       protocol.Code(err),
+			ExpiryTimestamp: -1,
+		}
 	}
 	return h.Forward(ctx, rc, req)
 }
@@ -89,7 +97,10 @@ func (h *Handlers) DescribeDelegationToken(
 			continue
 		}
 		if slices.Contains(parties, rc.Principal) ||
-			rc.Allows(kmsg.ACLOperationDescribe, request.Resource{Type: kmsg.ACLResourceTypeDelegationToken, Name: t.TokenID}) ||
+			rc.Allows(kmsg.ACLOperationDescribe, request.Resource{
+				Type: kmsg.ACLResourceTypeDelegationToken,
+				Name: t.TokenID,
+			}) ||
 			rc.Allows(kmsg.ACLOperationDescribeTokens, userResource(t.Owner)) {
 			resp.TokenDetails = append(resp.TokenDetails, h.describe(t))
 		}

@@ -14,7 +14,8 @@ import (
 // checkFeature returns UNSUPPORTED_VERSION if the cluster has the feature at level 0.
 func (h *Handlers) checkFeature(feature string) error {
 	if h.Image().Feature(feature) < 1 {
-		return kafka.Errorf(kerr.UnsupportedVersion, "This group type is disabled. Upgrade the feature %s to level 1.", feature)
+		return kafka.Errorf(kerr.UnsupportedVersion, "This group type is disabled. Upgrade the feature %s to level 1.",
+			feature)
 	}
 	return nil
 }
@@ -22,14 +23,17 @@ func (h *Handlers) checkFeature(feature string) error {
 // checkProtocolEnabled is like checkFeature, but also checks that the broker's configuration enables the group type.
 func (h *Handlers) checkProtocolEnabled(groupType group.Type, feature string) error {
 	if !h.Groups.IsTypeEnabled(groupType) {
-		return kafka.Errorf(kerr.UnsupportedVersion, "This group type is disabled. Add %s to group.coordinator.rebalance.protocols.", groupType)
+		return kafka.Errorf(kerr.UnsupportedVersion,
+			"This group type is disabled. Add %s to group.coordinator.rebalance.protocols.", groupType)
 	}
 	return h.checkFeature(feature)
 }
 
 // authorizeDescribeTopics returns TOPIC_AUTHORIZATION_FAILED unless the client may describe all the topics.
 func authorizeDescribeTopics(rc *request.Context, topics []string) error {
-	if slices.ContainsFunc(topics, func(topic string) bool { return rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(topic)) != nil }) {
+	if slices.ContainsFunc(topics, func(topic string) bool {
+		return rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(topic)) != nil
+	}) {
 		return kerr.TopicAuthorizationFailed
 	}
 	return nil
@@ -37,11 +41,14 @@ func authorizeDescribeTopics(rc *request.Context, topics []string) error {
 
 // errUnauthorizedTopics is returned instead of a group's description if the client may not describe all of the group's
 // topics.
-var errUnauthorizedTopics = kafka.Errorf(kerr.TopicAuthorizationFailed, "The group uses topics that the client may not describe.")
+var errUnauthorizedTopics = kafka.Errorf(kerr.TopicAuthorizationFailed,
+	"The group uses topics that the client may not describe.")
 
-// filterDescribable deduplicates group IDs and returns the valid ones that the client may describe. For each other ID, it
-// returns an error entry built by failed.
-func filterDescribable[D any](rc *request.Context, ids []string, failed func(id string, err error) D) (allowed []string, others []D) {
+// filterDescribable deduplicates group IDs and returns the valid ones that the client may describe. For each other ID,
+// it returns an error entry built by failed.
+func filterDescribable[D any](
+	rc *request.Context, ids []string, failed func(id string, err error) D,
+) (allowed []string, others []D) {
 	for _, id := range dedup(ids) {
 		switch {
 		case rc.Authorize(kmsg.ACLOperationDescribe, request.Group(id)) != nil:

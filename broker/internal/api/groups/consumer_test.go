@@ -15,11 +15,20 @@ import (
 )
 
 func regexJoin() *kmsg.ConsumerGroupHeartbeatRequest {
-	return &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: "a", SubscribedTopicRegex: new("."), Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}
+	return &kmsg.ConsumerGroupHeartbeatRequest{
+		Version:              1,
+		Group:                "g",
+		MemberID:             "a",
+		SubscribedTopicRegex: new("."),
+		Topics:               []kmsg.ConsumerGroupHeartbeatRequestTopic{},
+	}
 }
 
 func enableConsumerGroups(h *Handlers) {
-	_, im := coordinatortest.ApplyRecords(h.Image(), &metadata.FeatureLevelRecord{Name: metadata.FeatureGroupVersion, Level: 1})
+	_, im := coordinatortest.ApplyRecords(h.Image(), &metadata.FeatureLevelRecord{
+		Name:  metadata.FeatureGroupVersion,
+		Level: 1,
+	})
 	h.Image = func() *metadata.Image { return im }
 }
 
@@ -30,7 +39,8 @@ func TestConsumerGroupsRequireGroupVersionFeature(t *testing.T) {
 			req.Version, req.MemberID = 0, "" // In version 0, the coordinator assigns the member ID.
 			joined := call(ctx, h.ConsumerGroupHeartbeat, req)
 			g := call(ctx, h.ConsumerGroupDescribe, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"g"}}).Groups[0]
-			if joined.ErrorCode != want || g.ErrorCode != want || want == 0 && (*joined.MemberID == "" || g.Members[0].MemberID != *joined.MemberID) {
+			if joined.ErrorCode != want || g.ErrorCode != want ||
+				want == 0 && (*joined.MemberID == "" || g.Members[0].MemberID != *joined.MemberID) {
 				t.Errorf("%+v and %+v, want error %d", joined, g, want)
 			}
 			enableConsumerGroups(h)
@@ -54,7 +64,8 @@ func TestRegexSubscriptionFollowsMemberACLs(t *testing.T) {
 			authorizer.Store(allowed)
 			var resp *kmsg.ConsumerGroupHeartbeatResponse
 			for range 22 { // Send heartbeats for longer than group.consumer.regex.refresh.interval.ms.
-				resp = request.Serve(ctx, &request.Context{Node: request.Node{Authorizer: &authorizer}}, h.ConsumerGroupHeartbeat, regexJoin())
+				resp = request.Serve(ctx, &request.Context{Node: request.Node{Authorizer: &authorizer}},
+					h.ConsumerGroupHeartbeat, regexJoin())
 				time.Sleep(30 * time.Second)
 			}
 			if resp.ErrorCode != 0 || (len(resp.Assignment.Topics) == 1) != allowed {

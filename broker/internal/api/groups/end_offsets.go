@@ -22,15 +22,22 @@ type endOffset struct {
 // endOffsetsTimeout prevents one unresponsive leader from using up the client's whole request timeout.
 const endOffsetsTimeout = 10 * time.Second
 
-// fetchEndOffsets fetches the high watermarks of partitions from their leaders in parallel. It sorts partitions in place.
-func (h *Handlers) fetchEndOffsets(ctx context.Context, partitions []kafka.TopicPartition) map[kafka.TopicPartition]endOffset {
+// fetchEndOffsets fetches the high watermarks of partitions from their leaders in parallel. It sorts partitions in
+// place.
+func (h *Handlers) fetchEndOffsets(
+	ctx context.Context, partitions []kafka.TopicPartition,
+) map[kafka.TopicPartition]endOffset {
 	slices.SortFunc(partitions, kafka.TopicPartition.Compare)
 	ends := map[kafka.TopicPartition]endOffset{}
 	byLeader := map[kafka.NodeID][]kafka.TopicPartition{}
 	for _, tp := range partitions {
 		switch p := h.Image().Partition(tp); {
 		case p != nil && p.Leader == h.NodeID:
-			result, err := h.Replicas.ListOffset(tp, replica.OffsetQuery{Timestamp: replica.LatestTimestamp, CurrentLeaderEpoch: kafka.NoLeaderEpoch, Replica: kafka.NoNode})
+			result, err := h.Replicas.ListOffset(tp, replica.OffsetQuery{
+				Timestamp:          replica.LatestTimestamp,
+				CurrentLeaderEpoch: kafka.NoLeaderEpoch,
+				Replica:            kafka.NoNode,
+			})
 			ends[tp] = endOffset{result.Offset, err}
 			continue
 		case p != nil && p.Leader != kafka.NoNode:
@@ -54,7 +61,10 @@ func (h *Handlers) fetchEndOffsets(ctx context.Context, partitions []kafka.Topic
 			defer mu.Unlock()
 			for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
 				for _, p := range t.Partitions {
-					ends[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = endOffset{kafka.Offset(p.Offset), kerr.ErrorForCode(p.ErrorCode)}
+					ends[kafka.TopicPartition{
+						Topic:     t.Topic,
+						Partition: p.Partition,
+					}] = endOffset{kafka.Offset(p.Offset), kerr.ErrorForCode(p.ErrorCode)}
 				}
 			}
 		})

@@ -34,7 +34,9 @@ var noNode = node{id: -1, port: -1}
 
 // FindCoordinator returns the coordinator for each key. Version 0 supports only group keys, and versions 4 and later
 // accept multiple keys.
-func (h *Handlers) FindCoordinator(ctx context.Context, rc *request.Context, req *kmsg.FindCoordinatorRequest) (*kmsg.FindCoordinatorResponse, error) {
+func (h *Handlers) FindCoordinator(
+	ctx context.Context, rc *request.Context, req *kmsg.FindCoordinatorRequest,
+) (*kmsg.FindCoordinatorResponse, error) {
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
 	f := coordinatorFinder{Handlers: h, rc: rc, keyType: req.CoordinatorType}
 	if req.Version < 4 {
@@ -142,7 +144,8 @@ func (f *coordinatorFinder) findTopic(ctx context.Context, name string) {
 		f.Logger.Warn("Cannot create an internal topic; its coordinators are unavailable", "topic", name, "error", err,
 			"hint", "fix the reported error; creation is retried on the next FindCoordinator request")
 		if reason := protocol.Message(err); reason != nil {
-			f.topicErr = kafka.Errorf(kerr.CoordinatorNotAvailable, "The internal topic %s could not be created: %s", name, *reason)
+			f.topicErr = kafka.Errorf(kerr.CoordinatorNotAvailable, "The internal topic %s could not be created: %s",
+				name, *reason)
 		}
 	}
 }

@@ -35,7 +35,8 @@ type Handlers struct {
 	CreateInternalTopic func(ctx context.Context, topic string) error
 	Logger              *slog.Logger
 
-	// CreateTopicsAsync creates topics in the background. It returns the error of the most recent failed attempt, if any.
+	// CreateTopicsAsync creates topics in the background. It returns the error of the most recent failed attempt, if
+	// any.
 	CreateTopicsAsync func(channel.Caller, []kmsg.CreateTopicsRequestTopic) error
 	// NodeID is the ID of this broker. The handlers read the end offsets of partitions that this broker leads from
 	// Replicas, and request all other end offsets through Brokers.
@@ -49,7 +50,9 @@ func clientOf(rc *request.Context) group.Client {
 }
 
 // JoinGroup checks the READ permission on the group and passes the request to the group coordinator.
-func (h *Handlers) JoinGroup(ctx context.Context, rc *request.Context, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, error) {
+func (h *Handlers) JoinGroup(
+	ctx context.Context, rc *request.Context, req *kmsg.JoinGroupRequest,
+) (*kmsg.JoinGroupResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
 		return nil, err
 	}
@@ -57,7 +60,9 @@ func (h *Handlers) JoinGroup(ctx context.Context, rc *request.Context, req *kmsg
 }
 
 // SyncGroup checks the READ permission on the group and passes the request to the group coordinator.
-func (h *Handlers) SyncGroup(ctx context.Context, rc *request.Context, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
+func (h *Handlers) SyncGroup(
+	ctx context.Context, rc *request.Context, req *kmsg.SyncGroupRequest,
+) (*kmsg.SyncGroupResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
 		return nil, err
 	}
@@ -65,7 +70,9 @@ func (h *Handlers) SyncGroup(ctx context.Context, rc *request.Context, req *kmsg
 }
 
 // Heartbeat checks the READ permission on the group and passes the request to the group coordinator.
-func (h *Handlers) Heartbeat(ctx context.Context, rc *request.Context, req *kmsg.HeartbeatRequest) (*kmsg.HeartbeatResponse, error) {
+func (h *Handlers) Heartbeat(
+	ctx context.Context, rc *request.Context, req *kmsg.HeartbeatRequest,
+) (*kmsg.HeartbeatResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
 		return nil, err
 	}
@@ -73,7 +80,9 @@ func (h *Handlers) Heartbeat(ctx context.Context, rc *request.Context, req *kmsg
 }
 
 // LeaveGroup checks the READ permission on the group and passes the request to the group coordinator.
-func (h *Handlers) LeaveGroup(ctx context.Context, rc *request.Context, req *kmsg.LeaveGroupRequest) (*kmsg.LeaveGroupResponse, error) {
+func (h *Handlers) LeaveGroup(
+	ctx context.Context, rc *request.Context, req *kmsg.LeaveGroupRequest,
+) (*kmsg.LeaveGroupResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
 		return nil, err
 	}
@@ -82,7 +91,9 @@ func (h *Handlers) LeaveGroup(ctx context.Context, rc *request.Context, req *kms
 
 // DescribeGroups describes classic groups. A group that is listed twice is described only once, to bound the response
 // size.
-func (h *Handlers) DescribeGroups(ctx context.Context, rc *request.Context, req *kmsg.DescribeGroupsRequest) (*kmsg.DescribeGroupsResponse, error) {
+func (h *Handlers) DescribeGroups(
+	ctx context.Context, rc *request.Context, req *kmsg.DescribeGroupsRequest,
+) (*kmsg.DescribeGroupsResponse, error) {
 	denied := *req
 	var ids []string
 	ids, denied.Groups = splitGroups(rc, kmsg.ACLOperationDescribe, dedup(req.Groups))
@@ -103,8 +114,8 @@ func (h *Handlers) DescribeGroups(ctx context.Context, rc *request.Context, req 
 	return resp, nil
 }
 
-// addDiagnostics adds the coordinator's diagnostics for a group to the response. It omits topics that the client may not
-// describe.
+// addDiagnostics adds the coordinator's diagnostics for a group to the response. It omits topics that the client may
+// not describe.
 //
 // Differs from Kafka: a client can request a group's recent events and commits in a tagged field. `moldau groups
 // explain` uses this.
@@ -122,7 +133,9 @@ func (h *Handlers) addDiagnostics(ctx context.Context, rc *request.Context, g *k
 
 // ListGroups returns the groups that the client may describe. The state filter was added in version 4, and the type
 // filter in version 5.
-func (h *Handlers) ListGroups(ctx context.Context, rc *request.Context, req *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
+func (h *Handlers) ListGroups(
+	ctx context.Context, rc *request.Context, req *kmsg.ListGroupsRequest,
+) (*kmsg.ListGroupsResponse, error) {
 	list, err := h.Groups.ListGroups(ctx, req.StatesFilter, req.TypesFilter)
 	if err != nil {
 		return nil, err
@@ -137,7 +150,9 @@ func (h *Handlers) ListGroups(ctx context.Context, rc *request.Context, req *kms
 
 // DeleteGroups deletes groups. A group that is listed twice is deleted and reported only once. The results are sorted
 // by group ID instead of following the request order.
-func (h *Handlers) DeleteGroups(ctx context.Context, rc *request.Context, req *kmsg.DeleteGroupsRequest) (*kmsg.DeleteGroupsResponse, error) {
+func (h *Handlers) DeleteGroups(
+	ctx context.Context, rc *request.Context, req *kmsg.DeleteGroupsRequest,
+) (*kmsg.DeleteGroupsResponse, error) {
 	denied := *req
 	var ids []string
 	ids, denied.Groups = splitGroups(rc, kmsg.ACLOperationDelete, slices.Sorted(slices.Values(dedup(req.Groups))))
@@ -162,7 +177,9 @@ func dedup(ids []string) []string {
 }
 
 // OffsetDelete deletes committed offsets of a group (KIP-496).
-func (h *Handlers) OffsetDelete(ctx context.Context, rc *request.Context, req *kmsg.OffsetDeleteRequest) (*kmsg.OffsetDeleteResponse, error) {
+func (h *Handlers) OffsetDelete(
+	ctx context.Context, rc *request.Context, req *kmsg.OffsetDeleteRequest,
+) (*kmsg.OffsetDeleteResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationDelete, request.Group(req.Group)); err != nil {
 		return nil, err
 	}

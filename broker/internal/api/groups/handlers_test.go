@@ -41,7 +41,8 @@ func image(t *testing.T, withOffsetsTopic bool) *metadata.Image {
 	}
 	if withOffsetsTopic {
 		id := kafka.UUID{2}
-		records = append(records, &metadata.TopicRecord{Name: kafka.ConsumerOffsetsTopic, TopicID: id}, partitionRecord(id, 0))
+		records = append(records, &metadata.TopicRecord{Name: kafka.ConsumerOffsetsTopic, TopicID: id},
+			partitionRecord(id, 0))
 	}
 	d := metadata.NewDelta(metadata.EmptyImage())
 	for _, r := range records {
@@ -64,22 +65,33 @@ func serve(t *testing.T, f func(ctx context.Context, h *Handlers)) {
 	bubble.Test(t, func(t *testing.T) {
 		im := image(t, true)
 		static, _, err := config.Load(config.Sources{Properties: map[string]string{
-			"process.roles": "broker,controller", "node.id": "1", "controller.listener.names": "CONTROLLER", "log.dir": "/d",
-			"controller.quorum.bootstrap.servers": "localhost:9093", "listeners": "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
+			"process.roles":                       "broker,controller",
+			"node.id":                             "1",
+			"controller.listener.names":           "CONTROLLER",
+			"log.dir":                             "/d",
+			"controller.quorum.bootstrap.servers": "localhost:9093",
+			"listeners":                           "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
 		}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		h := &Handlers{
-			Image:               func() *metadata.Image { return im },
-			CoordinatorTopics:   map[int8]string{GroupKey: kafka.ConsumerOffsetsTopic},
-			CreateInternalTopic: func(context.Context, string) error { return errors.New("unexpected creation of an internal topic") },
+			Image:             func() *metadata.Image { return im },
+			CoordinatorTopics: map[int8]string{GroupKey: kafka.ConsumerOffsetsTopic},
+			CreateInternalTopic: func(context.Context, string) error {
+				return errors.New("unexpected creation of an internal topic")
+			},
 			Groups: group.NewService(group.Options{
 				NodeID: 1, Log: coordinatortest.NewLog(), Logger: slog.New(slog.DiscardHandler),
 				Config: func() group.Config {
 					return group.Config{
-						Broker: static.Broker, BackgroundThreads: 1, MaxSize: 10, MaxSessionTimeout: time.Hour, OffsetMetadataMaxSize: 100,
-						OffsetsRetention: time.Hour, OffsetsRetentionCheckInterval: time.Hour,
+						Broker:                        static.Broker,
+						BackgroundThreads:             1,
+						MaxSize:                       10,
+						MaxSessionTimeout:             time.Hour,
+						OffsetMetadataMaxSize:         100,
+						OffsetsRetention:              time.Hour,
+						OffsetsRetentionCheckInterval: time.Hour,
 					}
 				},
 			}),
@@ -96,7 +108,9 @@ func serve(t *testing.T, f func(ctx context.Context, h *Handlers)) {
 }
 
 // call serves a request with the given handler and returns the response.
-func call[Req kmsg.Request, Resp kmsg.Response](ctx context.Context, serve func(context.Context, *request.Context, Req) (Resp, error), req Req) Resp {
+func call[Req kmsg.Request, Resp kmsg.Response](
+	ctx context.Context, serve func(context.Context, *request.Context, Req) (Resp, error), req Req,
+) Resp {
 	return request.Serve(ctx, &request.Context{}, serve, req)
 }
 
@@ -202,7 +216,8 @@ func TestOffsetFetchReturnsOffsetsInEveryVersion(t *testing.T) {
 		batched.Groups = append(batched.Groups, named, all, unknownGroup)
 		resp = call(ctx, h.OffsetFetch, batched)
 		ts := resp.Groups[0].Topics
-		if len(ts) != 2 || ts[0].Partitions[0].Offset != 100 || ts[1].Partitions[0].ErrorCode != kerr.UnknownTopicID.Code {
+		if len(ts) != 2 || ts[0].Partitions[0].Offset != 100 ||
+			ts[1].Partitions[0].ErrorCode != kerr.UnknownTopicID.Code {
 			t.Errorf("v10, by id: %+v", resp.Groups[0])
 		}
 		if ts := resp.Groups[1].Topics; len(ts) != 1 || ts[0].TopicID != topicID || len(ts[0].Partitions) != 2 {
@@ -279,7 +294,8 @@ func TestGroupsAreDescribedListedAndDeleted(t *testing.T) {
 		del := kmsg.NewPtrDeleteGroupsRequest()
 		del.Version, del.Groups = 2, []string{"g", "unknown", "g"}
 		resp := call(ctx, h.DeleteGroups, del)
-		if len(resp.Groups) != 2 || resp.Groups[0].ErrorCode != 0 || resp.Groups[1].ErrorCode != kerr.GroupIDNotFound.Code {
+		if len(resp.Groups) != 2 || resp.Groups[0].ErrorCode != 0 ||
+			resp.Groups[1].ErrorCode != kerr.GroupIDNotFound.Code {
 			t.Errorf("deleted: %+v", resp)
 		}
 		if gs := call(ctx, h.ListGroups, list).Groups; len(gs) != 0 {
@@ -312,7 +328,8 @@ func TestFindCoordinatorReturnsLeaderOrTopicCreationError(t *testing.T) {
 		} else {
 			req.CoordinatorKeys = keys
 		}
-		return request.Serve(t.Context(), &request.Context{Version: version, Listener: listener}, h.FindCoordinator, req)
+		return request.Serve(t.Context(), &request.Context{Version: version, Listener: listener},
+			h.FindCoordinator, req)
 	}
 	resp := find(2, GroupKey, "PLAINTEXT", "g")
 	if resp.ErrorCode != 0 || resp.NodeID != 1 || resp.Host != "here" || resp.Port != 9092 {
@@ -321,7 +338,8 @@ func TestFindCoordinatorReturnsLeaderOrTopicCreationError(t *testing.T) {
 	if created != 1 {
 		t.Errorf("the topic was created %d times", created)
 	}
-	if resp := find(4, GroupKey, "PLAINTEXT", "g", "h"); len(resp.Coordinators) != 2 || resp.Coordinators[1].Key != "h" || resp.Coordinators[1].NodeID != 1 {
+	if resp := find(4, GroupKey, "PLAINTEXT", "g", "h"); len(resp.Coordinators) != 2 ||
+		resp.Coordinators[1].Key != "h" || resp.Coordinators[1].NodeID != 1 {
 		t.Errorf("v4: %+v", resp)
 	}
 	for name, c := range map[string]struct {
@@ -330,14 +348,16 @@ func TestFindCoordinatorReturnsLeaderOrTopicCreationError(t *testing.T) {
 		key     string
 		want    *kerr.Error
 	}{
-		"a listener the leader does not have":      {4, GroupKey, "g", kerr.CoordinatorNotAvailable},
-		"a coordinator that is not served":         {4, TransactionKey, "txn", kerr.InvalidRequest},
-		"share before version 6":                   {5, ShareKey, "g:" + topicID.String() + ":0", kerr.InvalidRequest},
-		"a share key without partition":            {6, ShareKey, "g:" + topicID.String(), kerr.InvalidRequest},
-		"a share key with a negative partition":    {6, ShareKey, "g:" + topicID.String() + ":-1", kerr.InvalidRequest},
-		"a share key with a broken topic id":       {6, ShareKey, "g:t:0", kerr.InvalidRequest},
-		"a share key without group":                {6, ShareKey, ":" + topicID.String() + ":0", kerr.InvalidRequest},
-		"an internal topic that cannot be created": {6, ShareKey, "a:b:" + topicID.String() + ":0", kerr.CoordinatorNotAvailable},
+		"a listener the leader does not have":   {4, GroupKey, "g", kerr.CoordinatorNotAvailable},
+		"a coordinator that is not served":      {4, TransactionKey, "txn", kerr.InvalidRequest},
+		"share before version 6":                {5, ShareKey, "g:" + topicID.String() + ":0", kerr.InvalidRequest},
+		"a share key without partition":         {6, ShareKey, "g:" + topicID.String(), kerr.InvalidRequest},
+		"a share key with a negative partition": {6, ShareKey, "g:" + topicID.String() + ":-1", kerr.InvalidRequest},
+		"a share key with a broken topic id":    {6, ShareKey, "g:t:0", kerr.InvalidRequest},
+		"a share key without group":             {6, ShareKey, ":" + topicID.String() + ":0", kerr.InvalidRequest},
+		"an internal topic that cannot be created": {
+			6, ShareKey, "a:b:" + topicID.String() + ":0", kerr.CoordinatorNotAvailable,
+		},
 	} {
 		resp := find(c.version, c.keyType, "SSL", c.key)
 		if got := resp.Coordinators[0]; got.ErrorCode != c.want.Code || got.NodeID != -1 || got.Port != -1 {
@@ -347,7 +367,8 @@ func TestFindCoordinatorReturnsLeaderOrTopicCreationError(t *testing.T) {
 	// The response explains why the internal topic is missing, and creation is attempted only once for all keys.
 	created = 0
 	if resp := find(6, ShareKey, "PLAINTEXT", "a:"+topicID.String()+":0", "b:"+topicID.String()+":0"); created != 1 ||
-		*resp.Coordinators[1].ErrorMessage != "The internal topic __share_group_state could not be created: the disk is full" {
+		*resp.Coordinators[1].ErrorMessage !=
+			"The internal topic __share_group_state could not be created: the disk is full" {
 		t.Errorf("created %d times: %+v", created, resp)
 	}
 }
@@ -359,7 +380,9 @@ func TestOffsetFetchIgnoresOffsetsOfRecreatedTopic(t *testing.T) {
 		call(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0))
 		d := metadata.NewDelta(h.Image())
 		for _, r := range []metadata.Record{
-			&metadata.RemoveTopicRecord{TopicID: topicID}, &metadata.TopicRecord{Name: "t", TopicID: unknownID}, partitionRecord(unknownID, 0),
+			&metadata.RemoveTopicRecord{TopicID: topicID},
+			&metadata.TopicRecord{Name: "t", TopicID: unknownID},
+			partitionRecord(unknownID, 0),
 		} {
 			if err := d.Replay(r); err != nil {
 				t.Fatal(err)
@@ -396,7 +419,8 @@ func TestDuplicateGroupsInRequestAreReturnedOnce(t *testing.T) {
 		call(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0, 1))
 		describe := kmsg.NewPtrDescribeGroupsRequest()
 		describe.Version, describe.Groups = 5, []string{"g", "unknown", "g"}
-		if got := call(ctx, h.DescribeGroups, describe).Groups; len(got) != 2 || got[0].Group != "g" || got[1].Group != "unknown" {
+		if got := call(ctx, h.DescribeGroups, describe).Groups; len(got) != 2 || got[0].Group != "g" ||
+			got[1].Group != "unknown" {
 			t.Errorf("described: %+v", got)
 		}
 		fetch := kmsg.NewPtrOffsetFetchRequest()

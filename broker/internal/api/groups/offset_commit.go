@@ -13,7 +13,9 @@ import (
 
 // OffsetCommit commits a group's offsets. Topics are identified by name, or by ID from version 10 on (KIP-848). Unknown
 // partitions fail individually, and the remaining offsets are committed.
-func (h *Handlers) OffsetCommit(ctx context.Context, rc *request.Context, req *kmsg.OffsetCommitRequest) (*kmsg.OffsetCommitResponse, error) {
+func (h *Handlers) OffsetCommit(
+	ctx context.Context, rc *request.Context, req *kmsg.OffsetCommitRequest,
+) (*kmsg.OffsetCommitResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
 		return nil, err
 	}

@@ -13,7 +13,9 @@ import (
 
 // OffsetFetch returns committed offsets. Versions up to 7 accept a single group, and version 1 cannot request all
 // topics. From version 10 on, topics are identified by ID.
-func (h *Handlers) OffsetFetch(ctx context.Context, rc *request.Context, req *kmsg.OffsetFetchRequest) (*kmsg.OffsetFetchResponse, error) {
+func (h *Handlers) OffsetFetch(
+	ctx context.Context, rc *request.Context, req *kmsg.OffsetFetchRequest,
+) (*kmsg.OffsetFetchResponse, error) {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	if req.Version >= 8 {
 		resp.Groups = h.fetchOffsets(ctx, rc, req, dedupGroups(req.Groups))
@@ -108,8 +110,8 @@ func toLegacyTopics(topics []kmsg.OffsetFetchResponseGroupTopic) (flat []kmsg.Of
 	return flat
 }
 
-// resolveTopics fills in the name and current ID of each topic. For unknown topic IDs and unauthorized topics, it returns
-// error entries instead. A nil list, which requests all topics, stays nil.
+// resolveTopics fills in the name and current ID of each topic. For unknown topic IDs and unauthorized topics, it
+// returns error entries instead. A nil list, which requests all topics, stays nil.
 //
 // Differs from Kafka: Kafka matches topics that are requested by name only by that name. If its coordinator has missed
 // a deletion, it returns the offsets of an earlier topic with the same name.
@@ -147,9 +149,11 @@ func resolveTopics(
 	return known, rejected
 }
 
-// filterVisibleTopics returns the topics that the client may describe, and fills in missing topic IDs. If the response identifies
-// topics by ID, it omits topics whose ID is unknown because they were deleted.
-func filterVisibleTopics(rc *request.Context, image *metadata.Image, byID bool, topics []kmsg.OffsetFetchResponseGroupTopic) []kmsg.OffsetFetchResponseGroupTopic {
+// filterVisibleTopics returns the topics that the client may describe, and fills in missing topic IDs. If the response
+// identifies topics by ID, it omits topics whose ID is unknown because they were deleted.
+func filterVisibleTopics(
+	rc *request.Context, image *metadata.Image, byID bool, topics []kmsg.OffsetFetchResponseGroupTopic,
+) []kmsg.OffsetFetchResponseGroupTopic {
 	known := topics[:0]
 	for _, t := range topics {
 		if topic := image.Topic(t.Topic); topic != nil && kafka.UUID(t.TopicID).IsZero() {

@@ -19,7 +19,9 @@ func (h *Handlers) authorizeShareGroup(rc *request.Context, op kmsg.ACLOperation
 }
 
 // ShareGroupHeartbeat authorizes a heartbeat of a share group member and passes it to the group coordinator (KIP-932).
-func (h *Handlers) ShareGroupHeartbeat(ctx context.Context, rc *request.Context, req *kmsg.ShareGroupHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, error) {
+func (h *Handlers) ShareGroupHeartbeat(
+	ctx context.Context, rc *request.Context, req *kmsg.ShareGroupHeartbeatRequest,
+) (*kmsg.ShareGroupHeartbeatResponse, error) {
 	if err := h.authorizeShareGroup(rc, kmsg.ACLOperationRead, req.GroupID); err != nil {
 		return nil, err
 	}
@@ -30,7 +32,9 @@ func (h *Handlers) ShareGroupHeartbeat(ctx context.Context, rc *request.Context,
 }
 
 // ShareGroupDescribe describes share groups. The client must be allowed to describe each group and its assigned topics.
-func (h *Handlers) ShareGroupDescribe(ctx context.Context, rc *request.Context, req *kmsg.ShareGroupDescribeRequest) (*kmsg.ShareGroupDescribeResponse, error) {
+func (h *Handlers) ShareGroupDescribe(
+	ctx context.Context, rc *request.Context, req *kmsg.ShareGroupDescribeRequest,
+) (*kmsg.ShareGroupDescribeResponse, error) {
 	if err := h.checkFeature(metadata.FeatureShareVersion); err != nil {
 		return nil, err
 	}

@@ -27,7 +27,9 @@ func codeAndMessage(err error) (int16, *string) {
 
 // DescribeShareGroupOffsets returns the start offsets and lag of share groups. A group that is listed twice is
 // described only once.
-func (h *Handlers) DescribeShareGroupOffsets(ctx context.Context, rc *request.Context, req *kmsg.DescribeShareGroupOffsetsRequest) (*kmsg.DescribeShareGroupOffsetsResponse, error) {
+func (h *Handlers) DescribeShareGroupOffsets(
+	ctx context.Context, rc *request.Context, req *kmsg.DescribeShareGroupOffsetsRequest,
+) (*kmsg.DescribeShareGroupOffsetsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
 	seen := map[string]bool{}
 	for _, requested := range req.Groups {
@@ -50,12 +52,17 @@ func (h *Handlers) DescribeShareGroupOffsets(ctx context.Context, rc *request.Co
 }
 
 // shareGroupTopics returns the topics of a share group that the client may describe.
-func (h *Handlers) shareGroupTopics(ctx context.Context, rc *request.Context, id string) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, err error) {
+func (h *Handlers) shareGroupTopics(
+	ctx context.Context, rc *request.Context, id string,
+) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, err error) {
 	partitions, err := h.Groups.SharePartitions(ctx, id)
 	for topicID, indexes := range partitions.Topics() {
 		topic := h.Image().TopicByID(topicID)
 		if topic != nil && rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic.Name)) {
-			topics = append(topics, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: topic.Name, Partitions: indexes})
+			topics = append(topics, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{
+				Topic:      topic.Name,
+				Partitions: indexes,
+			})
 		}
 	}
 	return topics, err
@@ -63,13 +70,16 @@ func (h *Handlers) shareGroupTopics(ctx context.Context, rc *request.Context, id
 
 type shareOffset = kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
 
-func (h *Handlers) shareOffsets(ctx context.Context, rc *request.Context, requested *kmsg.DescribeShareGroupOffsetsRequestGroup) []kmsg.DescribeShareGroupOffsetsResponseGroupTopic {
+func (h *Handlers) shareOffsets(
+	ctx context.Context, rc *request.Context, requested *kmsg.DescribeShareGroupOffsetsRequestGroup,
+) []kmsg.DescribeShareGroupOffsetsResponseGroupTopic {
 	image, existing := h.Image(), map[common.Partition]kafka.TopicPartition{}
 	topics := make([]kmsg.DescribeShareGroupOffsetsResponseGroupTopic, len(requested.Topics))
 	for i, t := range requested.Topics {
 		topics[i].Topic = t.Topic
 		topic, none := image.Topic(t.Topic), shareOffset{StartOffset: -1, Lag: -1}
-		none.ErrorCode, none.ErrorMessage = codeAndMessage(rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(t.Topic)))
+		none.ErrorCode, none.ErrorMessage = codeAndMessage(rc.Authorize(kmsg.ACLOperationDescribe,
+			request.Topic(t.Topic)))
 		known := none.ErrorCode == 0 && topic != nil
 		if known {
 			topics[i].TopicID = topic.ID
@@ -77,7 +87,10 @@ func (h *Handlers) shareOffsets(ctx context.Context, rc *request.Context, reques
 		for _, none.Partition = range t.Partitions {
 			topics[i].Partitions = append(topics[i].Partitions, none)
 			if known && topic.Partition(none.Partition) != nil {
-				existing[common.Partition{TopicID: topic.ID, Index: none.Partition}] = kafka.TopicPartition{Topic: t.Topic, Partition: none.Partition}
+				existing[common.Partition{
+					TopicID: topic.ID,
+					Index:   none.Partition,
+				}] = kafka.TopicPartition{Topic: t.Topic, Partition: none.Partition}
 			}
 		}
 	}
@@ -97,7 +110,9 @@ func (h *Handlers) shareOffsets(ctx context.Context, rc *request.Context, reques
 //
 // Differs from Kafka: if the share coordinator is unavailable, DescribeShareGroupOffsets returns the error. Kafka
 // responds as if the group had no offset.
-func (h *Handlers) shareProgress(ctx context.Context, id string, partitions map[common.Partition]kafka.TopicPartition) map[common.Partition]shareOffset {
+func (h *Handlers) shareProgress(
+	ctx context.Context, id string, partitions map[common.Partition]kafka.TopicPartition,
+) map[common.Partition]shareOffset {
 	summaries := h.Groups.ShareSummaries(ctx, id, common.NewAssignment(slices.Collect(maps.Keys(partitions))))
 	var started []kafka.TopicPartition
 	for p, s := range summaries {
@@ -139,7 +154,9 @@ func (h *Handlers) resolveReadableTopic(rc *request.Context, name string) (*meta
 //
 // Differs from Kafka: Kafka's AlterShareGroupOffsets reveals the ID of a topic, and thus its existence, to clients
 // without permission on the topic.
-func (h *Handlers) AlterShareGroupOffsets(ctx context.Context, rc *request.Context, req *kmsg.AlterShareGroupOffsetsRequest) (*kmsg.AlterShareGroupOffsetsResponse, error) {
+func (h *Handlers) AlterShareGroupOffsets(
+	ctx context.Context, rc *request.Context, req *kmsg.AlterShareGroupOffsetsRequest,
+) (*kmsg.AlterShareGroupOffsetsResponse, error) {
 	if err := h.authorizeShareGroup(rc, kmsg.ACLOperationRead, req.GroupID); err != nil {
 		return nil, err
 	}
@@ -172,7 +189,10 @@ func (h *Handlers) AlterShareGroupOffsets(ctx context.Context, rc *request.Conte
 	for _, t := range resp.Topics {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; p.ErrorCode == 0 {
-				p.ErrorCode, p.ErrorMessage = codeAndMessage(outcome[common.Partition{TopicID: t.TopicID, Index: p.Partition}])
+				p.ErrorCode, p.ErrorMessage = codeAndMessage(outcome[common.Partition{
+					TopicID: t.TopicID,
+					Index:   p.Partition,
+				}])
 			}
 		}
 	}
@@ -180,7 +200,9 @@ func (h *Handlers) AlterShareGroupOffsets(ctx context.Context, rc *request.Conte
 }
 
 // DeleteShareGroupOffsets deletes a share group's offsets for the requested topics.
-func (h *Handlers) DeleteShareGroupOffsets(ctx context.Context, rc *request.Context, req *kmsg.DeleteShareGroupOffsetsRequest) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
+func (h *Handlers) DeleteShareGroupOffsets(
+	ctx context.Context, rc *request.Context, req *kmsg.DeleteShareGroupOffsetsRequest,
+) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
 	if err := h.authorizeShareGroup(rc, kmsg.ACLOperationDelete, req.GroupID); err != nil {
 		return nil, err
 	}

@@ -15,7 +15,9 @@ import (
 
 // StreamsGroupHeartbeat passes a heartbeat of a streams group member to the group coordinator, and creates missing
 // internal topics on behalf of the client.
-func (h *Handlers) StreamsGroupHeartbeat(ctx context.Context, rc *request.Context, req *kmsg.StreamsGroupHeartbeatRequest) (*kmsg.StreamsGroupHeartbeatResponse, error) {
+func (h *Handlers) StreamsGroupHeartbeat(
+	ctx context.Context, rc *request.Context, req *kmsg.StreamsGroupHeartbeatRequest,
+) (*kmsg.StreamsGroupHeartbeatResponse, error) {
 	if err := h.checkProtocolEnabled("streams", metadata.FeatureStreamsVersion); err != nil {
 		return nil, err
 	}
@@ -44,7 +46,9 @@ func (h *Handlers) createInternalTopics(rc *request.Context, topics []kmsg.Creat
 	if !rc.Allows(kmsg.ACLOperationCreate, request.Cluster) {
 		for _, t := range topics {
 			if rc.Authorize(kmsg.ACLOperationCreate, request.Topic(t.Topic)) != nil {
-				return fmt.Sprintf("; the client may not create %s. Allow it to CREATE topics that begin with its application.id.", t.Topic)
+				return fmt.Sprintf(
+					"; the client may not create %s. Allow it to CREATE topics that begin with its application.id.",
+					t.Topic)
 			}
 		}
 	}
@@ -60,7 +64,9 @@ const descriptionNotStored = 1
 
 // StreamsGroupDescribe describes streams groups. The client must be allowed to describe each group and the topics of
 // its topology.
-func (h *Handlers) StreamsGroupDescribe(ctx context.Context, rc *request.Context, req *kmsg.StreamsGroupDescribeRequest) (*kmsg.StreamsGroupDescribeResponse, error) {
+func (h *Handlers) StreamsGroupDescribe(
+	ctx context.Context, rc *request.Context, req *kmsg.StreamsGroupDescribeRequest,
+) (*kmsg.StreamsGroupDescribeResponse, error) {
 	if err := h.checkProtocolEnabled("streams", metadata.FeatureStreamsVersion); err != nil {
 		return nil, err
 	}

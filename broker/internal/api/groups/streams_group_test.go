@@ -14,7 +14,9 @@ import (
 // createAuthorizer allows only the CREATE operation, and only on the listed resources.
 type createAuthorizer []request.Resource
 
-func (m createAuthorizer) Authorize(_ *request.Context, op kmsg.ACLOperation, resource request.Resource, _ request.Purpose) bool {
+func (m createAuthorizer) Authorize(
+	_ *request.Context, op kmsg.ACLOperation, resource request.Resource, _ request.Purpose,
+) bool {
 	return op == kmsg.ACLOperationCreate && slices.Contains(m, resource)
 }
 

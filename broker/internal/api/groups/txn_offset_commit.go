@@ -17,7 +17,9 @@ import (
 
 // TxnOffsetCommit commits offsets as part of a transaction. Topics are identified by name, or by ID from version 6 on.
 // Unknown partitions fail individually.
-func (h *Handlers) TxnOffsetCommit(ctx context.Context, rc *request.Context, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, error) {
+func (h *Handlers) TxnOffsetCommit(
+	ctx context.Context, rc *request.Context, req *kmsg.TxnOffsetCommitRequest,
+) (*kmsg.TxnOffsetCommitResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(req.TransactionalID)); err != nil {
 		return nil, err
 	}
@@ -61,7 +63,8 @@ func (h *Handlers) TxnOffsetCommit(ctx context.Context, rc *request.Context, req
 	for i, t := range h.commitVerified(ctx, rc, &known).Topics {
 		for _, p := range t.Partitions {
 			if req.Version < 2 && p.ErrorCode == kerr.CoordinatorLoadInProgress.Code {
-				p.ErrorCode = kerr.CoordinatorNotAvailable.Code // Old clients do not handle COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
+				// Old clients do not handle COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
+				p.ErrorCode = kerr.CoordinatorNotAvailable.Code
 			}
 			resp.Topics[responseIndexes[i]].Partitions = append(resp.Topics[responseIndexes[i]].Partitions, p)
 		}
@@ -71,7 +74,9 @@ func (h *Handlers) TxnOffsetCommit(ctx context.Context, rc *request.Context, req
 
 // commitVerified commits offsets after verifying that the group's offsets partition is part of the transaction, and
 // will therefore receive a transaction marker.
-func (h *Handlers) commitVerified(ctx context.Context, rc *request.Context, req *kmsg.TxnOffsetCommitRequest) *kmsg.TxnOffsetCommitResponse {
+func (h *Handlers) commitVerified(
+	ctx context.Context, rc *request.Context, req *kmsg.TxnOffsetCommitRequest,
+) *kmsg.TxnOffsetCommitResponse {
 	reject := func(err error) *kmsg.TxnOffsetCommitResponse {
 		return protocol.ErrorResponse(req, err).(*kmsg.TxnOffsetCommitResponse)
 	}
@@ -85,15 +90,17 @@ func (h *Handlers) commitVerified(ctx context.Context, rc *request.Context, req 
 	}
 	tp := h.Groups.PartitionOf(req.Group)
 	w := txn.Write{
-		Request: rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), SupportsAbortable: req.Version >= 4,
-		Batches: map[kafka.TopicPartition]txn.Batch{tp: {}},
+		Request:           rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch),
+		SupportsAbortable: req.Version >= 4,
+		Batches:           map[kafka.TopicPartition]txn.Batch{tp: {}},
 	}
 	verified := make(chan struct{})
 	h.Transactions.Verify(ctx, &w, func() { close(verified) })
 	<-verified
 	switch b := w.Batches[tp]; {
 	case errors.Is(b.Err, kerr.NotEnoughReplicas):
-		return reject(kerr.CoordinatorLoadInProgress) // This error makes the client retry without looking up the group coordinator again.
+		// This error makes the client retry without looking up the group coordinator again.
+		return reject(kerr.CoordinatorLoadInProgress)
 	case b.Err != nil:
 		return reject(coordinator.ResponseError(b.Err))
 	default:

@@ -15,14 +15,18 @@ import (
 //
 // Differs from Kafka: a partition that is listed twice gets two results, so that each request entry has a response
 // entry.
-func (h *Handlers) DeleteRecords(ctx context.Context, rc *request.Context, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error) {
+func (h *Handlers) DeleteRecords(
+	ctx context.Context, rc *request.Context, req *kmsg.DeleteRecordsRequest,
+) (*kmsg.DeleteRecordsResponse, error) {
 	var deletions []replica.Deletion
 	for _, t := range req.Topics {
 		authErr := rc.Authorize(kmsg.ACLOperationDelete, request.Topic(t.Topic))
 		for _, p := range t.Partitions {
 			d := replica.Deletion{
-				TopicPartition: kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}, Offset: kafka.Offset(p.Offset),
-				LowWatermark: kafka.UnknownOffset, Err: authErr,
+				TopicPartition: kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition},
+				Offset:         kafka.Offset(p.Offset),
+				LowWatermark:   kafka.UnknownOffset,
+				Err:            authErr,
 			}
 			if authErr == nil && kafka.IsInternalTopic(t.Topic) && h.image().Partition(d.TopicPartition) != nil {
 				d.Err = kafka.Errorf(kerr.InvalidTopicException, "Cannot delete records of internal topic %s", t.Topic)
@@ -42,7 +46,8 @@ func (h *Handlers) DeleteRecords(ctx context.Context, rc *request.Context, req *
 			d := &deletions[0]
 			deletions = deletions[1:]
 			result := kmsg.NewDeleteRecordsResponseTopicPartition()
-			result.Partition, result.LowWatermark, result.ErrorCode = d.TopicPartition.Partition, int64(d.LowWatermark), h.codeOf(kmsg.DeleteRecords, d.TopicPartition, d.Err)
+			result.Partition, result.LowWatermark, result.ErrorCode = d.TopicPartition.Partition, int64(d.LowWatermark),
+				h.codeOf(kmsg.DeleteRecords, d.TopicPartition, d.Err)
 			topic.Partitions = append(topic.Partitions, result)
 		}
 		resp.Topics = append(resp.Topics, topic)

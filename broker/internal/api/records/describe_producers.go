@@ -15,7 +15,9 @@ import (
 //
 // Differs from Kafka: a partition that is listed twice is described only once, because it can have thousands of
 // producers and a request can list it a million times.
-func (h *Handlers) DescribeProducers(_ context.Context, rc *request.Context, req *kmsg.DescribeProducersRequest) (*kmsg.DescribeProducersResponse, error) {
+func (h *Handlers) DescribeProducers(
+	_ context.Context, rc *request.Context, req *kmsg.DescribeProducersRequest,
+) (*kmsg.DescribeProducersResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
 	seen := make(map[kafka.TopicPartition]bool)
 	var queues map[kafka.TopicPartition]*observed.Queue
@@ -68,12 +70,14 @@ func (h *Handlers) describeProducers(tp kafka.TopicPartition, err error) kmsg.De
 	return result
 }
 
-// addDiagnostics adds the local replica's consumer diagnostics to the response. Followers report them too, because consumers
-// can fetch from followers.
+// addDiagnostics adds the local replica's consumer diagnostics to the response. Followers report them too, because
+// consumers can fetch from followers.
 //
 // Differs from Kafka: a client can request the consumers that fetch from a partition in a tagged field. `moldau groups
 // explain` uses this.
-func (h *Handlers) addDiagnostics(rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, queue *observed.Queue, tags *kmsg.Tags) {
+func (h *Handlers) addDiagnostics(
+	rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, queue *observed.Queue, tags *kmsg.Tags,
+) {
 	r, err := h.Replicas.Replica(tp)
 	if err != nil || r.Log().Offline() != nil {
 		return

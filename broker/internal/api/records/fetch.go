@@ -135,7 +135,11 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	f.buildReads(h.image())
 	f.fetch.FetchParams = f.params()
 	f.fetch.Consumer = fetchstats.Fetcher{
-		Connection: r.Conn.ID, ClientID: rc.ClientID, Host: rc.ClientHost, ReadCommitted: f.req.IsolationLevel == readCommitted, AtMs: now.UnixMilli(),
+		Connection:    r.Conn.ID,
+		ClientID:      rc.ClientID,
+		Host:          rc.ClientHost,
+		ReadCommitted: f.req.IsolationLevel == readCommitted,
+		AtMs:          now.UnixMilli(),
 	}
 	f.fetch.Session = nil
 	if f.session.IsIncremental() {
@@ -152,7 +156,8 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	h.Replicas.AwaitFetch(&f.fetch)
 }
 
-// addChangedPartitions adds the session's partitions that changed while the fetch was waiting, and reports whether there were any.
+// addChangedPartitions adds the session's partitions that changed while the fetch was waiting, and reports whether
+// there were any.
 func (f *fetchRequest) addChangedPartitions() bool {
 	if !f.session.Refresh() {
 		return false
@@ -174,8 +179,12 @@ func (f *fetchRequest) replicaID() kafka.NodeID {
 
 func (f *fetchRequest) sessionRequest() fetchsession.Request {
 	r := fetchsession.Request{
-		SessionID: f.req.SessionID, Epoch: f.req.SessionEpoch, Principal: f.rc.Principal,
-		UsesTopicIDs: f.req.Version >= fetchTopicIDs, FromReplica: f.isFromReplica() && !f.forbidden, Partitions: f.requested,
+		SessionID:    f.req.SessionID,
+		Epoch:        f.req.SessionEpoch,
+		Principal:    f.rc.Principal,
+		UsesTopicIDs: f.req.Version >= fetchTopicIDs,
+		FromReplica:  f.isFromReplica() && !f.forbidden,
+		Partitions:   f.requested,
 	}
 	for i := range f.req.Topics {
 		t := &f.req.Topics[i]
@@ -206,8 +215,12 @@ func epochOf(epoch int32) kafka.LeaderEpoch {
 func (f *fetchRequest) params() replica.FetchParams {
 	maxBytes := min(int(f.req.MaxBytes), f.handlers.FetchMaxBytes, f.quotaMaxBytes())
 	p := replica.FetchParams{
-		Replica: max(f.replicaID(), kafka.NoNode), ReplicaEpoch: -1, LeaderOnly: f.isFromReplica() || f.req.Version < fetchFromFollower,
-		MaxWait: millis(f.req.MaxWaitMillis), MinBytes: min(int(f.req.MinBytes), maxBytes), MaxBytes: maxBytes,
+		Replica:      max(f.replicaID(), kafka.NoNode),
+		ReplicaEpoch: -1,
+		LeaderOnly:   f.isFromReplica() || f.req.Version < fetchFromFollower,
+		MaxWait:      millis(f.req.MaxWaitMillis),
+		MinBytes:     min(int(f.req.MinBytes), maxBytes),
+		MaxBytes:     maxBytes,
 	}
 	if f.handlers.RackAware && !f.isFromReplica() && f.req.Version >= fetchFromFollower {
 		p.Rack = f.req.Rack
@@ -233,7 +246,8 @@ func (f *fetchRequest) buildReads(image *metadata.Image) {
 	f.fetch.Partitions = slices.Grow(f.fetch.Partitions[:0], len(partitions))[:len(partitions)]
 	var forbidden error
 	if f.forbidden {
-		forbidden = kerr.TopicAuthorizationFailed // As in Kafka, this is a topic authorization error although a cluster permission is missing.
+		// As in Kafka, this is a topic authorization error although a cluster permission is missing.
+		forbidden = kerr.TopicAuthorizationFailed
 	}
 	var name string
 	var err error
@@ -259,8 +273,8 @@ func (f *fetchRequest) buildReads(image *metadata.Image) {
 	}
 }
 
-// resolveReadableTopic returns the name of a partition's topic, and an error if the topic ID is unknown or the client may not read
-// the topic.
+// resolveReadableTopic returns the name of a partition's topic, and an error if the topic ID is unknown or the client
+// may not read the topic.
 func (f *fetchRequest) resolveReadableTopic(image *metadata.Image, p *fetchsession.Partition) (string, error) {
 	name, err := topicOf(image, f.req.Version >= fetchTopicIDs, p.Topic, p.TopicID)
 	if err == nil && !f.isFromReplica() {
@@ -346,9 +360,15 @@ func sameTopic(a, b *fetchsession.Partition) bool {
 func (f *fetchRequest) partition(i int) fetchPartition {
 	got := &f.fetch.Results[i]
 	p := fetchPartition{
-		index: f.fetch.Partitions[i].TopicPartition.Partition, highWatermark: got.HighWatermark, lastStableOffset: got.LastStableOffset,
-		logStartOffset: got.LogStartOffset, preferredReadReplica: noPreferredReplica, recordsSize: got.Records.Size,
-		diverging: got.Diverging, divergingEpoch: got.DivergingEpoch, divergingEnd: got.DivergingEnd,
+		index:                f.fetch.Partitions[i].TopicPartition.Partition,
+		highWatermark:        got.HighWatermark,
+		lastStableOffset:     got.LastStableOffset,
+		logStartOffset:       got.LogStartOffset,
+		preferredReadReplica: noPreferredReplica,
+		recordsSize:          got.Records.Size,
+		diverging:            got.Diverging,
+		divergingEpoch:       got.DivergingEpoch,
+		divergingEnd:         got.DivergingEnd,
 	}
 	if got.Redirected {
 		p.preferredReadReplica = got.ReadReplica
@@ -375,7 +395,8 @@ func (f *fetchRequest) fail(p *fetchPartition, i int, err error) {
 	if replica.IsStorageError(err) && f.req.Version < fetchStorageError {
 		p.errorCode = kerr.NotLeaderForPartition.Code
 	}
-	if f.req.Version < fetchLeaderHints || !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.FencedLeaderEpoch) {
+	if f.req.Version < fetchLeaderHints ||
+		!errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.FencedLeaderEpoch) {
 		return
 	}
 	leader, epoch, ok := f.handlers.leaderHint(tp, &f.rc)

@@ -144,7 +144,8 @@ func (w *fetchResponse) writePartitionTags(p *fetchPartition) {
 	}
 	w.buf = append(w.buf, tags)
 	if p.diverging {
-		w.buf = append(w.buf, 0, 13) // Tag 0 (diverging epoch) has 13 bytes: an int32, an int64 and an empty tag section.
+		// Tag 0 (diverging epoch) has 13 bytes: an int32, an int64 and an empty tag section.
+		w.buf = append(w.buf, 0, 13)
 		w.int32(int32(p.divergingEpoch))
 		w.int64(int64(p.divergingEnd))
 		w.buf = append(w.buf, 0)

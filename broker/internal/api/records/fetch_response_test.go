@@ -42,7 +42,10 @@ func TestFetchResponseEncodingMatchesKmsg(t *testing.T) {
 			plain.LogStartOffset = 5
 			plain.RecordBatches = records
 			plain.PreferredReadReplica = 4
-			plain.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{{ProducerID: 7, FirstOffset: 8}}
+			plain.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{{
+				ProducerID:  7,
+				FirstOffset: 8,
+			}}
 			moved := kmsg.NewFetchResponseTopicPartition()
 			moved.Partition = 4
 			moved.ErrorCode = 6
@@ -57,7 +60,9 @@ func TestFetchResponseEncodingMatchesKmsg(t *testing.T) {
 			broker.Host = "h"
 			broker.Port = 9092
 			broker.Rack = &rack
-			if version >= 16 { // kmsg would encode node endpoints in earlier versions too, but Kafka reads them only from version 16 on.
+			if version >= 16 {
+				// kmsg would encode node endpoints in earlier versions too, but Kafka reads them only from version 16
+				// on.
 				want.Brokers = append(want.Brokers, broker)
 			}
 
@@ -69,8 +74,18 @@ func TestFetchResponseEncodingMatchesKmsg(t *testing.T) {
 				recordsSize: len(records), aborted: []abortedTxn{{producerID: 7, firstOffset: 8}},
 			})
 			got.writePartition(&fetchPartition{
-				index: 4, errorCode: 6, highWatermark: -1, lastStableOffset: -1, logStartOffset: -1, preferredReadReplica: -1,
-				hasLeaderHint: true, leader: 2, leaderEpoch: 11, diverging: true, divergingEpoch: 3, divergingEnd: 44,
+				index:                4,
+				errorCode:            6,
+				highWatermark:        -1,
+				lastStableOffset:     -1,
+				logStartOffset:       -1,
+				preferredReadReplica: -1,
+				hasLeaderHint:        true,
+				leader:               2,
+				leaderEpoch:          11,
+				diverging:            true,
+				divergingEpoch:       3,
+				divergingEnd:         44,
 			})
 			got.endTopic()
 			got.end([]node{{id: 2, host: "h", port: 9092, rack: &rack}})

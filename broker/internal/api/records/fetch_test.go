@@ -35,7 +35,8 @@ func TestFetchSessionReturnsOnlyChangedPartitions(t *testing.T) {
 		open := w.fetch(newestFetch, "events", 0, 1, 2)
 		open.SessionEpoch = 0
 		resp := call[*kmsg.FetchResponse](c, open)
-		if resp.SessionID == 0 || len(partitionsOf(resp)) != 3 || resp.Topics[0].Partitions[2].ErrorCode != kerr.NotLeaderForPartition.Code {
+		if resp.SessionID == 0 || len(partitionsOf(resp)) != 3 ||
+			resp.Topics[0].Partitions[2].ErrorCode != kerr.NotLeaderForPartition.Code {
 			t.Fatalf("%+v", resp)
 		}
 		id, epoch := resp.SessionID, int32(0)
@@ -64,10 +65,13 @@ func TestFetchSessionReturnsOnlyChangedPartitions(t *testing.T) {
 		if len(got) != 1 || got[0] != 1 || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
 			t.Fatalf("got partitions %v, want partition 1 with records", got)
 		}
-		if resp := next(func(req *kmsg.FetchRequest) { req.SessionEpoch += 5 }); resp.ErrorCode != kerr.InvalidFetchSessionEpoch.Code || resp.SessionID != 0 {
+		if resp := next(func(req *kmsg.FetchRequest) { req.SessionEpoch += 5 }); resp.ErrorCode !=
+			kerr.InvalidFetchSessionEpoch.Code || resp.SessionID != 0 {
 			t.Fatalf("%+v", resp)
 		}
-		if resp := next(func(req *kmsg.FetchRequest) { req.SessionID++ }); resp.ErrorCode != kerr.FetchSessionIDNotFound.Code {
+		if resp := next(func(req *kmsg.FetchRequest) {
+			req.SessionID++
+		}); resp.ErrorCode != kerr.FetchSessionIDNotFound.Code {
 			t.Fatalf("%+v", resp)
 		}
 	})
@@ -142,7 +146,8 @@ func TestLongPollFetchWaitsUntilItCanComplete(t *testing.T) {
 		w.apply(&metadata.RemoveTopicRecord{TopicID: w.ids["events"]})
 		resp := readResponse[*kmsg.FetchResponse](c, req)
 		for _, p := range resp.Topics[0].Partitions {
-			if p.ErrorCode != kerr.UnknownTopicOrPartition.Code && p.ErrorCode != kerr.NotLeaderForPartition.Code && p.ErrorCode != 0 {
+			if p.ErrorCode != kerr.UnknownTopicOrPartition.Code && p.ErrorCode != kerr.NotLeaderForPartition.Code &&
+				p.ErrorCode != 0 {
 				t.Fatalf("%+v", p)
 			}
 		}
@@ -242,7 +247,8 @@ func TestIncrementalFetchSeesAllNewRecords(t *testing.T) {
 				before := time.Now()
 				resp := readResponse[*kmsg.FetchResponse](consumer, req)
 				if waited := time.Since(before); waited > 0 || resp.ErrorCode != 0 {
-					t.Fatalf("fetch %d waits for %v although there are %d bytes of %d: %+v", epoch, waited, bytes, req.MinBytes, resp)
+					t.Fatalf("fetch %d waits for %v although there are %d bytes of %d: %+v",
+						epoch, waited, bytes, req.MinBytes, resp)
 				}
 				named = nil
 				for _, topic := range resp.Topics {

@@ -81,7 +81,9 @@ func (noController) AlterPartition(context.Context, *kmsg.AlterPartitionRequest)
 	return nil, errors.New("no controller")
 }
 
-func (noController) AssignReplicasToDirs(context.Context, *kmsg.AssignReplicasToDirsRequest) (*kmsg.AssignReplicasToDirsResponse, error) {
+func (noController) AssignReplicasToDirs(
+	context.Context, *kmsg.AssignReplicasToDirsRequest,
+) (*kmsg.AssignReplicasToDirsResponse, error) {
 	return nil, errors.New("no controller")
 }
 
@@ -103,13 +105,28 @@ func newFixtureOn(t testing.TB, fsys vfs.FS, dir string) *fixture {
 	w := &fixture{
 		t: t, image: metadata.EmptyImage(), ids: map[string]kafka.UUID{}, listener: newPipeListener(),
 		config: config.Topic{
-			SegmentBytes: 1 << 30, SegmentMs: math.MaxInt64 / 2, SegmentIndexBytes: 10 << 20, IndexIntervalBytes: 4096,
-			FlushMessages: math.MaxInt64, FlushMs: math.MaxInt64, RetentionBytes: -1, RetentionMs: -1, FileDeleteDelayMs: 60_000,
-			Cleanup: config.Cleanup{Delete: true}, MaxMessageBytes: 1 << 20, CompressionType: "producer",
-			TimestampBeforeMaxMs: math.MaxInt64, TimestampAfterMaxMs: math.MaxInt64, MinInSyncReplicas: 1,
+			SegmentBytes:         1 << 30,
+			SegmentMs:            math.MaxInt64 / 2,
+			SegmentIndexBytes:    10 << 20,
+			IndexIntervalBytes:   4096,
+			FlushMessages:        math.MaxInt64,
+			FlushMs:              math.MaxInt64,
+			RetentionBytes:       -1,
+			RetentionMs:          -1,
+			FileDeleteDelayMs:    60_000,
+			Cleanup:              config.Cleanup{Delete: true},
+			MaxMessageBytes:      1 << 20,
+			CompressionType:      "producer",
+			TimestampBeforeMaxMs: math.MaxInt64,
+			TimestampAfterMaxMs:  math.MaxInt64,
+			MinInSyncReplicas:    1,
 		},
 	}
-	logs, err := storage.Open(t.Context(), storage.Options{FS: fsys, Dirs: []string{dir}, ConfigFor: func(string) *config.Topic { return &w.config }})
+	logs, err := storage.Open(t.Context(), storage.Options{
+		FS:        fsys,
+		Dirs:      []string{dir},
+		ConfigFor: func(string) *config.Topic { return &w.config },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +138,9 @@ func newFixtureOn(t testing.TB, fsys vfs.FS, dir string) *fixture {
 	})
 	w.handlers = &Handlers{
 		Replicas: w.replicas, Sessions: fetchsession.NewCache(10), FetchMaxBytes: 50 << 20, Logger: logger,
-		ProducerIDs: &ProducerIDs{Allocate: func(context.Context) (IDBlock, error) { return IDBlock{First: 7000, Size: 2}, nil }},
+		ProducerIDs: &ProducerIDs{
+			Allocate: func(context.Context) (IDBlock, error) { return IDBlock{First: 7000, Size: 2}, nil },
+		},
 	}
 	w.server = network.New(network.Options{Handler: w, Limits: network.DefaultLimits(), Logger: logger})
 	ctx, cancel := context.WithCancel(context.Background())
@@ -151,7 +170,13 @@ func newFixtureOn(t testing.TB, fsys vfs.FS, dir string) *fixture {
 
 // Handle dispatches Produce and Fetch requests to their raw handlers, which send the responses themselves.
 func (w *fixture) Handle(ctx context.Context, r *network.Request) {
-	rc := request.Context{Key: r.Header.Key, Version: r.Header.Version, ClientID: r.Header.ClientID, Listener: r.Conn.Listener, Conn: r.Conn}
+	rc := request.Context{
+		Key:      r.Header.Key,
+		Version:  r.Header.Version,
+		ClientID: r.Header.ClientID,
+		Listener: r.Conn.Listener,
+		Conn:     r.Conn,
+	}
 	switch r.Header.Key {
 	case int16(kmsg.Produce):
 		w.handlers.Produce(ctx, rc, r)
@@ -181,8 +206,14 @@ func (w *fixture) create(topic string, partitions ...[]kafka.NodeID) {
 	records := []metadata.Record{&metadata.TopicRecord{Name: topic, TopicID: w.ids[topic]}}
 	for i, replicas := range partitions {
 		records = append(records, &metadata.PartitionRecord{
-			PartitionID: int32(i), TopicID: w.ids[topic], Replicas: replicas, ISR: replicas, Leader: replicas[0], LeaderEpoch: 5, PartitionEpoch: 10,
-			Directories: make([]kafka.UUID, len(replicas)),
+			PartitionID:    int32(i),
+			TopicID:        w.ids[topic],
+			Replicas:       replicas,
+			ISR:            replicas,
+			Leader:         replicas[0],
+			LeaderEpoch:    5,
+			PartitionEpoch: 10,
+			Directories:    make([]kafka.UUID, len(replicas)),
 		})
 	}
 	w.apply(records...)

@@ -5,8 +5,6 @@ import (
 	"log/slog"
 	"time"
 
-	"moldau.dev/moldau/internal/schema/validation"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -19,6 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
+	"moldau.dev/moldau/internal/schema/validation"
 )
 
 // Handlers serves the record APIs. Its fields must not change after serving begins.
@@ -62,7 +61,9 @@ func (h *Handlers) codeOf(key kmsg.Key, tp kafka.TopicPartition, err error) int1
 
 // leaderHint returns the partition's leader, with its endpoint for the client's listener, and the leader epoch
 // (KIP-951). ok is false if there is no leader or no such endpoint. If there is no leader, the node ID is -1.
-func (h *Handlers) leaderHint(tp kafka.TopicPartition, rc *request.Context) (leader node, epoch kafka.LeaderEpoch, ok bool) {
+func (h *Handlers) leaderHint(
+	tp kafka.TopicPartition, rc *request.Context,
+) (leader node, epoch kafka.LeaderEpoch, ok bool) {
 	image := h.image()
 	p := image.Partition(tp)
 	if p == nil {

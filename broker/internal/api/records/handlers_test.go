@@ -67,7 +67,9 @@ func TestListOffsetsHandlesOldVersionsAndDuplicatePartitions(t *testing.T) {
 		w.create("events", []kafka.NodeID{1}, []kafka.NodeID{2})
 		c := w.dial()
 		call[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "events", batchOf(3, 30), 0))
-		list := func(version int16, timestamp int64, partitions ...int32) (all []kmsg.ListOffsetsResponseTopicPartition) {
+		list := func(
+			version int16, timestamp int64, partitions ...int32,
+		) (all []kmsg.ListOffsetsResponseTopicPartition) {
 			req := kmsg.NewPtrListOffsetsRequest()
 			req.Version, req.ReplicaID = version, -1
 			topic := kmsg.NewListOffsetsRequestTopic()
@@ -127,7 +129,10 @@ func TestDeleteRecordsAdvancesLogStartOffset(t *testing.T) {
 		add := func(topic string, partition int32, offset int64) {
 			p := kmsg.NewDeleteRecordsRequestTopicPartition()
 			p.Partition, p.Offset = partition, offset
-			req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{Topic: topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{p}})
+			req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{
+				Topic:      topic,
+				Partitions: []kmsg.DeleteRecordsRequestTopicPartition{p},
+			})
 		}
 		add("events", 0, 2)
 		add("events", 1, 0)

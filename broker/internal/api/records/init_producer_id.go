@@ -38,13 +38,15 @@ func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 	select {
 	case p.mu <- struct{}{}:
 	case <-ctx.Done():
-		return kafka.NoProducerID, kafka.Errorf(kerr.CoordinatorLoadInProgress, "no producer IDs are available: %v", ctx.Err())
+		return kafka.NoProducerID, kafka.Errorf(kerr.CoordinatorLoadInProgress, "no producer IDs are available: %v",
+			ctx.Err())
 	}
 	defer func() { <-p.mu }()
 	if p.block.Size == 0 {
 		block, err := p.Allocate(ctx)
 		if err != nil {
-			return kafka.NoProducerID, kafka.Errorf(kerr.CoordinatorLoadInProgress, "no producer IDs are available: %v", err)
+			return kafka.NoProducerID, kafka.Errorf(kerr.CoordinatorLoadInProgress, "no producer IDs are available: %v",
+				err)
 		}
 		p.block = block
 	}
@@ -55,7 +57,9 @@ func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 }
 
 // InitProducerID assigns a producer ID and epoch to an idempotent or transactional producer.
-func (h *Handlers) InitProducerID(ctx context.Context, rc *request.Context, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
+func (h *Handlers) InitProducerID(
+	ctx context.Context, rc *request.Context, req *kmsg.InitProducerIDRequest,
+) (*kmsg.InitProducerIDResponse, error) {
 	err := authorizeProducer(rc, req)
 	var p txnstate.Producer
 	hasID := req.ProducerID != int64(kafka.NoProducerID)
@@ -65,7 +69,8 @@ func (h *Handlers) InitProducerID(ctx context.Context, rc *request.Context, req 
 	case req.Version >= 3 && hasID != hasEpoch:
 		err = kerr.InvalidRequest
 	case req.TransactionalID != nil:
-		p, err = h.InitTransactions(ctx, rc.Transaction(*req.TransactionalID, req.ProducerID, req.ProducerEpoch), req.TransactionTimeoutMillis)
+		p, err = h.InitTransactions(ctx, rc.Transaction(*req.TransactionalID, req.ProducerID, req.ProducerEpoch),
+			req.TransactionTimeoutMillis)
 	default:
 		if p.ID, err = h.ProducerIDs.Next(ctx); err != nil {
 			h.Logger.Warn("Cannot assign a producer ID; the producer will retry", "error", err)
@@ -85,7 +90,8 @@ func authorizeProducer(rc *request.Context, req *kmsg.InitProducerIDRequest) err
 	if req.TransactionalID != nil {
 		return rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(*req.TransactionalID))
 	}
-	if rc.Allows(kmsg.ACLOperationIdempotentWrite, request.Cluster) || rc.Authorize(kmsg.ACLOperationWrite, request.AnyTopic) == nil {
+	if rc.Allows(kmsg.ACLOperationIdempotentWrite, request.Cluster) ||
+		rc.Authorize(kmsg.ACLOperationWrite, request.AnyTopic) == nil {
 		return nil
 	}
 	return kerr.ClusterAuthorizationFailed

@@ -51,7 +51,9 @@ const maxTimestamps = 20_000
 // Differs from Kafka: a partition that is listed twice gets two results, so that each request entry has a response
 // entry. Also, a new leader waits up to one second before it returns OFFSET_NOT_AVAILABLE, because many tools do not
 // retry. It usually needs only one fetch from each follower, or one fsync, to establish its high watermark.
-func (h *Handlers) ListOffsets(ctx context.Context, rc *request.Context, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
+func (h *Handlers) ListOffsets(
+	ctx context.Context, rc *request.Context, req *kmsg.ListOffsetsRequest,
+) (*kmsg.ListOffsetsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
 	repeated := repeatedPartitions(req)
 	deadline := time.Now().Add(newLeaderWait)
@@ -108,7 +110,9 @@ func repeatedPartitions(req *kmsg.ListOffsetsRequest) map[kafka.TopicPartition]b
 	return repeated
 }
 
-func (h *Handlers) listOffset(req *kmsg.ListOffsetsRequest, tp kafka.TopicPartition, p *kmsg.ListOffsetsRequestTopicPartition) (replica.OffsetResult, error) {
+func (h *Handlers) listOffset(
+	req *kmsg.ListOffsetsRequest, tp kafka.TopicPartition, p *kmsg.ListOffsetsRequestTopicPartition,
+) (replica.OffsetResult, error) {
 	if first, special := firstListOffsetsVersion[p.Timestamp]; p.Timestamp < 0 && (!special || req.Version < first) {
 		return noOffsetResult, kerr.UnsupportedVersion
 	}
@@ -116,7 +120,9 @@ func (h *Handlers) listOffset(req *kmsg.ListOffsetsRequest, tp kafka.TopicPartit
 		return noOffsetResult, err
 	}
 	query := replica.OffsetQuery{
-		Timestamp: p.Timestamp, CurrentLeaderEpoch: kafka.LeaderEpoch(p.CurrentLeaderEpoch), Replica: kafka.NodeID(req.ReplicaID),
+		Timestamp:          p.Timestamp,
+		CurrentLeaderEpoch: kafka.LeaderEpoch(p.CurrentLeaderEpoch),
+		Replica:            kafka.NodeID(req.ReplicaID),
 	}
 	if req.IsolationLevel == readCommitted {
 		query.Isolation = replica.ReadCommitted
@@ -124,7 +130,9 @@ func (h *Handlers) listOffset(req *kmsg.ListOffsetsRequest, tp kafka.TopicPartit
 	return h.Replicas.ListOffset(tp, query)
 }
 
-func (h *Handlers) offsetResponse(version int16, tp kafka.TopicPartition, result replica.OffsetResult, err error) kmsg.ListOffsetsResponseTopicPartition {
+func (h *Handlers) offsetResponse(
+	version int16, tp kafka.TopicPartition, result replica.OffsetResult, err error,
+) kmsg.ListOffsetsResponseTopicPartition {
 	resp := kmsg.NewListOffsetsResponseTopicPartition()
 	resp.Partition = tp.Partition
 	resp.Offset, resp.Timestamp = int64(result.Offset), result.Timestamp

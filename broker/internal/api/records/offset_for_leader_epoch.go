@@ -11,7 +11,9 @@ import (
 
 // OffsetForLeaderEpoch returns the end offsets of leader epochs, which consumers and followers use to detect log
 // truncation (KIP-320, KIP-279).
-func (h *Handlers) OffsetForLeaderEpoch(_ context.Context, rc *request.Context, req *kmsg.OffsetForLeaderEpochRequest) (*kmsg.OffsetForLeaderEpochResponse, error) {
+func (h *Handlers) OffsetForLeaderEpoch(
+	_ context.Context, rc *request.Context, req *kmsg.OffsetForLeaderEpochRequest,
+) (*kmsg.OffsetForLeaderEpochResponse, error) {
 	resp := req.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
 	everything := rc.Allows(kmsg.ACLOperationClusterAction, request.Cluster)
 	for _, t := range req.Topics {
@@ -27,7 +29,8 @@ func (h *Handlers) OffsetForLeaderEpoch(_ context.Context, rc *request.Context, 
 			end := kafka.UnknownOffset
 			err := authErr
 			if authErr == nil {
-				epoch, end, err = h.Replicas.EpochEnd(tp, kafka.LeaderEpoch(p.CurrentLeaderEpoch), kafka.LeaderEpoch(p.LeaderEpoch))
+				epoch, end, err = h.Replicas.EpochEnd(tp, kafka.LeaderEpoch(p.CurrentLeaderEpoch),
+					kafka.LeaderEpoch(p.LeaderEpoch))
 			}
 			result := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 			result.Partition, result.ErrorCode = p.Partition, h.codeOf(kmsg.OffsetForLeaderEpoch, tp, err)

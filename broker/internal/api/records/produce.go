@@ -138,8 +138,8 @@ func (p *produceRequest) resolveTopics() {
 	}
 }
 
-// collectTransactionalBatches collects the transactional batches for verification. It skips partitions that the client may not write
-// to, because adding them to the transaction would write a transaction marker to them.
+// collectTransactionalBatches collects the transactional batches for verification. It skips partitions that the client
+// may not write to, because adding them to the transaction would write a transaction marker to them.
 func (p *produceRequest) collectTransactionalBatches() error {
 	w := &p.write
 	if w.Batches == nil {
@@ -149,17 +149,22 @@ func (p *produceRequest) collectTransactionalBatches() error {
 		if topic.err != nil || p.isProtectedTopic(topic.name) {
 			continue
 		}
-		for _, part := range slices.Backward(p.req.Topics[i].Partitions) { // Iterate backward, so that the first batch of a duplicated partition takes precedence.
+		for _, part := range slices.Backward(p.req.Topics[i].Partitions) {
+			// Iterate backward, so that the first batch of a duplicated partition takes precedence.
 			b, err := record.ReadProduce(part.Records, p.req.Version)
 			if err != nil || !b.IsTransactional() || !b.HasProducerID() {
 				continue
 			}
 			req := p.rc.Transaction(*p.req.TransactionID, int64(b.ProducerID()), int16(b.ProducerEpoch()))
 			if len(w.Batches) > 0 && req != w.Request {
-				return kafka.Errorf(kerr.InvalidProducerIDMapping, "Transactional records contained more than one producer ID")
+				return kafka.Errorf(kerr.InvalidProducerIDMapping,
+					"Transactional records contained more than one producer ID")
 			}
 			w.Request, w.SupportsAbortable = req, p.req.Version >= produceAbortable
-			w.Batches[kafka.TopicPartition{Topic: topic.name, Partition: part.Partition}] = txn.Batch{BaseSequence: b.BaseSequence()}
+			w.Batches[kafka.TopicPartition{
+				Topic:     topic.name,
+				Partition: part.Partition,
+			}] = txn.Batch{BaseSequence: b.BaseSequence()}
 		}
 	}
 	return nil
@@ -277,7 +282,8 @@ func (p *produceRequest) append(tp kafka.TopicPartition, topicID kafka.UUID, rec
 		return rejectedAppend(), missing
 	}
 	if missing == nil && !topicID.IsZero() && topicID != r.TopicID() {
-		missing = kerr.UnknownTopicID // The topic was deleted and re-created, and the local replica still belongs to the old topic.
+		// The topic was deleted and re-created, and the local replica still belongs to the old topic.
+		missing = kerr.UnknownTopicID
 	}
 	batch, proof, err := p.parseBatch(tp, records)
 	acks := replica.Acks(p.req.Acks)
@@ -287,12 +293,15 @@ func (p *produceRequest) append(tp kafka.TopicPartition, topicID kafka.UUID, rec
 	case acks < replica.AcksAll || acks > replica.AcksLeader:
 		return rejectedAppend(), kerr.InvalidRequiredAcks
 	case p.isProtectedTopic(tp.Topic):
-		return rejectedAppend(), kafka.Errorf(kerr.InvalidTopicException, "Cannot append to internal topic %s", tp.Topic)
+		return rejectedAppend(), kafka.Errorf(kerr.InvalidTopicException, "Cannot append to internal topic %s",
+			tp.Topic)
 	case missing != nil:
 		return rejectedAppend(), missing
 	}
 	if bad, err := p.schemaError(r); err != nil {
-		return replica.Appended{AppendInfo: storage.AppendInfo{LogStartOffset: r.Log().LogStartOffset(), RecordErrors: bad}}, err
+		return replica.Appended{
+			AppendInfo: storage.AppendInfo{LogStartOffset: r.Log().LogStartOffset(), RecordErrors: bad},
+		}, err
 	}
 	a, err := p.appends.Append(r, batch, acks, proof.Append(record.Client))
 	if err != nil {
@@ -312,7 +321,8 @@ func (p *produceRequest) append(tp kafka.TopicPartition, topicID kafka.UUID, rec
 // were validated.
 func includesLogStart(err error) bool {
 	for _, omitted := range []error{
-		kerr.UnknownTopicOrPartition, kerr.NotLeaderForPartition, kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.CorruptMessage,
+		kerr.UnknownTopicOrPartition, kerr.NotLeaderForPartition, kerr.MessageTooLarge, kerr.RecordListTooLarge,
+		kerr.CorruptMessage,
 		kerr.KafkaStorageError, kerr.UnknownTopicID,
 	} {
 		if errors.Is(err, omitted) {
@@ -322,9 +332,11 @@ func includesLogStart(err error) bool {
 	return true
 }
 
-// parseBatch parses the single batch that a Produce request may carry for a partition. For a transactional batch, it also
-// returns the verification result.
-func (p *produceRequest) parseBatch(tp kafka.TopicPartition, records []byte) (record.Batch, producerstate.VerificationResult, error) {
+// parseBatch parses the single batch that a Produce request may carry for a partition. For a transactional batch, it
+// also returns the verification result.
+func (p *produceRequest) parseBatch(
+	tp kafka.TopicPartition, records []byte,
+) (record.Batch, producerstate.VerificationResult, error) {
 	batch, err := record.ReadProduce(records, p.req.Version)
 	if err != nil || !batch.IsTransactional() {
 		return batch, producerstate.VerificationResult{}, err
@@ -334,7 +346,9 @@ func (p *produceRequest) parseBatch(tp kafka.TopicPartition, records []byte) (re
 }
 
 // partitionResponse returns the response entry for one partition.
-func (p *produceRequest) partitionResponse(tp kafka.TopicPartition, a *replica.Appended, err error) kmsg.ProduceResponseTopicPartition {
+func (p *produceRequest) partitionResponse(
+	tp kafka.TopicPartition, a *replica.Appended, err error,
+) kmsg.ProduceResponseTopicPartition {
 	resp := kmsg.NewProduceResponseTopicPartition()
 	resp.Partition = tp.Partition
 	resp.BaseOffset = noOffset
@@ -368,7 +382,9 @@ func (p *produceRequest) failPartition(tp kafka.TopicPartition, resp *kmsg.Produ
 	leader, epoch, ok := p.handlers.leaderHint(tp, &p.rc)
 	resp.CurrentLeader.LeaderID = int32(leader.id)
 	resp.CurrentLeader.LeaderEpoch = int32(epoch)
-	if ok && !slices.ContainsFunc(p.resp.Brokers, func(b kmsg.ProduceResponseBroker) bool { return b.NodeID == int32(leader.id) }) {
+	if ok && !slices.ContainsFunc(p.resp.Brokers, func(b kmsg.ProduceResponseBroker) bool {
+		return b.NodeID == int32(leader.id)
+	}) {
 		broker := kmsg.NewProduceResponseBroker()
 		broker.NodeID = int32(leader.id)
 		broker.Host = leader.host
@@ -398,7 +414,9 @@ func (p *produceRequest) finish(bool) {
 	p.request.Respond(network.Response{Parts: p.parts[:], Done: p.onSent})
 }
 
-func (p *produceRequest) completePartition(topic *kmsg.ProduceResponseTopic, resp *kmsg.ProduceResponseTopicPartition, a *replica.Appended) {
+func (p *produceRequest) completePartition(
+	topic *kmsg.ProduceResponseTopic, resp *kmsg.ProduceResponseTopicPartition, a *replica.Appended,
+) {
 	if resp.ErrorCode != 0 {
 		return
 	}
@@ -438,7 +456,8 @@ func (p *produceRequest) release() {
 	clear(p.write.Batches)
 	for i := range p.req.Topics {
 		for j := range p.req.Topics[i].Partitions {
-			p.req.Topics[i].Partitions[j].Records = nil // The request buffer may already have been reused for another request.
+			// The request buffer may already have been reused for another request.
+			p.req.Topics[i].Partitions[j].Records = nil
 		}
 	}
 	produceRequestPool.Put(p)

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"moldau.dev/moldau/internal/schema/validation"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/replica"
@@ -14,6 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/schema/validation"
 )
 
 // schemaCheck is the result of validating the schema IDs in one batch of a Produce request.
@@ -62,7 +61,10 @@ func (p *produceRequest) collectSchemaChecks() {
 	for i, topic := range p.topics {
 		partitions := p.req.Topics[i].Partitions
 		for j := 0; j < len(partitions) && topic.err == nil; j++ {
-			r, err := p.handlers.Replicas.Replica(kafka.TopicPartition{Topic: topic.name, Partition: partitions[j].Partition})
+			r, err := p.handlers.Replicas.Replica(kafka.TopicPartition{
+				Topic:     topic.name,
+				Partition: partitions[j].Partition,
+			})
 			if err != nil {
 				continue
 			}
@@ -72,7 +74,12 @@ func (p *produceRequest) collectSchemaChecks() {
 			}
 			if batch, err := record.ReadProduce(partitions[j].Records, p.req.Version); err == nil {
 				p.schemaChecks = append(p.schemaChecks, make([]schemaCheck, first+j+1-len(p.schemaChecks))...)
-				p.schemaChecks[first+j] = schemaCheck{topic: topic.name, rules: rules, batch: batch, Findings: validation.Findings{NeedsCatchUp: true}}
+				p.schemaChecks[first+j] = schemaCheck{
+					topic:    topic.name,
+					rules:    rules,
+					batch:    batch,
+					Findings: validation.Findings{NeedsCatchUp: true},
+				}
 			}
 		}
 		first += len(partitions)
@@ -81,7 +88,9 @@ func (p *produceRequest) collectSchemaChecks() {
 
 // validateSchemaIDs validates the batches that have no conclusive result yet, and reports whether any of them is still
 // inconclusive. If registryErr is not nil, it records that error for those batches instead.
-func (p *produceRequest) validateSchemaIDs(ctx context.Context, inspector validation.Inspector, registryErr error) (inconclusive bool) {
+func (p *produceRequest) validateSchemaIDs(
+	ctx context.Context, inspector validation.Inspector, registryErr error,
+) (inconclusive bool) {
 	if registryErr != nil {
 		registryErr = fmt.Errorf("the topic %s cannot be read: %w", kafka.SchemasTopic, registryErr)
 	}
@@ -117,11 +126,13 @@ func (p *produceRequest) schemaError(r *replica.Replica) ([]record.RecordError, 
 	switch {
 	case rules.OnlyCounts:
 	case in.rules == nil:
-		return nil, kafka.Errorf(kerr.NotEnoughReplicas, "Schema validation was just enabled for the partition. Retry the request.")
+		return nil, kafka.Errorf(kerr.NotEnoughReplicas,
+			"Schema validation was just enabled for the partition. Retry the request.")
 	case in.err != nil:
 		return nil, kafka.Errorf(kerr.NotEnoughReplicas, "Schema ids cannot be checked while %v", in.err)
 	case in.Count > 0:
-		return in.Errors, kafka.Errorf(kerr.InvalidRecord, "%s (%d of %d records fail the schema validation of %s)", in.Errors[0].Message, in.Count, in.batch.Count(), in.topic)
+		return in.Errors, kafka.Errorf(kerr.InvalidRecord, "%s (%d of %d records fail the schema validation of %s)",
+			in.Errors[0].Message, in.Count, in.batch.Count(), in.topic)
 	}
 	return nil, nil
 }

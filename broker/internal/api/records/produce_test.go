@@ -35,7 +35,8 @@ func TestProduceAndFetchInEveryVersion(t *testing.T) {
 		for _, acks := range []int16{-1, 1} {
 			resp := call[*kmsg.ProduceResponse](c, w.produce(version, acks, "events", batchOf(2, 100), 0, 1))
 			for i, p := range resp.Topics[0].Partitions {
-				if p.Partition != int32(i) || p.ErrorCode != 0 || p.BaseOffset != offset || p.LogAppendTime != -1 || version >= 5 && p.LogStartOffset != 0 {
+				if p.Partition != int32(i) || p.ErrorCode != 0 || p.BaseOffset != offset || p.LogAppendTime != -1 ||
+					version >= 5 && p.LogStartOffset != 0 {
 					t.Fatalf("version %d, acks %d: %+v", version, acks, p)
 				}
 			}
@@ -53,7 +54,8 @@ func TestProduceAndFetchInEveryVersion(t *testing.T) {
 				}
 				rest = after
 			}
-			if p.Partition != int32(i) || p.ErrorCode != 0 || p.HighWatermark != offset || p.LastStableOffset != offset || int64(2*n) != offset {
+			if p.Partition != int32(i) || p.ErrorCode != 0 || p.HighWatermark != offset ||
+				p.LastStableOffset != offset || int64(2*n) != offset {
 				t.Fatalf("version %d: %d batches, %+v", version, n, p.HighWatermark)
 			}
 		}
@@ -139,25 +141,50 @@ func TestInvalidProduceRequestsAreRejected(t *testing.T) {
 		err    *kerr.Error
 		closes bool
 	}{
-		"works":             {change: func(*kmsg.ProduceRequest) {}},
-		"other leader":      {change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Partition = 1 }, err: kerr.NotLeaderForPartition},
-		"unknown partition": {change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Partition = 2 }, err: kerr.UnknownTopicOrPartition},
-		"unknown topic id":  {change: func(r *kmsg.ProduceRequest) { r.Topics[0].TopicID = kafka.UUID{1} }, err: kerr.UnknownTopicID},
+		"works": {change: func(*kmsg.ProduceRequest) {}},
+		"other leader": {
+			change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Partition = 1 },
+			err:    kerr.NotLeaderForPartition,
+		},
+		"unknown partition": {
+			change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Partition = 2 },
+			err:    kerr.UnknownTopicOrPartition,
+		},
+		"unknown topic id": {
+			change: func(r *kmsg.ProduceRequest) { r.Topics[0].TopicID = kafka.UUID{1} },
+			err:    kerr.UnknownTopicID,
+		},
 		"unknown topic": {change: func(r *kmsg.ProduceRequest) {
 			r.Version = 12
 			r.Topics[0].Topic = "nope"
 		}, err: kerr.UnknownTopicOrPartition},
-		"acks 2":         {change: func(r *kmsg.ProduceRequest) { r.Acks = 2 }, err: kerr.InvalidRequiredAcks},
-		"internal topic": {change: func(r *kmsg.ProduceRequest) { r.Topics[0].TopicID = w.ids[kafka.ConsumerOffsetsTopic] }, err: kerr.InvalidTopicException},
-		"corrupt":        {change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = corrupt }, err: kerr.CorruptMessage},
-		"two batches":    {change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = two }, err: kerr.InvalidRecord},
-		"too large":      {change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = batchOf(1, 2<<20) }, err: kerr.MessageTooLarge},
+		"acks 2": {change: func(r *kmsg.ProduceRequest) { r.Acks = 2 }, err: kerr.InvalidRequiredAcks},
+		"internal topic": {
+			change: func(r *kmsg.ProduceRequest) { r.Topics[0].TopicID = w.ids[kafka.ConsumerOffsetsTopic] },
+			err:    kerr.InvalidTopicException,
+		},
+		"corrupt": {
+			change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = corrupt },
+			err:    kerr.CorruptMessage,
+		},
+		"two batches": {
+			change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = two },
+			err:    kerr.InvalidRecord,
+		},
+		"too large": {
+			change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = batchOf(1, 2<<20) },
+			err:    kerr.MessageTooLarge,
+		},
 		"transaction without id": {
-			change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = inTxn }, err: kerr.TransactionalIDAuthorizationFailed,
+			change: func(r *kmsg.ProduceRequest) { r.Topics[0].Partitions[0].Records = inTxn },
+			err:    kerr.TransactionalIDAuthorizationFailed,
 		},
 		"two producers in one transaction": {change: func(r *kmsg.ProduceRequest) {
 			r.TransactionID, r.Topics[0].Partitions[0].Records = &txnID, inTxn
-			r.Topics[0].Partitions = append(r.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: 1, Records: transactionalBatch(10)})
+			r.Topics[0].Partitions = append(r.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{
+				Partition: 1,
+				Records:   transactionalBatch(10),
+			})
 		}, err: kerr.InvalidProducerIDMapping},
 		"acks 0 works": {change: func(r *kmsg.ProduceRequest) { r.Acks = 0 }},
 		"acks 0 on other leader": {change: func(r *kmsg.ProduceRequest) {
@@ -194,7 +221,8 @@ func TestInvalidProduceRequestsAreRejected(t *testing.T) {
 				t.Fatalf("%v, want %v", kerr.ErrorForCode(p.ErrorCode), test.err)
 			}
 			if want == kerr.NotLeaderForPartition.Code {
-				if p.CurrentLeader.LeaderID != 2 || p.CurrentLeader.LeaderEpoch != 5 || len(resp.Brokers) != 1 || resp.Brokers[0].Port != 9093 {
+				if p.CurrentLeader.LeaderID != 2 || p.CurrentLeader.LeaderEpoch != 5 || len(resp.Brokers) != 1 ||
+					resp.Brokers[0].Port != 9093 {
 					t.Fatalf("missing leader hint: %+v %+v", p.CurrentLeader, resp.Brokers)
 				}
 			}
@@ -233,7 +261,8 @@ func TestTransactionVerificationPreservesProduceOrder(t *testing.T) {
 			var sending sync.WaitGroup
 			sending.Go(func() { c.send(w.produce(newestProduce, -1, "events", batchOf(1, 10), 0)) })
 			synctest.Wait()
-			p := call[*kmsg.ProduceResponse](other, w.produce(newestProduce, -1, "events", batchOf(1, 10), 0)).Topics[0].Partitions[0]
+			p := call[*kmsg.ProduceResponse](other,
+				w.produce(newestProduce, -1, "events", batchOf(1, 10), 0)).Topics[0].Partitions[0]
 			if p.BaseOffset != 0 {
 				t.Fatalf("another client's batch is at %d: something was appended before it was verified", p.BaseOffset)
 			}
@@ -244,7 +273,8 @@ func TestTransactionVerificationPreservesProduceOrder(t *testing.T) {
 					t.Errorf("the batches that were verified: %+v", p)
 				}
 			}
-			if p := readResponse[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "", nil)).Topics[0].Partitions[0]; p.BaseOffset != 2 {
+			if p := readResponse[*kmsg.ProduceResponse](c,
+				w.produce(newestProduce, -1, "", nil)).Topics[0].Partitions[0]; p.BaseOffset != 2 {
 				t.Errorf("the next batch is at %d", p.BaseOffset)
 			}
 			sending.Wait()
@@ -275,7 +305,11 @@ func TestDelayedProduceAlwaysCompletes(t *testing.T) {
 	}{
 		"timeout": {timeout: 10, event: func(*fixture) {}, err: kerr.RequestTimedOut},
 		"the leader moves": {timeout: 60_000, event: func(w *fixture) {
-			w.apply(&metadata.PartitionChangeRecord{TopicID: w.ids["events"], Leader: 2, LeaderRecoveryState: metadata.RecoveryUnchanged})
+			w.apply(&metadata.PartitionChangeRecord{
+				TopicID:             w.ids["events"],
+				Leader:              2,
+				LeaderRecoveryState: metadata.RecoveryUnchanged,
+			})
 		}, err: kerr.NotLeaderForPartition},
 	} {
 		withFixture(t, name, func(t *testing.T, w *fixture) {

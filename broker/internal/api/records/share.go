@@ -23,11 +23,14 @@ func (h *Handlers) ShareState(ctx context.Context, _ *request.Context, req kmsg.
 }
 
 // ShareAcknowledge acknowledges records that a share group member has acquired (KIP-932).
-func (h *Handlers) ShareAcknowledge(ctx context.Context, rc *request.Context, req *kmsg.ShareAcknowledgeRequest) (*kmsg.ShareAcknowledgeResponse, error) {
+func (h *Handlers) ShareAcknowledge(
+	ctx context.Context, rc *request.Context, req *kmsg.ShareAcknowledgeRequest,
+) (*kmsg.ShareAcknowledgeResponse, error) {
 	shareReq := &share.Request{Epoch: req.ShareSessionEpoch, Renews: req.IsRenewAck}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			shareReq.Partitions = append(shareReq.Partitions, toRequestPartition(t.TopicID, p.Partition, p.AcknowledgementBatches))
+			shareReq.Partitions = append(shareReq.Partitions,
+				toRequestPartition(t.TopicID, p.Partition, p.AcknowledgementBatches))
 		}
 	}
 	got, err := h.serveShareRequest(ctx, rc, req.GroupID, req.MemberID, shareReq)
@@ -41,7 +44,9 @@ func (h *Handlers) ShareAcknowledge(ctx context.Context, rc *request.Context, re
 		t := kmsg.ShareAcknowledgeResponseTopic{TopicID: outcomes[0].TopicID}
 		for i, o := range outcomes {
 			p := kmsg.ShareAcknowledgeResponseTopicPartition{
-				Partition: o.Partition.Partition, ErrorCode: protocol.Code(o.AcknowledgeErr), ErrorMessage: protocol.Message(o.AcknowledgeErr),
+				Partition:    o.Partition.Partition,
+				ErrorCode:    protocol.Code(o.AcknowledgeErr),
+				ErrorMessage: protocol.Message(o.AcknowledgeErr),
 			}
 			p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = h.shareLeader(rc, &outcomes[i], &hints)
 			t.Partitions = append(t.Partitions, p)
@@ -49,16 +54,24 @@ func (h *Handlers) ShareAcknowledge(ctx context.Context, rc *request.Context, re
 		resp.Topics = append(resp.Topics, t)
 	}
 	for _, n := range hints {
-		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareAcknowledgeResponseNodeEndpoint{NodeID: int32(n.id), Host: n.host, Port: n.port, Rack: n.rack})
+		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareAcknowledgeResponseNodeEndpoint{
+			NodeID: int32(n.id),
+			Host:   n.host,
+			Port:   n.port,
+			Rack:   n.rack,
+		})
 	}
 	return resp, nil
 }
 
 type acknowledgementBatch interface {
-	kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch | kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
+	kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch |
+		kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
 }
 
-func toRequestPartition[B acknowledgementBatch](topicID kafka.UUID, partition int32, batches []B) share.RequestPartition {
+func toRequestPartition[B acknowledgementBatch](
+	topicID kafka.UUID, partition int32, batches []B,
+) share.RequestPartition {
 	n := share.RequestPartition{Partition: share.Partition{TopicID: topicID, Partition: partition}}
 	for _, batch := range batches {
 		b := kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch(batch)
@@ -69,9 +82,11 @@ func toRequestPartition[B acknowledgementBatch](topicID kafka.UUID, partition in
 	return n
 }
 
-// serveShareRequest checks the client's permission on the group and passes the request to the share service, which authorizes each
-// topic through a callback.
-func (h *Handlers) serveShareRequest(ctx context.Context, rc *request.Context, group, member *string, req *share.Request) (*share.Response, error) {
+// serveShareRequest checks the client's permission on the group and passes the request to the share service, which
+// authorizes each topic through a callback.
+func (h *Handlers) serveShareRequest(
+	ctx context.Context, rc *request.Context, group, member *string, req *share.Request,
+) (*share.Response, error) {
 	if group != nil {
 		if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(*group)); err != nil {
 			return nil, err

@@ -25,7 +25,8 @@ func (h *Handlers) ShareFetch(ctx context.Context, rc request.Context, r *networ
 	req := decoded.(*kmsg.ShareFetchRequest)
 	quotas := rc.Node.Quotas
 	decoding := time.Since(r.ReceivedAt)
-	got, err := h.serveShareRequest(ctx, &rc, req.GroupID, req.MemberID, shareFetchOf(req, min(h.FetchMaxBytes, quotas.FetchMaxBytes(rc.QuotaClient()))))
+	got, err := h.serveShareRequest(ctx, &rc, req.GroupID, req.MemberID,
+		shareFetchOf(req, min(h.FetchMaxBytes, quotas.FetchMaxBytes(rc.QuotaClient()))))
 	if err != nil {
 		got = &share.Response{Waited: time.Since(r.ReceivedAt) - decoding}
 	}
@@ -34,7 +35,8 @@ func (h *Handlers) ShareFetch(ctx context.Context, rc request.Context, r *networ
 		size += bytesPerPartition + got.Outcomes[i].Records.Size
 	}
 	r.Waited = got.Waited
-	wait := max(quotas.RecordShareFetch(rc.QuotaClient(), size), quotas.RecordRequest(rc.QuotaClient(), time.Since(r.ReceivedAt)-got.Waited, size))
+	wait := max(quotas.RecordShareFetch(rc.QuotaClient(), size),
+		quotas.RecordRequest(rc.QuotaClient(), time.Since(r.ReceivedAt)-got.Waited, size))
 	release := func() {
 		for i := range got.Outcomes {
 			got.Outcomes[i].Records.Release()
@@ -64,7 +66,8 @@ func shareFetchOf(req *kmsg.ShareFetchRequest, maxBytes int) *share.Request {
 	shareReq := &share.Request{Epoch: req.ShareSessionEpoch, Renews: req.IsRenewAck, Fetch: f}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			shareReq.Partitions = append(shareReq.Partitions, toRequestPartition(t.TopicID, p.Partition, p.AcknowledgementBatches))
+			shareReq.Partitions = append(shareReq.Partitions,
+				toRequestPartition(t.TopicID, p.Partition, p.AcknowledgementBatches))
 		}
 	}
 	return shareReq
@@ -77,7 +80,9 @@ func shareFetchOf(req *kmsg.ShareFetchRequest, maxBytes int) *share.Request {
 //	topics: topic id | partitions: index int32 | error | acknowledge error | leader: id, epoch int32 |
 //	  records bytes | acquired: first, last int64, delivery count int16
 //	node endpoints
-func (h *Handlers) shareFetchResponse(rc *request.Context, wait time.Duration, got *share.Response, requestErr error) (parts []network.Part, _ error) {
+func (h *Handlers) shareFetchResponse(
+	rc *request.Context, wait time.Duration, got *share.Response, requestErr error,
+) (parts []network.Part, _ error) {
 	const usualSize, noTags = 256, 0
 	appendError := func(b []byte, err error) []byte {
 		h.countError(kmsg.ShareFetch, false, protocol.Code(err), 1)

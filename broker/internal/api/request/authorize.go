@@ -112,6 +112,7 @@ func (rc *Context) authorizationError(op kmsg.ACLOperation, t kmsg.ACLResourceTy
 	case kmsg.ACLResourceTypeDelegationToken, kmsg.ACLResourceTypeUser:
 		return kerr.DelegationTokenAuthorizationFailed
 	default:
-		return kafka.Errorf(kerr.ClusterAuthorizationFailed, "Request %s needs %v permission.", protocol.KeyName(rc.Key), op)
+		return kafka.Errorf(kerr.ClusterAuthorizationFailed, "Request %s needs %v permission.",
+			protocol.KeyName(rc.Key), op)
 	}
 }

@@ -116,7 +116,8 @@ func (rc *Context) Reject(req kmsg.Request, err error) kmsg.Response {
 		if protocol.Code(err) == kerr.UnknownServerError.Code && !errors.Is(err, context.Canceled) {
 			level = slog.LevelError
 		}
-		rc.Node.Logger.Log(context.Background(), level, "Request failed", "api", protocol.KeyName(req.Key()), "client", rc.ClientID, "error", err)
+		rc.Node.Logger.Log(context.Background(), level, "Request failed",
+			"api", protocol.KeyName(req.Key()), "client", rc.ClientID, "error", err)
 	}
 	return protocol.ErrorResponse(req, err)
 }
@@ -158,6 +159,7 @@ func Forward(controller channel.Controller) Handler {
 
 // Caller returns the client's identity for a request that is forwarded to the controller.
 func (rc *Context) Caller() channel.Caller {
-	addr, _ := netip.ParseAddr(strings.TrimPrefix(rc.ClientHost, "/")) // The error is ignored because in-memory connections have no IP address.
+	// The error is ignored because in-memory connections have no IP address.
+	addr, _ := netip.ParseAddr(strings.TrimPrefix(rc.ClientHost, "/"))
 	return channel.Caller{Principal: rc.Principal, ByToken: rc.TokenAuthenticated, ClientID: rc.ClientID, Addr: addr}
 }

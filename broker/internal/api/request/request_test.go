@@ -20,7 +20,8 @@ type prefixAuthorizer struct{ purposes []Purpose }
 
 func (r *prefixAuthorizer) Authorize(_ *Context, op kmsg.ACLOperation, resource Resource, purpose Purpose) bool {
 	r.purposes = append(r.purposes, purpose)
-	return op == kmsg.ACLOperationRead && resource.Type == kmsg.ACLResourceTypeTopic && (resource.Any || strings.HasPrefix(resource.Name, "a"))
+	return op == kmsg.ACLOperationRead && resource.Type == kmsg.ACLResourceTypeTopic &&
+		(resource.Any || strings.HasPrefix(resource.Name, "a"))
 }
 
 func TestAuthorizeRequiresPermissionOnEveryResource(t *testing.T) {
@@ -30,16 +31,28 @@ func TestAuthorizeRequiresPermissionOnEveryResource(t *testing.T) {
 		resources []Resource
 		want      error
 	}{
-		"one":                              {kmsg.ACLOperationRead, []Resource{Topic("a")}, nil},
-		"all resources allowed":            {kmsg.ACLOperationRead, []Resource{Topic("a"), Topic("ab")}, nil},
-		"one resource denied":              {kmsg.ACLOperationRead, []Resource{Topic("a"), Topic("b")}, kerr.TopicAuthorizationFailed},
-		"any":                              {kmsg.ACLOperationRead, []Resource{AnyTopic}, nil},
-		"empty topic name is not AnyTopic": {kmsg.ACLOperationRead, []Resource{Topic("")}, kerr.TopicAuthorizationFailed},
-		"another operation":                {kmsg.ACLOperationWrite, []Resource{Topic("a")}, kerr.TopicAuthorizationFailed},
-		"a group":                          {kmsg.ACLOperationRead, []Resource{Group("a")}, kerr.GroupAuthorizationFailed},
-		"a transactional id":               {kmsg.ACLOperationRead, []Resource{TransactionalID("a")}, kerr.TransactionalIDAuthorizationFailed},
-		"the cluster":                      {kmsg.ACLOperationAlter, []Resource{Cluster}, kerr.ClusterAuthorizationFailed},
-		"no resources":                     {kmsg.ACLOperationAlter, nil, nil},
+		"one":                   {kmsg.ACLOperationRead, []Resource{Topic("a")}, nil},
+		"all resources allowed": {kmsg.ACLOperationRead, []Resource{Topic("a"), Topic("ab")}, nil},
+		"one resource denied": {
+			kmsg.ACLOperationRead, []Resource{Topic("a"), Topic("b")}, kerr.TopicAuthorizationFailed,
+		},
+		"any": {kmsg.ACLOperationRead, []Resource{AnyTopic}, nil},
+		"empty topic name is not AnyTopic": {
+			kmsg.ACLOperationRead, []Resource{Topic("")}, kerr.TopicAuthorizationFailed,
+		},
+		"another operation": {
+			kmsg.ACLOperationWrite, []Resource{Topic("a")}, kerr.TopicAuthorizationFailed,
+		},
+		"a group": {
+			kmsg.ACLOperationRead, []Resource{Group("a")}, kerr.GroupAuthorizationFailed,
+		},
+		"a transactional id": {
+			kmsg.ACLOperationRead, []Resource{TransactionalID("a")}, kerr.TransactionalIDAuthorizationFailed,
+		},
+		"the cluster": {
+			kmsg.ACLOperationAlter, []Resource{Cluster}, kerr.ClusterAuthorizationFailed,
+		},
+		"no resources": {kmsg.ACLOperationAlter, nil, nil},
 	} {
 		err := rc.Authorize(test.op, test.resources...)
 		if !errors.Is(err, test.want) || (err == nil) != (test.want == nil) {
@@ -83,11 +96,15 @@ func TestInternalHandlerErrorsAreLogged(t *testing.T) {
 		"client error":     {kafka.Errorf(kerr.InvalidRequest, "no"), kerr.InvalidRequest.Code, "DEBUG"},
 	} {
 		var log bytes.Buffer
-		rc := &Context{Node: Node{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}}
-		resp := Serve(t.Context(), rc, func(context.Context, *Context, *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
-			return nil, test.err
-		}, kmsg.NewPtrListGroupsRequest())
-		if resp.ErrorCode != test.code || !strings.Contains(log.String(), "level="+test.log) || !strings.Contains(log.String(), test.err.Error()) {
+		rc := &Context{
+			Node: Node{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))},
+		}
+		resp := Serve(t.Context(), rc,
+			func(context.Context, *Context, *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
+				return nil, test.err
+			}, kmsg.NewPtrListGroupsRequest())
+		if resp.ErrorCode != test.code || !strings.Contains(log.String(), "level="+test.log) ||
+			!strings.Contains(log.String(), test.err.Error()) {
 			t.Errorf("%s: %+v, logged %s", name, resp, &log)
 		}
 	}

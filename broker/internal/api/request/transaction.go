@@ -14,9 +14,13 @@ import (
 // Transaction returns the request in the form that the transaction coordinator expects. The API version determines the
 // client's transaction protocol version (KIP-890).
 func (rc *Context) Transaction(id string, producerID int64, epoch int16) txnstate.Request {
-	req := txnstate.Request{TransactionalID: id, Producer: txnstate.Producer{ID: kafka.ProducerID(producerID), Epoch: kafka.ProducerEpoch(epoch)}}
+	req := txnstate.Request{
+		TransactionalID: id,
+		Producer:        txnstate.Producer{ID: kafka.ProducerID(producerID), Epoch: kafka.ProducerEpoch(epoch)},
+	}
 	switch key := kmsg.Key(rc.Key); {
-	case key == kmsg.Produce && rc.Version >= 12, (key == kmsg.EndTxn || key == kmsg.TxnOffsetCommit) && rc.Version >= 5:
+	case key == kmsg.Produce && rc.Version >= 12,
+		(key == kmsg.EndTxn || key == kmsg.TxnOffsetCommit) && rc.Version >= 5:
 		req.Version = txnstate.V2
 	default:
 		req.Connection = rc.Connection()

@@ -17,7 +17,9 @@ import (
 
 // CreateTopics forwards the topics that the client may create to the controller (KIP-4). The response includes a
 // topic's configs only if the client has the DESCRIBE_CONFIGS permission on it.
-func (h *Handlers) CreateTopics(ctx context.Context, rc *request.Context, req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
+func (h *Handlers) CreateTopics(
+	ctx context.Context, rc *request.Context, req *kmsg.CreateTopicsRequest,
+) (*kmsg.CreateTopicsResponse, error) {
 	everything := rc.Allows(kmsg.ACLOperationCreate, request.Cluster)
 	allowed := *req
 	var denied []kmsg.CreateTopicsRequestTopic
@@ -48,13 +50,17 @@ func (h *Handlers) CreateTopics(ctx context.Context, rc *request.Context, req *k
 
 // DeleteTopics forwards the topics that the client may delete to the controller. Topics are identified by name or by ID
 // (KIP-516).
-func (h *Handlers) DeleteTopics(ctx context.Context, rc *request.Context, req *kmsg.DeleteTopicsRequest) (*kmsg.DeleteTopicsResponse, error) {
+func (h *Handlers) DeleteTopics(
+	ctx context.Context, rc *request.Context, req *kmsg.DeleteTopicsRequest,
+) (*kmsg.DeleteTopicsResponse, error) {
 	if rc.Allows(kmsg.ACLOperationDelete, request.Cluster) {
 		return h.Forward(ctx, rc, req).(*kmsg.DeleteTopicsResponse), nil
 	}
 	d := deleteFilter{rc: rc, image: h.Image(), indexes: map[topicKey]int{}}
 	allowed := *req
-	allowed.TopicNames, _ = request.Split(req.TopicNames, func(name *string) bool { return d.allows(&kmsg.DeleteTopicsRequestTopic{Topic: name}) })
+	allowed.TopicNames, _ = request.Split(req.TopicNames, func(name *string) bool {
+		return d.allows(&kmsg.DeleteTopicsRequestTopic{Topic: name})
+	})
 	allowed.Topics, _ = request.Split(req.Topics, d.allows)
 	resp := h.Forward(ctx, rc, &allowed).(*kmsg.DeleteTopicsResponse)
 	resp.Topics = append(resp.Topics, d.rejected...)
@@ -118,7 +124,9 @@ func (d *deleteFilter) check(t *kmsg.DeleteTopicsResponseTopic) error {
 }
 
 // CreatePartitions asks the controller to add partitions to the topics that the client may alter (KIP-195).
-func (h *Handlers) CreatePartitions(ctx context.Context, rc *request.Context, req *kmsg.CreatePartitionsRequest) (*kmsg.CreatePartitionsResponse, error) {
+func (h *Handlers) CreatePartitions(
+	ctx context.Context, rc *request.Context, req *kmsg.CreatePartitionsRequest,
+) (*kmsg.CreatePartitionsResponse, error) {
 	allowed := *req
 	var denied []kmsg.CreatePartitionsRequestTopic
 	allowed.Topics, denied = request.Split(req.Topics, func(t *kmsg.CreatePartitionsRequestTopic) bool {
@@ -126,7 +134,11 @@ func (h *Handlers) CreatePartitions(ctx context.Context, rc *request.Context, re
 	})
 	resp := h.Forward(ctx, rc, &allowed).(*kmsg.CreatePartitionsResponse)
 	for name, err := range deniedErrors(denied, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic }) {
-		resp.Topics = append(resp.Topics, kmsg.CreatePartitionsResponseTopic{Topic: name, ErrorCode: protocol.Code(err), ErrorMessage: protocol.Message(err)})
+		resp.Topics = append(resp.Topics, kmsg.CreatePartitionsResponseTopic{
+			Topic:        name,
+			ErrorCode:    protocol.Code(err),
+			ErrorMessage: protocol.Message(err),
+		})
 	}
 	return resp, nil
 }

@@ -149,7 +149,8 @@ func (c *Creator) reserveLocked(name string) bool {
 
 func (c *Creator) queueLocked(w creation) {
 	if len(w.topics) > 0 {
-		c.queue <- w // The send cannot block, because each queued entry has at least one of the maxCreating reserved topics.
+		// The send cannot block, because each queued entry has at least one of the maxCreating reserved topics.
+		c.queue <- w
 	}
 }
 
@@ -188,8 +189,8 @@ func (c *Creator) finish(w creation, err error) {
 	}
 }
 
-// DefaultSettings returns the default creation settings for a topic. Settings that this node's configuration does not specify
-// are left to the controller's defaults.
+// DefaultSettings returns the default creation settings for a topic. Settings that this node's configuration does not
+// specify are left to the controller's defaults.
 func DefaultSettings(static *config.Static, name string) kmsg.CreateTopicsRequestTopic {
 	b := static.Broker
 	t := kmsg.NewCreateTopicsRequestTopic()
@@ -198,12 +199,15 @@ func DefaultSettings(static *config.Static, name string) kmsg.CreateTopicsReques
 	case kafka.ConsumerOffsetsTopic:
 		t.NumPartitions = int32(b.OffsetsTopicNumPartitions)
 		t.ReplicationFactor = b.OffsetsTopicReplicationFactor
-		addConfigs(&t, "cleanup.policy", "compact", "compression.type", "producer", "segment.bytes", strconv.Itoa(b.OffsetsTopicSegmentBytes))
+		addConfigs(&t, "cleanup.policy", "compact", "compression.type", "producer", "segment.bytes",
+			strconv.Itoa(b.OffsetsTopicSegmentBytes))
 	case kafka.TransactionStateTopic:
 		t.NumPartitions = int32(b.TransactionStateLogNumPartitions)
 		t.ReplicationFactor = b.TransactionStateLogReplicationFactor
-		addConfigs(&t, "unclean.leader.election.enable", "false", "compression.type", "uncompressed", "cleanup.policy", "compact",
-			"min.insync.replicas", strconv.Itoa(b.TransactionStateLogMinISR), "segment.bytes", strconv.Itoa(b.TransactionStateLogSegmentBytes))
+		addConfigs(&t, "unclean.leader.election.enable", "false", "compression.type", "uncompressed", "cleanup.policy",
+			"compact",
+			"min.insync.replicas", strconv.Itoa(b.TransactionStateLogMinISR), "segment.bytes",
+			strconv.Itoa(b.TransactionStateLogSegmentBytes))
 	case kafka.ShareGroupStateTopic:
 		t.NumPartitions = int32(b.ShareCoordinatorStateTopicNumPartitions)
 		t.ReplicationFactor = b.ShareCoordinatorStateTopicReplicationFactor

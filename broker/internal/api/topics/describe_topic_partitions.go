@@ -83,7 +83,9 @@ func requestedNames(image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequ
 
 // describeTopic describes up to limit partitions of a topic, beginning at start. next is the first omitted partition,
 // or -1 if there is none.
-func describeTopic(image *metadata.Image, rc *request.Context, name string, start int32, limit int) (t kmsg.DescribeTopicPartitionsResponseTopic, next int32) {
+func describeTopic(
+	image *metadata.Image, rc *request.Context, name string, start int32, limit int,
+) (t kmsg.DescribeTopicPartitionsResponseTopic, next int32) {
 	t = kmsg.NewDescribeTopicPartitionsResponseTopic()
 	t.Topic = &name
 	if err := rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(name)); err != nil {

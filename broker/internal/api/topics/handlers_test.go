@@ -30,14 +30,26 @@ import (
 func image(t *testing.T, partitions map[string]int32, extra ...metadata.Record) *metadata.Image {
 	t.Helper()
 	records := []metadata.Record{
-		&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, Level: int16(metadata.NewestMetadataVersion)},
-		&metadata.RegisterBrokerRecord{BrokerID: 1, Endpoints: []metadata.Endpoint{{Name: "PLAINTEXT", Host: "h1", Port: 9092}}},
+		&metadata.FeatureLevelRecord{
+			Name:  metadata.FeatureMetadataVersion,
+			Level: int16(metadata.NewestMetadataVersion),
+		},
+		&metadata.RegisterBrokerRecord{
+			BrokerID:  1,
+			Endpoints: []metadata.Endpoint{{Name: "PLAINTEXT", Host: "h1", Port: 9092}},
+		},
 	}
 	for name, n := range partitions {
 		id := kafka.UUID{name[0], 1}
 		records = append(records, &metadata.TopicRecord{Name: name, TopicID: id})
 		for p := range n {
-			records = append(records, &metadata.PartitionRecord{PartitionID: p, TopicID: id, Replicas: []kafka.NodeID{1}, ISR: []kafka.NodeID{1}, Leader: 1})
+			records = append(records, &metadata.PartitionRecord{
+				PartitionID: p,
+				TopicID:     id,
+				Replicas:    []kafka.NodeID{1},
+				ISR:         []kafka.NodeID{1},
+				Leader:      1,
+			})
 		}
 	}
 	d := metadata.NewDelta(metadata.EmptyImage())
@@ -50,7 +62,12 @@ func image(t *testing.T, partitions map[string]int32, extra ...metadata.Record) 
 }
 
 func handlers(im *metadata.Image) *Handlers {
-	return &Handlers{Image: func() *metadata.Image { return im }, ClusterID: "c", MaxPartitions: 2000, Logger: slog.New(slog.DiscardHandler)}
+	return &Handlers{
+		Image:         func() *metadata.Image { return im },
+		ClusterID:     "c",
+		MaxPartitions: 2000,
+		Logger:        slog.New(slog.DiscardHandler),
+	}
 }
 
 // serve decodes a request from JSON, serves it in its newest version, and returns the response as generic JSON.
@@ -115,7 +132,8 @@ func normalize(v any) any {
 	case map[string]any:
 		normalized := map[string]any{}
 		for key, value := range v {
-			if !slices.Contains([]string{"UnknownTags", "ThrottleMillis", "Version", "TopicID", "ClusterID", "Host", "Port"}, key) {
+			if !slices.Contains(
+				[]string{"UnknownTags", "ThrottleMillis", "Version", "TopicID", "ClusterID", "Host", "Port"}, key) {
 				normalized[key] = normalize(value)
 			}
 		}
@@ -138,12 +156,26 @@ func normalize(v any) any {
 func TestMetadataReportsOfflineReplicasAndMissingLeaders(t *testing.T) {
 	id := kafka.UUID{9}
 	partition := func(p int32, leader kafka.NodeID, isr ...kafka.NodeID) metadata.Record {
-		return &metadata.PartitionRecord{PartitionID: p, TopicID: id, Replicas: []kafka.NodeID{1, 2, 3, 4}, ISR: isr, Leader: leader, LeaderEpoch: 7}
+		return &metadata.PartitionRecord{
+			PartitionID: p,
+			TopicID:     id,
+			Replicas:    []kafka.NodeID{1, 2, 3, 4},
+			ISR:         isr,
+			Leader:      leader,
+			LeaderEpoch: 7,
+		}
 	}
 	im := image(
 		t, nil,
-		&metadata.RegisterBrokerRecord{BrokerID: 2, Fenced: true, Endpoints: []metadata.Endpoint{{Name: "PLAINTEXT", Host: "h2", Port: 9092}}},
-		&metadata.RegisterBrokerRecord{BrokerID: 3, Endpoints: []metadata.Endpoint{{Name: "OTHER", Host: "h3", Port: 9092}}},
+		&metadata.RegisterBrokerRecord{
+			BrokerID:  2,
+			Fenced:    true,
+			Endpoints: []metadata.Endpoint{{Name: "PLAINTEXT", Host: "h2", Port: 9092}},
+		},
+		&metadata.RegisterBrokerRecord{
+			BrokerID:  3,
+			Endpoints: []metadata.Endpoint{{Name: "OTHER", Host: "h3", Port: 9092}},
+		},
 		&metadata.TopicRecord{Name: "t", TopicID: id},
 		partition(0, 1, 1, 2), partition(1, kafka.NoNode), partition(2, 3, 3), partition(3, 4, 4),
 	)
@@ -166,7 +198,8 @@ func TestMetadataReportsOfflineReplicasAndMissingLeaders(t *testing.T) {
 		req.Topics = append(req.Topics, topic)
 		resp := request.Serve(t.Context(), &request.Context{Listener: "PLAINTEXT"}, handlers(im).Metadata, req)
 		p := resp.Topics[0].Partitions[test.partition]
-		got := fmt.Sprintf("leader %d error %d replicas %v isr %v offline %v", p.Leader, p.ErrorCode, p.Replicas, p.ISR, p.OfflineReplicas)
+		got := fmt.Sprintf("leader %d error %d replicas %v isr %v offline %v",
+			p.Leader, p.ErrorCode, p.Replicas, p.ISR, p.OfflineReplicas)
 		if got != test.want || p.LeaderEpoch != 7 {
 			t.Errorf("version %d partition %d: %s, want %s", test.version, test.partition, got, test.want)
 		}
@@ -180,7 +213,11 @@ func TestMetadataReportsOfflineReplicasAndMissingLeaders(t *testing.T) {
 // list.
 func TestMetadataListsOwnBrokerIfNoneIsLive(t *testing.T) {
 	broker := func(id kafka.NodeID, fenced bool) metadata.Record {
-		return &metadata.RegisterBrokerRecord{BrokerID: id, Fenced: fenced, Endpoints: []metadata.Endpoint{{Name: "PLAINTEXT", Host: "h", Port: 9092}}}
+		return &metadata.RegisterBrokerRecord{
+			BrokerID:  id,
+			Fenced:    fenced,
+			Endpoints: []metadata.Endpoint{{Name: "PLAINTEXT", Host: "h", Port: 9092}},
+		}
 	}
 	for name, test := range map[string]struct {
 		image *metadata.Image
@@ -192,7 +229,8 @@ func TestMetadataListsOwnBrokerIfNoneIsLive(t *testing.T) {
 	} {
 		req := kmsg.NewPtrMetadataRequest()
 		req.Version = 9
-		resp := request.Serve(t.Context(), &request.Context{Listener: "PLAINTEXT", Node: request.Node{ID: 2}}, handlers(test.image).Metadata, req)
+		resp := request.Serve(t.Context(), &request.Context{Listener: "PLAINTEXT", Node: request.Node{ID: 2}},
+			handlers(test.image).Metadata, req)
 		got := []int32{}
 		for _, b := range resp.Brokers {
 			got = append(got, b.NodeID)
@@ -246,7 +284,8 @@ type fakeController struct {
 func (f *fakeController) Forward(_ context.Context, _ channel.Caller, req kmsg.Request) (kmsg.Response, error) {
 	create := req.(*kmsg.CreateTopicsRequest)
 	for i := range create.Topics {
-		f.created = append(f.created, fmt.Sprintf("%s/%d/%d/%d", create.Topics[i].Topic, create.Topics[i].NumPartitions, create.Topics[i].ReplicationFactor, len(create.Topics[i].Configs)))
+		f.created = append(f.created, fmt.Sprintf("%s/%d/%d/%d", create.Topics[i].Topic, create.Topics[i].NumPartitions,
+			create.Topics[i].ReplicationFactor, len(create.Topics[i].Configs)))
 	}
 	if f.respond != nil {
 		return f.respond(create)
@@ -282,11 +321,17 @@ func TestMissingTopicsAreCreated(t *testing.T) {
 		topics  []kmsg.MetadataRequestTopic
 		want    []string
 	}{
-		{"missing ones once, valid names only", 13, true, names("a", "m", "n", "m", "bad name"), []string{"m/4/-1/0", "n/4/-1/0"}},
+		{
+			"missing ones once, valid names only", 13, true, names("a", "m", "n", "m", "bad name"),
+			[]string{"m/4/-1/0", "n/4/-1/0"},
+		},
 		{"client disallows auto-creation", 13, false, names("m"), nil},
 		{"old versions always allow auto-creation", 3, false, names("m"), []string{"m/4/-1/0"}},
 		{"request for all topics", 13, true, nil, nil},
-		{"internal topics get their required settings", 13, true, names(kafka.ConsumerOffsetsTopic), []string{"__consumer_offsets/50/3/3"}},
+		{
+			"internal topics get their required settings", 13, true, names(kafka.ConsumerOffsetsTopic),
+			[]string{"__consumer_offsets/50/3/3"},
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			f.created = nil

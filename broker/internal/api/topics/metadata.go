@@ -20,7 +20,9 @@ import (
 // Differs from Kafka: if the leader of a requested partition has just failed, the response waits a few hundred
 // milliseconds for the new leader. Clients refresh their metadata at exactly that moment, and some retry only after
 // several seconds.
-func (h *Handlers) Metadata(ctx context.Context, rc *request.Context, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
+func (h *Handlers) Metadata(
+	ctx context.Context, rc *request.Context, req *kmsg.MetadataRequest,
+) (*kmsg.MetadataResponse, error) {
 	if !hasValidTopics(req) {
 		return nil, kerr.InvalidRequest
 	}
@@ -83,13 +85,18 @@ func requestsAllTopics(req *kmsg.MetadataRequest) bool {
 
 // usesTopicIDs reports whether the request identifies topics by ID, in which case topic names are ignored.
 func usesTopicIDs(req *kmsg.MetadataRequest) bool {
-	return slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return !kafka.UUID(t.TopicID).IsZero() })
+	return slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool {
+		return !kafka.UUID(t.TopicID).IsZero()
+	})
 }
 
 // createMissing queues the missing topics of the request for creation. It returns the missing topics that the client
 // may not create.
-func (h *Handlers) createMissing(rc *request.Context, req *kmsg.MetadataRequest, image *metadata.Image) (forbidden []string) {
-	if h.Creator == nil || requestsAllTopics(req) || usesTopicIDs(req) || req.Version >= 4 && !req.AllowAutoTopicCreation {
+func (h *Handlers) createMissing(
+	rc *request.Context, req *kmsg.MetadataRequest, image *metadata.Image,
+) (forbidden []string) {
+	if h.Creator == nil || requestsAllTopics(req) || usesTopicIDs(req) ||
+		req.Version >= 4 && !req.AllowAutoTopicCreation {
 		return nil
 	}
 	var missing []string
@@ -105,7 +112,8 @@ func (h *Handlers) createMissing(rc *request.Context, req *kmsg.MetadataRequest,
 			return rc.Authorize(kmsg.ACLOperationCreate, request.Topic(*name)) == nil
 		})
 	}
-	h.Creator.Enqueue(rc.Caller(), slices.DeleteFunc(missing, func(name string) bool { return kafka.ValidateTopicName(name) != nil })...)
+	h.Creator.Enqueue(rc.Caller(),
+		slices.DeleteFunc(missing, func(name string) bool { return kafka.ValidateTopicName(name) != nil })...)
 	return forbidden
 }
 

@@ -16,7 +16,9 @@ import (
 
 // AddPartitionsToTxn adds partitions to transactions. Clients use versions up to 3. Brokers use version 4 and later,
 // which batch multiple transactions. For each transaction, either all partitions are added or none.
-func (h *Handlers) AddPartitionsToTxn(ctx context.Context, rc *request.Context, req *kmsg.AddPartitionsToTxnRequest) (*kmsg.AddPartitionsToTxnResponse, error) {
+func (h *Handlers) AddPartitionsToTxn(
+	ctx context.Context, rc *request.Context, req *kmsg.AddPartitionsToTxnRequest,
+) (*kmsg.AddPartitionsToTxnResponse, error) {
 	if req.Version >= 4 {
 		return h.addForBroker(ctx, rc, req)
 	}
@@ -34,7 +36,8 @@ func (h *Handlers) AddPartitionsToTxn(ctx context.Context, rc *request.Context, 
 	partitions = txnstate.SortAndDedup(partitions)
 	failures := h.checkPartitions(partitions, denied)
 	if failures == nil {
-		err := h.Transactions.AddPartitions(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), partitions)
+		err := h.Transactions.AddPartitions(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch),
+			partitions)
 		if err != nil {
 			return nil, rc.TransactionError(err)
 		}
@@ -42,13 +45,16 @@ func (h *Handlers) AddPartitionsToTxn(ctx context.Context, rc *request.Context, 
 	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
 	for topic, ids := range txnstate.ByTopic(partitions) {
 		resp.Topics = append(resp.Topics, kmsg.AddPartitionsToTxnResponseTopic{
-			Topic: topic, Partitions: partitionResults[kmsg.AddPartitionsToTxnResponseTopicPartition](topic, ids, failures),
+			Topic:      topic,
+			Partitions: partitionResults[kmsg.AddPartitionsToTxnResponseTopicPartition](topic, ids, failures),
 		})
 	}
 	return resp, nil
 }
 
-func (h *Handlers) addForBroker(ctx context.Context, rc *request.Context, req *kmsg.AddPartitionsToTxnRequest) (*kmsg.AddPartitionsToTxnResponse, error) {
+func (h *Handlers) addForBroker(
+	ctx context.Context, rc *request.Context, req *kmsg.AddPartitionsToTxnRequest,
+) (*kmsg.AddPartitionsToTxnResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {
 		return nil, err
 	}
@@ -57,7 +63,9 @@ func (h *Handlers) addForBroker(ctx context.Context, rc *request.Context, req *k
 		t := kmsg.AddPartitionsToTxnResponseTransaction{TransactionalID: a.TransactionalID}
 		for topic, ids := range txnstate.ByTopic(a.Partitions) {
 			t.Topics = append(t.Topics, kmsg.AddPartitionsToTxnResponseTransactionTopic{
-				Topic: topic, Partitions: partitionResults[kmsg.AddPartitionsToTxnResponseTransactionTopicPartition](topic, ids, failures),
+				Topic: topic,
+				Partitions: partitionResults[kmsg.AddPartitionsToTxnResponseTransactionTopicPartition](topic, ids,
+					failures),
 			})
 		}
 		resp.Transactions = append(resp.Transactions, t)
@@ -84,8 +92,8 @@ func (h *Handlers) addForBroker(ctx context.Context, rc *request.Context, req *k
 	return resp, nil
 }
 
-// checkPartitions returns nil if all partitions may be added to the transaction. Otherwise it returns an error for every
-// partition.
+// checkPartitions returns nil if all partitions may be added to the transaction. Otherwise it returns an error for
+// every partition.
 func (h *Handlers) checkPartitions(partitions []kafka.TopicPartition, denied map[string]bool) txn.Failures {
 	image, rejected := h.Image(), txn.Failures{}
 	for _, tp := range partitions {

@@ -30,7 +30,9 @@ func (h *Handlers) DescribeTransactions(
 	return resp, nil
 }
 
-func (h *Handlers) describe(ctx context.Context, rc *request.Context, id string) (d kmsg.DescribeTransactionsResponseTransactionState, err error) {
+func (h *Handlers) describe(
+	ctx context.Context, rc *request.Context, id string,
+) (d kmsg.DescribeTransactionsResponseTransactionState, err error) {
 	if err := rc.Authorize(kmsg.ACLOperationDescribe, request.TransactionalID(id)); err != nil {
 		return d, err
 	}
@@ -45,7 +47,10 @@ func (h *Handlers) describe(ctx context.Context, rc *request.Context, id string)
 	d.ProducerEpoch = int16(t.Epoch)
 	for topic, partitions := range txnstate.ByTopic(t.Partitions) {
 		if rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic)) {
-			d.Topics = append(d.Topics, kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: topic, Partitions: partitions})
+			d.Topics = append(d.Topics, kmsg.DescribeTransactionsResponseTransactionStateTopic{
+				Topic:      topic,
+				Partitions: partitions,
+			})
 		}
 	}
 	return d, nil

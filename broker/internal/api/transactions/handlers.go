@@ -22,12 +22,15 @@ type Handlers struct {
 	// PartitionOfGroup returns the partition of the offsets topic that stores a group's offsets.
 	PartitionOfGroup func(id string) kafka.TopicPartition
 
-	mu            sync.Mutex // mu guards markerSenders, which tracks the connection on which each broker sends transaction markers.
+	// mu guards markerSenders, which tracks the connection on which each broker sends transaction markers.
+	mu            sync.Mutex
 	markerSenders map[kafka.NodeID]*producerstate.Sender
 }
 
 // AddOffsetsToTxn adds the partition that stores a group's offsets to a transaction.
-func (h *Handlers) AddOffsetsToTxn(ctx context.Context, rc *request.Context, req *kmsg.AddOffsetsToTxnRequest) (*kmsg.AddOffsetsToTxnResponse, error) {
+func (h *Handlers) AddOffsetsToTxn(
+	ctx context.Context, rc *request.Context, req *kmsg.AddOffsetsToTxnRequest,
+) (*kmsg.AddOffsetsToTxnResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(req.TransactionalID)); err != nil {
 		return nil, err
 	}
@@ -35,7 +38,8 @@ func (h *Handlers) AddOffsetsToTxn(ctx context.Context, rc *request.Context, req
 		return nil, err
 	}
 	offsets := []kafka.TopicPartition{h.PartitionOfGroup(req.Group)}
-	err := h.Transactions.AddPartitions(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), offsets)
+	err := h.Transactions.AddPartitions(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch),
+		offsets)
 	if err != nil {
 		return nil, rc.TransactionError(err)
 	}
@@ -43,11 +47,14 @@ func (h *Handlers) AddOffsetsToTxn(ctx context.Context, rc *request.Context, req
 }
 
 // EndTxn commits or aborts a transaction.
-func (h *Handlers) EndTxn(ctx context.Context, rc *request.Context, req *kmsg.EndTxnRequest) (*kmsg.EndTxnResponse, error) {
+func (h *Handlers) EndTxn(
+	ctx context.Context, rc *request.Context, req *kmsg.EndTxnRequest,
+) (*kmsg.EndTxnResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(req.TransactionalID)); err != nil {
 		return nil, err
 	}
-	next, err := h.Transactions.EndTxn(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), txnstate.Outcome(req.Commit))
+	next, err := h.Transactions.EndTxn(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch),
+		txnstate.Outcome(req.Commit))
 	if err != nil {
 		return nil, rc.TransactionError(err)
 	}

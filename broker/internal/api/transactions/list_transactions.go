@@ -16,7 +16,9 @@ import (
 
 // ListTransactions lists the transactional IDs that this broker coordinates. They can be filtered by state and producer
 // ID (KIP-664), by the time since their last transaction began (KIP-994), and by a pattern (KIP-1152).
-func (h *Handlers) ListTransactions(ctx context.Context, rc *request.Context, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
+func (h *Handlers) ListTransactions(
+	ctx context.Context, rc *request.Context, req *kmsg.ListTransactionsRequest,
+) (*kmsg.ListTransactionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
 	matchesPattern, err := matcher(req.TransactionalIDPattern)
 	if err != nil {
@@ -44,7 +46,8 @@ func (h *Handlers) ListTransactions(ctx context.Context, rc *request.Context, re
 	resp.UnknownStateFilters = unknownStates(req.StateFilters)
 	for _, r := range listing.Records {
 		// Authorize before matching, because the time that the pattern takes could leak information about the ID.
-		if rc.Allows(kmsg.ACLOperationDescribe, request.TransactionalID(r.TransactionalID)) && matchesPattern(r.TransactionalID) {
+		if rc.Allows(kmsg.ACLOperationDescribe, request.TransactionalID(r.TransactionalID)) &&
+			matchesPattern(r.TransactionalID) {
 			resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
 				TransactionalID: r.TransactionalID, ProducerID: int64(r.ID), TransactionState: r.State.String(),
 			})

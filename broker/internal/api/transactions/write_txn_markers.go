@@ -18,7 +18,9 @@ import (
 
 // WriteTxnMarkers writes commit or abort markers to partitions that this broker leads. The request comes from a
 // transaction coordinator, or from an operator who aborts a transaction (KIP-664).
-func (h *Handlers) WriteTxnMarkers(ctx context.Context, rc *request.Context, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
+func (h *Handlers) WriteTxnMarkers(
+	ctx context.Context, rc *request.Context, req *kmsg.WriteTxnMarkersRequest,
+) (*kmsg.WriteTxnMarkersResponse, error) {
 	if !rc.Allows(kmsg.ACLOperationAlter, request.Cluster) {
 		if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {
 			return nil, err
@@ -30,8 +32,13 @@ func (h *Handlers) WriteTxnMarkers(ctx context.Context, rc *request.Context, req
 	all := make([]txn.Markers, len(req.Markers))
 	for i, m := range req.Markers {
 		all[i].Marker = coordinator.Marker{
-			Producer:  txnstate.Producer{ID: kafka.ProducerID(m.ProducerID), Epoch: kafka.ProducerEpoch(m.ProducerEpoch)},
-			Committed: m.Committed, CoordinatorEpoch: m.CoordinatorEpoch, TransactionVersion: int16(m.TransactionVersion),
+			Producer: txnstate.Producer{
+				ID:    kafka.ProducerID(m.ProducerID),
+				Epoch: kafka.ProducerEpoch(m.ProducerEpoch),
+			},
+			Committed:          m.Committed,
+			CoordinatorEpoch:   m.CoordinatorEpoch,
+			TransactionVersion: int16(m.TransactionVersion),
 		}
 		for _, t := range m.Topics {
 			all[i].Partitions = txnstate.AppendTopic(all[i].Partitions, t.Topic, t.Partitions)
@@ -39,7 +46,8 @@ func (h *Handlers) WriteTxnMarkers(ctx context.Context, rc *request.Context, req
 		all[i].Partitions = txnstate.SortAndDedup(all[i].Partitions)
 	}
 	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
-	at := map[kafka.ProducerID]int{} // Apache Kafka may send several markers for one producer, but expects a single result per producer.
+	// Apache Kafka may send several markers for one producer, but expects a single result per producer.
+	at := map[kafka.ProducerID]int{}
 	for i, failures := range h.Transactions.WriteMarkers(ctx, all) {
 		id := all[i].ID
 		for topic, ids := range txnstate.ByTopic(all[i].Partitions) {
@@ -49,7 +57,8 @@ func (h *Handlers) WriteTxnMarkers(ctx context.Context, rc *request.Context, req
 			}
 			m := &resp.Markers[at[id]]
 			m.Topics = append(m.Topics, kmsg.WriteTxnMarkersResponseMarkerTopic{
-				Topic: topic, Partitions: partitionResults[kmsg.WriteTxnMarkersResponseMarkerTopicPartition](topic, ids, failures),
+				Topic:      topic,
+				Partitions: partitionResults[kmsg.WriteTxnMarkersResponseMarkerTopicPartition](topic, ids, failures),
 			})
 		}
 	}

@@ -38,7 +38,9 @@ type Sizes struct {
 }
 
 // sizeBounds are inclusive upper bounds: powers of four from 64 bytes to 64 MiB.
-var sizeBounds = [...]int64{1 << 6, 1 << 8, 1 << 10, 1 << 12, 1 << 14, 1 << 16, 1 << 18, 1 << 20, 1 << 22, 1 << 24, 1 << 26}
+var sizeBounds = [...]int64{
+	1 << 6, 1 << 8, 1 << 10, 1 << 12, 1 << 14, 1 << 16, 1 << 18, 1 << 20, 1 << 22, 1 << 24, 1 << 26,
+}
 
 // Observe records a size in bytes. A negative size is recorded as zero.
 func (h *Sizes) Observe(n int64) {

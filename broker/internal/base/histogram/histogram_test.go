@@ -7,7 +7,9 @@ import (
 
 func TestBucketUpperBoundsAreInclusive(t *testing.T) {
 	var h Durations
-	for _, d := range []time.Duration{-time.Second, 0, 100 * time.Microsecond, 100*time.Microsecond + 1, time.Second, time.Minute} {
+	for _, d := range []time.Duration{
+		-time.Second, 0, 100 * time.Microsecond, 100*time.Microsecond + 1, time.Second, time.Minute,
+	} {
 		h.Observe(d)
 	}
 	s := h.Snapshot()
@@ -32,7 +34,8 @@ func TestSizesAreCountedCumulatively(t *testing.T) {
 		h.Observe(n)
 	}
 	s := h.Snapshot()
-	if s.Buckets[0].Count != 1 || s.Buckets[1].Count != 2 || s.Buckets[len(s.Buckets)-1].Count != 2 || s.Count != 3 || s.Sum != 1<<30+129 {
+	if s.Buckets[0].Count != 1 || s.Buckets[1].Count != 2 || s.Buckets[len(s.Buckets)-1].Count != 2 || s.Count != 3 ||
+		s.Sum != 1<<30+129 {
 		t.Errorf("%+v", s)
 	}
 }

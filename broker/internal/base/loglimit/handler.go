@@ -183,7 +183,8 @@ func (s *state) bucketFor(which key, now time.Time) *bucket {
 		maps.DeleteFunc(s.buckets, func(k key, _ *bucket) bool { return k.source != "" })
 	}
 	if len(s.buckets) >= maxBuckets {
-		clear(s.buckets) // Even the per-message buckets fill the map, which cannot happen if all log messages are constants.
+		// Even the per-message buckets fill the map, which cannot happen if all log messages are constants.
+		clear(s.buckets)
 	}
 	k = &bucket{tokens: which.limit().burst, filled: now}
 	s.buckets[which] = k

@@ -120,7 +120,8 @@ func TestEachSourceHasItsOwnLimit(t *testing.T) {
 	f.Warn("garbage", "address", Source("10.0.0.2"))
 	want := []string{
 		"garbage address=10.0.0.1", "garbage address=10.0.0.1", "garbage address=10.0.0.1",
-		"garbage address=10.0.0.1 omitted=57", "garbage address=10.0.0.1 omitted=59", "garbage address=10.0.0.1 omitted=59",
+		"garbage address=10.0.0.1 omitted=57", "garbage address=10.0.0.1 omitted=59",
+		"garbage address=10.0.0.1 omitted=59",
 		"garbage address=10.0.0.2",
 	}
 	if got := f.lines(); !slices.Equal(got, want) {

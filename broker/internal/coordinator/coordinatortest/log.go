@@ -106,7 +106,9 @@ func (l *Log) Append(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, b record.
 }
 
 // AppendAs implements coordinator.Log. It does not check producer state.
-func (l *Log) AppendAs(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, b record.Batch, _ producerstate.Append) (kafka.Offset, error) {
+func (l *Log) AppendAs(
+	tp kafka.TopicPartition, epoch kafka.LeaderEpoch, b record.Batch, _ producerstate.Append,
+) (kafka.Offset, error) {
 	return l.Append(tp, epoch, b)
 }
 

@@ -6,14 +6,21 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// MetadataWithLeader returns the arguments for Runtime.Follow for a cluster with one topic, whose partitions all have the given leader
-// and epoch.
-func MetadataWithLeader(topic string, partitions int32, leader kafka.NodeID, epoch kafka.LeaderEpoch) (*metadata.Delta, *metadata.Image) {
+// MetadataWithLeader returns the arguments for Runtime.Follow for a cluster with one topic, whose partitions all have
+// the given leader and epoch.
+func MetadataWithLeader(
+	topic string, partitions int32, leader kafka.NodeID, epoch kafka.LeaderEpoch,
+) (*metadata.Delta, *metadata.Image) {
 	id := kafka.UUID{0xff}
 	records := []metadata.Record{&metadata.TopicRecord{Name: topic, TopicID: id}}
 	for p := range partitions {
 		records = append(records, &metadata.PartitionRecord{
-			PartitionID: p, TopicID: id, Replicas: []kafka.NodeID{leader}, ISR: []kafka.NodeID{leader}, Leader: leader, LeaderEpoch: epoch,
+			PartitionID: p,
+			TopicID:     id,
+			Replicas:    []kafka.NodeID{leader},
+			ISR:         []kafka.NodeID{leader},
+			Leader:      leader,
+			LeaderEpoch: epoch,
 		})
 	}
 	return ApplyRecords(metadata.EmptyImage(), records...)

@@ -119,7 +119,8 @@ func (s *script) command(t *testing.T, d *datadriven.TestData) {
 		g := s.group.Describe()
 		s.printf("%s %s %s\n", g.State, g.ProtocolType, g.Protocol)
 		for _, m := range g.Members {
-			s.printf("  %s %q %s metadata=%q assignment=%q\n", m.MemberID, orNil(m.InstanceID), m.ClientHost, m.ProtocolMetadata, m.MemberAssignment)
+			s.printf("  %s %q %s metadata=%q assignment=%q\n",
+				m.MemberID, orNil(m.InstanceID), m.ClientHost, m.ProtocolMetadata, m.MemberAssignment)
 		}
 	default:
 		d.Fatalf(t, "unknown command %s", d.Cmd)
@@ -227,7 +228,10 @@ func (s *script) store(store *classic.Store) {
 func (s *script) stored(d *datadriven.TestData) {
 	var err error
 	if code := arg(d, "err", ""); code != "" {
-		err = map[string]error{"NOT_COORDINATOR": kerr.NotCoordinator, "NOT_ENOUGH_REPLICAS": kerr.NotEnoughReplicas}[code]
+		err = map[string]error{
+			"NOT_COORDINATOR":     kerr.NotCoordinator,
+			"NOT_ENOUGH_REPLICAS": kerr.NotEnoughReplicas,
+		}[code]
 	}
 	stores := s.stores
 	s.stores, s.holding = nil, false

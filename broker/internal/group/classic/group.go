@@ -229,7 +229,9 @@ func (g *Group) remove(id string) {
 }
 
 // update stores the protocols and timeouts of a rejoining member, and parks its join request.
-func (g *Group) update(m *member, protocols []Protocol, rebalanceTimeout, sessionTimeout time.Duration, reply JoinReply) {
+func (g *Group) update(
+	m *member, protocols []Protocol, rebalanceTimeout, sessionTimeout time.Duration, reply JoinReply,
+) {
 	g.countProtocols(m, -1)
 	m.protocols = protocols
 	g.countProtocols(m, 1)

@@ -58,7 +58,9 @@ func (g *Group) hasRoomFor(memberID string) bool {
 	}
 }
 
-func (g *Group) joinNew(now time.Time, c Client, req *kmsg.JoinGroupRequest, protocols []Protocol, reply JoinReply) *Store {
+func (g *Group) joinNew(
+	now time.Time, c Client, req *kmsg.JoinGroupRequest, protocols []Protocol, reply JoinReply,
+) *Store {
 	log := g.env.Logger.With("group", g.id, "state", g.state)
 	if req.InstanceID != nil {
 		id := g.newMemberID(*req.InstanceID)
@@ -92,7 +94,9 @@ func (g *Group) newMemberID(name string) string {
 	return name + suffix
 }
 
-func (g *Group) joinExisting(now time.Time, c Client, req *kmsg.JoinGroupRequest, protocols []Protocol, reply JoinReply) *Store {
+func (g *Group) joinExisting(
+	now time.Time, c Client, req *kmsg.JoinGroupRequest, protocols []Protocol, reply JoinReply,
+) *Store {
 	if _, pending := g.pendingJoin[req.MemberID]; pending {
 		if req.InstanceID != nil {
 			reply(joinError(req.MemberID, kerr.UnknownServerError)) // A pending member is never static.
@@ -155,7 +159,9 @@ func (g *Group) joinedMembers() []kmsg.JoinGroupResponseMember {
 	return members
 }
 
-func (g *Group) addMember(now time.Time, c Client, req *kmsg.JoinGroupRequest, protocols []Protocol, id string, reply JoinReply) *Store {
+func (g *Group) addMember(
+	now time.Time, c Client, req *kmsg.JoinGroupRequest, protocols []Protocol, id string, reply JoinReply,
+) *Store {
 	m := &member{
 		id: id, instanceID: req.InstanceID, clientID: c.ID, clientHost: c.Host,
 		rebalanceTimeout: rebalanceTimeoutOf(req), sessionTimeout: millis(req.SessionTimeoutMillis),
@@ -167,10 +173,13 @@ func (g *Group) addMember(now time.Time, c Client, req *kmsg.JoinGroupRequest, p
 	g.add(m, req.ProtocolType)
 	g.recordEvent(now, observed.Joined, m, nil)
 	g.resetHeartbeat(now, m, newMemberJoinTimeout)
-	return g.rebalance(now, "a member joins", "member", id, "instance", m.instance(), "client_reason", reasonOf(req.Reason))
+	return g.rebalance(now, "a member joins",
+		"member", id, "instance", m.instance(), "client_reason", reasonOf(req.Reason))
 }
 
-func (g *Group) updateMember(now time.Time, m *member, req *kmsg.JoinGroupRequest, protocols []Protocol, reason string, reply JoinReply) *Store {
+func (g *Group) updateMember(
+	now time.Time, m *member, req *kmsg.JoinGroupRequest, protocols []Protocol, reason string, reply JoinReply,
+) *Store {
 	g.update(m, protocols, rebalanceTimeoutOf(req), millis(req.SessionTimeoutMillis), reply)
 	if g.state != PreparingRebalance {
 		g.recordEvent(now, observed.Rejoined, m, req.Reason)
@@ -180,7 +189,9 @@ func (g *Group) updateMember(now time.Time, m *member, req *kmsg.JoinGroupReques
 
 // rejoinStatic handles a restarted static member, which joins without a member ID. It avoids a rebalance if the group
 // is stable and the selected protocol is unchanged.
-func (g *Group) rejoinStatic(now time.Time, req *kmsg.JoinGroupRequest, protocols []Protocol, newID string, reply JoinReply) *Store {
+func (g *Group) rejoinStatic(
+	now time.Time, req *kmsg.JoinGroupRequest, protocols []Protocol, newID string, reply JoinReply,
+) *Store {
 	instanceID, oldLeader := *req.InstanceID, g.leader
 	m := g.replaceStatic(instanceID, newID)
 	g.recordEvent(now, observed.Restarted, m, nil)
@@ -192,10 +203,12 @@ func (g *Group) rejoinStatic(now time.Time, req *kmsg.JoinGroupRequest, protocol
 		if g.selectProtocol() == g.protocol {
 			return g.storeRejoined(m, oldLeader, req.Version)
 		}
-		return g.rebalance(now, "a static member changes the protocol", "member", newID, "instance", instanceID, "client_reason", reasonOf(req.Reason))
+		return g.rebalance(now, "a static member changes the protocol",
+			"member", newID, "instance", instanceID, "client_reason", reasonOf(req.Reason))
 	case CompletingRebalance:
 		// The leader may already be computing an assignment for the old member ID.
-		return g.prepareRebalance(now, "a static member rejoins", "member", newID, "instance", instanceID, "client_reason", reasonOf(req.Reason))
+		return g.prepareRebalance(now, "a static member rejoins",
+			"member", newID, "instance", instanceID, "client_reason", reasonOf(req.Reason))
 	default:
 		return g.maybeCompleteJoin(now)
 	}

@@ -80,7 +80,8 @@ func (g *Group) maybeCompleteJoin(now time.Time) *Store {
 	case g.allJoined():
 		return g.completeJoinPhase(now)
 	case g.awaitingJoin > 0 && !g.env.Timers.IsArmed(coordinator.TimerKey{ID: g.id, Kind: JoinTimer}):
-		g.setJoinTimer(now, g.rebalanceTimeout()) // The join timer expired earlier while no member had joined, so restart it.
+		// The join timer expired earlier while no member had joined, so restart it.
+		g.setJoinTimer(now, g.rebalanceTimeout())
 	}
 	return nil
 }

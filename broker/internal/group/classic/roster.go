@@ -29,11 +29,21 @@ type RosterMember struct {
 
 // Roster returns the group's current members and assignments.
 func (g *Group) Roster() Roster {
-	r := Roster{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Rebalancing: g.state != Stable}
+	r := Roster{
+		Generation:   g.generation,
+		ProtocolType: g.protocolType,
+		Protocol:     g.protocol,
+		Rebalancing:  g.state != Stable,
+	}
 	for _, m := range g.order {
 		r.Members = append(r.Members, RosterMember{
-			ID: m.id, InstanceID: m.instanceID, Client: Client{ID: m.clientID, Host: m.clientHost}, Protocols: m.protocols, Assignment: m.assignment,
-			RebalanceTimeoutMs: int32(m.rebalanceTimeout.Milliseconds()), SessionTimeoutMs: int32(m.sessionTimeout.Milliseconds()),
+			ID:                 m.id,
+			InstanceID:         m.instanceID,
+			Client:             Client{ID: m.clientID, Host: m.clientHost},
+			Protocols:          m.protocols,
+			Assignment:         m.assignment,
+			RebalanceTimeoutMs: int32(m.rebalanceTimeout.Milliseconds()),
+			SessionTimeoutMs:   int32(m.sessionTimeout.Milliseconds()),
 		})
 	}
 	return r
@@ -54,7 +64,8 @@ func (g *Group) Resume(now time.Time) {
 	g.StartSessions(now)
 	switch g.state {
 	case CompletingRebalance:
-		g.prepareRebalance(now, "an upgrade has failed") // No member has rejoined yet, so this returns no record to store.
+		// No member has rejoined yet, so this returns no record to store.
+		g.prepareRebalance(now, "an upgrade has failed")
 	case PreparingRebalance:
 		g.setJoinTimer(now, g.rebalanceTimeout())
 	}
@@ -70,8 +81,14 @@ func FromRoster(now time.Time, id string, r Roster, env *Env) (*Group, *kmsg.Gro
 	g := NewGroup(now, id, env)
 	for _, m := range r.Members {
 		g.add(&member{
-			id: m.ID, instanceID: m.InstanceID, clientID: m.Client.ID, clientHost: m.Client.Host, protocols: m.Protocols, assignment: m.Assignment,
-			rebalanceTimeout: millis(m.RebalanceTimeoutMs), sessionTimeout: millis(m.SessionTimeoutMs),
+			id:               m.ID,
+			instanceID:       m.InstanceID,
+			clientID:         m.Client.ID,
+			clientHost:       m.Client.Host,
+			protocols:        m.Protocols,
+			assignment:       m.Assignment,
+			rebalanceTimeout: millis(m.RebalanceTimeoutMs),
+			sessionTimeout:   millis(m.SessionTimeoutMs),
 		}, r.ProtocolType)
 	}
 	g.state, g.generation, g.protocol = Stable, r.Generation, g.selectProtocol()

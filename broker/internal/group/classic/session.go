@@ -77,7 +77,8 @@ func (g *Group) leave(now time.Time, l kmsg.LeaveGroupRequestMember) *kerr.Error
 		}
 	}
 	m := g.members[id]
-	g.env.Logger.Info("A member has left", "group", g.id, "member", id, "instance", m.instance(), "client_reason", reasonOf(l.Reason))
+	g.env.Logger.Info("A member has left",
+		"group", g.id, "member", id, "instance", m.instance(), "client_reason", reasonOf(l.Reason))
 	g.recordEvent(now, observed.Left, m, l.Reason)
 	g.remove(id)
 	return nil

@@ -85,7 +85,8 @@ var requests = rapid.Custom(func(t *rapid.T) request {
 //   - Timers do not keep the coordinator busy.
 //   - Once faults stop, a group with members becomes stable.
 func TestClassicGroupKeepsInvariantsUnderRandomRequests(t *testing.T) {
-	for range testtier.Pick(5, 30) { // Each round runs 100 cases, so the full tier is likely to find a one-in-a-thousand failure.
+	for range testtier.Pick(5, 30) {
+		// Each round runs 100 cases, so the full tier is likely to find a one-in-a-thousand failure.
 		proptest.Check(t, simulate)
 	}
 }

@@ -42,7 +42,8 @@ type Env struct {
 
 // Follow applies a metadata update. Groups react to it on their next heartbeat.
 func (e *Env) Follow(topics []metadata.TopicChange, image *metadata.Image) {
-	if image.Offset() >= e.Image.Offset() { // A shard starts with the latest image and may then receive older updates that were still queued.
+	if image.Offset() >= e.Image.Offset() {
+		// A shard starts with the latest image and may then receive older updates that were still queued.
 		e.Image = image
 	}
 	if e.racks == nil {
@@ -104,7 +105,8 @@ func (e *Env) topicHash(t *metadata.Topic) uint64 {
 		return hash
 	}
 	le := binary.LittleEndian
-	b := le.AppendUint64(le.AppendUint64([]byte{0}, binary.BigEndian.Uint64(t.ID[:8])), binary.BigEndian.Uint64(t.ID[8:]))
+	b := le.AppendUint64(le.AppendUint64([]byte{0}, binary.BigEndian.Uint64(t.ID[:8])),
+		binary.BigEndian.Uint64(t.ID[8:]))
 	b = le.AppendUint32(appendChars(b, utf16.Encode([]rune(t.Name))), uint32(t.NumPartitions()))
 	for index, p := range t.Partitions() {
 		b = le.AppendUint32(b, uint32(index))

@@ -17,8 +17,9 @@ type Kind struct {
 	Formats map[RecordType]Format
 	// Every kind has these record types. A Metadata tombstone deletes the group.
 	Metadata, Member, TargetMetadata, Target, Current RecordType
-	// CommitsOffsets indicates that groups of this kind commit offsets. Such a group can replace an empty classic group, and
-	// can be replaced by one when it is empty. It is deleted when it is empty and its last offset has expired.
+	// CommitsOffsets indicates that groups of this kind commit offsets. Such a group can replace an empty classic
+	// group, and can be replaced by one when it is empty. It is deleted when it is empty and its last offset has
+	// expired.
 	CommitsOffsets bool
 	// New returns a group that has no records yet. k is this Kind.
 	New func(k *Kind, id string, env *Env) Group

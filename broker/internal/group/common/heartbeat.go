@@ -27,14 +27,16 @@ func ValidateIDs(groupID, memberID string, instanceID, rackID *string) error {
 
 // FencedEpochError returns the FENCED_MEMBER_EPOCH error for a member that sent the wrong epoch.
 func (b *Base[M, T, C]) FencedEpochError(received, memberEpoch int32) error {
-	return kafka.Errorf(kerr.FencedMemberEpoch, "The member has epoch %d in %s group %s, not %d. It must abandon its assignment and rejoin.",
+	return kafka.Errorf(kerr.FencedMemberEpoch,
+		"The member has epoch %d in %s group %s, not %d. It must abandon its assignment and rejoin.",
 		memberEpoch, b.kind.Type, b.ID, received)
 }
 
 // CheckGroupSize returns GROUP_MAX_SIZE_REACHED if the group has no room for another member.
 func (b *Base[M, T, C]) CheckGroupSize(maxSize int) error {
 	if b.Size() >= maxSize {
-		return kafka.Errorf(kerr.GroupMaxSizeReached, "Group %s has %d members, as many as group.%s.max.size allows.", b.ID, b.Size(), b.kind.Type)
+		return kafka.Errorf(kerr.GroupMaxSizeReached, "Group %s has %d members, as many as group.%s.max.size allows.",
+			b.ID, b.Size(), b.kind.Type)
 	}
 	return nil
 }
@@ -54,7 +56,8 @@ func (b *Base[M, T, C]) CheckTopicLimit(names []string) error {
 		}
 		n++
 		if n > maxTopics {
-			return InvalidRequestf("Group %s would subscribe to more than %d topics. Spread them over several groups.", b.ID, maxTopics)
+			return InvalidRequestf("Group %s would subscribe to more than %d topics. Spread them over several groups.",
+				b.ID, maxTopics)
 		}
 	}
 	return nil

@@ -70,7 +70,8 @@ func (f Format) Decode(key, value []byte) (Record, error) {
 		return r, nil
 	}
 	if len(value) < 2 || binary.BigEndian.Uint16(value) != 0 {
-		return Record{}, errors.New("value of " + f.Name + " has an unsupported version; this broker supports only version 0")
+		return Record{}, errors.New("value of " + f.Name +
+			" has an unsupported version; this broker supports only version 0")
 	}
 	c := flex.Decoder(value[2:])
 	r.Value = f.New()

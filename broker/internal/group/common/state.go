@@ -61,8 +61,16 @@ type configCache struct {
 // NewBase returns the Base for a group that has no records yet.
 func NewBase[M, T, C Value](kind *Kind, id string, env *Env) Base[M, T, C] {
 	return Base[M, T, C]{
-		ID: id, Env: env, kind: kind, Epoch: FirstEpoch, TargetMetadata: TargetMetadata{AssignmentEpoch: FirstEpoch},
-		Members: map[string]M{}, Targets: map[string]T{}, Current: map[string]C{}, subscribers: map[string]int{}, topics: &topicCache{},
+		ID:             id,
+		Env:            env,
+		kind:           kind,
+		Epoch:          FirstEpoch,
+		TargetMetadata: TargetMetadata{AssignmentEpoch: FirstEpoch},
+		Members:        map[string]M{},
+		Targets:        map[string]T{},
+		Current:        map[string]C{},
+		subscribers:    map[string]int{},
+		topics:         &topicCache{},
 	}
 }
 
@@ -93,7 +101,8 @@ func Put[V Value](j *coordinator.Journal, m map[string]V, r Record) {
 	}
 }
 
-// AddToCounter adds n to a counter in a journaled map, and deletes the counter if it reaches zero. Call it only from Replay.
+// AddToCounter adds n to a counter in a journaled map, and deletes the counter if it reaches zero. Call it only from
+// Replay.
 func AddToCounter[K comparable](j *coordinator.Journal, m map[K]int, key K, n int) {
 	n += m[key]
 	if n == 0 {
@@ -139,8 +148,8 @@ func (b *Base[M, T, C]) Subscribed(topic string) bool { return b.subscribers[top
 // TopicsDeleted implements Group. It does nothing, because the next heartbeat detects the change.
 func (b *Base[M, T, C]) TopicsDeleted(time.Time, map[string]kafka.UUID) {}
 
-// RecordStateChange records when the group started or finished rebalancing, and why it started. Call it at the end of an
-// operation that wrote records.
+// RecordStateChange records when the group started or finished rebalancing, and why it started. Call it at the end of
+// an operation that wrote records.
 func (b *Base[M, T, C]) RecordStateChange(now time.Time, state, reason string) {
 	if state != "Stable" && state != "Empty" {
 		state = "Rebalancing"
@@ -201,8 +210,8 @@ func (b *Base[M, T, C]) Config() *config.Group {
 	return b.config.Group
 }
 
-// IsAssignmentDue reports whether the target assignment is outdated and the assignment interval has passed (KIP-1263). A
-// timestamp in the future, from another coordinator's clock, counts as passed.
+// IsAssignmentDue reports whether the target assignment is outdated and the assignment interval has passed (KIP-1263).
+// A timestamp in the future, from another coordinator's clock, counts as passed.
 func (b *Base[M, T, C]) IsAssignmentDue(now time.Time, interval time.Duration) bool {
 	age := now.UnixMilli() - b.AssignmentTimestamp
 	return b.Epoch > b.AssignmentEpoch && (b.AssignmentTimestamp == 0 || age < 0 || age >= interval.Milliseconds())

@@ -34,7 +34,9 @@ type subscribedTopic struct {
 
 // assignor returns the assignor that the most members prefer. The order of group.consumer.assignors breaks ties.
 func (g *Group) assignor() string {
-	return slices.MaxFunc(g.Env.Broker().GroupConsumerAssignors, func(a, b string) int { return cmp.Compare(g.assignors[a], g.assignors[b]) })
+	return slices.MaxFunc(g.Env.Broker().GroupConsumerAssignors, func(a, b string) int {
+		return cmp.Compare(g.assignors[a], g.assignors[b])
+	})
 }
 
 // assign computes and stores the target assignment for the group epoch.
@@ -50,12 +52,15 @@ func (g *Group) assign(now time.Time) {
 		i, _ := slices.BinarySearch(ids, id)
 		return &common.Target{Partitions: common.NewAssignment(parts[i])}
 	}, func(a, b *common.Target) bool { return slices.Equal(a.Partitions, b.Partitions) })
-	g.Env.Logger.Info("Computed a new target assignment", "group", g.ID, "epoch", g.Epoch, "assignor", name, "members", len(ids))
+	g.Env.Logger.Info("Computed a new target assignment",
+		"group", g.ID, "epoch", g.Epoch, "assignor", name, "members", len(ids))
 }
 
 func (g *Group) assignorInput(ids []string) *assignorInput {
 	image := g.Env.Image
-	p := &assignorInput{racks: func(p common.Partition) []string { return g.Env.Racks(image.TopicByID(p.TopicID).Partition(p.Index)) }}
+	p := &assignorInput{
+		racks: func(p common.Partition) []string { return g.Env.Racks(image.TopicByID(p.TopicID).Partition(p.Index)) },
+	}
 	at := make(map[string]int)
 	for _, name := range g.Topics() {
 		if t := image.Topic(name); t != nil {

@@ -12,9 +12,13 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// homogeneousInput returns an input in which every member subscribes to every topic. Each partition is in rack 0, 1 or 2.
+// homogeneousInput returns an input in which every member subscribes to every topic. Each partition is in rack 0, 1 or
+// 2.
 func homogeneousInput(members int, partitions ...int) *assignorInput {
-	p := &assignorInput{members: make([]candidate, members), racks: func(p common.Partition) []string { return []string{fmt.Sprint(p.Index % 3)} }}
+	p := &assignorInput{
+		members: make([]candidate, members),
+		racks:   func(p common.Partition) []string { return []string{fmt.Sprint(p.Index % 3)} },
+	}
 	for i, n := range partitions {
 		t := subscribedTopic{id: kafka.UUID{byte(i)}, partitions: n}
 		for m := range members {
@@ -45,7 +49,8 @@ func TestAssignorsGiveEachPartitionToOneSubscriber(t *testing.T) {
 		for range 4 {
 			p.topics = homogeneousInput(n, rapid.SliceOfN(rapid.IntRange(1, 20), 1, 5).Draw(t, "partitions")...).topics
 			for i := range p.topics {
-				p.topics[i].subscribers = slices.Sorted(slices.Values(rapid.SliceOfNDistinct(rapid.IntRange(0, n-1), 1, n, rapid.ID).Draw(t, "by")))
+				p.topics[i].subscribers = slices.Sorted(slices.Values(rapid.SliceOfNDistinct(rapid.IntRange(0, n-1), 1,
+					n, rapid.ID).Draw(t, "by")))
 				p.members[i].rack = rapid.SampledFrom([]string{"", "0", "1"}).Draw(t, "rack")
 			}
 			even, solve := rapid.Bool().Draw(t, "uniform"), assignRanges
@@ -63,11 +68,16 @@ func TestAssignorsGiveEachPartitionToOneSubscriber(t *testing.T) {
 			for _, topic := range p.topics {
 				surplus -= topic.partitions
 				for index := range int32(topic.partitions) {
-					owner := slices.IndexFunc(p.members, func(m candidate) bool { return m.previous.Has(common.Partition{TopicID: topic.id, Index: index}) })
+					owner := slices.IndexFunc(p.members, func(m candidate) bool {
+						return m.previous.Has(common.Partition{TopicID: topic.id, Index: index})
+					})
 					if !slices.Contains(topic.subscribers, owner) {
 						t.Fatalf("a partition with subscribers %v was assigned to member %d", topic.subscribers, owner)
 					}
-					if even && slices.ContainsFunc(topic.subscribers, func(m int) bool { return len(p.members[m].previous)+1 < len(p.members[owner].previous) }) {
+					if even &&
+						slices.ContainsFunc(topic.subscribers, func(m int) bool {
+							return len(p.members[m].previous)+1 < len(p.members[owner].previous)
+						}) {
 						t.Fatalf("member %d has too many partitions", owner)
 					}
 				}
@@ -97,7 +107,8 @@ func TestUniformAssignorPrefersRacksOfReplicas(t *testing.T) {
 	p.members[0].previous = assignUniform(homogeneousInput(1, 6, 9))[0]
 	reassign(p, assignUniform)
 	for _, m := range p.members {
-		if len(m.previous) != 5 || slices.ContainsFunc(m.previous, func(q common.Partition) bool { return p.racks(q)[0] != m.rack }) {
+		if len(m.previous) != 5 ||
+			slices.ContainsFunc(m.previous, func(q common.Partition) bool { return p.racks(q)[0] != m.rack }) {
 			t.Errorf("rack %s has %v", m.rack, m.previous)
 		}
 	}

@@ -16,13 +16,16 @@ import (
 
 // ClassicJoin handles JoinGroup from a classic-protocol member without waiting for other members. The response has the
 // member epoch as its generation, and has no leader. newID is used if the request has no member ID.
-func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.JoinGroupRequest, newID string) (*kmsg.JoinGroupResponse, error) {
+func (g *Group) ClassicJoin(
+	now time.Time, client classic.Client, req *kmsg.JoinGroupRequest, newID string,
+) (*kmsg.JoinGroupResponse, error) {
 	id, protocols := cmp.Or(req.MemberID, newID), classic.ProtocolsOf(req)
 	if err := g.checkCapacity(id, req.InstanceID); err != nil {
 		return nil, err
 	}
 	isShared := func(p classic.Protocol) bool { return g.protocols[p.Name] == g.classicMembers }
-	if g.Env.Broker().GroupConsumerMigrationPolicy == "disabled" || req.ProtocolType != classic.ConsumerProtocolType || !slices.ContainsFunc(protocols, isShared) {
+	if g.Env.Broker().GroupConsumerMigrationPolicy == "disabled" || req.ProtocolType != classic.ConsumerProtocolType ||
+		!slices.ContainsFunc(protocols, isShared) {
 		return nil, kerr.InconsistentGroupProtocol
 	}
 	resp := kmsg.NewPtrJoinGroupResponse()
@@ -54,7 +57,8 @@ func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.Join
 		m.RebalanceTimeoutMs = req.SessionTimeoutMillis
 	}
 	if g.current(id).MemberEpoch == common.JoinEpoch {
-		s.owned = nil // Ignore the partitions that a new member claims, because it has no epoch in which to revoke them.
+		// Ignore the partitions that a new member claims, because it has no epoch in which to revoke them.
+		s.owned = nil
 	}
 	g.applyHeartbeat(now, id, m, ownedReport{true, s.owned})
 	g.startRebalanceTimer(now, id)
@@ -78,17 +82,21 @@ func (g *Group) ClassicSync(now time.Time, req *kmsg.SyncGroupRequest) (*kmsg.Sy
 		return nil, err
 	}
 	protocols, c := g.Members[id].Classic.Protocols, g.current(id)
-	named := slices.IndexFunc(protocols, func(p classic.Protocol) bool { return req.Protocol == nil || *req.Protocol == p.Name })
+	named := slices.IndexFunc(protocols, func(p classic.Protocol) bool {
+		return req.Protocol == nil || *req.Protocol == p.Name
+	})
 	switch {
 	case req.ProtocolType != nil && *req.ProtocolType != classic.ConsumerProtocolType, named < 0:
 		return nil, kerr.InconsistentGroupProtocol
 	case c.MemberEpoch < g.AssignmentEpoch && c.State != Unrevoked:
 		return nil, g.requestRejoin(now, id)
 	}
-	g.Env.Timers.Cancel(g.TimerKey(common.RebalanceTimer, id)) // The next heartbeat sets the timer again if it is needed.
+	// The next heartbeat sets the timer again if it is needed.
+	g.Env.Timers.Cancel(g.TimerKey(common.RebalanceTimer, id))
 	g.resetSession(now, id)
 	resp := kmsg.NewPtrSyncGroupResponse()
-	resp.ProtocolType, resp.Protocol, resp.MemberAssignment = req.ProtocolType, req.Protocol, g.writeAssignment(c.Assigned.Partitions(), protocols[named])
+	resp.ProtocolType, resp.Protocol, resp.MemberAssignment = req.ProtocolType, req.Protocol,
+		g.writeAssignment(c.Assigned.Partitions(), protocols[named])
 	return resp, nil
 }
 
@@ -105,7 +113,8 @@ func (g *Group) ClassicHeartbeat(now time.Time, req *kmsg.HeartbeatRequest) erro
 	g.resetSession(now, id)
 	c := g.current(id)
 	awaited := func(p common.Partition) bool { return g.isOwnedByAnother(c, p) }
-	if c.MemberEpoch < g.AssignmentEpoch || c.State == Unrevoked || c.State == Unreleased && !slices.ContainsFunc(g.target(id), awaited) {
+	if c.MemberEpoch < g.AssignmentEpoch || c.State == Unrevoked ||
+		c.State == Unreleased && !slices.ContainsFunc(g.target(id), awaited) {
 		return g.requestRejoin(now, id)
 	}
 	g.updateTargetAssignment(now)

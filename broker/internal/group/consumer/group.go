@@ -34,9 +34,14 @@ type Group struct {
 
 func newGroup(kind *common.Kind, id string, env *common.Env) common.Group {
 	return &Group{
-		Base:     common.NewBase[*Member, *common.Target, *Current](kind, id, env),
-		resolved: map[string]*ResolvedRegex{}, instances: map[string]string{}, owners: map[common.Partition]int{}, stable: map[int32]int{},
-		regexes: map[string]int{}, assignors: map[string]int{}, protocols: map[string]int{},
+		Base:      common.NewBase[*Member, *common.Target, *Current](kind, id, env),
+		resolved:  map[string]*ResolvedRegex{},
+		instances: map[string]string{},
+		owners:    map[common.Partition]int{},
+		stable:    map[int32]int{},
+		regexes:   map[string]int{},
+		assignors: map[string]int{},
+		protocols: map[string]int{},
 	}
 }
 
@@ -199,7 +204,8 @@ func (g *Group) remove(now time.Time, event observed.Kind, ids ...string) {
 func (g *Group) recordEvent(now time.Time, event observed.Kind, id string) {
 	m := g.Members[id]
 	g.History.Record(now, event, observed.NewClient(m.ClientID, m.ClientHost), "")
-	g.Env.Logger.Info("Consumer group membership changed", "group", g.ID, "member", id, "client", m.ClientID, "event", string(event))
+	g.Env.Logger.Info("Consumer group membership changed",
+		"group", g.ID, "member", id, "client", m.ClientID, "event", string(event))
 }
 
 // ValidateCommit implements common.Group. If the member's epoch increased while the commit was in flight, the member
@@ -246,12 +252,21 @@ func (v *Member) staleEpochError() error {
 // partitions that it has yet to revoke.
 func (g *Group) Describe() kmsg.ConsumerGroupDescribeResponseGroup {
 	d := kmsg.NewConsumerGroupDescribeResponseGroup()
-	d.Group, d.State, d.Epoch, d.AssignmentEpoch, d.AssignorName = g.ID, g.State(), g.Epoch, g.AssignmentEpoch, g.assignor()
+	d.Group, d.State, d.Epoch, d.AssignmentEpoch, d.AssignorName = g.ID, g.State(), g.Epoch, g.AssignmentEpoch,
+		g.assignor()
 	for _, id := range g.MemberIDs() {
 		m, c := g.Members[id], g.current(id)
 		dm := kmsg.ConsumerGroupDescribeResponseGroupMember{
-			MemberID: id, InstanceID: m.InstanceID, RackID: m.RackID, MemberEpoch: c.MemberEpoch, ClientID: m.ClientID, ClientHost: m.ClientHost,
-			SubscribedTopics: m.Topics, SubscribedTopicRegex: &m.Regex, Assignment: g.withTopicNames(c.all()), TargetAssignment: g.withTopicNames(g.target(id)),
+			MemberID:             id,
+			InstanceID:           m.InstanceID,
+			RackID:               m.RackID,
+			MemberEpoch:          c.MemberEpoch,
+			ClientID:             m.ClientID,
+			ClientHost:           m.ClientHost,
+			SubscribedTopics:     m.Topics,
+			SubscribedTopicRegex: &m.Regex,
+			Assignment:           g.withTopicNames(c.all()),
+			TargetAssignment:     g.withTopicNames(g.target(id)),
 		}
 		if m.Classic == nil {
 			dm.MemberType = 1
@@ -265,7 +280,11 @@ func (g *Group) Describe() kmsg.ConsumerGroupDescribeResponseGroup {
 func (g *Group) withTopicNames(a common.Assignment) (named kmsg.Assignment) {
 	for id, indexes := range a.Topics() {
 		if topic := g.Env.Image.TopicByID(id); topic != nil {
-			named.TopicPartitions = append(named.TopicPartitions, kmsg.AssignmentTopicPartition{TopicID: id, Topic: topic.Name, Partitions: indexes})
+			named.TopicPartitions = append(named.TopicPartitions, kmsg.AssignmentTopicPartition{
+				TopicID:    id,
+				Topic:      topic.Name,
+				Partitions: indexes,
+			})
 		}
 	}
 	return named
@@ -277,7 +296,8 @@ func (g *Group) Tombstones() []common.Record {
 	for _, regex := range slices.Sorted(maps.Keys(g.resolved)) {
 		records = append(records, common.Record{Type: regexType, Group: g.ID, Name: regex})
 	}
-	return append(records, common.Record{Type: partitionMetadataType, Group: g.ID}, common.Record{Type: metadataType, Group: g.ID})
+	return append(records, common.Record{Type: partitionMetadataType, Group: g.ID},
+		common.Record{Type: metadataType, Group: g.ID})
 }
 
 func millis(ms int32) time.Duration { return time.Duration(ms) * time.Millisecond }

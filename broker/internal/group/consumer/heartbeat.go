@@ -22,14 +22,16 @@ type Heartbeat struct {
 	owned  ownedReport
 }
 
-// maxRequestEntries limits the topics and partitions in one request. More would not fit in a record of the default maximum size,
-// and would block other groups.
+// maxRequestEntries limits the topics and partitions in one request. More would not fit in a record of the default
+// maximum size, and would block other groups.
 const maxRequestEntries = 1 << 18
 
 // NewHeartbeat performs the validation that needs no group state, and takes ownership of req. assignors is the value of
 // group.consumer.assignors. The possible errors are INVALID_REQUEST, UNSUPPORTED_ASSIGNOR and
 // INVALID_REGULAR_EXPRESSION.
-func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest, assignors []string) (Heartbeat, error) {
+func NewHeartbeat(
+	client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest, assignors []string,
+) (Heartbeat, error) {
 	if err := common.ValidateIDs(req.Group, req.MemberID, req.InstanceID, req.RackID); err != nil {
 		return Heartbeat{}, err
 	}
@@ -37,7 +39,9 @@ func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest
 		return Heartbeat{}, common.InvalidRequestf("%s", problem)
 	}
 	if a := req.ServerAssignor; a != nil && !slices.Contains(assignors, *a) {
-		return Heartbeat{}, kafka.Errorf(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.", observed.Truncate(*a), strings.Join(assignors, ", "))
+		return Heartbeat{}, kafka.Errorf(kerr.UnsupportedAssignor,
+			"ServerAssignor %s is not supported. Supported assignors: %s.",
+			observed.Truncate(*a), strings.Join(assignors, ", "))
 	}
 	if err := checkRegex(text(req.SubscribedTopicRegex)); err != nil {
 		return Heartbeat{}, err
@@ -106,11 +110,15 @@ func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHe
 	c := g.Current[id]
 	resp.MemberEpoch, resp.HeartbeatIntervalMillis = c.MemberEpoch, int32(g.heartbeatInterval(now, c).Milliseconds())
 	// A member sends a full heartbeat after an error. It may have missed a response, so resend its assignment.
-	full := h.RebalanceTimeoutMillis != -1 && (h.SubscribedTopicNames != nil || h.SubscribedTopicRegex != nil) && h.owned.present
+	full := h.RebalanceTimeoutMillis != -1 && (h.SubscribedTopicNames != nil || h.SubscribedTopicRegex != nil) &&
+		h.owned.present
 	if joins || full || before == nil || c != before && !slices.Equal(c.Assigned, before.Assigned) {
 		resp.Assignment = new(kmsg.ConsumerGroupHeartbeatResponseAssignment)
 		for topicID, indexes := range c.Assigned.Partitions().Topics() {
-			resp.Assignment.Topics = append(resp.Assignment.Topics, kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: topicID, Partitions: indexes})
+			resp.Assignment.Topics = append(resp.Assignment.Topics, kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{
+				TopicID:    topicID,
+				Partitions: indexes,
+			})
 		}
 	}
 	return nil
@@ -132,10 +140,12 @@ func (g *Group) admit(now time.Time, h Heartbeat) error {
 	}
 	switch holder, taken := g.memberWithInstanceID(h.InstanceID); {
 	case !taken:
-	case (holder == h.MemberID || g.Members[h.MemberID] == nil) && (g.current(holder).MemberEpoch == common.StaticLeaveEpoch || g.Members[holder].Classic != nil):
+	case (holder == h.MemberID || g.Members[h.MemberID] == nil) &&
+		(g.current(holder).MemberEpoch == common.StaticLeaveEpoch || g.Members[holder].Classic != nil):
 		g.replaceStaticMember(now, holder, h.MemberID)
 	case holder != h.MemberID:
-		return kafka.Errorf(kerr.UnreleasedInstanceID, "Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
+		return kafka.Errorf(kerr.UnreleasedInstanceID, "Static member %s with instance id %s cannot join the group "+
+			"because the instance id is owned by %s member.",
 			h.MemberID, *h.InstanceID, holder)
 	}
 	return nil
@@ -165,7 +175,8 @@ func (g *Group) validateMember(id string, instanceID *string) error {
 	case !taken:
 		return kafka.Errorf(kerr.UnknownMemberID, "Instance id %s is unknown.", *instanceID)
 	case holder != id:
-		return kafka.Errorf(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", id, *instanceID, holder)
+		return kafka.Errorf(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.",
+			id, *instanceID, holder)
 	}
 	return nil
 }
@@ -174,7 +185,8 @@ func (g *Group) validateMember(id string, instanceID *string) error {
 // last response.
 func (g *Group) checkEpoch(h Heartbeat) error {
 	c := g.current(h.MemberID)
-	if h.MemberEpoch == c.MemberEpoch || h.MemberEpoch < c.MemberEpoch && h.MemberEpoch == c.PreviousMemberEpoch && h.owned.isSubsetOf(c.Assigned) {
+	if h.MemberEpoch == c.MemberEpoch ||
+		h.MemberEpoch < c.MemberEpoch && h.MemberEpoch == c.PreviousMemberEpoch && h.owned.isSubsetOf(c.Assigned) {
 		return nil
 	}
 	return g.FencedEpochError(h.MemberEpoch, c.MemberEpoch)
@@ -220,8 +232,8 @@ func (g *Group) mergedMember(id string, client classic.Client, instanceID, rackI
 	return m
 }
 
-// applyHeartbeat applies an accepted heartbeat. It updates the member and the group's epochs, reconciles the member, and restarts
-// its session.
+// applyHeartbeat applies an accepted heartbeat. It updates the member and the group's epochs, reconciles the member,
+// and restarts its session.
 func (g *Group) applyHeartbeat(now time.Time, id string, m Member, owned ownedReport) {
 	resubscribed := false
 	if old := g.Members[id]; old == nil || !old.equal(&m) {
@@ -259,7 +271,8 @@ func (g *Group) bumpEpoch(now time.Time, reason string) {
 	g.RecordStateChange(now, g.State(), reason)
 }
 
-// updateTargetAssignment bumps the group epoch if the topic metadata has changed, and computes a new target assignment if one is due.
+// updateTargetAssignment bumps the group epoch if the topic metadata has changed, and computes a new target assignment
+// if one is due.
 func (g *Group) updateTargetAssignment(now time.Time) {
 	if g.Hash() != g.MetadataHash {
 		g.bumpEpoch(now, "its topics have changed")
@@ -269,9 +282,9 @@ func (g *Group) updateTargetAssignment(now time.Time) {
 	}
 }
 
-// heartbeatInterval returns the time until a member's next heartbeat. It is shorter after a change, because moving a partition
-// takes two heartbeats from the old owner and one from the new owner, and changes come in bursts. The shortened
-// interval never makes a group send more than 1,000 heartbeats per second.
+// heartbeatInterval returns the time until a member's next heartbeat. It is shorter after a change, because moving a
+// partition takes two heartbeats from the old owner and one from the new owner, and changes come in bursts. The
+// shortened interval never makes a group send more than 1,000 heartbeats per second.
 //
 // Differs from Kafka: after a new assignment, the heartbeat interval of a consumer group drops to a tenth of
 // group.consumer.heartbeat.interval.ms and then grows back to the full value. A group that sets

@@ -12,7 +12,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// allowsMigration reports whether group.consumer.migration.policy permits the direction, which is "upgrade" or "downgrade".
+// allowsMigration reports whether group.consumer.migration.policy permits the direction, which is "upgrade" or
+// "downgrade".
 func (g *Group) allowsMigration(direction string) bool {
 	policy := g.Env.Broker().GroupConsumerMigrationPolicy
 	return policy == direction || policy == "bidirectional"
@@ -60,8 +61,13 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 		claim(i, s.owned)
 		parts[i] = common.NewAssignment(parts[i])
 		g.Write(memberType, m.ID, &Member{
-			InstanceID: m.InstanceID, RackID: s.rack, ClientID: m.Client.ID, ClientHost: m.Client.Host, Topics: s.topics,
-			RebalanceTimeoutMs: m.RebalanceTimeoutMs, Classic: &Classic{m.SessionTimeoutMs, m.Protocols},
+			InstanceID:         m.InstanceID,
+			RackID:             s.rack,
+			ClientID:           m.Client.ID,
+			ClientHost:         m.Client.Host,
+			Topics:             s.topics,
+			RebalanceTimeoutMs: m.RebalanceTimeoutMs,
+			Classic:            &Classic{m.SessionTimeoutMs, m.Protocols},
 		})
 	}
 	epoch := max(from.Generation, common.FirstEpoch)
@@ -71,17 +77,24 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 	}
 	g.Write(targetMetadataType, "", &common.TargetMetadata{AssignmentEpoch: epoch})
 	for i, m := range from.Members {
-		g.Write(currentType, m.ID, &Current{MemberEpoch: epoch, PreviousMemberEpoch: epoch, Assigned: newOwnedPartitions(parts[i], epoch)})
-		g.Env.Timers.Cancel(g.TimerKey(common.RebalanceTimer, m.ID)) // Cancel any timer that remains from before a downgrade.
+		g.Write(currentType, m.ID, &Current{
+			MemberEpoch:         epoch,
+			PreviousMemberEpoch: epoch,
+			Assigned:            newOwnedPartitions(parts[i], epoch),
+		})
+		// Cancel any timer that remains from before a downgrade.
+		g.Env.Timers.Cancel(g.TimerKey(common.RebalanceTimer, m.ID))
 		g.resetSession(now, m.ID)
 	}
-	if from.Rebalancing || !g.targetsCoverSubscriptions() { // Bump the epoch here, because the joining member would not do so if it replaces a static member.
+	if from.Rebalancing || !g.targetsCoverSubscriptions() {
+		// Bump the epoch here, because the joining member would not do so if it replaces a static member.
 		g.bumpEpoch(now, "it was rebalancing when it was upgraded from the classic protocol")
 	}
 	return nil
 }
 
-// targetsCoverSubscriptions reports whether the target assignments, which must not overlap, contain exactly the subscribed partitions.
+// targetsCoverSubscriptions reports whether the target assignments, which must not overlap, contain exactly the
+// subscribed partitions.
 func (g *Group) targetsCoverSubscriptions() bool {
 	missing := 0
 	for _, name := range g.Topics() {
@@ -101,7 +114,8 @@ func (g *Group) targetsCoverSubscriptions() bool {
 const malformedProtocol = "the embedded consumer protocol is malformed"
 
 func (g *Group) upgradeError(reason string) error {
-	return kafka.Errorf(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s.", g.ID, reason)
+	return kafka.Errorf(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s.",
+		g.ID, reason)
 }
 
 func (g *Group) readAssignment(assignment []byte) (partitions []common.Partition, err error) {
@@ -111,7 +125,8 @@ func (g *Group) readAssignment(assignment []byte) (partitions []common.Partition
 	case len(assignment) > maxEmbeddedSize || v.ReadFrom(assignment) != nil || v.Version < 0:
 		return nil, g.upgradeError(malformedProtocol)
 	case len(v.UserData) > 0:
-		return nil, g.upgradeError("an unsupported custom assignor is in use. Its assignments have user data: switch to a default assignor first")
+		return nil, g.upgradeError("an unsupported custom assignor is in use. Its assignments have user data: " +
+			"switch to a default assignor first")
 	}
 	for _, t := range v.Topics {
 		partitions = g.appendPartitionsByName(partitions, t.Topic, t.Partitions)
@@ -127,12 +142,17 @@ func (g *Group) mayDowngrade(leaving []string) bool {
 			classics--
 		}
 	}
-	return staying > 0 && staying == classics && staying <= g.Env.Broker().GroupMaxSize && g.allowsMigration("downgrade")
+	return staying > 0 && staying == classics && staying <= g.Env.Broker().GroupMaxSize &&
+		g.allowsMigration("downgrade")
 }
 
 // downgrade replaces the group with a classic group and returns the selected protocol. leaving must be sorted.
 func (g *Group) downgrade(now time.Time, leaving []string) (protocol string) {
-	roster := classic.Roster{Generation: g.Epoch, ProtocolType: classic.ConsumerProtocolType, Rebalancing: len(leaving) > 0 || !g.isStable()}
+	roster := classic.Roster{
+		Generation:   g.Epoch,
+		ProtocolType: classic.ConsumerProtocolType,
+		Rebalancing:  len(leaving) > 0 || !g.isStable(),
+	}
 	for _, id := range g.MemberIDs() {
 		if _, leaves := slices.BinarySearch(leaving, id); leaves {
 			continue

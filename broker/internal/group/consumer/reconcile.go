@@ -15,7 +15,9 @@ type ownedReport struct {
 
 // mayOwn reports whether the member may still own any of the partitions.
 func (r ownedReport) mayOwn(partitions OwnedPartitions) bool {
-	return slices.ContainsFunc(partitions, func(h OwnedPartition) bool { return !r.present || r.partitions.Has(h.Partition) })
+	return slices.ContainsFunc(partitions, func(h OwnedPartition) bool {
+		return !r.present || r.partitions.Has(h.Partition)
+	})
 }
 
 // isSubsetOf reports whether the member is known to own no partitions other than the given ones.
@@ -40,7 +42,8 @@ func (g *Group) reconcile(now time.Time, id string, owned ownedReport, resubscri
 	default:
 		return
 	}
-	if next.MemberEpoch == c.MemberEpoch && next.PreviousMemberEpoch == c.PreviousMemberEpoch && next.State == c.State &&
+	if next.MemberEpoch == c.MemberEpoch && next.PreviousMemberEpoch == c.PreviousMemberEpoch &&
+		next.State == c.State &&
 		slices.Equal(next.Assigned, c.Assigned) && slices.Equal(next.Revoking, c.Revoking) {
 		return
 	}

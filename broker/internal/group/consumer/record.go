@@ -21,16 +21,44 @@ const (
 
 // Kind describes consumer groups.
 var Kind = &common.Kind{
-	Type: "consumer", CommitsOffsets: true, New: newGroup,
-	Metadata: metadataType, Member: memberType, TargetMetadata: targetMetadataType, Target: targetType, Current: currentType,
+	Type:           "consumer",
+	CommitsOffsets: true,
+	New:            newGroup,
+	Metadata:       metadataType,
+	Member:         memberType,
+	TargetMetadata: targetMetadataType,
+	Target:         targetType,
+	Current:        currentType,
 	Formats: map[common.RecordType]common.Format{
-		metadataType:          {Name: "ConsumerGroupMetadata", New: func() common.Value { return new(Metadata) }},
-		partitionMetadataType: {Name: "ConsumerGroupPartitionMetadata", New: func() common.Value { return new(partitionMetadata) }},
-		memberType:            {Name: "ConsumerGroupMemberMetadata", KeyHasName: true, New: func() common.Value { return new(Member) }},
-		targetMetadataType:    {Name: "ConsumerGroupTargetAssignmentMetadata", New: func() common.Value { return new(common.TargetMetadata) }},
-		targetType:            {Name: "ConsumerGroupTargetAssignmentMember", KeyHasName: true, New: func() common.Value { return new(common.Target) }},
-		currentType:           {Name: "ConsumerGroupCurrentMemberAssignment", KeyHasName: true, New: func() common.Value { return new(Current) }},
-		regexType:             {Name: "ConsumerGroupRegularExpression", KeyHasName: true, New: func() common.Value { return new(ResolvedRegex) }},
+		metadataType: {Name: "ConsumerGroupMetadata", New: func() common.Value { return new(Metadata) }},
+		partitionMetadataType: {
+			Name: "ConsumerGroupPartitionMetadata",
+			New:  func() common.Value { return new(partitionMetadata) },
+		},
+		memberType: {
+			Name:       "ConsumerGroupMemberMetadata",
+			KeyHasName: true,
+			New:        func() common.Value { return new(Member) },
+		},
+		targetMetadataType: {
+			Name: "ConsumerGroupTargetAssignmentMetadata",
+			New:  func() common.Value { return new(common.TargetMetadata) },
+		},
+		targetType: {
+			Name:       "ConsumerGroupTargetAssignmentMember",
+			KeyHasName: true,
+			New:        func() common.Value { return new(common.Target) },
+		},
+		currentType: {
+			Name:       "ConsumerGroupCurrentMemberAssignment",
+			KeyHasName: true,
+			New:        func() common.Value { return new(Current) },
+		},
+		regexType: {
+			Name:       "ConsumerGroupRegularExpression",
+			KeyHasName: true,
+			New:        func() common.Value { return new(ResolvedRegex) },
+		},
 	},
 }
 
@@ -109,7 +137,8 @@ func (v *Member) Code(c *flex.Codec) {
 }
 
 func (v *Member) equal(w *Member) bool {
-	return text(v.InstanceID) == text(w.InstanceID) && text(v.RackID) == text(w.RackID) && text(v.Assignor) == text(w.Assignor) &&
+	return text(v.InstanceID) == text(w.InstanceID) && text(v.RackID) == text(w.RackID) &&
+		text(v.Assignor) == text(w.Assignor) &&
 		v.ClientID == w.ClientID && v.ClientHost == w.ClientHost && v.RebalanceTimeoutMs == w.RebalanceTimeoutMs &&
 		v.Regex == w.Regex && slices.Equal(v.Topics, w.Topics) && v.Classic.equal(w.Classic)
 }
@@ -118,7 +147,8 @@ func (v *Classic) equal(w *Classic) bool {
 	if v == nil || w == nil {
 		return v == w
 	}
-	return v.SessionTimeoutMs == w.SessionTimeoutMs && slices.EqualFunc(v.Protocols, w.Protocols, classic.Protocol.Equal)
+	return v.SessionTimeoutMs == w.SessionTimeoutMs &&
+		slices.EqualFunc(v.Protocols, w.Protocols, classic.Protocol.Equal)
 }
 
 // MemberState is a member's progress towards its target assignment.

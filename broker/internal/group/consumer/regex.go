@@ -21,7 +21,9 @@ func checkRegex(regex string) error {
 		return nil
 	}
 	if _, err := saferegexp.CompileFullMatch(regex); err != nil {
-		return kafka.Errorf(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %s.", observed.Truncate(regex), observed.Truncate(err.Error()))
+		return kafka.Errorf(kerr.InvalidRegularExpression,
+			"SubscribedTopicRegex `%s` is not a valid regular expression: %s.",
+			observed.Truncate(regex), observed.Truncate(err.Error()))
 	}
 	return nil
 }
@@ -48,7 +50,8 @@ func (g *Group) Query(now time.Time, memberID string) *Query {
 	if r := g.resolved[m.Regex]; r != nil {
 		validFor := minResolveInterval
 		if g.Env.TopicsUnchangedSince(r.Version) {
-			validFor = g.Env.Broker().GroupConsumerRegexRefreshInterval // Refresh periodically, because permissions may have changed.
+			// Refresh periodically, because permissions may have changed.
+			validFor = g.Env.Broker().GroupConsumerRegexRefreshInterval
 		}
 		if now.Sub(time.UnixMilli(r.Timestamp)).Abs() < validFor {
 			return nil
@@ -60,7 +63,8 @@ func (g *Group) Query(now time.Time, memberID string) *Query {
 // Resolve finds the visible topics whose entire name matches. It can be slow and does not access the group. It calls
 // pause after each topic, and returns false if it paused. The next call resumes the search.
 func (q *Query) Resolve(visible func(topic string) bool, pause func() bool) (done bool) {
-	matches, err := saferegexp.CompileFullMatch(q.Regex) // The compiled expression is not cached, because it can take a megabyte.
+	// The compiled expression is not cached, because it can take a megabyte.
+	matches, err := saferegexp.CompileFullMatch(q.Regex)
 	if err != nil {
 		return true // The expression was accepted by Kafka's RE2 engine but is not supported here.
 	}
@@ -90,7 +94,8 @@ func (g *Group) StoreResolved(now time.Time, q *Query) {
 	leftOver := func(id string) bool {
 		return g.Members[id].Regex == q.Regex && len(g.subscribedTarget(id)) < len(g.target(id))
 	}
-	if !slices.Equal(old.topics(), q.topics) || g.Hash() != g.MetadataHash || old == nil && slices.ContainsFunc(g.MemberIDs(), leftOver) {
+	if !slices.Equal(old.topics(), q.topics) || g.Hash() != g.MetadataHash ||
+		old == nil && slices.ContainsFunc(g.MemberIDs(), leftOver) {
 		g.bumpEpoch(now, "the topics that match a regular expression have changed")
 	}
 }

@@ -98,8 +98,8 @@ func poolsOf(p *assignorInput) []*pool {
 	return pools
 }
 
-// balanceQuotas sets the members' quotas for the pool by water-filling. It starts from each member's load in other pools and
-// raises the lowest total loads to a common height. It reports whether any quota changed.
+// balanceQuotas sets the members' quotas for the pool by water-filling. It starts from each member's load in other
+// pools and raises the lowest total loads to a common height. It reports whether any quota changed.
 func (pl *pool) balanceQuotas(loads []int) (moved bool) {
 	baseLoad := func(s memberShare) int { return loads[s.member] - s.quota }
 	volume := func(height int) (n int) {
@@ -133,8 +133,8 @@ func (pl *pool) balanceQuotas(loads []int) (moved bool) {
 	return moved
 }
 
-// freeExcess frees the partitions that exceed each member's quota. It frees partitions in other racks first, and spreads
-// the removals across topics.
+// freeExcess frees the partitions that exceed each member's quota. It frees partitions in other racks first, and
+// spreads the removals across topics.
 func (pl *pool) freeExcess(p *assignorInput) {
 	for i := range pl.shares {
 		s := &pl.shares[i]

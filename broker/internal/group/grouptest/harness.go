@@ -57,7 +57,9 @@ var partition = kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}
 func Run(t *testing.T, o Options, test func(*Harness)) {
 	bubble.Test(t, func(t *testing.T) {
 		s := &Harness{T: t, options: o}
-		static, _, err := config.Load(config.Sources{Overrides: append([]string{"offsets.topic.num.partitions=1", "group.coordinator.threads=1"}, o.Settings...)})
+		static, _, err := config.Load(config.Sources{
+			Overrides: append([]string{"offsets.topic.num.partitions=1", "group.coordinator.threads=1"}, o.Settings...),
+		})
 		s.Must(err)
 		s.config, s.Image = group.ConfigOf(static.Broker), metadata.EmptyImage()
 		s.start(nil)
@@ -146,7 +148,13 @@ func (s *Harness) EnsureTopic(name string, partitions int32) {
 		id = topic.ID
 	}
 	for p := has; p < partitions; p++ {
-		records = append(records, &metadata.PartitionRecord{PartitionID: p, TopicID: id, Replicas: []kafka.NodeID{self}, ISR: []kafka.NodeID{self}, Leader: self})
+		records = append(records, &metadata.PartitionRecord{
+			PartitionID: p,
+			TopicID:     id,
+			Replicas:    []kafka.NodeID{self},
+			ISR:         []kafka.NodeID{self},
+			Leader:      self,
+		})
 	}
 	s.ApplyMetadata(records...)
 }
@@ -160,7 +168,12 @@ func (s *Harness) DeleteTopic(name string) {
 
 // Configure sets a configuration value of a group.
 func (s *Harness) Configure(groupID, key, value string) {
-	s.ApplyMetadata(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: groupID, Name: key, Value: &value})
+	s.ApplyMetadata(&metadata.ConfigRecord{
+		ResourceType: metadata.ResourceGroup,
+		ResourceName: groupID,
+		Name:         key,
+		Value:        &value,
+	})
 }
 
 type entry struct{ key, value []byte }
@@ -175,8 +188,8 @@ func (s *Harness) entries() (entries []entry) {
 	return entries
 }
 
-// NewRecords waits until the coordinator is idle. It then returns the records of Options.Kind that were written since the
-// last call or the last failover.
+// NewRecords waits until the coordinator is idle. It then returns the records of Options.Kind that were written since
+// the last call or the last failover.
 func (s *Harness) NewRecords() (records []common.Record) {
 	synctest.Wait()
 	for _, e := range s.entries()[s.seen:] {

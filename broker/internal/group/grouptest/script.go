@@ -20,8 +20,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// RunScript runs a datadriven file against the group "g". Each directive's output is followed by the types of the records
-// written, with a minus sign for tombstones. Directives other than the following are passed to custom:
+// RunScript runs a datadriven file against the group "g". Each directive's output is followed by the types of the
+// records written, with a minus sign for tombstones. Directives other than the following are passed to custom:
 //
 //	topics NAME=PARTITIONS ...    create or grow topics, or delete them if PARTITIONS is 0
 //	configure KEY=VALUE ...       change the group's configuration

@@ -171,8 +171,8 @@ func (s *Store) Keys(group string) []Key {
 	return keys
 }
 
-// KeysOfDeletedTopics returns the keys of all groups' offsets for the deleted topics. It skips offsets with a different topic ID,
-// which belong to another topic with the same name.
+// KeysOfDeletedTopics returns the keys of all groups' offsets for the deleted topics. It skips offsets with a different
+// topic ID, which belong to another topic with the same name.
 func (s *Store) KeysOfDeletedTopics(deleted map[string]kafka.UUID) []Key {
 	seen := make(map[Key]struct{})
 	collect := func(gs offsetsByGroup) {
@@ -194,7 +194,8 @@ func (s *Store) KeysOfDeletedTopics(deleted map[string]kafka.UUID) []Key {
 }
 
 func (k Key) compare(other Key) int {
-	return cmp.Or(cmp.Compare(k.Group, other.Group), cmp.Compare(k.Topic, other.Topic), cmp.Compare(k.Partition, other.Partition))
+	return cmp.Or(cmp.Compare(k.Group, other.Group), cmp.Compare(k.Topic, other.Topic),
+		cmp.Compare(k.Partition, other.Partition))
 }
 
 func (gs offsetsByGroup) put(j *coordinator.Journal, k Key, v Committed) {

@@ -83,7 +83,11 @@ func TestTopicDeletionKeepsOffsetsOfRecreatedTopic(t *testing.T) {
 	c.TopicID = old
 	s.Replay(3, producer(5), offset.Key{Group: "h", Topic: "t", Partition: 9}, c)
 	got := s.KeysOfDeletedTopics(map[string]kafka.UUID{"t": old, "other": {3}})
-	want := []offset.Key{{Group: "g", Topic: "t", Partition: 0}, {Group: "g", Topic: "t", Partition: 2}, {Group: "h", Topic: "t", Partition: 9}}
+	want := []offset.Key{
+		{Group: "g", Topic: "t", Partition: 0},
+		{Group: "g", Topic: "t", Partition: 2},
+		{Group: "h", Topic: "t", Partition: 9},
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
@@ -100,16 +104,52 @@ func TestOffsetsExpireAccordingToPolicy(t *testing.T) {
 		now      time.Time
 		expired  bool
 	}{
-		"expiry does not apply":                 {offset.Expiry{}, 0, false, late.Add(time.Hour), false},
-		"retention since commit has not passed": {offset.Expiry{Applies: true}, 0, false, late.Add(-time.Millisecond), false},
-		"retention since commit has passed":     {offset.Expiry{Applies: true}, 0, false, late, true},
-		"retention since empty has not passed":  {offset.Expiry{Applies: true, Since: committed.Add(time.Minute)}, 0, false, late, false},
-		"retention since empty has passed":      {offset.Expiry{Applies: true, Since: committed.Add(time.Minute)}, 0, false, late.Add(time.Minute), true},
-		"subscribed":                            {offset.Expiry{Applies: true, InUse: func(topic string) bool { return topic == "t" }}, 0, false, late, false},
-		"other topics subscribed":               {offset.Expiry{Applies: true, InUse: func(topic string) bool { return topic != "t" }}, 0, false, late, true},
-		"explicit retention has passed":         {offset.Expiry{Applies: true, Since: late}, time.Minute, false, committed.Add(time.Minute), true},
-		"explicit retention has not passed":     {offset.Expiry{Applies: true}, 2 * time.Hour, false, late, false},
-		"transaction open":                      {offset.Expiry{Applies: true}, 0, true, late, false},
+		"expiry does not apply": {offset.Expiry{}, 0, false, late.Add(time.Hour), false},
+		"retention since commit has not passed": {
+			offset.Expiry{Applies: true},
+			0,
+			false,
+			late.Add(-time.Millisecond),
+			false,
+		},
+		"retention since commit has passed": {offset.Expiry{Applies: true}, 0, false, late, true},
+		"retention since empty has not passed": {
+			offset.Expiry{Applies: true, Since: committed.Add(time.Minute)},
+			0,
+			false,
+			late,
+			false,
+		},
+		"retention since empty has passed": {
+			offset.Expiry{Applies: true, Since: committed.Add(time.Minute)},
+			0,
+			false,
+			late.Add(time.Minute),
+			true,
+		},
+		"subscribed": {
+			offset.Expiry{Applies: true, InUse: func(topic string) bool { return topic == "t" }},
+			0,
+			false,
+			late,
+			false,
+		},
+		"other topics subscribed": {
+			offset.Expiry{Applies: true, InUse: func(topic string) bool { return topic != "t" }},
+			0,
+			false,
+			late,
+			true,
+		},
+		"explicit retention has passed": {
+			offset.Expiry{Applies: true, Since: late},
+			time.Minute,
+			false,
+			committed.Add(time.Minute),
+			true,
+		},
+		"explicit retention has not passed": {offset.Expiry{Applies: true}, 2 * time.Hour, false, late, false},
+		"transaction open":                  {offset.Expiry{Applies: true}, 0, true, late, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := offset.NewStore(&coordinator.Journal{})
@@ -147,11 +187,14 @@ func TestStoreMatchesModel(t *testing.T) {
 		var log []entry
 		keys := rapid.Custom(func(t *rapid.T) offset.Key {
 			return offset.Key{
-				Group: rapid.SampledFrom([]string{"g", "h"}).Draw(t, "group"),
-				Topic: rapid.SampledFrom([]string{"t", "u"}).Draw(t, "topic"), Partition: rapid.Int32Range(0, 1).Draw(t, "partition"),
+				Group:     rapid.SampledFrom([]string{"g", "h"}).Draw(t, "group"),
+				Topic:     rapid.SampledFrom([]string{"t", "u"}).Draw(t, "topic"),
+				Partition: rapid.Int32Range(0, 1).Draw(t, "partition"),
 			}
 		})
-		ids := rapid.Custom(func(t *rapid.T) kafka.ProducerID { return kafka.ProducerID(rapid.IntRange(0, 2).Draw(t, "producer")) })
+		ids := rapid.Custom(func(t *rapid.T) kafka.ProducerID {
+			return kafka.ProducerID(rapid.IntRange(0, 2).Draw(t, "producer"))
+		})
 		replay := func(e entry) kafka.Offset {
 			position := kafka.Offset(len(log))
 			log = append(log, e)

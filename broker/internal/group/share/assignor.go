@@ -64,7 +64,8 @@ func assignPool(members []*subscriber, pool common.Assignment) {
 		for len(holders[p]) < sharing {
 			leastLoaded := -1
 			for m := range members {
-				if quota.Allows(has[m]) && (leastLoaded < 0 || has[m] < has[leastLoaded]) && !slices.Contains(holders[p], m) {
+				if quota.Allows(has[m]) && (leastLoaded < 0 || has[m] < has[leastLoaded]) &&
+					!slices.Contains(holders[p], m) {
 					leastLoaded = m
 				}
 			}

@@ -56,7 +56,8 @@ func (g *Group) Loaded(now time.Time) {
 		g.SetTimer(common.SessionTimer, id, now, g.Config().ShareSessionTimeout)
 	}
 	g.stateEpoch = g.Epoch
-	if len(g.state.Deleting) > 0 { // The previous coordinator's deletion may still be in flight, and deletions are not fenced by an epoch.
+	if len(g.state.Deleting) > 0 {
+		// The previous coordinator's deletion may still be in flight, and deletions are not fenced by an epoch.
 		g.busyUntil = now.Add(g.jobTimeout())
 	}
 	g.RecordStateChange(now, g.State(), "")
@@ -75,7 +76,8 @@ func Validate(req *kmsg.ShareGroupHeartbeatRequest) error {
 	case req.MemberEpoch == common.JoinEpoch && len(req.SubscribedTopicNames) == 0:
 		return common.InvalidRequestf("A member that joins must subscribe to a topic.")
 	case len(req.SubscribedTopicNames) > maxTopics:
-		return common.InvalidRequestf("A member may subscribe to at most %d topics; spread them over several groups.", maxTopics)
+		return common.InvalidRequestf("A member may subscribe to at most %d topics; spread them over several groups.",
+			maxTopics)
 	case req.MemberEpoch < common.LeaveEpoch:
 		return common.InvalidRequestf("The member epoch is %d, but must be at least -1.", req.MemberEpoch)
 	}
@@ -90,7 +92,12 @@ const shortHeartbeatInterval = 500 * time.Millisecond
 
 // Heartbeat handles a validated request and fills in resp. If it returns a Job, the caller must execute the job after
 // the records are committed.
-func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.ShareGroupHeartbeatRequest, resp *kmsg.ShareGroupHeartbeatResponse) (*Job, error) {
+func (g *Group) Heartbeat(
+	now time.Time,
+	clientID, clientHost string,
+	req *kmsg.ShareGroupHeartbeatRequest,
+	resp *kmsg.ShareGroupHeartbeatResponse,
+) (*Job, error) {
 	id := req.MemberID
 	if err := g.admit(req); err != nil {
 		return nil, err
@@ -127,7 +134,8 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.
 	resp.HeartbeatIntervalMillis = int32(interval.Milliseconds())
 	// Differs from Kafka: a share group member that sends its previous epoch receives its assignment again. Kafka sends
 	// the assignment only once, so if that response is lost, the partitions may go unread until they are reassigned.
-	if req.SubscribedTopicNames != nil || req.MemberEpoch != before.MemberEpoch || !slices.Equal(before.Partitions, after.Partitions) {
+	if req.SubscribedTopicNames != nil || req.MemberEpoch != before.MemberEpoch ||
+		!slices.Equal(before.Partitions, after.Partitions) {
 		resp.Assignment = &kmsg.ShareGroupHeartbeatResponseAssignment{}
 		for topicID, indexes := range after.Partitions.Topics() {
 			resp.Assignment.TopicPartitions = append(resp.Assignment.TopicPartitions,
@@ -144,7 +152,8 @@ func (g *Group) admit(req *kmsg.ShareGroupHeartbeatRequest) error {
 	switch c := g.current(req.MemberID); {
 	case unknown != nil && req.MemberEpoch == common.JoinEpoch:
 		return g.CheckGroupSize(g.Env.Broker().GroupShareMaxSize)
-	case unknown == nil && req.MemberEpoch > 0 && req.MemberEpoch != c.MemberEpoch && req.MemberEpoch != c.PreviousMemberEpoch:
+	case unknown == nil && req.MemberEpoch > 0 && req.MemberEpoch != c.MemberEpoch &&
+		req.MemberEpoch != c.PreviousMemberEpoch:
 		return g.FencedEpochError(req.MemberEpoch, c.MemberEpoch)
 	}
 	return unknown
@@ -179,8 +188,8 @@ func (g *Group) bumpEpoch() {
 	g.Write(metadataType, "", &groupMetadata{Epoch: g.Epoch + 1, MetadataHash: g.Hash()})
 }
 
-// pendingPartitions returns the subscribed partitions that have no state. It also reports whether any subscribed partition with
-// state is missing from the target assignment.
+// pendingPartitions returns the subscribed partitions that have no state. It also reports whether any subscribed
+// partition with state is missing from the target assignment.
 func (g *Group) pendingPartitions() (uninitialized common.Assignment, unassigned bool) {
 	at := settledKey{g.state, g.Hash(), g.AssignmentEpoch}
 	if at == g.settled {
@@ -214,7 +223,8 @@ func (g *Group) assign(now time.Time) {
 		members, byID[id] = append(members, s), s
 	}
 	assign(members, g.Initialized())
-	g.WriteTarget(now, func(id string) *common.Target { return &common.Target{Partitions: byID[id].assigned} }, common.EqualValues)
+	g.WriteTarget(now, func(id string) *common.Target { return &common.Target{Partitions: byID[id].assigned} },
+		common.EqualValues)
 }
 
 // reconcile moves a member to its target assignment, without the topics that it has unsubscribed from since.
@@ -266,15 +276,25 @@ func (g *Group) State() string {
 // Describe returns the group's entry for a ShareGroupDescribe response.
 func (g *Group) Describe() kmsg.ShareGroupDescribeResponseGroup {
 	d := kmsg.NewShareGroupDescribeResponseGroup()
-	d.GroupID, d.GroupState, d.GroupEpoch, d.AssignmentEpoch, d.Assignor = g.ID, g.State(), g.Epoch, g.AssignmentEpoch, "simple"
+	d.GroupID, d.GroupState, d.GroupEpoch, d.AssignmentEpoch, d.Assignor = g.ID, g.State(), g.Epoch,
+		g.AssignmentEpoch, "simple"
 	for _, id := range g.MemberIDs() {
 		m, c := g.Members[id], g.current(id)
 		described := kmsg.ShareGroupDescribeResponseGroupMember{
-			MemberID: id, RackID: m.RackID, MemberEpoch: c.MemberEpoch, ClientID: m.ClientID, ClientHost: m.ClientHost, SubscribedTopicNames: m.Topics,
+			MemberID:             id,
+			RackID:               m.RackID,
+			MemberEpoch:          c.MemberEpoch,
+			ClientID:             m.ClientID,
+			ClientHost:           m.ClientHost,
+			SubscribedTopicNames: m.Topics,
 		}
 		for _, t := range g.withTopicNames(c.Partitions) {
 			described.Assignment.TopicPartitions = append(described.Assignment.TopicPartitions,
-				kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition{TopicID: t.ID, Topic: t.Name, Partitions: t.Partitions})
+				kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition{
+					TopicID:    t.ID,
+					Topic:      t.Name,
+					Partitions: t.Partitions,
+				})
 		}
 		d.Members = append(d.Members, described)
 	}

@@ -19,14 +19,33 @@ const (
 var Kind = &common.Kind{
 	Type: "share",
 	Formats: map[common.RecordType]common.Format{
-		memberType:         {Name: "ShareGroupMemberMetadata", KeyHasName: true, New: func() common.Value { return &member{} }},
-		metadataType:       {Name: "ShareGroupMetadata", New: func() common.Value { return &groupMetadata{} }},
-		targetMetadataType: {Name: "ShareGroupTargetAssignmentMetadata", New: func() common.Value { return &common.TargetMetadata{} }},
-		targetType:         {Name: "ShareGroupTargetAssignmentMember", KeyHasName: true, New: func() common.Value { return &common.Target{} }},
-		currentType:        {Name: "ShareGroupCurrentMemberAssignment", KeyHasName: true, New: func() common.Value { return &current{} }},
-		stateType:          {Name: "ShareGroupStatePartitionMetadata", New: func() common.Value { return &state{} }},
+		memberType: {
+			Name:       "ShareGroupMemberMetadata",
+			KeyHasName: true,
+			New:        func() common.Value { return &member{} },
+		},
+		metadataType: {Name: "ShareGroupMetadata", New: func() common.Value { return &groupMetadata{} }},
+		targetMetadataType: {
+			Name: "ShareGroupTargetAssignmentMetadata",
+			New:  func() common.Value { return &common.TargetMetadata{} },
+		},
+		targetType: {
+			Name:       "ShareGroupTargetAssignmentMember",
+			KeyHasName: true,
+			New:        func() common.Value { return &common.Target{} },
+		},
+		currentType: {
+			Name:       "ShareGroupCurrentMemberAssignment",
+			KeyHasName: true,
+			New:        func() common.Value { return &current{} },
+		},
+		stateType: {Name: "ShareGroupStatePartitionMetadata", New: func() common.Value { return &state{} }},
 	},
-	Metadata: metadataType, Member: memberType, TargetMetadata: targetMetadataType, Target: targetType, Current: currentType,
+	Metadata:       metadataType,
+	Member:         memberType,
+	TargetMetadata: targetMetadataType,
+	Target:         targetType,
+	Current:        currentType,
 	New: func(k *common.Kind, id string, env *common.Env) common.Group {
 		return &Group{Base: common.NewBase[*member, *common.Target, *current](k, id, env), state: &state{}}
 	},
@@ -74,9 +93,10 @@ func (v *current) Code(c *flex.Codec) {
 type state struct{ Initializing, Initialized, Deleting []stateTopic }
 
 type stateTopic struct {
-	ID         kafka.UUID
-	Name       string
-	Partitions []int32 // Partitions is not stored for a topic being deleted, because the deletion covers all its partitions.
+	ID   kafka.UUID
+	Name string
+	// Partitions is not stored for a topic being deleted, because the deletion covers all its partitions.
+	Partitions []int32
 }
 
 func (v *state) Code(c *flex.Codec) {

@@ -39,7 +39,8 @@ type persister struct {
 
 func run(t *testing.T, test func(*grouptest.Harness, *persister), settings ...string) {
 	p := &persister{states: map[common.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition{}}
-	grouptest.Run(t, grouptest.Options{Kind: share.Kind, Persister: p, Settings: settings}, func(s *grouptest.Harness) { test(s, p) })
+	grouptest.Run(t, grouptest.Options{Kind: share.Kind, Persister: p, Settings: settings},
+		func(s *grouptest.Harness) { test(s, p) })
 }
 
 func (p *persister) setFaults(delay time.Duration, failResponses, failDeletes bool) {
@@ -71,7 +72,9 @@ func (p *persister) unlockAndWait(ctx context.Context) {
 	<-ctx.Done()
 }
 
-func (p *persister) Initialize(ctx context.Context, req *kmsg.InitializeShareGroupStateRequest) *kmsg.InitializeShareGroupStateResponse {
+func (p *persister) Initialize(
+	ctx context.Context, req *kmsg.InitializeShareGroupStateRequest,
+) *kmsg.InitializeShareGroupStateResponse {
 	p.mu.Lock()
 	defer p.unlockAndWait(ctx)
 	resp := &kmsg.InitializeShareGroupStateResponse{}
@@ -83,14 +86,19 @@ func (p *persister) Initialize(ctx context.Context, req *kmsg.InitializeShareGro
 			if state.StateEpoch >= p.states[key].StateEpoch {
 				p.states[key], code = state, p.codeLocked(key.Index)
 			}
-			rt.Partitions = append(rt.Partitions, kmsg.InitializeShareGroupStateResponseTopicPartition{Partition: key.Index, ErrorCode: code})
+			rt.Partitions = append(rt.Partitions, kmsg.InitializeShareGroupStateResponseTopicPartition{
+				Partition: key.Index,
+				ErrorCode: code,
+			})
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
 	return resp
 }
 
-func (p *persister) Delete(ctx context.Context, req *kmsg.DeleteShareGroupStateRequest) *kmsg.DeleteShareGroupStateResponse {
+func (p *persister) Delete(
+	ctx context.Context, req *kmsg.DeleteShareGroupStateRequest,
+) *kmsg.DeleteShareGroupStateResponse {
 	p.mu.Lock()
 	defer p.unlockAndWait(ctx)
 	resp := &kmsg.DeleteShareGroupStateResponse{}
@@ -100,7 +108,10 @@ func (p *persister) Delete(ctx context.Context, req *kmsg.DeleteShareGroupStateR
 			if !p.failDeletes || p.codeLocked(partition.Partition) == 0 {
 				delete(p.states, common.Partition{TopicID: t.TopicID, Index: partition.Partition})
 			}
-			rt.Partitions = append(rt.Partitions, kmsg.DeleteShareGroupStateResponseTopicPartition{Partition: partition.Partition, ErrorCode: p.codeLocked(partition.Partition)})
+			rt.Partitions = append(rt.Partitions, kmsg.DeleteShareGroupStateResponseTopicPartition{
+				Partition: partition.Partition,
+				ErrorCode: p.codeLocked(partition.Partition),
+			})
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
@@ -116,26 +127,33 @@ func TestShareGroupLifecycleMatchesKafkaCapture(t *testing.T) {
 		s.ApplyMetadata(&metadata.TopicRecord{Name: "sa", TopicID: id})
 		s.EnsureTopic("sa", 1)
 		p.setFaults(2*time.Second, false, false) // In the capture, Kafka first had to create the state topic.
-		s.ReplayCapture("testdata/kafka.capture", "AssignmentTimestamp|HeartbeatIntervalMillis", func(c group.Client, req kmsg.Request) kmsg.Response {
-			switch ctx := s.T.Context(); req := req.(type) {
-			case *kmsg.ShareGroupHeartbeatRequest:
-				return s.ShareGroupHeartbeat(ctx, c, req)
-			case *kmsg.DeleteGroupsRequest:
-				return &kmsg.DeleteGroupsResponse{Version: req.Version, Groups: s.DeleteGroups(ctx, req.Groups)}
-			case *kmsg.AlterShareGroupOffsetsRequest:
-				_, err = s.AlterShareOffsets(ctx, req.GroupID, map[common.Partition]int64{{TopicID: id}: req.Topics[0].Partitions[0].StartOffset})
-			case *kmsg.DeleteShareGroupOffsetsRequest:
-				_, err = s.DeleteShareOffsets(ctx, req.GroupID, allTopics)
-			}
-			s.Must(err)
-			return nil
-		})
+		s.ReplayCapture("testdata/kafka.capture", "AssignmentTimestamp|HeartbeatIntervalMillis",
+			func(c group.Client, req kmsg.Request) kmsg.Response {
+				switch ctx := s.T.Context(); req := req.(type) {
+				case *kmsg.ShareGroupHeartbeatRequest:
+					return s.ShareGroupHeartbeat(ctx, c, req)
+				case *kmsg.DeleteGroupsRequest:
+					return &kmsg.DeleteGroupsResponse{Version: req.Version, Groups: s.DeleteGroups(ctx, req.Groups)}
+				case *kmsg.AlterShareGroupOffsetsRequest:
+					_, err = s.AlterShareOffsets(ctx, req.GroupID, map[common.Partition]int64{
+						{TopicID: id}: req.Topics[0].Partitions[0].StartOffset,
+					})
+				case *kmsg.DeleteShareGroupOffsetsRequest:
+					_, err = s.DeleteShareOffsets(ctx, req.GroupID, allTopics)
+				}
+				s.Must(err)
+				return nil
+			})
 	})
 }
 
 func TestValidateRejectsOversizedSubscription(t *testing.T) {
 	for n, want := range map[int]int16{50_000: 0, 50_001: kerr.InvalidRequest.Code} {
-		err := share.Validate(&kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: "a", SubscribedTopicNames: make([]string, n)})
+		err := share.Validate(&kmsg.ShareGroupHeartbeatRequest{
+			GroupID:              "g",
+			MemberID:             "a",
+			SubscribedTopicNames: make([]string, n),
+		})
 		if protocol.Code(err) != want {
 			t.Errorf("%d topics: %v", n, err)
 		}
@@ -160,18 +178,22 @@ func TestShareGroupScripts(t *testing.T) {
 				case "beat":
 					return beat(s, d)
 				case "persister":
-					p.setFaults(map[bool]time.Duration{true: 10 * time.Second}[d.HasArg("slow")], d.HasArg("fail-responses"), d.HasArg("fail-deletes"))
+					p.setFaults(map[bool]time.Duration{true: 10 * time.Second}[d.HasArg("slow")],
+						d.HasArg("fail-responses"), d.HasArg("fail-deletes"))
 				case "states":
 					states := p.stored()
 					for _, key := range slices.SortedFunc(maps.Keys(states), common.Partition.Compare) {
-						out += fmt.Sprintf("%s-%d at %d in epoch %d\n", s.Image.TopicByID(key.TopicID).Name, key.Index, states[key].StartOffset, states[key].StateEpoch)
+						out += fmt.Sprintf("%s-%d at %d in epoch %d\n", s.Image.TopicByID(key.TopicID).Name, key.Index,
+							states[key].StartOffset, states[key].StateEpoch)
 					}
 				case "alter":
 					var topic string
 					var offset int64
 					d.ScanArgs(s.T, "topic", &topic)
 					d.ScanArgs(s.T, "offset", &offset)
-					return errorName(s.AlterShareOffsets(s.T.Context(), "g", map[common.Partition]int64{{TopicID: cmp.Or(s.Image.Topic(topic), &metadata.Topic{}).ID}: offset}))
+					return errorName(s.AlterShareOffsets(s.T.Context(), "g", map[common.Partition]int64{
+						{TopicID: cmp.Or(s.Image.Topic(topic), &metadata.Topic{}).ID}: offset,
+					}))
 				case "delete-offsets":
 					return errorName(s.DeleteShareOffsets(s.T.Context(), "g", allTopics))
 				default:
@@ -187,7 +209,10 @@ func beat(s *grouptest.Harness, d *datadriven.TestData) string {
 	var epoch int
 	d.ScanArgs(s.T, "epoch", &epoch)
 	resp := s.ShareGroupHeartbeat(s.T.Context(), group.Client{}, &kmsg.ShareGroupHeartbeatRequest{
-		GroupID: "g", MemberID: d.CmdArgs[0].Key, MemberEpoch: int32(epoch), SubscribedTopicNames: grouptest.Values(d, "topics"),
+		GroupID:              "g",
+		MemberID:             d.CmdArgs[0].Key,
+		MemberEpoch:          int32(epoch),
+		SubscribedTopicNames: grouptest.Values(d, "topics"),
 	})
 	if resp.ErrorCode != 0 {
 		return protocol.ErrorName(resp.ErrorCode) + ": " + *resp.ErrorMessage

@@ -44,8 +44,9 @@ type simulation struct {
 	epochs map[common.Partition]int32
 }
 
-// TestShareGroupKeepsInvariantsUnderRandomFaults simulates membership changes, operator requests and topic changes, with lost responses, failed writes, a
-// slow or failing share coordinator, and group coordinator failovers. It checks these properties:
+// TestShareGroupKeepsInvariantsUnderRandomFaults simulates membership changes, operator requests and topic changes,
+// with lost responses, failed writes, a slow or failing share coordinator, and group coordinator failovers. It checks
+// these properties:
 //
 //   - Every assigned partition has state, and that state is not re-initialized while the group has members.
 //   - After faults stop, every partition has a consumer and every consumer has a partition.
@@ -54,7 +55,12 @@ func TestShareGroupKeepsInvariantsUnderRandomFaults(t *testing.T) {
 	for seed := range cmp.Or(*seeds, testtier.Pick[uint64](10, 40)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			run(t, func(h *grouptest.Harness, p *persister) {
-				s := &simulation{Harness: h, Rand: rand.New(rand.NewPCG(seed, 0)), persister: p, epochs: map[common.Partition]int32{}}
+				s := &simulation{
+					Harness:   h,
+					Rand:      rand.New(rand.NewPCG(seed, 0)),
+					persister: p,
+					epochs:    map[common.Partition]int32{},
+				}
 				for i := range 1 + s.IntN(6) {
 					s.consumers = append(s.consumers, &consumer{id: fmt.Sprint(i), topics: topics[:1]})
 				}
@@ -138,7 +144,8 @@ func (s *simulation) heartbeat(c *consumer, lost bool) {
 	c.inSync = false
 	switch {
 	case lost, resp.ErrorCode == kerr.CoordinatorNotAvailable.Code:
-	case resp.ErrorCode == kerr.UnknownMemberID.Code, resp.ErrorCode == kerr.FencedMemberEpoch.Code, resp.ErrorCode == kerr.GroupIDNotFound.Code:
+	case resp.ErrorCode == kerr.UnknownMemberID.Code, resp.ErrorCode == kerr.FencedMemberEpoch.Code,
+		resp.ErrorCode == kerr.GroupIDNotFound.Code:
 		c.epoch, c.has = common.JoinEpoch, nil
 	default:
 		s.Must(kerr.ErrorForCode(resp.ErrorCode))
@@ -165,7 +172,8 @@ func (s *simulation) checkStates() {
 			for _, index := range t.Partitions {
 				p := common.Partition{TopicID: t.TopicID, Index: index}
 				if state, ok := states[p]; !ok || s.epochs[p] != 0 && s.epochs[p] != state.StateEpoch {
-					s.T.Fatalf("violation: %s has %s-%d, whose state was of epoch %d and is %+v", m.MemberID, t.Topic, index, s.epochs[p], state)
+					s.T.Fatalf("violation: %s has %s-%d, whose state was of epoch %d and is %+v",
+						m.MemberID, t.Topic, index, s.epochs[p], state)
 				}
 				s.epochs[p] = states[p].StateEpoch
 			}
@@ -189,7 +197,10 @@ func (s *simulation) stopFaults() {
 	}
 	var got, want []common.Partition
 	for _, c := range s.consumers {
-		if len(c.has) == 0 || slices.ContainsFunc(c.has, func(p common.Partition) bool { return !slices.Contains(c.topics, s.Image.TopicByID(p.TopicID).Name) }) {
+		if len(c.has) == 0 ||
+			slices.ContainsFunc(c.has, func(p common.Partition) bool {
+				return !slices.Contains(c.topics, s.Image.TopicByID(p.TopicID).Name)
+			}) {
 			s.T.Fatalf("violation: %s subscribes to %v and has %v", c.id, c.topics, c.has)
 		}
 		got = append(got, c.has...)

@@ -71,14 +71,15 @@ func (g *Group) AlterOffsets(now time.Time, offsets map[common.Partition]int64) 
 	}
 	for p := range offsets {
 		if g.Env.Image.TopicByID(p.TopicID) == nil {
-			return nil, kafka.Errorf(kerr.CoordinatorLoadInProgress, "Topic %v has just been created or deleted; try again.", p.TopicID)
+			return nil, kafka.Errorf(kerr.CoordinatorLoadInProgress,
+				"Topic %v has just been created or deleted; try again.", p.TopicID)
 		}
 	}
 	return g.beginInitialization(now, offsets), nil
 }
 
-// beginInitialization starts an initialization job with a new state epoch. The new epoch fences delayed earlier jobs, and prevents
-// this job from being treated as a duplicate of them.
+// beginInitialization starts an initialization job with a new state epoch. The new epoch fences delayed earlier jobs,
+// and prevents this job from being treated as a duplicate of them.
 func (g *Group) beginInitialization(now time.Time, offsets map[common.Partition]int64) *Job {
 	if g.stateEpoch >= g.Epoch {
 		g.bumpEpoch()
@@ -88,7 +89,8 @@ func (g *Group) beginInitialization(now time.Time, offsets map[common.Partition]
 	partitions := common.NewAssignment(slices.Collect(maps.Keys(offsets)))
 	reinitialized := topicsOf(partitions)
 	deleting := slices.DeleteFunc(g.deleting(), func(p common.Partition) bool { return reinitialized[p.TopicID] })
-	remains := without(g.deleting(), deleting) // Keep the other partitions of a failed deletion in the record, so that the next deletion covers them.
+	// Keep the other partitions of a failed deletion in the record, so that the next deletion covers them.
+	remains := without(g.deleting(), deleting)
 	g.writeState(union(flatten(g.state.Initializing), partitions, remains), g.Initialized(), deleting)
 	return g.begin(now, &Job{Partitions: partitions, StartOffsets: offsets, StateEpoch: g.Epoch})
 }
@@ -117,7 +119,8 @@ func (g *Group) validateIdle(now time.Time) error {
 	case g.Size() > 0:
 		return kafka.Errorf(kerr.NonEmptyGroup, "Group %s has members; stop its consumers first.", g.ID)
 	case now.Before(g.busyUntil):
-		return kafka.Errorf(kerr.CoordinatorLoadInProgress, "An earlier change of the offsets of group %s may still be under way; try again.", g.ID)
+		return kafka.Errorf(kerr.CoordinatorLoadInProgress,
+			"An earlier change of the offsets of group %s may still be under way; try again.", g.ID)
 	}
 	return nil
 }
@@ -148,12 +151,16 @@ func (g *Group) Finish(now time.Time, job *Job, outcome Outcome) error {
 	if job.StartOffsets != nil {
 		// Mark a topic as initialized only if all its partitions succeeded. Otherwise the failed partitions would later
 		// be treated as newly added and start at offset 0.
-		done = slices.DeleteFunc(done, func(p common.Partition) bool { return failed[p.TopicID] && job.StartOffsets[p] < 0 })
+		done = slices.DeleteFunc(done, func(p common.Partition) bool {
+			return failed[p.TopicID] && job.StartOffsets[p] < 0
+		})
 		g.writeState(without(initializing, done), union(g.Initialized(), done), g.deleting())
 		g.busyUntil = now.Add(retryBackoff)
 	} else {
 		tried := topicsOf(job.Partitions)
-		g.writeState(initializing, g.Initialized(), slices.DeleteFunc(g.deleting(), func(p common.Partition) bool { return tried[p.TopicID] && !failed[p.TopicID] }))
+		g.writeState(initializing, g.Initialized(), slices.DeleteFunc(g.deleting(), func(p common.Partition) bool {
+			return tried[p.TopicID] && !failed[p.TopicID]
+		}))
 	}
 	if len(failed) == 0 {
 		g.Abandon(job)

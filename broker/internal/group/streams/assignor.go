@@ -23,7 +23,8 @@ type process struct{ members, tasks int }
 
 // byLoad orders workers by their process's tasks per member, and then by their own task count.
 func byLoad(a, b *worker) int {
-	return cmp.Or(cmp.Compare(a.process.tasks*b.process.members, b.process.tasks*a.process.members), cmp.Compare(len(a.assigned), len(b.assigned)))
+	return cmp.Or(cmp.Compare(a.process.tasks*b.process.members, b.process.tasks*a.process.members),
+		cmp.Compare(len(a.assigned), len(b.assigned)))
 }
 
 // assignor implements the "sticky" assignor. It balances active tasks evenly and, within that limit, places each task
@@ -60,7 +61,9 @@ func assign(workers []*worker, l *layout, standbys int) *assignor {
 func (a *assignor) assignActive(all []task) {
 	a.quota = common.NewQuota(len(all), len(a.workers))
 	// Interleave the subtopologies, so that a member over its quota keeps some tasks of each.
-	mixed := slices.SortedStableFunc(slices.Values(all), func(t, u task) int { return cmp.Compare(t.partition, u.partition) })
+	mixed := slices.SortedStableFunc(slices.Values(all), func(t, u task) int {
+		return cmp.Compare(t.partition, u.partition)
+	})
 	for _, was := range []role{warmup, active, standby, ""} {
 		for _, t := range mixed {
 			a.tryAssignActive(t, a.withState[t], func(w *worker) bool { return w.previous[t] == was })
@@ -109,8 +112,8 @@ func (a *assignor) assignStandby(stateful []task, standbys, fair int) {
 	a.balanceStandbys(stateful, allWorkers)
 }
 
-// balanceStandbys moves standby tasks until no move improves the placement. Each move reduces either the zone overlap or the sum
-// of the squared member loads. The loop therefore terminates, and the next assignment moves nothing.
+// balanceStandbys moves standby tasks until no move improves the placement. Each move reduces either the zone overlap
+// or the sum of the squared member loads. The loop therefore terminates, and the next assignment moves nothing.
 func (a *assignor) balanceStandbys(stateful []task, among func(task) []*worker) {
 	for moved := true; moved; {
 		moved = false

@@ -25,14 +25,19 @@ type cachedEndpoint struct {
 // requesting member comes last.
 func (g *Group) endpoints(requester string) []endpointPartitions {
 	list := []endpointPartitions{}
-	for _, id := range append(slices.DeleteFunc(g.MemberIDs(), func(id string) bool { return id == requester }), requester) {
+	for _, id := range append(slices.DeleteFunc(g.MemberIDs(), func(id string) bool { return id == requester }),
+		requester) {
 		e := g.Members[id].UserEndpoint
 		if e == nil {
 			continue
 		}
 		l := g.endpointCache[id]
 		if c := g.current(id); l.current != c || l.layout != g.layout() {
-			l = cachedEndpoint{endpointPartitions{ActivePartitions: g.partitionsOf(c.Assigned.ids(active))}, c, g.layout()}
+			l = cachedEndpoint{
+				endpointPartitions{ActivePartitions: g.partitionsOf(c.Assigned.ids(active))},
+				c,
+				g.layout(),
+			}
 			for _, p := range g.partitionsOf(c.Assigned.ids(standby, warmup)) {
 				l.StandbyPartitions = append(l.StandbyPartitions, standbyPartitions(p))
 			}

@@ -174,7 +174,13 @@ func (g *Group) assign(now time.Time) (delayed *Status) {
 		if processes[m.ProcessID] == nil {
 			processes[m.ProcessID] = &process{}
 		}
-		w := &worker{process: processes[m.ProcessID], previous: g.Targets[id], running: g.current(id).Assigned, assigned: tasks{}, report: g.reports[id]}
+		w := &worker{
+			process:  processes[m.ProcessID],
+			previous: g.Targets[id],
+			running:  g.current(id).Assigned,
+			assigned: tasks{},
+			report:   g.reports[id],
+		}
 		w.process.members++
 		for _, tag := range config.StreamsRackAwareAssignmentTags {
 			w.zones = append(w.zones, m.ClientTags[tag])
@@ -183,7 +189,9 @@ func (g *Group) assign(now time.Time) (delayed *Status) {
 	}
 	a := assign(workers, g.layout(), config.StreamsNumStandbyReplicas)
 	if budget := g.maxWarmups(); budget > 0 {
-		a.delayMovesForWarmup(g.layout(), budget, func(w *worker, t task) bool { return g.isCaughtUp(now, w.report, t) })
+		a.delayMovesForWarmup(g.layout(), budget, func(w *worker, t task) bool {
+			return g.isCaughtUp(now, w.report, t)
+		})
 	}
 	g.WriteTarget(now, func(id string) tasks { return gets[id] }, maps.Equal)
 	return nil
@@ -205,7 +213,8 @@ func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 		g.Env.Logger.Info("Removed a member whose session has expired", "group", g.ID, "member", id)
 		g.remove(now, id, observed.SessionExpired)
 	case key.Kind == common.RebalanceTimer && len(g.current(id).PendingRevocation) > 0:
-		g.Env.Logger.Info("Removed a member that did not revoke its tasks within max.poll.interval.ms", "group", g.ID, "member", id)
+		g.Env.Logger.Info("Removed a member that did not revoke its tasks within max.poll.interval.ms",
+			"group", g.ID, "member", id)
 		g.remove(now, id, observed.RebalanceTimedOut)
 	}
 }
@@ -270,7 +279,8 @@ func (g *Group) ValidateCommit(commit common.Commit) error {
 	case err != nil:
 		return err
 	case !commit.Transactional && commit.Version < 9:
-		return kafka.Errorf(kerr.UnsupportedVersion, "Members of a streams group need OffsetCommit of version 9 or later.")
+		return kafka.Errorf(kerr.UnsupportedVersion,
+			"Members of a streams group need OffsetCommit of version 9 or later.")
 	case commit.MemberEpoch == c.MemberEpoch:
 		return nil
 	case commit.MemberEpoch > c.MemberEpoch:

@@ -52,11 +52,15 @@ func Validate(req *request) error {
 	case tasksOmitted != (req.StandbyTasks == nil) || tasksOmitted != (req.WarmupTasks == nil):
 		return common.InvalidRequestf("Active, standby and warm-up tasks must be either all null or all non-null.")
 	case listed > maxHeartbeatEntries:
-		return common.InvalidRequestf("A heartbeat may list at most %d tasks and offsets; start more instances.", maxHeartbeatEntries)
+		return common.InvalidRequestf("A heartbeat may list at most %d tasks and offsets; start more instances.",
+			maxHeartbeatEntries)
 	case len(req.ClientTags) > maxTags || idSize > maxIDSize:
-		return common.InvalidRequestf("A member may have at most %d tags, and its process and subtopology ids may have at most %d bytes each.", maxTags, maxIDSize)
+		return common.InvalidRequestf(
+			"A member may have at most %d tags, and its process and subtopology ids may have at most %d bytes each.",
+			maxTags, maxIDSize)
 	case joins != (req.Topology != nil):
-		return common.InvalidRequestf("A member must send its topology when it joins, and must not send it at any other time.")
+		return common.InvalidRequestf(
+			"A member must send its topology when it joins, and must not send it at any other time.")
 	case !joins:
 		return nil
 	case req.RebalanceTimeoutMillis == -1 || tasksOmitted || len(lists) > 0:
@@ -67,7 +71,9 @@ func Validate(req *request) error {
 
 // Heartbeat handles a validated request and fills in resp. It returns the internal topics that must be created. The
 // caller must not modify the slice.
-func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *request, resp *response) (missing []kmsg.CreateTopicsRequestTopic, err error) {
+func (g *Group) Heartbeat(
+	now time.Time, clientID, clientHost string, req *request, resp *response,
+) (missing []kmsg.CreateTopicsRequestTopic, err error) {
 	id := req.MemberID
 	has := reportedTasks(req)
 	wasEmpty := g.Size() == 0
@@ -80,7 +86,8 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 	}
 	if req.ShutdownApplication && g.shutdownBy == "" {
 		g.shutdownBy = id
-		g.Env.Logger.Warn("A member requested a shutdown of its streams application", "group", g.ID, "member", id, "hint", "see the log of that member")
+		g.Env.Logger.Warn("A member requested a shutdown of its streams application",
+			"group", g.ID, "member", id, "hint", "see the log of that member")
 	}
 	resp.MemberID = id
 	resp.MemberEpoch = req.MemberEpoch
@@ -122,7 +129,8 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 	// assignment again. Kafka sends it only once, so if that response is lost, the tasks do not run until the next
 	// rebalance.
 	if changed || req.MemberEpoch == common.JoinEpoch || has != nil && !maps.Equal(has, after.Assigned) {
-		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = after.Assigned.ids(active), after.Assigned.ids(standby), after.Assigned.ids(warmup)
+		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = after.Assigned.ids(active), after.Assigned.ids(standby),
+			after.Assigned.ids(warmup)
 	}
 	if !isNew && (g.endpointsMoved || changed && g.Members[id].UserEndpoint != nil) {
 		g.endpointEpoch++
@@ -145,11 +153,15 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 	case req.InstanceID != nil && holder == "":
 		return kafka.Errorf(kerr.UnknownMemberID, "No member of group %s has instance id %s.", g.ID, *req.InstanceID)
 	case req.InstanceID != nil && holder != req.MemberID:
-		return kafka.Errorf(kerr.FencedInstanceID, "Member %s has taken over instance id %s; give each instance its own group.instance.id.", holder, *req.InstanceID)
+		return kafka.Errorf(kerr.FencedInstanceID,
+			"Member %s has taken over instance id %s; give each instance its own group.instance.id.",
+			holder, *req.InstanceID)
 	case unknown != nil || req.MemberEpoch < 0:
 		return unknown
 	case req.MemberEpoch == c.MemberEpoch:
-	case req.MemberEpoch == c.PreviousMemberEpoch && req.MemberEpoch < c.MemberEpoch && has != nil && has.isSubsetOf(c.Assigned): // The member missed the last response.
+	case req.MemberEpoch == c.PreviousMemberEpoch && req.MemberEpoch < c.MemberEpoch && has != nil &&
+		has.isSubsetOf(c.Assigned):
+		// The member missed the last response.
 	default:
 		return g.FencedEpochError(req.MemberEpoch, c.MemberEpoch)
 	}
@@ -166,14 +178,16 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 	switch t := g.topology; {
 	case t.stored && req.Topology.Epoch >= t.Epoch && !slices.Equal(encode(req.Topology), encode(&t.Topology)):
-		return common.InvalidRequestf("Group %s has another topology, and that cannot be changed. Stop all instances and run one with "+
+		return common.InvalidRequestf("Group %s has another topology, and that cannot be changed. "+
+			"Stop all instances and run one with "+
 			"group.protocol=classic, which keeps the offsets; or choose a new application.id.", g.ID)
 	case holder == "" && g.Members[req.MemberID] == nil:
 		return g.CheckGroupSize(g.Env.Broker().GroupStreamsMaxSize)
 	case holder == "" || holder == req.MemberID:
 		return nil
 	case g.current(holder).MemberEpoch != common.StaticLeaveEpoch || g.Members[req.MemberID] != nil:
-		return kafka.Errorf(kerr.UnreleasedInstanceID, "Member %s still has instance id %s; it must leave, or its session expire.", holder, *req.InstanceID)
+		return kafka.Errorf(kerr.UnreleasedInstanceID,
+			"Member %s still has instance id %s; it must leave, or its session expire.", holder, *req.InstanceID)
 	}
 	m := g.Members[holder]
 	target := g.Targets[holder]
@@ -235,7 +249,8 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *request)
 	old := cmp.Or(known, &member{})
 	m := *old
 	m.ClientID, m.ClientHost = clientID, clientHost
-	m.InstanceID, m.RackID, m.ProcessID = cmp.Or(req.InstanceID, m.InstanceID), cmp.Or(req.RackID, m.RackID), *cmp.Or(req.ProcessID, &m.ProcessID)
+	m.InstanceID, m.RackID, m.ProcessID = cmp.Or(req.InstanceID, m.InstanceID), cmp.Or(req.RackID, m.RackID),
+		*cmp.Or(req.ProcessID, &m.ProcessID)
 	if req.RebalanceTimeoutMillis != -1 {
 		m.RebalanceTimeoutMs = req.RebalanceTimeoutMillis
 	}
@@ -260,7 +275,8 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *request)
 	switch {
 	case known == nil:
 		event = observed.Joined
-	case req.InstanceID != nil && m.ProcessID == old.ProcessID && m.TopologyEpoch == old.TopologyEpoch && equal(m.RackID, old.RackID) && maps.Equal(m.ClientTags, old.ClientTags):
+	case req.InstanceID != nil && m.ProcessID == old.ProcessID && m.TopologyEpoch == old.TopologyEpoch &&
+		equal(m.RackID, old.RackID) && maps.Equal(m.ClientTags, old.ClientTags):
 		return "" // A static member may return from a different address without causing a rebalance.
 	}
 	g.recordEvent(now, event, req.MemberID)
@@ -277,19 +293,23 @@ func (g *Group) statuses(req *request, delayed *Status) []Status {
 		}
 	}
 	if m.TopologyEpoch < g.topology.Epoch {
-		add(status(StaleTopology, "This instance has topology epoch %d and the group %d; upgrade it.", m.TopologyEpoch, g.topology.Epoch))
+		add(status(StaleTopology, "This instance has topology epoch %d and the group %d; upgrade it.",
+			m.TopologyEpoch, g.topology.Epoch))
 	}
 	add(delayed)
 	add(g.layout().notReady)
 	if g.shutdownBy != "" {
-		add(status(ShutdownApplication, "Member %s requested a shutdown of the application; see its log for the reason.", g.shutdownBy))
+		add(status(ShutdownApplication,
+			"Member %s requested a shutdown of the application; see its log for the reason.", g.shutdownBy))
 	}
 	missingTags := slices.DeleteFunc(slices.Clone(g.Config().StreamsRackAwareAssignmentTags), func(tag string) bool {
 		_, has := m.ClientTags[tag]
 		return has
 	})
 	if len(missingTags) > 0 && req.Version >= 1 {
-		add(status(MissingClientTags, "The group spreads standby tasks by tags that this instance does not have; set client.tag.%s.", strings.Join(missingTags, ", client.tag.")))
+		add(status(MissingClientTags,
+			"The group spreads standby tasks by tags that this instance does not have; set client.tag.%s.",
+			strings.Join(missingTags, ", client.tag.")))
 	}
 	return list
 }

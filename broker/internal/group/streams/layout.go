@@ -88,7 +88,8 @@ func (l *layout) resolve(subtopologies []subtopology) (notReady *Status) {
 			absent = append(absent, topic)
 		case wanted:
 		default:
-			return status(IncorrectlyPartitionedTopics, "Internal topic %s has %d partitions and needs %d. If a source topic has grown, reset the application.", topic, has, wanted)
+			return status(IncorrectlyPartitionedTopics, "Internal topic %s has %d partitions and needs %d. "+
+				"If a source topic has grown, reset the application.", topic, has, wanted)
 		}
 	}
 	if len(absent) == 0 {
@@ -126,7 +127,9 @@ func (l *layout) copartition(s *subtopology, c copartition) (notReady *Status) {
 	for _, topic := range given {
 		n = l.partitionCount(given[0])
 		if l.partitionCount(topic) != n {
-			return status(IncorrectlyPartitionedTopics, "Topics %s and %s are joined, but have %d and %d partitions. Repartition one of them before the join.", given[0], topic, n, l.partitionCount(topic))
+			return status(IncorrectlyPartitionedTopics,
+				"Topics %s and %s are joined, but have %d and %d partitions. Repartition one of them before the join.",
+				given[0], topic, n, l.partitionCount(topic))
 		}
 	}
 	for _, topic := range free {
@@ -136,7 +139,11 @@ func (l *layout) copartition(s *subtopology, c copartition) (notReady *Status) {
 }
 
 func topicToCreate(t kmsg.TopicInfo, partitions int32) kmsg.CreateTopicsRequestTopic {
-	c := kmsg.CreateTopicsRequestTopic{Topic: t.Topic, NumPartitions: partitions, ReplicationFactor: cmp.Or(t.ReplicationFactor, -1)}
+	c := kmsg.CreateTopicsRequestTopic{
+		Topic:             t.Topic,
+		NumPartitions:     partitions,
+		ReplicationFactor: cmp.Or(t.ReplicationFactor, -1),
+	}
 	for _, config := range t.Configs {
 		c.Configs = append(c.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: config.Key, Value: &config.Value})
 	}

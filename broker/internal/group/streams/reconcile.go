@@ -88,7 +88,8 @@ func (g *Group) nextAssignment(id string, before *current, has tasks) *current {
 	for t, will := range target {
 		switch {
 		case after.Assigned[t] == will:
-		case taken(claim{task: t, processID: g.Members[id].ProcessID}), will == active && taken(claim{task: t, running: true}):
+		case taken(claim{task: t, processID: g.Members[id].ProcessID}),
+			will == active && taken(claim{task: t, running: true}):
 			after.State = unreleased
 		case will == active:
 			after.Assigned[t], after.AssignmentEpochs[t] = active, g.AssignmentEpoch

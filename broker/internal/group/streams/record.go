@@ -24,15 +24,35 @@ const (
 var Kind = &common.Kind{
 	Type: "streams",
 	Formats: map[common.RecordType]common.Format{
-		metadataType:       {Name: "StreamsGroupMetadata", New: func() common.Value { return newGroupMetadata() }},
-		memberType:         {Name: "StreamsGroupMemberMetadata", KeyHasName: true, New: func() common.Value { return &member{} }},
-		targetMetadataType: {Name: "StreamsGroupTargetAssignmentMetadata", New: func() common.Value { return &common.TargetMetadata{} }},
-		targetType:         {Name: "StreamsGroupTargetAssignmentMember", KeyHasName: true, New: func() common.Value { return tasks{} }},
-		currentType:        {Name: "StreamsGroupCurrentMemberAssignment", KeyHasName: true, New: func() common.Value { return newCurrent() }},
-		topologyType:       {Name: "StreamsGroupTopology", New: func() common.Value { return &storedTopology{} }},
+		metadataType: {Name: "StreamsGroupMetadata", New: func() common.Value { return newGroupMetadata() }},
+		memberType: {
+			Name:       "StreamsGroupMemberMetadata",
+			KeyHasName: true,
+			New:        func() common.Value { return &member{} },
+		},
+		targetMetadataType: {
+			Name: "StreamsGroupTargetAssignmentMetadata",
+			New:  func() common.Value { return &common.TargetMetadata{} },
+		},
+		targetType: {
+			Name:       "StreamsGroupTargetAssignmentMember",
+			KeyHasName: true,
+			New:        func() common.Value { return tasks{} },
+		},
+		currentType: {
+			Name:       "StreamsGroupCurrentMemberAssignment",
+			KeyHasName: true,
+			New:        func() common.Value { return newCurrent() },
+		},
+		topologyType: {Name: "StreamsGroupTopology", New: func() common.Value { return &storedTopology{} }},
 	},
-	Metadata: metadataType, Member: memberType, TargetMetadata: targetMetadataType, Target: targetType, Current: currentType,
-	CommitsOffsets: true, New: newGroup,
+	Metadata:       metadataType,
+	Member:         memberType,
+	TargetMetadata: targetMetadataType,
+	Target:         targetType,
+	Current:        currentType,
+	CommitsOffsets: true,
+	New:            newGroup,
 }
 
 const noTopologyEpoch = -1
@@ -48,7 +68,11 @@ type groupMetadata struct {
 }
 
 func newGroupMetadata() *groupMetadata {
-	return &groupMetadata{ValidatedTopologyEpoch: noTopologyEpoch, StoredDescriptionTopologyEpoch: noTopologyEpoch, FailedDescriptionTopologyEpoch: noTopologyEpoch}
+	return &groupMetadata{
+		ValidatedTopologyEpoch:         noTopologyEpoch,
+		StoredDescriptionTopologyEpoch: noTopologyEpoch,
+		FailedDescriptionTopologyEpoch: noTopologyEpoch,
+	}
 }
 
 func (v *groupMetadata) Code(c *flex.Codec) {
@@ -57,7 +81,8 @@ func (v *groupMetadata) Code(c *flex.Codec) {
 	}
 	c.Int32(&v.Epoch)
 	c.Int64(&v.MetadataHash)
-	c.Tags(epoch(0, &v.ValidatedTopologyEpoch), flex.Tagged(1, v.AssignmentConfigs != nil, func() { codeMap(c, &v.AssignmentConfigs) }),
+	c.Tags(epoch(0, &v.ValidatedTopologyEpoch),
+		flex.Tagged(1, v.AssignmentConfigs != nil, func() { codeMap(c, &v.AssignmentConfigs) }),
 		epoch(2, &v.StoredDescriptionTopologyEpoch), epoch(3, &v.FailedDescriptionTopologyEpoch))
 }
 

@@ -27,17 +27,19 @@ func TestWordCountMatchesKafkaCapture(t *testing.T) {
 	// The capture omits redundant heartbeats. The session timeout is long enough to span the gaps, and short enough to
 	// expire the killed instance on time.
 	grouptest.Run(t, grouptest.Options{Kind: streams.Kind, Normalize: sortTopics, Settings: []string{
-		"group.streams.min.session.timeout.ms=27500", "group.streams.session.timeout.ms=27500", "group.streams.num.standby.replicas=1",
+		"group.streams.min.session.timeout.ms=27500", "group.streams.session.timeout.ms=27500",
+		"group.streams.num.standby.replicas=1",
 		"group.streams.min.heartbeat.interval.ms=3000", "group.streams.heartbeat.interval.ms=3000",
 	}}, func(s *grouptest.Harness) {
 		s.EnsureTopic("lines", 2)
-		s.ReplayCapture("testdata/kafka.capture", "MetadataHash|AssignmentTimestamp", func(c group.Client, req kmsg.Request) kmsg.Response {
-			resp, missing := s.StreamsGroupHeartbeat(s.T.Context(), c, req.(*kmsg.StreamsGroupHeartbeatRequest))
-			for _, topic := range missing {
-				s.EnsureTopic(topic.Topic, topic.NumPartitions)
-			}
-			return resp
-		})
+		s.ReplayCapture("testdata/kafka.capture", "MetadataHash|AssignmentTimestamp",
+			func(c group.Client, req kmsg.Request) kmsg.Response {
+				resp, missing := s.StreamsGroupHeartbeat(s.T.Context(), c, req.(*kmsg.StreamsGroupHeartbeatRequest))
+				for _, topic := range missing {
+					s.EnsureTopic(topic.Topic, topic.NumPartitions)
+				}
+				return resp
+			})
 	})
 }
 
@@ -45,12 +47,14 @@ func TestWordCountMatchesKafkaCapture(t *testing.T) {
 func sortTopics(resp kmsg.Response) {
 	r := resp.(*kmsg.StreamsGroupHeartbeatResponse)
 	for i := range r.Status {
-		r.Status[i].StatusDetail = strings.Replace(r.Status[i].StatusDetail, "repartition, wc-counts-changelog", "changelog, wc-counts-repartition", 1)
+		r.Status[i].StatusDetail = strings.Replace(r.Status[i].StatusDetail, "repartition, wc-counts-changelog",
+			"changelog, wc-counts-repartition", 1)
 	}
 	for _, e := range r.PartitionsByUserEndpoint {
-		slices.SortFunc(e.ActivePartitions, func(a, b kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition) int {
-			return strings.Compare(a.Topic, b.Topic)
-		})
+		slices.SortFunc(e.ActivePartitions,
+			func(a, b kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition) int {
+				return strings.Compare(a.Topic, b.Topic)
+			})
 	}
 }
 
@@ -63,7 +67,8 @@ func sortTopics(resp kmsg.Response) {
 //	describe
 func TestStreamsGroupScripts(t *testing.T) {
 	options := grouptest.Options{Kind: streams.Kind, Settings: []string{
-		"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0", "group.streams.max.size=4",
+		"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0",
+		"group.streams.max.size=4",
 	}}
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
 		grouptest.Run(t, options, func(s *grouptest.Harness) {
@@ -73,7 +78,8 @@ func TestStreamsGroupScripts(t *testing.T) {
 				case "topology":
 					topology = parseTopology(d)
 				case "beat":
-					return showResponse(s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, parseHeartbeat(d, topology)))
+					return showResponse(s.StreamsGroupHeartbeat(s.T.Context(), group.Client{},
+						parseHeartbeat(d, topology)))
 				case "commit":
 					return protocol.ErrorName(commit(s, d))
 				case "describe":
@@ -112,7 +118,8 @@ func parseTopology(d *datadriven.TestData) *streams.Topology {
 				all.RepartitionSourceTopics = append(all.RepartitionSourceTopics, int16(len(s.RepartitionSourceTopics)))
 				s.RepartitionSourceTopics = append(s.RepartitionSourceTopics, info)
 			case word[0] == '<':
-				all.SourceTopics, s.SourceTopics = append(all.SourceTopics, int16(len(s.SourceTopics))), append(s.SourceTopics, name)
+				all.SourceTopics, s.SourceTopics = append(all.SourceTopics, int16(len(s.SourceTopics))),
+					append(s.SourceTopics, name)
 			case word[0] == '>':
 				s.RepartitionSinkTopics = append(s.RepartitionSinkTopics, name)
 			case word[0] == '=':
@@ -144,8 +151,16 @@ func taskNames(list []kmsg.TaskIDs) (names []string) {
 	return names
 }
 
-func heartbeat(member string, epoch int32, process string, topology *streams.Topology) *kmsg.StreamsGroupHeartbeatRequest {
-	req := &kmsg.StreamsGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1}
+func heartbeat(
+	member string, epoch int32, process string, topology *streams.Topology,
+) *kmsg.StreamsGroupHeartbeatRequest {
+	req := &kmsg.StreamsGroupHeartbeatRequest{
+		Version:                1,
+		Group:                  "g",
+		MemberID:               member,
+		MemberEpoch:            epoch,
+		RebalanceTimeoutMillis: -1,
+	}
 	if epoch == 0 {
 		req.Topology = topology
 		req.ProcessID = &process
@@ -160,7 +175,8 @@ func parseHeartbeat(d *datadriven.TestData, topology *streams.Topology) *kmsg.St
 	req.ShutdownApplication = d.HasArg("shutdown")
 	req.EndpointInformationEpoch = number(value(d, "endpoints"))
 	if req.MemberEpoch == 0 || slices.ContainsFunc([]string{"active", "standby", "warmup", "none"}, d.HasArg) {
-		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = parseTasks(values(d, "active")), parseTasks(values(d, "standby")), parseTasks(values(d, "warmup"))
+		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = parseTasks(values(d, "active")),
+			parseTasks(values(d, "standby")), parseTasks(values(d, "warmup"))
 	}
 	if d.HasArg("instance") {
 		req.InstanceID = new(value(d, "instance"))
@@ -183,7 +199,11 @@ func offsetReport(req *kmsg.StreamsGroupHeartbeatRequest, offsets []string) {
 	for _, text := range offsets {
 		parts := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune("_:/", r) })
 		for i, list := range []*[]kmsg.TaskOffset{&req.TaskOffsets, &req.TaskEndOffsets} {
-			*list = append(*list, kmsg.TaskOffset{SubtopologyID: parts[0], Partition: number(parts[1]), Offset: int64(number(parts[2+i]))})
+			*list = append(*list, kmsg.TaskOffset{
+				SubtopologyID: parts[0],
+				Partition:     number(parts[1]),
+				Offset:        int64(number(parts[2+i])),
+			})
 		}
 	}
 }
@@ -196,22 +216,33 @@ func commit(s *grouptest.Harness, d *datadriven.TestData) int16 {
 	if d.HasArg("transaction") {
 		return s.TxnOffsetCommit(s.T.Context(), &kmsg.TxnOffsetCommitRequest{
 			Version: 5, Group: "g", MemberID: id, Generation: epoch,
-			Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: partition}}}},
+			Topics: []kmsg.TxnOffsetCommitRequestTopic{{
+				Topic:      topic,
+				Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: partition}},
+			}},
 		}, *new(producerstate.VerificationResult)).Topics[0].Partitions[0].ErrorCode
 	}
 	return s.OffsetCommit(s.T.Context(), &kmsg.OffsetCommitRequest{
 		Version: 9, Group: "g", MemberID: id, Generation: epoch, RetentionTimeMillis: -1,
-		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition}}}},
+		Topics: []kmsg.OffsetCommitRequestTopic{{
+			Topic:      topic,
+			Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition}},
+		}},
 	}).Topics[0].Partitions[0].ErrorCode
 }
 
 func showTasks(a kmsg.StreamsAssignment) string {
 	return strings.NewReplacer(" standby []", "", " warmup []", "").Replace(
-		fmt.Sprintf("active %v standby %v warmup %v", taskNames(a.ActiveTasks), taskNames(a.StandbyTasks), taskNames(a.WarmupTasks)))
+		fmt.Sprintf("active %v standby %v warmup %v",
+			taskNames(a.ActiveTasks), taskNames(a.StandbyTasks), taskNames(a.WarmupTasks)))
 }
 
 func assignmentOf(resp *kmsg.StreamsGroupHeartbeatResponse) kmsg.StreamsAssignment {
-	return kmsg.StreamsAssignment{ActiveTasks: resp.ActiveTasks, StandbyTasks: resp.StandbyTasks, WarmupTasks: resp.WarmupTasks}
+	return kmsg.StreamsAssignment{
+		ActiveTasks:  resp.ActiveTasks,
+		StandbyTasks: resp.StandbyTasks,
+		WarmupTasks:  resp.WarmupTasks,
+	}
 }
 
 func showResponse(resp *kmsg.StreamsGroupHeartbeatResponse, missing []kmsg.CreateTopicsRequestTopic) string {
@@ -238,9 +269,11 @@ func showResponse(resp *kmsg.StreamsGroupHeartbeatResponse, missing []kmsg.Creat
 }
 
 func showGroup(g kmsg.StreamsGroupDescribeResponseGroup) string {
-	out := fmt.Sprintf("%s, epoch %d, assigned for %d", cmp.Or(g.State, protocol.ErrorName(g.ErrorCode)), g.Epoch, g.AssignmentEpoch)
+	out := fmt.Sprintf("%s, epoch %d, assigned for %d",
+		cmp.Or(g.State, protocol.ErrorName(g.ErrorCode)), g.Epoch, g.AssignmentEpoch)
 	for _, m := range g.Members {
-		out += fmt.Sprintf("\n%s: epoch %d %s, target %s", m.MemberID, m.MemberEpoch, showTasks(m.Assignment), showTasks(m.TargetAssignment))
+		out += fmt.Sprintf("\n%s: epoch %d %s, target %s",
+			m.MemberID, m.MemberEpoch, showTasks(m.Assignment), showTasks(m.TargetAssignment))
 	}
 	return out
 }

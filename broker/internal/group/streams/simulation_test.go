@@ -57,8 +57,8 @@ type simulation struct {
 	nextID   int
 }
 
-// TestStreamsGroupKeepsInvariantsUnderRandomFaults runs random topologies with membership changes, lost responses, failed writes, topic and configuration
-// changes, and coordinator failovers. It checks these properties:
+// TestStreamsGroupKeepsInvariantsUnderRandomFaults runs random topologies with membership changes, lost responses,
+// failed writes, topic and configuration changes, and coordinator failovers. It checks these properties:
 //
 //   - No task is active twice, or is assigned twice within one process.
 //   - A failover preserves the group's state.
@@ -123,8 +123,11 @@ func (s *simulation) resetTopics() {
 func (s *simulation) configure() {
 	s.standbys = s.IntN(3)
 	for key, n := range map[string]int{
-		"num.standby.replicas": s.standbys, "num.warmup.replicas": s.IntN(3), "session.timeout.ms": 45_000 + s.IntN(15_000),
-		"assignment.interval.ms": 1000 * s.IntN(2), "initial.rebalance.delay.ms": 3000 * s.IntN(2),
+		"num.standby.replicas":       s.standbys,
+		"num.warmup.replicas":        s.IntN(3),
+		"session.timeout.ms":         45_000 + s.IntN(15_000),
+		"assignment.interval.ms":     1000 * s.IntN(2),
+		"initial.rebalance.delay.ms": 3000 * s.IntN(2),
 	} {
 		s.Configure("g", "streams."+key, fmt.Sprint(n))
 	}
@@ -137,7 +140,12 @@ func (s *simulation) newID() string {
 
 func (s *simulation) step() {
 	if len(s.threads) < 2 || len(s.threads) < 7 && s.IntN(15) == 0 {
-		th := &thread{id: s.newID(), process: fmt.Sprint(s.IntN(4)), version: int16(min(s.IntN(4), 1)), stateDirs: map[string]int{}}
+		th := &thread{
+			id:        s.newID(),
+			process:   fmt.Sprint(s.IntN(4)),
+			version:   int16(min(s.IntN(4), 1)),
+			stateDirs: map[string]int{},
+		}
 		if s.IntN(3) == 0 {
 			th.instanceID = new(th.id)
 		}
@@ -204,7 +212,8 @@ func (s *simulation) heartbeat(th *thread, lost, caughtUp bool) {
 		role := th.has[name]
 		names[role] = append(names[role], name)
 		if role != active {
-			offsets = append(offsets, name+map[bool]string{true: ":50000/50000", false: ":0/50000"}[caughtUp && role > 0])
+			offsets = append(offsets,
+				name+map[bool]string{true: ":50000/50000", false: ":0/50000"}[caughtUp && role > 0])
 		}
 	}
 	if th.sent == nil || !maps.Equal(th.sent, th.has) {
@@ -248,7 +257,8 @@ func (s *simulation) heartbeat(th *thread, lost, caughtUp bool) {
 func (s *simulation) checkExclusive() {
 	g, holders := describe(s.Harness), map[string]string{}
 	for _, th := range s.threads {
-		if !slices.ContainsFunc(g.Members, func(m kmsg.StreamsGroupDescribeResponseGroupMember) bool { return m.MemberID == th.id }) {
+		if !slices.ContainsFunc(g.Members,
+			func(m kmsg.StreamsGroupDescribeResponseGroupMember) bool { return m.MemberID == th.id }) {
 			continue
 		}
 		hold := func(resource string) {
@@ -278,7 +288,8 @@ func (s *simulation) stopFaults() {
 		synctest.Wait()
 		g := describe(s.Harness)
 		stableRounds++
-		if g.State != "Stable" || showGroup(g) != last || round < 13 { // The sessions of dead threads expire during the first 13 rounds.
+		if g.State != "Stable" || showGroup(g) != last || round < 13 {
+			// The sessions of dead threads expire during the first 13 rounds.
 			stableRounds, last = 0, showGroup(g)
 		}
 		if round > 200 {
@@ -307,12 +318,16 @@ func (s *simulation) checkComplete() {
 	for _, sub := range s.topology.Subtopologies {
 		for _, input := range []string{"source", "repartition", "changelog"} {
 			for p, topic := 0, s.Image.Topic(input+sub.SubtopologyID); topic != nil && p < topic.NumPartitions(); p++ {
-				want[fmt.Sprint(sub.SubtopologyID, "_", p)] = [...]int{active: 1, standby: len(sub.StateChangelogTopics) * min(s.standbys, len(processes)-1)}
+				want[fmt.Sprint(sub.SubtopologyID, "_", p)] = [...]int{
+					active:  1,
+					standby: len(sub.StateChangelogTopics) * min(s.standbys, len(processes)-1),
+				}
 			}
 		}
 	}
 	if !maps.Equal(got, want) || slices.Max(loads) > slices.Min(loads)+1 {
-		s.T.Fatalf("violation: copies by role are %v, want %v; loads %v:\n%s", got, want, loads, showGroup(describe(s.Harness)))
+		s.T.Fatalf("violation: copies by role are %v, want %v; loads %v:\n%s",
+			got, want, loads, showGroup(describe(s.Harness)))
 	}
 }
 
@@ -346,9 +361,10 @@ func (s *simulation) checkSticky() {
 	req.RackID = new(s.newID()) // Changing the rack bumps the group epoch.
 	resp, _ := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{ID: th.id}, req)
 	g := describe(s.Harness)
-	if resp.MemberEpoch <= th.epoch || slices.ContainsFunc(g.Members, func(m kmsg.StreamsGroupDescribeResponseGroupMember) bool {
-		return showTasks(m.Assignment) != showTasks(m.TargetAssignment)
-	}) {
+	if resp.MemberEpoch <= th.epoch ||
+		slices.ContainsFunc(g.Members, func(m kmsg.StreamsGroupDescribeResponseGroupMember) bool {
+			return showTasks(m.Assignment) != showTasks(m.TargetAssignment)
+		}) {
 		s.T.Fatalf("violation: tasks move without a reason:\n%s", showGroup(g))
 	}
 	th.epoch = resp.MemberEpoch

@@ -46,10 +46,12 @@ func Topics(t *Topology) (topics []string, err error) {
 func validateCounts(t *Topology) error {
 	n := 0
 	for _, s := range t.Subtopologies {
-		n += len(s.SourceTopics) + len(s.RepartitionSourceTopics) + len(s.RepartitionSinkTopics) + len(s.StateChangelogTopics)
+		n += len(s.SourceTopics) + len(s.RepartitionSourceTopics) + len(s.RepartitionSinkTopics) +
+			len(s.StateChangelogTopics)
 	}
 	if len(t.Subtopologies) > maxSubtopologies || n > maxTopics {
-		return invalidTopology("A topology may have at most %d subtopologies and %d topics; split the application.", maxSubtopologies, maxTopics)
+		return invalidTopology("A topology may have at most %d subtopologies and %d topics; split the application.",
+			maxSubtopologies, maxTopics)
 	}
 	return nil
 }
@@ -79,7 +81,8 @@ func validateNames(topics []string) error {
 			return invalidTopology("Topic %s is internal to the cluster; remove it from the topology.", topic)
 		}
 		if err := kafka.ValidateTopicName(topic); err != nil {
-			return invalidTopology("The topology has an invalid topic name; rename the topic, its store or the application.id: %v", err)
+			return invalidTopology(
+				"The topology has an invalid topic name; rename the topic, its store or the application.id: %v", err)
 		}
 	}
 	return nil
@@ -110,7 +113,8 @@ func validateTopology(t *Topology) error {
 		ids[s.SubtopologyID] = true
 		for _, topic := range inputs(&s) {
 			if read[topic] {
-				return invalidTopology("Topic %s is read twice, but the group has one offset for each of its partitions.", topic)
+				return invalidTopology(
+					"Topic %s is read twice, but the group has one offset for each of its partitions.", topic)
 			}
 			read[topic] = true
 		}
@@ -119,7 +123,8 @@ func validateTopology(t *Topology) error {
 	for _, s := range t.Subtopologies {
 		for _, topic := range names(s.RepartitionSourceTopics) {
 			if counts[topic] == 0 {
-				return invalidTopology("No source topic leads to repartition topic %s, so its number of partitions must be given.", topic)
+				return invalidTopology(
+					"No source topic leads to repartition topic %s, so its number of partitions must be given.", topic)
 			}
 		}
 	}
@@ -128,37 +133,47 @@ func validateTopology(t *Topology) error {
 
 func validateSubtopology(s *subtopology) error {
 	if len(s.SourceTopicRegex) > 0 {
-		return kafka.Errorf(kerr.InvalidRequest, "Streams groups do not support regular expressions for source topics; list the topics, or use group.protocol=classic.")
+		return kafka.Errorf(kerr.InvalidRequest, "Streams groups do not support regular expressions for source "+
+			"topics; list the topics, or use group.protocol=classic.")
 	}
 	if len(s.SubtopologyID) > maxIDSize || len(s.CopartitionGroups) > maxTopics {
-		return invalidTopology("A subtopology may have an id of at most %d bytes and at most %d copartition groups.", maxIDSize, maxTopics)
+		return invalidTopology("A subtopology may have an id of at most %d bytes and at most %d copartition groups.",
+			maxIDSize, maxTopics)
 	}
 	if len(inputs(s)) == 0 {
 		return invalidTopology("Subtopology %s reads no topic.", s.SubtopologyID)
 	}
 	for _, t := range s.StateChangelogTopics {
 		if t.NumPartitions != 0 {
-			return invalidTopology("Changelog topic %s has one partition per task, so its partition count must be 0, not %d.", t.Topic, t.NumPartitions)
+			return invalidTopology(
+				"Changelog topic %s has one partition per task, so its partition count must be 0, not %d.",
+				t.Topic, t.NumPartitions)
 		}
 	}
 	for _, t := range s.RepartitionSourceTopics {
 		if t.NumPartitions < 0 {
-			return invalidTopology("Repartition topic %s cannot have %d partitions; use 0 to let the broker choose the count.", t.Topic, t.NumPartitions)
+			return invalidTopology(
+				"Repartition topic %s cannot have %d partitions; use 0 to let the broker choose the count.",
+				t.Topic, t.NumPartitions)
 		}
 	}
 	beyond := func(indexes []int16, n int) bool {
 		return len(indexes) > n || slices.ContainsFunc(indexes, func(i int16) bool { return i < 0 || int(i) >= n })
 	}
 	for _, c := range s.CopartitionGroups {
-		if beyond(c.SourceTopics, len(s.SourceTopics)) || beyond(c.RepartitionSourceTopics, len(s.RepartitionSourceTopics)) {
-			return invalidTopology("A copartition group of subtopology %s points at a topic that it does not read.", s.SubtopologyID)
+		if beyond(c.SourceTopics, len(s.SourceTopics)) ||
+			beyond(c.RepartitionSourceTopics, len(s.RepartitionSourceTopics)) {
+			return invalidTopology("A copartition group of subtopology %s points at a topic that it does not read.",
+				s.SubtopologyID)
 		}
 	}
 	return nil
 }
 
 func byID(subtopologies []subtopology) []subtopology {
-	return slices.SortedFunc(slices.Values(subtopologies), func(a, b subtopology) int { return strings.Compare(a.SubtopologyID, b.SubtopologyID) })
+	return slices.SortedFunc(slices.Values(subtopologies), func(a, b subtopology) int {
+		return strings.Compare(a.SubtopologyID, b.SubtopologyID)
+	})
 }
 
 // sortInKafkaOrder sorts subtopologies in the iteration order of a Java HashMap. If several subtopologies write to one
@@ -172,7 +187,9 @@ func sortInKafkaOrder(subtopologies []subtopology) []subtopology {
 		h := uint32(kafka.HashCode(s.SubtopologyID))
 		return (h ^ h>>16) % buckets
 	}
-	return slices.SortedStableFunc(slices.Values(subtopologies), func(a, b subtopology) int { return cmp.Compare(bucket(a), bucket(b)) })
+	return slices.SortedStableFunc(slices.Values(subtopologies), func(a, b subtopology) int {
+		return cmp.Compare(bucket(a), bucket(b))
+	})
 }
 
 // repartitionCounts returns the partition count of each repartition topic. This is the count that the topology

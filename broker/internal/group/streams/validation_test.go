@@ -38,11 +38,20 @@ func TestValidateRejectsOversizedHeartbeats(t *testing.T) {
 		"many tags": func(r *request, _ *subtopology) {
 			r.ClientTags = make([]kmsg.StreamsGroupHeartbeatRequestClientTag, 1000)
 		},
-		"many offsets":            func(r *request, _ *subtopology) { r.TaskOffsets = make([]kmsg.TaskOffset, 200_001) },
-		"many topics":             func(_ *request, s *subtopology) { s.RepartitionSinkTopics = make([]string, 10_000) },
-		"many copartition groups": func(_ *request, s *subtopology) { s.CopartitionGroups = make([]copartition, 300_000) },
+		"many offsets": func(r *request, _ *subtopology) {
+			r.TaskOffsets = make([]kmsg.TaskOffset, 200_001)
+		},
+		"many topics": func(_ *request, s *subtopology) {
+			s.RepartitionSinkTopics = make([]string, 10_000)
+		},
+		"many copartition groups": func(_ *request, s *subtopology) {
+			s.CopartitionGroups = make([]copartition, 300_000)
+		},
 		"large configs": func(_ *request, s *subtopology) {
-			s.StateChangelogTopics = []kmsg.TopicInfo{{Topic: "log", Configs: slices.Repeat([]kmsg.TopicInfoConfig{{Value: long}}, 200)}}
+			s.StateChangelogTopics = []kmsg.TopicInfo{{
+				Topic:   "log",
+				Configs: slices.Repeat([]kmsg.TopicInfoConfig{{Value: long}}, 200),
+			}}
 		},
 	} {
 		req := join("a", subtopology{SourceTopics: []string{"x"}})
@@ -60,9 +69,11 @@ func TestHeartbeatReportsAssignmentTooLargeToStore(t *testing.T) {
 	grouptest.Run(t, grouptest.Options{Kind: streams.Kind}, func(s *grouptest.Harness) {
 		s.EnsureTopic("x", 300)
 		s.Log.SetMaxBatchSize(1000)
-		resp, _ := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, join("a", subtopology{SourceTopics: []string{"x"}}))
+		resp, _ := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{},
+			join("a", subtopology{SourceTopics: []string{"x"}}))
 		time.Sleep(5 * time.Second)
-		got := showResponse(s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, heartbeat("a", resp.MemberEpoch, "", nil)))
+		got := showResponse(s.StreamsGroupHeartbeat(s.T.Context(), group.Client{},
+			heartbeat("a", resp.MemberEpoch, "", nil)))
 		if !strings.Contains(got, "max.message.bytes") {
 			s.T.Errorf("got response %s, want an error that mentions max.message.bytes", got)
 		}
@@ -73,11 +84,17 @@ func TestHeartbeatReportsAssignmentTooLargeToStore(t *testing.T) {
 // joins with missing topics. Each topology must be rejected, report why it is not ready, or run. The state must be the
 // same after a failover.
 func FuzzTopology(f *testing.F) {
-	for _, seed := range []string{"<0>4;~4=5", "<0~4>4=4", "<0=0=1", "<0=4;<1=4", "~4#3>5;~5>4", "<0<1j0j1", "<0j7", "<0~4>4j0k0k0", "~4#0=5", "~4#1=5", "<0>1;~1=0", ";", ""} {
+	for _, seed := range []string{
+		"<0>4;~4=5", "<0~4>4=4", "<0=0=1", "<0=4;<1=4", "~4#3>5;~5>4", "<0<1j0j1", "<0j7", "<0~4>4j0k0k0", "~4#0=5",
+		"~4#1=5", "<0>1;~1=0", ";", "",
+	} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, wiring string) {
-		options := grouptest.Options{Kind: streams.Kind, Settings: []string{"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0"}}
+		options := grouptest.Options{
+			Kind:     streams.Kind,
+			Settings: []string{"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0"},
+		}
 		grouptest.Run(t, options, func(s *grouptest.Harness) {
 			for i := range int32(4) {
 				s.EnsureTopic(fmt.Sprint("t", i), 1+i%3)
@@ -96,8 +113,10 @@ func FuzzTopology(f *testing.F) {
 			s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, req)
 			runs := before.State == "Stable" && len(resp.ActiveTasks) == len(req.Topology.Subtopologies)
 			after := describe(s)
-			if resp.ErrorCode != 0 || missing != nil || runs == (len(resp.Status) > 0) || showGroup(after) != showGroup(before) {
-				s.T.Errorf("%s\n%s\nand after a failover %s", showResponse(resp, missing), showGroup(before), showGroup(after))
+			if resp.ErrorCode != 0 || missing != nil || runs == (len(resp.Status) > 0) ||
+				showGroup(after) != showGroup(before) {
+				s.T.Errorf("%s\n%s\nand after a failover %s",
+					showResponse(resp, missing), showGroup(before), showGroup(after))
 			}
 		})
 	})

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// offsetReport holds the task offsets that a member has reported. It is not stored, because members resend the offsets to a
-// new coordinator.
+// offsetReport holds the task offsets that a member has reported. It is not stored, because members resend the offsets
+// to a new coordinator.
 type offsetReport struct {
 	// offsets and ends hold, for each task, the sums of the member's positions and of the end offsets over the task's
 	// changelogs. They are nil if the client does not report them.
@@ -80,15 +80,17 @@ func (g *Group) hasFinishedWarmup(now time.Time, id string) bool {
 	return false
 }
 
-// delayMovesForWarmup keeps a stateful task on its current member if its new process has not restored the state yet. It assigns up
-// to budget of these tasks as warm-ups on their new members. budget must be positive, so that a warm-up is running
-// whenever a task is held back, and its completion triggers the next assignment.
+// delayMovesForWarmup keeps a stateful task on its current member if its new process has not restored the state yet. It
+// assigns up to budget of these tasks as warm-ups on their new members. budget must be positive, so that a warm-up is
+// running whenever a task is held back, and its completion triggers the next assignment.
 func (a *assignor) delayMovesForWarmup(l *layout, budget int, warm func(*worker, task) bool) {
 	for _, started := range []bool{true, false} {
 		for _, t := range l.all() {
 			to := a.owners[t][0]
-			from := bestWorker(a.withState[t], func(w *worker) bool { return w.previous[t] == active && w.running[t] == active }, byLoad)
-			if (to.previous[t] == warmup) != started || !l.stateful[t.subtopology] || from == nil || from.process == to.process || warm(to, t) {
+			from := bestWorker(a.withState[t],
+				func(w *worker) bool { return w.previous[t] == active && w.running[t] == active }, byLoad)
+			if (to.previous[t] == warmup) != started || !l.stateful[t.subtopology] || from == nil ||
+				from.process == to.process || warm(to, t) {
 				continue
 			}
 			delete(to.assigned, t)

@@ -18,10 +18,16 @@ type Controller interface {
 
 	RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error)
 	BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error)
-	RegisterController(ctx context.Context, req *kmsg.ControllerRegistrationRequest) (*kmsg.ControllerRegistrationResponse, error)
-	AllocateProducerIDs(ctx context.Context, req *kmsg.AllocateProducerIDsRequest) (*kmsg.AllocateProducerIDsResponse, error)
+	RegisterController(
+		ctx context.Context, req *kmsg.ControllerRegistrationRequest,
+	) (*kmsg.ControllerRegistrationResponse, error)
+	AllocateProducerIDs(
+		ctx context.Context, req *kmsg.AllocateProducerIDsRequest,
+	) (*kmsg.AllocateProducerIDsResponse, error)
 	AlterPartition(ctx context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error)
-	AssignReplicasToDirs(ctx context.Context, req *kmsg.AssignReplicasToDirsRequest) (*kmsg.AssignReplicasToDirsResponse, error)
+	AssignReplicasToDirs(
+		ctx context.Context, req *kmsg.AssignReplicasToDirsRequest,
+	) (*kmsg.AssignReplicasToDirsResponse, error)
 }
 
 // Caller identifies the client for which a request is forwarded. The controller applies that client's ACLs and quotas.

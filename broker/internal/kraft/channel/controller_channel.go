@@ -57,7 +57,12 @@ var _ Controller = (*ControllerChannel)(nil)
 func NewControllerChannel(o ControllerOptions) *ControllerChannel {
 	heartbeatOptions := o.Peers
 	heartbeatOptions.RequestTimeout = cmp.Or(o.SessionTimeout/2, heartbeatOptions.RequestTimeout)
-	return &ControllerChannel{o: o, heartbeats: peer.New(heartbeatOptions), replicas: peer.New(o.Peers), clients: peer.New(o.Peers)}
+	return &ControllerChannel{
+		o:          o,
+		heartbeats: peer.New(heartbeatOptions),
+		replicas:   peer.New(o.Peers),
+		clients:    peer.New(o.Peers),
+	}
 }
 
 // FollowLeader aborts the requests to controllers that are no longer the leader, so that they are retried with the new
@@ -82,7 +87,9 @@ func (c *ControllerChannel) allClients() []*peer.Client {
 
 // callLeader calls the active controller, either locally or remotely. After NOT_CONTROLLER it retries if the known
 // leader has changed. While there is no leader, it calls the local controller, if any, which waits for the election.
-func callLeader[Resp any](c *ControllerChannel, callLocal func(*Local) (Resp, error), callNode func(kafka.NodeID) (Resp, error)) (resp Resp, err error) {
+func callLeader[Resp any](
+	c *ControllerChannel, callLocal func(*Local) (Resp, error), callNode func(kafka.NodeID) (Resp, error),
+) (resp Resp, err error) {
 	for {
 		leader, _ := c.o.Leader()
 		switch {
@@ -104,7 +111,9 @@ func callLeader[Resp any](c *ControllerChannel, callLocal func(*Local) (Resp, er
 
 // callRemote sends a request to another controller. It returns errNoActiveController if that controller is not active
 // or is unreachable.
-func callRemote[Resp kmsg.Response](ctx context.Context, client *peer.Client, leader kafka.NodeID, req kmsg.Request) (none Resp, err error) {
+func callRemote[Resp kmsg.Response](
+	ctx context.Context, client *peer.Client, leader kafka.NodeID, req kmsg.Request,
+) (none Resp, err error) {
 	resp, err := client.Do(ctx, leader, req)
 	switch {
 	case err == nil:
@@ -183,7 +192,8 @@ func (c *ControllerChannel) Forward(ctx context.Context, caller Caller, req kmsg
 				if caller.Principal == "" {
 					return callRemote[kmsg.Response](ctx, c.clients, leader, req)
 				}
-				envelopeResp, err := callRemote[*kmsg.EnvelopeResponse](ctx, c.clients, leader, newEnvelopeRequest(caller, req))
+				envelopeResp, err := callRemote[*kmsg.EnvelopeResponse](ctx, c.clients, leader,
+					newEnvelopeRequest(caller, req))
 				if err != nil {
 					return nil, err
 				}
@@ -195,34 +205,46 @@ func (c *ControllerChannel) Forward(ctx context.Context, caller Caller, req kmsg
 }
 
 // AllocateProducerIDs implements Controller. Like Forward, it waits during a controller failover.
-func (c *ControllerChannel) AllocateProducerIDs(ctx context.Context, req *kmsg.AllocateProducerIDsRequest) (*kmsg.AllocateProducerIDsResponse, error) {
+func (c *ControllerChannel) AllocateProducerIDs(
+	ctx context.Context, req *kmsg.AllocateProducerIDsRequest,
+) (*kmsg.AllocateProducerIDsResponse, error) {
 	return retryUntilActive(ctx, forwardTimeout, func() (*kmsg.AllocateProducerIDsResponse, error) {
 		return callAPI(ctx, c, c.clients, req, (*Local).AllocateProducerIDs)
 	})
 }
 
 // RegisterBroker implements Controller.
-func (c *ControllerChannel) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
+func (c *ControllerChannel) RegisterBroker(
+	ctx context.Context, req *kmsg.BrokerRegistrationRequest,
+) (*kmsg.BrokerRegistrationResponse, error) {
 	return callAPI(ctx, c, c.heartbeats, req, (*Local).RegisterBroker)
 }
 
 // BrokerHeartbeat implements Controller.
-func (c *ControllerChannel) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error) {
+func (c *ControllerChannel) BrokerHeartbeat(
+	ctx context.Context, req *kmsg.BrokerHeartbeatRequest,
+) (*kmsg.BrokerHeartbeatResponse, error) {
 	return callAPI(ctx, c, c.heartbeats, req, (*Local).BrokerHeartbeat)
 }
 
 // RegisterController implements Controller.
-func (c *ControllerChannel) RegisterController(ctx context.Context, req *kmsg.ControllerRegistrationRequest) (*kmsg.ControllerRegistrationResponse, error) {
+func (c *ControllerChannel) RegisterController(
+	ctx context.Context, req *kmsg.ControllerRegistrationRequest,
+) (*kmsg.ControllerRegistrationResponse, error) {
 	return callAPI(ctx, c, c.heartbeats, req, (*Local).RegisterController)
 }
 
 // AlterPartition implements Controller.
-func (c *ControllerChannel) AlterPartition(ctx context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
+func (c *ControllerChannel) AlterPartition(
+	ctx context.Context, req *kmsg.AlterPartitionRequest,
+) (*kmsg.AlterPartitionResponse, error) {
 	return callAPI(ctx, c, c.replicas, req, (*Local).AlterPartition)
 }
 
 // AssignReplicasToDirs implements Controller.
-func (c *ControllerChannel) AssignReplicasToDirs(ctx context.Context, req *kmsg.AssignReplicasToDirsRequest) (*kmsg.AssignReplicasToDirsResponse, error) {
+func (c *ControllerChannel) AssignReplicasToDirs(
+	ctx context.Context, req *kmsg.AssignReplicasToDirsRequest,
+) (*kmsg.AssignReplicasToDirsResponse, error) {
 	return callAPI(ctx, c, c.replicas, req, (*Local).AssignReplicasToDirs)
 }
 
@@ -232,7 +254,8 @@ func newEnvelopeRequest(caller Caller, req kmsg.Request) *kmsg.EnvelopeRequest {
 	principal := kmsg.DefaultPrincipalData{TokenAuthenticated: caller.ByToken}
 	principal.Type, principal.Name, _ = strings.Cut(caller.Principal, ":")
 	wrapped := kmsg.NewPtrEnvelopeRequest()
-	wrapped.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID(caller.ClientID)).AppendRequest(nil, req, 0)[4:]
+	wrapped.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID(caller.ClientID)).
+		AppendRequest(nil, req, 0)[4:]
 	wrapped.RequestPrincipal = principal.AppendTo(nil)
 	wrapped.ClientHostAddress = cmp.Or(caller.Addr, netip.IPv4Unspecified()).AsSlice()
 	return wrapped

@@ -142,7 +142,8 @@ func useController(t *testing.T, c Controller, local *Local) {
 	}
 	heartbeatReq := kmsg.NewPtrBrokerHeartbeatRequest()
 	heartbeatReq.BrokerID, heartbeatReq.BrokerEpoch = 1, epoch-1
-	if resp, err := c.BrokerHeartbeat(t.Context(), heartbeatReq); !errors.Is(err, kerr.StaleBrokerEpoch) || resp != nil {
+	if resp, err := c.BrokerHeartbeat(t.Context(),
+		heartbeatReq); !errors.Is(err, kerr.StaleBrokerEpoch) || resp != nil {
 		t.Errorf("heartbeat of an old incarnation: %+v, %v", resp, err)
 	}
 	isr := kmsg.NewPtrAlterPartitionRequest()
@@ -192,7 +193,8 @@ func TestForwardWaitsForNewController(t *testing.T) {
 				began := time.Now()
 				_, err = c.Forward(t.Context(), caller, createTopics(3000, "early"))
 				if !errors.Is(err, kerr.RequestTimedOut) || time.Since(began) < 3*time.Second {
-					t.Errorf("got %v after %v, want REQUEST_TIMED_OUT after the request's timeout", err, time.Since(began))
+					t.Errorf("got %v after %v, want REQUEST_TIMED_OUT after the request's timeout",
+						err, time.Since(began))
 				}
 				began = time.Now()
 				time.AfterFunc(2*time.Second, func() { c.leader.Store(1) })
@@ -231,7 +233,8 @@ func TestRetriesWithNewLeaderImmediately(t *testing.T) {
 func TestEnvelopeRequestMatchesKafkaBytes(t *testing.T) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Version = 1
-	wrapped := newEnvelopeRequest(Caller{Principal: "User:ANONYMOUS", ClientID: "cli", Addr: netip.MustParseAddr("10.0.0.7")}, req)
+	wrapped := newEnvelopeRequest(
+		Caller{Principal: "User:ANONYMOUS", ClientID: "cli", Addr: netip.MustParseAddr("10.0.0.7")}, req)
 	h, _, err := protocol.ParseHeader(wrapped.RequestData)
 	if err != nil || h.ClientID != "cli" || hex.EncodeToString(wrapped.ClientHostAddress) != "0a000007" {
 		t.Errorf("client %q at %v, %v", h.ClientID, wrapped.ClientHostAddress, err)

@@ -46,7 +46,8 @@ func (l *Local) Forward(ctx context.Context, caller Caller, req kmsg.Request) (k
 	}
 	op, ok := adminOperation(caller, req)
 	if !ok {
-		return nil, kafka.Errorf(kerr.UnsupportedVersion, "The controller does not support the %s API.", protocol.KeyName(req.Key()))
+		return nil, kafka.Errorf(kerr.UnsupportedVersion, "The controller does not support the %s API.",
+			protocol.KeyName(req.Key()))
 	}
 	timeout, expired := timeoutOf(req)
 	if expired {
@@ -110,14 +111,18 @@ func bind[Req any](method func(*controller.Core, time.Time, Req) controller.Resu
 }
 
 // bindWithPrincipal is like bind, for operations that depend on the caller's principal.
-func bindWithPrincipal[Req any](caller Caller, method func(*controller.Core, time.Time, string, Req) controller.Result, req Req) quorum.Operation {
+func bindWithPrincipal[Req any](
+	caller Caller, method func(*controller.Core, time.Time, string, Req) controller.Result, req Req,
+) quorum.Operation {
 	return func(c *controller.Core, now time.Time) controller.Result {
 		return method(c, now, caller.Principal, req)
 	}
 }
 
 // runOperation runs an operation on the quorum and returns its response as a Resp.
-func runOperation[Resp any](ctx context.Context, q *quorum.Quorum, timeout time.Duration, op quorum.Operation) (Resp, error) {
+func runOperation[Resp any](
+	ctx context.Context, q *quorum.Quorum, timeout time.Duration, op quorum.Operation,
+) (Resp, error) {
 	var none Resp
 	response, err := q.Do(ctx, timeout, op)
 	if err != nil {
@@ -147,13 +152,19 @@ func timeoutOf(req kmsg.Request) (timeout time.Duration, expired bool) {
 // RegisterRemoteBroker registers a broker that runs in another process. If the previous incarnation has just
 // disconnected and used the same log directory, it must have exited. Its session then ends immediately, so that its
 // partitions need not wait for the session timeout.
-func (l *Local) RegisterRemoteBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
+func (l *Local) RegisterRemoteBroker(
+	ctx context.Context, req *kmsg.BrokerRegistrationRequest,
+) (*kmsg.BrokerRegistrationResponse, error) {
 	old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID))
-	if old != nil && l.RecentlyDisconnected != nil && l.RecentlyDisconnected(peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) &&
-		old.IncarnationID != req.IncarnationID && len(req.LogDirs) > 0 && slices.Contains(old.Directories, req.LogDirs[0]) {
-		_ = l.endSession(ctx, peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) // The error is ignored, because the registration then fails too.
+	if old != nil && l.RecentlyDisconnected != nil &&
+		l.RecentlyDisconnected(peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) &&
+		old.IncarnationID != req.IncarnationID && len(req.LogDirs) > 0 &&
+		slices.Contains(old.Directories, req.LogDirs[0]) {
+		// The error is ignored, because the registration then fails too.
+		_ = l.endSession(ctx, peer.Process{Node: old.ID, BrokerEpoch: old.Epoch})
 	}
-	return runOperation[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0, bind((*controller.Core).RegisterBroker, req))
+	return runOperation[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0,
+		bind((*controller.Core).RegisterBroker, req))
 }
 
 // RegisterBroker implements Controller. The broker of this process holds the locks of its log directories, so any
@@ -162,17 +173,22 @@ func (l *Local) RegisterRemoteBroker(ctx context.Context, req *kmsg.BrokerRegist
 //
 // Differs from Kafka: Kafka rejects the restarted broker with DUPLICATE_BROKER_REGISTRATION until
 // broker.session.timeout.ms has passed.
-func (l *Local) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
-	return runOperation[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0, func(c *controller.Core, now time.Time) controller.Result {
-		return c.RegisterBroker(now.Add(maxSessionTimeout), req)
-	})
+func (l *Local) RegisterBroker(
+	ctx context.Context, req *kmsg.BrokerRegistrationRequest,
+) (*kmsg.BrokerRegistrationResponse, error) {
+	return runOperation[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0,
+		func(c *controller.Core, now time.Time) controller.Result {
+			return c.RegisterBroker(now.Add(maxSessionTimeout), req)
+		})
 }
 
 // maxSessionTimeout is longer than any broker session.
 const maxSessionTimeout = 365 * 24 * time.Hour
 
 // BrokerHeartbeat implements Controller.
-func (l *Local) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error) {
+func (l *Local) BrokerHeartbeat(
+	ctx context.Context, req *kmsg.BrokerHeartbeatRequest,
+) (*kmsg.BrokerHeartbeatResponse, error) {
 	return runOperation[*kmsg.BrokerHeartbeatResponse](ctx, l.quorum, 0, bind((*controller.Core).BrokerHeartbeat, req))
 }
 
@@ -195,7 +211,8 @@ func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound
 		}
 	}
 	_, err := l.quorum.Do(ctx, 0, func(c *controller.Core, _ time.Time) controller.Result {
-		if inbound.IsConnected(p.Node) { // Check the connection here, because the operation may have been queued for a long time.
+		if inbound.IsConnected(p.Node) {
+			// Check the connection here, because the operation may have been queued for a long time.
 			return controller.Result{}
 		}
 		return c.EndSession(p.Node, p.BrokerEpoch)
@@ -205,26 +222,39 @@ func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound
 
 // endSession ends the session of a broker whose process has exited. It fails unless this controller is active.
 func (l *Local) endSession(ctx context.Context, p peer.Process) error {
-	_, err := l.quorum.Do(ctx, 0, func(c *controller.Core, _ time.Time) controller.Result { return c.EndSession(p.Node, p.BrokerEpoch) })
+	_, err := l.quorum.Do(ctx, 0, func(c *controller.Core, _ time.Time) controller.Result {
+		return c.EndSession(p.Node, p.BrokerEpoch)
+	})
 	return err
 }
 
 // RegisterController implements Controller.
-func (l *Local) RegisterController(ctx context.Context, req *kmsg.ControllerRegistrationRequest) (*kmsg.ControllerRegistrationResponse, error) {
-	return runOperation[*kmsg.ControllerRegistrationResponse](ctx, l.quorum, 0, bind((*controller.Core).RegisterController, req))
+func (l *Local) RegisterController(
+	ctx context.Context, req *kmsg.ControllerRegistrationRequest,
+) (*kmsg.ControllerRegistrationResponse, error) {
+	return runOperation[*kmsg.ControllerRegistrationResponse](ctx, l.quorum, 0,
+		bind((*controller.Core).RegisterController, req))
 }
 
 // AllocateProducerIDs implements Controller.
-func (l *Local) AllocateProducerIDs(ctx context.Context, req *kmsg.AllocateProducerIDsRequest) (*kmsg.AllocateProducerIDsResponse, error) {
-	return runOperation[*kmsg.AllocateProducerIDsResponse](ctx, l.quorum, 0, bind((*controller.Core).AllocateProducerIDs, req))
+func (l *Local) AllocateProducerIDs(
+	ctx context.Context, req *kmsg.AllocateProducerIDsRequest,
+) (*kmsg.AllocateProducerIDsResponse, error) {
+	return runOperation[*kmsg.AllocateProducerIDsResponse](ctx, l.quorum, 0,
+		bind((*controller.Core).AllocateProducerIDs, req))
 }
 
 // AlterPartition implements Controller.
-func (l *Local) AlterPartition(ctx context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
+func (l *Local) AlterPartition(
+	ctx context.Context, req *kmsg.AlterPartitionRequest,
+) (*kmsg.AlterPartitionResponse, error) {
 	return runOperation[*kmsg.AlterPartitionResponse](ctx, l.quorum, 0, bind((*controller.Core).AlterPartition, req))
 }
 
 // AssignReplicasToDirs implements Controller.
-func (l *Local) AssignReplicasToDirs(ctx context.Context, req *kmsg.AssignReplicasToDirsRequest) (*kmsg.AssignReplicasToDirsResponse, error) {
-	return runOperation[*kmsg.AssignReplicasToDirsResponse](ctx, l.quorum, 0, bind((*controller.Core).AssignReplicasToDirs, req))
+func (l *Local) AssignReplicasToDirs(
+	ctx context.Context, req *kmsg.AssignReplicasToDirsRequest,
+) (*kmsg.AssignReplicasToDirsResponse, error) {
+	return runOperation[*kmsg.AssignReplicasToDirsResponse](ctx, l.quorum, 0,
+		bind((*controller.Core).AssignReplicasToDirs, req))
 }

@@ -36,7 +36,9 @@ func newLocalOn(t *testing.T, fsys vfs.FS) *Local {
 	}
 	format := quorum.FormatOptions{
 		Records: metadata.BootstrapRecords(metadata.NewestMetadataVersion),
-		Voters:  []quorum.Voter{quorum.StandaloneVoter(1, directory, quorum.Endpoint{Name: "CONTROLLER", Host: "localhost", Port: 9093})},
+		Voters: []quorum.Voter{
+			quorum.StandaloneVoter(1, directory, quorum.Endpoint{Name: "CONTROLLER", Host: "localhost", Port: 9093}),
+		},
 	}
 	if err := quorum.Format(fsys, "/data", format, time.Now()); err != nil {
 		t.Fatal(err)
@@ -88,7 +90,11 @@ func registration(directory kafka.UUID) *kmsg.BrokerRegistrationRequest {
 	req.IncarnationID = kafka.NewUUID()
 	req.LogDirs = [][16]byte{directory}
 	for _, f := range metadata.SupportedFeatures() {
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.Min,
+			MaxSupportedVersion: f.Max,
+		})
 	}
 	return req
 }
@@ -131,11 +137,13 @@ func TestForwardedChangeIsVisibleOnReturn(t *testing.T) {
 
 func TestZeroTimeoutExpiresImmediately(t *testing.T) {
 	l := newLocal(t)
-	for i := range 100 { // Repeat the request to show that an expired request is never executed, regardless of scheduling.
+	for i := range 100 {
+		// Repeat the request to show that an expired request is never executed, regardless of scheduling.
 		name := fmt.Sprint("late-", i)
 		_, err := l.Forward(t.Context(), caller, createTopics(int32(-i), name))
 		if !errors.Is(err, kerr.RequestTimedOut) || l.quorum.Metadata.Image().Topic(name) != nil {
-			t.Fatalf("a timeout of %d: err %v, topic %v; want REQUEST_TIMED_OUT", -i, err, l.quorum.Metadata.Image().Topic(name))
+			t.Fatalf("a timeout of %d: err %v, topic %v; want REQUEST_TIMED_OUT",
+				-i, err, l.quorum.Metadata.Image().Topic(name))
 		}
 	}
 	list := kmsg.NewPtrListPartitionReassignmentsRequest()
@@ -178,14 +186,19 @@ func TestDescribeQuorum(t *testing.T) {
 	if p.ErrorCode != 0 || p.LeaderID != 1 || p.LeaderEpoch != 1 || p.HighWatermark != int64(l.quorum.HighWatermark()) {
 		t.Errorf("%+v", p)
 	}
-	if len(p.CurrentVoters) != 1 || p.CurrentVoters[0].ReplicaDirectoryID != directory || p.CurrentVoters[0].LogEndOffset != p.HighWatermark {
+	if len(p.CurrentVoters) != 1 || p.CurrentVoters[0].ReplicaDirectoryID != directory ||
+		p.CurrentVoters[0].LogEndOffset != p.HighWatermark {
 		t.Errorf("voters %+v", p.CurrentVoters)
 	}
 	if len(resp.Nodes) != 1 || resp.Nodes[0].Listeners[0].Port != 9093 {
 		t.Errorf("nodes %+v", resp.Nodes)
 	}
 	// A request must name the metadata partition and nothing else.
-	for _, names := range [][]string{{"another"}, {kafka.ClusterMetadataTopic, "another"}, {kafka.ClusterMetadataTopic, kafka.ClusterMetadataTopic}} {
+	for _, names := range [][]string{
+		{"another"},
+		{kafka.ClusterMetadataTopic, "another"},
+		{kafka.ClusterMetadataTopic, kafka.ClusterMetadataTopic},
+	} {
 		resp := describeTopics(names...)
 		for _, topic := range resp.Topics {
 			if code := topic.Partitions[0].ErrorCode; code != kerr.UnknownTopicOrPartition.Code || len(resp.Nodes) > 0 {

@@ -73,7 +73,12 @@ var _ quorum.Transport = (*RaftChannel)(nil)
 
 // NewRaftChannel returns a channel that has no connection yet.
 func NewRaftChannel(o RaftOptions) *RaftChannel {
-	c := &RaftChannel{o: o, configuredAddress: o.Peers.Address, announced: map[kafka.NodeID]string{}, lastErr: map[kafka.NodeID]error{}}
+	c := &RaftChannel{
+		o:                 o,
+		configuredAddress: o.Peers.Address,
+		announced:         map[kafka.NodeID]string{},
+		lastErr:           map[kafka.NodeID]error{},
+	}
 	c.o.Peers.Address = func(node kafka.NodeID) (string, bool) {
 		if address, ok := c.configuredAddress(node); ok {
 			return address, true
@@ -177,7 +182,11 @@ func (l *raftLane) sendNextLocked(to kafka.NodeID, q *raftQueue) {
 	q.bytes -= size
 	o := &l.channel.o
 	req := &protocol.RaftMessagesRequest{
-		ClusterID: o.Peers.ClusterID, From: int32(o.NodeID), To: int32(to), Host: o.Endpoint.Host, Port: o.Endpoint.Port,
+		ClusterID: o.Peers.ClusterID,
+		From:      int32(o.NodeID),
+		To:        int32(to),
+		Host:      o.Endpoint.Host,
+		Port:      o.Endpoint.Port,
 	}
 	for i := range batch {
 		req.Messages = append(req.Messages, batch[i].message)
@@ -213,7 +222,8 @@ func (l *raftLane) onResponse(to kafka.NodeID, q *raftQueue, batch []outgoingMes
 // recordResult stores the outcome of a request, and logs when a controller becomes unreachable or reachable.
 func (c *RaftChannel) recordResult(node kafka.NodeID, err error) {
 	if errors.Is(err, kerr.InconsistentClusterID) {
-		err = fmt.Errorf("it belongs to another cluster than this node, whose cluster ID is %s: check its address and the cluster IDs with which both nodes were formatted", c.o.Peers.ClusterID)
+		err = fmt.Errorf("it belongs to another cluster than this node, whose cluster ID is %s: "+
+			"check its address and the cluster IDs with which both nodes were formatted", c.o.Peers.ClusterID)
 	}
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		err = errors.New("it denies this node the permission CLUSTER_ACTION on the cluster: " +
@@ -248,7 +258,8 @@ func (c *RaftChannel) DescribeVoters(voters []quorum.Voter) string {
 		text := fmt.Sprintf("%d@%s", v.ID, at)
 		switch {
 		case v.ID == c.o.NodeID && at != own:
-			text += ": this voter has the ID of this node, but this node's address is " + own + " (check the address and node.id)"
+			text += ": this voter has the ID of this node, but this node's address is " + own +
+				" (check the address and node.id)"
 		case v.ID == c.o.NodeID:
 			text += ": this node"
 		case err != nil:
@@ -266,7 +277,9 @@ func (c *RaftChannel) Receive(req *protocol.RaftMessagesRequest) error {
 		return err
 	}
 	if kafka.NodeID(req.To) != c.o.NodeID || req.From == req.To || req.From < 0 {
-		return kafka.Errorf(kerr.InvalidRequest, "This controller is node %d, but received a request for node %d from node %d.", c.o.NodeID, req.To, req.From)
+		return kafka.Errorf(kerr.InvalidRequest,
+			"This controller is node %d, but received a request for node %d from node %d.",
+			c.o.NodeID, req.To, req.From)
 	}
 	messages := make([]*raftpb.Message, 0, len(req.Messages))
 	for i := range req.Messages {
@@ -275,7 +288,8 @@ func (c *RaftChannel) Receive(req *protocol.RaftMessagesRequest) error {
 			err = errors.New("its sender is another node than the sender of the request")
 		}
 		if err != nil {
-			return kafka.Errorf(kerr.InvalidRequest, "Message %d from node %d is not a valid Raft message: %v.", i, req.From, err)
+			return kafka.Errorf(kerr.InvalidRequest, "Message %d from node %d is not a valid Raft message: %v.",
+				i, req.From, err)
 		}
 		messages = append(messages, m)
 	}
@@ -306,8 +320,16 @@ func (c *RaftChannel) setAnnounced(node kafka.NodeID, host string, port uint16) 
 
 func toWireMessage(m *raftpb.Message) protocol.RaftMessage {
 	w := protocol.RaftMessage{
-		Type: int8(m.GetType()), From: m.GetFrom(), To: m.GetTo(), Term: int32(m.GetTerm()), LogTerm: int32(m.GetLogTerm()),
-		Index: m.GetIndex(), Commit: m.GetCommit(), Reject: m.GetReject(), RejectHint: m.GetRejectHint(), Context: m.GetContext(),
+		Type:       int8(m.GetType()),
+		From:       m.GetFrom(),
+		To:         m.GetTo(),
+		Term:       int32(m.GetTerm()),
+		LogTerm:    int32(m.GetLogTerm()),
+		Index:      m.GetIndex(),
+		Commit:     m.GetCommit(),
+		Reject:     m.GetReject(),
+		RejectHint: m.GetRejectHint(),
+		Context:    m.GetContext(),
 	}
 	if s := m.GetSnapshot(); m.GetType() == raftpb.MsgSnap {
 		w.Snapshot = s.GetData()
@@ -339,8 +361,16 @@ func fromWireMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
 		return nil, fmt.Errorf("%v must not have entries", kind)
 	}
 	m := &raftpb.Message{
-		Type: kind.Enum(), From: new(w.From), To: new(w.To), Term: new(uint64(w.Term)), LogTerm: new(uint64(w.LogTerm)),
-		Index: new(w.Index), Commit: new(w.Commit), Reject: new(w.Reject), RejectHint: new(w.RejectHint), Context: slices.Clone(w.Context),
+		Type:       kind.Enum(),
+		From:       new(w.From),
+		To:         new(w.To),
+		Term:       new(uint64(w.Term)),
+		LogTerm:    new(uint64(w.LogTerm)),
+		Index:      new(w.Index),
+		Commit:     new(w.Commit),
+		Reject:     new(w.Reject),
+		RejectHint: new(w.RejectHint),
+		Context:    slices.Clone(w.Context),
 	}
 	if kind == raftpb.MsgSnap {
 		m.Snapshot = &raftpb.Snapshot{
@@ -356,7 +386,8 @@ func fromWireMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
 			return nil, err
 		}
 		if b.LeaderEpoch() < epoch || b.LeaderEpoch() > kafka.LeaderEpoch(w.Term) {
-			return nil, fmt.Errorf("a batch of epoch %d follows epoch %d in a message of epoch %d", b.LeaderEpoch(), epoch, w.Term)
+			return nil, fmt.Errorf("a batch of epoch %d follows epoch %d in a message of epoch %d",
+				b.LeaderEpoch(), epoch, w.Term)
 		}
 		epoch = b.LeaderEpoch()
 		m.Entries = append(m.Entries, &raftpb.Entry{Data: b})
@@ -412,7 +443,8 @@ func snapshotPart(resp *kmsg.FetchSnapshotResponse, position int64) (*kmsg.Fetch
 		return nil, err
 	}
 	if part.Position != position || len(part.Bytes) == 0 && position < part.Size {
-		return nil, fmt.Errorf("received %d bytes at position %d of %d, but requested position %d", len(part.Bytes), part.Position, part.Size, position)
+		return nil, fmt.Errorf("received %d bytes at position %d of %d, but requested position %d",
+			len(part.Bytes), part.Position, part.Size, position)
 	}
 	return part, nil
 }

@@ -41,7 +41,11 @@ type voter struct {
 func hostOf(id kafka.NodeID) string { return fmt.Sprint("controller", id) }
 
 func voterOf(id kafka.NodeID) quorum.Voter {
-	return quorum.StandaloneVoter(id, kafka.UUID{0: 9, 15: 100 + byte(id)}, quorum.Endpoint{Name: "CONTROLLER", Host: hostOf(id), Port: 9093})
+	return quorum.StandaloneVoter(id, kafka.UUID{0: 9, 15: 100 + byte(id)}, quorum.Endpoint{
+		Name: "CONTROLLER",
+		Host: hostOf(id),
+		Port: 9093,
+	})
 }
 
 // startVoter starts a controller that takes the addresses of the other voters only from the metadata log.
@@ -67,9 +71,16 @@ func startVoter(t *testing.T, n *simnet.Network, id kafka.NodeID, disk *memfs.FS
 		},
 	})
 	v.Quorum, err = quorum.Open(quorum.Options{
-		FS: disk, Dir: "/data", NodeID: id, DirectoryID: voterOf(id).DirectoryID, Transport: v.channel,
-		Core:      controller.New(controller.Options{ClusterID: "cluster", NodeID: id, Config: static}),
-		Bootstrap: metadata.BootstrapRecords(metadata.NewestMetadataVersion), SegmentBytes: 10_000, SnapshotBytes: 10_000, RetentionBytes: 10_000,
+		FS:             disk,
+		Dir:            "/data",
+		NodeID:         id,
+		DirectoryID:    voterOf(id).DirectoryID,
+		Transport:      v.channel,
+		Core:           controller.New(controller.Options{ClusterID: "cluster", NodeID: id, Config: static}),
+		Bootstrap:      metadata.BootstrapRecords(metadata.NewestMetadataVersion),
+		SegmentBytes:   10_000,
+		SnapshotBytes:  10_000,
+		RetentionBytes: 10_000,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -104,7 +115,10 @@ func (v *voter) handle(_ protocol.Header, req kmsg.Request) kmsg.Response {
 		resp := req.ResponseKind().(*kmsg.FetchSnapshotResponse)
 		requested := &req.Topics[0].Partitions[0]
 		p := kmsg.NewFetchSnapshotResponseTopicPartition()
-		f, err := v.Snapshots.Open(snapshot.ID{Offset: kafka.Offset(requested.SnapshotID.EndOffset), Epoch: kafka.LeaderEpoch(requested.SnapshotID.Epoch)})
+		f, err := v.Snapshots.Open(snapshot.ID{
+			Offset: kafka.Offset(requested.SnapshotID.EndOffset),
+			Epoch:  kafka.LeaderEpoch(requested.SnapshotID.Epoch),
+		})
 		if err == nil {
 			p.Size, p.Position = f.Size(), requested.Position
 			p.Bytes = make([]byte, min(int64(req.MaxBytes), f.Size()-requested.Position))
@@ -278,7 +292,11 @@ func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
 
 func TestReceiveRejectsInvalidMessages(t *testing.T) {
 	l := newLocal(t)
-	c := NewRaftChannel(RaftOptions{NodeID: 1, Peers: peer.Options{ClusterID: "cluster"}, Logger: slog.New(slog.DiscardHandler)})
+	c := NewRaftChannel(RaftOptions{
+		NodeID: 1,
+		Peers:  peer.Options{ClusterID: "cluster"},
+		Logger: slog.New(slog.DiscardHandler),
+	})
 	defer c.Close()
 	c.Quorum = l.quorum
 	b := record.NewBuilder(record.NewOptions(0))
@@ -300,19 +318,35 @@ func TestReceiveRejectsInvalidMessages(t *testing.T) {
 		want     error
 		wantText string
 	}{
-		"valid message":            {message(unchanged), nil, ""},
-		"wrong cluster":            {otherCluster, kerr.InconsistentClusterID, "another"},
-		"wrong recipient":          {otherNode, kerr.InvalidRequest, "node 7"},
-		"wrong sender":             {message(func(m *protocol.RaftMessage) { m.From = 9 }), kerr.InvalidRequest, "another node"},
-		"local message type":       {message(func(m *protocol.RaftMessage) { m.Type = int8(raftpb.MsgHup) }), kerr.InvalidRequest, "type 0"},
-		"epoch 0":                  {message(func(m *protocol.RaftMessage) { m.Term = 0 }), kerr.InvalidRequest, "epochs"},
-		"corrupt batch":            {message(func(m *protocol.RaftMessage) { m.Batches[0] = broken }), kerr.InvalidRequest, "crc"},
-		"truncated batch":          {message(func(m *protocol.RaftMessage) { m.Batches[0] = batch[:20] }), kerr.InvalidRequest, "bytes"},
-		"heartbeat with batches":   {message(func(m *protocol.RaftMessage) { m.Type = int8(raftpb.MsgHeartbeat) }), kerr.InvalidRequest, "entries"},
-		"log epoch above the term": {message(func(m *protocol.RaftMessage) { m.LogTerm = 5 }), kerr.InvalidRequest, "epoch"},
+		"valid message":   {message(unchanged), nil, ""},
+		"wrong cluster":   {otherCluster, kerr.InconsistentClusterID, "another"},
+		"wrong recipient": {otherNode, kerr.InvalidRequest, "node 7"},
+		"wrong sender": {
+			message(func(m *protocol.RaftMessage) { m.From = 9 }), kerr.InvalidRequest, "another node",
+		},
+		"local message type": {
+			message(func(m *protocol.RaftMessage) { m.Type = int8(raftpb.MsgHup) }), kerr.InvalidRequest, "type 0",
+		},
+		"epoch 0": {
+			message(func(m *protocol.RaftMessage) { m.Term = 0 }), kerr.InvalidRequest, "epochs",
+		},
+		"corrupt batch": {
+			message(func(m *protocol.RaftMessage) { m.Batches[0] = broken }), kerr.InvalidRequest, "crc",
+		},
+		"truncated batch": {
+			message(func(m *protocol.RaftMessage) { m.Batches[0] = batch[:20] }), kerr.InvalidRequest, "bytes",
+		},
+		"heartbeat with batches": {
+			message(func(m *protocol.RaftMessage) { m.Type = int8(raftpb.MsgHeartbeat) }), kerr.InvalidRequest,
+			"entries",
+		},
+		"log epoch above the term": {
+			message(func(m *protocol.RaftMessage) { m.LogTerm = 5 }), kerr.InvalidRequest, "epoch",
+		},
 	} {
 		err := c.Receive(test.req)
-		if !errors.Is(err, test.want) || (err == nil) != (test.want == nil) || err != nil && !strings.Contains(err.Error(), test.wantText) {
+		if !errors.Is(err, test.want) || (err == nil) != (test.want == nil) ||
+			err != nil && !strings.Contains(err.Error(), test.wantText) {
 			t.Errorf("%s: %v, want %v and %q", name, err, test.want, test.wantText)
 		}
 	}

@@ -60,7 +60,10 @@ func TestLostHeartbeatIsRetriedWithinSession(t *testing.T) {
 			return req.ResponseKind()
 		}})
 		c := NewControllerChannel(ControllerOptions{
-			NodeID: 9, Peers: w.options, SessionTimeout: session, Leader: func() (kafka.NodeID, kafka.LeaderEpoch) { return 1, 1 },
+			NodeID:         9,
+			Peers:          w.options,
+			SessionTimeout: session,
+			Leader:         func() (kafka.NodeID, kafka.LeaderEpoch) { return 1, 1 },
 		})
 		defer c.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), session)

@@ -24,7 +24,11 @@ func (l *Local) addRaftVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest)
 	}
 	voter := quorum.StandaloneVoter(kafka.NodeID(req.VoterID), req.VoterDirectoryID)
 	for _, listener := range req.Listeners {
-		voter.Endpoints = append(voter.Endpoints, quorum.Endpoint{Name: listener.Name, Host: listener.Host, Port: listener.Port})
+		voter.Endpoints = append(voter.Endpoints, quorum.Endpoint{
+			Name: listener.Name,
+			Host: listener.Host,
+			Port: listener.Port,
+		})
 	}
 	timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
 	if timeout <= 0 {
@@ -62,14 +66,21 @@ func (l *Local) UpdateRaftVoter(ctx context.Context, req *kmsg.UpdateRaftVoterRe
 		return err
 	}
 	if f := req.KRaftVersionFeature; f.MinSupportedVersion < 0 || f.MaxSupportedVersion < f.MinSupportedVersion {
-		return kafka.Errorf(kerr.InvalidRequest, "The supported kraft.version range from %d to %d is invalid.", f.MinSupportedVersion, f.MaxSupportedVersion)
+		return kafka.Errorf(kerr.InvalidRequest, "The supported kraft.version range from %d to %d is invalid.",
+			f.MinSupportedVersion, f.MaxSupportedVersion)
 	}
 	voter := quorum.Voter{
-		ID: kafka.NodeID(req.VoterID), DirectoryID: req.VoterDirectoryID,
-		MinKRaftVersion: req.KRaftVersionFeature.MinSupportedVersion, MaxKRaftVersion: req.KRaftVersionFeature.MaxSupportedVersion,
+		ID:              kafka.NodeID(req.VoterID),
+		DirectoryID:     req.VoterDirectoryID,
+		MinKRaftVersion: req.KRaftVersionFeature.MinSupportedVersion,
+		MaxKRaftVersion: req.KRaftVersionFeature.MaxSupportedVersion,
 	}
 	for _, listener := range req.Listeners {
-		voter.Endpoints = append(voter.Endpoints, quorum.Endpoint{Name: listener.Name, Host: listener.Host, Port: listener.Port})
+		voter.Endpoints = append(voter.Endpoints, quorum.Endpoint{
+			Name: listener.Name,
+			Host: listener.Host,
+			Port: listener.Port,
+		})
 	}
 	ctx, cancel := context.WithTimeout(ctx, changeVotersTimeout)
 	defer cancel()

@@ -36,14 +36,18 @@ func (c *Core) CreateACLs(_ time.Time, req *kmsg.CreateACLsRequest) Result {
 			delete(missing, b)
 			records = append(records, metadata.ACLRecord(c.options.NewUUID(), b))
 		}
-		resp.Results = append(resp.Results, kmsg.CreateACLsResponseResult{ErrorCode: protocol.Code(err), ErrorMessage: protocol.Message(err)})
+		resp.Results = append(resp.Results, kmsg.CreateACLsResponseResult{
+			ErrorCode:    protocol.Code(err),
+			ErrorMessage: protocol.Message(err),
+		})
 	}
 	return Result{Records: records, Response: resp, Atomic: true}.checkRecordLimit()
 }
 
 func (c *Core) validateACL(b acl.Binding) error {
 	if b.HasRange() && c.metadataVersion() < metadata.MetadataVersion44IV1 {
-		return kafka.Errorf(kerr.UnsupportedVersion, "CIDR-based ACL host patterns require metadata version %v or higher.", metadata.MetadataVersion44IV1)
+		return kafka.Errorf(kerr.UnsupportedVersion,
+			"CIDR-based ACL host patterns require metadata version %v or higher.", metadata.MetadataVersion44IV1)
 	}
 	return b.Validate()
 }
@@ -90,11 +94,14 @@ func (c *Core) DeleteACLs(_ time.Time, req *kmsg.DeleteACLsRequest) Result {
 		}
 		selected += len(result.MatchingACLs)
 		if selected > maxRecordsPerOperation {
-			return reject(kerr.InvalidRequest, "Cannot remove more than %d acls in a single delete operation.", maxRecordsPerOperation)
+			return reject(kerr.InvalidRequest, "Cannot remove more than %d acls in a single delete operation.",
+				maxRecordsPerOperation)
 		}
 		compared += len(candidates)
 		if compared > maxACLComparisons {
-			return reject(kerr.InvalidRequest, "The request has too many filters for a cluster with %d ACLs. Send fewer filters per request.", len(all))
+			return reject(kerr.InvalidRequest,
+				"The request has too many filters for a cluster with %d ACLs. Send fewer filters per request.",
+				len(all))
 		}
 		resp.Results = append(resp.Results, result)
 	}

@@ -17,7 +17,9 @@ import (
 
 // ACL validation and filter matching are compared with Apache Kafka in test/interop/acls.
 func TestACLLimits(t *testing.T) {
-	static, _, err := config.Load(config.Sources{Overrides: []string{"authorizer.class.name=" + config.StandardAuthorizer}})
+	static, _, err := config.Load(config.Sources{
+		Overrides: []string{"authorizer.class.name=" + config.StandardAuthorizer},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +50,10 @@ func TestACLLimits(t *testing.T) {
 	}
 	all := kmsg.DeleteACLsRequestFilter(acl.MatchAll())
 	none := kmsg.DeleteACLsRequestFilter{}
-	for _, filters := range [][]kmsg.DeleteACLsRequestFilter{{all}, slices.Repeat([]kmsg.DeleteACLsRequestFilter{none}, 1000)} {
+	for _, filters := range [][]kmsg.DeleteACLsRequestFilter{
+		{all},
+		slices.Repeat([]kmsg.DeleteACLsRequestFilter{none}, 1000),
+	} {
 		r := c.DeleteACLs(time.Time{}, &kmsg.DeleteACLsRequest{Filters: filters})
 		if !errors.Is(r.Err, kerr.InvalidRequest) || r.Records != nil {
 			t.Errorf("%d filters: %d records, %v", len(filters), len(r.Records), r.Err)

@@ -64,7 +64,8 @@ func (c *Core) alterPartition(
 	partition := topic.Partition(req.Partition)
 	isr := requestedISR(req)
 	if err := c.checkAlterPartition(broker, partition, req, isr); err != nil {
-		c.log.Debug("Rejecting AlterPartition", "broker", broker, "partition", partitionName(topic.Name, req.Partition), "isr", isr, "error", err)
+		c.log.Debug("Rejecting AlterPartition",
+			"broker", broker, "partition", partitionName(topic.Name, req.Partition), "isr", isr, "error", err)
 		if errors.Is(err, kerr.IneligibleReplica) {
 			return c.bumpPartitionEpoch(topic, req.Partition, isr), err
 		}
@@ -103,7 +104,9 @@ func (c *Core) alterPartition(
 //
 // Differs from Kafka: INELIGIBLE_REPLICA may raise the partition epoch. Kafka accepts such a delayed copy once the
 // broker is unfenced, which puts a replica that is missing committed records into the ISR.
-func (c *Core) bumpPartitionEpoch(topic *metadata.Topic, id int32, isr []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) metadata.Record {
+func (c *Core) bumpPartitionEpoch(
+	topic *metadata.Topic, id int32, isr []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR,
+) metadata.Record {
 	for _, member := range isr {
 		b := c.image.Broker(kafka.NodeID(member.BrokerID))
 		if member.BrokerEpoch != -1 && (b == nil || member.BrokerEpoch != int64(b.Epoch)) {
@@ -228,7 +231,9 @@ func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsR
 	return Result{Records: records, Response: resp}
 }
 
-func (c *Core) assignDirectory(b *metadata.Broker, topicID kafka.UUID, id int32, dir kafka.UUID) (metadata.Record, error) {
+func (c *Core) assignDirectory(
+	b *metadata.Broker, topicID kafka.UUID, id int32, dir kafka.UUID,
+) (metadata.Record, error) {
 	topic := c.image.TopicByID(topicID)
 	if topic == nil {
 		return nil, kerr.UnknownTopicID

@@ -25,9 +25,13 @@ func TestLeaderIsElectedAfterDirectoryIDChange(t *testing.T) {
 	}
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
 	req.BrokerID, req.BrokerEpoch = 1, int64(b.core.Image().Broker(1).Epoch)
-	req.Directories = []kmsg.AssignReplicasToDirsRequestDirectory{{ID: renamed, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{
-		TopicID: b.core.Image().Topic("t").ID, Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{}},
-	}}}}
+	req.Directories = []kmsg.AssignReplicasToDirsRequestDirectory{{
+		ID: renamed,
+		Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{
+			TopicID:    b.core.Image().Topic("t").ID,
+			Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{}},
+		}},
+	}}
 	b.do(func() Result { return b.core.AssignReplicasToDirs(b.now, req) })
 	if leader() != 1 {
 		t.Errorf("got leader %d, want 1", leader())

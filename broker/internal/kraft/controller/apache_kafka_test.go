@@ -70,7 +70,8 @@ func compareRejection(t *testing.T, n int, req string, resp any, result Result) 
 		t.Errorf("line %d: %s: rejected with %v, want %s", n, req, result.Err, encoded)
 	}
 	message := protocol.Message(result.Err)
-	if message != nil && strings.Contains(string(encoded), `"ErrorMessage":"`) && !strings.Contains(string(encoded), *message) {
+	if message != nil && strings.Contains(string(encoded), `"ErrorMessage":"`) &&
+		!strings.Contains(string(encoded), *message) {
 		t.Errorf("line %d: %s: rejected with %v, want %s", n, req, result.Err, encoded)
 	}
 }

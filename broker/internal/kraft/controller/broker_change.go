@@ -61,7 +61,11 @@ func inISROrELR(id kafka.NodeID) func(*metadata.Partition) bool {
 func (c *Core) fenceBroker(b *metadata.Broker) []metadata.Record {
 	records := c.partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: kafka.NoNode},
 		inISROrLeaderless(b.ID))
-	return append(records, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.Fence})
+	return append(records, &metadata.BrokerRegistrationChangeRecord{
+		BrokerID:    b.ID,
+		BrokerEpoch: b.Epoch,
+		Fenced:      metadata.Fence,
+	})
 }
 
 // unfenceBroker returns the records that unfence the broker and elect leaders for leaderless partitions. For a new
@@ -74,7 +78,8 @@ func (c *Core) unfenceBroker(b *metadata.Broker) []metadata.Record {
 		leadershipChange{remove: kafka.NoNode, add: b.ID, unclean: kafka.NoNode},
 		func(p *metadata.Partition) bool { return p.Leader == kafka.NoNode },
 	)...)
-	if b.HasUncordonedDirectory() && !c.brokersWithReplicas()[b.ID] && c.reliesOnSeveralBrokers() { // The broker is new.
+	if b.HasUncordonedDirectory() && !c.brokersWithReplicas()[b.ID] && c.reliesOnSeveralBrokers() {
+		// The broker is new.
 		records = append(records, c.withRecords(records...).growInternalTopics()...)
 	}
 	return records
@@ -84,7 +89,11 @@ func (c *Core) unfenceBroker(b *metadata.Broker) []metadata.Record {
 func (c *Core) beginControlledShutdown(b *metadata.Broker) []metadata.Record {
 	var records []metadata.Record
 	if !b.InControlledShutdown {
-		records = append(records, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, InControlledShutdown: true})
+		records = append(records, &metadata.BrokerRegistrationChangeRecord{
+			BrokerID:             b.ID,
+			BrokerEpoch:          b.Epoch,
+			InControlledShutdown: true,
+		})
 	}
 	return append(records, c.partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: kafka.NoNode},
 		inISROrLeaderless(b.ID))...)
@@ -133,7 +142,11 @@ func (c *Core) markDirectoriesOffline(b *metadata.Broker, offline [][16]byte) []
 		},
 	)
 	c.log.Warn("Log directories of a broker are offline", "broker", b.ID, "offline", lost, "online", online)
-	return append(records, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, LogDirs: online})
+	return append(records, &metadata.BrokerRegistrationChangeRecord{
+		BrokerID:    b.ID,
+		BrokerEpoch: b.Epoch,
+		LogDirs:     online,
+	})
 }
 
 // cordonDirectories returns the record that updates which log directories accept no new replicas. cordoned is nil if
@@ -149,7 +162,11 @@ func (c *Core) cordonDirectories(b *metadata.Broker, cordoned [][16]byte) []meta
 	if b.CordonedDirectories != nil && sameDirectories(dirs, b.CordonedDirectories) {
 		return nil
 	}
-	return []metadata.Record{&metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, CordonedLogDirs: dirs}}
+	return []metadata.Record{&metadata.BrokerRegistrationChangeRecord{
+		BrokerID:        b.ID,
+		BrokerEpoch:     b.Epoch,
+		CordonedLogDirs: dirs,
+	}}
 }
 
 func sameDirectories(a, b []kafka.UUID) bool {

@@ -74,7 +74,8 @@ func TestUnwrittenFencingIsRetried(t *testing.T) {
 // The controller must parse config values as brokers do. Otherwise a leader could commit alone while other replicas
 // stay eligible.
 func TestConfigValuesAreTrimmedAndCaseInsensitive(t *testing.T) {
-	b, partition := withPartition(t, "[1, 2]", `{"Name": "min.insync.replicas", "Value": " 1"}, {"Name": "unclean.leader.election.enable", "Value": "TRUE "}`)
+	b, partition := withPartition(t, "[1, 2]",
+		`{"Name": "min.insync.replicas", "Value": " 1"}, {"Name": "unclean.leader.election.enable", "Value": "TRUE "}`)
 	b.kill(2)
 	if p, unclean := partition(), b.core.uncleanElectionEnabled("t"); len(p.ELR) > 0 || !unclean {
 		t.Errorf("%s, unclean elections: %v", show(p), unclean)
@@ -83,7 +84,8 @@ func TestConfigValuesAreTrimmedAndCaseInsensitive(t *testing.T) {
 
 func TestPartitionReassignedTwiceInOneRequest(t *testing.T) {
 	b, partition := withPartition(t, "[1, 2]", "")
-	b.operations()["reassign"](`{"Topics": [{"Topic": "t", "Partitions": [{"Replicas": [2]}, {"Replicas": [1, 2, 3]}]}]}`)
+	b.operations()["reassign"](
+		`{"Topics": [{"Topic": "t", "Partitions": [{"Replicas": [2]}, {"Replicas": [1, 2, 3]}]}]}`)
 	if p := partition(); !slices.Equal(p.AddingReplicas, []kafka.NodeID{1, 3}) {
 		t.Error(show(p))
 	}

@@ -41,7 +41,12 @@ func (change *configChange) set(name string, value *string) {
 }
 
 func (change *configChange) record(name string, value *string) *metadata.ConfigRecord {
-	return &metadata.ConfigRecord{ResourceType: change.resource.Type, ResourceName: change.resource.Name, Name: name, Value: value}
+	return &metadata.ConfigRecord{
+		ResourceType: change.resource.Type,
+		ResourceName: change.resource.Name,
+		Name:         name,
+		Value:        value,
+	}
 }
 
 // resultingConfigs returns all configs of the resource after the change.
@@ -110,7 +115,8 @@ func (c *Core) checkConfigChange(change *configChange) error {
 		}
 		if r.Value != nil && len(*r.Value) > maxConfigValueSize {
 			return kafka.Errorf(kerr.InvalidConfig,
-				"The configuration value cannot be added because it exceeds the maximum value size of %d bytes.", maxConfigValueSize)
+				"The configuration value cannot be added because it exceeds the maximum value size of %d bytes.",
+				maxConfigValueSize)
 		}
 	}
 	for _, r := range change.implied {
@@ -132,11 +138,14 @@ func (c *Core) checkConfigRecord(r *metadata.ConfigRecord) error {
 	switch {
 	case r.ResourceType != metadata.ResourceBroker:
 	case r.Name == minInSyncReplicas && c.image.ELREnabled() && r.ResourceName != "":
-		return kafka.Errorf(kerr.InvalidConfig, "Broker-level %s cannot be altered while ELR is enabled.", minInSyncReplicas)
+		return kafka.Errorf(kerr.InvalidConfig, "Broker-level %s cannot be altered while ELR is enabled.",
+			minInSyncReplicas)
 	case r.Name == minInSyncReplicas && c.image.ELREnabled() && r.Value == nil:
-		return kafka.Errorf(kerr.InvalidConfig, "Cluster-level %s cannot be removed while ELR is enabled.", minInSyncReplicas)
+		return kafka.Errorf(kerr.InvalidConfig, "Cluster-level %s cannot be removed while ELR is enabled.",
+			minInSyncReplicas)
 	case r.Name == cordonedLogDirs && !c.metadataVersion().CordoningSupported():
-		return kafka.Errorf(kerr.InvalidConfig, "The %s configuration value cannot be set because it requires metadata.version >= %v",
+		return kafka.Errorf(kerr.InvalidConfig,
+			"The %s configuration value cannot be set because it requires metadata.version >= %v",
 			cordonedLogDirs, metadata.MetadataVersion43IV0)
 	}
 	return nil
@@ -213,8 +222,8 @@ func isKnownResourceType(t metadata.ResourceType) bool { return t.String() != "U
 // resourceCount counts how often each resource occurs in a request.
 type resourceCount map[metadata.ConfigResource]int
 
-// checkDuplicate reports whether the resource occurs in the request more than once, and whether an earlier call has already
-// reported that.
+// checkDuplicate reports whether the resource occurs in the request more than once, and whether an earlier call has
+// already reported that.
 func (n resourceCount) checkDuplicate(r metadata.ConfigResource) (duplicate, reported bool) {
 	count := n[r]
 	if count > 1 {
@@ -303,7 +312,8 @@ func (change *configChange) alter(ops []kmsg.IncrementalAlterConfigsRequestResou
 func (change *configChange) alterList(op *kmsg.IncrementalAlterConfigsRequestResourceConfig) (string, error) {
 	def := definitions(change.resource.Type)
 	if def == nil || !def.IsList(op.Name) {
-		return "", kafka.Errorf(kerr.InvalidConfig, "Can't %s to key %s because its type is not LIST.", strings.ToUpper(op.Op.String()), op.Name)
+		return "", kafka.Errorf(kerr.InvalidConfig, "Can't %s to key %s because its type is not LIST.",
+			strings.ToUpper(op.Op.String()), op.Name)
 	}
 	if op.Value == nil {
 		return "", kafka.Errorf(kerr.InvalidRequest, "Null value not supported for : %s", op.Name)

@@ -170,9 +170,9 @@ func (c *Core) Replay(records ...metadata.Record) error {
 	return nil
 }
 
-// withRecords returns a copy of the Core with the records applied to its image. An operation that may change a partition
-// twice must compute the second change on this copy. A change record holds only the fields that differ from the
-// previous state, so two records computed from the same state would conflict.
+// withRecords returns a copy of the Core with the records applied to its image. An operation that may change a
+// partition twice must compute the second change on this copy. A change record holds only the fields that differ from
+// the previous state, so two records computed from the same state would conflict.
 func (c *Core) withRecords(records ...metadata.Record) *Core {
 	if len(records) == 0 {
 		return c

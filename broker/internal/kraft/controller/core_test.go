@@ -83,10 +83,11 @@ func (b *harness) do(op func() Result) Result {
 // operations maps each script command to a function that decodes a JSON request and runs the operation.
 func (b *harness) operations() map[string]func(input string) Result {
 	return map[string]func(string) Result{
-		"create-topics":         operation(b, kmsg.NewPtrCreateTopicsRequest, b.core.CreateTopics),
-		"delete-topics":         operation(b, kmsg.NewPtrDeleteTopicsRequest, b.core.DeleteTopics),
-		"create-partitions":     operation(b, kmsg.NewPtrCreatePartitionsRequest, b.core.CreatePartitions),
-		"incremental":           operation(b, kmsg.NewPtrIncrementalAlterConfigsRequest, b.core.IncrementalAlterConfigs),
+		"create-topics":     operation(b, kmsg.NewPtrCreateTopicsRequest, b.core.CreateTopics),
+		"delete-topics":     operation(b, kmsg.NewPtrDeleteTopicsRequest, b.core.DeleteTopics),
+		"create-partitions": operation(b, kmsg.NewPtrCreatePartitionsRequest, b.core.CreatePartitions),
+		"incremental": operation(b, kmsg.NewPtrIncrementalAlterConfigsRequest,
+			b.core.IncrementalAlterConfigs),
 		"alter-configs":         operation(b, kmsg.NewPtrAlterConfigsRequest, b.core.AlterConfigs),
 		"update-features":       operation(b, kmsg.NewPtrUpdateFeaturesRequest, b.core.UpdateFeatures),
 		"unregister":            operation(b, kmsg.NewPtrUnregisterBrokerRequest, b.core.UnregisterBroker),
@@ -95,9 +96,10 @@ func (b *harness) operations() map[string]func(input string) Result {
 		"unregister-controller": operation(b, kmsg.NewPtrUnregisterControllerRequest, b.core.UnregisterController),
 		"register-controller":   operation(b, kmsg.NewPtrControllerRegistrationRequest, b.core.RegisterController),
 		"elect-leaders":         operation(b, kmsg.NewPtrElectLeadersRequest, b.core.ElectLeaders),
-		"reassign":              operation(b, kmsg.NewPtrAlterPartitionAssignmentsRequest, b.core.AlterPartitionReassignments),
-		"heartbeat-raw":         operation(b, kmsg.NewPtrBrokerHeartbeatRequest, b.core.BrokerHeartbeat),
-		"client-quotas":         operation(b, kmsg.NewPtrAlterClientQuotasRequest, b.core.AlterClientQuotas),
+		"reassign": operation(b, kmsg.NewPtrAlterPartitionAssignmentsRequest,
+			b.core.AlterPartitionReassignments),
+		"heartbeat-raw": operation(b, kmsg.NewPtrBrokerHeartbeatRequest, b.core.BrokerHeartbeat),
+		"client-quotas": operation(b, kmsg.NewPtrAlterClientQuotasRequest, b.core.AlterClientQuotas),
 	}
 }
 
@@ -219,7 +221,8 @@ func runCommand(t *testing.T, b *harness, d *datadriven.TestData) string {
 		if d.HasArg("incarnation") {
 			d.ScanArgs(t, "incarnation", &incarnation)
 		}
-		return describeResult(b.register(id, byte(incarnation), func(req *kmsg.BrokerRegistrationRequest) { merge(t, d.Input, req) }))
+		return describeResult(b.register(id, byte(incarnation),
+			func(req *kmsg.BrokerRegistrationRequest) { merge(t, d.Input, req) }))
 	case "heartbeat":
 		return describeResult(b.heartbeat(id, func(req *kmsg.BrokerHeartbeatRequest) { merge(t, d.Input, req) }))
 	case "end-session":

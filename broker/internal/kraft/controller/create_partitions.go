@@ -59,16 +59,19 @@ func (c *Core) createPartitions(t *kmsg.CreatePartitionsRequestTopic) ([]metadat
 	case additional == 0:
 		return nil, kafka.Errorf(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
 	case additional < 0:
-		return nil, kafka.Errorf(kerr.InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", t.Topic, have, t.Count)
+		return nil, kafka.Errorf(kerr.InvalidPartitions,
+			"The topic %s currently has %d partition(s); %d would not be an increase.", t.Topic, have, t.Count)
 	case t.Assignment != nil && len(t.Assignment) != additional:
 		return nil, kafka.Errorf(kerr.InvalidReplicaAssignment,
-			"Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", additional, len(t.Assignment))
+			"Attempted to add %d additional partition(s), but only %d assignment(s) were specified.",
+			additional, len(t.Assignment))
 	case additional > maxRecordsPerOperation:
 		return nil, kafka.Errorf(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
 	}
 	first := topic.Partition(0)
 	if first == nil || len(first.Replicas) > math.MaxInt16 {
-		return nil, kafka.Errorf(kerr.UnknownServerError, "Invalid state: topic %s appears to have no partitions.", t.Topic)
+		return nil, kafka.Errorf(kerr.UnknownServerError, "Invalid state: topic %s appears to have no partitions.",
+			t.Topic)
 	}
 	assignments, err := c.assignNewPartitions(t, have, additional, len(first.Replicas))
 	if err != nil {
@@ -84,7 +87,9 @@ func (c *Core) createPartitions(t *kmsg.CreatePartitionsRequestTopic) ([]metadat
 	return records, nil
 }
 
-func (c *Core) assignNewPartitions(t *kmsg.CreatePartitionsRequestTopic, have, additional, replicationFactor int) ([]newAssignment, error) {
+func (c *Core) assignNewPartitions(
+	t *kmsg.CreatePartitionsRequestTopic, have, additional, replicationFactor int,
+) ([]newAssignment, error) {
 	if t.Assignment == nil {
 		placed, err := newPlacer(c.options.Rand, c.image).place(additional, replicationFactor)
 		if err != nil {

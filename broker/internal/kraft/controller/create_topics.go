@@ -41,7 +41,8 @@ func (c *Core) CreateTopics(_ time.Time, req *kmsg.CreateTopicsRequest) Result {
 		created, err := c.createTopic(&req.Topics[i], count[name] > 1, &t)
 		if err != nil {
 			t.ErrorCode, t.ErrorMessage = protocol.Code(err), protocol.Message(err)
-			t.Configs = []kmsg.CreateTopicsResponseTopicConfig{} // Null would mean that the client is not authorized to see the configs.
+			// Null would mean that the client is not authorized to see the configs.
+			t.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 		}
 		if count[name] > 1 {
 			count[name] = 0
@@ -79,7 +80,9 @@ func (c *Core) checkTotalPartitions(topics []kmsg.CreateTopicsRequestTopic, coun
 }
 
 // createTopic returns the records that create one topic, and fills in the topic's response.
-func (c *Core) createTopic(t *kmsg.CreateTopicsRequestTopic, duplicate bool, resp *kmsg.CreateTopicsResponseTopic) ([]metadata.Record, error) {
+func (c *Core) createTopic(
+	t *kmsg.CreateTopicsRequestTopic, duplicate bool, resp *kmsg.CreateTopicsResponseTopic,
+) ([]metadata.Record, error) {
 	if err := c.checkNewTopicName(t.Topic, duplicate); err != nil {
 		return nil, err
 	}
@@ -123,7 +126,8 @@ func (c *Core) checkNewTopicName(name string, duplicate bool) error {
 		for other := range others {
 			names = append(names, other)
 		}
-		return kafka.Errorf(kerr.InvalidTopicException, "Topic '%s' collides with existing topic: %s", name, slices.Min(names))
+		return kafka.Errorf(kerr.InvalidTopicException, "Topic '%s' collides with existing topic: %s",
+			name, slices.Min(names))
 	}
 	return kafka.ValidateTopicName(name)
 }
@@ -141,7 +145,8 @@ func (c *Core) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) ([]metadata.Rec
 		ops = append(ops, op)
 	}
 	if len(nulls) > 0 {
-		return nil, kafka.Errorf(kerr.InvalidConfig, "Null value not supported for topic configs: %s", strings.Join(nulls, ","))
+		return nil, kafka.Errorf(kerr.InvalidConfig, "Null value not supported for topic configs: %s",
+			strings.Join(nulls, ","))
 	}
 	if len(ops) == 0 {
 		return nil, nil
@@ -173,9 +178,11 @@ func (c *Core) assignNewTopic(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment
 	case len(t.ReplicaAssignment) > 0:
 		return c.assignManually(t)
 	case t.ReplicationFactor < -1 || t.ReplicationFactor == 0:
-		return nil, kafka.Errorf(kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
+		return nil, kafka.Errorf(kerr.InvalidReplicationFactor,
+			"Replication factor must be larger than 0, or -1 to use the default value.")
 	case t.NumPartitions < -1 || t.NumPartitions == 0:
-		return nil, kafka.Errorf(kerr.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
+		return nil, kafka.Errorf(kerr.InvalidPartitions,
+			"Number of partitions was set to an invalid non-positive value.")
 	}
 	partitions, replicationFactor := int(t.NumPartitions), int(t.ReplicationFactor)
 	if partitions == -1 {
@@ -189,7 +196,8 @@ func (c *Core) assignNewTopic(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment
 	}
 	placed, err := newPlacer(c.options.Rand, c.image).place(partitions, replicationFactor)
 	if err != nil {
-		return nil, kafka.Errorf(kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %s", replicationFactor, *protocol.Message(err))
+		return nil, kafka.Errorf(kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %s",
+			replicationFactor, *protocol.Message(err))
 	}
 	return c.withISRs(placed, replicationFactor)
 }
@@ -201,7 +209,8 @@ func (c *Core) withISRs(placed [][]kafka.NodeID, replicationFactor int) ([]newAs
 		isr := c.activeReplicas(replicas)
 		if len(isr) == 0 {
 			return nil, kafka.Errorf(kerr.InvalidReplicationFactor,
-				"Unable to replicate the partition %d time(s): All brokers are currently fenced or in controlled shutdown.", replicationFactor)
+				"Unable to replicate the partition %d time(s): "+
+					"All brokers are currently fenced or in controlled shutdown.", replicationFactor)
 		}
 		assignments[i] = newAssignment{replicas: replicas, isr: isr}
 	}
@@ -221,15 +230,18 @@ func (c *Core) activeReplicas(replicas []kafka.NodeID) []kafka.NodeID {
 func (c *Core) assignManually(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment, error) {
 	switch {
 	case t.ReplicationFactor != -1:
-		return nil, kafka.Errorf(kerr.InvalidRequest, "A manual partition assignment was specified, but replication factor was not set to -1.")
+		return nil, kafka.Errorf(kerr.InvalidRequest,
+			"A manual partition assignment was specified, but replication factor was not set to -1.")
 	case t.NumPartitions != -1:
-		return nil, kafka.Errorf(kerr.InvalidRequest, "A manual partition assignment was specified, but numPartitions was not set to -1.")
+		return nil, kafka.Errorf(kerr.InvalidRequest,
+			"A manual partition assignment was specified, but numPartitions was not set to -1.")
 	}
 	byID := map[int32]newAssignment{}
 	replicationFactor := 0
 	for _, a := range t.ReplicaAssignment {
 		if _, ok := byID[a.Partition]; ok {
-			return nil, kafka.Errorf(kerr.InvalidReplicaAssignment, "Found multiple manual partition assignments for partition %d", a.Partition)
+			return nil, kafka.Errorf(kerr.InvalidReplicaAssignment,
+				"Found multiple manual partition assignments for partition %d", a.Partition)
 		}
 		assignment, err := c.manualAssignment(a.Replicas, replicationFactor, a.Partition)
 		if err != nil {
@@ -242,7 +254,8 @@ func (c *Core) assignManually(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment
 	for i := range assignments {
 		a, ok := byID[int32(i)]
 		if !ok {
-			return nil, kafka.Errorf(kerr.InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence")
+			return nil, kafka.Errorf(kerr.InvalidReplicaAssignment,
+				"partitions should be a consecutive 0-based integer sequence")
 		}
 		assignments[i] = a
 	}
@@ -259,7 +272,8 @@ func (c *Core) manualAssignment(brokers []int32, replicationFactor int, partitio
 	isr := c.activeReplicas(replicas)
 	if len(isr) == 0 {
 		return newAssignment{}, kafka.Errorf(kerr.InvalidReplicaAssignment,
-			"All brokers specified in the manual partition assignment for partition %d are fenced or in controlled shutdown.", partition)
+			"All brokers specified in the manual partition assignment for partition %d are fenced or in controlled "+
+				"shutdown.", partition)
 	}
 	return newAssignment{replicas: replicas, isr: isr}, nil
 }
@@ -284,23 +298,29 @@ func int32s(ids []kafka.NodeID) []int32 {
 // match replicationFactor. A replicationFactor of 0 allows any length.
 func (c *Core) checkAssignment(replicas []kafka.NodeID, replicationFactor int) error {
 	if len(replicas) == 0 {
-		return kafka.Errorf(kerr.InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
+		return kafka.Errorf(kerr.InvalidReplicaAssignment,
+			"The manual partition assignment includes an empty replica list.")
 	}
 	sorted := slices.Sorted(slices.Values(replicas))
 	for i, id := range sorted {
 		b := c.image.Broker(id)
 		switch {
 		case b == nil:
-			return kafka.Errorf(kerr.InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but no such broker is registered.", id)
+			return kafka.Errorf(kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes broker %d, but no such broker is registered.", id)
 		case !b.HasUncordonedDirectory():
-			return kafka.Errorf(kerr.InvalidReplicaAssignment, "The manual partition assignment includes broker %d, but all its log directories are cordoned.", id)
+			return kafka.Errorf(kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes broker %d, but all its log directories are cordoned.", id)
 		case i > 0 && sorted[i-1] == id:
-			return kafka.Errorf(kerr.InvalidReplicaAssignment, "The manual partition assignment includes the broker %d more than once.", id)
+			return kafka.Errorf(kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes the broker %d more than once.", id)
 		}
 	}
 	if replicationFactor > 0 && len(replicas) != replicationFactor {
-		return kafka.Errorf(kerr.InvalidReplicaAssignment, "The manual partition assignment includes a partition with %d replica(s), "+
-			"but this is not consistent with previous partitions, which have %d replica(s).", len(replicas), replicationFactor)
+		return kafka.Errorf(kerr.InvalidReplicaAssignment,
+			"The manual partition assignment includes a partition with %d replica(s), "+
+				"but this is not consistent with previous partitions, which have %d replica(s).",
+			len(replicas), replicationFactor)
 	}
 	return nil
 }
@@ -314,7 +334,8 @@ func (c *Core) effectiveTopicConfigs(records []metadata.Record) []kmsg.CreateTop
 			explicit[r.Name] = *r.Value
 		}
 	}
-	entries := config.DescribeTopic(c.options.Config, c.image.Config(clusterResource), c.image.Config(brokerResource(c.options.NodeID)), explicit)
+	entries := config.DescribeTopic(c.options.Config, c.image.Config(clusterResource),
+		c.image.Config(brokerResource(c.options.NodeID)), explicit)
 	slices.SortFunc(entries, func(a, b config.Entry) int { return cmp.Compare(a.Name, b.Name) })
 	described := make([]kmsg.CreateTopicsResponseTopicConfig, 0, len(entries))
 	for _, entry := range entries {

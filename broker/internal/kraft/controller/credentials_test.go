@@ -20,8 +20,12 @@ func activeHarness(t *testing.T, version metadata.MetadataVersion, overrides ...
 }
 
 func (b *harness) createToken(requester string, renewer string) *kmsg.CreateDelegationTokenResponse {
-	req := &kmsg.CreateDelegationTokenRequest{Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "User", PrincipalName: renewer}}}
-	return b.do(func() Result { return b.core.CreateDelegationToken(b.now, requester, req) }).Response.(*kmsg.CreateDelegationTokenResponse)
+	req := &kmsg.CreateDelegationTokenRequest{
+		Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "User", PrincipalName: renewer}},
+	}
+	return b.do(func() Result {
+		return b.core.CreateDelegationToken(b.now, requester, req)
+	}).Response.(*kmsg.CreateDelegationTokenResponse)
 }
 
 func TestDelegationTokenLifecycle(t *testing.T) {
@@ -55,10 +59,16 @@ func TestDelegationTokenLifecycle(t *testing.T) {
 		b.do(func() (r Result) {
 			switch step.op {
 			case "renew":
-				r = b.core.RenewDelegationToken(now, "User:"+step.principal, &kmsg.RenewDelegationTokenRequest{HMAC: token.HMAC, RenewTimeMillis: step.periodMs})
+				r = b.core.RenewDelegationToken(now, "User:"+step.principal, &kmsg.RenewDelegationTokenRequest{
+					HMAC:            token.HMAC,
+					RenewTimeMillis: step.periodMs,
+				})
 				code = r.Response.(*kmsg.RenewDelegationTokenResponse).ErrorCode
 			case "expire":
-				r = b.core.ExpireDelegationToken(now, "User:"+step.principal, &kmsg.ExpireDelegationTokenRequest{HMAC: token.HMAC, ExpiryPeriodMillis: step.periodMs})
+				r = b.core.ExpireDelegationToken(now, "User:"+step.principal, &kmsg.ExpireDelegationTokenRequest{
+					HMAC:               token.HMAC,
+					ExpiryPeriodMillis: step.periodMs,
+				})
 				code = r.Response.(*kmsg.ExpireDelegationTokenResponse).ErrorCode
 			default:
 				r, _ = b.core.Tick(now)
@@ -82,12 +92,17 @@ func TestCreateDelegationTokenErrors(t *testing.T) {
 	full := activeHarness(t, metadata.NewestMetadataVersion, key)
 	full.do(func() (r Result) {
 		for i := range maxTokensPerRequester {
-			r.Records = append(r.Records, &metadata.DelegationTokenRecord{TokenID: strconv.Itoa(i), Requester: "User:greedy", Renewers: []string{}})
+			r.Records = append(r.Records, &metadata.DelegationTokenRecord{
+				TokenID:   strconv.Itoa(i),
+				Requester: "User:greedy",
+				Renewers:  []string{},
+			})
 		}
 		return r
 	})
 	for resp, want := range map[*kmsg.CreateDelegationTokenResponse]string{
-		activeHarness(t, metadata.NewestMetadataVersion).createToken("User:a", "b"):     "DELEGATION_TOKEN_AUTH_DISABLED",
+		activeHarness(t,
+			metadata.NewestMetadataVersion).createToken("User:a", "b"): "DELEGATION_TOKEN_AUTH_DISABLED",
 		activeHarness(t, metadata.MetadataVersion36IV1, key).createToken("User:a", "b"): "UNSUPPORTED_VERSION",
 		full.createToken("User:greedy", "b"):                                            "POLICY_VIOLATION",
 		full.createToken("User:a", strings.Repeat("b", maxTokenNameBytes)):              "POLICY_VIOLATION",
@@ -101,9 +116,17 @@ func TestCreateDelegationTokenErrors(t *testing.T) {
 
 func TestAlterScramCredentialsReturnsResultPerUser(t *testing.T) {
 	b, salt := activeHarness(t, metadata.NewestMetadataVersion), []byte("salt")
-	req := &kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "missing", Mechanism: 1}}}
+	req := &kmsg.AlterUserSCRAMCredentialsRequest{
+		Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "missing", Mechanism: 1}},
+	}
 	for _, name := range []string{"twice", "good", "", "twice"} {
-		req.Upsertions = append(req.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: name, Mechanism: 2, Iterations: 4096, Salt: salt, SaltedPassword: salt})
+		req.Upsertions = append(req.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+			Name:           name,
+			Mechanism:      2,
+			Iterations:     4096,
+			Salt:           salt,
+			SaltedPassword: salt,
+		})
 	}
 	result := b.do(func() Result { return b.core.AlterUserScramCredentials(b.now, req) })
 	clear(salt) // Simulate the reuse of the request buffer.
@@ -111,7 +134,8 @@ func TestAlterScramCredentialsReturnsResultPerUser(t *testing.T) {
 	for _, r := range result.Response.(*kmsg.AlterUserSCRAMCredentialsResponse).Results {
 		got += r.User + ":" + protocol.ErrorName(r.ErrorCode) + " "
 	}
-	if got != ":UNACCEPTABLE_CREDENTIAL good:NONE missing:RESOURCE_NOT_FOUND twice:DUPLICATE_RESOURCE " || len(result.Records) != 1 ||
+	if got != ":UNACCEPTABLE_CREDENTIAL good:NONE missing:RESOURCE_NOT_FOUND twice:DUPLICATE_RESOURCE " ||
+		len(result.Records) != 1 ||
 		string(b.core.Image().FirstScramCredential(2).Salt) != "salt" || b.image.FirstScramCredential(1) != nil {
 		t.Errorf("%s, %s", got, show(result.Records))
 	}

@@ -70,13 +70,17 @@ func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 func configDeletionRecords(topic string, config map[string]string) []metadata.Record {
 	var records []metadata.Record
 	for _, key := range slices.Sorted(maps.Keys(config)) {
-		records = append(records, &metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: topic, Name: key})
+		records = append(records, &metadata.ConfigRecord{
+			ResourceType: metadata.ResourceTopic,
+			ResourceName: topic,
+			Name:         key,
+		})
 	}
 	return records
 }
 
-// topicResolver resolves the topics of one DeleteTopics request. A topic that is requested more than once gets one error and
-// is not deleted.
+// topicResolver resolves the topics of one DeleteTopics request. A topic that is requested more than once gets one
+// error and is not deleted.
 type topicResolver struct {
 	image *metadata.Image
 	names map[string]int
@@ -117,7 +121,8 @@ func (d *topicResolver) resolve(t *kmsg.DeleteTopicsRequestTopic) (topic *metada
 	case topic == nil:
 		return nil, withDefaultMessage(kerr.UnknownTopicOrPartition), false
 	case d.ids[topic.ID] != 0:
-		return topic, kafka.Errorf(kerr.InvalidRequest, "The provided topic name maps to an ID that was already supplied."), false
+		return topic, kafka.Errorf(kerr.InvalidRequest,
+			"The provided topic name maps to an ID that was already supplied."), false
 	}
 	return topic, nil, false
 }

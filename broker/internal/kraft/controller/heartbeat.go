@@ -36,7 +36,12 @@ type brokerState struct {
 func (c *Core) brokerState(b *metadata.Broker) *brokerState {
 	state := c.brokers[b.ID]
 	if state == nil || state.epoch != b.Epoch {
-		state = &brokerState{epoch: b.Epoch, metadataOffset: -1, registrationOffset: kafka.Offset(b.Epoch), shutdownOffset: -1}
+		state = &brokerState{
+			epoch:              b.Epoch,
+			metadataOffset:     -1,
+			registrationOffset: kafka.Offset(b.Epoch),
+			shutdownOffset:     -1,
+		}
 		c.brokers[b.ID] = state
 	}
 	return state
@@ -67,7 +72,8 @@ func (c *Core) checkBrokerEpoch(id kafka.NodeID, epoch kafka.BrokerEpoch) (*meta
 	case b == nil:
 		return nil, kafka.Errorf(kerr.StaleBrokerEpoch, "No broker registration found for broker id %d", id)
 	case b.Epoch != epoch:
-		return nil, kafka.Errorf(kerr.StaleBrokerEpoch, "Expected broker epoch %d, but got broker epoch %d", b.Epoch, epoch)
+		return nil, kafka.Errorf(kerr.StaleBrokerEpoch, "Expected broker epoch %d, but got broker epoch %d",
+			b.Epoch, epoch)
 	}
 	return b, nil
 }
@@ -143,7 +149,9 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	return Result{Records: records, Response: resp}
 }
 
-func (c *Core) nextControlState(b *metadata.Broker, state *brokerState, req *kmsg.BrokerHeartbeatRequest) (current, next controlState) {
+func (c *Core) nextControlState(
+	b *metadata.Broker, state *brokerState, req *kmsg.BrokerHeartbeatRequest,
+) (current, next controlState) {
 	switch {
 	case state.shutdownOffset >= 0 && !b.Fenced:
 		if c.leadsAnyPartition(b.ID) || state.shutdownOffset > c.lowestActiveOffset() {
@@ -154,7 +162,8 @@ func (c *Core) nextControlState(b *metadata.Broker, state *brokerState, req *kms
 		return stateFenced, stateShutdownNow
 	case b.Fenced:
 		// An incarnation that has started a controlled shutdown is never unfenced again.
-		if !req.WantFence && !b.InControlledShutdown && kafka.Offset(req.CurrentMetadataOffset) >= state.registrationOffset {
+		if !req.WantFence && !b.InControlledShutdown &&
+			kafka.Offset(req.CurrentMetadataOffset) >= state.registrationOffset {
 			return stateFenced, stateUnfenced
 		}
 		return stateFenced, stateFenced

@@ -30,8 +30,8 @@ func (c *Core) internalTopics() []internalTopic {
 	}
 }
 
-// internalReplicationFactor returns the replication factor for a new internal topic. It is the number of usable brokers, up to
-// the configured factor.
+// internalReplicationFactor returns the replication factor for a new internal topic. It is the number of usable
+// brokers, up to the configured factor.
 //
 // Differs from Kafka: Kafka does not create the topic, so consumer groups never work in a cluster with fewer than
 // offsets.topic.replication.factor brokers.
@@ -41,10 +41,13 @@ func (c *Core) internalReplicationFactor(topic string, replicationFactor int) in
 		return replicationFactor
 	}
 	logFn := c.log.Warn
-	if brokers == 1 && c.options.Config.Origin("process.roles") == "" && c.options.Config.Origin("offsets.topic.replication.factor") == "" {
-		logFn = c.log.Info // A node without a configuration is intended to run alone, so too few brokers are no reason for a warning.
+	if brokers == 1 && c.options.Config.Origin("process.roles") == "" &&
+		c.options.Config.Origin("offsets.topic.replication.factor") == "" {
+		// A node without a configuration is intended to run alone, so too few brokers are no reason for a warning.
+		logFn = c.log.Info
 	}
-	logFn("An internal topic gets fewer replicas than its replication factor, since there are too few brokers", "topic", topic,
+	logFn("An internal topic gets fewer replicas than its replication factor, since there are too few brokers",
+		"topic", topic,
 		"replicas", brokers, "replicationFactor", replicationFactor,
 		"hint", "start more brokers: the topic grows when the cluster has replicated data")
 	return brokers
@@ -101,7 +104,8 @@ func (c *Core) startGrowingInternalTopics() []metadata.Record {
 		return nil
 	}
 	records := c.growInternalTopics()
-	c.internalTopicsMayGrow = len(records) == 0 // If there are records, leave the flag unset, so that the next Tick checks that they were written.
+	// If there are records, leave the flag unset, so that the next Tick checks that they were written.
+	c.internalTopicsMayGrow = len(records) == 0
 	return records
 }
 

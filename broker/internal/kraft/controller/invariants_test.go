@@ -126,7 +126,8 @@ func (c *cluster) alterISR() {
 	for _, member := range append(c.brokers("isr"), int32(partition.Leader)) {
 		m := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
 		m.BrokerID, m.BrokerEpoch = member, -1
-		if !slices.ContainsFunc(p.NewEpochISR, func(e kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool { return e.BrokerID == member }) {
+		if !slices.ContainsFunc(p.NewEpochISR,
+			func(e kmsg.AlterPartitionRequestTopicPartitionNewEpochISR) bool { return e.BrokerID == member }) {
 			p.NewEpochISR = append(p.NewEpochISR, m)
 		}
 	}

@@ -205,7 +205,8 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 		leader, _ = recovery.safeLeader()
 	}
 	if leader != kafka.NoNode && len(p.replicas) > 1 {
-		p.core.log.Info("Electing the most complete replica", "partition", partitionName(p.topic, p.id), "leader", leader,
+		p.core.log.Info("Electing the most complete replica",
+			"partition", partitionName(p.topic, p.id), "leader", leader,
 			"logs", recovery.String(), "unclean", p.election == electUnclean)
 	}
 	return leader, leader != kafka.NoNode

@@ -128,7 +128,8 @@ func (p *placer) place(partitions, replicationFactor int) ([][]kafka.NodeID, err
 			"All brokers are currently fenced, or have all their log directories cordoned.")
 	case replicationFactor > p.total:
 		return nil, kafka.Errorf(kerr.InvalidReplicationFactor,
-			"The target replication factor of %d cannot be reached because only %d broker(s) are registered or some brokers have all their log directories cordoned.",
+			"The target replication factor of %d cannot be reached because only %d broker(s) are registered or some "+
+				"brokers have all their log directories cordoned.",
 			replicationFactor, p.total)
 	}
 	assignments := make([][]kafka.NodeID, partitions)
@@ -178,7 +179,9 @@ func (p *placer) shuffle() {
 	p.random.Shuffle(len(p.racks), func(i, j int) { p.racks[i], p.racks[j] = p.racks[j], p.racks[i] })
 	for _, r := range p.racks {
 		for _, ring := range []*brokerRing{&r.unfenced, &r.fenced} {
-			p.random.Shuffle(len(ring.brokers), func(i, j int) { ring.brokers[i], ring.brokers[j] = ring.brokers[j], ring.brokers[i] })
+			p.random.Shuffle(len(ring.brokers), func(i, j int) {
+				ring.brokers[i], ring.brokers[j] = ring.brokers[j], ring.brokers[i]
+			})
 		}
 	}
 }

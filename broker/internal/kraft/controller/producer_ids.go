@@ -22,7 +22,8 @@ func (c *Core) AllocateProducerIDs(_ time.Time, req *kmsg.AllocateProducerIDsReq
 	}
 	first := c.image.NextProducerID()
 	if first > math.MaxInt64-producerIDBlockSize {
-		return reject(kerr.UnknownServerError, "Exhausted all producerIds as the next block's end producerId has exceeded the int64 type limit")
+		return reject(kerr.UnknownServerError,
+			"Exhausted all producerIds as the next block's end producerId has exceeded the int64 type limit")
 	}
 	resp := kmsg.NewPtrAllocateProducerIDsResponse()
 	resp.Version = req.Version

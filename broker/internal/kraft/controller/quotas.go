@@ -77,8 +77,8 @@ func (c *Core) AlterClientQuotas(_ time.Time, req *kmsg.AlterClientQuotasRequest
 	return result
 }
 
-// WithMutationQuota runs an operation under the controller mutation quota (KIP-599). Before the operation creates or deletes the
-// partitions of a topic, it calls admit with their number, and skips the topic if admit returns false.
+// WithMutationQuota runs an operation under the controller mutation quota (KIP-599). Before the operation creates or
+// deletes the partitions of a topic, it calls admit with their number, and skips the topic if admit returns false.
 func (c *Core) WithMutationQuota(admit func(partitions int) bool, op func() Result) Result {
 	c.admit = admit
 	defer func() { c.admit = nil }()
@@ -95,7 +95,9 @@ func (c *Core) checkMutationQuota(topic string, partitions int) error {
 }
 
 // lastOfEachType keeps the last component of each entity type, because Kafka reads an entity as a map.
-func lastOfEachType(parts []kmsg.AlterClientQuotasRequestEntryEntity) (entity []kmsg.AlterClientQuotasRequestEntryEntity) {
+func lastOfEachType(
+	parts []kmsg.AlterClientQuotasRequestEntryEntity,
+) (entity []kmsg.AlterClientQuotasRequestEntryEntity) {
 	places := map[string]int{}
 	for _, part := range parts {
 		if i, again := places[part.Type]; again {
@@ -182,7 +184,8 @@ func quotaKeys(entity []metadata.QuotaEntity) (map[string]quotaKind, error) {
 		return clientQuotaKeys, nil
 	case len(entity) > 1:
 		return nil, kafka.Errorf(kerr.InvalidRequest,
-			"Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId") //nolint:misspell // Kafka's message.
+			//nolint:misspell // Kafka's message.
+			"Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId")
 	}
 	if ip := entity[at].Name; ip != nil {
 		// Differs from Kafka: host names are not resolved.

@@ -45,7 +45,9 @@ func (c *Core) AlterPartitionReassignments(_ time.Time, req *kmsg.AlterPartition
 	return Result{Records: records, Response: resp, Atomic: true}.checkRecordLimit()
 }
 
-func (c *Core) reassign(name string, req *kmsg.AlterPartitionAssignmentsRequestTopicPartition, allowChange bool) (metadata.Record, error) {
+func (c *Core) reassign(
+	name string, req *kmsg.AlterPartitionAssignmentsRequestTopicPartition, allowChange bool,
+) (metadata.Record, error) {
 	topic := c.image.Topic(name)
 	if topic == nil {
 		return nil, kafka.Errorf(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", name)
@@ -82,7 +84,8 @@ func (c *Core) changeReassignment(p *partitionChange, target []kafka.NodeID, all
 	}
 	if !allowChange {
 		if current := len(without(p.partition.Replicas, p.partition.RemovingReplicas...)); current != len(target) {
-			return kafka.Errorf(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d", current, len(target))
+			return kafka.Errorf(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d",
+				current, len(target))
 		}
 	}
 	original := without(p.partition.Replicas, p.partition.AddingReplicas...)
@@ -113,10 +116,12 @@ func (c *Core) cancelReassignment(topic *metadata.Topic, p *partitionChange) err
 	if len(p.isr) == 0 {
 		switch {
 		case len(p.replicas) == 0:
-			return kafka.Errorf(kerr.InvalidReplicaAssignment, "Invalid replica assignment: addingReplicas contains all replicas.")
+			return kafka.Errorf(kerr.InvalidReplicaAssignment,
+				"Invalid replica assignment: addingReplicas contains all replicas.")
 		case !unclean:
 			return kafka.Errorf(kerr.InvalidReplicaAssignment,
-				"Unable to revert partition assignment for %s:%d because it would require an unclean leader election.", topic.Name, p.id)
+				"Unable to revert partition assignment for %s:%d because it would require an unclean leader election.",
+				topic.Name, p.id)
 		}
 		if !p.elrEnabled { // With ELR, the ISR stays empty and the most complete replica is elected.
 			p.isr = p.replicas[:1]

@@ -39,9 +39,10 @@ type recovery struct {
 // These are the reasons for which a recovery waits for a broker. They appear in log messages.
 const (
 	waitForReport = "the broker has not reported its log yet"
-	waitForBroker = "the broker is down or fenced, and may have acknowledged records that the other replicas do not have"
-	waitForLog    = "the broker's log is offline, and may have acknowledged records that the other replicas do not have"
-	waitForDisk   = "the broker has lost its log, and no other replica is known to have had all acknowledged records"
+	waitForBroker = "the broker is down or fenced, and may have acknowledged records that the other replicas do " +
+		"not have"
+	waitForLog  = "the broker's log is offline, and may have acknowledged records that the other replicas do not have"
+	waitForDisk = "the broker has lost its log, and no other replica is known to have had all acknowledged records"
 )
 
 // awaitedBroker holds a broker that a recovery is waiting for, and the reason.
@@ -96,7 +97,8 @@ func (r *recovery) safeLeader() (kafka.NodeID, []awaitedBroker) {
 	complete = complete && len(filter(r.replicas, r.isOpen)) >= min(2, len(r.replicas)-1)
 	members := r.members
 	if len(members) == 0 {
-		members = r.replicas // An Apache Kafka controller has cleared the ELR, so any replica may hold committed records.
+		// An Apache Kafka controller has cleared the ELR, so any replica may hold committed records.
+		members = r.replicas
 	}
 	var waits []awaitedBroker
 	for _, id := range r.replicas {

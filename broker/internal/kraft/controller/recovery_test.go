@@ -26,7 +26,12 @@ type outage struct {
 
 func newOutage(t *testing.T, minISR int) *outage {
 	b, partition := withPartition(t, "[1, 2, 3]", fmt.Sprintf(`{"Name": "min.insync.replicas", "Value": "%d"}`, minISR))
-	o := &outage{harness: b, partition: partition, logs: map[int32]logreport.Report{1: {}, 2: {}, 3: {}}, incarnation: 1}
+	o := &outage{
+		harness:     b,
+		partition:   partition,
+		logs:        map[int32]logreport.Report{1: {}, 2: {}, 3: {}},
+		incarnation: 1,
+	}
 	o.sendHeartbeats()
 	return o
 }

@@ -33,10 +33,19 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 		Fenced:              true,
 	}
 	for _, l := range req.Listeners {
-		record.Endpoints = append(record.Endpoints, metadata.Endpoint{Name: l.Name, Host: l.Host, Port: l.Port, SecurityProtocol: l.SecurityProtocol})
+		record.Endpoints = append(record.Endpoints, metadata.Endpoint{
+			Name:             l.Name,
+			Host:             l.Host,
+			Port:             l.Port,
+			SecurityProtocol: l.SecurityProtocol,
+		})
 	}
 	for _, f := range req.Features {
-		record.Features = append(record.Features, metadata.FeatureRange{Name: f.Name, Min: f.MinSupportedVersion, Max: f.MaxSupportedVersion})
+		record.Features = append(record.Features, metadata.FeatureRange{
+			Name: f.Name,
+			Min:  f.MinSupportedVersion,
+			Max:  f.MaxSupportedVersion,
+		})
 	}
 	if err := checkProtocols(record.Endpoints); err != nil {
 		return Result{Err: err}
@@ -78,13 +87,17 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 func (c *Core) checkRegistration(now time.Time, req *kmsg.BrokerRegistrationRequest, existing *metadata.Broker) error {
 	switch {
 	case req.ClusterID != c.options.ClusterID:
-		return kafka.Errorf(kerr.InconsistentClusterID, "Expected cluster ID %s, but got cluster ID %s", c.options.ClusterID, req.ClusterID)
+		return kafka.Errorf(kerr.InconsistentClusterID, "Expected cluster ID %s, but got cluster ID %s",
+			c.options.ClusterID, req.ClusterID)
 	case existing != nil && existing.IncarnationID != req.IncarnationID && c.hasSession(existing, now):
-		return kafka.Errorf(kerr.DuplicateBrokerRegistration, "Another broker is registered with that broker id. If the broker "+
-			"was recently restarted this should self-resolve once the heartbeat manager expires the broker's session.")
+		return kafka.Errorf(kerr.DuplicateBrokerRegistration,
+			"Another broker is registered with that broker id. If the broker "+
+				"was recently restarted this should self-resolve once the heartbeat manager expires the broker's "+
+				"session.")
 	case req.IsMigratingZkBroker:
 		return kafka.Errorf(kerr.BrokerIDNotRegistered, "Controller does not support registering ZK brokers.")
-	case slices.ContainsFunc(req.Listeners, func(l kmsg.BrokerRegistrationRequestListener) bool { return l.Name == "" }):
+	case slices.ContainsFunc(req.Listeners,
+		func(l kmsg.BrokerRegistrationRequestListener) bool { return l.Name == "" }):
 		return kafka.Errorf(kerr.InvalidRegistration, "Broker listeners must be named.")
 	}
 	if err := c.checkDirectories(req); err != nil {
@@ -127,7 +140,8 @@ func (c *Core) checkDirectories(req *kmsg.BrokerRegistrationRequest) error {
 		}
 		for _, dir := range other.Directories {
 			if seen[dir] {
-				return kafka.Errorf(kerr.InvalidRegistration, "Broker %d is already registered with directory %v", other.ID, dir)
+				return kafka.Errorf(kerr.InvalidRegistration, "Broker %d is already registered with directory %v",
+					other.ID, dir)
 			}
 		}
 	}
@@ -151,7 +165,8 @@ func (c *Core) checkFeatures(req *kmsg.BrokerRegistrationRequest) error {
 		}
 	}
 	if _, ok := ranges[metadata.FeatureMetadataVersion]; !ok {
-		return kafka.Errorf(kerr.InvalidRegistration, "Request features do not contain '%s'", metadata.FeatureMetadataVersion)
+		return kafka.Errorf(kerr.InvalidRegistration, "Request features do not contain '%s'",
+			metadata.FeatureMetadataVersion)
 	}
 	for name, level := range c.image.Features() {
 		if _, ok := ranges[name]; ok {
@@ -172,8 +187,9 @@ func checkFeature(f metadata.FeatureRange, finalized int16) error {
 		// The level of kraft.version is in the control records of the log, not in the metadata.
 		return nil
 	}
-	return kafka.Errorf(kerr.UnsupportedVersion, "Unable to register because the broker does not support finalized version %d of %s. "+
-		"The broker wants a version between %d and %d, inclusive.", finalized, f.Name, f.Min, f.Max)
+	return kafka.Errorf(kerr.UnsupportedVersion,
+		"Unable to register because the broker does not support finalized version %d of %s. "+
+			"The broker wants a version between %d and %d, inclusive.", finalized, f.Name, f.Min, f.Max)
 }
 
 // UnregisterBroker permanently removes a broker. It returns BROKER_ID_NOT_REGISTERED for an unknown broker.
@@ -184,7 +200,8 @@ func (c *Core) UnregisterBroker(_ time.Time, req *kmsg.UnregisterBrokerRequest) 
 	}
 	unregister := &metadata.UnregisterBrokerRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}
 	// Partitions without a leader stop waiting for the broker.
-	records := c.withRecords(unregister).partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: b.ID},
+	records := c.withRecords(unregister).partitionChanges(
+		leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: b.ID},
 		func(p *metadata.Partition) bool { return inISROrELR(b.ID)(p) || p.Leader == kafka.NoNode })
 	records = append(records, unregister)
 	delete(c.brokers, b.ID)
@@ -199,20 +216,30 @@ func (c *Core) UnregisterBroker(_ time.Time, req *kmsg.UnregisterBrokerRequest) 
 // metadata.version 3.7-IV0, and INVALID_REGISTRATION for an unknown security protocol.
 func (c *Core) RegisterController(_ time.Time, req *kmsg.ControllerRegistrationRequest) Result {
 	if !c.metadataVersion().ControllerRegistrationSupported() {
-		return reject(kerr.UnsupportedVersion, "The current MetadataVersion is too old to support controller registrations.")
+		return reject(kerr.UnsupportedVersion,
+			"The current MetadataVersion is too old to support controller registrations.")
 	}
 	record := &metadata.RegisterControllerRecord{
 		ControllerID:  kafka.NodeID(req.ControllerID),
 		IncarnationID: req.IncarnationID,
 	}
 	for _, l := range req.Listeners {
-		record.Endpoints = append(record.Endpoints, metadata.Endpoint{Name: l.Name, Host: l.Host, Port: l.Port, SecurityProtocol: l.SecurityProtocol})
+		record.Endpoints = append(record.Endpoints, metadata.Endpoint{
+			Name:             l.Name,
+			Host:             l.Host,
+			Port:             l.Port,
+			SecurityProtocol: l.SecurityProtocol,
+		})
 	}
 	if err := checkProtocols(record.Endpoints); err != nil {
 		return Result{Err: err}
 	}
 	for _, f := range req.Features {
-		record.Features = append(record.Features, metadata.FeatureRange{Name: f.Name, Min: f.MinSupportedVersion, Max: f.MaxSupportedVersion})
+		record.Features = append(record.Features, metadata.FeatureRange{
+			Name: f.Name,
+			Min:  f.MinSupportedVersion,
+			Max:  f.MaxSupportedVersion,
+		})
 	}
 	resp := kmsg.NewPtrControllerRegistrationResponse()
 	// Apache Kafka sends an empty message instead of null.

@@ -29,7 +29,8 @@ func (c *Core) AlterUserScramCredentials(now time.Time, req *kmsg.AlterUserSCRAM
 		switch earlier, again := errs[user]; {
 		case earlier != nil:
 		case again:
-			errs[user] = kafka.Errorf(kerr.DuplicateResource, "A user credential cannot be altered twice in the same request")
+			errs[user] = kafka.Errorf(kerr.DuplicateResource,
+				"A user credential cannot be altered twice in the same request")
 		case c.metadataVersion() < metadata.MetadataVersion35IV2:
 			errs[user] = kafka.Errorf(kerr.UnsupportedVersion, "The current metadata.version does not support SCRAM")
 		default:
@@ -52,7 +53,11 @@ func (c *Core) AlterUserScramCredentials(now time.Time, req *kmsg.AlterUserSCRAM
 	deleted := map[string]bool{}
 	for _, user := range slices.Sorted(maps.Keys(errs)) {
 		err := errs[user]
-		resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: user, ErrorCode: protocol.Code(err), ErrorMessage: protocol.Message(err)})
+		resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{
+			User:         user,
+			ErrorCode:    protocol.Code(err),
+			ErrorMessage: protocol.Message(err),
+		})
 		if err != nil {
 			continue
 		}
@@ -91,11 +96,17 @@ func ScramRecord(u *kmsg.AlterUserSCRAMCredentialsRequestUpsertion) (metadata.Re
 	case len(u.SaltedPassword) == 0:
 		return nil, kafka.Errorf(kerr.UnacceptableCredential, "Salted password must not be empty")
 	case len(u.Name)+len(u.Salt) > maxCredentialBytes:
-		return nil, kafka.Errorf(kerr.UnacceptableCredential, "Username and salt must not have more than %d bytes", maxCredentialBytes)
+		return nil, kafka.Errorf(kerr.UnacceptableCredential, "Username and salt must not have more than %d bytes",
+			maxCredentialBytes)
 	}
 	c := scram.Mechanism(u.Mechanism).Credential(u.SaltedPassword, bytes.Clone(u.Salt), u.Iterations)
 	return &metadata.UserScramCredentialRecord{
-		Name: u.Name, Mechanism: u.Mechanism, Salt: c.Salt, StoredKey: c.StoredKey, ServerKey: c.ServerKey, Iterations: c.Iterations,
+		Name:       u.Name,
+		Mechanism:  u.Mechanism,
+		Salt:       c.Salt,
+		StoredKey:  c.StoredKey,
+		ServerKey:  c.ServerKey,
+		Iterations: c.Iterations,
 	}, nil
 }
 

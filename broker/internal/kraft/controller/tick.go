@@ -82,7 +82,8 @@ func (c *Core) nextTick() time.Time {
 
 // balanceLeaders moves the leadership of each partition to its preferred replica if that replica is in sync.
 func (c *Core) balanceLeaders() []metadata.Record {
-	return c.electLeadersWhere(func(_ *metadata.Topic, p *metadata.Partition) bool { return !p.HasPreferredLeader() }, electPreferred)
+	return c.electLeadersWhere(func(_ *metadata.Topic, p *metadata.Partition) bool { return !p.HasPreferredLeader() },
+		electPreferred)
 }
 
 // electUncleanLeaders elects the most complete live replica for each leaderless partition whose topic allows unclean
@@ -93,7 +94,9 @@ func (c *Core) electUncleanLeaders() []metadata.Record {
 	}, electUnclean)
 }
 
-func (c *Core) electLeadersWhere(affected func(*metadata.Topic, *metadata.Partition) bool, kind electionPolicy) []metadata.Record {
+func (c *Core) electLeadersWhere(
+	affected func(*metadata.Topic, *metadata.Partition) bool, kind electionPolicy,
+) []metadata.Record {
 	var records []metadata.Record
 	for topic := range c.image.Topics() {
 		for id, partition := range topic.Partitions() {

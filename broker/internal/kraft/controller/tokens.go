@@ -36,7 +36,9 @@ const deletedUserBlockTime = 5 * time.Minute
 
 // TokenOwner returns the owner of the requested token, and a response in which the owner and the requester are filled
 // in.
-func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) (string, *kmsg.CreateDelegationTokenResponse) {
+func TokenOwner(
+	req *kmsg.CreateDelegationTokenRequest, requester string,
+) (string, *kmsg.CreateDelegationTokenResponse) {
 	owner := requester
 	if name := req.OwnerPrincipalName; name != nil && *name != "" {
 		owner = *cmp.Or(req.OwnerPrincipalType, new("User")) + ":" + *name
@@ -49,7 +51,8 @@ func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) (strin
 
 // CheckRenewers returns INVALID_PRINCIPAL_TYPE unless all renewers are of the type User.
 func CheckRenewers(req *kmsg.CreateDelegationTokenRequest) error {
-	if slices.ContainsFunc(req.Renewers, func(r kmsg.CreateDelegationTokenRequestRenewer) bool { return r.PrincipalType != "User" }) {
+	if slices.ContainsFunc(req.Renewers,
+		func(r kmsg.CreateDelegationTokenRequestRenewer) bool { return r.PrincipalType != "User" }) {
 		return kerr.InvalidPrincipalType
 	}
 	return nil
@@ -60,8 +63,12 @@ func (c *Core) CreateDelegationToken(now time.Time, requester string, req *kmsg.
 	settings := c.options.Config.Broker.DelegationTokens
 	owner, resp := TokenOwner(req, requester)
 	t := &metadata.DelegationTokenRecord{
-		Owner: owner, Requester: requester, Renewers: []string{}, TokenID: c.options.NewUUID().String(),
-		IssueTimestamp: now.UnixMilli(), MaxTimestamp: millisAfter(now, clampPeriod(req.MaxLifetimeMillis, settings.MaxLifetimeMs)),
+		Owner:          owner,
+		Requester:      requester,
+		Renewers:       []string{},
+		TokenID:        c.options.NewUUID().String(),
+		IssueTimestamp: now.UnixMilli(),
+		MaxTimestamp:   millisAfter(now, clampPeriod(req.MaxLifetimeMillis, settings.MaxLifetimeMs)),
 	}
 	t.ExpirationTimestamp = min(t.MaxTimestamp, millisAfter(now, settings.ExpiryTimeMs))
 	for _, r := range req.Renewers {
@@ -92,7 +99,8 @@ func (c *Core) RenewDelegationToken(now time.Time, principal string, req *kmsg.R
 	if err != nil {
 		return Result{Response: resp}
 	}
-	t = withExpiry(*t, millisAfter(now, clampPeriod(req.RenewTimeMillis, c.options.Config.Broker.DelegationTokens.ExpiryTimeMs)))
+	t = withExpiry(*t,
+		millisAfter(now, clampPeriod(req.RenewTimeMillis, c.options.Config.Broker.DelegationTokens.ExpiryTimeMs)))
 	resp.ExpiryTimestamp = t.ExpirationTimestamp
 	return Result{Response: resp, Records: []metadata.Record{t}}
 }
@@ -116,7 +124,10 @@ func (c *Core) ExpireDelegationToken(now time.Time, principal string, req *kmsg.
 	}
 	if req.ExpiryPeriodMillis < 0 {
 		resp.ExpiryTimestamp = now.UnixMilli()
-		return Result{Response: resp, Records: []metadata.Record{&metadata.RemoveDelegationTokenRecord{TokenID: t.TokenID}}}
+		return Result{
+			Response: resp,
+			Records:  []metadata.Record{&metadata.RemoveDelegationTokenRecord{TokenID: t.TokenID}},
+		}
 	}
 	expiryMs := millisAfter(now, req.ExpiryPeriodMillis)
 	if checkRenewer(t, principal) != nil { // Only the owner and the renewers may extend a token.
@@ -188,7 +199,8 @@ func (c *Core) checkTokenBounds(t *metadata.DelegationTokenRecord) error {
 			n++
 		}
 	}
-	if n >= maxTokensPerRequester || len(t.Owner)+len(t.Requester)+len(strings.Join(t.Renewers, "")) > maxTokenNameBytes {
+	if n >= maxTokensPerRequester ||
+		len(t.Owner)+len(t.Requester)+len(strings.Join(t.Renewers, "")) > maxTokenNameBytes {
 		return kerr.PolicyViolation
 	}
 	return nil

@@ -80,10 +80,13 @@ func (c *Core) updateFeatures(req *kmsg.UpdateFeaturesRequest) ([]metadata.Recor
 	return records, nil
 }
 
-func (c *Core) updateFeature(update *kmsg.UpdateFeaturesRequestFeatureUpdate, proposedVersion metadata.MetadataVersion) (metadata.Record, error) {
+func (c *Core) updateFeature(
+	update *kmsg.UpdateFeaturesRequestFeatureUpdate, proposedVersion metadata.MetadataVersion,
+) (metadata.Record, error) {
 	level := update.MaxVersionLevel
 	invalid := func(reason string) error {
-		return kafka.Errorf(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %s. %s", level, update.Feature, reason)
+		return kafka.Errorf(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %s. %s",
+			level, update.Feature, reason)
 	}
 	if update.UpgradeType < upgradeOnly || update.UpgradeType > unsafeDowngrade {
 		return nil, invalid("The controller does not support the given upgrade type.")
@@ -97,14 +100,16 @@ func (c *Core) updateFeature(update *kmsg.UpdateFeaturesRequestFeatureUpdate, pr
 	current := c.finalizedLevel(update.Feature)
 	switch {
 	case level < current && update.UpgradeType == upgradeOnly:
-		return nil, invalid("Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.")
+		return nil, invalid("Can't downgrade the version of this feature without setting the upgrade type to either " +
+			"safe or unsafe downgrade.")
 	case level > current && update.UpgradeType != upgradeOnly:
 		return nil, invalid("Can't downgrade to a newer version.")
 	case update.Feature == metadata.FeatureMetadataVersion:
 		return c.updateMetadataVersion(metadata.MetadataVersion(level), update.UpgradeType == unsafeDowngrade)
 	case update.Feature == metadata.FeatureKRaftVersion && level > current:
 		// Differs from Kafka: a static quorum (controller.quorum.voters) cannot be upgraded to kraft.version 1.
-		return nil, invalid("These controllers cannot convert a static quorum to a dynamic one yet. Apache Kafka's controllers can do that on the same directories: see docs/ops/migrate.md.")
+		return nil, invalid("These controllers cannot convert a static quorum to a dynamic one yet. " +
+			"Apache Kafka's controllers can do that on the same directories: see docs/ops/migrate.md.")
 	case update.Feature == metadata.FeatureKRaftVersion && level < current:
 		return nil, invalid("Can't downgrade the version of this feature.")
 	case update.Feature == metadata.FeatureKRaftVersion:
@@ -115,14 +120,15 @@ func (c *Core) updateFeature(update *kmsg.UpdateFeaturesRequestFeatureUpdate, pr
 		return nil, invalid("Feature " + update.Feature + " not found.")
 	}
 	if needs := feature.RequiredMetadataVersion(level); level >= 1 && proposedVersion < needs {
-		return nil, invalid(update.Feature + " could not be set to " + strconv.Itoa(int(level)) + " because it depends on " +
+		return nil, invalid(update.Feature + " could not be set to " + strconv.Itoa(int(level)) +
+			" because it depends on " +
 			metadata.FeatureMetadataVersion + " level " + strconv.Itoa(int(needs)))
 	}
 	return &metadata.FeatureLevelRecord{Name: update.Feature, Level: level}, nil
 }
 
-// finalizedLevel returns the current level of a feature. The level of kraft.version comes from the control records of the
-// log and cannot be changed.
+// finalizedLevel returns the current level of a feature. The level of kraft.version comes from the control records of
+// the log and cannot be changed.
 func (c *Core) finalizedLevel(feature string) int16 {
 	if feature == metadata.FeatureKRaftVersion {
 		return c.kraftVersion
@@ -130,7 +136,8 @@ func (c *Core) finalizedLevel(feature string) int16 {
 	return c.image.Feature(feature)
 }
 
-// unsupportedReason returns a message that names a node which does not support the level, or "" if all nodes support it.
+// unsupportedReason returns a message that names a node which does not support the level, or "" if all nodes support
+// it.
 func (c *Core) unsupportedReason(feature string, level int16) string {
 	local, _ := metadata.LookupFeature(feature)
 	own := metadata.FeatureRange{Name: feature, Min: local.Min, Max: local.Max}
@@ -149,7 +156,8 @@ func (c *Core) unsupportedReason(feature string, level int16) string {
 		if controller.ID == c.options.NodeID {
 			continue
 		}
-		reason := checkRange(rangeOf(controller.Features, feature), level, "Controller "+strconv.Itoa(int(controller.ID)))
+		reason := checkRange(rangeOf(controller.Features, feature), level,
+			"Controller "+strconv.Itoa(int(controller.ID)))
 		if reason != "" {
 			return reason
 		}
@@ -189,7 +197,8 @@ func checkRange(f metadata.FeatureRange, level int16, node string) string {
 func (c *Core) updateMetadataVersion(next metadata.MetadataVersion, unsafe bool) (metadata.Record, error) {
 	current := c.metadataVersion()
 	invalid := func(reason string) error {
-		return kafka.Errorf(kerr.InvalidUpdateVersion, "Unsupported metadata.version downgrade from %d to %d. %s", current, next, reason)
+		return kafka.Errorf(kerr.InvalidUpdateVersion, "Unsupported metadata.version downgrade from %d to %d. %s",
+			current, next, reason)
 	}
 	switch {
 	case next < current && current.MetadataChangedSince(next) && unsafe:
@@ -210,7 +219,11 @@ func (c *Core) elrSafetyRecords() []metadata.Record {
 	}
 	for resource, configs := range c.image.Configs() {
 		if _, ok := configs[minInSyncReplicas]; ok && resource.Type == metadata.ResourceBroker && resource.Name != "" {
-			records = append(records, &metadata.ConfigRecord{ResourceType: resource.Type, ResourceName: resource.Name, Name: minInSyncReplicas})
+			records = append(records, &metadata.ConfigRecord{
+				ResourceType: resource.Type,
+				ResourceName: resource.Name,
+				Name:         minInSyncReplicas,
+			})
 		}
 	}
 	return records

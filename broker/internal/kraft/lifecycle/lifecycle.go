@@ -96,7 +96,13 @@ func New(o Options) *Lifecycle {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	l := &Lifecycle{o: o, incarnation: kafka.NewUUID(), fenced: true, wake: make(chan struct{}, 1), heartbeatSem: make(chan struct{}, 1)}
+	l := &Lifecycle{
+		o:            o,
+		incarnation:  kafka.NewUUID(),
+		fenced:       true,
+		wake:         make(chan struct{}, 1),
+		heartbeatSem: make(chan struct{}, 1),
+	}
 	l.epoch.Store(-1)
 	return l
 }
@@ -114,8 +120,8 @@ func (l *Lifecycle) IsFenced() bool {
 	return l.fenced
 }
 
-// LostError returns nil while the registration is valid. After the broker was unregistered or another incarnation took its
-// ID, Lost returns the controller's error. Only a restart registers the broker again.
+// LostError returns nil while the registration is valid. After the broker was unregistered or another incarnation took
+// its ID, Lost returns the controller's error. Only a restart registers the broker again.
 func (l *Lifecycle) LostError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -134,7 +140,8 @@ func (l *Lifecycle) Register(parent context.Context) error {
 		switch {
 		case err == nil:
 			l.epoch.Store(resp.BrokerEpoch)
-			l.o.Logger.Info("Registered broker", "brokerId", int32(l.o.NodeID), "brokerEpoch", resp.BrokerEpoch, "incarnationId", l.incarnation.String())
+			l.o.Logger.Info("Registered broker",
+				"brokerId", int32(l.o.NodeID), "brokerEpoch", resp.BrokerEpoch, "incarnationId", l.incarnation.String())
 			// The broker epoch is at most the offset of the registration record.
 			return l.o.Metadata.WaitOffset(ctx, kafka.Offset(resp.BrokerEpoch))
 		case !isRetriable(err):
@@ -150,8 +157,10 @@ func (l *Lifecycle) Register(parent context.Context) error {
 		case !logged:
 			// Reusing the previous incarnation ID would not help. Apache Kafka's controller accepts it immediately, but
 			// keeps the broker in controlled shutdown, where it gets no new partitions.
-			l.o.Logger.Info("Waiting for the session of the previous broker with this ID to expire", "brokerId", int32(l.o.NodeID), "err", err,
-				"cause", "this node was stopped less than broker.session.timeout.ms ago, or another node has the same node.id")
+			l.o.Logger.Info("Waiting for the session of the previous broker with this ID to expire",
+				"brokerId", int32(l.o.NodeID), "err", err,
+				"cause", "this node was stopped less than broker.session.timeout.ms ago, or another node has the "+
+					"same node.id")
 			logged = true
 		}
 		if pause.For(ctx, retries.Next(retryBackoff)) != nil {
@@ -168,7 +177,9 @@ func (l *Lifecycle) registrationFailure(parent context.Context, lastErr error) e
 	}
 	b := l.o.Metadata.Image().Broker(l.o.NodeID)
 	if b != nil && len(b.Endpoints) > 0 && errors.Is(lastErr, kerr.DuplicateBrokerRegistration) {
-		lastErr = fmt.Errorf("%w The broker at %s, port %d, has this ID: give this node another node.id, and empty its log.dirs", lastErr, b.Endpoints[0].Host, b.Endpoints[0].Port)
+		lastErr = fmt.Errorf(
+			"%w The broker at %s, port %d, has this ID: give this node another node.id, and empty its log.dirs",
+			lastErr, b.Endpoints[0].Host, b.Endpoints[0].Port)
 	}
 	return fmt.Errorf("register broker %d: no success within %v: %w", l.o.NodeID, l.o.RegistrationTimeout, lastErr)
 }
@@ -241,7 +252,8 @@ func (l *Lifecycle) Unfence(ctx context.Context) error {
 		resp, err := l.heartbeat(ctx)
 		switch {
 		case err == nil && !resp.IsFenced:
-			l.o.Logger.Info("The broker has been unfenced", "brokerId", int32(l.o.NodeID), "brokerEpoch", l.epoch.Load())
+			l.o.Logger.Info("The broker has been unfenced",
+				"brokerId", int32(l.o.NodeID), "brokerEpoch", l.epoch.Load())
 			return l.waitUnfenced(ctx)
 		case err == nil && !resp.IsCaughtUp:
 			if err := l.o.Metadata.WaitOffset(ctx, seen+1); err != nil {
@@ -312,9 +324,12 @@ func (l *Lifecycle) Run(ctx context.Context) error {
 }
 
 func (l *Lifecycle) logLost(err error) {
-	l.o.Logger.Error("The broker is no longer registered and does not serve clients", "brokerId", int32(l.o.NodeID), "brokerEpoch", l.epoch.Load(), "err", err,
-		"cause", "it was unregistered (UnregisterBroker) while it was running, or another process with the same node.id has registered",
-		"hint", "restart this node to register it again, or stop it if it should leave the cluster; if two nodes have the same node.id, change one of them")
+	l.o.Logger.Error("The broker is no longer registered and does not serve clients",
+		"brokerId", int32(l.o.NodeID), "brokerEpoch", l.epoch.Load(), "err", err,
+		"cause", "it was unregistered (UnregisterBroker) while it was running, or another process with the same "+
+			"node.id has registered",
+		"hint", "restart this node to register it again, or stop it if it should leave the cluster; "+
+			"if two nodes have the same node.id, change one of them")
 }
 
 // SetOfflineDirs sets the failed log directories and triggers a heartbeat, so that the controller moves the leadership

@@ -42,7 +42,12 @@ func startNode(t *testing.T, fsys *memfs.FS) *node {
 	}
 	q, err := quorum.Open(quorum.Options{
 		FS: fsys, Dir: "/data", NodeID: 1, DirectoryID: directory,
-		Core: controller.New(controller.Options{ClusterID: "cluster", NodeID: 1, Config: static, Logger: slog.New(slog.DiscardHandler)}),
+		Core: controller.New(controller.Options{
+			ClusterID: "cluster",
+			NodeID:    1,
+			Config:    static,
+			Logger:    slog.New(slog.DiscardHandler),
+		}),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -167,7 +172,9 @@ type slowController struct {
 	late atomic.Bool
 }
 
-func (c *slowController) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error) {
+func (c *slowController) BrokerHeartbeat(
+	ctx context.Context, req *kmsg.BrokerHeartbeatRequest,
+) (*kmsg.BrokerHeartbeatResponse, error) {
 	if c.late.CompareAndSwap(false, true) {
 		time.Sleep(time.Millisecond) // In virtual time, this sleeps until all other goroutines are blocked.
 	}
@@ -187,7 +194,8 @@ func TestInFlightHeartbeatDoesNotFenceReadyBroker(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- l.Run(ctx) }()
-		l.SetOfflineDirs([]kafka.UUID{kafka.NewUUID()}) // Trigger a heartbeat during startup, which requests to stay fenced.
+		// Trigger a heartbeat during startup, which requests to stay fenced.
+		l.SetOfflineDirs([]kafka.UUID{kafka.NewUUID()})
 		synctest.Wait()
 		if err := l.Unfence(t.Context()); err != nil {
 			t.Fatal(err)
@@ -242,12 +250,16 @@ type kafkaLikeController struct {
 	lastHeartbeat time.Time
 }
 
-func (c *kafkaLikeController) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error) {
+func (c *kafkaLikeController) BrokerHeartbeat(
+	ctx context.Context, req *kmsg.BrokerHeartbeatRequest,
+) (*kmsg.BrokerHeartbeatResponse, error) {
 	c.lastHeartbeat = time.Now()
 	return c.Controller.BrokerHeartbeat(ctx, req)
 }
 
-func (c *kafkaLikeController) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
+func (c *kafkaLikeController) RegisterBroker(
+	ctx context.Context, req *kmsg.BrokerRegistrationRequest,
+) (*kmsg.BrokerRegistrationResponse, error) {
 	b := c.Image().Broker(kafka.NodeID(req.BrokerID))
 	if b != nil && b.IncarnationID != req.IncarnationID && time.Since(c.lastHeartbeat) < 9*time.Second {
 		return nil, kerr.DuplicateBrokerRegistration
@@ -285,7 +297,8 @@ func TestRegisterWaitsForPreviousSession(t *testing.T) {
 			t.Errorf("the registration took %v, want about one session timeout", took)
 		}
 		if n := strings.Count(log.String(), "Waiting for the session"); n != 1 || restarted.RegistrationError() != nil {
-			t.Errorf("logged the wait %d times with final error %v, want once and nil", n, restarted.RegistrationError())
+			t.Errorf("logged the wait %d times with final error %v, want once and nil",
+				n, restarted.RegistrationError())
 		}
 	})
 }
@@ -293,7 +306,9 @@ func TestRegisterWaitsForPreviousSession(t *testing.T) {
 // unavailableController lets every registration time out.
 type unavailableController struct{ channel.Controller }
 
-func (unavailableController) RegisterBroker(context.Context, *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
+func (unavailableController) RegisterBroker(
+	context.Context, *kmsg.BrokerRegistrationRequest,
+) (*kmsg.BrokerRegistrationResponse, error) {
 	return nil, kerr.RequestTimedOut
 }
 
@@ -427,7 +442,9 @@ type countingController struct {
 	heartbeats atomic.Int64
 }
 
-func (c *countingController) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error) {
+func (c *countingController) BrokerHeartbeat(
+	ctx context.Context, req *kmsg.BrokerHeartbeatRequest,
+) (*kmsg.BrokerHeartbeatResponse, error) {
 	c.heartbeats.Add(1)
 	return c.Controller.BrokerHeartbeat(ctx, req)
 }
@@ -487,7 +504,8 @@ func TestLostRegistrationIsLoggedOnce(t *testing.T) {
 					t.Error(err)
 				}
 				output := log.String()
-				if strings.Count(output, "\n") != 1 || !strings.Contains(output, "level=ERROR") || !strings.Contains(output, "STALE_BROKER_EPOCH") ||
+				if strings.Count(output, "\n") != 1 || !strings.Contains(output, "level=ERROR") ||
+					!strings.Contains(output, "STALE_BROKER_EPOCH") ||
 					!strings.Contains(output, "cause=") || !strings.Contains(output, "hint=") {
 					t.Errorf("unexpected log output:\n%s", output)
 				}

@@ -36,7 +36,12 @@ func (l *Lifecycle) endPreviousSession(ctx context.Context) {
 // copied disk.
 func (l *Lifecycle) isSuccessorOf(b *metadata.Broker) bool {
 	for _, e := range b.Endpoints {
-		if !slices.Contains(l.o.Listeners, Listener{Name: e.Name, Host: e.Host, Port: e.Port, SecurityProtocol: e.SecurityProtocol}) {
+		if !slices.Contains(l.o.Listeners, Listener{
+			Name:             e.Name,
+			Host:             e.Host,
+			Port:             e.Port,
+			SecurityProtocol: e.SecurityProtocol,
+		}) {
 			return false
 		}
 	}

@@ -15,7 +15,9 @@ import (
 // remoteController registers brokers as if they ran in another process than the controller.
 type remoteController struct{ *channel.Local }
 
-func (c remoteController) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
+func (c remoteController) RegisterBroker(
+	ctx context.Context, req *kmsg.BrokerRegistrationRequest,
+) (*kmsg.BrokerRegistrationResponse, error) {
 	return c.RegisterRemoteBroker(ctx, req)
 }
 

@@ -2,9 +2,9 @@ package lifecycle
 
 import "time"
 
-// HasStaleMetadata reports whether this broker has been unable to apply new metadata for a whole session timeout. Such a broker
-// would never learn of partitions that are assigned to it, so it requests to be fenced. It cannot see the fencing
-// either and still considers itself a leader, so it must not serve clients.
+// HasStaleMetadata reports whether this broker has been unable to apply new metadata for a whole session timeout. Such
+// a broker would never learn of partitions that are assigned to it, so it requests to be fenced. It cannot see the
+// fencing either and still considers itself a leader, so it must not serve clients.
 //
 // Differs from Kafka: a Kafka broker exits if it cannot write its metadata log. This broker recovers when it can write
 // again.
@@ -23,7 +23,9 @@ func (l *Lifecycle) checkMetadata() {
 	case l.stalledSince.IsZero():
 		l.stalledSince = time.Now()
 	case time.Since(l.stalledSince) >= l.o.SessionTimeout && !l.stale.Swap(true):
-		l.o.Logger.Error("The broker cannot apply new metadata, and hands its partitions and clients to other brokers until it can", "err", err,
+		l.o.Logger.Error(
+			"The broker cannot apply new metadata, and hands its partitions and clients to other brokers until it can",
+			"err", err,
 			"hint", "if the disk of the metadata log is full, enlarge it or free space on it; no restart is needed")
 	}
 }

@@ -31,11 +31,14 @@ func TestSlowSubscriberGetsMergedDeltas(t *testing.T) {
 		l.Subscribe(func(delta *metadata.Delta, image *metadata.Image) {
 			calls++
 			if delta.Base() != seen {
-				t.Errorf("call %d begins at offset %d, the last one ended at %d", calls, delta.Base().Offset(), seen.Offset())
+				t.Errorf("call %d begins at offset %d, the last one ended at %d",
+					calls, delta.Base().Offset(), seen.Offset())
 			}
 			want := metadata.Diff(seen, image)
-			if got, want := fmt.Sprint(delta.Configs(), len(delta.Topics())), fmt.Sprint(want.Configs(), len(want.Topics())); got != want {
-				t.Errorf("call %d: the delta differs from the diff of the images (%d and %d characters)", calls, len(got), len(want))
+			if got, want := fmt.Sprint(delta.Configs(),
+				len(delta.Topics())), fmt.Sprint(want.Configs(), len(want.Topics())); got != want {
+				t.Errorf("call %d: the delta differs from the diff of the images (%d and %d characters)",
+					calls, len(got), len(want))
 			}
 			seen = image
 			time.Sleep(time.Second)
@@ -45,7 +48,12 @@ func TestSlowSubscriberGetsMergedDeltas(t *testing.T) {
 		go func() { done <- l.Run(ctx) }()
 		random := rand.New(rand.NewPCG(1, 2))
 		for i := range kafka.Offset(500) {
-			r := &metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: fmt.Sprint(random.IntN(1000)), Name: "a", Value: new(fmt.Sprint(i))}
+			r := &metadata.ConfigRecord{
+				ResourceType: metadata.ResourceTopic,
+				ResourceName: fmt.Sprint(random.IntN(1000)),
+				Name:         "a",
+				Value:        new(fmt.Sprint(i)),
+			}
 			if err := l.Commit([]record.Batch{batch(i, r)}); err != nil {
 				t.Fatal(err)
 			}
@@ -67,7 +75,12 @@ func TestSlowSubscriberGetsMergedDeltas(t *testing.T) {
 // The records of a metadata transaction are committed one by one, and become visible only at its end.
 func TestTransactionIsVisibleAtomically(t *testing.T) {
 	l := New()
-	config := &metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "a", Value: new("b")}
+	config := &metadata.ConfigRecord{
+		ResourceType: metadata.ResourceTopic,
+		ResourceName: "t",
+		Name:         "a",
+		Value:        new("b"),
+	}
 	for i, r := range []metadata.Record{&metadata.BeginTransactionRecord{}, config, &metadata.EndTransactionRecord{}} {
 		if n := len(l.Image().Config(metadata.ConfigResource{Type: metadata.ResourceTopic, Name: "t"})); n != 0 {
 			t.Errorf("visible before record %d", i)

@@ -26,7 +26,9 @@ type FailureDetector struct {
 
 // NewFailureDetector returns a detector that watches no process until Follow is called. q is nil on a node without the
 // controller role, and a nil dial means TCP. The caller must close the detector's Watcher.
-func NewFailureDetector(b *config.Broker, q *quorum.Quorum, dial func(ctx context.Context, network, address string) (net.Conn, error)) *FailureDetector {
+func NewFailureDetector(
+	b *config.Broker, q *quorum.Quorum, dial func(ctx context.Context, network, address string) (net.Conn, error),
+) *FailureDetector {
 	d := &FailureDetector{Inbound: channel.NewInbound(b.BrokerSessionTimeout), config: b, quorum: q}
 	d.Watcher = peer.NewWatcher(dial, d.listenerDown)
 	return d

@@ -85,7 +85,8 @@ func DetectCluster(ctx context.Context, o DetectOptions) (Detection, error) {
 			"cluster.id", node.clusterID, "controller", int32(node.id))
 		return Detection{Joins: true, ClusterID: node.clusterID}, nil
 	}
-	return Detection{}, fmt.Errorf("log directory %s has no metadata log, but node %d of the existing cluster %s expects "+
+	return Detection{}, fmt.Errorf("log directory %s has no metadata log, but node %d of the existing cluster %s "+
+		"expects "+
 		"this controller to have one: mount or restore the disk, or add the other controllers to the configuration; "+
 		"if the metadata is permanently lost, run moldau format to create a new cluster",
 		b.MetadataDir, node.id, node.clusterID)
@@ -104,7 +105,8 @@ func detectionTime(static *config.Static) time.Duration {
 	} else {
 		_, port, _ = config.ParseHostPort(b.BootstrapServers[0])
 		host = b.AdvertisedControllerListeners[0].Host
-		wait += 2 * b.ControllerQuorumElectionTimeout // A voter without a leader sends nothing for up to two election timeouts.
+		// A voter without a leader sends nothing for up to two election timeouts.
+		wait += 2 * b.ControllerQuorumElectionTimeout
 	}
 	addr, _ := netip.ParseAddr(host) // A host name yields the zero Addr, which is not a loopback address.
 	if port == 0 || strings.EqualFold(host, "localhost") || addr.IsLoopback() && static.ClusterID == "" {

@@ -54,7 +54,8 @@ func (m *Member) CheckDirectoryID(ctx context.Context) error {
 	if status.Voters[0].ID != m.Config.NodeID || want.IsZero() || want == m.DirectoryID {
 		return nil
 	}
-	return fmt.Errorf("%s has directory.id=%v, but the metadata log lists this controller, its only voter, with %v: set directory.id=%v if the file was changed or damaged",
+	return fmt.Errorf("%s has directory.id=%v, but the metadata log lists this controller, its only voter, with %v: "+
+		"set directory.id=%v if the file was changed or damaged",
 		filepath.Join(m.Config.MetadataDir, checkpoint.MetaPropertiesFile), m.DirectoryID, want, want)
 }
 
@@ -74,7 +75,8 @@ func (m *Member) WatchMajority(ctx context.Context) error {
 			if !errors.Is(err, context.DeadlineExceeded) {
 				break
 			}
-			m.Logger.Warn("Waiting for a majority of the controllers: until then no broker can start, and no partition leader can be replaced",
+			m.Logger.Warn("Waiting for a majority of the controllers: "+
+				"until then no broker can start, and no partition leader can be replaced",
 				"for", time.Since(since).Round(time.Second).String(), "error", m.NoControllerReason(),
 				"hint", "start the other controllers, and check that they can reach each other at these addresses")
 		}
@@ -85,7 +87,9 @@ func (m *Member) WatchMajority(ctx context.Context) error {
 // CancelWithoutLeader returns a copy of ctx that is canceled when the quorum has had no leader for three seconds. When
 // a whole cluster is stopped, the last nodes have no majority, so they must not wait for a controlled shutdown. The
 // caller must call the returned function.
-func CancelWithoutLeader(ctx context.Context, leader func() (kafka.NodeID, kafka.LeaderEpoch)) (context.Context, context.CancelFunc) {
+func CancelWithoutLeader(
+	ctx context.Context, leader func() (kafka.NodeID, kafka.LeaderEpoch),
+) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()

@@ -56,7 +56,8 @@ func (m *Member) WatchForOtherQuorum(ctx context.Context) error {
 		}
 		if time.Since(warned) >= time.Minute && ctx.Err() == nil {
 			warned = time.Now()
-			m.Logger.Warn("A controller sends messages for an earlier disk of this node, but does not lead another quorum",
+			m.Logger.Warn(
+				"A controller sends messages for an earlier disk of this node, but does not lead another quorum",
 				"controller", int32(sender), "address", address,
 				"hint", "if the disk of this node was replaced, this node may have founded a second cluster: stop it; "+
 					"if the other controller is left over from an earlier cluster, stop that controller")
@@ -75,7 +76,8 @@ func isOtherQuorum(resp *kmsg.DescribeQuorumResponse, own []quorum.Voter, b *con
 		return false
 	}
 	voters := resp.Topics[0].Partitions[0].CurrentVoters // Only an active leader lists the voters.
-	var nowMs int64                                      // The leader reports its current time as its own last fetch timestamp.
+	// The leader reports its current time as its own last fetch timestamp.
+	var nowMs int64
 	for _, v := range voters {
 		nowMs = max(nowMs, v.LastFetchTimestamp)
 	}
@@ -103,7 +105,8 @@ func (m *Member) markSecondCluster(leader kafka.NodeID, address string) error {
 		"add %s to controller.quorum.bootstrap.servers, run moldau format --cluster-id %s --no-initial-controllers, "+
 		"and start the node",
 		m.ClusterID, leader, address, address, m.ClusterID)
-	return errors.Join(errors.New(reason), vfs.WriteFileAtomic(m.FS, secondClusterPath(m.Config.MetadataDir), []byte(reason)))
+	return errors.Join(errors.New(reason),
+		vfs.WriteFileAtomic(m.FS, secondClusterPath(m.Config.MetadataDir), []byte(reason)))
 }
 
 // CheckSecondCluster returns an error if WatchForOtherQuorum has stopped this node in an earlier run.

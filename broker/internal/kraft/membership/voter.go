@@ -36,7 +36,8 @@ func (m *Member) MaintainVoter(ctx context.Context) error {
 				err = m.removeStaleVoter(ctx)
 			}
 			if err != nil && ctx.Err() == nil {
-				m.Logger.Info("Cannot change the voters of the quorum yet", "request", kmsg.NameForKey(req.Key()), "error", err)
+				m.Logger.Info("Cannot change the voters of the quorum yet",
+					"request", kmsg.NameForKey(req.Key()), "error", err)
 			}
 		case !upToDate:
 			if err := m.followAsObserver(ctx); err != nil && ctx.Err() == nil {
@@ -59,7 +60,9 @@ func (m *Member) MaintainVoter(ctx context.Context) error {
 func (m *Member) nextVoterChange() (req kmsg.Request, upToDate bool) {
 	b := m.Config
 	voters := m.Quorum.Voters()
-	i := slices.IndexFunc(voters, func(v quorum.Voter) bool { return v.ID == b.NodeID && v.DirectoryID == m.DirectoryID })
+	i := slices.IndexFunc(voters, func(v quorum.Voter) bool {
+		return v.ID == b.NodeID && v.DirectoryID == m.DirectoryID
+	})
 	switch {
 	case i < 0 && b.ControllerQuorumAutoJoinEnable:
 		add := kmsg.NewPtrAddRaftVoterRequest()
@@ -69,7 +72,11 @@ func (m *Member) nextVoterChange() (req kmsg.Request, upToDate bool) {
 		add.TimeoutMillis = int32(b.ControllerQuorumRequestTimeout.Milliseconds())
 		add.AckWhenCommitted = false
 		for _, e := range m.Endpoints {
-			add.Listeners = append(add.Listeners, kmsg.AddRaftVoterRequestListener{Name: e.Name, Host: e.Host, Port: e.Port})
+			add.Listeners = append(add.Listeners, kmsg.AddRaftVoterRequestListener{
+				Name: e.Name,
+				Host: e.Host,
+				Port: e.Port,
+			})
 		}
 		return add, false
 	case i < 0:
@@ -87,7 +94,11 @@ func (m *Member) nextVoterChange() (req kmsg.Request, upToDate bool) {
 	update.KRaftVersionFeature.MinSupportedVersion = voters[i].MinKRaftVersion
 	update.KRaftVersionFeature.MaxSupportedVersion = voters[i].MaxKRaftVersion
 	for _, e := range m.Endpoints {
-		update.Listeners = append(update.Listeners, kmsg.UpdateRaftVoterRequestListener{Name: e.Name, Host: e.Host, Port: e.Port})
+		update.Listeners = append(update.Listeners, kmsg.UpdateRaftVoterRequestListener{
+			Name: e.Name,
+			Host: e.Host,
+			Port: e.Port,
+		})
 	}
 	return update, false
 }
@@ -130,7 +141,8 @@ func (m *Member) followAsObserver(ctx context.Context) error {
 			leader.DirectoryID = v.ReplicaDirectoryID
 		}
 		if v.ReplicaID == int32(b.NodeID) {
-			hint = fmt.Sprintf("a voter has this node.id with another disk; if that disk was replaced, run moldau quorum remove %d, then %s", b.NodeID, hint)
+			hint = fmt.Sprintf("a voter has this node.id with another disk; "+
+				"if that disk was replaced, run moldau quorum remove %d, then %s", b.NodeID, hint)
 		}
 	}
 	for _, node := range resp.Nodes {
@@ -219,7 +231,8 @@ func (m *Member) findLeader(ctx context.Context) (address string, epoch kafka.Le
 		}
 	}
 	if address == "" {
-		return "", 0, fmt.Errorf("none of %v knows a leader: start a majority of the controllers, or correct controller.quorum.bootstrap.servers", candidates)
+		return "", 0, fmt.Errorf("none of %v knows a leader: "+
+			"start a majority of the controllers, or correct controller.quorum.bootstrap.servers", candidates)
 	}
 	return address, epoch, nil
 }

@@ -63,7 +63,8 @@ func CreateDir(fsys vfs.FS, logDir string) (string, error) {
 	if err := fsys.SyncDir(logDir); err != nil {
 		return dir, err
 	}
-	return dir, checkpoint.WritePartitionMetadata(fsys, dir, checkpoint.PartitionMetadata{TopicID: kafka.MetadataTopicID})
+	return dir, checkpoint.WritePartitionMetadata(fsys, dir,
+		checkpoint.PartitionMetadata{TopicID: kafka.MetadataTopicID})
 }
 
 // Open opens the log. Records before recoveryPoint are known to be durable, and records before start may have been
@@ -71,12 +72,24 @@ func CreateDir(fsys vfs.FS, logDir string) (string, error) {
 func Open(o Options, recoveryPoint, start kafka.Offset) (*Log, error) {
 	l := &Log{o: o}
 	log, err := storage.StandaloneOptions{
-		FS: o.FS, Dir: o.Dir, Partition: kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}, Logger: o.Logger, Now: o.Now,
-		RecoveryPoint: recoveryPoint, LogStartOffset: start,
-		MayRoll: l.hasSpace,
+		FS:             o.FS,
+		Dir:            o.Dir,
+		Partition:      kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic},
+		Logger:         o.Logger,
+		Now:            o.Now,
+		RecoveryPoint:  recoveryPoint,
+		LogStartOffset: start,
+		MayRoll:        l.hasSpace,
 		Config: &config.Topic{
-			SegmentBytes: int(o.SegmentBytes), SegmentMs: o.SegmentAge.Milliseconds(), SegmentIndexBytes: 10 << 20, IndexIntervalBytes: 4096,
-			FlushMessages: math.MaxInt64, FlushMs: math.MaxInt64, RetentionBytes: -1, RetentionMs: -1, MaxMessageBytes: MaxBatchBytes,
+			SegmentBytes:       int(o.SegmentBytes),
+			SegmentMs:          o.SegmentAge.Milliseconds(),
+			SegmentIndexBytes:  10 << 20,
+			IndexIntervalBytes: 4096,
+			FlushMessages:      math.MaxInt64,
+			FlushMs:            math.MaxInt64,
+			RetentionBytes:     -1,
+			RetentionMs:        -1,
+			MaxMessageBytes:    MaxBatchBytes,
 		},
 	}.Open()
 	if err != nil {
@@ -131,7 +144,8 @@ func (l *Log) Scan(from, to kafka.Offset, visit func(record.Batch)) error {
 		}
 		for _, b := range batches {
 			if b.BaseOffset() != from {
-				return l.CorruptionError(from, fmt.Errorf("a batch starts at offset %d instead of %d", b.BaseOffset(), from))
+				return l.CorruptionError(from,
+					fmt.Errorf("a batch starts at offset %d instead of %d", b.BaseOffset(), from))
 			}
 			visit(b)
 			from = b.NextOffset()
@@ -186,7 +200,8 @@ func (l *Log) afterTruncate(err error) error {
 		return errors.Join(err, l.Failure())
 	}
 	l.reserve = reserve{}
-	l.MinPriority() // Truncation releases the preallocated disk space. Allocate it again before a partition log takes the space.
+	// Truncation releases the preallocated disk space. Allocate it again before a partition log takes the space.
+	l.MinPriority()
 	return nil
 }
 

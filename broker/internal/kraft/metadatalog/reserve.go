@@ -79,7 +79,8 @@ func (l *Log) MinPriority() Priority {
 	if l.reserve.rejected {
 		p = PriorityGrowth
 	}
-	for err == nil && p < PriorityCritical && left < l.reservedAbove(p) { // After an error, leave it to EnsureSpace to report it.
+	for err == nil && p < PriorityCritical && left < l.reservedAbove(p) {
+		// After an error, leave it to EnsureSpace to report it.
 		p++
 	}
 	return p

@@ -43,7 +43,8 @@ func (s *ClusterIDLookup) ClusterID(ctx context.Context) (string, error) {
 			req.Version, req.EndpointType = req.MaxVersion(), 2 // Endpoint type 2 selects the controllers.
 			resp, err := client.Do(ctx, id, req)
 			if err == nil {
-				described := resp.(*kmsg.DescribeClusterResponse) // The client always returns the response type of the request.
+				// The client always returns the response type of the request.
+				described := resp.(*kmsg.DescribeClusterResponse)
 				if err = kerr.ErrorForCode(described.ErrorCode); err == nil && described.ClusterID != "" {
 					return described.ClusterID, nil
 				}
@@ -54,7 +55,8 @@ func (s *ClusterIDLookup) ClusterID(ctx context.Context) (string, error) {
 		}
 		if !warned && time.Since(began) > noLeaderWarnAfter {
 			warned = true
-			s.o.Logger.Warn("Waiting for a controller to report the ID of the cluster that this node joins", "error", s.LastError())
+			s.o.Logger.Warn("Waiting for a controller to report the ID of the cluster that this node joins",
+				"error", s.LastError())
 		}
 		select {
 		case <-time.After(retryDelay(failures)):

@@ -66,8 +66,15 @@ type receivedFetch struct {
 
 func newTestCluster(t *testing.T) *testCluster {
 	c := &testCluster{
-		t: t, net: simnet.New(), fs: memfs.New(), changed: make(chan struct{}), hint: leaderHint{leader: 1, epoch: 1},
-		highWatermark: -1, image: metadata.EmptyImage(), hintOverrides: map[kafka.NodeID]leaderHint{}, servers: map[kafka.NodeID]func(){},
+		t:             t,
+		net:           simnet.New(),
+		fs:            memfs.New(),
+		changed:       make(chan struct{}),
+		hint:          leaderHint{leader: 1, epoch: 1},
+		highWatermark: -1,
+		image:         metadata.EmptyImage(),
+		hintOverrides: map[kafka.NodeID]leaderHint{},
+		servers:       map[kafka.NodeID]func(){},
 	}
 	if err := c.fs.MkdirAll("/data", 0o755); err != nil {
 		t.Fatal(err)
@@ -78,14 +85,24 @@ func newTestCluster(t *testing.T) *testCluster {
 	voters := record.Voters{}
 	for id := range kafka.NodeID(3) {
 		voters.Voters = append(voters.Voters, record.Voter{
-			ID: id + 1, Endpoints: []record.VoterEndpoint{{Name: "CONTROLLER", Host: fmt.Sprintf("controller-%d", id+1), Port: 9093}}, MaxKRaftVersion: 1,
+			ID: id + 1,
+			Endpoints: []record.VoterEndpoint{{
+				Name: "CONTROLLER",
+				Host: fmt.Sprintf("controller-%d", id+1),
+				Port: 9093,
+			}},
+			MaxKRaftVersion: 1,
 		})
 	}
 	change := record.LeaderChange{LeaderID: 1}
-	c.appendBatch(record.NewControlBatch(0, 1, 1, record.ControlRecord{Type: record.ControlLeaderChange, Value: change.Value()},
+	c.appendBatch(record.NewControlBatch(0, 1, 1,
+		record.ControlRecord{Type: record.ControlLeaderChange, Value: change.Value()},
 		record.ControlRecord{Type: record.ControlKRaftVersion, Value: record.KRaftVersion{Level: 1}.Value()},
 		record.ControlRecord{Type: record.ControlVoters, Value: voters.Value()}))
-	c.append(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, Level: int16(metadata.NewestMetadataVersion)})
+	c.append(&metadata.FeatureLevelRecord{
+		Name:  metadata.FeatureMetadataVersion,
+		Level: int16(metadata.NewestMetadataVersion),
+	})
 	c.commit()
 	return c
 }
@@ -138,7 +155,12 @@ func (c *testCluster) write(topic string) {
 }
 
 func config(topic string) *metadata.ConfigRecord {
-	return &metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: topic, Name: "retention.ms", Value: new("1")}
+	return &metadata.ConfigRecord{
+		ResourceType: metadata.ResourceTopic,
+		ResourceName: topic,
+		Name:         "retention.ms",
+		Value:        new("1"),
+	}
 }
 
 // elect starts a new epoch with the given leader, whose log is truncated to end.
@@ -309,7 +331,9 @@ func (c *testCluster) fetch(ctx context.Context, id kafka.NodeID, req *kmsg.Fetc
 }
 
 // responseLocked returns a controller's response for the partition, and reports whether it has no new data.
-func (c *testCluster) responseLocked(id kafka.NodeID, requested *kmsg.FetchRequestTopicPartition) (p kmsg.FetchResponseTopicPartition, waits bool) {
+func (c *testCluster) responseLocked(
+	id kafka.NodeID, requested *kmsg.FetchRequestTopicPartition,
+) (p kmsg.FetchResponseTopicPartition, waits bool) {
 	hint, own := c.hintOverrides[id]
 	if !own {
 		hint = c.hint
@@ -330,7 +354,10 @@ func (c *testCluster) responseLocked(id kafka.NodeID, requested *kmsg.FetchReque
 		return p, false
 	}
 	p.HighWatermark = int64(c.highWatermark)
-	from := snapshot.ID{Offset: kafka.Offset(requested.FetchOffset), Epoch: kafka.LeaderEpoch(requested.LastFetchedEpoch)}
+	from := snapshot.ID{
+		Offset: kafka.Offset(requested.FetchOffset),
+		Epoch:  kafka.LeaderEpoch(requested.LastFetchedEpoch),
+	}
 	if from.Offset < c.snapshot.Offset {
 		p.SnapshotID.EndOffset = int64(c.snapshot.Offset)
 		p.SnapshotID.Epoch = int32(c.snapshot.Epoch)
@@ -379,9 +406,16 @@ func (c *testCluster) fetchSnapshot(req *kmsg.FetchSnapshotRequest) kmsg.Respons
 
 func (c *testCluster) options() Options {
 	return Options{
-		FS: c.fs, Dir: "/data", NodeID: 9, DirectoryID: kafka.UUID{1: 1, 15: 200}, ClusterID: clusterID, Listener: "CONTROLLER",
-		Bootstrap: []string{"controller-2:9093", "controller-3:9093"}, Dial: c.net.Host("broker").DialContext, FetchSnapshotBytes: 100,
-		Logger: slog.New(slog.NewTextHandler(&c.logs, nil)),
+		FS:                 c.fs,
+		Dir:                "/data",
+		NodeID:             9,
+		DirectoryID:        kafka.UUID{1: 1, 15: 200},
+		ClusterID:          clusterID,
+		Listener:           "CONTROLLER",
+		Bootstrap:          []string{"controller-2:9093", "controller-3:9093"},
+		Dial:               c.net.Host("broker").DialContext,
+		FetchSnapshotBytes: 100,
+		Logger:             slog.New(slog.NewTextHandler(&c.logs, nil)),
 	}
 }
 
@@ -425,7 +459,8 @@ func (r *runningObserver) expect(topics ...string) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := r.Metadata.WaitOffset(ctx, end-1); err != nil {
-		r.c.t.Fatalf("offset %d of %d, %v, %v\n%s", r.Metadata.PublishedOffset(), end-1, r.LeaderError(), err, r.c.logs.String())
+		r.c.t.Fatalf("offset %d of %d, %v, %v\n%s",
+			r.Metadata.PublishedOffset(), end-1, r.LeaderError(), err, r.c.logs.String())
 	}
 	var got []string
 	for resource := range r.Metadata.Image().Configs() {

@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// controllerAddresses tracks the addresses of the controllers. It combines the configuration, the voter set in the log, the
-// controller registrations, and Fetch responses. It is safe for concurrent use.
+// controllerAddresses tracks the addresses of the controllers. It combines the configuration, the voter set in the log,
+// the controller registrations, and Fetch responses. It is safe for concurrent use.
 type controllerAddresses struct {
 	key       string   // The configuration key that lists the controllers, for error messages.
 	bootstrap []string // The bootstrap servers. Their pseudo node IDs count down from firstBootstrap.
@@ -94,7 +94,8 @@ func (c *controllerAddresses) addressLocked(id kafka.NodeID) (string, bool) {
 		if v.ID != id || len(v.Endpoints) == 0 {
 			continue
 		}
-		at := v.Endpoints[max(0, slices.IndexFunc(v.Endpoints, func(e record.VoterEndpoint) bool { return e.Name == c.listener }))]
+		at := v.Endpoints[max(0,
+			slices.IndexFunc(v.Endpoints, func(e record.VoterEndpoint) bool { return e.Name == c.listener }))]
 		return net.JoinHostPort(at.Host, strconv.Itoa(int(at.Port))), true
 	}
 	if registered := c.metadata.Image().Controller(id); registered != nil {
@@ -107,9 +108,9 @@ func (c *controllerAddresses) addressLocked(id kafka.NodeID) (string, bool) {
 	return "", false
 }
 
-// queryTargets returns the nodes to query for the leader: the voters, and the bootstrap servers whose address is not that of a
-// voter. Both sources stay in use, so the configuration finds a controller that has moved, and the log finds a
-// controller that is missing from the configuration.
+// queryTargets returns the nodes to query for the leader: the voters, and the bootstrap servers whose address is not
+// that of a voter. Both sources stay in use, so the configuration finds a controller that has moved, and the log finds
+// a controller that is missing from the configuration.
 func (c *controllerAddresses) queryTargets() []kafka.NodeID {
 	c.mu.Lock()
 	defer c.mu.Unlock()

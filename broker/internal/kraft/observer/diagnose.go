@@ -43,7 +43,8 @@ func causeOf(err error) failureCause {
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
 		return causeDenied
 	case errors.Is(err, sasl.ErrLogin):
-		return causeLogin // Check for a SASL failure first, because it may wrap a network error from a token endpoint or a KDC.
+		// Check for a SASL failure first, because it may wrap a network error from a token endpoint or a KDC.
+		return causeLogin
 	case timeout != nil && timeout.Timeout():
 		return causeUnreachable
 	case errors.Is(err, ssl.ErrHandshake), network != nil && network.Op == "remote error":

@@ -32,8 +32,8 @@ type leaderHint struct {
 type leaderDiscovery struct {
 	leader kafka.NodeID
 	epoch  kafka.LeaderEpoch
-	// leaderTrusted indicates that only the leader is queried. It is cleared when the leader fails a request or no longer
-	// responds as the leader.
+	// leaderTrusted indicates that only the leader is queried. It is cleared when the leader fails a request or no
+	// longer responds as the leader.
 	leaderTrusted bool
 	contacts      map[kafka.NodeID]*controllerState
 	turn          int             // Round-robin counter for the requests to the other controllers.

@@ -10,7 +10,13 @@ import (
 
 // simulateDiscovery runs leader discovery for the given duration against controllers that respond immediately. It
 // returns the times of the requests to each controller.
-func simulateDiscovery(q *leaderDiscovery, from time.Time, spent time.Duration, others []kafka.NodeID, respond func(id kafka.NodeID, at time.Duration) (leaderHint, bool)) map[kafka.NodeID][]time.Duration {
+func simulateDiscovery(
+	q *leaderDiscovery,
+	from time.Time,
+	spent time.Duration,
+	others []kafka.NodeID,
+	respond func(id kafka.NodeID, at time.Duration) (leaderHint, bool),
+) map[kafka.NodeID][]time.Duration {
 	requests := map[kafka.NodeID][]time.Duration{}
 	for now := from; now.Sub(from) < spent; {
 		to, wait := q.nextTarget(now, others)
@@ -40,24 +46,26 @@ func TestDiscoveryLimitsRequestRateWithoutLeader(t *testing.T) {
 	q.nextTarget(start, nil)
 	q.onFailure(start, 1)
 	found := time.Duration(-1)
-	requests := simulateDiscovery(q, start, 3100*time.Millisecond, []kafka.NodeID{1, 2, 3, -2}, func(id kafka.NodeID, at time.Duration) (leaderHint, bool) {
-		switch {
-		case id == 1:
-			return leaderHint{}, false
-		case at < 2*time.Second:
-			return leaderHint{leader: 1, epoch: 7}, true
-		case at < 3*time.Second:
-			return leaderHint{leader: kafka.NoNode, epoch: 8}, true
-		case found < 0:
-			found = at
-		}
-		return leaderHint{leader: 3, epoch: 9, fromLeader: id == 3}, true
-	})
+	requests := simulateDiscovery(q, start, 3100*time.Millisecond, []kafka.NodeID{1, 2, 3, -2},
+		func(id kafka.NodeID, at time.Duration) (leaderHint, bool) {
+			switch {
+			case id == 1:
+				return leaderHint{}, false
+			case at < 2*time.Second:
+				return leaderHint{leader: 1, epoch: 7}, true
+			case at < 3*time.Second:
+				return leaderHint{leader: kafka.NoNode, epoch: 8}, true
+			case found < 0:
+				found = at
+			}
+			return leaderHint{leader: 3, epoch: 9, fromLeader: id == 3}, true
+		})
 	if q.leader != 3 || q.epoch != 9 || !q.leaderTrusted || found > 3*time.Second+maxPause {
 		t.Errorf("discovery ended with %+v after %v", q, found)
 	}
 	before := func(id kafka.NodeID) int {
-		return len(slices.DeleteFunc(slices.Clone(requests[id]), func(at time.Duration) bool { return at >= 3*time.Second }))
+		return len(slices.DeleteFunc(slices.Clone(requests[id]),
+			func(at time.Duration) bool { return at >= 3*time.Second }))
 	}
 	if n := before(2) + before(3) + before(-2); n > 70 || n < 50 {
 		t.Errorf("the other controllers got %d requests in 3 s, want 50 to 70", n)
@@ -74,9 +82,10 @@ func TestUnreachableLeaderIsRetried(t *testing.T) {
 	q := newLeaderDiscovery(1, 7)
 	q.nextTarget(start, nil)
 	q.onFailure(start, 1)
-	requests := simulateDiscovery(q, start, 100*time.Millisecond, []kafka.NodeID{1, 2}, func(id kafka.NodeID, _ time.Duration) (leaderHint, bool) {
-		return leaderHint{leader: 1, epoch: 7, fromLeader: id == 1}, true
-	})
+	requests := simulateDiscovery(q, start, 100*time.Millisecond, []kafka.NodeID{1, 2},
+		func(id kafka.NodeID, _ time.Duration) (leaderHint, bool) {
+			return leaderHint{leader: 1, epoch: 7, fromLeader: id == 1}, true
+		})
 	if !q.leaderTrusted || requests[1][0] != minBackoff {
 		t.Errorf("got requests at %v", requests)
 	}

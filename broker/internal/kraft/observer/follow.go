@@ -116,11 +116,15 @@ func (x *Observer) handleResult(ctx context.Context, a fetchResult) error {
 	}
 	for _, at := range a.resp.Brokers {
 		id := kafka.NodeID(at.NodeID)
-		if at.NodeID == p.CurrentLeader.LeaderID && p.CurrentLeader.LeaderEpoch >= int32(x.discovery.epoch) && x.controllers.learnLeader(id, at.Host, at.Port) {
+		if at.NodeID == p.CurrentLeader.LeaderID && p.CurrentLeader.LeaderEpoch >= int32(x.discovery.epoch) &&
+			x.controllers.learnLeader(id, at.Host, at.Port) {
 			x.discovery.delayNext(time.Now(), id, 0) // The address is new, so clear the back-off.
 		}
 	}
-	hint := leaderHint{kafka.NodeID(p.CurrentLeader.LeaderID), kafka.LeaderEpoch(p.CurrentLeader.LeaderEpoch), p.ErrorCode == 0, a.epoch < x.discovery.epoch}
+	hint := leaderHint{
+		kafka.NodeID(p.CurrentLeader.LeaderID), kafka.LeaderEpoch(p.CurrentLeader.LeaderEpoch), p.ErrorCode == 0,
+		a.epoch < x.discovery.epoch,
+	}
 	if err := x.updateLeader(a.from, hint); err != nil {
 		if vfs.Classify(err) == vfs.Failed {
 			return err
@@ -137,8 +141,12 @@ func (x *Observer) handleResult(ctx context.Context, a fetchResult) error {
 func (x *Observer) applyResponse(ctx context.Context, from kafka.NodeID, p *kmsg.FetchResponseTopicPartition) error {
 	switch {
 	case p.SnapshotID.EndOffset >= 0:
-		x.discovery.stateOf(from).reportedEpoch = kafka.NoLeaderEpoch // The next fetch must not wait, so that the high watermark arrives immediately.
-		return x.install(ctx, from, snapshot.ID{Offset: kafka.Offset(p.SnapshotID.EndOffset), Epoch: kafka.LeaderEpoch(p.SnapshotID.Epoch)})
+		// The next fetch must not wait, so that the high watermark arrives immediately.
+		x.discovery.stateOf(from).reportedEpoch = kafka.NoLeaderEpoch
+		return x.install(ctx, from, snapshot.ID{
+			Offset: kafka.Offset(p.SnapshotID.EndOffset),
+			Epoch:  kafka.LeaderEpoch(p.SnapshotID.Epoch),
+		})
 	case p.DivergingEpoch.EndOffset >= 0:
 		return x.truncate(kafka.LeaderEpoch(p.DivergingEpoch.Epoch), kafka.Offset(p.DivergingEpoch.EndOffset))
 	}
@@ -150,7 +158,8 @@ func (x *Observer) applyResponse(ctx context.Context, from kafka.NodeID, p *kmsg
 		return err
 	}
 	if x.log.LogEndOffset() == end && x.applied.Offset == applied {
-		x.discovery.delayNext(time.Now(), from, minPause) // The leader should have delayed an empty response. Avoid a busy loop if it did not.
+		// The leader should have delayed an empty response. Avoid a busy loop if it did not.
+		x.discovery.delayNext(time.Now(), from, minPause)
 	}
 	return nil
 }
@@ -166,7 +175,8 @@ func (x *Observer) handleApplyError(ctx context.Context, from kafka.NodeID, err 
 	case errors.As(err, &fatal), x.log.Failure() != nil:
 		return errors.Join(err, x.log.Failure())
 	case ctx.Err() == nil:
-		x.o.Logger.Warn("Following the metadata log failed, trying again", "from", int32(from), "offset", int64(x.log.LogEndOffset()), "err", err)
+		x.o.Logger.Warn("Following the metadata log failed, trying again",
+			"from", int32(from), "offset", int64(x.log.LogEndOffset()), "err", err)
 		x.discovery.delayNext(time.Now(), from, retryDelay(x.applyFailures))
 		x.applyFailures++
 		x.gauges.stalled.Store(new(err))
@@ -214,7 +224,8 @@ func (x *Observer) updateLeader(from kafka.NodeID, hint leaderHint) error {
 	}
 	// Persist the epoch before appending its records. If this node becomes a voter later, its log must not contain an
 	// epoch that its quorum state does not know.
-	err := quorum.SaveLeader(x.o.FS, x.dir, x.discovery.leader, x.discovery.epoch, x.applied.KRaftVersion, x.controllers.voterList())
+	err := quorum.SaveLeader(x.o.FS, x.dir, x.discovery.leader, x.discovery.epoch, x.applied.KRaftVersion,
+		x.controllers.voterList())
 	if err != nil {
 		return fmt.Errorf("write %s: %w", quorum.StateFile, err)
 	}
@@ -234,7 +245,8 @@ func (x *Observer) publishLeader() {
 		x.gauges.epoch.Store(int32(x.discovery.epoch))
 		x.gauges.leader.Store(int32(leader))
 		if leader != kafka.NoNode {
-			x.o.Logger.Info("Following the leader of the metadata quorum", "leader", int32(leader), "leaderEpoch", int32(x.discovery.epoch))
+			x.o.Logger.Info("Following the leader of the metadata quorum",
+				"leader", int32(leader), "leaderEpoch", int32(x.discovery.epoch))
 		}
 	}
 	now := time.Now()
@@ -246,7 +258,8 @@ func (x *Observer) publishLeader() {
 		x.leaderLoss = leaderLoss{now, now.Add(noLeaderWarnAfter)}
 	case leader == kafka.NoNode && now.After(x.leaderLoss.nextWarning):
 		x.leaderLoss.nextWarning = now.Add(noLeaderWarnEvery)
-		x.o.Logger.Warn("No active controller is reachable: this broker's metadata may be stale, and cluster metadata cannot be changed",
+		x.o.Logger.Warn("No active controller is reachable: "+
+			"this broker's metadata may be stale, and cluster metadata cannot be changed",
 			"for", now.Sub(x.leaderLoss.since).Round(time.Second).String(), "err", x.controllers.diagnose())
 	}
 }
@@ -263,13 +276,16 @@ func (x *Observer) truncate(epoch kafka.LeaderEpoch, end kafka.Offset) error {
 	if end >= x.log.LogEndOffset() {
 		return fmt.Errorf("the leader's log diverges at offset %d, at or after the end of the local log", end)
 	}
-	x.o.Logger.Info("Truncating the metadata log to that of the leader", "offset", int64(end), "leaderEpoch", int32(x.discovery.epoch))
+	x.o.Logger.Info("Truncating the metadata log to that of the leader",
+		"offset", int64(end), "leaderEpoch", int32(x.discovery.epoch))
 	return x.log.TruncateTo(end)
 }
 
 // lostMetadataError returns the fatal error for controllers that no longer have records which they had committed.
 func (x *Observer) lostMetadataError(end kafka.Offset) error {
-	return fatalf("the controllers' metadata log agrees with this broker's only up to offset %d, but all records up to %d were committed: the controllers have lost metadata, or were restored from an older backup. If their current state is correct, move the directory %s away and restart this broker", end, x.applied.Offset, x.dir)
+	return fatalf("the controllers' metadata log agrees with this broker's only up to offset %d, but all records up "+
+		"to %d were committed: the controllers have lost metadata, or were restored from an older backup. If their "+
+		"current state is correct, move the directory %s away and restart this broker", end, x.applied.Offset, x.dir)
 }
 
 // append appends batches from the leader to the log. The last batch may be incomplete, and is then fetched again.
@@ -278,7 +294,8 @@ func (x *Observer) append(batches []byte) error {
 		return nil
 	}
 	if first := record.Batch(batches); len(batches) >= record.HeaderSize && first.BaseOffset() != x.log.LogEndOffset() {
-		return fmt.Errorf("the leader has sent the records from offset %d instead of %d", first.BaseOffset(), x.log.LogEndOffset())
+		return fmt.Errorf("the leader has sent the records from offset %d instead of %d",
+			first.BaseOffset(), x.log.LogEndOffset())
 	}
 	if err := x.log.EnsureSpace(int64(len(batches)), metadatalog.PriorityCritical); err != nil {
 		return err

@@ -19,7 +19,9 @@ func (x *Observer) install(ctx context.Context, from kafka.NodeID, id snapshot.I
 	if id.Offset < x.applied.Offset {
 		return x.lostMetadataError(id.Offset)
 	}
-	s, err := x.Snapshots.Receive(ctx, id, func(ctx context.Context, w io.Writer) error { return x.fetchSnapshot(ctx, from, id, w) })
+	s, err := x.Snapshots.Receive(ctx, id, func(ctx context.Context, w io.Writer) error {
+		return x.fetchSnapshot(ctx, from, id, w)
+	})
 	if err != nil {
 		return err
 	}
@@ -47,7 +49,8 @@ func (x *Observer) fetchSnapshot(ctx context.Context, from kafka.NodeID, id snap
 			return fmt.Errorf("fetch snapshot %s: %w", id.Name(), err)
 		}
 		if p.Position != position || len(p.Bytes) == 0 {
-			return fmt.Errorf("fetch snapshot %s: received %d bytes at position %d, but requested position %d", id.Name(), len(p.Bytes), p.Position, position)
+			return fmt.Errorf("fetch snapshot %s: received %d bytes at position %d, but requested position %d",
+				id.Name(), len(p.Bytes), p.Position, position)
 		}
 		if _, err := w.Write(p.Bytes); err != nil {
 			return err
@@ -57,7 +60,9 @@ func (x *Observer) fetchSnapshot(ctx context.Context, from kafka.NodeID, id snap
 	return nil
 }
 
-func (x *Observer) fetchChunk(ctx context.Context, from kafka.NodeID, id snapshot.ID, position int64) (*kmsg.FetchSnapshotResponseTopicPartition, error) {
+func (x *Observer) fetchChunk(
+	ctx context.Context, from kafka.NodeID, id snapshot.ID, position int64,
+) (*kmsg.FetchSnapshotResponseTopicPartition, error) {
 	p := kmsg.NewFetchSnapshotRequestTopicPartition()
 	p.CurrentLeaderEpoch = int32(x.discovery.epoch)
 	p.Position = position

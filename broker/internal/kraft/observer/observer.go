@@ -69,7 +69,8 @@ func Open(o Options) (*Observer, error) {
 		}
 		err = fmt.Errorf("open the metadata log in %s: %w", x.dir, err)
 		if corrupt := (*segment.CorruptError)(nil); errors.As(err, &corrupt) {
-			err = fmt.Errorf("%w. The controllers have a complete copy: move the directory away, and this broker will fetch the log again", err)
+			err = fmt.Errorf("%w. The controllers have a complete copy: "+
+				"move the directory away, and this broker will fetch the log again", err)
 		}
 		return nil, err
 	}
@@ -84,11 +85,24 @@ func (x *Observer) open() (err error) {
 	if err != nil {
 		return err
 	}
-	options := metadatalog.Options{FS: x.o.FS, Dir: x.dir, SegmentBytes: x.o.SegmentBytes, SegmentAge: x.o.SegmentAge, Logger: x.o.Logger, Now: time.Now}
+	options := metadatalog.Options{
+		FS:           x.o.FS,
+		Dir:          x.dir,
+		SegmentBytes: x.o.SegmentBytes,
+		SegmentAge:   x.o.SegmentAge,
+		Logger:       x.o.Logger,
+		Now:          time.Now,
+	}
 	options.Partitions = func() int { return x.Metadata.Image().NumPartitions() }
 	snapshots, newest, image, err := snapshot.Open(snapshot.Options{
-		FS: x.o.FS, Dir: x.dir, Logger: x.o.Logger, Now: time.Now, Bytes: x.o.SnapshotBytes, Interval: x.o.SnapshotInterval,
-		RetentionBytes: x.o.RetentionBytes, Retention: x.o.Retention,
+		FS:             x.o.FS,
+		Dir:            x.dir,
+		Logger:         x.o.Logger,
+		Now:            time.Now,
+		Bytes:          x.o.SnapshotBytes,
+		Interval:       x.o.SnapshotInterval,
+		RetentionBytes: x.o.RetentionBytes,
+		Retention:      x.o.Retention,
 	}, func(id snapshot.ID) error { return metadatalog.Reset(options, id.Offset) })
 	if err != nil {
 		return err
@@ -118,8 +132,14 @@ func (x *Observer) open() (err error) {
 	x.gauges.leader.Store(int32(kafka.NoNode))
 	x.gauges.epoch.Store(int32(x.discovery.epoch))
 	x.client = peer.New(peer.Options{
-		ClientID: fmt.Sprintf("raft-client-%d", x.o.NodeID), ClusterID: x.o.ClusterID, Address: x.controllers.address, Dial: x.o.Dial, SASL: x.o.SASL,
-		RequestTimeout: x.o.RequestTimeout, SetupTimeout: x.o.RequestTimeout, SetupTimeoutMax: x.o.RequestTimeout,
+		ClientID:        fmt.Sprintf("raft-client-%d", x.o.NodeID),
+		ClusterID:       x.o.ClusterID,
+		Address:         x.controllers.address,
+		Dial:            x.o.Dial,
+		SASL:            x.o.SASL,
+		RequestTimeout:  x.o.RequestTimeout,
+		SetupTimeout:    x.o.RequestTimeout,
+		SetupTimeoutMax: x.o.RequestTimeout,
 	})
 	return nil
 }

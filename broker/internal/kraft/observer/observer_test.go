@@ -53,7 +53,8 @@ func TestObserverAppliesOnlyCommittedRecords(t *testing.T) {
 		}
 		leader, epoch := x.Leader()
 		if leader != 1 || epoch != 1 || x.KRaftVersion() != 1 || len(x.Voters()) != 3 || x.LeaderError() != nil {
-			t.Errorf("leader %d of epoch %d, kraft.version %d, %d voters, %v", leader, epoch, x.KRaftVersion(), len(x.Voters()), x.LeaderError())
+			t.Errorf("leader %d of epoch %d, kraft.version %d, %d voters, %v",
+				leader, epoch, x.KRaftVersion(), len(x.Voters()), x.LeaderError())
 		}
 	})
 }
@@ -198,7 +199,8 @@ func TestObserverStopsIfControllersLostMetadata(t *testing.T) {
 		c.elect(2, 5)
 		c.write("c")
 		err := <-x.done
-		if err == nil || !strings.Contains(err.Error(), "agrees with this broker's only up to offset 5, but all records up to 6 were committed") || !strings.Contains(err.Error(), partitionDir) {
+		if err == nil || !strings.Contains(err.Error(), "agrees with this broker's only up to offset 5, but all "+
+			"records up to 6 were committed") || !strings.Contains(err.Error(), partitionDir) {
 			t.Errorf("Run returned %v", err)
 		}
 		if err := x.Close(); err != nil {
@@ -314,8 +316,13 @@ func TestFetchRequestsMatchApacheKafka(t *testing.T) {
 			t.Fatal(err)
 		}
 		x, err := Open(Options{
-			FS: fsys, Dir: "/data", NodeID: 7, ClusterID: "MoldauWireCapture00001", Listener: "CONTROLLER", Bootstrap: []string{"localhost:52301"},
-			Dial: network.Host("localhost").DialContext,
+			FS:        fsys,
+			Dir:       "/data",
+			NodeID:    7,
+			ClusterID: "MoldauWireCapture00001",
+			Listener:  "CONTROLLER",
+			Bootstrap: []string{"localhost:52301"},
+			Dial:      network.Host("localhost").DialContext,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -364,7 +371,11 @@ func TestElectionOnAFullDiskWaitsForSpace(t *testing.T) {
 		x := c.observe(o)
 		defer x.stop()
 		x.expect("a")
-		full := disk.Inject(faultfs.Fault{Path: partitionDir + "/" + quorum.StateFile + "*", Kinds: []faultfs.Kind{faultfs.Write}, Err: syscall.ENOSPC})
+		full := disk.Inject(faultfs.Fault{
+			Path:  partitionDir + "/" + quorum.StateFile + "*",
+			Kinds: []faultfs.Kind{faultfs.Write},
+			Err:   syscall.ENOSPC,
+		})
 		end := x.log.LogEndOffset()
 		c.elect(2, end)
 		c.write("b")

@@ -68,7 +68,8 @@ func (q *Quorum) completeCommitted() {
 // activate makes an elected leader the active controller once the first entry of its epoch is committed. All earlier
 // records are then committed too, and are in the image.
 func (q *Quorum) activate() error {
-	if !q.elected || q.active || q.applied.index() < q.activateAt || q.node.BasicStatus().RaftState != raft.StateLeader {
+	if !q.elected || q.active || q.applied.index() < q.activateAt ||
+		q.node.BasicStatus().RaftState != raft.StateLeader {
 		return nil // The node may have lost its leadership while its disk was full.
 	}
 	q.core().Load(q.Metadata.Image())

@@ -15,7 +15,9 @@ func BenchmarkDo(b *testing.B) {
 			dir := b.TempDir()
 			o := testOptions(b, vfs.Default)
 			o.Dir = dir
-			err := Format(o.FS, dir, FormatOptions{Records: o.Bootstrap, Voters: []Voter{StandaloneVoter(1, testDirectory)}}, o.withDefaults().Now())
+			err := Format(o.FS, dir,
+				FormatOptions{Records: o.Bootstrap, Voters: []Voter{StandaloneVoter(1, testDirectory)}},
+				o.withDefaults().Now())
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -76,8 +76,8 @@ func (q *Quorum) changeVoters(ctx context.Context, begin func(op *operation)) er
 	return err
 }
 
-// pendingJoin is a controller that is being added to the voter set. Raft replicates the log to it as a learner, which only the
-// leader knows about.
+// pendingJoin is a controller that is being added to the voter set. Raft replicates the log to it as a learner, which
+// only the leader knows about.
 type pendingJoin struct {
 	voter Voter
 	op    *operation
@@ -104,20 +104,23 @@ func (q *Quorum) removeVoter(op *operation, id kafka.NodeID, directory kafka.UUI
 	switch {
 	case err != nil:
 	case !ok || v.DirectoryID != directory:
-		err = kafka.Errorf(kerr.VoterNotFound, "Cannot remove voter %d with directory id %v: it is not a voter.", id, directory)
+		err = kafka.Errorf(kerr.VoterNotFound, "Cannot remove voter %d with directory id %v: it is not a voter.",
+			id, directory)
 	case len(q.conf.voters) == 1:
 		err = kafka.Errorf(kerr.InvalidRequest, "Cannot remove voter %d: it is the only voter.", id)
 	case raftIDOf(v) == q.id:
 		q.transferLeadership(func() {
 			if q.elected {
-				op.finish(nil, kafka.Errorf(kerr.RequestTimedOut, "Cannot remove voter %d: it is the leader, and no other voter took over the leadership.", id))
+				op.finish(nil, kafka.Errorf(kerr.RequestTimedOut,
+					"Cannot remove voter %d: it is the leader, and no other voter took over the leadership.", id))
 			} else {
 				op.finish(nil, errNotController(q.leadership.leader))
 			}
 		})
 		return
 	default:
-		err = q.proposeVoters(op, slices.DeleteFunc(slices.Clone(q.conf.voters), func(v Voter) bool { return v.ID == id }))
+		err = q.proposeVoters(op,
+			slices.DeleteFunc(slices.Clone(q.conf.voters), func(v Voter) bool { return v.ID == id }))
 	}
 	if err != nil {
 		op.finish(nil, err)
@@ -130,7 +133,8 @@ func (q *Quorum) updateVoter(op *operation, voter Voter) {
 	switch {
 	case err != nil:
 	case !ok || known.DirectoryID != voter.DirectoryID:
-		err = kafka.Errorf(kerr.VoterNotFound, "Cannot update voter %d with directory id %v: it is not a voter.", voter.ID, voter.DirectoryID)
+		err = kafka.Errorf(kerr.VoterNotFound, "Cannot update voter %d with directory id %v: it is not a voter.",
+			voter.ID, voter.DirectoryID)
 	case !equalVoters(known, voter):
 		updated := slices.Clone(q.conf.voters)
 		updated[slices.IndexFunc(updated, func(v Voter) bool { return v.ID == voter.ID })] = voter
@@ -148,7 +152,8 @@ func (q *Quorum) checkVoterChange() error {
 	case !q.canExecute():
 		return errNotController(q.leadership.leader)
 	case q.conf.kraftVersion < 1:
-		return kafka.Errorf(kerr.UnsupportedVersion, "Changing the voters requires kraft.version 1, but it is %d.", q.conf.kraftVersion)
+		return kafka.Errorf(kerr.UnsupportedVersion, "Changing the voters requires kraft.version 1, but it is %d.",
+			q.conf.kraftVersion)
 	case q.joining != nil || q.conf.offset >= q.applied.offset:
 		return kafka.Errorf(kerr.RequestTimedOut, "Another change of the voters is in progress.")
 	}
@@ -187,7 +192,10 @@ func (q *Quorum) announceVoters() error {
 		return nil
 	}
 	b := record.NewControlBatch(q.proposedEnd, q.leadership.epoch, q.o.Now().UnixMilli(),
-		record.ControlRecord{Type: record.ControlKRaftVersion, Value: record.KRaftVersion{Level: q.conf.kraftVersion}.Value()},
+		record.ControlRecord{
+			Type:  record.ControlKRaftVersion,
+			Value: record.KRaftVersion{Level: q.conf.kraftVersion}.Value(),
+		},
 		record.ControlRecord{Type: record.ControlVoters, Value: (&record.Voters{Voters: updated}).Value()})
 	return q.proposeBatch(b)
 }
@@ -226,7 +234,9 @@ func (q *Quorum) endJoin() {
 
 // applyChange adds or removes one node in raft's configuration.
 func (q *Quorum) applyChange(kind raftpb.ConfChangeType, id uint64) {
-	q.node.ApplyConfChange(&raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: kind.Enum(), NodeId: new(id)}}})
+	q.node.ApplyConfChange(&raftpb.ConfChangeV2{
+		Changes: []*raftpb.ConfChangeSingle{{Type: kind.Enum(), NodeId: new(id)}},
+	})
 }
 
 // reconfigure updates raft's configuration to the latest voter set in the log, whether or not it is committed, as in
@@ -246,6 +256,7 @@ func (q *Quorum) reconfigure() {
 	}
 	q.setConf(next)
 	if len(added)+len(removed) > 0 {
-		q.logger.Info("The voters of the metadata quorum have changed", "voters", len(next.voters), "offset", int64(next.offset))
+		q.logger.Info("The voters of the metadata quorum have changed",
+			"voters", len(next.voters), "offset", int64(next.offset))
 	}
 }

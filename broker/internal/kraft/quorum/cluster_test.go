@@ -182,7 +182,12 @@ func TestLostLeadershipFailsUncommittedOperations(t *testing.T) {
 	if other == n {
 		other = s.nodes[2]
 	}
-	n.q.step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(other.q.id), To: new(n.q.id), Term: new(uint64(100))})
+	n.q.step(&raftpb.Message{
+		Type: raftpb.MsgHeartbeat.Enum(),
+		From: new(other.q.id),
+		To:   new(n.q.id),
+		Term: new(uint64(100)),
+	})
 	s.runPendingWork(n)
 	select {
 	case <-op.done:
@@ -276,8 +281,14 @@ func TestVoterWithNewDiskCatchesUp(t *testing.T) {
 				t.Fatal(err)
 			}
 			q := start(t, Options{
-				FS: fsys, Dir: testDir, NodeID: id, DirectoryID: kafka.NewUUID(), Core: testCore(t, id), Voters: simVoters(),
-				Bootstrap: metadata.BootstrapRecords(metadata.NewestMetadataVersion), Transport: n,
+				FS:          fsys,
+				Dir:         testDir,
+				NodeID:      id,
+				DirectoryID: kafka.NewUUID(),
+				Core:        testCore(t, id),
+				Voters:      simVoters(),
+				Bootstrap:   metadata.BootstrapRecords(metadata.NewestMetadataVersion),
+				Transport:   n,
 			})
 			n.set(id, q)
 			return q
@@ -304,7 +315,8 @@ func TestVoterWithNewDiskCatchesUp(t *testing.T) {
 			if err == nil {
 				break
 			}
-			if !errors.Is(err, kerr.NotController) { // NOT_CONTROLLER is expected from a leader that has just transferred its leadership.
+			if !errors.Is(err, kerr.NotController) {
+				// NOT_CONTROLLER is expected from a leader that has just transferred its leadership.
 				t.Fatal(err)
 			}
 			time.Sleep(time.Millisecond)

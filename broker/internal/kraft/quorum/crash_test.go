@@ -57,7 +57,8 @@ func (q *steppedQuorum) do(op Operation) error {
 	case <-o.done:
 		return o.err
 	default:
-		return fmt.Errorf("the operation is still pending: active %v tail %d applied %+v log %+v until %d waiting %d", q.active, q.proposedEnd, q.applied, q.log.end, o.commitOffset, len(q.waiting))
+		return fmt.Errorf("the operation is still pending: active %v tail %d applied %+v log %+v until %d waiting %d",
+			q.active, q.proposedEnd, q.applied, q.log.end, o.commitOffset, len(q.waiting))
 	}
 }
 
@@ -120,7 +121,11 @@ func TestAcknowledgedOperationsSurviveCrashes(t *testing.T) {
 		if random.IntN(2) == 0 {
 			writeUnsynced(t, q)
 		}
-		fsys = fsys.CrashClone(memfs.CrashOptions{Seed: random.Uint64(), KeepPercent: random.IntN(101), TearPercent: random.IntN(101)})
+		fsys = fsys.CrashClone(memfs.CrashOptions{
+			Seed:        random.Uint64(),
+			KeepPercent: random.IntN(101),
+			TearPercent: random.IntN(101),
+		})
 	}
 	if len(acked) == 0 {
 		t.Fatal("nothing was acknowledged")
@@ -209,7 +214,8 @@ func TestNothingIsAcknowledgedAfterFailedSync(t *testing.T) {
 		t.Fatalf("err %v", err)
 	}
 	injected.Remove()
-	again := record.NewControlBatch(q.log.end.offset, q.log.end.epoch, 1, record.ControlRecord{Type: record.ControlSnapshotFooter})
+	again := record.NewControlBatch(q.log.end.offset, q.log.end.epoch, 1,
+		record.ControlRecord{Type: record.ControlSnapshotFooter})
 	if err := q.log.append(t.Context(), []record.Batch{again}); !errors.Is(err, failure) {
 		t.Fatalf("append after a failed fsync: %v", err)
 	}
@@ -346,14 +352,28 @@ func TestOverwrittenVotersRecordTakesEffect(t *testing.T) {
 	o.DirectoryID, o.Transport = voters[0].DirectoryID, recordingTransport{sent: new([]*raftpb.Message)}
 	q := open(t, o)
 	lead := func(leader Voter, epoch kafka.LeaderEpoch, joined kafka.NodeID) {
-		message := &raftpb.Message{Type: raftpb.MsgApp.Enum(), To: new(q.id), From: new(raftIDOf(leader)), Term: new(uint64(epoch)), Index: new(uint64(0)), LogTerm: new(uint64(0))}
+		message := &raftpb.Message{
+			Type:    raftpb.MsgApp.Enum(),
+			To:      new(q.id),
+			From:    new(raftIDOf(leader)),
+			Term:    new(uint64(epoch)),
+			Index:   new(uint64(0)),
+			LogTerm: new(uint64(0)),
+		}
 		records := [][]record.ControlRecord{
 			{{Type: record.ControlLeaderChange, Value: (&record.LeaderChange{LeaderID: leader.ID}).Value()}},
-			{{Type: record.ControlVoters, Value: (&record.Voters{Voters: append(simVoters(), simVoter(joined, 0))}).Value()}},
+			{{
+				Type:  record.ControlVoters,
+				Value: (&record.Voters{Voters: append(simVoters(), simVoter(joined, 0))}).Value(),
+			}},
 		}
 		for i, r := range records {
 			b := record.NewControlBatch(kafka.Offset(i), epoch, 1, r...)
-			message.Entries = append(message.Entries, &raftpb.Entry{Index: new(uint64(i + 1)), Term: new(uint64(epoch)), Data: b})
+			message.Entries = append(message.Entries, &raftpb.Entry{
+				Index: new(uint64(i + 1)),
+				Term:  new(uint64(epoch)),
+				Data:  b,
+			})
 		}
 		q.step(message)
 		if err := q.processReady(t.Context()); err != nil {

@@ -95,7 +95,8 @@ func TestCorruptedFilesLoseNoMetadata(t *testing.T) {
 				// Corrupt only segments, snapshots and quorum-state, because all other files can be rebuilt.
 				ext := filepath.Ext(n)
 				if (ext == ".log" || ext == snapshot.Suffix || n == StateFile) && !bytes.Equal(data, after[n]) {
-					t.Errorf("%s %s: the failed start changed %s from %d to %d bytes", name, desc, n, len(data), len(after[n]))
+					t.Errorf("%s %s: the failed start changed %s from %d to %d bytes",
+						name, desc, n, len(data), len(after[n]))
 				}
 			}
 			return

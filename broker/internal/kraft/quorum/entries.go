@@ -29,7 +29,11 @@ func isFiller(e *raftpb.Entry) bool { return len(e.GetData()) == fillerSize }
 func appendEntries(entries []*raftpb.Entry, b record.Batch) []*raftpb.Entry {
 	data := []byte(b)
 	for offset := b.BaseOffset(); offset < b.NextOffset(); offset++ {
-		entries = append(entries, &raftpb.Entry{Index: new(uint64(offset) + 1), Term: new(uint64(b.LeaderEpoch())), Data: data})
+		entries = append(entries, &raftpb.Entry{
+			Index: new(uint64(offset) + 1),
+			Term:  new(uint64(b.LeaderEpoch())),
+			Data:  data,
+		})
 		data = data[:fillerSize]
 	}
 	return entries

@@ -32,15 +32,18 @@ func (q *Quorum) failOver(gone kafka.NodeID) {
 	status := q.node.BasicStatus()
 	epoch := kafka.LeaderEpoch(status.HardState.GetTerm())
 	if nodeOf(status.Lead) == gone {
-		q.logger.Info("The leader of the metadata quorum is down, electing a new leader", "leader", int32(gone), "leaderEpoch", int32(epoch))
-		_ = q.node.ForgetLeader() // Otherwise raft rejects votes until the election timeout. A local message cannot fail.
+		q.logger.Info("The leader of the metadata quorum is down, electing a new leader",
+			"leader", int32(gone), "leaderEpoch", int32(epoch))
+		// Otherwise raft rejects votes until the election timeout. A local message cannot fail.
+		_ = q.node.ForgetLeader()
 		q.failover = fastFailover{deadLeader: gone, epoch: epoch, began: q.o.Now()}
 		status = q.node.BasicStatus()
 	}
 	// A higher epoch means that a voter has already requested votes. If that election fails, raft's own timeout takes
 	// over.
 	s := q.failover
-	electing := status.Lead == raft.None && s.deadLeader == gone && s.epoch == epoch && status.RaftState != raft.StateCandidate
+	electing := status.Lead == raft.None && s.deadLeader == gone && s.epoch == epoch &&
+		status.RaftState != raft.StateCandidate
 	rank := q.campaignRank(gone)
 	if !electing || rank < 0 || q.o.Now().Sub(s.began) < time.Duration(rank)*campaignStagger {
 		return

@@ -128,7 +128,8 @@ func (q *Quorum) read(f *FetchResult, o FetchOptions) {
 	q.fullDisks.record(o.Node, o.MinPriority)
 	q.observers.recordFetch(o.Node, o.DirectoryID, o.Offset, f.HighWatermark, q.o.Now())
 	oldest, newest := q.Snapshots.Oldest(), q.Snapshots.Newest().ID
-	if newest != snapshot.Bootstrap && (o.Offset == 0 || o.Offset < f.LogStartOffset || o.LastFetchedEpoch < oldest.Epoch) {
+	if newest != snapshot.Bootstrap &&
+		(o.Offset == 0 || o.Offset < f.LogStartOffset || o.LastFetchedEpoch < oldest.Epoch) {
 		f.Snapshot = &newest
 		return
 	}

@@ -26,21 +26,28 @@ func TestFetchValidatesEpochAndDetectsDivergence(t *testing.T) {
 			records   bool
 			diverging *snapshot.ID
 		}{
-			"stale epoch":              {o: FetchOptions{}, err: kerr.FencedLeaderEpoch},
-			"future epoch":             {o: FetchOptions{Epoch: 2}, err: kerr.UnknownLeaderEpoch},
-			"from the start":           {o: FetchOptions{Epoch: 1}, records: true},
-			"from the middle":          {o: FetchOptions{Epoch: 1, Offset: 3, LastFetchedEpoch: 1}, records: true},
-			"up to date":               {o: FetchOptions{Epoch: 1, Offset: end, LastFetchedEpoch: 1, HighWatermark: end}},
-			"beyond the end":           {o: FetchOptions{Epoch: 1, Offset: end + 5, LastFetchedEpoch: 1}, diverging: &snapshot.ID{Offset: end, Epoch: 1}},
+			"stale epoch":     {o: FetchOptions{}, err: kerr.FencedLeaderEpoch},
+			"future epoch":    {o: FetchOptions{Epoch: 2}, err: kerr.UnknownLeaderEpoch},
+			"from the start":  {o: FetchOptions{Epoch: 1}, records: true},
+			"from the middle": {o: FetchOptions{Epoch: 1, Offset: 3, LastFetchedEpoch: 1}, records: true},
+			"up to date": {
+				o: FetchOptions{Epoch: 1, Offset: end, LastFetchedEpoch: 1, HighWatermark: end},
+			},
+			"beyond the end": {
+				o:         FetchOptions{Epoch: 1, Offset: end + 5, LastFetchedEpoch: 1},
+				diverging: &snapshot.ID{Offset: end, Epoch: 1},
+			},
 			"older last fetched epoch": {o: FetchOptions{Epoch: 1, Offset: 5}, diverging: &snapshot.ID{}},
 		} {
 			test.o.MaxBytes, test.o.MaxWait = 1<<20, 500*time.Millisecond
 			began := time.Now()
 			f := q.Fetch(t.Context(), test.o)
-			if f.Leader != 1 || f.Epoch != 1 || !errors.Is(f.Err, test.err) || (f.Err == nil) != (test.err == nil) || len(f.Records) > 0 != test.records || f.Snapshot != nil {
+			if f.Leader != 1 || f.Epoch != 1 || !errors.Is(f.Err, test.err) || (f.Err == nil) != (test.err == nil) ||
+				len(f.Records) > 0 != test.records || f.Snapshot != nil {
 				t.Errorf("%s: %+v", name, f)
 			}
-			if (f.Diverging == nil) != (test.diverging == nil) || f.Diverging != nil && *f.Diverging != *test.diverging {
+			if (f.Diverging == nil) != (test.diverging == nil) ||
+				f.Diverging != nil && *f.Diverging != *test.diverging {
 				t.Errorf("%s: diverging at %v, want %v", name, f.Diverging, test.diverging)
 			}
 			if want := end; f.Err == nil && f.HighWatermark != want {
@@ -59,7 +66,14 @@ func TestFetchWaitsForCommit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		q := start(t, testOptions(t, newFormattedFS(t)))
 		mustDo(t, q, setConfig("a", "1"))
-		o := FetchOptions{Epoch: 1, Offset: q.HighWatermark(), LastFetchedEpoch: 1, HighWatermark: q.HighWatermark(), MaxBytes: 1 << 20, MaxWait: time.Minute}
+		o := FetchOptions{
+			Epoch:            1,
+			Offset:           q.HighWatermark(),
+			LastFetchedEpoch: 1,
+			HighWatermark:    q.HighWatermark(),
+			MaxBytes:         1 << 20,
+			MaxWait:          time.Minute,
+		}
 		results := make(chan FetchResult, 1)
 		go func() { results <- q.Fetch(t.Context(), o) }()
 		synctest.Wait()
@@ -67,7 +81,8 @@ func TestFetchWaitsForCommit(t *testing.T) {
 		mustDo(t, q, setConfig("b", "2"))
 		f := <-results
 		b, _, err := record.Read(f.Records)
-		if err != nil || b.BaseOffset() != o.Offset || f.HighWatermark != o.Offset+1 || time.Since(began) > time.Second {
+		if err != nil || b.BaseOffset() != o.Offset || f.HighWatermark != o.Offset+1 ||
+			time.Since(began) > time.Second {
 			t.Errorf("%+v after %v: %v", f, time.Since(began), err)
 		}
 		q.stop(t)
@@ -91,12 +106,22 @@ func TestFetchRedirectsToSnapshot(t *testing.T) {
 			t.Fatal("the start of the log was not deleted")
 		}
 		for _, offset := range []kafka.Offset{0, 1} {
-			f := q.Fetch(t.Context(), FetchOptions{Epoch: 1, Offset: offset, LastFetchedEpoch: min(kafka.LeaderEpoch(offset), 1), MaxBytes: 1 << 20})
+			f := q.Fetch(t.Context(), FetchOptions{
+				Epoch:            1,
+				Offset:           offset,
+				LastFetchedEpoch: min(kafka.LeaderEpoch(offset), 1),
+				MaxBytes:         1 << 20,
+			})
 			if f.Snapshot == nil || *f.Snapshot != newest || len(f.Records) > 0 || f.Err != nil {
 				t.Errorf("offset %d: %+v, want snapshot %v", offset, f, newest)
 			}
 		}
-		f := q.Fetch(t.Context(), FetchOptions{Epoch: 1, Offset: newest.Offset, LastFetchedEpoch: newest.Epoch, MaxBytes: 1 << 20})
+		f := q.Fetch(t.Context(), FetchOptions{
+			Epoch:            1,
+			Offset:           newest.Offset,
+			LastFetchedEpoch: newest.Epoch,
+			MaxBytes:         1 << 20,
+		})
 		if f.Snapshot != nil || f.Diverging != nil || f.Err != nil {
 			t.Errorf("at the end of the snapshot: %+v", f)
 		}

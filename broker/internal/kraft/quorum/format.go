@@ -32,7 +32,13 @@ type FormatOptions struct {
 // StandaloneVoter returns a voter that supports all kraft.version levels of this node, such as the only voter of a
 // standalone quorum.
 func StandaloneVoter(id kafka.NodeID, directory kafka.UUID, endpoints ...Endpoint) Voter {
-	return Voter{ID: id, DirectoryID: directory, Endpoints: endpoints, MinKRaftVersion: minKRaftVersion, MaxKRaftVersion: maxKRaftVersion}
+	return Voter{
+		ID:              id,
+		DirectoryID:     directory,
+		Endpoints:       endpoints,
+		MinKRaftVersion: minKRaftVersion,
+		MaxKRaftVersion: maxKRaftVersion,
+	}
 }
 
 // IsFormatted reports whether a metadata log directory contains a log segment or a snapshot.

@@ -90,7 +90,13 @@ func TestStartOnFullDiskWithoutReserveWaitsForSpace(t *testing.T) {
 }
 
 func removeConfig(*controller.Core, time.Time) controller.Result {
-	return controller.Result{Records: []metadata.Record{&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "a"}}}
+	return controller.Result{
+		Records: []metadata.Record{&metadata.ConfigRecord{
+			ResourceType: metadata.ResourceTopic,
+			ResourceName: "t",
+			Name:         "a",
+		}},
+	}
 }
 
 // fillDisk reduces the capacity of the file system so that no space is free.
@@ -127,7 +133,9 @@ func TestLeaderWithFullDiskTransfersLeadership(t *testing.T) {
 	full := s.leader()
 	fillDisk(t, full.fs)
 	op := &operation{decide: func(c *controller.Core, now time.Time) controller.Result {
-		return controller.Result{Records: slices.Repeat(setConfig("large", string(make([]byte, 30_000)))(c, now).Records, 40)}
+		return controller.Result{
+			Records: slices.Repeat(setConfig("large", string(make([]byte, 30_000)))(c, now).Records, 40),
+		}
 	}, done: make(chan struct{})}
 	if err := full.q.admit(op); err != nil || !errors.Is(op.err, kerr.KafkaStorageError) {
 		t.Fatal(err, op.err)

@@ -82,9 +82,9 @@ func (d *fullDisks) reset() {
 	clear(d.byNode)
 }
 
-// checkDiskSpace returns KAFKA_STORAGE_ERROR if the leader must not append size bytes with priority p. If a majority of the
-// voters has more room than the leader, and room for p, the leader transfers its leadership. Every election uses some
-// of the reserve, so leadership must not rotate among voters whose disks are equally full.
+// checkDiskSpace returns KAFKA_STORAGE_ERROR if the leader must not append size bytes with priority p. If a majority of
+// the voters has more room than the leader, and room for p, the leader transfers its leadership. Every election uses
+// some of the reserve, so leadership must not rotate among voters whose disks are equally full.
 //
 // Differs from Kafka: no NoOp records are written while the disk of any node's metadata log is full.
 func (q *Quorum) checkDiskSpace(size int64, p metadatalog.Priority) error {
@@ -113,8 +113,8 @@ func (q *Quorum) isMember(node kafka.NodeID) bool {
 	return votes || q.Metadata.Image().Broker(node) != nil
 }
 
-// followersByDiskSpace counts the other voters that are alive and have disk space for records of priority p, and lists the
-// voters that have reported no space for them.
+// followersByDiskSpace counts the other voters that are alive and have disk space for records of priority p, and lists
+// the voters that have reported no space for them.
 func (q *Quorum) followersByDiskSpace(p metadatalog.Priority) (withRoom int, full []kafka.NodeID) {
 	for _, v := range q.conf.voters {
 		switch id := raftIDOf(v); {
@@ -160,7 +160,8 @@ func recordPriority(r metadata.Record) metadatalog.Priority {
 			return metadatalog.PriorityGrowth
 		}
 		return metadatalog.PriorityCritical
-	case *metadata.RemoveTopicRecord, *metadata.AbortTransactionRecord: // A new leader may have to abort a transaction first.
+	case *metadata.RemoveTopicRecord, *metadata.AbortTransactionRecord:
+		// A new leader may have to abort a transaction first.
 		return metadatalog.PriorityCritical
 	}
 	return metadatalog.PriorityUpkeep

@@ -148,7 +148,8 @@ func TestOpensDirectoryWrittenByKafka(t *testing.T) {
 				}
 			}
 			if q.leadership.epoch != 2 || q.applied.offset != before.offset+1 {
-				t.Errorf("epoch %d, offset %d; want 2 and one record after %d", q.leadership.epoch, q.applied.offset, before.offset)
+				t.Errorf("epoch %d, offset %d; want 2 and one record after %d",
+					q.leadership.epoch, q.applied.offset, before.offset)
 			}
 			if err := q.do(setConfig("a", "1")); err != nil {
 				t.Fatal(err)

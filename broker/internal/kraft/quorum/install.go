@@ -21,8 +21,8 @@ type fetchedSnapshot struct {
 	image  *metadata.Image
 }
 
-// receiveSnapshots fetches the snapshot that each MsgSnap names, and then passes the message to raft. Further snapshot messages
-// may be dropped meanwhile, because the leader resends them.
+// receiveSnapshots fetches the snapshot that each MsgSnap names, and then passes the message to raft. Further snapshot
+// messages may be dropped meanwhile, because the leader resends them.
 func (q *Quorum) receiveSnapshots(ctx context.Context) error {
 	for {
 		select {
@@ -40,17 +40,20 @@ func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 		return
 	}
 	if id.Offset <= q.HighWatermark() { // The snapshot was installed meanwhile, or the log has caught up.
-		q.runOnLoop(ctx, func() { q.step(m) }) // Pass the message to raft anyway, so that raft reports this node's log position to the leader.
+		// Pass the message to raft anyway, so that raft reports this node's log position to the leader.
+		q.runOnLoop(ctx, func() { q.step(m) })
 		return
 	}
 	o, err := q.readFetchedSnapshot(ctx, id, m)
 	if err != nil {
-		q.logger.Warn("Fetching a metadata snapshot failed", "snapshot", id.Name(), "from", int32(nodeOf(m.GetFrom())), "err", err)
+		q.logger.Warn("Fetching a metadata snapshot failed",
+			"snapshot", id.Name(), "from", int32(nodeOf(m.GetFrom())), "err", err)
 		return
 	}
 	q.runOnLoop(ctx, func() {
 		if q.blockedWrite != nil {
-			return // Drop this snapshot, because a write that is blocked by a full disk may still need the previous snapshot.
+			// Drop this snapshot, because a write that is blocked by a full disk may still need the previous snapshot.
+			return
 		}
 		// Raft accepts a snapshot only if it lists this node. A joining node is not a voter in it yet, so list the node
 		// as a learner.
@@ -83,7 +86,8 @@ func (q *Quorum) readFetchedSnapshot(ctx context.Context, id snapshot.ID, m *raf
 // installSnapshot replaces the log and the metadata with a snapshot that raft has accepted.
 func (q *Quorum) installSnapshot(accepted *raftpb.Snapshot) error {
 	o := q.offer
-	invariant.Assert(o != nil && o.at.index() == accepted.GetMetadata().GetIndex(), "raft accepted a snapshot that it was not offered")
+	invariant.Assert(o != nil && o.at.index() == accepted.GetMetadata().GetIndex(),
+		"raft accepted a snapshot that it was not offered")
 	voters := q.votersOf(o.header)
 	err := q.Snapshots.Install(o.header, func(snapshot.ID) error { return q.log.resetToSnapshot(o.at, voters) })
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// newKafkaWrittenFS returns a voter's directory as Apache Kafka leaves it. A snapshot covers the first inSnapshot changes,
-// and the log holds the remaining changes up to end. Each change is a batch of ten records.
+// newKafkaWrittenFS returns a voter's directory as Apache Kafka leaves it. A snapshot covers the first inSnapshot
+// changes, and the log holds the remaining changes up to end. Each change is a batch of ten records.
 func newKafkaWrittenFS(t *testing.T, inSnapshot, end kafka.Offset) *memfs.FS {
 	t.Helper()
 	const size, epoch = 10, 3
@@ -39,7 +39,14 @@ func newKafkaWrittenFS(t *testing.T, inSnapshot, end kafka.Offset) *memfs.FS {
 	h := snapshot.Header{ID: snapshot.ID{Offset: inSnapshot * size, Epoch: epoch}, KRaftVersion: 1, Voters: simVoters()}
 	must(err, snapshot.Write(fsys, dir, h, slices.Values(records), time.Now()), SaveLeader(fsys, dir, 3, epoch, 1, nil))
 	o := Options{}.withDefaults()
-	log, err := metadatalog.Open(metadatalog.Options{FS: fsys, Dir: dir, SegmentBytes: o.SegmentBytes, SegmentAge: o.SegmentAge, Logger: o.Logger, Now: o.Now}, h.Offset, h.Offset)
+	log, err := metadatalog.Open(metadatalog.Options{
+		FS:           fsys,
+		Dir:          dir,
+		SegmentBytes: o.SegmentBytes,
+		SegmentAge:   o.SegmentAge,
+		Logger:       o.Logger,
+		Now:          o.Now,
+	}, h.Offset, h.Offset)
 	must(err)
 	for i := inSnapshot; i < end; i++ {
 		batches, err := encodeResult(controller.Result{Records: change(i)}, i*size, epoch, time.Now().UnixMilli())

@@ -45,7 +45,13 @@ func (q *Quorum) Follow(ctx context.Context, leader Voter) {
 
 func (q *Quorum) requestLogFrom(v Voter) {
 	term := q.node.BasicStatus().HardState.GetTerm() + 1
-	q.o.Transport.Send(v, &raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: new(q.id), To: new(raftIDOf(v)), Term: &term, Context: q.o.DirectoryID[:]})
+	q.o.Transport.Send(v, &raftpb.Message{
+		Type:    raftpb.MsgPreVote.Enum(),
+		From:    new(q.id),
+		To:      new(raftIDOf(v)),
+		Term:    &term,
+		Context: q.o.DirectoryID[:],
+	})
 }
 
 // acceptLearner makes the leader replicate the log to the sender of a pre-vote, if the sender is not a voter.

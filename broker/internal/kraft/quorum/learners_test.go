@@ -26,7 +26,8 @@ func TestRemovedVoterKeepsReplicating(t *testing.T) {
 		leader := s.leader()
 		got, _ := removed.q.Leader()
 		if got != leader.id || removed.q.applied != leader.q.applied || len(leader.q.conf.voters) != 2 {
-			t.Fatalf("the removed voter follows %d up to %+v, but leader %d is at %+v", got, removed.q.applied, leader.id, leader.q.applied)
+			t.Fatalf("the removed voter follows %d up to %+v, but leader %d is at %+v",
+				got, removed.q.applied, leader.id, leader.q.applied)
 		}
 	}
 }
@@ -39,10 +40,18 @@ func TestDeposedLeaderAdoptsVoterAddedByNewLeader(t *testing.T) {
 	s.runPendingWork(old)
 	end := old.q.log.end
 	voters := record.Voters{Voters: append(simVoters(), s.nodes[4].voter)}
-	b := record.NewControlBatch(end.offset, end.epoch+1, 1, record.ControlRecord{Type: record.ControlVoters, Value: voters.Value()})
+	b := record.NewControlBatch(end.offset, end.epoch+1, 1, record.ControlRecord{
+		Type:  record.ControlVoters,
+		Value: voters.Value(),
+	})
 	term := new(uint64(end.epoch + 1))
 	old.q.step(&raftpb.Message{
-		Type: raftpb.MsgApp.Enum(), From: new(s.nodes[old.id%3+1].q.id), To: new(old.q.id), Term: term, Index: new(end.index()), LogTerm: new(uint64(end.epoch)),
+		Type:    raftpb.MsgApp.Enum(),
+		From:    new(s.nodes[old.id%3+1].q.id),
+		To:      new(old.q.id),
+		Term:    term,
+		Index:   new(end.index()),
+		LogTerm: new(uint64(end.epoch)),
 		Entries: []*raftpb.Entry{{Index: new(end.index() + 1), Term: term, Data: b}},
 	})
 	s.runPendingWork(old) // runPendingWork also checks that raft's voter set matches the one in the log.

@@ -66,7 +66,9 @@ func openLog(o metadatalog.Options, start kafka.Offset, at logPosition, voters v
 func (l *metadataLog) load(at logPosition, voters voterSet) error {
 	start := l.records.LogStartOffset()
 	if start > at.offset {
-		return l.records.CorruptionError(start, fmt.Errorf("the log starts at offset %d, but the newest valid snapshot ends at %d: records in between are missing", start, at.offset))
+		return l.records.CorruptionError(start, fmt.Errorf(
+			"the log starts at offset %d, but the newest valid snapshot ends at %d: records in between are missing",
+			start, at.offset))
 	}
 	l.reset(at, voters)
 	wrong := kafka.UnknownOffset // Check that epochs never decrease, because the batch checksum does not cover them.
@@ -80,10 +82,12 @@ func (l *metadataLog) load(at logPosition, voters voterSet) error {
 		return err
 	}
 	if wrong >= 0 {
-		return l.records.CorruptionError(wrong, fmt.Errorf("the leader epoch at offset %d is less than the one before", wrong))
+		return l.records.CorruptionError(wrong,
+			fmt.Errorf("the leader epoch at offset %d is less than the one before", wrong))
 	}
 	if l.end.offset != l.records.LogEndOffset() {
-		return l.records.CorruptionError(l.end.offset, fmt.Errorf("the log ends at offset %d, and its last whole batch at %d", l.records.LogEndOffset(), l.end.offset))
+		return l.records.CorruptionError(l.end.offset, fmt.Errorf(
+			"the log ends at offset %d, and its last whole batch at %d", l.records.LogEndOffset(), l.end.offset))
 	}
 	l.records.SetHighWatermark(at.offset)
 	return nil
@@ -105,7 +109,8 @@ func (l *metadataLog) advance(b record.Batch) {
 	}
 	if b.IsControl() {
 		if err := l.voters.apply(b); err != nil {
-			l.options.Logger.Error("Skipping an unreadable control batch of the metadata log", "offset", int64(b.BaseOffset()), "err", err)
+			l.options.Logger.Error("Skipping an unreadable control batch of the metadata log",
+				"offset", int64(b.BaseOffset()), "err", err)
 		}
 	}
 }
@@ -146,7 +151,8 @@ func (l *metadataLog) epochOf(index uint64) (kafka.LeaderEpoch, bool) {
 	return l.epochs[searchPositions(l.epochs, index)].epoch, true
 }
 
-// searchPositions returns the slice index of the last position whose raft index is at most index. Such a position must exist.
+// searchPositions returns the slice index of the last position whose raft index is at most index. Such a position must
+// exist.
 func searchPositions(positions []logPosition, index uint64) int {
 	i := sort.Search(len(positions), func(i int) bool { return positions[i].index() > index }) - 1
 	invariant.Assert(i >= 0, "index %d lies before the log", index)
@@ -156,7 +162,8 @@ func searchPositions(positions []logPosition, index uint64) int {
 // read returns the batches that contain the offsets [from, to), which must lie in [floor, end). It returns fewer
 // batches if they exceed maxBytes, but at least one. The batches are shared and must not be modified.
 func (l *metadataLog) read(from, to kafka.Offset, maxBytes uint64) (found []record.Batch, err error) {
-	invariant.Assert(from >= l.floor.offset && to <= l.end.offset && from < to, "read of [%d, %d) from a log of [%d, %d)", from, to, l.floor.offset, l.end.offset)
+	invariant.Assert(from >= l.floor.offset && to <= l.end.offset && from < to,
+		"read of [%d, %d) from a log of [%d, %d)", from, to, l.floor.offset, l.end.offset)
 	for size := uint64(0); from < to; {
 		batches := l.recent.from(from)
 		if len(batches) == 0 {

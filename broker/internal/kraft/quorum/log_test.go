@@ -45,7 +45,8 @@ func TestLogFindsBatchesByIndex(t *testing.T) {
 			}
 		case p < 70:
 			if l.end.index() > l.floor.index() {
-				from := model[l.end.index()-uint64(random.IntN(int(min(l.end.index()-l.floor.index(), 50))))].BaseOffset()
+				from := model[l.end.index()-
+					uint64(random.IntN(int(min(l.end.index()-l.floor.index(), 50))))].BaseOffset()
 				if err := l.records.Checkpoint(); err != nil {
 					t.Fatal(err)
 				}
@@ -94,7 +95,8 @@ func TestLogFindsBatchesByIndex(t *testing.T) {
 			want := model[index]
 			epoch, ok := l.epochOf(index)
 			if e.GetIndex() != index || !ok || epoch != want.LeaderEpoch() || e.GetTerm() != uint64(epoch) {
-				t.Fatalf("step %d: index %d of epoch %d, want %d of %d", step, e.GetIndex(), epoch, index, want.LeaderEpoch())
+				t.Fatalf("step %d: index %d of epoch %d, want %d of %d",
+					step, e.GetIndex(), epoch, index, want.LeaderEpoch())
 			}
 			first := index == uint64(want.BaseOffset())+1
 			if first == isFiller(e) || first && !bytes.Equal(e.GetData(), want) {

@@ -47,9 +47,10 @@ type leadership struct {
 	idleSince            time.Time
 	transfer             *leadershipTransfer // The leadership transfer in progress, or nil.
 	nextResign           time.Time           // The earliest time at which this node may resign again.
-	nextLogRequest       time.Time           // The earliest time at which this node requests the log again, if it is not a voter.
-	joining              *pendingJoin        // The addition of a voter that is in progress, or nil.
-	failover             fastFailover
+	// The earliest time at which this node requests the log again, if it is not a voter.
+	nextLogRequest time.Time
+	joining        *pendingJoin // The addition of a voter that is in progress, or nil.
+	failover       fastFailover
 	// These maps are keyed by raft ID. lastHeard is when each node last sent a message, caughtUp is when it last had
 	// all committed records, and snapshotsSent is when it was sent a snapshot.
 	lastHeard, caughtUp, snapshotsSent map[uint64]time.Time
@@ -289,7 +290,8 @@ func (q *Quorum) admit(op *operation) error {
 func (q *Quorum) step(m *raftpb.Message) {
 	from := m.GetFrom()
 	if err := q.checkMessage(m); err != nil {
-		q.logger.Warn("Dropping an invalid Raft message", "type", m.GetType().String(), "from", int32(nodeOf(from)), "error", err,
+		q.logger.Warn("Dropping an invalid Raft message",
+			"type", m.GetType().String(), "from", int32(nodeOf(from)), "error", err,
 			"hint", "allow only the nodes of this cluster to reach the controller listener")
 		return
 	}
@@ -302,7 +304,8 @@ func (q *Quorum) step(m *raftpb.Message) {
 	case m.GetType() == raftpb.MsgUnreachable:
 		q.node.ReportUnreachable(from)
 		return
-	case m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() > q.log.end.index() && m.GetTerm() >= q.node.BasicStatus().HardState.GetTerm():
+	case m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() > q.log.end.index() &&
+		m.GetTerm() >= q.node.BasicStatus().HardState.GetTerm():
 		q.reportLostLog(m)
 		return
 	case m.GetType() == raftpb.MsgTransferLeader:

@@ -17,9 +17,16 @@ func (q *Quorum) reportLostLog(m *raftpb.Message) {
 		return
 	}
 	leader := m.GetFrom()
-	q.logger.Warn("This controller has lost records of its metadata log, and will fetch them again after a leader change",
-		"leader", int32(nodeOf(leader)), "logEndOffset", int64(q.log.end.offset), "cause", "its disk was replaced, or its files were deleted or restored from a backup")
-	q.o.Transport.Send(q.voterOf(leader), &raftpb.Message{Type: raftpb.MsgTransferLeader.Enum(), From: new(q.id), To: new(leader), Term: m.Term})
+	q.logger.Warn(
+		"This controller has lost records of its metadata log, and will fetch them again after a leader change",
+		"leader", int32(nodeOf(leader)), "logEndOffset", int64(q.log.end.offset),
+		"cause", "its disk was replaced, or its files were deleted or restored from a backup")
+	q.o.Transport.Send(q.voterOf(leader), &raftpb.Message{
+		Type: raftpb.MsgTransferLeader.Enum(),
+		From: new(q.id),
+		To:   new(leader),
+		Term: m.Term,
+	})
 }
 
 // handleLostLog transfers leadership to a voter other than the one that has lost its log. If there is no majority

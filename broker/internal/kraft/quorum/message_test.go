@@ -25,7 +25,8 @@ func TestQuorumSurvivesInvalidMessages(t *testing.T) {
 			m.Type, m.Term = raftpb.MsgHeartbeat.Enum(), new(uint64(math.MaxInt32))
 		}},
 		"batch at the wrong offset": {false, func(m *raftpb.Message, end logPosition) {
-			b := record.NewControlBatch(end.offset+7, end.epoch, 1, record.ControlRecord{Type: record.ControlLeaderChange})
+			b := record.NewControlBatch(end.offset+7, end.epoch, 1,
+				record.ControlRecord{Type: record.ControlLeaderChange})
 			m.Type, m.Index, m.LogTerm = raftpb.MsgApp.Enum(), new(end.index()), m.Term
 			m.Entries = []*raftpb.Entry{{Index: new(end.index() + 1), Term: m.Term, Data: b}}
 		}},
@@ -34,7 +35,10 @@ func TestQuorumSurvivesInvalidMessages(t *testing.T) {
 		}},
 		"an old snapshot with a new index": {false, func(m *raftpb.Message, end logPosition) {
 			m.Type = raftpb.MsgSnap.Enum()
-			m.Snapshot = &raftpb.Snapshot{Data: encodeSnapshotID(snapshot.ID{Offset: 1}), Metadata: &raftpb.SnapshotMetadata{Index: new(end.index() + 9)}}
+			m.Snapshot = &raftpb.Snapshot{
+				Data:     encodeSnapshotID(snapshot.ID{Offset: 1}),
+				Metadata: &raftpb.SnapshotMetadata{Index: new(end.index() + 9)},
+			}
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -14,7 +14,9 @@ func ReadState(fsys vfs.FS, dir string) (State, error) {
 
 // SaveLeader records the leader and its epoch in the quorum-state file of an observer. If the node was or becomes a
 // voter, the file keeps it from taking part in epochs that have ended.
-func SaveLeader(fsys vfs.FS, dir string, leader kafka.NodeID, epoch kafka.LeaderEpoch, kraftVersion int16, voters []Voter) error {
+func SaveLeader(
+	fsys vfs.FS, dir string, leader kafka.NodeID, epoch kafka.LeaderEpoch, kraftVersion int16, voters []Voter,
+) error {
 	state, err := readQuorumState(fsys, dir)
 	if err != nil {
 		return err

@@ -23,7 +23,9 @@ type observers struct {
 }
 
 // recordFetch records a Fetch by a node that has all records before offset.
-func (o *observers) recordFetch(node kafka.NodeID, directory kafka.UUID, offset, highWatermark kafka.Offset, now time.Time) {
+func (o *observers) recordFetch(
+	node kafka.NodeID, directory kafka.UUID, offset, highWatermark kafka.Offset, now time.Time,
+) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	status, known := o.byNode[node]

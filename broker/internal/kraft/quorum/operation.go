@@ -22,8 +22,8 @@ const maxBatchRecords = 10_000
 // operation is the state of one call of Do.
 type operation struct {
 	decide Operation
-	// claimed is set by the loop when it starts the operation, or by the caller when it stops waiting, whichever happens
-	// first.
+	// claimed is set by the loop when it starts the operation, or by the caller when it stops waiting, whichever
+	// happens first.
 	claimed  atomic.Bool
 	response any
 	err      error
@@ -54,7 +54,9 @@ var ErrTimedOut = kafka.Errorf(kerr.RequestTimedOut, "The controller did not com
 // Do returns NOT_CONTROLLER if another node is active or if this node loses its leadership before the commit. It
 // returns REQUEST_TIMED_OUT if the timeout or ctx expires. In both cases, records that were already written may still
 // be committed. If timeout is 0 or less, only ctx limits the wait.
-func (q *Quorum) Do(ctx context.Context, timeout time.Duration, decide func(c *controller.Core, now time.Time) controller.Result) (any, error) {
+func (q *Quorum) Do(
+	ctx context.Context, timeout time.Duration, decide func(c *controller.Core, now time.Time) controller.Result,
+) (any, error) {
 	if timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timeout)
@@ -128,7 +130,8 @@ func (q *Quorum) execute(op *operation) error {
 	return nil
 }
 
-var errTooLarge = kafka.Errorf(kerr.InvalidRequest, "A metadata record of the operation exceeds the maximum batch size of %d bytes.", maxBatchBytes)
+var errTooLarge = kafka.Errorf(kerr.InvalidRequest,
+	"A metadata record of the operation exceeds the maximum batch size of %d bytes.", maxBatchBytes)
 
 // propose replays a result's records on the core and passes them to raft. After errTooLarge or KAFKA_STORAGE_ERROR,
 // nothing has changed.
@@ -172,7 +175,9 @@ func (q *Quorum) proposeBatch(b record.Batch) error {
 
 // encodeResult encodes the records of a result as batches. Records that do not fit into one batch are split over
 // several. If the result is atomic, they are then wrapped in a metadata transaction (KIP-868).
-func encodeResult(result controller.Result, base kafka.Offset, epoch kafka.LeaderEpoch, nowMs int64) ([]record.Batch, error) {
+func encodeResult(
+	result controller.Result, base kafka.Offset, epoch kafka.LeaderEpoch, nowMs int64,
+) ([]record.Batch, error) {
 	values := make([][]byte, len(result.Records))
 	size := 0
 	for i, r := range result.Records {
@@ -193,7 +198,8 @@ func encodeResult(result controller.Result, base kafka.Offset, epoch kafka.Leade
 		o.LeaderEpoch = epoch
 		b := record.NewBuilder(o)
 		n := 0
-		for n < len(values) && n < maxBatchRecords && (n == 0 || b.Len()+len(values[n])+recordOverhead <= maxBatchBytes) {
+		for n < len(values) && n < maxBatchRecords &&
+			(n == 0 || b.Len()+len(values[n])+recordOverhead <= maxBatchBytes) {
 			b.Append(nowMs, nil, values[n])
 			n++
 		}

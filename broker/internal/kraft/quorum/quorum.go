@@ -62,7 +62,8 @@ type Quorum struct {
 	calls        chan func()
 	stopped      chan struct{}        // Closed when the loop has ended.
 	offered      chan *raftpb.Message // Snapshot messages from the leader. Its capacity is 1.
-	misaddressed chan kafka.NodeID    // The senders of raft messages that were addressed to a previous disk of this node. The channel's capacity is 1.
+	// The senders of raft messages that were addressed to a previous disk of this node. The channel's capacity is 1.
+	misaddressed chan kafka.NodeID
 
 	gauges         gauges
 	stats          stats
@@ -122,7 +123,8 @@ func Open(o Options) (*Quorum, error) {
 		}
 		err = fmt.Errorf("open the metadata log in %s: %w", q.dir, err)
 		if corrupt := (*segment.CorruptError)(nil); errors.As(err, &corrupt) {
-			err = fmt.Errorf("%w. Nothing has been changed, since the records may exist only here: restore the file, or run moldau log repair %s", err, q.dir)
+			err = fmt.Errorf("%w. Nothing has been changed, since the records may exist only here: "+
+				"restore the file, or run moldau log repair %s", err, q.dir)
 		}
 		return nil, err
 	}
@@ -137,11 +139,24 @@ func (q *Quorum) open() error {
 	if q.state, err = readQuorumState(q.o.FS, q.dir); err != nil {
 		return err
 	}
-	options := metadatalog.Options{FS: q.o.FS, Dir: q.dir, SegmentBytes: q.o.SegmentBytes, SegmentAge: q.o.SegmentAge, Logger: q.logger, Now: q.o.Now}
+	options := metadatalog.Options{
+		FS:           q.o.FS,
+		Dir:          q.dir,
+		SegmentBytes: q.o.SegmentBytes,
+		SegmentAge:   q.o.SegmentAge,
+		Logger:       q.logger,
+		Now:          q.o.Now,
+	}
 	options.Partitions = func() int { return q.Metadata.Image().NumPartitions() }
 	snapshots, newest, image, err := snapshot.Open(snapshot.Options{
-		FS: q.o.FS, Dir: q.dir, Logger: q.logger, Now: q.o.Now, Bytes: q.o.SnapshotBytes, Interval: q.o.SnapshotInterval,
-		RetentionBytes: q.o.RetentionBytes, Retention: q.o.Retention,
+		FS:             q.o.FS,
+		Dir:            q.dir,
+		Logger:         q.logger,
+		Now:            q.o.Now,
+		Bytes:          q.o.SnapshotBytes,
+		Interval:       q.o.SnapshotInterval,
+		RetentionBytes: q.o.RetentionBytes,
+		Retention:      q.o.Retention,
 	}, func(id snapshot.ID) error { return metadatalog.Reset(options, id.Offset) })
 	if err != nil {
 		return err
@@ -151,7 +166,9 @@ func (q *Quorum) open() error {
 		return err
 	}
 	if end := q.log.end; q.state.epoch > 0 && end.epoch > q.state.epoch {
-		return q.log.records.CorruptionError(end.offset, fmt.Errorf("the last record has leader epoch %d, but the latest epoch in %s is %d", end.epoch, quorumStateFile, q.state.epoch))
+		return q.log.records.CorruptionError(end.offset, fmt.Errorf(
+			"the last record has leader epoch %d, but the latest epoch in %s is %d",
+			end.epoch, quorumStateFile, q.state.epoch))
 	}
 	q.Snapshots = snapshots
 	if image.Offset() >= 0 {
@@ -188,10 +205,18 @@ func (q *Quorum) openRaft() error {
 	q.storage = &raftStorage{log: q.log, snapshots: q.Snapshots, hard: hard, conf: q.conf.confState()}
 	var err error
 	q.node, err = raft.NewRawNode(&raft.Config{
-		ID: q.id, ElectionTick: raftTicksPerElection, HeartbeatTick: raftTicksPerHeartbeat,
-		Storage: q.storage, Applied: floor.index(),
-		MaxSizePerMsg: cmp.Or(q.o.entryBytes, maxRaftMessageBytes), MaxCommittedSizePerReady: cmp.Or(q.o.entryBytes, maxApplyBytes),
-		MaxInflightMsgs: 256, MaxInflightBytes: maxInflightBytes, CheckQuorum: true, PreVote: true, StepDownOnRemoval: true,
+		ID:                        q.id,
+		ElectionTick:              raftTicksPerElection,
+		HeartbeatTick:             raftTicksPerHeartbeat,
+		Storage:                   q.storage,
+		Applied:                   floor.index(),
+		MaxSizePerMsg:             cmp.Or(q.o.entryBytes, maxRaftMessageBytes),
+		MaxCommittedSizePerReady:  cmp.Or(q.o.entryBytes, maxApplyBytes),
+		MaxInflightMsgs:           256,
+		MaxInflightBytes:          maxInflightBytes,
+		CheckQuorum:               true,
+		PreVote:                   true,
+		StepDownOnRemoval:         true,
 		DisableProposalForwarding: true, // Only the leader runs operations, so followers never propose.
 		Logger:                    raftLogger{q.logger},
 	})
@@ -206,7 +231,8 @@ func (q *Quorum) openRaft() error {
 
 // ownRaftID returns this node's raft ID. It includes the directory ID unless the quorum has static voters.
 func (q *Quorum) ownRaftID() uint64 {
-	if q.conf.kraftVersion == 0 && len(q.conf.voters) > 0 { // A joining node formatted by Apache Kafka also has version 0, but no voters.
+	if q.conf.kraftVersion == 0 && len(q.conf.voters) > 0 {
+		// A joining node formatted by Apache Kafka also has version 0, but no voters.
 		return raftID(q.o.NodeID, kafka.UUID{})
 	}
 	return raftID(q.o.NodeID, q.o.DirectoryID)
@@ -350,7 +376,8 @@ func (q *Quorum) IsActive() bool { return q.gauges.active.Load() }
 // CheckCluster returns INCONSISTENT_CLUSTER_ID if id names another cluster. A nil id is accepted.
 func (q *Quorum) CheckCluster(id *string) error {
 	if own := q.core().ClusterID(); id != nil && *id != own {
-		return kafka.Errorf(kerr.InconsistentClusterID, "This controller belongs to cluster %s, not to cluster %s.", own, *id)
+		return kafka.Errorf(kerr.InconsistentClusterID, "This controller belongs to cluster %s, not to cluster %s.",
+			own, *id)
 	}
 	return nil
 }
@@ -416,8 +443,8 @@ func (q *Quorum) ReportUnreachable(v Voter) {
 	q.Step(&raftpb.Message{Type: raftpb.MsgUnreachable.Enum(), From: new(raftIDOf(v)), To: new(q.id)})
 }
 
-// runOnLoop runs f on the quorum loop and waits for it. It returns false without running f if the loop has stopped or ctx is
-// done.
+// runOnLoop runs f on the quorum loop and waits for it. It returns false without running f if the loop has stopped or
+// ctx is done.
 func (q *Quorum) runOnLoop(ctx context.Context, f func()) bool {
 	done := make(chan struct{})
 	select {

@@ -55,7 +55,12 @@ type quorumStateV1 struct {
 func (s quorumState) encode(v voterSet) []byte {
 	var data any
 	if v.kraftVersion == 0 {
-		state := quorumStateV0{LeaderID: int32(s.leader), LeaderEpoch: int32(s.epoch), VotedID: int32(s.voted), CurrentVoters: []quorumVoter0{}}
+		state := quorumStateV0{
+			LeaderID:      int32(s.leader),
+			LeaderEpoch:   int32(s.epoch),
+			VotedID:       int32(s.voted),
+			CurrentVoters: []quorumVoter0{},
+		}
 		for _, voter := range v.voters {
 			state.CurrentVoters = append(state.CurrentVoters, quorumVoter0{VoterID: int32(voter.ID)})
 		}
@@ -90,7 +95,11 @@ func decodeQuorumState(b []byte) (quorumState, error) {
 	case data.LeaderID == nil || data.LeaderEpoch == nil || data.VotedID == nil:
 		return quorumState{}, errors.New("leaderId, leaderEpoch or votedId is missing")
 	}
-	s := quorumState{leader: kafka.NodeID(*data.LeaderID), epoch: kafka.LeaderEpoch(*data.LeaderEpoch), voted: kafka.NodeID(*data.VotedID)}
+	s := quorumState{
+		leader: kafka.NodeID(*data.LeaderID),
+		epoch:  kafka.LeaderEpoch(*data.LeaderEpoch),
+		voted:  kafka.NodeID(*data.VotedID),
+	}
 	if data.VotedDirectoryID != nil {
 		id, err := kafka.ParseUUID(*data.VotedDirectoryID)
 		if err != nil {

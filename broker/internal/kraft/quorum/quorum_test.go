@@ -33,7 +33,12 @@ func testCore(t testing.TB, node kafka.NodeID) *controller.Core {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return controller.New(controller.Options{ClusterID: "test", NodeID: node, Config: static, Logger: slog.New(slog.DiscardHandler)})
+	return controller.New(controller.Options{
+		ClusterID: "test",
+		NodeID:    node,
+		Config:    static,
+		Logger:    slog.New(slog.DiscardHandler),
+	})
 }
 
 func testOptions(t testing.TB, fsys vfs.FS) Options {
@@ -56,7 +61,9 @@ func newFormattedFS(t testing.TB) *memfs.FS {
 
 func format(t testing.TB, fsys vfs.FS, voters ...Voter) {
 	t.Helper()
-	err := Format(fsys, testDir, FormatOptions{Records: metadata.BootstrapRecords(metadata.NewestMetadataVersion), Voters: voters}, time.UnixMilli(1_000))
+	err := Format(fsys, testDir,
+		FormatOptions{Records: metadata.BootstrapRecords(metadata.NewestMetadataVersion), Voters: voters},
+		time.UnixMilli(1_000))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +111,12 @@ func (r *runningQuorum) stop(t testing.TB) {
 func setConfig(name, value string) Operation {
 	return func(*controller.Core, time.Time) controller.Result {
 		return controller.Result{
-			Records:  []metadata.Record{&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: name, Value: &value}},
+			Records: []metadata.Record{&metadata.ConfigRecord{
+				ResourceType: metadata.ResourceTopic,
+				ResourceName: "t",
+				Name:         name,
+				Value:        &value,
+			}},
 			Response: name + "=" + value,
 		}
 	}
@@ -163,7 +175,8 @@ func TestBootstrapMayNeedSeveralBatches(t *testing.T) {
 	for i := range maxBatchRecords {
 		records = append(records, &metadata.TopicRecord{Name: fmt.Sprint("t", i), TopicID: kafka.NewUUID()})
 	}
-	err := Format(fsys, testDir, FormatOptions{Records: records, Voters: []Voter{StandaloneVoter(1, testDirectory)}}, time.UnixMilli(1_000))
+	err := Format(fsys, testDir, FormatOptions{Records: records, Voters: []Voter{StandaloneVoter(1, testDirectory)}},
+		time.UnixMilli(1_000))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,9 @@ func (q *Quorum) handleReady(ctx context.Context, rd raft.Ready) error {
 	switch {
 	case q.isTransient(err):
 		if q.blockedWrite == nil {
-			q.logger.Error("The metadata log cannot be written, and this controller takes no part in the quorum until it can", "dir", q.dir, "error", err)
+			q.logger.Error(
+				"The metadata log cannot be written, and this controller takes no part in the quorum until it can",
+				"dir", q.dir, "error", err)
 			q.blockedWrite = &blockedWrite{ready: rd, since: q.o.Now(), err: err}
 		}
 		return nil
@@ -63,7 +65,8 @@ func (q *Quorum) checkStalled() {
 	}
 }
 
-// StallError returns the error that keeps this node from applying new metadata while the cluster makes progress, or nil.
+// StallError returns the error that keeps this node from applying new metadata while the cluster makes progress, or
+// nil.
 func (q *Quorum) StallError() error {
 	if err := q.gauges.stalled.Load(); err != nil {
 		return *err
@@ -191,7 +194,8 @@ func (q *Quorum) batchOf(e *raftpb.Entry, offset kafka.Offset) (record.Batch, er
 		return nil, fmt.Errorf("its data is not one record batch: %w", err)
 	}
 	if b.BaseOffset() != offset || b.LeaderEpoch() != epoch {
-		return nil, fmt.Errorf("got a batch with offset %d and epoch %d, expected offset %d and epoch %d", b.BaseOffset(), b.LeaderEpoch(), offset, epoch)
+		return nil, fmt.Errorf("got a batch with offset %d and epoch %d, expected offset %d and epoch %d",
+			b.BaseOffset(), b.LeaderEpoch(), offset, epoch)
 	}
 	return b, nil
 }
@@ -200,7 +204,10 @@ func (q *Quorum) batchOf(e *raftpb.Entry, offset kafka.Offset) (record.Batch, er
 func (q *Quorum) leaderChangeBatch(offset kafka.Offset, epoch kafka.LeaderEpoch, nowMs int64) record.Batch {
 	granted := slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(q.grantedVotes), q.o.NodeID))))
 	change := record.LeaderChange{LeaderID: q.o.NodeID, Voters: q.conf.nodes(), GrantingVoters: granted}
-	return record.NewControlBatch(offset, epoch, nowMs, record.ControlRecord{Type: record.ControlLeaderChange, Value: change.Value()})
+	return record.NewControlBatch(offset, epoch, nowMs, record.ControlRecord{
+		Type:  record.ControlLeaderChange,
+		Value: change.Value(),
+	})
 }
 
 // send passes raft's outgoing messages to the transport.
@@ -212,7 +219,9 @@ func (q *Quorum) send(messages []*raftpb.Message) {
 		to := q.voterOf(m.GetTo())
 		q.pack(m)
 		if m.GetType() == raftpb.MsgPreVote {
-			m.Context = q.o.DirectoryID[:] // Send the directory ID with the pre-vote, because this node may have been removed from the voter set without knowing it.
+			// Send the directory ID with the pre-vote, because this node may have been removed from the voter set
+			// without knowing it.
+			m.Context = q.o.DirectoryID[:]
 		}
 		if carriesMinPriority(m) {
 			m.RejectHint = new(uint64(q.log.records.MinPriority()))

@@ -117,7 +117,11 @@ func (t simTransport) FetchSnapshot(_ context.Context, from Voter, id snapshot.I
 }
 
 func simVoter(id kafka.NodeID, disk byte) Voter {
-	return StandaloneVoter(id, kafka.UUID{0: 7, 1: disk, 15: byte(id)}, Endpoint{Name: "CONTROLLER", Host: "localhost", Port: uint16(9000 + id)})
+	return StandaloneVoter(id, kafka.UUID{0: 7, 1: disk, 15: byte(id)}, Endpoint{
+		Name: "CONTROLLER",
+		Host: "localhost",
+		Port: uint16(9000 + id),
+	})
 }
 
 func simVoters() []Voter { return []Voter{simVoter(1, 0), simVoter(2, 0), simVoter(3, 0)} }
@@ -168,7 +172,8 @@ func (s *simulation) open(n *simNode) {
 	s.t.Helper()
 	logger := slog.New(slog.DiscardHandler)
 	if os.Getenv("SIM_LOG") != "" {
-		logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", int(n.id))
+		logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).
+			With("node", int(n.id))
 	}
 	q, err := Open(Options{
 		FS: n.fs, Dir: testDir, NodeID: n.id, DirectoryID: n.voter.DirectoryID, Voters: s.static,
@@ -360,7 +365,11 @@ func (s *simulation) runBackgroundWork(n *simNode) {
 }
 
 func (s *simulation) crash(n *simNode) {
-	n.fs = n.fs.CrashClone(memfs.CrashOptions{Seed: s.rng.Uint64(), KeepPercent: s.rng.IntN(101), TearPercent: s.rng.IntN(50)})
+	n.fs = n.fs.CrashClone(memfs.CrashOptions{
+		Seed:        s.rng.Uint64(),
+		KeepPercent: s.rng.IntN(101),
+		TearPercent: s.rng.IntN(50),
+	})
 	s.markStopped(n)
 }
 
@@ -470,7 +479,8 @@ func (s *simulation) converge() {
 		}
 	}
 	const step = 10 * time.Millisecond
-	for round := range int(2 * resignInterval / step) { // A failed leadership transfer is retried only after resignInterval.
+	for round := range int(2 * resignInterval / step) {
+		// A failed leadership transfer is retried only after resignInterval.
 		s.now = s.now.Add(step)
 		for _, id := range s.ids {
 			n := s.nodes[id]
@@ -492,7 +502,8 @@ func (s *simulation) converge() {
 		}
 	}
 	for _, n := range s.nodes {
-		s.t.Logf("node %d: leader %d elected %v active %v applied %+v log %+v voters %+v", n.id, n.q.leadership.leader, n.q.elected, n.q.active, n.q.applied, n.q.log.end, n.q.conf)
+		s.t.Logf("node %d: leader %d elected %v active %v applied %+v log %+v voters %+v",
+			n.id, n.q.leadership.leader, n.q.elected, n.q.active, n.q.applied, n.q.log.end, n.q.conf)
 	}
 	s.t.Fatal("the cluster did not converge")
 }
@@ -574,7 +585,8 @@ func TestControllersAgree(t *testing.T) {
 			}
 		})
 	}
-	t.Logf("%d operations acknowledged, %d nodes with a snapshot, %d leader epochs, %d changes of the voters", acked, snapshots, epochs, changed)
+	t.Logf("%d operations acknowledged, %d nodes with a snapshot, %d leader epochs, %d changes of the voters",
+		acked, snapshots, epochs, changed)
 	if !t.Failed() && (acked == 0 || snapshots == 0 || changed == 0) {
 		t.Error("the simulation acknowledged no operation, wrote no snapshot or changed no voter")
 	}

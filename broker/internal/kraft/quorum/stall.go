@@ -2,8 +2,8 @@ package quorum
 
 import "time"
 
-// extendSessionsAfterStall keeps a stall of this controller from counting against the brokers' sessions. It must be called
-// before the core makes a decision.
+// extendSessionsAfterStall keeps a stall of this controller from counting against the brokers' sessions. It must be
+// called before the core makes a decision.
 //
 // The core's next tick is never more than Core.MaxTickInterval away. If that tick is overdue, the loop has not been
 // able to process heartbeats since it was due: the process was paused, a sync was slow, or the disk was full. Only

@@ -39,8 +39,14 @@ type Latency struct {
 func (q *Quorum) Stats() Stats {
 	s := &q.stats
 	return Stats{
-		State: *s.state.Load(), Vote: kafka.NodeID(s.vote.Load()), AppendedRecords: s.appended.Load(), FetchedRecords: s.fetched.Load(),
-		Commits: s.commits.read(), Elections: s.elections.read(), MetadataErrors: s.errors.Load(), LastApplied: time.UnixMilli(s.lastApplied.Load()),
+		State:           *s.state.Load(),
+		Vote:            kafka.NodeID(s.vote.Load()),
+		AppendedRecords: s.appended.Load(),
+		FetchedRecords:  s.fetched.Load(),
+		Commits:         s.commits.read(),
+		Elections:       s.elections.read(),
+		MetadataErrors:  s.errors.Load(),
+		LastApplied:     time.UnixMilli(s.lastApplied.Load()),
 	}
 }
 
@@ -71,7 +77,8 @@ type latency struct{ count, total, longest atomic.Int64 }
 func (l *latency) observe(d time.Duration) {
 	l.count.Add(1)
 	l.total.Add(int64(d))
-	l.longest.Store(max(l.longest.Load(), int64(d))) // There is only one writer. A concurrent read can at worst report a maximum twice.
+	// There is only one writer. A concurrent read can at worst report a maximum twice.
+	l.longest.Store(max(l.longest.Load(), int64(d)))
 }
 
 func (l *latency) read() Latency {

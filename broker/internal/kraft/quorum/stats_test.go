@@ -36,13 +36,15 @@ func TestStatsOfLeaderAndFollowers(t *testing.T) {
 			}
 			if q == leader {
 				// The leader counts its records as appended, and commits each within a heartbeat interval.
-				if s.State != "leader" || s.AppendedRecords < 100 || s.Commits.Count < 100 || s.Commits.Max > time.Second || s.Elections.Count != 1 {
+				if s.State != "leader" || s.AppendedRecords < 100 || s.Commits.Count < 100 ||
+					s.Commits.Max > time.Second || s.Elections.Count != 1 {
 					t.Errorf("leader %d: %+v", v.ID, s)
 				}
 				if again := q.Stats(); again.Commits.Count != s.Commits.Count || again.Commits.Max != 0 {
 					t.Errorf("then: %+v", again)
 				}
-			} else if s.State != "follower" || s.AppendedRecords != 0 || s.FetchedRecords < 100 || s.Commits.Count != 0 || s.Elections.Count != 0 {
+			} else if s.State != "follower" || s.AppendedRecords != 0 || s.FetchedRecords < 100 ||
+				s.Commits.Count != 0 || s.Elections.Count != 0 {
 				t.Errorf("follower %d: %+v", v.ID, s)
 			}
 			n.stop(t, q)

@@ -62,7 +62,10 @@ func (q *Quorum) status() Status {
 		for _, id := range q.learners() {
 			if directory, ok := q.directories[id]; ok {
 				s.Observers = append(s.Observers, VoterStatus{
-					Voter: Voter{ID: nodeOf(id), DirectoryID: directory}, LogEndOffset: kafka.Offset(match[id]), LastFetch: q.lastHeard[id], LastCaughtUp: q.caughtUp[id],
+					Voter:        Voter{ID: nodeOf(id), DirectoryID: directory},
+					LogEndOffset: kafka.Offset(match[id]),
+					LastFetch:    q.lastHeard[id],
+					LastCaughtUp: q.caughtUp[id],
 				})
 			}
 		}
@@ -70,7 +73,12 @@ func (q *Quorum) status() Status {
 	}
 	for _, v := range q.conf.voters {
 		id := raftIDOf(v)
-		voter := VoterStatus{Voter: v, LogEndOffset: kafka.UnknownOffset, LastFetch: q.lastHeard[id], LastCaughtUp: q.caughtUp[id]}
+		voter := VoterStatus{
+			Voter:        v,
+			LogEndOffset: kafka.UnknownOffset,
+			LastFetch:    q.lastHeard[id],
+			LastCaughtUp: q.caughtUp[id],
+		}
 		switch index, known := match[id]; {
 		case id == q.id:
 			voter.LogEndOffset = end.offset

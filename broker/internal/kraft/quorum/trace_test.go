@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 )
 
-// TestOrderOfDiskWritesAndSyncs records every disk modification in order. No operation may complete before the sync on which it
-// depends. Change the expected output only if you know why the new order is still correct.
+// TestOrderOfDiskWritesAndSyncs records every disk modification in order. No operation may complete before the sync on
+// which it depends. Change the expected output only if you know why the new order is still correct.
 func TestOrderOfDiskWritesAndSyncs(t *testing.T) {
 	datadriven.RunTest(t, filepath.Join("testdata", "disk_trace.txt"), (&tracer{}).run)
 }
@@ -31,7 +31,8 @@ func (tr *tracer) run(t *testing.T, d *datadriven.TestData) string {
 		tr.fsys = faultfs.New(newFormattedFS(t))
 		tr.fsys.SetHook(func(op faultfs.Op) {
 			if op.Kind.IsMutation() {
-				fmt.Fprintln(&tr.out, strings.ReplaceAll(op.String(), filepath.Join(testDir, metadatalog.DirName)+"/", ""))
+				fmt.Fprintln(&tr.out,
+					strings.ReplaceAll(op.String(), filepath.Join(testDir, metadatalog.DirName)+"/", ""))
 			}
 		})
 	}

@@ -38,7 +38,8 @@ func keepLog(ID) error { return nil }
 func newTestFS(t testing.TB) *memfs.FS {
 	t.Helper()
 	fsys := memfs.New()
-	err := errors.Join(fsys.MkdirAll(testDir, 0o755), fsys.SyncDir("/"), vfs.WriteFileAtomic(fsys, kafkaSnapshot.path(testDir), golden(t, kafkaSnapshot.Name())))
+	err := errors.Join(fsys.MkdirAll(testDir, 0o755), fsys.SyncDir("/"),
+		vfs.WriteFileAtomic(fsys, kafkaSnapshot.path(testDir), golden(t, kafkaSnapshot.Name())))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,12 +48,18 @@ func newTestFS(t testing.TB) *memfs.FS {
 
 func options(fsys vfs.FS) Options {
 	return Options{
-		FS: fsys, Dir: testDir, Logger: slog.New(slog.DiscardHandler), Now: func() time.Time { return time.UnixMilli(10_000) },
-		Bytes: 100, RetentionBytes: -1, Retention: -1,
+		FS:             fsys,
+		Dir:            testDir,
+		Logger:         slog.New(slog.DiscardHandler),
+		Now:            func() time.Time { return time.UnixMilli(10_000) },
+		Bytes:          100,
+		RetentionBytes: -1,
+		Retention:      -1,
 	}
 }
 
-// TestSnapshotWriteReadRoundTrip builds the image of Kafka's snapshot, writes it as a new snapshot, and reads that back.
+// TestSnapshotWriteReadRoundTrip builds the image of Kafka's snapshot, writes it as a new snapshot, and reads that
+// back.
 func TestSnapshotWriteReadRoundTrip(t *testing.T) {
 	fsys := newTestFS(t)
 	theirs, err := Read(fsys, testDir, kafkaSnapshot)

@@ -304,7 +304,9 @@ func (s *Store) exceedsRetention(files []snapshotFile, logSize int64) bool {
 
 // Receive downloads a snapshot from another node by calling fetch, unless it was downloaded before, and returns its
 // content. The snapshot takes effect only after Install.
-func (s *Store) Receive(ctx context.Context, id ID, fetch func(ctx context.Context, w io.Writer) error) (*Snapshot, error) {
+func (s *Store) Receive(
+	ctx context.Context, id ID, fetch func(ctx context.Context, w io.Writer) error,
+) (*Snapshot, error) {
 	path := id.path(s.o.Dir) + receivedSuffix
 	have, err := vfs.Exists(s.o.FS, path)
 	if err == nil && !have {

@@ -63,11 +63,20 @@ type writer struct {
 }
 
 func (w *writer) write(h Header, records iter.Seq[metadata.Record]) error {
-	header := []record.ControlRecord{{Type: record.ControlSnapshotHeader, Value: record.SnapshotHeader{LastContainedLogTimestamp: h.Timestamp}.Value()}}
+	header := []record.ControlRecord{{
+		Type:  record.ControlSnapshotHeader,
+		Value: record.SnapshotHeader{LastContainedLogTimestamp: h.Timestamp}.Value(),
+	}}
 	if h.KRaftVersion > 0 {
-		header = append(header, record.ControlRecord{Type: record.ControlKRaftVersion, Value: record.KRaftVersion{Level: h.KRaftVersion}.Value()})
+		header = append(header, record.ControlRecord{
+			Type:  record.ControlKRaftVersion,
+			Value: record.KRaftVersion{Level: h.KRaftVersion}.Value(),
+		})
 		if len(h.Voters) > 0 {
-			header = append(header, record.ControlRecord{Type: record.ControlVoters, Value: (&record.Voters{Voters: h.Voters}).Value()})
+			header = append(header, record.ControlRecord{
+				Type:  record.ControlVoters,
+				Value: (&record.Voters{Voters: h.Voters}).Value(),
+			})
 		}
 	}
 	if err := w.control(header...); err != nil {

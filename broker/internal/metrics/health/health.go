@@ -129,7 +129,8 @@ func (m *Monitor) Readiness() Report {
 		return r
 	}
 	if err := c.Lifecycle.LostError(); err != nil {
-		r.fail("controller", "the broker is not registered any more (%v): it was unregistered, or another node has its node.id; restart it to register it again", err)
+		r.fail("controller", "the broker is not registered any more (%v): "+
+			"it was unregistered, or another node has its node.id; restart it to register it again", err)
 	} else if c.Lifecycle.IsFenced() && stalled == nil {
 		r.fail("controller", "the broker is fenced: the active controller does not receive its heartbeats")
 	}
@@ -154,7 +155,8 @@ func (r *Report) checkLogs(logs *storage.Manager) {
 		r.OK = false
 	}
 	for _, s := range logs.Exhaustions() {
-		r.warn("log.dirs", "%s has rejected writes since %s, but still serves reads: %v", s.Dir, s.Since.UTC().Format(time.RFC3339), s.Err)
+		r.warn("log.dirs", "%s has rejected writes since %s, but still serves reads: %v",
+			s.Dir, s.Since.UTC().Format(time.RFC3339), s.Err)
 	}
 	damaged := logs.DamagedLogs()
 	for i, l := range damaged {
@@ -162,7 +164,8 @@ func (r *Report) checkLogs(logs *storage.Manager) {
 			r.warn("logs", "%d more partitions are offline", len(damaged)-i)
 			return
 		}
-		r.warn("logs", "partition %v is offline, its log is damaged: %v; restore its files, or stop the node and run moldau log repair %s", l.TopicPartition(), l.Damage(), l.Dir())
+		r.warn("logs", "partition %v is offline, its log is damaged: %v; "+
+			"restore its files, or stop the node and run moldau log repair %s", l.TopicPartition(), l.Damage(), l.Dir())
 	}
 }
 

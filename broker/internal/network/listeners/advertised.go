@@ -54,7 +54,8 @@ func (c AdvertisedCheck) logUnreachable(l config.Listener, err error) {
 			"listener", l.Name, "advertised", address, "mapping", port+":"+strconv.Itoa(target))
 		return
 	}
-	c.Logger.Warn("The advertised address is unreachable from this machine, so clients may time out after they have found the broker",
+	c.Logger.Warn("The advertised address is unreachable from this machine, so clients may time out after they have "+
+		"found the broker",
 		"listener", l.Name, "advertised", address, "error", err,
 		"hint", "set advertised.listeners to a host and port that clients can reach, for example "+
 			l.Name+"://localhost:"+port+" if they all run on this machine")
@@ -65,7 +66,8 @@ func (c AdvertisedCheck) logUnreachable(l config.Listener, err error) {
 func (c AdvertisedCheck) mappingTarget(l config.Listener) (port int, ok bool) {
 	for _, b := range c.Listeners {
 		bound, err := netip.ParseAddrPort(b.Socket.Addr().String())
-		if err != nil || b.Name != l.Name || bound.Addr().IsLoopback() { // A port mapping cannot reach a loopback address.
+		if err != nil || b.Name != l.Name || bound.Addr().IsLoopback() {
+			// A port mapping cannot reach a loopback address.
 			continue
 		}
 		// Even if the advertised port equals the bound port, localhost is unreachable from inside the container when

@@ -33,9 +33,10 @@ func Open(ctx context.Context, configured []config.Listener, backlog int, custom
 			socket, err := custom(ctx, "tcp", address)
 			return []net.Listener{socket}, err
 		}
-		return listenAll(ctx, address, lookupAddresses, func(ctx context.Context, _, address string) (net.Listener, error) {
-			return network.Listen(ctx, address, backlog)
-		})
+		return listenAll(ctx, address, lookupAddresses,
+			func(ctx context.Context, _, address string) (net.Listener, error) {
+				return network.Listen(ctx, address, backlog)
+			})
 	}
 	var set Set
 	for _, l := range configured {
@@ -103,7 +104,12 @@ func lookupAddresses(ctx context.Context, host string) ([]netip.Addr, error) {
 }
 
 // listenAll implements ListenTCP with the given functions for resolving a name and for opening a socket.
-func listenAll(ctx context.Context, address string, lookup func(ctx context.Context, host string) ([]netip.Addr, error), listen ListenFunc) ([]net.Listener, error) {
+func listenAll(
+	ctx context.Context,
+	address string,
+	lookup func(ctx context.Context, host string) ([]netip.Addr, error),
+	listen ListenFunc,
+) ([]net.Listener, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err

@@ -11,7 +11,10 @@ import (
 // For a host name, listenAll listens on all of the name's local addresses, with the same port.
 func TestListenAllBindsEveryLocalAddressOfAName(t *testing.T) {
 	lookup := func(context.Context, string) ([]netip.Addr, error) {
-		return []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("127.0.0.2"), netip.MustParseAddr("::ffff:127.0.0.2"), netip.MustParseAddr("192.0.2.1")}, nil
+		return []netip.Addr{
+			netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("127.0.0.2"), netip.MustParseAddr("::ffff:127.0.0.2"),
+			netip.MustParseAddr("192.0.2.1"),
+		}, nil
 	}
 	listen := func(ctx context.Context, _, address string) (net.Listener, error) {
 		if host, _, _ := net.SplitHostPort(address); host == "192.0.2.1" {

@@ -12,9 +12,10 @@ type Match uint8
 
 // These are the match types, from the most to the least specific.
 const (
-	Exact   Match = iota // Exact matches one specific name.
-	Default              // Default matches each name that has no quota of its own, and applies the quota to each separately.
-	Absent               // Absent ignores the name, so all names share the quota.
+	Exact Match = iota // Exact matches one specific name.
+	// Default matches each name that has no quota of its own, and applies the quota to each separately.
+	Default
+	Absent // Absent ignores the name, so all names share the quota.
 )
 
 // Entity identifies the clients that a quota is set for. The fields of Client are set only if their match type is

@@ -3,7 +3,8 @@
 // A Fetcher is a pure state machine without locks, clocks or I/O. Follow and Unfollow select the partitions, and Next
 // returns the next request. RequestSucceeded, RequestRejected and RequestLost report the outcome of that request. For
 // each partition in a response, HandlePartition returns the step to apply to the log, which is to append, to truncate,
-// or to look up the leader's log start offset. Package replica performs the step and reports the result with StepSucceeded or StepFailed.
+// or to look up the leader's log start offset. Package replica performs the step and reports the result with
+// StepSucceeded or StepFailed.
 //
 // The package maintains these invariants:
 //   - A request lists only the changes to the leader's fetch session (KIP-227), so an unchanged partition costs neither

@@ -278,7 +278,9 @@ const (
 
 // HandlePartition returns the step to take for one partition of a response, and the request entry to which the response
 // belongs. Unless the step is Ignore or Pause, the caller must then call StepSucceeded or StepFailed.
-func (f *Fetcher) HandlePartition(key Key, partitionErr error, diverging bool, now time.Time) (step Step, requested Partition) {
+func (f *Fetcher) HandlePartition(
+	key Key, partitionErr error, diverging bool, now time.Time,
+) (step Step, requested Partition) {
 	p := f.partitions[key]
 	if p == nil || !p.isActive() || !p.inSession || p.sent.LeaderEpoch != p.desired.LeaderEpoch {
 		return Ignore, Partition{}

@@ -116,7 +116,9 @@ func (s *script) result(t *testing.T, partition int, kind string) string {
 		return "ignore"
 	}
 	s.requested[requested.Key] = requested
-	return fmt.Sprintf("%s (requested in epoch %d from offset %d)", []string{"ignore", "append", "truncate", "locate", "pause"}[step], requested.LeaderEpoch, requested.LogEndOffset)
+	return fmt.Sprintf("%s (requested in epoch %d from offset %d)",
+		[]string{"ignore", "append", "truncate", "locate", "pause"}[step], requested.LeaderEpoch,
+		requested.LogEndOffset)
 }
 
 func (s *script) next() string {
@@ -131,7 +133,8 @@ func (s *script) next() string {
 	var out strings.Builder
 	fmt.Fprintf(&out, "session %d epoch %d", r.SessionID, r.SessionEpoch)
 	for _, p := range r.Partitions {
-		fmt.Fprintf(&out, ", %d from %d (last epoch %d) as of epoch %d", p.Partition, p.LogEndOffset, p.LastFetchedEpoch, p.LeaderEpoch)
+		fmt.Fprintf(&out, ", %d from %d (last epoch %d) as of epoch %d",
+			p.Partition, p.LogEndOffset, p.LastFetchedEpoch, p.LeaderEpoch)
 	}
 	for _, key := range r.Forgotten {
 		fmt.Fprintf(&out, ", forget %d", key.Partition)
@@ -178,7 +181,8 @@ func TestLeaderSessionMatchesFollowedPartitions(t *testing.T) {
 				r, ok := f.Next(now)
 				if !ok {
 					if len(wanted) > len(pausing) {
-						t.Fatalf("seed %d: no request, but followed partitions are %v and paused partitions are %v", seed, wanted, pausing)
+						t.Fatalf("seed %d: no request, but followed partitions are %v and paused partitions are %v",
+							seed, wanted, pausing)
 					}
 					continue
 				}
@@ -192,7 +196,8 @@ func TestLeaderSessionMatchesFollowedPartitions(t *testing.T) {
 					delete(session, key)
 				}
 				if len(session) != len(wanted)-len(pausing) {
-					t.Fatalf("seed %d: the session has %v, but followed partitions are %v and paused partitions are %v", seed, session, wanted, pausing)
+					t.Fatalf("seed %d: the session has %v, but followed partitions are %v and paused partitions are %v",
+						seed, session, wanted, pausing)
 				}
 				for key, p := range session {
 					if wanted[key] != p || pausing[key] {

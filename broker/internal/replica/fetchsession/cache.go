@@ -115,7 +115,8 @@ func (c *Cache) Begin(f *Fetch, r Request, now time.Time) error {
 // in a session.
 func (r *Request) hasLongName() bool {
 	const longest = 249
-	return !r.UsesTopicIDs && slices.ContainsFunc(r.Partitions, func(p Partition) bool { return len(p.Topic) > longest })
+	return !r.UsesTopicIDs &&
+		slices.ContainsFunc(r.Partitions, func(p Partition) bool { return len(p.Topic) > longest })
 }
 
 func (c *Cache) find(r *Request) *Session {

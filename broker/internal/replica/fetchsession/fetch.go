@@ -27,8 +27,8 @@ type Fetch struct {
 	seen map[Key]int
 }
 
-// maxReusedSeenSize is the maximum size of a seen map that is reused. Clearing a map takes time proportional to its largest
-// size, which would slow down all later requests.
+// maxReusedSeenSize is the maximum size of a seen map that is reused. Clearing a map takes time proportional to its
+// largest size, which would slow down all later requests.
 const maxReusedSeenSize = 100
 
 // Reset prepares f for another Cache.Begin and keeps its buffers. It invalidates the slices that Partitions and Finish
@@ -139,7 +139,8 @@ func (f *Fetch) recordResult(i int, r *Result) bool {
 	changed := r.Failed || r.HasRecords || r.Redirected || e.LastSent != sent
 	e.LastSent = sent
 	if r.Failed || r.Redirected {
-		e.LastSent = nothingSent // Clients ignore the offsets in an error or redirect response, so they must be sent again later.
+		// Clients ignore the offsets in an error or redirect response, so they must be sent again later.
+		e.LastSent = nothingSent
 	}
 	e.LastSent.Failed = r.Failed
 	if r.HasRecords {

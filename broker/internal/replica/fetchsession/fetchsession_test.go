@@ -159,7 +159,8 @@ func TestSessionSizeIsBounded(t *testing.T) {
 	if err != nil || id == NoSession {
 		t.Fatalf("session %d, %v", id, err)
 	}
-	if _, err := begin(c, Request{SessionID: id, Epoch: 1, Partitions: many(maxPartitions, 1)}, now); !errors.Is(err, kerr.FetchSessionIDNotFound) {
+	if _, err := begin(c, Request{SessionID: id, Epoch: 1, Partitions: many(maxPartitions, 1)},
+		now); !errors.Is(err, kerr.FetchSessionIDNotFound) {
 		t.Errorf("adding a partition above the limit: got %v, want FETCH_SESSION_ID_NOT_FOUND", err)
 	}
 	if n, _, _ := c.Stats(); n != 0 {
@@ -270,7 +271,12 @@ func TestCacheServesMoreConcurrentClientsThanSlots(t *testing.T) {
 			id, epoch := NoSession, InitialEpoch
 			for range 300 {
 				at = at.Add(time.Minute)
-				f, err := begin(c, Request{SessionID: id, Epoch: epoch, FromReplica: client == 0, Partitions: partitionsNamed("a", "b")}, at)
+				f, err := begin(c, Request{
+					SessionID:   id,
+					Epoch:       epoch,
+					FromReplica: client == 0,
+					Partitions:  partitionsNamed("a", "b"),
+				}, at)
 				if err != nil {
 					id, epoch = NoSession, InitialEpoch
 					continue
@@ -340,7 +346,10 @@ func TestConsumerSessionMemoryIsBounded(t *testing.T) {
 		return id
 	}
 	start(t, c, "a")
-	for what, more := range map[string][]Partition{"many partitions": partitionsNamed("x", "y", "z"), "a long name": partitionsNamed(long)} {
+	for what, more := range map[string][]Partition{
+		"many partitions": partitionsNamed("x", "y", "z"),
+		"a long name":     partitionsNamed(long),
+	} {
 		if open(Request{Partitions: more}, now) != NoSession {
 			t.Errorf("a session was created with %s", what)
 		}
@@ -350,7 +359,8 @@ func TestConsumerSessionMemoryIsBounded(t *testing.T) {
 		}
 	}
 	for _, follower := range []bool{false, true} { // The consumer's session evicts the unused session.
-		if open(Request{FromReplica: follower, Partitions: partitionsNamed("x", "y", "z")}, now.Add(time.Hour)) == NoSession {
+		if open(Request{FromReplica: follower, Partitions: partitionsNamed("x", "y", "z")},
+			now.Add(time.Hour)) == NoSession {
 			t.Errorf("follower %v: no session", follower)
 		}
 	}

@@ -74,8 +74,15 @@ type entry struct {
 
 func newSession(id int32, r Request, now time.Time) *Session {
 	s := &Session{
-		id: id, principal: r.Principal, privileged: r.FromReplica, usesTopicIDs: r.UsesTopicIDs, created: now, lastUsed: now,
-		cachedSize: len(r.Partitions), epoch: 1, byKey: make(map[Key]*entry, len(r.Partitions)),
+		id:           id,
+		principal:    r.Principal,
+		privileged:   r.FromReplica,
+		usesTopicIDs: r.UsesTopicIDs,
+		created:      now,
+		lastUsed:     now,
+		cachedSize:   len(r.Partitions),
+		epoch:        1,
+		byKey:        make(map[Key]*entry, len(r.Partitions)),
 	}
 	s.root.prev, s.root.next = &s.root, &s.root
 	s.update(r.Partitions, nil)
@@ -98,7 +105,8 @@ func (s *Session) update(wanted []Partition, forgotten []Key) {
 		if e, ok := s.byKey[w.Key]; ok {
 			w.LastSent = e.LastSent
 			if w.CurrentLeaderEpoch != e.CurrentLeaderEpoch {
-				w.LastSent = nothingSent // A follower discards responses from an older leader epoch, so send the offsets again.
+				// A follower discards responses from an older leader epoch, so send the offsets again.
+				w.LastSent = nothingSent
 			}
 			e.Partition = w
 			s.activate(e)

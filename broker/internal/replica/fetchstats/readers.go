@@ -110,7 +110,13 @@ func (t *Table) Describe(now time.Time, p *observed.Partition) {
 		p.Growth = append(p.Growth, convert(m))
 	}
 	for _, r := range t.readers {
-		o := observed.Reader{Client: r.client, Last: convert(r.last), Start: convert(r.start), Starts: int(r.starts), ReadCommitted: r.readCommitted}
+		o := observed.Reader{
+			Client:        r.client,
+			Last:          convert(r.last),
+			Start:         convert(r.start),
+			Starts:        int(r.starts),
+			ReadCommitted: r.readCommitted,
+		}
 		if r.throttle > 0 {
 			o.Throttle, o.ThrottledAgo = r.throttle, ago(r.throttledMs)
 		}

@@ -43,11 +43,14 @@ func TestTableIsBoundedAndKeepsActiveReaders(t *testing.T) {
 	for i := range 1000 {
 		at := beginMs + int64(i)*1000
 		table.RecordFetch(&Fetcher{Connection: "steady", ClientID: "steady", AtMs: at}, kafka.Offset(i), 1000)
-		table.RecordFetch(&Fetcher{Connection: strconv.Itoa(i), ClientID: strings.Repeat("x", 30_000), AtMs: at}, 0, 1000)
+		table.RecordFetch(&Fetcher{Connection: strconv.Itoa(i), ClientID: strings.Repeat("x", 30_000), AtMs: at}, 0,
+			1000)
 	}
 	p := describe(&table)
-	if len(p.Readers) != maxReaders || len(p.Growth) != maxSamples || !p.HasUntrackedReaders || len(p.Readers[1].Client.ID) > 200 {
-		t.Errorf("%d readers, %d marks, crowded %v, a name of %d bytes", len(p.Readers), len(p.Growth), p.HasUntrackedReaders, len(p.Readers[1].Client.ID))
+	if len(p.Readers) != maxReaders || len(p.Growth) != maxSamples || !p.HasUntrackedReaders ||
+		len(p.Readers[1].Client.ID) > 200 {
+		t.Errorf("%d readers, %d marks, crowded %v, a name of %d bytes",
+			len(p.Readers), len(p.Growth), p.HasUntrackedReaders, len(p.Readers[1].Client.ID))
 	}
 	if r := p.Readers[0]; r.Client.ID != "steady" || r.Start.Offset != 0 {
 		t.Errorf("the active reader was replaced by %+v", r)

@@ -21,7 +21,9 @@ type Limits struct {
 // HighWatermark computes the high watermark from the local log end offset and the followers' positions. ok is false if
 // the high watermark must not advance, because this node is not the leader, the ISR is too small, or a follower that
 // counts has not fetched yet. The caller must never decrease the log's high watermark.
-func (p *Partition) HighWatermark(logEndOffset kafka.Offset, limits Limits, now time.Time) (offset kafka.Offset, ok bool) {
+func (p *Partition) HighWatermark(
+	logEndOffset kafka.Offset, limits Limits, now time.Time,
+) (offset kafka.Offset, ok bool) {
 	if p.role != leader || len(p.registration.ISR) < p.effectiveMinISR(limits.MinInSyncReplicas) {
 		return 0, false
 	}
@@ -45,8 +47,8 @@ func (p *Partition) WaitsFor(id kafka.NodeID, now time.Time) bool {
 	return f != nil && p.blocksHighWatermark(f, now)
 }
 
-// blocksHighWatermark reports whether the high watermark waits for the follower. It waits for the maximal ISR, and for one
-// fetch of a follower that is joining (see BeginJoin).
+// blocksHighWatermark reports whether the high watermark waits for the follower. It waits for the maximal ISR, and for
+// one fetch of a follower that is joining (see BeginJoin).
 func (p *Partition) blocksHighWatermark(f *follower, now time.Time) bool {
 	return p.inMaximalISR(f.id) || now.Before(f.joinDeadline)
 }

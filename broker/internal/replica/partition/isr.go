@@ -94,7 +94,9 @@ func (p *Partition) RecordFollowerFetch(f Fetch, leaderEnd kafka.Offset, now tim
 		return
 	}
 	if p.inMaximalISR(f.Replica) {
-		state.endIdle(now) // Only an ISR member counts as caught up while it was idle. Other followers may have been absent for any length of time.
+		// Only an ISR member counts as caught up while it was idle. Other followers may have been absent for any length
+		// of time.
+		state.endIdle(now)
 	}
 	state.roundTrips = [2]time.Duration{-1, state.roundTrips[0]}
 	if f.Offset >= state.leaderEndAtLastFetch && !state.lastFetch.IsZero() {
@@ -233,7 +235,8 @@ func (p *Partition) ReadReplica(offset kafka.Offset, near func(kafka.NodeID) boo
 	best := offset - 1
 	for i := range p.followers {
 		f := &p.followers[i]
-		if f.logEndOffset > best && f.logStartOffset <= offset && slices.Contains(p.registration.ISR, f.id) && near(f.id) {
+		if f.logEndOffset > best && f.logStartOffset <= offset && slices.Contains(p.registration.ISR, f.id) &&
+			near(f.id) {
 			id = f.id
 			best = f.logEndOffset
 			ok = true

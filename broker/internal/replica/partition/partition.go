@@ -157,8 +157,8 @@ func (p *Partition) CheckEnoughReplicas(minInSyncReplicas int) error {
 	return nil
 }
 
-// CheckEnoughReplicasAfterAppend returns NOT_ENOUGH_REPLICAS_AFTER_APPEND if the maximal ISR is too small. Call it when the high
-// watermark has passed a batch that was produced with acks=all.
+// CheckEnoughReplicasAfterAppend returns NOT_ENOUGH_REPLICAS_AFTER_APPEND if the maximal ISR is too small. Call it when
+// the high watermark has passed a batch that was produced with acks=all.
 func (p *Partition) CheckEnoughReplicasAfterAppend(minInSyncReplicas int) error {
 	if len(p.maximalISR()) < p.effectiveMinISR(minInSyncReplicas) {
 		return kerr.NotEnoughReplicasAfterAppend

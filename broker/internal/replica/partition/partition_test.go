@@ -39,7 +39,8 @@ func newLeader(t *testing.T, r Registration, logEnd kafka.Offset) *Partition {
 }
 
 func fetch(p *Partition, id kafka.NodeID, offset, leaderEnd kafka.Offset, now time.Time) {
-	p.RecordFollowerFetch(Fetch{Replica: id, BrokerEpoch: 7, LeaderEpoch: p.registration.LeaderEpoch, Offset: offset}, leaderEnd, now)
+	p.RecordFollowerFetch(Fetch{Replica: id, BrokerEpoch: 7, LeaderEpoch: p.registration.LeaderEpoch, Offset: offset},
+		leaderEnd, now)
 }
 
 func TestHighWatermarkIsMinimumLogEndOffsetOfISR(t *testing.T) {
@@ -148,7 +149,8 @@ func TestFetchFromNonReplicaIsIgnored(t *testing.T) {
 	if _, ok := p.HighWatermark(100, limits, start); ok {
 		t.Fatal("a fetch from a non-replica advanced the high watermark")
 	}
-	if p.CheckFollower(2, 5) != nil || !errors.Is(p.CheckFollower(9, 5), kerr.UnknownLeaderEpoch) || !errors.Is(p.CheckFollower(9, -1), kerr.NotLeaderForPartition) {
+	if p.CheckFollower(2, 5) != nil || !errors.Is(p.CheckFollower(9, 5), kerr.UnknownLeaderEpoch) ||
+		!errors.Is(p.CheckFollower(9, -1), kerr.NotLeaderForPartition) {
 		t.Fatal("CheckFollower does not distinguish followers from non-replicas")
 	}
 }
@@ -273,7 +275,8 @@ func TestFetchFromOlderLeaderEpochIsIgnored(t *testing.T) {
 func TestIdleFollowerStaysInISR(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2), 100)
 	at := func(after time.Duration) time.Time { return start.Add(time.Hour + after) }
-	p.RecordFollowerFetch(Fetch{Replica: 2, BrokerEpoch: 7, LeaderEpoch: p.LeaderEpoch(), Offset: 100, Idle: true}, 100, start)
+	p.RecordFollowerFetch(Fetch{Replica: 2, BrokerEpoch: 7, LeaderEpoch: p.LeaderEpoch(), Offset: 100, Idle: true}, 100,
+		start)
 	if c := p.ProposeShrink(100, limits, at(0)); c != nil {
 		t.Fatalf("got change %+v for an idle partition, want none", c)
 	}

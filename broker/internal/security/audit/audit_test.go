@@ -40,11 +40,14 @@ func newFixture(t *testing.T, settings ...string) *fixture {
 		t.Fatal(err)
 	}
 	disk := faultfs.New(memfs.New())
-	return &fixture{New(static.Broker, slog.New(slog.DiscardHandler)), t, disk, File{FS: disk, Name: "/audit", MaxBytes: 1 << 30}}
+	return &fixture{
+		New(static.Broker, slog.New(slog.DiscardHandler)), t, disk, File{FS: disk, Name: "/audit", MaxBytes: 1 << 30},
+	}
 }
 
 func (w *fixture) decide(principal string, op kmsg.ACLOperation, topic string, allowed bool) {
-	w.RecordDecision(Origin{Principal: principal}, acl.Action{Operation: op, Resource: request.Topic(topic)}, acl.Decision{Allowed: allowed, Reason: acl.NoACL})
+	w.RecordDecision(Origin{Principal: principal}, acl.Action{Operation: op, Resource: request.Topic(topic)},
+		acl.Decision{Allowed: allowed, Reason: acl.NoACL})
 }
 
 // serve records a request whose response has err for every element.
@@ -63,7 +66,8 @@ func (w *fixture) take() (summaries []string) {
 		if err := json.Unmarshal(line, &l); err != nil {
 			w.t.Fatalf("%s: %v", line, err)
 		}
-		summaries = append(summaries, strings.Join(strings.Fields(fmt.Sprintln(l.Event, l.Principal, l.Resource, l.What, l.Error, l.Count)), " "))
+		summaries = append(summaries,
+			strings.Join(strings.Fields(fmt.Sprintln(l.Event, l.Principal, l.Resource, l.What, l.Error, l.Count)), " "))
 	}
 	return summaries
 }
@@ -86,7 +90,8 @@ func TestAuditFilterNeverHidesDenials(t *testing.T) {
 	w.RecordLogin(Origin{Principal: "User:node"}, nil)
 	w.RecordLogin(Origin{Principal: "User:node"}, errors.New("wrong"))
 	w.File.Flush(t.Context(), w.file)
-	w.want(`allowed User:a pay " 1`, `denied User:a pay " 1`, "denied User:a payments 1", "denied User:a logs 1", "denied User:node payments 1", "login User:node wrong 1")
+	w.want(`allowed User:a pay " 1`, `denied User:a pay " 1`,
+		"denied User:a payments 1", "denied User:a logs 1", "denied User:node payments 1", "login User:node wrong 1")
 }
 
 func TestRepeatsAreCountedAndFailedWritesRetried(t *testing.T) {
@@ -143,7 +148,10 @@ func TestExcessDenialsAreAggregatedPerSource(t *testing.T) {
 		w.decide("User:b", kmsg.ACLOperationRead, "t", false)
 		w.File.Flush(t.Context(), w.file)
 		got := slices.Sorted(slices.Values(w.take()[2*maxDenials:]))
-		if !slices.Equal(got, []string{"denied User:a various 1", "denied User:a various 999", "denied User:b t 1", "login various 1", "login various 999"}) {
+		if !slices.Equal(got, []string{
+			"denied User:a various 1", "denied User:a various 999", "denied User:b t 1", "login various 1",
+			"login various 999",
+		}) {
 			t.Fatalf("%d more lines: %.200s", len(got), fmt.Sprint(got))
 		}
 		w.writeRepeats() // Simulate an interval without events, which resets the repeat tracking.
@@ -152,9 +160,14 @@ func TestExcessDenialsAreAggregatedPerSource(t *testing.T) {
 
 func TestChangeEventsOmitSensitiveValues(t *testing.T) {
 	w := newFixture(t)
-	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker}}}
-	for _, name := range []string{"log.retention.ms", "ssl.key.password", "listener.name.a.plain.sasl.jaas.config", "of.a.plugin"} {
-		req.Resources[0].Configs = append(req.Resources[0].Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: new("7")})
+	req := &kmsg.IncrementalAlterConfigsRequest{
+		Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker}},
+	}
+	for _, name := range []string{
+		"log.retention.ms", "ssl.key.password", "listener.name.a.plain.sasl.jaas.config", "of.a.plugin",
+	} {
+		req.Resources[0].Configs = append(req.Resources[0].Configs,
+			kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: new("7")})
 	}
 	w.serve(req, nil)
 	w.serve(req, kerr.InvalidConfig)
@@ -162,7 +175,8 @@ func TestChangeEventsOmitSensitiveValues(t *testing.T) {
 	w.serve(req, nil)
 	w.serve(&kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}}, kerr.RequestTimedOut)
 	w.File.Flush(t.Context(), w.file)
-	w.want("change broker: SET log.retention.ms=7 0", "change broker: SET ssl.key.password 0", "change broker: SET listener.name.a.plain.sasl.jaas.config 0",
+	w.want("change broker: SET log.retention.ms=7 0",
+		"change broker: SET ssl.key.password 0", "change broker: SET listener.name.a.plain.sasl.jaas.config 0",
 		"change broker: SET of.a.plugin 0", "change topic t REQUEST_TIMED_OUT 0")
 }
 
@@ -174,35 +188,57 @@ func TestChangeWithUnknownOutcomeIsRecorded(t *testing.T) {
 	}
 	w.serve(&kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, kerr.CoordinatorNotAvailable)
 	w.File.Flush(t.Context(), w.file)
-	w.want("change topic t UNKNOWN_SERVER_ERROR 0", "change topic t NOT_CONTROLLER 0", "change group g COORDINATOR_NOT_AVAILABLE 0")
+	w.want("change topic t UNKNOWN_SERVER_ERROR 0",
+		"change topic t NOT_CONTROLLER 0", "change group g COORDINATOR_NOT_AVAILABLE 0")
 }
 
 func TestAuditLinesDescribeAdminChanges(t *testing.T) {
 	w := newFixture(t)
 	configure := func(kind kmsg.ConfigResourceType, name string) kmsg.Request {
 		return &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-			ResourceType: kind, ResourceName: "1", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: new("7")}},
+			ResourceType: kind,
+			ResourceName: "1",
+			Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: new("7")}},
 		}}}
 	}
 	markers := &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{
 		ProducerID: 7, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "t", Partitions: []int32{2}}},
 	}}}
 	for want, req := range map[string]kmsg.Request{
-		"broker 1: SET listener.name.a.ssl.client.auth=7":   configure(kmsg.ConfigResourceTypeBroker, "listener.name.a.ssl.client.auth"),
-		"broker 1: SET listener.name.a.ssl.key.password":    configure(kmsg.ConfigResourceTypeBroker, "listener.name.a.ssl.key.password"),
-		"broker 1: SET leader.replication.throttled.rate=7": configure(kmsg.ConfigResourceTypeBroker, "leader.replication.throttled.rate"),
-		"broker-logger 1: SET root=7":                       configure(kmsg.ConfigResourceTypeBrokerLogger, "root"),
-		"group-config 1: SET share.isolation.level=7":       configure(kmsg.ConfigResourceTypeGroupConfig, "share.isolation.level"),
-		"client-metrics 1: SET interval.ms=7":               configure(kmsg.ConfigResourceTypeClientMetrics, "interval.ms"),
-		"quotas of user=a: SET producer_byte_rate=1000000, DELETE request_percentage": &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{
-			Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: new("a")}},
-			Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: 1e6}, {Key: "request_percentage", Remove: true}},
-		}}},
-		"user a: SET password for SCRAM-SHA-512": &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "a", Mechanism: 2}}},
-		"partition t-2 of group g to offset 7": &kmsg.AlterShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
-			Topic: "t", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: 2, StartOffset: 7}},
-		}}},
-		"topic t of group g": &kmsg.DeleteShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}}},
+		"broker 1: SET listener.name.a.ssl.client.auth=7": configure(kmsg.ConfigResourceTypeBroker,
+			"listener.name.a.ssl.client.auth"),
+		"broker 1: SET listener.name.a.ssl.key.password": configure(kmsg.ConfigResourceTypeBroker,
+			"listener.name.a.ssl.key.password"),
+		"broker 1: SET leader.replication.throttled.rate=7": configure(kmsg.ConfigResourceTypeBroker,
+			"leader.replication.throttled.rate"),
+		"broker-logger 1: SET root=7": configure(kmsg.ConfigResourceTypeBrokerLogger, "root"),
+		"group-config 1: SET share.isolation.level=7": configure(kmsg.ConfigResourceTypeGroupConfig,
+			"share.isolation.level"),
+		"client-metrics 1: SET interval.ms=7": configure(kmsg.ConfigResourceTypeClientMetrics,
+			"interval.ms"),
+		"quotas of user=a: SET producer_byte_rate=1000000, DELETE request_percentage": &kmsg.AlterClientQuotasRequest{
+			Entries: []kmsg.AlterClientQuotasRequestEntry{{
+				Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: new("a")}},
+				Ops: []kmsg.AlterClientQuotasRequestEntryOp{
+					{Key: "producer_byte_rate", Value: 1e6},
+					{Key: "request_percentage", Remove: true},
+				},
+			}},
+		},
+		"user a: SET password for SCRAM-SHA-512": &kmsg.AlterUserSCRAMCredentialsRequest{
+			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "a", Mechanism: 2}},
+		},
+		"partition t-2 of group g to offset 7": &kmsg.AlterShareGroupOffsetsRequest{
+			GroupID: "g",
+			Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
+				Topic:      "t",
+				Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: 2, StartOffset: 7}},
+			}},
+		},
+		"topic t of group g": &kmsg.DeleteShareGroupOffsetsRequest{
+			GroupID: "g",
+			Topics:  []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}},
+		},
 		"partition t-2: ABORT the transaction of producer 7": markers,
 	} {
 		w.serve(req, kerr.ClusterAuthorizationFailed)

@@ -21,8 +21,8 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// RecordChanges wraps a handler to record the changes that its requests make. It writes one line per changed resource when
-// the handler returns. Authorization decisions are not enough for this. For example, a client that may delete all
+// RecordChanges wraps a handler to record the changes that its requests make. It writes one line per changed resource
+// when the handler returns. Authorization decisions are not enough for this. For example, a client that may delete all
 // topics is not authorized topic by topic.
 func (t *Trail) RecordChanges(next request.Handler) request.Handler {
 	if next == nil || !t.isEnabled(kindChange) {
@@ -56,7 +56,8 @@ func (t *Trail) RecordChanges(next request.Handler) request.Handler {
 // includes errors that leave the outcome unknown, such as a timeout, a client disconnect or a failover.
 func mayHaveTakenEffect(code int16) bool {
 	switch code {
-	case 0, kerr.RequestTimedOut.Code, kerr.UnknownServerError.Code, kerr.NotController.Code, kerr.NotCoordinator.Code, kerr.CoordinatorNotAvailable.Code:
+	case 0, kerr.RequestTimedOut.Code, kerr.UnknownServerError.Code, kerr.NotController.Code, kerr.NotCoordinator.Code,
+		kerr.CoordinatorNotAvailable.Code:
 		return true
 	}
 	return false
@@ -103,7 +104,8 @@ func (c changeRecorder) recordGroups(req kmsg.Request, resp kmsg.Response) {
 		}
 		for _, t := range req.Topics {
 			for _, p := range t.Partitions {
-				c(cmp.Or(resp.ErrorCode, codes.of(t.Topic, p.Partition)), "partition %s-%d of group %s", t.Topic, p.Partition, req.Group)
+				c(cmp.Or(resp.ErrorCode, codes.of(t.Topic, p.Partition)), "partition %s-%d of group %s",
+					t.Topic, p.Partition, req.Group)
 			}
 		}
 	case *kmsg.AlterShareGroupOffsetsResponse:
@@ -115,7 +117,8 @@ func (c changeRecorder) recordGroups(req kmsg.Request, resp kmsg.Response) {
 		}
 		for _, t := range req.Topics {
 			for _, p := range t.Partitions {
-				c(cmp.Or(resp.ErrorCode, codes.of(t.Topic, p.Partition)), "partition %s-%d of group %s to offset %d", t.Topic, p.Partition, req.GroupID, p.StartOffset)
+				c(cmp.Or(resp.ErrorCode, codes.of(t.Topic, p.Partition)), "partition %s-%d of group %s to offset %d",
+					t.Topic, p.Partition, req.GroupID, p.StartOffset)
 			}
 		}
 	case *kmsg.DeleteShareGroupOffsetsResponse:
@@ -161,7 +164,8 @@ func (c changeRecorder) recordTransactions(rc *request.Context, req kmsg.Request
 	for _, m := range written.Markers {
 		for _, t := range m.Topics {
 			for _, p := range t.Partitions {
-				c(p.ErrorCode, "partition %s-%d: %s the transaction of producer %d", t.Topic, p.Partition, outcomes[m.ProducerID], m.ProducerID)
+				c(p.ErrorCode, "partition %s-%d: %s the transaction of producer %d",
+					t.Topic, p.Partition, outcomes[m.ProducerID], m.ProducerID)
 			}
 		}
 	}
@@ -175,7 +179,8 @@ type configResource struct {
 
 func (r configResource) String() string { return strings.TrimSpace(acl.CLIName(r.kind) + " " + r.name) }
 
-// formatSetting formats a config for the audit trail. It includes the value only if the key is known not to be sensitive.
+// formatSetting formats a config for the audit trail. It includes the value only if the key is known not to be
+// sensitive.
 func (r configResource) formatSetting(name string, value *string) string {
 	if value != nil && config.IsPublic(r.kind, name) {
 		return name + "=" + *value
@@ -232,7 +237,9 @@ func (c changeRecorder) recordQuotas(req *kmsg.AlterClientQuotasRequest, resp *k
 }
 
 // formatQuotaEntity formats a quota entity. If an entity type occurs twice, the last occurrence takes effect.
-func formatQuotaEntity[Part kmsg.AlterClientQuotasRequestEntryEntity | kmsg.AlterClientQuotasResponseEntryEntity](parts []Part) string {
+func formatQuotaEntity[Part kmsg.AlterClientQuotasRequestEntryEntity | kmsg.AlterClientQuotasResponseEntryEntity](
+	parts []Part,
+) string {
 	byType := map[string]string{}
 	for _, p := range parts {
 		part := kmsg.AlterClientQuotasRequestEntryEntity(p)
@@ -270,7 +277,8 @@ func (c changeRecorder) recordSecurity(req kmsg.Request, resp kmsg.Response) {
 		}
 	case *kmsg.CreateDelegationTokenResponse:
 		c(resp.ErrorCode, "token %s of %s:%s", resp.TokenID, resp.PrincipalType, resp.PrincipalName)
-	case *kmsg.RenewDelegationTokenResponse: // Renew and expire requests identify the token by its secret HMAC, which must not be logged.
+	case *kmsg.RenewDelegationTokenResponse:
+		// Renew and expire requests identify the token by its secret HMAC, which must not be logged.
 		c(resp.ErrorCode, "a token, until %d", resp.ExpiryTimestamp)
 	case *kmsg.ExpireDelegationTokenResponse:
 		c(resp.ErrorCode, "a token, until %d", resp.ExpiryTimestamp)

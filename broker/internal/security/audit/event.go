@@ -37,14 +37,24 @@ type Origin struct {
 // OriginOf returns the origin of a request.
 func OriginOf(rc *request.Context) Origin {
 	return Origin{
-		Principal: rc.Principal, Host: strings.TrimPrefix(rc.ClientHost, "/"), Listener: rc.Listener, ClientID: rc.ClientID,
-		Key: rc.Key, Forwarded: rc.Forwarded,
+		Principal: rc.Principal,
+		Host:      strings.TrimPrefix(rc.ClientHost, "/"),
+		Listener:  rc.Listener,
+		ClientID:  rc.ClientID,
+		Key:       rc.Key,
+		Forwarded: rc.Forwarded,
 	}
 }
 
 // OriginOfLogin returns the origin of a login on the given connection.
 func OriginOfLogin(c *network.Conn, mechanism, principal, clientID string) Origin {
-	return Origin{Principal: principal, Host: strings.TrimPrefix(c.ClientHost, "/"), Listener: c.Listener, ClientID: clientID, Via: mechanism}
+	return Origin{
+		Principal: principal,
+		Host:      strings.TrimPrefix(c.ClientHost, "/"),
+		Listener:  c.Listener,
+		ClientID:  clientID,
+		Via:       mechanism,
+	}
 }
 
 // RequestName returns the name of the request, which is Via or the name of the API key.
@@ -109,7 +119,14 @@ type Line struct {
 }
 
 func (o Origin) line(kind string) Line {
-	return Line{Event: kind, Principal: o.Principal, Host: o.Host, Listener: o.Listener, ClientID: Clip(o.ClientID), Forwarded: o.Forwarded}
+	return Line{
+		Event:     kind,
+		Principal: o.Principal,
+		Host:      o.Host,
+		Listener:  o.Listener,
+		ClientID:  Clip(o.ClientID),
+		Forwarded: o.Forwarded,
+	}
 }
 
 func (e event) line(count int64) Line {

@@ -101,7 +101,8 @@ func (o *Outlet) Flush(ctx context.Context, sink Sink) error {
 	if err := o.drain(ctx, sink); err != nil {
 		return err
 	}
-	return o.drain(ctx, sink) // Drain the queue again, because the first pass may have queued a line that reports dropped lines.
+	// Drain the queue again, because the first pass may have queued a line that reports dropped lines.
+	return o.drain(ctx, sink)
 }
 
 // drain writes the lines that are currently queued.

@@ -50,7 +50,9 @@ func (t Topic) Write(ctx context.Context, lines [][]byte) error {
 	req := kmsg.NewPtrProduceRequest()
 	req.Version, req.Acks = req.MaxVersion(), -1
 	req.Topics = []kmsg.ProduceRequestTopic{{
-		Topic: t.Name, TopicID: topic.ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch.Build()}},
+		Topic:      t.Name,
+		TopicID:    topic.ID,
+		Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch.Build()}},
 	}}
 	resp, err := t.Brokers.Do(ctx, topic.Partition(partition).Leader, req)
 	if err != nil {

@@ -33,7 +33,8 @@ type Trail struct {
 	settings config.AuthorizerSettings
 	outlets  []*Outlet
 
-	mu sync.Mutex // mu guards the following fields and the counters in repeats. No other lock is acquired while it is held.
+	// mu guards the following fields and the counters in repeats. No other lock is acquired while it is held.
+	mu sync.Mutex
 	// repeats counts how often each event has occurred since it was last written.
 	repeats map[event]*int64
 	// denials counts the distinct denial events in repeats for each client, keyed by the aggregated form of the event.
@@ -58,8 +59,8 @@ func New(b *config.Broker, logger *slog.Logger) *Trail {
 // Outlets returns the configured outlets. The caller must not modify the slice.
 func (t *Trail) Outlets() []*Outlet { return t.outlets }
 
-// RecordLogin records a login with the mechanism origin.Via. If err is not nil, the login failed, and origin.Principal is the
-// identity that the client claimed, if any.
+// RecordLogin records a login with the mechanism origin.Via. If err is not nil, the login failed, and origin.Principal
+// is the identity that the client claimed, if any.
 func (t *Trail) RecordLogin(origin Origin, err error) {
 	if !t.isEnabled(kindLogin) || err == nil && slices.Contains(t.settings.AuditExcludePrincipals, origin.Principal) {
 		return
@@ -83,7 +84,12 @@ func (t *Trail) RecordDecision(origin Origin, action acl.Action, d acl.Decision)
 		kind = kindDescribe
 	}
 	if t.isEnabled(kind) && (!d.Allowed || t.shouldRecordAllowed(origin, action, d)) {
-		t.record(event{Origin: origin, kind: kind, action: acl.Action{Operation: action.Operation, Resource: action.Resource}, decision: d})
+		t.record(event{
+			Origin:   origin,
+			kind:     kind,
+			action:   acl.Action{Operation: action.Operation, Resource: action.Resource},
+			decision: d,
+		})
 	}
 }
 
@@ -97,7 +103,8 @@ func (t *Trail) shouldRecordAllowed(origin Origin, action acl.Action, d acl.Deci
 	own := origin.ClientID == ClientID && name == s.AuditTopic && action.Operation == kmsg.ACLOperationWrite &&
 		(d.Reason == acl.SuperUser || d.Reason == acl.NoAuthorizer)
 	return !own && !slices.Contains(s.AuditExcludePrincipals, origin.Principal) &&
-		(len(s.AuditResourcePrefixes) == 0 || slices.ContainsFunc(s.AuditResourcePrefixes, func(p string) bool { return strings.HasPrefix(name, p) }))
+		(len(s.AuditResourcePrefixes) == 0 ||
+			slices.ContainsFunc(s.AuditResourcePrefixes, func(p string) bool { return strings.HasPrefix(name, p) }))
 }
 
 func (t *Trail) record(e event) {
@@ -109,8 +116,8 @@ func (t *Trail) record(e event) {
 	}
 }
 
-// countRepeat reports whether e was written recently, and if so counts the repeat. Otherwise it starts tracking e. If the
-// source of a denial has reached maxDenials, e is replaced by its aggregated form.
+// countRepeat reports whether e was written recently, and if so counts the repeat. Otherwise it starts tracking e. If
+// the source of a denial has reached maxDenials, e is replaced by its aggregated form.
 func (t *Trail) countRepeat(e *event) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -58,7 +58,8 @@ func (c *conversation) Handle(ctx context.Context, r *network.Request) {
 	case c.state == initial && key == kmsg.ApiVersions:
 		unnamed := r.Header.Version < 3
 		c.apis.Handle(ctx, r)
-		if unnamed || r.Conn.Software().Name != "" { // If ApiVersions was rejected, the state stays the same so that the client can retry.
+		if unnamed || r.Conn.Software().Name != "" {
+			// If ApiVersions was rejected, the state stays the same so that the client can retry.
 			c.state = awaitingHandshake
 		}
 	default:
@@ -77,7 +78,8 @@ func (c *conversation) serve(ctx context.Context, r *network.Request) {
 	case r.ReceivedAt.Before(c.expires):
 		c.apis.Handle(ctx, r)
 	default:
-		r.Conn.LogClientError("Closing connection whose session has expired", r.Header.ClientID, ErrExpired, "principal", loglimit.Source(c.principal))
+		r.Conn.LogClientError("Closing connection whose session has expired",
+			r.Header.ClientID, ErrExpired, "principal", loglimit.Source(c.principal))
 		c.logins.o.Observe(c.event(r, c.principal, ErrExpired))
 		r.RespondAndClose(network.Response{}, 0)
 	}
@@ -103,11 +105,15 @@ func (c *conversation) handshake(r *network.Request) {
 		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
 		c.reject(r, resp, &sasl.Rejection{
 			Reason: fmt.Sprintf("the client requested the unsupported mechanism %.40q", req.Mechanism),
-			Hint:   "set the client's sasl.mechanism to " + c.enabledMechanisms() + ", or add its mechanism to sasl.enabled.mechanisms",
+			Hint: "set the client's sasl.mechanism to " + c.enabledMechanisms() +
+				", or add its mechanism to sasl.enabled.mechanisms",
 		})
 		return
 	case c.mechanism != nil && chosen != c.mechanism:
-		c.reportFailure(r, &sasl.Rejection{Reason: "the client tried to change the mechanism to " + chosen.name, Hint: "open a new connection to use another mechanism"})
+		c.reportFailure(r, &sasl.Rejection{
+			Reason: "the client tried to change the mechanism to " + chosen.name,
+			Hint:   "open a new connection to use another mechanism",
+		})
 	default:
 		c.mechanism, c.exchange = chosen, chosen.server.Begin(r.Conn.IP())
 	}
@@ -137,7 +143,8 @@ func (c *conversation) authenticate(ctx context.Context, r *network.Request) {
 		c.reject(r, protocol.ErrorResponse(req, c.authenticationError(step.Rejection)), step.Rejection)
 		return
 	case step.Rejection != nil:
-		c.reportFailure(r, step.Rejection) // Report the failure now, because many clients disconnect without sending another message.
+		// Report the failure now, because many clients disconnect without sending another message.
+		c.reportFailure(r, step.Rejection)
 	case step.Identity != nil:
 		resp.SessionLifetimeMillis = c.startSession(r, step.Identity).Milliseconds()
 	}
@@ -218,7 +225,8 @@ func (c *conversation) authenticationError(rejection *sasl.Rejection) error {
 	if c.principal != "" {
 		during = "re-authentication"
 	}
-	general := "Authentication failed during " + during + " due to invalid credentials with SASL mechanism " + c.mechanism.name
+	general := "Authentication failed during " + during + " due to invalid credentials with SASL mechanism " +
+		c.mechanism.name
 	return &kafka.Error{Code: kerr.SaslAuthenticationFailed, Message: cmp.Or(rejection.Message, general)}
 }
 
@@ -237,7 +245,9 @@ func (c *conversation) rejectRequest(r *network.Request) {
 	}
 	c.reject(r, resp, &sasl.Rejection{
 		Reason: "the client sent " + protocol.KeyName(r.Header.Key) + " without authenticating",
-		Hint:   fmt.Sprintf("set the client's security.protocol to %v and its sasl.mechanism to %s, and configure its credentials", c.listener.SecurityProtocol, c.enabledMechanisms()),
+		Hint: fmt.Sprintf(
+			"set the client's security.protocol to %v and its sasl.mechanism to %s, and configure its credentials",
+			c.listener.SecurityProtocol, c.enabledMechanisms()),
 	})
 }
 
@@ -245,7 +255,10 @@ func (c *conversation) rejectRequest(r *network.Request) {
 func decode[Req kmsg.Request](c *conversation, r *network.Request) (req Req, ok bool) {
 	decoded, err := protocol.Decode(r.Header, r.Body)
 	if err != nil {
-		c.reject(r, nil, &sasl.Rejection{Reason: err.Error(), Hint: "use a client that negotiates protocol versions with ApiVersions"})
+		c.reject(r, nil, &sasl.Rejection{
+			Reason: err.Error(),
+			Hint:   "use a client that negotiates protocol versions with ApiVersions",
+		})
 		return req, false
 	}
 	return decoded.(Req), true
@@ -273,12 +286,20 @@ func (c *conversation) reportFailure(r *network.Request, rejection *sasl.Rejecti
 	if rejection.User != "" {
 		e.Principal = fmt.Sprintf("User:%.256s", rejection.User)
 	}
-	r.Conn.LogClientError("Failed authentication", e.ClientID, rejection, "mechanism", e.Mechanism, "principal", loglimit.Source(e.Principal))
+	r.Conn.LogClientError("Failed authentication",
+		e.ClientID, rejection, "mechanism", e.Mechanism, "principal", loglimit.Source(e.Principal))
 	c.logins.o.Observe(e)
 }
 
 func (c *conversation) event(r *network.Request, principal string, err error) Event {
-	e := Event{Conn: r.Conn, ClientID: r.Header.ClientID, Principal: principal, Reauthentication: c.principal != "", Legacy: r.Header.Version == 0, Err: err}
+	e := Event{
+		Conn:             r.Conn,
+		ClientID:         r.Header.ClientID,
+		Principal:        principal,
+		Reauthentication: c.principal != "",
+		Legacy:           r.Header.Version == 0,
+		Err:              err,
+	}
 	if c.mechanism != nil {
 		e.Mechanism = c.mechanism.name
 	}

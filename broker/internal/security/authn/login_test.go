@@ -32,14 +32,17 @@ import (
 var settings = sync.OnceValues(func() (*config.Static, error) {
 	overrides := []string{
 		"listeners=PLAINTEXT://node:1,SASL://node:3,REAUTH://node:4",
-		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT,REAUTH:SASL_PLAINTEXT",
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT," +
+			"REAUTH:SASL_PLAINTEXT",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512,SCRAM-SHA-256,OAUTHBEARER",
 		"listener.name.reauth.connections.max.reauth.ms=4000",
 	}
 	for _, prefix := range []string{"listener.name.sasl.", "listener.name.reauth."} {
 		overrides = append(overrides,
-			prefix+`plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_bob="pw" user_carol="pw";`,
-			prefix+`oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;`)
+			prefix+`plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required `+
+				`user_bob="pw" user_carol="pw";`,
+			prefix+`oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule `+
+				`required;`)
 	}
 	static, _, err := config.Load(config.Sources{Overrides: overrides})
 	return static, err
@@ -67,7 +70,12 @@ func connect(t *testing.T, listener string) *fixture {
 		t.Fatal(err)
 	}
 	w.log.Reset()
-	server := network.New(network.Options{Handler: w, WrapHandler: logins.WrapHandler, Limits: network.DefaultLimits(), Logger: logger})
+	server := network.New(network.Options{
+		Handler:     w,
+		WrapHandler: logins.WrapHandler,
+		Limits:      network.DefaultLimits(),
+		Logger:      logger,
+	})
 	simNet := simnet.New()
 	l, _ := simNet.Host("node").Listen(t.Context(), "tcp", ":1")
 	go server.Serve(l, listener)
@@ -163,7 +171,8 @@ func TestSASLResponsesMatchApacheKafka(t *testing.T) {
 }
 
 func replay(t *testing.T, lines []string) {
-	client := sync.OnceValue(func() *fixture { return connect(t, strings.Fields(lines[0])[0]) }) // Connect lazily, after the virtual clock has advanced to the time of the recording.
+	// Connect lazily, after the virtual clock has advanced to the time of the recording.
+	client := sync.OnceValue(func() *fixture { return connect(t, strings.Fields(lines[0])[0]) })
 	for _, line := range lines[1:] {
 		kind, value, _ := strings.Cut(line, " ")
 		frame, _ := hex.DecodeString(value)
@@ -175,7 +184,8 @@ func replay(t *testing.T, lines []string) {
 			client().Write(framed(frame))
 		case ".":
 			if responses, closed := client().send(); responses > 0 || !closed || client().log.Len() == 0 {
-				t.Errorf("got %d responses, closed %v, log %q; want a closed connection and a logged reason", responses, closed, &client().log)
+				t.Errorf("got %d responses, closed %v, log %q; want a closed connection and a logged reason",
+					responses, closed, &client().log)
 			}
 		default:
 			got, err := client().read()
@@ -199,13 +209,25 @@ func TestFailedLoginIsDelayedLoggedAndClosesConnection(t *testing.T) {
 		stream    [][]byte
 		responses int
 	}{
-		"the password is wrong: give the client":               {[][]byte{handshakeFrame("PLAIN"), plain("bob", "hush"), plain("bob", "pw")}, 2},
-		"there is no such user: correct":                       {[][]byte{handshakeFrame("PLAIN"), plain("unknown", "hush")}, 2},
+		"the password is wrong: give the client": {
+			[][]byte{handshakeFrame("PLAIN"), plain("bob", "hush"), plain("bob", "pw")},
+			2,
+		},
+		"there is no such user: correct": {
+			[][]byte{handshakeFrame("PLAIN"), plain("unknown", "hush")},
+			2,
+		},
 		"set the client's security.protocol to SASL_PLAINTEXT": {[][]byte{produce}, 0},
 		"set the client's sasl.mechanism to ":                  {[][]byte{handshakeFrame("ANONYMOUS")}, 1},
-		"tried to re-authenticate as User:carol":               {[][]byte{bob, handshakeFrame("PLAIN"), plain("carol", "pw")}, 4},
-		"tried to change the mechanism":                        {[][]byte{bob, handshakeFrame("OAUTHBEARER"), plain("bob", "pw")}, 4},
-		"sent Produce without authenticating":                  {[][]byte{bob, handshakeFrame("PLAIN"), produce}, 4},
+		"tried to re-authenticate as User:carol": {
+			[][]byte{bob, handshakeFrame("PLAIN"), plain("carol", "pw")},
+			4,
+		},
+		"tried to change the mechanism": {
+			[][]byte{bob, handshakeFrame("OAUTHBEARER"), plain("bob", "pw")},
+			4,
+		},
+		"sent Produce without authenticating": {[][]byte{bob, handshakeFrame("PLAIN"), produce}, 4},
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			w, began := connect(t, "REAUTH"), time.Now()
@@ -215,7 +237,8 @@ func TestFailedLoginIsDelayedLoggedAndClosesConnection(t *testing.T) {
 				t.Errorf("%s: %d responses, %d served, closed %v after %v", want, responses, w.served, closed, took)
 			}
 			log := w.log.String()
-			if !strings.Contains(log, want) || strings.Count(log, "\n") != 1 || strings.Contains(log, "hush") || w.events[len(w.events)-1].Err == nil {
+			if !strings.Contains(log, want) || strings.Count(log, "\n") != 1 || strings.Contains(log, "hush") ||
+				w.events[len(w.events)-1].Err == nil {
 				t.Errorf("%s: events %+v, log %s", want, w.events, log)
 			}
 		})
@@ -240,7 +263,10 @@ func TestFrameSizeIsLimitedBeforeAuthentication(t *testing.T) {
 func TestClusterSecretSurvivesBrokerRestart(t *testing.T) {
 	secret := func(directory kafka.UUID) string {
 		delta := metadata.NewDelta(metadata.EmptyImage())
-		err := delta.Replay(&metadata.RegisterBrokerRecord{IncarnationID: kafka.NewUUID(), LogDirs: []kafka.UUID{directory}})
+		err := delta.Replay(&metadata.RegisterBrokerRecord{
+			IncarnationID: kafka.NewUUID(),
+			LogDirs:       []kafka.UUID{directory},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -50,7 +50,9 @@ var errPasswordChanged = errors.New("the user's password has changed since this 
 	"the client must reconnect with the current password to manage delegation tokens")
 
 // ErrExpired is the Event.Err for a connection that is closed because it sent a request after its session had expired.
-var ErrExpired = errors.New("the client did not re-authenticate before its token or connections.max.reauth.ms expired: upgrade to a client that supports re-authentication (Kafka 2.2, librdkafka 2.2), and make sure that it renews its tokens in time")
+var ErrExpired = errors.New("the client did not re-authenticate before its token or connections.max.reauth.ms " +
+	"expired: upgrade to a client that supports re-authentication (Kafka 2.2, librdkafka 2.2), and make sure that it " +
+	"renews its tokens in time")
 
 // Logins authenticates clients on the SASL listeners of one node, and holds the node's own SASL clients for connecting
 // to other nodes. It is safe for concurrent use.
@@ -61,8 +63,8 @@ type Logins struct {
 	sessions  sessions
 	// nodeLogins describes how this node authenticates to other nodes, for each listener that it connects to.
 	nodeLogins []nodeLogin
-	// BrokerClient and ControllerClient are the SASL clients for connections to brokers and to controllers. Each is nil if
-	// that listener does not use SASL.
+	// BrokerClient and ControllerClient are the SASL clients for connections to brokers and to controllers. Each is nil
+	// if that listener does not use SASL.
 	BrokerClient, ControllerClient sasl.Client
 }
 
@@ -93,22 +95,29 @@ func Open(o Options) (*Logins, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	all.ControllerClient = all.openClient(b.ControllerListenerNames[0], b.SASL.ControllerMechanism, "sasl.mechanism.controller.protocol")
+	all.ControllerClient = all.openClient(b.ControllerListenerNames[0], b.SASL.ControllerMechanism,
+		"sasl.mechanism.controller.protocol")
 	if b.IsBroker {
-		all.BrokerClient = all.openClient(b.InterBrokerListener, b.SASL.InterBrokerMechanism, "sasl.mechanism.inter.broker.protocol")
+		all.BrokerClient = all.openClient(b.InterBrokerListener, b.SASL.InterBrokerMechanism,
+			"sasl.mechanism.inter.broker.protocol")
 	}
 	return all, nil
 }
 
 func (all *Logins) openListener(configured config.Listener) (err error) {
 	b := all.o.Config
-	l := &listener{Listener: configured, forController: b.IsControllerListener(configured.Name), mechanisms: map[string]*mechanism{}}
+	l := &listener{
+		Listener:      configured,
+		forController: b.IsControllerListener(configured.Name),
+		mechanisms:    map[string]*mechanism{},
+	}
 	all.listeners = append(all.listeners, l)
 	if l.settings, err = b.SASLOf(l.Name, ""); err != nil {
 		return err
 	}
 	if len(l.settings.EnabledMechanisms) == 0 {
-		return fmt.Errorf("listener %s has no SASL mechanism: set sasl.enabled.mechanisms to one or more of %s", l.Name, sasl.Mechanisms)
+		return fmt.Errorf("listener %s has no SASL mechanism: set sasl.enabled.mechanisms to one or more of %s",
+			l.Name, sasl.Mechanisms)
 	}
 	for _, name := range l.settings.EnabledMechanisms {
 		if failure := all.openMechanism(l, name); failure != nil {
@@ -123,13 +132,15 @@ func (all *Logins) openMechanism(l *listener, name string) error {
 	if err != nil {
 		return err
 	}
-	server, err := sasl.OpenServer(sasl.Options{SASL: settings, Mechanism: name, Listener: l.Name, ReplayCache: &all.replays},
+	server, err := sasl.OpenServer(
+		sasl.Options{SASL: settings, Mechanism: name, Listener: l.Name, ReplayCache: &all.replays},
 		users{all.o.Image, all.o.Config.DelegationTokens.SecretKey, l.forController})
 	if err != nil {
 		return err
 	}
 	if sasl.IsUnsecured(server) {
-		all.o.Logger.Warn("OAUTHBEARER accepts unsigned tokens, so any client can authenticate as any user", "listener", l.Name,
+		all.o.Logger.Warn("OAUTHBEARER accepts unsigned tokens, so any client can authenticate as any user",
+			"listener", l.Name,
 			"hint", "unless this is a test, set sasl.oauthbearer.jwks.endpoint.url")
 	}
 	l.mechanisms[name] = &mechanism{name, server, settings.MaxReauth}
@@ -150,7 +161,8 @@ func (all *Logins) openClient(listener, mechanism, key string) (client sasl.Clie
 		client, err = sasl.OpenClient(options)
 	}
 	if err != nil {
-		all.o.Logger.Warn("This node cannot authenticate to other nodes", "listener", listener, key, mechanism, "error", err)
+		all.o.Logger.Warn("This node cannot authenticate to other nodes",
+			"listener", listener, key, mechanism, "error", err)
 		return sasl.FailingClient(mechanism, err)
 	}
 	return client
@@ -165,8 +177,8 @@ func (all *Logins) listener(name string) *listener {
 	return nil
 }
 
-// WrapHandler returns the handler for a new connection, which requires SASL authentication if the listener uses SASL. It is
-// used as network.Options.WrapHandler.
+// WrapHandler returns the handler for a new connection, which requires SASL authentication if the listener uses SASL.
+// It is used as network.Options.WrapHandler.
 func (all *Logins) WrapHandler(conn *network.Conn, apis network.Handler) network.Handler {
 	l := all.listener(conn.Listener)
 	if l == nil {

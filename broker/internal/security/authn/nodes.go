@@ -37,10 +37,13 @@ func (all *Logins) checkNodePrincipal(mechanism string, identity *sasl.Identity)
 	if identity.TokenID != "" || !external && !reserved {
 		return nil
 	}
-	if !slices.ContainsFunc(all.nodeLogins, func(own nodeLogin) bool { return all.identifiesNode(own, identity.Principal) }) {
+	if !slices.ContainsFunc(all.nodeLogins, func(own nodeLogin) bool {
+		return all.identifiesNode(own, identity.Principal)
+	}) {
 		return nil
 	}
-	if reserved && !slices.ContainsFunc(all.nodeLogins, func(own nodeLogin) bool { return own.mechanism == mechanism }) {
+	if reserved &&
+		!slices.ContainsFunc(all.nodeLogins, func(own nodeLogin) bool { return own.mechanism == mechanism }) {
 		return &sasl.Rejection{
 			User: name, Reason: "the name is reserved for nodes and super users that authenticate without SASL",
 			Hint: "give the user another name, or choose another claim in sasl.oauthbearer.sub.claim.name",

@@ -52,7 +52,8 @@ func (all *sessions) add(
 		return nil, nil
 	}
 	s := &session{Identity: *identity, conn: conn}
-	s.mechanism, _ = scram.Parse(mechanism) // The error is ignored because only SCRAM mechanisms use credentials from the metadata.
+	// The error is ignored because only SCRAM mechanisms use credentials from the metadata.
+	s.mechanism, _ = scram.Parse(mechanism)
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if s.passwordChanged(all.image()) || all.checkTokenLocked(s) != "" {
@@ -121,7 +122,8 @@ func (all *sessions) checkTokenLocked(s *session) (reason string) {
 	}
 	expires := time.UnixMilli(token.ExpirationTimestamp)
 	switch left := time.Until(expires); {
-	case !expires.Before(s.Expires): // No timer is needed, because the connection's SASL session already expires no later than the token.
+	case !expires.Before(s.Expires):
+		// No timer is needed, because the connection's SASL session already expires no later than the token.
 	case left <= 0:
 		return "the delegation token was expired"
 	case s.timer == nil:

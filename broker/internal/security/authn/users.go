@@ -41,7 +41,12 @@ func credentialOf(r *metadata.UserScramCredentialRecord) (scram.Credential, bool
 	if r == nil {
 		return scram.Credential{}, false
 	}
-	return scram.Credential{Salt: r.Salt, StoredKey: r.StoredKey, ServerKey: r.ServerKey, Iterations: r.Iterations}, true
+	return scram.Credential{
+		Salt:       r.Salt,
+		StoredKey:  r.StoredKey,
+		ServerKey:  r.ServerKey,
+		Iterations: r.Iterations,
+	}, true
 }
 
 func (u users) Token(id string) (password string, owner *sasl.Identity) {

@@ -72,8 +72,15 @@ func (a *Authorizer) Decide(action acl.Action) acl.Decision {
 }
 
 // Authorize implements request.Authorizer.
-func (a *Authorizer) Authorize(rc *request.Context, op kmsg.ACLOperation, resource request.Resource, purpose request.Purpose) bool {
-	action := acl.Action{Principal: rc.Principal, Host: strings.TrimPrefix(rc.ClientHost, "/"), Operation: op, Resource: resource}
+func (a *Authorizer) Authorize(
+	rc *request.Context, op kmsg.ACLOperation, resource request.Resource, purpose request.Purpose,
+) bool {
+	action := acl.Action{
+		Principal: rc.Principal,
+		Host:      strings.TrimPrefix(rc.ClientHost, "/"),
+		Operation: op,
+		Resource:  resource,
+	}
 	d := a.Decide(action)
 	if purpose == request.Required || purpose == request.Optional && d.Allowed {
 		a.record(audit.OriginOf(rc), action, d)
@@ -81,8 +88,8 @@ func (a *Authorizer) Authorize(rc *request.Context, op kmsg.ACLOperation, resour
 	return d.Allowed
 }
 
-// AuthorizeAction authorizes an action for a request that does not use the Kafka protocol. via names the request, for example "POST
-// /subjects". A nil Authorizer allows everything.
+// AuthorizeAction authorizes an action for a request that does not use the Kafka protocol. via names the request, for
+// example "POST /subjects". A nil Authorizer allows everything.
 func (a *Authorizer) AuthorizeAction(action acl.Action, via string) bool {
 	d := a.Decide(action)
 	if a != nil {
@@ -99,8 +106,10 @@ func (a *Authorizer) record(origin audit.Origin, action acl.Action, d acl.Decisi
 	}
 	a.denied.Add(1)
 	action.Resource.Name = audit.Clip(action.Resource.Name)
-	a.logger.Warn("Denied operation", "principal", action.Principal, "operation", acl.Name(action.Operation), "resource", action.Resource.String(),
-		"request", origin.RequestName(), "address", action.Host, "listener", origin.Listener, "client.id", audit.Clip(origin.ClientID),
+	a.logger.Warn("Denied operation",
+		"principal", action.Principal, "operation", acl.Name(action.Operation), "resource", action.Resource.String(),
+		"request", origin.RequestName(), "address", action.Host, "listener", origin.Listener,
+		"client.id", audit.Clip(origin.ClientID),
 		"rule", d.String(), "hint", loglimit.Source(denialHint(action, d)))
 }
 
@@ -111,7 +120,8 @@ func denialHint(action acl.Action, d acl.Decision) string {
 	case action.Operation == kmsg.ACLOperationClusterAction && action.Principal != request.Anonymous:
 		return "if the client is a node of this cluster, add " + action.Principal + " to super.users on every node"
 	case action.Principal == request.Anonymous:
-		return "have the client authenticate with SASL or a certificate; or, to allow all anonymous clients: " + action.Hint(d)
+		return "have the client authenticate with SASL or a certificate; or, to allow all anonymous clients: " +
+			action.Hint(d)
 	default:
 		return "if it should be allowed: " + action.Hint(d)
 	}

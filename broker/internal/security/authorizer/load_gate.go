@@ -35,10 +35,14 @@ func (g loadGate) Handle(ctx context.Context, r *network.Request) {
 	switch key := kmsg.Key(r.Header.Key); {
 	case g.authorizer.IsLoaded(), key == kmsg.ApiVersions, key == kmsg.SASLHandshake, key == kmsg.SASLAuthenticate:
 		g.next.Handle(ctx, r)
-	case !slices.ContainsFunc(g.earlyListeners, func(name string) bool { return strings.EqualFold(name, r.Conn.Listener) }):
-		r.Close(fmt.Errorf("the ACLs are not loaded yet: if controllers connect to each other on the listener %s, add it to early.start.listeners", r.Conn.Listener))
+	case !slices.ContainsFunc(g.earlyListeners, func(name string) bool {
+		return strings.EqualFold(name, r.Conn.Listener)
+	}):
+		r.Close(fmt.Errorf("the ACLs are not loaded yet: if controllers connect to each other on the listener %s, "+
+			"add it to early.start.listeners", r.Conn.Listener))
 	case !g.authorizer.IsSuperUser(r.Conn.Principal()):
-		r.Close(fmt.Errorf("the ACLs are not loaded yet, and only super users are served: if this is a node of the cluster, add %s to super.users", r.Conn.Principal()))
+		r.Close(fmt.Errorf("the ACLs are not loaded yet, and only super users are served: "+
+			"if this is a node of the cluster, add %s to super.users", r.Conn.Principal()))
 	case key == kmsg.Envelope: // The enclosed request belongs to another principal, which may not be a super user.
 		r.Drop()
 		r.RespondNothing()

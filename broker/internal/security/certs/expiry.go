@@ -30,7 +30,9 @@ type Certificate struct {
 func (k *Keyring) Certificates() (all []Certificate) {
 	add := func(listener, store string, certificates []*x509.Certificate) {
 		seen := map[string]bool{}
-		for _, c := range slices.SortedStableFunc(slices.Values(certificates), func(a, b *x509.Certificate) int { return b.NotAfter.Compare(a.NotAfter) }) {
+		for _, c := range slices.SortedStableFunc(slices.Values(certificates), func(a, b *x509.Certificate) int {
+			return b.NotAfter.Compare(a.NotAfter)
+		}) {
 			if name := ssl.Name(c.RawSubject); !seen[name] {
 				seen[name] = true
 				all = append(all, Certificate{listener, store, name, c.NotBefore, c.NotAfter})
@@ -49,7 +51,8 @@ func (k *Keyring) warnOfExpiry(now time.Time) {
 	for _, c := range k.Certificates() {
 		attrs := []any{
 			"listener", c.Listener, "subject", c.Subject, "expires", c.NotAfter.Format(time.RFC3339),
-			"hint", "put a renewed certificate in the file at ssl." + c.Store + ".location; the node reloads it without a restart",
+			"hint", "put a renewed certificate in the file at ssl." + c.Store +
+				".location; the node reloads it without a restart",
 		}
 		switch left := c.NotAfter.Sub(now); {
 		case left < 0:

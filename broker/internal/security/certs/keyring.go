@@ -46,8 +46,9 @@ type listener struct {
 	trustChanged   atomic.Bool // trustChanged indicates that Run still has to call TrustChanged.
 
 	// Keyring.mu guards the following fields.
-	configs   map[string]string // configs holds the listener's current ssl.* configs.
-	lastError string            // lastError is the last error from loading the stores. It is kept so that the error is logged only once.
+	configs map[string]string // configs holds the listener's current ssl.* configs.
+	// lastError is the last error from loading the stores. It is kept so that the error is logged only once.
+	lastError string
 }
 
 type loadedStores struct {
@@ -62,7 +63,8 @@ func Open(b *config.Broker, logger *slog.Logger) (*Keyring, error) {
 	k := &Keyring{logger: logger, reloaded: make(chan struct{}, 1)}
 	for _, name := range slices.Sorted(maps.Keys(b.ListenerProtocols)) {
 		l := &listener{
-			name: name, served: slices.ContainsFunc(b.Listeners, func(l config.Listener) bool { return l.Name == name }),
+			name:   name,
+			served: slices.ContainsFunc(b.Listeners, func(l config.Listener) bool { return l.Name == name }),
 			dialed: b.IsBroker && name == b.InterBrokerListener || name == b.ControllerListenerNames[0],
 		}
 		if !b.ListenerProtocols[name].TLS() || !l.served && !l.dialed {
@@ -87,10 +89,12 @@ func (k *Keyring) warnAboutConfig(l *listener, b *config.Broker) {
 	now := l.loaded.Load()
 	if err := l.checkMutualTrust(now); err != nil {
 		k.logger.Warn("Nodes with this configuration do not trust each other", "listener", l.name, "error", err,
-			"hint", "set ssl.truststore.location to the CA certificate; the node's certificate must be currently valid and allow serverAuth and clientAuth")
+			"hint", "set ssl.truststore.location to the CA certificate; "+
+				"the node's certificate must be currently valid and allow serverAuth and clientAuth")
 	}
 	if l.served && len(now.Trusted()) == 0 && now.Server().ClientAuth != tls.NoClientCert {
-		k.logger.Warn("The listener accepts client certificates from any CA in the system trust store", "listener", l.name,
+		k.logger.Warn("The listener accepts client certificates from any CA in the system trust store",
+			"listener", l.name,
 			"hint", "set ssl.truststore.location to the CA certificates of your clients")
 	}
 	for _, a := range slices.Concat(b.AdvertisedListeners, b.AdvertisedControllerListeners) {
@@ -98,7 +102,8 @@ func (k *Keyring) warnAboutConfig(l *listener, b *config.Broker) {
 			continue
 		}
 		if err := ssl.CheckHost(now.KeyStoreCertificates()[0], a.Host); err != nil {
-			k.logger.Warn("The certificate does not match the advertised host; clients will reject it", "listener", l.name, "error", err,
+			k.logger.Warn("The certificate does not match the advertised host; clients will reject it",
+				"listener", l.name, "error", err,
 				"hint", "issue a certificate for "+a.Host+", or change advertised.listeners")
 		}
 	}
@@ -160,7 +165,8 @@ func (k *Keyring) dialer(name string, plain Dial, as func(*ssl.Context) *ssl.Con
 		if err := conn.HandshakeContext(ctx); err != nil {
 			_ = raw.Close()
 			if ctx.Err() == nil {
-				k.logger.Warn("SSL handshake with another node failed", "listener", name, "address", loglimit.Source(address), "error", err, "hint", ssl.Hint(err))
+				k.logger.Warn("SSL handshake with another node failed",
+					"listener", name, "address", loglimit.Source(address), "error", err, "hint", ssl.Hint(err))
 			}
 			return nil, fmt.Errorf("%w with %s: %w", ssl.ErrHandshake, address, err)
 		}
@@ -192,7 +198,8 @@ func (k *Keyring) Check(b *config.Broker, altered []string) error {
 	for _, l := range k.listeners {
 		keys := l.sslConfigs(b)
 		prefix := "listener.name." + strings.ToLower(l.name) + ".ssl."
-		if maps.Equal(keys, l.configs) && !slices.ContainsFunc(altered, func(key string) bool { return strings.HasPrefix(key, prefix) }) {
+		if maps.Equal(keys, l.configs) &&
+			!slices.ContainsFunc(altered, func(key string) bool { return strings.HasPrefix(key, prefix) }) {
 			continue
 		}
 		if _, err := l.loadReplacement(keys); err != nil {
@@ -249,7 +256,9 @@ func (k *Keyring) refreshLocked(l *listener) {
 	load := l.loadReplacement
 	switch now := l.loaded.Load(); {
 	case !maps.Equal(now.keys, l.configs):
-		load = l.load // Skip the comparison with the current stores, because Check has already validated these configs, possibly before the node restarted.
+		// Skip the comparison with the current stores, because Check has already validated these configs, possibly
+		// before the node restarted.
+		load = l.load
 	case !now.IsStale():
 		l.lastError = ""
 		return
@@ -267,13 +276,14 @@ func (k *Keyring) refreshLocked(l *listener) {
 		k.logger.Info("Loaded new key and trust stores for new connections", "listener", l.name)
 	} else if err.Error() != l.lastError {
 		l.lastError = err.Error()
-		k.logger.Warn("Cannot use a changed key store or trust store; keeping the previous one", "listener", l.name, "error", err,
+		k.logger.Warn("Cannot use a changed key store or trust store; keeping the previous one",
+			"listener", l.name, "error", err,
 			"hint", "fix or restore the store before restarting the node")
 	}
 }
 
-// sslConfigs returns the listener's ssl.* configs. Read-only configs keep their startup values, even if they were set with
-// the listener prefix.
+// sslConfigs returns the listener's ssl.* configs. Read-only configs keep their startup values, even if they were set
+// with the listener prefix.
 func (l *listener) sslConfigs(b *config.Broker) map[string]string {
 	keys := b.SSL.ForListener(l.name, b.ListenerProtocols[l.name])
 	for name := range keys {
@@ -290,7 +300,8 @@ func (l *listener) load(keys map[string]string) (*loadedStores, error) {
 		return nil, err
 	}
 	if l.served && len(c.KeyStoreCertificates()) == 0 {
-		return nil, errors.New("it uses SSL but has no key store: set ssl.keystore.location (moldau certs can create a key store)")
+		return nil, errors.New(
+			"it uses SSL but has no key store: set ssl.keystore.location (moldau certs can create a key store)")
 	}
 	return &loadedStores{c, keys}, nil
 }
@@ -303,7 +314,10 @@ func (l *listener) loadReplacement(keys map[string]string) (*loadedStores, error
 		return nil, err
 	}
 	now := l.loaded.Load()
-	allowed := ssl.AllowedChanges{Name: strings.EqualFold(keys["ssl.allow.dn.changes"], "true"), AlternativeNames: strings.EqualFold(keys["ssl.allow.san.changes"], "true")}
+	allowed := ssl.AllowedChanges{
+		Name:             strings.EqualFold(keys["ssl.allow.dn.changes"], "true"),
+		AlternativeNames: strings.EqualFold(keys["ssl.allow.san.changes"], "true"),
+	}
 	if err = now.CheckRenewal(next.Context, allowed, time.Now()); err == nil && l.checkMutualTrust(now) == nil {
 		err = l.checkMutualTrust(next)
 	}

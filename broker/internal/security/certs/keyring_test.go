@@ -34,7 +34,8 @@ func TestKeyringReloadsFilesAndWarnsAboutExpiry(t *testing.T) {
 		os.WriteFile(file, issue("node", "localhost", 70*time.Minute), 0o600)
 		static, _, err := config.Load(config.Sources{Overrides: []string{
 			"listeners=SSL://localhost:1,CONTROLLER://localhost:2", "inter.broker.listener.name=SSL",
-			"listener.name.ssl.ssl.keystore.location=" + file, "ssl.truststore.certificates=" + string(a.CertificatePEM()),
+			"listener.name.ssl.ssl.keystore.location=" + file,
+			"ssl.truststore.certificates=" + string(a.CertificatePEM()),
 		}})
 		if err != nil {
 			t.Fatal(err)
@@ -60,7 +61,9 @@ func TestKeyringReloadsFilesAndWarnsAboutExpiry(t *testing.T) {
 		before := k.Context("SSL")()
 		renewed := issue("node", "localhost", 100*time.Hour)
 		for want, text := range map[string][]byte{
-			"has no end": renewed[:len(renewed)-100], "DistinguishedName": issue("other", "localhost", time.Hour), "lacks localhost": issue("node", "other", time.Hour),
+			"has no end":        renewed[:len(renewed)-100],
+			"DistinguishedName": issue("other", "localhost", time.Hour),
+			"lacks localhost":   issue("node", "other", time.Hour),
 		} {
 			os.WriteFile(file, text, 0o600)
 			after(time.Minute, want)
@@ -86,8 +89,10 @@ func TestDialerVerifiesHostAndPresentsCertificate(t *testing.T) {
 		{(*Keyring).AnonymousDialer, "https", "localhost", "User:ANONYMOUS"},
 	} {
 		static, _, _ := config.Load(config.Sources{Overrides: []string{
-			"listeners=SSL://localhost:1,CONTROLLER://localhost:2", "inter.broker.listener.name=SSL", identification + "=" + test.algorithm,
-			"ssl.client.auth=requested", "ssl.keystore.key=" + string(identity.PEM()), "ssl.truststore.certificates=" + string(a.CertificatePEM()),
+			"listeners=SSL://localhost:1,CONTROLLER://localhost:2", "inter.broker.listener.name=SSL",
+			identification + "=" + test.algorithm,
+			"ssl.client.auth=requested", "ssl.keystore.key=" + string(identity.PEM()),
+			"ssl.truststore.certificates=" + string(a.CertificatePEM()),
 		}})
 		k, err := Open(static.Broker, slog.New(slog.DiscardHandler))
 		if err != nil {

@@ -48,7 +48,8 @@ func Validate(acks []Acknowledgement, highest int8) error {
 
 // ErrNotAcquired is returned when a member acknowledges a record that it does not hold.
 var ErrNotAcquired = kafka.Errorf(kerr.InvalidRecordState,
-	"the member does not hold the record: it is acknowledged already, the leader has changed, or its lock has expired. "+
+	"the member does not hold the record: "+
+		"it is acknowledged already, the leader has changed, or its lock has expired. "+
 		"If processing takes long, renew the lock or raise share.record.lock.duration.ms")
 
 // Acknowledge atomically applies acknowledgements that have passed Validate. It returns INVALID_RECORD_STATE if the
@@ -59,7 +60,8 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 		if len(p.runs) == 0 {
 			return AckCounts{}, ErrNotAcquired
 		}
-		return AckCounts{}, kafka.Errorf(kerr.InvalidRequest, "this leader has not delivered offset %d: acknowledge acquired records only", acks[n-1].LastOffset)
+		return AckCounts{}, kafka.Errorf(kerr.InvalidRequest,
+			"this leader has not delivered offset %d: acknowledge acquired records only", acks[n-1].LastOffset)
 	}
 	// next collects the updated runs below offset at. remaining holds the old runs that extend beyond at.
 	next := p.spare[:0]
@@ -80,7 +82,8 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 		case max(v.first, p.start) < at:
 			return AckCounts{}, ErrNotAcquired
 		case v.kind == Renew && !p.Config.RenewEnabled:
-			return AckCounts{}, kafka.Errorf(kerr.InvalidRecordState, "locks cannot be renewed in this group: set its share.renew.acknowledge.enable")
+			return AckCounts{}, kafka.Errorf(kerr.InvalidRecordState,
+				"locks cannot be renewed in this group: set its share.renew.acknowledge.enable")
 		}
 		for at < v.first {
 			advance(v.first)

@@ -25,8 +25,8 @@ type AcquireRequest struct {
 // LogBatch is the offset range of a record batch in the log.
 type LogBatch struct {
 	First, End kafka.Offset
-	// Undeliverable indicates that the batch has no deliverable records, because it is a transaction marker, is aborted, or is
-	// empty.
+	// Undeliverable indicates that the batch has no deliverable records, because it is a transaction marker, is
+	// aborted, or is empty.
 	Undeliverable bool
 }
 
@@ -127,7 +127,12 @@ func (a *acquisition) take(at, end kafka.Offset) bool {
 		if r.len() == 0 {
 			return false
 		}
-		r.recordState = recordState{state: sharestate.Acquired, count: r.count + 1, holder: a.Member, deadline: a.deadline}
+		r.recordState = recordState{
+			state:    sharestate.Acquired,
+			count:    r.count + 1,
+			holder:   a.Member,
+			deadline: a.deadline,
+		}
 		p.isolate(r.first, r.end)[0] = r
 		if n := len(a.ranges); n > 0 && !a.RecordLimit && a.ranges[n-1].Len() >= int64(a.BatchSize) {
 			a.ranges = append(a.ranges, r.batch())

@@ -50,7 +50,10 @@ func TestRandomOperationsMatchModel(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			sim := simulation{t: t, Rand: rng, fixture: newFixture(randomConfig(rng))}
-			steps := []func(){sim.produce, sim.fetch, sim.fetch, sim.acknowledge, sim.acknowledge, sim.write, sim.write, sim.write, sim.writeToDLQ, sim.wait, sim.injectFault}
+			steps := []func(){
+				sim.produce, sim.fetch, sim.fetch, sim.acknowledge, sim.acknowledge, sim.write, sim.write, sim.write,
+				sim.writeToDLQ, sim.wait, sim.injectFault,
+			}
 			for range 500 {
 				steps[rng.IntN(len(steps))]()
 				sim.check()
@@ -69,7 +72,9 @@ func TestRandomOperationsMatchModel(t *testing.T) {
 }
 
 func randomConfig(rng *rand.Rand) Config {
-	return Config{time.Duration(1+rng.IntN(30)) * time.Second, int16(2 + rng.IntN(6)), 5 + rng.IntN(60), true, rng.IntN(2) == 0}
+	return Config{
+		time.Duration(1+rng.IntN(30)) * time.Second, int16(2 + rng.IntN(6)), 5 + rng.IntN(60), true, rng.IntN(2) == 0,
+	}
 }
 
 func (sim *simulation) member() string { return string(rune('a' + sim.IntN(3))) }
@@ -89,7 +94,8 @@ func (sim *simulation) fetch() {
 	for _, b := range sim.Acquire(sim.now, d, sim.unread()) {
 		for at := b.FirstOffset; at <= b.LastOffset; at++ {
 			o := &sim.offsets[at]
-			if o.gone || o.holder != "" || o.now.finished || o.now != o.stored || b.DeliveryCount != o.now.deliveries+1 {
+			if o.gone || o.holder != "" || o.now.finished || o.now != o.stored ||
+				b.DeliveryCount != o.now.deliveries+1 {
 				sim.t.Fatalf("%v was delivered, but offset %d has state %+v", b, at, *o)
 			}
 			if at >= end && int(at-sim.start) >= sim.Config.MaxRecordLocks+7 {

@@ -65,7 +65,11 @@ func (f *recordState) isDeliverable() bool { return f.state == sharestate.Availa
 func New(config Config, stored sharestate.State) *Partition {
 	p := &Partition{Config: config, start: stored.StartOffset, end: stored.StartOffset}
 	for _, b := range sharestate.Combine(stored.StartOffset, stored.StateBatches) {
-		f := recordState{count: b.DeliveryCount, deliverySize: int(b.Len()), rejected: b.DeliveryCount < config.DeliveryCountLimit}
+		f := recordState{
+			count:        b.DeliveryCount,
+			deliverySize: int(b.Len()),
+			rejected:     b.DeliveryCount < config.DeliveryCountLimit,
+		}
 		if b.DeliveryState.IsComplete() || b.DeliveryState == sharestate.Archiving {
 			f.state = b.DeliveryState
 		}

@@ -34,7 +34,8 @@ func (f *fixture) unread() iter.Seq[LogBatch] {
 
 func (f *fixture) store(update sharestate.State) {
 	f.stored.StartOffset = max(f.stored.StartOffset, update.StartOffset)
-	f.stored.StateBatches = sharestate.Combine(f.stored.StartOffset, slices.Concat(f.stored.StateBatches, update.StateBatches))
+	f.stored.StateBatches = sharestate.Combine(f.stored.StartOffset,
+		slices.Concat(f.stored.StateBatches, update.StateBatches))
 }
 
 // Each block of the script runs on a new share partition, and each line is one step.
@@ -80,7 +81,8 @@ func (f *fixture) do(words []string) any {
 			var a Acknowledgement
 			fmt.Sscanf(word, "%d-%d:%s", &a.FirstOffset, &a.LastOffset, &word)
 			for name := range strings.SplitSeq(word, ",") {
-				a.Types = append(a.Types, int8(slices.Index([]string{"gap", "accept", "release", "reject", "renew"}, name)))
+				a.Types = append(a.Types,
+					int8(slices.Index([]string{"gap", "accept", "release", "reject", "renew"}, name)))
 			}
 			acks = append(acks, a)
 		}
@@ -93,7 +95,8 @@ func (f *fixture) do(words []string) any {
 		update := f.Unsaved()
 		f.store(update)
 		f.MarkSaved(f.Version())
-		return fmt.Sprintf("start %d, %d complete, %v", update.StartOffset, update.DeliveryCompleteCount, update.StateBatches)
+		return fmt.Sprintf("start %d, %d complete, %v",
+			update.StartOffset, update.DeliveryCompleteCount, update.StateBatches)
 	case "wait":
 		f.now = f.now.Add(time.Duration(n) * time.Second)
 		return fmt.Sprint(f.Expire(f.now), " expired")

@@ -6,8 +6,8 @@
 //
 // Between initializations, the start offset never decreases. Each record keeps the highest delivery count ever written,
 // and the highest state written for that count. Writes may therefore be repeated or reordered. The topic is not
-// compacted. Each state consists of its last snapshot and the updates after it, so records below Shard.OldestNeededOffset can
-// be deleted.
+// compacted. Each state consists of its last snapshot and the updates after it, so records below
+// Shard.OldestNeededOffset can be deleted.
 //
 // Record acquisition is tracked by package sharepartition, not here.
 //

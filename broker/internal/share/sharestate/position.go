@@ -18,7 +18,11 @@ func (s *Shard) Positions() (all []Position) {
 		if topic == nil || state.StartOffset < 0 {
 			continue
 		}
-		p := Position{Group: key.Group, TopicPartition: kafka.TopicPartition{Topic: topic.Name, Partition: key.Partition}, First: state.StartOffset}
+		p := Position{
+			Group:          key.Group,
+			TopicPartition: kafka.TopicPartition{Topic: topic.Name, Partition: key.Partition},
+			First:          state.StartOffset,
+		}
 		for _, b := range state.StateBatches {
 			switch {
 			case !b.DeliveryState.IsComplete():

@@ -37,7 +37,8 @@ type storedState struct {
 	Value
 	snapshotAt kafka.Offset
 	updates    int
-	// highestLeaderEpoch is the highest leader epoch seen. It survives an initialization, whose record has leader epoch 0.
+	// highestLeaderEpoch is the highest leader epoch seen. It survives an initialization, whose record has leader epoch
+	// 0.
 	highestLeaderEpoch kafka.LeaderEpoch
 }
 
@@ -137,7 +138,11 @@ func (s *Shard) Decide(now time.Time, req Request) (State, Result, error) {
 		req.LeaderEpoch = old.LeaderEpoch
 		records = s.write(now, req.Key, old, req.State)
 	case req.API == kmsg.ReadShareGroupState && req.LeaderEpoch != old.LeaderEpoch:
-		records = s.write(now, req.Key, old, State{LeaderEpoch: req.LeaderEpoch, StartOffset: old.StartOffset, DeliveryCompleteCount: -1})
+		records = s.write(now, req.Key, old, State{
+			LeaderEpoch:           req.LeaderEpoch,
+			StartOffset:           old.StartOffset,
+			DeliveryCompleteCount: -1,
+		})
 	}
 	if old == nil {
 		return State{StartOffset: kafka.UnknownOffset, DeliveryCompleteCount: -1}, Result{Records: records}, nil
@@ -155,15 +160,19 @@ func (s *Shard) check(req Request, old *storedState) error {
 	case req.Key.Partition < 0, ofLeader && req.LeaderEpoch < 0, hasStateEpoch && req.StateEpoch < 0:
 		return kafka.Errorf(kerr.InvalidRequest, "partition, leader epoch and state epoch must not be negative")
 	case ofLeader && old == nil:
-		return kafka.Errorf(kerr.InvalidRequest, "the share group has no state for this partition: subscribe to its topic first or, if the state was lost, reset the group's offsets")
+		return kafka.Errorf(kerr.InvalidRequest, "the share group has no state for this partition: "+
+			"subscribe to its topic first or, if the state was lost, reset the group's offsets")
 	case ofLeader && req.LeaderEpoch < old.highestLeaderEpoch:
-		return kafka.Errorf(kerr.FencedLeaderEpoch, "the leader of epoch %d has taken over the share partition", old.highestLeaderEpoch)
+		return kafka.Errorf(kerr.FencedLeaderEpoch, "the leader of epoch %d has taken over the share partition",
+			old.highestLeaderEpoch)
 	// Differs from Kafka: a write of share state whose state epoch is too high is also fenced. Such a write belongs to
 	// a deleted group with the same name.
 	case hasStateEpoch && old != nil && req.StateEpoch < old.StateEpoch, writes && req.StateEpoch != old.StateEpoch:
-		return kafka.Errorf(kerr.FencedStateEpoch, "the share partition was re-initialized with state epoch %d; read its state again", old.StateEpoch)
+		return kafka.Errorf(kerr.FencedStateEpoch,
+			"the share partition was re-initialized with state epoch %d; read its state again", old.StateEpoch)
 	case topic == nil || int(req.Key.Partition) >= topic.NumPartitions():
-		return kafka.Errorf(kerr.UnknownTopicOrPartition, "the share coordinator does not know partition %d of topic %v", req.Key.Partition, req.Key.TopicID)
+		return kafka.Errorf(kerr.UnknownTopicOrPartition,
+			"the share coordinator does not know partition %d of topic %v", req.Key.Partition, req.Key.TopicID)
 	}
 	return nil
 }
@@ -173,12 +182,17 @@ func (s *Shard) check(req Request, old *storedState) error {
 // Differs from Kafka: a delayed duplicate of a share state initialization without a start offset does not discard the
 // progress made since the original request.
 func initialize(now time.Time, req Request, old *storedState) []Record {
-	v := &Value{State: State{StateEpoch: req.StateEpoch, StartOffset: req.StartOffset}, CreateMs: now.UnixMilli(), WriteMs: now.UnixMilli()}
+	v := &Value{
+		State:    State{StateEpoch: req.StateEpoch, StartOffset: req.StartOffset},
+		CreateMs: now.UnixMilli(),
+		WriteMs:  now.UnixMilli(),
+	}
 	if req.StartOffset < 0 {
 		v.DeliveryCompleteCount = -1
 	}
 	if old != nil {
-		if old.StateEpoch == req.StateEpoch && (req.StartOffset < 0 || req.StartOffset == old.StartOffset && len(old.StateBatches) == 0) {
+		if old.StateEpoch == req.StateEpoch &&
+			(req.StartOffset < 0 || req.StartOffset == old.StartOffset && len(old.StateBatches) == 0) {
 			return nil
 		}
 		v.SnapshotEpoch = old.SnapshotEpoch + 1
@@ -195,7 +209,9 @@ func (s *Shard) write(now time.Time, key Key, old *storedState, update State) []
 		update.DeliveryCompleteCount = max(update.DeliveryCompleteCount, old.DeliveryCompleteCount)
 	}
 	if old.updates >= s.opts.UpdatesPerSnapshot {
-		return []Record{{Snapshot, key, &Value{old.withUpdate(update), old.SnapshotEpoch + 1, now.UnixMilli(), now.UnixMilli()}}}
+		return []Record{{
+			Snapshot, key, &Value{old.withUpdate(update), old.SnapshotEpoch + 1, now.UnixMilli(), now.UnixMilli()},
+		}}
 	}
 	update.StateBatches = Combine(update.StartOffset, update.StateBatches)
 	return []Record{{Update, key, &Value{State: update, SnapshotEpoch: old.SnapshotEpoch}}}
@@ -207,7 +223,9 @@ func (s *Shard) write(now time.Time, key Key, old *storedState, update State) []
 func (s *Shard) Expire(now time.Time, _ coordinator.TimerKey) Result {
 	s.Loaded(now)
 	r, keys := Result{Soft: true}, s.keys()
-	grows := slices.ContainsFunc(keys, func(k Key) bool { return s.states[k].updates > 0 || s.states[k].CreateMs == s.states[k].WriteMs })
+	grows := slices.ContainsFunc(keys, func(k Key) bool {
+		return s.states[k].updates > 0 || s.states[k].CreateMs == s.states[k].WriteMs
+	})
 	for _, key := range keys {
 		switch v := s.states[key].Value; {
 		case now.Sub(time.UnixMilli(v.WriteMs)) < s.opts.ColdSnapshotInterval:
@@ -234,5 +252,7 @@ func (*Shard) Unloaded(time.Time, error) {}
 
 // keys returns the keys sorted by snapshot offset, so that runs are reproducible.
 func (s *Shard) keys() []Key {
-	return slices.SortedFunc(maps.Keys(s.states), func(a, b Key) int { return cmp.Compare(s.states[a].snapshotAt, s.states[b].snapshotAt) })
+	return slices.SortedFunc(maps.Keys(s.states), func(a, b Key) int {
+		return cmp.Compare(s.states[a].snapshotAt, s.states[b].snapshotAt)
+	})
 }

@@ -69,7 +69,11 @@ func forEachKafkaRecord(t testing.TB, each func(scenario string, key, value []by
 // For each record captured from Apache Kafka, the test infers the request that caused it and checks that a shard writes
 // the same bytes.
 func TestRecordsMatchApacheKafka(t *testing.T) {
-	fixtures := map[string]*fixture{"two-consumers": newFixture(500), "errors": newFixture(500), "snapshots": newFixture(3)}
+	fixtures := map[string]*fixture{
+		"two-consumers": newFixture(500),
+		"errors":        newFixture(500),
+		"snapshots":     newFixture(3),
+	}
 	forEachKafkaRecord(t, func(scenario string, key, value []byte) {
 		want, err := Codec{}.Decode(key, value)
 		if err != nil {
@@ -111,8 +115,11 @@ func FuzzDecode(f *testing.F) {
 func TestShareStateScript(t *testing.T) {
 	fx := newFixture(2)
 	apis := map[string]kmsg.Key{
-		"initialize": kmsg.InitializeShareGroupState, "read": kmsg.ReadShareGroupState, "write": kmsg.WriteShareGroupState,
-		"delete": kmsg.DeleteShareGroupState, "summary": kmsg.ReadShareGroupStateSummary,
+		"initialize": kmsg.InitializeShareGroupState,
+		"read":       kmsg.ReadShareGroupState,
+		"write":      kmsg.WriteShareGroupState,
+		"delete":     kmsg.DeleteShareGroupState,
+		"summary":    kmsg.ReadShareGroupStateSummary,
 	}
 	datadriven.RunTest(t, "testdata/trace", func(t *testing.T, d *datadriven.TestData) (out string) {
 		arg := func(name string) (n int) {
@@ -132,7 +139,9 @@ func TestShareStateScript(t *testing.T) {
 			r.Records = r.Records[:arg("written")]
 		default:
 			req := Request{apis[d.Cmd], Key{"g", topicID, int32(arg("partition"))}, State{
-				StateEpoch: int32(arg("epoch")), LeaderEpoch: kafka.LeaderEpoch(arg("leader")), StartOffset: kafka.Offset(arg("start")),
+				StateEpoch:            int32(arg("epoch")),
+				LeaderEpoch:           kafka.LeaderEpoch(arg("leader")),
+				StartOffset:           kafka.Offset(arg("start")),
 				DeliveryCompleteCount: int32(arg("complete")),
 			}}
 			for word := range strings.FieldsSeq(d.Input) {
@@ -153,7 +162,8 @@ func TestShareStateScript(t *testing.T) {
 			if record.Value == nil {
 				out += "tombstone\n"
 			} else {
-				out += fmt.Sprintln([]string{"snapshot", "update"}[record.Type], record.Value.SnapshotEpoch, record.Value.State)
+				out += fmt.Sprintln([]string{"snapshot", "update"}[record.Type], record.Value.SnapshotEpoch,
+					record.Value.State)
 			}
 		}
 		return out
@@ -182,7 +192,9 @@ func TestRandomWritesMatchModel(t *testing.T) {
 				m.start = max(m.start, req.StartOffset)
 				for range rng.IntN(5) {
 					first := kafka.Offset(rng.IntN(50))
-					b := Batch{first, first + kafka.Offset(rng.IntN(10)-1), DeliveryState(rng.IntN(5)), int16(rng.IntN(4))}
+					b := Batch{
+						first, first + kafka.Offset(rng.IntN(10)-1), DeliveryState(rng.IntN(5)), int16(rng.IntN(4)),
+					}
 					for req.StateBatches = append(req.StateBatches, b); first <= b.LastOffset; first++ {
 						if m.states[first] == nil || compareProgress(b, *m.states[first]) > 0 {
 							m.states[first] = &b

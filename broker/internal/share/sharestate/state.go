@@ -121,7 +121,8 @@ func overlay(start kafka.Offset, a, b []Batch) (all []Batch) {
 			b = b[1:]
 		}
 		if len(a) == 0 || len(b) > 0 &&
-			cmp.Or(cmp.Compare(max(b[0].FirstOffset, done+1), max(a[0].FirstOffset, done+1)), compareProgress(a[0], b[0])) < 0 {
+			cmp.Or(cmp.Compare(max(b[0].FirstOffset, done+1), max(a[0].FirstOffset, done+1)),
+				compareProgress(a[0], b[0])) < 0 {
 			a, b = b, a // Now a[0] starts first or, if both start together, has the later state.
 		}
 		if len(a) == 0 {

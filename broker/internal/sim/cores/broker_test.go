@@ -40,7 +40,14 @@ type disk struct {
 
 func (sm *simulation) start(id kafka.NodeID, d *disk) {
 	sm.tracef("%d starts", id)
-	b := &broker{process: &process{loop: sm.loop, id: id}, disk: d, simulation: sm, incarnation: sm.newUUID(), epoch: -1, image: metadata.EmptyImage()}
+	b := &broker{
+		process:     &process{loop: sm.loop, id: id},
+		disk:        d,
+		simulation:  sm,
+		incarnation: sm.newUUID(),
+		epoch:       -1,
+		image:       metadata.EmptyImage(),
+	}
 	if sm.OneIn(2) {
 		b.image = sm.quorum.snapshot()
 	}
@@ -59,40 +66,47 @@ func (b *broker) register() {
 	req.PreviousBrokerEpoch = int64(b.cleanEpoch)
 	req.LogDirs = [][16]byte{b.directoryID}
 	for _, f := range metadata.SupportedFeatures() {
-		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+			Name:                f.Name,
+			MinSupportedVersion: f.Min,
+			MaxSupportedVersion: f.Max,
+		})
 	}
-	callController(b.simulation.quorum, b.process, (*controller.Core).RegisterBroker, req, func(resp *kmsg.BrokerRegistrationResponse) {
-		if resp == nil {
-			b.after(500*time.Millisecond, b.register)
-			return
-		}
-		b.epoch, b.cleanEpoch = kafka.BrokerEpoch(resp.BrokerEpoch), -1
-		b.apply()
-		b.heartbeat()
-		b.every(400*time.Millisecond, b.tick)
-	})
+	callController(b.simulation.quorum, b.process, (*controller.Core).RegisterBroker, req,
+		func(resp *kmsg.BrokerRegistrationResponse) {
+			if resp == nil {
+				b.after(500*time.Millisecond, b.register)
+				return
+			}
+			b.epoch, b.cleanEpoch = kafka.BrokerEpoch(resp.BrokerEpoch), -1
+			b.apply()
+			b.heartbeat()
+			b.every(400*time.Millisecond, b.tick)
+		})
 }
 
 func (b *broker) heartbeat() {
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
-	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset, req.WantShutdown = int32(b.id), int64(b.epoch), int64(b.image.Offset()), b.shuttingDown
+	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset, req.WantShutdown = int32(b.id), int64(b.epoch),
+		int64(b.image.Offset()), b.shuttingDown
 	logreport.Attach(req, b.logReports())
 	b.simulation.quorum.publish(b)
-	callController(b.simulation.quorum, b.process, (*controller.Core).BrokerHeartbeat, req, func(resp *kmsg.BrokerHeartbeatResponse) {
-		b.after(700*time.Millisecond, b.heartbeat)
-		// A delayed registration from the broker's previous incarnation can replace the current registration. The
-		// broker exits if that happens.
-		known := b.image.Broker(b.id)
-		if resp != nil && resp.ShouldShutdown || known != nil && known.Epoch > b.epoch {
-			b.cleanEpoch = b.epoch
-			for _, l := range b.logs {
-				if l != nil {
-					l.synced = l.end()
+	callController(b.simulation.quorum, b.process, (*controller.Core).BrokerHeartbeat, req,
+		func(resp *kmsg.BrokerHeartbeatResponse) {
+			b.after(700*time.Millisecond, b.heartbeat)
+			// A delayed registration from the broker's previous incarnation can replace the current registration. The
+			// broker exits if that happens.
+			known := b.image.Broker(b.id)
+			if resp != nil && resp.ShouldShutdown || known != nil && known.Epoch > b.epoch {
+				b.cleanEpoch = b.epoch
+				for _, l := range b.logs {
+					if l != nil {
+						l.synced = l.end()
+					}
 				}
+				b.exit()
 			}
-			b.exit()
-		}
-	})
+		})
 }
 
 // logReports describes the broker's logs to the controller, as package replica does. A leader syncs its log if the

@@ -12,7 +12,9 @@ import (
 
 // replay applies metadata records to the image base and returns the new image. It checks that other nodes reached the
 // same image at that offset, even if they applied the records in different batches.
-func (sm *simulation) replay(node kafka.NodeID, base *metadata.Image, records []metadata.Record, last kafka.Offset) *metadata.Image {
+func (sm *simulation) replay(
+	node kafka.NodeID, base *metadata.Image, records []metadata.Record, last kafka.Offset,
+) *metadata.Image {
 	delta := metadata.NewDelta(base)
 	for _, r := range records {
 		sm.check(delta.Replay(r))
@@ -25,7 +27,8 @@ func (sm *simulation) replay(node kafka.NodeID, base *metadata.Image, records []
 func (sm *simulation) onMetadataCommitted(before *metadata.Image) {
 	for b := range sm.quorum.image.Brokers() {
 		if b != before.Broker(b.ID) {
-			sm.tracef("broker %d: epoch %d, fenced %t, shutting down %t", b.ID, b.Epoch, b.Fenced, b.InControlledShutdown)
+			sm.tracef("broker %d: epoch %d, fenced %t, shutting down %t",
+				b.ID, b.Epoch, b.Fenced, b.InControlledShutdown)
 		}
 	}
 	for i, tp := range partitions {
@@ -47,8 +50,12 @@ func (sm *simulation) onRecordsCommitted(r *replica) {
 	sm.tracef("%d commits %v up to %d", r.broker.id, tp, r.highWatermark)
 	sm.lastCommit[r.index] = sm.elapsed
 	l := sim.LeaderState{
-		Partition: sim.Partition{TopicPartition: tp}, Node: r.broker.id, LeaderEpoch: r.core.LeaderEpoch(), HighWatermark: r.highWatermark, LogEndOffset: r.end(),
-		Unclean: tp.Topic == uncleanTopic || sm.destroyed[r.index],
+		Partition:     sim.Partition{TopicPartition: tp},
+		Node:          r.broker.id,
+		LeaderEpoch:   r.core.LeaderEpoch(),
+		HighWatermark: r.highWatermark,
+		LogEndOffset:  r.end(),
+		Unclean:       tp.Topic == uncleanTopic || sm.destroyed[r.index],
 	}
 	sm.check(sm.checker.CheckLeader(l))
 	if tp.Topic == uncleanTopic {
@@ -56,9 +63,11 @@ func (sm *simulation) onRecordsCommitted(r *replica) {
 	}
 	both := min(len(known), int(r.highWatermark))
 	if !slices.Equal(known[:both], r.entries[:both]) {
-		sm.check(fmt.Errorf("committed records are lost: broker %d commits different records of %v below offset %d", l.Node, tp, both))
+		sm.check(fmt.Errorf("committed records are lost: broker %d commits different records of %v below offset %d",
+			l.Node, tp, both))
 	}
-	sm.committed[r.index] = append(known, r.entries[both:r.highWatermark]...) //nolint:gocritic // known is the destination slice.
+	//nolint:gocritic // known is the destination slice.
+	sm.committed[r.index] = append(known, r.entries[both:r.highWatermark]...)
 	for _, id := range r.core.Registration().ISR {
 		sm.acknowledge(id, r.index)
 	}
@@ -142,7 +151,8 @@ func (sm *simulation) checkElectable(i int) {
 		l := b.logs[i]
 		complete := l != nil && len(l.entries) >= len(committed) && slices.Equal(l.entries[:len(committed)], committed)
 		if !complete && image.Broker(id).Epoch > b.lostEpoch {
-			sm.check(fmt.Errorf("electable and incomplete: broker %d is missing some of the %d committed records of %v, with ISR %v and ELR %v", id, len(committed), partitions[i], p.ISR, p.ELR))
+			sm.check(fmt.Errorf("electable and incomplete: broker %d is missing some of the %d committed records of "+
+				"%v, with ISR %v and ELR %v", id, len(committed), partitions[i], p.ISR, p.ELR))
 		}
 	}
 }
@@ -154,7 +164,8 @@ func (l *log) checkEpochs() error {
 			continue
 		}
 		if epoch, _ := l.epochs.EpochForOffset(kafka.Offset(offset)); epoch != e.epoch {
-			return fmt.Errorf("leader epochs are wrong: epoch %d begins at offset %d, but the cache has %v", e.epoch, offset, l.epochs.Entries())
+			return fmt.Errorf("leader epochs are wrong: epoch %d begins at offset %d, but the cache has %v",
+				e.epoch, offset, l.epochs.Entries())
 		}
 	}
 	return nil
@@ -186,7 +197,8 @@ func (sm *simulation) checkReplicasEqual() error {
 		p := sm.quorum.image.Partition(tp)
 		for _, id := range p.Replicas {
 			l, leaderLog := sm.brokers[id-1].logs[i], sm.brokers[p.Leader-1].logs[i]
-			if l == nil || leaderLog == nil || !slices.Equal(l.entries, leaderLog.entries) || l.highWatermark != l.end() {
+			if l == nil || leaderLog == nil || !slices.Equal(l.entries, leaderLog.entries) ||
+				l.highWatermark != l.end() {
 				return fmt.Errorf("replicas differ: leader %d and follower %d of %v", p.Leader, id, tp)
 			}
 		}

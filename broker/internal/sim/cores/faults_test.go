@@ -95,7 +95,8 @@ func (sm *simulation) crash(b *broker) {
 	}
 	for i, l := range b.logs {
 		if l != nil {
-			l.highWatermark = kafka.Offset(sm.IntN(int(l.highWatermark) + 1)) // The high watermark checkpoint may be stale.
+			// The high watermark checkpoint may be stale.
+			l.highWatermark = kafka.Offset(sm.IntN(int(l.highWatermark) + 1))
 			if !sm.durable && !sm.OneIn(4) {
 				l.truncate(l.synced + kafka.Offset(sm.IntN(int(l.end()-l.synced)+1)))
 			}
@@ -140,8 +141,12 @@ func (sm *simulation) reassign(*broker) {
 	}
 	sm.tracef("reassign %v to %v", tp, p.Replicas)
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
-	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: tp.Topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{p}}}
-	callController(sm.quorum, sm.operator, (*controller.Core).AlterPartitionReassignments, req, func(*kmsg.AlterPartitionAssignmentsResponse) {})
+	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
+		Topic:      tp.Topic,
+		Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{p},
+	}}
+	callController(sm.quorum, sm.operator, (*controller.Core).AlterPartitionReassignments, req,
+		func(*kmsg.AlterPartitionAssignmentsResponse) {})
 }
 
 // elect requests either a preferred election for all partitions or an unclean election for uncleanTopic.

@@ -49,20 +49,21 @@ func (b *broker) fetch(leader *broker) {
 	if !ok {
 		return
 	}
-	call(b.process, leader.process, func(respond func(*fetchResponse)) { respond(leader.serve(b, req)) }, func(resp *fetchResponse) {
-		l.inFlight = false
-		switch {
-		case resp == nil:
-			l.core.RequestLost()
-		case resp.sessionID == fetchsession.NoSession:
-			l.core.RequestRejected(b.now())
-		default:
-			l.core.RequestSucceeded(resp.sessionID)
-			for i := range resp.partitions {
-				b.handleFetched(l.core, &resp.partitions[i])
+	call(b.process, leader.process, func(respond func(*fetchResponse)) { respond(leader.serve(b, req)) },
+		func(resp *fetchResponse) {
+			l.inFlight = false
+			switch {
+			case resp == nil:
+				l.core.RequestLost()
+			case resp.sessionID == fetchsession.NoSession:
+				l.core.RequestRejected(b.now())
+			default:
+				l.core.RequestSucceeded(resp.sessionID)
+				for i := range resp.partitions {
+					b.handleFetched(l.core, &resp.partitions[i])
+				}
 			}
-		}
-	})
+		})
 }
 
 func (b *broker) handleFetched(f *fetcher.Fetcher, got *fetchedPartition) {
@@ -117,11 +118,13 @@ func (b *broker) read(follower *broker, sm *fetcher.Partition) fetchedPartition 
 	if r == nil || known != nil && known.Epoch > follower.epoch {
 		return fetchedPartition{key: sm.Key, err: kerr.NotLeaderForPartition}
 	}
-	err := cmp.Or(r.core.CheckEpoch(sm.LeaderEpoch), r.core.CheckLeader(), r.core.CheckFollower(follower.id, sm.LeaderEpoch))
+	err := cmp.Or(r.core.CheckEpoch(sm.LeaderEpoch), r.core.CheckLeader(),
+		r.core.CheckFollower(follower.id, sm.LeaderEpoch))
 	if err != nil {
 		return fetchedPartition{key: sm.Key, err: err}
 	}
-	if epoch, end := r.epochs.EndOffsetFor(sm.LastFetchedEpoch, r.end()); sm.LogEndOffset > 0 && (epoch < sm.LastFetchedEpoch || end < sm.LogEndOffset) {
+	if epoch, end := r.epochs.EndOffsetFor(sm.LastFetchedEpoch, r.end()); sm.LogEndOffset > 0 &&
+		(epoch < sm.LastFetchedEpoch || end < sm.LogEndOffset) {
 		return fetchedPartition{key: sm.Key, diverging: true, divergingEpoch: epoch, divergingEnd: end}
 	}
 	r.fetched[follower.id] = sm.LogEndOffset

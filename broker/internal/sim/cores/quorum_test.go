@@ -38,7 +38,12 @@ func (q *quorum) failOver() {
 		q.commit()
 	}
 	q.log, q.pending = q.log[:q.image.Offset()+1], nil
-	q.core = controller.New(controller.Options{ClusterID: clusterID, Config: sm.config, NewUUID: sm.newUUID, Rand: sm.Rand})
+	q.core = controller.New(controller.Options{
+		ClusterID: clusterID,
+		Config:    sm.config,
+		NewUUID:   sm.newUUID,
+		Rand:      sm.Rand,
+	})
 	q.core.Load(q.snapshot())
 	q.execute(func(now time.Time) controller.Result {
 		return q.core.Activate(now, metadata.BootstrapRecords(metadata.NewestMetadataVersion))
@@ -55,7 +60,8 @@ func (q *quorum) snapshot() *metadata.Image {
 	if q.image.Offset() < 0 {
 		return q.image
 	}
-	return q.simulation.replay(q.id, metadata.EmptyImage(), q.roundTrip(slices.Collect(q.image.Records())), q.image.Offset())
+	return q.simulation.replay(q.id, metadata.EmptyImage(), q.roundTrip(slices.Collect(q.image.Records())),
+		q.image.Offset())
 }
 
 // roundTrip encodes and decodes records, as if they were written to disk and read back.
@@ -108,7 +114,11 @@ func (q *quorum) publish(b *broker) {
 // callController sends a request to the active controller. done receives nil if the whole request is rejected or times
 // out.
 func callController[Request kmsg.Request, Response any](
-	q *quorum, from *process, operation func(*controller.Core, time.Time, Request) controller.Result, req Request, done func(*Response),
+	q *quorum,
+	from *process,
+	operation func(*controller.Core, time.Time, Request) controller.Result,
+	req Request,
+	done func(*Response),
 ) {
 	req.SetVersion(req.MaxVersion())
 	call(from, q.process, func(respond func(*Response)) {

@@ -54,8 +54,12 @@ func (b *broker) dropReplica(i int) {
 
 func (r *replica) update(p *metadata.Partition) {
 	registration := partition.Registration{
-		Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, Replicas: p.Replicas, ISR: p.ISR,
-		Recovering: p.LeaderRecoveryState == metadata.LeaderRecovering,
+		Leader:         p.Leader,
+		LeaderEpoch:    p.LeaderEpoch,
+		PartitionEpoch: p.PartitionEpoch,
+		Replicas:       p.Replicas,
+		ISR:            p.ISR,
+		Recovering:     p.LeaderRecoveryState == metadata.LeaderRecovering,
 	}
 	if r.core.BeginsEpoch(registration) && p.Leader == r.broker.id {
 		r.epochs.Assign(p.LeaderEpoch, r.end())
@@ -99,32 +103,45 @@ func (r *replica) alterPartition() {
 	}
 	r.altering = true
 	b.simulation.tracef("%d sends AlterPartition for %v: %+v", b.id, tp, *change)
-	p := kmsg.AlterPartitionRequestTopicPartition{Partition: tp.Partition, LeaderEpoch: int32(change.LeaderEpoch), PartitionEpoch: int32(change.PartitionEpoch)}
-	for _, m := range change.Members {
-		p.NewEpochISR = append(p.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: int32(m.ID), BrokerEpoch: int64(m.BrokerEpoch)})
+	p := kmsg.AlterPartitionRequestTopicPartition{
+		Partition:      tp.Partition,
+		LeaderEpoch:    int32(change.LeaderEpoch),
+		PartitionEpoch: int32(change.PartitionEpoch),
 	}
-	req := &kmsg.AlterPartitionRequest{BrokerID: int32(b.id), BrokerEpoch: int64(b.epoch), Topics: []kmsg.AlterPartitionRequestTopic{
-		{TopicID: b.image.Topic(tp.Topic).ID, Partitions: []kmsg.AlterPartitionRequestTopicPartition{p}},
-	}}
-	callController(b.simulation.quorum, b.process, (*controller.Core).AlterPartition, req, func(resp *kmsg.AlterPartitionResponse) {
-		r.altering = false
-		if resp == nil {
-			return
-		}
-		result := resp.Topics[0].Partitions[0]
-		b.simulation.tracef("%d receives the AlterPartition response for %v: %v", b.id, tp, kerr.ErrorForCode(result.ErrorCode))
-		switch result.ErrorCode {
-		case 0:
-			var isr []kafka.NodeID
-			for _, id := range result.ISR {
-				isr = append(isr, kafka.NodeID(id))
+	for _, m := range change.Members {
+		p.NewEpochISR = append(p.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{
+			BrokerID:    int32(m.ID),
+			BrokerEpoch: int64(m.BrokerEpoch),
+		})
+	}
+	req := &kmsg.AlterPartitionRequest{
+		BrokerID:    int32(b.id),
+		BrokerEpoch: int64(b.epoch),
+		Topics: []kmsg.AlterPartitionRequestTopic{
+			{TopicID: b.image.Topic(tp.Topic).ID, Partitions: []kmsg.AlterPartitionRequestTopicPartition{p}},
+		},
+	}
+	callController(b.simulation.quorum, b.process, (*controller.Core).AlterPartition, req,
+		func(resp *kmsg.AlterPartitionResponse) {
+			r.altering = false
+			if resp == nil {
+				return
 			}
-			r.core.CompleteISRChange(change, isr, new(kafka.PartitionEpoch(result.PartitionEpoch)))
-		case kerr.IneligibleReplica.Code:
-			r.core.CompleteISRChange(change, nil, nil)
-		}
-		r.advanceHighWatermark()
-	})
+			result := resp.Topics[0].Partitions[0]
+			b.simulation.tracef("%d receives the AlterPartition response for %v: %v",
+				b.id, tp, kerr.ErrorForCode(result.ErrorCode))
+			switch result.ErrorCode {
+			case 0:
+				var isr []kafka.NodeID
+				for _, id := range result.ISR {
+					isr = append(isr, kafka.NodeID(id))
+				}
+				r.core.CompleteISRChange(change, isr, new(kafka.PartitionEpoch(result.PartitionEpoch)))
+			case kerr.IneligibleReplica.Code:
+				r.core.CompleteISRChange(change, nil, nil)
+			}
+			r.advanceHighWatermark()
+		})
 }
 
 type log struct {

@@ -40,7 +40,8 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	flag.Var(&seeds, "seeds", "a single seed, whose run is traced, or a range as first:end (default 0:30, or 0:300 in the full tier)")
+	flag.Var(&seeds, "seeds",
+		"a single seed, whose run is traced, or a range as first:end (default 0:30, or 0:300 in the full tier)")
 	m.Run()
 }
 
@@ -85,7 +86,9 @@ func TestRunsAreDeterministic(t *testing.T) {
 
 func staticConfig(t *testing.T) *config.Static {
 	t.Helper()
-	static, _, err := config.Load(config.Sources{Overrides: []string{"broker.session.timeout.ms=3000", "leader.imbalance.check.interval.seconds=10"}})
+	static, _, err := config.Load(config.Sources{
+		Overrides: []string{"broker.session.timeout.ms=3000", "leader.imbalance.check.interval.seconds=10"},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,7 +121,14 @@ type simulation struct {
 
 func runSeed(t *testing.T, static *config.Static, seed uint64, trace io.Writer) (steps int) {
 	t.Helper()
-	sm := &simulation{loop: &loop{RNG: sim.NewRNG(seed)}, t: t, trace: trace, config: static, checker: sim.NewChecker(), producing: true}
+	sm := &simulation{
+		loop:      &loop{RNG: sim.NewRNG(seed)},
+		t:         t,
+		trace:     trace,
+		config:    static,
+		checker:   sim.NewChecker(),
+		producing: true,
+	}
 	sm.keptMinISR = sim.Pick(sm.RNG, 1, 2, 2, 2, 3)
 	sm.durable, sm.replacesDisks = sm.OneIn(3), sm.OneIn(2)
 	sm.tracef("durable %t, min.insync.replicas %d", sm.durable, sm.keptMinISR)
@@ -153,11 +163,19 @@ func (sm *simulation) build() {
 	}
 	sm.await(sm.checkInSync)
 	topic := func(name string, partitions int32, unclean bool) kmsg.CreateTopicsRequestTopic {
-		return kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: 3, Configs: []kmsg.CreateTopicsRequestTopicConfig{
-			{Name: "min.insync.replicas", Value: new(strconv.Itoa(sm.minISR(name)))}, {Name: "unclean.leader.election.enable", Value: new(strconv.FormatBool(unclean))},
-		}}
+		return kmsg.CreateTopicsRequestTopic{
+			Topic:             name,
+			NumPartitions:     partitions,
+			ReplicationFactor: 3,
+			Configs: []kmsg.CreateTopicsRequestTopicConfig{
+				{Name: "min.insync.replicas", Value: new(strconv.Itoa(sm.minISR(name)))},
+				{Name: "unclean.leader.election.enable", Value: new(strconv.FormatBool(unclean))},
+			},
+		}
 	}
-	req := &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{topic(keptTopic, 2, false), topic(uncleanTopic, 1, sm.OneIn(2))}}
+	req := &kmsg.CreateTopicsRequest{
+		Topics: []kmsg.CreateTopicsRequestTopic{topic(keptTopic, 2, false), topic(uncleanTopic, 1, sm.OneIn(2))},
+	}
 	callController(sm.quorum, sm.operator, (*controller.Core).CreateTopics, req, func(*kmsg.CreateTopicsResponse) {})
 	sm.awaitCommits()
 }

@@ -72,11 +72,12 @@ func (c *cluster) awaitRecovery() {
 	c.logEvent("recovered after %v", time.Since(faultsEnded))
 }
 
-// recordSuccess records that a client has completed an operation. From then on, awaitRecovery expects that client to make
-// progress.
+// recordSuccess records that a client has completed an operation. From then on, awaitRecovery expects that client to
+// make progress.
 func (c *cluster) recordSuccess(client string) { c.successes.Store(client, time.Now()) }
 
-// watchInvariants periodically passes the state of all nodes to a sim.Checker, at moments when all goroutines are blocked.
+// watchInvariants periodically passes the state of all nodes to a sim.Checker, at moments when all goroutines are
+// blocked.
 func (c *cluster) watchInvariants() {
 	checker, checked := sim.NewChecker(), map[*machine]*metadata.Image{}
 	for pause(c.ctx, 47*time.Millisecond) {
@@ -100,8 +101,11 @@ func (c *cluster) watchInvariants() {
 func (m *machine) leaderStates(parts *metrics.Sources) (all []sim.LeaderState) {
 	if leader, epoch := parts.Raft.Leader(); leader == m.id && m.isController {
 		all = append(all, sim.LeaderState{
-			Partition: sim.Partition{TopicPartition: kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}},
-			Node:      m.id, LeaderEpoch: epoch, HighWatermark: parts.Raft.HighWatermark(), LogEndOffset: parts.Raft.LogEndOffset(),
+			Partition:     sim.Partition{TopicPartition: kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}},
+			Node:          m.id,
+			LeaderEpoch:   epoch,
+			HighWatermark: parts.Raft.HighWatermark(),
+			LogEndOffset:  parts.Raft.LogEndOffset(),
 		})
 	}
 	if !m.isBroker {
@@ -110,9 +114,12 @@ func (m *machine) leaderStates(parts *metrics.Sources) (all []sim.LeaderState) {
 	for _, r := range parts.Replicas.Replicas() {
 		if _, epoch, leads := r.Leadership(); leads && r.Log().Offline() == nil {
 			all = append(all, sim.LeaderState{
-				Partition: sim.Partition{TopicPartition: r.TopicPartition(), TopicID: r.TopicID()},
-				Node:      m.id, LeaderEpoch: epoch, HighWatermark: r.Log().HighWatermark(), LogEndOffset: r.Log().LogEndOffset(),
-				Unclean: r.TopicPartition().Topic == uncleanTopic,
+				Partition:     sim.Partition{TopicPartition: r.TopicPartition(), TopicID: r.TopicID()},
+				Node:          m.id,
+				LeaderEpoch:   epoch,
+				HighWatermark: r.Log().HighWatermark(),
+				LogEndOffset:  r.Log().LogEndOffset(),
+				Unclean:       r.TopicPartition().Topic == uncleanTopic,
 			})
 		}
 	}
@@ -126,7 +133,8 @@ func (c *cluster) allServing() error {
 		case !serves:
 			return fmt.Errorf("%v is not serving", m)
 		case parts.Metadata.PublishedOffset() < image.Offset():
-			return fmt.Errorf("%v has the metadata up to offset %d, want %d", m, parts.Metadata.PublishedOffset(), image.Offset())
+			return fmt.Errorf("%v has the metadata up to offset %d, want %d",
+				m, parts.Metadata.PublishedOffset(), image.Offset())
 		case m.isController && len(parts.Raft.Voters()) != len(c.controllers):
 			return fmt.Errorf("%v has the incomplete voter set %v", m, parts.Raft.Voters())
 		case m.isBroker && (image.Broker(m.id) == nil || !image.Broker(m.id).IsActive()):
@@ -174,7 +182,8 @@ func compareReplicas(tp kafka.TopicPartition, leader, follower *machine) error {
 	}
 	start := replica.LogStartOffset()
 	if start < original.LogStartOffset() || replica.HighWatermark() != original.LogEndOffset() {
-		return fmt.Errorf("the leader has [%d, %d), but the follower has committed [%d, %d)", original.LogStartOffset(), original.LogEndOffset(), start, replica.HighWatermark())
+		return fmt.Errorf("the leader has [%d, %d), but the follower has committed [%d, %d)",
+			original.LogStartOffset(), original.LogEndOffset(), start, replica.HighWatermark())
 	}
 	want, err := leader.readBatches(original, start)
 	if err != nil {
@@ -185,7 +194,8 @@ func compareReplicas(tp kafka.TopicPartition, leader, follower *machine) error {
 		return history.CompareCompacted(want, got)
 	}
 	if err == nil && !bytes.Equal(got, want) {
-		return fmt.Errorf("the leader's %d bytes and the follower's %d bytes from offset %d differ", len(want), len(got), start)
+		return fmt.Errorf("the leader's %d bytes and the follower's %d bytes from offset %d differ",
+			len(want), len(got), start)
 	}
 	return err
 }
@@ -254,7 +264,8 @@ func (c *cluster) noStrays() error {
 			}
 			for _, e := range entries {
 				partitionDir := path.Join(dir, e.Name())
-				if e.IsDir() && !used[partitionDir] && !strings.HasSuffix(partitionDir, "-stray") && !strings.HasSuffix(partitionDir, "-delete") {
+				if e.IsDir() && !used[partitionDir] && !strings.HasSuffix(partitionDir, "-stray") &&
+					!strings.HasSuffix(partitionDir, "-delete") {
 					return fmt.Errorf("stray directory: %v still has %s", m, partitionDir)
 				}
 			}

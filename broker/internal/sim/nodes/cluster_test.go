@@ -51,7 +51,13 @@ type cluster struct {
 func newCluster(t *testing.T, l layout) *cluster {
 	t.Helper()
 	var log bytes.Buffer
-	c := &cluster{layout: l, t: t, logger: slog.New(slog.NewTextHandler(&log, nil)), network: newNetwork(l.latency), ledger: history.NewLedger()}
+	c := &cluster{
+		layout:  l,
+		t:       t,
+		logger:  slog.New(slog.NewTextHandler(&log, nil)),
+		network: newNetwork(l.latency),
+		ledger:  history.NewLedger(),
+	}
 	c.ctx, c.cancel = context.WithCancel(t.Context())
 	time.AfterFunc(15*time.Minute, func() { c.check(errors.New("no progress: the simulation run does not finish")) })
 	t.Cleanup(func() {
@@ -63,7 +69,13 @@ func newCluster(t *testing.T, l layout) *cluster {
 	})
 	var format broker.FormatOptions
 	for i, role := range l.roles {
-		m := &machine{cluster: c, id: kafka.NodeID(i + 1), host: c.network.add(fmt.Sprint("node", i+1)), isBroker: role != 'c', isController: role != 'b'}
+		m := &machine{
+			cluster:      c,
+			id:           kafka.NodeID(i + 1),
+			host:         c.network.add(fmt.Sprint("node", i+1)),
+			isBroker:     role != 'c',
+			isController: role != 'b',
+		}
 		c.machines = append(c.machines, m)
 		if m.isBroker {
 			c.brokers = append(c.brokers, m)
@@ -78,7 +90,8 @@ func newCluster(t *testing.T, l layout) *cluster {
 	}
 	c.clientHosts = []*simnet.Host{c.network.add("client1"), c.network.add("client2")}
 	out, _ := c.network.boundaryLinks(c.clientHosts...)
-	c.network.delay(10*time.Millisecond, out...) // Without latency, a client that retries in a tight loop would keep virtual time from advancing.
+	// Without latency, a client that retries in a tight loop would keep virtual time from advancing.
+	c.network.delay(10*time.Millisecond, out...)
 	c.operator = c.client(0)
 	c.admin = kadm.NewClient(c.operator)
 	c.running.Go(c.watchInvariants)
@@ -111,10 +124,13 @@ func (c *cluster) client(host int, opts ...kgo.Opt) *kgo.Client {
 		return c.clientHosts[host].DialContext(ctx, network, address)
 	}
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.WithContext(c.ctx), kgo.SeedBrokers(addresses...), kgo.Dialer(dial), kgo.AlwaysRetryEOF(), kgo.DisableClientMetrics(),
-		kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(5 * time.Second), kgo.RequestTimeoutOverhead(2 * time.Second),
+		kgo.WithContext(c.ctx), kgo.SeedBrokers(addresses...), kgo.Dialer(dial), kgo.AlwaysRetryEOF(),
+		kgo.DisableClientMetrics(),
+		kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(5 * time.Second),
+		kgo.RequestTimeoutOverhead(2 * time.Second),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 200 * time.Millisecond }), kgo.FetchMaxWait(time.Second),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProduceRequestTimeout(3 * time.Second), kgo.UnknownTopicRetries(-1),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProduceRequestTimeout(3 * time.Second),
+		kgo.UnknownTopicRetries(-1),
 	}, opts...)...)
 	if err != nil {
 		panic(err) // NewClient fails only for invalid options.

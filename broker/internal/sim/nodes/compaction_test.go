@@ -24,7 +24,9 @@ func compactedRecords(l *load) func() error {
 	table := history.NewTable(compactedTopic, time.Second)
 	l.createTopic(compactedTopic, 3, table.Configs())
 	cl := l.client(0, kgo.ProducerBatchCompression(sim.Pick(l.RNG, kgo.NoCompression(), kgo.SnappyCompression())))
-	_, _, err := cl.ProducerID(l.ctx) // franz-go holds a mutex while it requests a producer ID, which would stop virtual time during a fault. Request the ID before any fault begins.
+	// franz-go holds a mutex while it requests a producer ID, which would stop virtual time during a fault. Request the
+	// ID before any fault begins.
+	_, _, err := cl.ProducerID(l.ctx)
 	l.must(err)
 	l.repeat(producer, 500*time.Millisecond, func(_ context.Context, rng sim.RNG) {
 		records := make([]*kgo.Record, 1+rng.IntN(8))

@@ -60,7 +60,8 @@ func (o *ownership) newMember(name string, opts ...kgo.Opt) *kgo.Client {
 		}
 	})
 	return o.client(1, append([]kgo.Opt{
-		kgo.ConsumerGroup(stableGroupID), kgo.ConsumeTopics("wide"), kgo.DisableAutoCommit(), kgo.OnPartitionsRevoked(release), kgo.OnPartitionsLost(release),
+		kgo.ConsumerGroup(stableGroupID), kgo.ConsumeTopics("wide"), kgo.DisableAutoCommit(),
+		kgo.OnPartitionsRevoked(release), kgo.OnPartitionsLost(release),
 		kgo.SessionTimeout(10 * time.Second), kgo.HeartbeatInterval(time.Second),
 		kgo.OnPartitionsAssigned(each(func(p int32) {
 			if other, ok := o.owners[p]; ok && other != name {

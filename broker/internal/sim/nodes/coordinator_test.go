@@ -133,7 +133,9 @@ func (s *injection) drainCoordinator() {
 			others = append(others, int32(m.id))
 		}
 	}
-	_, err := s.admin.AlterPartitionAssignments(s.ctx, kadm.AlterPartitionAssignmentsReq{kafka.ConsumerOffsetsTopic: {0: others}})
+	_, err := s.admin.AlterPartitionAssignments(s.ctx, kadm.AlterPartitionAssignmentsReq{
+		kafka.ConsumerOffsetsTopic: {0: others},
+	})
 	s.check(err)
 }
 
@@ -149,8 +151,9 @@ func TestGroupSurvivesLossOfTheOriginalSingleBroker(t *testing.T) {
 		g := newStableGroup(c)
 		c.boot(c.brokers[1:]...)
 		c.await((*cluster).allServing)
-		c.createTopic(trimmedTopic, 3, nil) // Creating the first replicated topic also adds replicas to the internal topics.
-		time.Sleep(time.Second)             // Wait in virtual time for the controller's next tick.
+		// Creating the first replicated topic also adds replicas to the internal topics.
+		c.createTopic(trimmedTopic, 3, nil)
+		time.Sleep(time.Second) // Wait in virtual time for the controller's next tick.
 		c.await(quiescent...)
 		c.must(c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) error {
 			if tp.Topic == kafka.ConsumerOffsetsTopic && len(p.ISR) != 3 {

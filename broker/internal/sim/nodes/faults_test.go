@@ -70,7 +70,9 @@ func faults(l layout) []fault {
 		all = append(all, fault{"voter removed", weakens, (*injection).removeVoter})
 	}
 	if l.durable {
-		return append(all, fault{"power failure", weakens, (*injection).powerFailure}, fault{"blackout", weakens, (*injection).blackout})
+		return append(all, fault{"power failure", weakens, (*injection).powerFailure}, fault{
+			"blackout", weakens, (*injection).blackout,
+		})
 	}
 	return append(all, fault{"power failure", losesData, (*injection).powerFailure})
 }
@@ -92,7 +94,8 @@ func (c *cluster) injectRound(rng sim.RNG, choices []fault) {
 		rng := rng.Fork()
 		injections.Go(func() {
 			pause(c.ctx, rng.UpTo(sessionTimeout))
-			c.inject(rng, f, c.randomVictim(rng), rng.UpTo(sim.Pick(rng, time.Second, 2*sessionTimeout, 4*sessionTimeout)))
+			c.inject(rng, f, c.randomVictim(rng),
+				rng.UpTo(sim.Pick(rng, time.Second, 2*sessionTimeout, 4*sessionTimeout)))
 		})
 	}
 	injections.Wait()
@@ -103,7 +106,8 @@ func (c *cluster) injectRound(rng sim.RNG, choices []fault) {
 
 // randomVictim picks the target of a fault. It prefers the active controller, coordinators and partition leaders.
 func (c *cluster) randomVictim(rng sim.RNG) *machine {
-	return cmp.Or(c.leader(sim.Pick(rng, kafka.ClusterMetadataTopic, kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic, keptTopic, kafka.ShareGroupStateTopic, ""), 0), sim.Pick(rng, c.machines...))
+	return cmp.Or(c.leader(sim.Pick(rng, kafka.ClusterMetadataTopic, kafka.ConsumerOffsetsTopic,
+		kafka.TransactionStateTopic, keptTopic, kafka.ShareGroupStateTopic, ""), 0), sim.Pick(rng, c.machines...))
 }
 
 // injection is one occurrence of a fault.
@@ -195,11 +199,17 @@ func (s *injection) cutPower(machines ...*machine) {
 	s.crashDuringDiskIO(func() {
 		for _, m := range machines {
 			out, in := s.network.boundaryLinks(m.host)
-			undo[m] = s.network.cut(slices.DeleteFunc(append(out, in...), func(w link) bool { return slices.Contains(arrives, w.to) })...)
+			undo[m] = s.network.cut(slices.DeleteFunc(append(out, in...), func(w link) bool {
+				return slices.Contains(arrives, w.to)
+			})...)
 		}
 		for _, m := range machines {
 			m.kill()
-			m.losePageCache(memfs.CrashOptions{Seed: s.Uint64(), KeepPercent: sim.Pick(s.RNG, 0, 0, 50, 90), TearPercent: 20})
+			m.losePageCache(memfs.CrashOptions{
+				Seed:        s.Uint64(),
+				KeepPercent: sim.Pick(s.RNG, 0, 0, 50, 90),
+				TearPercent: 20,
+			})
 		}
 	}, machines...)
 	<-s.active.Done()
@@ -221,7 +231,11 @@ func (s *injection) fullOutage() {
 	if !s.victim.isController && s.OneIn(2) {
 		s.victim.insertDisk(broker.FormatOptions{})
 	} else {
-		s.victim.losePageCache(memfs.CrashOptions{Seed: s.Uint64(), KeepPercent: sim.Pick(s.RNG, 0, 50), TearPercent: 20})
+		s.victim.losePageCache(memfs.CrashOptions{
+			Seed:        s.Uint64(),
+			KeepPercent: sim.Pick(s.RNG, 0, 50),
+			TearPercent: 20,
+		})
 	}
 	<-s.active.Done()
 	for _, m := range sim.Sample(s.RNG, len(s.machines), s.machines) {
@@ -245,8 +259,13 @@ func (s *injection) diskError() {
 	p, _ := s.victim.current()
 	p.mayExit.Store(true)
 	f := faultfs.Fault{
-		Kinds: sim.Pick(s.RNG, nil, []faultfs.Kind{faultfs.Write}, []faultfs.Kind{faultfs.Read}, []faultfs.Kind{faultfs.Sync, faultfs.SyncDir}),
-		Path:  sim.Pick(s.RNG, "", s.dirs()[s.logDirs-1]+"/*/*"), Skip: s.IntN(20), Times: s.IntN(2), Torn: s.OneIn(2), Err: syscall.EIO,
+		Kinds: sim.Pick(s.RNG, nil, []faultfs.Kind{faultfs.Write}, []faultfs.Kind{faultfs.Read},
+			[]faultfs.Kind{faultfs.Sync, faultfs.SyncDir}),
+		Path:  sim.Pick(s.RNG, "", s.dirs()[s.logDirs-1]+"/*/*"),
+		Skip:  s.IntN(20),
+		Times: s.IntN(2),
+		Torn:  s.OneIn(2),
+		Err:   syscall.EIO,
 	}
 	s.logEvent("%v has the disk fault %+v", s.victim, f)
 	s.undoAtEnd(p.files.Inject(f).Remove)
@@ -255,8 +274,8 @@ func (s *injection) diskError() {
 
 func (s *injection) fullDisk() { s.undoAtEnd(s.victim.fillDisk()) }
 
-// replaceDisk restarts a node with an empty disk. A voter's disk is replaced only if the quorum is dynamic and has other
-// voters.
+// replaceDisk restarts a node with an empty disk. A voter's disk is replaced only if the quorum is dynamic and has
+// other voters.
 func (s *injection) replaceDisk() {
 	s.victim.kill()
 	if !s.victim.isController || s.dynamicQuorum && len(s.controllers) > 1 {
@@ -270,7 +289,8 @@ func (s *injection) replaceDisk() {
 func (s *injection) freeze() { s.undoAtEnd(s.network.isolate(s.victim.host)) }
 
 func (s *injection) partition() {
-	s.undoAtEnd(s.network.isolate(s.victim.host, sim.Pick(s.RNG, s.network.hosts...), sim.Pick(s.RNG, s.clientHosts...)))
+	s.undoAtEnd(s.network.isolate(s.victim.host, sim.Pick(s.RNG, s.network.hosts...),
+		sim.Pick(s.RNG, s.clientHosts...)))
 }
 
 func (s *injection) oneWayPartition() {
@@ -288,7 +308,8 @@ func (s *injection) brokenLink() {
 func (s *injection) delay() {
 	out, in := s.network.boundaryLinks(s.victim.host)
 	for s.active.Err() == nil {
-		undo := s.network.delay(s.UpTo(sim.Pick(s.RNG, 100*time.Millisecond, sessionTimeout)), sim.Sample(s.RNG, len(out), slices.Concat(out, in))...)
+		undo := s.network.delay(s.UpTo(sim.Pick(s.RNG, 100*time.Millisecond, sessionTimeout)),
+			sim.Sample(s.RNG, len(out), slices.Concat(out, in))...)
 		pause(s.active, s.UpTo(time.Second))
 		undo()
 	}
@@ -322,7 +343,8 @@ func (s *injection) clockJump() {
 // reassignment repeatedly starts, replaces and cancels partition reassignments.
 func (s *injection) reassignment() {
 	for pause(s.active, s.UpTo(time.Second)) {
-		topic := sim.Pick(s.RNG, keptTopic, trimmedTopic, balancesTopic, kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic, kafka.ShareGroupStateTopic)
+		topic := sim.Pick(s.RNG, keptTopic, trimmedTopic, balancesTopic, kafka.ConsumerOffsetsTopic,
+			kafka.TransactionStateTopic, kafka.ShareGroupStateTopic)
 		partition := s.Int32N(partitions)
 		var replicas []int32
 		for _, m := range sim.Sample(s.RNG, sim.Pick(s.RNG, 0, 2, 3, 3, 3), s.brokers) {
@@ -339,7 +361,8 @@ func (s *injection) reassignment() {
 func (s *injection) logDirMove() {
 	for pause(s.active, s.UpTo(500*time.Millisecond)) {
 		dir := sim.Pick(s.RNG, s.dirs()...)
-		topic := sim.Pick(s.RNG, keptTopic, trimmedTopic, uncleanTopic, recreatedTopic, balancesTopic, kafka.ConsumerOffsetsTopic)
+		topic := sim.Pick(s.RNG, keptTopic, trimmedTopic, uncleanTopic, recreatedTopic, balancesTopic,
+			kafka.ConsumerOffsetsTopic)
 		_, err := s.admin.AlterAllReplicaLogDirs(s.active, kadm.AlterReplicaLogDirsReq{dir: {topic: {0: {}}}})
 		s.logEvent("move %s-0 to %s: %v", topic, dir, err)
 	}
@@ -350,7 +373,8 @@ func (s *injection) logDirMove() {
 func (s *injection) throttle() {
 	rate, all := new("100000"), new("*")
 	_, _ = s.admin.AlterTopicConfigs(s.active, []kadm.AlterConfig{
-		{Name: "leader.replication.throttled.replicas", Value: all}, {Name: "follower.replication.throttled.replicas", Value: all},
+		{Name: "leader.replication.throttled.replicas", Value: all},
+		{Name: "follower.replication.throttled.replicas", Value: all},
 	}, keptTopic, trimmedTopic)
 	for _, m := range s.brokers {
 		_, _ = s.admin.AlterBrokerConfigs(s.active, []kadm.AlterConfig{

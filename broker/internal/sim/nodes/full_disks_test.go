@@ -19,11 +19,12 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 )
 
-var fullFor = flag.Duration("full-for", 90*time.Second, "virtual duration of TestClusterStaysUsableWhenAllDisksAreFull, at most 10m")
+var fullFor = flag.Duration("full-for", 90*time.Second,
+	"virtual duration of TestClusterStaysUsableWhenAllDisksAreFull, at most 10m")
 
-// TestClusterStaysUsableWhenAllDisksAreFull fills the disks of all brokers while clients keep retrying. The metadata log must stop growing
-// completely, so that the duration of the outage does not matter. The cluster must still serve reads, restart, and
-// delete a topic.
+// TestClusterStaysUsableWhenAllDisksAreFull fills the disks of all brokers while clients keep retrying. The metadata
+// log must stop growing completely, so that the duration of the outage does not matter. The cluster must still serve
+// reads, restart, and delete a topic.
 func TestClusterStaysUsableWhenAllDisksAreFull(t *testing.T) {
 	for _, roles := range []string{"xxx", "cccbbb"} {
 		t.Run(roles, func(t *testing.T) {
@@ -81,8 +82,8 @@ func TestClusterStaysUsableWhenAllDisksAreFull(t *testing.T) {
 	}
 }
 
-// fillExactly leaves no free block on the disk. Unlike fillDisk, it allows blocks that a file releases to be reused, as on
-// a disk that the node itself has filled. The metadata log needs such blocks after it has truncated an uncommitted
+// fillExactly leaves no free block on the disk. Unlike fillDisk, it allows blocks that a file releases to be reused, as
+// on a disk that the node itself has filled. The metadata log needs such blocks after it has truncated an uncommitted
 // tail.
 func (m *machine) fillExactly() {
 	_, disk := m.current()

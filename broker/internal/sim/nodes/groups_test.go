@@ -36,7 +36,9 @@ func committedOffsets(l *load) func() error {
 			err = l.commit(ctx, coordinator, g, offset, "", -1)
 			if err != nil {
 				_, responded := errors.AsType[*kerr.Error](err)
-				if !responded { // A commit without a response may still arrive and overwrite later commits, so switch to a new group.
+				if !responded {
+					// A commit without a response may still arrive and overwrite later commits, so switch to a new
+					// group.
 					group = fmt.Sprint(name, "-", rng.Uint32())
 				}
 				return
@@ -67,13 +69,17 @@ func (l *load) runMembers(group string, protocol ...kgo.Opt) func() error {
 	deliveries := history.NewDeliveries()
 	for host := range l.clientHosts {
 		name := fmt.Sprint(group, host)
-		cl := l.client(host, append(protocol, kgo.ConsumerGroup(group), kgo.ConsumeTopics(keptTopic), kgo.DisableAutoCommit(), kgo.Balancers(kgo.RangeBalancer()),
-			kgo.SessionTimeout(6*time.Second), kgo.RebalanceTimeout(6*time.Second), kgo.HeartbeatInterval(time.Second))...)
+		cl := l.client(host, append(protocol, kgo.ConsumerGroup(group), kgo.ConsumeTopics(keptTopic),
+			kgo.DisableAutoCommit(), kgo.Balancers(kgo.RangeBalancer()),
+			kgo.SessionTimeout(6*time.Second), kgo.RebalanceTimeout(6*time.Second),
+			kgo.HeartbeatInterval(time.Second))...)
 		var last *kgo.Record
 		l.consume(name, cl, func(r *kgo.Record) error {
 			last = r
 			return deliveries.Delivered(groupPartition(group, r.Partition), r.Offset, 0)
-		}, func(ctx context.Context) { // Send the commit directly, because franz-go's own commits wait for a mutex while the client joins the group.
+		}, func(ctx context.Context) {
+			// Send the commit directly, because franz-go's own commits wait for a mutex while the client joins the
+			// group.
 			member, generation := cl.GroupMetadata()
 			if l.commit(ctx, cl, groupPartition(group, last.Partition), last.Offset+1, member, generation) == nil {
 				l.recordSuccess(name)
@@ -97,7 +103,9 @@ func findCoordinator(ctx context.Context, to kmsg.Requestor, group string) (int3
 	return resp.Coordinators[0].NodeID, kerr.ErrorForCode(resp.Coordinators[0].ErrorCode)
 }
 
-func (c *cluster) commit(ctx context.Context, to kmsg.Requestor, g history.GroupPartition, offset int64, member string, generation int32) error {
+func (c *cluster) commit(
+	ctx context.Context, to kmsg.Requestor, g history.GroupPartition, offset int64, member string, generation int32,
+) error {
 	topic := c.image().Topic(g.Topic)
 	if topic == nil {
 		return kerr.UnknownTopicOrPartition
@@ -107,7 +115,13 @@ func (c *cluster) commit(ctx context.Context, to kmsg.Requestor, g history.Group
 	req.MemberID = member
 	req.Generation = generation
 	req.Topics = []kmsg.OffsetCommitRequestTopic{{
-		Topic: topic.Name, TopicID: topic.ID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: g.Partition.Partition, Offset: offset, LeaderEpoch: -1}},
+		Topic:   topic.Name,
+		TopicID: topic.ID,
+		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{
+			Partition:   g.Partition.Partition,
+			Offset:      offset,
+			LeaderEpoch: -1,
+		}},
 	}}
 	resp, err := req.RequestWith(ctx, to)
 	if err != nil {

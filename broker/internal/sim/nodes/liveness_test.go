@@ -81,7 +81,8 @@ func runLiveness(t *testing.T, name, roles string, proxied bool, test func(t *te
 			_, err := c.admin.CreateTopic(c.ctx, 3, 3, nil, "t")
 			c.must(err)
 			c.await(recovered...)
-			time.Sleep(2 * sessionTimeout) // After this wait, the connections made during the first election no longer count as signs of liveness.
+			// After this wait, the connections made during the first election no longer count as signs of liveness.
+			time.Sleep(2 * sessionTimeout)
 			test(t, c)
 		})
 	})

@@ -106,7 +106,8 @@ func (m *machine) runProcess(ctx context.Context) {
 		}
 		p.probe.Store(nil)
 		err = node.Shutdown(alive)
-	} else if runCtx.Err() != nil || errors.Is(err, kerr.StaleBrokerEpoch) { // A delayed registration from the previous process causes STALE_BROKER_EPOCH.
+	} else if runCtx.Err() != nil || errors.Is(err, kerr.StaleBrokerEpoch) {
+		// A delayed registration from the previous process causes STALE_BROKER_EPOCH.
 		err = nil
 	}
 	if err != nil && alive.Err() == nil {

@@ -20,7 +20,8 @@ const rounds = 6
 
 var (
 	seeds = sim.Seeds{End: 1}
-	only  = flag.String("faults", "", "comma-separated names of the faults to inject; seeds whose layout supports none of them are skipped")
+	only  = flag.String("faults", "",
+		"comma-separated names of the faults to inject; seeds whose layout supports none of them are skipped")
 	// totals accumulates statistics over all simulation runs.
 	totals struct{ seeds, faults, records, transactions, time atomic.Int64 }
 )
@@ -28,8 +29,10 @@ var (
 func TestMain(m *testing.M) {
 	flag.Var(&seeds, "seeds", "a single seed, or a range as first:end")
 	m.Run()
-	fmt.Printf("nodes: %d seeds passed: %d faults, %d acknowledged records, %d committed transactions, %v of simulated time\n",
-		totals.seeds.Load(), totals.faults.Load(), totals.records.Load(), totals.transactions.Load(), time.Duration(totals.time.Load()).Round(time.Second))
+	fmt.Printf("nodes: %d seeds passed: %d faults, %d acknowledged records, %d committed transactions, %v of "+
+		"simulated time\n",
+		totals.seeds.Load(), totals.faults.Load(), totals.records.Load(), totals.transactions.Load(),
+		time.Duration(totals.time.Load()).Round(time.Second))
 }
 
 func TestSeeds(t *testing.T) {
@@ -38,16 +41,18 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// TestRegressionSeeds runs the seeds that have found bugs in the past. Each case names its faults, so that adding new kinds
-// of faults does not change the case.
+// TestRegressionSeeds runs the seeds that have found bugs in the past. Each case names its faults, so that adding new
+// kinds of faults does not change the case.
 func TestRegressionSeeds(t *testing.T) {
 	for name, found := range map[string]struct {
 		seed   uint64
 		faults string
 	}{
-		"a node with a new disk becomes a voter and gets its replicas again":      {4, "new disk"},
-		"a full disk leaves no stray directory":                                   {8, "full disk"},
-		"an unreadable metadata log does not cause a panic":                       {11, "restart storm,disk error,log directory move,blackout"},
+		"a node with a new disk becomes a voter and gets its replicas again": {4, "new disk"},
+		"a full disk leaves no stray directory":                              {8, "full disk"},
+		"an unreadable metadata log does not cause a panic": {
+			11, "restart storm,disk error,log directory move,blackout",
+		},
 		"a removed voter learns of its removal":                                   {11, "voter removed"},
 		"a deleted partition directory does not reappear next to its replacement": {135, "blackout"},
 	} {
@@ -61,10 +66,14 @@ func runSeed(t *testing.T, seed uint64, only string) {
 		rng, began := sim.NewRNG(seed), time.Now()
 		l := randomLayout(rng)
 		choices := faults(l)
-		if only == "" { // Each run uses only a few kinds of faults, so that each combination of those kinds overlaps much more often.
+		if only == "" {
+			// Each run uses only a few kinds of faults, so that each combination of those kinds overlaps much more
+			// often.
 			choices = sim.Sample(rng, 3+rng.IntN(10), choices)
 		} else {
-			choices = slices.DeleteFunc(choices, func(f fault) bool { return !slices.Contains(strings.Split(only, ","), f.name) })
+			choices = slices.DeleteFunc(choices, func(f fault) bool {
+				return !slices.Contains(strings.Split(only, ","), f.name)
+			})
 		}
 		if len(choices) == 0 {
 			return
@@ -89,7 +98,9 @@ func TestClusterRecoversFromEachFault(t *testing.T) {
 		t.Run(f.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				rng, c := sim.NewRNG(0), startCluster(t, l)
-				c.runUnderLoad(rng, workloads, func() { c.inject(rng, f, c.leader(kafka.ClusterMetadataTopic, 0), 3*sessionTimeout) })
+				c.runUnderLoad(rng, workloads, func() {
+					c.inject(rng, f, c.leader(kafka.ClusterMetadataTopic, 0), 3*sessionTimeout)
+				})
 			})
 		})
 	}

@@ -45,7 +45,9 @@ type job struct {
 func sharedRecords(l *load) func() error {
 	l.createTopic(deadLetterTopic, 3, map[string]*string{"errors.deadletterqueue.group.enable": new("true")})
 	configured, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: shareGroup, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: shareGroup,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
 			{Name: "share.auto.offset.reset", Value: new("earliest")},
 			{Name: "share.delivery.count.limit", Value: new(sim.Pick(l.RNG, "2", "5"))},
 			{Name: "errors.deadletterqueue.topic.name", Value: new(deadLetterTopic)},
@@ -83,7 +85,8 @@ func sharedRecords(l *load) func() error {
 		l.awaitWithin(2*recoveryBound, func(*cluster) (err error) {
 			ctx, cancel := context.WithTimeout(l.ctx, 2*sessionTimeout)
 			defer cancel()
-			deadLetters.PollFetches(nil).EachRecord(j.recordDeadLetter) //nolint:staticcheck // A nil context makes PollFetches non-blocking.
+			//nolint:staticcheck // A nil context makes PollFetches non-blocking.
+			deadLetters.PollFetches(nil).EachRecord(j.recordDeadLetter)
 			for _, w := range workers {
 				for w.step(ctx, l.RNG); len(w.held) > 0; {
 					w.step(ctx, l.RNG)
@@ -100,14 +103,16 @@ func (j *jobs) recordDeadLetter(r *kgo.Record) {
 	offset, err := strconv.ParseInt(string(r.Headers[2].Value), 10, 64)
 	j.check(err)
 	if r.Value == nil {
-		j.check(fmt.Errorf("the dead letter for offset %d of partition %d has no copy of the record", offset, r.Partition))
+		j.check(fmt.Errorf("the dead letter for offset %d of partition %d has no copy of the record",
+			offset, r.Partition))
 	}
 	j.handled.Store(job{r.Partition, offset}, true)
 }
 
 func (j *jobs) checkDone(ctx context.Context, partition int32) error {
 	resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
-		GroupID: shareGroup, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: keptTopic, Partitions: []int32{partition}}},
+		GroupID: shareGroup,
+		Topics:  []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: keptTopic, Partitions: []int32{partition}}},
 	}}}).RequestWith(ctx, j.operator)
 	if err != nil || resp.Groups[0].ErrorCode != 0 {
 		return fmt.Errorf("cannot describe the share group: %+v, %w", resp, err)
@@ -149,17 +154,29 @@ func (w *worker) step(ctx context.Context, rng sim.RNG) (confirmed bool) {
 	}
 	var acks []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
 	for _, offset := range w.held {
-		kind := sim.Pick(rng, sharepartition.Accept, sharepartition.Accept, sharepartition.Accept, sharepartition.Release, sharepartition.Reject)
+		kind := sim.Pick(rng, sharepartition.Accept, sharepartition.Accept, sharepartition.Accept,
+			sharepartition.Release, sharepartition.Reject)
 		if kind == sharepartition.Accept {
 			w.handled.Store(job{w.partition, offset}, true)
 		}
-		acks = append(acks, kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: offset, LastOffset: offset, AcknowledgeTypes: []int8{kind}})
+		acks = append(acks, kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
+			FirstOffset:      offset,
+			LastOffset:       offset,
+			AcknowledgeTypes: []int8{kind},
+		})
 	}
 	sentAt := time.Now()
 	resp, err := (&kmsg.ShareFetchRequest{
-		GroupID: new(shareGroup), MemberID: new(w.id), ShareSessionEpoch: w.epoch, MaxWaitMillis: 500, MaxBytes: 1 << 20,
-		MaxRecords: 1 + rng.Int32N(30), ShareAcquireMode: int8(rng.IntN(2)), Topics: []kmsg.ShareFetchRequestTopic{{
-			TopicID: w.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{Partition: w.partition, AcknowledgementBatches: acks}},
+		GroupID:           new(shareGroup),
+		MemberID:          new(w.id),
+		ShareSessionEpoch: w.epoch,
+		MaxWaitMillis:     500,
+		MaxBytes:          1 << 20,
+		MaxRecords:        1 + rng.Int32N(30),
+		ShareAcquireMode:  int8(rng.IntN(2)),
+		Topics: []kmsg.ShareFetchRequestTopic{{
+			TopicID:    w.topicID,
+			Partitions: []kmsg.ShareFetchRequestTopicPartition{{Partition: w.partition, AcknowledgementBatches: acks}},
 		}},
 	}).RequestWith(ctx, w.cl.SeedBrokers()[slices.Index(w.brokers, w.broker)])
 	w.held, w.epoch = nil, w.epoch+1
@@ -179,7 +196,8 @@ func (w *worker) step(ctx context.Context, rng sim.RNG) (confirmed bool) {
 	for _, a := range p.AcquiredRecords {
 		for offset := a.FirstOffset; offset <= a.LastOffset; offset++ {
 			if when, ok := w.finished.Load(job{w.partition, offset}); ok {
-				w.check(fmt.Errorf("offset %d of partition %d was acknowledged at %v, and %v delivers it again", offset, w.partition, when, w.broker))
+				w.check(fmt.Errorf("offset %d of partition %d was acknowledged at %v, and %v delivers it again",
+					offset, w.partition, when, w.broker))
 			}
 			w.held = append(w.held, offset)
 		}

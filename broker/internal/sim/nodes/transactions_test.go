@@ -23,7 +23,10 @@ const (
 // block consumers for long.
 func transactions(l *load) func() error {
 	l.createTopic(paymentsTopic, 3, nil)
-	l.createTopic(balancesTopic, 3, map[string]*string{"cleanup.policy": new("compact"), "min.cleanable.dirty.ratio": new("0.01")})
+	l.createTopic(balancesTopic, 3, map[string]*string{
+		"cleanup.policy":            new("compact"),
+		"min.cleanable.dirty.ratio": new("0.01"),
+	})
 	h := history.NewTransactions(paymentsTopic, balancesTopic)
 	timeout := sim.Pick(l.RNG, time.Second, sessionTimeout, 3*sessionTimeout)
 	from := func(host int) func(...kgo.Opt) *kgo.Client {
@@ -31,8 +34,13 @@ func transactions(l *load) func() error {
 	}
 	for _, version := range []int{1, 2} {
 		a := &history.Transactor{
-			History: h, Name: fmt.Sprint("transactor-v", version), Version: version, Partitions: partitions, Timeout: timeout,
-			Random: l.Fork().Rand, Connect: from(l.IntN(2)),
+			History:    h,
+			Name:       fmt.Sprint("transactor-v", version),
+			Version:    version,
+			Partitions: partitions,
+			Timeout:    timeout,
+			Random:     l.Fork().Rand,
+			Connect:    from(l.IntN(2)),
 		}
 		l.repeat(a.Name, 500*time.Millisecond, func(ctx context.Context, _ sim.RNG) {
 			committed, err := a.Step(ctx)
@@ -42,7 +50,8 @@ func transactions(l *load) func() error {
 			}
 		})
 	}
-	reader := l.client(1, kgo.ConsumeTopics(h.Topics()...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.Rack(sim.Pick(l.RNG, "", l.brokers[0].String())))
+	reader := l.client(1, kgo.ConsumeTopics(h.Topics()...), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.Rack(sim.Pick(l.RNG, "", l.brokers[0].String())))
 	// The transaction history detects lost records at the end, so franz-go's data loss errors are ignored here. They
 	// are false alarms, because franz-go skips markers and aborted records without updating its leader epoch.
 	l.repeat("read_committed", 500*time.Millisecond, func(ctx context.Context, _ sim.RNG) {

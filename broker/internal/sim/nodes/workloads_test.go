@@ -33,7 +33,10 @@ const (
 type workload func(*load) (verify func() error)
 
 // workloads start in this order, so each may use the topics of earlier workloads.
-var workloads = []workload{keptRecords, trimmedRecords, compactedRecords, uncleanRecords, transientTopics, committedOffsets, groupMembers, transactions, consumerGroupMembers, sharedRecords}
+var workloads = []workload{
+	keptRecords, trimmedRecords, compactedRecords, uncleanRecords, transientTopics, committedOffsets, groupMembers,
+	transactions, consumerGroupMembers, sharedRecords,
+}
 
 // load holds the running clients of a cluster.
 type load struct {
@@ -90,11 +93,14 @@ func (c *cluster) createTopic(topic string, replicas int16, configs map[string]*
 func (l *load) produce(host int, topic string) {
 	name := fmt.Sprint("producer-", topic, host)
 	cl := l.client(host, kgo.ProducerBatchCompression(sim.Pick(l.RNG, kgo.NoCompression(), kgo.SnappyCompression())))
-	_, _, err := cl.ProducerID(l.ctx) // franz-go holds a mutex while it requests a producer ID, which would stop virtual time during a fault. Request the ID before any fault begins.
+	// franz-go holds a mutex while it requests a producer ID, which would stop virtual time during a fault. Request the
+	// ID before any fault begins.
+	_, _, err := cl.ProducerID(l.ctx)
 	l.must(err)
 	l.repeat(name, 400*time.Millisecond, func(_ context.Context, rng sim.RNG) {
 		for range 1 + rng.IntN(4) {
-			a := l.ledger.Attempt(name, history.Partition{Topic: topic, Partition: rng.Int32N(partitions)}, rng.IntN(600))
+			a := l.ledger.Attempt(name, history.Partition{Topic: topic, Partition: rng.Int32N(partitions)},
+				rng.IntN(600))
 			a.Record.Timestamp = time.Now().Add(time.Duration(l.clockError.Load()))
 			cl.Produce(l.ctx, a.Record, func(r *kgo.Record, err error) {
 				if err != nil {
@@ -142,7 +148,8 @@ func (l *load) consume(name string, cl *kgo.Client, read func(*kgo.Record) error
 func (c *cluster) readBack(p history.Partition, deletable int64) (records []*kgo.Record, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, recoveryBound)
 	defer cancel()
-	cl := c.client(0, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Partition: kgo.NewOffset().AtStart()}}))
+	cl := c.client(0,
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Partition: kgo.NewOffset().AtStart()}}))
 	var starts, ends kadm.ListedOffsets
 	c.await(func(*cluster) error { // Retry the read, because preferred leader elections also happen in an idle cluster.
 		var startErr, endErr error
@@ -189,7 +196,8 @@ func keptRecords(l *load) func() error {
 			}
 			for i, r := range seen[p] {
 				if i >= len(records) || !bytes.Equal(r.Value, records[i].Value) {
-					return fmt.Errorf("records are lost that the consumer has read: offset %d of %s-%d", i, keptTopic, p)
+					return fmt.Errorf("records are lost that the consumer has read: offset %d of %s-%d",
+						i, keptTopic, p)
 				}
 			}
 		}
@@ -206,7 +214,8 @@ func trimmedRecords(l *load) func() error {
 	admin := kadm.NewClient(l.client(1))
 	l.repeat("DeleteRecords", 2*time.Second, func(ctx context.Context, rng sim.RNG) {
 		p := rng.Int32N(partitions)
-		deleteBefore[p] = max(deleteBefore[p], l.ledger.AckedEndOffsets()[history.Partition{Topic: trimmedTopic, Partition: p}]-rng.Int64N(5))
+		deleteBefore[p] = max(deleteBefore[p],
+			l.ledger.AckedEndOffsets()[history.Partition{Topic: trimmedTopic, Partition: p}]-rng.Int64N(5))
 		var below kadm.Offsets
 		below.AddOffset(trimmedTopic, p, deleteBefore[p], -1)
 		if resp, err := admin.DeleteRecords(ctx, below); err == nil && resp.Error() == nil {
@@ -224,14 +233,18 @@ func trimmedRecords(l *load) func() error {
 // uncleanRecords produces with acks=1 to a topic with unclean elections. The only guarantee is that the replicas
 // eventually agree.
 func uncleanRecords(l *load) func() error {
-	l.createTopic(uncleanTopic, 2, map[string]*string{"min.insync.replicas": new("1"), "unclean.leader.election.enable": new(strconv.FormatBool(l.OneIn(2)))})
+	l.createTopic(uncleanTopic, 2, map[string]*string{
+		"min.insync.replicas":            new("1"),
+		"unclean.leader.election.enable": new(strconv.FormatBool(l.OneIn(2))),
+	})
 	cl := l.client(1, kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.LeaderAck()))
 	l.repeat("acks=1", 600*time.Millisecond, func(_ context.Context, rng sim.RNG) {
-		cl.Produce(l.working, &kgo.Record{Topic: uncleanTopic, Value: fmt.Append(nil, rng.Uint64())}, func(_ *kgo.Record, err error) {
-			if err == nil {
-				l.recordSuccess("acks=1")
-			}
-		})
+		cl.Produce(l.working, &kgo.Record{Topic: uncleanTopic, Value: fmt.Append(nil, rng.Uint64())},
+			func(_ *kgo.Record, err error) {
+				if err == nil {
+					l.recordSuccess("acks=1")
+				}
+			})
 	})
 	return func() error { return nil }
 }
@@ -264,7 +277,8 @@ func transientTopics(l *load) func() error {
 		_, err := admin.CreateTopic(ctx, 1, 3, nil, recreatedTopic)
 		if err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
 			cl.PurgeTopicsFromProducing(recreatedTopic)
-			if cl.ProduceSync(ctx, &kgo.Record{Topic: recreatedTopic, Value: fmt.Append(nil, rng.Uint64())}).FirstErr() == nil {
+			if cl.ProduceSync(ctx, &kgo.Record{Topic: recreatedTopic, Value: fmt.Append(nil, rng.Uint64())}).
+				FirstErr() == nil {
 				l.recordSuccess(recreatedTopic)
 			}
 		}
@@ -272,7 +286,8 @@ func transientTopics(l *load) func() error {
 	return func() error {
 		listed, err := kadm.NewClient(l.client(0)).ListTopics(l.ctx)
 		for topic, id := range deleted {
-			if listed[topic].ID != id { // A CreateTopics request that timed out has arrived late and re-created the topic.
+			if listed[topic].ID != id {
+				// A CreateTopics request that timed out has arrived late and re-created the topic.
 				delete(listed, topic)
 			}
 		}

@@ -92,21 +92,33 @@ func TestReadOffsetsParsesOrRejectsCheckpoints(t *testing.T) {
 		"no entries":                   {text: "0\n0\n"},
 		"one entry":                    {text: "0\n1\nt 1 5\n", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
 		"last line without terminator": {text: "0\n1\nt 1 5", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
-		"Windows line endings":         {text: "0\r\n1\r\nt 1 5\r\n", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
-		"extra white space":            {text: "0\n1\nt \t1  5 \n", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
-		"duplicate partition":          {text: "0\n2\nt 1 5\nt 1 6\n", want: map[kafka.TopicPartition]kafka.Offset{tp: 6}},
-		"other version":                {text: "1\n0\n", corrupt: "unrecognised version 1"},
-		"no version":                   {text: "x\n0\n", corrupt: `malformed version "x"`},
-		"no count":                     {text: "0\nx\n", corrupt: `malformed number of entries "x"`},
-		"negative count":               {text: "0\n-1\n", corrupt: "malformed number"},
-		"too few entries":              {text: "0\n2\nt 1 5\n", corrupt: "expected 2 entries, found 1"},
-		"too many entries":             {text: "0\n1\nt 1 5\nu 1 5\n", corrupt: "expected 1 entries, found 2"},
-		"valid checksum":               {text: "0\n2\nt 1 5\n#crc32c 0 3243226360\n", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
-		"wrong checksum":               {text: "0\n2\nt 1 7\n#crc32c 0 3243226360\n", corrupt: "checksum mismatch: stored 3243226360, computed"},
-		"truncated entry":              {text: "0\n1\nt 1", corrupt: `malformed line "t 1"`},
-		"leading space":                {text: "0\n1\n t 1 5\n", corrupt: "malformed line"},
-		"partition too large":          {text: "0\n1\nt 2147483648 5\n", corrupt: "malformed line"},
-		"zeros":                        {text: "\x00\x00\x00", corrupt: "malformed version"},
+		"Windows line endings": {
+			text: "0\r\n1\r\nt 1 5\r\n",
+			want: map[kafka.TopicPartition]kafka.Offset{tp: 5},
+		},
+		"extra white space": {text: "0\n1\nt \t1  5 \n", want: map[kafka.TopicPartition]kafka.Offset{tp: 5}},
+		"duplicate partition": {
+			text: "0\n2\nt 1 5\nt 1 6\n",
+			want: map[kafka.TopicPartition]kafka.Offset{tp: 6},
+		},
+		"other version":    {text: "1\n0\n", corrupt: "unrecognised version 1"},
+		"no version":       {text: "x\n0\n", corrupt: `malformed version "x"`},
+		"no count":         {text: "0\nx\n", corrupt: `malformed number of entries "x"`},
+		"negative count":   {text: "0\n-1\n", corrupt: "malformed number"},
+		"too few entries":  {text: "0\n2\nt 1 5\n", corrupt: "expected 2 entries, found 1"},
+		"too many entries": {text: "0\n1\nt 1 5\nu 1 5\n", corrupt: "expected 1 entries, found 2"},
+		"valid checksum": {
+			text: "0\n2\nt 1 5\n#crc32c 0 3243226360\n",
+			want: map[kafka.TopicPartition]kafka.Offset{tp: 5},
+		},
+		"wrong checksum": {
+			text:    "0\n2\nt 1 7\n#crc32c 0 3243226360\n",
+			corrupt: "checksum mismatch: stored 3243226360, computed",
+		},
+		"truncated entry":     {text: "0\n1\nt 1", corrupt: `malformed line "t 1"`},
+		"leading space":       {text: "0\n1\n t 1 5\n", corrupt: "malformed line"},
+		"partition too large": {text: "0\n1\nt 2147483648 5\n", corrupt: "malformed line"},
+		"zeros":               {text: "\x00\x00\x00", corrupt: "malformed version"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := ReadOffsets(fsWithFile(t, "f", []byte(test.text)), "/f")
@@ -152,7 +164,10 @@ func TestLowerOffsetsIsCrashSafeOnFullDisk(t *testing.T) {
 	for i := range int32(200) { // Make the file longer than one sector, so that a crash can tear it.
 		before[kafka.TopicPartition{Topic: "events", Partition: i}] = 9_999_999_999 + kafka.Offset(i%3)
 	}
-	lower := map[kafka.TopicPartition]kafka.Offset{{Topic: "events", Partition: 100}: 10_000_000_000, {Topic: "gone"}: 1}
+	lower := map[kafka.TopicPartition]kafka.Offset{
+		{Topic: "events", Partition: 100}: 10_000_000_000,
+		{Topic: "gone"}:                   1,
+	}
 	for i := range int32(100) {
 		lower[kafka.TopicPartition{Topic: "events", Partition: i}] = 1_234_567_890
 	}
@@ -175,7 +190,8 @@ func TestLowerOffsetsIsCrashSafeOnFullDisk(t *testing.T) {
 	fsys.SetHook(func(op faultfs.Op) {
 		for range testtier.Pick(3, 20) {
 			seed++
-			got, err := ReadOffsets(mem.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 60, TearPercent: 60}), path)
+			got, err := ReadOffsets(mem.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 60, TearPercent: 60}),
+				path)
 			check(op, got, err, false)
 		}
 	})
@@ -222,19 +238,40 @@ func TestReadMetaPropertiesParsesOrRejectsFiles(t *testing.T) {
 		text, corrupt string
 		want          MetaProperties
 	}{
-		"version 1":                          {text: "version=1\ncluster.id=c\nnode.id=7\ndirectory.id=" + id, want: MetaProperties{1, "c", 7, topicID}},
-		"before KIP-858":                     {text: "version=1\ncluster.id=c\nnode.id=7\n", want: MetaProperties{1, "c", 7, kafka.UUID{}}},
-		"white space":                        {text: " version : 1\n\tcluster.id c\nnode.id =7\n", want: MetaProperties{1, "c", 7, kafka.UUID{}}},
-		"variable reference is not expanded": {text: "version=1\ncluster.id=${HOME}\nnode.id=7\n", want: MetaProperties{1, "${HOME}", 7, kafka.UUID{}}},
-		"version 0":                          {text: "version=0\nbroker.id=4\ncluster.id=c\n", want: MetaProperties{0, "c", 4, kafka.UUID{}}},
-		"version 0, empty":                   {text: "", want: MetaProperties{0, "", kafka.NoNode, kafka.UUID{}}},
-		"no cluster id":                      {text: "version=1\nnode.id=7\n", corrupt: "cluster.id was not found"},
-		"no node id":                         {text: "version=1\ncluster.id=c\n", corrupt: "node.id was not found"},
-		"node ID is not a number":            {text: "version=1\ncluster.id=c\nnode.id=x\n", corrupt: "unable to read node.id as a base-10 number"},
-		"bad directory id":                   {text: "version=1\ncluster.id=c\nnode.id=7\ndirectory.id=x\n", corrupt: "unable to read directory.id"},
-		"unknown version":                    {text: "version=2\n", corrupt: "unknown version 2"},
-		"version is not a number":            {text: "version=x\n", corrupt: `invalid version "x"`},
-		"bad unicode escape":                 {text: "version=\\u12\n", corrupt: "corrupt file"},
+		"version 1": {
+			text: "version=1\ncluster.id=c\nnode.id=7\ndirectory.id=" + id,
+			want: MetaProperties{1, "c", 7, topicID},
+		},
+		"before KIP-858": {
+			text: "version=1\ncluster.id=c\nnode.id=7\n",
+			want: MetaProperties{1, "c", 7, kafka.UUID{}},
+		},
+		"white space": {
+			text: " version : 1\n\tcluster.id c\nnode.id =7\n",
+			want: MetaProperties{1, "c", 7, kafka.UUID{}},
+		},
+		"variable reference is not expanded": {
+			text: "version=1\ncluster.id=${HOME}\nnode.id=7\n",
+			want: MetaProperties{1, "${HOME}", 7, kafka.UUID{}},
+		},
+		"version 0": {
+			text: "version=0\nbroker.id=4\ncluster.id=c\n",
+			want: MetaProperties{0, "c", 4, kafka.UUID{}},
+		},
+		"version 0, empty": {text: "", want: MetaProperties{0, "", kafka.NoNode, kafka.UUID{}}},
+		"no cluster id":    {text: "version=1\nnode.id=7\n", corrupt: "cluster.id was not found"},
+		"no node id":       {text: "version=1\ncluster.id=c\n", corrupt: "node.id was not found"},
+		"node ID is not a number": {
+			text:    "version=1\ncluster.id=c\nnode.id=x\n",
+			corrupt: "unable to read node.id as a base-10 number",
+		},
+		"bad directory id": {
+			text:    "version=1\ncluster.id=c\nnode.id=7\ndirectory.id=x\n",
+			corrupt: "unable to read directory.id",
+		},
+		"unknown version":         {text: "version=2\n", corrupt: "unknown version 2"},
+		"version is not a number": {text: "version=x\n", corrupt: `invalid version "x"`},
+		"bad unicode escape":      {text: "version=\\u12\n", corrupt: "corrupt file"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := ReadMetaProperties(fsWithFile(t, MetaPropertiesFile, []byte(test.text)), "/")
@@ -303,7 +340,9 @@ func TestPartitionMetadataMatchesApacheKafka(t *testing.T) {
 	if got := m.encode(); string(got) != string(data) {
 		t.Errorf("wrote %q, Apache Kafka %q", got, data)
 	}
-	for _, write := range []func(vfs.FS, string, PartitionMetadata) error{WritePartitionMetadata, WritePartitionMetadataUnsynced} {
+	for _, write := range []func(vfs.FS, string, PartitionMetadata) error{
+		WritePartitionMetadata, WritePartitionMetadataUnsynced,
+	} {
 		fsys := memfs.New()
 		must(t, write(fsys, "/", m))
 		if got, err := ReadPartitionMetadata(fsys, "/"); got != m || err != nil {
@@ -323,14 +362,18 @@ func TestReadPartitionMetadataParsesOrRejectsFiles(t *testing.T) {
 			t.Errorf("%q: %+v, %v, want unknown", text, m, err)
 		}
 	}
-	for _, text := range []string{whole + "\n", whole + "\r\nmore: 1\n", "version: 3\ntopic_id: \t" + whole[len(whole)-22:]} {
+	for _, text := range []string{
+		whole + "\n", whole + "\r\nmore: 1\n", "version: 3\ntopic_id: \t" + whole[len(whole)-22:],
+	} {
 		if m, err := parsePartitionMetadata("f", []byte(text)); err != nil || m.TopicID != topicID {
 			t.Errorf("%q: %+v, %v", text, m, err)
 		}
 	}
 	for _, text := range []string{
-		"x", "version: 1", "version: x\ntopic_id: " + whole[20:], "version: -1\n" + whole[11:], "version:0\n" + whole[11:],
-		"version: 0\ntopic_id: " + strings.Repeat("A", 22), whole + "A", "version: 0\ntopic_id: " + strings.Repeat("!", 22),
+		"x", "version: 1", "version: x\ntopic_id: " + whole[20:], "version: -1\n" + whole[11:],
+		"version:0\n" + whole[11:],
+		"version: 0\ntopic_id: " + strings.Repeat("A", 22), whole + "A",
+		"version: 0\ntopic_id: " + strings.Repeat("!", 22),
 	} {
 		_, err := parsePartitionMetadata("f", []byte(text))
 		wantCorrupt(t, err, "f")
@@ -345,7 +388,8 @@ func TestUnsyncedPartitionMetadataIsCorrectOrUnknownAfterCrash(t *testing.T) {
 	for seed := range uint64(100) {
 		fsys := memfs.New()
 		must(t, WritePartitionMetadataUnsynced(fsys, "/", PartitionMetadata{TopicID: topicID}))
-		m, err := ReadPartitionMetadata(fsys.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 60, TearPercent: 60}), "/")
+		m, err := ReadPartitionMetadata(
+			fsys.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 60, TearPercent: 60}), "/")
 		if err != nil || !m.TopicID.IsZero() && m.TopicID != topicID {
 			t.Fatalf("seed %d: %+v, %v", seed, m, err)
 		}
@@ -372,7 +416,8 @@ var writers = map[string]struct {
 	},
 	"meta.properties": {
 		func(fsys vfs.FS, g int64) error {
-			return WriteMetaProperties(fsys, "/", MetaProperties{Version: 1, ClusterID: "c", NodeID: kafka.NodeID(g)}, time.Unix(0, 0))
+			return WriteMetaProperties(fsys, "/", MetaProperties{Version: 1, ClusterID: "c", NodeID: kafka.NodeID(g)},
+				time.Unix(0, 0))
 		},
 		func(fsys vfs.FS) (int64, error) {
 			m, err := ReadMetaProperties(fsys, "/")

@@ -160,7 +160,10 @@ func encodeOffsets(offsets map[kafka.TopicPartition]kafka.Offset) []byte {
 		entries = append(entries, partitionOffset{tp, offsets[tp]})
 	}
 	if len(entries) > 0 {
-		entries = append(entries, partitionOffset{kafka.TopicPartition{Topic: checksumTopic, Partition: checksumEnabled}, checksumOf(entries)})
+		entries = append(entries, partitionOffset{
+			kafka.TopicPartition{Topic: checksumTopic, Partition: checksumEnabled},
+			checksumOf(entries),
+		})
 	}
 	return AppendEntries(nil, entries, appendPartitionOffset)
 }

@@ -72,8 +72,14 @@ const minBackoff = 10 * time.Millisecond
 // New returns a Cleaner. It does no work until Run is called.
 func New(o Options) *Cleaner {
 	return &Cleaner{
-		options: o, throttle: newThrottle(), wake: make(chan struct{}, 1), lastRolled: map[*storage.Log]time.Time{}, stats: Stats{LastRun: time.Now()},
-		cleaning: map[kafka.TopicPartition]bool{}, uncleanable: map[*storage.Log]failure{}, lastOutOfSync: map[*storage.Log]time.Time{},
+		options:       o,
+		throttle:      newThrottle(),
+		wake:          make(chan struct{}, 1),
+		lastRolled:    map[*storage.Log]time.Time{},
+		stats:         Stats{LastRun: time.Now()},
+		cleaning:      map[kafka.TopicPartition]bool{},
+		uncleanable:   map[*storage.Log]failure{},
+		lastOutOfSync: map[*storage.Log]time.Time{},
 	}
 }
 
@@ -164,7 +170,8 @@ func (c *Cleaner) scan() (due []candidate) {
 	}
 	maps.DeleteFunc(c.lastRolled, func(l *storage.Log, _ time.Time) bool { return !compacted[l] })
 	slices.SortFunc(due, func(a, b candidate) int {
-		return cmp.Or(cmp.Compare(b.DelayMs, a.DelayMs), cmp.Compare(b.DirtyRatio(), a.DirtyRatio()), a.log.TopicPartition().Compare(b.log.TopicPartition()))
+		return cmp.Or(cmp.Compare(b.DelayMs, a.DelayMs), cmp.Compare(b.DirtyRatio(), a.DirtyRatio()),
+			a.log.TopicPartition().Compare(b.log.TopicPartition()))
 	})
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -221,7 +228,8 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 	}
 	share := settings.LogCleanerDedupeBufferSize / int64(threads)
 	loadFactor := settings.LogCleanerIOBufferLoadFactor
-	memory, free, err := allocate(compaction.MemoryFor(int64(backlog.FirstUncleanableOffset-backlog.FirstDirtyOffset), share, loadFactor))
+	memory, free, err := allocate(compaction.MemoryFor(int64(backlog.FirstUncleanableOffset-backlog.FirstDirtyOffset),
+		share, loadFactor))
 	if err != nil {
 		return fmt.Errorf("allocate the offset map (log.cleaner.dedupe.buffer.size): %w", err)
 	}
@@ -232,18 +240,28 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 	logger.Debug("Beginning cleaning of log", "dirtyBytes", backlog.DirtyBytes, "cleanBytes", backlog.CleanBytes)
 	rate := func() float64 { return c.options.Config().LogCleanerIOMaxBytesPerSecond }
 	done, err := l.Clean(ctx, storage.CleanOptions{
-		Memory: memory, LoadFactor: loadFactor, BufferSize: settings.LogCleanerIOBufferSize / threads / 2, KeepDeletes: !inSync,
-		Throttle: func(size int) { c.throttle.wait(ctx, size, rate) },
+		Memory:      memory,
+		LoadFactor:  loadFactor,
+		BufferSize:  settings.LogCleanerIOBufferSize / threads / 2,
+		KeepDeletes: !inSync,
+		Throttle:    func(size int) { c.throttle.wait(ctx, size, rate) },
 	})
 	if err != nil {
 		return err
 	}
-	last := Cleaning{Took: time.Since(began), BufferUtilization: float64(done.BufferUsed) / float64(share), RecopyRatio: float64(done.BytesKept) / float64(max(done.BytesRead, 1))}
-	logger.Info("Log cleaner cleaned log", "dirtySection", fmt.Sprintf("[%d, %d)", done.From, done.End), "took", last.Took,
-		"startBytes", done.BytesRead, "endBytes", done.BytesKept, "startRecords", done.RecordsRead, "endRecords", done.RecordsKept,
+	last := Cleaning{
+		Took:              time.Since(began),
+		BufferUtilization: float64(done.BufferUsed) / float64(share),
+		RecopyRatio:       float64(done.BytesKept) / float64(max(done.BytesRead, 1)),
+	}
+	logger.Info("Log cleaner cleaned log",
+		"dirtySection", fmt.Sprintf("[%d, %d)", done.From, done.End), "took", last.Took,
+		"startBytes", done.BytesRead, "endBytes", done.BytesKept, "startRecords", done.RecordsRead,
+		"endRecords", done.RecordsKept,
 		"bufferUtilization", fmt.Sprintf("%.1f%%", 100*last.BufferUtilization), "allReplicasInSync", inSync)
 	if done.Keyless > 0 {
-		logger.Warn("Found invalid messages during compaction and removed them because they have no key", "records", done.Keyless)
+		logger.Warn("Found invalid messages during compaction and removed them because they have no key",
+			"records", done.Keyless)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -265,8 +283,10 @@ func (c *Cleaner) finish(ctx context.Context, done candidate, err error) {
 			"hint", "compaction needs free space for one segment (segment.bytes), and six open files")
 	default:
 		backoff = damageBackoff
-		c.options.Logger.Error("Marking a partition as uncleanable. It keeps growing until the error is fixed.", "partition", tp.String(), "error", err,
-			"hint", "run moldau log verify to find the damage, then move the replica to another broker and back, or stop the node and run moldau log repair")
+		c.options.Logger.Error("Marking a partition as uncleanable. It keeps growing until the error is fixed.",
+			"partition", tp.String(), "error", err,
+			"hint", "run moldau log verify to find the damage, then move the replica to another broker and back, or "+
+				"stop the node and run moldau log repair")
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

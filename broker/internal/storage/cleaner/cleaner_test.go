@@ -36,16 +36,35 @@ func withNode(t *testing.T, test func(*node)) {
 	bubble.Test(t, func(t *testing.T) {
 		n := &node{t: t, fs: faultfs.New(memfs.New())}
 		n.settings.Store(&config.CleanerSettings{
-			LogCleanerEnable: true, LogCleanerThreads: 2, LogCleanerDedupeBufferSize: 1 << 20, LogCleanerIOBufferLoadFactor: 0.9,
-			LogCleanerIOMaxBytesPerSecond: math.MaxFloat64, LogCleanerBackoff: time.Second,
+			LogCleanerEnable:              true,
+			LogCleanerThreads:             2,
+			LogCleanerDedupeBufferSize:    1 << 20,
+			LogCleanerIOBufferLoadFactor:  0.9,
+			LogCleanerIOMaxBytesPerSecond: math.MaxFloat64,
+			LogCleanerBackoff:             time.Second,
 		})
 		topic := &config.Topic{
-			SegmentBytes: 1 << 20, SegmentMs: math.MaxInt32, SegmentIndexBytes: 1 << 20, FlushMessages: math.MaxInt64, FlushMs: math.MaxInt64,
-			Cleanup: config.Cleanup{Compact: true}, MaxCompactionLagMs: 500, TimestampBeforeMaxMs: math.MaxInt64,
+			SegmentBytes:         1 << 20,
+			SegmentMs:            math.MaxInt32,
+			SegmentIndexBytes:    1 << 20,
+			FlushMessages:        math.MaxInt64,
+			FlushMs:              math.MaxInt64,
+			Cleanup:              config.Cleanup{Compact: true},
+			MaxCompactionLagMs:   500,
+			TimestampBeforeMaxMs: math.MaxInt64,
 		}
-		logs, err := storage.Open(t.Context(), storage.Options{FS: n.fs, Dirs: []string{"/data"}, ConfigFor: func(string) *config.Topic { return topic }})
+		logs, err := storage.Open(t.Context(), storage.Options{
+			FS:        n.fs,
+			Dirs:      []string{"/data"},
+			ConfigFor: func(string) *config.Topic { return topic },
+		})
 		n.must(err)
-		n.Cleaner = New(Options{Logs: logs, Config: n.settings.Load, InSync: func(kafka.TopicPartition) bool { return !n.lagging.Load() }, Logger: slog.New(slog.DiscardHandler)})
+		n.Cleaner = New(Options{
+			Logs:   logs,
+			Config: n.settings.Load,
+			InSync: func(kafka.TopicPartition) bool { return !n.lagging.Load() },
+			Logger: slog.New(slog.DiscardHandler),
+		})
 		ended := make(chan error)
 		go func() { ended <- n.Run(t.Context()) }()
 		t.Cleanup(func() {
@@ -167,7 +186,11 @@ func TestTombstonesAreRetainedWhileReplicaIsOutOfSync(t *testing.T) {
 
 func TestUncleanableLogDoesNotBlockOtherLogs(t *testing.T) {
 	withNode(t, func(n *node) {
-		full := n.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: "/data/table-0/*.cleaned", Err: syscall.ENOSPC})
+		full := n.fs.Inject(faultfs.Fault{
+			Kinds: []faultfs.Kind{faultfs.Write},
+			Path:  "/data/table-0/*.cleaned",
+			Err:   syscall.ENOSPC,
+		})
 		a, b := n.write(0, 5, nil), n.write(1, 5, nil)
 		n.advance(10 * time.Second)
 		n.want(a, "uncleanable", 10)
@@ -202,7 +225,8 @@ func TestOldRecordsDoNotKeepTheCleanerBusy(t *testing.T) {
 			n.write(0, 5, []byte("v"))
 		}
 		if l.FirstDirtyOffset() != 10 {
-			n.t.Errorf("got first dirty offset %d before max.compaction.lag.ms has passed, want 10", l.FirstDirtyOffset())
+			n.t.Errorf("got first dirty offset %d before max.compaction.lag.ms has passed, want 10",
+				l.FirstDirtyOffset())
 		}
 		n.advance(500 * time.Millisecond)
 		n.want(l, "clean", 5)

@@ -26,7 +26,8 @@ func TestThrottleDelaysByRateWithoutBurstAfterIdling(t *testing.T) {
 				start := time.Now()
 				throttle.wait(t.Context(), 100, func() float64 { return test.bytesPerSecond })
 				if got := time.Since(start); (got - test.want).Abs() > time.Millisecond {
-					t.Errorf("100 bytes at %v bytes per second: got a delay of %v, want %v", test.bytesPerSecond, got, test.want)
+					t.Errorf("100 bytes at %v bytes per second: got a delay of %v, want %v",
+						test.bytesPerSecond, got, test.want)
 				}
 				time.Sleep(time.Hour)
 			}

@@ -50,7 +50,9 @@ const (
 
 // ComputeBacklog returns the pending compaction work of a log with the given segments, the last of which is the active
 // segment.
-func ComputeBacklog(segments []Segment, firstDirtyOffset, lastStableOffset kafka.Offset, c *config.Topic, nowMs int64) Backlog {
+func ComputeBacklog(
+	segments []Segment, firstDirtyOffset, lastStableOffset kafka.Offset, c *config.Topic, nowMs int64,
+) Backlog {
 	delayMs := func(s Segment) int64 {
 		if s.Size == 0 || s.FirstTimestampMs < 0 {
 			return 0
@@ -58,7 +60,11 @@ func ComputeBacklog(segments []Segment, firstDirtyOffset, lastStableOffset kafka
 		return max(nowMs-s.FirstTimestampMs, c.MaxCompactionLagMs) - c.MaxCompactionLagMs
 	}
 	active := len(segments) - 1
-	b := Backlog{FirstDirtyOffset: firstDirtyOffset, FirstUncleanableOffset: segments[0].BaseOffset, RollDue: delayMs(segments[active]) > 0}
+	b := Backlog{
+		FirstDirtyOffset:       firstDirtyOffset,
+		FirstUncleanableOffset: segments[0].BaseOffset,
+		RollDue:                delayMs(segments[active]) > 0,
+	}
 	b.Obstacle = ActiveSegment
 	for _, s := range segments[:active] {
 		switch {
@@ -86,8 +92,8 @@ func (b Backlog) DirtyRatio() float64 {
 	return float64(b.DirtyBytes) / float64(max(b.CleanBytes+b.DirtyBytes, 1))
 }
 
-// GroupSize returns the number of leading segments to merge into one cleaned segment, which is at least 1. It takes as many
-// as are guaranteed to fit segment.bytes, segment.index.bytes and the 31-bit relative offsets of an index.
+// GroupSize returns the number of leading segments to merge into one cleaned segment, which is at least 1. It takes as
+// many as are guaranteed to fit segment.bytes, segment.index.bytes and the 31-bit relative offsets of an index.
 func GroupSize(segments []Segment, c *config.Topic) int {
 	const timeEntrySize = 12
 	indexable := int64(c.SegmentIndexBytes/timeEntrySize-1) * int64(max(c.IndexIntervalBytes, record.HeaderSize))

@@ -68,20 +68,34 @@ func TestCompactionScripts(t *testing.T) {
 				tr.dirty = 0
 			case "clean":
 				o := Options{
-					FirstDirtyOffset: tr.dirty, FirstUncleanableOffset: kafka.Offset(arg("end", int64(tr.end))), Producers: tr.producers.LastRecords(tr.end),
-					NowMs: arg("now", 0), DeleteRetentionMs: 100, KeepDeletes: d.HasArg("keep-deletes"),
-					Memory: make([]byte, (2*arg("keys", 100)+1)*entrySize), LoadFactor: 0.5,
+					FirstDirtyOffset:       tr.dirty,
+					FirstUncleanableOffset: kafka.Offset(arg("end", int64(tr.end))),
+					Producers:              tr.producers.LastRecords(tr.end),
+					NowMs:                  arg("now", 0),
+					DeleteRetentionMs:      100,
+					KeepDeletes:            d.HasArg("keep-deletes"),
+					Memory:                 make([]byte, (2*arg("keys", 100)+1)*entrySize),
+					LoadFactor:             0.5,
 				}
 				if !d.HasArg("lost-index") {
 					o.Aborted = tr.aborted
 				}
 				return tr.clean(NewPass(o))
 			case "assess":
-				c := &config.Topic{MinCleanableDirtyRatio: float64(arg("ratio", 50)) / 100, MinCompactionLagMs: arg("min-lag", 0), MaxCompactionLagMs: arg("max-lag", math.MaxInt64)}
-				b := ComputeBacklog(segmentsOf(d.Input), kafka.Offset(arg("dirty", 0)), kafka.Offset(arg("stable", 0)), c, arg("now", 0))
-				return fmt.Sprintf("%d bytes clean, %d dirty; offset %d waits for %s\ndue=%t delay=%d roll=%t", b.CleanBytes, b.DirtyBytes, b.FirstUncleanableOffset, b.Obstacle, b.Due, b.DelayMs, b.RollDue)
+				c := &config.Topic{
+					MinCleanableDirtyRatio: float64(arg("ratio", 50)) / 100,
+					MinCompactionLagMs:     arg("min-lag", 0),
+					MaxCompactionLagMs:     arg("max-lag", math.MaxInt64),
+				}
+				b := ComputeBacklog(segmentsOf(d.Input), kafka.Offset(arg("dirty", 0)), kafka.Offset(arg("stable", 0)),
+					c, arg("now", 0))
+				return fmt.Sprintf("%d bytes clean, %d dirty; offset %d waits for %s\ndue=%t delay=%d roll=%t",
+					b.CleanBytes, b.DirtyBytes, b.FirstUncleanableOffset, b.Obstacle, b.Due, b.DelayMs, b.RollDue)
 			case "group":
-				return fmt.Sprint(GroupSize(segmentsOf(d.Input), &config.Topic{SegmentBytes: int(arg("bytes", 0)), SegmentIndexBytes: 1 << 20}))
+				return fmt.Sprint(GroupSize(segmentsOf(d.Input), &config.Topic{
+					SegmentBytes:      int(arg("bytes", 0)),
+					SegmentIndexBytes: 1 << 20,
+				}))
 			default:
 				t.Fatalf("unknown command %s", d.Cmd)
 			}
@@ -156,7 +170,8 @@ func describe(b record.Batch) string {
 		text += fmt.Sprint(" epoch ", b.LeaderEpoch())
 	}
 	if b.HasProducerID() {
-		text += fmt.Sprintf(" %s%d/%d", map[bool]string{false: "p", true: "t"}[b.IsTransactional()], b.ProducerID(), b.ProducerEpoch())
+		text += fmt.Sprintf(" %s%d/%d",
+			map[bool]string{false: "p", true: "t"}[b.IsTransactional()], b.ProducerID(), b.ProducerEpoch())
 	}
 	for r := range b.Records(1 << 20) {
 		if marker, _ := record.ParseControlKey(r.Key); b.IsControl() {
@@ -176,7 +191,8 @@ func TestOffsetMapMatchesGoMap(t *testing.T) {
 	keys := rapid.SliceOfN(rapid.ByteRange(0, 1), 0, 40)
 	proptest.Check(t, func(t *rapid.T) {
 		const base = 1000
-		m := newOffsetMap(base, make([]byte, rapid.IntRange(MinMemory, 3000).Draw(t, "memory")), rapid.Float64Range(-1, 2).Draw(t, "load"), [16]byte{})
+		m := newOffsetMap(base, make([]byte, rapid.IntRange(MinMemory, 3000).Draw(t, "memory")),
+			rapid.Float64Range(-1, 2).Draw(t, "load"), [16]byte{})
 		latest := map[string]kafka.Offset{}
 		all := map[kafka.Offset][]byte{}
 		offset := kafka.Offset(base)
@@ -231,7 +247,11 @@ func BenchmarkPass(b *testing.B) {
 	}
 	b.SetBytes(int64(len(batches) * len(batches[0])))
 	for b.Loop() {
-		p := NewPass(Options{FirstUncleanableOffset: 2 * keys, Memory: make([]byte, MemoryFor(2*keys, 128<<20, 0.9)), LoadFactor: 0.9})
+		p := NewPass(Options{
+			FirstUncleanableOffset: 2 * keys,
+			Memory:                 make([]byte, MemoryFor(2*keys, 128<<20, 0.9)),
+			LoadFactor:             0.9,
+		})
 		for _, batch := range batches {
 			p.Index(batch)
 		}

@@ -4,9 +4,9 @@
 //	log start       first dirty offset   first uncleanable offset      log end
 //	    |------ clean ------|------- dirty ---------|------ uncleanable -----|
 //
-// ComputeBacklog computes these ranges and returns them as a Backlog. A Pass then runs in two phases. It first indexes the
-// dirty batches and records the latest offset of as many keys as fit into its memory. It then filters all batches from
-// the start of the log and returns the retained part of each.
+// ComputeBacklog computes these ranges and returns them as a Backlog. A Pass then runs in two phases. It first indexes
+// the dirty batches and records the latest offset of as many keys as fit into its memory. It then filters all batches
+// from the start of the log and returns the retained part of each.
 //
 // Compaction maintains these invariants:
 //

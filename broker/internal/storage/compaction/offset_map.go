@@ -129,7 +129,8 @@ func (m *offsetMap) isReplaced(key []byte, offset kafka.Offset) bool {
 	}
 	e := m.digest(key)
 	_, found := m.seek(m.homeSlot(e), e)
-	return found.offsetPlusOne != 0 && found.high == e.high && found.low == e.low && offset < m.base+kafka.Offset(found.offsetPlusOne-1)
+	return found.offsetPlusOne != 0 && found.high == e.high && found.low == e.low &&
+		offset < m.base+kafka.Offset(found.offsetPlusOne-1)
 }
 
 func (m *offsetMap) homeSlot(e entry) int {
@@ -141,7 +142,10 @@ func (m *offsetMap) homeSlot(e entry) int {
 func (m *offsetMap) seek(position int, e entry) (int, entry) {
 	for {
 		slot := m.table[position : position+entrySize]
-		found := entry{binary.LittleEndian.Uint64(slot), binary.LittleEndian.Uint32(slot[8:]), binary.LittleEndian.Uint32(slot[12:])}
+		found := entry{
+			binary.LittleEndian.Uint64(slot), binary.LittleEndian.Uint32(slot[8:]),
+			binary.LittleEndian.Uint32(slot[12:]),
+		}
 		if found.high < e.high || found.high == e.high && found.low <= e.low {
 			return position, found
 		}

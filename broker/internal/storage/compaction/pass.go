@@ -96,7 +96,8 @@ func (p *Pass) checkMarker(b record.Batch) error {
 		return err
 	}
 	if marker == record.ControlAbort && p.indexed[b.ProducerID()] {
-		return fmt.Errorf("the transaction index has no entry for the transaction that is aborted at offset %d", b.BaseOffset())
+		return fmt.Errorf("the transaction index has no entry for the transaction that is aborted at offset %d",
+			b.BaseOffset())
 	}
 	delete(p.indexed, b.ProducerID())
 	return nil
@@ -117,7 +118,9 @@ func readMarker(b record.Batch) (marker record.ControlType, found bool, err erro
 func (p *Pass) AbortedTxn(b record.Batch) (producerstate.AbortedTxn, bool) {
 	if b.IsTransactional() {
 		all := p.aborted[b.ProducerID()]
-		i, _ := slices.BinarySearchFunc(all, b.BaseOffset(), func(t producerstate.AbortedTxn, offset kafka.Offset) int { return cmp.Compare(t.LastOffset, offset) })
+		i, _ := slices.BinarySearchFunc(all, b.BaseOffset(), func(t producerstate.AbortedTxn, offset kafka.Offset) int {
+			return cmp.Compare(t.LastOffset, offset)
+		})
 		if i < len(all) && all[i].FirstOffset <= b.LastOffset() {
 			return all[i], true
 		}
@@ -232,7 +235,9 @@ func (p *Pass) filterRecords(b record.Batch) (record.Batch, error) {
 
 // rewrite returns a batch with the records of b that retain accepts. It returns b if nothing changes, and nil if no
 // record is retained.
-func (p *Pass) rewrite(b record.Batch, o record.Options, retain func(offset kafka.Offset, key, value []byte) bool) (record.Batch, error) {
+func (p *Pass) rewrite(
+	b record.Batch, o record.Options, retain func(offset kafka.Offset, key, value []byte) bool,
+) (record.Batch, error) {
 	p.builder.Reset(o)
 	next, last := b.BaseOffset(), b.LastOffset()
 	for r, err := range b.Records(record.MaxStoredDecompressed) {
@@ -266,8 +271,8 @@ func (p *Pass) emptyBatch(b record.Batch, o record.Options) record.Batch {
 	return p.builder.Build()
 }
 
-// deleteHorizon returns the delete horizon of a batch. It ignores the horizon of a dirty batch, which the leader or a client
-// has set, because the deleted values have remained readable on this replica until now.
+// deleteHorizon returns the delete horizon of a batch. It ignores the horizon of a dirty batch, which the leader or a
+// client has set, because the deleted values have remained readable on this replica until now.
 func (p *Pass) deleteHorizon(b record.Batch) (horizonMs int64, ok bool) {
 	horizonMs, ok = b.DeleteHorizon()
 	return horizonMs, ok && b.NextOffset() <= p.o.FirstDirtyOffset

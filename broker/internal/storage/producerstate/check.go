@@ -24,7 +24,8 @@ type Append struct {
 	IfUnchanged *Entry
 }
 
-// VerificationResult is the result of verifying a transactional batch with the coordinator. It is passed on to the append.
+// VerificationResult is the result of verifying a transactional batch with the coordinator. It is passed on to the
+// append.
 type VerificationResult struct {
 	Guard      Guard
 	Connection Connection
@@ -74,7 +75,8 @@ func (m *Manager) CheckAppend(b record.Batch, a Append) (duplicate *BatchMeta, e
 	}
 	if b.IsControl() {
 		if a.IfUnchanged != nil && *a.IfUnchanged != p.entry(b.ProducerID()) {
-			return nil, kafka.Errorf(kerr.InvalidTxnState, "the transaction state of producer %d in %v has changed", b.ProducerID(), m.partition)
+			return nil, kafka.Errorf(kerr.InvalidTxnState, "the transaction state of producer %d in %v has changed",
+				b.ProducerID(), m.partition)
 		}
 		return nil, m.checkEndTxn(b, p, a.TransactionVersion)
 	}
@@ -129,7 +131,8 @@ func (m *Manager) checkSequence(b record.Batch, p *producer) error {
 		}
 		if sequence > v.lowestSequence {
 			return kafka.Errorf(kerr.OutOfOrderSequenceNumber,
-				"Out of order sequence number for producer %d at offset %d in partition %v: %d (incoming seq. number), %d (earliest seen sequence)",
+				"Out of order sequence number for producer %d at offset %d in partition %v: %d (incoming seq. "+
+					"number), %d (earliest seen sequence)",
 				b.ProducerID(), b.BaseOffset(), m.partition, sequence, v.lowestSequence)
 		}
 	}
@@ -143,7 +146,8 @@ func (m *Manager) checkSequence(b record.Batch, p *producer) error {
 			return nil
 		}
 		return kafka.Errorf(kerr.OutOfOrderSequenceNumber,
-			"Invalid sequence number for new epoch of producer %d at offset %d in partition %v: %d (request epoch), %d (seq. number), %d (current producer epoch)",
+			"Invalid sequence number for new epoch of producer %d at offset %d in partition %v: "+
+				"%d (request epoch), %d (seq. number), %d (current producer epoch)",
 			b.ProducerID(), b.BaseOffset(), m.partition, b.ProducerEpoch(), sequence, p.epoch)
 	}
 	last := p.lastSequence()
@@ -151,7 +155,8 @@ func (m *Manager) checkSequence(b record.Batch, p *producer) error {
 		return nil
 	}
 	return kafka.Errorf(kerr.OutOfOrderSequenceNumber,
-		"Out of order sequence number for producer %d at offset %d in partition %v: %d (incoming seq. number), %d (current end sequence number)",
+		"Out of order sequence number for producer %d at offset %d in partition %v: %d (incoming seq. "+
+			"number), %d (current end sequence number)",
 		b.ProducerID(), b.BaseOffset(), m.partition, sequence, last)
 }
 

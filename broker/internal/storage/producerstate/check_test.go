@@ -37,26 +37,91 @@ func TestCheckValidatesSequenceNumbers(t *testing.T) {
 		code    *kerr.Error
 		message string
 	}{
-		"no state, any sequence":                   {batch: dataSpec{id: 1, sequence: 77}},
-		"in order":                                 {before: []record.Batch{first}, batch: dataSpec{id: 1, sequence: 3, offset: 3}},
-		"a gap":                                    {before: []record.Batch{first}, batch: dataSpec{id: 1, sequence: 4, offset: 3}, code: kerr.OutOfOrderSequenceNumber, message: "Out of order sequence number for producer 1 at offset 3 in partition t-0: 4 (incoming seq. number), 2 (current end sequence number)"},
-		"an overlap is not a duplicate":            {before: []record.Batch{first}, batch: dataSpec{id: 1, sequence: 1, count: 2, offset: 3}, code: kerr.OutOfOrderSequenceNumber},
-		"wrap-around":                              {before: []record.Batch{dataSpec{id: 1, sequence: math.MaxInt32}.batch()}, batch: dataSpec{id: 1, sequence: 0, offset: 1}},
-		"wrap-around within a batch":               {before: []record.Batch{dataSpec{id: 1, sequence: math.MaxInt32 - 1, count: 4}.batch()}, batch: dataSpec{id: 1, sequence: 2, offset: 4}},
-		"new epoch begins at 0":                    {before: []record.Batch{first}, batch: dataSpec{id: 1, epoch: 1, sequence: 0, offset: 3}},
-		"new epoch must not continue the sequence": {before: []record.Batch{first}, batch: dataSpec{id: 1, epoch: 1, sequence: 3, offset: 3}, code: kerr.OutOfOrderSequenceNumber, message: "Invalid sequence number for new epoch of producer 1 at offset 3 in partition t-0: 1 (request epoch), 3 (seq. number), 0 (current producer epoch)"},
-		"old epoch":                                {before: []record.Batch{dataSpec{id: 1, epoch: 5}.batch()}, batch: dataSpec{id: 1, epoch: 4, sequence: 1, offset: 1}, code: kerr.InvalidProducerEpoch, message: "Epoch of producer 1 at offset 1 in t-0 is 4, which is smaller than the last seen epoch 5"},
-		"after a marker, begins at 0":              {before: []record.Batch{markerSpec{id: 1, epoch: 2}.batch()}, batch: dataSpec{id: 1, epoch: 2, sequence: 0, offset: 1}},
-		"after a marker, a gap":                    {before: []record.Batch{markerSpec{id: 1, epoch: 2}.batch()}, batch: dataSpec{id: 1, epoch: 2, sequence: 1, offset: 1}, code: kerr.OutOfOrderSequenceNumber},
-		"a coordinator write has no sequence":      {before: []record.Batch{first}, batch: dataSpec{id: 1, sequence: -1, offset: 3}, origin: record.Coordinator},
-		"a follower accepts a gap":                 {before: []record.Batch{first}, batch: dataSpec{id: 1, sequence: 9, offset: 3}, origin: record.Replication},
-		"a follower accepts old epochs":            {before: []record.Batch{dataSpec{id: 1, epoch: 5}.batch()}, batch: dataSpec{id: 1, epoch: 4, offset: 1}, origin: record.Replication},
-		"other producers do not matter":            {before: []record.Batch{first}, batch: dataSpec{id: 2, sequence: 9, offset: 3}},
-		"plain write in a transaction": {
-			before: []record.Batch{dataSpec{id: 1, transactional: true}.batch()}, batch: dataSpec{id: 1, sequence: 1, offset: 1},
-			code: kerr.InvalidTxnState, message: "Expected transactional write from producer 1",
+		"no state, any sequence": {batch: dataSpec{id: 1, sequence: 77}},
+		"in order": {
+			before: []record.Batch{first},
+			batch:  dataSpec{id: 1, sequence: 3, offset: 3},
 		},
-		"no producer id": {before: []record.Batch{first}, batch: dataSpec{id: kafka.NoProducerID, epoch: kafka.NoProducerEpoch, sequence: kafka.NoSequence, offset: 3}},
+		"a gap": {
+			before: []record.Batch{first},
+			batch:  dataSpec{id: 1, sequence: 4, offset: 3},
+			code:   kerr.OutOfOrderSequenceNumber,
+			message: "Out of order sequence number for producer 1 at offset 3 in partition t-0: 4 (incoming seq. " +
+				"number), 2 (current end sequence number)",
+		},
+		"an overlap is not a duplicate": {
+			before: []record.Batch{first},
+			batch:  dataSpec{id: 1, sequence: 1, count: 2, offset: 3},
+			code:   kerr.OutOfOrderSequenceNumber,
+		},
+		"wrap-around": {
+			before: []record.Batch{dataSpec{id: 1, sequence: math.MaxInt32}.batch()},
+			batch:  dataSpec{id: 1, sequence: 0, offset: 1},
+		},
+		"wrap-around within a batch": {
+			before: []record.Batch{dataSpec{id: 1, sequence: math.MaxInt32 - 1, count: 4}.batch()},
+			batch:  dataSpec{id: 1, sequence: 2, offset: 4},
+		},
+		"new epoch begins at 0": {
+			before: []record.Batch{first},
+			batch:  dataSpec{id: 1, epoch: 1, sequence: 0, offset: 3},
+		},
+		"new epoch must not continue the sequence": {
+			before: []record.Batch{first},
+			batch:  dataSpec{id: 1, epoch: 1, sequence: 3, offset: 3},
+			code:   kerr.OutOfOrderSequenceNumber,
+			message: "Invalid sequence number for new epoch of producer 1 at offset 3 in partition t-0: " +
+				"1 (request epoch), 3 (seq. number), 0 (current producer epoch)",
+		},
+		"old epoch": {
+			before:  []record.Batch{dataSpec{id: 1, epoch: 5}.batch()},
+			batch:   dataSpec{id: 1, epoch: 4, sequence: 1, offset: 1},
+			code:    kerr.InvalidProducerEpoch,
+			message: "Epoch of producer 1 at offset 1 in t-0 is 4, which is smaller than the last seen epoch 5",
+		},
+		"after a marker, begins at 0": {
+			before: []record.Batch{markerSpec{id: 1, epoch: 2}.batch()},
+			batch:  dataSpec{id: 1, epoch: 2, sequence: 0, offset: 1},
+		},
+		"after a marker, a gap": {
+			before: []record.Batch{markerSpec{id: 1, epoch: 2}.batch()},
+			batch:  dataSpec{id: 1, epoch: 2, sequence: 1, offset: 1},
+			code:   kerr.OutOfOrderSequenceNumber,
+		},
+		"a coordinator write has no sequence": {
+			before: []record.Batch{first},
+			batch:  dataSpec{id: 1, sequence: -1, offset: 3},
+			origin: record.Coordinator,
+		},
+		"a follower accepts a gap": {
+			before: []record.Batch{first},
+			batch:  dataSpec{id: 1, sequence: 9, offset: 3},
+			origin: record.Replication,
+		},
+		"a follower accepts old epochs": {
+			before: []record.Batch{dataSpec{id: 1, epoch: 5}.batch()},
+			batch:  dataSpec{id: 1, epoch: 4, offset: 1},
+			origin: record.Replication,
+		},
+		"other producers do not matter": {
+			before: []record.Batch{first},
+			batch:  dataSpec{id: 2, sequence: 9, offset: 3},
+		},
+		"plain write in a transaction": {
+			before:  []record.Batch{dataSpec{id: 1, transactional: true}.batch()},
+			batch:   dataSpec{id: 1, sequence: 1, offset: 1},
+			code:    kerr.InvalidTxnState,
+			message: "Expected transactional write from producer 1",
+		},
+		"no producer id": {
+			before: []record.Batch{first},
+			batch: dataSpec{
+				id:       kafka.NoProducerID,
+				epoch:    kafka.NoProducerEpoch,
+				sequence: kafka.NoSequence,
+				offset:   3,
+			},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := managerWith(test.before...)
@@ -90,7 +155,8 @@ func TestLastFiveBatchesAreDetectedAsDuplicates(t *testing.T) {
 			continue
 		}
 		must(t, err)
-		if duplicate == nil || duplicate.FirstOffset() != w.offset || duplicate.Timestamp != w.timestamp || duplicate.LastOffset != w.offset+1 {
+		if duplicate == nil || duplicate.FirstOffset() != w.offset || duplicate.Timestamp != w.timestamp ||
+			duplicate.LastOffset != w.offset+1 {
 			t.Errorf("batch %d: duplicate %+v", i, duplicate)
 		}
 	}
@@ -124,15 +190,47 @@ func TestCheckValidatesTransactionMarkers(t *testing.T) {
 		code    *kerr.Error
 		message string
 	}{
-		"same epoch":                    {before: []record.Batch{open}, marker: markerSpec{id: 1, epoch: 3}},
-		"same epoch, version 2":         {before: []record.Batch{open}, marker: markerSpec{id: 1, epoch: 3}, version: 2, code: kerr.InvalidProducerEpoch, message: "which is <= the last seen epoch 3 (TV2)"},
-		"next epoch, version 2":         {before: []record.Batch{open}, marker: markerSpec{id: 1, epoch: 4}, version: 2},
-		"old epoch":                     {before: []record.Batch{open}, marker: markerSpec{id: 1, epoch: 2}, code: kerr.InvalidProducerEpoch, message: "Epoch of producer 1 is 2, which is smaller than the last seen epoch 3"},
-		"sent again, version 2":         {before: []record.Batch{open, ended}, marker: markerSpec{id: 1, epoch: 4, coordinator: 7}, version: 2},
-		"old coordinator":               {before: []record.Batch{open, ended}, marker: markerSpec{id: 1, epoch: 4, coordinator: 6}, code: kerr.TransactionCoordinatorFenced, message: "6 (zombie), 7 (current)"},
-		"old coordinator on a follower": {before: []record.Batch{open, ended}, marker: markerSpec{id: 1, epoch: 4, coordinator: 6}, origin: record.Replication},
-		"largest epoch, version 2":      {before: []record.Batch{dataSpec{id: 1, epoch: math.MaxInt16, transactional: true}.batch()}, marker: markerSpec{id: 1, epoch: math.MaxInt16}, version: 2},
-		"no state":                      {marker: markerSpec{id: 1, epoch: 0}, version: 2},
+		"same epoch": {before: []record.Batch{open}, marker: markerSpec{id: 1, epoch: 3}},
+		"same epoch, version 2": {
+			before:  []record.Batch{open},
+			marker:  markerSpec{id: 1, epoch: 3},
+			version: 2,
+			code:    kerr.InvalidProducerEpoch,
+			message: "which is <= the last seen epoch 3 (TV2)",
+		},
+		"next epoch, version 2": {
+			before:  []record.Batch{open},
+			marker:  markerSpec{id: 1, epoch: 4},
+			version: 2,
+		},
+		"old epoch": {
+			before:  []record.Batch{open},
+			marker:  markerSpec{id: 1, epoch: 2},
+			code:    kerr.InvalidProducerEpoch,
+			message: "Epoch of producer 1 is 2, which is smaller than the last seen epoch 3",
+		},
+		"sent again, version 2": {
+			before:  []record.Batch{open, ended},
+			marker:  markerSpec{id: 1, epoch: 4, coordinator: 7},
+			version: 2,
+		},
+		"old coordinator": {
+			before:  []record.Batch{open, ended},
+			marker:  markerSpec{id: 1, epoch: 4, coordinator: 6},
+			code:    kerr.TransactionCoordinatorFenced,
+			message: "6 (zombie), 7 (current)",
+		},
+		"old coordinator on a follower": {
+			before: []record.Batch{open, ended},
+			marker: markerSpec{id: 1, epoch: 4, coordinator: 6},
+			origin: record.Replication,
+		},
+		"largest epoch, version 2": {
+			before:  []record.Batch{dataSpec{id: 1, epoch: math.MaxInt16, transactional: true}.batch()},
+			marker:  markerSpec{id: 1, epoch: math.MaxInt16},
+			version: 2,
+		},
+		"no state": {marker: markerSpec{id: 1, epoch: 0}, version: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			origin := test.origin
@@ -140,7 +238,10 @@ func TestCheckValidatesTransactionMarkers(t *testing.T) {
 				origin = record.Coordinator
 			}
 			test.marker.offset = 2
-			_, err := managerWith(test.before...).CheckAppend(test.marker.batch(), Append{Origin: origin, TransactionVersion: test.version})
+			_, err := managerWith(test.before...).CheckAppend(test.marker.batch(), Append{
+				Origin:             origin,
+				TransactionVersion: test.version,
+			})
 			if test.code != nil {
 				wantCode(t, err, test.code, test.message)
 				return
@@ -187,7 +288,13 @@ func TestTransactionalAppendRequiresValidGuard(t *testing.T) {
 	config.VerifyTransactions.Store(true)
 	start := func(m *Manager, epoch kafka.ProducerEpoch, sequence int32, v2 bool) Guard {
 		t.Helper()
-		g, err := m.StartVerification(Verification{ProducerID: 1, ProducerEpoch: epoch, BaseSequence: sequence, SupportsEpochBump: v2, NowMs: 1})
+		g, err := m.StartVerification(Verification{
+			ProducerID:        1,
+			ProducerEpoch:     epoch,
+			BaseSequence:      sequence,
+			SupportsEpochBump: v2,
+			NowMs:             1,
+		})
 		must(t, err)
 		return g
 	}
@@ -249,7 +356,8 @@ func TestVerificationPreservesBatchOrder(t *testing.T) {
 	g, err = m.StartVerification(Verification{ProducerID: 1, BaseSequence: 5, SupportsEpochBump: true})
 	must(t, err)
 	_, err = m.CheckAppend(dataSpec{id: 1, sequence: 5, transactional: true}.batch(), Append{Guard: g})
-	wantCode(t, err, kerr.OutOfOrderSequenceNumber, "Expected sequence 0 for transactions v2 idempotent producer with no existing state.")
+	wantCode(t, err, kerr.OutOfOrderSequenceNumber,
+		"Expected sequence 0 for transactions v2 idempotent producer with no existing state.")
 }
 
 func TestAppendByKnownProducerDoesNotAllocate(t *testing.T) {

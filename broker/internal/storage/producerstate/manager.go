@@ -193,7 +193,11 @@ func (m *Manager) TrackUnreplicated(aborted []AbortedTxn) {
 		return
 	}
 	first := slices.MinFunc(aborted, func(a, b AbortedTxn) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
-	m.unreplicated.put(txn{producerID: first.ProducerID, firstOffset: first.FirstOffset, lastOffset: aborted[len(aborted)-1].LastOffset})
+	m.unreplicated.put(txn{
+		producerID:  first.ProducerID,
+		firstOffset: first.FirstOffset,
+		lastOffset:  aborted[len(aborted)-1].LastOffset,
+	})
 	m.unstable = nil
 }
 

@@ -16,7 +16,8 @@ func TestFirstUnstableOffsetFollowsOldestUnstableTransaction(t *testing.T) {
 	wantUnstable(t, m, 10)
 
 	completed := m.Update(markerSpec{id: 1, offset: 12}.batch())
-	if completed == nil || *completed != (CompletedTxn{ProducerID: 1, FirstOffset: 10, LastOffset: 12, LastStableOffset: 11, Aborted: true}) {
+	if completed == nil || *completed !=
+		(CompletedTxn{ProducerID: 1, FirstOffset: 10, LastOffset: 12, LastStableOffset: 11, Aborted: true}) {
 		t.Errorf("completed %+v", completed)
 	}
 	if got := completed.AbortedTxn(); got != (AbortedTxn{1, 10, 12, 11}) {
@@ -97,8 +98,22 @@ func TestActiveProducersAreSortedByID(t *testing.T) {
 		markerSpec{id: 3, epoch: 1, offset: 2, timestamp: 10, coordinator: 4}.batch(),
 	)
 	want := []Entry{
-		{ProducerID: 3, ProducerEpoch: 1, LastSequence: kafka.NoSequence, LastTimestamp: 10, CoordinatorEpoch: 4, CurrentTxnFirstOffset: kafka.UnknownOffset},
-		{ProducerID: 7, ProducerEpoch: 2, LastSequence: 6, LastTimestamp: 9, CoordinatorEpoch: -1, CurrentTxnFirstOffset: 0},
+		{
+			ProducerID:            3,
+			ProducerEpoch:         1,
+			LastSequence:          kafka.NoSequence,
+			LastTimestamp:         10,
+			CoordinatorEpoch:      4,
+			CurrentTxnFirstOffset: kafka.UnknownOffset,
+		},
+		{
+			ProducerID:            7,
+			ProducerEpoch:         2,
+			LastSequence:          6,
+			LastTimestamp:         9,
+			CoordinatorEpoch:      -1,
+			CurrentTxnFirstOffset: 0,
+		},
 	}
 	got := m.ActiveProducers()
 	if len(got) != 2 || got[0] != want[0] || got[1] != want[1] {

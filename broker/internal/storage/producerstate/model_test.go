@@ -47,7 +47,9 @@ func (m *model) producers() (producers map[kafka.ProducerID]*modelProducer, unst
 	for _, b := range m.log {
 		p := producers[b.ProducerID()]
 		if p == nil {
-			p = &modelProducer{entry: Entry{ProducerID: b.ProducerID(), CoordinatorEpoch: -1, CurrentTxnFirstOffset: -1}}
+			p = &modelProducer{
+				entry: Entry{ProducerID: b.ProducerID(), CoordinatorEpoch: -1, CurrentTxnFirstOffset: -1},
+			}
 			producers[b.ProducerID()] = p
 		}
 		if b.ProducerEpoch() != p.entry.ProducerEpoch {
@@ -88,7 +90,8 @@ func (m *model) check(b record.Batch) (duplicate kafka.Offset, code *kerr.Error)
 		return -1, nil
 	}
 	for _, old := range p.batches {
-		if old.ProducerEpoch() == b.ProducerEpoch() && old.BaseSequence() == b.BaseSequence() && old.LastSequence() == b.LastSequence() {
+		if old.ProducerEpoch() == b.ProducerEpoch() && old.BaseSequence() == b.BaseSequence() &&
+			old.LastSequence() == b.LastSequence() {
 			return old.BaseOffset(), nil
 		}
 	}
@@ -125,9 +128,11 @@ func TestProducerStateMatchesModel(t *testing.T) {
 				w.transactional = rapid.Bool().Draw(t, "transactional")
 				producers, _ := m.producers()
 				if p := producers[w.id]; p == nil {
-					w.sequence = rapid.SampledFrom([]int32{0, 0, 5, math.MaxInt32 - 4, math.MaxInt32}).Draw(t, "sequence")
+					w.sequence = rapid.SampledFrom([]int32{0, 0, 5, math.MaxInt32 - 4, math.MaxInt32}).
+						Draw(t, "sequence")
 				} else {
-					w.epoch = p.entry.ProducerEpoch + kafka.ProducerEpoch(rapid.SampledFrom([]int{0, 0, 0, 0, 1, -1}).Draw(t, "epoch"))
+					w.epoch = p.entry.ProducerEpoch +
+						kafka.ProducerEpoch(rapid.SampledFrom([]int{0, 0, 0, 0, 1, -1}).Draw(t, "epoch"))
 					sequences := []int32{0, p.entry.LastSequence + 1, p.entry.LastSequence + 2}
 					if p.entry.LastSequence >= math.MaxInt32-1 {
 						sequences = []int32{0, 1}
@@ -157,7 +162,11 @@ func TestProducerStateMatchesModel(t *testing.T) {
 			},
 			"marker": func(t *rapid.T) {
 				producers, _ := m.producers()
-				e := markerSpec{id: kafka.ProducerID(rapid.IntRange(0, 2).Draw(t, "id")), offset: m.end(), timestamp: int64(m.end())}
+				e := markerSpec{
+					id:        kafka.ProducerID(rapid.IntRange(0, 2).Draw(t, "id")),
+					offset:    m.end(),
+					timestamp: int64(m.end()),
+				}
 				if p := producers[e.id]; p != nil {
 					e.epoch = p.entry.ProducerEpoch + kafka.ProducerEpoch(rapid.IntRange(0, 1).Draw(t, "bump"))
 				}
@@ -167,13 +176,16 @@ func TestProducerStateMatchesModel(t *testing.T) {
 				noError(err)
 				completed := state.Update(b)
 				open := producers[e.id] != nil && producers[e.id].entry.CurrentTxnFirstOffset >= 0
-				if (completed != nil) != open || open && (completed.FirstOffset != producers[e.id].entry.CurrentTxnFirstOffset || completed.Aborted == e.commit) {
+				if (completed != nil) != open ||
+					open && (completed.FirstOffset != producers[e.id].entry.CurrentTxnFirstOffset ||
+						completed.Aborted == e.commit) {
 					t.Fatalf("completed %+v, open %t", completed, open)
 				}
 				m.log = append(m.log, b)
 			},
 			"replicate": func(t *rapid.T) {
-				m.highWatermark = kafka.Offset(rapid.Int64Range(int64(m.highWatermark), int64(m.end())).Draw(t, "high watermark"))
+				m.highWatermark = kafka.Offset(rapid.Int64Range(int64(m.highWatermark), int64(m.end())).
+					Draw(t, "high watermark"))
 				state.OnHighWatermark(m.highWatermark)
 			},
 			"snapshot": func(*rapid.T) {
@@ -203,7 +215,8 @@ func TestProducerStateMatchesModel(t *testing.T) {
 					}
 				}
 				if len(got) != len(producers) || state.MapEndOffset() != m.end() {
-					t.Fatalf("%d producers, want %d; map end %d, want %d", len(got), len(producers), state.MapEndOffset(), m.end())
+					t.Fatalf("%d producers, want %d; map end %d, want %d",
+						len(got), len(producers), state.MapEndOffset(), m.end())
 				}
 				if o, ok := state.Unstable().FirstOffset(0); ok != (unstable < math.MaxInt64) || ok && o != unstable {
 					t.Fatalf("first unstable offset %d, %t, want %d", o, ok, unstable)

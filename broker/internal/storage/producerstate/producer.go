@@ -7,8 +7,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// maxRecentBatches is the number of recent batches per producer that are kept to detect duplicates. An idempotent producer has at
-// most this many requests in flight.
+// maxRecentBatches is the number of recent batches per producer that are kept to detect duplicates. An idempotent
+// producer has at most this many requests in flight.
 const maxRecentBatches = 5
 
 // noCoordinatorEpoch is a producer's coordinator epoch before its first transaction marker.

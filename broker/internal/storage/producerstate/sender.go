@@ -49,7 +49,8 @@ func (s *Sender) Trust(c Connection) { *s = Sender{trusted: c.Number} }
 // Admit reports whether a request on c is known to be current. If not, the caller must reject it with a retriable
 // error. The retry is admitted on the same connection or on a newly opened one.
 func (s *Sender) Admit(c Connection, nowMs int64) bool {
-	if c.Number == s.trusted || slices.Contains(s.rejected, c.Number) || len(s.rejected) > 0 && c.OpenedMs > s.rejectedMs {
+	if c.Number == s.trusted || slices.Contains(s.rejected, c.Number) ||
+		len(s.rejected) > 0 && c.OpenedMs > s.rejectedMs {
 		s.Trust(c)
 		return true
 	}
@@ -63,7 +64,8 @@ func (s *Sender) Admit(c Connection, nowMs int64) bool {
 // ErrMayBeLate is the error for a batch that a Sender does not admit. It uses NOT_ENOUGH_REPLICAS because all producers
 // retry on that code.
 var ErrMayBeLate = kafka.Errorf(kerr.NotEnoughReplicas,
-	"The batch may be a delayed write of a transaction that has already ended (KAFKA-17754). It will be accepted when it is retried.")
+	"The batch may be a delayed write of a transaction that has already ended (KAFKA-17754). "+
+		"It will be accepted when it is retried.")
 
 // epochSender is the Sender for one producer epoch. Delayed batches of older epochs are fenced by the epoch check.
 type epochSender struct {

@@ -18,7 +18,8 @@ func TestPossiblyDelayedBatchIsAdmittedOnRetry(t *testing.T) {
 	m := New(partition, nil)
 	try := func(name string, origin record.Origin, epoch kafka.ProducerEpoch, c Connection, want error) {
 		t.Helper()
-		err := m.Admit(dataSpec{id: 1, epoch: epoch, transactional: true}.batch(), Append{Origin: origin, Connection: c}, nowMs)
+		err := m.Admit(dataSpec{id: 1, epoch: epoch, transactional: true}.batch(),
+			Append{Origin: origin, Connection: c}, nowMs)
 		if !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", name, err, want)
 		}

@@ -72,7 +72,9 @@ func appendSnapshotEntries(b []byte, id kafka.ProducerID, p *producer) []byte {
 	return appendSnapshotEntry(b, id, p, last, p.lastTimestamp, p.txnFirstOffset)
 }
 
-func appendSnapshotEntry(b []byte, id kafka.ProducerID, p *producer, m BatchMeta, timestamp int64, txnFirstOffset kafka.Offset) []byte {
+func appendSnapshotEntry(
+	b []byte, id kafka.ProducerID, p *producer, m BatchMeta, timestamp int64, txnFirstOffset kafka.Offset,
+) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(id))
 	b = binary.BigEndian.AppendUint16(b, uint16(p.epoch))
 	b = binary.BigEndian.AppendUint32(b, uint32(m.LastSequence))

@@ -38,7 +38,9 @@ func ParseSnapshotFileName(name string) (kafka.Offset, bool) {
 // Load returns MapEndOffset. The caller must replay the batches from there to logEndOffset and then call
 // SetMapEndOffset(logEndOffset). Transactions that completed before the snapshot are no longer tracked as unreplicated
 // (see TrackUnreplicated).
-func (m *Manager) Load(fsys vfs.FS, dir string, logStartOffset, logEndOffset kafka.Offset, nowMs int64) (kafka.Offset, error) {
+func (m *Manager) Load(
+	fsys vfs.FS, dir string, logStartOffset, logEndOffset kafka.Offset, nowMs int64,
+) (kafka.Offset, error) {
 	if err := m.listSnapshots(fsys, dir); err != nil {
 		return m.mapEnd, err
 	}
@@ -46,7 +48,9 @@ func (m *Manager) Load(fsys vfs.FS, dir string, logStartOffset, logEndOffset kaf
 }
 
 // LoadListed is like Load, but takes the snapshot offsets from the caller instead of listing dir.
-func (m *Manager) LoadListed(fsys vfs.FS, dir string, snapshots []kafka.Offset, logStartOffset, logEndOffset kafka.Offset, nowMs int64) (kafka.Offset, error) {
+func (m *Manager) LoadListed(
+	fsys vfs.FS, dir string, snapshots []kafka.Offset, logStartOffset, logEndOffset kafka.Offset, nowMs int64,
+) (kafka.Offset, error) {
 	m.snapshots = m.snapshots[:0]
 	for _, offset := range snapshots {
 		m.recordSnapshot(offset)
@@ -54,7 +58,9 @@ func (m *Manager) LoadListed(fsys vfs.FS, dir string, snapshots []kafka.Offset, 
 	return m.loadListed(fsys, dir, logStartOffset, logEndOffset, nowMs)
 }
 
-func (m *Manager) loadListed(fsys vfs.FS, dir string, logStartOffset, logEndOffset kafka.Offset, nowMs int64) (kafka.Offset, error) {
+func (m *Manager) loadListed(
+	fsys vfs.FS, dir string, logStartOffset, logEndOffset kafka.Offset, nowMs int64,
+) (kafka.Offset, error) {
 	err := m.removeSnapshots(fsys, dir, func(offset kafka.Offset) bool {
 		return offset > logEndOffset || offset <= logStartOffset
 	})

@@ -30,10 +30,19 @@ func TestSnapshotMatchesApacheKafka(t *testing.T) {
 		dataSpec{id: 1, count: 5, offset: 10, timestamp: 1700000000000}.batch(),
 		dataSpec{id: 1, sequence: 5, count: 5, offset: 15, timestamp: 1700000000005}.batch(),
 		markerSpec{id: 2, epoch: 7, coordinator: 3}.batch(),
-		dataSpec{id: 2, epoch: 7, sequence: -1, count: 3, offset: 20, timestamp: 1700000000100, transactional: true}.batch(),
+		dataSpec{
+			id:            2,
+			epoch:         7,
+			sequence:      -1,
+			count:         3,
+			offset:        20,
+			timestamp:     1700000000100,
+			transactional: true,
+		}.batch(),
 		markerSpec{id: 3, epoch: 9, coordinator: 12, timestamp: 1700000000200, offset: 23}.batch(),
 	)
-	m.producers[2].last().LastSequence = 1 // Match the golden file, which has a sequence number that no client would send.
+	// Match the golden file, which has a sequence number that no client would send.
+	m.producers[2].last().LastSequence = 1
 	data := golden(t, "00000000000000000024.snapshot")
 	if got := asKafkaReads(encodeSnapshot(m.producers)); !bytes.Equal(got, data) {
 		t.Errorf("wrote\n%x, Apache Kafka\n%x", got, data)
@@ -76,7 +85,13 @@ func TestSnapshotRemembersEveryBatchInFlight(t *testing.T) {
 	m := New(partition, nil)
 	var batches []record.Batch
 	for i := range 8 {
-		b := dataSpec{id: 1, sequence: int32(2 * i), count: 2, offset: kafka.Offset(10 * i), timestamp: int64(i)}.batch()
+		b := dataSpec{
+			id:        1,
+			sequence:  int32(2 * i),
+			count:     2,
+			offset:    kafka.Offset(10 * i),
+			timestamp: int64(i),
+		}.batch()
 		batches = append(batches, b)
 		m.Update(b)
 	}
@@ -123,7 +138,8 @@ func TestDecodeSnapshotRejectsCorruption(t *testing.T) {
 			t.Errorf("a truncation to %d bytes was not detected", n)
 		}
 	}
-	const first, second, third = snapshotHeaderSize, snapshotHeaderSize + snapshotEntrySize, snapshotHeaderSize + 2*snapshotEntrySize
+	const first, second, third = snapshotHeaderSize, snapshotHeaderSize + snapshotEntrySize, snapshotHeaderSize +
+		2*snapshotEntrySize
 	for name, change := range map[string]func(b []byte) []byte{
 		"other version": func(b []byte) []byte {
 			b[1] = 2
@@ -174,8 +190,13 @@ func TestSnapshotFileNamesAreFormattedAndParsed(t *testing.T) {
 		t.Error(got)
 	}
 	for name, want := range map[string]kafka.Offset{
-		"00000000000000000042.snapshot": 42, "42.snapshot": -1, "0000000000000000004x.snapshot": -1, "00000000000000000042.log": -1,
-		"-0000000000000000001.snapshot": -1, "00000000000000000042.snapshot.deleted": -1, "99999999999999999999.snapshot": -1,
+		"00000000000000000042.snapshot":         42,
+		"42.snapshot":                           -1,
+		"0000000000000000004x.snapshot":         -1,
+		"00000000000000000042.log":              -1,
+		"-0000000000000000001.snapshot":         -1,
+		"00000000000000000042.snapshot.deleted": -1,
+		"99999999999999999999.snapshot":         -1,
 	} {
 		if got, ok := ParseSnapshotFileName(name); ok != (want >= 0) || ok && got != want {
 			t.Errorf("%s: %d, %t", name, got, ok)
@@ -234,15 +255,30 @@ func TestLoadUsesNewestValidSnapshot(t *testing.T) {
 		from       kafka.Offset
 		left       []kafka.Offset
 	}{
-		"newest":               {end: 35, from: 30, left: []kafka.Offset{10, 20, 30}},
-		"log ends before it":   {end: 29, from: 20, left: []kafka.Offset{10, 20}},
-		"log ends at it":       {end: 30, from: 30, left: []kafka.Offset{10, 20, 30}},
-		"log begins after it":  {start: 15, end: 35, from: 30, left: []kafka.Offset{20, 30}},
-		"log begins at it":     {start: 30, end: 35, from: 30, left: nil},
-		"newest is empty":      {end: 35, from: 20, left: []kafka.Offset{10, 20}, damage: damage(30, nil)},
-		"two are torn":         {end: 35, from: 10, left: []kafka.Offset{10}, damage: both(damage(30, []byte("x")), damage(20, make([]byte, 56)))},
-		"all are gone":         {end: 35, from: 0, damage: func(fsys *memfs.FS) error { return fsys.Remove("/" + SnapshotFileName(10)) }, start: 0},
-		"other files are left": {end: 35, from: 30, left: []kafka.Offset{10, 20, 30}, damage: func(fsys *memfs.FS) error { return vfs.WriteFile(fsys, "/00000000000000000031.log", nil) }},
+		"newest":              {end: 35, from: 30, left: []kafka.Offset{10, 20, 30}},
+		"log ends before it":  {end: 29, from: 20, left: []kafka.Offset{10, 20}},
+		"log ends at it":      {end: 30, from: 30, left: []kafka.Offset{10, 20, 30}},
+		"log begins after it": {start: 15, end: 35, from: 30, left: []kafka.Offset{20, 30}},
+		"log begins at it":    {start: 30, end: 35, from: 30, left: nil},
+		"newest is empty":     {end: 35, from: 20, left: []kafka.Offset{10, 20}, damage: damage(30, nil)},
+		"two are torn": {
+			end:    35,
+			from:   10,
+			left:   []kafka.Offset{10},
+			damage: both(damage(30, []byte("x")), damage(20, make([]byte, 56))),
+		},
+		"all are gone": {
+			end:    35,
+			from:   0,
+			damage: func(fsys *memfs.FS) error { return fsys.Remove("/" + SnapshotFileName(10)) },
+			start:  0,
+		},
+		"other files are left": {
+			end:    35,
+			from:   30,
+			left:   []kafka.Offset{10, 20, 30},
+			damage: func(fsys *memfs.FS) error { return vfs.WriteFile(fsys, "/00000000000000000031.log", nil) },
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fsys := memfs.New()
@@ -334,9 +370,18 @@ func TestSelectedSnapshotsAreRemoved(t *testing.T) {
 		remove func(m *Manager, fsys vfs.FS) error
 		left   []kafka.Offset
 	}{
-		"before 20":     {func(m *Manager, fsys vfs.FS) error { return m.DeleteSnapshotsBefore(fsys, "/", 20) }, []kafka.Offset{20, 30}},
-		"of a segment":  {func(m *Manager, fsys vfs.FS) error { return m.RemoveSnapshot(fsys, "/", 20) }, []kafka.Offset{10, 30}},
-		"of no segment": {func(m *Manager, fsys vfs.FS) error { return m.RemoveSnapshot(fsys, "/", 25) }, []kafka.Offset{10, 20, 30}},
+		"before 20": {
+			func(m *Manager, fsys vfs.FS) error { return m.DeleteSnapshotsBefore(fsys, "/", 20) },
+			[]kafka.Offset{20, 30},
+		},
+		"of a segment": {
+			func(m *Manager, fsys vfs.FS) error { return m.RemoveSnapshot(fsys, "/", 20) },
+			[]kafka.Offset{10, 30},
+		},
+		"of no segment": {
+			func(m *Manager, fsys vfs.FS) error { return m.RemoveSnapshot(fsys, "/", 25) },
+			[]kafka.Offset{10, 20, 30},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fsys := memfs.New()
@@ -346,7 +391,10 @@ func TestSelectedSnapshotsAreRemoved(t *testing.T) {
 			}
 			must(t, fsys.SyncDir("/"))
 			must(t, test.remove(m, fsys))
-			for where, fsys := range map[string]vfs.FS{"now": fsys, "after a power failure": fsys.CrashClone(memfs.CrashOptions{})} {
+			for where, fsys := range map[string]vfs.FS{
+				"now":                   fsys,
+				"after a power failure": fsys.CrashClone(memfs.CrashOptions{}),
+			} {
 				if left := offsetsIn(t, fsys); !slices.Equal(left, test.left) {
 					t.Errorf("%s: snapshots left %v, want %v", where, left, test.left)
 				}

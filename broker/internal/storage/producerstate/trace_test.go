@@ -51,14 +51,16 @@ func (r *replayer) step(line string) string {
 	case "data":
 		w := dataSpec{offset: r.end, timestamp: r.timestamp}
 		var origin string
-		_, err := fmt.Sscan(strings.Join(fields[1:], " "), &w.id, &w.epoch, &w.sequence, &w.count, &w.transactional, &origin)
+		_, err := fmt.Sscan(strings.Join(fields[1:], " "), &w.id, &w.epoch, &w.sequence, &w.count,
+			&w.transactional, &origin)
 		must(r.t, err)
 		return r.append(w.batch(), Append{Origin: origins[origin]})
 	case "marker":
 		e := markerSpec{offset: r.end, timestamp: r.timestamp}
 		var kind, origin string
 		var a Append
-		_, err := fmt.Sscan(strings.Join(fields[1:], " "), &e.id, &e.epoch, &kind, &e.coordinator, &a.TransactionVersion, &origin)
+		_, err := fmt.Sscan(strings.Join(fields[1:], " "), &e.id, &e.epoch, &kind, &e.coordinator,
+			&a.TransactionVersion, &origin)
 		must(r.t, err)
 		e.commit, a.Origin = kind == "commit", origins[origin]
 		return r.append(e.batch(), a)

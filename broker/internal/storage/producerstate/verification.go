@@ -61,7 +61,8 @@ func (m *Manager) StartVerification(v Verification) (Guard, error) {
 		m.verifications[v.ProducerID] = entry
 	}
 	if v.ProducerEpoch > entry.epoch {
-		entry.supportsEpochBump = v.SupportsEpochBump // A new epoch may belong to a client with another transaction version.
+		// A new epoch may belong to a client with another transaction version.
+		entry.supportsEpochBump = v.SupportsEpochBump
 	}
 	entry.observe(v.ProducerEpoch, v.BaseSequence)
 	return entry.guard, nil

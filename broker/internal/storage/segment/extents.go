@@ -30,7 +30,14 @@ func (s *Slice) Extents(each func(Extent) bool) error {
 		if err != nil || h.end() > end {
 			return err
 		}
-		e := Extent{First: low, End: h.lastOffset + 1, HasData: true, Transaction: kafka.NoProducerID, position: h.position, size: h.size}
+		e := Extent{
+			First:       low,
+			End:         h.lastOffset + 1,
+			HasData:     true,
+			Transaction: kafka.NoProducerID,
+			position:    h.position,
+			size:        h.size,
+		}
 		if h.magic == record.Magic {
 			b := record.Batch(scan.buf[h.position-scan.bufStart:][:record.HeaderSize])
 			e.First, e.HasData = h.baseOffset, !b.IsControl() && b.Count() > 0

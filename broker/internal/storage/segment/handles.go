@@ -23,9 +23,10 @@ const DefaultMaxOpen = 4096
 type Handles struct {
 	max int
 
-	mu    sync.Mutex // mu guards the fields below. It is a leaf lock, except that handle.mu may be acquired under it with TryLock.
-	files []*handle  // files holds the open files.
-	hand  int        // hand is the index of the file that the clock algorithm examines next.
+	// mu guards the fields below. It is a leaf lock, except that handle.mu may be acquired under it with TryLock.
+	mu    sync.Mutex
+	files []*handle // files holds the open files.
+	hand  int       // hand is the index of the file that the clock algorithm examines next.
 }
 
 // NewHandles returns a Handles with the given limit of open files, or DefaultMaxOpen if limit is not positive.

@@ -61,8 +61,10 @@ func TestFilesThatAreClosedEarlyAreSynced(t *testing.T) {
 			}
 		}
 		single, all := fs.Count(faultfs.Sync), fs.Count(faultfs.SyncVolume)
-		if whole && (atClose != 0 || all != 1 || single != 0) || !whole && (atClose != files-limit || all != 0 || single != files) {
-			t.Errorf("whole=%v: got %d file syncs at close, %d file syncs in total and %d whole-disk syncs", whole, atClose, single, all)
+		if whole && (atClose != 0 || all != 1 || single != 0) ||
+			!whole && (atClose != files-limit || all != 0 || single != files) {
+			t.Errorf("whole=%v: got %d file syncs at close, %d file syncs in total and %d whole-disk syncs",
+				whole, atClose, single, all)
 		}
 		fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync, faultfs.SyncVolume}, Times: 1, Err: syscall.EIO})
 		again := unsyncedSegment(t, disk, handles, "/again")

@@ -45,8 +45,8 @@ func appendTimeEntry(dst []byte, e timeEntry) []byte {
 	return binary.BigEndian.AppendUint32(dst, uint32(e.relative))
 }
 
-// countValidOffsetEntries counts the leading entries that increase strictly and point below size. Later entries were lost or
-// torn in a crash, or are the unused part of a file that Kafka preallocated.
+// countValidOffsetEntries counts the leading entries that increase strictly and point below size. Later entries were
+// lost or torn in a crash, or are the unused part of a file that Kafka preallocated.
 func countValidOffsetEntries(b []byte, size int64) int {
 	last := offsetEntry{relative: -1}
 	n := 0

@@ -59,7 +59,8 @@ func (s *Segment) indexRemaining(scan *scanner, last offsetEntry, limits Limits)
 		if err != nil {
 			return false, ignoreCorruption(err)
 		}
-		if first && last.position > 0 && h.lastOffset != s.base+kafka.Offset(last.relative) || h.lastOffset < next || !s.CanHoldOffset(h.lastOffset) {
+		if first && last.position > 0 && h.lastOffset != s.base+kafka.Offset(last.relative) || h.lastOffset < next ||
+			!s.CanHoldOffset(h.lastOffset) {
 			return false, nil
 		}
 		if err := s.indexBatch(h, limits.IndexInterval); err != nil {
@@ -158,9 +159,9 @@ func (s *Segment) readIndex(h *handle, suffix string) ([]byte, error) {
 // Recover prepares a segment for use after a crash. It trusts only the records below from. It verifies each later batch
 // until it finds one that is torn, corrupt or out of order, and rebuilds the indexes for those batches.
 //
-// Recover calls the callback for every valid batch of magic 2, possibly starting before from. A batch is valid only during the
-// call. The segment then ends after the last valid batch. Any later bytes stay in the file and are described by the
-// result, so the caller can decide whether to truncate them.
+// Recover calls the callback for every valid batch of magic 2, possibly starting before from. A batch is valid only
+// during the call. The segment then ends after the last valid batch. Any later bytes stay in the file and are described
+// by the result, so the caller can decide whether to truncate them.
 func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Batch) error) (TrailingBytes, error) {
 	f, err := s.openLog()
 	if err != nil {
@@ -205,7 +206,8 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 		next, position = h.lastOffset+1, h.end()
 	}
 	if s.CachedLargestTimestamp().Offset >= next {
-		return s.Recover(limits, s.base, each) // The time index refers to records that no longer exist, so scan the whole segment.
+		// The time index refers to records that no longer exist, so scan the whole segment.
+		return s.Recover(limits, s.base, each)
 	}
 	s.tail.store(position, next)
 	if position < size {

@@ -29,7 +29,8 @@ func (s *Segment) positionFor(target kafka.Offset) (int64, error) {
 	// The index file has no checksum, so verify the entry. If it is invalid, fall back to the previous entry.
 	for tries := 0; tries < 3; tries++ {
 		var entry offsetEntry
-		n, err := s.searchFile(&s.offsetFile, &s.offsets, IndexSuffix, offsetEntrySize, inFile, keep, func(e []byte) { entry = parseOffsetEntry(e) })
+		n, err := s.searchFile(&s.offsetFile, &s.offsets, IndexSuffix, offsetEntrySize, inFile, keep,
+			func(e []byte) { entry = parseOffsetEntry(e) })
 		if err != nil || n == 0 {
 			return 0, err
 		}
@@ -41,8 +42,8 @@ func (s *Segment) positionFor(target kafka.Offset) (int64, error) {
 	return 0, nil
 }
 
-// pointsToBatch reports whether an index entry points to the start of a batch whose last offset is not above the entry's
-// offset.
+// pointsToBatch reports whether an index entry points to the start of a batch whose last offset is not above the
+// entry's offset.
 func (s *Segment) pointsToBatch(e offsetEntry) (bool, error) {
 	if int64(e.position) >= s.Size() || e.position < 0 {
 		return false, nil
@@ -74,13 +75,16 @@ func (s *Segment) timeEntryFor(target int64) (entry timeEntry, ok bool, err erro
 	if ok || inFile == 0 {
 		return entry, ok, nil
 	}
-	n, err := s.searchFile(&s.timeFile, &s.times, TimeIndexSuffix, timeEntrySize, inFile, keep, func(e []byte) { entry = parseTimeEntry(e) })
+	n, err := s.searchFile(&s.timeFile, &s.times, TimeIndexSuffix, timeEntrySize, inFile, keep,
+		func(e []byte) { entry = parseTimeEntry(e) })
 	return entry, n > 0, err
 }
 
 // searchFile counts the leading entries of an index file for which keep returns true, and passes the last of them to
 // found.
-func (s *Segment) searchFile(h *handle, x *index, suffix string, width int, inFile int32, keep func([]byte) bool, found func([]byte)) (int, error) {
+func (s *Segment) searchFile(
+	h *handle, x *index, suffix string, width int, inFile int32, keep func([]byte) bool, found func([]byte),
+) (int, error) {
 	f, err := s.open(h, suffix, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil // An index file is not created until it has entries.

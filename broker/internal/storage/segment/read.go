@@ -80,7 +80,8 @@ func (s *Slice) AvoidPlaceholders() (next kafka.Offset, err error) {
 	for scan.position < min(s.Position+int64(s.Size), scan.limit) {
 		switch h, err := scan.next(); {
 		case err != nil:
-			return next, ignoreCorruption(err) // Ignore corruption here, because the batches before it can still be read.
+			// Ignore corruption here, because the batches before it can still be read.
+			return next, ignoreCorruption(err)
 		case h.placeholder && (h.position == s.Position || next != kafka.UnknownOffset):
 			next = h.lastOffset + 1
 		case h.placeholder:
@@ -104,7 +105,9 @@ func (s *Slice) Release() {
 // Read returns up to maxBytes of the batches below offset upTo. It starts with the batch that contains offset from, or
 // with the next batch if compaction has left a gap. If minOne is set, the first batch is returned even if it exceeds
 // maxBytes. found is false if the segment ends before from.
-func (s *Segment) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool) (slice Slice, found bool, err error) {
+func (s *Segment) Read(
+	from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool,
+) (slice Slice, found bool, err error) {
 	size, next, first := s.tail.loadLast()
 	if from >= next || size == 0 {
 		return Slice{}, false, nil
@@ -119,7 +122,8 @@ func (s *Segment) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOn
 			s.dir.handles.unpin(&s.log)
 		}
 	}()
-	if first.size == 0 || from < first.baseOffset { // A reader at the end of the log reads the last batch, which needs no index lookup.
+	if first.size == 0 || from < first.baseOffset {
+		// A reader at the end of the log reads the last batch, which needs no index lookup.
 		start, err := s.positionFor(from)
 		if err != nil {
 			return Slice{}, false, err
@@ -161,12 +165,17 @@ func (s *Segment) checkGap(from kafka.Offset, size int64) error {
 		known = n > 0 && int64(parseTimeEntry(b).relative) >= relative
 	}
 	if err == nil && known {
-		err = &CorruptError{File: s.Path(), Position: size, Err: fmt.Errorf("the records from offset %d on are missing", from)}
+		err = &CorruptError{
+			File:     s.Path(),
+			Position: size,
+			Err:      fmt.Errorf("the records from offset %d on are missing", from),
+		}
 	}
 	return err
 }
 
-// endPositionFor returns the position of the first batch with an offset at or above upTo. The search starts at the batch first.
+// endPositionFor returns the position of the first batch with an offset at or above upTo. The search starts at the
+// batch first.
 func (s *Segment) endPositionFor(first header, size int64, upTo kafka.Offset) (int64, error) {
 	if first.lastOffset >= upTo {
 		return first.position, nil

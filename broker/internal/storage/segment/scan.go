@@ -24,10 +24,11 @@ var bufferPool = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 // header holds the position, size, offsets and timestamp of a batch.
 type header struct {
-	position     int64
-	size         int
-	magic        int8
-	placeholder  bool         // placeholder indicates a batch without records and producer ID. See compaction.Pass.Placeholder.
+	position int64
+	size     int
+	magic    int8
+	// placeholder indicates a batch without records and producer ID. See compaction.Pass.Placeholder.
+	placeholder  bool
 	baseOffset   kafka.Offset // baseOffset equals lastOffset before magic 2, which does not store it.
 	lastOffset   kafka.Offset
 	maxTimestamp int64 // maxTimestamp is record.NoTimestamp for magic 0.
@@ -45,7 +46,14 @@ func parseHeader(b []byte, position int64) (header, error) {
 	if err != nil {
 		return header{}, err
 	}
-	h := header{position: position, size: p.Size, magic: p.Magic, baseOffset: p.Offset, lastOffset: p.Offset, maxTimestamp: record.NoTimestamp}
+	h := header{
+		position:     position,
+		size:         p.Size,
+		magic:        p.Magic,
+		baseOffset:   p.Offset,
+		lastOffset:   p.Offset,
+		maxTimestamp: record.NoTimestamp,
+	}
 	switch p.Magic {
 	case record.Magic:
 		if len(b) < record.HeaderSize {

@@ -45,7 +45,8 @@ type tail struct {
 	size     atomic.Int64
 	next     atomic.Int64
 	lastBase atomic.Int64 // lastBase is the base offset of the last batch.
-	lastSize atomic.Int64 // lastSize is the size of the last batch, or 0 if nothing was appended since the segment was opened or truncated.
+	// lastSize is the size of the last batch, or 0 if nothing was appended since the segment was opened or truncated.
+	lastSize atomic.Int64
 }
 
 func (t *tail) load() (size int64, next kafka.Offset) {
@@ -103,12 +104,13 @@ type Segment struct {
 
 	sinceIndexEntry int   // sinceIndexEntry is the number of bytes appended since the last index entry.
 	lastTime        int64 // lastTime is the timestamp of the last time index entry.
-	firstTimestamp  int64 // firstTimestamp is the timestamp of the first batch, or unknownTimestamp if it has not been read.
-	created         int64 // created is the time at which the segment was created or opened, in Unix milliseconds.
-	reserved        int64 // reserved is the file position up to which space is preallocated.
-	sealed          bool
-	noFile          bool // noFile indicates that the .log file has not been created yet.
-	noIndexFiles    bool // noIndexFiles indicates that the index files do not exist.
+	// firstTimestamp is the timestamp of the first batch, or unknownTimestamp if it has not been read.
+	firstTimestamp int64
+	created        int64 // created is the time at which the segment was created or opened, in Unix milliseconds.
+	reserved       int64 // reserved is the file position up to which space is preallocated.
+	sealed         bool
+	noFile         bool // noFile indicates that the .log file has not been created yet.
+	noIndexFiles   bool // noIndexFiles indicates that the index files do not exist.
 	// These flags indicate that an index file may have invalid entries at its end, which must be truncated before the
 	// next write.
 	staleOffsets, staleTimes bool
@@ -319,7 +321,10 @@ func (s *Segment) indexBatch(h header, interval int) error {
 	s.times.mu.Unlock()
 	if s.sinceIndexEntry > interval {
 		s.sinceIndexEntry = 0
-		buffered := s.offsets.addOffset(offsetEntry{relative: int32(h.lastOffset - s.base), position: int32(h.position)})
+		buffered := s.offsets.addOffset(offsetEntry{
+			relative: int32(h.lastOffset - s.base),
+			position: int32(h.position),
+		})
 		full := s.indexTime(largest) || buffered >= indexBufferSize
 		if full {
 			if err := s.writeIndexes(); err != nil {
@@ -338,7 +343,10 @@ func (s *Segment) indexTime(largest TimestampOffset) (full bool) {
 		return false
 	}
 	s.lastTime = largest.Timestamp
-	return s.times.addTime(timeEntry{timestamp: largest.Timestamp, relative: int32(largest.Offset - s.base)}) >= indexBufferSize
+	return s.times.addTime(timeEntry{
+		timestamp: largest.Timestamp,
+		relative:  int32(largest.Offset - s.base),
+	}) >= indexBufferSize
 }
 
 // writeIndexes writes the buffered entries of both indexes. After a transient error, such as a full disk, they stay
@@ -488,8 +496,8 @@ func (s *Segment) sync(h *handle, suffix string) error {
 	})
 }
 
-// CachedLargestTimestamp returns the largest timestamp and the last offset of its batch, as far as they are known without reading the
-// files.
+// CachedLargestTimestamp returns the largest timestamp and the last offset of its batch, as far as they are known
+// without reading the files.
 func (s *Segment) CachedLargestTimestamp() TimestampOffset {
 	s.times.mu.Lock()
 	defer s.times.mu.Unlock()
@@ -512,5 +520,10 @@ type segmentFile struct {
 }
 
 func (s *Segment) files() [4]segmentFile {
-	return [...]segmentFile{{&s.log, LogSuffix}, {&s.offsetFile, IndexSuffix}, {&s.timeFile, TimeIndexSuffix}, {&s.txnFile, TxnIndexSuffix}}
+	return [...]segmentFile{
+		{&s.log, LogSuffix},
+		{&s.offsetFile, IndexSuffix},
+		{&s.timeFile, TimeIndexSuffix},
+		{&s.txnFile, TxnIndexSuffix},
+	}
 }

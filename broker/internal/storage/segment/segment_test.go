@@ -87,9 +87,14 @@ func TestIndexLookupsUseBufferedAndWrittenEntries(t *testing.T) {
 func TestErrorsNameTheirFileOnce(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	s := newTestSegment(t, fs, 0, 1)
-	fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write, faultfs.Read, faultfs.Truncate, faultfs.Sync}, Err: syscall.ENOSPC})
+	fs.Inject(faultfs.Fault{
+		Kinds: []faultfs.Kind{faultfs.Write, faultfs.Read, faultfs.Truncate, faultfs.Sync},
+		Err:   syscall.ENOSPC,
+	})
 	for operation, err := range map[string]error{
-		"append": s.Append(oneRecord(1, 10), testLimits), "cut": s.DropTrailingBytes(), "read": s.ForEachBatch(0, func(record.Batch) (bool, error) { return true, nil }),
+		"append": s.Append(oneRecord(1, 10), testLimits),
+		"cut":    s.DropTrailingBytes(),
+		"read":   s.ForEachBatch(0, func(record.Batch) (bool, error) { return true, nil }),
 	} {
 		if err == nil || strings.Count(err.Error(), s.Path()) != 1 {
 			t.Errorf("%s: %v", operation, err)
@@ -129,7 +134,8 @@ func TestReadOfLastBatchNeedsNoDiskRead(t *testing.T) {
 					}
 					want.Release()
 					if got != want || gotFound != wantFound {
-						t.Fatalf("from %d up to %d, %d bytes, %v: %+v %v, want %+v %v", from, upTo, maxBytes, minOne, got, gotFound, want, wantFound)
+						t.Fatalf("from %d up to %d, %d bytes, %v: %+v %v, want %+v %v",
+							from, upTo, maxBytes, minOne, got, gotFound, want, wantFound)
 					}
 				}
 			}
@@ -275,14 +281,16 @@ func TestRecoverStopsAtFirstInvalidBatch(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if trailing.Bytes != damaged-again.Size() || trailing.Unwritten != unwritten || (trailing.Err != nil) != (damage != "none") {
+				if trailing.Bytes != damaged-again.Size() || trailing.Unwritten != unwritten ||
+					(trailing.Err != nil) != (damage != "none") {
 					t.Errorf("got trailing bytes %+v", trailing)
 				}
 				if now, err := f.Size(); err != nil || now != damaged {
 					t.Errorf("the file has %d bytes, had %d, %v", now, damaged, err)
 				}
 				if again.NextOffset() != want || seen > from {
-					t.Errorf("got next offset %d, want %d; the scan started at offset %d", again.NextOffset(), want, seen)
+					t.Errorf("got next offset %d, want %d; the scan started at offset %d",
+						again.NextOffset(), want, seen)
 				}
 				checkLookups(t, again, int(want))
 			})
@@ -293,7 +301,10 @@ func TestRecoverStopsAtFirstInvalidBatch(t *testing.T) {
 func TestAbortedTransactionsSurviveReopenAndTruncation(t *testing.T) {
 	fs := memfs.New()
 	s := newTestSegment(t, fs, 0, 30)
-	txns := []AbortedTxn{{ProducerID: 1, FirstOffset: 2, LastOffset: 5, LastStableOffset: 3}, {ProducerID: 2, FirstOffset: 3, LastOffset: 9, LastStableOffset: 10}}
+	txns := []AbortedTxn{
+		{ProducerID: 1, FirstOffset: 2, LastOffset: 5, LastStableOffset: 3},
+		{ProducerID: 2, FirstOffset: 3, LastOffset: 9, LastStableOffset: 10},
+	}
 	for _, txn := range txns {
 		if err := s.AppendAborted(txn); err != nil {
 			t.Fatal(err)
@@ -353,13 +364,17 @@ func TestSegmentFileNamesAreFormattedAndParsed(t *testing.T) {
 		t.Error(got)
 	}
 	for name, want := range map[string]string{
-		"00000000000000000042.log": ".log", "00000000000000000042.log.deleted": ".log.deleted", "00000000000000000042.timeindex.swap": ".timeindex.swap",
+		"00000000000000000042.log":            ".log",
+		"00000000000000000042.log.deleted":    ".log.deleted",
+		"00000000000000000042.timeindex.swap": ".timeindex.swap",
 	} {
 		if base, suffix, ok := ParseFileName(name); !ok || base != 42 || suffix != want {
 			t.Errorf("%s: %d, %s, %v", name, base, suffix, ok)
 		}
 	}
-	for _, name := range []string{"", ".log", "-1.log", "+1.log", "leader-epoch-checkpoint", "partition.metadata", "99999999999999999999.log"} {
+	for _, name := range []string{
+		"", ".log", "-1.log", "+1.log", "leader-epoch-checkpoint", "partition.metadata", "99999999999999999999.log",
+	} {
 		if base, suffix, ok := ParseFileName(name); ok {
 			t.Errorf("%s: %d, %s", name, base, suffix)
 		}

@@ -133,7 +133,9 @@ func (s *Segment) firstOf(largest TimestampOffset) (TimestampMatch, bool, error)
 
 // firstRecord returns the first record that matches, starting at the batch that contains offset start. It decodes only
 // the batches that batchMatches accepts.
-func (s *Segment) firstRecord(start kafka.Offset, batchMatches func(*header) bool, matches func(kafka.Offset, int64) bool) (TimestampMatch, bool, error) {
+func (s *Segment) firstRecord(
+	start kafka.Offset, batchMatches func(*header) bool, matches func(kafka.Offset, int64) bool,
+) (TimestampMatch, bool, error) {
 	size, next := s.tail.load()
 	if size == 0 || s.base >= next {
 		return TimestampMatch{}, false, nil
@@ -177,7 +179,11 @@ func (s *Segment) firstRecord(start kafka.Offset, batchMatches func(*header) boo
 // message is considered.
 func firstInBatch(h header, b []byte, matches func(kafka.Offset, int64) bool) (TimestampMatch, bool, error) {
 	if h.magic != record.Magic {
-		return TimestampMatch{Offset: h.lastOffset, Timestamp: h.maxTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}, true, nil
+		return TimestampMatch{
+			Offset:      h.lastOffset,
+			Timestamp:   h.maxTimestamp,
+			LeaderEpoch: kafka.NoLeaderEpoch,
+		}, true, nil
 	}
 	batch := record.Batch(b)
 	if err := batch.Check(); err != nil {

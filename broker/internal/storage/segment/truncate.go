@@ -82,7 +82,11 @@ func (s *Segment) TruncateFiles(limits Limits) error {
 	}
 	consistent, err := s.LoadTail(limits)
 	if err == nil && !consistent {
-		err = &CorruptError{File: s.Path(), Position: size, Err: errors.New("the truncated segment does not end with a complete batch")}
+		err = &CorruptError{
+			File:     s.Path(),
+			Position: size,
+			Err:      errors.New("the truncated segment does not end with a complete batch"),
+		}
 	}
 	if err != nil {
 		return err
@@ -91,7 +95,8 @@ func (s *Segment) TruncateFiles(limits Limits) error {
 	return nil
 }
 
-// removeIndexEntriesFrom removes the index entries at or above offset. It also drops the buffered entries, which LoadTail rebuilds.
+// removeIndexEntriesFrom removes the index entries at or above offset. It also drops the buffered entries, which
+// LoadTail rebuilds.
 func (s *Segment) removeIndexEntriesFrom(offset kafka.Offset) error {
 	relative := int64(offset - s.base)
 	below := func(e []byte) bool { return int64(parseOffsetEntry(e).relative) < relative }

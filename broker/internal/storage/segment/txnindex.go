@@ -147,7 +147,8 @@ func (s *Segment) writeTxnsLocked() error {
 	return nil
 }
 
-// RemoveAbortedFrom removes the aborted transactions whose marker is at or above from, so that recovery can add them again.
+// RemoveAbortedFrom removes the aborted transactions whose marker is at or above from, so that recovery can add them
+// again.
 func (s *Segment) RemoveAbortedFrom(from kafka.Offset) error { return s.truncateTxns(from) }
 
 // truncateTxns drops the transactions whose marker is at or above offset.
@@ -180,8 +181,8 @@ func (s *Segment) truncateTxns(offset kafka.Offset) error {
 	return s.writeTxnsLocked()
 }
 
-// CollectAborted appends the aborted transactions that overlap the offset range [from, upTo) to dst. done indicates that later
-// segments have no such transactions.
+// CollectAborted appends the aborted transactions that overlap the offset range [from, upTo) to dst. done indicates
+// that later segments have no such transactions.
 func (s *Segment) CollectAborted(dst []AbortedTxn, from, upTo kafka.Offset) (all []AbortedTxn, done bool, err error) {
 	s.txns.mu.Lock()
 	defer s.txns.mu.Unlock()
@@ -200,8 +201,8 @@ func (s *Segment) CollectAborted(dst []AbortedTxn, from, upTo kafka.Offset) (all
 	return dst, false, nil
 }
 
-// maxAbortedWithoutScan is the number of aborted transactions up to which including them in a fetch response is cheaper than
-// finding the response's end offset.
+// maxAbortedWithoutScan is the number of aborted transactions up to which including them in a fetch response is cheaper
+// than finding the response's end offset.
 const maxAbortedWithoutScan = 64
 
 // AbortedEnd returns the offset up to which a consumer of a non-empty Slice needs the aborted transactions. UpperBound
@@ -210,7 +211,8 @@ const maxAbortedWithoutScan = 64
 func (s *Slice) AbortedEnd() (end kafka.Offset, err error) {
 	txns := &s.seg.txns
 	txns.mu.Lock()
-	few := txns.loaded && (len(txns.entries) <= maxAbortedWithoutScan || txns.entries[len(txns.entries)-maxAbortedWithoutScan].LastOffset < s.BaseOffset)
+	few := txns.loaded && (len(txns.entries) <= maxAbortedWithoutScan ||
+		txns.entries[len(txns.entries)-maxAbortedWithoutScan].LastOffset < s.BaseOffset)
 	txns.mu.Unlock()
 	limit, size := s.Position+int64(s.Size), s.seg.Size()
 	if few || limit >= size {
@@ -221,7 +223,8 @@ func (s *Slice) AbortedEnd() (end kafka.Offset, err error) {
 	for scan.position < limit {
 		h, err := scan.next()
 		if err != nil {
-			return s.UpperBound, ignoreCorruption(err) // Ignore corruption here, because the batches before it can still be read.
+			// Ignore corruption here, because the batches before it can still be read.
+			return s.UpperBound, ignoreCorruption(err)
 		}
 		end = h.lastOffset + 1
 	}

@@ -39,9 +39,17 @@ func (Codec) Encode(r Record) (key, value []byte) {
 		return key, nil
 	}
 	v := kmsg.TxnMetadataValue{
-		Version: r.ValueVersion, ProducerID: int64(r.ID), ProducerEpoch: int16(r.Epoch), TimeoutMillis: r.TimeoutMs, State: r.State,
-		LastUpdateTimestamp: r.UpdateMs, StartTimestamp: r.StartMs, PreviousProducerID: int64(r.PreviousID), NextProducerID: int64(r.NextID),
-		ClientTransactionVersion: int16(r.Version), NextProducerEpoch: int16(kafka.NoProducerEpoch),
+		Version:                  r.ValueVersion,
+		ProducerID:               int64(r.ID),
+		ProducerEpoch:            int16(r.Epoch),
+		TimeoutMillis:            r.TimeoutMs,
+		State:                    r.State,
+		LastUpdateTimestamp:      r.UpdateMs,
+		StartTimestamp:           r.StartMs,
+		PreviousProducerID:       int64(r.PreviousID),
+		NextProducerID:           int64(r.NextID),
+		ClientTransactionVersion: int16(r.Version),
+		NextProducerEpoch:        int16(kafka.NoProducerEpoch),
 	}
 	if r.State != Empty {
 		v.Topics = []kmsg.TxnMetadataValueTopic{}
@@ -67,7 +75,8 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 	v := kmsg.NewTxnMetadataValue()
 	switch err := v.ReadFrom(value); {
 	case v.Version < 0 || v.Version > 1:
-		return Record{}, fmt.Errorf("unsupported transaction record version %d; this broker supports 0 and 1", v.Version)
+		return Record{}, fmt.Errorf("unsupported transaction record version %d; this broker supports 0 and 1",
+			v.Version)
 	case err != nil:
 		return Record{}, fmt.Errorf("decode transaction record value: %w", err)
 	case v.State < Empty || v.State > CompleteAbort:

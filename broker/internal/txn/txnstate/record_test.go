@@ -36,7 +36,9 @@ func kafkaRecords(t testing.TB) (all []golden) {
 		if err := v.ReadFrom(g.value); err != nil || !bytes.Equal(v.AppendTo(nil), g.value) {
 			t.Fatalf("%s does not survive a round trip: %v", line, err)
 		}
-		slices.SortFunc(v.Topics, func(a, b kmsg.TxnMetadataValueTopic) int { return strings.Compare(a.Topic, b.Topic) })
+		slices.SortFunc(v.Topics, func(a, b kmsg.TxnMetadataValueTopic) int {
+			return strings.Compare(a.Topic, b.Topic)
+		})
 		for _, topic := range v.Topics {
 			slices.Sort(topic.Partitions)
 		}

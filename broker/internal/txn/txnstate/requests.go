@@ -57,8 +57,12 @@ func (s *Shard) InitProducerID(now time.Time, req Request, timeoutMs int32) Deci
 		if req.NewProducerID == nil {
 			return retryLater(ErrNeedsProducerID)
 		}
-		t = &Transaction{Producer: Producer{ID: *req.NewProducerID, Epoch: kafka.NoProducerEpoch}, NextID: kafka.NoProducerID}
-		req.Producer = coordinator.NoProducer // The transactional ID has expired, so treat the client as a new producer.
+		t = &Transaction{
+			Producer: Producer{ID: *req.NewProducerID, Epoch: kafka.NoProducerEpoch},
+			NextID:   kafka.NoProducerID,
+		}
+		// The transactional ID has expired, so treat the client as a new producer.
+		req.Producer = coordinator.NoProducer
 	}
 	isOwner := req.Producer == coordinator.NoProducer || req.Producer == t.Producer
 	isRetry := t.State != Ongoing && req.Epoch == t.previousEpoch && t.follows(req.Producer)
@@ -98,7 +102,8 @@ func (s *Shard) AddPartitions(now time.Time, req Request, partitions []kafka.Top
 		sender.Trust(req.Connection)
 		s.senders[req.TransactionalID] = sender
 	}
-	if t.State == Ongoing && !slices.ContainsFunc(partitions, func(tp kafka.TopicPartition) bool { return !t.Has(tp) }) {
+	if t.State == Ongoing &&
+		!slices.ContainsFunc(partitions, func(tp kafka.TopicPartition) bool { return !t.Has(tp) }) {
 		return Decision{}
 	}
 	next := t.transitionTo(Ongoing, now.UnixMilli())
@@ -110,8 +115,8 @@ func (s *Shard) AddPartitions(now time.Time, req Request, partitions []kafka.Top
 	return Decision{Result: s.write(req.TransactionalID, next)}
 }
 
-// CheckProducer returns the state of the transactional ID if the request comes from its current producer and no transaction is
-// ending. Otherwise it returns nil and the rejection.
+// CheckProducer returns the state of the transactional ID if the request comes from its current producer and no
+// transaction is ending. Otherwise it returns nil and the rejection.
 func (s *Shard) CheckProducer(req Request) (*Transaction, Decision) {
 	switch t := s.transactions[req.TransactionalID]; {
 	case t != nil && t.isEnding():
@@ -165,7 +170,8 @@ func (t *Transaction) wasEndedBy(req Request) bool {
 	if req.Version == V1 {
 		return t.isComplete() && t.Producer == req.Producer
 	}
-	return t.isComplete() && t.Version >= V2 && t.follows(req.Producer) // In V1, the previous epoch belongs to a fenced producer.
+	// In V1, the previous epoch belongs to a fenced producer.
+	return t.isComplete() && t.Version >= V2 && t.follows(req.Producer)
 }
 
 // handleRepeatedEndTxn handles EndTxn from a client that does not know that its transaction has already completed.
@@ -183,8 +189,8 @@ func (s *Shard) handleRepeatedEndTxn(now time.Time, req Request, t *Transaction,
 	return Decision{Result: s.write(req.TransactionalID, next), Producer: next.Producer}
 }
 
-// belongsToOpenTxn reports whether a V1 EndTxn request is certain to belong to the open transaction, rather than being a delayed
-// request for an earlier one.
+// belongsToOpenTxn reports whether a V1 EndTxn request is certain to belong to the open transaction, rather than being
+// a delayed request for an earlier one.
 func (s *Shard) belongsToOpenTxn(now time.Time, req Request, t *Transaction) bool {
 	if req.Connection.OpenedMs > t.StartMs {
 		return true

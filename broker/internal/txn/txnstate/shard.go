@@ -60,7 +60,12 @@ const retryBackoff = 250 * time.Millisecond
 
 // NewShard returns an empty shard.
 func NewShard(opts Options) *Shard {
-	return &Shard{opts: opts, transactions: map[string]*Transaction{}, markers: map[string]markerDelivery{}, senders: map[string]producerstate.Sender{}}
+	return &Shard{
+		opts:         opts,
+		transactions: map[string]*Transaction{},
+		markers:      map[string]markerDelivery{},
+		senders:      map[string]producerstate.Sender{},
+	}
 }
 
 // Replay implements coordinator.Shard.
@@ -110,8 +115,10 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) Result {
 	switch {
 	case t == nil:
 		return Result{Soft: true}
-	case t.State == Ongoing && (timeLeft(now, t) <= 0 || now.UnixMilli() < t.StartMs): // A start time in the future means that a clock was wrong.
-		s.opts.Logger.Info("Rolling back an ongoing transaction due to timeout", "transactional.id", id, "transaction.timeout.ms", t.TimeoutMs)
+	case t.State == Ongoing && (timeLeft(now, t) <= 0 || now.UnixMilli() < t.StartMs):
+		// A start time in the future means that a clock was wrong.
+		s.opts.Logger.Info("Rolling back an ongoing transaction due to timeout",
+			"transactional.id", id, "transaction.timeout.ms", t.TimeoutMs)
 		return s.fence(now, id, t)
 	case s.markers[id] == markerDelivery{of: t, written: true}:
 		return s.MarkersWritten(now, id, t)
@@ -142,7 +149,8 @@ func (*Shard) Unloaded(time.Time, error) {}
 
 func (s *Shard) write(id string, t *Transaction) Result {
 	r := Record{TransactionalID: id, Transaction: t}
-	if s.featureLevel >= 1 || t.Version >= V2 { // Record version 0 cannot store the fields that V2 needs after a failover.
+	if s.featureLevel >= 1 || t.Version >= V2 {
+		// Record version 0 cannot store the fields that V2 needs after a failover.
 		r.ValueVersion = 1
 	}
 	result := Result{Records: []Record{r}, Done: s.whenCommitted(id, t)}
@@ -167,8 +175,8 @@ func (s *Shard) whenCommitted(id string, t *Transaction) func(time.Time, error) 
 	}
 }
 
-// updateTimer sets or cancels the transactional ID's timer according to its state, and drops soft state that is no longer
-// needed.
+// updateTimer sets or cancels the transactional ID's timer according to its state, and drops soft state that is no
+// longer needed.
 func (s *Shard) updateTimer(now time.Time, id string, atLeast time.Duration) {
 	key := coordinator.TimerKey{ID: id, Kind: transactionTimer}
 	switch t := s.transactions[id]; {
@@ -193,7 +201,9 @@ func timeLeft(now time.Time, t *Transaction) time.Duration {
 
 func (s *Shard) expireIDs(now time.Time) (r Result) {
 	before := now.Add(-s.opts.IDExpiration).UnixMilli()
-	for _, id := range s.matchingIDs(func(t *Transaction) bool { return (t.State == Empty || t.isComplete()) && t.UpdateMs <= before }) {
+	for _, id := range s.matchingIDs(func(t *Transaction) bool {
+		return (t.State == Empty || t.isComplete()) && t.UpdateMs <= before
+	}) {
 		r.Records = append(r.Records, Record{TransactionalID: id})
 	}
 	return r

@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// TestTransactionStateScripts runs scripts against one transactional ID. Producers are written as id/epoch, and the transaction timeout
-// is 10s. The commands are:
+// TestTransactionStateScripts runs scripts against one transactional ID. Producers are written as id/epoch, and the
+// transaction timeout is 10s. The commands are:
 //
 //	init [as=1/0]                               send InitProducerId
 //	add as=1/0 partitions=(0,1) [v1] [conn=1]   send AddPartitionsToTxn
@@ -181,7 +181,8 @@ func show(r Record) string {
 	if r.Transaction == nil {
 		return "tombstone"
 	}
-	s := fmt.Sprintf("%v %d/%d %v at %v", r.State, r.ID, r.Epoch, r.Partitions, time.Duration(r.UpdateMs)*time.Millisecond)
+	s := fmt.Sprintf("%v %d/%d %v at %v",
+		r.State, r.ID, r.Epoch, r.Partitions, time.Duration(r.UpdateMs)*time.Millisecond)
 	if r.NextID != kafka.NoProducerID {
 		s += fmt.Sprint(", next id ", r.NextID)
 	}

@@ -64,8 +64,8 @@ func (t *Transaction) Has(tp kafka.TopicPartition) bool {
 	return found
 }
 
-// IsCommitted reports whether all writes of the given producer epoch are known to be committed. This can be known only in
-// V2, where each epoch has exactly one transaction.
+// IsCommitted reports whether all writes of the given producer epoch are known to be committed. This can be known only
+// in V2, where each epoch has exactly one transaction.
 func (t *Transaction) IsCommitted(p Producer) bool {
 	return t.State == CompleteCommit && t.Version >= V2 && t.follows(p)
 }

@@ -238,7 +238,8 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	}
 	n := 0
 	if hit.Torn {
-		n, _ = f.inner.WriteAt(p[:len(p)/2], off) // The injected error is returned instead of any error from the partial write.
+		// The injected error is returned instead of any error from the partial write.
+		n, _ = f.inner.WriteAt(p[:len(p)/2], off)
 	}
 	return n, &fs.PathError{Op: op.Kind.String(), Path: op.Path, Err: hit.Err}
 }

@@ -32,7 +32,8 @@ const (
 
 var kindNames = [numKinds]string{
 	"open", "create", "read", "write", "sync", "truncate", "preallocate", "size", "close",
-	"remove", "remove-all", "rename", "mkdir-all", "read-dir", "stat", "sync-dir", "lock", "disk-usage", "open-volume", "sync-volume",
+	"remove", "remove-all", "rename", "mkdir-all", "read-dir", "stat", "sync-dir", "lock", "disk-usage", "open-volume",
+	"sync-volume",
 }
 
 func (k Kind) String() string {

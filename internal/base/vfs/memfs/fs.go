@@ -138,7 +138,8 @@ func (f *FS) OpenFile(name string, flag int, _ fs.FileMode) (vfs.File, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if flag&os.O_APPEND != 0 {
-		return nil, pathError("open", name, syscall.EINVAL) // Appending is not supported, because files are written only at explicit positions.
+		// Appending is not supported, because files are written only at explicit positions.
+		return nil, pathError("open", name, syscall.EINVAL)
 	}
 	if f.open >= f.maxOpen {
 		return nil, pathError("open", name, syscall.EMFILE)

@@ -28,7 +28,9 @@ func (h *History) Record(now time.Time, kind Kind, client Client, reason string)
 	if i >= 0 && kind != Rebalance && !slices.ContainsFunc(h.events[i:], isRebalance) {
 		h.events = slices.Delete(h.events, i, i+1)
 	}
-	h.events = append(slices.Delete(h.events, 0, len(h.events)/maxEvents), timedEvent{now, Event{Kind: kind, Client: client, Reason: Truncate(reason)}})
+	h.events = append(slices.Delete(h.events, 0, len(h.events)/maxEvents), timedEvent{
+		now, Event{Kind: kind, Client: client, Reason: Truncate(reason)},
+	})
 }
 
 // Events returns the recorded events with their ages, oldest first.

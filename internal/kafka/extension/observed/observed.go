@@ -174,8 +174,8 @@ type Queue struct {
 	// currently hold.
 	Lag      int64 `json:"lag"`
 	Acquired int64 `json:"acquired"`
-	// AcquiredBy is the ID of the member that has acquired the record at StartOffset, if any. Deliveries is that record's
-	// delivery count.
+	// AcquiredBy is the ID of the member that has acquired the record at StartOffset, if any. Deliveries is that
+	// record's delivery count.
 	AcquiredBy string `json:"holder"`
 	Deliveries int    `json:"deliveries"`
 	// Age is the period over which this leader has counted the delivery outcomes Accepted, Released, Rejected and

@@ -244,8 +244,13 @@ var primitiveTypes = [...]struct {
 	avroKind string
 	kind     row.Kind
 }{
-	{"boolean", row.Boolean}, {"int", row.Int32}, {"long", row.Int64}, {"float", row.Float32},
-	{"double", row.Float64}, {"string", row.String}, {"bytes", row.Bytes},
+	{"boolean", row.Boolean},
+	{"int", row.Int32},
+	{"long", row.Int64},
+	{"float", row.Float32},
+	{"double", row.Float64},
+	{"string", row.String},
+	{"bytes", row.Bytes},
 }
 
 // scalarType returns the row type of a primitive or fixed Avro type.

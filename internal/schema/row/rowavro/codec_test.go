@@ -87,7 +87,11 @@ func TestEncodingMatchesAvroLibrary(t *testing.T) {
 		{`{"type":"long","logicalType":"timestamp-millis"}`, instant, instant},
 		{`{"type":"long","logicalType":"local-timestamp-nanos"}`, instant, instant},
 		{`{"type":"string","logicalType":"date"}`, "x", "x"},
-		{`{"type":"map","values":["long","null"]}`, map[string]any{"k": int64(1)}, []row.Entry{{Key: "k", Value: int64(1)}}},
+		{
+			`{"type":"map","values":["long","null"]}`,
+			map[string]any{"k": int64(1)},
+			[]row.Entry{{Key: "k", Value: int64(1)}},
+		},
 		{`["null","long","string"]`, "x", []any{nil, "x"}},
 		{`["null","long","string"]`, nil, nil},
 		{`"null"`, nil, nil},
@@ -210,7 +214,10 @@ func TestDecodeErrorsNameTheField(t *testing.T) {
 		{`["null","int"]`, "\x04", "f: the data refers to a union branch"},
 		{`{"type":"array","items":"int"}`, huge + "\x02", "f[1]: the data ends unexpectedly"},
 		{`{"type":"array","items":"null"}`, huge, row.ErrValueTooLarge.Error()},
-		{`{"type":"bytes","logicalType":"decimal","precision":2}`, "\x02\x64", "f: the value is not a number of at most 2"},
+		{
+			`{"type":"bytes","logicalType":"decimal","precision":2}`, "\x02\x64",
+			"f: the value is not a number of at most 2",
+		},
 	} {
 		_, err := codecOf(record("R", `{"name":"f","type":`+test.schema+`}`)).Decode([]byte(test.payload))
 		rowtest.CheckError(t, err, test.want)

@@ -75,7 +75,9 @@ func (g *generator) nonNull(t *row.Type) (any, error) {
 			values, err := g.nullable(t.Elem, nil)
 			return object{"type": "map", "values": values}, row.InField("value", err)
 		}
-		entry, err := g.record(&row.Type{Fields: []row.Field{{Name: "key", Type: t.Key}, {Name: "value", Type: t.Elem}}})
+		entry, err := g.record(&row.Type{
+			Fields: []row.Field{{Name: "key", Type: t.Key}, {Name: "value", Type: t.Elem}},
+		})
 		return object{"type": "array", "logicalType": "map", "items": entry}, err
 	}
 	for _, l := range logicalTypes {

@@ -107,7 +107,8 @@ func (d *decoder) decodeStruct(t *row.Type) (any, error) {
 		case f.HasDefault:
 			values[i] = f.Default
 		case !f.Type.Nullable:
-			return nil, row.InField(f.Name, errors.New("the field is missing, and it has no default and is not nullable"))
+			return nil, row.InField(f.Name,
+				errors.New("the field is missing, and it has no default and is not nullable"))
 		}
 		// A default is shared, but it is charged in full because every consumer of the value has to process it.
 		err = d.budget.Spend(d.codec.defaultSizes[f])

@@ -72,7 +72,9 @@ func (e *encoder) encode(t *row.Type, value any) error {
 
 func (e *encoder) encodeSlice(t *row.Type, values []any) error {
 	if t.Kind == row.List {
-		return e.members('[', ']', len(values), func(i int) error { return row.AtIndex(i, e.encode(t.Elem, values[i])) })
+		return e.members('[', ']', len(values), func(i int) error {
+			return row.AtIndex(i, e.encode(t.Elem, values[i]))
+		})
 	}
 	return e.members('{', '}', len(values), func(i int) error {
 		e.key(t.Fields[i].Name)

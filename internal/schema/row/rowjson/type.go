@@ -87,7 +87,9 @@ func (b *builder) build(s schema.JSONNode) (*row.Type, error) {
 		// A type next to a union describes all its alternatives, so the union can be ignored unless it adds properties.
 	case len(branches) > 0:
 		var hasNullBranch bool
-		inner, hasNullBranch = withoutNull(branches, func(n schema.JSONNode) bool { return n.Get("type").Text() == "null" })
+		inner, hasNullBranch = withoutNull(branches, func(n schema.JSONNode) bool {
+			return n.Get("type").Text() == "null"
+		})
 		nullable = nullable || hasNullBranch
 	case len(all) > 0:
 		inner = all

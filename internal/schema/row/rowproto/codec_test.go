@@ -71,7 +71,9 @@ func TestMetaOptionsApplyInPackagesThatContainConfluent(t *testing.T) {
 }
 
 func TestSchemaReplacesConflictingNames(t *testing.T) {
-	for _, name := range []string{"google", "confluent", "confluent.Meta", "google.protobuf.Timestamp", strings.Repeat("n", 1100)} {
+	for _, name := range []string{
+		"google", "confluent", "confluent.Meta", "google.protobuf.Timestamp", strings.Repeat("n", 1100),
+	} {
 		typ := rowtest.Struct(&row.Type{Kind: row.Timestamp, Unit: time.Millisecond},
 			&row.Type{Kind: row.Enum, Name: name, Symbols: []string{"Symbol"}})
 		typ.Name = name
@@ -113,7 +115,8 @@ func TestEncodingMatchesProtobufLibrary(t *testing.T) {
 			[]any{int32(0), nil, nil, false},
 		},
 		{
-			header + "message M { google.protobuf.Timestamp a = 1; google.type.Date b = 2; google.type.TimeOfDay c = 3;" +
+			header +
+				"message M { google.protobuf.Timestamp a = 1; google.type.Date b = 2; google.type.TimeOfDay c = 3;" +
 				`confluent.type.Decimal d = 4 [(confluent.field_meta) = {
 					params: [{key: "precision", value: "4"}, {key: "scale", value: "2"}]}]; }`,
 			`a {seconds: -1 nanos: 5} b {year: 2024 month: 2 day: 29} c {hours: 1 nanos: 2}
@@ -159,7 +162,8 @@ func TestDecodeAcceptsNonCanonicalEncodings(t *testing.T) {
 		"last oneof member wins": {"oneof o { bool a = 1; bool b = 2; }", "\x10\x01\x08\x01", []any{true, nil}},
 		"packed and unpacked":    {"repeated bool a = 1;", "\x08\x01\x0a\x01\x00", []any{[]any{true, false}}},
 		"messages are merged": {
-			"message N { bool a = 1; bool b = 2; } N n = 1;", "\x0a\x02\x08\x01\x0a\x02\x10\x01", []any{[]any{true, true}},
+			"message N { bool a = 1; bool b = 2; } N n = 1;", "\x0a\x02\x08\x01\x0a\x02\x10\x01",
+			[]any{[]any{true, true}},
 		},
 		"last map entry wins": {
 			"map<bool, bool> a = 1;", "\x0a\x00\x0a\x02\x10\x01", []any{[]row.Entry{{Key: false, Value: true}}},
@@ -183,7 +187,10 @@ func TestDecodeErrorsNameTheField(t *testing.T) {
 		{"repeated string a = 1;", "\x0a\x00\x0a\x01\xff", "a[1]: the value is not valid UTF-8"},
 		{"enum E { Z = 0; } E a = 1;", "\x08\x07", "a: the enum has no symbol with the number 7"},
 		{"google.type.Date a = 1;", "\x0a\x02\x08\x01", "a: the value is not a valid date"},
-		{"confluent.type.Decimal a = 1;", "\x0a\x09\x0a\x01\x07\x18\xff\xff\xff\xff\x07", "a: the number has more than 9"},
+		{
+			"confluent.type.Decimal a = 1;", "\x0a\x09\x0a\x01\x07\x18\xff\xff\xff\xff\x07",
+			"a: the number has more than 9",
+		},
 		{
 			"message N {" + wide + "} repeated N a = 1;",
 			string(bytes.Repeat([]byte{10, 0}, 10_000)), row.ErrValueTooLarge.Error(),

@@ -42,8 +42,8 @@ func Schema(t *row.Type) (*schema.Schema, error) {
 	return schema.Parse(schema.Source{Type: schema.Protobuf, Text: text + strings.Join(g.messages, "\n")})
 }
 
-// isImportedPackage reports whether a generated file may import declarations of the package. A message in such a package
-// could conflict with them, or be mistaken for a well-known type.
+// isImportedPackage reports whether a generated file may import declarations of the package. A message in such a
+// package could conflict with them, or be mistaken for a well-known type.
 func isImportedPackage(name string) bool {
 	return slices.Contains([]string{"google", "google.protobuf", "google.type", "confluent", "confluent.type"}, name)
 }

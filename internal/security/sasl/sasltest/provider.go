@@ -81,7 +81,13 @@ func (p *Provider) Keys() []byte {
 
 // Token returns a signed token for user. The token is valid unless overrides replaces some of its claims.
 func (p *Provider) Token(user string, overrides map[string]any) string {
-	claims := map[string]any{"sub": user, "iss": Issuer, "aud": Audience, "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()}
+	claims := map[string]any{
+		"sub": user,
+		"iss": Issuer,
+		"aud": Audience,
+		"iat": time.Now().Unix(),
+		"exp": time.Now().Add(time.Hour).Unix(),
+	}
 	maps.Copy(claims, overrides)
 	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: p.key}, nil)
 	p.check(err)

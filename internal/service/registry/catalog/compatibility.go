@@ -51,7 +51,8 @@ func (v *View) incompatibilities(c *candidate, earlier []*Version) ([]string, er
 		compare := func(reader, writer *schema.Schema, backward bool) {
 			roles := strings.NewReplacer("the reader", names[backward], "the writer", names[!backward])
 			for _, d := range schema.Check(reader, writer, c.config.Policy) {
-				messages = append(messages, fmt.Sprintf("%s %s: %s (%s, %s against %s).", d.Path, roles.Replace(d.Cause), roles.Replace(d.Hint), d.Kind, c.config.Level, names[false]))
+				messages = append(messages, fmt.Sprintf("%s %s: %s (%s, %s against %s).",
+					d.Path, roles.Replace(d.Cause), roles.Replace(d.Hint), d.Kind, c.config.Level, names[false]))
 			}
 		}
 		if level != "FORWARD" {
@@ -78,12 +79,17 @@ func (c *candidate) checkReservedFields(earlier []*Version) []string {
 	}
 	reserved := names(c.merged.Metadata)
 	if i := slices.IndexFunc(reserved, c.parsed.HasField); i >= 0 {
-		return []string{fmt.Sprintf("The field name %s is reserved by %s: rename the field.", reserved[i], reservedProperty)}
+		return []string{
+			fmt.Sprintf("The field name %s is reserved by %s: rename the field.", reserved[i], reservedProperty),
+		}
 	}
 	for _, last := range earlier[max(0, len(earlier)-1):] {
 		for _, name := range names(last.Metadata) {
 			if _, kept := slices.BinarySearch(reserved, name); !kept {
-				return []string{fmt.Sprintf("%s is reserved by version %d but not by the new schema: keep it in %s.", name, last.Version, reservedProperty)}
+				return []string{
+					fmt.Sprintf("%s is reserved by version %d but not by the new schema: keep it in %s.",
+						name, last.Version, reservedProperty),
+				}
 			}
 		}
 	}

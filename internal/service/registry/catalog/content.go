@@ -219,7 +219,8 @@ func (s *RuleSet) check() error {
 		case r.Type == "" || r.Kind != "TRANSFORM" && r.Kind != "CONDITION":
 			return Errorf(InvalidRuleSet, "The rule %s needs a type, and the kind TRANSFORM or CONDITION", r.Name)
 		case !slices.Contains(modes, r.Mode):
-			return Errorf(InvalidRuleSet, "The rule %s must have one of the modes %v in this list of rules", r.Name, modes)
+			return Errorf(InvalidRuleSet, "The rule %s must have one of the modes %v in this list of rules",
+				r.Name, modes)
 		}
 	}
 	return nil

@@ -12,7 +12,8 @@ func (v *View) DeleteSubject(subject Subject) ([]*Version, error) {
 	case len(all) == 0:
 		return nil, subjectNotFoundError(subject)
 	case len(live) == 0:
-		return nil, Errorf(SubjectSoftDeleted, "Subject '%s' was soft deleted.Set permanent=true to delete permanently", subject)
+		return nil, Errorf(SubjectSoftDeleted, "Subject '%s' was soft deleted.Set permanent=true to delete permanently",
+			subject)
 	}
 	// Use the highest version, including soft-deleted ones, because compaction replaces an earlier DELETE_SUBJECT
 	// record with this one.
@@ -27,7 +28,8 @@ func (v *View) PurgeSubject(subject Subject) ([]*Version, error) {
 		return nil, err
 	}
 	if slices.ContainsFunc(versions, Live.Matches) {
-		return nil, Errorf(SubjectNotSoftDeleted, "Subject '%s' was not deleted first before being permanently deleted", subject)
+		return nil, Errorf(SubjectNotSoftDeleted, "Subject '%s' was not deleted first before being permanently deleted",
+			subject)
 	}
 	for _, version := range versions {
 		v.purge(version)
@@ -45,7 +47,8 @@ func (v *View) removeSettings(subject Subject) {
 // DeleteVersion soft-deletes a version and returns it. Latest selects the highest live version.
 func (v *View) DeleteVersion(subject Subject, number int32) (*Version, error) {
 	if old := v.at(key{Subject: subject, Version: number}); old != nil && old.Deleted {
-		return nil, Errorf(VersionSoftDeleted, "Subject '%s' Version %d was soft deleted.Set permanent=true to delete permanently", subject, number)
+		return nil, Errorf(VersionSoftDeleted,
+			"Subject '%s' Version %d was soft deleted.Set permanent=true to delete permanently", subject, number)
 	}
 	version, err := v.Version(subject, number, Live)
 	if err != nil {
@@ -62,7 +65,8 @@ func (v *View) PurgeVersion(subject Subject, number int32) (*Version, error) {
 		return nil, err
 	}
 	if !version.Deleted {
-		return nil, Errorf(VersionNotSoftDeleted, "Subject '%s' Version %d was not deleted first before being permanently deleted", subject, version.Version)
+		return nil, Errorf(VersionNotSoftDeleted,
+			"Subject '%s' Version %d was not deleted first before being permanently deleted", subject, version.Version)
 	}
 	v.purge(version)
 	if len(v.subjects[subject]) == 1 {
@@ -74,15 +78,19 @@ func (v *View) PurgeVersion(subject Subject, number int32) (*Version, error) {
 // checkDeletable returns an error if the subject is read-only or another schema refers to the version. If number is 0,
 // it checks for references from other subjects to any version.
 func (v *View) checkDeletable(subject Subject, number int32, f Filter) error {
-	referring := slices.DeleteFunc(v.ReferringVersions(subject, number, f), func(from *Version) bool { return number == 0 && from.Subject == subject })
+	referring := slices.DeleteFunc(v.ReferringVersions(subject, number, f), func(from *Version) bool {
+		return number == 0 && from.Subject == subject
+	})
 	if err := v.checkWritable(subject); err != nil || len(referring) == 0 {
 		return err
 	}
-	return stillReferencedError(subject, slices.MinFunc(referring, func(a, b *Version) int { return cmp.Compare(a.ID, b.ID) }))
+	return stillReferencedError(subject,
+		slices.MinFunc(referring, func(a, b *Version) int { return cmp.Compare(a.ID, b.ID) }))
 }
 
 func stillReferencedError(subject Subject, from *Version) error {
-	return Errorf(StillReferenced, "One or more references exist to the schema of %s, for example from the schema with id %d: delete the referring schemas first", subject, from.ID)
+	return Errorf(StillReferenced, "One or more references exist to the schema of %s, for example from the schema "+
+		"with id %d: delete the referring schemas first", subject, from.ID)
 }
 
 // DeleteContext removes a context that has no subjects.

@@ -93,9 +93,9 @@ func (s *State) VersionWithID(subject Subject, id schema.ID) *Version {
 	return nil
 }
 
-// VersionsWithID returns all versions that have the given ID, including soft-deleted ones. A version of subject, which may be
-// empty, comes first. A numeric ID is looked up in the context of subject, or else in the first context where a subject
-// of the same name has that ID.
+// VersionsWithID returns all versions that have the given ID, including soft-deleted ones. A version of subject, which
+// may be empty, comes first. A numeric ID is looked up in the context of subject, or else in the first context where a
+// subject of the same name has that ID.
 func (s *State) VersionsWithID(id schema.ID, subject Subject) iter.Seq[*Version] {
 	return func(yield func(*Version) bool) {
 		context, own := subject.Context(), s.VersionWithID(subject, id)
@@ -142,8 +142,8 @@ func (s *State) VersionsWithIDInAllContexts(id schema.ID) iter.Seq[*Version] {
 // HighestID returns the highest ID that was ever assigned in a context.
 func (s *State) HighestID(context string) int32 { return s.highestIDs[context] }
 
-// ReferringVersions returns the versions that refer to the given version of the subject, in no particular order. If number is
-// 0, references to any version count.
+// ReferringVersions returns the versions that refer to the given version of the subject, in no particular order. If
+// number is 0, references to any version count.
 func (s *State) ReferringVersions(subject Subject, number int32, f Filter) (referring []*Version) {
 	for from, versions := range s.subjects {
 		for _, v := range versions {

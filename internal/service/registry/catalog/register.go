@@ -43,14 +43,18 @@ func (v *View) prepare(subject Subject, p Proposal, f Filter) (*candidate, error
 		previous = new(Version)
 	}
 	if strings.TrimSpace(p.Schema) == "" {
-		if err != nil || p.Metadata == nil && p.RuleSet == nil && p.Version == 0 && len(p.AddTags)+len(p.RemoveTags) == 0 {
+		if err != nil ||
+			p.Metadata == nil && p.RuleSet == nil && p.Version == 0 && len(p.AddTags)+len(p.RemoveTags) == 0 {
 			return nil, Errorf(InvalidSchema, "Empty schema")
 		}
 		p.Type = previous.Type
 		p.Schema = previous.Schema
 		p.References = previous.References
 	}
-	c := &candidate{config: v.Config(subject), submitted: Content{Metadata: mergeMetadata(p.Metadata), RuleSet: mergeRules(p.RuleSet)}}
+	c := &candidate{
+		config:    v.Config(subject),
+		submitted: Content{Metadata: mergeMetadata(p.Metadata), RuleSet: mergeRules(p.RuleSet)},
+	}
 	for _, r := range p.References {
 		target, err := v.resolveReference(subject, r, f)
 		if err != nil {
@@ -74,8 +78,10 @@ func (v *View) prepare(subject Subject, p Proposal, f Filter) (*candidate, error
 		c.submitted.Type = p.Type
 	}
 	c.merged = c.submitted
-	c.merged.Metadata = mergeMetadata(c.config.DefaultMetadata, cmp.Or(p.Metadata, previous.Metadata.withVersion("")), c.config.OverrideMetadata)
-	c.merged.RuleSet = mergeRules(c.config.DefaultRuleSet, cmp.Or(p.RuleSet, previous.RuleSet), c.config.OverrideRuleSet)
+	c.merged.Metadata = mergeMetadata(c.config.DefaultMetadata, cmp.Or(p.Metadata, previous.Metadata.withVersion("")),
+		c.config.OverrideMetadata)
+	c.merged.RuleSet = mergeRules(c.config.DefaultRuleSet, cmp.Or(p.RuleSet, previous.RuleSet),
+		c.config.OverrideRuleSet)
 	return c, p.RuleSet.check()
 }
 
@@ -110,7 +116,8 @@ func (v *View) validate(subject Subject, c *candidate) error {
 	parsed, err := v.Parse(schema.Source{Type: c.submitted.Type, Text: c.submitted.Schema, Imports: imports, Lax: lax})
 	if err == nil && !lax {
 		if err = parsed.CheckDefaults(); err != nil {
-			err = fmt.Errorf("%w. Older registries accepted this; to accept it here, set validateNewSchemas to false for the subject", err)
+			err = fmt.Errorf("%w. Older registries accepted this; "+
+				"to accept it here, set validateNewSchemas to false for the subject", err)
 		}
 	}
 	return invalidSchemaError(c.submitted.Type, err)
@@ -152,7 +159,10 @@ func (v *View) match(versions []*Version, contents ...Content) *Version {
 			return version
 		}
 	}
-	for _, format := range []func(*Version) Content{func(old *Version) Content { return old.Content }, func(old *Version) Content { return v.reformat(old, contents[0]) }} {
+	for _, format := range []func(*Version) Content{
+		func(old *Version) Content { return old.Content },
+		func(old *Version) Content { return v.reformat(old, contents[0]) },
+	} {
 		for _, c := range contents {
 			number := c.Metadata.Property(versionProperty)
 			c.Metadata = c.Metadata.withVersion("")
@@ -216,7 +226,9 @@ func (v *View) Register(subject Subject, p Proposal) (*Version, error) {
 	case subject.Name() == "":
 		err = Errorf(InvalidSubject, "The subject %q has no name", subject)
 	case importing != (p.ID != nil):
-		err = Errorf(NotPermitted, "Subject %s is in mode %s: an id is required in mode IMPORT and is not allowed in other modes", subject, v.Mode(subject))
+		err = Errorf(NotPermitted,
+			"Subject %s is in mode %s: an id is required in mode IMPORT and is not allowed in other modes",
+			subject, v.Mode(subject))
 	case importing:
 		err = v.assignImported(version, p)
 	default:
@@ -236,7 +248,8 @@ func (v *View) findRegistered(subject Subject, p Proposal, c *candidate) *Versio
 	live = slices.DeleteFunc(live, func(old *Version) bool {
 		return p.Version > 0 && old.Version != p.Version || p.ID != nil && old.ID != *p.ID
 	})
-	if cmp.Or(c.config.DefaultMetadata, c.config.OverrideMetadata) != nil || cmp.Or(c.config.DefaultRuleSet, c.config.OverrideRuleSet) != nil {
+	if cmp.Or(c.config.DefaultMetadata, c.config.OverrideMetadata) != nil ||
+		cmp.Or(c.config.DefaultRuleSet, c.config.OverrideRuleSet) != nil {
 		return v.match(live, c.merged)
 	}
 	return v.match(live, c.submitted, c.merged)
@@ -245,7 +258,8 @@ func (v *View) findRegistered(subject Subject, p Proposal, c *candidate) *Versio
 // assignNext checks that version may become the next version of its subject, and assigns its ID.
 func (v *View) assignNext(version *Version, p Proposal, c *candidate) error {
 	if p.Version > 0 && p.Version != version.Version {
-		return Errorf(InvalidSchema, "Invalid schema: the next version of %s is %d, not %d", version.Subject, version.Version, p.Version)
+		return Errorf(InvalidSchema, "Invalid schema: the next version of %s is %d, not %d",
+			version.Subject, version.Version, p.Version)
 	}
 	live, numbered := v.versions(version.Subject, Live), p.Metadata
 	if !p.Force {
@@ -254,7 +268,9 @@ func (v *View) assignNext(version *Version, p Proposal, c *candidate) error {
 			return err
 		}
 		if len(messages) > 0 {
-			return Errorf(Incompatible, "Schema being registered is incompatible with an earlier schema for subject %q: %s", version.Subject, strings.Join(messages, " "))
+			return Errorf(Incompatible,
+				"Schema being registered is incompatible with an earlier schema for subject %q: %s",
+				version.Subject, strings.Join(messages, " "))
 		}
 	}
 	if len(live) > 0 {
@@ -281,11 +297,13 @@ func (v *View) assignImported(version *Version, p Proposal) error {
 	}
 	for _, k := range v.ids[contextID{version.Subject.Context(), version.ID}] {
 		if !v.at(k).equal(version.Content) {
-			return Errorf(NotPermitted, "Overwrite new schema with id %d is not permitted: import into a separate context", version.ID)
+			return Errorf(NotPermitted,
+				"Overwrite new schema with id %d is not permitted: import into a separate context", version.ID)
 		}
 	}
 	if old := v.at(version.key()); old != nil && old.ID != version.ID {
-		return Errorf(NotPermitted, "Version %d of %s already has the id %d: delete it permanently first", old.Version, old.Subject, old.ID)
+		return Errorf(NotPermitted, "Version %d of %s already has the id %d: delete it permanently first",
+			old.Version, old.Subject, old.ID)
 	}
 	return nil
 }
@@ -294,12 +312,14 @@ func (v *View) assignImported(version *Version, p Proposal) error {
 // referenced.
 func (v *View) add(version *Version) error {
 	if version.ID < 0 || version.Version < 0 {
-		return Errorf(NotPermitted, "An import has exhausted the ids or versions, whose maximum is %d: use another context", math.MaxInt32)
+		return Errorf(NotPermitted,
+			"An import has exhausted the ids or versions, whose maximum is %d: use another context", math.MaxInt32)
 	}
 	version.GUID = version.guid()
 	v.put(version.key(), version)
 	for _, old := range v.versions(version.Subject, DeletedOnly) {
-		if old.ID == version.ID && old.Version < version.Version && len(v.ReferringVersions(old.Subject, old.Version, All)) == 0 {
+		if old.ID == version.ID && old.Version < version.Version &&
+			len(v.ReferringVersions(old.Subject, old.Version, All)) == 0 {
 			v.put(old.key(), nil)
 		}
 	}

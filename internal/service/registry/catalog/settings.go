@@ -35,7 +35,9 @@ type Config struct {
 // to all earlier versions.
 type Level string
 
-var levels = []Level{"BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"}
+var levels = []Level{
+	"BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE",
+}
 
 // Mode determines which writes a subject or context allows.
 type Mode string
@@ -118,9 +120,11 @@ func (v *View) Configure(subject Subject, changes map[string]json.RawMessage) er
 	case err != nil:
 		return Errorf(InvalidConfig, "Invalid configuration: %v", err)
 	case c.Level != "" && !slices.Contains(levels, c.Level):
-		return Errorf(InvalidConfig, "Invalid compatibility level. Valid values are none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive")
+		return Errorf(InvalidConfig, "Invalid compatibility level. Valid values are none, backward, forward, full, "+
+			"backward_transitive, forward_transitive, and full_transitive")
 	case !slices.Contains([]schema.Policy{"", schema.Strict, schema.Lenient}, c.Policy):
-		return Errorf(InvalidConfig, "Invalid compatibility policy %.40q. Valid values are STRICT and LENIENT", c.Policy)
+		return Errorf(InvalidConfig, "Invalid compatibility policy %.40q. Valid values are STRICT and LENIENT",
+			c.Policy)
 	}
 	err = cmp.Or(c.DefaultRuleSet.check(), c.OverrideRuleSet.check(), v.checkWritable(subject), v.admit(subject))
 	if err != nil {
@@ -167,7 +171,8 @@ func (s *State) OwnMode(subject Subject) (Mode, error) {
 
 func (s *State) checkWritable(subject Subject) error {
 	if mode := s.Mode(subject); mode == ReadOnly || mode == ReadOnlyOverride {
-		return Errorf(NotPermitted, "Subject %s is in read-only mode: set the mode to READWRITE first", cmp.Or(subject, ":.:"))
+		return Errorf(NotPermitted, "Subject %s is in read-only mode: set the mode to READWRITE first",
+			cmp.Or(subject, ":.:"))
 	}
 	return nil
 }
@@ -179,7 +184,9 @@ func (v *View) SetMode(subject Subject, mode Mode) error {
 	}
 	v.put(key{Type: modeKey, Subject: subject}, value{Subject: subject, Mode: mode})
 	if v.modes[subject] != "" {
-		return nil // Changing an existing mode must work in a full registry, because read-only subjects could not be deleted otherwise.
+		// Changing an existing mode must work in a full registry, because read-only subjects could not be deleted
+		// otherwise.
+		return nil
 	}
 	return v.admit(subject)
 }

@@ -48,8 +48,15 @@ const entrySize = 600
 // Replay copies the maps of the state, so pass many records at once. Call it at most once on each state.
 func (s *State) Replay(records []Record) (_ *State, skipped []error) {
 	next := &State{
-		subjects: clone(s.subjects), ids: clone(s.ids), guids: clone(s.guids), highestIDs: clone(s.highestIDs), contexts: clone(s.contexts),
-		configs: clone(s.configs), modes: clone(s.modes), keyEncodings: clone(s.keyEncodings), size: s.size,
+		subjects:     clone(s.subjects),
+		ids:          clone(s.ids),
+		guids:        clone(s.guids),
+		highestIDs:   clone(s.highestIDs),
+		contexts:     clone(s.contexts),
+		configs:      clone(s.configs),
+		modes:        clone(s.modes),
+		keyEncodings: clone(s.keyEncodings),
+		size:         s.size,
 	}
 	for _, r := range records {
 		if err := next.replay(r); err != nil {
@@ -208,7 +215,9 @@ func (v *Version) asDeleted() *Version {
 }
 
 func search(versions []*Version, number int32) (int, bool) {
-	return slices.BinarySearchFunc(versions, number, func(v *Version, number int32) int { return cmp.Compare(v.Version, number) })
+	return slices.BinarySearchFunc(versions, number, func(v *Version, number int32) int {
+		return cmp.Compare(v.Version, number)
+	})
 }
 
 func (s *State) at(k key) *Version {

@@ -48,7 +48,9 @@ func (t *topic) compacted() *State {
 }
 
 func describe(s *State) string {
-	return string(marshal([]any{s.subjects, s.highestIDs, s.configs, s.modes, s.contexts, s.size, len(s.ids), len(s.guids)}))
+	return string(marshal([]any{
+		s.subjects, s.highestIDs, s.configs, s.modes, s.contexts, s.size, len(s.ids), len(s.guids),
+	}))
 }
 
 func fixed(size int) Proposal {
@@ -60,12 +62,25 @@ func legacyTopic() *topic {
 	t := &topic{State: new(State)}
 	for _, r := range [][2]string{
 		{`{"keytype":"NOOP","magic":0}`},
-		{`{"subject":"a","version":1,"magic":0,"keytype":"SCHEMA"}`, `{"subject":"a","version":1,"id":21,"schema":"{\"type\": \"string\"}"}`},
-		{`{"keytype":"SCHEMA","subject":"a","version":1,"magic":0}`, `{"subject":"a","version":1,"id":21,"schema":"{\"type\": \"string\"}","deleted":false}`},
+		{
+			`{"subject":"a","version":1,"magic":0,"keytype":"SCHEMA"}`,
+			`{"subject":"a","version":1,"id":21,"schema":"{\"type\": \"string\"}"}`,
+		},
+		{
+			`{"keytype":"SCHEMA","subject":"a","version":1,"magic":0}`,
+			`{"subject":"a","version":1,"id":21,"schema":"{\"type\": \"string\"}","deleted":false}`,
+		},
 		{`{"keytype":"CONFIG","subject":null,"magic":0}`, `{"compatibilityLevel":"FULL"}`},
-		{`{"keytype":"SCHEMA","subject":"b","version":1,"magic":0}`, `{"subject":"b","version":1,"id":22,"schema":"\"int\""}`},
-		{`{"keytype":"SCHEMA","subject":"b","version":1,"magic":1}`}, // This tombstone uses a different key encoding, so compaction would restore the value.
-		{`{"keytype":"SCHEMA","subject":"c","version":1,"magic":1}`, `{"subject":"c","version":1,"id":3,"schemaType":"AVRO","schema":"\"long\"","deleted":true,"ts":1}`},
+		{
+			`{"keytype":"SCHEMA","subject":"b","version":1,"magic":0}`,
+			`{"subject":"b","version":1,"id":22,"schema":"\"int\""}`,
+		},
+		// This tombstone uses a different key encoding, so compaction would restore the value.
+		{`{"keytype":"SCHEMA","subject":"b","version":1,"magic":1}`},
+		{
+			`{"keytype":"SCHEMA","subject":"c","version":1,"magic":1}`,
+			`{"subject":"c","version":1,"id":3,"schemaType":"AVRO","schema":"\"long\"","deleted":true,"ts":1}`,
+		},
 		{`{"keytype":"CLEAR_SUBJECT","subject":"c","magic":0}`, `{"subject":"c"}`},
 		{`{"keytype":"ASSOC","tenant":"default","subject":"a","magic":0}`, `{}`},
 		{`no JSON`, `at all`},
@@ -79,7 +94,8 @@ func TestWritesToLegacyTopicStayConfluentCompatible(t *testing.T) {
 	log := legacyTopic()
 	before := len(log.records)
 	for _, decide := range []func(*View) error{
-		func(v *View) error { return errorOf(v.Register("a", Proposal{Content: Content{Schema: `"string"`}})) }, // The subject already has this schema.
+		// The subject already has this schema.
+		func(v *View) error { return errorOf(v.Register("a", Proposal{Content: Content{Schema: `"string"`}})) },
 		func(v *View) error {
 			return errorOf(v.Register(":.x:é<", Proposal{Content: Content{Type: "JSON", Schema: "{ }"}}))
 		},
@@ -120,7 +136,8 @@ func TestCompactionPreservesStateAndIDsAreNotReused(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		log := legacyTopic()
 		texts := map[contextID]string{}
-		log.do(func(v *View) error { return v.SetMode("", ReadWrite) }) // The first write removes the orphaned key encodings.
+		// The first write removes the orphaned key encodings.
+		log.do(func(v *View) error { return v.SetMode("", ReadWrite) })
 		for step := range 60 {
 			subject, number := []Subject{"a", "b", ":.x:a"}[r.IntN(3)], 1+r.Int32N(3)
 			old, was := log.State, describe(log.State)
@@ -143,7 +160,8 @@ func TestCompactionPreservesStateAndIDsAreNotReused(t *testing.T) {
 				}
 				id := contextID{subject.Context(), version.ID}
 				if text, used := texts[id]; used && text != version.Schema {
-					t.Fatalf("seed %d, step %d: ID %v was assigned to both %s and %s", seed, step, id, text, version.Schema)
+					t.Fatalf("seed %d, step %d: ID %v was assigned to both %s and %s",
+						seed, step, id, text, version.Schema)
 				}
 				texts[id] = version.Schema
 				return nil
@@ -161,7 +179,12 @@ func TestCompactionPreservesStateAndIDsAreNotReused(t *testing.T) {
 
 func TestSubjectMapsToTopicName(t *testing.T) {
 	for subject, want := range map[Subject]string{
-		"orders-value": "orders", ":.x:a-b-key": "a-b", "orders-shop.Order": "orders", "shop.Order": "shop.Order", "my-file.proto": "my-file.proto", "-key": "-key",
+		"orders-value":      "orders",
+		":.x:a-b-key":       "a-b",
+		"orders-shop.Order": "orders",
+		"shop.Order":        "shop.Order",
+		"my-file.proto":     "my-file.proto",
+		"-key":              "-key",
 	} {
 		if got := subject.Topic(); got != want {
 			t.Errorf("subject %s: got topic %s, want %s", subject, got, want)

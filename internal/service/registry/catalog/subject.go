@@ -81,9 +81,14 @@ func (s Subject) scopes() []Subject { return []Subject{s, Subject("").InContext(
 
 func (s Subject) check() error {
 	name := s.Name()
-	if len(s) > maxSubject || strings.ContainsFunc(string(s), func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }) ||
-		s.Context() == AnyContext || name == "__GLOBAL" || name == "__EMPTY" || name == "*" || name != "" && s.Context() == global.Context() {
-		return Errorf(InvalidSubject, "The subject %.80q is not valid: use up to %d bytes without control characters, and avoid the reserved names *, __GLOBAL and __EMPTY", s, maxSubject)
+	if len(s) > maxSubject ||
+		strings.ContainsFunc(string(s), func(r rune) bool {
+			return unicode.IsControl(r) || r == unicode.ReplacementChar
+		}) ||
+		s.Context() == AnyContext || name == "__GLOBAL" || name == "__EMPTY" || name == "*" ||
+		name != "" && s.Context() == global.Context() {
+		return Errorf(InvalidSubject, "The subject %.80q is not valid: use up to %d bytes without control "+
+			"characters, and avoid the reserved names *, __GLOBAL and __EMPTY", s, maxSubject)
 	}
 	return nil
 }

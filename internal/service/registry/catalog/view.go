@@ -78,7 +78,8 @@ func (v *View) purge(version *Version) {
 // necessary.
 func (v *View) admit(subject Subject) error {
 	if v.size+(len(v.configs)+len(v.modes)+len(v.contexts))*(entrySize+maxSubject) > maxStateSize {
-		return Errorf(TooLarge, "The registry has reached its size limit of %d MiB: delete subjects permanently", maxStateSize>>20)
+		return Errorf(TooLarge, "The registry has reached its size limit of %d MiB: delete subjects permanently",
+			maxStateSize>>20)
 	}
 	if context := subject.Context(); context != DefaultContext && subject != global && !v.contexts[context] {
 		v.put(key{Type: contextKey, Context: context}, value{Tenant: "default", Context: context})
@@ -94,7 +95,9 @@ func (v *View) Schema(version *Version) (*schema.Schema, error) {
 	}
 	s, err := v.Parse(schema.Source{Type: version.Type, Text: version.Schema, Imports: imports, Lax: true})
 	if err != nil {
-		return nil, Errorf(InvalidSchema, "Version %d of %s cannot be parsed, so delete it or set the compatibility to NONE: %v", version.Version, version.Subject, err)
+		return nil, Errorf(InvalidSchema,
+			"Version %d of %s cannot be parsed, so delete it or set the compatibility to NONE: %v",
+			version.Version, version.Subject, err)
 	}
 	return s, nil
 }
@@ -130,7 +133,8 @@ func (v *View) resolveImports(subject Subject, references []Reference) (imports 
 func (v *View) resolveReference(from Subject, r Reference, f Filter) (*Version, error) {
 	target, err := v.Version(r.Subject.InContext(from.Context()), r.Version, f)
 	if err != nil || r.Name == "" {
-		return nil, Errorf(InvalidSchema, "Invalid schema: the reference %.200q points to version %d of %.200q, which does not exist: register that schema first", r.Name, r.Version, r.Subject)
+		return nil, Errorf(InvalidSchema, "Invalid schema: the reference %.200q points to version %d of %.200q, "+
+			"which does not exist: register that schema first", r.Name, r.Version, r.Subject)
 	}
 	return target, nil
 }

@@ -14,9 +14,9 @@ const maxTypeNameSize = 500
 // IsTypeName reports whether a generated Avro or Protobuf schema can use name as the full name of a type.
 func IsTypeName(name string) bool { return len(name) <= maxTypeNameSize && IsFullName(name) }
 
-// CheckGenerable returns an error if t does not pass row.Type.Check, or if its texts alone exceed schema.MaxSize. A type
-// shares the texts of a named type between all uses, but a generated schema repeats them. Without this check, a schema
-// of a few kilobytes could become gigabytes in another format.
+// CheckGenerable returns an error if t does not pass row.Type.Check, or if its texts alone exceed schema.MaxSize. A
+// type shares the texts of a named type between all uses, but a generated schema repeats them. Without this check, a
+// schema of a few kilobytes could become gigabytes in another format.
 func CheckGenerable(t *row.Type, withDefaults bool) error {
 	if err := t.Check(); err != nil {
 		return err
