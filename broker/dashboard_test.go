@@ -98,7 +98,9 @@ func seriesOf(s *scrape) map[string]map[string]bool {
 		if family.GetType() == dto.MetricType_HISTOGRAM || family.GetType() == dto.MetricType_SUMMARY {
 			bucket := maps.Clone(labels)
 			bucket["le"] = true
-			known[name+"_bucket"], known[name+"_sum"], known[name+"_count"] = bucket, labels, labels
+			known[name+"_bucket"] = bucket
+			known[name+"_sum"] = labels
+			known[name+"_count"] = labels
 			continue
 		}
 		known[name] = labels

@@ -101,12 +101,19 @@ func headerOf(b *batch) *Batch {
 		return e
 	}
 	v2 := b.v2()
-	e.LastOffset, e.Count, e.PartitionLeaderEpoch = int64(v2.LastOffset()), v2.Count(), int32(v2.LeaderEpoch())
-	e.ProducerID, e.ProducerEpoch, e.BaseSequence, e.LastSequence = int64(v2.ProducerID()), int16(v2.ProducerEpoch()),
-		v2.BaseSequence(), v2.LastSequence()
-	e.IsTransactional, e.IsControl, e.Compression = v2.IsTransactional(), v2.IsControl(), v2.Codec().String()
-	e.TimestampType, e.BaseTimestamp, e.MaxTimestamp = v2.TimestampType().String(), v2.BaseTimestamp(),
-		v2.MaxTimestamp()
+	e.LastOffset = int64(v2.LastOffset())
+	e.Count = v2.Count()
+	e.PartitionLeaderEpoch = int32(v2.LeaderEpoch())
+	e.ProducerID = int64(v2.ProducerID())
+	e.ProducerEpoch = int16(v2.ProducerEpoch())
+	e.BaseSequence = v2.BaseSequence()
+	e.LastSequence = v2.LastSequence()
+	e.IsTransactional = v2.IsTransactional()
+	e.IsControl = v2.IsControl()
+	e.Compression = v2.Codec().String()
+	e.TimestampType = v2.TimestampType().String()
+	e.BaseTimestamp = v2.BaseTimestamp()
+	e.MaxTimestamp = v2.MaxTimestamp()
 	if horizon, ok := v2.DeleteHorizon(); ok {
 		e.DeleteHorizonMs = &horizon
 	}

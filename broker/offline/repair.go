@@ -414,7 +414,9 @@ func (s *segmentRepairer) closeOffsetGap(offset kafka.Offset) bool {
 }
 
 func (s *segmentRepairer) advancePast(b record.Batch, end int64) {
-	s.next, s.end, s.epoch = b.NextOffset(), end, b.LeaderEpoch()
+	s.next = b.NextOffset()
+	s.end = end
+	s.epoch = b.LeaderEpoch()
 }
 
 // Apply executes the repair. The node must be stopped. Apply keeps a copy of each segment that it rewrites, and of each

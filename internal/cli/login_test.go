@@ -13,7 +13,10 @@ func TestLoginScripts(t *testing.T) {
 	t.Parallel()
 	clitest.Run(t,
 		clitest.Params{Dir: "testdata/login", Software: clitest.Moldau, Cluster: func(t *testing.T) clitest.Cluster {
-			const listener, module = "listener.name.sasl_plaintext.", ".sasl.jaas.config=org.apache.kafka.common.security."
+			const (
+				listener = "listener.name.sasl_plaintext."
+				module   = ".sasl.jaas.config=org.apache.kafka.common.security."
+			)
 			node, err := broker.Start(t.Context(), broker.Config{Overrides: []string{
 				"log.dirs=" + t.TempDir(), "listeners=PLAINTEXT://localhost:0,SASL_PLAINTEXT://localhost:0",
 				"moldau.http.listener=",

@@ -289,8 +289,10 @@ func (d *groupDescriber) describeStreams(ctx context.Context, names []string) er
 		}
 		for _, result := range resp.(*kmsg.StreamsGroupDescribeResponse).Groups {
 			g := d.groupToFill(result.Group, coordinator, kerr.ErrorForCode(result.ErrorCode))
-			g.State, g.Assignor, g.GroupEpoch, g.AssignmentEpoch = result.State, *cmp.Or(result.AssignorName, new("")),
-				result.Epoch, result.AssignmentEpoch
+			g.State = result.State
+			g.Assignor = *cmp.Or(result.AssignorName, new(""))
+			g.GroupEpoch = result.Epoch
+			g.AssignmentEpoch = result.AssignmentEpoch
 			for _, m := range result.Members {
 				tasks := &Tasks{
 					tasksOf(m.Assignment.ActiveTasks), tasksOf(m.Assignment.StandbyTasks),

@@ -104,7 +104,8 @@ func merge(resources []*otlp.ResourceMetrics) (merged []*otlp.ResourceMetrics) {
 // setAttributes adds the client's identity to each resource, replacing any such attributes that the client supplied.
 func (f *Forwarder) setAttributes(data *otlp.MetricsData, c *Client) {
 	own := c.attributes()
-	own["node_id"], own["cluster_id"] = fmt.Sprint(f.receiver.NodeID), f.receiver.ClusterID
+	own["node_id"] = fmt.Sprint(f.receiver.NodeID)
+	own["cluster_id"] = f.receiver.ClusterID
 	// Prometheus identifies resources by these two attributes only.
 	own["service.name"], own["service.instance.id"] = c.ID, c.InstanceID.String()
 	var added []*common.KeyValue

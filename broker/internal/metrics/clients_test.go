@@ -34,7 +34,9 @@ func FuzzPushedMetricsCanBeScraped(f *testing.F) {
 	if err := prototext.Unmarshal([]byte(`resource_metrics {
 		resource { attributes { key: "a-b" value { int_value: 1 } } }
 		scope_metrics {
-			metrics { name: "x.y" gauge { data_points { as_double: nan attributes { key: "a.b" value { string_value: "\"\n\\" } } } data_points {} } }
+			metrics { name: "x.y" gauge {
+				data_points { as_double: nan attributes { key: "a.b" value { string_value: "\"\n\\" } } }
+				data_points {} } }
 			metrics { name: "x-y" sum { is_monotonic: true aggregation_temporality: 2 data_points { as_int: 3 } } }
 			metrics { name: "é\n" gauge { data_points { attributes { key: "__name__" value { bool_value: true } } } } }
 			metrics { name: "h" histogram { data_points { count: 1 } } }

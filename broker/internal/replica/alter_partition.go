@@ -125,7 +125,8 @@ func (r *Replica) isPending(change *partition.ISRChange) bool {
 func (m *Manager) newAlterPartitionRequest(changes map[*Replica]*partition.ISRChange) *kmsg.AlterPartitionRequest {
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.Version = req.MaxVersion()
-	req.BrokerID, req.BrokerEpoch = int32(m.options.NodeID), int64(m.options.BrokerEpoch())
+	req.BrokerID = int32(m.options.NodeID)
+	req.BrokerEpoch = int64(m.options.BrokerEpoch())
 	topics := map[kafka.UUID]int{}
 	for r, change := range changes {
 		i, ok := topics[r.topicID]

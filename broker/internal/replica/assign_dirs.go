@@ -185,7 +185,8 @@ func (m *Manager) newAssignRequest(replicas []*Replica) *kmsg.AssignReplicasToDi
 		dir.Topics = append(dir.Topics, topic)
 	}
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
-	req.BrokerID, req.BrokerEpoch = int32(m.options.NodeID), int64(m.options.BrokerEpoch())
+	req.BrokerID = int32(m.options.NodeID)
+	req.BrokerEpoch = int64(m.options.BrokerEpoch())
 	for _, dir := range byDir {
 		req.Directories = append(req.Directories, *dir)
 	}

@@ -423,7 +423,9 @@ func (s *clusterSim) checkBatches(records []byte) {
 				s.fatalf("the batch at offset %d differs from the acknowledged batch", at.offset)
 			}
 		}
-		at.offset, epoch, records = b.NextOffset(), b.LeaderEpoch(), records[b.Size():]
+		at.offset = b.NextOffset()
+		epoch = b.LeaderEpoch()
+		records = records[b.Size():]
 	}
 	for p := range s.batches {
 		if p.topicID == at.topicID && p.offset >= start {

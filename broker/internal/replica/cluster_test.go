@@ -428,7 +428,9 @@ func (b *broker) register() bool {
 	}
 	req.IncarnationID, req.LogDirs = kafka.NewUUID(), [][16]byte{meta.DirectoryID}
 	l := kmsg.NewBrokerRegistrationRequestListener()
-	l.Name, l.Host, l.Port = "PLAINTEXT", b.host.Name(), 9092
+	l.Name = "PLAINTEXT"
+	l.Host = b.host.Name()
+	l.Port = 9092
 	req.Listeners = append(req.Listeners, l)
 	for _, f := range metadata.SupportedFeatures() {
 		rf := kmsg.NewBrokerRegistrationRequestFeature()

@@ -237,7 +237,9 @@ func (f *Fetch) shouldRespond(w *FetchPartition, status partitionStatus, bytesBe
 // goroutine that ended the wait or on the caller's goroutine.
 func (m *Manager) AwaitFetch(f *Fetch) {
 	if f.operation.TryComplete == nil {
-		f.operation.TryComplete, f.operation.OnExpire, f.operation.Freed = f.tryComplete, f.expire, f.Freed
+		f.operation.TryComplete = f.tryComplete
+		f.operation.OnExpire = f.expire
+		f.operation.Freed = f.Freed
 	}
 	f.operation.Deadline = m.now().Add(f.MaxWait)
 	f.watched = f.watched[:0]

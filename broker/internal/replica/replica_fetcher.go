@@ -142,7 +142,8 @@ func (f *replicaFetcher) newFetchRequest(next *fetcher.Request, maxWait time.Dur
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = req.MaxVersion()
 	req.ReplicaID = int32(m.options.NodeID) // Fetch versions before 15 carry the replica ID in this top-level field.
-	req.ReplicaState.ID, req.ReplicaState.Epoch = int32(m.options.NodeID), int64(m.options.BrokerEpoch())
+	req.ReplicaState.ID = int32(m.options.NodeID)
+	req.ReplicaState.Epoch = int64(m.options.BrokerEpoch())
 	req.MaxWaitMillis = int32(maxWait.Milliseconds())
 	req.MinBytes = int32(m.options.Fetch.MinBytes)
 	req.MaxBytes = int32(m.options.Fetch.MaxBytes)

@@ -96,7 +96,9 @@ func (s *Service) apply(req *Request, n RequestPartition, r *ackResult) error {
 	p.activity.Accepted += tally[sharepartition.Accept]
 	p.activity.Released += tally[sharepartition.Release]
 	p.activity.Rejected += tally[sharepartition.Reject]
-	r.p, r.core, r.version = p, p.core, p.core.Version()
+	r.p = p
+	r.core = p.core
+	r.version = p.core.Version()
 	p.wakeWaiterLocked()
 	return nil
 }

@@ -90,7 +90,8 @@ func NewService(opts Options) *Service {
 		return s.clients[len(s.clients)-1]
 	}
 	s.coordinator = newCoordinator(&s.opts, &s.Stats)
-	s.persister, s.producer = newPersister(&s.opts, s.coordinator, connect), connect("ShareGroupDLQ")
+	s.persister = newPersister(&s.opts, s.coordinator, connect)
+	s.producer = connect("ShareGroupDLQ")
 	return s
 }
 

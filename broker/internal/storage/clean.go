@@ -145,7 +145,8 @@ func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
 func (c *cleaning) beginPass() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.startTruncations, c.minLagMs = c.truncations.Load()&^1, c.Config().MinCompactionLagMs
+	c.startTruncations = c.truncations.Load() &^ 1
+	c.minLagMs = c.Config().MinCompactionLagMs
 	if err := c.checkAborted(); err != nil {
 		return err
 	}
@@ -224,7 +225,9 @@ func (c *cleaning) run() error {
 	if err := c.checkAborted(); err != nil {
 		return err
 	}
-	c.stats.End, c.stats.Keyless, c.stats.BufferUsed = c.pass.End(), c.pass.NumKeyless(), c.pass.BufferUsed()
+	c.stats.End = c.pass.End()
+	c.stats.Keyless = c.pass.NumKeyless()
+	c.stats.BufferUsed = c.pass.BufferUsed()
 	c.cleaned.Store(int64(c.stats.End))
 	c.dir.cleanedChanged.Store(true)
 	c.dir.wakeUp()

@@ -89,7 +89,10 @@ func (fx *compactionFixture) put(id kafka.ProducerID, keys string) {
 	o := record.NewOptions(0)
 	o.Codec = fx.codec
 	if id > 0 {
-		o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = id, 0, int32(fx.l.LogEndOffset()), id >= 2
+		o.ProducerID = id
+		o.ProducerEpoch = 0
+		o.BaseSequence = int32(fx.l.LogEndOffset())
+		o.Transactional = id >= 2
 	}
 	b := record.NewBuilder(o)
 	for i, key := range []byte(keys) {

@@ -135,7 +135,9 @@ func (p *retryingClient) flush(l *Log) {
 // truncate truncates the model to keep batches and retries the given truncation of the log.
 func (p *retryingClient) truncate(keep int, truncate func() error) {
 	p.h.mu.Lock()
-	p.h.before, p.h.now, p.h.synced = p.h.now, slices.Clone(p.h.now[:keep]), 0
+	p.h.before = p.h.now
+	p.h.now = slices.Clone(p.h.now[:keep])
+	p.h.synced = 0
 	if keep > 0 {
 		p.h.synced = p.h.now[keep-1].NextOffset()
 	}

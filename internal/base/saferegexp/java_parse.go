@@ -317,7 +317,9 @@ func (p *javaParser) parseGroup() *node {
 		n.op, p.backtrackReason = opAtomic, "an atomic group"
 	case p.consume("?<"), p.consume("?P<"):
 		p.groups++
-		n.op, n.group, n.text = opCapture, p.groups, p.readUntil(">")
+		n.op = opCapture
+		n.group = p.groups
+		n.text = p.readUntil(">")
 		isInvalid := func(r rune) bool { return r > unicode.MaxASCII || !atWordBoundary("", string(r)) }
 		if n.text == "" || strings.ContainsFunc(n.text, isInvalid) || p.groupNamed[n.text] != 0 {
 			p.failInvalid("invalid or duplicate group name")

@@ -71,13 +71,16 @@ func clientProperties() []Property {
 }
 
 // javaNames are properties of Java clients that most commands do not use. They are never taken for a misspelling.
-const javaNames = `acks allow.auto.create.topics application.id auto.commit.interval.ms auto.offset.reset batch.size buffer.memory check.crcs
-	client.dns.lookup compression.type delivery.timeout.ms enable.auto.commit enable.idempotence enable.metrics.push exclude.internal.topics
-	fetch.max.bytes fetch.max.wait.ms fetch.min.bytes group.id group.instance.id group.protocol heartbeat.interval.ms isolation.level
-	key.deserializer key.serializer linger.ms max.block.ms max.in.flight.requests.per.connection max.partition.fetch.bytes max.poll.interval.ms
-	max.poll.records max.request.size metadata.max.age.ms metadata.max.idle.ms metadata.recovery.strategy metric.reporters
-	partition.assignment.strategy receive.buffer.bytes reconnect.backoff.max.ms reconnect.backoff.ms retries retry.backoff.max.ms retry.backoff.ms
-	send.buffer.bytes session.timeout.ms socket.connection.setup.timeout.max.ms transaction.timeout.ms value.deserializer value.serializer`
+const javaNames = `
+acks allow.auto.create.topics application.id auto.commit.interval.ms auto.offset.reset batch.size buffer.memory
+check.crcs client.dns.lookup compression.type delivery.timeout.ms enable.auto.commit enable.idempotence
+enable.metrics.push exclude.internal.topics fetch.max.bytes fetch.max.wait.ms fetch.min.bytes group.id
+group.instance.id group.protocol heartbeat.interval.ms isolation.level key.deserializer key.serializer linger.ms
+max.block.ms max.in.flight.requests.per.connection max.partition.fetch.bytes max.poll.interval.ms max.poll.records
+max.request.size metadata.max.age.ms metadata.max.idle.ms metadata.recovery.strategy metric.reporters
+partition.assignment.strategy receive.buffer.bytes reconnect.backoff.max.ms reconnect.backoff.ms retries
+retry.backoff.max.ms retry.backoff.ms send.buffer.bytes session.timeout.ms socket.connection.setup.timeout.max.ms
+transaction.timeout.ms value.deserializer value.serializer`
 
 func millisSetter(field func(*settings) *time.Duration) func(*settings, string) error {
 	return func(s *settings, value string) error {

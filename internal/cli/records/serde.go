@@ -46,8 +46,8 @@ func (s *schemas) decode(r *kgo.Record, p *part) error {
 		return errors.New(d.Problem)
 	}
 	// Remove the schema ID, whether it was a prefix or a header, because it does not describe the decoded bytes.
-	*p.field(r), r.Headers = d.Bytes,
-		slices.DeleteFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == header })
+	*p.field(r) = d.Bytes
+	r.Headers = slices.DeleteFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == header })
 	return nil
 }
 

@@ -215,7 +215,9 @@ func addAssigned(rows []GroupPartition, g *client.Group) []GroupPartition {
 				}
 				rows[at].Members = append(rows[at].Members, m)
 				if rows[at].MemberID == nil {
-					rows[at].MemberID, rows[at].ClientID, rows[at].Host = &m.MemberID, &m.ClientID, &m.Host
+					rows[at].MemberID = &m.MemberID
+					rows[at].ClientID = &m.ClientID
+					rows[at].Host = &m.Host
 				}
 			}
 		}

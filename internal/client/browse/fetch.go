@@ -167,7 +167,8 @@ func (r *Reader) scanAll(a fetchResult, failures map[*partition]error) error {
 	requested := make(map[name]*partition, 2*len(a.offsets))
 	for p, offset := range a.offsets {
 		if p.next == offset { // Ignore the data of a partition whose position has changed since the request was sent.
-			requested[name{topic: p.id.Topic, partition: p.id.Partition}], requested[name{topicID: p.topicID, partition: p.id.Partition}] = p, p
+			requested[name{topic: p.id.Topic, partition: p.id.Partition}] = p
+			requested[name{topicID: p.topicID, partition: p.id.Partition}] = p
 		}
 	}
 	s, fetched := scan{Reader: r, maxDecompressed: normalSize}, 0

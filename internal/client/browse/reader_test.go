@@ -45,7 +45,8 @@ func produce(t *testing.T, by *kgo.Client, records ...*kgo.Record) {
 // read runs a query on topic "t". It returns the values without their padding, and the closed reader.
 func read(t *testing.T, c *Conn, q Query) (values []string, r *Reader) {
 	t.Helper()
-	q.Topic, q.Render = "t", func(r *kgo.Record) ([]byte, error) { return slices.Clone(r.Value), nil }
+	q.Topic = "t"
+	q.Render = func(r *kgo.Record) ([]byte, error) { return slices.Clone(r.Value), nil }
 	r, err := c.Open(t.Context(), q)
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +87,9 @@ func TestPagesAreMergedByTimeWithoutGapsOrDuplicates(t *testing.T) {
 		var got []string
 		for q, remaining := (Query{Limit: limit}), int64(1); remaining > 0; {
 			page, r := read(t, c, q)
-			got, q.Cursor, remaining = append(got, page...), r.Cursor(), r.Remaining()
+			got = append(got, page...)
+			q.Cursor = r.Cursor()
+			remaining = r.Remaining()
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("page size %d: got %d records, want all records in order", limit, len(got))

@@ -50,9 +50,10 @@ func newBatch(recordSize, batchSize int, codec Codec) batch {
 }
 
 // words is the vocabulary for generated record values.
-var words = strings.Fields(`order payment customer shipped pending amount currency created updated address street city
-country product quantity price discount total invoice status warehouse carrier tracking express returned refunded email phone
-session device browser referrer campaign region latency retry success failure timeout sensor temperature humidity pressure`)
+var words = strings.Fields(`
+order payment customer shipped pending amount currency created updated address street city country product quantity
+price discount total invoice status warehouse carrier tracking express returned refunded email phone session device
+browser referrer campaign region latency retry success failure timeout sensor temperature humidity pressure`)
 
 // newValue returns size bytes of random words and numbers. Like typical real records, the data compresses to between a
 // third and a half of its size.

@@ -30,7 +30,8 @@ func (l *loader) adaptToJoin() {
 	l.joins = true
 	defaults := map[string]string{"process.roles": "broker", "listeners": "PLAINTEXT://:9092"}
 	if allLoopback { // The first node on this machine already uses the default ports.
-		defaults["listeners"], defaults["moldau.http.listener"] = "PLAINTEXT://localhost:0", "localhost:0"
+		defaults["listeners"] = "PLAINTEXT://localhost:0"
+		defaults["moldau.http.listener"] = "localhost:0"
 	}
 	if controller {
 		delete(defaults, "process.roles")

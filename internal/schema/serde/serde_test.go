@@ -39,10 +39,13 @@ var samples = []struct {
 }{
 	{
 		Avro,
-		`{"type":"record","name":"a.R","fields":[{"name":"id","type":"long"},{"name":"b","type":"bytes"},{"name":"f","type":{"type":"fixed","name":"b.F","size":1}},
-		{"name":"e","type":{"type":"enum","name":"E","symbols":["X","Y"]}},{"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}},
+		`{"type":"record","name":"a.R","fields":[{"name":"id","type":"long"},{"name":"b","type":"bytes"},
+		{"name":"f","type":{"type":"fixed","name":"b.F","size":1}},
+		{"name":"e","type":{"type":"enum","name":"E","symbols":["X","Y"]}},
+		{"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}},
 		{"name":"d","type":{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}},
-		{"name":"all","type":{"type":"array","items":["null","boolean","int","long","float","double","string","E","b.F","R",{"type":"map","values":"int"}]}}]}`,
+		{"name":"all","type":{"type":"array","items":["null","boolean","int","long","float","double","string",
+		"E","b.F","R",{"type":"map","values":"int"}]}}]}`,
 		`{"id":9007199254740993,"b":"ÿ\u0000","f":"a","e":"Y","at":5,"d":"\u0001","all":[null,{"boolean":true},` +
 			`{"long":1},{"float":0.1},{"double":"NaN"},{"string":"<é\""},{"a.E":"X"},{"b.F":"b"},{"map":{"k":-1}}]}`,
 		`{"id":1}`,

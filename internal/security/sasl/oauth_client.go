@@ -193,7 +193,9 @@ func assertionClaims(a config.Assertion, template claims) claims {
 	now := time.Now()
 	maps.DeleteFunc(c, func(_ string, value any) bool { return value == "" })
 	maps.Copy(c, template)
-	c["iat"], c["nbf"], c["exp"] = now.Unix(), now.Add(-a.NotBefore).Unix(), now.Add(a.Lifetime).Unix()
+	c["iat"] = now.Unix()
+	c["nbf"] = now.Add(-a.NotBefore).Unix()
+	c["exp"] = now.Add(a.Lifetime).Unix()
 	if a.HasID {
 		c["jti"] = rand.Text()
 	}

@@ -115,7 +115,8 @@ func (v *view) addRates(previous *view) {
 	point := [3]float64{float64(v.began.UnixMilli())}
 	for _, t := range v.topics {
 		if old := find(previous.topics, t.Topic); old != nil && old.Written >= 0 && t.Written >= old.Written {
-			t.In, t.Out = smooth(old.In, t.Written-old.Written), smooth(old.Out, committed[t.Topic])
+			t.In = smooth(old.In, t.Written-old.Written)
+			t.Out = smooth(old.Out, committed[t.Topic])
 		}
 		if !t.Internal {
 			point[1], point[2] = point[1]+orZero(t.In), point[2]+orZero(t.Out)

@@ -267,7 +267,10 @@ func TestSubjectsUseACLsOfTheirTopic(t *testing.T) {
 func TestSchemaIDsAreCheckedAtProduce(t *testing.T) {
 	nodes := start(t, 2)
 	client := connect(t, nodes[0])
-	const values, strategy = "confluent.value.schema.validation=true", "confluent.value.subject.name.strategy=io.confluent.kafka.serializers.subject."
+	const (
+		values   = "confluent.value.schema.validation=true"
+		strategy = "confluent.value.subject.name.strategy=io.confluent.kafka.serializers.subject."
+	)
 	ids := map[string][16]byte{}
 	for name, settings := range map[string][]string{
 		"orders":  {values},

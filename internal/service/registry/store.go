@@ -166,7 +166,8 @@ func (s *store) readToEnd(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.State, r.position = new(catalog.State), position{end: start, lastEpoch: kafka.NoLeaderEpoch}
+		r.State = new(catalog.State)
+		r.position = position{end: start, lastEpoch: kafka.NoLeaderEpoch}
 	}
 	end, err := r.listOffset(ctx, latest)
 	if err != nil {

@@ -162,8 +162,9 @@ func (p *producer) deliver(entries []json.RawMessage) []object {
 	}
 	for i, err := range p.send(records) {
 		if r, report := records[i], reports[indexes[i]]; err == nil {
-			report["partition_id"], report["offset"], report["timestamp"] = r.Partition, r.Offset,
-				formatTime(r.Timestamp)
+			report["partition_id"] = r.Partition
+			report["offset"] = r.Offset
+			report["timestamp"] = formatTime(r.Timestamp)
 		} else {
 			reports[indexes[i]] = errorReport(err)
 		}
@@ -193,8 +194,9 @@ func (p *producer) encodePart(name string, part *v3Part, asText bool, report obj
 	details := object{"type": e.kind, "size": len(b)}
 	report[name] = details
 	if e.schema != nil {
-		details["subject"], details["schema_id"], details["schema_version"] = e.version.Subject, e.version.ID,
-			e.version.Version
+		details["subject"] = e.version.Subject
+		details["schema_id"] = e.version.ID
+		details["schema_version"] = e.version.Version
 	}
 	return b, err
 }

@@ -43,7 +43,9 @@ func (c *call) resource(kind string, p resourcePath, fields object) object {
 			name += fmt.Sprint("=", pair[1])
 		}
 	}
-	fields["kind"], fields["cluster_id"], fields["metadata"] = kind, c.clusterID, object{
+	fields["kind"] = kind
+	fields["cluster_id"] = c.clusterID
+	fields["metadata"] = object{
 		"self":          c.url(p),
 		"resource_name": name,
 	}

@@ -23,8 +23,9 @@ func (c *call) topics() (found []object, err error) {
 	for _, t := range topics {
 		if len(t.Partitions) > 0 && (!t.IsInternal || c.r.PathValue("topic") != "") {
 			topic := c.topic(*t.Topic, len(t.Partitions), len(t.Partitions[0].Replicas))
-			topic["is_internal"], topic["authorized_operations"] = t.IsInternal,
-				mapSlice(kadm.DecodeACLOperations(t.AuthorizedOperations), kmsg.ACLOperation.String)
+			topic["is_internal"] = t.IsInternal
+			topic["authorized_operations"] = mapSlice(kadm.DecodeACLOperations(t.AuthorizedOperations),
+				kmsg.ACLOperation.String)
 			found = append(found, topic)
 		}
 	}

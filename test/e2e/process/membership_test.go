@@ -190,7 +190,8 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	controllers[0].Kill()
 	controllers[3] = o.start(dirs[3], flags(3))
 	o.addresses[4] = o.addresses[size]
-	controllers[4], lagging = o.start(dirs[4], flags(4)), o.start(laggingDir, common)
+	controllers[4] = o.start(dirs[4], flags(4))
+	lagging = o.start(laggingDir, common)
 	o.awaitOutput(lagging, "quorum describe", o.addresses[size])
 	for _, p := range []*moldau.Process{controllers[3], controllers[4], lagging} {
 		o.eventually(func() error {

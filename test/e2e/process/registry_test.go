@@ -121,7 +121,9 @@ func (r *registrars) record(v schemaVersion) {
 		r.t.Errorf("%+v conflicts with earlier results: "+
 			"the ID had the schema %s, the schema had the ID %d, and the version had the ID %d", v, schema, id, other)
 	}
-	r.schemas[v.ID], r.ids[v.Schema], r.versions[v.path()] = v.Schema, v.ID, v.ID
+	r.schemas[v.ID] = v.Schema
+	r.ids[v.Schema] = v.ID
+	r.versions[v.path()] = v.ID
 	r.acknowledged++
 }
 

@@ -118,8 +118,8 @@ func newWalkthrough(t *testing.T, quorum string) *walkthrough {
 			pairs = append(pairs, fixedQuorum, quorum, fmt.Sprint(i+1, "@"), "")
 		}
 	}
-	w.localize, w.exports = strings.NewReplacer(pairs...),
-		"export MOLDAU_BROKERS="+strings.Join(w.addressesFor(9092), ",")+"\n"
+	w.localize = strings.NewReplacer(pairs...)
+	w.exports = "export MOLDAU_BROKERS=" + strings.Join(w.addressesFor(9092), ",") + "\n"
 	return w
 }
 

@@ -21,7 +21,9 @@ type result struct {
 
 // recordLoad copies the statistics of a verified load into the result.
 func (r *result) recordLoad(l *load) {
-	r.acked, r.read, r.commits = map[string]int64{}, map[string]int64{}, len(l.commits.Snapshot())
+	r.acked = map[string]int64{}
+	r.read = map[string]int64{}
+	r.commits = len(l.commits.Snapshot())
 	r.transactions, r.notCommitted = l.transactions.Count()
 	for _, w := range l.trackers {
 		r.acked[w.name], r.read[w.name] = w.tickets, w.deliveries

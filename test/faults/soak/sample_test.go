@@ -149,11 +149,13 @@ func (m *sampler) take() sample {
 	own := ownCPU()
 	v[loadCPU], m.last.loadCPU = 100*(own-m.last.loadCPU)/elapsed, own
 	if metrics, err := scrape(m.node.http); err == nil {
-		v[heap], v[goroutines] = metrics["go_memstats_heap_inuse_bytes"]/(1<<20), metrics["go_goroutines"]
+		v[heap] = metrics["go_memstats_heap_inuse_bytes"] / (1 << 20)
+		v[goroutines] = metrics["go_goroutines"]
 	}
 	v[disk], v[diskKept] = diskMiB(m.node.options.Dir)
 	acked, verified := m.stats.produced.Load(), m.stats.read.Load()
-	v[produced], v[read] = float64(acked-m.last.produced)/elapsed, float64(verified-m.last.read)/elapsed
+	v[produced] = float64(acked-m.last.produced) / elapsed
+	v[read] = float64(verified-m.last.read) / elapsed
 	m.last.produced = acked
 	m.last.read = verified
 	m.last.at = now

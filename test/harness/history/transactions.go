@@ -217,7 +217,8 @@ func (h *Transactions) readOffsets(ctx context.Context, cl *kgo.Client) (map[str
 	for _, t := range h.all {
 		if t.hasOffset {
 			g := kmsg.NewOffsetFetchRequestGroup()
-			g.Group, g.Topics = t.name, []kmsg.OffsetFetchRequestGroupTopic{{
+			g.Group = t.name
+			g.Topics = []kmsg.OffsetFetchRequestGroupTopic{{
 				Topic:      h.Topics()[0],
 				Partitions: []int32{0},
 			}}

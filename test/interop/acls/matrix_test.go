@@ -40,7 +40,8 @@ func TestMoldauAuthorizationMatrix(t *testing.T) {
 		LogLevel:   new(slog.LevelVar),
 	})
 	check(t, err)
-	n.addresses["broker"], n.addresses["controller"] = running.Addr("B").String(), running.Addr("C").String()
+	n.addresses["broker"] = running.Addr("B").String()
+	n.addresses["controller"] = running.Addr("C").String()
 	t.Cleanup(func() { check(t, running.Shutdown(context.Background())) })
 	m := runMatrix(n)
 	for at := range n.addresses {

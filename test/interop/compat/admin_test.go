@@ -314,8 +314,19 @@ func alterKey(
 
 func incrementalAlterConfigs(c *client) {
 	c.createTopic("altered", 1)
-	const topic, broker, logger, metrics, group = kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig
-	const set, remove, add, subtract = kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete, kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract
+	const (
+		topic   = kmsg.ConfigResourceTypeTopic
+		broker  = kmsg.ConfigResourceTypeBroker
+		logger  = kmsg.ConfigResourceTypeBrokerLogger
+		metrics = kmsg.ConfigResourceTypeClientMetrics
+		group   = kmsg.ConfigResourceTypeGroupConfig
+	)
+	const (
+		set      = kmsg.IncrementalAlterConfigOpSet
+		remove   = kmsg.IncrementalAlterConfigOpDelete
+		add      = kmsg.IncrementalAlterConfigOpAppend
+		subtract = kmsg.IncrementalAlterConfigOpSubtract
+	)
 	v := kmsg.StringPtr
 	for _, test := range []struct {
 		name  string

@@ -153,7 +153,8 @@ func fetchLimits(c *client) {
 	req.Topics[0].Partitions[0].FetchOffset = 9
 	c.call("the first partition is out of range", req)
 	req = three(1 << 20)
-	req.Topics[0].Partitions[0], req.Topics[0].Partitions[2] = req.Topics[0].Partitions[2], req.Topics[0].Partitions[0]
+	req.Topics[0].Partitions[0] = req.Topics[0].Partitions[2]
+	req.Topics[0].Partitions[2] = req.Topics[0].Partitions[0]
 	req.MaxBytes = 4000
 	c.call("in another order", req)
 }

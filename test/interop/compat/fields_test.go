@@ -313,8 +313,8 @@ func normalizeMetadataLog(r *kmsg.FetchResponse) {
 			p := &t.Partitions[i]
 			p.HighWatermark = min(p.HighWatermark, 1)
 			p.CurrentLeader.LeaderEpoch = min(p.CurrentLeader.LeaderEpoch, 1)
-			p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = min(p.DivergingEpoch.Epoch, 1),
-				min(p.DivergingEpoch.EndOffset, 1)
+			p.DivergingEpoch.Epoch = min(p.DivergingEpoch.Epoch, 1)
+			p.DivergingEpoch.EndOffset = min(p.DivergingEpoch.EndOffset, 1)
 			p.RecordBatches = p.RecordBatches[:min(len(p.RecordBatches), 1)]
 		}
 	}

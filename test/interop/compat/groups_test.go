@@ -478,7 +478,8 @@ func offsetsSimple(c *client) {
 	c.callEachVersion("fetch all", 2, 10, func(int16) kmsg.Request { return offsetFetch("simple-group", "", id) })
 	c.callEachVersion("fetch nothing", 1, 10, func(int16) kmsg.Request {
 		req := offsetFetch("simple-group", "", id)
-		req.Topics, req.Groups[0].Topics = []kmsg.OffsetFetchRequestTopic{}, []kmsg.OffsetFetchRequestGroupTopic{}
+		req.Topics = []kmsg.OffsetFetchRequestTopic{}
+		req.Groups[0].Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 		return req
 	})
 	c.callEachVersion("fetch stable", 7, 10, func(int16) kmsg.Request {

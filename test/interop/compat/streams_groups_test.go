@@ -251,7 +251,15 @@ func streamsStatic(c *client) {
 // the result depends on the iteration order of Kafka's hash map.
 func streamsSizes(c *client) {
 	a := c.newApplication("streams-sizes", 1)
-	const narrow, wide, merged, fixed, joined, behind, changelog = "sizes-1", "sizes-3", "sizes-merged", "sizes-fixed", "sizes-joined", "sizes-behind", "sizes-changelog"
+	const (
+		narrow    = "sizes-1"
+		wide      = "sizes-3"
+		merged    = "sizes-merged"
+		fixed     = "sizes-fixed"
+		joined    = "sizes-joined"
+		behind    = "sizes-behind"
+		changelog = "sizes-changelog"
+	)
 	c.createTopic(narrow, 1)
 	c.createTopic(wide, 3)
 	c.awaitMetadata(wide)

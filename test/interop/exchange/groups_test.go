@@ -33,7 +33,9 @@ func TestGroupStateSurvivesBrokerSwitch(t *testing.T) {
 		"group.streams.initial.rebalance.delay.ms": "0", "group.streams.num.standby.replicas": "1",
 	}
 	for _, kind := range []string{"group.consumer.", "group.share.", "group.streams."} {
-		properties[kind+"session.timeout.ms"], properties[kind+"max.session.timeout.ms"], properties[kind+"assignment.interval.ms"] = "600000", "600000", "0"
+		properties[kind+"session.timeout.ms"] = "600000"
+		properties[kind+"max.session.timeout.ms"] = "600000"
+		properties[kind+"assignment.interval.ms"] = "0"
 	}
 	ch := newChain(t, scenario{static: true, properties: properties})
 	check(t, ch.node.Format(t.Context(), mkafka.NewUUID().String(), ""), "format")
@@ -180,7 +182,8 @@ func (g *groups) awaitStable(ctx context.Context) (described string) {
 
 func (g *groups) sendHeartbeats(ctx context.Context, m *heartbeats) {
 	consumer := send(ctx, g, &m.consumer, func(r *kmsg.ConsumerGroupHeartbeatResponse) int16 { return r.ErrorCode })
-	m.consumer.MemberEpoch, m.consumer.Topics = consumer.MemberEpoch, m.consumer.Topics[:0]
+	m.consumer.MemberEpoch = consumer.MemberEpoch
+	m.consumer.Topics = m.consumer.Topics[:0]
 	for _, t := range consumer.Assignment.Topics {
 		m.consumer.Topics = append(m.consumer.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic(t))
 	}

@@ -41,7 +41,9 @@ func (p *pinnedProducer) send(ctx context.Context, t *testing.T, w *writer) {
 	if offset <= p.lastOffset {
 		t.Errorf("a new batch got offset %d after %d", offset, p.lastOffset)
 	}
-	p.last, p.lastOffset, p.sequence = b, offset, p.sequence+b.Count()
+	p.last = b
+	p.lastOffset = offset
+	p.sequence = p.sequence + b.Count()
 	p.expectDuplicate(ctx, t, w)
 }
 

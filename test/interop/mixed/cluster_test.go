@@ -148,7 +148,10 @@ func (c *cluster) launch(by program, n *node) {
 		defer close(p.started)
 		if by == byKafka {
 			k, err := n.settings.Start(c.ctx)
-			p.err, p.stop, p.kill, p.output = err, k.Stop, func() { _ = k.Kill() }, k.Output
+			p.err = err
+			p.stop = k.Stop
+			p.kill = func() { _ = k.Kill() }
+			p.output = k.Output
 			return
 		}
 		m, err := moldau.Run(exec.CommandContext(c.ctx, binary, "start", n.settings.PropertiesFile()), nil)

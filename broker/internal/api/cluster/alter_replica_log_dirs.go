@@ -33,7 +33,8 @@ func (h *Handlers) AlterReplicaLogDirs(
 			resp.Topics = append(resp.Topics, t)
 		}
 		p := kmsg.NewAlterReplicaLogDirsResponseTopicPartition()
-		p.Partition, p.ErrorCode = tp.Partition, protocol.Code(h.AlterLogDir(tp, dirs[tp]))
+		p.Partition = tp.Partition
+		p.ErrorCode = protocol.Code(h.AlterLogDir(tp, dirs[tp]))
 		last := &resp.Topics[len(resp.Topics)-1]
 		last.Partitions = append(last.Partitions, p)
 	}

@@ -47,7 +47,8 @@ func (h *Handlers) TxnOffsetCommit(
 			return err == nil && topic.Partition(p.Partition) != nil
 		})
 		if len(t.Partitions) > 0 {
-			known.Topics, responseIndexes = append(known.Topics, t), append(responseIndexes, len(resp.Topics))
+			known.Topics = append(known.Topics, t)
+			responseIndexes = append(responseIndexes, len(resp.Topics))
 		}
 		rt := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
 		for _, p := range rejected {

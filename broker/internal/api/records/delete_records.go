@@ -46,8 +46,9 @@ func (h *Handlers) DeleteRecords(
 			d := &deletions[0]
 			deletions = deletions[1:]
 			result := kmsg.NewDeleteRecordsResponseTopicPartition()
-			result.Partition, result.LowWatermark, result.ErrorCode = d.TopicPartition.Partition, int64(d.LowWatermark),
-				h.codeOf(kmsg.DeleteRecords, d.TopicPartition, d.Err)
+			result.Partition = d.TopicPartition.Partition
+			result.LowWatermark = int64(d.LowWatermark)
+			result.ErrorCode = h.codeOf(kmsg.DeleteRecords, d.TopicPartition, d.Err)
 			topic.Partitions = append(topic.Partitions, result)
 		}
 		resp.Topics = append(resp.Topics, topic)

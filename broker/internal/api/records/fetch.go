@@ -73,7 +73,9 @@ func newFetchRequest(h *Handlers, rc request.Context, r *network.Request) *fetch
 	if !ok {
 		f = new(fetchRequest)
 		f.releaseFunc, f.forceCompleteFunc = f.release, f.forceComplete
-		f.fetch.Done, f.fetch.Freed, f.fetch.RefreshPartitions = f.respond, f.release, f.addChangedPartitions
+		f.fetch.Done = f.respond
+		f.fetch.Freed = f.release
+		f.fetch.RefreshPartitions = f.addChangedPartitions
 	}
 	f.handlers = h
 	f.rc = rc
@@ -104,7 +106,8 @@ func (f *fetchRequest) release() {
 	f.request = nil
 	f.failed = 0
 	f.response = fetchResponse{buf: f.response.buf[:0], gaps: f.response.gaps[:0]}
-	f.fetch.Partitions, f.fetch.Results = f.fetch.Partitions[:0], f.fetch.Results[:0]
+	f.fetch.Partitions = f.fetch.Partitions[:0]
+	f.fetch.Results = f.fetch.Results[:0]
 	f.hints, f.requested = f.hints[:0], f.requested[:0]
 	f.results = f.results[:0]
 	f.included = f.included[:0]

@@ -33,7 +33,8 @@ func (h *Handlers) OffsetForLeaderEpoch(
 					kafka.LeaderEpoch(p.LeaderEpoch))
 			}
 			result := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
-			result.Partition, result.ErrorCode = p.Partition, h.codeOf(kmsg.OffsetForLeaderEpoch, tp, err)
+			result.Partition = p.Partition
+			result.ErrorCode = h.codeOf(kmsg.OffsetForLeaderEpoch, tp, err)
 			result.LeaderEpoch, result.EndOffset = int32(epoch), int64(end)
 			topic.Partitions = append(topic.Partitions, result)
 		}

@@ -66,7 +66,9 @@ func newProduceRequest(h *Handlers, rc request.Context, r *network.Request) *pro
 	p, ok := produceRequestPool.Get().(*produceRequest)
 	if !ok {
 		p = new(produceRequest)
-		p.onVerified, p.onAcknowledged, p.onSent = p.appendVerified, p.finish, p.release
+		p.onVerified = p.appendVerified
+		p.onAcknowledged = p.finish
+		p.onSent = p.release
 	}
 	p.handlers = h
 	p.rc = rc

@@ -92,7 +92,8 @@ func describeTopic(
 		t.ErrorCode = protocol.Code(err)
 		return t, -1
 	}
-	t.IsInternal, t.AuthorizedOperations = kafka.IsInternalTopic(name), rc.AuthorizedOperations(request.Topic(name))
+	t.IsInternal = kafka.IsInternalTopic(name)
+	t.AuthorizedOperations = rc.AuthorizedOperations(request.Topic(name))
 	topic := image.Topic(name)
 	if topic == nil {
 		t.ErrorCode = kerr.UnknownTopicOrPartition.Code

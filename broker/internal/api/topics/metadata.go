@@ -219,7 +219,8 @@ func (d *describer) partition(id int32, partition *metadata.Partition) kmsg.Meta
 	p.OfflineReplicas = offlineReplicas(d.image, d.rc.Listener, partition)
 	if d.version == 0 {
 		// Version 0 clients cannot handle replicas that are missing from the broker list.
-		p.Replicas, p.ISR = d.reachableReplicas(partition.Replicas), d.reachableReplicas(partition.ISR)
+		p.Replicas = d.reachableReplicas(partition.Replicas)
+		p.ISR = d.reachableReplicas(partition.ISR)
 	}
 	leader := d.image.Broker(partition.Leader)
 	switch {

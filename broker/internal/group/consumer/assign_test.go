@@ -103,7 +103,9 @@ func TestUniformAssignorMovesPartitionsOnlyToNewMember(t *testing.T) {
 
 func TestUniformAssignorPrefersRacksOfReplicas(t *testing.T) {
 	p := homogeneousInput(3, 6, 9)
-	p.members[0].rack, p.members[1].rack, p.members[2].rack = "2", "0", "1"
+	p.members[0].rack = "2"
+	p.members[1].rack = "0"
+	p.members[2].rack = "1"
 	p.members[0].previous = assignUniform(homogeneousInput(1, 6, 9))[0]
 	reassign(p, assignUniform)
 	for _, m := range p.members {

@@ -95,8 +95,9 @@ func (g *Group) ClassicSync(now time.Time, req *kmsg.SyncGroupRequest) (*kmsg.Sy
 	g.Env.Timers.Cancel(g.TimerKey(common.RebalanceTimer, id))
 	g.resetSession(now, id)
 	resp := kmsg.NewPtrSyncGroupResponse()
-	resp.ProtocolType, resp.Protocol, resp.MemberAssignment = req.ProtocolType, req.Protocol,
-		g.writeAssignment(c.Assigned.Partitions(), protocols[named])
+	resp.ProtocolType = req.ProtocolType
+	resp.Protocol = req.Protocol
+	resp.MemberAssignment = g.writeAssignment(c.Assigned.Partitions(), protocols[named])
 	return resp, nil
 }
 

@@ -252,8 +252,11 @@ func (v *Member) staleEpochError() error {
 // partitions that it has yet to revoke.
 func (g *Group) Describe() kmsg.ConsumerGroupDescribeResponseGroup {
 	d := kmsg.NewConsumerGroupDescribeResponseGroup()
-	d.Group, d.State, d.Epoch, d.AssignmentEpoch, d.AssignorName = g.ID, g.State(), g.Epoch, g.AssignmentEpoch,
-		g.assignor()
+	d.Group = g.ID
+	d.State = g.State()
+	d.Epoch = g.Epoch
+	d.AssignmentEpoch = g.AssignmentEpoch
+	d.AssignorName = g.assignor()
 	for _, id := range g.MemberIDs() {
 		m, c := g.Members[id], g.current(id)
 		dm := kmsg.ConsumerGroupDescribeResponseGroupMember{

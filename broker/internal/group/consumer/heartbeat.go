@@ -108,7 +108,8 @@ func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHe
 	g.applyHeartbeat(now, id, m, h.owned)
 
 	c := g.Current[id]
-	resp.MemberEpoch, resp.HeartbeatIntervalMillis = c.MemberEpoch, int32(g.heartbeatInterval(now, c).Milliseconds())
+	resp.MemberEpoch = c.MemberEpoch
+	resp.HeartbeatIntervalMillis = int32(g.heartbeatInterval(now, c).Milliseconds())
 	// A member sends a full heartbeat after an error. It may have missed a response, so resend its assignment.
 	full := h.RebalanceTimeoutMillis != -1 && (h.SubscribedTopicNames != nil || h.SubscribedTopicRegex != nil) &&
 		h.owned.present
@@ -214,7 +215,9 @@ func (g *Group) leave(now time.Time, h Heartbeat) error {
 		return nil
 	}
 	c := g.current(h.MemberID) // A static member keeps its partitions until its session expires.
-	c.MemberEpoch, c.Assigned, c.Revoking = common.StaticLeaveEpoch, newOwnedPartitions(c.Assigned.Partitions(), 0), nil
+	c.MemberEpoch = common.StaticLeaveEpoch
+	c.Assigned = newOwnedPartitions(c.Assigned.Partitions(), 0)
+	c.Revoking = nil
 	g.Write(currentType, h.MemberID, &c)
 	g.RecordStateChange(now, g.State(), "a static member is away")
 	return nil

@@ -276,8 +276,11 @@ func (g *Group) State() string {
 // Describe returns the group's entry for a ShareGroupDescribe response.
 func (g *Group) Describe() kmsg.ShareGroupDescribeResponseGroup {
 	d := kmsg.NewShareGroupDescribeResponseGroup()
-	d.GroupID, d.GroupState, d.GroupEpoch, d.AssignmentEpoch, d.Assignor = g.ID, g.State(), g.Epoch,
-		g.AssignmentEpoch, "simple"
+	d.GroupID = g.ID
+	d.GroupState = g.State()
+	d.GroupEpoch = g.Epoch
+	d.AssignmentEpoch = g.AssignmentEpoch
+	d.Assignor = "simple"
 	for _, id := range g.MemberIDs() {
 		m, c := g.Members[id], g.current(id)
 		described := kmsg.ShareGroupDescribeResponseGroupMember{

@@ -12,8 +12,11 @@ import (
 // Describe returns the group's entry for a StreamsGroupDescribe response.
 func (g *Group) Describe() kmsg.StreamsGroupDescribeResponseGroup {
 	d := kmsg.NewStreamsGroupDescribeResponseGroup()
-	d.Group, d.State, d.Epoch, d.AssignmentEpoch, d.AssignorName = g.ID, g.State(), g.Epoch, g.AssignmentEpoch,
-		new("sticky")
+	d.Group = g.ID
+	d.State = g.State()
+	d.Epoch = g.Epoch
+	d.AssignmentEpoch = g.AssignmentEpoch
+	d.AssignorName = new("sticky")
 	d.Topology = &kmsg.StreamsGroupDescribeResponseGroupTopology{
 		Epoch:         g.topology.Epoch,
 		Subtopologies: []kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology{},

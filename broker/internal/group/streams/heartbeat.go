@@ -129,8 +129,9 @@ func (g *Group) Heartbeat(
 	// assignment again. Kafka sends it only once, so if that response is lost, the tasks do not run until the next
 	// rebalance.
 	if changed || req.MemberEpoch == common.JoinEpoch || has != nil && !maps.Equal(has, after.Assigned) {
-		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = after.Assigned.ids(active), after.Assigned.ids(standby),
-			after.Assigned.ids(warmup)
+		resp.ActiveTasks = after.Assigned.ids(active)
+		resp.StandbyTasks = after.Assigned.ids(standby)
+		resp.WarmupTasks = after.Assigned.ids(warmup)
 	}
 	if !isNew && (g.endpointsMoved || changed && g.Members[id].UserEndpoint != nil) {
 		g.endpointEpoch++
@@ -249,8 +250,9 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *request)
 	old := cmp.Or(known, &member{})
 	m := *old
 	m.ClientID, m.ClientHost = clientID, clientHost
-	m.InstanceID, m.RackID, m.ProcessID = cmp.Or(req.InstanceID, m.InstanceID), cmp.Or(req.RackID, m.RackID),
-		*cmp.Or(req.ProcessID, &m.ProcessID)
+	m.InstanceID = cmp.Or(req.InstanceID, m.InstanceID)
+	m.RackID = cmp.Or(req.RackID, m.RackID)
+	m.ProcessID = *cmp.Or(req.ProcessID, &m.ProcessID)
 	if req.RebalanceTimeoutMillis != -1 {
 		m.RebalanceTimeoutMs = req.RebalanceTimeoutMillis
 	}

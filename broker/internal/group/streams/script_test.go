@@ -118,8 +118,8 @@ func parseTopology(d *datadriven.TestData) *streams.Topology {
 				all.RepartitionSourceTopics = append(all.RepartitionSourceTopics, int16(len(s.RepartitionSourceTopics)))
 				s.RepartitionSourceTopics = append(s.RepartitionSourceTopics, info)
 			case word[0] == '<':
-				all.SourceTopics, s.SourceTopics = append(all.SourceTopics, int16(len(s.SourceTopics))),
-					append(s.SourceTopics, name)
+				all.SourceTopics = append(all.SourceTopics, int16(len(s.SourceTopics)))
+				s.SourceTopics = append(s.SourceTopics, name)
 			case word[0] == '>':
 				s.RepartitionSinkTopics = append(s.RepartitionSinkTopics, name)
 			case word[0] == '=':
@@ -175,8 +175,9 @@ func parseHeartbeat(d *datadriven.TestData, topology *streams.Topology) *kmsg.St
 	req.ShutdownApplication = d.HasArg("shutdown")
 	req.EndpointInformationEpoch = number(value(d, "endpoints"))
 	if req.MemberEpoch == 0 || slices.ContainsFunc([]string{"active", "standby", "warmup", "none"}, d.HasArg) {
-		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = parseTasks(values(d, "active")),
-			parseTasks(values(d, "standby")), parseTasks(values(d, "warmup"))
+		req.ActiveTasks = parseTasks(values(d, "active"))
+		req.StandbyTasks = parseTasks(values(d, "standby"))
+		req.WarmupTasks = parseTasks(values(d, "warmup"))
 	}
 	if d.HasArg("instance") {
 		req.InstanceID = new(value(d, "instance"))

@@ -155,7 +155,8 @@ func errorCode(resp kmsg.Response) int16 {
 }
 
 // callAPI sends a request that controllers serve directly, without an envelope, to the active controller.
-func callAPI[Req kmsg.Request, Resp kmsg.Response](ctx context.Context, c *ControllerChannel, client *peer.Client, req Req,
+func callAPI[Req kmsg.Request, Resp kmsg.Response](
+	ctx context.Context, c *ControllerChannel, client *peer.Client, req Req,
 	local func(*Local, context.Context, Req) (Resp, error),
 ) (Resp, error) {
 	return callLeader(c,

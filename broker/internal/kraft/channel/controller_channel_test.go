@@ -269,7 +269,9 @@ func TestFailoverAfterControllerPowerLoss(t *testing.T) {
 		})
 		began := time.Now()
 		isr := kmsg.NewPtrAlterPartitionRequest()
-		isr.Version, isr.BrokerID, isr.BrokerEpoch = isr.MaxVersion(), 1, int64(imageOf(local).Broker(1).Epoch)
+		isr.Version = isr.MaxVersion()
+		isr.BrokerID = 1
+		isr.BrokerEpoch = int64(imageOf(local).Broker(1).Epoch)
 		if _, err := c.AlterPartition(t.Context(), isr); err != nil || time.Since(began) != 3*time.Second {
 			t.Errorf("%v after %v", err, time.Since(began))
 		}

@@ -75,7 +75,9 @@ func unfenceBroker(t *testing.T, l Controller) {
 		t.Fatal(err)
 	}
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
-	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset = 1, registered.BrokerEpoch, registered.BrokerEpoch
+	req.BrokerID = 1
+	req.BrokerEpoch = registered.BrokerEpoch
+	req.CurrentMetadataOffset = registered.BrokerEpoch
 	result, err := l.BrokerHeartbeat(t.Context(), req)
 	if err != nil || result.IsFenced {
 		t.Fatalf("heartbeat: %+v, %v", result, err)

@@ -282,7 +282,8 @@ func (b *harness) alterISR(t *testing.T, d *datadriven.TestData) Result {
 	merge(t, d.Input, &part)
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.Version = 3
-	req.BrokerID, req.BrokerEpoch = int32(broker), int64(b.image.Broker(kafka.NodeID(broker)).Epoch)
+	req.BrokerID = int32(broker)
+	req.BrokerEpoch = int64(b.image.Broker(kafka.NodeID(broker)).Epoch)
 	rt := kmsg.NewAlterPartitionRequestTopic()
 	rt.TopicID = topic.ID
 	rt.Partitions = append(rt.Partitions, part)

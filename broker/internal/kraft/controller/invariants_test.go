@@ -116,7 +116,8 @@ func (c *cluster) alterISR() {
 	}
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.Version = 3
-	req.BrokerID, req.BrokerEpoch = int32(partition.Leader), int64(c.core.Image().Broker(partition.Leader).Epoch)
+	req.BrokerID = int32(partition.Leader)
+	req.BrokerEpoch = int64(c.core.Image().Broker(partition.Leader).Epoch)
 	rt := kmsg.NewAlterPartitionRequestTopic()
 	rt.TopicID = topic.ID
 	p := kmsg.NewAlterPartitionRequestTopicPartition()

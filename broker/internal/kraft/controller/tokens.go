@@ -80,7 +80,8 @@ func (c *Core) CreateDelegationToken(now time.Time, requester string, req *kmsg.
 	if err != nil {
 		return Result{Response: resp}
 	}
-	resp.TokenID, resp.HMAC = t.TokenID, scram.TokenHMAC(settings.SecretKey, t.TokenID)
+	resp.TokenID = t.TokenID
+	resp.HMAC = scram.TokenHMAC(settings.SecretKey, t.TokenID)
 	resp.IssueTimestamp = t.IssueTimestamp
 	resp.ExpiryTimestamp = t.ExpirationTimestamp
 	resp.MaxTimestamp = t.MaxTimestamp

@@ -349,7 +349,8 @@ func TestOverwrittenVotersRecordTakesEffect(t *testing.T) {
 	voters := simVoters()
 	format(t, fsys, voters...)
 	o := testOptions(t, fsys)
-	o.DirectoryID, o.Transport = voters[0].DirectoryID, recordingTransport{sent: new([]*raftpb.Message)}
+	o.DirectoryID = voters[0].DirectoryID
+	o.Transport = recordingTransport{sent: new([]*raftpb.Message)}
 	q := open(t, o)
 	lead := func(leader Voter, epoch kafka.LeaderEpoch, joined kafka.NodeID) {
 		message := &raftpb.Message{

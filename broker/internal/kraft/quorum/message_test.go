@@ -27,11 +27,15 @@ func TestQuorumSurvivesInvalidMessages(t *testing.T) {
 		"batch at the wrong offset": {false, func(m *raftpb.Message, end logPosition) {
 			b := record.NewControlBatch(end.offset+7, end.epoch, 1,
 				record.ControlRecord{Type: record.ControlLeaderChange})
-			m.Type, m.Index, m.LogTerm = raftpb.MsgApp.Enum(), new(end.index()), m.Term
+			m.Type = raftpb.MsgApp.Enum()
+			m.Index = new(end.index())
+			m.LogTerm = m.Term
 			m.Entries = []*raftpb.Entry{{Index: new(end.index() + 1), Term: m.Term, Data: b}}
 		}},
 		"a commit beyond the log, after an entry without epoch": {false, func(m *raftpb.Message, end logPosition) {
-			m.Type, m.Index, m.Commit = raftpb.MsgApp.Enum(), new(end.index()+9), new(end.index()+9)
+			m.Type = raftpb.MsgApp.Enum()
+			m.Index = new(end.index() + 9)
+			m.Commit = new(end.index() + 9)
 		}},
 		"an old snapshot with a new index": {false, func(m *raftpb.Message, end logPosition) {
 			m.Type = raftpb.MsgSnap.Enum()

@@ -185,7 +185,9 @@ func (s *Store) Install(h Header, replace func(ID) error) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.newest, s.size, s.since = h, 0, s.o.Now()
+	s.newest = h
+	s.size = 0
+	s.since = s.o.Now()
 	s.notify()
 	return nil
 }

@@ -258,7 +258,9 @@ func (p *Partition) CompleteISRChange(change *ISRChange, isr []kafka.NodeID, new
 	}
 	p.pending = nil
 	if newEpoch != nil && *newEpoch > p.registration.PartitionEpoch {
-		p.registration.ISR, p.registration.PartitionEpoch, p.registration.Recovering = isr, *newEpoch, false
+		p.registration.ISR = isr
+		p.registration.PartitionEpoch = *newEpoch
+		p.registration.Recovering = false
 		p.assertISR()
 	}
 }

@@ -140,7 +140,9 @@ func (e event) line(count int64) Line {
 		l.Mechanism, l.Error = e.Via, e.failure
 		return l
 	}
-	l.Request, l.Operation, l.Rule = e.RequestName(), acl.Name(e.action.Operation), Clip(e.decision.String())
+	l.Request = e.RequestName()
+	l.Operation = acl.Name(e.action.Operation)
+	l.Rule = Clip(e.decision.String())
 	l.ResourceType = e.action.Resource.Type.String()
 	l.Resource = e.action.Resource.Name
 	return l

@@ -61,7 +61,7 @@ func TestKeyringReloadsFilesAndWarnsAboutExpiry(t *testing.T) {
 		before := k.Context("SSL")()
 		renewed := issue("node", "localhost", 100*time.Hour)
 		for want, text := range map[string][]byte{
-			"has no end":        renewed[:len(renewed)-100],
+			"has no END line":   renewed[:len(renewed)-100],
 			"DistinguishedName": issue("other", "localhost", time.Hour),
 			"lacks localhost":   issue("node", "other", time.Hour),
 		} {

@@ -175,7 +175,8 @@ func (sim *simulation) write() {
 		update := sim.Unsaved()
 		version := sim.Version()
 		then := slices.Clone(sim.offsets)
-		sim.respond, sim.commit = func() { sim.MarkSaved(version) }, func() {
+		sim.respond = func() { sim.MarkSaved(version) }
+		sim.commit = func() {
 			sim.store(update)
 			sim.written = append(sim.written, update)
 			for i := range then {

@@ -83,7 +83,9 @@ func TestRecordsMatchApacheKafka(t *testing.T) {
 		v := want.Value
 		req := Request{API: kmsg.DeleteShareGroupState, Key: Key{want.Key.Group, topicID, 0}}
 		if v != nil {
-			req.API, req.State, fx.now = kmsg.InitializeShareGroupState, v.State, time.UnixMilli(v.WriteMs)
+			req.API = kmsg.InitializeShareGroupState
+			req.State = v.State
+			fx.now = time.UnixMilli(v.WriteMs)
 			if len(v.StateBatches) > 0 {
 				req.API = kmsg.WriteShareGroupState
 				req.StateEpoch = fx.states[req.Key].StateEpoch

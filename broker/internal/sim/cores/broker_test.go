@@ -87,8 +87,10 @@ func (b *broker) register() {
 
 func (b *broker) heartbeat() {
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
-	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset, req.WantShutdown = int32(b.id), int64(b.epoch),
-		int64(b.image.Offset()), b.shuttingDown
+	req.BrokerID = int32(b.id)
+	req.BrokerEpoch = int64(b.epoch)
+	req.CurrentMetadataOffset = int64(b.image.Offset())
+	req.WantShutdown = b.shuttingDown
 	logreport.Attach(req, b.logReports())
 	b.simulation.quorum.publish(b)
 	callController(b.simulation.quorum, b.process, (*controller.Core).BrokerHeartbeat, req,

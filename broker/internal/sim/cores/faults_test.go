@@ -67,7 +67,10 @@ func (sm *simulation) replaceDisk(b *broker) {
 		return
 	}
 	sm.tracef("%d gets a new disk", b.id)
-	b.directoryID, b.logs, b.cleanEpoch, b.lostEpoch = sm.newUUID(), [len(partitions)]*log{}, -1, b.epoch
+	b.directoryID = sm.newUUID()
+	b.logs = [len(partitions)]*log{}
+	b.cleanEpoch = -1
+	b.lostEpoch = b.epoch
 	sm.crash(b)
 }
 

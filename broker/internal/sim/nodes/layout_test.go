@@ -98,7 +98,8 @@ func (c *cluster) properties(m *machine) map[string]string {
 		roles = append(roles, "controller")
 		listeners = append(listeners, fmt.Sprintf("CONTROLLER://%v:9093", m))
 	}
-	p["process.roles"], p["listeners"] = strings.Join(roles, ","), strings.Join(listeners, ",")
+	p["process.roles"] = strings.Join(roles, ",")
+	p["listeners"] = strings.Join(listeners, ",")
 	for _, v := range c.controllers {
 		voters = append(voters, v.voter())
 		addresses = append(addresses, fmt.Sprintf("%v:9093", v))

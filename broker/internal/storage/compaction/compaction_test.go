@@ -224,7 +224,8 @@ func TestOffsetMapMatchesGoMap(t *testing.T) {
 
 // The two keys have the same MD5 hash (Stevens, 2012).
 func TestKeyDigestResistsMD5Collisions(t *testing.T) {
-	const block = "4dc968ff0ee35c209572d4777b721587d36fa7b21bdc56b74a3dc0783e7b9518afbfa2%sa8284bf36e8e4b55b35f427593d849676da0d1%s5d8360fb5f07fea2"
+	const block = "4dc968ff0ee35c209572d4777b721587d36fa7b21bdc56b74a3dc0783e7b9518afbfa2%s" +
+		"a8284bf36e8e4b55b35f427593d849676da0d1%s5d8360fb5f07fea2"
 	a, _ := hex.DecodeString(fmt.Sprintf(block, "00", "55"))
 	b, _ := hex.DecodeString(fmt.Sprintf(block, "02", "d5"))
 	m := newOffsetMap(0, make([]byte, MinMemory), 1, [16]byte{1})

@@ -57,8 +57,14 @@ func TestEmptyControlBatchIsSkipped(t *testing.T) {
 	b := record.NewBuilder(o)
 	b.Append(0, nil, nil)
 	batch := b.Build()[:record.HeaderSize]
-	batch[8], batch[9], batch[10], batch[11] = 0, 0, 0, record.HeaderSize-record.LogOverhead
-	batch[57], batch[58], batch[59], batch[60] = 0, 0, 0, 0
+	batch[8] = 0
+	batch[9] = 0
+	batch[10] = 0
+	batch[11] = record.HeaderSize - record.LogOverhead
+	batch[57] = 0
+	batch[58] = 0
+	batch[59] = 0
+	batch[60] = 0
 	completed, err := m.Replay(batch)
 	must(t, err)
 	if completed != nil || m.MapEndOffset() != 2 {

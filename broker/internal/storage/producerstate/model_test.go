@@ -55,7 +55,8 @@ func (m *model) producers() (producers map[kafka.ProducerID]*modelProducer, unst
 		if b.ProducerEpoch() != p.entry.ProducerEpoch {
 			p.batches = nil
 		}
-		p.entry.ProducerEpoch, p.entry.LastTimestamp = b.ProducerEpoch(), b.MaxTimestamp()
+		p.entry.ProducerEpoch = b.ProducerEpoch()
+		p.entry.LastTimestamp = b.MaxTimestamp()
 		switch {
 		case b.IsControl():
 			if p.entry.CurrentTxnFirstOffset >= 0 && b.BaseOffset() >= max(m.highWatermark, m.loaded) {

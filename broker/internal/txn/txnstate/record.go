@@ -91,7 +91,8 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 	for _, topic := range v.Topics {
 		t.Partitions = AppendTopic(t.Partitions, topic.Topic, topic.Partitions)
 	}
-	t.Partitions, t.previousEpoch = SortAndDedup(t.Partitions), t.impliedPreviousEpoch()
+	t.Partitions = SortAndDedup(t.Partitions)
+	t.previousEpoch = t.impliedPreviousEpoch()
 	return Record{TransactionalID: k.TransactionalID, Transaction: t, ValueVersion: v.Version}, nil
 }
 

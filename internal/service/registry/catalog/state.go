@@ -180,7 +180,8 @@ func (s *State) replayVersion(k key, r Record) error {
 		versions = slices.Clone(versions)
 	}
 	s.subjects[v.Subject] = slices.Insert(versions, i, v)
-	s.ids[id], s.guids[v.GUID] = append(s.ids[id], v.key()), append(s.guids[v.GUID], v.key())
+	s.ids[id] = append(s.ids[id], v.key())
+	s.guids[v.GUID] = append(s.guids[v.GUID], v.key())
 	s.highestIDs[id.context] = max(s.highestIDs[id.context], v.ID)
 	s.size += v.size + entrySize
 	return nil

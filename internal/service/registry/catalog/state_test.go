@@ -117,7 +117,8 @@ func TestWritesToLegacyTopicStayConfluentCompatible(t *testing.T) {
 {"keytype":"SCHEMA","subject":"b","version":1,"magic":0}
 {"keytype":"SCHEMA","subject":"c","version":1,"magic":1}
 {"keytype":"CONTEXT","tenant":"default","context":".x","magic":0} {"tenant":"default","context":".x"}
-{"keytype":"SCHEMA","subject":":.x:é<","version":1,"magic":1} {"subject":":.x:é<","version":1,"id":1,"schemaType":"JSON","schema":"{}","deleted":false}
+{"keytype":"SCHEMA","subject":":.x:é<","version":1,"magic":1} `+
+		`{"subject":":.x:é<","version":1,"id":1,"schemaType":"JSON","schema":"{}","deleted":false}
 {"keytype":"DELETE_SUBJECT","subject":"a","magic":0} {"subject":"a","version":1}
 {"subject":"a","version":1,"magic":0,"keytype":"SCHEMA"}
 {"keytype":"SCHEMA","subject":"a","version":1,"magic":0}
