@@ -83,7 +83,8 @@ func newCommitter(ctx context.Context, topic string, all *consumed) (*committer,
 		}
 	}
 	var err error
-	m.Client, err = kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.ConsumeTopics(topic), kgo.ConsumerGroup(topic), kgo.Balancers(kgo.CooperativeStickyBalancer()),
+	m.Client, err = kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.ConsumeTopics(topic), kgo.ConsumerGroup(topic),
+		kgo.Balancers(kgo.CooperativeStickyBalancer()),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
 			m.mu.Lock()
@@ -146,7 +147,8 @@ func (m *committer) owns() []int32 {
 func (m *committer) gaveUp(want []int32) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return errors.Join(equal("revoked", fmt.Sprint(slices.Sorted(slices.Values(m.revoked))), fmt.Sprint(want)), equal("lost", fmt.Sprint(m.lost), "[]"))
+	return errors.Join(equal("revoked", fmt.Sprint(slices.Sorted(slices.Values(m.revoked))), fmt.Sprint(want)),
+		equal("lost", fmt.Sprint(m.lost), "[]"))
 }
 
 // leave stops polling and then leaves the group.
@@ -240,7 +242,9 @@ func joinAndLeave(ctx context.Context, topic string, all *consumed, a *committer
 	}
 	before := all.records()
 	err = errors.Join(
-		eventually(ctx, "two members share the partitions", func() bool { return len(a.owns()) == 2 && len(b.owns()) == 2 }),
+		eventually(ctx, "two members share the partitions", func() bool {
+			return len(a.owns()) == 2 && len(b.owns()) == 2
+		}),
 		eventually(ctx, "the members keep consuming", func() bool { return all.records() > before+100 }))
 	moved := b.owns()
 	if err == nil {

@@ -16,26 +16,30 @@ import (
 func franzCases() {
 	const clientName = "franz-go"
 	for i, codec := range []kgo.CompressionCodec{
-		kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(),
+		kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(),
+		kgo.ZstdCompression(),
 	} {
-		test(clientName, "produce "+[]string{"none", "gzip", "snappy", "lz4", "zstd"}[i], func(ctx context.Context, topic string) error {
-			return franz(func(c *kgo.Client) error {
-				var records []*kgo.Record
-				for i := range 500 {
-					records = append(records, kgo.StringRecord(fmt.Sprint(i)))
-				}
-				if err := c.ProduceSync(ctx, records...).FirstErr(); err != nil {
-					return err
-				}
-				return franzRead(ctx, c, 500)
-			}, kgo.DefaultProduceTopic(topic), kgo.ConsumeTopics(topic), kgo.ProducerBatchCompression(codec), kgo.AllowAutoTopicCreation())
-		})
+		test(clientName, "produce "+[]string{"none", "gzip", "snappy", "lz4", "zstd"}[i],
+			func(ctx context.Context, topic string) error {
+				return franz(func(c *kgo.Client) error {
+					var records []*kgo.Record
+					for i := range 500 {
+						records = append(records, kgo.StringRecord(fmt.Sprint(i)))
+					}
+					if err := c.ProduceSync(ctx, records...).FirstErr(); err != nil {
+						return err
+					}
+					return franzRead(ctx, c, 500)
+				}, kgo.DefaultProduceTopic(topic), kgo.ConsumeTopics(topic), kgo.ProducerBatchCompression(codec),
+					kgo.AllowAutoTopicCreation())
+			})
 	}
 	test(clientName, "group, cooperative", franzCooperative)
 	test(clientName, "8 MB record", func(ctx context.Context, topic string) error {
 		return franz(func(c *kgo.Client) error {
 			limit := fmt.Sprint(bigLimit)
-			if _, err := kadm.NewClient(c).CreateTopic(ctx, 1, 1, map[string]*string{"max.message.bytes": &limit}, topic); err != nil {
+			if _, err := kadm.NewClient(c).CreateTopic(ctx, 1, 1, map[string]*string{"max.message.bytes": &limit},
+				topic); err != nil {
 				return err
 			}
 			value := big()
@@ -50,7 +54,8 @@ func franzCases() {
 				}
 				got = append(got, fetches.Records()...)
 			}
-			return errors.Join(equal("the value is the same", bytes.Equal(got[0].Value, value), true), equal("the next value", string(got[1].Value), "small"))
+			return errors.Join(equal("the value is the same", bytes.Equal(got[0].Value, value), true),
+				equal("the next value", string(got[1].Value), "small"))
 		}, kgo.DefaultProduceTopic(topic), kgo.ConsumeTopics(topic), kgo.ProducerBatchMaxBytes(bigLimit))
 	})
 	test(clientName, "group of two", franzGroup)
@@ -93,7 +98,8 @@ func newFranzMember(ctx context.Context, topic string) (*franzMember, error) {
 	}
 	var err error
 	m.Client, err = kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.ConsumeTopics(topic), kgo.ConsumerGroup(topic),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.OnPartitionsAssigned(own(1)), kgo.OnPartitionsRevoked(own(-1)), kgo.OnPartitionsLost(own(-1)))
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.OnPartitionsAssigned(own(1)),
+		kgo.OnPartitionsRevoked(own(-1)), kgo.OnPartitionsLost(own(-1)))
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +155,8 @@ func franzGroup(ctx context.Context, topic string) error {
 			return err
 		}
 		defer a.close()
-		if err := errors.Join(eventually(ctx, "one member owns all partitions", a.owns(4)), eventually(ctx, "the member reads all records", a.saw(400))); err != nil {
+		if err := errors.Join(eventually(ctx, "one member owns all partitions", a.owns(4)),
+			eventually(ctx, "the member reads all records", a.saw(400))); err != nil {
 			return err
 		}
 		b, err := newFranzMember(ctx, topic)
@@ -177,7 +184,8 @@ func franzRestart(ctx context.Context, topic string) error {
 		restarted := make(chan error, 1)
 		for i := range n {
 			if i == n/4 {
-				if err := eventually(ctx, "the group has read a record", func() bool { return !m.saw(0)() }); err != nil {
+				if err := eventually(ctx, "the group has read a record",
+					func() bool { return !m.saw(0)() }); err != nil {
 					return err
 				}
 				go func() { restarted <- restart(ctx) }()
@@ -187,7 +195,8 @@ func franzRestart(ctx context.Context, topic string) error {
 			}
 			c.Produce(ctx, kgo.StringRecord(fmt.Sprint(i)), nil)
 		}
-		if err := errors.Join(c.Flush(ctx), <-restarted, eventually(ctx, "all records are read", m.saw(n))); err != nil {
+		if err := errors.Join(c.Flush(ctx), <-restarted,
+			eventually(ctx, "all records are read", m.saw(n))); err != nil {
 			return err
 		}
 		ends, err := kadm.NewClient(c).ListEndOffsets(ctx, topic)

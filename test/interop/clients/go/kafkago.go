@@ -19,8 +19,12 @@ func kafkaGoCases() {
 	for _, codec := range []kafka.Compression{0, kafka.Gzip, kafka.Snappy, kafka.Lz4, kafka.Zstd} {
 		test(clientName, "produce "+codec.String(), func(ctx context.Context, topic string) error {
 			w := &kafka.Writer{
-				Addr: kafka.TCP(bootstrap), Topic: topic, Compression: codec, BatchTimeout: 10 * time.Millisecond, AllowAutoTopicCreation: true,
-				RequiredAcks: kafka.RequireAll,
+				Addr:                   kafka.TCP(bootstrap),
+				Topic:                  topic,
+				Compression:            codec,
+				BatchTimeout:           10 * time.Millisecond,
+				AllowAutoTopicCreation: true,
+				RequiredAcks:           kafka.RequireAll,
 			}
 			return errors.Join(kafkaGoProduce(ctx, w, 500), kafkaGoRead(ctx, kafka.ReaderConfig{Topic: topic}, 500))
 		})
@@ -30,7 +34,12 @@ func kafkaGoCases() {
 			if err := kafkaGoCreate(ctx, client, topic, 1); err != nil {
 				return err
 			}
-			w := &kafka.Writer{Addr: kafka.TCP(bootstrap), Topic: topic, BatchTimeout: 10 * time.Millisecond, RequiredAcks: acks}
+			w := &kafka.Writer{
+				Addr:         kafka.TCP(bootstrap),
+				Topic:        topic,
+				BatchTimeout: 10 * time.Millisecond,
+				RequiredAcks: acks,
+			}
 			return errors.Join(kafkaGoProduce(ctx, w, 100), kafkaGoRead(ctx, kafka.ReaderConfig{Topic: topic}, 100))
 		})
 	}
@@ -44,21 +53,33 @@ func kafkaGoCases() {
 		group := kafka.ReaderConfig{Topic: topic, GroupID: topic, StartOffset: kafka.FirstOffset}
 		return errors.Join(err, kafkaGoRead(ctx, group, 100), kafkaGoReadFrom(ctx, group, 100, 200))
 	})
-	test(clientName, "group of two", func(ctx context.Context, topic string) error { return kafkaGoGroup(ctx, client, topic) })
+	test(clientName, "group of two", func(ctx context.Context, topic string) error {
+		return kafkaGoGroup(ctx, client, topic)
+	})
 	test(clientName, "8 MB record", func(ctx context.Context, topic string) error {
-		if err := kafkaGoCreate(ctx, client, topic, 1, kafka.ConfigEntry{ConfigName: "max.message.bytes", ConfigValue: fmt.Sprint(bigLimit)}); err != nil {
+		if err := kafkaGoCreate(ctx, client, topic, 1, kafka.ConfigEntry{
+			ConfigName:  "max.message.bytes",
+			ConfigValue: fmt.Sprint(bigLimit),
+		}); err != nil {
 			return err
 		}
 		value := big()
-		w := &kafka.Writer{Addr: kafka.TCP(bootstrap), Topic: topic, BatchBytes: bigLimit, BatchTimeout: 10 * time.Millisecond}
-		if err := errors.Join(w.WriteMessages(ctx, kafka.Message{Value: value}), w.WriteMessages(ctx, kafka.Message{Value: []byte("small")}), w.Close()); err != nil {
+		w := &kafka.Writer{
+			Addr:         kafka.TCP(bootstrap),
+			Topic:        topic,
+			BatchBytes:   bigLimit,
+			BatchTimeout: 10 * time.Millisecond,
+		}
+		if err := errors.Join(w.WriteMessages(ctx, kafka.Message{Value: value}),
+			w.WriteMessages(ctx, kafka.Message{Value: []byte("small")}), w.Close()); err != nil {
 			return err
 		}
 		r := kafka.NewReader(kafka.ReaderConfig{Brokers: []string{bootstrap}, Topic: topic, MaxBytes: bigLimit})
 		first, err := r.ReadMessage(ctx)
 		second, err2 := r.ReadMessage(ctx)
 		return errors.Join(err, err2, r.Close(),
-			equal("the value is the same", bytes.Equal(first.Value, value), true), equal("the next value", string(second.Value), "small"))
+			equal("the value is the same", bytes.Equal(first.Value, value), true),
+			equal("the next value", string(second.Value), "small"))
 	})
 	test(clientName, "deprecated Conn", func(ctx context.Context, topic string) error {
 		if err := kafkaGoCreate(ctx, client, topic, 1); err != nil {
@@ -84,9 +105,10 @@ func kafkaGoCases() {
 	})
 	test(clientName, "admin", func(ctx context.Context, topic string) error { return kafkaGoAdmin(ctx, client, topic) })
 	if os.Getenv("MOLDAU_RESTART") != "" {
-		test(clientName, "restart in the middle of producing, then a group", func(ctx context.Context, topic string) error {
-			return kafkaGoRestart(ctx, client, topic)
-		})
+		test(clientName, "restart in the middle of producing, then a group",
+			func(ctx context.Context, topic string) error {
+				return kafkaGoRestart(ctx, client, topic)
+			})
 	}
 }
 
@@ -96,14 +118,25 @@ func kafkaGoGroup(ctx context.Context, client *kafka.Client, topic string) error
 	if err := kafkaGoCreate(ctx, client, topic, 4); err != nil {
 		return err
 	}
-	w := &kafka.Writer{Addr: kafka.TCP(bootstrap), Topic: topic, BatchTimeout: 10 * time.Millisecond, Balancer: &kafka.RoundRobin{}}
+	w := &kafka.Writer{
+		Addr:         kafka.TCP(bootstrap),
+		Topic:        topic,
+		BatchTimeout: 10 * time.Millisecond,
+		Balancer:     &kafka.RoundRobin{},
+	}
 	if err := kafkaGoProduce(ctx, w, 400); err != nil {
 		return err
 	}
 	var mu sync.Mutex
 	seen := map[string]bool{}
 	newReader := func() *kafka.Reader {
-		r := kafka.NewReader(kafka.ReaderConfig{Brokers: []string{bootstrap}, Topic: topic, GroupID: topic, StartOffset: kafka.FirstOffset, MaxWait: 200 * time.Millisecond})
+		r := kafka.NewReader(kafka.ReaderConfig{
+			Brokers:     []string{bootstrap},
+			Topic:       topic,
+			GroupID:     topic,
+			StartOffset: kafka.FirstOffset,
+			MaxWait:     200 * time.Millisecond,
+		})
 		go func() {
 			for {
 				m, err := r.ReadMessage(ctx)
@@ -137,13 +170,15 @@ func kafkaGoGroup(ctx context.Context, client *kafka.Client, topic string) error
 	a := newReader()
 	err := eventually(ctx, "one member owns all partitions", func() bool { return shares() == "[4]" })
 	b := newReader()
-	err = errors.Join(err, eventually(ctx, "two members share the partitions", func() bool { return shares() == "[2 2]" }))
+	err = errors.Join(err,
+		eventually(ctx, "two members share the partitions", func() bool { return shares() == "[2 2]" }))
 	err = errors.Join(err, eventually(ctx, "all records are read", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(seen) == 400
 	}))
-	err = errors.Join(err, b.Close(), eventually(ctx, "one member owns all partitions again", func() bool { return shares() == "[4]" }))
+	err = errors.Join(err, b.Close(),
+		eventually(ctx, "one member owns all partitions again", func() bool { return shares() == "[4]" }))
 	return errors.Join(err, a.Close())
 }
 
@@ -154,7 +189,14 @@ func kafkaGoRestart(ctx context.Context, client *kafka.Client, topic string) err
 	if err := kafkaGoCreate(ctx, client, topic, 1); err != nil {
 		return err
 	}
-	w := &kafka.Writer{Addr: kafka.TCP(bootstrap), Topic: topic, BatchTimeout: time.Millisecond, MaxAttempts: 500, WriteBackoffMax: 100 * time.Millisecond, RequiredAcks: kafka.RequireAll}
+	w := &kafka.Writer{
+		Addr:            kafka.TCP(bootstrap),
+		Topic:           topic,
+		BatchTimeout:    time.Millisecond,
+		MaxAttempts:     500,
+		WriteBackoffMax: 100 * time.Millisecond,
+		RequiredAcks:    kafka.RequireAll,
+	}
 	restarted := make(chan error, 1)
 	for i := range n {
 		if i == n/3 {
@@ -167,7 +209,13 @@ func kafkaGoRestart(ctx context.Context, client *kafka.Client, topic string) err
 	if err := errors.Join(<-restarted, w.Close()); err != nil {
 		return err
 	}
-	r := kafka.NewReader(kafka.ReaderConfig{Brokers: []string{bootstrap}, Topic: topic, GroupID: topic, StartOffset: kafka.FirstOffset, MaxWait: 200 * time.Millisecond})
+	r := kafka.NewReader(kafka.ReaderConfig{
+		Brokers:     []string{bootstrap},
+		Topic:       topic,
+		GroupID:     topic,
+		StartOffset: kafka.FirstOffset,
+		MaxWait:     200 * time.Millisecond,
+	})
 	seen := map[string]bool{}
 	for len(seen) < n {
 		m, err := r.ReadMessage(ctx)
@@ -179,7 +227,9 @@ func kafkaGoRestart(ctx context.Context, client *kafka.Client, topic string) err
 	return r.Close()
 }
 
-func kafkaGoCreate(ctx context.Context, c *kafka.Client, topic string, partitions int, configs ...kafka.ConfigEntry) error {
+func kafkaGoCreate(
+	ctx context.Context, c *kafka.Client, topic string, partitions int, configs ...kafka.ConfigEntry,
+) error {
 	config := kafka.TopicConfig{Topic: topic, NumPartitions: partitions, ReplicationFactor: 1, ConfigEntries: configs}
 	resp, err := c.CreateTopics(ctx, &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{config}})
 	if err != nil {
@@ -191,11 +241,16 @@ func kafkaGoCreate(ctx context.Context, c *kafka.Client, topic string, partition
 func kafkaGoProduce(ctx context.Context, w *kafka.Writer, n int) error {
 	var records []kafka.Message
 	for i := range n {
-		records = append(records, kafka.Message{Key: []byte("k"), Value: fmt.Append(nil, i), Headers: []kafka.Header{{Key: "h"}}})
+		records = append(records, kafka.Message{
+			Key:     []byte("k"),
+			Value:   fmt.Append(nil, i),
+			Headers: []kafka.Header{{Key: "h"}},
+		})
 	}
 	var err error
 	for range 50 { // Retry, because the kafka-go writer does not wait for a topic that is being created.
-		if err = w.WriteMessages(ctx, records...); !errors.Is(err, kafka.UnknownTopicOrPartition) && !errors.Is(err, kafka.LeaderNotAvailable) {
+		if err = w.WriteMessages(ctx, records...); !errors.Is(err, kafka.UnknownTopicOrPartition) &&
+			!errors.Is(err, kafka.LeaderNotAvailable) {
 			break
 		}
 	}
@@ -222,11 +277,14 @@ func kafkaGoAdmin(ctx context.Context, c *kafka.Client, topic string) error {
 	if err := kafkaGoCreate(ctx, c, topic, 2); err != nil {
 		return err
 	}
-	partitions, err := c.CreatePartitions(ctx, &kafka.CreatePartitionsRequest{Topics: []kafka.TopicPartitionsConfig{{Name: topic, Count: 3}}})
+	partitions, err := c.CreatePartitions(ctx, &kafka.CreatePartitionsRequest{
+		Topics: []kafka.TopicPartitionsConfig{{Name: topic, Count: 3}},
+	})
 	if err != nil || partitions.Errors[topic] != nil {
 		return fmt.Errorf("create partitions: %+v: %w", partitions, err)
 	}
-	fresh := &kafka.Client{Addr: c.Addr, Transport: &kafka.Transport{}} // Use a new Transport, because a Transport caches metadata for several seconds.
+	// Use a new Transport, because a Transport caches metadata for several seconds.
+	fresh := &kafka.Client{Addr: c.Addr, Transport: &kafka.Transport{}}
 	m, err := fresh.Metadata(ctx, &kafka.MetadataRequest{Topics: []string{topic}})
 	if err != nil || len(m.Topics[0].Partitions) != 3 {
 		return fmt.Errorf("metadata: %+v: %w", m, err)
@@ -237,7 +295,9 @@ func kafkaGoAdmin(ctx context.Context, c *kafka.Client, topic string) error {
 	if err != nil || len(d.Resources[0].ConfigEntries) < 20 {
 		return fmt.Errorf("configs: %+v: %w", d, err)
 	}
-	o, err := c.ListOffsets(ctx, &kafka.ListOffsetsRequest{Topics: map[string][]kafka.OffsetRequest{topic: {kafka.LastOffsetOf(0)}}})
+	o, err := c.ListOffsets(ctx, &kafka.ListOffsetsRequest{
+		Topics: map[string][]kafka.OffsetRequest{topic: {kafka.LastOffsetOf(0)}},
+	})
 	if err != nil || o.Topics[topic][0].Error != nil {
 		return fmt.Errorf("offsets: %+v: %w", o, err)
 	}

@@ -24,7 +24,8 @@ func saramaConfig(v sarama.KafkaVersion) *sarama.Config {
 func saramaCases() {
 	const clientName = "sarama"
 	for _, codec := range []sarama.CompressionCodec{
-		sarama.CompressionNone, sarama.CompressionGZIP, sarama.CompressionSnappy, sarama.CompressionLZ4, sarama.CompressionZSTD,
+		sarama.CompressionNone, sarama.CompressionGZIP, sarama.CompressionSnappy, sarama.CompressionLZ4,
+		sarama.CompressionZSTD,
 	} {
 		test(clientName, "produce "+codec.String(), func(ctx context.Context, topic string) error {
 			c := saramaConfig(sarama.DefaultVersion)
@@ -35,7 +36,8 @@ func saramaCases() {
 	for _, v := range []sarama.KafkaVersion{sarama.V2_1_0_0, sarama.V3_0_0_0, sarama.MaxVersion} {
 		test(clientName, "as "+v.String(), func(ctx context.Context, topic string) error {
 			c := saramaConfig(v)
-			return errors.Join(saramaProduce(c, topic, 100), saramaRead(ctx, c, topic, 100), saramaAdmin(c, topic+"-admin"))
+			return errors.Join(saramaProduce(c, topic, 100), saramaRead(ctx, c, topic, 100),
+				saramaAdmin(c, topic+"-admin"))
 		})
 	}
 	for _, acks := range []sarama.RequiredAcks{sarama.NoResponse, sarama.WaitForLocal, sarama.WaitForAll} {
@@ -57,41 +59,46 @@ func saramaCases() {
 	for _, strategy := range []sarama.BalanceStrategy{
 		sarama.NewBalanceStrategyRange(), sarama.NewBalanceStrategyRoundRobin(), sarama.NewBalanceStrategySticky(),
 	} {
-		test(clientName, "group "+strategy.Name(), func(ctx context.Context, topic string) error { return saramaGroup(ctx, topic, strategy) })
+		test(clientName, "group "+strategy.Name(), func(ctx context.Context, topic string) error {
+			return saramaGroup(ctx, topic, strategy)
+		})
 	}
 	test(clientName, "transactions: commit and abort", saramaTransactions)
 	if os.Getenv("MOLDAU_RESTART") != "" {
-		test(clientName, "restart in the middle of producing and consuming", func(ctx context.Context, topic string) error {
-			c := saramaConfig(sarama.DefaultVersion)
-			c.Producer.Idempotent, c.Producer.RequiredAcks, c.Net.MaxOpenRequests = true, sarama.WaitForAll, 1
-			c.Producer.Retry.Max, c.Producer.Retry.Backoff = 500, 100*time.Millisecond
-			c.Metadata.Retry.Max = 500 // While the node is down, the metadata retry limit determines when the producer fails.
-			restarted := make(chan error, 1)
-			p, err := sarama.NewSyncProducer([]string{bootstrap}, c)
-			if err != nil {
-				return err
-			}
-			member, group, err := saramaJoin(ctx, c, topic)
-			if err != nil {
-				return err
-			}
-			for i := range 1000 {
-				if i == 300 {
-					if err := eventually(ctx, "the group has read a record", func() bool { return member.count() > 0 }); err != nil {
-						return err
+		test(clientName, "restart in the middle of producing and consuming",
+			func(ctx context.Context, topic string) error {
+				c := saramaConfig(sarama.DefaultVersion)
+				c.Producer.Idempotent, c.Producer.RequiredAcks, c.Net.MaxOpenRequests = true, sarama.WaitForAll, 1
+				c.Producer.Retry.Max, c.Producer.Retry.Backoff = 500, 100*time.Millisecond
+				// While the node is down, the metadata retry limit determines when the producer fails.
+				c.Metadata.Retry.Max = 500
+				restarted := make(chan error, 1)
+				p, err := sarama.NewSyncProducer([]string{bootstrap}, c)
+				if err != nil {
+					return err
+				}
+				member, group, err := saramaJoin(ctx, c, topic)
+				if err != nil {
+					return err
+				}
+				for i := range 1000 {
+					if i == 300 {
+						if err := eventually(ctx, "the group has read a record",
+							func() bool { return member.count() > 0 }); err != nil {
+							return err
+						}
+						go func() { restarted <- restart(ctx) }()
 					}
-					go func() { restarted <- restart(ctx) }()
+					if i > 300 && i < 500 {
+						time.Sleep(2 * time.Millisecond) // Slow down, so that the sends span the restart.
+					}
+					if _, offset, err := p.SendMessage(saramaRecord(topic, i)); err != nil || offset != int64(i) {
+						return fmt.Errorf("record %d: offset %d, %w", i, offset, err)
+					}
 				}
-				if i > 300 && i < 500 {
-					time.Sleep(2 * time.Millisecond) // Slow down, so that the sends span the restart.
-				}
-				if _, offset, err := p.SendMessage(saramaRecord(topic, i)); err != nil || offset != int64(i) {
-					return fmt.Errorf("record %d: offset %d, %w", i, offset, err)
-				}
-			}
-			read := eventually(ctx, "all records are read", func() bool { return member.count() == 1000 })
-			return errors.Join(read, <-restarted, p.Close(), group.Close(), saramaRead(ctx, c, topic, 1000))
-		})
+				read := eventually(ctx, "all records are read", func() bool { return member.count() == 1000 })
+				return errors.Join(read, <-restarted, p.Close(), group.Close(), saramaRead(ctx, c, topic, 1000))
+			})
 	}
 }
 
@@ -180,7 +187,11 @@ func saramaAlter(a sarama.ClusterAdmin, topic string) error {
 	}, false); err != nil {
 		return err
 	}
-	entries, err := a.DescribeConfig(sarama.ConfigResource{Type: sarama.TopicResource, Name: topic, ConfigNames: []string{"retention.ms"}})
+	entries, err := a.DescribeConfig(sarama.ConfigResource{
+		Type:        sarama.TopicResource,
+		Name:        topic,
+		ConfigNames: []string{"retention.ms"},
+	})
 	if err != nil || len(entries) != 1 || entries[0].Value != value {
 		return fmt.Errorf("%+v: %w", entries, err)
 	}
@@ -255,7 +266,11 @@ func saramaBig(ctx context.Context, topic string) error {
 		return err
 	}
 	limit := fmt.Sprint(bigLimit)
-	detail := &sarama.TopicDetail{NumPartitions: 1, ReplicationFactor: 1, ConfigEntries: map[string]*string{"max.message.bytes": &limit}}
+	detail := &sarama.TopicDetail{
+		NumPartitions:     1,
+		ReplicationFactor: 1,
+		ConfigEntries:     map[string]*string{"max.message.bytes": &limit},
+	}
 	if err := errors.Join(a.CreateTopic(topic, detail, false), a.Close()); err != nil {
 		return err
 	}
@@ -295,7 +310,8 @@ func saramaGroup(ctx context.Context, topic string, strategy sarama.BalanceStrat
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(a.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: 4, ReplicationFactor: 1}, false), a.Close()); err != nil {
+	if err := errors.Join(a.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: 4, ReplicationFactor: 1}, false),
+		a.Close()); err != nil {
 		return err
 	}
 	c.Producer.Partitioner = sarama.NewRoundRobinPartitioner
@@ -309,16 +325,22 @@ func saramaGroup(ctx context.Context, topic string, strategy sarama.BalanceStrat
 			return err
 		}
 	}
-	if err := eventually(ctx, "two members share the partitions", func() bool { return members[0].owned.Load() == 2 && members[1].owned.Load() == 2 }); err != nil {
+	if err := eventually(ctx, "two members share the partitions", func() bool {
+		return members[0].owned.Load() == 2 && members[1].owned.Load() == 2
+	}); err != nil {
 		return err
 	}
-	if err := eventually(ctx, "all records are read", func() bool { return members[0].count()+members[1].count() >= 400 }); err != nil {
+	if err := eventually(ctx, "all records are read", func() bool {
+		return members[0].count()+members[1].count() >= 400
+	}); err != nil {
 		return err
 	}
 	if err := groups[1].Close(); err != nil {
 		return err
 	}
-	if err := eventually(ctx, "the remaining member takes over", func() bool { return members[0].owned.Load() == 4 }); err != nil {
+	if err := eventually(ctx, "the remaining member takes over", func() bool {
+		return members[0].owned.Load() == 4
+	}); err != nil {
 		return err
 	}
 	return groups[0].Close()

@@ -15,7 +15,8 @@ var transacted = []string{"first", "aborted", "last"}
 func franzTransactions(ctx context.Context, topic string) error {
 	return franz(func(c *kgo.Client) error {
 		for _, v := range transacted {
-			if err := errors.Join(c.BeginTransaction(), c.ProduceSync(ctx, kgo.StringRecord(v)).FirstErr(), c.EndTransaction(ctx, v != "aborted")); err != nil {
+			if err := errors.Join(c.BeginTransaction(), c.ProduceSync(ctx, kgo.StringRecord(v)).FirstErr(),
+				c.EndTransaction(ctx, v != "aborted")); err != nil {
 				return err
 			}
 		}
@@ -37,7 +38,8 @@ func saramaTransactions(ctx context.Context, topic string) error {
 		if v == "aborted" {
 			end = p.AbortTxn
 		}
-		if err := errors.Join(p.BeginTxn(), p.SendMessages([]*sarama.ProducerMessage{{Topic: topic, Value: sarama.StringEncoder(v)}}),
+		if err := errors.Join(p.BeginTxn(),
+			p.SendMessages([]*sarama.ProducerMessage{{Topic: topic, Value: sarama.StringEncoder(v)}}),
 			p.AddMessageToTxn(&sarama.ConsumerMessage{Topic: topic}, topic, nil), end()); err != nil {
 			return err
 		}

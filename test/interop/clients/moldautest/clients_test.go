@@ -20,7 +20,10 @@ func TestSarama(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer producer.Close()
-	if _, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: "orders", Value: sarama.StringEncoder("one beer")}); err != nil {
+	if _, _, err := producer.SendMessage(&sarama.ProducerMessage{
+		Topic: "orders",
+		Value: sarama.StringEncoder("one beer"),
+	}); err != nil {
 		t.Fatal(err)
 	}
 	consumer, err := sarama.NewConsumer([]string{b.Addr()}, config)
