@@ -168,8 +168,8 @@ var bugs = []bug{
 	{
 		name:       "confirm share acknowledgements before they are persisted",
 		file:       "share/acknowledge.go",
-		right:      "r.core.IsSaved(r.version),",
-		wrong:      "true,",
+		right:      "saved := r.core.IsSaved(r.version)",
+		wrong:      "saved := true",
 		simulation: nodesArgs("kill,partition"),
 		violation:  "delivers it again",
 	},

@@ -61,9 +61,9 @@ func TestKeyringReloadsFilesAndWarnsAboutExpiry(t *testing.T) {
 		before := k.Context("SSL")()
 		renewed := issue("node", "localhost", 100*time.Hour)
 		for want, text := range map[string][]byte{
-			"has no END line":   renewed[:len(renewed)-100],
-			"DistinguishedName": issue("other", "localhost", time.Hour),
-			"lacks localhost":   issue("node", "other", time.Hour),
+			"has no END line":      renewed[:len(renewed)-100],
+			"DistinguishedName":    issue("other", "localhost", time.Hour),
+			"is missing localhost": issue("node", "other", time.Hour),
 		} {
 			os.WriteFile(file, text, 0o600)
 			after(time.Minute, want)
