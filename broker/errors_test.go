@@ -26,7 +26,7 @@ func TestErrorsMatchTheirSentinel(t *testing.T) {
 	check := func(name string, err, want error) {
 		t.Helper()
 		for _, sentinel := range []error{broker.ErrInvalidConfig, broker.ErrLogDirLocked, broker.ErrAlreadyFormatted} {
-			if errors.Is(err, sentinel) != (sentinel == want) {
+			if errors.Is(err, sentinel) != errors.Is(want, sentinel) {
 				t.Errorf("%s: got %v, want an error that matches only %q", name, err, want)
 			}
 		}

@@ -2,7 +2,7 @@ package client
 
 import "github.com/twmb/franz-go/pkg/kgo"
 
-// AnyPartition, used as the partition of a record, lets the partitioner choose the partition.
+// AnyPartition is the partition number of a record whose partition the partitioner chooses.
 const AnyPartition = -1
 
 // batchBytes is the number of bytes sent to one partition before records without a key switch to another partition. It

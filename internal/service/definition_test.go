@@ -51,7 +51,7 @@ func TestNodeStartsAndMountsAnAdditionalEagerService(t *testing.T) {
 	if w.Code != http.StatusForbidden {
 		t.Errorf("request from another machine: got status %d, want 403", w.Code)
 	}
-	browser{t, http.DefaultClient}.want("GET", node.Console+"/jobs/list", "", node.Console+"/jobs /list")
+	browser{t, servicetest.Client}.want("GET", node.Console+"/jobs/list", "", node.Console+"/jobs /list")
 	node.Stop()
 	if !closed || len(opened) > 0 {
 		t.Errorf("got closed=%v and %d more opens, want one open and a close", closed, len(opened))

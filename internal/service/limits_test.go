@@ -87,7 +87,7 @@ func TestRequestOverFairShareIsStoppedWithReason(t *testing.T) {
 	s, handler := newServer(t, 8), newHostHandler(t, waitOrRespond)
 	greedy := servicetest.Listen(t, s, handler, "10.0.0.1")
 	other := servicetest.Listen(t, s, handler, "10.0.0.2")
-	oldest, err := http.Get("http://" + greedy + "/stream")
+	oldest, err := servicetest.Client.Get("http://" + greedy + "/stream")
 	if err != nil {
 		t.Fatal(err)
 	}

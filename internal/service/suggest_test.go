@@ -11,6 +11,7 @@ import (
 // Without -b, a command that a user copies from a response would act on the default cluster of the user's shell.
 func TestEverySuggestedCommandNamesACluster(t *testing.T) {
 	command := regexp.MustCompile(`".*moldau (acls|cluster|configs|groups|partitions|quotas|schemas|topics|users) `)
+	continuation := regexp.MustCompile(`(\()\n\s*|" \+\n\s*"|"\+\n\s*"`)
 	for _, dir := range []string{".", "console", "registry", "registry/catalog", "rest"} {
 		files, _ := filepath.Glob(filepath.Join(dir, "*.go"))
 		if len(files) == 0 {
@@ -24,9 +25,12 @@ func TestEverySuggestedCommandNamesACluster(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for line := range strings.Lines(string(text)) {
-				if command.MatchString(line) && !strings.Contains(line, " -b ") && !strings.Contains(line, "Suggest(") {
-					t.Errorf("%s suggests a command without -b; use Identity.Suggest:\n%s", file, line)
+			// Join the lines of wrapped calls and strings.
+			joined := continuation.ReplaceAllString(string(text), "$1")
+			for line := range strings.Lines(joined) {
+				if command.MatchString(line) && !strings.Contains(line, " -b ") &&
+					!strings.Contains(line, "SuggestCommand(") {
+					t.Errorf("%s suggests a command without -b; use Identity.SuggestCommand:\n%s", file, line)
 				}
 			}
 		}

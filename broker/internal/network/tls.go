@@ -71,8 +71,8 @@ func (s *tlsLink) read(b []byte) (n int, err error) {
 		m, err := s.tls.Read(b[n:])
 		n += m
 		s.records.callerSpace -= m
-		_, s.needsInput = err.(wouldBlockError)
-		if err != nil && !s.needsInput { //nolint:errorlint // crypto/tls does not wrap this error.
+		_, s.needsInput = err.(wouldBlockError) //nolint:errorlint // crypto/tls does not wrap this error.
+		if err != nil && !s.needsInput {
 			s.err = err
 			s.conn.peerClosed.Store(true)
 		}

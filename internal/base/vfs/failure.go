@@ -32,8 +32,8 @@ func Classify(err error) Failure {
 		}
 		return worst
 	case interface{ Unwrap() error }:
-		path, ok := err.(*fs.PathError)
-		if ok && path.Op == "sync" { //nolint:errorlint // Classify walks the error tree itself.
+		path, ok := err.(*fs.PathError) //nolint:errorlint // Classify walks the error tree itself.
+		if ok && path.Op == "sync" {
 			return Failed
 		}
 		return Classify(e.Unwrap())

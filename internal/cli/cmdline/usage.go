@@ -31,7 +31,7 @@ func AsUsage(err error) error {
 	return usageError{err}
 }
 
-// Many, as the maximum for Args, allows any number of arguments.
+// Many allows any number of arguments when it is passed as the maximum to Args.
 const Many = -1
 
 // Args returns a validator that accepts between minArgs and maxArgs arguments.

@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// AnyLogDir, used as a log directory in a plan, lets the broker choose the directory.
+// AnyLogDir is the log directory in a reassignment plan that lets the broker choose the directory.
 const AnyLogDir = "any"
 
 // LogDirMove is the move of a replica between two log directories of one broker.

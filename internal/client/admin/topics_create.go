@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// ClusterDefault, used as a number of partitions or as a replication factor, selects the cluster's default.
+// ClusterDefault is the number of partitions, or the replication factor, that selects the cluster's default.
 const ClusterDefault = -1
 
 // StatusCreated is the Status of a topic that CreateTopics has created.

@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// EndOffset, used as DeleteRecordsRequest.BeforeOffset, deletes all records.
+// EndOffset is the value of DeleteRecordsRequest.BeforeOffset that deletes all records.
 const EndOffset = -1
 
 // DeleteRecordsRequest selects the oldest records of topics for deletion.

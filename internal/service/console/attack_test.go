@@ -2,7 +2,6 @@ package console
 
 import (
 	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -49,7 +48,7 @@ func TestHugeAssignmentsDoNotBlockTheConsole(t *testing.T) {
 	}
 	assign(t, client, "many-partitions", []kmsg.ConsumerMemberAssignmentTopic{{Topic: "t", Partitions: partitions}})
 	assign(t, client, "repeated-topic", repeated)
-	resp, err := http.Get(node.Console + "/api/v1/groups")
+	resp, err := servicetest.Client.Get(node.Console + "/api/v1/groups")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +72,7 @@ func TestInventedPartitionsDoNotInflateResponses(t *testing.T) {
 		t.Fatal(err)
 	}
 	get := func(path string) string {
-		resp, err := http.Get(node.Console + path)
+		resp, err := servicetest.Client.Get(node.Console + path)
 		if err != nil {
 			t.Fatal(err)
 		}

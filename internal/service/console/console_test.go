@@ -41,7 +41,7 @@ func requester(t *testing.T, node *servicetest.Node) func(request string, status
 		}
 		req, _ := http.NewRequest(parts[0],
 			fmt.Sprint("http://127.0.0.1:", node.HTTPAddr().(*net.TCPAddr).Port, parts[1]), strings.NewReader(parts[2]))
-		resp, err := http.DefaultClient.Do(req)
+		resp, err := servicetest.Client.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}

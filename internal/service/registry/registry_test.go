@@ -58,7 +58,7 @@ func send(base, line string) string {
 	}
 	req := must(http.NewRequest(words[0], base+words[1], strings.NewReader(strings.Join(parts, ""))))
 	req.Header.Set("Confluent-Accept-Unknown-Properties", fmt.Sprint(modern))
-	resp := must(http.DefaultClient.Do(req))
+	resp := must(servicetest.Client.Do(req))
 	defer resp.Body.Close()
 	return strings.TrimSpace(fmt.Sprintf("%d %s",
 		resp.StatusCode, timestamps.ReplaceAll(must(io.ReadAll(resp.Body)), []byte(`"ts":0`))))

@@ -66,7 +66,7 @@ func (u testClient) open(request string) *http.Response {
 		r.Header.Set(u.header[i], u.header[i+1])
 	}
 	r.Host = r.Header.Get("Host")
-	resp, err := cmp.Or(u.client, http.DefaultClient).Do(r)
+	resp, err := cmp.Or(u.client, servicetest.Client).Do(r)
 	if err != nil {
 		u.t.Fatal(err)
 	}

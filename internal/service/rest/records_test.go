@@ -4,10 +4,11 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"strings"
 	"testing"
+
+	"moldau.dev/moldau/internal/service/servicetest"
 )
 
 const records = v3 + "/topics/t/records"
@@ -123,7 +124,7 @@ func TestEventStreamResumesAtAnotherNode(t *testing.T) {
 	defer out.Close()
 	send := func(n int) { fmt.Fprintf(out, `{"partition_id":%d,"value":{"type":"STRING","data":"r%d"}}`, n%4, n) }
 	go send(0)
-	reports, err := http.Post(nodes[0].REST+records, "application/json", in)
+	reports, err := servicetest.Client.Post(nodes[0].REST+records, "application/json", in)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,8 @@ type Version int16
 const (
 	// V1 clients add partitions themselves, and keep their epoch from one transaction to the next.
 	V1 Version = 0
-	// In V2, partition leaders add the partitions, and every transaction ends with an epoch bump (KIP-890).
+	// V2 lets partition leaders add partitions to the transaction, and ends every transaction with an epoch bump
+	// (KIP-890).
 	V2 Version = 2
 )
 
