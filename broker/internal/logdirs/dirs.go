@@ -135,7 +135,8 @@ func (d *Dirs) readIdentities(configuredClusterID string) error {
 			continue
 		case err != nil:
 			return fmt.Errorf("log directory %s: %w", dir.path, err)
-		case meta.NodeID == kafka.NoNode || meta.ClusterID == "": // A file from a ZooKeeper cluster may be incomplete.
+		case meta.NodeID == kafka.NoNode || meta.ClusterID == "":
+			// A meta.properties file from a ZooKeeper-based cluster may have no node ID or cluster ID.
 			return fmt.Errorf("%s does not name a node and a cluster: restore the file (it needs version=1, node.id "+
 				"and cluster.id), or choose another directory with log.dirs",
 				filepath.Join(dir.path, checkpoint.MetaPropertiesFile))
@@ -162,7 +163,8 @@ func (d *Dirs) readIdentities(configuredClusterID string) error {
 // Unlock releases the locks of all directories.
 func (d *Dirs) Unlock() {
 	for _, dir := range d.dirs {
-		_ = dir.lock.Close() // If closing fails, the lock ends with the process.
+		// Ignore an error from closing the lock file, because the lock is released when the process exits.
+		_ = dir.lock.Close()
 	}
 }
 
@@ -238,7 +240,9 @@ func (d *Dirs) InitMetadataLog(detection membership.Detection, endpoints []quoru
 	switch formatted, err := quorum.IsFormatted(d.fs, b.MetadataDir); {
 	case formatted || err != nil:
 		return err
-	case len(b.Voters) > 1: // Without bootstrap records, the voter does not assume that the cluster is new.
+	case len(b.Voters) > 1:
+		// With several static voters, format without bootstrap records. The voter then allows for the case that the
+		// cluster already exists and its own disk was replaced.
 		return quorum.Format(d.fs, b.MetadataDir, quorum.FormatOptions{}, time.Now())
 	case detection.Joins:
 		d.logger.Info("There is no metadata log: joining the quorum of the other controllers",

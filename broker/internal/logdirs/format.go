@@ -109,7 +109,9 @@ func (p *FormatPlan) Apply(fsys vfs.FS, sources config.Sources) (FormatResult, e
 		return FormatResult{}, err
 	}
 	defer dirs.Unlock()
-	if !p.joins { // Existing partitions are safe on a joining node, because the other controllers have their metadata.
+	if !p.joins {
+		// Check for existing partitions only if this node does not join an existing quorum, whose controllers would
+		// already have their metadata.
 		if err := dirs.CheckStart(membership.Detection{}, sources); err != nil {
 			return FormatResult{}, err
 		}
@@ -125,7 +127,9 @@ func (p *FormatPlan) Apply(fsys vfs.FS, sources config.Sources) (FormatResult, e
 		err = &AlreadyFormattedError{Path: b.MetadataDir, NodeID: b.NodeID, ClusterID: dirs.ClusterID}
 	case !p.options.DryRun:
 		err = dirs.Format()
-		if err == nil && !already && b.IsController { // A broker gets its metadata from the controllers.
+		if err == nil && !already && b.IsController {
+			// Only a controller needs an initial metadata log, because a broker fetches its metadata from the
+			// controllers.
 			err = p.createMetadataLog(dirs)
 		}
 	}
@@ -180,7 +184,7 @@ func (o *FormatOptions) initialControllers(b *config.Broker) ([]quorum.Voter, er
 	case modes > 1:
 		return nil, fmt.Errorf("use only one of %s", flags)
 	case o.NoInitialControllers:
-		// Kafka accepts this option for every node, and its documentation formats brokers with it.
+		// Accept --no-initial-controllers on any node, as Kafka does. Kafka's documentation formats brokers with it.
 	case modes > 0 && len(b.Voters) > 0:
 		return nil, errors.New("controller.quorum.voters already specifies the controllers: " +
 			"omit --standalone and --initial-controllers, or set controller.quorum.bootstrap.servers instead")

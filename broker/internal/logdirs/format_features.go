@@ -49,7 +49,7 @@ func (o *FormatOptions) bootstrapRecords(dynamicQuorum bool) ([]metadata.Record,
 		switch {
 		case level == 0, f.Name == metadata.FeatureMetadataVersion:
 		case f.Name == metadata.FeatureKRaftVersion:
-			// kraft.version is stored in the control records of the log instead.
+			// Write no FeatureLevelRecord for kraft.version, because it is stored in the control records of the log.
 		case version < f.RequiredMetadataVersion(level):
 			return nil, tooOld(fmt.Sprintf("%s=%d", f.Name, level), f.RequiredMetadataVersion(level))
 		default:

@@ -36,7 +36,8 @@ type changes struct {
 	tokens      bool
 	// removedScram has the SCRAM credentials that were removed, even if they have been set again since.
 	removedScram []scramKey
-	// former holds the previous states of the partitions from which replicas were removed.
+	// former holds the earlier states of the partitions from which replicas were removed, so that a broker can find the
+	// replicas that it has lost.
 	former []formerPartition
 }
 

@@ -41,16 +41,17 @@ type RegisterBrokerRecord struct {
 	// Version is the minimum version to encode the record in, from 0 to 4.
 	Version              int16
 	BrokerID             kafka.NodeID
-	IsMigratingZkBroker  bool // This field was added in version 2.
+	IsMigratingZkBroker  bool // IsMigratingZkBroker was added in version 2 of the record.
 	IncarnationID        kafka.UUID
 	BrokerEpoch          kafka.BrokerEpoch
 	Endpoints            []Endpoint
 	Features             []FeatureRange
 	Rack                 *string
 	Fenced               bool
-	InControlledShutdown bool         // This field was added in version 1.
-	LogDirs              []kafka.UUID // This field was added in version 3.
-	// This field was added in version 4. It is nil until the broker has reported its cordoned directories.
+	InControlledShutdown bool         // InControlledShutdown was added in version 1 of the record.
+	LogDirs              []kafka.UUID // LogDirs was added in version 3 of the record.
+	// CordonedLogDirs was added in version 4 of the record. It is nil until the broker has reported which log
+	// directories accept no new replicas.
 	CordonedLogDirs []kafka.UUID
 }
 

@@ -72,7 +72,8 @@ type PartitionRecord struct {
 	// ELR and LastKnownELR are the fields of Partition with the same names, or nil if they are empty. They were added
 	// in version 2.
 	ELR, LastKnownELR []kafka.NodeID
-	// FormerISR is Partition.FormerISR, or nil if that is empty.
+	// FormerISR lists the replicas that have left the ISR and may hold acknowledged records which no leader has synced
+	// yet (see Partition.FormerISR). It is nil if there are none.
 	FormerISR []kafka.NodeID
 }
 
@@ -137,9 +138,10 @@ type PartitionChangeRecord struct {
 	RemovingReplicas    []kafka.NodeID
 	AddingReplicas      []kafka.NodeID
 	LeaderRecoveryState LeaderRecoveryState
-	ELR, LastKnownELR   []kafka.NodeID // These fields were added in version 2.
-	Directories         []kafka.UUID   // This field was added in version 1.
-	FormerISR           []kafka.NodeID // FormerISR replaces Partition.FormerISR.
+	ELR, LastKnownELR   []kafka.NodeID // ELR and LastKnownELR were added in version 2 of the record.
+	Directories         []kafka.UUID   // Directories was added in version 1 of the record.
+	// FormerISR replaces the partition's list of replicas that left the ISR and may hold unsynced acknowledged records.
+	FormerISR []kafka.NodeID
 }
 
 // NewPartitionChange returns a record that changes nothing yet.

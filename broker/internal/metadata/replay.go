@@ -218,8 +218,8 @@ func (d *Delta) replayFeatureLevel(r *FeatureLevelRecord) error {
 		}
 		d.next.metadataVersion = MetadataVersion(r.Level)
 	case r.Name == FeatureKRaftVersion:
-		// kraft.version is stored in the quorum's control records. Some Kafka versions wrote this record by mistake
-		// (KAFKA-18979).
+		// Ignore a FeatureLevelRecord for kraft.version, whose level is stored in the quorum's control records. Some
+		// Kafka versions wrote such a record by mistake (KAFKA-18979).
 		return nil
 	case r.Level == 0:
 		d.next.features = d.next.features.remove(r.Name)

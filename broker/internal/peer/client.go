@@ -86,7 +86,9 @@ type Client struct {
 	buffers   sync.Pool // Holds *[]byte buffers for requests and responses.
 	links     sync.WaitGroup
 
-	mu     sync.Mutex // Guards the fields below and the marked fields of each link. It is never held while blocking.
+	// Guards the fields below, and the request queue and goroutine state of each node's connection. It is never held
+	// while blocking.
+	mu     sync.Mutex
 	byNode map[kafka.NodeID]*link
 	closed bool
 }

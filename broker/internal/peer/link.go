@@ -56,7 +56,9 @@ func (l *link) wakeLocked() {
 		l.running = true
 		l.client.links.Go(l.run)
 	case l.idle:
-		_ = l.conn.SetReadDeadline(pastDeadline) // If setting the deadline fails, the blocked read fails too.
+		// Wake the goroutine by interrupting its read from the idle connection. If setting the deadline fails, that
+		// read fails anyway.
+		_ = l.conn.SetReadDeadline(pastDeadline)
 	}
 }
 
@@ -89,7 +91,9 @@ func (l *link) keepRunning() bool {
 		return true
 	}
 	l.running = false
-	if l.attempts == 0 && c.byNode[l.node] == l { // After a failure, keep the link to preserve its back-off.
+	if l.attempts == 0 && c.byNode[l.node] == l {
+		// Forget the node's connection state only if the last attempt succeeded, so that the reconnect back-off
+		// survives a failure.
 		delete(c.byNode, l.node)
 	}
 	return false
@@ -154,7 +158,8 @@ func (l *link) firstDeadline() time.Time {
 	l.client.mu.Lock()
 	defer l.client.mu.Unlock()
 	if len(l.waiting) == 0 {
-		// The queue is empty because the caller has canceled its request, so return a deadline that has passed.
+		// The request that triggered the connection attempt has been canceled, so return an expired deadline to abort
+		// the attempt.
 		return pastDeadline
 	}
 	return l.waiting[0].deadline
@@ -170,7 +175,7 @@ func reconnectDelay(attempts int) time.Duration {
 func (l *link) setConn(conn net.Conn, setupUntil time.Time) error {
 	l.client.mu.Lock()
 	defer l.client.mu.Unlock()
-	l.conn = conn // Set conn even on failure, so that closeConn closes it.
+	l.conn = conn // Store the new connection even if an error is returned below, so that closeConn closes it.
 	if l.ctx.Err() != nil {
 		return ErrDisconnected
 	}
@@ -214,7 +219,8 @@ func (l *link) nextCall() (next *call, ok bool) {
 		case len(l.waiting) > 0:
 			next = l.waiting[0]
 			l.waiting = slices.Delete(l.waiting, 0, 1)
-			_ = l.conn.SetDeadline(next.deadline) // If setting the deadline fails, the following write fails too.
+			// Ignore the error. If setting the deadline fails, writing the request fails too.
+			_ = l.conn.SetDeadline(next.deadline)
 			c.mu.Unlock()
 			if next.deadline.After(now) {
 				return next, true

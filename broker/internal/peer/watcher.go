@@ -18,7 +18,8 @@ import (
 const (
 	refusalsUntilDown = 3
 	refusalPause      = 50 * time.Millisecond
-	// A listener that stays down is probed at intervals of its downtime so far divided by downtimePerPause.
+	// downtimePerPause sets the probe interval for a listener that stays down. The interval is the downtime so far
+	// divided by this value.
 	downtimePerPause = 10
 	// firstPause is the delay before the first retry after a failed or short-lived connection. watchBackoffMax is the
 	// longest delay.
@@ -158,7 +159,7 @@ func (w *Watcher) RecentlyDisconnected(p Process) bool {
 	return time.Since(w.watched[p].ended) < restartTime
 }
 
-// markSuspect records that the connection to a process has closed.
+// markSuspect records that the connection to a monitored process has closed, so the process may have died.
 func (w *Watcher) markSuspect(ctx context.Context, p Process) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -206,7 +207,8 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 		cancel()
 		var held time.Duration
 		if err == nil {
-			reached, at = true, conn.RemoteAddr().String() // Pin the IP address, because DNS may change.
+			// Reconnect to the same IP address later, because the host name may resolve to another address by then.
+			reached, at = true, conn.RemoteAddr().String()
 			held = w.holdUntilClosed(ctx, p, conn)
 		}
 		switch {
@@ -228,7 +230,8 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 			}
 			// Probe less often over time, because a controller may be down for days.
 			wait = min(max(refusalPause, time.Since(firstRefusal)/downtimePerPause), watchBackoffMax)
-		case reached && errors.Is(err, syscall.ECONNRESET): // The listener closed during the connection attempt.
+		case reached && errors.Is(err, syscall.ECONNRESET):
+			// The monitored listener closed during the connection attempt, so retry soon.
 			wait = firstPause
 		default:
 			// Other dial errors do not show that the process has ended, so stop making clients wait for a failover.
@@ -243,8 +246,9 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 	}
 }
 
-// holdUntilClosed keeps a connection until it closes, and returns how long it lasted. The process stops being a suspect
-// only after refusalPause, because a process that is exiting, or its proxy, may still accept connections.
+// holdUntilClosed keeps a connection to a monitored process open until it closes, and returns how long it lasted. The
+// process counts as alive only once the connection has lasted for refusalPause, because an exiting process, or its
+// proxy, may still accept connections.
 func (w *Watcher) holdUntilClosed(ctx context.Context, p Process, conn net.Conn) time.Duration {
 	began := time.Now()
 	aliveTimer := time.AfterFunc(refusalPause, func() { w.clearSuspect(p) })

@@ -31,7 +31,9 @@ func (m *fakeHost) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Err: *err}
 	}
 	err := ctx.Err()
-	if err != nil { // Check the context after dialErr, so that a canceled watch cannot connect once dialErr is cleared.
+	if err != nil {
+		// Check for cancellation after the injected dial error, so that a canceled dial cannot succeed when the test
+		// clears that error.
 		return nil, err
 	}
 	near, far := net.Pipe()
@@ -127,9 +129,9 @@ func TestWatcherToleratesBrieflyClosedListener(t *testing.T) {
 	})
 }
 
-// An exiting process may still accept or reset connections until its listener closes. Settle must keep waiting during
-// that time, so that clients do not receive stale partition leaders.
-func TestWatcherHandlesExitingProcessThatStillAccepts(t *testing.T) {
+// An exiting process may still accept or reset connections until its listener closes. AwaitFailover must keep waiting
+// during that time, so that clients do not receive stale partition leaders.
+func TestWatcherDetectsExitingProcessThatStillAcceptsConnections(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := &fakeHost{accepts: make(chan net.Conn, 100)}
 		gone, w := watchOne(t, m)
@@ -184,8 +186,8 @@ func TestWatcherLimitsConnectionAttempts(t *testing.T) {
 	})
 }
 
-// Settle waits while a broker may have died and its partitions have no new leaders yet. It does not wait for a live
-// broker, and its wait is bounded.
+// AwaitFailover waits while a broker may have died and its partitions have no new leaders yet. It does not wait for a
+// live broker, and its wait is bounded.
 func TestAwaitFailoverWaitsForNewPartitionLeaders(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := &fakeHost{accepts: make(chan net.Conn, 100)}

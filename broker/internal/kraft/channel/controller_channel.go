@@ -65,8 +65,8 @@ func NewControllerChannel(o ControllerOptions) *ControllerChannel {
 	}
 }
 
-// FollowLeader aborts the requests to controllers that are no longer the leader, so that they are retried with the new
-// leader. Call it whenever the metadata has changed.
+// FollowLeader aborts the requests to controllers that are no longer the quorum leader, so that they are retried with
+// the new leader. Call it whenever the metadata has changed.
 func (c *ControllerChannel) FollowLeader() {
 	leader, _ := c.o.Leader()
 	for _, client := range c.allClients() {
@@ -129,7 +129,8 @@ func callRemote[Resp kmsg.Response](
 	return none, fmt.Errorf("%w: %w", errNoActiveController, err)
 }
 
-// errorCode returns the code with which a response rejects the whole request. Local returns such codes as errors.
+// errorCode returns the top-level error code of a response, which rejects the whole request. The in-process controller
+// (Local) returns such codes as Go errors.
 func errorCode(resp kmsg.Response) int16 {
 	switch resp := resp.(type) {
 	case *kmsg.EnvelopeResponse:

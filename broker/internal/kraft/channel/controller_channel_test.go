@@ -42,7 +42,7 @@ func (fx *fixture) newChannel(leader kafka.NodeID, local *Local) *testChannel {
 	return c
 }
 
-// controllerOf returns a server that serves the controller APIs by calling l.
+// controllerOf returns a fake server that passes controller API requests to the in-process controller l.
 func controllerOf(t *testing.T, l *Local) *peertest.Server {
 	return &peertest.Server{Handle: func(h protocol.Header, req kmsg.Request) kmsg.Response {
 		resp, err := serveLocally(l, req)
@@ -171,7 +171,7 @@ func TestForwardWaitsForNewController(t *testing.T) {
 	}}
 	for name, before := range map[string]struct {
 		leader kafka.NodeID
-		server *peertest.Server // The server of node 2, or nil if node 2 is down.
+		server *peertest.Server // The fake server that plays controller 2, or nil if that controller is down.
 	}{
 		"old leader is down":             {2, nil},
 		"old leader is no longer active": {2, notController},
@@ -333,7 +333,9 @@ func runRandomFailovers(t *testing.T, r *rand.Rand) {
 				return err
 			}
 			code := resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode
-			if code != kerr.TopicAlreadyExists.Code { // A retry may find that the topic exists.
+			if code != kerr.TopicAlreadyExists.Code {
+				// TOPIC_ALREADY_EXISTS counts as success, because a CreateTopics request may be repeated after a
+				// failover.
 				return kerr.ErrorForCode(code)
 			}
 			return nil
@@ -360,7 +362,7 @@ func runRandomFailovers(t *testing.T, r *rand.Rand) {
 		}
 		old := kafka.NodeID(c.leader.Load())
 		next := 1 + (old+kafka.NodeID(r.IntN(2)))%3
-		repair() // Each fault lasts until the next leader change.
+		repair() // Undo the crash or network partition from the previous leader change before injecting the next fault.
 		repair = func() {}
 		switch r.IntN(3) {
 		case 0:

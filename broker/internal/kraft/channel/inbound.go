@@ -29,7 +29,7 @@ type Inbound struct {
 	nextPrune time.Time
 }
 
-// inboundRequest is the latest request on a connection.
+// inboundRequest describes the latest request that another node has sent to this controller on one connection.
 type inboundRequest struct {
 	sender peer.Process
 	at     time.Time
@@ -40,8 +40,8 @@ func NewInbound(retention time.Duration) *Inbound {
 	return &Inbound{retention: retention, latest: map[InboundConn]inboundRequest{}}
 }
 
-// Record notes that an authorized request has arrived on conn. The sender has a broker epoch only if the request is
-// a broker heartbeat.
+// Record notes that an authorized request has arrived on conn, as evidence that its sender is alive. The sender has a
+// broker epoch only if the request is a broker heartbeat.
 func (in *Inbound) Record(conn InboundConn, sender peer.Process) {
 	now := time.Now()
 	in.mu.Lock()

@@ -27,7 +27,7 @@ const (
 	heartbeatInterval = 2 * time.Second
 )
 
-// stall blocks the quorum loop, as a pause of the process does.
+// stall blocks the controller's event loop, to simulate a pause of its process.
 func stall(ctx context.Context, l *Local, d time.Duration) {
 	_, _ = l.quorum.Do(ctx, 0, func(*controller.Core, time.Time) controller.Result {
 		time.Sleep(d)
@@ -99,18 +99,20 @@ func TestControllerWithSlowDiskFencesOnlySilentBrokers(t *testing.T) {
 			}
 		})
 		time.Sleep(30 * syncTime)
-		// The next heartbeat would unfence a fenced broker, so detect a fencing by the increased leader epoch.
+		// Check the partition's leader epoch, which rises when its broker is fenced. The broker's fenced flag would not
+		// show a past fencing, because the next heartbeat clears it.
 		if epoch := imageOf(l).Partition(kafka.TopicPartition{Topic: "t"}).LeaderEpoch; epoch > 0 {
 			t.Errorf("the leader epoch is %d, so a broker that sends heartbeats was fenced", epoch)
 		}
 		kill()
-		// Each slow fsync uses up an eighth of the session timeout. The last heartbeat and the fencing also wait for
-		// fsyncs.
+		// Wait until the dead broker is fenced. Its session expires after eight slow fsyncs, and its last heartbeat and
+		// the fencing record wait for further fsyncs.
 		time.Sleep(13 * syncTime)
 		if !isFenced(l) {
 			t.Error("a dead broker was not fenced")
 		}
-		// Closing the log would wait for a slow sync on a mutex, during which virtual time stands still.
+		// Make the disk fast again before the test ends. Otherwise closing the log would block on a mutex held by a
+		// slow fsync, and virtual time does not advance while a goroutine waits for a mutex.
 		disk.Clear()
 		time.Sleep(syncTime)
 	})

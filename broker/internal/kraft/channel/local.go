@@ -31,7 +31,7 @@ type Local struct {
 
 var _ Controller = (*Local)(nil)
 
-// NewLocal returns a Local that runs requests on q.
+// NewLocal returns a Local that runs controller requests on this process's quorum member q.
 func NewLocal(q *quorum.Quorum) *Local { return &Local{quorum: q} }
 
 // Forward implements Controller.
@@ -110,7 +110,8 @@ func bind[Req any](method func(*controller.Core, time.Time, Req) controller.Resu
 	return func(c *controller.Core, now time.Time) controller.Result { return method(c, now, req) }
 }
 
-// bindWithPrincipal is like bind, for operations that depend on the caller's principal.
+// bindWithPrincipal turns a controller method and its request into a quorum operation, for methods that also take the
+// client's principal.
 func bindWithPrincipal[Req any](
 	caller Caller, method func(*controller.Core, time.Time, string, Req) controller.Result, req Req,
 ) quorum.Operation {
@@ -160,7 +161,8 @@ func (l *Local) RegisterRemoteBroker(
 		l.RecentlyDisconnected(peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) &&
 		old.IncarnationID != req.IncarnationID && len(req.LogDirs) > 0 &&
 		slices.Contains(old.Directories, req.LogDirs[0]) {
-		// The error is ignored, because the registration then fails too.
+		// Ignore a failure to end the broker's old session, because the registration below then fails and returns an
+		// error.
 		_ = l.endSession(ctx, peer.Process{Node: old.ID, BrokerEpoch: old.Epoch})
 	}
 	return runOperation[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0,
@@ -198,8 +200,8 @@ const connectGrace = 200 * time.Millisecond
 // FenceIfDisconnected fences a broker whose listener is down, unless its node has an open connection to this
 // controller. It waits for a running election, and returns NOT_CONTROLLER if another controller is active.
 //
-// If the node has not been connected recently, this controller may have just been elected, and the missing
-// connection proves nothing yet. The node then gets connectGrace from the end of the election.
+// If the node has not been connected recently, this controller may have just been elected, so the missing connection
+// does not prove that the broker is dead. The node then has connectGrace after the end of the election to connect.
 func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound *Inbound) error {
 	if !inbound.wasRecentlySeen(p.Node) {
 		awaitActive := func(*controller.Core, time.Time) controller.Result { return controller.Result{} }
@@ -212,7 +214,8 @@ func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound
 	}
 	_, err := l.quorum.Do(ctx, 0, func(c *controller.Core, _ time.Time) controller.Result {
 		if inbound.IsConnected(p.Node) {
-			// Check the connection here, because the operation may have been queued for a long time.
+			// Do not fence a broker that is connected. The check is inside the operation, because the broker may have
+			// reconnected while the operation was queued.
 			return controller.Result{}
 		}
 		return c.EndSession(p.Node, p.BrokerEpoch)

@@ -195,7 +195,7 @@ func TestDescribeQuorum(t *testing.T) {
 	if len(resp.Nodes) != 1 || resp.Nodes[0].Listeners[0].Port != 9093 {
 		t.Errorf("nodes %+v", resp.Nodes)
 	}
-	// A request must name the metadata partition and nothing else.
+	// A DescribeQuorum request must name __cluster_metadata-0 and no other partition.
 	for _, names := range [][]string{
 		{"another"},
 		{kafka.ClusterMetadataTopic, "another"},

@@ -26,11 +26,11 @@ import (
 )
 
 const (
-	// maxWaitingMessages and maxWaitingBytes limit the queue for one controller. Raft's flow control stays below these
-	// limits unless the controller is unreachable.
+	// maxWaitingMessages and maxWaitingBytes limit the queue of outgoing Raft messages for one controller. Raft's flow
+	// control stays below these limits unless the controller is unreachable.
 	maxWaitingMessages = 1024
 	maxWaitingBytes    = 32 << 20
-	// raftRequestBytes is the maximum size of a request with more than one message.
+	// raftRequestBytes is the maximum size of a request that carries more than one Raft message.
 	raftRequestBytes = 1 << 20
 )
 
@@ -105,7 +105,8 @@ func (c *RaftChannel) Close() {
 // Send implements quorum.Transport.
 func (c *RaftChannel) Send(to quorum.Voter, m *raftpb.Message) {
 	_, known := c.configuredAddress(to.ID)
-	if !known && len(to.Endpoints) > 0 { // The recipient is being added as a voter.
+	if !known && len(to.Endpoints) > 0 {
+		// A controller that is being added as a voter has no known address yet, so use the endpoint in its voter entry.
 		c.setAnnounced(to.ID, to.Endpoints[0].Host, to.Endpoints[0].Port)
 	}
 	lane := &c.others
@@ -130,12 +131,12 @@ func (o *outgoingMessage) size() (size int) {
 	return size
 }
 
-// raftLane is an ordered stream of messages to each other controller, with its own connections.
+// raftLane sends Raft messages to the other controllers in order, with one connection and one queue per controller.
 type raftLane struct {
 	channel *RaftChannel
 	client  *peer.Client
 
-	mu     sync.Mutex // Guards queues and their contents.
+	mu     sync.Mutex // Guards the queues of outgoing Raft messages and their contents.
 	queues map[kafka.NodeID]*raftQueue
 }
 
@@ -146,7 +147,7 @@ type raftQueue struct {
 	sending bool
 }
 
-// send queues a message. It returns false if the queue is full.
+// send queues a Raft message for another controller. It returns false if that controller's queue is full.
 func (l *raftLane) send(m outgoingMessage) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -399,7 +400,7 @@ func fromWireMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
 func (c *RaftChannel) FetchSnapshot(ctx context.Context, from quorum.Voter, id snapshot.ID, w io.Writer) error {
 	for position := int64(0); ; {
 		partition := kmsg.NewFetchSnapshotRequestTopicPartition()
-		// A joining controller knows no epoch yet.
+		// Request the snapshot without a leader epoch, because a controller that is joining the quorum knows none yet.
 		partition.CurrentLeaderEpoch = int32(kafka.NoLeaderEpoch)
 		partition.Position = position
 		partition.SnapshotID.EndOffset = int64(id.Offset)

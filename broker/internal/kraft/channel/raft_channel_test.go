@@ -231,7 +231,8 @@ func TestControllerJoinsOverTheNetwork(t *testing.T) {
 	})
 }
 
-// Appends may be large and slow. Heartbeats overtake them, later appends stay in order, and the queue is bounded.
+// Raft append messages may be large and slow to send. The test checks that Raft heartbeats overtake them, that later
+// appends stay in order, and that the send queue is bounded.
 func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
 	l := newLocal(t)
 	bubble.Test(t, func(t *testing.T) {
@@ -247,7 +248,8 @@ func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
 			if messages[0].Type == int8(raftpb.MsgApp) {
 				<-release
 			}
-			for i := range messages { // The batches alias the request's buffer.
+			for i := range messages {
+				// Drop the record batches before keeping the messages, because they point into the request's buffer.
 				messages[i].Batches = nil
 			}
 			received <- messages

@@ -19,7 +19,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// A supervisor may restart a broker so quickly that no connection to its port is ever refused.
+// A process supervisor may restart a broker so quickly that the controller never sees its port refuse a connection. The
+// restarted broker must be able to register without waiting for its old session to expire.
 func TestQuicklyRestartedBrokerDoesNotWaitForOldSession(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l, accepted := newLocal(t), make(chan net.Conn, 100)

@@ -19,7 +19,7 @@ import (
 func (c *Core) AlterPartition(_ time.Time, req *kmsg.AlterPartitionRequest) Result {
 	resp := kmsg.NewPtrAlterPartitionResponse()
 	resp.Version = req.Version
-	if len(req.Topics) == 0 { // An empty request succeeds regardless of the broker epoch.
+	if len(req.Topics) == 0 { // An AlterPartition request without partitions succeeds regardless of the broker epoch.
 		return Result{Response: resp}
 	}
 	broker, err := c.checkBrokerEpoch(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
@@ -73,8 +73,9 @@ func (c *Core) alterPartition(
 	}
 	p := c.newPartitionChange(topic, req.Partition, partition)
 	if state := c.brokers[broker]; state == nil || state.metadataOffset < c.minISROffset {
-		// The leader learns of the new ISR from the response, and may still apply a lower min.insync.replicas to it.
-		// It could then commit without the replicas that are left out, so they must not be eligible.
+		// The partition leader may not have seen the latest min.insync.replicas yet, and could commit records with a
+		// smaller ISR. Assume a minimum of 1, so that replicas that leave the ISR do not become eligible leader
+		// replicas (ELR).
 		p.minISR = 1
 	}
 	p.isr = make([]kafka.NodeID, len(isr))
@@ -98,11 +99,12 @@ func (c *Core) alterPartition(
 	return record, nil
 }
 
-// bumpPartitionEpoch returns a record that ends the partition epoch in which an ISR was rejected. It returns nil if the
-// ISR has a stale broker epoch, because that ISR can never become valid. After the rejection, the leader commits
-// without the replica, while an earlier copy of its request may still be in flight.
+// bumpPartitionEpoch returns a record that increments the partition epoch after the controller has rejected an ISR
+// expansion. The leader then commits without the rejected replica, so a delayed duplicate of its AlterPartition request
+// must not succeed later. The result is nil if the requested ISR has a stale broker epoch, because that ISR can never
+// become valid.
 //
-// Differs from Kafka: INELIGIBLE_REPLICA may raise the partition epoch. Kafka accepts such a delayed copy once the
+// Differs from Kafka: INELIGIBLE_REPLICA may raise the partition epoch. Kafka accepts the delayed duplicate once the
 // broker is unfenced, which puts a replica that is missing committed records into the ISR.
 func (c *Core) bumpPartitionEpoch(
 	topic *metadata.Topic, id int32, isr []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR,
@@ -148,7 +150,7 @@ func (c *Core) checkAlterPartition(
 	case p == nil:
 		return kerr.UnknownTopicOrPartition
 	case req.LeaderEpoch > int32(p.LeaderEpoch) || req.PartitionEpoch > int32(p.PartitionEpoch):
-		// The leader has newer metadata than this controller, so this controller is no longer the active one.
+		// The partition leader has newer metadata than this controller, so this controller is no longer the active one.
 		return kerr.NotController
 	case req.LeaderEpoch < int32(p.LeaderEpoch):
 		return kerr.FencedLeaderEpoch

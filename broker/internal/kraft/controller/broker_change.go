@@ -48,7 +48,8 @@ func inISR(id kafka.NodeID) func(*metadata.Partition) bool {
 	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) }
 }
 
-// inISROrLeaderless also selects partitions without a leader, whose recovery may be waiting for the broker's report.
+// inISROrLeaderless returns a predicate for partitions that have the broker in their ISR or have no leader. The
+// election for a leaderless partition may be waiting for this broker to report its log end offset.
 func inISROrLeaderless(id kafka.NodeID) func(*metadata.Partition) bool {
 	return func(p *metadata.Partition) bool { return slices.Contains(p.ISR, id) || p.Leader == kafka.NoNode }
 }
@@ -79,7 +80,7 @@ func (c *Core) unfenceBroker(b *metadata.Broker) []metadata.Record {
 		func(p *metadata.Partition) bool { return p.Leader == kafka.NoNode },
 	)...)
 	if b.HasUncordonedDirectory() && !c.brokersWithReplicas()[b.ID] && c.reliesOnSeveralBrokers() {
-		// The broker is new.
+		// The broker has no replicas yet, so use it for internal topics that are below their replication factor.
 		records = append(records, c.withRecords(records...).growInternalTopics()...)
 	}
 	return records

@@ -37,7 +37,7 @@ func TestReplicaInOfflineDirectoryIsNotElected(t *testing.T) {
 	}
 }
 
-func TestMissingDirectoryLeavesELRDespiteCleanShutdown(t *testing.T) {
+func TestReplicaWithMissingLogDirLeavesELRDespiteCleanShutdown(t *testing.T) {
 	b, partition := withPartition(t, "[1, 2]", "")
 	b.kill(2)
 	b.register(2, 2, func(req *kmsg.BrokerRegistrationRequest) {
@@ -49,7 +49,7 @@ func TestMissingDirectoryLeavesELRDespiteCleanShutdown(t *testing.T) {
 	}
 }
 
-func TestRecoveryDoesNotWaitForUnregisteredBroker(t *testing.T) {
+func TestLeaderElectionDoesNotWaitForUnregisteredBroker(t *testing.T) {
 	b, partition := withPartition(t, "[1, 2]", "")
 	b.kill(2)
 	b.kill(1)
@@ -61,7 +61,7 @@ func TestRecoveryDoesNotWaitForUnregisteredBroker(t *testing.T) {
 	}
 }
 
-func TestUnwrittenFencingIsRetried(t *testing.T) {
+func TestBrokerFencingIsRetriedIfItsRecordsWereNotWritten(t *testing.T) {
 	b := newHarness(t)
 	b.start(1)
 	for i := range 2 {
@@ -71,8 +71,8 @@ func TestUnwrittenFencingIsRetried(t *testing.T) {
 	}
 }
 
-// The controller must parse config values as brokers do. Otherwise a leader could commit alone while other replicas
-// stay eligible.
+// The controller must parse config values as brokers do. If they disagreed on min.insync.replicas, a leader could
+// commit records alone while the controller still lists other replicas as eligible leaders.
 func TestConfigValuesAreTrimmedAndCaseInsensitive(t *testing.T) {
 	b, partition := withPartition(t, "[1, 2]",
 		`{"Name": "min.insync.replicas", "Value": " 1"}, {"Name": "unclean.leader.election.enable", "Value": "TRUE "}`)
@@ -82,7 +82,7 @@ func TestConfigValuesAreTrimmedAndCaseInsensitive(t *testing.T) {
 	}
 }
 
-func TestPartitionReassignedTwiceInOneRequest(t *testing.T) {
+func TestSecondReassignmentOfPartitionInOneRequestBuildsOnFirst(t *testing.T) {
 	b, partition := withPartition(t, "[1, 2]", "")
 	b.operations()["reassign"](
 		`{"Topics": [{"Topic": "t", "Partitions": [{"Replicas": [2]}, {"Replicas": [1, 2, 3]}]}]}`)

@@ -22,7 +22,7 @@ type configChange struct {
 	resource metadata.ConfigResource
 	// isNew indicates that the resource is being created by the same request.
 	isNew bool
-	// existing holds the current configs. It is read-only.
+	// existing holds the resource's configs before the change. It must not be modified.
 	existing map[string]string
 	// altered holds the records that the client requested. implied holds the deletions of the configs that a legacy
 	// AlterConfigs request omits.
@@ -222,8 +222,8 @@ func isKnownResourceType(t metadata.ResourceType) bool { return t.String() != "U
 // resourceCount counts how often each resource occurs in a request.
 type resourceCount map[metadata.ConfigResource]int
 
-// checkDuplicate reports whether the resource occurs in the request more than once, and whether an earlier call has
-// already reported that.
+// checkDuplicate reports whether a config resource occurs in the request more than once, and whether an earlier call
+// has already found that duplicate.
 func (n resourceCount) checkDuplicate(r metadata.ConfigResource) (duplicate, reported bool) {
 	count := n[r]
 	if count > 1 {
@@ -380,7 +380,7 @@ func (c *Core) AlterConfigs(_ time.Time, req *kmsg.AlterConfigsRequest) Result {
 	return c.configResult(records, resp, req.ValidateOnly)
 }
 
-// replace sets the given configs and deletes all others.
+// replace sets the given configs on a resource and deletes all its other configs, as the legacy AlterConfigs API does.
 func (change *configChange) replace(configs []kmsg.AlterConfigsRequestResourceConfig) {
 	given := map[string]int{}
 	for i := range configs {

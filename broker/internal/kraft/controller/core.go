@@ -31,10 +31,10 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// Result is the outcome of an operation.
+// Result is the outcome of a controller operation: the metadata records to append and the response to send.
 type Result struct {
-	// Records implement the request, and may be empty. The caller must append them in this order, and replay them on
-	// the Core before the next operation.
+	// Records are the metadata records that carry out the request, and may be empty. The caller must append them in
+	// this order, and replay them on the Core before the next operation.
 	Records []metadata.Record
 	// Response is the operation's kmsg response, which is sent to the client once the records are committed. It is nil
 	// if Err is set.
@@ -95,8 +95,8 @@ type Core struct {
 	// nextRecoveryLog is when Tick next logs the brokers that leaderless partitions are waiting for. It is zero if no
 	// partition is waiting.
 	nextRecoveryLog time.Time
-	// internalTopicsMayGrow indicates that Tick has already added replicas to the internal topics after
-	// reliesOnSeveralBrokers became true.
+	// internalTopicsMayGrow indicates that Tick need not check again whether the cluster has become a multi-broker
+	// cluster, whose internal topics need more replicas.
 	internalTopicsMayGrow bool
 	// minISROffset is an offset of the metadata log after which min.insync.replicas has not been changed.
 	minISROffset kafka.Offset
@@ -152,7 +152,8 @@ func (c *Core) Replay(records ...metadata.Record) error {
 		case r.Name == uncleanLeaderElectionEnable:
 			c.nextUncleanElection = time.Time{}
 		case r.ResourceType == metadata.ResourceTopic && c.image.Topic(r.ResourceName) == nil:
-			// The topic is being created, so no leader has seen another min.insync.replicas.
+			// The initial configs of a new topic are not a change of min.insync.replicas, because no leader has seen an
+			// older value.
 		case r.Name == minInSyncReplicas:
 			c.minISROffset = c.nextOffset + kafka.Offset(len(records)) - 1
 		}
@@ -179,7 +180,8 @@ func (c *Core) withRecords(records ...metadata.Record) *Core {
 	}
 	d := metadata.NewDelta(c.image)
 	for _, record := range records {
-		_ = d.Replay(record) // Core.Replay reports the error later.
+		// Ignore an invalid record here, because Core.Replay returns the same error when the record is applied.
+		_ = d.Replay(record)
 	}
 	next := *c
 	next.image = d.Apply(c.image.Offset(), c.image.Epoch())
@@ -216,7 +218,9 @@ func (c *Core) Activate(now time.Time, bootstrap []metadata.Record) Result {
 	c.nextRebalance = now.Add(c.rebalanceInterval())
 	c.nextUncleanElection = now.Add(c.uncleanElectionInterval())
 
-	var result Result // The result is not Atomic, because the bootstrap records bring their own transaction.
+	// The result is not marked Atomic, because a new cluster's bootstrap records are already wrapped in a metadata
+	// transaction.
+	var result Result
 	if c.image.InTransaction() {
 		reason := "Controller failover"
 		result.Records = append(result.Records, &metadata.AbortTransactionRecord{Reason: &reason})

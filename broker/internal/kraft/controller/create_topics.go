@@ -41,7 +41,8 @@ func (c *Core) CreateTopics(_ time.Time, req *kmsg.CreateTopicsRequest) Result {
 		created, err := c.createTopic(&req.Topics[i], count[name] > 1, &t)
 		if err != nil {
 			t.ErrorCode, t.ErrorMessage = protocol.Code(err), protocol.Message(err)
-			// Null would mean that the client is not authorized to see the configs.
+			// Return an empty config list, because null would tell the client that it is not authorized to see the
+			// topic's configs.
 			t.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 		}
 		if count[name] > 1 {

@@ -129,7 +129,8 @@ func TestAlterScramCredentialsReturnsResultPerUser(t *testing.T) {
 		})
 	}
 	result := b.do(func() Result { return b.core.AlterUserScramCredentials(b.now, req) })
-	clear(salt) // Simulate the reuse of the request buffer.
+	// Overwrite the salt, as the reuse of the request buffer would, to check that the stored credential is a copy.
+	clear(salt)
 	got := ""
 	for _, r := range result.Response.(*kmsg.AlterUserSCRAMCredentialsResponse).Results {
 		got += r.User + ":" + protocol.ErrorName(r.ErrorCode) + " "

@@ -132,7 +132,8 @@ func (d *topicResolver) resolveID(id kafka.UUID) (topic *metadata.Topic, err err
 	case n < 0:
 		return nil, nil, true
 	case n > 1:
-		// Use -1 instead of 0, so that a request for this topic by name still counts as a duplicate.
+		// Mark the duplicate topic ID as reported with a count of -1. With 0, the same topic requested by name would
+		// not be recognized as a duplicate.
 		d.ids[id] = -1
 		return nil, kafka.Errorf(kerr.InvalidRequest, "Duplicate topic id."), false
 	}

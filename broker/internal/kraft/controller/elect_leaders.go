@@ -24,7 +24,8 @@ func (c *Core) ElectLeaders(_ time.Time, req *kmsg.ElectLeadersRequest) Result {
 	resp := kmsg.NewPtrElectLeadersResponse()
 	resp.Version = req.Version
 	if req.Topics != nil && len(req.Topics) == 0 {
-		return Result{Response: resp} // An empty request succeeds even with an invalid election type.
+		// An ElectLeaders request without partitions succeeds even if its election type is invalid.
+		return Result{Response: resp}
 	}
 	if req.ElectionType != electionPreferred && req.ElectionType != electionUnclean {
 		return reject(kerr.InvalidRequest, "Unknown election type %d", req.ElectionType)

@@ -26,7 +26,8 @@ type brokerState struct {
 	// shutdownOffset is the offset that every active broker must reach before this broker may stop. It is -1 outside of
 	// a controlled shutdown.
 	shutdownOffset kafka.Offset
-	// reports holds the log reports of the last heartbeat. noLogReports is set if that heartbeat had no field for them.
+	// reports describes the broker's partition logs as of its last heartbeat, for electing the most complete replica.
+	// noLogReports is set if that heartbeat showed that the broker does not support such reports.
 	reports      map[logreport.Key]*storedReport
 	noLogReports bool
 }
@@ -104,8 +105,8 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	state.lastContact = now
 	current, next := c.nextControlState(b, state, req)
 
-	// Apply the log reports first, so that a broker is not elected leader of a partition whose log it has just reported
-	// as lost.
+	// First process the state of the partition logs that the heartbeat reports, so that the broker is not elected
+	// leader of a partition whose log it has just lost.
 	var records []metadata.Record
 	if supported {
 		records = c.applyLogReports(now, b.ID, reports)

@@ -43,7 +43,8 @@ func (c *Core) internalReplicationFactor(topic string, replicationFactor int) in
 	logFn := c.log.Warn
 	if brokers == 1 && c.options.Config.Origin("process.roles") == "" &&
 		c.options.Config.Origin("offsets.topic.replication.factor") == "" {
-		// A node without a configuration is intended to run alone, so too few brokers are no reason for a warning.
+		// Do not warn about the reduced replication factor on a node that was started without a configuration, because
+		// such a node is meant to run alone.
 		logFn = c.log.Info
 	}
 	logFn("An internal topic gets fewer replicas than its replication factor, since there are too few brokers",
@@ -79,9 +80,9 @@ func (c *Core) brokersWithReplicas() map[kafka.NodeID]bool {
 	return hosts
 }
 
-// reliesOnSeveralBrokers reports whether the cluster is configured for more than one node, or has replicated data.
-// Otherwise, a broker that joins may only be an experiment. The first broker must then be able to continue without it,
-// which is impossible if the temporary broker is the last member of an ISR.
+// reliesOnSeveralBrokers reports whether the cluster is configured for more than one node, or has replicated data. If
+// it is not, a second broker may be only a temporary experiment, and internal topics get no replicas on it. They would
+// become unavailable if that broker were removed while it is the last member of an ISR.
 func (c *Core) reliesOnSeveralBrokers() bool {
 	if len(c.voters) > 1 || c.options.Config.Broker.DefaultReplicationFactor > 1 {
 		return true
@@ -98,24 +99,26 @@ func (c *Core) isInternalTopic(topic string) bool {
 	return kafka.IsInternalTopic(topic) || topic == kafka.SchemasTopic || topic == c.options.Config.Broker.AuditTopic
 }
 
-// startGrowingInternalTopics adds the replicas that were deferred while reliesOnSeveralBrokers was false.
+// startGrowingInternalTopics adds replicas to the internal topics once a single-node cluster has become a permanent
+// multi-broker cluster.
 func (c *Core) startGrowingInternalTopics() []metadata.Record {
 	if c.internalTopicsMayGrow || len(c.brokers) < 2 || !c.reliesOnSeveralBrokers() {
 		return nil
 	}
 	records := c.growInternalTopics()
-	// If there are records, leave the flag unset, so that the next Tick checks that they were written.
+	// Consider the internal topics fully replicated only when no change is left to make. The next Tick then retries if
+	// these records are not written.
 	c.internalTopicsMayGrow = len(records) == 0
 	return records
 }
 
-// growInternalTopics adds replicas on active brokers to the internal topics that were created with too few brokers. A
-// partition grows if it is on every broker that has any partition of its topic. Otherwise an operator has shrunk it or
-// is moving it.
+// growInternalTopics adds replicas on active brokers to the internal topics that were created when the cluster had too
+// few brokers. It skips a partition that is missing from a broker that hosts other partitions of the topic, because an
+// operator has shrunk that partition or is reassigning it.
 //
-// Growing must not make the topic less available. A topic with one replica accepts writes regardless of its
-// min.insync.replicas, but with a second replica, a minimum of two would make it depend on both. So the minimum that
-// was in effect is first written into the topic's configuration. restoreMinISR undoes that.
+// Adding replicas must not make the topic less available. A topic with one replica accepts writes regardless of its
+// min.insync.replicas, but with two replicas and a minimum of two it would need both brokers. So the previous effective
+// minimum is first set as a topic config. restoreMinISR undoes that.
 func (c *Core) growInternalTopics() []metadata.Record {
 	var records []metadata.Record
 	for _, internal := range c.internalTopics() {
@@ -126,8 +129,9 @@ func (c *Core) growInternalTopics() []metadata.Record {
 	return records
 }
 
-// temporaryPrefix marks a min.insync.replicas that the controller has set, so that it never replaces a value of the
-// operator. Brokers of Moldau and of Apache Kafka read "01" as 1.
+// temporaryPrefix is a leading zero that marks a min.insync.replicas value as set temporarily by the controller. The
+// controller later restores only marked values, never one that an operator has set. Brokers of Moldau and of Apache
+// Kafka read "01" as 1.
 const temporaryPrefix = "0"
 
 func (c *Core) growInternalTopic(topic *metadata.Topic, replicationFactor int) []metadata.Record {
@@ -177,8 +181,9 @@ func (c *Core) addReplicas(
 	return p.record()
 }
 
-// restoreMinISR returns the records that undo the temporary min.insync.replicas of growInternalTopics after the given
-// ISR changes. It restores the configured minimum when every partition can lose any one broker and still meet it.
+// restoreMinISR returns the records that undo the temporary lowering of min.insync.replicas on an internal topic that
+// has received more replicas. It does so when, after the given ISR changes, every partition can lose any one broker and
+// still meet the configured minimum.
 func (c *Core) restoreMinISR(changes []metadata.Record) []metadata.Record {
 	var records []metadata.Record
 	for _, internal := range c.internalTopics() {

@@ -9,7 +9,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// grownTransactionLog creates the transaction log on one broker, and lets more brokers join and catch up.
+// grownTransactionLog creates __transaction_state on one broker, and then adds brokers and brings their new replicas
+// into the ISR.
 func grownTransactionLog(t *testing.T, brokers int32, overrides ...string) *harness {
 	t.Helper()
 	overrides = append(overrides, "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2")
@@ -72,7 +73,7 @@ func (b *harness) expectTransactionLog(replicas, minISR int) {
 	}
 }
 
-func TestTransactionLogSurvivesTemporaryBrokers(t *testing.T) {
+func TestTransactionLogStaysWritableAfterAddedBrokersLeave(t *testing.T) {
 	for _, stopping := range orders {
 		b := grownTransactionLog(t, 3)
 		for _, id := range stopping {
@@ -84,14 +85,14 @@ func TestTransactionLogSurvivesTemporaryBrokers(t *testing.T) {
 	}
 }
 
-func TestTransactionLogGrowsWithTheFirstReplicatedTopic(t *testing.T) {
+func TestTransactionLogGainsReplicasWhenFirstReplicatedTopicIsCreated(t *testing.T) {
 	b := grownTransactionLog(t, 3)
 	b.operations()["create-topics"](`{"Topics": [{"Topic": "t", "NumPartitions": 1, "ReplicationFactor": 3}]}`)
 	b.catchUp()
 	b.expectTransactionLog(3, 2)
 }
 
-func TestGrownTransactionLogSurvivesLossOfAnyBroker(t *testing.T) {
+func TestTransactionLogWithAddedReplicasSurvivesLossOfAnyBroker(t *testing.T) {
 	for brokers, minISR := range map[int32]int{2: 1, 3: 2} {
 		for victim := range kafka.NodeID(brokers) {
 			b := grownTransactionLog(t, brokers, "default.replication.factor=3")
@@ -102,7 +103,7 @@ func TestGrownTransactionLogSurvivesLossOfAnyBroker(t *testing.T) {
 	}
 }
 
-func TestMinISRIsRestoredOnlyWithSpareReplica(t *testing.T) {
+func TestLoweredMinISRIsRestoredOnlyWhenISRExceedsIt(t *testing.T) {
 	b := grownTransactionLog(t, 2, "default.replication.factor=3")
 	b.kill(2)
 	b.join(3)

@@ -31,7 +31,7 @@ func (c *cluster) topic() string {
 	return rapid.SampledFrom([]string{"a", "b", "c.d", "c_d"}).Draw(c.rt, "topic")
 }
 
-// step performs one random action.
+// step sends one random broker or client request to the controller.
 func (c *cluster) step() {
 	switch rapid.IntRange(0, 15).Draw(c.rt, "step") {
 	case 0:
@@ -222,8 +222,8 @@ func checkImage(t *rapid.T, c *Core, before, image *metadata.Image) {
 				continue
 			}
 			checkEpochs(t, old.Partition(id), p, name)
-			// Use the minimum from before the step, because a reassignment of partition 0 can lower it for all
-			// partitions.
+			// The ELR must be empty if the ISR meets min.insync.replicas. Use the effective minimum from before the
+			// operation, because reassigning partition 0 to fewer replicas can lower it for the whole topic.
 			if !p.Equal(old.Partition(id)) && len(p.ISR) >= c.effectiveMinISR(old) && len(p.ELR) > 0 {
 				t.Fatalf("%s: eligible leader replicas beside an ISR that is large enough", name)
 			}

@@ -11,12 +11,14 @@ import (
 type electionPolicy int8
 
 const (
-	// electOnline keeps the leader while it may lead, and otherwise takes the first replica that is in sync. If there
-	// is none, it takes the most complete replica as soon as that loses no acknowledged record (see recovery).
+	// electOnline keeps the current leader if it is still valid, and otherwise elects the first replica that is in
+	// sync. If there is none, it elects the replica with the most complete log as soon as that loses no acknowledged
+	// record (see the type recovery).
 	electOnline electionPolicy = iota
-	// electPreferred is like electOnline, but tries the first replica before the current leader.
+	// electPreferred elects the preferred (first) replica if possible, and otherwise behaves like electOnline.
 	electPreferred
-	// electUnclean is like electOnline, but takes the most complete live replica without waiting for the others.
+	// electUnclean allows an unclean election. If no replica is in sync, it elects the live replica with the most
+	// complete log without waiting for brokers that are down.
 	electUnclean
 )
 
@@ -99,7 +101,7 @@ func (p *partitionChange) record() *metadata.PartitionChangeRecord {
 	p.updateELR()
 	p.elect(r)
 	if r.Leader == metadata.LeaderUnchanged && !containsAll(p.replicas, p.partition.Replicas) {
-		// Bump the leader epoch, so that a removed replica cannot keep acting under it.
+		// Bump the leader epoch, so that requests from a replica that was just removed from the partition are rejected.
 		r.Leader = p.partition.Leader
 	}
 	p.setELR(r)
@@ -109,7 +111,7 @@ func (p *partitionChange) record() *metadata.PartitionChangeRecord {
 	}
 	if p.version.BumpsLeaderEpochOnISRShrink() && r.Leader == metadata.LeaderUnchanged &&
 		r.ISR != nil && !containsAll(r.ISR, p.partition.ISR) {
-		// Brokers before version 3.6 rely on this leader epoch bump (KAFKA-15021).
+		// Bump the leader epoch when the ISR shrinks, because brokers before version 3.6 rely on that (KAFKA-15021).
 		r.Leader = p.partition.Leader
 	}
 	p.setAssignment(r)
@@ -129,9 +131,12 @@ func isNoOp(r *metadata.PartitionChangeRecord) bool {
 		r.LeaderRecoveryState == metadata.RecoveryUnchanged && r.Directories == nil
 }
 
-// updateELR tracks the replicas that leave the ISR. While the ISR is below the minimum nothing can be committed, so
-// they keep all committed records and join the ELR. A replica that has crashed joins the last known ELR instead. Once
-// the ISR reaches the minimum, the leader commits without them, and they move on to the former ISR.
+// updateELR updates the eligible leader replicas (ELR, KIP-966) for replicas that leave the ISR. While the ISR is below
+// min.insync.replicas, nothing can be committed, so these replicas have all committed records and join the ELR. A
+// replica that has crashed joins the last known ELR instead.
+//
+// Once the ISR reaches the minimum, the leader commits without them. They then move to FormerISR, the list of replicas
+// that may hold acknowledged records which no leader has synced yet.
 //
 // Differs from Kafka: a replica that a reassignment removes also leaves the eligible leader replicas.
 func (p *partitionChange) updateELR() {
@@ -152,7 +157,8 @@ func (p *partitionChange) outsideISR(list []kafka.NodeID) []kafka.NodeID {
 	return filter(without(list, p.isr...), func(id kafka.NodeID) bool { return slices.Contains(p.replicas, id) })
 }
 
-// clearELR moves the ELR and the last known ELR to the former ISR.
+// clearELR empties the ELR and the last known ELR. It moves their members to FormerISR, the list of replicas that may
+// hold acknowledged records which no leader has synced yet.
 func (p *partitionChange) clearELR() {
 	p.formerISR = union(p.formerISR, p.lastKnownELR, p.elr)
 	p.elr, p.lastKnownELR = nil, nil
@@ -166,11 +172,12 @@ func (p *partitionChange) elect(r *metadata.PartitionChangeRecord) {
 	r.Leader = leader
 	switch {
 	case leader == kafka.NoNode:
-		// Apache Kafka's controllers expect the last leader at the start of this list if they take over this metadata.
+		// Put the last leader first in the last known ELR, where an Apache Kafka controller expects it if it takes over
+		// this metadata.
 		p.lastKnownELR = union([]kafka.NodeID{p.partition.Leader}, p.lastKnownELR)
 	case unclean:
-		// The new leader may be missing committed records. The other replicas must follow it, so none of them is
-		// eligible.
+		// After an unclean election, the new leader may be missing committed records. The other replicas must truncate
+		// to its log, so they are no longer eligible leader replicas.
 		p.isr = []kafka.NodeID{leader}
 		r.ISR = p.isr
 		p.clearELR()
@@ -180,8 +187,8 @@ func (p *partitionChange) elect(r *metadata.PartitionChangeRecord) {
 	case slices.Contains(p.elr, leader):
 		p.isr = []kafka.NodeID{leader}
 		if len(p.isr) >= p.minISR {
-			// Differs from Kafka: if min.insync.replicas was lowered meanwhile, the new leader may commit alone, so the
-			// other replicas are no longer eligible.
+			// Differs from Kafka: if min.insync.replicas was lowered while the partition had no leader, the new leader
+			// may commit records alone, so the other replicas leave the ELR.
 			p.clearELR()
 		}
 	}
@@ -218,7 +225,7 @@ func (p *partitionChange) isEligible(replica kafka.NodeID) bool {
 	return inSync && p.canLead(replica)
 }
 
-// setELR writes the ELR, the last known ELR and the former ISR into the record where they change.
+// setELR adds to a partition change record the fields ELR, LastKnownELR and FormerISR whose values have changed.
 func (p *partitionChange) setELR(r *metadata.PartitionChangeRecord) {
 	leader := r.Leader
 	if leader == metadata.LeaderUnchanged {

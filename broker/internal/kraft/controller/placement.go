@@ -19,7 +19,7 @@ type placer struct {
 	racks    []*rack
 	total    int
 	unfenced int
-	// round counts the partitions placed since the last shuffle.
+	// round counts the partitions that have been placed since the order of the brokers was last shuffled.
 	round int
 	// offset is the index of the rack in which the next partition starts.
 	offset int
@@ -30,7 +30,8 @@ type rack struct {
 	unfenced, fenced brokerRing
 }
 
-// brokerRing returns each of its brokers once per round. Each round starts one broker later than the previous round.
+// brokerRing iterates over brokers round robin for replica placement. For each new partition, it starts one broker
+// later than for the previous one.
 type brokerRing struct {
 	brokers              []kafka.NodeID
 	index, offset, round int
@@ -162,7 +163,8 @@ func (p *placer) placeOne(replicationFactor int) []kafka.NodeID {
 	}
 	for at := p.offset; len(replicas) < replicationFactor; at = (at + 1) % len(p.racks) {
 		if at == leaderRack {
-			// Skip the leader's rack in the first pass, because it already has a replica.
+			// Skip the leader's rack in the first pass over the racks, because it already holds a replica of this
+			// partition.
 			leaderRack = -1
 			continue
 		}

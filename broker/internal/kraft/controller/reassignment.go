@@ -123,7 +123,9 @@ func (c *Core) cancelReassignment(topic *metadata.Topic, p *partitionChange) err
 				"Unable to revert partition assignment for %s:%d because it would require an unclean leader election.",
 				topic.Name, p.id)
 		}
-		if !p.elrEnabled { // With ELR, the ISR stays empty and the most complete replica is elected.
+		if !p.elrEnabled {
+			// If no original replica is in sync, force one into the ISR. With ELR enabled, leave the ISR empty instead,
+			// so that the replica with the most complete log is elected.
 			p.isr = p.replicas[:1]
 		}
 	}

@@ -10,19 +10,20 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// recovery chooses a leader for a partition that has no live replica in its ISR or ELR. It compares the logs that the
-// live replicas have reported (the unclean recovery of KIP-966).
+// recovery chooses a leader for a partition that has no live replica in its ISR or ELR. It compares the log end offsets
+// and leader epochs that the live replicas have reported (the unclean recovery of KIP-966).
 //
-// The metadata shows which replicas may hold acknowledged records:
-//
+// Three lists in the partition's metadata show which replicas may hold acknowledged records:
 //   - The ELR has every committed record.
 //   - The last known ELR had every committed record, but has crashed since and may have lost the end of its log.
-//   - The former ISR acknowledged records that no leader has synced since. It may be missing later records.
+//   - The former ISR holds replicas that left the ISR after acknowledging records which no leader has synced since.
+//     They may be missing later records.
 //
-// This file calls the first two groups members. A replica is dropped from all three groups only after a leader has
-// synced the records that it acknowledged. That leader then holds them, and is tracked in the same way when it leaves
-// the ISR. So if the controller waits for all three groups and elects the most complete log, it keeps every
-// acknowledged record that survives on a disk. It need not wait if a member reports that it has lost nothing.
+// This file calls the replicas in the first two lists members. A replica is dropped from all three lists only after a
+// leader has synced the records that it acknowledged. That leader then holds them, and is tracked in the same way when
+// it leaves the ISR. So if the controller waits for the replicas in all three lists and elects the most complete log,
+// it keeps every acknowledged record that survives on a disk. It need not wait if a member reports that it has lost
+// nothing.
 //
 // Differs from Kafka: Kafka elects the last known leader without looking at any log, and an unclean election takes the
 // first live replica. The other replicas are then truncated to that log, even if they have more records.
@@ -36,7 +37,8 @@ type recovery struct {
 	partitionEpoch  kafka.PartitionEpoch
 }
 
-// These are the reasons for which a recovery waits for a broker. They appear in log messages.
+// These are the reasons for which the election for a leaderless partition waits for a broker. They appear in log
+// messages.
 const (
 	waitForReport = "the broker has not reported its log yet"
 	waitForBroker = "the broker is down or fenced, and may have acknowledged records that the other replicas do " +
@@ -45,7 +47,7 @@ const (
 	waitForDisk = "the broker has lost its log, and no other replica is known to have had all acknowledged records"
 )
 
-// awaitedBroker holds a broker that a recovery is waiting for, and the reason.
+// awaitedBroker holds a broker that the election for a leaderless partition is waiting for, and the reason.
 type awaitedBroker struct {
 	broker kafka.NodeID
 	reason string
@@ -59,7 +61,8 @@ func (p *partitionChange) newRecovery() *recovery {
 	}
 }
 
-// report returns the current log report of a live broker, or nil if there is none.
+// report returns the state of this partition's log as a live broker has reported it in its heartbeat, or nil if there
+// is no current report.
 func (r *recovery) report(id kafka.NodeID) *logreport.Report {
 	state := r.core.brokers[id]
 	if state == nil || !r.isLive(id) {
@@ -76,12 +79,13 @@ func (r *recovery) isOpen(id kafka.NodeID) bool {
 	return report != nil && report.IsOpen()
 }
 
-// cannotReport reports whether the replica may lead but will never send a report about its log.
+// cannotReport reports whether the replica may lead, but is on a broker that never reports its log end offsets, such as
+// an Apache Kafka broker.
 func (r *recovery) cannotReport(id kafka.NodeID) bool {
 	return r.canLead(id) && (len(r.replicas) == 1 || r.core.omitsLogReports(id))
 }
 
-// isPending reports whether the replica is expected to send a report and has not done so yet.
+// isPending reports whether the controller is still waiting for a live replica to report the state of its log.
 func (r *recovery) isPending(id kafka.NodeID) bool {
 	return r.canLead(id) && !r.cannotReport(id) && r.report(id) == nil
 }
@@ -92,8 +96,8 @@ func (r *recovery) safeLeader() (kafka.NodeID, []awaitedBroker) {
 	complete := slices.ContainsFunc(r.members, func(id kafka.NodeID) bool {
 		return r.isOpen(id) && r.report(id).State == logreport.Lossless
 	})
-	// A replica that was restored from an older backup also reports its log as lossless, so wait for a second log to
-	// compare it with.
+	// Do not trust a single replica's claim that it has lost no records, because a replica restored from an old backup
+	// claims that too. Wait for a second replica's log to compare it with.
 	complete = complete && len(filter(r.replicas, r.isOpen)) >= min(2, len(r.replicas)-1)
 	members := r.members
 	if len(members) == 0 {
@@ -130,8 +134,8 @@ func (r *recovery) safeLeader() (kafka.NodeID, []awaitedBroker) {
 	return leader, nil
 }
 
-// uncleanLeader returns the most complete replica that may lead now, without waiting for a broker that is down. It
-// returns kafka.NoNode if there is none, or if the report of a live replica is still to come.
+// uncleanLeader returns the live replica with the most complete log, without waiting for brokers that are down. It
+// returns kafka.NoNode if there is none, or if a live replica has yet to report its log end offset.
 func (r *recovery) uncleanLeader() kafka.NodeID {
 	if slices.ContainsFunc(r.replicas, r.isPending) {
 		return kafka.NoNode
@@ -139,17 +143,18 @@ func (r *recovery) uncleanLeader() kafka.NodeID {
 	return r.mostComplete(filter(r.replicas, r.canLead))
 }
 
-// mostComplete returns the candidate with the most complete log, or kafka.NoNode if none has a log.
+// mostComplete returns the candidate replica with the most complete log, or kafka.NoNode if none has a log.
 //
-// The highest epoch alone is not enough. A leader also commits records of earlier epochs, so a replica that has led in
-// between may end in a higher epoch and still be missing them (figure 8 of the Raft paper). A member of the ELR or the
-// last known ELR never keeps records that conflict with committed ones. So the best member is the baseline, and another
-// replica is preferred only if its log contains that member's log.
+// Comparing the last leader epochs is not sufficient. A leader also commits records of earlier epochs, so the log of a
+// replica that led in between may end in a higher epoch and still be missing them (figure 8 of the Raft paper). A
+// replica in the ELR or the last known ELR never keeps records that conflict with committed ones. So the longest log
+// among those replicas is the baseline, and another replica is preferred only if its log contains the baseline.
 func (r *recovery) mostComplete(candidates []kafka.NodeID) kafka.NodeID {
 	isCandidate := func(id kafka.NodeID) bool { return slices.Contains(candidates, id) }
 	members := filter(r.members, isCandidate)
 	if slices.ContainsFunc(members, r.cannotReport) {
-		// A log that has not been reported may be more complete than that of any replica that fell behind.
+		// An eligible replica cannot report its log end offset, and may have more records than any replica that fell
+		// behind. So consider only replicas that were recently in the ISR.
 		candidates = union(members, filter(r.formerISR, isCandidate))
 	}
 	if baseline := r.longestLog(members); baseline != kafka.NoNode {
@@ -179,7 +184,7 @@ func (r *recovery) longestLog(candidates []kafka.NodeID) kafka.NodeID {
 	return best
 }
 
-// String lists the reported logs for the log message about an election.
+// String formats the state of each replica's log, for the message that is logged about a leader election.
 func (r *recovery) String() string {
 	var logs []string
 	for _, id := range filter(r.replicas, r.isOpen) {
@@ -189,22 +194,25 @@ func (r *recovery) String() string {
 	return fmt.Sprint(logs)
 }
 
-// omitsLogReports reports whether the broker's heartbeats show that it does not support log reports.
+// omitsLogReports reports whether the broker's heartbeats lack the tagged field that describes its partition logs, as
+// those of an Apache Kafka broker do.
 func (c *Core) omitsLogReports(id kafka.NodeID) bool {
 	state := c.brokers[id]
 	return state != nil && state.noLogReports
 }
 
-// storedReport is a log report from a broker's last heartbeat.
+// storedReport is the state of one partition log, as a broker has reported it in its last heartbeat.
 type storedReport struct {
 	logreport.Report
-	// settled indicates that the report has caused no change. It is not evaluated again when the broker repeats it,
-	// because every other event that can end a recovery re-evaluates the partition itself.
+	// settled indicates that this report about a replica's log has been evaluated and caused no metadata change. It is
+	// not evaluated again when the broker repeats it, because any other event that allows an election re-evaluates the
+	// partition.
 	settled bool
 }
 
-// applyLogReports stores the reports of a broker's heartbeat, and returns the records that follow from them. It elects
-// leaders, takes lost logs out of the ELR, and clears the former ISR of partitions whose leader has synced its log.
+// applyLogReports stores the state of the partition logs that a broker reports in a heartbeat, and returns the
+// resulting records. They elect leaders, remove replicas with lost logs from the ELR, and clear the FormerISR list of
+// partitions whose leader has synced its log.
 func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logreport.Report) []metadata.Record {
 	state := c.brokers[id]
 	previous := state.reports
@@ -214,7 +222,7 @@ func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logrepo
 	for _, report := range reports {
 		topic, partition := c.reportedPartition(&report)
 		if partition == nil || state.reports[report.Key] != nil {
-			continue // The report is out of date, or the partition is listed twice.
+			continue // Skip a log report that is out of date, or whose partition occurs twice in the heartbeat.
 		}
 		old, stored := previous[report.Key], &storedReport{Report: report}
 		state.reports[report.Key] = stored
@@ -240,9 +248,9 @@ func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logrepo
 	return records
 }
 
-// applyMissingLogReports is the counterpart of applyLogReports for a broker that cannot report its logs, such as an
-// Apache Kafka broker. Recoveries stop waiting for its reports. It will never report a sync either, so for the
-// partitions that it leads, a heartbeat is enough to clear the former ISR.
+// applyMissingLogReports handles the heartbeat of a broker that cannot report the state of its logs, such as an Apache
+// Kafka broker. Elections for leaderless partitions stop waiting for its reports. It will never report an fsync either,
+// so the heartbeat clears the FormerISR list of the partitions that it leads.
 func (c *Core) applyMissingLogReports(id kafka.NodeID) []metadata.Record {
 	c.brokers[id].reports, c.brokers[id].noLogReports = nil, true
 	if !c.isActive(id) {
@@ -267,7 +275,8 @@ func (c *Core) applyMissingLogReports(id kafka.NodeID) []metadata.Record {
 	return records
 }
 
-// reportedPartition returns the partition that a report describes. Both results are nil if the report is out of date.
+// reportedPartition returns the topic and the partition that a broker's log report refers to. Both results are nil if
+// the report is out of date.
 func (c *Core) reportedPartition(report *logreport.Report) (*metadata.Topic, *metadata.Partition) {
 	if topic := c.image.TopicByID(report.TopicID); topic != nil {
 		if p := topic.Partition(report.Partition); p != nil && p.PartitionEpoch == report.PartitionEpoch {
@@ -284,7 +293,8 @@ const (
 	recoveryLogInterval = 30 * time.Second
 )
 
-// logWaitingRecoveries writes a line for each broker that partitions with a live replica are waiting for.
+// logWaitingRecoveries logs one message for each broker that delays the election for leaderless partitions which have a
+// live replica.
 func (c *Core) logWaitingRecoveries(now time.Time) {
 	if c.nextRecoveryLog.IsZero() || now.Before(c.nextRecoveryLog) {
 		return
@@ -299,8 +309,8 @@ func (c *Core) logWaitingRecoveries(now time.Time) {
 	}
 }
 
-// waitingRecoveries returns the names of the reported partitions that have no leader, grouped by the broker and the
-// reason that they are waiting for.
+// waitingRecoveries returns the names of the leaderless partitions for which a broker has reported a log. They are
+// grouped by the broker that the election is waiting for, and by the reason.
 func (c *Core) waitingRecoveries() map[awaitedBroker][]string {
 	waiting, seen := map[awaitedBroker][]string{}, map[logreport.Key]bool{}
 	for _, state := range c.brokers {

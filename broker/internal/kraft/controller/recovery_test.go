@@ -16,11 +16,13 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// outage drives the partition t-0 on brokers 1, 2 and 3, which all report their logs.
+// outage is a test fixture that crashes and restarts the brokers 1, 2 and 3, which hold the partition t-0 and report
+// their logs to the controller.
 type outage struct {
 	*harness
-	partition   func() *metadata.Partition
-	logs        map[int32]logreport.Report // The log reports of the running brokers.
+	partition func() *metadata.Partition
+	// The state of the partition's log that each running broker reports in its heartbeats.
+	logs        map[int32]logreport.Report
 	incarnation byte
 }
 
@@ -120,7 +122,7 @@ func TestMostCompleteReplicaLeadsAfterAFullOutage(t *testing.T) {
 	})
 }
 
-func TestRecoveryWithLosslessReplicasDoesNotWaitForDownBroker(t *testing.T) {
+func TestElectionDoesNotWaitForDownBrokerIfReplicasLostNoRecords(t *testing.T) {
 	inEveryOrder(t, []int{2, 3}, func(o *outage, returning []int32) {
 		o.restart(returning[0], logOf(logreport.Lossless, 1000, 0, 0))
 		o.restart(returning[1], logOf(logreport.Lossless, 1000, 0, 0))
@@ -130,14 +132,14 @@ func TestRecoveryWithLosslessReplicasDoesNotWaitForDownBroker(t *testing.T) {
 	})
 }
 
-func TestLosslessReplicaOutsideELRDoesNotEndRecovery(t *testing.T) {
+func TestReplicaOutsideELRIsNotElectedAloneEvenWithIntactLog(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(1, 2, 3)
 	o.restart(1, logOf(logreport.Lossless, 100, 0, 0))
 	o.expectLeader(kafka.NoNode)
 }
 
-func TestRecoveryDoesNotWaitForAReplicaWhoseRecordsTheLeaderSynced(t *testing.T) {
+func TestElectionDoesNotWaitForReplicaWhoseRecordsLeaderHasFsynced(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(3)
 	o.crash(1, 2)
@@ -146,7 +148,7 @@ func TestRecoveryDoesNotWaitForAReplicaWhoseRecordsTheLeaderSynced(t *testing.T)
 	o.expectLeader(2)
 }
 
-func TestRecoveryWaitsForAnOfflineLog(t *testing.T) {
+func TestElectionAfterOutageWaitsForReplicaWithOfflineLog(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(1, 2, 3)
 	o.restart(1, readable(100))
@@ -192,7 +194,7 @@ func TestUncleanElectionTakesTheMostCompleteLiveReplica(t *testing.T) {
 
 // Broker 1 led in epoch 1 and wrote a record that was never committed. Brokers 2 and 3 then committed records of
 // epoch 0 at the same offsets.
-func TestHigherEpochDoesNotReplaceCommittedRecords(t *testing.T) {
+func TestElectionPrefersCommittedRecordsToHigherLeaderEpoch(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(1, 2, 3)
 	o.restart(1, logOf(logreport.Readable, 91, 0, 0, 1, 90))
@@ -201,7 +203,7 @@ func TestHigherEpochDoesNotReplaceCommittedRecords(t *testing.T) {
 	o.expectLeader(3)
 }
 
-func TestRecoveryLogsAwaitedBroker(t *testing.T) {
+func TestControllerLogsWhichBrokerAnElectionIsWaitingFor(t *testing.T) {
 	o := newOutage(t, 2)
 	var lines bytes.Buffer
 	o.core.log = slog.New(slog.NewTextHandler(&lines, nil))
@@ -270,7 +272,7 @@ func (o *outage) restartAsKafka(id int32) {
 	o.sendHeartbeats()
 }
 
-func TestReportedLogIsPreferredToUnreportedLog(t *testing.T) {
+func TestElectionPrefersReplicaWhoseLogEndOffsetIsKnown(t *testing.T) {
 	o := newOutage(t, 1)
 	o.crash(1, 2, 3)
 	o.restart(1, readable(900))
@@ -279,7 +281,7 @@ func TestReportedLogIsPreferredToUnreportedLog(t *testing.T) {
 	o.expectLeader(2)
 }
 
-func TestDeadKafkaBrokerDoesNotClearTheFormerISR(t *testing.T) {
+func TestElectionWaitsForEarlierISRMemberAfterApacheKafkaBrokerCrash(t *testing.T) {
 	o := newOutage(t, 2)
 	o.heartbeat(2, nil)
 	o.crash(1, 2, 3)
@@ -288,7 +290,7 @@ func TestDeadKafkaBrokerDoesNotClearTheFormerISR(t *testing.T) {
 	o.expectLeader(kafka.NoNode)
 }
 
-func TestNewControllerDoesNotKeepWaitingForReportsOfKafkaBrokers(t *testing.T) {
+func TestNewControllerElectsWithoutLogEndOffsetsFromApacheKafkaBrokers(t *testing.T) {
 	b, partition := withPartition(t, "[1, 2]", "")
 	b.kill(1)
 	b.kill(2)
@@ -304,7 +306,7 @@ func TestNewControllerDoesNotKeepWaitingForReportsOfKafkaBrokers(t *testing.T) {
 	}
 }
 
-func TestRecoveryStopsWaitingForTheReportOfAFencedBroker(t *testing.T) {
+func TestElectionStopsWaitingForLogEndOffsetOfFencedBroker(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(3)
 	o.crash(1, 2)

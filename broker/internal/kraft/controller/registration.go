@@ -66,8 +66,8 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 		records = c.removeIncarnation(kafka.NodeID(req.BrokerID), clean, record.LogDirs)
 		record.BrokerEpoch = kafka.BrokerEpoch(c.nextOffset)
 	}
-	// Write the registration last. If the log ends before it, the broker registers again and the cleanup of its
-	// previous incarnation is repeated.
+	// Write the broker's registration record last. If only the earlier records are committed, the broker registers
+	// again and the cleanup of its previous incarnation is repeated.
 	records = append(records, record)
 	c.brokers[record.BrokerID] = &brokerState{
 		epoch:              record.BrokerEpoch,
@@ -184,7 +184,8 @@ func checkFeature(f metadata.FeatureRange, finalized int16) error {
 		return nil
 	}
 	if f.Name == metadata.FeatureKRaftVersion {
-		// The level of kraft.version is in the control records of the log, not in the metadata.
+		// Skip the check for kraft.version, because its level is stored in the log's control records and not in the
+		// metadata.
 		return nil
 	}
 	return kafka.Errorf(kerr.UnsupportedVersion,
@@ -199,14 +200,15 @@ func (c *Core) UnregisterBroker(_ time.Time, req *kmsg.UnregisterBrokerRequest) 
 		return reject(kerr.BrokerIDNotRegistered, "Broker ID %d is not currently registered", req.BrokerID)
 	}
 	unregister := &metadata.UnregisterBrokerRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}
-	// Partitions without a leader stop waiting for the broker.
+	// Compute the partition changes as if the broker were already unregistered, so that elections for leaderless
+	// partitions no longer wait for it to return.
 	records := c.withRecords(unregister).partitionChanges(
 		leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: b.ID},
 		func(p *metadata.Partition) bool { return inISROrELR(b.ID)(p) || p.Leader == kafka.NoNode })
 	records = append(records, unregister)
 	delete(c.brokers, b.ID)
 	resp := kmsg.NewPtrUnregisterBrokerResponse()
-	// Apache Kafka sends an empty message instead of null.
+	// On success, Apache Kafka sends an empty error message instead of null.
 	resp.Version = req.Version
 	resp.ErrorMessage = kmsg.StringPtr("")
 	return Result{Records: records, Response: resp}.checkRecordLimit()
@@ -242,7 +244,7 @@ func (c *Core) RegisterController(_ time.Time, req *kmsg.ControllerRegistrationR
 		})
 	}
 	resp := kmsg.NewPtrControllerRegistrationResponse()
-	// Apache Kafka sends an empty message instead of null.
+	// On success, Apache Kafka sends an empty error message instead of null.
 	resp.Version = req.Version
 	resp.ErrorMessage = kmsg.StringPtr("")
 	return Result{Records: []metadata.Record{record}, Response: resp, Atomic: true}
@@ -262,13 +264,13 @@ func (c *Core) UnregisterController(_ time.Time, req *kmsg.UnregisterControllerR
 		return reject(kerr.ControllerIDNotRegistered, "Controller ID %d is not currently registered.", id)
 	}
 	resp := kmsg.NewPtrUnregisterControllerResponse()
-	// Apache Kafka sends an empty message instead of null.
+	// On success, Apache Kafka sends an empty error message instead of null.
 	resp.Version = req.Version
 	resp.ErrorMessage = kmsg.StringPtr("")
 	return Result{Records: []metadata.Record{&metadata.UnregisterControllerRecord{ControllerID: id}}, Response: resp}
 }
 
-// partitionName formats a topic partition for messages.
+// partitionName formats a topic partition for log and error messages.
 func partitionName(topic string, partition int32) string {
 	return fmt.Sprintf("%s-%d", topic, partition)
 }

@@ -6,8 +6,9 @@ import "time"
 // paused.
 const ticksPerSession = 8
 
-// MaxTickInterval returns the longest time that the caller should plan between two calls of Tick. The caller detects
-// a stall by a Tick that is overdue, so at most this much of each stall counts against the brokers' sessions.
+// MaxTickInterval returns the longest delay that the caller should schedule between two calls of Tick. The caller
+// detects a pause of the controller by an overdue Tick, so at most this much of a pause counts against the brokers'
+// session timeouts.
 func (c *Core) MaxTickInterval() time.Duration { return c.sessionTimeout() / ticksPerSession }
 
 // ExtendSessions extends every broker session by the duration of a stall that ended at now. A stall is a time in

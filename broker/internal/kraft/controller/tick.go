@@ -74,7 +74,7 @@ func (c *Core) nextTick() time.Time {
 		next = c.nextTokenSweep
 	}
 	if expiry, ok := c.nextExpiry(); ok && expiry.Before(next) {
-		// A session is still valid at its expiry time, so check just after it.
+		// A broker session is still valid at its expiry time, so schedule the check just after that time.
 		next = expiry.Add(time.Millisecond)
 	}
 	return next

@@ -69,20 +69,22 @@ type Options struct {
 
 // Lifecycle tracks the broker's registration and session with the controller. It is safe for concurrent use.
 type Lifecycle struct {
-	o            Options
-	incarnation  kafka.UUID
-	epoch        atomic.Int64
-	stale        atomic.Bool
-	stalledSince time.Time // When metadata updates stalled, or zero if they have not. Only Run uses it.
+	o           Options
+	incarnation kafka.UUID
+	epoch       atomic.Int64
+	stale       atomic.Bool
+	// When the broker became unable to apply new metadata, or zero if it is able to. Only Run uses it.
+	stalledSince time.Time
 
 	mu              sync.Mutex // Guards the fields below.
 	ready           bool       // Whether the broker wants to be unfenced.
 	shuttingDown    bool       // Whether the broker has requested a controlled shutdown.
 	fenced          bool       // Whether the last heartbeat response reported the broker as fenced.
-	lostErr         error      // The error that revealed the loss of the registration, if any.
+	lostErr         error      // The controller's error that showed that this broker is no longer registered, or nil.
 	registrationErr error      // The error of the last registration attempt.
 	offline         []kafka.UUID
-	// logReports returns the reports for the next heartbeat. It is nil until the logs are open.
+	// logReports returns the state of the partition logs to send to the controller in the next heartbeat. It is nil
+	// until the logs are open.
 	logReports func() []logreport.Report
 
 	wake chan struct{} // Triggers an immediate heartbeat. Its capacity is 1.
@@ -120,8 +122,8 @@ func (l *Lifecycle) IsFenced() bool {
 	return l.fenced
 }
 
-// LostError returns nil while the registration is valid. After the broker was unregistered or another incarnation took
-// its ID, Lost returns the controller's error. Only a restart registers the broker again.
+// LostError returns nil while the broker's registration is valid. After the broker was unregistered or another
+// incarnation took its ID, it returns the controller's error. Only a restart registers the broker again.
 func (l *Lifecycle) LostError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -142,7 +144,8 @@ func (l *Lifecycle) Register(parent context.Context) error {
 			l.epoch.Store(resp.BrokerEpoch)
 			l.o.Logger.Info("Registered broker",
 				"brokerId", int32(l.o.NodeID), "brokerEpoch", resp.BrokerEpoch, "incarnationId", l.incarnation.String())
-			// The broker epoch is at most the offset of the registration record.
+			// Wait until the local metadata reaches the registration. The broker epoch serves as the offset, because it
+			// is at most the offset of the registration record.
 			return l.o.Metadata.WaitOffset(ctx, kafka.Offset(resp.BrokerEpoch))
 		case !isRetriable(err):
 			return fmt.Errorf("register broker %d: %w", l.o.NodeID, err)
@@ -155,8 +158,9 @@ func (l *Lifecycle) Register(parent context.Context) error {
 		case !duplicate:
 			l.o.Logger.Warn("Registering the broker failed, trying again", "err", err)
 		case !logged:
-			// Reusing the previous incarnation ID would not help. Apache Kafka's controller accepts it immediately, but
-			// keeps the broker in controlled shutdown, where it gets no new partitions.
+			// Wait for the old session to expire instead of reusing the previous incarnation ID. Apache Kafka's
+			// controller would accept that ID immediately, but would keep the broker in controlled shutdown, where it
+			// gets no new partitions.
 			l.o.Logger.Info("Waiting for the session of the previous broker with this ID to expire",
 				"brokerId", int32(l.o.NodeID), "err", err,
 				"cause", "this node was stopped less than broker.session.timeout.ms ago, or another node has the "+
@@ -341,7 +345,8 @@ func (l *Lifecycle) SetOfflineDirs(dirs []kafka.UUID) {
 	l.TriggerHeartbeat()
 }
 
-// SetLogReporter sets the function that supplies the log reports for all later heartbeats. The function must not block.
+// SetLogReporter sets the function that describes this broker's partition logs in all later heartbeats, so that the
+// controller can elect the most complete replica. The function must not block.
 func (l *Lifecycle) SetLogReporter(reports func() []logreport.Report) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -361,7 +366,7 @@ func (l *Lifecycle) TriggerHeartbeat() {
 // heartbeats also request the shutdown, so that leadership does not move back.
 func (l *Lifecycle) ControlledShutdown(ctx context.Context) error {
 	if l.epoch.Load() < 0 {
-		return nil // The broker never registered.
+		return nil // The broker never registered, so it needs no controlled shutdown.
 	}
 	l.mu.Lock()
 	l.shuttingDown = true
@@ -377,7 +382,8 @@ func (l *Lifecycle) ControlledShutdown(ctx context.Context) error {
 		case errors.Is(err, kerr.StaleBrokerEpoch):
 			return nil // The broker was unregistered or replaced, so it leads no partitions.
 		case err == nil:
-			// The controller may only be waiting for this broker to apply the leader changes.
+			// The controller has not allowed the shutdown yet, possibly because this broker has not applied the leader
+			// changes. Wait for new metadata before the next heartbeat.
 			waitCtx, cancel := context.WithTimeout(ctx, delay)
 			_ = l.o.Metadata.WaitOffset(waitCtx, seen+1)
 			cancel()

@@ -125,7 +125,7 @@ func TestBrokerServesWithoutWaitingForAHeartbeat(t *testing.T) {
 		if b := n.Image().Broker(1); b.Fenced || l.IsFenced() {
 			t.Fatal("still fenced")
 		}
-		// Virtual time advances only if a goroutine sleeps.
+		// Startup must take no virtual time, which shows that it never sleeps or waits for a timer.
 		if took := time.Since(began); took != 0 {
 			t.Fatalf("startup took %v, want 0", took)
 		}
@@ -194,7 +194,7 @@ func TestInFlightHeartbeatDoesNotFenceReadyBroker(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- l.Run(ctx) }()
-		// Trigger a heartbeat during startup, which requests to stay fenced.
+		// Trigger a heartbeat before the broker is ready. That heartbeat asks the controller to keep the broker fenced.
 		l.SetOfflineDirs([]kafka.UUID{kafka.NewUUID()})
 		synctest.Wait()
 		if err := l.Unfence(t.Context()); err != nil {

@@ -28,12 +28,13 @@ func (l *Lifecycle) endPreviousSession(ctx context.Context) {
 	req.BrokerID, req.BrokerEpoch = int32(b.ID), int64(b.Epoch)
 	req.CurrentMetadataOffset = int64(l.o.Metadata.PublishedOffset())
 	req.WantFence, req.WantShutdown = true, true
-	_, _ = l.o.Controller.BrokerHeartbeat(ctx, req) // The next registration attempt shows whether this worked.
+	// Ignore the response, because the next registration attempt shows whether the old session has ended.
+	_, _ = l.o.Controller.BrokerHeartbeat(ctx, req)
 }
 
-// isSuccessorOf reports whether this process has all the addresses of b and holds the lock of one of its log
-// directories, which proves that b has exited. Either condition alone could result from a copied configuration or a
-// copied disk.
+// isSuccessorOf reports whether this process is a restart of the registered broker b. That is the case if it has all
+// the addresses of b and holds the lock of one of its log directories. Either condition alone could result from a
+// copied configuration or a copied disk.
 func (l *Lifecycle) isSuccessorOf(b *metadata.Broker) bool {
 	for _, e := range b.Endpoints {
 		if !slices.Contains(l.o.Listeners, Listener{

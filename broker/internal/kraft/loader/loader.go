@@ -150,7 +150,9 @@ func (l *Loader) WaitOffset(ctx context.Context, offset kafka.Offset) error {
 	case <-w.done:
 		return nil
 	case <-ctx.Done():
-		return ctx.Err() // The waiter stays in the list until its offset is published.
+		// The canceled caller's entry stays in the list of waiters, and is removed when the metadata reaches its
+		// offset.
+		return ctx.Err()
 	}
 }
 

@@ -21,7 +21,8 @@ import (
 // State is the condition of a replica's log.
 type State int8
 
-// The states of a log. A leader reports only Synced, and the other replicas never do.
+// These are the states that a broker can report for a partition log. A partition leader reports only Synced, and the
+// other replicas never report Synced.
 const (
 	// Offline means that the log cannot be opened now. It may have records.
 	Offline State = iota
@@ -62,7 +63,8 @@ type Epoch struct {
 	StartOffset kafka.Offset
 }
 
-// IsOpen reports whether LogEndOffset and Epochs describe a log that could lead.
+// IsOpen reports whether the replica's log is open, so that LogEndOffset and Epochs are valid and the replica could be
+// elected.
 func (r *Report) IsOpen() bool { return r.State == Readable || r.State == Lossless }
 
 // LastEpoch returns the leader epoch of the last record, or kafka.NoLeaderEpoch if there is none.

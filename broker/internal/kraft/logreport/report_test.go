@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-func TestReportCompareAndContains(t *testing.T) {
+func TestReplicaLogsAreComparedByEpochAndEndOffset(t *testing.T) {
 	base := Report{LogEndOffset: 100, Epochs: []Epoch{{0, 0}, {2, 50}}}
 	for name, test := range map[string]struct {
 		log      Report

@@ -49,7 +49,9 @@ func (d *FailureDetector) Follow(image *metadata.Image) {
 			continue
 		}
 		address, ok := BrokerAddress(image, d.config, b.ID)
-		if !ok { // A node without the broker role need not know the name of the inter-broker listener.
+		if !ok {
+			// Fall back to the broker's first listener, because a controller-only node may not know the name of the
+			// inter-broker listener.
 			address = hostPort(b.Endpoints[0].Host, b.Endpoints[0].Port)
 		}
 		addresses[peer.Process{Node: b.ID, BrokerEpoch: b.Epoch}] = address
@@ -57,8 +59,8 @@ func (d *FailureDetector) Follow(image *metadata.Image) {
 	d.Watcher.SetProcesses(addresses)
 }
 
-// BrokerDisconnected reports whether a broker has just closed both the watcher's connection and its heartbeat
-// connection.
+// BrokerDisconnected reports whether a broker has just closed both its heartbeat connection and the idle connection
+// with which this node monitors its listener.
 func (d *FailureDetector) BrokerDisconnected(p peer.Process) bool {
 	return d.Watcher.RecentlyDisconnected(p) && !d.Inbound.SendsHeartbeats(p)
 }
@@ -72,7 +74,8 @@ func (d *FailureDetector) listenerDown(ctx context.Context, p peer.Process) {
 	case p.BrokerEpoch == peer.NoBrokerEpoch:
 		d.quorum.ReportVoterDown(ctx, p.Node)
 	default:
-		// Fencing fails if another controller is active. That controller detects the failure itself.
+		// Ignore the error. Fencing the dead broker fails if another controller is active, and that controller detects
+		// the broker's failure itself.
 		_ = channel.NewLocal(d.quorum).FenceIfDisconnected(ctx, p, d.Inbound)
 	}
 }

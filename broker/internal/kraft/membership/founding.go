@@ -32,8 +32,8 @@ type DetectOptions struct {
 	ClusterID string
 	// Peers configures connections to controllers.
 	Peers peer.Options
-	// Serve accepts connections on the controller listener until ctx ends, and then closes the listener. It must pass
-	// all requests to the result of wrap, whose argument must be able to handle ApiVersions.
+	// Serve accepts connections on the controller listener until ctx ends, and then closes the listener. It must call
+	// wrap with a handler for ApiVersions, and pass all requests to the handler that wrap returns.
 	Serve  func(ctx context.Context, wrap func(network.Handler) network.Handler) error
 	Logger *slog.Logger
 }
@@ -62,7 +62,9 @@ type Detection struct {
 func DetectCluster(ctx context.Context, o DetectOptions) (Detection, error) {
 	b := o.Static.Broker
 	if formatted, err := quorum.IsFormatted(o.FS, b.MetadataDir); formatted || err != nil || !b.IsController {
-		return Detection{}, nil // Ignore the error here, because formatting the log directories reports it later.
+		// Ignore an error from reading the metadata directory here, because formatting the log directories reports it
+		// later.
+		return Detection{}, nil
 	}
 	if !KnowsOnlyItself(b) {
 		return Detection{Joins: o.Static.Joins || len(b.Voters) == 0 && len(b.BootstrapServers) == 1}, nil
@@ -92,9 +94,9 @@ func DetectCluster(ctx context.Context, o DetectOptions) (Detection, error) {
 		b.MetadataDir, node.id, node.clusterID)
 }
 
-// detectionTime returns how long a controller that knows only itself listens for an existing cluster. It returns 0 for
-// the configurations of a development node, which must start at once: a port chosen by the system, the host localhost,
-// or another loopback address without a cluster ID.
+// detectionTime returns how long a new controller whose configuration lists no other controller listens for nodes of an
+// existing cluster. It returns 0 for a development node, which must start at once. Such a node has a port chosen by the
+// system, the host localhost, or another loopback address without a cluster ID.
 func detectionTime(static *config.Static) time.Duration {
 	b := static.Broker
 	var host string
@@ -105,7 +107,8 @@ func detectionTime(static *config.Static) time.Duration {
 	} else {
 		_, port, _ = config.ParseHostPort(b.BootstrapServers[0])
 		host = b.AdvertisedControllerListeners[0].Host
-		// A voter without a leader sends nothing for up to two election timeouts.
+		// Listen longer for an existing cluster, because its voters may send nothing for up to two election timeouts
+		// while they have no leader.
 		wait += 2 * b.ControllerQuorumElectionTimeout
 	}
 	addr, _ := netip.ParseAddr(host) // A host name yields the zero Addr, which is not a loopback address.
@@ -144,8 +147,9 @@ type clusterNode struct {
 	isController bool
 }
 
-// nodeDetector is the handler of a controller listener that has no quorum behind it. It records requests that only a
-// node with a metadata log sends, and closes the connection after every request except ApiVersions.
+// nodeDetector serves the controller listener before the quorum has started, to detect nodes of an existing cluster. It
+// records requests that only a node with a metadata log sends, and closes the connection after every request except
+// ApiVersions.
 type nodeDetector struct {
 	nodeID kafka.NodeID
 	// clusterID is this node's cluster ID. If it is empty, the detector accepts nodes of any cluster.
@@ -153,7 +157,7 @@ type nodeDetector struct {
 	apiVersions     network.Handler
 	foundController func()
 
-	mu    sync.Mutex // Guards found.
+	mu    sync.Mutex // Guards the field found.
 	found *clusterNode
 }
 
@@ -192,7 +196,8 @@ func (d *nodeDetector) record(node clusterNode) {
 	if node.clusterID == "" || d.clusterID != "" && node.clusterID != d.clusterID {
 		return
 	}
-	node.clusterID = strings.Clone(node.clusterID) // The string may point into the request's buffer.
+	// Copy the cluster ID, because the string may point into the request's buffer.
+	node.clusterID = strings.Clone(node.clusterID)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.found == nil || !d.found.isController {

@@ -21,8 +21,9 @@ import (
 )
 
 const (
-	// secondClusterFile marks the metadata log of a node that has stopped because of another quorum, and holds the
-	// reason. Without the file, the node would serve clients for a moment after every restart.
+	// secondClusterFile is the file that a controller writes when it stops because it has created a second cluster by
+	// mistake. It holds the reason and prevents later starts. Without it, the node would serve clients for a moment
+	// after every restart.
 	secondClusterFile = "second-cluster"
 	// otherQuorumPause is the minimum time between two DescribeQuorum requests to other controllers.
 	otherQuorumPause = 200 * time.Millisecond
@@ -76,7 +77,7 @@ func isOtherQuorum(resp *kmsg.DescribeQuorumResponse, own []quorum.Voter, b *con
 		return false
 	}
 	voters := resp.Topics[0].Partitions[0].CurrentVoters // Only an active leader lists the voters.
-	// The leader reports its current time as its own last fetch timestamp.
+	// The leader's own last fetch timestamp in a DescribeQuorum response is the current time on the leader's clock.
 	var nowMs int64
 	for _, v := range voters {
 		nowMs = max(nowMs, v.LastFetchTimestamp)
@@ -97,7 +98,8 @@ func isOtherQuorum(resp *kmsg.DescribeQuorumResponse, own []quorum.Voter, b *con
 	return hasThisNode && alive > len(voters)/2
 }
 
-// markSecondCluster writes secondClusterFile, and returns the reason for stopping.
+// markSecondCluster records on disk that this node belongs to a cluster created by mistake, and returns the error with
+// which the node stops.
 func (m *Member) markSecondCluster(leader kafka.NodeID, address string) error {
 	reason := fmt.Sprintf("this node belongs to a second cluster with the ID %s: controller %d at %s leads the "+
 		"original cluster, which knows this node with an earlier disk. Records that this node has acknowledged "+
@@ -109,7 +111,8 @@ func (m *Member) markSecondCluster(leader kafka.NodeID, address string) error {
 		vfs.WriteFileAtomic(m.FS, secondClusterPath(m.Config.MetadataDir), []byte(reason)))
 }
 
-// CheckSecondCluster returns an error if WatchForOtherQuorum has stopped this node in an earlier run.
+// CheckSecondCluster returns an error if an earlier run of this node stopped because it had created a second cluster by
+// mistake (see WatchForOtherQuorum).
 func CheckSecondCluster(fsys vfs.FS, metadataDir string) error {
 	path := secondClusterPath(metadataDir)
 	reason, err := vfs.ReadFile(fsys, path)

@@ -213,7 +213,9 @@ func (m *Member) findLeader(ctx context.Context) (address string, epoch kafka.Le
 			candidates = append(candidates, address)
 		}
 	}
-	if len(m.Quorum.Voters()) == 0 { // After a disk replacement, the bootstrap servers may lead only to this node.
+	if len(m.Quorum.Voters()) == 0 {
+		// Also try the controllers that have contacted this node. After a disk replacement it knows no voters, and the
+		// bootstrap servers may resolve only to the node itself.
 		candidates = slices.AppendSeq(candidates, maps.Values(m.Channel.AnnouncedAddresses()))
 	}
 	peers := m.Peers

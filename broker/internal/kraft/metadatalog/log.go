@@ -175,7 +175,9 @@ func (l *Log) ReadBatches(from, to kafka.Offset) ([]record.Batch, error) {
 			return nil, l.CorruptionError(from, fmt.Errorf("the batch at offset %d: %w", from, err))
 		}
 		if err != nil {
-			break // Either the read limit cut the batch, or the next read reports the corruption.
+			// Return the valid batches read so far. The next batch is either cut off by the read size limit, or
+			// corrupt, which the next read reports.
+			break
 		}
 		batches = append(batches, b)
 	}

@@ -18,21 +18,23 @@ import (
 const (
 	// deletionBytes is the disk space that is reserved for topic deletions. It is enough for several hundred requests.
 	deletionBytes = 64 << 10
-	// The disk space that is reserved for PriorityUpkeep grows with the number of partitions, up to maxUpkeepBytes. A
-	// restart of all brokers changes the leader and the ISR of each partition a few times.
+	// The disk space that is preallocated for leader, ISR and registration changes (PriorityUpkeep) grows with the
+	// number of partitions, up to maxUpkeepBytes. A restart of all brokers changes the leader and the ISR of each
+	// partition a few times.
 	minUpkeepBytes          = 192 << 10
 	upkeepBytesPerPartition = 2 << 10
 	maxUpkeepBytes          = 256 << 20
 	growthBytes             = 512 << 10
-	// idleBytes is the part of the reserve for PriorityIdle, and also the step by which the reserve is extended.
+	// idleBytes is the preallocated disk space that NoOp records may use. It is also the step by which the preallocated
+	// space is extended.
 	idleBytes = 512 << 10
 	// minStepBytes is the smallest amount by which the log tries to extend its preallocated space. It is the usual size
 	// of a disk block.
 	minStepBytes = 4 << 10
 )
 
-// Priority determines how much of the reserve a record may use when the disk is full. The values are sent to other
-// nodes and must not change.
+// Priority determines how much of the log's preallocated disk space a record may use when the disk is full. The values
+// are sent to other nodes and must not change.
 type Priority uint8
 
 // These are the priorities of metadata records, in the order in which the records are rejected as the disk fills.
@@ -53,13 +55,13 @@ const (
 type reserve struct {
 	path string
 	end  int64 // The position in the file up to which space is allocated.
-	// rejected is set when records are rejected, and cleared when the disk has space again. Large records can be
-	// rejected even though the reserve is complete.
+	// rejected is set when an append is rejected for lack of disk space, and cleared when the disk has space again. A
+	// large append can be rejected even though all preallocated space is still unused.
 	rejected bool
 }
 
 // EnsureSpace preallocates disk space for n more bytes of records with priority p. It returns KAFKA_STORAGE_ERROR if
-// the disk is full and the records would use a part of the reserve that is kept for a higher priority.
+// the disk is full and the records would use preallocated space that is kept for a higher priority.
 func (l *Log) EnsureSpace(n int64, p Priority) error {
 	left, err := l.extendReserve(n)
 	if err == nil && left < l.reservedAbove(p) {
@@ -69,9 +71,9 @@ func (l *Log) EnsureSpace(n int64, p Priority) error {
 	return err
 }
 
-// MinPriority extends the reserve if possible, and returns the lowest priority for which there is room. It
-// returns PriorityIdle unless the disk is full. Call it after each append, which may have begun a segment
-// that has no reserve yet.
+// MinPriority preallocates more disk space if possible, and returns the lowest record priority for which there is room.
+// It returns PriorityIdle unless the disk is full. Call it after each append, which may have rolled a new segment that
+// has no preallocated space yet.
 func (l *Log) MinPriority() Priority {
 	left, err := l.extendReserve(0)
 	p := PriorityIdle
@@ -80,13 +82,13 @@ func (l *Log) MinPriority() Priority {
 		p = PriorityGrowth
 	}
 	for err == nil && p < PriorityCritical && left < l.reservedAbove(p) {
-		// After an error, leave it to EnsureSpace to report it.
+		// Ignore an error from preallocating disk space here, because EnsureSpace returns it on the next append.
 		p++
 	}
 	return p
 }
 
-// reservedAbove returns how many bytes of the reserve are kept for priorities above p.
+// reservedAbove returns how many bytes of the preallocated disk space are kept for records with a priority above p.
 func (l *Log) reservedAbove(p Priority) int64 {
 	upkeepBytes := int64(minUpkeepBytes)
 	if l.o.Partitions != nil {
@@ -100,8 +102,8 @@ func (l *Log) reservedAbove(p Priority) int64 {
 	}[p]
 }
 
-// extendReserve tries to preallocate n more bytes in addition to the full reserve. It returns how many bytes of the
-// reserve would be left after writing them, which is negative if the n bytes do not fit.
+// extendReserve tries to preallocate n bytes in addition to the space that the log keeps for a full disk. It returns
+// how many preallocated bytes would be left after writing n bytes, which is negative if they do not fit.
 func (l *Log) extendReserve(n int64) (left int64, err error) {
 	size, err := l.followActiveSegment()
 	if err != nil {
@@ -109,7 +111,8 @@ func (l *Log) extendReserve(n int64) (left int64, err error) {
 	}
 	end, complete := size+n, l.reservedAbove(PriorityIdle)
 	l.reserve.end = max(l.reserve.end, size)
-	// On a full disk, smaller steps find the space that was allocated before a restart.
+	// Halve the size of the preallocation after each attempt. On a full disk, a smaller one can succeed because the
+	// file may still hold space that was preallocated before a restart.
 	step := end + complete + idleBytes - l.reserve.end
 	for ; l.reserve.end-end < complete && step >= minStepBytes; step /= 2 {
 		err := l.withReserveFile(func(f vfs.File) error { return f.Preallocate(l.reserve.end, step) })
@@ -122,8 +125,8 @@ func (l *Log) extendReserve(n int64) (left int64, err error) {
 	return l.reserve.end - end, nil
 }
 
-// followActiveSegment releases the reserve of a segment that has been sealed. It returns the size of the
-// active segment.
+// followActiveSegment releases the preallocated disk space of the previous segment after the log has rolled. It returns
+// the size of the active segment.
 func (l *Log) followActiveSegment() (size int64, err error) {
 	segments := l.Segments()
 	active := segments[len(segments)-1]
@@ -141,9 +144,8 @@ func (l *Log) followActiveSegment() (size int64, err error) {
 	return active.Size, nil
 }
 
-// hasSpace reports whether the disk has free space for another complete reserve. Without that space, the log does not
-// roll a new segment. A reserve cannot be moved between files, because partitions would take the space when it is
-// released.
+// hasSpace reports whether the disk has room to preallocate space for a new segment. If not, the log does not roll.
+// Preallocated space cannot be moved between files, because partition logs would take it as soon as it is released.
 func (l *Log) hasSpace() bool {
 	_, usable, err := l.o.FS.DiskUsage(l.o.Dir)
 	return err != nil || usable >= l.reservedAbove(PriorityIdle)+idleBytes

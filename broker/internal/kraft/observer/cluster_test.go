@@ -49,8 +49,10 @@ type testCluster struct {
 	highWatermark kafka.Offset
 	snapshot      snapshot.ID
 	file          []byte
-	image         *metadata.Image // The image of the snapshot.
-	hint          leaderHint      // The leader that all controllers report, except those in hintOverrides.
+	image         *metadata.Image // The metadata contained in the fake leader's snapshot.
+	// The leader and epoch that the fake controllers report in Fetch responses, unless hintOverrides has an entry for
+	// the controller.
+	hint          leaderHint
 	hintOverrides map[kafka.NodeID]leaderHint
 	// maxBytes, if not 0, truncates the records of each response to this size.
 	maxBytes  int

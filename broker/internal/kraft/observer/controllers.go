@@ -129,7 +129,8 @@ func (c *controllerAddresses) queryTargets() []kafka.NodeID {
 	return ids
 }
 
-// recordOutcome stores the outcome of a request to a controller for diagnose.
+// recordOutcome stores the outcome of a request to a controller, so that an error message can explain why no leader was
+// found.
 func (c *controllerAddresses) recordOutcome(id kafka.NodeID, outcome error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

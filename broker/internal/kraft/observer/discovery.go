@@ -18,12 +18,12 @@ const (
 
 // leaderHint is the leader and epoch that a controller has reported in a Fetch response.
 type leaderHint struct {
-	leader kafka.NodeID // kafka.NoNode if the controller knows no leader.
+	leader kafka.NodeID // The reported quorum leader, or kafka.NoNode if the controller knows none.
 	epoch  kafka.LeaderEpoch
 	// fromLeader indicates that the controller responded as the leader.
 	fromLeader bool
-	// staleRequest indicates that the request had an older epoch than the one known now, so even the leader had to
-	// reject it.
+	// staleRequest indicates that the Fetch request had an older leader epoch than the one known now. Its rejection
+	// then does not show that the responding controller is not the leader.
 	staleRequest bool
 }
 
@@ -36,9 +36,10 @@ type leaderDiscovery struct {
 	// longer responds as the leader.
 	leaderTrusted bool
 	contacts      map[kafka.NodeID]*controllerState
-	turn          int             // Round-robin counter for the requests to the other controllers.
+	// Round-robin counter that selects which controller to query next for the quorum leader.
+	turn          int
 	pauses        backoff.Counter // The back-off between requests to controllers other than the leader.
-	nextRequestAt time.Time       // The earliest time of the next request to one of the other controllers.
+	nextRequestAt time.Time       // The earliest time of the next request to a controller other than the known leader.
 }
 
 // controllerState is the state of the requests to one controller.
@@ -132,7 +133,8 @@ func (d *leaderDiscovery) delayNext(now time.Time, id kafka.NodeID, pause time.D
 	d.stateOf(id).retryAt = now.Add(pause)
 }
 
-// invalidateLeader stops trusting the leader, so that the other controllers are queried too.
+// invalidateLeader marks the known quorum leader as possibly outdated, so that the observer also queries the other
+// controllers for the leader.
 func (d *leaderDiscovery) invalidateLeader(now time.Time) {
 	d.leaderTrusted = false
 	d.pauses.Reset()

@@ -75,8 +75,8 @@ func TestDiscoveryLimitsRequestRateWithoutLeader(t *testing.T) {
 	}
 }
 
-// The connection to the leader is lost, but the leader stays in office. It must be retried although no controller
-// reports a change.
+// The observer loses its connection to the quorum leader, but no election follows. The observer must reconnect to that
+// leader although no controller reports a leader change.
 func TestUnreachableLeaderIsRetried(t *testing.T) {
 	start := time.Unix(1000, 0)
 	q := newLeaderDiscovery(1, 7)
@@ -91,7 +91,8 @@ func TestUnreachableLeaderIsRetried(t *testing.T) {
 	}
 }
 
-// Only a hint with a newer epoch, or the first leader of an epoch, changes the known leader.
+// The observer changes its known leader only if a Fetch response has a newer epoch, or is the first to name a leader
+// for the current epoch.
 func TestStaleLeaderHintsAreIgnored(t *testing.T) {
 	now := time.Unix(1000, 0)
 	for name, test := range map[string]struct {
@@ -121,7 +122,7 @@ func TestStaleLeaderHintsAreIgnored(t *testing.T) {
 
 // A leader rejects a request that was sent with an older epoch. That does not mean that it has resigned, so it is
 // queried again immediately.
-func TestRejectedStaleRequestDoesNotInvalidateLeader(t *testing.T) {
+func TestLeaderIsKeptAfterItRejectsFetchWithOldEpoch(t *testing.T) {
 	now := time.Unix(1000, 0)
 	for stale, want := range map[bool]time.Duration{true: 0, false: maxPause} {
 		q := newLeaderDiscovery(1, 7)

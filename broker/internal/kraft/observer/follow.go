@@ -118,7 +118,8 @@ func (x *Observer) handleResult(ctx context.Context, a fetchResult) error {
 		id := kafka.NodeID(at.NodeID)
 		if at.NodeID == p.CurrentLeader.LeaderID && p.CurrentLeader.LeaderEpoch >= int32(x.discovery.epoch) &&
 			x.controllers.learnLeader(id, at.Host, at.Port) {
-			x.discovery.delayNext(time.Now(), id, 0) // The address is new, so clear the back-off.
+			// The leader has a new address, so retry it immediately instead of backing off.
+			x.discovery.delayNext(time.Now(), id, 0)
 		}
 	}
 	hint := leaderHint{
@@ -141,7 +142,7 @@ func (x *Observer) handleResult(ctx context.Context, a fetchResult) error {
 func (x *Observer) applyResponse(ctx context.Context, from kafka.NodeID, p *kmsg.FetchResponseTopicPartition) error {
 	switch {
 	case p.SnapshotID.EndOffset >= 0:
-		// The next fetch must not wait, so that the high watermark arrives immediately.
+		// Disable long polling for the next fetch, so that the leader's high watermark arrives immediately.
 		x.discovery.stateOf(from).reportedEpoch = kafka.NoLeaderEpoch
 		return x.install(ctx, from, snapshot.ID{
 			Offset: kafka.Offset(p.SnapshotID.EndOffset),

@@ -126,7 +126,9 @@ func (x *Observer) open() (err error) {
 	x.gauges.kraftVersion.Store(int32(x.applied.KRaftVersion))
 	leader := state.Leader
 	if _, known := x.controllers.address(leader); !known {
-		leader = kafka.NoNode // A request without an address would fail and only cause a back-off.
+		// Ignore the persisted leader if its address is unknown, because a request to it would fail and only cause a
+		// back-off.
+		leader = kafka.NoNode
 	}
 	x.discovery = newLeaderDiscovery(leader, max(state.Epoch, x.logEnd().Epoch))
 	x.gauges.leader.Store(int32(kafka.NoNode))

@@ -28,7 +28,7 @@ import (
 
 func TestObserverAppliesOnlyCommittedRecords(t *testing.T) {
 	run(t, func(t *testing.T, c *testCluster) {
-		c.maxBytes = 150 // Responses end in the middle of a batch.
+		c.maxBytes = 150 // Limit the size of Fetch responses, so that they end in the middle of a record batch.
 		x := c.observe(c.options())
 		defer x.stop()
 		began := time.Now()
@@ -129,7 +129,8 @@ func TestObserverWritesAndLoadsOwnSnapshots(t *testing.T) {
 		}
 		newest := x.Snapshots.Newest()
 		x.stop()
-		// The first batch is a control batch, and each other batch has one record.
+		// Each topic config advances the offset by one after the initial control batch, so a recent snapshot ends at
+		// offset 8 or later.
 		if newest.Offset < 8 || len(newest.Voters) != 3 {
 			t.Fatalf("the newest snapshot is %+v", newest)
 		}
@@ -363,7 +364,7 @@ func TestFetchRequestsMatchApacheKafka(t *testing.T) {
 	})
 }
 
-func TestElectionOnAFullDiskWaitsForSpace(t *testing.T) {
+func TestObserverWithFullDiskFollowsNewLeaderOnceSpaceIsFreed(t *testing.T) {
 	run(t, func(t *testing.T, c *testCluster) {
 		o, disk := c.options(), faultfs.New(c.fs)
 		o.FS = disk

@@ -70,7 +70,9 @@ func (q *Quorum) completeCommitted() {
 func (q *Quorum) activate() error {
 	if !q.elected || q.active || q.applied.index() < q.activateAt ||
 		q.node.BasicStatus().RaftState != raft.StateLeader {
-		return nil // The node may have lost its leadership while its disk was full.
+		// Do not activate the controller unless raft still reports this node as the leader. It may have lost its
+		// leadership while a full disk blocked its writes.
+		return nil
 	}
 	q.core().Load(q.Metadata.Image())
 	q.proposedEnd = q.log.end.offset

@@ -62,7 +62,9 @@ func (q *Quorum) checkEndpoints(voter Voter) error {
 func (q *Quorum) changeVoters(ctx context.Context, begin func(op *operation)) error {
 	op := &operation{done: make(chan struct{})}
 	run := func() {
-		q.advanceJoin() // Clean up the previous join if its caller has just timed out.
+		// First abandon an earlier AddVoter whose caller has just timed out, so that it does not block this voter
+		// change.
+		q.advanceJoin()
 		begin(op)
 	}
 	select {
@@ -200,8 +202,8 @@ func (q *Quorum) announceVoters() error {
 	return q.proposeBatch(b)
 }
 
-// advanceJoin promotes the joining learner to a voter if it has caught up. It abandons the join if the caller has
-// stopped waiting.
+// advanceJoin promotes a controller that is being added from a raft learner to a voter if it has caught up. It abandons
+// the addition if the caller of AddVoter has stopped waiting.
 func (q *Quorum) advanceJoin() {
 	j := q.joining
 	if j == nil {
@@ -224,7 +226,7 @@ func (q *Quorum) advanceJoin() {
 	}
 }
 
-// endJoin abandons the join that is in progress, if any.
+// endJoin abandons the addition of a voter that is in progress, if any.
 func (q *Quorum) endJoin() {
 	if q.joining != nil {
 		q.joining.op.finish(nil, errNotController(q.leadership.leader))

@@ -197,7 +197,8 @@ func TestLostLeadershipFailsUncommittedOperations(t *testing.T) {
 	default:
 		t.Fatal("the operation is still pending")
 	}
-	// The core is reloaded when the node leads again, which discards the uncommitted records.
+	// Reload the controller state from the committed metadata, as a node does when it is elected again. That must
+	// discard the uncommitted records.
 	n.q.core().Load(n.q.Metadata.Image())
 	if got := configOf(n.q.core().Image(), "a"); got != "" {
 		t.Fatalf("the core still has a=%q", got)
@@ -236,7 +237,7 @@ func TestQuorumSurvivesVoterChanges(t *testing.T) {
 			t.Fatalf("adding an existing voter: %v", err)
 		}
 
-		// A leader that is to remove itself transfers its leadership instead.
+		// A leader that is asked to remove itself from the voter set transfers its leadership instead.
 		if err := first.RemoveVoter(t.Context(), 1, voters[0].DirectoryID); !errors.Is(err, kerr.NotController) {
 			t.Fatalf("the leader removes itself: %v", err)
 		}
@@ -248,7 +249,8 @@ func TestQuorumSurvivesVoterChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		// A voter that has just died still appears alive, so the transfer must move on to another voter.
+		// Stop one follower just before the leader shuts down. That follower still appears alive, so the leadership
+		// transfer must try another voter when it gets no response.
 		time.Sleep(time.Second)
 		for _, v := range voters {
 			if q := n.node(v.ID); q != second {
@@ -367,7 +369,7 @@ func TestFastFailoverWhenLeaderIsDown(t *testing.T) {
 		_, epoch := leader.Leader()
 		for _, v := range simVoters() {
 			if v.ID != leader.o.NodeID {
-				leader.ReportVoterDown(t.Context(), v.ID) // Reporting a follower must have no effect.
+				leader.ReportVoterDown(t.Context(), v.ID) // Reporting a follower as down must not start an election.
 			}
 		}
 		time.Sleep(5 * time.Second)

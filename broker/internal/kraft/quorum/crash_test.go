@@ -186,7 +186,7 @@ func runUntilFailure(t *testing.T, fsys vfs.FS) (acked []string) {
 		return nil
 	}
 	s := &steppedQuorum{t, q}
-	defer func() { _ = q.Close() }() // The injected fault may hit Close too.
+	defer func() { _ = q.Close() }() // Ignore the error, because the injected disk fault may also make Close fail.
 	if err := s.becomeLeader(); err != nil {
 		return nil
 	}
@@ -275,7 +275,7 @@ func (r recordingTransport) Send(_ Voter, m *raftpb.Message) { *r.sent = append(
 
 // An atomic result that needs several batches is written as a transaction. A crash between the batches leaves none of
 // its records visible.
-func TestLargeAtomicResultIsATransaction(t *testing.T) {
+func TestLargeAtomicChangeIsWrittenAsMetadataTransaction(t *testing.T) {
 	fsys := newFormattedFS(t)
 	q := open(t, testOptions(t, fsys))
 	if err := q.becomeLeader(); err != nil {
@@ -341,7 +341,7 @@ func TestOpenRejectsLogWithMissingFirstSegment(t *testing.T) {
 
 // A new leader overwrites an uncommitted Voters record with a different one at the same offset. Raft must use the new
 // voter set.
-func TestOverwrittenVotersRecordTakesEffect(t *testing.T) {
+func TestVotersRecordThatOverwritesUncommittedOneTakesEffect(t *testing.T) {
 	fsys := memfs.New()
 	if err := errors.Join(fsys.MkdirAll(testDir, 0o755), fsys.SyncDir("/")); err != nil {
 		t.Fatal(err)

@@ -50,7 +50,7 @@ func TestCorruptedFilesLoseNoMetadata(t *testing.T) {
 		if err := q.do(setConfig(fmt.Sprint(i), "v")); err != nil {
 			t.Fatal(err)
 		}
-		if i < keys-8 { // Leave the newest records out of all snapshots.
+		if i < keys-8 { // Write the last records only to the log, so that no snapshot contains them.
 			q.runBackgroundWork()
 		}
 	}
@@ -106,7 +106,9 @@ func TestCorruptedFilesLoseNoMetadata(t *testing.T) {
 			t.Errorf("%s %s: %v", name, desc, err)
 			return
 		}
-		for i := range 30 { // Appends, snapshots and retention must keep working.
+		for i := range 30 {
+			// After recovering from the corrupted file, the node must still be able to append, write snapshots and
+			// delete old segments.
 			if err := s.do(setConfig(fmt.Sprint("more", i), "v")); err != nil {
 				t.Errorf("%s %s: %v", name, desc, err)
 				return

@@ -10,7 +10,8 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// emptyStartFile exists beside the metadata log while the voter is in the state emptyStart.
+// emptyStartFile is a marker file beside the metadata log. It exists while a voter that started with an empty disk has
+// not caught up with a leader, and restricts its voting.
 const emptyStartFile = "empty-start"
 
 // emptyStart is the state of a voter in controller.quorum.voters that started with an empty disk. Such a voter cannot
@@ -37,8 +38,8 @@ func (e logEnd) compare(other logEnd) int {
 	return cmp.Or(cmp.Compare(e.term, other.term), cmp.Compare(e.index, other.index))
 }
 
-// beginEmptyStart enters the state emptyStart if this node is one of several static voters, and its log is empty
-// or it has not caught up since its log was empty.
+// beginEmptyStart restricts this node's voting if it is one of several static voters and may have lost its disk. That
+// is the case if its log is empty, or if it has not caught up since its log was empty.
 func (q *Quorum) beginEmptyStart() error {
 	if v := q.log.voters.latest(); v.kraftVersion > 0 || len(v.voters) <= 1 {
 		return nil

@@ -48,7 +48,7 @@ func (q *Quorum) pack(m *raftpb.Message) {
 		if len(e.GetData()) == 0 {
 			stored, err := q.storage.Entries(e.GetIndex(), e.GetIndex()+1, math.MaxUint64)
 			if err != nil || stored[0].GetTerm() != e.GetTerm() {
-				return // Another leader has overwritten the entry.
+				return // Send no further entries, because a newer leader has overwritten this one in the local log.
 			}
 			e = stored[0]
 		}

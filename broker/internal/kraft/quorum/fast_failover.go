@@ -34,13 +34,14 @@ func (q *Quorum) failOver(gone kafka.NodeID) {
 	if nodeOf(status.Lead) == gone {
 		q.logger.Info("The leader of the metadata quorum is down, electing a new leader",
 			"leader", int32(gone), "leaderEpoch", int32(epoch))
-		// Otherwise raft rejects votes until the election timeout. A local message cannot fail.
+		// Make raft forget the dead leader, or it would reject vote requests until the election timeout. ForgetLeader
+		// is a local operation and cannot fail.
 		_ = q.node.ForgetLeader()
 		q.failover = fastFailover{deadLeader: gone, epoch: epoch, began: q.o.Now()}
 		status = q.node.BasicStatus()
 	}
-	// A higher epoch means that a voter has already requested votes. If that election fails, raft's own timeout takes
-	// over.
+	// Start an election only in the dead leader's epoch. A higher epoch means that another voter has already started
+	// one, and if that fails, raft's election timeout starts the next.
 	s := q.failover
 	electing := status.Lead == raft.None && s.deadLeader == gone && s.epoch == epoch &&
 		status.RaftState != raft.StateCandidate

@@ -33,7 +33,7 @@ type FetchOptions struct {
 
 // FetchResult is the result of a fetch of the metadata log. Leader and Epoch are always set.
 type FetchResult struct {
-	Leader kafka.NodeID // kafka.NoNode if there is no leader.
+	Leader kafka.NodeID // The quorum leader, or kafka.NoNode if there is none.
 	Epoch  kafka.LeaderEpoch
 	Err    error // FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER, or a read error.
 	// HighWatermark is -1 until the leader has committed a record in its own epoch. Before that, its value may be lower
@@ -101,7 +101,7 @@ func (q *Quorum) fetch(o FetchOptions) FetchResult {
 		}
 		if leader, epoch := q.Leader(); leader == f.Leader && epoch == f.Epoch {
 			return f
-		} // The leader changed during the read, so read again.
+		} // The quorum leader changed while the log was being read, so repeat the read.
 	}
 }
 

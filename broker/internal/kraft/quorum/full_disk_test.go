@@ -16,7 +16,7 @@ import (
 
 // On a full disk, operations that grow the metadata are rejected and deletions still succeed. The node can restart
 // without any free space, and recovers when space is freed.
-func TestFullDiskRejectsGrowthButAllowsDeletions(t *testing.T) {
+func TestFullDiskRejectsNewMetadataButAllowsDeletions(t *testing.T) {
 	for name, segmentBytes := range map[string]int64{"within a segment": 0, "when a segment is full": 12_000} {
 		t.Run(name, func(t *testing.T) { testFullDisk(t, segmentBytes) })
 	}
@@ -59,7 +59,7 @@ func testFullDisk(t *testing.T, segmentBytes int64) {
 
 // The node starts on a full disk after its preallocated space is used up, so that even deletions are rejected. It must
 // wait until space is freed.
-func TestStartOnFullDiskWithoutReserveWaitsForSpace(t *testing.T) {
+func TestStartOnFullDiskWithoutPreallocatedSpaceWaitsForSpace(t *testing.T) {
 	testtier.RequireFull(t)
 	fsys := newFormattedFS(t)
 	q := open(t, testOptions(t, fsys))

@@ -16,11 +16,12 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-// Every node must store what the leader appends, and disks do not fill at the same moment. So every node
-// reports the lowest priority for which its reserve has room (see metadatalog.Priority): a controller in the
-// responses to its leader (see carriesMinPriority), and a broker in a tagged field of Fetch.
-// The leader appends NoOp records only while no disk is full. It appends other records only while a majority
-// of the voters has room for them.
+// Every node must store the records that the leader appends, but their disks fill up at different times. So every node
+// reports the lowest record priority for which it has disk space (see metadatalog.Priority). A controller does so in
+// its raft responses (see carriesMinPriority), and a broker in a tagged field of Fetch.
+//
+// The leader appends NoOp records only while no disk is full. It appends other records only while a majority of the
+// voters has room for them.
 
 // SetMinPriority adds to a Fetch request the lowest record priority for which the fetching node has disk space.
 func SetMinPriority(req *kmsg.FetchRequest, p metadatalog.Priority) {
@@ -39,8 +40,8 @@ func MinPriorityOf(req *kmsg.FetchRequest) (p metadatalog.Priority) {
 	return p
 }
 
-// carriesMinPriority reports whether the RejectHint of m holds the sender's lowest priority. Raft uses that
-// field only in rejections.
+// carriesMinPriority reports whether the raft message m uses its RejectHint field to report the lowest record priority
+// for which the sender has disk space. Raft itself uses that field only in rejections.
 func carriesMinPriority(m *raftpb.Message) bool {
 	return m.GetType() == raftpb.MsgHeartbeatResp || m.GetType() == raftpb.MsgAppResp && !m.GetReject()
 }
@@ -82,9 +83,10 @@ func (d *fullDisks) reset() {
 	clear(d.byNode)
 }
 
-// checkDiskSpace returns KAFKA_STORAGE_ERROR if the leader must not append size bytes with priority p. If a majority of
-// the voters has more room than the leader, and room for p, the leader transfers its leadership. Every election uses
-// some of the reserve, so leadership must not rotate among voters whose disks are equally full.
+// checkDiskSpace returns KAFKA_STORAGE_ERROR if full disks prevent the leader from appending size bytes with priority
+// p. The leader transfers its leadership if a majority of the voters has room for such records and has more room than
+// the leader. Every election uses some preallocated disk space, so leadership must not rotate among voters whose disks
+// are equally full.
 //
 // Differs from Kafka: no NoOp records are written while the disk of any node's metadata log is full.
 func (q *Quorum) checkDiskSpace(size int64, p metadatalog.Priority) error {
@@ -153,7 +155,9 @@ func recordPriority(r metadata.Record) metadatalog.Priority {
 			return metadatalog.PriorityGrowth
 		}
 	case *metadata.ConfigRecord:
-		if r.Name == "min.insync.replicas" { // This record may be part of the result that lets a new broker join.
+		if r.Name == "min.insync.replicas" {
+			// Allow changes of min.insync.replicas on a full disk, because unfencing a new broker may include one for
+			// an internal topic.
 			return metadatalog.PriorityUpkeep
 		}
 		if r.Value != nil && r.Name != "retention.ms" && r.Name != "retention.bytes" {
@@ -161,7 +165,8 @@ func recordPriority(r metadata.Record) metadatalog.Priority {
 		}
 		return metadatalog.PriorityCritical
 	case *metadata.RemoveTopicRecord, *metadata.AbortTransactionRecord:
-		// A new leader may have to abort a transaction first.
+		// Aborts have the same priority as topic deletions, because a new leader must abort an open metadata
+		// transaction before it can delete a topic.
 		return metadatalog.PriorityCritical
 	}
 	return metadatalog.PriorityUpkeep

@@ -83,7 +83,9 @@ func TestQuorumRecoversAfterDisksAreFullForDays(t *testing.T) {
 			leader := s.leader()
 			for _, n := range s.nodes {
 				if n != leader || fillsLeader {
-					n.fs.SetCapacity(0) // Released space is never available again, as if partitions took it.
+					// Disk space that the log releases never becomes available again, as if partition logs had taken
+					// it.
+					n.fs.SetCapacity(0)
 				}
 			}
 			for _, op := range []Operation{growth, upkeep} {

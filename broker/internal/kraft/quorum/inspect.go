@@ -7,10 +7,12 @@ const StateFile = quorumStateFile
 
 // State is the content of a quorum-state file.
 type State struct {
-	Leader         kafka.NodeID // kafka.NoNode if the leader is unknown.
-	Epoch          kafka.LeaderEpoch
-	Voted          kafka.NodeID // kafka.NoNode if the node has not voted in this epoch.
-	VotedDirectory kafka.UUID   // Zero if the file does not record it.
+	Leader kafka.NodeID // The quorum leader, or kafka.NoNode if it is unknown.
+	Epoch  kafka.LeaderEpoch
+	// The candidate that this node voted for in this epoch, or kafka.NoNode if it has not voted.
+	Voted kafka.NodeID
+	// The directory ID of the candidate that this node voted for, or zero if the file does not record it.
+	VotedDirectory kafka.UUID
 }
 
 // ParseState parses the content of a quorum-state file.

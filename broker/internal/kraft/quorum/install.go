@@ -39,8 +39,10 @@ func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 	if err != nil || uint64(id.Offset) != m.GetSnapshot().GetMetadata().GetIndex() || q.o.Transport == nil {
 		return
 	}
-	if id.Offset <= q.HighWatermark() { // The snapshot was installed meanwhile, or the log has caught up.
-		// Pass the message to raft anyway, so that raft reports this node's log position to the leader.
+	if id.Offset <= q.HighWatermark() {
+		// The leader's snapshot is not needed, because this node has already committed the records that it covers.
+		// Skip the download but pass the snapshot message to raft, so that raft reports this node's log position to the
+		// leader.
 		q.runOnLoop(ctx, func() { q.step(m) })
 		return
 	}

@@ -52,7 +52,7 @@ func (q *Quorum) resign(reason string) {
 func (q *Quorum) transferLeadership(done func()) {
 	if !q.canExecute() {
 		if q.transfer == nil {
-			done() // This node is not the active controller.
+			done() // There is no leadership to transfer, because this node is not the active controller.
 		} else {
 			q.transfer.done = append(q.transfer.done, done)
 		}

@@ -22,14 +22,15 @@ const (
 	learnerExpiry = 10
 )
 
-// requestLog sends pre-votes to find the leader if this node is not a voter and has not heard from a leader recently.
+// requestLog makes the leader replicate the log to this node if it is not a voter and has not heard from a leader
+// recently. It does so by sending pre-vote requests to the voters.
 func (q *Quorum) requestLog() {
 	now := q.o.Now()
 	if _, votes := q.conf.byRaftID(q.id); votes || q.o.Transport == nil || now.Before(q.nextLogRequest) {
 		return
 	}
 	q.nextLogRequest = now.Add(q.o.ElectionTimeout)
-	_ = q.node.ForgetLeader() // ForgetLeader only steps a local raft message, which cannot fail.
+	_ = q.node.ForgetLeader() // Ignore the error, because ForgetLeader is a local operation that cannot fail.
 	for _, v := range q.conf.voters {
 		if v.ID != q.o.NodeID {
 			q.requestLogFrom(v)

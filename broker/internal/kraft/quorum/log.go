@@ -41,7 +41,7 @@ type metadataLog struct {
 	// floor is the start of the raft log, initially the end of the newest snapshot. Records below it stay on disk until
 	// retention deletes them.
 	floor logPosition
-	end   logPosition // Invariant: floor.offset <= end.offset.
+	end   logPosition // Invariant: the start of the raft log (floor) is never after its end.
 	// epochs holds the position after the first record of each epoch.
 	epochs []logPosition
 	recent recentBatches

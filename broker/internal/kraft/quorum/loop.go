@@ -20,15 +20,16 @@ import (
 const (
 	// maxGroupBytes limits how much the operations of one loop iteration may write before a sync.
 	maxGroupBytes = maxBatchBytes
-	// maxCoreTick is the longest delay of the core's next tick after an operation. The operation may have created a
-	// deadline earlier than the tick that the core requested.
+	// maxCoreTick is the longest delay between an operation and the next run of the controller's periodic work. The
+	// operation may have created a deadline that is earlier than the scheduled run.
 	maxCoreTick = time.Second
 )
 
 // leadership is the quorum loop's state about the leader. Only the loop uses it.
 type leadership struct {
 	leader kafka.NodeID
-	epoch  kafka.LeaderEpoch // The epoch in which this node leads, while it does.
+	// The leader epoch in which this node was elected. It is valid only while this node is the leader.
+	epoch kafka.LeaderEpoch
 	// elected is set when this node wins an election. active is set once the whole log is committed and loaded into the
 	// core.
 	elected, active bool
@@ -43,11 +44,12 @@ type leadership struct {
 	// uncommitted holds the operations that have run and wait for their commit, in commit order. waiting holds the
 	// operations that have not run yet, because there is no active controller.
 	uncommitted, waiting []*operation
-	nextTick             time.Time // The time of the core's next tick.
-	idleSince            time.Time
-	transfer             *leadershipTransfer // The leadership transfer in progress, or nil.
-	nextResign           time.Time           // The earliest time at which this node may resign again.
-	// The earliest time at which this node requests the log again, if it is not a voter.
+	// When the controller's periodic work, such as expiring broker sessions, is next due.
+	nextTick   time.Time
+	idleSince  time.Time
+	transfer   *leadershipTransfer // The leadership transfer in progress, or nil.
+	nextResign time.Time           // The earliest time at which this node may resign again.
+	// The earliest time at which this node, if it is not a voter, again asks the leader to replicate the log to it.
 	nextLogRequest time.Time
 	joining        *pendingJoin // The addition of a voter that is in progress, or nil.
 	failover       fastFailover
@@ -117,7 +119,9 @@ func (q *Quorum) handleNextEvent(ctx context.Context, ticker *raftTicker, timer 
 		if err := q.runQueuedOperations(op); err != nil || q.o.Now().Before(q.nextTick) {
 			return err
 		}
-		return q.runTimers() // A steady stream of operations must not postpone the expiry of sessions.
+		// Run the overdue periodic work, so that a steady stream of operations cannot postpone the expiry of broker
+		// sessions.
+		return q.runTimers()
 	case m := <-q.inbound:
 		q.inboundBytes.Add(-entryBytes(m))
 		q.step(m)
@@ -130,7 +134,9 @@ func (q *Quorum) handleNextEvent(ctx context.Context, ticker *raftTicker, timer 
 	case <-timer.C:
 		timer.at = time.Time{}
 		select {
-		case op := <-ops: // Heartbeats that have already arrived must be processed before a session expires.
+		case op := <-ops:
+			// Run the queued operations first, so that a broker's session does not expire while its heartbeat is in the
+			// queue.
 			if err := q.runQueuedOperations(op); err != nil {
 				return err
 			}
@@ -197,7 +203,7 @@ type deadlineTimer struct {
 	at time.Time // The deadline, or zero if the timer is stopped.
 }
 
-// setTimer arms the timer for the core's next tick or the next NoOp record, whichever is earlier.
+// setTimer arms the timer for the controller's periodic work or the next NoOp record, whichever is due first.
 func (q *Quorum) setTimer(timer *deadlineTimer) {
 	var at time.Time
 	if q.canExecute() {
@@ -234,7 +240,7 @@ func (q *Quorum) runTimers() error {
 		q.stats.errors.Add(1)
 		q.logger.Error("The controller's periodic work failed", "err", result.Err)
 	} else if err := q.propose(result); errors.Is(err, kerr.KafkaStorageError) {
-		// Back off after the failure, because the periodic work would otherwise be due again immediately.
+		// The disk is full. Back off, because the controller's periodic work would otherwise be retried immediately.
 		q.nextTick = now.Add(maxCoreTick)
 		q.idleSince = now
 		return nil
@@ -261,7 +267,7 @@ func (q *Quorum) runQueuedOperations(first *operation) error {
 		if err := q.admit(op); err != nil {
 			return err
 		}
-		// Estimate the size from the record count, at 64 bytes per record.
+		// Estimate the bytes that the operation will write from its record count, at 64 bytes per record.
 		if int64(q.proposedEnd-start)*64 > maxGroupBytes {
 			return nil
 		}
@@ -296,7 +302,8 @@ func (q *Quorum) step(m *raftpb.Message) {
 		return
 	}
 	switch {
-	case m.GetTo() != q.id: // The message is for this node's identity before its disk was replaced.
+	case m.GetTo() != q.id:
+		// The raft message is addressed to the directory ID that this node had before its disk was replaced.
 		q.reportMisaddressed(from)
 		return
 	case q.mustAbstain(m):

@@ -102,7 +102,7 @@ func timeoutError(ctx context.Context) error {
 // execute runs an operation that has reached the active controller.
 func (q *Quorum) execute(op *operation) error {
 	if !op.claimed.CompareAndSwap(false, true) {
-		return nil // The caller has already stopped waiting.
+		return nil // Skip the operation, because its caller has already stopped waiting for it.
 	}
 	now := q.o.Now()
 	q.extendSessionsAfterStall(now)

@@ -205,19 +205,20 @@ func (q *Quorum) openRaft() error {
 	q.storage = &raftStorage{log: q.log, snapshots: q.Snapshots, hard: hard, conf: q.conf.confState()}
 	var err error
 	q.node, err = raft.NewRawNode(&raft.Config{
-		ID:                        q.id,
-		ElectionTick:              raftTicksPerElection,
-		HeartbeatTick:             raftTicksPerHeartbeat,
-		Storage:                   q.storage,
-		Applied:                   floor.index(),
-		MaxSizePerMsg:             cmp.Or(q.o.entryBytes, maxRaftMessageBytes),
-		MaxCommittedSizePerReady:  cmp.Or(q.o.entryBytes, maxApplyBytes),
-		MaxInflightMsgs:           256,
-		MaxInflightBytes:          maxInflightBytes,
-		CheckQuorum:               true,
-		PreVote:                   true,
-		StepDownOnRemoval:         true,
-		DisableProposalForwarding: true, // Only the leader runs operations, so followers never propose.
+		ID:                       q.id,
+		ElectionTick:             raftTicksPerElection,
+		HeartbeatTick:            raftTicksPerHeartbeat,
+		Storage:                  q.storage,
+		Applied:                  floor.index(),
+		MaxSizePerMsg:            cmp.Or(q.o.entryBytes, maxRaftMessageBytes),
+		MaxCommittedSizePerReady: cmp.Or(q.o.entryBytes, maxApplyBytes),
+		MaxInflightMsgs:          256,
+		MaxInflightBytes:         maxInflightBytes,
+		CheckQuorum:              true,
+		PreVote:                  true,
+		StepDownOnRemoval:        true,
+		// Followers never need to forward raft proposals, because only the leader runs controller operations.
+		DisableProposalForwarding: true,
 		Logger:                    raftLogger{q.logger},
 	})
 	q.leadership.leader = kafka.NoNode
@@ -232,7 +233,8 @@ func (q *Quorum) openRaft() error {
 // ownRaftID returns this node's raft ID. It includes the directory ID unless the quorum has static voters.
 func (q *Quorum) ownRaftID() uint64 {
 	if q.conf.kraftVersion == 0 && len(q.conf.voters) > 0 {
-		// A joining node formatted by Apache Kafka also has version 0, but no voters.
+		// Only static voters have a raft ID without a directory ID. A joining node formatted by Apache Kafka also has
+		// kraft.version 0, but lists no voters.
 		return raftID(q.o.NodeID, kafka.UUID{})
 	}
 	return raftID(q.o.NodeID, q.o.DirectoryID)

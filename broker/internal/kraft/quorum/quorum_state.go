@@ -135,7 +135,8 @@ func readQuorumState(fsys vfs.FS, dir string) (quorumState, error) {
 func writeQuorumState(fsys vfs.FS, dir string, s quorumState, v voterSet) error {
 	path := filepath.Join(dir, quorumStateFile)
 	err := vfs.WriteFileAtomic(fsys, path, s.encode(v))
-	if err == nil || vfs.Classify(err) != vfs.Full { // Never retry after a failed sync, whatever its cause.
+	if err == nil || vfs.Classify(err) != vfs.Full {
+		// Never retry the write of quorum-state after a failed fsync, even if the cause was a full disk.
 		return err
 	}
 	if exists, _ := vfs.Exists(fsys, path); !exists {

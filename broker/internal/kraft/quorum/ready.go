@@ -56,9 +56,10 @@ type blockedWrite struct {
 	err   error
 }
 
-// checkStalled is called for each message from the leader, and marks this node as stalled if its disk has been full for
-// a while. Only these messages show that the node is falling behind. A leader that has no majority without this node
-// steps down within two election timeouts, and the metadata then stops changing on all nodes.
+// checkStalled marks this node as unable to apply new metadata if its disk has been full for a while. It is called for
+// each message from the leader, because only those messages show that the quorum is advancing without this node. A
+// leader that has no majority without this node steps down within two election timeouts, and the metadata then stops
+// changing on all nodes.
 func (q *Quorum) checkStalled() {
 	if u := q.blockedWrite; u != nil && q.o.Now().Sub(u.since) > 3*q.o.ElectionTimeout {
 		q.gauges.stalled.Store(&u.err)
@@ -76,7 +77,8 @@ func (q *Quorum) StallError() error {
 
 func (q *Quorum) persist(ctx context.Context, rd raft.Ready) error {
 	err := q.saveState(rd)
-	if err != nil { // Save the epoch first, because Open treats records of an unknown epoch as corruption.
+	if err != nil {
+		// Save the leader epoch before its records, because Open treats records of an unknown epoch as corruption.
 		return err
 	}
 	if !raft.IsEmptySnap(rd.Snapshot) {
@@ -153,7 +155,9 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 		batches = append(batches, b)
 		offset, size = b.NextOffset(), size+int64(len(b))
 	}
-	if !q.active { // The active controller checked for space before it proposed the records.
+	if !q.active {
+		// Check for disk space here unless this node is the active controller, which checked before it proposed the
+		// records.
 		if err := q.log.records.EnsureSpace(size, metadatalog.PriorityCritical); err != nil {
 			return err
 		}
@@ -175,7 +179,9 @@ func (q *Quorum) truncate(first uint64) error {
 		return err
 	}
 	q.proposedEnd = q.log.end.offset
-	q.reconfigure() // Reconfigure now, or a new voter set at the same offset would be mistaken for the removed one.
+	// Update raft's voter set right after the truncation. Otherwise a new Voters record at the same offset would be
+	// mistaken for the truncated one.
+	q.reconfigure()
 	return nil
 }
 
@@ -227,7 +233,9 @@ func (q *Quorum) send(messages []*raftpb.Message) {
 			m.RejectHint = new(uint64(q.log.records.MinPriority()))
 		}
 		if m.GetType() == raftpb.MsgSnap {
-			q.snapshotsSent[m.GetTo()] = q.o.Now() // Only a leader sends snapshots, so the map is initialized.
+			// Remember when the snapshot was sent, so that it can be resent after a timeout. The map exists, because
+			// only a leader sends snapshots.
+			q.snapshotsSent[m.GetTo()] = q.o.Now()
 		}
 		q.o.Transport.Send(to, m)
 	}

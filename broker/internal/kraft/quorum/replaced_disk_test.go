@@ -18,7 +18,7 @@ func TestStaticVotersSurviveDiskReplacement(t *testing.T) {
 			s := newStaticSimulation(t, seed)
 			s.converge()
 			s.unreliable = true
-			var empty *simNode // The voter whose new disk has not caught up.
+			var empty *simNode // The voter whose disk was replaced and that has not caught up yet, or nil.
 			for range 4000 {
 				s.step()
 				switch {
@@ -42,7 +42,8 @@ func TestStaticVotersSurviveDiskReplacement(t *testing.T) {
 	}
 }
 
-// A voter that has only a part of the log must not elect a voter that is missing a committed record.
+// A voter that has copied only a part of the log to its replaced disk must not vote for a candidate that is missing a
+// committed record.
 func TestVotingRestrictionAfterDiskReplacementSurvivesRestart(t *testing.T) {
 	s := newStaticSimulation(t, 1)
 	s.converge()
@@ -71,7 +72,7 @@ func TestVotingRestrictionAfterDiskReplacementSurvivesRestart(t *testing.T) {
 	s.converge()
 	s.checkEnd()
 
-	// The voter has caught up, so it is an ordinary voter after the next restart.
+	// The voter with the replaced disk has caught up, so it must vote without restrictions after the next restart.
 	for _, id := range s.ids {
 		s.crash(s.nodes[id])
 	}

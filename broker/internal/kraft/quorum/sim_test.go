@@ -54,7 +54,7 @@ type simNode struct {
 	q       *Quorum
 	applied kafka.Offset
 	voter   Voter
-	disks   byte // The number of disks that the node has had.
+	disks   byte // The number of disks that the simulated node has had, which rises with each disk replacement.
 	// end is the log end at the time the node went down. The whole log was synced at that point.
 	end logPosition
 	// leaving is closed when the node's leadership transfer has ended. leaveBy is the deadline for that.
@@ -480,7 +480,8 @@ func (s *simulation) converge() {
 	}
 	const step = 10 * time.Millisecond
 	for round := range int(2 * resignInterval / step) {
-		// A failed leadership transfer is retried only after resignInterval.
+		// The simulation runs for up to twice resignInterval, because a leader waits that long before it retries a
+		// failed leadership transfer.
 		s.now = s.now.Add(step)
 		for _, id := range s.ids {
 			n := s.nodes[id]

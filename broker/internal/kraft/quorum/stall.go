@@ -2,12 +2,13 @@ package quorum
 
 import "time"
 
-// extendSessionsAfterStall keeps a stall of this controller from counting against the brokers' sessions. It must be
-// called before the core makes a decision.
+// extendSessionsAfterStall keeps a pause of this controller from counting against the brokers' session timeouts. It
+// must be called before the controller runs an operation or its periodic work.
 //
-// The core's next tick is never more than Core.MaxTickInterval away. If that tick is overdue, the loop has not been
-// able to process heartbeats since it was due: the process was paused, a sync was slow, or the disk was full. Only
-// the overdue time is discounted, so the session of a dead broker still expires while the loop is always busy.
+// The periodic work is never scheduled more than Core.MaxTickInterval ahead. If it is overdue, the controller has been
+// unable to process heartbeats since it was due, because the process was paused, a sync was slow, or the disk was full.
+// Sessions are extended only by the overdue time, so the session of a dead broker still expires on a controller that is
+// always busy.
 func (q *Quorum) extendSessionsAfterStall(now time.Time) {
 	if overdue := now.Sub(q.nextTick); overdue > 0 {
 		q.core().ExtendSessions(now, overdue)
@@ -15,7 +16,8 @@ func (q *Quorum) extendSessionsAfterStall(now time.Time) {
 	}
 }
 
-// scheduleTick sets the core's next tick to the given time, or earlier if that is needed to detect a stall.
+// scheduleTick schedules the controller's periodic work for the given time, or earlier if that is needed to detect a
+// pause of the controller.
 func (q *Quorum) scheduleTick(now, at time.Time) {
 	q.nextTick = now.Add(min(at.Sub(now), q.core().MaxTickInterval()))
 }

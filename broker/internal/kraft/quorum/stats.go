@@ -77,7 +77,8 @@ type latency struct{ count, total, longest atomic.Int64 }
 func (l *latency) observe(d time.Duration) {
 	l.count.Add(1)
 	l.total.Add(int64(d))
-	// There is only one writer. A concurrent read can at worst report a maximum twice.
+	// Updating the maximum latency needs no compare-and-swap, because there is only one writer. If a reader resets it
+	// concurrently, the same maximum is at worst reported twice.
 	l.longest.Store(max(l.longest.Load(), int64(d)))
 }
 
@@ -137,7 +138,8 @@ func (q *Quorum) recordRole(role raft.SoftState) {
 		}
 	case "leader":
 		if s.candidate.IsZero() {
-			s.candidate = now // The only voter wins without being observed as a candidate.
+			// A single voter becomes the leader without a visible candidate phase, so record an election time of zero.
+			s.candidate = now
 		}
 		s.elections.observe(now.Sub(s.candidate))
 		fallthrough

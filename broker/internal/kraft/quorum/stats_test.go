@@ -49,7 +49,9 @@ func TestStatsOfLeaderAndFollowers(t *testing.T) {
 			}
 			n.stop(t, q)
 		}
-		if votes < 2 { // Two votes are enough, because the third voter may have voted for itself in the same epoch.
+		if votes < 2 {
+			// Expect only two of the three votes for the leader, because the third voter may have voted for itself in
+			// the same epoch.
 			t.Errorf("the leader has %d votes", votes)
 		}
 	})

@@ -14,7 +14,7 @@ import (
 
 // Status is this node's view of the quorum, as reported by DescribeQuorum.
 type Status struct {
-	Leader        kafka.NodeID // kafka.NoNode while there is no leader.
+	Leader        kafka.NodeID // The quorum leader, or kafka.NoNode while there is none.
 	Epoch         kafka.LeaderEpoch
 	HighWatermark kafka.Offset // The exclusive end offset of the committed records.
 	LogEndOffset  kafka.Offset // The exclusive end offset of this node's log.

@@ -173,7 +173,8 @@ func TestStoreEnforcesRetention(t *testing.T) {
 	l := &fakeLog{}
 	for i := range kafka.Offset(6) {
 		h := Header{ID: ID{Offset: 40 + i, Epoch: 2}}
-		s.RecordCommit(h, image.At(h.Offset-1, h.Epoch), 60) // Every second call reaches the size threshold.
+		// Commit 60 bytes at a time, so that every second commit reaches the size threshold for a new snapshot.
+		s.RecordCommit(h, image.At(h.Offset-1, h.Epoch), 60)
 		s.Maintain(t.Context(), l)
 	}
 	s.Maintain(t.Context(), l)
@@ -201,7 +202,7 @@ func FuzzRead(f *testing.F) {
 			t.Fatal(err)
 		}
 		if s, err := Read(fsys, "/", kafkaSnapshot); err == nil {
-			_, _ = s.Image() // Image may fail, but must not panic.
+			_, _ = s.Image() // Building a metadata image from an arbitrary snapshot may fail, but must not panic.
 		}
 	})
 }

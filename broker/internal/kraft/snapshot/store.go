@@ -55,7 +55,7 @@ type Store struct {
 	// newest is the newest snapshot on which the node's metadata is based. It excludes snapshots that were received but
 	// not yet installed.
 	newest Header
-	since  time.Time        // When newest was written, loaded or installed.
+	since  time.Time        // When the newest snapshot was written, loaded or installed.
 	size   int64            // Bytes committed since the newest snapshot.
 	due    *pendingSnapshot // The snapshot that is waiting to be written, if any.
 }
@@ -122,7 +122,8 @@ func (s *Store) list(replace func(ID) error) error {
 		case !ok:
 			continue
 		}
-		// Ignore errors here. An unreadable snapshot is detected when its content is needed.
+		// List the snapshot even if its header is unreadable. The error is reported when the snapshot's content is
+		// read.
 		h, size, _ := readHeader(s.o.FS, s.o.Dir, id)
 		h.ID = id
 		s.files = append(s.files, snapshotFile{h, size})
