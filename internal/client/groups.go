@@ -132,15 +132,15 @@ type groupDescriber struct {
 	failed []error
 }
 
-// groupToFill returns the named group with its member list cleared. If err is not nil, it records the error and returns
-// a throwaway group.
+// groupToFill returns the named group with its member list cleared, so that the caller can store a describe response in
+// it. If err is not nil, it records the error and returns a dummy group.
 func (d *groupDescriber) groupToFill(name string, coordinator int32, err error) *Group {
 	if g := d.groups[name]; g != nil && err == nil {
 		g.Coordinator, g.Members = coordinator, []Member{}
 		return g
 	}
-	// The broker hides the members of a group from a user who may not describe one of its topics. That counts as a
-	// failure only if no other group was requested.
+	// The broker hides the members of a group from a user who may not describe one of its topics. Report that
+	// authorization error only if the caller requested just this one group.
 	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) &&
 		(len(d.groups) == 1 || !errors.Is(err, kerr.TopicAuthorizationFailed)) {
 		d.failed = append(d.failed, fmt.Errorf("describe group %q: %w", name, err))
@@ -175,11 +175,12 @@ func (d *groupDescriber) describeClassic(ctx context.Context, names []string) er
 	return cmp.Or(err, d.dropUnknownPartitions(ctx, large))
 }
 
-// maxUncheckedListing is the listingSize, in bytes, up to which the assignments of a classic group are reported without
-// checking that their partitions exist.
+// maxUncheckedListing is a limit in bytes. If a table of a classic group's assigned partitions would be larger, the
+// partitions are checked against the topic metadata before they are reported.
 const maxUncheckedListing = 64 << 10
 
-// listingSize estimates the bytes of a listing that has one entry, with all names, for each assigned partition.
+// listingSize estimates the size in bytes of a table of the group's assigned partitions, in which each row repeats the
+// group, member, client and topic names.
 func (g *Group) listingSize() (size int64) {
 	const perEntry = 200
 	for _, m := range g.Members {
@@ -200,7 +201,8 @@ func (d *groupDescriber) dropUnknownPartitions(ctx context.Context, groups []*Gr
 	if len(groups) == 0 {
 		return nil
 	}
-	topics, err := d.admin.ListTopicsWithInternal(ctx) // After an error, all partitions count as unknown.
+	// If listing the topics fails, all assigned partitions are treated as nonexistent.
+	topics, err := d.admin.ListTopicsWithInternal(ctx)
 	for _, g := range groups {
 		for i, m := range g.Members {
 			known := Assignment{}
@@ -315,8 +317,8 @@ func (d *groupDescriber) describeStreams(ctx context.Context, names []string) er
 	return nil
 }
 
-// add appends partitions. Call sorted after the last add: a group's leader may repeat a topic any number of times, so
-// sorting here would take quadratic time.
+// add appends partitions of a topic to the assignment without sorting them. Call sorted after the last add. Sorting on
+// each call would take quadratic time, because a group's leader may repeat a topic any number of times.
 func (a Assignment) add(name string, partitions []int32) {
 	if len(partitions) > 0 {
 		a[name] = append(a[name], partitions...)
@@ -364,8 +366,8 @@ func (d *groupDescriber) inputPartitions(
 		}
 		var topics kadm.TopicDetails
 		if len(sources) > 1 && len(numbers) > 0 {
-			// The metadata comes from the client's cache. After an error, all source topics are assumed to have the
-			// same number of partitions.
+			// Get the partition counts of the source topics from the client's metadata cache. If that fails, assume
+			// that every task has a partition in each source topic.
 			topics, _ = d.admin.ListTopics(ctx, sources...)
 		}
 		for _, topic := range sources {

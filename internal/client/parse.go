@@ -41,8 +41,8 @@ func ParsePartitions(text string) ([]int32, error) {
 
 // CompileNamePattern compiles a regular expression that must match a whole name, as in Kafka's tools.
 func CompileNamePattern(expression string) (*regexp.Regexp, error) {
-	// Compile the bare expression first. An error must not show the anchors, and the expression must not be able to
-	// close the group around it.
+	// Compile the user's expression alone before wrapping it in ^(?:...)$. Syntax errors then quote only the user's
+	// text, and an unbalanced ")" cannot escape the wrapper.
 	if _, err := regexp.Compile(expression); err != nil {
 		return nil, PatternError(expression, err)
 	}

@@ -14,7 +14,8 @@ type Progress struct {
 	// Offsets holds the committed offsets. For a share group it holds the start offsets, below which all records are
 	// acknowledged or archived. An offset is -1 if the group has not started to consume the partition.
 	Offsets kadm.OffsetResponses
-	// Err is the error that prevented fetching the offsets. A group that does not exist has no offsets and no error.
+	// Err is the error that prevented fetching the group's offsets. A group that does not exist has no offsets and no
+	// error.
 	Err error
 
 	shared kadm.ShareOffsets

@@ -23,7 +23,8 @@ type Rejections struct {
 	messages map[rejectionKey]string
 }
 
-// rejectionKey identifies a rejection. Depending on the Produce version, either topic or topicID is set.
+// rejectionKey identifies the error message of a rejected record batch. Depending on the Produce version, either topic
+// or topicID is set.
 type rejectionKey struct {
 	topic     string
 	topicID   [16]byte
@@ -31,7 +32,8 @@ type rejectionKey struct {
 	code      int16
 }
 
-// maxRejections is the maximum number of stored messages. All messages are dropped when it is reached.
+// maxRejections is the maximum number of Produce error messages that are stored. When it is reached, all stored
+// messages are dropped.
 const maxRejections = 1024
 
 // Dial is the function type that kgo.Dialer takes. With TLS, the function also performs the handshake.

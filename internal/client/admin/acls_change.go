@@ -114,7 +114,8 @@ func (req *CreateACLsRequest) bindings(principal string) (all []acl.Binding, err
 func checkEffect(b acl.Binding) error {
 	has := acl.Operations(b.Type) | 1<<kmsg.ACLOperationAll
 	if b.Type == kmsg.ACLResourceTypeCluster {
-		// Delete on the cluster allows deleting any topic, although brokers never list that operation.
+		// Accept the operation Delete on the cluster resource. It allows deleting any topic, although brokers do not
+		// list it among the cluster's operations.
 		has |= 1 << kmsg.ACLOperationDelete
 	}
 	_, addrErr := netip.ParseAddr(b.Host)

@@ -108,7 +108,7 @@ func (cl *Client) readPolicy(ctx context.Context) (_ acl.Policy, notes []string)
 		}
 		for _, synonym := range c.Synonyms {
 			if synonym.Source == kmsg.ConfigSourceStaticBrokerConfig {
-				// Brokers accept dynamic values for these keys, but ignore them.
+				// Use only the static value, because brokers ignore dynamic values of the authorizer settings.
 				set[synonym.Key] = orEmpty(synonym.Value)
 			}
 		}

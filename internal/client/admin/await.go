@@ -82,7 +82,8 @@ func awaitAllBrokers[T any](
 	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	// Ignore the error, because the change has been made even if it cannot be confirmed.
+	// If the brokers cannot be listed, skip waiting for them. The controller has already made the change, so the
+	// operation has succeeded.
 	brokers, _ := cl.kadm.ListBrokers(ctx)
 	for _, broker := range brokers {
 		wg.Go(func() {

@@ -133,7 +133,8 @@ func TestDeniedOperationIsUnauthorized(t *testing.T) {
 		t.Errorf("got %+v, want a denial with one ACL", explanation)
 	}
 
-	// Describing the topic omits its configuration without an error if Allowed reports that it would be denied.
+	// Describing the topic fails partially, because the user may not read its configuration. If Options.Allowed
+	// predicts that denial, the configuration is skipped and there is no error.
 	_, err = cl.DescribeTopics(t.Context(), named("orders"))
 	wantError(t, err, "", ErrPartial, ErrUnauthorized)
 	denyAll := func(context.Context, kmsg.ACLResourceType, string, kmsg.ACLOperation) bool { return false }
@@ -177,7 +178,7 @@ func TestPlansAndDryRunsChangeNothing(t *testing.T) {
 	}
 }
 
-func TestResetOffsetsIsClampedAndShowsInSnapshot(t *testing.T) {
+func TestOffsetResetIsClampedToLogRange(t *testing.T) {
 	t.Parallel()
 	broker, cl := start(t, moldautest.WithTopic("orders", 1))
 	broker.Produce("orders", "a", "b", "c")
@@ -214,8 +215,8 @@ func TestResetOffsetsIsClampedAndShowsInSnapshot(t *testing.T) {
 	}
 }
 
-// The console shares one Kafka client among operations, so the test uses a client that caches metadata for as long as
-// it can.
+// Operations must see topic changes even with a Kafka client that caches metadata for an hour. This matters because the
+// web console shares one client among operations.
 func TestOperationsBypassTheMetadataCache(t *testing.T) {
 	t.Parallel()
 	cl := New(moldautest.Start(t).Client(kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour)), Options{})
@@ -264,8 +265,9 @@ func TestWaitingOperationReportsProgress(t *testing.T) {
 	}
 }
 
-// The console expands these inputs before the cluster has authorized the user.
-func TestShortInputCannotClaimMuchMemory(t *testing.T) {
+// Short inputs that expand to huge lists of partitions, offsets or ACLs must be rejected, because the web console
+// expands them before the cluster has authorized the user.
+func TestInputThatExpandsToHugeListIsRejected(t *testing.T) {
 	t.Parallel()
 	_, err := ParseTopicPartitions([]string{"a:0-99999", "b:0-99999"})
 	wantError(t, err, "", ErrInvalidRequest)
@@ -287,7 +289,7 @@ func TestShortInputCannotClaimMuchMemory(t *testing.T) {
 	}
 }
 
-func TestEmptySelectionIsNotFound(t *testing.T) {
+func TestSelectionWithoutMatchesReturnsNotFound(t *testing.T) {
 	t.Parallel()
 	_, cl := start(t, moldautest.WithConfig(
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"))
@@ -299,7 +301,7 @@ func TestEmptySelectionIsNotFound(t *testing.T) {
 	wantError(t, err, "", ErrPartial, ErrNotFound)
 }
 
-func TestGroupWithMembersIsNotEmpty(t *testing.T) {
+func TestGroupWithMembersCannotBeResetOrDeleted(t *testing.T) {
 	t.Parallel()
 	broker, cl := start(t, moldautest.WithTopic("orders", 1))
 	broker.Produce("orders", "a")
@@ -314,7 +316,7 @@ func TestGroupWithMembersIsNotEmpty(t *testing.T) {
 }
 
 // A caller must not conclude that an offline partition is gone, or that its records have been deleted.
-func TestOfflinePartitionIsAFailure(t *testing.T) {
+func TestOfflinePartitionFailsOffsetResetAndRecordDeletion(t *testing.T) {
 	t.Parallel()
 	broker := moldautest.Start(t, moldautest.WithTopic("orders", 1))
 	broker.Produce("orders", "a")

@@ -142,8 +142,8 @@ func (h *ClusterHealth) Problems() []string {
 
 const minISR = "min.insync.replicas"
 
-// readHealth evaluates the health of a cluster. It reads the topic configurations and disk states that the overview
-// does not have.
+// readHealth evaluates the health of a cluster. In addition to the metadata in o, it reads min.insync.replicas of the
+// under-replicated topics and the state of the log directories.
 func (cl *Client) readHealth(ctx context.Context, o *overview) *ClusterHealth {
 	o.MinISR = map[string]int{}
 	var unhealthy []ConfigResource
@@ -152,7 +152,8 @@ func (cl *Client) readHealth(ctx context.Context, o *overview) *ClusterHealth {
 			unhealthy = append(unhealthy, ConfigResource{kmsg.ConfigResourceTypeTopic, d.Topic})
 		}
 	}
-	if len(unhealthy) > 0 { // A user who may not read configurations gets no UnderMinISR information.
+	if len(unhealthy) > 0 {
+		// Ignore errors. If the user may not read min.insync.replicas, no partition is reported as under min ISR.
 		configs, _, _ := cl.describeConfigs(ctx, []string{minISR}, unhealthy...)
 		for topic, entries := range configs {
 			for _, e := range entries {
@@ -195,8 +196,7 @@ func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 			case isUnderReplicated(p):
 				state = StateUnderReplicated
 				h.UnderReplicated = append(h.UnderReplicated, name)
-				// The brokers apply the same rule: a partition with fewer replicas than min.insync.replicas needs all
-				// of them.
+				// Like the brokers, cap min.insync.replicas at the partition's number of replicas.
 				if len(p.ISR) < min(o.MinISR[t.Topic], len(p.Replicas)) {
 					state = StateUnderMinISR
 					h.UnderMinISR = append(h.UnderMinISR, name)
@@ -220,7 +220,8 @@ func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 	return h
 }
 
-// readAwaitedReplicas fills in WaitingFor. A cluster older than Kafka 3.8 does not provide the information.
+// readAwaitedReplicas finds, for each leaderless partition, the offline replicas that its leader election waits for,
+// and stores them in WaitingFor. A cluster older than Kafka 3.8 does not report them.
 func (cl *Client) readAwaitedReplicas(ctx context.Context, h *ClusterHealth) {
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	leaderless := map[replicaKey]*UnhealthyPartition{}
@@ -252,8 +253,9 @@ func (cl *Client) readAwaitedReplicas(ctx context.Context, h *ClusterHealth) {
 	}
 }
 
-// awaitedReplicas returns the recovery candidates of a partition that are fenced. If there is none, it returns those
-// whose broker is running without the log. The controller does not wait for an unregistered broker.
+// awaitedReplicas returns the offline replicas that the controller waits for before it elects a leader for p. These are
+// the eligible leader replicas (ELR or last known ELR) on fenced brokers or, if there are none, those on running
+// brokers. The controller does not wait for an unregistered broker.
 func (h *ClusterHealth) awaitedReplicas(p *kmsg.DescribeTopicPartitionsResponseTopicPartition) []int32 {
 	candidates := slices.Concat(p.EligibleLeaderReplicas, p.LastKnownELR)
 	among := func(brokers []int32) []int32 {
@@ -267,7 +269,8 @@ func (h *ClusterHealth) awaitedReplicas(p *kmsg.DescribeTopicPartitionsResponseT
 	return among(h.Brokers)
 }
 
-// awaitedBrokers returns the brokers that partitions without a leader are waiting for.
+// awaitedBrokers returns the brokers whose replicas must come back online before the leaderless partitions can elect a
+// leader.
 func (h *ClusterHealth) awaitedBrokers() (brokers []int32) {
 	for _, p := range h.unhealthy {
 		brokers = append(brokers, p.WaitingFor...)

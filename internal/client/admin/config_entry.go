@@ -198,8 +198,8 @@ func toConfigEntries(kind kmsg.ConfigResourceType, configs []kmsg.DescribeConfig
 		}
 		for _, syn := range c.ConfigSynonyms {
 			e.Synonyms = append(e.Synonyms, ConfigSynonym{syn.Name, syn.Value, sourceName(syn.Source), syn.Source})
-			// Use a synonym's default only if it has the same unit as the key. For example, the last synonym of
-			// retention.ms is log.retention.hours.
+			// Take the key's default from a config synonym only if both have the same unit. For example, the default of
+			// log.retention.hours is not a valid default for retention.ms.
 			if syn.Source == kmsg.ConfigSourceDefaultConfig && keyUnit(syn.Name) == keyUnit(c.Name) {
 				e.Default = syn.Value
 			}

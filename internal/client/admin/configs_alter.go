@@ -148,7 +148,8 @@ func (cl *Client) AlterTopicConfigs(ctx context.Context, req AlterTopicConfigsRe
 	return cl.alterAll(ctx, req.DryRun, req.Changes, resources, failed)
 }
 
-// alterAll applies the same changes to each resource. It reports its own failures after the earlier ones in failed.
+// alterAll applies the same configuration changes to each resource. The returned error combines the caller's earlier
+// failures, passed in failed, with the resources that the cluster rejects.
 func (cl *Client) alterAll(
 	ctx context.Context, dryRun bool, changes []ConfigChange, resources []ConfigResource, failed failures,
 ) ([]AlteredConfigs, error) {

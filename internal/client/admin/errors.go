@@ -35,7 +35,8 @@ var (
 
 // Error is the type of all errors that the methods of Client return.
 type Error struct {
-	// Kind is one of the kinds above, or nil. If a broker sent an error code, errors.Is also matches that code.
+	// Kind is one of this package's sentinel errors, such as ErrNotFound, or nil. If a broker sent an error code,
+	// errors.Is also matches that code.
 	Kind error
 	// Hint is advice for the user, or empty. It may quote moldau commands.
 	Hint string

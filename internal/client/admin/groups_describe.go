@@ -106,7 +106,8 @@ type DescribeGroupsRequest struct {
 	LaggingOnly bool
 }
 
-// group lets GroupDescription embed client.Group without hiding its field Group, which is the name.
+// group is an alias for embedding client.Group in GroupDescription. Embedded under its own name, the struct would
+// shadow its field Group, which holds the group ID.
 type group = client.Group
 
 // GroupDescription describes a group with its members and partitions. Lag is the total lag, or nil if it is unknown.

@@ -73,13 +73,15 @@ func (cl *Client) explainGroup(
 	if err != nil {
 		return LagExplanation{}, err
 	}
-	// Key samples and transactional IDs cost extra requests, so fetch them only if a first analysis needs them.
+	// Run a first lag analysis to see whether extra requests are needed. Sample record keys only for a skewed
+	// partition, and look up a transactional ID only for an open transaction.
 	for _, f := range lag.Explain(&obs.Group, req.Tolerance).Findings {
 		switch p := obs.partitions[f.Topic][f.Partition]; {
 		case f.Cause == lag.Skew && req.SampleKeys:
 			cl.sampleKeys(ctx, obs.topics[f.Topic], p)
 		case f.Cause == lag.OpenTransaction:
-			// If the lookup fails, the explanation identifies the transaction by its producer ID.
+			// Look up the transactional ID of the open transaction. If that fails, the lag explanation shows the
+			// producer ID instead.
 			listed, _ := cl.kadm.ListTransactions(ctx, []int64{p.Producer}, nil)
 			for id := range listed {
 				p.TransactionalID = id

@@ -19,20 +19,22 @@ import (
 )
 
 const (
-	// observeTimeout limits how long the replicas may take to report their observations.
+	// observeTimeout limits how long the brokers may take to report which consumers fetch from their replicas.
 	observeTimeout = 10 * time.Second
-	// sampleKeys reads the newest sampleRecords records, but at most sampleBytes.
+	// sampleRecords and sampleBytes limit how many of a partition's newest records are read to find its most frequent
+	// key.
 	sampleRecords = 1000
 	sampleBytes   = 1 << 20
 )
 
-// observation combines what the coordinator and the replicas have observed of a group.
+// observation holds the data for diagnosing a group's lag, collected from its coordinator and from the replicas of the
+// partitions that it reads.
 type observation struct {
 	lag.Group
 	at         time.Time
 	topics     kadm.TopicDetails
 	partitions map[string]map[int32]*lag.Partition
-	clients    map[string]observed.Client // clients is keyed by member ID.
+	clients    map[string]observed.Client // clients maps each member ID to the member's client ID and host.
 	starts     client.Progress            // starts holds the start offsets of a share group.
 }
 
@@ -41,8 +43,8 @@ func errNoObservations(broker int32) error {
 		"'moldau groups describe' shows the lag of each partition")
 }
 
-// observe collects the observations of the group's coordinator, and then those of every in-sync replica of the
-// partitions that the group reads.
+// observe collects the data for diagnosing a group's lag, first from its coordinator and then from every in-sync
+// replica of the partitions that the group reads.
 func (cl *Client) observe(ctx context.Context, g *client.Group) (*observation, error) {
 	seen, err := cl.observeGroup(ctx, g)
 	if err != nil {
@@ -115,8 +117,8 @@ func (cl *Client) observeGroup(ctx context.Context, g *client.Group) (observed.G
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{g.Group}
 	observed.Put(&req.UnknownTags, true)
-	// Send the request directly to the coordinator. franz-go's routing would build new requests without the tagged
-	// field that requests the observations.
+	// Send the request directly to the coordinator. franz-go's routing would rebuild it and drop the tagged field that
+	// requests the lag diagnostics.
 	resp, err := req.RequestWith(ctx, cl.kgo.Broker(int(g.Coordinator)))
 	if err != nil {
 		return observed.Group{}, err
@@ -132,8 +134,8 @@ func (cl *Client) observeGroup(ctx context.Context, g *client.Group) (observed.G
 	return observed.Group{}, errNoObservations(g.Coordinator)
 }
 
-// observeReplicas queries the brokers concurrently. If a leader does not respond, the field Problem of its partitions
-// stays set.
+// observeReplicas requests the lag diagnostics of the group's partitions from the brokers concurrently. Partitions
+// whose leader does not respond stay marked as unavailable in their field Problem.
 func (cl *Client) observeReplicas(ctx context.Context, o *observation) error {
 	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
@@ -192,8 +194,8 @@ func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
 	return requests
 }
 
-// add merges the response of one replica into the observation. A follower responds with an error code, but still
-// reports the consumers that fetch from it.
+// add merges one replica's DescribeProducers response into the group's lag diagnostics. A follower responds with an
+// error code, but its response lists the consumers that fetch from it anyway.
 func (o *observation) add(
 	broker int32, topic string, partitionResp *kmsg.DescribeProducersResponseTopicPartition,
 ) error {
@@ -222,7 +224,8 @@ func (o *observation) add(
 			p.Committed = seen.Queue.StartOffset
 			p.LockOwner = o.clients[seen.Queue.AcquiredBy]
 		} else if o.Share {
-			// The lag is zero before the group has a start offset.
+			// Use the lag that the coordinator reports for the share group. It is zero until the group has a start
+			// offset.
 			stored, _ := o.starts.Lag(topic, p.Index, p.HighWatermark)
 			p.StoredLag = &stored
 		}

@@ -80,7 +80,7 @@ func (cl *Client) PlanResetOffsets(
 			return nil, invalidf("the target offset %d is negative", target)
 		}
 	case ToEarliest, ToLatest, ToTime, ShiftBy, ToGroup, ToOffsets:
-	default: // Pointers to the target types also implement the interface.
+	default: // Reject other types, such as *ToOffset, which also implements ResetTarget.
 		return nil, invalidf("the target has the unsupported type %T: pass it by value", target)
 	}
 	g, err := cl.findGroup(ctx, req.Group, req.Type)
@@ -224,7 +224,8 @@ func (cl *Client) planOffsets(
 				if row.Before == nil {
 					return nil, invalidf("--shift-by: group %s has committed nothing for %s-%d", name, topic.Topic, p)
 				}
-				row.Offset = *row.Before + min(int64(target), end) // The limit prevents an overflow.
+				// Cap the shift at the end offset, so that the sum cannot overflow.
+				row.Offset = *row.Before + min(int64(target), end)
 			case ToOffset:
 				row.Offset = int64(target)
 			}
@@ -268,8 +269,9 @@ func (cl *Client) explicitOffsets(ctx context.Context, req *ResetOffsetsRequest)
 	}
 }
 
-// partitionsToReset returns the partitions of explicit if that is not nil, restricted to the request's topics.
-// Otherwise it returns the request's topics or, if there are none, the partitions with committed offsets.
+// partitionsToReset returns the partitions whose offsets a reset changes. If explicit target offsets are given, these
+// are their partitions, restricted to the request's topics. Otherwise they are the partitions that the request names
+// or, if it names none, those with committed offsets.
 func partitionsToReset(
 	req *ResetOffsetsRequest,
 	details kadm.TopicDetails,

@@ -97,7 +97,8 @@ func requestAnyBroker[Req, Resp any](
 	results := make(chan result, len(brokers))
 	for next, failed := 0, 0; ; next++ {
 		if next < len(brokers) {
-			broker, reqCopy := brokers[next], *req // Copy the request, because the client sets its version.
+			// Give each goroutine its own copy of the request, because franz-go writes the API version into it.
+			broker, reqCopy := brokers[next], *req
 			go func() {
 				resp, err := send(&reqCopy, ctx, broker)
 				results <- result{resp, err}

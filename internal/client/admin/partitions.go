@@ -55,7 +55,7 @@ type Reassignment struct {
 	SizeBytes   *int64 `json:"sizeBytes"`
 }
 
-// ListMoves returns the moves in progress with their sizes, both between brokers and between log directories.
+// ListMoves returns the partition reassignments and log directory moves in progress, with their sizes.
 func (cl *Client) ListMoves(ctx context.Context) (_ []Reassignment, err error) {
 	defer convertError(&err)
 	all, err := cl.readMoves(ctx)
@@ -66,8 +66,9 @@ func (cl *Client) ListMoves(ctx context.Context) (_ []Reassignment, err error) {
 	return all, nil
 }
 
-// CancelMoves cancels the moves of the selected partitions and removes their throttles. It returns the moves that
-// were in progress. A move that cannot be cancelled is a partial failure.
+// CancelMoves cancels the reassignments and log directory moves of the selected partitions, and removes their
+// replication throttles. It returns the moves that were in progress. A move that cannot be cancelled is a partial
+// failure.
 func (cl *Client) CancelMoves(ctx context.Context, sel PartitionSelection) (_ []Reassignment, err error) {
 	defer convertError(&err)
 	_, selected, err := cl.selectPartitions(ctx, sel)
@@ -93,7 +94,7 @@ func (cl *Client) CancelMoves(ctx context.Context, sel PartitionSelection) (_ []
 	if err != nil {
 		return nil, err
 	}
-	// The move may have completed in the meantime.
+	// A reassignment that completed before it could be cancelled is not a failure.
 	failed = slices.DeleteFunc(failed, func(err error) bool { return errors.Is(err, kerr.NoReassignmentInProgress) })
 	failed = append(failed, logDirFailures...)
 	failed.add(cl.removeThrottles(ctx, all), "remove the throttles")
@@ -148,13 +149,15 @@ func (cl *Client) addSizes(ctx context.Context, all []Reassignment) {
 		}
 		if total >= 0 && r.LogDir == nil {
 			total *= int64(len(r.Adding))
-			copied = min(copied, total) // The copy can be larger if the source has deleted segments in the meantime.
+			// Cap the progress at 100%. A new replica can be larger than its source if the source has deleted segments
+			// since they were copied.
+			copied = min(copied, total)
 			r.SizeBytes, r.CopiedBytes = &total, &copied
 		}
 	}
 }
 
-// readMoves returns the moves in progress, both between brokers and between log directories.
+// readMoves returns the partition reassignments and log directory moves in progress.
 func (cl *Client) readMoves(ctx context.Context) ([]Reassignment, error) {
 	all, err := cl.readReassignments(ctx)
 	if err != nil {

@@ -69,7 +69,9 @@ func (cl *Client) PlanElections(ctx context.Context, req ElectionRequest) (_ *El
 				Status:    "would be elected",
 			}
 			if req.Unclean {
-				one.Leader = -1 // The controller chooses among the live replicas.
+				// The winner of an unclean election is not known in advance, because the controller chooses among the
+				// live replicas.
+				one.Leader = -1
 			}
 			elections = append(elections, one)
 		}

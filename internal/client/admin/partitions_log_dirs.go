@@ -107,11 +107,13 @@ func (cl *Client) alterLogDir(ctx context.Context, m *Reassignment, dir string) 
 	return responses[m.Topic][m.Partition].Err
 }
 
-// preferLogDirs announces the log directories of replicas that brokers are about to create, which saves a second copy.
+// preferLogDirs tells brokers in which log directory to create their new replicas, so that the data need not be moved
+// between directories after the reassignment.
 func (cl *Client) preferLogDirs(ctx context.Context, p *PlannedMove) {
 	for _, m := range p.logDirMoves {
 		if !slices.Contains(p.Previous, m.LogDir.Broker) {
-			// An error is expected, because the replica does not exist yet. startLogDirMoves repeats the request.
+			// AlterReplicaLogDirs is expected to return an error, because the replica does not exist yet.
+			// startLogDirMoves repeats the request later.
 			_ = cl.alterLogDir(ctx, &m, m.LogDir.To)
 		}
 	}

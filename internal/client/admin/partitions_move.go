@@ -18,7 +18,7 @@ type MoveOptions struct {
 	// Throttle, if not zero, limits the bytes per second that each broker copies. It also applies to moves that are
 	// already in progress. It is removed when the move completes, unless NoWait is set.
 	Throttle int64
-	// NoWait returns as soon as the moves have started.
+	// NoWait makes MovePartitions return as soon as the partition reassignments have started.
 	NoWait bool
 }
 
@@ -31,8 +31,8 @@ func (cl *Client) MovePartitions(ctx context.Context, plan *ReassignmentPlan, op
 	return cmp.Or(err, failed.partialError())
 }
 
-// moveThrottled runs move under the requested throttle. The throttle also applies to moves that are already in
-// progress.
+// moveThrottled executes a reassignment plan under the requested replication throttle. The throttle also applies to
+// reassignments that are already in progress.
 func (cl *Client) moveThrottled(ctx context.Context, plan *ReassignmentPlan, opts MoveOptions) (failures, error) {
 	if opts.Throttle == 0 {
 		return cl.move(ctx, plan, opts)
@@ -62,13 +62,15 @@ func (cl *Client) moveThrottled(ctx context.Context, plan *ReassignmentPlan, opt
 	return failed, nil
 }
 
-// move starts the moves. Unless opts.NoWait is set, it waits for them and then elects the preferred leaders.
+// move starts the partition reassignments and log directory moves of the plan. Unless opts.NoWait is set, it waits for
+// them and then elects the preferred leaders.
 func (cl *Client) move(ctx context.Context, plan *ReassignmentPlan, opts MoveOptions) (failures, error) {
 	moving, failed, err := cl.startMoves(ctx, plan)
 	if err != nil || opts.NoWait {
 		return failed, err
 	}
-	// readReassignments is cheaper than readMoves, which also describes all log directories.
+	// While waiting, poll only the reassignments unless the plan has log directory moves, because describing all log
+	// directories is expensive.
 	read := cl.readReassignments
 	if slices.ContainsFunc(plan.Partitions, func(p PlannedMove) bool { return len(p.logDirMoves) > 0 }) {
 		read = cl.readMoves
@@ -102,7 +104,8 @@ func (cl *Client) move(ctx context.Context, plan *ReassignmentPlan, opts MoveOpt
 	return failed, err
 }
 
-// startMoves starts the moves of the plan, and returns the partitions whose move has started.
+// startMoves starts the reassignments and log directory moves of the plan, and returns the partitions for which they
+// have started.
 func (cl *Client) startMoves(
 	ctx context.Context, plan *ReassignmentPlan,
 ) (moving map[replicaKey]bool, failed failures, err error) {

@@ -81,12 +81,12 @@ func (p *PlannedMove) fail(err error, failed *failures) {
 // MoveRequest describes where the replicas of the selected partitions should be.
 type MoveRequest struct {
 	PartitionSelection
-	// From lists the brokers to empty. To, if not empty, lists the only brokers that may have replicas.
+	// From lists the brokers to move all replicas off. To, if not empty, lists the only brokers that may have replicas.
 	From, To []int32
 	// Replicas, if not zero, is the new replication factor.
 	Replicas int
-	// Assignments, if not nil, is the exact target, and takes precedence over the fields above. Only Topic, Partition,
-	// Replicas and LogDirs of its elements are used.
+	// Assignments, if not nil, lists the exact target replicas of each partition, and takes precedence over the other
+	// fields of the request. Only Topic, Partition, Replicas and LogDirs of its elements are used.
 	Assignments []PlannedMove
 }
 
@@ -166,7 +166,7 @@ func (cl *Client) placementCluster(
 		for _, p := range d.Partitions.Sorted() {
 			replicas := p.Replicas
 			r := moving[replicaKey{topic: d.Topic, partition: p.Partition}]
-			if r != nil { // A moving partition counts with its target replicas.
+			if r != nil { // Treat a partition that is being reassigned as if it already had its target replicas.
 				replicas = slices.DeleteFunc(slices.Clone(r.Replicas), func(id int32) bool {
 					return slices.Contains(r.Removing, id)
 				})

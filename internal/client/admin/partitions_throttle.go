@@ -119,7 +119,8 @@ func (cl *Client) removeAllThrottles(ctx context.Context) error {
 	for _, b := range metadata.Brokers {
 		t[brokerResource(b.NodeID)] = rates
 	}
-	// The metadata omits brokers that are down, so also take brokers from the replica lists.
+	// The metadata's broker list omits brokers that are down, so add every broker that hosts a replica to the brokers
+	// whose throttles are removed.
 	metadata.Topics.EachPartition(func(p kadm.PartitionDetail) {
 		for _, broker := range p.Replicas {
 			t[brokerResource(broker)] = rates

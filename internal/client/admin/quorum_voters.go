@@ -92,7 +92,7 @@ func (cl *Client) controllerEndpoints(ctx context.Context, q *Quorum, node int32
 	}
 	defer controller.Close()
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType = 2 // Type 2 requests the controllers instead of the brokers.
+	req.EndpointType = 2 // Endpoint type 2 makes DescribeCluster list the controllers instead of the brokers.
 	raw, err := controller.SeedBrokers()[0].Request(ctx, req)
 	if err != nil {
 		return nil, hint(fmt.Errorf("query the active controller at %s for the address of controller %d: %w",

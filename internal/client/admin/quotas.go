@@ -228,7 +228,9 @@ func (cl *Client) alterQuotas(
 		if err != nil ||
 			!slices.ContainsFunc(changed, func(l Quota) bool { return slices.Contains(now, l) == remove }) ||
 			pause.For(ctx, pollInterval) != nil {
-			break // Ignore the error, because the change has been made even if it cannot be confirmed.
+			// Ignore errors while waiting for a broker to report the new quotas, because the controller has already
+			// accepted them.
+			break
 		}
 	}
 	for i := range changed {

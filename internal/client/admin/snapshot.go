@@ -18,7 +18,7 @@ type Snapshot struct {
 // TopicSnapshot is a topic in a Snapshot.
 type TopicSnapshot struct {
 	TopicSummary
-	// Written is the sum of the end offsets, or -1 if one is unknown.
+	// Written is the sum of the end offsets of the topic's partitions, or -1 if any of them is unknown.
 	Written int64 `json:"-"`
 }
 
@@ -47,7 +47,7 @@ func (cl *Client) Snapshot(ctx context.Context) (_ *Snapshot, err error) {
 	snapshot.Status = cl.readStatus(ctx, o)
 	logs, err := cl.readLogs(ctx, o.Topics)
 	if err != nil {
-		logs = &partitionLogs{} // The topics are still listed, without offsets and sizes.
+		logs = &partitionLogs{} // If the partition offsets cannot be read, list the topics without offsets and sizes.
 	}
 	end := func(topic string, partition int32) int64 { return listedOffset(logs.ends, topic, partition) }
 	for _, d := range o.Topics.Sorted() {

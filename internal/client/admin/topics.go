@@ -47,14 +47,16 @@ func filterTopics(details kadm.TopicDetails, names []string) kadm.TopicDetails {
 // partitionLogs holds the offsets and sizes of partitions, as far as they could be read.
 type partitionLogs struct {
 	starts, ends kadm.ListedOffsets
-	// leaders has no entry for partitions whose leader did not report its log.
+	// leaders holds the size and compaction status of each partition's log on its leader. A partition is missing if its
+	// leader did not report them.
 	leaders map[kafka.TopicPartition]leaderLog
 }
 
 // leaderLog is the state of a partition's log on its leader.
 type leaderLog struct {
 	size int64
-	// cleaner is nil unless the topic is compacted and the leader is a Moldau broker.
+	// cleaner is the compaction status of the log. It is nil unless the topic is compacted and the leader is a Moldau
+	// broker.
 	cleaner *cleanertag.Status
 }
 
@@ -62,7 +64,9 @@ type leaderLog struct {
 func (cl *Client) readLogs(ctx context.Context, details kadm.TopicDetails) (*partitionLogs, error) {
 	names, led := details.Names(), false
 	details.EachPartition(func(p kadm.PartitionDetail) { led = led || p.Leader >= 0 })
-	if !led { // Without any leader the requests would fail, and the caller still needs the metadata to show the outage.
+	if !led {
+		// If no partition has a leader, ListOffsets would fail. Return no offsets instead of an error, so that the
+		// caller can show the partitions as offline.
 		return &partitionLogs{}, nil
 	}
 	starts, err := cl.kadm.ListStartOffsets(ctx, names...)

@@ -161,7 +161,9 @@ func (cl *Client) readTransaction(ctx context.Context, name string) (Transaction
 		return Transaction{}, err
 	}
 	if len(found) == 0 {
-		names, _ := cl.listTransactionalIDs(ctx, nil) // The names are used only for the hint.
+		// List the transactional IDs to suggest a similar one in the error. The suggestion is optional, so ignore a
+		// failure.
+		names, _ := cl.listTransactionalIDs(ctx, nil)
 		return Transaction{}, unknownName("transaction", name, names)
 	}
 	return found[0], nil

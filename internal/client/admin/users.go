@@ -32,7 +32,8 @@ func (cl *Client) ListUsers(ctx context.Context) (_ []Credential, err error) {
 
 // readCredentials returns all SCRAM credentials, sorted by user and mechanism.
 func readCredentials(ctx context.Context, from kmsg.Requestor) ([]Credential, error) {
-	// Send an empty list instead of null. Apache Kafka sends no response when it denies a request with null.
+	// Request all users with an empty list instead of null. If the list is null and the caller is not authorized,
+	// Apache Kafka sends no response.
 	req := kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{}}
 	resp, err := req.RequestWith(ctx, from)
 	if err != nil {
@@ -93,7 +94,8 @@ func (cl *Client) SetPassword(ctx context.Context, req SetPasswordRequest) (err 
 		last = Credential{user, m.String(), req.Iterations}
 	}
 	awaitAllBrokers(ctx, cl, readCredentials, func(all []Credential) bool { return slices.Contains(all, last) })
-	all, _ := readCredentials(ctx, cl.kgo) // The credentials are needed only for a warning.
+	// Warn if the user keeps an old password for another SCRAM mechanism. The warning is optional, so ignore a failure.
+	all, _ := readCredentials(ctx, cl.kgo)
 	for _, c := range all {
 		if m, _ := scram.Parse(c.Mechanism); c.User == user && !slices.Contains(req.Mechanisms, m) {
 			cl.warnf("%s keeps the password for %v; 'moldau users delete --mechanism %[2]v' deletes it", user, m)

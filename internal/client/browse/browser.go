@@ -16,17 +16,17 @@ import (
 const MaxReaders = 256
 
 const (
-	// normalSize limits the size in bytes of a fetch response and of a decompressed batch. largeSize is the limit for
-	// the single reader that holds the large-batch lease.
+	// normalSize limits the size in bytes of a fetch response and of a decompressed batch. largeSize is a higher limit
+	// for oversized batches, which only one reader at a time may use.
 	normalSize, largeSize = 4 << 20, 256 << 20
-	// leaseTimeout is the maximum wait for the large-batch lease or a comparison lease.
+	// leaseTimeout limits how long a request waits for its turn to fetch an oversized batch or to compare two topics.
 	leaseTimeout        = 15 * time.Second
 	admissionsPerSecond = 200
-	// largeLeaseTime is how long a reader may keep a large batch while another client waits. It is less than
-	// leaseTimeout.
+	// largeLeaseTime is how long a reader may keep the exclusive right to fetch oversized batches while another client
+	// waits for it. It is less than leaseTimeout, so that the waiting client does not time out.
 	largeLeaseTime = 10 * time.Second
-	// maxComparisons is the number of topic comparisons that may run at a time. With two slots, one client can neither
-	// block nor cancel the comparison of another. A single slot with a time limit would let any client cancel all long
+	// maxComparisons is the number of topic comparisons that may run at a time. With two, one client can neither block
+	// nor cancel the comparison of another. Allowing only one, with a time limit, would let any client cancel all long
 	// comparisons.
 	maxComparisons = 2
 )
@@ -34,7 +34,8 @@ const (
 // Browser holds the limits that all reads of a process share. It is safe for concurrent use.
 type Browser struct {
 	quota, admissionRate *rate.Limiter
-	// admissionQueue is a fair queue in front of admissionRate, which alone would serve clients in FIFO order.
+	// admissionQueue makes clients take turns at the rate limiter for new reads (admissionRate), which alone would
+	// serve requests in FIFO order.
 	admissionQueue                           *fair.Pool
 	readers, cpus, largeBatches, comparisons *fair.Pool
 }
@@ -57,8 +58,8 @@ func New(bytesPerSecond int64) *Browser {
 	return b
 }
 
-// Admit limits the rate of new reads, before they incur the cost of their connections. It returns a *fair.Error if
-// the client of ctx would not get a reader.
+// Admit waits until the rate limit allows a new read. Call it before connecting to the cluster, which is expensive. It
+// returns a *fair.Error if the client identified by ctx cannot open a Reader because too many are open.
 func (b *Browser) Admit(ctx context.Context) error {
 	lease, err := b.admissionQueue.Acquire(ctx, 1)
 	if err != nil {
@@ -78,8 +79,9 @@ func (b *Browser) Admit(ctx context.Context) error {
 // compute runs work, whose cost depends on client input, within the Browser's share of the CPUs. It returns the error
 // of work or of ctx.
 //
-// The work starts only when the quota has no debt, so the fair queue for the CPUs also divides the quota. Otherwise all
-// readers of one client could add to the debt at once, and other clients would wait for the sum.
+// The work starts only when earlier reads no longer exceed the bytes-per-second quota. Clients take turns at the CPUs,
+// so they also take turns at using the quota. Otherwise all readers of one client could overdraw the quota at once, and
+// delay the other clients for a long time.
 func (b *Browser) compute(ctx context.Context, work func() error) error {
 	lease, err := b.cpus.Acquire(ctx, 1)
 	if err != nil {
@@ -94,8 +96,8 @@ func (b *Browser) compute(ctx context.Context, work func() error) error {
 	return work()
 }
 
-// charge deducts size bytes from the quota and returns the earliest time for the next read. The debt remains after the
-// reader is closed.
+// charge deducts size bytes from the bytes-per-second quota that all readers share, and returns the earliest time for
+// the next read. Closing a reader does not refund its bytes.
 func (b *Browser) charge(size int) time.Time {
 	now := time.Now()
 	if b.quota == nil {

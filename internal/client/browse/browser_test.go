@@ -10,7 +10,8 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 )
 
-// requestContext returns the context of a request by the given principal. A fair.Pool may cancel it to revoke a lease.
+// requestContext returns the context of a request by the given principal. A fair.Pool may cancel it to take back a
+// resource for another client.
 func requestContext(t *testing.T, principal string) context.Context {
 	ctx, revoke := context.WithCancelCause(t.Context())
 	return fair.NewContext(ctx, fair.Client{Principal: principal, Revoke: revoke})
@@ -56,9 +57,9 @@ func TestOneClientCanNeitherBlockNorStopAComparison(t *testing.T) {
 
 func TestManyReadersOfOneClientDoNotTakeTheWholeQuota(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		b := New(fetchSize) // The quota allows one fetch per second.
+		b := New(fetchSize) // Set the bytes-per-second quota so that it allows one fetch per second.
 		b.cpus = fair.NewPool(fair.Limit{Size: 1})
-		// fetch uses the quota as a Reader does.
+		// fetch simulates one fetch of a Reader. It waits for the byte quota and then charges the fetched bytes to it.
 		fetch := func(ctx context.Context) error {
 			if err := pause.For(ctx, time.Until(b.charge(0))); err != nil {
 				return err
@@ -82,6 +83,6 @@ func TestManyReadersOfOneClientDoNotTakeTheWholeQuota(t *testing.T) {
 			t.Errorf("the fetch of another client took %v: %v", time.Since(began), err)
 		}
 		cancel()
-		time.Sleep(time.Second) // Wait for the greedy readers to exit.
+		time.Sleep(time.Second) // Wait for the canceled reader goroutines to exit.
 	})
 }

@@ -34,7 +34,9 @@ type fetchResult struct {
 // advance sends fetches to the brokers whose partitions need data, and processes at most one response.
 func (r *Reader) advance(timeout time.Duration) error {
 	if len(r.wantsLarge) == 0 {
-		r.releaseLargeLease() // All large results have been returned by now, so release the lease.
+		// The caller has consumed all records of oversized batches, so give up the exclusive right to fetch such
+		// batches.
+		r.releaseLargeLease()
 	}
 	if !r.query.Follow && r.Remaining() == 0 {
 		return io.EOF
@@ -73,8 +75,8 @@ func (r *Reader) sendFetches(wait time.Duration) {
 		}
 	}
 	for broker, partitions := range wanted {
-		// Skip a long poll while another partition of the broker has queued results, because the poll would delay that
-		// partition's next fetch.
+		// Skip a long poll for new records while another partition of the same broker has buffered records. Only one
+		// fetch per broker may be in flight, so the poll would delay that partition's next fetch.
 		if !r.inFlight[broker] && (behind[broker] || !merging[broker]) {
 			r.sendFetch(broker, partitions, wait)
 		}
@@ -87,7 +89,8 @@ func (r *Reader) sendFetches(wait time.Duration) {
 }
 
 func (r *Reader) sendFetch(broker int32, partitions []*partition, wait time.Duration) {
-	// The broker fills a response in request order, so put first the partitions that the merge is waiting for.
+	// The broker fills a response in request order. List first the partitions with the oldest timestamps, because
+	// merging records by timestamp needs their data first.
 	slices.SortStableFunc(partitions, func(a, b *partition) int {
 		return cmp.Compare(a.lastTimestamp, b.lastTimestamp)
 	})
@@ -156,7 +159,8 @@ func (r *Reader) handleResult(a fetchResult) error {
 	return r.handleFailures(failures)
 }
 
-// scanAll scans the records of a response for one time slice, and adds partition errors to failures.
+// scanAll scans the records of a fetch response until it must yield the CPU to other readers, and adds partition errors
+// to failures.
 func (r *Reader) scanAll(a fetchResult, failures map[*partition]error) error {
 	// Old Fetch versions identify a topic by name, and new versions by ID.
 	type name struct {

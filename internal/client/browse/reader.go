@@ -67,10 +67,10 @@ type Reader struct {
 	inFlight map[int32]bool
 	results  chan fetchResult
 	fetchers sync.WaitGroup
-	// notBefore is when the quota allows the next fetch.
+	// notBefore is the earliest time at which the bytes-per-second quota allows the next fetch.
 	notBefore time.Time
-	// largeLease is not nil while this reader may fetch large batches. wantsLarge holds the brokers that have such a
-	// batch.
+	// largeLease is not nil while this reader has the exclusive right to fetch batches above the normal size limit.
+	// wantsLarge holds the brokers from which it needs such a batch.
 	largeLease *fair.Lease
 	wantsLarge map[int32]bool
 

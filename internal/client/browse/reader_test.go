@@ -191,12 +191,13 @@ func TestCompareWithSingleAndMultiplePasses(t *testing.T) {
 	}
 }
 
-func TestQuotaAndReadersAreShared(t *testing.T) {
+func TestByteQuotaAndReaderLimitApplyAcrossReaders(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	c := connect(t, New(1), b.Addr())
 	records, _ := numbered(1, 1)
 	produce(t, c.Client, records...)
-	read(t, c, Query{}) // This read uses up about 15 minutes of quota.
+	// At a quota of one byte per second, reading this record blocks further fetches for about 15 minutes.
+	read(t, c, Query{})
 	for i := range MaxReaders {
 		r, err := c.Open(t.Context(), Query{Topic: "t"})
 		if err != nil {

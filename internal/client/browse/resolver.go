@@ -24,12 +24,13 @@ const (
 // leaderTimeout limits the wait for a partition whose leader is changing or not yet elected.
 const leaderTimeout = 15 * time.Second
 
-// Resolver turns positions into offsets.
+// Resolver converts a Position, such as a timestamp or the log end, to an offset in each partition.
 type Resolver struct {
 	Client    *kgo.Client
 	Isolation int8 // Isolation is 0 for read_uncommitted and 1 for read_committed.
 
-	starts, ends map[kafka.TopicPartition]int64 // starts and ends are loaded on first use.
+	// starts and ends cache the start and end offset of each partition. They are fetched on first use.
+	starts, ends map[kafka.TopicPartition]int64
 }
 
 // Resolve returns the offset of a position in each partition. Offsets outside a log are clamped to its start or end.
@@ -56,7 +57,7 @@ func (r *Resolver) Resolve(
 		case atOffset:
 			offset = p.n
 		case beforeEnd:
-			offset = end - min(p.n, end) // The subtraction cannot overflow, because end is not negative.
+			offset = end - min(p.n, end) // Go back n records from the end offset, but not below offset 0.
 		case atTime:
 			if found := at[id]; found >= 0 { // The broker returns -1 if all records are older than the timestamp.
 				offset = found

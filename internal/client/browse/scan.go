@@ -16,13 +16,13 @@ import (
 // timeSlice is how long a reader may render records before it yields the CPU to other readers.
 const timeSlice = 50 * time.Millisecond
 
-// scan processes the records of one fetch response in place, for at most one time slice. Records that it does not reach
-// are fetched again.
+// scan processes the records of one fetch response in place, for at most the duration timeSlice. Records that it does
+// not reach are fetched again.
 type scan struct {
 	*Reader
 	maxDecompressed int
-	// size is the number of bytes scanned. queueBudget is the number of bytes that the current partition may still
-	// queue.
+	// size is the number of bytes scanned. queueBudget is the number of bytes of rendered records that may yet be
+	// buffered for the current partition.
 	size, queueBudget int
 	started           time.Time
 	done              bool

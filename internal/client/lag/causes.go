@@ -18,7 +18,8 @@ const (
 	// manyRebalances is the number of rebalances within recentWindow that indicates an unstable group. Starting and
 	// then restarting a group causes fewer.
 	manyRebalances = 5
-	// manyStarts is the number of restarts at the same offset that indicates a poison record.
+	// manyStarts is how often consumers must restart at the same offset for the record there to count as a poison
+	// record.
 	manyStarts = 3
 	// retentionWarnRatio is the fraction of the retention limit above which unread records are at risk.
 	retentionWarnRatio = 0.75
@@ -71,7 +72,7 @@ func (q *analysis) hasPoisonRecord(p *Partition) bool {
 	}
 	latest := slices.MinFunc(starters, func(a, b observed.Reader) int { return cmp.Compare(a.Start.Ago, b.Start.Ago) })
 	if latest.Start.Ago > recentWindow || latest.Start.Ago-latest.Last.Ago > q.tolerance {
-		return false // The consumer has stopped retrying, or has moved past the record.
+		return false // This is not a poison record, because the consumer has stopped retrying it or has moved past it.
 	}
 	ends := filter(q.departures, func(e observed.Event) bool {
 		return e.Ago < stuck && !isPollTimeout(e) &&
@@ -82,7 +83,7 @@ func (q *analysis) hasPoisonRecord(p *Partition) bool {
 			p.waitTime() > q.tolerance
 }
 
-// readersStartedAtCommit returns the group's readers that started at the committed offset.
+// readersStartedAtCommit returns the group's consumer connections that started to fetch at the committed offset.
 func (q *analysis) readersStartedAtCommit(p *Partition) []observed.Reader {
 	return filter(p.Readers, func(r observed.Reader) bool {
 		return q.knownClients[r.Client] && r.Starts > 0 && r.Start.Offset == p.position() &&
@@ -122,7 +123,8 @@ func (q *analysis) isUnstable() bool {
 		intervals = append(intervals, q.rebalances[i-1].Ago-q.rebalances[i].Ago)
 	}
 	slices.Sort(intervals)
-	// Ignore the longest interval, which may be the stable period before a deployment.
+	// Compare the time since the last rebalance with the second longest interval between rebalances. The longest one
+	// may be the stable period before a deployment.
 	return q.rebalances[n-1].Ago <= 2*intervals[len(intervals)-2]
 }
 
@@ -180,8 +182,8 @@ func (q *analysis) reader(p *Partition) *observed.Reader {
 		if p.Owner != nil {
 			return r.Client == *p.Owner
 		}
-		// Without members, attribute a reader to the group if the committed offset advances and the reader has fetched
-		// past it.
+		// In a group without members, assume that a fetching connection belongs to the group if the committed offset
+		// advances and the connection has fetched past that offset.
 		return len(q.Members) == 0 && q.sinceCommit(p) < min(q.assignmentAge, recentWindow) &&
 			len(q.Commits[p.Topic][p.Index]) > 1 &&
 			r.Last.Ago <= max(q.tolerance, q.sinceCommit(p)) && r.Start.Offset < p.Committed &&
@@ -196,7 +198,7 @@ func (q *analysis) reader(p *Partition) *observed.Reader {
 			candidates = fitting
 		}
 	}
-	// Drop a connection if a newer one resumed at its last offset, because the client has reconnected.
+	// Ignore a consumer connection if a newer one resumed at its last offset, because the client has reconnected.
 	candidates = filter(candidates, func(r observed.Reader) bool {
 		return !slices.ContainsFunc(candidates, func(next observed.Reader) bool {
 			return next.Start.Offset == r.Last.Offset && next.Start.Ago < r.Last.Ago

@@ -36,7 +36,8 @@ func (q *analysis) retentionFinding(ps []*Partition) Finding {
 			"records. Reset the group to the earliest offset, and increase the retention."
 		f.Command = fmt.Sprintf("moldau groups reset %s -t %s:%d --to-earliest",
 			human.ShellQuote(q.Name), p.Topic, p.Index)
-		if q.Share { // Do not suggest a reset, because a share group would process acknowledged records again.
+		if q.Share {
+			// Do not suggest an offset reset for a share group, because it would process acknowledged records again.
 			f.Hint = "The records are lost, and the group continues with the remaining ones. Increase the retention."
 			f.Command = ""
 		}
@@ -106,8 +107,8 @@ func (q *analysis) poisonRecordFinding(ps []*Partition) Finding {
 		Command: fmt.Sprintf("moldau groups reset %s -t %s:%d --to-offset %d",
 			human.ShellQuote(q.Name), p.Topic, p.Index, p.Unread+1),
 	}
-	// A crashing member also stalls its other partitions. Do not suggest a skip command, because it could skip a valid
-	// record.
+	// If several partitions are stuck, the poison record may be in any of them, because a crashing member stalls all
+	// its partitions. Do not suggest a command that skips a record, because it could skip a valid one.
 	if len(ps) > 1 {
 		var suspects []string
 		for _, p := range ps[:min(len(ps), maxEvidence)] {
@@ -279,7 +280,9 @@ func (q *analysis) skewFinding(ps []*Partition) Finding {
 
 func (q *analysis) tooFewMembersFinding(ps []*Partition) Finding {
 	in, out := q.totalRates(q.Partitions)
-	if in < 0.95*out { // The other partitions are catching up, which does not help these partitions.
+	if in < 0.95*out {
+		// If the group as a whole consumes faster than records arrive, estimate the required members from the rates of
+		// the lagging partitions only.
 		in, out = q.totalRates(ps)
 	}
 	members, partitions := max(1, len(q.Members)), q.topics[ps[0].Topic].partitions

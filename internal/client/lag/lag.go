@@ -139,7 +139,7 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 			e.Findings = append(e.Findings, f)
 		}
 	}
-	// Report a retention risk in addition to the cause of the lag.
+	// If retention threatens unread records, report that as a finding in addition to the cause of the lag.
 	report(filter(g.Partitions, q.hasRetentionRisk), q.retentionFinding)
 	causes, verb := q.causes(), "commit"
 	if g.Share {

@@ -14,7 +14,8 @@ func (q *analysis) queueCauses() []cause {
 	return []cause{
 		{func(p *Partition) bool { return p.Problem != "" }, q.unavailableFinding},
 		{func(p *Partition) bool { return p.Owner == nil && !q.subscribes(p.Topic) }, q.noConsumerFinding},
-		// A member subscribes to the topic, so the partition is about to be assigned.
+		// An unassigned partition is not reported as having no consumer if a member subscribes to its topic, because it
+		// is about to be assigned.
 		{q.whenBehind(func(p *Partition) bool { return p.Owner == nil }), q.unknownFinding},
 		{
 			q.whenBehind(func(p *Partition) bool { return p.isRedelivering() && p.Queue.Expired > p.Queue.Released }),

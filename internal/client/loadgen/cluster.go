@@ -278,7 +278,7 @@ func (c *Cluster) byteLimit(ctx context.Context, configured int64) int64 {
 	limit := int64(maxDefaultBytes)
 	dirs, err := c.admin.DescribeAllLogDirs(ctx, nil)
 	if err != nil {
-		return limit // The cluster is too old for DescribeLogDirs, or it denied the request.
+		return limit // Use the default byte limit if the cluster does not support or denies DescribeLogDirs.
 	}
 	dirs.Each(func(d kadm.DescribedLogDir) {
 		if d.Err == nil && d.UsableBytes >= 0 {

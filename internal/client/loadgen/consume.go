@@ -275,7 +275,7 @@ func (f *fetchFrame) recordsLength(b []byte) (length, width int) {
 		return max(int(int32(binary.BigEndian.Uint32(b))), 0), 4
 	}
 	u, width := binary.Uvarint(b)
-	return max(int(u)-1, 0), width // The varint holds the length plus one, and 0 means null.
+	return max(int(u)-1, 0), width // In the compact encoding, the varint holds the length plus one, and 0 means null.
 }
 
 // discardBatches counts and discards length bytes of record batches, reading only their headers. It does not count a

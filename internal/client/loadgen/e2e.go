@@ -292,7 +292,8 @@ func (f *e2eConsumer) work(ctx context.Context) error {
 			if deadline.IsZero() {
 				deadline = time.Now().Add(deliveryTimeout)
 			} else if time.Now().After(deadline) {
-				return nil // Result.Missing reports the records that did not arrive.
+				// Stop waiting for the outstanding records. This is not an error, because Result.Missing counts them.
+				return nil
 			}
 		}
 		if err := f.fetch(); err != nil {

@@ -106,8 +106,8 @@ type producer struct {
 	next     int
 	inFlight int
 	noAcks   bool
-	// interval is the time between requests, or 0 for no pacing. due is the scheduled time of the next request. It is
-	// relative to the start of the producer until work begins, and relative to the start of the run afterwards.
+	// interval is the time between requests, or 0 for no rate limit. due is the scheduled time of the next request,
+	// relative to the start of the run. Before the producer starts, due holds its initial delay.
 	interval, due time.Duration
 	pacer         *pacer
 	transactor    *transactor // transactor is nil if the producer does not use transactions.

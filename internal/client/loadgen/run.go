@@ -82,7 +82,7 @@ type run struct {
 	measureStart, maxDelay atomic.Int64
 	epoch                  time.Time
 
-	// The remaining fields hold the results that the meter does not track.
+	// The remaining fields hold the results of the run other than the request counts and latencies.
 	seconds   float64
 	usedFrom  usage
 	used      usage
@@ -193,7 +193,9 @@ func (r *run) execute(outer context.Context, workers []func(context.Context) err
 		r.begin()
 	}
 	wait(ctx, finished, r.window.Duration)
-	interrupted := outer.Err() != nil // Check outer, because the errgroup also cancels ctx when the workers return.
+	// Detect an interruption from the caller's context, because the errgroup cancels its derived context even when the
+	// workers finish normally.
+	interrupted := outer.Err() != nil
 	r.end(interrupted)
 	stopWatching()
 	watch.Wait()

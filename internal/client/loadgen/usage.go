@@ -19,7 +19,7 @@ func (c *Cluster) usage() usage {
 	for _, pid := range c.pids {
 		p, err := ReadProcess(pid)
 		if err != nil {
-			continue // The broker has exited. The run reports that as a connection error.
+			continue // Skip a broker process that has exited. The load reports its exit as a connection error.
 		}
 		u.cpu += p.CPUSeconds
 		u.rss += p.RSS

@@ -12,7 +12,7 @@ func TestListenerFindsProcessByPort(t *testing.T) {
 		l, err := net.Listen("tcp", addr)
 		if err != nil {
 			t.Logf("%s: %v", addr, err)
-			continue // The machine may not support IPv6.
+			continue // Skip an address on which listening fails, because the machine may not support IPv6.
 		}
 		defer l.Close()
 		_, port, err := net.SplitHostPort(l.Addr().String())
@@ -37,7 +37,8 @@ func TestReadProcessReportsResourceUsage(t *testing.T) {
 		t.Fatal(err)
 	}
 	var after Process
-	for after.CPUSeconds < before.CPUSeconds+0.05 { // The loop itself consumes the CPU time that it waits for.
+	for after.CPUSeconds < before.CPUSeconds+0.05 {
+		// Busy-loop until the reported CPU time of this process has grown by 50 ms.
 		if after, err = ReadProcess(os.Getpid()); err != nil {
 			t.Fatal(err)
 		}

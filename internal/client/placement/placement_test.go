@@ -167,7 +167,8 @@ func TestBalanceRandomClusters(t *testing.T) {
 				count[id]++
 			}
 		}
-		// Balancing leaders within each topic can increase the difference between the totals by one.
+		// The replica counts of the brokers may differ by one. Their leader counts may differ by two, because leaders
+		// are also balanced within each topic.
 		for what, l := range map[string]load{"replicas": count, "leaders": leaders} {
 			low, high := l[0], l[0]
 			for _, b := range c.Brokers {

@@ -52,7 +52,7 @@ func (r Resource) String() string {
 
 // Name returns Kafka's name of a resource type or operation, such as TRANSACTIONAL_ID.
 func Name(value fmt.Stringer) string {
-	if value == TwoPhaseCommit { // The kmsg package has no name for this operation.
+	if value == TwoPhaseCommit { // The kmsg package has no name for the operation TWO_PHASE_COMMIT.
 		return "TWO_PHASE_COMMIT"
 	}
 	return value.String()

@@ -40,12 +40,12 @@ type Reason uint8
 
 // These are the reasons for a decision.
 const (
-	NotLoaded     Reason = iota // The ACLs have not been loaded yet.
-	NoAuthorizer                // The node has no authorizer (Policy.Open).
-	SuperUser                   // The principal is in Policy.SuperUsers.
-	ByACL                       // The ACL in Decision.Rule matched.
-	NoMatchingACL               // The resource has ACLs, but none matches the action.
-	NoACL                       // The resource has no ACLs, so Policy.AllowIfNoACL applies.
+	NotLoaded     Reason = iota // NotLoaded means that the ACLs have not been loaded yet.
+	NoAuthorizer                // NoAuthorizer means that the node has no authorizer and allows every action.
+	SuperUser                   // SuperUser means that the principal is listed in super.users.
+	ByACL                       // ByACL means that the ACL in Decision.Rule allowed or denied the action.
+	NoMatchingACL               // NoMatchingACL means that the resource has ACLs, but none matches the action.
+	NoACL                       // NoACL means that the resource has no ACLs, so allow.everyone.if.no.acl.found decides.
 )
 
 // Decide authorizes an action. It does not allocate. A nil Index means that the ACLs have not been loaded yet.

@@ -107,7 +107,7 @@ func decompressZstd(dst, src []byte, maxSize int) ([]byte, error) {
 	case start == 0 && len(out) > 0:
 		return out, nil
 	default:
-		// If dst had enough capacity, out is already in place and append does not allocate.
+		// If dst had enough spare capacity, the decoder has written its output there, and append does not allocate.
 		return append(dst, out...), nil
 	}
 }

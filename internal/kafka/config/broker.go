@@ -14,8 +14,8 @@ import (
 // after its key, without the unit if the field is a time.Duration.
 type Broker struct {
 	NodeID       kafka.NodeID // node.id
-	IsBroker     bool         // process.roles
-	IsController bool         // process.roles
+	IsBroker     bool         // IsBroker is true if process.roles contains "broker".
+	IsController bool         // IsController is true if process.roles contains "controller".
 	Rack         string       // broker.rack; empty if the broker has no rack.
 
 	// Listeners are all listeners of the node, including the controller listeners.

@@ -33,7 +33,8 @@ func EnvironmentKey(variable string) (string, bool) {
 }
 
 func (l *loader) readEnvironment() {
-	clusterIDRank := -1 // Index in clusterIDVariables of the variable that set the cluster ID.
+	// clusterIDRank is the precedence of the environment variable that has set the cluster ID, or -1 if none has.
+	clusterIDRank := -1
 	for _, entry := range l.src.Environ {
 		variable, value, _ := strings.Cut(entry, "=")
 		if i := slices.Index(clusterIDVariables, variable); i > clusterIDRank {

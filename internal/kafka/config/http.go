@@ -180,13 +180,16 @@ func httpSettings(v values, raw map[string]string) HTTP {
 		case !set && v.text("moldau.http.listener") == "":
 			return ""
 		case !set && key == "moldau.registry.listener" && v.text("moldau.registry.url") != "":
-			return "" // The external registry may run on this machine and need the port.
+			// Disable the built-in schema registry's listener, because the configured external registry may run on this
+			// machine and need the same port.
+			return ""
 		case !set && strings.HasSuffix(v.text("moldau.http.listener"), ":0"):
 			return "localhost:0"
 		}
 		return v.text(key)
 	}
-	// Exposing the port to Prometheus must not expose records, so the console is on by default only for loopback hosts.
+	// By default, enable the web console only if the HTTP listener is on loopback. An operator who opens the port for
+	// Prometheus must not expose records by accident.
 	host, _, _ := ParseHostPort(v.text("moldau.http.listener"))
 	_, chosen := raw["moldau.console.enable"]
 	h := HTTP{
@@ -213,7 +216,8 @@ func httpSettings(v values, raw map[string]string) HTTP {
 		}
 	}
 	for _, text := range v.list("moldau.http.masked.fields") {
-		field, _ := parseMaskedField(text) // The key's validator has already checked the value.
+		// Parsing cannot fail, because the validator of moldau.http.masked.fields has already checked the value.
+		field, _ := parseMaskedField(text)
 		h.MaskedFields = append(h.MaskedFields, field)
 	}
 	return h

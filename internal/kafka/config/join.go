@@ -29,7 +29,9 @@ func (l *loader) adaptToJoin() {
 	}
 	l.joins = true
 	defaults := map[string]string{"process.roles": "broker", "listeners": "PLAINTEXT://:9092"}
-	if allLoopback { // The first node on this machine already uses the default ports.
+	if allLoopback {
+		// The node joins a cluster on this machine, whose first node has taken the default ports, so use ephemeral
+		// ports.
 		defaults["listeners"] = "PLAINTEXT://localhost:0"
 		defaults["moldau.http.listener"] = "localhost:0"
 	}
@@ -70,7 +72,8 @@ func (l *loader) isOwnController(server string) bool {
 	case sameHost(own), host == "", isWildcard(host):
 		return true
 	case port == advertisedPort && slices.ContainsFunc(advertised, sameHost):
-		// A different port on an advertised host may be mapped to another container, so the port must match too.
+		// The address is this node's own only if both host and port are advertised, because another port on the same
+		// host may be mapped to another container.
 		return true
 	case isLoopback(host):
 		return own.isWildcard() || isLocalhost(host) && isLocalhost(own.Host)

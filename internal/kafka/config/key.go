@@ -11,15 +11,15 @@ type Type = kmsg.ConfigType
 
 // These are the value types. The comments name the Go type that Key.Parse returns.
 const (
-	Boolean  = kmsg.ConfigTypeBoolean  // bool
-	String   = kmsg.ConfigTypeString   // string
-	Int      = kmsg.ConfigTypeInt      // int32
-	Short    = kmsg.ConfigTypeShort    // int16
-	Long     = kmsg.ConfigTypeLong     // int64
-	Double   = kmsg.ConfigTypeDouble   // float64
-	List     = kmsg.ConfigTypeList     // []string
-	Class    = kmsg.ConfigTypeClass    // string, the name of a Java class
-	Password = kmsg.ConfigTypePassword // string, never shown
+	Boolean  = kmsg.ConfigTypeBoolean  // Boolean values are parsed to bool.
+	String   = kmsg.ConfigTypeString   // String values are parsed to string.
+	Int      = kmsg.ConfigTypeInt      // Int values are parsed to int32.
+	Short    = kmsg.ConfigTypeShort    // Short values are parsed to int16.
+	Long     = kmsg.ConfigTypeLong     // Long values are parsed to int64.
+	Double   = kmsg.ConfigTypeDouble   // Double values are parsed to float64.
+	List     = kmsg.ConfigTypeList     // List values are parsed to []string.
+	Class    = kmsg.ConfigTypeClass    // Class values are Java class names, parsed to string.
+	Password = kmsg.ConfigTypePassword // Password values are parsed to string and are never shown.
 )
 
 // Importance ranks keys in the documentation.

@@ -227,7 +227,8 @@ func (l *loader) build() *Static {
 	l.checkRequired()
 	for _, k := range brokerDef.keys {
 		if k.Required && v[k.Name] == nil {
-			v[k.Name], _ = k.Parse(Defaults()[k.Name]) // Defaults has a valid value for every required key.
+			// Use the single-node default for a missing required key, so that the remaining checks can run.
+			v[k.Name], _ = k.Parse(Defaults()[k.Name])
 		}
 	}
 	b, errs := newBroker(v, l.explicit)
@@ -263,7 +264,8 @@ func (l *loader) parse() values {
 		if err != nil {
 			l.invalidKeys[name] = true
 			if name != "broker.id" || l.explicit["node.id"] != l.explicit[name] {
-				// Skip broker.id if it is a copy of node.id, whose error is reported.
+				// Report the invalid value, unless it is a broker.id that equals node.id, which would repeat the error
+				// of node.id.
 				l.fail(l.explain(k, err))
 			}
 			continue
@@ -436,7 +438,9 @@ func (l *loader) checkRequired() {
 		l.fail(l.zookeeperError(), "process.roles", "node.id", "controller.listener.names",
 			"controller.quorum.bootstrap.servers")
 		if l.explicit["listeners"] == "" {
-			l.invalidKeys["listeners"] = true // The ZooKeeper migration error already suggests a value for listeners.
+			// Suppress further errors about listeners, because the ZooKeeper migration error already suggests a value
+			// for that key.
+			l.invalidKeys["listeners"] = true
 		}
 		return
 	}
@@ -477,7 +481,9 @@ func (l *loader) zookeeperError() error {
 		for i, line := range lines {
 			key, value, _ := strings.Cut(line, "=")
 			name := strings.TrimPrefix(l.origins[key], originVariable)
-			if sets, ok := EnvironmentKey(name); !ok || sets != key { // node.id may come from broker.id.
+			if sets, ok := EnvironmentKey(name); !ok || sets != key {
+				// Derive the variable name from the key, unless an existing environment variable sets exactly this key.
+				// For example, node.id may have been copied from KAFKA_BROKER_ID.
 				name = strings.TrimSuffix(variable, "ZOOKEEPER_CONNECT") +
 					strings.ToUpper(strings.ReplaceAll(key, ".", "_"))
 			}

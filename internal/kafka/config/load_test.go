@@ -479,7 +479,8 @@ func TestLoadWarnings(t *testing.T) {
 		if err != nil {
 			t.Errorf("%s: %v", c.add, err)
 		}
-		// The base configuration also sets listeners. Ignore the warning about the duplicate.
+		// Ignore the warning that listeners is set twice, because both the base configuration and some test cases set
+		// it.
 		warnings = slices.DeleteFunc(warnings, func(w Warning) bool {
 			return strings.HasPrefix(string(w), "listeners is set twice")
 		})
@@ -580,7 +581,8 @@ func TestControllerListenerIsDerivedFromClientListener(t *testing.T) {
 	}
 }
 
-// The replacement lines in the error about a ZooKeeper configuration form a valid KRaft configuration.
+// The settings that Load suggests in its error about a ZooKeeper-mode configuration must form a valid KRaft
+// configuration.
 func TestConfigurationWithZooKeeperIsTranslated(t *testing.T) {
 	old := map[string]string{
 		"broker.id":         "3",
@@ -603,15 +605,15 @@ func TestConfigurationWithZooKeeperIsTranslated(t *testing.T) {
 	}
 }
 
-// The replacement variables in the error about a ZooKeeper environment form a valid KRaft configuration, also if only
-// the advertised listeners were set.
+// The environment variables that Load suggests in its error about a ZooKeeper-mode environment must form a valid KRaft
+// configuration, even if advertised.listeners is set without listeners.
 func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
 	for _, prefix := range []string{"KAFKA_", "KAFKA_CFG_"} {
 		old := []string{
 			prefix + "BROKER_ID=3", prefix + "ZOOKEEPER_CONNECT=zookeeper:2181",
 			prefix + "ADVERTISED_LISTENERS=INSIDE://broker:9093,OUTSIDE://localhost:9092",
 			"KAFKA_INTER_BROKER_LISTENER_NAME=INSIDE",
-			// Bitnami's image takes both prefixes.
+			// Bitnami's image accepts variables with the prefixes KAFKA_ and KAFKA_CFG_ together.
 			"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT",
 		}
 		_, _, err := Load(Sources{Environ: old})
@@ -622,7 +624,8 @@ func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
 			if variable, _, ok := strings.Cut(line, "="); ok && strings.HasPrefix(variable, "KAFKA_") {
 				at := slices.IndexFunc(old, func(entry string) bool { return strings.HasPrefix(entry, variable+"=") })
 				if at < 0 {
-					// Prepend the variable, because the result must not depend on the order of the environment.
+					// Put the suggested variable first, to check that Load does not depend on the order of the
+					// environment.
 					old = append([]string{line}, old...)
 				} else {
 					old[at] = line

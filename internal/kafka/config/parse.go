@@ -139,7 +139,8 @@ func parseDouble(s string) (float64, error) {
 	}
 	s = strings.TrimRight(s, "fFdD")
 	f, err := strconv.ParseFloat(s, 64)
-	if err != nil && math.IsInf(f, 0) { // Java rounds to infinity silently.
+	if err != nil && math.IsInf(f, 0) {
+		// Like Java, parse a number that overflows float64 as infinity, without an error.
 		err = nil
 	}
 	return f, err

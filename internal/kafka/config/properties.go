@@ -64,7 +64,7 @@ type lineScanner struct {
 
 func (s *lineScanner) next() bool {
 	s.line = nil
-	lone := false // The last line read was a backslash and nothing else.
+	lone := false // lone is true if the last line read held only a backslash.
 	for s.pos < len(s.text) {
 		natural := trimBlank(s.physicalLine())
 		if len(s.line) == 0 {

@@ -54,7 +54,7 @@ func TestConfigSynonymPrecedence(t *testing.T) {
 			8,
 			7,
 		},
-		// The keys in hours cannot be set dynamically.
+		// Dynamic values of log.retention.hours and log.roll.hours are ignored, because these keys are read-only.
 		{nil, map[string]string{"log.retention.hours": "1", "log.roll.hours": "1"}, 168 * hour, 168 * hour},
 	} {
 		got := ResolveTopic(load(t, c.static...), c.dynamic, nil, nil)
@@ -90,7 +90,7 @@ func TestResolveTopic(t *testing.T) {
 			t.Errorf("cleanup.policy %q: %+v", policy, got)
 		}
 	}
-	// Invalid values are ignored.
+	// Invalid topic overrides are ignored, so the defaults apply.
 	got := b.ResolveTopic(map[string]string{"retention.ms": "x", "segment.bytes": "1"})
 	if got.RetentionMs != d.RetentionMs || got.SegmentBytes != d.SegmentBytes {
 		t.Errorf("unusable values: %+v", got)

@@ -255,9 +255,12 @@ func checkBrokerListeners(b *Broker) []error {
 	if advertised, explicit := b.raw["advertised.listeners"]; explicit {
 		for _, l := range slices.Concat(b.AdvertisedListeners, b.AdvertisedControllerListeners) {
 			if !strings.Contains(strings.ToUpper(advertised), l.Name+"://") {
-				continue // This controller endpoint is derived from other keys, not from advertised.listeners.
+				// Skip a controller endpoint that is derived from other keys, because only the entries of
+				// advertised.listeners are checked here.
+				continue
 			}
-			// Differs from Kafka: the IPv6 wildcard address [::] is rejected too.
+			// Differs from Kafka: advertised.listeners may not contain the IPv6 wildcard address [::], just as it may
+			// not contain 0.0.0.0.
 			require(&errs, l.Host == "" || !l.isWildcard(), keyNames{"advertised.listeners"},
 				"Clients connect to the advertised address. Set the host name or IP address by which they reach this "+
 					"node, or "+l.Name+"://localhost:"+strconv.Itoa(l.Port)+" if they all run on this machine.",

@@ -45,12 +45,14 @@ type OAuth struct {
 	JWKSRetry              Backoff
 	Audiences              []string
 	Issuer, SubjectClaim   string
-	AnyAudience, AnyIssuer bool // allow.unverified.*
+	// sasl.oauthbearer.allow.unverified.audience and sasl.oauthbearer.allow.unverified.issuer
+	AnyAudience, AnyIssuer bool
 
 	TokenURL, ClientID, ClientSecret, Scope string
 	RefreshWindowFactor                     float64
-	ConnectTimeout, ReadTimeout             time.Duration // The timeouts are 0 if they are not set.
-	Assertion                               Assertion
+	// ConnectTimeout and ReadTimeout are 0 if they are not configured.
+	ConnectTimeout, ReadTimeout time.Duration
+	Assertion                   Assertion
 }
 
 // Assertion holds the values of the sasl.oauthbearer.assertion.* keys.

@@ -39,8 +39,8 @@ func (b *Broker) setTelemetry(v values) error {
 
 // ClientMetrics is a client-metrics subscription (KIP-714).
 type ClientMetrics struct {
-	MetricPrefixes []string      // metrics
-	PushInterval   time.Duration // interval.ms
+	MetricPrefixes []string      // The subscription's key "metrics" lists the prefixes of the requested metric names.
+	PushInterval   time.Duration // The subscription's key "interval.ms" sets how often clients push their metrics.
 	// ClientPatterns is the value of the key match, parsed by ParseClientMatch.
 	ClientPatterns map[string]*regexp.Regexp
 }

@@ -28,7 +28,7 @@ func parseThrottledReplicas(items []string) (t ThrottledReplicas) {
 		partition, errPartition := strconv.ParseInt(left, 10, 32)
 		broker, errBroker := strconv.ParseInt(right, 10, 32)
 		if errPartition != nil || errBroker != nil {
-			continue // Skip entries that are empty or out of range.
+			continue // Skip a partition:broker entry that is empty or whose numbers do not fit in an int32.
 		}
 		if t.named == nil {
 			t.named = map[namedReplica]bool{}

@@ -20,9 +20,11 @@ type SubjectStrategy int8
 
 // These are the subject name strategies.
 const (
-	TopicNameStrategy       SubjectStrategy = iota // Subjects such as orders-key and orders-value.
-	RecordNameStrategy                             // Subjects such as shop.Order.
-	TopicRecordNameStrategy                        // Subjects such as orders-shop.Order.
+	// TopicNameStrategy names the subject after the topic, as in orders-key and orders-value.
+	TopicNameStrategy  SubjectStrategy = iota
+	RecordNameStrategy                 // RecordNameStrategy names the subject after the record type, as in shop.Order.
+	// TopicRecordNameStrategy names the subject after the topic and the record type, as in orders-shop.Order.
+	TopicRecordNameStrategy
 )
 
 const strategyPackage = "io.confluent.kafka.serializers.subject."
@@ -32,8 +34,8 @@ var subjectStrategies = oneOf{
 	strategyPackage + "TopicRecordNameStrategy",
 }
 
-// schemaKeys are topic keys that Apache Kafka does not have. They are described only if set, so that tools can copy a
-// topic's configuration to an Apache Kafka cluster.
+// schemaKeys are the topic keys for schema validation, which Apache Kafka does not have. DescribeConfigs lists them
+// only if they are set, so that tools can copy a topic's configuration to an Apache Kafka cluster.
 var schemaKeys = []Key{
 	{
 		Name: "confluent.key.schema.validation", Type: Boolean, Default: false, Importance: Medium, MoldauOnly: true,

@@ -9,12 +9,13 @@ import (
 // unsupportedFeature is an Apache Kafka feature that Moldau does not implement, with the keys that have no effect as a
 // result.
 type unsupportedFeature struct {
-	// reason completes a sentence which states that a key has no effect.
+	// reason explains why the feature's keys have no effect. It is a clause for use in warnings and documentation.
 	reason string
 	// hint is set if security or data depend on the feature. Setting one of the keys is then an error, and hint advises
 	// the operator. Without a hint, setting a key only causes a warning.
 	hint string
-	// broker, topic and group list the keys in each table. A trailing * matches any suffix.
+	// broker, topic and group list the feature's broker, topic and group configuration keys. A trailing * matches any
+	// suffix.
 	broker, topic, group []string
 }
 

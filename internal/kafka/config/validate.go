@@ -325,7 +325,7 @@ func ValidateBroker(
 		return invalidRequest("requirement failed: %v", errs[0])
 	}
 	if err := checkChange(ResolveBroker(static, dynDefault, dynBroker), b); err != nil {
-		// Differs from Kafka: the response includes the reason. Kafka only logs it.
+		// Differs from Kafka: the response states why the dynamic configuration is invalid. Kafka only logs the reason.
 		return invalidRequest("Invalid dynamic configuration: %v", err)
 	}
 	return nil

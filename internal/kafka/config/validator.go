@@ -141,8 +141,8 @@ func (nonEmptyText) String() string { return "non-empty string" }
 // listOf validates lists (KIP-1161). It rejects empty entries, duplicates, and entries that are not in allowed.
 type listOf struct {
 	allowed    []string // If allowed is nil, any entry is accepted.
-	allowEmpty bool     // The list may be empty.
-	allowNull  bool     // The list may be null, which means that the key is not set.
+	allowEmpty bool     // allowEmpty accepts an empty list.
+	allowNull  bool     // allowNull accepts null, which means that the key is not set.
 }
 
 func (l listOf) Check(name string, value any) error {

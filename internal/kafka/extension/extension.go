@@ -38,9 +38,12 @@ const (
 	FetchMinPriorityTag = 20_000
 )
 
-// FormerISRTag is the tagged field of PartitionRecord and PartitionChangeRecord that stores the former ISR (ADR 9).
+// FormerISRTag is the tagged field of PartitionRecord and PartitionChangeRecord that lists the replicas which have left
+// the ISR and the eligible leader replicas since the leader last synced its log. After a power failure they may have
+// the only copy of acknowledged records (ADR 9).
 const FormerISRTag = 0x4d46
 
-// AddressTokenPrefix marks a client software version (KIP-511) as an address token. An HTTP service presents such a
-// token when it connects on behalf of a user, so that ACLs and the audit log see the user's address.
+// AddressTokenPrefix marks a client software version (KIP-511) as a token that stands for an end user's IP address. An
+// HTTP service sends such a token when it connects on behalf of a user, so that ACLs and the audit log see the user's
+// address.
 const AddressTokenPrefix = "for-"

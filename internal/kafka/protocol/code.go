@@ -32,7 +32,7 @@ func ErrorName(code int16) string {
 	case 0:
 		return "NONE"
 	case kerr.NotLeaderForPartition.Code:
-		return "NOT_LEADER_OR_FOLLOWER" // The kerr package uses the old name of this error.
+		return "NOT_LEADER_OR_FOLLOWER" // The kerr package uses this error's old name, NOT_LEADER_FOR_PARTITION.
 	}
 	return kerr.TypedErrorForCode(code).Message
 }

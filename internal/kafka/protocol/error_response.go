@@ -51,7 +51,9 @@ func requestedElements(req kmsg.Request) reflect.Value {
 	if !ok {
 		return reflect.ValueOf(req).Elem()
 	}
-	var all struct { // The response is not grouped by directory, so flatten the topics.
+	// An AlterReplicaLogDirs request groups its topics by directory but the response does not, so collect them in one
+	// list.
+	var all struct {
 		Topics []kmsg.AlterReplicaLogDirsRequestDirTopic
 	}
 	for i := range alter.Dirs {
@@ -122,7 +124,9 @@ type responseError struct {
 // shape is a plan for building a response struct from a request struct. It is computed once for all elements of a list,
 // because a request may have a million elements.
 type shape struct {
-	blank  reflect.Value // blank is the template, with the error set but without the fields copied from the request.
+	// blank is the template for the response struct. It has the error set, but not the fields that are copied from the
+	// request.
+	blank  reflect.Value
 	copied []link
 	lists  []link
 }
@@ -131,11 +135,12 @@ type shape struct {
 // struct.
 type link struct {
 	to, from int
-	shape    *shape // shape describes the list elements if the linked fields are lists.
+	// shape is the plan for building each element, if the response field is a list that mirrors a request list.
+	shape *shape
 }
 
-// shapeOf computes the shape for structs of blank's type and fills in blank as the template. here and below select
-// whether the error is set in this struct, in its nested lists, or both.
+// shapeOf returns the plan for building error response structs of blank's type from request structs, and fills in blank
+// as their template. here and below select whether the error is set in this struct, in its nested lists, or both.
 func (r *responseError) shapeOf(blank reflect.Value, from reflect.Type, here, below bool) *shape {
 	s := &shape{blank: blank}
 	_, top := blank.Addr().Interface().(kmsg.Response)
@@ -153,7 +158,8 @@ func (r *responseError) shapeOf(blank reflect.Value, from reflect.Type, here, be
 		case slices.Contains(nonNullFields, name):
 			field.Set(reflect.MakeSlice(field.Type(), 0, 0))
 		case isList(field.Type()) && (below || name == "Entity"):
-			// A quota entity is identified by a list, which must be copied too.
+			// Mirror the request's list in the response. This includes the list Entity, whose elements identify a
+			// client quota entity.
 			s.lists = append(s.lists, r.listsOf(i, blank.Type().Field(i), from)...)
 		case !top && identityFields[name] != "":
 			if source, ok := sourceOf(field.Type(), from, identityFields[name]); ok {

@@ -28,7 +28,8 @@ func fillDistinct(v reflect.Value, next *int) {
 	case reflect.Struct:
 		v.Addr().Interface().(interface{ Default() }).Default()
 		for i := range v.NumField() {
-			// Skip the fields that Apache Kafka rejects in some versions in which kmsg writes them.
+			// Leave some fields at their defaults. For these, kmsg encodes other values in API versions in which Apache
+			// Kafka rejects them.
 			if !slices.Contains([]string{
 				"Version", "UnknownTags", "ReplicaState", "ReplicaDirectoryID", "HighWatermark", "OfflineLogDirs",
 				"CordonedLogDirs",
@@ -78,7 +79,9 @@ func TestErrorResponsesMatchKafka(t *testing.T) {
 		}
 		if scram, ok := want.(*kmsg.DescribeUserSCRAMCredentialsResponse); ok {
 			for i, user := range req.(*kmsg.DescribeUserSCRAMCredentialsRequest).Users {
-				scram.Results[i].User = user.Name // Kafka omits the user name from these error results.
+				// Add the user names to the expected response, because Kafka omits them from
+				// DescribeUserScramCredentials errors.
+				scram.Results[i].User = user.Name
 			}
 		}
 		got := req.ResponseKind()
@@ -93,7 +96,8 @@ func TestErrorResponsesMatchKafka(t *testing.T) {
 
 func parseGoldenLine(t *testing.T, line string) (h Header, request, response []byte) {
 	t.Helper()
-	fields := strings.Fields(line) // Each hex field starts with "x", so that empty fields are not lost.
+	// In the golden file, the hex-encoded request and response start with "x", so that an empty one is still a field.
+	fields := strings.Fields(line)
 	_, err := fmt.Sscan(line, &h.Key, &h.Version)
 	if err == nil {
 		request, err = hex.DecodeString(fields[2][1:])

@@ -13,7 +13,7 @@ const (
 	// minListLength is the length of a response's longest list at which the response is encoded in pieces. For shorter
 	// lists, the two encoding passes cost more than they save.
 	minListLength = 1000
-	// pieceBytes is the approximate size of a piece.
+	// pieceBytes is the approximate size in bytes of each chunk in which a large response is encoded.
 	pieceBytes = 64 << 10
 )
 
@@ -29,7 +29,7 @@ type Pieces struct {
 	// element that has not been encoded.
 	list, all reflect.Value
 	next      int
-	// step is the number of elements in the next piece.
+	// step is the number of list elements to encode in the next chunk of the response.
 	step int
 	// prefix and suffix are the encoded bytes before the list's length and after its elements.
 	prefix, suffix []byte
@@ -72,8 +72,8 @@ func longestList(resp reflect.Value) (longest reflect.Value) {
 	return longest
 }
 
-// findList sets prefix and suffix. It returns false if the list is in a tagged field, whose size prefix depends on the
-// list.
+// findList stores the encoded bytes before and after the response's longest list in prefix and suffix. It returns false
+// if the list is in a tagged field, whose size prefix depends on the list.
 func (p *Pieces) findList() bool {
 	one, two := p.appendRange(nil, 0, 1), p.appendRange(nil, 0, 2)
 	at := 0

@@ -77,7 +77,7 @@ func TestEveryRequestOfEveryVersionDecodes(t *testing.T) {
 	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test"))
 	eachRequest(func(req kmsg.Request, want Header) {
 		if want.Key == controlledShutdownKey && want.Version == 0 {
-			return // Package kmsg does not encode the body of this request.
+			return // Skip ControlledShutdown version 0, whose body kmsg does not encode.
 		}
 		for range 4 {
 			fill(reflect.ValueOf(req).Elem(), r, 3)

@@ -8,11 +8,11 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 type kind uint8
 
 const (
-	fixed1 kind = iota // bool, int8
+	fixed1 kind = iota // fixed1 is a one-byte field, such as a bool or an int8.
 	fixed2
 	fixed4
 	fixed8
-	fixed16 // uuid
+	fixed16 // fixed16 is a 16-byte field, such as a UUID.
 	text
 	nullableText
 	blob

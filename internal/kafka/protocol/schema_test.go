@@ -137,7 +137,8 @@ func (g *schemaWriter) field(stmts []ast.Stmt, first, last, tag int) {
 	fmt.Fprint(g.out, "},\n")
 }
 
-// structureOf returns the statements after s := v if the block decodes a struct, and nil otherwise.
+// structureOf returns the statements that decode the fields of a nested struct, which follow "s := v" in kmsg's
+// generated decoders. It returns nil if the block does not decode a struct.
 func structureOf(stmts []ast.Stmt) []ast.Stmt {
 	for i, stmt := range stmts {
 		if source(stmt) == "s := v" {
@@ -172,7 +173,8 @@ func (g *schemaWriter) kind(stmts []ast.Stmt) (kind string, nullableSince int, e
 	for _, stmt := range stmts {
 		if cond, ok := stmt.(*ast.IfStmt); ok {
 			if n, _ := fmt.Sscanf(source(cond.Cond), "version < %d", &nullableSince); n == 1 {
-				return "nullableText", nullableSince, nil // This string became nullable in a later version.
+				// A version check in the decoder indicates a string field that is nullable only from that version on.
+				return "nullableText", nullableSince, nil
 			}
 		}
 	}
@@ -223,13 +225,14 @@ func (g *schemaWriter) tagged(stmts []ast.Stmt) {
 	for _, stmt := range loop.Body.List[0].(*ast.SwitchStmt).Body.List {
 		clause := stmt.(*ast.CaseClause)
 		if clause.List == nil {
-			continue // The default clause handles unknown tags.
+			continue // Skip the default clause of the decoder's switch, which handles unknown tags.
 		}
 		tag, err := strconv.Atoi(source(clause.List[0]))
 		if err != nil {
 			g.t.Fatal(err)
 		}
-		body := clause.Body[1:] // Skip the statement b := kbin.Reader{...}.
+		// Skip the first statement of the case, which only creates the kbin.Reader for the tagged field.
+		body := clause.Body[1:]
 		g.field(body[:len(body)-1], 0, forever, tag)
 	}
 	fmt.Fprint(g.out, "}},\n")

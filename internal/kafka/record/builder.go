@@ -93,7 +93,8 @@ func (b *Builder) Append(timestampMs int64, key, value []byte, headers ...Header
 // because compaction creates them. A nil key or value is encoded as null.
 func (b *Builder) AppendAt(offset kafka.Offset, timestampMs int64, key, value []byte, headers ...Header) {
 	delta := offset - b.opts.BaseOffset
-	// The condition is tested outside Assert, because Assert's arguments are allocated on every call.
+	// Call invariant.Assert only if the offset is invalid, because passing its arguments would allocate for every
+	// record.
 	if offset < b.nextOffset || delta > math.MaxInt32 {
 		invariant.Assert(false, "record at offset %d in a batch at %d whose next offset is %d",
 			offset, b.opts.BaseOffset, b.nextOffset)

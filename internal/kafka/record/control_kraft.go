@@ -160,7 +160,8 @@ func (m *Voters) Value() []byte {
 		}
 		dst = kbin.AppendInt16(dst, v.MinKRaftVersion)
 		dst = kbin.AppendInt16(dst, v.MaxKRaftVersion)
-		dst = append(dst, 0, 0) // Neither the feature range nor the voter has tagged fields.
+		// Write two empty sets of tagged fields, one for the kraft.version range and one for the voter.
+		dst = append(dst, 0, 0)
 	}
 	return append(dst, 0)
 }

@@ -48,7 +48,9 @@ func (f *frame) scan(payload []byte, at int) (reason string) {
 	case f.headers == 0 && f.headersAt == f.end:
 		return ""
 	case f.headers < 0 || int(f.headers) > (f.end-f.headersAt)/2:
-		return reasonHeaders // Each header takes at least two bytes, so the header count cannot be correct.
+		// The header count is negative or too large for the remaining bytes, since each header takes at least two
+		// bytes.
+		return reasonHeaders
 	}
 	at = f.headersAt
 	for range f.headers {

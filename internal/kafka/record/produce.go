@@ -27,7 +27,8 @@ func ReadProduce(records []byte, version int16) (Batch, error) {
 	p, err := Peek(records)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF) || (err == nil && p.Size > len(records)):
-		// Return INVALID_RECORD, because the client would retry the same batch after CORRUPT_MESSAGE.
+		// Reject a truncated batch with INVALID_RECORD. CORRUPT_MESSAGE is retriable, so the client would resend the
+		// same batch.
 		return nil, kafka.Errorf(kerr.InvalidRecord, "The record batch is cut off after %d bytes", len(records))
 	case err != nil:
 		return nil, kafka.Errorf(kerr.CorruptMessage, "%v", err)

@@ -173,7 +173,8 @@ func (v *Validation) checkIntegrity(b Batch) error {
 		return v.reject(kerr.UnsupportedCompressionType, "Unknown compression type id %d", b.Codec())
 	}
 	if v.Origin == Client {
-		return nil // For clients, checkHeader checks the header and returns Kafka's error messages.
+		// Skip Batch.Check for a client's batch. checkHeader validates its header instead, with Kafka's error messages.
+		return nil
 	}
 	if err := b.Check(); err != nil {
 		return v.reject(kerr.CorruptMessage, "%v", err)
@@ -248,7 +249,8 @@ func (v *Validation) accept(c *validationPass) (ValidationResult, error) {
 	}
 	target := v.TargetCodec
 	source := c.batch.Codec()
-	// An uncompressed control batch is never compressed.
+	// Keep the batch's codec if compression.type is "producer". An uncompressed control batch always stays
+	// uncompressed.
 	if target == ProducerCodec || (source == compress.None && c.batch.IsControl()) {
 		target = source
 	}
