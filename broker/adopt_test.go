@@ -48,9 +48,9 @@ func adopt(t *testing.T, fs vfs.FS) error {
 	return a.Apply()
 }
 
-// An adoption that is interrupted by an I/O error or a power failure leaves either no metadata log, so that it can be
-// repeated, or a metadata log with all topics.
-func TestInterruptedAdoptionCanBeRepeated(t *testing.T) {
+// Adoption rebuilds a lost metadata log from the partition directories. If an I/O error or a power failure interrupts
+// it, the result is either no metadata log, so that it can be repeated, or a metadata log with all topics.
+func TestInterruptedMetadataRebuildCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	base, h := filesWithoutMetadataLog(t)
 	step := testtier.Pick(4, 1)
@@ -81,7 +81,7 @@ func TestInterruptedAdoptionCanBeRepeated(t *testing.T) {
 
 // An earlier version of Moldau created a new cluster after the loss of the metadata log, and renamed all partition
 // directories to -stray.
-func TestStrayDirectoriesAreAdopted(t *testing.T) {
+func TestMetadataRebuildRecoversStrayPartitionDirectories(t *testing.T) {
 	t.Parallel()
 	fs, h := filesWithoutMetadataLog(t)
 	for _, dir := range []string{"/a/", "/b/"} {
@@ -103,9 +103,9 @@ func TestStrayDirectoriesAreAdopted(t *testing.T) {
 	checkRecovery(t, faultfs.New(fs), h)
 }
 
-// Running clients know the old leader epochs and producer IDs, including those that appear in no record. After an
-// adoption, both must be higher than before.
-func TestAdoptionRaisesLeaderEpochsAndProducerIDs(t *testing.T) {
+// After a lost metadata log has been rebuilt from the partition directories, leader epochs and producer IDs must be
+// higher than before. Running clients know the old values, including those that appear in no record.
+func TestMetadataRebuildRaisesLeaderEpochsAndProducerIDs(t *testing.T) {
 	t.Parallel()
 	fs := memfs.New()
 	n := prepareNodeOn(t, fs)
@@ -134,7 +134,7 @@ func TestAdoptionRaisesLeaderEpochsAndProducerIDs(t *testing.T) {
 }
 
 // A node refuses to create a new cluster beside existing data, and does not change any file.
-func TestRejectedStartChangesNoFiles(t *testing.T) {
+func TestStartWithoutMetadataLogFailsAndChangesNoFiles(t *testing.T) {
 	t.Parallel()
 	base, _ := filesWithoutMetadataLog(t)
 	for name, prepare := range map[string]func(fs vfs.FS) error{
@@ -202,8 +202,9 @@ func TestSystemDirectoriesInLogDirAreIgnored(t *testing.T) {
 	}
 }
 
-// FindAdoption reports missing partitions, conflicting directories and re-created topics.
-func TestAdoptionReportsGapsAndConflicts(t *testing.T) {
+// FindAdoption, which looks for topics to recover after the loss of the metadata log, reports missing partitions,
+// conflicting directories and re-created topics.
+func TestMetadataRebuildReportsMissingAndConflictingPartitions(t *testing.T) {
 	t.Parallel()
 	id, other := kafka.NewUUID(), kafka.NewUUID()
 	for name, c := range map[string]struct {
@@ -250,9 +251,9 @@ func TestAdoptionReportsGapsAndConflicts(t *testing.T) {
 	}
 }
 
-// A lost disk held the metadata log and some partitions of __consumer_offsets. The adoption must find the original
-// partition count, because the count determines which partition holds a group's offsets.
-func TestAdoptionInfersOffsetsTopicPartitionCount(t *testing.T) {
+// A lost disk held the metadata log and some partitions of __consumer_offsets. The rebuilt metadata must have the
+// topic's original partition count, because the count determines which partition holds a group's offsets.
+func TestMetadataRebuildInfersOffsetsTopicPartitionCount(t *testing.T) {
 	t.Parallel()
 	for _, configured := range []string{"7", "50"} {
 		fs := memfs.New()
@@ -285,7 +286,8 @@ func TestAdoptionInfersOffsetsTopicPartitionCount(t *testing.T) {
 	}
 }
 
-// findAdoption looks for adoptable topics in the log directories of the node that cfg configures.
+// findAdoption searches the log directories of the node that cfg configures for topics that can be recovered after the
+// loss of the metadata log.
 func findAdoption(t *testing.T, cfg Config) (*offline.Adoption, error) {
 	sources := config.Sources{Overrides: cfg.Overrides}
 	return offline.FindAdoption(t.Context(), cfg.Internal.(nodehooks.Hooks).FS, sources, cfg.Logger)

@@ -112,7 +112,7 @@ func TestBrokerOnlyNodeEnforcesACLs(t *testing.T) {
 	if err := reader.PollFetches(t.Context()).Err(); err != nil {
 		t.Fatal(err)
 	}
-	n.grant(acl.Deny) // The ACL changes while the partition is idle in alice's fetch session.
+	n.grant(acl.Deny) // Deny alice's access while her fetch session is open and the partition has no new records.
 	n.produce("t", 1, 1, loginAs("root"))
 	got := reader.PollFetches(t.Context())
 	if got.NumRecords() > 0 || !errors.Is(got.Err(), kerr.TopicAuthorizationFailed) {
@@ -177,7 +177,7 @@ func TestFetchSessionIsPrivateToItsPrincipal(t *testing.T) {
 	}
 }
 
-// Without a majority a controller cannot know whether the cluster has ACLs.
+// Without a quorum majority, a controller cannot load the ACLs from the metadata log, so it serves only super users.
 func TestControllerServesOnlySuperUsersBeforeACLsLoad(t *testing.T) {
 	t.Parallel()
 	for settings, hint := range map[string]string{

@@ -129,7 +129,8 @@ func wantState(want string, nodes ...*virtualNode) {
 	}
 }
 
-// createMarkerTopic creates a topic by which the original cluster is recognized.
+// createMarkerTopic creates a topic named "marker", so that a test can later distinguish this cluster from a newly
+// bootstrapped one.
 func (v *virtualNode) createMarkerTopic() {
 	v.t.Helper()
 	v.createTopic("marker", 1)
@@ -237,9 +238,9 @@ func TestControllerRejoinsWithItsPartitionsAfterLosingTheMetadataLog(t *testing.
 	})
 }
 
-// The new node advertises the host of its bootstrap server, as nodes behind one load balancer do. No controller
-// contacts the new node, because it has never been a voter.
-func TestNewControllerJoinsBootstrapServerOnItsAdvertisedHost(t *testing.T) {
+// A new controller must join the existing cluster even if it advertises the same host as its bootstrap server, as nodes
+// behind one load balancer do. No controller contacts the new node, because it has never been a voter.
+func TestNewControllerJoinsDespiteAdvertisingSameHostAsBootstrapServer(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := newVirtualNodes(t, 2, map[string]string{bootstrapKey: "node1:9093"})
 		startNodes(nodes[0])
@@ -279,8 +280,9 @@ func TestOnlyControllerWithEmptyDiskRefusesToStartWhileBrokersRun(t *testing.T) 
 	}
 }
 
-// Node 1 cannot detect the other nodes while they are down, so it bootstraps a second cluster.
-func TestSecondClusterStopsWhenOriginalQuorumReturns(t *testing.T) {
+// Node 1 restarts with an empty disk while the other nodes are down, so it bootstraps a second cluster. It must stop
+// once a majority of the original controllers is back.
+func TestAccidentallyBootstrappedClusterStopsWhenOriginalQuorumReturns(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := grownCluster(t, 4, 3)
 		first, broker := nodes[0], nodes[3]
@@ -288,8 +290,8 @@ func TestSecondClusterStopsWhenOriginalQuorumReturns(t *testing.T) {
 		first.replaceDisk()
 		startNodes(first)
 
-		// The second cluster keeps running, because a voter without a majority and a broker may be left over from an
-		// abandoned cluster.
+		// Node 1, which has bootstrapped a second cluster, keeps running when only one original voter and a broker
+		// return. Without a majority, they could be left over from an abandoned cluster.
 		startNodes(nodes[1], broker)
 		wantState("serving", first)
 		wantState("starting", nodes[1], broker)
@@ -309,7 +311,7 @@ func TestSecondClusterStopsWhenOriginalQuorumReturns(t *testing.T) {
 	})
 }
 
-func TestSecondClusterOfTwoNodesStops(t *testing.T) {
+func TestAccidentallyBootstrappedTwoNodeClusterStops(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := grownCluster(t, 5, 5)
 		stopAll(nodes...)

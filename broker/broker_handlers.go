@@ -73,7 +73,8 @@ func (b *brokerServer) recordHandlers() *records.Handlers {
 	}
 }
 
-// groupHandlers returns the handlers of the group requests. They use leaders to query the partitions of other brokers.
+// groupHandlers returns the handlers of the group requests. They use the client in the parameter leaders to query
+// partitions that other brokers lead.
 func (b *brokerServer) groupHandlers(leaders *peer.Client) *groups.Handlers {
 	return &groups.Handlers{
 		Groups:       b.groups,

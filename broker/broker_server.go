@@ -72,7 +72,9 @@ func startBrokerServer(ctx context.Context, s *sharedServer, m *metadataLayer) (
 	)
 	return b, s.runSteps(ctx, []startupStep{
 		{"waiting for the active controller to register this broker", b.register},
-		{recovering, m.loadACLs}, // A combined node has all committed metadata only after its registration.
+		// Load the ACLs after the broker's registration, because only then does a node with both roles have all
+		// committed metadata.
+		{recovering, m.loadACLs},
 		{recovering, b.openLogs},
 		{recovering, b.startReplicas},
 		{loading, b.startCoordinators},
@@ -270,7 +272,7 @@ func (b *brokerServer) startGroupCoordinator() {
 	})
 	s.tasks.Go("group coordinator", b.groups.Run)
 
-	// The lag metrics need the end offsets of partitions that other brokers lead.
+	// Create a client for the consumer lag metrics, which need the end offsets of partitions that other brokers lead.
 	peers := b.brokerPeers()
 	peers.ClientID = fmt.Sprint("lag-client-", s.nodeID())
 	lagClient := peer.New(peers)
@@ -360,16 +362,16 @@ func (b *brokerServer) openAuditTopic(context.Context) error {
 	return nil
 }
 
-// startAuditTopic starts writing the audit trail to its topic. It runs after enableControlledShutdown, so that the
-// shutdown flushes the audit trail before the broker releases its partitions. The last broker of a cluster could not
-// write the trail afterwards.
+// startAuditTopic starts writing the audit trail to its topic. It must run after enableControlledShutdown. Shutdown
+// reverses the startup order, so the audit trail is then flushed while this broker still leads its partitions, which
+// matters for the last running broker of a cluster.
 func (b *brokerServer) startAuditTopic(context.Context) error {
 	s := b.shared
 	if s.static.Broker.AuditTopic == "" {
 		return nil
 	}
 	s.tasks.OnStop("audit topic", func(ctx context.Context) error {
-		// The stop function of openAuditTopic tries again and logs a failure.
+		// Ignore the error, because a later shutdown step flushes the audit trail again and logs a failure.
 		_ = s.audit.Topic.Flush(ctx, b.auditTopic)
 		return nil
 	})
@@ -381,7 +383,7 @@ func (b *brokerServer) startAuditTopic(context.Context) error {
 func (b *brokerServer) checkAdvertisedListeners(context.Context) error {
 	s := b.shared
 	if s.cfg.Listen != nil {
-		return nil // A custom listener need not be reachable over TCP.
+		return nil // Skip the reachability check, because a listener from Config.Listen might not use TCP.
 	}
 	check := listeners.AdvertisedCheck{
 		Listeners: s.listeners,

@@ -137,7 +137,7 @@ func (c *testCluster) start(nodes ...int) {
 func (n *testNode) stopAbruptly() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = n.Shutdown(ctx) // The error only lists the shutdown steps that were skipped.
+	_ = n.Shutdown(ctx) // Ignore the error, which only lists the shutdown steps that were skipped.
 }
 
 // awaitActiveController waits until a node is the active controller, and returns its index.
@@ -172,9 +172,10 @@ func (c *testCluster) createTopic(client *kgo.Client, topic string, partitions i
 	eventually(c.t, "the topic is created", func() bool {
 		_, err := kadm.NewClient(client).CreateTopic(c.t.Context(), partitions, 3, configs, topic)
 		if errors.Is(err, kerr.InvalidReplicationFactor) {
-			return false // A broker is still fenced.
+			return false // Retry, because fewer than three brokers are unfenced so far.
 		}
-		// The request is sent again after an election, and may then find its own topic.
+		// Accept TOPIC_ALREADY_EXISTS, because the client may resend a successful CreateTopics request after a
+		// controller election.
 		if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 			c.t.Fatal(err)
 		}

@@ -47,7 +47,7 @@ func startControllerServer(ctx context.Context, s *sharedServer) (*controllerSer
 	s.tasks.Go("quorum", c.quorum.Run)
 	s.tasks.Go("majority monitor", c.member.WatchMajority)
 	s.tasks.Go("second cluster check", c.member.WatchForOtherQuorum)
-	c.serve(m) // The controllers must reach each other before they can elect a leader.
+	c.serve(m) // Serve the controller listeners now, because the controllers must reach each other to elect a leader.
 	s.tasks.Go("voter maintenance", c.member.MaintainVoter)
 	s.tasks.OnStop("quorum leadership", func(ctx context.Context) error {
 		c.quorum.Shutdown(ctx)

@@ -57,7 +57,7 @@ func (c *crasher) hook(op faultfs.Op) {
 	acknowledged := c.history.snapshot()
 	options := memfs.CrashOptions{Seed: c.rng.Uint64()}
 	switch c.rng.IntN(4) {
-	case 0: // Only synced data survives.
+	case 0: // Simulate a crash in which all unsynced data is lost.
 	case 1:
 		options.KeepPercent = 100
 	default:
@@ -163,7 +163,8 @@ func checkCrash(t *testing.T, c crash, depth int) {
 		if len(c.history.acked)+len(c.history.committed)+len(c.history.topics) > 0 {
 			t.Fatal("the topic is lost")
 		}
-		n.createTopic(crashTopic, crashPartitions, nil) // The crash occurred before the topic was created.
+		// Create the test topic, because the crash occurred before its creation was acknowledged.
+		n.createTopic(crashTopic, crashPartitions, nil)
 	}
 	c.history.check(t, n)
 	value := fmt.Sprintf("after-%d", sequence.Add(1))

@@ -99,7 +99,8 @@ func intactDisks(t *testing.T) map[string]*memfs.FS {
 	if _, err := n.admin().DeleteRecords(t.Context(), offsets); err != nil {
 		t.Fatal(err)
 	}
-	produce(damagedRecords-1, damagedRecords) // The sync of this record also writes the leader epoch checkpoint.
+	// Produce one more record, because syncing it also writes the leader epoch checkpoint to disk.
+	produce(damagedRecords-1, damagedRecords)
 	eventually(t, "the recovery points and epochs are on disk", func() bool {
 		points, err := checkpoint.ReadOffsets(mem, "/a/"+checkpoint.RecoveryPointFile)
 		epochs, epochsErr := vfs.ReadFile(mem, "/a/events-0/leader-epoch-checkpoint")
@@ -151,7 +152,9 @@ func storedRecords(files map[string]string) map[string]string {
 func TestDamagedFilesCauseNoSilentDataLoss(t *testing.T) {
 	t.Parallel()
 	starts := 0
-	every := testtier.Pick(9, 1) // The step is coprime to len(damages), so that every kind of damage occurs.
+	// The quick test tier runs every ninth case. Nine is coprime to len(damages), so every kind of file damage is
+	// tested.
+	every := testtier.Pick(9, 1)
 	disks := intactDisks(t)
 	for _, how := range slices.Sorted(maps.Keys(disks)) {
 		fs := disks[how]
@@ -282,7 +285,7 @@ func checkPartition(t *testing.T, n *testNode, partition int32) {
 				t.Errorf("%v: no record at offset %d, and no error", tp, next)
 				return
 			}
-			err = record.Batch(b).Check() // Consumers verify the checksum, too.
+			err = record.Batch(b).Check() // Verify the batch checksum, as a consumer would.
 		}
 		if err == nil && record.Batch(b).BaseOffset() != next {
 			t.Errorf("%v: offset %d where %d should be", tp, record.Batch(b).BaseOffset(), next)

@@ -36,7 +36,9 @@ func TestAnyDiskErrorLosesNoAcknowledgedWrite(t *testing.T) {
 			faulty.SetHook(func(op faultfs.Op) {
 				if seen.Add(1) == int64(n) {
 					failed = op
-					time.AfterFunc(300*time.Millisecond, cancel) // The client may never succeed after the fault.
+					// Cancel the workload soon after the injected disk error, because the client might otherwise retry
+					// forever.
+					time.AfterFunc(300*time.Millisecond, cancel)
 				}
 			})
 			fault := faulty.FailNth(n, syscall.EIO)

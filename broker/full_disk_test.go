@@ -83,14 +83,16 @@ func TestFullDiskRejectsWritesUntilSpaceIsFreed(t *testing.T) {
 			t.Errorf("produce to partition %d with space again: %v", p, err)
 		}
 	}
-	for i := range late { // The node now creates the logs that it could not create on the full disk.
+	for i := range late {
+		// With free space, the node creates the partition logs that it could not create while the disk was full.
 		eventually(t, "the partition is online", func() bool { return c.produce(fmt.Sprintf("late-%d", i), 0) == nil })
 	}
 	n.createTopic("new", 3, nil)
 	n.restart()
 	for value := range c.history.acked {
 		if len(value) < 1000 {
-			delete(c.history.acked, value) // Short values belong to the other topics.
+			// Check only the large records of topic t. The short records were produced to other topics.
+			delete(c.history.acked, value)
 		}
 	}
 	c.history.checkTail(t, readAll(t, n, "t"), 2)
@@ -157,7 +159,8 @@ func (c *rawClient) createUntilRejected() int {
 		topic.Topic = fmt.Sprintf("late-%d", i)
 		topic.NumPartitions = 1
 		topic.ReplicationFactor = 1
-		value := strings.Repeat("1:1,", 4000) + "1:1" // A long value fills the metadata log sooner.
+		// Use a long config value, so that the metadata log runs out of disk space sooner.
+		value := strings.Repeat("1:1,", 4000) + "1:1"
 		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{
 			Name:  "leader.replication.throttled.replicas",
 			Value: &value,

@@ -82,7 +82,7 @@ func TestReadinessReportsRecoveryProgress(t *testing.T) {
 	}()
 	url := "http://" + <-address
 	<-held
-	// The other two logs may still be opening.
+	// The test blocks the opening of one log. Wait until /readyz reports that the other two are open.
 	eventually(t, "two of three logs are open", func() bool {
 		status, body, _ := get(t, url+"/readyz", "")
 		return status == http.StatusServiceUnavailable && body == "not ok\nstart: recovering logs: 2 of 3\n"
@@ -117,7 +117,8 @@ func TestReadinessNamesAnOfflineLogDirectory(t *testing.T) {
 	})
 	c := n.raw()
 	for p := range int32(4) {
-		_ = c.produce("events", p) // The appends to the two partitions in /b fail.
+		// Ignore errors, because appends to the two partitions in the faulty log directory /b are meant to fail.
+		_ = c.produce("events", p)
 	}
 	url := "http://" + n.HTTPAddr().String()
 	status, body, header := get(t, url+"/readyz", "application/json")
@@ -207,10 +208,11 @@ func TestRepeatedLogLinesAreRateLimited(t *testing.T) {
 		sendRequest[*kmsg.MetadataResponse](c, req)
 	}
 	eventually(t, "both problems are logged", func() bool { return garbage.Load() >= 1 && topics.Load() >= 20 })
-	// The rate limit allows one more line per elapsed second.
+	// The log rate limit allows one more line per elapsed second.
 	most := int64(20 + time.Since(begun)/time.Second + 30)
 	if garbage.Load() > 4 || topics.Load() > most {
-		// The limit for malformed traffic is lower, because all of it comes from one address.
+		// Fewer log lines are allowed for malformed requests than for failed topic creations, because all malformed
+		// requests come from one address.
 		t.Errorf("%d and %d lines of 200 each, want 4 and %d at most", garbage.Load(), topics.Load(), most)
 	}
 }

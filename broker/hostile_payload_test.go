@@ -92,13 +92,14 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 
 	commit := kmsg.NewPtrOffsetCommitRequest()
 	commit.Group, commit.Generation = "offsets", -1
-	metadata := strings.Repeat("m", 4097) // offset.metadata.max.bytes is 4096.
+	metadata := strings.Repeat("m", 4097) // Exceed offset.metadata.max.bytes, which is 4096, by one byte.
 	commit.Topics = []kmsg.OffsetCommitRequestTopic{{
 		Topic:      "t",
 		TopicID:    c.topicID("t"),
 		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1, Metadata: &metadata}},
 	}}
-	eventually(t, "the commit is rejected", func() bool { // The first attempts fail while the coordinator is loading.
+	// Retry, because offset commits fail with another error while the group coordinator is loading.
+	eventually(t, "the commit is rejected", func() bool {
 		committed := sendRequest[*kmsg.OffsetCommitResponse](c, commit)
 		err := kerr.ErrorForCode(committed.Topics[0].Partitions[0].ErrorCode)
 		if err == nil {
@@ -189,7 +190,7 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 			partition.Partition, partition.PartitionMaxBytes = p, 1
 			topic.Partitions = append(topic.Partitions, partition)
 		}
-		fetch.SessionEpoch = 0 // Epoch 0 creates a new session.
+		fetch.SessionEpoch = 0 // A fetch with session epoch 0 creates a new fetch session.
 		fetch.MaxBytes, fetch.Topics = 1, append(fetch.Topics, topic)
 		if resp := sendRequest[*kmsg.FetchResponse](c, fetch); resp.SessionID != 0 {
 			cached[resp.SessionID] = true

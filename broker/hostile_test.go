@@ -188,7 +188,8 @@ func TestAnnouncedFrameSizeAllocatesNoMemory(t *testing.T) {
 		_, _ = conns[i].Write(append(binary.BigEndian.AppendUint32(nil, 100*mib),
 			frameOf(kmsg.NewPtrMetadataRequest(), 1)[4:]...))
 	}
-	n.createTopic("good", 1, nil) // The node reads the size prefixes during this round trip.
+	// Creating a topic gives the node time to read the frame size prefixes that were just sent.
+	n.createTopic("good", 1, nil)
 	n.produce("good", 0, 100)
 	if top := peak(); top > before+50*mib {
 		t.Errorf("50 announcements of 100 MiB: the heap grew from %d to %d MiB", before/mib, top/mib)
@@ -233,7 +234,7 @@ func TestClientsThatNeverReadGetBackpressure(t *testing.T) {
 		_ = conn.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
 		for range 20_000 {
 			if _, err := conn.Write(frame); err != nil {
-				break // The node has stopped reading.
+				break // The write timed out, because the node has stopped reading from this connection.
 			}
 		}
 	}

@@ -63,7 +63,7 @@ func loginAtControllers(user, password string) string {
 		`required username="` + user + `" password="` + password + `";`
 }
 
-// The ACLs that the broker's hint names must be sufficient for the broker to join.
+// A broker that may not join the cluster reports which ACLs it needs. Granting those ACLs must let it join.
 func TestJoiningBrokerNamesMissingACLs(t *testing.T) {
 	t.Parallel()
 	first := startNode(t, securedSettings()...)

@@ -120,7 +120,7 @@ func TestFetchWaitsAlthoughATopicIsUnknown(t *testing.T) {
 	}
 }
 
-func TestIsolationLevelsAreChecked(t *testing.T) {
+func TestUnknownIsolationLevelIsRejected(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.createTopic("t", 1, nil)

@@ -36,7 +36,7 @@ func TestLargeResponsesUseBoundedMemory(t *testing.T) {
 	for _, key := range n.advertisedAPIs() {
 		switch kmsg.Key(key.ApiKey) {
 		case kmsg.UnregisterBroker, kmsg.JoinGroup, kmsg.Produce, kmsg.Fetch:
-			// These APIs name only one item or have their own tests.
+			// Skip the APIs whose requests cannot list many items, and those that have their own memory tests.
 			continue
 		}
 		if !testtier.IsFull() && kmsg.Key(key.ApiKey) != kmsg.Metadata {

@@ -89,7 +89,7 @@ func (n *testNode) throttleMoves(rate int64) {
 	})
 }
 
-func TestThrottledMoveCanBeCanceledAndResumesAfterRestart(t *testing.T) {
+func TestThrottledLogDirMoveCanBeCanceledAndResumesAfterRestart(t *testing.T) {
 	t.Parallel()
 	n, _ := startNodeWithThreeDisks(t)
 	n.throttleMoves(0)
@@ -107,8 +107,8 @@ func TestThrottledMoveCanBeCanceledAndResumesAfterRestart(t *testing.T) {
 	checkContiguous(t, moved.Topic, n.consume(moved.Topic, 500), 500)
 }
 
-// During a move, the checkpoints of the destination name a partition that has only a future directory there. The
-// shutdown must still count as clean.
+// A shutdown while a replica moves between log directories must count as clean, although the checkpoint files of the
+// destination list a partition that exists there only as a future replica.
 func TestShutdownDuringLogDirMoveIsClean(t *testing.T) {
 	t.Parallel()
 	n, _ := startNodeWithThreeDisks(t)
@@ -122,7 +122,8 @@ func TestShutdownDuringLogDirMoveIsClean(t *testing.T) {
 	}
 }
 
-// A disk fails at the end of a move, after the controller has been informed of the new directory.
+// A disk fails at the end of a replica's move between log directories, after the controller has been informed of the
+// new directory.
 func TestLogDirMoveSurvivesDiskFaults(t *testing.T) {
 	t.Parallel()
 	writes := []faultfs.Kind{faultfs.Write, faultfs.Create}
@@ -181,7 +182,7 @@ func TestReplicasMoveBetweenLogDirsUnderLoad(t *testing.T) {
 	client := c.client(kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
 	admin := kadm.NewClient(client)
 	eventually(t, "every node has a replica", func() bool {
-		// The creation is retried until it succeeds.
+		// Ignore errors, because the topic creation is retried until every node has a replica.
 		_, _ = admin.CreateTopic(t.Context(), 1, 3,
 			map[string]*string{"internal.segment.bytes": new("20000"), "flush.messages": new("3")}, moved.Topic)
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return len(n.broker.replicas.Replicas()) == 0 })

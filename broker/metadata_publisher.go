@@ -62,7 +62,8 @@ func (f *metadataPublisher) applyLocked(
 ) {
 	b := f.broker
 	current := f.shared.settings
-	// Set the replication quotas before Apply starts the replicas that they throttle.
+	// Set the replication quotas before applying the metadata change, so that new replicas are throttled from the
+	// start.
 	b.replicas.SetQuotas(current.Broker().QuotaSettings)
 	if brokerChanged || len(changedTopics) > 0 {
 		b.replicas.RaiseMinISR(current.Topic)

@@ -190,7 +190,7 @@ func TestGroupLagMetricsMatchCommits(t *testing.T) {
 	const records = 50
 	old := time.Now().Add(-time.Hour)
 	cl := n.client(kgo.DefaultProduceTopic("events"))
-	for i := range records { // Each record gets its own batch.
+	for i := range records { // Produce the records one at a time, so that each gets its own batch.
 		r := &kgo.Record{Timestamp: old.Add(time.Duration(i) * time.Minute), Value: fmt.Append(nil, i)}
 		if err := cl.ProduceSync(t.Context(), r).FirstErr(); err != nil {
 			t.Fatal(err)
@@ -204,7 +204,7 @@ func TestGroupLagMetricsMatchCommits(t *testing.T) {
 		after := time.Now()
 		s.want(float64(lag), "moldau_group_lag", labels...)
 		s.want(float64(records-lag), "moldau_group_offset", labels...)
-		// Timestamps are in whole milliseconds.
+		// Allow a tolerance of 2 ms, because record timestamps are in whole milliseconds.
 		low := before.Sub(oldest).Seconds() - 0.002
 		high := after.Sub(oldest).Seconds() + 0.002
 		if age := s.value("moldau_group_lag_seconds", labels...); age < low || age > high {
@@ -222,7 +222,8 @@ func TestGroupLagMetricsMatchCommits(t *testing.T) {
 	for _, at := range []int{0, 20, 49} {
 		commit(int64(at))
 		check(records-at, old.Add(time.Duration(at)*time.Minute))
-		check(records-at, old.Add(time.Duration(at)*time.Minute)) // The second scrape uses the cached timestamp.
+		// Scrape again to check the lag age that is computed from the cached record timestamp.
+		check(records-at, old.Add(time.Duration(at)*time.Minute))
 	}
 	commit(10)
 	if _, err := n.admin().DeleteRecords(t.Context(), offsetsOf("events", 30)); err != nil {
@@ -265,7 +266,7 @@ func TestRequestsAreCountedByAPIVersionAndError(t *testing.T) {
 	waiting.MaxWaitMillis, waiting.MinBytes = 200, 1
 	sendRequest[*kmsg.FetchResponse](c, waiting)
 
-	// A client may have its response before the broker has counted it.
+	// Poll the metrics, because the broker may count a request after the client has received the response.
 	eventually(t, "all requests are counted", func() bool {
 		s := n.scrape()
 		lists := s.find("kafka_network_requestmetrics_requests_total", "request", "ListGroups", "version", "4")
@@ -298,7 +299,8 @@ func TestRequestsAreCountedByAPIVersionAndError(t *testing.T) {
 		GetSampleSum()
 	local := s.find("kafka_network_requestmetrics_localtimems", "request", "FetchConsumer").GetHistogram().
 		GetSampleSum()
-	// The fetch waited on the goroutine that handles requests. That wait must count as remote time, not as local time.
+	// The time that a long-poll fetch waits for records must count as remote time, not as local time, even if it waits
+	// on the goroutine that handles requests.
 	if total < 199 || remote <= 0 || local > total-remote+1e-6 {
 		t.Errorf("a fetch that waited 200 ms took %v ms: %v local, %v remote", total, local, remote)
 	}

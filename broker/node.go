@@ -49,7 +49,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	defer cancel()
 	if err := n.start(starting); err != nil {
 		if n.Err() != nil {
-			err = nil // The failure has canceled the start. Shutdown returns the actual cause.
+			// A component has failed and canceled the startup. Drop the cancellation error, because Shutdown returns
+			// the actual cause.
+			err = nil
 		}
 		return nil, errors.Join(err, n.Shutdown(context.WithoutCancel(ctx)))
 	}

@@ -341,7 +341,7 @@ func TestAdminCreatesAltersAndDeletesTopics(t *testing.T) {
 	if _, err := admin.DeleteTopics(ctx, "a"); err != nil {
 		t.Fatal(err)
 	}
-	// Use a new client, because the first one caches the metadata.
+	// List the topics with a new client, because the existing client has cached metadata from before the deletion.
 	if topics, err = n.admin().ListTopics(ctx); err != nil || topics.Has("a") {
 		t.Fatalf("after the deletion: %v, %v", topics, err)
 	}
@@ -519,7 +519,8 @@ func TestRecreatedTopicDoesNotReuseOldLog(t *testing.T) {
 	checkContiguous(t, "t", n.consume("t", 3), 3)
 	strays, err := filepath.Glob(n.dir + "/t-0.*-stray")
 	if err != nil || len(strays) != 0 {
-		// The old directory is deleted rather than renamed to -stray, because the metadata records the deletion.
+		// The directory of the deleted topic must be removed rather than renamed to -stray, because the metadata
+		// records the deletion.
 		t.Fatalf("stray directories: %v, %v", strays, err)
 	}
 }

@@ -124,6 +124,7 @@ func TestNodeWithoutMajorityReportsUnavailableVoters(t *testing.T) {
 	var starting sync.WaitGroup
 	defer starting.Wait()
 	defer cancel()
-	starting.Go(func() { _, _ = Start(ctx, foreign) }) // This start blocks, because the node never finds a majority.
+	// Start the node with the wrong cluster ID in the background, because Start blocks without a quorum majority.
+	starting.Go(func() { _, _ = Start(ctx, foreign) })
 	eventually(t, "the readiness report names the cluster ID mismatch", reports("it belongs to another cluster"))
 }

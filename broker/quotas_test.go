@@ -115,7 +115,8 @@ func TestThrottledConnectionIsMuted(t *testing.T) {
 		if _, err := readFrame(conn); err != nil {
 			t.Fatal(err)
 		}
-		_ = conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond)) // The throttle time is about 15 minutes.
+		// The read must time out, because the quota violation mutes the connection for about 15 minutes.
+		_ = conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
 		if _, err := readFrame(conn); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s: the next request ends with %v", key, err)
 		}
@@ -157,7 +158,8 @@ func TestMutationQuotaAppliesOnEveryBroker(t *testing.T) {
 		eventually(t, "the node has applied the quota", func() bool { return n.meta.quotas.Has(quota.Mutation) })
 	}
 	for _, n := range c.nodes {
-		// The first topic exhausts the token bucket, unless an earlier request already has.
+		// Request two topics, so that the second is throttled even if the first still fits into the controller mutation
+		// quota.
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.ValidateOnly = true
 		req.Topics = []kmsg.CreateTopicsRequestTopic{

@@ -56,7 +56,7 @@ func TestLeaderFailureLosesNoAcknowledgedRecord(t *testing.T) {
 	c.nodes[leader] = nil
 	gone.stopAbruptly()
 	more()
-	// The queried broker may learn of the election later than the new leader.
+	// Poll for the new leader, because the broker that serves the Metadata request may learn of the election late.
 	eventually(t, "another node is the leader", func() bool {
 		next := c.leaderOf("events")
 		return next >= 0 && next != leader

@@ -27,7 +27,7 @@ import (
 
 func roundTripperOn(conn net.Conn) sasl.RoundTrip {
 	return func(req kmsg.Request) (kmsg.Response, error) {
-		_, _ = conn.Write(frameOf(req, 1)) // The following read reports any error.
+		_, _ = conn.Write(frameOf(req, 1)) // Ignore a write error, because reading the response then fails as well.
 		frame, err := readFrame(conn)
 		resp := req.ResponseKind()
 		if err == nil {
@@ -171,7 +171,7 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 		roundTrip, messages := roundTripperOn(remote.dial("PLAINTEXT")), 0
 		_, err := sasl.Login(t.Context(), scramAs("bob"), "", func(req kmsg.Request) (kmsg.Response, error) {
 			messages++
-			if messages == 3 { // This is the second SCRAM message, with the proof.
+			if messages == 3 { // The third SASL request is the final SCRAM message, which carries the client's proof.
 				deleteUser(t, admin, "bob")
 				eventually(t, "the broker has applied the deletion", func() bool {
 					return remote.meta.metadata.Image().ScramCredential(int8(kadm.ScramSha512), "bob") == nil

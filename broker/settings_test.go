@@ -46,7 +46,8 @@ func TestConfigsWithoutEffectAreLogged(t *testing.T) {
 	}
 }
 
-// Two of the three brokers forward the request to a controller with a different node.id.
+// Each broker's dynamic configs can be altered, even if the broker has to forward the request to a controller with a
+// different node.id.
 func TestEachBrokerOfAClusterHasItsOwnConfigs(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters)

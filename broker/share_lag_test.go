@@ -46,7 +46,7 @@ func TestShareGroupLagMatchesAcknowledgements(t *testing.T) {
 
 	member.MarkAcks(kgo.AckRelease)
 	member.Close()
-	n.restart() // After the restart no member fetches, which is when the lag matters most.
+	n.restart() // Restart the node to check that the share group's lag is reported even when no member is fetching.
 	labels := []string{"group", "workers", "topic", "jobs", "partition", "0"}
 	var s *scrape
 	eventually(t, "the lag is shown", func() bool {

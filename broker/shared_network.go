@@ -65,7 +65,8 @@ func (s *sharedServer) startServer(
 		handler = outer(handler)
 	}
 
-	// Hold the lock from reading the limits until the server is registered, so that updateLimits cannot miss it.
+	// Hold the lock until the new server is in s.servers, so that a concurrent change of the network limits cannot miss
+	// it.
 	s.mu.Lock()
 	server := network.New(network.Options{
 		Handler:              httpgateway.CheckTokenPrincipal(handler),
@@ -123,7 +124,8 @@ func (s *sharedServer) serveWithoutQuorum(ctx context.Context, wrap func(network
 		serving.Go(func() { _ = server.Serve(l.Socket, l.Name) }) // Serve always returns an error after Shutdown.
 	}
 	<-ctx.Done()
-	_ = server.Shutdown(ctx) // The error only reports the closed connections, whose nodes will reconnect.
+	// Ignore the error, which only reports that connections were closed. The other nodes will reconnect.
+	_ = server.Shutdown(ctx)
 	serving.Wait()
 	sockets.Close()
 	return nil

@@ -76,7 +76,8 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 					t.Errorf("a request got no response: %v", err)
 				}
 			}
-			// The error lists the skipped shutdown steps, and the test's cleanup would report it as a failure.
+			// Clear the expected error about skipped shutdown steps, so that the test's cleanup does not report it as a
+			// failure.
 			n.shutdownErr = nil
 			for _, cl := range append(clients, admin.cl) {
 				cl.Close()
@@ -126,7 +127,7 @@ func TestShutdownAcknowledgesAppendedRecords(t *testing.T) {
 	eventually(t, "the node has given up leadership", func() bool {
 		return n.broker.replicas.Image().Partition(tp).Leader != n.shared.nodeID()
 	})
-	send(inFlight) // Whether the node still reads this request depends on timing.
+	send(inFlight) // Send one more Produce request during the shutdown. Whether the node reads it depends on timing.
 	close(held)
 	for i := range int32(inFlight) {
 		frame, err := readFrame(conn)

@@ -74,7 +74,8 @@ func (n *testNode) connectTLS(config *tls.Config) (*tls.Conn, error) {
 }
 
 func requestAPIVersions(conn *tls.Conn) error {
-	_, _ = conn.Write(frameOf(kmsg.NewPtrApiVersionsRequest(), 1)) // The following read returns a more specific error.
+	// Ignore a write error, because reading the response returns a more specific TLS error.
+	_, _ = conn.Write(frameOf(kmsg.NewPtrApiVersionsRequest(), 1))
 	_, err := readFrame(conn)
 	return err
 }

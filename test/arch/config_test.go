@@ -32,12 +32,13 @@ func TestEveryConfigKeyIsUsedOrMarkedUnsupported(t *testing.T) {
 		}
 	}
 	plain := loadWith(t, nil)
-	// Extreme group settings make the broker's minimum and maximum take effect.
+	// Use very low and very high group configs, so that the broker keys that set their minimum and maximum have a
+	// visible effect.
 	least := groupWith("0", "1", "2", "100", "1000")
 	most := groupWith("2147483647")
 	for _, k := range slices.Concat(config.BrokerKeys().Keys(), config.MoldauKeys().Keys()) {
 		if k.Name == "config.providers" || k.Name == "broker.id" {
-			continue // config.Load reads these keys itself.
+			continue // Skip config.providers and broker.id, which take effect while the configuration is being loaded.
 		}
 		other := loadWith(t, map[string]string{k.Name: otherValue(t, k)}).Broker
 		fields := changed(plain.Broker, other)
@@ -178,7 +179,8 @@ func fieldsRead(t *testing.T) map[string]bool {
 			t.Fatal(err)
 		}
 		if slices.ContainsFunc(file.Imports, func(i *ast.ImportSpec) bool {
-			// Package group/common passes the configuration on to its importers.
+			// Count the importers of package group/common as readers of the configuration, because that package exposes
+			// it to them.
 			return i.Path.Value == `"moldau.dev/moldau/internal/kafka/config"` ||
 				strings.HasSuffix(i.Path.Value, `/group/common"`)
 		}) {

@@ -18,7 +18,9 @@ var confluent = regexp.MustCompile(`^internal/(base/httperror|service/registry|s
 func TestJSONNamesAreInCamelCase(t *testing.T) {
 	for _, file := range sourceFiles(t) {
 		if !strings.HasPrefix(file, "internal/") {
-			continue // The broker writes Apache Kafka's file formats, which have fields such as data_version.
+			// Skip files outside internal/, because the broker writes Apache Kafka's file formats, which have
+			// snake-case fields such as data_version.
+			continue
 		}
 		if confluent.MatchString(file) {
 			continue
@@ -27,7 +29,7 @@ func TestJSONNamesAreInCamelCase(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// The plans of kafka-reassign-partitions have the field log_dirs.
+		// Allow the snake-case field log_dirs, which the JSON format of kafka-reassign-partitions requires.
 		text = bytes.ReplaceAll(text, []byte(`json:"log_dirs`), nil)
 		if tag := snakeCase.Find(text); tag != nil {
 			t.Errorf("%s has the field %s…: JSON names must be in camel case", file, tag)

@@ -20,8 +20,8 @@ func (a *API) throttle(
 	if !a.isExemptFromQuotas(rc) {
 		busy := time.Since(r.ReceivedAt) - rc.Waited
 		if a.Remote {
-			// Working time cannot be separated from waiting time, so assume that the response costs as much as decoding
-			// the request.
+			// For a handler that mostly waits, CPU time cannot be measured. Charge the request quota twice the decoding
+			// time, as an estimate for decoding the request and building the response.
 			busy = 2 * decoding
 		}
 		wait = rc.Node.Quotas.RecordRequest(rc.QuotaClient(), busy, r.Size)

@@ -106,7 +106,8 @@ func (f *Forwarder) setAttributes(data *otlp.MetricsData, c *Client) {
 	own := c.attributes()
 	own["node_id"] = fmt.Sprint(f.receiver.NodeID)
 	own["cluster_id"] = f.receiver.ClusterID
-	// Prometheus identifies resources by these two attributes only.
+	// Set service.name and service.instance.id, because Prometheus identifies an OTLP resource only by these
+	// attributes.
 	own["service.name"], own["service.instance.id"] = c.ID, c.InstanceID.String()
 	var added []*common.KeyValue
 	for _, key := range slices.Sorted(maps.Keys(own)) {
@@ -132,8 +133,8 @@ func (f *Forwarder) Run(ctx context.Context) error {
 			return nil
 		case batch = <-f.queue:
 		}
-		// Concatenated Protobuf messages decode as one message with all their resources, and MetricsData has the same
-		// fields as ExportMetricsServiceRequest.
+		// Combine the queued pushes into one OTLP request by concatenating their bytes. This works because concatenated
+		// Protobuf messages decode as one message, and MetricsData has the same fields as ExportMetricsServiceRequest.
 		pushes := int64(1)
 		for ; len(batch) < batchBytes && len(f.queue) > 0; pushes++ {
 			batch = append(batch, <-f.queue...)
@@ -183,7 +184,7 @@ func (f *Forwarder) post(ctx context.Context, body []byte) (after time.Duration,
 		return 0, true, err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	// The body is used only in the error message, so read errors are ignored.
+	// Ignore read errors, because the HTTP response body is used only in an error message.
 	respBody, _ := io.ReadAll(io.LimitReader(resp.Body, 4096))
 	if resp.StatusCode/100 == 2 {
 		return 0, false, nil

@@ -99,7 +99,8 @@ func (m *Manager) Subscribe(c Client) (*kmsg.GetTelemetrySubscriptionsResponse, 
 // Push accepts a client's metrics and does not retain the request's memory. It waits only briefly for other pushes to
 // be decoded. It returns the errors defined in KIP-714, or the error of ctx.
 func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryRequest) error {
-	if c.InstanceID.IsZero() || c.InstanceID == (kafka.UUID{15: 1}) { // Kafka reserves these two UUIDs.
+	if c.InstanceID.IsZero() || c.InstanceID == (kafka.UUID{15: 1}) {
+		// Reject the UUIDs 0 and 1 as client instance IDs, because Kafka reserves them.
 		return kerr.InvalidRequest
 	}
 	s, err := m.admit(&c, func(p *pacer, now time.Time) error { return p.push(now, req) })
@@ -110,7 +111,8 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 	case m.decoding <- struct{}{}:
 		defer func() { <-m.decoding }()
 	case <-time.After(maxDecodeWait):
-		return kerr.ThrottlingQuotaExceeded // The client pushes again after its interval.
+		// Drop the push, because other pushes are being decoded. The client pushes again after its push interval.
+		return kerr.ThrottlingQuotaExceeded
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -185,7 +187,7 @@ func (m *Manager) storeSeries(id kafka.UUID, series []Series, omitted int) {
 func (m *Manager) setSeriesLocked(in *instance, series []Series, omitted int) {
 	m.series -= len(in.Series)
 	n := min(len(series), maxSeriesPerInstance, m.options.MaxSeries-m.series)
-	// Copy the series, so that the dropped ones can be garbage collected.
+	// Copy the series that fit within the limits, so that the rest of the slice can be garbage collected.
 	in.Series = slices.Concat(series[:n])
 	in.Omitted = omitted + len(series) - n
 	m.series += n

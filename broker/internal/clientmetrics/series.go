@@ -83,7 +83,7 @@ func newSeries(m *otlp.Metric, point *otlp.NumberDataPoint, resource []*common.K
 		}
 	}
 	s.Name = Prefix + sanitizeName(strings.TrimPrefix(m.Name, "org.apache.kafka."))
-	// Only one of the two values is set, and the other is zero.
+	// An OTLP data point has either a double or an integer value. The unset one is zero, so the sum is the value.
 	s.Value = point.GetAsDouble() + float64(point.GetAsInt())
 	s.Counter = m.GetSum().GetIsMonotonic() &&
 		m.GetSum().GetAggregationTemporality() == otlp.AggregationTemporality_AGGREGATION_TEMPORALITY_CUMULATIVE

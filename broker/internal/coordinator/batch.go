@@ -41,7 +41,8 @@ func (p *partition[S, R]) write(now time.Time, r Result[R], done func(error)) {
 	p.append(now, r, w)
 }
 
-// maxUncommitted limits the size of the journal while the high watermark is not advancing.
+// maxUncommitted limits the number of uncommitted state changes that are kept for rollback while the high watermark is
+// not advancing.
 const maxUncommitted = 1 << 17
 
 // checkWritable returns an error if the partition cannot accept a write now.
@@ -52,7 +53,7 @@ func (p *partition[S, R]) checkWritable() error {
 	return p.rt.opts.Log.CheckAppend(p.tp, p.epoch)
 }
 
-// park delays the waiter until all earlier writes are committed.
+// park delays the completion of an operation until all earlier writes are committed.
 func (p *partition[S, R]) park(now time.Time, w waiter) {
 	switch {
 	case p.batch.builder.Count() > 0:
@@ -109,7 +110,7 @@ func (p *partition[S, R]) append(now time.Time, r Result[R], w waiter) {
 	}
 	p.batch.waiters = append(p.batch.waiters, w)
 	if transactional || p.rt.settings().AppendLinger == 0 || !p.hasRoomFor(0) {
-		// flush reports a failure to every waiter of the batch.
+		// Ignore the error, because flush passes it to every operation that waits for the batch.
 		_ = p.flush(now)
 	}
 }
@@ -133,7 +134,9 @@ func (p *partition[S, R]) encode(records []R) (encoded []keyValue, size int) {
 func (p *partition[S, R]) checkSize(now time.Time, records []keyValue, size, reserve int, atomic bool) error {
 	limit := p.rt.opts.Log.MaxBatchSize(p.tp)
 	if limit <= 0 || record.HeaderSize+size+reserve <= limit {
-		return nil // A limit of 0 means that the partition has moved, which the append will report.
+		// Skip the size check if the records fit, or if the limit is 0. A limit of 0 means that the partition has left
+		// this broker, so the append will fail anyway.
+		return nil
 	}
 	if atomic {
 		return p.checkBatch(now, records, reserve, limit)
@@ -212,7 +215,7 @@ func (p *partition[S, R]) appendBatch(b record.Batch) (kafka.Offset, error) {
 	return p.rt.opts.Log.Append(p.tp, p.epoch, b)
 }
 
-// parkBatchWaiters parks the batch's waiters until the high watermark reaches end.
+// parkBatchWaiters makes the operations of the appended batch wait until the high watermark reaches the offset end.
 func (p *partition[S, R]) parkBatchWaiters(now time.Time, end kafka.Offset) {
 	p.lastWritten = end
 	p.written = append(p.written, commitPoint{end: end, position: p.env.Journal.End()})
@@ -264,7 +267,8 @@ type Marker struct {
 	Committed bool
 	// CoordinatorEpoch is the epoch of the transaction coordinator that sent the marker.
 	CoordinatorEpoch int32
-	// TransactionVersion and IfUnchanged are passed to the log in producerstate.Append.
+	// TransactionVersion is the version of the transaction protocol (KIP-890). IfUnchanged, if not nil, is the expected
+	// state of the producer. The log rejects the marker if the state differs.
 	TransactionVersion int16
 	IfUnchanged        *producerstate.Entry
 }
@@ -303,7 +307,9 @@ func (p *partition[S, R]) endTransaction(now time.Time, m Marker, done func(erro
 		return
 	}
 	if p.recoverPanic(func() { p.shard.ReplayEndTransaction(m.Producer, m.Committed) }) != nil {
-		p.reload(now) // The marker is already in the log, so it cannot be rolled back.
+		// Reload the partition's state from the log, because the transaction marker is already written and cannot be
+		// rolled back.
+		p.reload(now)
 		done(kerr.NotCoordinator)
 		return
 	}

@@ -132,7 +132,8 @@ func (p *partition[S, R]) handleLoadFailure(now time.Time, err error) {
 	}
 	level := slog.LevelError
 	if loadBackoff.Delay(p.loadRetries-1) == loadBackoff.Max {
-		level = slog.LevelDebug // The error has been logged several times already.
+		// Log further load failures at debug level, because the error has been logged several times already.
+		level = slog.LevelDebug
 	}
 	delay := loadBackoff.Delay(p.loadRetries)
 	p.loadRetries++
@@ -196,7 +197,7 @@ func (l *loader[S, R]) replayControl(producer Producer, r record.Record) error {
 		l.shard.ReplayEndTransaction(producer, true)
 	case record.ControlAbort:
 		l.shard.ReplayEndTransaction(producer, false)
-	default: // Coordinators ignore other control records.
+	default: // Coordinators ignore control records other than commit and abort markers.
 	}
 	return nil
 }

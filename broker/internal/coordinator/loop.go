@@ -68,7 +68,9 @@ func (l *loop[S, R]) run(ctx context.Context) {
 
 // take returns the queued events and reuses the previous iteration's slice as the new queue.
 func (l *loop[S, R]) take(emptied []func(time.Time)) []func(time.Time) {
-	const keep = 1024 // Larger slices are dropped, so that a burst does not pin memory.
+	// keep is the largest capacity of an event queue that is reused, so that a burst of events does not hold memory
+	// forever.
+	const keep = 1024
 	if cap(emptied) > keep {
 		emptied = nil
 	}

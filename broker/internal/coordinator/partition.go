@@ -62,7 +62,8 @@ type partition[S Shard[R], R any] struct {
 	// parked holds the operations that wait for the high watermark. Their offsets and deadlines are in non-decreasing
 	// order.
 	parked []parked
-	// reads are queued until the end of the loop iteration, so that the journal is unwound only once for all of them.
+	// reads holds the queued read operations. They run together at the end of the event loop iteration, so that
+	// uncommitted changes need to be undone only once for all of them.
 	reads []read[S]
 
 	cancelListener func()
@@ -74,7 +75,8 @@ type partition[S Shard[R], R any] struct {
 	hwQueued      atomic.Bool
 }
 
-// commitPoint maps the end offset of a batch to the journal position that is committed with that batch.
+// commitPoint maps the end offset of a batch to a position in the undo log. The state changes before that position
+// become permanent when the batch is committed.
 type commitPoint struct {
 	end      kafka.Offset
 	position int
@@ -327,7 +329,7 @@ func (p *partition[S, R]) tick(now, cutoff time.Time) (next time.Time, scheduled
 		p.fireTimers(now, cutoff)
 	}
 	if p.state == active && p.batch.builder.Count() > 0 && now.Sub(p.batch.start) >= p.rt.settings().AppendLinger {
-		// flush reports a failure to every waiter of the batch.
+		// Ignore the error, because flush passes it to every operation that waits for the batch.
 		_ = p.flush(now)
 	}
 	p.completeParked(now, kerr.RequestTimedOut, func(w *parked) bool { return !w.deadline.After(cutoff) })

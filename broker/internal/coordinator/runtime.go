@@ -239,7 +239,8 @@ func (rt *Runtime[S, R]) Write(
 }
 
 // Read runs op on the committed state of the partition's shard and then calls done, without waiting for replication. op
-// must not modify the shard. Soft state is not journaled, so op sees its latest value.
+// must not modify the shard. For state that is never written to the log, such as heartbeat times, op sees the latest
+// value.
 func (rt *Runtime[S, R]) Read(tp kafka.TopicPartition, op func(s S), done func(error)) {
 	rt.post(tp, func(p *partition[S, R], _ time.Time) { p.read(op, done) }, done)
 }

@@ -237,7 +237,8 @@ func TestWriteCompletesOnlyWhenCommitted(t *testing.T) {
 		}()
 		wantPending(t, second)
 		wantPending(t, latest)
-		// This operation must wait for the uncommitted batches although no batch is open.
+		// An operation that reads the latest state must wait until the appended batches are committed, even if no new
+		// batch is being built.
 		late := make(chan error, 1)
 		go func() {
 			_, err := f.latest()
@@ -341,7 +342,7 @@ func TestBatchesRespectMaxBatchSize(t *testing.T) {
 	})
 }
 
-// The journal stores every uncommitted change, so their number must be limited.
+// The number of uncommitted changes must be limited, because each one is kept in memory for rollback.
 func TestWritesAreRejectedAtUncommittedChangeLimit(t *testing.T) {
 	run(t, nil, func(f *fixture) {
 		f.log.HoldCommits()
@@ -438,7 +439,7 @@ func TestReelectedLeaderKeepsItsState(t *testing.T) {
 		if b := f.log.Batches(tp)[0]; b.LeaderEpoch() != 2 {
 			t.Errorf("written with epoch %d, want 2", b.LeaderEpoch())
 		}
-		// Skipping epoch 3 implies that another broker may have been the leader.
+		// A jump from leader epoch 2 to 4 forces a reload from the log, because another broker may have led in epoch 3.
 		f.elect(4)
 		synctest.Wait()
 		f.wantWords("a")
@@ -474,7 +475,7 @@ func TestOperationsAreRejectedWhileLoading(t *testing.T) {
 		wantErr(t, err, kerr.CoordinatorLoadInProgress)
 		gate <- struct{}{}
 		synctest.Wait()
-		f.wantWords("a", "b") // The record of an unknown type is skipped.
+		f.wantWords("a", "b") // Loading skips the record of an unknown type and keeps the other records.
 
 		f.resign(4)
 		f.elect(5) // End the test during a load, which must not leak a goroutine.

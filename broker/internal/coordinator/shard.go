@@ -33,7 +33,7 @@ var NoProducer = Producer{ID: kafka.NoProducerID, Epoch: kafka.NoProducerEpoch}
 
 // Env holds the facilities that the runtime provides to one shard.
 type Env struct {
-	// Journal must record every change that Replay makes. See Set and Delete.
+	// Journal is the undo log that must record every change that Replay makes to the shard. See Set and Delete.
 	Journal *Journal
 	Timers  *Timers
 	// LeaderEpoch returns the partition's leader epoch, which is the coordinator epoch. Do not call it before
@@ -66,7 +66,8 @@ type Shard[R any] interface {
 // Result holds the records that an operation wants to write, and the options for writing them.
 type Result[R any] struct {
 	// Records are appended to the log. An operation without records reads the latest state and waits until that state
-	// is committed. If it read only soft state, it sets Soft and completes immediately.
+	// is committed. If it read only state that is never written to the log, such as heartbeat times, it sets Soft and
+	// completes immediately.
 	Records []R
 	Soft    bool
 	// Atomic keeps all records in one batch.
@@ -79,8 +80,8 @@ type Result[R any] struct {
 	Producer *Producer
 	// Proof is the result of verifying the producer's transaction.
 	Proof producerstate.VerificationResult
-	// Done, if not nil, is a hook for updating soft state. It runs on the shard's loop just before the operation
-	// completes, with nil if the records are committed and with the error otherwise. After a timeout, the records may
-	// still be committed later.
+	// Done, if not nil, is a hook for updating state that is not written to the log. It runs on the shard's event loop
+	// just before the operation completes, with nil if the records are committed and with the error otherwise. After a
+	// timeout, the records may still be committed later.
 	Done func(now time.Time, err error)
 }

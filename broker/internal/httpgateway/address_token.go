@@ -40,19 +40,21 @@ var (
 	errWrongTokenPrincipal = errors.New("the connection presented the address token of another principal")
 )
 
-// httpUser is the user that an address token stands for. Its JSON form is the issuer's response to another broker.
+// httpUser is the principal and IP address of an HTTP user on whose behalf a broker's HTTP service connects to Kafka.
+// The broker sends it as JSON when another broker asks it to verify the connection's token.
 type httpUser struct {
 	Principal string     `json:"principal"`
 	Addr      netip.Addr `json:"addr"`
 }
 
-// addressTokens holds the valid tokens that this node has issued. The limit on cached HTTP logins bounds their number.
-// The zero value is ready for concurrent use.
+// addressTokens holds the valid tokens that this node has issued to convey HTTP users' IP addresses to brokers. The
+// limit on cached HTTP logins bounds their number. The zero value is ready for concurrent use.
 type addressTokens struct {
-	valid sync.Map // Maps each address token to its httpUser.
+	valid sync.Map // Maps each issued token to the HTTP user's principal and IP address.
 }
 
-// IssueAddressToken returns a new address token for a user at an address. The token expires when ctx ends.
+// IssueAddressToken returns a new token with which an HTTP service proves to brokers that it connects for the given
+// user and IP address. The token expires when ctx ends.
 func (g *Gateway) IssueAddressToken(ctx context.Context, principal string, addr netip.Addr) string {
 	random := make([]byte, addressTokenRandomBytes)
 	_, _ = rand.Read(random) // crypto/rand.Read never fails.
@@ -70,8 +72,8 @@ func (v *addressTokens) lookUp(token string) (httpUser, error) {
 	return user.(httpUser), nil
 }
 
-// verifyToken returns the user that an address token stands for. It queries the issuer if that is another broker. from
-// is the address of the connection that presented the token.
+// verifyToken returns the HTTP user and IP address for which a token was issued. If another broker issued the token, it
+// asks that broker. from is the address of the connection that presented the token.
 func (g *Gateway) verifyToken(ctx context.Context, from netip.Addr, token string) (user httpUser, err error) {
 	var issuer int32
 	var random []byte
@@ -83,8 +85,8 @@ func (g *Gateway) verifyToken(ctx context.Context, from netip.Addr, token string
 	if issuer == int32(g.config.NodeID) {
 		return g.tokens.lookUp(token)
 	}
-	// Any client can present an address token, so the number of connections to issuers must be bounded. The slots are
-	// revocable because a client can name an issuer that does not respond.
+	// Limit the concurrent requests that ask other brokers to verify a token, because any client can trigger one. A
+	// request can be canceled in favor of another client's, because a token can name a broker that does not respond.
 	ctx, revoke := context.WithCancelCause(ctx)
 	defer revoke(nil)
 	client := fair.Client{Addr: from, Revoke: revoke, Stats: &g.rejections}
@@ -101,16 +103,17 @@ func (g *Gateway) verifyToken(ctx context.Context, from netip.Addr, token string
 	return user, err
 }
 
-// WithAddressTokens wraps the ApiVersions handler in table so that it verifies address tokens. It modifies and returns
-// table.
+// WithAddressTokens wraps the ApiVersions handler in table so that it verifies the tokens with which HTTP services
+// convey their users' IP addresses. It modifies and returns table.
 func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 	for i, row := range table {
 		if row.Key != kmsg.ApiVersions {
 			continue
 		}
 		table[i].Handle = func(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
-			// After connection resets, the client of the HTTP services falls back to a version that cannot carry a
-			// token. Reject that version, or the connection would run with the broker's address.
+			// Reject ApiVersions before version 3 from the HTTP services' own Kafka client, which falls back to it
+			// after connection resets. Those versions cannot carry the token that conveys the HTTP user's address, so
+			// ACLs would see the broker's address instead.
 			if rc.ClientID == service.Software && rc.Version < 3 {
 				return rc.Reject(req, kerr.InvalidRequest)
 			}
@@ -134,8 +137,9 @@ func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 	return table
 }
 
-// CheckTokenPrincipal returns a handler that closes a connection if its principal is not the one that its address token
-// was issued for. verifyToken cannot check this, because ApiVersions precedes the SASL login.
+// CheckTokenPrincipal returns a handler that closes a connection if it presented an HTTP user's token but logged in as
+// a different principal. verifyToken cannot check this, because the token arrives in ApiVersions, before the SASL
+// login.
 func CheckTokenPrincipal(next network.Handler) network.Handler { return addressTokenGate{next} }
 
 type addressTokenGate struct{ next network.Handler }

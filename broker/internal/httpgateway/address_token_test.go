@@ -17,10 +17,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-func TestOneAddressCannotMonopolizeTokenChecks(t *testing.T) {
+func TestOneClientIPCannotMonopolizeTokenVerification(t *testing.T) {
 	random := strings.Repeat("0", 32)
 	dialing := make(chan struct{}, 2*maxTokenChecks)
-	// Broker 2 never responds. Broker 3 is unknown, so a request to it fails as soon as it has a slot.
+	// Broker 2 never responds. Broker 3 is unknown, so a request to it fails as soon as the concurrency limit admits
+	// it.
 	var brokers peer.Options
 	brokers.Address = func(id kafka.NodeID) (string, bool) { return "silent:9092", id == 2 }
 	brokers.Dial = func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -60,7 +61,7 @@ func newGateway(t *testing.T, brokers peer.Options) *Gateway {
 
 // A malformed address token must be rejected locally. Otherwise text from an unauthenticated client would reach the
 // services of another broker with this broker's permissions.
-func TestMalformedAddressTokenIsNotRelayed(t *testing.T) {
+func TestMalformedTokenIsNotForwardedToOtherBrokers(t *testing.T) {
 	g := newGateway(t, peer.Options{})
 	mac := strings.Repeat("0", 32)
 	for _, text := range []string{"for-02-" + mac, "for-2-" + mac + " {}", "for-2-" + mac + mac} {

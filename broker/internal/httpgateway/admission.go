@@ -30,7 +30,7 @@ func userListener(b *config.Broker, advertised []config.Listener) (config.Listen
 
 // securityRank returns a higher number for a listener that is a safer choice for HTTP users.
 func securityRank(b *config.Broker, l config.Listener) int {
-	criteria := []bool{ // The most important criterion is first.
+	criteria := []bool{ // The criteria for a listener's security are in descending order of importance.
 		l.SecurityProtocol.SASL(),
 		l.SecurityProtocol == config.SSL && requiresClientCertificate(b, l),
 		l.SecurityProtocol.TLS(),

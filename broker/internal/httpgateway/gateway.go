@@ -67,7 +67,8 @@ type Gateway struct {
 	options Options
 	config  *config.Broker
 	server  service.Server
-	// addrs holds the address of each open port. The main port is under service.Console.
+	// addrs holds the address of each open HTTP port by service name. The port for health checks, metrics and the
+	// console has the key service.Console.
 	addrs map[service.Name]net.Addr
 	// rejections counts the connections and requests that the ports and the services have rejected at their limits.
 	rejections fair.Stats
@@ -100,7 +101,7 @@ func (g *Gateway) Listen(ctx context.Context) error {
 		return err
 	}
 	for _, d := range g.options.Services {
-		// ServiceListeners has no entry for the main port, so the console gets no second port.
+		// The address is empty for the web console, which is served on the main HTTP port and needs no port of its own.
 		address := g.config.HTTP.ServiceListeners[d.ListenerKey]
 		err := g.openPort(ctx, d.Name, "The "+d.Title+" is", d.ListenerKey, address, g.serviceHandler(d.Name))
 		if err != nil {
@@ -170,7 +171,7 @@ func (g *Gateway) Handler() http.Handler {
 		}
 		handle("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "text/html; charset=utf-8")
-			_, _ = io.WriteString(w, page) // An error means that the client has disconnected.
+			_, _ = io.WriteString(w, page) // Ignore a write error, which only means that the client has disconnected.
 		})
 	}
 	handle("GET /healthz", func(w http.ResponseWriter, r *http.Request) { g.options.Health.Liveness().ServeHTTP(w, r) })
@@ -181,7 +182,8 @@ func (g *Gateway) Handler() http.Handler {
 			"": pprof.Index, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
 		} {
 			handle("GET /debug/pprof/"+path, func(w http.ResponseWriter, r *http.Request) {
-				// The call fails only if the writer has no deadline, in which case there is none to extend.
+				// Extend the write deadline, because profiling takes long. Ignore the error, which only means that the
+				// writer has no deadline.
 				_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(profileTimeout))
 				serve(w, r)
 			})
@@ -228,5 +230,5 @@ func (g *Gateway) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	if compress {
 		w.Header().Set("Content-Encoding", "gzip")
 	}
-	_, _ = body.WriteTo(w) // An error means that the client has disconnected.
+	_, _ = body.WriteTo(w) // Ignore a write error, which only means that the client has disconnected.
 }

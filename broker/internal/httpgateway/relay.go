@@ -17,10 +17,11 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// maxIdleRelayClients is the number of unused relay clients that are kept for later requests.
+// maxIdleRelayClients is the number of idle clients for forwarding messages to other brokers that are kept for reuse.
 const maxIdleRelayClients = 8
 
-// maxTokenChecks limits the concurrent requests that verify the address tokens of other brokers.
+// maxTokenChecks limits the concurrent requests that ask other brokers to verify a token that they issued for an HTTP
+// user.
 const maxTokenChecks = 8
 
 // relay sends messages to the gateways of other brokers. Each concurrent message has its own connection, so that a long

@@ -39,8 +39,8 @@ type Backend struct {
 	Dial certs.Dial
 }
 
-// StartServices lets requests through to the services, and opens the eager services in the background. The broker must
-// already accept clients. StartServices does nothing if the node has no services.
+// StartServices makes the HTTP services available. Those that do not wait for their first request are opened in the
+// background. The broker must already accept clients. StartServices does nothing if the node has no services.
 func (g *Gateway) StartServices(backend Backend) error {
 	if len(g.options.Services) == 0 {
 		return nil
@@ -56,7 +56,8 @@ func (g *Gateway) StartServices(backend Backend) error {
 		HostNames: hostNames(g.config),
 		Logger:    g.options.Logger,
 		Stats:     &g.rejections,
-		// A quarter of the connections stays free for health checks and metrics.
+		// Limit the HTTP services to three quarters of the connections, so that the rest stays free for health checks
+		// and metrics.
 		MaxRequests: g.options.MaxConnections * 3 / 4,
 		Node: &service.Node{
 			ID:        int32(g.config.NodeID),
@@ -120,7 +121,7 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 	interBroker := advertised[slices.IndexFunc(advertised, func(l config.Listener) bool {
 		return l.Name == b.InterBrokerListener
 	})]
-	// An in-memory network has no IP addresses.
+	// Leave the listener's address zero if it is not an IP address, as on an in-memory network.
 	bound, _ := netip.ParseAddrPort(backend.Listeners.Addr(users.Name).String())
 	cluster := service.Cluster{
 		Brokers:         users.Address(),
@@ -170,7 +171,8 @@ func (be Backend) connectOptions(
 	return []kgo.Opt{kgo.SeedBrokers(advertised), kgo.Dialer(withTLS(l.Name, dialLocally))}
 }
 
-// passwordVersion implements service.Cluster.PasswordVersion with the stored key of the user's SCRAM credential.
+// passwordVersion returns a value that changes whenever the user's password changes. It is the stored key of the user's
+// SCRAM credential, or "" if there is none.
 func (be Backend) passwordVersion(mechanism, user string) string {
 	if m, ok := scram.Parse(mechanism); ok {
 		if credential := be.Image().ScramCredential(int8(m), user); credential != nil {
@@ -190,7 +192,8 @@ func (be Backend) unfencedBrokers() []int32 {
 	return ids
 }
 
-// authorize implements service.Node.Authorize.
+// authorize reports whether the broker's authorizer allows an action of an HTTP user. It implements
+// service.Node.Authorize.
 func (be Backend) authorize(a service.Action) bool {
 	action := acl.Action{
 		Principal: a.Principal,

@@ -51,14 +51,14 @@ func TestConsumeErrorSuggestsLogRepair(t *testing.T) {
 		t.Fatal(out)
 	}
 	consume := []string{"consume", "events", "--to", "end", "-X", "request.timeout.ms=2000"}
-	// Byte 70 is inside the first record.
+	// Corrupt byte 70 of the segment, which is inside the first record.
 	corruptByte(t, filepath.Join(dir, "events-0", "00000000000000000000.log"), 70)
 	out, code := runCommand(t, n, consume...)
 	if code != 1 || !strings.Contains(out, "consume events-0: ") || !strings.Contains(out, "damaged") ||
 		!strings.Contains(out, "moldau log repair") {
 		t.Errorf("consume a corrupt batch: exit code %d: %s", code, out)
 	}
-	n.Kill() // After an unclean shutdown, the next start validates the log.
+	n.Kill() // Kill the node, so that its next start runs log recovery and finds the corrupt batch.
 	n = start(t, dir)
 	out, code = runCommand(t, n, consume...)
 	if code != 1 || !strings.Contains(out, "consume events-0: the partition is offline") ||

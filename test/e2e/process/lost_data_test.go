@@ -113,7 +113,7 @@ var adoptCommand = regexp.MustCompile(`moldau format --adopt.*`)
 
 // A node that cannot find its metadata must not bootstrap a new cluster, whatever the cause. Following the hint in its
 // error message must restore all data.
-func TestStartupHintRecoversFromLostMetadata(t *testing.T) {
+func TestFollowingStartupErrorAdviceRestoresDataAfterMetadataLoss(t *testing.T) {
 	const metadata = "__cluster_metadata-0"
 	for name, c := range map[string]struct {
 		overrides []string

@@ -120,7 +120,7 @@ func TestNodesJoinWithoutConfigFile(t *testing.T) {
 		return nil
 	})
 	o.must(second.Stop(o.ctx))
-	second = o.start(dir, bootstrap) // The restarted node keeps its identity.
+	second = o.start(dir, bootstrap) // Restart the second broker with the same directory. It must keep its node ID.
 	o.must(cl.ProduceSync(o.ctx, &kgo.Record{Topic: "both"}).FirstErr())
 
 	o.start(t.TempDir(), bootstrap+" -o listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://"+o.addresses[1])
@@ -171,7 +171,9 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 		return names
 	}
 	admin, topics := kadm.NewClient(o.client(broker)), 0
-	for range 4 { // Wait for several generations of snapshots, because some may already have been in progress.
+	for range 4 {
+		// Wait for four new metadata snapshots on each running controller, because some may have been started before
+		// the other two controllers were killed.
 		newest := slices.Max(slices.Concat(snapshots(dirs[0]), snapshots(dirs[1]), snapshots(dirs[2])))
 		for slices.ContainsFunc(dirs[:3], func(dir string) bool {
 			return slices.ContainsFunc(snapshots(dir), func(name string) bool { return name <= newest })
@@ -203,10 +205,12 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	}
 
 	o.awaitOutput(broker, "cluster unregister --controller 1", "it is a voter")
-	// The first attempt removes the voter, and the second attempt prints the expected output.
+	// Run "quorum remove" until it reports that node 1 is not a voter. The first run removes the voter, and the next
+	// run prints that message.
 	o.awaitOutput(broker, "quorum remove 1 --yes", "is not a voter")
 	o.awaitOutput(broker, "cluster unregister --controller 1", "CONTROLLER_ID_NOT_REGISTERED")
-	controllers[1].Kill() // The two restarted controllers are now needed for a majority.
+	// Kill another controller, so that the quorum has a majority only if the two restarted controllers take part.
+	controllers[1].Kill()
 	o.setFeature(lagging, "group.version", 0, moldau.SafeDowngrade)
 	o.awaitOutput(lagging, "topics list", fmt.Sprint("t", topics))
 }

@@ -212,8 +212,8 @@ func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
 		})
 		if fault%3 == 0 {
 			c.nodes[leader].Signal(syscall.SIGSTOP)
-			// At most eight requests are in flight, so the ninth registration must have been sent after the leader was
-			// paused.
+			// Wait for nine schema registrations. At most eight are in flight, so at least one was sent after the
+			// partition leader was paused.
 			r.awaitMore(9)
 			c.nodes[leader].Signal(syscall.SIGCONT)
 			continue
@@ -239,7 +239,8 @@ func TestRegistriesShareSchemasTopicOnApacheKafka(t *testing.T) {
 	running, err := node.Start(t.Context())
 	o.must(err)
 	t.Cleanup(func() { running.Kill() })
-	o = newOperator(t, 2) // Create a new operator, so that its timeout excludes the startup of Apache Kafka.
+	// Create a new test harness, so that the startup of Apache Kafka does not count toward its timeout.
+	o = newOperator(t, 2)
 	for _, address := range o.addresses {
 		p, err := moldau.Run(exec.Command(binary, "registry", "-b", node.Addr(), "--listen", address), t.Output())
 		o.must(err)

@@ -39,7 +39,7 @@ func (h *Handlers) PushTelemetry(
 
 func clientOf(rc *request.Context, instanceID kafka.UUID) clientmetrics.Client {
 	software := rc.Conn.Software()
-	// The error is ignored because in-memory connections have no port.
+	// Leave the port empty if the client's address has none, as with in-memory connections.
 	_, port, _ := net.SplitHostPort(rc.Conn.RemoteAddr().String())
 	return clientmetrics.Client{
 		InstanceID: instanceID, ID: rc.ClientID, SoftwareName: software.Name, SoftwareVersion: software.Version,

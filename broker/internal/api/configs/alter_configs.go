@@ -35,7 +35,7 @@ type resourceResult = kmsg.IncrementalAlterConfigsResponseResource
 func newAlteration(t kmsg.ConfigResourceType, name string) alteration {
 	a := alteration{resource: resourceOf(t, name), result: kmsg.NewIncrementalAlterConfigsResponseResource()}
 	a.result.ResourceType, a.result.ResourceName = t, name
-	// This default remains only if neither this node nor the controller sets a result.
+	// Report UNKNOWN_SERVER_ERROR for the resource unless this node or the controller sets a result later.
 	a.result.ErrorCode = kerr.UnknownServerError.Code
 	return a
 }

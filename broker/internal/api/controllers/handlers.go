@@ -32,8 +32,8 @@ type Handlers struct {
 // CheckActive returns NOT_CONTROLLER unless this node is the active controller.
 func (h *Handlers) CheckActive() error { return h.Quorum.CheckActive() }
 
-// IfActive returns a handler that calls decide if this node is the active controller, and fails with NOT_CONTROLLER
-// otherwise.
+// IfActive wraps the function decide in a request handler that fails with NOT_CONTROLLER unless this node is the active
+// controller.
 func IfActive[Req kmsg.Request, Resp kmsg.Response](
 	h *Handlers, decide func(*channel.Local, context.Context, Req) (Resp, error),
 ) request.Handler {
@@ -92,7 +92,8 @@ func (h *Handlers) UpdateRaftVoter(
 func (h *Handlers) Forward(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 	var err error
 	if kmsg.Key(req.Key()) != kmsg.DescribeQuorum {
-		// DescribeQuorum reports a non-leader with its own error code instead of NOT_CONTROLLER.
+		// Require the active controller, except for DescribeQuorum, which has its own error code for a node that is not
+		// the leader.
 		err = h.CheckActive()
 	}
 	if err == nil {

@@ -36,7 +36,8 @@ func TestConsumerGroupsRequireGroupVersionFeature(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
 		for _, want := range []int16{kerr.UnsupportedVersion.Code, 0} {
 			req := regexJoin()
-			req.Version, req.MemberID = 0, "" // In version 0, the coordinator assigns the member ID.
+			// Leave the member ID empty, because the coordinator assigns it in version 0 of ConsumerGroupHeartbeat.
+			req.Version, req.MemberID = 0, ""
 			joined := call(ctx, h.ConsumerGroupHeartbeat, req)
 			g := call(ctx, h.ConsumerGroupDescribe, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"g"}}).Groups[0]
 			if joined.ErrorCode != want || g.ErrorCode != want ||

@@ -106,8 +106,8 @@ func (h *Handlers) DescribeGroups(
 			}
 		}
 	}
-	// Diagnostics are returned for groups of every type, even though DescribeGroups reports non-classic groups as not
-	// found.
+	// If the client requests diagnostics in a tagged field, add them for a group of any type, even though
+	// DescribeGroups reports non-classic groups as not found.
 	if requested, _ := observed.Get[bool](&req.UnknownTags); requested && len(resp.Groups) == 1 && len(ids) == 1 {
 		return resp, h.addDiagnostics(ctx, rc, &resp.Groups[0])
 	}
@@ -211,12 +211,13 @@ func (h *Handlers) OffsetDelete(
 			known.Topics = append(known.Topics, kt)
 		}
 	}
-	// Call the coordinator even if no partition remains, because it validates the group.
+	// Call the coordinator even if all partitions were rejected, because it must still check that the group is valid.
 	resp := h.Groups.OffsetDelete(ctx, &known)
 	if resp.ErrorCode != 0 {
 		return resp, nil
 	}
-	// As in Kafka, the partitions that were rejected here precede the coordinator's results.
+	// As in Kafka, the OffsetDelete response lists the partitions that this handler rejected before the coordinator's
+	// results.
 	at := make(map[string]int, len(unknown))
 	for i := range slices.Backward(unknown) {
 		at[unknown[i].Topic] = i

@@ -129,7 +129,9 @@ func resolveTopics(
 		}
 		if err != kerr.UnknownTopicID {
 			if rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(t.Topic)) == nil {
-				known = append(known, t) // Keep a deleted topic too, because the group may still have offsets for it.
+				// Look up the offsets even if the topic has been deleted, because the group may still have offsets for
+				// it.
+				known = append(known, t)
 				continue
 			}
 			err = kerr.TopicAuthorizationFailed

@@ -100,7 +100,8 @@ func (h *Handlers) commitVerified(
 	<-verified
 	switch b := w.Batches[tp]; {
 	case errors.Is(b.Err, kerr.NotEnoughReplicas):
-		// This error makes the client retry without looking up the group coordinator again.
+		// Return COORDINATOR_LOAD_IN_PROGRESS, so that the client retries without looking up the group coordinator
+		// again.
 		return reject(kerr.CoordinatorLoadInProgress)
 	case b.Err != nil:
 		return reject(coordinator.ResponseError(b.Err))

@@ -126,8 +126,8 @@ func TestHotPathsDoNotAllocatePerRecord(t *testing.T) {
 	produces := hotPaths(w)
 	buf := make([]byte, 1<<20)
 	c := w.dial()
-	// The limits allow one allocation for the request's partition list, and two by kmsg for each partition in a
-	// response.
+	// A Produce request may cause one allocation for its partition list, and two allocations in kmsg for each partition
+	// in the response.
 	for name, limit := range map[string]float64{"100B": 3, "64KiB": 3, "20 partitions 1KB": 41} {
 		frame := frameOf(produces[name])
 		if got := testing.AllocsPerRun(200, func() { c.roundTrip(frame, buf) }); got > limit {

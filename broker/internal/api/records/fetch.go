@@ -25,11 +25,11 @@ import (
 
 // These are the Fetch versions that introduced a change in behavior.
 const (
-	fetchStorageError  = 6  // Clients understand KAFKA_STORAGE_ERROR from this version on.
-	fetchFromFollower  = 11 // Consumers can fetch from followers (KIP-392).
-	fetchTopicIDs      = 13 // Topics are identified by ID (KIP-516).
-	fetchReplicaState  = 15 // Followers send their broker epoch (KIP-903).
-	fetchLeaderHints   = 16 // Errors include the current leader (KIP-951).
+	fetchStorageError  = 6  // From this Fetch version on, clients understand KAFKA_STORAGE_ERROR.
+	fetchFromFollower  = 11 // From this Fetch version on, consumers can fetch from followers (KIP-392).
+	fetchTopicIDs      = 13 // From this Fetch version on, topics are identified by ID (KIP-516).
+	fetchReplicaState  = 15 // From this Fetch version on, followers send their broker epoch (KIP-903).
+	fetchLeaderHints   = 16 // From this Fetch version on, errors include the current leader (KIP-951).
 	noPreferredReplica = kafka.NoNode
 )
 
@@ -249,7 +249,8 @@ func (f *fetchRequest) buildReads(image *metadata.Image) {
 	f.fetch.Partitions = slices.Grow(f.fetch.Partitions[:0], len(partitions))[:len(partitions)]
 	var forbidden error
 	if f.forbidden {
-		// As in Kafka, this is a topic authorization error although a cluster permission is missing.
+		// As in Kafka, a follower fetch without the CLUSTER_ACTION permission fails with TOPIC_AUTHORIZATION_FAILED,
+		// not with a cluster authorization error.
 		forbidden = kerr.TopicAuthorizationFailed
 	}
 	var name string
@@ -286,7 +287,7 @@ func (f *fetchRequest) resolveReadableTopic(image *metadata.Image, p *fetchsessi
 	return name, err
 }
 
-// respond sends a response with the partitions that the fetch session selects.
+// respond sends the Fetch response. The fetch session determines which partitions the response includes.
 func (f *fetchRequest) respond() {
 	withheld := f.throttle()
 	if f.throttleTime > 0 {
@@ -383,7 +384,9 @@ func (f *fetchRequest) partition(i int) fetchPartition {
 		}
 	}
 	if f.fetch.Partitions[i].Err != nil {
-		p.aborted = []abortedTxn{} // Kafka returns an empty list instead of null for this error.
+		// As in Kafka, a partition that was rejected before the read has an empty list of aborted transactions instead
+		// of null.
+		p.aborted = []abortedTxn{}
 	}
 	if got.Err != nil {
 		f.fail(&p, i, got.Err)
@@ -409,7 +412,7 @@ func (f *fetchRequest) fail(p *fetchPartition, i int, err error) {
 	p.hasLeaderHint = true
 	p.leader = leader.id
 	p.leaderEpoch = epoch
-	// Followers need no leader endpoints, because they have them in their metadata.
+	// Add the new leader's endpoint to the response only for consumers. Followers already have it in their metadata.
 	if !f.isFromReplica() && !slices.ContainsFunc(f.hints, func(n node) bool { return n.id == leader.id }) {
 		f.hints = append(f.hints, leader)
 	}
@@ -423,7 +426,8 @@ func (f *fetchRequest) countFailure(topic string, code int16) {
 	f.handlers.countError(kmsg.Fetch, f.isFromReplica(), code, 1)
 }
 
-// buildParts interleaves the encoded response with the records to form the parts that are sent to the network.
+// buildParts builds the list of network writes for a Fetch response, by alternating slices of the encoded response with
+// each partition's records.
 func (f *fetchRequest) buildParts() error {
 	w := &f.response
 	from, g := 0, 0

@@ -48,12 +48,13 @@ type abortedTxn struct {
 
 // fetchPartition holds the response fields of one partition, except for its records.
 type fetchPartition struct {
-	index                int32
-	errorCode            int16
-	highWatermark        kafka.Offset
-	lastStableOffset     kafka.Offset
-	logStartOffset       kafka.Offset
-	aborted              []abortedTxn // A nil list is encoded as null, which is used for read_uncommitted fetches.
+	index            int32
+	errorCode        int16
+	highWatermark    kafka.Offset
+	lastStableOffset kafka.Offset
+	logStartOffset   kafka.Offset
+	// aborted lists the aborted transactions. It is nil, and encoded as null, for read_uncommitted fetches.
+	aborted              []abortedTxn
 	preferredReadReplica kafka.NodeID
 	recordsSize          int
 	// divergingEpoch and divergingEnd are valid only if diverging is true.

@@ -150,7 +150,8 @@ func newFixtureOn(t testing.TB, fsys vfs.FS, dir string) *fixture {
 	t.Cleanup(func() {
 		shutdown, stop := context.WithTimeout(context.Background(), 5*time.Second)
 		defer stop()
-		_ = w.server.Shutdown(shutdown) // Shutdown fails if the test intentionally left a request waiting.
+		// Ignore the error, because the server's shutdown times out if a test intentionally left a request waiting.
+		_ = w.server.Shutdown(shutdown)
 		cancel()
 		running.Wait()
 		if err := logs.Close(context.Background(), 101); err != nil {

@@ -36,7 +36,8 @@ type Handlers struct {
 	// CountError, if not nil, is called with the number of times an error code occurs in a Produce or Fetch response.
 	// It is also called for code 0.
 	CountError func(key int16, fromFollower bool, code int16, n int)
-	// VerifyTransaction is txn.Service.Verify, and InitTransactions is txn.Service.InitProducerID.
+	// VerifyTransaction checks that the partitions of a write belong to the producer's transaction, and
+	// InitTransactions serves InitProducerId for a transactional ID. Package txn implements both.
 	VerifyTransaction func(ctx context.Context, w *txn.Write, done func())
 	InitTransactions  func(ctx context.Context, req txnstate.Request, timeoutMs int32) (txnstate.Producer, error)
 }

@@ -42,7 +42,8 @@ func TestProducerIDsAreAllocatedFromControllerBlocks(t *testing.T) {
 		if allocations != 2 {
 			t.Fatalf("got %d block allocations, want 2", allocations)
 		}
-		initProducer(plain) // Use up the last producer ID of the block.
+		// Use up the last allocated producer ID, so that the next request needs a new block of IDs from the controller.
+		initProducer(plain)
 		failure = errors.New("no controller")
 		if resp := initProducer(plain); resp.ErrorCode != kerr.CoordinatorLoadInProgress.Code || resp.ProducerID != -1 {
 			t.Fatalf("got %+v, want the retriable error COORDINATOR_LOAD_IN_PROGRESS", resp)

@@ -22,9 +22,9 @@ import (
 
 // These are the Produce versions that introduced a change in behavior.
 const (
-	produceLeaderHints       = 10 // Errors include the current leader (KIP-951).
-	produceAbortable         = 11 // Clients understand TRANSACTION_ABORTABLE (KIP-890).
-	produceTopicIDs          = 13 // Topics are identified by ID (KIP-516).
+	produceLeaderHints       = 10 // From this Produce version on, errors include the current leader (KIP-951).
+	produceAbortable         = 11 // From this Produce version on, clients understand TRANSACTION_ABORTABLE (KIP-890).
+	produceTopicIDs          = 13 // From this Produce version on, topics are identified by ID (KIP-516).
 	adminClientID            = "__admin_client"
 	noOffset                 = int64(kafka.UnknownOffset)
 	noAppendTime       int64 = -1
@@ -89,9 +89,8 @@ func (h *Handlers) Produce(ctx context.Context, rc request.Context, r *network.R
 	p.verify(ctx)
 }
 
-// verify runs the authorization, schema and transaction checks that must precede the first append, and then continues
-// with appendVerified. It is the only step in which a Produce request can wait before appending. The connection's next
-// request cannot overtake this one, because it is held back until this one is parked.
+// verify runs the authorization, schema and transaction checks of a Produce request, and then appends its batches. The
+// checks may wait. Meanwhile the connection's next request is not handled, so batches are appended in order.
 func (p *produceRequest) verify(ctx context.Context) {
 	if !p.isTransactional() {
 		p.resolveTopics()
@@ -152,7 +151,7 @@ func (p *produceRequest) collectTransactionalBatches() error {
 			continue
 		}
 		for _, part := range slices.Backward(p.req.Topics[i].Partitions) {
-			// Iterate backward, so that the first batch of a duplicated partition takes precedence.
+			// Iterate backward, so that the first batch is the one verified if the request lists a partition twice.
 			b, err := record.ReadProduce(part.Records, p.req.Version)
 			if err != nil || !b.IsTransactional() || !b.HasProducerID() {
 				continue
@@ -458,7 +457,8 @@ func (p *produceRequest) release() {
 	clear(p.write.Batches)
 	for i := range p.req.Topics {
 		for j := range p.req.Topics[i].Partitions {
-			// The request buffer may already have been reused for another request.
+			// Drop the reference to the records, because their network buffer may already be in use for another
+			// request.
 			p.req.Topics[i].Partitions[j].Records = nil
 		}
 	}

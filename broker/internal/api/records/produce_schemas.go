@@ -18,11 +18,11 @@ import (
 // schemaCheck is the result of validating the schema IDs in one batch of a Produce request.
 type schemaCheck struct {
 	topic string
-	// rules is nil if the batch was not selected for validation.
+	// rules holds the topic's schema validation settings. It is nil if the batch needs no validation.
 	rules *config.SchemaValidation
 	batch record.Batch
 	validation.Findings
-	// err is set if validation could not be completed, in which case Findings is not reliable.
+	// err is set if schema validation could not be completed. The embedded validation results are then unreliable.
 	err error
 }
 
@@ -47,7 +47,9 @@ func (p *produceRequest) checkSchemas(ctx context.Context, next func(*produceReq
 		next(p, ctx)
 		return
 	}
-	go func() { // Each connection has at most one such goroutine, and ctx is canceled when the connection closes.
+	// Wait in the background for the schema registry to catch up. Each connection has at most one such goroutine, and
+	// ctx is canceled when the connection closes.
+	go func() {
 		defer cancel()
 		p.validateSchemaIDs(bounded, inspector, inspector.CatchUp(bounded))
 		next(p, ctx)

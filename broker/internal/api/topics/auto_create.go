@@ -149,7 +149,8 @@ func (c *Creator) reserveLocked(name string) bool {
 
 func (c *Creator) queueLocked(w creation) {
 	if len(w.topics) > 0 {
-		// The send cannot block, because each queued entry has at least one of the maxCreating reserved topics.
+		// The channel send cannot block, because at most maxCreating topics are queued and each entry has at least one
+		// topic.
 		c.queue <- w
 	}
 }

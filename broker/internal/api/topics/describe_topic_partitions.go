@@ -31,7 +31,8 @@ func (h *Handlers) DescribeTopicPartitions(
 			continue
 		}
 		if remaining == 0 {
-			// The cursor points to the start of the next topic, which does not imply that the topic exists.
+			// The page is full. Point the cursor at partition 0 of the next topic name, without checking that the topic
+			// exists.
 			resp.NextCursor = cursorAt(names[i], 0)
 			break
 		}

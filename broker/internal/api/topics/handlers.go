@@ -21,8 +21,8 @@ type Handlers struct {
 	// MaxPartitions is the maximum number of partitions in a DescribeTopicPartitions response
 	// (max.request.partition.size.limit).
 	MaxPartitions int
-	// AwaitLeaders, if not nil, waits briefly if a relevant broker appears to have just failed, until the metadata
-	// contains the new leaders of its partitions.
+	// AwaitLeaders, if not nil, waits briefly for new partition leaders to appear in the metadata after a broker has
+	// failed. It considers only the brokers for which the function relevant returns true.
 	AwaitLeaders func(ctx context.Context, relevant func(broker kafka.NodeID) bool)
 	Logger       *slog.Logger
 }

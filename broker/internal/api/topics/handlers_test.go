@@ -342,7 +342,8 @@ func TestMissingTopicsAreCreated(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				h.Creator = creator(t, f, "num.partitions=4")
 				resp := request.Serve(t.Context(), &request.Context{Listener: "PLAINTEXT"}, h.Metadata, req)
-				// The response is sent before the topics are created, so the client must retry.
+				// The Metadata response still reports the topics as unknown, because they are created in the
+				// background.
 				for _, topic := range resp.Topics {
 					want := kerr.UnknownTopicOrPartition.Code
 					if *topic.Topic != "a" && *topic.Topic != "bad name" && topic.ErrorCode != want {

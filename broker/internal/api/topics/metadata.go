@@ -47,7 +47,8 @@ func (h *Handlers) Metadata(
 func leadsRequested(image *metadata.Image, broker kafka.NodeID, req *kmsg.MetadataRequest) bool {
 	topics := image.Topics()
 	if !requestsAllTopics(req) {
-		requested := map[*metadata.Topic]bool{} // A request may repeat a large topic many times.
+		// Collect the topics in a set, so that a topic that the request lists many times is scanned only once.
+		requested := map[*metadata.Topic]bool{}
 		for _, t := range req.Topics {
 			topic := image.TopicByID(t.TopicID)
 			if topic == nil && t.Topic != nil {
@@ -218,7 +219,8 @@ func (d *describer) partition(id int32, partition *metadata.Partition) kmsg.Meta
 	p.Replicas, p.ISR = int32s(partition.Replicas), int32s(partition.ISR)
 	p.OfflineReplicas = offlineReplicas(d.image, d.rc.Listener, partition)
 	if d.version == 0 {
-		// Version 0 clients cannot handle replicas that are missing from the broker list.
+		// Omit unreachable replicas for Metadata version 0, whose clients cannot handle replicas that are missing from
+		// the broker list.
 		p.Replicas = d.reachableReplicas(partition.Replicas)
 		p.ISR = d.reachableReplicas(partition.ISR)
 	}

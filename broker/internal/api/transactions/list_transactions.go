@@ -45,7 +45,8 @@ func (h *Handlers) ListTransactions(
 	}
 	resp.UnknownStateFilters = unknownStates(req.StateFilters)
 	for _, r := range listing.Records {
-		// Authorize before matching, because the time that the pattern takes could leak information about the ID.
+		// Authorize a transactional ID before matching it against the client's pattern. Otherwise the matching time
+		// could leak information about IDs that the client may not see.
 		if rc.Allows(kmsg.ACLOperationDescribe, request.TransactionalID(r.TransactionalID)) &&
 			matchesPattern(r.TransactionalID) {
 			resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{

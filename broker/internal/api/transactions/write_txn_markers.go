@@ -65,8 +65,8 @@ func (h *Handlers) WriteTxnMarkers(
 	return resp, nil
 }
 
-// mayBeStale reports whether a coordinator's markers arrived on a different connection than its previous markers. The
-// coordinator may already have abandoned that connection.
+// mayBeStale reports whether a WriteTxnMarkers request may be a delayed one from a connection that the transaction
+// coordinator has abandoned. That is possible if the coordinator's previous markers came on a different connection.
 //
 // Differs from Kafka: such markers are written only when the coordinator resends them. With transaction version 1, a
 // delayed marker would end the producer's next transaction in this partition only.

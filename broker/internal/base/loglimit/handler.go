@@ -30,7 +30,8 @@ var (
 const (
 	// maxBuckets limits the memory use. The number of distinct messages is far lower, because messages are constants.
 	maxBuckets = 1000
-	// scanInterval is the minimum time between scans for floods that have ended.
+	// scanInterval is the minimum time between checks for messages that are no longer repeated, so that the count of
+	// their suppressed lines can be logged.
 	scanInterval = 10 * time.Second
 )
 
@@ -47,8 +48,9 @@ type state struct {
 
 	mu       sync.Mutex // mu guards the fields below. It is a leaf lock.
 	buckets  map[key]*bucket
-	lastScan time.Time // lastScan is the time of the last scan for floods that have ended.
-	omitted  bool      // omitted is true if any bucket may have unreported omitted lines.
+	lastScan time.Time // lastScan is the time of the last check for messages that are no longer repeated.
+	// omitted is true if some log lines may have been suppressed and their count has not been logged yet.
+	omitted bool
 }
 
 // key identifies the lines with one message, or with one message and one source.
@@ -135,8 +137,8 @@ func sourceOf(r slog.Record) (source Source) {
 	return source
 }
 
-// admit decides whether to log a line. It also returns the number of similar lines that were omitted since the last
-// logged line, and the omitted counts of floods that have ended.
+// admit decides whether to log a line. It also returns the number of similar lines that were suppressed since the last
+// logged one, and the suppressed counts of other messages that are no longer being repeated.
 func (s *state) admit(k key) (pass bool, omitted int, ended map[key]int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -145,7 +147,9 @@ func (s *state) admit(k key) (pass bool, omitted int, ended map[key]int) {
 	if k.source != "" {
 		pass, omitted = s.take(k, now)
 	}
-	if pass { // Apply the per-message limit too, because many sources together can flood the log.
+	if pass {
+		// Apply the rate limit per message in addition to the limit per client, because many clients together can flood
+		// the log.
 		var more int
 		pass, more = s.take(key{message: k.message}, now)
 		omitted += more
@@ -179,11 +183,14 @@ func (s *state) bucketFor(which key, now time.Time) *bucket {
 	if k != nil {
 		return k
 	}
-	if len(s.buckets) >= maxBuckets { // Drop the per-source buckets, but keep the few per-message buckets.
+	if len(s.buckets) >= maxBuckets {
+		// To bound memory, drop the token buckets of individual sources, such as clients, but keep the few buckets that
+		// limit a message as a whole.
 		maps.DeleteFunc(s.buckets, func(k key, _ *bucket) bool { return k.source != "" })
 	}
 	if len(s.buckets) >= maxBuckets {
-		// Even the per-message buckets fill the map, which cannot happen if all log messages are constants.
+		// Drop all token buckets if there are too many distinct log messages. This cannot happen if all messages are
+		// constants.
 		clear(s.buckets)
 	}
 	k = &bucket{tokens: which.limit().burst, filled: now}
@@ -191,7 +198,7 @@ func (s *state) bucketFor(which key, now time.Time) *bucket {
 	return k
 }
 
-// endedFloods returns and resets the omitted counts of the floods that have ended.
+// endedFloods returns and resets the counts of suppressed lines for the messages that are no longer being repeated.
 func (s *state) endedFloods(now time.Time) map[key]int {
 	if !s.omitted || now.Sub(s.lastScan) < scanInterval {
 		return nil

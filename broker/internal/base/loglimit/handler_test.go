@@ -37,7 +37,7 @@ func (f *fixture) lines() []string {
 	return lines
 }
 
-func TestNoLineIsOmittedBeforeStart(t *testing.T) {
+func TestLogLinesAreNotRateLimitedBeforeStart(t *testing.T) {
 	f := newFixture()
 	for range 1000 {
 		f.Warn("torn")
@@ -110,7 +110,7 @@ func TestOmittedCountIsReportedAfterFloodEnds(t *testing.T) {
 }
 
 // A client that repeats an error forever is logged once a minute and does not hide other clients.
-func TestEachSourceHasItsOwnLimit(t *testing.T) {
+func TestEachClientHasItsOwnLogRateLimit(t *testing.T) {
 	f := newFixture()
 	f.Start()
 	for range 4 * 60 { // The loop simulates four minutes of logging.
@@ -135,7 +135,7 @@ func TestEachSourceHasItsOwnLimit(t *testing.T) {
 	}
 }
 
-func TestMessageLimitAppliesAcrossSources(t *testing.T) {
+func TestPerMessageRateLimitAppliesAcrossClients(t *testing.T) {
 	f := newFixture()
 	f.Start()
 	for i := range 10 * maxBuckets {

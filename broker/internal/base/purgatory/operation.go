@@ -27,8 +27,8 @@ type Operation struct {
 	// state holds the bits defined below. It guarantees exactly-once completion without holding a lock during the
 	// callbacks.
 	state atomic.Uint32
-	// lists removes the operation from its watch lists. It is set before the operation is listed, and is used by finish
-	// or setListed, whichever runs second.
+	// lists removes the operation from the watch lists of its keys. The removal happens once the operation has ended
+	// and Watch has finished adding it to those lists, in whichever order these occur.
 	lists interface{ leave(op *Operation) }
 	// pins is a reference count. Watch holds one reference, each goroutine that found the operation on a list holds
 	// one, and the lists together hold one until the operation is done.
@@ -42,10 +42,10 @@ type Operation struct {
 // These are the bits of Operation.state. A waiting operation has only listed set, and a finished operation has done
 // set.
 const (
-	running  uint32 = 1 << iota // A goroutine is in TryComplete.
-	retry                       // Check was called during TryComplete, which must therefore run again.
-	expiring                    // The deadline passed during TryComplete.
-	listed                      // Watch has added the operation to the watch lists of all its keys.
+	running  uint32 = 1 << iota // running is set while a goroutine is in the operation's TryComplete callback.
+	retry                       // retry is set if Check was called during TryComplete, which must therefore run again.
+	expiring                    // expiring is set if the operation's deadline passed during TryComplete.
+	listed                      // listed is set once Watch has added the operation to the watch lists of all its keys.
 	done
 )
 
@@ -87,8 +87,8 @@ func (op *Operation) run() bool {
 	}
 }
 
-// stopRunning clears the running bit and returns 0. If the operation needs more work, it instead leaves the bit set and
-// returns either retry, which it clears, or expiring.
+// stopRunning is called after TryComplete has returned false. It returns retry if TryComplete must run again, or
+// expiring if the deadline has passed. Otherwise it clears the running state bit and returns 0.
 func (op *Operation) stopRunning() uint32 {
 	for {
 		state := op.state.Load()
@@ -131,16 +131,16 @@ func (op *Operation) finishExpired() {
 	}
 }
 
-// finish marks the operation as done and removes it from its lists, unless Watch is still adding it. The caller must
-// have set the running bit and must hold a pin.
+// finish marks the operation as done and removes it from its watch lists, unless Watch is still adding it to them. The
+// caller must have set the running state bit and must hold a reference to the operation.
 func (op *Operation) finish() {
 	if op.state.Or(done)&listed != 0 {
 		op.leave()
 	}
 }
 
-// setListed records that the operation is on all its lists. If the operation is already done, setListed removes it from
-// the lists and returns true.
+// setListed records that the operation is on the watch lists of all its keys. If the operation is already done,
+// setListed removes it from those lists and returns true.
 func (op *Operation) setListed() bool {
 	if op.state.Or(listed)&done == 0 {
 		return false
@@ -154,7 +154,7 @@ func (op *Operation) leave() {
 	op.unpin()
 }
 
-// begin resets the operation for a call of Watch and takes the caller's pin.
+// begin resets the operation for a call of Watch, and takes a reference to it for the caller.
 func (op *Operation) begin() {
 	op.state.Store(0)
 	op.pins.Store(1)

@@ -53,7 +53,7 @@ func (p *Purgatory[K]) Watch(op *Operation, keys ...K) bool {
 	op.begin()
 	defer op.unpin()
 	if op.try() {
-		p.timers.remove(op) // Clear the flag of an earlier ForceComplete call.
+		p.timers.remove(op) // Discard any pending ForceComplete request, because the operation has already completed.
 		return true
 	}
 	op.pins.Add(1) // The watch lists together hold one reference to the operation.
@@ -93,7 +93,8 @@ func (p *Purgatory[K]) Check(key K) int {
 	if s.nodes.Load() == 0 {
 		return 0
 	}
-	var few [16]*Operation // Most keys have few watchers, so this avoids an allocation.
+	// Collect the key's operations in a stack array. Most keys have few, so this usually avoids an allocation.
+	var few [16]*Operation
 	completed := 0
 	for _, op := range s.pin(key, few[:0]) {
 		if op.try() {
@@ -110,9 +111,8 @@ func (p *Purgatory[K]) shard(key K) *shard[K] {
 
 // shard holds the watch lists of the keys that hash to it.
 type shard[K comparable] struct {
-	// nodes counts the list nodes in the shard. Check reads it without mu. This is safe because either Check sees a new
-	// node, or Watch, which tries the operation again after adding the node, sees the change made by the caller of
-	// Check.
+	// nodes counts the watch list entries in the shard. Check reads it without the lock to skip an empty shard. If
+	// Check misses a new entry, no update is lost, because Watch tries the operation again after adding the entry.
 	nodes atomic.Int64
 
 	mu    sync.Mutex
@@ -158,8 +158,9 @@ func (s *shard[K]) remove(n *node[K]) {
 	s.mu.Unlock()
 }
 
-// pin appends the operations that watch the key to ops, newest first, and pins each of them. An operation that lists
-// the key repeatedly is appended only once, because the cost of trying it may be proportional to its number of keys.
+// pin appends the operations that watch the key to ops, newest first, and takes a reference to each. An operation that
+// lists the key repeatedly is appended only once, because the cost of trying it may be proportional to its number of
+// keys.
 func (s *shard[K]) pin(key K, ops []*Operation) []*Operation {
 	s.mu.Lock()
 	for n := s.lists[key]; n != nil; n = n.next {
@@ -183,7 +184,8 @@ func (w *watchEntries[K]) leave(op *Operation) {
 	for i := range w.nodes {
 		w.nodes[i].shard.remove(&w.nodes[i])
 	}
-	clear(w.nodes) // Release the keys, which may reference large objects.
+	// Clear the watch list entries, so that large objects referenced by their keys can be garbage collected.
+	clear(w.nodes)
 	if !op.Deadline.IsZero() {
 		w.purgatory.timers.remove(op)
 	}

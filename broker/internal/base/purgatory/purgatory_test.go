@@ -177,7 +177,7 @@ func TestReentrantCheckIsNotLost(t *testing.T) {
 	op.TryComplete = func() bool {
 		tries++
 		if tries == 3 {
-			p.Check("key") // Simulate a state change right after the condition was checked.
+			p.Check("key") // Simulate a state change that occurs just after TryComplete has checked its condition.
 			return false
 		}
 		return tries == 4

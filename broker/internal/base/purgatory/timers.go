@@ -112,7 +112,8 @@ func (t *timers) wakeUp() {
 	}
 }
 
-// expireSoon makes the operation due immediately. If the operation is not in the heap yet, it sets a flag for add.
+// expireSoon makes the operation due immediately. If the operation has no timer yet, it expires when its timer is
+// added.
 func (t *timers) expireSoon(op *Operation) {
 	t.mu.Lock()
 	if op.timerIndex == 0 {

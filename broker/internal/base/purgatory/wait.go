@@ -16,7 +16,7 @@ func (p *Purgatory[K]) Wait(ctx context.Context, deadline time.Time, try func() 
 		TryComplete: func() bool {
 			completed := try()
 			if completed {
-				result <- true // This never blocks, because exactly one result is sent.
+				result <- true // The send never blocks, because the channel has room for the operation's only result.
 			}
 			return completed
 		},
