@@ -20,7 +20,8 @@ import (
 // during that time.
 func BenchmarkLoad(b *testing.B) {
 	const groups, topics, partitions = 1000, 10, 100
-	for _, rounds := range []int{1, 10} { // Each round commits the same partitions, as in an uncompacted log.
+	for _, rounds := range []int{1, 10} {
+		// Commit the same partitions repeatedly, so that the log contains superseded records like an uncompacted log.
 		b.Run(fmt.Sprintf("commits=%d", rounds), func(b *testing.B) {
 			log := coordinatortest.NewLog()
 			tp := kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}
@@ -62,7 +63,7 @@ func BenchmarkLoad(b *testing.B) {
 // BenchmarkHeartbeatDuringLargeRequests measures how much very large requests delay the heartbeats of another group on
 // the same event loop.
 func BenchmarkHeartbeatDuringLargeRequests(b *testing.B) {
-	const many = 900_000 // The network layer accepts up to a million elements per request.
+	const many = 900_000 // Stay just below the network layer's limit of a million array elements per request.
 	partitions := make([]int32, many)
 	ids := make([]string, many)
 	commit := kmsg.NewOffsetCommitRequestTopic()

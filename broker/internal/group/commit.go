@@ -20,7 +20,7 @@ type commit struct {
 	group       string
 	maxMetadata int
 	at          time.Time
-	expire      int64 // expire is a Unix time in milliseconds, or offset.NoExpiry.
+	expire      int64 // expire is when the committed offsets expire, in Unix milliseconds, or offset.NoExpiry.
 
 	records []Record
 	index   map[offset.Key]int // index maps a partition to its position in records.

@@ -21,15 +21,15 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// consumerHarness drives a shard like the runtime does, but one step at a time. The test controls the clock and decides
-// whether records are committed.
+// consumerHarness runs the state machine of one __consumer_offsets partition step by step, in place of the coordinator
+// runtime. The test controls the clock and decides whether records are committed.
 type consumerHarness struct {
 	*Shard
 	now    time.Time
 	broker *config.Broker
 	image  *metadata.Image
 	ids    int
-	// stored holds the committed records, and pending holds the uncommitted results.
+	// stored holds the committed log records. pending holds the operations whose records are not committed yet.
 	stored  []Record
 	pending []pendingResult
 	queries []*consumer.Query
@@ -39,7 +39,7 @@ type consumerHarness struct {
 
 type pendingResult struct {
 	result
-	// from and to are positions in the journal.
+	// from and to are the positions in the undo journal before and after the operation changed the state.
 	from, to int
 	done     func(error)
 }
@@ -90,7 +90,8 @@ func (r *consumerHarness) replayIntoNewShard(records []Record) *Shard {
 
 func (r *consumerHarness) load() { r.Shard = r.replayIntoNewShard(r.stored) }
 
-// failover loads the log into a new shard. The first surviving pending results are included in the log.
+// failover simulates a coordinator failover by reloading the log. surviving is the number of uncommitted operations,
+// oldest first, whose records reach the new coordinator.
 func (r *consumerHarness) failover(surviving int) {
 	for _, d := range r.pending[:surviving] {
 		r.stored = append(r.stored, d.Records...)
@@ -100,7 +101,8 @@ func (r *consumerHarness) failover(surviving int) {
 	r.load()
 }
 
-// compacted returns the log without the superseded records that drop selects.
+// compacted returns a partly compacted copy of the log. It calls drop to decide whether to remove a record that a later
+// record with the same key supersedes.
 func (r *consumerHarness) compacted(drop func() bool) (kept []Record) {
 	seen, dropping := map[string]bool{}, map[string]bool{}
 	for _, record := range slices.Backward(r.stored) {
@@ -127,7 +129,7 @@ func (r *consumerHarness) submit(res result, err error, done func(error)) {
 	r.pending = append(r.pending, pendingResult{res, from, r.journal.End(), done})
 }
 
-// store commits the first n pending results.
+// store commits the records of the n oldest uncommitted operations.
 func (r *consumerHarness) store(n int) {
 	for _, d := range r.pending[:n] {
 		r.stored = append(r.stored, d.Records...)
@@ -138,7 +140,7 @@ func (r *consumerHarness) store(n int) {
 
 func (r *consumerHarness) storeAll() { r.store(len(r.pending)) }
 
-// rollBack fails the pending results starting at index from.
+// rollBack simulates a failed write. It undoes and fails the uncommitted operations from the given index on.
 func (r *consumerHarness) rollBack(from int) {
 	if from < len(r.pending) {
 		r.journal.Rollback(r.pending[from].from)
@@ -209,7 +211,8 @@ func (r *consumerHarness) topic(name string, id kafka.UUID, partitions int) {
 	r.follow(records...)
 }
 
-// resolve runs the pending regular expression queries. Topics whose name contains "secret" are not authorized.
+// resolve matches the pending regular expression subscriptions against the topic names. It treats topics whose name
+// contains "secret" as unauthorized.
 func (r *consumerHarness) resolve() {
 	for _, q := range r.queries {
 		q.Resolve(func(topic string) bool { return !strings.Contains(topic, "secret") }, func() bool { return false })

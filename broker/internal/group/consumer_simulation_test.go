@@ -181,7 +181,9 @@ func (sim *consumerSim) randomStep() {
 		sim.setPolicy(sim.oneOf("bidirectional", "bidirectional", "upgrade", "downgrade"))
 		sim.stored = sim.compacted(func() bool { return sim.IntN(3) == 0 })
 		sim.failover(some)
-		for _, c := range sim.consumers { // The failover makes the consumer's next SyncGroup fail.
+		for _, c := range sim.consumers {
+			// Make consumers that were between JoinGroup and SyncGroup rejoin, because the failover would fail their
+			// SyncGroup.
 			c.joined, c.needsResync = nil, c.needsResync || c.joined != nil
 		}
 	}
@@ -213,7 +215,8 @@ func (sim *consumerSim) start() {
 		return c.instance != nil && *c.instance == instance
 	}) {
 		c.instance, c.version = &instance, max(c.version, 5)
-		// A classic group ignores the subscription of a returning static member.
+		// Make the group leader recompute the assignment, because a classic group does not rebalance when a static
+		// member returns with a new subscription.
 		sim.leaderBehind = sim.leaderBehind || c.classic
 	}
 	sim.subscribe(c)

@@ -59,8 +59,8 @@ type Metadata struct {
 type Modern struct {
 	common.Record
 
-	// live is the in-memory group that produced the record, which may be the group's first. It is nil in records read
-	// from the log.
+	// live is the in-memory group that produced the record. Replaying a new group's first record registers this object.
+	// It is nil in records read from the log.
 	live common.Group
 }
 
@@ -90,7 +90,7 @@ func (codec) Encode(r Record) (key, value []byte) {
 	case Modern:
 		return kindOf(r.Type).Formats[r.Type].Encode(r.Record)
 	default:
-		panic(fmt.Sprintf("unexpected record type %T", r)) // Record has no other implementations.
+		panic(fmt.Sprintf("unexpected record type %T", r))
 	}
 }
 

@@ -12,15 +12,18 @@ import (
 // that is too slow for an event loop. Each group has at most one query in progress. Queries run in round-robin time
 // slices, so an expensive expression delays only its own group.
 type resolver struct {
-	// queue has capacity for every entry of groups, so a send never blocks.
+	// queue holds the regular expressions that wait to be matched. Each group queues at most one and the number of
+	// groups is limited to the channel's capacity, so a send never blocks.
 	queue chan resolution
 
-	// mu guards groups, the set of groups whose query is queued, running or being stored.
+	// mu guards groups, the set of groups that have a regular expression waiting, being matched or having its result
+	// stored.
 	mu     sync.Mutex
 	groups map[string]bool
 }
 
-// resolution is a query together with the topic permissions of the member that triggered it.
+// resolution is a job that matches a subscription's regular expression against the topics that the subscribing member
+// may describe.
 type resolution struct {
 	*consumer.Query
 	visible func(topic string) bool
@@ -35,7 +38,8 @@ func newResolver() *resolver {
 	return &resolver{queue: make(chan resolution, maxResolutions), groups: make(map[string]bool)}
 }
 
-// add queues a query. It drops the query if the queue is full, and the next heartbeat submits it again.
+// add queues a regular expression to be matched against the topic names. If the queue is full, it drops the job, and
+// the next heartbeat submits it again.
 func (r *resolver) add(job resolution) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -45,7 +49,8 @@ func (r *resolver) add(job resolution) {
 	}
 }
 
-// run processes queries until ctx is done. store must not block.
+// run matches queued regular expressions against topic names until ctx is done. It passes each result to store, which
+// must not block.
 func (r *resolver) run(ctx context.Context, store func(q *consumer.Query, done func())) {
 	for {
 		select {

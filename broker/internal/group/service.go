@@ -167,7 +167,8 @@ func (s *Service) JoinGroup(ctx context.Context, c Client, req *kmsg.JoinGroupRe
 func (s *Service) SyncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) *kmsg.SyncGroupResponse {
 	rejected := func(err error) *kmsg.SyncGroupResponse { return errorResponse[*kmsg.SyncGroupResponse](s, req, err) }
 	if req.Version >= 5 && (req.ProtocolType == nil || req.Protocol == nil) {
-		return rejected(kerr.InconsistentGroupProtocol) // Both fields are required since KIP-559.
+		// SyncGroup version 5 requires the protocol type and the protocol name (KIP-559).
+		return rejected(kerr.InconsistentGroupProtocol)
 	}
 	if req.Group == "" {
 		return rejected(kerr.InvalidGroupID)
@@ -238,7 +239,7 @@ func (s *Service) LeaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) *
 	})
 	switch {
 	case errors.Is(err, kerr.UnknownMemberID):
-		responses = nil // The group does not exist.
+		responses = nil // The group does not exist, so report UNKNOWN_MEMBER_ID for each leaving member.
 		for _, l := range leaving {
 			m := kmsg.NewLeaveGroupResponseMember()
 			m.MemberID = l.MemberID

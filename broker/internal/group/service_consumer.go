@@ -43,7 +43,8 @@ func (s *Service) ConsumerGroupHeartbeat(
 
 func newMemberID() string { return kafka.NewUUID().String() }
 
-// storeResolved passes a completed query to its group. If the write fails, the next heartbeat starts a new query.
+// storeResolved stores the topics that a group's regular expression matched. If the write fails, the next heartbeat has
+// the expression matched again.
 func (s *Service) storeResolved(q *consumer.Query, done func()) {
 	s.runtime.Submit(s.runtime.PartitionOf(q.Group),
 		func(shard *Shard, now now) (result, error) { return shard.storeResolvedRegex(now, q) }, func(err error) {

@@ -23,8 +23,8 @@ type now = time.Time
 
 func millis(ms int32) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// read runs op on the committed state of several partitions and waits for all of them. The caller may use the results
-// for index i only if errs[i] is nil.
+// read runs op on the committed state of several __consumer_offsets partitions and waits for all of them. If errs[i] is
+// not nil, the caller must not use anything that op produced for tps[i].
 func (s *Service) read(ctx context.Context, tps []kafka.TopicPartition, op func(i int, shard *Shard)) (errs []error) {
 	return coordinator.WaitAll(ctx, len(tps), func(i int, done func(error)) {
 		s.runtime.Read(tps[i], func(shard *Shard) { op(i, shard) }, done)
@@ -182,7 +182,7 @@ func (s *Service) store(ctx context.Context, c *commit, op func(*Shard, now) (re
 func (s *Service) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse {
 	c := s.newCommit(req.Group)
 	if req.RetentionTimeMillis != -1 {
-		// Cap the retention time so that the sum cannot overflow.
+		// Cap the retention time so that adding it to the commit time cannot overflow.
 		c.expire = c.at.UnixMilli() + min(req.RetentionTimeMillis, math.MaxInt64/2)
 	}
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
@@ -227,8 +227,8 @@ func (s *Service) TxnOffsetCommit(
 		return shard.commitTxnOffsets(req, proof, c.records)
 	})
 	if errors.Is(err, producerstate.ErrMayBeLate) {
-		// The client must retry with this coordinator. KafkaJS, which sends version 0 or 1, retries only on
-		// UNKNOWN_TOPIC_OR_PARTITION.
+		// Return an error that makes the client retry with the same coordinator. KafkaJS, which sends version 0 or 1 of
+		// TxnOffsetCommit, retries only on UNKNOWN_TOPIC_OR_PARTITION.
 		if err = kerr.CoordinatorLoadInProgress; req.Version < 2 {
 			err = kerr.UnknownTopicOrPartition
 		}

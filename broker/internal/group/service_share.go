@@ -56,7 +56,7 @@ func (s *Service) runShareJobs(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
-			_ = running.Wait() // The jobs log their own errors.
+			_ = running.Wait() // Ignore the result, because each share state initialization logs its own error.
 			return
 		case job := <-s.shareJobs:
 			running.Go(func() error {

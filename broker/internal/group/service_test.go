@@ -36,7 +36,7 @@ type fixture struct {
 	*group.Service
 	// clientID is the client ID that members send.
 	clientID string
-	// While broken is set, generating a member ID for a join panics.
+	// broken simulates a coordinator bug. While it is set, generating a member ID for JoinGroup panics.
 	broken atomic.Bool
 }
 
@@ -44,7 +44,8 @@ func run(t *testing.T, test func(f *fixture)) {
 	runOn(t, func(log *coordinatortest.Log) coordinator.Log { return log }, test)
 }
 
-// runOn is like run, but wraps the log.
+// runOn runs a test in virtual time against a new coordinator. wrap can decorate the coordinator's log to inject
+// faults.
 func runOn(t *testing.T, wrap func(*coordinatortest.Log) coordinator.Log, test func(f *fixture)) {
 	bubble.Test(t, func(t *testing.T) {
 		n := 0
@@ -114,7 +115,8 @@ func joinRequest(groupID, member string) *kmsg.JoinGroupRequest {
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 10000, 60000
 	p := kmsg.NewJoinGroupRequestProtocol()
 	p.Name = "range"
-	p.Metadata = []byte{0, 1, 0, 0, 0, 1, 0, 1, 't', 0, 0, 0, 0, 0, 0, 0, 0} // The metadata subscribes to topic t.
+	// These bytes encode a consumer subscription to topic t.
+	p.Metadata = []byte{0, 1, 0, 0, 0, 1, 0, 1, 't', 0, 0, 0, 0, 0, 0, 0, 0}
 	req.Protocols = append(req.Protocols, p)
 	return req
 }
@@ -317,7 +319,7 @@ func TestInvalidRequestsAreRejected(t *testing.T) {
 	})
 }
 
-func TestSimpleGroupsOnlyStoreOffsets(t *testing.T) {
+func TestGroupWithoutMembersCanCommitOffsets(t *testing.T) {
 	run(t, func(f *fixture) {
 		req := commitRequest("simple", "t", 0, 7)
 		req.Generation = 3
@@ -330,7 +332,7 @@ func TestSimpleGroupsOnlyStoreOffsets(t *testing.T) {
 		f.wantFetch("simple", 7)
 		f.wantFetch("other", -1)
 		req = commitRequest("simple", "t", 1, 8)
-		// The metadata has 10 characters but 20 bytes.
+		// This offset metadata has 20 bytes but only 10 characters, so it is within the length limit.
 		req.Topics[0].Partitions[0].Metadata = kmsg.StringPtr("äöüäöüäöüä")
 		wantCode(t, "metadata at the limit", f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode, nil)
 		req.Topics[0].Partitions[0].Metadata = kmsg.StringPtr("01234567890")
@@ -463,7 +465,7 @@ func TestOffsetsOfDeletedTopicsAreRemoved(t *testing.T) {
 	})
 }
 
-func TestTransactionalOffsetsAreUnstableUntilTheMarker(t *testing.T) {
+func TestTransactionalOffsetsAreUnstableUntilTransactionEnds(t *testing.T) {
 	run(t, func(f *fixture) {
 		wantCode(t, "commit", f.commit("g", nil, 1), nil)
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
@@ -499,7 +501,7 @@ func TestLogErrorsMapToCoordinatorErrors(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.log.FailCheck(kerr.NotEnoughReplicas)
 		wantCode(t, "commit", f.commit("g", nil, 1), kerr.CoordinatorNotAvailable)
-		// The response is sent before the write fails.
+		// The JoinGroup response does not wait for the new group's record, so it does not report that the write fails.
 		wantCode(t, "a new group", f.join("g", "").ErrorCode, kerr.MemberIDRequired)
 		if got := f.state("g"); got != "Dead" {
 			t.Errorf("a group that could not be written is %s", got)
@@ -567,7 +569,7 @@ func TestPanicResetsOnlyTheAffectedGroup(t *testing.T) {
 			wantCode(t, "commit", f.commit(id, joined, 7), nil)
 		}
 		newcomer, waits := f.join("g", ""), make(chan int16, 1)
-		// This join waits for the first member to rejoin.
+		// The new member's JoinGroup blocks, because the existing member has not rejoined.
 		go func() { waits <- f.join("g", newcomer.MemberID).ErrorCode }()
 		synctest.Wait()
 		f.broken.Store(true)
@@ -723,7 +725,7 @@ func TestEventLoopStallDoesNotExpireSessionsOrCommits(t *testing.T) {
 }
 
 // A group can be rolled back while members are joining it, if the preceding write fails.
-func TestPendingJoinFailsWhenGroupIsRolledBack(t *testing.T) {
+func TestPendingJoinFailsWhenGroupCreationIsRolledBack(t *testing.T) {
 	t.Run("group created by an offset commit", func(t *testing.T) {
 		joinRolledBackGroup(t, func(*fixture) {}, func(f *fixture) { f.commit("g", nil, 1) })
 	})
@@ -734,7 +736,8 @@ func TestPendingJoinFailsWhenGroupIsRolledBack(t *testing.T) {
 	})
 }
 
-// joinRolledBackGroup makes two members join a group after a change, and fails the write of all three operations.
+// joinRolledBackGroup calls before to set up a group, and then queues change and two JoinGroup requests behind a
+// stalled write. It makes their append fail and checks that both joins receive an error.
 func joinRolledBackGroup(t *testing.T, before, change func(f *fixture)) {
 	var stalling stallingLog
 	runOn(t, func(log *coordinatortest.Log) coordinator.Log {
@@ -747,7 +750,8 @@ func joinRolledBackGroup(t *testing.T, before, change func(f *fixture)) {
 		f.log.FailAppends(nil, kerr.KafkaStorageError)
 		var running sync.WaitGroup
 		for _, step := range []func(){
-			func() { f.commit(sibling("g"), nil, 1) }, // The other requests queue up while this commit is stalled.
+			// This offset commit blocks the event loop, so that the next three requests queue up behind it.
+			func() { f.commit(sibling("g"), nil, 1) },
 			func() { change(f) },
 			func() { f.joinExpectingFailure("g") },
 			func() { f.joinExpectingFailure("g") },
@@ -761,8 +765,8 @@ func joinRolledBackGroup(t *testing.T, before, change func(f *fixture)) {
 	})
 }
 
-// joinExpectingFailure joins with an old request version, whose first request waits for the rebalance. It expects a
-// prompt NOT_COORDINATOR.
+// joinExpectingFailure sends JoinGroup and expects NOT_COORDINATOR within a second. It uses version 3, in which a new
+// member waits for the rebalance without first fetching a member ID.
 func (f *fixture) joinExpectingFailure(groupID string) {
 	req := joinRequest(groupID, "")
 	req.Version = 3
@@ -772,7 +776,7 @@ func (f *fixture) joinExpectingFailure(groupID string) {
 	wantCode(f.t, "join", resp.ErrorCode, kerr.NotCoordinator)
 }
 
-// sibling returns the ID of another group in the same partition.
+// sibling returns the ID of another group that maps to the same __consumer_offsets partition as groupID.
 func sibling(groupID string) string { return groupIn(kafka.CoordinatorPartition(groupID, partitions)) }
 
 // groupIn returns a group ID that maps to the partition.

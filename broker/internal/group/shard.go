@@ -41,13 +41,13 @@ type Shard struct {
 	newMemberID func() string
 	// rebalances counts group epoch bumps by group kind. It is shared by all shards and may be nil.
 	rebalances map[*common.Kind]*atomic.Int64
-	// draft accumulates the result of the decide call in progress.
+	// draft collects the records and callbacks of the group operation that is running.
 	draft result
-	// hasMetadata is set after the first call to Follow.
+	// hasMetadata is set once the shard has received its first cluster metadata update.
 	hasMetadata bool
 
-	// groups and offsets are the persistent state. For a classic group, the journal tracks only its existence, because
-	// such a group changes immediately and is stored afterwards.
+	// groups and offsets are the persistent state. A rollback can undo the creation or deletion of a classic group but
+	// not changes to its members, because those take effect before they are written to the log.
 	groups  map[string]group
 	offsets *offset.Store
 }
@@ -139,7 +139,7 @@ func (s *Shard) Loaded(now time.Time) {
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		if g, ok := s.groups[id].(classicGroup); ok {
 			g.StartSessions(now)
-			// A group with members returns no record until the join phase ends.
+			// Ignore the result, because starting a rebalance in a group with members produces no record to write.
 			g.RebalanceIfOverCapacity(now)
 		}
 	}
@@ -161,7 +161,9 @@ func (s *Shard) Unloaded(now time.Time, err error) {
 // Follow implements coordinator.Shard. It deletes the committed offsets of deleted topics.
 func (s *Shard) Follow(now time.Time, topics []metadata.TopicChange, image *metadata.Image) result {
 	s.modern.Follow(topics, image)
-	if !s.hasMetadata { // Sessions start here rather than in Loaded, because their timeouts come from the metadata.
+	if !s.hasMetadata {
+		// Start the members' session timers on the first metadata update rather than when the log is loaded, because
+		// the session timeouts come from the cluster metadata.
 		s.hasMetadata = true
 		s.eachModern(func(g common.Group) { g.Loaded(now) })
 	}
@@ -276,7 +278,9 @@ func (s *Shard) joinGroup(
 	case classicGroup:
 		simple := g.IsSimple()
 		r, err := s.updateClassic(now, g.Group, func() *classic.Store { return g.Join(now, c, req, reply) })
-		if simple && r.Soft { // The offset commit that created the group may still be rolled back.
+		if simple && r.Soft {
+			// This group exists only through an offset commit, whose write may yet fail. In that case, fail the waiting
+			// JoinGroup request.
 			r = result{Done: func(_ time.Time, err error) { s.releaseIfRolledBack(g.Group, err) }}
 		}
 		return r, err

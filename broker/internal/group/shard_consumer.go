@@ -11,8 +11,9 @@ import (
 	"moldau.dev/moldau/broker/internal/group/consumer"
 )
 
-// consumerHeartbeat handles ConsumerGroupHeartbeat and must be called inside decide. It returns a query if a regular
-// expression must be resolved.
+// consumerHeartbeat handles ConsumerGroupHeartbeat. If the member's regular expression must be matched against the
+// topic names, it returns that job for the caller to run in the background. It must run inside Shard.decide, which
+// collects the records that it writes.
 func (s *Shard) consumerHeartbeat(
 	now time.Time, h consumer.Heartbeat, resp *kmsg.ConsumerGroupHeartbeatResponse,
 ) (*consumer.Query, error) {
@@ -69,8 +70,8 @@ func (s *Shard) consumerGroup(id string) *consumer.Group {
 	return c
 }
 
-// decideAndReply runs f inside decide for a classic-protocol request, and passes f's response to reply once the result
-// is committed.
+// decideAndReply runs f, which handles a classic-protocol request, as one atomic operation. It passes f's response to
+// reply once f's records are committed.
 func decideAndReply[Resp any](s *Shard, reply func(Resp), f func() (Resp, error)) (result, error) {
 	return s.decide(func() error {
 		resp, err := f()

@@ -66,7 +66,8 @@ func (s *Shard) decide(f func() error) (result, error) {
 	return s.draft, nil
 }
 
-// write replays records and adds them to the result of the current decide call.
+// write applies records to the in-memory state and adds them to the batch that the current operation will append to the
+// log.
 func (s *Shard) write(records ...Record) {
 	for _, r := range records {
 		s.Replay(0, coordinator.NoProducer, r)
@@ -74,8 +75,8 @@ func (s *Shard) write(records ...Record) {
 	s.draft.Records = append(s.draft.Records, records...)
 }
 
-// onComplete registers f to be called when the result of the current decide call is committed or fails to be written. f
-// is not called if decide returns an error.
+// onComplete registers f to be called when the records of the current operation are committed or fail to be written. f
+// is not called if the operation itself returns an error.
 func (s *Shard) onComplete(f func(now time.Time, err error)) {
 	before := s.draft.Done
 	s.draft.Done = func(now time.Time, err error) {
@@ -107,8 +108,9 @@ func find[G common.Group](s *Shard, kind *common.Kind, id string) (G, error) {
 	}
 }
 
-// findOrCreate is like find, but creates the group if memberEpoch indicates a join. It must be called inside decide.
-// The new group persists only if a record is written for it.
+// findOrCreate returns the group with the given ID and kind, and creates it if memberEpoch indicates a join. The new
+// group persists only if a record is written for it. The method must run inside Shard.decide, which collects those
+// records.
 func findOrCreate[G common.Group](s *Shard, kind *common.Kind, id string, memberEpoch int32) (G, error) {
 	g, ok := s.groups[id].(classicGroup)
 	if ok && memberEpoch == common.JoinEpoch && kind.CommitsOffsets && g.isEmpty() {
@@ -185,7 +187,9 @@ func (g modernGroup) validateCommit(c common.Commit) error {
 
 func (g modernGroup) validateDelete() *kerr.Error {
 	shared, ok := g.Group.(*share.Group)
-	if !g.isEmpty() || ok && shared.HasState() { // Service.deleteShareGroup deletes the share state and then retries.
+	if !g.isEmpty() || ok && shared.HasState() {
+		// A share group cannot be deleted while it has share partition state. On this error, Service.deleteShareGroup
+		// deletes that state and retries.
 		return kerr.NonEmptyGroup
 	}
 	return nil

@@ -161,7 +161,9 @@ func offsetFetchResponse(group string, topics []topicOffsets) kmsg.OffsetFetchRe
 			case !ok || !c.TopicID.IsZero() && !kafka.UUID(t.TopicID).IsZero() && c.TopicID != t.TopicID:
 				// There is no offset, or it belongs to a deleted topic with the same name.
 			default:
-				metadata := c.Metadata // Copy the string, so that c does not escape to the heap.
+				// Point to a copy of the metadata string, so that the whole committed offset struct does not escape to
+				// the heap.
+				metadata := c.Metadata
 				rp.Offset = int64(c.Offset)
 				rp.LeaderEpoch = int32(c.LeaderEpoch)
 				rp.Metadata = &metadata

@@ -33,13 +33,14 @@ type simulation struct {
 	log     *coordinatortest.Log
 	service *Service
 	epoch   kafka.LeaderEpoch
-	// loaded is the log end offset at the last load. All records below it count as committed.
+	// loaded is the log end offset at the time the coordinator last loaded the log. All records below it count as
+	// committed.
 	loaded kafka.Offset
 	offset int64
 	// pendingPanics is the number of upcoming joins that will panic.
 	pendingPanics atomic.Int32
 
-	mu   sync.Mutex // mu guards open, which both the event loop and callers update.
+	mu   sync.Mutex // mu guards open, the counts of requests that have no response yet.
 	open map[string]int
 }
 
@@ -52,7 +53,7 @@ var instances = []*string{kmsg.StringPtr("i"), kmsg.StringPtr("j"), nil}
 // committed state without waiting, every request receives a response, and the coordinator never hangs.
 func TestCoordinatorMatchesModelUnderWriteFailures(t *testing.T) {
 	for range testtier.Pick(3, 20) {
-		// Use a new bubble for each round, because a bubble is limited to one day of virtual time.
+		// Use a new synctest bubble for each iteration, because a bubble is limited to one day of virtual time.
 		busy := time.AfterFunc(time.Minute, func() { panic("the coordinator's event loop is stuck") })
 		bubble.Test(t, func(t *testing.T) {
 			proptest.Check(struct{ testing.TB }{t}, simulate) // Hide t.Deadline, which is not available in a bubble.
@@ -134,7 +135,8 @@ func simulate(t *rapid.T) {
 		},
 		"": func(*rapid.T) { s.check() },
 	})
-	time.Sleep(15 * time.Minute) // Wait longer than any timeout.
+	// Let all session and rebalance timeouts expire, after which every request must have a response.
+	time.Sleep(15 * time.Minute)
 	synctest.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()

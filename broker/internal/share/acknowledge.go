@@ -14,8 +14,8 @@ import (
 type ackResult struct {
 	name kafka.TopicPartition
 	err  error
-	// The acknowledgements are durable once the share partition has saved this version of its state. p is nil if there
-	// is nothing to wait for.
+	// These fields identify the share partition and the version of its state that must be saved before the
+	// acknowledgements are durable. p is nil if there is nothing to wait for.
 	p       *partition
 	core    *sharepartition.Partition
 	version sharepartition.Version
@@ -106,7 +106,8 @@ func (s *Service) apply(req *Request, n RequestPartition, r *ackResult) error {
 // await blocks until the acknowledgements are committed. After an error, they may still be committed later.
 func (r *ackResult) await(ctx context.Context) error {
 	for p := r.p; ; {
-		// Read the cause first, because the partition may stop as soon as its state is saved.
+		// Check whether the share partition has stopped before checking whether its state is saved. It may stop right
+		// after saving, which must not be reported as an error.
 		ended := context.Cause(p.ctx)
 		p.mu.Lock()
 		saved := r.core.IsSaved(r.version)

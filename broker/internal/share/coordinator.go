@@ -56,7 +56,8 @@ func newCoordinator(opts *Options, stats *Stats) *Coordinator {
 func (c *Coordinator) Serve(ctx context.Context, req kmsg.Request) kmsg.Response {
 	m := messageOf(req)
 	if m.GroupID == "" || slices.ContainsFunc(m.Topics, func(t messageTopic) bool { return len(t.Partitions) == 0 }) {
-		return req.ResponseKind() // Kafka also returns an empty response here.
+		// Like Kafka, return an empty response if the group ID is empty or a topic lists no partitions.
+		return req.ResponseKind()
 	}
 	return respond(req, func(all []sharestate.Request) []stateResult { return runAll(ctx, all, c.submit) })
 }
@@ -65,7 +66,8 @@ func (c *Coordinator) submit(req sharestate.Request, done func(stateResult)) {
 	var a stateResult
 	c.runtime.Submit(c.runtime.PartitionOf(req.Key.String()),
 		func(s *sharestate.Shard, now time.Time) (r sharestate.Result, _ error) {
-			// A rejection also waits until the state that caused it is committed.
+			// Pass a rejection outside the operation's error, so that its response waits until the state that caused it
+			// is committed.
 			a.State, r, a.err = s.Decide(now, req)
 			c.stats.StateWrites.Add(int64(len(r.Records)))
 			return r, nil
@@ -122,7 +124,8 @@ func (c *Coordinator) prune(ctx context.Context, tp kafka.TopicPartition) error 
 	}); err != nil || needed <= r.Log().LogStartOffset() {
 		return err
 	}
-	// Flush first. Otherwise a power failure could lose the new snapshots after the old ones were deleted.
+	// Flush the log before deleting its old records. Otherwise a power failure could lose the new snapshots after the
+	// old ones were deleted.
 	if err := r.Log().Flush(ctx, r.Log().LogEndOffset()); err != nil {
 		return err
 	}

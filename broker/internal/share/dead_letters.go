@@ -79,7 +79,8 @@ func (b *dlqWriter) tryWrite(dead []sharepartition.DeadLetters) error {
 	if err := b.findQueue(group.DeadLetterQueueTopicName); err != nil {
 		return err
 	}
-	defer func() { b.batch = record.Builder{} }() // Release the buffer, because the next attempt may be much later.
+	// Release the batch buffer on return, because the next attempt to write to the dead-letter queue may be much later.
+	defer func() { b.batch = record.Builder{} }()
 	b.pending = dead
 	for b.seek(b.written); len(b.pending) > 0; {
 		b.batch.Reset(record.NewOptions(0))
@@ -97,7 +98,7 @@ func (b *dlqWriter) tryWrite(dead []sharepartition.DeadLetters) error {
 	return nil
 }
 
-// canAdd reports whether a source record remains and the batch is not full.
+// canAdd reports whether another record is waiting for the dead-letter queue and the current batch has room for it.
 func (b *dlqWriter) canAdd() bool { return len(b.pending) > 0 && !b.full }
 
 func (b *dlqWriter) findQueue(name string) error {
@@ -116,7 +117,8 @@ func (b *dlqWriter) findQueue(name string) error {
 		if _, rejected := errors.AsType[*kerr.Error](err); rejected && !errors.Is(err, kerr.InvalidReplicationFactor) {
 			return err
 		} else if err != nil {
-			// Retry, because the controller or some brokers are unavailable.
+			// Return a retriable error, because the dead-letter topic could not be created only while the controller or
+			// some brokers are unavailable.
 			return kafka.Errorf(kerr.UnknownTopicOrPartition, "%v", err)
 		}
 	}
@@ -132,7 +134,7 @@ func (b *dlqWriter) findQueue(name string) error {
 	return nil
 }
 
-// seek sets next to the first dead record at or after offset.
+// seek advances to the first record at or after offset that must be written to the dead-letter queue.
 func (b *dlqWriter) seek(offset kafka.Offset) {
 	for len(b.pending) > 0 && b.pending[0].LastOffset < offset {
 		b.pending = b.pending[1:]
@@ -160,7 +162,9 @@ func (b *dlqWriter) copyBatch() error {
 	batch, _, err := record.Read(stored)
 	switch {
 	case err != nil && b.next >= b.replica.Log().HighWatermark() && b.next < b.replica.Log().LogEndOffset():
-		return kerr.OffsetNotAvailable // The previous leader had a higher high watermark.
+		// Retry later, because the record is in the log but above the high watermark. The previous leader, which
+		// delivered it, had a higher high watermark.
+		return kerr.OffsetNotAvailable
 	case err != nil:
 		b.add(nil, nil)
 		return nil
@@ -188,7 +192,8 @@ func (b *dlqWriter) addHeadersOnly(end kafka.Offset) {
 // add adds the dead letter for the next record, if the batch has room. It omits the key and value if they exceed the
 // queue's maximum batch size.
 func (b *dlqWriter) add(key, value []byte) {
-	const framing = 80 // This is an upper bound on the length and delta fields of a record with six headers.
+	// framing is an upper bound on the bytes that the length and delta fields take in a record with six headers.
+	const framing = 80
 	cause := "Offset delivery count exceeded the threshold."
 	if b.pending[0].Rejected {
 		cause = "Offset rejected by client."
@@ -228,7 +233,7 @@ func (b *dlqWriter) flush() error {
 	return nil
 }
 
-// produce writes a batch to the queue with acks=all.
+// produce writes a batch to the dead-letter topic with acks=all.
 func (b *dlqWriter) produce(batch record.Batch) error {
 	tp := kafka.TopicPartition{Topic: b.queue.Name, Partition: b.key.Partition % int32(b.queue.NumPartitions())}
 	leader := b.queue.Partition(tp.Partition).Leader

@@ -75,7 +75,7 @@ func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 func liveHeap() int64 {
 	var m runtime.MemStats
 	runtime.GC()
-	runtime.GC() // A sync.Pool keeps its contents for one GC cycle.
+	runtime.GC() // Collect twice, because a sync.Pool keeps its contents for one GC cycle.
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
 }

@@ -26,7 +26,8 @@ type fetchState struct {
 	// gotRecords is set once records were acquired. failed is set once a partition has an error that must be returned
 	// without waiting.
 	gotRecords, failed bool
-	// ready is set once a partition is loaded and has a free record lock, even if it has no records.
+	// ready is set once any of the fetch's share partitions is loaded and below its limit of in-flight records, even if
+	// it has no records to deliver.
 	ready bool
 }
 
@@ -34,7 +35,7 @@ type fetchState struct {
 type fetchPartition struct {
 	entry *entry
 	name  kafka.TopicPartition
-	// partitionRef has a nil partition if err was set before the fetch started.
+	// partitionRef refers to the share partition. It is empty if the partition had an error before the fetch started.
 	partitionRef
 	err      error
 	records  storage.Slice
@@ -147,7 +148,8 @@ func (f *fetchState) tryAcquire() bool {
 	return f.gotRecords || f.failed || f.ready && f.MinBytes <= 0
 }
 
-// hasEnough reports whether the partitions have MinBytes available, or one of them would not return more after a wait.
+// hasEnough reports whether the fetch can stop waiting, because MinBytes are available or because waiting would not
+// increase the result for one of its partitions.
 func (f *fetchState) hasEnough() bool {
 	size, endsEarly := 0, false
 	f.forEachAvailable(func(_ *fetchPartition, got *replica.FetchResult) {
@@ -180,7 +182,8 @@ func (f *fetchState) forEachAvailable(visit func(*fetchPartition, *replica.Fetch
 func (f *fetchState) readLocked(u partitionRef) (replica.FetchResult, error) {
 	p := u.p
 	p.activity.LastFetch = time.Now()
-	// Closing a session marks it as ended and then releases its records under this lock, so no record stays acquired.
+	// Check under the partition's lock that the share session is still open. Closing a session marks it as ended and
+	// then releases its records under the same lock, so a closed session never keeps acquired records.
 	if p.core == nil || p.ctx.Err() != nil || u.ticket > p.confirmed || f.session.hasEnded() {
 		return replica.FetchResult{}, context.Cause(p.ctx)
 	}
@@ -191,7 +194,8 @@ func (f *fetchState) readLocked(u partitionRef) (replica.FetchResult, error) {
 	}
 	got, err := p.replica.ReadAsLeader(p.leaderEpoch, p.isolation, from, f.MaxBytes)
 	switch {
-	case errors.Is(err, kerr.OffsetOutOfRange): // Retention has deleted the records in the meantime.
+	case errors.Is(err, kerr.OffsetOutOfRange):
+		// Retention has just deleted the records at the fetch offset, so retry the fetch from the new log start offset.
 		f.waiter.notify()
 		return replica.FetchResult{}, nil
 	case f.gotRecords && got.Records.Size > f.MaxBytes:
@@ -213,7 +217,8 @@ func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.FetchResult
 		err = got.Records.Extents(func(e segment.Extent) bool {
 			seen = append(seen, e)
 			for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First {
-				// Drop the aborted transactions that are already passed, to avoid quadratic work.
+				// Drop the aborted transactions that end before this batch, so that checking all batches does not take
+				// quadratic time.
 				got.Aborted = got.Aborted[1:]
 			}
 			return yield(sharepartition.LogBatch{
@@ -228,7 +233,9 @@ func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.FetchResult
 			src.err = kafka.Errorf(kerr.KafkaStorageError, "cannot read the log of %v; check it with moldau log verify",
 				src.name)
 		} else if p.core.Version() != before {
-			f.waiter.notify() // More records may follow the ones that were just archived.
+			// Retry the fetch immediately. It only archived undeliverable records, and deliverable ones may follow
+			// them.
+			f.waiter.notify()
 		}
 		return
 	}

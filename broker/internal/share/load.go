@@ -28,8 +28,9 @@ func (p *partition) load(tickets int) error {
 		return err
 	}
 	settings, isolation := p.configuration()
-	// A group that was deleted and re-created can have the same state epoch and start offset as before, so also compare
-	// the number of complete records.
+	// Rebuild the in-memory state if the share coordinator's state differs from the one last written. A re-created
+	// group can have the same state epoch and start offset as before, so compare the number of acknowledged or archived
+	// records as well.
 	if core == nil || stored.StateEpoch != p.stateEpoch || stored.StartOffset != p.storedStart ||
 		countComplete(stored) < p.storedComplete {
 		p.stateEpoch = stored.StateEpoch

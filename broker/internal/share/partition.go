@@ -30,8 +30,8 @@ type partition struct {
 	// waiting holds the fetches that found no records.
 	waiting waitQueue
 
-	// users is the number of sessions that use the partition. tickets is the number of sessions that have ever used it,
-	// and each session gets the next number as its ticket. Service.mu guards both fields.
+	// users is the number of share sessions that use the partition. tickets counts the sessions that have ever used it,
+	// and gives each new session a sequence number. Service.mu guards both fields.
 	users, tickets int
 	// stateEpoch, storedStart and storedComplete mirror the coordinator's state. Only the partition's goroutine
 	// accesses them.
@@ -44,10 +44,12 @@ type partition struct {
 	// core is the state machine of the share partition. It is nil until the state has been loaded.
 	core      *sharepartition.Partition
 	isolation replica.Isolation
-	// confirmed is the highest session ticket that was issued before the stored state was last read. A session with a
-	// higher ticket receives no records until the state has been read again.
+	// confirmed is the sequence number of the last share session that began to use the partition before its state was
+	// read from the share coordinator. Later sessions receive no records until the state is read again, because an
+	// operator may have reset it.
 	confirmed int
-	// progress is closed and replaced whenever state is saved or core is replaced.
+	// progress wakes requests that wait for their acknowledgements to be saved. It is closed and replaced whenever the
+	// share partition's state is saved or reloaded.
 	progress chan struct{}
 	// nextExpiry is the time at which the goroutine next checks for expired locks. Zero means never.
 	nextExpiry time.Time
@@ -105,7 +107,8 @@ func (u *partitionRef) dropLocked() {
 	u.p = nil
 }
 
-// lock locks the partition for a change to core, and updates core with the current configuration and log start offset.
+// lock locks the share partition before a change to its state, and refreshes its group configuration and log start
+// offset.
 func (p *partition) lock() {
 	p.mu.Lock()
 	if p.core != nil {
@@ -198,8 +201,8 @@ func (p *partition) usage() (users, tickets int) {
 	return p.users, p.tickets
 }
 
-// stopIfUnused stops the partition unless a new session has started to use it since the caller read the tickets
-// counter.
+// stopIfUnused stops an idle share partition, unless a new share session has started to use it. tickets is the total
+// number of sessions that the caller last saw.
 func (p *partition) stopIfUnused(tickets int) {
 	p.Service.mu.Lock()
 	defer p.Service.mu.Unlock()
@@ -288,7 +291,8 @@ func (p *partition) persistAs(
 					"replicas, and that brokers have the CLUSTER_ACTION permission")
 		}
 		if !p.persister.isTransient(p.key, a.err) {
-			// Consumers treat unexpected error codes as fatal.
+			// Report a permanent share coordinator error as UNKNOWN_SERVER_ERROR, because consumers treat unexpected
+			// error codes as fatal.
 			return a.State, kafka.Errorf(kerr.UnknownServerError, "%v", a.err)
 		}
 		if users, tickets := p.usage(); users == 0 && p.core == nil {

@@ -21,10 +21,10 @@ import (
 type Persister struct {
 	opts  *Options
 	local *Coordinator
-	// There are several senders because a request covers only one group. With a single sender, other groups would wait
-	// for that request to be replicated.
+	// senders batch the requests to remote share coordinators. There are several because a request covers only one
+	// group, and with a single sender other groups would wait for that request to be replicated.
 	senders [8]peer.Batcher[sharestate.Key, sharestate.Request, map[Partition]stateResult]
-	// creating is a lock that is held while the topic is being created.
+	// creating is a lock that is held while __share_group_state is being created.
 	creating chan struct{}
 }
 
@@ -109,7 +109,9 @@ func (p *Persister) execute(ctx context.Context, all ...sharestate.Request) []st
 
 // isTransient reports whether a request that failed with err should be retried.
 func (p *Persister) isTransient(key sharestate.Key, err error) bool {
-	if errors.Is(err, kerr.UnknownTopicOrPartition) { // The coordinator's metadata may not include the topic yet.
+	if errors.Is(err, kerr.UnknownTopicOrPartition) {
+		// Retry if this broker knows the partition, because the share coordinator's metadata may not include the topic
+		// yet.
 		_, unknown := Partition{key.TopicID, key.Partition}.Resolve(p.opts.Replicas.Image())
 		return unknown == nil
 	}

@@ -148,7 +148,8 @@ func (s *Service) Serve(ctx context.Context, req *Request) (*Response, error) {
 	}
 	sn, err := s.findOrOpenSession(ctx, req)
 	if errors.Is(err, kerr.ShareSessionLimitReached) {
-		_ = pause.For(ctx, min(f.MaxWait, retryTimeout)) // Delay the error, because clients retry immediately.
+		// Delay the SHARE_SESSION_LIMIT_REACHED response, because clients retry it without a back-off.
+		_ = pause.For(ctx, min(f.MaxWait, retryTimeout))
 	}
 	if err != nil {
 		return nil, err

@@ -157,7 +157,7 @@ func (f *fixture) do(step string, words []string) string {
 func (f *fixture) fetchRequest(words []string) *kmsg.ShareFetchRequest {
 	named := []kmsg.ShareFetchRequestTopicPartition{{}}
 	for _, word := range words {
-		if word == "and" { // The request lists the same partition again.
+		if word == "and" { // In a script, "and" starts a second entry for the same partition in the request.
 			named = append(named, kmsg.ShareFetchRequestTopicPartition{})
 		}
 		p := &named[len(named)-1]

@@ -59,7 +59,8 @@ func (s *Service) findOrOpenSession(ctx context.Context, req *Request) (*session
 		return nil, kerr.InvalidRequest
 	case req.Epoch == InitialEpoch:
 		if sn != nil {
-			s.removeLocked(sn) // The member keeps its acquired records.
+			// Replace the member's old share session without releasing the records that it has acquired.
+			s.removeLocked(sn)
 		}
 		if limit := s.opts.Config().GroupShareMaxShareSessions; len(s.sessions) >= limit {
 			return nil, kafka.Errorf(kerr.ShareSessionLimitReached,
@@ -140,7 +141,8 @@ func (s *Service) closeSession(sn *session) bool {
 		return false
 	}
 	for _, p := range s.allPartitions() {
-		// Check all partitions, because the member may hold records of partitions that it removed from the session.
+		// Release the member's records in all of the group's share partitions, including those that it has removed from
+		// its session.
 		if p.key.Group == sn.Group {
 			p.releaseAll(sn.ID)
 		}

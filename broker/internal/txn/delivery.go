@@ -123,9 +123,13 @@ func (s *Service) completeTransaction(
 		s.Stats.Aborts.Add(1)
 	}
 	s.runtime.Submit(tp, func(sh *shard, now time.Time) (txnstate.Result, error) {
-		sh.wake(id) // The waiting requests are ordered after this record, so they need not wait for it to be committed.
+		// Wake the requests that wait for this transaction to end. Their records follow its completion record in the
+		// log, so they need not wait for that record to be committed.
+		sh.wake(id)
 		return sh.MarkersWritten(now, id, t), nil
-	}, func(error) {}) // If the write fails, this shard or the next coordinator retries it.
+		// Ignore a failure to write the transaction's completion record, because this coordinator or the next one
+		// retries the write.
+	}, func(error) {})
 }
 
 // deliverMarkers makes one attempt to send markers to the partition leaders, and returns the partitions that still need
@@ -138,7 +142,7 @@ func (s *Service) deliverMarkers(ctx context.Context, m Markers) (missing Failur
 	byLeader := map[kafka.NodeID][]kafka.TopicPartition{}
 	for _, tp := range m.Partitions {
 		switch p := image.Partition(tp); {
-		case p == nil: // The topic has been deleted.
+		case p == nil: // The partition needs no marker, because its topic has been deleted.
 		case p.Leader == kafka.NoNode:
 			missing.add(tp, kerr.LeaderNotAvailable)
 		default:

@@ -81,9 +81,9 @@ func (s *Service) waitForScan(ctx context.Context, speedup int) int {
 	return max(speedup-1, 0)
 }
 
-// signalElections wakes waitForScan when a coordinator partition, or a partition that this broker leads, has changed.
-// It does nothing if verification is disabled, because this broker then needs the full scan interval to learn of the
-// coordinator that a batch belongs to.
+// signalElections speeds up the scan for hanging transactions when a __transaction_state partition, or a partition that
+// this broker leads, has changed. It does nothing if transaction verification is disabled, because this broker then
+// needs the full scan interval to learn which coordinator is responsible for a batch.
 func (s *Service) signalElections(delta *metadata.Delta) {
 	isRelevant := func(c metadata.TopicChange) bool {
 		return c.New != nil && (c.New.Name == kafka.TransactionStateTopic ||
@@ -119,7 +119,8 @@ func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producers
 		}
 		hanging = append(hanging, Markers{Partitions: []kafka.TopicPartition{o.tp}, Marker: coordinator.Marker{
 			Producer: txnstate.Producer{ID: e.ProducerID, Epoch: txnstate.FencingEpoch(e.ProducerEpoch)},
-			// If the coordinator committed the transaction, the commit marker was lost.
+			// End the hanging transaction with a commit marker only if the coordinator committed it, which means that
+			// the original marker was lost. Otherwise abort it.
 			Committed:        t != nil && t.IsCommitted(txnstate.Producer{ID: e.ProducerID, Epoch: e.ProducerEpoch}),
 			CoordinatorEpoch: max(e.CoordinatorEpoch, 0), IfUnchanged: &e,
 		}})
@@ -127,7 +128,8 @@ func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producers
 	for i, failures := range s.WriteMarkers(ctx, hanging) {
 		m := hanging[i]
 		if len(failures) == 0 {
-			// If the write failed, the transaction has ended meanwhile or the next scan finds it again.
+			// Report only the markers that were written. If a write failed, the transaction has ended meanwhile or the
+			// next scan for hanging transactions finds it again.
 			s.Stats.HangingEnded.Add(1)
 			s.opts.Logger.Warn("Ended a hanging transaction that no coordinator was tracking",
 				"partition", m.Partitions[0].String(),

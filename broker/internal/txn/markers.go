@@ -35,10 +35,12 @@ func (s *Service) WriteMarkers(ctx context.Context, all []Markers) []Failures {
 		tp    kafka.TopicPartition
 	}
 	var (
-		failures         = make([]Failures, len(all))
-		appends          replica.Appends
-		appended         []replica.Appended
-		records, offsets []target // records[i] identifies the marker and partition of appended[i].
+		failures = make([]Failures, len(all))
+		appends  replica.Appends
+		appended []replica.Appended
+		// records lists the marker writes to ordinary partitions, in the order of appended. offsets lists those to
+		// __consumer_offsets.
+		records, offsets []target
 	)
 	now := time.Now()
 	for i, m := range all {

@@ -64,7 +64,8 @@ type Service struct {
 	markers    *batchSender[kafka.ProducerID, Markers]
 	additions  *batchSender[string, Addition]
 	listClient *peer.Client
-	elected    chan struct{} // elected has capacity 1 and is signaled by signalElections.
+	// elected tells the scan for hanging transactions that a partition leader may have changed. It has capacity 1.
+	elected chan struct{}
 
 	mu      sync.Mutex // mu guards stopped, and ensures that no task starts after stopped is set.
 	stopped bool
@@ -136,7 +137,8 @@ func (s *Service) clients() []*peer.Client {
 	return []*peer.Client{s.markers.Client, s.additions.Client, s.listClient}
 }
 
-// spawn runs f in a new goroutine. After the service has stopped, f no longer blocks, so spawn calls it directly.
+// spawn runs f as a background task of the service. After the service has stopped, it calls f synchronously instead,
+// which is safe because tasks then return without blocking.
 func (s *Service) spawn(f func()) {
 	s.mu.Lock()
 	stopped := s.stopped

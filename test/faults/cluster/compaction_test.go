@@ -73,7 +73,8 @@ func (t *table) verify(replicas assignment) (removed int) {
 		p := history.Partition{Topic: tableTopic, Partition: id}
 		for _, node := range replicas[p] {
 			t.c.eventually(fmt.Sprintf("the latest values of %v on node %d", p, node), func(context.Context) error {
-				batches, err := t.c.nodes[node-1].segments(p) // The log cleaner may be rewriting the segments.
+				// Retry reading the replica's segment files on errors, because the log cleaner may be rewriting them.
+				batches, err := t.c.nodes[node-1].segments(p)
 				gone, checkErr := t.CheckReplica(id, batches)
 				removed = max(removed, gone)
 				return errors.Join(err, checkErr)
@@ -83,7 +84,7 @@ func (t *table) verify(replicas assignment) (removed int) {
 	return removed
 }
 
-// awaitCleaning waits until compaction has removed records, which proves that verify checked a compacted log.
+// awaitCleaning waits until log compaction has removed records, which proves that the test checked a compacted log.
 func (t *table) awaitCleaning() {
 	t.c.eventually("compaction", func(context.Context) error {
 		if t.verify(t.c.awaitInSync()) == 0 {

@@ -112,7 +112,9 @@ var faults = []fault{
 			n := c.randomVictim()
 			c.logf("the disk of %v is full", n)
 			free := n.fill()
-			time.Sleep(sessionTimeout) // Wait until the partly used last blocks of the node's files are full too.
+			// The disk has no free blocks, but the node can still append to the last block of each file. Wait until
+			// those blocks are full too.
+			time.Sleep(sessionTimeout)
 			c.load.awaitProgress()
 			if c.rng.IntN(2) == 0 {
 				c.kill(n)

@@ -30,11 +30,12 @@ var topics = map[string]map[string]*string{
 
 // load holds all client activity on a cluster. Only the test's goroutine may call its methods.
 type load struct {
-	c            *cluster
-	partitions   []history.Partition
-	ledger       *history.Ledger
-	commits      *history.Commits
-	groups       int // groups is the number of groups that have attempted a commit.
+	c          *cluster
+	partitions []history.Partition
+	ledger     *history.Ledger
+	commits    *history.Commits
+	// groups counts the consumer groups that the test has committed offsets for. Each commit attempt uses a new group.
+	groups       int
 	trackers     []*tracker
 	transactions *transactions
 	table        *table

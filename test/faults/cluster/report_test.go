@@ -11,9 +11,11 @@ import (
 
 // result holds the numbers that the report shows for one cluster.
 type result struct {
-	passed                     bool
-	survived                   map[string]int   // survived is keyed by fault name.
-	acked, read                map[string]int64 // acked and read are keyed by client library.
+	passed bool
+	// survived counts how often the cluster survived each fault, by fault name.
+	survived map[string]int
+	// acked and read count the acknowledged and consumed records, by client library.
+	acked, read                map[string]int64
 	commits                    int
 	transactions, notCommitted int
 	compared                   int64 // compared is the total size of the compared replicas in bytes.

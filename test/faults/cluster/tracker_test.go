@@ -103,8 +103,8 @@ func (w *tracker) ackedUpTo(want counts) error {
 	return nil
 }
 
-// verify compares the consumed records with the ledger. It returns an error if the consumer has not reached the given
-// end offsets yet.
+// verify compares the consumed records with the records that producers sent. It returns an error if the consumer has
+// not reached the given end offsets yet.
 func (w *tracker) verify(ends counts) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -114,7 +114,8 @@ func (w *tracker) verify(ends counts) error {
 			w.readers[p] = w.ledger.Reader()
 		}
 		if r.Offset < w.readers[p].Next(p) {
-			// The consumer lost its assignment and resumed from its last committed offset.
+			// The consumer went back to an earlier offset, as it does after losing its assignment. Restart the
+			// verification from that offset.
 			w.readers[p] = w.ledger.Reader()
 			w.check(w.readers[p].SkipTo(p, r.Offset, r.Offset))
 		}

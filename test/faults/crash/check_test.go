@@ -60,7 +60,8 @@ func (expected *expectedState) endOffsets(
 	}
 	ends := map[history.Partition]int64{}
 	for p := range expected.ledger.AckedEndOffsets() {
-		if listed.Has(p.Topic) { // A topic that is not listed was being deleted at the time of the crash.
+		if listed.Has(p.Topic) {
+			// Skip topics that the broker does not list, because they were being deleted at the time of the crash.
 			ends[p] = 0
 		}
 	}
@@ -69,7 +70,8 @@ func (expected *expectedState) endOffsets(
 	}
 	offsets, err := adm.ListEndOffsets(ctx, names...)
 	for err == nil && errors.Is(offsets.Error(), kerr.OffsetNotAvailable) {
-		// The recovered records are still being synced.
+		// Retry ListOffsets, which returns OFFSET_NOT_AVAILABLE until the broker has synced the recovered records to
+		// disk.
 		offsets, err = adm.ListEndOffsets(ctx, names...)
 	}
 	if err != nil {

@@ -24,13 +24,13 @@ import (
 type event int
 
 const (
-	acked      event = iota // A record was acknowledged.
+	acked      event = iota // acked is the event that a produced record was acknowledged.
 	committing              // The event committing means that offsets are about to be committed.
 	committed               // The event committed means that an offset commit was acknowledged.
-	joining                 // A group member is about to join or was assigned partitions.
-	creating                // A topic is about to be created.
-	deleting                // A topic is about to be deleted.
-	rolled                  // A log has rolled to a new segment.
+	joining                 // joining is the event that a group member is about to join or was assigned partitions.
+	creating                // creating is the event that a topic is about to be created.
+	deleting                // deleting is the event that a topic is about to be deleted.
+	rolled                  // rolled is the event that a log has rolled to a new segment.
 	events
 )
 
@@ -54,7 +54,7 @@ func client(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// clients generates the load on a node for one round.
+// clients generates the load on a node between one start and the next crash.
 type clients struct {
 	t        *testing.T
 	expected *expectedState
@@ -65,10 +65,11 @@ type clients struct {
 
 	group sync.WaitGroup
 	stop  context.CancelFunc
-	own   []*kgo.Client // own holds the clients to close at the end of the round.
+	own   []*kgo.Client // own holds the clients to close after the node has crashed or stopped.
 }
 
-// begin starts the round's clients and also runs the given producers, which outlive the round.
+// begin starts new clients for a freshly started node. It also runs the given producers, which keep running across
+// crashes.
 func (c *clients) begin(steady ...*producer) {
 	ctx, cancel := context.WithCancel(context.Background())
 	c.stop = cancel
@@ -122,7 +123,8 @@ type producer struct {
 	name     string
 	cl       *kgo.Client
 	inFlight chan struct{} // inFlight is a semaphore that limits the number of unacknowledged records.
-	// steady indicates that the producer outlives a round. None of its records may fail.
+	// steady indicates that the producer keeps running and retrying across broker crashes. None of its records may
+	// fail.
 	steady bool
 }
 
@@ -138,7 +140,7 @@ func (p *producer) run(ctx context.Context, c *clients) {
 			return
 		}
 		p.send(c, history.Partition{Topic: loadTopic, Partition: rand.Int32N(loadPartitions)})
-		// Limit the rate, because each round rereads the records of all earlier rounds.
+		// Limit the produce rate, because the check after each crash rereads all records written so far.
 		time.Sleep(rand.N(2 * time.Millisecond))
 	}
 }
@@ -199,7 +201,7 @@ func (c *clients) runTransientMembers(ctx context.Context) {
 		c.readAndCommit(memberCtx, cl)
 		cancel()
 		if ctx.Err() == nil {
-			// The request gets no response if the node has crashed in the meantime.
+			// Limit the wait for LeaveGroup, which gets no response if the node has crashed in the meantime.
 			leave, cancel := context.WithTimeout(ctx, time.Second)
 			_ = cl.LeaveGroupContext(leave)
 			cancel()
@@ -236,7 +238,7 @@ func (c *clients) commit(ctx context.Context, cl *kgo.Client) {
 	cl.CommitOffsetsSync(ctx, offsets,
 		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
 			if err != nil {
-				return // The group is rebalancing, or the node has crashed.
+				return // Ignore a failed offset commit, which is expected during a rebalance or after a crash.
 			}
 			for _, t := range resp.Topics {
 				for _, p := range t.Partitions {
@@ -260,7 +262,7 @@ func (c *clients) churnTopics(ctx context.Context) {
 	for ctx.Err() == nil {
 		number := topicNumbers.Add(1)
 		if err := c.topicLifecycle(ctx, cl, adm, fmt.Sprintf("topic-%d", number), number%3 != 0); err != nil {
-			return // The node has crashed.
+			return // Stop creating topics, because a failed request means that the node has crashed.
 		}
 	}
 }

@@ -30,7 +30,7 @@ type killPoint struct {
 	signal    syscall.Signal // signal, if set, is sent to the process before the delay that precedes the kill.
 }
 
-// killPoints are used in turn, one per round.
+// killPoints lists the moments at which the broker is killed. The test cycles through them, using one per crash.
 var killPoints = []killPoint{
 	{name: "produce requests", event: acked, maxEvents: 600, maxDelay: time.Millisecond},
 	{name: "segment roll", event: rolled, maxEvents: 12, maxDelay: 500 * time.Microsecond},
@@ -115,7 +115,7 @@ func (k *killTest) startOptions(rng *rand.Rand) moldau.Options {
 	return o
 }
 
-// initProducerIDs makes the steady producers obtain their producer IDs before the first crash, because the client
+// initProducerIDs makes the long-lived producers obtain their producer IDs before the first crash, because the client
 // cannot recover from an interrupted InitProducerId request.
 func (k *killTest) initProducerIDs() {
 	for _, p := range k.steady {
@@ -209,7 +209,7 @@ func watchRolls(ctx context.Context, dir string, notify func(event)) {
 		for partition := range loadPartitions {
 			entries, err := os.ReadDir(filepath.Join(dir, fmt.Sprintf("%s-%d", loadTopic, partition)))
 			if err != nil {
-				continue // The partition directory does not exist yet.
+				continue // Skip a partition whose directory the broker has not created yet.
 			}
 			for _, e := range entries {
 				if name := fmt.Sprint(partition, e.Name()); strings.HasSuffix(name, ".log") && !known[name] {

@@ -32,7 +32,8 @@ type outage struct {
 	maxOps int
 }
 
-// outages are used in turn, one per round.
+// outages lists the file system operations at which the power fails. The test cycles through them, using one per power
+// failure.
 var outages = []outage{
 	{name: "append", kinds: []faultfs.Kind{faultfs.Write}, path: "/load-", maxOps: 200},
 	{name: "group commit", kinds: []faultfs.Kind{faultfs.Sync}, path: "/load-", maxOps: 100},
@@ -96,7 +97,8 @@ func (f *powerFailure) hook(op faultfs.Op) {
 	if f.left > 0 {
 		return
 	}
-	// Copy the acknowledgements before the disk, so that the disk is at least as recent.
+	// Snapshot the acknowledged state before cloning the disk, so that the clone was taken after every acknowledgement
+	// in the snapshot.
 	f.op, f.acked = op, f.expected.snapshot()
 	f.fsys = f.mem.CrashClone(f.crashOptions)
 	close(f.taken)
@@ -168,7 +170,7 @@ func runPowerFailureRound(t *testing.T, mem *memfs.FS, expected *expectedState, 
 func randomCrashOptions(rng *rand.Rand) memfs.CrashOptions {
 	crashOptions := memfs.CrashOptions{Seed: rng.Uint64()}
 	switch rng.IntN(4) {
-	case 0: // No unsynced data survives.
+	case 0: // With the default options, the power failure discards all unsynced data.
 	case 1:
 		crashOptions.KeepPercent = 100
 	default:

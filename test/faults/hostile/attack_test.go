@@ -38,7 +38,7 @@ type attacker struct {
 type attack struct {
 	name        string
 	connections int
-	// run returns the number of attempts to add to the attack's count.
+	// run performs the attack on one connection and returns the number of attempts that it made.
 	run func(*attacker, context.Context, *rand.Rand, net.Conn) int64
 }
 
@@ -69,7 +69,7 @@ func attackProcess(addrs []string) int {
 	bombs()
 	fmt.Println()
 	a.attackFor(*duration, selectedAttacks())
-	// In a short run on a busy machine, some attacks may not have run yet.
+	// Give extra time to attacks that have not run yet, which can happen in a short run on a busy machine.
 	for range 10 {
 		a.attackFor(4*time.Second,
 			slices.DeleteFunc(selectedAttacks(), func(kind attack) bool { return a.counts[kind.name] > 0 }))
@@ -149,7 +149,9 @@ func (a *attacker) sendRandomFrames(ctx context.Context, rng *rand.Rand, conn ne
 			return sent
 		}
 		if _, err := readResponse(conn, 20*time.Millisecond); err != nil {
-			return sent + 1 // The connection was closed, or the request is waiting in the broker, like a long poll.
+			// Give up on a connection without a prompt response. Either the broker closed it, or the request is blocked
+			// like a long poll.
+			return sent + 1
 		}
 	}
 	return sent
@@ -221,12 +223,14 @@ func (a *attacker) giantLengths(ctx context.Context, rng *rand.Rand, conn net.Co
 	if _, err := conn.Write(frame); err != nil {
 		return 0
 	}
-	_, _ = readResponse(conn, time.Minute) // The node closes the connection, either immediately or after a timeout.
+	// Wait for the broker to close the connection, which it does immediately or after a timeout.
+	_, _ = readResponse(conn, time.Minute)
 	sleep(ctx, 20*time.Millisecond)
 	return 1
 }
 
-// bombs returns batches that decompress to bombSize, or to 15 MiB, which fits into a request.
+// bombs returns decompression bombs in several codecs. Some expand beyond the broker's request size limit, and others
+// expand to 15 MiB, which is within it.
 var bombs = sync.OnceValue(func() [][]byte {
 	return [][]byte{
 		Bomb(compress.Gzip, bombSize), Bomb(compress.Zstd, bombSize), Bomb(compress.LZ4, bombSize),

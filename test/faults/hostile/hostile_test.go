@@ -61,9 +61,10 @@ const (
 	bombsAtOnce = 2
 	bombBytes   = record.DefaultMaxDecompressed
 	// connectionBytes is the memory allowed for an idle connection, including its goroutine.
-	connectionBytes   = 40 << 10
-	idleBytes         = 64 * mib // idleBytes is an upper bound on the memory of an idle node.
-	collectorOverhead = 2        // The garbage collector lets the heap grow to twice the live size.
+	connectionBytes = 40 << 10
+	idleBytes       = 64 * mib // idleBytes is an upper bound on the memory of an idle node.
+	// collectorOverhead accounts for the garbage collector, which lets the heap grow to twice the live size.
+	collectorOverhead = 2
 )
 
 // memoryBound is the memory that the node's configuration allows. It covers the queued requests plus one request beyond
@@ -163,7 +164,7 @@ func (s *harness) attack(addresses []string) {
 	if err := attacker.Start(); err != nil {
 		s.t.Fatal(err)
 	}
-	// The attacker prints a newline after it has built its decompression bombs.
+	// Wait for the newline that the attacking process prints once it has built its decompression bombs and is ready.
 	if _, err := out.Read(make([]byte, 1)); err != nil {
 		s.t.Fatalf("the attacker did not start: %v", err)
 	}

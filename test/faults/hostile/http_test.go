@@ -28,9 +28,9 @@ const (
 	httpMemoryBound = collectorOverhead*(browse.MaxReaders*2*mib+4*hugeBytes) + idleBytes
 )
 
-// TestHostileBrowsersDoNotHarmOthers runs one attack after another against the REST proxy, while a Kafka client must
-// produce and consume every record. With -v, it logs that client's latency.
-func TestHostileBrowsersDoNotHarmOthers(t *testing.T) {
+// TestHostileHTTPClientsDoNotHarmKafkaClients runs one attack after another against the REST proxy, while a Kafka
+// client must produce and consume every record. With -v, it logs that client's latency.
+func TestHostileHTTPClientsDoNotHarmKafkaClients(t *testing.T) {
 	addresses, err := moldau.FreeAddresses(1)
 	if err != nil {
 		t.Fatal(err)

@@ -86,7 +86,8 @@ func (s *soak) deleteTopic(ctx context.Context, name string) {
 	defer cancel()
 	cl := s.client()
 	defer cl.Close()
-	_, _ = kadm.NewClient(cl).DeleteTopics(ctx, name) // The topic may not exist.
+	// Ignore errors from DeleteTopics, because the topic may not exist.
+	_, _ = kadm.NewClient(cl).DeleteTopics(ctx, name)
 }
 
 // readBack reads and verifies the 20 records that topicLifecycle wrote.
@@ -120,7 +121,7 @@ type configChange struct {
 	values []string
 }
 
-// changes lists configuration changes that do not invalidate any check.
+// changes lists the configuration changes that the test applies under load. None of them affects the test's checks.
 var changes = []configChange{
 	{timedTopic, "segment.ms", []string{"10000", "7000", "13000"}},
 	{timedTopic, "compression.type", []string{"producer", "zstd", "lz4"}},
@@ -140,7 +141,8 @@ func (s *soak) changeConfigs(ctx context.Context) {
 	cl := s.client()
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
-	expected := map[int]string{} // expected holds the acknowledged values, keyed by index in changes.
+	// expected holds the last acknowledged value of each configuration key that the test changes.
+	expected := map[int]string{}
 	for n := 0; sleepWithJitter(ctx, 5*time.Second); n++ {
 		i := rand.IntN(len(changes))
 		value := changes[i].values[n%len(changes[i].values)]
@@ -235,7 +237,8 @@ func (s *soak) deleteOnce(ctx context.Context, adm *kadm.Client) {
 	r, ok := responses.Lookup(p.Topic, p.Partition)
 	switch {
 	case ok && errors.Is(r.Err, kerr.OffsetOutOfRange):
-		// The requested offset was already below the log start offset.
+		// Ignore this DeleteRecords error, which means that the requested offset was already below the log start
+		// offset.
 	case !ok || r.Err != nil:
 		s.stats.adminFailed.Add(1)
 	case r.LowWatermark < before:
@@ -358,7 +361,7 @@ func (s *soak) runRestarts(ctx context.Context) {
 // restartTimes returns the times at which the broker is restarted. There are no restarts between steadyBegin and
 // steadyEnd.
 func restartTimes(run time.Duration) []time.Duration {
-	const intervals = 30 // The interval between restarts is 1/30 of the run.
+	const intervals = 30 // The time between two broker restarts is 1/30 of the test's duration.
 	var times []time.Duration
 	for i := 1; i < intervals; i++ {
 		at := run * time.Duration(i) / intervals

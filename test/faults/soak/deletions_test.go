@@ -97,8 +97,8 @@ func (d *deletions) deletableBelow(p history.Partition) int64 {
 				allowed = m.offset + 1
 			}
 		}
-		// Timestamps are sampled about once per second. The records up to the next sample are at most that much newer,
-		// so they may have expired too.
+		// The test remembers record timestamps only about once per second. Allow the deletion of all records up to the
+		// next remembered one, because they may also have passed retention.ms.
 		for _, m := range d.marks[p] {
 			if m.offset >= allowed {
 				return m.offset
@@ -106,7 +106,9 @@ func (d *deletions) deletableBelow(p history.Partition) int64 {
 		}
 		return allowed
 	case sizedTopic:
-		return math.MaxInt64 // Size-based retention is checked by checkSizes, so any offset is allowed here.
+		// Allow any log start offset with size-based retention, because a separate check compares the log size with
+		// retention.bytes.
+		return math.MaxInt64
 	case trimmedTopic:
 		return d.trimmed[p]
 	default:

@@ -51,7 +51,9 @@ func (s *soak) runGroup(ctx context.Context, g groupSpec) {
 					lifetime = 5*time.Second + rand.N(25*time.Second)
 				}
 				s.runMember(ctx, g, i, lifetime)
-				sleepWithJitter(ctx, 4*time.Second) // The pause sometimes exceeds a static member's session timeout.
+				// Pause before the member rejoins. The random pause sometimes exceeds a static member's session
+				// timeout, so that the session expires.
+				sleepWithJitter(ctx, 4*time.Second)
 			}
 		})
 	}
@@ -139,7 +141,8 @@ func (s *soak) watchGroups(ctx context.Context) {
 			responses, err := adm.FetchOffsets(reqCtx, g.name)
 			cancel()
 			if err != nil {
-				continue // The broker is down or is still loading the group.
+				// Skip this check of the committed offsets, because the broker is down or is still loading the group.
+				continue
 			}
 			s.checkCommitted(g.name, responses, before)
 		}

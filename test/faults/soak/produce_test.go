@@ -180,7 +180,7 @@ func sentAt(r *kgo.Record) time.Time {
 	return time.Unix(0, nanos)
 }
 
-// verify consumes every partition from its start and checks each record against the ledger until ctx is done.
+// verify consumes every partition from its start and compares each record with what producers sent, until ctx is done.
 func (s *soak) verify(ctx context.Context) {
 	partitions := map[string]map[int32]kgo.Offset{}
 	for _, topic := range topics {

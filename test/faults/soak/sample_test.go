@@ -242,7 +242,7 @@ func diskMiB(dir string) (bounded, kept float64) {
 	bytes := map[bool]int64{}
 	_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
-			return nil // The file was deleted during the walk.
+			return nil // Skip a file that the broker deleted while the directory was being scanned.
 		}
 		if info, err := d.Info(); err == nil && !d.IsDir() {
 			if stat, ok := info.Sys().(*syscall.Stat_t); ok {

@@ -99,7 +99,8 @@ func (g *Group) joinExisting(
 ) *Store {
 	if _, pending := g.pendingJoin[req.MemberID]; pending {
 		if req.InstanceID != nil {
-			reply(joinError(req.MemberID, kerr.UnknownServerError)) // A pending member is never static.
+			// Only dynamic members receive MEMBER_ID_REQUIRED, so this second JoinGroup must not have an instance ID.
+			reply(joinError(req.MemberID, kerr.UnknownServerError))
 			return nil
 		}
 		g.env.Logger.Info("A pending member joins", "group", g.id, "member", req.MemberID, "state", g.state)
@@ -114,7 +115,7 @@ func (g *Group) joinExisting(
 	case g.state == PreparingRebalance:
 		return g.updateMember(now, m, req, protocols, "a member rejoins", reply)
 	case g.state == CompletingRebalance && m.matches(protocols):
-		// The response to the member's previous join may have been lost.
+		// Resend the current JoinGroup response without a rebalance, because the member may have missed it.
 		reply(g.joinResponse(m))
 	case g.state == Stable && g.leader == m.id:
 		// Rebalance, because the leader may have seen a change that is not in its protocol metadata, such as new
@@ -206,7 +207,8 @@ func (g *Group) rejoinStatic(
 		return g.rebalance(now, "a static member changes the protocol",
 			"member", newID, "instance", instanceID, "client_reason", reasonOf(req.Reason))
 	case CompletingRebalance:
-		// The leader may already be computing an assignment for the old member ID.
+		// Restart the rebalance, because the leader may already be computing an assignment for the static member's old
+		// ID.
 		return g.prepareRebalance(now, "a static member rejoins",
 			"member", newID, "instance", instanceID, "client_reason", reasonOf(req.Reason))
 	default:
@@ -221,7 +223,9 @@ func (g *Group) rejoinStatic(
 func (g *Group) storeRejoined(m *member, oldLeader string, version int16) *Store {
 	return &Store{Value: g.record(nil), Done: func(now time.Time, err error) {
 		if g.members[m.id] != m || g.state != Stable {
-			return // The join already has a response, or a rebalance that started meanwhile will respond to it.
+			// Do not respond here. Either the JoinGroup request already has a response, or a rebalance that started
+			// during the write will send it.
+			return
 		}
 		resp := g.joinResponse(m)
 		switch {

@@ -138,8 +138,8 @@ func (g *Group) becomeEmpty(now time.Time) *Store {
 	g.env.Logger.Info("Group is now empty", "group", g.id, "generation", g.generation)
 	return &Store{Value: g.record(nil), Done: func(_ time.Time, err error) {
 		if err != nil {
-			// After a failover the last stored generation is restored, and its members are removed when their sessions
-			// expire.
+			// Only log the failure. If a failover restores the last stored generation, its members are removed when
+			// their sessions expire.
 			g.env.Logger.Warn("Could not write an empty group", "group", g.id, "error", err)
 		}
 	}}
@@ -185,8 +185,8 @@ func (g *Group) expireHeartbeat(now time.Time, memberID string) *Store {
 	}
 }
 
-// completeIfAllJoined is like maybeCompleteJoin, but also ends an initial rebalance. It is used after a member was
-// removed.
+// completeIfAllJoined ends the join phase if all members have joined, even during the initial rebalance delay. It is
+// called after a member was removed.
 func (g *Group) completeIfAllJoined(now time.Time) *Store {
 	if g.state == PreparingRebalance && g.allJoined() {
 		return g.completeJoinPhase(now)

@@ -59,12 +59,13 @@ func (g *Group) Release(err error) {
 	}
 }
 
-// Resume reactivates a group after Release, when its replacement could not be written.
+// Resume restarts the timers of a classic group whose replacement, such as an upgrade to a consumer group, could not be
+// written to the log.
 func (g *Group) Resume(now time.Time) {
 	g.StartSessions(now)
 	switch g.state {
 	case CompletingRebalance:
-		// No member has rejoined yet, so this returns no record to store.
+		// Ignore the result. No member has rejoined yet, so starting the rebalance produces no record to write.
 		g.prepareRebalance(now, "an upgrade has failed")
 	case PreparingRebalance:
 		g.setJoinTimer(now, g.rebalanceTimeout())

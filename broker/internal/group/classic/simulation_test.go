@@ -22,7 +22,8 @@ type simMember struct {
 	instance   *string
 	id         string
 	generation int32
-	leads      []string // leads lists the members to assign partitions to, if this member is the leader.
+	// leads lists the members that need an assignment. It is set only if this member is the group leader.
+	leads      []string
 	waiting    bool
 	synced     int32 // synced is the last generation that the member has synced.
 	assignment string
@@ -86,7 +87,8 @@ var requests = rapid.Custom(func(t *rapid.T) request {
 //   - Once faults stop, a group with members becomes stable.
 func TestClassicGroupKeepsInvariantsUnderRandomRequests(t *testing.T) {
 	for range testtier.Pick(5, 30) {
-		// Each round runs 100 cases, so the full tier is likely to find a one-in-a-thousand failure.
+		// Each iteration runs 100 random cases, so the 30 iterations of a full test run are likely to find a
+		// one-in-a-thousand failure.
 		proptest.Check(t, simulate)
 	}
 }
@@ -114,7 +116,7 @@ func simulate(t *rapid.T) {
 			s.join(m)
 		},
 		"restart together": func(t *rapid.T) {
-			// Each member sends new parameters before any of the writes completes.
+			// Several members restart and join with new parameters before the group's metadata record is written.
 			for range rapid.IntRange(2, 3).Draw(t, "restarts") {
 				m := s.pick(t)
 				m.restart()
@@ -170,7 +172,8 @@ func (s *simulation) failover() {
 	s.queueWrite(s.group.RebalanceIfOverCapacity(s.now))
 }
 
-// once returns a function that must be called exactly once, when the request receives its response.
+// once checks that a request receives exactly one response. It counts the request as outstanding and returns the
+// function to call when the response arrives.
 func (s *simulation) once(label string) func() {
 	responded := false
 	s.open++
@@ -263,7 +266,8 @@ func (s *simulation) sync(m *simMember) {
 		if !ok {
 			s.t.Fatalf("the assignment of generation %d was sent before it was stored", req.Generation)
 		}
-		// A static member may have been given a new member ID in a stored generation.
+		// Compare the assignment only if the stored generation lists this member ID, because a static member may have
+		// received a new ID.
 		if want, ok := stored[m.id]; ok && want != m.assignment {
 			s.t.Fatalf("%s got %q, stored was %q", m.id, m.assignment, want)
 		}
@@ -300,7 +304,7 @@ func (s *simulation) queueWrite(store *classic.Store) {
 	}
 }
 
-// write completes the oldest open write.
+// write completes the oldest pending write of the group's metadata record. The write fails unless ok is set.
 func (s *simulation) write(ok bool) {
 	if len(s.stores) == 0 {
 		return
@@ -368,7 +372,7 @@ func (s *simulation) runWellBehaved(seconds int, writesSucceed bool) {
 // stopFaults stops the faults and restarts all members as well-behaved clients. The group must become stable with all
 // members, and every request must receive a response.
 func (s *simulation) stopFaults() {
-	s.env.MaxSize = 100 // Leave room for members that crashed without leaving.
+	s.env.MaxSize = 100 // Raise group.max.size, because crashed members count against it until their sessions expire.
 	for _, m := range s.members {
 		m.restart()
 		m.params = wellBehaved
@@ -376,7 +380,7 @@ func (s *simulation) stopFaults() {
 	settled := func() bool {
 		return s.group.State() == classic.Stable && s.group.Size() == len(s.members) && s.open == 0
 	}
-	for range 700 { // Run for longer than any session timeout.
+	for range 700 { // Allow more time than any session timeout, so that crashed members are removed.
 		s.runWellBehaved(1, true)
 		if settled() {
 			break

@@ -101,7 +101,7 @@ func (g *Group) storeAssignment(req *kmsg.SyncGroupRequest) *Store {
 		if err != nil {
 			g.env.Logger.Warn("Could not write an assignment", "group", g.id, "generation", generation, "error", err)
 			g.resetAssignments(now, responseCode(err))
-			// The group still has members, so this returns no record to store.
+			// Ignore the result, because starting a rebalance in a group with members produces no record to write.
 			g.prepareRebalance(now, "the assignment could not be stored", "error", err)
 			return
 		}

@@ -24,7 +24,8 @@ type Env struct {
 	Logger  *slog.Logger
 	// Broker returns the current broker configuration.
 	Broker func() *config.Broker
-	// Write adds a record to the current operation and replays it.
+	// Write applies a record to the in-memory state and adds it to the batch that the current operation will append to
+	// the log.
 	Write func(Record)
 	// Downgrade replaces a consumer group with a classic group and returns the selected protocol. It must be the last
 	// step of an operation.
@@ -43,7 +44,8 @@ type Env struct {
 // Follow applies a metadata update. Groups react to it on their next heartbeat.
 func (e *Env) Follow(topics []metadata.TopicChange, image *metadata.Image) {
 	if image.Offset() >= e.Image.Offset() {
-		// A shard starts with the latest image and may then receive older updates that were still queued.
+		// Never go back to an older metadata image. A shard starts with the latest image and may then receive older
+		// updates that were still queued.
 		e.Image = image
 	}
 	if e.racks == nil {

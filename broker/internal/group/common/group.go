@@ -15,13 +15,14 @@ type Kind struct {
 	Type string
 	// Formats holds the format of every record type of this kind.
 	Formats map[RecordType]Format
-	// Every kind has these record types. A Metadata tombstone deletes the group.
+	// These fields hold the __consumer_offsets record types that every group type defines. A tombstone of the Metadata
+	// type deletes the group.
 	Metadata, Member, TargetMetadata, Target, Current RecordType
 	// CommitsOffsets indicates that groups of this kind commit offsets. Such a group can replace an empty classic
 	// group, and can be replaced by one when it is empty. It is deleted when it is empty and its last offset has
 	// expired.
 	CommitsOffsets bool
-	// New returns a group that has no records yet. k is this Kind.
+	// New returns an empty group of this type. The caller passes the Kind itself as k.
 	New func(k *Kind, id string, env *Env) Group
 }
 

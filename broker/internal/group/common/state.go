@@ -29,8 +29,8 @@ type Base[M, T, C Value] struct {
 	Members map[string]M
 	Targets map[string]T
 	Current map[string]C
-	// subscribers counts the subscriptions to each topic. topics is replaced whenever the set of subscribed topics
-	// changes.
+	// subscribers counts the subscriptions to each topic. topics caches the sorted names and the metadata hash of those
+	// topics, and is replaced whenever the set changes.
 	subscribers map[string]int
 	topics      *topicCache
 
@@ -47,7 +47,8 @@ type Base[M, T, C Value] struct {
 type topicCache struct {
 	names []string
 	hash  int64
-	// hashed is Env.changes+1 at the time the hash was computed. Zero means that it was never computed.
+	// hashed detects an outdated hash. It is one more than the number of topic metadata changes (Env.changes) at the
+	// time the hash was computed, or zero if it was never computed.
 	hashed int
 }
 
@@ -101,8 +102,8 @@ func Put[V Value](j *coordinator.Journal, m map[string]V, r Record) {
 	}
 }
 
-// AddToCounter adds n to a counter in a journaled map, and deletes the counter if it reaches zero. Call it only from
-// Replay.
+// AddToCounter adds n to a counter in a map, and deletes the counter if it reaches zero. The journal records the change
+// so that it can be rolled back. Call it only from Replay.
 func AddToCounter[K comparable](j *coordinator.Journal, m map[K]int, key K, n int) {
 	n += m[key]
 	if n == 0 {
@@ -217,7 +218,8 @@ func (b *Base[M, T, C]) IsAssignmentDue(now time.Time, interval time.Duration) b
 	return b.Epoch > b.AssignmentEpoch && (b.AssignmentTimestamp == 0 || age < 0 || age >= interval.Milliseconds())
 }
 
-// Write adds a record to the current operation and replays it. A nil value writes a tombstone.
+// Write applies a record to the in-memory state and adds it to the batch that the current operation will append to the
+// log. A nil value writes a tombstone.
 func (b *Base[M, T, C]) Write(t RecordType, name string, v Value) {
 	b.Env.Write(Record{Type: t, Group: b.ID, Name: name, Value: v})
 }

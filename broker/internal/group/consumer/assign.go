@@ -69,7 +69,9 @@ func (g *Group) assignorInput(ids []string) *assignorInput {
 		}
 	}
 	var last *Member
-	var topics []int // Reuse the previous member's topic indexes, because members usually have the same subscription.
+	// Members usually have the same subscription, so look up the subscribed topics only if they differ from those of
+	// the preceding member.
+	var topics []int
 	for i, id := range ids {
 		m := g.Members[id]
 		p.members = append(p.members, candidate{text(m.InstanceID), text(m.RackID), g.target(id)})

@@ -65,7 +65,9 @@ func (g *Group) ClassicJoin(
 	resp.Generation = g.current(id).MemberEpoch
 	resp.ProtocolType = &req.ProtocolType
 	resp.Protocol = &protocols[0].Name
-	if g.mayDowngrade(nil) { // This member may have replaced the last KIP-848 member.
+	if g.mayDowngrade(nil) {
+		// Downgrade to a classic group if possible, because this classic member may have replaced the last KIP-848
+		// member.
 		resp.Protocol = new(g.downgrade(now, nil))
 	}
 	return resp, nil
@@ -91,7 +93,8 @@ func (g *Group) ClassicSync(now time.Time, req *kmsg.SyncGroupRequest) (*kmsg.Sy
 	case c.MemberEpoch < g.AssignmentEpoch && c.State != Unrevoked:
 		return nil, g.requestRejoin(now, id)
 	}
-	// The next heartbeat sets the timer again if it is needed.
+	// Cancel the member's rebalance timeout now that it has synced. A later heartbeat restarts the timeout if the
+	// member must rejoin.
 	g.Env.Timers.Cancel(g.TimerKey(common.RebalanceTimer, id))
 	g.resetSession(now, id)
 	resp := kmsg.NewPtrSyncGroupResponse()

@@ -66,8 +66,8 @@ func (g *Group) Replay(r common.Record) {
 	g.Base.Replay(r)
 }
 
-// countMember adds a member to the derived counters (by = 1) or removes it (by = -1). It returns the member's topics,
-// which the caller must count.
+// countMember adds a member to (by = 1) or removes it from (by = -1) the group's counts of regular expressions,
+// assignors and protocols. It returns the member's subscribed topics, whose subscriber counts the caller must update.
 func (g *Group) countMember(id string, m *Member, by int) (topics []string) {
 	if m == nil {
 		return nil
@@ -95,8 +95,9 @@ func (g *Group) countMember(id string, m *Member, by int) (topics []string) {
 	return m.Topics
 }
 
-// countCurrent adds an assignment to the derived counters (by = 1) or removes it (by = -1). It skips partitions that
-// other also holds.
+// countCurrent adds a member's assignment c to (by = 1) or removes it from (by = -1) the counts of partition owners and
+// stable members. It skips partitions that are in both c and other, the member's assignment on the other side of the
+// change.
 func (g *Group) countCurrent(c, other *Current, by int) {
 	if c == nil {
 		return

@@ -82,12 +82,14 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 			PreviousMemberEpoch: epoch,
 			Assigned:            newOwnedPartitions(parts[i], epoch),
 		})
-		// Cancel any timer that remains from before a downgrade.
+		// Cancel the member's rebalance timer, which may be left over from before the group was downgraded to the
+		// classic protocol.
 		g.Env.Timers.Cancel(g.TimerKey(common.RebalanceTimer, m.ID))
 		g.resetSession(now, m.ID)
 	}
 	if from.Rebalancing || !g.targetsCoverSubscriptions() {
-		// Bump the epoch here, because the joining member would not do so if it replaces a static member.
+		// Bump the group epoch to force a new target assignment. The join that triggered the upgrade does not bump it
+		// if it only replaces a static member.
 		g.bumpEpoch(now, "it was rebalancing when it was upgraded from the classic protocol")
 	}
 	return nil

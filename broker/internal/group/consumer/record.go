@@ -111,7 +111,9 @@ func (v *Member) Code(c *flex.Codec) {
 	c.NullableString(&regex)
 	c.Int32(&v.RebalanceTimeoutMs)
 	c.NullableString(&v.Assignor)
-	c.Tags(flex.Tagged(0, true, func() { // Always write the tagged field, because its default value is not null.
+	// Write the tagged classic member metadata even if it is null, because Kafka's default for an absent field is not
+	// null.
+	c.Tags(flex.Tagged(0, true, func() {
 		present := v.Classic != nil
 		c.Bool(&present)
 		if !present {

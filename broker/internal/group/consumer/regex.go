@@ -50,7 +50,8 @@ func (g *Group) Query(now time.Time, memberID string) *Query {
 	if r := g.resolved[m.Regex]; r != nil {
 		validFor := minResolveInterval
 		if g.Env.TopicsUnchangedSince(r.Version) {
-			// Refresh periodically, because permissions may have changed.
+			// Even without new topics, match the regular expression again periodically, because topic permissions may
+			// have changed.
 			validFor = g.Env.Broker().GroupConsumerRegexRefreshInterval
 		}
 		if now.Sub(time.UnixMilli(r.Timestamp)).Abs() < validFor {
@@ -66,7 +67,9 @@ func (q *Query) Resolve(visible func(topic string) bool, pause func() bool) (don
 	// The compiled expression is not cached, because it can take a megabyte.
 	matches, err := saferegexp.CompileFullMatch(q.Regex)
 	if err != nil {
-		return true // The expression was accepted by Kafka's RE2 engine but is not supported here.
+		// Treat a regular expression that does not compile as matching no topics. A Kafka broker may have stored one
+		// that only its RE2 engine supports.
+		return true
 	}
 	paused := false
 	for t := range q.image.TopicsFrom(q.next) {
@@ -82,15 +85,15 @@ func (q *Query) Resolve(visible func(topic string) bool, pause func() bool) (don
 	return true
 }
 
-// StoreResolved stores the result of a completed query.
+// StoreResolved stores the topics that a regular expression matched, and bumps the group epoch if they changed.
 func (g *Group) StoreResolved(now time.Time, q *Query) {
 	old := g.resolved[q.Regex]
 	if g.regexes[q.Regex] == 0 || old != nil && old.Version > q.image.Offset() && old.Version <= g.Env.Image.Offset() {
 		return
 	}
 	g.Write(regexType, q.Regex, &ResolvedRegex{Topics: q.topics, Version: q.image.Offset(), Timestamp: now.UnixMilli()})
-	// A new expression that matches nothing may have replaced one that matched topics, and update did not bump the
-	// epoch for it.
+	// Bump the group epoch if a member's target includes topics that it no longer subscribes to. This happens when the
+	// member switches to a regular expression that matches nothing.
 	leftOver := func(id string) bool {
 		return g.Members[id].Regex == q.Regex && len(g.subscribedTarget(id)) < len(g.target(id))
 	}

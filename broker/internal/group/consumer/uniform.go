@@ -17,14 +17,15 @@ type pool struct {
 	free   []common.Partition
 }
 
-// memberShare is one member's share of a pool.
+// memberShare is one member's part of a set of partitions that have the same subscribers.
 type memberShare struct {
 	member int
 	has    []common.Partition
 	quota  int
 }
 
-// maxRounds limits the balancing passes over the pools. A single pool needs only one pass.
+// maxRounds limits the passes that the uniform assignor makes to balance members with different subscriptions. With
+// identical subscriptions, one pass suffices.
 const maxRounds = 32
 
 // assignUniform implements the "uniform" assignor. Its goals, in order of priority, are:
@@ -58,7 +59,8 @@ func assignUniform(p *assignorInput) [][]common.Partition {
 	return parts
 }
 
-// poolsOf builds the pools from the previous target assignment, ordered by ascending number of subscribers.
+// poolsOf groups the partitions by their set of subscribers, starting from the previous target assignment. The result
+// is ordered by ascending number of subscribers.
 func poolsOf(p *assignorInput) []*pool {
 	owners := make(map[common.Partition]int)
 	for i, m := range p.members {
@@ -98,8 +100,9 @@ func poolsOf(p *assignorInput) []*pool {
 	return pools
 }
 
-// balanceQuotas sets the members' quotas for the pool by water-filling. It starts from each member's load in other
-// pools and raises the lowest total loads to a common height. It reports whether any quota changed.
+// balanceQuotas decides how many partitions of this pool (topics with the same subscribers) each member gets. It counts
+// each member's partitions in other pools and raises the lowest totals to a common level (water-filling). It reports
+// whether any quota changed.
 func (pl *pool) balanceQuotas(loads []int) (moved bool) {
 	baseLoad := func(s memberShare) int { return loads[s.member] - s.quota }
 	volume := func(height int) (n int) {
@@ -109,7 +112,8 @@ func (pl *pool) balanceQuotas(loads []int) (moved bool) {
 		return n
 	}
 	height := sort.Search(baseLoad(pl.shares[0])+pl.size, func(h int) bool { return volume(h+1) > pl.size })
-	// To minimize movement, the remainder goes first to members whose load is currently above the common height.
+	// The partitions may not divide evenly. To minimize movement, give the remainder first to members that already have
+	// more than the even share.
 	left, above := pl.size-volume(height), 0
 	isAbove := func(s memberShare) bool { return baseLoad(s) <= height && loads[s.member] > height }
 	for _, s := range pl.shares {

@@ -101,7 +101,7 @@ func (s *Harness) start(entries []entry) {
 	})
 	ctx, cancel := context.WithCancel(s.T.Context())
 	var running sync.WaitGroup
-	running.Go(func() { _ = s.Service.Run(ctx) }) // Run returns when ctx is canceled.
+	running.Go(func() { _ = s.Service.Run(ctx) })
 	s.stop = func() {
 		cancel()
 		running.Wait()

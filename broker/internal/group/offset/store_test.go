@@ -51,7 +51,7 @@ func TestTransactionalOffsetsAreSeenAfterTheCommitMarker(t *testing.T) {
 	}
 }
 
-func TestLaterCommitRecordWinsOverLaterMarker(t *testing.T) {
+func TestTransactionCommitDoesNotOverwriteNewerOffset(t *testing.T) {
 	s := offset.NewStore(&coordinator.Journal{})
 	s.Replay(0, producer(5), key, at(20))
 	s.Replay(1, coordinator.NoProducer, key, at(30))
@@ -99,7 +99,7 @@ func TestOffsetsExpireAccordingToPolicy(t *testing.T) {
 	late := committed.Add(retention)
 	for name, c := range map[string]struct {
 		expiry   offset.Expiry
-		explicit time.Duration // explicit, if not 0, is the retention time that the commit requests.
+		explicit time.Duration // explicit, if not 0, is the retention time in the OffsetCommit request.
 		pending  bool
 		now      time.Time
 		expired  bool

@@ -69,7 +69,8 @@ func assignPool(members []*subscriber, pool common.Assignment) {
 					leastLoaded = m
 				}
 			}
-			if leastLoaded < 0 { // Every member with spare capacity already has this partition.
+			if leastLoaded < 0 {
+				// Stop adding members to this partition, because every member below its quota already has it.
 				break
 			}
 			give(p, leastLoaded)

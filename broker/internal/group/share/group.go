@@ -18,13 +18,14 @@ type Group struct {
 	common.Base[*member, *common.Target, *current]
 	state *state
 
-	// job is the most recent job. No other job may start before busyUntil.
+	// job is the most recent request to the share coordinator to initialize or delete the group's state. No other such
+	// request may start before busyUntil.
 	job       *Job
 	busyUntil time.Time
 	// stateEpoch is the latest group epoch in which share state may have been initialized.
 	stateEpoch int32
-	// settled identifies the inputs with which all subscribed partitions were last found to be initialized and
-	// assigned.
+	// settled lets a heartbeat skip the check that all subscribed partitions are initialized and assigned. It
+	// identifies the group state for which that check last passed.
 	settled settledKey
 }
 
@@ -57,7 +58,8 @@ func (g *Group) Loaded(now time.Time) {
 	}
 	g.stateEpoch = g.Epoch
 	if len(g.state.Deleting) > 0 {
-		// The previous coordinator's deletion may still be in flight, and deletions are not fenced by an epoch.
+		// Delay share state initializations until any deletion sent by the previous group coordinator has timed out.
+		// Deletions are not fenced by an epoch, so a late one could remove the new state.
 		g.busyUntil = now.Add(g.jobTimeout())
 	}
 	g.RecordStateChange(now, g.State(), "")
@@ -188,8 +190,8 @@ func (g *Group) bumpEpoch() {
 	g.Write(metadataType, "", &groupMetadata{Epoch: g.Epoch + 1, MetadataHash: g.Hash()})
 }
 
-// pendingPartitions returns the subscribed partitions that have no state. It also reports whether any subscribed
-// partition with state is missing from the target assignment.
+// pendingPartitions returns the subscribed partitions whose share state is not initialized yet. It also reports whether
+// any initialized, subscribed partition is missing from the target assignment.
 func (g *Group) pendingPartitions() (uninitialized common.Assignment, unassigned bool) {
 	at := settledKey{g.state, g.Hash(), g.AssignmentEpoch}
 	if at == g.settled {

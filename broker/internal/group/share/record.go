@@ -84,7 +84,9 @@ type current struct {
 func (v *current) Code(c *flex.Codec) {
 	c.Int32(&v.MemberEpoch)
 	c.Int32(&v.PreviousMemberEpoch)
-	c.Int8(new(int8)) // This is the member state, which is always stable.
+	// Kafka's record has a reconciliation state here. A share group member is always Stable (0), because it never
+	// revokes partitions.
+	c.Int8(new(int8))
 	v.Partitions.CodeField(c)
 	c.Tags()
 }
@@ -95,7 +97,8 @@ type state struct{ Initializing, Initialized, Deleting []stateTopic }
 type stateTopic struct {
 	ID   kafka.UUID
 	Name string
-	// Partitions is not stored for a topic being deleted, because the deletion covers all its partitions.
+	// Partitions lists the topic's partitions. It is not stored while the topic's share state is being deleted, because
+	// the deletion covers all partitions.
 	Partitions []int32
 }
 

@@ -126,7 +126,9 @@ func TestShareGroupLifecycleMatchesKafkaCapture(t *testing.T) {
 		s.Must(err)
 		s.ApplyMetadata(&metadata.TopicRecord{Name: "sa", TopicID: id})
 		s.EnsureTopic("sa", 1)
-		p.setFaults(2*time.Second, false, false) // In the capture, Kafka first had to create the state topic.
+		// Delay the share coordinator's responses to match the captured traffic, in which Kafka first had to create
+		// __share_group_state.
+		p.setFaults(2*time.Second, false, false)
 		s.ReplayCapture("testdata/kafka.capture", "AssignmentTimestamp|HeartbeatIntervalMillis",
 			func(c group.Client, req kmsg.Request) kmsg.Response {
 				switch ctx := s.T.Context(); req := req.(type) {

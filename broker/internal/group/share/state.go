@@ -21,7 +21,8 @@ type Job struct {
 	// share.auto.offset.reset determines the offset. If StartOffsets is nil, the job deletes the state.
 	StartOffsets map[common.Partition]int64
 	StateEpoch   int32
-	// Deadline is the time by which the job must stop, because the next job may start then.
+	// Deadline is the time by which the caller must stop sending this job's requests to the share coordinator, because
+	// the group's next job may start then.
 	Deadline time.Time
 }
 
@@ -32,14 +33,14 @@ type Outcome map[common.Partition]error
 // Err returns one of the errors, or nil.
 func (o Outcome) Err() error { return cmp.Or(slices.Collect(maps.Values(o))...) }
 
-// retryBackoff is the delay after a failed initialization.
+// retryBackoff is the delay before a failed share state initialization is retried.
 const retryBackoff = time.Second
 
 func (g *Group) jobTimeout() time.Duration {
 	return max(g.Env.Broker().GroupShareInitializeRetryInterval, g.Env.Broker().OffsetsCommitTimeout)
 }
 
-// Initialized returns the partitions that have state.
+// Initialized returns the partitions whose state the share coordinator has initialized for this group.
 func (g *Group) Initialized() common.Assignment { return flatten(g.state.Initialized) }
 
 // HasState reports whether the share coordinator may have any state for the group.
@@ -47,8 +48,8 @@ func (g *Group) HasState() bool {
 	return len(g.state.Initializing)+len(g.state.Initialized)+len(g.state.Deleting) > 0
 }
 
-// initialize returns a job that initializes the state of newly subscribed partitions, or nil if another job is in
-// progress.
+// initialize returns a request to the share coordinator to initialize the state of newly subscribed partitions, or nil
+// if another such request is in progress.
 func (g *Group) initialize(now time.Time, partitions common.Assignment) *Job {
 	if len(partitions) == 0 || now.Before(g.busyUntil) {
 		return nil
@@ -89,7 +90,8 @@ func (g *Group) beginInitialization(now time.Time, offsets map[common.Partition]
 	partitions := common.NewAssignment(slices.Collect(maps.Keys(offsets)))
 	reinitialized := topicsOf(partitions)
 	deleting := slices.DeleteFunc(g.deleting(), func(p common.Partition) bool { return reinitialized[p.TopicID] })
-	// Keep the other partitions of a failed deletion in the record, so that the next deletion covers them.
+	// If an earlier deletion of these topics' share state failed, keep all its partitions in the group's record, so
+	// that the next deletion covers them.
 	remains := without(g.deleting(), deleting)
 	g.writeState(union(flatten(g.state.Initializing), partitions, remains), g.Initialized(), deleting)
 	return g.begin(now, &Job{Partitions: partitions, StartOffsets: offsets, StateEpoch: g.Epoch})
@@ -131,16 +133,16 @@ func (g *Group) begin(now time.Time, job *Job) *Job {
 	return job
 }
 
-// Abandon allows the next job to start immediately. Call it only if no request of job is in flight. It writes no
-// records.
+// Abandon gives up on a share state initialization or deletion, so that the next one may start immediately. Call it
+// only if none of job's requests to the share coordinator is in flight. It writes no records.
 func (g *Group) Abandon(job *Job) {
 	if g.job == job {
 		g.job, g.busyUntil = nil, time.Time{}
 	}
 }
 
-// Finish records the outcome of a job. It returns COORDINATOR_NOT_AVAILABLE if another job or another coordinator has
-// taken over.
+// Finish records the outcome of a share state initialization or deletion. It returns COORDINATOR_NOT_AVAILABLE if a
+// later one has started or the group's coordinator has changed.
 func (g *Group) Finish(now time.Time, job *Job, outcome Outcome) error {
 	if g.job != job {
 		return kerr.CoordinatorNotAvailable

@@ -23,7 +23,8 @@ type Group struct {
 	common.Base[*member, tasks, *current]
 	metadata *groupMetadata
 	topology *topology
-	// claims counts the members that hold each claim. A count exceeds one only while a compacted log is being replayed.
+	// claims counts the members that run each active task or use each task's state directory. A count exceeds one only
+	// while a compacted log is being replayed.
 	claims map[claim]int
 
 	// The remaining fields are soft state and are not stored in the log.
@@ -33,7 +34,8 @@ type Group struct {
 	inInitialDelay bool
 	// shutdownBy is the member that requested a shutdown of the application.
 	shutdownBy string
-	// endpointEpoch is incremented by the first heartbeat after endpointsMoved is set.
+	// endpointEpoch is the version of the interactive query endpoint information that members receive. endpointsMoved
+	// marks that information as changed, so that the next heartbeat increments the epoch.
 	endpointEpoch  int32
 	endpointsMoved bool
 }
@@ -47,7 +49,8 @@ type topology struct {
 	required []string
 	inputs   map[string][]string
 	readers  map[string]string
-	// layout is the cached layout for the topic metadata identified by hash.
+	// layout caches the task counts and required internal topics. hash is the hash of the topic metadata from which
+	// they were computed.
 	layout *layout
 	hash   int64
 }
@@ -100,8 +103,8 @@ func (g *Group) Loaded(now time.Time) {
 			g.awaitRevocation(now, id)
 		}
 	}
-	// Derive the epoch from the clock. Restarting at 0 could repeat an epoch that members received from the previous
-	// coordinator.
+	// Derive the epoch of the interactive query endpoint information from the clock. Restarting at 0 could repeat an
+	// epoch that members received from the previous coordinator.
 	g.endpointEpoch = int32(now.UnixMilli() % (1 << 30))
 	g.RecordStateChange(now, g.State(), "its coordinator has moved")
 }
@@ -201,8 +204,8 @@ func (g *Group) assign(now time.Time) (delayed *Status) {
 func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 	switch id := key.Member; {
 	case key.Kind == delayTimer && g.inInitialDelay:
-		// The timer is not retried. If the assignment cannot be stored, the next heartbeat tries again and reports the
-		// error to its member.
+		// The initial rebalance delay is over, so compute the first assignment. If it cannot be stored, the next
+		// heartbeat tries again and reports the error to its member.
 		g.inInitialDelay = false
 		if g.Size() > 0 {
 			g.maybeBumpEpoch(now, "")
@@ -228,7 +231,8 @@ func (g *Group) remove(now time.Time, id string, event observed.Kind) {
 	g.SyncEpochIfEmpty()
 }
 
-// pruneSoftState drops the soft state of members that have left, were replaced, or could not be stored.
+// pruneSoftState drops the in-memory task offsets and cached endpoints of members that have left, were replaced, or
+// could not be stored.
 func (g *Group) pruneSoftState() {
 	maps.DeleteFunc(g.reports, func(id string, _ *offsetReport) bool { return g.Members[id] == nil })
 	maps.DeleteFunc(g.endpointCache, func(id string, _ cachedEndpoint) bool { return g.Members[id] == nil })

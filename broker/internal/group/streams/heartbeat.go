@@ -162,7 +162,7 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 	case req.MemberEpoch == c.MemberEpoch:
 	case req.MemberEpoch == c.PreviousMemberEpoch && req.MemberEpoch < c.MemberEpoch && has != nil &&
 		has.isSubsetOf(c.Assigned):
-		// The member missed the last response.
+		// Accept the previous member epoch, because the member may have missed the response with its current epoch.
 	default:
 		return g.FencedEpochError(req.MemberEpoch, c.MemberEpoch)
 	}
@@ -195,8 +195,8 @@ func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 	c := *g.current(holder)
 	g.recordEvent(now, observed.Restarted, holder)
 	g.WriteRemoval(holder)
-	// If the member has moved to another process, drop the tasks whose state directories another thread of that process
-	// already uses.
+	// A returning static member may now run in a different process. Drop those of its tasks whose state directories
+	// another member of that process already uses.
 	c.MemberEpoch = common.JoinEpoch
 	c.PreviousMemberEpoch = common.JoinEpoch
 	c.Assigned = maps.Clone(c.Assigned)

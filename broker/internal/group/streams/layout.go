@@ -160,7 +160,7 @@ func abbreviate(topics []string) string {
 	return strings.Join(topics, ", ")
 }
 
-// has reports whether the task exists in the layout.
+// has reports whether the task exists, given the topology and the current partition counts.
 func (l *layout) has(t task) bool { return t.partition >= 0 && t.partition < l.tasks[t.subtopology] }
 
 // all returns all tasks, sorted by subtopology and partition.

@@ -15,7 +15,8 @@ type claim struct {
 	processID string
 }
 
-// claimsOf returns a member's claims, including those for tasks that it has yet to revoke.
+// claimsOf returns the resources that a member holds exclusively, namely its active tasks and its tasks' state
+// directories. It includes tasks that the member has yet to revoke.
 func (g *Group) claimsOf(id string) map[claim]int {
 	m, c := g.Members[id], g.Current[id]
 	if m == nil || c == nil {
@@ -76,7 +77,9 @@ func (g *Group) nextAssignment(id string, before *current, has tasks) *current {
 	if after.hasUnrevoked(has) {
 		after.State, after.MemberEpoch = unrevoked, before.MemberEpoch
 		if before.State == unrevoked {
-			after.MemberEpoch++ // The member finished one round of revocation, but the target has changed again.
+			// Advance the member epoch by one, because the member has revoked the requested tasks but a new target
+			// assignment requires it to revoke more.
+			after.MemberEpoch++
 		}
 		return after
 	}

@@ -172,7 +172,7 @@ func (ts tasks) codeLists(c *flex.Codec, of *current) {
 				switch {
 				case hasEpochs && i < len(epochs):
 					of.AssignmentEpochs[t] = epochs[i]
-				case hasEpochs: // The record predates assignment epochs.
+				case hasEpochs: // Old records have no per-task assignment epochs, so use the member epoch instead.
 					of.AssignmentEpochs[t] = max(of.MemberEpoch, 0)
 				}
 			}

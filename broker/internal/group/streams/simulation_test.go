@@ -159,7 +159,7 @@ func (s *simulation) step() {
 		th.has = maps.Clone(th.assigned)
 	case n < 85:
 		time.Sleep(time.Duration(s.IntN(5000)) * time.Millisecond)
-	case n < 89: // Restart the thread.
+	case n < 89: // Simulate a restart of the stream thread, which leaves the group and rejoins with a new member ID.
 		th.epoch = -1
 		th.has = nil
 		th.assigned = nil
@@ -168,7 +168,7 @@ func (s *simulation) step() {
 		}
 		s.heartbeat(th, true, false)
 		th.id, th.epoch = s.newID(), 0
-		if n < 87 { // The thread loses its state directory, and therefore its process ID.
+		if n < 87 { // Simulate the loss of the state directory, which also stores the Kafka Streams process ID.
 			th.process, th.stateDirs = fmt.Sprint(s.IntN(4)), map[string]int{}
 		}
 	case n < 92:
@@ -289,7 +289,8 @@ func (s *simulation) stopFaults() {
 		g := describe(s.Harness)
 		stableRounds++
 		if g.State != "Stable" || showGroup(g) != last || round < 13 {
-			// The sessions of dead threads expire during the first 13 rounds.
+			// Do not count the group as stable while it still changes, or during the first 13 iterations, in which the
+			// sessions of crashed members expire.
 			stableRounds, last = 0, showGroup(g)
 		}
 		if round > 200 {
@@ -358,7 +359,7 @@ func (s *simulation) checkEndpoints() {
 func (s *simulation) checkSticky() {
 	th := s.threads[0]
 	req := heartbeat(th.id, th.epoch, th.process, nil)
-	req.RackID = new(s.newID()) // Changing the rack bumps the group epoch.
+	req.RackID = new(s.newID()) // Change the member's rack to bump the group epoch and force a new target assignment.
 	resp, _ := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{ID: th.id}, req)
 	g := describe(s.Harness)
 	if resp.MemberEpoch <= th.epoch ||

@@ -63,7 +63,8 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 		return AckCounts{}, kafka.Errorf(kerr.InvalidRequest,
 			"this leader has not delivered offset %d: acknowledge acquired records only", acks[n-1].LastOffset)
 	}
-	// next collects the updated runs below offset at. remaining holds the old runs that extend beyond at.
+	// Rebuild the list of in-flight offset ranges in one pass. next holds the updated ranges below the offset at, and
+	// remaining holds the ranges that are yet to be processed.
 	next := p.spare[:0]
 	remaining := p.runs
 	at := p.start

@@ -41,8 +41,8 @@ func (p *Partition) NextFetchOffset() (kafka.Offset, bool) {
 	return r.first, ok
 }
 
-// nextDeliverable returns the first run at or after from that can be acquired. The run may lie beyond the in-flight
-// records.
+// nextDeliverable returns the first range of offsets at or after from that a member can acquire. The range may lie
+// beyond the in-flight records.
 func (p *Partition) nextDeliverable(from kafka.Offset) (run, bool) {
 	for _, r := range p.runs[p.find(from):] {
 		if r.isDeliverable() {

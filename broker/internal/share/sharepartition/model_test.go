@@ -37,7 +37,8 @@ type simulation struct {
 	t        *testing.T
 	offsets  []offsetModel
 	logStart kafka.Offset
-	// commit and respond are the two remaining steps of the state write in flight.
+	// commit and respond simulate a write to the share coordinator in two steps. commit stores the state, and respond
+	// reports the success to the share partition.
 	commit, respond func()
 	// written lists all writes so far. A delayed duplicate of any of them may still arrive.
 	written []sharestate.State

@@ -27,7 +27,8 @@ type Partition struct {
 	// Config holds the group's settings. The caller may change it between method calls.
 	Config Config
 
-	// runs covers the offsets from start to end without holes. The first run is never complete.
+	// runs holds the in-flight records as contiguous offset ranges, each with one delivery state. The first range is
+	// never acknowledged or archived.
 	start, end     kafka.Offset
 	runs, spare    []run
 	version, saved Version
@@ -46,7 +47,8 @@ type recordState struct {
 	rejected bool
 	// deliverySize is the total number of records in the delivery that last included these records.
 	deliverySize int
-	// changed is the version that must be saved to make this state durable, or 0 if it is already durable.
+	// changed is the version of the share partition's state in which these records last changed. It is 0 if that change
+	// is already saved in the share coordinator.
 	changed Version
 	// For acquired records, holder is the member that holds the lock, and deadline is when the lock expires.
 	holder   string
@@ -162,7 +164,7 @@ type Summary struct {
 	NextExpiry time.Time
 }
 
-// Summary returns the partition's statistics. It scans all runs.
+// Summary returns the partition's statistics. It scans all in-flight offset ranges.
 func (p *Partition) Summary() Summary {
 	s := Summary{StartOffset: p.start, EndOffset: p.end, Runs: len(p.runs)}
 	for i := range p.runs {
@@ -199,8 +201,8 @@ func (p *Partition) archive(first, end kafka.Offset, state sharestate.DeliverySt
 	}
 }
 
-// isolate splits runs as needed and returns those that exactly cover [first, end), excluding offsets below the start
-// offset.
+// isolate splits the in-flight offset ranges as needed and returns those that exactly cover [first, end), excluding
+// offsets below the start offset.
 func (p *Partition) isolate(first, end kafka.Offset) []run {
 	if first >= end {
 		return nil
@@ -216,7 +218,7 @@ func (p *Partition) extend(end kafka.Offset, f recordState) {
 	}
 }
 
-// split ensures that a run starts at the given offset, and returns that run's index.
+// split divides the in-flight offset ranges so that one starts at the given offset, and returns that range's index.
 func (p *Partition) split(at kafka.Offset) int {
 	i := p.find(at)
 	if i == len(p.runs) || p.runs[i].first >= at {
@@ -227,12 +229,13 @@ func (p *Partition) split(at kafka.Offset) int {
 	return i + 1
 }
 
-// find returns the index of the first run that ends after the offset.
+// find returns the index of the first in-flight offset range that ends after the given offset.
 func (p *Partition) find(offset kafka.Offset) int {
 	return sort.Search(len(p.runs), func(i int) bool { return p.runs[i].end > offset })
 }
 
-// compact advances the start offset past complete runs and merges adjacent runs with the same state.
+// compact advances the start offset past acknowledged and archived records, and merges adjacent offset ranges with the
+// same state.
 func (p *Partition) compact() {
 	kept := p.runs[:0]
 	for _, r := range p.runs {

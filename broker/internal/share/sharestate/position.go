@@ -26,7 +26,9 @@ func (s *Shard) Positions() (all []Position) {
 		for _, b := range state.StateBatches {
 			switch {
 			case !b.DeliveryState.IsComplete():
-			case b.FirstOffset == p.First: // The start offset that Apache Kafka stores can lag by one update.
+			case b.FirstOffset == p.First:
+				// Skip acknowledged or archived records at the start offset, because the start offset that Apache Kafka
+				// stores can lag by one update.
 				p.First = b.LastOffset + 1
 			default:
 				p.Complete += b.Len()

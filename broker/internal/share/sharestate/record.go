@@ -34,7 +34,8 @@ type Record struct {
 type Value struct {
 	State
 	SnapshotEpoch int32
-	// WriteMs is later than CreateMs in a snapshot that was rewritten only to allow pruning.
+	// CreateMs and WriteMs are the Unix times in milliseconds at which a snapshot was created and written. They differ
+	// if the snapshot was copied to the end of the log so that older records can be deleted.
 	CreateMs, WriteMs int64
 }
 

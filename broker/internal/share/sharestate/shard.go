@@ -46,7 +46,7 @@ type storedState struct {
 type Request struct {
 	API kmsg.Key
 	Key Key
-	// Only the State fields that exist in the API are set.
+	// State holds the request's share partition state. Fields that the request's API does not have are not set.
 	State
 }
 
@@ -72,7 +72,8 @@ func (s *Shard) Replay(offset kafka.Offset, _ coordinator.Producer, r Record) {
 		next.updates = 0
 		next.StateBatches = nil
 	case old == nil:
-		return // The update's snapshot was pruned, so a newer snapshot or a tombstone follows.
+		// Ignore an update whose base snapshot was deleted from the log. A newer snapshot or a tombstone follows it.
+		return
 	default:
 		next.updates++
 	}
@@ -202,7 +203,8 @@ func initialize(now time.Time, req Request, old *storedState) []Record {
 
 func (s *Shard) write(now time.Time, key Key, old *storedState, update State) []Record {
 	switch {
-	case update.StartOffset < old.StartOffset: // A newer write has already advanced the start offset.
+	case update.StartOffset < old.StartOffset:
+		// Keep the stored start offset, because a newer write has already advanced it beyond the one in this update.
 		update.StartOffset = old.StartOffset
 		update.DeliveryCompleteCount = old.DeliveryCompleteCount
 	case update.StartOffset == old.StartOffset:

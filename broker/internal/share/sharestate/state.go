@@ -111,7 +111,8 @@ func Combine(start kafka.Offset, batches []Batch) []Batch {
 	}
 }
 
-// overlay merges two lists that are each already in the form that Combine returns.
+// overlay merges two sorted lists of non-overlapping state batches. Where the lists overlap, the more advanced delivery
+// state wins.
 func overlay(start kafka.Offset, a, b []Batch) (all []Batch) {
 	for done := max(start, 0) - 1; ; {
 		for len(a) > 0 && a[0].LastOffset <= done {
@@ -123,7 +124,9 @@ func overlay(start kafka.Offset, a, b []Batch) (all []Batch) {
 		if len(a) == 0 || len(b) > 0 &&
 			cmp.Or(cmp.Compare(max(b[0].FirstOffset, done+1), max(a[0].FirstOffset, done+1)),
 				compareProgress(a[0], b[0])) < 0 {
-			a, b = b, a // Now a[0] starts first or, if both start together, has the later state.
+			// Swap the lists so that a holds the batch that starts first or, on a tie, the one with the more advanced
+			// delivery state.
+			a, b = b, a
 		}
 		if len(a) == 0 {
 			return all

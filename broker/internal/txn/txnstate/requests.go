@@ -80,7 +80,9 @@ func (s *Shard) InitProducerID(now time.Time, req Request, timeoutMs int32) Deci
 	next.previousEpoch = req.Epoch
 	switch {
 	case isRetry && t.Epoch <= lastEpoch:
-		next.PreviousID = req.ID // Allow another retry in case this response is lost too.
+		// Remember the producer ID that the client sent, so that it can retry InitProducerId again if this response is
+		// lost too.
+		next.PreviousID = req.ID
 	case t.Epoch < lastEpoch:
 		next.Epoch++
 	case req.NewProducerID == nil:
@@ -170,7 +172,8 @@ func (t *Transaction) wasEndedBy(req Request) bool {
 	if req.Version == V1 {
 		return t.isComplete() && t.Producer == req.Producer
 	}
-	// In V1, the previous epoch belongs to a fenced producer.
+	// Accept the previous producer epoch only if the transaction used protocol version 2 (KIP-890). In version 1, that
+	// epoch belongs to a fenced producer.
 	return t.isComplete() && t.Version >= V2 && t.follows(req.Producer)
 }
 
@@ -181,7 +184,9 @@ func (s *Shard) handleRepeatedEndTxn(now time.Time, req Request, t *Transaction,
 		return reject(kerr.InvalidTxnState)
 	case t.Epoch <= lastEpoch:
 		return Decision{Producer: t.Producer}
-	case req.NewProducerID == nil: // The abort after a timeout exhausted the epochs.
+	case req.NewProducerID == nil:
+		// The client needs a new producer ID, because the abort after the transaction timeout used up the last producer
+		// epoch.
 		return retryLater(ErrNeedsProducerID)
 	}
 	next := t.transitionTo(t.State, now.UnixMilli())

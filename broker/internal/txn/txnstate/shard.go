@@ -116,14 +116,16 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) Result {
 	case t == nil:
 		return Result{Soft: true}
 	case t.State == Ongoing && (timeLeft(now, t) <= 0 || now.UnixMilli() < t.StartMs):
-		// A start time in the future means that a clock was wrong.
+		// Abort a transaction that has timed out. Treat a start time in the future as a timeout too, because it comes
+		// from a wrong clock.
 		s.opts.Logger.Info("Rolling back an ongoing transaction due to timeout",
 			"transactional.id", id, "transaction.timeout.ms", t.TimeoutMs)
 		return s.fence(now, id, t)
 	case s.markers[id] == markerDelivery{of: t, written: true}:
 		return s.MarkersWritten(now, id, t)
 	default:
-		// A prepare record that was loaded, or whose write timed out, may not be committed yet.
+		// Send the markers only once the PrepareCommit or PrepareAbort record is committed. That is not yet certain if
+		// the record was just loaded or its write timed out.
 		return Result{Done: s.whenCommitted(id, t)}
 	}
 }
@@ -131,7 +133,8 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) Result {
 // MarkersWritten completes the transaction that was given to SendMarkers.
 func (s *Shard) MarkersWritten(now time.Time, id string, t *Transaction) Result {
 	if s.transactions[id] != t {
-		return Result{Soft: true} // The transaction belongs to an earlier instance of this shard.
+		// Ignore a marker delivery that started before this __transaction_state partition was reloaded.
+		return Result{Soft: true}
 	}
 	s.markers[id] = markerDelivery{of: t, written: true}
 	next := t.transitionTo(CompleteAbort, now.UnixMilli())
@@ -150,11 +153,14 @@ func (*Shard) Unloaded(time.Time, error) {}
 func (s *Shard) write(id string, t *Transaction) Result {
 	r := Record{TransactionalID: id, Transaction: t}
 	if s.featureLevel >= 1 || t.Version >= V2 {
-		// Record version 0 cannot store the fields that V2 needs after a failover.
+		// Use record version 1, because version 0 cannot store the fields that transaction protocol version 2 needs
+		// after a failover.
 		r.ValueVersion = 1
 	}
 	result := Result{Records: []Record{r}, Done: s.whenCommitted(id, t)}
-	if t.State == Ongoing { // Reserve room for the larger final record, or the transaction might never be able to end.
+	if t.State == Ongoing {
+		// Reserve room in the batch size limit for the larger record that ends the transaction. Otherwise a transaction
+		// with many partitions might be unable to end.
 		result.Reserve = maxGrowth
 	}
 	return result
