@@ -35,7 +35,7 @@ type Broker struct {
 	tracker *connTracker
 	// stopExpected is set when the test has stopped or killed the node.
 	stopExpected bool
-	exitHandled  chan struct{} // watched is closed when the goroutine that watches the node has handled its exit.
+	exitHandled  chan struct{} // watched is closed after the node has exited and its exit error has been checked.
 }
 
 // ID returns the broker's node.id. The brokers of a cluster are numbered from 1.
@@ -45,7 +45,7 @@ func (b *Broker) ID() int { return b.id }
 // misspelled or has no effect. Such a test would not test what its author intended.
 func (b *Broker) checkConfig() {
 	b.t.Helper()
-	// Invalid settings are reported when the broker starts.
+	// Ignore an error from loading the configuration here, because starting the broker reports it.
 	if _, warnings, err := config.Load(config.Sources{Overrides: b.overrides}); err == nil && len(warnings) > 0 {
 		b.t.Fatalf("moldautest: WithConfig: %s", warnings[0])
 	}
@@ -67,7 +67,8 @@ func (b *Broker) start() error {
 	if node != nil && node.Err() == nil {
 		return nil
 	}
-	if err := b.stop(); err != nil { // A node that has failed still holds its files open.
+	if err := b.stop(); err != nil {
+		// Stop a node that has failed before restarting it, because it still holds its files open.
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.t.Context()), operationTimeout)
@@ -168,7 +169,8 @@ func (b *Broker) crash(cutDisk func()) {
 		cutDisk()
 		ctx, cancel := context.WithCancel(context.WithoutCancel(b.t.Context()))
 		cancel()
-		_ = node.Shutdown(ctx) // The shutdown fails because the disk is detached.
+		// Ignore the shutdown error, which is expected because the simulated crash has cut off the disk.
+		_ = node.Shutdown(ctx)
 		b.disk.attach()
 	})
 }
@@ -210,7 +212,8 @@ func forEachBroker(brokers []*Broker, do func(*Broker) error) error {
 func newLogger(t testing.TB) *slog.Logger {
 	level := slog.LevelInfo
 	if _, ok := t.(*testing.B); ok {
-		level = slog.LevelWarn // The output of a benchmark is always shown, so keep it short.
+		// Log only warnings and errors in a benchmark, because go test always prints a benchmark's output.
+		level = slog.LevelWarn
 	}
 	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: level}))
 }

@@ -98,7 +98,8 @@ func awaitCoordinator(ctx context.Context, cl *kgo.Client) error {
 	req.Groups = append(req.Groups, group)
 	for {
 		_, err := req.RequestWith(ctx, cl)
-		// In a cluster, a broker may not yet know a topic that another broker has created.
+		// Retry coordinator errors, because in a cluster a broker may not yet know that another broker has created
+		// __consumer_offsets.
 		if !errors.Is(err, kerr.CoordinatorNotAvailable) && !errors.Is(err, kerr.CoordinatorLoadInProgress) &&
 			!errors.Is(err, kerr.NotCoordinator) {
 			return err
@@ -152,7 +153,8 @@ func createTopic(ctx context.Context, cl *kgo.Client, t topic) error {
 // metadataEntry returns the broker's entry for a Metadata response.
 func (b *Broker) metadataEntry() kmsg.MetadataResponseBroker {
 	self := kmsg.NewMetadataResponseBroker()
-	host, service, _ := net.SplitHostPort(b.Addr()) // The address is always a valid host:port pair.
+	// Parsing cannot fail, because the broker's address is always a valid host:port pair.
+	host, service, _ := net.SplitHostPort(b.Addr())
 	port, _ := strconv.Atoi(service)
 	self.NodeID = int32(b.id)
 	self.Host = host

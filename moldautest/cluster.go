@@ -98,7 +98,8 @@ func (c *Cluster) configure(o options) {
 	common := []string{
 		"metadata.max.idle.interval.ms=0", "broker.heartbeat.interval.ms=3600000", "broker.session.timeout.ms=86400000",
 	}
-	// Port 0 means that no other node can know this controller, so it does not wait for an existing cluster.
+	// Use port 0 as the quorum's bootstrap address. No other node can know such a controller, so it starts without
+	// waiting for an existing cluster.
 	common = append(common, "controller.quorum.bootstrap.servers=localhost:0")
 	if size > 1 {
 		voters := make([]string, size)

@@ -21,7 +21,7 @@ type disk struct {
 	mu sync.Mutex // mu guards the fields below.
 	// mem is the in-memory file system, or nil with WithTempDir. A power failure replaces it.
 	mem *memfs.FS
-	// faulty is the file system that the current run of the broker uses.
+	// faulty is the fault-injecting file system that the broker has used since its last start.
 	faulty *faultfs.FS
 	// noSync is the injected fault while FailSync is in effect, and nil otherwise.
 	noSync *faultfs.Injected

@@ -136,7 +136,7 @@ func TestErrorCanBeInjectedIntoEveryAPI(t *testing.T) {
 	for _, api := range versions.ApiKeys {
 		key := kmsg.Key(api.ApiKey)
 		if key == kmsg.ApiVersions {
-			continue // Clients cannot connect if ApiVersions fails.
+			continue // Skip ApiVersions, because clients cannot connect if it fails.
 		}
 		for version := api.MinVersion; version <= api.MaxVersion; version++ {
 			req := kmsg.RequestForKey(api.ApiKey)
@@ -153,7 +153,9 @@ func TestErrorCanBeInjectedIntoEveryAPI(t *testing.T) {
 			fault.Remove()
 			if resp == nil {
 				if key == kmsg.DescribeLogDirs && version < 3 {
-					continue // These versions have no top-level error code.
+					// DescribeLogDirs before version 3 has no top-level error code, so the broker closes the connection
+					// instead.
+					continue
 				}
 				t.Errorf("%s version %d: disconnected", key.Name(), version)
 				continue
@@ -280,7 +282,8 @@ func TestBrokerRestartsAfterFailedSync(t *testing.T) {
 	produce(t, b, "t", "c")
 	cl := b.Client(kgo.ConsumeTopics("t"))
 	got := poll(t, cl, 1)
-	for got[len(got)-1] != "c" { // The unacknowledged record may or may not be present.
+	for got[len(got)-1] != "c" {
+		// Read up to the last record, "c". The record whose sync failed may or may not precede it.
 		got = append(got, poll(t, cl, 1)...)
 	}
 	if got[0] != "a" {

@@ -129,7 +129,8 @@ func (w *connTracker) resetAll() {
 	}
 	w.mu.Unlock()
 	for _, l := range listeners {
-		_ = l.Close() // The broker closes the listener again during its shutdown.
+		// Ignore the error from closing the listener, because the broker closes it again during its shutdown.
+		_ = l.Close()
 	}
 	for _, c := range conns {
 		reset(c)
@@ -230,5 +231,5 @@ func reset(c net.Conn) {
 	case *virtualConn:
 		c.Reset()
 	}
-	_ = c.Close() // The connection may already be closed.
+	_ = c.Close() // Ignore the error, because the connection may already be closed.
 }

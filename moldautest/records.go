@@ -81,8 +81,8 @@ func errorSuffix(err error) string {
 	return " (" + err.Error() + ")"
 }
 
-// read reads a topic to its end, and continues until enough returns true or recordsTimeout has passed. A topic that
-// does not exist has no records.
+// read reads a topic to its end, and keeps reading new records until the callback enough returns true or recordsTimeout
+// has passed. A topic that does not exist has no records.
 func (c *clients) read(topic string, enough func([]*kgo.Record) bool) ([]*kgo.Record, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), recordsTimeout)
 	defer cancel()
@@ -101,7 +101,8 @@ func (c *clients) read(topic string, enough func([]*kgo.Record) bool) ([]*kgo.Re
 		if failed == nil {
 			err, failed = nil, r.waitForMore(ctx)
 		}
-		if failed != nil && pause.For(ctx, retryPause) == nil { // The error may come from a leader change, so retry.
+		if failed != nil && pause.For(ctx, retryPause) == nil {
+			// Retry after a failed read, because the cause may be a leader change.
 			err = failed
 		}
 	}
@@ -123,7 +124,7 @@ type topicReader struct {
 	topic   string
 	records []*kgo.Record
 	next    map[int32]int64 // next is the next offset to read, by partition.
-	// heldBack reports whether the last check found records beyond the last stable offset.
+	// heldBack is true if the topic had records beyond the last stable offset when its offsets were last listed.
 	heldBack bool
 }
 
@@ -152,7 +153,7 @@ func (r *topicReader) stableEnds(ctx context.Context) (map[int32]int64, error) {
 func (r *topicReader) hasCompletingTransaction(ctx context.Context) bool {
 	list := kmsg.NewPtrListTransactionsRequest()
 	list.StateFilters = []string{"PrepareCommit", "PrepareAbort"}
-	// Errors are ignored, because a coordinator that is down completes no transactions.
+	// Ignore a failed ListTransactions request, because a coordinator that is down completes no transactions.
 	listed, _ := list.RequestWith(ctx, r.cl)
 	return listed != nil && len(listed.TransactionStates) > 0
 }
@@ -238,7 +239,7 @@ func (r *topicReader) listOffsets(ctx context.Context, timestamp int64, isolatio
 }
 
 // describeDifference compares the sorted records of a topic with the expected values, and describes the difference. The
-// text is empty if they match. final reports whether the result is final, which it is unless records are only missing.
+// text is empty if they match. final is false if the only difference is missing records, which may still arrive.
 func describeDifference(want []string, records []*kgo.Record) (text string, final bool) {
 	unmatched := map[string][]*kgo.Record{}
 	for _, r := range records {

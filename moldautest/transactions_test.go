@@ -121,8 +121,8 @@ func TestTransactionTimesOutAfterCoordinatorOrLeaderFailure(t *testing.T) {
 	}
 }
 
-// The transaction state record for an abort may be larger than the record of the open transaction. In this test, the
-// open transaction's record already has the maximum size.
+// The coordinator must abort a timed-out transaction whose record in __transaction_state already has the maximum size,
+// although the record for the abort may be larger.
 func TestTransactionWithMaximumStateSizeTimesOut(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
@@ -225,7 +225,8 @@ func TestTransactionWhoseCommitMarkerIsLostIsCommitted(t *testing.T) {
 	t.Parallel()
 	onThreeBrokers(t, func(x *txnFixture) {
 		x.begin()
-		// The coordinator treats this error as completion and does not retry the marker.
+		// Lose the commit marker by returning INVALID_PRODUCER_EPOCH, after which the coordinator does not retry
+		// WriteTxnMarkers.
 		x.leader.Inject(moldautest.Fault{Error: "INVALID_PRODUCER_EPOCH"}, "WriteTxnMarkers")
 		x.commit()
 		x.wantRead(cleanupInterval+time.Second, "inside", "behind")
@@ -246,7 +247,8 @@ func TestTransactionIsNotAbortedWhileCoordinatorIsDown(t *testing.T) {
 	}, "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1")
 }
 
-// A version 1 marker that was delayed on an old connection must not commit the next transaction.
+// With transaction version 1, a commit marker that was delayed on an old connection must not commit the producer's next
+// transaction.
 func TestLateMarkerDoesNotCommitNextTransaction(t *testing.T) {
 	t.Parallel()
 	onThreeBrokers(t, func(x *txnFixture) {
@@ -275,7 +277,7 @@ func TestLateMarkerDoesNotCommitNextTransaction(t *testing.T) {
 	})
 }
 
-func TestRecordsWaitsForPendingCommitMarkers(t *testing.T) {
+func TestRecordsMethodWaitsForPendingCommitMarkers(t *testing.T) {
 	t.Parallel()
 	onThreeBrokers(t, func(x *txnFixture) {
 		x.begin()

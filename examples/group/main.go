@@ -44,7 +44,8 @@ func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 		}),
 		kgo.OnPartitionsRevoked(func(ctx context.Context, cl *kgo.Client, lost map[string][]int32) {
 			err := cl.CommitMarkedOffsets(ctx)
-			if err != nil { // The next owner of the partitions continues from these offsets.
+			if err != nil {
+				// If the commit fails, the next owner of the revoked partitions processes some records again.
 				fmt.Fprintf(out, "commit: %v\n", err)
 			}
 			fmt.Fprintf(out, "gave up %s\n", list(lost))
@@ -62,7 +63,8 @@ func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 			return nil
 		}
 		if err := fetches.Err(); err != nil {
-			fmt.Fprintln(out, err) // The client retries automatically, for example while the broker is down.
+			// Only print a fetch error, because the client retries automatically, for example while the broker is down.
+			fmt.Fprintln(out, err)
 		}
 		for _, record := range fetches.Records() {
 			fmt.Fprintf(out, "partition %d, offset %d: %s\n", record.Partition, record.Offset, record.Value)

@@ -26,7 +26,8 @@ func main() {
 func run(ctx context.Context, addr string, out io.Writer) error {
 	cl, err := kgo.NewClient(
 		kgo.SeedBrokers(addr),
-		kgo.AllowAutoTopicCreation(), // This needs auto.create.topics.enable=true on the broker, which is the default.
+		// Automatic topic creation needs auto.create.topics.enable=true on the broker, which is the default.
+		kgo.AllowAutoTopicCreation(),
 		kgo.DefaultProduceTopic("greetings"),
 		kgo.ConsumeTopics("greetings"), // Without a group, the client reads from the beginning and commits no offsets.
 	)

@@ -41,7 +41,9 @@ func (m *mailer) run(ctx context.Context) error {
 			return nil
 		}
 		if err := fetches.Err(); err != nil {
-			log.Print(err) // The client retries automatically, for example while the broker is down.
+			// A fetch error is not fatal, because the client retries automatically, for example while the broker is
+			// down.
+			log.Print(err)
 			continue
 		}
 		for _, record := range fetches.Records() {

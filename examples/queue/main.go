@@ -39,7 +39,8 @@ func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 		// A job is locked for 30 seconds from the time it is fetched, so a worker with slow jobs should not prefetch.
 		kgo.ShareMaxRecords(1),
 		kgo.ShareMaxRecordsStrict(),
-		// With a strict limit, the client polls the brokers in turn. A broker without jobs must not delay the others.
+		// Keep the fetch wait short. With ShareMaxRecordsStrict, the client polls the brokers in turn, so a broker
+		// without jobs delays the others.
 		kgo.FetchMaxWait(100*time.Millisecond),
 	)...)
 	if err != nil {
@@ -50,7 +51,7 @@ func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 	for ctx.Err() == nil {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil && ctx.Err() == nil {
-			fmt.Fprintln(out, err) // The client retries automatically.
+			fmt.Fprintln(out, err) // Only print a fetch error, because the client retries automatically.
 		}
 		for _, job := range fetches.Records() {
 			outcome := work(ctx, string(job.Value))
@@ -66,12 +67,15 @@ func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 func work(ctx context.Context, job string) kgo.AckStatus {
 	duration, err := time.ParseDuration(job)
 	if err != nil {
-		return kgo.AckReject // A retry would not help. The job goes to the group's dead-letter topic, if it has one.
+		// Reject a malformed job, because a retry would not help. It goes to the group's dead-letter topic, if there is
+		// one.
+		return kgo.AckReject
 	}
 	select {
 	case <-time.After(duration):
 		return kgo.AckAccept
 	case <-ctx.Done():
-		return kgo.AckRelease // The broker delivers the job to another member.
+		// Release the unfinished job at shutdown, so that the broker delivers it to another member.
+		return kgo.AckRelease
 	}
 }

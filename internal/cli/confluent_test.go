@@ -70,7 +70,8 @@ func TestConfluentWireFormat(t *testing.T) {
 		produced("Confluent", callHTTP(t, "POST", records,
 			fmt.Sprintf(`{"value":{"type":"BINARY","data":%q}}`, base64.StdEncoding.EncodeToString(value))))
 		if g.SchemaType == schema.Protobuf && payload[0] != 0 {
-			continue // Moldau can serialize only the first message type of a Protobuf file.
+			// Skip producing from JSON, because Moldau can serialize only the first message type of a Protobuf file.
+			continue
 		}
 		produced("v3", callHTTP(t, "POST", records,
 			fmt.Sprintf(`{"value":{"schema_id":%d,"data":%s}}`, id, g.Document)))
@@ -115,7 +116,8 @@ func callHTTP(t *testing.T, method, url, body string) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Only the REST proxy's v2 API uses the media type, and even there the schema ID determines the format.
+	// The Avro content type works for all requests, because only the REST proxy's v2 API reads it, and there the schema
+	// ID determines the format.
 	req.Header.Set("Content-Type", "application/vnd.kafka.avro.v2+json")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {

@@ -114,7 +114,8 @@ func (l *localCluster) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Each node can exit twice without a receiver: during a restart and at shutdown.
+	// Buffer two exit notifications per node, because the channel is not read while a node restarts or the cluster
+	// shuts down.
 	ended := make(chan *localNode, 2*maxLocalNodes)
 	defer l.stop()
 	if err := l.start(ctx, ended); err != nil {
@@ -156,7 +157,9 @@ func (l *localCluster) loadNodes() error {
 	for id := 1; id <= maxLocalNodes; id++ {
 		n := &localNode{id: id, dir: filepath.Join(dir, fmt.Sprint("node-", id))}
 		if _, err := os.Stat(n.configFile()); err != nil {
-			continue // Keep looking, so that a new cluster is never created on top of nodes with higher IDs.
+			// Skip a missing node instead of stopping, so that existing nodes with higher IDs are found and not
+			// overwritten.
+			continue
 		}
 		static, _, err := config.Load(config.Sources{File: n.configFile()})
 		if err != nil {
@@ -299,7 +302,8 @@ func (l *localCluster) start(ctx context.Context, ended chan<- *localNode) error
 // the node replace its old voter in the quorum.
 func (l *localCluster) formatWiped(ctx context.Context, n *localNode) (flags []string, err error) {
 	if _, err := n.clusterID(); !errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // If the file is unreadable for another reason, the node reports the error when it starts.
+		// Format the node only if its meta.properties is missing. The node reports any other read error when it starts.
+		return nil, nil
 	}
 	o, kept := broker.FormatOptions{NoInitialControllers: true}, 0
 	for _, other := range l.nodes {
@@ -328,7 +332,8 @@ func (n *localNode) clusterID() (string, error) {
 	return meta["cluster.id"], err
 }
 
-// launch runs the node as a child process of the current executable. It sends the node to ended when the process exits.
+// launch runs the node as a child process of the current executable. When the process exits, launch sends n on the
+// channel ended.
 func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	program, err := os.Executable()
 	if err != nil {
@@ -338,7 +343,8 @@ func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = log.Close() }() // The child process has its own file descriptor.
+	// Close the log file on return, because the child process has its own descriptor for it.
+	defer func() { _ = log.Close() }()
 	// Do not use CommandContext, which would kill the node. The node is stopped cleanly with SIGTERM.
 	//nolint:noctx // The node must stop cleanly.
 	cmd := exec.Command(program, append([]string{"start", n.configFile()}, flags...)...)
@@ -346,7 +352,7 @@ func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	cmd.Stdout = log
 	cmd.Stderr = log
 	cmd.SysProcAttr = childProcAttr()
-	// Remove the variables that would change the node's configuration.
+	// Remove the environment variables that would change the node's configuration.
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool {
 		return strings.HasPrefix(v, "KAFKA_") || strings.HasPrefix(v, "CLUSTER_ID=") ||
 			strings.HasPrefix(v, "NOTIFY_SOCKET=")
@@ -357,7 +363,7 @@ func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	exited := make(chan struct{})
 	n.cmd, n.exited = cmd, exited
 	go func() {
-		_ = cmd.Wait() // The exit status is available in cmd.ProcessState.
+		_ = cmd.Wait() // Ignore the error from Wait, because the exit status is available in cmd.ProcessState.
 		close(exited)
 		ended <- n
 	}()
@@ -410,7 +416,8 @@ Press Ctrl-C to stop all nodes.`, cmdline.ConfigVariable, l.clientFile(), last.c
 func (l *localCluster) stop() {
 	for _, n := range l.nodes {
 		if !n.isDown() {
-			_ = n.cmd.Process.Signal(syscall.SIGTERM) // Signal fails if the process has just exited.
+			// Ignore the error from Signal, which fails if the process has just exited.
+			_ = n.cmd.Process.Signal(syscall.SIGTERM)
 		}
 	}
 	for _, n := range l.nodes {

@@ -22,7 +22,7 @@ func (l *logFlags) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&l.format, "log-format", "text", "log `format`: text or json")
 	cmd.Flags().StringVar(&l.level, "log-level", "",
 		"log `level`: trace, debug, info, warn, error or fatal (default $"+logLevelVariable+", or info)")
-	// Registration fails only for an unknown flag.
+	// Registering a shell completion fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("log-format",
 		cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(

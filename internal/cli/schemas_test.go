@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-func TestRecordsWithSchemas(t *testing.T) {
+func TestProduceAndConsumeUseRegistrySchemas(t *testing.T) {
 	t.Parallel()
 	node := servicetest.Start(t, service.Services{registry.Definition()}, 1, "group.share.assignment.interval.ms=0",
 		"share.coordinator.state.topic.num.partitions=1")[0]

@@ -28,8 +28,10 @@ func TestClusterScripts(t *testing.T) {
 		clitest.Params{Dir: "testdata/cluster", Software: clitest.Moldau, Cluster: func(t *testing.T) clitest.Cluster {
 			c := moldautest.StartCluster(t, 3, moldautest.WithRacks("a", "b", "c"), moldautest.WithConfig(
 				"log.dirs=/a,/b",
-				"offsets.topic.replication.factor=1", // The scripts move all replicas off one of the three brokers.
-				// Long quota windows keep a throttled move blocked until the script lifts the throttle.
+				// Use one replica for __consumer_offsets, because the test scripts move all replicas off one of the
+				// three brokers.
+				"offsets.topic.replication.factor=1",
+				// Long quota windows keep a throttled replica move blocked until the test script removes the throttle.
 				"replication.quota.window.size.seconds=600", "alter.log.dirs.replication.quota.window.size.seconds=600",
 			))
 			do := func(action func(*moldautest.Broker)) func(int) error {
@@ -53,8 +55,10 @@ func startNode(t *testing.T) clitest.Cluster {
 			"controller.quorum.bootstrap.servers=localhost:0",
 			"moldau.http.listener=", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=4",
 			"share.coordinator.state.topic.num.partitions=2",
-			"offsets.topic.replication.factor=3", // A production configuration must also work on a single node.
-			// The scripts abort hanging transactions themselves.
+			// Use the production replication factor for __consumer_offsets, which must also work on a single node.
+			"offsets.topic.replication.factor=3",
+			// Delay the broker's check for timed-out transactions, because the test scripts abort hanging transactions
+			// themselves.
 			"transaction.abort.timed.out.transaction.cleanup.interval.ms=86400000",
 			// Disable retention, which would delete the scripts' records because their timestamps are from 2020.
 			"log.retention.check.interval.ms=86400000", "log.initial.task.delay.ms=86400000",

@@ -96,14 +96,17 @@ except for the listener keys. It also accepts ssl.* to configure HTTPS.`,
 	return cmd
 }
 
-// checkServiceOverrides rejects the keys that only a node uses.
+// checkServiceOverrides rejects configuration keys that apply only to a node and have no effect on a standalone HTTP
+// service.
 func checkServiceOverrides(overrides []string) error {
 	used := []string{
 		"moldau.http.", "ssl.", "listener.name.http.", "config.providers",
 		"sasl.oauthbearer.sub.claim.name",
 	}
 	for _, d := range services() {
-		if d.Name != service.Console { // moldau.console.enable applies only to a node.
+		if d.Name != service.Console {
+			// Do not accept moldau.console.* settings for a standalone service, because moldau.console.enable applies
+			// only to a node.
 			used = append(used, "moldau."+string(d.Name)+".")
 		}
 	}
@@ -143,7 +146,8 @@ func (s *standaloneService) run(ctx context.Context, logger *slog.Logger) error 
 	name, _, _ := config.ParseHostPort(s.listen)
 	hosted := services()
 	for i := range hosted {
-		// Only the chosen service may start eagerly. The other services are hosted only so that it can call them.
+		// Only the HTTP service that the command names may start before its first request. The other services are
+		// hosted only so that it can call them.
 		hosted[i].Eager = hosted[i].Eager && hosted[i].Name == s.service
 	}
 	host := service.NewHost(service.Options{

@@ -88,7 +88,7 @@ The node logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
 // addOverrides adds the flag -o, --override to a command that reads a node's configuration.
 func addOverrides(cmd *cobra.Command, overrides *[]string) {
 	cmd.Flags().StringArrayVarP(overrides, "override", "o", nil, "set `key=value` as in server.properties (repeatable)")
-	// Registration fails only for an unknown flag.
+	// Registering a shell completion fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("override",
 		func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 			return cmdline.CompleteKeys(slices.Concat(config.BrokerKeys().Keys(), config.MoldauKeys().Keys()), "="),

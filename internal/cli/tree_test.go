@@ -189,7 +189,8 @@ func TestEveryFlagRejectsAnEmptyValue(t *testing.T) {
 	meaningful := regexp.MustCompile(`^(schemas config --(compatibility|policy|group|alias|mode)|` +
 		`produce --(key|null)|(share )?consume --(format|key-separator|delimiter|null|key))$`)
 	for _, cmd := range leaves(newTree()) {
-		cmd.InheritedFlags() // InheritedFlags merges the inherited flags into Flags.
+		// Call cobra's InheritedFlags for its side effect, which adds the flags of parent commands to cmd.Flags.
+		cmd.InheritedFlags()
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			name := path(cmd) + " --" + f.Name
 			if meaningful.MatchString(name) || cmd.Flags().Set(f.Name, "") != nil {
@@ -204,9 +205,9 @@ func TestEveryFlagRejectsAnEmptyValue(t *testing.T) {
 	}
 }
 
-// A flag that no script uses could lose its effect unnoticed. Flags that commands share, which have the
-// same name and help text, count as one.
-func TestEveryFlagIsUsedByAScript(t *testing.T) {
+// Every flag must occur in a test script, or it could stop working unnoticed. Flags of different commands with the same
+// name and help text count as one flag.
+func TestEveryFlagIsCoveredByATestScript(t *testing.T) {
 	t.Parallel()
 	root, used := newTree(), map[string]bool{}
 	invocation := regexp.MustCompile(`(?m)^(?:\[\S+\] )?(?:! |exec |await (?:'[^']*'|\S+) |exits 1 )*moldau (.*)`)
@@ -217,7 +218,8 @@ func TestEveryFlagIsUsedByAScript(t *testing.T) {
 		script, err := os.ReadFile(file)
 		for _, line := range invocation.FindAllStringSubmatch(string(script), -1) {
 			cmd, args, _ := root.Find(words(line[1]))
-			cmd.InheritedFlags() // InheritedFlags merges the inherited flags into Flags.
+			// Call cobra's InheritedFlags for its side effect, which adds the flags of parent commands to cmd.Flags.
+			cmd.InheritedFlags()
 			_ = cmd.Flags().ParseAll(args, func(f *pflag.Flag, _ string) error {
 				used[f.Name+f.Usage] = true
 				return nil
@@ -228,8 +230,8 @@ func TestEveryFlagIsUsedByAScript(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// These flags are exempt, because a script cannot set up a damaged follower, a skewed group, a new controller or a
-	// browser.
+	// These flags need not occur in a test script, because a script cannot set up a damaged follower, an unevenly
+	// loaded group, a new controller or a browser.
 	needsMore := map[string]bool{"despite-replicas": true, "no-keys": true, "endpoint": true, "no-login": true}
 	for _, cmd := range leaves(root) {
 		if cmd.Parent().Name() == "schemas" {

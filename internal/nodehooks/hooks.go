@@ -9,7 +9,8 @@ import (
 type Hooks struct {
 	// FS replaces the file system of the operating system if it is not nil.
 	FS vfs.FS
-	// Services are the HTTP services that the node hosts. Only the caller links their code.
+	// Services are the HTTP services that the node hosts, such as the schema registry. The caller supplies them, so
+	// that programs that do not use them do not link their code.
 	Services service.Services
 	// OnReady, if not nil, is called once, just before a successful broker.Start returns.
 	OnReady func(Probe)

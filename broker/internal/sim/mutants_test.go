@@ -11,7 +11,8 @@ import (
 // bug is a mutation of the broker's source code that a simulation must detect.
 type bug struct {
 	name string
-	// The mutation replaces the text right with the text wrong in file, which is relative to broker/internal.
+	// In file, a path relative to broker/internal, the mutation replaces the correct source text (right) with the buggy
+	// source text (wrong).
 	file, right, wrong string
 	// simulation holds the "go test" arguments that detect the bug. violation is a regular expression that the first
 	// failure message must match.
@@ -391,15 +392,16 @@ var bugs = []bug{
 	},
 }
 
-// TestPlantedBugsMatchSource fails as soon as a change to the broker makes a planted bug inapplicable.
+// TestPlantedBugsMatchSource checks that the source text which each mutation replaces still exists in the broker's
+// code.
 func TestPlantedBugsMatchSource(t *testing.T) {
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) { b.mutate(t) })
 	}
 }
 
-// mutate returns the path of the file to mutate and its mutated content. A space in b.right matches any white space, so
-// that line breaks do not matter.
+// mutate returns the path of the source file that the bug modifies, and the file's content with the bug applied. A
+// space in the text to replace matches any white space, so that line breaks do not matter.
 func (b *bug) mutate(t *testing.T) (path string, mutated []byte) {
 	t.Helper()
 	path = filepath.Join("..", b.file)

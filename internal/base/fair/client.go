@@ -13,10 +13,11 @@ type Client struct {
 	// Principal is the authenticated user. It is empty before authentication.
 	Principal string
 	Addr      netip.Addr
-	// Revoke stops the work that uses a lease. It receives an *Error and must not block. If Revoke is nil, the leases
-	// of this client are never revoked.
+	// Revoke is called when a pool takes back a resource from this client, and must stop the work that uses the
+	// resource. It receives an *Error and must not block. If Revoke is nil, pools never take resources back from this
+	// client.
 	Revoke func(cause error)
-	// Stats, if not nil, counts the client's rejections.
+	// Stats, if not nil, counts how often the client was denied a resource or lost one.
 	Stats *Stats
 }
 
@@ -33,10 +34,11 @@ func FromContext(ctx context.Context) Client {
 	return c
 }
 
-// levels is the depth of nested shares: principal, network, address.
+// levels is the number of levels at which a pool is divided: among principals, then their networks, then their IP
+// addresses.
 const levels = 3
 
-// accountKey identifies a share at one level.
+// accountKey identifies the principal, network or IP address whose resource usage a pool tracks.
 type accountKey struct {
 	level     int
 	principal string

@@ -10,65 +10,69 @@ import (
 	"time"
 )
 
-// revocationDelay is how long Acquire waits for units to be released before it revokes leases.
+// revocationDelay is how long Acquire waits on a full pool before it takes capacity back from other clients.
 const revocationDelay = time.Second
 
 // Limit describes the resource that a Pool divides among clients.
 type Limit struct {
 	// Name is a plural noun for messages and metrics, such as "consumer instances".
 	Name string
-	// Size is the number of units. It must be positive. A request for more units is treated as a request for all.
+	// Size is the capacity of the pool, in units of the resource. It must be positive. A request for more than Size is
+	// treated as a request for Size.
 	Size int64
-	// Revocable allows the pool to revoke leases. Set it if a client decides how long it holds the resource. Leave
-	// it unset for short computations, for which a fair queue is enough.
+	// Revocable allows a full pool to take capacity back from clients. Set it if a client decides how long it holds the
+	// resource. Leave it unset for short computations, for which waiting in a fair queue is enough.
 	Revocable bool
-	// TimeSlice, if positive, is a time slice for a revocable pool that is too small to divide. A lease that has been
-	// held this long without Renew may be revoked by the first waiter in the queue, if that waiter's client holds fewer
-	// units.
+	// TimeSlice, if positive, makes clients take turns in a revocable pool that is too small to divide among them.
+	// Capacity that a client has held this long without calling Renew may be taken by the first waiting client, if that
+	// client holds less.
 	TimeSlice time.Duration
 }
 
-// Pool is a semaphore that is fair to clients. It is safe for concurrent use.
+// Pool is a weighted semaphore that divides its capacity fairly among clients. It is safe for concurrent use.
 //
-// The units of a revoked lease are available at once, so the real use exceeds the limit until the former holder has
-// stopped. A call on a full pool takes time linear in the number of leases and waiters, which the caller must bound.
+// Capacity that the pool takes back from a client is available at once, so the real use exceeds the limit until that
+// client has stopped. A call on a full pool takes time linear in the number of holders and waiters, which the caller
+// must bound.
 type Pool struct {
 	limit Limit
 
 	mu       sync.Mutex // mu guards the fields below and the fields of all leases. It is not held during Client.Revoke.
 	used     int64
 	accounts map[accountKey]*account
-	// revocable holds the leases that may be revoked, least recently renewed first.
+	// revocable lists the grants that the pool may take back from clients, least recently renewed first.
 	revocable list.List
-	// waiting holds the leases for which Acquire is blocked, in order of arrival.
+	// waiting holds the requests for which Acquire is blocked, in order of arrival.
 	waiting []*Lease
-	// clock is a logical clock that provides the values of account.lastServed.
+	// clock is a logical clock that records the order in which clients were last served.
 	clock uint64
 }
 
-// account is the state of one principal, network or address. It exists while it has a lease or a waiter.
+// account tracks how much of the pool one principal, network or IP address holds. It exists while that party holds or
+// waits for capacity.
 type account struct {
 	key  accountKey
 	refs int
-	// held is the number of units in leases that are not pinned.
+	// held is the amount of the resource that counts toward this client's share. It excludes grants that Pin protects
+	// from revocation.
 	held int64
 	// lastServed is the logical time at which the account was created or last released units. It orders clients with
 	// equal holdings round-robin.
 	lastServed uint64
 }
 
-// Lease is the right to use units of a pool until Release.
+// Lease is a grant of part of a pool's capacity. It lasts until it is released or the pool revokes it.
 type Lease struct {
 	pool     *Pool
 	client   Client
 	units    int64
 	accounts [levels]*account
 	state    leaseState
-	// element is the lease's place in Pool.revocable, or nil.
+	// element is this lease's entry in the list of grants that the pool may take back, or nil.
 	element *list.Element
-	// renewed is when the lease entered Pool.revocable.
+	// renewed is the time at which this grant of capacity was made or last renewed.
 	renewed time.Time
-	// granted is closed when a waiting lease becomes active.
+	// granted is closed when the pool grants the capacity for which Acquire is waiting.
 	granted chan struct{}
 }
 
@@ -81,13 +85,14 @@ const (
 	ended
 )
 
-// NewPool returns a pool whose units are all free.
+// NewPool returns a pool whose whole capacity is free.
 func NewPool(limit Limit) *Pool {
 	return &Pool{limit: limit, accounts: map[accountKey]*account{}}
 }
 
-// Acquire waits for units on behalf of the context's client. Once a second it tries to revoke leases as TryAcquire
-// does. It returns an *Error if the context's deadline passes during the wait, and otherwise the context's error.
+// Acquire waits until the pool grants the given amount of the resource to the context's client. Once a second it tries
+// to take capacity from clients that hold more, as TryAcquire does. It returns an *Error if the context's deadline
+// passes during the wait, and the context's error if it is canceled.
 func (p *Pool) Acquire(ctx context.Context, units int64) (*Lease, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -118,8 +123,8 @@ func (p *Pool) Acquire(ctx context.Context, units int64) (*Lease, error) {
 	}
 }
 
-// TryAcquire takes units without waiting. If the pool is full, it revokes leases of clients that hold more than this
-// client would then hold. It returns an *Error if there is no such client.
+// TryAcquire acquires the given amount of the resource without waiting. If the pool is full, it takes capacity from
+// clients that hold more than this client would then hold. It returns an *Error if there is no such client.
 func (p *Pool) TryAcquire(c Client, units int64) (*Lease, error) {
 	p.mu.Lock()
 	l := p.newLeaseLocked(c, units)
@@ -131,9 +136,12 @@ func (p *Pool) TryAcquire(c Client, units int64) (*Lease, error) {
 	return l, nil
 }
 
-// Seize takes units without waiting, and then revokes the oldest leases of the client that holds the most until the
-// pool is within its limit. It may revoke leases of the calling client, including the new lease. Use Seize for
-// resources that stalled clients tend to hold, where a new request is more likely to make progress than an old one.
+// Seize acquires the given amount of the resource without waiting, even if the pool is full. It then revokes the oldest
+// grants of the client that holds the most, until the pool is within its limit. It may revoke grants of the calling
+// client, including the new one.
+//
+// Use Seize for resources that stalled clients tend to hold, where a new request is more likely to make progress than
+// an old one.
 func (p *Pool) Seize(c Client, units int64) *Lease {
 	var victims []*Lease
 	p.mu.Lock()
@@ -162,8 +170,8 @@ func (l *Lease) Release() {
 	l.pool.dispatchLocked()
 }
 
-// Pin protects the lease from revocation until Renew. Meanwhile its units do not count toward the client's share, so
-// another pool must limit the pinned leases.
+// Pin prevents the pool from taking back this grant until Renew is called. A pinned grant does not count toward the
+// client's fair share, so the caller must limit pinned grants with another pool.
 func (l *Lease) Pin() {
 	l.pool.mu.Lock()
 	defer l.pool.mu.Unlock()
@@ -172,7 +180,8 @@ func (l *Lease) Pin() {
 	}
 }
 
-// Renew marks the lease as recently used, so that the client's other leases are revoked first. It also undoes Pin.
+// Renew marks this grant as recently used, so that a full pool takes back the client's other grants first. It also
+// undoes Pin.
 func (l *Lease) Renew() {
 	l.pool.mu.Lock()
 	defer l.pool.mu.Unlock()
@@ -181,7 +190,8 @@ func (l *Lease) Renew() {
 	}
 }
 
-// preempt grants a pending lease if the units are free or can be revoked. It reports whether the lease was granted.
+// preempt tries to grant a pending request, taking capacity from clients that hold more if the pool is full. It reports
+// whether the request was granted.
 func (l *Lease) preempt() (granted bool) {
 	p := l.pool
 	var victims []*Lease
@@ -194,8 +204,8 @@ func (l *Lease) preempt() (granted bool) {
 		p.endLocked(victim)
 		victims = append(victims, victim)
 	}
-	// A waiter that has revoked no lease must not overtake the queue. Otherwise a waiter that needs many units would
-	// starve.
+	// A waiting request may skip the queue only if it has freed the capacity itself by revocation. Otherwise small
+	// requests would starve a large one.
 	if l.state == pending && p.fitsLocked(l) && (l.granted == nil || victims != nil) {
 		p.grantLocked(l)
 	}
@@ -208,9 +218,10 @@ func (l *Lease) preempt() (granted bool) {
 	return granted
 }
 
-// mayRevoke reports whether the other lease's client holds more than this lease's client would after the grant, or
-// holds more now and has used up its Limit.TimeSlice. The two are compared at the first level at which they differ, so
-// a client never revokes its own leases. The caller holds Pool.mu.
+// mayRevoke reports whether the request l may take capacity from the holder of other. It may if that holder has more
+// than the requester would have afterwards, or has more now and has exceeded Limit.TimeSlice. The clients are compared
+// by principal, network or address, whichever differs first, so a client never takes from itself. The caller holds
+// Pool.mu.
 func (l *Lease) mayRevoke(other *Lease) bool {
 	for i, own := range l.accounts {
 		if theirs := other.accounts[i]; theirs != own {
@@ -220,15 +231,16 @@ func (l *Lease) mayRevoke(other *Lease) bool {
 	return false
 }
 
-// isNextAfterTimeSlice reports whether the other lease's time slice has expired and this lease is first in the queue.
-// The caller holds Pool.mu.
+// isNextAfterTimeSlice reports whether the grant other has been held for Limit.TimeSlice and the request l is first in
+// the wait queue. The caller holds Pool.mu.
 func (l *Lease) isNextAfterTimeSlice(other *Lease) bool {
 	p := l.pool
 	return p.limit.TimeSlice > 0 && time.Since(other.renewed) >= p.limit.TimeSlice && len(p.waiting) > 0 &&
 		p.nextLocked() == l
 }
 
-// pickVictimLocked returns the least recently renewed eligible lease of the client that holds the most, or nil.
+// pickVictimLocked chooses the grant to take back from a full pool: the least recently renewed eligible grant of the
+// client that holds the most. It returns nil if there is none.
 func (p *Pool) pickVictimLocked(eligible func(*Lease) bool) (victim *Lease) {
 	byHeld := func(a, b *account) int { return cmp.Compare(a.held, b.held) }
 	for e := p.revocable.Front(); e != nil; e = e.Next() {
@@ -257,7 +269,7 @@ func (p *Pool) nextLocked() *Lease {
 	})
 }
 
-// dispatchLocked grants waiting leases in the order of the queue.
+// dispatchLocked grants free capacity to waiting requests in the order of the queue.
 func (p *Pool) dispatchLocked() {
 	for len(p.waiting) > 0 && p.used < p.limit.Size {
 		next := p.nextLocked()
@@ -314,7 +326,8 @@ func (p *Pool) endLocked(l *Lease) {
 	}
 }
 
-// setStateLocked keeps Pool.waiting, Pool.revocable and account.held consistent with the state of a lease.
+// setStateLocked changes the state of a lease, and updates the wait queue, the list of revocable grants and the
+// client's usage to match.
 func (p *Pool) setStateLocked(l *Lease, state leaseState) {
 	var change int64
 	switch l.state {

@@ -106,7 +106,7 @@ func TestWaitersAreServedRoundRobin(t *testing.T) {
 	})
 }
 
-func TestAcquireRevokesOnlyRevocableLeasesOfOthers(t *testing.T) {
+func TestAcquireTakesCapacityOnlyFromOtherClientsThatAllowRevocation(t *testing.T) {
 	for _, test := range []struct {
 		principal          string
 		revocable, granted bool
@@ -128,7 +128,7 @@ func TestAcquireRevokesOnlyRevocableLeasesOfOthers(t *testing.T) {
 	}
 }
 
-func TestSeizeRevokesTheOldestUnpinnedLeaseOfTheLargestHolder(t *testing.T) {
+func TestFullPoolRevokesOldestUnprotectedGrantOfLargestHolder(t *testing.T) {
 	p := NewPool(Limit{Size: 5, Revocable: true})
 	var revoked []string
 	seize := func(principal string, n int) *Lease {
@@ -148,12 +148,13 @@ func TestSeizeRevokesTheOldestUnpinnedLeaseOfTheLargestHolder(t *testing.T) {
 	}
 }
 
-func TestExpiredTimeSliceGoesToFirstWaiter(t *testing.T) {
+func TestFirstWaiterGetsResourceWhenHoldersTimeSliceExpires(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := NewPool(Limit{Size: 1, Revocable: true, TimeSlice: 10 * revocationDelay})
 		newTestClient("slow", "10.0.0.1").tryAcquire(p)
 		granted := make(chan string)
-		// The second waiter is the first to retry after the holder's time slice has expired.
+		// Stagger two waiters so that the later one retries first after the holder's time slice expires. The earlier
+		// one must still be served first.
 		for _, name := range []string{"first", "second"} {
 			time.Sleep(revocationDelay * 2 / 3)
 			go func() {

@@ -40,7 +40,8 @@ func (s *Size) Set(text string) error {
 	}
 	n, err := strconv.ParseFloat(number, 64)
 	const maxSize = 1 << 62
-	if err != nil || !(n >= 0 && n*float64(factor) <= maxSize) { // The negated condition also rejects NaN.
+	if err != nil || !(n >= 0 && n*float64(factor) <= maxSize) {
+		// The range check is written as a negation so that it also rejects NaN.
 		return fmt.Errorf("want a size such as 100, 64KiB or 2GB")
 	}
 	*s = Size(n * float64(factor))

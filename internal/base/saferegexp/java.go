@@ -50,7 +50,9 @@ func (p *javaParser) compileRE2() (*regexp.Regexp, error) {
 	var b strings.Builder
 	p.root.writeRE2(&b)
 	re, err := regexp.Compile(b.String())
-	if err != nil { // The parser has already rejected every other cause of a compile error.
+	if err != nil {
+		// regexp.Compile can fail here only for a repetition count above 1,000, because the Java parser has rejected
+		// all other causes.
 		return nil, fmt.Errorf("repeating more than 1,000 times %w here: use + or *", ErrUnsupported)
 	}
 	return re, nil
@@ -123,7 +125,8 @@ func CompileJava(expression string, spend func(steps int) bool) (*Java, error) {
 	}
 	j := &Java{root: p.root, groups: p.groups, hasDollar: p.hasDollar, spend: spend}
 	if !p.hasLineAnchors && p.root.size <= maxSize && spend(20*p.root.size) {
-		j.linear, _ = p.compileRE2() // If compilation fails, linear stays nil and Find uses backtracking.
+		// If package regexp cannot compile the expression, Find falls back to backtracking.
+		j.linear, _ = p.compileRE2()
 	}
 	return j, nil
 }

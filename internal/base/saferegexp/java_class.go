@@ -29,9 +29,12 @@ func (p *javaParser) parseClass() runeSet {
 			break
 		}
 		switch {
-		case p.consume("&&&"): // Java's interpretation of &&& depends on the surrounding class members.
+		case p.consume("&&&"):
+			// Reject &&& in a character class, because its meaning in Java depends on the surrounding class members.
 			p.failUnsupported("&&& in a class")
-		case p.consume("&&]"): // Java intersects the class with its last member, for some kinds of members.
+		case p.consume("&&]"):
+			// Reject && at the end of a character class, because its meaning in Java depends on the kind of the last
+			// class member.
 			p.failUnsupported("&& at the end of a class")
 		case p.consume("&&"):
 			endOperand()

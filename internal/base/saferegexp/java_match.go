@@ -9,7 +9,8 @@ const (
 	// maxMatchDepth bounds the stack of a match to some tens of MiB. A repeated group takes several levels for each
 	// repetition, so it can repeat about ten thousand times. Java overflows its stack earlier.
 	maxMatchDepth = 50_000
-	// visitsPerStep is how many nodes or characters a match visits for one step of its budget.
+	// visitsPerStep is how many syntax nodes or characters the backtracking matcher may visit for each step of its work
+	// budget.
 	visitsPerStep = 4
 )
 
@@ -41,7 +42,8 @@ func backtrack(j *Java, text string) (bool, error) {
 	return found, nil
 }
 
-// visit charges n visits to the budget and reports whether the search may continue.
+// visit charges the work of visiting n syntax nodes or characters to the match's budget, and reports whether the search
+// may continue.
 func (m *backtracker) visit(n int) bool {
 	m.visits += n
 	if m.visits >= visitsPerStep {

@@ -17,7 +17,7 @@ type node struct {
 	set  runeSet
 	// anchorMatches reports whether an anchor matches at a position, given the text before and after that position.
 	anchorMatches func(before, after string) bool
-	// text is an anchor in the syntax of RE2, or the name of a group.
+	// text is the RE2 syntax of an anchor node, such as ^, or the name of a named group.
 	text string
 	// group is the number of a capturing group, or of the group that a backreference refers to.
 	group int
@@ -25,7 +25,7 @@ type node struct {
 	minCount, maxCount int
 	lazy, negated      bool
 	// width is the largest number of characters that the node matches, and size is its approximate number of
-	// instructions in package regexp. Both are capped at unbounded.
+	// instructions in package regexp. Both saturate at the constant unbounded.
 	width, size int
 }
 

@@ -13,7 +13,7 @@ import (
 func RaiseParallelism() {
 	n := 8
 	if race.Enabled {
-		n = 4 // The race detector needs several times as much CPU.
+		n = 4 // Run fewer tests in parallel under the race detector, which needs several times as much CPU.
 	}
 	if err := flag.Set("test.parallel", strconv.Itoa(max(n, runtime.GOMAXPROCS(0)))); err != nil {
 		panic(err)

@@ -15,7 +15,8 @@ import (
 // environment variables only while tests run, so it would reuse a cached result of the other tier.
 func IsFull() bool { return os.Getenv("MOLDAU_TESTS") == "full" }
 
-// Pick returns the value for the selected tier, such as a number of seeds. The note on [IsFull] applies.
+// Pick returns quick or full, depending on the selected test tier. Use it for values such as a number of seeds. Like
+// [IsFull], it must be called from a running test.
 func Pick[T any](quick, full T) T {
 	if IsFull() {
 		return full

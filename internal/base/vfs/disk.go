@@ -17,10 +17,11 @@ import (
 type Disk struct {
 	FS
 	volume Volume // volume is nil if the file system cannot be synced with a single call.
-	// generation is 1 plus the number of file-system-wide syncs that have started. Mark.Changed records its current
-	// value.
+	// generation is 1 plus the number of file-system-wide syncs that have started. Each change is tagged with it, to
+	// tell which sync makes the change durable.
 	generation atomic.Int64
-	// durable is the generation below which all changes are known to be on disk.
+	// durable is the sync generation below which all changes are known to be on disk. Each file-system-wide sync starts
+	// a new generation.
 	durable atomic.Int64
 	failure atomic.Pointer[error]
 }
@@ -97,7 +98,8 @@ func (d *Disk) recordFailure(err error) error {
 	return err
 }
 
-// These are the special values of Mark.at. Any other value is the Disk's generation at the time of the last change.
+// These are the special values of a file's sync state, Mark.at. Any other value identifies the file-system-wide sync
+// that will make the file's last change durable.
 const (
 	unknown int64 = 0
 	clean   int64 = -1
@@ -111,7 +113,8 @@ type Mark struct {
 	at atomic.Int64
 }
 
-// Changed records a change. Call it after each change and before acknowledging that change.
+// Changed records that the file or directory has unsynced changes. Call it after each change and before acknowledging
+// that change.
 func (m *Mark) Changed(d *Disk) { m.at.Store(d.generation.Load()) }
 
 // IsDirty reports whether there are unsynced changes and no sync on the Disk has failed. Closing the file in that state
@@ -128,7 +131,8 @@ func (m *Mark) Sync(d *Disk, sync func() error) error {
 	if err := d.err(); err != nil {
 		return err
 	}
-	at := m.at.Swap(clean) // Clear the mark first, so that a change made during the sync requires another sync.
+	// Mark the file as clean before the sync starts, so that a change made during the sync marks it dirty again.
+	at := m.at.Swap(clean)
 	if at < d.durable.Load() {
 		return nil
 	}

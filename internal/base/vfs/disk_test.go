@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-func TestMarkTracksDurability(t *testing.T) {
+func TestFileIsSyncedOnlyIfItMayHaveUnsyncedChanges(t *testing.T) {
 	mem := memfs.New()
 	fsys := faultfs.New(mem)
 	d, err := vfs.OpenDisk(fsys, "/")
@@ -33,7 +33,7 @@ func TestMarkTracksDurability(t *testing.T) {
 			t.Errorf("%d syncs, want %d", n, want)
 		}
 	}
-	syncs(1) // A zero vfs.Mark has an unknown state, so the first call must sync.
+	syncs(1) // The first call must sync, because it is unknown whether a file that existed before is already durable.
 	syncs(0)
 	if _, err := f.WriteAt([]byte("x"), 0); err != nil {
 		t.Fatal(err)

@@ -8,14 +8,14 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-func TestLockedDetectsLockWithoutAcquiringIt(t *testing.T) {
+func TestIsLockedDetectsLockWithoutAcquiringIt(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("Windows cannot query file locks")
 	}
 	name := filepath.Join(t.TempDir(), ".lock")
 	expect := func(when string, want bool) {
 		t.Helper()
-		for range 2 { // Call Locked twice to check that the first call does not leave a lock behind.
+		for range 2 { // Call IsLocked twice to check that the first call does not leave a lock behind.
 			if got, err := vfs.IsLocked(name); err != nil || got != want {
 				t.Fatalf("%s: locked %v, %v", when, got, err)
 			}

@@ -8,7 +8,7 @@ func datasync(fd uintptr) error {
 		_, err := unix.FcntlInt(fd, unix.F_FULLFSYNC, 0)
 		return err
 	})
-	if isUnsupported(err) { // Network file systems do not support F_FULLFSYNC.
+	if isUnsupported(err) { // Fall back to fsync, because network file systems do not support F_FULLFSYNC.
 		return retry(func() error { return unix.Fsync(int(fd)) })
 	}
 	return err
@@ -19,7 +19,8 @@ func preallocate(fd uintptr, position, size int64) error {
 	if err := unix.Fstat(int(fd), &stat); err != nil {
 		return err
 	}
-	// F_PEOFPOSMODE allocates from the end of the space that is already allocated.
+	// Request only the bytes that are not yet allocated, because F_PEOFPOSMODE allocates from the end of the allocated
+	// space.
 	missing := position + size - stat.Blocks*512
 	if missing <= 0 {
 		return nil

@@ -42,7 +42,7 @@ func addNameFlags(parent *cobra.Command, flag string) {
 	}
 }
 
-// session is a commandGroup that is connected to the cluster for the duration of one command.
+// session holds the flags and the cluster connection of one running admin command.
 type session struct {
 	*commandGroup
 	admin *admin.Client

@@ -69,7 +69,7 @@ type groupsReset struct {
 	file             string
 	dryRun           bool
 
-	mode string // mode is the flag of resetModes that was given.
+	mode string // mode is the name of the given flag that selects the target offsets, such as to-earliest.
 }
 
 // Names of the flags that select the target offsets.

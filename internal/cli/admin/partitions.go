@@ -49,7 +49,7 @@ func (sel *partitionSelection) partitionsOf(args []string) admin.PartitionSelect
 	return admin.PartitionSelection{Selection: sel.of(args), Partitions: *sel.partitions}
 }
 
-// writeMoves prints moves with their progress.
+// writeMoves prints partition reassignments with their progress.
 func (s *session) writeMoves(all []admin.Reassignment) error {
 	return s.out.Write(all, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", "REPLICAS", "ADDING", "REMOVING", ">COPIED", ">SIZE")

@@ -35,7 +35,8 @@ a restart.`,
 	}
 }
 
-// changeThrottle sets the throttle of all moves in progress, and prints the moves. A rate of 0 removes all throttles.
+// changeThrottle sets the replication throttle of all partition reassignments in progress, and prints those
+// reassignments. A rate of 0 removes all throttles.
 func (s *session) changeThrottle(ctx context.Context, rate human.Size) error {
 	moves, err := s.admin.SetThrottle(ctx, int64(rate))
 	if err != nil {

@@ -52,7 +52,7 @@ type session struct {
 	window   loadgen.Window
 	bytes    human.Size
 	maxBytes human.Size
-	// newTopicFlags lists the given flags that apply only if the run creates the topic.
+	// newTopicFlags lists the flags on the command line that apply only if the benchmark creates its topic.
 	newTopicFlags []string
 
 	against     []string
@@ -92,7 +92,7 @@ func newSession(env *cmdline.Env, cmd *cobra.Command) *session {
 	f.IntSliceVar(&s.pids, "pid", nil,
 		"process `IDs` of the brokers, to measure CPU (default: local processes on the brokers' ports)")
 	f.IntSliceVar(&s.againstPIDs, "against-pid", nil, "process `IDs` of the second cluster's brokers")
-	// Registration fails only for an unknown flag.
+	// Registering a shell completion fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("topic", s.connection.CompleteTopics)
 	_ = cmd.RegisterFlagCompletionFunc("against", cobra.NoFileCompletions)
 	return s
@@ -195,7 +195,7 @@ func (s *session) noteExistingTopic(ctx context.Context) {
 	}
 	admin, err := s.connection.Admin(ctx)
 	if err != nil {
-		return // The benchmark itself reports the connection error.
+		return // Ignore the connection error here, because the benchmark reports it when it connects.
 	}
 	defer admin.Close()
 	if topics, err := admin.ListTopics(ctx, s.topic.Name); err == nil && topics.Has(s.topic.Name) {

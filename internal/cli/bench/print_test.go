@@ -34,7 +34,7 @@ func TestNumberFormatting(t *testing.T) {
 	}
 }
 
-func TestNotesWarnAboutUnreliableResults(t *testing.T) {
+func TestBenchmarkOutputWarnsAboutUnreliableResults(t *testing.T) {
 	result := func(change func(*loadgen.Result)) *loadgen.Result {
 		r := &loadgen.Result{
 			Scenario: "produce",

@@ -238,7 +238,8 @@ func (f *certDir) write(name string, data []byte, mode fs.FileMode, place func(f
 	if err != nil {
 		return err
 	}
-	defer func() { _ = os.Remove(file.Name()) }() // Remove fails harmlessly if the file was renamed.
+	// Remove the temporary file. This fails harmlessly if it was renamed to its final name.
+	defer func() { _ = os.Remove(file.Name()) }()
 	_, err = file.Write(data)
 	if err := errors.Join(err, file.Chmod(mode), file.Sync(), file.Close()); err != nil {
 		return err

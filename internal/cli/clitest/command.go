@@ -34,9 +34,10 @@ func MainInProcess(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "moldau" {
 		mainMasked()
 	}
-	time.Local = time.UTC // Run sets TZ=UTC for child processes.
+	time.Local = time.UTC // Use UTC for in-process commands, to match the TZ=UTC that child processes get.
 	testtier.RaiseParallelism()
-	debug.SetGCPercent(400) // Commands create much garbage, and the live heap is small.
+	// Collect garbage less often, because the commands allocate a lot and the live heap is small.
+	debug.SetGCPercent(400)
 	// Do not use testscript.Main, because the moldau command that it registers would hide the in-process command that
 	// Run registers.
 	code, err := runWithMoldauInPath(m)
@@ -128,7 +129,8 @@ func execute(ts *testscript.TestScript, name string, args []string) result {
 	code := withMasks(ts.Getenv, &stdout, &stderr, func(stdout, stderr io.Writer) int {
 		env := cmdline.NewEnv(strings.NewReader(""), stdout, stderr)
 		env.Getenv = ts.Getenv
-		return cli.Execute(ctx, env, append([]string{}, args...)) // For a nil slice, cobra would use os.Args.
+		// Pass a non-nil slice of arguments, because cobra uses os.Args if the slice is nil.
+		return cli.Execute(ctx, env, append([]string{}, args...))
 	})
 	return result{code, stdout.String(), stderr.String()}
 }
@@ -144,8 +146,9 @@ func executeProcess(ts *testscript.TestScript, name string, args []string) resul
 	return r
 }
 
-// needsProcess reports whether moldau must run in a child process. That is the case in the full tier, against Apache
-// Kafka, and if the command depends on the script's working directory, standard input or process environment.
+// needsProcess reports whether moldau must run in a child process. That is the case if the full test tier is selected,
+// if the cluster is Apache Kafka, or if the command depends on the script's working directory, standard input or
+// process environment.
 func needsProcess(ts *testscript.TestScript, args []string) bool {
 	if !ts.Value(quickKey{}).(bool) || ts.Getenv(cmdline.ConfigVariable) != "" || ts.Getenv("KAFKA_OPTS") != "" {
 		return true

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// masks match output that varies between runs. Only the first group of a match is masked. In IDs, letters and digits
-// become "#", and elsewhere only digits.
+// masks are the regular expressions for output that varies between runs and is replaced by "#". Only the first
+// capturing group is replaced: its letters and digits in an ID, and otherwise only its digits.
 var masks = []*regexp.Regexp{
 	regexp.MustCompile(`(?:localhost|127\.0\.0\.1|\[::1\]):([0-9]{4,5})\b`),
 	regexp.MustCompile(`"port": ([0-9]{4,5})\b`),

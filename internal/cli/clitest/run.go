@@ -337,7 +337,8 @@ func Clean(ctx context.Context, address string) error {
 		return err
 	}
 	for deadline := time.Now().Add(waitTimeout); ; {
-		// A broker may briefly list a topic that the controller has already deleted.
+		// Poll until no topic is listed, because a broker may briefly list a topic that the controller has already
+		// deleted.
 		topics, err := admin.ListTopics(ctx)
 		if err == nil && len(topics) == 0 {
 			return nil

@@ -88,5 +88,6 @@ func (c *Connection) complete(
 
 // CompleteFlag registers the shell completion of a flag that has already been added to cmd.
 func (e *Env) CompleteFlag(cmd *cobra.Command, name string, complete cobra.CompletionFunc) {
-	_ = cmd.RegisterFlagCompletionFunc(name, complete) // Registration fails only if the flag does not exist.
+	// Registering a shell completion fails only if the flag does not exist.
+	_ = cmd.RegisterFlagCompletionFunc(name, complete)
 }

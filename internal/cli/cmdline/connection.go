@@ -36,12 +36,13 @@ type Connection struct {
 	brokers    []string
 	file       string
 	pairs      []string
-	registry   string // registry is the value of --registry, which NewRegistry adds.
+	registry   string // registry is the schema registry URL from the flag --registry.
 	verbosity  int
 	properties func() []Property
-	fileValues map[string]string // fileValues holds all properties of the file after readFile has run.
+	// fileValues holds all properties of the client properties file, once that file has been read.
+	fileValues map[string]string
 
-	// resolved caches the result of the settings method.
+	// resolved caches the parsed client properties.
 	resolved *settings
 	dials    dialTracker
 }
@@ -239,8 +240,8 @@ func (c *Connection) ping(ctx context.Context, client *kgo.Client) error {
 		}
 	})
 	defer probe.Stop()
-	// The client ignores ctx while it waits for the first response on a connection. The goroutine ends when the caller
-	// closes the client after an error.
+	// Ping in a goroutine, because franz-go ignores ctx while it waits for the first response on a connection. The
+	// goroutine ends when the caller closes the client after an error.
 	resp := make(chan error, 1)
 	go func() { resp <- client.Ping(ctx) }()
 	slow := time.After(slowResponseDelay)
@@ -311,7 +312,8 @@ func speaksHTTP(ctx context.Context, address string) bool {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	const greeting = "HTTP/"
 	resp := make([]byte, len(greeting))
-	_, _ = io.WriteString(conn, "HEAD / HTTP/1.0\r\n\r\n") // If the write fails, the following read fails too.
+	// Ignore a write error, because the read of the HTTP response then fails too.
+	_, _ = io.WriteString(conn, "HEAD / HTTP/1.0\r\n\r\n")
 	_, err = io.ReadFull(conn, resp)
 	return err == nil && string(resp) == greeting
 }

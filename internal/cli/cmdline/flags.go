@@ -14,8 +14,8 @@ import (
 // A flag that only asks for what happens anyway is accepted. Examples are --yes where no question is asked, and any
 // flag next to --dry-run, so that adding --dry-run to a valid command line keeps it valid.
 
-// Check adds a rule to cmd. The rule returns a usage error if the flags and arguments do not fit together.
-// Rules run in reverse order of their addition.
+// Check adds a validation function to cmd, which returns a usage error if the flags and arguments conflict. The
+// function that was added last runs first.
 func Check(cmd *cobra.Command, rule func(args []string) error) {
 	next := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
@@ -80,7 +80,7 @@ func OnlyWith(cmd *cobra.Command, required string, names ...string) {
 	OnlyIf(cmd, func([]string) bool { return len(Given(cmd, required)) > 0 }, "without --"+required, names...)
 }
 
-// mayBeEmpty is the annotation that AllowEmpty sets.
+// mayBeEmpty is the annotation for flags that accept an empty value.
 const mayBeEmpty = "moldau_may_be_empty"
 
 // AllowEmpty exempts the named flags from RejectEmpty, because the empty string is a meaningful value for them.
@@ -120,8 +120,8 @@ func isEmpty(f *pflag.Flag) bool {
 	return len(list.GetSlice()) == 0 || slices.Contains(list.GetSlice(), "")
 }
 
-// AddIndependent adds a child that does not inherit the persistent flags of parent. The flags move to the children
-// that parent has so far.
+// AddIndependent adds a subcommand that does not inherit the persistent flags of parent. To achieve that, it moves
+// those flags from parent to its existing subcommands.
 func AddIndependent(parent, child *cobra.Command) {
 	for _, sibling := range parent.Commands() {
 		sibling.PersistentFlags().AddFlagSet(parent.PersistentFlags())

@@ -28,7 +28,8 @@ type Property struct {
 // clientProperties returns the general properties that every command accepts.
 func clientProperties() []Property {
 	return []Property{
-		{Name: bootstrapServers, Doc: "brokers as host:port,host:port"}, // Connection.brokerList reads this property.
+		// bootstrap.servers has no set function, because Connection.brokerList reads it directly.
+		{Name: bootstrapServers, Doc: "brokers as host:port,host:port"},
 		{
 			Name: "client.id",
 			Doc:  "the client name in broker logs, metrics and quotas",
@@ -70,7 +71,8 @@ func clientProperties() []Property {
 	}
 }
 
-// javaNames are properties of Java clients that most commands do not use. They are never taken for a misspelling.
+// javaNames lists valid properties of Java clients that most commands do not use. They are never reported as a
+// misspelling of a supported property.
 const javaNames = `
 acks allow.auto.create.topics application.id auto.commit.interval.ms auto.offset.reset batch.size buffer.memory
 check.crcs client.dns.lookup compression.type delivery.timeout.ms enable.auto.commit enable.idempotence

@@ -20,7 +20,7 @@ import (
 // from the properties of its Connection. It is not safe for concurrent use.
 type Registry struct {
 	conn *Connection
-	// defaultPort is the port that discover tries first.
+	// defaultPort is the first port on which the command looks for a schema registry if no URL is configured.
 	defaultPort string
 	// base is the URL of the registry. It is empty until the first request.
 	base string
@@ -64,7 +64,8 @@ func NewRegistry(conn *Connection, cmd *cobra.Command) *Registry {
 	return &Registry{conn: conn, defaultPort: "8081"}
 }
 
-// Send is a registryclient.Transport. The first call locates the registry. Send adds hints to common errors.
+// Send sends an HTTP request to the schema registry, and adds hints to common errors. The first call locates the
+// registry. Send is a registryclient.Transport.
 func (r *Registry) Send(ctx context.Context, method, target string, body []byte, out any) error {
 	s, err := r.conn.settings()
 	if err != nil {
@@ -126,7 +127,8 @@ func (r *Registry) do(s *settings, req *http.Request) (*http.Response, error) {
 // the loopback interface, unless the user has set SASL_INHERIT.
 func (r *Registry) authenticate(s *settings, req *http.Request) error {
 	host := req.URL.Hostname()
-	addr, _ := netip.ParseAddr(host) // A host name results in the zero address, which is not a loopback address.
+	// Ignore the parse error for a host name, because the resulting zero address does not count as loopback.
+	addr, _ := netip.ParseAddr(host)
 	safe := s.hasBrokerAt(host) && (req.URL.Scheme == "https" || host == "localhost" || addr.IsLoopback())
 	user, password, given := strings.Cut(s.values["basic.auth.user.info"], ":")
 	switch token := cmp.Or(s.values["bearer.auth.token"], r.conn.env.Getenv("MOLDAU_REGISTRY_TOKEN")); {

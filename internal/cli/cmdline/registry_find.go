@@ -38,8 +38,8 @@ func (r *Registry) find(ctx context.Context, s *settings) (string, error) {
 	if named == "" {
 		return r.discover(ctx, s, admin, cluster)
 	}
-	// Ignore other errors. Some registries report no cluster ID, and the next request reports a connection error more
-	// clearly.
+	// Fail only if the schema registry reports a different cluster ID. Some registries report no ID, and the next
+	// request reports a connection error more clearly.
 	if err := r.verify(ctx, s, base, cluster.Cluster); errors.Is(err, errOtherCluster) {
 		namedBy := "$" + RegistryVariable
 		if origin == fromFile {
@@ -80,7 +80,8 @@ func (r *Registry) discover(ctx context.Context, s *settings, admin *kadm.Client
 		}
 	}
 	err := fmt.Errorf("found no schema registry of the cluster at %s:\n%w", r.conn.address(), errors.Join(failures...))
-	if _, ok := Hint(err); ok { // The error already has a hint, because the registry requires credentials.
+	if _, ok := Hint(err); ok {
+		// Keep an existing hint, which explains that a schema registry was found but requires credentials.
 		return "", err
 	}
 	return "", WithHint(err, "name the registry with --registry, or with %surl in the properties file", registryPrefix)

@@ -193,8 +193,8 @@ func (c *Connection) correctionHint(key string) (hint string, ok bool) {
 	return "did you mean " + near + "?", ok
 }
 
-// checkBrokers makes sure that the command does not go to another cluster unnoticed. It returns an error if a source
-// that would have taken precedence tries to name brokers, but with an empty value or under a wrong key.
+// checkBrokers keeps the command from silently connecting to the wrong cluster. It returns an error if a configuration
+// source with higher precedence tries to set the bootstrap servers, but has an empty value or a wrong key.
 func (c *Connection) checkBrokers() error {
 	const hint = "set " + bootstrapServers + ", or name the brokers with -b"
 	list, origin := c.brokerList()

@@ -24,7 +24,8 @@ func (e *Env) Suggest(line string) string {
 	return strings.Join(append([]string{line}, e.conn.clusterFlags(cmd)...), " ")
 }
 
-// SuggestIn applies Suggest to every command that a message has in single quotes. Notef and Report do this themselves.
+// SuggestIn adds the current cluster's connection flags to every single-quoted moldau command in a message. Notef and
+// Report call it automatically.
 func (e *Env) SuggestIn(message string) string {
 	return client.RewriteCommands(message, e.Suggest)
 }
@@ -39,10 +40,11 @@ func (c *Connection) clusterFlags(cmd *cobra.Command) (flags []string) {
 	if file, _ := c.configFile(); file != "" {
 		flags = append(flags, "--command-config", human.ShellQuote(file))
 	}
-	// A URL with user information contains a password.
+	// Leave a registry URL with user information out of the suggested command, because it contains a password.
 	if url, origin := c.registryURL(); origin != fromFile && url != "" && !strings.Contains(url, "@") {
 		if cmd.Parent().PersistentFlags().Lookup("registry") != nil {
-			// Other commands use --registry only for some encodings.
+			// Suggest --registry only for the schemas subcommands. Other commands use the flag only for some key and
+			// value encodings.
 			flags = append(flags, "--registry", human.ShellQuote(url))
 		}
 	}

@@ -57,7 +57,7 @@ func TestTableTruncatesShrinkableColumns(t *testing.T) {
 	}
 }
 
-func TestReadConfirmation(t *testing.T) {
+func TestConfirmationPromptAcceptsOnlyYes(t *testing.T) {
 	for text, want := range map[string]bool{
 		"y\n":   true,
 		"Yes\n": true,

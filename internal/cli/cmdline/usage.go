@@ -87,7 +87,8 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 // flag.
 func FlagError(cmd *cobra.Command, err error) error {
 	if args := cmd.Flags().Args(); cmd.HasAvailableSubCommands() && len(args) > 0 {
-		// The subcommand is probably misspelled, and the flag belongs to the intended subcommand.
+		// Report an unknown subcommand instead of the flag error, because the flag probably belongs to a subcommand
+		// that was misspelled.
 		return unknownCommand(cmd, args[0])
 	}
 	var unknown *pflag.NotExistError
@@ -132,7 +133,7 @@ func explainNumberError(err *strconv.NumError) error {
 func HideDefault(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
 		f := flags.Lookup(name)
-		f.DefValue = "0" // pflag omits zero values from the help.
+		f.DefValue = "0" // Set the displayed default to the zero value, which pflag omits from the help.
 		if f.Value.Type() == "string" {
 			f.DefValue = ""
 		}

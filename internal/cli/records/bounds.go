@@ -16,7 +16,7 @@ type cursor struct {
 	id   partitionID
 	next int64 // next is the first offset that has not been read.
 	end  int64 // end is the offset at which reading stops (exclusive).
-	done bool  // done is true once next has reached end.
+	done bool  // done is true once the partition has been read up to its end offset.
 }
 
 // unbounded is the end offset of a cursor that never stops.
@@ -25,7 +25,7 @@ const unbounded = math.MaxInt64
 // cursors holds a reader's cursors by partition.
 type cursors struct {
 	all  map[partitionID]*cursor
-	open int // open is the number of cursors that are not done.
+	open int // open is the number of partitions that have not been read up to their end offsets.
 }
 
 func newCursors() *cursors { return &cursors{all: map[partitionID]*cursor{}} }

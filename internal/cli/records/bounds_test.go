@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-func TestCursorsCountUnfinishedPartitions(t *testing.T) {
+func TestConsumerCountsPartitionsNotReadToEndOffset(t *testing.T) {
 	c := newCursors()
 	a := partitionID{Topic: "t", Partition: 0}
 	b := partitionID{Topic: "t", Partition: 1}
@@ -31,7 +31,7 @@ func TestCursorsCountUnfinishedPartitions(t *testing.T) {
 	if c.all[a].next != 9 {
 		t.Fatalf("a cursor went back to %d", c.all[a].next)
 	}
-	c.add(b, 0, 2) // The partition is assigned again after a rebalance.
+	c.add(b, 0, 2) // Add the partition a second time, as happens when a rebalance assigns it again.
 	if c.open != 2 {
 		t.Fatalf("got %d open cursors, want 2", c.open)
 	}

@@ -20,7 +20,8 @@ type codec struct {
 	schemas    *schemas // schemas is nil unless the key or the value uses the encoding "schema".
 }
 
-// part is the value of --key-as or --value-as in a command that has a codec.
+// part is the value of --key-as or --value-as in a command that supports the schema registry. It holds an encoding and
+// an optional schema ID.
 type part struct {
 	*encoding
 	name string
@@ -33,8 +34,8 @@ by using the schema registry. Reading uses the schema ID in each record. Writing
 uses the latest version of the subject TOPIC-key or TOPIC-value, or a fixed ID as
 in schema:7. See 'moldau schemas --help' for how to connect to the registry.`
 
-// newCodec adds --key-as, --value-as and --registry to cmd. The phrases keys and values complete the help texts of the
-// first two flags.
+// newCodec adds the flags --key-as, --value-as and --registry to cmd. The parameters keys and values are inserted into
+// the help texts of the first two flags.
 func newCodec(cmd *cobra.Command, conn *cmdline.Connection, keyAs, valueAs *encoding, keys, values string) *codec {
 	c := &codec{
 		key:      part{encoding: keyAs, name: "key"},

@@ -60,7 +60,9 @@ func (c *compareCommand) run(ctx context.Context, leftTopic, rightTopic string) 
 		rightOpts = append(rightOpts, kgo.SeedBrokers(c.rightBrokers...))
 	}
 	right, err := connectTo(ctx, browser, c.conn, rightTopic, rightOpts...)
-	if len(rightOpts) > 0 && errors.As(err, new(*unknownTopicError)) { // The usual hint would name the left cluster.
+	if len(rightOpts) > 0 && errors.As(err, new(*unknownTopicError)) {
+		// Suggest listing the topics of the second cluster, because the default hint for an unknown topic would refer
+		// to the first.
 		brokers := human.ShellQuote(strings.Join(c.rightBrokers, ","))
 		return cmdline.WithHint(err, "'moldau topics list -b %s' lists the topics of that cluster", brokers)
 	}

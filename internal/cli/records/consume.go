@@ -113,7 +113,7 @@ __share_group_state are decoded to JSON, unless you pass --value-as raw.`,
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "do not print notes or the summary")
 	cmdline.AllowEmpty(flags, "key")
 	cmdline.OnlyWith(cmd, "group", "group-protocol")
-	// Registration fails only for an unknown flag.
+	// Registering a shell completion fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("group",
 		func(cmd *cobra.Command, _ []string, toComplete string) ([]string, cobra.ShellCompDirective) {
 			return c.conn.CompleteGroups(cmd, nil, toComplete)
@@ -269,7 +269,8 @@ func (c *consumeCommand) parseFilter() (f filter, err error) {
 // directOptions returns the fetch options of the consumer's client.
 func (c *consumeCommand) directOptions(want *consumeOptions) []kgo.Opt {
 	opts := []kgo.Opt{
-		// Transaction markers occupy offsets, so the cursors need them to reach the end of a partition.
+		// Fetch transaction markers too. They occupy offsets, so without them the consumer could not tell that it has
+		// reached the end of a partition.
 		kgo.KeepControlRecords(),
 		// Skip records that retention deletes before they are read.
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
@@ -285,7 +286,7 @@ func (c *consumeCommand) directOptions(want *consumeOptions) []kgo.Opt {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	if c.number > 0 && c.number <= 1000 {
-		opts = append(opts, kgo.FetchMaxBytes(1<<20)) // Do not prefetch many megabytes for a few records.
+		opts = append(opts, kgo.FetchMaxBytes(1<<20)) // Reduce the fetch size if the user requested only a few records.
 	}
 	return opts
 }
@@ -342,7 +343,8 @@ type session struct {
 	options *consumeOptions
 	client  *kgo.Client
 	admin   *kadm.Client
-	member  *kgo.Client // member is the group's client. Only the rebalance callbacks use this field.
+	// member is the client that has joined the consumer group. Only the rebalance callbacks use this field.
+	member *kgo.Client
 
 	topics     kadm.TopicDetails
 	partitions []partitionID
@@ -351,7 +353,7 @@ type session struct {
 	reader     *reader
 }
 
-// prepare finds the topics and resolves the positions.
+// prepare finds the topics to consume, and resolves --from and --to to offsets.
 func (s *session) prepare(ctx context.Context) (err error) {
 	if s.topics, err = s.options.selector.list(ctx, s.admin); err != nil {
 		return err
@@ -462,7 +464,7 @@ func (s *session) assignNewPartitions(topics kadm.TopicDetails) {
 	}
 	all, err := partitionsOf(topics, nil)
 	if err != nil {
-		return // This cannot happen, because partitionsOf fails only for explicitly chosen partitions.
+		return // This error cannot occur, because listing partitions fails only if the user has selected specific ones.
 	}
 	var added []partitionID
 	s.reader.mu.Lock()

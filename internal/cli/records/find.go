@@ -47,9 +47,10 @@ search only part of a large topic. The exit code is 1 if no record has the key.`
 	flags := cmd.Flags()
 	flags.StringVar(&c.from, "from", "start", "the `position` to start at, as for consume")
 	c.codec = newCodec(cmd, c.conn, &c.keyAs, &c.valueAs, "of the key", "to print values in")
-	// Earlier versions kept a cache of keys. The flag remains so that existing scripts keep working.
+	// --no-cache disabled a key cache that no longer exists. The flag remains so that existing scripts keep working.
 	flags.Bool("no-cache", false, "deprecated; has no effect")
-	_ = flags.MarkHidden("no-cache") // MarkDeprecated would print its warning among the records.
+	// Hide the flag instead of calling MarkDeprecated, whose warning would be printed among the records.
+	_ = flags.MarkHidden("no-cache")
 	rejectSchemaID(cmd, &c.codec.value)
 	return cmd
 }

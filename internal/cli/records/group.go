@@ -29,7 +29,8 @@ const (
 func (s *session) consumeGroup(ctx context.Context) (err error) {
 	opts := append(s.command.directOptions(s.options), s.groupOptions()...)
 	if s.command.groupProtocol == consumerProtocol {
-		// Check for support first, because the client would silently fall back to the classic protocol.
+		// Check that the cluster supports the KIP-848 group protocol, because the client would silently fall back to
+		// the classic protocol.
 		if err := requireAPI(ctx, s.client, kmsg.ConsumerGroupHeartbeat, "the consumer group protocol"); err != nil {
 			return err
 		}
@@ -64,7 +65,7 @@ func (s *session) explainType(ctx context.Context, err error) error {
 	if !errors.Is(err, kerr.InconsistentGroupProtocol) && !errors.Is(err, kerr.GroupIDNotFound) {
 		return err
 	}
-	groups, _ := client.ListGroups(ctx, s.client) // If listing fails, the original error is returned.
+	groups, _ := client.ListGroups(ctx, s.client) // If the groups cannot be listed, return the original join error.
 	if g := groups[s.command.group]; g != nil && (g.Type == client.ShareGroup || g.Type == client.StreamsGroup) {
 		return cmdline.WithHint(fmt.Errorf("%q is a %s group", g.Group, g.Type),
 			"choose another group ID, or join a share group with 'moldau share consume'")
@@ -129,7 +130,8 @@ func (s *session) groupOptions() []kgo.Opt {
 		kgo.AdjustFetchOffsetsFn(s.initOffsets),
 		kgo.OnPartitionsLost(func(_ context.Context, _ *kgo.Client, lost map[string][]int32) { s.onUnassigned(lost) }),
 		kgo.OnPartitionsRevoked(func(ctx context.Context, client *kgo.Client, revoked map[string][]int32) {
-			// If the commit fails, another member receives some records again.
+			// A failed commit before a rebalance is not fatal. The partition's next owner then receives some records
+			// again.
 			if err := client.CommitMarkedOffsets(ctx); err != nil {
 				s.note("commit before a rebalance: %v", err)
 			}
@@ -146,9 +148,9 @@ func (s *session) groupOptions() []kgo.Opt {
 	return append(opts, kgo.ConsumeTopics(topics...))
 }
 
-// onAssigned is called with the newly assigned partitions of this member. If there are any, the client then calls
-// initOffsets, which hands them to the reader. The reader must not get them earlier, because it could finish before
-// initOffsets has committed.
+// onAssigned is the rebalance callback for newly assigned partitions. It does not start reading them, but leaves that
+// to initOffsets, which the client calls next. Otherwise the command could finish before it has committed the initial
+// offsets.
 func (s *session) onAssigned(ctx context.Context, client *kgo.Client, assigned map[string][]int32) {
 	s.member = client
 	if len(assigned) == 0 {
@@ -156,8 +158,8 @@ func (s *session) onAssigned(ctx context.Context, client *kgo.Client, assigned m
 	}
 }
 
-// addCursors hands assigned partitions to the reader. A bounded reader needs the start offset of each partition to
-// recognize those that have nothing to read.
+// addCursors starts tracking the read position of newly assigned partitions. If reading stops at end offsets, it needs
+// each partition's start offset to recognize those that have nothing to read.
 func (s *session) addCursors(ctx context.Context, assigned map[string][]int32) {
 	var starts map[partitionID]int64
 	if s.options.bounded {
@@ -201,7 +203,9 @@ func (s *session) initOffsets(
 	}
 	s.member.CommitOffsetsSync(ctx, initial,
 		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, _ *kmsg.OffsetCommitResponse, err error) {
-			if err != nil { // The failure is not fatal, because offsets are committed again as records are read.
+			if err != nil {
+				// A failure to commit the initial offsets is not fatal, because offsets are committed again as records
+				// are read.
 				s.note("commit the initial offsets of the group: %v", err)
 			}
 		})
@@ -210,8 +214,8 @@ func (s *session) initOffsets(
 }
 
 // startOffsets returns the start offset of each assigned partition: the committed offset, or the --from position if
-// there is none. If the offsets cannot be fetched, the result is empty, so the cursors start at 0 and the prober
-// advances them.
+// there is none. If the offsets cannot be fetched, the result is empty. The tracked positions then start at 0 and are
+// corrected by later fetches.
 func (s *session) startOffsets(ctx context.Context, assigned map[string][]int32) map[partitionID]int64 {
 	starts := map[partitionID]int64{}
 	offsets, err := s.admin.FetchOffsets(ctx, s.command.group)

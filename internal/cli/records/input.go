@@ -52,13 +52,14 @@ type input interface {
 // template converts text to records. It holds the fields that flags set for all records, and the rules for parsing the
 // text.
 type template struct {
-	key            []byte // key is the key of all records if hasKey is set.
-	hasKey         bool
-	keySeparator   []byte // If keySeparator is empty, the text is only a value.
+	key    []byte // key is the key of all records if hasKey is set.
+	hasKey bool
+	// keySeparator separates the key from the value in the input text. If it is empty, the whole text is the value.
+	keySeparator   []byte
 	keyAs, valueAs encoding
 	null           string // null is the text that represents null if hasNull is set.
 	hasNull        bool
-	tombstone      bool // If tombstone is set, the text is a key and the value is null.
+	tombstone      bool // If tombstone is set, each input text is used as the record's key, and the value is null.
 }
 
 // fill sets the key and value of r from text. The record may share memory with text.

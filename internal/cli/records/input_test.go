@@ -43,7 +43,7 @@ func show(records []*kgo.Record) string {
 	return strings.TrimSpace(b.String())
 }
 
-func TestTemplateParsesKeysAndValues(t *testing.T) {
+func TestInputTextIsParsedIntoKeyAndValue(t *testing.T) {
 	for name, c := range map[string]struct {
 		template template
 		in       string
@@ -117,7 +117,7 @@ func TestTemplateParsesKeysAndValues(t *testing.T) {
 }
 
 // Records are allocated from shared slabs, and must not overwrite each other.
-func TestLinesReturnsDistinctRecords(t *testing.T) {
+func TestEachInputLineBecomesItsOwnRecord(t *testing.T) {
 	var in strings.Builder
 	const n = 10_000
 	for i := range n {

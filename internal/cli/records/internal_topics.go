@@ -23,7 +23,8 @@ func decodeInternal(r *kgo.Record) *kgo.Record {
 	decoded := *r
 	d, err := offline.Decode(r.Topic, r.Key, r.Value)
 	if err != nil {
-		// The value may have a newer version, so decode only the key.
+		// If decoding fails, retry with only the key, because the value may have a newer version than this program
+		// knows.
 		if d, err = offline.Decode(r.Topic, r.Key, nil); err != nil {
 			return r
 		}

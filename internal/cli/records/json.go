@@ -336,8 +336,8 @@ func appendJSONBytes(dst []byte, field string, b []byte, as encoding) []byte {
 		dst = base64.StdEncoding.AppendEncode(dst, b)
 		return append(dst, '"')
 	case (as == encodingJSON || as == encodingSchema) && isJSONContainer(b):
-		// Embed only objects and arrays, which lose nothing but white space. An embedded string or number would be read
-		// back as plain text.
+		// Write a key or value as nested JSON only if it is an object or array, which loses nothing but white space. A
+		// nested string or number would be read back as plain text.
 		dst = append(dst, `":`...)
 		compact := bytes.NewBuffer(dst)
 		_ = json.Compact(compact, b) // Compact cannot fail, because isJSONContainer has validated b.
@@ -350,7 +350,8 @@ func appendJSONBytes(dst []byte, field string, b []byte, as encoding) []byte {
 		if json.Valid(text) {
 			return append(dst, text...)
 		}
-		return appendJSONString(dst, text) // JSON has no numbers for NaN and the infinities.
+		// Write NaN and the infinities as strings, because JSON has no numbers for them.
+		return appendJSONString(dst, text)
 	case as == encodingText || as == encodingRaw || as == encodingJSON || as == encodingSchema:
 		return appendJSONString(dst, b)
 	default:

@@ -181,7 +181,8 @@ func FuzzJSONRoundTrip(f *testing.F) {
 	f.Fuzz(func(t *testing.T, key, value, header []byte, ms int64, null bool, which uint8) {
 		as := encodings[int(which)%len(encodings)]
 		if as == encodingJSON {
-			as = encodingText // The JSON encoding removes white space, so it does not round-trip exactly.
+			// Use the text encoding instead of JSON, which removes white space and so does not round-trip exactly.
+			as = encodingText
 		}
 		r := &kgo.Record{
 			Topic:     "t",
@@ -208,7 +209,7 @@ func FuzzJSONRoundTrip(f *testing.F) {
 			t.Fatalf("%s: %v", line, err)
 		}
 		if bytes.Contains(line, []byte("NaN")) {
-			return // NaN has many bit patterns, so it does not round-trip exactly.
+			return // Skip the comparison for NaN, which has many bit patterns and so does not round-trip exactly.
 		}
 		if !got[0].Timestamp.Equal(r.Timestamp) {
 			t.Fatalf("%s: timestamp %v", line, got[0].Timestamp)

@@ -55,7 +55,7 @@ func TestSplitterSplitsAtDelimiter(t *testing.T) {
 }
 
 // Later reads must not overwrite the pieces that the splitter has already returned.
-func TestSplitterDoesNotOverwriteReturnedPieces(t *testing.T) {
+func TestSplitterDoesNotOverwriteReturnedLines(t *testing.T) {
 	var in bytes.Buffer
 	for i := range 3 * chunkSize / 10 {
 		in.WriteString(strings.Repeat(string(rune('a'+i%26)), 9) + "\n")

@@ -23,11 +23,12 @@ const (
 
 // filter selects the records to print.
 type filter struct {
-	key    []byte // key is the required key, unless anyKey is set.
+	key    []byte // key is the key that a record must have to be printed, unless anyKey is set.
 	anyKey bool
-	value  *regexp.Regexp // If value is nil, every record value matches.
+	value  *regexp.Regexp // value is the filter on record values. If it is nil, every value matches.
 
-	expression func(*kgo.Record) (bool, error) // If expression is nil, no expression is evaluated.
+	// expression is the user's filter expression for records, or nil if there is none.
+	expression func(*kgo.Record) (bool, error)
 }
 
 // matches reports whether r passes all conditions of the filter. It returns an error if the expression exceeds its

@@ -9,22 +9,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// probeAfter is how long a bounded reader waits for records before it probes the remaining offsets.
+// probeAfter is how long a consumer with end offsets waits for records before it sends its own Fetch request to check
+// whether any visible records remain.
 const probeAfter = 500 * time.Millisecond
 
-// probeBytes is the fetch size of a probe. The broker exceeds it only for a larger batch.
+// probeBytes is the size limit of a Fetch request that checks for remaining visible records. The broker exceeds it only
+// for a larger batch.
 const probeBytes = 1 << 20
 
-// prober advances cursors over offsets that have no visible record, such as aborted transactions and batches emptied by
-// compaction. The client skips these offsets silently, so a bounded reader would otherwise never reach its end offset.
+// prober sends its own Fetch requests to advance read positions over offsets that have no visible record, such as
+// aborted transactions and batches emptied by compaction. The client skips these offsets silently, so the command would
+// otherwise never notice that it has reached its end offset.
 type prober struct {
 	client    *kgo.Client
 	topicIDs  map[string][16]byte
 	isolation int8
 }
 
-// advance moves a cursor to the next visible record or to its end offset. It ignores errors, because the consuming
-// client encounters the same errors and reports or retries them.
+// advance moves a partition's read position to the next visible record or to the end offset. It ignores errors, because
+// the consuming client encounters the same errors and reports or retries them.
 func (p *prober) advance(ctx context.Context, cursors *cursors, cur *cursor) {
 	for !cur.done {
 		leader, _, err := p.client.PartitionLeader(cur.id.Topic, cur.id.Partition)

@@ -128,7 +128,7 @@ read_committed see all records, or none after a failure or an interrupt.`,
 	flags.BoolVar(&c.repartition, "repartition", false, "ignore the partitions of JSON records")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "do not print progress or the summary")
 	c.addRules(cmd)
-	// Registration fails only for an unknown flag.
+	// Registering a shell completion fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("input",
 		cobra.FixedCompletions([]string{"lines", "json", "whole"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("compression",
@@ -350,7 +350,7 @@ func (c *produceCommand) input(t *template, args []string) (input, error) {
 		return &argsInput{template: t, pieces: values}, nil
 	}
 	open := newInput(c.format, delimiter, t, c.env.Now)
-	if len(values) > 0 { // The arguments are JSON documents.
+	if len(values) > 0 { // Read the records from the command-line arguments, each of which is a JSON document.
 		return open(strings.NewReader(strings.Join(values, "\n"))), nil
 	}
 	names := c.files
@@ -365,7 +365,7 @@ func (c *produceCommand) input(t *template, args []string) (input, error) {
 
 // options returns the producer options that result from the flags and properties. The sender adds further options.
 func (c *produceCommand) options() ([]kgo.Opt, error) {
-	// Options parses the properties, which sets the fields of c that are read below.
+	// Call Options first, because it parses the client properties into the producer settings that this function reads.
 	if _, err := c.conn.Options(); err != nil {
 		return nil, err
 	}
@@ -375,8 +375,8 @@ func (c *produceCommand) options() ([]kgo.Opt, error) {
 	}
 	opts := []kgo.Opt{
 		kgo.WithCompressor(compressor),
-		// The sender checks that a topic exists before its first record. An unknown-topic error therefore means that a
-		// broker's metadata is stale, so retry it.
+		// Retry unknown-topic errors. The command checks that a topic exists before it produces to it, so such an error
+		// means that a broker's metadata is stale.
 		kgo.UnknownTopicRetries(20),
 	}
 	if c.linger >= 0 {
@@ -461,7 +461,7 @@ func (c *produceCommand) sendAll(ctx context.Context, s *sender, results <-chan 
 		case <-ctx.Done():
 			return c.drain(ctx, s, results)
 		case <-s.failed:
-			return nil // sender.finish returns the error.
+			return nil // Stop sending after a record has failed. The error is returned later, by sender.finish.
 		case <-tick.C:
 			if err := show.tick(); err != nil {
 				return err

@@ -26,9 +26,10 @@ type reader struct {
 	filter  filter
 	prober  *prober
 	limit   int64 // limit is the number of records to print, or 0 for no limit.
-	bounded bool  // bounded is true if reading stops at end offsets.
+	bounded bool  // bounded is true if reading stops at end offsets instead of waiting for new records.
 	group   bool
-	// retryTimeout is how long a partition may return only retriable errors before a bounded reader fails.
+	// retryTimeout is how long a partition may return only retriable errors before the command fails. It applies only
+	// if reading stops at end offsets.
 	retryTimeout time.Duration
 	retriable    errorTracker
 
@@ -73,7 +74,8 @@ func (r *reader) run(ctx context.Context) error {
 		}
 		if r.retriable.backOff {
 			// Back off, because the client fetches again as soon as its errors have been polled.
-			_ = pause.For(ctx, retryBackoff) // The next poll reports a canceled context.
+			// Ignore cancellation during the back-off, because the next poll reports it.
+			_ = pause.For(ctx, retryBackoff)
 		}
 		if fetches.Empty() && r.bounded {
 			r.probe(ctx)
@@ -81,7 +83,7 @@ func (r *reader) run(ctx context.Context) error {
 	}
 }
 
-// poll waits for records. A bounded reader waits at most probeAfter.
+// poll waits for records. If reading stops at end offsets, it waits at most probeAfter.
 func (r *reader) poll(ctx context.Context) (kgo.Fetches, error) {
 	pollCtx := ctx
 	if r.bounded {
@@ -104,8 +106,8 @@ func (r *reader) allowRebalance() {
 	}
 }
 
-// finished reports whether a bounded reader has reached the end of all partitions. For an unbounded reader, it calls
-// atEnd once at that point and returns false.
+// finished reports whether all partitions have been read to their end offsets and the command should stop. If the
+// command waits for new records instead, finished calls atEnd once at that point and returns false.
 func (r *reader) finished() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -230,7 +232,7 @@ func (r *reader) handleRetriable(topic string, partition int32, code *kerr.Error
 	return nil
 }
 
-// explainRead applies explainFetch to the partition errors of package browse.
+// explainRead adds a cause and a hint to a browse.PartitionError. It returns other errors unchanged.
 func explainRead(err error) error {
 	if e, ok := errors.AsType[*browse.PartitionError](err); ok {
 		return explainFetch(e.Topic, e.Partition, e.Err)
@@ -303,13 +305,15 @@ func (ts *errorTracker) record(id partitionID, now time.Time) (since time.Durati
 	return since, report
 }
 
-// probe advances the cursors of unfinished partitions over offsets without visible records.
+// probe advances the read positions of unfinished partitions over offsets without visible records, such as aborted
+// transactions.
 func (r *reader) probe(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, cur := range r.cursors.all {
 		if !cur.done && ctx.Err() == nil {
-			// It is safe to send requests while holding the lock, because only a rebalance waits for it.
+			// It is safe to send Fetch requests while holding r.mu, because only the rebalance callbacks wait for that
+			// lock.
 			r.prober.advance(ctx, r.cursors, cur)
 		}
 	}
@@ -338,7 +342,8 @@ func (w *watcher) run(ctx context.Context, fail func(error)) {
 		case ctx.Err() != nil:
 			return
 		case errors.As(err, &unknown):
-			// Require two misses, because a broker that has just started may not know the topic yet.
+			// Treat a topic as deleted only after two lookups have failed to find it, because a broker that has just
+			// started may not know it yet.
 			missing++
 			if missing >= 2 {
 				fail(fmt.Errorf("topic %s was deleted", unknown.name))

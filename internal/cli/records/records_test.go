@@ -59,7 +59,7 @@ type command struct {
 	broker   *moldautest.Broker
 	in       io.Reader
 	out, err output
-	to       io.Writer // If to is not nil, it replaces out as standard output.
+	to       io.Writer // to, if not nil, receives the command's standard output instead of the buffer out.
 }
 
 func (c *command) run(ctx context.Context, args ...string) error {
@@ -105,8 +105,8 @@ func TestProduceFlushesBufferedRecordsOnInterrupt(t *testing.T) {
 	c := command{broker: b, in: r}
 	done := make(chan error, 1)
 	go func() { done <- c.run(ctx, "produce", "t", "-X", "linger.ms=60000") }()
-	// The second write returns only when the command reads again, so the first line is a record by then. The long
-	// linger time keeps that record in the client's buffer.
+	// Write two lines. The second write to the pipe returns only after the command has parsed the first line. The long
+	// linger time keeps that first record in the producer's buffer.
 	for _, line := range []string{"a\n", "b\n"} {
 		if _, err := io.WriteString(w, line); err != nil {
 			t.Fatal(err)
@@ -241,7 +241,7 @@ func TestConsumeFollowsNewPartitionsAndTopics(t *testing.T) {
 	if _, err := admin.CreatePartitions(ctx, 1, "t"); err != nil {
 		t.Fatal(err)
 	}
-	// The broker may learn about the new partition later than the controller.
+	// Retry producing to the new partition, because the broker may learn about it later than the controller.
 	for c := (&command{broker: b}); c.run(ctx, "produce", "t", "new", "-p",
 		"1") != nil; time.Sleep(5 * time.Millisecond) {
 		if t.Context().Err() != nil {
@@ -349,7 +349,7 @@ func TestConsumeGroupCommitsInitialOffset(t *testing.T) {
 	}
 }
 
-// A persistent retriable error is reported once, and fails only a bounded reader.
+// A persistent retriable error is reported once. It fails the command only if reading stops at end offsets.
 func TestReaderRetriesTransientErrors(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := command{}

@@ -159,9 +159,9 @@ func (s *sender) send(r *kgo.Record) error {
 	return nil
 }
 
-// watch calls stalled if records are outstanding and none has completed within timeout. It runs until ctx is canceled.
-// After the context command is canceled, it uses the shorter interruptedTimeout. While records are stalled, it reports
-// the cause of the retries.
+// watch enforces the delivery timeout. It calls stalled if records are outstanding and none has completed within
+// timeout, or within the shorter interruptedTimeout once the user has interrupted the command. While records are
+// stalled, it reports the cause of the retries. It runs until ctx is canceled.
 //
 // The client's own delivery timeout is unsuitable, because it counts from the record's timestamp, which may be years in
 // the past.

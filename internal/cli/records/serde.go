@@ -18,7 +18,8 @@ import (
 func parseExpression(text string) (func(*kgo.Record) (bool, error), error) {
 	filter, err := serde.NewFilter(text)
 	return func(r *kgo.Record) (bool, error) {
-		// No cancellation is needed, because the evaluation budget for one record is small.
+		// Evaluate the filter without a cancelable context, because its cost for one record is limited to a small
+		// budget.
 		return filter.Matches(context.Background(), new(serde.View).Decode(r))
 	}, err
 }

@@ -23,8 +23,8 @@ import (
 const (
 	// shareMaxRecords is the maximum number of records in one share fetch.
 	shareMaxRecords = 500
-	// shareMaxWait is short because the client fetches from brokers in sequence, so a broker without records delays the
-	// others.
+	// shareMaxWait is the maximum wait time of a ShareFetch request. It is short because the client fetches from
+	// brokers in sequence, so a broker without records delays the others.
 	shareMaxWait = 100 * time.Millisecond
 	// sharePollTimeout is the interval at which an idle member checks whether to stop.
 	sharePollTimeout = 250 * time.Millisecond
@@ -168,7 +168,8 @@ func (c *shareCommand) check(ctx context.Context, group string, topics []string)
 	case g != nil && g.Type != client.ShareGroup:
 		return cmdline.WithHint(fmt.Errorf("%q is a %s group, not a share group", group, g.Type),
 			"all group types share one namespace: choose another group ID")
-	case g == nil && err == nil && !c.quiet: // A failure to list the groups is not fatal.
+	case g == nil && err == nil && !c.quiet:
+		// Print the note about a new group only if listing the groups succeeded. A failure to list them is not fatal.
 		c.env.Notef("group %s is new, so by default it receives only new records; "+
 			"use 'moldau share reset' to start at another position", group)
 	}
@@ -186,7 +187,9 @@ func (c *shareCommand) consume(ctx context.Context, r *reader, ack kgo.AckStatus
 		}
 		switch empty, silent := quiet.durations(); {
 		case !fetches.Empty() && ack == kgo.AckRelease:
-			return errStop // Stop, or the released records would be redelivered until they reach the delivery limit.
+			// Stop after releasing records, because they would otherwise be redelivered to this member until they reach
+			// the delivery limit.
+			return errStop
 		case !fetches.Empty():
 			quiet.reset()
 		case c.idle > 0 && empty >= c.idle:
@@ -225,8 +228,8 @@ func (r *reader) deliver(records []*kgo.Record, ack kgo.AckStatus) (err error) {
 // queue from missing fetch responses while the member joins or the brokers are down.
 type idleTracker struct {
 	mu sync.Mutex // mu guards the fields below. It is a leaf lock.
-	// last is the time of the latest fetch response, or the start of the idle period. first is the time of the first
-	// response in that period.
+	// last is the time of the latest ShareFetch response, or of the last reset if there was none since. first is the
+	// time of the first response after that reset.
 	last, first time.Time
 	// empty is how long fetches have returned no records. It excludes the latest response, whose records may not have
 	// been polled yet.

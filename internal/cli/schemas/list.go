@@ -47,7 +47,8 @@ func (t *commandGroup) newVersions() *cobra.Command {
 		Example: "  moldau schemas versions orders-value",
 		Args:    cmdline.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var latest catalog.Version // The response contains the real subject if the argument is an alias.
+			// Fetch the latest version first, because its response names the real subject if the argument is an alias.
+			var latest catalog.Version
 			if err := t.client.Do(cmd.Context(), http.MethodGet,
 				registryclient.SubjectPath(args[0])+"/versions/latest?deleted=true", nil, &latest); err != nil {
 				return err

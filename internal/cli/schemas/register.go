@@ -99,7 +99,9 @@ func (p *schemaFlags) register(ctx context.Context, subject string, content cata
 	v := catalog.Version{Subject: catalog.Subject(subject)}
 	query := fmt.Sprint("?normalize=", p.normalize)
 	err := p.client.Do(ctx, http.MethodPost, registryclient.SubjectPath(subject)+"/versions"+query, content, &v)
-	if err == nil && v.Version == 0 { // Older registries return only the ID.
+	if err == nil && v.Version == 0 {
+		// Look up the version with a second request, because older registries return only the schema ID on
+		// registration.
 		err = p.client.Do(ctx, http.MethodPost, registryclient.SubjectPath(subject)+query, content, &v)
 	}
 	if err != nil {

@@ -23,7 +23,8 @@ type broker struct {
 	shuttingDown bool
 	image        *metadata.Image
 	replicas     [len(partitions)]*replica
-	// links is indexed by leader ID, and sessions is indexed by follower ID.
+	// links holds this broker's fetch connections to leaders, by leader ID. sessions holds the fetch sessions that it
+	// serves, by follower ID.
 	links    [maxBrokers + 1]link
 	sessions [maxBrokers + 1]session
 }
@@ -111,8 +112,8 @@ func (b *broker) heartbeat() {
 		})
 }
 
-// logReports describes the broker's logs to the controller, as package replica does. A leader syncs its log if the
-// partition has a former ISR.
+// logReports returns the state of the broker's logs, which heartbeats carry to the controller for leader elections. A
+// leader first syncs its log if replicas have left the ISR since the last sync.
 func (b *broker) logReports() (reports []logreport.Report) {
 	for i, tp := range partitions {
 		p, l := b.image.Partition(tp), b.logs[i]

@@ -74,7 +74,7 @@ func (sm *simulation) onRecordsCommitted(r *replica) {
 	sm.checkElectable(r.index)
 }
 
-// acknowledge records that the cluster relies on an ISR member for the committed records in its log.
+// acknowledge advances the offset up to which an ISR member is known to have held the committed records of partition i.
 func (sm *simulation) acknowledge(id kafka.NodeID, i int) {
 	l, committed := sm.brokers[id-1].logs[i], sm.committed[i]
 	for l != nil && int(l.acknowledged) < min(len(l.entries), len(committed)) &&
@@ -93,7 +93,8 @@ func (sm *simulation) forgetDestroyed(i int) {
 		case sm.quorum.image.Partition(partitions[i]).HasReplica(b.id):
 			survived = max(survived, int(l.acknowledged))
 		default:
-			l.acknowledged = 0 // The log of a removed replica is about to be deleted.
+			// Do not count the records of a removed replica as surviving, because its log is about to be deleted.
+			l.acknowledged = 0
 		}
 	}
 	if survived >= len(sm.committed[i]) {

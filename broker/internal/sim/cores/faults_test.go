@@ -74,8 +74,8 @@ func (sm *simulation) replaceDisk(b *broker) {
 	sm.crash(b)
 }
 
-// changeMinISR sets min.insync.replicas of keptTopic or of the cluster to a random value, which may equal the current
-// value.
+// changeMinISR sets min.insync.replicas to a random value, either for the topic that must not lose records or for the
+// whole cluster. The value may equal the current one.
 func (sm *simulation) changeMinISR(*broker) {
 	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic}
 	r.ResourceName = keptTopic
@@ -98,7 +98,7 @@ func (sm *simulation) crash(b *broker) {
 	}
 	for i, l := range b.logs {
 		if l != nil {
-			// The high watermark checkpoint may be stale.
+			// Lower the high watermark at random, to simulate a checkpoint that was out of date at the crash.
 			l.highWatermark = kafka.Offset(sm.IntN(int(l.highWatermark) + 1))
 			if !sm.durable && !sm.OneIn(4) {
 				l.truncate(l.synced + kafka.Offset(sm.IntN(int(l.end()-l.synced)+1)))
@@ -152,7 +152,8 @@ func (sm *simulation) reassign(*broker) {
 		func(*kmsg.AlterPartitionAssignmentsResponse) {})
 }
 
-// elect requests either a preferred election for all partitions or an unclean election for uncleanTopic.
+// elect requests either a preferred leader election for all partitions, or an unclean election for the topic that may
+// lose records.
 func (sm *simulation) elect(*broker) {
 	req := kmsg.NewPtrElectLeadersRequest()
 	if sm.OneIn(2) {

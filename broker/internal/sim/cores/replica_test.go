@@ -74,7 +74,8 @@ func (r *replica) update(p *metadata.Partition) {
 	r.advanceHighWatermark()
 }
 
-// leaderTick performs a leader's periodic work. Producers write to every replica that considers itself the leader.
+// leaderTick performs a partition leader's periodic work: it may append a produced record, and it updates the ISR and
+// the high watermark. It runs on every replica that considers itself the leader.
 func (r *replica) leaderTick() {
 	if sm := r.broker.simulation; sm.producing && sm.OneIn(2) {
 		r.append(entry{r.core.LeaderEpoch(), sm.Uint32()})
@@ -151,7 +152,8 @@ type log struct {
 	// synced is the offset up to which the log survives any crash. acknowledged is the offset up to which the replica
 	// held committed records while it was in the ISR.
 	synced, acknowledged kafka.Offset
-	// lossless models storage.Log.IsLossless.
+	// lossless indicates that the log has every record that this replica has acknowledged, even after a power failure.
+	// It models storage.Log.IsLossless.
 	lossless bool
 }
 
@@ -169,8 +171,8 @@ func (l *log) append(entries ...entry) {
 	}
 }
 
-// truncate also limits the slice's capacity, so that later appends do not overwrite entries referenced by in-flight
-// fetch responses.
+// truncate removes the log entries from the offset end on. It limits the slice's capacity, so that later appends do not
+// overwrite entries referenced by in-flight fetch responses.
 func (l *log) truncate(end kafka.Offset) {
 	l.entries, l.highWatermark = l.entries[:end:end], min(l.highWatermark, end)
 	l.synced, l.acknowledged = min(l.synced, end), min(l.acknowledged, end)

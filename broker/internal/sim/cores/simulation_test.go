@@ -103,7 +103,8 @@ type simulation struct {
 	config *config.Static
 	// durable indicates that crashes do not lose records.
 	durable bool
-	// replacesDisks enables disk replacement faults. In that case, no partition is reassigned to a single replica.
+	// replacesDisks enables faults that replace a broker's disk with an empty one. If it is set, reassignments never
+	// reduce a partition to a single replica.
 	replacesDisks bool
 	keptMinISR    int
 	producing     bool

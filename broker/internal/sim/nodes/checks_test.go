@@ -38,8 +38,8 @@ var (
 // await waits until all conditions hold at the same time.
 func (c *cluster) await(conditions ...condition) { c.awaitWithin(recoveryBound, conditions...) }
 
-// awaitWithin waits until all conditions hold, for at most the duration bound. On timeout, it reports the last failing
-// condition in the list, because the earlier conditions can fail briefly at any time.
+// awaitWithin waits until all conditions hold, and fails the test if that takes longer than bound. It then reports the
+// last failing condition in the list, because the earlier conditions can fail briefly at any time.
 func (c *cluster) awaitWithin(bound time.Duration, conditions ...condition) {
 	furthest, cause := 0, errors.New("the conditions held only after the deadline")
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {

@@ -28,7 +28,7 @@ import (
 type cluster struct {
 	layout
 	t *testing.T
-	// ctx is canceled on the first violation.
+	// ctx is canceled when the simulation detects the first invariant violation.
 	ctx    context.Context
 	cancel context.CancelFunc
 	logger *slog.Logger
@@ -62,7 +62,7 @@ func newCluster(t *testing.T, l layout) *cluster {
 	time.AfterFunc(15*time.Minute, func() { c.check(errors.New("no progress: the simulation run does not finish")) })
 	t.Cleanup(func() {
 		c.running.Wait()
-		time.Sleep(time.Minute) // Goroutines of closed clients may still be sleeping.
+		time.Sleep(time.Minute) // Let the sleeping goroutines of closed clients finish before the synctest bubble ends.
 		if t.Failed() {
 			t.Logf("%+v\n%s", l, &log)
 		}
@@ -156,7 +156,8 @@ func (c *cluster) check(err error) {
 	}
 }
 
-// must is like check, but also stops the test after any violation. Only the test's own goroutine may call it.
+// must reports a non-nil error as an invariant violation, and stops the test if any violation has occurred. Only the
+// test's own goroutine may call it.
 func (c *cluster) must(err error) {
 	c.check(err)
 	if c.ctx.Err() != nil {

@@ -44,7 +44,7 @@ func compactedRecords(l *load) func() error {
 		return nil
 	}, func(context.Context) { l.recordSuccess(consumer) })
 	return func() error {
-		// After an error, the log cleaner skips the log for a minute.
+		// Wait an extra minute for compaction, because the log cleaner skips a log for that long after an error.
 		l.awaitWithin(time.Minute+recoveryBound, func(c *cluster) error {
 			return c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) (err error) {
 				for i := 0; tp.Topic == compactedTopic && i < len(p.Replicas) && err == nil; i++ {
@@ -58,7 +58,7 @@ func compactedRecords(l *load) func() error {
 }
 
 // checkCompacted checks that a replica is compacted up to its log end offset, as max.compaction.lag.ms requires, and
-// that its records match the expected state in table.
+// that it has the expected value for each key.
 func (m *machine) checkCompacted(tp kafka.TopicPartition, table *history.Table) error {
 	log, err := m.log(tp)
 	if err != nil {

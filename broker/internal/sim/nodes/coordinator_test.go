@@ -64,8 +64,8 @@ func (g *stableGroup) commitNext(to kmsg.Requestor) error {
 
 func (g *stableGroup) coordinator() *machine { return g.leader(kafka.ConsumerOffsetsTopic, 0) }
 
-// servedWithout returns a condition that holds when a coordinator other than old has the committed offsets and accepts
-// the member's unchanged generation.
+// servedWithout returns a condition that holds when the group has moved away from the coordinator old. The new
+// coordinator must have the committed offsets and accept the member's unchanged generation.
 func (g *stableGroup) servedWithout(old *machine) condition {
 	return func(*cluster) error {
 		next := g.coordinator()
@@ -153,7 +153,7 @@ func TestGroupSurvivesLossOfTheOriginalSingleBroker(t *testing.T) {
 		c.await((*cluster).allServing)
 		// Creating the first replicated topic also adds replicas to the internal topics.
 		c.createTopic(trimmedTopic, 3, nil)
-		time.Sleep(time.Second) // Wait in virtual time for the controller's next tick.
+		time.Sleep(time.Second) // Give the controller's periodic task time to add replicas to the internal topics.
 		c.await(quiescent...)
 		c.must(c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) error {
 			if tp.Topic == kafka.ConsumerOffsetsTopic && len(p.ISR) != 3 {

@@ -35,7 +35,8 @@ type severity int
 
 const (
 	harmless severity = iota
-	// weakens marks a fault that may stop a process uncleanly or shrink the quorum.
+	// weakens is the severity of a fault that may stop a process uncleanly or shrink the quorum, but loses no
+	// acknowledged records.
 	weakens
 	// losesData marks a fault that makes a node lose acknowledged records.
 	losesData
@@ -77,7 +78,8 @@ func faults(l layout) []fault {
 	return append(all, fault{"power failure", losesData, (*injection).powerFailure})
 }
 
-// injectRound injects up to four overlapping faults. It may return before the cluster has recovered from them.
+// injectRound injects up to four randomly chosen faults that overlap in time. It may return before the cluster has
+// recovered from them.
 func (c *cluster) injectRound(rng sim.RNG, choices []fault) {
 	var chosen []fault
 	var total severity
@@ -220,8 +222,8 @@ func (s *injection) cutPower(machines ...*machine) {
 	}
 }
 
-// fullOutage kills every node. The victim also loses its unsynced data or its whole disk. The nodes restart in random
-// order, some of them only after their sessions have expired.
+// fullOutage kills every node. The node that the fault targets also loses its unsynced data or its whole disk. The
+// nodes restart in random order, some of them only after their sessions have expired.
 func (s *injection) fullOutage() {
 	s.crashDuringDiskIO(func() {
 		for _, m := range s.machines {

@@ -52,7 +52,9 @@ func TestClusterStaysUsableWhenAllDisksAreFull(t *testing.T) {
 					r := &kgo.Record{Topic: trimmedTopic, Partition: partition, Value: make([]byte, 50_000)}
 					producer.Produce(c.ctx, r, nil)
 				}
-				if roles == "xxx" { // Dedicated controllers still have disk space and would accept new topics.
+				if roles == "xxx" {
+					// Test topic creation only with combined nodes, because dedicated controllers would have free disk
+					// space and accept the topic.
 					clients.Go(func() {
 						for pause(retrying, 5*time.Second) {
 							_, _ = c.admin.CreateTopic(retrying, 1, 1, paddingConfig(), "refused")

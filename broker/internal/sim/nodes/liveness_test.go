@@ -81,7 +81,8 @@ func runLiveness(t *testing.T, name, roles string, proxied bool, test func(t *te
 			_, err := c.admin.CreateTopic(c.ctx, 3, 3, nil, "t")
 			c.must(err)
 			c.await(recovered...)
-			// After this wait, the connections made during the first election no longer count as signs of liveness.
+			// Wait until the connections made during the first controller election are too old to count as evidence
+			// that a node is alive.
 			time.Sleep(2 * sessionTimeout)
 			test(t, c)
 		})
@@ -209,7 +210,7 @@ func TestProxyRestartKeepsTheActiveController(t *testing.T) {
 	})
 }
 
-// This test also kills the only controller, so that the dead broker is never fenced.
+// This test kills a broker and the only controller, so that the dead broker is never fenced and stays in the metadata.
 func TestDeadBrokerDelaysMetadataRequestsOnlyForItsTopics(t *testing.T) {
 	runLiveness(t, "metadata", "cbbb", true, func(t *testing.T, c *livenessTest) {
 		_, err := c.admin.CreateTopic(c.ctx, 1, 1, nil, "unrelated")
@@ -223,7 +224,7 @@ func TestDeadBrokerDelaysMetadataRequestsOnlyForItsTopics(t *testing.T) {
 			c.must(err)
 			return time.Since(began)
 		}
-		delay("unrelated") // The first request opens the connection, so its latency is not used.
+		delay("unrelated") // Send a warm-up request, so that connection setup is not part of the measured latency.
 		usual := delay("unrelated")
 		c.activeController().kill()
 		c.brokers[slices.IndexFunc(c.brokers, func(m *machine) bool { return m != leader })].kill()

@@ -46,7 +46,9 @@ type machine struct {
 // process is one run of a node, from start to exit.
 type process struct {
 	files *faultfs.FS
-	probe atomic.Pointer[nodehooks.Probe] // probe is set from the time the node is ready until it begins to shut down.
+	// probe gives access to the node's internal state. It is nil before the node is ready and once it begins to shut
+	// down.
+	probe atomic.Pointer[nodehooks.Probe]
 	// terminate simulates SIGTERM. abandon makes the process exit immediately, without a graceful shutdown.
 	terminate, abandon context.CancelFunc
 	// mayExit indicates that the process was killed or had a disk fault, so that an exit with an error is not a
@@ -107,7 +109,8 @@ func (m *machine) runProcess(ctx context.Context) {
 		p.probe.Store(nil)
 		err = node.Shutdown(alive)
 	} else if runCtx.Err() != nil || errors.Is(err, kerr.StaleBrokerEpoch) {
-		// A delayed registration from the previous process causes STALE_BROKER_EPOCH.
+		// STALE_BROKER_EPOCH at startup is not a bug, because a delayed registration from the node's previous process
+		// can cause it.
 		err = nil
 	}
 	if err != nil && alive.Err() == nil {
@@ -118,7 +121,8 @@ func (m *machine) runProcess(ctx context.Context) {
 	}
 }
 
-// admit makes p the machine's current process and reports whether it did. It fails while a fault keeps the node down.
+// admit makes p the machine's current process and reports whether it did. It returns false while an injected fault
+// keeps the node down.
 func (m *machine) admit(p *process) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -201,7 +205,8 @@ func (m *machine) kill() {
 	for _, l := range p.listeners {
 		_ = l.Close()
 	}
-	for _, conn := range m.host.Conns() { // Reset the connections that were accepted in the meantime.
+	for _, conn := range m.host.Conns() {
+		// Reset any connections that the node accepted before its listeners were closed.
 		conn.Reset()
 	}
 	p.abandon()

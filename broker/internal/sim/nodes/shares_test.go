@@ -26,12 +26,13 @@ const (
 	deadLetterTopic = "dlq.workers"
 )
 
-// jobs tracks how the members of the share group have acknowledged the records of keptTopic. Each record is one job.
+// jobs tracks how the members of the share group have acknowledged each record that they consumed.
 type jobs struct {
 	*load
 	topicID kafka.UUID
-	// handled contains the jobs that are in the dead-letter queue or that a member has tried to accept, whatever the
-	// response. finished maps a job to the time at which its confirmed acceptance or rejection was sent.
+	// handled contains the records that are in the dead-letter queue or that a share group member has tried to accept,
+	// whatever the response. finished maps a record to the time at which a member sent the accept or reject that the
+	// broker confirmed.
 	handled, finished sync.Map
 }
 

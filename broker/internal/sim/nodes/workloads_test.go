@@ -151,7 +151,8 @@ func (c *cluster) readBack(p history.Partition, deletable int64) (records []*kgo
 	cl := c.client(0,
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Partition: kgo.NewOffset().AtStart()}}))
 	var starts, ends kadm.ListedOffsets
-	c.await(func(*cluster) error { // Retry the read, because preferred leader elections also happen in an idle cluster.
+	// Retry ListOffsets, because a preferred leader election can make it fail even in an idle cluster.
+	c.await(func(*cluster) error {
 		var startErr, endErr error
 		starts, startErr = kadm.NewClient(cl).ListStartOffsets(ctx, p.Topic)
 		ends, endErr = kadm.NewClient(cl).ListEndOffsets(ctx, p.Topic)
@@ -287,7 +288,8 @@ func transientTopics(l *load) func() error {
 		listed, err := kadm.NewClient(l.client(0)).ListTopics(l.ctx)
 		for topic, id := range deleted {
 			if listed[topic].ID != id {
-				// A CreateTopics request that timed out has arrived late and re-created the topic.
+				// Ignore a deleted topic that exists with a new ID. A CreateTopics request that timed out may have
+				// arrived late and re-created it.
 				delete(listed, topic)
 			}
 		}

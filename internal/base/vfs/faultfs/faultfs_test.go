@@ -27,7 +27,7 @@ func TestFaultsMatchByKindPathAndCount(t *testing.T) {
 	fsys := New(memfs.New())
 	a, b := open(t, fsys, "/a.log"), open(t, fsys, "/b.index")
 	fault := fsys.Inject(Fault{Kinds: []Kind{Write}, Path: "*.log", Skip: 1, Times: 2, Err: errBoom})
-	// The first write is skipped by the fault, the next two fail, and the last succeeds.
+	// With Skip 1 and Times 2, the first write succeeds, the next two fail, and the last succeeds.
 	want := []bool{true, false, false, true}
 	for i, ok := range want {
 		if _, err := b.WriteAt([]byte("x"), 0); err != nil {

@@ -125,9 +125,11 @@ func TestCrossDirectoryRenameNeedsBothDirectoriesSynced(t *testing.T) {
 		}
 	}
 	check("first true,  false", " false, first true")
-	must(t, fsys.SyncDir("/a")) // Syncing the source directory first lets a crash lose the file entirely.
+	// If only the source directory of a rename is synced, a crash can leave the file in neither directory.
+	must(t, fsys.SyncDir("/a"))
 	check(" false,  false", " false, first true")
-	// Replaying the unsynced half of the rename must not undo a later change to the old name.
+	// A crash that keeps the rename in its unsynced target directory must not remove a file that was later created
+	// under the old name.
 	must(t, create(t, fsys, "/a/f", []byte("second")).Sync())
 	must(t, fsys.SyncDir("/a"))
 	must(t, fsys.SyncDir("/a"))
