@@ -177,7 +177,9 @@ func (p *avroParser) parseNamed(n *node, kind, namespace string, body func(*Avro
 	t := p.declare(name)
 	if t.Kind != "" {
 		if t.imported && p.importing || t.complete && comparableDefinition(t.definition) == comparableDefinition(n) {
-			return t, nil // Two imports define this type, or the new definition is identical to the first.
+			// A second definition of a named type is allowed if both come from imports, or if it is identical to the
+			// first.
+			return t, nil
 		}
 		return nil, fmt.Errorf("%s is defined twice: define it once and refer to it by name elsewhere", t)
 	}

@@ -155,7 +155,8 @@ func (p *avroPrinter) writeNextMember(key string, n *node) {
 
 // javaDouble formats a number in the same way as Java's Double.toString.
 func javaDouble(digits string) string {
-	x, _ := strconv.ParseFloat(digits, 64) // ParseFloat returns infinity for a number that is out of range.
+	// Ignore the error, because ParseFloat returns infinity for a number that is out of range, as Java does.
+	x, _ := strconv.ParseFloat(digits, 64)
 	mantissa, exponent := strconv.FormatFloat(x, 'f', -1, 64), ""
 	switch size := math.Abs(x); {
 	case math.IsInf(x, 0):

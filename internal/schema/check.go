@@ -88,7 +88,7 @@ type budget struct{ steps, depth int }
 
 func (b *budget) exhausted() bool { return b.steps > maxSteps }
 
-// spend deducts steps from the budget and reports whether the budget was sufficient.
+// spend deducts steps from the work budget of a schema traversal, and reports whether the budget was sufficient.
 func (b *budget) spend(steps int) bool {
 	b.steps += steps
 	return !b.exhausted()
@@ -122,7 +122,8 @@ type pairResult struct {
 	assumed bool
 }
 
-// pairSteps is the cost of remembering one pair of types. Charging it also limits the memory of a comparison.
+// pairSteps is the number of steps that a compatibility check deducts from its work budget for each pair of reader and
+// writer types that it remembers. This also limits the memory of the check.
 const pairSteps = 20
 
 func (c *comparison) memoize(reader, writer any, compare func() []Difference) []Difference {

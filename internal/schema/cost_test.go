@@ -70,7 +70,8 @@ func TestOnlyPublicImportsAreTransitive(t *testing.T) {
 	}
 }
 
-// Without the limit, the time to link each of these schemas grows at least quadratically with its size.
+// Without a limit on the work of the Protobuf linker, the time to link each schema in this test would grow at least
+// quadratically with its size.
 func TestProtobufLinkingCostIsLimited(t *testing.T) {
 	testtier.RequireFull(t)
 	t.Parallel()
@@ -95,7 +96,7 @@ func TestProtobufLinkingCostIsLimited(t *testing.T) {
 	}
 }
 
-func TestPrepareTextBreaksLongLines(t *testing.T) {
+func TestLongProtobufLinesAreSplitBeforeParsing(t *testing.T) {
 	for _, item := range []string{`reserved "a#";`, `"a#",`, "/**/a#"} {
 		text := repeatTemplate(30_000, item)
 		prepared, err := new(linkCost).prepareText(text)
@@ -118,7 +119,7 @@ func TestRepeatedFieldNamesAreRejectedEarly(t *testing.T) {
 	}
 }
 
-func TestOptionCostCountsOnlyReachableTypes(t *testing.T) {
+func TestProtobufLinkingLimitIgnoresTypesUnusedByOptions(t *testing.T) {
 	t.Parallel()
 	const imports = `import "google/protobuf/descriptor.proto"; import "google/protobuf/any.proto";`
 	large := `syntax="proto3";` + imports + "enum E {Z=0;" + repeatTemplate(4000, "V#=#;") +

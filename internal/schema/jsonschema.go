@@ -104,7 +104,8 @@ func parseJSONSchema(source Source) (*jsonSchema, error) {
 			return nil, fmt.Errorf("reference %s: %w", i.Name, err)
 		}
 	}
-	for i := 0; i < len(l.referring); i++ { // Linking can append to l.referring.
+	for i := 0; i < len(l.referring); i++ {
+		// Do not use range, because resolving one $ref can append further unresolved references to the list.
 		if err := l.link(l.referring[i]); err != nil {
 			return nil, err
 		}

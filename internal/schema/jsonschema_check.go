@@ -44,8 +44,8 @@ func (f facet) isDisjunction() bool {
 	return f.constraint == "types" || f.constraint == "anyOf" || f.constraint == "oneOf"
 }
 
-// parts returns the facets that f consists of. A value must satisfy all parts of a conjunction such as allOf, or one
-// part of a disjunction such as anyOf.
+// parts splits a JSON Schema constraint into the constraints that it combines. A value must satisfy all parts of a
+// conjunction such as allOf, or one part of a disjunction such as anyOf.
 func (c jsonComparison) parts(f facet) (parts []facet) {
 	defer func() { c.spend(len(parts)) }()
 	s := f.schema
@@ -87,7 +87,8 @@ func (c jsonComparison) parts(f facet) (parts []facet) {
 	return parts
 }
 
-// unwrap replaces a facet that has a single part, such as a $ref, with that part, repeatedly.
+// unwrap repeatedly replaces a JSON Schema constraint that only wraps one other constraint, such as a $ref, with the
+// inner one.
 func (c jsonComparison) unwrap(f facet) facet {
 	for i := 0; i < maxDepth && (f.isConjunction() || f.isDisjunction()) && !c.exhausted(); i++ {
 		parts := c.parts(f)
@@ -121,7 +122,8 @@ func (c jsonComparison) compareFacets(reader, writer facet) []Difference {
 				return narrowingDifference("TYPE_CHANGED", reader.schema)
 			}
 		case reader.constraint == "oneOf" && writer.constraint == "anyOf":
-			// The writer's alternatives may overlap, so a single alternative of the reader must accept all of them.
+			// A value may match several anyOf alternatives of the writer, but must match exactly one oneOf alternative
+			// of the reader. A single alternative of the reader must therefore accept all those of the writer.
 			if len(c.compareAlternatives(reader, writer)) == 0 {
 				return nil
 			}
@@ -160,8 +162,8 @@ func (c jsonComparison) compareAlternatives(reader, writer facet) []Difference {
 			pairs = append(pairs, [2]facet{c.unwrap(part), writer})
 		}
 	}
-	// Most alternatives keep their position between versions. Trying that position first keeps the time linear for long
-	// lists.
+	// Most alternatives of an anyOf or oneOf keep their position between schema versions. Compare the alternatives at
+	// the same position first, which keeps the time linear for long lists.
 	if i := slices.IndexFunc(pairs, func(p [2]facet) bool { return p[0].schema.key == p[1].schema.key }); i > 0 {
 		pairs[0], pairs[i] = pairs[i], pairs[0]
 	}
@@ -192,7 +194,8 @@ func enumValues(s *node) []*node {
 	return s.get("enum").all()
 }
 
-// compareLeaves compares two facets that have no parts.
+// compareLeaves compares two simple JSON Schema constraints, such as a type or an enum, that do not combine other
+// constraints.
 func (c jsonComparison) compareLeaves(reader, writer facet) []Difference {
 	r, w := reader.schema, writer.schema
 	switch {
@@ -201,7 +204,7 @@ func (c jsonComparison) compareLeaves(reader, writer facet) []Difference {
 			"is an integer for the reader and any number for the writer")
 	case reader.constraint == "number" && writer.constraint == "integer", reader.constraint == writer.constraint:
 	case r.get("connect.type").string() == "bytes" && w.get("connect.type").string() == "bytes":
-		return nil // Kafka Connect has used two different JSON types for its decimals.
+		return nil // Accept the type change, because Kafka Connect has used two different JSON types for its decimals.
 	default:
 		return newDifference("TYPE_CHANGED", r.path(), "keep its type, or allow both with oneOf",
 			"is %.20s for the reader and %.20s for the writer", reader.constraint, writer.constraint)

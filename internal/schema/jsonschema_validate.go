@@ -276,7 +276,8 @@ func (v *validation) match(expression, s string) (matches bool) {
 }
 
 func (b *budget) rational(n *node) *big.Rat {
-	x, _ := new(big.Rat).SetString(n.text) // The JSON parser has already limited the digits and the exponent.
+	// Converting the number is safe, because the JSON parser has already limited its digits and its exponent.
+	x, _ := new(big.Rat).SetString(n.text)
 	b.spend(4 + (x.Num().BitLen()+x.Denom().BitLen())/16)
 	return x
 }

@@ -2,7 +2,7 @@ package schema
 
 import (
 	"cmp"
-	_ "embed" // For wellKnown.
+	_ "embed" // Needed to embed the well-known Protobuf files.
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -31,8 +31,8 @@ type protoSchema struct {
 const (
 	// maxProtoDepth limits the nesting depth of messages and options, as protoc does.
 	maxProtoDepth = 32
-	// maxMisnamed limits the number of imports times the number of references when a lax parse searches all references
-	// for an import whose name matches none of them.
+	// maxMisnamed limits the fallback of lax parsing, which searches all schema references for a Protobuf import whose
+	// name matches none of them. The limit applies to the number of imports times the number of references.
 	maxMisnamed = 100
 	// protoFileName is the name that Confluent's registry uses for the top-level file of a schema.
 	protoFileName = "default"
@@ -158,10 +158,13 @@ func (l *protoLinker) decompile(descriptor []byte) (string, error) {
 	extensions := new(protoregistry.Types)
 	for _, d := range visibleDescriptors(linked) {
 		if f, ok := d.(protoreflect.ExtensionTypeDescriptor); ok && f.IsExtension() {
-			_ = extensions.RegisterExtension(f.Type()) // The linker has rejected duplicates.
+			// Registering the extension cannot fail, because the Protobuf linker has already rejected duplicate
+			// extensions.
+			_ = extensions.RegisterExtension(f.Type())
 		}
 	}
-	decoder.Resolver = extensions // With the extensions known, a second pass can decode the file's custom options.
+	// Decode the descriptor again with the extensions known, to get the file's custom options.
+	decoder.Resolver = extensions
 	if err := decoder.Unmarshal(descriptor, withOptions); err != nil {
 		return "", fmt.Errorf("read the descriptor's options: %w", err)
 	}
@@ -320,7 +323,7 @@ func (l *protoLinker) loadVisible(file *descriptorpb.FileDescriptorProto) (linke
 func visibleDescriptors(file protoreflect.FileDescriptor) map[protoreflect.FullName]protoreflect.Descriptor {
 	all := map[protoreflect.FullName]protoreflect.Descriptor{}
 	for _, f := range append(listOf(file.Imports()), protoreflect.FileImport{FileDescriptor: file}) {
-		// Only the callback could cause an error, and it returns none.
+		// Ignore the error, because walk.Descriptors fails only if its callback does.
 		_ = walk.Descriptors(f, func(d protoreflect.Descriptor) error {
 			all[d.FullName()] = d
 			return nil
@@ -340,7 +343,8 @@ func (l *protoLinker) load(name string) (file linker.File, err error) {
 	if known != "" {
 		known = `syntax = "proto3";` + known
 	} else if l.lax && l.texts[name] == "" && len(l.files)*len(l.texts) < maxMisnamed {
-		// Other registries accept a reference whose name differs from the name in the import statement.
+		// No schema reference has the name in the import statement. Other registries accept that, so let the import
+		// stand for all references.
 		for _, other := range slices.Sorted(maps.Keys(l.texts)) {
 			known += "import public " + protoQuote(other) + ";"
 		}

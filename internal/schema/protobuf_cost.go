@@ -36,9 +36,10 @@ type linkCost struct {
 const (
 	// maxLinkSteps limits the searches of the linker to one or two seconds.
 	maxLinkSteps = 200_000_000
-	// maxColumns is the value of linkCost.columns above which prepareText inserts line breaks.
+	// maxColumns limits the parser's work of computing column numbers. If the column positions of all punctuation
+	// tokens add up to more, prepareText inserts line breaks into the .proto text.
 	maxColumns = 100_000_000
-	// nameSteps is the cost of building a name and comparing it.
+	// nameSteps is the estimated work, in linker steps, of building one Protobuf name and comparing it.
 	nameSteps = 32
 	// nameByteSteps is the cost of one byte of a full name. It limits the memory of the linked files and the size of
 	// the normalized text, in which every name is a full name.
@@ -172,7 +173,7 @@ func (c *linkCost) chargeFile(file *descriptorpb.FileDescriptorProto) error {
 // chargeLinked charges for the full names in a linked file, and for interpreting its options. The compiler searches for
 // each name in an option among the fields or enum values of the option's type.
 func (c *linkCost) chargeLinked(linked linker.Result) error {
-	// Only the callback could cause an error, and it returns none.
+	// Ignore the error, because walking the descriptors fails only if the callback does.
 	_ = walk.Descriptors(linked, func(d protoreflect.Descriptor) error {
 		if f, ok := d.(protoreflect.FieldDescriptor); ok && f.IsExtension() {
 			c.addOptionType(f)
@@ -190,7 +191,9 @@ func (c *linkCost) chargeLinked(linked linker.Result) error {
 	visit(file, func(o *descriptorpb.UninterpretedOption) {
 		searches += int64(len(o.Name) + len(o.GetAggregateValue())/4)
 	})
-	if c.optionTypes["google.protobuf.Any"] { // An Any can contain a message of every type.
+	if c.optionTypes["google.protobuf.Any"] {
+		// An option that contains a google.protobuf.Any can hold every message type, so assume the cost of the largest
+		// type.
 		return c.spend(steps + searches*c.longestList)
 	}
 	return c.spend(steps + searches*c.longestOptionList)

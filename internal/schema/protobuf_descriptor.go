@@ -213,7 +213,8 @@ func optionValueToNode(f protoreflect.FieldDescriptor, v protoreflect.Value) *no
 		}
 	case float32, float64:
 		if digits := strings.ToLower(v.String()); strings.Contains(digits, "n") {
-			return newLiteral(strings.TrimPrefix(digits, "+")) // The value is inf or nan.
+			// Only the float values inf and nan contain the letter n.
+			return newLiteral(strings.TrimPrefix(digits, "+"))
 		}
 		return newLiteral(javaDouble(v.String()))
 	}

@@ -102,7 +102,7 @@ func (r *astReader) read(e *element, n ast.CompositeNode, depth int) {
 			}
 			e.options = append(e.options, o)
 		case *ast.RangeNode:
-			// The compiler reports numbers that are out of range.
+			// Ignore overflow here, because the Protobuf compiler reports numbers that are out of range.
 			first, _ := n.StartValueAsInt32(math.MinInt32, math.MaxInt32)
 			last, _ := n.EndValueAsInt32(math.MinInt32, math.MaxInt32)
 			e.spans = append(e.spans, numberSpan(int64(first), int64(last)))
@@ -157,7 +157,8 @@ func declaration(n ast.Node) *element {
 	case *ast.GroupNode:
 		return &element{keyword: "group", label: keywordText(n.Label.KeywordNode), name: n.Name.Val, number: tag(n.Tag)}
 	case *ast.EnumValueNode:
-		number, _ := n.Number.AsInt64() // The compiler reports numbers that are out of range.
+		// Ignore overflow here, because the Protobuf compiler reports enum numbers that are out of range.
+		number, _ := n.Number.AsInt64()
 		return &element{keyword: "field", name: n.Name.Val, number: number}
 	case *ast.RPCNode:
 		return &element{keyword: "rpc", name: n.Name.Val, types: []string{
@@ -198,7 +199,7 @@ func (r *astReader) value(n ast.Node, depth int) *node {
 		for _, field := range n.Elements {
 			value.setRepeated(field.Name.Value(), r.value(field.Val, depth+1))
 		}
-	case ast.CompositeNode: // This node is a number with a sign.
+	case ast.CompositeNode: // A signed number consists of several tokens, so join them.
 		for _, token := range n.Children() {
 			value.text += r.file.NodeInfo(token).RawText()
 		}

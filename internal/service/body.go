@@ -34,12 +34,13 @@ type Body struct {
 	source     io.Reader
 	pushedBack []byte
 	read       int64
-	// memory is the reservation for the current piece of the body. It is nil while that piece is no larger than
-	// smallBody.
+	// memory is the memory reservation for the part of the request body that is being read, such as one record of a
+	// stream. It is nil while that part is no larger than smallBody.
 	memory *fair.Lease
 }
 
-// NewBody returns a Body that is at the start of its first piece. The caller must end each piece with Release.
+// NewBody returns a Body for reading a request in pieces, such as the records of a stream. The caller must call Release
+// after each piece.
 func (h *Host) NewBody(r *http.Request) *Body { return &Body{host: h, r: r, source: r.Body} }
 
 func (b *Body) Read(p []byte) (int, error) {
@@ -71,7 +72,7 @@ func (b *Body) Read(p []byte) (int, error) {
 // Unread pushes back bytes that were read beyond the end of a piece, so that the next Read returns them.
 func (b *Body) Unread(p []byte) { b.pushedBack = append(p, b.pushedBack...) }
 
-// Release ends the current piece and frees its share of memory.
+// Release frees the memory reserved for the piece of the request body that was just read, and starts a new piece.
 func (b *Body) Release() {
 	b.memory.Release()
 	b.read, b.memory = 0, nil
@@ -128,7 +129,7 @@ func WriteJSON(w http.ResponseWriter, status int, v any) {
 	w.WriteHeader(status)
 	encoder := json.NewEncoder(w)
 	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(v) // An error means that the client has disconnected.
+	_ = encoder.Encode(v) // Ignore a write error, which means that the client has disconnected.
 }
 
 // streamStallTimeout is how long a Stream waits for its client to receive the next smallBody bytes. A client must also
@@ -149,7 +150,7 @@ func NewStream(w http.ResponseWriter) *Stream {
 	}
 	s := &Stream{w: w, control: http.NewResponseController(w)}
 	w.Header().Set("X-Accel-Buffering", "no") // This header disables response buffering in nginx.
-	// Not every ResponseWriter supports deadlines.
+	// Ignore the errors, because not every ResponseWriter supports deadlines.
 	_ = s.control.SetReadDeadline(time.Time{})
 	_ = s.control.SetWriteDeadline(time.Time{})
 	return s
@@ -158,7 +159,8 @@ func NewStream(w http.ResponseWriter) *Stream {
 func (s *Stream) Write(p []byte) (written int, err error) {
 	for began := time.Now(); written < len(p) && err == nil; {
 		if time.Since(began) > streamStallTimeout+time.Duration(written/minStreamRate)*time.Second {
-			// The expired deadline makes the next write fail, so that no data can follow the skipped bytes.
+			// The client reads too slowly. Set a write deadline in the past and write once more, so that the connection
+			// fails and no later data can follow the unsent bytes.
 			_ = s.control.SetWriteDeadline(began)
 			_, _ = s.w.Write(p[written:])
 			return written, cmp.Or(s.control.Flush(), os.ErrDeadlineExceeded)
@@ -177,5 +179,5 @@ func (s *Stream) Flush() error {
 	return s.control.Flush()
 }
 
-// Not every ResponseWriter supports deadlines.
+// Ignore the error, because not every ResponseWriter supports deadlines.
 func (s *Stream) extendDeadline() { _ = s.control.SetWriteDeadline(time.Now().Add(streamStallTimeout)) }

@@ -22,7 +22,7 @@ const (
 	smallHeader = 32 << 10
 )
 
-// listener wraps each accepted connection in a conn, and charges it to the Server's connection limit.
+// listener wraps each accepted connection in a conn, and counts it against the Server's limit on open connections.
 type listener struct {
 	net.Listener
 	server *Server
@@ -34,7 +34,8 @@ func (l listener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	if tcp, ok := raw.(*net.TCPConn); ok {
-		_ = tcp.SetWriteBuffer(sendBuffer) // The connection also works with the default size.
+		// Ignore the error, because the connection also works with the default send buffer size.
+		_ = tcp.SetWriteBuffer(sendBuffer)
 	}
 	s := l.server
 	c := &conn{Conn: raw, server: s, inHeader: true, client: fair.Client{
@@ -51,13 +52,13 @@ func (l listener) Accept() (net.Conn, error) {
 	return tlsConn{c}, nil
 }
 
-// conn is a connection that charges its client for the memory that net/http holds for it. It is layered above TLS, so
-// it sees the decrypted bytes.
+// conn is an HTTP connection that counts the memory which net/http holds for it against its client's share of the
+// server's limits. It is layered above TLS, so it sees the decrypted bytes.
 type conn struct {
 	net.Conn
 	server *Server
 	client fair.Client
-	// lease is this connection's slot in the server's connection limit.
+	// lease counts this connection against the server's limit on open connections.
 	lease *fair.Lease
 
 	// The fields that track the request header need no lock, because net/http never reads while it reports a change of
@@ -88,7 +89,9 @@ func pinConn(ctx context.Context) (unpin func()) {
 func (c *conn) setState(state http.ConnState) {
 	switch state {
 	case http.StateNew:
-	case http.StateActive: // The header has been parsed. It stays in memory until the response has been sent.
+	case http.StateActive:
+		// net/http has parsed the request header. Keep its memory reserved, because it stays in memory until the
+		// response has been sent.
 		c.inHeader = false
 		c.lease.Renew()
 	case http.StateIdle:
@@ -106,13 +109,15 @@ func (c *conn) setState(state http.ConnState) {
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if c.inHeader && n > 0 {
-		// The header bytes count twice, because net/http collects a long line in a growing buffer.
+		// Count each byte of the request header twice against the memory limit, because net/http collects a long line
+		// in a growing buffer.
 		c.headerCost += int64(2*n + headerLineCost*bytes.Count(p[:n], []byte("\n")))
 		if c.headerCost > smallHeader {
 			c.headerLease.Release()
 			c.headerLease = c.server.headers.Seize(c.client, c.headerCost)
-			// A revoked connection frees its header only when its goroutine runs. Without yielding, every runnable
-			// connection would first parse a whole header: 2,000 of them were measured to take 1 GB.
+			// Yield, so that connections which were just closed for using too much header memory can run and free it.
+			// Otherwise every runnable connection would first parse a whole header. 2,000 of them were measured to take
+			// 1 GB.
 			runtime.Gosched()
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // Name identifies a service. It is also the name of the command that runs the service outside a node.
 type Name string
 
-// These services are known by name, because the host treats them specially or other services call them. A new service
+// These constants name the services that the HTTP host treats specially or that other services call. A new service
 // needs no constant here.
 const (
 	// Registry is the schema registry. moldau.registry.url can replace it, and the produce path uses it.

@@ -63,7 +63,7 @@ func (f *externalRegistry) proxy(w http.ResponseWriter, r *http.Request) error {
 	defer resp.Body.Close()
 	w.Header().Set("Content-Type", resp.Header.Get("Content-Type"))
 	w.WriteHeader(resp.StatusCode)
-	// A truncated body is invalid JSON, so the client notices the failure.
+	// Ignore a copy error. A truncated response body is invalid JSON, so the client notices the failure.
 	_, _ = io.Copy(w, io.LimitReader(resp.Body, f.host.Config.MaxRequestBytes))
 	return nil
 }

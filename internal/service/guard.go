@@ -19,7 +19,8 @@ type Guard struct {
 	forgery        *http.CrossOriginProtection
 }
 
-// NewGuard returns a guard that accepts the given host names in addition to the configured ones.
+// NewGuard returns a Guard against cross-origin browser requests. It accepts the given host names in addition to the
+// configured ones.
 func NewGuard(c config.HTTP, names []string) Guard {
 	return Guard{
 		hosts:   slices.Concat([]string{"localhost", "*.localhost"}, names, c.AllowedHosts),
@@ -27,8 +28,9 @@ func NewGuard(c config.HTTP, names []string) Guard {
 	}
 }
 
-// Protect applies the console's rules to a handler that is not a service, such as the one for metrics. Clients that
-// are not browsers, such as Prometheus and the kubelet, may use any host name.
+// Protect applies the console's checks against cross-origin requests and DNS rebinding to a handler that is not a
+// service, such as the one for metrics. Clients that are not browsers, such as Prometheus and the kubelet, may use any
+// host name.
 func (g Guard) Protect(handler http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, err := g.check(Console, w, r); err != nil {
@@ -51,7 +53,8 @@ func (g Guard) check(service Name, w http.ResponseWriter, r *http.Request) (resp
 			maxBaseURL)
 	}
 	if !isFromBrowser(r) {
-		// Other clients may use any host name, because containers often use names that are not configured here.
+		// Clients that are not browsers may use any host name, because containers often use names that are not
+		// configured.
 		return false, nil
 	}
 	header.Set("X-Frame-Options", "DENY")
@@ -87,7 +90,7 @@ func (g Guard) check(service Name, w http.ResponseWriter, r *http.Request) (resp
 // isSameOrigin reports whether a request comes from a page of this server, or only follows a link to the console. It
 // checks GET requests like POST requests, because a GET can poll a consumer or search gigabytes of records.
 func (g Guard) isSameOrigin(service Name, r *http.Request) bool {
-	dest := r.Header.Get("Sec-Fetch-Dest") // Browsers do not send this header over plain HTTP.
+	dest := r.Header.Get("Sec-Fetch-Dest") // Sec-Fetch-Dest is empty over plain HTTP, where browsers do not send it.
 	if service == Console && r.Method == http.MethodGet &&
 		(dest == "document" || dest == "" && r.Header.Get("Origin") == "") {
 		return true
@@ -104,7 +107,8 @@ func (g Guard) allowsHost(host string) bool {
 	}
 	host = strings.ToLower(strings.TrimSuffix(host, "."))
 	return slices.ContainsFunc(g.hosts, func(pattern string) bool {
-		matches, _ := path.Match(strings.ToLower(pattern), host) // A malformed pattern matches nothing.
+		// Ignore the error, so that a malformed host name pattern matches nothing.
+		matches, _ := path.Match(strings.ToLower(pattern), host)
 		return matches
 	})
 }

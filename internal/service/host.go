@@ -69,7 +69,7 @@ type Host struct {
 	Node *Node
 
 	cluster Cluster
-	// services is in the order of Options.Services.
+	// services lists the HTTP services in the order of Options.Services.
 	services []*lazyService
 	// builtinRegistry is the registry of Options.Services, even if an external registry replaces it in services.
 	builtinRegistry *lazyService
@@ -363,6 +363,7 @@ func (h *Host) dispatch(service Name, id *Identity, w http.ResponseWriter, r *ht
 func remoteAddr(r *http.Request) netip.Addr { return parseAddr(r.RemoteAddr) }
 
 func parseAddr(hostPort string) netip.Addr {
-	addr, _ := netip.ParseAddrPort(hostPort) // An in-memory network has no IP addresses.
+	// Ignore the error and return the zero address, because connections on an in-memory network have no IP address.
+	addr, _ := netip.ParseAddrPort(hostPort)
 	return addr.Addr().Unmap().WithZone("")
 }

@@ -101,7 +101,8 @@ func (id *Identity) Client() *kgo.Client {
 
 func (id *Identity) clientLocked() *kgo.Client {
 	if id.shared == nil {
-		// The options are valid, so this fails only for a Forwarded identity.
+		// Creating the Kafka client fails only for a user whose request another broker has relayed, because such a user
+		// has no credentials here.
 		id.shared, _ = id.NewClient(kgo.WithContext(id.ctx))
 	}
 	return id.shared

@@ -60,7 +60,7 @@ func waitOrRespond(w http.ResponseWriter, r *http.Request) {
 
 func get(path string) string { return "GET " + path + " HTTP/1.1\r\nHost: x\r\n\r\n" }
 
-func TestStalledSendersDoNotLockOutTheirOwnAddress(t *testing.T) {
+func TestStalledUploadsDoNotBlockRequestsFromSameAddress(t *testing.T) {
 	t.Parallel()
 	port := servicetest.Listen(t, newServer(t, 4), newHostHandler(t, waitOrRespond), "10.0.0.1")
 	stream := servicetest.Send(t, port, get("/stream"))
@@ -74,7 +74,8 @@ func TestStalledSendersDoNotLockOutTheirOwnAddress(t *testing.T) {
 			}
 		}
 	}
-	// The first stream still holds one of the two request slots, so the second stream takes the last slot.
+	// The host serves two requests at once, and one stream is already open. A second stream is therefore accepted, and
+	// a third is rejected.
 	for _, want := range []int{http.StatusOK, http.StatusTooManyRequests} {
 		if status := servicetest.Status(servicetest.Send(t, port, get("/stream"))); status != want {
 			t.Errorf("got status %d, want %d", status, want)
@@ -114,7 +115,9 @@ func TestStalledLargeBodiesAreEvicted(t *testing.T) {
 		conn := servicetest.Send(t, greedy, post(1<<20, 70_000))
 		go func() { stopped <- servicetest.Status(conn) }()
 	}
-	for len(stopped) == 0 { // The first attempts may come before the stalled bodies have taken all memory.
+	for len(stopped) == 0 {
+		// Repeat the large request until it evicts a stalled upload. The first attempts may arrive before the stalled
+		// uploads have taken all memory.
 		conn := servicetest.Send(t, other, post(300_000, 300_000))
 		if status := servicetest.Status(conn); status != http.StatusOK {
 			t.Fatalf("another client: got status %d, want 200", status)
@@ -143,12 +146,12 @@ func TestOnlyStreamsOutliveTheTimeout(t *testing.T) {
 	})
 }
 
-func TestUnfinishedHeadersShareALimit(t *testing.T) {
+func TestTotalMemoryOfIncompleteRequestHeadersIsLimited(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, 100)
 	port := servicetest.Listen(t, s, http.NotFoundHandler(), "10.0.0.1")
 	closed := make(chan int, 14)
-	for range cap(closed) { // Each header is charged as 5.3 MB of memory.
+	for range cap(closed) { // Each of these request headers counts as 5.3 MB against the server's memory limit.
 		conn := servicetest.Send(t, port, "GET / HTTP/1.1\r\nHost: x\r\n"+strings.Repeat("a:\n", 50_000))
 		go func() { closed <- servicetest.Status(conn) }()
 	}
@@ -161,7 +164,7 @@ func TestUnfinishedHeadersShareALimit(t *testing.T) {
 	}
 }
 
-func TestUnreadResponsesShareALimit(t *testing.T) {
+func TestTotalMemoryOfUnreadResponsesIsLimited(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, 100)
 	large := make([]byte, 100<<20)
@@ -179,7 +182,7 @@ func TestUnreadResponsesShareALimit(t *testing.T) {
 	}
 }
 
-func TestOneClientCannotStarveOthersOnNodeRoutes(t *testing.T) {
+func TestOneClientCannotStarveOthersOnMonitoringEndpoints(t *testing.T) {
 	t.Parallel()
 	node := servicetest.Start(t, service.Services{}, 1, "moldau.http.pprof=true")[0]
 	servicetest.Attack(t, node.Handler(), "/metrics", []string{

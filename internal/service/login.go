@@ -142,7 +142,8 @@ func (p *identityCache) get(ctx context.Context, c credentials, addr netip.Addr)
 		}
 		id.Release()
 		if !errors.Is(err, errCredentials) {
-			// After errCredentials, continue with a new login, because another mechanism may still accept the password.
+			// If the cluster has rejected the cached login, log in again, because another SASL mechanism may still
+			// accept the password.
 			return nil, err
 		}
 	}
@@ -203,10 +204,12 @@ func (p *identityCache) verify(ctx context.Context, id *Identity, opts ...kgo.Op
 		return err
 	}
 	defer slot.Release()
-	version := id.passwordVersion() // Read the version first, so that a change during the login is noticed afterwards.
+	// Read the version of the password before logging in, so that a password change during the login is noticed
+	// afterwards.
+	version := id.passwordVersion()
 	err = p.tryLogin(ctx, id, opts...)
-	// The token may have expired meanwhile. A broker then accepts the login, because it allows for clock skew, but it
-	// closes the connection at the first request.
+	// The bearer token may have expired during the login. A broker then accepts the login, because it allows for clock
+	// skew, but it closes the connection at the first request.
 	if id.isExpired() {
 		return errTokenExpired
 	}
@@ -274,7 +277,7 @@ func (p *identityCache) watch(key identityKey, id *Identity) {
 	if !id.expires.IsZero() {
 		expiry = time.After(time.Until(id.expires))
 	}
-	// Check once now, because PasswordsChanged could not see the identity while it was logging in.
+	// Check for a changed password once now, because a change during the login would not have notified this goroutine.
 	_ = p.confirm(id.ctx, key, id)
 	for ticks := time.Tick(p.recheck); id.ctx.Err() == nil; {
 		select {
@@ -282,7 +285,8 @@ func (p *identityCache) watch(key identityKey, id *Identity) {
 		case <-expiry:
 			p.revoke(key, id)
 		case <-id.wake:
-			_ = p.confirm(id.ctx, key, id) // If the cluster does not respond, the next tick tries again.
+			// Ignore the error. If the cluster does not respond, the next periodic check verifies the credentials.
+			_ = p.confirm(id.ctx, key, id)
 		case <-ticks:
 			if id.credentials != (credentials{}) && errors.Is(p.tryLogin(id.ctx, id), errCredentials) {
 				p.revoke(key, id)
@@ -296,7 +300,8 @@ func (p *identityCache) watch(key identityKey, id *Identity) {
 		}
 	}
 	id.retireProducer()
-	// Client creates the client if necessary, so that a late request gets a closed client instead of leaking a new one.
+	// Close the user's shared Kafka client, and create it first if necessary. A late request then gets a closed client
+	// instead of leaking a new one.
 	id.Client().Close()
 }
 

@@ -102,7 +102,7 @@ func (h *Host) Forward(w http.ResponseWriter, r *http.Request, node int32) error
 	}
 	maps.Copy(w.Header(), resp.Header)
 	w.WriteHeader(resp.Status)
-	_, _ = w.Write(resp.Body) // An error means that the client has disconnected.
+	_, _ = w.Write(resp.Body) // Ignore a write error, which means that the client has disconnected.
 	return nil
 }
 

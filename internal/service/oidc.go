@@ -60,10 +60,11 @@ func (h *Host) serveOIDC(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer id.Release()
-	ctx = context.WithValue(h.ctx, oauth2.HTTPClient, client) // Token refreshes outlive this request.
+	// Use the host's context, because the session refreshes its OAuth token after this request has ended.
+	ctx = context.WithValue(h.ctx, oauth2.HTTPClient, client)
 	h.sessions.begin(w, r, &session{principal: id.Principal, tokens: flow.TokenSource(ctx, token)})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	_, _ = io.WriteString(w, returnPage) // An error means that the client has disconnected.
+	_, _ = io.WriteString(w, returnPage) // Ignore a write error, which means that the client has disconnected.
 	return nil
 }
 

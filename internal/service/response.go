@@ -40,7 +40,7 @@ type response struct {
 func (w *response) interrupt() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	// Errors are ignored, because not every writer has deadlines.
+	// Ignore the errors, because not every ResponseWriter supports deadlines.
 	control := http.NewResponseController(w.ResponseWriter)
 	_ = control.SetWriteDeadline(time.Now().Add(finalWriteTimeout))
 	// An expired read deadline makes net/http cancel all later requests on the connection, so set it only if the
@@ -55,7 +55,9 @@ func (w *response) interrupt() {
 func (w *response) WriteHeader(status int) {
 	if w.ctx.Err() != nil {
 		w.Header().Set("Connection", "close")
-		w.interrupt() // Renew the deadline, because the handler may have needed longer than finalWriteTimeout to stop.
+		// Renew the write deadline of the canceled request, because the handler may have needed longer than
+		// finalWriteTimeout to stop.
+		w.interrupt()
 	}
 	if err := w.loginError(); err != nil && status >= http.StatusInternalServerError {
 		w.replaced = true

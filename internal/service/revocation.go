@@ -35,7 +35,9 @@ func (p *identityCache) confirm(ctx context.Context, key identityKey, id *Identi
 	if errors.Is(err, errCredentials) {
 		p.revoke(key, id)
 	}
-	if err != nil && id.revoked.Load() { // A concurrent call may have revoked the identity and ended this login.
+	if err != nil && id.revoked.Load() {
+		// A concurrent check may have found the credentials invalid and canceled this login attempt. Report that as
+		// rejected credentials.
 		return errCredentials
 	}
 	return err
@@ -83,7 +85,7 @@ func (h *Host) bindToLogin(id *Identity, w *response, r *http.Request, cancel fu
 		if w.session != nil {
 			stopSession = context.AfterFunc(w.session.ctx, cancel)
 		} else {
-			cancel() // The session has ended since the request was identified.
+			cancel() // Cancel the request, because its console session has ended since the request was authenticated.
 		}
 	}
 	return func() {

@@ -10,7 +10,7 @@ import (
 )
 
 // A token that expires during a request closes the Kafka connection, which a service reports as a server error.
-func TestServerErrorsOfAnEndedLoginBecome401(t *testing.T) {
+func TestServerErrorBecomes401AfterCredentialsExpire(t *testing.T) {
 	revoked := &Identity{}
 	revoked.revoked.Store(true)
 	for name, test := range map[string]struct {

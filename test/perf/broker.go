@@ -95,7 +95,7 @@ func (i *installation) newNode(ctx context.Context, kind, addr string, overrides
 		return nil, err
 	}
 	b.command = func() *exec.Cmd {
-		// The stop and kill methods end the process, not the context.
+		// Do not tie the broker process to the context, because the stop and kill methods end it.
 		cmd := exec.CommandContext(context.WithoutCancel(ctx), i.moldau, "start", node.PropertiesFile())
 
 		// Set the cluster ID only for static quorums. A single node with a cluster ID would first wait for an existing
@@ -120,7 +120,8 @@ func (b *broker) start(pin int) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = log.Close() }() // The child process has its own file descriptor.
+	// The log file can be closed after the start, because the broker process has its own file descriptor.
+	defer func() { _ = log.Close() }()
 	cmd := b.command()
 	cmd.Stdout, cmd.Stderr = log, log
 	if err := startPinned(cmd, pin); err != nil {

@@ -182,7 +182,8 @@ func (c *testCluster) restoreLeaders(ctx context.Context) error {
 			settled = settled && len(p.ISR) == clusterSize && p.Leader == p.Partition+1
 		}
 		if settled {
-			return wait(ctx, 2*settleDelay) // Allow time for failure detection and fetch sessions to be established.
+			// Before the next measurement, give the nodes time to establish failure detection and fetch sessions.
+			return wait(ctx, 2*settleDelay)
 		}
 		// The election fails until the preferred replicas are in sync, so errors are ignored.
 		_, _ = c.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil)
@@ -298,7 +299,9 @@ func (c *testCluster) measureOutage(
 	if err := fail(c.nodes[index]); err != nil {
 		return 0, err
 	}
-	gone := time.Now().Add(produceInterval) // The node may still respond briefly until the signal takes effect.
+	// Ignore records sent right after the signal, because the node may still acknowledge them before the signal takes
+	// effect.
+	gone := time.Now().Add(produceInterval)
 	for _, run := range concurrent {
 		go run(killed)
 	}
@@ -369,7 +372,7 @@ func (c *testCluster) produce(ctx context.Context, index int) (*producer, error)
 		}
 	}()
 	for began := time.Now(); time.Since(began) < producerWarmup; {
-		// After the warm-up, the client behaves like a long-running producer.
+		// Produce for the whole warm-up period, so that the client then behaves like a long-running producer.
 		if _, err := p.firstAckAfter(ctx, time.Now()); err != nil {
 			p.stop()
 			return nil, err

@@ -89,7 +89,7 @@ func compact(
 		return 0, 0, err
 	}
 	for clean := fmt.Appendf(nil, "\n%s 0 %d\n", topic, 2*keys); ; {
-		// The checkpoint file may not exist yet.
+		// Ignore a read error, because the log cleaner may not have written its checkpoint file yet.
 		checkpoint, _ := os.ReadFile(filepath.Join(b.dir, "data", "cleaner-offset-checkpoint"))
 		now, err := loadgen.ReadProcess(b.pid())
 		if err := errors.Join(err, wait(ctx, pollInterval)); err != nil {

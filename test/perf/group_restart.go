@@ -253,7 +253,7 @@ func (m *member) step(ctx context.Context) error {
 // handleError resets the member state that err invalidates, and reports whether to retry immediately.
 func (m *member) handleError(err error) bool {
 	if m.counted > 0 && !errors.Is(err, kerr.CoordinatorLoadInProgress) {
-		// The member does not count as alive until its next successful heartbeat.
+		// After an error, stop counting the member as an active group member until its next successful heartbeat.
 		m.alive[m.counted].Add(-1)
 		m.counted = 0
 	}

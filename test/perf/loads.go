@@ -110,8 +110,8 @@ func (s *suite) measureEndToEnd(ctx context.Context, b *broker, round int) error
 // of single-record transactions.
 func (s *suite) measureTransactions(ctx context.Context, b *broker, round int) error {
 	flags := map[string][]string{"exactly-once": {"--transaction", "100ms"}}
-	// Alternate many short runs and delete their files immediately, because the machine's speed varies by more than the
-	// effect being measured.
+	// Alternate many short runs with and without transactions, and delete their files immediately. The machine's speed
+	// varies by more than the overhead of transactions.
 	short := []string{"produce", "-d", "500ms", "--warmup", "200ms", "--config", "file.delete.delay.ms=0"}
 	var percents []float64
 	for turn := range 9 {

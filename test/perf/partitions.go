@@ -112,7 +112,7 @@ func (s *suite) measurePartitionsOf(ctx context.Context, b *broker, round int) e
 	}
 	done, err := timed("partitions-create", func() error { return fillMany(ctx, b) })
 	if err != nil || !done {
-		return err // The restart measurements are meaningless without the partitions.
+		return err // Skip the restart measurements if creating the partitions failed or timed out.
 	}
 	used, err := loadgen.ReadProcess(b.pid())
 	if err != nil {

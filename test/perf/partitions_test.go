@@ -12,7 +12,7 @@ import (
 
 // Deleting files slows down the next round, so each round's directory must remain until the group ends. All directories
 // must be deleted afterwards, even if a round failed.
-func TestOnNewNodesKeepsDirectoriesUntilLastRound(t *testing.T) {
+func TestDataDirectoriesAreKeptUntilLastBenchmarkRound(t *testing.T) {
 	broken := errors.New("broken")
 	for _, test := range []struct {
 		name   string

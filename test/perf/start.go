@@ -27,7 +27,8 @@ const (
 // exist before the measurement.
 func (s *suite) measureStartup(ctx context.Context) error {
 	var brokers []*broker
-	defer func() { _ = remove(brokers) }() // A cleanup error must not hide the benchmark's own error.
+	// Ignore an error from removing the brokers, so that it does not hide the benchmark's own error.
+	defer func() { _ = remove(brokers) }()
 	for _, kind := range s.kinds() {
 		b, err := s.installation.newBroker(ctx, kind)
 		if err != nil {

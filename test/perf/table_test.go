@@ -29,7 +29,7 @@ func newResults(started string, metric string, ours, theirs []float64) *runResul
 	return r
 }
 
-func TestOutcomeRatioAndStatus(t *testing.T) {
+func TestResultRowShowsSpeedupAndWhetherTargetIsMet(t *testing.T) {
 	for _, test := range []struct {
 		name, metric  string
 		ours, theirs  []float64
@@ -126,7 +126,7 @@ func TestParseAcceptsOnlyKnownGroupsAndFlags(t *testing.T) {
 	}
 }
 
-func TestOrderAlternatesBetweenRounds(t *testing.T) {
+func TestBrokerOrderAlternatesBetweenBenchmarkRounds(t *testing.T) {
 	pair := []string{"a", "b"}
 	var all []string
 	for round := range 3 {

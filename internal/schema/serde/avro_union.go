@@ -43,7 +43,8 @@ func prepareDocument(root *schema.AvroType, document []byte) ([]byte, error) {
 // documentPreparer modifies a document in place. It records its first error, and leaves other invalid input for the
 // Avro library to reject.
 type documentPreparer struct {
-	// spent counts the steps of work and the bytes of the added branch names.
+	// spent is the cost of rewriting the JSON document so far: the steps of work plus the bytes of the added union
+	// branch names.
 	spent int
 	err   error
 }
@@ -66,7 +67,7 @@ func (p *documentPreparer) value(t *schema.AvroType, v any) any {
 		}
 	case "bytes", "fixed":
 		if _, exponent, ok := strings.Cut(strings.ToLower(string(as[json.Number](v))), "e"); ok {
-			// ParseUint returns the maximum for an exponent that is out of range.
+			// Ignore the error, because ParseUint returns its maximum for an exponent that is out of range.
 			size, _ := strconv.ParseUint(strings.TrimLeft(exponent, "+-"), 10, 30)
 			p.spend(int(size))
 		}
@@ -100,7 +101,8 @@ func (p *documentPreparer) union(t *schema.AvroType, v any) any {
 	candidates := slices.DeleteFunc(slices.Clone(t.Parts), func(branch *schema.AvroType) bool {
 		return branch.Kind == "null" || isChoice(t) && !couldMatch(branch, v)
 	})
-	// Prefer the record whose fields are all present, because decoded documents always have all fields.
+	// If several union branches match a JSON object, prefer the record that has as many fields as the object, because
+	// decoded documents always have all fields.
 	if complete := slices.DeleteFunc(slices.Clone(candidates), func(branch *schema.AvroType) bool {
 		return branch.Kind != "map" && len(branch.Fields) != len(members)
 	}); members != nil && len(complete) == 1 {

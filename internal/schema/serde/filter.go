@@ -139,14 +139,15 @@ func (f *Filter) Matches(ctx context.Context, r Record) (bool, error) {
 		}
 		env["headers"] = headers
 	}
-	f.remaining = budget + 4*len(r.Record.Value) // The extra budget allows one search through a value of any size.
+	// The work budget grows with the record, so that a filter can search once through a value of any size.
+	f.remaining = budget + 4*len(r.Record.Value)
 	f.done = ctx.Done()
 	result, err := f.machine.Run(f.program, env)
 	if err := ctx.Err(); err != nil {
 		return false, err
 	}
 	if f.remaining < 0 || err != nil && strings.HasPrefix(err.Error(), "memory budget") {
-		// The library's error for its memory budget has no distinct type.
+		// Match the error text, because the expr library has no error type for exceeding its memory budget.
 		return false, fmt.Errorf("offset %d of partition %d: %w", r.Offset, r.Partition, ErrBudget)
 	}
 	return as[bool](result), nil
@@ -173,8 +174,9 @@ func convertNumbers(tree any) any {
 	return tree
 }
 
-// spend is called by the rewritten expression with an operand and its cost per byte. It returns the operand, or
-// ErrBudget if the budget is exhausted.
+// spend deducts the cost of an operand from the filter's work budget. Calls of spend are inserted into the user's
+// filter expression, and pass the operand and its cost per byte. It returns the operand, or ErrBudget if the budget is
+// exhausted.
 func (f *Filter) spend(arguments ...any) (any, error) {
 	select {
 	case <-f.done:
@@ -212,8 +214,8 @@ func (f *Filter) charge(value any, cost int) {
 // create large values. This is needed because the library limits only memory, not time.
 type meter struct {
 	uses map[string]bool
-	// metered contains the nodes that need no further rewriting. A node that the parser shares is visited more than
-	// once.
+	// metered contains the syntax tree nodes that need no further cost checks inserted. It is needed because a node
+	// that the parser shares is visited more than once.
 	metered      map[ast.Node]bool
 	patternsSize int
 	err          error
@@ -246,7 +248,7 @@ func (m *meter) Visit(node *ast.Node) {
 		}
 		spend(&n.Left, cost)
 		_, literal := n.Right.(*ast.StringNode)
-		if !literal { // A pattern must remain a literal, so that the library compiles it only once.
+		if !literal { // Leave a regular expression as a literal, so that the expr library compiles it only once.
 			spend(&n.Right, 1)
 		}
 	case *ast.BuiltinNode:

@@ -24,7 +24,7 @@ type Mask map[string][][]string
 func MaskOf(c config.HTTP, principal, topic string) Mask {
 	mask := Mask{}
 	for _, field := range c.MaskedFields {
-		// The pattern was validated when the configuration was loaded.
+		// Ignore the error, because the topic pattern was validated when the configuration was loaded.
 		if matches, _ := path.Match(field.Topics, topic); matches && !slices.Contains(c.UnmaskedUsers, principal) {
 			mask[field.Path[0]] = append(mask[field.Path[0]], field.Path[1:])
 		}
@@ -112,7 +112,7 @@ func (m *masker) value(s selection, depth int) {
 		m.out = append(m.out, whole...)
 		return
 	}
-	token, _ := m.in.Token() // The document is known to be valid JSON.
+	token, _ := m.in.Token() // Ignore the error, because the document is known to be valid JSON.
 	opening, nested := token.(json.Delim)
 	if !nested {
 		// A string may contain a nested JSON document that has the masked field.

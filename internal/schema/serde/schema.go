@@ -96,7 +96,7 @@ func register(files *protoregistry.Files, file protoreflect.FileDescriptor) {
 	}
 }
 
-// protobufScope is a file or a message.
+// protobufScope is a Protobuf file or message, either of which can declare messages and extensions.
 type protobufScope interface {
 	Messages() protoreflect.MessageDescriptors
 	Extensions() protoreflect.ExtensionDescriptors
@@ -221,9 +221,9 @@ func (s *Schema) decodeProtobuf(payload []byte) ([]byte, error) {
 	return Compact(nil, document)
 }
 
-// protobufWalk holds the state of isWithinLimits for one payload.
+// protobufWalk holds the state for checking the size and depth of one Protobuf payload before it is decoded.
 type protobufWalk struct {
-	// budget is the remaining budget in bytes.
+	// budget is the number of bytes that decoding the Protobuf payload may still use.
 	budget int
 	// undeclared is set when the payload has a field that its message type does not declare.
 	undeclared bool
@@ -255,7 +255,9 @@ func (s *Schema) isWithinLimits(message protoreflect.MessageDescriptor, b []byte
 		}
 		field := fields.ByNumber(number)
 		walk.undeclared = walk.undeclared || field == nil
-		if field == nil && s.hasAny { // The decoder resolves extensions inside an Any.
+		if field == nil && s.hasAny {
+			// Check the limits for extension fields too, because the Protobuf decoder resolves them inside a
+			// google.protobuf.Any.
 			if extension, err := s.types.FindExtensionByNumber(message.FullName(), number); err == nil {
 				field = extension.TypeDescriptor()
 				*budget -= len(field.FullName())
@@ -263,8 +265,8 @@ func (s *Schema) isWithinLimits(message protoreflect.MessageDescriptor, b []byte
 		}
 		if s.hasAny && field != nil && field.Message() != nil && field.Cardinality() != protoreflect.Repeated {
 			if seen[number] {
-				// The decoder would merge both occurrences, which could create an Any that this function has not
-				// checked.
+				// Reject a singular message field that occurs twice. The Protobuf decoder would merge both occurrences,
+				// which could create a google.protobuf.Any whose size and depth were not checked.
 				return false
 			}
 			seen[number] = true

@@ -11,10 +11,11 @@ import (
 )
 
 const (
-	// maxFoundSize limits the total source size, in bytes, of the schemas that one Schemas retains.
+	// maxFoundSize limits the total source size, in bytes, of the schemas that are remembered for one request or
+	// command.
 	maxFoundSize = 2 * schema.DefaultCacheSize
-	// One Schemas looks up at most maxLookups IDs within lookupTime, and then forgets the results. The limit prevents
-	// a flood of requests for binary data that happens to begin like a schema ID.
+	// A Schemas value looks up at most maxLookups schema IDs within lookupTime, and then forgets the results. The limit
+	// prevents a flood of requests for binary data that happens to begin like a schema ID.
 	maxLookups = 256
 	lookupTime = 30 * time.Second
 )
@@ -83,7 +84,8 @@ func (s *Schemas) ByID(id schema.ID, subject string) (*Schema, error) {
 	}
 	parsed, err := s.fetch(id, subject)
 	if err == nil {
-		// Without this limit, each reader could retain maxLookups large schemas that the Cache has evicted.
+		// Limit the total size of the remembered schemas. Otherwise each reader of a topic could keep many large
+		// schemas in memory that the shared cache has evicted.
 		s.foundSize += parsed.size
 		if s.foundSize > maxFoundSize {
 			clear(s.found)
@@ -131,7 +133,8 @@ func (s *Schemas) checkUnique(id schema.ID, found *Schema) bool {
 		return isNotFound(err)
 	}
 	if isGUID {
-		// The API cannot restrict the lookup of a GUID to one context.
+		// The registry API cannot look up a GUID in one schema context, so treat the GUID as unique only if a single
+		// context has it.
 		return len(contexts) == 1
 	}
 	for _, name := range contexts {

@@ -101,7 +101,8 @@ func (v *View) decodePart(r *kgo.Record, name string, b []byte, idHeader string)
 	if !v.Raw || d.Masked {
 		return &d
 	}
-	// Do not return the raw bytes, because they contain fields that the mask has not checked.
+	// Do not return the raw bytes of a Protobuf payload with undeclared fields, because field masking has not checked
+	// those fields.
 	if d.Type == Protobuf && s.hasUndeclaredFields(payload) {
 		d.Masked = true
 		return &d
@@ -157,7 +158,7 @@ func (d *Data) tree() (tree any) {
 	default:
 		decoder := json.NewDecoder(bytes.NewReader(d.Bytes))
 		decoder.UseNumber()
-		_ = decoder.Decode(&tree) // The document is known to be valid JSON.
+		_ = decoder.Decode(&tree) // Ignore the error, because the document is known to be valid JSON.
 	}
 	return tree
 }

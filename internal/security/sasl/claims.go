@@ -29,7 +29,8 @@ func splitToken(token string) (header, payload claims, signature string) {
 		return nil, nil, ""
 	}
 	decode := func(part string) claims {
-		text, _ := decodeBase64(part) // A partly decoded text fails to parse as JSON below.
+		// Ignore invalid Base64, because the partly decoded text then fails to parse as JSON.
+		text, _ := decodeBase64(part)
 		return parseClaims(text)
 	}
 	return decode(parts[0]), decode(parts[1]), parts[2]
@@ -50,7 +51,7 @@ func decodeBase64(text string) ([]byte, error) {
 			return '-'
 		case '/':
 			return '_'
-		case '=', ' ', '\t': // These characters are ignored. The Base64 decoder skips line breaks itself.
+		case '=', ' ', '\t': // Drop padding, spaces and tabs. The Base64 decoder skips line breaks itself.
 			return -1
 		}
 		return r
@@ -97,7 +98,7 @@ func (c claims) list(name string) []string {
 }
 
 func (c claims) time(name string) time.Time {
-	const latest = 1 << 37 // This Unix time is in the year 6325.
+	const latest = 1 << 37 // Time claims are capped at this Unix time, which is in the year 6325.
 	seconds, ok := c[name].(float64)
 	if !ok {
 		return time.Time{}

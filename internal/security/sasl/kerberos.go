@@ -68,7 +68,8 @@ func readSections(file string, depth int, sections map[string]string) error {
 		switch words := strings.Fields(line); {
 		case len(words) == 0, strings.ContainsAny(words[0][:1], "#;"):
 		case strings.HasPrefix(words[0], "dns_canonicalize_hostname"):
-			// Skip this setting. Host names are never canonicalized, and gokrb5 rejects some valid values.
+			// Skip dns_canonicalize_hostname. This package never canonicalizes host names, and gokrb5 rejects some
+			// valid values of the setting.
 		case words[0][0] == '[':
 			section = words[0]
 		case len(words) == 2 && words[0] == "include" && depth > 0:

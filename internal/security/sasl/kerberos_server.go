@@ -194,8 +194,8 @@ func (accepted *acceptedTicket) prepareResponses(req *messages.APReq) error {
 	return err
 }
 
-// maxReplays limits the entries in each generation of a ReplayCache. Only valid tickets are recorded. If more than 400
-// arrive per second for several minutes, the oldest entries are evicted early.
+// maxReplays limits the entries in each of the two maps that a ReplayCache rotates. Only valid tickets are recorded. If
+// more than 400 arrive per second for several minutes, the oldest entries are evicted early.
 const maxReplays = 1 << 18
 
 // ReplayCache remembers Kerberos authenticators for as long as they are valid, in order to detect replays (RFC 4120,
@@ -203,7 +203,7 @@ const maxReplays = 1 << 18
 type ReplayCache struct {
 	mu           sync.Mutex // mu guards the fields below.
 	newer, older map[[16]byte]bool
-	since        time.Time // since is the creation time of the newer generation.
+	since        time.Time // since is the time at which the replay cache started to fill the newer of its two maps.
 }
 
 // add records an authenticator and reports whether it was not in the cache before.

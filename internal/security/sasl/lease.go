@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	// minFetchInterval is the minimum time between a successful fetch and the next fetch.
+	// minFetchInterval is the minimum time after a successful fetch of a token, ticket or key set before it is fetched
+	// again.
 	minFetchInterval = time.Second
-	// renewalWait is how long a login waits for a renewal while the cached value is still valid.
+	// renewalWait is how long a login waits for a new token, ticket or key set while the cached one is still valid.
 	renewalWait = time.Second
 )
 
@@ -23,28 +24,30 @@ type lease[T any] struct {
 	renewAt, expiresAt time.Time
 }
 
-// leaseUntil returns a lease that expires at end. It is due for renewal after the fraction factor of its lifetime.
+// leaseUntil returns a cache entry for a token, ticket or key set that expires at end. It is due for renewal after the
+// fraction factor of its lifetime.
 func leaseUntil[T any](value T, end time.Time, factor float64) lease[T] {
 	return lease[T]{value, time.Now().Add(time.Duration(float64(time.Until(end)) * factor)), end}
 }
 
-// renewer caches a lease and renews it on demand. Concurrent callers share one fetch.
+// renewer caches an expiring value, such as a token, ticket or key set, and renews it on demand. Concurrent callers
+// share one fetch.
 type renewer[T any] struct {
-	// fetch obtains a new lease and must return within seconds. It keeps running after the caller of get has timed out,
-	// so that a service that is slower than the request timeout still works.
+	// fetch obtains a new token, ticket or key set, and must return within seconds. It keeps running after the caller
+	// of get has timed out, so that a provider that is slower than the request timeout still works.
 	fetch func() (lease[T], error)
 	retry config.Backoff
 
 	mu        sync.Mutex // mu guards the fields below. It is never held while blocking.
 	current   lease[T]
-	err       error // err is the result of the latest fetch.
+	err       error // err is the error of the latest attempt to fetch the token, ticket or key set.
 	failures  backoff.Counter
 	notBefore time.Time
 	fetched   chan struct{} // fetched is closed when the running fetch ends. It is nil if no fetch is running.
 }
 
-// get returns an unexpired value, and renews the lease if it is due. If sufficient is not nil and returns false for the
-// cached value, the lease is renewed early.
+// get returns an unexpired token, ticket or key set, and renews the cached one if it is due. If sufficient is not nil
+// and returns false for the cached value, the value is renewed early.
 func (r *renewer[T]) get(ctx context.Context, sufficient func(T) bool) (value T, err error) {
 	if fetched, usable := r.renewIfDue(sufficient); fetched != nil {
 		var timeout <-chan time.Time
@@ -90,7 +93,8 @@ func (r *renewer[T]) renewIfDue(sufficient func(T) bool) (fetched <-chan struct{
 		go r.renew()
 	}
 	if usable && r.err != nil {
-		return nil, true // The last fetch failed, so do not make every login wait for the retry.
+		// The last request to the identity provider or KDC failed, so do not make every login wait for the retry.
+		return nil, true
 	}
 	return r.fetched, usable
 }

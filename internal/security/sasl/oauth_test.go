@@ -87,14 +87,15 @@ func TestOAuthKeyRotation(t *testing.T) {
 		expectBearer(t, server, old.Token("a", nil), "not signed by")
 		os.WriteFile(file, old.Keys(), 0o600)
 		time.Sleep(time.Hour)
-		expectBearer(t, server, next.Token("a", nil), "not signed by") // The identity provider has removed this key.
+		// The token is rejected, because the identity provider has removed its signing key.
+		expectBearer(t, server, next.Token("a", nil), "not signed by")
 		os.Remove(file)
 		time.Sleep(time.Hour)
 		expectBearer(t, server, old.Token("a", nil), "User:a")
 	})
 }
 
-func TestCachedLeaseIsUsedDuringServiceOutage(t *testing.T) {
+func TestCachedTokenIsUsedWhileProviderIsDown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var fetches atomic.Int32
 		r := renewer[int32]{

@@ -100,7 +100,7 @@ func (o *Options) entry() (map[string]string, error) {
 
 // Username returns the user name in the mechanism's JAAS entry. It is empty if there is none or the entry is invalid.
 func (o *Options) Username() string {
-	entry, _ := o.entry() // OpenClient reports the error.
+	entry, _ := o.entry() // Ignore an invalid JAAS entry here, because OpenClient reports it.
 	return entry["username"]
 }
 

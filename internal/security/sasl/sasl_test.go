@@ -144,7 +144,8 @@ func TestSCRAMChallengeDoesNotRevealUnknownUsers(t *testing.T) {
 		strings.Repeat("\xff", 48):   `^.{64},i=5000$`,
 	} {
 		users := newFakeUsers(scram.SHA256, []byte(salt))
-		challenge := func(user string) string { // Each call uses a new server to simulate another node.
+		// Get each SCRAM challenge from a new server, to simulate logins at different nodes.
+		challenge := func(user string) string {
 			step := must(OpenServer(options("SCRAM-SHA-256", ""), users)).
 				Begin(netip.Addr{})(t.Context(), []byte("n,,n="+user+",r=x"))
 			_, salt, _ := strings.Cut(string(step.Response), ",s=")

@@ -88,7 +88,7 @@ const maxSCRAMBytes = 8 << 10
 func (s *scramServer) Begin(netip.Addr) Exchange {
 	var claimed *account
 	find := s.userAccount
-	// NewServer never fails.
+	// Ignore the error, because the SCRAM library's NewServer never fails.
 	server, _ := xdg.HashGeneratorFcn(s.mechanism.Hash).NewServer(func(name string) (xdg.StoredCredentials, error) {
 		claimed = find(name)
 		return xdg.StoredCredentials{
@@ -166,8 +166,8 @@ func (s *scramServer) tokenAccount(id string) *account {
 		Credential: s.decoyTemplate,
 		rejection:  Rejection{User: id, Hint: "create a new token with moldau tokens create"},
 	}
-	// Use a random salt. Returning the decoy salt for this name would let a client detect unknown users by comparing
-	// salts.
+	// Use a random salt for a delegation token. Reusing the fake salt that an unknown user of this name gets would let
+	// a client detect unknown users by comparing salts.
 	a.Salt = scram.NewSalt()
 	switch password, owner := s.users.Token(id); {
 	case owner == nil:

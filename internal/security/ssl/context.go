@@ -124,7 +124,8 @@ func (c *Context) ClientWithoutHostCheck(host string) *tls.Config {
 func (c *Context) client(host string, identify func(leaf *x509.Certificate) error) *tls.Config {
 	config := c.config()
 	config.ServerName = host
-	config.InsecureSkipVerify = true // VerifyConnection verifies the certificate instead.
+	// Disable the default certificate check, because the VerifyConnection callback replaces it.
+	config.InsecureSkipVerify = true
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		chain := state.PeerCertificates
 		err := c.verify(chain, x509.ExtKeyUsageServerAuth)

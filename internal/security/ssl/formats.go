@@ -25,7 +25,8 @@ type passwords struct {
 
 func decodeStore(data []byte, p passwords) (s store, err error) {
 	defer func() {
-		if recover() != nil { // The decoding libraries panic on invalid length fields.
+		if recover() != nil {
+			// The key store libraries panic on invalid length fields, so report a panic as a damaged store.
 			err = errors.New("it is damaged")
 		}
 	}()

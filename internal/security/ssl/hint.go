@@ -22,7 +22,7 @@ func Hint(err error) string {
 		return "the peer does not use TLS: a client needs security.protocol=SSL or SASL_SSL, and all nodes need the " +
 			"same listener.security.protocol.map"
 	}
-	// crypto/tls has no error types for these failures.
+	// Match the error text, because crypto/tls has no error types for the remaining handshake failures.
 	contains := func(text string) bool { return strings.Contains(err.Error(), text) }
 	switch {
 	case errors.Is(err, errNoRule):

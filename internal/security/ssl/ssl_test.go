@@ -197,7 +197,7 @@ func TestHandshakeUsesConfiguredVersionsAndCipherSuites(t *testing.T) {
 		"TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
 	} {
 		for _, curves := range [][]tls.CurveID{nil, {tls.CurveP256}} {
-			// The second curve list forces a HelloRetryRequest.
+			// Restricting the server to the curve P-256 forces a HelloRetryRequest.
 			server := with("cipher.suites=TLS_DHE_RSA_WITH_AES_256_GCM_SHA384, " + suite)
 			server.server.CurvePreferences = curves
 			state, err := handshake(server, with("").ClientForHost("node"))

@@ -62,7 +62,8 @@ func errorCode(err error) int {
 	case isUnlisted(err):
 		return http.StatusNotFound
 	case code == http.StatusInternalServerError:
-		// The error comes from a check in package admin, not from the cluster or the network.
+		// Report status 422, because the error comes from input validation in package admin and not from the cluster or
+		// the network.
 		return http.StatusUnprocessableEntity
 	default:
 		return code
@@ -92,7 +93,8 @@ func (c *console) missingACLError(ctx context.Context, call *call, needs permiss
 	switch {
 	case hidden, name != "" && denied(resource):
 		return id.Explain(codes[resource], resource, name, needs.operation)
-	case denied(topic): // Operations on groups and transactions also read the topics involved.
+	case denied(topic):
+		// An operation on a group or transaction can also be denied because the user may not read one of its topics.
 		return service.Errorf(40301, "%s does not have the ACL READ on a topic: %s", id.Principal, problem)
 	case denied(cluster) && needs.resource == transaction:
 		return id.Explain(codes[cluster], cluster, service.ClusterName, kmsg.ACLOperationAlter)

@@ -26,8 +26,8 @@ func objectResult[T any](object *T, err error) (any, error) {
 	return object, err
 }
 
-// planResult returns the outcome of a plan, given the error from applying it. The page has already obtained the user's
-// confirmation, so handlers apply their plans immediately.
+// planResult returns the result of an administrative change that package admin has planned, given the error from
+// applying it. The web page has already obtained the user's confirmation, so handlers apply changes immediately.
 func planResult[T any](plan *admin.Plan[T], err error) (any, error) {
 	if err != nil && !errors.Is(err, admin.ErrPartial) {
 		return nil, err

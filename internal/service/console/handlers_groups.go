@@ -83,7 +83,8 @@ func resetTarget(c *call) (admin.ResetTarget, error) {
 		}
 		targets = append(targets, admin.ToTime(instant))
 	}
-	if c.query.Has("from-file") { // The offsets always come from the request body, never from a file.
+	if c.query.Has("from-file") {
+		// Unlike the command line, the console takes the offsets for a reset from the request body, never from a file.
 		offsets, err := admin.ParseOffsets("standard input", strings.NewReader(c.input))
 		if err != nil {
 			return nil, err

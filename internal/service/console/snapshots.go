@@ -41,7 +41,7 @@ type snapshotCache struct {
 type userCache struct {
 	id   *service.Identity
 	last *view
-	next *refresh // next is the refresh in progress, or nil.
+	next *refresh // next is the refresh of the user's cluster snapshot that is in progress, or nil.
 }
 
 // refresh is a snapshot that is being read. The fields view and err are valid once done is closed.

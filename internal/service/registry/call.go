@@ -35,7 +35,8 @@ type call struct {
 
 	// subject is the subject in the request path, qualified with its context and with any alias resolved.
 	subject catalog.Subject
-	// beginStep waits until the call may start a CPU-intensive step. A handler must authorize the caller first.
+	// beginStep waits until the request may start CPU-intensive work, such as decoding its body or parsing a schema. A
+	// handler must authorize the caller first.
 	beginStep func() error
 	// stable is set by a handler if only a permanent deletion of a schema could change its response.
 	stable bool
@@ -145,7 +146,9 @@ func (c *call) decode(v any) error {
 	if len(c.body) == 0 {
 		return service.Errorf(http.StatusUnprocessableEntity, "The request needs a JSON body")
 	}
-	if err := c.beginStep(); err != nil { // The decoded body may be a hundred times as large as its text.
+	if err := c.beginStep(); err != nil {
+		// Wait for the registry's CPU and memory limits before decoding, because the decoded body may be a hundred
+		// times as large as its text.
 		return err
 	}
 	return service.JSONError(jackson.Unmarshal(c.body, v))

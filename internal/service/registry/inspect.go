@@ -66,7 +66,8 @@ func (r *registry) Inspect(
 	if timeoutErr != nil || !wellFormed || found.Count > 0 && !batch.HasValidChecksum() {
 		return validation.Findings{}, timeoutErr
 	}
-	// In count-only mode, producers must not wait for the _schemas topic while it is known to be unavailable.
+	// If invalid schema IDs are only counted and not rejected, producers must not wait for the _schemas topic while it
+	// is known to be unavailable.
 	found.NeedsCatchUp = (keys.needsRefresh || values.needsRefresh) && (!rules.OnlyCounts || !r.store.failing.Load())
 	return found, nil
 }
@@ -74,10 +75,10 @@ func (r *registry) Inspect(
 var errParseTimeout = errors.New(
 	"the registry is busy with other schemas: try again, or send fewer schemas in one request")
 
-// parseThrottled returns a schema from the cache, or waits for a slot in cpuPool and parses it. It returns
+// parseThrottled returns a schema from the cache, or parses it within the registry's CPU limit. It returns
 // errParseTimeout if ctx ends first.
 func (r *registry) parseThrottled(ctx context.Context, source schema.Source) (*schema.Schema, error) {
-	if ctx.Err() != nil { // Even a cache lookup has to hash the whole source.
+	if ctx.Err() != nil { // Check for a timeout first, because even a cache lookup has to hash the whole schema text.
 		return nil, errParseTimeout
 	}
 	return r.parsed.Get(source, func(source schema.Source) (*schema.Schema, error) {
@@ -153,7 +154,8 @@ func (i *idValidator) recordName(id schema.ID, rest []byte) (string, []byte) {
 	case s.Type() != schema.Protobuf:
 		return s.Name(), rest
 	}
-	indexes, rest, _ := schema.ReadIndexes(rest) // If the indexes are malformed, Message returns an error.
+	// Ignore malformed Protobuf message indexes here, because looking up the message then fails.
+	indexes, rest, _ := schema.ReadIndexes(rest)
 	message, err := s.Message(indexes)
 	if err != nil {
 		return "", rest
@@ -189,7 +191,9 @@ func (i *idValidator) checkSubject(id schema.ID, name string) string {
 	case name == "":
 		return fmt.Sprintf(
 			"%s has schema %v, which has no record name, but the topic's subject name strategy needs one", i.part, id)
-	case i.strategy != config.TopicNameStrategy: // The subject contains the record name, which is part of the schema.
+	case i.strategy != config.TopicNameStrategy:
+		// Omit the expected subject from the error. It contains the record name, which the producer may not be allowed
+		// to know.
 		return fmt.Sprintf("%s has schema %v, which is not registered under the subject for its record name: "+
 			"register it there", i.part, id)
 	}

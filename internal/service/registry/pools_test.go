@@ -31,7 +31,8 @@ func startAndCaptureRegistry(t *testing.T, settings ...string) (string, <-chan *
 		opened
 }
 
-// writeStale calls write with an outcome that is based on an outdated snapshot, so that the handler has to run again.
+// writeStale submits a registry write that was computed from an outdated snapshot of _schemas, so that the request
+// handler has to run again.
 func writeStale(t *testing.T, r *registry, handle func(*call) (any, error)) (any, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), requestTimeout)
 	defer cancel()
@@ -39,7 +40,7 @@ func writeStale(t *testing.T, r *registry, handle func(*call) (any, error)) (any
 	return r.write(c, outcome{base: &snapshot{State: new(catalog.State)}, records: make([]catalog.Record, 1)})
 }
 
-func TestBusyPoolsDoNotStarveRetriedWrite(t *testing.T) {
+func TestRetriedWriteSucceedsWhileCPULimitIsExhausted(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t)
 	expect(t, send(base, `PUT /config {"compatibility":"FULL"}`), "200")
 	r := <-opened
@@ -73,7 +74,7 @@ func TestSlowHandlerIsRetriedWithoutWriteLock(t *testing.T) {
 	expect(t, send(base, "GET /config"), "NONE")
 }
 
-func TestInspectWaitsForCPUPoolOnlyOnCacheMiss(t *testing.T) {
+func TestSchemaIDValidationWaitsForCPUOnlyOnCacheMiss(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t)
 	for _, name := range []string{"A", "B"} {
 		text := fmt.Sprintf(`{"type":"fixed","name":%q,"size":1}`, name)

@@ -80,7 +80,9 @@ func (r *registry) poll(ctx context.Context) {
 		case <-time.After(pollInterval):
 		}
 		if at := r.store.current.Load(); at == nil || at.exists || r.store.failing.Load() {
-			_, _ = r.store.catchUp(ctx) // Requests will encounter the same error and report it.
+			// Ignore a failed background read of _schemas, because API requests will encounter the same error and
+			// report it.
+			_, _ = r.store.catchUp(ctx)
 		}
 	}
 }
@@ -143,7 +145,8 @@ func (r *registry) write(c *call, o outcome) (any, error) {
 		if !errors.Is(o.err, errBusy) || c.ctx.Err() != nil {
 			break
 		}
-		o = r.evaluate(c, o.base) // The handler is slow, so run it without blocking other writes.
+		// The request handler took too long under the write lock, so run it again without blocking other writes.
+		o = r.evaluate(c, o.base)
 	}
 	return o.response, o.err
 }
@@ -210,17 +213,17 @@ func (r *registry) evaluate(c *call, at *snapshot) outcome {
 	})
 }
 
-// evaluateAsWriter is like evaluate, for the call that holds registry.writePool. The outcome has errBusy if a step
-// would begin after maxWriteLockTime. The call does not queue for the other pools, because the steps of other
-// principals would use up its time on every attempt while all writes are blocked.
+// evaluateAsWriter is like evaluate, for the request that holds the registry's write lock. The result has errBusy if
+// decoding or parsing would begin after maxWriteLockTime. The request does not queue for CPU or memory, because the
+// work of other principals would use up its time on every attempt while all writes are blocked.
 func (r *registry) evaluateAsWriter(c *call, at *snapshot) outcome {
 	shortCtx, cancel := context.WithTimeout(c.ctx, maxWriteLockTime)
 	defer cancel()
 	return r.run(c, at, shortCtx.Err)
 }
 
-// run runs the handler of a call on a snapshot, and calls beginStep before each step of work. After beginStep has
-// failed, no further step begins and the outcome has errBusy.
+// run runs a request handler on a snapshot of _schemas. It calls beginStep before each expensive step, such as parsing
+// a schema. After beginStep has failed, no further step begins and the result has errBusy.
 func (r *registry) run(c *call, at *snapshot, beginStep func() error) outcome {
 	timedOut := false
 	c.beginStep = func() error {

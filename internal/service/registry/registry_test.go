@@ -147,7 +147,8 @@ func TestWritesAreRejectedWhileConfluentRegistryRuns(t *testing.T) {
 		resp, err := join.RequestWith(ctx, other)
 		return err == nil && resp.ErrorCode == 0
 	})
-	// The other registry has not written to _schemas yet, so it may be using a different topic.
+	// Writes are still allowed, because the simulated Confluent registry has not written to _schemas yet and may be
+	// using a different topic.
 	expect(t, send(node.Registry, `PUT /config {"compatibility":"NONE"}`), "200 ")
 	must(other.ProduceSync(ctx, &kgo.Record{Topic: "_schemas", Key: []byte(`{"keytype":"NOOP","magic":0}`)}).First())
 	expect(t, send(node.Registry, `PUT /config {"compatibility":"FULL"}`), "group theirs")
@@ -200,7 +201,8 @@ func TestAuthorizationPrecedesSchemaParsing(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t, securedSettings...)
 	alice := strings.Replace(base, "//", "//alice:p@", 1)
 	await(t, "the registry", func() bool { return send(alice, "GET /subjects") == "200 []" })
-	defer must((<-opened).cpuPool.Acquire(t.Context(), math.MaxInt64)).Release() // Occupy the whole pool.
+	// Take all of the registry's CPU capacity, so that any attempt to parse a schema would block.
+	defer must((<-opened).cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
 	expect(t, send(alice, `POST /subjects/a/versions {"schema":"\"int\""}`), "403")
 }
 

@@ -47,7 +47,7 @@ func parseID(number, guid string) (schema.ID, bool) {
 	return schema.ID{Number: int32(parsed)}, err == nil
 }
 
-// authorizeUse checks that the caller may read a version that it has requested by ID.
+// authorizeUse checks that the caller may read a subject version that it has requested by schema ID.
 func (c *call) authorizeUse(v *catalog.Version) error {
 	return c.authorizeUnnamed(v.Subject, read, "a subject that has this schema")
 }

@@ -51,7 +51,7 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 			}
 		}
 	}
-	// The quick tier calls all routes only once, after the caller has received an ACL.
+	// Only the full test tier also calls all routes before the user has received an ACL.
 	if testtier.IsFull() {
 		callAllRoutes()
 	}

@@ -173,7 +173,8 @@ func (s *store) readToEnd(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// If the end offset is below the read position, the fetch detects whether records were lost.
+	// Also fetch if the end offset of _schemas is below the read position, because the fetch detects whether records
+	// were lost.
 	for behind := r.end != end; behind; behind = r.end < end {
 		records, to, err := r.fetch(ctx, r.position, fetchBytes)
 		if err != nil {

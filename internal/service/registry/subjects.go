@@ -88,7 +88,9 @@ func (c *call) decodeProposal() (catalog.Proposal, error) {
 	if err := c.decode(&p); err != nil {
 		return p, err
 	}
-	if len(p.References) > catalog.MaxImports { // Authorizing each reference may require a request to the cluster.
+	if len(p.References) > catalog.MaxImports {
+		// Limit the number of schema references first, because authorizing each one may require a request to the
+		// cluster.
 		return p, catalog.ErrTooManyImports
 	}
 	for _, r := range p.References {

@@ -93,7 +93,9 @@ func TestRequestsAreAuthorizedWithCallersACLs(t *testing.T) {
 	root.await("GET /topics/t/partitions/1/offsets", 200) // Wait until broker 2 has created its partition.
 	const send = `POST /topics/t {"records":[{"value":1,"partition":0},{"value":1,"partition":1}]}`
 	root.want(send, 200)
-	root.want("GET "+records+"?key=k", 200) // This read builds the key index, which serves later key searches.
+	// Search by key as the super user, which builds the key index. Later searches by an unauthorized user must not be
+	// served from it.
+	root.want("GET "+records+"?key=k", 200)
 	alice.want("GET /topics", 200, "[]")
 	denied := map[string]string{
 		send:                                        "write --topic t",

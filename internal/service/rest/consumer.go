@@ -34,7 +34,8 @@ type consumer struct {
 	// closes that channel when it has finished.
 	requests chan (<-chan struct{})
 	done     chan struct{}
-	// slot is the instance's share of consumers.slots. revoked is closed when the slot is given to another client.
+	// slot counts this instance against the node's limit on consumer instances. revoked is closed when the instance is
+	// evicted in favor of another client's.
 	slot    *fair.Lease
 	revoked chan struct{}
 
@@ -112,7 +113,8 @@ func (k *consumer) switchToCallerAddress(c *call) error {
 			return err
 		}
 	}
-	owner, err := k.owner.AtAddress(c.ctx, c.id.Addr) // A forwarded request has no credentials of its own.
+	// Use the credentials of the consumer instance's owner, because a request that another node has forwarded has none.
+	owner, err := k.owner.AtAddress(c.ctx, c.id.Addr)
 	if err != nil {
 		return err
 	}
@@ -138,7 +140,7 @@ func (k *consumer) delete(c *call) (any, error) {
 func (k *consumer) unsubscribe(c *call) (any, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, leaveTimeout)
 	defer cancel()
-	// As in Kafka's consumer, a failed auto-commit only causes records to be redelivered.
+	// Ignore a failed auto-commit. As in Kafka's consumer, it only causes records to be redelivered.
 	_ = k.maybeAutoCommit(ctx, k.member)
 	k.leave()
 	return nil, nil
@@ -263,7 +265,8 @@ func (k *consumer) memberOptions() []kgo.Opt {
 		kgo.OnPartitionsAssigned(callback(func(p positions, id kafka.TopicPartition) { p[id] = unknownOffset })),
 		kgo.OnPartitionsLost(onLost),
 		kgo.OnPartitionsRevoked(func(ctx context.Context, member *kgo.Client, topics map[string][]int32) {
-			k.reassign(func(positions) {})     // Bump the revision so that a poll in progress delivers no records.
+			// Mark the assignment as changed, so that a poll in progress delivers no records from revoked partitions.
+			k.reassign(func(positions) {})
 			_ = k.maybeAutoCommit(ctx, member) // A failed auto-commit only causes records to be redelivered.
 			onLost(ctx, member, topics)
 		}),

@@ -230,7 +230,9 @@ func (k *consumer) commit(ctx context.Context, member *kgo.Client, offsets []off
 		p.Metadata = &o.Metadata
 		topic.Partitions = append(topic.Partitions, p)
 	}
-	k.mu.Lock() // The lock is needed because a rebalance commits concurrently with requests.
+	// Lock to read the consumer's owner and connection, because a rebalance commits offsets concurrently with HTTP
+	// requests.
+	k.mu.Lock()
 	owner, conn := k.owner, k.conn
 	k.mu.Unlock()
 	resp, err := req.RequestWith(ctx, conn.Client)

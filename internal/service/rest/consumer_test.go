@@ -42,11 +42,13 @@ func TestConsumerInstanceIsReachableThroughAnyNode(t *testing.T) {
 	a.await(poll, 200, `[{"topic":"t","key":null,"value":0,"partition":0,"offset":0,"timestamp":4000,`+
 		`"headers":[{"key":"h","value":"eA=="}]},`, `"offset":1`, `!"offset":3`)
 	c.want("GET "+instance+"/subscription", 200, `["t"]`)
-	c.want("GET "+instance+"/offsets", 200, `"offsets":[]`) // Auto-commit happens only at the next poll.
+	// No offset is committed yet, because auto-commit happens only at the next poll.
+	c.want("GET "+instance+"/offsets", 200, `"offsets":[]`)
 	c.want(poll, 422, "Offset 2 of t-0")
 	c.want("GET "+instance+"/offsets", 200, `"offset":2`)
 	b.want("POST "+instance+`/positions {"offsets":[{"topic":"t","partition":"0","offset":"3"}]}`, 204)
-	b.want("HEAD "+instance+"/records", 405) // A HEAD request would discard the polled records.
+	// HEAD is rejected on the poll endpoint, because it would consume records without returning them.
+	b.want("HEAD "+instance+"/records", 405)
 	a.want(poll, 200, `"value":3`)
 	a.want("POST "+instance+`/offsets {"offsets":[{"topic":"t","partition":0,"offset":0,"metadata":"m"}]}`, 200)
 	a.want("GET "+instance+`/offsets {"partitions":[{"topic":"t","partition":0}]}`, 200, `"offset":1,"metadata":"m"`)
@@ -113,7 +115,7 @@ func TestOneClientCannotMonopolizeConsumerInstances(t *testing.T) {
 
 // A group member connects with the client options of the address that subscribed. Those options stop working when that
 // address's identity expires, so the instance must keep the identity alive.
-func TestGroupMemberKeepsItsIdentityWhenClientAddressChanges(t *testing.T) {
+func TestGroupMemberStaysLoggedInWhenClientAddressChanges(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1)[0]
 	clientAt(t, node.REST).createTopic("t", 1)

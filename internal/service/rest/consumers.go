@@ -128,7 +128,8 @@ func (c *call) createConsumer() (any, error) {
 		return nil, service.Errorf(42204,
 			"The group name and instance name together exceed 1,000 bytes: choose shorter names")
 	}
-	// Authorize first, because an instance uses a slot of a limited pool and may evict the instance of another user.
+	// Authorize before creating the consumer instance, because their number is limited and a new one may evict the
+	// instance of another user.
 	if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeGroup, k.name.group, kmsg.ACLOperationRead); err != nil {
 		return nil, err
 	}

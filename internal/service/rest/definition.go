@@ -16,8 +16,10 @@ func Definition() service.Definition {
 		Path:        "/rest",
 		ListenerKey: "moldau.rest.listener",
 		Open:        Open,
-		Relayable:   true, // A consumer instance exists only on the node that created it.
-		IsStream:    isRecordStream,
+		// Other brokers must be able to relay requests, because a consumer instance exists only on the node that
+		// created it.
+		Relayable: true,
+		IsStream:  isRecordStream,
 	}
 }
 
@@ -25,6 +27,7 @@ func Definition() service.Definition {
 // router does, so %2F does not separate segments.
 func isRecordStream(r *http.Request) bool {
 	route := strings.TrimPrefix(path.Clean(r.URL.EscapedPath()), "/kafka")
-	matches, _ := path.Match("/v3/clusters/*/topics/*/records", route) // The pattern is valid.
+	// Ignore the error, because the path pattern is a valid constant.
+	matches, _ := path.Match("/v3/clusters/*/topics/*/records", route)
 	return matches && r.Method == http.MethodPost
 }

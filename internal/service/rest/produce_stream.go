@@ -41,7 +41,8 @@ func (c *call) produceStream() (any, error) {
 		return nil, err
 	}
 	control := http.NewResponseController(c.w)
-	_ = control.EnableFullDuplex() // Ignore the error, because HTTP/2 is always full duplex.
+	// Read the request while writing the response. Ignore the error, because HTTP/2 is always full duplex.
+	_ = control.EnableFullDuplex()
 	c.w.Header().Set("Content-Type", "application/json")
 	out, body := service.NewStream(c.w), c.host.NewBody(c.r)
 	defer body.Release()
@@ -64,7 +65,8 @@ func (c *call) produceStream() (any, error) {
 			reports = append(reports, errorReport(service.JSONError(err)))
 		}
 		for _, report := range reports {
-			_, _ = out.Write(append(serde.Marshal(report), "\r\n"...)) // Flush reports any write error.
+			// Ignore a write error here, because the following Flush reports it.
+			_, _ = out.Write(append(serde.Marshal(report), "\r\n"...))
 		}
 		if out.Flush() != nil || err != nil {
 			return responseWritten{}, nil
@@ -102,7 +104,8 @@ func (c *call) produceBatch() (any, error) {
 	distinct := map[string]bool{}
 	ids := mapSlice(body.Entries, func(raw json.RawMessage) string {
 		var named struct{ ID string }
-		_ = jackson.Unmarshal(raw, &named) // A malformed entry has no ID and is rejected below.
+		// Ignore the error. A malformed entry of the batch has no ID, so the request is rejected below.
+		_ = jackson.Unmarshal(raw, &named)
 		distinct[named.ID] = true
 		return named.ID
 	})

@@ -231,7 +231,7 @@ func (p *producer) encode(e *partEncoding, data json.RawMessage) (b []byte, err 
 	}
 	p.pendingBytes += int64(len(b))
 	if p.pendingBytes > 2*p.host.Config.MaxRequestBytes {
-		// Default values in a schema can make the encoded data larger than the request.
+		// Limit the encoded size too, because default values in a schema can make the records larger than the request.
 		return nil, &http.MaxBytesError{Limit: p.host.Config.MaxRequestBytes}
 	}
 	return b, p.r.Context().Err()
@@ -254,7 +254,8 @@ func (p *producer) send(records []*kgo.Record) []error {
 	}
 	for i, err := range errs {
 		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
-			// A user who may not write to any topic is denied a producer ID with this error.
+			// Report a topic authorization error instead. The broker returns CLUSTER_AUTHORIZATION_FAILED when a user
+			// who may not write to any topic requests a producer ID.
 			err = kerr.TopicAuthorizationFailed
 		}
 		if message := p.id.Rejections.Message(records[i], p.topic.TopicID, err); message != "" {

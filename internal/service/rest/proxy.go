@@ -139,8 +139,8 @@ func (c *call) admit(route route) (err error) {
 		return service.Errorf(http.StatusRequestEntityTooLarge,
 			"A request without records is limited to %d bytes: send less at once", maxPlainBody)
 	}
-	// The cluster checks this permission too, but only after filters and schemas have been compiled and records have
-	// been encoded. A search by key may be served from the index without contacting the cluster at all.
+	// Check the topic ACL now. The cluster would check it only after filters and schemas have been compiled and records
+	// have been encoded, and a search by key may be served from the key index without contacting the cluster at all.
 	if op, ok := route.recordOperation(); ok {
 		if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, c.r.PathValue("topic"), op); err != nil {
 			return err

@@ -96,7 +96,8 @@ func TestRequestBodySizeIsLimited(t *testing.T) {
 	u := clientAt(t, start(t, 1, "moldau.http.max.request.bytes=100000")[0].REST)
 	record := func(size int) string { return `{"value":{"type":"STRING","data":"` + strings.Repeat("x", size) + `"}}` }
 	for _, path := range []string{"/topics/t", "/topics/%2Fv3%2Fclusters%2Frecords"} {
-		// The second path resembles the streaming endpoint but must not be treated as one.
+		// The size limit must also apply to a path whose escaped slashes make it resemble the streaming produce
+		// endpoint.
 		u.want("POST "+path+" "+record(100_000), 413, "moldau.http.max.request.bytes")
 	}
 	u.want("POST "+records+" "+strings.Repeat(record(90_000), 10)+strings.Repeat(record(10), 3000)+record(200_000), 200,
@@ -106,7 +107,7 @@ func TestRequestBodySizeIsLimited(t *testing.T) {
 func TestMemoryAmplifyingRequestsAreRejected(t *testing.T) {
 	t.Parallel()
 	u := clientAt(t, start(t, 1)[0].REST)
-	// The prefix is limited because every link in the response repeats it.
+	// A long X-Forwarded-Prefix header is rejected, because every link in the response repeats it.
 	u.with("X-Forwarded-Prefix", strings.Repeat("p", 2000)).want("GET "+v3, 431)
 	u.want(`POST /consumers/g {"name":"i"}`, 200)
 	u.want("POST "+instance+`/subscription {"topic_pattern":"(abcdefgh){999}"}`, 422, "repetitions")

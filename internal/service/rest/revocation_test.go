@@ -192,7 +192,7 @@ func (h *credentialUser) consoleSession() testClient {
 	return browser
 }
 
-// follow starts a streaming read, and returns a probe that reports whether a new record arrives on it.
+// follow starts a streaming read, and returns a function that reports whether a new record arrives on it.
 func (h *credentialUser) follow(u testClient, prefix string) func() bool {
 	resp := u.open("GET " + prefix + v3 + "/topics/t/records?format=ndjson&follow=true")
 	h.t.Cleanup(func() { resp.Body.Close() })
@@ -261,7 +261,8 @@ var (
 	}
 )
 
-// openPaths opens the access paths. It returns their probes and the names of the paths that do not work.
+// openPaths starts each use of a credential, such as a connection or a console session. It returns functions that
+// report whether each use still works, and the names of those that do not work.
 func (h *credentialUser) openPaths(paths []accessPath) (probes []func() bool, broken []string) {
 	for _, path := range paths {
 		works := path.open(h)
@@ -273,8 +274,8 @@ func (h *credentialUser) openPaths(paths []accessPath) (probes []func() bool, br
 	return probes, broken
 }
 
-// awaitRevoked waits until an access path stops working. Its timeout is below the 30 s after which the host would
-// verify the login again anyway.
+// awaitRevoked waits until one use of a revoked credential, such as an open connection, stops working. Its timeout is
+// below the 30 s after which the HTTP host would verify the login again anyway.
 func awaitRevoked(t *testing.T, path string, works func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); works(); time.Sleep(5 * time.Millisecond) {
@@ -289,7 +290,8 @@ func awaitRevoked(t *testing.T, path string, works func() bool) {
 type credentialChange struct {
 	name  string
 	apply func(h *credentialUser)
-	// harmless is set if every access path must keep working. Otherwise only the path named by exempt keeps working.
+	// harmless is set if every use of the credential must keep working after the change. Otherwise only the use named
+	// by exempt keeps working.
 	harmless bool
 	exempt   string
 	// delayed is set if the change takes effect some time after it has been acknowledged.

@@ -71,7 +71,7 @@ func TestSchemaWithSameIDCannotBypassMask(t *testing.T) {
 	u.want("GET "+records, 200, `"masked":true`, "!secret")
 }
 
-func TestUnvalidatedSchemaInContextIsDecoded(t *testing.T) {
+func TestRecordIsDecodedWithSchemaRegisteredWithoutValidation(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1)[0]
 	u, schemas := clientAt(t, node.REST), clientAt(t, node.Registry)

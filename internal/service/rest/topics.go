@@ -95,7 +95,9 @@ func (c *call) deleteTopic() (any, error) {
 		Items: []admin.DeletedTopic{{Topic: name}},
 	})
 	if rejected, ok := errors.AsType[*client.KafkaError](err); ok {
-		err = rejected.Code // This endpoint reports the standard text of the code, not the broker's message.
+		// The endpoint for deleting a topic reports the standard text of the Kafka error code, not the broker's
+		// message.
+		err = rejected.Code
 	}
 	return nil, c.explainTopicError(err, name, kmsg.ACLOperationDelete)
 }

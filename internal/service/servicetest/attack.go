@@ -73,10 +73,11 @@ func Attack(t *testing.T, handler http.Handler, probe string, routes []string) {
 			if status := Status(conn); status != http.StatusOK {
 				t.Errorf("%s whose %s: another client got status %d, want 200", route, name, status)
 			}
-			// The server closes the connection after the request has released its resources.
+			// Wait until the server closes the connection, which shows that the request has released its resources.
 			_, _ = io.Copy(io.Discard, conn)
 			for _, c := range append(held, last, conn) {
-				_ = c.(*net.TCPConn).SetLinger(0) // Thousands of sockets in TIME_WAIT would use up the ports.
+				// Reset the connections, because thousands of sockets in TIME_WAIT would use up the ports.
+				_ = c.(*net.TCPConn).SetLinger(0)
 				_ = c.Close()
 			}
 		}
@@ -102,7 +103,7 @@ func Send(t testing.TB, address, text string) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	_, _ = io.WriteString(conn, text) // The server may close the connection at any time.
+	_, _ = io.WriteString(conn, text) // Ignore a write error, because the server may close the connection at any time.
 	return conn
 }
 

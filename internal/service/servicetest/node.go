@@ -64,7 +64,7 @@ func Start(t testing.TB, services service.Services, n int, settings ...string) [
 func (n *Node) Stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	_ = n.Shutdown(ctx) // Other tests cover shutdown errors.
+	_ = n.Shutdown(ctx) // Ignore errors from the broker's shutdown, which other tests cover.
 }
 
 // Stub returns the definition of a service with the conventional path and listener key for its name.

@@ -101,9 +101,9 @@ func TestReaderDetectsAnomalies(t *testing.T) {
 	}
 }
 
-// TestLedgerChecksTopicWithRetention covers acknowledgements that arrive before and after the record is read, and
+// TestCheckerHandlesTopicWithRetention covers acknowledgements that arrive before and after the record is read, and
 // records that are deleted before they are read.
-func TestLedgerChecksTopicWithRetention(t *testing.T) {
+func TestCheckerHandlesTopicWithRetention(t *testing.T) {
 	l := NewLedger("t")
 	r := l.Reader()
 	var a []Attempt
@@ -127,13 +127,13 @@ func TestLedgerChecksTopicWithRetention(t *testing.T) {
 	}
 }
 
-func TestLedgerDetectsTwoRecordsAtOneOffset(t *testing.T) {
+func TestCheckerDetectsTwoRecordsAckedAtOneOffset(t *testing.T) {
 	l := NewLedger()
 	expect(t, "ack", l.Acked(l.Attempt("p", p0, 1), 7), "")
 	expect(t, "ack", l.Acked(l.Attempt("p", p0, 1), 7), "both acknowledged with offset 7")
 }
 
-func TestLedgerSnapshotIgnoresLaterAcks(t *testing.T) {
+func TestSnapshotOfAckedRecordsIgnoresLaterAcks(t *testing.T) {
 	l := NewLedger()
 	a := l.Attempt("p", p0, 1)
 	before := l.Snapshot()
@@ -142,7 +142,7 @@ func TestLedgerSnapshotIgnoresLaterAcks(t *testing.T) {
 	expect(t, "after", l.Snapshot().Reader().CheckEnd(p0), "lost")
 }
 
-func TestCommitsDetectInvalidOffsets(t *testing.T) {
+func TestCheckerDetectsInvalidCommittedOffsets(t *testing.T) {
 	g := GroupPartition{"g", p0}
 	for offset, want := range map[int64]string{
 		4:  "went back from 5 to 4",
@@ -160,7 +160,7 @@ func TestCommitsDetectInvalidOffsets(t *testing.T) {
 	}
 }
 
-func TestDeliveriesDetectSkippedOffsets(t *testing.T) {
+func TestCheckerDetectsOffsetsSkippedByGroup(t *testing.T) {
 	g := GroupPartition{"g", p0}
 	d := NewDeliveries()
 	for _, c := range []struct {
@@ -171,7 +171,7 @@ func TestDeliveriesDetectSkippedOffsets(t *testing.T) {
 	}
 }
 
-func TestTopicsDetectLostAndResurrectedTopics(t *testing.T) {
+func TestCheckerDetectsLostAndResurrectedTopics(t *testing.T) {
 	topics := NewTopics()
 	one, two := kadm.TopicID{1}, kadm.TopicID{2}
 	topics.Created("kept", one)

@@ -18,17 +18,19 @@ type Ledger struct {
 	acked      int64
 }
 
-// partitionState is the Ledger's state for one partition.
+// partitionState holds the acknowledged and consumed records of one partition.
 type partitionState struct {
-	// acked maps offsets to acknowledged records, and offsets is the reverse map. For an expiring topic, both hold only
-	// the records that no Reader has reached yet.
+	// acked maps offsets to acknowledged records, and offsets is the reverse map. For a topic with retention, both hold
+	// only the records that no Reader has reached yet.
 	acked   map[int64]id
 	offsets map[id]int64
-	// read holds the records of an expiring topic that were read before their acknowledgement arrived.
+	// read holds the records that were consumed before their acknowledgement arrived. It is used only for topics with
+	// retention.
 	read map[id]int64
-	// verified is the offset up to which the most advanced Reader has read an expiring topic.
+	// verified is the offset up to which the most advanced Reader has checked the partition. It is used only for topics
+	// with retention.
 	verified int64
-	// deletedBelow is the offset below which records of an expiring topic may have been deleted before they were read.
+	// deletedBelow is the offset below which retention may have deleted records before they were read.
 	deletedBelow int64
 	// ackedEnd is the highest acknowledged offset plus 1.
 	ackedEnd int64

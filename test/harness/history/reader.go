@@ -7,7 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Reader compares the records of partitions with a Ledger. Unlike the Ledger, it is not safe for concurrent use.
+// Reader checks the records consumed from partitions against the produced and acknowledged records in a Ledger. It is
+// not safe for concurrent use.
 type Reader struct {
 	ledger *Ledger
 	// next is the next expected offset of each partition. last is the number of the latest record read from each
@@ -26,8 +27,8 @@ func (l *Ledger) Reader() *Reader {
 // Next returns the next expected offset of a partition.
 func (r *Reader) Next(p Partition) int64 { return r.next[p] }
 
-// Read checks the next record of a partition against the Ledger. It advances past the record even if it returns an
-// error.
+// Read checks the next consumed record of a partition against the produced and acknowledged records. It advances past
+// the record even if it returns an error.
 func (r *Reader) Read(record *kgo.Record) error {
 	p := Partition{record.Topic, record.Partition}
 	next := r.next[p]
@@ -69,7 +70,9 @@ func (l *Ledger) read(i id, offset int64) error {
 		return nil
 	}
 	if _, acked := t.acked[offset]; !acked {
-		t.read[i] = offset // The acknowledgement is still in flight, or it will never arrive.
+		// The record was read before its producer got an acknowledgement. Remember the offset, to check it if the
+		// acknowledgement arrives later.
+		t.read[i] = offset
 	}
 	delete(t.acked, offset)
 	delete(t.offsets, i)

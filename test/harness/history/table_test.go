@@ -13,7 +13,7 @@ import (
 
 // The full log is a=1 b=1 a=2 b=null c=1 c=2, and the last two records are too young to be compacted. Each case is a
 // string with one character per offset: the value, "-" for a tombstone, or a space for a removed record.
-func TestTableDetectsInvalidCompaction(t *testing.T) {
+func TestCheckerDetectsInvalidCompaction(t *testing.T) {
 	const keys, values = "ababcc", "112-12"
 	now := time.Now()
 	at := func(offset int, value rune) *kgo.Record {

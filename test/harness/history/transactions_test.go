@@ -9,7 +9,7 @@ import (
 // The transaction under test writes record p to a non-compacted topic, writes record c to a compacted topic, and
 // commits offset o. P and C are later records with the same keys, and d is a duplicate of p. Each case lists the
 // letters that are visible to a consumer.
-func TestTransactionsDetectAnomalies(t *testing.T) {
+func TestCheckerDetectsTransactionAnomalies(t *testing.T) {
 	for _, c := range []struct {
 		state         txnState
 		visible, want string

@@ -28,7 +28,7 @@ type Transactor struct {
 	// Connect returns a new client with the given additional options.
 	Connect func(...kgo.Opt) *kgo.Client
 
-	client *kgo.Client // The client is nil while the application is down.
+	client *kgo.Client // client is nil between a simulated crash of the application and its restart.
 	// abandonedIDs is the number of transactional IDs that the application has abandoned.
 	abandonedIDs int
 }
@@ -127,8 +127,8 @@ func (a *Transactor) commitOffset(ctx context.Context, t *transaction) error {
 		}
 		_, err := add.RequestWith(ctx, a.client)
 		if err != nil {
-			// The error code is ignored on purpose. If the broker rejects this request, it must also reject the offset
-			// commit.
+			// Ignore the error code of AddOffsetsToTxn on purpose. If the broker rejects that request, it must also
+			// reject the following TxnOffsetCommit.
 			return err
 		}
 	}

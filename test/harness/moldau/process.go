@@ -64,7 +64,7 @@ func Launch(o Options) (*Process, error) {
 		args = append(args, "--override", override)
 	}
 	cmd := exec.CommandContext(context.Background(), args[0], args[1:]...)
-	// The node would read inherited KAFKA_ variables as settings.
+	// Remove inherited KAFKA_ environment variables, because the node would read them as settings.
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") }),
 		o.Environ...)
 	return Run(cmd, o.Log)

@@ -111,7 +111,8 @@ func runMatrix(n *node) *matrix {
 			if got != d.Expected && flag.Lookup("rewrite").Value.String() != "true" {
 				differences = append(differences,
 					fmt.Sprintf("%s: %s\nwant (from Apache Kafka):\n%s\ngot:\n%s", d.Pos, d.Cmd, d.Expected, got))
-				// Return the expected text so that datadriven continues with the remaining directives.
+				// The mismatch is reported later. Return the expected text, so that the datadriven library continues
+				// with the rest of the test file.
 				return d.Expected
 			}
 			return got

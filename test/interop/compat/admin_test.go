@@ -13,7 +13,7 @@ import (
 
 func adminScenarios() []scenario {
 	return []scenario{
-		// This scenario must run before the scenarios that leave client metrics subscriptions behind.
+		// The telemetry scenario must run first, because later scenarios leave client metrics subscriptions behind.
 		{name: "GetTelemetrySubscriptions, PushTelemetry", run: clientTelemetry},
 		{name: "CreateTopics", run: createTopics},
 		{name: "CreateTopics: validate only, and every version", run: createTopicsVersions},
@@ -77,8 +77,8 @@ func createTopics(c *client) {
 		{"a name too long", strings.Repeat("x", 250), nil},
 		{"the longest name", strings.Repeat("x", 249), nil},
 		{"the metadata topic", "__cluster_metadata", nil},
-		// Use the configured partition count. Apache Kafka maps keys to partitions by that count, even if the topic has
-		// a different one.
+		// Create the internal topic with its configured partition count. Apache Kafka maps keys to partitions by that
+		// count, even if the topic has a different one.
 		{"an internal topic", "__share_group_state", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = 4 }},
 		{"partitions 0", "c-1", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = 0 }},
 		{"partitions -1", "c-2", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = -1 }},

@@ -41,7 +41,7 @@ func newBatch(records ...rec) *kmsg.RecordBatch {
 			Value:            r.value,
 			Headers:          r.headers,
 		}
-		// Subtract the one byte that encodes the Length field while it is still 0.
+		// A record's length excludes the Length field itself, which takes one byte while it is still 0.
 		record.Length = int32(len(record.AppendTo(nil)) - 1)
 		b.Records = record.AppendTo(b.Records)
 	}
@@ -60,7 +60,7 @@ func withProducer(b *kmsg.RecordBatch, id int64, epoch int16, sequence int32) *k
 func withCompression(b *kmsg.RecordBatch, codec kgo.CompressionCodec, attribute int16) *kmsg.RecordBatch {
 	compressor, err := kgo.DefaultCompressor(codec)
 	if err != nil {
-		panic(err) // This cannot happen, because the tests use only valid codecs.
+		panic(err) // Creating the compressor cannot fail, because the tests use only valid codecs.
 	}
 	b.Records, _ = compressor.Compress(new(bytes.Buffer), b.Records)
 	b.Attributes |= attribute

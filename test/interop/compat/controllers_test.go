@@ -238,8 +238,9 @@ func voters(c *client) {
 		id        int32
 		directory [16]byte
 		listener  string
-		// rejected is true if the leader rejects the request without contacting the voter. The other cases cannot be
-		// sent with the current epoch, because the voter is the leader itself and Apache Kafka would exit.
+		// rejected is true if the quorum leader rejects the request to change a voter without contacting that voter.
+		// Only such requests can be sent with the current epoch, because the voter is the leader itself and Apache
+		// Kafka would otherwise exit.
 		rejected bool
 	}{
 		{"the only voter", &c.node.clusterID, apachekafka.NodeID, known.directory, known.listener.Name, false},

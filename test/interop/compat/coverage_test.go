@@ -104,18 +104,22 @@ func neverSucceeds(api apiVersion) bool {
 	case kmsg.DescribeCluster:
 		return api.controller && api.version < 1 // DescribeCluster v0 can only request broker endpoints.
 	case kmsg.DescribeUserSCRAMCredentials, kmsg.DescribeDelegationToken:
-		return api.controller // Apache Kafka's controller has no handlers for these APIs.
+		// Apache Kafka's controller has no handlers for describing SCRAM credentials and delegation tokens.
+		return api.controller
 	case kmsg.DescribeACLs, kmsg.CreateACLs, kmsg.DeleteACLs:
-		return true // These nodes have no authorizer. test/interop/acls compares nodes that have one.
+		// ACL requests always fail, because the compared nodes have no authorizer. test/interop/acls compares nodes
+		// that have one.
+		return true
 	case kmsg.AddRaftVoter, kmsg.RemoveRaftVoter, kmsg.UpdateRaftVoter:
 		return true // Changing the voters requires a second controller.
 	case kmsg.Fetch:
 		// The metadata log can only be fetched by topic ID, which requires v13.
 		return api.controller && api.version < 13
 	case kmsg.FetchSnapshot:
-		return true // The first snapshot is only created after an hour.
+		return true // FetchSnapshot always fails, because the first metadata snapshot is only created after an hour.
 	case kmsg.BrokerRegistration:
-		return api.version < 2 // A broker must register its log directories, which requires v2.
+		// BrokerRegistration fails before v2, because a broker must register its log directories.
+		return api.version < 2
 	default:
 		return false
 	}

@@ -39,7 +39,8 @@ func everyByte(c *client) {
 	advertised := advertisedAt(c.node.controller)
 	for _, key := range slices.Sorted(maps.Keys(advertised)) {
 		if key == int16(kmsg.UnregisterBroker) || key == int16(kmsg.ControllerRegistration) {
-			// These requests would unregister the only broker or replace the registration of the only controller.
+			// Skip UnregisterBroker and ControllerRegistration, which would unregister the only broker or replace the
+			// registration of the only controller.
 			continue
 		}
 		for v := advertised[key].MinVersion; v <= advertised[key].MaxVersion; v++ {
@@ -51,7 +52,9 @@ func everyByte(c *client) {
 			for at := begin; at < len(whole); at++ {
 				for _, b := range []byte{0, 1, 0x7f, 0xff} {
 					if whole[at] == b || key == int16(kmsg.FindCoordinator) && (b == 1 || b == 2) {
-						continue // Coordinator types 1 and 2 would create __transaction_state and __share_group_state.
+						// Skip the FindCoordinator key types 1 and 2, which would create __transaction_state and
+						// __share_group_state.
+						continue
 					}
 					changed := c.frame(req)
 					changed[at] = b
@@ -110,7 +113,7 @@ func everyAPI(c *client) {
 				req.(interface{ Default() }).Default()
 				req.SetVersion(v)
 				if produce, ok := req.(*kmsg.ProduceRequest); ok {
-					produce.Acks = -1 // A Produce request with acks=0 has no response.
+					produce.Acks = -1 // Use acks=all, because a Produce request with acks=0 has no response to compare.
 				}
 				return req
 			}
@@ -166,7 +169,7 @@ func populate(v reflect.Value) {
 		for i := range v.NumField() {
 			switch f := v.Type().Field(i); {
 			case f.Name == "TimeoutMillis":
-				// This timeout stays long enough no matter which one of its bytes is mutated.
+				// Use a request timeout that stays long even if the test overwrites any one of its bytes.
 				v.Field(i).SetInt(0x07070707)
 			case f.IsExported() && !slices.Contains(notPopulated, f.Name):
 				populate(v.Field(i))
@@ -195,12 +198,17 @@ func populate(v reflect.Value) {
 
 var notPopulated = []string{
 	"Version", "UnknownTags",
-	"TransactionID", "TransactionalID", // Transactions are tested on a separate pair of brokers.
-	"IsolationLevel", // Isolation levels have their own scenarios.
-	// The encoder writes these tagged fields of Fetch in every version.
+	// Leave transactional IDs unset, because transactions are tested on a separate pair of brokers.
+	"TransactionID", "TransactionalID",
+	"IsolationLevel", // Leave the isolation level unset, because separate scenarios test it.
+	// Leave these tagged fields of Fetch unset, because the encoder would write them even in versions that do not have
+	// them.
 	"ReplicaState", "ReplicaDirectoryID", "HighWatermark",
-	"OfflineLogDirs", "CordonedLogDirs", // The encoder writes these tagged fields of BrokerHeartbeat in every version.
-	"SecurityProtocol", // Apache Kafka's controller resigns if it receives an unknown security protocol.
+	// Leave these tagged fields of BrokerHeartbeat unset, because the encoder would write them even in versions that do
+	// not have them.
+	"OfflineLogDirs", "CordonedLogDirs",
+	// Leave the security protocol unset, because Apache Kafka's controller resigns if it receives an unknown one.
+	"SecurityProtocol",
 }
 
 // addUnknownTags adds an unknown tagged field to every struct in v.

@@ -265,8 +265,8 @@ func (s *script) readDir(root, dir string) error {
 		}
 		list[entry.Name()] = fmt.Sprint(len(raw), " bytes")
 		if dir == "." || strings.HasPrefix(dir, "__") || strings.HasSuffix(entry.Name(), ".snapshot") {
-			// Compare only the presence of these files, because their sizes depend on random IDs and on masked snapshot
-			// entries.
+			// Do not compare the sizes of top-level files, files of internal topics and producer snapshots. They depend
+			// on random IDs and on snapshot entries that the comparison ignores.
 			list[entry.Name()] = "present"
 		}
 		steps = append(steps, step{name: filepath.Join(dir, entry.Name()), fields: fileFields(dir, entry.Name(), raw)})
@@ -358,7 +358,7 @@ func lineFields(raw []byte) map[string]string {
 	for lines := bufio.NewScanner(bytes.NewReader(raw)); lines.Scan(); {
 		line := lines.Text()
 		if strings.HasPrefix(line, "__cluster_metadata") || strings.HasPrefix(line, "#") {
-			continue // Comments and entries for the metadata log differ between the brokers.
+			continue // Skip comment lines and entries for the metadata log, which differ between the brokers.
 		}
 		fields[generatedValue.ReplaceAllString(line, "$1...")] = "present"
 	}
@@ -372,7 +372,8 @@ func jsonFields(raw []byte) map[string]string {
 	}
 	fields := map[string]string{}
 	for key, value := range object {
-		// Compare only the type, because the broker epoch is an offset in the metadata log.
+		// Compare only the type of each JSON value. The file holds the broker epoch, which is an offset in the metadata
+		// log and differs between the brokers.
 		fields[key] = fmt.Sprintf("%T", value)
 	}
 	return fields
@@ -407,7 +408,8 @@ func offsetsFields(raw []byte) map[string]string {
 			records = append(records,
 				fmt.Sprintf("attributes %d %s headers %d", attributes, offsetsRecord(key, value), record.Varint()))
 		}
-		slices.Sort(records) // Kafka writes the records of a batch in hash map order.
+		// Sort the records, because Kafka writes those of one __consumer_offsets batch in hash map order.
+		slices.Sort(records)
 		fields[name+" records"] = strings.Join(records, "; ")
 	}
 	return fields
@@ -449,7 +451,7 @@ func offsetsRecord(key, value []byte) string {
 		for i := range v.Members {
 			v.Members[i].MemberID = randomID.ReplaceAllString(v.Members[i].MemberID, "random")
 		}
-		// Kafka writes the members in hash map order.
+		// Sort the group's members, because Kafka writes them in hash map order.
 		sortBy(v.Members, func(m kmsg.GroupMetadataValueMember) string { return m.MemberID })
 		value = v.AppendTo(nil)
 	case (kind == 6 || kind == 12 || kind == 20) && len(value) == 17:

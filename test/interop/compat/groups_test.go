@@ -140,7 +140,8 @@ func joinErrors(c *client) {
 		c.callEachVersion(test.name, 0, 9, func(v int16) kmsg.Request {
 			req := join("join-errors", "", "range")
 			if test.name == "no member id" && v < 4 {
-				// Before v4, a request without a member ID would join the group, so make it invalid.
+				// Before v4, a JoinGroup request without a member ID would join the group, so make it fail with an
+				// invalid session timeout.
 				req.SessionTimeoutMillis = 0
 			}
 			test.change(req)
@@ -178,8 +179,8 @@ func joinErrors(c *client) {
 			first, ok = c.call(fmt.Sprintf("odd %d again", i), req).(*kmsg.JoinGroupResponse)
 		}
 		if req.RebalanceTimeoutMillis <= 0 {
-			// Skip this case, because with such a timeout the coordinator removes the member at an unpredictable time
-			// unless it has sent SyncGroup.
+			// Do not describe the group if the rebalance timeout is not positive. The coordinator then removes the
+			// member at an unpredictable time unless it has sent SyncGroup.
 			continue
 		}
 		c.call(fmt.Sprintf("odd %d, the group", i), describe(req.Group))

@@ -197,7 +197,9 @@ func delegationTokens(c, broker *client) {
 			HMAC:               token.HMAC,
 			ExpiryPeriodMillis: 30 * hourMs,
 		}
-		awaitKnown := func(known bool) { // Apache Kafka updates its token caches asynchronously from the metadata log.
+		// awaitKnown waits until the broker and the controller have applied a change to the delegation token. Apache
+		// Kafka updates its token caches asynchronously from the metadata log.
+		awaitKnown := func(known bool) {
 			c.awaitLogin(asUser("carol"))
 			c.retryUntil("the controller has applied the token change", renew, func(r kmsg.Response) bool {
 				return known !=

@@ -57,7 +57,9 @@ func metadataByName(c *client) {
 	} {
 		c.callEachVersion(fmt.Sprintf("%.40q", topics), 0, 13, func(v int16) kmsg.Request {
 			if v < 4 && (topics[0] != "meta" || len(topics) > 1 && topics[1] == "meta-unknown") {
-				return metadata("meta-2") // Versions below 4 would auto-create the topic.
+				// Request an existing topic instead, because Metadata versions below 4 would auto-create an unknown
+				// one.
+				return metadata("meta-2")
 			}
 			return metadata(topics...)
 		})

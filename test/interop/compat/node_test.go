@@ -124,7 +124,7 @@ func stop(t *testing.T, name string, stop func(context.Context) error, output fu
 func startMoldau(ctx context.Context, t *testing.T, binary, properties string) (end func()) {
 	t.Helper()
 	cmd := exec.Command(binary, "start", properties, "--override", "moldau.http.listener=")
-	// The node would read inherited KAFKA_ variables as settings.
+	// Remove inherited KAFKA_ environment variables, because the node would read them as settings.
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") })
 	stderr, err := cmd.StderrPipe()
 	if err != nil {

@@ -151,7 +151,8 @@ func throttledBytes(c *client) {
 	defer c.setQuota("user client-id=favoured", "producer_byte_rate", 2)()
 	defer c.setQuota("client-id=reader", "consumer_byte_rate", 1)()
 	defer c.setQuota("client-id=busy", "request_percentage", 1e-12)()
-	// Once the broker has this topic, it has also applied the earlier quota changes.
+	// Creating the topic also waits for the earlier quota changes, because the broker applies metadata changes in
+	// order.
 	id := c.createTopic("throttled", 1)
 	write := produce("throttled", id, -1, encodeBatch(newBatch(value(strings.Repeat("x", 60_000)))))
 	read := fetch(id, "throttled", 0)

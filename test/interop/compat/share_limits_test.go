@@ -61,7 +61,7 @@ func shareLimits(c *client) {
 	s := topic.newGroup("empty")
 	s.do("all other records", s.fetch(100))
 	for i, n := range []int32{math.MinInt32, -1, 0} {
-		// This acknowledgement lets Kafka complete the previous fetch.
+		// Acknowledge a record, so that Kafka completes the previous ShareFetch request.
 		s.do("accept a record", s.acknowledge(acked(int64(i), int64(i), 1)))
 		req := s.fetch(10)
 		req.MinBytes, req.MaxWaitMillis = n, forever

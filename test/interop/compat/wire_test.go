@@ -229,7 +229,8 @@ func probe(ctx context.Context, name, addr string, controller bool, login sasl.C
 	versions.SetVersion(0)
 	n.versions = map[int16]kmsg.ApiVersionsResponseApiKey{}
 	for _, key := range c.callUnrecorded(versions).(*kmsg.ApiVersionsResponse).ApiKeys {
-		if kmsg.RequestForKey(key.ApiKey) != nil { // Skip the APIs that only Moldau has, as documented in masks.
+		if kmsg.RequestForKey(key.ApiKey) != nil {
+			// Skip the APIs that only Moldau has. The compatibility report lists this exception.
 			n.versions[key.ApiKey] = key
 		}
 	}

@@ -64,7 +64,7 @@ type broker struct {
 	*apachekafka.Node
 	kind string
 	kill func()
-	// cluster, if set, is used instead of Node.
+	// cluster is set if the test runs against a multi-node Moldau cluster instead of the single embedded Node.
 	cluster *moldautest.Cluster
 }
 

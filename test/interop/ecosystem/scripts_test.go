@@ -75,7 +75,9 @@ func testStreamsFailover(s fixture) {
 		await([3]int{4})
 		s.java("Count", s.Addr(), s.TempDir(), name, "streams")
 		await([3]int{2, 1}, [3]int{2, 1})
-		if warmedUp != (s.kind == "moldau") { // Apache Kafka accepts the setting but does not assign warm-up tasks.
+		if warmedUp != (s.kind == "moldau") {
+			// Expect warm-up tasks only on Moldau. Apache Kafka accepts the setting for warm-up replicas but does not
+			// assign any.
 			s.Errorf("warm-up task observed = %v, want true on Moldau only", warmedUp)
 		}
 		s.restartBroker()
@@ -206,7 +208,7 @@ func testSchemaRegistry(s fixture) {
 		s.call("DELETE", address+"/subjects/"+path, "")
 	}
 	s.eventually(func(ctx context.Context) error {
-		// The repeated write also rolls the active segment, so that it can be compacted.
+		// Keep writing to _schemas while waiting for compaction, so that the active segment rolls and can be compacted.
 		s.call("PUT", address+"/config/kept", `{"compatibility": "FULL"}`)
 		return s.checkCompacted(ctx, "_schemas")
 	})
@@ -222,7 +224,8 @@ func testSchemaRegistry(s fixture) {
 	kill()
 	s.restartBroker()
 	s.launch(*registry, s.Addr(), port)
-	// The registry only accepts a write after it has read the whole topic.
+	// Register a schema to wait for the restarted registry, which accepts writes only after it has read all of
+	// _schemas.
 	id := s.call("POST", address+"/subjects/new/versions", `{"schema": "\"int\""}`)
 	s.call("DELETE", address+"/subjects/new", "")
 	if after := state(); after != before {

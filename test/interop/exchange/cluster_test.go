@@ -55,7 +55,7 @@ func TestApacheKafkaBrokerJoinsMoldauController(t *testing.T) {
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	check(t, err, "client")
 	defer cl.Close()
-	// The Kafka broker forwards this request to the controller in an Envelope.
+	// The Kafka broker forwards the CreateTopics request to the Moldau controller in an Envelope request.
 	create := kmsg.NewPtrCreateTopicsRequest()
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic = "there"

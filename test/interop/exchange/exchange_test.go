@@ -70,7 +70,8 @@ func TestDataDirectorySurvivesBrokerSwitch(t *testing.T) {
 					ch.writeMore(ctx, w)
 					ch.recreateTopic(ctx, w)
 					if ch.kill {
-						// Convert the group to the classic protocol. Apache Kafka converts it back in the next round.
+						// Join with the classic protocol, which converts the consumer group. Apache Kafka converts it
+						// back when it next runs on the directory.
 						w.consume(ctx, consumerGroup, "codec-zstd")
 					} else {
 						w.consume(ctx, consumerGroup, "codec-zstd", kgo.ServerSideBalancer(),
@@ -169,7 +170,8 @@ func (ch *chain) runBroker(kind string, work func(ctx context.Context, w *writer
 	ch.t.Logf("round %s: %.1f s for startup and comparison, %.1f s in total",
 		w.round, started.Seconds(), time.Since(began).Seconds())
 	if ch.t.Failed() {
-		ch.t.FailNow() // Later rounds would only report the same failure again.
+		// Stop the test, because every later broker on this data directory would report the same failure.
+		ch.t.FailNow()
 	}
 }
 

@@ -75,7 +75,7 @@ func (w *writer) createTopic(ctx context.Context, name string, partitions int32,
 	check(w.t, errors.Join(err, resp.Err), "create "+name)
 }
 
-// createTopics creates the topics of the first round.
+// createTopics creates the test topics on the first broker that uses the data directory.
 func (w *writer) createTopics(ctx context.Context) {
 	w.t.Helper()
 	for name := range codecs {
@@ -284,7 +284,9 @@ func (w *writer) allocateProducerID(ctx context.Context) int64 {
 		check(w.t, err, "producer id")
 		switch err := kerr.ErrorForCode(resp.ErrorCode); {
 		case errors.Is(err, kerr.CoordinatorLoadInProgress):
-			return false // A newly started Apache Kafka returns this error until it has a block of producer IDs.
+			// Retry, because a newly started Apache Kafka returns COORDINATOR_LOAD_IN_PROGRESS until it has a block of
+			// producer IDs.
+			return false
 		default:
 			check(w.t, err, "producer id")
 		}

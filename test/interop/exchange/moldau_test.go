@@ -54,7 +54,7 @@ func startMoldau(ctx context.Context, properties string) (*moldau, error) {
 		cmd:    exec.Command(binary, "start", properties, "--override", "moldau.http.listener="),
 		exited: make(chan struct{}),
 	}
-	// The node would read inherited KAFKA_ variables as settings.
+	// Remove inherited KAFKA_ environment variables, because the node would read them as settings.
 	m.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") })
 	stderr, err := m.cmd.StderrPipe()
 	if err != nil {

@@ -98,7 +98,7 @@ func newCluster(t *testing.T, quorum quorumKind, properties map[string]string, r
 			"moldau.http.listener": "",
 			"listeners": strings.NewReplacer("broker", "PLAINTEXT://"+n.addr, "controller",
 				"CONTROLLER://"+n.controller).Replace(role),
-			// Use a different interval on each node, so that their snapshots differ.
+			// Use a different metadata snapshot interval on each node, so that the nodes have different snapshots.
 			snapshotsEvery: fmt.Sprint(1000 + 900*i),
 			// These timeouts are long because several JVMs start slowly on a busy machine.
 			"initial.broker.registration.timeout.ms": "900000",
@@ -260,7 +260,7 @@ func (c *cluster) readBatches(n *node, dir string) map[int64]record.Batch {
 		check(c.t, err, "read "+file)
 		for b, err := range record.Batches(data) {
 			if err != nil || b.Check() != nil {
-				break // The broker is still writing this batch.
+				break // Stop at an incomplete batch, which the running broker is still writing.
 			}
 			found[int64(b.BaseOffset())] = b
 		}

@@ -219,7 +219,8 @@ func (m *migration) moveControllers(to program, nodes []*node) {
 	m.launch(to, nodes[0])
 	m.create(fmt.Sprint("missed-", len(m.markerTopics)), 1)
 	m.kill(nodes[1])
-	m.awaitProgress() // The load must continue while neither implementation has a majority of the voters.
+	// Producing and consuming must continue while neither Apache Kafka nor Moldau runs a majority of the controllers.
+	m.awaitProgress()
 	m.start(to, nodes[1])
 	m.awaitReady(nodes[0])
 	m.kill(nodes[2])

@@ -121,7 +121,7 @@ func testRestartsAndOutage(ctx context.Context, t *testing.T, c controller) {
 		options: moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
 			"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://" + addresses[0],
 			"controller.quorum.bootstrap.servers=" + c.addr,
-			// Apache Kafka requires as many brokers as the replication factor.
+			// Use replication factor 1 for __consumer_offsets, because the cluster has only one broker.
 			"offsets.topic.num.partitions=4", "offsets.topic.replication.factor=1",
 		}},
 	}

@@ -32,7 +32,8 @@ func TestTransactionsSpanKafkaAndMoldauBrokers(t *testing.T) {
 	for i, versions := range []*kversion.Versions{
 		kversion.V3_5_0(), kversion.V3_5_0(), kversion.Stable(), kversion.Stable(),
 	} {
-		id := fmt.Sprint(i) // Consecutive IDs hash to different partitions of __transaction_state.
+		// Use consecutive transactional IDs, which hash to different partitions of __transaction_state.
+		id := fmt.Sprint(i)
 		producers[id] = c.client(kgo.TransactionalID(id), kgo.MaxVersions(versions),
 			kgo.TransactionTimeout(10*time.Minute), kgo.RequestRetries(1000), kgo.RetryTimeout(5*time.Minute),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),

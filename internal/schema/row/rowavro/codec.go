@@ -79,7 +79,7 @@ type builder struct {
 	expansion codec.Expansion
 	// defaults limits the total size of all defaults in the schema.
 	defaults codec.Budget
-	// names caches the names of types, so that the many expansions of a type share the memory.
+	// names caches the names of Avro types, so that all uses of a named type share one copy of its name.
 	names map[*schema.AvroType]typeNames
 }
 
@@ -280,6 +280,6 @@ func (b *builder) scalarType(avro *schema.AvroType) *row.Type {
 			return &row.Type{Kind: p.kind}
 		}
 	}
-	// The only remaining Avro type is null.
+	// Only the Avro type null reaches this point. Represent it as a nullable string.
 	return &row.Type{Kind: row.String, Nullable: true}
 }

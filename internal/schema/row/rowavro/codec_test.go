@@ -135,7 +135,7 @@ func TestSchemaReplacesReservedAndLongNames(t *testing.T) {
 func TestSchemaGenerationRejectsOversizedOutputEarly(t *testing.T) {
 	rowtest.CheckRepeatedTexts(t, Schema)
 
-	// A default repeats the names of its fields for each element.
+	// The JSON default of a list of structs repeats the field names for each element, so it can make the schema huge.
 	element := rowtest.Struct(&row.Type{Kind: row.Boolean})
 	element.Fields[0].Name = strings.Repeat("n", row.MaxNameSize)
 	typ := rowtest.Struct(&row.Type{Kind: row.List, Elem: element})
@@ -147,7 +147,7 @@ func TestSchemaGenerationRejectsOversizedOutputEarly(t *testing.T) {
 	})
 }
 
-func TestRepeatedTypeSharesMemoryOfItsName(t *testing.T) {
+func TestNameOfReusedTypeIsAllocatedOnce(t *testing.T) {
 	fields := `{"name":"f","type":` + record("E", "") + "}"
 	for i := range 5000 {
 		fields += fmt.Sprintf(`,{"name":"f%d","type":"E"}`, i)
@@ -165,7 +165,7 @@ func wideUnion(n int, fields string) string {
 	return "[" + text.String() + `"null"]`
 }
 
-func TestMapDefaultIsChargedForEachUnionBranch(t *testing.T) {
+func TestLargeMapDefaultInWideUnionExceedsSizeLimit(t *testing.T) {
 	var members []string
 	for i := range 1000 {
 		members = append(members, fmt.Sprintf(`"%s%d":1`, strings.Repeat("k", 500), i))
@@ -177,7 +177,7 @@ func TestMapDefaultIsChargedForEachUnionBranch(t *testing.T) {
 	}
 }
 
-func TestNullDoesNotVisitOtherUnionBranches(t *testing.T) {
+func TestEncodingNullDoesNotSearchUnionBranches(t *testing.T) {
 	c := codecOf(wideUnion(2, ""))
 	// Clear the non-null branches, so that the encoder panics if it visits one.
 	clear(c.root.children[:2])

@@ -35,7 +35,8 @@ type decoder struct {
 }
 
 func (d *decoder) decode(n *node) (any, error) {
-	// Every value is charged, because an array of empty records can claim any length without using any input.
+	// Count every value against the memory limit, because an array of empty records can claim any length without using
+	// any input.
 	if err := d.budget.Spend(codec.ValueOverhead); err != nil {
 		return nil, err
 	}
@@ -108,7 +109,8 @@ func (d *decoder) decodeCollection(n *node) (any, error) {
 	d.in.Blocks(func() {
 		element, err := d.decodeElement(n)
 		if err != nil {
-			// The reader may already hold err without its path, so replace the reader.
+			// Store the error with the element's index in a new Reader, because a Reader keeps only its first error and
+			// may already hold this one without the index.
 			d.in = avrowire.Reader{}
 			d.in.Fail(row.AtIndex(len(elements), err))
 		}

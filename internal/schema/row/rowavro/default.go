@@ -138,7 +138,8 @@ func (e *defaultEncoder) encodeArray(n *node, elements []any) bool {
 }
 
 func (e *defaultEncoder) encodeMap(n *node, members map[string]any) bool {
-	// Each branch of a union can try the same map, so the keys are charged before they are sorted.
+	// Count the map's keys against the size limit before sorting them, because the same default may be tried for every
+	// branch of a union.
 	for key := range members {
 		if e.budget.Spend(2*codec.ValueOverhead+len(key)) != nil {
 			return false

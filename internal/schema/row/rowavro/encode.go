@@ -66,7 +66,7 @@ func (n *node) appendRecord(dst []byte, values []any) (_ []byte, err error) {
 }
 
 func (n *node) appendUnion(dst []byte, value any) ([]byte, error) {
-	// A null value is small, so it must not cost a search through all branches.
+	// Encode null directly. Searching all union branches for each null would make a small input expensive.
 	if value == nil && n.typ.Nullable && n.children[n.nullIndex].typ == nil {
 		return binary.AppendVarint(dst, int64(n.nullIndex)), nil
 	}

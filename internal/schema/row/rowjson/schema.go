@@ -34,7 +34,7 @@ func generate(t *row.Type) (object, error) {
 	case !t.Nullable:
 		return tree, err
 	case t.Kind == row.JSON:
-		// oneOf would reject null, because both alternatives accept it.
+		// Use anyOf for a nullable JSON value. Null matches both alternatives, so oneOf would reject it.
 		return object{"anyOf": []any{object{"type": "null"}, tree}}, err
 	}
 	return object{"oneOf": []any{object{"type": "null"}, tree}}, err

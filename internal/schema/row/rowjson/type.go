@@ -84,7 +84,8 @@ func (b *builder) build(s schema.JSONNode) (*row.Type, error) {
 	case s.Target().Exists():
 		inner = []schema.JSONNode{s.Target()}
 	case s.Get("type").Exists() && (typeName != "object" || !addsProperties(s, slices.Concat(branches, all))):
-		// A type next to a union describes all its alternatives, so the union can be ignored unless it adds properties.
+		// The keyword "type" applies to all alternatives of a union in the same schema, so the union can be ignored
+		// unless it adds properties.
 	case len(branches) > 0:
 		var hasNullBranch bool
 		inner, hasNullBranch = withoutNull(branches, func(n schema.JSONNode) bool {

@@ -225,7 +225,7 @@ func declaredType(params map[string]string) *row.Type {
 	if params["precision"] == "" && params["scale"] == "" {
 		return codec.ParseScalar(cmp.Or(params[codec.TypeKey], params[codec.ConnectTypeKey]))
 	}
-	// Type.Check rejects a malformed precision, which becomes 0 here.
+	// Ignore the parse error. A malformed decimal precision becomes 0, which Type.Check rejects later.
 	precision, _ := strconv.Atoi(cmp.Or(params["precision"], strconv.Itoa(defaultPrecision)))
 	scale, _ := strconv.Atoi(params["scale"])
 	return &row.Type{Kind: row.Decimal, Precision: precision, Scale: scale}

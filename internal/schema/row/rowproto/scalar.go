@@ -72,7 +72,8 @@ func derive[B any](base *converter, typ *row.Type, from func(B) (any, error), to
 			if value, err = from(value.(B)); err != nil {
 				return nil, err
 			}
-			// A decimal can be larger than its encoding, by up to half a byte for each digit of its scale.
+			// Count extra memory for a decimal, which can exceed its encoding by up to half a byte for each digit of
+			// its scale.
 			return value, cmp.Or(budget.Spend(typ.Precision/2), typ.Validate(value))
 		},
 		encode: func(value any) (wireValue, error) {
@@ -85,7 +86,7 @@ func derive[B any](base *converter, typ *row.Type, from func(B) (any, error), to
 	}
 }
 
-// declares reports whether declared is a type of one of the kinds.
+// declares reports whether the row type that a field's options declare has one of the given kinds.
 func declares(declared *row.Type, kinds ...row.Kind) bool {
 	return declared != nil && slices.Contains(kinds, declared.Kind)
 }

@@ -64,7 +64,7 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		body = p.marshal(map[string]any{"token_type": "Bearer", "access_token": p.Token(user, InvalidClaims(user))})
 	}
-	_, _ = w.Write(body) // The client detects a failed write.
+	_, _ = w.Write(body) // Ignore a write error, because the HTTP client notices the incomplete response.
 }
 
 // InvalidClaims returns the claims that make the tokens of the clients "expired" and "elsewhere" invalid. It returns

@@ -203,7 +203,7 @@ func (v *View) Register(subject Subject, p Proposal) (*Version, error) {
 		referable = All
 	}
 	if p.ID != nil && (*p.ID < 0 || *p.ID == 0 && !importing) {
-		p.ID = nil // Clients that cannot omit the ID field send 0 or -1.
+		p.ID = nil // Treat the schema ID as absent, because clients that cannot omit the field send 0 or -1.
 	}
 	c, err := v.prepare(subject, p, referable)
 	if err != nil {

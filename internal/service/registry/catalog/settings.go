@@ -184,8 +184,8 @@ func (v *View) SetMode(subject Subject, mode Mode) error {
 	}
 	v.put(key{Type: modeKey, Subject: subject}, value{Subject: subject, Mode: mode})
 	if v.modes[subject] != "" {
-		// Changing an existing mode must work in a full registry, because read-only subjects could not be deleted
-		// otherwise.
+		// Skip the registry's size limit when changing an existing mode. Otherwise read-only subjects could not be
+		// deleted from a full registry.
 		return nil
 	}
 	return v.admit(subject)

@@ -75,7 +75,8 @@ func legacyTopic() *topic {
 			`{"keytype":"SCHEMA","subject":"b","version":1,"magic":0}`,
 			`{"subject":"b","version":1,"id":22,"schema":"\"int\""}`,
 		},
-		// This tombstone uses a different key encoding, so compaction would restore the value.
+		// This tombstone encodes the previous record's key with other bytes, so compaction would remove the tombstone
+		// and keep the deleted value.
 		{`{"keytype":"SCHEMA","subject":"b","version":1,"magic":1}`},
 		{
 			`{"keytype":"SCHEMA","subject":"c","version":1,"magic":1}`,
@@ -94,7 +95,7 @@ func TestWritesToLegacyTopicStayConfluentCompatible(t *testing.T) {
 	log := legacyTopic()
 	before := len(log.records)
 	for _, decide := range []func(*View) error{
-		// The subject already has this schema.
+		// Register a schema that the subject already has.
 		func(v *View) error { return errorOf(v.Register("a", Proposal{Content: Content{Schema: `"string"`}})) },
 		func(v *View) error {
 			return errorOf(v.Register(":.x:é<", Proposal{Content: Content{Type: "JSON", Schema: "{ }"}}))
@@ -137,7 +138,8 @@ func TestCompactionPreservesStateAndIDsAreNotReused(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		log := legacyTopic()
 		texts := map[contextID]string{}
-		// The first write removes the orphaned key encodings.
+		// Make one write first. It adds tombstones for deleted records whose keys an older registry encoded
+		// differently.
 		log.do(func(v *View) error { return v.SetMode("", ReadWrite) })
 		for step := range 60 {
 			subject, number := []Subject{"a", "b", ":.x:a"}[r.IntN(3)], 1+r.Int32N(3)

@@ -25,7 +25,8 @@ const (
 	maxStateSize = 512 << 20
 	// MaxImports limits the number of schemas that one schema refers to, directly or indirectly.
 	MaxImports = 1000
-	// maxOrphansPerWrite limits the number of tombstones for orphaned key encodings that are added to one write.
+	// maxOrphansPerWrite limits the number of cleanup tombstones that are added to one write. They remove deleted
+	// records that remain in _schemas under another encoding of their key.
 	maxOrphansPerWrite = 100
 )
 

@@ -81,7 +81,8 @@ func ParseScalar(name string) *row.Type {
 	for t.Kind < row.Struct && t.Kind.String() != kindName {
 		t.Kind++
 	}
-	// Malformed arguments are detected by the comparison with ScalarName below.
+	// Ignore errors in arguments such as the precision. The type is formatted again below and compared with the input,
+	// which detects them.
 	switch t.Kind {
 	case row.Enum, row.Struct:
 		return nil
