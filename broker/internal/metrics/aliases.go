@@ -36,8 +36,8 @@ func (m *metric) aliases() []alias {
 	return all
 }
 
-// exporterNames maps metric names to aliases that follow no general rule. They come from kafka_exporter, except for the
-// controller state, which Confluent's dashboards use.
+// exporterNames maps metric names to aliases that follow no general rule. The aliases are the names that kafka_exporter
+// uses, except for the alias of the quorum state metric, which Confluent's dashboards use.
 var exporterNames = map[string][]alias{
 	"kafka_server_raft_metrics_current_state": {{
 		"kafka_server_raft_metrics_current_state_info", []string{"state"},

@@ -202,8 +202,9 @@ func (t *serversTotal) write(e *exposition) {
 // unboundedMemory is the available memory that Kafka reports for a memory pool without a limit.
 const unboundedMemory int64 = 1<<63 - 1
 
-// unknownSoftware labels clients that sent no software name, as in Kafka. otherSoftware labels the clients beyond
-// maxSoftware. Its name is not a valid client software name, so it cannot collide with one.
+// unknownSoftware is the label value for clients that sent no software name, as in Kafka. otherSoftware is the label
+// value for client software that exceeds the limit on series (maxSoftware). It is not a valid software name, so no
+// client can report it.
 var (
 	unknownSoftware = network.ClientSoftware{Name: "unknown", Version: "unknown"}
 	otherSoftware   = network.ClientSoftware{Name: "(others)", Version: "(others)"}

@@ -33,7 +33,8 @@ func TestClientSoftwareSeriesAreBounded(t *testing.T) {
 		total += i
 	}
 	shown := mostCommonSoftware(software)
-	if len(shown) != maxSoftware+2 { // Each of the two listeners has an additional "(others)" entry.
+	if len(shown) != maxSoftware+2 {
+		// Expect one extra "(others)" entry for each of the two listeners, which sums the less common client software.
 		t.Errorf("%d kinds", len(shown))
 	}
 	for _, kind := range shown {

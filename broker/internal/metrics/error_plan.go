@@ -28,8 +28,8 @@ func planOf(resp kmsg.Response) *errorPlan {
 	return &errorPlan{code: -1}
 }
 
-// planOfType returns the plan for a struct type, or nil if the type has no error codes. The recursion ends because
-// message types are not recursive.
+// planOfType finds the ErrorCode fields in a response struct type and its nested structs. It returns nil if there are
+// none. The recursion ends because message types are not recursive.
 func planOfType(t reflect.Type) *errorPlan {
 	plan := &errorPlan{code: -1}
 	for i := range t.NumField() {

@@ -69,7 +69,8 @@ type Sources struct {
 	Cleaner   *cleaner.Cleaner
 	Replicas  *replica.Manager
 	Groups    *group.Service
-	Brokers   *peer.Client // Brokers must be set together with Groups.
+	// Brokers queries partition leaders to compute consumer lag. It must be set if Groups is set.
+	Brokers   *peer.Client
 	Sessions  *fetchsession.Cache
 	Keyring   *certs.Keyring
 	Quotas    *quota.Manager
@@ -93,11 +94,12 @@ type Exporter struct {
 	sourcesMu sync.Mutex // sourcesMu guards sources. No other lock is acquired while it is held.
 	sources   Sources
 
-	// writing has a single permit, which Write holds. This limits the cost of scrapes and guards the following fields.
+	// writing is a semaphore with one permit, so that only one scrape runs at a time. It guards the following fields.
 	writing *fair.Pool
 	cluster clusterCounts
 	raft    raftSnapshot
-	process prometheus.Gatherer // process is created by the first call to Write.
+	// process gathers the Go runtime and process metrics. It is created during the first scrape.
+	process prometheus.Gatherer
 	load    cpuUsage
 }
 

@@ -10,7 +10,8 @@ import (
 	"moldau.dev/moldau/broker/internal/share/sharestate"
 )
 
-// classicStates maps each state of classic groups to its gauge.
+// classicStates maps each state of a consumer group that uses the classic protocol to the gauge that counts such
+// groups.
 var classicStates = []struct {
 	id    id
 	state string
@@ -80,7 +81,8 @@ func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (
 	}
 	var shared []sharestate.Position
 	if s.Shares != nil {
-		// Skip share state whose group ID now belongs to another group, because it would produce duplicate series.
+		// Skip a share group's offsets if a consumer group with the same ID has committed offsets, because both would
+		// produce the same series.
 		shared = slices.DeleteFunc(s.Shares.Positions(ctx), func(p sharestate.Position) bool {
 			_, taken := slices.BinarySearchFunc(commits, p.Group,
 				func(c group.Commit, id string) int { return cmp.Compare(c.Group, id) })

@@ -82,7 +82,8 @@ func TestNestedErrorCodesAreCounted(t *testing.T) {
 	for _, want := range []string{
 		`{request="Metadata",error="UNKNOWN_TOPIC_OR_PARTITION"} 2`,
 		`{request="Metadata",error="LEADER_NOT_AVAILABLE"} 3`,
-		`{request="Metadata",error="NONE"} 2`, // NONE occurs at the top level of the response and in one topic.
+		// Expect the error code NONE twice: at the top level of the response and in one topic.
+		`{request="Metadata",error="NONE"} 2`,
 		`{request="SaslHandshake",error="NONE"} 1`, `{request="FetchFollower",error="UNKNOWN_SERVER_ERROR"} 2`,
 		`{request="Produce",error="UNKNOWN_SERVER_ERROR"} 1`,
 	} {

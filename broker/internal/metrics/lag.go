@@ -21,7 +21,7 @@ type lag struct {
 	// hasRecords indicates that the partition leader has responded, so the lag in records is valid.
 	hasRecords bool
 	records    int64
-	// hasAge indicates that the age of the oldest unconsumed record is known.
+	// hasAge is true if the age of the oldest record that the group has not consumed is known.
 	hasAge bool
 	age    time.Duration
 }

@@ -35,7 +35,8 @@ func (s *MetadataStats) RecordDelta(delta *metadata.Delta, self kafka.NodeID) {
 }
 
 func (s *MetadataStats) recordPartitionChange(before, after *metadata.Partition, self kafka.NodeID) {
-	// An unclean election is the only event that moves a partition to the recovering state.
+	// Count a change to the leader recovery state RECOVERING as an unclean election, because nothing else sets that
+	// state.
 	if before.LeaderRecoveryState != metadata.LeaderRecovering &&
 		after.LeaderRecoveryState == metadata.LeaderRecovering {
 		s.unclean.Add(1)

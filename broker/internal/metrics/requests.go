@@ -13,12 +13,13 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// These constants bound the counter arrays. Larger versions count as maxVersion, and larger error codes as
-// UNKNOWN_SERVER_ERROR.
+// These constants bound the arrays of request counters. An API version above maxVersion is counted as maxVersion, and
+// an error code above maxCode as UNKNOWN_SERVER_ERROR.
 const (
 	maxVersion = 31
 	maxCode    = 191
-	// fetchFollower is the index for follower fetches, which Kafka counts separately from consumer fetches.
+	// fetchFollower is the index of the request counters for follower fetches, which Kafka counts separately from
+	// consumer fetches.
 	fetchFollower = kmsg.MaxKey + 1
 )
 
@@ -26,7 +27,7 @@ const (
 // no lock. The zero value is ready to use.
 type RequestStats struct {
 	apis [fetchFollower + 1]atomic.Pointer[apiStats]
-	// plans caches the errorPlan for the response type of each API.
+	// plans caches the positions of the error code fields in each API's response type.
 	plans [kmsg.MaxKey + 1]atomic.Pointer[errorPlan]
 }
 
@@ -37,7 +38,7 @@ type apiStats struct {
 	responseQueue, responseSend counts.Durations
 	throttle                    counts.Durations
 	requestBytes, responseBytes counts.Sizes
-	// errors is indexed by error code plus 1, because the lowest code is -1.
+	// errors counts the error codes in responses. It is indexed by error code plus 1, because the lowest code is -1.
 	errors [maxCode + 2]atomic.Uint64
 }
 
@@ -67,8 +68,8 @@ func (s *RequestStats) RequestDone(_ *network.Conn, t network.RequestTimes) {
 		return // The API key is unknown, so the connection was closed without a response.
 	}
 	a := s.api(i)
-	// Several responses can share one write, and a response can be ready before its handler returns. Clamp the phases
-	// so that none is negative.
+	// Clamp the durations of the request's phases so that none is negative. Their timestamps can be out of order,
+	// because several responses can share one write and a response can be ready before its handler returns.
 	waited := min(t.Waited, t.Handled.Sub(t.Received))
 	a.total.Observe(t.Sent.Sub(t.Received))
 	a.local.Observe(t.Handled.Sub(t.Received) - waited)

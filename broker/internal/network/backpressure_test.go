@@ -16,8 +16,8 @@ import (
 // exceedsSocketBuffers is a size in bytes that does not fit in the client's and the server's socket buffers.
 const exceedsSocketBuffers = 8 << 20
 
-// If a client does not read its response, its next request is delayed, and a polled connection uses no goroutine. The
-// client receives all responses once it reads.
+// While a client does not read its response, the server must not handle its next request, and a connection served by
+// epoll must use no goroutine. The client receives all responses once it reads.
 func TestBackPressureOnClientsThatDoNotRead(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		body := strings.Repeat("0123456789abcdef", 1<<15)
@@ -71,7 +71,8 @@ func TestBackPressureOnClientsThatDoNotRead(t *testing.T) {
 	})
 }
 
-// A response that the client does not read is released, regardless of why the connection closes.
+// The server must release the resources of a response that the client never reads, regardless of why the connection
+// closes.
 func TestUnreadResponseIsReleasedOnClose(t *testing.T) {
 	for name, end := range map[string]func(s *Server, c *client){
 		"client disconnects": func(_ *Server, c *client) { _ = c.Close() },

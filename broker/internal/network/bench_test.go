@@ -14,7 +14,7 @@ type fixedHandler struct{ parts []Part }
 
 func (f *fixedHandler) Handle(_ context.Context, r *Request) { r.Respond(Response{Parts: f.parts}) }
 
-// asyncHandler parks every request and responds to it from one separate goroutine.
+// asyncHandler responds to every request asynchronously, from one separate goroutine.
 type asyncHandler struct {
 	fixedHandler
 	requests chan *Request
@@ -42,7 +42,7 @@ func benchmarkParked(b *testing.B, conns, pipeline int) {
 	benchmarkHandler(b, o, conns, pipeline)
 }
 
-// benchmarkEach runs a benchmark over polled and blocking links.
+// benchmarkEach runs a benchmark once with epoll and once with a goroutine per connection.
 func benchmarkEach(b *testing.B, run func(b *testing.B, w transport)) {
 	b.Run("polled", func(b *testing.B) { run(b, transport{pollers: startPollers(b)}) })
 	b.Run("blocking", func(b *testing.B) { run(b, transport{}) })

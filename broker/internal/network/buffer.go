@@ -17,7 +17,7 @@ const (
 // buffer is pooled frame memory, owned by one request at a time.
 type buffer struct {
 	bytes []byte
-	class int // class is -1 if the buffer is too large to be pooled.
+	class int // class is the index of the buffer's size class, or -1 if the buffer is too large to be pooled.
 }
 
 // bufferPool holds the free buffers, indexed by size class.
@@ -47,10 +47,11 @@ func bufferClass(n int) (class, size int) {
 	if n <= minBufferBytes {
 		return 0, minBufferBytes
 	}
-	// Find the range [base, 2*base) that contains n-1, and divide it into quarters.
+	// There are four buffer size classes per power of two. Find the range [base, 2*base) that contains n-1, and divide
+	// it into quarters.
 	base := 1 << (bits.Len(uint(n-1)) - 1)
 	quarter := base / classesPerStep
-	// The number of quarters, k, is 1 to 4. The size of the class is base + k*quarter.
+	// Round the buffer size up to base + k*quarter, where k is 1 to 4.
 	k := (n - base + quarter - 1) / quarter
 	octave := bits.Len(uint(base)) - bits.Len(uint(minBufferBytes))
 	return octave*classesPerStep + k, base + k*quarter

@@ -35,9 +35,9 @@ type Conn struct {
 	Listener string
 	// ClientHost is the client's address as Kafka prints it, "/127.0.0.1".
 	ClientHost string
-	// RequiredPrincipal is the only principal that may use the connection after the HTTP gateway has replaced
-	// ClientHost with the address from a signed token. It is empty otherwise. Only the connection's handlers may access
-	// it.
+	// RequiredPrincipal, if not empty, is the only principal that may send requests on the connection. It is set when
+	// the HTTP gateway proves its client's address with a signed token, so that no other user can use that address.
+	// Only the connection's handlers may access it.
 	RequiredPrincipal string
 
 	server              *Server
@@ -52,12 +52,12 @@ type Conn struct {
 	// ctx is the context passed to handlers. It is canceled when the connection closes.
 	ctx    context.Context
 	cancel context.CancelFunc
-	// runState is stateIdle, stateRunning or stateNotified.
+	// runState records whether a goroutine is serving the connection. It is stateIdle, stateRunning or stateNotified.
 	runState atomic.Int32
 	// phase is the lifecycle phase of the connection. It is written only with mu held.
 	phase atomic.Int32
-	// peerClosed is set by the link when the client has closed its side or the connection is broken. Unread data may
-	// still precede the end of the stream.
+	// peerClosed is true once the client has closed its side or the connection is broken. Unread data may still precede
+	// the end of the stream.
 	peerClosed atomic.Bool
 	// lastActivity is the last time at which bytes were sent or received, in nanoseconds since the server started.
 	lastActivity atomic.Int64
@@ -72,12 +72,16 @@ type Conn struct {
 	framing Framing
 	in      readBuffer
 	partial partialFrame
-	header  protocol.Header // header is the latest request header, kept to reuse its client ID.
-	out     *sender         // out holds the responses that are being written, or is nil.
+	// header is the latest request header. It is kept so that the next request can reuse the client ID string without
+	// allocating.
+	header protocol.Header
+	out    *sender // out holds the responses that are being written, or is nil.
 	// largestFrame is the size of the largest complete frame that the client has sent. It determines how much memory is
 	// reserved for a new frame before the bytes arrive.
 	largestFrame int
-	timer        *time.Timer // timer wakes or closes the connection.
+	// timer is the connection's only timer. It resumes reading after a throttle, or closes the connection after a
+	// delay.
+	timer *time.Timer
 	// stillSending is true if the client has sent more data while the server is waiting to close the connection.
 	stillSending bool
 

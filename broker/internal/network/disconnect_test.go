@@ -15,7 +15,8 @@ import (
 func TestClientDisconnectCancelsRequestContext(t *testing.T) {
 	eachTransportConcurrently(t, func(t *testing.T, w transport) {
 		limits := DefaultLimits()
-		limits.ConnectionsMaxIdle = 3 * time.Second // The sweeper runs 16 times per idle timeout.
+		// The server checks for disconnected clients 16 times per idle timeout, so use a short timeout.
+		limits.ConnectionsMaxIdle = 3 * time.Second
 		began, ended := make(chan struct{}, 2), make(chan struct{}, 2)
 		observer := newCounters()
 		s, address := w.start(t,
@@ -28,7 +29,8 @@ func TestClientDisconnectCancelsRequestContext(t *testing.T) {
 		leaving, staying := w.dial(t, address), w.dial(t, address)
 		_, _ = leaving.Write(frameOf(kmsg.JoinGroup, 0, 1, ""))
 		if w.pollers != nil {
-			leaving.send(2, "") // Unread data must not hide the disconnect.
+			// The server must detect the disconnect even though it has not read this second request.
+			leaving.send(2, "")
 		}
 		_, _ = staying.Write(frameOf(kmsg.JoinGroup, 0, 3, ""))
 		<-began

@@ -14,9 +14,9 @@ const (
 	// readBufferBytes is the size of a connection's read buffer, which is the only buffer that an idle connection
 	// holds. It is large enough for one system call to read a small request, or several pipelined requests.
 	readBufferBytes = 2 << 10
-	// initialLargestFrame is the initial value of Conn.largestFrame. Before a frame's bytes arrive, the server reserves
-	// at most twice the size of the connection's largest frame so far. A new client that announces 100 MiB and sends
-	// nothing therefore costs only twice this amount.
+	// initialLargestFrame is the size in bytes that is assumed for the largest request of a new connection. Before a
+	// frame's bytes arrive, the server reserves at most twice the size of the connection's largest frame so far. A new
+	// client that announces 100 MiB and sends nothing therefore costs only twice this amount.
 	initialLargestFrame = 4 << 10
 )
 
@@ -137,7 +137,8 @@ func (c *Conn) beginFrame() error {
 	c.in.start += 4
 	room := reserved
 	if len(c.in.buffered()) < size {
-		// Leave extra room in the buffer, because readRemainder reads past the end of the frame.
+		// Leave extra room in the frame's buffer, because the last read of this frame may also return the start of the
+		// next frame.
 		room += readBufferBytes
 	}
 	b := c.server.buffers.get(room)
@@ -175,7 +176,7 @@ func (c *Conn) readRemainder() error {
 		c.markActive(time.Now())
 		f.n += m
 	}
-	// The read buffer is empty, because beginFrame moved its contents into this frame.
+	// Move the bytes that belong to the next frame into the connection's read buffer, which is empty at this point.
 	c.in.start, c.in.end = 0, copy(c.in.bytes[:], f.frame.bytes[f.size:f.n])
 	f.n = f.size
 	return nil

@@ -5,18 +5,19 @@ import (
 	"time"
 )
 
-// The sweeper checks all connections sweepsPerIdle times per connections.max.idle.ms, so an idle connection is closed
-// at most one sixteenth of the timeout late. Read deadlines would be exact, but would cost a timer update per request.
+// sweepsPerIdle is how often per connections.max.idle.ms the server checks for idle connections, so an idle connection
+// is closed at most one sixteenth of the timeout late. Read deadlines would be exact, but would cost a timer update per
+// request.
 const (
 	sweepsPerIdle    = 16
 	minSweepInterval = 10 * time.Millisecond
 	maxSweepInterval = time.Minute
-	// sweepPause is the minimum delay before a sweep that was triggered by a wake-up, because each sweep visits every
+	// sweepPause is the minimum delay before an unscheduled check for idle connections, because each check visits every
 	// connection.
 	sweepPause = 100 * time.Millisecond
-	// fdPressureInterval is the sweep interval while the number of connections is close to the limit on open files.
-	// fdPressureMinIdle is how long a connection must have been idle to be evicted in that situation. It is longer than
-	// the heartbeat interval of group members.
+	// fdPressureInterval is the interval between checks for idle connections while the number of connections is close
+	// to the limit on open files. fdPressureMinIdle is how long a connection must have been idle to be closed in that
+	// situation. It is longer than the heartbeat interval of group members.
 	fdPressureInterval = time.Second
 	fdPressureMinIdle  = 5 * time.Second
 )

@@ -60,7 +60,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	})
 }
 
-// A goroutine that completes a parked request must not block on the client's socket.
+// A goroutine that responds to a request asynchronously must not block on the client's socket.
 func TestRespondDoesNotBlockOnSlowClient(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		p := &parkingHandler{make(chan *Request, 10)}
@@ -215,7 +215,7 @@ func TestConnectionCreationRateIsLimited(t *testing.T) {
 		limits.MaxConnectionCreationRate = 10
 		serveOn(t, Options{Handler: handlerFunc(echo), Limits: limits}, l)
 		begin := time.Now()
-		for range 30 { // The limit allows a burst of 10 connections, and then one every 100 ms.
+		for range 30 { // The connection rate limit allows a burst of 10 connections, and then one every 100 ms.
 			c := &client{t, l.dial()}
 			c.send(1, "")
 			c.expect(1, "")
@@ -227,7 +227,7 @@ func TestConnectionCreationRateIsLimited(t *testing.T) {
 	})
 }
 
-func TestCreationRateChangeKeepsUnusedFractionOfBurst(t *testing.T) {
+func TestChangingConnectionRateLimitKeepsUnusedFractionOfBurst(t *testing.T) {
 	var quotas connectionQuotas
 	quotas.init(Limits{MaxConnectionCreationRate: 10}, func() {})
 	now := time.Now()
@@ -239,7 +239,8 @@ func TestCreationRateChangeKeepsUnusedFractionOfBurst(t *testing.T) {
 			}
 		}
 	}
-	expectDelays(0, 0, 0, 0, 0) // Five connections use half of the burst.
+	// Five connections use half of the burst that the connection creation rate limit allows.
+	expectDelays(0, 0, 0, 0, 0)
 	quotas.update(Limits{MaxConnectionCreationRate: 4})
 	expectDelays(0, 0, 250*time.Millisecond, 500*time.Millisecond)
 	quotas.update(Limits{Listeners: map[string]ListenerLimits{"PLAINTEXT": {MaxConnectionCreationRate: 1}}})
@@ -377,7 +378,8 @@ func TestServingAllocatesNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
-		if n >= 1 && !race.Enabled && w.server == nil { // crypto/tls allocates, so TLS transports are exempt.
+		if n >= 1 && !race.Enabled && w.server == nil {
+			// Allow allocations on TLS connections, because crypto/tls allocates.
 			t.Errorf("%v allocations per request", n)
 		}
 	})

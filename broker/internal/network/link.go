@@ -13,8 +13,8 @@ import (
 //
 // Only the goroutine that serves the connection may call the methods, except for schedule and interrupt.
 type link interface {
-	// read reads into b. If it returns errWouldBlock, the link owns b until a later call returns another result, which
-	// then describes the contents of b.
+	// read reads from the connection into b. If it returns errWouldBlock, the read may continue in the background, so
+	// the caller must not use b until a later call returns data or another error.
 	read(b []byte) (int, error)
 	// send writes as much of p as possible and advances p. If more is true, further bytes follow immediately. It
 	// returns errCopyRequired if p is a file range that the link cannot send directly.
@@ -24,7 +24,7 @@ type link interface {
 	close()
 	// interrupt aborts any read or write that is blocked on the client.
 	interrupt()
-	// schedule arranges for Conn.run to be called repeatedly until it returns false.
+	// schedule arranges for a goroutine to serve the connection, by calling Conn.run until no work is left.
 	schedule()
 	// prepareToBlock must be called before an operation that may block. It lets another goroutine serve the other
 	// connections in the meantime.
@@ -46,8 +46,10 @@ type blockingLink struct {
 	// never block.
 	readRequests chan []byte
 	results      chan readResult
-	run          func()      // run is Conn.runUntilIdle, bound once to avoid allocations.
-	mayBlock     atomic.Bool // mayBlock is true from prepareToBlock until the next read.
+	run          func() // run is Conn.runUntilIdle, bound once to avoid allocations.
+	// mayBlock is true while a request handler may be blocking. It is set by prepareToBlock and cleared by the next
+	// read.
+	mayBlock atomic.Bool
 	// The fields below are owned by the goroutine that serves the connection.
 	reading bool
 	err     error // err is the first read error, which all later reads return.
@@ -58,7 +60,7 @@ type readResult struct {
 	err error
 }
 
-// newBlockingLink attaches a blocking link to the connection and starts serving the connection.
+// newBlockingLink starts serving the connection with blocking reads and writes on its own goroutines.
 func newBlockingLink(c *Conn, conn net.Conn) {
 	b := &blockingLink{
 		conn:         c,
@@ -76,7 +78,7 @@ func newBlockingLink(c *Conn, conn net.Conn) {
 // detect a disconnect, because a TLS client sends a close_notify alert before it closes the stream.
 func (b *blockingLink) readLoop() {
 	var ahead [1]byte
-	var r readResult // r holds the result of reading one byte ahead.
+	var r readResult // r holds the result of the one-byte read that checks whether the client has disconnected.
 	for into := range b.readRequests {
 		if copy(into, ahead[:r.n]) == 0 && r.err == nil {
 			r = b.receive(into)
@@ -150,5 +152,6 @@ func (b *blockingLink) interrupt() { _ = b.SetDeadline(time.Unix(1, 0)) }
 
 func (b *blockingLink) schedule() { go b.run() }
 
-// prepareToBlock needs no hand-off, because the calling goroutine serves only this connection.
+// prepareToBlock only records that the handler may block. No other goroutine has to take over, because this one serves
+// only one connection.
 func (b *blockingLink) prepareToBlock() { b.mayBlock.Store(true) }

@@ -19,7 +19,7 @@ func Listen(ctx context.Context, address string, backlog int) (net.Listener, err
 	}
 	if backlog > 0 {
 		if err := setBacklog(l, backlog); err != nil {
-			_ = l.Close() // The listener has not been used yet, so the error does not matter.
+			_ = l.Close() // Ignore the error of Close, because the listener was never used.
 			return nil, fmt.Errorf("set backlog of %s to %d: %w", address, backlog, err)
 		}
 	}

@@ -25,7 +25,8 @@ type requestMemory struct {
 	waiting map[*Conn]struct{}
 	// small and large are the bytes reserved for small frames and for all other frames.
 	small, large int64
-	// overdraft is the connection whose frame may exceed the limit until that frame is released.
+	// overdraft is the one connection that may exceed queued.max.request.bytes to finish receiving a request, which
+	// prevents a deadlock among partially received requests.
 	overdraft *Conn
 }
 
@@ -42,8 +43,8 @@ func (m *requestMemory) setMax(limit int64) {
 	m.mu.Unlock()
 }
 
-// smallFrame is the size of the initial reservation of a new connection. A frame below this size counts as small and
-// never needs to grow.
+// smallFrame is the request memory in bytes that is first reserved for a request on a new connection. A smaller request
+// frame never needs a second reservation.
 const smallFrame = 2 * initialLargestFrame
 
 // begin reserves the first n bytes of a new frame. For a small frame, n is the whole size. It returns false if no
@@ -121,17 +122,19 @@ func (m *requestMemory) hasWaiters() bool {
 	return len(m.waiting) > 0
 }
 
-// While connections wait for memory, the sweeper closes connections that hold memory without making progress. After
-// stallGrace, a frame must arrive at stallRate or faster, and a response must make progress at least once per
-// stallGrace.
+// While connections wait for request memory, the server closes connections that hold memory without making progress.
+// After a grace period (stallGrace), a request must arrive at stallRate or faster, and a client must read part of its
+// response at least once per grace period.
 const (
-	stallGrace       = 2 * time.Second
-	stallRate        = 64 << 10 // stallRate is the minimum transfer rate of a frame in bytes per second.
-	stallExemptBytes = 4 << 10  // A connection that holds at most this much request memory is never closed as stalled.
+	stallGrace = 2 * time.Second
+	// stallRate is the rate in bytes per second below which a client that is sending a request counts as stalled.
+	stallRate        = 64 << 10
+	stallExemptBytes = 4 << 10 // A connection that holds at most this much request memory is never closed as stalled.
 	stallInterval    = 500 * time.Millisecond
 )
 
-// frameProgress tracks how fast a partial frame is arriving, so that the sweeper can detect stalled clients.
+// frameProgress tracks how fast a partially received request is arriving, so that the server can close stalled
+// connections.
 type frameProgress struct {
 	mu sync.Mutex // mu guards the fields below. No other lock is acquired while it is held.
 	// since is the time at which the server started to wait for the client's data, or zero if the server is not

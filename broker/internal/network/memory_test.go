@@ -29,7 +29,7 @@ func sendPartialFrame(t *testing.T, l *memListener, n int) *client {
 	return c
 }
 
-func TestAnnouncedFramesDoNotBlockOtherClients(t *testing.T) {
+func TestLargeSizePrefixWithoutDataDoesNotBlockOtherClients(t *testing.T) {
 	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		s := memoryServer(t, l)
 		for range 20 {
@@ -55,7 +55,9 @@ func TestStalledSendersAreClosedUnderMemoryPressure(t *testing.T) {
 	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		s := memoryServer(t, l)
 		var stalled []*client
-		for range 4 { // Together the frames need more than twice the memory limit, and all of them stall.
+		for range 4 {
+			// Four clients stop sending in the middle of a request. Together their requests need more than twice the
+			// memory limit.
 			stalled = append(stalled, sendPartialFrame(t, l, 600<<10))
 		}
 		synctest.Wait()
@@ -74,7 +76,8 @@ func TestStalledSendersAreClosedUnderMemoryPressure(t *testing.T) {
 		if id, body := good.receive(); id != 2 || len(body) != 500<<10 {
 			t.Errorf("response %d of %d bytes", id, len(body))
 		}
-		if waited := time.Since(began); waited > 8*stallGrace { // The stalled clients are detected one after another.
+		if waited := time.Since(began); waited > 8*stallGrace {
+			// Allow several grace periods, because the server detects and closes the stalled clients one after another.
 			t.Errorf("a large request waited %v for stalled clients", waited)
 		}
 		for _, c := range stalled {

@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// parkingHandler parks every request and passes it to the test.
+// parkingHandler passes every request to the test without responding, and lets the connection read its next request.
 type parkingHandler struct{ requests chan *Request }
 
 func (p *parkingHandler) Handle(_ context.Context, r *Request) {
@@ -30,7 +30,7 @@ func respondWith(r *Request, body string) {
 	r.Respond(Response{Parts: []Part{{Bytes: []byte(body)}}})
 }
 
-func TestParkedResponsesAreWrittenInOrder(t *testing.T) {
+func TestAsynchronousResponsesAreWrittenInRequestOrder(t *testing.T) {
 	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		p := &parkingHandler{make(chan *Request)}
 		serveOn(t, Options{Handler: p}, l)
@@ -74,12 +74,16 @@ func TestResponseOrderWithConcurrentCompletion(t *testing.T) {
 				r.Park()
 				r.Release()
 				responders.Go(func() { respondWith(r, body) })
-			case 2: // Respond from another goroutine without parking, which delays the next request.
+			case 2:
+				// Respond from another goroutine without calling Park, so the connection's next request waits for this
+				// response.
 				responders.Go(func() { respondWith(r, body) })
 			case 3:
 				r.Park()
 				respondWith(r, body)
-			case 4: // Park later from another goroutine, like a Produce request that waits before it appends.
+			case 4:
+				// Call Park later from another goroutine to let the next request start, as a Produce request does that
+				// must wait before it appends.
 				responders.Go(func() {
 					runtime.Gosched()
 					r.Park()
@@ -173,7 +177,7 @@ func TestQueuedMaxRequestBytesAppliesBackPressure(t *testing.T) {
 		s := serveOn(t, Options{Handler: p, Limits: limits}, l)
 		a, b := &client{t, l.dial()}, &client{t, l.dial()}
 		defer a.Close()
-		// The frame exceeds the limit, but is accepted because no memory is in use.
+		// The request is larger than queued.max.request.bytes, but is accepted because no request memory is in use.
 		a.send(1, string(make([]byte, 5000)))
 		synctest.Wait()
 		go func() { _, _ = b.Write(frame(2, make([]byte, 5000))) }()
@@ -256,9 +260,9 @@ func TestLongestThrottleApplies(t *testing.T) {
 	}
 }
 
-// If a handler returns without responding, the next request is delayed until the handler parks or responds. A batch
-// that must wait before it is appended therefore cannot be overtaken.
-func TestNextRequestIsDelayedUntilPark(t *testing.T) {
+// If a handler returns without responding, the connection's next request must wait until the handler responds or calls
+// Request.Park. A batch that must wait before it is appended therefore cannot be overtaken.
+func TestNextRequestWaitsUntilHandlerAllowsPipelining(t *testing.T) {
 	requests := make(chan *Request, 10)
 	held := handlerFunc(func(_ context.Context, r *Request) { requests <- r })
 	eachClient(t, Options{Handler: held}, func(t *testing.T, c *client) {
@@ -300,7 +304,7 @@ func TestHandlerCanCloseConnection(t *testing.T) {
 	})
 }
 
-func TestDoneAndReleaseAreCalledOnce(t *testing.T) {
+func TestResponseCleanupCallbacksAreCalledOnce(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		p := &parkingHandler{make(chan *Request, 10)}
 		observer := newCounters()
@@ -364,7 +368,7 @@ func filePartsHandler(f *os.File, size int64) Handler {
 	})
 }
 
-func TestResponseWithFileRanges(t *testing.T) {
+func TestResponseCanIncludeFileRanges(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		f, content := segmentFile(t, 3<<20)
 		for _, size := range []int64{0, 1, 1000, sendfileMin - 1, sendfileMin, stageMax + 1, 2 << 20} {
@@ -377,7 +381,8 @@ func TestResponseWithFileRanges(t *testing.T) {
 			c.expect(1, want)
 			c.expect(2, want)
 
-			l := newMemListener() // An in-memory connection cannot use sendfile, so the range is copied.
+			// An in-memory connection cannot use sendfile, so the server must copy the file data into the response.
+			l := newMemListener()
 			serveOn(t, Options{Handler: filePartsHandler(f, size)}, l)
 			m := &client{t, l.dial()}
 			m.send(3, "")
@@ -387,7 +392,7 @@ func TestResponseWithFileRanges(t *testing.T) {
 	})
 }
 
-func TestShortFileClosesTheConnection(t *testing.T) {
+func TestResponseFromTruncatedFileClosesConnection(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		f, _ := segmentFile(t, 1<<20)
 		for _, size := range []int64{2 << 20, 1<<20 - 50} {
@@ -454,7 +459,8 @@ func TestShutdownDeliversResponsesDespiteUnreadRequests(t *testing.T) {
 		c.send(1, "read")
 		<-entered
 		c.send(2, strings.Repeat("y", 64<<10))
-		s.stopAccepting() // This is the first step of Shutdown, after which no request is read.
+		// Perform only the first step of Shutdown, which stops accepting connections and reading requests.
+		s.stopAccepting()
 		close(release)
 		counters.await(&counters.done, 1)
 		c.expect(1, body)

@@ -77,7 +77,7 @@ func TestLargePipelinedProduceRequestsAreServed(t *testing.T) {
 }
 
 // A response must not wait for the remainder of the next request, which may never arrive.
-func TestDeferredResponsesAreFlushedBeforeWaitingForInput(t *testing.T) {
+func TestBufferedResponsesAreFlushedBeforeWaitingForInput(t *testing.T) {
 	eachClient(t, Options{Handler: handlerFunc(echo)}, func(t *testing.T, c *client) {
 		for _, size := range []int{10, 100 << 10} {
 			next := frame(2, strings.Repeat("y", size))
@@ -98,8 +98,9 @@ func TestDeferredResponsesAreFlushedBeforeWaitingForInput(t *testing.T) {
 	})
 }
 
-// A deferred Produce response must not wait for a later request whose handler blocks.
-func TestDeferredResponsesAreFlushedBeforeHandlerBlocks(t *testing.T) {
+// A Produce response that is held back to share a write with later responses must not wait for a later request whose
+// handler blocks.
+func TestBufferedResponsesAreFlushedBeforeHandlerBlocks(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		release := make(chan struct{})
 		handler := handlerFunc(func(_ context.Context, r *Request) {
@@ -119,8 +120,9 @@ func TestDeferredResponsesAreFlushedBeforeHandlerBlocks(t *testing.T) {
 	})
 }
 
-// A deferred Produce response must not hold the request memory that the next request is waiting for.
-func TestDeferredResponsesReleaseRequestMemory(t *testing.T) {
+// A Produce response that is held back to share a write with later responses must not keep the request memory that the
+// next request is waiting for.
+func TestBufferedResponsesReleaseRequestMemory(t *testing.T) {
 	limits := DefaultLimits()
 	limits.QueuedMaxRequestBytes = 1000
 	eachClient(t, Options{Handler: handlerFunc(echo), Limits: limits}, func(t *testing.T, c *client) {

@@ -17,8 +17,8 @@ import (
 const (
 	// pollEvents is the maximum number of events that one epoll_wait call returns.
 	pollEvents = 64
-	// watchdogInterval is how often the watchdog checks for time slices that take too long. A time slice delays other
-	// connections by at most two intervals.
+	// watchdogInterval is how often the watchdog goroutine checks whether one connection is blocking an epoll loop.
+	// Such a connection delays the other connections by at most two intervals.
 	watchdogInterval = time.Millisecond
 	// watchdogIdleTicks is the number of consecutive intervals in which no poller serves a connection before the
 	// watchdog goroutine parks. The value is low because each tick wakes a thread. With a value of 100, an otherwise
@@ -91,7 +91,8 @@ const (
 type Pollers struct {
 	all  []*poller
 	next atomic.Uint32
-	// watchdogParked is true while the watchdog waits for a token on watchdogWake. The watchdog starts in this state.
+	// watchdogParked is true while the goroutine that detects blocked epoll loops sleeps until it receives from
+	// watchdogWake. It is initially true.
 	watchdogParked atomic.Bool
 	watchdogWake   chan struct{}
 }
@@ -103,8 +104,8 @@ type poller struct {
 	wakeFD  int           // wakeFD is an eventfd that interrupts epoll_wait.
 	done    chan struct{} // done is closed when the last poller goroutine exits the loop.
 
-	// activeSlice is the number of the current time slice, or 0 between time slices. The goroutine that swaps it to 0
-	// decides which goroutine continues the loop.
+	// activeSlice identifies the current time slice, in which the epoll loop serves one connection. It is 0 between
+	// time slices. The goroutine that swaps it to 0 decides which goroutine continues the loop.
 	activeSlice atomic.Uint64
 	yield       atomic.Bool // yield asks the poller goroutine to call runtime.Gosched.
 
@@ -113,7 +114,7 @@ type poller struct {
 	// connection cannot be attributed to a new connection.
 	sockets     map[int64]*socket
 	lastID      int64
-	scheduled   []*socket // scheduled holds the sockets to serve in the next round.
+	scheduled   []*socket // scheduled holds the sockets to serve in the next iteration of the epoll loop.
 	inEpollWait bool      // inEpollWait is true while the poller goroutine blocks or is about to block.
 	stopped     bool
 
@@ -217,7 +218,8 @@ func (p *Pollers) Run(ctx context.Context) error {
 	return p.close()
 }
 
-// runWatchdog forces a hand-off whenever a time slice lasts for a whole watchdog interval. It returns when ctx is done.
+// runWatchdog moves an epoll loop to a new goroutine whenever one connection has blocked that loop for a whole
+// watchdogInterval. It returns when ctx is done.
 func (p *Pollers) runWatchdog(ctx context.Context) {
 	ticker := time.NewTicker(watchdogInterval)
 	defer ticker.Stop()
@@ -248,13 +250,14 @@ func (p *Pollers) runWatchdog(ctx context.Context) {
 	}
 }
 
-// parkWatchdog blocks the watchdog until a time slice starts, a connection is registered, or ctx is done.
+// parkWatchdog suspends the periodic check for blocked epoll loops until a poller serves a connection, a connection is
+// registered, or ctx is done.
 func (p *Pollers) parkWatchdog(ctx context.Context) {
 	p.watchdogParked.Store(true)
 	for _, poller := range p.all {
 		if poller.activeSlice.Load() != 0 {
-			// Check for work again, because the poller may have started to serve a connection before watchdogParked was
-			// set.
+			// Keep the watchdog awake, because this poller is serving a connection and may have started before
+			// watchdogParked was set.
 			p.unparkWatchdog()
 		}
 	}
@@ -264,8 +267,8 @@ func (p *Pollers) parkWatchdog(ctx context.Context) {
 	}
 }
 
-// unparkWatchdog resumes the watchdog if it is parked. It is called after a connection is registered and after a time
-// slice starts.
+// unparkWatchdog resumes the periodic check for blocked epoll loops if it is suspended. It is called when a connection
+// is registered and when a poller starts to serve one.
 func (p *Pollers) unparkWatchdog() {
 	if p.watchdogParked.Load() && p.watchdogParked.CompareAndSwap(true, false) {
 		// Sending on watchdogWake never blocks, because the watchdog receives the previous value before it parks again.
@@ -290,7 +293,7 @@ func (p *Pollers) attach(c *Conn, conn net.Conn) error {
 		return errors.Join(err, unix.Close(fd))
 	}
 	p.unparkWatchdog()
-	_ = tcp.Close() // The socket now uses the duplicated descriptor.
+	_ = tcp.Close() // Close the original descriptor, because the poller uses a duplicate of it.
 	return nil
 }
 
@@ -315,7 +318,8 @@ func (p *poller) unregister(s *socket) {
 	p.mu.Unlock()
 }
 
-// schedule queues a socket for the poller goroutine's next round. It returns false if the poller has stopped.
+// schedule queues a socket to be served in the next iteration of the epoll loop. It returns false if the poller has
+// stopped.
 func (p *poller) schedule(s *socket) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -379,7 +383,8 @@ func (p *poller) loop() {
 	}
 }
 
-// handOff starts a new poller goroutine if the given time slice is still active.
+// handOff starts a new goroutine that continues the epoll loop, if the current goroutine is still serving a connection
+// in the given time slice.
 func (p *poller) handOff(timeSlice uint64) {
 	if timeSlice != 0 && p.activeSlice.CompareAndSwap(timeSlice, 0) {
 		go p.loop()

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestBlockedHandlerCausesPollerHandOff(t *testing.T) {
+func TestBlockedHandlerDoesNotStallEpollLoop(t *testing.T) {
 	w := transport{pollers: startPollers(t)}
 	release := make(chan struct{})
 	began := make(chan struct{}, 1)
@@ -25,7 +25,9 @@ func TestBlockedHandlerCausesPollerHandOff(t *testing.T) {
 	})})
 	for id := range int32(3) {
 		stuck := w.dial(t, address)
-		if id > 0 { // Wait until the watchdog parks, to check that it resumes.
+		if id > 0 {
+			// Wait until the watchdog that detects blocked handlers has gone to sleep, to check that a new request
+			// wakes it.
 			for !w.pollers.watchdogParked.Load() {
 				runtime.Gosched()
 			}
@@ -121,7 +123,8 @@ func TestStaleEventDoesNotAffectReusedDescriptor(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := newConn(server, serverSide, "PLAINTEXT", remoteIP(serverSide))
-		c.runState.Store(stateRunning) // Keep the poller from queueing the connection.
+		// Mark the connection as running, so that the poller does not serve it during the test.
+		c.runState.Store(stateRunning)
 		if err := pollers.attach(c, serverSide); err != nil {
 			t.Fatal(err)
 		}

@@ -9,10 +9,10 @@ import (
 	"os"
 )
 
-// Pollers is implemented only on Linux. On this platform, all connections use blocking links.
+// Pollers serves connections with epoll on Linux. On this platform, each connection uses its own goroutines instead.
 type Pollers struct{}
 
-// OpenPollers returns a nil *Pollers, which is valid and makes servers use blocking links.
+// OpenPollers returns a nil *Pollers, which is valid and makes servers use a goroutine per connection.
 func OpenPollers() (*Pollers, error) { return nil, nil }
 
 // Run waits until ctx ends.

@@ -94,7 +94,7 @@ func (q *connectionQuotas) creationDelay(listener string, now time.Time) time.Du
 	return wait
 }
 
-// release frees the slot of a closed connection.
+// release subtracts a closed connection from the connection counts.
 func (q *connectionQuotas) release(listener string, ip netip.Addr) {
 	q.mu.Lock()
 	q.total--
@@ -134,7 +134,7 @@ func (q *connectionQuotas) fdExcessLocked() int {
 	return max(0, q.total-(limit-limit/8))
 }
 
-// isProtected reports whether the listener's connections are exempt from eviction.
+// isProtected reports whether the listener's idle connections must not be closed to make room for new connections.
 func (q *connectionQuotas) isProtected(listener string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -148,8 +148,8 @@ func (q *connectionQuotas) update(limits Limits) {
 	q.cond.Broadcast()
 }
 
-// addListener registers a listener. The inter-broker listener is protected only if more than one listener is
-// registered.
+// addListener registers a listener. The inter-broker listener is exempt from max.connections only if more than one
+// listener is registered.
 func (q *connectionQuotas) addListener(listener string) {
 	q.mu.Lock()
 	q.byListener[listener] += 0

@@ -47,11 +47,13 @@ type Request struct {
 	handledAt time.Time
 
 	// The fields below are guarded by Conn.mu until the request is completed.
-	response      Response
-	hasResponse   bool // hasResponse is false if the request was completed without a response.
-	completed     bool
-	parked        bool
-	forceComplete func() // forceComplete makes the handler of a long-running request respond soon. See Suspend.
+	response    Response
+	hasResponse bool // hasResponse is false if the request was completed without a response.
+	completed   bool
+	parked      bool
+	// forceComplete makes the handler of a long-running request respond soon. It is called if the client disconnects or
+	// the server shuts down.
+	forceComplete func()
 	// respondedAt is the completion time. It is set only if there is an Observer.
 	respondedAt   time.Time
 	responseBytes int64
@@ -116,8 +118,8 @@ func (r *Request) Suspend(forceComplete func()) {
 	c := r.Conn
 	c.mu.Lock()
 	r.forceComplete = forceComplete
-	// Check the phase and the close reason too, because closing cancels the connection's context only later, and Evict
-	// never cancels it.
+	// Complete the request at once if the connection is already closing. The context alone does not show this, because
+	// it is canceled only later, and never for a client whose credential was revoked.
 	if c.ctx.Err() != nil || c.phase.Load() >= phaseClosing || c.reason == ClosedAuthentication {
 		c.forceCompleteLocked()
 	}
@@ -164,7 +166,7 @@ func (r *Request) complete(resp Response, hasResponse bool) {
 		c.finish(r, now, now)
 		return
 	}
-	c.wake() // The request may already have been recycled, so r must not be used here.
+	c.wake() // Do not use r here, because another goroutine may already have returned the request to the pool.
 }
 
 // times returns the timestamps of a finished request.
@@ -213,7 +215,8 @@ type Part struct {
 	File     *os.File
 	Position int64
 	Size     int64
-	copied   bool // copied is true if the link cannot send the file range directly.
+	// copied is true if the file range must be copied through memory because the connection cannot use sendfile.
+	copied bool
 	// Release, if not nil, is called once when the part has been written or dropped.
 	Release func()
 }

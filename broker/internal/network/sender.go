@@ -17,8 +17,8 @@ const (
 	// than reading it into the staging buffer (measured on loopback: at 64 KiB
 	// they are equal, at 128 KiB sendfile takes 60 % of the CPU time).
 	sendfileMin = 64 << 10
-	// stageMax limits how many bytes are staged before they are written. It is also the unit of progress for a slow
-	// client, because a write of up to this size must finish within connections.max.idle.ms.
+	// stageMax limits how many response bytes are buffered before they are written. A slow client must accept a write
+	// of up to this size within connections.max.idle.ms.
 	stageMax = 256 << 10
 	// maxPooledStage is the largest staging buffer that is kept for reuse.
 	maxPooledStage = 1 << 20
@@ -31,8 +31,8 @@ type sender struct {
 	requests *Request
 	started  time.Time
 	stage    []byte
-	// staged is the unsent remainder of the staging buffer, and direct is a large part that is sent after it without
-	// staging.
+	// staged holds the buffered response bytes that have not been sent yet. direct is a large part of a response that
+	// is sent after them without being copied.
 	staged, direct Part
 	// request and part identify the next data to copy into the staging buffer. part is an index into the response's
 	// parts, or beforeParts for the header.
@@ -97,7 +97,8 @@ func (s *sender) sendPart(c *Conn, p *Part, more bool) error {
 	return err
 }
 
-// fill stages parts until the staging buffer is full or a part must be sent directly.
+// fill copies response data into the write buffer until the buffer is full or the next part is large enough to be sent
+// without copying.
 func (s *sender) fill(c *Conn) error {
 	s.stage = s.stage[:0]
 	for s.request != nil && s.direct.size() == 0 && len(s.stage) < stageMax {

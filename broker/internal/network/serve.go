@@ -125,7 +125,7 @@ func (c *Conn) checkCanStart(key int16) error {
 	switch last := c.tail; {
 	case last != nil && !last.completed && !last.parked:
 		if c.peerClosed.Load() {
-			return io.EOF // The client has disconnected, so stop waiting for the pending response.
+			return io.EOF // The client has disconnected, so stop waiting for the response to its previous request.
 		}
 		return errWouldBlock
 	case c.out != nil, c.inFlight >= maxInFlight, c.inFlight > 0 && !c.isPipelined(key):
@@ -160,7 +160,9 @@ func (c *Conn) handle(r *Request) {
 	c.inFlight++
 	c.mu.Unlock()
 	if !c.isPipelined(r.Header.Key) {
-		_ = c.fill(1) // Start a read so that the link detects a disconnect. The next read repeats any error.
+		// Start a read so that a disconnect is detected while the handler blocks. An error is ignored here, because the
+		// next read returns it again.
+		_ = c.fill(1)
 		c.link.prepareToBlock()
 	}
 	c.handler.Handle(c.ctx, r)
@@ -277,9 +279,10 @@ func (c *Conn) drain() {
 }
 
 const (
-	// lingerProbe is how long a drained connection may be silent before it is closed.
+	// lingerProbe is how long the server waits for more data from a client before it closes the connection, after all
+	// responses have been written.
 	lingerProbe = 25 * time.Millisecond
-	// lingerMax bounds the wait for a client that is still sending.
+	// lingerMax limits how long the server delays closing a connection while the client keeps sending.
 	lingerMax = 500 * time.Millisecond
 )
 
@@ -309,8 +312,8 @@ func (c *Conn) linger() bool {
 	return true
 }
 
-// discard reads and drops the data that a client sends while the connection lingers. It returns false if no data is
-// available.
+// discard reads and drops the data that a client sends while the server is waiting to close the connection. It returns
+// false if no data is available.
 func (c *Conn) discard() bool {
 	_, err := c.link.read(c.in.bytes[:])
 	switch {
@@ -343,7 +346,7 @@ func (c *Conn) close(reason CloseReason) {
 	c.wake()
 }
 
-// forceCompleteLocked calls the Suspend callbacks of the in-flight requests, so that their handlers respond soon.
+// forceCompleteLocked makes the handlers of the connection's waiting requests, such as long polls, respond soon.
 func (c *Conn) forceCompleteLocked() {
 	for r := c.head; r != nil; r = r.next {
 		if r.forceComplete != nil {

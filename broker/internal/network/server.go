@@ -52,8 +52,8 @@ type Options struct {
 	FetchBlocks bool
 }
 
-// linkProvider is implemented by Pollers and by a fake in tests. attach sets up the connection's link, or returns
-// errors.ErrUnsupported if it cannot serve this kind of connection.
+// linkProvider supplies non-blocking I/O for connections. It is implemented by Pollers and by a fake in tests. attach
+// takes over a connection, or returns errors.ErrUnsupported if it cannot serve this kind of connection.
 type linkProvider interface {
 	attach(c *Conn, conn net.Conn) error
 }
@@ -271,7 +271,7 @@ func (s *Server) addListener(l net.Listener) bool {
 }
 
 func (s *Server) removeListener(l net.Listener) {
-	_ = l.Close() // The listener may already be closed.
+	_ = l.Close() // Ignore the error, because the listener may already be closed.
 	s.mu.Lock()
 	delete(s.listeners, l)
 	s.mu.Unlock()
@@ -368,7 +368,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// forceComplete cancels the handlers' context and forces all suspended requests to complete.
+// forceComplete cancels the handlers' context and makes all waiting requests, such as long polls, respond soon.
 func (s *Server) forceComplete() {
 	s.cancel()
 	for _, c := range s.openConns() {
@@ -379,7 +379,7 @@ func (s *Server) forceComplete() {
 }
 
 // awaitDrained waits until all connections are closed, and returns false if ctx is done first. It also closes stalled
-// connections, because the sweeper has already stopped.
+// connections, because the goroutine that normally does so has stopped.
 func (s *Server) awaitDrained(ctx context.Context, done <-chan struct{}) bool {
 	ticker := time.NewTicker(stalledGrace / 4)
 	defer ticker.Stop()
@@ -403,7 +403,7 @@ func (s *Server) stopAccepting() {
 		close(s.stop)
 	}
 	for l := range s.listeners {
-		_ = l.Close() // Serve returns ErrServerClosed regardless of this error.
+		_ = l.Close() // Ignore the error of Close, because Serve returns ErrServerClosed in any case.
 	}
 	s.mu.Unlock()
 	s.quotas.close()

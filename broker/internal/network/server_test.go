@@ -65,14 +65,16 @@ func (l *memListener) dial() net.Conn {
 	return clientSide
 }
 
-// transport describes how test clients connect over loopback, which selects the kind of link.
+// transport describes how test clients connect over loopback: with or without TLS, and to a server with or without
+// epoll.
 type transport struct {
 	pollers *Pollers
-	server  *TLS // server is nil if the transport does not use TLS.
+	server  *TLS // server is the server's TLS configuration, or nil if the test does not use TLS.
 	client  *tls.Config
 }
 
-// eachTransport runs a test with polled and blocking links, each with and without TLS.
+// eachTransport runs a test against a server that uses epoll and one that uses a goroutine per connection, each with
+// and without TLS.
 func eachTransport(t *testing.T, test func(t *testing.T, w transport)) {
 	t.Run("polled", func(t *testing.T) {
 		if runtime.GOOS != "linux" {
@@ -373,7 +375,7 @@ func (c *counters) RequestDone(_ *Conn, t RequestTimes) {
 	c.count(&c.done)
 }
 
-// eachClient runs a test with a connected client for every loopback transport and every in-memory link.
+// eachClient runs a test with a connected client for every kind of loopback and in-memory connection.
 func eachClient(t *testing.T, o Options, test func(t *testing.T, c *client)) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		_, address := w.start(t, o)

@@ -9,8 +9,8 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 )
 
-// eachInMemoryLink runs a test in virtual time on an in-memory network, once with blocking links and once with
-// simulated non-blocking links.
+// eachInMemoryLink runs a test in virtual time on an in-memory network, once with blocking I/O and once with simulated
+// non-blocking sockets.
 func eachInMemoryLink(t *testing.T, test func(t *testing.T, l *memListener)) {
 	t.Run("blocking", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) { test(t, newMemListener()) })
@@ -24,7 +24,7 @@ func eachInMemoryLink(t *testing.T, test func(t *testing.T, l *memListener)) {
 	})
 }
 
-// simulatedPollers is a fake of Pollers that attaches simulated links to in-memory connections.
+// simulatedPollers is a fake of Pollers that makes in-memory connections behave like non-blocking sockets.
 type simulatedPollers struct{}
 
 func (simulatedPollers) attach(c *Conn, conn net.Conn) error {
@@ -37,7 +37,7 @@ func (simulatedPollers) attach(c *Conn, conn net.Conn) error {
 	return nil
 }
 
-// simulatedMax is the buffer size of a simulated link in each direction, in bytes.
+// simulatedMax is the buffer size of a simulated socket in each direction, in bytes.
 const simulatedMax = 1000
 
 // simulatedLink is a non-blocking link that behaves like a socket. Its buffers are so small that all but the smallest

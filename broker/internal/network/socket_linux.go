@@ -23,8 +23,8 @@ type socket struct {
 	fd     int
 	// readable is set when epoll reports data or the end of the stream.
 	readable atomic.Bool
-	// timeSlice is the number of the poller's time slice in which the connection was last served. See
-	// poller.activeSlice.
+	// timeSlice identifies the poller's latest turn of serving this connection. It is needed to pass the epoll loop to
+	// another goroutine before a blocking call.
 	timeSlice uint64
 }
 
@@ -56,15 +56,17 @@ func (s *socket) recordEvents(events uint32) {
 
 func (s *socket) read(b []byte) (int, error) {
 	if !s.readable.Load() {
-		return 0, errWouldBlock // Avoid a system call that would return EAGAIN.
+		// epoll has reported no new data, so skip the read system call, which would return EAGAIN.
+		return 0, errWouldBlock
 	}
-	s.readable.Store(false) // Data that arrives from now on causes a new event.
+	// Clear the flag before reading, so that an epoll event for data that arrives during the read is not lost.
+	s.readable.Store(false)
 	for {
 		n, err := syscall.Read(s.fd, b) // Use package syscall, like package net, for its race detector annotations.
 		switch {
 		case n > 0:
-			// A short read has drained the socket. The exception is the end of the stream, whose event may already have
-			// been consumed.
+			// Keep the socket marked as readable if the read filled the buffer, because more data may remain. Do the
+			// same if the client has closed its side, because epoll does not report the end of the stream twice.
 			if n == len(b) || s.conn.peerClosed.Load() {
 				s.readable.Store(true)
 			}
@@ -73,7 +75,8 @@ func (s *socket) read(b []byte) (int, error) {
 		case errors.Is(err, unix.EAGAIN):
 			return 0, errWouldBlock
 		default:
-			s.readable.Store(true) // Let the next read return the error or EOF again.
+			// Keep the socket marked as readable, so that the next read also returns the error or EOF.
+			s.readable.Store(true)
 			if err == nil {
 				return 0, io.EOF
 			}
@@ -135,8 +138,9 @@ func (s *socket) sendSome(p *Part, more bool) (n int, err error) {
 	return n, err
 }
 
-// handOffIfUncached hands off the poller if the file range is not in the page cache. It probes only the last byte,
-// because consumers read sequentially and the kernel reads ahead.
+// handOffIfUncached lets another goroutine serve the other connections if sending the file range would wait for the
+// disk. It checks only whether the last byte is in the page cache, because consumers read sequentially and the kernel
+// reads ahead.
 func (s *socket) handOffIfUncached(p *Part) {
 	if end := [1]byte{}; readCached(p.File, end[:], p.Position+p.Size-1) == 0 {
 		s.prepareToBlock()

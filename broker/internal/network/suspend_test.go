@@ -18,7 +18,8 @@ func fetchFrame(correlationID int32, body string) []byte {
 	return frameOf(kmsg.Fetch, 4, correlationID, body)
 }
 
-// suspender is a Handler that suspends Fetch requests and responds to other requests immediately.
+// suspender is a Handler that leaves Fetch requests waiting, like long polls, and responds to other requests
+// immediately.
 type suspender struct {
 	suspended chan *Request
 	forced    chan struct{}
@@ -37,8 +38,9 @@ func (s *suspender) Handle(_ context.Context, r *Request) {
 	s.suspended <- r
 }
 
-// A request that follows a suspended request must wait for that request's response, regardless of when it arrives.
-func TestNextRequestWaitsForSuspendedRequest(t *testing.T) {
+// A request that follows a waiting Fetch on the same connection must wait for the Fetch response, regardless of when it
+// arrives.
+func TestNextRequestWaitsForPendingLongPoll(t *testing.T) {
 	handler := newSuspender()
 	eachClient(t, Options{Handler: handler}, func(t *testing.T, c *client) {
 		for round := range int32(20) {
@@ -62,8 +64,8 @@ func TestNextRequestWaitsForSuspendedRequest(t *testing.T) {
 	})
 }
 
-// Another goroutine may complete a suspended request at any moment.
-func TestSuspendedRequestCompletesOnAnotherGoroutine(t *testing.T) {
+// Another goroutine may respond to a waiting request at any moment.
+func TestLongPollCompletesOnAnotherGoroutine(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		handler := newSuspender()
 		observer := newCounters()
@@ -124,7 +126,7 @@ func TestLargeUnreadResponseDoesNotDelayOtherClients(t *testing.T) {
 	})
 }
 
-func TestShutdownForceCompletesSuspendedRequests(t *testing.T) {
+func TestShutdownForcesWaitingRequestsToComplete(t *testing.T) {
 	eachTransportConcurrently(t, func(t *testing.T, w transport) {
 		handler := newSuspender()
 		s, address := w.start(t, Options{Handler: handler})
@@ -152,8 +154,9 @@ func TestShutdownForceCompletesSuspendedRequests(t *testing.T) {
 	})
 }
 
-// Suspended requests that are also parked must be force-completed when the client disconnects.
-func TestDisconnectForceCompletesParkedRequests(t *testing.T) {
+// When the client disconnects, its waiting requests must be forced to complete, including those that let later requests
+// proceed (Request.Park).
+func TestDisconnectForcesPipelinedLongPollsToComplete(t *testing.T) {
 	requests, forced := make(chan *Request, 2), make(chan struct{}, 2)
 	handler := handlerFunc(func(_ context.Context, r *Request) {
 		r.Suspend(func() { forced <- struct{}{} })
@@ -172,8 +175,8 @@ func TestDisconnectForceCompletesParkedRequests(t *testing.T) {
 	})
 }
 
-// A request that is suspended after its connection was closed must still be force-completed.
-func TestSuspendAfterCloseForceCompletes(t *testing.T) {
+// A request that starts to wait after its connection was closed must be forced to complete.
+func TestLongPollOnClosedConnectionIsForcedToComplete(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		handler := newSuspender()
 		observer := newCounters()
@@ -226,8 +229,9 @@ type noopLink struct{ link }
 func (noopLink) interrupt() {}
 func (noopLink) schedule()  {}
 
-// Another goroutine may close the connection at the moment at which a request is suspended.
-func TestSuspendRacingWithCloseForceCompletes(t *testing.T) {
+// Another goroutine may close the connection just as a request starts to wait. The request must then be forced to
+// complete.
+func TestLongPollRacingWithCloseIsForcedToComplete(t *testing.T) {
 	for i := range testtier.Pick(3000, 30_000) {
 		ctx, cancel := context.WithCancel(context.Background())
 		c := &Conn{link: noopLink{}, ctx: ctx, cancel: cancel}

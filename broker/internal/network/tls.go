@@ -26,8 +26,8 @@ type TLS struct {
 // first request unread, would reset the connection before the client could read the TLS alert.
 const rejectDelay = 100 * time.Millisecond
 
-// tlsLink adds TLS to another link. Pollers can therefore serve TLS connections too, without a goroutine per idle
-// connection.
+// tlsLink adds TLS to a connection's transport. The epoll loops can therefore serve TLS connections too, without a
+// goroutine per idle connection.
 //
 // crypto/tls can resume a read after a temporary error, but it cannot resume a write or a handshake. Writes therefore
 // go to a memory buffer (recordConn), and the handshake runs as a coroutine that starts when the client's first byte
@@ -43,7 +43,7 @@ type tlsLink struct {
 	established bool
 	// needsInput is true if crypto/tls cannot return plaintext until more data arrives.
 	needsInput bool
-	// sealed is the number of bytes of the current part that have been encrypted already.
+	// sealed is the number of bytes of the response data being sent that have already been encrypted.
 	sealed int
 	err    error // err is the handshake or read error that all further reads return.
 }
@@ -78,7 +78,9 @@ func (s *tlsLink) read(b []byte) (n int, err error) {
 		}
 	}
 	if s.sealed == 0 {
-		_ = s.records.flush(false) // Send TLS control messages. A later write repeats any error.
+		// Send any TLS control messages that the read has produced. An error is ignored here, because the next write
+		// returns it again.
+		_ = s.records.flush(false)
 	}
 	switch {
 	case n > 0:
@@ -92,7 +94,9 @@ func (s *tlsLink) read(b []byte) (n int, err error) {
 
 // continueHandshake advances the handshake as far as the received data allows.
 func (s *tlsLink) continueHandshake() error {
-	_ = s.records.flush(false) // The next read detects a disconnected client.
+	// Send the pending handshake messages. An error is ignored here, because the next read detects a disconnected
+	// client.
+	_ = s.records.flush(false)
 	// A client that disconnects without sending anything is a port probe, not a failed handshake.
 	err := s.records.fill()
 	if err == errWouldBlock || err != nil && s.tls == nil { //nolint:errorlint // Links never wrap this error.
@@ -101,8 +105,8 @@ func (s *tlsLink) continueHandshake() error {
 	if s.tls == nil {
 		s.resume, s.abandon = iter.Pull(s.handshake)
 	}
-	// Let another goroutine serve the other connections, because computing a signature takes as long as a hundred
-	// requests.
+	// Let another goroutine serve the other connections, because the signature in a TLS handshake takes as long to
+	// compute as a hundred requests.
 	s.prepareToBlock()
 	_, pending := s.resume()
 	defer s.records.flush(false) //nolint:errcheck // The next read detects a disconnected client.
@@ -205,7 +209,8 @@ func (s *tlsLink) send(p *Part, more bool) error {
 
 func (s *tlsLink) closeWrite() error {
 	if !s.established {
-		return errors.ErrUnsupported // Without a handshake, there is no response to deliver.
+		// The TLS handshake has not finished, so no response was sent and the connection needs no graceful close.
+		return errors.ErrUnsupported
 	}
 	s.notifyClose()
 	return s.link.closeWrite()
@@ -248,8 +253,9 @@ type recordConn struct {
 	in, out *buffer
 	unread  []byte // unread is the part of the input buffer that crypto/tls has not consumed yet.
 	unsent  Part   // unsent is the part of the output buffer that has not been sent yet.
-	// callerSpace is the free space in the caller's buffer. expectedBytes is an estimate of the available bytes, and is
-	// nonzero only if the previous read filled its buffer.
+	// These fields determine how much to read from the socket. callerSpace is the free space in the buffer that
+	// receives the plaintext. expectedBytes estimates the bytes waiting in the socket, and is nonzero only if the
+	// previous read filled its buffer.
 	callerSpace, expectedBytes int
 	err                        error // err is the error or EOF that ended the input.
 	// yield suspends the handshake coroutine until more data arrives. It returns false if the connection is closing,
@@ -337,7 +343,7 @@ func (r *recordConn) release(b **buffer) {
 	}
 }
 
-// The remaining methods complete net.Conn. Closing and deadlines are handled by the link.
+// The following methods exist only to implement net.Conn. The underlying connection handles closing and deadlines.
 
 func (r *recordConn) LocalAddr() net.Addr            { return r.conn.local }
 func (r *recordConn) RemoteAddr() net.Addr           { return r.conn.remote }

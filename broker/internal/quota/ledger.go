@@ -15,14 +15,15 @@ import (
 )
 
 const (
-	// maxAccounts limits the number of usage accounts for one quota kind. Once half of the limit is reached, all new
-	// client IDs of a user share one account. At the limit, all new clients share one account.
+	// maxAccounts limits the number of clients whose usage is tracked separately for one kind of quota. Once half of
+	// the limit is reached, all new client IDs of a user are tracked together. At the limit, all new clients are
+	// tracked together.
 	maxAccounts = 100_000
-	// maxNameBytes is the length to which user names and client IDs are truncated in account keys.
+	// maxNameBytes is the length to which user names and client IDs are truncated when their quota usage is tracked.
 	maxNameBytes = 256
 	others       = "(others)"
-	// sweepInterval is how often accounts without recent usage are removed. logInterval is the minimum time between log
-	// messages about the same throttled account.
+	// sweepInterval is how often the usage records of inactive clients are removed. logInterval is the minimum time
+	// between log messages about the same throttled clients.
 	sweepInterval = time.Minute
 	logInterval   = 10 * time.Minute
 )
@@ -33,7 +34,7 @@ type ledger struct {
 	kind    Kind
 	windows rate.Windows
 	logger  *slog.Logger
-	bounds  atomic.Pointer[rate.Bounds] // bounds is nil if no quota of this kind is set.
+	bounds  atomic.Pointer[rate.Bounds] // bounds holds the configured quotas of one kind, or is nil if none is set.
 
 	mu       sync.Mutex // mu guards the following fields and the accounts. No other lock is acquired while it is held.
 	accounts map[rate.Client]*account
@@ -42,11 +43,11 @@ type ledger struct {
 }
 
 type account struct {
-	bound  float64 // bound is the quota that applied when the account was last charged.
+	bound  float64 // bound is the quota that applied when usage was last recorded for these clients.
 	used   *rate.Rate
 	bucket rate.Bucket
-	// waits counts how often the account was throttled, and waited sums the throttle times in milliseconds. Both are
-	// nil until it is first throttled.
+	// waits counts how often the clients that share this quota were throttled, and waited sums their throttle times in
+	// milliseconds. Both are nil until the first throttle.
 	waits, waited *rate.Rate
 	loggedAt      time.Time
 }
@@ -154,14 +155,15 @@ func (l *ledger) sweepLocked(now time.Time) {
 	}
 }
 
-// recordThrottleLocked records that an account was throttled, and reports whether this should be logged.
+// recordThrottleLocked records that the clients sharing a quota were throttled, and reports whether this should be
+// logged.
 func (l *ledger) recordThrottleLocked(a *account, now time.Time, wait time.Duration) bool {
 	if a.waits == nil {
 		a.waits, a.waited = rate.NewRate(l.windows), rate.NewRate(l.windows)
 	}
 	a.waits.Record(now, 1)
 	a.waited.Record(now, wait.Milliseconds())
-	l.waited = max(l.waited+wait, 0) // The counter restarts at zero if it overflows.
+	l.waited = max(l.waited+wait, 0) // The total throttle time restarts at zero if it overflows.
 	if now.Sub(a.loggedAt) < logInterval {
 		return false
 	}

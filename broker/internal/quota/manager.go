@@ -78,8 +78,8 @@ func ClientOf(principal, clientID string) rate.Client {
 // Has reports whether any quota of the given kind is set.
 func (m *Manager) Has(k Kind) bool { return m != nil && m.ledgers[k].bounds.Load() != nil }
 
-// charge calls use with the client's account and returns the resulting throttle time. It returns 0 if the client has no
-// quota.
+// charge calls use to record a client's usage against its quota, and returns the resulting throttle time. It returns 0
+// if the client has no quota.
 func (m *Manager) charge(k Kind, c rate.Client, use func(a *account, now time.Time) time.Duration) time.Duration {
 	if !m.Has(k) {
 		return 0
@@ -167,8 +167,8 @@ func (m *Manager) TryRecordMutation(c rate.Client, partitions int) time.Duration
 	})
 }
 
-// RecordConnection records a new connection and returns 0. If the connection exceeds the quota, Connect does not record
-// it, and returns how long to hold the connection before closing it.
+// RecordConnection records a new connection from an IP address and returns 0. If the connection exceeds the address's
+// connection rate quota, it is not recorded, and the result is how long to hold the connection before closing it.
 func (m *Manager) RecordConnection(ip netip.Addr) time.Duration {
 	if !m.Has(Connection) || !ip.IsValid() {
 		return 0
@@ -193,7 +193,8 @@ type Usage struct {
 	ThrottleTime time.Duration
 }
 
-// Usage returns the usage of all accounts of a kind, in unspecified order, and the total throttle time since startup.
+// Usage returns the usage of one kind of quota for each set of clients that share it, in unspecified order, and the
+// total throttle time since startup.
 func (m *Manager) Usage(k Kind) (accounts []Usage, waited time.Duration) {
 	if m == nil {
 		return nil, 0

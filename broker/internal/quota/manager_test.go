@@ -81,14 +81,14 @@ func TestRequestThrottleTimeIsCappedAtOneWindow(t *testing.T) {
 	})
 }
 
-func TestMutationDebtOutlastsQuotaWindows(t *testing.T) {
+func TestControllerMutationThrottleOutlastsSampleWindows(t *testing.T) {
 	withQuota(t, Mutation, 1, func(t *testing.T, m *Manager) {
 		wantThrottle(t, m.TryRecordMutation(alice, 15), 0)
 		wantThrottle(t, m.TryRecordMutation(alice, 1), 4*time.Second)
 		wantThrottle(t, m.RecordMutation(alice, 1000), 1004*time.Second)
 		time.Sleep(1000 * time.Second)
-		// Usage removes the state of idle clients, but must keep this client's because its token bucket is still
-		// negative.
+		// Manager.Usage removes the state of idle clients, but must keep this client's, because its token bucket is
+		// still negative.
 		m.Usage(Mutation)
 		wantThrottle(t, m.TryRecordMutation(alice, 1), 4*time.Second)
 		time.Sleep(4 * time.Second)
@@ -105,7 +105,7 @@ func TestRejectedConnectionsDoNotCountTowardQuota(t *testing.T) {
 	}, metadata.QuotaEntity{Type: metadata.QuotaIP, Name: new("0:0:0:0:0:0:0:1")})
 }
 
-func TestQuotaAccountsAreBoundedAndExpire(t *testing.T) {
+func TestPerClientUsageRecordsAreBoundedAndExpire(t *testing.T) {
 	withQuota(t, Produce, 1000, func(t *testing.T, m *Manager) {
 		var last time.Duration
 		for i := range maxAccounts {

@@ -42,8 +42,8 @@ func (c isrChanges) add(r *Replica, change *partition.ISRChange) {
 
 // runISRUpdates sends ISR changes to the controller and periodically checks for lagging followers, until ctx is done.
 func (m *Manager) runISRUpdates(ctx context.Context) error {
-	// Detecting the lag of an idle follower can take one extra check (see partition.ProposeShrink). Checking twice as
-	// often as Kafka ensures that no follower stays in the ISR longer than it would in Kafka.
+	// Check for lagging followers twice as often as Kafka does, because detecting the lag on an idle partition can take
+	// one extra check. No follower then stays in the ISR longer than it would in Kafka.
 	shrink := time.NewTicker(max(m.options.ReplicaLagTimeMax/4, time.Second))
 	defer shrink.Stop()
 	var retries backoff.Counter
@@ -84,7 +84,8 @@ func (m *Manager) shrinkISRs() {
 			r.wakeFetches()
 		}
 		if !sole {
-			// A joining follower that has missed its deadline no longer holds back the high watermark.
+			// Recompute the high watermark, because it stops waiting for a follower that has not joined the ISR in
+			// time.
 			r.advanceHighWatermark()
 		}
 	}

@@ -90,7 +90,8 @@ func (r *Replica) append(
 	} else if written, ok := r.Log().EpochForOffset(info.LastOffset); ok {
 		epoch = written
 	}
-	// Wake fetches even if another request advanced the high watermark, because that request may wake them much later.
+	// Wake the waiting fetches even if it was another Produce request that advanced the high watermark, because that
+	// request may not wake them until much later.
 	if _, sole := r.moveHighWatermark(); !sole || r.Log().HighWatermark() != before {
 		appends.wakeFetches(r)
 	}
@@ -209,5 +210,5 @@ func unknownPartitionError(tp kafka.TopicPartition) error {
 	return kafka.Errorf(kerr.UnknownTopicOrPartition, "this broker does not host %v", tp)
 }
 
-// Discard excludes the append from waiting, because it has failed or needs no further acknowledgement.
+// Discard makes Await skip this batch, because its append has failed or it needs no further acknowledgement.
 func (a *Appended) Discard() { a.replica = nil }

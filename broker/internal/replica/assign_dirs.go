@@ -26,7 +26,8 @@ type dirAssignments struct {
 	queue *workQueue[struct{}]
 
 	mu sync.Mutex // mu guards the fields below.
-	// lost holds the replicas that are reported as being in a lost directory.
+	// lost holds the replicas that are reported to the controller as being in a lost log directory because their disk
+	// is full.
 	lost map[*Replica]struct{}
 	// futures holds the future logs that are about to replace the replicas' current logs.
 	futures map[*Replica]*storage.Future
@@ -51,8 +52,9 @@ func (a *dirAssignments) markLost(r *Replica) {
 	}
 }
 
-// restoreLost undoes markLost for replicas that are writable again. It also does so for partitions without a leader,
-// because all disks may be full at the same time. It reports whether any lost replicas remain.
+// restoreLost reports the real log directory to the controller again for replicas that were reported as lost because of
+// a full disk and are writable again. It also does so for partitions without a leader, because all disks may be full at
+// the same time. It returns true if any replicas are still reported as lost.
 func (a *dirAssignments) restoreLost() (remaining bool) {
 	var restored []*Replica
 	a.mu.Lock()
@@ -71,7 +73,7 @@ func (a *dirAssignments) restoreLost() (remaining bool) {
 	return remaining
 }
 
-// announceMove reports the destination directory of a move to the controller.
+// announceMove reports to the controller the log directory to which a replica is being moved.
 func (a *dirAssignments) announceMove(mv move) {
 	a.mu.Lock()
 	a.futures[mv.replica] = mv.future
@@ -79,7 +81,8 @@ func (a *dirAssignments) announceMove(mv move) {
 	a.add(mv.replica)
 }
 
-// withdrawMove undoes announceMove and reports the replica's actual directory, whether or not the move succeeded.
+// withdrawMove reports a replica's actual log directory to the controller after a move between directories has
+// succeeded or failed.
 func (a *dirAssignments) withdrawMove(mv move) {
 	a.mu.Lock()
 	if a.futures[mv.replica] == mv.future {
@@ -108,7 +111,8 @@ func (a *dirAssignments) directory(r *Replica) kafka.UUID {
 // add queues the replicas, so that their directories are reported to the controller.
 func (a *dirAssignments) add(replicas ...*Replica) { a.queue.put(struct{}{}, replicas...) }
 
-// take removes at most maxAssignments replicas from the queue, and returns those that this node still hosts.
+// take dequeues at most maxAssignments replicas whose log directory must be reported to the controller, and returns
+// those that this node still hosts.
 func (a *dirAssignments) take() (taken []*Replica) {
 	for r := range a.queue.takeAtMost(maxAssignments) {
 		if !r.isRetired() {

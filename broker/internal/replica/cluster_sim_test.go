@@ -249,8 +249,8 @@ func (s *clusterSim) step() {
 	}
 }
 
-// randomAssignment returns a random target for a reassignment. It returns a single broker only in durable mode, because
-// a single replica could otherwise lose unsynced records.
+// randomAssignment returns a random list of brokers for a partition reassignment. It returns a single broker only if
+// all records are synced before they are acknowledged, because a single replica could otherwise lose records.
 func (s *clusterSim) randomAssignment() []int32 {
 	brokers := []int32{1, 2, 3, 4}
 	s.rng.Shuffle(4, func(i, j int) { brokers[i], brokers[j] = brokers[j], brokers[i] })

@@ -51,7 +51,8 @@ type metadataLog struct {
 	mu      sync.Mutex
 	core    *controller.Core
 	batches []committed
-	grown   chan struct{} // grown is closed and replaced whenever a batch is added.
+	// grown signals new metadata records. It is closed and replaced whenever a batch is added to the metadata log.
+	grown chan struct{}
 }
 
 type committed struct {

@@ -75,7 +75,7 @@ func (c CoordinatorLog) Read(
 			return kafka.UnknownOffset, err
 		}
 		if len(buf) == 0 {
-			break // Compaction has removed all remaining records.
+			break // Stop reading, because compaction has removed all remaining records up to the log end offset.
 		}
 		if next, err = eachBatch(buf, fn); err != nil {
 			return kafka.UnknownOffset, fmt.Errorf("read %v: %w", tp, err)

@@ -91,8 +91,9 @@ type FetchResult struct {
 	// accepted.
 	leaderEnd   kafka.Offset
 	leaderEpoch kafka.LeaderEpoch
-	// mayIdle is false for a follower outside the ISR, because each of its fetches may let it join the ISR. idle is
-	// true if the fetch session skips the partition until it changes.
+	// mayIdle is true if the fetch session may skip the partition until it changes. It is false for a follower outside
+	// the ISR, because each of its fetches may let it join the ISR. idle is true if the session does skip the
+	// partition.
 	mayIdle, idle bool
 	// stats holds the topic's counters. It is nil after an error.
 	stats *TopicStats
@@ -164,7 +165,9 @@ type Fetch struct {
 	manager   *Manager
 	replicas  []*Replica
 	operation purgatory.Operation
-	watched   []any // watched holds the purgatory keys, which are the session or else the replicas.
+	// watched holds the keys under which the fetch waits in the purgatory: its fetch session if it has one, and
+	// otherwise its replicas.
+	watched []any
 }
 
 // Fetch reads the partitions in order. It reads at most MaxBytes in total, but at least one batch from the first
@@ -173,7 +176,7 @@ type Fetch struct {
 func (m *Manager) Fetch(f *Fetch) bool {
 	f.manager = m
 	if f.Session != nil {
-		// End the wait of the session's previous request, which this one supersedes.
+		// Wake the previous request of this fetch session if it is still waiting, because this request supersedes it.
 		m.fetches.Check(f.Session.Session())
 	}
 	f.lookupReplicas()
@@ -197,17 +200,19 @@ func (f *Fetch) canWait() bool {
 		slices.ContainsFunc(f.Partitions, func(w FetchPartition) bool { return w.Err == nil })
 }
 
-// partitionStatus summarizes a read or a probe of one partition. It is the input of Fetch.shouldRespond.
+// partitionStatus summarizes what a fetch has found in one partition. It is used to decide whether to respond or to
+// keep waiting.
 type partitionStatus struct {
 	// size is the number of bytes that were read or are available.
 	size int
 	// failed is true if the partition's result is an error. The other fields are then not set.
 	failed bool
-	// redirected is true if the client must truncate its log or fetch from another replica. Only a read sets it,
-	// so it is checked when the request arrives but does not end a wait.
+	// redirected is true if the client must truncate its log or fetch from another replica. It is checked only when the
+	// request arrives, and does not end a wait.
 	redirected bool
-	// endsEarly is true if the records end at a segment boundary, so that waiting cannot add to them. Only a probe sets
-	// it, because a consumer's read also ends early at a compaction placeholder.
+	// endsEarly is true if the available records end at a segment boundary, so that waiting cannot make the response
+	// larger. It is set only when a waiting fetch checks for new records, because a consumer's actual read can also
+	// stop early for another reason, at an empty batch left by compaction.
 	endsEarly bool
 
 	highWatermark  kafka.Offset
@@ -219,8 +224,8 @@ type partitionStatus struct {
 func (f *Fetch) shouldRespond(w *FetchPartition, status partitionStatus, bytesBefore int) bool {
 	switch {
 	case status.failed && w.Err != nil:
-		// The client may repeat a rejected partition in every request, which must not cause a busy loop. Only a session
-		// records whether the error is new to the client.
+		// Do not respond at once to every partition error, because a client that repeats the rejected partition would
+		// cause a busy loop. Only a fetch session records whether an error is new to the client.
 		return f.Session != nil && !w.LastSent.Failed
 	case status.failed, status.redirected, status.endsEarly:
 		return true
@@ -399,7 +404,8 @@ func (r *Replica) readRecords(params FetchParams, w *FetchPartition, left int, m
 	if params.Isolation == ReadCommitted && slice.Size > 0 {
 		if f.Aborted, err = r.Log().AbortedIn(&slice, w.Offset); err != nil {
 			f.Records.Release()
-			// Without the list of aborted transactions, the consumer would see aborted records.
+			// Fail the read, because without the list of aborted transactions a read_committed consumer would see
+			// aborted records.
 			return FetchResult{}, err
 		}
 	}
@@ -551,7 +557,8 @@ func (r *Replica) onFollowerFetch(params FetchParams, w *FetchPartition, got *Fe
 	wait := r.core.BeginJoin(params.Replica, r.limits(), now)
 	r.mu.Unlock()
 	if wait > 0 {
-		// Advance the high watermark even if the follower never fetches again.
+		// The high watermark now waits for this follower to join the ISR. Recompute it after the deadline, in case the
+		// follower never fetches again.
 		time.AfterFunc(wait, r.advanceHighWatermark)
 	}
 	r.advanceHighWatermark()
@@ -595,7 +602,7 @@ func (f *Fetch) probePartition(r *Replica, w *FetchPartition, enough int) partit
 	case end <= w.Offset:
 		return status
 	case enough <= 1, f.shouldRespond(w, status, 0):
-		// The exact size does not affect the decision, so avoid reading the log.
+		// The fetch will respond regardless of how many bytes are available, so do not read the log to count them.
 		status.size = 1
 		return status
 	}

@@ -300,9 +300,9 @@ func TestConsumerReadsUpToTheHighWatermark(t *testing.T) {
 func TestDivergingFollowerIsNotInSync(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		r := fx.create(1, 2)
-		fx.append(r, 4, AcksLeader) // Epoch 5 has the offsets 0 to 3.
+		fx.append(r, 4, AcksLeader) // Leader epoch 5 has the offsets 0 to 3.
 		fx.change(metadata.PartitionChangeRecord{Leader: 1})
-		fx.append(r, 4, AcksLeader) // Epoch 6 has the offsets 4 to 7.
+		fx.append(r, 4, AcksLeader) // Leader epoch 6 has the offsets 4 to 7.
 		f := fx.fetchAs(2, FetchPartition{
 			TopicPartition:     events,
 			Offset:             7,
@@ -350,7 +350,7 @@ func TestFollowerStaysInISRUnderContinuousAppends(t *testing.T) {
 		busy := false
 		fx.fs.SetHook(func(op faultfs.Op) {
 			if busy && op.Kind == faultfs.Read {
-				busy = false // Append only once per follower fetch.
+				busy = false // Append only one batch during each follower fetch.
 				if _, err := r.Log().AppendAsLeader(batch(1), 5, producerstate.Append{}); err != nil {
 					t.Error(err)
 				}
@@ -436,7 +436,7 @@ func TestOfflineDirectoryFailsWaitingFetch(t *testing.T) {
 	})
 }
 
-func TestShouldRespondDecidesWhetherToWait(t *testing.T) {
+func TestFetchRespondsOrWaitsDependingOnPartitionState(t *testing.T) {
 	consumer := &Fetch{FetchParams: FetchParams{MinBytes: 100}}
 	inSession := &Fetch{FetchParams: FetchParams{MinBytes: 100}, Session: new(fetchsession.Fetch)}
 	follower := &Fetch{

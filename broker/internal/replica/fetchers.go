@@ -63,7 +63,9 @@ func (f *fetchers) fetcherFor(leader kafka.NodeID, tp kafka.TopicPartition) *rep
 	if f.all[id] == nil {
 		for len(f.clients) <= id.number {
 			options.ClientID = fmt.Sprintf("broker-%d-fetcher-%d", f.manager.options.NodeID, len(f.clients))
-			options.MaxResponseBytes = math.MaxInt32 // The first batch is always sent whole, regardless of its size.
+			// Do not limit the response size, because the leader always sends the first batch whole, regardless of its
+			// size.
+			options.MaxResponseBytes = math.MaxInt32
 			f.clients = append(f.clients, peer.New(options))
 		}
 		f.all[id] = newReplicaFetcher(f.manager, leader, f.clients[id.number])
@@ -77,7 +79,8 @@ func (f *fetchers) startFetches(image *metadata.Image) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.clients {
-		c.Disconnect(func(leader kafka.NodeID) bool { // A fenced or removed broker may never respond.
+		// Disconnect from fenced or removed leaders, which may never respond to a pending fetch.
+		c.Disconnect(func(leader kafka.NodeID) bool {
 			b := image.Broker(leader)
 			return b == nil || b.Fenced
 		})

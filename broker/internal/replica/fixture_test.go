@@ -117,7 +117,8 @@ func newFixture(t testing.TB, moreDirs ...string) *fixture {
 			t.Error(err)
 		}
 		fx.fs.SetHook(nil)
-		_ = logs.Close(context.Background(), 1) // A failed disk cannot be closed cleanly.
+		// Ignore the error, because the logs cannot be closed cleanly if the test has made the disk fail.
+		_ = logs.Close(context.Background(), 1)
 	})
 	var brokers []metadata.Record
 	for id := range kafka.NodeID(3) {
@@ -417,7 +418,7 @@ type fakeController struct {
 	mu     sync.Mutex
 	alters []*kmsg.AlterPartitionRequest
 	assign []*kmsg.AssignReplicasToDirsRequest
-	// failures are returned for the next requests.
+	// failures holds the errors that the fake controller returns for its next requests.
 	failures []error
 	// partitionErr is the error code for every partition in an AlterPartition response.
 	partitionErr int16

@@ -80,7 +80,7 @@ func (r *Replica) appendFetched(requested fetcher.Partition, p *kmsg.FetchRespon
 	}
 	r.lag.Store(max(p.HighWatermark-int64(r.Log().LogEndOffset()), 0))
 	r.followHighWatermark(requested.LeaderEpoch, kafka.Offset(p.HighWatermark))
-	// Deleted records are always committed, but the local high watermark may not have reached them yet.
+	// Adopt the leader's log start offset, but only up to the local high watermark, which may still be below it.
 	return r.writeLog(func(l *storage.Log) error {
 		return l.IncrementLogStartOffset(min(kafka.Offset(p.LogStartOffset), l.HighWatermark()))
 	})
@@ -107,7 +107,7 @@ func (r *Replica) followHighWatermark(epoch kafka.LeaderEpoch, highWatermark kaf
 	}
 	r.mu.RUnlock()
 	if now != before {
-		r.wakeFetches() // Consumers may be fetching from this follower.
+		r.wakeFetches() // Wake the consumers that fetch from this follower, because its high watermark has advanced.
 	}
 }
 
@@ -123,7 +123,8 @@ func (r *Replica) truncateDiverging(
 	}
 	end := r.Log().LogEndOffset()
 	if offset < 0 || offset >= end {
-		// Reject a divergence that removes no records, because the same fetch would otherwise repeat in a tight loop.
+		// Fail if the diverging epoch in the leader's response would truncate no records, because the same fetch would
+		// otherwise repeat in a tight loop.
 		return kafka.Errorf(kerr.InvalidRequest,
 			"the leader of %v reports divergence at offset %d, but the local log ends at %d",
 			r.TopicPartition(), offset, end)

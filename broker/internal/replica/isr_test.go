@@ -96,7 +96,8 @@ func TestISRChangesAreRetriedUntilControllerResponds(t *testing.T) {
 		if n := len(fx.controller.alterRequests()); n != 1 {
 			t.Fatalf("%d requests", n)
 		}
-		// A change that is proposed during the back-off is sent in the same request.
+		// An ISR change that is proposed while a failed AlterPartition request waits for its retry must be sent with
+		// that retry.
 		fx.apply(fx.topicRecord(other.Topic), fx.partitionRecord(other, 1, 2))
 		r := fx.replica(other)
 		r.mu.Lock()
@@ -118,14 +119,14 @@ func TestISRChangesAreRetriedUntilControllerResponds(t *testing.T) {
 	})
 }
 
-// Newer metadata supersedes a change whose request has failed, so the change is not retried.
+// If newer metadata arrives after an AlterPartition request has failed, the obsolete ISR change must not be retried.
 func TestSupersededISRChangeIsDropped(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		fx.controller.failures = []error{errNoController}
 		fx.create(1, 2)
 		fx.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1}})
 		fx.follow(2, 0)
-		synctest.Wait() // The request has failed and is waiting for a retry.
+		synctest.Wait() // The AlterPartition request has now failed and is waiting for a retry.
 		fx.change(metadata.PartitionChangeRecord{Leader: 2, ISR: []kafka.NodeID{2}})
 		time.Sleep(time.Minute)
 		if n := len(fx.controller.alterRequests()); n != 1 {
@@ -193,7 +194,9 @@ func TestHighWatermarkWaitsForOneFetchOfAJoiningFollower(t *testing.T) {
 				}
 				return
 			}
-			time.Sleep(60 * time.Millisecond) // Wait for two round trips plus joinSlack.
+			// Wait until the high watermark stops waiting for the follower to join the ISR, which takes two fetch round
+			// trips plus 50 ms.
+			time.Sleep(60 * time.Millisecond)
 			if p := produce(); !p.acknowledged {
 				t.Fatalf("%+v", p)
 			}

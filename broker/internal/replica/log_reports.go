@@ -9,7 +9,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// logReports holds the reports about this node's logs that are sent to the controller, at most one per partition.
+// logReports holds the state of this node's logs, such as their end offsets, that heartbeats send to the controller for
+// leader elections. There is at most one report per partition.
 type logReports struct {
 	mu      sync.Mutex // mu guards reports. It is a leaf lock.
 	reports map[logreport.Key]*logReport
@@ -17,11 +18,12 @@ type logReports struct {
 
 type logReport struct {
 	logreport.Report
-	// ready is false until the sync that the report announces has finished.
+	// ready is true if the report may be sent to the controller. A report that the log is synced is not ready until the
+	// sync has finished.
 	ready bool
 }
 
-// put stores a log report and reports whether it is new.
+// put stores the state of a log that is to be sent to the controller, and returns true if that state is new.
 func (l *logReports) put(report *logReport) (isNew bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -42,9 +44,9 @@ func (l *logReports) remove(key logreport.Key) {
 	delete(l.reports, key)
 }
 
-// LogReports returns the reports about local logs that the next heartbeat sends to the controller. There is a report
-// for each replicated partition without a leader, and for each partition with a former ISR that this node leads and has
-// synced. See also reportOffline.
+// LogReports returns the state of local logs that the next heartbeat sends to the controller for leader elections. It
+// covers each replicated partition without a leader, including those whose log cannot be opened. It also covers each
+// partition that this node leads and has synced since replicas left its ISR (metadata.Partition.FormerISR).
 func (m *Manager) LogReports() []logreport.Report {
 	m.reports.mu.Lock()
 	defer m.reports.mu.Unlock()
@@ -57,7 +59,7 @@ func (m *Manager) LogReports() []logreport.Report {
 	return ready
 }
 
-// publishLogReport adds a stored report to LogReports.
+// publishLogReport allows a stored report about a log to be sent to the controller with the next heartbeat.
 func (m *Manager) publishLogReport(report *logReport) {
 	m.reports.mu.Lock()
 	report.ready = true
@@ -77,8 +79,9 @@ func needsLogReports(p *metadata.Partition) bool {
 	return p.Leader == kafka.NoNode && len(p.Replicas) > 1
 }
 
-// reportLog updates the report of a replica after the partition metadata p was applied. A log without a leader is
-// fenced, so its end offset cannot change before the partition's metadata changes again.
+// reportLog updates the log state that is reported to the controller for a replica, after the partition metadata p was
+// applied. A partition without a leader accepts no writes, so the reported end offset stays valid until the metadata
+// changes again.
 func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 	log := r.Log()
 	report := newLogReport(r.topicID, r.TopicPartition().Partition, p)
@@ -87,7 +90,9 @@ func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 		report.State = logreport.Synced
 		if m.reports.put(report) {
 			log.OnFlushed(func(err error) {
-				if err == nil { // After a failed sync, this node is about to lose the leadership.
+				if err == nil {
+					// Do not report the log as synced to the controller if the sync failed. This node is then about to
+					// lose the leadership.
 					m.publishLogReport(report)
 				}
 			})
@@ -115,7 +120,7 @@ func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 	}
 }
 
-// reportOffline is like reportLog, but for a replica whose log cannot be opened. A member of the eligible leader
+// reportOffline reports to the controller that a replica's log cannot be opened. A member of the eligible leader
 // replicas (ELR) sends this report even while the partition has a leader, because it must not stay eligible without its
 // log.
 func (m *Manager) reportOffline(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition) {

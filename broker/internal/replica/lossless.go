@@ -7,22 +7,25 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// losslessMarks queues the replicas whose log needs its lossless mark set or removed (see storage.Log.IsLossless).
-// Changing the mark requires a sync, which must not delay the goroutine that applies metadata.
+// losslessMarks queues the replicas whose marker file moldau.lossless must be created or removed. The file records that
+// the log keeps all acknowledged records after a power failure. Changing it requires a sync, which must not delay the
+// goroutine that applies metadata.
 type losslessMarks struct {
 	*workQueue[struct{}]
 }
 
-// enqueueIfStale queues the replica if its log's lossless mark must change.
+// enqueueIfStale queues the replica if the marker file that declares its log safe against power failures must be
+// created or removed.
 func (l losslessMarks) enqueueIfStale(r *Replica) {
 	if r.needsLosslessMark() != r.Log().IsLossless() {
 		l.put(struct{}{}, r)
 	}
 }
 
-// needsLosslessMark reports whether the log should have the lossless mark. A log gets the mark only while the replica
-// is in the ISR, because only then is it known to have recovered any records lost in an earlier crash. A partition
-// without a leader is not written, so its log keeps the mark for the next election even if flush.messages has changed.
+// needsLosslessMark reports whether the log should be marked as keeping all acknowledged records after a power failure.
+// A log gets the mark only while the replica is in the ISR, because only then is it known to have recovered any records
+// lost in an earlier crash. A partition without a leader is not written, so its log keeps the mark for the next
+// election even if flush.messages has changed.
 func (r *Replica) needsLosslessMark() bool {
 	r.mu.RLock()
 	registration := r.core.Registration()
@@ -35,7 +38,8 @@ func (r *Replica) needsLosslessMark() bool {
 	return log.Config().FlushMessages == 1 && len(registration.Replicas) > 1 && (inISR || log.IsLossless())
 }
 
-// runLosslessMarks sets and removes the lossless marks of the queued replicas until ctx is done.
+// runLosslessMarks creates and removes the marker files that declare logs safe against power failures, until ctx is
+// done.
 func (m *Manager) runLosslessMarks(ctx context.Context) error {
 	for {
 		select {
@@ -55,7 +59,8 @@ func (m *Manager) runLosslessMarks(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return nil
 			} else if err == nil {
-				// The topic configuration may have changed again while the mark was being written.
+				// Check the replica again, because flush.messages may have changed while its marker file was being
+				// updated.
 				m.lossless.enqueueIfStale(r)
 			} else if !r.isRetired() {
 				m.options.Logger.Warn("Updating the lossless mark of a log failed",

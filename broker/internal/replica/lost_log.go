@@ -40,8 +40,9 @@ func (m *Manager) openLog(
 	return logs.Resume(tp, topicID, kafka.UnassignedDirectory)
 }
 
-// reportOfflineAsLost assigns this node's replicas that have no usable log to the lost directory, so that other
-// replicas lead and commit without them. It is called periodically while such replicas exist.
+// reportOfflineAsLost reports to the controller that this node's replicas without a usable log are in a lost log
+// directory (KIP-858), so that other replicas lead and commit without them. It is called periodically while such
+// replicas exist.
 func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 	image, self := m.image.Load(), m.options.NodeID
 	lost := kmsg.AssignReplicasToDirsRequestDirectory{ID: kafka.LostDirectory}
@@ -58,7 +59,7 @@ func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 	if len(lost.Topics) > 0 {
 		req := m.newAssignRequest(nil)
 		req.Directories = append(req.Directories, lost)
-		// After a failure, the next call sends the request again.
+		// Ignore the error, because the offline replicas are reported to the controller again periodically.
 		_, _ = m.options.Controller.AssignReplicasToDirs(ctx, req)
 	}
 }

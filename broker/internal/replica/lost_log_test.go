@@ -85,8 +85,8 @@ func TestLastKnownLeaderIsNotElectedWithoutItsLog(t *testing.T) {
 	})
 }
 
-// The broker rewrites the checkpoints that prove the loss while it waits for another replica. The loss must still be
-// detected after a restart.
+// A broker detects a lost log from its checkpoint files, but rewrites those files while it waits for another replica to
+// lead. It must still detect the loss after a restart.
 func TestLogLossIsRememberedAcrossRestart(t *testing.T) {
 	forEachLogLoss(t, func(tc *testCluster, lose func(*broker) *memfs.FS) {
 		previous := tc.live()
@@ -108,7 +108,7 @@ func TestLogLossIsRememberedAcrossRestart(t *testing.T) {
 
 func (tc *testCluster) electUnclean() {
 	elect := kmsg.NewPtrElectLeadersRequest()
-	elect.ElectionType = 1 // Type 1 is an unclean election.
+	elect.ElectionType = 1 // Election type 1 is an unclean leader election.
 	_, _ = tc.controller.do(func(c *controller.Core, now time.Time) controller.Result {
 		return c.ElectLeaders(now, elect)
 	})
@@ -179,7 +179,8 @@ func TestPartitionHasALeaderWhenAllDisksAreFull(t *testing.T) {
 	})
 }
 
-// A follower's high watermark may cover records that differ from those that its own coordinator wrote.
+// A coordinator must not see a follower's high watermark, because it may cover records of the new leader that differ
+// from those that the coordinator wrote.
 func TestCoordinatorLogHidesHighWatermarkOnFollower(t *testing.T) {
 	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
 		tc.produce(1)
@@ -193,7 +194,7 @@ func TestCoordinatorLogHidesHighWatermarkOnFollower(t *testing.T) {
 	})
 }
 
-func TestLostOnlyReplicaNeedsUncleanElectionToMove(t *testing.T) {
+func TestReassignmentNeedsUncleanElectionIfOnlyReplicaIsLost(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		tc := newTestCluster(t, topicConfig())
 		tc.replicationFactor = 1

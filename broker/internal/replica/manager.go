@@ -32,7 +32,8 @@ type Options struct {
 	Controller Controller
 	// BrokerEpoch returns the epoch of this broker's registration.
 	BrokerEpoch func() kafka.BrokerEpoch
-	// OnLogReport, if not nil, is called when LogReports has a new report. It must not block.
+	// OnLogReport, if not nil, is called when there is new log state to send to the controller (see LogReports). It
+	// must not block.
 	OnLogReport func()
 	// Fetch configures the replication of the partitions that this node follows.
 	Fetch FetchOptions
@@ -187,7 +188,8 @@ func (m *Manager) isAlive(id kafka.NodeID) bool {
 func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 	m.applyMu.Lock()
 	defer m.applyMu.Unlock()
-	// Partitions in the first image may already have logs from before this start.
+	// Never treat partitions in the first metadata image as new, because they may have logs from before the broker
+	// started.
 	started := m.image.Swap(image).Offset() >= 0
 	var changed errgroup.Group
 	changed.SetLimit(applyParallel)
@@ -205,7 +207,7 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 			})
 		}
 	}
-	_ = changed.Wait() // Each partition reports its own failure.
+	_ = changed.Wait() // The goroutines return no errors, because a partition that fails is logged and marked offline.
 	m.fetchers.startFetches(image)
 }
 
@@ -235,7 +237,9 @@ func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool) {
 		err = r.update(registrationOf(p), m.now())
 	}
 	if dir, _ := p.Directory(m.options.NodeID); err == nil && dir == kafka.LostDirectory {
-		m.assignments.add(r) // The replica may have been reported as lost just before its log could be opened.
+		// Report the replica's real log directory to the controller, because it may have been reported as lost just
+		// before its log could be opened.
+		m.assignments.add(r)
 	}
 	m.updateOfflineState(tp, isNew, err)
 	if err != nil {
@@ -303,7 +307,8 @@ func (m *Manager) removeReplica(tp kafka.TopicPartition, topicID kafka.UUID) {
 	case ok && r.topicID == topicID:
 		r.retire()
 	case ok || !onDisk || log.Damage() == nil || !log.MatchesTopicID(topicID):
-		// A damaged log has no replica, but must be deleted too.
+		// Delete nothing, unless the log on disk is a damaged log of this topic. Such a log has no Replica but must
+		// also be deleted.
 		return
 	}
 	if err := m.options.Logs.Delete(tp); err != nil {

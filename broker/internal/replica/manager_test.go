@@ -153,7 +153,7 @@ func TestListOffsetResolvesTimestamps(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		r := fx.create(1, 2)
 		const first = 1_700_000_000_000
-		fx.append(r, 10, AcksLeader) // The timestamps range from first to first+9.
+		fx.append(r, 10, AcksLeader) // The ten records have consecutive timestamps, starting at the constant first.
 		fx.append(r, 10, AcksLeader)
 		fx.follow(2, 10)
 		query := func(timestamp int64, replica kafka.NodeID) (OffsetResult, error) {

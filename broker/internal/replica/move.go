@@ -26,7 +26,7 @@ type move struct {
 	future  *storage.Future
 }
 
-// moves queues the moves that have not started yet.
+// moves queues the moves of replicas between log directories that have not started yet.
 type moves struct {
 	mu      sync.Mutex // mu guards the fields below. It is a leaf lock.
 	waiting []move
@@ -39,7 +39,7 @@ func newMoves() *moves {
 	return &moves{preferred: map[kafka.TopicPartition]string{}, wake: newWakeSignal()}
 }
 
-// add queues a move and replaces any queued move of the same partition.
+// add queues the move of a replica to another log directory, and replaces any queued move of the same partition.
 func (ms *moves) add(mv move) {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
@@ -57,8 +57,8 @@ func (ms *moves) take() []move {
 	return taken
 }
 
-// maxPreferred limits the stored directory preferences, whose replicas may never arrive. At the limit, an arbitrary
-// entry is dropped. The client can repeat its request once the replica exists.
+// maxPreferred limits the log directory requests that are stored for replicas that this node does not host yet, and may
+// never host. At the limit, an arbitrary entry is dropped. The client can repeat its request once the replica exists.
 const maxPreferred = 100_000
 
 func (ms *moves) setPreferredDir(tp kafka.TopicPartition, dir string) {
@@ -109,7 +109,9 @@ func (m *Manager) AlterLogDir(tp kafka.TopicPartition, dir string) error {
 		}
 		return err
 	}
-	return r.writeLog(func(*storage.Log) error { // The lock keeps an earlier move from swapping the logs concurrently.
+	// Hold the replica's write lock, so that an earlier move to another log directory cannot replace the log
+	// concurrently.
+	return r.writeLog(func(*storage.Log) error {
 		future, err := m.options.Logs.Move(tp, dir)
 		if future != nil {
 			m.moves.add(move{r, future})
@@ -118,7 +120,8 @@ func (m *Manager) AlterLogDir(tp kafka.TopicPartition, dir string) error {
 	})
 }
 
-// runMoves runs the queued moves, at most AlterLogDirsThreads at a time, until ctx is done.
+// runMoves moves the queued replicas to their new log directories, at most AlterLogDirsThreads at a time, until ctx is
+// done.
 func (m *Manager) runMoves(ctx context.Context) error {
 	var running errgroup.Group
 	running.SetLimit(max(m.options.AlterLogDirsThreads, 1))
@@ -137,8 +140,8 @@ func (m *Manager) runMoves(ctx context.Context) error {
 	}
 }
 
-// run retries the move until it succeeds or fails permanently. If ctx is done first, the move resumes after the next
-// start.
+// run moves a replica to its new log directory, and retries until it succeeds or fails permanently. If ctx is done
+// first, the move resumes after the broker restarts.
 func (mv move) run(ctx context.Context) {
 	for {
 		err := mv.try(ctx)
@@ -149,14 +152,17 @@ func (mv move) run(ctx context.Context) {
 	}
 }
 
-// assignmentPollInterval is how often a move checks whether the metadata contains its new directory.
+// assignmentPollInterval is how often a replica that is moving to another log directory checks whether the metadata
+// contains that directory.
 const assignmentPollInterval = 20 * time.Millisecond
 
 func (mv move) try(ctx context.Context) error {
 	if err := mv.catchUp(ctx); err != nil {
 		return err
 	}
-	if err := mv.future.Sync(ctx); err != nil { // The first sync covers the whole future log and may take a long time.
+	if err := mv.future.Sync(ctx); err != nil {
+		// Sync the future log now, while producers are not blocked, because its first sync covers all records and may
+		// take a long time.
 		return err
 	}
 	m := mv.replica.manager
@@ -171,7 +177,9 @@ func (mv move) try(ctx context.Context) error {
 		}
 	}
 	err := mv.future.Sync(ctx)
-	if err != nil { // Sync again, so that little is left to sync while producers are blocked.
+	if err != nil {
+		// Sync the future log again, so that little is left to sync while producers are blocked for the switch to that
+		// log.
 		return err
 	}
 	if err := mv.replaceLog(ctx); err != nil {
@@ -225,8 +233,9 @@ func (mv move) replaceLog(ctx context.Context) error {
 		return err
 	}
 	next.OnDurableEnd(r.recheckWaiters)
-	defer r.manager.lossless.enqueueIfStale(r) // The new log has no lossless mark yet.
-	r.mu.Lock()                                // The lock keeps the high watermark from changing during the swap.
+	// Recreate the moldau.lossless marker file if it is needed, because the new log directory does not have it.
+	defer r.manager.lossless.enqueueIfStale(r)
+	r.mu.Lock() // Hold the lock so that the high watermark cannot change while the future log replaces the current log.
 	defer r.mu.Unlock()
 	next.SetHighWatermark(r.Log().HighWatermark())
 	r.log.Store(next)

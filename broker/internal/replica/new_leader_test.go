@@ -15,7 +15,9 @@ func TestFollowersFetchFromNewLeaderImmediately(t *testing.T) {
 	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
 		create := kmsg.NewPtrCreateTopicsRequest()
 		create.Version = create.MaxVersion()
-		for other := range int32(3) { // Each broker leads one of these topics.
+		for other := range int32(3) {
+			// Create one topic led by each broker, so that every follower already has a long poll open to every other
+			// broker.
 			topic := kmsg.NewCreateTopicsRequestTopic()
 			topic.Topic = string(rune('a' + other))
 			topic.NumPartitions = -1

@@ -19,7 +19,8 @@ const offlineRetryInterval = time.Second
 // Differs from Kafka: in Kafka, such partitions stay offline until the broker restarts.
 type offlinePartitions struct {
 	mu sync.Mutex // mu guards partitions. It is a leaf lock.
-	// partitions maps each offline partition to whether it was new on this node.
+	// partitions holds the offline partitions. The value is true if the partition was newly assigned to this node, so
+	// that no earlier log is expected on disk.
 	partitions map[kafka.TopicPartition]bool
 	wake       wakeSignal
 }

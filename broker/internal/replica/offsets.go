@@ -174,7 +174,8 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 	for i := range deletions {
 		d := &deletions[i]
 		if d.Err == nil {
-			d.replica.wakeFetches() // Fetches below the new log start offset must fail now.
+			// Wake the waiting fetches, so that those below the new log start offset fail at once.
+			d.replica.wakeFetches()
 			d.Err = d.replica.Log().SyncLogStart()
 		}
 		if d.Err != nil {

@@ -38,7 +38,7 @@ func (tc *testCluster) produceAndConverge(batches int) []byte {
 	return tc.equalRecords()
 }
 
-func TestElectionWaitsForOnlyCompleteReplica(t *testing.T) {
+func TestElectionWaitsForTheOnlyReplicaWithAllRecords(t *testing.T) {
 	for complete := kafka.NodeID(1); complete <= 3; complete++ {
 		inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
 			want := tc.produceAndConverge(5)
@@ -55,7 +55,7 @@ func TestElectionWaitsForOnlyCompleteReplica(t *testing.T) {
 	}
 }
 
-func TestElectionDoesNotWaitForReplicaThatLeftBeforeOutage(t *testing.T) {
+func TestElectionDoesNotWaitForReplicaThatLeftISRBeforeOutage(t *testing.T) {
 	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
 		want := tc.produceAndConverge(5)
 		tc.live()[2].stopAndExpire()

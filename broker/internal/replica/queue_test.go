@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestWorkQueuePutBackKeepsNewerValues(t *testing.T) {
+func TestRequeuedWorkDoesNotOverwriteNewerWork(t *testing.T) {
 	q := newWorkQueue[int]()
 	a, b := new(Replica), new(Replica)
 	q.put(1, a, b)

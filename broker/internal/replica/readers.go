@@ -89,6 +89,7 @@ func isAborted(log *storage.Log, b record.Batch) bool {
 	if !b.IsTransactional() {
 		return false
 	}
-	aborted, _ := log.CollectAborted(b.BaseOffset(), b.NextOffset()) // After an error, treat the batch as not aborted.
+	// If the aborted transactions cannot be read, treat the batch as not aborted.
+	aborted, _ := log.CollectAborted(b.BaseOffset(), b.NextOffset())
 	return slices.ContainsFunc(aborted, func(txn storage.AbortedTxn) bool { return txn.ProducerID == b.ProducerID() })
 }

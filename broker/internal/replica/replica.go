@@ -22,7 +22,7 @@ type Replica struct {
 	// log is replaced when the replica moves to another log directory, with both writeMu and mu held.
 	log   atomic.Pointer[storage.Log]
 	stats *TopicStats
-	// eligible is the method value isEligible, stored to avoid allocations.
+	// eligible reports whether a broker may join the ISR. It stores the method value isEligible to avoid allocations.
 	eligible func(kafka.NodeID, kafka.BrokerEpoch) bool
 	// fetcher replicates the partition from its leader, or is nil. It is guarded by Manager.applyMu.
 	fetcher *replicaFetcher
@@ -41,7 +41,8 @@ type Replica struct {
 	core *partition.Partition
 	// listeners are called with each new high watermark, without locks held. The slice is copied on write.
 	listeners []*listener
-	// lastLogStart is the log start offset at the last run of shrinkISRs.
+	// lastLogStart is the log start offset at the last periodic check. It is used to wake fetches after retention has
+	// deleted records.
 	lastLogStart kafka.Offset
 }
 
@@ -129,7 +130,9 @@ func (r *Replica) moveHighWatermark() (moved, sole bool) {
 // configuration change.
 func (r *Replica) recheckWaiters() {
 	r.advanceHighWatermark()
-	r.manager.produces.Check(r) // Some produces wait only for a sync, or no longer need to wait.
+	// Check the waiting Produce requests even if the high watermark has not moved, because some wait only for a sync or
+	// must now fail.
+	r.manager.produces.Check(r)
 	if r.Log().Offline() != nil {
 		r.wakeFetches()
 	}

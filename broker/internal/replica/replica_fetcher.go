@@ -54,7 +54,9 @@ func newReplicaFetcher(m *Manager, leader kafka.NodeID, client *peer.Client) *re
 // follow adds the replica to the fetcher. Fetching starts with the next call of fetch.
 func (f *replicaFetcher) follow(r *Replica, epoch kafka.LeaderEpoch) {
 	f.mu.Lock()
-	if f.replicas[r.fetchKey()] != r && epoch > 0 { // A new partition (epoch 0) has no waiting producers yet.
+	if f.replicas[r.fetchKey()] != r && epoch > 0 {
+		// After a leader change, producers may be waiting for this follower, so interrupt the current long poll. A new
+		// partition (epoch 0) has no waiting producers yet.
 		f.urgent = true
 	}
 	f.replicas[r.fetchKey()] = r
@@ -66,7 +68,7 @@ func (f *replicaFetcher) follow(r *Replica, epoch kafka.LeaderEpoch) {
 func (f *replicaFetcher) followDurable(r *Replica, epoch kafka.LeaderEpoch) {
 	if !r.isDurable() {
 		r.Log().OnFlushed(func(err error) {
-			if err == nil { // After a failed sync, the log is offline.
+			if err == nil { // Do not start fetching if the sync failed, because the log is then offline.
 				f.followDurable(r, epoch)
 				f.fetch()
 			}
@@ -125,7 +127,7 @@ func (f *replicaFetcher) fetch() {
 		if pausing {
 			maxWait = min(maxWait, max(resumes.Sub(now), time.Millisecond))
 		}
-		// Send fails only if the client is closed.
+		// Sending the fetch request fails only if the client for the leader has been closed.
 		f.inFlight = f.client.Send(f.leader, f.newFetchRequest(&next, maxWait), f.onResponse) == nil
 		return
 	}
@@ -282,7 +284,8 @@ func (f *replicaFetcher) logPartitionError(r *Replica, respErr error) {
 		"partition", r.TopicPartition().String(), "leader", int32(f.leader), "error", respErr)
 }
 
-// reportOutcomes passes the new log states to the fetcher.Fetcher state machine, which uses them for the next request.
+// reportOutcomes records each partition's log state after a fetch response, so that the next fetch request uses the new
+// offsets.
 func (f *replicaFetcher) reportOutcomes(done []outcome) {
 	f.awaitSyncs(done)
 	now := f.manager.now()
@@ -328,9 +331,10 @@ func (f *replicaFetcher) awaitSyncs(done []outcome) {
 		if ctx == nil {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(context.Background(), f.manager.options.Fetch.MaxWait)
-			defer cancel() // This defer runs at most once in the loop, because the context is created only once.
+			defer cancel() // Deferring inside the loop is safe, because the context is created only once.
 		}
-		_ = log.Flush(ctx, log.LogEndOffset()) // The caller checks the result with isDurable.
+		// Ignore the error, because the caller checks afterwards whether the log is synced.
+		_ = log.Flush(ctx, log.LogEndOffset())
 	}
 }
 
@@ -385,7 +389,7 @@ func (f *replicaFetcher) handleOutOfRange(outOfRange []outcome) {
 		f.reportOutcomes(outOfRange)
 		f.fetchNext()
 	})
-	if err != nil { // Sending fails only if the peer client is closed.
+	if err != nil { // Sending the request fails only if the client for the leader has been closed.
 		f.fetchNext()
 	}
 }

@@ -37,12 +37,13 @@ type sim struct {
 	flushMessages int64
 	leads         bool
 	paused        []*pausedAppend
-	later         []*simProduce // later holds appended batches for which Await has not been called yet.
-	produces      []*simProduce
-	followers     map[kafka.NodeID]*simFetcher
-	consumer      simFetcher
+	// later holds appended batches for which the simulation has not started to wait for an acknowledgement yet.
+	later     []*simProduce
+	produces  []*simProduce
+	followers map[kafka.NodeID]*simFetcher
+	consumer  simFetcher
 
-	ends          []kafka.Offset // ends holds the end offset of each batch.
+	ends          []kafka.Offset // ends holds the end offset of each batch in the simulated partition's log.
 	highWatermark kafka.Offset
 	// committed is the highest acknowledged end offset, and atRisk is the number of acknowledged records that may be
 	// unsynced.
@@ -102,7 +103,8 @@ func TestConcurrentProducesNeverMissAWakeUp(t *testing.T) {
 				for range 100 {
 					a, err := produce(r, batch(1), []Acks{AcksAll, AcksLeader}[i%2])
 					if errors.Is(err, kerr.NotLeaderForPartition) {
-						continue // The leader epoch changed during the append.
+						// Skip this append, which was rejected because the test changed the leader epoch concurrently.
+						continue
 					}
 					completed := make(chan bool, 1)
 					fx.m.Await([]Appended{a}, time.Minute, func(expired bool) { completed <- expired })
@@ -236,7 +238,7 @@ func (s *sim) trackAppend(a Appended) {
 	}
 }
 
-// awaitLater calls Await for the oldest batch in s.later.
+// awaitLater starts to wait for the acknowledgement of the oldest appended batch that nothing waits for yet.
 func (s *sim) awaitLater() {
 	if len(s.later) > 0 {
 		p := s.later[0]
@@ -354,7 +356,9 @@ func (s *sim) configureFlush() {
 // changeLeader re-elects this node. Sometimes another node leads first and replaces some uncommitted records.
 func (s *sim) changeLeader() {
 	if s.rng.IntN(2) == 0 {
-		s.blockSyncs(false) // A truncation waits for pending syncs.
+		// Unblock the syncs, because this node may truncate its log as a follower, and truncation waits for pending
+		// syncs.
+		s.blockSyncs(false)
 		s.check()
 		s.leads = false
 		if len(s.followers) == 0 {
@@ -376,7 +380,9 @@ func (s *sim) changeLeader() {
 
 // replicate truncates uncommitted records and appends a batch from another leader.
 func (s *sim) replicate() {
-	s.committed = s.highWatermark // Records that were acknowledged with acks=1 may be lost.
+	// Expect only records below the high watermark to survive, because the truncation may remove records acknowledged
+	// with acks=1.
+	s.committed = s.highWatermark
 	from, _ := slices.BinarySearch(s.ends, s.highWatermark)
 	if from < len(s.ends) {
 		s.ends = s.ends[:from+1+s.rng.IntN(len(s.ends)-from)]
@@ -424,7 +430,8 @@ func (s *sim) finishAndCheck() {
 func (s *sim) durableEnd() kafka.Offset {
 	flushMessages := s.flushMessages
 	if s.r.Log().IsLossless() {
-		// A higher flush.messages applies only after the removal of the lossless mark is on disk.
+		// A log that is marked as safe against power failures syncs every record. A higher flush.messages applies only
+		// after the marker file has been removed.
 		flushMessages = 1
 	}
 	if end := s.r.Log().LogEndOffset(); int64(end-s.r.Log().RecoveryPoint()) < flushMessages {
@@ -525,7 +532,7 @@ func (s *sim) checkPowerFailure() {
 	}
 }
 
-// cleanup releases the blocked syncs and appends.
+// cleanup unblocks the syncs and appends that the simulation has paused.
 func (s *sim) cleanup() {
 	s.blockSyncs(false)
 	s.fs.SetHook(nil)

@@ -106,7 +106,8 @@ func (r *Replica) pausesForQuota() bool {
 	return p != nil && !slices.Contains(p.ISR, r.manager.options.NodeID)
 }
 
-// throttleLocked omits the throttled partitions from the next request if the quota is exceeded.
+// throttleLocked omits the throttled partitions from the next fetch request if the follower replication quota is
+// exceeded.
 func (f *replicaFetcher) throttleLocked(now time.Time) {
 	if len(f.throttled) == 0 {
 		return

@@ -14,7 +14,8 @@ func (m *Manager) Timestamps(tp kafka.TopicPartition, offsets observed.Offsets) 
 	}
 	found := observed.Timestamps{}
 	for _, offset := range offsets {
-		// Retention may have deleted the record at the group's offset.
+		// Start no earlier than the log start offset, because retention may have deleted the record at the requested
+		// offset.
 		first := max(kafka.Offset(offset), r.Log().LogStartOffset())
 		if _, done := found[offset]; done || first >= r.Log().HighWatermark() {
 			continue

@@ -20,7 +20,7 @@ type TopicStats struct {
 	// InvalidSchemaRecords counts the records that failed schema validation, whether or not they were rejected.
 	InvalidSchemaRecords atomic.Int64
 
-	replicas int // replicas is a reference count, guarded by Manager.mu.
+	replicas int // replicas counts the local replicas of this topic. It is guarded by Manager.mu.
 }
 
 // add adds the counters of other to s.
@@ -46,7 +46,7 @@ type topicStats struct {
 	others TopicStats
 }
 
-// acquire returns the counters of a topic and adds a reference for a new replica.
+// acquire returns the counters of a topic and records that one more local replica uses them.
 func (t *topicStats) acquire(topic string) *TopicStats {
 	s := t.byName[topic]
 	if s == nil {
@@ -57,8 +57,8 @@ func (t *topicStats) acquire(topic string) *TopicStats {
 	return s
 }
 
-// release removes a replica's reference. After the last reference, the topic's counters are merged into others, so they
-// remain in the total.
+// release records that a replica of a topic was removed from this node. After the last one, the topic's counters are
+// added to those of deleted topics, so that they remain in the total.
 func (t *topicStats) release(topic string, s *TopicStats) {
 	s.replicas--
 	if s.replicas > 0 {
@@ -103,7 +103,7 @@ func (s *TopicStats) recordAppend(size int, first, last kafka.Offset) {
 // RecordStats adds this fetch result and its records to the topic's counters and to the replication quota.
 func (f *FetchResult) RecordStats(follower bool) {
 	if f.stats == nil {
-		return // A failed fetch has no counters.
+		return // Count nothing for a partition whose fetch has failed.
 	}
 	f.stats.Fetches.Add(1)
 	switch {

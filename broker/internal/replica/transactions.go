@@ -7,7 +7,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// StartVerification calls producerstate.Manager.StartVerification for a partition that this node leads.
+// StartVerification starts to verify that a partition led by this node belongs to the producer's transaction (KIP-890).
+// It returns the verification guard that the later append must present.
 func (m *Manager) StartVerification(
 	tp kafka.TopicPartition, v producerstate.Verification,
 ) (producerstate.Guard, error) {
@@ -18,7 +19,9 @@ func (m *Manager) StartVerification(
 	if err != nil {
 		return producerstate.NoGuard, err
 	}
-	r.writeMu.RLock() // The lock ensures that a future log that replaces this log inherits the guard.
+	// Hold the lock so that a move to another log directory cannot replace the log now and lose the new verification
+	// guard (KIP-890).
+	r.writeMu.RLock()
 	defer r.writeMu.RUnlock()
 	return r.Log().StartVerification(v)
 }

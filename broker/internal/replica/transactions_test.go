@@ -78,7 +78,8 @@ func TestAbortedRecordsStayHiddenDuringSegmentDeletion(t *testing.T) {
 	})
 }
 
-// Without its verification guard, the batch would fail with INVALID_TXN_STATE, which is fatal for a Java producer.
+// A transaction's verification guard (KIP-890) must survive a move to another log directory. Otherwise the producer's
+// batch would fail with INVALID_TXN_STATE, which is fatal for a Java producer.
 func TestVerificationGuardSurvivesLogDirMove(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx := newFixture(t, "/other")
@@ -98,7 +99,9 @@ func TestVerificationGuardSurvivesLogDirMove(t *testing.T) {
 		fx.fs.SetHook(func(op faultfs.Op) {
 			if op.Kind == faultfs.Rename && strings.HasSuffix(op.Path, "-future") {
 				go func() { meanwhile <- verify(1) }()
-				for range 1000 { // synctest.Wait would not return while a goroutine waits for a mutex.
+				for range 1000 {
+					// Yield to let the other goroutine run. synctest.Wait cannot be used, because it does not return
+					// while a goroutine waits for a mutex.
 					runtime.Gosched()
 				}
 			}

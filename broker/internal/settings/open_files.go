@@ -17,7 +17,8 @@ const (
 	// reservedFiles is the number of descriptors for listeners, lock files, the metadata log and connections to other
 	// nodes.
 	reservedFiles = 32
-	// maxHTTPConnections caps the share of the HTTP ports. It is enough for monitoring and for the HTTP services.
+	// maxHTTPConnections caps the file descriptors that are set aside for HTTP connections. It is enough for monitoring
+	// and for the HTTP services.
 	maxHTTPConnections = 2048
 )
 

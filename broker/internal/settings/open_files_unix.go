@@ -14,7 +14,9 @@ func ProcessFileLimit() FileLimit {
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil || uint64(limit.Cur) > math.MaxInt32 {
 		return 0
 	}
-	if limit.Cur+1 == limit.Max { // The Go runtime raises the soft limit to one below the hard limit.
+	if limit.Cur+1 == limit.Max {
+		// Report the hard limit that the operator configured, because the Go runtime raises the soft limit only to one
+		// below it.
 		limit.Cur = limit.Max
 	}
 	return FileLimit(limit.Cur)

@@ -50,13 +50,15 @@ const maxLoggedTopics = 10
 func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics []string, brokerChanged bool) {
 	next := &snapshot{image: image, broker: s.Broker()}
 	self := strconv.Itoa(int(s.static.Broker.NodeID))
-	ineffective := map[string][]string{} // Maps a description of ineffective keys to the topics that set them.
+	// ineffective maps a description of config keys that have no effect to the topics that set them.
+	ineffective := map[string][]string{}
 	for _, resource := range delta.Configs() {
 		switch {
 		case resource.Type == metadata.ResourceTopic:
 			topics = append(topics, resource.Name)
 			if kafka.IsInternalTopic(resource.Name) {
-				// The broker chose the configuration of an internal topic, so a warning would not help the user.
+				// Do not warn about configs without effect on an internal topic, because the broker chose them, not the
+				// user.
 				continue
 			}
 			if keys := config.TopicKeys().Ineffective(image.TopicConfig(resource.Name)); keys != "" {

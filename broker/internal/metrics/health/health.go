@@ -59,9 +59,10 @@ type Monitor struct {
 
 	// phase describes the current step of the startup or the shutdown.
 	phase atomic.Pointer[string]
-	// blocker, if set, returns the reason why the current phase cannot finish.
+	// blocker, if set, returns the reason why the current startup or shutdown step cannot finish.
 	blocker atomic.Pointer[func() error]
-	// running is nil before the node serves clients and after its shutdown has begun.
+	// running holds the components that determine readiness. It is nil before the node serves clients and after its
+	// shutdown has begun.
 	running atomic.Pointer[Components]
 }
 
@@ -78,7 +79,8 @@ func (m *Monitor) SetPhase(phase string) {
 	m.phase.Store(&phase)
 }
 
-// SetBlocker registers a function that returns the reason why the current phase cannot finish, or nil.
+// SetBlocker registers a function that explains why the current startup or shutdown step cannot finish. The function
+// returns nil if nothing blocks the step.
 func (m *Monitor) SetBlocker(reason func() error) { m.blocker.Store(&reason) }
 
 // SetRunning records that the startup is complete.
@@ -200,7 +202,7 @@ func (r Report) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if strings.Contains(req.Header.Get("Accept"), "json") {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(status)
-		_ = json.NewEncoder(w).Encode(r) // An error means that the client has disconnected.
+		_ = json.NewEncoder(w).Encode(r) // Ignore a write error, which only means that the client has disconnected.
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
@@ -208,5 +210,5 @@ func (r Report) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	for _, reason := range r.Reasons {
 		text += reason.Component + ": " + reason.Detail + "\n"
 	}
-	_, _ = io.WriteString(w, text) // An error means that the client has disconnected.
+	_, _ = io.WriteString(w, text) // Ignore a write error, which only means that the client has disconnected.
 }

@@ -67,7 +67,8 @@ func (c AdvertisedCheck) mappingTarget(l config.Listener) (port int, ok bool) {
 	for _, b := range c.Listeners {
 		bound, err := netip.ParseAddrPort(b.Socket.Addr().String())
 		if err != nil || b.Name != l.Name || bound.Addr().IsLoopback() {
-			// A port mapping cannot reach a loopback address.
+			// Skip sockets of other listeners and sockets on a loopback address, which a container's port mapping
+			// cannot reach.
 			continue
 		}
 		// Even if the advertised port equals the bound port, localhost is unreachable from inside the container when

@@ -55,7 +55,7 @@ func Open(ctx context.Context, configured []config.Listener, backlog int, custom
 // Close closes all sockets.
 func (s Set) Close() {
 	for _, b := range s {
-		_ = b.Socket.Close() // The server that used the socket has usually closed it already.
+		_ = b.Socket.Close() // Ignore the error, because the server that used the socket has usually closed it already.
 	}
 }
 
@@ -133,9 +133,11 @@ func listenAll(
 		switch {
 		case err == nil:
 			sockets = append(sockets, socket)
-			_, port, _ = net.SplitHostPort(socket.Addr().String()) // A TCP address always has a port.
+			// Use the same port for the remaining addresses. Splitting cannot fail, because a TCP address always has a
+			// port.
+			_, port, _ = net.SplitHostPort(socket.Addr().String())
 		case errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.EAFNOSUPPORT):
-			unavailable = err // The address belongs to another machine, or this machine has no IPv6.
+			unavailable = err // Skip this address, because it belongs to another machine or this machine has no IPv6.
 		default:
 			for _, socket := range sockets {
 				_ = socket.Close() // The error of Close does not matter, because the socket was never used.

@@ -34,7 +34,7 @@ func TestListenAllBindsEveryLocalAddressOfAName(t *testing.T) {
 	if len(ports) != 1 {
 		t.Errorf("ports %v, want one", ports)
 	}
-	// One address in use is an error, even if the other addresses are free.
+	// Listening must fail if the port is in use on one of the host name's addresses, even if it is free on the others.
 	if more, err := listenAll(t.Context(), all[1].Addr().String(), lookup, listen); err == nil {
 		t.Errorf("listens again on %v", more[0].Addr())
 	}

@@ -71,7 +71,8 @@ const maxThrottleTime = math.MaxInt32 * time.Millisecond
 // advance discards expired windows and returns the period that the remaining windows cover.
 func (r *Rate) advance(now time.Time) time.Duration {
 	passed := now.Sub(r.began) / r.size
-	if passed < 0 || passed >= time.Duration(len(r.used)) { // The clock went backward, or all windows have expired.
+	if passed < 0 || passed >= time.Duration(len(r.used)) {
+		// Discard all recorded usage, because the clock went backward or all sample windows have expired.
 		clear(r.used)
 		r.total = 0
 		r.began = now

@@ -54,8 +54,8 @@ type Fetcher struct {
 	first int
 	// changed holds the partitions whose state may differ from the leader's session.
 	changed []*partition
-	// paused holds the pauses, sorted by end time. An entry is stale if its time no longer equals the partition's
-	// resumeAt field.
+	// paused holds the partitions that are temporarily not fetched, sorted by the time at which they resume. An entry
+	// is obsolete if its time no longer equals the partition's resumeAt field.
 	paused []pause
 
 	sessionID, sessionEpoch int32
@@ -65,7 +65,7 @@ type Fetcher struct {
 }
 
 type partition struct {
-	index    int // index is the position in Fetcher.order.
+	index    int // index is the partition's position in the order in which a full fetch request lists partitions.
 	followed bool
 	desired  Partition
 	// sent is the partition's state in the leader's session. It is valid only if inSession is true.
@@ -73,7 +73,7 @@ type partition struct {
 	inSession bool
 	changed   bool
 	failures  int
-	resumeAt  time.Time // resumes is the end of the pause, or zero if the partition is not paused.
+	resumeAt  time.Time // resumeAt is the time at which fetching the partition resumes, or zero if it is not paused.
 }
 
 type pause struct {
@@ -112,7 +112,8 @@ func (f *Fetcher) Unfollow(key Key) {
 	}
 }
 
-// Suspend is like Unfollow, but does nothing if the partition's leader epoch has changed since it was requested.
+// Suspend stops fetching a partition, unless the partition's leader epoch has changed since the given fetch request
+// entry was built.
 func (f *Fetcher) Suspend(requested Partition) {
 	if p := f.partitions[requested.Key]; p != nil && p.desired.LeaderEpoch == requested.LeaderEpoch {
 		f.Unfollow(requested.Key)
@@ -215,7 +216,8 @@ func (f *Fetcher) drop(p *partition) {
 	p.resumeAt = time.Time{}
 }
 
-// NextResumeTime returns the time at which the next pause ends. ok is false if nothing is paused.
+// NextResumeTime returns the earliest time at which a paused partition may be fetched again. ok is false if no
+// partition is paused.
 func (f *Fetcher) NextResumeTime() (at time.Time, ok bool) {
 	switch {
 	case !f.retryAt.IsZero():
@@ -276,8 +278,9 @@ const (
 	Pause
 )
 
-// HandlePartition returns the step to take for one partition of a response, and the request entry to which the response
-// belongs. Unless the step is Ignore or Pause, the caller must then call StepSucceeded or StepFailed.
+// HandlePartition returns the action to take for one partition of a fetch response, such as appending or truncating,
+// and the matching entry of the request. Unless the action is Ignore or Pause, the caller must report its outcome with
+// StepSucceeded or StepFailed.
 func (f *Fetcher) HandlePartition(
 	key Key, partitionErr error, diverging bool, now time.Time,
 ) (step Step, requested Partition) {
@@ -297,7 +300,8 @@ func (f *Fetcher) HandlePartition(
 	return Append, p.sent
 }
 
-// StepSucceeded records the state of the log after a successful step.
+// StepSucceeded records the state of the follower's log after a fetch response for the partition was applied
+// successfully.
 func (f *Fetcher) StepSucceeded(requested Partition, state State) {
 	p := f.partitions[requested.Key]
 	if p == nil || !p.followed || p.desired.LeaderEpoch != requested.LeaderEpoch {
@@ -307,7 +311,8 @@ func (f *Fetcher) StepSucceeded(requested Partition, state State) {
 	f.updateState(p, state)
 }
 
-// StepFailed records the state of the log after a failed step, and pauses the partition.
+// StepFailed records the state of the follower's log after a fetch response for the partition could not be applied, and
+// pauses fetching the partition.
 func (f *Fetcher) StepFailed(requested Partition, state State, now time.Time) {
 	p := f.partitions[requested.Key]
 	if p == nil || !p.followed || p.desired.LeaderEpoch != requested.LeaderEpoch {
@@ -320,7 +325,9 @@ func (f *Fetcher) StepFailed(requested Partition, state State, now time.Time) {
 func (f *Fetcher) updateState(p *partition, state State) {
 	if state != p.desired.State {
 		p.desired.State = state
-		f.first = (p.index + 1) % len(f.order) // Let the other partitions go first in the next full request.
+		// This partition has made progress, so list it last in the next full fetch request to avoid starving the
+		// others.
+		f.first = (p.index + 1) % len(f.order)
 		f.markChanged(p)
 	}
 }

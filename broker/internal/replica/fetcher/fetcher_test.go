@@ -71,23 +71,25 @@ func stateOf(end, epoch int) State {
 // do runs one command and returns its output. n holds the command's numeric arguments.
 func (s *script) do(t *testing.T, command string, n []int, words []string) string {
 	switch command {
-	case "follow": // The arguments are partition, leader epoch, log end offset and last epoch.
+	case "follow": // The arguments of "follow" are the partition, leader epoch, log end offset and last fetched epoch.
 		s.f.Follow(keyOf(n[0]), kafka.LeaderEpoch(n[1]), stateOf(n[2], n[3]))
 	case "unfollow":
 		s.f.Unfollow(keyOf(n[0]))
 	case "next":
 		return s.next()
-	case "succeeded": // The argument is the session ID.
+	case "succeeded": // The argument of "succeeded" is the fetch session ID in the response.
 		s.f.RequestSucceeded(int32(n[0]))
 	case "lost":
 		s.f.RequestLost()
 	case "rejected":
 		s.f.RequestRejected(s.now)
-	case "wait": // The argument is in milliseconds.
+	case "wait": // The argument of "wait" is the number of milliseconds by which the fake clock advances.
 		s.now = s.now.Add(time.Duration(n[0]) * time.Millisecond)
-	case "result": // The arguments are the partition and "records", "diverging" or an error name.
+	case "result":
+		// The arguments of "result" are the partition and its fetch outcome: "records", "diverging" or an error name.
 		return s.result(t, n[0], words[1])
-	case "advanced": // The arguments are partition, log end offset and last epoch.
+	case "advanced":
+		// The arguments of "advanced" are the partition, its new log end offset and its last fetched epoch.
 		s.f.StepSucceeded(s.requested[keyOf(n[0])], stateOf(n[1], n[2]))
 	case "failed":
 		s.f.StepFailed(s.requested[keyOf(n[0])], stateOf(n[1], n[2]), s.now)
@@ -231,9 +233,9 @@ func BenchmarkNextIdle(b *testing.B) {
 	}
 }
 
-// If a stale Suspend removed the partition, it could be followed again in the old leader epoch, which the leader would
-// reject forever.
-func TestStaleSuspendDoesNotAffectNewerEpoch(t *testing.T) {
+// A request to stop fetching a partition in an old leader epoch must be ignored. Otherwise fetching could restart in
+// that old epoch, which the leader would reject forever.
+func TestStopFetchingIsIgnoredForOlderLeaderEpoch(t *testing.T) {
 	f := New(time.Second)
 	f.Follow(Key{}, 2, State{})
 	f.Suspend(Partition{LeaderEpoch: 1})

@@ -38,7 +38,8 @@ type Cache struct {
 	mu sync.Mutex
 	// slots is max.incremental.fetch.session.cache.slots.
 	slots int
-	// consumerLimit is maxConsumerPartitions, except in tests.
+	// consumerLimit limits the total number of partitions in all consumer sessions. It is maxConsumerPartitions, except
+	// in tests.
 	consumerLimit int
 	sessions      map[int32]*Session
 	// evictions counts the evicted sessions.
@@ -95,7 +96,8 @@ func (c *Cache) Begin(f *Fetch, r Request, now time.Time) error {
 	if s == nil {
 		return kerr.FetchSessionIDNotFound
 	}
-	// Do not hold the cache's lock here, because a session may have many partitions.
+	// Update the session without holding the cache's lock, because this can take long for a session with many
+	// partitions.
 	if err := s.begin(f); err != nil {
 		return err
 	}

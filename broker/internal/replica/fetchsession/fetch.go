@@ -27,8 +27,8 @@ type Fetch struct {
 	seen map[Key]int
 }
 
-// maxReusedSeenSize is the maximum size of a seen map that is reused. Clearing a map takes time proportional to its
-// largest size, which would slow down all later requests.
+// maxReusedSeenSize is the maximum size at which the map for detecting duplicate partitions is reused. Clearing a map
+// takes time proportional to its largest size, which would slow down all later requests.
 const maxReusedSeenSize = 100
 
 // Reset prepares f for another Cache.Begin and keeps its buffers. It invalidates the slices that Partitions and Finish

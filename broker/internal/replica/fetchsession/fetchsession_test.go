@@ -223,7 +223,7 @@ func TestWrongSessionEpochsAndIDsAreRejected(t *testing.T) {
 	}
 }
 
-func TestFinishRejectsSupersededRequest(t *testing.T) {
+func TestFetchFailsIfNewerRequestHasUsedItsSession(t *testing.T) {
 	c := NewCache(10)
 	id := start(t, c, "a")
 	first, _ := begin(c, Request{SessionID: id, Epoch: 1}, now)
@@ -261,7 +261,8 @@ func TestFullCacheEvictsIdleSessionsBeforeSmallerOnes(t *testing.T) {
 	}
 }
 
-// TestCacheServesMoreConcurrentClientsThanSlots runs more concurrent clients than the cache has slots.
+// TestCacheServesMoreConcurrentClientsThanSlots runs more concurrent clients than
+// max.incremental.fetch.session.cache.slots allows sessions for.
 func TestCacheServesMoreConcurrentClientsThanSlots(t *testing.T) {
 	c := NewCache(4)
 	var clients sync.WaitGroup
@@ -358,7 +359,8 @@ func TestConsumerSessionMemoryIsBounded(t *testing.T) {
 			t.Errorf("adding %s: got %v, want FETCH_SESSION_ID_NOT_FOUND", what, err)
 		}
 	}
-	for _, follower := range []bool{false, true} { // The consumer's session evicts the unused session.
+	for _, follower := range []bool{false, true} {
+		// Creating a session for the consumer evicts the unused session from the full cache.
 		if open(Request{FromReplica: follower, Partitions: partitionsNamed("x", "y", "z")},
 			now.Add(time.Hour)) == NoSession {
 			t.Errorf("follower %v: no session", follower)

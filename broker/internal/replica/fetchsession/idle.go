@@ -11,7 +11,7 @@ import (
 // Watchers lets sessions skip idle partitions, so that a fetch in a session with ten thousand unchanged partitions
 // costs almost nothing.
 type Watchers struct {
-	count atomic.Int64 // number is the list length. Changed reads it without holding mu.
+	count atomic.Int64 // count is the number of sessions that watch the partition. Changed reads it without holding mu.
 	mu    sync.Mutex   // mu guards the list that starts at first. It is acquired after Session.mu.
 	first *entry
 }
@@ -23,7 +23,8 @@ func (w *Watchers) Changed(wake func(*Session)) {
 		return
 	}
 	var few [16]*entry
-	all := few[:0] // Take a snapshot, so that a session that registers again during this call is not woken twice.
+	// Copy the list of watching sessions, so that a session that registers again during this call is not woken twice.
+	all := few[:0]
 	w.mu.Lock()
 	for e := w.first; e != nil; e = e.nextWatcher {
 		all = append(all, e)
@@ -40,7 +41,8 @@ func (s *Session) onPartitionChange(e *entry, in *Watchers) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e.watches != in {
-		return false // Another goroutine has already removed the entry.
+		// Another goroutine has already stopped this session from watching the partition, so no wake-up is needed.
+		return false
 	}
 	e.unwatch()
 	s.activate(e)

@@ -65,9 +65,11 @@ type Session struct {
 type entry struct {
 	Partition
 	session *Session
-	// prev and next are nil while the partition is idle.
+	// prev and next link the session's active partitions. They are nil while fetches skip this partition because it has
+	// not changed.
 	prev, next *entry
-	// watches is the Watchers set that contains this entry, or nil. Its lock guards prevWatcher and nextWatcher.
+	// watches is the set of sessions waiting for this partition to change, if this session is in it, and otherwise nil.
+	// The set's lock guards prevWatcher and nextWatcher.
 	watches                  *Watchers
 	prevWatcher, nextWatcher *entry
 }
@@ -161,8 +163,8 @@ func (s *Session) listActive(f *Fetch) {
 	f.partitions = f.all
 }
 
-// close removes the session from all Watchers sets. A fetch that is waiting in the session gets no more wake-ups and
-// ends at its deadline.
+// close unregisters the session from the change notifications of all its partitions. A fetch that is waiting in the
+// session gets no more wake-ups and ends at its deadline.
 func (s *Session) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

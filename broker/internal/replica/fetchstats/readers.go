@@ -19,8 +19,8 @@ import (
 const (
 	// maxReaders limits the number of connections that are tracked per partition.
 	maxReaders = 32
-	// A new reader replaces a reader that has not fetched for forgetAfter. If the table is full, it also replaces a
-	// reader that has not fetched for evictAfter.
+	// The entry of a consumer that has not fetched for forgetAfter may be reused for a new consumer. If the partition's
+	// table of consumers is full, the shorter evictAfter applies.
 	forgetAfter = time.Hour
 	evictAfter  = time.Minute
 	// The high watermark is sampled at most once per sampleInterval, and the last maxSamples samples are kept.
@@ -38,12 +38,14 @@ type Fetcher struct {
 	AtMs int64
 }
 
-// Table holds the readers of one partition. The zero value is empty; it is safe for concurrent use.
+// Table tracks the consumers that fetch from one partition. It is safe for concurrent use. The zero value is an empty
+// table.
 type Table struct {
-	mu         sync.Mutex // mu guards all fields. It is a leaf lock.
-	readers    []reader
-	growth     []sample
-	lastFullMs int64 // lastFullMs is the last time at which a new reader found the table full.
+	mu      sync.Mutex // mu guards all fields. It is a leaf lock.
+	readers []reader
+	growth  []sample
+	// lastFullMs is the last time at which a new consumer could not be tracked because the table was full.
+	lastFullMs int64
 }
 
 type sample struct {
@@ -99,7 +101,7 @@ func (t *Table) RecordThrottle(f *Fetcher, delay time.Duration) {
 	}
 }
 
-// Describe copies the high watermark samples and the known consumers into the Growth, Readers and Crowded fields of p.
+// Describe fills p with the partition's recent high watermark samples and the consumers that have fetched from it.
 func (t *Table) Describe(now time.Time, p *observed.Partition) {
 	ago := func(ms int64) time.Duration { return max(0, now.Sub(time.UnixMilli(ms))) }
 	convert := func(m sample) observed.Mark { return observed.Mark{Ago: ago(m.atMs), Offset: int64(m.offset)} }
@@ -133,7 +135,8 @@ func (t *Table) findLocked(f *Fetcher) *reader {
 	return nil
 }
 
-// slotLocked returns a slot for a new reader, or nil if all slots belong to active readers.
+// slotLocked returns a table entry for a new consumer, or nil if all entries belong to consumers that have fetched
+// recently.
 func (t *Table) slotLocked(nowMs int64) *reader {
 	var oldest *reader
 	var silentMs int64

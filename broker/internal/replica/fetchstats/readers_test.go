@@ -38,7 +38,7 @@ func TestConsumerRestartsFromSameOffsetAreCounted(t *testing.T) {
 	}
 }
 
-func TestTableIsBoundedAndKeepsActiveReaders(t *testing.T) {
+func TestConsumerTrackingIsBoundedAndKeepsActiveConsumers(t *testing.T) {
 	var table Table
 	for i := range 1000 {
 		at := beginMs + int64(i)*1000
@@ -57,7 +57,7 @@ func TestTableIsBoundedAndKeepsActiveReaders(t *testing.T) {
 	}
 }
 
-func TestFetchByKnownReaderDoesNotAllocate(t *testing.T) {
+func TestFetchByKnownConsumerDoesNotAllocate(t *testing.T) {
 	var table Table
 	f := &Fetcher{Connection: "c", AtMs: beginMs}
 	if n := testing.AllocsPerRun(100, func() { table.RecordFetch(f, 1, 2) }); n != 0 {

@@ -94,8 +94,8 @@ func (p *Partition) RecordFollowerFetch(f Fetch, leaderEnd kafka.Offset, now tim
 		return
 	}
 	if p.inMaximalISR(f.Replica) {
-		// Only an ISR member counts as caught up while it was idle. Other followers may have been absent for any length
-		// of time.
+		// A follower whose fetch session skipped this idle partition counts as caught up only if it is in the ISR.
+		// Other followers may have been absent for any length of time.
 		state.endIdle(now)
 	}
 	state.roundTrips = [2]time.Duration{-1, state.roundTrips[0]}
@@ -114,7 +114,8 @@ func (p *Partition) RecordFollowerFetch(f Fetch, leaderEnd kafka.Offset, now tim
 	state.brokerEpoch, state.idle = f.BrokerEpoch, f.Idle
 }
 
-// endIdle treats an idle follower as caught up at now, because it had all records until just before.
+// endIdle records that a follower whose fetch session skipped the partition was caught up at the time now, because it
+// had all records until the partition changed.
 func (f *follower) endIdle(now time.Time) {
 	if f.idle {
 		f.idle, f.lastCaughtUp = false, now
@@ -149,7 +150,8 @@ func (p *Partition) ProposeExpand(id kafka.NodeID, highWatermark kafka.Offset, l
 	return p.propose(append(slices.Clone(p.registration.ISR), id))
 }
 
-// joinSlack is the time that BeginJoin adds to two round trips to allow for scheduling delays.
+// joinSlack allows for scheduling delays when the high watermark waits for a follower that is about to join the ISR. It
+// is added to two fetch round trips.
 const joinSlack = 50 * time.Millisecond
 
 // BeginJoin lets a follower join the ISR while the leader is written to continuously. Such a follower is always one
@@ -224,8 +226,8 @@ func (p *Partition) brokerEpoch(id kafka.NodeID) kafka.BrokerEpoch {
 	return -1
 }
 
-// InISR reports whether the replica is in the committed ISR. The leader has no decision to make about such a follower
-// until the follower's position or the leader's log changes.
+// InISR reports whether the replica is in the ISR that the controller has committed. A fetch session may skip the
+// partition for such a follower until its position or the leader's log changes.
 func (p *Partition) InISR(id kafka.NodeID) bool { return slices.Contains(p.registration.ISR, id) }
 
 // ReadReplica returns the preferred read replica for a consumer at the given offset. The candidates are the in-sync

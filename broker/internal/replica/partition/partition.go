@@ -60,7 +60,7 @@ func (p *Partition) BeginsEpoch(r Registration) bool {
 func (p *Partition) Update(r Registration, logEndOffset kafka.Offset, now time.Time) {
 	begins := p.BeginsEpoch(r)
 	if !begins && r.PartitionEpoch <= p.registration.PartitionEpoch {
-		return // The metadata is not newer than the current state.
+		return // Ignore partition metadata that is not newer than the current state.
 	}
 	p.registration, p.pending = r, nil
 	if r.Leader != p.self {

@@ -76,7 +76,7 @@ func TestMinISRIsBoundedByReplicas(t *testing.T) {
 	}
 }
 
-func TestFollowerJoinsAtHighWatermarkAndEpochStart(t *testing.T) {
+func TestFollowerJoinsISRAfterReachingHighWatermarkAndEpochStart(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2), 100)
 	fetch(p, 2, 120, 120, start)
 	fetch(p, 3, 99, 120, start)
@@ -91,7 +91,7 @@ func TestFollowerJoinsAtHighWatermarkAndEpochStart(t *testing.T) {
 	if again := p.ProposeExpand(3, 110, limits); again != nil {
 		t.Fatal("two changes in flight")
 	}
-	// The joining replica already holds the high watermark back.
+	// The high watermark must wait for a replica as soon as adding it to the ISR has been proposed.
 	if hw, _ := p.HighWatermark(120, limits, start.Add(time.Hour)); hw != 110 {
 		t.Fatalf("high watermark %d, want 110", hw)
 	}
@@ -101,7 +101,7 @@ func TestFollowerJoinsAtHighWatermarkAndEpochStart(t *testing.T) {
 	}
 }
 
-func TestRemovedMemberCountsUntilShrinkIsAccepted(t *testing.T) {
+func TestHighWatermarkWaitsForFollowerUntilISRShrinkIsAccepted(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2, 3), 100)
 	fetch(p, 2, 100, 100, start)
 	fetch(p, 3, 50, 100, start)
@@ -203,7 +203,7 @@ func TestOlderMetadataIsIgnored(t *testing.T) {
 	}
 }
 
-func TestRetiredReplicaIsNotLeader(t *testing.T) {
+func TestRemovedReplicaIsNotLeader(t *testing.T) {
 	p := newLeader(t, Registration{Leader: 1, Replicas: []kafka.NodeID{1}, ISR: []kafka.NodeID{1}}, 5)
 	p.Retire()
 	_, ok := p.HighWatermark(9, limits, start)
@@ -290,7 +290,7 @@ func TestIdleFollowerStaysInISR(t *testing.T) {
 	}
 }
 
-func TestFollowerThatKeepsUpJoinsABusyLeader(t *testing.T) {
+func TestFollowerJoinsISRUnderContinuousAppends(t *testing.T) {
 	for _, roundTrip := range []time.Duration{time.Millisecond, 600 * time.Millisecond, 5 * time.Second} {
 		r, sole := threeReplicas(1), limits
 		sole.MinInSyncReplicas = 1

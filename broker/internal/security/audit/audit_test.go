@@ -50,7 +50,7 @@ func (w *fixture) decide(principal string, op kmsg.ACLOperation, topic string, a
 		acl.Decision{Allowed: allowed, Reason: acl.NoACL})
 }
 
-// serve records a request whose response has err for every element.
+// serve audits a request whose response has the error err for every resource.
 func (w *fixture) serve(req kmsg.Request, err error) {
 	w.RecordChanges(func(context.Context, *request.Context, kmsg.Request) kmsg.Response {
 		return protocol.ErrorResponse(req, err)
@@ -94,7 +94,7 @@ func TestAuditFilterNeverHidesDenials(t *testing.T) {
 		"denied User:a payments 1", "denied User:a logs 1", "denied User:node payments 1", "login User:node wrong 1")
 }
 
-func TestRepeatsAreCountedAndFailedWritesRetried(t *testing.T) {
+func TestRepeatedEventsAreCountedAndFailedWritesRetried(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newFixture(t)
 		go w.Run(t.Context())
@@ -154,7 +154,8 @@ func TestExcessDenialsAreAggregatedPerSource(t *testing.T) {
 		}) {
 			t.Fatalf("%d more lines: %.200s", len(got), fmt.Sprint(got))
 		}
-		w.writeRepeats() // Simulate an interval without events, which resets the repeat tracking.
+		// Simulate an interval without events, after which the next event is no longer counted as a repeat.
+		w.writeRepeats()
 	}
 }
 

@@ -232,7 +232,8 @@ func (c changeRecorder) recordQuotas(req *kmsg.AlterClientQuotasRequest, resp *k
 	for _, e := range unlessValidateOnly(req.ValidateOnly, resp.Entries) {
 		entity := formatQuotaEntity(e.Entity)
 		c(e.ErrorCode, "quotas of %s: %s", entity, strings.Join(ops[entity], ", "))
-		delete(ops, entity) // Log the operations only once, even if the request lists the entity many times.
+		// Log the quota changes of an entity only once, even if the request lists the entity many times.
+		delete(ops, entity)
 	}
 }
 

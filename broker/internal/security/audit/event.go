@@ -12,7 +12,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// These are the event kinds. All except kindLost, which reports dropped lines, are values of moldau.audit.events.
+// These are the kinds of audit events. All except kindLost, which reports dropped lines, are values of
+// moldau.audit.events.
 const (
 	kindLogin    = "login"
 	kindDenied   = "denied"
@@ -68,8 +69,10 @@ func (o Origin) RequestName() string {
 // event is a login or an authorization decision. Equal events are counted as repeats.
 type event struct {
 	Origin
-	kind     string
-	action   acl.Action // action omits the principal and host, which are in Origin.
+	kind string
+	// action is the operation and resource that were authorized. Its principal and host are empty, because Origin holds
+	// them.
+	action   acl.Action
 	decision acl.Decision
 	failure  string
 	// aggregated indicates that the event represents several different denials from one source.

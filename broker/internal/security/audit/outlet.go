@@ -14,7 +14,7 @@ const (
 	// maxQueued limits the bytes that are queued for a Sink. maxBatch is the approximate limit for one write.
 	maxQueued = 16 << 20
 	maxBatch  = 256 << 10
-	// writeInterval is the minimum time between two rounds of writing. It limits the fsync rate.
+	// writeInterval is the minimum time between two flushes of the queued audit lines. It limits the fsync rate.
 	writeInterval = 100 * time.Millisecond
 	// sinkTimeout is how long a Sink may keep failing before an error is logged. It also limits the final flush at
 	// shutdown.
@@ -42,7 +42,7 @@ type Outlet struct {
 	mu    sync.Mutex // mu guards the following fields. No other lock is acquired while it is held.
 	lines [][]byte
 	size  int
-	// unreported counts the dropped lines that no "lost" event has reported yet.
+	// unreported counts the dropped audit lines whose loss has not been recorded in the audit log yet.
 	unreported int64
 }
 

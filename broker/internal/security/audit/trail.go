@@ -26,7 +26,8 @@ const maxDenials = 100
 // Trail is the audit trail of one node. It is safe for concurrent use and never waits for I/O. A nil Trail records
 // nothing.
 type Trail struct {
-	// File and Topic are the outlets for moldau.audit.file and moldau.audit.topic. Each is nil if its setting is empty.
+	// File and Topic queue the audit lines for moldau.audit.file and moldau.audit.topic. Each is nil if its setting is
+	// empty.
 	File, Topic *Outlet
 
 	node     kafka.NodeID
@@ -56,7 +57,8 @@ func New(b *config.Broker, logger *slog.Logger) *Trail {
 	return t
 }
 
-// Outlets returns the configured outlets. The caller must not modify the slice.
+// Outlets returns the queues of the configured audit destinations, which are a file, a topic or both. The caller must
+// not modify the slice.
 func (t *Trail) Outlets() []*Outlet { return t.outlets }
 
 // RecordLogin records a login with the mechanism origin.Via. If err is not nil, the login failed, and origin.Principal
@@ -179,7 +181,9 @@ func (t *Trail) writeRepeats() {
 func (t *Trail) write(l Line) {
 	text, limit := l.encode(t.node), maxQueued/2
 	if l.Event == kindChange {
-		limit = maxQueued // Changes may use the whole queue, so that a flood of denials cannot crowd them out.
+		// Events that record changes may fill the whole queue, while other events may fill only half. A flood of
+		// denials therefore cannot crowd out changes.
+		limit = maxQueued
 	}
 	for _, o := range t.outlets {
 		o.add(text, limit)

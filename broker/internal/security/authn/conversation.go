@@ -42,7 +42,8 @@ type conversation struct {
 	// principal is empty until the first successful login. expires is zero if the session never expires.
 	principal string
 	expires   time.Time
-	// session is nil unless the credential of the latest login is in the metadata.
+	// session tracks the login so that the connection can be closed when its SCRAM credential or delegation token is
+	// revoked. It is nil for other credentials.
 	session *session
 }
 
@@ -143,7 +144,8 @@ func (c *conversation) authenticate(ctx context.Context, r *network.Request) {
 		c.reject(r, protocol.ErrorResponse(req, c.authenticationError(step.Rejection)), step.Rejection)
 		return
 	case step.Rejection != nil:
-		// Report the failure now, because many clients disconnect without sending another message.
+		// Log the failed login now instead of at the client's next SASL message, because many clients disconnect
+		// without sending one.
 		c.reportFailure(r, step.Rejection)
 	case step.Identity != nil:
 		resp.SessionLifetimeMillis = c.startSession(r, step.Identity).Milliseconds()

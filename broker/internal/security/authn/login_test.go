@@ -260,7 +260,7 @@ func TestFrameSizeIsLimitedBeforeAuthentication(t *testing.T) {
 	})
 }
 
-func TestClusterSecretSurvivesBrokerRestart(t *testing.T) {
+func TestSecretForFakeSCRAMCredentialsSurvivesBrokerRestart(t *testing.T) {
 	secret := func(directory kafka.UUID) string {
 		delta := metadata.NewDelta(metadata.EmptyImage())
 		err := delta.Replay(&metadata.RegisterBrokerRecord{

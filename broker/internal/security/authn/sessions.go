@@ -52,7 +52,7 @@ func (all *sessions) add(
 		return nil, nil
 	}
 	s := &session{Identity: *identity, conn: conn}
-	// The error is ignored because only SCRAM mechanisms use credentials from the metadata.
+	// Parsing cannot fail, because only SCRAM logins use credentials from the metadata and reach this point.
 	s.mechanism, _ = scram.Parse(mechanism)
 	all.mu.Lock()
 	defer all.mu.Unlock()

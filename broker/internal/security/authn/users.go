@@ -25,11 +25,13 @@ func (u users) AnyCredential(m scram.Mechanism) (scram.Credential, bool) {
 	return credentialOf(u.image().FirstScramCredential(int8(m)))
 }
 
-// Secret returns the ID of a log directory of the first broker. The ID is random and survives restarts. It is visible
-// only to clients that may describe the cluster, and those can list the users anyway.
+// Secret returns a stable random value from which fake SCRAM credentials for unknown users are derived, so that a login
+// does not reveal whether a user exists. The value is the ID of a log directory of the first broker. It is visible only
+// to clients that may describe the cluster, and those can list the users anyway.
 func (u users) Secret() []byte {
 	for b := range u.image().Brokers() {
-		if len(b.Directories) == 0 { // Brokers register no directories before metadata.version 3.7.
+		if len(b.Directories) == 0 {
+			// Use the incarnation ID instead, because brokers register no log directories before metadata.version 3.7.
 			return b.IncarnationID[:]
 		}
 		return b.Directories[0][:]

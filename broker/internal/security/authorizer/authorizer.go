@@ -22,8 +22,9 @@ type Authorizer struct {
 	trail  *audit.Trail
 	logger *slog.Logger
 
-	index           atomic.Pointer[acl.Index]
-	image           atomic.Pointer[metadata.Image] // image is stored after index, so it is never newer than index.
+	index atomic.Pointer[acl.Index]
+	// image is the latest metadata. It is stored after the ACL index, so its ACLs are always already enforced.
+	image           atomic.Pointer[metadata.Image]
 	loaded          atomic.Bool
 	allowed, denied atomic.Int64
 }

@@ -43,7 +43,8 @@ func (g loadGate) Handle(ctx context.Context, r *network.Request) {
 	case !g.authorizer.IsSuperUser(r.Conn.Principal()):
 		r.Close(fmt.Errorf("the ACLs are not loaded yet, and only super users are served: "+
 			"if this is a node of the cluster, add %s to super.users", r.Conn.Principal()))
-	case key == kmsg.Envelope: // The enclosed request belongs to another principal, which may not be a super user.
+	case key == kmsg.Envelope:
+		// A request that a broker forwards in an Envelope belongs to another principal, which may not be a super user.
 		r.Drop()
 		r.RespondNothing()
 	default:

@@ -43,7 +43,9 @@ type listener struct {
 	served, dialed bool
 	static         map[string]string // static holds the listener's ssl.* configs at startup.
 	loaded         atomic.Pointer[loadedStores]
-	trustChanged   atomic.Bool // trustChanged indicates that Run still has to call TrustChanged.
+	// trustChanged is true if the listener's trust store has changed and the TrustChanged callback has not been called
+	// yet.
+	trustChanged atomic.Bool
 
 	// Keyring.mu guards the following fields.
 	configs map[string]string // configs holds the listener's current ssl.* configs.
@@ -160,7 +162,8 @@ func (k *Keyring) dialer(name string, plain Dial, as func(*ssl.Context) *ssl.Con
 		if now.keys[identification] == "" {
 			of = (*ssl.Context).ClientWithoutHostCheck
 		}
-		host, _, _ := net.SplitHostPort(address) // The address is valid, because dialing it succeeded.
+		// Ignore the error, because the address was just dialed successfully and is therefore valid.
+		host, _, _ := net.SplitHostPort(address)
 		conn := tls.Client(readAhead{raw, bufio.NewReaderSize(raw, readAheadBytes)}, of(as(now.Context), host))
 		if err := conn.HandshakeContext(ctx); err != nil {
 			_ = raw.Close()
@@ -256,8 +259,8 @@ func (k *Keyring) refreshLocked(l *listener) {
 	load := l.loadReplacement
 	switch now := l.loaded.Load(); {
 	case !maps.Equal(now.keys, l.configs):
-		// Skip the comparison with the current stores, because Check has already validated these configs, possibly
-		// before the node restarted.
+		// Load the new stores without checking that they are compatible with the current ones. That check ran when the
+		// dynamic config was altered, possibly before the node restarted.
 		load = l.load
 	case !now.IsStale():
 		l.lastError = ""
