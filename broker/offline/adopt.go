@@ -36,9 +36,10 @@ type Adoption struct {
 	ClusterID string
 	// Address is the host:port of the node's first advertised listener. It is empty if the node has no broker role.
 	Address string
-	// Topics lists the topics to adopt, sorted by name.
+	// Topics lists the topics that were found in the log directories and that the new cluster will contain, sorted by
+	// name.
 	Topics []*AdoptedTopic
-	// LeftOut lists the paths of the stray partition directories that are not adopted.
+	// LeftOut lists the paths of the -stray partition directories that do not become part of the new cluster.
 	LeftOut []string
 
 	fs     vfs.FS
@@ -71,8 +72,8 @@ type AdoptedTopic struct {
 // be created.
 const maxMissingPartitions = 10_000
 
-// keepAllRecords is the configuration of an adopted topic. It disables retention and compaction, because it is unknown
-// whether any record may be deleted.
+// keepAllRecords is the configuration of a topic that is recovered without its metadata. It disables retention and
+// compaction, because it is unknown whether any record may be deleted.
 var keepAllRecords = map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
 
 // FindAdoption looks for topics in the log directories of the node that sources configures. It changes nothing. The
@@ -274,7 +275,9 @@ func (a *Adoption) configsFor(name string) map[string]string {
 	}
 	const minISR = "min.insync.replicas"
 	if value, _ := a.static.Get(minISR); value != "1" || configs[minISR] != "" {
-		configs[minISR] = "1" // Each partition has only one replica, so a higher minimum would block all producers.
+		// Set min.insync.replicas to 1, because each partition of the new single-node cluster has one replica and a
+		// higher value would block all producers.
+		configs[minISR] = "1"
 	}
 	return configs
 }
@@ -324,9 +327,9 @@ func (a *Adoption) records(now time.Time) []metadata.Record {
 			})
 		}
 	}
-	// The logs still contain producer state. If a producer ID were assigned again, the new producer's first batches
-	// would be dropped as duplicates. IDs are assigned from 0 in blocks of 1,000, so no cluster has reached the current
-	// Unix time in milliseconds, and a later adoption starts higher still.
+	// Start new producer IDs at the current Unix time in milliseconds, above any ID in the existing logs. If an ID were
+	// reused, the new producer's first batches would be dropped as duplicates. Kafka assigns IDs from 0 in blocks of
+	// 1,000, so no cluster has reached that value, and repeating this recovery later starts higher still.
 	return append(records, &metadata.ProducerIDsRecord{
 		BrokerID:       kafka.NoNode,
 		BrokerEpoch:    -1,
@@ -334,9 +337,9 @@ func (a *Adoption) records(now time.Time) []metadata.Record {
 	})
 }
 
-// leaderEpochBump is added to the last leader epoch in an adopted partition's log. Every restart and election has
-// increased the real epoch, often without leaving a record in the log. Clients that are still running know the real
-// epoch, and reject metadata with a lower one.
+// leaderEpochBump is added to the last leader epoch in a partition's log when its metadata is recreated. Every restart
+// and election has increased the real epoch, often without leaving a record in the log. Clients that are still running
+// know the real epoch, and reject metadata with a lower one.
 const leaderEpochBump = 10_000
 
 func (a *Adoption) partitionRecord(t *AdoptedTopic, p int32) *metadata.PartitionRecord {

@@ -33,7 +33,7 @@ func (a *Adoption) inferPartitionCount(ctx context.Context, t *AdoptedTopic) err
 			partitionOf[id] = p
 		}
 	}
-	// The most likely count is tried first.
+	// Try the configured partition count of the internal topic first, because it is the most likely.
 	counts := []int32{max(minCount, topics.DefaultSettings(a.static, t.Name).NumPartitions)}
 	for n := range int32(maxMissingPartitions) {
 		counts = append(counts, minCount+n)
@@ -78,7 +78,9 @@ func sampleCoordinatorIDs(fsys vfs.FS, c storage.Content) ([]string, error) {
 	for len(ids) < maxIDs {
 		var b record.Batch
 		if b, remaining, err = record.Read(remaining); err != nil {
-			break // The buffer has ended, or the batch is damaged. The broker's recovery deals with damage.
+			// Stop sampling IDs at the end of the bytes read or at a corrupt batch. The broker handles corruption when
+			// it recovers the log.
+			break
 		}
 		if b.Check() != nil || b.IsControl() {
 			continue

@@ -238,7 +238,7 @@ func (d *schemaDecoder) decodePrimitive(kind string) {
 		}
 	default:
 		d.Src = nil
-		d.Span(1) // Reading past the end puts the reader in its error state, because the type is unknown.
+		d.Span(1) // The schema names an unknown field type. Make decoding fail by reading past the end of the input.
 	}
 }
 

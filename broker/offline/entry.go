@@ -8,15 +8,15 @@ type Entry interface{ entry() }
 
 // File is the first entry of a dump and describes the file itself.
 type File struct {
-	Type string `json:"type"` // Type is always "file".
+	Type string `json:"type"` // Type identifies the kind of entry in JSON output and is always "file".
 	Path string `json:"path"`
 	Kind Kind   `json:"kind"`
-	Size int64  `json:"size"` // Size is in bytes.
+	Size int64  `json:"size"` // Size is the size of the file in bytes.
 }
 
 // Batch is the header of a record batch of any message format version.
 type Batch struct {
-	Type       string `json:"type"` // Type is always "batch".
+	Type       string `json:"type"` // Type identifies the kind of entry in JSON output and is always "batch".
 	BaseOffset int64  `json:"baseOffset"`
 	LastOffset int64  `json:"lastOffset"`
 	Count      int32  `json:"count"`
@@ -44,7 +44,7 @@ type Batch struct {
 
 // Record is one record of a batch.
 type Record struct {
-	Type      string `json:"type"` // Type is always "record".
+	Type      string `json:"type"` // Type identifies the kind of entry in JSON output and is always "record".
 	Offset    int64  `json:"offset"`
 	Timestamp int64  `json:"timestamp"` // Timestamp is in milliseconds since the Unix epoch.
 	// Sequence is -1 for producers that are not idempotent.
@@ -86,21 +86,22 @@ type Decoded struct {
 
 // IndexEntry is an entry of an .index file. The batch whose last offset is Offset starts at Position.
 type IndexEntry struct {
-	Type     string `json:"type"` // Type is always "offsetIndexVisitor".
+	Type     string `json:"type"` // Type identifies the kind of entry in JSON output and is always "offsetIndex".
 	Offset   int64  `json:"offset"`
 	Position int64  `json:"position"` // Position is a byte position in the .log file.
 }
 
 // TimeIndexEntry is an entry of a .timeindex file. No record up to Offset has a timestamp later than Timestamp.
 type TimeIndexEntry struct {
-	Type      string `json:"type"`      // Type is always "timeIndex".
+	Type      string `json:"type"`      // Type identifies the kind of entry in JSON output and is always "timeIndex".
 	Timestamp int64  `json:"timestamp"` // Timestamp is in milliseconds since the Unix epoch.
 	Offset    int64  `json:"offset"`
 }
 
 // AbortedTxn is an entry of a .txnindex file.
 type AbortedTxn struct {
-	Type             string `json:"type"` // Type is always "abortedTxn".
+	// Type identifies the kind of entry in JSON output and is always "abortedTxn".
+	Type             string `json:"type"`
 	ProducerID       int64  `json:"producerId"`
 	FirstOffset      int64  `json:"firstOffset"`
 	LastOffset       int64  `json:"lastOffset"`
@@ -109,7 +110,7 @@ type AbortedTxn struct {
 
 // Producer is one entry of a producer snapshot.
 type Producer struct {
-	Type          string `json:"type"` // Type is always "producer".
+	Type          string `json:"type"` // Type identifies the kind of entry in JSON output and is always "producer".
 	ProducerID    int64  `json:"producerId"`
 	ProducerEpoch int16  `json:"producerEpoch"`
 	// LastSequence and LastOffset are -1 if the producer has not written a batch in its current epoch.
@@ -125,14 +126,14 @@ type Producer struct {
 
 // LeaderEpoch is one line of a leader-epoch-checkpoint file.
 type LeaderEpoch struct {
-	Type        string `json:"type"` // Type is always "leaderEpoch".
+	Type        string `json:"type"` // Type identifies the kind of entry in JSON output and is always "leaderEpoch".
 	Epoch       int32  `json:"epoch"`
 	StartOffset int64  `json:"startOffset"`
 }
 
 // PartitionOffset is one line of an offset checkpoint file.
 type PartitionOffset struct {
-	Type      string `json:"type"` // Type is always "partitionOffset".
+	Type      string `json:"type"` // Type identifies the kind of entry in JSON output and is always "partitionOffset".
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
@@ -140,7 +141,7 @@ type PartitionOffset struct {
 
 // PartitionMetadata is the content of a partition.metadata file.
 type PartitionMetadata struct {
-	Type    string `json:"type"` // Type is always "partitionMetadata".
+	Type    string `json:"type"` // Type identifies the kind of entry in JSON output and is always "partitionMetadata".
 	Version int    `json:"version"`
 	// TopicID is empty if a crash left the file incomplete.
 	TopicID string `json:"topicId"`
@@ -148,7 +149,7 @@ type PartitionMetadata struct {
 
 // MetaProperties is the content of a meta.properties file.
 type MetaProperties struct {
-	Type        string `json:"type"` // Type is always "metaProperties".
+	Type        string `json:"type"` // Type identifies the kind of entry in JSON output and is always "metaProperties".
 	Version     int    `json:"version"`
 	ClusterID   string `json:"clusterId"`
 	NodeID      int32  `json:"nodeId"`
@@ -157,7 +158,8 @@ type MetaProperties struct {
 
 // QuorumState is the content of a quorum-state file.
 type QuorumState struct {
-	Type             string `json:"type"`     // Type is always "quorumState".
+	// Type identifies the kind of entry in JSON output and is always "quorumState".
+	Type             string `json:"type"`
 	LeaderID         int32  `json:"leaderId"` // LeaderID is -1 if the leader is unknown.
 	LeaderEpoch      int32  `json:"leaderEpoch"`
 	VotedID          int32  `json:"votedId"` // VotedID is -1 if the node has not voted in this epoch.
@@ -166,7 +168,7 @@ type QuorumState struct {
 
 // CleanShutdown is the content of a .kafka_cleanshutdown file.
 type CleanShutdown struct {
-	Type string `json:"type"` // Type is always "cleanShutdown".
+	Type string `json:"type"` // Type identifies the kind of entry in JSON output and is always "cleanShutdown".
 	// BrokerEpoch is -1 if the file does not contain a broker epoch.
 	BrokerEpoch int64 `json:"brokerEpoch"`
 }

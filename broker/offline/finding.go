@@ -20,7 +20,7 @@ const (
 
 // Finding is a problem or an informational note about a log directory.
 type Finding struct {
-	Type     string   `json:"type"` // Type is always "finding".
+	Type     string   `json:"type"` // Type identifies the kind of entry in JSON output and is always "finding".
 	Severity Severity `json:"severity"`
 	// Code is the stable identifier of the kind of finding. See [Code].
 	Code string `json:"code"`

@@ -104,7 +104,8 @@ func writeJSON(b *bytes.Buffer, v reflect.Value) {
 		for i := range v.NumField() {
 			f := v.Type().Field(i)
 			if !f.IsExported() || first && f.Name == "Version" && strings.HasSuffix(v.Type().Name(), "Record") {
-				continue // A record's version is shown separately from its fields.
+				// Omit unexported fields and the metadata record's Version field, which the output shows separately.
+				continue
 			}
 			if isUnsetExtension(f, v.Field(i)) {
 				continue

@@ -182,7 +182,9 @@ func (v *verifier) lastIndexedPosition(f *partitionDir, s *segmentFiles, log *wi
 		}
 		if allZero(b) {
 			if at < win.size-2*windowBytes {
-				return 0 // Stop searching an index that is mostly unused preallocated space.
+				// Stop the backward search for the last index entry if the file ends in a long run of preallocated
+				// zeros. The segment is then scanned from its start.
+				return 0
 			}
 			continue
 		}

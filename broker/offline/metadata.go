@@ -29,7 +29,8 @@ type loadedMetadata struct {
 	snapshot string
 }
 
-// errUnreadableMetadata stops a walk after a finding that makes the rest of the file unusable.
+// errUnreadableMetadata stops the reading of a metadata log segment or snapshot after corruption has been reported that
+// makes the rest of the file unusable.
 var errUnreadableMetadata = errors.New("the rest of the metadata cannot be read")
 
 // load builds the metadata image from the newest intact snapshot and the log after it. If the metadata is damaged, load

@@ -124,7 +124,8 @@ func FindRepairs(ctx context.Context, dirs []string) ([]*Repair, error) {
 
 func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, error) {
 	v := &verifier{
-		// Skip the lock check here, because Apply takes the lock.
+		// Planning a repair does not check whether a running node has locked the directory, because Repair.Apply takes
+		// that lock.
 		fs: fsys, isLocked: func(string) (bool, error) { return false, nil },
 		emit: func(*Finding) error { return nil }, node: kafka.NoNode,
 	}
@@ -143,7 +144,8 @@ func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, er
 		}
 		for _, f := range d.partitionDirs {
 			if f.state != storage.DirOK || f.unfinished {
-				// Missing records cannot be identified in these directories until the node has started.
+				// Skip deleted, stray and future directories and those with an interrupted compaction. Missing records
+				// cannot be identified there until the node has started.
 				continue
 			}
 			if f.isMetadata() { // The metadata log keeps its recovery point in its own directory.
@@ -175,7 +177,9 @@ func findReplicas(ctx context.Context, fsys vfs.FS, dirs []string, all []*Repair
 	var l *loadedMetadata
 	if f, err := findMetadata(fsys, dirs); err == nil {
 		m := metadataReader{fs: fsys, partitionDir: f, report: func(*Finding) {}}
-		l, _ = m.load(ctx) // Ignore the error, because the metadata log itself may be the damaged log.
+		// If the cluster metadata cannot be loaded, continue without the replica lists, because the metadata log itself
+		// may be the log to repair.
+		l, _ = m.load(ctx)
 	}
 	if l == nil {
 		return ctx.Err()
@@ -262,7 +266,7 @@ func (f *partitionDir) lastTimeIndexOffset(fsys vfs.FS, base kafka.Offset) kafka
 	return segment.ParseTimeIndexEntry(base, data[(n-1)*segment.TimeIndexEntrySize:]).Offset
 }
 
-// segmentRepairer reads a damaged segment and collects the pieces of the repaired file.
+// segmentRepairer reads a damaged segment and collects the byte ranges and new batches that make up the repaired file.
 type segmentRepairer struct {
 	*SegmentRepair
 	next kafka.Offset // next is the expected base offset of the next batch.
@@ -270,7 +274,8 @@ type segmentRepairer struct {
 	lost bool         // lost is true if records before the next batch are lost.
 	torn bool         // torn is true if the node may truncate the end of this segment at startup.
 	// gapBatch is the last batch if an offset gap precedes it, and nil otherwise. expectedOffset is the base offset
-	// that the batch would have without the gap, and piecesBeforeGap is the number of pieces before it.
+	// that the batch would have without the gap, and piecesBeforeGap is the number of parts of the repaired file that
+	// precede it.
 	gapBatch        record.Batch
 	expectedOffset  kafka.Offset
 	piecesBeforeGap int
@@ -379,11 +384,14 @@ func (s *segmentRepairer) addBatch(b *batch) bool {
 	case whole.BaseOffset() == s.next:
 	case s.lost:
 		s.markLost(s.next, whole.BaseOffset())
-	default: // Either compaction left a gap or the base offset is corrupt. See closeOffsetGap.
+	default:
+		// The batch does not start at the expected offset. Either compaction left a gap or its base offset is corrupt,
+		// so save the batch for closeOffsetGap to decide.
 		s.gapBatch = whole.Clone()
 		s.expectedOffset = s.next
 		s.piecesBeforeGap = len(s.pieces)
-		// The empty piece keeps this batch from being merged with the previous piece.
+		// Add an empty separator to the list of byte ranges to copy, so that this batch is not merged into the previous
+		// range and can still be replaced.
 		s.pieces = append(s.pieces, piece{})
 	}
 	s.lost = false
@@ -439,7 +447,8 @@ func (r *Repair) Apply() (err error) {
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
 	if err := storage.RemoveLosslessFile(r.fs, r.Dir); err != nil {
-		// Remove the lossless mark, because a repair may drop acknowledged records.
+		// Remove the marker file which guarantees that the log has every acknowledged record, because a repair may drop
+		// some.
 		return err
 	}
 	for _, s := range r.Segments {
@@ -460,7 +469,8 @@ func (r *Repair) Apply() (err error) {
 func (s *SegmentRepair) apply(fsys vfs.FS) error {
 	old, err := fsys.OpenFile(s.File, os.O_RDONLY, 0)
 	switch {
-	case errors.Is(err, fs.ErrNotExist): // There is nothing to back up if all segments were lost.
+	case errors.Is(err, fs.ErrNotExist):
+		// The segment file does not exist, because all segments of the log were lost, so no backup copy is needed.
 	case err != nil:
 		return err
 	default:
@@ -486,7 +496,8 @@ func (s *SegmentRepair) apply(fsys vfs.FS) error {
 	return fsys.Rename(temporary, s.File)
 }
 
-// writePieces writes the pieces to a file and syncs it. The caller must sync the directory.
+// writePieces writes a file from new bytes and byte ranges of the old file, and syncs it. The caller must sync the
+// directory.
 func writePieces(fsys vfs.FS, path string, old vfs.File, pieces []piece) error {
 	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {

@@ -53,7 +53,7 @@ type verifier struct {
 	isLocked func(path string) (bool, error)
 
 	dirs  []*logDir
-	image *metadata.Image // image is nil if the cluster metadata is unavailable.
+	image *metadata.Image // image is the cluster metadata, or nil if it is unavailable.
 	node  kafka.NodeID    // node is kafka.NoNode if the node ID is unknown.
 
 	segments, batches, records, bytes atomic.Int64
@@ -133,7 +133,9 @@ func (v *verifier) scan(dir string) (*logDir, error) {
 		if err != nil {
 			return nil, err
 		}
-		if len(f.segments) > 0 || f.partitionMetadata { // A partition directory may have lost all of its segments.
+		if len(f.segments) > 0 || f.partitionMetadata {
+			// Treat the path as a partition directory if it has segments or a partition.metadata file, because it may
+			// have lost all its segments.
 			d := &logDir{path: filepath.Dir(dir), partitionDirs: []*partitionDir{f}, single: true}
 			f.dir = d
 			f.tp = tp
@@ -204,7 +206,8 @@ func (v *verifier) loadMetadata(ctx context.Context) error {
 				return nil
 			})
 			m := metadataReader{fs: v.fs, partitionDir: f, report: func(f *Finding) {
-				// Other findings are reported later, when the metadata partition is verified like any other.
+				// Report only problems with the metadata's content here. Problems with its files are reported later,
+				// when the metadata log is verified like any other partition.
 				if strings.HasPrefix(f.Code, "metadata-") {
 					r.report(f)
 				}

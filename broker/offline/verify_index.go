@@ -246,9 +246,12 @@ func (s *segmentCheck) checkTxnIndex() {
 	}
 	for i, e := range entries {
 		if s.needsRecovery && kafka.Offset(e.LastOffset) >= s.next {
-			continue // The abort marker was lost in the crash, and the node drops the index entry at startup.
+			// Accept a transaction index entry beyond the log end offset after a crash. Its abort marker was lost, and
+			// the node drops the entry at startup.
+			continue
 		}
-		// The replay cannot see a transaction that began before the first record or that compaction removed.
+		// Report an index entry without a matching aborted transaction only if the whole transaction must be in the
+		// log. It may otherwise have begun before the first record or been removed by compaction.
 		if !expected[e.LastOffset] && kafka.Offset(e.FirstOffset) >= s.first && s.policy != policyCompact && !s.gaps {
 			s.reportIndex(newFinding(codeTxnExtra, path, "no transaction of producer %d was aborted at offset %d",
 				e.ProducerID, e.LastOffset).

@@ -66,7 +66,8 @@ func newPartitionCheck(v *verifier, f *partitionDir, report func(*Finding)) *par
 	c.logStart, _ = f.dir.offset(checkpoint.LogStartOffsetFile, f.tp)
 	c.policy = v.cleanupPolicyOf(f.tp.Topic)
 	if cleaned, _ := f.dir.offset(checkpoint.CleanerOffsetFile, f.tp); cleaned > 0 || f.unfinished {
-		// The topic is compacted because of the broker's default policy, or was compacted in the past.
+		// Treat the log as compacted if it has a cleaner checkpoint or compaction files, regardless of the topic's
+		// configuration. It may use the broker's default policy or have been compacted in the past.
 		c.policy = policyCompact
 	}
 	c.producers.init(c)
@@ -93,7 +94,9 @@ func (v *verifier) cleanupPolicyOf(topic string) cleanupPolicy {
 func (c *partitionCheck) run(ctx context.Context) error {
 	if c.unfinished {
 		c.report(newFinding(codeUnfinished, c.path, "there are .cleaned or .swap files"))
-		c.lost = true // Some records may exist only in the .cleaned or .swap files.
+		// Skip the checks that need all records, because an interrupted compaction may have left some only in .cleaned
+		// or .swap files.
+		c.lost = true
 	}
 	for _, path := range c.orphans {
 		c.report(newFinding(codeOrphan, path, "there is no .log file of the same name"))
@@ -318,7 +321,7 @@ func (s *segmentCheck) markUnreadable(position int64) {
 	s.lost, s.damaged = true, true
 }
 
-// reportBytes handles the walker's findings about bytes that do not form a batch.
+// reportBytes reports a finding about bytes of a .log file that do not form a batch.
 func (s *segmentCheck) reportBytes(f *Finding) {
 	tail := s.needsRecovery && s.last
 	switch f.Code {

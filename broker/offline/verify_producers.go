@@ -53,7 +53,9 @@ func (p *producerCheck) path(offset kafka.Offset) string {
 func (p *producerCheck) replay(s *segmentCheck, v2 record.Batch) {
 	completed, err := p.state.Replay(v2)
 	if err != nil {
-		s.lost = true // The invalid control record has already been reported.
+		// The transaction marker is malformed, which the record check has already reported. Skip the later checks that
+		// need all records.
+		s.lost = true
 		return
 	}
 	if completed != nil && completed.Aborted {

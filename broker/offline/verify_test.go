@@ -55,7 +55,9 @@ func modifyBatch(b []byte, position int, change func(batch record.Batch)) []byte
 	batch := record.Batch(b[position : position+size])
 	change(batch)
 	t, max := batch.TimestampType(), batch.MaxTimestamp()
-	batch.SetMaxTimestamp(t, max+1) // Changing the timestamp and changing it back recomputes the checksum.
+	// Recompute the batch's checksum by changing the max timestamp and changing it back, because SetMaxTimestamp
+	// updates the CRC.
+	batch.SetMaxTimestamp(t, max+1)
 	batch.SetMaxTimestamp(t, max)
 	return b
 }
@@ -129,7 +131,9 @@ var damages = []struct {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte {
 			return modifyBatch(b, nthBatch(b, 3), func(batch record.Batch) {
 				at := bytes.Index(batch[61:], []byte("key")) + 61
-				batch[at-2] = 40 // 40 is the zigzag encoding of the offset delta 20.
+				// Set the record's offset delta to 20 (zigzag-encoded as 40), which is outside the batch's offset
+				// range.
+				batch[at-2] = 40
 			})
 		})
 	}, []string{"error record-offset"}},
@@ -309,7 +313,8 @@ var damages = []struct {
 	}, []string{"error metadata-gap", "error offset-order"}},
 }
 
-// fileAfterRemoval is like file, but also finds the indexes of segment 1 after its .log file has been removed.
+// fileAfterRemoval returns the path of a file of the n-th segment. It finds the indexes of segment 1 even after that
+// segment's .log file has been removed.
 func (w *fixture) fileAfterRemoval(n int, suffix string) string {
 	const second = 1
 	if n == second && suffix != ".log" {

@@ -68,7 +68,7 @@ func (w *window) bytesAt(position int64, n int) ([]byte, error) {
 	}
 	if got < want {
 		if err == nil || errors.Is(err, io.EOF) {
-			err = io.ErrUnexpectedEOF // The file has shrunk since it was opened.
+			err = io.ErrUnexpectedEOF // A short read means that the file has shrunk since it was opened.
 		}
 		return nil, fmt.Errorf("read %s at byte %d: %w", w.file.Name(), position+int64(got), err)
 	}
@@ -98,8 +98,8 @@ type batch struct {
 	position int64
 	// header holds the first bytes of the batch, which are the full header for magic 2.
 	header []byte
-	// data is the entire batch, or nil if the batch is larger than maxBatchBytes. The slice is valid until the walker
-	// reads again.
+	// data is the entire batch, or nil if the batch is larger than maxBatchBytes. The slice is valid until the next
+	// read from the file.
 	data []byte
 	// stored is the checksum in the batch header, and computed is the checksum of the actual bytes.
 	stored, computed uint32

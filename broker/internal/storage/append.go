@@ -111,7 +111,9 @@ func (l *Log) appendValidLocked(
 	if err := l.producers.Admit(b, a, nowMs); err != nil {
 		return info, err
 	}
-	if stamped { // Read the clock again, because batches appended during validation may have later timestamps.
+	if stamped {
+		// Read the clock again for the LogAppendTime, because other batches may have been appended with later
+		// timestamps while this one was being validated.
 		nowMs = l.dir.env.nowMs()
 		b.SetMaxTimestamp(record.LogAppendTime, nowMs)
 	}
@@ -171,7 +173,8 @@ func (l *Log) checkFetched(batches []byte, currentLeaderEpoch kafka.LeaderEpoch)
 			err = b.Check()
 		}
 		if err == nil {
-			// For replicated batches, CheckAppend reads no state and needs no lock.
+			// The log's lock is not needed here, because CheckAppend reads no producer state for a batch fetched from
+			// the leader.
 			_, err = l.producers.CheckAppend(b, producerstate.Append{Origin: record.Replication})
 		}
 		if err != nil {
@@ -187,7 +190,9 @@ func (l *Log) checkFetched(batches []byte, currentLeaderEpoch kafka.LeaderEpoch)
 			return nil, l.overlapError(b.BaseOffset(), next)
 		}
 		if b.LastOffset()-first > math.MaxInt32 {
-			break // The offsets would not fit in one segment. The next fetch returns the remaining batches.
+			// Stop here, because this batch's offsets would exceed the 31-bit offset range of one segment. The next
+			// fetch returns the remaining batches.
+			break
 		}
 		rest, next = after, b.NextOffset()
 		size += len(b)
@@ -264,15 +269,15 @@ func (l *Log) applyBatchLocked(b record.Batch, s *segment.Segment) error {
 	return nil
 }
 
-// appendAborted adds an aborted transaction to a segment's transaction index. It marks the directory as changed because
-// this may create the index file.
+// appendAborted adds an aborted transaction to a segment's transaction index. This may create the index file, so it
+// also records that the partition directory needs a sync.
 func (l *Log) appendAborted(s *segment.Segment, t producerstate.AbortedTxn) error {
 	err := s.AppendAborted(t)
 	l.dirEntries.Changed(l.dir.disk)
 	return err
 }
 
-// finishAppendLocked completes info after a successful append and requests a sync if flush.messages requires one.
+// finishAppendLocked fills in the AppendInfo of a successful append and requests a sync if flush.messages requires one.
 func (l *Log) finishAppendLocked(info *AppendInfo) {
 	l.dir.recoveryPointsChanged.Store(true)
 	info.LogStartOffset = l.LogStartOffset()

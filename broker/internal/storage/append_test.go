@@ -120,7 +120,7 @@ func TestAppendsForStaleLeaderEpochAreRejected(t *testing.T) {
 	appendFor(6, nil)
 	lead(5, kerr.NotLeaderForPartition)
 	lead(7, nil)
-	lead(7, nil) // Lead may be repeated for the same epoch, as when the caller retries after a failure.
+	lead(7, nil) // Becoming the leader of the same epoch twice succeeds, so that a caller can retry after a failure.
 	appendFor(6, kerr.NotLeaderForPartition)
 	if epoch, end := l.EndOffsetForEpoch(6); epoch != 6 || end != 4 {
 		t.Errorf("got epoch %d with end offset %d, want epoch 6 with end offset 4", epoch, end)
@@ -144,7 +144,7 @@ func TestLogAppendTimeIsMonotonic(t *testing.T) {
 	l := mustCreate(t, m, testPartition)
 	m.env.now = func() time.Time {
 		now := clock
-		first() // Block before the log is locked, so that the second batch overtakes this one.
+		first() // Block the first append before it locks the log, so that the second append is written first.
 		return now
 	}
 	var overtaken sync.WaitGroup

@@ -18,10 +18,11 @@ const flushCheckInterval = 100 * time.Millisecond
 type task struct {
 	every time.Duration
 	do    func()
-	// idle reports whether the task has no work and so needs no timer of its own. This lets a node without work sleep.
-	// A nil function means that the task is never idle.
+	// idle reports whether the background task currently has no work, in which case no timer is set for it. This avoids
+	// wake-ups on a node without traffic. A nil function means that the task is never idle.
 	idle func() bool
-	// runOnWake indicates that the task also runs whenever wakeUp is called.
+	// runOnWake indicates that the task runs not only periodically but also whenever the log directory's background
+	// goroutine is woken up.
 	runOnWake bool
 	next      time.Time
 }
@@ -110,8 +111,8 @@ func (d *logDir) deleteOldSegments(logs []*Log) {
 		return !d.checkRetentionError(l, err)
 	})
 	if d.disk.ShouldSyncAll(rolled) {
-		// Sync the whole disk once if many logs have rolled. Otherwise each log syncs the directory entry of its own
-		// new segment.
+		// If many logs have rolled a new segment, make all the new files durable with one sync of the file system. If
+		// only a few have, each log syncs its own partition directory.
 		_ = d.disk.Sync() // The error can be ignored here, because vfs.Disk stores it and returns it from later syncs.
 	}
 	old := make(map[*Log]expiredSegments)
@@ -209,8 +210,8 @@ func (d *logDir) checkpointCleaned() {
 	}
 }
 
-// checkpoint calls write to write one checkpoint file. After a transient error the file is written again in the next
-// round. Any other error takes the directory offline.
+// checkpoint calls write to write one checkpoint file. After a transient error, such as a full disk, the next periodic
+// checkpoint writes the file. Any other error takes the log directory offline.
 func (d *logDir) checkpoint(write func() error) {
 	if d.err() != nil {
 		return

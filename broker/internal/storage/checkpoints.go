@@ -12,7 +12,7 @@ import (
 
 // checkpoints holds the offsets read from the checkpoint files of a log directory, by partition.
 type checkpoints struct {
-	// A map is nil if its file is missing or corrupt.
+	// Each offset map is nil if its checkpoint file is missing or corrupt.
 	recoveryPoint, logStart, highWatermark, cleaned map[kafka.TopicPartition]kafka.Offset
 }
 
@@ -76,13 +76,15 @@ func (d *logDir) writeRecoveryPointsLocked() error {
 		return err
 	}
 	for _, l := range logs {
-		// A truncation may have lowered a recovery point in the meantime. A higher one is not used, because its epochs
-		// and aborted transactions may not be durable yet.
+		// Use the log's current recovery point if a concurrent truncation has lowered it. If it has risen instead, keep
+		// the earlier value, because the leader epochs and aborted transactions of the newer records may not be durable
+		// yet.
 		offsets[l.tp] = min(offsets[l.tp], l.RecoveryPoint())
 	}
 	if err := d.write(checkpoint.RecoveryPointFile, offsets); err != nil {
 		for _, l := range logs {
-			// After a failed write, either the old or the new value may be on disk.
+			// A failed write may have left either the old or the new recovery point in the checkpoint file, so assume
+			// the higher one.
 			l.checkpointed = max(l.checkpointed, offsets[l.tp])
 		}
 		d.recoveryPointsChanged.Store(true)
@@ -120,7 +122,8 @@ func (d *logDir) syncDerivedStateLocked(logs []*Log) error {
 		if err := d.flushEpochs(behind); !isNotExist(err) {
 			return err
 		}
-		// One of the logs was deleted concurrently, so write the epochs log by log.
+		// The combined write of all leader epoch checkpoints failed because a log was deleted concurrently. Fall back
+		// to writing them one at a time.
 	}
 	for _, l := range incomplete {
 		if err := l.epochs.FlushUpTo(behind[l.epochs]); err != nil && (!isNotExist(err) || !l.deleted.Load()) {
@@ -174,8 +177,8 @@ func (d *logDir) lowerRecoveryPoint(l *Log) error {
 	return err
 }
 
-// lowerLogStart is like lowerRecoveryPoint, but for the log start offset checkpoint. It is called at the end of a
-// truncation.
+// lowerLogStart rewrites the log start offset checkpoint if a truncation has moved the log start offset below the
+// checkpointed value. It is called at the end of a truncation.
 func (d *logDir) lowerLogStart(l *Log) error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
@@ -250,8 +253,8 @@ func (d *logDir) writeLogStarts() error {
 	return d.writeLogStartsLocked(nil)
 }
 
-// writeLogStartsLocked implements writeLogStarts. For a log that is being truncated, it keeps the previous offset. The
-// exception is the log that is passed as the argument, whose files have already been truncated.
+// writeLogStartsLocked writes the log start offset checkpoint. A log with an unfinished truncation keeps its previously
+// checkpointed offset, unless it is the argument truncated, whose segment files have already been cut.
 func (d *logDir) writeLogStartsLocked(truncated *Log) error {
 	d.startOffsetsChanged.Store(false)
 	logs := d.logs()
@@ -331,7 +334,8 @@ func (d *logDir) writeCleanerOffsetsLocked() error {
 	for _, l := range logs {
 		if cleaned := kafka.Offset(l.cleaned.Load()); cleaned > 0 {
 			offsets[l.tp], d.anyCleaned = cleaned, true
-			// After a failed write, either the old or the new value may be on disk.
+			// Assume the higher of the old and the new cleaner offset, because a failed write may leave either one in
+			// the checkpoint file.
 			l.checkpointedCleaned = max(l.checkpointedCleaned, cleaned)
 		}
 	}
@@ -348,7 +352,8 @@ func (d *logDir) writeCleanerOffsetsLocked() error {
 	return nil
 }
 
-// lowerCleanerOffset is like lowerRecoveryPoint, but for the cleaner offset checkpoint.
+// lowerCleanerOffset rewrites the cleaner offset checkpoint if its entry is above the offset up to which the log is now
+// compacted, as after a truncation.
 func (d *logDir) lowerCleanerOffset(l *Log) error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
@@ -371,7 +376,9 @@ func (d *logDir) lowerCleanerOffset(l *Log) error {
 // write replaces a checkpoint file.
 func (d *logDir) write(name string, offsets map[kafka.TopicPartition]kafka.Offset) error {
 	if d.manager == nil && name != checkpoint.RecoveryPointFile {
-		return nil // The owner of a standalone log stores the other offsets itself.
+		// A standalone log (one without a Manager) checkpoints only its recovery point. The code that opened it stores
+		// any other offsets.
+		return nil
 	}
 	return checkpoint.WriteOffsets(d.env.fs, filepath.Join(d.path, name), offsets)
 }

@@ -16,9 +16,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// ErrCleaningAborted indicates that a log was truncated, closed or reconfigured, or lost segments to retention, while
-// it was being cleaned. These operations do not wait for the cleaner. Segments that were already cleaned remain
-// cleaned.
+// ErrCleaningAborted indicates that a log was truncated, closed or reconfigured, or lost segments to retention, during
+// a compaction pass. These operations do not wait for the log cleaner. Segments that were already compacted remain
+// compacted.
 var ErrCleaningAborted = errors.New("the log changed while it was being cleaned")
 
 // FirstDirtyOffset returns the offset up to which the log is compacted.
@@ -86,9 +86,10 @@ type CleanOptions struct {
 
 // CleanStats describes the result of Log.Clean.
 type CleanStats struct {
-	// From and End are the first dirty offset before and after the cleaning.
+	// From and End are the log's first dirty offset before and after the compaction pass.
 	From, End kafka.Offset
-	// These fields count the bytes and records of the cleaned segments before (Read) and after (Kept) the cleaning.
+	// These fields count the bytes and records that the compaction pass read from the old segments, and those that it
+	// kept.
 	BytesRead, BytesKept, RecordsRead, RecordsKept int64
 	// Keyless is the number of records that were dropped because they have no key.
 	Keyless int64
@@ -96,20 +97,20 @@ type CleanStats struct {
 	BufferUsed int
 }
 
-// cleaning is the state of one compaction.Pass over the segments of a log.
+// cleaning is the state of one compaction pass over the segments of a log.
 type cleaning struct {
 	*Log
 	ctx     context.Context
 	options CleanOptions
 	pass    *compaction.Pass
-	// startTruncations and minLagMs are the values of Log.truncations and min.compaction.lag.ms at the start of the
-	// cleaning.
+	// startTruncations and minLagMs are the log's truncation counter and its min.compaction.lag.ms when the compaction
+	// pass began. The pass is aborted if either increases.
 	startTruncations uint32
 	minLagMs         int64
-	// sources holds the segments that remain to be cleaned.
+	// sources holds the segments that this compaction pass has yet to process.
 	sources     []*segment.Segment
 	buffer      []byte
-	unthrottled int // unthrottled counts the bytes not yet reported to Throttle.
+	unthrottled int // unthrottled counts the bytes read and written since the last call of the I/O throttling callback.
 	stats       CleanStats
 }
 
@@ -129,11 +130,14 @@ func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
 	corrupt := (*segment.CorruptError)(nil)
 	switch ended := c.checkAborted(c.sources...); {
 	case err == nil:
-	case ended != nil: // The change that aborted the cleaning may also have removed files and so caused err.
+	case ended != nil:
+		// Report the abort instead of the I/O error, because the truncation or deletion that aborted the compaction may
+		// have caused that error by removing files.
 		err = ended
 	case errors.Is(err, ErrCleaningAborted), errors.As(err, &corrupt), isNotExist(err):
 	case vfs.IsTransient(err):
-		// Do not report the disk as full, because the space used for the cleaning has been released.
+		// A compaction pass that ran out of space does not mark the disk as full, because its temporary files have been
+		// released.
 	default:
 		err = l.ioError("clean", err)
 	}
@@ -179,8 +183,8 @@ func (c *cleaning) beginPass() error {
 	return nil
 }
 
-// checkAborted returns an error if the cleaning must stop, or if the first of the given segments is no longer part of
-// the log.
+// checkAborted returns an error if the compaction pass must stop, or if the first of the given segments is no longer
+// part of the log.
 func (c *cleaning) checkAborted(segments ...*segment.Segment) error {
 	if err := c.Offline(); err != nil {
 		return err
@@ -211,8 +215,7 @@ func (c *cleaning) run() error {
 	if err := c.prepareRecovery(); err != nil {
 		return err
 	}
-	// Clean the oldest segments first, so that an interrupted cleaning never leaves a value whose tombstone was
-	// removed.
+	// Compact the oldest segments first, so that an interrupted pass never leaves a value whose tombstone was removed.
 	for segments := describeSegments(c.sources); len(segments) > 0; {
 		n := compaction.GroupSize(segments, c.Config())
 		if err := c.cleanGroup(c.sources[:n]); err != nil {
@@ -234,9 +237,9 @@ func (c *cleaning) run() error {
 	return nil
 }
 
-// prepareRecovery ensures that crash recovery does not need the records that are about to be removed. It syncs the
-// records and markers that supersede them. It also deletes the producer snapshots that may list a transaction as open
-// whose marker will be removed.
+// prepareRecovery ensures that crash recovery does not need the records that compaction is about to remove. It syncs
+// the newer records and transaction markers that supersede them. It also deletes old producer snapshots, which may list
+// a transaction as open although compaction will remove its marker.
 func (c *cleaning) prepareRecovery() error {
 	end := c.sources[len(c.sources)-1].NextOffset()
 	if err := c.Flush(c.ctx, c.HighWatermark()); err != nil {
@@ -250,7 +253,8 @@ func (c *cleaning) prepareRecovery() error {
 	if err := c.checkAborted(); err != nil {
 		return err
 	}
-	// The segment swap syncs the directory first, so no sync is needed here.
+	// Delete the old producer snapshots without syncing the directory. It is synced later, before a compacted segment
+	// replaces the originals.
 	return c.producers.DeleteSnapshotsBefore(noDirSyncFS{c.dir.disk}, c.Dir(), end)
 }
 
@@ -294,12 +298,14 @@ type merge struct {
 	old []*segment.Segment
 	// unread is the number of bytes of the old segments that remain to be read.
 	unread int64
-	// out is the cleaned segment. It stays nil as long as it would be identical to a single old segment.
+	// out is the new, compacted segment. It is created only once the output differs from the input, so that a single
+	// unchanged segment is not rewritten.
 	out     *segment.Cleaned
 	aborted []segment.AbortedTxn
 }
 
-// cleanGroup replaces old, a prefix of c.sources, with one segment that holds the retained records.
+// cleanGroup compacts the given consecutive segments and replaces them with one segment that holds the retained
+// records.
 //
 // Differs from Kafka: a segment that compaction does not change is not rewritten.
 func (c *cleaning) cleanGroup(old []*segment.Segment) error {
@@ -347,9 +353,9 @@ func (m *merge) replace() error {
 	return m.swap(m.out, m.aborted, m.old)
 }
 
-// filterBatch writes the retained records of the next batch. The last batch of the group is kept at least as an empty
-// placeholder. Recovery uses its offset to determine which segments the cleaned segment replaces, and that no records
-// are missing before the next segment.
+// filterBatch writes the records of one batch that compaction retains. The last batch of the segments being merged is
+// always kept, if necessary without records. Recovery uses its offset to determine which old segments the new one
+// replaces, and to verify that no records are missing before the next segment.
 func (m *merge) filterBatch(s *segment.Segment, b record.Batch) error {
 	kept, err := m.pass.Filter(b)
 	if err != nil {
@@ -364,8 +370,8 @@ func (m *merge) filterBatch(s *segment.Segment, b record.Batch) error {
 	if kept != nil {
 		m.stats.BytesKept += int64(len(kept))
 		m.stats.RecordsKept += int64(kept.Count())
-		// Keep the transaction index entry as long as the marker, because a concurrent fetch may just have read the old
-		// segment.
+		// Keep an aborted transaction in the transaction index for as long as its abort marker is retained, because a
+		// concurrent fetch may just have read its records from the uncompacted segment.
 		if t, ok := m.pass.AbortedTxn(kept); ok && t.LastOffset == kept.BaseOffset() {
 			m.aborted = append(m.aborted, t)
 		}
@@ -416,7 +422,8 @@ func (m *merge) writeBuffer() error {
 	if len(batches) == 0 {
 		return nil
 	}
-	if m.out.Size()+int64(len(batches)) > math.MaxInt32 { // Setting a delete horizon can make records larger.
+	if m.out.Size()+int64(len(batches)) > math.MaxInt32 {
+		// Compaction can make a segment grow, because setting a delete horizon re-encodes the record timestamps.
 		return &segment.CorruptError{File: m.old[0].Path(), Err: errors.New("the cleaned segment would exceed 2 GiB")}
 	}
 	return m.out.Append(batches, segment.Limits{IndexInterval: m.Config().IndexIntervalBytes})

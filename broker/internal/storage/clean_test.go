@@ -39,7 +39,7 @@ type compactionFixture struct {
 	all   []record.Batch
 	epoch kafka.LeaderEpoch
 	codec compress.Codec
-	// cleanable is the offset at and above which no cleaning so far was allowed to change anything.
+	// cleanable is the highest offset limit of any compaction pass so far. Records at and above it must be unchanged.
 	cleanable kafka.Offset
 }
 
@@ -47,7 +47,7 @@ func newCompactionFixture(t rapid.TB) *compactionFixture {
 	return (&compactionFixture{t: t}).startOn(memfs.New())
 }
 
-// startOn opens the log on the given file system and returns a fixture with the same model.
+// startOn opens the log on the given file system and returns a copy of the fixture that expects the same batches.
 func (fx compactionFixture) startOn(mem *memfs.FS) *compactionFixture {
 	c := topicConfig(700)
 	c.Cleanup = config.Cleanup{Compact: true}
@@ -67,7 +67,7 @@ func (fx compactionFixture) startOn(mem *memfs.FS) *compactionFixture {
 	return &fx
 }
 
-// yieldRandomly is a file system hook that varies how the flusher and the test interleave.
+// yieldRandomly is a file system hook that varies how the background sync goroutines and the test interleave.
 func yieldRandomly(faultfs.Op) {
 	for range rand.IntN(2) * rand.IntN(16) {
 		runtime.Gosched()
@@ -274,14 +274,14 @@ func (fx *compactionFixture) checkNoLeftovers() {
 	}
 }
 
-// truncateModel truncates the model to the log end offset.
+// truncateModel drops the expected batches that lie beyond the log end offset.
 func (fx *compactionFixture) truncateModel() {
 	fx.all = slices.DeleteFunc(slices.Clone(fx.all), func(b record.Batch) bool {
 		return b.BaseOffset() >= fx.l.LogEndOffset()
 	})
 }
 
-func TestCleaningMatchesModel(t *testing.T) {
+func TestCompactionMatchesReferenceModel(t *testing.T) {
 	checkProperty(t, 15, func(t *rapid.T) {
 		fx := newCompactionFixture(t)
 		defer func() { fx.close() }()
@@ -348,7 +348,7 @@ func collectCrashStates(mem *memfs.FS, fs *faultfs.FS, keep []int, do func()) (l
 	return left
 }
 
-func TestCleaningAndItsRecoverySurvivePowerFailure(t *testing.T) {
+func TestCompactionAndItsRecoverySurvivePowerFailure(t *testing.T) {
 	fx := newCompactionFixture(t).fillWithDirtyData()
 	before, tried := fx.l.Size(), 0
 	for _, first := range collectCrashStates(fx.mem, fx.fs, []int{50, 100}, func() { fx.must(fx.clean(1000, nil)) }) {
@@ -375,7 +375,7 @@ func TestCleaningAndItsRecoverySurvivePowerFailure(t *testing.T) {
 	fx.checkNoLeftovers()
 }
 
-func TestCleaningSurvivesAnyIOError(t *testing.T) {
+func TestCompactionSurvivesAnyIOError(t *testing.T) {
 	for _, cause := range []error{syscall.ENOSPC, syscall.EMFILE, syscall.EIO} {
 		for n, hit := 0, true; hit; n += faultStride(7) {
 			fx := newCompactionFixture(t).fillWithDirtyData()
@@ -405,8 +405,9 @@ func TestCleaningSurvivesAnyIOError(t *testing.T) {
 	}
 }
 
-// The test runs each operation that conflicts with a cleaning at every point at which the cleaner holds no lock.
-func TestConcurrentLogChangeAbortsCleaning(t *testing.T) {
+// The test runs each operation that conflicts with compaction, such as a truncation, at every point at which the
+// cleaner holds no lock.
+func TestConcurrentLogChangeAbortsCompaction(t *testing.T) {
 	for name, conflict := range map[string]func(*compactionFixture){
 		"truncation": func(fx *compactionFixture) { fx.must(fx.l.TruncateTo(4)) },
 		"full truncation": func(fx *compactionFixture) {
@@ -564,9 +565,9 @@ func TestUnreplicatedAbortMarkerKeepsTransactionUnstable(t *testing.T) {
 	}
 }
 
-func TestCleaningLeavesCorruptSegmentUnchanged(t *testing.T) {
+func TestCompactionLeavesCorruptSegmentUnchanged(t *testing.T) {
 	for _, position := range []int{7, 16, 70} {
-		// These byte positions corrupt the base offset, the magic byte and a record.
+		// Corrupt the first batch of a segment at byte 7 (base offset), byte 16 (magic) or byte 70 (inside a record).
 		fx := newCompactionFixture(t).fillWithDirtyData()
 		path := fx.l.segmentList()[0].Path()
 		data, _ := vfs.ReadFile(fx.mem, path)
@@ -581,7 +582,7 @@ func TestCleaningLeavesCorruptSegmentUnchanged(t *testing.T) {
 	}
 }
 
-func TestCleaningRewritesOnlyChangedSegments(t *testing.T) {
+func TestCompactionRewritesOnlyChangedSegments(t *testing.T) {
 	fx := newCompactionFixture(t)
 	for _, keys := range []string{"abcdef", "ghijkk"} {
 		for _, key := range keys {
@@ -619,7 +620,7 @@ func TestEmptyFirstSegmentPreservesLogStartOffset(t *testing.T) {
 	fx.checkNoLeftovers()
 }
 
-func TestReadForConsumerSkipsPlaceholderBatches(t *testing.T) {
+func TestConsumerReadsSkipEmptyBatchesLeftByCompaction(t *testing.T) {
 	fx := newCompactionFixture(t)
 	for _, key := range "aabaacaaaaaaaaaaaaaaaaaaaaaad" {
 		fx.epoch++

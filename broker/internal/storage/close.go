@@ -40,7 +40,9 @@ func (m *Manager) Close(ctx context.Context, epoch kafka.BrokerEpoch) error {
 		if l.dir.err() == nil {
 			l.closed.Store(true)
 		}
-		_ = l.finishSwap() // On a closed log, finishSwap only releases file handles.
+		// Release the file handles of any unfinished compaction. Because the log is closed, no files are renamed or
+		// removed.
+		_ = l.finishSwap()
 	}
 	m.env.handles.CloseAll()
 	return errors.Join(append(errs, m.unlock())...)
@@ -85,8 +87,8 @@ func (m *Manager) closeLogs(ctx context.Context, d *logDir) error {
 		for _, l := range dirty {
 			epochs[l.epochs] = l.LogEndOffset()
 		}
-		// After this disk-wide sync, the per-log syncs below have little to do. If it fails with a transient error,
-		// they do all the work.
+		// Sync the whole file system once, so that syncing each log afterwards is cheap. A transient error is ignored,
+		// because the per-log syncs make the data durable anyway.
 		if err := d.ignoreTransient(errors.Join(d.flushEpochs(epochs), d.disk.Sync())); err != nil {
 			d.fail(err)
 			return err
@@ -96,10 +98,10 @@ func (m *Manager) closeLogs(ctx context.Context, d *logDir) error {
 	return errors.Join(incomplete, err)
 }
 
-// sealLogs seals all logs of a directory and returns the logs that need a sync.
+// sealLogs stops appends to all logs of a log directory, finalizes their files, and returns the logs that need a sync.
 func (m *Manager) sealLogs(ctx context.Context, d *logDir) (dirty []*Log, err error) {
 	logs := m.logsIn(d)
-	var mu sync.Mutex // mu guards dirty.
+	var mu sync.Mutex
 	err = forEachLog(ctx, logs, m.opts.RecoveryThreads, func(l *Log) error {
 		changed, err := l.seal()
 		if changed {
@@ -195,7 +197,9 @@ func (l *Log) snapshotIdle(offset kafka.Offset) error {
 	l.idleSnapshot = offset
 	for _, s := range l.segmentList() {
 		if before == s.BaseOffset() {
-			return nil // Keep the previous snapshot, because it is also the snapshot of a segment roll.
+			// Keep the previous producer snapshot, because it is at the base offset of a segment, where recovery may
+			// start to replay.
+			return nil
 		}
 	}
 	if before == kafka.UnknownOffset {

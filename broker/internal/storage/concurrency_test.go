@@ -343,7 +343,7 @@ func TestTruncationFailsSyncWaitersOfTruncatedRecords(t *testing.T) {
 	l := mustCreate(t, m, testPartition)
 	kept := mustAppend(t, l, newBatch(1, 10, 1))
 	gone := mustAppend(t, l, newBatch(1, 10, 1))
-	// Block the sync until both waiters are registered and the log is truncated in memory.
+	// Block fsync until both callers are waiting for it and the log is truncated in memory.
 	held := make(chan struct{})
 	fs.SetHook(func(op faultfs.Op) {
 		if op.Kind == faultfs.Sync {
@@ -375,9 +375,9 @@ func TestTruncationFailsSyncWaitersOfTruncatedRecords(t *testing.T) {
 	mustClose(t, m)
 }
 
-// If a log has fewer sync requests than its previous sync served, its sync is deferred once behind the other queued
-// logs.
-func TestSyncWithFewerRequestsIsDeferredOnce(t *testing.T) {
+// If fewer callers wait for a log's sync than its previous sync served, the log moves once to the back of the sync
+// queue, so that more callers can join the group commit.
+func TestSyncIsPostponedOnceIfFewerCallersWaitThanLastTime(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(50_000), "/data"))
 	defer mustClose(t, m)
 	a := mustCreate(t, m, kafka.TopicPartition{Topic: "a"})
@@ -461,7 +461,8 @@ func TestSlowDirectoriesSyncSeveralLogsAtATime(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		// The duration of a sync affects the number of workers for later syncs.
+		// One slow fsync must raise the average sync time above the threshold at which the log directory runs syncs in
+		// parallel.
 		f.scheduler.averageSyncTime = 0
 		f.observe(16 * slowSync)
 		if f.scheduler.averageSyncTime <= slowSync {
@@ -473,7 +474,8 @@ func TestSlowDirectoriesSyncSeveralLogsAtATime(t *testing.T) {
 	}
 }
 
-// A checkpoint and the flusher may both write the leader epochs of many logs at the same time. They must not deadlock.
+// A recovery point checkpoint and a sync of the whole disk may both write the leader epochs of many logs at the same
+// time. They must not deadlock.
 func TestWholeDiskSyncAndCheckpointDoNotDeadlock(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(1<<20), "/data"))
 	d := m.dirs[0]
@@ -567,7 +569,9 @@ func TestDeletionDuringTruncationKeepsDirectoryOnline(t *testing.T) {
 		seen, where := 0, ""
 		fs.SetHook(func(op faultfs.Op) {
 			seen++
-			if seen == n+1 && l.mu.TryLock() { // Delete would block if the truncation held the lock.
+			if seen == n+1 && l.mu.TryLock() {
+				// Delete the partition only if the truncation does not hold the log's lock, because Delete would
+				// otherwise deadlock.
 				l.mu.Unlock()
 				where = fmt.Sprint(op)
 				if err := m.Delete(testPartition); err != nil {

@@ -91,8 +91,8 @@ func (m *Manager) offlineCandidate(dirID kafka.UUID) (offline *logDir) {
 	return offline
 }
 
-// adoptTopicID returns l if it can serve as the log of the given topic ID. If the log's own topic ID is unknown, adopt
-// stores the given one.
+// adoptTopicID returns l if it can serve as the log of the given topic ID. If the log's own topic ID is unknown or has
+// a flipped bit, it stores the given ID in partition.metadata.
 func (l *Log) adoptTopicID(topicID kafka.UUID) (*Log, error) {
 	have := l.TopicID()
 	switch {
@@ -296,8 +296,8 @@ func (m *Manager) MarkStray(tp kafka.TopicPartition) error {
 	return errors.Join(all, m.markStray(m.unregister(tp)))
 }
 
-// markStray is like MarkStray for a log that is already unregistered. It does nothing if l is nil. The caller must hold
-// m.creating.
+// markStray closes a log that has already been removed from the Manager and renames its directory with the suffix
+// -stray. It does nothing if l is nil. The caller must hold m.creating.
 func (m *Manager) markStray(l *Log) error {
 	l, path, err := m.closeAndRename(l, straySuffix)
 	if err != nil || l == nil {
@@ -343,7 +343,9 @@ func (m *Manager) closeAndRename(l *Log, suffix string) (_ *Log, path string, er
 		return nil, "", nil // The files of an offline directory are inaccessible, so there is nothing to do.
 	}
 	path = filepath.Join(d.path, suffixedDirName(tp, suffix))
-	if l.cleaningStarted.Load() { // A segment swap in progress accesses its files by path, so wait for it.
+	if l.cleaningStarted.Load() {
+		// Before renaming the partition directory, wait for compaction to finish replacing segments, because it
+		// accesses their files by path.
 		l.fileOpsMu.Lock()
 		defer l.fileOpsMu.Unlock()
 	}
@@ -355,7 +357,9 @@ func (m *Manager) closeAndRename(l *Log, suffix string) (_ *Log, path string, er
 		}
 	}
 	if suffix == straySuffix && d.recordIfTransient(err) {
-		return l, l.Dir(), nil // renameDeferredStray renames the directory later, when a new log needs the name.
+		// The disk is full or too many files are open, so the stray directory keeps its name for now. It is renamed
+		// when a new log needs that name.
+		return l, l.Dir(), nil
 	}
 	if err != nil && !isNotExist(err) {
 		d.fail(fmt.Errorf("delete %v: %w", tp, err))

@@ -55,8 +55,9 @@ func (k *knownState) requiredEnd() kafka.Offset {
 	return k.recoveryPoint
 }
 
-// classifyTail decides whether the end of a segment is intact, torn or damaged. end is the offset at which the valid
-// records stop, due is the offset that they should reach, and trailing describes the bytes after them.
+// classifyTail decides whether a segment ends correctly, lost unsynced writes in a crash, or is damaged. end is the
+// offset at which the valid records stop, due is the offset that they should reach, and trailing describes the bytes
+// after them.
 func (k *knownState) classifyTail(end, due kafka.Offset, trailing segment.TrailingBytes) tailState {
 	switch {
 	case end == due && trailing.Bytes == 0:
@@ -68,8 +69,9 @@ func (k *knownState) classifyTail(end, due kafka.Offset, trailing segment.Traili
 	}
 }
 
-// checkSegmentEnd classifies the end of segment i. Its records must reach the base offset of the next segment or, for
-// the last segment, the recovery point. The error is non-nil only for tailDamaged.
+// checkSegmentEnd reports whether segment i ends correctly, lost unsynced writes in a crash, or is damaged. Its records
+// must reach the base offset of the next segment or, for the last segment, the recovery point. The error is non-nil
+// only for damage.
 func (l *loader) checkSegmentEnd(i int, trailing segment.TrailingBytes) (found tailState, damage error) {
 	list := l.segmentList()
 	s := list[i]
@@ -85,7 +87,7 @@ func (l *loader) checkSegmentEnd(i int, trailing segment.TrailingBytes) (found t
 	}
 	found = l.known.classifyTail(end, due, trailing)
 	if end > due && list[i+1].Size() > 0 {
-		found = tailDamaged // The two segments have overlapping offsets.
+		found = tailDamaged // The segment's records overlap the offsets of the next segment.
 	}
 	if found != tailDamaged {
 		return found, nil
@@ -105,7 +107,8 @@ func (l *loader) checkSegmentEnd(i int, trailing segment.TrailingBytes) (found t
 // records that the log must still have.
 func (l *loader) checkMissingSegments() error {
 	for _, base := range l.listing.missing {
-		end := l.known.recoveryPoint // Records are required up to this offset.
+		// end is the offset up to which the missing segment must have held durable records.
+		end := l.known.recoveryPoint
 		if l.known.cleanShutdown {
 			end = math.MaxInt64
 		}
@@ -115,7 +118,7 @@ func (l *loader) checkMissingSegments() error {
 			}
 		}
 		if end <= max(base, l.known.logStart) {
-			continue // The records were deleted or never reached the disk.
+			continue // The missing segment is harmless, because its records were either deleted or never synced.
 		}
 		name := l.path.Join(segment.FileName(base, segment.LogSuffix))
 		return &segment.CorruptError{

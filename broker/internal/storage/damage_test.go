@@ -71,7 +71,8 @@ func TestDamagedLogGoesOfflineAndIsNotModified(t *testing.T) {
 	for _, test := range []struct {
 		name, file string
 		damage     func(*testing.T, vfs.FS, string)
-		// unread marks damage that startup does not detect after a clean shutdown, because it does not read all bytes.
+		// unread indicates that startup after a clean shutdown does not detect this corruption, because it does not
+		// read the affected bytes.
 		unread bool
 	}{
 		{"first segment missing", first, remove, false},
@@ -115,7 +116,9 @@ func TestDamagedLogGoesOfflineAndIsNotModified(t *testing.T) {
 				test.damage(t, mem, filepath.Join(dir, test.file))
 				damaged := logFiles(t, mem, dir)
 				o.FS = mem
-				for range 2 { // Open twice, because the first startup must not hide the damage from the second.
+				for range 2 {
+					// Open the log directory twice, to check that the first startup does not hide the corruption from
+					// the second.
 					m = mustOpen(t, o)
 					l, _ := m.Log(testPartition)
 					if l.Damage() == nil || !errors.Is(l.Offline(), kerr.KafkaStorageError) {

@@ -25,7 +25,8 @@ type env struct {
 	handles *segment.Handles
 	logger  *slog.Logger
 	now     func() time.Time
-	// mayRoll is StandaloneOptions.MayRoll. It is nil for the logs of a Manager.
+	// mayRoll, if not nil, reports whether a log may roll a new segment now. Only standalone logs set it (see
+	// StandaloneOptions.MayRoll).
 	mayRoll func() bool
 	// producerConfig is shared by the producer states of all logs.
 	producerConfig *producerstate.Config
@@ -79,8 +80,8 @@ type logDir struct {
 	// is renamed. It is acquired before Log.fileOpsMu and checkpointing.
 	renaming      sync.RWMutex
 	checkpointing sync.Mutex // checkpointing serializes checkpoint writes.
-	// logStartsUncertain indicates that the log start offset checkpoint may be newer than Log.checkpointedStart. It is
-	// guarded by checkpointing.
+	// logStartsUncertain indicates that the last write of the log start offset checkpoint failed, so the file may hold
+	// either the old or the new offsets. It is guarded by checkpointing.
 	logStartsUncertain bool
 	// anyCleaned indicates that the cleaner offset checkpoint may have entries. It is guarded by checkpointing.
 	anyCleaned     bool
@@ -92,7 +93,7 @@ type logDir struct {
 	staleEntries map[kafka.TopicPartition]bool
 	missingLogs  map[kafka.TopicPartition]kafka.Offset
 	// exhaustion is non-nil while the disk is full or too many files are open. rejected indicates that an operation has
-	// failed for that reason since the last probe.
+	// failed for that reason since the last periodic check for recovery.
 	exhaustion atomic.Pointer[Exhaustion]
 	rejected   atomic.Bool
 	// wake signals the background goroutine to check the directory immediately.
@@ -183,7 +184,8 @@ func (l *Log) ioError(operation string, err error) error {
 		return err
 	}
 	if isNotExist(err) && l.deleted.Load() {
-		return errClosed // The deletion has renamed the partition directory.
+		// The file was not found because deleting the log has renamed its directory. This is not a disk failure.
+		return errClosed
 	}
 	return l.dir.handleError(fmt.Errorf("%s %v: %w", operation, l.tp, err))
 }

@@ -66,7 +66,7 @@ func mustAbort(t *testing.T, l *Log, id kafka.ProducerID) {
 
 // durabilityCase is a test case for state that must survive a power failure.
 type durabilityCase struct {
-	segmentBytes int // The default segment size is 1 MiB.
+	segmentBytes int // segmentBytes is the topic's segment.bytes. Zero selects 1 MiB.
 	do           func(t *testing.T, m *Manager, fs *faultfs.FS)
 	// check reports whether the recovered log of the test partition has the expected state.
 	check func(t *testing.T, l *Log) bool
@@ -121,7 +121,9 @@ var durabilityCases = map[string]durabilityCase{
 			mustAppend(t, l, newBatch(1, 10, 1))
 			commitAll(l)
 			for range 3 {
-				m.checkpointRecoveryPoints() // The second checkpoint takes a producer snapshot of the idle log.
+				// Run the recovery point checkpoint repeatedly, so that the log counts as idle and gets a producer
+				// snapshot.
+				m.checkpointRecoveryPoints()
 			}
 		},
 		check: hasOneAborted,
@@ -146,7 +148,8 @@ var durabilityCases = map[string]durabilityCase{
 			if n, err := l.DeleteOldSegments(m.env.now()); n != 2 || err != nil {
 				t.Fatal(n, err)
 			}
-			// Mark the log start offset checkpoint as out of date, as any other log in the directory could.
+			// Force a rewrite of the log start offset checkpoint. In production, a change to any other log in the same
+			// log directory would cause one.
 			l.dir.startOffsetsChanged.Store(true)
 			m.checkpointLogStarts()
 		},
@@ -229,9 +232,11 @@ var durabilityCases = map[string]durabilityCase{
 			appendWith(3)
 			appendWith(5)
 			mustSync(t, l)
-			m.checkpointRecoveryPoints() // The checkpoint also writes the leader epochs.
+			m.checkpointRecoveryPoints() // Checkpointing the recovery points also writes the leader epoch checkpoint.
 			must(t, l.TruncateTo(1))
-			appendWith(3) // A follower appends such records if the new leader has more records of epoch 3.
+			// Append another record of epoch 3, as a follower does after truncating epoch 5 if the new leader has more
+			// records of epoch 3.
+			appendWith(3)
 		},
 		check: func(_ *testing.T, l *Log) bool {
 			epoch, _ := l.epochs.Latest()
@@ -406,7 +411,7 @@ func TestRebuiltIndexesOfASealedSegmentSurviveAPowerFailure(t *testing.T) {
 	for seed := range uint64(50) {
 		fs := mem.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 50, TearPercent: 50})
 		if exists, _ := vfs.Exists(fs, name); !exists {
-			continue // A missing index is rebuilt again at the next startup.
+			continue // Losing the whole index file in the crash is harmless, because the next startup rebuilds it.
 		}
 		if got, err := vfs.ReadFile(fs, name); err != nil || string(got) != string(want) {
 			t.Fatalf("seed %d: the time index has %d bytes, want %d, %v", seed, len(got), len(want), err)
@@ -431,7 +436,9 @@ func TestTransactionAbortedDuringCheckpointSurvivesCrash(t *testing.T) {
 		}
 	}
 	err := other.IncrementLogStartOffset(1)
-	if err != nil { // This makes the checkpoint write the leader epochs of the other log.
+	if err != nil {
+		// Raising the second log's start offset makes the next recovery point checkpoint write that log's leader epoch
+		// file.
 		t.Fatal(err)
 	}
 	var once sync.Once
@@ -481,7 +488,8 @@ func TestRecoverySurvivesSecondPowerFailure(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, size := range []int{3000, 500} {
-			// The second round uses smaller batches, so the segment boundaries differ.
+			// Write large batches before the first crash and smaller ones before the second, so that the segment
+			// boundaries differ.
 			for range 12 {
 				mustAppend(t, l, newBatch(2, size, 1))
 			}

@@ -108,8 +108,8 @@ const probeInterval = time.Second
 // fail again.
 const probeBytes = 1 << 20
 
-// probe clears the resource exhaustion if no operation has been rejected since the last probe and a test write
-// succeeds. This lets a node without write traffic detect the recovery.
+// probe marks the log directory as no longer out of disk space or file descriptors if no operation has failed since the
+// previous call and a test write succeeds. This lets a node without write traffic notice that the condition has ended.
 func (d *logDir) probe() {
 	s := d.exhaustion.Load()
 	if s == nil || d.err() != nil || d.rejected.Swap(false) || d.tryWrite() != nil ||

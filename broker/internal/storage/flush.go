@@ -86,13 +86,13 @@ import (
 // transientRetryInterval is the delay before an operation is retried after a transient error.
 const transientRetryInterval = 10 * time.Millisecond
 
-// groupCommit is the part of a Log that belongs to the flush pipeline.
+// groupCommit holds a log's pending sync requests, so that one fsync can serve many appends.
 type groupCommit struct {
 	mu           sync.Mutex // mu guards state and onDurableEnd. It may be acquired while Log.mu is held.
 	state        commitState
 	onDurableEnd func()
 
-	node syncNode[*Log] // node is guarded by flusher.mu.
+	node syncNode[*Log] // node is the log's entry in the sync queue of its log directory. It is guarded by flusher.mu.
 }
 
 // Flush blocks until all records below offset are on disk. It returns KAFKA_STORAGE_ERROR if they cannot be synced,
@@ -113,7 +113,7 @@ func (l *Log) Flush(ctx context.Context, offset kafka.Offset) error {
 // block.
 func (l *Log) OnFlushed(done func(error)) { l.onSynced(l.LogEndOffset(), done) }
 
-// onSynced is like OnFlushed for the records below offset.
+// onSynced requests a sync of the records below offset and calls done once with the result.
 func (l *Log) onSynced(offset kafka.Offset, done func(error)) {
 	if offset <= l.RecoveryPoint() {
 		done(nil)
@@ -148,10 +148,11 @@ func (l *Log) notifyDurableEnd() {
 	}
 }
 
-// requestSync requests a foreground sync of the records below offset. It does not block.
+// requestSync requests a high-priority sync of the records below offset. It does not block.
 func (l *Log) requestSync(offset kafka.Offset) { l.scheduleSync(offset, foreground) }
 
-// requestBackgroundSync is like requestSync, but the sync waits until no foreground sync is queued.
+// requestBackgroundSync requests a low-priority sync of the records below offset, which runs only when no high-priority
+// sync is queued. It does not block.
 func (l *Log) requestBackgroundSync(offset kafka.Offset) { l.scheduleSync(offset, background) }
 
 func (l *Log) scheduleSync(offset kafka.Offset, priority syncPriority) {
@@ -163,8 +164,8 @@ func (l *Log) scheduleSync(offset kafka.Offset, priority syncPriority) {
 	}
 }
 
-// failTruncatedWaiters arranges for a worker to fail the waiters for records at or above end, the log end offset after
-// a truncation.
+// failTruncatedWaiters makes a sync worker return an error to the callers that wait for a sync of truncated records.
+// end is the log end offset after the truncation.
 func (l *Log) failTruncatedWaiters(end kafka.Offset) {
 	l.commit.mu.Lock()
 	enqueue := l.commit.state.truncate(end)
@@ -174,7 +175,8 @@ func (l *Log) failTruncatedWaiters(end kafka.Offset) {
 	}
 }
 
-// failWaitersOnClose arranges for a worker to fail the waiters of a log that was just closed.
+// failWaitersOnClose makes a sync worker return an error to the callers that wait for a sync of a log that was just
+// closed.
 func (l *Log) failWaitersOnClose() {
 	l.commit.mu.Lock()
 	enqueue := l.commit.state.close()
@@ -184,8 +186,8 @@ func (l *Log) failWaitersOnClose() {
 	}
 }
 
-// runScheduledSync syncs a log that a worker has taken from a queue (steps 3 to 6). It reports whether the worker must
-// queue the log again.
+// runScheduledSync syncs a log that a worker has taken from the sync queue, and notifies the callers that wait for it.
+// It reports whether the worker must queue the log again.
 func (l *Log) runScheduledSync() (requeue bool) {
 	l.commit.mu.Lock()
 	target := l.commit.state.begin()
@@ -193,8 +195,8 @@ func (l *Log) runScheduledSync() (requeue bool) {
 	return l.completeSync(l.syncTo(target))
 }
 
-// completeSync notifies the waiters after a sync that returned err (step 6). It reports whether the worker must queue
-// the log again.
+// completeSync passes the result of a sync, err, to the callers that wait for it. It reports whether the worker must
+// queue the log for another sync.
 func (l *Log) completeSync(err error) (requeue bool) {
 	err = l.handleSyncError(err)
 
@@ -241,8 +243,8 @@ type flusher struct {
 	scheduler flushScheduler[*Log]
 }
 
-// enqueue queues a log and starts a worker if the scheduler requires one. Call it only after the log's commitState has
-// returned true for enqueue or requeue.
+// enqueue adds a log to the sync queue and starts a worker goroutine if one is needed. Call it only when the log's
+// commitState has requested it, so that a log is never queued twice.
 func (f *flusher) enqueue(l *Log, priority syncPriority) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -18,29 +18,30 @@ type syncWaiter struct {
 
 // commitState is the group commit state of one log.
 type commitState struct {
-	// scheduled is true from the moment the log must be queued until finish finds no more work for it. It ensures
-	// that the log is queued at most once and is synced by at most one worker.
+	// scheduled is true while the log is queued for a sync or is being synced. It ensures that the log is queued at
+	// most once and is synced by at most one worker.
 	scheduled bool
 	// target is the highest offset for which a sync was requested.
 	target kafka.Offset
-	// waiters wait for a sync. truncated holds former waiters whose records were truncated and that have not been
-	// notified yet.
+	// waiters holds the callers that wait for a sync. truncated holds those whose records were truncated and that have
+	// not received their error yet.
 	waiters, truncated []syncWaiter
 	// requests counts the sync requests since the last sync began. lastRequests is the number that the last sync
 	// served.
 	requests, lastRequests int
-	// deferred indicates that the last call of shouldDefer returned true.
+	// deferred indicates that the log's pending sync has already been postponed once to collect more requests.
 	deferred bool
 }
 
-// schedule marks the log as scheduled. It reports whether the log was idle, in which case the caller must queue it.
+// schedule marks the log as needing a sync. It reports whether the log was idle, in which case the caller must add it
+// to the sync queue.
 func (s *commitState) schedule() (enqueue bool) {
 	enqueue = !s.scheduled
 	s.scheduled = true
 	return enqueue
 }
 
-// addWaiter registers a waiter. The caller must then call request with the waiter's offset.
+// addWaiter registers a callback that waits for a sync. The caller must then request a sync up to the waiter's offset.
 func (s *commitState) addWaiter(w syncWaiter) {
 	s.waiters = append(s.waiters, w)
 }
@@ -68,11 +69,12 @@ func (s *commitState) begin() (target kafka.Offset) {
 
 // syncOutcome lists the work that remains for a worker after a sync.
 type syncOutcome struct {
-	// completed holds the waiters whose records are on disk or, after a failed sync, all waiters.
+	// completed holds the waiting callers to notify: those whose records are on disk or, after a failed sync, all of
+	// them.
 	completed []syncWaiter
-	// truncated holds the waiters whose records were truncated.
+	// truncated holds the callers that waited for a sync of records that have since been truncated.
 	truncated []syncWaiter
-	// requeue indicates that the log is still scheduled and that the worker must queue it again.
+	// requeue indicates that the log needs another sync, so the worker must queue it again.
 	requeue bool
 }
 
@@ -118,7 +120,8 @@ func (s *commitState) truncate(logEnd kafka.Offset) (enqueue bool) {
 	return len(s.truncated) > 0 && s.schedule()
 }
 
-// close reports whether the caller must queue a log that was just closed, so that a worker fails its waiters.
+// close reports whether a log that was just closed must be added to the sync queue, so that a worker returns an error
+// to the callers that wait for a sync.
 func (s *commitState) close() (enqueue bool) {
 	return len(s.waiters) > 0 && s.schedule()
 }
@@ -165,7 +168,9 @@ func (s *flushScheduler[T]) enqueue(n *syncNode[T], priority syncPriority) (star
 	} else {
 		s.background.push(n)
 		if s.wholeDisk {
-			return false // The worker that performs the whole-disk sync handles this log afterwards.
+			// Start no worker for this low-priority sync. The worker that is syncing the whole file system handles the
+			// log afterwards.
+			return false
 		}
 	}
 	startWorker = s.workers == 0 || s.workers < maxFlushWorkers && s.averageSyncTime > slowSync
@@ -187,8 +192,8 @@ func (s *flushScheduler[T]) next() *syncNode[T] {
 	return n
 }
 
-// deferSync puts a log that next returned at the end of the foreground queue, and reports whether it did. It does
-// nothing if that queue is empty, because a worker never idles to wait for more requests.
+// deferSync postpones a log's sync by moving the log to the end of the high-priority queue, and reports whether it did.
+// It does nothing if that queue is empty, because a worker never idles to wait for more requests.
 func (s *flushScheduler[T]) deferSync(n *syncNode[T]) bool {
 	if s.foreground.length == 0 {
 		return false
@@ -206,7 +211,9 @@ func (s *flushScheduler[T]) beginWholeDisk(preferWhole func(logs int) bool) []T 
 		return nil
 	}
 	s.wholeDisk = true
-	s.workers-- // The sync may take long, so the next foreground request must be able to start another worker.
+	// Do not count this worker while it syncs the whole file system. That may take long, and a high-priority sync
+	// request must be able to start another worker.
+	s.workers--
 	logs := make([]T, 0, queued)
 	return s.background.drain(s.foreground.drain(logs))
 }

@@ -28,7 +28,7 @@ func checkWaiters(t *testing.T, name string, waiters []syncWaiter, want ...kafka
 	}
 }
 
-func TestCommitStateQueuesLogOnlyWhenIdle(t *testing.T) {
+func TestSyncRequestQueuesLogOnlyIfNoSyncIsPending(t *testing.T) {
 	var s commitState
 	if !s.request(5) || s.request(3) {
 		t.Fatal("want only the first request to queue the log")
@@ -51,7 +51,7 @@ func TestCommitStateQueuesLogOnlyWhenIdle(t *testing.T) {
 	}
 }
 
-func TestCommitStateFinishClassifiesWaiters(t *testing.T) {
+func TestFinishedSyncCompletesOnlyWaitersItCovers(t *testing.T) {
 	type offsets = []kafka.Offset
 	for _, test := range []struct {
 		name                          string
@@ -82,7 +82,7 @@ func TestCommitStateFinishClassifiesWaiters(t *testing.T) {
 	}
 }
 
-func TestCommitStateFailsTruncatedWaiterAfterOffsetIsReused(t *testing.T) {
+func TestSyncWaiterForTruncatedRecordsFailsEvenIfOffsetIsReused(t *testing.T) {
 	s := stateWithWaiters(2, 6)
 	if s.truncate(2) {
 		t.Error("the truncation queued a log that was already scheduled")
@@ -90,13 +90,15 @@ func TestCommitStateFailsTruncatedWaiterAfterOffsetIsReused(t *testing.T) {
 	if target := s.begin(); target != 2 {
 		t.Errorf("got target %d, want 2", target)
 	}
-	got := s.finish(10, 10, false) // New records were appended and synced beyond the truncated waiter's offset.
+	// The waiter must fail even though, after the truncation, new records were appended and synced beyond the offset
+	// that it waited for.
+	got := s.finish(10, 10, false)
 	checkWaiters(t, "completed", got.completed, 2)
 	checkWaiters(t, "truncated", got.truncated, 6)
 	checkWaiters(t, "repeated", s.finish(10, 10, false).truncated)
 }
 
-func TestCommitStateQueuesIdleLogOnlyToFailWaiters(t *testing.T) {
+func TestTruncateAndCloseQueueLogOnlyIfSyncWaitersMustFail(t *testing.T) {
 	for name, event := range map[string]func(*commitState) bool{
 		"truncate": func(s *commitState) bool { return s.truncate(0) },
 		"close":    (*commitState).close,
@@ -112,7 +114,7 @@ func TestCommitStateQueuesIdleLogOnlyToFailWaiters(t *testing.T) {
 	}
 }
 
-func TestCommitStateDefersSmallerGroupOnce(t *testing.T) {
+func TestGroupCommitIsPostponedOnceToCollectMoreRequests(t *testing.T) {
 	s := stateWithWaiters(1, 2, 3)
 	if s.shouldDefer() {
 		t.Error("the first sync was deferred")
@@ -176,7 +178,7 @@ func TestFlushSchedulerAddsWorkersOnlyWhileSyncsAreSlow(t *testing.T) {
 	check("after a very slow sync", maxFlushWorkers)
 }
 
-func TestFlushSchedulerDefersOnlyBehindForegroundLogs(t *testing.T) {
+func TestSyncIsPostponedOnlyIfAnotherHighPrioritySyncIsQueued(t *testing.T) {
 	var s flushScheduler[string]
 	s.enqueue(newNode("a"), foreground)
 	s.enqueue(newNode("c"), background)

@@ -97,7 +97,9 @@ func syncWholeDisk(logs []*Log) {
 	for i, l := range logs {
 		switch {
 		case errs[i] != nil:
-		case err != nil: // A single log may have caused the error, for example by being deleted concurrently.
+		case err != nil:
+			// Fall back to syncing each log separately, because a single log may have caused the error, for example by
+			// being deleted concurrently.
 			errs[i] = l.syncTo(points[i].end)
 		default:
 			l.advanceRecoveryPoint(points[i])
@@ -116,7 +118,8 @@ func (l *Log) syncFiles(from, end kafka.Offset) error {
 		return err
 	}
 	list := l.segmentList()
-	// Include a segment that ends at from, because it may have been sealed since the last sync.
+	// Also sync a segment that ends exactly where the unsynced range begins, because a roll may have finalized its
+	// files since the last sync.
 	for i := floorSegmentIndex(list, from-1); i < len(list) && list[i].BaseOffset() < end; i++ {
 		err := list[i].Sync()
 		if err == nil && (i+1 < len(list) || l.closed.Load()) {
@@ -131,7 +134,7 @@ func (l *Log) syncFiles(from, end kafka.Offset) error {
 		err = l.syncDirEntries()
 	}
 	if l.deleted.Load() {
-		return nil // The deletion has renamed the partition directory, so errors are expected.
+		return nil // Ignore errors for a deleted log, because its partition directory has been renamed.
 	}
 	return err
 }

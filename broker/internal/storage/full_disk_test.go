@@ -93,9 +93,10 @@ func TestTruncationSucceedsOnFullDisk(t *testing.T) {
 func TestRetentionFreesSpaceOnFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, rejected := range []faultfs.Kind{faultfs.Lock, faultfs.Rename} {
-		// Retention never locks a file, so faultfs.Lock stands for no fault.
+		// The first case, which fails only file lock operations, injects no fault, because retention never locks a
+		// file.
 		for _, full := range []bool{false, true} {
-			// If full is set, the disk stays full after the first segment is removed.
+			// If full is set, the disk stays full even after retention has removed the first segment.
 			name := fmt.Sprintf("%v rejected, full=%v", rejected, full)
 			mem := memfs.New()
 			fs := faultfs.New(mem)
@@ -219,7 +220,9 @@ func TestRollOnAFullDiskLeavesNoIncompleteTimeIndex(t *testing.T) {
 	o := testOptions(fs, c, "/data")
 	m := mustOpen(t, o)
 	l := mustCreate(t, m, testPartition)
-	for i := range 500 { // Append enough that some index entries are in the file and others are buffered.
+	for i := range 500 {
+		// Append so many batches that some index entries have been written to the index file while others are still
+		// buffered in memory.
 		mustAppend(t, l, newBatch(1, 300, int64(1000*(i+1))))
 	}
 	fs.Inject(faultfs.Fault{Path: "*0.timeindex", Kinds: []faultfs.Kind{faultfs.Write}, Err: errNoSpace})

@@ -35,12 +35,13 @@ import (
 type Future struct {
 	manager *Manager
 	log     *Log
-	// current is the source log. After a restart it is nil until the partition is resumed.
+	// current is the source log of the move between log directories. After a restart it is nil until Manager.Resume is
+	// called for the partition.
 	current *Log
-	// ended indicates that the move was canceled or has completed. It is set while mu is held.
+	// ended indicates that the move to another log directory was canceled or has completed. It is set while mu is held.
 	ended atomic.Bool
 
-	mu     sync.Mutex // mu is held while the copy is modified. It is acquired before Manager.creating.
+	mu     sync.Mutex // mu is held while the future log is modified. It is acquired before Manager.creating.
 	buffer []byte
 }
 
@@ -52,7 +53,7 @@ func (f *Future) Log() *Log { return f.log }
 // Lag returns the number of offsets by which the future log is behind the source log.
 func (f *Future) Lag() int64 { return int64(max(f.current.LogEndOffset()-f.log.LogEndOffset(), 0)) }
 
-// Err returns the error that prevents the move from continuing, or nil.
+// Err returns the error that prevents the move between log directories from continuing, or nil.
 func (f *Future) Err() error {
 	if f.ended.Load() {
 		return errMoveEnded
@@ -63,7 +64,7 @@ func (f *Future) Err() error {
 	return cmp.Or(f.current.checkUsable(), f.log.checkUsable())
 }
 
-// copyBytes is the number of bytes that one call of Copy reads.
+// copyBytes is the number of bytes that one call of Future.Copy reads from the source log.
 const copyBytes = 1 << 20
 
 // Copy copies the next chunk of records to the future log and returns its size in bytes. caughtUp indicates that the
@@ -81,7 +82,8 @@ func (f *Future) copyLocked() (size int, caughtUp bool, err error) {
 	if c := f.current.Config(); c != f.log.Config() {
 		f.log.UpdateConfig(c)
 	}
-	// Discard the data that is read here if the source log is truncated concurrently.
+	// Record the source log's truncation counter, so that the batches read below can be discarded if that log is
+	// truncated concurrently.
 	truncations := f.current.truncations.Load()
 	start, end := f.current.LogStartOffset(), f.current.LogEndOffset()
 	from := f.commonPrefixEnd(start, end)
@@ -136,7 +138,9 @@ func (f *Future) commonPrefixEnd(start, end kafka.Offset) kafka.Offset {
 func (f *Future) prepareAppend(start, from kafka.Offset, read *Slice) error {
 	if from == start {
 		if read.Size > 0 {
-			start = min(start, read.BaseOffset) // The log start offset may be in the middle of a batch.
+			// Start the future log at the base offset of the first batch, because the source's log start offset may be
+			// in the middle of that batch.
+			start = min(start, read.BaseOffset)
 		}
 		if f.log.Size() == 0 && f.log.LogStartOffset() == start && f.log.LogEndOffset() == start {
 			return nil
@@ -189,7 +193,9 @@ func (f *Future) Promote(ctx context.Context) error {
 	}
 	d.retryOrFail(d.syncDirEntries)
 	if d.err() != nil {
-		return d.checkOnline() // It is unknown whether the rename is durable. The next startup resolves this.
+		// The source log directory failed, so the rename of the old log may or may not be durable. The next startup
+		// handles both cases.
+		return d.checkOnline()
 	}
 	f.replaceCurrent()
 	closeOld := sync.OnceFunc(old.close)
@@ -250,7 +256,8 @@ func (f *Future) replaceCurrent() {
 	defer m.mu.Unlock()
 	if old := f.current; old != nil {
 		if led, ok := old.epochs.LatestEntry(); ok {
-			// Copy the latest epoch explicitly, because it may have no records yet.
+			// Copy the latest leader epoch from the replaced log. If that epoch has no records yet, copying the batches
+			// did not transfer it.
 			l.epochs.Assign(led.Epoch, led.StartOffset)
 		}
 		old.markDeleted()
@@ -321,12 +328,12 @@ func (f *Future) HandleError(err error) bool {
 func (f *Future) cancel() {
 	d := f.log.dir
 	if f.remove(f.manager.delete) == nil && d.err() == nil {
-		// On failure, the log directory has already logged the error.
+		// Make the deletion of the future log durable. A failure takes the log directory offline and is logged there.
 		d.retryOrFail(d.syncDirEntries)
 	}
 }
 
-// remove ends the move and calls dispose to delete or rename the future log.
+// remove ends the move between log directories and calls dispose to delete or rename the future log.
 func (f *Future) remove(dispose func(*Log) error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -342,7 +349,8 @@ func (f *Future) remove(dispose func(*Log) error) error {
 	return dispose(f.log)
 }
 
-// endLocked marks the move as ended and unregisters it. The caller must hold f.mu and Manager.mu.
+// endLocked marks the move between log directories as ended and removes it from the Manager. The caller must hold f.mu
+// and Manager.mu.
 func (f *Future) endLocked() {
 	f.ended.Store(true)
 	f.buffer = nil

@@ -60,7 +60,7 @@ func partitionDirs(t *testing.T, fs vfs.FS) string {
 	return strings.Join(all, " ")
 }
 
-// promote completes a move and checks that the new log equals the old one.
+// promote completes a move between log directories and checks that the new log equals the old one.
 func promote(t *testing.T, f *Future) *Log {
 	t.Helper()
 	must(t, f.Promote(context.Background()))
@@ -195,7 +195,7 @@ func verifyMoved(t *testing.T, fs *memfs.FS, acked int64, after any) {
 	}
 }
 
-func TestMoveSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
+func TestLogDirMoveSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
 	t.Parallel()
 	mem := memfs.New()
 	fs := faultfs.New(mem)
@@ -227,7 +227,7 @@ func TestMoveSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
 	t.Log(len(crashes)/faultStride(7), "power failures")
 }
 
-func TestMoveSurvivesAnyIOError(t *testing.T) {
+func TestLogDirMoveSurvivesAnyIOError(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		for _, cause := range []error{syscall.EIO, syscall.ENOSPC, syscall.EMFILE} {
@@ -254,7 +254,7 @@ func TestMoveSurvivesAnyIOError(t *testing.T) {
 	})
 }
 
-func TestMovePreservesLeaderEpochAndProducerState(t *testing.T) {
+func TestLogDirMovePreservesLeaderEpochAndProducerState(t *testing.T) {
 	t.Parallel()
 	fs := memfs.New()
 	m, l := openMoving(t, fs)
@@ -339,7 +339,7 @@ func TestMissingLogIsReportedAsLostUnlessDeleted(t *testing.T) {
 	}
 }
 
-func TestRemovingLogCancelsItsMove(t *testing.T) {
+func TestRemovingLogCancelsItsLogDirMove(t *testing.T) {
 	t.Parallel()
 	for want, remove := range map[string]func(*Manager, kafka.TopicPartition) error{
 		"":         (*Manager).Delete,

@@ -415,8 +415,11 @@ func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 		}
 		replayed = base
 	}
-	from = min(from, replayed) // The batches after the producer snapshot must be read in any case.
-	// The epoch checkpoint may still contain epochs of truncated records.
+	// Start recovery no later than the producer snapshot, because the batches after it must be read to rebuild the
+	// producer state.
+	from = min(from, replayed)
+	// Drop the leader epochs that recovery will rebuild from the batches, because the epoch checkpoint may contain
+	// epochs of truncated records.
 	l.epochs.TruncateFromEnd(from)
 	for i := first; i < len(list); i++ {
 		s := list[i]
@@ -471,7 +474,8 @@ func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.
 	done := from
 	return s.Recover(l.limits, from, func(b record.Batch) error {
 		if b.NextOffset() <= done {
-			// The batch is below the recovery point, or was already applied before a bad index forced a rescan.
+			// Skip a batch that is below the recovery point, or that was already applied before a corrupt index made
+			// recovery rescan the segment.
 			return nil
 		}
 		done = b.NextOffset()

@@ -30,7 +30,8 @@ type Log struct {
 	jitterMs atomic.Int64 // jitterMs is subtracted from segment.ms for the active segment.
 	topicID  atomic.Pointer[kafka.UUID]
 
-	// Readers load these offsets without locking. They are changed while mu is held, except by SetHighWatermark.
+	// The log start offset, log end offset and high watermark can be read without a lock. They are changed while mu is
+	// held, except by SetHighWatermark.
 	logStart      atomic.Int64
 	logEnd        atomic.Int64
 	highWatermark atomic.Int64
@@ -56,14 +57,16 @@ type Log struct {
 	// pendingRemoval holds the segments that retention has removed from the list but that could not be renamed to
 	// .deleted because the disk is full. It is guarded by fileOpsMu.
 	pendingRemoval []*segment.Segment
-	// cleaningStarted indicates that a cleaning has started since the log was opened. It is set while mu is held.
+	// cleaningStarted indicates that a compaction pass has started since the log was opened. It is set while mu is
+	// held.
 	cleaningStarted atomic.Bool
-	// pendingSwap is a cleaned segment whose files finishSwap has yet to rename or remove. It is guarded by fileOpsMu.
+	// pendingSwap is a segment written by compaction whose temporary files have yet to be renamed or removed. It is
+	// guarded by fileOpsMu.
 	pendingSwap *segment.Cleaned
 	// closed is set when the log is closed or deleted. deleted is set only when it is deleted.
 	closed, deleted atomic.Bool
-	// future indicates that the log belongs to a Future. Its log start offset then follows that of the source log
-	// instead of retention.
+	// future indicates that this is a future log, the copy made to move a replica to another log directory. Its log
+	// start offset follows that of the source log instead of retention.
 	future atomic.Bool
 	// lossless is set while the partition directory may contain LosslessFile, which marks the log as having all
 	// acknowledged records. See Log.IsLossless.
@@ -72,7 +75,7 @@ type Log struct {
 	// mu guards the fields below and serializes changes to the log. It is acquired after Manager.mu.
 	mu        sync.Mutex
 	producers *producerstate.Manager
-	epochs    *leaderepoch.Cache // The epoch cache has its own lock.
+	epochs    *leaderepoch.Cache // epochs is the leader epoch cache. It has its own lock.
 	// leaderEpoch is the latest epoch passed to Lead or Follow. Appends for older epochs are rejected.
 	leaderEpoch kafka.LeaderEpoch
 	// idleSnapshot is the offset of the producer snapshot that was taken when the log became idle, or -1 if there is
@@ -84,7 +87,8 @@ type Log struct {
 	dirEntries, partitionDir vfs.Mark
 	// lastFlush is the time at which the log was last synced or opened, in Unix milliseconds.
 	lastFlush atomic.Int64
-	// lastSeenEnd is the log end offset at the previous run of syncIdleLogs.
+	// lastSeenEnd is the log end offset at the previous periodic check for idle logs. If it is unchanged at the next
+	// check, the log is idle.
 	lastSeenEnd atomic.Int64
 
 	// retentionRequested indicates that retention should run for this log without waiting for the next periodic check.
@@ -155,7 +159,8 @@ func (l *Log) UpdateConfig(c *config.Topic) {
 	}
 }
 
-// limitsLocked returns the segment's limits with this log's jitter.
+// limitsLocked returns the limits at which the active segment is rolled, including this log's random jitter for
+// segment.ms.
 func (l *Log) limitsLocked() segment.Limits {
 	limits := l.settings.Load().limits
 	limits.SegmentMs -= l.jitterMs.Load()

@@ -7,7 +7,8 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// LosslessFile is the empty file that marks a partition's directory as lossless. Apache Kafka ignores it.
+// LosslessFile is the name of an empty marker file in a partition directory. It indicates that the log has every record
+// that this replica acknowledged, even after a power failure. Apache Kafka ignores it.
 const LosslessFile = "moldau.lossless"
 
 // IsLossless reports whether the log is marked as having every record that this replica has acknowledged, even after
@@ -17,10 +18,12 @@ const LosslessFile = "moldau.lossless"
 // after the crash, and the directory may have been lost and created again.
 func (l *Log) IsLossless() bool { return l.lossless.Load() }
 
-// MarkLossless syncs the log and marks it as lossless (see IsLossless). The caller must know that the log has lost no
-// acknowledged record so far. It returns the errors of Flush. It must not run at the same time as UnmarkLossless.
+// MarkLossless syncs the log and writes a marker file which guarantees that every acknowledged record is on disk (see
+// IsLossless). The caller must know that the log has lost no acknowledged record so far. It returns the errors of
+// Flush. It must not run at the same time as UnmarkLossless.
 func (l *Log) MarkLossless(ctx context.Context) error {
-	// Set the flag first, so that no unsynced record is acknowledged between the sync and the creation of the file.
+	// Set the in-memory lossless flag before syncing. From then on only synced records are acknowledged, so none can be
+	// lost between the sync and the creation of the marker file.
 	l.lossless.Store(true)
 	if err := l.Flush(ctx, l.LogEndOffset()); err != nil {
 		l.lossless.Store(false)
@@ -32,7 +35,8 @@ func (l *Log) MarkLossless(ctx context.Context) error {
 	return l.ioError("mark as lossless", vfs.WriteFileAtomic(l.dir.disk, filepath.Join(l.Dir(), LosslessFile), nil))
 }
 
-// UnmarkLossless durably removes the lossless mark. From then on, flush.messages alone decides when the log is synced.
+// UnmarkLossless durably removes the marker file which guarantees that every acknowledged record is on disk (see
+// IsLossless). From then on, flush.messages alone decides when the log is synced.
 func (l *Log) UnmarkLossless() error {
 	l.dir.renaming.RLock()
 	err := RemoveLosslessFile(l.dir.disk, l.Dir())

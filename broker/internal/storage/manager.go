@@ -108,8 +108,8 @@ type Manager struct {
 	mu     sync.RWMutex // mu guards the fields below. It is acquired before Log.mu.
 	logs   map[kafka.TopicPartition]*Log
 	strays []stray
-	// futures holds one Future for each partition that is being moved. Between startup and Resume, a partition may have
-	// several futures, or a future but no current log.
+	// futures holds the future log (KIP-113) of each partition that is being moved to another log directory. Between
+	// startup and Resume, a partition may have several future logs, or a future log but no current log.
 	futures map[kafka.TopicPartition][]*Future
 	closed  bool
 }
@@ -219,7 +219,9 @@ func (m *Manager) onDirFailure(d *logDir, err error) {
 	if m.opts.OnDirFailure != nil {
 		m.opts.OnDirFailure(d.path, d.id, err)
 	}
-	d.flusher.wg.Go(func() { // Notify on another goroutine, because the caller may hold locks.
+	// Run the logs' OnDurableEnd callbacks on another goroutine, because the code that detected the disk failure may
+	// hold locks that they need.
+	d.flusher.wg.Go(func() {
 		for _, l := range m.logsIn(d) {
 			l.notifyDurableEnd()
 		}
@@ -383,9 +385,9 @@ func (m *Manager) addLoadedLog(l *Log) (stale *Log, err error) {
 	return stale, nil
 }
 
-// pickStale returns the stale one of two logs of the same partition, or nil if it cannot be determined. A log that
-// never held a record is left over from a failed creation. Otherwise one log was deleted while its directory was
-// offline or just before a power failure, and the partition was later created in another directory.
+// pickStale returns the stale log if two log directories hold the same partition, or nil if it cannot tell which log is
+// stale. A log that never held a record is left over from a failed creation. Otherwise one log was deleted while its
+// directory was offline or just before a power failure, and the partition was later created in another directory.
 //
 // Differs from Kafka: Kafka fails to start if a partition has two directories, regardless of the metadata.
 func (m *Manager) pickStale(a, b *Log) *Log {

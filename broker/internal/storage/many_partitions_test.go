@@ -23,7 +23,7 @@ func TestSyncCountDoesNotGrowWithPartitionCount(t *testing.T) {
 		o := testOptions(fs, c, "/data")
 		o.Now, o.MaxOpenFiles = clock.now, open
 		m := mustOpen(t, o)
-		mem.SetMaxOpen(2 * open) // Leave room for files other than segments, such as checkpoints.
+		mem.SetMaxOpen(2 * open) // Allow a few extra open files for files other than segments, such as checkpoints.
 		var logs []*Log
 		for i := range int32(partitions) {
 			logs = append(logs, mustCreate(t, m, kafka.TopicPartition{Topic: "t", Partition: i}))

@@ -27,7 +27,9 @@ type logModel struct {
 	m      *Manager
 	log    *Log
 
-	batches   []record.Batch // batches holds the expected batches, including known ones below the log start offset.
+	// batches holds the batches that the log is expected to contain. It may also hold deleted batches below the log
+	// start offset.
+	batches   []record.Batch
 	undone    []record.Batch // undone holds the batches that the log had before an unfinished truncation began.
 	start     kafka.Offset
 	flushed   kafka.Offset // All records below flushed must survive a power failure.
@@ -133,7 +135,8 @@ func (lm *logModel) appendAsFollower(t *rapid.T) {
 		all = append(all, b...)
 		lm.batches = append(lm.batches, b)
 	}
-	cut := append(all, all[:min(len(all), 20)]...) // End with a partial batch, as a fetch response may.
+	// End the follower's input with a partial batch, because a real fetch response may end with one.
+	cut := append(all, all[:min(len(all), 20)]...)
 	if err := lm.retry(t, func() error {
 		_, err := lm.log.AppendAsFollower(cut, lm.epoch)
 		return err
@@ -160,7 +163,9 @@ func (lm *logModel) sendAgain(t *rapid.T) {
 	for i := len(lm.batches) - 1; i >= 0; i-- {
 		b := lm.batches[i]
 		if !b.HasProducerID() || b.NextOffset() <= lm.start {
-			continue // The log may have forgotten batches below the log start offset.
+			// Resend only batches from idempotent producers that have not been deleted, because the log may no longer
+			// detect a deleted batch as a duplicate.
+			continue
 		}
 		again := b.Clone()
 		var info AppendInfo
@@ -219,7 +224,9 @@ func (lm *logModel) truncate(t *rapid.T) {
 	case !errors.Is(err, kerr.KafkaStorageError) || lm.m.Dirs()[0].Err != nil:
 		t.Fatalf("truncate to %d: %v, %v", to, err, lm.m.Dirs()[0].Err)
 	case lm.log.LogEndOffset() == end:
-		return // The truncation failed before it changed anything.
+		// The injected I/O error made the truncation fail before it changed the log, so the expected batches stay the
+		// same.
+		return
 	default:
 		lm.undone = before
 	}
@@ -237,7 +244,7 @@ func (lm *logModel) truncate(t *rapid.T) {
 	lm.resequence()
 }
 
-// resequence recomputes each producer's next sequence number from the model.
+// resequence recomputes each producer's next sequence number from the batches that the log is expected to contain.
 func (lm *logModel) resequence() {
 	clear(lm.sequences)
 	for _, b := range lm.batches {
@@ -260,7 +267,8 @@ func (lm *logModel) deleteRecords(t *rapid.T) {
 		t.Fatal(err)
 	}
 	lm.faults.Clear()
-	// Real file systems persist the changes to one directory in order, but memfs could restore any deleted file.
+	// Sync the partition directory, because a simulated crash could otherwise restore any subset of the deleted
+	// segments. Real file systems persist the changes to one directory in order.
 	if err := lm.fs.SyncDir(lm.log.Dir()); err != nil {
 		t.Fatal(err)
 	}
@@ -304,7 +312,7 @@ func (lm *logModel) kill(t *rapid.T) {
 	if lm.log.LogEndOffset() != lm.end() {
 		t.Fatalf("the log ends at %d after a kill, want %d", lm.log.LogEndOffset(), lm.end())
 	}
-	// The log start offset may be lower, because it is checkpointed only periodically.
+	// After the crash, the log start offset may be lower than before, because it is checkpointed only periodically.
 	lm.start = lm.log.LogStartOffset()
 	lm.log.SetHighWatermark(lm.end())
 }
@@ -322,13 +330,15 @@ func (lm *logModel) powerFailure(t *rapid.T) {
 	}
 	lm.start = lm.log.LogStartOffset()
 	if lm.start == end && lm.end() != end {
-		lm.batches = nil // All records were lost, and only the log start offset survived.
+		// The power failure lost all records, so expect an empty log at the recovered log start offset.
+		lm.batches = nil
 	}
 	if lm.end() != end {
 		t.Fatalf("the log ends at %d after a power failure, within a batch", end)
 	}
 	lm.resequence()
-	// Take the sequence numbers from the log, which may have forgotten batches below the log start offset.
+	// Continue each producer from the sequence number in the recovered producer state, which may not include batches
+	// below the log start offset.
 	for _, p := range lm.log.ActiveProducers() {
 		lm.sequences[p.ProducerID] = p.LastSequence + 1
 	}

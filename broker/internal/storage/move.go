@@ -65,7 +65,8 @@ func (m *Manager) Move(tp kafka.TopicPartition, path string) (*Future, error) {
 		return nil, nil
 	}
 	if err := current.ioError("move", current.syncDirEntries()); err != nil {
-		// Make the source durable first, so that recovery never finds only the empty future log.
+		// Make the source log durable before creating the future log, so that recovery never finds only the empty
+		// future log.
 		return nil, err
 	}
 	f, err := m.createFuture(d, current)
@@ -73,7 +74,7 @@ func (m *Manager) Move(tp kafka.TopicPartition, path string) (*Future, error) {
 		return nil, err
 	}
 	err = f.log.ioError("move", f.log.syncDirEntries())
-	if err != nil { // The future directory is the only record of the move, so it must be durable.
+	if err != nil { // Sync the new -future directory, because nothing else records that the replica is being moved.
 		f.cancel()
 		return nil, err
 	}
@@ -141,7 +142,8 @@ func (m *Manager) resumeMove(tp kafka.TopicPartition, topicID, dirID kafka.UUID)
 	if kept == nil || ok {
 		return nil
 	}
-	// The future log is known to be complete only if no log directory, including offline ones, has the source log.
+	// The future log may replace a missing source log only if the move had finished. That is unknown while any log
+	// directory is offline, because the source log may be in it.
 	if d := m.offlineCandidate(kafka.UnassignedDirectory); d != nil {
 		return kafka.Errorf(kerr.KafkaStorageError,
 			"%v was being moved, and its log may be in log directory %s, which is offline: "+
@@ -156,7 +158,8 @@ func (m *Manager) resumeMove(tp kafka.TopicPartition, topicID, dirID kafka.UUID)
 	return kept.log.Offline()
 }
 
-// Future returns the move in progress for a partition that was created or resumed, or nil if there is none.
+// Future returns the future log of a partition that is being moved to another log directory, or nil if there is none.
+// The partition must have been passed to Create or Resume.
 func (m *Manager) Future(tp kafka.TopicPartition) *Future {
 	for _, f := range m.futuresOf(tp) {
 		if f.current != nil {

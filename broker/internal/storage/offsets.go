@@ -35,7 +35,8 @@ func (l *Log) RecoveryPoint() kafka.Offset { return kafka.Offset(l.recovery.Load
 // long as fewer than flush.messages records are unsynced. Otherwise it is the recovery point, until the pending sync
 // completes. Use OnDurableEnd to be notified when it advances.
 func (l *Log) DurableEnd() kafka.Offset {
-	// Load the recovery point first, so that a concurrent sync can only make the result too low, never too high.
+	// Read the recovery point before the log end offset, so that a concurrent sync can only make the reported durable
+	// offset too low, never too high.
 	synced, end := l.RecoveryPoint(), l.LogEndOffset()
 	if int64(end-synced) >= l.flushMessages() || l.Offline() != nil {
 		return synced
@@ -55,8 +56,9 @@ func (l *Log) syncIfDue() {
 // watermark. It never lowers the high watermark. Only a truncation does that.
 func (l *Log) SetHighWatermark(offset kafka.Offset) kafka.Offset {
 	for {
-		// A concurrent truncation may lower the log end offset after it is loaded. The truncation counter detects this,
-		// and the value is then corrected under the lock.
+		// A concurrent truncation may lower the log end offset after it is read here, which would leave the high
+		// watermark beyond it. The truncation counter detects this, and the high watermark is then corrected under the
+		// log's lock.
 		truncations := l.truncations.Load()
 		target := min(int64(offset), l.logEnd.Load())
 		old := l.highWatermark.Load()
@@ -93,14 +95,15 @@ func (l *Log) updateUnstableLocked() {
 	l.unstable.Store(l.producers.Unstable())
 }
 
-// restoreUnstableLocked is like updateUnstableLocked, for a producer state that was just loaded. An aborted transaction
-// stays unstable until its marker is below the high watermark, because a deposed leader may have aborted a committed
-// transaction that it considered hanging.
+// restoreUnstableLocked recomputes the transactions that hold back the last stable offset after the producer state was
+// loaded. An aborted transaction counts until its marker is below the high watermark, because a deposed leader may have
+// aborted a committed transaction that it considered hanging.
 func (l *Log) restoreUnstableLocked() error {
 	if high, end := l.HighWatermark(), l.LogEndOffset(); high < end {
 		aborted, err := l.abortedTxns(high, end)
 		_, corrupt := errors.AsType[*segment.CorruptError](err)
-		if err != nil && !corrupt { // Readers and the cleaner report a corrupt index when they encounter it.
+		if err != nil && !corrupt {
+			// A corrupt transaction index is ignored here. Fetches and the log cleaner report it when they read it.
 			return err
 		}
 		l.producers.TrackUnreplicated(aborted)
@@ -138,7 +141,8 @@ func (l *Log) incrementLogStartLocked(offset kafka.Offset) error {
 	l.logStart.Store(int64(offset))
 	l.epochs.TruncateFromStart(offset)
 	l.dir.startOffsetsChanged.Store(true)
-	// The recovery point checkpoint also writes the leader epochs, which are the fallback for the log start offset.
+	// Request a recovery point checkpoint, because it also writes the leader epoch file. Recovery derives the log start
+	// offset from that file if its own checkpoint is corrupt.
 	l.dir.recoveryPointsChanged.Store(true)
 	l.assertInvariantsLocked()
 	return nil
@@ -170,7 +174,8 @@ func (l *Log) Lead(epoch kafka.LeaderEpoch) (start kafka.Offset, err error) {
 	l.leaderEpoch = epoch
 	start = l.LogEndOffset()
 	l.epochs.Assign(epoch, start)
-	l.syncIfDue() // A crash may have left records that are not on disk yet.
+	// Sync if flush.messages requires it, because records that survived a process crash may be only in the page cache.
+	l.syncIfDue()
 	return start, nil
 }
 

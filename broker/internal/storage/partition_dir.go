@@ -116,7 +116,8 @@ func listPartitionDir(e *env, path string) (f dirListing, unfinished bool, err e
 			if err != nil {
 				return err
 			}
-			// Ignore the transaction index, because segment.RemoveInOrder removes it after the .log file.
+			// A leftover transaction index does not indicate lost records, because deleting a segment removes that file
+			// after the .log file.
 			hadRecords = hadRecords || info.Size() > 0 && !strings.HasSuffix(entry.Name(), segment.TxnIndexSuffix)
 			if !hasLog {
 				f.orphans = append(f.orphans, entry.Name())

@@ -109,7 +109,7 @@ func (l *Log) read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bo
 func floorSegmentIndex(list []*segment.Segment, offset kafka.Offset) int {
 	n := len(list)
 	if n == 0 || list[n-1].BaseOffset() <= offset {
-		return max(n-1, 0) // Most reads are from the active segment.
+		return max(n-1, 0) // Check the active segment before searching, because most reads are served from it.
 	}
 	return max(sort.Search(n, func(i int) bool { return list[i].BaseOffset() > offset })-1, 0)
 }
@@ -124,8 +124,8 @@ func (l *Log) OffsetForTimestamp(timestamp int64) (Found, error) {
 // the log.
 func (l *Log) MaxTimestampOffset() (Found, error) { return l.findWithRetry(l.findLargest) }
 
-// findWithRetry calls find without the lock, and repeats the call under the lock if it failed or if the log was
-// truncated concurrently.
+// findWithRetry runs a lookup by timestamp without the log's lock, and repeats it under the lock if it failed or if the
+// log was truncated concurrently.
 func (l *Log) findWithRetry(find func() (Found, error)) (found Found, err error) {
 	if err := l.ensureWritable(); err != nil {
 		return notFound, err
@@ -159,7 +159,8 @@ func (l *Log) findTimestamp(timestamp int64) (Found, error) {
 func (l *Log) findLargest() (Found, error) {
 	best := notFound
 	for _, s := range slices.Backward(l.segmentList()) {
-		// The last segment usually has the largest timestamp, so no other segment's records are read.
+		// Search the segments from newest to oldest. The newest usually has the largest timestamp, so the records of
+		// the others need not be read.
 		largest, err := s.LargestTimestamp()
 		if err != nil {
 			return notFound, err

@@ -85,7 +85,8 @@ func (l *Log) rollExpired(now time.Time) (rolled bool, err error) {
 	}
 	err = l.rollLocked(l.LogEndOffset(), now.UnixMilli())
 	if l.dir.recordIfTransient(err) {
-		// Skip sealing the expired segment, because that needs disk space.
+		// The roll failed, probably on a full disk. Add the new segment without completing the indexes of the expired
+		// one, which needs disk space.
 		err = l.addSegmentLocked(l.LogEndOffset(), now.UnixMilli())
 	}
 	return err == nil, l.readError(err)
@@ -101,7 +102,8 @@ func (l *Log) advanceStartForRetention(now time.Time) (expiredSegments, error) {
 	}
 	old, err := l.expiredLocked(now.UnixMilli())
 	if err == nil && old.segments == len(l.segmentList())-1 && l.activeSegment().Size() == 0 {
-		// Only the file name of the empty active segment will record the next offset, so that name must be durable.
+		// Once all records are deleted, only the file name of the empty active segment records the log end offset. Sync
+		// the directory, so that this file survives a crash.
 		l.mu.Unlock()
 		l.fileOpsMu.Lock()
 		err = l.syncDirEntries()
@@ -110,12 +112,15 @@ func (l *Log) advanceStartForRetention(now time.Time) (expiredSegments, error) {
 		if err == nil {
 			err = l.checkReadyLocked()
 		}
-		if err == nil { // The log may have been truncated while the lock was released.
+		if err == nil {
+			// Find the expired segments again, because the log may have been truncated while its lock was released for
+			// the sync.
 			old, err = l.expiredLocked(now.UnixMilli())
 		}
 	}
 	if err == nil && old.segments == len(l.segmentList()) {
-		// The active segment has received records since rollExpired. Retry at the next retention check.
+		// The active segment received expired records after the check for a roll. It cannot be deleted, so leave this
+		// log to the next retention check.
 		old = expiredSegments{}
 	}
 	if err == nil && old.segments > 0 {
@@ -190,7 +195,9 @@ func (l *Log) deleteExpired(old expiredSegments) error {
 	if old.segments == 0 {
 		return nil
 	}
-	l.fileOpsMu.Lock() // A concurrent truncation could create files with the same names.
+	// Exclude truncations while the expired segments are deleted, because a truncation could create files with the same
+	// names.
+	l.fileOpsMu.Lock()
 	defer l.fileOpsMu.Unlock()
 	if err := l.finishSwapLocked(); err != nil {
 		return l.readError(err)
@@ -235,7 +242,8 @@ func (l *Log) detachExpired(old expiredSegments) ([]*segment.Segment, error) {
 		n++
 	}
 	if n == 0 {
-		return nil, nil // The log was fully truncated in the meantime.
+		// No expired segments remain, because the log was fully truncated after retention selected them.
+		return nil, nil
 	}
 	gone, kept := list[:n:n], list[n:len(list):len(list)]
 	l.segments.Store(&kept)
@@ -257,7 +265,9 @@ func (l *Log) detachExpired(old expiredSegments) ([]*segment.Segment, error) {
 func (l *Log) removePending() error {
 	for len(l.pendingRemoval) > 0 {
 		s := l.pendingRemoval[0]
-		_ = l.SyncLogStart() // The error is ignored because the checkpointed log start offset is checked below.
+		// Try to checkpoint the log start offset. If that fails, the segment is still removed, but with extra syncs
+		// that make the removal crash-safe.
+		_ = l.SyncLogStart()
 		remove := s.RemoveInOrder
 		if l.isLogStartCheckpointed(s.NextOffset()) {
 			remove = s.Remove

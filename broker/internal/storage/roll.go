@@ -21,8 +21,9 @@ func (l *Log) Roll() error {
 	return l.ioError("roll", l.rollLocked(l.LogEndOffset(), l.dir.env.nowMs()))
 }
 
-// postponesRollLocked reports whether size bytes that end at offset last should be appended to the active segment
-// although a roll is due. See StandaloneOptions.MayRoll.
+// postponesRollLocked reports whether an append should go to the active segment although a roll is due, because the
+// code that opened a standalone log does not allow a roll yet (see StandaloneOptions.MayRoll). size is the append's
+// size in bytes, and last is its last offset.
 func (l *Log) postponesRollLocked(size int, last kafka.Offset) bool {
 	mayRoll, active := l.dir.env.mayRoll, l.activeSegment()
 	return mayRoll != nil && active.CanHoldOffset(last) && active.Size()+int64(size) <= math.MaxInt32 && !mayRoll()
@@ -45,8 +46,8 @@ func (l *Log) rollLocked(base kafka.Offset, nowMs int64) error {
 	if err != nil && !l.dir.recordIfTransient(err) {
 		return err
 	}
-	// Seal before creating the next file. If sealing fails on a full disk, appends continue in the active segment, and
-	// an existing next segment would overlap their offsets.
+	// Complete the active segment's files before creating the next segment. If that fails on a full disk, appends
+	// continue in the active segment, and an existing next segment would overlap their offsets.
 	if err := active.Seal(); err != nil {
 		return err
 	}

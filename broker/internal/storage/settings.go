@@ -12,9 +12,11 @@ import (
 // settings is a topic's configuration in the form that a log uses. It is
 // immutable and shared by the logs that have the same configuration.
 type settings struct {
-	config     *config.Topic
-	limits     segment.Limits
-	validation record.Validation // validation is a template in which Topic, NowMs and Origin are not set.
+	config *config.Topic
+	limits segment.Limits
+	// validation holds the topic's rules for validating batches. Each append copies it and fills in Topic, NowMs and
+	// Origin.
+	validation record.Validation
 }
 
 func newSettings(c *config.Topic) *settings {

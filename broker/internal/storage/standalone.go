@@ -25,12 +25,12 @@ type StandaloneOptions struct {
 	Logger    *slog.Logger
 	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
-	// RecoveryPoint is the offset below which the owner knows that all records are on disk. Open verifies the records
-	// from that offset on. LogStartOffset is the offset below which the owner knows that all records are deleted.
+	// RecoveryPoint is an offset below which the caller knows that all records are on disk. Open verifies the records
+	// from that offset on. LogStartOffset is an offset below which the caller knows that all records are deleted.
 	RecoveryPoint, LogStartOffset kafka.Offset
-	// MayRoll is set by an owner that preallocates space for the active segment. The log then neither
-	// preallocates nor releases space itself, and postpones a roll while MayRoll returns false. MayRoll is
-	// called with the log's lock held.
+	// MayRoll, if not nil, reports whether the log may roll a new segment now. While it returns false, appends continue
+	// in the active segment. Setting it also makes the caller responsible for preallocating and releasing the active
+	// segment's disk space. It is called with the log's lock held.
 	MayRoll func() bool
 }
 
@@ -82,7 +82,8 @@ func (l *Log) Checkpoint() error {
 // Close syncs a standalone log and closes its files.
 func (l *Log) Close() error {
 	_, err := l.seal()
-	if l.dir.ignoreTransient(err) == nil && l.dir.err() == nil { // On a full disk it is enough to sync the records.
+	if l.dir.ignoreTransient(err) == nil && l.dir.err() == nil {
+		// Sync the records even if a full disk prevented completing the indexes, because recovery can rebuild those.
 		err = l.dir.ignoreTransient(l.syncSealed())
 	}
 	if err == nil {

@@ -65,7 +65,8 @@ func (l *Log) TimestampAt(offset kafka.Offset) (int64, error) {
 	case b.Magic() != record.Magic:
 		return record.NoTimestamp, nil
 	case b.TimestampType() == record.LogAppendTime, hasHorizon, b.Count() == 0:
-		// The base timestamp does not apply, or compaction has overwritten it.
+		// Use the batch's max timestamp, because the base timestamp is not that of a record: the batch uses
+		// LogAppendTime, is empty, or stores a delete horizon in that field.
 		return b.MaxTimestamp(), nil
 	}
 	return b.BaseTimestamp(), nil

@@ -75,7 +75,8 @@ func TestStrayLogIsRestoredForItsTopicID(t *testing.T) {
 	checkRecords(t, l, 21)
 }
 
-// A startup without the metadata log directory may have created an empty log for the partition.
+// A broker that started without its metadata log may have created an empty log for the partition. The stray log must
+// replace it.
 func TestStrayLogReplacesEmptyLog(t *testing.T) {
 	t.Parallel()
 	for _, empty := range []string{"/a/orders-3", "/b/orders-3"} {

@@ -42,8 +42,8 @@ func (c *cleaning) swap(cleaned *segment.Cleaned, aborted []segment.AbortedTxn, 
 	return nil
 }
 
-// commitSwap makes the swap irreversible and updates the segment list. A truncation that starts later sees the new
-// segment, and finishes the swap before it modifies any file.
+// commitSwap irreversibly replaces old segments with their compacted segment and updates the segment list. A truncation
+// that starts later sees the new segment, and finishes renaming its files before it modifies any file.
 func (c *cleaning) commitSwap(cleaned *segment.Cleaned, old []*segment.Segment) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -59,7 +59,8 @@ func (c *cleaning) commitSwap(cleaned *segment.Cleaned, old []*segment.Segment) 
 	return nil
 }
 
-// discardCleaned discards a cleaned segment that will not be swapped in. finishSwap removes its files.
+// discardCleaned discards a segment written by compaction that will not replace the originals. finishSwap removes its
+// files.
 func (l *Log) discardCleaned(cleaned *segment.Cleaned) {
 	cleaned.Retire()
 	cleaned.Release()
@@ -68,22 +69,24 @@ func (l *Log) discardCleaned(cleaned *segment.Cleaned) {
 	l.pendingSwap = cleaned
 }
 
-// finishSwap renames the files of a swapped-in segment to their final names, or removes the files of an abandoned one.
-// After a transient error the log can still be read and appended to.
+// finishSwap renames the files of a newly compacted segment to their final names, or removes them if the compaction was
+// abandoned. After a transient error the log can still be read and appended to.
 func (l *Log) finishSwap() error {
 	l.fileOpsMu.Lock()
 	defer l.fileOpsMu.Unlock()
 	return l.finishSwapLocked()
 }
 
-// finishSwapLocked is like finishSwap, but the caller must hold l.fileOpsMu. It must succeed before the files of old
-// segments are modified or another cleaned segment is created.
+// finishSwapLocked renames or removes the temporary files of the last compaction. The caller must hold l.fileOpsMu. It
+// must succeed before the files of old segments are modified or another compacted segment is created.
 func (l *Log) finishSwapLocked() error {
 	if l.pendingSwap == nil {
 		return nil
 	}
 	if l.checkUsable() != nil {
-		l.pendingSwap.Retire() // The swap is finished when the log is next opened.
+		// The log is closed or offline, so leave the .swap files in place. They replace the old segments when the log
+		// is next opened.
+		l.pendingSwap.Retire()
 	} else if err := finishSwaps(l.dir, l.Dir()); err != nil {
 		return err
 	}
@@ -92,10 +95,13 @@ func (l *Log) finishSwapLocked() error {
 	return nil
 }
 
-// swapSteps lists the files that finishSwaps must process, in the order of its steps.
+// swapSteps lists the files that must be removed or renamed to complete or roll back a compaction, in processing order.
 type swapSteps struct {
-	unfinished, cleaned, replaced []string // These files are removed.
-	logs, indexes                 []string // These files are renamed to drop segment.SwapSuffix.
+	// These lists hold the files to remove: the incomplete output of a compaction, and the segments that compaction has
+	// replaced.
+	unfinished, cleaned, replaced []string
+	// These lists hold the compacted .log and index files from whose names the .swap suffix must be removed.
+	logs, indexes []string
 }
 
 // finishSwaps completes or rolls back a compaction. It removes .cleaned files, which are incomplete, and the .swap

@@ -23,21 +23,22 @@ import (
 // history is the model of a log's content. It holds the current batches and, during a truncation, also the batches from
 // before the truncation.
 type history struct {
-	mu     sync.Mutex
-	now    []record.Batch
-	before []record.Batch // before is non-nil only during a truncation.
+	mu  sync.Mutex
+	now []record.Batch
+	// before holds the batches that the log had before the truncation in progress. It is nil at other times.
+	before []record.Batch
 	synced kafka.Offset
 }
 
-// validContents describes the valid log contents after a power failure. The log must be a contiguous range of one of
-// the histories and must reach the synced offset.
+// validContents describes what a log may contain after a power failure: a contiguous range of one of the expected batch
+// lists, reaching at least the synced offset.
 type validContents struct {
 	histories [][]record.Batch
 	synced    kafka.Offset
 }
 
-// validContentsDuring calls crash and returns the log contents that are valid afterwards, allowing for concurrent
-// changes to the history.
+// validContentsDuring calls crash and returns what the log may contain after that crash, allowing for concurrent
+// appends and truncations.
 func (h *history) validContentsDuring(crash func()) validContents {
 	var a validContents
 	look := func() {
@@ -98,7 +99,7 @@ func (p *retryingClient) do(name string, operation func() error) {
 func (p *retryingClient) append(l *Log, b record.Batch, epoch kafka.LeaderEpoch) {
 	p.do("append", func() error {
 		again := b.Clone()
-		// Add the batch to the history before appending it, so that a crash during the append finds it there.
+		// Record the batch as expected before appending it, because it may survive a crash during the append.
 		p.h.mu.Lock()
 		expected := again.Clone()
 		expected.SetBaseOffset(l.LogEndOffset())
@@ -132,7 +133,8 @@ func (p *retryingClient) flush(l *Log) {
 	}
 }
 
-// truncate truncates the model to keep batches and retries the given truncation of the log.
+// truncate shortens the list of expected batches to keep entries, and then runs the given truncation of the log with
+// retries.
 func (p *retryingClient) truncate(keep int, truncate func() error) {
 	p.h.mu.Lock()
 	p.h.before = p.h.now
@@ -170,7 +172,8 @@ func (p *retryingClient) run() {
 	p.m.env.handles.CloseIdle()
 	p.m.checkpointRecoveryPoints()
 	p.truncate(4, func() error { return l.TruncateTo(4) })
-	for i := 4; i < 7; i++ { // These sequence numbers were truncated, so the batches are no longer duplicates.
+	for i := 4; i < 7; i++ {
+		// Resend the sequence numbers of the truncated batches. They must be appended, not treated as duplicates.
 		p.append(l, producerBatch(7, int32(i), false), 2)
 	}
 	p.flush(l)
@@ -245,7 +248,8 @@ func runWithTransientFault(t *testing.T, n, times int, cause error) bool {
 		mu.Lock()
 		defer mu.Unlock()
 		if len(crashes) < 12 {
-			// Simulate crashes only shortly after the fault. Later crashes behave as they do without it.
+			// Simulate crashes only during the first few operations after the injected I/O error, because later crashes
+			// are not affected by that error.
 			c := crash{at: op}
 			c.want = p.h.validContentsDuring(func() {
 				c.fs = mem.CrashClone(memfs.CrashOptions{

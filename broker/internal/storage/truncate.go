@@ -74,8 +74,8 @@ func (l *Log) ensureWritable() error {
 	return l.ioError("truncate", l.finishTruncation())
 }
 
-// checkReadyLocked is like ensureWritable, but does not finish a truncation. The caller must hold l.mu and should have
-// called ensureWritable before locking.
+// checkReadyLocked returns an error if the log cannot be written to, including while a truncation is unfinished. The
+// caller must hold l.mu and should have called ensureWritable before locking.
 func (l *Log) checkReadyLocked() error {
 	if l.isTruncating() {
 		return errTruncating
@@ -120,7 +120,8 @@ func (l *Log) beginFullTruncationLocked(offset kafka.Offset) error {
 	l.truncations.Add(1)
 	l.truncated = l.segmentList()
 	l.segments.Store(&[]*segment.Segment{next})
-	l.recovery.Store(0) // Any of the old records may be missing after a crash.
+	// Reset the recovery point, because a crash during the full truncation may leave any of the old segments missing.
+	l.recovery.Store(0)
 	l.cleaned.Store(0)
 	l.logStart.Store(int64(offset))
 	l.highWatermark.Store(int64(offset))
@@ -164,7 +165,9 @@ func (l *Log) finishTruncation() error {
 	if err := cmp.Or(l.finishSwapLocked(), l.checkUsable()); err != nil {
 		return err
 	}
-	if err := l.removePending(); err != nil { // The log may later create segments with the same file names.
+	if err := l.removePending(); err != nil {
+		// Remove the files of segments that retention has already deleted, because the truncated log may create
+		// segments with the same names.
 		return err
 	}
 	if err := l.removeTruncated(); err != nil {
@@ -235,7 +238,8 @@ func (l *Log) truncateFilesLocked() error {
 
 func (l *Log) endTruncationLocked() {
 	if l.Size() == 0 {
-		l.recovery.Store(l.logEnd.Load()) // An empty log has no unsynced records.
+		// The truncated log is empty and so has no unsynced records. Move the recovery point to the log end offset.
+		l.recovery.Store(l.logEnd.Load())
 	}
 	l.truncated = nil
 	l.truncations.Add(1)

@@ -11,7 +11,7 @@ import (
 
 // A flusher that finds an unfinished truncation completes it, but must wait until the in-memory phase is done.
 // Otherwise it would miss segments that must be removed. The test relies on the race detector.
-func TestFinishTruncationDoesNotRaceWithItsStart(t *testing.T) {
+func TestOnDiskPhaseOfTruncationWaitsForInMemoryPhase(t *testing.T) {
 	m, l := openMoving(t, memfs.New())
 	defer mustClose(t, m)
 	var done atomic.Bool

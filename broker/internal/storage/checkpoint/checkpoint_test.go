@@ -65,7 +65,8 @@ func TestOffsetCheckpointMatchesApacheKafka(t *testing.T) {
 		{Topic: "a.b_c-9", Partition: 0}:             9000000000,
 	}
 	data := golden(t, HighWatermarkFile)
-	// The output equals Apache Kafka's except for the entry count and the checksum line.
+	// The encoded checkpoint must equal Apache Kafka's, except that Moldau adds a checksum line and counts it as an
+	// entry.
 	const head, sum = "0\n2\n", "#crc32c 0 1316943553\n"
 	if got := encodeOffsets(want); "0\n3\n"+strings.TrimPrefix(string(data), head)+sum != string(got) {
 		t.Errorf("wrote %q, Apache Kafka %q", got, data)
@@ -217,8 +218,8 @@ func TestMetaPropertiesMatchApacheKafka(t *testing.T) {
 }
 
 func TestMetaPropertiesEscapingMatchesJava(t *testing.T) {
-	// Java writes the last character as UTF-8 but reads it as Latin-1. Moldau writes an escape sequence, which every
-	// reader decodes correctly.
+	// Java writes the non-ASCII character in this cluster ID as UTF-8 but reads it as Latin-1. Moldau writes an escape
+	// sequence, which every reader decodes correctly.
 	m := MetaProperties{Version: 1, ClusterID: `we:ird =#!\ü`, NodeID: 3, DirectoryID: topicID}
 	want := strings.Replace(string(golden(t, "utf8.meta.properties")), "ü", `\u00FC`, 1)
 	data := m.encode(time.Date(2026, 11, 23, 5, 16, 46, 0, time.UTC))
@@ -312,7 +313,8 @@ func TestCleanShutdownMarkerRoundTrip(t *testing.T) {
 	check(42, true)
 	data, err := vfs.ReadFile(fsys, "/"+CleanShutdownFile)
 	must(t, err)
-	if string(data) != `{"version":0,"brokerEpoch":42}` { // Apache Kafka writes exactly this content.
+	if string(data) != `{"version":0,"brokerEpoch":42}` {
+		// The clean-shutdown marker must match Apache Kafka's byte for byte.
 		t.Errorf("wrote %q", data)
 	}
 	for _, text := range []string{"", "x", "{}", `{"version":0,"brokerEpoch":null}`, `{"brokerEpoch":"x"}`} {

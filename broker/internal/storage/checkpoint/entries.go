@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// entriesVersion is the only version of the line format that exists.
+// entriesVersion is the version in the first line of a checkpoint file. No other version exists.
 const entriesVersion = 0
 
 // CorruptError indicates that a file exists but is malformed.
@@ -28,7 +28,7 @@ func corruptf(file, format string, args ...any) error {
 	return &CorruptError{File: file, Reason: fmt.Sprintf(format, args...)}
 }
 
-// AppendEntries appends a complete file in the line format to dst: the version, the number of entries, and one line per
+// AppendEntries appends the content of a checkpoint file to dst: the version, the number of entries, and one line per
 // entry. The function line appends one entry without a line terminator.
 func AppendEntries[E any](dst []byte, entries []E, line func(dst []byte, entry E) []byte) []byte {
 	dst = strconv.AppendInt(dst, entriesVersion, 10)
@@ -78,7 +78,8 @@ func ParseEntries[E any](name string, data []byte, parse func(fields []string) (
 	return entries, nil
 }
 
-// ReadEntries reads a file in the line format. A missing file has no entries.
+// ReadEntries reads a checkpoint file that consists of a version, a count and one entry per line. A missing file has no
+// entries.
 func ReadEntries[E any](fsys vfs.FS, name string, parse func(fields []string) (E, bool)) ([]E, error) {
 	data, err := vfs.ReadFile(fsys, name)
 	if errors.Is(err, fs.ErrNotExist) {

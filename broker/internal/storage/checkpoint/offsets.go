@@ -40,7 +40,8 @@ type partitionOffset struct {
 // Differs from Kafka: Kafka writes no checksum line. It ignores this line as an entry for an unknown partition.
 const checksumTopic = "#crc32c"
 
-// The partition field of the checksum line indicates whether the checksum is valid. LowerOffsets disables it.
+// In the checksum line of an offset checkpoint, the partition field is a flag that indicates whether the checksum must
+// be verified. LowerOffsets disables the checksum because it edits the file in place.
 const (
 	checksumEnabled int32 = iota
 	checksumDisabled

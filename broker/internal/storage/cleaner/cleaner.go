@@ -83,7 +83,8 @@ func New(o Options) *Cleaner {
 	}
 }
 
-// Reconfigure notifies the Cleaner that its settings may have changed. Running cleanings keep their offset map size.
+// Reconfigure notifies the Cleaner that its settings may have changed. Compaction passes that are already running keep
+// their offset map size.
 func (c *Cleaner) Reconfigure() { c.wakeUp() }
 
 func (c *Cleaner) wakeUp() {
@@ -160,7 +161,9 @@ func (c *Cleaner) scan() (due []candidate) {
 			backlog, err = l.Backlog()
 		}
 		if err != nil {
-			continue // The log or its directory has already logged the error.
+			// Skip a log whose pending compaction work cannot be determined. The storage layer has already logged the
+			// error.
+			continue
 		}
 		found.MaxDirtyRatio = max(found.MaxDirtyRatio, backlog.DirtyRatio())
 		found.MaxCompactionDelay = max(found.MaxCompactionDelay, time.Duration(backlog.DelayMs)*time.Millisecond)
@@ -195,8 +198,9 @@ func (c *Cleaner) roll(l *storage.Log) bool {
 // writeBackTime is twice the default time after which Linux writes unsynced data to disk.
 const writeBackTime = time.Minute
 
-// checkInSync reports whether no call within the last writeBackTime has seen a replica out of sync. The delay is needed
-// because a replica that has just caught up could lose the retained tombstones in a power failure.
+// checkInSync reports whether all replicas of the log were in the ISR at every check during the last writeBackTime. The
+// delay is needed because a replica that has just caught up could lose the tombstones that it fetched in a power
+// failure.
 func (c *Cleaner) checkInSync(l *storage.Log) bool {
 	inSync := c.options.InSync(l.TopicPartition())
 	c.mu.Lock()

@@ -21,14 +21,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// node is a Cleaner that scans its logs once per second of virtual time.
+// node is a test fixture with a Cleaner that scans its logs once per second of virtual time.
 type node struct {
 	*Cleaner
 	t        *testing.T
 	fs       *faultfs.FS
 	settings atomic.Pointer[config.CleanerSettings]
 	lagging  atomic.Bool
-	// age is how old the timestamps of new records are.
+	// age is subtracted from the current time to get the timestamps of the records that the test writes.
 	age time.Duration
 }
 
@@ -152,7 +152,9 @@ func TestThrottleIsSharedAndFollowsRateChanges(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerIOMaxBytesPerSecond = 1000 })
 		a, b := n.write(0, 5, make([]byte, 1000)), n.write(1, 5, make([]byte, 1000))
-		n.advance(39 * time.Second) // Each cleaning reads 10 kB twice, so the two need 40 seconds in total.
+		// Each of the two compaction passes reads 10 kB twice. At a shared limit of 1,000 bytes per second they need 40
+		// seconds, so neither has finished yet.
+		n.advance(39 * time.Second)
 		n.want(a, "cleaning", 10)
 		n.want(b, "cleaning", 10)
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerIOMaxBytesPerSecond = 1e9 })
@@ -161,7 +163,8 @@ func TestThrottleIsSharedAndFollowsRateChanges(t *testing.T) {
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerIOMaxBytesPerSecond = 0 })
 		n.write(0, 5, nil)
 		n.advance(time.Second)
-		n.want(a, "cleaning", 5) // Shutdown must not wait for this throttled cleaning.
+		// Leave a throttled compaction pass running, to check that shutdown does not wait for it.
+		n.want(a, "cleaning", 5)
 	})
 }
 
@@ -177,7 +180,9 @@ func TestTombstonesAreRetainedWhileReplicaIsOutOfSync(t *testing.T) {
 		n.lagging.Store(false)
 		n.write(0, 1, []byte("v"))
 		n.advance(time.Minute)
-		n.want(l, "clean", 10) // The replica may not have written the fetched tombstones to disk yet.
+		// Tombstones are retained for a while after the replica rejoins the ISR, because it may not have written them
+		// to disk yet.
+		n.want(l, "clean", 10)
 		n.write(0, 1, []byte("v"))
 		n.advance(time.Second)
 		n.want(l, "clean", 1)

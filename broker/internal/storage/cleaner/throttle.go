@@ -21,7 +21,8 @@ type throttle struct {
 const (
 	// throttleBucketSize is the capacity of the token bucket in bytes.
 	throttleBucketSize = math.MaxInt32
-	// throttleStep is the longest time until a waiting cleaning notices a new rate.
+	// throttleStep is the longest time that a throttled compaction pass sleeps before it checks for a changed rate
+	// limit.
 	throttleStep = 300 * time.Millisecond
 )
 

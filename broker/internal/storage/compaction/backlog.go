@@ -32,13 +32,14 @@ type Backlog struct {
 	CleanBytes, DirtyBytes int64
 	// DelayMs is the longest time by which a dirty segment exceeds max.compaction.lag.ms, or 0 if none does.
 	DelayMs int64
-	// Due indicates that min.cleanable.dirty.ratio or max.compaction.lag.ms requires a Pass.
+	// Due indicates that min.cleanable.dirty.ratio or max.compaction.lag.ms requires the log to be compacted now.
 	Due bool
 	// RollDue indicates that the active segment exceeds max.compaction.lag.ms.
 	RollDue bool
 }
 
-// Obstacle is the reason why a segment cannot be cleaned yet. Its text completes the phrase "waiting for".
+// Obstacle is the reason why a segment cannot be compacted yet. Its value is a noun phrase that status messages print
+// after "waiting for".
 type Obstacle string
 
 // These are the reasons why a segment cannot be cleaned yet.

@@ -26,8 +26,8 @@ type offsetMap struct {
 	replaced []byte
 	// n is the number of keys in the table, and limit is the maximum.
 	n, limit int
-	// pending holds entries that are inserted as a group, so that their cache misses overlap. touched keeps the
-	// compiler from removing the prefetching loads.
+	// pending buffers entries so that they are inserted into the hash table as a group and their CPU cache misses
+	// overlap. touched stores the result of the prefetching loads, so that the compiler does not remove them.
 	pending []entry
 	touched byte
 
@@ -121,8 +121,8 @@ func (m *offsetMap) insert(e entry) {
 	}
 }
 
-// isReplaced reports whether a later record has the same key. The record must have been added with put or be below
-// base, and no entries may be pending.
+// isReplaced reports whether a later record has the same key. The record must have been added with put or precede the
+// map's base offset, and all buffered entries must have been inserted into the table.
 func (m *offsetMap) isReplaced(key []byte, offset kafka.Offset) bool {
 	if index := uint64(offset - m.base); index/8 < uint64(len(m.replaced)) {
 		return m.replaced[index/8]&(1<<(index%8)) != 0
@@ -138,7 +138,7 @@ func (m *offsetMap) homeSlot(e entry) int {
 	return int(slot) * entrySize
 }
 
-// seek returns the first slot from position on whose digest is not above that of e.
+// seek probes the hash table from position on, and returns the first slot whose key hash is not above that of e.
 func (m *offsetMap) seek(position int, e entry) (int, entry) {
 	for {
 		slot := m.table[position : position+entrySize]

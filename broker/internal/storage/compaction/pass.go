@@ -183,7 +183,9 @@ func (p *Pass) filterMarker(b record.Batch) (record.Batch, error) {
 		delete(p.kept, b.ProducerID())
 		return b, nil
 	case active && producer.LastDataOffset == kafka.UnknownOffset && producer.ProducerEpoch == b.ProducerEpoch():
-		return b, nil // The marker is the only record of the producer epoch, which fences older epochs.
+		// Keep the transaction marker, because no data batch has the producer's current epoch, which is needed to fence
+		// older epochs.
+		return b, nil
 	case !found, p.isExpired(b):
 		return nil, nil
 	case hasHorizon:
@@ -225,7 +227,8 @@ func (p *Pass) filterRecords(b record.Batch) (record.Batch, error) {
 	}
 	keyless := p.keyless
 	kept, err := p.rewrite(b, optionsOf(b), retain)
-	// The delete horizon applies to the whole batch, so set it only when all its tombstones have been indexed.
+	// The delete horizon applies to the whole batch, so set it only when the keys of all its tombstones are in the
+	// offset map.
 	if _, hasHorizon := p.deleteHorizon(b); err != nil || !hasTombstone || hasHorizon || b.NextOffset() > p.end {
 		return kept, err
 	}
@@ -271,8 +274,9 @@ func (p *Pass) emptyBatch(b record.Batch, o record.Options) record.Batch {
 	return p.builder.Build()
 }
 
-// deleteHorizon returns the delete horizon of a batch. It ignores the horizon of a dirty batch, which the leader or a
-// client has set, because the deleted values have remained readable on this replica until now.
+// deleteHorizon returns the time after which the tombstones in a batch may be removed. It ignores a horizon in a batch
+// that this replica has not compacted yet. The leader or a client set that one, and the deleted values have remained
+// readable on this replica until now.
 func (p *Pass) deleteHorizon(b record.Batch) (horizonMs int64, ok bool) {
 	horizonMs, ok = b.DeleteHorizon()
 	return horizonMs, ok && b.NextOffset() <= p.o.FirstDirtyOffset

@@ -258,7 +258,9 @@ func FlushTogether(disk *vfs.Disk, all map[*Cache]kafka.Offset) error {
 	var err error
 	for c, logEndOffset := range all {
 		c.flushing.Lock()
-		defer c.flushing.Unlock() // All locks must be held until the function returns.
+		// Hold the flush lock of every cache until all checkpoint files are written. The defer inside the loop is
+		// intentional.
+		defer c.flushing.Unlock()
 		if f := c.beginFlush(logEndOffset); f.data != nil {
 			flushes = append(flushes, f)
 			err = errors.Join(err, vfs.WriteTemp(disk, f.path, f.data))
@@ -302,7 +304,8 @@ func (c *Cache) beginFlush(logEndOffset kafka.Offset) flush {
 	return f
 }
 
-// end records the result of the write and returns err. After a failure the Cache is dirty again.
+// end records the result of writing the checkpoint file and returns err. After a failure, it marks the Cache as needing
+// another write.
 func (f *flush) end(err error) error {
 	if err != nil {
 		f.cache.mu.Lock()

@@ -47,7 +47,7 @@ func wantEntries(t *testing.T, c *Cache, pairs ...[2]int64) {
 }
 
 func TestCheckpointFileMatchesApacheKafka(t *testing.T) {
-	golden, err := os.ReadFile("testdata/" + File) // Apache Kafka 4.4.0 wrote this file.
+	golden, err := os.ReadFile("testdata/" + File) // Apache Kafka 4.4.0 wrote this leader-epoch-checkpoint file.
 	must(t, err)
 	c := cacheOf([2]int64{0, 0}, [2]int64{3, 100}, [2]int64{4, 9000000000})
 	must(t, c.Flush())
@@ -116,10 +116,11 @@ func TestAssignAddsEpochAndRemovesConflictingEntries(t *testing.T) {
 		{2, 20, false, [][2]int64{{2, 10}}},
 		{2, 5, true, [][2]int64{{2, 5}}},
 		{3, 30, true, [][2]int64{{2, 5}, {3, 30}}},
-		{4, 30, true, [][2]int64{{2, 5}, {4, 30}}}, // Epoch 3 has no records and is replaced.
+		// Epoch 4 starts at the same offset as epoch 3, so it replaces that epoch, which has no records.
+		{4, 30, true, [][2]int64{{2, 5}, {4, 30}}},
 		{5, 40, true, [][2]int64{{2, 5}, {4, 30}, {5, 40}}},
-		{3, 50, true, [][2]int64{{2, 5}, {3, 50}}}, // Entries with higher epochs are removed.
-		{7, 2, true, [][2]int64{{7, 2}}},           // Entries with later start offsets are removed.
+		{3, 50, true, [][2]int64{{2, 5}, {3, 50}}}, // Assigning an epoch removes the entries with higher epochs.
+		{7, 2, true, [][2]int64{{7, 2}}},           // Assigning an epoch removes the entries with later start offsets.
 	} {
 		if got := c.Assign(kafka.LeaderEpoch(step.epoch), kafka.Offset(step.start)); got != step.changed {
 			t.Errorf("Assign(%d, %d) = %t", step.epoch, step.start, got)
@@ -138,7 +139,7 @@ func TestEndOffsetForResolvesKnownAndUnknownEpochs(t *testing.T) {
 		{4, 4, 30},
 		{6, 4, 30},
 		{7, 7, 99},  // The latest epoch ends at the log end offset.
-		{8, -1, -1}, // An epoch above all known ones is undefined.
+		{8, -1, -1}, // An epoch above all known ones has no defined end offset.
 	} {
 		epoch, offset := c.EndOffsetFor(kafka.LeaderEpoch(test.requested), 99)
 		if int64(epoch) != test.epoch || int64(offset) != test.offset {

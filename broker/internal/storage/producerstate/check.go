@@ -12,12 +12,14 @@ import (
 // Append holds the properties of the request that appends a batch.
 type Append struct {
 	Origin record.Origin
-	// Guard is the result of StartVerification for the request's producer, or NoGuard if no verification was needed.
+	// Guard is the verification guard (KIP-890) that StartVerification returned for the request's producer, or NoGuard
+	// if the transaction needed no verification with the coordinator.
 	Guard Guard
 	// TransactionVersion is the transaction.version of a request that writes a transaction marker. Version 2 requires
 	// the marker to have a higher epoch than the producer's current one.
 	TransactionVersion int16
-	// Connection identifies the connection of a client that uses transaction version 1. See Sender.
+	// Connection identifies the connection of a client that uses transaction version 1. It is used to detect delayed
+	// requests from an abandoned connection (see Sender).
 	Connection Connection
 	// IfUnchanged, if not nil, is the expected state of the producer. A marker is rejected with INVALID_TXN_STATE if
 	// the state differs.
@@ -81,8 +83,8 @@ func (m *Manager) CheckAppend(b record.Batch, a Append) (duplicate *BatchMeta, e
 		return nil, m.checkEndTxn(b, p, a.TransactionVersion)
 	}
 	if err = m.checkData(b, p, a.Origin); err != nil && m.awaitsRetry(b, a.Connection) {
-		// This batch was in flight behind a rejected one. Return a retriable error, because a sequence error would make
-		// librdkafka abort the transaction.
+		// The producer's previous batch was rejected as possibly delayed, so this batch is out of sequence. Return a
+		// retriable error, because a sequence error would make librdkafka abort the transaction.
 		err = ErrMayBeLate
 	}
 	return nil, err
@@ -120,8 +122,8 @@ func (m *Manager) checkData(b record.Batch, p *producer, origin record.Origin) e
 
 func (m *Manager) checkSequence(b record.Batch, p *producer) error {
 	sequence := b.BaseSequence()
-	// Use the lowest verified sequence number only if the producer has no batch in the log, because it may come from a
-	// delayed retry in a transaction that has already ended.
+	// Check against the lowest sequence number seen during transaction verification (KIP-890) only if the producer has
+	// no batch in the log. That number may come from a delayed retry in a transaction that has already ended.
 	if v := m.verifications[b.ProducerID()]; v != nil && p.n == 0 {
 		if v.supportsEpochBump && sequence != 0 {
 			return kafka.Errorf(kerr.OutOfOrderSequenceNumber,

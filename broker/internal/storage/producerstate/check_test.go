@@ -283,7 +283,7 @@ func TestMalformedMarkersAreRejected(t *testing.T) {
 	}
 }
 
-func TestTransactionalAppendRequiresValidGuard(t *testing.T) {
+func TestTransactionalAppendRequiresVerificationWithCoordinator(t *testing.T) {
 	config := new(Config)
 	config.VerifyTransactions.Store(true)
 	start := func(m *Manager, epoch kafka.ProducerEpoch, sequence int32, v2 bool) Guard {
@@ -313,19 +313,20 @@ func TestTransactionalAppendRequiresValidGuard(t *testing.T) {
 	wantCode(t, check(m, w, g+1), kerr.InvalidTxnState, "")
 	must(t, check(m, w, g))
 	m.Update(w.batch())
-	// An open transaction no longer needs a guard.
+	// Once the transaction is open in the partition, further batches need no verification guard (KIP-890).
 	if g := start(m, 0, 1, false); g != NoGuard {
 		t.Errorf("guard %d for an open transaction", g)
 	}
 	must(t, check(m, dataSpec{id: 1, sequence: 1, offset: 1, transactional: true}, NoGuard))
-	// A transaction marker invalidates the guard that opened the transaction.
+	// A transaction marker invalidates the verification guard (KIP-890) of the transaction that it ends.
 	m.Update(markerSpec{id: 1, offset: 1, commit: true}.batch())
 	wantCode(t, check(m, dataSpec{id: 1, sequence: 1, offset: 2, transactional: true}, g), kerr.InvalidTxnState, "")
-	// A transaction marker also invalidates an unused guard.
+	// A transaction marker also invalidates a verification guard (KIP-890) that no append has used yet.
 	g = start(m, 0, 1, false)
 	m.Update(markerSpec{id: 1, offset: 2, commit: true}.batch())
 	wantCode(t, check(m, dataSpec{id: 1, sequence: 1, offset: 3, transactional: true}, g), kerr.InvalidTxnState, "")
-	// In transaction version 2, a guard for the next epoch survives the marker that begins that epoch.
+	// In transaction version 2, a verification guard (KIP-890) for the next producer epoch stays valid after the marker
+	// that bumps to that epoch.
 	g = start(m, 1, 0, true)
 	m.Update(markerSpec{id: 1, epoch: 1, offset: 3, commit: true}.batch())
 	must(t, check(m, dataSpec{id: 1, epoch: 1, offset: 4, transactional: true}, g))
@@ -336,7 +337,7 @@ func TestTransactionalAppendRequiresValidGuard(t *testing.T) {
 	wantCode(t, check(m, dataSpec{id: 1, offset: 4, transactional: true}, g), kerr.InvalidProducerEpoch, "")
 }
 
-func TestVerificationPreservesBatchOrder(t *testing.T) {
+func TestTransactionVerificationPreservesBatchOrder(t *testing.T) {
 	// If batches 0 and 1 of a new transaction are verified concurrently, batch 1 must not be appended first.
 	config := new(Config)
 	config.VerifyTransactions.Store(true)

@@ -42,12 +42,14 @@ type Manager struct {
 	producers     map[kafka.ProducerID]*producer
 	verifications map[kafka.ProducerID]*verification
 	lastGuard     Guard
-	// senders is not stored in snapshots, because connections do not survive a restart.
+	// senders tracks the connection that each producer currently uses, in order to detect delayed requests. It is not
+	// stored in snapshots, because connections do not survive a restart.
 	senders map[kafka.ProducerID]*epochSender
 	// ongoing holds the open transactions. unreplicated holds the completed transactions whose marker may not be below
 	// the high watermark yet.
 	ongoing, unreplicated txnList
-	// unstable caches the union of ongoing and unreplicated. It is reset to nil when either changes.
+	// unstable caches the list of all transactions that are open or whose marker is not yet replicated. It is reset to
+	// nil when that set changes.
 	unstable *Unstable
 
 	// snapshots are the offsets of the snapshot files, sorted.
@@ -234,7 +236,7 @@ func (m *Manager) OnLogStartOffsetIncremented(logStartOffset kafka.Offset) {
 }
 
 // RemoveExpired removes the producers that have no open transaction and have not written for producer.id.expiration.ms.
-// It also removes verifications of the same age.
+// It also removes pending transaction verifications (KIP-890) of that age.
 func (m *Manager) RemoveExpired(nowMs int64) {
 	expirationMs := m.config.expirationMs()
 	maps.DeleteFunc(m.producers, func(_ kafka.ProducerID, p *producer) bool {
@@ -291,7 +293,9 @@ func (m *Manager) CopyFrom(other *Manager) {
 	m.unreplicated = slices.Clone(other.unreplicated)
 	m.unstable = nil
 	m.senders = cloneEach(other.senders)
-	m.snapEnd = 0 // No existing snapshot contains the copied state.
+	// Make the next TakeSnapshot write a file, because no existing snapshot contains the state copied from the other
+	// log.
+	m.snapEnd = 0
 }
 
 func cloneEach[T any](all map[kafka.ProducerID]*T) map[kafka.ProducerID]*T {

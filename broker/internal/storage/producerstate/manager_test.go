@@ -23,7 +23,9 @@ func TestFirstUnstableOffsetFollowsOldestUnstableTransaction(t *testing.T) {
 	if got := completed.AbortedTxn(); got != (AbortedTxn{1, 10, 12, 11}) {
 		t.Errorf("index entry %+v", got)
 	}
-	wantUnstable(t, m, 10) // The marker is not below the high watermark.
+	// The aborted transaction still holds back the last stable offset, because its marker is not yet below the high
+	// watermark.
+	wantUnstable(t, m, 10)
 	m.OnHighWatermark(12)
 	wantUnstable(t, m, 10)
 	m.OnHighWatermark(13)

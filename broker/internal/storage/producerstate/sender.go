@@ -33,21 +33,22 @@ type Connection struct {
 // back in the meantime.
 type Sender struct {
 	trusted int64
-	// rejected holds the connections that were rejected since a connection was last trusted. rejectedMs is the time of
-	// the first of these rejections.
+	// rejected holds the connections whose requests were rejected as possibly delayed since the producer's current
+	// connection was last confirmed. rejectedMs is the time of the first of these rejections.
 	rejected   []int64
 	rejectedMs int64
 }
 
-// maxRejected limits the number of rejected connections that a Sender tracks. A client has one connection or a small
-// pool.
+// maxRejected limits how many connections with a rejected, possibly delayed request are remembered per producer. A
+// client has one connection or a small pool.
 const maxRejected = 16
 
 // Trust records that the producer is currently using connection c.
 func (s *Sender) Trust(c Connection) { *s = Sender{trusted: c.Number} }
 
-// Admit reports whether a request on c is known to be current. If not, the caller must reject it with a retriable
-// error. The retry is admitted on the same connection or on a newly opened one.
+// Admit reports whether a request on connection c is known not to be a delayed request from an abandoned connection. If
+// it returns false, the caller must reject the request with a retriable error. The retry is admitted on the same
+// connection or on a newly opened one.
 func (s *Sender) Admit(c Connection, nowMs int64) bool {
 	if c.Number == s.trusted || slices.Contains(s.rejected, c.Number) ||
 		len(s.rejected) > 0 && c.OpenedMs > s.rejectedMs {
@@ -61,13 +62,14 @@ func (s *Sender) Admit(c Connection, nowMs int64) bool {
 	return false
 }
 
-// ErrMayBeLate is the error for a batch that a Sender does not admit. It uses NOT_ENOUGH_REPLICAS because all producers
-// retry on that code.
+// ErrMayBeLate is the error for a batch that may be a delayed request from a connection that the producer has
+// abandoned. It uses NOT_ENOUGH_REPLICAS because all producers retry on that code.
 var ErrMayBeLate = kafka.Errorf(kerr.NotEnoughReplicas,
 	"The batch may be a delayed write of a transaction that has already ended (KAFKA-17754). "+
 		"It will be accepted when it is retried.")
 
-// epochSender is the Sender for one producer epoch. Delayed batches of older epochs are fenced by the epoch check.
+// epochSender tracks the current connection of one producer epoch. Delayed batches of older epochs need no such
+// tracking, because the epoch check fences them.
 type epochSender struct {
 	Sender
 	epoch kafka.ProducerEpoch
@@ -85,8 +87,8 @@ func (m *Manager) Admit(b record.Batch, a Append, nowMs int64) error {
 			return ErrMayBeLate
 		}
 	case a.Origin == record.Coordinator:
-		// Sequence numbers expose delayed batches of a committed transaction, but offset commits have none, so their
-		// connection is always tracked.
+		// Always track the connection of a transactional offset commit. Unlike produced batches, offset commits have no
+		// sequence numbers that would reveal a delayed request from a committed transaction.
 		m.resetSender(b).Trust(a.Connection)
 	}
 	return nil
@@ -98,7 +100,8 @@ func (m *Manager) awaitsRetry(b record.Batch, c Connection) bool {
 	return s != nil && s.epoch == b.ProducerEpoch() && slices.Contains(s.rejected, c.Number)
 }
 
-// resetSender resets the Sender of the batch's producer, so that no connection is trusted.
+// resetSender forgets which connection the batch's producer is using, so that requests on any connection count as
+// possibly delayed.
 func (m *Manager) resetSender(b record.Batch) *epochSender {
 	if m.senders == nil {
 		m.senders = make(map[kafka.ProducerID]*epochSender)

@@ -66,7 +66,9 @@ func TestDelayedBatchDoesNotBlockNextTransaction(t *testing.T) {
 	m := New(partition, nil)
 	m.Update(dataSpec{id: 1, transactional: true}.batch())
 	m.Update(markerSpec{id: 1, offset: 1, commit: true}.batch())
-	for _, sequence := range []int32{0, 1} { // Sequence number 0 is a delayed retry from the completed transaction.
+	for _, sequence := range []int32{0, 1} {
+		// Verify two batches: a delayed retry from the committed transaction (sequence 0), and then the first batch of
+		// the next transaction (sequence 1).
 		_, err := m.StartVerification(Verification{ProducerID: 1, BaseSequence: sequence})
 		must(t, err)
 	}

@@ -50,7 +50,8 @@ func corruptSnapshotf(format string, args ...any) error {
 func encodeSnapshot(producers map[kafka.ProducerID]*producer) []byte {
 	b := make([]byte, 0, snapshotHeaderSize+len(producers)*snapshotEntrySize)
 	b = binary.BigEndian.AppendUint16(b, snapshotVersion)
-	b = binary.BigEndian.AppendUint32(b, 0) // The CRC and the count are filled in below.
+	// Reserve space for the CRC and the entry count, which are filled in after the entries are encoded.
+	b = binary.BigEndian.AppendUint32(b, 0)
 	b = binary.BigEndian.AppendUint32(b, 0)
 	for _, id := range slices.SortedFunc(maps.Keys(producers), cmp.Compare[kafka.ProducerID]) {
 		b = appendSnapshotEntries(b, id, producers[id])
@@ -143,7 +144,8 @@ func checkSnapshotEntry(e *snapshotEntry) error {
 	return nil
 }
 
-// merge adds the producer's next snapshot entry, which describes a later batch, to e.
+// merge adds a later snapshot entry of the same producer to e. A snapshot has one entry for each recent batch of a
+// producer.
 func (e *snapshotEntry) merge(next *producer) error {
 	older, newer := e.state.last(), next.last()
 	if older == nil || newer == nil || next.epoch != e.state.epoch {

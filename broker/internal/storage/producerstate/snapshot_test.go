@@ -41,7 +41,8 @@ func TestSnapshotMatchesApacheKafka(t *testing.T) {
 		}.batch(),
 		markerSpec{id: 3, epoch: 9, coordinator: 12, timestamp: 1700000000200, offset: 23}.batch(),
 	)
-	// Match the golden file, which has a sequence number that no client would send.
+	// Set the producer's last sequence number directly, because the snapshot that Apache Kafka wrote for this test has
+	// a value that no client would send.
 	m.producers[2].last().LastSequence = 1
 	data := golden(t, "00000000000000000024.snapshot")
 	if got := asKafkaReads(encodeSnapshot(m.producers)); !bytes.Equal(got, data) {
@@ -126,14 +127,14 @@ func modified(data []byte, change func(b []byte) []byte) []byte {
 
 func TestDecodeSnapshotRejectsCorruption(t *testing.T) {
 	data := golden(t, "00000000000000000024.snapshot")
-	for i := range data { // A flipped bit in any byte must be detected.
+	for i := range data { // Decoding must reject a snapshot with a flipped bit in any byte.
 		b := bytes.Clone(data)
 		b[i] ^= 1 << (i % 8)
 		if _, err := decodeSnapshot(b); err == nil {
 			t.Errorf("a change of byte %d was not noticed", i)
 		}
 	}
-	for n := range data { // A truncation at any length must be detected.
+	for n := range data { // Decoding must reject a snapshot that is cut off at any length.
 		if _, err := decodeSnapshot(data[:n]); err == nil {
 			t.Errorf("a truncation to %d bytes was not detected", n)
 		}
@@ -181,7 +182,8 @@ func TestDecodeSnapshotRejectsCorruption(t *testing.T) {
 		}
 	}
 	if _, err := decodeSnapshot(modified(data, func(b []byte) []byte { return append(b, 0) })); err != nil {
-		t.Errorf("bytes after the last entry: %v", err) // Apache Kafka also ignores trailing bytes.
+		// Bytes after the last snapshot entry are ignored, as in Apache Kafka.
+		t.Errorf("bytes after the last entry: %v", err)
 	}
 }
 
@@ -365,7 +367,7 @@ func TestProducerStateFollowsLogStartOffset(t *testing.T) {
 	}
 }
 
-func TestSelectedSnapshotsAreRemoved(t *testing.T) {
+func TestSnapshotsAreRemovedByOffset(t *testing.T) {
 	for name, test := range map[string]struct {
 		remove func(m *Manager, fsys vfs.FS) error
 		left   []kafka.Offset

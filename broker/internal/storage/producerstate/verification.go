@@ -11,7 +11,7 @@ import (
 // transaction marker invalidates it. It is checked under the log's lock when the transaction's first batch is appended.
 type Guard uint64
 
-// NoGuard is the guard of appends that need no verification.
+// NoGuard is the verification guard (KIP-890) of appends that need no check with the transaction coordinator.
 const NoGuard Guard = 0
 
 // verification is a check with the transaction coordinator that is in progress, or complete but not yet used by an
@@ -61,15 +61,16 @@ func (m *Manager) StartVerification(v Verification) (Guard, error) {
 		m.verifications[v.ProducerID] = entry
 	}
 	if v.ProducerEpoch > entry.epoch {
-		// A new epoch may belong to a client with another transaction version.
+		// Update the transaction version, because a new producer epoch may belong to a client that uses a different
+		// one.
 		entry.supportsEpochBump = v.SupportsEpochBump
 	}
 	entry.observe(v.ProducerEpoch, v.BaseSequence)
 	return entry.guard, nil
 }
 
-// observe tracks the lowest sequence number of the newest epoch, so that a later batch that completes verification
-// first is rejected.
+// observe records the lowest sequence number among the batches of the newest producer epoch that are being verified
+// with the coordinator. A later batch that finishes verification first can then be rejected as out of order.
 func (v *verification) observe(epoch kafka.ProducerEpoch, sequence int32) {
 	switch {
 	case epoch > v.epoch:

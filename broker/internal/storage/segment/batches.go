@@ -107,7 +107,8 @@ func (r *batchReader) peek(n int) ([]byte, error) {
 	if got < want && err != nil && !errors.Is(err, io.EOF) {
 		return nil, readError(r.file, err)
 	}
-	_, _ = r.buf.Write(free[:got]) // Write never fails, and the bytes are already in the buffer's memory.
+	// Extend the buffer over the bytes that were just read into its spare capacity. bytes.Buffer.Write never fails.
+	_, _ = r.buf.Write(free[:got])
 	return r.buf.Bytes(), nil
 }
 

@@ -12,7 +12,7 @@ import (
 // be read while they are renamed. Its methods must be called from one goroutine.
 type Cleaned struct {
 	*Segment
-	// pinned holds the files that have been created, with the .log file first.
+	// pinned holds the files that have been created and are kept open until Release, with the .log file first.
 	pinned []segmentFile
 }
 
@@ -72,7 +72,8 @@ func (c *Cleaned) Prepare(aborted []AbortedTxn) error {
 			return err
 		}
 	}
-	// Sync the directory first. Otherwise a power failure could keep the renamed files and lose the .cleaned ones.
+	// Sync the directory before renaming files to .swap. Otherwise a power failure could keep the .swap files and lose
+	// the .cleaned ones, which show that the compaction is incomplete.
 	err := c.dir.disk.SyncDir(c.dir.Path())
 	for _, f := range c.pinned[1:] {
 		if err == nil {
@@ -90,7 +91,8 @@ func (c *Cleaned) markSwap(suffix string) error {
 	return c.dir.disk.Rename(c.path(suffix+CleanedSuffix), c.path(suffix+SwapSuffix))
 }
 
-// Release unpins the files. Call it when they have their final names or the segment is abandoned.
+// Release allows the compacted segment's files to be closed. Call it when they have their final names or the compaction
+// is abandoned.
 func (c *Cleaned) Release() {
 	for _, f := range c.pinned {
 		c.dir.handles.unpin(f.handle)
@@ -98,11 +100,12 @@ func (c *Cleaned) Release() {
 	c.pinned = nil
 }
 
-// errReplaced makes a reader retry with the log's current segment list.
+// errReplaced indicates that compaction has replaced the segment. The reader must retry with the log's current segment
+// list.
 var errReplaced = errors.New("compaction has replaced the segment")
 
-// Retire is like Discard, but also prevents the files from being opened again, because their names now belong to
-// another segment. Existing Slices remain readable.
+// Retire closes the files of a segment that compaction has replaced and prevents them from being opened again, because
+// their names now belong to the new segment. Existing Slices remain readable.
 func (s *Segment) Retire() {
 	for _, f := range s.files() {
 		f.mu.Lock()

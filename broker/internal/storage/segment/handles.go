@@ -26,7 +26,7 @@ type Handles struct {
 	// mu guards the fields below. It is a leaf lock, except that handle.mu may be acquired under it with TryLock.
 	mu    sync.Mutex
 	files []*handle // files holds the open files.
-	hand  int       // hand is the index of the file that the clock algorithm examines next.
+	hand  int       // hand is the index of the open file that the clock (second-chance) eviction examines next.
 }
 
 // NewHandles returns a Handles with the given limit of open files, or DefaultMaxOpen if limit is not positive.
@@ -44,25 +44,24 @@ func (hs *Handles) NumOpen() int {
 	return len(hs.files)
 }
 
-// handle is one file that is opened on demand. Pinning an open file takes no
-// lock.
+// handle is one segment file that is opened on demand. Taking a reference to an open file (pinning it) needs no lock.
 type handle struct {
-	// pins is 0 if the file is closed. Otherwise it is 1 plus the number of users.
+	// pins is the file's reference count. It is 0 if the file is closed, and otherwise 1 plus the number of users.
 	pins atomic.Int32
-	// recent indicates that the file was used since the clock algorithm last examined it.
+	// recent indicates that the file was used since the clock (second-chance) eviction of open files last examined it.
 	recent atomic.Bool
 	// discarded indicates that the file is deleted and that its last user must close it.
 	discarded atomic.Bool
-	// bytes tracks whether the file's content is durable. closedEarly is marked as changed when the file is closed with
-	// unsynced data.
+	// bytes tracks whether the file's content is durable. closedEarly tracks whether the file was closed with unsynced
+	// data, which then requires a sync of the whole disk.
 	bytes, closedEarly vfs.Mark
 	// derived indicates that the content can be rebuilt, so an unnoticed write-back error is tolerable.
 	derived bool
 
 	mu      sync.Mutex // mu guards opening and closing the file.
 	retired bool       // retired prevents the file from being opened again.
-	file    vfs.File   // file is set while pins > 0.
-	disk    *vfs.Disk  // disk is set together with file.
+	file    vfs.File   // file is the open file. It is set while the reference count (pins) is positive.
+	disk    *vfs.Disk  // disk is the disk that holds the open file. It is set when the file is opened.
 	slot    int        // slot is the index in Handles.files while the file is open. It is guarded by Handles.mu.
 }
 
@@ -88,7 +87,8 @@ func (hs *Handles) unpin(h *handle) {
 	}
 }
 
-// open pins the file. If necessary, it opens the file with os.O_RDWR and the additional flag.
+// open returns the file and keeps it open until the caller calls unpin. If the file is closed, open opens it with
+// os.O_RDWR and the additional flag.
 func (hs *Handles) open(h *handle, disk *vfs.Disk, path func() string, flag int) (vfs.File, error) {
 	if f, ok := h.pin(); ok {
 		return f, nil
@@ -166,17 +166,20 @@ func (hs *Handles) CloseIdle() {
 	hs.closePicked(idle)
 }
 
-// pickIdle pins the file and returns true if it is not in use and has not been used since the previous check.
+// pickIdle reports whether the file is not in use and has not been used since the previous check. If so, it adds a
+// reference, which the caller must drop before closing the file.
 func (h *handle) pickIdle() bool { return !h.recent.Swap(false) && h.pins.CompareAndSwap(1, 2) }
 
 func (hs *Handles) closePicked(idle []*handle) {
 	for _, h := range idle {
 		h.pins.Add(-1)
-		_ = hs.close(h) // The Disk keeps the error of a failed sync and reports it on later syncs.
+		// The error can be ignored, because vfs.Disk stores the error of a failed sync and returns it from later syncs.
+		_ = hs.close(h)
 	}
 }
 
-// sync makes the file durable. The file must be pinned, and the call must be made through h.bytes.Sync.
+// sync fsyncs the file. The caller must hold a reference that keeps it open, and must call sync through h.bytes.Sync,
+// which records the result.
 func (h *handle) sync() error {
 	if h.closedEarly.IsDirty(h.disk) {
 		return h.disk.Sync()
@@ -201,13 +204,13 @@ func (hs *Handles) close(h *handle) error {
 	return f.Close()
 }
 
-// detach removes the file from the handle and returns it, unless it is in use. If the file must be synced before it is
-// closed, detach instead pins it and sets unsynced.
+// detach takes the open file out of the handle and returns it for closing, or returns nil if it is in use. If the file
+// must be synced first, detach leaves it open, adds a reference for the caller and sets unsynced.
 func (hs *Handles) detach(h *handle) (f vfs.File, unsynced bool) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	if !h.mu.TryLock() {
-		return nil, false // Another goroutine is opening the file.
+		return nil, false // Leave the file open, because another goroutine holds its lock to open it.
 	}
 	defer h.mu.Unlock()
 	if !h.pins.CompareAndSwap(1, 0) {

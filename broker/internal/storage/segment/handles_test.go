@@ -35,7 +35,7 @@ func unsyncedSegment(t *testing.T, fs vfs.FS, handles *Handles, dir string) *Seg
 // The operating system reports a failed write-back only to descriptors that are open at the time. Files that were
 // closed with unsynced data are therefore covered by one whole-disk sync. If the disk does not support that, each file
 // is synced before it is closed.
-func TestFilesThatAreClosedEarlyAreSynced(t *testing.T) {
+func TestFilesClosedWithUnsyncedDataBecomeDurable(t *testing.T) {
 	const limit, files = 10, 100
 	for _, whole := range []bool{true, false} {
 		fs := faultfs.New(memfs.New())

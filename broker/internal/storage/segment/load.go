@@ -69,7 +69,8 @@ func (s *Segment) indexRemaining(scan *scanner, last offsetEntry, limits Limits)
 		next = h.lastOffset + 1
 	}
 	if s.CachedLargestTimestamp().Offset >= next {
-		return false, nil // The time index refers to records that no longer exist.
+		// The indexes are inconsistent, because the time index refers to an offset beyond the end of the segment.
+		return false, nil
 	}
 	// If the index files are already complete, closing the segment need not write them.
 	s.sealed = s.offsets.buffered() == 0 && s.lastTime == s.CachedLargestTimestamp().Timestamp
@@ -179,7 +180,7 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 	next, position := s.base, int64(last.position)
 	walk := newBatchReader(f, position, size)
 	defer walk.release()
-	var stopErr error // stopErr is the reason why the scan stopped.
+	var stopErr error // stopErr is the reason why recovery stopped reading batches.
 	for first := true; ; first = false {
 		h, b, err := walk.next()
 		if err != nil && !errors.Is(err, io.EOF) && ignoreCorruption(err) != nil {

@@ -87,7 +87,7 @@ func (s *Segment) searchFile(
 ) (int, error) {
 	f, err := s.open(h, suffix, 0)
 	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil // An index file is not created until it has entries.
+		return 0, nil // A missing index file counts as empty, because the file is not created until it has entries.
 	}
 	if err != nil {
 		return 0, err
@@ -112,7 +112,8 @@ func searchEntries(f vfs.File, width, n int, keep func([]byte) bool, found func(
 	buf := scratchPool.Get().(*scratch)
 	defer scratchPool.Put(buf)
 	perBlock := len(buf) / width
-	lo, hi := 0, n // keep is true for all entries below lo and false for all entries from hi on.
+	// Binary search invariant: keep is true for all entries below lo and false for all entries from hi on.
+	lo, hi := 0, n
 	for hi-lo > perBlock {
 		mid := int(uint(lo+hi) >> 1)
 		if _, err := f.ReadAt(buf[:width], int64(mid)*int64(width)); err != nil {
@@ -139,7 +140,7 @@ func searchEntries(f vfs.File, width, n int, keep func([]byte) bool, found func(
 	return lo + k, nil
 }
 
-// open pins one of the segment's files. The caller must unpin it.
+// open returns one of the segment's files and keeps it open until the caller calls unpin.
 func (s *Segment) open(h *handle, suffix string, flag int) (vfs.File, error) {
 	if f, ok := h.pin(); ok {
 		return f, nil
@@ -147,10 +148,10 @@ func (s *Segment) open(h *handle, suffix string, flag int) (vfs.File, error) {
 	return s.dir.handles.open(h, s.dir.disk, func() string { return s.path(suffix) }, flag)
 }
 
-// openLog pins the .log file. The caller must unpin it.
+// openLog returns the .log file and keeps it open until the caller calls unpin.
 func (s *Segment) openLog() (vfs.File, error) { return s.open(&s.log, LogSuffix, 0) }
 
-// openIndex pins an index file and creates it if necessary. The caller must unpin it.
+// openIndex returns an index file, creating it if necessary, and keeps it open until the caller calls unpin.
 func (s *Segment) openIndex(h *handle, suffix string) (vfs.File, error) {
 	return s.open(h, suffix, os.O_CREATE)
 }

@@ -80,7 +80,8 @@ func (s *Slice) AvoidPlaceholders() (next kafka.Offset, err error) {
 	for scan.position < min(s.Position+int64(s.Size), scan.limit) {
 		switch h, err := scan.next(); {
 		case err != nil:
-			// Ignore corruption here, because the batches before it can still be read.
+			// Stop at a corrupt batch header without returning an error, so that the consumer can still read the
+			// batches before it.
 			return next, ignoreCorruption(err)
 		case h.placeholder && (h.position == s.Position || next != kafka.UnknownOffset):
 			next = h.lastOffset + 1
@@ -94,7 +95,7 @@ func (s *Slice) AvoidPlaceholders() (next kafka.Offset, err error) {
 	return next, nil
 }
 
-// Release unpins the file.
+// Release drops the Slice's reference to the segment file, so that the file can be closed.
 func (s *Slice) Release() {
 	if s.seg != nil {
 		s.seg.dir.handles.unpin(&s.seg.log)

@@ -104,7 +104,9 @@ func (s *scanner) release() {
 // next returns the next batch header. It returns io.EOF at the limit, and a *CorruptError if the remaining bytes do not
 // start with a complete batch.
 func (s *scanner) next() (header, error) {
-	if s.position >= s.limit { // A concurrent truncation may have moved the limit below the position from the index.
+	if s.position >= s.limit {
+		// The scan may even start beyond its limit, if the segment was truncated after the start position was read from
+		// the index.
 		return header{}, io.EOF
 	}
 	b := s.buffered()

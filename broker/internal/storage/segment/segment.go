@@ -33,13 +33,13 @@ type Limits struct {
 	IndexInterval int
 	// Preallocate reserves SegmentBytes when the segment is created.
 	Preallocate bool
-	// OwnerPreallocates indicates that the owner of the log preallocates space after the end of the segment. Appends
-	// then preallocate none, and recovery releases none.
+	// OwnerPreallocates indicates that the code which opened the log preallocates disk space after the end of the
+	// segment itself. Appends then preallocate none, and recovery releases none.
 	OwnerPreallocates bool
 }
 
-// tail is the published end of a segment and its last batch. It is a sequence lock, so readers get a consistent
-// snapshot without blocking the single writer.
+// tail holds the segment's size, next offset and last batch as readers see them. It is a sequence lock (seqlock), so
+// readers get a consistent snapshot without blocking the single writer.
 type tail struct {
 	sequence atomic.Uint32 // sequence is odd while the writer is updating the other fields.
 	size     atomic.Int64
@@ -85,10 +85,11 @@ type Segment struct {
 	dir  *Dir
 	base kafka.Offset
 	tail tail
-	// marked indicates that some files may have DeletedSuffix, and deleted indicates that all files have it.
+	// marked indicates that renaming the segment's files to .deleted has begun, and deleted indicates that it has
+	// finished.
 	marked  bool
 	deleted atomic.Bool
-	// placeholders indicates that the segment may contain placeholder batches.
+	// placeholders indicates that the segment may contain empty batches that compaction left to preserve offsets.
 	placeholders atomic.Bool
 
 	log, offsetFile, timeFile, txnFile handle
@@ -100,7 +101,7 @@ type Segment struct {
 	// largest is the largest timestamp so far. It is guarded by times.mu.
 	largest TimestampOffset
 
-	// Only the writer accesses the following fields.
+	// The following fields are accessed only by the goroutine that modifies the segment under the log's lock.
 
 	sinceIndexEntry int   // sinceIndexEntry is the number of bytes appended since the last index entry.
 	lastTime        int64 // lastTime is the timestamp of the last time index entry.
@@ -135,7 +136,8 @@ const unknownTimestamp int64 = math.MinInt64
 // instead of 1.4 s to open, and 7.4 s instead of 1.2 s to open after a crash.
 func Create(dir *Dir, base kafka.Offset, limits Limits, nowMs int64) (*Segment, error) {
 	s := New(dir, base, nowMs)
-	// Bypass Handles, because on a node with many partitions most new segments stay idle for a long time.
+	// Do not add the new file to the cache of open files, because on a node with many partitions most new segments stay
+	// idle for a long time.
 	f, err := dir.disk.OpenFile(s.Path(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, filePerm)
 	if err != nil {
 		return nil, err
@@ -176,7 +178,9 @@ func Open(dir *Dir, base kafka.Offset, size int64, next kafka.Offset, nowMs int6
 func newSegment(dir *Dir, base kafka.Offset, nowMs int64) *Segment {
 	s := &Segment{dir: dir, base: base, created: nowMs, firstTimestamp: unknownTimestamp}
 	s.offsetFile.derived, s.timeFile.derived = true, true
-	s.snapshot.Changed(dir.disk) // The producer snapshot may have just been written without a sync.
+	// Assume that the producer snapshot at the segment's base offset needs a sync, because it may have just been
+	// written without one.
+	s.snapshot.Changed(dir.disk)
 	return s
 }
 
@@ -271,8 +275,8 @@ func (s *Segment) Append(batches []byte, limits Limits) error {
 	s.log.bytes.Changed(s.dir.disk)
 	if err != nil {
 		if f.Truncate(size) != nil {
-			// The partial write is never read by this process. Treat it as preallocated space, so that Seal truncates
-			// it before the file is opened again.
+			// The failed write left bytes that could not be truncated. Readers never see them. Treat them as
+			// preallocated space, so that they are truncated when the segment is rolled or closed.
 			s.reserved, s.sealed = max(s.reserved, size+int64(len(batches))), false
 		}
 		return err
@@ -375,15 +379,17 @@ func (s *Segment) writeEntries(h *handle, x *index, suffix string, width int, st
 	defer s.dir.handles.unpin(h)
 	x.mu.Lock()
 	b, at := x.buffer, int64(max(x.inFile, 0))*int64(width)
-	x.mu.Unlock() // Only the writer modifies the buffer, so it can be read without the lock.
+	// Only the goroutine that appends to the segment modifies the index buffer, so it can read the buffer without the
+	// lock.
+	x.mu.Unlock()
 	if *stale {
 		size, err := f.Size()
 		if err == nil && size > at {
 			err = f.Truncate(at)
 		}
 		if err == nil && size > at {
-			// Sync the truncation, so that a crash cannot restore entries that point to other records. This happens
-			// only once after a segment is opened.
+			// Sync after cutting invalid entries from the index file, so that a crash cannot restore entries that point
+			// to the wrong records. This happens only once after a segment is opened.
 			err = f.Sync()
 		}
 		if err != nil {

@@ -65,7 +65,9 @@ func checkLookups(t *testing.T, s *Segment, n int) {
 }
 
 func TestIndexLookupsUseBufferedAndWrittenEntries(t *testing.T) {
-	const n = 3000 // This many batches fill the index buffers twice.
+	// Use enough batches to fill the in-memory index buffers twice, so that lookups use both written and buffered
+	// entries.
+	const n = 3000
 	fs := memfs.New()
 	s := newTestSegment(t, fs, 7, n)
 	checkLookups(t, s, n)
@@ -345,7 +347,9 @@ func TestAbortedTransactionsAreFilteredByOffsetRange(t *testing.T) {
 	}{
 		{0, 100, txns, false},
 		{0, 5, txns[:1], true},
-		{0, 6, txns[:1], true}, // The first entry's last stable offset of 11 ends the search.
+		// The search stops at the first aborted transaction, because its last stable offset (11) is beyond the
+		// requested range.
+		{0, 6, txns[:1], true},
 		{0, 12, txns[:2], true},
 		{0, 13, txns[:2], true},
 		{10, 25, txns, true},
@@ -468,7 +472,8 @@ func TestTornTransactionIndexKeepsValidEntries(t *testing.T) {
 	}
 }
 
-// A flusher may still sync a segment that compaction has already replaced.
+// Syncing a segment that compaction has already replaced must not fail the disk, because a background sync may still
+// refer to it.
 func TestSyncOfAReplacedSegmentDoesNotFailTheDisk(t *testing.T) {
 	s := newTestSegment(t, memfs.New(), 0, 10)
 	s.Retire()

@@ -28,7 +28,8 @@ func (s *Segment) LargestTimestamp() (TimestampOffset, error) {
 	}
 	t := TimestampOffset{Timestamp: e.timestamp, Offset: s.base + kafka.Offset(e.relative)}
 	if ok {
-		// Verify the entry, because retention depends on it and the index has no checksum.
+		// Check the last time index entry against its batch, because retention depends on this timestamp and the index
+		// has no checksum.
 		if ok, err = s.hasTimestamp(t); err != nil {
 			return TimestampOffset{}, err
 		}

@@ -57,7 +57,8 @@ func classifyTrailing(f vfs.File, position, size int64, next kafka.Offset, cause
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		trailing.Unwritten = true
 		return trailing, nil
-	case err != nil: // The header is invalid, so the batch size is unknown.
+	case err != nil:
+		// The batch header is invalid and its size field cannot be trusted, so examine only the header's bytes.
 		h.size = min(len(b), record.HeaderSize)
 	default:
 		if b, err = r.peek(int(min(int64(h.size), trailing.Bytes))); err != nil {
@@ -74,7 +75,9 @@ func classifyTrailing(f vfs.File, position, size int64, next kafka.Offset, cause
 func hasZeroSector(b []byte, position int64, next kafka.Offset) bool {
 	at := 0
 	if len(b) >= 8 && binary.BigEndian.Uint64(b) == uint64(next) {
-		at = 8 // Skip a correct base offset, whose leading bytes are legitimately zero.
+		// Exclude a correct base offset from the search for zeroed sectors, because its leading bytes are legitimately
+		// zero.
+		at = 8
 	}
 	for at < len(b) {
 		end := min(at+sectorSize-int((position+int64(at))%sectorSize), len(b))

@@ -28,7 +28,9 @@ func parseTxnEntries(b []byte, base kafka.Offset) (entries []AbortedTxn, err err
 		if err != nil {
 			return entries, err
 		}
-		if t.LastOffset <= last || t.LastOffset <= t.FirstOffset { // This also rejects an entry that is all zeros.
+		if t.LastOffset <= last || t.LastOffset <= t.FirstOffset {
+			// Abort markers must have increasing offsets and follow their transaction's first record. An entry of zeros
+			// left by a crash fails this check.
 			return entries, errTxnIndex
 		}
 		last = t.LastOffset
@@ -101,8 +103,9 @@ func (s *Segment) AppendAborted(t AbortedTxn) error {
 		err = s.writeTxnsLocked()
 	}
 	if vfs.IsTransient(err) {
-		// The marker is already in the log, so recovery would find the transaction. The entry can stay in memory until
-		// WriteAborted is called before the next sync.
+		// After a transient write error, keep the aborted transaction in memory until WriteAborted writes it before the
+		// next sync. This is safe because its abort marker is already in the log, from which recovery rebuilds the
+		// index.
 		return nil
 	}
 	return err
@@ -205,9 +208,9 @@ func (s *Segment) CollectAborted(dst []AbortedTxn, from, upTo kafka.Offset) (all
 // than finding the response's end offset.
 const maxAbortedWithoutScan = 64
 
-// AbortedEnd returns the offset up to which a consumer of a non-empty Slice needs the aborted transactions. UpperBound
-// may be a gigabyte further on, and fetch size limits do not count the list of aborted transactions. If that list may
-// be long, AbortedEnd reads the batch headers to find the exact end.
+// AbortedEnd returns the offset up to which a fetch response for a non-empty Slice must list aborted transactions. The
+// Slice's UpperBound may be a gigabyte beyond its last batch, and fetch size limits do not count that list. So if the
+// list may be long, AbortedEnd reads the batch headers to find the exact end.
 func (s *Slice) AbortedEnd() (end kafka.Offset, err error) {
 	txns := &s.seg.txns
 	txns.mu.Lock()
@@ -223,7 +226,8 @@ func (s *Slice) AbortedEnd() (end kafka.Offset, err error) {
 	for scan.position < limit {
 		h, err := scan.next()
 		if err != nil {
-			// Ignore corruption here, because the batches before it can still be read.
+			// At a corrupt batch header, fall back to the slice's upper bound without an error, so that the consumer
+			// can still read the batches before it.
 			return s.UpperBound, ignoreCorruption(err)
 		}
 		end = h.lastOffset + 1
