@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -74,6 +75,7 @@ The node logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
 				return err
 			}
 			raiseGOMAXPROCS()
+			delayFirstGC()
 			defer runtime.KeepAlive(cmdline.NewBallast(ballast))
 			return runNode(cmd.Context(), cfg)
 		},
@@ -137,6 +139,19 @@ func raiseGOMAXPROCS() {
 // small heap. With 1 MB of live data, Go collects after every 3 MB of allocations. That is nine times per second at
 // 30,000 records per second, and each collection delays some requests.
 const ballast = 32 << 20
+
+// delayFirstGC keeps the first garbage collection out of the node's start, which it would slow down by a tenth.
+//
+// Go's first collection begins when the heap reaches 4 MiB times GOGC/100, so allocating the ballast would trigger it.
+// For the first 100 ms, delayFirstGC raises that threshold to twice the ballast, where it will be afterwards too.
+func delayFirstGC() {
+	if os.Getenv("GOGC") != "" {
+		return
+	}
+	const defaultPercent = 100
+	debug.SetGCPercent(defaultPercent * 2 * ballast / (4 << 20))
+	time.AfterFunc(100*time.Millisecond, func() { debug.SetGCPercent(defaultPercent) })
+}
 
 // runNode runs a node until ctx is canceled or the node fails.
 func runNode(ctx context.Context, cfg broker.Config) error {

@@ -152,7 +152,7 @@ func TestWatcherDetectsExitingProcessThatStillAcceptsConnections(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 		w.SetProcesses(nil)
 		if !<-settled {
-			t.Error("Settle returned before the broker was reported as down")
+			t.Error("AwaitFailover returned before the broker was reported as down")
 		}
 		w.Close()
 	})
