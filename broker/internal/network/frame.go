@@ -46,7 +46,7 @@ func (c *Conn) fill(n int) error {
 			return err
 		}
 		in.end += m
-		c.markActive(time.Now())
+		c.markActive(c.server.now())
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (c *Conn) readRemainder() error {
 			return err
 		}
 		c.progress.add(m)
-		c.markActive(time.Now())
+		c.markActive(c.server.now())
 		f.n += m
 	}
 	// Move the bytes that belong to the next frame into the connection's read buffer, which is empty at this point.

@@ -157,7 +157,7 @@ func (r *Request) complete(resp Response, hasResponse bool) {
 	r.forceComplete = nil
 	r.muteLocked(resp.Throttle)
 	if c.server.options.Observer != nil {
-		r.respondedAt = time.Now()
+		r.respondedAt = c.server.now()
 	}
 	closed := c.phase.Load() == phaseClosed
 	c.mu.Unlock()

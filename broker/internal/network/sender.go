@@ -46,13 +46,13 @@ const beforeParts = -1
 
 type senderPool struct{ pool sync.Pool }
 
-func (p *senderPool) get(requests *Request) *sender {
+func (p *senderPool) get(requests *Request, now time.Time) *sender {
 	s, ok := p.pool.Get().(*sender)
 	if !ok {
 		s = &sender{stage: make([]byte, 0, 4<<10)}
 	}
 	s.requests = requests
-	s.started = time.Now()
+	s.started = now
 	s.request = requests
 	s.part = beforeParts
 	return s
@@ -89,7 +89,7 @@ func (s *sender) sendPart(c *Conn, p *Part, more bool) error {
 	before := p.size()
 	err := c.link.send(p, more)
 	if p.size() < before {
-		c.markActive(time.Now()) // Record the progress so that the connection does not count as idle.
+		c.markActive(c.server.now()) // Record the progress so that the connection does not count as idle.
 	}
 	if err == errCopyRequired { //nolint:errorlint // Links never wrap this error.
 		p.copied, err = true, nil

@@ -167,7 +167,7 @@ func (c *Conn) handle(r *Request) {
 	}
 	c.handler.Handle(c.ctx, r)
 	if c.server.options.Observer != nil {
-		r.handledAt = time.Now()
+		r.handledAt = c.server.now()
 	}
 }
 
@@ -179,7 +179,7 @@ func (c *Conn) flush() bool {
 		if run == nil {
 			return false
 		}
-		c.out = c.server.senders.get(run)
+		c.out = c.server.senders.get(run, c.server.now())
 	}
 	err := c.out.send(c)
 	if err == errWouldBlock { //nolint:errorlint // Links never wrap this error.
@@ -208,7 +208,7 @@ func (c *Conn) takeCompleted() (run *Request) {
 	if c.head == nil {
 		c.tail = nil
 	}
-	c.markActive(time.Now()) // The server now waits for the client, so restart the idle timeout.
+	c.markActive(c.server.now()) // The server now waits for the client, so restart the idle timeout.
 	c.writing = true
 	return run
 }
@@ -216,7 +216,7 @@ func (c *Conn) takeCompleted() (run *Request) {
 // finishWrite releases the requests whose responses have just been written or abandoned.
 func (c *Conn) finishWrite() {
 	out := c.out
-	sent := time.Now()
+	sent := c.server.now()
 	n := 0
 	c.out = nil
 	c.markActive(sent)
@@ -390,6 +390,11 @@ func (c *Conn) teardown() {
 	}
 	c.server.removeConn(c)
 }
+
+// now returns the current time for measuring durations. It reads only the monotonic clock, so it costs half as much as
+// time.Now, and each request needs it about eight times. The result does not follow adjustments of the system clock.
+// Do not print it, and do not compare it with a timestamp from another source.
+func (s *Server) now() time.Time { return s.started.Add(time.Since(s.started)) }
 
 func (c *Conn) markActive(now time.Time) { c.lastActivity.Store(int64(now.Sub(c.server.started))) }
 

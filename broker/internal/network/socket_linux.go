@@ -7,7 +7,6 @@ import (
 	"os"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -93,7 +92,7 @@ func (s *socket) send(p *Part, more bool) error {
 		n, err := s.sendSome(p, more)
 		switch {
 		case n > 0:
-			s.conn.markActive(time.Now())
+			s.conn.markActive(s.conn.server.now())
 		case errors.Is(err, unix.EINTR):
 		case errors.Is(err, unix.EAGAIN):
 			return errWouldBlock
