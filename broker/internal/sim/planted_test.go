@@ -17,8 +17,10 @@ func TestPlantedBugsAreCaught(t *testing.T) {
 	caught := regexp.MustCompile(`--- FAIL: Test\w+/(\d+).*\n.*violation: (.*)`)
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
+			// The pattern above needs the output format without -v, which GOFLAGS may have turned on.
 			args := append([]string{
-				"test", "-overlay", b.overlay(t), "-tags=synctests", "-vet=off", "-failfast", "-run=TestSeeds",
+				"test", "-overlay", b.overlay(t), "-tags=synctests", "-vet=off", "-failfast", "-v=false",
+				"-run=TestSeeds",
 			}, b.simulation...)
 			out, _ := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
 			found := caught.FindSubmatch(out)
