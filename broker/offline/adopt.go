@@ -56,7 +56,8 @@ type AdoptedTopic struct {
 	// lists the partitions without a directory, which start empty.
 	Partitions int32
 	Missing    []int32
-	// Offsets is the sum of the offset ranges of all partitions. A compacted topic may have fewer records.
+	// Offsets is the sum of log end offset minus log start offset over all partitions. A compacted topic may have fewer
+	// records than that.
 	Offsets int64
 	Bytes   int64
 	// Configs is the configuration that the topic gets. The original configuration is lost, and the broker's defaults
@@ -68,8 +69,8 @@ type AdoptedTopic struct {
 	partitionDirs map[int32]storage.Content
 }
 
-// maxMissingPartitions limits the number of empty partitions that a directory with a high partition number can cause to
-// be created.
+// maxMissingPartitions is the maximum number of partitions of a recovered topic that may have no directory. Each of
+// them is created empty, so one directory with a very high partition number could otherwise create a huge topic.
 const maxMissingPartitions = 10_000
 
 // keepAllRecords is the configuration of a topic that is recovered without its metadata. It disables retention and
@@ -140,8 +141,9 @@ func (a *Adoption) collectTopics(ctx context.Context, found *logdirs.Contents) e
 			return err
 		}
 	}
-	// A new cluster that did not know the topics may have renamed their directories to -stray. The next start restores
-	// those directories by their topic IDs.
+	// Include the -stray directories. If the node was started with new, empty cluster metadata, it has renamed the
+	// directories of all old topics that way. It restores them at the next startup, once the metadata contains their
+	// topic IDs.
 	strays, err := a.readDirs(ctx, found.Strays)
 	if err != nil {
 		return err
@@ -337,9 +339,10 @@ func (a *Adoption) records(now time.Time) []metadata.Record {
 	})
 }
 
-// leaderEpochBump is added to the last leader epoch in a partition's log when its metadata is recreated. Every restart
-// and election has increased the real epoch, often without leaving a record in the log. Clients that are still running
-// know the real epoch, and reject metadata with a lower one.
+// leaderEpochBump is added to the last leader epoch in a partition's log to get the epoch for its recreated metadata.
+// The old cluster's epoch may be much higher than the one in the log, because restarts and elections increase it
+// without writing records. Clients that are still running remember that epoch, and would reject metadata with a lower
+// one.
 const leaderEpochBump = 10_000
 
 func (a *Adoption) partitionRecord(t *AdoptedTopic, p int32) *metadata.PartitionRecord {

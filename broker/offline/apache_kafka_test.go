@@ -71,7 +71,7 @@ func compareDump(t *testing.T, path string, lines []string) int {
 func normalizeLine(t *testing.T, line string) string {
 	line, payload, found := strings.Cut(line, " payload: ")
 	if !found {
-		// A line with JSON but no payload describes a control record of the metadata log.
+		// kafka-dump-log prints a control record of the metadata log as JSON without the "payload:" label.
 		before, data, found := strings.Cut(line, " {")
 		if !found {
 			return line
@@ -125,7 +125,7 @@ func withoutNull(v any) any {
 			if field == nil || name == "subscription" || name == "assignment" || isDefault(name, field) {
 				delete(v, name)
 			} else if v[name] = withoutNull(field); name == "inControlledShutdown" {
-				v[name] = true // In broker change records, inControlledShutdown is a number rather than a boolean.
+				v[name] = true // It is a number in broker change records and a boolean elsewhere.
 			}
 		}
 	case []any:

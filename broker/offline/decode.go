@@ -59,7 +59,7 @@ func decodeCoordinator(types map[int16]recordType, key, value []byte) (*Decoded,
 	}
 	d := &Decoded{Name: t.key.name, Data: json.RawMessage("null")}
 	var err error
-	// The key's schema version is always 0, because its version prefix is the record type.
+	// Decode the key with schema version 0. Its int16 prefix is the record type, not a schema version.
 	if d.Key, err = t.key.decode(0, key[2:]); err != nil {
 		return nil, fmt.Errorf("key of %s: %w", t.key.name, err)
 	}

@@ -158,7 +158,8 @@ func (d *dumper) forEachIndexEntry(ctx context.Context, width int, each func(pos
 			if err != nil {
 				return err
 			}
-			// Only the first entry of an index can validly consist of zeros.
+			// Trailing zeros are unused preallocated space, unless the file consists of a single all-zero entry, which
+			// is valid.
 			if zeros && (position > 0 || w.size > int64(width)) {
 				d.report(newFinding(codeZeros, d.path, "the last %d bytes are zero", w.size-position).
 					withPosition(position))

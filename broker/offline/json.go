@@ -59,7 +59,8 @@ func isSecret(t metadata.ResourceType, name string) bool {
 		return false
 	}
 	if rest, ok := strings.CutPrefix(name, "listener.name."); ok {
-		// The listener name may be followed by a SASL mechanism name before the actual key.
+		// The key has the form listener.name.<listener>.[<SASL mechanism>.]<config>. Strip one element at a time until
+		// a known config name remains.
 		for ok {
 			_, rest, ok = strings.Cut(rest, ".")
 			if k, known := config.BrokerKeys().Lookup(rest); known {

@@ -19,7 +19,7 @@ type metadataReader struct {
 	fs           vfs.FS
 	partitionDir *partitionDir
 	report       func(*Finding)
-	onRead       func(int64) // read, if not nil, is called with the number of bytes read.
+	onRead       func(int64) // onRead, if not nil, is a progress callback that receives the number of bytes read.
 }
 
 // loadedMetadata is the cluster metadata as of the end of the log.

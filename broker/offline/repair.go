@@ -57,9 +57,9 @@ func (r *Repair) checkMetadata() error {
 	return nil
 }
 
-// WouldDiverge reports whether the repair would drop records that other replicas may still have. Such a loss would go
-// undetected, because the replica keeps all offsets and stays in the ISR. Consumers would miss the records whenever
-// this replica is the leader.
+// WouldDiverge reports whether the repair would make this replica diverge, by dropping records that other replicas may
+// still have. Replication would not restore them, because the log end offset is unchanged and the replica stays in the
+// ISR. Consumers would miss the records whenever this replica is the leader.
 func (r *Repair) WouldDiverge() bool {
 	return len(r.Replicas) > 1 &&
 		slices.ContainsFunc(r.Segments, func(s *SegmentRepair) bool { return len(s.Lost) > 0 })
@@ -72,7 +72,8 @@ type SegmentRepair struct {
 	Corrected int `json:"correctedBatches"`
 	// Lost lists the offset ranges whose records are lost.
 	Lost []OffsetRange `json:"lost"`
-	// Cut is the number of trailing bytes that are truncated and whose offsets are unknown.
+	// Cut is the number of bytes that the repair truncates from the end of the segment. The offsets of the records in
+	// those bytes are unknown.
 	Cut int64 `json:"cutBytes"`
 
 	pieces []piece
@@ -144,8 +145,8 @@ func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, er
 		}
 		for _, f := range d.partitionDirs {
 			if f.state != storage.DirOK || f.unfinished {
-				// Skip deleted, stray and future directories and those with an interrupted compaction. Missing records
-				// cannot be identified there until the node has started.
+				// Skip -delete, -stray and -future directories, and directories with an interrupted compaction. Whether
+				// they are missing records is known only after the node has processed them at startup.
 				continue
 			}
 			if f.isMetadata() { // The metadata log keeps its recovery point in its own directory.
@@ -165,8 +166,8 @@ func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, er
 	return all, findReplicas(ctx, fsys, dirs, all)
 }
 
-// findReplicas sets Replicas in each repair, provided that readable metadata is in one of dirs or next to a damaged
-// partition directory.
+// findReplicas sets the Replicas field of each repair from the cluster metadata. It looks for the metadata log in dirs
+// and in the log directories of the damaged partitions. If it finds no readable metadata, it leaves the field empty.
 func findReplicas(ctx context.Context, fsys vfs.FS, dirs []string, all []*Repair) error {
 	if len(all) == 0 {
 		return nil
@@ -273,9 +274,9 @@ type segmentRepairer struct {
 	end  int64        // end is the byte position after the last accepted batch.
 	lost bool         // lost is true if records before the next batch are lost.
 	torn bool         // torn is true if the node may truncate the end of this segment at startup.
-	// gapBatch is the last batch if an offset gap precedes it, and nil otherwise. expectedOffset is the base offset
-	// that the batch would have without the gap, and piecesBeforeGap is the number of parts of the repaired file that
-	// precede it.
+	// These fields describe the most recently read batch if its base offset is higher than expected. gapBatch is that
+	// batch, or nil if there is no offset gap. expectedOffset is the base offset that it should have. piecesBeforeGap
+	// is the number of entries in SegmentRepair.pieces that precede it.
 	gapBatch        record.Batch
 	expectedOffset  kafka.Offset
 	piecesBeforeGap int
@@ -314,7 +315,8 @@ func (s *segmentRepairer) read(ctx context.Context, fsys vfs.FS) error {
 	return nil
 }
 
-// finish counts the bytes at the end of the file that do not form a batch, unless the node truncates them at startup.
+// finish adds the trailing bytes that do not form a batch to s.Cut, the number of bytes that the repair truncates. It
+// does not count a torn write that the node would truncate at startup anyway.
 func (s *segmentRepairer) finish(w *walker, problem *Finding) error {
 	zeros, err := w.isZeroFrom(s.end)
 	if torn := zeros || problem != nil && problem.Code == codeBatchTorn.Name; !s.torn || !torn {
@@ -390,8 +392,8 @@ func (s *segmentRepairer) addBatch(b *batch) bool {
 		s.gapBatch = whole.Clone()
 		s.expectedOffset = s.next
 		s.piecesBeforeGap = len(s.pieces)
-		// Add an empty separator to the list of byte ranges to copy, so that this batch is not merged into the previous
-		// range and can still be replaced.
+		// Append an empty piece as a separator, so that this batch is not merged with the preceding byte range.
+		// closeOffsetGap may need to replace the batch.
 		s.pieces = append(s.pieces, piece{})
 	}
 	s.lost = false
@@ -404,9 +406,9 @@ func (s *segmentRepairer) addBatch(b *batch) bool {
 	return true
 }
 
-// closeOffsetGap corrects a flipped bit in the base offset of the last batch, which the checksum does not cover. It
-// reports whether the base offset differs from the expected one in a single bit and the corrected batch ends at or
-// before offset.
+// closeOffsetGap tries to repair an offset gap that a bit flip caused in the base offset of s.gapBatch. The batch
+// checksum does not cover that field. The repair applies only if the base offset differs from the expected one in
+// exactly one bit, and the corrected batch ends at or before offset. It reports whether it repaired the batch.
 func (s *segmentRepairer) closeOffsetGap(offset kafka.Offset) bool {
 	if s.gapBatch == nil || bits.OnesCount64(uint64(s.gapBatch.BaseOffset()^s.expectedOffset)) != 1 {
 		return false

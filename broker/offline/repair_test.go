@@ -73,7 +73,7 @@ func TestRepairCorrectsFlippedBit(t *testing.T) {
 		intact := w.read(path)
 		at := rng.IntN(len(intact))
 		if i%2 == 0 {
-			// Half of the cases target the batch header, because it has the most special cases.
+			// In half of the runs, flip a bit in the batch header, where the repair has the most special cases.
 			at -= positionInBatch(intact, at) - rng.IntN(record.HeaderSize)
 		}
 		damaged := bytes.Clone(intact)

@@ -12,7 +12,7 @@ import (
 
 // MetadataOptions controls the output of LoadMetadata.
 type MetadataOptions struct {
-	// Secrets includes credentials, which are redacted by default.
+	// Secrets, if true, includes credentials in the output. They are redacted by default.
 	Secrets bool
 }
 
@@ -64,7 +64,8 @@ func (n *Node) MarshalJSON() ([]byte, error) {
 func (n *Node) Get(path string) (*Node, error) {
 	at := ""
 	for rest := strings.Trim(path, "/"); rest != ""; {
-		// Names may contain slashes, so choose the child with the longest matching name.
+		// A node's name may itself contain slashes, so choose the child with the longest name that is a prefix of the
+		// remaining path.
 		var next *Node
 		for _, c := range n.Children {
 			if c.Name == rest || strings.HasPrefix(rest, c.Name+"/") {

@@ -133,7 +133,8 @@ func (x *indexCursor) timeEntry(s *segmentCheck) (segment.TimestampOffset, bool)
 	return e, true
 }
 
-// checkUpToPosition checks the offset index entries up to the byte position of a batch.
+// checkUpToPosition validates the offset index entries that point to batch b or to an earlier file position, and
+// advances the cursor past them.
 func (x *indexCursor) checkUpToPosition(s *segmentCheck, b *batch) {
 	for {
 		e, ok := x.offsetEntry(s)
@@ -151,7 +152,8 @@ func (x *indexCursor) checkUpToPosition(s *segmentCheck, b *batch) {
 				e.Offset, e.Position, b.v2().BaseOffset(), b.v2().LastOffset()).withPosition(x.position).
 				withOffset(int64(e.Offset))
 			if e.Offset >= b.v2().BaseOffset() {
-				// An offset inside the batch is only a warning, because lookups still find the batch.
+				// If the index entry's offset is not below the batch's base offset, lookups still find the right batch,
+				// so report only a warning.
 				f.withSeverity(Warning)
 			}
 			s.reportIndex(f)
@@ -250,8 +252,8 @@ func (s *segmentCheck) checkTxnIndex() {
 			// the node drops the entry at startup.
 			continue
 		}
-		// Report an index entry without a matching aborted transaction only if the whole transaction must be in the
-		// log. It may otherwise have begun before the first record or been removed by compaction.
+		// Report a transaction index entry that matches no abort marker, but only if the log must still contain the
+		// whole transaction. Retention or compaction may otherwise have removed part of it.
 		if !expected[e.LastOffset] && kafka.Offset(e.FirstOffset) >= s.first && s.policy != policyCompact && !s.gaps {
 			s.reportIndex(newFinding(codeTxnExtra, path, "no transaction of producer %d was aborted at offset %d",
 				e.ProducerID, e.LastOffset).

@@ -94,8 +94,8 @@ func (v *verifier) cleanupPolicyOf(topic string) cleanupPolicy {
 func (c *partitionCheck) run(ctx context.Context) error {
 	if c.unfinished {
 		c.report(newFinding(codeUnfinished, c.path, "there are .cleaned or .swap files"))
-		// Skip the checks that need all records, because an interrupted compaction may have left some only in .cleaned
-		// or .swap files.
+		// An interrupted compaction may have left some records only in .cleaned or .swap files, so skip the checks that
+		// need all records.
 		c.lost = true
 	}
 	for _, path := range c.orphans {
@@ -240,9 +240,9 @@ func (c *partitionCheck) checkEpoch(path string, b *batch, v2 record.Batch, need
 	case !c.epochsRead && c.partitionDir.epochs, known == epoch:
 		return
 	case known == kafka.NoLeaderEpoch && c.isMetadata():
-		return // Epochs that a metadata snapshot covers may have been removed from the checkpoint.
+		return // The metadata log's file may omit epochs that precede a metadata snapshot.
 	case needsRecovery && known < epoch:
-		return // The checkpoint may lag behind the log after a crash. The node completes it at startup.
+		return // After a crash, the file may lack the latest epochs. Recovery adds them at startup.
 	}
 	f := newFinding(codeEpochWrong, file,
 		"the batch at offset %d has leader epoch %d, but the file has no epoch for that offset", v2.BaseOffset(), epoch)

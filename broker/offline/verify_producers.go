@@ -69,7 +69,8 @@ func (p *producerCheck) replay(s *segmentCheck, v2 record.Batch) {
 	}
 }
 
-// compare compares the snapshot at offset with the producer state replayed up to that offset.
+// compare checks that the producer snapshot file for offset matches the producer state that results from replaying the
+// log up to that offset.
 func (p *producerCheck) compare(offset kafka.Offset) {
 	path := p.path(offset)
 	data, err := readSmallFile(p.c.v.fs, path)
@@ -91,7 +92,7 @@ func (p *producerCheck) compare(offset kafka.Offset) {
 	}
 	for i, e := range entries {
 		if i+1 < len(entries) && entries[i+1].ProducerID == e.ProducerID {
-			continue // Only a producer's last entry is compared. Its earlier entries describe older batches.
+			continue // The snapshot has one entry per recent batch. Compare only the producer's latest one.
 		}
 		r, ok := replayed[e.ProducerID]
 		delete(replayed, e.ProducerID)
@@ -100,7 +101,8 @@ func (p *producerCheck) compare(offset kafka.Offset) {
 		}
 	}
 	for id, r := range replayed {
-		// A producer without an open transaction may be missing from the snapshot because it expired.
+		// Report a missing producer only if it has an open transaction. Any other producer may have expired before the
+		// snapshot was taken.
 		if r.CurrentTxnFirstOffset >= 0 {
 			p.c.report(newFinding(codeSnapshotWrong, path,
 				"producer %d is missing, but has an open transaction that began at offset %d",

@@ -313,8 +313,8 @@ var damages = []struct {
 	}, []string{"error metadata-gap", "error offset-order"}},
 }
 
-// fileAfterRemoval returns the path of a file of the n-th segment. It finds the indexes of segment 1 even after that
-// segment's .log file has been removed.
+// fileAfterRemoval is like file, but also works for the index files of the second segment (n = 1) after a test case has
+// removed that segment's .log file.
 func (w *fixture) fileAfterRemoval(n int, suffix string) string {
 	const second = 1
 	if n == second && suffix != ".log" {

@@ -219,7 +219,8 @@ func (w *walker) checksum(b *batch) error {
 	return nil
 }
 
-// resume reports a corrupt range and moves to the next valid batch. It returns done if there is no such batch.
+// resume reports the corruption at the current position and skips to the next valid batch. done is true if there is no
+// such batch.
 func (w *walker) resume(ctx context.Context, problem *Finding) (done bool, err error) {
 	zeros, err := w.isZeroFrom(w.position)
 	if err != nil {
@@ -287,8 +288,8 @@ func (w *walker) search(ctx context.Context) (position int64, ok bool, err error
 	return 0, false, nil
 }
 
-// plausibleBatchSize returns the size of the batch that starts at b[0], or 0 if the bytes cannot be the header of a
-// later batch.
+// plausibleBatchSize returns the size of the batch whose header starts at b[0]. It returns 0 if the bytes do not look
+// like the header of a batch that follows the batches read so far and fits in the rest bytes that remain in the file.
 func (w *walker) plausibleBatchSize(b []byte, rest int64) int {
 	const magicAt = 16
 	if b[magicAt] != record.Magic {

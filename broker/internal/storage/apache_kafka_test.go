@@ -52,8 +52,8 @@ func TestPreallocatedIndexesAreTrimmed(t *testing.T) {
 	}
 }
 
-// A new segment must have index files immediately. Otherwise Apache Kafka would recover that segment before the
-// preceding ones.
+// A newly rolled segment must have index files immediately, so that Apache Kafka can open the log. Kafka recovers a
+// segment without indexes before the preceding segments, and then records wrong leader epoch start offsets.
 func TestRolledSegmentHasIndexFiles(t *testing.T) {
 	t.Parallel()
 	m := mustOpen(t, testOptions(vfs.Default, topicConfig(1<<30), t.TempDir()))

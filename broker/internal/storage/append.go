@@ -220,13 +220,13 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 		return err
 	}
 	if roll && !l.postponesRollLocked(len(batches), last) {
-		// The new segment starts where the previous one ends, even if a follower's first record has a later offset.
-		// Otherwise recovery would mistake a gap left by the leader's compaction for lost writes.
+		// Start the new segment at the log end offset, even if a follower's next record has a higher offset because the
+		// leader has compacted its log. Recovery would mistake an offset gap between segments for data loss.
 		base := l.LogEndOffset()
 		if last-base > math.MaxInt32 {
 			base = first.BaseOffset()
 		}
-		// If there is no space for a new segment, try to append to the current segment.
+		// If the roll fails with a transient error, such as a full disk, append to the current segment instead.
 		err := l.rollLocked(base, nowMs)
 		if err != nil && (!l.dir.recordIfTransient(err) || !l.activeSegment().CanHoldOffset(last)) {
 			return err

@@ -127,7 +127,8 @@ func TestAppendsForStaleLeaderEpochAreRejected(t *testing.T) {
 	}
 }
 
-// Append times never decrease, even if a batch overtakes another one during validation.
+// LogAppendTime timestamps never decrease, even if two concurrent appends are written in the opposite order to that in
+// which they read the clock.
 func TestLogAppendTimeIsMonotonic(t *testing.T) {
 	c := topicConfig(1 << 20)
 	c.TimestampType = config.LogAppendTime

@@ -171,8 +171,8 @@ func (d *logDir) checkpointRecoveryPoints() {
 	}
 }
 
-// syncIdleLogs requests a sync for each log that has had no append since the previous call. It reports whether other
-// unsynced logs are still being appended to.
+// syncIdleLogs requests a sync for each log that has unsynced records but has had no append since the previous call. It
+// returns true if it skipped any log because that log is still being appended to.
 func (d *logDir) syncIdleLogs() (more bool) {
 	for _, l := range d.logs() {
 		end := l.LogEndOffset()

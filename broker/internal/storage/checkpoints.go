@@ -76,9 +76,9 @@ func (d *logDir) writeRecoveryPointsLocked() error {
 		return err
 	}
 	for _, l := range logs {
-		// Use the log's current recovery point if a concurrent truncation has lowered it. If it has risen instead, keep
-		// the earlier value, because the leader epochs and aborted transactions of the newer records may not be durable
-		// yet.
+		// The recovery point may have changed during the sync above, so checkpoint the lower of its old and new values.
+		// A truncation may have lowered it. If it has risen, the leader epochs and transaction index entries of the
+		// newer records may not be durable yet.
 		offsets[l.tp] = min(offsets[l.tp], l.RecoveryPoint())
 	}
 	if err := d.write(checkpoint.RecoveryPointFile, offsets); err != nil {
@@ -96,9 +96,11 @@ func (d *logDir) writeRecoveryPointsLocked() error {
 	return nil
 }
 
-// syncDerivedStateLocked makes the leader epochs and aborted transactions of the logs durable. Recovery rebuilds both
-// from the records above the recovery point, but needs them on disk below it. A normal sync writes them too, except
-// when the disk is full or when only a new log start offset has changed the epochs.
+// syncDerivedStateLocked makes the leader epoch checkpoints and transaction indexes of the logs durable up to their
+// recovery points. Recovery rebuilds both only from the records above the recovery point.
+//
+// Usually there is nothing to do, because every sync of a log writes these files too. They lag behind only if the disk
+// was full, or if raising the log start offset has removed leader epochs.
 func (d *logDir) syncDerivedStateLocked(logs []*Log) error {
 	behind := map[*leaderepoch.Cache]kafka.Offset{}
 	var incomplete []*Log
@@ -253,8 +255,9 @@ func (d *logDir) writeLogStarts() error {
 	return d.writeLogStartsLocked(nil)
 }
 
-// writeLogStartsLocked writes the log start offset checkpoint. A log with an unfinished truncation keeps its previously
-// checkpointed offset, unless it is the argument truncated, whose segment files have already been cut.
+// writeLogStartsLocked writes the log start offset checkpoint. For a log that is being truncated, it writes the
+// previously checkpointed offset again. The exception is the log passed as truncated, whose segment files have already
+// been truncated.
 func (d *logDir) writeLogStartsLocked(truncated *Log) error {
 	d.startOffsetsChanged.Store(false)
 	logs := d.logs()
@@ -334,8 +337,8 @@ func (d *logDir) writeCleanerOffsetsLocked() error {
 	for _, l := range logs {
 		if cleaned := kafka.Offset(l.cleaned.Load()); cleaned > 0 {
 			offsets[l.tp], d.anyCleaned = cleaned, true
-			// Assume the higher of the old and the new cleaner offset, because a failed write may leave either one in
-			// the checkpoint file.
+			// Until the write succeeds, the checkpoint file may hold the old or the new cleaner offset. Record the
+			// higher one.
 			l.checkpointedCleaned = max(l.checkpointedCleaned, cleaned)
 		}
 	}
@@ -376,8 +379,8 @@ func (d *logDir) lowerCleanerOffset(l *Log) error {
 // write replaces a checkpoint file.
 func (d *logDir) write(name string, offsets map[kafka.TopicPartition]kafka.Offset) error {
 	if d.manager == nil && name != checkpoint.RecoveryPointFile {
-		// A standalone log (one without a Manager) checkpoints only its recovery point. The code that opened it stores
-		// any other offsets.
+		// A log that was opened without a Manager has only a recovery point checkpoint. Its owner is responsible for
+		// persisting the other offsets.
 		return nil
 	}
 	return checkpoint.WriteOffsets(d.env.fs, filepath.Join(d.path, name), offsets)

@@ -136,8 +136,7 @@ func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
 		err = ended
 	case errors.Is(err, ErrCleaningAborted), errors.As(err, &corrupt), isNotExist(err):
 	case vfs.IsTransient(err):
-		// A compaction pass that ran out of space does not mark the disk as full, because its temporary files have been
-		// released.
+		// Do not mark the disk as full. Removing the compaction's temporary files has freed the space again.
 	default:
 		err = l.ioError("clean", err)
 	}
@@ -183,8 +182,8 @@ func (c *cleaning) beginPass() error {
 	return nil
 }
 
-// checkAborted returns an error if the compaction pass must stop, or if the first of the given segments is no longer
-// part of the log.
+// checkAborted returns an error if the compaction pass must stop, for example because the log was closed, truncated or
+// reconfigured. If segments are given, it also returns an error if the first of them has been removed from the log.
 func (c *cleaning) checkAborted(segments ...*segment.Segment) error {
 	if err := c.Offline(); err != nil {
 		return err
@@ -387,7 +386,8 @@ func (m *merge) filterBatch(s *segment.Segment, b record.Batch) error {
 	return m.write(kept)
 }
 
-// beginOutput creates the cleaned segment and copies the unchanged batches below end into it.
+// beginOutput creates the new, compacted segment. If a single segment is being rewritten, it also copies that segment's
+// batches below offset end, which compaction has left unchanged.
 func (m *merge) beginOutput(end kafka.Offset) error {
 	m.fileOpsMu.Lock()
 	err := cmp.Or(m.finishSwapLocked(), m.checkAborted())

@@ -39,7 +39,8 @@ type compactionFixture struct {
 	all   []record.Batch
 	epoch kafka.LeaderEpoch
 	codec compress.Codec
-	// cleanable is the highest offset limit of any compaction pass so far. Records at and above it must be unchanged.
+	// cleanable is the highest offset up to which any compaction pass was allowed to clean. Records at and above it
+	// must be unchanged.
 	cleanable kafka.Offset
 }
 
@@ -133,8 +134,8 @@ func (fx *compactionFixture) clean(memory int, meanwhile func(int)) error {
 	return err
 }
 
-// fillWithDirtyData fills the log with two groups of segments that have transactions across segment boundaries and
-// expired tombstones.
+// fillWithDirtyData fills the log with segments that need compaction. They contain expired tombstones and transactions
+// that span segment boundaries.
 func (fx *compactionFixture) fillWithDirtyData() *compactionFixture {
 	for round := range 3 {
 		fx.put(0, "abcd"[round:])
@@ -274,7 +275,7 @@ func (fx *compactionFixture) checkNoLeftovers() {
 	}
 }
 
-// truncateModel drops the expected batches that lie beyond the log end offset.
+// truncateModel removes the batches at or above the log end offset from the test's list of expected batches.
 func (fx *compactionFixture) truncateModel() {
 	fx.all = slices.DeleteFunc(slices.Clone(fx.all), func(b record.Batch) bool {
 		return b.BaseOffset() >= fx.l.LogEndOffset()
@@ -405,8 +406,8 @@ func TestCompactionSurvivesAnyIOError(t *testing.T) {
 	}
 }
 
-// The test runs each operation that conflicts with compaction, such as a truncation, at every point at which the
-// cleaner holds no lock.
+// The test interrupts a compaction pass with a conflicting operation, such as a truncation. It repeats this at every
+// step of the pass at which the cleaner holds no lock.
 func TestConcurrentLogChangeAbortsCompaction(t *testing.T) {
 	for name, conflict := range map[string]func(*compactionFixture){
 		"truncation": func(fx *compactionFixture) { fx.must(fx.l.TruncateTo(4)) },
@@ -518,8 +519,8 @@ func TestTruncationAndDeletionLowerCleanerCheckpoint(t *testing.T) {
 	}
 }
 
-// A deposed leader may abort a transaction that it considers hanging although its successor has committed it. The abort
-// marker must have no effect while it is above the high watermark.
+// A former leader may abort a transaction that it considers hanging, while the new leader has committed it. The abort
+// marker must therefore not advance the last stable offset until it is below the high watermark.
 func TestUnreplicatedAbortMarkerKeepsTransactionUnstable(t *testing.T) {
 	for name, forget := range map[string]func(*compactionFixture) *compactionFixture{
 		"restart": func(fx *compactionFixture) *compactionFixture {

@@ -168,7 +168,8 @@ func (l *Log) seal() (dirty bool, err error) {
 	return taken || changed || end > l.RecoveryPoint() || end == l.idleSnapshot, err
 }
 
-// syncSealed syncs a sealed log, including all files that the clean-shutdown marker declares intact.
+// syncSealed syncs all files of a log whose appends were stopped for shutdown. It must succeed before the
+// clean-shutdown marker is written.
 func (l *Log) syncSealed() error {
 	p := l.syncPoint(math.MaxInt64)
 	err := l.syncFiles(l.RecoveryPoint(), p.end)
@@ -180,8 +181,9 @@ func (l *Log) syncSealed() error {
 	return err
 }
 
-// snapshotIdle takes a producer snapshot at offset if the log still ends there, and removes the snapshot from the
-// previous idle period. With this snapshot, recovery after a crash does not need to read the active segment.
+// snapshotIdle writes a producer snapshot for an idle log, so that recovery after a crash does not need to read the
+// active segment. It removes the snapshot that its previous call wrote. It does nothing if the log end offset is no
+// longer offset.
 func (l *Log) snapshotIdle(offset kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -212,9 +214,10 @@ func (l *Log) snapshotIdle(offset kafka.Offset) error {
 // the log at startup.
 const snapshotThresholdBytes = 1 << 20
 
-// snapshotLocked writes a producer snapshot at the log end offset for a clean shutdown. It skips a small log without
-// producers, because after a clean shutdown a missing snapshot means that there are no producers. A large log always
-// gets a snapshot, because recovery after a later crash would otherwise scan the whole log for producers.
+// snapshotLocked writes a producer snapshot at the log end offset during a clean shutdown. It writes none for a small
+// log without producers, because the next startup treats a missing snapshot as an empty producer state. A large log
+// always gets a snapshot, because recovery after a later crash would otherwise scan the whole log to rebuild that
+// state.
 func (l *Log) snapshotLocked(end kafka.Offset) (taken bool, err error) {
 	if _, ok := l.producers.LatestSnapshotOffset(); !ok && l.producers.IsEmpty() && l.Size() < snapshotThresholdBytes {
 		l.producers.SetMapEndOffset(end)

@@ -9,9 +9,9 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// The test writes more than a megabyte without an idempotent producer, shuts down cleanly, simulates a crash right
-// after the next startup, and corrupts the oldest bytes of the segment. Only a recovery that reads below the recovery
-// point would notice the corruption.
+// Recovery after a crash must not read records below the recovery point. To detect such a read, the test writes more
+// than 1 MB, shuts down cleanly, removes the clean-shutdown marker and corrupts the start of the segment. Recovery must
+// not notice the corruption.
 func TestRecoverySkipsRecordsBelowRecoveryPoint(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -375,8 +375,8 @@ func TestTruncationFailsSyncWaitersOfTruncatedRecords(t *testing.T) {
 	mustClose(t, m)
 }
 
-// If fewer callers wait for a log's sync than its previous sync served, the log moves once to the back of the sync
-// queue, so that more callers can join the group commit.
+// If fewer callers are waiting for a log's fsync than waited for its previous fsync, the fsync is postponed once: the
+// log moves to the back of the sync queue, so that more callers can join the group commit.
 func TestSyncIsPostponedOnceIfFewerCallersWaitThanLastTime(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(50_000), "/data"))
 	defer mustClose(t, m)
@@ -492,7 +492,7 @@ func TestWholeDiskSyncAndCheckpointDoNotDeadlock(t *testing.T) {
 				commitAll(l)
 			}
 			syncWholeDisk(logs)
-			for _, l := range logs { // Raising the log start offset makes every leader epoch checkpoint out of date.
+			for _, l := range logs { // Raise the start offsets, so that all epoch checkpoints need a rewrite.
 				if err := l.IncrementLogStartOffset(round + 1); err != nil {
 					t.Error(err)
 				}
@@ -604,7 +604,8 @@ func TestFlushOfTruncatedRecordsFails(t *testing.T) {
 	if err := l.Flush(ctx, info.LastOffset+1); !errors.Is(err, kerr.NotLeaderForPartition) {
 		t.Errorf("Flush of truncated records: got %v, want NOT_LEADER_OR_FOLLOWER", err)
 	}
-	// A background task may request a sync with an end offset that it read before the truncation.
+	// Simulate a background task that requests a sync up to a stale log end offset, which it read before the
+	// truncation.
 	l.requestBackgroundSync(info.LastOffset + 1)
 	l.dir.flusher.wait()
 	mustClose(t, m)

@@ -87,7 +87,7 @@ func workload(m *Manager, acked func(end kafka.Offset)) error {
 	return appendSome(2)
 }
 
-// deleteAnother creates a partition with several segments and deletes it.
+// deleteAnother creates a second partition with several segments, and then deletes that partition.
 func deleteAnother(m *Manager) error {
 	other := kafka.TopicPartition{Topic: "payments"}
 	l, err := m.Create(other, kafka.UUID{2}, kafka.UUID{})

@@ -79,7 +79,8 @@ func (m *Manager) IsLost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) boo
 	return !known
 }
 
-// offlineCandidate returns an offline log directory that may hold the logs assigned to dirID, or nil if there is none.
+// offlineCandidate returns an offline log directory that may contain a log whose assigned directory ID is dirID. It
+// returns nil if dirID identifies an online directory, or if no directory is offline.
 func (m *Manager) offlineCandidate(dirID kafka.UUID) (offline *logDir) {
 	for _, d := range m.dirs {
 		if d.err() != nil {
@@ -110,8 +111,9 @@ func (l *Log) adoptTopicID(topicID kafka.UUID) (*Log, error) {
 	return l, l.ioError("write the topic ID of", l.dir.ignoreTransient(err))
 }
 
-// MatchesTopicID reports whether the log may belong to the given topic: its own topic ID is equal, unknown, or differs
-// in a single character. Topic IDs are random, so a difference of one character indicates a bit flip on the disk.
+// MatchesTopicID reports whether the log may belong to the topic with the given ID. That is the case if the log's topic
+// ID is unknown, is equal to topicID, or differs from it in one character of its string form. Topic IDs are random, so
+// such a small difference means that a bit has flipped in partition.metadata.
 func (l *Log) MatchesTopicID(topicID kafka.UUID) bool {
 	have, want := l.TopicID(), topicID.String()
 	if have.IsZero() {
@@ -207,8 +209,9 @@ func (m *Manager) noDirError(id kafka.UUID) error {
 		"meta.properties) is not listed in log.dirs: add it again, and restart the broker", id)
 }
 
-// createIn creates the partition directory with partition.metadata and an empty first segment. They are not synced
-// until the log's first sync, because an empty log can be created again from the metadata log.
+// createIn creates a log in the log directory d: the partition directory, partition.metadata and an empty first
+// segment. They are not synced until the log's first sync, because an empty log that a crash loses is recreated from
+// the cluster metadata.
 func (m *Manager) createIn(d *logDir, dirName string, tp kafka.TopicPartition, topicID kafka.UUID) (*Log, error) {
 	if err := d.removeStaleCheckpointEntry(tp); err != nil {
 		return nil, err
@@ -277,7 +280,8 @@ func (m *Manager) delete(l *Log) error {
 // transient error the log stays in place.
 func (m *Manager) MarkStray(tp kafka.TopicPartition) error {
 	if l, ok := m.Log(tp); ok && l.damage == nil && l.dir.err() == nil {
-		// Sync the log now, because a stray log has no recovery point checkpoint.
+		// Sync the log now, because the recovery point checkpoint will no longer track which of its records are on
+		// disk.
 		if err := l.ioError("sync", l.syncTo(l.LogEndOffset())); err != nil {
 			return err
 		}
@@ -330,8 +334,9 @@ func (l *Log) markDeleted() {
 	d.highWatermarksChanged.Store(true)
 }
 
-// closeAndRename closes a log and renames its directory with the given suffix. It returns a nil log if no files remain
-// for the caller to handle.
+// closeAndRename closes a log and adds the given suffix to the name of its directory. It returns the log and the
+// directory's path. The log is nil if the caller has nothing left to do, because the files are already removed or their
+// log directory is offline.
 func (m *Manager) closeAndRename(l *Log, suffix string) (_ *Log, path string, err error) {
 	if l == nil {
 		return nil, "", nil
@@ -357,8 +362,8 @@ func (m *Manager) closeAndRename(l *Log, suffix string) (_ *Log, path string, er
 		}
 	}
 	if suffix == straySuffix && d.recordIfTransient(err) {
-		// The disk is full or too many files are open, so the stray directory keeps its name for now. It is renamed
-		// when a new log needs that name.
+		// The rename to -stray failed because the disk is full or too many files are open. Keep the directory's current
+		// name. The rename is retried when a new log for the partition needs that name.
 		return l, l.Dir(), nil
 	}
 	if err != nil && !isNotExist(err) {

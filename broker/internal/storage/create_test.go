@@ -32,7 +32,8 @@ func TestCreateErrorNamesUnavailableLogDirectory(t *testing.T) {
 	}
 }
 
-// Recreating the first missing partition must not suppress the error log for the others.
+// If several partition directories are missing, an error must be logged for each of them, even after the first one has
+// been recreated.
 func TestEachMissingPartitionDirectoryIsLogged(t *testing.T) {
 	fs := memfs.New()
 	var log bytes.Buffer

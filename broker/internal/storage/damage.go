@@ -46,8 +46,8 @@ type knownState struct {
 	cleaned kafka.Offset
 }
 
-// requiredEnd returns the offset up to which the log must have records. It returns 0 if the recovery point is not above
-// the log start offset, because deleted records are not required.
+// requiredEnd returns the lowest valid log end offset, which is the recovery point. It returns 0 if the recovery point
+// is at or below the log start offset, because all synced records have then been deleted.
 func (k *knownState) requiredEnd() kafka.Offset {
 	if k.recoveryPoint <= k.logStart {
 		return 0
@@ -79,8 +79,12 @@ func (l *loader) checkSegmentEnd(i int, trailing segment.TrailingBytes) (found t
 	due := max(end, l.known.requiredEnd())
 	if i+1 < len(list) {
 		due = list[i+1].BaseOffset()
-		// A gap is expected in three cases: compaction has left it, a power failure has restored some deleted segments
-		// below the log start offset, or the gap spans more offsets than one segment can hold.
+		// An offset gap before the next segment is not damage in these cases:
+		//
+		//   - It is in the compacted part of the log.
+		//   - It is below the log start offset, where a power failure may have restored only some of the deleted
+		//     segments.
+		//   - The next base offset is too far away to be stored as a 32-bit offset relative to this segment.
 		if due > end && (due <= max(l.known.cleaned, l.known.logStart) || due-s.BaseOffset() > math.MaxInt32) {
 			due = end
 		}
@@ -107,7 +111,7 @@ func (l *loader) checkSegmentEnd(i int, trailing segment.TrailingBytes) (found t
 // records that the log must still have.
 func (l *loader) checkMissingSegments() error {
 	for _, base := range l.listing.missing {
-		// end is the offset up to which the missing segment must have held durable records.
+		// The missing segment must have held synced records from its base offset up to end.
 		end := l.known.recoveryPoint
 		if l.known.cleanShutdown {
 			end = math.MaxInt64

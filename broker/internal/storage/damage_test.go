@@ -71,8 +71,8 @@ func TestDamagedLogGoesOfflineAndIsNotModified(t *testing.T) {
 	for _, test := range []struct {
 		name, file string
 		damage     func(*testing.T, vfs.FS, string)
-		// unread indicates that startup after a clean shutdown does not detect this corruption, because it does not
-		// read the affected bytes.
+		// unread is true if startup after a clean shutdown does not read the corrupted bytes, and so cannot detect the
+		// damage.
 		unread bool
 	}{
 		{"first segment missing", first, remove, false},

@@ -83,7 +83,8 @@ type logDir struct {
 	// logStartsUncertain indicates that the last write of the log start offset checkpoint failed, so the file may hold
 	// either the old or the new offsets. It is guarded by checkpointing.
 	logStartsUncertain bool
-	// anyCleaned indicates that the cleaner offset checkpoint may have entries. It is guarded by checkpointing.
+	// anyCleaned indicates that the cleaner-offset-checkpoint file may have entries, and so must be kept up to date. It
+	// is guarded by the checkpointing mutex.
 	anyCleaned     bool
 	flushingEpochs sync.Mutex // flushingEpochs serializes calls of flushEpochs. It is acquired after checkpointing.
 
@@ -92,8 +93,8 @@ type logDir struct {
 	// are guarded by Manager.creating.
 	staleEntries map[kafka.TopicPartition]bool
 	missingLogs  map[kafka.TopicPartition]kafka.Offset
-	// exhaustion is non-nil while the disk is full or too many files are open. rejected indicates that an operation has
-	// failed for that reason since the last periodic check for recovery.
+	// exhaustion is non-nil while the disk is full or too many files are open. rejected is set when an operation fails
+	// for one of those reasons, and is cleared by the periodic check of whether the condition has ended.
 	exhaustion atomic.Pointer[Exhaustion]
 	rejected   atomic.Bool
 	// wake signals the background goroutine to check the directory immediately.

@@ -121,8 +121,8 @@ var durabilityCases = map[string]durabilityCase{
 			mustAppend(t, l, newBatch(1, 10, 1))
 			commitAll(l)
 			for range 3 {
-				// Run the recovery point checkpoint repeatedly, so that the log counts as idle and gets a producer
-				// snapshot.
+				// Run several checkpoint rounds without appending, so that the log is detected as idle and a producer
+				// snapshot is written.
 				m.checkpointRecoveryPoints()
 			}
 		},
@@ -192,7 +192,7 @@ var durabilityCases = map[string]durabilityCase{
 		},
 		check: hasOffsetRange(2, 5),
 	},
-	// A checkpoint file may be on disk even though the last step of its write failed.
+	// Writing a checkpoint may replace the file even though the write fails in its final directory sync.
 	"a truncation after a failed checkpoint of the recovery point": {
 		do: func(t *testing.T, m *Manager, fs *faultfs.FS) {
 			l := createFilledLog(t, m, 8)
@@ -234,8 +234,8 @@ var durabilityCases = map[string]durabilityCase{
 			mustSync(t, l)
 			m.checkpointRecoveryPoints() // Checkpointing the recovery points also writes the leader epoch checkpoint.
 			must(t, l.TruncateTo(1))
-			// Append another record of epoch 3, as a follower does after truncating epoch 5 if the new leader has more
-			// records of epoch 3.
+			// Epoch 5 was truncated. Append another record of epoch 3, as a follower does if the new leader has more
+			// records of that epoch.
 			appendWith(3)
 		},
 		check: func(_ *testing.T, l *Log) bool {
@@ -419,8 +419,8 @@ func TestRebuiltIndexesOfASealedSegmentSurviveAPowerFailure(t *testing.T) {
 	}
 }
 
-// A recovery point checkpoint must not cover records whose aborted transactions were not yet durable when the
-// checkpoint began.
+// The checkpointed recovery point must not advance past an abort marker whose transaction index entry was not yet
+// synced when the checkpoint began.
 func TestTransactionAbortedDuringCheckpointSurvivesCrash(t *testing.T) {
 	t.Parallel()
 	mem := memfs.New()
@@ -437,8 +437,6 @@ func TestTransactionAbortedDuringCheckpointSurvivesCrash(t *testing.T) {
 	}
 	err := other.IncrementLogStartOffset(1)
 	if err != nil {
-		// Raising the second log's start offset makes the next recovery point checkpoint write that log's leader epoch
-		// file.
 		t.Fatal(err)
 	}
 	var once sync.Once
@@ -455,7 +453,7 @@ func TestTransactionAbortedDuringCheckpointSurvivesCrash(t *testing.T) {
 			defer full.Remove()
 			mustAppend(t, l, producerBatch(7, 0, true))
 			mustAbort(t, l, 7)
-			if err := l.Roll(); err != nil { // Roll, so that recovery does not read the segment with the abort marker.
+			if err := l.Roll(); err != nil { // Roll, so that recovery does not rescan the abort marker.
 				t.Error(err)
 			}
 			mustAppend(t, l, newBatch(1, 10, 1))

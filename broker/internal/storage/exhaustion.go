@@ -45,8 +45,9 @@ func (d *logDir) isFull() bool {
 	return s != nil && vfs.Classify(s.Err) == vfs.Full
 }
 
-// recordIfTransient reports whether err is transient. If so, it records the resource exhaustion and logs it, unless an
-// equally or more severe one is already recorded.
+// recordIfTransient reports whether err is transient, that is, whether the disk is full or too many files are open. If
+// so, it stores that condition in d.exhaustion and logs it, unless the same or a more severe condition is already
+// stored.
 func (d *logDir) recordIfTransient(err error) bool {
 	if !vfs.IsTransient(err) {
 		return false
@@ -79,8 +80,8 @@ func (d *logDir) recordIfTransient(err error) bool {
 	return true
 }
 
-// ignoreTransient returns nil if err is transient, and err otherwise. It is for data that is written again later or
-// rebuilt at the next startup.
+// ignoreTransient returns nil if err is a transient error, such as a full disk, and err otherwise. Use it only for
+// writes that are repeated later or whose data is rebuilt at the next startup.
 func (d *logDir) ignoreTransient(err error) error {
 	if d.recordIfTransient(err) {
 		return nil
@@ -120,8 +121,9 @@ func (d *logDir) probe() {
 		"dir", d.path, "after", d.env.now().Sub(s.Since).Round(time.Second).String())
 }
 
-// tryWrite writes and removes a test file. It uses the temporary name of the recovery point checkpoint, so that the
-// next checkpoint replaces a file left by a crash.
+// tryWrite tests whether the log directory is writable by writing and removing a probe file. The file has the name of
+// the recovery point checkpoint's temporary file, so that the next checkpoint overwrites it if a crash leaves it
+// behind.
 func (d *logDir) tryWrite() error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()

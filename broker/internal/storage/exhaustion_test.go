@@ -74,8 +74,8 @@ func (r *runningManager) appendUntilRejected(t *testing.T, l *Log) {
 	t.Fatal("the disk is not full")
 }
 
-// A log directory reports resource exhaustion from the first rejected write until a probe succeeds, even without
-// further appends. The start and the end are each logged once.
+// A log directory is reported as full from the first rejected write until a periodic test write succeeds, even if no
+// client appends in between. The start and the end of the condition are each logged once.
 func TestFullDiskIsReportedUntilSpaceIsFreed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := startManager(t, topicConfig(1<<20))

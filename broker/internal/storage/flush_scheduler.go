@@ -53,21 +53,22 @@ func (s *commitState) request(offset kafka.Offset) (enqueue bool) {
 	return s.schedule()
 }
 
-// shouldDefer reports whether the sync should let other logs go first, because fewer requests have arrived than the
-// last sync served. It never returns true twice in a row.
+// shouldDefer reports whether to postpone the log's sync in order to collect a larger group commit. That is the case if
+// fewer sync requests are pending than the previous sync served. It never returns true twice in a row.
 func (s *commitState) shouldDefer() bool {
 	s.deferred = !s.deferred && s.requests < s.lastRequests
 	return s.deferred
 }
 
-// begin starts a sync and returns the offset that the sync must reach. Later requests count towards the next sync.
+// begin records that a sync is starting and returns the offset up to which it must sync. It resets the request counter,
+// so that later requests are counted for the next sync.
 func (s *commitState) begin() (target kafka.Offset) {
 	s.lastRequests = s.requests
 	s.requests = 0
 	return s.target
 }
 
-// syncOutcome lists the work that remains for a worker after a sync.
+// syncOutcome tells a sync worker what to do after a sync: which callers to notify, and whether to queue the log again.
 type syncOutcome struct {
 	// completed holds the waiting callers to notify: those whose records are on disk or, after a failed sync, all of
 	// them.
@@ -81,7 +82,8 @@ type syncOutcome struct {
 // finish ends a sync. recoveryPoint and logEnd are the log's offsets after the sync, and failed indicates that the
 // sync failed permanently.
 func (s *commitState) finish(recoveryPoint, logEnd kafka.Offset, failed bool) syncOutcome {
-	// A request beyond the log end offset was based on an offset from before a truncation. It can never be satisfied.
+	// A sync request beyond the log end offset refers to records that were truncated, so it could never complete. Cap
+	// the target offset.
 	s.target = min(s.target, logEnd)
 
 	outcome := syncOutcome{truncated: s.truncated}
@@ -104,8 +106,9 @@ func (s *commitState) finish(recoveryPoint, logEnd kafka.Offset, failed bool) sy
 	return outcome
 }
 
-// truncate records that the log was truncated to logEnd. The next call of finish returns the waiters beyond logEnd as
-// truncated, even if new records have reached their offsets by then. It reports whether the caller must queue the log.
+// truncate records that the log was truncated to logEnd. Callers that are waiting for a sync beyond logEnd must fail,
+// even if new records reach their offsets later, so the next call of finish returns them as truncated. truncate reports
+// whether the caller must add the log to the sync queue.
 func (s *commitState) truncate(logEnd kafka.Offset) (enqueue bool) {
 	s.target = min(s.target, logEnd)
 	var waiting []syncWaiter
@@ -120,8 +123,8 @@ func (s *commitState) truncate(logEnd kafka.Offset) (enqueue bool) {
 	return len(s.truncated) > 0 && s.schedule()
 }
 
-// close reports whether a log that was just closed must be added to the sync queue, so that a worker returns an error
-// to the callers that wait for a sync.
+// close is called after the log is closed. It reports whether the caller must add the log to the sync queue, so that a
+// worker can fail the pending sync requests.
 func (s *commitState) close() (enqueue bool) {
 	return len(s.waiters) > 0 && s.schedule()
 }
@@ -192,8 +195,8 @@ func (s *flushScheduler[T]) next() *syncNode[T] {
 	return n
 }
 
-// deferSync postpones a log's sync by moving the log to the end of the high-priority queue, and reports whether it did.
-// It does nothing if that queue is empty, because a worker never idles to wait for more requests.
+// deferSync postpones a log's sync by moving the log to the end of the high-priority sync queue, and reports whether it
+// did. If no other log is in that queue, the sync is not postponed, because the worker would be idle.
 func (s *flushScheduler[T]) deferSync(n *syncNode[T]) bool {
 	if s.foreground.length == 0 {
 		return false
@@ -202,9 +205,11 @@ func (s *flushScheduler[T]) deferSync(n *syncNode[T]) bool {
 	return true
 }
 
-// beginWholeDisk removes and returns all queued logs if preferWhole reports that one sync of the disk is cheaper than
-// that many single syncs. Otherwise, or if a whole-disk sync is already in progress, it returns nil. After a non-nil
-// result the worker must sync the logs and then call endWholeDisk.
+// beginWholeDisk starts a sync of the whole file system, which replaces one fsync per queued log. It removes all logs
+// from the queue and returns them. The worker must sync them and then call endWholeDisk.
+//
+// It returns nil if such a sync is already running, or if preferWhole reports that syncing the logs one by one is
+// cheaper.
 func (s *flushScheduler[T]) beginWholeDisk(preferWhole func(logs int) bool) []T {
 	queued := s.foreground.length + s.background.length
 	if s.wholeDisk || queued == 0 || !preferWhole(queued) {

@@ -51,7 +51,7 @@ func TestSyncRequestQueuesLogOnlyIfNoSyncIsPending(t *testing.T) {
 	}
 }
 
-func TestFinishedSyncCompletesOnlyWaitersItCovers(t *testing.T) {
+func TestSyncNotifiesOnlyCallersWhoseRecordsItSynced(t *testing.T) {
 	type offsets = []kafka.Offset
 	for _, test := range []struct {
 		name                          string
@@ -90,15 +90,15 @@ func TestSyncWaiterForTruncatedRecordsFailsEvenIfOffsetIsReused(t *testing.T) {
 	if target := s.begin(); target != 2 {
 		t.Errorf("got target %d, want 2", target)
 	}
-	// The waiter must fail even though, after the truncation, new records were appended and synced beyond the offset
-	// that it waited for.
+	// The caller that waits for offset 6 must get an error, because its records were truncated. This holds even though
+	// new records have since been appended and synced beyond that offset.
 	got := s.finish(10, 10, false)
 	checkWaiters(t, "completed", got.completed, 2)
 	checkWaiters(t, "truncated", got.truncated, 6)
 	checkWaiters(t, "repeated", s.finish(10, 10, false).truncated)
 }
 
-func TestTruncateAndCloseQueueLogOnlyIfSyncWaitersMustFail(t *testing.T) {
+func TestTruncateAndCloseScheduleWorkerOnlyIfCallersAwaitSync(t *testing.T) {
 	for name, event := range map[string]func(*commitState) bool{
 		"truncate": func(s *commitState) bool { return s.truncate(0) },
 		"close":    (*commitState).close,
@@ -145,7 +145,7 @@ func checkWorkerSyncs(t *testing.T, s *flushScheduler[string], want ...string) {
 	}
 }
 
-func TestFlushSchedulerServesForegroundFirst(t *testing.T) {
+func TestFlushSchedulerRunsHighPrioritySyncsFirst(t *testing.T) {
 	var s flushScheduler[string]
 	s.enqueue(newNode("background 1"), background)
 	s.enqueue(newNode("foreground 1"), foreground)
@@ -193,7 +193,7 @@ func TestSyncIsPostponedOnlyIfAnotherHighPrioritySyncIsQueued(t *testing.T) {
 	checkWorkerSyncs(t, &s, "b", "a", "c")
 }
 
-func TestFlushSchedulerServesOnlyForegroundDuringWholeDiskSync(t *testing.T) {
+func TestOnlyHighPrioritySyncsStartDuringFileSystemSync(t *testing.T) {
 	var s flushScheduler[string]
 	atLeastTwo := func(logs int) bool { return logs >= 2 }
 	s.enqueue(newNode("a"), background)

@@ -23,8 +23,8 @@ type syncPoint struct {
 	truncations uint32
 }
 
-// syncPoint returns the syncPoint for a sync that must reach target. If target is in the active segment, the sync
-// covers all records appended so far. Otherwise it covers only the sealed segments.
+// syncPoint captures the log's state before a sync of the records below target. If target is in the active segment, the
+// sync will cover all records appended so far. Otherwise it will cover only the segments before the active segment.
 func (l *Log) syncPoint(target kafka.Offset) syncPoint {
 	p := syncPoint{truncations: l.truncations.Load(), end: l.LogEndOffset()}
 	if active := l.activeSegment().BaseOffset(); target <= active {
@@ -139,8 +139,8 @@ func (l *Log) syncFiles(from, end kafka.Offset) error {
 	return err
 }
 
-// writeAborted writes the transaction index entries that a transient error has left unwritten, in the segments from
-// offset from on. It reports whether there were any.
+// writeAborted retries writing the transaction index entries whose write failed with a transient error. It covers the
+// segment that contains offset from and all later segments, and reports whether there were any such entries.
 func (l *Log) writeAborted(from kafka.Offset) (wrote bool, err error) {
 	list := l.segmentList()
 	for _, s := range list[floorSegmentIndex(list, from):] {

@@ -93,8 +93,7 @@ func TestTruncationSucceedsOnFullDisk(t *testing.T) {
 func TestRetentionFreesSpaceOnFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, rejected := range []faultfs.Kind{faultfs.Lock, faultfs.Rename} {
-		// The first case, which fails only file lock operations, injects no fault, because retention never locks a
-		// file.
+		// faultfs.Lock is the control case. Retention never locks a file, so no operation fails.
 		for _, full := range []bool{false, true} {
 			// If full is set, the disk stays full even after retention has removed the first segment.
 			name := fmt.Sprintf("%v rejected, full=%v", rejected, full)
@@ -181,7 +180,7 @@ func TestPendingDeletionDoesNotRemoveNewSegments(t *testing.T) {
 
 // If an append fails and its partial write cannot be truncated immediately, the bytes must not remain in the sealed
 // segment.
-func TestTornAppendIsNotPartOfASealedSegment(t *testing.T) {
+func TestPartialWriteIsRemovedWhenSegmentIsRolled(t *testing.T) {
 	t.Parallel()
 	mem := memfs.New()
 	fs := faultfs.New(mem)
@@ -256,7 +255,7 @@ func TestFullDiskRejectsAppendsUntilSpaceIsFreed(t *testing.T) {
 	mem.SetCapacity(0)
 	full := func(l *Log) {
 		t.Helper()
-		for range 6 { // Some batches may still fit into the last allocated block.
+		for range 6 { // A few appends may still fit into the file's last disk block.
 			_, _ = l.AppendAsLeader(newBatch(1, 2000, 1), 1, clientAppend)
 		}
 		_, err := l.AppendAsLeader(newBatch(1, 2000, 1), 1, clientAppend)

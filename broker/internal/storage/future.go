@@ -164,7 +164,8 @@ func (f *Future) Sync(ctx context.Context) error {
 	return f.Err()
 }
 
-// flush syncs both logs, so that no caller is still waiting for a sync of the source log when it is replaced.
+// flush syncs the source log and the future log, so that no sync of the source log is pending when the future log
+// replaces it.
 func (f *Future) flush(ctx context.Context) error {
 	for _, l := range []*Log{f.current, f.log} {
 		if err := l.Flush(ctx, l.LogEndOffset()); err != nil {
@@ -271,8 +272,9 @@ func (f *Future) replaceCurrent() {
 		"partition", l.name, "dir", l.Dir(), "logEndOffset", int64(l.LogEndOffset()))
 }
 
-// renameInUse is like rename, but first blocks the background work that accesses the log's files by path. The log's
-// records are on disk, but a sync of truncated records may still be running.
+// renameInUse renames the partition directory of an open log to path. It holds the locks that exclude syncs, segment
+// file operations and checkpoints, because they access files by path. A sync may still be running even though all
+// records are on disk, if it began before a truncation.
 func (l *Log) renameInUse(path string) error {
 	l.dir.renaming.Lock()
 	defer l.dir.renaming.Unlock()

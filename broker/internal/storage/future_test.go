@@ -43,8 +43,9 @@ func mustMove(t *testing.T, m *Manager, dir string) *Future {
 	return f
 }
 
-// partitionDirs lists the directories of the test partition that are not marked for deletion, as the log directory
-// followed by any suffix.
+// partitionDirs describes where the test partition's directories are, in a form such as "/a /b-future". Each item is a
+// log directory followed by the suffix of the partition directory, if any. Directories that are marked for deletion are
+// omitted.
 func partitionDirs(t *testing.T, fs vfs.FS) string {
 	t.Helper()
 	var all []string

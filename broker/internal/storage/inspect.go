@@ -44,7 +44,7 @@ func ParseDirName(name string) (kafka.TopicPartition, DirState, bool) {
 // by Kafka. Examples are lost+found (ext4), .snapshot (NFS), ..data (Kubernetes) and .Trash-1000 (desktops). A
 // partition directory whose topic name begins with a dot is not a system directory.
 func IsSystemDir(name string) bool {
-	const trash, firstUser = ".Trash", 1000 // The name of a trash directory ends with a user ID.
+	const trash, firstUser = ".Trash", 1000 // A desktop trash directory is named .Trash-<user ID>.
 	tp, _, isPartition := ParseDirName(name)
 	return name == "lost+found" ||
 		strings.HasPrefix(name, ".") && (!isPartition || tp.Topic == trash && tp.Partition >= firstUser)

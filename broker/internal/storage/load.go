@@ -46,7 +46,7 @@ func loadLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k
 	if k.cleaned <= l.LogEndOffset() {
 		l.cleaned.Store(int64(k.cleaned))
 	} else {
-		d.cleanedChanged.Store(true) // The cleaner checkpoint is beyond the log end offset, so it is stale.
+		d.cleanedChanged.Store(true) // The cleaner offset is stale, so rewrite its checkpoint.
 	}
 	l.markDirChanged()
 	l.assertInvariantsLocked()
@@ -66,8 +66,8 @@ func newLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic) *L
 	return l
 }
 
-// markDirChanged records that the partition directory and its entries are not yet durable. Otherwise the next sync
-// would assume that an earlier whole-disk sync had covered them.
+// markDirChanged marks the partition directory and its entries as unsynced, so that the log's next sync includes them.
+// Without this they would be assumed to be durable.
 func (l *Log) markDirChanged() {
 	l.dirEntries.Changed(l.dir.disk)
 	l.partitionDir.Changed(l.dir.disk)
@@ -452,8 +452,8 @@ func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 	return l.activeSegment().NextOffset(), nil
 }
 
-// removeFailedRolls removes the empty segments that failed rolls have left within the offset range of segment i, and
-// returns the remaining segments. Such files do not indicate lost writes.
+// removeFailedRolls removes the empty segments whose base offsets lie within the offset range of segment i, and returns
+// the remaining segments. A failed segment roll leaves such a file behind, so it is not a sign of data loss.
 func (l *loader) removeFailedRolls(i int) ([]*segment.Segment, error) {
 	list := l.segmentList()
 	for i+1 < len(list) && list[i+1].Size() == 0 && list[i+1].BaseOffset() < list[i].NextOffset() {
@@ -474,8 +474,8 @@ func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.
 	done := from
 	return s.Recover(l.limits, from, func(b record.Batch) error {
 		if b.NextOffset() <= done {
-			// Skip a batch that is below the recovery point, or that was already applied before a corrupt index made
-			// recovery rescan the segment.
+			// Skip the batch if it is below the recovery point or was already applied. Recovery visits batches twice if
+			// it finds a corrupt index and rescans the segment.
 			return nil
 		}
 		done = b.NextOffset()

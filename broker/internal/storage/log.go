@@ -51,8 +51,8 @@ type Log struct {
 	// segments, creating or swapping in a cleaned segment, and renaming the partition directory. It is acquired before
 	// mu.
 	fileOpsMu sync.Mutex
-	// truncated holds the segments that a truncation has removed from the list but whose files still exist. It is
-	// guarded by fileOpsMu while truncations is odd, and by mu otherwise.
+	// truncated holds the segments that a truncation has removed from the log but whose files still exist. It is
+	// guarded by fileOpsMu while a truncation is in progress (the truncations counter is odd), and by mu otherwise.
 	truncated []*segment.Segment
 	// pendingRemoval holds the segments that retention has removed from the list but that could not be renamed to
 	// .deleted because the disk is full. It is guarded by fileOpsMu.
@@ -68,8 +68,8 @@ type Log struct {
 	// future indicates that this is a future log, the copy made to move a replica to another log directory. Its log
 	// start offset follows that of the source log instead of retention.
 	future atomic.Bool
-	// lossless is set while the partition directory may contain LosslessFile, which marks the log as having all
-	// acknowledged records. See Log.IsLossless.
+	// lossless is true if the marker file LosslessFile may exist in the partition directory. That file states that
+	// every acknowledged record is on disk. See Log.IsLossless.
 	lossless atomic.Bool
 
 	// mu guards the fields below and serializes changes to the log. It is acquired after Manager.mu.

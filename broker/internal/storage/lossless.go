@@ -11,19 +11,19 @@ import (
 // that this replica acknowledged, even after a power failure. Apache Kafka ignores it.
 const LosslessFile = "moldau.lossless"
 
-// IsLossless reports whether the log is marked as having every record that this replica has acknowledged, even after
-// a power failure. While the mark is set, DurableEnd never passes a record that is not on disk.
+// IsLossless reports whether the log is guaranteed to contain every record that this replica has acknowledged, even
+// after a power failure. While this is true, records are acknowledged only after they are synced (see DurableEnd).
 //
-// The mark is stored with the log because the configuration does not prove this: flush.messages=1 may have been set
-// after the crash, and the directory may have been lost and created again.
+// The guarantee is recorded in a marker file in the partition directory. The setting flush.messages=1 alone would not
+// prove it, because it may have been set after a crash, or the directory may have been lost and recreated.
 func (l *Log) IsLossless() bool { return l.lossless.Load() }
 
 // MarkLossless syncs the log and writes a marker file which guarantees that every acknowledged record is on disk (see
 // IsLossless). The caller must know that the log has lost no acknowledged record so far. It returns the errors of
 // Flush. It must not run at the same time as UnmarkLossless.
 func (l *Log) MarkLossless(ctx context.Context) error {
-	// Set the in-memory lossless flag before syncing. From then on only synced records are acknowledged, so none can be
-	// lost between the sync and the creation of the marker file.
+	// Set l.lossless before syncing, so that from now on records are acknowledged only after they are synced. No
+	// acknowledged record can then be lost between the sync and the creation of the marker file.
 	l.lossless.Store(true)
 	if err := l.Flush(ctx, l.LogEndOffset()); err != nil {
 		l.lossless.Store(false)
@@ -57,7 +57,8 @@ func RemoveLosslessFile(fsys vfs.FS, dir string) error {
 	return fsys.SyncDir(dir)
 }
 
-// flushMessages returns the value of flush.messages that is in force.
+// flushMessages returns the effective value of flush.messages. It is 1 if the log guarantees that every acknowledged
+// record is on disk (see IsLossless), and the configured value otherwise.
 func (l *Log) flushMessages() int64 {
 	if l.IsLossless() {
 		return 1

@@ -360,7 +360,7 @@ func (m *Manager) classifySubdir(d *logDir, name string) (kafka.TopicPartition, 
 		m.env.logger.Warn("Ignoring a directory that is not named topic-partition", "dir", path)
 		return tp, false
 	}
-	// The KRaft quorum opens the metadata log itself.
+	// Skip the metadata log, which the KRaft quorum opens separately.
 	return tp, tp.Topic != kafka.ClusterMetadataTopic
 }
 
@@ -414,8 +414,8 @@ func (m *Manager) pickStale(a, b *Log) *Log {
 	return nil
 }
 
-// discardStale disposes of the stale one of a partition's two logs. It removes a log that never held records, and
-// renames any other log to -stray.
+// discardStale closes l, which is the outdated copy of a partition that has two logs on this node. If l never held
+// records, it is removed. Otherwise its directory is renamed with the suffix -stray.
 func (m *Manager) discardStale(l *Log) {
 	if l.isUnused() {
 		m.removeUnused(l)

@@ -30,7 +30,7 @@ type logModel struct {
 	// batches holds the batches that the log is expected to contain. It may also hold deleted batches below the log
 	// start offset.
 	batches   []record.Batch
-	undone    []record.Batch // undone holds the batches that the log had before an unfinished truncation began.
+	undone    []record.Batch // undone holds the batches from before a truncation until that truncation completes.
 	start     kafka.Offset
 	flushed   kafka.Offset // All records below flushed must survive a power failure.
 	epoch     kafka.LeaderEpoch
@@ -267,8 +267,8 @@ func (lm *logModel) deleteRecords(t *rapid.T) {
 		t.Fatal(err)
 	}
 	lm.faults.Clear()
-	// Sync the partition directory, because a simulated crash could otherwise restore any subset of the deleted
-	// segments. Real file systems persist the changes to one directory in order.
+	// Sync the partition directory to make the segment deletions durable. Otherwise the simulated crash could undo an
+	// arbitrary subset of them, whereas real file systems persist the changes to one directory in order.
 	if err := lm.fs.SyncDir(lm.log.Dir()); err != nil {
 		t.Fatal(err)
 	}
@@ -337,8 +337,8 @@ func (lm *logModel) powerFailure(t *rapid.T) {
 		t.Fatalf("the log ends at %d after a power failure, within a batch", end)
 	}
 	lm.resequence()
-	// Continue each producer from the sequence number in the recovered producer state, which may not include batches
-	// below the log start offset.
+	// Take each producer's next sequence number from the recovered producer state. It can differ from the model,
+	// because recovery may not replay batches below the log start offset.
 	for _, p := range lm.log.ActiveProducers() {
 		lm.sequences[p.ProducerID] = p.LastSequence + 1
 	}

@@ -142,8 +142,8 @@ func (m *Manager) resumeMove(tp kafka.TopicPartition, topicID, dirID kafka.UUID)
 	if kept == nil || ok {
 		return nil
 	}
-	// The future log may replace a missing source log only if the move had finished. That is unknown while any log
-	// directory is offline, because the source log may be in it.
+	// Only the future log was found. It may become the current log only if the move had finished. While any log
+	// directory is offline that cannot be known, because the source log may be in that directory.
 	if d := m.offlineCandidate(kafka.UnassignedDirectory); d != nil {
 		return kafka.Errorf(kerr.KafkaStorageError,
 			"%v was being moved, and its log may be in log directory %s, which is offline: "+

@@ -35,8 +35,8 @@ func (l *Log) RecoveryPoint() kafka.Offset { return kafka.Offset(l.recovery.Load
 // long as fewer than flush.messages records are unsynced. Otherwise it is the recovery point, until the pending sync
 // completes. Use OnDurableEnd to be notified when it advances.
 func (l *Log) DurableEnd() kafka.Offset {
-	// Read the recovery point before the log end offset, so that a concurrent sync can only make the reported durable
-	// offset too low, never too high.
+	// Read the recovery point before the log end offset. A concurrent sync can then make the result too low, which is
+	// safe, but never too high.
 	synced, end := l.RecoveryPoint(), l.LogEndOffset()
 	if int64(end-synced) >= l.flushMessages() || l.Offline() != nil {
 		return synced
@@ -88,16 +88,17 @@ func (l *Log) setHighWatermarkSlow(offset kafka.Offset) kafka.Offset {
 	return l.HighWatermark()
 }
 
-// updateUnstableLocked publishes the unstable transactions for LastStableOffset. It is called after a transaction has
-// begun or ended.
+// updateUnstableLocked refreshes the list of open and not yet replicated transactions, which LastStableOffset reads
+// without a lock. It is called after a transaction has begun or ended.
 func (l *Log) updateUnstableLocked() {
 	l.producers.OnHighWatermark(l.HighWatermark())
 	l.unstable.Store(l.producers.Unstable())
 }
 
 // restoreUnstableLocked recomputes the transactions that hold back the last stable offset after the producer state was
-// loaded. An aborted transaction counts until its marker is below the high watermark, because a deposed leader may have
-// aborted a committed transaction that it considered hanging.
+// loaded. They include aborted transactions whose marker is not yet below the high watermark. Such a marker may still
+// be truncated: a former leader may have aborted a transaction that it considered hanging, while the new leader has
+// committed it.
 func (l *Log) restoreUnstableLocked() error {
 	if high, end := l.HighWatermark(), l.LogEndOffset(); high < end {
 		aborted, err := l.abortedTxns(high, end)
@@ -141,8 +142,8 @@ func (l *Log) incrementLogStartLocked(offset kafka.Offset) error {
 	l.logStart.Store(int64(offset))
 	l.epochs.TruncateFromStart(offset)
 	l.dir.startOffsetsChanged.Store(true)
-	// Request a recovery point checkpoint, because it also writes the leader epoch file. Recovery derives the log start
-	// offset from that file if its own checkpoint is corrupt.
+	// Request a recovery point checkpoint, because that also writes the updated leader-epoch-checkpoint file. If the
+	// log start offset checkpoint is corrupt, recovery falls back to the start offset of the first leader epoch.
 	l.dir.recoveryPointsChanged.Store(true)
 	l.assertInvariantsLocked()
 	return nil

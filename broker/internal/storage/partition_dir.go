@@ -116,8 +116,8 @@ func listPartitionDir(e *env, path string) (f dirListing, unfinished bool, err e
 			if err != nil {
 				return err
 			}
-			// A leftover transaction index does not indicate lost records, because deleting a segment removes that file
-			// after the .log file.
+			// A non-empty index file normally shows that the segment had records. The transaction index is an
+			// exception: segment deletion removes it after the .log file, so a crash can leave it behind.
 			hadRecords = hadRecords || info.Size() > 0 && !strings.HasSuffix(entry.Name(), segment.TxnIndexSuffix)
 			if !hasLog {
 				f.orphans = append(f.orphans, entry.Name())

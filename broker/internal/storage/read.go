@@ -40,9 +40,11 @@ func (l *Log) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bo
 	return slice, err
 }
 
-// ReadForConsumer is like Read, but skips the empty placeholder batches that compaction leaves for replicas, unless the
-// consumer could not advance without them. Apache Kafka has no such batches in the middle of a log, and kafka-go gets
-// stuck on two consecutive placeholders or on a response that contains only one.
+// ReadForConsumer is like Read, but omits the empty batches that compaction leaves to preserve offsets for followers.
+// It returns them only if the consumer could not otherwise advance its position.
+//
+// Apache Kafka has no such batches in the middle of a log. The kafka-go client gets stuck on two consecutive empty
+// batches, or on a response that contains nothing but one empty batch.
 func (l *Log) ReadForConsumer(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool) (Slice, error) {
 	slice, err := l.Read(from, maxBytes, upTo, minOne)
 	for err == nil && (l.Config().Cleanup.Compact || l.cleaned.Load() > 0) {

@@ -46,7 +46,8 @@ type expiredSegments struct {
 	bytes    int64
 	// start is the log start offset after the deletion.
 	start kafka.Offset
-	// belowStart, bySize and byTime count the segments by the first deletion reason that applies.
+	// belowStart, bySize and byTime are the numbers of segments that are deleted because of the log start offset,
+	// retention.bytes and retention.ms. Each segment is counted only under the first reason that applies.
 	belowStart, bySize, byTime int
 	// excess is the number of bytes by which the log exceeds retention.bytes. newest is the largest timestamp of the
 	// segments that exceed retention.ms.
@@ -85,8 +86,8 @@ func (l *Log) rollExpired(now time.Time) (rolled bool, err error) {
 	}
 	err = l.rollLocked(l.LogEndOffset(), now.UnixMilli())
 	if l.dir.recordIfTransient(err) {
-		// The roll failed, probably on a full disk. Add the new segment without completing the indexes of the expired
-		// one, which needs disk space.
+		// The roll failed, probably on a full disk. Add the new segment anyway, and skip writing the expired segment's
+		// indexes, because that needs disk space.
 		err = l.addSegmentLocked(l.LogEndOffset(), now.UnixMilli())
 	}
 	return err == nil, l.readError(err)
@@ -119,8 +120,8 @@ func (l *Log) advanceStartForRetention(now time.Time) (expiredSegments, error) {
 		}
 	}
 	if err == nil && old.segments == len(l.segmentList()) {
-		// The active segment received expired records after the check for a roll. It cannot be deleted, so leave this
-		// log to the next retention check.
+		// All segments have expired, including the active one, which received old records after rollExpired ran. The
+		// active segment cannot be deleted, so skip this log until the next retention check.
 		old = expiredSegments{}
 	}
 	if err == nil && old.segments > 0 {
@@ -195,8 +196,8 @@ func (l *Log) deleteExpired(old expiredSegments) error {
 	if old.segments == 0 {
 		return nil
 	}
-	// Exclude truncations while the expired segments are deleted, because a truncation could create files with the same
-	// names.
+	// Block truncations while the expired segments are deleted. A truncation could create new segment files with the
+	// same names as the files being deleted.
 	l.fileOpsMu.Lock()
 	defer l.fileOpsMu.Unlock()
 	if err := l.finishSwapLocked(); err != nil {
@@ -252,16 +253,18 @@ func (l *Log) detachExpired(old expiredSegments) ([]*segment.Segment, error) {
 	}
 	l.dir.env.logger.Info("Deleting old segments", "partition", l.name, "segments", n, "bytes", old.bytes,
 		"logStartOffset", int64(old.start), "reason", old.reason(l))
-	// Keep the producer snapshot of the first retained segment, because replay starts there. The removal of older
-	// snapshots needs no sync. If a power failure restores one, it is below the log start offset and is ignored.
+	// Delete the producer snapshots below the first retained segment. Keep the snapshot at its base offset, because
+	// replay starts there. No directory sync is needed: a snapshot that a power failure restores is below the log start
+	// offset and is ignored.
 	return gone, l.readError(l.dir.ignoreTransient(l.producers.DeleteSnapshotsBefore(noDirSyncFS{l.dir.disk}, l.Dir(),
 		kept[0].BaseOffset())))
 }
 
-// removePending removes the files of segments that could not be marked as deleted on a full disk, because the log start
-// offset could not be checkpointed or there was no room for longer names. It removes them durably in offset order, so
-// that a power failure cannot leave a log with gaps. Removing the first segment usually frees enough space to write the
-// checkpoint.
+// removePending removes the files of the segments in l.pendingRemoval. These segments have expired, but a full disk
+// prevented checkpointing the log start offset or renaming their files to .deleted.
+//
+// The segments are removed durably and in offset order, so that a power failure cannot leave gaps in the log. Removing
+// the first one usually frees enough space to write the checkpoint.
 func (l *Log) removePending() error {
 	for len(l.pendingRemoval) > 0 {
 		s := l.pendingRemoval[0]

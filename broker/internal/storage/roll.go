@@ -21,9 +21,9 @@ func (l *Log) Roll() error {
 	return l.ioError("roll", l.rollLocked(l.LogEndOffset(), l.dir.env.nowMs()))
 }
 
-// postponesRollLocked reports whether an append should go to the active segment although a roll is due, because the
-// code that opened a standalone log does not allow a roll yet (see StandaloneOptions.MayRoll). size is the append's
-// size in bytes, and last is its last offset.
+// postponesRollLocked reports whether a segment roll that is due must be postponed because StandaloneOptions.MayRoll
+// returns false. A roll is never postponed if the append does not fit in the active segment. size is the append's size
+// in bytes, and last is its last offset.
 func (l *Log) postponesRollLocked(size int, last kafka.Offset) bool {
 	mayRoll, active := l.dir.env.mayRoll, l.activeSegment()
 	return mayRoll != nil && active.CanHoldOffset(last) && active.Size()+int64(size) <= math.MaxInt32 && !mayRoll()
@@ -46,8 +46,8 @@ func (l *Log) rollLocked(base kafka.Offset, nowMs int64) error {
 	if err != nil && !l.dir.recordIfTransient(err) {
 		return err
 	}
-	// Complete the active segment's files before creating the next segment. If that fails on a full disk, appends
-	// continue in the active segment, and an existing next segment would overlap their offsets.
+	// Seal the active segment before creating the next one. If sealing fails on a full disk, appends continue in the
+	// active segment, and their offsets would overlap a next segment that already existed.
 	if err := active.Seal(); err != nil {
 		return err
 	}

@@ -68,9 +68,10 @@ func (a StandaloneOptions) Open() (*Log, error) {
 	return d.standalone, nil
 }
 
-// Checkpoint writes the recovery point of a standalone log. At the next startup, missing records below that point count
-// as damage. If the disk is full, the old checkpoint is kept. The owner should call Checkpoint periodically, because it
-// also detects that a full disk has free space again.
+// Checkpoint writes the recovery point checkpoint of a log that has no Manager. At the next startup, the log is
+// reported as damaged if records below that offset are missing. If the disk is full, the old checkpoint is kept.
+//
+// Call Checkpoint periodically, because it also detects when a full disk has free space again.
 func (l *Log) Checkpoint() error {
 	l.dir.probe()
 	if !l.dir.recoveryPointsChanged.Load() {

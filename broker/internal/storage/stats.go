@@ -14,13 +14,14 @@ type LoadProgress struct {
 	found, opened atomic.Int64
 }
 
-// Logs returns the number of logs that have been opened and the number found so far. When Open returns, the two are
-// equal unless a log directory has failed.
+// Logs returns the number of logs that have been opened so far, and the number of partition directories found so far.
+// When Open returns, the two are equal unless a log directory has failed.
 func (l *LoadProgress) Logs() (opened, found int) {
 	return int(l.opened.Load()), int(l.found.Load())
 }
 
-// addFound counts the logs among the entries of a log directory, adds them to the total and returns the count.
+// addFound counts the partition directories among the entries of a log directory. It adds that number to the total
+// number of logs to open, and returns it.
 func (l *LoadProgress) addFound(entries []fs.DirEntry) (logs int) {
 	for _, e := range entries {
 		tp, ok := parsePartitionDir(e.Name())
@@ -65,8 +66,7 @@ func (l *Log) TimestampAt(offset kafka.Offset) (int64, error) {
 	case b.Magic() != record.Magic:
 		return record.NoTimestamp, nil
 	case b.TimestampType() == record.LogAppendTime, hasHorizon, b.Count() == 0:
-		// Use the batch's max timestamp, because the base timestamp is not that of a record: the batch uses
-		// LogAppendTime, is empty, or stores a delete horizon in that field.
+		// In these cases the base timestamp field does not hold a record's timestamp, so use the max timestamp.
 		return b.MaxTimestamp(), nil
 	}
 	return b.BaseTimestamp(), nil

@@ -180,8 +180,8 @@ func TestAppendedRecordsAreReadBackAfterRestart(t *testing.T) {
 // errNoSpace is the error of a write to a full disk.
 var errNoSpace error = syscall.ENOSPC
 
-// checkpointRecoveryPoints has the effect of two rounds of the background task. It syncs the idle logs and then
-// checkpoints the resulting recovery points.
+// checkpointRecoveryPoints syncs the idle logs and then checkpoints the resulting recovery points. The periodic
+// checkpoint task needs two runs to do the same.
 func (m *Manager) checkpointRecoveryPoints() {
 	for _, d := range m.dirs {
 		d.checkpointRecoveryPoints()

@@ -184,8 +184,8 @@ func TestStrayLogRestoreIsIdempotent(t *testing.T) {
 	}
 }
 
-// Logs are marked as stray during startup, which must succeed on a full disk. The directory is renamed later, when a
-// new topic with the same name needs it.
+// MarkStray must succeed on a full disk, because it runs during startup. The rename to -stray is postponed until a new
+// topic with the same name needs the directory name.
 func TestMarkStraySucceedsOnFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, cause := range []error{syscall.ENOSPC, syscall.EMFILE} {

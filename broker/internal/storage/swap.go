@@ -100,7 +100,8 @@ type swapSteps struct {
 	// These lists hold the files to remove: the incomplete output of a compaction, and the segments that compaction has
 	// replaced.
 	unfinished, cleaned, replaced []string
-	// These lists hold the compacted .log and index files from whose names the .swap suffix must be removed.
+	// logs and indexes list the .log and index files written by compaction that must be renamed to drop their .swap
+	// suffix.
 	logs, indexes []string
 }
 

@@ -21,7 +21,7 @@ func TestFileOperationOrderMatchesGoldenFile(t *testing.T) {
 	datadriven.RunTest(t, "testdata/trace", newTracer(t).run)
 }
 
-// tracer runs the commands of a script against a Manager and records the resulting file operations.
+// tracer runs the commands of a data-driven test against a Manager and records the resulting file operations.
 type tracer struct {
 	t  *testing.T
 	fs *faultfs.FS

@@ -30,15 +30,15 @@ type history struct {
 	synced kafka.Offset
 }
 
-// validContents describes what a log may contain after a power failure: a contiguous range of one of the expected batch
-// lists, reaching at least the synced offset.
+// validContents describes the acceptable contents of a log after a power failure. The log's batches must be a
+// contiguous subsequence of one of the histories, and must extend at least to the offset synced.
 type validContents struct {
 	histories [][]record.Batch
 	synced    kafka.Offset
 }
 
-// validContentsDuring calls crash and returns what the log may contain after that crash, allowing for concurrent
-// appends and truncations.
+// validContentsDuring calls crash and returns the log contents that are acceptable after recovery. It samples the
+// expected contents both before and after the call, because appends and truncations run concurrently.
 func (h *history) validContentsDuring(crash func()) validContents {
 	var a validContents
 	look := func() {
@@ -133,8 +133,8 @@ func (p *retryingClient) flush(l *Log) {
 	}
 }
 
-// truncate shortens the list of expected batches to keep entries, and then runs the given truncation of the log with
-// retries.
+// truncate keeps only the first keep batches in the test's model, and then calls truncate to truncate the real log,
+// retrying on errors.
 func (p *retryingClient) truncate(keep int, truncate func() error) {
 	p.h.mu.Lock()
 	p.h.before = p.h.now
@@ -226,8 +226,8 @@ func manualRollConfig() *config.Topic {
 	return c
 }
 
-// runWithTransientFault runs the workload while the given number of file operations fail, starting after the first n.
-// It reports whether all those failures were triggered.
+// runWithTransientFault runs the test workload with injected errors: the first n file operations succeed, and the next
+// times operations fail with cause. It reports whether the workload ran long enough to trigger all those failures.
 func runWithTransientFault(t *testing.T, n, times int, cause error) bool {
 	mem := memfs.New()
 	fs := faultfs.New(mem)

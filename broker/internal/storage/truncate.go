@@ -193,7 +193,8 @@ func (l *Log) finishTruncation() error {
 	if err := l.syncDirEntries(); err != nil {
 		return err
 	}
-	// Lower the log start offset checkpoint last. Otherwise a crash could expose records that were already deleted.
+	// Lower the checkpointed log start offset only after the old segment files are durably truncated. Otherwise
+	// previously deleted records could become readable again after a crash.
 	if err := l.dir.lowerLogStart(l); err != nil {
 		return err
 	}

@@ -9,9 +9,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// A flusher that finds an unfinished truncation completes it, but must wait until the in-memory phase is done.
-// Otherwise it would miss segments that must be removed. The test relies on the race detector.
-func TestOnDiskPhaseOfTruncationWaitsForInMemoryPhase(t *testing.T) {
+// A truncation first updates the in-memory state and then the files. A sync worker may complete the second phase, but
+// must wait until the first phase is done. Otherwise it would miss segments that must be removed. The test relies on
+// the race detector.
+func TestTruncationUpdatesMemoryBeforeModifyingFiles(t *testing.T) {
 	m, l := openMoving(t, memfs.New())
 	defer mustClose(t, m)
 	var done atomic.Bool

@@ -40,8 +40,9 @@ type partitionOffset struct {
 // Differs from Kafka: Kafka writes no checksum line. It ignores this line as an entry for an unknown partition.
 const checksumTopic = "#crc32c"
 
-// In the checksum line of an offset checkpoint, the partition field is a flag that indicates whether the checksum must
-// be verified. LowerOffsets disables the checksum because it edits the file in place.
+// The checksum of an offset checkpoint is stored as an extra "topic partition offset" line. These values of its
+// partition field say whether the checksum must be verified. LowerOffsets disables verification, because it edits the
+// file in place.
 const (
 	checksumEnabled int32 = iota
 	checksumDisabled
@@ -149,7 +150,8 @@ func LowerOffsets(fsys vfs.FS, path string, offsets map[kafka.TopicPartition]kaf
 	return errors.Join(err, f.Close())
 }
 
-// digits is a zero-padded number that overwrites part of a checkpoint file.
+// digits describes an in-place edit of a checkpoint file: value is written at the byte offset position as a decimal
+// number, zero-padded to width.
 type digits struct {
 	position, width int
 	value           int64

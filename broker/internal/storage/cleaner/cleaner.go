@@ -44,8 +44,8 @@ type Cleaner struct {
 	mu          sync.Mutex // mu guards the fields below. It is a leaf lock.
 	cleaning    map[kafka.TopicPartition]bool
 	uncleanable map[*storage.Log]failure
-	// lastOutOfSync holds the time at which a replica of each log was last seen out of sync. Entries expire after
-	// writeBackTime.
+	// lastOutOfSync holds, for each log, the last time at which one of its replicas was seen outside the ISR. An entry
+	// is removed after writeBackTime, when that replica's data can be assumed to be on disk.
 	lastOutOfSync map[*storage.Log]time.Time
 	stats         Stats
 }
@@ -195,12 +195,13 @@ func (c *Cleaner) roll(l *storage.Log) bool {
 	return true
 }
 
-// writeBackTime is twice the default time after which Linux writes unsynced data to disk.
+// writeBackTime is how long the cleaner waits before it assumes that a replica's unsynced writes are on disk. It is
+// twice the Linux default for writing back dirty pages.
 const writeBackTime = time.Minute
 
-// checkInSync reports whether all replicas of the log were in the ISR at every check during the last writeBackTime. The
-// delay is needed because a replica that has just caught up could lose the tombstones that it fetched in a power
-// failure.
+// checkInSync reports whether all replicas of the log have been in the ISR for at least writeBackTime. Tombstones may
+// be removed only then, because a replica that has just caught up may not have written them to disk yet and could lose
+// them in a power failure.
 func (c *Cleaner) checkInSync(l *storage.Log) bool {
 	inSync := c.options.InSync(l.TopicPartition())
 	c.mu.Lock()

@@ -152,8 +152,8 @@ func TestThrottleIsSharedAndFollowsRateChanges(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerIOMaxBytesPerSecond = 1000 })
 		a, b := n.write(0, 5, make([]byte, 1000)), n.write(1, 5, make([]byte, 1000))
-		// Each of the two compaction passes reads 10 kB twice. At a shared limit of 1,000 bytes per second they need 40
-		// seconds, so neither has finished yet.
+		// Each of the two logs holds 10 kB, which compaction reads twice. At a shared limit of 1,000 bytes per second
+		// that takes 40 seconds, so neither log is compacted after 39 seconds.
 		n.advance(39 * time.Second)
 		n.want(a, "cleaning", 10)
 		n.want(b, "cleaning", 10)
@@ -218,7 +218,8 @@ func TestDisabledCleanerReportsPaused(t *testing.T) {
 	})
 }
 
-// A mirror, or a follower that is catching up, appends records that already exceed max.compaction.lag.ms.
+// Records from MirrorMaker, or those that a lagging follower fetches, may already be older than max.compaction.lag.ms
+// when they are appended. They must not trigger a compaction pass after every append.
 func TestOldRecordsDoNotKeepTheCleanerBusy(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.age = time.Hour

@@ -43,7 +43,7 @@ type trace struct {
 	aborted    []producerstate.AbortedTxn
 }
 
-func TestCompactionScripts(t *testing.T) {
+func TestCompactionDataDriven(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		var tr trace
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
@@ -186,7 +186,8 @@ func describe(b record.Batch) string {
 	return text
 }
 
-// The keys include all-zero keys that differ only in length, and the offset gaps exceed the range of the bitmap.
+// The test covers two edge cases: keys that consist of zeros and differ only in length, and offsets that are too large
+// for the offset map's bitmap of superseded records.
 func TestOffsetMapMatchesGoMap(t *testing.T) {
 	keys := rapid.SliceOfN(rapid.ByteRange(0, 1), 0, 40)
 	proptest.Check(t, func(t *rapid.T) {
@@ -262,8 +263,8 @@ func BenchmarkPass(b *testing.B) {
 	}
 }
 
-// Record timestamps are encoded relative to the delete horizon, so compaction can make a batch larger than a producer
-// is allowed to send.
+// Setting a batch's delete horizon re-encodes its record timestamps as deltas from that horizon, which can take more
+// bytes. The cleaner must be able to read such a batch even if it now exceeds the size limit for producers.
 func TestBatchEnlargedByDeleteHorizonCanBeCleaned(t *testing.T) {
 	testtier.RequireFull(t)
 	build := func(codec compress.Codec, horizonMs int64, value []byte) record.Batch {

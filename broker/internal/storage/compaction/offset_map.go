@@ -121,8 +121,9 @@ func (m *offsetMap) insert(e entry) {
 	}
 }
 
-// isReplaced reports whether a later record has the same key. The record must have been added with put or precede the
-// map's base offset, and all buffered entries must have been inserted into the table.
+// isReplaced reports whether the record with the given key and offset is superseded by a later record with the same
+// key. The record must have been added with put, or have an offset below m.base. The caller must first insert the
+// entries that put has buffered into the hash table.
 func (m *offsetMap) isReplaced(key []byte, offset kafka.Offset) bool {
 	if index := uint64(offset - m.base); index/8 < uint64(len(m.replaced)) {
 		return m.replaced[index/8]&(1<<(index%8)) != 0
@@ -138,7 +139,8 @@ func (m *offsetMap) homeSlot(e entry) int {
 	return int(slot) * entrySize
 }
 
-// seek probes the hash table from position on, and returns the first slot whose key hash is not above that of e.
+// seek searches the hash table by linear probing, starting at the byte offset position. It returns the position and the
+// entry of the first slot whose key hash is less than or equal to that of e.
 func (m *offsetMap) seek(position int, e entry) (int, entry) {
 	for {
 		slot := m.table[position : position+entrySize]

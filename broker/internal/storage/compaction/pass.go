@@ -40,8 +40,8 @@ type Pass struct {
 	end     kafka.Offset
 	latest  *offsetMap
 	aborted map[kafka.ProducerID][]producerstate.AbortedTxn
-	// indexed holds the producers whose current transaction has records in the offset map. kept holds the producers
-	// whose current transaction has a batch that Filter retained.
+	// indexed is the set of producers whose current transaction has records in the offset map. kept is the set of
+	// producers for which compaction has retained a batch of the current transaction.
 	indexed, kept map[kafka.ProducerID]bool
 	leaderEpoch   kafka.LeaderEpoch
 	builder       record.Builder
@@ -61,8 +61,8 @@ func NewPass(o Options) *Pass {
 	return p
 }
 
-// Index adds the keys of a dirty batch to the offset map. It returns false when indexing is complete because the map is
-// full or the batch is uncleanable.
+// Index adds the keys of a batch from the dirty part of the log to the offset map. It returns false if no more batches
+// can be added, because the map is full or the batch is beyond the cleanable offset range.
 func (p *Pass) Index(b record.Batch) (more bool, err error) {
 	if b.BaseOffset() >= p.end {
 		return false, nil
@@ -88,8 +88,9 @@ func (p *Pass) Index(b record.Batch) (more bool, err error) {
 	return true, nil
 }
 
-// checkMarker returns an error if an abort marker ends a transaction that was indexed as committed. This prevents
-// aborted values from replacing committed ones when a transaction index is lost.
+// checkMarker returns an error if b is an abort marker for a transaction whose records were added to the offset map as
+// if they were committed. That happens if the transaction index was lost. Without this check, compaction would keep
+// aborted values and delete the committed values of the same keys.
 func (p *Pass) checkMarker(b record.Batch) error {
 	marker, found, err := readMarker(b)
 	if !found {
@@ -128,8 +129,8 @@ func (p *Pass) AbortedTxn(b record.Batch) (producerstate.AbortedTxn, bool) {
 	return producerstate.AbortedTxn{}, false
 }
 
-// End returns the log's first dirty offset after the Pass. It is valid once indexing is complete, and may be in the
-// middle of a batch.
+// End returns the exclusive end of the offset range that this Pass compacts, which becomes the log's first dirty
+// offset. It is valid after the last call of Index, and may be in the middle of a batch.
 func (p *Pass) End() kafka.Offset { return p.end }
 
 // BufferUsed returns the number of bytes of the offset map that hold keys.
@@ -183,8 +184,8 @@ func (p *Pass) filterMarker(b record.Batch) (record.Batch, error) {
 		delete(p.kept, b.ProducerID())
 		return b, nil
 	case active && producer.LastDataOffset == kafka.UnknownOffset && producer.ProducerEpoch == b.ProducerEpoch():
-		// Keep the transaction marker, because no data batch has the producer's current epoch, which is needed to fence
-		// older epochs.
+		// Keep the transaction marker, because it is the only batch that has the producer's current epoch. That epoch
+		// is needed to fence older producers.
 		return b, nil
 	case !found, p.isExpired(b):
 		return nil, nil
@@ -227,8 +228,8 @@ func (p *Pass) filterRecords(b record.Batch) (record.Batch, error) {
 	}
 	keyless := p.keyless
 	kept, err := p.rewrite(b, optionsOf(b), retain)
-	// The delete horizon applies to the whole batch, so set it only when the keys of all its tombstones are in the
-	// offset map.
+	// Set the delete horizon only if the offset map covers the whole batch, because the horizon applies to all
+	// tombstones in the batch.
 	if _, hasHorizon := p.deleteHorizon(b); err != nil || !hasTombstone || hasHorizon || b.NextOffset() > p.end {
 		return kept, err
 	}
@@ -274,9 +275,11 @@ func (p *Pass) emptyBatch(b record.Batch, o record.Options) record.Batch {
 	return p.builder.Build()
 }
 
-// deleteHorizon returns the time after which the tombstones in a batch may be removed. It ignores a horizon in a batch
-// that this replica has not compacted yet. The leader or a client set that one, and the deleted values have remained
-// readable on this replica until now.
+// deleteHorizon returns the time after which the tombstones in a batch may be removed (KIP-534).
+//
+// It ignores the horizon of a batch that this replica has not compacted yet. Such a horizon was set by the leader or a
+// client. It does not apply here, because consumers of this replica could still read the values that the tombstones
+// delete.
 func (p *Pass) deleteHorizon(b record.Batch) (horizonMs int64, ok bool) {
 	horizonMs, ok = b.DeleteHorizon()
 	return horizonMs, ok && b.NextOffset() <= p.o.FirstDirtyOffset

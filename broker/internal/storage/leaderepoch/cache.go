@@ -278,7 +278,8 @@ func FlushTogether(disk *vfs.Disk, all map[*Cache]kafka.Offset) error {
 	return err
 }
 
-// flush is one write of a Cache's file. Its data is nil if the file is up to date.
+// flush is a pending write of a Cache's leader-epoch-checkpoint file. data is the new content, or nil if the file is up
+// to date.
 type flush struct {
 	cache     *Cache
 	dirtyFrom kafka.Offset

@@ -95,8 +95,9 @@ func TestOpenParsesOrRejectsEpochCheckpoint(t *testing.T) {
 	wantEntries(t, c)
 }
 
-// A leader that appended nothing may become the follower of a leader that has more records of the previous epoch.
-func TestResumedEpochKeepsItsStartOffset(t *testing.T) {
+// A node leads epoch 3 without appending any records, and then fetches more records of epoch 1 from a new leader. Epoch
+// 3 must be removed, and epoch 1 must keep its original start offset.
+func TestEpochKeepsStartOffsetWhenLaterEmptyEpochIsRemoved(t *testing.T) {
 	c := cacheOf([2]int64{0, 0}, [2]int64{1, 5}, [2]int64{3, 23})
 	c.Assign(1, 23)
 	wantEntries(t, c, [2]int64{0, 0}, [2]int64{1, 5})
@@ -133,7 +134,7 @@ func TestEndOffsetForResolvesKnownAndUnknownEpochs(t *testing.T) {
 	c := cacheOf([2]int64{2, 5}, [2]int64{4, 20}, [2]int64{7, 30})
 	for _, test := range []struct{ requested, epoch, offset int64 }{
 		{-1, -1, -1},
-		{0, 0, 5},  // An epoch below all known ones ends where the first entry starts.
+		{0, 0, 5},  // An epoch below all known epochs ends at the start offset of the oldest known epoch.
 		{2, 2, 20}, // A known epoch ends where the next one starts.
 		{3, 2, 20}, // An unknown epoch resolves to the next lower one (KIP-279).
 		{4, 4, 30},

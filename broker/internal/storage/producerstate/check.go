@@ -21,8 +21,8 @@ type Append struct {
 	// Connection identifies the connection of a client that uses transaction version 1. It is used to detect delayed
 	// requests from an abandoned connection (see Sender).
 	Connection Connection
-	// IfUnchanged, if not nil, is the expected state of the producer. A marker is rejected with INVALID_TXN_STATE if
-	// the state differs.
+	// IfUnchanged, if not nil, makes the append of a transaction marker conditional. The marker is rejected with
+	// INVALID_TXN_STATE if the producer's current state differs from this value.
 	IfUnchanged *Entry
 }
 
@@ -33,7 +33,7 @@ type VerificationResult struct {
 	Connection Connection
 }
 
-// Append returns the append options for the verified batch.
+// Append converts the verification result to the options that CheckAppend takes.
 func (p VerificationResult) Append(origin record.Origin) Append {
 	return Append{Origin: origin, Guard: p.Guard, Connection: p.Connection}
 }
@@ -83,8 +83,9 @@ func (m *Manager) CheckAppend(b record.Batch, a Append) (duplicate *BatchMeta, e
 		return nil, m.checkEndTxn(b, p, a.TransactionVersion)
 	}
 	if err = m.checkData(b, p, a.Origin); err != nil && m.awaitsRetry(b, a.Connection) {
-		// The producer's previous batch was rejected as possibly delayed, so this batch is out of sequence. Return a
-		// retriable error, because a sequence error would make librdkafka abort the transaction.
+		// This batch is out of sequence only because the producer's previous batch was rejected with ErrMayBeLate and
+		// has not been retried yet. Return the same retriable error, because a sequence error would make librdkafka
+		// abort the transaction.
 		err = ErrMayBeLate
 	}
 	return nil, err
@@ -122,8 +123,9 @@ func (m *Manager) checkData(b record.Batch, p *producer, origin record.Origin) e
 
 func (m *Manager) checkSequence(b record.Batch, p *producer) error {
 	sequence := b.BaseSequence()
-	// Check against the lowest sequence number seen during transaction verification (KIP-890) only if the producer has
-	// no batch in the log. That number may come from a delayed retry in a transaction that has already ended.
+	// Apply the sequence checks of transaction verification (KIP-890) only if the producer has no batch in the log.
+	// Otherwise the lowest sequence number seen during verification may come from a delayed retry of an earlier
+	// transaction, and would cause valid batches to be rejected.
 	if v := m.verifications[b.ProducerID()]; v != nil && p.n == 0 {
 		if v.supportsEpochBump && sequence != 0 {
 			return kafka.Errorf(kerr.OutOfOrderSequenceNumber,

@@ -2,11 +2,12 @@ package producerstate
 
 import "moldau.dev/moldau/internal/kafka"
 
-// LastRecord identifies the batch that compaction must retain so that a producer's state can be rebuilt from the log.
+// LastRecord identifies a producer's last batch. Compaction must retain that batch, so that the producer's state can be
+// rebuilt from the log.
 type LastRecord struct {
 	ProducerEpoch kafka.ProducerEpoch
-	// LastDataOffset is the last offset of the producer's last data batch. It is kafka.UnknownOffset if there is none
-	// in the current epoch, in which case a transaction marker records the epoch.
+	// LastDataOffset is the last offset of the producer's last data batch. It is kafka.UnknownOffset if the producer
+	// has written no data in ProducerEpoch, which is then known only from a transaction marker.
 	LastDataOffset kafka.Offset
 }
 

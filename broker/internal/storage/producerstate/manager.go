@@ -187,9 +187,9 @@ func (m *Manager) Unstable() *Unstable {
 	return m.unstable
 }
 
-// TrackUnreplicated registers aborted transactions whose markers may be above the high watermark, because snapshots do
-// not record them. They must be in marker order. They are tracked as a single transaction, because their number is
-// limited only by the size of the log.
+// TrackUnreplicated makes the given aborted transactions hold back the last stable offset until their markers are below
+// the high watermark. It is needed after loading a producer snapshot, which does not record them. They must be sorted
+// by marker offset. To bound memory use, they are merged into one entry that spans all their offsets.
 func (m *Manager) TrackUnreplicated(aborted []AbortedTxn) {
 	if len(aborted) == 0 {
 		return
@@ -283,8 +283,9 @@ func (m *Manager) HasOngoingTransaction(id kafka.ProducerID, epoch kafka.Produce
 	return p != nil && p.inTxn() && p.epoch == epoch
 }
 
-// CopyFrom copies the state of another log that ends with the same record. That state may include more than a replay
-// would restore, such as verifications and producers whose records were deleted.
+// CopyFrom copies the producer state of another log that ends with the same record. Copying preserves state that
+// replaying the log could not restore, such as pending transaction verifications (KIP-890) and producers whose records
+// were deleted.
 func (m *Manager) CopyFrom(other *Manager) {
 	m.producers = cloneEach(other.producers)
 	m.verifications = cloneEach(other.verifications)
@@ -293,8 +294,8 @@ func (m *Manager) CopyFrom(other *Manager) {
 	m.unreplicated = slices.Clone(other.unreplicated)
 	m.unstable = nil
 	m.senders = cloneEach(other.senders)
-	// Make the next TakeSnapshot write a file, because no existing snapshot contains the state copied from the other
-	// log.
+	// Reset the offset of the latest snapshot, so that the next TakeSnapshot writes a file. No existing snapshot
+	// contains the copied state.
 	m.snapEnd = 0
 }
 

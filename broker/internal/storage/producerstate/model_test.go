@@ -20,8 +20,9 @@ import (
 type model struct {
 	log           []record.Batch
 	highWatermark kafka.Offset
-	// snapshots holds the snapshot offsets, and loaded is the offset of the snapshot that was loaded last. Transactions
-	// that completed below loaded no longer count as unreplicated.
+	// snapshots holds the offsets of the producer snapshots, and loaded is the offset of the one that was loaded last.
+	// Transactions that completed below loaded do not hold back the last stable offset, because snapshots do not record
+	// them.
 	snapshots []kafka.Offset
 	loaded    kafka.Offset
 }
@@ -227,7 +228,7 @@ func TestProducerStateMatchesModel(t *testing.T) {
 	})
 }
 
-// load truncates the log to n batches and loads the state.
+// load truncates the model's log to n batches and reloads the producer state from the snapshots in fsys.
 func (m *model) load(t *rapid.T, fsys *memfs.FS, state *Manager, n int) {
 	m.log = m.log[:n]
 	m.snapshots = slices.DeleteFunc(m.snapshots, func(o kafka.Offset) bool { return o > m.end() })

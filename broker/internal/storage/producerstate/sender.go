@@ -11,7 +11,7 @@ import (
 
 // Connection identifies the client connection on which a request arrived. The zero value means no connection.
 type Connection struct {
-	// Number is positive and unique among the connections of this broker.
+	// Number identifies the client connection. It is positive and unique within this broker.
 	Number   int64
 	OpenedMs int64
 }
@@ -33,17 +33,18 @@ type Connection struct {
 // back in the meantime.
 type Sender struct {
 	trusted int64
-	// rejected holds the connections whose requests were rejected as possibly delayed since the producer's current
-	// connection was last confirmed. rejectedMs is the time of the first of these rejections.
+	// rejected lists the connections on which a request was rejected because it might be a delayed request from an
+	// earlier transaction. Trust clears it. rejectedMs is the time of the first such rejection, in Unix milliseconds.
 	rejected   []int64
 	rejectedMs int64
 }
 
-// maxRejected limits how many connections with a rejected, possibly delayed request are remembered per producer. A
-// client has one connection or a small pool.
+// maxRejected is the maximum length of Sender.rejected. It can be small, because a producer uses one connection or a
+// small pool of connections.
 const maxRejected = 16
 
-// Trust records that the producer is currently using connection c.
+// Trust records that the producer is currently using connection c, so requests on c are not treated as delayed requests
+// from an abandoned connection.
 func (s *Sender) Trust(c Connection) { *s = Sender{trusted: c.Number} }
 
 // Admit reports whether a request on connection c is known not to be a delayed request from an abandoned connection. If
@@ -68,15 +69,16 @@ var ErrMayBeLate = kafka.Errorf(kerr.NotEnoughReplicas,
 	"The batch may be a delayed write of a transaction that has already ended (KAFKA-17754). "+
 		"It will be accepted when it is retried.")
 
-// epochSender tracks the current connection of one producer epoch. Delayed batches of older epochs need no such
-// tracking, because the epoch check fences them.
+// epochSender is the Sender of one producer epoch. It detects delayed requests within that epoch. Delayed requests from
+// older epochs are already rejected by epoch fencing.
 type epochSender struct {
 	Sender
 	epoch kafka.ProducerEpoch
 }
 
-// Admit performs the final check of a batch that CheckAppend has accepted. It returns ErrMayBeLate if the batch may be
-// a delayed write.
+// Admit is the last check before an append, and runs after CheckAppend has accepted the batch. It returns ErrMayBeLate
+// if the batch may belong to an earlier transaction and have arrived late on a connection that the producer has
+// abandoned. See Sender.
 func (m *Manager) Admit(b record.Batch, a Append, nowMs int64) error {
 	if a.Connection.Number == 0 {
 		return nil
@@ -94,7 +96,8 @@ func (m *Manager) Admit(b record.Batch, a Append, nowMs int64) error {
 	return nil
 }
 
-// awaitsRetry reports whether a batch of the producer was rejected on the connection and has not been retried yet.
+// awaitsRetry reports whether an earlier batch from b's producer was rejected with ErrMayBeLate on connection c, and
+// the producer has not retried it yet.
 func (m *Manager) awaitsRetry(b record.Batch, c Connection) bool {
 	s := m.senders[b.ProducerID()]
 	return s != nil && s.epoch == b.ProducerEpoch() && slices.Contains(s.rejected, c.Number)

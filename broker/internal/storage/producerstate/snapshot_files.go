@@ -67,7 +67,8 @@ func (m *Manager) loadListed(
 	if err != nil {
 		return m.mapEnd, err
 	}
-	// A state without producers is also valid for a truncated log, so no replay is needed.
+	// No replay is needed if the state already ends at the log end offset, or if the log was truncated and the state
+	// has no producers.
 	if m.mapEnd == logEndOffset || m.mapEnd > logEndOffset && m.IsEmpty() {
 		m.mapEnd = logEndOffset
 		m.OnLogStartOffsetIncremented(logStartOffset)

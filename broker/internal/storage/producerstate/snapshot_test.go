@@ -41,8 +41,8 @@ func TestSnapshotMatchesApacheKafka(t *testing.T) {
 		}.batch(),
 		markerSpec{id: 3, epoch: 9, coordinator: 12, timestamp: 1700000000200, offset: 23}.batch(),
 	)
-	// Set the producer's last sequence number directly, because the snapshot that Apache Kafka wrote for this test has
-	// a value that no client would send.
+	// Set the producer's last sequence number directly to match the golden file. No valid sequence of batches produces
+	// that value.
 	m.producers[2].last().LastSequence = 1
 	data := golden(t, "00000000000000000024.snapshot")
 	if got := asKafkaReads(encodeSnapshot(m.producers)); !bytes.Equal(got, data) {
@@ -80,9 +80,9 @@ func asKafkaReads(data []byte) []byte {
 	})
 }
 
-// Every batch that a client may still retry must be detected as a duplicate after a restart. Otherwise batches that
-// were written but not acknowledged would be written twice.
-func TestSnapshotRemembersEveryBatchInFlight(t *testing.T) {
+// Every batch that a client may still retry must be detected as a duplicate after a restart. Otherwise a batch that was
+// written but not acknowledged would be written twice.
+func TestSnapshotPreservesDuplicateDetectionForAllInFlightBatches(t *testing.T) {
 	m := New(partition, nil)
 	var batches []record.Batch
 	for i := range 8 {
@@ -337,7 +337,7 @@ func TestLoadRestoresProducerStateAfterTruncation(t *testing.T) {
 	}
 }
 
-func TestLoadForgetsExpiredProducers(t *testing.T) {
+func TestLoadDropsExpiredProducers(t *testing.T) {
 	fsys := memfs.New()
 	config := new(Config)
 	config.ExpirationMs.Store(50)
@@ -355,7 +355,7 @@ func TestLoadForgetsExpiredProducers(t *testing.T) {
 	}
 }
 
-func TestProducerStateFollowsLogStartOffset(t *testing.T) {
+func TestRaisingLogStartOffsetUpdatesProducerState(t *testing.T) {
 	fsys := memfs.New()
 	m, _ := managerWithSnapshots(t, fsys)
 	m.Update(dataSpec{id: 2, offset: 35, transactional: true}.batch())
@@ -457,7 +457,7 @@ func TestSnapshotOperationsReturnIOErrors(t *testing.T) {
 	}
 	for n := 1; ; n++ {
 		fsys := faultfs.New(memfs.New())
-		// Close is excluded, because an error from closing a file that was only read is ignored.
+		// Do not inject an error into Close, because close errors are ignored for files that were only read.
 		fault := fsys.FailNth(n, boom, faultfs.Create, faultfs.Open, faultfs.Read, faultfs.Size, faultfs.Write,
 			faultfs.Sync, faultfs.Remove, faultfs.ReadDir, faultfs.SyncDir)
 		err := steps(fsys)

@@ -85,8 +85,8 @@ func (r *replayer) step(line string) string {
 	}
 }
 
-// reduceSnapshotToKafka rewrites the latest snapshot to hold only the last batch of each producer, as Apache Kafka's
-// snapshots do.
+// reduceSnapshotToKafka converts the latest producer snapshot to Apache Kafka's format, which holds only the last batch
+// of each producer.
 func (r *replayer) reduceSnapshotToKafka() {
 	name := "/" + SnapshotFileName(r.end)
 	data, err := vfs.ReadFile(r.fsys, name)

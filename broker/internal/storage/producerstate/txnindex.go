@@ -23,8 +23,8 @@ type AbortedTxn struct {
 	FirstOffset kafka.Offset
 	// LastOffset is the offset of the abort marker.
 	LastOffset kafka.Offset
-	// LastStableOffset is the last stable offset just after the marker. A search that ends at or below it can ignore
-	// later entries.
+	// LastStableOffset is the last stable offset just after the abort marker. No later index entry has a transaction
+	// that starts below it, so a search for lower offsets can stop at this entry.
 	LastStableOffset kafka.Offset
 }
 

@@ -69,8 +69,9 @@ func (m *Manager) StartVerification(v Verification) (Guard, error) {
 	return entry.guard, nil
 }
 
-// observe records the lowest sequence number among the batches of the newest producer epoch that are being verified
-// with the coordinator. A later batch that finishes verification first can then be rejected as out of order.
+// observe is called for each batch whose transaction is being verified with the coordinator. It tracks the lowest
+// sequence number in the newest producer epoch. If a batch with a higher sequence number finishes verification first,
+// it can then be rejected as out of order.
 func (v *verification) observe(epoch kafka.ProducerEpoch, sequence int32) {
 	switch {
 	case epoch > v.epoch:
@@ -98,9 +99,9 @@ func (m *Manager) checkVerified(b record.Batch, p *producer, guard Guard) error 
 	return nil
 }
 
-// clearVerification removes the producer's verification after a transactional batch has been written. In transaction
-// version 2, a marker with the epoch being verified does not remove it, because that marker ends the previous
-// transaction.
+// clearVerification discards the producer's transaction verification state (KIP-890) after the transactional batch b
+// has been written. The exception is a transaction version 2 marker with the same producer epoch as the verification.
+// That marker ends the previous transaction, so the verification of the next one is kept.
 func (m *Manager) clearVerification(b record.Batch) {
 	v := m.verifications[b.ProducerID()]
 	if v == nil || v.supportsEpochBump && b.IsControl() && b.ProducerEpoch() == v.epoch {

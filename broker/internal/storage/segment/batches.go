@@ -107,7 +107,7 @@ func (r *batchReader) peek(n int) ([]byte, error) {
 	if got < want && err != nil && !errors.Is(err, io.EOF) {
 		return nil, readError(r.file, err)
 	}
-	// Extend the buffer over the bytes that were just read into its spare capacity. bytes.Buffer.Write never fails.
+	// ReadAt has filled the buffer's spare capacity. Write adds those bytes to the buffer's length, and never fails.
 	_, _ = r.buf.Write(free[:got])
 	return r.buf.Bytes(), nil
 }

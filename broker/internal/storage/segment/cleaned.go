@@ -72,8 +72,8 @@ func (c *Cleaned) Prepare(aborted []AbortedTxn) error {
 			return err
 		}
 	}
-	// Sync the directory before renaming files to .swap. Otherwise a power failure could keep the .swap files and lose
-	// the .cleaned ones, which show that the compaction is incomplete.
+	// Sync the directory before renaming any file to .swap. Recovery recognizes an incomplete compaction by its
+	// remaining .cleaned files, so a power failure must not lose those while keeping the .swap files.
 	err := c.dir.disk.SyncDir(c.dir.Path())
 	for _, f := range c.pinned[1:] {
 		if err == nil {

@@ -23,7 +23,7 @@ const DefaultMaxOpen = 4096
 type Handles struct {
 	max int
 
-	// mu guards the fields below. It is a leaf lock, except that handle.mu may be acquired under it with TryLock.
+	// mu guards the fields below. While it is held, no other lock may be acquired, except handle.mu with TryLock.
 	mu    sync.Mutex
 	files []*handle // files holds the open files.
 	hand  int       // hand is the index of the open file that the clock (second-chance) eviction examines next.
@@ -52,10 +52,11 @@ type handle struct {
 	recent atomic.Bool
 	// discarded indicates that the file is deleted and that its last user must close it.
 	discarded atomic.Bool
-	// bytes tracks whether the file's content is durable. closedEarly tracks whether the file was closed with unsynced
-	// data, which then requires a sync of the whole disk.
+	// bytes tracks whether the file has unsynced writes. closedEarly tracks whether the file was closed before they
+	// were synced, in which case only a sync of the whole file system makes them durable.
 	bytes, closedEarly vfs.Mark
-	// derived indicates that the content can be rebuilt, so an unnoticed write-back error is tolerable.
+	// derived is true for the offset and time indexes, which can be rebuilt from the records. They may be closed
+	// without an fsync, even though a write-back error could then go unnoticed.
 	derived bool
 
 	mu      sync.Mutex // mu guards opening and closing the file.
@@ -166,8 +167,9 @@ func (hs *Handles) CloseIdle() {
 	hs.closePicked(idle)
 }
 
-// pickIdle reports whether the file is not in use and has not been used since the previous check. If so, it adds a
-// reference, which the caller must drop before closing the file.
+// pickIdle reports whether the file can be evicted from the cache of open files: it is not in use and has not been used
+// since the previous call. If so, pickIdle increments the reference count, and the caller must decrement it before
+// closing the file.
 func (h *handle) pickIdle() bool { return !h.recent.Swap(false) && h.pins.CompareAndSwap(1, 2) }
 
 func (hs *Handles) closePicked(idle []*handle) {
@@ -204,8 +206,9 @@ func (hs *Handles) close(h *handle) error {
 	return f.Close()
 }
 
-// detach takes the open file out of the handle and returns it for closing, or returns nil if it is in use. If the file
-// must be synced first, detach leaves it open, adds a reference for the caller and sets unsynced.
+// detach removes the open file from h and returns it, so that the caller can close it. It returns nil if the file is in
+// use. If the file needs an fsync before it is closed, detach instead leaves it in h, increments its reference count
+// for the caller, and returns unsynced = true.
 func (hs *Handles) detach(h *handle) (f vfs.File, unsynced bool) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()

@@ -32,9 +32,9 @@ func unsyncedSegment(t *testing.T, fs vfs.FS, handles *Handles, dir string) *Seg
 	return s
 }
 
-// The operating system reports a failed write-back only to descriptors that are open at the time. Files that were
-// closed with unsynced data are therefore covered by one whole-disk sync. If the disk does not support that, each file
-// is synced before it is closed.
+// The operating system reports a write-back error only to file descriptors that are open when it occurs, so reopening a
+// closed file to fsync it could miss the error. Files that were closed with unsynced data are therefore made durable by
+// syncing the whole file system. If that is not supported, each file is synced before it is closed.
 func TestFilesClosedWithUnsyncedDataBecomeDurable(t *testing.T) {
 	const limit, files = 10, 100
 	for _, whole := range []bool{true, false} {

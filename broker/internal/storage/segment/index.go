@@ -89,7 +89,8 @@ type index struct {
 	buffer []byte
 }
 
-// bufferSnapshot calls fn with the buffered entries and returns the number of entries in the file.
+// bufferSnapshot calls fn, with the index locked, on the entries that have not been written to the index file yet. It
+// returns the number of entries that have been written.
 func (x *index) bufferSnapshot(fn func(buffer []byte)) (inFile int32) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -141,8 +142,8 @@ func (x *index) addTime(e timeEntry) (buffered int) {
 	return buffered
 }
 
-// searchBuffer returns the last of the sorted, encoded entries for which keep returns true. ok is false if there is
-// none.
+// searchBuffer does a binary search of the index entries in b, each of which is width bytes long. It returns the last
+// entry for which keep returns true. ok is false if there is none.
 func searchBuffer(b []byte, width int, keep func(entry []byte) bool) (entry []byte, ok bool) {
 	n := sort.Search(len(b)/width, func(i int) bool { return !keep(b[i*width:]) })
 	if n == 0 {

@@ -72,7 +72,7 @@ func (s *Segment) indexRemaining(scan *scanner, last offsetEntry, limits Limits)
 		// The indexes are inconsistent, because the time index refers to an offset beyond the end of the segment.
 		return false, nil
 	}
-	// If the index files are already complete, closing the segment need not write them.
+	// Mark the segment as sealed if its index files are already complete, so that closing it does not write them again.
 	s.sealed = s.offsets.buffered() == 0 && s.lastTime == s.CachedLargestTimestamp().Timestamp
 	s.tail.store(scan.limit, next)
 	return true, nil
@@ -223,9 +223,9 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 	return TrailingBytes{}, nil
 }
 
-// loadIndexesBelow determines which index entries can be trusted after a crash, and returns the last trusted .index
-// entry. Trusted entries are in order and refer to records below from. The .index entries must also not extend beyond
-// the .timeindex, because the timestamps of later records may be missing from it.
+// loadIndexesBelow determines which index entries are still valid after a crash, and returns the last valid offset
+// index entry. Valid entries are in ascending order and refer to offsets below from. Offset index entries beyond the
+// last valid time index entry are also discarded, because the time index may lack the timestamps of those records.
 func (s *Segment) loadIndexesBelow(from kafka.Offset, size int64) (last offsetEntry, err error) {
 	if from <= s.base {
 		s.resetIndexes()

@@ -42,8 +42,8 @@ func (s *Segment) positionFor(target kafka.Offset) (int64, error) {
 	return 0, nil
 }
 
-// pointsToBatch reports whether an index entry points to the start of a batch whose last offset is not above the
-// entry's offset.
+// pointsToBatch validates an offset index entry. It reports whether a batch starts at the entry's file position and has
+// a last offset that is at most the entry's offset.
 func (s *Segment) pointsToBatch(e offsetEntry) (bool, error) {
 	if int64(e.position) >= s.Size() || e.position < 0 {
 		return false, nil
@@ -80,8 +80,8 @@ func (s *Segment) timeEntryFor(target int64) (entry timeEntry, ok bool, err erro
 	return entry, n > 0, err
 }
 
-// searchFile counts the leading entries of an index file for which keep returns true, and passes the last of them to
-// found.
+// searchFile searches the sorted entries of an index file for the last entry for which keep returns true, and passes it
+// to found. It returns the number of entries up to and including that one.
 func (s *Segment) searchFile(
 	h *handle, x *index, suffix string, width int, inFile int32, keep func([]byte) bool, found func([]byte),
 ) (int, error) {

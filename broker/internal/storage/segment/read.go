@@ -54,7 +54,8 @@ func (s *Slice) ReadAll(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// ReadAt reads len(p) bytes, starting at offset within the range. The bytes must lie within the range.
+// ReadAt reads len(p) bytes, starting offset bytes after the start of the Slice. The bytes must not extend past the end
+// of the Slice.
 func (s *Slice) ReadAt(p []byte, offset int64) (int, error) {
 	f := s.seg.log.file
 	n, err := f.ReadAt(p, s.Position+offset)
@@ -67,9 +68,11 @@ func (s *Slice) ReadAt(p []byte, offset int64) (int, error) {
 	return n, readError(f, err)
 }
 
-// AvoidPlaceholders shortens the Slice to end before its first placeholder batch, which has neither records nor a
-// producer ID. If the Slice begins with placeholders, it is left unchanged and next is the offset after them. Otherwise
-// next is kafka.UnknownOffset. It reads all batch headers unless the segment is known to have no placeholders.
+// AvoidPlaceholders shortens the Slice so that it ends before its first placeholder batch. A placeholder is a batch
+// without records or a producer ID that compaction leaves to preserve offsets.
+//
+// If the Slice begins with placeholders, it is left unchanged and next is the offset after them. Otherwise next is
+// kafka.UnknownOffset. AvoidPlaceholders reads all batch headers unless the segment is known to have no placeholders.
 func (s *Slice) AvoidPlaceholders() (next kafka.Offset, err error) {
 	next = kafka.UnknownOffset
 	if s.seg == nil || !s.seg.placeholders.Load() {
@@ -155,8 +158,8 @@ func (s *Segment) Read(
 	}, true, nil
 }
 
-// checkGap returns an error if the file has no records at or above from although the indexes refer to some. Such a gap
-// is caused by damage, not by compaction.
+// checkGap is called when the .log file has no records at or above offset from. It returns a *CorruptError if the
+// offset or time index refers to such records, which shows that they were lost and not removed by compaction.
 func (s *Segment) checkGap(from kafka.Offset, size int64) error {
 	relative := int64(from - s.base)
 	n, b, err := s.lastEntry(&s.offsetFile, IndexSuffix, offsetEntrySize)
@@ -175,8 +178,8 @@ func (s *Segment) checkGap(from kafka.Offset, size int64) error {
 	return err
 }
 
-// endPositionFor returns the position of the first batch with an offset at or above upTo. The search starts at the
-// batch first.
+// endPositionFor returns the file position of the first batch that contains an offset at or above upTo. The argument
+// first is the header of the batch at which the search starts.
 func (s *Segment) endPositionFor(first header, size int64, upTo kafka.Offset) (int64, error) {
 	if first.lastOffset >= upTo {
 		return first.position, nil

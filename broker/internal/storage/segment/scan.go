@@ -76,7 +76,7 @@ type scanner struct {
 	file     vfs.File
 	position int64 // position is the file position of the next header.
 	limit    int64
-	// The last offset of the next batch must be in [low, high).
+	// low and high bound the valid offsets: the last offset of the next batch must be in [low, high).
 	low, high kafka.Offset
 	buf       *scratch
 	bufStart  int64
@@ -105,8 +105,8 @@ func (s *scanner) release() {
 // start with a complete batch.
 func (s *scanner) next() (header, error) {
 	if s.position >= s.limit {
-		// The scan may even start beyond its limit, if the segment was truncated after the start position was read from
-		// the index.
+		// The position can be greater than the limit if the segment was truncated after the start position was looked
+		// up in the index.
 		return header{}, io.EOF
 	}
 	b := s.buffered()

@@ -21,7 +21,7 @@ const (
 	preallocateMax  = 16 << 20
 )
 
-// Limits are the parts of a topic's configuration that a segment needs.
+// Limits holds the topic settings that control segment rolling, indexing and preallocation.
 type Limits struct {
 	// SegmentBytes is segment.bytes.
 	SegmentBytes int64
@@ -178,8 +178,8 @@ func Open(dir *Dir, base kafka.Offset, size int64, next kafka.Offset, nowMs int6
 func newSegment(dir *Dir, base kafka.Offset, nowMs int64) *Segment {
 	s := &Segment{dir: dir, base: base, created: nowMs, firstTimestamp: unknownTimestamp}
 	s.offsetFile.derived, s.timeFile.derived = true, true
-	// Assume that the producer snapshot at the segment's base offset needs a sync, because it may have just been
-	// written without one.
+	// Mark the producer snapshot at the segment's base offset as needing an fsync, because it may have just been
+	// written and not synced.
 	s.snapshot.Changed(dir.disk)
 	return s
 }
@@ -340,8 +340,8 @@ func (s *Segment) indexBatch(h header, interval int) error {
 	return nil
 }
 
-// indexTime adds an entry to the time index if the largest timestamp has increased, and reports whether the buffer is
-// full.
+// indexTime adds an entry to the time index if the segment's largest timestamp has increased. It reports whether the
+// index's write buffer is full.
 func (s *Segment) indexTime(largest TimestampOffset) (full bool) {
 	if largest.Timestamp <= s.lastTime {
 		return false
@@ -440,8 +440,8 @@ func (s *Segment) Seal() error {
 	return nil
 }
 
-// SealTail is like Seal for the last segment of a log that is being closed, which needs no index files if it is small.
-// It reports whether it wrote anything.
+// SealTail is like Seal, but is called for the active segment when the log is closed. It creates no index files for a
+// segment that is no larger than index.interval.bytes. It reports whether it wrote anything.
 func (s *Segment) SealTail(limits Limits) (changed bool, err error) {
 	if s.sealed || s.noIndexFiles && s.Size() <= int64(limits.IndexInterval) {
 		return false, nil

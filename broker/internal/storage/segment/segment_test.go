@@ -85,7 +85,7 @@ func TestIndexLookupsUseBufferedAndWrittenEntries(t *testing.T) {
 	}
 }
 
-// Errors from the operating system already contain the file name, so the segment must not add it again.
+// Errors from the operating system already contain the file name, so it must not be added a second time.
 func TestErrorsNameTheirFileOnce(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	s := newTestSegment(t, fs, 0, 1)
@@ -482,8 +482,8 @@ func TestSyncOfAReplacedSegmentDoesNotFailTheDisk(t *testing.T) {
 	}
 }
 
-// Every connection can run a timestamp lookup on a batch that decompresses to a thousand times its size, so lookups
-// must share their buffers.
+// Timestamp lookups must share their decompression buffers. A batch can decompress to a thousand times its size, so
+// concurrent lookups from many clients could otherwise exhaust the memory.
 func TestTimestampLookupsReuseDecompressionBuffers(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	const size = 8 << 20

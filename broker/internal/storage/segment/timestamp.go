@@ -45,7 +45,8 @@ func (s *Segment) LargestTimestamp() (TimestampOffset, error) {
 	return t, nil
 }
 
-// hasTimestamp reports whether t.Timestamp is the largest timestamp of the batch that contains t.Offset.
+// hasTimestamp validates the time index entry t. It reports whether the batch that contains t.Offset has t.Timestamp as
+// its maximum timestamp.
 func (s *Segment) hasTimestamp(t TimestampOffset) (bool, error) {
 	position, err := s.positionFor(t.Offset)
 	if err != nil {
@@ -107,8 +108,9 @@ func (s *Segment) FindTimestamp(target int64, from kafka.Offset) (TimestampMatch
 	})
 }
 
-// FindLargest returns the first record with the largest timestamp of any record in the segment. That timestamp is below
-// LargestTimestamp if compaction has emptied the batch with the largest one.
+// FindLargest returns the first record that has the segment's largest record timestamp. That timestamp may be lower
+// than the result of LargestTimestamp, because a batch keeps its maximum timestamp even after compaction has removed
+// all its records.
 func (s *Segment) FindLargest() (TimestampMatch, bool, error) {
 	largest, err := s.LargestTimestamp()
 	if err != nil || largest.Timestamp < 0 {

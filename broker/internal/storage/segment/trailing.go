@@ -16,8 +16,8 @@ import (
 type TrailingBytes struct {
 	// Bytes is the number of trailing bytes.
 	Bytes int64
-	// Unwritten indicates that the bytes look like lost writes, because the next batch has a sector of zeros or is cut
-	// off by the end of the file.
+	// Unwritten indicates that the trailing bytes look like a write that a crash interrupted: the batch that starts
+	// there contains a disk sector of zeros, or extends past the end of the file.
 	Unwritten bool
 	// Err is the reason why the bytes are not a valid batch.
 	Err error
@@ -89,9 +89,9 @@ func hasZeroSector(b []byte, position int64, next kafka.Offset) bool {
 	return false
 }
 
-// hasCorruptLength reports whether a batch that appears to extend beyond the end of the file is in fact complete and
-// has a corrupt length field. That is the case if its checksum matches up to the end of the file, or up to a position
-// where a batch with base offset next may begin.
+// hasCorruptLength reports whether the batch at the start of b, whose length field points past the end of the file, is
+// in fact complete and only that field is corrupt. It looks for an end position at which the batch's checksum is valid.
+// The candidates are the end of b and each occurrence of next, the expected base offset of the following batch.
 func hasCorruptLength(b []byte, next kafka.Offset) bool {
 	following := binary.BigEndian.AppendUint64(nil, uint64(next))
 	for end := record.HeaderSize; end < len(b); end++ {

@@ -29,7 +29,8 @@ func (s *Segment) Truncate(offset kafka.Offset) (next kafka.Offset, err error) {
 	return next, nil
 }
 
-// endBelow returns the end position and next offset of the last batch that lies entirely below offset.
+// endBelow finds the last batch whose offsets are all below offset. It returns the file position and the offset that
+// follow that batch.
 func (s *Segment) endBelow(offset kafka.Offset, size int64) (position int64, next kafka.Offset, err error) {
 	f, err := s.openLog()
 	if err != nil {

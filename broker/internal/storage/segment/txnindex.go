@@ -29,8 +29,8 @@ func parseTxnEntries(b []byte, base kafka.Offset) (entries []AbortedTxn, err err
 			return entries, err
 		}
 		if t.LastOffset <= last || t.LastOffset <= t.FirstOffset {
-			// Abort markers must have increasing offsets and follow their transaction's first record. An entry of zeros
-			// left by a crash fails this check.
+			// LastOffset is the offset of the abort marker. It must increase from entry to entry and be above the
+			// transaction's first offset. This check also rejects an all-zero entry left by a crash.
 			return entries, errTxnIndex
 		}
 		last = t.LastOffset
@@ -162,8 +162,8 @@ func (s *Segment) truncateTxns(offset kafka.Offset) error {
 		if corrupt := (*CorruptError)(nil); !errors.As(err, &corrupt) {
 			return err
 		}
-		// A power failure may have torn the last entry. Keep the valid entries before it, because recovery may not read
-		// their records again.
+		// A power failure may have torn the last entry of the transaction index. Keep the valid entries before it,
+		// because recovery may not scan their records and so could not rebuild them.
 		b, err := s.readTxnFile()
 		if err != nil {
 			return err
@@ -204,13 +204,17 @@ func (s *Segment) CollectAborted(dst []AbortedTxn, from, upTo kafka.Offset) (all
 	return dst, false, nil
 }
 
-// maxAbortedWithoutScan is the number of aborted transactions up to which including them in a fetch response is cheaper
-// than finding the response's end offset.
+// maxAbortedWithoutScan is the number of aborted transactions above which AbortedEnd scans the batch headers to find
+// the exact end offset of a fetch response. Up to this number, it is cheaper to include unneeded transactions in the
+// response.
 const maxAbortedWithoutScan = 64
 
-// AbortedEnd returns the offset up to which a fetch response for a non-empty Slice must list aborted transactions. The
-// Slice's UpperBound may be a gigabyte beyond its last batch, and fetch size limits do not count that list. So if the
-// list may be long, AbortedEnd reads the batch headers to find the exact end.
+// AbortedEnd returns the exclusive end of the offset range for which a fetch response with this Slice must list aborted
+// transactions. The Slice must not be empty.
+//
+// If there are few aborted transactions, it returns UpperBound. Otherwise it reads the batch headers to find the
+// Slice's exact end offset. UpperBound may be a gigabyte of records further on, which could make the list very long,
+// and the fetch size limits do not apply to that list.
 func (s *Slice) AbortedEnd() (end kafka.Offset, err error) {
 	txns := &s.seg.txns
 	txns.mu.Lock()
