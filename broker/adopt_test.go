@@ -48,8 +48,8 @@ func adopt(t *testing.T, fs vfs.FS) error {
 	return a.Apply()
 }
 
-// Adoption rebuilds a lost metadata log from the partition directories. If an I/O error or a power failure interrupts
-// it, the result is either no metadata log, so that it can be repeated, or a metadata log with all topics.
+// Rebuilding a lost metadata log from the partition directories must be atomic. After an I/O error or a power failure,
+// there is either no metadata log, so that the rebuild can be repeated, or a metadata log with all topics.
 func TestInterruptedMetadataRebuildCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	base, h := filesWithoutMetadataLog(t)
@@ -79,8 +79,8 @@ func TestInterruptedMetadataRebuildCanBeRepeated(t *testing.T) {
 	}
 }
 
-// An earlier version of Moldau created a new cluster after the loss of the metadata log, and renamed all partition
-// directories to -stray.
+// Rebuilding the metadata must also recover partition directories with the suffix -stray. An earlier version of Moldau
+// renamed all directories that way when it created a new cluster after losing the metadata log.
 func TestMetadataRebuildRecoversStrayPartitionDirectories(t *testing.T) {
 	t.Parallel()
 	fs, h := filesWithoutMetadataLog(t)
@@ -104,8 +104,8 @@ func TestMetadataRebuildRecoversStrayPartitionDirectories(t *testing.T) {
 }
 
 // After a lost metadata log has been rebuilt from the partition directories, leader epochs and producer IDs must be
-// higher than before. Running clients know the old values, including those that appear in no record.
-func TestMetadataRebuildRaisesLeaderEpochsAndProducerIDs(t *testing.T) {
+// higher than before. Running clients may still use old values, even ones that were never written to a partition log.
+func TestMetadataRebuildDoesNotReuseLeaderEpochsOrProducerIDs(t *testing.T) {
 	t.Parallel()
 	fs := memfs.New()
 	n := prepareNodeOn(t, fs)
@@ -133,7 +133,8 @@ func TestMetadataRebuildRaisesLeaderEpochsAndProducerIDs(t *testing.T) {
 	checkContiguous(t, "t", n.consume("t", 6), 6)
 }
 
-// A node refuses to create a new cluster beside existing data, and does not change any file.
+// A node that has partition data but no metadata log must refuse to bootstrap a new cluster, and must not change any
+// file.
 func TestStartWithoutMetadataLogFailsAndChangesNoFiles(t *testing.T) {
 	t.Parallel()
 	base, _ := filesWithoutMetadataLog(t)
@@ -202,8 +203,8 @@ func TestSystemDirectoriesInLogDirAreIgnored(t *testing.T) {
 	}
 }
 
-// FindAdoption, which looks for topics to recover after the loss of the metadata log, reports missing partitions,
-// conflicting directories and re-created topics.
+// After the metadata log is lost, FindAdoption scans the log directories for topics to recover. It must report missing
+// partitions, directories with conflicting topic IDs, and topics that were deleted and re-created.
 func TestMetadataRebuildReportsMissingAndConflictingPartitions(t *testing.T) {
 	t.Parallel()
 	id, other := kafka.NewUUID(), kafka.NewUUID()

@@ -87,8 +87,8 @@ func (n *testNode) grant(permission kmsg.ACLPermissionType) {
 	})
 }
 
-// The broker is not a controller, so it forwards client requests in envelopes and creates internal topics as its own
-// principal.
+// A broker-only node must enforce ACLs although it forwards client requests to the controller in Envelope requests. It
+// creates internal topics with its own principal rather than the client's.
 func TestBrokerOnlyNodeEnforcesACLs(t *testing.T) {
 	t.Parallel()
 	controller := startNode(t, securedSettings("process.roles=controller", "listeners=CONTROLLER://localhost:0")...)

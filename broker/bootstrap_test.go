@@ -37,8 +37,9 @@ type virtualNode struct {
 	err     error
 }
 
-// newVirtualNodes configures the nodes 1 to n as broker and controller, on the hosts node1, node2 and so on. The host
-// name "controllers" resolves to the caller's own host, which is the worst case for a DNS name that all nodes share.
+// newVirtualNodes configures n combined brokers and controllers on the simulated hosts node1, node2 and so on. On each
+// host, the name "controllers" resolves to that host itself. This simulates a shared DNS name that never leads a node
+// to its peers.
 func newVirtualNodes(t *testing.T, n int, properties map[string]string) []*virtualNode {
 	network := simnet.New()
 	network.SetLatency(time.Millisecond)
@@ -163,8 +164,8 @@ func wantOriginalCluster(nodes ...*virtualNode) {
 	}
 }
 
-// grownCluster returns a cluster that node 1 has bootstrapped without formatting and that the other nodes have joined.
-// The parameter voters is the number of controllers, and the remaining nodes are only brokers.
+// grownCluster starts a cluster of size nodes. Node 1 bootstraps it without a prior format step, and the others join.
+// The first voters nodes are controllers, and the rest are broker-only nodes.
 func grownCluster(t *testing.T, size, voters int) []*virtualNode {
 	t.Helper()
 	nodes := newVirtualNodes(t, size, map[string]string{bootstrapKey: "node1:9093"})
@@ -239,8 +240,9 @@ func TestControllerRejoinsWithItsPartitionsAfterLosingTheMetadataLog(t *testing.
 }
 
 // A new controller must join the existing cluster even if it advertises the same host as its bootstrap server, as nodes
-// behind one load balancer do. No controller contacts the new node, because it has never been a voter.
-func TestNewControllerJoinsDespiteAdvertisingSameHostAsBootstrapServer(t *testing.T) {
+// behind one load balancer do. It must find the cluster by itself, because the existing controllers contact only
+// voters.
+func TestControllerJoinsWhenItAdvertisesBootstrapServerHost(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := newVirtualNodes(t, 2, map[string]string{bootstrapKey: "node1:9093"})
 		startNodes(nodes[0])
@@ -255,7 +257,7 @@ func TestNewControllerJoinsDespiteAdvertisingSameHostAsBootstrapServer(t *testin
 	})
 }
 
-func TestEmptyControllersWithSharedDNSNameDoNotBootstrap(t *testing.T) {
+func TestUnformattedControllersBehindOneDNSNameDoNotBootstrap(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := newVirtualNodes(t, 3, map[string]string{bootstrapKey: "controllers:9093"})
 		startNodes(nodes...)
@@ -263,7 +265,7 @@ func TestEmptyControllersWithSharedDNSNameDoNotBootstrap(t *testing.T) {
 	})
 }
 
-func TestOnlyControllerWithEmptyDiskRefusesToStartWhileBrokersRun(t *testing.T) {
+func TestSoleControllerWithEmptyDiskRefusesToStartWhileBrokersRun(t *testing.T) {
 	for key, value := range map[string]string{bootstrapKey: "node1:9093", "controller.quorum.voters": "1@node1:9093"} {
 		t.Run(key, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -290,8 +292,9 @@ func TestAccidentallyBootstrappedClusterStopsWhenOriginalQuorumReturns(t *testin
 		first.replaceDisk()
 		startNodes(first)
 
-		// Node 1, which has bootstrapped a second cluster, keeps running when only one original voter and a broker
-		// return. Without a majority, they could be left over from an abandoned cluster.
+		// Node 1 has accidentally bootstrapped a second cluster. It must keep running when only one voter and one
+		// broker of the original cluster restart. They are not a quorum majority, so they could be leftovers of an
+		// abandoned cluster.
 		startNodes(nodes[1], broker)
 		wantState("serving", first)
 		wantState("starting", nodes[1], broker)

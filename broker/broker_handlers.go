@@ -73,7 +73,7 @@ func (b *brokerServer) recordHandlers() *records.Handlers {
 	}
 }
 
-// groupHandlers returns the handlers of the group requests. They use the client in the parameter leaders to query
+// groupHandlers returns the handlers of the group APIs. They use the client leaders to fetch the end offsets of
 // partitions that other brokers lead.
 func (b *brokerServer) groupHandlers(leaders *peer.Client) *groups.Handlers {
 	return &groups.Handlers{

@@ -72,8 +72,8 @@ func startBrokerServer(ctx context.Context, s *sharedServer, m *metadataLayer) (
 	)
 	return b, s.runSteps(ctx, []startupStep{
 		{"waiting for the active controller to register this broker", b.register},
-		// Load the ACLs after the broker's registration, because only then does a node with both roles have all
-		// committed metadata.
+		// Load the ACLs after the broker has registered. Before that, a combined broker and controller may not have
+		// caught up with the committed metadata, and could enforce outdated ACLs.
 		{recovering, m.loadACLs},
 		{recovering, b.openLogs},
 		{recovering, b.startReplicas},
@@ -330,12 +330,13 @@ func (b *brokerServer) startCleaner(context.Context) error {
 	return nil
 }
 
-// unfence asks the controller to unfence the broker. It runs before serve, so that the first client already finds the
-// partition leaders and the coordinators that result from the unfencing.
+// unfence asks the controller to unfence the broker. It runs before the broker serves requests, so that the first
+// client already finds a leader for this broker's partitions and coordinators.
 func (b *brokerServer) unfence(ctx context.Context) error { return b.lifecycle.Unfence(ctx) }
 
-// openAuditTopic prepares the writer of the audit topic. It runs before the broker serves clients, so that the shutdown
-// flushes the audit trail once more after the last client has disconnected.
+// openAuditTopic creates the writer of the audit topic and registers a final flush for the shutdown. It runs before the
+// broker serves clients. Shutdown steps run in reverse order, so that flush happens after the last client has
+// disconnected.
 func (b *brokerServer) openAuditTopic(context.Context) error {
 	s := b.shared
 	name := s.static.Broker.AuditTopic
@@ -362,9 +363,9 @@ func (b *brokerServer) openAuditTopic(context.Context) error {
 	return nil
 }
 
-// startAuditTopic starts writing the audit trail to its topic. It must run after enableControlledShutdown. Shutdown
-// reverses the startup order, so the audit trail is then flushed while this broker still leads its partitions, which
-// matters for the last running broker of a cluster.
+// startAuditTopic starts writing the audit log to its topic. It must run after enableControlledShutdown, because
+// shutdown steps run in reverse order. The audit log is then flushed before this broker gives up partition leadership.
+// On the last running broker of a cluster, no leader would remain to accept the records afterwards.
 func (b *brokerServer) startAuditTopic(context.Context) error {
 	s := b.shared
 	if s.static.Broker.AuditTopic == "" {

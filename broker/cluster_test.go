@@ -90,8 +90,8 @@ func (c *testCluster) useDisk() {
 	}
 }
 
-// format formats the given static voters as members of a new cluster, so that a majority can start without the other
-// voters.
+// format formats the log directories of the nodes with the given indexes. A majority of a static quorum can then start
+// without waiting for the remaining voters.
 func (c *testCluster) format(nodes ...int) {
 	c.t.Helper()
 	for _, index := range nodes {
@@ -117,7 +117,8 @@ func (c *testCluster) start(nodes ...int) {
 		})
 	}
 	starting.Wait()
-	// Stop the nodes without a controlled shutdown, because the last nodes would wait for a majority.
+	// Skip the controlled shutdown, because the last nodes to stop would block once the controller quorum has lost its
+	// majority.
 	c.t.Cleanup(func() {
 		var stopping sync.WaitGroup
 		for _, index := range nodes {
@@ -310,7 +311,8 @@ func TestFormatValidatesQuorumOptions(t *testing.T) {
 	}
 }
 
-// The controller of a static quorum rejects an upgrade of kraft.version instead of accepting it without effect.
+// With a static quorum (controller.quorum.voters), the controller must reject an upgrade of kraft.version rather than
+// silently ignore it.
 func TestStaticQuorumRejectsKRaftVersionUpgrade(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, staticVoters)

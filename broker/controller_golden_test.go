@@ -22,11 +22,13 @@ import (
 type replay struct {
 	t    *testing.T
 	conn net.Conn
-	// capturedEpoch is the broker's epoch in the capture, and currentEpoch its epoch in this cluster.
+	// capturedEpoch is the broker epoch in the requests recorded from Apache Kafka. currentEpoch is the broker epoch in
+	// the test cluster.
 	capturedEpoch, currentEpoch int64
 }
 
-// translate shifts the broker epoch and the metadata offset of a captured request to the values of this cluster.
+// translate rewrites the broker epoch and the metadata offset in a request that was recorded from Apache Kafka, so that
+// they are valid in the test cluster.
 func (r *replay) translate(req kmsg.Request) {
 	epoch := func(e *int64) {
 		if r.currentEpoch != 0 {

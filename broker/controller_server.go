@@ -146,9 +146,10 @@ func (c *controllerServer) controllerAddress(id kafka.NodeID) (string, bool) {
 	return membership.ControllerAddress(c.quorum, c.shared.static.Broker, id)
 }
 
-// hasAllACLs reports whether image contains everything that was committed before this controller started. That is the
-// case once the image has the registration of this incarnation. Controllers do not register before metadata.version
-// 3.7, so with an older version it is enough that the image has reached the current leader's epoch.
+// hasAllACLs reports whether the metadata image contains all records, and therefore all ACLs, that were committed
+// before this controller started. That is true once the image contains the registration that the controller sent after
+// starting. Controllers do not register before metadata.version 3.7. With an older version, the image must have reached
+// the current leader epoch instead.
 func (c *controllerServer) hasAllACLs(image *metadata.Image) bool {
 	if self := image.Controller(c.shared.nodeID()); self != nil && self.IncarnationID == c.incarnation {
 		return true

@@ -23,7 +23,8 @@ const syncEveryWrite = "log.flush.interval.messages=1"
 // rollSegmentsOften is a setting that makes logs roll to a new segment often.
 const rollSegmentsOften = "log.roll.ms=30"
 
-// crash is the state of a file system after a power failure, with the writes that were acknowledged before the failure.
+// crash holds the state of a file system after a simulated power failure, and the list of writes that the node had
+// acknowledged before the failure.
 type crash struct {
 	fsys    *memfs.FS
 	history *history
@@ -37,15 +38,16 @@ type crasher struct {
 	history *history
 	rng     *rand.Rand
 
-	mu      sync.Mutex // mu guards the fields below. It is held while the file system is cloned.
-	next    int        // next is the number of operations until the next crash.
+	// mu guards the fields below. It is also held while the file system is copied to simulate a crash.
+	mu      sync.Mutex
+	next    int // next is the number of file system operations until the next simulated crash.
 	crashes []crash
 	limit   int
 	enough  chan struct{}
 }
 
-// hook is called before every file system operation. A write that was acknowledged before the operation must survive a
-// crash at this point.
+// hook is called before every file system operation, and simulates a crash at randomly chosen ones. It saves a copy of
+// the file system together with the writes that have been acknowledged so far.
 func (c *crasher) hook(op faultfs.Op) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -95,8 +97,8 @@ func TestPowerFailureLosesNoAcknowledgedWrite(t *testing.T) {
 	}
 }
 
-// crashesUnderLoad runs a node under client load and returns limit crashes. A crash may occur as early as the node's
-// first start.
+// crashesUnderLoad runs a node under client load and simulates power failures at random points, starting with the
+// node's first startup. It returns the resulting disk states, of which there are limit.
 func crashesUnderLoad(t *testing.T, seed uint64, limit int) []crash {
 	t.Helper()
 	mem := memfs.New()
@@ -137,8 +139,9 @@ func crashesUnderLoad(t *testing.T, seed uint64, limit int) []crash {
 	return c.recordedCrashes()
 }
 
-// checkCrash starts a node on the files of a crash, verifies its data, restarts it and verifies the data again. The
-// power may fail again meanwhile. Such crashes are checked recursively, up to the given depth.
+// checkCrash starts a node on the disk state that a simulated power failure left, verifies its data, restarts it and
+// verifies the data again. It may simulate another power failure during this recovery, and checks that one recursively,
+// up to the given depth.
 func checkCrash(t *testing.T, c crash, depth int) {
 	t.Logf("crash before %v with %d records acknowledged, %+v", c.op, len(c.history.acked), c.options)
 	rng := rand.New(rand.NewPCG(c.options.Seed, 2))

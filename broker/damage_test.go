@@ -59,9 +59,10 @@ func flipAt(at func(size int) int, bit int) func(vfs.FS, string, []byte) error {
 }
 
 const (
-	damagedTopic    = "events"
-	damagedRecords  = 14 // damagedRecords is the number of records in each partition.
-	deletedRecords  = 2  // deletedRecords is the number of records deleted from partition 0.
+	damagedTopic = "events"
+	// damagedRecords is the number of records that the file corruption tests write to each partition.
+	damagedRecords  = 14
+	deletedRecords  = 2 // deletedRecords is the number of records deleted from partition 0.
 	damagedMetadata = "__cluster_metadata-0"
 )
 
@@ -136,7 +137,7 @@ func readFileTree(t *testing.T, fs vfs.FS, dir string) map[string]string {
 	return files
 }
 
-// storedRecords returns the non-empty segment files among the files, except those of the metadata log.
+// storedRecords filters files down to the non-empty log segments, excluding those of the metadata log.
 func storedRecords(files map[string]string) map[string]string {
 	logs := map[string]string{}
 	for path, content := range files {
@@ -147,13 +148,13 @@ func storedRecords(files map[string]string) map[string]string {
 	return logs
 }
 
-// Whichever file is damaged, a node reports any loss of records, does not restore deleted records, does not delete
-// segments, and keeps serving its other partitions.
+// This test corrupts each file of a log directory in turn. The node must report any lost records, must not make deleted
+// records readable again, must not delete segments, and must keep serving its other partitions.
 func TestDamagedFilesCauseNoSilentDataLoss(t *testing.T) {
 	t.Parallel()
 	starts := 0
-	// The quick test tier runs every ninth case. Nine is coprime to len(damages), so every kind of file damage is
-	// tested.
+	// The quick test run covers only every ninth case. Nine is coprime to len(damages), so it still covers every kind
+	// of file damage.
 	every := testtier.Pick(9, 1)
 	disks := intactDisks(t)
 	for _, how := range slices.Sorted(maps.Keys(disks)) {

@@ -45,7 +45,8 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	}
 }
 
-// TestPublicDashboardsFindTheirMetrics compares /metrics with the metrics that third-party dashboards query.
+// TestPublicDashboardsFindTheirMetrics checks that /metrics exports the metrics that third-party Kafka dashboards
+// query.
 func TestPublicDashboardsFindTheirMetrics(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
@@ -268,7 +269,7 @@ func checkQuery(query string, known map[string]map[string]bool) []string {
 	return problems
 }
 
-func TestCheckQueryFindsUnknownSeriesAndLabels(t *testing.T) {
+func TestPromQLCheckReportsUnknownMetricsAndLabels(t *testing.T) {
 	known := map[string]map[string]bool{
 		"a_total":  {"topic": true, "instance": true},
 		"b_bucket": {"le": true, "request": true},

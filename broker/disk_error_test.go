@@ -18,12 +18,13 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestAnyDiskErrorLosesNoAcknowledgedWrite makes the n-th file system operation fail while a node starts, serves a
-// client and stops. Whatever the effect on that run, the node must start again without the fault and have every
-// acknowledged write.
+// TestAnyDiskErrorLosesNoAcknowledgedWrite runs a node repeatedly and injects an error into a different file system
+// operation in each run. After each run, the node must restart on a healthy disk and still have every acknowledged
+// write.
 func TestAnyDiskErrorLosesNoAcknowledgedWrite(t *testing.T) {
 	t.Parallel()
-	// The order of file system operations varies between runs, so repeated runs make each of them fail eventually.
+	// Inject the error only at every step-th file system operation. The order of operations varies between runs, so
+	// repeated test runs eventually cover all of them.
 	step := testtier.Pick(23, 3)
 	n := 1
 	for hit := true; hit; n += step {
@@ -58,8 +59,8 @@ func TestAnyDiskErrorLosesNoAcknowledgedWrite(t *testing.T) {
 	}
 }
 
-// runNodeOnce starts a node, runs a workload until workloadCtx is canceled at the latest, and stops the node. It
-// returns the acknowledged writes and the first error.
+// runNodeOnce starts a node, runs a client workload, and stops the node. Canceling workloadCtx ends the workload early.
+// It returns the acknowledged writes and the first error.
 func runNodeOnce(workloadCtx context.Context, t *testing.T, fsys *faultfs.FS) (h *history, err error) {
 	t.Helper()
 	h = newHistory()

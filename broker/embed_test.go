@@ -65,7 +65,7 @@ func TestCancelingStartContextDoesNotStopNode(t *testing.T) {
 	}
 }
 
-func TestHandlerServesHealth(t *testing.T) {
+func TestHTTPHandlerServesHealthEndpoints(t *testing.T) {
 	t.Parallel()
 	n := startNodeOn(t, memfs.New())
 	for path, want := range map[string]int{

@@ -10,8 +10,8 @@ import (
 // error describes the specific problem and how to fix it.
 var (
 	// ErrInvalidConfig indicates that the settings or the FormatOptions cannot be read, are invalid, or request an
-	// unsupported feature. No directory or port has been touched, and a retry with the same input fails again.
-	// Problems that show only later, such as an unreadable key store, do not match.
+	// unsupported feature. No directory or port has been touched, and a retry with the same input fails again. Errors
+	// that are detected later in the startup, such as an unreadable key store, do not wrap ErrInvalidConfig.
 	ErrInvalidConfig = errors.New("invalid configuration")
 	// ErrLogDirLocked indicates that another node or process is using one of the log directories. A retry can succeed
 	// after that node has stopped.

@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
-func TestErrorsMatchTheirSentinel(t *testing.T) {
+func TestStartAndFormatErrorsWrapSentinelErrors(t *testing.T) {
 	t.Parallel()
 	valid := broker.Config{Internal: nodehooks.Hooks{FS: memfs.New()}, Overrides: []string{
 		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "controller.quorum.bootstrap.servers=localhost:0",

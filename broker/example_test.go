@@ -80,8 +80,8 @@ func ExampleNode_Handler() {
 	// Output: 200 OK
 }
 
-// If a node fails, for example because of its disk, the channel of Done is closed and Err returns the cause. The
-// program decides how to react.
+// This example detects the failure of a node, such as a disk failure. The channel returned by Done is closed, and Err
+// returns the cause.
 func ExampleNode_Done() {
 	dir, err := os.MkdirTemp("", "kafka")
 	check(err)

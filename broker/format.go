@@ -47,7 +47,7 @@ type Formatted struct {
 	// DirectoryID is the ID of Dir in Kafka's 22-character base64 form. The quorum identifies a controller by its node
 	// ID and this ID.
 	DirectoryID string
-	// Already is true if the node was formatted before the call.
+	// Already is true if the node had been formatted before Format was called.
 	Already bool
 }
 

@@ -208,11 +208,11 @@ func TestRepeatedLogLinesAreRateLimited(t *testing.T) {
 		sendRequest[*kmsg.MetadataResponse](c, req)
 	}
 	eventually(t, "both problems are logged", func() bool { return garbage.Load() >= 1 && topics.Load() >= 20 })
-	// The log rate limit allows one more line per elapsed second.
+	// The log rate limiter allows an initial burst of lines, and then one line per second.
 	most := int64(20 + time.Since(begun)/time.Second + 30)
 	if garbage.Load() > 4 || topics.Load() > most {
-		// Fewer log lines are allowed for malformed requests than for failed topic creations, because all malformed
-		// requests come from one address.
+		// The malformed requests have a lower limit on log lines, because they all come from one address and are
+		// rate-limited per client.
 		t.Errorf("%d and %d lines of 200 each, want 4 and %d at most", garbage.Load(), topics.Load(), most)
 	}
 }

@@ -48,7 +48,8 @@ type history struct {
 	// acknowledged.
 	topics  map[string]kadm.TopicID
 	deleted map[string]bool
-	// committed holds the last acknowledged offset commit of crashGroup, by partition.
+	// committed maps each partition to the last offset that the test's consumer group (crashGroup) committed
+	// successfully.
 	committed map[int32]int64
 }
 
@@ -98,7 +99,8 @@ func (h *history) produceLoad(ctx context.Context, cl *kgo.Client) error {
 	return nil
 }
 
-// commitOnceLoaded commits offsets for crashGroup. Like a consumer, it retries while the coordinator is loading.
+// commitOnceLoaded commits offsets for the test's consumer group (crashGroup). It retries while the group coordinator
+// returns COORDINATOR_LOAD_IN_PROGRESS.
 func commitOnceLoaded(ctx context.Context, admin *kadm.Client, offsets kadm.Offsets) error {
 	return commitGroup(ctx, admin, crashGroup, offsets)
 }
@@ -110,7 +112,7 @@ func commitGroup(ctx context.Context, admin *kadm.Client, group string, offsets 
 			return err
 		}
 		select {
-		case <-ctx.Done(): // The test may end before the coordinator has loaded.
+		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(5 * time.Millisecond):
 		}
@@ -154,8 +156,8 @@ func (h *history) topicLoad(ctx context.Context, admin *kadm.Client) error {
 	return nil
 }
 
-// check verifies that the node has every acknowledged write of the history. The node may also have unacknowledged
-// writes.
+// check verifies that the node still has every acknowledged write that h has recorded. The node may also have
+// unacknowledged writes.
 func (h *history) check(t *testing.T, n *testNode) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)

@@ -134,8 +134,8 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	// Members that do not rejoin during a rebalance are removed, so the number of rejections depends on timing. The
-	// limit on the group size does not.
+	// Do not expect an exact number of rejected members. It depends on timing, because members that do not rejoin
+	// during a rebalance are removed. The group must still never exceed group.max.size.
 	describe := kmsg.NewPtrDescribeGroupsRequest()
 	describe.Groups = []string{"g"}
 	members := len(sendRequest[*kmsg.DescribeGroupsResponse](c, describe).Groups[0].Members)

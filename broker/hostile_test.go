@@ -108,7 +108,7 @@ func attackWith(ctx context.Context, f *hostile.Frames, addr string) (sent int) 
 			sent++
 			_ = conn.SetReadDeadline(time.Now().Add(20 * time.Millisecond))
 			if _, err := readFrame(conn); err != nil {
-				break // The node has closed the connection, or the request is blocking.
+				break // The node has closed the connection, or has not responded within the read deadline.
 			}
 		}
 		_ = conn.Close()
@@ -169,9 +169,9 @@ func (n *testNode) runWellBehavedClient(ctx context.Context) (records int) {
 	return records
 }
 
-// TestAnnouncedFrameSizeAllocatesNoMemory sends size prefixes without the frames. An excessive size closes the
+// TestRequestSizePrefixDoesNotPreallocateMemory sends size prefixes without the frames. An excessive size closes the
 // connection. A permitted size uses no memory until the bytes arrive.
-func TestAnnouncedFrameSizeAllocatesNoMemory(t *testing.T) {
+func TestRequestSizePrefixDoesNotPreallocateMemory(t *testing.T) {
 	n := startNodeOn(t, memfs.New())
 	for _, size := range []uint32{math.MaxInt32, 1 << 31, math.MaxUint32, 100*mib + 1, 0} {
 		conn := n.dial("PLAINTEXT")

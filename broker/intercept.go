@@ -29,8 +29,8 @@ func (r *ClientRequest) Decode() (kmsg.Request, error) {
 	return protocol.Decode(r.raw.Header, r.raw.Body)
 }
 
-// Interception determines what happens to a request. With the zero value, the node handles the request normally. If
-// several fields are set, the first one takes precedence.
+// Interception is the result of Config.Intercept and determines what happens to the request. With the zero value, the
+// node handles the request normally. If several fields are set, the one that is declared first takes precedence.
 type Interception struct {
 	// Response, if not nil, is sent instead of handling the request. It must have the request's API and version.
 	Response kmsg.Response

@@ -14,7 +14,7 @@ import (
 
 // Groups work on a single node that is configured with a replication factor of 3 for __consumer_offsets. The topic gets
 // as many replicas as there are brokers.
-func TestGroupsWorkWithFewerBrokersThanReplicas(t *testing.T) {
+func TestGroupsWorkWithFewerBrokersThanOffsetsReplicationFactor(t *testing.T) {
 	t.Parallel()
 	n := prepareNodeOn(t, memfs.New(), "offsets.topic.replication.factor=3", "group.initial.rebalance.delay.ms=0")
 	var mu sync.Mutex

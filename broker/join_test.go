@@ -63,7 +63,8 @@ func loginAtControllers(user, password string) string {
 		`required username="` + user + `" password="` + password + `";`
 }
 
-// A broker that may not join the cluster reports which ACLs it needs. Granting those ACLs must let it join.
+// A broker that lacks the permissions to join the cluster reports which ACLs it needs. Granting those ACLs must let it
+// join.
 func TestJoiningBrokerNamesMissingACLs(t *testing.T) {
 	t.Parallel()
 	first := startNode(t, securedSettings()...)

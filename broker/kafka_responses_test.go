@@ -95,7 +95,7 @@ func fetchRequest(topic string, partition int32) *kmsg.FetchRequest {
 
 // A fetch that names an unknown topic beside a known one must still wait for records. Otherwise the consumer would
 // fetch in a busy loop.
-func TestFetchWaitsAlthoughATopicIsUnknown(t *testing.T) {
+func TestFetchWithUnknownTopicStillWaitsForMinBytes(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.createTopic("t", 1, nil)

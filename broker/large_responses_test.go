@@ -17,9 +17,9 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestLargeResponsesUseBoundedMemory sends requests that name 30,000 items each, either all different or the same
-// existing item repeated. The response may have a hundred megabytes, but the node's heap must grow by less than 50 MiB.
-// The full tier tests every API, and the quick tier only Metadata.
+// TestLargeResponsesUseBoundedMemory sends requests that each list 30,000 items, such as topics or groups. The items
+// are either all different or all the same. A response can reach 100 MB, but the node's heap must grow by less than 50
+// MiB. The full test run covers every API, and the quick run covers only Metadata.
 func TestLargeResponsesUseBoundedMemory(t *testing.T) {
 	if race.Enabled {
 		t.Skip("the bound does not hold under the race detector, which enlarges objects and makes pools drop them")
@@ -93,7 +93,8 @@ func (n *testNode) checkMemory(what string, frame []byte) {
 	}
 }
 
-// bulkFiller fills a request so that the lists at one nesting depth have many elements, and all other lists have one.
+// bulkFiller generates large requests. It gives many elements to the lists at one nesting depth of the request, and one
+// element to every other list.
 type bulkFiller struct {
 	kind         int64
 	items, depth int

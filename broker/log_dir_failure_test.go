@@ -70,7 +70,7 @@ func TestLogDirFailureAffectsOnlyItsPartitions(t *testing.T) {
 			})
 			checkDirIsOffline(t, c, partitionsByDir)
 			faulty.Clear()
-			checkDirIsOffline(t, c, partitionsByDir) // A directory that has failed stays offline.
+			checkDirIsOffline(t, c, partitionsByDir) // A failed log directory stays offline until a restart.
 			n.restart()
 			acknowledged := c.history
 			c = n.raw()

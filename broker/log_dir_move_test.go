@@ -48,8 +48,9 @@ func (n *testNode) alterLogDir(dir string, want error) {
 	}
 }
 
-// awaitReplicaInDirs waits until the replica has a leader and both DescribeLogDirs and the metadata place it in
-// dirs[0]. Further elements of dirs describe the expected future replicas.
+// awaitReplicaInDirs waits until the test partition has a leader, and both DescribeLogDirs and the metadata report
+// dirs[0] as its log directory. Any further elements are the expected future replicas, in the form "/a begun=true
+// behind=true".
 func (n *testNode) awaitReplicaInDirs(dirs ...string) {
 	n.t.Helper()
 	admin := n.admin()
@@ -109,7 +110,7 @@ func TestThrottledLogDirMoveCanBeCanceledAndResumesAfterRestart(t *testing.T) {
 
 // A shutdown while a replica moves between log directories must count as clean, although the checkpoint files of the
 // destination list a partition that exists there only as a future replica.
-func TestShutdownDuringLogDirMoveIsClean(t *testing.T) {
+func TestShutdownDuringLogDirMoveCountsAsCleanShutdown(t *testing.T) {
 	t.Parallel()
 	n, _ := startNodeWithThreeDisks(t)
 	n.throttleMoves(0)
@@ -122,15 +123,15 @@ func TestShutdownDuringLogDirMoveIsClean(t *testing.T) {
 	}
 }
 
-// A disk fails at the end of a replica's move between log directories, after the controller has been informed of the
-// new directory.
+// A disk fails while a replica is being moved between log directories, just after the controller has been told about
+// the new directory. The partition must survive the failure.
 func TestLogDirMoveSurvivesDiskFaults(t *testing.T) {
 	t.Parallel()
 	writes := []faultfs.Kind{faultfs.Write, faultfs.Create}
 	for name, test := range map[string]struct {
 		fault faultfs.Fault
-		// in is the directory that serves the partition after the fault. It is empty if the partition is offline until
-		// a restart.
+		// in is the log directory that should hold the partition after the disk fault. It is empty if the partition
+		// should stay offline until a restart.
 		in string
 	}{
 		"the destination is full": {

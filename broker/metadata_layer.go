@@ -40,12 +40,13 @@ type raftRole struct {
 	noControllerReason func() error
 	// stallReason returns the reason why the node cannot keep up with the cluster's metadata, or nil if it can.
 	stallReason func() error
-	// hasAllACLs, if not nil, reports whether an image contains all ACLs that were committed before the node started.
+	// hasAllACLs, if not nil, reports whether a metadata image contains all ACLs that were committed before the node
+	// started.
 	hasAllACLs func(*metadata.Image) bool
 }
 
-// metadataLayer holds the components that every node has once its metadata log is open. They follow the metadata, and
-// both the controller server and the broker server use them.
+// metadataLayer holds the components that every node has once its metadata log is open. They subscribe to metadata
+// updates, and both the controller role and the broker role use them.
 type metadataLayer struct {
 	shared          *sharedServer
 	role            raftRole
@@ -58,8 +59,8 @@ type metadataLayer struct {
 	controller channel.Controller
 }
 
-// newMetadataLayer subscribes the node's components to the metadata. The loader must not have published a change yet.
-// Subscribers are called in the order in which they subscribe.
+// newMetadataLayer subscribes the node's components to cluster metadata updates. It must be called before the metadata
+// loader publishes its first update. Subscribers are called in the order in which they subscribed.
 func newMetadataLayer(s *sharedServer, role raftRole) *metadataLayer {
 	m := &metadataLayer{shared: s, role: role, metadata: role.loader}
 	s.loader.Store(role.loader)
@@ -74,8 +75,8 @@ func newMetadataLayer(s *sharedServer, role raftRole) *metadataLayer {
 		sources.Raft = role.raft
 		sources.Metadata = m.metadata
 	})
-	// The failure detector subscribes after the metadata publisher, so a request that waits for new leaders finds their
-	// replicas up to date when it resumes.
+	// Subscribe the broker failure detector to metadata updates after the metadata publisher. A request that waits for
+	// a new partition leader then resumes only after the update has been applied to the local replicas.
 	m.startFailureDetector()
 	m.openControllerChannel()
 	return m
@@ -95,7 +96,8 @@ func (m *metadataLayer) followQuotas() {
 	s.metrics.Attach(func(sources *metrics.Sources) { sources.Quotas = m.quotas })
 }
 
-// followTelemetrySubscriptions makes the node accept the client metrics that the metadata subscribes to (KIP-714).
+// followTelemetrySubscriptions sets up client telemetry (KIP-714) and keeps its metrics subscriptions in sync with the
+// cluster metadata.
 func (m *metadataLayer) followTelemetrySubscriptions() {
 	s := m.shared
 	b := s.static.Broker
@@ -192,7 +194,8 @@ func (m *metadataLayer) openControllerChannel() {
 	s.tasks.OnClose(c.Close)
 }
 
-// localController returns a new in-process channel to this node's own controller, or nil if the node has none.
+// localController returns a client that calls this node's own controller directly, without the network. It returns nil
+// if the node does not have the controller role.
 func (m *metadataLayer) localController() *channel.Local {
 	if m.role.quorum == nil {
 		return nil
@@ -202,8 +205,8 @@ func (m *metadataLayer) localController() *channel.Local {
 	return local
 }
 
-// commonHandlers returns the request handlers that broker listeners and controller listeners share. forward handles the
-// requests that only the active controller can execute.
+// commonHandlers returns the request handlers that broker listeners and controller listeners share. The forward
+// argument is the handler for requests that only the active controller can execute.
 func (m *metadataLayer) commonHandlers(forward request.Handler, image func() *metadata.Image) api.Handlers {
 	s := m.shared
 	clusterID := s.dirs.ClusterID

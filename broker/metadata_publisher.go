@@ -12,13 +12,13 @@ import (
 type metadataPublisher struct {
 	shared *sharedServer
 
-	mu sync.Mutex // Guards the fields below, and is held while a change is applied.
+	mu sync.Mutex // mu guards the fields below, and is held while a metadata change is applied.
 	// latest is the most recent metadata image.
 	latest *metadata.Image
-	// broker is nil until attach is called, and always on a node without the broker role.
+	// broker is nil until attach is called. It stays nil on a controller-only node.
 	broker *brokerServer
-	// removedReplicas holds the replicas that were moved away from this broker before attach, as far back as the local
-	// metadata log goes. Their directories may still exist.
+	// removedReplicas holds the replicas that were removed from this broker by metadata records replayed during the
+	// startup, before attach was called. Their directories may still exist on disk.
 	removedReplicas map[metadata.Replica]struct{}
 }
 
@@ -45,8 +45,9 @@ func (f *metadataPublisher) publish(delta *metadata.Delta, image *metadata.Image
 	}
 }
 
-// attach applies the latest image to a broker whose replicas and coordinators have just been created. It first removes
-// the logs that no longer belong to the broker, because their topics may have been re-created with the same names.
+// attach connects a starting broker to the publisher and applies the latest metadata image to it. It first removes the
+// logs of partitions that are no longer assigned to the broker, because a topic may have been re-created with the same
+// name.
 func (f *metadataPublisher) attach(b *brokerServer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -56,7 +57,8 @@ func (f *metadataPublisher) attach(b *brokerServer) {
 	f.applyLocked(metadata.Diff(metadata.EmptyImage(), f.latest), f.latest, nil, false)
 }
 
-// applyLocked applies a change to the broker. changedTopics and brokerChanged are the results of Settings.Follow.
+// applyLocked applies a metadata change to the broker. changedTopics lists the topics whose configs changed, and
+// brokerChanged is true if the broker's configs changed.
 func (f *metadataPublisher) applyLocked(
 	delta *metadata.Delta, image *metadata.Image, changedTopics []string, brokerChanged bool,
 ) {

@@ -229,7 +229,7 @@ func TestGroupLagMetricsMatchCommits(t *testing.T) {
 	if _, err := n.admin().DeleteRecords(t.Context(), offsetsOf("events", 30)); err != nil {
 		t.Fatal(err)
 	}
-	check(40, old.Add(30*time.Minute)) // The lag age is the age of the oldest record that has not been deleted.
+	check(40, old.Add(30*time.Minute)) // The lag in seconds is the age of the oldest remaining record.
 	commit(records)
 	s := n.scrape()
 	s.want(0, "moldau_group_lag", labels...)
@@ -309,7 +309,8 @@ func TestRequestsAreCountedByAPIVersionAndError(t *testing.T) {
 func TestConnectionsAreCounted(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
-	// Wait until the node has checked its advertised listener. Afterwards only this test opens and closes connections.
+	// At startup, the node connects to its own advertised address to check that it is reachable. Wait until that
+	// connection is closed, so that it does not affect the connection counts below.
 	eventually(t, "the node has tried its own address", func() bool {
 		return n.scrape().value("kafka_server_socket_server_metrics_connection_close_total", "listener",
 			"PLAINTEXT") == 1
@@ -369,12 +370,14 @@ func TestMetricCardinalityIsBounded(t *testing.T) {
 		t.Errorf("groups %v", groups)
 	}
 	s.want(1, "moldau_metrics_dropped", "what", "groups")
-	// The lag of a group is exported for all of its partitions or for none.
+	// When the limit on metric series is reached, a group's lag is exported either for all of its partitions or for
+	// none.
 	if groups := s.values("moldau_group_lag", "group"); !slices.Equal(groups, []string{"g1"}) {
 		t.Errorf("groups with lags: %v", groups)
 	}
 	s.want(3, "moldau_metrics_dropped", "what", "group partitions")
-	// The totals include the topics, partitions and groups whose own series were dropped.
+	// The aggregate metrics still count the topics, partitions and groups whose individual series were dropped because
+	// of the cardinality limit.
 	s.want(59, "kafka_server_replicamanager_partitioncount")
 	s.want(3, "kafka_coordinator_group_groupmetadatamanager_numgroups")
 	if in := s.value("kafka_server_brokertopicmetrics_messagesin_total"); in < 30 {
@@ -382,8 +385,8 @@ func TestMetricCardinalityIsBounded(t *testing.T) {
 	}
 }
 
-// TestProduceMetricsDoNotAllocate checks that a whole node with metrics meets the allocation bound of the produce
-// handler alone. See TestHotPathsDoNotAllocatePerRecord.
+// TestProduceMetricsDoNotAllocate checks that recording metrics adds no allocations to a Produce request. The whole
+// node must stay within the limit that TestHotPathsDoNotAllocatePerRecord sets for the handler.
 func TestProduceMetricsDoNotAllocate(t *testing.T) {
 	if race.Enabled {
 		t.Skip("the race detector allocates")

@@ -65,7 +65,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// start starts the parts that the node's roles require. Each part registers its own shutdown with the supervisor.
+// start starts the controller and broker components according to process.roles. Each component registers its own
+// shutdown step with the supervisor.
 func (n *Node) start(ctx context.Context) (err error) {
 	s := n.shared
 	if err := s.start(ctx); err != nil {

@@ -73,8 +73,8 @@ func (n *testNode) restart() {
 	n.start()
 }
 
-// clientOptions returns the default options of test clients. They refresh metadata much sooner than franz-go's default
-// of five seconds, and therefore need more retries for a topic that a broker does not know yet.
+// clientOptions returns the default options of test clients. The clients refresh metadata every 100 ms instead of every
+// five seconds, so they need a higher retry limit to wait equally long for a new topic.
 func clientOptions(seeds ...string) []kgo.Opt {
 	return []kgo.Opt{
 		kgo.SeedBrokers(seeds...),
@@ -288,7 +288,7 @@ func TestGroupMembersSharePartitionsEvenly(t *testing.T) {
 	}
 }
 
-func TestIdempotentProducerIsDescribed(t *testing.T) {
+func TestDescribeProducersReportsIdempotentProducer(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.createTopic("t", 1, nil)
@@ -477,7 +477,7 @@ func TestControllerLearnsWhichDirectoryAPartitionIsIn(t *testing.T) {
 	}
 }
 
-func TestUnusableLogDirectoryLeavesTheOthersServing(t *testing.T) {
+func TestNodeServesDespiteOneUnusableLogDirectory(t *testing.T) {
 	t.Parallel()
 	broken := t.TempDir() + "/file"
 	if err := os.WriteFile(broken, nil, 0o600); err != nil {
@@ -553,7 +553,7 @@ func TestUnreachableAdvertisedListenerIsLoggedWithHint(t *testing.T) {
 	}
 }
 
-// warningLog sends the log lines that contain a hint to a channel.
+// warningLog is a log destination that sends each line with a troubleshooting hint to the channel seen.
 type warningLog struct{ seen chan string }
 
 func (w *warningLog) Write(p []byte) (int, error) {

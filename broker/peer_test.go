@@ -11,7 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Other nodes can reach a node at the address in the metadata, but only if they name the right node ID and cluster ID.
+// A connection to a node's registered address succeeds only if the connecting node expects the correct node ID and
+// cluster ID.
 func TestPeerConnectionsCheckNodeAndClusterID(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

@@ -17,8 +17,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// longWindows are settings that make quota windows so long that the duration of a test is negligible. A rate of 1 per
-// second then allows a burst of 10,000.
+// longWindows sets the quota windows to 1000 seconds, so that no window expires during a test. A quota of 1 per second
+// then allows a burst of 10,000.
 var longWindows = []string{"quota.window.size.seconds=1000", "controller.quota.window.size.seconds=1000"}
 
 // setDefaultQuota sets the default quota of an entity type, or removes it if the value is 0.
@@ -33,7 +33,7 @@ func setDefaultQuota(t *testing.T, admin *kadm.Client, entityType, key string, v
 	}
 }
 
-// requestOnNewConn sends a request on a new connection, which no earlier throttle has muted.
+// requestOnNewConn sends a request on a new connection, so that quota throttling of earlier requests does not delay it.
 func requestOnNewConn[Resp kmsg.Response](n *testNode, req kmsg.Request, version int16) Resp {
 	n.t.Helper()
 	conn := n.dial("PLAINTEXT")
@@ -149,7 +149,7 @@ func TestRequestQuotaExemptsInterBrokerRequests(t *testing.T) {
 	}
 }
 
-func TestMutationQuotaAppliesOnEveryBroker(t *testing.T) {
+func TestControllerMutationQuotaAppliesOnEveryBroker(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters, longWindows...)
 	c.start(0, 1, 2)

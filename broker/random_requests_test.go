@@ -68,7 +68,8 @@ func (s *randomClient) run(versions []kmsg.ApiVersionsResponseApiKey, deadline t
 		key := versions[s.rand.IntN(len(versions))]
 		req := kmsg.RequestForKey(key.ApiKey)
 		if req == nil || kmsg.Key(key.ApiKey) == kmsg.UnregisterBroker {
-			continue // UnregisterBroker could legitimately end the node's registration.
+			// Skip UnregisterBroker, because a successful request would remove the node under test from the cluster.
+			continue
 		}
 		req.SetVersion(key.MinVersion + int16(s.rand.IntN(int(key.MaxVersion-key.MinVersion)+1)))
 		s.fill(reflect.ValueOf(req).Elem(), "")
@@ -179,7 +180,8 @@ func (s *randomClient) fillInt(v reflect.Value, name string) {
 	v.SetInt(pick[int64](s, -2, -1, -1, 0, 0, 0, 1, 1, 2, 3, 16, 32, 100))
 }
 
-// bytes returns nil, random bytes, a consumer subscription or a record batch.
+// bytes returns a random value for a bytes field of a request: nil, random bytes, an encoded consumer subscription or a
+// record batch.
 func (s *randomClient) bytes() []byte {
 	switch s.rand.IntN(4) {
 	case 0:

@@ -200,7 +200,7 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 	})
 }
 
-func TestRemovingACAClosesItsConnections(t *testing.T) {
+func TestRemovingTrustedCADisconnectsItsClients(t *testing.T) {
 	t.Parallel()
 	kept, removed := newTestCA(t), newTestCA(t)
 	both := kept.file(slices.Concat(kept.CertificatePEM(), removed.CertificatePEM()))

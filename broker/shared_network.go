@@ -28,7 +28,7 @@ import (
 )
 
 // controllerPeers returns the options for connections to controllers. address resolves a node ID to its host:port. It
-// may be nil for peer.DoOnce.
+// may be nil if the options are used only with peer.DoOnce, which is given the address directly.
 func (s *sharedServer) controllerPeers(address func(kafka.NodeID) (string, bool)) peer.Options {
 	b := s.static.Broker
 	return peer.Options{
@@ -44,7 +44,8 @@ func (s *sharedServer) controllerPeers(address func(kafka.NodeID) (string, bool)
 	}
 }
 
-// startServer serves all listeners of one kind. outer, if not nil, wraps the handler that dispatches the requests.
+// startServer starts the network server for either the broker listeners or the controller listeners. outer is optional
+// middleware that wraps the request handler.
 func (s *sharedServer) startServer(
 	kind api.Listener, handlers api.Handlers, quotas *quota.Manager, outer func(network.Handler) network.Handler,
 ) {
@@ -65,8 +66,8 @@ func (s *sharedServer) startServer(
 		handler = outer(handler)
 	}
 
-	// Hold the lock until the new server is in s.servers, so that a concurrent change of the network limits cannot miss
-	// it.
+	// Hold the lock until the new server has been added to s.servers. Otherwise a concurrent update of the network
+	// limits would not be applied to it.
 	s.mu.Lock()
 	server := network.New(network.Options{
 		Handler:              httpgateway.CheckTokenPrincipal(handler),
@@ -98,8 +99,8 @@ func (s *sharedServer) startServer(
 	s.tasks.OnStop("connections", server.Shutdown)
 }
 
-// serveWithoutQuorum implements membership.DetectOptions.Serve with a temporary server that has the TLS, SASL and
-// authorization settings of the controller listener.
+// serveWithoutQuorum runs a temporary server on the controller listener while the node looks for an existing cluster.
+// The server uses the listener's TLS, SASL and authorization settings. It implements membership.DetectOptions.Serve.
 func (s *sharedServer) serveWithoutQuorum(ctx context.Context, wrap func(network.Handler) network.Handler) error {
 	b := s.static.Broker
 	configured := slices.DeleteFunc(slices.Clone(b.Listeners), func(l config.Listener) bool {
@@ -124,7 +125,7 @@ func (s *sharedServer) serveWithoutQuorum(ctx context.Context, wrap func(network
 		serving.Go(func() { _ = server.Serve(l.Socket, l.Name) }) // Serve always returns an error after Shutdown.
 	}
 	<-ctx.Done()
-	// Ignore the error, which only reports that connections were closed. The other nodes will reconnect.
+	// Ignore the error, which only means that Shutdown closed open connections. The other nodes will reconnect.
 	_ = server.Shutdown(ctx)
 	serving.Wait()
 	sockets.Close()
@@ -164,7 +165,8 @@ func (s *sharedServer) evictUntrusted(listener string) {
 	}
 }
 
-// limits returns the current limits of the network server for one kind of listener.
+// limits returns the current network limits, such as the maximum number of connections, for the broker listeners or the
+// controller listeners.
 func (s *sharedServer) limits(kind api.Listener) network.Limits {
 	broker, controller := s.fileLimit.Connections()
 	if kind == api.Broker {
@@ -182,8 +184,9 @@ func (s *sharedServer) updateLimits() {
 	}
 }
 
-// selfHost implements request.Node.SelfHost. If the advertised host of a listener was derived rather than configured,
-// a client on the same machine is directed to the loopback address.
+// selfHost returns the host that this broker advertises to a client that is connected to the address local, or "" if
+// the listener's advertised host was configured explicitly. A client on the same machine gets the loopback address. It
+// implements request.Node.SelfHost.
 func (s *sharedServer) selfHost(listener string, local net.Addr) string {
 	for _, l := range s.settings.Broker().AdvertisedListeners {
 		if l.Name != listener || !l.Derived {

@@ -33,8 +33,8 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-// sharedServer holds the components that every node has, whatever its roles are. It corresponds to Kafka's
-// SharedServer, together with metadataLayer.
+// sharedServer holds the components that every node has, regardless of its roles. sharedServer and metadataLayer
+// together correspond to Kafka's SharedServer.
 type sharedServer struct {
 	cfg    *resolvedConfig
 	static *config.Static
@@ -62,10 +62,11 @@ type sharedServer struct {
 	pollers    *network.Pollers
 	listeners  listeners.Set
 
-	// loader is nil until the metadata log is open. Other nodes can log in before that, while detectCluster listens.
+	// loader is the metadata loader. It is nil until the metadata log is open. Code that authenticates connections must
+	// handle nil, because other nodes can connect earlier, during detectCluster.
 	loader atomic.Pointer[loader.Loader]
 
-	mu sync.Mutex // Guards servers.
+	mu sync.Mutex // mu guards servers.
 	// servers holds the running network server of each kind of listener.
 	servers map[api.Listener]*network.Server
 }
@@ -117,7 +118,7 @@ func roleNames(b *config.Broker) string {
 
 func (s *sharedServer) nodeID() kafka.NodeID { return s.static.Broker.NodeID }
 
-// startupStep is one step of the startup. /readyz reports its phase while it runs.
+// startupStep is one step of a node's startup. While the step runs, /readyz shows the text in phase.
 type startupStep struct {
 	phase string
 	run   func(context.Context) error
@@ -134,8 +135,8 @@ func (s *sharedServer) runSteps(ctx context.Context, steps []startupStep) error 
 	return nil
 }
 
-// start prepares the disks and the ports. Formatting comes last, so that a mistake in the security settings or a port
-// that is in use leaves the log directories unchanged.
+// start prepares the log directories and opens the listeners. It formats the directories last, so that invalid security
+// settings or a port that is in use leave them unchanged.
 func (s *sharedServer) start(ctx context.Context) error {
 	return s.runSteps(ctx, []startupStep{
 		{"loading certificates", s.openKeyring},
@@ -289,7 +290,7 @@ func (s *sharedServer) formatLogDirs(ctx context.Context) error {
 	return s.dirs.Format()
 }
 
-// probe returns the view of the node's internals that is passed to nodehooks.Hooks.OnReady.
+// probe returns accessors for the node's internal state, which are passed to the hook nodehooks.Hooks.OnReady.
 func (s *sharedServer) probe() nodehooks.Probe {
 	return nodehooks.Probe{
 		ServiceURL: s.gateway.ServiceURL,

@@ -19,8 +19,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Requests that could block for a minute must neither delay a shutdown nor outlive it. A graceful shutdown responds to
-// them.
+// Shutdown must not wait for long-running requests, such as a Fetch with a maximum wait of one minute, and must not
+// leave their goroutines running. A graceful shutdown sends responses to these requests.
 func TestShutdownCompletesBlockedRequests(t *testing.T) {
 	for name, timeout := range map[string]time.Duration{"graceful": time.Minute, "immediate": 0} {
 		t.Run(name, func(t *testing.T) {
@@ -33,8 +33,8 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 				t.Fatal(err)
 			}
 			sendRequest[*kmsg.FindCoordinatorResponse](admin, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"})
-			// FindCoordinator creates __consumer_offsets. JoinGroup would fail instead of blocking until that topic is
-			// loaded.
+			// Wait for the group coordinator to load __consumer_offsets, which the FindCoordinator request has created.
+			// Until then, JoinGroup would fail, but the test needs it to block.
 			eventually(t, "the group coordinator has loaded", func() bool {
 				return n.broker.groups.DescribeGroups(t.Context(), []string{"g"}, 0)[0].ErrorCode == 0
 			})

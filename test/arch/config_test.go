@@ -32,8 +32,8 @@ func TestEveryConfigKeyIsUsedOrMarkedUnsupported(t *testing.T) {
 		}
 	}
 	plain := loadWith(t, nil)
-	// Use very low and very high group configs, so that the broker keys that set their minimum and maximum have a
-	// visible effect.
+	// Some broker configs only set the minimum or maximum of a group config. Use very low and very high group config
+	// values, so that changing those broker configs has a visible effect.
 	least := groupWith("0", "1", "2", "100", "1000")
 	most := groupWith("2147483647")
 	for _, k := range slices.Concat(config.BrokerKeys().Keys(), config.MoldauKeys().Keys()) {
@@ -179,8 +179,8 @@ func fieldsRead(t *testing.T) map[string]bool {
 			t.Fatal(err)
 		}
 		if slices.ContainsFunc(file.Imports, func(i *ast.ImportSpec) bool {
-			// Count the importers of package group/common as readers of the configuration, because that package exposes
-			// it to them.
+			// Treat a package that imports group/common as if it imported the config package, because group/common
+			// gives access to the configuration.
 			return i.Path.Value == `"moldau.dev/moldau/internal/kafka/config"` ||
 				strings.HasSuffix(i.Path.Value, `/group/common"`)
 		}) {
@@ -203,7 +203,8 @@ func fieldsRead(t *testing.T) map[string]bool {
 	return read
 }
 
-// groupWith returns group settings in which each key has the first of the values that is valid for it.
+// groupWith returns a value for each group config key. It chooses the first element of values that is valid for the
+// key.
 func groupWith(values ...string) map[string]string {
 	own := map[string]string{}
 	for _, k := range config.GroupKeys().Keys() {

@@ -20,8 +20,8 @@ import (
 // marker starts the part of a comment that describes a deliberate difference from Apache Kafka.
 const marker = "Differs from Kafka: "
 
-// difference is a comment that contains the marker. symbol is the declaration that it belongs to, context is the text
-// before the marker, and text is the rest of the marker's paragraph.
+// difference is a source comment that describes a deliberate difference from Apache Kafka. symbol is the declaration
+// that the comment belongs to, text is the description of the difference, and context is the comment text before it.
 type difference struct{ symbol, context, text string }
 
 func TestDifferencesPageIsCurrent(t *testing.T) {
@@ -61,7 +61,7 @@ Missing features are listed in skipped.md. The responses that are compared with 
 	docgen.Page(t, "docs/compat/differences.md", page.String())
 }
 
-// differences returns the marked comments of a file in source order.
+// differences returns the comments of a file that describe a deliberate difference from Apache Kafka, in source order.
 func differences(file string) ([]difference, error) {
 	parsed, err := parser.ParseFile(token.NewFileSet(), path.Join(root, file), nil, parser.ParseComments)
 	if err != nil {

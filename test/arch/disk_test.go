@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// disk lists the functions of the standard library that access the file system. The flags, modes and errors of package
-// os may be used anywhere.
+// disk lists the standard library functions that access the file system, by package. It omits the constants and errors
+// of package os, which any code may use.
 var disk = map[string][]string{
 	"os": {
 		"Chdir", "Chmod", "Chown", "Chtimes", "CopyFS", "Create", "CreateTemp", "DirFS", "Lchown", "Link", "Lstat",
@@ -24,8 +24,9 @@ var disk = map[string][]string{
 	"path/filepath": {"EvalSymlinks", "Glob", "Walk", "WalkDir"},
 }
 
-// mayBypassVFS reports whether a file may call a function of disk directly. That applies to vfs itself, to client tools
-// that read files named by the user, to configuration files, and to test helpers.
+// mayBypassVFS reports whether a source file is allowed to call the given file system function, such as os.Open,
+// directly instead of through package vfs. This is allowed in vfs itself, in client tools that read files named by the
+// user, in code that reads configuration files, and in test helpers.
 func mayBypassVFS(file, function string) bool {
 	switch {
 	case strings.HasPrefix(file, "internal/base/vfs/"), strings.HasPrefix(file, "internal/cli/"),
@@ -57,7 +58,7 @@ func TestFilesAreAccessedThroughVFS(t *testing.T) {
 	}
 }
 
-// diskFunctions returns the functions listed in disk that a file uses.
+// diskFunctions returns the standard library's file system functions, such as os.Open, that a source file uses.
 func diskFunctions(t *testing.T, file string) (found []string) {
 	t.Helper()
 	parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, file), nil, 0)

@@ -17,7 +17,7 @@ func readFile(t *testing.T, name string) string {
 	return string(text)
 }
 
-func TestArchitectureNamesEverySubsystem(t *testing.T) {
+func TestArchitectureDocMentionsEverySubsystem(t *testing.T) {
 	text := readFile(t, "ARCHITECTURE.md")
 	for name := range subsystemImports(readPackages(t)) {
 		if !strings.Contains(text, "`"+name+"`") {
@@ -29,7 +29,7 @@ func TestArchitectureNamesEverySubsystem(t *testing.T) {
 // directDependency matches a line of go.mod that requires a module and has no "// indirect" comment.
 var directDependency = regexp.MustCompile(`(?m)^\t(\S+) v\S+$`)
 
-func TestEveryDependencyHasAReason(t *testing.T) {
+func TestEveryDependencyIsJustifiedInADR(t *testing.T) {
 	const adr = "docs/adr/0003-dependencies.md"
 	text := readFile(t, adr)
 	dependencies := directDependency.FindAllStringSubmatch(readFile(t, "go.mod"), -1)

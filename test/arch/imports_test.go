@@ -15,8 +15,8 @@ type importRule struct {
 	reason     string
 }
 
-// importRules is the policy. Together with TestSubsystemsHaveNoImportCycle it keeps the subsystems apart. Do not change
-// a rule only to make a build pass.
+// importRules lists the imports that are forbidden between packages. Together with TestSubsystemsHaveNoImportCycle, it
+// keeps the subsystems decoupled. Do not change a rule only to make a build pass.
 var importRules = []importRule{
 	{
 		in:        []string{""},
@@ -61,7 +61,7 @@ func isBelow(name string, dirs []string) bool {
 	})
 }
 
-func TestImportRules(t *testing.T) {
+func TestPackagesHaveNoForbiddenImports(t *testing.T) {
 	for name, p := range readPackages(t) {
 		for _, rule := range importRules {
 			if !isBelow(name, rule.in) || isBelow(name, rule.except) {
@@ -89,8 +89,9 @@ func subsystem(name string) string {
 	return strings.Join(parts[:min(depth, len(parts))], "/")
 }
 
-// subsystemImports maps each subsystem to the subsystems that it imports, and each of these to one importing file.
-// It leaves out test helper packages, such as servicetest, because they may start a whole broker.
+// subsystemImports returns the import graph of the subsystems. The entry graph[a][b] is the name of one file in
+// subsystem a that imports subsystem b. Test helper packages, such as servicetest, are left out because they may start
+// a whole broker.
 func subsystemImports(packages map[string]*pkg) map[string]map[string]string {
 	graph := map[string]map[string]string{}
 	for name, p := range packages {

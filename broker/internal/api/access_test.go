@@ -23,8 +23,8 @@ func (noController) Forward(context.Context, channel.Caller, kmsg.Request) (kmsg
 
 var rejectAll = request.Forward(noController{})
 
-// singleOpAuthorizer allows a single operation, and records the required cluster operations that it is asked to
-// authorize.
+// singleOpAuthorizer is an authorizer that allows only one ACL operation. It records each operation on the cluster
+// resource that is checked with the purpose Required.
 type singleOpAuthorizer struct {
 	operation kmsg.ACLOperation
 	checked   []kmsg.ACLOperation
@@ -39,8 +39,8 @@ func (o *singleOpAuthorizer) Authorize(
 	return op == o.operation
 }
 
-// A cluster-wide API is served only to clients with the permission in its table entry. Other clients are rejected
-// before the handler runs.
+// An API that requires a permission on the cluster resource must reject clients without that permission before its
+// handler runs.
 func TestClusterPermissionIsCheckedBeforeHandler(t *testing.T) {
 	table := Table(Handlers{Forward: rejectAll})
 	for i := range table {

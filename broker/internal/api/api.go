@@ -14,8 +14,8 @@ type API struct {
 	Key kmsg.Key
 	// Min and Max are the oldest and newest supported versions, inclusive.
 	Min, Max int16
-	// AdvertisedMin is the minimum version that ApiVersions reports. It equals Min, or is 0 if some clients require
-	// version 0 to be advertised.
+	// AdvertisedMin is the minimum version that the ApiVersions response reports. It normally equals Min. It is 0 for
+	// Produce, because librdkafka otherwise disables compression.
 	AdvertisedMin int16
 	Listeners     Listener
 	// Access is the ACL operation on the cluster that every request of this API requires, or one of the special values

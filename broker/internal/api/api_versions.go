@@ -49,8 +49,8 @@ func (v *apiVersions) ApiVersions(
 	return resp, nil
 }
 
-// check rejects a request that has an invalid software name or version, or that is addressed to another cluster or
-// node.
+// check rejects an ApiVersions request if its client software name or version is invalid, or if the cluster ID or node
+// ID that it expects differs from this node's.
 func (v *apiVersions) check(rc *request.Context, req *kmsg.ApiVersionsRequest) error {
 	switch {
 	case req.Version >= 3 &&

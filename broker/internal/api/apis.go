@@ -253,7 +253,8 @@ func Table(h Handlers) []API {
 	return table
 }
 
-// localAPI returns a table entry that advertises exactly the versions it supports.
+// localAPI returns the API table entry for a request that this node handles without waiting for other nodes. The entry
+// supports and advertises the versions first to last.
 func localAPI(
 	key kmsg.Key, first, last int16, listeners Listener, access kmsg.ACLOperation, quota Quota, handle request.Handler,
 ) API {

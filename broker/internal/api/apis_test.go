@@ -82,8 +82,9 @@ func version(t *testing.T, s string) int16 {
 	return int16(v)
 }
 
-// access returns the expected API.Access for the permissions that Kafka requires. The table checks a cluster permission
-// that every request needs, and the handlers check all others.
+// access returns the API.Access value that corresponds to the permissions that Kafka requires for the API. It is the
+// ACL operation if Kafka requires exactly one operation on the cluster, Unrestricted if it requires none, and ByHandler
+// otherwise.
 func (a kafkaAPI) access(t *testing.T) kmsg.ACLOperation {
 	t.Helper()
 	if a.permissions == "" {

@@ -41,7 +41,7 @@ func (e *envelopeHandler) Envelope(
 			len(req.ClientHostAddress))
 	}
 	header, body, err := protocol.ParseHeader(req.RequestData)
-	if err != nil { // The broker closes the client's connection when it receives UNSUPPORTED_VERSION.
+	if err != nil { // Return UNSUPPORTED_VERSION, which makes the forwarding broker close its connection to the client.
 		return nil, kafka.Errorf(kerr.UnsupportedVersion, "The enveloped request cannot be read: %v.", err)
 	}
 	api := e.findForwardable(header)

@@ -20,8 +20,8 @@ func (a *API) throttle(
 	if !a.isExemptFromQuotas(rc) {
 		busy := time.Since(r.ReceivedAt) - rc.Waited
 		if a.Remote {
-			// For a handler that mostly waits, CPU time cannot be measured. Charge the request quota twice the decoding
-			// time, as an estimate for decoding the request and building the response.
+			// The elapsed time of a handler that mostly waits does not reflect its CPU usage. Charge twice the decoding
+			// time to the request quota instead, as an estimate for decoding the request and encoding the response.
 			busy = 2 * decoding
 		}
 		wait = rc.Node.Quotas.RecordRequest(rc.QuotaClient(), busy, r.Size)

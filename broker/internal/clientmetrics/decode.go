@@ -17,8 +17,9 @@ import (
 
 const (
 	maxDepth = 16
-	// elementBytes is the minimum size that each list element counts toward the size limit. An empty element takes two
-	// bytes in a push and almost nothing when compressed, but up to 200 bytes when decoded.
+	// elementBytes is the minimum number of bytes that each element of a repeated Protobuf field counts toward
+	// telemetry.max.bytes. An empty element takes only two bytes when encoded, and almost nothing when compressed, but
+	// up to 200 bytes of memory when decoded.
 	elementBytes = 16
 )
 

@@ -26,13 +26,15 @@ import (
 )
 
 const (
-	// These constants limit the queue for the receiver. Pushes that do not fit are dropped.
+	// These constants limit the queue of client metrics that wait to be sent to the OTLP receiver. Metrics that do not
+	// fit are dropped.
 	maxQueuedBytes  = 16 << 20
 	maxQueuedPushes = 4096
 	// maxResources limits the OTLP resources in a push, because the broker adds attributes to each one. A client
 	// normally sends a single resource.
 	maxResources = 64
-	// batchBytes is the request size at which the forwarder stops adding pushes to a batch.
+	// batchBytes is the target size in bytes of a request to the OTLP receiver. The forwarder combines queued client
+	// payloads until a request reaches this size.
 	batchBytes = 1 << 20
 
 	postTimeout  = 10 * time.Second
@@ -71,7 +73,8 @@ func NewForwarder(r Receiver, logger *slog.Logger) *Forwarder {
 	}
 }
 
-// add queues a push without blocking. It modifies data, and must not be called concurrently.
+// add queues a client's metrics for the OTLP receiver, or drops them if the queue is full. It modifies data, and must
+// not be called concurrently.
 func (f *Forwarder) add(data *otlp.MetricsData, c *Client) {
 	data.ResourceMetrics = merge(data.ResourceMetrics)
 	if len(data.ResourceMetrics) > maxResources {
@@ -88,7 +91,8 @@ func (f *Forwarder) add(data *otlp.MetricsData, c *Client) {
 	f.queue <- encoded
 }
 
-// merge combines consecutive equal resources, because the Java client repeats its resource for each metric.
+// merge combines consecutive OTLP ResourceMetrics that have the same Resource, because the Java client sends a separate
+// copy of the Resource with each metric.
 func merge(resources []*otlp.ResourceMetrics) (merged []*otlp.ResourceMetrics) {
 	for _, r := range resources {
 		n := len(merged) - 1

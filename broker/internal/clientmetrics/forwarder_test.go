@@ -93,7 +93,7 @@ func TestFullForwardQueueDropsPushes(t *testing.T) {
 	}
 }
 
-func TestOnePushCannotFillTheQueue(t *testing.T) {
+func TestOversizedPushIsDroppedInsteadOfQueued(t *testing.T) {
 	var data otlp.MetricsData
 	for i := range 10_000 {
 		scopes := []*otlp.ScopeMetrics{{Metrics: []*otlp.Metric{{Name: "org.", Data: &otlp.Metric_Gauge{}}}}}

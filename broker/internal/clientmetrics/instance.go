@@ -33,8 +33,8 @@ const minInstanceTTL = time.Minute
 type pacer struct {
 	subscriptionID int32
 	interval       time.Duration
-	// last is the time of the latest accepted request. subscribed indicates that this request fetched the subscription,
-	// in which case the client may send its first push at any time.
+	// last is the time of the latest accepted telemetry request. subscribed is true if that request was
+	// GetTelemetrySubscriptions. The client's first push after that does not have to wait for the push interval.
 	last       time.Time
 	subscribed bool
 	// mustResubscribe indicates that the client received an error that requires it to fetch its subscription again.

@@ -31,8 +31,8 @@ const (
 type Options struct {
 	// MaxBytes limits both the compressed and the decompressed size of a push (telemetry.max.bytes).
 	MaxBytes int
-	// MaxSeries limits the total number of series of all clients. At the limit, clients keep the number of series that
-	// they already have.
+	// MaxSeries limits the total number of time series of all clients. At the limit, a client can update its metrics
+	// but cannot increase its number of series.
 	MaxSeries int
 	// Forwarder is nil if no OTLP receiver is configured.
 	Forwarder *Forwarder
@@ -44,8 +44,8 @@ type Options struct {
 type Manager struct {
 	options       Options
 	subscriptions atomic.Pointer[[]*config.ClientMetrics]
-	// decoding is a semaphore that admits one push at a time, because a decoded push can take twenty times its encoded
-	// size.
+	// decoding is a semaphore that allows only one PushTelemetry payload to be decoded at a time, because the decoded
+	// metrics can use twenty times as much memory as the payload.
 	decoding chan struct{}
 
 	// mu guards the following fields and the instances. No other lock is acquired while it is held.
@@ -96,8 +96,9 @@ func (m *Manager) Subscribe(c Client) (*kmsg.GetTelemetrySubscriptionsResponse, 
 	}, nil
 }
 
-// Push accepts a client's metrics and does not retain the request's memory. It waits only briefly for other pushes to
-// be decoded. It returns the errors defined in KIP-714, or the error of ctx.
+// Push stores the metrics of a PushTelemetry request, and keeps no reference to req. Requests are decoded one at a
+// time, and Push fails if it has to wait longer than maxDecodeWait. It returns the errors defined in KIP-714, or
+// ctx.Err().
 func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryRequest) error {
 	if c.InstanceID.IsZero() || c.InstanceID == (kafka.UUID{15: 1}) {
 		// Reject the UUIDs 0 and 1 as client instance IDs, because Kafka reserves them.
@@ -111,7 +112,8 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 	case m.decoding <- struct{}{}:
 		defer func() { <-m.decoding }()
 	case <-time.After(maxDecodeWait):
-		// Drop the push, because other pushes are being decoded. The client pushes again after its push interval.
+		// Reject the PushTelemetry request, because it has waited too long for the decoding of other requests. The
+		// client sends its metrics again after its push interval.
 		return kerr.ThrottlingQuotaExceeded
 	case <-ctx.Done():
 		return ctx.Err()
@@ -130,11 +132,11 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 	return nil
 }
 
-// admit computes a client's subscription and calls decide to accept or reject the request. It truncates the
-// client-supplied strings in c.
+// admit determines the client's metrics subscription and calls decide, which accepts or rejects the telemetry request.
+// It truncates an overlong client ID, software name or software version in c.
 //
-// Differs from Kafka: a client instance ID belongs to the first user that uses it, so other users cannot terminate or
-// forge its metrics.
+// Differs from Kafka: a client instance ID belongs to the first principal that uses it, so other principals cannot
+// terminate the instance or forge its metrics.
 func (m *Manager) admit(c *Client, decide func(*pacer, time.Time) error) (subscription, error) {
 	s, now := subscriptionFor(c, *m.subscriptions.Load()), time.Now()
 	c.ID = observed.Truncate(c.ID)
@@ -165,8 +167,8 @@ func (m *Manager) admit(c *Client, decide func(*pacer, time.Time) error) (subscr
 	return s, err
 }
 
-// storeSeries replaces an instance's series. It retains counters that are missing from the push, because franz-go omits
-// counters that have not increased.
+// storeSeries replaces the stored time series of a client instance with newly pushed ones. It keeps counters that the
+// client did not push this time, because franz-go omits counters that have not increased.
 func (m *Manager) storeSeries(id kafka.UUID, series []Series, omitted int) {
 	pushed := map[string]bool{}
 	for _, s := range series {
@@ -187,7 +189,7 @@ func (m *Manager) storeSeries(id kafka.UUID, series []Series, omitted int) {
 func (m *Manager) setSeriesLocked(in *instance, series []Series, omitted int) {
 	m.series -= len(in.Series)
 	n := min(len(series), maxSeriesPerInstance, m.options.MaxSeries-m.series)
-	// Copy the series that fit within the limits, so that the rest of the slice can be garbage collected.
+	// Copy the accepted time series to a new slice, so that the dropped ones can be garbage collected.
 	in.Series = slices.Concat(series[:n])
 	in.Omitted = omitted + len(series) - n
 	m.series += n
@@ -205,9 +207,9 @@ func (m *Manager) sweepLocked(now time.Time) {
 	}
 }
 
-// evictIfFullLocked evicts an instance if the limit is reached. It samples a few instances and evicts the one with the
-// fewest series, so a flood of new IDs mostly evicts its own entries. An evicted client is tracked again with its next
-// push.
+// evictIfFullLocked evicts a client instance if there are maxInstances of them. It samples a few instances and evicts
+// the one with the fewest time series, so that a flood of new instance IDs rarely evicts established clients. An
+// evicted client is tracked again when it next pushes metrics.
 func (m *Manager) evictIfFullLocked() {
 	if len(m.instances) < maxInstances {
 		return
@@ -229,9 +231,10 @@ func (m *Manager) removeLocked(in *instance) {
 
 // Snapshot is the current state of client telemetry on a broker.
 type Snapshot struct {
-	// Instances counts the tracked client instances, and Omitted counts their dropped series.
+	// Instances is the number of tracked client instances. Omitted is the number of time series from those clients that
+	// were dropped.
 	Instances, Omitted int
-	// Reports has one entry for each client with series, in unspecified order.
+	// Reports has one entry for each client that has pushed at least one time series, in unspecified order.
 	Reports []Report
 	// Forwarded counts the pushes that were delivered to the receiver, and Lost counts those that were dropped.
 	Forwarded, Lost int64

@@ -65,7 +65,7 @@ func attributes(pairs ...string) (all []*common.KeyValue) {
 	return all
 }
 
-// gauge returns an encoded push with one gauge. Concatenated payloads form a valid push.
+// gauge returns a PushTelemetry payload with one gauge metric. Several such payloads can be concatenated into one.
 func gauge(name string, labels ...string) string {
 	point := &otlp.NumberDataPoint{Attributes: attributes(labels...), Value: &otlp.NumberDataPoint_AsInt{AsInt: 7}}
 	encoded, _ := proto.Marshal(&otlp.MetricsData{ResourceMetrics: []*otlp.ResourceMetrics{{
@@ -222,7 +222,7 @@ func TestSeriesAndInstancesAreBounded(t *testing.T) {
 
 // A push with many empty messages compresses to a few hundred bytes, but must not allocate much memory when it is
 // decoded.
-func TestPushOfEmptyMessagesHasBoundedMemory(t *testing.T) {
+func TestDecodingManyEmptyMessagesUsesBoundedMemory(t *testing.T) {
 	for name, path := range map[string][]protowire.Number{"resources": nil, "points of a histogram": {10, 2, 2, 1}} {
 		payload := []byte(strings.Repeat("\x0a\x00", 500_000))
 		for _, field := range path {
@@ -252,7 +252,7 @@ func TestPushIsThrottledWhileDecoderIsBusy(t *testing.T) {
 	})
 }
 
-func TestMissingCountersAreKeptAndMissingGaugesDropped(t *testing.T) {
+func TestPushKeepsOmittedCountersAndDropsOmittedGauges(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var data otlp.MetricsData
 		proto.Unmarshal([]byte(gauge("org.total")), &data)

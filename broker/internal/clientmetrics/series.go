@@ -10,10 +10,10 @@ import (
 	otlp "go.opentelemetry.io/proto/otlp/metrics/v1"
 )
 
-// Prefix is the prefix of every Series name. None of the broker's own metrics uses it.
+// Prefix starts the name of every metric that a client pushed. None of the broker's own metrics has this prefix.
 const Prefix = "kafka_client_"
 
-// These constants limit the client-supplied labels and bytes of one series.
+// These constants limit the number of labels and the size in bytes of one time series that a client pushes.
 const (
 	maxLabels      = 16
 	maxSeriesBytes = 1024
@@ -30,8 +30,9 @@ type Series struct {
 	Counter bool
 }
 
-// seriesOf converts up to limit data points of gauges and sums to series. KIP-714 defines no other metric types.
-// omitted counts the points that are beyond the limit, too large or duplicates.
+// seriesOf converts the data points of OTLP gauges and sums, the only metric types in KIP-714, to Prometheus time
+// series. It converts at most limit points. omitted is the number of points that were skipped because they exceed the
+// limit, are too large or are duplicates.
 func seriesOf(data *otlp.MetricsData, c *Client, limit int) (all []Series, omitted int) {
 	seen, instanceID := map[string]bool{}, c.InstanceID.String()
 	add := func(r *otlp.ResourceMetrics, m *otlp.Metric, point *otlp.NumberDataPoint) bool {

@@ -31,14 +31,15 @@ func (c *Client) attributes() map[string]string {
 
 const (
 	allMetrics = "*"
-	// longestInterval is the maximum push interval. A client without a subscription also checks for one at this
-	// interval.
+	// longestInterval is the maximum push interval. A client that matches no metrics subscription polls for a new one
+	// at this interval.
 	longestInterval = 5 * time.Minute
 )
 
 // subscription is the union of all subscriptions that match one client.
 type subscription struct {
-	// id is computed the same way on every broker, so that a client can switch brokers.
+	// id is the subscription ID. Every broker computes the same value, so it stays valid when a client switches
+	// brokers.
 	id       int32
 	prefixes []string
 	interval time.Duration
@@ -56,8 +57,8 @@ func subscriptionFor(c *Client, all []*config.ClientMetrics) subscription {
 	s.prefixes = slices.Compact(s.prefixes)
 	if slices.Contains(s.prefixes, allMetrics) {
 		s.prefixes = []string{allMetrics}
-		// Differs from Kafka: for franz-go, all metrics are requested with the empty prefix, because it pushes nothing
-		// for "*".
+		// Differs from Kafka: to request all metrics from a franz-go client, the broker sends an empty metric name
+		// prefix instead of "*", because franz-go pushes no metrics for "*".
 		if c.SoftwareName == "kgo" {
 			s.prefixes = []string{""}
 		}

@@ -11,19 +11,21 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// batch is the open batch of a partition. It holds records that are replayed but not yet appended, and the operations
-// that wait for them. An empty batch has no waiters.
+// batch is the record batch that a partition is building. It holds records that have been applied to the shard's state
+// but not yet appended to the log, and the operations that wait for them. An empty batch has no waiting operations.
 type batch[R any] struct {
 	builder record.Builder
 	waiters []waiter
-	// start is the time when the first record was added, and position is the journal position before that record.
+	// start is the time when the first record was added. position is the undo log position before that record, to which
+	// the state is rolled back if the append fails.
 	start    time.Time
 	position int
 	// proof is the transaction verification result that is appended with a transactional batch.
 	proof producerstate.VerificationResult
 }
 
-// write adds the records of an operation to the open batch, and arranges for done to be called when they are committed.
+// write adds the records of an operation to the record batch that is being built. done is called when they are
+// committed.
 func (p *partition[S, R]) write(now time.Time, r Result[R], done func(error)) {
 	w := waiter{hook: r.Done, done: done, deadline: now.Add(p.rt.settings().WriteTimeout)}
 	if len(r.Records) == 0 {
@@ -69,8 +71,8 @@ func (p *partition[S, R]) park(now time.Time, w waiter) {
 // deltas, key and value lengths, and header count.
 const recordOverhead = 1 + 6*10
 
-// append replays the records of one operation and adds them to the open batch. If the records span several batches, the
-// waiter is attached to the last batch.
+// append applies the records of one operation to the shard's state and adds them to the record batch that is being
+// built. If the records span several batches, w is completed when the last batch is committed.
 func (p *partition[S, R]) append(now time.Time, r Result[R], w waiter) {
 	producer := NoProducer
 	if r.Producer != nil {
@@ -134,8 +136,8 @@ func (p *partition[S, R]) encode(records []R) (encoded []keyValue, size int) {
 func (p *partition[S, R]) checkSize(now time.Time, records []keyValue, size, reserve int, atomic bool) error {
 	limit := p.rt.opts.Log.MaxBatchSize(p.tp)
 	if limit <= 0 || record.HeaderSize+size+reserve <= limit {
-		// Skip the size check if the records fit, or if the limit is 0. A limit of 0 means that the partition has left
-		// this broker, so the append will fail anyway.
+		// Skip the size check if the records fit, or if the limit is 0. A limit of 0 means that this broker no longer
+		// hosts the partition, so the append will fail anyway.
 		return nil
 	}
 	if atomic {
@@ -176,7 +178,7 @@ func (p *partition[S, R]) hasRoomFor(size int) bool {
 func (p *partition[S, R]) beginBatch(now time.Time, producer Producer) {
 	o := record.NewOptions(p.lastWritten)
 	o.Codec = p.rt.settings().Compression
-	o.BaseSequence = 0 // Kafka uses base sequence 0 even for batches without a producer.
+	o.BaseSequence = 0 // Kafka also uses base sequence 0 for batches without a producer ID.
 	if producer != NoProducer {
 		o.ProducerID, o.ProducerEpoch = producer.ID, producer.Epoch
 		o.Transactional = true
@@ -247,7 +249,7 @@ func (p *partition[S, R]) resetBatch() {
 	p.batch.builder.Reset(record.NewOptions(p.lastWritten))
 }
 
-// abortBatch rolls back the changes of the open batch and fails its waiters.
+// abortBatch discards the batch that is being built, rolls back its state changes, and fails its operations with err.
 func (p *partition[S, R]) abortBatch(now time.Time, err error) {
 	if p.batch.builder.Count() == 0 && len(p.batch.waiters) == 0 {
 		return
@@ -267,8 +269,8 @@ type Marker struct {
 	Committed bool
 	// CoordinatorEpoch is the epoch of the transaction coordinator that sent the marker.
 	CoordinatorEpoch int32
-	// TransactionVersion is the version of the transaction protocol (KIP-890). IfUnchanged, if not nil, is the expected
-	// state of the producer. The log rejects the marker if the state differs.
+	// TransactionVersion is the version of the transaction protocol (KIP-890). IfUnchanged, if not nil, makes the
+	// append conditional: it fails unless the producer's state in the partition still equals IfUnchanged.
 	TransactionVersion int16
 	IfUnchanged        *producerstate.Entry
 }
@@ -284,7 +286,7 @@ func (m Marker) Batch(now time.Time) (record.Batch, producerstate.Append) {
 		}
 }
 
-// endTransaction appends and replays a marker.
+// endTransaction appends a transaction commit or abort marker to the log and applies it to the shard's state.
 func (p *partition[S, R]) endTransaction(now time.Time, m Marker, done func(error)) {
 	err := p.checkActive()
 	if err == nil {

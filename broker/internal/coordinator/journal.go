@@ -6,10 +6,10 @@ import "slices"
 // roll back a failed write and to hide uncommitted changes from reads. Each shard has its own Journal.
 type Journal struct {
 	changes []change
-	// committed is the number of changes that were committed and discarded. A journal position is the number of
-	// preceding changes, including the discarded ones.
+	// committed is the number of changes that have been committed and removed from the journal. Journal positions count
+	// from the first change ever recorded, so changes[i] has the position committed+i.
 	committed int
-	// disabled turns off recording while the log is being loaded.
+	// disabled stops the journal from recording changes. It is set while the partition's log is replayed at load time.
 	disabled bool
 }
 
@@ -24,8 +24,8 @@ type entry[K comparable, V any] struct {
 	present bool
 }
 
-// Set stores a value in one of the shard's maps and records the change. Afterwards, the value must be immutable or be
-// modified only through the journal.
+// Set stores a value in the map m and records the previous entry in the journal, so that the change can be rolled back.
+// Afterwards, the value must be modified only through the journal.
 func Set[K comparable, V any](j *Journal, m map[K]V, key K, value V) {
 	recordEntry(j, m, key)
 	m[key] = value
@@ -61,7 +61,7 @@ func recordEntry[K comparable, V any](j *Journal, m map[K]V, key K) {
 	}
 }
 
-// swap exchanges the map entry with the saved entry.
+// swap exchanges the map's current value for the key with the value saved in e. This undoes the change, or redoes it.
 func (e *entry[K, V]) swap() {
 	value, present := e.of[e.key]
 	if e.present {
@@ -97,7 +97,8 @@ func (j *Journal) Rollback(position int) {
 	j.changes = j.changes[:from]
 }
 
-// Read calls f with all uncommitted changes temporarily undone. f must not modify the shard.
+// Read temporarily rolls back all uncommitted changes and calls f, so that f sees only committed state. f must not
+// modify that state.
 func (j *Journal) Read(f func()) {
 	j.swapBack(0)
 	defer func() {

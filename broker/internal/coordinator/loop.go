@@ -66,10 +66,9 @@ func (l *loop[S, R]) run(ctx context.Context) {
 	l.close()
 }
 
-// take returns the queued events and reuses the previous iteration's slice as the new queue.
+// take removes and returns all queued events. It reuses emptied, the slice from the previous call, as the new queue.
 func (l *loop[S, R]) take(emptied []func(time.Time)) []func(time.Time) {
-	// keep is the largest capacity of an event queue that is reused, so that a burst of events does not hold memory
-	// forever.
+	// Do not reuse a queue with a capacity above keep, so that the memory from a burst of events is released.
 	const keep = 1024
 	if cap(emptied) > keep {
 		emptied = nil
@@ -81,8 +80,8 @@ func (l *loop[S, R]) take(emptied []func(time.Time)) []func(time.Time) {
 	return events
 }
 
-// tick runs the time-based work of every partition, and returns the time of the next tick, if one is needed. All events
-// queued before cutoff must already have been handled.
+// tick runs the timers, timeouts and batch flushes that are due in every partition. It returns when it must be called
+// next, or false if nothing is scheduled. The caller must have handled all events that were queued before cutoff.
 func (l *loop[S, R]) tick(now, cutoff time.Time) (next time.Time, scheduled bool) {
 	for _, p := range l.partitions {
 		at, ok := p.tick(now, cutoff)

@@ -41,7 +41,8 @@ type partition[S Shard[R], R any] struct {
 
 	state partitionState
 	epoch kafka.LeaderEpoch
-	// attempt numbers the loads, so that the result of an abandoned load is ignored.
+	// attempt is the sequence number of the latest attempt to load the partition. Results of earlier attempts are
+	// ignored.
 	attempt int
 	// retryAt is the time at which a failed load is retried, or zero if no retry is scheduled.
 	retryAt     time.Time
@@ -51,7 +52,7 @@ type partition[S Shard[R], R any] struct {
 	// loadsQueued counts the queued calls of load (guarded by Runtime.mu).
 	loadsQueued int
 
-	// shard and env are valid only while the partition is active.
+	// shard and env are valid only in the active state, that is, after the partition has been loaded.
 	shard S
 	env   Env
 	// lastWritten is the offset after the last record appended.
@@ -67,7 +68,8 @@ type partition[S Shard[R], R any] struct {
 	reads []read[S]
 
 	cancelListener func()
-	// loadCancel cancels the load in progress, if any. It is atomic because Run also uses it.
+	// loadCancel cancels the loading of the partition, if one is in progress. It is atomic because Runtime.Run reads it
+	// from another goroutine.
 	loadCancel atomic.Pointer[context.CancelFunc]
 	// highWatermark is the latest high watermark that the log has reported. hwQueued is set while an event to process
 	// it is queued. Both are atomic because the log's goroutines write them.
@@ -82,14 +84,15 @@ type commitPoint struct {
 	position int
 }
 
-// waiter is an operation whose outcome is not yet known.
+// waiter holds the completion callbacks and the deadline of an operation that is waiting for a commit.
 type waiter struct {
 	hook     func(now time.Time, err error)
 	done     func(error)
 	deadline time.Time
 }
 
-// parked is an operation that completes when the high watermark reaches offset.
+// parked is an operation that waits for its records to be committed. It completes when the high watermark reaches
+// offset.
 type parked struct {
 	waiter
 	offset kafka.Offset
@@ -107,8 +110,9 @@ func newPartition[S Shard[R], R any](rt *Runtime[S, R], l *loop[S, R], tp kafka.
 	}
 }
 
-// load handles the election of this broker as the partition's leader. A loaded partition keeps its state if the epoch
-// rose by at most one. If an epoch was skipped, another leader may have written to the log, so the shard is reloaded.
+// load is called when this broker becomes the partition's leader, and builds the partition's state from the log. An
+// already loaded partition keeps its state unless a leader epoch was skipped, in which case another leader may have
+// written to the log.
 func (p *partition[S, R]) load(now time.Time, epoch kafka.LeaderEpoch) {
 	if p.closed || epoch < p.epoch {
 		return
@@ -149,7 +153,7 @@ func (p *partition[S, R]) reload(now time.Time) {
 	p.startLoad()
 }
 
-// dropShard discards the shard and fails its pending operations with err.
+// dropShard discards the partition's in-memory state machine and fails its pending operations with err.
 func (p *partition[S, R]) dropShard(now time.Time, err error) {
 	p.cancelListener()
 	p.abortBatch(now, err)
@@ -189,7 +193,7 @@ func (p *partition[S, R]) complete(now time.Time, w waiter, err error) {
 	w.done(err)
 }
 
-// execute runs one operation.
+// execute runs op on the partition's shard and writes the records that it returns. done receives the result.
 func (p *partition[S, R]) execute(now time.Time, op func(s S, now time.Time) (Result[R], error), done func(error)) {
 	if err := p.checkActive(); err != nil {
 		done(err)
@@ -255,8 +259,9 @@ const maxExpired = 1000
 // timerRetryDelay is the delay before a timer fires again after its records could not be written.
 const timerRetryDelay = time.Second
 
-// fireTimers fires the timers that had expired at cutoff. It does not use the current time, because after a stall (such
-// as a slow disk write) the queue may hold requests that arrived in time to reset the timers.
+// fireTimers fires the timers whose deadline is at or before cutoff, a time up to which all queued requests have been
+// handled. Using the current time would be wrong after a stall, such as a slow disk write, because a request that
+// resets a timer may have arrived in time and still be queued.
 func (p *partition[S, R]) fireTimers(now, cutoff time.Time) {
 	for n := 0; p.state == active && n < maxExpired; n++ {
 		timers := p.env.Timers
@@ -272,7 +277,8 @@ func (p *partition[S, R]) fireTimers(now, cutoff time.Time) {
 	}
 }
 
-// commitToHighWatermark commits the journal up to the high watermark and completes the operations that waited for it.
+// commitToHighWatermark makes the state changes below the high watermark permanent by removing them from the undo log.
+// It then completes the operations that were waiting for those changes to be committed.
 func (p *partition[S, R]) commitToHighWatermark(now time.Time) {
 	highWatermark := kafka.Offset(p.highWatermark.Load())
 	passed := 0
@@ -286,8 +292,8 @@ func (p *partition[S, R]) commitToHighWatermark(now time.Time) {
 	p.completeParked(now, nil, func(w *parked) bool { return w.offset <= highWatermark })
 }
 
-// completeParked completes parked operations in order while ready returns true. It dequeues each operation before
-// completing it, because the operation's hook may unload the partition.
+// completeParked completes the operations that are waiting for a commit, oldest first, for as long as ready returns
+// true. It dequeues each operation first, because the operation's Done callback may unload the partition.
 func (p *partition[S, R]) completeParked(now time.Time, err error, ready func(*parked) bool) {
 	for len(p.parked) > 0 && ready(&p.parked[0]) {
 		w := p.parked[0]
@@ -319,7 +325,8 @@ func (p *partition[S, R]) raiseHighWatermark(highWatermark kafka.Offset) {
 	}
 }
 
-// tick retries a failed load, serves reads, fires timers, flushes the open batch and times out parked operations.
+// tick does the partition's pending work. It retries a failed load, serves reads, fires timers, appends the buffered
+// batch, and times out operations that are waiting for a commit.
 func (p *partition[S, R]) tick(now, cutoff time.Time) (next time.Time, scheduled bool) {
 	if !p.retryAt.IsZero() && !p.retryAt.After(now) {
 		p.startLoad()

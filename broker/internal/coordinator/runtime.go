@@ -22,7 +22,7 @@ type Options[S Shard[R], R any] struct {
 	Name string
 	// Topic is the internal topic. Each of its partitions is the log of one shard.
 	Topic string
-	// DefaultPartitions is the partition count to assume until the topic exists.
+	// DefaultPartitions is the partition count to assume for the coordinator's internal topic until that topic exists.
 	DefaultPartitions int32
 	NodeID            kafka.NodeID
 	Log               Log
@@ -62,7 +62,7 @@ type Runtime[S Shard[R], R any] struct {
 	loops []*loop[S, R]
 	// loading is a semaphore that limits the number of concurrent loads.
 	loading chan struct{}
-	// image is the newest metadata.
+	// image is the latest snapshot of the cluster metadata.
 	image atomic.Pointer[metadata.Image]
 
 	mu struct {

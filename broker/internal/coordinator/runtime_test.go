@@ -182,14 +182,14 @@ func (f *fixture) submitResult(r coordinator.Result[string]) <-chan error {
 	return outcome
 }
 
-// read returns the committed words.
+// read returns the strings in the test shard whose writes are committed.
 func (f *fixture) read() (text []string, err error) {
 	outcome := make(chan error, 1)
 	f.rt.Read(tp, func(s *wordShard) { text = s.text() }, func(err error) { outcome <- err })
 	return text, <-outcome
 }
 
-// latest returns all words, after waiting until they are committed.
+// latest returns all strings that have been written to the test shard, after waiting until they are committed.
 func (f *fixture) latest() (text []string, err error) {
 	err = f.rt.Write(f.t.Context(), tp, func(s *wordShard, _ time.Time) (coordinator.Result[string], error) {
 		text = s.text()
@@ -395,7 +395,7 @@ func TestShardPanicFailsOnlyTheOperation(t *testing.T) {
 	})
 }
 
-func TestUnwritableLogRejectsWriteBeforeReplay(t *testing.T) {
+func TestWriteToUnwritableLogFailsWithoutChangingState(t *testing.T) {
 	run(t, nil, func(f *fixture) {
 		f.log.FailCheck(kerr.NotEnoughReplicas)
 		wantErr(t, f.write("a"), kerr.NotEnoughReplicas)
@@ -449,7 +449,7 @@ func TestReelectedLeaderKeepsItsState(t *testing.T) {
 	})
 }
 
-func TestDivergedLogIsReloaded(t *testing.T) {
+func TestPartitionIsReloadedAfterUnexpectedAppendOffset(t *testing.T) {
 	run(t, nil, func(f *fixture) {
 		wantErr(t, f.write("a"), nil)
 		batch := f.log.Batches(tp)[0]
@@ -462,7 +462,7 @@ func TestDivergedLogIsReloaded(t *testing.T) {
 	})
 }
 
-func TestOperationsAreRejectedWhileLoading(t *testing.T) {
+func TestOperationsAreRejectedWhilePartitionLoads(t *testing.T) {
 	run(t, nil, func(f *fixture) {
 		wantErr(t, f.write("a", "future-1", "b"), nil)
 		f.resign(2)
@@ -478,7 +478,9 @@ func TestOperationsAreRejectedWhileLoading(t *testing.T) {
 		f.wantWords("a", "b") // Loading skips the record of an unknown type and keeps the other records.
 
 		f.resign(4)
-		f.elect(5) // End the test during a load, which must not leak a goroutine.
+		// Start loading the partition just before the test ends, to check that stopping during a load leaks no
+		// goroutine.
+		f.elect(5)
 		synctest.Wait()
 	})
 }
@@ -715,7 +717,8 @@ func TestRuntimeSurvivesRepeatedAppendFailures(t *testing.T) {
 	})
 }
 
-// A broker has 50 coordinator partitions, most of them empty, so these must not log at info level.
+// Loading or unloading an empty partition must not log at info level, because a broker has 50 coordinator partitions
+// and most of them are empty.
 func TestEmptyPartitionLogsNothingAtInfoLevel(t *testing.T) {
 	var lines bytes.Buffer
 	logged := func(o *coordinator.Options[*wordShard, string]) {
@@ -740,7 +743,7 @@ func TestEmptyPartitionLogsNothingAtInfoLevel(t *testing.T) {
 
 // After a long read failure, the partition must load within 30 seconds of recovery, and must not have flooded the
 // broker's log.
-func TestLoadRecoversPromptlyAfterLongFailure(t *testing.T) {
+func TestPartitionLoadsSoonAfterLongReadFailureEnds(t *testing.T) {
 	var lines bytes.Buffer
 	logged := func(o *coordinator.Options[*wordShard, string]) {
 		o.Logger = slog.New(slog.NewTextHandler(&lines, nil))

@@ -33,7 +33,8 @@ var NoProducer = Producer{ID: kafka.NoProducerID, Epoch: kafka.NoProducerEpoch}
 
 // Env holds the facilities that the runtime provides to one shard.
 type Env struct {
-	// Journal is the undo log that must record every change that Replay makes to the shard. See Set and Delete.
+	// Journal is the undo log that is used to roll back uncommitted changes. Replay must record in it every change to
+	// the shard's state. See Set and Delete.
 	Journal *Journal
 	Timers  *Timers
 	// LeaderEpoch returns the partition's leader epoch, which is the coordinator epoch. Do not call it before
@@ -53,11 +54,12 @@ type Shard[R any] interface {
 	ReplayEndTransaction(producer Producer, committed bool)
 	// Loaded is called once, after the whole log has been replayed.
 	Loaded(now time.Time)
-	// Follow applies a metadata update, where topics lists the changed topics. The first call comes right after Loaded
-	// and has no changes. The runtime does not retry if the returned records cannot be written.
+	// Follow applies a cluster metadata update to the shard. topics lists the changed topics, and is empty in the first
+	// call, which comes right after Loaded. If the returned records cannot be written to the log, Follow is not called
+	// again for that update.
 	Follow(now time.Time, topics []metadata.TopicChange, image *metadata.Image) Result[R]
-	// Expire handles an expired timer, which may be obsolete by now. It is called again if the returned records cannot
-	// be written.
+	// Expire handles an expired timer. The shard must check that the timer still applies to its current state. Expire
+	// is called again if the returned records cannot be written to the log.
 	Expire(now time.Time, key TimerKey) Result[R]
 	// Unloaded is called when the shard is discarded. The shard must fail its pending requests with err.
 	Unloaded(now time.Time, err error)
@@ -65,23 +67,23 @@ type Shard[R any] interface {
 
 // Result holds the records that an operation wants to write, and the options for writing them.
 type Result[R any] struct {
-	// Records are appended to the log. An operation without records reads the latest state and waits until that state
-	// is committed. If it read only state that is never written to the log, such as heartbeat times, it sets Soft and
-	// completes immediately.
+	// Records are appended to the log. An operation without records is a read, which completes once the state that it
+	// saw is committed. Soft skips that wait. Set it if the operation read only in-memory state, such as heartbeat
+	// times.
 	Records []R
 	Soft    bool
-	// Atomic keeps all records in one batch.
+	// Atomic requires all Records to be written in a single record batch, so that either all or none are committed.
 	Atomic bool
-	// Reserve is a number of bytes that must remain free in the batch. The write is rejected if the records plus
-	// Reserve exceed the maximum batch size.
+	// Reserve is added to the size of Records when they are checked against the maximum batch size. The write is
+	// rejected if the sum exceeds that size. The unit is bytes.
 	Reserve int
 	// Producer, unless nil or NoProducer, makes the batch part of that producer's transaction. Such a batch is atomic
 	// and is appended immediately.
 	Producer *Producer
-	// Proof is the result of verifying the producer's transaction.
+	// Proof is the result of verifying that this partition is part of Producer's ongoing transaction (KIP-890).
 	Proof producerstate.VerificationResult
-	// Done, if not nil, is a hook for updating state that is not written to the log. It runs on the shard's event loop
-	// just before the operation completes, with nil if the records are committed and with the error otherwise. After a
-	// timeout, the records may still be committed later.
+	// Done is an optional callback for updating in-memory state that is not written to the log. It runs on the shard's
+	// event loop just before the operation completes. err is nil if the records were committed. If err is a timeout,
+	// the records may still be committed later.
 	Done func(now time.Time, err error)
 }

@@ -31,8 +31,8 @@ type timer struct {
 	index int
 }
 
-// minTimer is the minimum timer duration. It ensures that a timer which is reset while firing does not expire again
-// immediately, so a client-supplied timeout cannot make the loop spin.
+// minTimer is the minimum timer duration. Without it, a timer that is reset to a client-supplied timeout of zero would
+// fire again immediately, and the event loop would spin.
 const minTimer = time.Millisecond
 
 // Set arms the key's timer, replacing any earlier deadline.

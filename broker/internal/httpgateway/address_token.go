@@ -40,15 +40,15 @@ var (
 	errWrongTokenPrincipal = errors.New("the connection presented the address token of another principal")
 )
 
-// httpUser is the principal and IP address of an HTTP user on whose behalf a broker's HTTP service connects to Kafka.
-// The broker sends it as JSON when another broker asks it to verify the connection's token.
+// httpUser is the principal and IP address of an HTTP client on whose behalf an HTTP service connects to Kafka. It is
+// also the JSON response when another broker asks this broker to verify a token that it issued for that client.
 type httpUser struct {
 	Principal string     `json:"principal"`
 	Addr      netip.Addr `json:"addr"`
 }
 
-// addressTokens holds the valid tokens that this node has issued to convey HTTP users' IP addresses to brokers. The
-// limit on cached HTTP logins bounds their number. The zero value is ready for concurrent use.
+// addressTokens holds the valid tokens that this node has issued to convey HTTP users' IP addresses to brokers. There
+// are at most as many tokens as cached HTTP logins. The zero value is ready for concurrent use.
 type addressTokens struct {
 	valid sync.Map // Maps each issued token to the HTTP user's principal and IP address.
 }
@@ -85,8 +85,9 @@ func (g *Gateway) verifyToken(ctx context.Context, from netip.Addr, token string
 	if issuer == int32(g.config.NodeID) {
 		return g.tokens.lookUp(token)
 	}
-	// Limit the concurrent requests that ask other brokers to verify a token, because any client can trigger one. A
-	// request can be canceled in favor of another client's, because a token can name a broker that does not respond.
+	// Limit the number of concurrent token verification requests to other brokers, because any client can trigger one.
+	// A pending request may be canceled to make room for another client's request, so that tokens naming an
+	// unresponsive broker cannot use up all slots.
 	ctx, revoke := context.WithCancelCause(ctx)
 	defer revoke(nil)
 	client := fair.Client{Addr: from, Revoke: revoke, Stats: &g.rejections}
@@ -111,9 +112,9 @@ func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 			continue
 		}
 		table[i].Handle = func(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
-			// Reject ApiVersions before version 3 from the HTTP services' own Kafka client, which falls back to it
-			// after connection resets. Those versions cannot carry the token that conveys the HTTP user's address, so
-			// ACLs would see the broker's address instead.
+			// The HTTP services' Kafka client sends a token in the ClientSoftwareVersion field to convey the HTTP
+			// user's IP address. That field requires ApiVersions version 3. Reject older versions, to which the client
+			// falls back after connection resets, because ACLs would then be checked against the broker's address.
 			if rc.ClientID == service.Software && rc.Version < 3 {
 				return rc.Reject(req, kerr.InvalidRequest)
 			}
@@ -137,9 +138,9 @@ func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 	return table
 }
 
-// CheckTokenPrincipal returns a handler that closes a connection if it presented an HTTP user's token but logged in as
-// a different principal. verifyToken cannot check this, because the token arrives in ApiVersions, before the SASL
-// login.
+// CheckTokenPrincipal returns a handler that closes a connection if it presented a token that was issued for one
+// principal and then authenticated as another. verifyToken cannot check this, because the token arrives in the
+// ApiVersions request, before SASL authentication.
 func CheckTokenPrincipal(next network.Handler) network.Handler { return addressTokenGate{next} }
 
 type addressTokenGate struct{ next network.Handler }

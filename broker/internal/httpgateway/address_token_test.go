@@ -20,8 +20,8 @@ import (
 func TestOneClientIPCannotMonopolizeTokenVerification(t *testing.T) {
 	random := strings.Repeat("0", 32)
 	dialing := make(chan struct{}, 2*maxTokenChecks)
-	// Broker 2 never responds. Broker 3 is unknown, so a request to it fails as soon as the concurrency limit admits
-	// it.
+	// Simulate two brokers that cannot verify a token. Connecting to broker 2 hangs. Broker 3 has no address, so a
+	// request to it fails immediately unless the limit on concurrent verifications blocks it.
 	var brokers peer.Options
 	brokers.Address = func(id kafka.NodeID) (string, bool) { return "silent:9092", id == 2 }
 	brokers.Dial = func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -59,8 +59,8 @@ func newGateway(t *testing.T, brokers peer.Options) *Gateway {
 	return g
 }
 
-// A malformed address token must be rejected locally. Otherwise text from an unauthenticated client would reach the
-// services of another broker with this broker's permissions.
+// A broker must reject a malformed token itself instead of forwarding it to the issuing broker for verification.
+// Otherwise an unauthenticated client could send arbitrary text to another broker with this broker's permissions.
 func TestMalformedTokenIsNotForwardedToOtherBrokers(t *testing.T) {
 	g := newGateway(t, peer.Options{})
 	mac := strings.Repeat("0", 32)

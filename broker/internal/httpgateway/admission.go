@@ -30,7 +30,7 @@ func userListener(b *config.Broker, advertised []config.Listener) (config.Listen
 
 // securityRank returns a higher number for a listener that is a safer choice for HTTP users.
 func securityRank(b *config.Broker, l config.Listener) int {
-	criteria := []bool{ // The criteria for a listener's security are in descending order of importance.
+	criteria := []bool{ // Rank the listener by these security properties, from the most to the least important.
 		l.SecurityProtocol.SASL(),
 		l.SecurityProtocol == config.SSL && requiresClientCertificate(b, l),
 		l.SecurityProtocol.TLS(),
@@ -53,8 +53,9 @@ func requiresClientCertificate(b *config.Broker, l config.Listener) bool {
 		strings.EqualFold(b.SSL.ForListener(l.Name, l.SecurityProtocol)["ssl.client.auth"], "required")
 }
 
-// admit returns an error if the Kafka listener l would not accept the HTTP client at the address from. bound is the
-// local address of the listener.
+// admit returns an error if the HTTP client at the address from would bypass a restriction of the Kafka listener l:
+// required client certificates, encryption, or a loopback-only address. bound is the address that the listener is bound
+// to.
 func admit(b *config.Broker, l config.Listener, bound, from netip.Addr) error {
 	const code = 40305
 	switch {

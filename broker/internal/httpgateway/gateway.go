@@ -31,11 +31,12 @@ const mainListenerKey = "moldau.http.listener"
 // profileTimeout limits a pprof request, whose duration the client chooses.
 const profileTimeout = 5 * time.Minute
 
-// scrapeTimeout limits how long a scrape waits for other scrapes. It leaves time to send the response.
+// scrapeTimeout limits how long a /metrics request waits for concurrent scrapes to finish. It is shorter than the HTTP
+// timeout, so that there is time left to send the response.
 const scrapeTimeout = service.Timeout * 2 / 3
 
-// indexPage is the start page of a main port without a console. Its links are relative, so they also work when another
-// server mounts the handler under a path.
+// indexPage is the HTML page served at / on the main HTTP port if there is no web console. Its links are relative, so
+// they also work when another server mounts the handler under a path.
 const indexPage = `<!DOCTYPE html>
 <title>Moldau</title>
 <h1>Moldau</h1>
@@ -61,16 +62,16 @@ type Options struct {
 	Logger         *slog.Logger
 }
 
-// Gateway is the HTTP side of a node. The node calls Listen, OpenRelay and StartServices in this order, and the
+// Gateway serves a node's HTTP ports. The node calls Listen, OpenRelay and StartServices in this order, and the
 // corresponding Close, CloseRelay and StopServices in reverse order. The other methods are safe for concurrent use.
 type Gateway struct {
 	options Options
 	config  *config.Broker
 	server  service.Server
-	// addrs holds the address of each open HTTP port by service name. The port for health checks, metrics and the
-	// console has the key service.Console.
+	// addrs maps each HTTP service to the address of its open port. The main port, which serves health checks, metrics
+	// and the console, is stored under service.Console.
 	addrs map[service.Name]net.Addr
-	// rejections counts the connections and requests that the ports and the services have rejected at their limits.
+	// rejections counts the HTTP connections and requests that were rejected because a resource limit was reached.
 	rejections fair.Stats
 	// host runs the HTTP services. It is nil until StartServices is called.
 	host   atomic.Pointer[service.Host]
@@ -111,8 +112,8 @@ func (g *Gateway) Listen(ctx context.Context) error {
 	return nil
 }
 
-// openPort serves handler at address, unless address is empty. If the address is the default of key and is in use,
-// openPort only logs a warning. subject is the beginning of the log messages.
+// openPort serves handler at address, unless address is empty. key is the config key that sets the address. If key is
+// not set and the default port is in use, openPort logs a warning instead of failing. Log messages start with subject.
 func (g *Gateway) openPort(
 	ctx context.Context, name service.Name, subject, key, address string, handler http.Handler,
 ) error {

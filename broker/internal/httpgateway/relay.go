@@ -17,11 +17,10 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// maxIdleRelayClients is the number of idle clients for forwarding messages to other brokers that are kept for reuse.
+// maxIdleRelayClients is the maximum size of the pool of idle clients that forward messages to other brokers.
 const maxIdleRelayClients = 8
 
-// maxTokenChecks limits the concurrent requests that ask other brokers to verify a token that they issued for an HTTP
-// user.
+// maxTokenChecks is the maximum number of concurrent requests to other brokers to verify an HTTP user's token.
 const maxTokenChecks = 8
 
 // relay sends messages to the gateways of other brokers. Each concurrent message has its own connection, so that a long
@@ -33,7 +32,7 @@ type relay struct {
 }
 
 // OpenRelay prepares the gateway to send messages to other brokers. Call it before the broker accepts clients, because
-// any client can present another broker's address token.
+// a client may present a token that only the broker that issued it can verify.
 func (g *Gateway) OpenRelay(brokers peer.Options) {
 	brokers.RequestTimeout = service.Timeout
 	g.relay = &relay{
@@ -43,7 +42,8 @@ func (g *Gateway) OpenRelay(brokers peer.Options) {
 	}
 }
 
-// CloseRelay closes the connections to other brokers. No message may be in flight.
+// CloseRelay closes the connections over which the gateway forwards messages to other brokers. The caller must ensure
+// that no message is being sent.
 func (g *Gateway) CloseRelay() {
 	for len(g.relay.idle) > 0 {
 		(<-g.relay.idle).Close()

@@ -39,8 +39,9 @@ type Backend struct {
 	Dial certs.Dial
 }
 
-// StartServices makes the HTTP services available. Those that do not wait for their first request are opened in the
-// background. The broker must already accept clients. StartServices does nothing if the node has no services.
+// StartServices makes the HTTP services available. Some services are initialized lazily on their first request, and the
+// others are initialized in the background. The broker must already accept clients. StartServices does nothing if the
+// node has no services.
 func (g *Gateway) StartServices(backend Backend) error {
 	if len(g.options.Services) == 0 {
 		return nil
@@ -56,8 +57,8 @@ func (g *Gateway) StartServices(backend Backend) error {
 		HostNames: hostNames(g.config),
 		Logger:    g.options.Logger,
 		Stats:     &g.rejections,
-		// Limit the HTTP services to three quarters of the connections, so that the rest stays free for health checks
-		// and metrics.
+		// Let the HTTP services use at most three quarters of MaxConnections, so that health checks and metrics scrapes
+		// can still connect.
 		MaxRequests: g.options.MaxConnections * 3 / 4,
 		Node: &service.Node{
 			ID:        int32(g.config.NodeID),
@@ -102,7 +103,7 @@ func (g *Gateway) Inspector() (validation.Inspector, error) {
 	return nil, service.ErrNotReady
 }
 
-// PasswordsChanged ends the HTTP logins whose SCRAM credentials are no longer valid. It does not block.
+// PasswordsChanged invalidates the cached HTTP logins of users whose SCRAM credentials have changed. It does not block.
 func (g *Gateway) PasswordsChanged() {
 	if host := g.host.Load(); host != nil {
 		host.PasswordsChanged()
@@ -121,7 +122,7 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 	interBroker := advertised[slices.IndexFunc(advertised, func(l config.Listener) bool {
 		return l.Name == b.InterBrokerListener
 	})]
-	// Leave the listener's address zero if it is not an IP address, as on an in-memory network.
+	// Ignore the error. The address stays zero if the listener has no IP address, as on an in-memory network.
 	bound, _ := netip.ParseAddrPort(backend.Listeners.Addr(users.Name).String())
 	cluster := service.Cluster{
 		Brokers:         users.Address(),
@@ -151,9 +152,9 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 	return cluster, nil
 }
 
-// connectOptions returns the options of a client that bootstraps from an advertised listener of this broker. The client
-// reaches this broker at its local address, because the advertised address may work only from outside, as a container's
-// published port does. withTLS adds the listener's TLS settings to a dialer.
+// connectOptions returns the options for a Kafka client that bootstraps from the advertised listener l of this broker.
+// The client dials the listener's local address instead of the advertised one, which may be unreachable from inside a
+// container. withTLS adds the listener's TLS settings to a dialer.
 func (be Backend) connectOptions(
 	b *config.Broker, l config.Listener, withTLS func(string, certs.Dial) certs.Dial,
 ) []kgo.Opt {

@@ -162,8 +162,8 @@ func activeController(ctx context.Context, t *testing.T, cl *kgo.Client) int32 {
 	return id
 }
 
-// Without a quorum majority, a paused broker is never fenced, so "moldau cluster status" keeps sending requests to the
-// unresponsive broker.
+// "moldau cluster status" must report a paused broker rather than hang. The controllers have lost their majority and
+// cannot fence the broker, so the command still sends requests to it.
 func TestStatusReportsPausedBrokerWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, "broker.session.timeout.ms=600000")

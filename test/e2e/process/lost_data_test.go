@@ -119,7 +119,8 @@ func TestFollowingStartupErrorAdviceRestoresDataAfterMetadataLoss(t *testing.T) 
 		overrides []string
 		damage    func(a, b string) error
 		dirs      string // dirs is the value of log.dirs after the damage. A, B and NEW stand for directories.
-		// hint is the override that the error must suggest. If it is empty, the error must suggest a command instead.
+		// hint is the config setting that the startup error must suggest. If it is empty, the error must suggest a
+		// command.
 		hint string
 	}{
 		"log.dirs is reordered":           {dirs: "B,A", hint: "metadata.log.dir=A"},
@@ -177,7 +178,8 @@ func TestFollowingStartupErrorAdviceRestoresDataAfterMetadataLoss(t *testing.T) 
 	}
 }
 
-// adopt runs the "moldau format --adopt" command that a startup error suggests.
+// adopt extracts the suggested "moldau format --adopt" command from a startup error message and runs it. The command
+// rebuilds lost metadata from the partition directories.
 func adopt(t *testing.T, message string) {
 	t.Helper()
 	command := adoptCommand.FindString(message)
@@ -188,8 +190,9 @@ func adopt(t *testing.T, message string) {
 	}
 }
 
-// The disk with the metadata and all topics is not mounted, and the other disk has never held any data. The node must
-// not bootstrap a new cluster. If the first disk is really lost, the suggested command lets the node start.
+// With two log directories, the disk that holds the metadata log and all topics is not mounted, and the other disk has
+// never held data. The node must fail to start instead of bootstrapping a new cluster. If the first disk is lost for
+// good, the command that the error message suggests must let the node start.
 func TestStartupFailsIfMetadataDiskIsMissing(t *testing.T) {
 	root := t.TempDir()
 	a, b := filepath.Join(root, "a"), filepath.Join(root, "b")
@@ -210,9 +213,9 @@ func TestStartupFailsIfMetadataDiskIsMissing(t *testing.T) {
 	stop(t, start(t, a+","+b))
 }
 
-// An old copy of the metadata does not contain the topic, so the partition directories are renamed to -stray. They are
-// restored when the newer metadata returns.
-func TestStrayTopicIsRestoredWithItsMetadata(t *testing.T) {
+// The node starts with an old copy of the metadata log that does not contain the topic, so it renames the partition
+// directories with the suffix -stray. It must restore them when it restarts with the newer metadata log.
+func TestStrayPartitionsAreRestoredWhenNewerMetadataLogReturns(t *testing.T) {
 	dir := t.TempDir()
 	metadata := filepath.Join(dir, "__cluster_metadata-0")
 	old := t.TempDir() + "/old"

@@ -22,7 +22,8 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// operator starts nodes without a configuration file, each in its own directory, and runs CLI commands.
+// operator is a test harness that starts nodes without a configuration file, each in its own directory, and runs CLI
+// commands against them.
 type operator struct {
 	t         *testing.T
 	ctx       context.Context
@@ -109,7 +110,8 @@ func TestNodesJoinWithoutConfigFile(t *testing.T) {
 	cl := o.client(first)
 	o.eventually(func() error { return kadm.NewClient(cl).FindGroupCoordinators(o.ctx, "g").Error() })
 	second := o.start(dir, bootstrap)
-	// Creating the first replicated topic also adds replicas to the internal topics.
+	// Creating the cluster's first topic with more than one replica also raises the replication factor of internal
+	// topics such as __consumer_offsets.
 	_, err := kadm.NewClient(cl).CreateTopic(o.ctx, 1, 2, map[string]*string{"min.insync.replicas": new("2")}, "both")
 	o.must(err)
 	o.eventually(func() error {
@@ -172,8 +174,9 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	}
 	admin, topics := kadm.NewClient(o.client(broker)), 0
 	for range 4 {
-		// Wait for four new metadata snapshots on each running controller, because some may have been started before
-		// the other two controllers were killed.
+		// Wait for four new metadata snapshots on each running controller, so that the log is truncated past the
+		// position of the two killed controllers. One is not enough, because a snapshot may have been in progress when
+		// they were killed.
 		newest := slices.Max(slices.Concat(snapshots(dirs[0]), snapshots(dirs[1]), snapshots(dirs[2])))
 		for slices.ContainsFunc(dirs[:3], func(dir string) bool {
 			return slices.ContainsFunc(snapshots(dir), func(name string) bool { return name <= newest })
@@ -188,7 +191,8 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 			})
 		}
 	}
-	// Force an election, so that the controller that changes its address knows neither the leader nor its epoch.
+	// Kill a controller to force an election. The controller that restarts at a new address then knows neither the
+	// current leader nor the leader epoch.
 	controllers[0].Kill()
 	controllers[3] = o.start(dirs[3], flags(3))
 	o.addresses[4] = o.addresses[size]

@@ -48,7 +48,7 @@ func TestIdleConnectionsDoNotExhaustFileDescriptors(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	for { // Retry, because a connection counts as idle only after several seconds without traffic.
+	for { // Retry until the node evicts idle connections, which takes several seconds without traffic.
 		out, err := exec.CommandContext(ctx, binary, "produce", "events", "--create", "-b", p.Addr(), "hello").
 			CombinedOutput()
 		if err == nil {

@@ -58,8 +58,8 @@ func stop(t *testing.T, p *moldau.Process) {
 
 // SIGHUP is tested too, because a node receives that signal when its terminal is closed.
 func TestSignalsStopCleanly(t *testing.T) {
-	// Under nohup, the node would inherit an ignored SIGHUP. Handling the signal here makes the child use the default
-	// action.
+	// If the test runs under nohup, the node's process would inherit the setting to ignore SIGHUP. Installing a handler
+	// here makes child processes start with the default SIGHUP behavior.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	defer signal.Reset(syscall.SIGHUP)
 	for _, sig := range []os.Signal{syscall.SIGTERM, os.Interrupt, syscall.SIGHUP} {

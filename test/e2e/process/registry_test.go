@@ -27,7 +27,8 @@ import (
 var registryFaults = flag.Int("registry-faults", 2,
 	"number of failures of the _schemas leader; every third is a pause, and the others are kills")
 
-// registrars runs eight clients that register schemas at random registries, and checks the responses for conflicts.
+// registrars runs eight clients that register schemas with randomly chosen schema registry instances. It checks that
+// the responses assign schema IDs and versions consistently.
 type registrars struct {
 	*operator
 	running sync.WaitGroup
@@ -77,7 +78,8 @@ func startRegistrars(o *operator) *registrars {
 	for client := range 8 {
 		r.running.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
-				// Clients share subjects, and two clients register each schema, so that registrations race.
+				// Make the registrations race: several clients use the same subject, and two clients register each
+				// schema.
 				r.register(ctx, fmt.Sprint("no+topic", n/4, "-", client%3),
 					fmt.Sprintf(`{"type":"int","n":%d}`, 4*n+client/2))
 				time.Sleep(20 * time.Millisecond) // The sleep limits the request rate.
@@ -149,8 +151,8 @@ func (r *registrars) awaitMore(n int) {
 	r.awaitThat("new ids", func() bool { return count() >= n })
 }
 
-// verify stops the load and checks that each registry has every version without conflicts, including versions whose
-// registration was never acknowledged.
+// verify stops the clients and checks that all schema registry instances list the same schema versions, including
+// versions whose registration was never acknowledged.
 func (r *registrars) verify() {
 	r.stop()
 	r.running.Wait()
@@ -239,7 +241,7 @@ func TestRegistriesShareSchemasTopicOnApacheKafka(t *testing.T) {
 	running, err := node.Start(t.Context())
 	o.must(err)
 	t.Cleanup(func() { running.Kill() })
-	// Create a new test harness, so that the startup of Apache Kafka does not count toward its timeout.
+	// Create a new test harness with a new timeout, so that the time that Apache Kafka took to start is not counted.
 	o = newOperator(t, 2)
 	for _, address := range o.addresses {
 		p, err := moldau.Run(exec.Command(binary, "registry", "-b", node.Addr(), "--listen", address), t.Output())

@@ -34,7 +34,8 @@ func TestSecuringRunningClusterCausesNoErrors(t *testing.T) {
 		t.Run(quorum, func(t *testing.T) {
 			w := newWalkthrough(t, quorum)
 			w.begin()
-			t.Parallel() // Run in parallel only after the nodes have bound their ports.
+			// Call Parallel only after the nodes have bound their ports, so that other tests cannot take those ports.
+			t.Parallel()
 			w.shell("moldau topics create orders --partitions 3 --replicas 3 -c min.insync.replicas=2")
 			ledger := history.NewLedger()
 			stopOpen := w.produce(ledger, "open", kgo.SeedBrokers(w.addressesFor(9092)...))
@@ -78,14 +79,16 @@ type walkthrough struct {
 	*cluster
 	ctx         context.Context
 	dir, quorum string
-	// blocks holds the guide's remaining code blocks. Each entry consists of the whole match, the language and the
-	// content.
+	// blocks holds the code blocks of docs/ops/security.md that have not been used yet. Each entry holds the regexp
+	// submatches: the whole block, its language and its content.
 	blocks [][]string
-	// localize replaces the guide's addresses and directories with those of the test.
+	// localize replaces the example addresses and directories in docs/ops/security.md with those that the test uses.
 	localize *strings.Replacer
-	// settings accumulates the guide's properties blocks, and exports accumulates its shell export lines.
+	// settings accumulates the properties from the code blocks of docs/ops/security.md that have been applied so far.
+	// exports accumulates their shell export lines.
 	settings, exports string
-	// reserved holds the ports that each node opens on its first restart, so that no other process takes them.
+	// reserved holds open listeners on the ports that each node will need after its first restart, so that no other
+	// process takes those ports in the meantime.
 	reserved [clusterSize][]net.Listener
 }
 
@@ -166,7 +169,7 @@ func (w *walkthrough) shell(script string) {
 	w.exports += regexp.MustCompile("export .*\n").FindString(script)
 }
 
-// configure adds the guide's next properties block to each node's configuration file.
+// configure adds the next block of properties from docs/ops/security.md to each node's configuration file.
 func (w *walkthrough) configure() {
 	w.settings += w.nextBlock("properties")
 	for i, name := range nodeNames {
@@ -250,8 +253,8 @@ func (w *walkthrough) clientOptions(user string) []kgo.Opt {
 }
 
 func (w *walkthrough) produce(ledger *history.Ledger, name string, opts ...kgo.Opt) (stop func()) {
-	// A stopping broker may close a connection that it has just accepted. By default, franz-go interprets that as a
-	// missing TLS setting and fails the records.
+	// Retry on EOF, because a stopping broker may close a connection that it has just accepted. By default, franz-go
+	// treats that as a sign that the broker requires TLS, and fails the records without retrying.
 	opts = append(opts, kgo.AlwaysRetryEOF())
 	cl := w.client(append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MetadataMinAge(100*time.Millisecond))...)
@@ -283,8 +286,8 @@ func (w *walkthrough) produce(ledger *history.Ledger, name string, opts ...kgo.O
 	}
 }
 
-// checkAudit checks that the audit log records the steps of the guide, and that only the read-only user's write was
-// denied.
+// checkAudit checks that the audit log records the logins, ACL changes and requests made while following the security
+// guide, and that the only denied request is the read-only user's write.
 func (w *walkthrough) checkAudit() {
 	var lines []string
 	for _, name := range nodeNames {

@@ -30,8 +30,8 @@ func TestStandaloneRESTProxyWhenDefaultPortIsInUse(t *testing.T) {
 	}
 	defer node.Kill()
 	if listenErr == nil {
-		// Expect the warning about the occupied default port only if this test holds that port. If another process held
-		// it, it may have been released before the node started.
+		// Check for the "port in use" warning only if this test occupied the default port itself. Another process that
+		// occupied the port may have released it before the node started.
 		taken.Close()
 		if !strings.Contains(node.Output(), "Set moldau.rest.listener to another one") {
 			t.Errorf("the log has no warning about the occupied port:\n%s", node.Output())

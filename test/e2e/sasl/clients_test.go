@@ -109,8 +109,8 @@ func forEachLogin(one func(broker string, l login) string) func(string, []login)
 	}
 }
 
-// sendDuration returns how long a client keeps sending requests. For one mechanism, it exceeds the session lifetime,
-// which forces a reauthentication.
+// sendDuration returns how long a test client keeps sending requests. For SCRAM-SHA-256, it exceeds the SASL session
+// lifetime, which forces the client to reauthenticate.
 func (l login) sendDuration() time.Duration {
 	if l.mechanism == "SCRAM-SHA-256" {
 		return sessionLifetime * 3 / 2
@@ -155,8 +155,8 @@ func (f *fixture) java(broker string, logins []login) []string {
 
 const noTokens = "the client does not support delegation tokens"
 
-// librdkafka authenticates with Python's librdkafka. That build has no GSSAPI support, so GSSAPI uses kcat with the
-// system's librdkafka.
+// librdkafka tests a login with the librdkafka that is bundled with the Python client. That build has no GSSAPI
+// support, so GSSAPI is tested with kcat, which uses the system's librdkafka.
 func (f *fixture) librdkafka(broker string, l login) string {
 	args := append([]string{"testdata/login.py", fmt.Sprint("stay.ms=", l.sendDuration().Milliseconds())},
 		f.properties(broker, l)[:4]...)

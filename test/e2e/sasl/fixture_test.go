@@ -33,7 +33,8 @@ var mechanisms = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARE
 const (
 	classes   = "org.apache.kafka.common.security."
 	clusterID = "4L6g3nShT-eMCtK--X86sw"
-	// node is the user name of the nodes for all mechanisms except GSSAPI. secret is the password of every user.
+	// node is the SASL user name with which the cluster's nodes authenticate, except with GSSAPI. secret is the
+	// password of every user.
 	node, secret = "kafka", sasltest.Secret
 )
 

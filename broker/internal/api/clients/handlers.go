@@ -39,7 +39,7 @@ func (h *Handlers) PushTelemetry(
 
 func clientOf(rc *request.Context, instanceID kafka.UUID) clientmetrics.Client {
 	software := rc.Conn.Software()
-	// Leave the port empty if the client's address has none, as with in-memory connections.
+	// Ignore the error. The port stays empty if the client's address has no port, as on an in-memory connection.
 	_, port, _ := net.SplitHostPort(rc.Conn.RemoteAddr().String())
 	return clientmetrics.Client{
 		InstanceID: instanceID, ID: rc.ClientID, SoftwareName: software.Name, SoftwareVersion: software.Version,

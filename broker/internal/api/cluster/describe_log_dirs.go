@@ -98,8 +98,8 @@ func (h *Handlers) isCordoned(dir kafka.UUID) bool {
 	return false
 }
 
-// topicsOf groups logs by topic and sorts them by partition. A log that is not in current is reported as a future
-// replica.
+// topicsOf converts logs to DescribeLogDirs response entries, sorted by topic and partition. current maps each
+// partition to its active log. Any other log is reported as a future replica.
 func topicsOf(
 	logs []*storage.Log, current map[kafka.TopicPartition]*storage.Log,
 ) []kmsg.DescribeLogDirsResponseDirTopic {

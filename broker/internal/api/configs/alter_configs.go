@@ -24,7 +24,7 @@ type alteration struct {
 	resource metadata.ConfigResource
 	ops      []kmsg.IncrementalAlterConfigsRequestResourceConfig
 	legacy   bool
-	// done indicates that this node has determined the result. Otherwise the alteration is forwarded to the controller.
+	// done indicates that result is final. If it is false, the config change must still be forwarded to the controller.
 	done   bool
 	result resourceResult
 }
@@ -35,7 +35,8 @@ type resourceResult = kmsg.IncrementalAlterConfigsResponseResource
 func newAlteration(t kmsg.ConfigResourceType, name string) alteration {
 	a := alteration{resource: resourceOf(t, name), result: kmsg.NewIncrementalAlterConfigsResponseResource()}
 	a.result.ResourceType, a.result.ResourceName = t, name
-	// Report UNKNOWN_SERVER_ERROR for the resource unless this node or the controller sets a result later.
+	// Use UNKNOWN_SERVER_ERROR as the default result. It is overwritten when this node or the controller has processed
+	// the resource.
 	a.result.ErrorCode = kerr.UnknownServerError.Code
 	return a
 }
@@ -153,7 +154,9 @@ func (h *Handlers) preprocess(rc *request.Context, alterations []alteration, val
 		switch a.resource.Type {
 		case metadata.ResourceBroker:
 			if rc.Forwarded {
-				continue // The forwarding broker has already validated these configs against its own configuration.
+				// Skip the validation of a forwarded request, because the broker that forwarded it has already
+				// validated it.
+				continue
 			}
 			if err := h.checkBroker(image, a); err != nil {
 				a.finish(err)

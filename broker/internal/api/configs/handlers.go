@@ -21,8 +21,8 @@ type Handlers struct {
 	Image func() *metadata.Image
 	// Config is the static configuration that the node was started with.
 	Config *config.Static
-	// CheckStores, if not nil, returns an error if the node cannot use the key stores and trust stores of next, the
-	// configuration that results from changing the altered keys.
+	// CheckStores, if not nil, validates the TLS key stores and trust stores before a config change is accepted. next
+	// is the broker configuration after the change, and altered lists the changed keys.
 	CheckStores func(next *config.Broker, altered []string) error
 	// LogLevel is the level of the root logger, which is the node's only logger. It is nil if the level cannot be
 	// changed.

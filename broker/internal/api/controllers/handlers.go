@@ -32,8 +32,8 @@ type Handlers struct {
 // CheckActive returns NOT_CONTROLLER unless this node is the active controller.
 func (h *Handlers) CheckActive() error { return h.Quorum.CheckActive() }
 
-// IfActive wraps the function decide in a request handler that fails with NOT_CONTROLLER unless this node is the active
-// controller.
+// IfActive returns a request handler that calls decide if this node is the active controller, and fails with
+// NOT_CONTROLLER otherwise.
 func IfActive[Req kmsg.Request, Resp kmsg.Response](
 	h *Handlers, decide func(*channel.Local, context.Context, Req) (Resp, error),
 ) request.Handler {
@@ -87,13 +87,14 @@ func (h *Handlers) UpdateRaftVoter(
 	return resp, nil
 }
 
-// Forward serves an admin request that a broker has forwarded or that a tool has sent directly to this controller.
-// Unlike request.Forward, it does not look for the active controller. The sender must do that after NOT_CONTROLLER.
+// Forward executes an admin request on the local controller. The request comes from a forwarding broker or directly
+// from an admin tool. Unlike request.Forward, this method never sends the request to another node. If this controller
+// is not active, it returns NOT_CONTROLLER, and the sender must find the active controller.
 func (h *Handlers) Forward(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 	var err error
 	if kmsg.Key(req.Key()) != kmsg.DescribeQuorum {
-		// Require the active controller, except for DescribeQuorum, which has its own error code for a node that is not
-		// the leader.
+		// Reject the request if this node is not the active controller. DescribeQuorum skips this check, because it
+		// reports that condition with a different error code.
 		err = h.CheckActive()
 	}
 	if err == nil {

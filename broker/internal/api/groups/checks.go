@@ -44,8 +44,8 @@ func authorizeDescribeTopics(rc *request.Context, topics []string) error {
 var errUnauthorizedTopics = kafka.Errorf(kerr.TopicAuthorizationFailed,
 	"The group uses topics that the client may not describe.")
 
-// filterDescribable deduplicates group IDs and returns the valid ones that the client may describe. For each other ID,
-// it returns an error entry built by failed.
+// filterDescribable deduplicates group IDs and returns the valid ones that the client may describe. For each invalid or
+// unauthorized ID, it calls failed to build an error entry for the response, and returns those entries in others.
 func filterDescribable[D any](
 	rc *request.Context, ids []string, failed func(id string, err error) D,
 ) (allowed []string, others []D) {

@@ -84,8 +84,8 @@ type coordinatorFinder struct {
 	rc      *request.Context
 	keyType int8
 	image   *metadata.Image
-	// topic is the coordinators' internal topic, and topicErr is the error if that topic does not exist. Both are nil
-	// until findTopic has run.
+	// topic is the internal topic for the requested coordinator type, such as __consumer_offsets. topicErr is set
+	// instead if that topic is unavailable. Both are nil until findTopic has run.
 	topic    *metadata.Topic
 	topicErr error
 }

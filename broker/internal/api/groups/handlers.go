@@ -216,8 +216,8 @@ func (h *Handlers) OffsetDelete(
 	if resp.ErrorCode != 0 {
 		return resp, nil
 	}
-	// As in Kafka, the OffsetDelete response lists the partitions that this handler rejected before the coordinator's
-	// results.
+	// As in Kafka, the OffsetDelete response lists the rejected partitions first, followed by the results from the
+	// group coordinator.
 	at := make(map[string]int, len(unknown))
 	for i := range slices.Backward(unknown) {
 		at[unknown[i].Topic] = i

@@ -364,7 +364,8 @@ func TestFindCoordinatorReturnsLeaderOrTopicCreationError(t *testing.T) {
 			t.Errorf("%s: %+v, want %v", name, got, c.want)
 		}
 	}
-	// The response explains why the internal topic is missing, and creation is attempted only once for all keys.
+	// If the internal topic cannot be created, the response must include the reason. A request with several coordinator
+	// keys must cause only one attempt to create the topic.
 	created = 0
 	if resp := find(6, ShareKey, "PLAINTEXT", "a:"+topicID.String()+":0", "b:"+topicID.String()+":0"); created != 1 ||
 		*resp.Coordinators[1].ErrorMessage !=

@@ -40,8 +40,8 @@ func (h *Handlers) StreamsGroupHeartbeat(
 	return resp, nil
 }
 
-// createInternalTopics starts creating topics in the background. It returns a suffix for the status detail that
-// explains why they cannot be created, or "" if no problem is known.
+// createInternalTopics starts creating the internal topics of a streams group in the background. If they cannot be
+// created, it returns the reason, which is appended to the status in the heartbeat response. Otherwise it returns "".
 func (h *Handlers) createInternalTopics(rc *request.Context, topics []kmsg.CreateTopicsRequestTopic) (problem string) {
 	if !rc.Allows(kmsg.ACLOperationCreate, request.Cluster) {
 		for _, t := range topics {
@@ -58,8 +58,8 @@ func (h *Handlers) createInternalTopics(rc *request.Context, topics []kmsg.Creat
 	return ""
 }
 
-// descriptionNotStored is the status of every topology description (KIP-1331), because storing descriptions requires a
-// Java plugin.
+// descriptionNotStored is the status that reports that a streams group's topology description (KIP-1331) is not stored.
+// It is always used, because Kafka stores descriptions only through a Java plugin.
 const descriptionNotStored = 1
 
 // StreamsGroupDescribe describes streams groups. The client must be allowed to describe each group and the topics of

@@ -64,7 +64,7 @@ func (h *Handlers) TxnOffsetCommit(
 	for i, t := range h.commitVerified(ctx, rc, &known).Topics {
 		for _, p := range t.Partitions {
 			if req.Version < 2 && p.ErrorCode == kerr.CoordinatorLoadInProgress.Code {
-				// Old clients do not handle COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
+				// Clients before TxnOffsetCommit version 2 do not handle COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 				p.ErrorCode = kerr.CoordinatorNotAvailable.Code
 			}
 			resp.Topics[responseIndexes[i]].Partitions = append(resp.Topics[responseIndexes[i]].Partitions, p)

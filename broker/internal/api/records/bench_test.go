@@ -47,7 +47,7 @@ func ids(n int) []int32 {
 	return all
 }
 
-// hotPaths creates topics and returns the performance-critical Produce requests for them.
+// hotPaths creates test topics and returns typical Produce requests for them, keyed by benchmark name.
 func hotPaths(w *fixture) map[string]*kmsg.ProduceRequest {
 	w.create("one", manyReplicas(1)...)
 	w.create("many", manyReplicas(20)...)

@@ -70,10 +70,10 @@ func (h *Handlers) describeProducers(tp kafka.TopicPartition, err error) kmsg.De
 	return result
 }
 
-// addDiagnostics adds the local replica's consumer diagnostics to the response. Followers report them too, because
-// consumers can fetch from followers.
+// addDiagnostics adds information about the consumers that fetch from the local replica to the DescribeProducers
+// response. This also applies to follower replicas, because consumers can fetch from followers.
 //
-// Differs from Kafka: a client can request the consumers that fetch from a partition in a tagged field. `moldau groups
+// Differs from Kafka: a client can set a tagged field to ask which consumers fetch from a partition. `moldau groups
 // explain` uses this.
 func (h *Handlers) addDiagnostics(
 	rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, queue *observed.Queue, tags *kmsg.Tags,

@@ -46,8 +46,8 @@ type fetchRequest struct {
 	response fetchResponse
 	// failed counts the partitions that have an error.
 	failed int
-	// busy is the time that the handler ran before the request began to wait. It is measured only if a request quota is
-	// set. throttleTime is the throttle time for the client.
+	// busy is how long the handler ran before the fetch began to wait for records. It is measured only if a
+	// request_percentage quota is set. throttleTime is how long the client is throttled for exceeding a quota.
 	busy, throttleTime time.Duration
 	// forbidden indicates that the client claims to be a follower but does not have the CLUSTER_ACTION permission.
 	forbidden bool
@@ -63,7 +63,8 @@ type fetchRequest struct {
 	parts     []network.Part
 }
 
-// maxPooledPartitions is the maximum number of partitions in a request whose buffers are returned to the pool.
+// maxPooledPartitions limits the size of pooled buffers. The buffers of a request with more partitions than this are
+// not returned to the pool.
 const maxPooledPartitions = 10_000
 
 var fetchRequestPool sync.Pool
@@ -384,8 +385,8 @@ func (f *fetchRequest) partition(i int) fetchPartition {
 		}
 	}
 	if f.fetch.Partitions[i].Err != nil {
-		// As in Kafka, a partition that was rejected before the read has an empty list of aborted transactions instead
-		// of null.
+		// As in Kafka, return an empty list of aborted transactions instead of null for a partition that failed before
+		// its log was read.
 		p.aborted = []abortedTxn{}
 	}
 	if got.Err != nil {
@@ -412,7 +413,8 @@ func (f *fetchRequest) fail(p *fetchPartition, i int, err error) {
 	p.hasLeaderHint = true
 	p.leader = leader.id
 	p.leaderEpoch = epoch
-	// Add the new leader's endpoint to the response only for consumers. Followers already have it in their metadata.
+	// Add the new leader's endpoint to the Fetch response only for consumers. Followers already have it in their
+	// metadata.
 	if !f.isFromReplica() && !slices.ContainsFunc(f.hints, func(n node) bool { return n.id == leader.id }) {
 		f.hints = append(f.hints, leader)
 	}
@@ -462,8 +464,9 @@ func (f *fetchRequest) respondEmpty(errorCode int16, sessionID int32) {
 	f.request.Respond(network.Response{Parts: f.parts, Throttle: f.throttleTime, Done: f.releaseFunc})
 }
 
-// recordsPart returns records as a network part. If they are in an operating system file, the part is a range of that
-// file, which stays open until the records are released. Otherwise the records are copied into memory.
+// recordsPart returns the segment of a network response that holds the records. If they are in an operating system
+// file, it refers to a byte range of that file, which stays open until the records are released. Otherwise the records
+// are copied into memory.
 func recordsPart(records *storage.Slice) (network.Part, error) {
 	if file, position, size := records.File(); file != nil {
 		return network.Part{File: file, Position: position, Size: int64(size)}, nil

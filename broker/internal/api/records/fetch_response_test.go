@@ -11,7 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// join inserts the records into the gaps of the response, as the network layer does.
+// join returns the complete encoded response by inserting each partition's records at their position in the buffer, as
+// the network layer does.
 func (w *fetchResponse) join(records [][]byte) []byte {
 	var out []byte
 	from := 0

@@ -33,8 +33,8 @@ type Handlers struct {
 	// RackAware directs consumers to a replica in their own rack. It is enabled by replica.selector.class.
 	RackAware bool
 	Logger    *slog.Logger
-	// CountError, if not nil, is called with the number of times an error code occurs in a Produce or Fetch response.
-	// It is also called for code 0.
+	// CountError, if not nil, records error metrics for Produce and Fetch responses. n is the number of times that code
+	// occurs in one response. It is also called for code 0 (no error).
 	CountError func(key int16, fromFollower bool, code int16, n int)
 	// VerifyTransaction checks that the partitions of a write belong to the producer's transaction, and
 	// InitTransactions serves InitProducerId for a transactional ID. Package txn implements both.

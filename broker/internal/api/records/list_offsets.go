@@ -43,7 +43,8 @@ var firstListOffsetsVersion = map[int64]int16{
 // newLeaderWait is the total time that a ListOffsets request waits for new leaders to establish their high watermarks.
 const newLeaderWait = time.Second
 
-// maxTimestamps limits the timestamp lookups that one request can trigger with the observed.Offsets tagged field.
+// maxTimestamps is the maximum number of timestamp lookups that one ListOffsets request can ask for through Moldau's
+// own tagged field (observed.Offsets).
 const maxTimestamps = 20_000
 
 // ListOffsets looks up offsets by timestamp.
@@ -92,7 +93,7 @@ func (h *Handlers) ListOffsets(
 	return resp, nil
 }
 
-// noOffsetResult is the result that accompanies an error.
+// noOffsetResult holds the offset, timestamp and leader epoch that ListOffsets returns for a partition with an error.
 var noOffsetResult = replica.OffsetResult{Offset: kafka.UnknownOffset, Timestamp: -1, LeaderEpoch: kafka.NoLeaderEpoch}
 
 func repeatedPartitions(req *kmsg.ListOffsetsRequest) map[kafka.TopicPartition]bool {

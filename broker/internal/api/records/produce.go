@@ -46,12 +46,13 @@ type produceRequest struct {
 	// rejected immediately.
 	appended []replica.Appended
 	appends  replica.Appends
-	// schemaChecks has one entry for each partition in the request, up to the last one whose topic validates schema
-	// IDs.
+	// schemaChecks holds the schema validation state of each partition, in request order. It ends at the last partition
+	// whose topic has schema validation enabled.
 	schemaChecks []schemaCheck
 	// failed counts the partitions that have an error.
 	failed int
-	// encoded is the body of a response without errors, and parts wraps it for the network layer.
+	// encoded is the buffer for the body of a successful response. parts holds it in the form that the network layer
+	// sends, to avoid an allocation.
 	encoded []byte
 	parts   [1]network.Part
 	// onVerified, onAcknowledged and onSent are method values that are created once, to avoid allocations per request.
@@ -90,7 +91,8 @@ func (h *Handlers) Produce(ctx context.Context, rc request.Context, r *network.R
 }
 
 // verify runs the authorization, schema and transaction checks of a Produce request, and then appends its batches. The
-// checks may wait. Meanwhile the connection's next request is not handled, so batches are appended in order.
+// checks can take time. The connection's next request is not handled until they finish, which keeps the batches in
+// order.
 func (p *produceRequest) verify(ctx context.Context) {
 	if !p.isTransactional() {
 		p.resolveTopics()
@@ -151,7 +153,8 @@ func (p *produceRequest) collectTransactionalBatches() error {
 			continue
 		}
 		for _, part := range slices.Backward(p.req.Topics[i].Partitions) {
-			// Iterate backward, so that the first batch is the one verified if the request lists a partition twice.
+			// Iterate backward, so that if the request lists a partition twice, its first batch is the one that is
+			// verified with the transaction coordinator.
 			b, err := record.ReadProduce(part.Records, p.req.Version)
 			if err != nil || !b.IsTransactional() || !b.HasProducerID() {
 				continue

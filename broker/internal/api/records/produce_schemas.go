@@ -22,7 +22,7 @@ type schemaCheck struct {
 	rules *config.SchemaValidation
 	batch record.Batch
 	validation.Findings
-	// err is set if schema validation could not be completed. The embedded validation results are then unreliable.
+	// err is set if schema validation could not be completed. Findings must then be ignored.
 	err error
 }
 
@@ -30,9 +30,9 @@ type schemaCheck struct {
 // topic.
 const registryTimeout = 5 * time.Second
 
-// checkSchemas validates the batches of topics that have schema validation enabled, and then calls next. If a batch has
-// a schema ID that this node may not have replicated yet, checkSchemas returns immediately and finishes on another
-// goroutine.
+// checkSchemas validates the schema IDs in batches for topics that have schema validation enabled, and then calls next.
+// If the local schema registry must first catch up to find an ID, checkSchemas returns immediately and continues on
+// another goroutine.
 func (p *produceRequest) checkSchemas(ctx context.Context, next func(*produceRequest, context.Context)) {
 	p.collectSchemaChecks()
 	if len(p.schemaChecks) == 0 {
@@ -88,8 +88,9 @@ func (p *produceRequest) collectSchemaChecks() {
 	}
 }
 
-// validateSchemaIDs validates the batches that have no conclusive result yet, and reports whether any of them is still
-// inconclusive. If registryErr is not nil, it records that error for those batches instead.
+// validateSchemaIDs validates the schema IDs of the batches that still need validation. It reports whether any batch
+// must be validated again after the local schema registry has caught up. If registryErr is not nil, those batches fail
+// with that error instead.
 func (p *produceRequest) validateSchemaIDs(
 	ctx context.Context, inspector validation.Inspector, registryErr error,
 ) (inconclusive bool) {

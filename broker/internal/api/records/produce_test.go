@@ -69,7 +69,8 @@ func TestPipelinedProduceResponsesAreOrdered(t *testing.T) {
 	w.create("alone", []kafka.NodeID{1})
 	w.create("shared", []kafka.NodeID{1, 2})
 	c := w.dial()
-	const rounds = 10 // The total number of requests must stay below the connection's in-flight limit.
+	// Keep the total number of pipelined requests below the broker's limit on in-flight requests per connection.
+	const rounds = 10
 	var sending sync.WaitGroup
 	sending.Go(func() {
 		for range rounds {
@@ -297,7 +298,7 @@ func TestLeaderEndpointsAreDeduplicated(t *testing.T) {
 	}
 }
 
-func TestDelayedProduceAlwaysCompletes(t *testing.T) {
+func TestDelayedProduceFailsOnTimeoutOrLeaderChange(t *testing.T) {
 	for name, test := range map[string]struct {
 		timeout int32
 		event   func(w *fixture)

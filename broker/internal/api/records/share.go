@@ -118,11 +118,12 @@ func groupByTopic(all []share.Outcome) (topics [][]share.Outcome) {
 	return topics
 }
 
-// shareLeader returns the current leader and leader epoch for a client that contacted the wrong broker, and adds the
-// leader's endpoint to hints. If the outcome has no error, it returns zeros, as Kafka does.
+// shareLeader returns the CurrentLeader field for one partition in a ShareFetch or ShareAcknowledge response. If the
+// client contacted the wrong broker, it returns the leader's ID and epoch, and adds the leader's endpoint to hints. If
+// the partition has no error, it returns zeros, as Kafka does.
 //
-// Differs from Kafka: for other errors of a share partition, the current leader is -1 instead of 0. Otherwise franz-go
-// would switch to broker 0 and stop reading the partition after a single late acknowledgement.
+// Differs from Kafka: for any other error, the leader ID is -1 instead of 0. Otherwise franz-go would switch to broker
+// 0 and stop reading the partition after a single late acknowledgement.
 func (h *Handlers) shareLeader(rc *request.Context, o *share.Outcome, hints *[]node) (id, leaderEpoch int32) {
 	err := errors.Join(o.FetchErr, o.AcknowledgeErr)
 	if err == nil {

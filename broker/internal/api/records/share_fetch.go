@@ -51,7 +51,8 @@ func (h *Handlers) ShareFetch(ctx context.Context, rc request.Context, r *networ
 	r.Respond(network.Response{Parts: parts, Throttle: wait, Done: release})
 }
 
-// shareFetchOf converts a request and lowers its MaxBytes to maxBytes, the limit of the broker and the quota.
+// shareFetchOf converts a ShareFetch request to a share.Request. It caps the request's MaxBytes at maxBytes, which is
+// the most that the broker's configuration and the client's quota allow.
 func shareFetchOf(req *kmsg.ShareFetchRequest, maxBytes int) *share.Request {
 	f := &share.Fetch{
 		MaxRecords: int(req.MaxRecords), BatchSize: int(req.BatchSize), Mode: share.AcquireMode(req.ShareAcquireMode),

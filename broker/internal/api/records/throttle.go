@@ -9,7 +9,8 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 )
 
-// busySince and busyFor measure a handler's running time. They read the clock only if a request quota is configured.
+// busySince returns the start time for measuring how long a handler runs (see busyFor). To avoid reading the clock, it
+// returns the zero time if no request_percentage quota is configured.
 func busySince(rc *request.Context) (began time.Time) {
 	if rc.Node.Quotas.Has(quota.Request) {
 		began = time.Now()
@@ -46,8 +47,9 @@ func (f *fetchRequest) quotaMaxBytes() int {
 	return f.rc.Node.Quotas.FetchMaxBytes(f.rc.QuotaClient())
 }
 
-// These constants estimate the size of a Fetch response without its records. The quota must be charged before the
-// response is built, because building it modifies the fetch session.
+// These constants are estimates of the per-response and per-partition overhead of a Fetch response, in bytes. An
+// estimate is needed because the quota is checked before the response is built. Building it updates the fetch session,
+// which must not happen if the records are then withheld.
 const (
 	bytesPerResponse  = 32
 	bytesPerPartition = 40

@@ -36,8 +36,8 @@ type Purpose uint8
 const (
 	// Required indicates that a denial fails the request, or the part of it that concerns the resource.
 	Required Purpose = iota
-	// Optional indicates that a denial is not an error, because another permission may suffice or because the check
-	// only filters a list.
+	// Optional marks an authorization check whose denial does not fail the request, because another permission may
+	// suffice or because the check only filters a list.
 	Optional
 	// Informational indicates that the result is only reported to the client as an authorized operation.
 	Informational
@@ -66,7 +66,7 @@ func (rc *Context) Allows(op kmsg.ACLOperation, resource Resource) bool {
 	return rc.isAuthorized(op, resource, Optional)
 }
 
-// Split partitions list into the elements for which allow returns true and the remaining elements.
+// Split divides list into the elements for which allow returns true and those for which it returns false.
 func Split[T any](list []T, allow func(*T) bool) (allowed, denied []T) {
 	for i := range list {
 		if allow(&list[i]) {

@@ -159,7 +159,7 @@ func Forward(controller channel.Controller) Handler {
 
 // Caller returns the client's identity for a request that is forwarded to the controller.
 func (rc *Context) Caller() channel.Caller {
-	// Leave the address zero if the client has no IP address, as with in-memory connections.
+	// Ignore the error. The address stays zero if the client has no IP address, as on an in-memory connection.
 	addr, _ := netip.ParseAddr(strings.TrimPrefix(rc.ClientHost, "/"))
 	return channel.Caller{Principal: rc.Principal, ByToken: rc.TokenAuthenticated, ClientID: rc.ClientID, Addr: addr}
 }

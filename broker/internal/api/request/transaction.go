@@ -11,8 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Transaction returns the request in the form that the transaction coordinator expects. The API version determines the
-// client's transaction protocol version (KIP-890).
+// Transaction returns a transaction coordinator request for the given transactional ID, producer ID and epoch. It
+// derives the client's transaction protocol version (KIP-890) from the API version of the current request.
 func (rc *Context) Transaction(id string, producerID int64, epoch int16) txnstate.Request {
 	req := txnstate.Request{
 		TransactionalID: id,

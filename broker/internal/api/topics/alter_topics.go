@@ -67,8 +67,9 @@ func (h *Handlers) DeleteTopics(
 	return resp, nil
 }
 
-// deleteFilter collects the results for the topics that the client may not delete. These topics must not be forwarded
-// even if they appear not to exist, because the controller may have newer metadata.
+// deleteFilter collects the error results for the topics that the client may not delete. These topics must not be
+// forwarded to the controller, even if this node does not know them. The controller may have newer metadata and would
+// delete them.
 type deleteFilter struct {
 	rc       *request.Context
 	image    *metadata.Image
@@ -145,8 +146,8 @@ func (h *Handlers) CreatePartitions(
 
 var errDuplicateTopic = kafka.Errorf(kerr.InvalidRequest, "Duplicate topic name.")
 
-// deniedErrors yields each distinct name among the denied topics, with its error. The error for a duplicate name takes
-// precedence over the authorization error.
+// deniedErrors yields the name and error of each topic that the client is not authorized for. The error is
+// TOPIC_AUTHORIZATION_FAILED, or errDuplicateTopic if the request lists the topic more than once.
 func deniedErrors[T any](denied []T, nameOf func(T) string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		errs := map[string]error{}

@@ -33,7 +33,8 @@ type Creator struct {
 
 	mu      sync.Mutex // mu guards the following fields.
 	waiting map[string]struct{}
-	// failed holds the last background creation error of up to maxCreating topics.
+	// failed maps a topic name to the error from the last attempt to create the topic in the background. It has at most
+	// maxCreating entries.
 	failed map[string]failure
 }
 
@@ -149,8 +150,8 @@ func (c *Creator) reserveLocked(name string) bool {
 
 func (c *Creator) queueLocked(w creation) {
 	if len(w.topics) > 0 {
-		// The channel send cannot block, because at most maxCreating topics are queued and each entry has at least one
-		// topic.
+		// The send cannot block. The queue has room for maxCreating entries, each entry has at least one topic, and at
+		// most maxCreating topics are pending.
 		c.queue <- w
 	}
 }
@@ -241,8 +242,8 @@ func addConfigs(t *kmsg.CreateTopicsRequestTopic, pairs ...string) {
 	}
 }
 
-// CreateAsBroker is like Create, but for a topic that the broker itself writes to. configs holds alternating names and
-// values.
+// CreateAsBroker creates a topic that the broker itself writes to, rather than one that a client requested. configs
+// holds the topic configs as alternating names and values.
 func (c *Creator) CreateAsBroker(ctx context.Context, name string, configs ...string) error {
 	t := DefaultSettings(c.config, name)
 	addConfigs(&t, configs...)

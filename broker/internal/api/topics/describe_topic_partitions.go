@@ -31,8 +31,8 @@ func (h *Handlers) DescribeTopicPartitions(
 			continue
 		}
 		if remaining == 0 {
-			// The page is full. Point the cursor at partition 0 of the next topic name, without checking that the topic
-			// exists.
+			// The response has reached its partition limit. Set the pagination cursor to partition 0 of the next topic,
+			// whether or not that topic exists.
 			resp.NextCursor = cursorAt(names[i], 0)
 			break
 		}
@@ -121,8 +121,8 @@ func describeTopic(
 		p.EligibleLeaderReplicas = int32s(partition.ELR)
 		p.LastKnownELR = int32s(partition.LastKnownELR)
 		if partition.Leader == kafka.NoNode {
-			// Differs from Kafka: the last known ELR of a partition without a leader lists every replica that its
-			// election may wait for. Kafka lists only the last leader.
+			// Differs from Kafka: for a leaderless partition, LastKnownELR also lists every replica that the controller
+			// may wait for before it elects a new leader. Kafka lists only the last leader.
 			for _, id := range partition.RecoveryCandidates() {
 				if !slices.Contains(partition.LastKnownELR, id) && !slices.Contains(partition.ELR, id) {
 					p.LastKnownELR = append(p.LastKnownELR, int32(id))

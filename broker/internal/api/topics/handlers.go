@@ -22,7 +22,7 @@ type Handlers struct {
 	// (max.request.partition.size.limit).
 	MaxPartitions int
 	// AwaitLeaders, if not nil, waits briefly for new partition leaders to appear in the metadata after a broker has
-	// failed. It considers only the brokers for which the function relevant returns true.
+	// failed. It waits only if relevant returns true for the failed broker.
 	AwaitLeaders func(ctx context.Context, relevant func(broker kafka.NodeID) bool)
 	Logger       *slog.Logger
 }

@@ -378,7 +378,7 @@ func TestTopicCreatorReturnsFirstError(t *testing.T) {
 	}
 }
 
-func TestTopicsAreCreatedInTheBackgroundOnce(t *testing.T) {
+func TestTopicQueuedRepeatedlyIsCreatedOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := &fakeController{}
 		c := creator(t, f)

@@ -70,8 +70,8 @@ func leadsRequested(image *metadata.Image, broker kafka.NodeID, req *kmsg.Metada
 	return false
 }
 
-// hasValidTopics reports whether every requested topic is identified by name, or the request uses topic IDs and has
-// version 12 or later.
+// hasValidTopics reports whether a Metadata request identifies its topics correctly. Topic IDs require version 12 or
+// later. Without IDs, every topic must have a name.
 func hasValidTopics(req *kmsg.MetadataRequest) bool {
 	ids := usesTopicIDs(req)
 	if ids {

@@ -92,8 +92,8 @@ func (h *Handlers) addForBroker(
 	return resp, nil
 }
 
-// checkPartitions returns nil if all partitions may be added to the transaction. Otherwise it returns an error for
-// every partition.
+// checkPartitions returns nil if all partitions exist and are authorized. Otherwise it returns an error for every
+// partition, using OPERATION_NOT_ATTEMPTED for the valid ones.
 func (h *Handlers) checkPartitions(partitions []kafka.TopicPartition, denied map[string]bool) txn.Failures {
 	image, rejected := h.Image(), txn.Failures{}
 	for _, tp := range partitions {

@@ -65,11 +65,12 @@ func (h *Handlers) WriteTxnMarkers(
 	return resp, nil
 }
 
-// mayBeStale reports whether a WriteTxnMarkers request may be a delayed one from a connection that the transaction
-// coordinator has abandoned. That is possible if the coordinator's previous markers came on a different connection.
+// mayBeStale reports whether a WriteTxnMarkers request might have been delayed on an old connection that the
+// transaction coordinator no longer uses. This is possible if the request arrives on a different connection than the
+// coordinator's previous markers.
 //
-// Differs from Kafka: such markers are written only when the coordinator resends them. With transaction version 1, a
-// delayed marker would end the producer's next transaction in this partition only.
+// Differs from Kafka: a possibly stale marker is not written until the coordinator resends it. With transaction version
+// 1, a stale marker would commit or abort the producer's next transaction, and only in this partition.
 func (h *Handlers) mayBeStale(rc *request.Context) bool {
 	var from kafka.NodeID
 	_, err := fmt.Sscanf(rc.ClientID, txn.MarkerClientIDFormat, &from)

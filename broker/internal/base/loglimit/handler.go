@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// Source is an attribute value that identifies the subject of a log line, such as a client's address. For each source
-// and message, a few lines are logged, and after that one line per minute. A client that repeats an error forever
-// therefore neither fills the log nor hides the errors of other clients. Several Source values in one line are combined
-// into one source.
+// Source is a log attribute value that identifies who caused a log line, such as a client's address. Each combination
+// of Source and message has its own rate limit: a few lines at first, and then one line per minute. A client that keeps
+// causing an error therefore neither fills the log nor suppresses the lines of other clients. If a line has several
+// Source attributes, they form one key together.
 type Source string
 
-// limit configures a token bucket. burst is the number of lines that may be logged at once, perLine is the time to earn
-// another line, and quietPeriod is the time without lines after which a flood has ended.
+// limit configures a token bucket for log lines. burst is the bucket's capacity, and one token is added every perLine.
+// After quietPeriod without a new line, the number of suppressed lines is reported.
 type limit struct {
 	burst                int
 	perLine, quietPeriod time.Duration
@@ -28,7 +28,8 @@ var (
 )
 
 const (
-	// maxBuckets limits the memory use. The number of distinct messages is far lower, because messages are constants.
+	// maxBuckets is the maximum number of token buckets, which bounds the memory use. It is far above the number of
+	// distinct log messages, because those are string constants.
 	maxBuckets = 1000
 	// scanInterval is the minimum time between checks for messages that are no longer repeated, so that the count of
 	// their suppressed lines can be logged.
@@ -46,14 +47,15 @@ type state struct {
 	enabled atomic.Bool
 	now     func() time.Time
 
-	mu       sync.Mutex // mu guards the fields below. It is a leaf lock.
+	mu       sync.Mutex // mu guards the fields below. No other lock is acquired while it is held.
 	buckets  map[key]*bucket
-	lastScan time.Time // lastScan is the time of the last check for messages that are no longer repeated.
+	lastScan time.Time // lastScan is when the counts of suppressed lines were last checked for reporting.
 	// omitted is true if some log lines may have been suppressed and their count has not been logged yet.
 	omitted bool
 }
 
-// key identifies the lines with one message, or with one message and one source.
+// key identifies a group of log lines that share a rate limit: all lines with the same message, or all lines with the
+// same message and Source, such as a client address.
 type key struct {
 	message string
 	source  Source
@@ -70,7 +72,7 @@ func (k key) limit() limit {
 type bucket struct {
 	tokens  int
 	filled  time.Time // filled is the time at which the last token was added.
-	last    time.Time // last is the time of the latest line, whether it was logged or omitted.
+	last    time.Time // last is the time of the latest log line, including suppressed lines.
 	omitted int
 }
 
@@ -137,8 +139,9 @@ func sourceOf(r slog.Record) (source Source) {
 	return source
 }
 
-// admit decides whether to log a line. It also returns the number of similar lines that were suppressed since the last
-// logged one, and the suppressed counts of other messages that are no longer being repeated.
+// admit reports whether the rate limits allow a line to be logged. omitted is the number of lines with the same key
+// that were suppressed since the last logged one. ended holds the unreported counts of suppressed lines for messages
+// that have stopped repeating.
 func (s *state) admit(k key) (pass bool, omitted int, ended map[key]int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -184,8 +187,8 @@ func (s *state) bucketFor(which key, now time.Time) *bucket {
 		return k
 	}
 	if len(s.buckets) >= maxBuckets {
-		// To bound memory, drop the token buckets of individual sources, such as clients, but keep the few buckets that
-		// limit a message as a whole.
+		// To bound memory, drop the per-client token buckets (those with a Source). Keep the per-message buckets, of
+		// which there are few.
 		maps.DeleteFunc(s.buckets, func(k key, _ *bucket) bool { return k.source != "" })
 	}
 	if len(s.buckets) >= maxBuckets {

@@ -93,7 +93,7 @@ func TestOmittedLinesAreCounted(t *testing.T) {
 	}
 }
 
-func TestOmittedCountIsReportedAfterFloodEnds(t *testing.T) {
+func TestSuppressedLineCountIsLoggedAfterRepetitionStops(t *testing.T) {
 	f := newFixture()
 	f.Start()
 	for range perMessage.burst + 5 {
@@ -109,7 +109,8 @@ func TestOmittedCountIsReportedAfterFloodEnds(t *testing.T) {
 	}
 }
 
-// A client that repeats an error forever is logged once a minute and does not hide other clients.
+// An error that one client causes repeatedly is logged once a minute. The log lines for other clients are not
+// suppressed.
 func TestEachClientHasItsOwnLogRateLimit(t *testing.T) {
 	f := newFixture()
 	f.Start()

@@ -13,9 +13,9 @@ type Operation struct {
 	// goroutine that calls Watch or Check, so it must not block or acquire a lock that a caller of Check holds. It may
 	// call Check.
 	TryComplete func() bool
-	// OnExpire, if not nil, is called if the deadline passes before the operation completes. It runs on the goroutine
-	// of Run, or on the goroutine of a TryComplete call that was in progress at the deadline and returned false. It
-	// must not block.
+	// OnExpire, if not nil, is called if the deadline passes before the operation completes. It must not block. It
+	// normally runs on the goroutine of Purgatory.Run. If the deadline passes during a TryComplete call that returns
+	// false, it runs on that call's goroutine instead.
 	OnExpire func()
 	// Freed, if not nil, is called once when the purgatory has dropped its last reference to the operation. This may
 	// happen before Watch returns or long after the completion. The operation may then be reused, including for another
@@ -27,11 +27,12 @@ type Operation struct {
 	// state holds the bits defined below. It guarantees exactly-once completion without holding a lock during the
 	// callbacks.
 	state atomic.Uint32
-	// lists removes the operation from the watch lists of its keys. The removal happens once the operation has ended
-	// and Watch has finished adding it to those lists, in whichever order these occur.
+	// lists gives access to the watch lists that contain the operation. Its leave method removes the operation from
+	// them. It is called once the operation has ended and Watch has finished adding it to the lists.
 	lists interface{ leave(op *Operation) }
-	// pins is a reference count. Watch holds one reference, each goroutine that found the operation on a list holds
-	// one, and the lists together hold one until the operation is done.
+	// pins is the operation's reference count. A running Watch call holds one reference, and so does each goroutine
+	// that has found the operation on a watch list. One more is held for as long as the operation is on the watch
+	// lists.
 	pins atomic.Int32
 	// timerIndex is the index in the timer heap plus one, or 0 if the operation is not in the heap. forced records a
 	// ForceComplete call made while the operation was not in the heap. Both are guarded by timers.mu.
@@ -39,8 +40,8 @@ type Operation struct {
 	forced     bool
 }
 
-// These are the bits of Operation.state. A waiting operation has only listed set, and a finished operation has done
-// set.
+// These are the bit flags of Operation.state. While an operation is waiting, only the listed flag is set. Once it has
+// completed or expired, the done flag is set.
 const (
 	running  uint32 = 1 << iota // running is set while a goroutine is in the operation's TryComplete callback.
 	retry                       // retry is set if Check was called during TryComplete, which must therefore run again.
@@ -68,8 +69,8 @@ func (op *Operation) try() bool {
 	}
 }
 
-// run calls TryComplete until it returns true or no retry was requested during the call. The caller must have set the
-// running bit.
+// run calls TryComplete and reports whether the operation completed. It calls TryComplete again if Check was called for
+// the operation during the previous call. The caller must have set the running bit in op.state.
 func (op *Operation) run() bool {
 	for {
 		if op.TryComplete() {
@@ -87,8 +88,8 @@ func (op *Operation) run() bool {
 	}
 }
 
-// stopRunning is called after TryComplete has returned false. It returns retry if TryComplete must run again, or
-// expiring if the deadline has passed. Otherwise it clears the running state bit and returns 0.
+// stopRunning decides what happens after TryComplete has returned false. It returns the flag retry if TryComplete must
+// run again, or the flag expiring if the deadline has passed. Otherwise it clears the running flag and returns 0.
 func (op *Operation) stopRunning() uint32 {
 	for {
 		state := op.state.Load()
@@ -131,8 +132,9 @@ func (op *Operation) finishExpired() {
 	}
 }
 
-// finish marks the operation as done and removes it from its watch lists, unless Watch is still adding it to them. The
-// caller must have set the running state bit and must hold a reference to the operation.
+// finish marks the operation as done and removes it from its watch lists. If Watch is still adding it to those lists,
+// Watch removes it instead. The caller must have set the running bit in op.state and must hold a reference to the
+// operation.
 func (op *Operation) finish() {
 	if op.state.Or(done)&listed != 0 {
 		op.leave()
@@ -154,7 +156,7 @@ func (op *Operation) leave() {
 	op.unpin()
 }
 
-// begin resets the operation for a call of Watch, and takes a reference to it for the caller.
+// begin resets the operation's state at the start of Watch, and sets its reference count to 1 for that call.
 func (op *Operation) begin() {
 	op.state.Store(0)
 	op.pins.Store(1)

@@ -43,12 +43,12 @@ func (p *Purgatory[K]) Run(ctx context.Context) error {
 	return nil
 }
 
-// Watch tries to complete the operation. If that fails, the operation is tried again by every Check of one of the keys
-// until its deadline. Watch reports whether the operation has already ended. It tries the operation a second time after
-// adding it to all lists, so no change that is followed by Check is missed.
+// Watch tries to complete the operation, and reports whether it has already completed or expired. If the operation
+// cannot complete yet, Watch adds it to the watch list of each key. Every later Check of one of those keys tries it
+// again, until its deadline. Watch also retries once after adding it, so that a concurrent Check is not missed.
 //
-// The caller may ignore the result, because the operation always ends through its own callbacks. Watching an operation
-// again after Freed does not allocate.
+// The caller may ignore the result, because the outcome is always delivered through the operation's callbacks. Reusing
+// an operation after its Freed callback has run does not allocate.
 func (p *Purgatory[K]) Watch(op *Operation, keys ...K) bool {
 	op.begin()
 	defer op.unpin()
@@ -56,7 +56,7 @@ func (p *Purgatory[K]) Watch(op *Operation, keys ...K) bool {
 		p.timers.remove(op) // Discard any pending ForceComplete request, because the operation has already completed.
 		return true
 	}
-	op.pins.Add(1) // The watch lists together hold one reference to the operation.
+	op.pins.Add(1) // Increment the operation's reference count once, regardless of how many watch lists it is added to.
 	p.addToWatchLists(op, keys)
 	if !op.Deadline.IsZero() && !p.timers.add(op) {
 		op.expire()
@@ -65,9 +65,12 @@ func (p *Purgatory[K]) Watch(op *Operation, keys ...K) bool {
 	return op.setListed()
 }
 
-// ForceComplete makes an operation that has a deadline expire soon, unless it completes first. The caller may hold any
-// lock that the callbacks acquire. ForceComplete may be called from shortly before Watch until a callback ends the
-// operation, but not later, because the operation may have been reused by then.
+// ForceComplete makes an operation expire without waiting for its deadline, unless it completes first. The operation
+// must have a deadline. The expiration is asynchronous, so the caller may hold locks that the operation's callbacks
+// acquire.
+//
+// ForceComplete may be called just before Watch. It must not be called after the operation has completed or expired,
+// because the operation may have been reused by then.
 func (p *Purgatory[K]) ForceComplete(op *Operation) { p.timers.expireSoon(op) }
 
 // addToWatchLists puts the operation on the list of each key.
@@ -86,8 +89,9 @@ func (p *Purgatory[K]) addToWatchLists(op *Operation, keys []K) {
 	}
 }
 
-// Check tries to complete every operation that watches the key, on the caller's goroutine, and returns the number that
-// it completed. If no key of the shard is watched, it costs only an atomic load.
+// Check tries to complete every operation that watches the key, and returns the number of operations completed. The
+// callbacks run on the caller's goroutine. Keys are hashed to shards, and Check costs only an atomic load if the key's
+// shard is empty.
 func (p *Purgatory[K]) Check(key K) int {
 	s := p.shard(key)
 	if s.nodes.Load() == 0 {
@@ -111,15 +115,16 @@ func (p *Purgatory[K]) shard(key K) *shard[K] {
 
 // shard holds the watch lists of the keys that hash to it.
 type shard[K comparable] struct {
-	// nodes counts the watch list entries in the shard. Check reads it without the lock to skip an empty shard. If
-	// Check misses a new entry, no update is lost, because Watch tries the operation again after adding the entry.
+	// nodes is the number of watch list entries in the shard. Check reads it without the lock in order to skip an empty
+	// shard. It is safe for Check to miss an entry that is being added, because Watch calls TryComplete again after
+	// adding it.
 	nodes atomic.Int64
 
 	mu    sync.Mutex
 	lists map[K]*node[K] // lists maps each key to the head of its list.
 }
 
-// node is one operation on the list of one key.
+// node is an element of a key's doubly linked watch list. It refers to one operation that watches the key.
 type node[K comparable] struct {
 	op         *Operation
 	key        K
@@ -158,9 +163,9 @@ func (s *shard[K]) remove(n *node[K]) {
 	s.mu.Unlock()
 }
 
-// pin appends the operations that watch the key to ops, newest first, and takes a reference to each. An operation that
-// lists the key repeatedly is appended only once, because the cost of trying it may be proportional to its number of
-// keys.
+// pin appends the operations that watch the key to ops, newest first, and increments the reference count of each. An
+// operation that watches the same key several times is appended only once, because its TryComplete callback can be
+// expensive.
 func (s *shard[K]) pin(key K, ops []*Operation) []*Operation {
 	s.mu.Lock()
 	for n := s.lists[key]; n != nil; n = n.next {

@@ -168,9 +168,9 @@ func TestOperationsExpireAtTheirDeadlines(t *testing.T) {
 	})
 }
 
-// A TryComplete that itself calls Check on its key must not hang, and an
-// operation must see a change that comes while it is being tried.
-func TestReentrantCheckIsNotLost(t *testing.T) {
+// Calling Check from inside an operation's TryComplete callback must not deadlock. It must cause TryComplete to be
+// called again, so that a concurrent state change is not missed.
+func TestCheckCalledFromTryCompleteTriggersRetry(t *testing.T) {
 	p := New[string]("Fetch")
 	tries := 0
 	op := &Operation{}
@@ -277,7 +277,7 @@ func TestWaitEndsOnConditionDeadlineOrCancel(t *testing.T) {
 // reusedOp is an operation that is watched again as soon as it is freed.
 type reusedOp struct {
 	Operation
-	inUse atomic.Bool // inUse is true between Watch and Freed.
+	inUse atomic.Bool // inUse is true from the call of Watch until the Freed callback runs.
 	freed chan struct{}
 }
 
@@ -435,7 +435,7 @@ func BenchmarkWatchAndCheck(b *testing.B) {
 	}
 }
 
-func TestWatchingAgainDoesNotAllocate(t *testing.T) {
+func TestReusedOperationDoesNotAllocate(t *testing.T) {
 	p := New[string]("Fetch")
 	keys := []string{"a", "b"}
 	ready := false

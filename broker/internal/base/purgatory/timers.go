@@ -87,8 +87,8 @@ func (t *timers) close() {
 	}
 }
 
-// add adds the operation to the heap. It returns false if the operation must expire immediately, because ForceComplete
-// was called or run has returned.
+// add adds the operation's deadline to the timer heap. It returns false if the operation must expire immediately,
+// because ForceComplete was called or the timer goroutine has stopped.
 func (t *timers) add(op *Operation) bool {
 	t.mu.Lock()
 	if t.closed || op.forced {
@@ -112,8 +112,8 @@ func (t *timers) wakeUp() {
 	}
 }
 
-// expireSoon makes the operation due immediately. If the operation has no timer yet, it expires when its timer is
-// added.
+// expireSoon sets the operation's deadline to now. If the operation is not in the timer heap yet, it is marked so that
+// it expires as soon as it is added.
 func (t *timers) expireSoon(op *Operation) {
 	t.mu.Lock()
 	if op.timerIndex == 0 {
@@ -148,7 +148,7 @@ func (t *timers) removeLocked(i int) {
 	}
 }
 
-// up moves the timer at index i towards the root and returns its new index.
+// up sifts the timer at index i up the min-heap and returns its new index.
 func (t *timers) up(i int) int {
 	moving := t.heap[i]
 	for i > 0 {
@@ -163,7 +163,7 @@ func (t *timers) up(i int) int {
 	return i
 }
 
-// down moves the timer at i away from the root.
+// down sifts the timer at index i down the min-heap to restore the heap order.
 func (t *timers) down(i int) {
 	moving := t.heap[i]
 	for {

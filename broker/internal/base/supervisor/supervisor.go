@@ -16,7 +16,7 @@ type Supervisor struct {
 	stops  []stop
 	done   chan struct{}
 
-	mu  sync.Mutex // Guards err and the closing of done.
+	mu  sync.Mutex // mu guards err and the closing of the done channel.
 	err error
 }
 
@@ -44,8 +44,8 @@ func (s *Supervisor) OnClose(fn func()) {
 	})
 }
 
-// Go runs a task in a new goroutine. Stop cancels the task's context and waits for the task, at this position of the
-// shutdown order. If the task returns an error before that, the node fails.
+// Go runs a task in a new goroutine, and registers a shutdown step, as OnStop does, that cancels the task's context and
+// waits for it. If the task returns an error before it is canceled, the node fails.
 func (s *Supervisor) Go(name string, task func(context.Context) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup

@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Log is an in-memory coordinator.Log. Every partition exists, and this broker leads it until Resign is called. Log is
-// safe for concurrent use.
+// Log is an in-memory implementation of coordinator.Log. It treats every partition as existing and led by this broker
+// until Resign is called. Log is safe for concurrent use.
 type Log struct {
 	mu         sync.Mutex
 	partitions map[kafka.TopicPartition]*partition
