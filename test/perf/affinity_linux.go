@@ -54,7 +54,8 @@ func dropCaches() error {
 // prefaulted is the mapping that prefaultMemory creates. One page of each chunk stays resident.
 var prefaulted []byte
 
-// prefaultChunk is smaller than 2 MiB, the smallest free block that Linux reports to a hypervisor.
+// prefaultChunk is the distance in bytes between the pages that prefaultMemory keeps resident. It is below 2 MiB, the
+// smallest free block that Linux reports to a hypervisor, so the hypervisor cannot reclaim the memory in between.
 const prefaultChunk = 1 << 20
 
 // prefaultMemory touches and then releases the given number of bytes of memory, up to a quarter of the machine's

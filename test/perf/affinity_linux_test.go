@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Every call of prefaultMemory must release all pages except the first page of each chunk.
+// prefaultMemory touches a memory mapping and then returns it to the kernel. After every call, only the first page of
+// each prefaultChunk bytes may remain resident.
 func TestPrefaultMemoryKeepsOnePagePerChunk(t *testing.T) {
 	const size = 8 * prefaultChunk
 	page := os.Getpagesize()

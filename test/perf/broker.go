@@ -24,7 +24,7 @@ const (
 	kafka  = "kafka"
 )
 
-// installation holds the locations of both broker programs and creates nodes from them.
+// installation holds the paths of the Moldau and Apache Kafka installations, and creates nodes that run them.
 type installation struct {
 	kafka     *apachekafka.Install
 	moldau    string
@@ -61,7 +61,8 @@ func (i *installation) newBroker(ctx context.Context, kind string) (*broker, err
 // newBrokerWith is like newBroker but applies additional properties. It adds the listener settings to the properties
 // map.
 func (i *installation) newBrokerWith(ctx context.Context, kind string, properties map[string]string) (*broker, error) {
-	// FreeAddresses picks ports that outgoing connections cannot take while the node restarts.
+	// FreeAddresses picks ports that the kernel does not use for outgoing connections, so they stay free while the node
+	// restarts.
 	addrs, err := process.FreeAddresses(2)
 	if err != nil {
 		return nil, err
@@ -98,8 +99,8 @@ func (i *installation) newNode(ctx context.Context, kind, addr string, overrides
 		// Do not tie the broker process to the context, because the stop and kill methods end it.
 		cmd := exec.CommandContext(context.WithoutCancel(ctx), i.moldau, "start", node.PropertiesFile())
 
-		// Set the cluster ID only for static quorums. A single node with a cluster ID would first wait for an existing
-		// cluster.
+		// Set CLUSTER_ID only for a static controller quorum. A standalone node that is given a cluster ID would first
+		// wait for an existing cluster with that ID.
 		if static {
 			cmd.Env = append(os.Environ(), "CLUSTER_ID="+clusterID)
 		}
@@ -129,7 +130,7 @@ func (b *broker) start(pin int) error {
 	}
 	exited := make(chan struct{})
 	go func() {
-		_ = cmd.Wait() // The benchmarks do not use the exit status.
+		_ = cmd.Wait()
 		close(exited)
 	}()
 	b.cmd = cmd

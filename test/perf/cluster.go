@@ -24,8 +24,8 @@ const (
 	clusterTopic = "replicated"
 	// produceInterval is the time between two records of a producer.
 	produceInterval = 5 * time.Millisecond
-	// producerWarmup is how long a producer runs before a node fails. franz-go requests metadata at startup and then
-	// waits at least five seconds before the next metadata request.
+	// producerWarmup is how long a producer runs before the benchmark makes a node fail. It exceeds the five seconds
+	// for which franz-go does not refresh the metadata that it requested at startup.
 	producerWarmup = 6 * time.Second
 	// clusterTimeout is the timeout of each step of a cluster benchmark.
 	clusterTimeout = 2 * time.Minute
@@ -110,7 +110,7 @@ func (i *installation) newCluster(ctx context.Context, kind string) (*testCluste
 	return c, nil
 }
 
-// start starts the nodes and creates the topic.
+// start starts the cluster's nodes and creates the benchmark topic.
 func (c *testCluster) start(ctx context.Context) error {
 	for _, b := range c.nodes {
 		if err := b.start(anyCPU); err != nil {
@@ -285,8 +285,9 @@ func (c *testCluster) killController(ctx context.Context, report func(string, fl
 
 func ms(d time.Duration) float64 { return d.Seconds() * 1e3 }
 
-// measureOutage applies fail to the node at index, and returns the time until the first record sent to its partition
-// after the failure is acknowledged. The concurrent functions start in their own goroutines right after the failure.
+// measureOutage injects a failure by calling fail on the node at index. It returns the time until a record sent to that
+// node's partition after the failure is acknowledged. Each function in concurrent starts in its own goroutine right
+// after the failure.
 func (c *testCluster) measureOutage(
 	ctx context.Context, index int, fail func(*broker) error, concurrent ...func(killed time.Time),
 ) (time.Duration, error) {
@@ -347,10 +348,11 @@ type producer struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 
-	mu    sync.Mutex // mu guards the fields below.
-	acks  []ack
-	err   error
-	acked chan struct{} // acked is closed and replaced whenever a record completes.
+	mu   sync.Mutex // mu guards the fields below.
+	acks []ack
+	err  error
+	// acked is closed and replaced whenever a record is acknowledged or fails, to wake the goroutines that wait for it.
+	acked chan struct{}
 }
 
 type ack struct{ sent, acked time.Time }

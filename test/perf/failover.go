@@ -77,7 +77,8 @@ func (s *suite) measureFailoverOf(ctx context.Context, c *testCluster, round int
 	return err
 }
 
-// fillMany creates the topics, writes one record to each partition, and waits until all replicas are in sync.
+// fillMany creates the topics of the 10,000-partition benchmark, writes one record to each partition, and waits until
+// all replicas are in sync.
 func (c *testCluster) fillMany(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*manyTimeout)
 	defer cancel()

@@ -22,7 +22,7 @@ import (
 type groupSpec struct {
 	protocol, topic string
 	size            int
-	// heartbeat is the heartbeat interval, or 0 for the default timers.
+	// heartbeat is the members' heartbeat interval, or 0 for the protocol's default.
 	heartbeat time.Duration
 }
 
@@ -128,7 +128,7 @@ type groupMember struct {
 	member
 	spec    groupSpec
 	current atomic.Pointer[assignment]
-	// owned is the assignment that the next heartbeat must acknowledge, or nil.
+	// owned holds newly assigned partitions that the next heartbeat must report as owned, or nil.
 	owned []kmsg.ConsumerGroupHeartbeatRequestTopic
 }
 

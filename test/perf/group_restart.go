@@ -115,17 +115,18 @@ func awaitListening(ctx context.Context, b *broker) error {
 	}
 }
 
-// memberTracker is the state shared by all members of all groups.
+// memberTracker holds the state that all group members share in the group restart benchmark.
 type memberTracker struct {
 	addr string
 	// incarnation is 1 before the broker's restart, 2 after it, and 0 while the broker is down.
 	incarnation atomic.Int64
-	// alive counts, for each broker incarnation, the members whose last heartbeat succeeded.
+	// alive counts the members whose last heartbeat succeeded. It is indexed by incarnation, so that heartbeats before
+	// and after the broker's restart are counted separately.
 	alive [3]atomic.Int64
 }
 
-// awaitStable waits until all members are alive in the given broker incarnation and the broker reports all groups as
-// stable.
+// awaitStable waits until every member has had a successful heartbeat and the broker reports all groups as stable.
+// incarnation is 1 before the broker's restart and 2 after it.
 func (c *memberTracker) awaitStable(ctx context.Context, incarnation int64) error {
 	ctx, cancel := context.WithTimeout(ctx, stableTimeout)
 	defer cancel()
@@ -184,7 +185,7 @@ type member struct {
 	// partitions.
 	groupMembers []kmsg.JoinGroupResponseMember
 	assigned     []int32
-	// counted is the broker incarnation in which the member was counted as alive, or 0.
+	// counted is the index of the memberTracker.alive counter that includes this member, or 0 if none does.
 	counted int64
 }
 

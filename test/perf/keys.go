@@ -18,7 +18,7 @@ import (
 	process "moldau.dev/moldau/test/harness/moldau"
 )
 
-// The searched topic holds 1 GiB of records with unique keys.
+// These constants describe the topic for the key search benchmark, which holds 1 GiB of records with unique keys.
 const searchedRecords, searchedValueSize, searchedBatch, searchedPartitions = 10_000_000, 91, 1000, 8
 
 // measureKeySearch measures key searches on a freshly started node whose files are in the page cache.

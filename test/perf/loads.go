@@ -7,16 +7,17 @@ import (
 	"strconv"
 )
 
-// These constants set the data volumes and the warm-up of the loads. The produce benchmarks use a fixed volume instead
-// of a fixed duration, so that the faster broker is not penalized by a fuller page cache.
+// These constants set the data volumes and the warm-up time of the workloads. The produce benchmarks write a fixed
+// volume instead of running for a fixed time. Otherwise the faster broker would write more and be slowed by a fuller
+// page cache.
 const (
 	produceVolume = "2GB"
 	fetchVolume   = "1GB" // fetchVolume is the size of the topic that the fetch benchmarks read.
 	loadWarmup    = "1s"
-	// maxWriteVolume exceeds the number of bytes that any load writes, including its warm-up.
+	// maxWriteVolume is an upper bound on the bytes that one run of the load generator writes, including its warm-up.
 	maxWriteVolume = 4 << 30
-	// keepFiles delays the deletion of a deleted topic's files until after the benchmark. Deleting them would free
-	// their page cache in the middle of another measurement.
+	// keepFiles is a topic setting that keeps a deleted topic's files until the benchmark has ended. Deleting them
+	// would free their page cache in the middle of another measurement.
 	keepFiles = "file.delete.delay.ms=7200000"
 )
 
@@ -34,8 +35,8 @@ func (s *suite) measureProduce(ctx context.Context, b *broker, round int) error 
 	return nil
 }
 
-// fetchArgs returns the `moldau bench` arguments for reading the topic that all fetch benchmarks share. The first load
-// creates and fills the topic.
+// fetchArgs returns the `moldau bench` arguments for reading the topic that all fetch benchmarks share. The first run
+// with these arguments creates and fills the topic.
 func (s *suite) fetchArgs(consumers int) []string {
 	return []string{
 		"consume", "-t", "hot", "--keep", "--fill", fetchVolume, "--config", "retention.ms=-1", "-c",
@@ -110,8 +111,8 @@ func (s *suite) measureEndToEnd(ctx context.Context, b *broker, round int) error
 // of single-record transactions.
 func (s *suite) measureTransactions(ctx context.Context, b *broker, round int) error {
 	flags := map[string][]string{"exactly-once": {"--transaction", "100ms"}}
-	// Alternate many short runs with and without transactions, and delete their files immediately. The machine's speed
-	// varies by more than the overhead of transactions.
+	// Alternate many short runs with and without transactions, because the machine's speed drifts by more than the
+	// overhead that is being measured. Delete each run's files immediately.
 	short := []string{"produce", "-d", "500ms", "--warmup", "200ms", "--config", "file.delete.delay.ms=0"}
 	var percents []float64
 	for turn := range 9 {

@@ -21,7 +21,8 @@ const (
 	topicsPerRequest   = 100 // topicsPerRequest is the number of topics in each CreateTopics or ListOffsets request.
 	manyProducers      = 8
 	manyRetryDelay     = 20 * time.Millisecond
-	// manyTimeout is the timeout of each step. Apache Kafka needs more than a minute to restart.
+	// manyTimeout is the timeout of each step of the 10,000-partition benchmarks. Apache Kafka needs more than a minute
+	// to restart with that many partitions.
 	manyTimeout = 5 * time.Minute
 )
 
@@ -49,8 +50,9 @@ func (s *suite) slowRounds(group string) iter.Seq2[int, string] {
 	}
 }
 
-// onNewNodes calls measure on a new node in each slow round. It deletes the data directories only after the last round
-// or a failure, because deleting many files slows down the next round (see dropCaches).
+// onNewNodes calls measure on a new node for each round and broker that slowRounds yields. It deletes the data
+// directories only after the last round or a failure, because deleting many files slows down the next round (see
+// dropCaches).
 func (s *suite) onNewNodes(
 	ctx context.Context, measure func(ctx context.Context, b *broker, round int) error,
 ) (err error) {
@@ -69,8 +71,8 @@ func (s *suite) onNewNodes(
 	return nil
 }
 
-// stopwatch returns a function that runs one step and records its duration in seconds. That function reports whether
-// the step finished before its timeout.
+// stopwatch returns a function that runs work and records its duration in seconds under the given metric name. The
+// returned function reports whether work finished without timing out.
 func (s *suite) stopwatch(
 	ctx context.Context, kind string, round int,
 ) func(metric string, work func() error) (bool, error) {
@@ -135,7 +137,7 @@ func (s *suite) measurePartitionsOf(ctx context.Context, b *broker, round int) e
 	return err
 }
 
-// fillMany creates the topics and writes one record to each partition.
+// fillMany creates the topics of the 10,000-partition benchmark and writes one record to each partition.
 func fillMany(ctx context.Context, b *broker) error {
 	ctx, cancel := context.WithTimeout(ctx, manyTimeout)
 	defer cancel()

@@ -10,13 +10,13 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// Deleting files slows down the next round, so each round's directory must remain until the group ends. All directories
-// must be deleted afterwards, even if a round failed.
+// Deleting files slows down the next benchmark round, so each round's data directory must remain until all rounds have
+// run. All directories must be deleted afterwards, even if a round failed.
 func TestDataDirectoriesAreKeptUntilLastBenchmarkRound(t *testing.T) {
 	broken := errors.New("broken")
 	for _, test := range []struct {
 		name   string
-		fails  int // fails is the number of the round that fails, or -1 for none.
+		fails  int // fails is the number of the benchmark round that fails, or -1 if all rounds succeed.
 		rounds int
 	}{{"all rounds succeed", -1, 3}, {"a round fails", 1, 2}} {
 		t.Run(test.name, func(t *testing.T) {

@@ -29,7 +29,8 @@ const (
 	checkedBatches = 2000
 )
 
-// schemaNode is a node whose registry holds manySchemas schemas. The first schema belongs to the topic "checked".
+// schemaNode is a node whose schema registry is filled with the number of schemas given by manySchemas. The first
+// schema belongs to the topic "checked", which has schema ID validation enabled.
 type schemaNode struct {
 	*broker
 	url  string
@@ -80,8 +81,8 @@ func (s *suite) measureRegistry(ctx context.Context) (err error) {
 	return nil
 }
 
-// fill starts the node and writes the _schemas topic as another registry would: one batch per schema, each schema with
-// ten fields.
+// fill starts the node and populates the _schemas topic as another schema registry would have. It writes one batch per
+// schema, and each schema has ten fields.
 func (n *schemaNode) fill(ctx context.Context) error {
 	if err := n.start(anyCPU); err != nil {
 		return err
@@ -136,7 +137,7 @@ func (n *schemaNode) read(ctx context.Context, id int) error {
 	return err
 }
 
-// startReady returns the milliseconds from exec until the last schema is served.
+// startReady starts the node and returns the milliseconds until it serves the last of the registered schemas.
 func (n *schemaNode) startReady(ctx context.Context, core int) (float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

@@ -37,7 +37,8 @@ func (s *suite) measureReplicatedOf(ctx context.Context, kind string) (err error
 		return s.loadOn(ctx, c.nodes, anyCPU, name, round,
 			append(args, "-p", "12", "-r", strconv.Itoa(clusterSize), "--config", "min.insync.replicas=2")...)
 	}
-	// Warm up for longer than a single node, because three JIT compilers share the CPUs with the load generator.
+	// Warm up for longer than in the single-node benchmarks, because the JIT compilers of three Kafka JVMs share the
+	// CPUs with the load generator.
 	endToEnd := []string{"e2e", "--rate", "5000", "--warmup", "2s", "--config", keepFiles}
 	if _, err := load("warm-up", -1, append(endToEnd, "-d", (12*s.options.duration).String())...); err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// schema identifies the JSON format of a result file.
+// schema is the name and version of the JSON format of result files.
 const schema = "moldau-beside-kafka/1"
 
 // runResults holds all measurements of one benchmark run. It is stored as a JSON file in test/perf/results.
@@ -43,7 +43,7 @@ type measurement struct {
 	AtLeast bool `json:"atLeast,omitempty"`
 }
 
-// load is one run of `moldau bench`.
+// load is the stored result of one run of the load generator, `moldau bench`.
 type load struct {
 	Name   string          `json:"name"`
 	Broker string          `json:"broker"`

@@ -24,7 +24,7 @@ const (
 	groupTLS          = "tls"
 )
 
-// row defines one row of the results table.
+// row describes one benchmark in the results table.
 type row struct {
 	group string
 	// metric is the name of the row's measurements in the result files.
@@ -34,7 +34,8 @@ type row struct {
 	target target
 }
 
-// target is the performance goal of a row. Exactly one of speedup, atMost and atLeast is nonzero.
+// target is the performance goal of one row of the results table. Exactly one of speedup, atMost and atLeast is
+// nonzero.
 type target struct {
 	// speedup is the factor by which Moldau must be better than Apache Kafka.
 	speedup float64
@@ -46,7 +47,7 @@ type target struct {
 	higherIsBetter bool
 }
 
-// rows lists the rows of the results table in display order.
+// rows lists the benchmarks in the order in which the results table shows them.
 var rows = []row{
 	{
 		groupProduce, "produce-8", "Produce, 8 partitions (1 KiB records, 64 KiB batches, acks=all): broker CPU per GB",

@@ -167,7 +167,7 @@ func onePartition(partition int32) kmsg.ProduceRequestTopicPartition {
 	return p
 }
 
-// An idle node runs for idleSettle before its CPU time is sampled over idleSample.
+// The idle benchmark lets a node without clients run for idleSettle, and then measures its CPU time for idleSample.
 const (
 	idleSettle = 15 * time.Second
 	idleSample = 15 * time.Second

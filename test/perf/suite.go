@@ -53,7 +53,7 @@ func newSuite(ctx context.Context, o options, dir string) (*suite, error) {
 	}, nil
 }
 
-// group is a benchmark group that alternates its load between two running brokers.
+// group is a named set of benchmarks whose rounds alternate between the running Moldau and Apache Kafka brokers.
 type group struct {
 	name string
 	run  func(ctx context.Context, b *broker, round int) error
@@ -101,7 +101,8 @@ func (s *suite) run(ctx context.Context) error {
 	return errors.Join(failed, ctx.Err())
 }
 
-// runPinned runs several benchmark groups on one pair of pinned brokers.
+// runPinned runs the given benchmark groups against one Moldau broker and one Apache Kafka broker, both pinned to a
+// CPU.
 func (s *suite) runPinned(ctx context.Context, groups []group) (err error) {
 	pair, err := s.warmPair(ctx, s.installation.newBroker, s.warm)
 	defer func() { err = errors.Join(err, remove(pair)) }()
@@ -134,8 +135,8 @@ func (s *suite) dropCachesFor(group string) {
 	}
 }
 
-// recordFailure logs the failure of a group and adds it to the notes of the results. It returns err with the group's
-// name.
+// recordFailure logs the failure of a benchmark group and adds it to the notes of the results. It returns err wrapped
+// with the benchmark group's name.
 func (s *suite) recordFailure(group string, err error) error {
 	err = fmt.Errorf("%s: %w", group, err)
 	s.logf("FAILED %v", err)
@@ -163,8 +164,8 @@ func roundOrder[T any](round int, items []T) []T {
 	return items
 }
 
-// warmPair starts both brokers pinned, warms them up, and pauses them. Both receive the same warm-up load, which lets
-// the JVM compile its hot paths.
+// warmPair starts Moldau and Apache Kafka pinned to a CPU, warms them up, and suspends them. Both receive the same
+// warm-up load, which lets the JVM compile its hot paths.
 func (s *suite) warmPair(
 	ctx context.Context,
 	create func(context.Context, string) (*broker, error),
@@ -194,7 +195,7 @@ func (s *suite) warmPair(
 	return pair, nil
 }
 
-// warm briefly runs each kind of load that the selected groups measure.
+// warm warms up a broker by briefly running each workload that the selected benchmarks use.
 func (s *suite) warm(ctx context.Context, b *broker) error {
 	loads := [][]string{{"produce", "--bytes", s.options.warmup, "--warmup", "0s"}}
 	if s.isSelected(groupFetch) {
@@ -220,7 +221,8 @@ func (s *suite) warm(ctx context.Context, b *broker) error {
 	return nil
 }
 
-// alternate runs all rounds of a group on each broker in turn, while the other broker is paused.
+// alternate runs the rounds of benchmark group g. Each round measures the two brokers one after the other, and the
+// broker that is not being measured is suspended.
 func (s *suite) alternate(ctx context.Context, pair []*broker, g group) error {
 	for round := range s.options.rounds {
 		for _, b := range roundOrder(round, pair) {
@@ -259,7 +261,8 @@ func (s *suite) load(ctx context.Context, b *broker, name string, round int, arg
 	return s.loadOn(ctx, []*broker{b}, s.options.loadCore, name, round, args...)
 }
 
-// loadOn is like load, but runs against the brokers of one cluster. pin is the CPU to run on, or anyCPU.
+// loadOn runs the load generator like load, but against a cluster of several brokers. pin is the CPU to pin it to, or
+// anyCPU.
 func (s *suite) loadOn(
 	ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string,
 ) (*loadgen.Result, error) {
@@ -269,8 +272,8 @@ func (s *suite) loadOn(
 	return s.loadWithoutPrefault(ctx, brokers, pin, name, round, args...)
 }
 
-// loadWithoutPrefault is like loadOn but does not prefault memory. Use it if the previous load has just released enough
-// memory.
+// loadWithoutPrefault runs the load generator like loadOn, but does not call prefaultMemory first. Use it if the
+// previous run has just freed enough memory.
 func (s *suite) loadWithoutPrefault(
 	ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string,
 ) (*loadgen.Result, error) {
@@ -319,7 +322,8 @@ func (s *suite) logf(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "%5.0fs  %s\n", time.Since(s.results.Started).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// save writes the result file and prints the table. It also regenerates the page if all groups ran or -write is set.
+// save writes the result file and prints the results table. It also regenerates docs/performance.md if all benchmark
+// groups ran or -write is set.
 func (s *suite) save() error {
 	s.results.Seconds = time.Since(s.results.Started).Seconds()
 	file, err := s.results.save(s.options.results)

@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// outcome holds the latest results for one row of the table.
+// outcome holds the latest benchmark results for one row of the results table.
 type outcome struct {
 	row  row
 	run  *runResults
@@ -24,8 +24,8 @@ type outcome struct {
 	oursTimedOut, theirsTimedOut bool
 }
 
-// outcomes returns, for each row, the results of the newest run that measured it. A row that was never measured has
-// zero rounds.
+// outcomes returns, for each row of the results table, the results of the newest benchmark run that includes it. The
+// round counts are zero for a row that was never measured.
 func outcomes(results []*runResults) []outcome {
 	all := make([]outcome, 0, len(rows))
 	for _, r := range rows {
@@ -157,7 +157,7 @@ func formatTable(all []outcome) string {
 	return b.String()
 }
 
-// formatSpread formats a median, followed by the range and the number of rounds.
+// formatSpread formats the median of a benchmark's measurements, followed by their range and the number of rounds.
 func formatSpread(s loadgen.Spread, rounds int, timedOut bool) string {
 	more := ""
 	if timedOut {
@@ -199,7 +199,7 @@ func formatNumber(n float64) string {
 	return text
 }
 
-// writePage generates the performance page from the latest results of every row.
+// writePage generates docs/performance.md from the latest results of every benchmark.
 func writePage(page, results string) error {
 	runs, err := readResults(results)
 	if err != nil {
@@ -211,7 +211,7 @@ func writePage(page, results string) error {
 	return os.WriteFile(page, []byte(pageOf(runs)), 0o644)
 }
 
-// pageOf returns the Markdown text of the performance page.
+// pageOf returns the Markdown text of docs/performance.md.
 func pageOf(results []*runResults) string {
 	var b strings.Builder
 	b.WriteString(pageHead)
@@ -223,7 +223,8 @@ func pageOf(results []*runResults) string {
 	return b.String()
 }
 
-// writeRuns writes a table of the runs from which the outcomes were taken, followed by their notes.
+// writeRuns writes a Markdown table of the benchmark runs that the published results come from, followed by the notes
+// of those runs.
 func writeRuns(b *strings.Builder, results []*runResults, all []outcome) {
 	if len(onlyMeasured(all)) == 0 {
 		return

@@ -66,7 +66,7 @@ func TestTableShowsTimedOutMeasurementAsLowerBound(t *testing.T) {
 	}
 }
 
-func TestPageUsesLatestResultOfEachRow(t *testing.T) {
+func TestPerformanceDocUsesLatestResultOfEachBenchmark(t *testing.T) {
 	dir := t.TempDir()
 	results := filepath.Join(dir, "bench", "results")
 	page := filepath.Join(dir, "docs", "performance.md")
@@ -110,7 +110,7 @@ func TestPageUsesLatestResultOfEachRow(t *testing.T) {
 	}
 }
 
-func TestParseAcceptsOnlyKnownGroupsAndFlags(t *testing.T) {
+func TestParseAcceptsOnlyKnownBenchmarkGroupsAndFlags(t *testing.T) {
 	for _, name := range groupNames() {
 		if o, err := parse([]string{"-rounds", "1", name}); err != nil || len(o.groups) != 1 || o.writePage {
 			t.Errorf("%s: %+v, %v", name, o, err)

@@ -11,7 +11,7 @@ import (
 // Config is the group coordinator's part of the broker configuration. All fields are required, and ConfigOf sets them
 // all.
 type Config struct {
-	// Broker has the settings of consumer, share and streams groups.
+	// Broker is the whole broker configuration, from which consumer, share and streams groups read their settings.
 	Broker *config.Broker
 
 	Runtime           coordinator.Settings

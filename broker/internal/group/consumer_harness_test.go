@@ -140,7 +140,8 @@ func (r *consumerHarness) store(n int) {
 
 func (r *consumerHarness) storeAll() { r.store(len(r.pending)) }
 
-// rollBack simulates a failed write. It undoes and fails the uncommitted operations from the given index on.
+// rollBack simulates a failed write. It undoes the uncommitted operations in r.pending[from:] and fails them with
+// COORDINATOR_NOT_AVAILABLE.
 func (r *consumerHarness) rollBack(from int) {
 	if from < len(r.pending) {
 		r.journal.Rollback(r.pending[from].from)

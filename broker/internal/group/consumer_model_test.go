@@ -61,8 +61,8 @@ func (c *modelConsumer) applyAssignment() {
 	}
 }
 
-// receiveAssignment acquires new partitions immediately but delays revocation, which is the worst case for other
-// members.
+// receiveAssignment makes the consumer own its new partitions immediately but keep the revoked ones until later. This
+// is the worst case for the rule that no partition has two owners.
 func (c *modelConsumer) receiveAssignment(a common.Assignment) {
 	c.assigned = a
 	c.owned = common.NewAssignment(slices.Concat(c.owned, a))

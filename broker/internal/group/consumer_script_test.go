@@ -226,7 +226,7 @@ func (s *consumerScript) show(record Record) string {
 	}
 }
 
-// word returns the positional argument with the given index.
+// word returns the current script command's positional argument at index, or "" if there is none.
 func (s *consumerScript) word(index int) string {
 	for _, arg := range s.d.CmdArgs {
 		if len(arg.Vals) == 0 {
@@ -321,8 +321,8 @@ func TestIdleConsumerHeartbeatAllocatesNothing(t *testing.T) {
 	}
 }
 
-// A group sorts its topic names on every subscription change, which blocks other groups, so their number must be
-// limited.
+// The number of subscribed topics must be limited, because a group sorts their names on every subscription change and
+// other groups are blocked in the meantime.
 func TestSubscribedTopicsPerGroupAreLimited(t *testing.T) {
 	names := func(prefix string) (topics []string) {
 		for i := range 26_000 {

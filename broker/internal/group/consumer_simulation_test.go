@@ -30,7 +30,7 @@ type consumerSim struct {
 	*rand.Rand
 	t         *testing.T
 	consumers []*modelConsumer
-	// classics is the number of new consumers, out of ten, that use the classic protocol.
+	// classics is the probability, in tenths, that a new consumer uses the classic protocol.
 	classics int
 	// maxConsumers limits the number of live consumers.
 	maxConsumers  int

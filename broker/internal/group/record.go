@@ -21,7 +21,7 @@ const (
 	groupMetadataType      int16 = 2
 )
 
-// These are the versions of record values.
+// These are the schema versions of the record values in __consumer_offsets.
 const (
 	// maxValueVersion is the newest supported version of offset commit and group metadata values.
 	maxValueVersion = 4
@@ -42,7 +42,7 @@ type OffsetCommit struct {
 	offset.Key
 	Value *offset.Committed
 
-	// encoded optionally caches the result of Encode.
+	// encoded holds the record's serialized key and value if they have already been computed.
 	encoded struct{ key, value []byte }
 }
 
@@ -59,8 +59,8 @@ type Metadata struct {
 type Modern struct {
 	common.Record
 
-	// live is the in-memory group that produced the record. Replaying a new group's first record registers this object.
-	// It is nil in records read from the log.
+	// live is the in-memory group that produced the record, or nil if the record was read from the log. Replaying the
+	// first record of a new group adds this object to the shard's groups.
 	live common.Group
 }
 

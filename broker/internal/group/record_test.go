@@ -170,7 +170,7 @@ func TestAllRecordVersionsAreDecoded(t *testing.T) {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
-	// The oldest brokers wrote the key of an offset with version 0.
+	// The oldest Kafka brokers wrote offset commit keys with version 0.
 	key := append([]byte{0, 0}, golden["read-offset-v0"].key[2:]...)
 	r, err := (codec{}).Decode(key, golden["read-offset-v0"].value)
 	if err != nil || r.(OffsetCommit).Group != "group" {
@@ -179,7 +179,7 @@ func TestAllRecordVersionsAreDecoded(t *testing.T) {
 }
 
 func TestRecordsOfUnknownTypesAreSkipped(t *testing.T) {
-	for _, recordType := range []byte{9, 18, 100} { // Kafka has retired types 9 and 18.
+	for _, recordType := range []byte{9, 18, 100} { // Kafka no longer uses record types 9 and 18.
 		_, err := (codec{}).Decode([]byte{0, recordType, 0, 1, 'g'}, nil)
 		if !errors.Is(err, coordinator.ErrUnknownRecord) {
 			t.Errorf("type %d: %v, want ErrUnknownRecord", recordType, err)

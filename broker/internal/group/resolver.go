@@ -12,8 +12,8 @@ import (
 // that is too slow for an event loop. Each group has at most one query in progress. Queries run in round-robin time
 // slices, so an expensive expression delays only its own group.
 type resolver struct {
-	// queue holds the regular expressions that wait to be matched. Each group queues at most one and the number of
-	// groups is limited to the channel's capacity, so a send never blocks.
+	// queue holds the regular expressions that are waiting to be matched against topic names. A send never blocks,
+	// because each group queues at most one, and no more groups are admitted than the channel can hold.
 	queue chan resolution
 
 	// mu guards groups, the set of groups that have a regular expression waiting, being matched or having its result

@@ -213,7 +213,7 @@ func (s *Service) Heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest) *km
 			return shard.heartbeat(now, req)
 		})
 	}
-	// Report success while the coordinator is loading, so that members are not disturbed.
+	// Report success while the coordinator is loading, so that members keep consuming instead of handling an error.
 	if err != nil && !errors.Is(err, kerr.CoordinatorLoadInProgress) {
 		return errorResponse[*kmsg.HeartbeatResponse](s, req, err)
 	}
@@ -258,7 +258,7 @@ func (s *Service) LeaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) *
 	return resp
 }
 
-// errorResponse returns the response to a request that has failed as a whole.
+// errorResponse returns the response to a request that has failed with a top-level error.
 func errorResponse[Resp kmsg.Response](s *Service, req kmsg.Request, err error) Resp {
 	return protocol.ErrorResponse(req, s.clientError(kmsg.Key(req.Key()), err)).(Resp)
 }

@@ -110,7 +110,7 @@ func (s *Service) ListGroups(
 		case err == nil:
 			list = append(list, found[i]...)
 		case errors.Is(err, kerr.NotCoordinator):
-			// The partition has moved, and another broker lists its groups.
+			// The __consumer_offsets partition has moved to another broker, which lists its groups.
 		default:
 			return nil, s.clientError(kmsg.ListGroups, err)
 		}
@@ -165,7 +165,8 @@ func (s *Service) newCommit(group string) *commit {
 	}
 }
 
-// store writes a commit, or returns INVALID_COMMIT_OFFSET_SIZE if it does not fit in one batch of __consumer_offsets.
+// store runs op, which writes the offset commit c. It returns INVALID_COMMIT_OFFSET_SIZE if the commit does not fit in
+// one batch of __consumer_offsets.
 //
 // Differs from Kafka: Kafka returns UNKNOWN_SERVER_ERROR for an offset commit that does not fit in one batch.
 func (s *Service) store(ctx context.Context, c *commit, op func(*Shard, now) (result, error)) error {

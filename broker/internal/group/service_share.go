@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// These constants limit the share state initializations that heartbeats start. If the queue is full, the next heartbeat
-// starts the initialization again.
+// These constants limit how many share state initializations, which heartbeats trigger, may be queued or running. If
+// the queue is full, the initialization is dropped and a later heartbeat triggers it again.
 const (
 	maxWaitingShareJobs = 1024
 	maxRunningShareJobs = 32

@@ -36,7 +36,7 @@ type fixture struct {
 	*group.Service
 	// clientID is the client ID that members send.
 	clientID string
-	// broken simulates a coordinator bug. While it is set, generating a member ID for JoinGroup panics.
+	// broken simulates a coordinator bug while it is set. Generating a member ID for JoinGroup then panics.
 	broken atomic.Bool
 }
 
@@ -177,7 +177,7 @@ func (f *fixture) commit(groupID string, joined *kmsg.JoinGroupResponse, o int64
 	return f.OffsetCommit(f.ctx, req).Topics[0].Partitions[0].ErrorCode
 }
 
-// fetch fetches a stable offset, as a read_committed consumer does.
+// fetch sends OffsetFetch with RequireStable set, as a read_committed consumer does.
 func (f *fixture) fetch(groupID string) (o int64, code int16) { return f.fetchOffset(groupID, true) }
 
 func (f *fixture) fetchOffset(groupID string, requireStable bool) (o int64, code int16) {
@@ -501,7 +501,8 @@ func TestLogErrorsMapToCoordinatorErrors(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.log.FailCheck(kerr.NotEnoughReplicas)
 		wantCode(t, "commit", f.commit("g", nil, 1), kerr.CoordinatorNotAvailable)
-		// The JoinGroup response does not wait for the new group's record, so it does not report that the write fails.
+		// JoinGroup succeeds although the write of the new group's record fails, because the response does not wait for
+		// that write.
 		wantCode(t, "a new group", f.join("g", "").ErrorCode, kerr.MemberIDRequired)
 		if got := f.state("g"); got != "Dead" {
 			t.Errorf("a group that could not be written is %s", got)
@@ -592,7 +593,7 @@ func TestPanicResetsOnlyTheAffectedGroup(t *testing.T) {
 	})
 }
 
-// The client ID is stored in records whose strings have a 16-bit length.
+// The longest possible client ID must fit in the group's record, whose strings have a 16-bit length prefix.
 func TestALongClientIDCanBeStored(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.clientID = strings.Repeat("ä", 16383)
@@ -702,7 +703,8 @@ func TestEventLoopStallDoesNotExpireSessionsOrCommits(t *testing.T) {
 		stalling.Log = log
 		return &stalling
 	}, func(f *fixture) {
-		g, slow := groupIn(0), groupIn(2) // Partitions 0 and 2 share one of the two event loops.
+		// Partitions 0 and 2 of __consumer_offsets run on the same event loop, so one group can stall the other.
+		g, slow := groupIn(0), groupIn(2)
 		joined := f.joinWithID(g)
 		wantCode(t, "sync", f.sync(g, joined, map[string]string{joined.MemberID: "x"}).ErrorCode, nil)
 		var running sync.WaitGroup
@@ -724,7 +726,7 @@ func TestEventLoopStallDoesNotExpireSessionsOrCommits(t *testing.T) {
 	})
 }
 
-// A group can be rolled back while members are joining it, if the preceding write fails.
+// If an earlier write fails, the group can be rolled back while members are joining it.
 func TestPendingJoinFailsWhenGroupCreationIsRolledBack(t *testing.T) {
 	t.Run("group created by an offset commit", func(t *testing.T) {
 		joinRolledBackGroup(t, func(*fixture) {}, func(f *fixture) { f.commit("g", nil, 1) })
@@ -736,8 +738,9 @@ func TestPendingJoinFailsWhenGroupCreationIsRolledBack(t *testing.T) {
 	})
 }
 
-// joinRolledBackGroup calls before to set up a group, and then queues change and two JoinGroup requests behind a
-// stalled write. It makes their append fail and checks that both joins receive an error.
+// joinRolledBackGroup tests JoinGroup requests whose group is rolled back. It calls before to set up the group and
+// stalls the log. It then queues the request that change sends, followed by two JoinGroup requests. When the log
+// resumes, their append fails, and both joins must receive an error.
 func joinRolledBackGroup(t *testing.T, before, change func(f *fixture)) {
 	var stalling stallingLog
 	runOn(t, func(log *coordinatortest.Log) coordinator.Log {

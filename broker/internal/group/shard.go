@@ -46,8 +46,8 @@ type Shard struct {
 	// hasMetadata is set once the shard has received its first cluster metadata update.
 	hasMetadata bool
 
-	// groups and offsets are the persistent state. A rollback can undo the creation or deletion of a classic group but
-	// not changes to its members, because those take effect before they are written to the log.
+	// groups and offsets are the state that is stored in the log. If a write fails, the creation or deletion of a
+	// classic group is rolled back. Changes to its members are not, because they take effect before they are written.
 	groups  map[string]group
 	offsets *offset.Store
 }
@@ -279,8 +279,8 @@ func (s *Shard) joinGroup(
 		simple := g.IsSimple()
 		r, err := s.updateClassic(now, g.Group, func() *classic.Store { return g.Join(now, c, req, reply) })
 		if simple && r.Soft {
-			// This group exists only through an offset commit, whose write may yet fail. In that case, fail the waiting
-			// JoinGroup request.
+			// The group was created by an offset commit that may still fail to be written. If that rolls the group
+			// back, fail the waiting JoinGroup request.
 			r = result{Done: func(_ time.Time, err error) { s.releaseIfRolledBack(g.Group, err) }}
 		}
 		return r, err

@@ -30,8 +30,11 @@ func kindOf(t common.RecordType) *common.Kind {
 	return nil
 }
 
-// replayModern applies a record to its group, replacing any group of another type with the same ID. This is needed
-// because compaction can leave a group's offsets before its first record, or remove the tombstone between two groups.
+// replayModern applies a record of a consumer, share or streams group. If a group of another type has the same ID, it
+// is replaced.
+//
+// That can happen in a compacted log. A group's offsets may come before its first remaining record, and so create a
+// classic group. The tombstone of an earlier group with the same ID may also have been removed.
 func (s *Shard) replayModern(r Modern) {
 	kind := kindOf(r.Type)
 	g, ok := s.groups[r.Group].(modernGroup)

@@ -37,7 +37,7 @@ type simulation struct {
 	// committed.
 	loaded kafka.Offset
 	offset int64
-	// pendingPanics is the number of upcoming joins that will panic.
+	// pendingPanics is the number of upcoming JoinGroup requests into which the test injects a panic.
 	pendingPanics atomic.Int32
 
 	mu   sync.Mutex // mu guards open, the counts of requests that have no response yet.
@@ -56,7 +56,8 @@ func TestCoordinatorMatchesModelUnderWriteFailures(t *testing.T) {
 		// Use a new synctest bubble for each iteration, because a bubble is limited to one day of virtual time.
 		busy := time.AfterFunc(time.Minute, func() { panic("the coordinator's event loop is stuck") })
 		bubble.Test(t, func(t *testing.T) {
-			proptest.Check(struct{ testing.TB }{t}, simulate) // Hide t.Deadline, which is not available in a bubble.
+			// Wrap t to hide its Deadline method, which must not be called in a synctest bubble.
+			proptest.Check(struct{ testing.TB }{t}, simulate)
 		})
 		busy.Stop()
 	}
@@ -165,7 +166,8 @@ func (s *simulation) lead() {
 	}
 }
 
-// begin registers a request that must receive a response.
+// begin counts a request as outstanding until the returned function is called, so that the test can detect requests
+// that never receive a response.
 func (s *simulation) begin(label string) (done func(error)) {
 	count := func(by int) {
 		s.mu.Lock()
@@ -214,7 +216,7 @@ func (s *simulation) join(t *rapid.T, group string) {
 	}()
 }
 
-// check compares all offsets with the model. The read must complete without the clock advancing.
+// check compares the coordinator's committed offsets with the expected offsets. Reading them must not block.
 func (s *simulation) check() {
 	synctest.Wait()
 	got := make(map[offset.Key]kafka.Offset)

@@ -55,7 +55,7 @@ func (s *Service) Snapshot(ctx context.Context) (Snapshot, error) {
 		case errors.Is(err, kerr.CoordinatorLoadInProgress):
 			snapshot.Loading++
 		case errors.Is(err, kerr.NotCoordinator):
-			// The partition has moved to another broker.
+			// Skip a __consumer_offsets partition that has moved to another broker.
 		default:
 			snapshot.Failed++
 		}

@@ -103,7 +103,8 @@ func (s *Service) apply(req *Request, n RequestPartition, r *ackResult) error {
 	return nil
 }
 
-// await blocks until the acknowledgements are committed. After an error, they may still be committed later.
+// await blocks until the share coordinator has stored the acknowledgements. If it returns an error, they may still be
+// stored later.
 func (r *ackResult) await(ctx context.Context) error {
 	for p := r.p; ; {
 		// Check whether the share partition has stopped before checking whether its state is saved. It may stop right

@@ -28,13 +28,14 @@ const (
 // dlqWriter writes records to their group's dead-letter queue (KIP-1191).
 type dlqWriter struct {
 	*partition
-	// pending lists the source records that have not been added to a batch yet. written is the source offset below
-	// which all dead letters are committed.
+	// pending lists the source records that have not been added to a batch yet. All source records below the offset
+	// written are already committed in the dead-letter queue.
 	pending       []sharepartition.DeadLetters
 	written, next kafka.Offset
 	queue         *metadata.Topic
 	maxBatchSize  int
-	// batch collects the dead letters for the next write. full is set when the record at offset next does not fit.
+	// batch collects the records for the next write to the dead-letter queue. full is set when the source record at the
+	// offset in the next field does not fit in batch.
 	batch record.Builder
 	full  bool
 }
@@ -73,7 +74,7 @@ func (p *partition) writeToDLQ(dead []sharepartition.DeadLetters) {
 	}
 }
 
-// tryWrite writes the dead letters, resuming where the previous attempt failed.
+// tryWrite makes one attempt to write the records to the dead-letter queue, resuming where the previous attempt failed.
 func (b *dlqWriter) tryWrite(dead []sharepartition.DeadLetters) error {
 	group := b.opts.GroupConfig(b.key.Group)
 	if err := b.findQueue(group.DeadLetterQueueTopicName); err != nil {
@@ -98,7 +99,8 @@ func (b *dlqWriter) tryWrite(dead []sharepartition.DeadLetters) error {
 	return nil
 }
 
-// canAdd reports whether another record is waiting for the dead-letter queue and the current batch has room for it.
+// canAdd reports whether there is another record to write to the dead-letter queue, and the current batch has room for
+// it.
 func (b *dlqWriter) canAdd() bool { return len(b.pending) > 0 && !b.full }
 
 func (b *dlqWriter) findQueue(name string) error {
@@ -117,8 +119,8 @@ func (b *dlqWriter) findQueue(name string) error {
 		if _, rejected := errors.AsType[*kerr.Error](err); rejected && !errors.Is(err, kerr.InvalidReplicationFactor) {
 			return err
 		} else if err != nil {
-			// Return a retriable error, because the dead-letter topic could not be created only while the controller or
-			// some brokers are unavailable.
+			// Creating the dead-letter topic failed because the controller or too many brokers are unavailable. That is
+			// temporary, so return a retriable error.
 			return kafka.Errorf(kerr.UnknownTopicOrPartition, "%v", err)
 		}
 	}
@@ -145,10 +147,12 @@ func (b *dlqWriter) seek(offset kafka.Offset) {
 	}
 }
 
-// copyBatch adds dead letters, with keys and values, for the source batch that contains the next record. A record that
-// is missing from the log or cannot be decompressed is written without key and value. If the dead letters do not all
-// fit, the source batch is decompressed again later. Caching it would hold one decompressed batch per share partition
-// while the queue is unavailable.
+// copyBatch reads the source batch that contains the next record, and adds its failed records, with keys and values, to
+// the batch for the dead-letter queue. A record that is missing from the log or cannot be decompressed is added without
+// key and value.
+//
+// If the records do not all fit, the source batch is decompressed again later. Caching it would keep one decompressed
+// batch per share partition in memory while the dead-letter topic is unavailable.
 func (b *dlqWriter) copyBatch() error {
 	got, err := b.replica.ReadAsLeader(b.leaderEpoch, replica.ReadUncommitted, b.next, 0)
 	if err != nil && !errors.Is(err, kerr.OffsetOutOfRange) && !errors.Is(err, kerr.CorruptMessage) {
@@ -182,15 +186,16 @@ func (b *dlqWriter) copyBatch() error {
 	return nil
 }
 
-// addHeadersOnly adds dead letters without key and value for the records below end.
+// addHeadersOnly adds a dead-letter record with headers but no key or value for each remaining source offset below end,
+// until the batch is full.
 func (b *dlqWriter) addHeadersOnly(end kafka.Offset) {
 	for b.canAdd() && b.next < end {
 		b.add(nil, nil)
 	}
 }
 
-// add adds the dead letter for the next record, if the batch has room. It omits the key and value if they exceed the
-// queue's maximum batch size.
+// add appends the dead-letter record for the next source record to the batch, if there is room. It omits the key and
+// value if they exceed the dead-letter topic's maximum batch size.
 func (b *dlqWriter) add(key, value []byte) {
 	// framing is an upper bound on the bytes that the length and delta fields take in a record with six headers.
 	const framing = 80

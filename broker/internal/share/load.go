@@ -65,13 +65,16 @@ func (p *partition) load(tickets int) error {
 // number.
 func countComplete(s sharestate.State) int32 { return s.Below(s.End()).DeliveryCompleteCount }
 
-// findDivergence returns the offset from which the stored state describes records that the log has lost and may have
-// replaced. It returns math.MaxInt64 if it finds no such offset.
+// findDivergence detects that the log was truncated below offsets that the stored share state refers to. It returns the
+// truncation offset, or math.MaxInt64 if it detects no truncation.
 //
-// The check needs the epoch of the leader that wrote the state, which this leader's first read overwrites. Epoch 0 is
-// inconclusive, because an operator's reset also writes it. Any other epoch proves only that this leader did not write
-// the state. An Apache Kafka broker keeps writing the epoch of its first fetch for as long as it leads, even after a
-// reassignment has bumped the epoch.
+// The check needs the leader epoch stored with the state. It must therefore run before this leader's first
+// ReadShareGroupState request, which overwrites that epoch.
+//
+// The stored epoch does not always show when the state was written. An operator's offset reset stores epoch 0, so the
+// check is skipped for that epoch. An Apache Kafka leader keeps storing the epoch of its first fetch, even after a
+// reassignment has bumped the epoch. Any other old epoch therefore proves only that this leader did not write the
+// state.
 func (p *partition) findDivergence() (kafka.Offset, error) {
 	const noDivergence = math.MaxInt64
 	if p.core != nil {
@@ -81,7 +84,8 @@ func (p *partition) findDivergence() (kafka.Offset, error) {
 	if err != nil || last.LeaderEpoch <= 0 || last.LeaderEpoch >= p.leaderEpoch {
 		return noDivergence, err
 	}
-	// Read with the previous leader's epoch, so that the read is fenced if another leader has read in the meantime.
+	// Read the state with the previous leader's epoch, so that the request is fenced if a newer leader has read the
+	// state in the meantime.
 	stored, err := p.persistAs(last.LeaderEpoch, kmsg.ReadShareGroupState, sharestate.State{})
 	_, end := p.replica.Log().EndOffsetForEpoch(last.LeaderEpoch)
 	_, epochStart := p.replica.Log().EndOffsetForEpoch(p.leaderEpoch - 1)

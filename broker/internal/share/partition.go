@@ -33,32 +33,34 @@ type partition struct {
 	// users is the number of share sessions that use the partition. tickets counts the sessions that have ever used it,
 	// and gives each new session a sequence number. Service.mu guards both fields.
 	users, tickets int
-	// stateEpoch, storedStart and storedComplete mirror the coordinator's state. Only the partition's goroutine
-	// accesses them.
+	// stateEpoch, storedStart and storedComplete are local copies of the values stored by the share coordinator. Only
+	// the partition's goroutine accesses them.
 	stateEpoch, storedComplete int32
 	storedStart                kafka.Offset
 
-	// mu guards the fields below. It is held while batch headers are read, so that the next fetch continues after those
-	// batches.
+	// mu guards the fields below. A fetch holds it while reading batch headers from the log, so that a concurrent fetch
+	// starts after those batches.
 	mu sync.Mutex
 	// core is the state machine of the share partition. It is nil until the state has been loaded.
 	core      *sharepartition.Partition
 	isolation replica.Isolation
-	// confirmed is the sequence number of the last share session that began to use the partition before its state was
-	// read from the share coordinator. Later sessions receive no records until the state is read again, because an
-	// operator may have reset it.
+	// confirmed is the sequence number of the newest share session that is allowed to fetch. A newer session must wait
+	// until the state has been read from the share coordinator again, because an operator may have reset the group's
+	// offsets in the meantime.
 	confirmed int
 	// progress wakes requests that wait for their acknowledgements to be saved. It is closed and replaced whenever the
 	// share partition's state is saved or reloaded.
 	progress chan struct{}
-	// nextExpiry is the time at which the goroutine next checks for expired locks. Zero means never.
+	// nextExpiry is when the partition's goroutine next checks for expired acquisition locks. It is zero if no check is
+	// scheduled.
 	nextExpiry time.Time
 	// dlqWriteInFlight is set while dead letters are being written.
 	dlqWriteInFlight bool
 	activity         Activity
 }
 
-// partitionRef is a session's reference to a share partition.
+// partitionRef is a share session's reference to a share partition. ticket is the session's sequence number in that
+// partition (see partition.tickets).
 type partitionRef struct {
 	p      *partition
 	ticket int
@@ -201,8 +203,8 @@ func (p *partition) usage() (users, tickets int) {
 	return p.users, p.tickets
 }
 
-// stopIfUnused stops an idle share partition, unless a new share session has started to use it. tickets is the total
-// number of sessions that the caller last saw.
+// stopIfUnused stops an idle share partition, unless a new share session has started to use it since the caller read
+// tickets from p.tickets.
 func (p *partition) stopIfUnused(tickets int) {
 	p.Service.mu.Lock()
 	defer p.Service.mu.Unlock()
@@ -239,8 +241,8 @@ func (p *partition) notifyProgressLocked() {
 	p.progress = make(chan struct{})
 }
 
-// scheduleWork arms the lock expiry timer and starts any pending dead-letter write. It reports whether the partition is
-// idle.
+// scheduleWork sets the timer for the next expiry of an acquisition lock, and starts any pending write to the
+// dead-letter queue. It reports whether the partition is idle.
 func (p *partition) scheduleWork(timer *time.Timer) (idle bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -21,8 +21,8 @@ import (
 type Persister struct {
 	opts  *Options
 	local *Coordinator
-	// senders batch the requests to remote share coordinators. There are several because a request covers only one
-	// group, and with a single sender other groups would wait for that request to be replicated.
+	// senders batch the requests to remote share coordinators. A request covers only one group. With a single sender,
+	// all other groups would have to wait until that group's write is replicated.
 	senders [8]peer.Batcher[sharestate.Key, sharestate.Request, map[Partition]stateResult]
 	// creating is a lock that is held while __share_group_state is being created.
 	creating chan struct{}
@@ -31,7 +31,8 @@ type Persister struct {
 // retryBackoff sets the delays between retries after a transient error.
 var retryBackoff = backoff.Policy{Min: 5 * time.Millisecond, Max: 500 * time.Millisecond}
 
-// retryTimeout is how long a transient error is retried before it is returned or logged.
+// retryTimeout is how long a request that fails with a transient error is retried before the error is returned or
+// logged.
 const retryTimeout = 15 * time.Second
 
 // retry calls try until it returns true, retryTimeout has passed, or ctx is done.

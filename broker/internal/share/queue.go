@@ -26,7 +26,8 @@ type waitQueue struct {
 
 type waiter struct {
 	signal
-	// mayKeepWaiting indicates that the fetch may continue to wait even when records are available.
+	// mayKeepWaiting indicates that the fetch may leave available records unacquired and continue to wait. The next
+	// waiter in the queue must then be woken too.
 	mayKeepWaiting bool
 }
 

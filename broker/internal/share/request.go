@@ -22,7 +22,7 @@ type Request struct {
 	Member
 	Epoch      int32
 	Partitions []RequestPartition
-	// Renews indicates that the request may renew locks and fetches no records.
+	// Renews is the request's IsRenewAck flag. Such a request may renew acquisition locks and fetches no records.
 	Renews bool
 	// Fetch is nil for ShareAcknowledge.
 	Fetch *Fetch
@@ -50,8 +50,8 @@ type Fetch struct {
 	BatchSize int
 	// MaxWait limits the wait for MinBytes. With zero or less the request does not wait.
 	MaxWait time.Duration
-	// MinBytes is the size of the records to wait for, up to MaxBytes. With zero or less the request waits only until
-	// one of its partitions is loaded and has a free record lock.
+	// MinBytes is the number of bytes of records to wait for, capped at MaxBytes. If it is zero or less, the request
+	// waits only until one of its partitions is loaded and is below its limit of in-flight records.
 	MinBytes int
 	// MaxBytes limits the size of the records, except that the first batch is always returned. The value 0 has the
 	// same effect as MaxRecords 0.
@@ -67,16 +67,17 @@ type Fetch struct {
 type AcquireMode int8
 
 const (
-	// BatchOptimized exceeds MaxRecords up to the end of a record batch.
+	// BatchOptimized may exceed MaxRecords in order to acquire a record batch up to its end.
 	BatchOptimized AcquireMode = iota
-	// RecordLimit never exceeds MaxRecords.
+	// RecordLimit is the mode in which a fetch never acquires more than MaxRecords records.
 	RecordLimit
 )
 
-// mayAcquire reports whether the request may acquire any records.
+// mayAcquire reports whether the request's MaxRecords and MaxBytes allow it to acquire any records.
 func (f *Fetch) mayAcquire() bool { return f.MaxRecords != 0 && f.MaxBytes != 0 }
 
-// validate returns INVALID_REQUEST, the error for each partition, if MaxBytes is negative or Mode is unknown.
+// validate returns INVALID_REQUEST if MaxBytes is negative or Mode is unknown. The response reports this error for each
+// partition.
 //
 // Differs from Kafka: Kafka does not check these fields, and returns UNKNOWN_SERVER_ERROR when it fails on them.
 func (f *Fetch) validate() error {
@@ -117,7 +118,8 @@ type Outcome struct {
 	Acquired []sharestate.Batch
 }
 
-// outcomeFor returns a partition's outcome. The pointer is valid until the next call.
+// outcomeFor returns the response's entry for a partition, and adds one if necessary. The pointer is valid until the
+// next call.
 func (r *Response) outcomeFor(p Partition, name kafka.TopicPartition) *Outcome {
 	if _, ok := r.index[p]; !ok {
 		r.index[p] = len(r.Outcomes)
@@ -126,7 +128,7 @@ func (r *Response) outcomeFor(p Partition, name kafka.TopicPartition) *Outcome {
 	return &r.Outcomes[r.index[p]]
 }
 
-// maxMemberID is the length of a UUID with dashes.
+// maxMemberID is the maximum length of a member ID, which is the length of a UUID with dashes.
 const maxMemberID = 36
 
 // Serve applies a request's acknowledgements, waits until they are committed, and then acquires records, waiting up to

@@ -25,8 +25,8 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// Each block of the script runs on a new broker in virtual time, with the block's arguments as settings. Each line is
-// one step for group g and topic t.
+// Each test case in testdata/scripts runs on a new broker in virtual time, with the case's arguments as broker
+// settings. Each input line is one command for group "g" and topic "t".
 func TestShareConsumptionScripts(t *testing.T) {
 	datadriven.RunTest(t, "testdata/scripts", func(t *testing.T, d *datadriven.TestData) (out string) {
 		bubble.Test(t, func(t *testing.T) {
@@ -174,7 +174,9 @@ func (f *fixture) fetchRequest(words []string) *kmsg.ShareFetchRequest {
 		IsRenewAck: strings.HasSuffix(words[len(words)-1], "renew"), BatchSize: intArg(words, "batch", 500),
 		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: f.topicID, Partitions: named}},
 	}
-	var unit int32 // A renewal request must set every limit to 0.
+	// unit scales the defaults below. It is 0 for a lock renewal, in which MaxWaitMillis, MaxRecords and the byte
+	// limits must be 0.
+	var unit int32
 	if !req.IsRenewAck {
 		unit = 1
 	}
@@ -302,7 +304,9 @@ func (f *fixture) adminStep(step string, words []string) string {
 				}},
 			}},
 		}).(*kmsg.InitializeShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode)
-	case "lead": // Imitate an Apache Kafka leader, which keeps writing the epoch of its first fetch.
+	case "lead":
+		// Imitate an Apache Kafka partition leader, which keeps using the leader epoch of its first fetch when it
+		// writes share state.
 		epoch := intArg(words, "epoch", 0)
 		f.request(&kmsg.ReadShareGroupStateRequest{GroupID: "g", Topics: []kmsg.ReadShareGroupStateRequestTopic{{
 			TopicID: f.topicID, Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{LeaderEpoch: epoch}},

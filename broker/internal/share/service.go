@@ -66,7 +66,8 @@ type Service struct {
 	opts        Options
 	coordinator *Coordinator
 	persister   *Persister
-	// producer writes dead letters. clients holds producer and the persister's clients.
+	// producer is the client that writes to dead-letter topics. clients lists all clients for other brokers, which are
+	// producer and those of the persister.
 	producer *peer.Client
 	clients  []*peer.Client
 
@@ -95,7 +96,7 @@ func NewService(opts Options) *Service {
 	return s
 }
 
-// Coordinator returns the local share coordinator, which serves the persisters of other brokers.
+// Coordinator returns this broker's share coordinator, which serves the share state requests of other brokers.
 func (s *Service) Coordinator() *Coordinator { return s.coordinator }
 
 // Persister returns the client for all share coordinators in the cluster.

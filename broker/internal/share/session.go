@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// These epochs open and close a share session.
+// A client sends InitialEpoch as the session epoch to open a share session, and FinalEpoch to close it.
 const (
 	InitialEpoch = 0
 	FinalEpoch   = -1
@@ -23,10 +23,11 @@ type Member struct{ Group, ID string }
 type session struct {
 	Member
 	epoch int32
-	// fetchCount rotates the partition order. The epoch cannot be used for that, because it is always even if a
-	// ShareAcknowledge follows each fetch.
+	// fetchCount counts the session's fetches, so that each fetch starts with a different partition. The session epoch
+	// cannot be used for that, because it is always even if a ShareAcknowledge follows each fetch.
 	fetchCount int
-	// entries is never modified in place, so a fetch can use it without holding the lock.
+	// entries lists the session's partitions. The slice is never modified in place, so a fetch can use it without
+	// holding Service.mu.
 	entries []*entry
 	byName  map[Partition]*entry
 	// ended is closed when the session ends. unwatch stops the session from being closed with its connection.
@@ -34,7 +35,7 @@ type session struct {
 	unwatch func() bool
 }
 
-// entry is a partition in a session.
+// entry is the state of one partition in a share session.
 type entry struct {
 	Partition
 	partitionRef
@@ -42,8 +43,8 @@ type entry struct {
 	mayOmit bool
 }
 
-// maxUnknownPartitions is the number of partitions that a session may have beyond the partition count in this broker's
-// metadata.
+// maxUnknownPartitions limits the size of a share session, which may have at most this many partitions more than exist
+// in this broker's metadata.
 const maxUnknownPartitions = 1000
 
 // findOrOpenSession finds or opens the request's session and advances its epoch. ctx is the context of the client's

@@ -19,10 +19,11 @@ type Stats struct {
 	Evictions atomic.Int64
 	// LoadTime records how long share partitions took to load.
 	LoadTime histogram.Durations
-	// StateWrites counts the records that this coordinator has written for requests.
+	// StateWrites counts the __share_group_state records that this coordinator has written in response to requests.
 	StateWrites atomic.Int64
-	// DeadLetters counts the records written to dead-letter queues, and DeadLettersDropped counts those archived after
-	// the write failed. The other two fields count attempted and failed batch writes.
+	// DeadLetters counts the records written to dead-letter queues, and DeadLettersDropped counts those that were
+	// archived because the write failed. DeadLetterProduces and FailedDeadLetterProduces count attempted and failed
+	// batch writes.
 	DeadLetters, DeadLettersDropped, DeadLetterProduces, FailedDeadLetterProduces atomic.Int64
 }
 
@@ -36,7 +37,7 @@ type Activity struct {
 type PartitionInfo struct {
 	Group          string
 	TopicPartition kafka.TopicPartition
-	// Lag counts the offsets below the high watermark that are not complete.
+	// Lag is the number of offsets below the high watermark that are neither acknowledged nor archived.
 	Lag int64
 	// MaxInFlight is the limit on in-flight records (share.partition.max.record.locks).
 	MaxInFlight int

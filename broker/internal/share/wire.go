@@ -11,8 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// message is the union of the persister's five requests and five responses. kmsg uses the same field names in all of
-// them.
+// message has the fields of all five share state requests and their responses. One type can represent them all, because
+// kmsg uses the same field names in each.
 type message struct {
 	GroupID string
 	Topics  []messageTopic

@@ -13,8 +13,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Addition is a partition leader's AddPartitionsToTxn request to the coordinator. For a V2 client it adds the
-// partitions to the transaction. For a V1 client it verifies that the client has added them. Partitions must be sorted.
+// Addition is an AddPartitionsToTxn request from a partition leader to the coordinator. In transaction protocol version
+// 2, it adds the partitions to the transaction. In version 1, it verifies that the client has added them. Partitions
+// must be sorted.
 type Addition struct {
 	txnstate.Request
 	Partitions []kafka.TopicPartition
@@ -34,8 +35,9 @@ func (s *Service) addPartitions(
 	return err
 }
 
-// AddOrVerify handles the additions from another broker and returns their results in the same order. It waits only
-// briefly for a transaction that is ending, because the wait delays all producers of that broker.
+// AddOrVerify handles the AddPartitionsToTxn requests that another broker sent as a batch, and returns their results in
+// the same order. If a producer's previous transaction is still ending, it waits only briefly, because the wait delays
+// all producers of that broker.
 func (s *Service) AddOrVerify(ctx context.Context, all []Addition) []Failures {
 	failures := make([]Failures, len(all))
 	var running sync.WaitGroup

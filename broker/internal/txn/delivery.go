@@ -123,8 +123,8 @@ func (s *Service) completeTransaction(
 		s.Stats.Aborts.Add(1)
 	}
 	s.runtime.Submit(tp, func(sh *shard, now time.Time) (txnstate.Result, error) {
-		// Wake the requests that wait for this transaction to end. Their records follow its completion record in the
-		// log, so they need not wait for that record to be committed.
+		// Wake the requests that are waiting for this transaction to end. They need not wait until its completion
+		// record is committed, because any records that they write come after it in the log.
 		sh.wake(id)
 		return sh.MarkersWritten(now, id, t), nil
 		// Ignore a failure to write the transaction's completion record, because this coordinator or the next one

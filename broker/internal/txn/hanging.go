@@ -63,12 +63,15 @@ func (s *Service) scanOpenTransactions(ctx context.Context) {
 	}
 }
 
-// maxSpeedup is how many times the scan interval is halved after a leader election (by default from 5 s to 0.3 s).
+// maxSpeedup is how many times the interval between scans for hanging transactions is halved after a leader election
+// (by default from 5 s to 0.3 s).
 const maxSpeedup = 4
 
-// waitForScan waits until the next scan is due, and returns the speedup for the following scan. Scans are more frequent
-// after a leader election. An election may follow a crash that lost writes and left a transaction hanging, and that
-// transaction's timeout is unknown and may be short.
+// waitForScan waits until the next scan for hanging transactions is due. The scan interval is halved speedup times, and
+// the result is the speedup for the next call.
+//
+// A leader election sets the speedup to its maximum, and each later scan reduces it by one. The election may follow a
+// crash that lost writes and left a transaction hanging, and that transaction's timeout is unknown and may be short.
 func (s *Service) waitForScan(ctx context.Context, speedup int) int {
 	interval := s.opts.Config().TransactionAbortTimedOutCleanupInterval / 2
 	select {
@@ -82,8 +85,10 @@ func (s *Service) waitForScan(ctx context.Context, speedup int) int {
 }
 
 // signalElections speeds up the scan for hanging transactions when a __transaction_state partition, or a partition that
-// this broker leads, has changed. It does nothing if transaction verification is disabled, because this broker then
-// needs the full scan interval to learn which coordinator is responsible for a batch.
+// this broker leads, has changed.
+//
+// It does nothing if transaction verification is disabled. This broker may then accept a batch from a producer whose
+// coordinator is not in its metadata yet, and it needs the full scan interval to learn about that coordinator.
 func (s *Service) signalElections(delta *metadata.Delta) {
 	isRelevant := func(c metadata.TopicChange) bool {
 		return c.New != nil && (c.New.Name == kafka.TransactionStateTopic ||
@@ -99,9 +104,11 @@ func (s *Service) signalElections(delta *metadata.Delta) {
 	}
 }
 
-// endHanging ends the suspect transactions that no coordinator tracks. A coordinator tracks a partition from before the
-// transaction's first batch until after its marker. If the coordinator does not track the partition now, and the
-// partition's producer state is still unchanged afterwards, no marker will arrive.
+// endHanging writes a marker for each transaction in suspects that no coordinator knows about.
+//
+// A coordinator lists a partition as part of a transaction from before the first batch until after the marker is
+// written. So if it does not list the partition, and the transaction is still open in the partition afterwards, the
+// coordinator will never send a marker.
 func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producerstate.Entry) error {
 	producers := map[kafka.ProducerID]bool{}
 	for _, e := range suspects {
@@ -128,8 +135,8 @@ func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producers
 	for i, failures := range s.WriteMarkers(ctx, hanging) {
 		m := hanging[i]
 		if len(failures) == 0 {
-			// Report only the markers that were written. If a write failed, the transaction has ended meanwhile or the
-			// next scan for hanging transactions finds it again.
+			// Count and log only the markers that were written. If a write failed, either the transaction has ended in
+			// the meantime or the next scan for hanging transactions will find it again.
 			s.Stats.HangingEnded.Add(1)
 			s.opts.Logger.Warn("Ended a hanging transaction that no coordinator was tracking",
 				"partition", m.Partitions[0].String(),
@@ -141,9 +148,11 @@ func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producers
 	return nil
 }
 
-// queryCoordinators returns the coordinators' state for the given producers. It fails unless every partition of
-// __transaction_state responds with a leader epoch at least as new as the one in this broker's metadata. A newer
-// coordinator cannot have verified a batch for this broker.
+// queryCoordinators returns the transaction coordinators' state for the given producers.
+//
+// To avoid trusting a stale coordinator, it fails unless every partition of __transaction_state responds with a leader
+// epoch at least as new as the one in this broker's metadata. That is sufficient, because this broker sends its
+// verification requests only to coordinators that are in its metadata.
 func (s *Service) queryCoordinators(
 	ctx context.Context, producers map[kafka.ProducerID]bool,
 ) (map[kafka.ProducerID]*txnstate.Transaction, error) {
@@ -168,7 +177,8 @@ func (s *Service) queryCoordinators(
 	}
 	for broker, l := range listings {
 		for _, r := range l.Records {
-			// Ignore entries from a broker that has not yet noticed that it lost the partition.
+			// Ignore transactions reported by a broker that, according to the metadata, no longer leads their
+			// __transaction_state partition.
 			if topic.Partition(kafka.CoordinatorPartition(r.TransactionalID,
 				int32(topic.NumPartitions()))).Leader == broker {
 				known[r.ID] = r.Transaction

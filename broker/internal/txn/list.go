@@ -62,7 +62,8 @@ func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) 
 		case err == nil:
 			l.Records = append(l.Records, found[i]...)
 			l.LeaderEpochs[tps[i].Partition] = epochs[i]
-		case !errors.Is(err, kerr.NotCoordinator): // NOT_COORDINATOR means that another broker now lists the partition.
+		// NOT_COORDINATOR means that the partition has moved to another broker, which lists its transactions.
+		case !errors.Is(err, kerr.NotCoordinator):
 			return Listing{}, responseError(err)
 		}
 	}
@@ -72,14 +73,14 @@ func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) 
 	return l, nil
 }
 
-// ListingTag is a tagged field of ListTransactions that Moldau brokers use to request and return a complete Listing.
-// The standard response cannot prove that a producer is unknown, because it silently omits partitions that have moved
-// and IDs that ACLs hide. Apache Kafka ignores the field. The format is:
+// ListingTag is a tagged field of ListTransactions. Moldau brokers use it to ask each other for all transactions of a
+// coordinator (a Listing). The standard response cannot prove that a producer has no transaction, because it silently
+// omits partitions that have moved and IDs that ACLs hide. Apache Kafka ignores the field. The format is:
 //
 //	int32 count | partition int32, leader epoch int32 ... | int32 count | key bytes, value bytes ...
 const ListingTag = extension.TransactionListingTag
 
-// Encode returns the content of ListingTag.
+// Encode serializes l as the value of the tagged field ListingTag.
 func (l Listing) Encode() []byte {
 	b := kbin.AppendArrayLen(nil, len(l.LeaderEpochs))
 	for partition, epoch := range l.LeaderEpochs {

@@ -17,7 +17,7 @@ import (
 // MarkerClientIDFormat is the format of the client ID with which a broker sends markers, as in Apache Kafka.
 const MarkerClientIDFormat = "broker-%d-txn-marker-sender"
 
-// Markers is a transaction marker and the sorted partitions to write it to.
+// Markers holds one commit or abort marker and the sorted partitions to write it to.
 type Markers struct {
 	coordinator.Marker
 	Partitions []kafka.TopicPartition
@@ -27,8 +27,8 @@ type Markers struct {
 // it.
 const markerTimeout = 5 * time.Second
 
-// WriteMarkers appends markers to partitions that this broker leads, and waits until they are committed. It returns one
-// result per element of all.
+// WriteMarkers appends transaction markers to partitions that this broker leads, and waits until they are committed.
+// The results are in the same order as the markers.
 func (s *Service) WriteMarkers(ctx context.Context, all []Markers) []Failures {
 	type target struct {
 		index int
@@ -38,8 +38,8 @@ func (s *Service) WriteMarkers(ctx context.Context, all []Markers) []Failures {
 		failures = make([]Failures, len(all))
 		appends  replica.Appends
 		appended []replica.Appended
-		// records lists the marker writes to ordinary partitions, in the order of appended. offsets lists those to
-		// __consumer_offsets.
+		// records lists the markers for ordinary partitions, and records[i] corresponds to appended[i]. offsets lists
+		// the markers for __consumer_offsets.
 		records, offsets []target
 	)
 	now := time.Now()

@@ -79,7 +79,7 @@ func newBatchSender[K comparable, T any](
 	return c
 }
 
-// pendingResult is a future for the result of one sent item.
+// pendingResult is a future for the result of one item passed to a batchSender.
 type pendingResult struct {
 	partitions []kafka.TopicPartition
 	result     chan Failures

@@ -46,8 +46,8 @@ type Stats struct {
 	VerificationTime     histogram.Durations
 	// Commits and Aborts count the transactions whose markers this coordinator has delivered.
 	Commits, Aborts atomic.Int64
-	// Ending is the number of transactions with markers in flight. Leaderless is the number of markers whose partition
-	// has no leader.
+	// Ending is the number of transactions whose commit or abort markers are being delivered. Leaderless is the number
+	// of markers whose partition has no leader.
 	Ending, Leaderless atomic.Int64
 	// HangingEnded counts the hanging transactions that this broker has ended. LatePartitions is the number of
 	// partitions with a transaction that has been open for longer than the maximum timeout.
@@ -64,7 +64,8 @@ type Service struct {
 	markers    *batchSender[kafka.ProducerID, Markers]
 	additions  *batchSender[string, Addition]
 	listClient *peer.Client
-	// elected tells the scan for hanging transactions that a partition leader may have changed. It has capacity 1.
+	// elected is signaled when a partition leader may have changed, so that the scan for hanging transactions runs
+	// sooner. It has capacity 1.
 	elected chan struct{}
 
 	mu      sync.Mutex // mu guards stopped, and ensures that no task starts after stopped is set.

@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Write describes the transactional batches of one request.
+// Write describes the transactional record batches of one request, which must be verified before they are appended.
 type Write struct {
 	txnstate.Request
 	// SupportsAbortable indicates that the client supports TRANSACTION_ABORTABLE.
@@ -20,11 +20,11 @@ type Write struct {
 	Batches           map[kafka.TopicPartition]Batch
 }
 
-// Batch is one partition's part of a Write.
+// Batch is the record batch for one partition in a transactional write request (Write).
 type Batch struct {
 	BaseSequence int32
-	// Verify sets either Proof, which must be passed to the append, or Err. If the coordinator is unavailable, Err is
-	// NOT_ENOUGH_REPLICAS, which all producers retry.
+	// Proof and Err hold the result of Service.Verify, which sets one of them. Proof must be passed to the log append.
+	// If the coordinator is unavailable, Err is NOT_ENOUGH_REPLICAS, which all producers retry.
 	Proof producerstate.VerificationResult
 	Err   error
 }
@@ -75,7 +75,8 @@ func (s *Service) startVerification(w *Write) (unknown []kafka.TopicPartition) {
 	return unknown
 }
 
-// produceError maps a coordinator error to an error that the client expects from a write.
+// produceError maps a transaction coordinator error to an error code that the client can handle in the response to its
+// write.
 func (w *Write) produceError(err error) error {
 	switch {
 	case errors.Is(err, kerr.ProducerFenced):

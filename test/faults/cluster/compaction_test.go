@@ -22,8 +22,8 @@ const (
 	tableInterval = 100 * time.Millisecond
 )
 
-// table is a compacted topic with a producer and a consumer. Its tombstone retention is shorter than the duration of a
-// fault.
+// table is the workload for a compacted topic, with one producer and one consumer. The topic's delete.retention.ms is
+// shorter than an injected fault lasts.
 type table struct {
 	*history.Table
 	c      *cluster

@@ -19,8 +19,8 @@ import (
 // below it.
 const scratch = "/run"
 
-// host is the simulated machine of a node. It needs no cleanup, because its resources disappear with the test's
-// namespaces.
+// host is the simulated machine of a node. It needs no cleanup, because its resources are freed with the Linux
+// namespaces in which the test runs.
 type host struct {
 	t              *testing.T
 	name, ip, disk string
@@ -67,7 +67,8 @@ func (h *host) fill() (free func()) {
 	path := filepath.Join(h.disk, "ballast")
 	var disk syscall.Statfs_t
 	must(h.t, syscall.Statfs(h.disk, &disk))
-	// The node keeps writing, so the exact free space is unknown. The last 8 MiB are filled block by block.
+	// The node keeps writing, so the exact free space is unknown. Allocate all but 8 MiB at once, and then append
+	// blocks until the disk is full.
 	const written = 8 << 20
 	run(h.t, "fallocate", "--length", fmt.Sprint(disk.Bavail*uint64(disk.Bsize)-written), path)
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)

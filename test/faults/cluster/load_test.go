@@ -28,7 +28,8 @@ var topics = map[string]map[string]*string{
 	"synced": {"flush.messages": new("1")},
 }
 
-// load holds all client activity on a cluster. Only the test's goroutine may call its methods.
+// load holds the producers and consumers that run against the cluster during a test. Only the test's goroutine may call
+// its methods.
 type load struct {
 	c          *cluster
 	partitions []history.Partition
@@ -63,8 +64,8 @@ func startLoad(c *cluster) *load {
 		w := newTracker(c.t, library.name, l.ledger)
 		w.window, w.client = library.window, library.start(c, w)
 		l.trackers = append(l.trackers, w)
-		// As in Kafka, a partition accepts any sequence number from an unknown producer. Wait for the first record of
-		// each partition, so that a second batch cannot overtake a rejected first batch.
+		// Send one record to each partition and wait for it. As in Kafka, a partition accepts any sequence number from
+		// an unknown producer, so a second batch could otherwise be appended ahead of a rejected first batch.
 		for _, p := range l.partitions {
 			w.send(p)
 		}

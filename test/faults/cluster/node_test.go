@@ -46,7 +46,7 @@ type node struct {
 	id int32
 	// log receives the output of all of the node's processes. "go test -artifacts" keeps the file.
 	log     *os.File
-	process *moldau.Process // process is nil while the node is intentionally down.
+	process *moldau.Process // process is the node's process, or nil while the test has stopped the node.
 }
 
 func (n *node) String() string { return fmt.Sprint("node ", n.id) }

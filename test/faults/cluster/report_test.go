@@ -21,7 +21,7 @@ type result struct {
 	compared                   int64 // compared is the total size of the compared replicas in bytes.
 }
 
-// recordLoad copies the statistics of a verified load into the result.
+// recordLoad copies the statistics of a workload, after it has been verified, into the test result.
 func (r *result) recordLoad(l *load) {
 	r.acked = map[string]int64{}
 	r.read = map[string]int64{}

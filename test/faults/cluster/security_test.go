@@ -24,7 +24,8 @@ const login = `org.apache.kafka.common.security.plain.PlainLoginModule required 
 type securitySettings struct {
 	nodes   map[*node][]string
 	options []kgo.Opt
-	// environ holds environment variables with the settings of the client programs, one setting per line.
+	// environ holds the environment variables that configure the non-Go client programs. Each value has one setting per
+	// line.
 	environ []string
 }
 

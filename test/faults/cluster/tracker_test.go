@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// counts holds a number of records per partition.
+// counts maps a partition to a number of records.
 type counts map[history.Partition]int64
 
 // tracker records the acknowledgements and records that one client receives. It is safe for concurrent use.
@@ -27,11 +27,11 @@ type tracker struct {
 
 	mu          sync.Mutex // mu guards the fields below.
 	sent, acked counts
-	// waiting holds the unacknowledged records, keyed by the ticket number that identifies each send.
+	// waiting holds the unacknowledged records, keyed by a unique number that is assigned when a record is sent.
 	waiting map[int64]history.Attempt
 	tickets int64
-	// unverified holds consumed records until all sent records are acknowledged. Only then can the test detect that a
-	// record was read at an offset that was finally assigned to a different record.
+	// unverified holds consumed records until all sent records are acknowledged. Only then does the test know which
+	// record belongs at each offset, and can it detect that a consumer read a different one.
 	unverified []*kgo.Record
 	readers    map[history.Partition]*history.Reader
 	deliveries int64
@@ -48,7 +48,8 @@ func partitionOf(r *kgo.Record) history.Partition {
 	return history.Partition{Topic: r.Topic, Partition: r.Partition}
 }
 
-// send produces a record unless the window is full. It must not be called concurrently.
+// send produces a record to p, unless p already has the maximum number of unacknowledged records. It must not be called
+// concurrently.
 func (w *tracker) send(p history.Partition) {
 	w.mu.Lock()
 	if w.sent[p]-w.acked[p] >= w.window {
@@ -79,7 +80,8 @@ func (w *tracker) delivered(r *kgo.Record) {
 	w.unverified = append(w.unverified, r)
 }
 
-// check reports only the test's first error, because later errors are usually its consequences.
+// check fails the test if err is not nil. It reports only the test's first error, because later errors are usually its
+// consequences.
 func (w *tracker) check(err error) {
 	if err != nil && !w.t.Failed() {
 		w.t.Errorf("%s: %v", w.name, err)

@@ -17,7 +17,7 @@ import (
 
 const (
 	paymentsTopic = "payments"
-	// balancesTopic is compacted while transactions write to it.
+	// balancesTopic is the compacted topic that the transactions write to.
 	balancesTopic = "balances"
 
 	transactionInterval = 50 * time.Millisecond

@@ -61,8 +61,9 @@ func (c *cluster) awaitInSync() assignment {
 	return replicas
 }
 
-// checkInSync checks the partition metadata that one node returns. The node's replica assignments must match those that
-// other nodes have already added to reported, and are then added too.
+// checkInSync checks that node n reports every partition as fully in sync and led by its preferred replica. It also
+// checks that the replica assignments match those that other nodes have added to reported, and adds n's assignments to
+// it.
 func (c *cluster) checkInSync(ctx context.Context, n *node, reported assignment) error {
 	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.client.SeedBrokers()[n.id-1])
 	if err != nil {

@@ -24,13 +24,13 @@ import (
 type event int
 
 const (
-	acked      event = iota // acked is the event that a produced record was acknowledged.
-	committing              // The event committing means that offsets are about to be committed.
-	committed               // The event committed means that an offset commit was acknowledged.
-	joining                 // joining is the event that a group member is about to join or was assigned partitions.
-	creating                // creating is the event that a topic is about to be created.
-	deleting                // deleting is the event that a topic is about to be deleted.
-	rolled                  // rolled is the event that a log has rolled to a new segment.
+	acked      event = iota // acked is signaled when a produced record has been acknowledged.
+	committing              // committing is signaled when offsets are about to be committed.
+	committed               // committed is signaled when an offset commit has been acknowledged.
+	joining                 // joining is signaled when a member is about to join a group or is assigned partitions.
+	creating                // creating is signaled when a topic is about to be created.
+	deleting                // deleting is signaled when a topic is about to be deleted.
+	rolled                  // rolled is signaled when a log has rolled to a new segment.
 	events
 )
 
@@ -54,7 +54,7 @@ func client(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// clients generates the load on a node between one start and the next crash.
+// clients holds the Kafka clients that send requests to a node from its start until its next crash.
 type clients struct {
 	t        *testing.T
 	expected *expectedState
@@ -118,7 +118,7 @@ func producerOptions(codec kgo.CompressionCodec) []kgo.Opt {
 	}
 }
 
-// producer is an idempotent producer that retries until it gets a response or its client is closed.
+// producer is an idempotent producer that retries each record until it gets a response or its Kafka client is closed.
 type producer struct {
 	name     string
 	cl       *kgo.Client
@@ -251,7 +251,7 @@ func (c *clients) commit(ctx context.Context, cl *kgo.Client) {
 		})
 }
 
-// topicNumbers makes topic names unique across all rounds and kinds of crashes.
+// topicNumbers is a counter that keeps topic names unique across all crash tests and their iterations.
 var topicNumbers atomic.Int64
 
 // churnTopics creates topics, writes a record to each, and deletes two out of three.

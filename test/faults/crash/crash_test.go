@@ -41,7 +41,8 @@ func run(m *testing.M) int {
 	return code
 }
 
-// expectedState holds everything that was acknowledged to clients in all rounds, and therefore must survive crashes.
+// expectedState holds everything that the broker has acknowledged to clients since the test began, all of which must
+// survive crashes.
 type expectedState struct {
 	ledger  *history.Ledger
 	commits *history.Commits
@@ -67,7 +68,7 @@ const (
 	loadPartitions = 4
 )
 
-// settings make logs roll often and let group sessions expire quickly.
+// settings holds broker settings that make logs roll often and group sessions expire quickly.
 var settings = []string{
 	"log.roll.ms=100", "offsets.topic.num.partitions=2", "group.initial.rebalance.delay.ms=0",
 	"group.min.session.timeout.ms=500",
@@ -99,7 +100,7 @@ func (expected *expectedState) createLoadTopic(t *testing.T, addr string) {
 	expected.topics.Created(loadTopic, created.ID)
 }
 
-// newRoundRNG returns the random number generator of one round.
+// newRoundRNG returns the random number generator for one iteration of a crash test. It is derived from the -seed flag.
 func newRoundRNG(kind string, round int) *rand.Rand {
 	return rand.New(rand.NewPCG(*seed, uint64(round)<<8|uint64(len(kind))))
 }

@@ -21,13 +21,14 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// killPoint specifies when a process is killed, as a random number of events followed by a random delay.
+// killPoint specifies when the broker process is killed. The test waits until event has occurred a random number of
+// times, and then for a random delay.
 type killPoint struct {
 	name      string
 	event     event
 	maxEvents int // The process is killed after a random number of events between 1 and maxEvents.
 	maxDelay  time.Duration
-	signal    syscall.Signal // signal, if set, is sent to the process before the delay that precedes the kill.
+	signal    syscall.Signal // signal, if set, is sent to the broker before the delay after which it is killed.
 }
 
 // killPoints lists the moments at which the broker is killed. The test cycles through them, using one per crash.
@@ -41,7 +42,7 @@ var killPoints = []killPoint{
 	{name: "clean shutdown", event: acked, maxEvents: 200, maxDelay: 40 * time.Millisecond, signal: syscall.SIGTERM},
 }
 
-// killTest holds the state shared by the rounds of the kill test.
+// killTest holds the state that the test keeps across its repeated kills and restarts of the broker.
 type killTest struct {
 	t        *testing.T
 	expected *expectedState
@@ -50,10 +51,10 @@ type killTest struct {
 	steady   []*producer
 }
 
-// TestKilledProcessLosesNothing repeatedly kills a process that uses the same data directory. In some rounds, the
-// broker syncs before it acknowledges. Some processes are killed during startup, because recovery must tolerate being
-// interrupted.
-func TestKilledProcessLosesNothing(t *testing.T) {
+// TestKilledBrokerLosesNoAcknowledgedData repeatedly kills a broker process and restarts it on the same data directory.
+// In some iterations, the broker calls fsync before it acknowledges a write. Some processes are killed during startup,
+// because recovery must tolerate being interrupted.
+func TestKilledBrokerLosesNoAcknowledgedData(t *testing.T) {
 	t.Logf("seed %d", *seed)
 	addresses, err := moldau.FreeAddresses(1)
 	if err != nil {
@@ -104,8 +105,8 @@ func (k *killTest) start(rng *rand.Rand) *moldau.Process {
 	return p
 }
 
-// startOptions returns the options for starting the node. If rng is not nil, syncing is enabled in one out of three
-// cases.
+// startOptions returns the options for starting the node. If rng is not nil, they enable fsync after every write with a
+// probability of 1/3.
 func (k *killTest) startOptions(rng *rand.Rand) moldau.Options {
 	o := k.options
 	o.Overrides = append(slices.Clone(settings), "listeners=PLAINTEXT://"+k.addr+",CONTROLLER://127.0.0.1:0")
@@ -138,7 +139,7 @@ func (k *killTest) check(p *moldau.Process, when string) {
 	results.kill.compared.Add(records)
 }
 
-// runRound starts the node, checks its data, and kills it under load.
+// runRound runs one iteration of the kill test. It starts the node, checks its data, and kills it under load.
 func (k *killTest) runRound(round int) {
 	rng := newRoundRNG("kill", round)
 	m := killPoints[round%len(killPoints)]

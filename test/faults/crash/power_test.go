@@ -23,7 +23,7 @@ import (
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
-// outage selects the file system operation just before which the power fails.
+// outage describes a simulated power failure, which happens just before a matching file system operation.
 type outage struct {
 	name  string
 	kinds []faultfs.Kind
@@ -80,7 +80,8 @@ type powerFailure struct {
 	mu   sync.Mutex
 	left int
 	op   faultfs.Op
-	// fsys is the file system after the power failure, and acked is the state that was acknowledged before it.
+	// fsys is the file system as the power failure left it. acked holds everything that the broker had acknowledged
+	// before the failure.
 	fsys  *memfs.FS
 	acked *expectedState
 	taken chan struct{}
@@ -104,9 +105,9 @@ func (f *powerFailure) hook(op faultfs.Op) {
 	close(f.taken)
 }
 
-// TestPowerFailureLosesNothing simulates a series of power failures, each on the disk that the previous failure left
-// behind.
-func TestPowerFailureLosesNothing(t *testing.T) {
+// TestPowerFailureLosesNoAcknowledgedData simulates a series of power failures. After each one, the broker restarts on
+// the data that survived.
+func TestPowerFailureLosesNoAcknowledgedData(t *testing.T) {
 	t.Logf("seed %d", *seed)
 	mem, expected := memfs.New(), newExpectedState()
 	for round := range *rounds {

@@ -20,10 +20,10 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// results holds the numbers for the report.
+// results holds the statistics of the kill test and the power failure test, for the report.
 var results struct{ kill, power tally }
 
-// tally holds the statistics of one kind of crash.
+// tally holds the statistics of one crash test, for the report.
 type tally struct {
 	mu      sync.Mutex // mu guards the fields below.
 	rounds  map[string]int

@@ -274,8 +274,8 @@ func bigFetch() []byte {
 	return Frame(req, 1)
 }
 
-// neverRead sends fetch requests until the node stops reading them, and then stalls. Some connections read a few bytes
-// per second.
+// neverRead sends Fetch requests without reading the responses, until the node stops accepting more. It then keeps the
+// connection open for up to 40 seconds and reads only 100 bytes per second.
 func (a *attacker) neverRead(ctx context.Context, rng *rand.Rand, conn net.Conn) (sent int64) {
 	_ = conn.(*net.TCPConn).SetReadBuffer(8 << 10)
 	frame := bigFetch()

@@ -16,7 +16,7 @@ import (
 // apiKeys is the number of API keys in the Kafka protocol.
 const apiKeys = 95
 
-// Frames generates random requests. It is not safe for concurrent use.
+// Frames generates random size-prefixed Kafka requests. It is not safe for concurrent use.
 type Frames struct{ rng *rand.Rand }
 
 // NewFrames returns a generator whose requests are determined by seed.
@@ -79,8 +79,8 @@ var names = []string{
 	"retention.ms", "cleanup.policy", "segment.bytes", "metadata.version", "no such name",
 }
 
-// numbers holds edge-case integers. It omits 1, the node's ID, because requests for that ID could legitimately disrupt
-// the node.
+// numbers holds edge-case values for the integer fields of generated requests. It omits 1, the node's ID, because a
+// valid request for that ID could disrupt the node.
 var numbers = []int64{
 	0, -1, 2, 3, 7, 100, math.MaxInt16, math.MinInt16, math.MaxInt32, math.MinInt32, math.MaxInt64, math.MinInt64,
 }

@@ -57,7 +57,8 @@ const (
 	fetchBytes      = 4 * mib
 	maxMessageBytes = mib
 	idleAfter       = 10 * time.Second
-	// bombsAtOnce is the maximum number of large batches that package record decompresses concurrently.
+	// bombsAtOnce is the maximum number of large batches, such as decompression bombs, that the broker decompresses
+	// concurrently.
 	bombsAtOnce = 2
 	bombBytes   = record.DefaultMaxDecompressed
 	// connectionBytes is the memory allowed for an idle connection, including its goroutine.
@@ -145,7 +146,8 @@ func (s *harness) createTopics(ctx context.Context) {
 	}
 }
 
-// attack runs the attacking process for the whole duration and measures the well-behaved client meanwhile.
+// attack runs the attacker in a separate process for the time given by -duration, and meanwhile measures the
+// well-behaved client.
 func (s *harness) attack(addresses []string) {
 	self, err := os.Executable()
 	if err != nil {
@@ -265,5 +267,5 @@ func (s *harness) goroutines() int {
 	return 0
 }
 
-// sequence is the counter that numbers the records of the well-behaved client.
+// sequence generates the sequence numbers of the records that the non-attacking client produces.
 var sequence atomic.Int64

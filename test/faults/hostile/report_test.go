@@ -14,7 +14,8 @@ const (
 	// extraGoroutines is the number of additional goroutines allowed after an attack, for the well-behaved client and
 	// for background work.
 	extraGoroutines = 20
-	// An attack may cause loggedAtOnce bytes of log output, plus loggedPerMinute bytes per minute.
+	// The node may log at most loggedAtOnce bytes during an attack, plus loggedPerMinute bytes for each minute that the
+	// attack lasts.
 	loggedPerMinute, loggedAtOnce = 100 << 10, 100 << 10
 	// maxP99 bounds the well-behaved client's 99th percentile latency during an attack that lasts at least
 	// minLatencyCheckDuration. The bound is generous because the attacker, the client and the node share a machine that
@@ -23,7 +24,8 @@ const (
 	minLatencyCheckDuration = time.Minute
 )
 
-// verify fails the test if the node has exited or a measurement exceeds its bound.
+// verify fails the test if the node has exited, or if a measurement such as its memory use, goroutine count or log
+// volume exceeds its limit.
 func (s *harness) verify() {
 	s.t.Log(s.renderReport())
 	select {

@@ -116,7 +116,7 @@ func (s *soak) readBack(ctx context.Context, topic string, offsets map[int32]kgo
 
 // configChange is a configuration key and the values that it cycles through.
 type configChange struct {
-	topic  string // topic is empty for the cluster-wide broker default.
+	topic  string // topic is the topic to configure, or empty for the cluster-wide broker default.
 	key    string
 	values []string
 }
@@ -358,8 +358,8 @@ func (s *soak) runRestarts(ctx context.Context) {
 	}
 }
 
-// restartTimes returns the times at which the broker is restarted. There are no restarts between steadyBegin and
-// steadyEnd.
+// restartTimes returns the times, relative to the start of the test, at which the broker is restarted. There are no
+// restarts in the steady-state period from steadyBegin to steadyEnd.
 func restartTimes(run time.Duration) []time.Duration {
 	const intervals = 30 // The time between two broker restarts is 1/30 of the test's duration.
 	var times []time.Duration
@@ -372,7 +372,8 @@ func restartTimes(run time.Duration) []time.Duration {
 	return times
 }
 
-// steadyBegin returns the start of the long period without restarts, which is shortly after a restart.
+// steadyBegin returns when the long period without broker restarts begins, in a test that lasts for run. That time is
+// shortly after a restart.
 func steadyBegin(run time.Duration) time.Duration { return run * 34 / 100 }
 
 func steadyEnd(run time.Duration) time.Duration { return run * 85 / 100 }

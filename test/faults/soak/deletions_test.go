@@ -16,9 +16,9 @@ type deletions struct {
 	mu sync.Mutex // mu guards the fields below.
 	// marks maps record timestamps to offsets, with about one entry per second.
 	marks map[history.Partition][]mark
-	// trimmed holds the highest offset requested in a DeleteRecords request.
+	// trimmed holds, for each partition, the highest offset that the test has sent in a DeleteRecords request.
 	trimmed map[history.Partition]int64
-	// next holds the position of the verifying consumer.
+	// next holds, for each partition, the next offset that the consumer that verifies the records will read.
 	next map[history.Partition]int64
 }
 
@@ -63,8 +63,8 @@ func (d *deletions) recordVerified(p history.Partition, next int64) {
 	d.next[p] = next
 }
 
-// describeUnverified describes a partition that has not been verified up to its end offset, or returns "" if there is
-// none.
+// describeUnverified returns a message about a partition that the test's consumer has not read up to its end offset, or
+// "" if there is no such partition.
 func (d *deletions) describeUnverified(ends map[history.Partition]int64) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -85,7 +85,7 @@ func isPermanent(topic string) bool {
 	return false
 }
 
-// deletableBelow returns the offset below which records may have been deleted by now.
+// deletableBelow returns the offset of p below which the broker is currently allowed to have deleted records.
 func (d *deletions) deletableBelow(p history.Partition) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// groupSpec describes a consumer group of the load.
+// groupSpec describes a consumer group that the soak test runs.
 type groupSpec struct {
 	name      string
 	topics    []string

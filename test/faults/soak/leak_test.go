@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// bound limits how much a measured quantity may grow from the second to the last quarter of the period without
-// restarts. The limit is a fraction of the earlier value plus an absolute amount for noise.
+// bound is the leak check's limit on the growth of one metric. It compares the second and the last quarter of the
+// period without broker restarts. The allowed growth is a fraction of the earlier value plus an absolute amount for
+// noise.
 type bound struct {
 	column   column
 	fraction float64
@@ -30,8 +31,8 @@ var bounds = []bound{
 // trend describes how a measured quantity changed during the period without restarts.
 type trend struct {
 	bound
-	second, last float64 // second and last are the medians of the second and the last quarter.
-	slope        float64 // slope is the growth per hour from the second through the last quarter.
+	second, last float64 // second and last are the medians of the period's second and last quarter.
+	slope        float64 // slope is the metric's growth per hour over the last three quarters of that period.
 	measured     bool
 }
 
@@ -42,7 +43,7 @@ type leakReport struct {
 	conclusive bool // conclusive indicates that the run was long enough to detect leaks.
 }
 
-// minLeakCheckDuration is the shortest run in which growth counts as a leak.
+// minLeakCheckDuration is the shortest soak test in which growing resource usage is reported as a leak.
 const minLeakCheckDuration = 10 * time.Minute
 
 func checkLeaks(samples []sample, run time.Duration) leakReport {

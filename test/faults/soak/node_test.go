@@ -20,7 +20,7 @@ type node struct {
 	mu         sync.Mutex // mu guards the fields below. It is not held while the node stops or starts.
 	process    *moldau.Process
 	generation int
-	killed     bool // killed indicates that the previous process was killed.
+	killed     bool // killed indicates that the node's previous process was killed rather than shut down cleanly.
 }
 
 // startNode starts a node with the given data directory.

@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// topicSpec describes a topic of the load, which has one producer per codec.
+// topicSpec describes a topic that the soak test writes to. The test runs one producer for each compression codec.
 type topicSpec struct {
 	name       string
 	partitions int32
@@ -27,10 +27,10 @@ type topicSpec struct {
 }
 
 const (
-	keptTopic    = "kept"    // keptTopic never deletes records.
-	timedTopic   = "timed"   // timedTopic has time-based retention and rolls every few seconds.
-	sizedTopic   = "sized"   // sizedTopic has size-based retention.
-	trimmedTopic = "trimmed" // trimmedTopic is the target of DeleteRecords requests.
+	keptTopic    = "kept"    // keptTopic is the topic whose records are never deleted.
+	timedTopic   = "timed"   // timedTopic has time-based retention and rolls a new segment every few seconds.
+	sizedTopic   = "sized"   // sizedTopic is the topic with size-based retention (retention.bytes).
+	trimmedTopic = "trimmed" // trimmedTopic is the topic on which the test calls DeleteRecords.
 	probeTopic   = "probe"   // probeTopic receives single records whose latency is measured.
 
 	timedRetention = 45 * time.Second

@@ -21,14 +21,14 @@ import (
 
 // sample holds the measurements at one point in time. Unavailable values are negative.
 type sample struct {
-	at time.Duration // at is the time since the start of the run.
+	at time.Duration // at is the time elapsed since the start of the soak test.
 	// up is the uptime of the broker process, and generation is the number of processes started so far.
 	up         time.Duration
 	generation int
 	values     [columns]float64
 }
 
-// column identifies a measured quantity.
+// column identifies one of the metrics that the soak test samples.
 type column int
 
 const (
@@ -39,7 +39,7 @@ const (
 	threads
 	cpu
 	loadCPU
-	disk // disk is the disk usage without the topics that have no retention, which diskKept measures.
+	disk // disk is the disk usage, excluding topics with unlimited retention. diskKept is the usage of those topics.
 	diskKept
 	produced
 	read
@@ -56,7 +56,7 @@ var columnNames = [columns]string{
 	"produce_p50_ms", "produce_p99_ms", "end_to_end_p99_ms",
 }
 
-// latency is a histogram in microseconds that is reset when it is read.
+// latency is a histogram of latencies in microseconds. Reading it resets it.
 type latency struct {
 	mu sync.Mutex // mu guards h.
 	h  *hdrhistogram.Histogram
@@ -104,7 +104,7 @@ type sampler struct {
 	}
 }
 
-// sample takes periodic samples until ctx is done.
+// sample periodically records the soak test's metrics until ctx is done.
 func (s *soak) sample(ctx context.Context) []sample {
 	m := &sampler{soak: s}
 	m.last.at, m.last.loadCPU = time.Now(), ownCPU()
@@ -236,8 +236,8 @@ func scrape(addr string) (map[string]float64, error) {
 	return metrics, lines.Err()
 }
 
-// diskMiB returns the disk usage of a directory in MiB. Topics without retention grow as they are written, so their
-// usage is returned separately as kept.
+// diskMiB returns the disk usage of dir in MiB. kept is the usage of topics with unlimited retention, which is expected
+// to grow, and bounded is the rest.
 func diskMiB(dir string) (bounded, kept float64) {
 	bytes := map[bool]int64{}
 	_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {

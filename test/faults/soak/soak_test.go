@@ -50,7 +50,7 @@ type soak struct {
 	violations []string
 }
 
-// counters holds the statistics of the load.
+// counters counts the operations that the soak test has performed, such as produced records and broker restarts.
 type counters struct {
 	produced, failed, read                      atomic.Int64
 	members, assignments, commits               atomic.Int64
@@ -112,8 +112,8 @@ func (s *soak) client(opts ...kgo.Opt) *kgo.Client {
 		kgo.SeedBrokers(s.node.addr), kgo.UnknownTopicRetries(-1),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
 		kgo.MetadataMinAge(250 * time.Millisecond),
-		// Retry if a kill closes the connection before its first response. franz-go would otherwise assume a
-		// configuration error.
+		// Retry if the broker is killed before the first response on a connection. franz-go would otherwise treat that
+		// EOF as a configuration error.
 		kgo.AlwaysRetryEOF(),
 	}, opts...)...)
 	if err != nil {
@@ -189,7 +189,7 @@ func (s *soak) awaitVerified() {
 	}
 }
 
-// rereadKeptTopic reads and verifies keptTopic once more from its start.
+// rereadKeptTopic consumes the topic with unlimited retention again from offset 0 and verifies its records.
 func (s *soak) rereadKeptTopic() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()

@@ -16,7 +16,8 @@ import (
 	"moldau.dev/moldau/broker/internal/group/classic"
 )
 
-// script drives one group with scripted requests, clock changes and write results.
+// script holds the state of a data-driven test that sends requests to one group, advances the clock, and decides
+// whether writes succeed.
 type script struct {
 	now     time.Time
 	env     *classic.Env
@@ -209,7 +210,7 @@ func (s *script) advance(by time.Duration) {
 	s.now = end
 }
 
-// store completes a write immediately, unless writes are being held.
+// store simulates a write of the group's record. The write completes immediately, unless the script has paused writes.
 func (s *script) store(store *classic.Store) {
 	if store == nil {
 		return

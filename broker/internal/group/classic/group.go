@@ -44,7 +44,7 @@ const (
 	SyncTimer
 )
 
-// Store is a request to write the group's metadata record.
+// Store asks the caller to write the group's metadata record to the log.
 type Store struct {
 	Value *kmsg.GroupMetadataValue
 	// Done, if not nil, must be called with nil when the record is committed, or with the error if the write fails.
@@ -57,7 +57,8 @@ type Group struct {
 	env *Env
 
 	state, previousState State
-	// stateTime is when the state was entered. It is zero if the group was loaded from an old record version.
+	// stateTime is when the group entered its current state. It is zero if the group was loaded from a record version
+	// without that timestamp.
 	stateTime time.Time
 	// generation is the generation ID, which every rebalance increments.
 	generation int32
@@ -228,7 +229,8 @@ func (g *Group) remove(id string) {
 	delete(g.pendingSync, id)
 }
 
-// update stores the protocols and timeouts of a rejoining member, and parks its join request.
+// update stores the protocols and timeouts of a rejoining member. It keeps reply, to respond to the JoinGroup request
+// later.
 func (g *Group) update(
 	m *member, protocols []Protocol, rebalanceTimeout, sessionTimeout time.Duration, reply JoinReply,
 ) {
@@ -310,7 +312,8 @@ func (g *Group) rebalanceTimeout() time.Duration {
 	return longest
 }
 
-// supportsProtocols reports whether a member with these protocols can be in the group.
+// supportsProtocols reports whether a member with these protocols may join. Unless the group is empty, the member must
+// have the group's protocol type and a protocol that all other members support.
 func (g *Group) supportsProtocols(protocolType string, protocols []Protocol) bool {
 	if g.state == Empty {
 		return protocolType != "" && len(protocols) > 0

@@ -37,7 +37,7 @@ func (g *Group) Join(now time.Time, c Client, req *kmsg.JoinGroupRequest, reply 
 	return nil
 }
 
-// StoreNew returns the record for a group that a join has just created.
+// StoreNew returns the write of the first metadata record of a group that a JoinGroup request has just created.
 func (g *Group) StoreNew() *Store {
 	value := newValue()
 	value.CurrentStateTimestamp = g.stateTime.UnixMilli()

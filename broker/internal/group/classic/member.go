@@ -26,7 +26,7 @@ func (p Protocol) Equal(q Protocol) bool {
 	return p.Name == q.Name && bytes.Equal(p.Metadata, q.Metadata)
 }
 
-// member is one member of a group. Its group owns it.
+// member is one member of a classic group. Only that group may modify it.
 type member struct {
 	id string
 	// instanceID is set for a static member (KIP-345) and is nil for a dynamic member.
@@ -39,7 +39,8 @@ type member struct {
 	protocols  []Protocol
 	assignment []byte
 
-	// join and sync are the callbacks of the member's pending requests, or nil.
+	// join and sync send the responses to the member's pending JoinGroup and SyncGroup requests. Each is nil if no such
+	// request is pending.
 	join JoinReply
 	sync SyncReply
 	// isNew is set until the member's first join completes. A new member can expire even while it is waiting.

@@ -80,7 +80,7 @@ func (g *Group) maybeCompleteJoin(now time.Time) *Store {
 	case g.allJoined():
 		return g.completeJoinPhase(now)
 	case g.awaitingJoin > 0 && !g.env.Timers.IsArmed(coordinator.TimerKey{ID: g.id, Kind: JoinTimer}):
-		// The join timer expired earlier while no member had joined, so restart it.
+		// The join timer expired before any member had rejoined. Restart it now that a member is waiting.
 		g.setJoinTimer(now, g.rebalanceTimeout())
 	}
 	return nil
@@ -138,8 +138,8 @@ func (g *Group) becomeEmpty(now time.Time) *Store {
 	g.env.Logger.Info("Group is now empty", "group", g.id, "generation", g.generation)
 	return &Store{Value: g.record(nil), Done: func(_ time.Time, err error) {
 		if err != nil {
-			// Only log the failure. If a failover restores the last stored generation, its members are removed when
-			// their sessions expire.
+			// Failing to store the empty group is harmless, so only log it. If a failover restores the previous
+			// generation, its members are removed when their sessions expire.
 			g.env.Logger.Warn("Could not write an empty group", "group", g.id, "error", err)
 		}
 	}}

@@ -66,7 +66,9 @@ func FromRecord(id string, value *kmsg.GroupMetadataValue, env *Env) *Group {
 	}
 	for _, vm := range value.Members {
 		if g.members[vm.MemberID] != nil {
-			continue // No broker writes duplicate members, but a duplicate should not fail the load.
+			// A record should never list a member twice. If it does, skip the duplicate instead of failing to load the
+			// group.
+			continue
 		}
 		m := &member{
 			id: vm.MemberID, instanceID: vm.InstanceID, clientID: vm.ClientID, clientHost: vm.ClientHost,

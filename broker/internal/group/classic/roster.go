@@ -72,8 +72,8 @@ func (g *Group) Resume(now time.Time) {
 	}
 }
 
-// FromRoster returns a running group and its record. The roster must have at least one member, and the members must
-// have a protocol in common.
+// FromRoster creates a classic group with the members in r, and returns it together with the metadata record to store.
+// r must have at least one member, and the members must have a protocol in common.
 //
 // Differs from Kafka: when a consumer group is downgraded and must rebalance, its record includes an extra placeholder
 // member. If the coordinator fails over before the rebalance is stored, the placeholder's session expires and triggers

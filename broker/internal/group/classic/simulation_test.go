@@ -28,7 +28,8 @@ type simMember struct {
 	synced     int32 // synced is the last generation that the member has synced.
 	assignment string
 	params     request
-	// incarnation counts restarts. Responses to an earlier incarnation are dropped.
+	// incarnation counts the restarts of the simulated client. Responses to requests from before the last restart are
+	// dropped.
 	incarnation int
 }
 
@@ -45,7 +46,7 @@ type simulation struct {
 	t       *rapid.T
 	members []*simMember
 	open    int
-	// assigned holds the stored assignments by generation.
+	// assigned maps a generation ID and a member ID to the assignment that was written to the log.
 	assigned map[int32]map[string]string
 	highest  int32
 }
@@ -348,7 +349,7 @@ func (s *simulation) advanceClock(by time.Duration) {
 	s.now = end
 }
 
-// runWellBehaved makes all members follow the protocol for the given number of seconds.
+// runWellBehaved simulates the given number of seconds in which all members join, sync and send heartbeats correctly.
 func (s *simulation) runWellBehaved(seconds int, writesSucceed bool) {
 	for range seconds {
 		for writesSucceed && len(s.stores) > 0 {

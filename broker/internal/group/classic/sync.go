@@ -61,7 +61,8 @@ func (g *Group) validateSync(req *kmsg.SyncGroupRequest) *kerr.Error {
 	return kerr.InconsistentGroupProtocol
 }
 
-// isInconsistent reports whether both values are set and differ.
+// isInconsistent reports whether a request's protocol type or name (theirs) differs from the group's (ours). An unset
+// value matches any other.
 func isInconsistent(theirs *string, ours string) bool {
 	return theirs != nil && ours != "" && *theirs != ours
 }

@@ -52,7 +52,8 @@ func (a Assignment) Topics() iter.Seq2[kafka.UUID, []int32] {
 	}
 }
 
-// CodeField encodes or decodes the set as the record field []{TopicId, Partitions}.
+// CodeField encodes or decodes a as a field of a group record. The field is an array of topics, each with a topic ID
+// and its partition indexes.
 func (a *Assignment) CodeField(c *flex.Codec) {
 	type topic struct {
 		id      kafka.UUID

@@ -17,7 +17,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Env holds the settings and facilities that all groups of a shard share. All exported fields are required.
+// Env holds the configuration and dependencies shared by all groups in one partition of __consumer_offsets. All
+// exported fields are required.
 type Env struct {
 	Journal *coordinator.Journal
 	Timers  *coordinator.Timers
@@ -37,11 +38,11 @@ type Env struct {
 	// hashes caches topic hashes by topic name. changes counts the invalidations of that cache.
 	hashes  map[string]uint64
 	changes int
-	// lastNewTopic is a metadata offset after which no topic has been created or deleted.
+	// lastNewTopic is an offset in the metadata log since which no topic has been created or deleted.
 	lastNewTopic kafka.Offset
 }
 
-// Follow applies a metadata update. Groups react to it on their next heartbeat.
+// Follow applies a cluster metadata update. Groups react to it on their next heartbeat.
 func (e *Env) Follow(topics []metadata.TopicChange, image *metadata.Image) {
 	if image.Offset() >= e.Image.Offset() {
 		// Never go back to an older metadata image. A shard starts with the latest image and may then receive older

@@ -9,7 +9,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// Kind describes a group type. It is immutable.
+// Kind describes a group type (consumer, share or streams): its record formats and how to create a group. It is
+// immutable.
 type Kind struct {
 	// Type is the group type and protocol type that ListGroups reports: "consumer", "share" or "streams".
 	Type string
@@ -66,11 +67,11 @@ type Commit struct {
 	Transactional bool
 	// Version is the API version of the request.
 	Version int16
-	// Partitions yields each committed partition with its topic name.
+	// Partitions yields the topic name and partition of each offset in the commit request.
 	Partitions iter.Seq2[string, Partition]
 }
 
-// These member epochs have a special meaning in a heartbeat.
+// A member sends these values as its epoch in a heartbeat to join or leave the group.
 const (
 	JoinEpoch  int32 = 0
 	LeaveEpoch int32 = -1
@@ -84,6 +85,7 @@ const (
 	SessionTimer coordinator.TimerKind = 16 + iota
 	// RebalanceTimer removes a member that does not revoke its partitions or tasks in time.
 	RebalanceTimer
-	// FirstCustomTimer is the first timer kind that a group type may define for its own use.
+	// FirstCustomTimer is the lowest timer kind that this package does not use. A group type may number its own timers
+	// from it.
 	FirstCustomTimer
 )

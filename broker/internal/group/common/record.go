@@ -20,25 +20,26 @@ type RecordType int16
 type Record struct {
 	Type  RecordType
 	Group string
-	// Name is the member ID or the regular expression, depending on the record type.
+	// Name is the part of the key after the group ID. It is a member ID or a regular expression, depending on the
+	// record type.
 	Name string
 	// Value is nil in a tombstone. It must not be modified after it is written.
 	Value Value
 }
 
-// Value is a pointer to the fields of a record.
+// Value is the decoded value of a group record. It is implemented by pointers to structs.
 type Value interface {
 	// Code encodes or decodes the fields, with the tagged fields last.
 	Code(c *flex.Codec)
 }
 
-// Format describes the encoding of one record type.
+// Format describes the encoding of one record type in __consumer_offsets.
 type Format struct {
 	// Name is Kafka's name for the record type, without the Key or Value suffix.
 	Name string
 	// KeyHasName indicates that the key includes Record.Name.
 	KeyHasName bool
-	// New returns a value with the defaults of its tagged fields.
+	// New returns an empty record value whose tagged fields are set to their defaults.
 	New func() Value
 }
 

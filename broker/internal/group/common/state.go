@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// FirstEpoch is the group epoch and the assignment epoch before the first record.
+// FirstEpoch is the initial group epoch and assignment epoch of a new group.
 const FirstEpoch = 1
 
 // Base holds the state that consumer, share and streams groups have in common. M, T and C are the value types of a
@@ -47,8 +47,8 @@ type Base[M, T, C Value] struct {
 type topicCache struct {
 	names []string
 	hash  int64
-	// hashed detects an outdated hash. It is one more than the number of topic metadata changes (Env.changes) at the
-	// time the hash was computed, or zero if it was never computed.
+	// hashed is the value of Env.changes plus one at the time hash was computed, or 0 if it never was. hash is outdated
+	// once Env.changes has advanced.
 	hashed int
 }
 
@@ -113,13 +113,14 @@ func AddToCounter[K comparable](j *coordinator.Journal, m map[K]int, key K, n in
 	}
 }
 
-// ReplayEpoch applies the fields that the group metadata records of all kinds share.
+// ReplayEpoch sets the group epoch and the metadata hash while a group metadata record is replayed.
 func (b *Base[M, T, C]) ReplayEpoch(groupEpoch int32, metadataHash int64) {
 	coordinator.Assign(b.Env.Journal, &b.Epoch, groupEpoch)
 	coordinator.Assign(b.Env.Journal, &b.MetadataHash, metadataHash)
 }
 
-// ReplaySubscription records that the topics of a member, regular expression or topology have changed.
+// ReplaySubscription updates the per-topic subscriber counts when the topics of a member, regular expression or
+// topology change from before to after.
 func (b *Base[M, T, C]) ReplaySubscription(before, after []string) {
 	if slices.Equal(before, after) {
 		return
@@ -149,8 +150,8 @@ func (b *Base[M, T, C]) Subscribed(topic string) bool { return b.subscribers[top
 // TopicsDeleted implements Group. It does nothing, because the next heartbeat detects the change.
 func (b *Base[M, T, C]) TopicsDeleted(time.Time, map[string]kafka.UUID) {}
 
-// RecordStateChange records when the group started or finished rebalancing, and why it started. Call it at the end of
-// an operation that wrote records.
+// RecordStateChange notes, for diagnostics, the time at which the group started or finished rebalancing, and why it
+// started. Call it at the end of an operation that wrote records.
 func (b *Base[M, T, C]) RecordStateChange(now time.Time, state, reason string) {
 	if state != "Stable" && state != "Empty" {
 		state = "Rebalancing"

@@ -57,7 +57,8 @@ func (g *Group) ClassicJoin(
 		m.RebalanceTimeoutMs = req.SessionTimeoutMillis
 	}
 	if g.current(id).MemberEpoch == common.JoinEpoch {
-		// Ignore the partitions that a new member claims, because it has no epoch in which to revoke them.
+		// Ignore the partitions that a new member reports as owned, because it has no earlier assignment from which
+		// they could be revoked.
 		s.owned = nil
 	}
 	g.applyHeartbeat(now, id, m, ownedReport{true, s.owned})
@@ -180,7 +181,8 @@ const (
 	// newestConsumerProtocol is the newest known version of the consumer protocol. Later versions start with the same
 	// fields.
 	newestConsumerProtocol = 3
-	// maxEmbeddedSize is the maximum size in bytes of an embedded subscription or assignment that the group parses.
+	// maxEmbeddedSize is the maximum size in bytes of a serialized classic-protocol subscription or assignment that the
+	// group parses.
 	maxEmbeddedSize = 4 * maxRequestEntries
 )
 

@@ -95,9 +95,9 @@ func (g *Group) countMember(id string, m *Member, by int) (topics []string) {
 	return m.Topics
 }
 
-// countCurrent adds a member's assignment c to (by = 1) or removes it from (by = -1) the counts of partition owners and
-// stable members. It skips partitions that are in both c and other, the member's assignment on the other side of the
-// change.
+// countCurrent updates the counts of partition owners and stable members when a member's assignment changes. by is 1 if
+// c is the new assignment and other the old one, and -1 for the reverse. The counts of partitions that are in both
+// assignments do not change.
 func (g *Group) countCurrent(c, other *Current, by int) {
 	if c == nil {
 		return
@@ -165,8 +165,8 @@ func (g *Group) resetSession(now time.Time, id string) {
 	g.SetTimer(common.SessionTimer, id, now, timeout)
 }
 
-// startRebalanceTimer starts the time within which a member must revoke partitions or, in the classic protocol, join or
-// sync.
+// startRebalanceTimer starts a member's rebalance timeout. Before it expires, the member must revoke its partitions or,
+// in the classic protocol, send JoinGroup or SyncGroup.
 func (g *Group) startRebalanceTimer(now time.Time, id string) {
 	g.SetTimer(common.RebalanceTimer, id, now, millis(g.Members[id].RebalanceTimeoutMs))
 }
@@ -241,7 +241,7 @@ func (g *Group) ValidateFetch(memberID string, memberEpoch int32) error {
 	return err
 }
 
-// staleEpochError returns the error for a wrong epoch in the member's protocol.
+// staleEpochError returns ILLEGAL_GENERATION for a classic-protocol member and STALE_MEMBER_EPOCH for any other.
 func (v *Member) staleEpochError() error {
 	if v.Classic != nil {
 		return kerr.IllegalGeneration

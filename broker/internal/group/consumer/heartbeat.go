@@ -261,7 +261,7 @@ func (g *Group) update(now time.Time, id string, m *Member) (resubscribed bool) 
 	if topics || regex || event == observed.Joined {
 		g.recordEvent(now, event, id)
 	}
-	// A new regular expression bumps the group epoch only once it is resolved.
+	// A new regular expression bumps the group epoch only after its matching topics have been computed.
 	if topics || regex && (m.Regex == "" || g.resolved[m.Regex] != nil) || assignor != g.assignor() {
 		g.bumpEpoch(now, "a member "+string(event))
 	}
@@ -274,8 +274,8 @@ func (g *Group) bumpEpoch(now time.Time, reason string) {
 	g.RecordStateChange(now, g.State(), reason)
 }
 
-// updateTargetAssignment bumps the group epoch if the topic metadata has changed, and computes a new target assignment
-// if one is due.
+// updateTargetAssignment bumps the group epoch if the topic metadata has changed. It computes a new target assignment
+// if the current one is outdated and the assignment interval has passed.
 func (g *Group) updateTargetAssignment(now time.Time) {
 	if g.Hash() != g.MetadataHash {
 		g.bumpEpoch(now, "its topics have changed")

@@ -19,7 +19,7 @@ const (
 	regexType             common.RecordType = 16
 )
 
-// Kind describes consumer groups.
+// Kind is the common.Kind of consumer groups.
 var Kind = &common.Kind{
 	Type:           "consumer",
 	CommitsOffsets: true,
@@ -111,8 +111,8 @@ func (v *Member) Code(c *flex.Codec) {
 	c.NullableString(&regex)
 	c.Int32(&v.RebalanceTimeoutMs)
 	c.NullableString(&v.Assignor)
-	// Write the tagged classic member metadata even if it is null, because Kafka's default for an absent field is not
-	// null.
+	// Always write the tagged field with the classic member metadata, even if it is null. Kafka would read an absent
+	// field as a non-null default value.
 	c.Tags(flex.Tagged(0, true, func() {
 		present := v.Classic != nil
 		c.Bool(&present)
@@ -158,7 +158,7 @@ type MemberState int8
 
 // These are the reconciliation states of a member.
 const (
-	// Stable members have the full target assignment of their epoch.
+	// A Stable member has been assigned all partitions of the target assignment for its member epoch.
 	Stable MemberState = iota
 	// Unrevoked members must revoke partitions before they move to the next epoch.
 	Unrevoked
@@ -247,8 +247,8 @@ func (h OwnedPartitions) sort() {
 	slices.SortFunc(h, func(a, b OwnedPartition) int { return a.Compare(b.Partition) })
 }
 
-// code encodes or decodes []{TopicId, Partitions, <0> AssignmentEpochs}. Records from before KIP-1251 have no
-// assignment epochs, so the member epoch is used instead.
+// code encodes or decodes an array of topics, each with a topic ID, partition indexes and, in tagged field 0,
+// assignment epochs. Records from before KIP-1251 have no assignment epochs, so memberEpoch is used instead.
 func (h *OwnedPartitions) code(c *flex.Codec, memberEpoch int32) {
 	type topic struct {
 		id              kafka.UUID
@@ -287,8 +287,8 @@ func (h *OwnedPartitions) code(c *flex.Codec, memberEpoch int32) {
 type ResolvedRegex struct {
 	// Topics holds the sorted names of the matching topics.
 	Topics []string
-	// Version is the offset of the metadata image that was searched. Timestamp is the Unix time of the search in
-	// milliseconds.
+	// Version is the offset of the cluster metadata against which the regular expression was matched. Timestamp is when
+	// it was matched, in Unix milliseconds.
 	Version   kafka.Offset
 	Timestamp int64
 }

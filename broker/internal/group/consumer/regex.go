@@ -61,8 +61,11 @@ func (g *Group) Query(now time.Time, memberID string) *Query {
 	return &Query{Group: g.ID, Regex: m.Regex, image: g.Env.Image}
 }
 
-// Resolve finds the visible topics whose entire name matches. It can be slow and does not access the group. It calls
-// pause after each topic, and returns false if it paused. The next call resumes the search.
+// Resolve finds the topics whose entire name matches the regular expression and for which visible returns true. It can
+// be slow and does not access the group.
+//
+// Resolve calls pause after each topic. If pause returns true and topics remain, Resolve returns false, and the next
+// call resumes the search.
 func (q *Query) Resolve(visible func(topic string) bool, pause func() bool) (done bool) {
 	// The compiled expression is not cached, because it can take a megabyte.
 	matches, err := saferegexp.CompileFullMatch(q.Regex)

@@ -17,7 +17,7 @@ type pool struct {
 	free   []common.Partition
 }
 
-// memberShare is one member's part of a set of partitions that have the same subscribers.
+// memberShare holds the partitions of one pool that a member has, and the number that it should have.
 type memberShare struct {
 	member int
 	has    []common.Partition
@@ -59,8 +59,8 @@ func assignUniform(p *assignorInput) [][]common.Partition {
 	return parts
 }
 
-// poolsOf groups the partitions by their set of subscribers, starting from the previous target assignment. The result
-// is ordered by ascending number of subscribers.
+// poolsOf groups the partitions into pools, one for each distinct set of subscribers. Each partition initially belongs
+// to its owner in the previous target assignment. Pools with fewer subscribers come first.
 func poolsOf(p *assignorInput) []*pool {
 	owners := make(map[common.Partition]int)
 	for i, m := range p.members {
@@ -100,9 +100,9 @@ func poolsOf(p *assignorInput) []*pool {
 	return pools
 }
 
-// balanceQuotas decides how many partitions of this pool (topics with the same subscribers) each member gets. It counts
-// each member's partitions in other pools and raises the lowest totals to a common level (water-filling). It reports
-// whether any quota changed.
+// balanceQuotas decides how many of the pool's partitions each member gets. A pool is a set of topics with the same
+// subscribers. The partitions go to the members that have the fewest partitions over all pools, until their totals are
+// equal (water-filling). It reports whether any member's number changed.
 func (pl *pool) balanceQuotas(loads []int) (moved bool) {
 	baseLoad := func(s memberShare) int { return loads[s.member] - s.quota }
 	volume := func(height int) (n int) {
@@ -137,8 +137,8 @@ func (pl *pool) balanceQuotas(loads []int) (moved bool) {
 	return moved
 }
 
-// freeExcess frees the partitions that exceed each member's quota. It frees partitions in other racks first, and
-// spreads the removals across topics.
+// freeExcess unassigns the partitions by which a member exceeds its quota. It first takes partitions that have no
+// replica in the member's rack, and spreads the removals across topics.
 func (pl *pool) freeExcess(p *assignorInput) {
 	for i := range pl.shares {
 		s := &pl.shares[i]
@@ -159,8 +159,8 @@ func (pl *pool) freeExcess(p *assignorInput) {
 	}
 }
 
-// distribute assigns the free partitions round-robin, which spreads each topic across members. It first assigns within
-// racks, and then assigns the remainder to any member.
+// distribute assigns the pool's unassigned partitions round-robin, which spreads each topic across members. It first
+// assigns partitions to members in the rack of a replica, and then assigns the rest to any member.
 func (pl *pool) distribute(p *assignorInput) {
 	const anywhere = ""
 	queues := make(map[string][]*memberShare)

@@ -8,12 +8,12 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// sampleIntervalMs is the minimum time in milliseconds between the two older commit samples that are kept for an
-// offset.
+// sampleIntervalMs is the minimum time in milliseconds between the two earlier commits that are remembered for each
+// partition in addition to the latest.
 const sampleIntervalMs = 60_000
 
-// progress samples three commits that advanced an offset, namely two older commits and the latest one. It is derived
-// from the uncompacted part of the log and is used only for diagnostics.
+// progress holds three commits that advanced a group's offset in one partition: the latest and two earlier ones. It is
+// rebuilt from the uncompacted part of the log and is used only for diagnostics.
 type progress [3]sample
 
 type sample struct {
@@ -21,7 +21,8 @@ type sample struct {
 	offset kafka.Offset
 }
 
-// after returns the progress updated with a commit. A commit that moves the offset backwards resets the samples.
+// after returns a copy of p that includes the commit c. A commit that moves the offset backwards discards the earlier
+// commits.
 func (p progress) after(c Committed) progress {
 	m := sample{c.CommitTimestamp, c.Offset}
 	switch {

@@ -34,7 +34,7 @@ type Committed struct {
 	// TopicID is the ID of the topic. It is zero in records that old brokers wrote.
 	TopicID kafka.UUID
 
-	// recordOffset is the position of the commit in the log.
+	// recordOffset is the offset of the commit's record in __consumer_offsets.
 	recordOffset kafka.Offset
 	progress     progress
 }
@@ -101,7 +101,8 @@ func (s *Store) EndTransaction(id kafka.ProducerID, committed bool) {
 			for partition, v := range partitions {
 				s.unindexPending(group, topicPartition{topic, partition}, id)
 				k := Key{group, topic, partition}
-				// A newer commit may have been replayed before this transaction's marker, so compare log positions.
+				// A newer commit may have been replayed before this transaction's marker. Keep the commit whose record
+				// is later in the log.
 				if old, ok := s.Get(k); committed && (!ok || v.recordOffset > old.recordOffset) {
 					s.committed.put(s.journal, k, v)
 				}

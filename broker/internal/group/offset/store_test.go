@@ -30,7 +30,7 @@ func wantOffset(t *testing.T, s *offset.Store, want kafka.Offset) {
 	}
 }
 
-func TestTransactionalOffsetsAreSeenAfterTheCommitMarker(t *testing.T) {
+func TestTransactionalOffsetsAreVisibleAfterCommitMarker(t *testing.T) {
 	s := offset.NewStore(&coordinator.Journal{})
 	s.Replay(0, coordinator.NoProducer, key, at(10))
 	s.Replay(1, producer(5), key, at(20))

@@ -8,7 +8,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// subscriber is the assignor's view of a member.
+// subscriber holds the data that the assignor needs about one member.
 type subscriber struct {
 	topics             []kafka.UUID
 	previous, assigned common.Assignment
@@ -70,7 +70,8 @@ func assignPool(members []*subscriber, pool common.Assignment) {
 				}
 			}
 			if leastLoaded < 0 {
-				// Stop adding members to this partition, because every member below its quota already has it.
+				// No other member can be assigned this partition, because every member with room for more partitions
+				// already has it.
 				break
 			}
 			give(p, leastLoaded)

@@ -24,8 +24,8 @@ type Group struct {
 	busyUntil time.Time
 	// stateEpoch is the latest group epoch in which share state may have been initialized.
 	stateEpoch int32
-	// settled lets a heartbeat skip the check that all subscribed partitions are initialized and assigned. It
-	// identifies the group state for which that check last passed.
+	// settled identifies the group state in which all subscribed partitions were last found to be initialized and
+	// assigned. Heartbeats skip that check while the state is unchanged.
 	settled settledKey
 }
 
@@ -65,8 +65,8 @@ func (g *Group) Loaded(now time.Time) {
 	g.RecordStateChange(now, g.State(), "")
 }
 
-// maxTopics limits the size of a subscription. Processing a subscription blocks other groups, and the state for more
-// topics would not fit in a batch.
+// maxTopics limits the number of topics in a subscription. Processing a subscription blocks other groups, and the
+// group's state for more topics would not fit in one record batch.
 const maxTopics = 50_000
 
 // Validate returns INVALID_REQUEST if a heartbeat is invalid regardless of the group's state.

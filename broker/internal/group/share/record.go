@@ -15,7 +15,7 @@ const (
 	stateType
 )
 
-// Kind describes share groups.
+// Kind is the common.Kind of share groups.
 var Kind = &common.Kind{
 	Type: "share",
 	Formats: map[common.RecordType]common.Format{
@@ -84,8 +84,8 @@ type current struct {
 func (v *current) Code(c *flex.Codec) {
 	c.Int32(&v.MemberEpoch)
 	c.Int32(&v.PreviousMemberEpoch)
-	// Kafka's record has a reconciliation state here. A share group member is always Stable (0), because it never
-	// revokes partitions.
+	// This field is the member's reconciliation state in Kafka's record format. It is always Stable (0), because a
+	// share group member never revokes partitions.
 	c.Int8(new(int8))
 	v.Partitions.CodeField(c)
 	c.Tags()

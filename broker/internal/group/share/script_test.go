@@ -31,8 +31,8 @@ type persister struct {
 
 	mu     sync.Mutex // mu guards the fields below.
 	states map[common.Partition]kmsg.InitializeShareGroupStateRequestTopicPartition
-	// delay is the response latency. With failResponses, requests are applied but odd partitions report an error. With
-	// failDeletes, the state of odd partitions is also not deleted.
+	// delay is the response latency. If failResponses is set, requests take effect but return an error for odd-numbered
+	// partitions. If failDeletes is set, the state of those partitions is not deleted either.
 	delay                      time.Duration
 	failResponses, failDeletes bool
 }

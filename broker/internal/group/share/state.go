@@ -17,8 +17,8 @@ import (
 type Job struct {
 	Group      string
 	Partitions common.Assignment
-	// StartOffsets holds the start offset with which each partition is initialized in StateEpoch. With -1,
-	// share.auto.offset.reset determines the offset. If StartOffsets is nil, the job deletes the state.
+	// StartOffsets holds the initial start offset of each partition, where -1 means that share.auto.offset.reset
+	// determines it. If StartOffsets is nil, the job deletes the state instead of initializing it.
 	StartOffsets map[common.Partition]int64
 	StateEpoch   int32
 	// Deadline is the time by which the caller must stop sending this job's requests to the share coordinator, because
@@ -30,7 +30,7 @@ type Job struct {
 // applied.
 type Outcome map[common.Partition]error
 
-// Err returns one of the errors, or nil.
+// Err returns an arbitrary one of the errors in o, or nil if there are none.
 func (o Outcome) Err() error { return cmp.Or(slices.Collect(maps.Values(o))...) }
 
 // retryBackoff is the delay before a failed share state initialization is retried.
@@ -90,8 +90,8 @@ func (g *Group) beginInitialization(now time.Time, offsets map[common.Partition]
 	partitions := common.NewAssignment(slices.Collect(maps.Keys(offsets)))
 	reinitialized := topicsOf(partitions)
 	deleting := slices.DeleteFunc(g.deleting(), func(p common.Partition) bool { return reinitialized[p.TopicID] })
-	// If an earlier deletion of these topics' share state failed, keep all its partitions in the group's record, so
-	// that the next deletion covers them.
+	// An earlier deletion of these topics' share state may have failed. Record the partitions that it left behind as
+	// initializing, so that the next deletion includes them.
 	remains := without(g.deleting(), deleting)
 	g.writeState(union(flatten(g.state.Initializing), partitions, remains), g.Initialized(), deleting)
 	return g.begin(now, &Job{Partitions: partitions, StartOffsets: offsets, StateEpoch: g.Epoch})

@@ -7,12 +7,13 @@ import (
 	"moldau.dev/moldau/broker/internal/group/common"
 )
 
-// worker is the assignor's view of a member.
+// worker holds the data that the task assignor needs about one group member.
 type worker struct {
 	process *process
 	// zones holds the member's values for the rack-aware assignment tags.
 	zones []string
-	// previous is the member's previous target, running is its current assignment, and assigned is the new target.
+	// previous holds the member's tasks in the previous target assignment, running holds its current tasks, and
+	// assigned holds its tasks in the new target assignment.
 	previous, running, assigned tasks
 	// report is nil if the member has sent no heartbeat since the group was loaded.
 	report *offsetReport
@@ -21,14 +22,14 @@ type worker struct {
 // process is an instance of the application. Each of its threads is a member.
 type process struct{ members, tasks int }
 
-// byLoad orders workers by their process's tasks per member, and then by their own task count.
+// byLoad orders workers by the average number of tasks per member in their process, and then by their own task count.
 func byLoad(a, b *worker) int {
 	return cmp.Or(cmp.Compare(a.process.tasks*b.process.members, b.process.tasks*a.process.members),
 		cmp.Compare(len(a.assigned), len(b.assigned)))
 }
 
-// assignor implements the "sticky" assignor. It balances active tasks evenly and, within that limit, places each task
-// where its state already is.
+// assignor implements the "sticky" assignor. It balances active tasks evenly. As far as the balance allows, it places
+// each task on a member that already has the task's state.
 type assignor struct {
 	workers []*worker
 	quota   common.Quota
@@ -37,7 +38,7 @@ type assignor struct {
 	owners, withState map[task][]*worker
 }
 
-// assign computes the assigned tasks of each worker. workers must not be empty.
+// assign computes a new target assignment and stores each member's tasks in its worker. workers must not be empty.
 func assign(workers []*worker, l *layout, standbys int) *assignor {
 	a := &assignor{workers: workers, owners: map[task][]*worker{}, withState: map[task][]*worker{}}
 	processes := map[*process]bool{}
@@ -60,7 +61,8 @@ func assign(workers []*worker, l *layout, standbys int) *assignor {
 
 func (a *assignor) assignActive(all []task) {
 	a.quota = common.NewQuota(len(all), len(a.workers))
-	// Interleave the subtopologies, so that a member over its quota keeps some tasks of each.
+	// Interleave the tasks of the subtopologies, so that a member that must give up tasks keeps some from each
+	// subtopology.
 	mixed := slices.SortedStableFunc(slices.Values(all), func(t, u task) int {
 		return cmp.Compare(t.partition, u.partition)
 	})
@@ -112,8 +114,9 @@ func (a *assignor) assignStandby(stateful []task, standbys, fair int) {
 	a.balanceStandbys(stateful, allWorkers)
 }
 
-// balanceStandbys moves standby tasks until no move improves the placement. Each move reduces either the zone overlap
-// or the sum of the squared member loads. The loop therefore terminates, and the next assignment moves nothing.
+// balanceStandbys moves standby tasks until no move improves the placement. Each move either puts fewer copies of a
+// task in the same zone, or reduces the sum of the squared task counts of the members. The loop therefore terminates,
+// and running the assignor again moves nothing.
 func (a *assignor) balanceStandbys(stateful []task, among func(task) []*worker) {
 	for moved := true; moved; {
 		moved = false
@@ -128,7 +131,8 @@ func (a *assignor) balanceStandbys(stateful []task, among func(task) []*worker) 
 	}
 }
 
-// standbyFor returns the best eligible worker whose process is not yet assigned the task, or nil.
+// standbyFor returns the best member to run a standby of the task, among the eligible members whose process does not
+// have the task yet. It returns nil if there is none.
 func (a *assignor) standbyFor(t task, among []*worker, fits func(*worker) bool) *worker {
 	return bestWorker(among, func(w *worker) bool { return fits(w) && a.ownerIn(w.process, t) == nil },
 		func(v, w *worker) int { return cmp.Or(a.byCost(t, v, w), byLoad(v, w)) })
@@ -138,8 +142,8 @@ func (a *assignor) byCost(t task, v, w *worker) int {
 	return cmp.Or(cmp.Compare(a.zoneOverlap(t, v), a.zoneOverlap(t, w)), cmp.Compare(len(v.assigned), len(w.assigned)))
 }
 
-// zoneOverlap counts the rack-aware tag values that a worker shares with the workers that are already assigned the
-// task.
+// zoneOverlap returns how many rack-aware tag values, such as the zone, w shares with the members to which task t is
+// already assigned.
 func (a *assignor) zoneOverlap(t task, w *worker) (n int) {
 	for i, zone := range w.zones {
 		for _, holder := range a.owners[t] {
@@ -166,7 +170,8 @@ func (a *assignor) unassign(t task, w *worker) {
 	w.process.tasks--
 }
 
-// bestWorker returns the eligible worker that sorts first in the given order, or nil.
+// bestWorker returns the smallest worker according to order among those for which fits returns true, or nil if there is
+// none.
 func bestWorker(workers []*worker, fits func(*worker) bool, order func(a, b *worker) int) (best *worker) {
 	for _, w := range workers {
 		if (best == nil || order(w, best) < 0) && fits(w) {

@@ -27,15 +27,15 @@ type Group struct {
 	// while a compacted log is being replayed.
 	claims map[claim]int
 
-	// The remaining fields are soft state and are not stored in the log.
+	// The remaining fields exist only in memory and are not stored in the log.
 	reports       map[string]*offsetReport
 	endpointCache map[string]cachedEndpoint
-	// inInitialDelay is set until the delayTimer fires.
+	// inInitialDelay is set while the group waits for the initial rebalance delay to pass.
 	inInitialDelay bool
 	// shutdownBy is the member that requested a shutdown of the application.
 	shutdownBy string
 	// endpointEpoch is the version of the interactive query endpoint information that members receive. endpointsMoved
-	// marks that information as changed, so that the next heartbeat increments the epoch.
+	// is set when that information has changed, so that the next heartbeat increments endpointEpoch.
 	endpointEpoch  int32
 	endpointsMoved bool
 }

@@ -26,8 +26,8 @@ const (
 	maxHeartbeatEntries = 200_000
 	// maxTags limits a member's client tags, which are compared on every heartbeat. Kafka Streams allows 5.
 	maxTags = 100
-	// maxIDSize limits the bytes of subtopology and process IDs, which are hashed for each task. Kafka Streams uses
-	// numbers and UUIDs.
+	// maxIDSize is the maximum length in bytes of a subtopology ID or process ID, because these IDs are hashed once per
+	// task. Kafka Streams uses short IDs (numbers and UUIDs).
 	maxIDSize = 255
 )
 
@@ -168,7 +168,8 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 	}
 	c, l := g.current(req.MemberID), g.layout()
 	for t := range has {
-		// Allow a task that was assigned before its topic was re-created with fewer partitions.
+		// Accept a task that no longer exists if it is still assigned to the member. That happens when its topic is
+		// re-created with fewer partitions.
 		if l.notReady == nil && !l.has(t) && c.Assigned[t] == "" && c.PendingRevocation[t] == "" {
 			return common.InvalidRequestf("The topology has no task %s.", t)
 		}

@@ -34,8 +34,8 @@ func (g *Group) claimsOf(id string) map[claim]int {
 	return claims
 }
 
-// reconcile moves a member one step towards its target assignment, if possible. has holds the tasks that the member
-// reported, or nil.
+// reconcile moves a member one step towards its target assignment, if possible. has holds the tasks that the member's
+// heartbeat reports as owned, or is nil if the heartbeat omits them.
 func (g *Group) reconcile(now time.Time, id string, has tasks) {
 	before := g.current(id)
 	if before.isStableAt(g.AssignmentEpoch) || before.hasUnrevoked(has) {

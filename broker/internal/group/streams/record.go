@@ -12,7 +12,7 @@ import (
 
 const (
 	metadataType common.RecordType = 17 + iota
-	_                              // Kafka has retired record type 18.
+	_                              // Kafka no longer uses record type 18.
 	memberType
 	targetMetadataType
 	targetType
@@ -20,7 +20,7 @@ const (
 	topologyType
 )
 
-// Kind describes streams groups.
+// Kind is the common.Kind of streams groups.
 var Kind = &common.Kind{
 	Type: "streams",
 	Formats: map[common.RecordType]common.Format{
@@ -63,7 +63,8 @@ type groupMetadata struct {
 	// ValidatedTopologyEpoch is the topology's epoch if the topology can run, and noTopologyEpoch otherwise.
 	ValidatedTopologyEpoch int32
 	AssignmentConfigs      map[string]string
-	// These fields belong to a Kafka plugin (KIP-1331). Moldau only preserves them.
+	// These fields are used by a Kafka broker plugin (KIP-1331). Moldau stores them unchanged and does not interpret
+	// them.
 	StoredDescriptionTopologyEpoch, FailedDescriptionTopologyEpoch int32
 }
 
@@ -183,7 +184,7 @@ func (ts tasks) codeLists(c *flex.Codec, of *current) {
 // These are the reconciliation states of a member.
 const (
 	stable int8 = 1 + iota
-	// An unrevoked member still has to revoke tasks.
+	// A member in the unrevoked state has not yet revoked the tasks that it must give up.
 	unrevoked
 	// An unreleased member is waiting for other members to revoke tasks.
 	unreleased
@@ -243,7 +244,7 @@ func (v *storedTopology) Code(c *flex.Codec) {
 	c.Tags()
 }
 
-// encode returns the same bytes for topologies that differ only in the order of their subtopologies.
+// encode serializes a topology in a canonical form, which does not depend on the order of its subtopologies.
 func encode(t *Topology) []byte {
 	encoder := flex.Encoder(nil)
 	(&storedTopology{Epoch: t.Epoch, Subtopologies: byID(t.Subtopologies)}).Code(&encoder)

@@ -24,8 +24,8 @@ type (
 )
 
 func TestWordCountMatchesKafkaCapture(t *testing.T) {
-	// The capture omits redundant heartbeats. The session timeout is long enough to span the gaps, and short enough to
-	// expire the killed instance on time.
+	// The traffic captured from Kafka omits redundant heartbeats. The session timeout is long enough that members
+	// survive those gaps, and short enough that the killed Streams instance expires when it did in the capture.
 	grouptest.Run(t, grouptest.Options{Kind: streams.Kind, Normalize: sortTopics, Settings: []string{
 		"group.streams.min.session.timeout.ms=27500", "group.streams.session.timeout.ms=27500",
 		"group.streams.num.standby.replicas=1",
@@ -194,7 +194,7 @@ func parseHeartbeat(d *datadriven.TestData, topology *streams.Topology) *kmsg.St
 	return req
 }
 
-// offsetReport adds task offsets in the form TASK:READ/END to a request.
+// offsetReport adds task offsets to a heartbeat request. Each element of offsets has the form TASK:OFFSET/END_OFFSET.
 func offsetReport(req *kmsg.StreamsGroupHeartbeatRequest, offsets []string) {
 	req.TaskOffsets, req.TaskEndOffsets = []kmsg.TaskOffset{}, []kmsg.TaskOffset{}
 	for _, text := range offsets {

@@ -24,14 +24,15 @@ import (
 
 var seeds = flag.Uint64("seeds", 0, "number of seeds to simulate; 0 selects the default of the test tier")
 
-// These are the task roles, ordered from weakest to strongest.
+// These are the task roles, in ascending order: warm-up, standby and active.
 const (
 	warmup = 1 + iota
 	standby
 	active
 )
 
-// thread is a simulated Kafka Streams member. It acquires tasks immediately and revokes them late.
+// thread is a simulated Kafka Streams thread, which is one group member. It starts assigned tasks immediately, but
+// gives up revoked tasks only after a delay.
 type thread struct {
 	id, process string
 	instanceID  *string
@@ -40,7 +41,7 @@ type thread struct {
 	// has holds the tasks that the thread runs, assigned its latest assignment, and sent the tasks that it last
 	// reported. sent is nil after an error.
 	has, assigned, sent map[string]int
-	// stateDirs holds every task that the thread has ever had, and so has a state directory for.
+	// stateDirs holds the tasks for which the thread has a state directory, which are all tasks that it has ever run.
 	stateDirs map[string]int
 	// endpoints is the last endpoint list that the thread received.
 	endpoints     []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint
@@ -252,8 +253,8 @@ func (s *simulation) heartbeat(th *thread, lost, caughtUp bool) {
 	}
 }
 
-// checkExclusive checks task ownership from the threads' point of view. It ignores threads that the coordinator has
-// removed, because they are fenced.
+// checkExclusive checks that no two threads run the same active task, and that no two threads of one process have the
+// same task. It ignores threads that the coordinator has removed, because they are fenced.
 func (s *simulation) checkExclusive() {
 	g, holders := describe(s.Harness), map[string]string{}
 	for _, th := range s.threads {

@@ -122,8 +122,9 @@ func FuzzTopology(f *testing.F) {
 	})
 }
 
-// parseWiring parses subtopologies separated by semicolons. Each is a sequence of operators, each followed by a digit
-// that selects a topic, an index or a partition count.
+// parseWiring builds subtopologies from fuzz input, in which they are separated by semicolons. A subtopology is a
+// sequence of operator characters, such as '<' for a source topic. Each is followed by a digit that selects a topic, an
+// index or a partition count.
 func parseWiring(wiring string) (all []subtopology) {
 	for text := range strings.SplitSeq(wiring, ";") {
 		s, joined := subtopology{SubtopologyID: fmt.Sprint(len(all))}, copartition{}

@@ -10,8 +10,8 @@ import (
 // offsetReport holds the task offsets that a member has reported. It is not stored, because members resend the offsets
 // to a new coordinator.
 type offsetReport struct {
-	// offsets and ends hold, for each task, the sums of the member's positions and of the end offsets over the task's
-	// changelogs. They are nil if the client does not report them.
+	// offsets maps each task to the member's current offset, and ends maps it to the end offset. Both values are summed
+	// over the task's changelog partitions. The maps are nil if the client does not report them.
 	offsets, ends map[task]int64
 	// warming holds the time at which each of the member's warm-up tasks started.
 	warming map[task]time.Time
@@ -64,8 +64,8 @@ func (g *Group) isCaughtUp(now time.Time, r *offsetReport, t task) bool {
 	if end, known := r.ends[t]; read && known && offset != math.MaxInt64 && end != math.MaxInt64 {
 		return end-offset <= g.Config().StreamsAcceptableRecoveryLag
 	}
-	// Kafka Streams learns a changelog's end offset only from the records that it reads. For an empty changelog it
-	// never reports one, so fall back to a timeout.
+	// Fall back to a timeout if the lag is unknown. Kafka Streams learns a changelog's end offset only by reading
+	// records, so it never reports one for an empty changelog.
 	since, warming := r.warming[t]
 	return warming && now.Sub(since) >= 2*g.Config().StreamsTaskOffsetInterval
 }
@@ -80,9 +80,11 @@ func (g *Group) hasFinishedWarmup(now time.Time, id string) bool {
 	return false
 }
 
-// delayMovesForWarmup keeps a stateful task on its current member if its new process has not restored the state yet. It
-// assigns up to budget of these tasks as warm-ups on their new members. budget must be positive, so that a warm-up is
-// running whenever a task is held back, and its completion triggers the next assignment.
+// delayMovesForWarmup keeps a stateful task on its current member until the process that it is moving to has restored
+// the task's state. Up to budget of these tasks are assigned to their new members as warm-up tasks.
+//
+// budget must be positive. A warm-up task is then running whenever a move is delayed, and its completion triggers the
+// next assignment.
 func (a *assignor) delayMovesForWarmup(l *layout, budget int, warm func(*worker, task) bool) {
 	for _, started := range []bool{true, false} {
 		for _, t := range l.all() {

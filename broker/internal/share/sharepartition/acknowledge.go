@@ -31,8 +31,8 @@ type Acknowledgement struct {
 	Types []int8
 }
 
-// Validate returns INVALID_REQUEST if the acknowledgements are malformed, are out of order, or have a type above
-// highest.
+// Validate returns INVALID_REQUEST if the acknowledgements are malformed or out of order, or if an acknowledgement type
+// is greater than the parameter highest.
 func Validate(acks []Acknowledgement, highest int8) error {
 	previous := kafka.UnknownOffset
 	for _, a := range acks {

@@ -14,8 +14,8 @@ type AcquireRequest struct {
 	// MaxRecords may be exceeded up to the end of a log batch, unless RecordLimit is set (KIP-1206).
 	MaxRecords  int
 	RecordLimit bool
-	// BatchSize is the number of records after which the response begins another range. A range ends
-	// only where a batch of the log ends.
+	// BatchSize is the number of records after which the response starts a new range of acquired records. A range ends
+	// only at the end of a record batch in the log.
 	//
 	// Differs from Kafka: zero or less has the same effect as 1, where Kafka returns an additional range that ends
 	// before it begins. Adjacent records with the same delivery count may share a range that Kafka would split.
@@ -30,12 +30,12 @@ type LogBatch struct {
 	Undeliverable bool
 }
 
-// maxInFlight is a hard limit on in-flight records that applies even within a log batch. It ensures that a snapshot of
-// their states fits in a 1 MiB batch for any pattern of acknowledgements.
+// maxInFlight is a hard limit on in-flight records, which is enforced even in the middle of a record batch. It ensures
+// that the snapshot of their delivery states fits in 1 MiB for any pattern of acknowledgements.
 const maxInFlight = 30_000
 
-// NextFetchOffset returns the offset from which to read the log for Acquire. It returns false while all record locks
-// are taken.
+// NextFetchOffset returns the offset from which to read the log for Acquire. It returns false if no record can be
+// acquired because the limit on in-flight records has been reached.
 func (p *Partition) NextFetchOffset() (kafka.Offset, bool) {
 	r, ok := p.nextDeliverable(p.start)
 	return r.first, ok

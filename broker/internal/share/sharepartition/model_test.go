@@ -40,7 +40,7 @@ type simulation struct {
 	// commit and respond simulate a write to the share coordinator in two steps. commit stores the state, and respond
 	// reports the success to the share partition.
 	commit, respond func()
-	// written lists all writes so far. A delayed duplicate of any of them may still arrive.
+	// written lists all state writes so far, so that the test can deliver a delayed duplicate of any of them.
 	written []sharestate.State
 }
 

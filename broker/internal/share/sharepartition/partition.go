@@ -19,7 +19,7 @@ type Config struct {
 	HasDeadLetterQueue bool          // errors.deadletterqueue.topic.name
 }
 
-// Version is a counter of the state changes that must be saved.
+// Version counts the changes to a share partition's state that must be written to the share coordinator.
 type Version int64
 
 // Partition is the leader's state for one share partition. It is not safe for concurrent use.
@@ -28,7 +28,7 @@ type Partition struct {
 	Config Config
 
 	// runs holds the in-flight records as contiguous offset ranges, each with one delivery state. The first range is
-	// never acknowledged or archived.
+	// never acknowledged or archived, because the start offset advances past such records.
 	start, end     kafka.Offset
 	runs, spare    []run
 	version, saved Version
@@ -45,7 +45,7 @@ type recordState struct {
 	count int16
 	// rejected indicates that the records are being archived because a member rejected them.
 	rejected bool
-	// deliverySize is the total number of records in the delivery that last included these records.
+	// deliverySize is the number of records that were acquired together with these records in their last delivery.
 	deliverySize int
 	// changed is the version of the share partition's state in which these records last changed. It is 0 if that change
 	// is already saved in the share coordinator.
@@ -85,10 +85,11 @@ func New(config Config, stored sharestate.State) *Partition {
 // Version returns the version of the latest change.
 func (p *Partition) Version() Version { return p.version }
 
-// IsSaved reports whether all changes up to version v are durable.
+// IsSaved reports whether the share coordinator has stored all state changes up to version v.
 func (p *Partition) IsSaved(v Version) bool { return v <= p.saved }
 
-// Unsaved returns the state update that saves the current Version. The caller must set its epochs.
+// Unsaved returns the changes up to the current Version that have not been saved in the share coordinator yet. The
+// caller must set the state epoch and the leader epoch of the result.
 //
 // Differs from Kafka: a share partition's start offset is written with the acknowledgement that advances it. Kafka
 // writes it with the next acknowledgement.
@@ -107,7 +108,8 @@ func (p *Partition) Unsaved() sharestate.State {
 	return s
 }
 
-// MarkSaved records that the update which Unsaved returned at version v is committed.
+// MarkSaved records that the share coordinator has stored all changes up to version v. v is the Version at the time
+// Unsaved was called.
 func (p *Partition) MarkSaved(v Version) {
 	p.saved = max(p.saved, v)
 	for i := range p.runs {
@@ -118,7 +120,7 @@ func (p *Partition) MarkSaved(v Version) {
 	p.compact()
 }
 
-// DeadLetters is a range of records to be written to the dead-letter queue.
+// DeadLetters is a range of offsets whose records must be written to the dead-letter queue.
 type DeadLetters struct {
 	sharestate.Batch
 	// Rejected is true if a member rejected the records, and false if they reached the delivery count limit.
@@ -135,7 +137,8 @@ func (p *Partition) Archiving() (all []DeadLetters) {
 	return all
 }
 
-// Archive marks records that Archiving returned as archived.
+// Archive moves records from the Archiving state to the Archived state. all holds ranges that the Archiving method
+// returned.
 func (p *Partition) Archive(all []DeadLetters) {
 	for _, d := range all {
 		p.archive(d.FirstOffset, d.LastOffset+1, sharestate.Archiving)
@@ -155,9 +158,11 @@ func (p *Partition) Trim(logStartOffset kafka.Offset) {
 type Summary struct {
 	StartOffset, EndOffset                     kafka.Offset
 	Acquired, Redelivered, Archiving, Complete int
-	// Runs is the number of ranges that store the in-flight offsets.
+	// Runs is the number of contiguous offset ranges, each with one delivery state, into which the in-flight records
+	// are divided.
 	Runs int
-	// Holder and Deliveries are the holding member, if any, and the delivery count of the record at the start offset.
+	// Holder is the member that has acquired the record at the start offset, if any. Deliveries is that record's
+	// delivery count.
 	Holder     string
 	Deliveries int16
 	// NextExpiry is the earliest lock expiry time, or zero if no record is acquired.

@@ -38,7 +38,7 @@ func (f *fixture) store(update sharestate.State) {
 		slices.Concat(f.stored.StateBatches, update.StateBatches))
 }
 
-// Each block of the script runs on a new share partition, and each line is one step.
+// Each test case in testdata/traces runs on a new share partition, and each input line is one command.
 func TestSharePartitionScripts(t *testing.T) {
 	datadriven.RunTest(t, "testdata/traces", func(t *testing.T, d *datadriven.TestData) string {
 		limit, locks := 5, 100

@@ -6,7 +6,8 @@ import "moldau.dev/moldau/internal/kafka"
 type Position struct {
 	Group          string
 	TopicPartition kafka.TopicPartition
-	// First is the first incomplete offset, and Complete is the number of complete offsets after it.
+	// First is the first offset that is neither acknowledged nor archived. Complete is the number of acknowledged or
+	// archived offsets after it.
 	First    kafka.Offset
 	Complete int64
 }

@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 )
 
-// RecordType is the first field of a record key.
+// RecordType is the type of a __share_group_state record, which is stored at the start of its key.
 type RecordType int16
 
 // A Snapshot holds a complete state, and an Update holds the changes to it.
@@ -30,7 +30,7 @@ type Record struct {
 	Value *Value
 }
 
-// Value is a State with the additional fields that the log stores.
+// Value is the value of a __share_group_state record, which is a State plus the snapshot's epoch and timestamps.
 type Value struct {
 	State
 	SnapshotEpoch int32

@@ -37,8 +37,8 @@ type storedState struct {
 	Value
 	snapshotAt kafka.Offset
 	updates    int
-	// highestLeaderEpoch is the highest leader epoch seen. It survives an initialization, whose record has leader epoch
-	// 0.
+	// highestLeaderEpoch is the highest leader epoch in any record of this share partition. Re-initializing the state
+	// writes leader epoch 0 but does not reset this field.
 	highestLeaderEpoch kafka.LeaderEpoch
 }
 
@@ -178,7 +178,7 @@ func (s *Shard) check(req Request, old *storedState) error {
 	return nil
 }
 
-// initialize returns the snapshot that resets a state, or nil if the request is a duplicate.
+// initialize returns the snapshot record that resets a share partition's state, or nil if the request is a duplicate.
 //
 // Differs from Kafka: a delayed duplicate of a share state initialization without a start offset does not discard the
 // progress made since the original request.
@@ -219,9 +219,12 @@ func (s *Shard) write(now time.Time, key Key, old *storedState, update State) []
 	return []Record{{Update, key, &Value{State: update, SnapshotEpoch: old.SnapshotEpoch}}}
 }
 
-// Expire implements coordinator.Shard. It copies old snapshots to the end of the log so that the log can be pruned,
-// unless only such copies have been written since. It also deletes the states of topics whose deletion no coordinator
-// observed.
+// Expire implements coordinator.Shard. It rewrites snapshots older than ColdSnapshotInterval at the end of the log, so
+// that the start of the log can be pruned. It skips this if every state already consists only of a rewritten snapshot,
+// because the log is then not growing.
+//
+// It also deletes the old states of topics that no longer exist, in case the topic was deleted while no coordinator was
+// running.
 func (s *Shard) Expire(now time.Time, _ coordinator.TimerKey) Result {
 	s.Loaded(now)
 	r, keys := Result{Soft: true}, s.keys()

@@ -32,7 +32,7 @@ const (
 	Archived
 )
 
-// IsComplete reports whether the state is final.
+// IsComplete reports whether s is Acknowledged or Archived, which are the final states.
 func (s DeliveryState) IsComplete() bool { return s == Acknowledged || s == Archived }
 
 func (s DeliveryState) String() string {
@@ -61,16 +61,18 @@ type State struct {
 	// StateEpoch is the group epoch in which the state was initialized.
 	StateEpoch  int32
 	LeaderEpoch kafka.LeaderEpoch
-	// All records below StartOffset are complete. The value -1 means that share.auto.offset.reset determines it.
+	// StartOffset is the offset below which all records are acknowledged or archived. If it is -1,
+	// share.auto.offset.reset determines where the group starts.
 	StartOffset kafka.Offset
-	// DeliveryCompleteCount counts the complete records from StartOffset on. The value -1 means that the count is
+	// DeliveryCompleteCount is the number of acknowledged or archived records at or after StartOffset, or -1 if it is
 	// unknown.
 	DeliveryCompleteCount int32
-	// StateBatches omits records for which no state was ever written. It must not be modified in place.
+	// StateBatches holds the delivery states of offset ranges. It omits offsets for which no state was ever written. It
+	// must not be modified in place.
 	StateBatches []Batch
 }
 
-// End returns the offset after the last one that the state describes.
+// End returns one more than the last offset in the state batches, or StartOffset if that is higher.
 func (s State) End() kafka.Offset {
 	end := s.StartOffset
 	for _, b := range s.StateBatches {

@@ -68,8 +68,8 @@ func TestRecordsMatchApacheKafka(t *testing.T) {
 				t.Fatalf("line %d: %v does not lead to %v", i+2, before, r.Transaction)
 			}
 			r = decided[0]
-			// Where the producer epoch jumps, the capture omits the intermediate records, so only the record's encoding
-			// is checked.
+			// A jump in the producer epoch means that the data captured from Kafka omits some records. In that case,
+			// only the record's encoding is checked.
 		}
 		if key, value := (Codec{}).Encode(r); !bytes.Equal(key, g.key) || !bytes.Equal(value, g.value) {
 			t.Errorf("line %d:\n got %x %x\nwant %x %x", i+2, key, value, g.key, g.value)

@@ -14,7 +14,8 @@ import (
 )
 
 var (
-	// ErrEnding indicates that the request must be retried after the markers of the previous transaction are written.
+	// ErrEnding indicates that the previous transaction is still being committed or aborted. The request must be
+	// retried after its markers are written.
 	ErrEnding = fmt.Errorf("the last transaction is still ending: %w", kerr.ConcurrentTransactions)
 	// ErrNeedsProducerID indicates that the request must be retried with Request.NewProducerID set.
 	ErrNeedsProducerID = errors.New("a new producer id is needed")
@@ -26,14 +27,16 @@ type Request struct {
 	// Producer is the producer ID and epoch that the client sent. A new client sends coordinator.NoProducer.
 	Producer
 	Version Version
-	// Connection identifies the connection of a V1 client.
+	// Connection identifies the network connection on which the request arrived. It is used only in transaction
+	// protocol version 1.
 	Connection producerstate.Connection
-	// NewProducerID is an unused producer ID, or nil.
+	// NewProducerID is an unused producer ID that the shard may assign to the client. It may be nil, in which case a
+	// request that needs one fails with ErrNeedsProducerID.
 	NewProducerID *kafka.ProducerID
 }
 
-// Decision is the outcome of a request. The caller must submit its Result even if Err is set, because a rejection may
-// also depend on uncommitted records.
+// Decision is the outcome of a request. The caller must pass Result to the coordinator runtime even if Err is set,
+// because a rejection may be based on records that are not committed yet.
 type Decision struct {
 	Result
 	// Producer is the client's producer ID and epoch after InitProducerID or EndTxn.
@@ -43,7 +46,8 @@ type Decision struct {
 
 func reject(err error) Decision { return Decision{Err: err} }
 
-// retryLater returns a retriable error. It reveals no state to the client, so it does not wait for a commit.
+// retryLater returns a retriable error. The response does not depend on the shard's state, so it need not wait for
+// pending records to be committed.
 func retryLater(err error) Decision { return Decision{Result: Result{Soft: true}, Err: err} }
 
 // InitProducerID makes the client the only producer of the transactional ID and assigns a new epoch. It first aborts
@@ -80,8 +84,8 @@ func (s *Shard) InitProducerID(now time.Time, req Request, timeoutMs int32) Deci
 	next.previousEpoch = req.Epoch
 	switch {
 	case isRetry && t.Epoch <= lastEpoch:
-		// Remember the producer ID that the client sent, so that it can retry InitProducerId again if this response is
-		// lost too.
+		// This request is a retry. Remember the producer ID that it carries, so that a further retry is also accepted
+		// if this response is lost too.
 		next.PreviousID = req.ID
 	case t.Epoch < lastEpoch:
 		next.Epoch++
@@ -152,7 +156,8 @@ func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 	case t == nil:
 		return rejection
 	case t.State != Ongoing && (req.Version == V1 || outcome == Commit):
-		// A V2 client may abort without an open transaction, because it cannot know whether a failed write started one.
+		// Without an open transaction, only an abort in protocol version 2 is allowed. Such a client cannot know
+		// whether a failed write started a transaction.
 		return reject(kerr.InvalidTxnState)
 	case req.Version == V1 && !s.belongsToOpenTxn(now, req, t):
 		return retryLater(kerr.ConcurrentTransactions)
@@ -167,7 +172,7 @@ func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 	return Decision{Result: s.write(id, next), Producer: next.successor()}
 }
 
-// wasEndedBy reports whether an EndTxn request refers to the already completed transaction.
+// wasEndedBy reports whether req is a retry of the EndTxn request for t, which has already completed.
 func (t *Transaction) wasEndedBy(req Request) bool {
 	if req.Version == V1 {
 		return t.isComplete() && t.Producer == req.Producer
@@ -194,8 +199,8 @@ func (s *Shard) handleRepeatedEndTxn(now time.Time, req Request, t *Transaction,
 	return Decision{Result: s.write(req.TransactionalID, next), Producer: next.Producer}
 }
 
-// belongsToOpenTxn reports whether a V1 EndTxn request is certain to belong to the open transaction, rather than being
-// a delayed request for an earlier one.
+// belongsToOpenTxn reports whether an EndTxn request of transaction protocol version 1 certainly belongs to the open
+// transaction, and is not a delayed request for an earlier one.
 func (s *Shard) belongsToOpenTxn(now time.Time, req Request, t *Transaction) bool {
 	if req.Connection.OpenedMs > t.StartMs {
 		return true
@@ -206,8 +211,9 @@ func (s *Shard) belongsToOpenTxn(now time.Time, req Request, t *Transaction) boo
 	return admitted
 }
 
-// fence aborts an open transaction and bumps the epoch to fence its producer. It does not allocate a producer ID when
-// the epochs are exhausted, because a timeout must not depend on the controller.
+// fence aborts an open transaction and bumps the epoch to fence its producer. Even if the epochs are exhausted, it does
+// not allocate a new producer ID. That may need the controller, and aborting a timed-out transaction must work without
+// it.
 func (s *Shard) fence(now time.Time, id string, t *Transaction) Result {
 	next := t.prepared(now, Abort, V2)
 	if s.featureLevel < int16(V2) {

@@ -36,13 +36,15 @@ type Shard struct {
 	// transactions is the persistent state, by transactional ID.
 	transactions map[string]*Transaction
 
-	// markers and senders are soft state. They track the marker delivery of prepared transactions and the connections
-	// of V1 producers with open transactions.
+	// markers and senders exist only in memory, and are keyed by transactional ID. markers tracks the marker delivery
+	// of prepared transactions. senders tracks the connections of producers that have an open transaction in protocol
+	// version 1.
 	markers map[string]markerDelivery
 	senders map[string]producerstate.Sender
 }
 
-// markerDelivery records that the markers of a transaction were sent, and whether all have been written.
+// markerDelivery tracks the sending of a transaction's commit or abort markers. written is set once all partitions have
+// written them.
 type markerDelivery struct {
 	of      *Transaction
 	written bool
@@ -130,7 +132,8 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) Result {
 	}
 }
 
-// MarkersWritten completes the transaction that was given to SendMarkers.
+// MarkersWritten completes a transaction that was passed to Options.SendMarkers, once all its markers have been
+// written.
 func (s *Shard) MarkersWritten(now time.Time, id string, t *Transaction) Result {
 	if s.transactions[id] != t {
 		// Ignore a marker delivery that started before this __transaction_state partition was reloaded.
@@ -181,8 +184,8 @@ func (s *Shard) whenCommitted(id string, t *Transaction) func(time.Time, error) 
 	}
 }
 
-// updateTimer sets or cancels the transactional ID's timer according to its state, and drops soft state that is no
-// longer needed.
+// updateTimer sets or cancels the transactional ID's timer according to its state. If no transaction is in progress, it
+// also drops the ID's in-memory bookkeeping, such as the status of marker delivery.
 func (s *Shard) updateTimer(now time.Time, id string, atLeast time.Duration) {
 	key := coordinator.TimerKey{ID: id, Kind: transactionTimer}
 	switch t := s.transactions[id]; {

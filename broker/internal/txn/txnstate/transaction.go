@@ -25,7 +25,8 @@ const (
 type Version int16
 
 const (
-	// V1 clients add partitions themselves, and keep their epoch from one transaction to the next.
+	// V1 is the original transaction protocol. The client sends AddPartitionsToTxn itself, and the producer epoch stays
+	// the same across transactions.
 	V1 Version = 0
 	// V2 lets partition leaders add partitions to the transaction, and ends every transaction with an epoch bump
 	// (KIP-890).
@@ -48,8 +49,8 @@ type Transaction struct {
 	// StartMs is the Unix time in milliseconds at which the last transaction began, or -1 in the state Empty. UpdateMs
 	// is the time at which the record was written.
 	StartMs, UpdateMs int64
-	// PreviousID is the producer ID of the previous record. If the epochs are exhausted, NextID is the producer ID to
-	// use after this transaction completes. Otherwise NextID is NoProducerID.
+	// PreviousID is the producer ID in the transactional ID's previous record. NextID is the producer ID to use after
+	// this transaction completes, if the current ID has used up its epochs. Otherwise NextID is NoProducerID.
 	PreviousID, NextID kafka.ProducerID
 	Version            Version
 
@@ -71,7 +72,8 @@ func (t *Transaction) IsCommitted(p Producer) bool {
 	return t.State == CompleteCommit && t.Version >= V2 && t.follows(p)
 }
 
-// follows reports whether the current producer ID and epoch directly succeed p.
+// follows reports whether t's producer ID and epoch are the result of bumping the epoch of p once. If p has the last
+// epoch, the bump yields a new producer ID with epoch 0.
 func (t *Transaction) follows(p Producer) bool {
 	if p.ID == t.ID {
 		return p.Epoch >= 0 && p.Epoch == t.Epoch-1
