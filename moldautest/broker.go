@@ -42,7 +42,7 @@ type Broker struct {
 func (b *Broker) ID() int { return b.id }
 
 // checkConfig fails the test if the broker would log a warning about a setting, for example because the setting is
-// misspelled or has no effect. Such a test would not test what its author intended.
+// misspelled or has no effect. Otherwise the test would silently run without that setting.
 func (b *Broker) checkConfig() {
 	b.t.Helper()
 	// Ignore an error from loading the configuration here, because starting the broker reports it.
@@ -161,8 +161,8 @@ func (b *Broker) PowerFailure() {
 	b.crash(b.disk.losePower)
 }
 
-// crash disconnects the broker from the network and then from its disk, so that the shutdown that follows has no
-// visible effect.
+// crash simulates a crash. It resets the broker's connections and calls cutDisk to block its disk access, so that the
+// shutdown that follows cannot respond to clients or write files.
 func (b *Broker) crash(cutDisk func()) {
 	b.stopWith(func(node *broker.Node, tracker *connTracker) {
 		tracker.resetAll()

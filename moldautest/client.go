@@ -19,7 +19,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// clients implements the client methods that Broker and Cluster share.
+// clients is embedded in Broker and Cluster, and provides their methods that create and use Kafka clients.
 type clients struct {
 	t testing.TB
 	// host is the host from which clients dial on a virtual network. It is nil for TCP.

@@ -98,8 +98,8 @@ func (c *Cluster) configure(o options) {
 	common := []string{
 		"metadata.max.idle.interval.ms=0", "broker.heartbeat.interval.ms=3600000", "broker.session.timeout.ms=86400000",
 	}
-	// Use port 0 as the quorum's bootstrap address. No other node can know such a controller, so it starts without
-	// waiting for an existing cluster.
+	// Set the controller quorum's bootstrap address to port 0. No other node can reach a controller by that address, so
+	// the controller starts without first looking for an existing cluster.
 	common = append(common, "controller.quorum.bootstrap.servers=localhost:0")
 	if size > 1 {
 		voters := make([]string, size)
@@ -143,7 +143,7 @@ func (c *Cluster) cleanup() {
 		c.brokers[0].Stop()
 		return
 	}
-	// Kill the brokers, because a graceful shutdown would wait for other brokers to take over.
+	// Kill the brokers, because a controlled shutdown would wait for partition leadership to move to other brokers.
 	_ = forEachBroker(c.brokers, func(b *Broker) error {
 		b.Kill()
 		return nil

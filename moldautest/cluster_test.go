@@ -14,7 +14,8 @@ import (
 // TestClusterSurvivesRepeatedLeaderFailures stops or kills the partition leader three times, and produces before and
 // after each failure. No record may be lost.
 func TestClusterSurvivesRepeatedLeaderFailures(t *testing.T) {
-	// This test has real election timeouts, so it must not compete for the CPU with tests in virtual time.
+	// Do not call t.Parallel. The controller elections in this test use real timeouts, which CPU-heavy parallel tests
+	// could trigger.
 	forEachVariant(t, func(t *testing.T, opts ...moldautest.Option) {
 		began := time.Now()
 		c := moldautest.StartCluster(t, 3, append(opts, moldautest.WithTopic("t", 1, "min.insync.replicas=2"))...)

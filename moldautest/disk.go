@@ -21,7 +21,7 @@ type disk struct {
 	mu sync.Mutex // mu guards the fields below.
 	// mem is the in-memory file system, or nil with WithTempDir. A power failure replaces it.
 	mem *memfs.FS
-	// faulty is the fault-injecting file system that the broker has used since its last start.
+	// faulty wraps the broker's file system to inject faults. It is replaced at each start of the broker.
 	faulty *faultfs.FS
 	// noSync is the injected fault while FailSync is in effect, and nil otherwise.
 	noSync *faultfs.Injected
@@ -46,7 +46,7 @@ func (d *disk) fileSystem() vfs.FS {
 	return d.faulty
 }
 
-// detach makes all further file operations of the broker's current run fail. The data is kept.
+// detach makes all file operations fail until the broker is restarted. The data on the disk is kept.
 func (d *disk) detach() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -61,7 +61,8 @@ func (d *disk) losePower() {
 	d.mem = d.mem.CrashClone(memfs.CrashOptions{})
 }
 
-// attach prepares the disk for the next run of the broker.
+// attach creates a new fault-injecting file system for the broker's next start, and re-applies FailSync if it is in
+// effect.
 func (d *disk) attach() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

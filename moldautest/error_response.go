@@ -8,8 +8,8 @@ import (
 )
 
 // errorResponse returns the response with which Kafka would reject a request. It returns nil if the client expects no
-// response or the response has no field for the error. A Metadata response lists self as the only broker, because a
-// client that receives no brokers would have none to retry with.
+// response or the response has no error code field. A Metadata response lists the broker self, because the client needs
+// at least one broker for its retry.
 func errorResponse(req kmsg.Request, err *kerr.Error, self kmsg.MetadataResponseBroker) kmsg.Response {
 	if req, ok := req.(*kmsg.DescribeLogDirsRequest); ok && req.Version < 3 {
 		return nil

@@ -85,7 +85,7 @@ func ExampleBroker_Records() {
 	// Output: anna at table 7: one beer
 }
 
-// Brokers and topics are configured with Kafka's keys.
+// Brokers and topics are configured with Kafka's configuration property names.
 func ExampleWithConfig() {
 	b := moldautest.Start(t,
 		moldautest.WithConfig("auto.create.topics.enable=false", "message.max.bytes=1000"),
@@ -131,7 +131,8 @@ func ExampleBroker_Inject_dropResponse() {
 	// 1: the bill
 }
 
-// A record survives a power failure if the topic syncs before it acknowledges.
+// With flush.messages=1, the broker calls fsync before it acknowledges a record, so the record survives a power
+// failure.
 func ExampleBroker_PowerFailure() {
 	b := moldautest.Start(t, moldautest.WithTopic("payments", 1, "flush.messages=1"))
 	cl := b.Client(kgo.DefaultProduceTopic("payments"), kgo.ConsumeTopics("payments"))
@@ -151,7 +152,7 @@ func ExampleBroker_PowerFailure() {
 // In a testing/synctest bubble, a day passes in a fraction of a second. A record with a retention of one hour is gone
 // the next day.
 func ExampleWithVirtualNetwork() {
-	_ = func(t *testing.T) { // This function stands for your test.
+	_ = func(t *testing.T) { // In real code, this is the body of your test function.
 		synctest.Test(t, func(t *testing.T) {
 			b := moldautest.Start(t, moldautest.WithVirtualNetwork(),
 				moldautest.WithTopic("codes", 1, "retention.ms=3600000"))

@@ -46,7 +46,7 @@ func (r *recorder) failure() string {
 	return r.failed
 }
 
-// fatal is the panic value of recorder.Fatal and recorder.Fatalf.
+// fatal is the value with which the fake testing.TB panics to stop a test in Fatal and Fatalf.
 type fatal string
 
 func (r *recorder) Fatalf(format string, args ...any) { panic(fatal(fmt.Sprintf(format, args...))) }
@@ -204,7 +204,7 @@ func TestRecordOrderMattersOnlyWithinPartitions(t *testing.T) {
 	}
 }
 
-func TestWantRecordsFailsIfItCannotRead(t *testing.T) {
+func TestWantRecordsFailsWhenBrokerIsDown(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		r := &recorder{TB: t}

@@ -63,7 +63,7 @@ func TestDroppedResponseCausesNoDuplicate(t *testing.T) {
 	})
 }
 
-func TestDisconnectedRequestIsNotProcessed(t *testing.T) {
+func TestDisconnectFaultDiscardsRequest(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t)
 	b.Inject(moldautest.Fault{Disconnect: true}, "CreateTopics")

@@ -26,7 +26,7 @@ const (
 // the virtual network, because only the other brokers connect to it.
 type endpoint struct {
 	host       *simnet.Host
-	kafka      string // kafka is the address for clients.
+	kafka      string // kafka is the address of the broker's client listener.
 	controller string
 	// release frees the reserved TCP port. It is nil on the virtual network.
 	release func()
@@ -53,8 +53,8 @@ func (p *endpoint) close() {
 	}
 }
 
-// onVirtualNetwork reports whether an address belongs to the virtual network. That is the case for a name in domain and
-// for any IP address other than loopback, because real ports are reserved only on loopback.
+// onVirtualNetwork reports whether an address belongs to the in-memory network. That is true for host names with the
+// test domain as their suffix, and for all IP addresses except loopback, the only one on which real sockets are used.
 func onVirtualNetwork(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -144,7 +144,7 @@ type listener struct {
 	closed  chan struct{}
 }
 
-// Accept waits for a connection. After resetAll, it blocks until Close is called, so that the crashed broker does not
+// Accept waits for a connection. After a simulated crash, it blocks until Close is called, so that the broker does not
 // see an error.
 func (l *listener) Accept() (net.Conn, error) {
 	for {
@@ -173,8 +173,8 @@ func (w *connTracker) isCut() bool {
 	return w.cut
 }
 
-// track returns a wrapper that tracks the connection until it is closed. After resetAll, it resets the connection and
-// returns nil. The wrapper keeps the optional methods of the connection, which the broker uses.
+// track registers c and returns a wrapper that unregisters it on Close. The wrapper keeps the methods of c's concrete
+// type, which the broker uses. If resetAll has been called, track resets c and returns nil.
 func (w *connTracker) track(c net.Conn) net.Conn {
 	switch conn := c.(type) {
 	case *net.TCPConn:
@@ -223,7 +223,7 @@ func (c *virtualConn) Close() error {
 	return c.Conn.Close()
 }
 
-// reset aborts a connection as a crash would.
+// reset aborts a connection with a TCP reset, to simulate a crash of the broker.
 func reset(c net.Conn) {
 	switch c := c.(type) {
 	case *tcpConn:

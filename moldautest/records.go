@@ -81,8 +81,8 @@ func errorSuffix(err error) string {
 	return " (" + err.Error() + ")"
 }
 
-// read reads a topic to its end, and keeps reading new records until the callback enough returns true or recordsTimeout
-// has passed. A topic that does not exist has no records.
+// read reads a topic to its end, and then waits for new records until enough(records) returns true or recordsTimeout
+// has passed. A topic that does not exist is treated as empty.
 func (c *clients) read(topic string, enough func([]*kgo.Record) bool) ([]*kgo.Record, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), recordsTimeout)
 	defer cancel()
@@ -238,8 +238,9 @@ func (r *topicReader) listOffsets(ctx context.Context, timestamp int64, isolatio
 	return offsets, nil
 }
 
-// describeDifference compares the sorted records of a topic with the expected values, and describes the difference. The
-// text is empty if they match. final is false if the only difference is missing records, which may still arrive.
+// describeDifference compares the sorted records of a topic with the expected values and returns a diff, or "" if they
+// match. final reports whether the mismatch is permanent. It is false if records are only missing, because they may
+// still arrive.
 func describeDifference(want []string, records []*kgo.Record) (text string, final bool) {
 	unmatched := map[string][]*kgo.Record{}
 	for _, r := range records {

@@ -28,7 +28,8 @@ func withGroupCluster(t *testing.T, test func(c groupCluster)) {
 	})
 }
 
-// retryUntil sends a request to each broker in turn until the formatted response contains the text.
+// retryUntil sends req to the brokers in round-robin order until format(response) contains text. It fails the test
+// after 200 attempts.
 func retryUntil[Resp kmsg.Response](c groupCluster, req kmsg.Request, format func(Resp) string, text string) {
 	c.t.Helper()
 	var got string

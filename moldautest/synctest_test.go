@@ -33,7 +33,7 @@ func inBubble(t *testing.T, test func(t *testing.T, b *moldautest.Broker), opts 
 // days later.
 func TestRetentionDeletesSegments(t *testing.T) {
 	t.Parallel()
-	// Advancing virtual time costs CPU time, so the quick test tier uses a shorter duration for a day.
+	// Simulating a whole day takes too much CPU time for the quick test tier, so it uses two hours instead.
 	day := testtier.Pick(2*time.Hour, day)
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 		for range 3 {
@@ -85,9 +85,9 @@ func wantAssignmentSizes(t *testing.T, adm *kadm.Client, want map[string]int) {
 	}
 }
 
-// TestSilentMemberLosesItsPartitions disconnects one of two members from the broker. After the session timeout, the
-// other member has all partitions.
-func TestSilentMemberLosesItsPartitions(t *testing.T) {
+// TestPartitionsAreReassignedAfterSessionTimeout disconnects one of two consumer group members from the broker. After
+// the session timeout, the other member has all partitions.
+func TestPartitionsAreReassignedAfterSessionTimeout(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 		consumeInBackground(t, b, "one")
@@ -96,7 +96,8 @@ func TestSilentMemberLosesItsPartitions(t *testing.T) {
 		time.Sleep(time.Minute)
 		wantAssignmentSizes(t, adm, map[string]int{"one": 2, "two": 2})
 		b.Inject(moldautest.Fault{Disconnect: true, ClientID: "two"})
-		// The session of 45 seconds has not expired, because the last heartbeat was at most 3 seconds before the fault.
+		// After 40 seconds, the 45-second session timeout has not expired yet, because the member's last heartbeat was
+		// at most 3 seconds before the disconnect.
 		time.Sleep(40 * time.Second)
 		wantAssignmentSizes(t, adm, map[string]int{"one": 2, "two": 2})
 		time.Sleep(20 * time.Second)
@@ -144,9 +145,9 @@ func TestCommittedOffsetsExpire(t *testing.T) {
 	}, moldautest.WithTopic("t", 1), moldautest.WithConfig(retention...))
 }
 
-// TestCompressionWorksInConsecutiveBubbles compresses in two synctest bubbles in a row. No pooled object may be tied to
-// the first bubble.
-func TestCompressionWorksInConsecutiveBubbles(t *testing.T) {
+// TestCompressionWorksAcrossSynctestRuns compresses records in two consecutive testing/synctest bubbles. It fails if an
+// object in a sync.Pool is still tied to the first bubble.
+func TestCompressionWorksAcrossSynctestRuns(t *testing.T) {
 	t.Parallel()
 	for range 2 {
 		inBubble(t, func(t *testing.T, b *moldautest.Broker) {

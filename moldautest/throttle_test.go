@@ -14,9 +14,9 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// A new replica copies 2 MB at 50 kB per second, after an initial burst of ten seconds' quota. In-sync replicas count
-// against the quota but are not throttled.
-func TestReplicationIsThrottled(t *testing.T) {
+// In this test, a new replica copies 2 MB with a throttle of 50 kB per second, after an initial burst of ten seconds'
+// worth of quota. The traffic of in-sync replicas counts toward the quota but is not throttled.
+func TestReplicationThrottleLimitsReassignmentRate(t *testing.T) {
 	t.Parallel()
 	const soon = 2 * time.Second
 	for name, test := range map[string]struct {

@@ -70,8 +70,8 @@ func (x *txnFixture) write(cl *kgo.Client, value string) {
 		FirstErr())
 }
 
-// begin opens a transaction with the record "inside", and then writes the record "behind" from a non-transactional
-// producer.
+// begin opens a transaction and writes the value "inside" in it. It then writes the value "behind" with a
+// non-transactional producer.
 func (x *txnFixture) begin() {
 	x.t.Helper()
 	x.must(x.producer.BeginTransaction())
@@ -121,8 +121,8 @@ func TestTransactionTimesOutAfterCoordinatorOrLeaderFailure(t *testing.T) {
 	}
 }
 
-// The coordinator must abort a timed-out transaction whose record in __transaction_state already has the maximum size,
-// although the record for the abort may be larger.
+// A transaction's record in __transaction_state can grow when the transaction is aborted. The coordinator must abort a
+// timed-out transaction even if that record already has the maximum size.
 func TestTransactionWithMaximumStateSizeTimesOut(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
@@ -208,8 +208,8 @@ func TestTransactionCommitsAfterTopicDeletion(t *testing.T) {
 	})
 }
 
-// The partition's records are synced but the coordinator's state is not, so the coordinator does not know the
-// transaction after the power failure.
+// The data partition is synced but __transaction_state is not. After the power failure, the partition therefore has an
+// open transaction that the coordinator does not know.
 func TestTransactionThatHangsAfterAPowerFailureIsAborted(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
@@ -221,12 +221,12 @@ func TestTransactionThatHangsAfterAPowerFailureIsAborted(t *testing.T) {
 	}, moldautest.WithTopic("t", 1, "flush.messages=1"))
 }
 
-func TestTransactionWhoseCommitMarkerIsLostIsCommitted(t *testing.T) {
+func TestTransactionCommitsDespiteLostCommitMarker(t *testing.T) {
 	t.Parallel()
 	onThreeBrokers(t, func(x *txnFixture) {
 		x.begin()
-		// Lose the commit marker by returning INVALID_PRODUCER_EPOCH, after which the coordinator does not retry
-		// WriteTxnMarkers.
+		// Make the partition leader reject the commit marker with INVALID_PRODUCER_EPOCH. The coordinator does not
+		// retry WriteTxnMarkers after that error, so the marker is never written.
 		x.leader.Inject(moldautest.Fault{Error: "INVALID_PRODUCER_EPOCH"}, "WriteTxnMarkers")
 		x.commit()
 		x.wantRead(cleanupInterval+time.Second, "inside", "behind")

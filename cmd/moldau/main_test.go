@@ -11,8 +11,8 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// runMainVariable makes the test binary behave as the moldau binary. The broker is therefore part of the test binary,
-// and a change to the broker invalidates the cached test result.
+// runMainVariable is the environment variable that makes the test binary run moldau's main function. Tests start that
+// binary instead of a separately built one, so that a change to the broker invalidates the go test cache.
 const runMainVariable = "TEST_RUN_MOLDAU_MAIN"
 
 func TestMain(m *testing.M) {
@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 }
 
 // The other tests of the binary are in test/e2e and test/faults. They run with "make e2e".
-func TestProcessAcceptsRecordAndStopsCleanly(t *testing.T) {
+func TestBinaryAcceptsProduceAndShutsDownCleanly(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	binary, err := os.Executable()

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestServesOwnAndBrokerEndpoints starts the program twice with the same data directory.
-func TestServesOwnAndBrokerEndpoints(t *testing.T) {
+// TestHTTPServerServesApplicationAndBrokerEndpoints starts the program twice with the same data directory.
+func TestHTTPServerServesApplicationAndBrokerEndpoints(t *testing.T) {
 	dir := t.TempDir()
 	for range 2 {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-const topic = "shelf" // The topic needs one partition, to keep events in order, and retention.ms=-1.
+const topic = "shelf" // The topic needs one partition to keep events ordered, and retention.ms=-1 to retain them.
 
 // event is an immutable record of a change to the shelf.
 type event struct {
@@ -56,7 +56,7 @@ func replay(ctx context.Context, cl *kgo.Client) (*shelf, error) {
 	return s, nil
 }
 
-// run executes one put or take command.
+// run executes the command "put" or "take", which adds n bottles to the stock or removes them.
 func run(ctx context.Context, addr, command string, n int, out io.Writer) error {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.DefaultProduceTopic(topic),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))

@@ -18,13 +18,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// ledger is the stored state. With a database, you would update both fields in one transaction.
+// ledger holds the account balances and the consumer's offset, which are stored together. With a database, you would
+// update both in one transaction.
 type ledger struct {
 	Balances map[string]int64 `json:"balances"`
 	Next     int64            `json:"next"` // Next is the offset of the first payment that has not been counted.
 }
 
-// payment is the value of a record.
+// payment is the JSON value of a payment record.
 type payment struct {
 	Account string `json:"account"`
 	Amount  int64  `json:"amount"`
@@ -63,7 +64,7 @@ func main() {
 	}
 }
 
-// run counts payments until ctx is canceled.
+// run consumes payments and updates the account balances until ctx is canceled.
 func run(ctx context.Context, addr, file string, out io.Writer) error {
 	l, err := load(file)
 	if err != nil {

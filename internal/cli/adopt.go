@@ -66,7 +66,7 @@ func (a *adoption) run(ctx context.Context, cfg broker.Config, dryRun bool) erro
 	return nil
 }
 
-// printPlan prints the topics that were found and explains how they will be imported.
+// printPlan prints the topics that 'moldau format --adopt' found in the log directories, and how they will be imported.
 func (a *adoption) printPlan(found *offline.Adoption) error {
 	table := cmdline.NewTable(a.env, "TOPIC", ">PARTITIONS", ">OFFSETS", ">SIZE", "TOPIC-ID", "~CONFIGS")
 	var ordinary, compacted []string

@@ -44,7 +44,7 @@ func TestConfluentWireFormat(t *testing.T) {
 	callHTTP(t, "PUT", node.Registry+"/config", `{"compatibility":"NONE"}`)
 	callHTTP(t, "POST", node.REST+"/v3/clusters/-/topics", `{"topic_name":"t","partitions_count":1}`)
 
-	// These slices hold the origin, the expected bytes and the expected document of each produced record.
+	// For each produced record, these slices hold the API that produced it, its expected bytes and its expected JSON.
 	var origins, values, documents []string
 	every := testtier.Pick(5, 1)
 	for i, line := range slices.Collect(bytes.Lines(golden)) {
@@ -70,7 +70,8 @@ func TestConfluentWireFormat(t *testing.T) {
 		produced("Confluent", callHTTP(t, "POST", records,
 			fmt.Sprintf(`{"value":{"type":"BINARY","data":%q}}`, base64.StdEncoding.EncodeToString(value))))
 		if g.SchemaType == schema.Protobuf && payload[0] != 0 {
-			// Skip producing from JSON, because Moldau can serialize only the first message type of a Protobuf file.
+			// The remaining requests produce the record from JSON. Skip them if its Protobuf message type is not the
+			// first in the schema, because Moldau can serialize only the first type.
 			continue
 		}
 		produced("v3", callHTTP(t, "POST", records,
@@ -116,8 +117,8 @@ func callHTTP(t *testing.T, method, url, body string) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The Avro content type works for all requests, because only the REST proxy's v2 API reads it, and there the schema
-	// ID determines the format.
+	// The Avro content type works for every request. Only the REST proxy's v2 API checks it, and that API takes the
+	// actual format from the schema ID.
 	req.Header.Set("Content-Type", "application/vnd.kafka.avro.v2+json")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {

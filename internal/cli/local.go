@@ -157,8 +157,7 @@ func (l *localCluster) loadNodes() error {
 	for id := 1; id <= maxLocalNodes; id++ {
 		n := &localNode{id: id, dir: filepath.Join(dir, fmt.Sprint("node-", id))}
 		if _, err := os.Stat(n.configFile()); err != nil {
-			// Skip a missing node instead of stopping, so that existing nodes with higher IDs are found and not
-			// overwritten.
+			// Continue after an unused node ID, so that existing nodes with higher IDs are found and not overwritten.
 			continue
 		}
 		static, _, err := config.Load(config.Sources{File: n.configFile()})
@@ -298,8 +297,8 @@ func (l *localCluster) start(ctx context.Context, ended chan<- *localNode) error
 	return nil
 }
 
-// formatWiped formats a node whose data was deleted, as if its disk had been replaced. It returns the flags that make
-// the node replace its old voter in the quorum.
+// formatWiped formats the storage of a node whose data directory was deleted, as after a disk replacement. It returns
+// the command-line flags with which the node replaces its previous entry in the KRaft voter set.
 func (l *localCluster) formatWiped(ctx context.Context, n *localNode) (flags []string, err error) {
 	if _, err := n.clusterID(); !errors.Is(err, fs.ErrNotExist) {
 		// Format the node only if its meta.properties is missing. The node reports any other read error when it starts.

@@ -72,7 +72,8 @@ type runError struct{ error }
 
 func (e runError) Unwrap() error { return e.error }
 
-// classifyError unwraps a runError. Any other error comes from cobra's parsing and is returned as a usage error.
+// classifyError returns the error of a failed command without its runError wrapper. Any other error comes from cobra's
+// argument parsing, and is converted to a usage error.
 func classifyError(err error) error {
 	var ran runError
 	if errors.As(err, &ran) {
@@ -81,7 +82,8 @@ func classifyError(err error) error {
 	return cmdline.AsUsage(err)
 }
 
-// markErrors makes cmd and its descendants wrap their errors in a runError.
+// markErrors makes cmd and its subcommands wrap their errors in a runError, to distinguish them from cobra's usage
+// errors.
 func markErrors(cmd *cobra.Command) {
 	if run := cmd.RunE; run != nil {
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -105,8 +105,8 @@ func checkServiceOverrides(overrides []string) error {
 	}
 	for _, d := range services() {
 		if d.Name != service.Console {
-			// Do not accept moldau.console.* settings for a standalone service, because moldau.console.enable applies
-			// only to a node.
+			// Reject moldau.console.* settings here, because moldau.console.enable has no effect when the service runs
+			// outside a node.
 			used = append(used, "moldau."+string(d.Name)+".")
 		}
 	}
@@ -146,8 +146,8 @@ func (s *standaloneService) run(ctx context.Context, logger *slog.Logger) error 
 	name, _, _ := config.ParseHostPort(s.listen)
 	hosted := services()
 	for i := range hosted {
-		// Only the HTTP service that the command names may start before its first request. The other services are
-		// hosted only so that it can call them.
+		// Only the HTTP service that this command serves may start eagerly. The other services are merely its
+		// dependencies, so they start on their first request.
 		hosted[i].Eager = hosted[i].Eager && hosted[i].Name == s.service
 	}
 	host := service.NewHost(service.Options{

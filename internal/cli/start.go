@@ -124,11 +124,11 @@ func portOverrides(port uint16) []string {
 // leaves their ports to the node on the default port. The services remain available under /registry/ and /rest/.
 func noServicePorts() []string { return []string{"moldau.registry.listener=", "moldau.rest.listener="} }
 
-// raiseGOMAXPROCS increases GOMAXPROCS by two on Linux, unless the environment variable is set.
+// raiseGOMAXPROCS increases GOMAXPROCS by two on Linux, unless $GOMAXPROCS is set.
 //
-// The broker waits for client requests in a blocking system call, which occupies one of the scheduler's Ps for a while.
-// Without a spare P, the broker would have to use a more expensive way to wait. In addition, as long as one P is idle,
-// the scheduler lets goroutines that block on disk I/O keep their Ps. See docs/adr/0004-epoll.md.
+// The broker waits for client requests in a blocking epoll system call, which keeps one of the Go scheduler's
+// processors (Ps) busy for a while. Without a spare P, it would have to wait in a way that costs more CPU. An idle P
+// also keeps the scheduler from taking Ps away from goroutines that block on disk I/O. See docs/adr/0004-epoll.md.
 func raiseGOMAXPROCS() {
 	if runtime.GOOS == "linux" && os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 2)
@@ -140,10 +140,11 @@ func raiseGOMAXPROCS() {
 // 30,000 records per second, and each collection delays some requests.
 const ballast = 32 << 20
 
-// delayFirstGC keeps the first garbage collection out of the node's start, which it would slow down by a tenth.
+// delayFirstGC postpones the first garbage collection, which would otherwise slow down the node's startup by 10%.
 //
-// Go's first collection begins when the heap reaches 4 MiB times GOGC/100, so allocating the ballast would trigger it.
-// For the first 100 ms, delayFirstGC raises that threshold to twice the ballast, where it will be afterwards too.
+// Go first collects when the heap reaches 4 MiB times GOGC/100, and allocating the memory ballast would exceed that.
+// For the first 100 ms, delayFirstGC raises the threshold to twice the ballast, which is also its value in the steady
+// state.
 func delayFirstGC() {
 	if os.Getenv("GOGC") != "" {
 		return

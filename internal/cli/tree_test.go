@@ -134,8 +134,8 @@ func TestEveryDryRunChangesNothing(t *testing.T) {
 		files, _ := filepath.Glob(filepath.Join(dir, "*"))
 		return all + strings.Join(files, "\n")
 	}
-	// arguments maps each command to arguments with which it would make a change, or to the script that tests its dry
-	// run.
+	// arguments maps each command either to arguments with which it would change something without --dry-run, or to the
+	// test script that covers its --dry-run flag.
 	arguments := map[string]string{
 		"format":                "--standalone -o log.dirs=" + filepath.Join(dir, "data"),
 		"topics create":         "payments",
@@ -230,12 +230,12 @@ func TestEveryFlagIsCoveredByATestScript(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// These flags need not occur in a test script, because a script cannot set up a damaged follower, an unevenly
-	// loaded group, a new controller or a browser.
+	// These flags are exempt from the coverage check, because a test script cannot set up what they need: a corrupt
+	// follower, a group with unevenly distributed load, a new controller or a browser.
 	needsMore := map[string]bool{"despite-replicas": true, "no-keys": true, "endpoint": true, "no-login": true}
 	for _, cmd := range leaves(root) {
 		if cmd.Parent().Name() == "schemas" {
-			// The nodes that scripts run against have no schema registry. Package schemas tests the registry flags.
+			// The clusters of the test scripts have no schema registry, so package schemas tests these flags instead.
 			continue
 		}
 		var missing []string

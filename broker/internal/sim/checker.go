@@ -33,7 +33,7 @@ type LeaderState struct {
 	Node                        kafka.NodeID
 	LeaderEpoch                 kafka.LeaderEpoch
 	HighWatermark, LogEndOffset kafka.Offset
-	// Unclean indicates that the leader election was allowed to lose records.
+	// Unclean indicates that this leader may lack committed records, as after an unclean leader election.
 	Unclean bool
 }
 

@@ -11,11 +11,11 @@ import (
 // bug is a mutation of the broker's source code that a simulation must detect.
 type bug struct {
 	name string
-	// In file, a path relative to broker/internal, the mutation replaces the correct source text (right) with the buggy
-	// source text (wrong).
+	// file is the source file to mutate, relative to broker/internal. right is the original text, and wrong is the
+	// buggy text that replaces it.
 	file, right, wrong string
-	// simulation holds the "go test" arguments that detect the bug. violation is a regular expression that the first
-	// failure message must match.
+	// simulation holds the "go test" arguments that run the simulation which must detect this injected bug. violation
+	// is a regular expression that its first failure message must match.
 	simulation []string
 	violation  string
 }
@@ -392,9 +392,9 @@ var bugs = []bug{
 	},
 }
 
-// TestPlantedBugsMatchSource checks that the source text which each mutation replaces still exists in the broker's
-// code.
-func TestPlantedBugsMatchSource(t *testing.T) {
+// TestMutationsApplyToCurrentSource checks that the source text which each mutation replaces still exists in the
+// broker's code.
+func TestMutationsApplyToCurrentSource(t *testing.T) {
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) { b.mutate(t) })
 	}

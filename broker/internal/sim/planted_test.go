@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// TestPlantedBugsAreCaught compiles each bug into a simulation and expects a violation. It uses a build overlay, so the
-// source files are not modified.
+// TestPlantedBugsAreCaught is a mutation test. For each entry in bugs, it compiles the broker with that bug and expects
+// a simulation to report an invariant violation. It uses go test -overlay, so the source files are not modified.
 func TestPlantedBugsAreCaught(t *testing.T) {
 	caught := regexp.MustCompile(`--- FAIL: Test\w+/(\d+).*\n.*violation: (.*)`)
 	for _, b := range bugs {

@@ -16,7 +16,7 @@ type Policy struct {
 // Delay returns the delay before a retry. The first retry has the number 0, and negative numbers count as 0.
 func (p Policy) Delay(retry int) time.Duration {
 	retry = max(retry, 0)
-	// Shifting Max to the right cannot overflow, unlike shifting Min to the left.
+	// Compare with Max>>retry, because Min<<retry could overflow.
 	if p.Min > p.Max>>retry {
 		return p.Max
 	}

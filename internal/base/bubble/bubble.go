@@ -16,7 +16,7 @@ import (
 
 var (
 	mu         sync.Mutex
-	running    int // running is the number of running synctest bubbles that need a single CPU.
+	running    int // running is the number of synctest bubbles that are currently running with GOMAXPROCS limited to 1.
 	savedProcs int // savedProcs is the value of GOMAXPROCS before the first running bubble started.
 )
 

@@ -8,22 +8,22 @@ import (
 	"sync"
 )
 
-// Client is the party on whose behalf a resource is used. The zero value is valid, for programs with one user.
+// Client identifies a user of a [Pool] by principal and IP address. The zero value is valid and suits programs with a
+// single user.
 type Client struct {
 	// Principal is the authenticated user. It is empty before authentication.
 	Principal string
 	Addr      netip.Addr
-	// Revoke is called when a pool takes back a resource from this client, and must stop the work that uses the
-	// resource. It receives an *Error and must not block. If Revoke is nil, pools never take resources back from this
-	// client.
+	// Revoke is called when a pool revokes one of this client's leases, and must stop the work that uses the resource.
+	// It receives an *Error and must not block. If Revoke is nil, the client's leases are never revoked.
 	Revoke func(cause error)
-	// Stats, if not nil, counts how often the client was denied a resource or lost one.
+	// Stats, if not nil, counts the client's rejected requests and revoked leases.
 	Stats *Stats
 }
 
 type contextKey struct{}
 
-// NewContext returns a context that carries the client.
+// NewContext returns a copy of ctx that stores the client identity c.
 func NewContext(ctx context.Context, c Client) context.Context {
 	return context.WithValue(ctx, contextKey{}, c)
 }
@@ -57,7 +57,7 @@ func (c Client) keys() [levels]accountKey {
 type Error struct {
 	// Resource names the exhausted resource, as given in Limit.Name.
 	Resource string
-	// Revoked is true if the client had the resource and lost it to another client.
+	// Revoked is true if the pool revoked a lease that the client held, and false if it rejected a request.
 	Revoked bool
 }
 
@@ -71,8 +71,8 @@ func (e *Error) Error() string {
 		"another node", e.Resource)
 }
 
-// Stats counts the errors of all pools that a set of clients uses. It is safe for concurrent use, and its zero value
-// is ready to use.
+// Stats counts rejected requests and revoked leases, per resource, for the clients whose Client.Stats points to it. It
+// is safe for concurrent use, and its zero value is ready to use.
 type Stats struct {
 	mu     sync.Mutex // mu guards counts. It is a leaf lock.
 	counts map[Error]int64
@@ -85,7 +85,7 @@ func (s *Stats) Counts() map[Error]int64 {
 	return maps.Clone(s.counts)
 }
 
-// count records an error and returns it. The receiver may be nil.
+// count increments the counter for e and returns e as an error. The receiver may be nil.
 func (s *Stats) count(e Error) error {
 	if s != nil {
 		s.mu.Lock()

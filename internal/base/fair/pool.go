@@ -10,37 +10,37 @@ import (
 	"time"
 )
 
-// revocationDelay is how long Acquire waits on a full pool before it takes capacity back from other clients.
+// revocationDelay is how long Acquire waits on a full pool before it revokes the leases of other clients.
 const revocationDelay = time.Second
 
-// Limit describes the resource that a Pool divides among clients.
+// Limit configures a [Pool]: the name and capacity of its resource, and whether leases can be revoked.
 type Limit struct {
 	// Name is a plural noun for messages and metrics, such as "consumer instances".
 	Name string
 	// Size is the capacity of the pool, in units of the resource. It must be positive. A request for more than Size is
 	// treated as a request for Size.
 	Size int64
-	// Revocable allows a full pool to take capacity back from clients. Set it if a client decides how long it holds the
-	// resource. Leave it unset for short computations, for which waiting in a fair queue is enough.
+	// Revocable allows a full pool to revoke leases. Set it if clients control how long they hold the resource. Leave
+	// it unset for short computations, for which waiting in a fair queue is enough.
 	Revocable bool
-	// TimeSlice, if positive, makes clients take turns in a revocable pool that is too small to divide among them.
-	// Capacity that a client has held this long without calling Renew may be taken by the first waiting client, if that
-	// client holds less.
+	// TimeSlice, if positive, lets clients take turns when the pool is Revocable but too small to give each client a
+	// share. If a lease has not been renewed for this long, the first client in the wait queue may revoke it, provided
+	// that this client holds less capacity than the lease's owner.
 	TimeSlice time.Duration
 }
 
 // Pool is a weighted semaphore that divides its capacity fairly among clients. It is safe for concurrent use.
 //
-// Capacity that the pool takes back from a client is available at once, so the real use exceeds the limit until that
-// client has stopped. A call on a full pool takes time linear in the number of holders and waiters, which the caller
-// must bound.
+// The capacity of a revoked lease is reused immediately, so actual usage exceeds the limit until the previous holder
+// has stopped its work. On a full pool, each call takes time linear in the number of leases and waiting requests, so
+// the caller must limit that number.
 type Pool struct {
 	limit Limit
 
 	mu       sync.Mutex // mu guards the fields below and the fields of all leases. It is not held during Client.Revoke.
 	used     int64
 	accounts map[accountKey]*account
-	// revocable lists the grants that the pool may take back from clients, least recently renewed first.
+	// revocable lists the leases that the pool may revoke, least recently renewed first.
 	revocable list.List
 	// waiting holds the requests for which Acquire is blocked, in order of arrival.
 	waiting []*Lease
@@ -48,29 +48,28 @@ type Pool struct {
 	clock uint64
 }
 
-// account tracks how much of the pool one principal, network or IP address holds. It exists while that party holds or
-// waits for capacity.
+// account tracks the pool usage of one principal, network or IP address. It is deleted when that owner has no leases
+// and no waiting requests.
 type account struct {
 	key  accountKey
 	refs int
-	// held is the amount of the resource that counts toward this client's share. It excludes grants that Pin protects
-	// from revocation.
+	// held is the amount of the resource that counts toward this client's fair share. It excludes pinned leases.
 	held int64
-	// lastServed is the logical time at which the account was created or last released units. It orders clients with
-	// equal holdings round-robin.
+	// lastServed is the value of the pool's logical clock when the account was created or last released capacity.
+	// Clients with equal usage are served in this order, which makes it round-robin.
 	lastServed uint64
 }
 
-// Lease is a grant of part of a pool's capacity. It lasts until it is released or the pool revokes it.
+// Lease is a reservation of part of a [Pool]'s capacity. It lasts until the holder releases it or the pool revokes it.
 type Lease struct {
 	pool     *Pool
 	client   Client
 	units    int64
 	accounts [levels]*account
 	state    leaseState
-	// element is this lease's entry in the list of grants that the pool may take back, or nil.
+	// element is this lease's entry in the pool's list of revocable leases, or nil.
 	element *list.Element
-	// renewed is the time at which this grant of capacity was made or last renewed.
+	// renewed is the time at which the lease was granted or last renewed.
 	renewed time.Time
 	// granted is closed when the pool grants the capacity for which Acquire is waiting.
 	granted chan struct{}
@@ -90,9 +89,9 @@ func NewPool(limit Limit) *Pool {
 	return &Pool{limit: limit, accounts: map[accountKey]*account{}}
 }
 
-// Acquire waits until the pool grants the given amount of the resource to the context's client. Once a second it tries
-// to take capacity from clients that hold more, as TryAcquire does. It returns an *Error if the context's deadline
-// passes during the wait, and the context's error if it is canceled.
+// Acquire waits until the given amount of the resource is available to the [Client] stored in ctx. While it waits, it
+// tries once per second to revoke leases of clients with higher usage, as TryAcquire does. It returns an *Error if the
+// deadline of ctx passes during the wait, and ctx.Err() if ctx is canceled.
 func (p *Pool) Acquire(ctx context.Context, units int64) (*Lease, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -123,8 +122,8 @@ func (p *Pool) Acquire(ctx context.Context, units int64) (*Lease, error) {
 	}
 }
 
-// TryAcquire acquires the given amount of the resource without waiting. If the pool is full, it takes capacity from
-// clients that hold more than this client would then hold. It returns an *Error if there is no such client.
+// TryAcquire acquires the given amount of the resource without waiting. If the pool is full, it revokes leases of
+// clients whose usage exceeds the caller's, including this request. It returns an *Error if there is no such client.
 func (p *Pool) TryAcquire(c Client, units int64) (*Lease, error) {
 	p.mu.Lock()
 	l := p.newLeaseLocked(c, units)
@@ -137,7 +136,7 @@ func (p *Pool) TryAcquire(c Client, units int64) (*Lease, error) {
 }
 
 // Seize acquires the given amount of the resource without waiting, even if the pool is full. It then revokes the oldest
-// grants of the client that holds the most, until the pool is within its limit. It may revoke grants of the calling
+// leases of the client with the highest usage until the pool is within its limit. It may revoke leases of the calling
 // client, including the new one.
 //
 // Use Seize for resources that stalled clients tend to hold, where a new request is more likely to make progress than
@@ -170,8 +169,8 @@ func (l *Lease) Release() {
 	l.pool.dispatchLocked()
 }
 
-// Pin prevents the pool from taking back this grant until Renew is called. A pinned grant does not count toward the
-// client's fair share, so the caller must limit pinned grants with another pool.
+// Pin prevents the pool from revoking the lease until Renew is called. A pinned lease does not count toward the
+// client's fair share, so the caller must limit the number of pinned leases with another pool.
 func (l *Lease) Pin() {
 	l.pool.mu.Lock()
 	defer l.pool.mu.Unlock()
@@ -180,8 +179,8 @@ func (l *Lease) Pin() {
 	}
 }
 
-// Renew marks this grant as recently used, so that a full pool takes back the client's other grants first. It also
-// undoes Pin.
+// Renew marks the lease as recently used, so that a full pool revokes the client's other leases first. It also undoes
+// Pin.
 func (l *Lease) Renew() {
 	l.pool.mu.Lock()
 	defer l.pool.mu.Unlock()
@@ -190,8 +189,8 @@ func (l *Lease) Renew() {
 	}
 }
 
-// preempt tries to grant a pending request, taking capacity from clients that hold more if the pool is full. It reports
-// whether the request was granted.
+// preempt tries to grant a waiting request. If the pool is full, it revokes leases of clients with higher usage. It
+// reports whether the request was granted.
 func (l *Lease) preempt() (granted bool) {
 	p := l.pool
 	var victims []*Lease
@@ -204,8 +203,8 @@ func (l *Lease) preempt() (granted bool) {
 		p.endLocked(victim)
 		victims = append(victims, victim)
 	}
-	// A waiting request may skip the queue only if it has freed the capacity itself by revocation. Otherwise small
-	// requests would starve a large one.
+	// A request that is already in the wait queue may be granted out of order only if it has just revoked other leases
+	// to make room. Otherwise small requests would starve a large one.
 	if l.state == pending && p.fitsLocked(l) && (l.granted == nil || victims != nil) {
 		p.grantLocked(l)
 	}
@@ -218,10 +217,14 @@ func (l *Lease) preempt() (granted bool) {
 	return granted
 }
 
-// mayRevoke reports whether the request l may take capacity from the holder of other. It may if that holder has more
-// than the requester would have afterwards, or has more now and has exceeded Limit.TimeSlice. The clients are compared
-// by principal, network or address, whichever differs first, so a client never takes from itself. The caller holds
-// Pool.mu.
+// mayRevoke reports whether the request l may revoke the lease other. That is allowed if either of these holds:
+//
+//   - The holder's usage exceeds the requester's usage including this request.
+//   - The holder's usage exceeds the requester's current usage, its Limit.TimeSlice has expired, and l is first in the
+//     wait queue.
+//
+// Usage is compared at the first level at which the clients differ (principal, network, address), so a client never
+// revokes its own leases. The caller must hold Pool.mu.
 func (l *Lease) mayRevoke(other *Lease) bool {
 	for i, own := range l.accounts {
 		if theirs := other.accounts[i]; theirs != own {
@@ -231,16 +234,16 @@ func (l *Lease) mayRevoke(other *Lease) bool {
 	return false
 }
 
-// isNextAfterTimeSlice reports whether the grant other has been held for Limit.TimeSlice and the request l is first in
-// the wait queue. The caller holds Pool.mu.
+// isNextAfterTimeSlice reports whether l is first in the wait queue and the lease other has been held for at least
+// Limit.TimeSlice without renewal. The caller must hold Pool.mu.
 func (l *Lease) isNextAfterTimeSlice(other *Lease) bool {
 	p := l.pool
 	return p.limit.TimeSlice > 0 && time.Since(other.renewed) >= p.limit.TimeSlice && len(p.waiting) > 0 &&
 		p.nextLocked() == l
 }
 
-// pickVictimLocked chooses the grant to take back from a full pool: the least recently renewed eligible grant of the
-// client that holds the most. It returns nil if there is none.
+// pickVictimLocked chooses the lease to revoke when the pool is full. Among the eligible leases of the client with the
+// highest usage, it returns the least recently renewed one. It returns nil if no lease is eligible.
 func (p *Pool) pickVictimLocked(eligible func(*Lease) bool) (victim *Lease) {
 	byHeld := func(a, b *account) int { return cmp.Compare(a.held, b.held) }
 	for e := p.revocable.Front(); e != nil; e = e.Next() {
@@ -258,8 +261,8 @@ func (p *Pool) revoke(victims []*Lease) {
 	}
 }
 
-// nextLocked returns the first waiter in the queue, which must not be empty. The client that holds the least goes
-// first, and then the one that has waited longest for its turn.
+// nextLocked returns the waiting request to serve next: that of the client with the lowest usage or, on a tie, of the
+// client that was served least recently. The wait queue must not be empty.
 func (p *Pool) nextLocked() *Lease {
 	byNeed := func(a, b *account) int {
 		return cmp.Or(cmp.Compare(a.held, b.held), cmp.Compare(a.lastServed, b.lastServed))
@@ -326,7 +329,7 @@ func (p *Pool) endLocked(l *Lease) {
 	}
 }
 
-// setStateLocked changes the state of a lease, and updates the wait queue, the list of revocable grants and the
+// setStateLocked changes the state of a lease, and updates the wait queue, the list of revocable leases and the
 // client's usage to match.
 func (p *Pool) setStateLocked(l *Lease, state leaseState) {
 	var change int64

@@ -36,7 +36,7 @@ func (h *testClient) tryAcquire(p *Pool) bool {
 	return err == nil
 }
 
-func TestGreedyClientsReachEqualSharesInAnyOrder(t *testing.T) {
+func TestCompetingClientsConvergeToFairShares(t *testing.T) {
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		want := map[*testClient]int{
@@ -106,7 +106,7 @@ func TestWaitersAreServedRoundRobin(t *testing.T) {
 	})
 }
 
-func TestAcquireTakesCapacityOnlyFromOtherClientsThatAllowRevocation(t *testing.T) {
+func TestAcquireRevokesOnlyOtherClientsLeasesInRevocablePool(t *testing.T) {
 	for _, test := range []struct {
 		principal          string
 		revocable, granted bool
@@ -128,7 +128,7 @@ func TestAcquireTakesCapacityOnlyFromOtherClientsThatAllowRevocation(t *testing.
 	}
 }
 
-func TestFullPoolRevokesOldestUnprotectedGrantOfLargestHolder(t *testing.T) {
+func TestFullPoolRevokesOldestUnpinnedLeaseOfLargestClient(t *testing.T) {
 	p := NewPool(Limit{Size: 5, Revocable: true})
 	var revoked []string
 	seize := func(principal string, n int) *Lease {
@@ -148,13 +148,13 @@ func TestFullPoolRevokesOldestUnprotectedGrantOfLargestHolder(t *testing.T) {
 	}
 }
 
-func TestFirstWaiterGetsResourceWhenHoldersTimeSliceExpires(t *testing.T) {
+func TestLeaseGoesToFirstWaiterAfterTimeSlice(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := NewPool(Limit{Size: 1, Revocable: true, TimeSlice: 10 * revocationDelay})
 		newTestClient("slow", "10.0.0.1").tryAcquire(p)
 		granted := make(chan string)
-		// Stagger two waiters so that the later one retries first after the holder's time slice expires. The earlier
-		// one must still be served first.
+		// Start two waiters at different times, so that the second one is the first to retry after the current lease's
+		// time slice expires. The first waiter must still get the lease first.
 		for _, name := range []string{"first", "second"} {
 			time.Sleep(revocationDelay * 2 / 3)
 			go func() {

@@ -31,8 +31,9 @@ func Unmarshal(data []byte, v any) error {
 	return json.Unmarshal(appendConverted(nil, bytes.TrimSpace(data), reflect.TypeOf(v)), v)
 }
 
-// appendConverted appends a valid JSON value with its scalars converted to what t needs. A value that cannot be
-// converted is appended unchanged, so that json.Unmarshal reports it. t is nil for a value that has no destination.
+// appendConverted appends the valid JSON value to dst, and converts its scalars to match the Go type t, for example "1"
+// to 1 for an int. A value that cannot be converted is appended unchanged, so that json.Unmarshal reports the error. If
+// t is nil, nothing is converted.
 func appendConverted(dst, value []byte, t reflect.Type) []byte {
 	if t == nil || hasCustomUnmarshaler(t) {
 		return append(dst, value...)
@@ -98,8 +99,8 @@ func fieldType(t reflect.Type, key string) (embedded reflect.Type) {
 	return embedded
 }
 
-// unquote returns the trimmed content of a JSON string, and "null" if that is empty. It reports whether the scalar is a
-// string.
+// unquote returns the content of a JSON string without surrounding white space, or the text "null" if nothing remains.
+// It returns false if scalar is not a JSON string.
 func unquote(scalar string) (string, bool) {
 	var s string
 	if scalar[0] != '"' || json.Unmarshal([]byte(scalar), &s) != nil {

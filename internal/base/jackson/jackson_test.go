@@ -59,7 +59,8 @@ func TestNestedJSONScalarsAreConverted(t *testing.T) {
 	}
 }
 
-// FuzzUnmarshal checks that conversion keeps JSON valid, and changes nothing that json.Unmarshal accepts.
+// FuzzUnmarshal checks that the scalar conversion keeps JSON valid, and that it does not change the result for input
+// that json.Unmarshal already accepts.
 func FuzzUnmarshal(f *testing.F) {
 	type embedded struct{ E uint8 }
 	type document struct {

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// setDefaultSeed replaces the seed 0, for which rapid would pick a random one.
+// setDefaultSeed sets the flag -rapid.seed to 1 if it is 0, because rapid would otherwise pick a random seed.
 var setDefaultSeed = sync.OnceValue(func() error {
 	if seed := flag.Lookup("rapid.seed").Value; seed.String() == "0" {
 		return seed.Set("1")

@@ -15,9 +15,9 @@ var (
 	ErrTooExpensive = errors.New("matching takes too long: avoid nested repetitions, or use shorter strings")
 )
 
-// ToRE2 translates an expression of java.util.regex into one with the same meaning and the same groups for package
-// regexp, for use on names without line terminators. The result is valid and has about 16,384 instructions at most.
-// The error wraps ErrUnsupported if the expression needs backtracking, such as for lookahead.
+// ToRE2 translates a java.util.regex expression to the syntax of Go's package regexp. The result has the same capturing
+// groups, and matches the same strings provided that they contain no line terminators. It always compiles, to at most
+// about 16,384 instructions. If the expression needs backtracking, as lookahead does, the error wraps ErrUnsupported.
 func ToRE2(expression string) (string, error) {
 	p, err := parseJava(expression)
 	if err != nil {
@@ -140,7 +140,8 @@ func (j *Java) Find(s string) (bool, error) {
 		return false, ErrTooExpensive
 	}
 	found := j.linear.MatchString(s)
-	// Java's $ also matches before a final line terminator, so it may have matches that package regexp does not find.
+	// Unlike Go's $, Java's $ also matches before a final line terminator, so retry such input with the backtracking
+	// matcher.
 	if last, _ := utf8.DecodeLastRuneInString(s); !found && j.hasDollar && isLineTerminator(last) {
 		return backtrack(j, s)
 	}

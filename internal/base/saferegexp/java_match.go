@@ -6,11 +6,12 @@ import (
 )
 
 const (
-	// maxMatchDepth bounds the stack of a match to some tens of MiB. A repeated group takes several levels for each
-	// repetition, so it can repeat about ten thousand times. Java overflows its stack earlier.
+	// maxMatchDepth limits the recursion depth of the backtracking matcher, and thereby its stack to some tens of MiB.
+	// Each repetition of a group uses several levels, so a group can repeat about ten thousand times. Java's matcher
+	// overflows its stack sooner.
 	maxMatchDepth = 50_000
-	// visitsPerStep is how many syntax nodes or characters the backtracking matcher may visit for each step of its work
-	// budget.
+	// visitsPerStep is the number of syntax tree nodes or characters that count as one step. The caller of the
+	// backtracking matcher limits the number of steps.
 	visitsPerStep = 4
 )
 
@@ -21,8 +22,8 @@ type backtracker struct {
 	// captures has the start and end of each group, with a start of -1 if the group has not matched.
 	captures      [][2]int
 	visits, depth int
-	// exhausted is set when the budget or the stack limit is used up. All later match attempts fail, and the result is
-	// discarded.
+	// exhausted is set when the match exceeds its step limit or its recursion depth limit. From then on, every
+	// subexpression fails to match, and the result is discarded.
 	exhausted bool
 }
 
@@ -42,8 +43,8 @@ func backtrack(j *Java, text string) (bool, error) {
 	return found, nil
 }
 
-// visit charges the work of visiting n syntax nodes or characters to the match's budget, and reports whether the search
-// may continue.
+// visit adds n visited syntax tree nodes or characters to the cost of the match. It returns false once the cost exceeds
+// the caller's step limit.
 func (m *backtracker) visit(n int) bool {
 	m.visits += n
 	if m.visits >= visitsPerStep {
@@ -117,7 +118,8 @@ func (m *backtracker) matchOp(n *node, at int, next func(int) bool) bool {
 	}
 }
 
-// matchCharacter returns the end of the character at a position, and reports whether it is in the set.
+// matchCharacter reports whether the character at byte offset at is in set, and returns the offset after that
+// character.
 func (m *backtracker) matchCharacter(set runeSet, at int) (end int, ok bool) {
 	r, size := utf8.DecodeRuneInString(m.text[at:])
 	return at + size, size > 0 && set.contains(r)
@@ -130,7 +132,8 @@ func (m *backtracker) matchConcat(nodes []*node, at int, next func(int) bool) bo
 	return m.match(nodes[0], at, func(end int) bool { return m.matchConcat(nodes[1:], end, next) })
 }
 
-// matchRepeat continues a repetition that has matched count times.
+// matchRepeat matches the remaining iterations of a quantified subexpression, such as (ab)*, after count iterations
+// have matched.
 func (m *backtracker) matchRepeat(n *node, count, at int, next func(int) bool) bool {
 	again := func() bool {
 		return count < n.maxCount && m.match(n.subs[0], at, func(end int) bool {

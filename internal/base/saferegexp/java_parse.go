@@ -24,8 +24,8 @@ type node struct {
 	// minCount and maxCount are the bounds of a repetition.
 	minCount, maxCount int
 	lazy, negated      bool
-	// width is the largest number of characters that the node matches, and size is its approximate number of
-	// instructions in package regexp. Both saturate at the constant unbounded.
+	// width is the maximum number of characters that the subexpression matches. size is the approximate number of
+	// instructions that package regexp would compile it to. Both are capped at math.MaxInt32.
 	width, size int
 }
 
@@ -48,11 +48,13 @@ const (
 	unbounded = math.MaxInt32
 	// maxNesting bounds how deep groups and classes nest.
 	maxNesting = 200
-	// maxRanges limits the total number of character ranges that the parser handles. The class \p{L} has about 700.
+	// maxRanges limits the total number of character ranges, such as a-z, in one regular expression. For comparison,
+	// the class \p{L} has about 700.
 	maxRanges = 100_000
 )
 
-// newNode returns n with its width and size computed from its subexpressions.
+// newNode returns a copy of the syntax tree node n with its maximum match length (width) and its estimated program size
+// computed from its subexpressions.
 func newNode(n node) *node {
 	var width, size int64
 	for _, sub := range n.subs {
@@ -81,7 +83,7 @@ func newNode(n node) *node {
 // javaParser parses the syntax of java.util.regex.Pattern. It also accepts some JavaScript and RE2 syntax that Java
 // rejects: a { that does not begin a repetition, (?P<name>…), \u{…}, and \p{Letter} or \p{Greek} without the prefix Is.
 //
-// After the first error, rest is empty, which ends all parsing loops.
+// On the first error, the parser discards the remaining input, which ends all parsing loops.
 type javaParser struct {
 	rest string
 	err  error
@@ -128,7 +130,8 @@ func (p *javaParser) cut(prefix string) (found bool) {
 	return found
 }
 
-// skip skips \Q and \E, and with the flag x also white space and comments. It reports whether any input remains.
+// skip advances the parser past the quoting markers \Q and \E, and in comments mode, (?x), also past white space and
+// comments. It reports whether any input remains.
 func (p *javaParser) skip() bool {
 	for p.rest != "" {
 		switch {
@@ -173,7 +176,8 @@ func (p *javaParser) readUntil(delimiter string) string {
 	return text
 }
 
-// enterNesting begins a group or class. The caller decrements nesting at its end.
+// enterNesting increments the nesting depth at the start of a group or character class, and fails if the depth exceeds
+// maxNesting. The caller must decrement the depth afterwards.
 func (p *javaParser) enterNesting() {
 	p.nesting++
 	if p.nesting > maxNesting {
@@ -282,7 +286,7 @@ func (p *javaParser) parseAtom() *node {
 	case p.peekIs(`\k<`), p.peekIs(`\`) && len(p.rest) > 1 && '1' <= p.rest[1] && p.rest[1] <= '9':
 		return p.parseBackreference()
 	case p.peekIsCount():
-		return newCompoundNode(opConcat, nil) // Java applies a repetition count without an operand to the empty string.
+		return newCompoundNode(opConcat, nil) // In Java, {2} with nothing before it repeats the empty string.
 	case p.consume("*"), p.consume("+"), p.consume("?"):
 		p.failInvalid("missing argument to repetition operator")
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// find runs an expression with a budget of 200,000 steps.
+// find reports whether a Java regular expression matches s. It fails after 200,000 steps of compiling and matching.
 func find(expression, s string) (bool, error) {
 	left := 200_000
 	j, err := CompileJava(expression, func(steps int) bool {

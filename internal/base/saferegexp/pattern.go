@@ -1,10 +1,10 @@
 // Package saferegexp evaluates the regular expressions that clients and operators supply, at a bounded cost.
 //
-// [CompileFullMatch] takes the syntax of RE2, which Kafka uses for subscriptions and transactional IDs. Such an
-// expression takes time in proportion to its program, which x{1000} makes far larger than its text.
+// [CompileFullMatch] takes RE2 syntax, which Kafka uses for subscriptions and transactional IDs. Matching time is
+// proportional to the size of the compiled program, which can be large even for a short expression such as x{1000}.
 //
 // [ToRE2] and [CompileJava] take the syntax of java.util.regex, which Kafka's configuration and Confluent's services
-// use. Package regexp rejects some of it, such as \u0041, and silently reads some of it differently, such as
+// use. Go's package regexp rejects some of that syntax, such as \u0041, and interprets some differently, such as
 // [a-z&&[^x]]. These functions either match as Java does or return an error that names the cause.
 //
 // Apache Kafka does not limit the cost of regular expressions.
@@ -18,7 +18,8 @@ import (
 	"unicode/utf8"
 )
 
-// maxSize limits both the length in bytes and the program Size of an expression.
+// maxSize limits both the length of a regular expression in bytes and the size of its compiled program, as estimated by
+// Size.
 const maxSize = 16 << 10
 
 var errTooLarge = errors.New("it is too large: use fewer alternatives or smaller repetition counts")
@@ -56,9 +57,9 @@ func Size(r *syntax.Regexp) int {
 	return size * max(1, r.Min, r.Max)
 }
 
-// FoldingSize estimates the work of parsing an expression that ignores case, in units that can be added to Size.
-// Call it before parsing. The parser folds each character of a range separately, so a range of a few bytes can take
-// milliseconds.
+// FoldingSize estimates the extra cost of parsing a case-insensitive regular expression, in the same unit as Size. Call
+// it before parsing. Go's parser case-folds each character of a range such as [a-z] separately, so even a short
+// expression with a wide range can take milliseconds.
 func FoldingSize(expression string) int {
 	const (
 		lastFoldedRune = 0x1e943

@@ -80,11 +80,11 @@ func (s runeSet) intersect(other runeSet) runeSet {
 	return union(s.complement(), other.complement()).complement()
 }
 
-// lastCased is an upper bound for the code points of all characters that have another case.
+// lastCased is an upper bound for the code points of all characters that have an uppercase or lowercase variant.
 const lastCased = 0x1FFFF
 
-// withOtherCases returns the set extended by the case variants of its characters. It ignores characters and variants
-// above the code point last. It also returns the number of characters that it examined.
+// withOtherCases returns s with the uppercase and lowercase variants of its characters added. It ignores code points
+// greater than last. It also returns the number of characters that it examined, as a measure of its cost.
 func (s runeSet) withOtherCases(last rune) (_ runeSet, work int) {
 	var others runeSet
 	for _, pair := range s {
@@ -100,7 +100,8 @@ func (s runeSet) withOtherCases(last rune) (_ runeSet, work int) {
 	return union(s, others), work
 }
 
-// writeRE2 writes the set in the syntax of package regexp. It keeps the text short, because callers limit its size.
+// writeRE2 writes the character class in the syntax of package regexp. The output is compact, because the translated
+// expression has a length limit.
 func (s runeSet) writeRE2(b *strings.Builder) {
 	spell := func(r rune) string {
 		switch {

@@ -60,7 +60,7 @@ func (n *Network) SetLatency(latency time.Duration) {
 type Link struct {
 	// Cut blocks delivery. Data sent in the meantime is delivered when the link is restored.
 	Cut bool
-	// Delay is added to the latency of the network.
+	// Delay is extra latency on this link, in addition to the network's base latency.
 	Delay time.Duration
 }
 

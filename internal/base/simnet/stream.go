@@ -18,7 +18,7 @@ type stream struct {
 	cond sync.Cond  // cond is signaled when a field changes, a deadline expires or data arrives.
 
 	latency time.Duration
-	held    bool // held is true while the link is cut and no data is delivered.
+	held    bool // held is true during a network partition, which suspends delivery.
 
 	// chunks holds the data in flight, and size is its total length in bytes.
 	chunks []chunk
@@ -33,7 +33,7 @@ type stream struct {
 	readerGone, writerGone bool
 
 	read, write deadline
-	arrival     *time.Timer // arrival wakes the reader when the next chunk, EOF or reset is due.
+	arrival     *time.Timer // arrival wakes a blocked Read when the next data, EOF or reset is delivered.
 }
 
 // chunk is a run of bytes that arrive at the same time.
@@ -183,7 +183,7 @@ func (s *stream) putLocked(p []byte, now time.Time) {
 	s.chunks = append(s.chunks, chunk{append([]byte(nil), p...), at})
 }
 
-// finish makes the reader see EOF after the data in flight.
+// finish half-closes the stream. The reader gets EOF after it has read the remaining data.
 func (s *stream) finish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,21 +7,20 @@ import (
 	"sync/atomic"
 )
 
-// Disk is a file system that tracks which changes are durable. Code that modifies a file or directory records the
-// change in a Mark, so the Marks show everything that a power failure could lose.
+// Disk is a file system that tracks which changes have been synced. Code that modifies a file or directory must record
+// the change in a [Mark], so that everything a power failure could lose is known.
 //
-// A file-system-wide sync makes every change durable that was marked before the sync began, so syncing ten thousand
-// files takes a single call.
+// A sync of the whole file system (syncfs) makes all changes durable that were recorded before it began, so syncing ten
+// thousand files takes a single call.
 //
-// A failed sync is permanent. The kernel may have dropped the dirty pages, so Disk does not attempt any later sync.
+// After a failed sync, Disk never syncs again, because the kernel may have dropped the dirty pages.
 type Disk struct {
 	FS
 	volume Volume // volume is nil if the file system cannot be synced with a single call.
 	// generation is 1 plus the number of file-system-wide syncs that have started. Each change is tagged with it, to
 	// tell which sync makes the change durable.
 	generation atomic.Int64
-	// durable is the sync generation below which all changes are known to be on disk. Each file-system-wide sync starts
-	// a new generation.
+	// durable is a value of the counter generation. All changes tagged with a lower value have been synced to disk.
 	durable atomic.Int64
 	failure atomic.Pointer[error]
 }
@@ -55,7 +54,8 @@ func (d *Disk) CanSyncAll() bool { return d.volume != nil }
 // ShouldSyncAll reports whether one Sync is cheaper than syncing n files or directories individually.
 func (d *Disk) ShouldSyncAll(n int) bool { return d.volume != nil && n >= syncAllThreshold }
 
-// syncAllThreshold is the number of files from which a file-system-wide sync is cheaper than individual syncs.
+// syncAllThreshold is the minimum number of files for which one sync of the whole file system is cheaper than syncing
+// each file.
 const syncAllThreshold = 64
 
 // Sync makes all earlier changes on the entire file system durable. It requires CanSyncAll to be true.
@@ -98,8 +98,8 @@ func (d *Disk) recordFailure(err error) error {
 	return err
 }
 
-// These are the special values of a file's sync state, Mark.at. Any other value identifies the file-system-wide sync
-// that will make the file's last change durable.
+// These are the special values of Mark.at, a file's sync state. Any other value is the sequence number of the
+// whole-file-system sync that will make the file's last change durable.
 const (
 	unknown int64 = 0
 	clean   int64 = -1
@@ -117,8 +117,8 @@ type Mark struct {
 // that change.
 func (m *Mark) Changed(d *Disk) { m.at.Store(d.generation.Load()) }
 
-// IsDirty reports whether there are unsynced changes and no sync on the Disk has failed. Closing the file in that state
-// could lose data without an error being reported.
+// IsDirty reports whether the file has unsynced changes, so that closing it could hide a write-back error. It returns
+// false once a sync on d has failed.
 func (m *Mark) IsDirty(d *Disk) bool {
 	at := m.at.Load()
 	return at > unknown && at >= d.durable.Load() && d.err() == nil

@@ -9,7 +9,7 @@ import (
 type Failure int
 
 const (
-	// Failed means that the disk or its data is faulty, so its content is unknown.
+	// Failed means that the disk has an I/O error or corrupt data, so its content can no longer be trusted.
 	Failed Failure = iota
 	// Full means that the disk is out of space or quota. The operation did no damage, and can succeed once space is
 	// available.

@@ -51,8 +51,8 @@ func WriteFileAtomic(fsys FS, name string, data []byte) error {
 	return fsys.SyncDir(filepath.Dir(name))
 }
 
-// WriteTemp writes name.tmp without syncing it. Together with RenameTemp, it splits WriteFileAtomic into steps for
-// callers that sync many files at once in between.
+// WriteTemp writes data to name.tmp without syncing it. WriteTemp followed by a sync and RenameTemp is equivalent to
+// WriteFileAtomic, but lets the caller sync many files at once.
 func WriteTemp(fsys FS, name string, data []byte) error {
 	return writeFile(fsys, name+tmpSuffix, data, false)
 }

@@ -35,7 +35,8 @@ func newCommandGroup(env *cmdline.Env, cmd *cobra.Command) *commandGroup {
 	return &commandGroup{env: env, conn: cmdline.NewConnection(env, cmd), out: cmdline.NewOutput(env, cmd)}
 }
 
-// addNameFlags lets each subcommand of parent also accept its positional names through a flag, as Kafka's tools do.
+// addNameFlags adds a flag such as --topic to each subcommand of parent, as an alternative to its positional arguments.
+// Kafka's tools use such flags.
 func addNameFlags(parent *cobra.Command, flag string) {
 	for _, cmd := range parent.Commands() {
 		cmdline.AddNameFlag(cmd, flag)

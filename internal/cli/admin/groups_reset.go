@@ -85,7 +85,8 @@ const (
 
 var resetModes = []string{toEarliest, toLatest, toOffset, toTime, shiftBy, toGroup, fromFile}
 
-// readMode records which target flag was given, regardless of its value, because --shift-by 0 is a valid target.
+// readMode records which offset reset flag, such as --to-earliest, was given. It checks for the presence of a flag
+// rather than its value, because --shift-by 0 is valid.
 func (r *groupsReset) readMode(cmd *cobra.Command, _ []string) error {
 	for _, mode := range resetModes {
 		if cmd.Flags().Changed(mode) {
@@ -129,7 +130,7 @@ func (r *groupsReset) run(ctx context.Context, s *session, args []string) error 
 	return cmp.Or(s.out.Write(rows, func() error { return s.movedTable(groupType, rows).WriteUnlessEmpty() }), err)
 }
 
-// request builds the request for the named group from the flags.
+// request builds the offset reset request for the named group from the flags.
 func (r *groupsReset) request(s *session, name string) (req admin.ResetOffsetsRequest, err error) {
 	req = admin.ResetOffsetsRequest{Group: name, Type: s.groupType}
 	if req.Topics, err = admin.ParseTopicPartitions(r.topics); err != nil {

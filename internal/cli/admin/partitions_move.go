@@ -168,7 +168,7 @@ func (r *moveFlags) addPlanFlags(env *cmdline.Env, cmd *cobra.Command) {
 	r.confirm = cmdline.NewConfirmation(env, cmd)
 }
 
-// execute shows the plan, prompts for confirmation, and moves the partitions.
+// execute prints the reassignment plan, prompts for confirmation, and starts the partition reassignments.
 func (r *moveFlags) execute(ctx context.Context, s *session, plan *admin.ReassignmentPlan) error {
 	if len(plan.Partitions) == 0 || r.dryRun {
 		return s.writePlan(plan)

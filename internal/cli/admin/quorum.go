@@ -179,7 +179,7 @@ func (r *quorumRemove) run(ctx context.Context, s *session, args []string) error
 	return s.writeVoter(change)
 }
 
-// writeVoter prints the outcome of a voter change and the current voters.
+// writeVoter prints the result of adding or removing a controller quorum voter, and the current voters.
 func (s *session) writeVoter(result *admin.VoterChange) error {
 	return s.out.Write(result, func() error {
 		table := cmdline.NewTable(s.env, ">NODE", "STATUS", "VOTERS")

@@ -75,7 +75,8 @@ A default applies to each entity that has no quota of its own.`,
 	return cmd
 }
 
-// quotas holds the flags of the quota commands. Its arrays are indexed like entityTypes.
+// quotas holds the flags of the quota commands. Each array has one element per quota entity type, in the order of
+// entityTypes.
 type quotas struct {
 	names    [len(entityTypes)]string
 	defaults [len(entityTypes)]bool

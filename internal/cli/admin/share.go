@@ -9,8 +9,8 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// newShare returns the share command. It has the subcommands of groups, restricted to share groups and with their own
-// help texts.
+// newShare returns the command 'moldau share'. It has the same subcommands as 'moldau groups', but they apply only to
+// share groups and have their own help texts.
 func newShare(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "share",
@@ -77,7 +77,7 @@ Elsewhere it needs -y. A time is 2026-01-31T18:00:00Z, 2026-01-31, 18:00 or how 
 	},
 }
 
-// offsetNoun returns the term for the position of a group of that type in a partition.
+// offsetNoun returns "start offset" for a share group and "committed offset" for other group types.
 func offsetNoun(groupType string) string {
 	if groupType == client.ShareGroup {
 		return "start offset"

@@ -51,7 +51,8 @@ func listTokens(ctx context.Context, s *session, _ []string) error {
 	})
 }
 
-// periodFlag adds a duration flag. The result is zero if the flag is not given, and at least one millisecond otherwise.
+// periodFlag adds a duration flag and returns a pointer to its value. The value is zero if the flag is not given, and
+// at least one millisecond otherwise.
 func periodFlag(cmd *cobra.Command, name, usage string) *time.Duration {
 	period := new(time.Duration)
 	cmd.Flags().Func(name, usage, func(text string) error {

@@ -63,7 +63,8 @@ func (c *topicsCreate) run(ctx context.Context, s *session, args []string) error
 	if err := s.writeChanged(topics); err != nil {
 		return err
 	}
-	// All new topics have the same configuration, so check only one of them for ineffective settings.
+	// Warn about topic settings that have no effect. All new topics have the same configuration, so checking one of
+	// them is enough.
 	i := slices.IndexFunc(topics, func(t admin.ChangedTopic) bool { return t.Status == admin.StatusCreated })
 	if i >= 0 {
 		s.writeNotes(s.admin.IneffectiveTopicSettings(ctx, topics[i].Topic, configs))
@@ -71,7 +72,7 @@ func (c *topicsCreate) run(ctx context.Context, s *session, args []string) error
 	return err
 }
 
-// writeChanged prints the outcome of creating topics.
+// writeChanged prints a table with the name, partition count, replica count and status of each created topic.
 func (s *session) writeChanged(topics []admin.ChangedTopic) error {
 	return s.out.Write(topics, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">REPLICAS", "STATUS")

@@ -75,8 +75,8 @@ func (a *transactionsAbort) abortByID(ctx context.Context, s *session, name stri
 	})
 }
 
-// abortHanging aborts a hanging transaction. It prompts before the transaction is looked up, because the abort marker
-// ends whichever transaction the producer has open when the marker is written.
+// abortHanging aborts a hanging transaction. It asks for confirmation first and looks up the transaction afterwards.
+// Otherwise the producer could start another transaction during the prompt, and the abort marker would end that one.
 func (a *transactionsAbort) abortHanging(ctx context.Context, s *session) error {
 	req := admin.AbortHangingRequest{Topic: a.topic, Partition: a.partition, StartOffset: a.startOffset}
 	where := req.String()

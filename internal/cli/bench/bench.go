@@ -187,8 +187,8 @@ func (s *session) run(
 	return s.output.Write(comparison, func() error { return s.writeComparison(a, b, comparison) })
 }
 
-// noteExistingTopic warns about flags that do not apply because the topic exists. This is not an error, so that a
-// command with --keep can be repeated.
+// noteExistingTopic warns that the topic creation flags are ignored if the topic already exists. This is not an error,
+// so that a benchmark that kept its topic with --keep can be run again with the same flags.
 func (s *session) noteExistingTopic(ctx context.Context) {
 	if s.topic.Name == "" || len(s.newTopicFlags) == 0 {
 		return

@@ -45,7 +45,8 @@ func (s *session) writeResult(r *loadgen.Result) error {
 // saturationThreshold is the CPU utilization above which the load generator itself may be the bottleneck.
 const saturationThreshold = 0.9
 
-// notes returns the caveats that are needed to interpret a result.
+// notes returns the remarks that are printed with a benchmark result, such as a warning that the cluster could not
+// sustain the requested rate.
 func notes(r *loadgen.Result) []string {
 	var notes []string
 	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
@@ -87,7 +88,8 @@ func (s *session) writeComparison(a, b *loadgen.Cluster, c *loadgen.Comparison) 
 	return nil
 }
 
-// formatRatio formats the ratio of A to B, in green if A is clearly better and in red if it is clearly worse.
+// formatRatio formats the ratio of cluster A's result to cluster B's. It is green if A is better and red if A is worse,
+// unless they differ by less than 5%.
 func (s *session) formatRatio(m loadgen.Metric) string {
 	if m.Ratio == 0 {
 		return ""
@@ -113,7 +115,7 @@ func joinNonEmpty(numbers ...string) string {
 	return strings.Join(slices.DeleteFunc(numbers, func(s string) bool { return s == "" }), "  ")
 }
 
-// formatCost formats a cost with its unit. It returns the empty string if the cost is zero, which means unknown.
+// formatCost formats a resource usage figure with its unit. It returns "" for zero, which means unknown.
 func formatCost(n float64, unit string) string {
 	if n == 0 {
 		return ""

@@ -99,7 +99,7 @@ func (f *produceFlags) runE(scenario string) func(*cobra.Command, []string) erro
 	}
 }
 
-// resolve checks the flags and turns them into options.
+// resolve validates the flags and stores their parsed values in f.options.
 func (f *produceFlags) resolve(cmd *cobra.Command) error {
 	if err := f.prepare(cmd); err != nil {
 		return err

@@ -231,8 +231,8 @@ func escape(value string) string {
 	return string(text)
 }
 
-// write creates a file atomically. place is os.Rename to replace an existing file, or os.Link to fail if the file
-// exists.
+// write creates a file atomically, by writing a temporary file and calling place to give it its final name. Pass
+// os.Rename to replace an existing file, or os.Link to fail if the file exists.
 func (f *certDir) write(name string, data []byte, mode fs.FileMode, place func(from, to string) error) error {
 	file, err := os.CreateTemp(f.dir, ".new-")
 	if err != nil {

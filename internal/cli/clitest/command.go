@@ -59,7 +59,8 @@ func runWithMoldauInPath(m *testing.M) (exitCode int, err error) {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	// Do not use a symbolic link, because "cluster local" starts os.Executable, which resolves symbolic links.
+	// Use a hard link or a copy. With a symbolic link, "cluster local" would start its nodes under the test binary's
+	// name, because os.Executable resolves symbolic links.
 	link := filepath.Join(dir, "moldau")
 	if os.Link(binary, link) != nil {
 		content, err := os.ReadFile(binary)
@@ -83,7 +84,8 @@ func mainMasked() {
 	}))
 }
 
-// withMasks calls run with streams that mask its output, unless $MOLDAU_TEST_UNMASKED is set.
+// withMasks calls run with stdout and stderr writers that replace variable text, such as broker addresses and IDs, with
+// placeholders. Setting $MOLDAU_TEST_UNMASKED disables the replacement.
 func withMasks(getenv func(string) string, stdout, stderr io.Writer, run func(stdout, stderr io.Writer) int) int {
 	if getenv("MOLDAU_TEST_UNMASKED") != "" {
 		return run(stdout, stderr)

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// masks are the regular expressions for output that varies between runs and is replaced by "#". Only the first
-// capturing group is replaced: its letters and digits in an ID, and otherwise only its digits.
+// masks are the regular expressions for output that varies between test runs. Within the first capturing group of a
+// match, each digit is replaced by "#". In an ID, letters are replaced too.
 var masks = []*regexp.Regexp{
 	regexp.MustCompile(`(?:localhost|127\.0\.0\.1|\[::1\]):([0-9]{4,5})\b`),
 	regexp.MustCompile(`"port": ([0-9]{4,5})\b`),
@@ -23,8 +23,8 @@ var masks = []*regexp.Regexp{
 	regexp.MustCompile(`([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})`),
 }
 
-// uuidMask is the index in masks of the pattern for Kafka UUIDs, which applies only to words of uuidLength characters.
-// The patterns after it match other IDs.
+// masks[uuidMask] is the regular expression for Kafka UUIDs. It is applied only to words of uuidLength characters. The
+// later elements of masks match other IDs.
 const (
 	uuidMask   = 4
 	uuidLength = 22
@@ -67,8 +67,8 @@ type maskingWriter struct {
 	partialLine []byte
 }
 
-// mask applies Mask to text. It also removes the flag -b from suggested commands, because the number of addresses after
-// it depends on the cluster.
+// mask replaces ports, timestamps and IDs in text with "#". It also removes "-b ADDRESSES" from the commands that hints
+// suggest, because the number of addresses depends on the cluster.
 func (m *maskingWriter) mask(text []byte) []byte {
 	if m.brokers != "" {
 		text = bytes.ReplaceAll(text, []byte(" -b "+m.brokers), nil)

@@ -35,7 +35,7 @@ const (
 type Params struct {
 	// Dir is the directory of the scripts.
 	Dir string
-	// Software is the broker implementation that Cluster returns.
+	// Software tells the scripts whether the cluster under test runs Moldau or Apache Kafka.
 	Software Software
 	// Cluster is called once per script. It returns a cluster without topics, groups or dynamic configurations, which
 	// must be available until t ends.

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// stream sends heartbeats as the only member of a streams group until the member has the given number of tasks. If the
-// number is -1, the member leaves the group.
+// stream implements the script command "stream GROUP TOPIC,... TASKS". It joins a streams group as its only member and
+// sends heartbeats until it has been assigned TASKS tasks. If TASKS is -1, it leaves the group.
 func stream(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 3 {
 		ts.Fatalf("usage: stream GROUP TOPIC,... TASKS")

@@ -14,7 +14,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// producer returns a client and a context that expires after waitTimeout. Both are released when the script ends.
+// producer returns a context that expires after waitTimeout, and a Kafka client for producing. When the script ends,
+// the context is canceled and the client is closed.
 func producer(ts *testscript.TestScript, opts ...kgo.Opt) (context.Context, *kgo.Client) {
 	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(ts.Getenv("BROKER"), ",")...),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond))...)

@@ -139,7 +139,7 @@ func (c *Connection) Options() ([]kgo.Opt, error) {
 // AuthMethod is the method by which a client authenticates.
 type AuthMethod int
 
-// These are the authentication methods.
+// These are the methods with which a client can authenticate to a cluster.
 const (
 	AuthNone AuthMethod = iota
 	AuthSASL
@@ -167,7 +167,8 @@ func (c *Connection) transportOptions(s *settings) []kgo.Opt {
 		kgo.DisableClientMetrics(),
 		kgo.RequestTimeoutOverhead(s.requestTimeout),
 		kgo.RetryTimeout(s.apiTimeout),
-		// Commands are short-lived and often use what they have just changed, so allow frequent metadata refreshes.
+		// Allow frequent metadata refreshes, because a command often needs to see a change that it has just made, such
+		// as a new topic.
 		kgo.MetadataMinAge(250 * time.Millisecond),
 		kgo.Dialer(c.dials.dialer(s)),
 	}
@@ -224,11 +225,10 @@ func (c *Connection) DirectClient(address string) (*kgo.Client, error) {
 	return kgo.NewClient(append(opts, kgo.SeedBrokers(address))...)
 }
 
-// ping sends a Metadata request to a bootstrap server.
+// ping sends a Metadata request to a bootstrap server, and diagnoses two causes of a missing response:
 //
-// An HTTP server does not respond to that request, because it waits for the end of a line. After httpProbeDelay, ping
-// therefore checks whether the server speaks HTTP. A starting node also accepts connections and responds only when it
-// is ready, so ping prints a note after slowResponseDelay.
+//   - The server may be an HTTP server, which waits for a line ending. After httpProbeDelay, ping checks for that.
+//   - The node may be starting, and responds only when it is ready. After slowResponseDelay, ping prints a note.
 func (c *Connection) ping(ctx context.Context, client *kgo.Client) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -24,8 +24,8 @@ type Env struct {
 	Now func() time.Time
 
 	color colorMode
-	// root and conn are the command tree and the connection of the running command, for Suggest. They are set before
-	// the command runs, and are nil if it takes no cluster.
+	// root and conn are the root command and the running command's connection, which Suggest needs. They are set before
+	// the command runs, and are nil if it does not connect to a cluster.
 	root *cobra.Command
 	conn *Connection
 }

@@ -132,7 +132,8 @@ func dialCause(err error) string {
 	}
 }
 
-// explainStream explains an error on an established connection. It returns nil for other errors.
+// explainStream adds a cause and a hint to an error that occurred after the TCP connection was established, such as a
+// TLS mismatch. It returns nil for other errors.
 func (c *Connection) explainStream(err error) error {
 	var eof *kgo.ErrFirstReadEOF
 	var op *net.OpError
@@ -150,7 +151,7 @@ func (c *Connection) explainStream(err error) error {
 	case errors.As(err, &controller):
 		return WithHint(controller,
 			"pass the port of a broker listener with -b; see 'listeners' in the node's configuration")
-	case strings.Contains(text, "response size 1213486160"): // 1213486160 is the text "HTTP" read as a size prefix.
+	case strings.Contains(text, "response size 1213486160"): // 1213486160 is "HTTP" read as a response's 4-byte length.
 		return c.explainStream(&httpError{address})
 	case errors.As(err, &eof):
 		return WithHint(fmt.Errorf("%s closed the connection at the first request", address), closed)

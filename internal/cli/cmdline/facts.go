@@ -13,7 +13,7 @@ type Facts struct {
 	values []string
 }
 
-// NewFacts returns an empty list of facts.
+// NewFacts returns an empty list of name-value pairs.
 func NewFacts(env *Env) *Facts { return &Facts{env: env} }
 
 // Add appends a name and its value. An empty value is printed as "-".

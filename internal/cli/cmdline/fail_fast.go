@@ -67,7 +67,8 @@ func (i *failFastDialer) dial(ctx context.Context, network, address string) (net
 	return &firstResponseConn{conn, i, timer}, nil
 }
 
-// firstResponseConn is a connection that stops the response timer when a read returns, with or without an error.
+// firstResponseConn wraps a new broker connection. When the first Read returns, even with an error, it stops the timer
+// that would mark the broker as unresponsive.
 type firstResponseConn struct {
 	net.Conn
 	dialer *failFastDialer

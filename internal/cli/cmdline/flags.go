@@ -8,11 +8,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// A flag either has an effect or is rejected with a usage error. This file has the rules with which a command
-// declares that. They are checked after the flags are parsed and before the command runs.
+// This file has helpers with which a command declares invalid flag combinations, so that a flag is never silently
+// ignored. The checks run after the flags are parsed and before the command runs, and fail with a usage error.
 //
-// A flag that only asks for what happens anyway is accepted. Examples are --yes where no question is asked, and any
-// flag next to --dry-run, so that adding --dry-run to a valid command line keeps it valid.
+// Redundant flags are accepted, such as --yes for a command that does not prompt. Adding --dry-run to a valid command
+// line also keeps it valid.
 
 // Check adds a validation function to cmd, which returns a usage error if the flags and arguments conflict. The
 // function that was added last runs first.
@@ -39,7 +39,7 @@ func Given(cmd *cobra.Command, names ...string) (given []string) {
 
 // OneOf makes cmd require exactly one of the named flags.
 func OneOf(cmd *cobra.Command, names ...string) {
-	// Marking the flags makes shell completion offer them until one of them is given.
+	// Tell cobra that exactly one of the flags is required, so that shell completion offers them until one is given.
 	cmd.MarkFlagsOneRequired(names...)
 	cmd.MarkFlagsMutuallyExclusive(names...)
 	Check(cmd, func([]string) error {
@@ -64,8 +64,8 @@ func Excludes(cmd *cobra.Command, name string, others ...string) {
 	})
 }
 
-// OnlyIf makes cmd reject the named flags unless applies reports true for the arguments. The condition completes the
-// error message, as in "--delimiter has no effect without -i lines".
+// OnlyIf makes cmd reject the named flags unless applies(args) returns true. The error message is "FLAG has no effect "
+// followed by condition, as in "--delimiter has no effect without -i lines".
 func OnlyIf(cmd *cobra.Command, applies func(args []string) bool, condition string, names ...string) {
 	Check(cmd, func(args []string) error {
 		if given := Given(cmd, names...); len(given) > 0 && !applies(args) {

@@ -26,8 +26,8 @@ func AcceptKafkaFlags(root *cobra.Command) {
 	})
 }
 
-// AddNameFlag adds a hidden flag as an alternative to the first arguments of cmd, such as --topic orders in Kafka's
-// tools. It does nothing if cmd already has a flag with that name.
+// AddNameFlag adds a hidden flag whose values are prepended to the positional arguments of cmd, so that --topic orders
+// works as in Kafka's tools. It does nothing if cmd already has a flag with that name.
 func AddNameFlag(cmd *cobra.Command, flag string) {
 	if cmd.Flags().Lookup(flag) != nil {
 		return

@@ -17,7 +17,7 @@ type Format string
 const (
 	// FormatTable prints aligned columns and human-readable sizes.
 	FormatTable Format = "table"
-	// FormatJSON prints one JSON document with exact numbers.
+	// FormatJSON prints one JSON document, in which numbers are not rounded and have no units.
 	FormatJSON Format = "json"
 	// FormatJSONL prints one JSON document per line, so that programs can read the output while the command runs.
 	FormatJSONL Format = "jsonl"
@@ -51,7 +51,7 @@ func NewOutput(env *Env, cmd *cobra.Command, formats ...Format) *Output {
 // Format returns the selected output format.
 func (o *Output) Format() Format { return o.format }
 
-// JSON reports whether the result is one JSON document.
+// JSON reports whether the selected output format is [FormatJSON].
 func (o *Output) JSON() bool { return o.format == FormatJSON }
 
 // Write calls table if the output format is FormatTable. Otherwise it prints value as JSON.

@@ -18,17 +18,19 @@ type Property struct {
 	Name string
 	// Doc is a one-line description for -X list and shell completion.
 	Doc string
-	// Options converts a value to client options. For an invalid value, it returns an error that lists the valid ones.
+	// Options converts the property's value to franz-go options. For an invalid value, it returns an error that lists
+	// the valid ones.
 	Options func(value string) ([]kgo.Opt, error)
 
-	// set applies the value of a property that Connection handles itself.
+	// set stores the property's value in s. It is used instead of Options for properties that Connection interprets
+	// itself.
 	set func(s *settings, value string) error
 }
 
 // clientProperties returns the general properties that every command accepts.
 func clientProperties() []Property {
 	return []Property{
-		// bootstrap.servers has no set function, because Connection.brokerList reads it directly.
+		// bootstrap.servers needs no handler here, because Connection.brokerList reads its value directly.
 		{Name: bootstrapServers, Doc: "brokers as host:port,host:port"},
 		{
 			Name: "client.id",

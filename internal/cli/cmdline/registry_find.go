@@ -13,11 +13,11 @@ import (
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
-// find returns the base URL of the registry that belongs to the cluster of the command.
+// find returns the base URL of the schema registry for the Kafka cluster that the command connects to.
 //
-// A registry that was named on the command line, or in the same file as the brokers, is used as it is. A registry
-// that was named elsewhere may be left over from work on another cluster, so it is rejected if it reports another
-// cluster ID. If no registry was named, discover looks for one.
+// A registry URL from the command line, or from the same properties file as the bootstrap servers, is used without a
+// check. A URL from another source may belong to a different cluster, so it is rejected if the registry reports a
+// different cluster ID. If no URL is configured, find calls discover.
 func (r *Registry) find(ctx context.Context, s *settings) (string, error) {
 	named, origin := r.conn.registryURL()
 	base := baseURL(named)
@@ -38,8 +38,8 @@ func (r *Registry) find(ctx context.Context, s *settings) (string, error) {
 	if named == "" {
 		return r.discover(ctx, s, admin, cluster)
 	}
-	// Fail only if the schema registry reports a different cluster ID. Some registries report no ID, and the next
-	// request reports a connection error more clearly.
+	// Fail only if the schema registry reports a different cluster ID. Ignore other errors: some registries report no
+	// ID, and a connection error is reported more clearly by the next request.
 	if err := r.verify(ctx, s, base, cluster.Cluster); errors.Is(err, errOtherCluster) {
 		namedBy := "$" + RegistryVariable
 		if origin == fromFile {
@@ -51,8 +51,8 @@ func (r *Registry) find(ctx context.Context, s *settings) (string, error) {
 	return base, nil
 }
 
-// discover returns the first registry that reports the ID of the cluster. It tries the default port on the hosts of
-// the bootstrap servers, and then the addresses in a broker's configuration.
+// discover returns the URL of the first schema registry that reports this cluster's ID. It tries the registry's default
+// port on each bootstrap server, and then the addresses in a broker's configuration.
 func (r *Registry) discover(ctx context.Context, s *settings, admin *kadm.Client, c kadm.Metadata) (string, error) {
 	var failures []error
 	tried := map[string]bool{}
@@ -81,7 +81,8 @@ func (r *Registry) discover(ctx context.Context, s *settings, admin *kadm.Client
 	}
 	err := fmt.Errorf("found no schema registry of the cluster at %s:\n%w", r.conn.address(), errors.Join(failures...))
 	if _, ok := Hint(err); ok {
-		// Keep an existing hint, which explains that a schema registry was found but requires credentials.
+		// If the error already has a hint, keep it. It tells the user that a schema registry was found but requires
+		// credentials.
 		return "", err
 	}
 	return "", WithHint(err, "name the registry with --registry, or with %surl in the properties file", registryPrefix)
@@ -113,8 +114,8 @@ func (r *Registry) configuredURLs(ctx context.Context, admin *kadm.Client, b kad
 
 var errOtherCluster = errors.New("it belongs to another cluster")
 
-// verify returns nil if the registry at base reports that it stores its schemas in the cluster with this ID, and
-// errOtherCluster if it reports another ID.
+// verify checks that the schema registry at the URL base belongs to the Kafka cluster with the given ID. The error
+// wraps errOtherCluster if the registry reports a different cluster ID.
 func (r *Registry) verify(ctx context.Context, s *settings, base, clusterID string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.dialTimeout)
 	defer cancel()
@@ -130,7 +131,7 @@ func (r *Registry) verify(ctx context.Context, s *settings, base, clusterID stri
 	return nil
 }
 
-// baseURL returns an address as a URL without a trailing slash.
+// baseURL adds http:// to an address that has no scheme, and removes a trailing slash.
 func baseURL(address string) string {
 	if !strings.Contains(address, "://") {
 		address = "http://" + address

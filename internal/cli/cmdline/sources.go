@@ -24,7 +24,8 @@ const (
 
 const bootstrapServers = "bootstrap.servers"
 
-// configFile returns the properties file, which is empty if there is none, and the flag or variable that named it.
+// configFile returns the path of the client properties file, or "" if there is none. It also returns the name of the
+// flag or environment variable that specified the path.
 func (c *Connection) configFile() (file, namedBy string) {
 	if c.file != "" {
 		return c.file, "--command-config"
@@ -42,8 +43,9 @@ func (c *Connection) flagProperty(key string) string {
 	return ""
 }
 
-// brokerList returns the comma-separated bootstrap servers. The order of precedence is -b, -X, the file of
-// --command-config, $MOLDAU_BROKERS, the file of $MOLDAU_CONFIG, and the default. The files count only after readFile.
+// brokerList returns the comma-separated bootstrap servers and their source. The order of precedence is -b, -X, the
+// --command-config file, $MOLDAU_BROKERS, the $MOLDAU_CONFIG file, and the default. Call readFile first, or the
+// properties file is ignored.
 func (c *Connection) brokerList() (string, origin) {
 	given := cmp.Or(cleanList(strings.Join(c.brokers, ",")), cleanList(c.flagProperty(bootstrapServers)))
 	inFile := cleanList(c.fileValues[bootstrapServers])
@@ -137,9 +139,9 @@ func (c *Connection) securityProtocol() string {
 	return strings.ToUpper(cmp.Or(c.flagProperty("security.protocol"), c.fileValues["security.protocol"], "PLAINTEXT"))
 }
 
-// usesFileKey reports whether the command uses a key of the properties file. One file often serves several programs, so
-// Kafka's tools ignore unknown keys, and TLS or SASL keys that security.protocol does not need. The same keys are
-// errors with -X.
+// usesFileKey reports whether the command uses the given key from the client properties file. Several programs often
+// share one file, so the command ignores unknown keys, and TLS or SASL keys that security.protocol does not need, as
+// Kafka's tools do. Passing such a key with -X is an error.
 func (c *Connection) usesFileKey(key string) bool {
 	switch protocol := c.securityProtocol(); {
 	case strings.HasPrefix(key, "ssl.") && !strings.HasSuffix(protocol, "SSL"),
@@ -149,11 +151,12 @@ func (c *Connection) usesFileKey(key string) bool {
 	return slices.Contains(c.propertyNames(), key)
 }
 
-// propertyName matches keys that are safe to print. Any other key may be part of a secret, such as a line of a private
-// key that follows a line without the continuation backslash.
+// propertyName matches keys that look like property names and are therefore safe to print in errors. Other keys may be
+// secrets: if a multi-line private key lacks a continuation backslash, its next line is parsed as a key.
 var propertyName = regexp.MustCompile(`^[a-z][a-z0-9_-]*(\.[a-z0-9_-]+)+$`)
 
-// noteIgnored lists the ignored keys of the properties file. A key that looks like a mistake gets a line of its own.
+// noteIgnored prints a note that lists the ignored keys of the client properties file. A probably misspelled key gets a
+// separate note with a suggestion.
 func (c *Connection) noteIgnored(keys []string) {
 	file, _ := c.configFile()
 	var ofOtherProtocol, others []string
@@ -193,8 +196,9 @@ func (c *Connection) correctionHint(key string) (hint string, ok bool) {
 	return "did you mean " + near + "?", ok
 }
 
-// checkBrokers keeps the command from silently connecting to the wrong cluster. It returns an error if a configuration
-// source with higher precedence tries to set the bootstrap servers, but has an empty value or a wrong key.
+// checkBrokers returns an error if -X or the properties file appears to set bootstrap.servers, but has an empty value
+// or a wrong key. The command would otherwise fall back to a source with lower precedence, and might connect to the
+// wrong cluster.
 func (c *Connection) checkBrokers() error {
 	const hint = "set " + bootstrapServers + ", or name the brokers with -b"
 	list, origin := c.brokerList()

@@ -10,8 +10,9 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// Suggest returns a command line, such as "moldau groups delete billing", with the flags that send it to the same
-// cluster as the running command. It returns the line unchanged if that command takes no cluster or already names one.
+// Suggest prepares a command line for a hint, such as "moldau groups delete billing", by appending the connection flags
+// of the running command, so that both use the same cluster. It returns the line unchanged if the suggested command
+// does not connect to a cluster or already has -b.
 func (e *Env) Suggest(line string) string {
 	words := strings.Fields(line)
 	if e.conn == nil || len(words) < 2 || slices.Contains(words, "-b") || slices.Contains(words, "--help") {
@@ -30,9 +31,9 @@ func (e *Env) SuggestIn(message string) string {
 	return client.RewriteCommands(message, e.Suggest)
 }
 
-// clusterFlags returns the flags that send cmd to the cluster of c. They also repeat what came from the environment,
-// because a variable may have been set for a single command. Other properties of -X are left out, because they may
-// be secrets.
+// clusterFlags returns the flags that make cmd connect to the same cluster as c. They include settings from environment
+// variables, which the user may have set for one command only. Other -X properties are omitted, because they may
+// contain secrets.
 func (c *Connection) clusterFlags(cmd *cobra.Command) (flags []string) {
 	if list, origin := c.brokerList(); origin == fromCommandLine || origin == fromEnvironment {
 		flags = append(flags, "-b", human.ShellQuote(list))
@@ -43,8 +44,8 @@ func (c *Connection) clusterFlags(cmd *cobra.Command) (flags []string) {
 	// Leave a registry URL with user information out of the suggested command, because it contains a password.
 	if url, origin := c.registryURL(); origin != fromFile && url != "" && !strings.Contains(url, "@") {
 		if cmd.Parent().PersistentFlags().Lookup("registry") != nil {
-			// Suggest --registry only for the schemas subcommands. Other commands use the flag only for some key and
-			// value encodings.
+			// Add --registry only if the suggested command is a subcommand of 'moldau schemas'. Other commands reject
+			// the flag unless the key or value encoding is "schema".
 			flags = append(flags, "--registry", human.ShellQuote(url))
 		}
 	}

@@ -57,8 +57,8 @@ func (t *Table) Row(cells ...any) {
 	t.rows = append(t.rows, row)
 }
 
-// WriteUnlessEmpty is like Write, but prints nothing if the table has no rows. Commands use it for a table of completed
-// operations, because they report an error if there are none.
+// WriteUnlessEmpty is like Write, but omits even the header if the table has no rows. Commands use it to list the
+// operations that succeeded, so that they print only the error if all operations failed.
 func (t *Table) WriteUnlessEmpty() error {
 	if len(t.rows) == 0 {
 		return nil

@@ -57,7 +57,8 @@ func findingText(env *cmdline.Env, f *offline.Finding) string {
 	return b.String()
 }
 
-// noteFinding prints a finding to standard error, so that it does not mix with the command's result.
+// noteFinding prints a problem found in the log files, with its cause and a hint. It writes to standard error, so that
+// the message does not mix with the command's result.
 func noteFinding(env *cmdline.Env, f *offline.Finding) {
 	env.Notef("%s: %s\n  cause: %s\n  hint:  %s",
 		f.Severity, strings.TrimPrefix(f.String(), string(f.Severity)+" "), f.Cause, f.Hint)

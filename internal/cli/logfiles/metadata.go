@@ -59,7 +59,8 @@ a subtree. The last records in the log may not be committed.`,
 	return cmd
 }
 
-// printTree prints the value of a leaf, or the children of a directory node on separate indented lines.
+// printTree prints a subtree of the cluster metadata, which is organized like a file system. It prints the value of a
+// leaf, or else each child on its own indented line.
 func printTree(env *cmdline.Env, n *offline.Node, depth int) error {
 	if n.Value != nil {
 		return env.Printf("%s", leafText(n))
@@ -82,7 +83,8 @@ func printTree(env *cmdline.Env, n *offline.Node, depth int) error {
 	return nil
 }
 
-// leafText returns a leaf's value as JSON, but omits the quotes around a string that needs no escaping.
+// leafText returns the value of a leaf of the metadata tree as JSON. It omits the quotes around a string that needs no
+// escaping.
 func leafText(n *offline.Node) string {
 	text := string(n.Value)
 	if word := strings.Trim(text, `"`); len(word)+2 == len(text) && fmt.Sprintf("%q", word) == text {

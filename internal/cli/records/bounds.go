@@ -19,10 +19,10 @@ type cursor struct {
 	done bool  // done is true once the partition has been read up to its end offset.
 }
 
-// unbounded is the end offset of a cursor that never stops.
+// unbounded is the end offset of a partition that is consumed indefinitely.
 const unbounded = math.MaxInt64
 
-// cursors holds a reader's cursors by partition.
+// cursors tracks the read position and the end offset of each partition that is being consumed.
 type cursors struct {
 	all  map[partitionID]*cursor
 	open int // open is the number of partitions that have not been read up to their end offsets.
@@ -45,7 +45,7 @@ func (c *cursors) remove(id partitionID) {
 	delete(c.all, id)
 }
 
-// advance records that all offsets below next have been read.
+// advance moves a partition's read position to the offset next, and marks the partition as done at its end offset.
 func (c *cursors) advance(cur *cursor, next int64) {
 	cur.next = max(cur.next, next)
 	if !cur.done && cur.next >= cur.end {

@@ -34,8 +34,8 @@ by using the schema registry. Reading uses the schema ID in each record. Writing
 uses the latest version of the subject TOPIC-key or TOPIC-value, or a fixed ID as
 in schema:7. See 'moldau schemas --help' for how to connect to the registry.`
 
-// newCodec adds the flags --key-as, --value-as and --registry to cmd. The parameters keys and values are inserted into
-// the help texts of the first two flags.
+// newCodec adds the flags --key-as, --value-as and --registry to cmd, and returns the codec that they configure. The
+// strings keys and values are the help text for --key-as and --value-as.
 func newCodec(cmd *cobra.Command, conn *cmdline.Connection, keyAs, valueAs *encoding, keys, values string) *codec {
 	c := &codec{
 		key:      part{encoding: keyAs, name: "key"},

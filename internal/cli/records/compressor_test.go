@@ -72,7 +72,7 @@ func TestParseCompressor(t *testing.T) {
 	}
 }
 
-func TestGzipMayBeFollowedByZeros(t *testing.T) {
+func TestGzipDecompressionIgnoresTrailingZeros(t *testing.T) {
 	packed, codec := compressor{compress.Gzip, compress.DefaultLevel}.Compress(new(bytes.Buffer), []byte("tea"))
 	got, err := decompressor{kgo.DefaultDecompressor()}.Decompress(append(packed, make([]byte, 20)...), codec)
 	if err != nil || string(got) != "tea" {

@@ -127,7 +127,7 @@ __share_group_state are decoded to JSON, unless you pass --value-as raw.`,
 	env.CompleteFlag(cmd, "group-protocol",
 		cobra.FixedCompletions([]string{classicProtocol, consumerProtocol}, cobra.ShellCompDirectiveNoFileComp))
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
-	// --from-beginning exists for users of kafka-console-consumer.
+	// Accept --from-beginning as a hidden flag, for compatibility with kafka-console-consumer.
 	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "")
 	_ = flags.MarkHidden("from-beginning")
 	cmdline.AddNameFlag(cmd, "topic")
@@ -272,7 +272,7 @@ func (c *consumeCommand) directOptions(want *consumeOptions) []kgo.Opt {
 		// Fetch transaction markers too. They occupy offsets, so without them the consumer could not tell that it has
 		// reached the end of a partition.
 		kgo.KeepControlRecords(),
-		// Skip records that retention deletes before they are read.
+		// If retention deletes records before they are read, continue at the new log start offset.
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		// Report retriable errors, so that an offline partition does not look empty.
 		kgo.KeepRetryableFetchErrors(),
@@ -294,7 +294,7 @@ func (c *consumeCommand) directOptions(want *consumeOptions) []kgo.Opt {
 // selector selects topics by name or by regular expression.
 type selector struct {
 	names    []string
-	patterns []*regexp.Regexp // patterns holds the compiled names if --regex is set.
+	patterns []*regexp.Regexp // patterns holds the names compiled as regular expressions if --regex is set.
 }
 
 // compileWhole compiles regular expressions that must match a whole topic name, as in Kafka.
@@ -464,7 +464,7 @@ func (s *session) assignNewPartitions(topics kadm.TopicDetails) {
 	}
 	all, err := partitionsOf(topics, nil)
 	if err != nil {
-		return // This error cannot occur, because listing partitions fails only if the user has selected specific ones.
+		return // This error cannot occur, because partitionsOf fails only if it is given specific partitions to select.
 	}
 	var added []partitionID
 	s.reader.mu.Lock()

@@ -31,8 +31,8 @@ const (
 	encodingFloat   encoding = "float"
 	encodingDouble  encoding = "double"
 	encodingUUID    encoding = "uuid"
-	// encodingSchema is single-line JSON that a codec converts to and from a schema's wire format. Only the flags of a
-	// codec accept it.
+	// encodingSchema represents data that is serialized with a schema from the schema registry as single-line JSON.
+	// Only commands that support the registry accept it.
 	encodingSchema encoding = "schema"
 )
 
@@ -79,7 +79,7 @@ func (e encoding) size() int {
 	}
 }
 
-// isNumber reports whether the text of the encoding is a JSON number.
+// isNumber reports whether e is a numeric encoding, whose values are printed as JSON numbers.
 func (e encoding) isNumber() bool {
 	switch e {
 	case encodingShort, encodingInteger, encodingLong, encodingFloat, encodingDouble:

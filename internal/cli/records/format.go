@@ -15,7 +15,7 @@ type format struct {
 	pieces []piece
 }
 
-// piece is an element of a format: a verb, or a literal if verb is 0.
+// piece is one element of a parsed format string: a %-verb, or literal text if verb is 0.
 type piece struct {
 	verb    byte
 	literal []byte
@@ -134,7 +134,8 @@ type textOptions struct {
 	terminal bool
 }
 
-// append appends a key or value, or the null placeholder if b is nil.
+// append appends the record key or value b to dst in the given encoding. If b is nil, it appends the text that is
+// configured for null.
 func (t textOptions) append(dst, b []byte, as encoding) []byte {
 	switch {
 	case b == nil:

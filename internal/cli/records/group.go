@@ -119,8 +119,8 @@ func (s *session) groupOptions() []kgo.Opt {
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(s.command.group),
 		kgo.ConsumeStartOffset(s.options.from.ForGroup()),
-		// Commit only the records that the reader has marked, once per second and when partitions are revoked. A
-		// rebalance waits until the polled records are printed.
+		// Commit only the offsets of records that have been processed, once per second and when partitions are revoked.
+		// Block rebalances until the polled records have been printed.
 		kgo.AutoCommitMarks(),
 		kgo.AutoCommitInterval(time.Second),
 		kgo.BlockRebalanceOnPoll(),
@@ -148,9 +148,8 @@ func (s *session) groupOptions() []kgo.Opt {
 	return append(opts, kgo.ConsumeTopics(topics...))
 }
 
-// onAssigned is the rebalance callback for newly assigned partitions. It does not start reading them, but leaves that
-// to initOffsets, which the client calls next. Otherwise the command could finish before it has committed the initial
-// offsets.
+// onAssigned is the rebalance callback for newly assigned partitions. Reading starts later, when franz-go calls
+// initOffsets. If it started here, the command could exit before it has committed the initial offsets.
 func (s *session) onAssigned(ctx context.Context, client *kgo.Client, assigned map[string][]int32) {
 	s.member = client
 	if len(assigned) == 0 {
@@ -158,8 +157,8 @@ func (s *session) onAssigned(ctx context.Context, client *kgo.Client, assigned m
 	}
 }
 
-// addCursors starts tracking the read position of newly assigned partitions. If reading stops at end offsets, it needs
-// each partition's start offset to recognize those that have nothing to read.
+// addCursors starts tracking the read positions of newly assigned partitions. If the command stops at end offsets,
+// addCursors also looks up where reading starts, to detect partitions that are already at their end.
 func (s *session) addCursors(ctx context.Context, assigned map[string][]int32) {
 	var starts map[partitionID]int64
 	if s.options.bounded {
@@ -179,9 +178,9 @@ func (s *session) addCursors(ctx context.Context, assigned map[string][]int32) {
 	}
 }
 
-// initOffsets sets the start offset of each partition without a committed offset to the position that --from had when
-// the command started. It commits those offsets, so that the next member starts at the same position even if this one
-// exits before its first record. The client calls initOffsets after onAssigned, with the offsets that it fetched.
+// initOffsets is franz-go's AdjustFetchOffsetsFn callback, which runs after onAssigned. For each partition without a
+// committed offset, it starts at the offset that --from was resolved to at startup. It also commits that offset, so
+// that the next member starts there even if this one exits before it reads a record.
 func (s *session) initOffsets(
 	ctx context.Context, offsets map[string]map[int32]kgo.Offset,
 ) (map[string]map[int32]kgo.Offset, error) {
@@ -213,9 +212,9 @@ func (s *session) initOffsets(
 	return offsets, nil
 }
 
-// startOffsets returns the start offset of each assigned partition: the committed offset, or the --from position if
-// there is none. If the offsets cannot be fetched, the result is empty. The tracked positions then start at 0 and are
-// corrected by later fetches.
+// startOffsets returns the offset at which reading starts in each assigned partition: the committed offset, or the
+// --from position if there is none. If OffsetFetch fails, it returns an empty map. The read positions are then assumed
+// to be 0 until records are fetched.
 func (s *session) startOffsets(ctx context.Context, assigned map[string][]int32) map[partitionID]int64 {
 	starts := map[partitionID]int64{}
 	offsets, err := s.admin.FetchOffsets(ctx, s.command.group)

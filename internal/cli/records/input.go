@@ -49,15 +49,15 @@ type input interface {
 	read() ([]*kgo.Record, error)
 }
 
-// template converts text to records. It holds the fields that flags set for all records, and the rules for parsing the
-// text.
+// template converts input text to records. It holds the settings from the command-line flags, such as a fixed key, the
+// key separator and the encodings.
 type template struct {
 	key    []byte // key is the key of all records if hasKey is set.
 	hasKey bool
 	// keySeparator separates the key from the value in the input text. If it is empty, the whole text is the value.
 	keySeparator   []byte
 	keyAs, valueAs encoding
-	null           string // null is the text that represents null if hasNull is set.
+	null           string // If hasNull is set, input text equal to this string becomes a null key or value.
 	hasNull        bool
 	tombstone      bool // If tombstone is set, each input text is used as the record's key, and the value is null.
 }
@@ -213,7 +213,7 @@ type fileInput struct {
 	open  func(io.Reader) input
 
 	current input
-	file    *os.File // file is nil while standard input is read.
+	file    *os.File // file is the open input file, or nil while reading from standard input.
 }
 
 func (f *fileInput) read() ([]*kgo.Record, error) {
@@ -260,7 +260,7 @@ func (f *fileInput) next(name string) error {
 	return nil
 }
 
-// newInput returns a function that creates an input for a stream in the given format.
+// newInput returns a function that wraps an io.Reader in a parser for records of the given format.
 func newInput(format inputFormat, delimiter []byte, t *template, now func() time.Time) func(io.Reader) input {
 	return func(r io.Reader) input {
 		switch format {

@@ -116,7 +116,7 @@ func TestInputTextIsParsedIntoKeyAndValue(t *testing.T) {
 	}
 }
 
-// Records are allocated from shared slabs, and must not overwrite each other.
+// The line reader allocates many records from one buffer, so check that they do not overwrite each other.
 func TestEachInputLineBecomesItsOwnRecord(t *testing.T) {
 	var in strings.Builder
 	const n = 10_000
@@ -178,7 +178,7 @@ func TestPartitionerMatchesJavaClient(t *testing.T) {
 	if !ok {
 		t.Fatal("the partitioner does not implement kgo.TopicBackupPartitioner")
 	}
-	// The hashes come from the Java client's murmur2 test. The topic has 1000 partitions.
+	// The expected hashes come from the Java client's murmur2 test. Each key is mapped to one of 1000 partitions.
 	for key, hash := range map[string]int32{
 		"21":                         -973932308,
 		"foobar":                     -790332482,

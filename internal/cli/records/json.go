@@ -174,8 +174,8 @@ func (d *jsonRecord) record(keyAs, valueAs encoding, now time.Time) (*kgo.Record
 
 func isNull(raw json.RawMessage) bool { return len(raw) == 0 || raw[0] == 'n' }
 
-// parseJSONBytes returns the bytes of a key, value or header value. It parses the content of a JSON string, or the
-// compact form of any other JSON value, in the given encoding.
+// parseJSONBytes converts a JSON field to the bytes of a record key, value or header value. It decodes the field's text
+// with the given encoding. That text is the content of a JSON string, or the compact form of any other JSON value.
 func parseJSONBytes(field string, raw json.RawMessage, inBase64 *string, as encoding) ([]byte, error) {
 	if inBase64 != nil {
 		if raw != nil {
@@ -289,7 +289,7 @@ type jsonWriter struct {
 	keyAs, valueAs encoding
 }
 
-// append appends the record on one line.
+// append appends r to dst as a single line of JSON.
 func (j jsonWriter) append(dst []byte, r *kgo.Record) []byte {
 	dst = append(dst, `{"topic":`...)
 	dst = appendJSONString(dst, r.Topic)
@@ -336,8 +336,8 @@ func appendJSONBytes(dst []byte, field string, b []byte, as encoding) []byte {
 		dst = base64.StdEncoding.AppendEncode(dst, b)
 		return append(dst, '"')
 	case (as == encodingJSON || as == encodingSchema) && isJSONContainer(b):
-		// Write a key or value as nested JSON only if it is an object or array, which loses nothing but white space. A
-		// nested string or number would be read back as plain text.
+		// Embed a key or value as JSON only if it is an object or array, because then only white space is lost. The
+		// produce command would read an embedded string or number back as plain text.
 		dst = append(dst, `":`...)
 		compact := bytes.NewBuffer(dst)
 		_ = json.Compact(compact, b) // Compact cannot fail, because isJSONContainer has validated b.

@@ -181,7 +181,8 @@ func FuzzJSONRoundTrip(f *testing.F) {
 	f.Fuzz(func(t *testing.T, key, value, header []byte, ms int64, null bool, which uint8) {
 		as := encodings[int(which)%len(encodings)]
 		if as == encodingJSON {
-			// Use the text encoding instead of JSON, which removes white space and so does not round-trip exactly.
+			// Skip the JSON encoding in favor of text, because it removes white space and so does not round-trip
+			// exactly.
 			as = encodingText
 		}
 		r := &kgo.Record{

@@ -12,8 +12,8 @@ const chunkSize = 256 << 10
 // errRecordTooLong indicates that an input record exceeds maxRecordSize.
 var errRecordTooLong = errors.New("the record is longer than 100 MiB; is the delimiter (-d) right?")
 
-// splitter splits a stream at a delimiter. The returned pieces point into the read buffer, and those bytes are never
-// overwritten.
+// splitter splits a stream at a delimiter. The slices that it returns point into its read buffer, but stay valid
+// because it never overwrites them.
 type splitter struct {
 	r         io.Reader
 	delimiter []byte
@@ -29,8 +29,8 @@ func newSplitter(r io.Reader, delimiter []byte) *splitter {
 	return &splitter{r: r, delimiter: delimiter}
 }
 
-// next returns the next piece without its delimiter. The last piece needs no delimiter, but is omitted if it is empty.
-// more reports whether another piece is available without blocking.
+// next returns the input up to the next delimiter, without the delimiter. Non-empty input after the last delimiter is
+// returned too. more reports whether the next call can return without blocking.
 func (s *splitter) next() (piece []byte, more bool, err error) {
 	for {
 		if i := bytes.Index(s.buf[s.searched:s.end], s.delimiter); i >= 0 {
@@ -58,11 +58,11 @@ func (s *splitter) next() (piece []byte, more bool, err error) {
 	}
 }
 
-// fill performs one read. It allocates a new chunk if the current one is full.
+// fill calls Read once to add input to the buffer. It first allocates a new buffer if the current one is full.
 func (s *splitter) fill() {
 	if s.end == len(s.buf) {
 		pending := s.buf[s.start:s.end]
-		// Double the buffer for a long piece, so that the total copying time stays linear.
+		// Double the buffer for a long line, so that the total copying time stays linear.
 		size := chunkSize
 		if len(pending) >= chunkSize/2 {
 			size = 2 * len(pending)

@@ -54,7 +54,7 @@ func TestSplitterSplitsAtDelimiter(t *testing.T) {
 	}
 }
 
-// Later reads must not overwrite the pieces that the splitter has already returned.
+// Later reads must not overwrite the lines that the splitter has already returned.
 func TestSplitterDoesNotOverwriteReturnedLines(t *testing.T) {
 	var in bytes.Buffer
 	for i := range 3 * chunkSize / 10 {

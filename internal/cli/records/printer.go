@@ -23,7 +23,7 @@ const (
 
 // filter selects the records to print.
 type filter struct {
-	key    []byte // key is the key that a record must have to be printed, unless anyKey is set.
+	key    []byte // key selects the records with exactly this key. It is ignored if anyKey is set.
 	anyKey bool
 	value  *regexp.Regexp // value is the filter on record values. If it is nil, every value matches.
 

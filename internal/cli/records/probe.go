@@ -9,12 +9,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// probeAfter is how long a consumer with end offsets waits for records before it sends its own Fetch request to check
-// whether any visible records remain.
+// probeAfter is how long a consumer that stops at end offsets waits for records. It then sends a separate Fetch request
+// to check whether only transaction markers and aborted records remain.
 const probeAfter = 500 * time.Millisecond
 
-// probeBytes is the size limit of a Fetch request that checks for remaining visible records. The broker exceeds it only
-// for a larger batch.
+// probeBytes is the max bytes of the Fetch request that checks whether a partition has any records left other than
+// transaction markers and aborted records. The broker still returns a first batch that is larger.
 const probeBytes = 1 << 20
 
 // prober sends its own Fetch requests to advance read positions over offsets that have no visible record, such as
@@ -26,8 +26,8 @@ type prober struct {
 	isolation int8
 }
 
-// advance moves a partition's read position to the next visible record or to the end offset. It ignores errors, because
-// the consuming client encounters the same errors and reports or retries them.
+// advance moves a partition's read position past transaction markers and aborted records, up to the next record or the
+// end offset. It ignores fetch errors, because the main consumer gets the same errors and reports or retries them.
 func (p *prober) advance(ctx context.Context, cursors *cursors, cur *cursor) {
 	for !cur.done {
 		leader, _, err := p.client.PartitionLeader(cur.id.Topic, cur.id.Partition)

@@ -147,7 +147,7 @@ read_committed see all records, or none after a failure or an interrupt.`,
 	return cmd
 }
 
-// addRules rejects the flags that the chosen input does not use.
+// addRules makes cmd reject flags that have no effect with the selected input format and source.
 func (c *produceCommand) addRules(cmd *cobra.Command) {
 	cmdline.AllowEmpty(cmd.Flags(), "key", "null")
 	isJSON := func([]string) bool { return c.format == inputJSON }
@@ -169,7 +169,7 @@ func completeEncodings(cmd *cobra.Command, names string, flags ...string) {
 	}
 }
 
-// properties returns the producer properties that -X accepts because they have no flag.
+// properties returns the producer properties that can be set with -X. They have no dedicated flag.
 func (c *produceCommand) properties() []cmdline.Property {
 	duration := func(to *time.Duration, minimum int64) func(string) ([]kgo.Opt, error) {
 		return func(value string) ([]kgo.Opt, error) {
@@ -211,7 +211,7 @@ func (c *produceCommand) properties() []cmdline.Property {
 
 func (c *produceCommand) run(cmd *cobra.Command, args []string) error {
 	if c.format == inputJSON && len(args) > 0 && strings.ContainsAny(args[0][:min(1, len(args[0]))], "{[") {
-		// The first argument is a JSON document, because a topic name cannot start with a brace or bracket.
+		// Treat a first argument that starts with { or [ as a JSON record, because it cannot be a topic name.
 		args = append([]string{""}, args...)
 	}
 	stamp, err := c.parseOverrides(args)
@@ -245,7 +245,7 @@ func (c *produceCommand) run(cmd *cobra.Command, args []string) error {
 	writing, cancelWrites := context.WithCancelCause(context.WithoutCancel(cmd.Context()))
 	defer cancelWrites(nil)
 	s.connect(writing, client)
-	if stamp.topic != "" { // Check the topic now, because the input may block or be empty.
+	if stamp.topic != "" { // Check now that the topic exists, because the first record may arrive late or never.
 		if _, err := s.prepareTopic(cmd.Context(), stamp.topic); err != nil {
 			return c.conn.Explain(err)
 		}
@@ -300,7 +300,7 @@ func (c *produceCommand) parseOverrides(args []string) (recordOverrides, error) 
 	return s, nil
 }
 
-// template parses the flags that control how text is converted to records.
+// template parses the flags that control how input text is converted to records, and returns the resulting settings.
 func (c *produceCommand) template() (*template, error) {
 	t := &template{
 		keyAs:     c.keyAs,
@@ -365,7 +365,8 @@ func (c *produceCommand) input(t *template, args []string) (input, error) {
 
 // options returns the producer options that result from the flags and properties. The sender adds further options.
 func (c *produceCommand) options() ([]kgo.Opt, error) {
-	// Call Options first, because it parses the client properties into the producer settings that this function reads.
+	// Call Connection.Options first, because as a side effect it parses the client properties into the fields of c that
+	// are read below.
 	if _, err := c.conn.Options(); err != nil {
 		return nil, err
 	}
@@ -437,7 +438,7 @@ func (c *produceCommand) pump(ctx context.Context, s *sender, in input) error {
 	start := c.env.Now()
 	show := c.newDisplay(s, start)
 	err := c.sendAll(ctx, s, results, show)
-	// Prefer the sender's error, because a rejected record is the cause of any later error.
+	// If a record failed to be produced, return that error, because it is the cause of any later error.
 	if failure := s.finish(); failure != nil {
 		err = failure
 	}
@@ -477,7 +478,7 @@ func (c *produceCommand) sendAll(ctx context.Context, s *sender, results <-chan 
 	}
 }
 
-// sendResult sends the records of one read and then returns the error of that read.
+// sendResult produces the records in p. If that succeeds, it returns p.err, the error from reading the input.
 func (c *produceCommand) sendResult(s *sender, p readResult) error {
 	for _, r := range p.records {
 		if err := s.send(r); err != nil {
@@ -487,7 +488,7 @@ func (c *produceCommand) sendResult(s *sender, p readResult) error {
 	return p.err
 }
 
-// drain sends the records that were read before ctx was canceled, and returns the context's error.
+// drain produces the records that were already read from the input when ctx was canceled, and returns ctx.Err().
 func (c *produceCommand) drain(ctx context.Context, s *sender, results <-chan readResult) error {
 	for {
 		select {
@@ -504,7 +505,7 @@ func (c *produceCommand) drain(ctx context.Context, s *sender, results <-chan re
 // redrawInterval is the interval at which acknowledgements are flushed and progress is updated.
 const redrawInterval = 100 * time.Millisecond
 
-// display shows the progress of a sender.
+// display shows the progress of the produce command.
 type display struct {
 	env    *cmdline.Env
 	sender *sender

@@ -35,8 +35,8 @@ type reader struct {
 
 	// atEnd is called once, when all partitions have reached the end offsets that they had at startup.
 	atEnd func()
-	// isAssignmentComplete, if not nil, reports whether the group's assignment is complete. The reader does not stop
-	// before then.
+	// isAssignmentComplete, if not nil, reports whether the consumer group has finished assigning partitions. Until it
+	// has, the reader keeps running even if its own partitions are at their end offsets.
 	isAssignmentComplete func(context.Context) (bool, error)
 
 	// mu guards the fields below, which the rebalance callbacks also change. It is held while printing.
@@ -51,8 +51,8 @@ type reader struct {
 // errStop indicates that the reader has finished successfully.
 var errStop = errors.New("done")
 
-// run reads and prints records. It returns nil at the end offsets, errStop at the record limit, and otherwise the error
-// that stopped it.
+// run reads and prints records. It returns nil when all partitions have reached their end offsets, errStop when it has
+// printed the maximum number of records, and otherwise the error that stopped it.
 func (r *reader) run(ctx context.Context) error {
 	for {
 		if r.finished() {
@@ -73,8 +73,8 @@ func (r *reader) run(ctx context.Context) error {
 			return err
 		}
 		if r.retriable.backOff {
-			// Back off, because the client fetches again as soon as its errors have been polled.
-			// Ignore cancellation during the back-off, because the next poll reports it.
+			// Back off after a retriable error, because franz-go sends the next fetch as soon as the error has been
+			// polled. If ctx is canceled during the back-off, the next poll reports that.
 			_ = pause.For(ctx, retryBackoff)
 		}
 		if fetches.Empty() && r.bounded {
@@ -106,8 +106,8 @@ func (r *reader) allowRebalance() {
 	}
 }
 
-// finished reports whether all partitions have been read to their end offsets and the command should stop. If the
-// command waits for new records instead, finished calls atEnd once at that point and returns false.
+// finished reports whether the command should stop because all partitions have been read to their end offsets. In
+// follow mode it always returns false, but calls the atEnd callback once when the end offsets are reached.
 func (r *reader) finished() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -268,10 +268,11 @@ func explainFetch(topic string, partition int32, err error) error {
 const (
 	// retryBackoff is the delay between fetches after a retriable error.
 	retryBackoff = 100 * time.Millisecond
-	// recoveredAfter is the time without errors after which a partition counts as recovered.
+	// recoveredAfter is how long a partition must be free of fetch errors before a new error counts as a separate
+	// outage.
 	recoveredAfter = 5 * time.Second
-	// recreatedAfter is how long a topic ID may be unknown, which is normal for a new topic, before the reader
-	// concludes that the topic was deleted and re-created.
+	// recreatedAfter is how long fetches may fail with UNKNOWN_TOPIC_ID before the reader concludes that the topic was
+	// deleted and re-created. The error occurs briefly for any new topic.
 	recreatedAfter = 3 * time.Second
 )
 
@@ -286,8 +287,8 @@ type errorStreak struct {
 	reported    bool
 }
 
-// record notes a retriable error. It returns how long the partition has been failing, and whether to report the error
-// now. Each streak of errors is reported once.
+// record notes a retriable fetch error of a partition. It returns how long the partition has been failing, and whether
+// to report the error now. Consecutive errors are reported only once.
 func (ts *errorTracker) record(id partitionID, now time.Time) (since time.Duration, report bool) {
 	ts.backOff = true
 	t := ts.all[id]
@@ -305,8 +306,8 @@ func (ts *errorTracker) record(id partitionID, now time.Time) (since time.Durati
 	return since, report
 }
 
-// probe advances the read positions of unfinished partitions over offsets without visible records, such as aborted
-// transactions.
+// probe advances the read position of each partition that has not reached its end offset, skipping offsets that the
+// consumer never returns, such as those of aborted transactions.
 func (r *reader) probe(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -324,7 +325,7 @@ type watcher struct {
 	env      *cmdline.Env
 	admin    *kadm.Client
 	selector selector
-	interval time.Duration // every is the polling interval.
+	interval time.Duration // interval is the time between two checks of the topic metadata.
 	// onTopics is called with all existing topics that the selector matches.
 	onTopics func(kadm.TopicDetails)
 }
@@ -342,8 +343,8 @@ func (w *watcher) run(ctx context.Context, fail func(error)) {
 		case ctx.Err() != nil:
 			return
 		case errors.As(err, &unknown):
-			// Treat a topic as deleted only after two lookups have failed to find it, because a broker that has just
-			// started may not know it yet.
+			// Treat a topic as deleted only after two metadata lookups have failed to find it, because a broker that
+			// has just started may have stale metadata.
 			missing++
 			if missing >= 2 {
 				fail(fmt.Errorf("topic %s was deleted", unknown.name))

@@ -54,7 +54,7 @@ func (o *output) await(t *testing.T, want string) {
 	}
 }
 
-// command runs the commands of this package against a test broker.
+// command is a test fixture that runs CLI commands such as produce and consume against a test broker.
 type command struct {
 	broker   *moldautest.Broker
 	in       io.Reader
@@ -136,7 +136,7 @@ func TestProduceFailsAfterDeliveryTimeout(t *testing.T) {
 	}
 }
 
-// The client retries silently, so the command must report the cause of the retries.
+// franz-go retries a failed Produce request silently, so the command itself must print the error that causes it.
 func TestProduceReportsCauseOfRetries(t *testing.T) {
 	testtier.RequireFull(t)
 	t.Parallel()
@@ -349,7 +349,8 @@ func TestConsumeGroupCommitsInitialOffset(t *testing.T) {
 	}
 }
 
-// A persistent retriable error is reported once. It fails the command only if reading stops at end offsets.
+// A retriable fetch error that persists is printed once. It fails the command only if the command stops at end offsets,
+// and not in follow mode.
 func TestReaderRetriesTransientErrors(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := command{}

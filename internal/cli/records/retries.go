@@ -16,14 +16,14 @@ import (
 // exposes it nowhere else. It captures only while the sender is stalled, because debug logging for every batch is
 // expensive. It is safe for concurrent use.
 type retryLogger struct {
-	next      kgo.Logger // next is the logger that -v selects, or nil.
+	next      kgo.Logger // next is the logger to which messages are forwarded. It is nil without the flag -v.
 	capturing atomic.Bool
 
 	mu     sync.Mutex // mu guards latest.
 	latest error
 }
 
-// setCapturing starts or stops capturing. Stopping clears the captured cause.
+// setCapturing turns the recording of produce retry errors on or off. Turning it off also discards the recorded error.
 func (r *retryLogger) setCapturing(on bool) {
 	if r.capturing.Swap(on) && !on {
 		r.mu.Lock()
@@ -73,7 +73,8 @@ func (r *retryLogger) Log(level kgo.LogLevel, message string, pairs ...any) {
 // orders[0{retrying@-1,1(KAFKA_STORAGE_ERROR: ...)}].
 var retryPattern = regexp.MustCompile(`\{retrying@[^(]*\(([A-Z0-9_]+)`)
 
-// causeIn returns the cause of a retry from the key-value pairs of a log line, or nil.
+// causeIn extracts the error that caused a produce retry from the key-value pairs of a franz-go log message. It returns
+// nil if there is none.
 func causeIn(pairs []any) error {
 	for i := 1; i < len(pairs); i += 2 {
 		switch value := pairs[i].(type) {

@@ -26,17 +26,17 @@ const defaultMaxBatch = 1_000_012
 // These constants limit the number and total size of unacknowledged records. Reading blocks at the limit.
 const (
 	maxBufferedRecords = 100_000
-	// The byte limit must exceed maxRecordSize, or the largest records could never be sent.
+	// maxBufferedBytes must exceed maxRecordSize, or the largest records could never be sent.
 	maxBufferedBytes = 128 << 20
 )
 
 // recordOverrides holds the fields that flags set on every record.
 type recordOverrides struct {
-	topic       string // If topic is empty, each record must have its own topic.
+	topic       string // topic, if not empty, overrides the topic of each input record.
 	headers     []kgo.RecordHeader
 	partition   int32     // If partition is anyPartition, each record keeps its partition.
 	timestamp   time.Time // If timestamp is zero, each record keeps its timestamp.
-	repartition bool      // repartition ignores the partitions in the input and lets the partitioner choose.
+	repartition bool      // If repartition is set, the partitioner overrides each record's partition.
 }
 
 // sender writes records to topics. One goroutine calls send and then finish. The client calls onResult from its own
@@ -63,7 +63,7 @@ type sender struct {
 	writeCtx context.Context
 	failed   chan struct{} // failed is closed when the first record fails.
 
-	mu       sync.Mutex // mu guards the fields below. The client is never called while it is held.
+	mu       sync.Mutex // mu guards the fields below. Do not call the Kafka client while holding it.
 	acks     ackWriter
 	total    ackTotals
 	topicIDs map[string][16]byte
@@ -159,11 +159,11 @@ func (s *sender) send(r *kgo.Record) error {
 	return nil
 }
 
-// watch enforces the delivery timeout. It calls stalled if records are outstanding and none has completed within
-// timeout, or within the shorter interruptedTimeout once the user has interrupted the command. While records are
-// stalled, it reports the cause of the retries. It runs until ctx is canceled.
+// watch enforces the delivery timeout until ctx is canceled. It calls stalled if records are in flight and none
+// completes within timeout, or within interruptedTimeout after a signal such as SIGINT. While no record completes, it
+// prints the error that causes the retries.
 //
-// The client's own delivery timeout is unsuitable, because it counts from the record's timestamp, which may be years in
+// The delivery timeout of franz-go is unsuitable, because it counts from the record's timestamp, which may be years in
 // the past.
 func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stalled func(error)) {
 	last := int64(-1)
@@ -211,7 +211,8 @@ func (s *sender) note(text string) {
 // change or topic creation.
 const reportAfter = time.Second
 
-// interruptedTimeout is how long an interrupted command waits for an acknowledgement.
+// interruptedTimeout is how long the produce command waits for outstanding acknowledgements after a signal such as
+// SIGINT.
 const interruptedTimeout = time.Second
 
 // errStalled indicates that no record was acknowledged within the delivery timeout.
@@ -278,7 +279,8 @@ func (s *sender) maxMessageBytes(ctx context.Context, topic string) int32 {
 			continue
 		}
 		if n, err := strconv.ParseInt(*c.Value, 10, 32); err == nil {
-			// Clamp the value to the client's limits for a batch and a request.
+			// Clamp max.message.bytes to the range of batch sizes that franz-go accepts, leaving room for the request
+			// overhead.
 			return int32(min(max(n, 512), maxRecordSize-4096))
 		}
 	}
@@ -342,7 +344,8 @@ func (s *sender) finish() error {
 	}
 }
 
-// stalledLocked returns the error for a delivery timeout, including the last cause of a retry.
+// stalledLocked returns the error to report when the delivery timeout expires. It includes the error that caused the
+// most recent retry.
 func (s *sender) stalledLocked() error {
 	err := fmt.Errorf("%w: of %s, %d are confirmed as written",
 		errStalled, human.Count(s.sent, "record"), s.total.records)

@@ -18,16 +18,15 @@ import (
 func parseExpression(text string) (func(*kgo.Record) (bool, error), error) {
 	filter, err := serde.NewFilter(text)
 	return func(r *kgo.Record) (bool, error) {
-		// Evaluate the filter without a cancelable context, because its cost for one record is limited to a small
-		// budget.
+		// The filter needs no cancelable context, because it limits its own evaluation cost per record.
 		return filter.Matches(context.Background(), new(serde.View).Decode(r))
 	}, err
 }
 
-// schemas encodes and decodes record fields for a codec by using the schema registry.
+// schemas serializes and deserializes record keys and values with schemas from the schema registry.
 type schemas struct {
 	*serde.Schemas
-	// latest caches the latest schema ID of each subject as of its first use.
+	// latest caches the latest schema ID of each subject. An entry is fetched on first use and never refreshed.
 	latest map[string]int32
 }
 

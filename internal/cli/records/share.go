@@ -26,7 +26,8 @@ const (
 	// shareMaxWait is the maximum wait time of a ShareFetch request. It is short because the client fetches from
 	// brokers in sequence, so a broker without records delays the others.
 	shareMaxWait = 100 * time.Millisecond
-	// sharePollTimeout is the interval at which an idle member checks whether to stop.
+	// sharePollTimeout is the timeout of each poll of the share consumer. After each poll, the command checks whether
+	// it has been idle long enough to exit.
 	sharePollTimeout = 250 * time.Millisecond
 )
 
@@ -116,8 +117,8 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 	c.codec.open(ctx)
 	quiet := &idleTracker{last: time.Now()}
 	var ackErr atomic.Pointer[error]
-	// Acquiring a record counts as a delivery, so the client fetches only during a poll, and never more than -n
-	// records.
+	// Every acquired record has its delivery count incremented. Configure the client not to prefetch, and to acquire no
+	// more records than -n requests.
 	member, err := c.conn.Client(ctx, kgo.ShareGroup(group), kgo.ConsumeTopics(topics...), kgo.ShareMaxRecordsStrict(),
 		kgo.ShareMaxRecords(int32(min(cmp.Or(c.number, shareMaxRecords), shareMaxRecords))),
 		kgo.FetchMaxWait(shareMaxWait), kgo.WithHooks(quiet),
@@ -169,14 +170,14 @@ func (c *shareCommand) check(ctx context.Context, group string, topics []string)
 		return cmdline.WithHint(fmt.Errorf("%q is a %s group, not a share group", group, g.Type),
 			"all group types share one namespace: choose another group ID")
 	case g == nil && err == nil && !c.quiet:
-		// Print the note about a new group only if listing the groups succeeded. A failure to list them is not fatal.
+		// Tell the user that the group is new. Skip the note if listing the groups failed, which is not a fatal error.
 		c.env.Notef("group %s is new, so by default it receives only new records; "+
 			"use 'moldau share reset' to start at another position", group)
 	}
 	return nil
 }
 
-// consume polls and prints records. It always returns an error, for which isNormalExit is true after a normal stop.
+// consume polls and prints records. It never returns nil. Use isNormalExit to distinguish a normal stop from a failure.
 func (c *shareCommand) consume(ctx context.Context, r *reader, ack kgo.AckStatus, quiet *idleTracker) error {
 	for c.number == 0 || r.printer.printed < c.number {
 		polling, cancel := context.WithTimeout(ctx, sharePollTimeout)
@@ -187,8 +188,8 @@ func (c *shareCommand) consume(ctx context.Context, r *reader, ack kgo.AckStatus
 		}
 		switch empty, silent := quiet.durations(); {
 		case !fetches.Empty() && ack == kgo.AckRelease:
-			// Stop after releasing records, because they would otherwise be redelivered to this member until they reach
-			// the delivery limit.
+			// If the acknowledgement type is release, stop after the first records. The broker would otherwise
+			// redeliver them to this member until they reach the delivery count limit.
 			return errStop
 		case !fetches.Empty():
 			quiet.reset()
@@ -203,8 +204,8 @@ func (c *shareCommand) consume(ctx context.Context, r *reader, ack kgo.AckStatus
 	return errStop
 }
 
-// deliver prints records of a share group, and acknowledges those that have been written. The client
-// releases the others when it is closed.
+// deliver prints records from a share group and acknowledges those that were printed successfully. The client releases
+// the unacknowledged records when it is closed.
 func (r *reader) deliver(records []*kgo.Record, ack kgo.AckStatus) (err error) {
 	for i, record := range records {
 		if err = r.codec.decode(record); err == nil {
@@ -224,15 +225,16 @@ func (r *reader) deliver(records []*kgo.Record, ack kgo.AckStatus) (err error) {
 	return err
 }
 
-// idleTracker measures the time since a member's last record. It is a client hook, so that it can distinguish an empty
-// queue from missing fetch responses while the member joins or the brokers are down.
+// idleTracker measures how long a share consumer has received no records. It is a franz-go hook that observes
+// ShareFetch responses, so it can distinguish empty responses from no responses, as while the member joins or the
+// brokers are down.
 type idleTracker struct {
 	mu sync.Mutex // mu guards the fields below. It is a leaf lock.
-	// last is the time of the latest ShareFetch response, or of the last reset if there was none since. first is the
-	// time of the first response after that reset.
+	// last is the time of the latest ShareFetch response, or of the idle timer's last reset if that is later. first is
+	// the time of the first response after that reset.
 	last, first time.Time
-	// empty is how long fetches have returned no records. It excludes the latest response, whose records may not have
-	// been polled yet.
+	// empty is how long ShareFetch responses have contained no records. It does not include the latest response, which
+	// may have records that have not been polled yet.
 	empty time.Duration
 }
 
@@ -255,7 +257,7 @@ func (l *idleTracker) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.Broke
 	l.empty, l.last = l.last.Sub(l.first), time.Now()
 }
 
-// durations returns how long fetches have been empty, and the time since the last fetch response.
+// durations returns how long ShareFetch responses have contained no records, and the time since the last response.
 func (l *idleTracker) durations() (empty, silent time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

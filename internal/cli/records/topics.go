@@ -15,8 +15,8 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// A broker may learn about a topic some time after the controller has created it, so the lookup of an unknown topic is
-// retried with these settings.
+// These constants control the retries of a metadata lookup for an unknown topic. Retries are needed because a broker
+// may learn about a new topic some time after the controller has created it.
 const (
 	unknownTopicTries = 4
 	unknownTopicPause = 100 * time.Millisecond
@@ -54,12 +54,13 @@ func findTopics(ctx context.Context, admin *kadm.Client, names []string) (kadm.T
 // unknownTopicError indicates that a topic does not exist.
 type unknownTopicError struct {
 	name string
-	near string // near is the most similar existing topic name, or empty.
+	near string // near is a similar existing topic name to suggest, or empty if there is none.
 }
 
 func (e *unknownTopicError) Error() string { return "there is no topic " + strconv.Quote(e.name) }
 
-// hint returns advice for the missing topic. alternative names another way to create it, or is empty.
+// hint returns the hint for an unknown topic. If alternative is not empty, it is inserted after 'moldau topics create'
+// as another way to create the topic.
 func (e *unknownTopicError) hint(alternative string) string {
 	create := fmt.Sprintf("'moldau topics create %s'%s creates it", e.name, alternative)
 	if e.near != "" {

@@ -38,8 +38,8 @@ func (c *produceCommand) beginTransaction(ctx context.Context, client *kgo.Clien
 // endTransaction commits the transaction, or aborts it after a failure or an interrupt. It returns the error of the
 // command.
 func (c *produceCommand) endTransaction(ctx context.Context, client *kgo.Client, failure error) error {
-	// Check ctx too, because Ctrl-C also stops the program that feeds the pipe, which looks like a normal end of the
-	// input.
+	// Abort the transaction if ctx was canceled, even if the input ended normally. Ctrl-C also stops the process that
+	// writes to standard input, which looks like a normal EOF.
 	failure = cmp.Or(failure, ctx.Err())
 	if failure != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)

@@ -47,7 +47,8 @@ func (t *commandGroup) newVersions() *cobra.Command {
 		Example: "  moldau schemas versions orders-value",
 		Args:    cmdline.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			// Fetch the latest version first, because its response names the real subject if the argument is an alias.
+			// Fetch the latest version first. If the argument is a subject alias, the response contains the name of the
+			// actual subject.
 			var latest catalog.Version
 			if err := t.client.Do(cmd.Context(), http.MethodGet,
 				registryclient.SubjectPath(args[0])+"/versions/latest?deleted=true", nil, &latest); err != nil {

@@ -12,7 +12,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// broker models a broker process from start to exit. Partitions are identified by their index in the partitions table.
+// broker simulates one broker process from start to exit. Its per-partition arrays have the same order as the package
+// variable partitions.
 type broker struct {
 	*process
 	*disk
@@ -112,8 +113,9 @@ func (b *broker) heartbeat() {
 		})
 }
 
-// logReports returns the state of the broker's logs, which heartbeats carry to the controller for leader elections. A
-// leader first syncs its log if replicas have left the ISR since the last sync.
+// logReports returns the state of the broker's partition logs. The broker sends it in its heartbeats, and the
+// controller uses it to elect leaders. A partition leader first syncs its log if replicas have left the ISR since the
+// last sync.
 func (b *broker) logReports() (reports []logreport.Report) {
 	for i, tp := range partitions {
 		p, l := b.image.Partition(tp), b.logs[i]
@@ -145,7 +147,8 @@ func (b *broker) isMisplaced(p *metadata.Partition) bool {
 	return isReplica && dir != b.directoryID
 }
 
-// assignDirectory reports to the controller that a log was re-created after its disk was replaced.
+// assignDirectory sends AssignReplicasToDirs to tell the controller that the partition's log has been re-created on the
+// broker's replacement disk.
 func (b *broker) assignDirectory(tp kafka.TopicPartition) {
 	req := &kmsg.AssignReplicasToDirsRequest{BrokerID: int32(b.id), BrokerEpoch: int64(b.epoch)}
 	req.Directories = []kmsg.AssignReplicasToDirsRequestDirectory{{
@@ -184,7 +187,8 @@ func (b *broker) apply() {
 		case p == nil || !p.HasReplica(b.id):
 			b.dropReplica(i)
 		case b.logs[i] == nil && b.isMisplaced(p) && (p.Leader == kafka.NoNode || p.Leader == b.id):
-			// A replica that has lost its log re-creates it only when the partition has a leader to replicate from.
+			// A replica whose log was lost re-creates it only when another broker leads the partition, so that it can
+			// replicate the data.
 		default:
 			b.ensureReplica(i).update(p)
 			leader = p.Leader

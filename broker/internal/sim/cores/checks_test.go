@@ -44,7 +44,8 @@ func (sm *simulation) onMetadataCommitted(before *metadata.Image) {
 	}
 }
 
-// onRecordsCommitted treats all records below a leader's high watermark as acknowledged, and checks the invariants.
+// onRecordsCommitted records that everything below the high watermark of the leader r is committed, and checks the
+// replication invariants.
 func (sm *simulation) onRecordsCommitted(r *replica) {
 	tp, known := partitions[r.index], sm.committed[r.index]
 	sm.tracef("%d commits %v up to %d", r.broker.id, tp, r.highWatermark)
@@ -74,7 +75,8 @@ func (sm *simulation) onRecordsCommitted(r *replica) {
 	sm.checkElectable(r.index)
 }
 
-// acknowledge advances the offset up to which an ISR member is known to have held the committed records of partition i.
+// acknowledge records how many committed records of partition i the ISR member id has stored, by advancing its log's
+// acknowledged offset over all entries that match the committed log.
 func (sm *simulation) acknowledge(id kafka.NodeID, i int) {
 	l, committed := sm.brokers[id-1].logs[i], sm.committed[i]
 	for l != nil && int(l.acknowledged) < min(len(l.entries), len(committed)) &&
@@ -83,8 +85,8 @@ func (sm *simulation) acknowledge(id kafka.NodeID, i int) {
 	}
 }
 
-// forgetDestroyed stops expecting committed records that were lost from the disk of every replica that acknowledged
-// them. No election can recover such records. Every other committed record must survive.
+// forgetDestroyed exempts committed records of partition i from the durability checks if crashes have erased them from
+// every replica that had them. No leader election could recover such records. All other committed records must survive.
 func (sm *simulation) forgetDestroyed(i int) {
 	survived := 0
 	for _, b := range sm.brokers {
@@ -93,7 +95,8 @@ func (sm *simulation) forgetDestroyed(i int) {
 		case sm.quorum.image.Partition(partitions[i]).HasReplica(b.id):
 			survived = max(survived, int(l.acknowledged))
 		default:
-			// Do not count the records of a removed replica as surviving, because its log is about to be deleted.
+			// This replica has been removed from the partition and its log is about to be deleted, so it does not count
+			// as a copy of the committed records.
 			l.acknowledged = 0
 		}
 	}
@@ -109,11 +112,12 @@ func (sm *simulation) forgetDestroyed(i int) {
 	}
 }
 
-// commitBound is how long records may stay uncommitted after the whole ISR has replicated them. It allows for a
-// follower that is joining the ISR, and is shorter than replica.lag.time.max.ms.
+// commitBound is the maximum time for the high watermark to advance after all ISR members have replicated a record. It
+// leaves time to wait for a follower that is joining the ISR, but is shorter than replica.lag.time.max.ms.
 const commitBound = 1500 * time.Millisecond
 
-// checkCommitLatency checks that a leader with a healthy ISR does not wait for a replica outside the ISR.
+// checkCommitLatency checks that a leader with a healthy ISR advances its high watermark soon after all ISR members
+// have replicated a record, without waiting for replicas outside the ISR.
 func (r *replica) checkCommitLatency() error {
 	registration, now := r.core.Registration(), r.broker.now()
 	healthy := r.core.IsLeader() && r.core.Pending() == nil &&

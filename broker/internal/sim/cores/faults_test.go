@@ -60,8 +60,9 @@ func (sm *simulation) crashAll(victim *broker) {
 	}
 }
 
-// replaceDisk restarts a broker with an empty disk. It does nothing unless all replicas are in sync. Otherwise the
-// broker might have the only complete log, and only an operator could elect a new leader.
+// replaceDisk restarts a broker with an empty disk. It does nothing unless all replicas are in sync, because the broker
+// might otherwise hold the only complete copy of a partition, which could then get a leader only through a manual
+// election.
 func (sm *simulation) replaceDisk(b *broker) {
 	if !sm.replacesDisks || sm.checkInSync() != nil {
 		return

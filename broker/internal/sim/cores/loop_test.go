@@ -22,7 +22,8 @@ type loop struct {
 	cutUntil [maxBrokers + 1][maxBrokers + 1]time.Duration
 }
 
-// process is one run of a broker or of the active controller. The controller has the ID 0.
+// process simulates the process of a broker or of the active controller, from its start until it exits. The controller
+// has the node ID 0.
 type process struct {
 	loop        *loop
 	id          kafka.NodeID
@@ -94,8 +95,8 @@ func (p *process) send(to *process, arrive func()) {
 	}
 }
 
-// call simulates an RPC. It runs serve in the process to, and then calls done exactly once in the process from. After a
-// timeout, done receives nil, and the request may still be served later.
+// call simulates an RPC between two processes. It runs serve in the receiver, and then calls done exactly once in the
+// sender. After a timeout, done receives nil, but the receiver may still handle the request later.
 func call[Response any](from, to *process, serve func(respond func(*Response)), done func(*Response)) {
 	finished := false
 	finish := func(resp *Response) {

@@ -17,12 +17,13 @@ type quorum struct {
 	simulation *simulation
 	core       *controller.Core
 	log        []metadata.Record
-	// image is the committed metadata.
+	// image is the cluster metadata that results from the committed records of the metadata log.
 	image   *metadata.Image
 	pending []pendingResponse
 }
 
-// pendingResponse is a controller response that is held back until the log is committed up to the offset end.
+// pendingResponse is a controller response that is delayed until the metadata log is committed up to the offset in the
+// field end.
 type pendingResponse struct {
 	end  int
 	then func()

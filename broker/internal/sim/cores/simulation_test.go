@@ -101,7 +101,7 @@ type simulation struct {
 	t      *testing.T
 	trace  io.Writer // trace is nil if tracing is disabled.
 	config *config.Static
-	// durable indicates that crashes do not lose records.
+	// durable indicates that the simulated brokers lose no appended records when they crash.
 	durable bool
 	// replacesDisks enables faults that replace a broker's disk with an empty one. If it is set, reassignments never
 	// reduce a partition to a single replica.
@@ -115,7 +115,8 @@ type simulation struct {
 
 	checker   *sim.Checker
 	committed [len(partitions)][]entry
-	// destroyed indicates that crashes have removed committed records from every replica that acknowledged them.
+	// destroyed is true for a partition if crashes have erased committed records from all replicas that had them, so
+	// that data loss is unavoidable.
 	destroyed  [len(partitions)]bool
 	lastCommit [len(partitions)]time.Duration
 }

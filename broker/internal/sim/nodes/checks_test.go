@@ -23,11 +23,11 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// recoveryBound is how long a cluster and its clients may take to recover from faults. It allows for one 30 s timeout
-// of a controlled shutdown or of a request between nodes.
+// recoveryBound is the maximum time that a cluster and its clients may take to recover from faults. It is long enough
+// for one controlled shutdown or inter-node request to time out after 30 s.
 const recoveryBound = 45 * time.Second
 
-// condition returns an error while the cluster is not yet in the expected state.
+// condition is a check that a test polls. It returns nil once the cluster is in the expected state.
 type condition func(*cluster) error
 
 var (
@@ -38,8 +38,8 @@ var (
 // await waits until all conditions hold at the same time.
 func (c *cluster) await(conditions ...condition) { c.awaitWithin(recoveryBound, conditions...) }
 
-// awaitWithin waits until all conditions hold, and fails the test if that takes longer than bound. It then reports the
-// last failing condition in the list, because the earlier conditions can fail briefly at any time.
+// awaitWithin waits until all conditions hold, and fails the test if that takes longer than bound. The failure message
+// names the condition furthest down the list that has failed, because earlier conditions can fail transiently.
 func (c *cluster) awaitWithin(bound time.Duration, conditions ...condition) {
 	furthest, cause := 0, errors.New("the conditions held only after the deadline")
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
@@ -72,8 +72,8 @@ func (c *cluster) awaitRecovery() {
 	c.logEvent("recovered after %v", time.Since(faultsEnded))
 }
 
-// recordSuccess records that a client has completed an operation. From then on, awaitRecovery expects that client to
-// make progress.
+// recordSuccess notes that a client has completed an operation. After a client's first success, awaitRecovery requires
+// it to make progress again after faults.
 func (c *cluster) recordSuccess(client string) { c.successes.Store(client, time.Now()) }
 
 // watchInvariants periodically passes the state of all nodes to a sim.Checker, at moments when all goroutines are
@@ -246,7 +246,8 @@ func (m *machine) readBatches(log *storage.Log, next kafka.Offset) (all []byte, 
 	return all, nil
 }
 
-// noStrays checks that every partition directory is in use or has the suffix -stray or -delete.
+// noStrays checks that every partition directory on a broker's disk either belongs to a replica assigned to that
+// broker, or has the suffix -stray or -delete.
 func (c *cluster) noStrays() error {
 	for _, m := range c.brokers {
 		used := map[string]bool{path.Join(c.dirs()[0], kafka.ClusterMetadataTopic+"-0"): true}

@@ -90,7 +90,8 @@ func newCluster(t *testing.T, l layout) *cluster {
 	}
 	c.clientHosts = []*simnet.Host{c.network.add("client1"), c.network.add("client2")}
 	out, _ := c.network.boundaryLinks(c.clientHosts...)
-	// Without latency, a client that retries in a tight loop would keep virtual time from advancing.
+	// Add latency to the client connections. Otherwise a client that retries in a tight loop would keep the
+	// testing/synctest clock from advancing.
 	c.network.delay(10*time.Millisecond, out...)
 	c.operator = c.client(0)
 	c.admin = kadm.NewClient(c.operator)
@@ -165,7 +166,7 @@ func (c *cluster) must(err error) {
 	}
 }
 
-// image returns the newest metadata image among the serving nodes.
+// image returns the most recent metadata image of any node that is running and ready.
 func (c *cluster) image() *metadata.Image {
 	newest := metadata.EmptyImage()
 	for _, m := range c.machines {

@@ -24,8 +24,8 @@ func compactedRecords(l *load) func() error {
 	table := history.NewTable(compactedTopic, time.Second)
 	l.createTopic(compactedTopic, 3, table.Configs())
 	cl := l.client(0, kgo.ProducerBatchCompression(sim.Pick(l.RNG, kgo.NoCompression(), kgo.SnappyCompression())))
-	// franz-go holds a mutex while it requests a producer ID, which would stop virtual time during a fault. Request the
-	// ID before any fault begins.
+	// Request the producer ID before any fault is injected. franz-go holds a mutex during that request, and
+	// testing/synctest does not advance time while a goroutine waits for a mutex.
 	_, _, err := cl.ProducerID(l.ctx)
 	l.must(err)
 	l.repeat(producer, 500*time.Millisecond, func(_ context.Context, rng sim.RNG) {

@@ -33,7 +33,8 @@ func newOwnership(t *testing.T, partitions int) *ownership {
 	return &ownership{cluster: c, partitions: partitions, owners: map[int32]string{}}
 }
 
-// failOver kills the group coordinator during a rebalance, and then waits for the given condition.
+// failOver kills the group coordinator during a rebalance and restarts it two seconds later. It waits until the cluster
+// has recovered and the given condition holds.
 func (o *ownership) failOver(then condition) {
 	time.Sleep(100 * time.Millisecond)
 	old := o.leader(kafka.ConsumerOffsetsTopic, 0)

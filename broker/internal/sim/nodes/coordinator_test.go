@@ -64,8 +64,8 @@ func (g *stableGroup) commitNext(to kmsg.Requestor) error {
 
 func (g *stableGroup) coordinator() *machine { return g.leader(kafka.ConsumerOffsetsTopic, 0) }
 
-// servedWithout returns a condition that holds when the group has moved away from the coordinator old. The new
-// coordinator must have the committed offsets and accept the member's unchanged generation.
+// servedWithout returns a condition that holds when a broker other than old has become the group coordinator. The new
+// coordinator must have the committed offsets and accept a commit with the member's existing generation ID.
 func (g *stableGroup) servedWithout(old *machine) condition {
 	return func(*cluster) error {
 		next := g.coordinator()
@@ -79,7 +79,8 @@ func (g *stableGroup) servedWithout(old *machine) condition {
 	}
 }
 
-// checkRedirects checks that all brokers direct clients to the group's current coordinator.
+// checkRedirects checks that every broker returns the group's current coordinator in FindCoordinator, and that all
+// other brokers reject a commit with NOT_COORDINATOR.
 func (g *stableGroup) checkRedirects(*cluster) error {
 	leader := g.coordinator()
 	for _, m := range g.brokers {
@@ -94,7 +95,7 @@ func (g *stableGroup) checkRedirects(*cluster) error {
 	return nil
 }
 
-func TestCoordinatorMovesWithLeadership(t *testing.T) {
+func TestGroupCoordinatorFailsOverWithPartitionLeader(t *testing.T) {
 	for name, test := range map[string]struct {
 		do    func(*injection)
 		bound time.Duration
@@ -139,7 +140,7 @@ func (s *injection) drainCoordinator() {
 	s.check(err)
 }
 
-func TestGroupSurvivesLossOfTheOriginalSingleBroker(t *testing.T) {
+func TestGroupSurvivesLossOfFirstBrokerAfterScaleOut(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newCluster(t, layout{roles: "cbbb", logDirs: 1, latency: time.Millisecond})
 		first := c.brokers[0]

@@ -22,20 +22,21 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// fault is a kind of failure. Its do function returns when the failure is over.
+// fault is a kind of failure that a test can inject. Its do function injects the failure and returns when it has ended.
 type fault struct {
 	name     string
 	severity severity
 	do       func(*injection)
 }
 
-// severity determines which faults may overlap without voiding Kafka's guarantees. With min.insync.replicas=2, one
-// replica may lose records only while the other replicas are known to be complete (KIP-966).
+// severity classifies faults, to decide which of them may be injected at the same time without exceeding Kafka's
+// durability guarantees. With min.insync.replicas=2, one replica may lose records only while the others are known to
+// have all committed records (KIP-966).
 type severity int
 
 const (
 	harmless severity = iota
-	// weakens is the severity of a fault that may stop a process uncleanly or shrink the quorum, but loses no
+	// weakens marks a fault that may cause an unclean shutdown or shrink the controller quorum, but loses no
 	// acknowledged records.
 	weakens
 	// losesData marks a fault that makes a node lose acknowledged records.
@@ -130,15 +131,15 @@ func (c *cluster) inject(rng sim.RNG, f fault, victim *machine, duration time.Du
 	totals.faults.Add(1)
 }
 
-// undoAtEnd waits for the end of the fault and then calls undo.
+// undoAtEnd blocks until the injected fault is due to end, and then calls undo.
 func (s *injection) undoAtEnd(undo func()) {
 	<-s.active.Done()
 	undo()
 }
 
-// crashDuringDiskIO calls crash just before one of the next write operations on the machines' disks, or within a second
-// if no disk is written. From that operation on, syncs block, and all other work proceeds as far as it can without
-// virtual time advancing. This exposes code that does not wait for a sync.
+// crashDuringDiskIO calls crash just before a randomly chosen upcoming disk write of the machines, or within a second
+// if they do not write. From that write until the crash, fsync calls block while all other goroutines run until they
+// block too. This exposes code that does not wait for an fsync.
 func (s *injection) crashDuringDiskIO(crash func(), machines ...*machine) {
 	var left atomic.Int32
 	left.Store(1 + s.Int32N(30))
@@ -194,8 +195,8 @@ func (s *injection) powerFailure() { s.cutPower(s.victim) }
 
 func (s *injection) blackout() { s.cutPower(s.machines...) }
 
-// cutPower stops machines without closing their connections to other nodes. Responses in flight to clients may still
-// arrive. The machines restart one at a time.
+// cutPower simulates a power failure of the given machines. Other nodes see no connection reset, but responses that are
+// in flight to clients may still arrive. The machines then restart one at a time.
 func (s *injection) cutPower(machines ...*machine) {
 	undo, arrives := map[*machine]func(){}, sim.Pick(s.RNG, nil, s.clientHosts)
 	s.crashDuringDiskIO(func() {
@@ -222,8 +223,8 @@ func (s *injection) cutPower(machines ...*machine) {
 	}
 }
 
-// fullOutage kills every node. The node that the fault targets also loses its unsynced data or its whole disk. The
-// nodes restart in random order, some of them only after their sessions have expired.
+// fullOutage kills all nodes at once. One of them also loses its unsynced data or its whole disk. The nodes restart in
+// random order, some of them only after their broker sessions have expired.
 func (s *injection) fullOutage() {
 	s.crashDuringDiskIO(func() {
 		for _, m := range s.machines {
@@ -246,8 +247,8 @@ func (s *injection) fullOutage() {
 	}
 }
 
-// changeMinISR repeatedly sets min.insync.replicas to 2, so that configuration changes coincide with other faults. A
-// lower value would void the durability guarantee that the checks rely on.
+// changeMinISR repeatedly sets min.insync.replicas to 2, so that configuration changes coincide with other faults. It
+// never sets a lower value, because acknowledged records could then be lost and the test would fail.
 func (s *injection) changeMinISR() {
 	config := []kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("2")}}
 	for pause(s.active, s.UpTo(time.Second)) {
@@ -286,8 +287,8 @@ func (s *injection) replaceDisk() {
 	s.undoAtEnd(s.victim.release)
 }
 
-// freeze simulates how a paused process appears to its peers. Its connections stay open, and it handles all messages
-// late. Its own timers keep running, unlike in package cores.
+// freeze simulates a paused process by isolating the node from the network. Its connections stay open, and it receives
+// all messages late. Unlike in a paused process, its timers keep running.
 func (s *injection) freeze() { s.undoAtEnd(s.network.isolate(s.victim.host)) }
 
 func (s *injection) partition() {
@@ -305,8 +306,8 @@ func (s *injection) brokenLink() {
 	s.undoAtEnd(s.network.cut(sim.Sample(s.RNG, 2, append(out, in...))...))
 }
 
-// delay keeps changing which links are slow, so that messages on other links or on newer connections overtake the
-// delayed messages.
+// delay repeatedly adds latency to a random subset of the target node's network links, so that messages on different
+// connections arrive out of order.
 func (s *injection) delay() {
 	out, in := s.network.boundaryLinks(s.victim.host)
 	for s.active.Err() == nil {
@@ -328,15 +329,16 @@ func (s *injection) resetConnections() {
 	}
 }
 
-// firewall makes the victim's outgoing connections fail, so that the victim considers live nodes dead.
+// firewall makes the outgoing connections of the target node fail, so that it considers healthy nodes to be down.
 func (s *injection) firewall() {
 	s.victim.rejecting.Add(1)
 	defer s.victim.rejecting.Add(-1)
 	s.resetConnections()
 }
 
-// clockJump shifts the producers' clock, whose timestamps determine when segments roll. All nodes share the clock of
-// the synctest bubble, so jumps of node clocks are tested in package cores.
+// clockJump shifts the producers' clock by up to 30 minutes. That changes the record timestamps, which determine when
+// log segments roll. It cannot shift a node's clock, because all nodes share the testing/synctest clock. Package
+// sim/cores tests that case.
 func (s *injection) clockJump() {
 	s.clockError.Store(int64(s.UpTo(time.Hour) - 30*time.Minute))
 	s.undoAtEnd(func() { s.clockError.Store(0) })
@@ -370,8 +372,8 @@ func (s *injection) logDirMove() {
 	}
 }
 
-// throttle sets replication throttles and never removes them. The rate slows replica moves down but lets them finish in
-// time.
+// throttle sets replication throttles and never removes them. The rate slows down reassignments, but is high enough for
+// them to finish before the test times out.
 func (s *injection) throttle() {
 	rate, all := new("100000"), new("*")
 	_, _ = s.admin.AlterTopicConfigs(s.active, []kadm.AlterConfig{

@@ -23,7 +23,7 @@ var fullFor = flag.Duration("full-for", 90*time.Second,
 	"virtual duration of TestClusterStaysUsableWhenAllDisksAreFull, at most 10m")
 
 // TestClusterStaysUsableWhenAllDisksAreFull fills the disks of all brokers while clients keep retrying. The metadata
-// log must stop growing completely, so that the duration of the outage does not matter. The cluster must still serve
+// log must stop growing, or a long outage would use up its remaining space. The cluster must still be able to serve
 // reads, restart, and delete a topic.
 func TestClusterStaysUsableWhenAllDisksAreFull(t *testing.T) {
 	for _, roles := range []string{"xxx", "cccbbb"} {
@@ -53,8 +53,8 @@ func TestClusterStaysUsableWhenAllDisksAreFull(t *testing.T) {
 					producer.Produce(c.ctx, r, nil)
 				}
 				if roles == "xxx" {
-					// Test topic creation only with combined nodes, because dedicated controllers would have free disk
-					// space and accept the topic.
+					// Test topic creation only if every node is both broker and controller. Dedicated controllers would
+					// still have free disk space, so the creation would succeed.
 					clients.Go(func() {
 						for pause(retrying, 5*time.Second) {
 							_, _ = c.admin.CreateTopic(retrying, 1, 1, paddingConfig(), "refused")
@@ -84,9 +84,8 @@ func TestClusterStaysUsableWhenAllDisksAreFull(t *testing.T) {
 	}
 }
 
-// fillExactly leaves no free block on the disk. Unlike fillDisk, it allows blocks that a file releases to be reused, as
-// on a disk that the node itself has filled. The metadata log needs such blocks after it has truncated an uncommitted
-// tail.
+// fillExactly fills the disk completely. Unlike with fillDisk, space that the node frees later can be reused, as on a
+// real full disk. The metadata log needs that space to append again after it has truncated uncommitted records.
 func (m *machine) fillExactly() {
 	_, disk := m.current()
 	total, usable, err := disk.DiskUsage("/")
@@ -100,8 +99,9 @@ func paddingConfig() map[string]*string {
 	return map[string]*string{"leader.replication.throttled.replicas": new(strings.Repeat("9:9,", 4000) + "9:9")}
 }
 
-// consumeMetadataHeadroom writes as much metadata as hours of NoOp records would. It writes 640 KB if the controllers
-// have disk space, and otherwise as much as they accept.
+// consumeMetadataHeadroom fills the metadata log with topic configuration changes, to simulate the NoOp records of
+// several hours. It writes 640 KB if the controllers have free disk space, and otherwise continues until they return
+// KAFKA_STORAGE_ERROR.
 func (c *cluster) consumeMetadataHeadroom() {
 	for i := 0; i < 40 || c.brokers[0].isController; i++ {
 		value := *paddingConfig()["leader.replication.throttled.replicas"] + fmt.Sprintf(",9:%d", 10+i)

@@ -16,9 +16,9 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// committedOffsets commits an offset for one partition and then fetches all of the group's offsets from the same
-// coordinator. A coordinator that has just accepted a commit is current, so it must have every offset that earlier
-// coordinators acknowledged.
+// committedOffsets starts a workload that checks that no committed offset is lost. Each client repeatedly commits an
+// offset for one partition and then fetches all of the group's offsets from the same coordinator. The successful commit
+// shows that this coordinator is not stale, so it must return every offset that earlier coordinators acknowledged.
 func committedOffsets(l *load) func() error {
 	commits := history.NewCommits()
 	for host := range l.clientHosts {
@@ -37,8 +37,8 @@ func committedOffsets(l *load) func() error {
 			if err != nil {
 				_, responded := errors.AsType[*kerr.Error](err)
 				if !responded {
-					// A commit without a response may still arrive and overwrite later commits, so switch to a new
-					// group.
+					// A commit that got no response may still be applied later and overwrite newer offsets, so continue
+					// with a new group ID.
 					group = fmt.Sprint(name, "-", rng.Uint32())
 				}
 				return
@@ -78,8 +78,8 @@ func (l *load) runMembers(group string, protocol ...kgo.Opt) func() error {
 			last = r
 			return deliveries.Delivered(groupPartition(group, r.Partition), r.Offset, 0)
 		}, func(ctx context.Context) {
-			// Send the commit directly, because franz-go's own commits wait for a mutex while the client joins the
-			// group.
+			// Send the OffsetCommit request directly, because franz-go's commit methods block on a mutex while the
+			// client rejoins the group.
 			member, generation := cl.GroupMetadata()
 			if l.commit(ctx, cl, groupPartition(group, last.Partition), last.Offset+1, member, generation) == nil {
 				l.recordSuccess(name)

@@ -81,8 +81,8 @@ func runLiveness(t *testing.T, name, roles string, proxied bool, test func(t *te
 			_, err := c.admin.CreateTopic(c.ctx, 3, 3, nil, "t")
 			c.must(err)
 			c.await(recovered...)
-			// Wait until the connections made during the first controller election are too old to count as evidence
-			// that a node is alive.
+			// Nodes treat a recent connection from a peer as a sign that the peer is alive. Wait until the connections
+			// from the first controller election are too old for that.
 			time.Sleep(2 * sessionTimeout)
 			test(t, c)
 		})

@@ -51,8 +51,8 @@ type process struct {
 	probe atomic.Pointer[nodehooks.Probe]
 	// terminate simulates SIGTERM. abandon makes the process exit immediately, without a graceful shutdown.
 	terminate, abandon context.CancelFunc
-	// mayExit indicates that the process was killed or had a disk fault, so that an exit with an error is not a
-	// violation.
+	// mayExit is set if the test has killed the process or injected a disk fault. An exit with an error then does not
+	// fail the test.
 	mayExit atomic.Bool
 
 	mu        sync.Mutex // mu guards the fields below.
@@ -121,8 +121,8 @@ func (m *machine) runProcess(ctx context.Context) {
 	}
 }
 
-// admit makes p the machine's current process and reports whether it did. It returns false while an injected fault
-// keeps the node down.
+// admit registers p as the machine's running process and returns true, unless an injected fault currently prevents the
+// node from starting.
 func (m *machine) admit(p *process) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -189,8 +189,8 @@ func (m *machine) release() {
 	m.held--
 }
 
-// kill simulates SIGKILL and keeps the node down until release is called. Goroutines cannot be killed, so the process
-// first loses its network, then its disk, and then shuts down without visible effects.
+// kill simulates SIGKILL and keeps the node down until release is called. Goroutines cannot be killed, so kill closes
+// the node's connections and makes its file operations fail. The node's shutdown then has no external effect.
 func (m *machine) kill() {
 	m.hold()
 	p, _ := m.current()

@@ -67,8 +67,7 @@ func runSeed(t *testing.T, seed uint64, only string) {
 		l := randomLayout(rng)
 		choices := faults(l)
 		if only == "" {
-			// Each run uses only a few kinds of faults, so that each combination of those kinds overlaps much more
-			// often.
+			// Use only a few kinds of faults per run, so that those kinds occur at the same time much more often.
 			choices = sim.Sample(rng, 3+rng.IntN(10), choices)
 		} else {
 			choices = slices.DeleteFunc(choices, func(f fault) bool {
@@ -89,9 +88,9 @@ func runSeed(t *testing.T, seed uint64, only string) {
 	})
 }
 
-// TestClusterRecoversFromEachFault injects each fault into the active controller, which is also a broker. The fault
-// lasts longer than the broker session timeout and than the retention of both the metadata log and trimmedTopic. Unlike
-// a seeded run, this test does not change when faults or workloads are added.
+// TestClusterRecoversFromEachFault injects each kind of fault into the active controller, which is also a broker. The
+// fault outlasts the broker session timeout, and the retention of the metadata log and of trimmedTopic. The scenarios
+// are fixed, whereas a seed selects a different scenario whenever faults or workloads are added.
 func TestClusterRecoversFromEachFault(t *testing.T) {
 	l := layout{roles: "xxx", dynamicQuorum: true, durable: true, logDirs: 2, latency: time.Millisecond}
 	for _, f := range faults(l) {

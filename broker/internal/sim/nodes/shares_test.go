@@ -26,13 +26,13 @@ const (
 	deadLetterTopic = "dlq.workers"
 )
 
-// jobs tracks how the members of the share group have acknowledged each record that they consumed.
+// jobs is the state of the share group workload. It tracks how each consumed record has been acknowledged.
 type jobs struct {
 	*load
 	topicID kafka.UUID
-	// handled contains the records that are in the dead-letter queue or that a share group member has tried to accept,
-	// whatever the response. finished maps a record to the time at which a member sent the accept or reject that the
-	// broker confirmed.
+	// handled is the set of records that reached the dead-letter queue or for which a consumer sent an accept, even one
+	// that failed. finished maps each record whose accept or reject the broker confirmed to the time at which that
+	// acknowledgement was sent.
 	handled, finished sync.Map
 }
 
@@ -73,7 +73,7 @@ func sharedRecords(l *load) func() error {
 		workers = append(workers, w)
 		l.repeat(name, 500*time.Millisecond, func(ctx context.Context, rng sim.RNG) {
 			if rng.OneIn(10) {
-				w.epoch = 0 // Simulate a crash of the worker while it holds acquired records.
+				w.epoch = 0 // Simulate a share consumer that crashes while it holds acquired records.
 			}
 			if w.step(ctx, rng) {
 				l.recordSuccess(name)
@@ -131,7 +131,8 @@ func (j *jobs) checkDone(ctx context.Context, partition int32) error {
 	return nil
 }
 
-// worker sends ShareFetch requests directly, so that it knows which response confirms which acknowledgement.
+// worker is a share consumer. It sends raw ShareFetch requests instead of using franz-go's share consumer, so that it
+// can match each response to the acknowledgements that it confirms.
 type worker struct {
 	*jobs
 	cl        *kgo.Client
@@ -144,8 +145,8 @@ type worker struct {
 	held   []int64
 }
 
-// step acknowledges the records that the worker holds and fetches more. It reports whether an acknowledgement was
-// confirmed.
+// step acknowledges the records that the share consumer has acquired, and fetches more. It reports whether the broker
+// confirmed an acknowledgement.
 func (w *worker) step(ctx context.Context, rng sim.RNG) (confirmed bool) {
 	if w.epoch == 0 {
 		w.id, w.held, w.broker = fmt.Sprint(rng.Uint64()), nil, w.leader(keptTopic, w.partition)

@@ -28,21 +28,21 @@ const (
 	partitions   = 2
 )
 
-// workload starts clients on a healthy cluster. The returned function is called after the clients have stopped and the
-// cluster is quiescent.
+// workload starts clients on a healthy cluster and returns a function that verifies their results. That function is
+// called after the clients have stopped and the cluster is idle.
 type workload func(*load) (verify func() error)
 
-// workloads start in this order, so each may use the topics of earlier workloads.
+// workloads lists the client workloads in the order in which they start. Each may use the topics of earlier ones.
 var workloads = []workload{
 	keptRecords, trimmedRecords, compactedRecords, uncleanRecords, transientTopics, committedOffsets, groupMembers,
 	transactions, consumerGroupMembers, sharedRecords,
 }
 
-// load holds the running clients of a cluster.
+// load holds the producers, consumers and admin clients that generate load on a simulated cluster.
 type load struct {
 	*cluster
 	sim.RNG
-	// working is canceled when the clients should stop.
+	// working is the context of the workload's clients. Canceling it stops them.
 	working context.Context
 	clients sync.WaitGroup
 }
@@ -93,8 +93,8 @@ func (c *cluster) createTopic(topic string, replicas int16, configs map[string]*
 func (l *load) produce(host int, topic string) {
 	name := fmt.Sprint("producer-", topic, host)
 	cl := l.client(host, kgo.ProducerBatchCompression(sim.Pick(l.RNG, kgo.NoCompression(), kgo.SnappyCompression())))
-	// franz-go holds a mutex while it requests a producer ID, which would stop virtual time during a fault. Request the
-	// ID before any fault begins.
+	// Request the producer ID before any fault is injected. franz-go holds a mutex during that request, and
+	// testing/synctest does not advance time while a goroutine waits for a mutex.
 	_, _, err := cl.ProducerID(l.ctx)
 	l.must(err)
 	l.repeat(name, 400*time.Millisecond, func(_ context.Context, rng sim.RNG) {
@@ -143,8 +143,8 @@ func (l *load) consume(name string, cl *kgo.Client, read func(*kgo.Record) error
 	})
 }
 
-// readBack reads a partition and compares it with the acknowledgements that its producers received. Records below the
-// offset deletable may be missing.
+// readBack consumes a partition and checks that it has all records that were acknowledged to producers. Records below
+// the offset deletable may have been deleted.
 func (c *cluster) readBack(p history.Partition, deletable int64) (records []*kgo.Record, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, recoveryBound)
 	defer cancel()
@@ -177,8 +177,8 @@ func (c *cluster) readBack(p history.Partition, deletable int64) (records []*kgo
 	return records, reader.CheckEnd(p)
 }
 
-// keptRecords checks that records stay at the offsets at which they were acknowledged or consumed, even if the consumer
-// fetched from a follower.
+// keptRecords starts a workload that checks that no acknowledged or consumed record is lost or changes its offset, even
+// if the consumer fetched it from a follower.
 func keptRecords(l *load) func() error {
 	l.createTopic(keptTopic, 3, nil)
 	l.produce(0, keptTopic)
@@ -206,8 +206,8 @@ func keptRecords(l *load) func() error {
 	}
 }
 
-// trimmedRecords deletes records soon after writing them, so that a follower that was offline falls behind the leader's
-// log start offset.
+// trimmedRecords starts a workload that calls DeleteRecords soon after producing, so that a follower that was offline
+// falls behind the leader's log start offset.
 func trimmedRecords(l *load) func() error {
 	l.createTopic(trimmedTopic, 3, nil)
 	l.produce(0, trimmedTopic)
@@ -231,8 +231,8 @@ func trimmedRecords(l *load) func() error {
 	}
 }
 
-// uncleanRecords produces with acks=1 to a topic with unclean elections. The only guarantee is that the replicas
-// eventually agree.
+// uncleanRecords starts a workload that produces with acks=1 to a topic that may have unclean leader elections. Records
+// may be lost, but the replicas must eventually be identical.
 func uncleanRecords(l *load) func() error {
 	l.createTopic(uncleanTopic, 2, map[string]*string{
 		"min.insync.replicas":            new("1"),

@@ -48,7 +48,7 @@ func TestFaultsMatchByKindPathAndCount(t *testing.T) {
 	}
 }
 
-func TestFailedSyncSyncsNothing(t *testing.T) {
+func TestFailedSyncLeavesDataUnsynced(t *testing.T) {
 	mem := memfs.New()
 	fsys := New(mem)
 	f := open(t, fsys, "/f")

@@ -41,7 +41,7 @@ func (f *FS) CrashClone(o CrashOptions) *FS {
 type crash struct {
 	options CrashOptions
 	rng     *rand.Rand
-	// names holds the surviving entries of each directory that has unsynced changes.
+	// names maps each directory with unsynced changes to the entries that it has after the simulated crash.
 	names map[*node]map[string]*node
 	// copies maps each original node to its copy, so that a node is copied only once.
 	copies map[*node]*node
@@ -49,8 +49,8 @@ type crash struct {
 
 func (c *crash) chance(percent int) bool { return c.rng.IntN(100) < percent }
 
-// survivingNames replays the unsynced directory changes in order. Each change survives at random, and only if the
-// changes that it depends on have survived.
+// survivingNames returns the entries that each modified directory has after the crash. It replays the unsynced
+// directory changes in order, and keeps each one at random, provided that the changes it depends on were kept.
 func (c *crash) survivingNames(f *FS) map[*node]map[string]*node {
 	surviving := map[*node]map[string]*node{}
 	of := func(dir *node) map[string]*node {
@@ -153,7 +153,7 @@ func (c *crash) survivingBlock(old, current *block) *block {
 	return &survivor
 }
 
-// trimAndSync trims the blocks of a copied file to its size and marks the file as synced.
+// trimAndSync discards any data beyond the size of a file that CrashClone has copied, and marks the file as synced.
 func (n *node) trimAndSync() {
 	if keep := blocksFor(n.size); keep < len(n.blocks) {
 		n.blocks = n.blocks[:keep]

@@ -25,17 +25,17 @@ type node struct {
 	links, handles int
 	locked         bool
 
-	// blocks holds the visible content, where nil means a block of zeros. A clean block is shared with synced and with
-	// clones of the file system, so it is copied before it is modified. A dirty index beyond the end of blocks also
-	// means zeros.
+	// blocks holds the file's current content. A nil block, or a dirty block beyond the end of the slice, reads as
+	// zeros. Blocks are copy-on-write, because unmodified blocks are shared with the field synced and with clones of
+	// the file system.
 	blocks []*block
 	dirty  map[int]bool
 	size   int64
 	// synced and syncedSize are the durable content and size.
 	synced     []*block
 	syncedSize int64
-	// reserved is the number of blocks that the file takes from the capacity, and syncedReserved is the number that
-	// remain reserved after a crash.
+	// reserved is the number of blocks allocated to the file. syncedReserved is that number at the last sync, which is
+	// restored after a crash.
 	reserved, syncedReserved int
 }
 
@@ -108,7 +108,8 @@ func (n *node) truncate(size int64) {
 		}
 		keep := min(blocksFor(size), len(n.blocks))
 		n.blocks = n.blocks[:keep:keep]
-		// Mark the truncated blocks dirty, so that they read as zeros if the file grows again.
+		// Mark the removed blocks as dirty, so that they read as zeros instead of their synced content if the file
+		// grows again.
 		for i := keep; i < len(n.synced); i++ {
 			n.markDirty(i)
 		}
@@ -116,7 +117,7 @@ func (n *node) truncate(size int64) {
 	n.size = size
 }
 
-// sync makes the visible state of a file durable.
+// sync makes the current content and size of a file survive a simulated crash.
 func (n *node) sync() {
 	n.synced = slices.Clone(n.blocks)
 	n.syncedSize = n.size
@@ -124,7 +125,7 @@ func (n *node) sync() {
 	n.dirty = nil
 }
 
-// file is an open handle for a node.
+// file is an open file handle. It implements vfs.File.
 type file struct {
 	fsys     *FS
 	node     *node

@@ -27,7 +27,7 @@ type FS struct {
 	root *node
 	// pending lists the directory changes that are not fully synced, oldest first.
 	pending []*change
-	// capacity is the total number of blocks, and used is the number that files have reserved.
+	// capacity is the size of the file system in blocks, and used is the number of blocks allocated to files.
 	capacity, used int64
 	// maxOpen is the limit on open files, and open is their current number.
 	maxOpen, open int
@@ -65,7 +65,8 @@ func (f *FS) SetMaxOpen(n int) {
 	f.maxOpen = n
 }
 
-// reserve allocates blocks so that the node can grow to size, and returns the size that the capacity actually allows.
+// reserve allocates blocks so that the file n can grow to size bytes. It returns size, or a smaller size if the file
+// system is full.
 func (f *FS) reserve(n *node, size int64) int64 {
 	missing := int64(blocksFor(size) - n.reserved)
 	if missing > 0 {
@@ -76,7 +77,7 @@ func (f *FS) reserve(n *node, size int64) int64 {
 	return min(size, int64(n.reserved)*blockSize)
 }
 
-// release frees the blocks that the node has reserved beyond size.
+// release frees the blocks that are allocated to the file n beyond its first size bytes.
 func (f *FS) release(n *node, size int64) {
 	if excess := n.reserved - blocksFor(size); excess > 0 {
 		n.reserved -= excess
@@ -258,7 +259,7 @@ func (f *FS) rename(oldName, newName string) error {
 	return nil
 }
 
-// contains reports whether dir is n or lies below it.
+// contains reports whether dir is n or a descendant of n in the directory tree.
 func (n *node) contains(dir *node) bool {
 	if n == dir {
 		return true

@@ -128,8 +128,8 @@ func TestCrossDirectoryRenameNeedsBothDirectoriesSynced(t *testing.T) {
 	// If only the source directory of a rename is synced, a crash can leave the file in neither directory.
 	must(t, fsys.SyncDir("/a"))
 	check(" false,  false", " false, first true")
-	// A crash that keeps the rename in its unsynced target directory must not remove a file that was later created
-	// under the old name.
+	// Create a new file under the old name. It must survive a crash, even if the earlier rename into the unsynced
+	// directory /b survives too.
 	must(t, create(t, fsys, "/a/f", []byte("second")).Sync())
 	must(t, fsys.SyncDir("/a"))
 	must(t, fsys.SyncDir("/a"))
@@ -138,7 +138,7 @@ func TestCrossDirectoryRenameNeedsBothDirectoriesSynced(t *testing.T) {
 	check("second true, first true", "second true, first true")
 }
 
-func TestCrashTearsBlocks(t *testing.T) {
+func TestCrashCausesTornWrites(t *testing.T) {
 	fsys := New()
 	old := bytes.Repeat([]byte("o"), 3*blockSize)
 	current := bytes.Repeat([]byte("n"), 3*blockSize)
@@ -260,8 +260,8 @@ func TestLocksDoNotSurviveCrash(t *testing.T) {
 	}
 }
 
-// The test compares a file's visible content, its durable content and a lossless crash clone with a model made of two
-// byte slices.
+// This property test applies random operations to a file, and to a model that has one byte slice for the current
+// content and one for the synced content. It compares the file and its CrashClone copies with the model.
 func TestFileMatchesByteSliceModel(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
 		fsys := New()

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// edit changes one directory entry from one node to another. A nil node means that the entry does not exist.
+// edit is a change to one directory entry, which pointed to the inode from and now points to the inode to. A nil inode
+// means that the entry does not exist.
 type edit struct {
 	dir      *node
 	name     string
@@ -14,10 +15,11 @@ type edit struct {
 	synced   bool
 }
 
-// change is an atomic directory operation. It has two edits for a rename, and one edit otherwise.
+// change is an atomic directory operation. A rename modifies two directory entries, and any other operation modifies
+// one.
 type change struct{ edits []edit }
 
-// apply makes a directory change visible and adds it to the list of unsynced changes.
+// apply changes the directory entries as c describes, and adds c to the list of unsynced changes.
 func (f *FS) apply(c *change) {
 	now := time.Now()
 	for i := range c.edits {
@@ -47,8 +49,8 @@ func setName(names map[string]*node, name string, n *node) {
 	names[name] = n
 }
 
-// SyncDir makes a directory's entries durable. For a rename between two directories, it makes only this directory's
-// half durable.
+// SyncDir makes a directory's entries durable. After a rename between two directories, it syncs only the entry in this
+// directory, not the one in the other.
 func (f *FS) SyncDir(name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
