@@ -25,14 +25,15 @@ const LockFile = ".lock"
 // Dirs are the locked log directories of a node, including the metadata log directory. Dirs is not safe for concurrent
 // use while it is being formatted.
 type Dirs struct {
-	// ClusterID is empty if neither a directory nor the environment has one. The caller may then set it before Format.
+	// ClusterID is the cluster ID from meta.properties or from the environment. If neither has one, it is empty and the
+	// caller may set it before calling Format.
 	ClusterID string
 
 	fs     vfs.FS
 	config *config.Broker
 	logger *slog.Logger
-	// dirs starts with the metadata log directory. That directory is formatted first, so if it is unformatted after a
-	// crash during the first start, the others are too.
+	// dirs lists the log directories, with the metadata log directory first. They are formatted in this order, so if a
+	// crash during the first start leaves the metadata log directory unformatted, the others are unformatted too.
 	dirs []logDir
 }
 
@@ -178,7 +179,7 @@ func (d *Dirs) IsOnline(path string) bool {
 // MetadataDirID returns the directory ID of the metadata log directory. It is zero before the directory is formatted.
 func (d *Dirs) MetadataDirID() kafka.UUID { return d.metadataDir().meta.DirectoryID }
 
-// IDs returns the directory IDs of the given paths that are online. The order need not be that of paths.
+// IDs returns the directory IDs of those log directories in paths that are online. The order may differ from paths.
 func (d *Dirs) IDs(paths []string) []kafka.UUID {
 	var ids []kafka.UUID
 	for _, dir := range d.dirs {
@@ -223,7 +224,8 @@ func syncAncestors(fsys vfs.FS, path string) error {
 	for parent := filepath.Dir(path); parent != path; path, parent = parent, filepath.Dir(parent) {
 		err := fsys.SyncDir(parent)
 		if errors.Is(err, fs.ErrPermission) {
-			// Stop at a directory that this user may not open, because the user cannot have created an entry in it.
+			// Stop at the first parent directory that the process has no permission to open. The process cannot have
+			// created anything in it, so it needs no sync.
 			return nil
 		}
 		if err != nil {
@@ -233,16 +235,16 @@ func syncAncestors(fsys vfs.FS, path string) error {
 	return nil
 }
 
-// InitMetadataLog creates the metadata log of a starting controller, unless the log exists. detection is the result of
-// membership.DetectCluster, and endpoints are the controller's own.
+// InitMetadataLog creates the metadata log when a controller starts, unless the log exists. detection is the result of
+// membership.DetectCluster, and endpoints are this controller's advertised listeners.
 func (d *Dirs) InitMetadataLog(detection membership.Detection, endpoints []quorum.Endpoint) error {
 	b := d.config
 	switch formatted, err := quorum.IsFormatted(d.fs, b.MetadataDir); {
 	case formatted || err != nil:
 		return err
 	case len(b.Voters) > 1:
-		// With several static voters, format without bootstrap records. The voter then allows for the case that the
-		// cluster already exists and its own disk was replaced.
+		// With several static voters, format without bootstrap records. Their absence tells the quorum that this node
+		// may belong to an existing cluster and have a replaced disk, so that it restricts its voting.
 		return quorum.Format(d.fs, b.MetadataDir, quorum.FormatOptions{}, time.Now())
 	case detection.Joins:
 		d.logger.Info("There is no metadata log: joining the quorum of the other controllers",
@@ -267,8 +269,9 @@ func (d *Dirs) BootstrapCluster(endpoints []quorum.Endpoint, records ...metadata
 	return quorum.Format(d.fs, d.config.MetadataDir, o, time.Now())
 }
 
-// PreviousBrokerEpoch returns the broker epoch in which all of the given directories were shut down cleanly, or
-// checkpoint.NoBrokerEpoch if there is no such epoch.
+// PreviousBrokerEpoch returns the broker epoch stored in the clean shutdown files of the log directories in paths. It
+// returns checkpoint.NoBrokerEpoch if a directory was not shut down cleanly or has lost partitions, or if the epochs
+// differ.
 func (d *Dirs) PreviousBrokerEpoch(paths []string) kafka.BrokerEpoch {
 	previous := checkpoint.NoBrokerEpoch
 	for i, path := range paths {
@@ -281,9 +284,10 @@ func (d *Dirs) PreviousBrokerEpoch(paths []string) kafka.BrokerEpoch {
 	return previous
 }
 
-// hasAllPartitions reports whether each partition that had records in a log directory at shutdown still has its
-// partition directory. If one is missing, the broker's replicas must not remain eligible leaders (KIP-966). A partition
-// that was being moved may be in any of allPaths.
+// hasAllPartitions reports whether every partition that had records in the log directory path at shutdown still has a
+// partition directory. It also searches allPaths, because the partition may have been moving between log directories.
+// If one is missing, the shutdown must count as unclean, so that the broker's replicas do not remain eligible leaders
+// (KIP-966).
 func (d *Dirs) hasAllPartitions(path string, allPaths []string) bool {
 	points, err := checkpoint.ReadOffsets(d.fs, filepath.Join(path, checkpoint.RecoveryPointFile))
 	for tp, point := range points {

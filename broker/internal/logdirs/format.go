@@ -42,7 +42,7 @@ type FormatPlan struct {
 	voters []quorum.Voter
 	// records are the first records of the metadata log.
 	records []metadata.Record
-	// joins is true if the node gets its metadata from an existing dynamic quorum.
+	// joins is true if the node joins an existing dynamic quorum (KIP-853) and fetches its metadata from there.
 	joins bool
 }
 
@@ -96,9 +96,9 @@ func PlanFormat(static *config.Static, o FormatOptions, logger *slog.Logger) (*F
 	return &FormatPlan{options: o, static: static, logger: logger, voters: voters, records: records, joins: joins}, nil
 }
 
-// Apply locks and formats the log directories, and unlocks them again. sources is used for commands that errors
-// suggest. Apply returns a *LockedError if a directory is in use, and an *AlreadyFormattedError if the node is
-// formatted and IgnoreFormatted is not set.
+// Apply locks and formats the log directories, and unlocks them again. sources is used to build the command lines that
+// error messages suggest. Apply returns a *LockedError if a directory is in use, and an *AlreadyFormattedError if the
+// node is formatted and IgnoreFormatted is not set.
 func (p *FormatPlan) Apply(fsys vfs.FS, sources config.Sources) (FormatResult, error) {
 	b := p.static.Broker
 	if p.options.DryRun {
@@ -110,8 +110,8 @@ func (p *FormatPlan) Apply(fsys vfs.FS, sources config.Sources) (FormatResult, e
 	}
 	defer dirs.Unlock()
 	if !p.joins {
-		// Check for existing partitions only if this node does not join an existing quorum, whose controllers would
-		// already have their metadata.
+		// A new cluster must not be created on top of existing partitions. The check is skipped when joining an
+		// existing quorum, because its controllers already have the metadata of these partitions.
 		if err := dirs.CheckStart(membership.Detection{}, sources); err != nil {
 			return FormatResult{}, err
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 func TestParseSCRAMDerivesKeysAndHidesPasswordsInErrors(t *testing.T) {
-	// The user, the password and the salt are those of the example in RFC 7677.
+	// The user, the password and the salt come from the example in RFC 7677.
 	for _, secret := range []string{
 		"password=pencil", `saltedpassword="xKSVEDI6tPlSysH6mUQZOeeOp01r6B3fcJbodRPcYV0=",iterations=4096`,
 	} {

@@ -16,7 +16,7 @@ import (
 )
 
 // Contents describes the data that already exists in the log directories. A caller must check it before it creates a
-// metadata log, because the new log would not know any of the existing partitions.
+// metadata log, because a new metadata log would have no record of the existing partitions.
 type Contents struct {
 	// MetadataDir is the log directory that has the metadata log. It is empty if none has.
 	MetadataDir string
@@ -24,15 +24,16 @@ type Contents struct {
 	Partitions []string
 	// Strays are the paths of the partition directories with the suffix -stray.
 	Strays []string
-	// unformatted are the paths of all subdirectories of log directories that have no meta.properties.
+	// unformatted holds the paths of the subdirectories found in unformatted log directories, which are those without a
+	// meta.properties file.
 	unformatted []string
 }
 
-// Scan lists the contents of the log directories, and changes nothing. It returns an error if the metadata log is in
-// another log directory than the configured one, which can happen when the order of log.dirs has changed.
+// Scan lists the contents of the log directories without modifying them. It returns an error if it finds the metadata
+// log in a directory other than the configured one, which can happen when the order of log.dirs has changed.
 //
-// If the metadata log is in place, Scan skips the formatted directories. Their disks may be failing, which must not
-// prevent a start.
+// If the metadata log is in the configured directory, Scan skips all formatted directories, so that a failing disk does
+// not prevent startup.
 func (d *Dirs) Scan() (*Contents, error) {
 	b := d.config
 	c := &Contents{}
@@ -59,7 +60,8 @@ func (d *Dirs) Scan() (*Contents, error) {
 	return c, nil
 }
 
-// scanDir adds the contents of one log directory to c. Partitions count only in the directories of log.dirs.
+// scanDir adds the contents of one log directory to c. It ignores partition directories unless dir is listed in
+// log.dirs.
 func (d *Dirs) scanDir(dir logDir, c *Contents) error {
 	entries, err := d.fs.ReadDir(dir.path)
 	if err != nil {
@@ -90,9 +92,10 @@ func (d *Dirs) scanDir(dir logDir, c *Contents) error {
 	return err
 }
 
-// CheckStart returns an error if formatting would create a second metadata log, create a new cluster on top of existing
-// partitions, or assign a new identity to a directory that holds data. It changes nothing. detection is the result of
-// membership.DetectCluster, and sources is used for the command that the error suggests.
+// CheckStart returns an error if it is unsafe to format the log directories at startup. That is the case if formatting
+// would create a second metadata log, create a new cluster on top of existing partitions, or assign a new directory ID
+// to a directory that holds data. CheckStart writes nothing. detection is the result of membership.DetectCluster.
+// sources is used to build the command line that the error suggests.
 func (d *Dirs) CheckStart(detection membership.Detection, sources config.Sources) error {
 	b := d.config
 	c, err := d.Scan()
@@ -125,8 +128,9 @@ func (d *Dirs) CheckStart(detection membership.Detection, sources config.Sources
 	return nil
 }
 
-// adoptCommand returns the command line that adopts the node's topics into a new cluster. It repeats the file and the
-// overrides of sources, but omits overrides that may contain secrets.
+// adoptCommand returns the "moldau format --adopt" command line that imports the node's existing topics into a new
+// cluster. It includes the config file and the -o overrides from sources, except for overrides that may contain
+// secrets.
 func adoptCommand(sources config.Sources) string {
 	words := []string{"moldau format --adopt"}
 	if sources.File != "" {

@@ -18,7 +18,8 @@ type Delta struct {
 	base    *Image
 	next    state
 	changes changes
-	// before holds the state and changes from before the open transaction. It is nil if no transaction is open.
+	// before is a copy of next and changes as of the start of the open metadata transaction. It is nil if no
+	// transaction is open.
 	before *openTransaction
 }
 
@@ -36,13 +37,13 @@ type changes struct {
 	tokens      bool
 	// removedScram has the SCRAM credentials that were removed, even if they have been set again since.
 	removedScram []scramKey
-	// former holds the earlier states of the partitions from which replicas were removed, so that a broker can find the
-	// replicas that it has lost.
+	// former holds the previous state of each partition from which a replica was removed. RemovedReplicas uses it to
+	// find the replicas that a broker no longer hosts.
 	former []formerPartition
 }
 
-// formerPartition refers to a partition in an earlier state of its topic, or to all of them if partition is
-// allPartitions.
+// formerPartition identifies a partition as it was before one of its replicas was removed. topic is the topic's state
+// at that time. partition is a partition index, or allPartitions for the whole topic.
 type formerPartition struct {
 	topic     *Topic
 	partition int32
@@ -121,8 +122,8 @@ func (d *Delta) Apply(offset kafka.Offset, epoch kafka.LeaderEpoch) *Image {
 	return im
 }
 
-// Then combines d and next into one Delta. next must start from the Image that d results in. d must not be used
-// afterward.
+// Then returns a Delta that has the changes of d followed by those of next. The base Image of next must be the result
+// of applying d. d must not be used afterward.
 func (d *Delta) Then(next *Delta) *Delta {
 	_, changed := d.visible()
 	state, more := next.visible()
@@ -284,8 +285,9 @@ func (d *Delta) ScramChanged() bool {
 	return c.scram
 }
 
-// ScramRemoved reports whether a replayed record removed the user's credential for a mechanism, even if a later
-// record set a new one. It is always false for the result of Diff, because a snapshot has no history.
+// ScramRemoved reports whether a record in this Delta removed the user's SCRAM credential for mechanism, even if a
+// later record set a new one. It always returns false for a Delta created by Diff, which compares two images and sees
+// no records.
 func (d *Delta) ScramRemoved(mechanism int8, user string) bool {
 	_, c := d.visible()
 	return slices.Contains(c.removedScram, scramKey{mechanism, user})

@@ -76,7 +76,7 @@ func ParseMetadataVersion(name string) (MetadataVersion, bool) {
 	return 0, false
 }
 
-// IsSupported reports whether the level is supported.
+// IsSupported reports whether v is between OldestMetadataVersion and NewestMetadataVersion.
 func (v MetadataVersion) IsSupported() bool {
 	return v >= OldestMetadataVersion && v <= NewestMetadataVersion
 }
@@ -148,7 +148,7 @@ type Feature struct {
 	Name string
 	// Min and Max are the lowest and highest supported levels. A Min of 0 means that the feature can be disabled.
 	Min, Max int16
-	// defaults[i] is the first metadata.version at which a new cluster gets level i+1.
+	// defaults[i] is the lowest metadata.version at which level i+1 is the default for a new cluster.
 	defaults []MetadataVersion
 	// requiredVersions[i] is the metadata.version that level i+1 requires.
 	requiredVersions []MetadataVersion

@@ -218,7 +218,8 @@ func (im *Image) ScramCredential(mechanism int8, user string) *UserScramCredenti
 	return s
 }
 
-// FirstScramCredential returns the credential for a mechanism whose user name sorts first, or nil if there is none.
+// FirstScramCredential returns the credential of the first user, in name order, who has one for mechanism. It returns
+// nil if there is none.
 func (im *Image) FirstScramCredential(mechanism int8) (first *UserScramCredentialRecord) {
 	for _, s := range im.scram.from(scramKey{mechanism: mechanism}) {
 		if s.Mechanism == mechanism {

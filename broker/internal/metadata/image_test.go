@@ -476,8 +476,8 @@ func BenchmarkPublishOneTopicAmong10000Partitions(b *testing.B) {
 	}
 }
 
-// A broker must learn which replicas it has lost, whether the changes arrive in one Delta, in two Deltas or as a
-// snapshot.
+// RemovedReplicas must list the replicas that were removed from a broker, whether the changes arrive in one Delta, in
+// two Deltas or as a snapshot.
 func TestDeltaReportsRemovedReplicas(t *testing.T) {
 	ids := []kafka.UUID{{1}, {2}, {3}}
 	partition := func(topic, id int32, replicas ...kafka.NodeID) *PartitionRecord {

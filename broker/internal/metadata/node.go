@@ -57,8 +57,9 @@ func (b *Broker) Endpoint(listener string) (Endpoint, bool) {
 // IsActive reports whether the broker may lead partitions and join ISRs.
 func (b *Broker) IsActive() bool { return !b.Fenced && !b.InControlledShutdown }
 
-// HasOnlineDirectory reports whether the broker serves the replicas in a log directory. Unassigned and migrating
-// directories count as online, as does any directory of a broker that has registered none, unless it is marked as lost.
+// HasOnlineDirectory reports whether the log directory dir is online on the broker. kafka.LostDirectory is never
+// online. kafka.UnassignedDirectory and kafka.MigratingDirectory always are. If the broker has registered no
+// directories, every other ID counts as online too.
 func (b *Broker) HasOnlineDirectory(dir kafka.UUID) bool {
 	switch {
 	case dir == kafka.LostDirectory:

@@ -51,7 +51,8 @@ type Record interface {
 	code(c *codec)
 }
 
-// frameVersion is the version of the frame around each record. No other version exists.
+// frameVersion is the version of the header that precedes each serialized metadata record. Kafka defines only version
+// 1.
 const frameVersion = 1
 
 // Encode returns the value of the record in the metadata log:

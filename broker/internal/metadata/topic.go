@@ -46,9 +46,9 @@ type Partition struct {
 	// LastKnownELR holds the replicas that had all committed data until they crashed, and the last leader of a
 	// leaderless partition. They may have lost records that were not synced (KIP-966).
 	LastKnownELR []kafka.NodeID
-	// FormerISR holds the replicas that have left the ISR, the ELR and the last known ELR since a leader last synced
-	// its log. After a power failure, they may have the only copy of records that they acknowledged. Apache Kafka has
-	// no such list.
+	// FormerISR holds the replicas that have left the ISR, the ELR and the last known ELR since a partition leader last
+	// flushed its log to disk. If the other replicas lose unflushed data in a power failure, these replicas may have
+	// the only copy of acknowledged records. Apache Kafka has no such list.
 	FormerISR           []kafka.NodeID
 	Leader              kafka.NodeID // Leader is kafka.NoNode if the partition has no leader.
 	LeaderRecoveryState LeaderRecoveryState

@@ -18,9 +18,11 @@ import (
 type Batcher[K comparable, Item, Result any] struct {
 	Client  *Client
 	Request func([]Item) kmsg.Request
-	// Parse decodes a response once for all items of its request.
+	// Parse decodes the response to a batch. It is called once per response, and all items of the batch share its
+	// result.
 	Parse func(kmsg.Response) (Result, error)
-	// CanBatch reports whether two items may share a request. If it is nil, any items may.
+	// CanBatch reports whether two items may be sent in the same request. If it is nil, all items may be batched
+	// together.
 	CanBatch func(a, b Item) bool
 
 	mu      sync.Mutex // Guards waiting, which has an entry for a broker while a request to that broker is in flight.

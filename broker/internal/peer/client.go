@@ -99,7 +99,8 @@ type call struct {
 	req      kmsg.Request
 	deadline time.Time
 	done     func(kmsg.Response, error)
-	// retainsResponse indicates that the response is used after done returns, so its buffer must not be pooled.
+	// retainsResponse is set if the caller keeps the response after the done callback returns. The response must then
+	// not be read into a pooled buffer.
 	retainsResponse bool
 }
 
@@ -169,7 +170,7 @@ func (c *Client) Do(ctx context.Context, to kafka.NodeID, req kmsg.Request) (kms
 	}
 }
 
-// withdraw removes a request from its queue, and reports whether it was still queued.
+// withdraw removes an unsent request from the send queue of its node, and reports whether it was still queued.
 func (c *Client) withdraw(sent *call) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

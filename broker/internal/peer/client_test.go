@@ -45,7 +45,8 @@ func TestOneConnectionCarriesAllRequests(t *testing.T) {
 	})
 }
 
-// A callback can send the next request, as a replica fetcher does, so the caller needs no goroutine.
+// A response callback may call Send for the next request. A caller such as the replica fetcher can therefore send
+// requests in a loop without its own goroutine.
 func TestCallbackMaySendNextRequest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx := newFixture(t, Options{})
@@ -79,7 +80,7 @@ func TestCallbackMaySendNextRequest(t *testing.T) {
 // cutConn closes itself after a given number of bytes has been read or written.
 type cutConn struct {
 	*simnet.Conn
-	read, write int // Bytes left until the connection closes. Negative means unlimited.
+	read, write int // Bytes that may be read and written before the connection closes. Negative means unlimited.
 	reset       bool
 }
 
@@ -440,8 +441,8 @@ func TestClientFollowsNodeAddressChange(t *testing.T) {
 		if _, _, err := fx.do(3); !errors.Is(err, ErrNotDelivered) || !errors.Is(err, errUnknownNode) {
 			t.Errorf("unregistered: %v", err)
 		}
-		// The old machine disappears without closing its connections. Disconnect fails the requests that wait for a
-		// response and the requests that wait for a connection.
+		// Simulate a host that becomes unreachable without closing its connections. Client.Disconnect must fail both
+		// the requests that are waiting for a response and those that are waiting for a connection.
 		fx.move(1, "one:9092")
 		fx.mustDo(4)
 		fx.net.Cut(fx.net.Host("client"), fx.net.Host("one"))
@@ -510,7 +511,7 @@ func TestIdleConnectionIsClosed(t *testing.T) {
 	})
 }
 
-func TestWaitingRequestsAreBounded(t *testing.T) {
+func TestSendRejectsRequestsWhenQueueIsFull(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx := newFixture(t, Options{MaxWaiting: 3})
 		s := fx.serve("one", &peertest.Server{Handle: func(protocol.Header, kmsg.Request) kmsg.Response { return nil }})

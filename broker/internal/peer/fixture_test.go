@@ -28,7 +28,7 @@ type fixture struct {
 	t       *testing.T
 	net     *simnet.Network
 	client  *Client
-	mu      sync.Mutex // Guards the field below.
+	mu      sync.Mutex // Guards address.
 	address map[kafka.NodeID]string
 }
 
@@ -71,7 +71,8 @@ func (fx *fixture) serve(host string, s *peertest.Server) *peertest.Server {
 	return s.Serve(fx.t, l)
 }
 
-// do sends a request to node 1, and returns the echoed epoch and the elapsed time.
+// do sends an AllocateProducerIds request with the given broker epoch to node 1. It returns the epoch that the fake
+// server echoes back, and the elapsed time.
 func (fx *fixture) do(epoch int64) (got int64, took time.Duration, err error) {
 	began := time.Now()
 	resp, err := fx.client.Do(fx.t.Context(), 1, request(epoch))

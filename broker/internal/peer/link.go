@@ -28,23 +28,23 @@ var reconnectBackoff = backoff.Policy{Min: 50 * time.Millisecond, Max: time.Seco
 type link struct {
 	client *Client
 	node   kafka.NodeID
-	ctx    context.Context // Canceled when the client disconnects from the node. The link is not used again afterwards.
+	ctx    context.Context // Canceled by Client.Disconnect. Later requests to the node use a new connection.
 	cancel context.CancelFunc
 
 	// Client.mu guards the following fields.
 	waiting []*call // Queued requests, ordered by deadline.
-	running bool    // Whether the link's goroutine is running.
-	idle    bool    // Whether the goroutine is blocked in waitIdle. A read deadline wakes it.
+	running bool    // Whether the goroutine that sends requests to the node is running.
+	idle    bool    // Whether the goroutine is blocked reading from the idle connection.
 	conn    net.Conn
 
-	// Only the link's goroutine uses the following fields.
+	// Only the goroutine that sends the requests to this node uses the following fields.
 	address     string
 	versions    supportedVersions
 	correlation int32
 	attempts    int // Connection attempts since the last response.
 	attemptedAt time.Time
 	reauthAt    time.Time // Time of the next SASL re-authentication, or zero if the session never expires.
-	start       [512]byte // Receives the start of a response, so that a small response needs only one read.
+	start       [512]byte // Buffer for the first bytes of a response. A small response needs only one read.
 }
 
 // pastDeadline is a deadline that immediately interrupts blocked reads and writes.
@@ -56,13 +56,14 @@ func (l *link) wakeLocked() {
 		l.running = true
 		l.client.links.Go(l.run)
 	case l.idle:
-		// Wake the goroutine by interrupting its read from the idle connection. If setting the deadline fails, that
-		// read fails anyway.
+		// The sending goroutine is blocked reading from the idle connection, so wake it with an expired read deadline.
+		// Ignore the error, because if setting the deadline fails, the read fails too.
 		_ = l.conn.SetReadDeadline(pastDeadline)
 	}
 }
 
-// disconnectLocked makes the link's goroutine fail all its requests. The next request creates a new link.
+// disconnectLocked aborts the connection to the node, which fails its in-flight and queued requests. The next request
+// opens a new connection.
 func (l *link) disconnectLocked() {
 	delete(l.client.byNode, l.node)
 	l.cancel()
@@ -82,7 +83,8 @@ func (l *link) run() {
 	}
 }
 
-// keepRunning reports whether a request is queued. If none is, it marks the goroutine as stopped.
+// keepRunning reports whether the goroutine that sends requests to this node has another request queued. If not, it
+// records that the goroutine has stopped.
 func (l *link) keepRunning() bool {
 	c := l.client
 	c.mu.Lock()
@@ -92,8 +94,8 @@ func (l *link) keepRunning() bool {
 	}
 	l.running = false
 	if l.attempts == 0 && c.byNode[l.node] == l {
-		// Forget the node's connection state only if the last attempt succeeded, so that the reconnect back-off
-		// survives a failure.
+		// Delete the node's connection state only if the last connection attempt succeeded. After a failure, the state
+		// is needed for the reconnect back-off.
 		delete(c.byNode, l.node)
 	}
 	return false
@@ -241,8 +243,8 @@ func (l *link) nextCall() (next *call, ok bool) {
 	}
 }
 
-// waitIdle reads from the idle connection to detect immediately when the node closes it. It reports whether it was
-// woken by a new request.
+// waitIdle blocks in a read on the idle connection, so that it notices immediately if the remote node closes the
+// connection. It reports whether the read was interrupted because a new request was queued.
 func (l *link) waitIdle() bool {
 	n, err := l.conn.Read(l.start[:1])
 	l.client.mu.Lock()
@@ -251,7 +253,8 @@ func (l *link) waitIdle() bool {
 	return n == 0 && errors.Is(err, os.ErrDeadlineExceeded) && len(l.waiting) > 0
 }
 
-// complete sends a request and runs its callback. It reports whether the connection is still usable.
+// complete sends a request, reads the response, and passes the result to the request's callback. It reports whether the
+// connection is still usable.
 func (l *link) complete(next *call) bool {
 	buffer := new([]byte)
 	if !next.retainsResponse {
@@ -298,8 +301,8 @@ func (l *link) failureCause(err error) error {
 	return err
 }
 
-// write sends a request. It returns an error only if the request was not written completely, so that the node cannot
-// have acted on it.
+// write writes a request to the connection. It returns an error only if the write was incomplete. An error therefore
+// guarantees that the remote node has not processed the request.
 func (l *link) write(req kmsg.Request) error {
 	buffer := l.client.buffers.Get().(*[]byte)
 	defer l.client.buffers.Put(buffer)
@@ -311,7 +314,7 @@ func (l *link) write(req kmsg.Request) error {
 	return nil
 }
 
-// minGrowBytes is the minimum step by which a response buffer grows ahead of the bytes that have arrived.
+// minGrowBytes is the minimum number of bytes by which the read buffer grows while a response is being received.
 const minGrowBytes = 64 << 10
 
 // read returns the next response without its size prefix. It allocates no memory until bytes arrive.

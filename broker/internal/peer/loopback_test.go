@@ -61,7 +61,8 @@ func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, roots
 }
 
-// The client wakes an idle connection with a read deadline, which must not break a TLS connection.
+// The client interrupts the blocked read on an idle connection by setting a read deadline. The connection must stay
+// usable afterwards, also with TLS.
 func TestIdleConnectionIsReusedWithAndWithoutTLS(t *testing.T) {
 	own, roots := certificate(t)
 	for name, test := range map[string]struct {

@@ -26,15 +26,17 @@ const (
 	firstPause        = 5 * time.Millisecond
 	watchBackoffMax   = 30 * time.Second
 	watchSetupTimeout = 2 * time.Second
-	// maxSuspectTime limits how long clients wait for new leaders after a broker's connection has closed.
+	// maxSuspectTime is the maximum time that AwaitFailover waits for new partition leaders after the connection to a
+	// broker has closed.
 	maxSuspectTime = 3 * time.Second
 	// restartTime is how long a restarted broker may take to register, including a controller election.
 	restartTime = 5 * time.Second
-	// steadyConnection is how long a connection must last for the watcher to reconnect immediately when it closes.
+	// steadyConnection is the minimum lifetime of a connection that counts as stable. When a stable connection closes,
+	// the Watcher reconnects without a back-off.
 	steadyConnection = time.Second
 )
 
-// Process identifies one registration of a node's broker, or the node's controller.
+// Process identifies a process that a Watcher monitors: either one incarnation of a broker, or a controller.
 type Process struct {
 	Node kafka.NodeID
 	// BrokerEpoch is the epoch of the broker's registration, or NoBrokerEpoch for the node's controller.
@@ -45,16 +47,17 @@ type Process struct {
 const NoBrokerEpoch kafka.BrokerEpoch = -1
 
 // Watcher detects immediately when the listener of another node goes down. It keeps an idle connection to each
-// listener. When a process ends, the operating system closes that connection and refuses new ones. A proxy in front of
-// the listener accepts new connections and closes them immediately, which also counts as a refusal. A listener is down
-// if it was reached before and then refuses several connections in a row at the same address.
+// listener. When a process exits, the operating system closes that connection and refuses new ones. If there is a proxy
+// in front of the listener, it accepts new connections and closes them immediately, which also counts as a refusal. A
+// listener is down if it was reached before and then refuses several connections in a row at the same address.
 //
-// A listener that is down does not prove that its process has ended, because a proxy that restarts looks the same. The
-// caller needs channel.Inbound to distinguish the two cases. A lost machine, lost packets and a listener that was never
-// reached are left to the session timeout.
+// A listener that is down does not prove that its process has exited, because a restarting proxy looks the same. The
+// caller distinguishes the two cases by checking whether the node's own connections are still open (see
+// channel.Inbound). The Watcher does not detect a failed machine, packet loss, or a listener that was never reached.
+// The broker session timeout covers those cases.
 type Watcher struct {
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// onDown is called repeatedly while the listener of a followed process is down.
+	// onDown is called repeatedly while a monitored process refuses connections.
 	onDown func(ctx context.Context, p Process)
 
 	ctx     context.Context // Canceled by Close.
@@ -63,8 +66,9 @@ type Watcher struct {
 
 	mu      sync.Mutex // Guards the fields below.
 	watched map[Process]watch
-	// suspects maps each broker whose connection has just closed to the time when it closed. The channel changed is
-	// closed and replaced whenever a broker is removed from suspects.
+	// suspects holds the brokers that may have died because the connection to them has closed, with the time when it
+	// closed. changed wakes the callers of AwaitFailover. It is closed and replaced whenever a broker is removed from
+	// suspects.
 	suspects map[Process]time.Time
 	changed  chan struct{}
 }
@@ -75,7 +79,8 @@ type watch struct {
 	ended   time.Time // When the last connection to the process closed.
 }
 
-// NewWatcher returns a Watcher that follows no process yet. If dial is nil, it uses net.Dialer.DialContext.
+// NewWatcher returns a Watcher that calls down when a monitored process has exited. Initially it monitors no processes.
+// If dial is nil, it uses net.Dialer.DialContext.
 func NewWatcher(
 	dial func(ctx context.Context, network, address string) (net.Conn, error),
 	down func(ctx context.Context, p Process),
@@ -115,10 +120,10 @@ func (w *Watcher) SetProcesses(addresses map[Process]string) {
 	}
 }
 
-// AwaitFailover blocks while a broker for which relevant returns true is suspected to have died. It returns when each
-// such broker has been reached again or is no longer watched, which means that its partitions have new leaders. It
-// waits at most until maxSuspectTime after the broker's connection closed. While no broker is suspected, relevant is
-// not called.
+// AwaitFailover waits for the failover of brokers that may have died because the connection to them has closed. It
+// considers only the brokers for which relevant returns true. It returns when each of them is reachable again or is no
+// longer monitored, which means that its partitions have new leaders. It waits at most maxSuspectTime from when the
+// connection closed. If no connection has closed, it returns without calling relevant.
 func (w *Watcher) AwaitFailover(ctx context.Context, relevant func(broker kafka.NodeID) bool) {
 	for {
 		w.mu.Lock()
@@ -151,8 +156,8 @@ func (w *Watcher) AwaitFailover(ctx context.Context, relevant func(broker kafka.
 	}
 }
 
-// RecentlyDisconnected reports whether the connection to a process closed within restartTime. A listener at that
-// address may already belong to a new process that started before any connection was refused.
+// RecentlyDisconnected reports whether the Watcher's connection to p closed within the last restartTime. If so, p may
+// have exited even if its address accepts connections, because a restarted process may already be listening there.
 func (w *Watcher) RecentlyDisconnected(p Process) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -194,7 +199,8 @@ func (w *Watcher) Close() {
 	w.running.Wait()
 }
 
-// watch probes a process until it is no longer followed.
+// watch keeps a connection open to process p, and calls onDown while p refuses new connections. It returns when ctx is
+// canceled because p is no longer monitored.
 func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 	at := address
 	reached := false
@@ -207,7 +213,7 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 		cancel()
 		var held time.Duration
 		if err == nil {
-			// Reconnect to the same IP address later, because the host name may resolve to another address by then.
+			// Use this IP address for reconnects, because the host name may later resolve to a different machine.
 			reached, at = true, conn.RemoteAddr().String()
 			held = w.holdUntilClosed(ctx, p, conn)
 		}
@@ -231,10 +237,11 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 			// Probe less often over time, because a controller may be down for days.
 			wait = min(max(refusalPause, time.Since(firstRefusal)/downtimePerPause), watchBackoffMax)
 		case reached && errors.Is(err, syscall.ECONNRESET):
-			// The monitored listener closed during the connection attempt, so retry soon.
+			// The connection was reset because the process closed its listener during the dial, so retry soon.
 			wait = firstPause
 		default:
-			// Other dial errors do not show that the process has ended, so stop making clients wait for a failover.
+			// Other dial errors, such as a timeout, do not show that the process has exited, so release the callers of
+			// AwaitFailover.
 			w.clearSuspect(p)
 			at = address
 			refusals = 0
@@ -246,9 +253,9 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 	}
 }
 
-// holdUntilClosed keeps a connection to a monitored process open until it closes, and returns how long it lasted. The
-// process counts as alive only once the connection has lasted for refusalPause, because an exiting process, or its
-// proxy, may still accept connections.
+// holdUntilClosed waits until the monitored process p closes conn, and returns how long the connection lasted. It
+// considers p alive only after the connection has stayed open for refusalPause, because an exiting process, or a proxy
+// in front of it, may still accept connections.
 func (w *Watcher) holdUntilClosed(ctx context.Context, p Process, conn net.Conn) time.Duration {
 	began := time.Now()
 	aliveTimer := time.AfterFunc(refusalPause, func() { w.clearSuspect(p) })

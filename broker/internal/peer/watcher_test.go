@@ -32,8 +32,8 @@ func (m *fakeHost) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	}
 	err := ctx.Err()
 	if err != nil {
-		// Check for cancellation after the injected dial error, so that a canceled dial cannot succeed when the test
-		// clears that error.
+		// Check ctx only after dialErr. In the opposite order, a dial could succeed if the test canceled it and cleared
+		// dialErr between the two checks.
 		return nil, err
 	}
 	near, far := net.Pipe()
@@ -51,7 +51,8 @@ var (
 
 func anyBroker(kafka.NodeID) bool { return true }
 
-// watchOne follows one process and counts how often the watcher reports it as down.
+// watchOne starts a Watcher that monitors one process. The returned counter is incremented each time the process is
+// reported as down.
 func watchOne(t *testing.T, m *fakeHost) (gone *atomic.Int64, w *Watcher) {
 	t.Helper()
 	gone = new(atomic.Int64)
@@ -65,12 +66,12 @@ func watchOne(t *testing.T, m *fakeHost) (gone *atomic.Int64, w *Watcher) {
 	return gone, w
 }
 
-// A process is down if it was reached, closed its connection and refuses new ones. No other process is reported as down
-// within a session timeout.
+// The Watcher reports a process as down only if it had a connection to it, that connection closed, and new connections
+// are refused. In all other cases it must report nothing for a whole session timeout.
 func TestWatcherReportsOnlyDeadProcesses(t *testing.T) {
 	const session = 9 * time.Second
 	for name, test := range map[string]struct {
-		before error // The initial result of dialing.
+		before error // The error that dialing returns at first, or nil.
 		closes bool
 		after  error
 		gone   bool
@@ -158,8 +159,8 @@ func TestWatcherDetectsExitingProcessThatStillAcceptsConnections(t *testing.T) {
 	})
 }
 
-// The watcher backs off from a process that closes every connection immediately or stays down for a long time. It stops
-// connecting to a process that is no longer followed.
+// The Watcher reconnects with back-off if a process closes every connection immediately or stays down for a long time.
+// It stops connecting once the process is no longer monitored.
 func TestWatcherLimitsConnectionAttempts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := &fakeHost{accepts: make(chan net.Conn, 100)}
@@ -186,8 +187,8 @@ func TestWatcherLimitsConnectionAttempts(t *testing.T) {
 	})
 }
 
-// AwaitFailover waits while a broker may have died and its partitions have no new leaders yet. It does not wait for a
-// live broker, and its wait is bounded.
+// After the connection to a broker has closed, AwaitFailover blocks until the broker's partitions have new leaders or a
+// timeout expires. It does not block for a live broker.
 func TestAwaitFailoverWaitsForNewPartitionLeaders(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := &fakeHost{accepts: make(chan net.Conn, 100)}
@@ -247,7 +248,7 @@ func TestWatcherDetectsADeadListenerBehindAProxy(t *testing.T) {
 	})
 }
 
-func TestAwaitFailoverIgnoresIrrelevantBrokers(t *testing.T) {
+func TestAwaitFailoverWaitsOnlyForSelectedBrokers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := &fakeHost{accepts: make(chan net.Conn, 100)}
 		_, w := watchOne(t, m)

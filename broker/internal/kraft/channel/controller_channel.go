@@ -46,8 +46,9 @@ type ControllerOptions struct {
 // calls Local instead of using the network.
 type ControllerChannel struct {
 	o ControllerOptions
-	// A connection carries one request at a time. Separate clients keep forwarded admin requests from delaying
-	// heartbeats and ISR changes, which produce requests may be waiting for.
+	// Each kind of request has its own client, because a connection carries one request at a time. Forwarded admin
+	// requests therefore cannot delay heartbeats, or the AlterPartition requests that produce requests may be waiting
+	// for.
 	heartbeats, replicas, clients *peer.Client
 }
 
@@ -129,8 +130,8 @@ func callRemote[Resp kmsg.Response](
 	return none, fmt.Errorf("%w: %w", errNoActiveController, err)
 }
 
-// errorCode returns the top-level error code of a response, which rejects the whole request. The in-process controller
-// (Local) returns such codes as Go errors.
+// errorCode returns the error code with which a response rejects the whole request, or 0. The in-process controller
+// (Local) returns the same failures as Go errors.
 func errorCode(resp kmsg.Response) int16 {
 	switch resp := resp.(type) {
 	case *kmsg.EnvelopeResponse:

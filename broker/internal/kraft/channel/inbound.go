@@ -40,8 +40,8 @@ func NewInbound(retention time.Duration) *Inbound {
 	return &Inbound{retention: retention, latest: map[InboundConn]inboundRequest{}}
 }
 
-// Record notes that an authorized request has arrived on conn, as evidence that its sender is alive. The sender has a
-// broker epoch only if the request is a broker heartbeat.
+// Record notes that an authorized request from sender has arrived on conn, which shows that the sender is alive.
+// sender.BrokerEpoch is peer.NoBrokerEpoch unless the request is a broker heartbeat.
 func (in *Inbound) Record(conn InboundConn, sender peer.Process) {
 	now := time.Now()
 	in.mu.Lock()

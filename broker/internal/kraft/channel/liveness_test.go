@@ -74,7 +74,7 @@ func TestControllerStallDoesNotExpireSessions(t *testing.T) {
 	}
 }
 
-func TestControllerWithSlowDiskFencesOnlySilentBrokers(t *testing.T) {
+func TestControllerWithSlowDiskFencesOnlyBrokersWithoutHeartbeats(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const syncTime = sessionTimeout + time.Second
 		disk := faultfs.New(memfs.New())
@@ -172,7 +172,7 @@ func TestFenceIfDisconnected(t *testing.T) {
 	}
 }
 
-func TestInboundDistinguishesIncarnationsAndExpiresConnections(t *testing.T) {
+func TestInboundTracksConnectionsPerBrokerEpochAndExpiresThem(t *testing.T) {
 	someProcess := peer.Process{Node: 1, BrokerEpoch: 5}
 	bubble.Test(t, func(t *testing.T) {
 		inbound, old := NewInbound(sessionTimeout), new(inboundConn)

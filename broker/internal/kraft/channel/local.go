@@ -184,7 +184,7 @@ func (l *Local) RegisterBroker(
 		})
 }
 
-// maxSessionTimeout is longer than any broker session.
+// maxSessionTimeout is a duration that exceeds any realistic broker.session.timeout.ms.
 const maxSessionTimeout = 365 * 24 * time.Hour
 
 // BrokerHeartbeat implements Controller.
@@ -197,11 +197,13 @@ func (l *Local) BrokerHeartbeat(
 // connectGrace is how long live brokers get to connect to a controller that has just become active.
 const connectGrace = 200 * time.Millisecond
 
-// FenceIfDisconnected fences a broker whose listener is down, unless its node has an open connection to this
-// controller. It waits for a running election, and returns NOT_CONTROLLER if another controller is active.
+// FenceIfDisconnected fences a broker whose listener is unreachable, unless its node has an open connection to this
+// controller. If a quorum election is in progress, it waits for the result. It returns NOT_CONTROLLER if another
+// controller is active.
 //
-// If the node has not been connected recently, this controller may have just been elected, so the missing connection
-// does not prove that the broker is dead. The node then has connectGrace after the end of the election to connect.
+// If this controller has not seen the node recently, it may have only just been elected, so the missing connection does
+// not prove that the broker is dead. In that case it waits for connectGrace after the election, to give the node time
+// to connect.
 func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound *Inbound) error {
 	if !inbound.wasRecentlySeen(p.Node) {
 		awaitActive := func(*controller.Core, time.Time) controller.Result { return controller.Result{} }

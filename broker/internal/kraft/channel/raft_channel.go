@@ -136,7 +136,7 @@ type raftLane struct {
 	channel *RaftChannel
 	client  *peer.Client
 
-	mu     sync.Mutex // Guards the queues of outgoing Raft messages and their contents.
+	mu     sync.Mutex // Guards queues and the messages in them.
 	queues map[kafka.NodeID]*raftQueue
 }
 
@@ -308,7 +308,7 @@ func (c *RaftChannel) AnnouncedAddresses() map[kafka.NodeID]string {
 	return maps.Clone(c.announced)
 }
 
-// maxAnnounced is the maximum number of announced addresses that are stored.
+// maxAnnounced is the maximum number of controller addresses that a RaftChannel remembers from incoming Raft messages.
 const maxAnnounced = 100
 
 func (c *RaftChannel) setAnnounced(node kafka.NodeID, host string, port uint16) {

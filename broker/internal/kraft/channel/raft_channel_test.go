@@ -167,7 +167,7 @@ func createTopicOn(t *testing.T, v *voter, name string) {
 
 // Three controllers elect a leader over a simulated network, and elect another when the first is partitioned away. When
 // the old leader returns, the log has been truncated past its position, so it catches up from a snapshot.
-func TestRaftOverTheNetwork(t *testing.T) {
+func TestQuorumFailsOverAndCatchesUpAfterNetworkPartition(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := simnet.New()
 		all := []quorum.Voter{voterOf(1), voterOf(2), voterOf(3)}
@@ -211,8 +211,8 @@ func TestRaftOverTheNetwork(t *testing.T) {
 	})
 }
 
-// A controller that knows no voters can be added as a voter, because it responds to the address that the leader
-// announces.
+// A new controller whose log lists no voters can be added as a voter. It learns the leader's address from the leader's
+// Raft messages, and sends its responses there.
 func TestControllerJoinsOverTheNetwork(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := simnet.New()
@@ -233,7 +233,7 @@ func TestControllerJoinsOverTheNetwork(t *testing.T) {
 
 // Raft append messages may be large and slow to send. The test checks that Raft heartbeats overtake them, that later
 // appends stay in order, and that the send queue is bounded.
-func TestHeartbeatsDoNotWaitForAppends(t *testing.T) {
+func TestRaftHeartbeatsAreNotBlockedByAppends(t *testing.T) {
 	l := newLocal(t)
 	bubble.Test(t, func(t *testing.T) {
 		n := simnet.New()

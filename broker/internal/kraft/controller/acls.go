@@ -52,7 +52,8 @@ func (c *Core) validateACL(b acl.Binding) error {
 	return b.Validate()
 }
 
-// maxACLComparisons limits how long one DeleteAcls request can block the quorum loop and delay heartbeats.
+// maxACLComparisons is the maximum number of comparisons between filters and ACLs in one DeleteAcls request. It bounds
+// how long the request can block the controller and delay broker heartbeats.
 const maxACLComparisons = 10_000_000
 
 // DeleteACLs atomically removes the ACLs that match the filters. The result of each filter lists all its matches, even

@@ -100,12 +100,12 @@ func (c *Core) alterPartition(
 }
 
 // bumpPartitionEpoch returns a record that increments the partition epoch after the controller has rejected an ISR
-// expansion. The leader then commits without the rejected replica, so a delayed duplicate of its AlterPartition request
-// must not succeed later. The result is nil if the requested ISR has a stale broker epoch, because that ISR can never
-// become valid.
+// expansion. After the rejection, the leader commits records without the rejected replica. The new epoch ensures that a
+// delayed duplicate of the AlterPartition request cannot add that replica later. bumpPartitionEpoch returns nil if the
+// requested ISR has a stale broker epoch, because such a request can never succeed.
 //
-// Differs from Kafka: INELIGIBLE_REPLICA may raise the partition epoch. Kafka accepts the delayed duplicate once the
-// broker is unfenced, which puts a replica that is missing committed records into the ISR.
+// Differs from Kafka: rejecting a request with INELIGIBLE_REPLICA may increment the partition epoch. Kafka accepts the
+// delayed duplicate once the broker is unfenced, which puts a replica that is missing committed records into the ISR.
 func (c *Core) bumpPartitionEpoch(
 	topic *metadata.Topic, id int32, isr []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR,
 ) metadata.Record {
@@ -128,8 +128,8 @@ func fillAlterPartition(resp *kmsg.AlterPartitionResponseTopicPartition, p *meta
 	resp.PartitionEpoch = int32(p.PartitionEpoch)
 }
 
-// requestedISR returns the ISR of a request with broker epochs. Requests before version 3 have no epochs, so it uses
-// -1, which skips the epoch check.
+// requestedISR returns the ISR that an AlterPartition request proposes, as pairs of broker ID and broker epoch.
+// Requests before version 3 have no broker epochs, so it fills in -1, which disables the epoch check.
 func requestedISR(req *kmsg.AlterPartitionRequestTopicPartition) []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR {
 	if len(req.NewISR) == 0 {
 		return req.NewEpochISR

@@ -59,8 +59,9 @@ func TestResponsesMatchApacheKafka(t *testing.T) {
 	}
 }
 
-// compareRejection checks that the recorded response contains the code and the message of an error for the whole
-// request. The API layer copies such an error into each entry of the response.
+// compareRejection checks that result.Err, which rejects a whole request, has the error code and message found in the
+// response recorded from Apache Kafka. It searches the whole response, because the API layer copies such an error into
+// each entry.
 func compareRejection(t *testing.T, n int, req string, resp any, result Result) {
 	encoded, err := json.Marshal(resp)
 	if err != nil {
@@ -112,7 +113,8 @@ func normalizeObject(object map[string]any) any {
 	return normalized
 }
 
-// normalizeConfigs keeps the full configs of the topic "bar", and only the number of configs of other topics.
+// normalizeConfigs shortens a topic's config list for comparison with the responses recorded from Apache Kafka. It
+// keeps the full list for the test topic "bar", and returns only the number of configs for other topics.
 func normalizeConfigs(topic, value any) any {
 	list, _ := value.([]any)
 	if len(list) == 0 {

@@ -80,7 +80,8 @@ func (c *Core) unfenceBroker(b *metadata.Broker) []metadata.Record {
 		func(p *metadata.Partition) bool { return p.Leader == kafka.NoNode },
 	)...)
 	if b.HasUncordonedDirectory() && !c.brokersWithReplicas()[b.ID] && c.reliesOnSeveralBrokers() {
-		// The broker has no replicas yet, so use it for internal topics that are below their replication factor.
+		// The unfenced broker hosts no replicas yet, so add replicas on it for the internal topics that have fewer than
+		// their configured replication factor.
 		records = append(records, c.withRecords(records...).growInternalTopics()...)
 	}
 	return records
@@ -100,8 +101,9 @@ func (c *Core) beginControlledShutdown(b *metadata.Broker) []metadata.Record {
 		inISROrLeaderless(b.ID))...)
 }
 
-// removeIncarnation returns the records that remove the previous incarnation of a re-registering broker from its
-// partitions. directories holds the log directories of the new incarnation.
+// removeIncarnation returns the records that remove a restarted broker from the ISRs that its previous incarnation was
+// in. If the broker may have lost data, they also remove it from the ELRs. directories holds the log directory IDs in
+// the new registration.
 //
 // Differs from Kafka: even after a clean shutdown, a replica does not stay eligible to lead if the broker returns
 // without its log directory, because the replica then starts empty.

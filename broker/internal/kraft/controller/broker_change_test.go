@@ -82,7 +82,7 @@ func TestConfigValuesAreTrimmedAndCaseInsensitive(t *testing.T) {
 	}
 }
 
-func TestSecondReassignmentOfPartitionInOneRequestBuildsOnFirst(t *testing.T) {
+func TestRepeatedPartitionInReassignmentRequestIsAppliedInOrder(t *testing.T) {
 	b, partition := withPartition(t, "[1, 2]", "")
 	b.operations()["reassign"](
 		`{"Topics": [{"Topic": "t", "Partitions": [{"Replicas": [2]}, {"Replicas": [1, 2, 3]}]}]}`)

@@ -29,8 +29,9 @@ type configChange struct {
 	altered, implied []*metadata.ConfigRecord
 }
 
-// set sets a config, or deletes it if value is nil. It adds no record if the value is unchanged, except for broker
-// configs. Brokers take such a record as a signal to reload the files that the config names (KAFKA-14136).
+// set sets a config, or deletes it if value is nil. If the value is unchanged, it writes no ConfigRecord, except for
+// broker configs. For those, the record tells brokers to reload the file that the config points to, such as a keystore
+// (KAFKA-14136).
 func (change *configChange) set(name string, value *string) {
 	current, ok := change.existing[name]
 	same := value == nil && !ok || value != nil && ok && *value == current
@@ -84,12 +85,12 @@ func (c *Core) configResult(records []metadata.Record, response any, validateOnl
 	return result
 }
 
-// withMinISRChanges prepends to config records the partition changes that a new min.insync.replicas requires. If the
-// ISR now reaches the minimum, the leader starts to commit, so the ELR no longer has all committed records.
+// withMinISRChanges returns configs, preceded by the partition change records that a change of min.insync.replicas
+// requires. If a partition's ISR meets the new minimum, its leader resumes committing records. The eligible leader
+// replicas (ELR) would miss those records, so the ELR is cleared.
 //
 // Differs from Kafka: in Kafka, any change of min.insync.replicas clears the ELR of all affected partitions. A
-// partition without a leader then has no replica left that may be elected, although nothing can have been committed to
-// it.
+// leaderless partition then has no electable replica left, even though it cannot have committed new records.
 func (c *Core) withMinISRChanges(configs []metadata.Record) []metadata.Record {
 	if !slices.ContainsFunc(configs, func(r metadata.Record) bool {
 		config, ok := r.(*metadata.ConfigRecord)
@@ -328,8 +329,9 @@ func (change *configChange) alterList(op *kmsg.IncrementalAlterConfigsRequestRes
 	return def.AppendToList(op.Name, current, *op.Value), nil
 }
 
-// definitions returns the config definitions for a resource type that supports APPEND and SUBTRACT, or nil. As in
-// Kafka, the lists of groups and client metrics can only be set as a whole.
+// definitions returns the config definitions that IncrementalAlterConfigs needs for its APPEND and SUBTRACT operations.
+// It returns nil for resource types other than topics and brokers. As in Kafka, the list-valued configs of groups and
+// client metrics do not support these operations.
 func definitions(t metadata.ResourceType) *config.Def {
 	switch t {
 	case metadata.ResourceTopic:

@@ -95,10 +95,10 @@ type Core struct {
 	// nextRecoveryLog is when Tick next logs the brokers that leaderless partitions are waiting for. It is zero if no
 	// partition is waiting.
 	nextRecoveryLog time.Time
-	// internalTopicsMayGrow indicates that Tick need not check again whether the cluster has become a multi-broker
-	// cluster, whose internal topics need more replicas.
+	// internalTopicsMayGrow is set once the cluster has several brokers and the replication factor of the internal
+	// topics has been raised as far as currently possible. Tick then skips that check.
 	internalTopicsMayGrow bool
-	// minISROffset is an offset of the metadata log after which min.insync.replicas has not been changed.
+	// minISROffset is a metadata log offset at or after the last change of a min.insync.replicas config.
 	minISROffset kafka.Offset
 }
 
@@ -152,8 +152,8 @@ func (c *Core) Replay(records ...metadata.Record) error {
 		case r.Name == uncleanLeaderElectionEnable:
 			c.nextUncleanElection = time.Time{}
 		case r.ResourceType == metadata.ResourceTopic && c.image.Topic(r.ResourceName) == nil:
-			// The initial configs of a new topic are not a change of min.insync.replicas, because no leader has seen an
-			// older value.
+			// Setting min.insync.replicas at topic creation does not count as a change, because no partition leader can
+			// have used an older value.
 		case r.Name == minInSyncReplicas:
 			c.minISROffset = c.nextOffset + kafka.Offset(len(records)) - 1
 		}
@@ -231,9 +231,9 @@ func (c *Core) Activate(now time.Time, bootstrap []metadata.Record) Result {
 	return result
 }
 
-// bootstrapRecords completes the bootstrap records of a new cluster, and wraps them in a transaction if the metadata
-// version allows it. If eligible leader replicas are enabled, it sets a cluster-wide min.insync.replicas, because
-// brokers that disagree on that value could lose data.
+// bootstrapRecords returns the first records to write for a new cluster. If bootstrap enables eligible leader replicas,
+// it adds a cluster-wide min.insync.replicas, because brokers that disagree on that value could lose data. It wraps the
+// records in a metadata transaction if the metadata.version supports that.
 func (c *Core) bootstrapRecords(bootstrap []metadata.Record) []metadata.Record {
 	records := append([]metadata.Record(nil), bootstrap...)
 	for _, record := range bootstrap {

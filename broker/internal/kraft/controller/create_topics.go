@@ -65,7 +65,8 @@ func (c *Core) checkTotalPartitions(topics []kmsg.CreateTopicsRequestTopic, coun
 		t := &topics[i]
 		switch {
 		case count[t.Topic] > 1:
-			// Duplicate topics are rejected later, so their partitions do not count toward the limit.
+			// A topic that is listed twice is rejected later, so its partitions do not count toward the maximum per
+			// request.
 		case len(t.ReplicaAssignment) > 0:
 			total += int64(len(t.ReplicaAssignment))
 		case t.NumPartitions == -1:

@@ -96,8 +96,9 @@ func (d *topicResolver) count(t *kmsg.DeleteTopicsRequestTopic) {
 	}
 }
 
-// resolve returns the topic to delete, or an error. It returns the topic along with the error if the client already
-// knows both its name and its ID. skip indicates a duplicate that needs no entry of its own in the response.
+// resolve looks up one topic of a DeleteTopics request by name or by ID. skip is true for a duplicate entry that needs
+// no entry of its own in the response. Together with an error, topic is non-nil only if the client already knows both
+// the topic's name and its ID.
 func (d *topicResolver) resolve(t *kmsg.DeleteTopicsRequestTopic) (topic *metadata.Topic, err error, skip bool) {
 	id := kafka.UUID(t.TopicID)
 	switch {
@@ -132,8 +133,9 @@ func (d *topicResolver) resolveID(id kafka.UUID) (topic *metadata.Topic, err err
 	case n < 0:
 		return nil, nil, true
 	case n > 1:
-		// Mark the duplicate topic ID as reported with a count of -1. With 0, the same topic requested by name would
-		// not be recognized as a duplicate.
+		// Set the ID's occurrence count to -1 to mark the duplicate as reported. A count of 0 would mean that the
+		// request does not list the ID, and the same topic requested by name would then not be recognized as a
+		// duplicate.
 		d.ids[id] = -1
 		return nil, kafka.Errorf(kerr.InvalidRequest, "Duplicate topic id."), false
 	}
@@ -142,7 +144,8 @@ func (d *topicResolver) resolveID(id kafka.UUID) (topic *metadata.Topic, err err
 	case topic == nil:
 		return nil, withDefaultMessage(kerr.UnknownTopicID), false
 	case d.names[topic.Name] == 1:
-		// The same topic is also requested by name, and the response entry for that name gets the duplicate error.
+		// The request lists this topic both by ID and by name. Skip the ID, because the response entry for the name
+		// reports the duplicate.
 		return nil, nil, true
 	}
 	return topic, nil, false

@@ -105,8 +105,8 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	state.lastContact = now
 	current, next := c.nextControlState(b, state, req)
 
-	// First process the state of the partition logs that the heartbeat reports, so that the broker is not elected
-	// leader of a partition whose log it has just lost.
+	// Apply the heartbeat's reports about the broker's partition logs first, so that the broker is not elected leader
+	// of a partition whose log it has just lost.
 	var records []metadata.Record
 	if supported {
 		records = c.applyLogReports(now, b.ID, reports)
@@ -134,8 +134,8 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	state.metadataOffset = kafka.Offset(req.CurrentMetadataOffset)
 	switch {
 	case next == stateShutdownNow:
-		// Differs from Kafka: the session ends as soon as the broker may stop, so that its next incarnation need not
-		// wait for the session to expire.
+		// Differs from Kafka: the broker's session ends as soon as its controlled shutdown is complete, so that the
+		// restarted broker can register without waiting for the session to expire.
 		state.lastContact, state.shutdownOffset = time.Time{}, -1
 	case fenced:
 		state.shutdownOffset = -1

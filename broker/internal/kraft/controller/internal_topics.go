@@ -33,8 +33,8 @@ func (c *Core) internalTopics() []internalTopic {
 // internalReplicationFactor returns the replication factor for a new internal topic. It is the number of usable
 // brokers, up to the configured factor.
 //
-// Differs from Kafka: Kafka does not create the topic, so consumer groups never work in a cluster with fewer than
-// offsets.topic.replication.factor brokers.
+// Differs from Kafka: with too few brokers, Kafka does not create the topic at all, so consumer groups never work in a
+// cluster with fewer than offsets.topic.replication.factor brokers.
 func (c *Core) internalReplicationFactor(topic string, replicationFactor int) int {
 	brokers := len(c.usableBrokers())
 	if brokers == 0 || brokers >= replicationFactor {
@@ -43,8 +43,8 @@ func (c *Core) internalReplicationFactor(topic string, replicationFactor int) in
 	logFn := c.log.Warn
 	if brokers == 1 && c.options.Config.Origin("process.roles") == "" &&
 		c.options.Config.Origin("offsets.topic.replication.factor") == "" {
-		// Do not warn about the reduced replication factor on a node that was started without a configuration, because
-		// such a node is meant to run alone.
+		// Log the reduced replication factor at info level if the node runs with the default configuration, which is
+		// meant for a single-node cluster.
 		logFn = c.log.Info
 	}
 	logFn("An internal topic gets fewer replicas than its replication factor, since there are too few brokers",
@@ -80,9 +80,10 @@ func (c *Core) brokersWithReplicas() map[kafka.NodeID]bool {
 	return hosts
 }
 
-// reliesOnSeveralBrokers reports whether the cluster is configured for more than one node, or has replicated data. If
-// it is not, a second broker may be only a temporary experiment, and internal topics get no replicas on it. They would
-// become unavailable if that broker were removed while it is the last member of an ISR.
+// reliesOnSeveralBrokers reports whether the cluster is meant to have several brokers: it has several voters,
+// default.replication.factor is above 1, or a user topic has several replicas. Otherwise a second broker may be
+// temporary, so internal topics get no replicas on it. They would become unavailable if that broker were removed while
+// it is the last member of an ISR.
 func (c *Core) reliesOnSeveralBrokers() bool {
 	if len(c.voters) > 1 || c.options.Config.Broker.DefaultReplicationFactor > 1 {
 		return true
@@ -99,26 +100,28 @@ func (c *Core) isInternalTopic(topic string) bool {
 	return kafka.IsInternalTopic(topic) || topic == kafka.SchemasTopic || topic == c.options.Config.Broker.AuditTopic
 }
 
-// startGrowingInternalTopics adds replicas to the internal topics once a single-node cluster has become a permanent
-// multi-broker cluster.
+// startGrowingInternalTopics returns the records that raise the replication factor of the internal topics after a
+// single-node cluster has gained brokers. It waits until the cluster depends on several brokers (see
+// reliesOnSeveralBrokers).
 func (c *Core) startGrowingInternalTopics() []metadata.Record {
 	if c.internalTopicsMayGrow || len(c.brokers) < 2 || !c.reliesOnSeveralBrokers() {
 		return nil
 	}
 	records := c.growInternalTopics()
-	// Consider the internal topics fully replicated only when no change is left to make. The next Tick then retries if
-	// these records are not written.
+	// Set the flag only when there are no more records to write. If these records are not written, the next Tick then
+	// tries again.
 	c.internalTopicsMayGrow = len(records) == 0
 	return records
 }
 
-// growInternalTopics adds replicas on active brokers to the internal topics that were created when the cluster had too
-// few brokers. It skips a partition that is missing from a broker that hosts other partitions of the topic, because an
-// operator has shrunk that partition or is reassigning it.
+// growInternalTopics raises the replication factor of internal topics that were created when the cluster had too few
+// brokers, by adding replicas on active brokers. It skips a partition that has no replica on a broker that hosts other
+// partitions of the topic, because an operator has removed that replica or is reassigning the partition.
 //
 // Adding replicas must not make the topic less available. A topic with one replica accepts writes regardless of its
-// min.insync.replicas, but with two replicas and a minimum of two it would need both brokers. So the previous effective
-// minimum is first set as a topic config. restoreMinISR undoes that.
+// min.insync.replicas, but with two replicas and min.insync.replicas=2 it would need both brokers. So the function
+// first overrides min.insync.replicas on the topic with its previous effective value. restoreMinISR later removes the
+// override.
 func (c *Core) growInternalTopics() []metadata.Record {
 	var records []metadata.Record
 	for _, internal := range c.internalTopics() {
@@ -129,9 +132,9 @@ func (c *Core) growInternalTopics() []metadata.Record {
 	return records
 }
 
-// temporaryPrefix is a leading zero that marks a min.insync.replicas value as set temporarily by the controller. The
-// controller later restores only marked values, never one that an operator has set. Brokers of Moldau and of Apache
-// Kafka read "01" as 1.
+// temporaryPrefix is a leading zero that the controller puts before a min.insync.replicas value when it lowers that
+// config temporarily for an internal topic. It later restores only values with this prefix, so it never overwrites a
+// value that an operator has set. Both Moldau and Apache Kafka parse "01" as 1.
 const temporaryPrefix = "0"
 
 func (c *Core) growInternalTopic(topic *metadata.Topic, replicationFactor int) []metadata.Record {
@@ -164,8 +167,8 @@ func (c *Core) growInternalTopic(topic *metadata.Topic, replicationFactor int) [
 	return records
 }
 
-// addReplicas begins a reassignment that adds replicas on the given brokers. Each broker becomes the preferred leader
-// of its share of the partitions.
+// addReplicas returns the record that starts a reassignment to add replicas of one partition on the given brokers. For
+// some partition IDs it puts a new replica first, so that preferred leadership is spread evenly over the brokers.
 func (c *Core) addReplicas(
 	topic *metadata.Topic, id int32, partition *metadata.Partition, brokers []kafka.NodeID,
 ) metadata.Record {
@@ -181,9 +184,9 @@ func (c *Core) addReplicas(
 	return p.record()
 }
 
-// restoreMinISR returns the records that undo the temporary lowering of min.insync.replicas on an internal topic that
-// has received more replicas. It does so when, after the given ISR changes, every partition can lose any one broker and
-// still meet the configured minimum.
+// restoreMinISR returns the records that remove the temporary min.insync.replicas override that growInternalTopics sets
+// on an internal topic. It removes the override once, with the given ISR changes applied, every partition could lose
+// one broker and still meet the configured min.insync.replicas.
 func (c *Core) restoreMinISR(changes []metadata.Record) []metadata.Record {
 	var records []metadata.Record
 	for _, internal := range c.internalTopics() {

@@ -32,7 +32,8 @@ func (b *harness) join(id int32) {
 	b.catchUp()
 }
 
-// catchUp brings the live replicas of the transaction log into the ISR. The log must accept writes at every step.
+// catchUp adds the replicas on active brokers to the ISRs of __transaction_state. It checks that the topic remains
+// writable after each step.
 func (b *harness) catchUp() {
 	b.do(func() Result {
 		r, _ := b.core.Tick(b.now)
@@ -103,7 +104,7 @@ func TestTransactionLogWithAddedReplicasSurvivesLossOfAnyBroker(t *testing.T) {
 	}
 }
 
-func TestLoweredMinISRIsRestoredOnlyWhenISRExceedsIt(t *testing.T) {
+func TestInternalTopicMinISRIsRestoredOnlyWithSpareInSyncReplica(t *testing.T) {
 	b := grownTransactionLog(t, 2, "default.replication.factor=3")
 	b.kill(2)
 	b.join(3)
@@ -113,7 +114,7 @@ func TestLoweredMinISRIsRestoredOnlyWhenISRExceedsIt(t *testing.T) {
 	b.expectTransactionLog(3, 2)
 }
 
-func TestMinISRSetByOperatorIsKept(t *testing.T) {
+func TestInternalTopicKeepsOperatorMinISRWhenReplicasAreAdded(t *testing.T) {
 	b := grownTransactionLog(t, 2, "default.replication.factor=3")
 	b.operations()["incremental"](`{"Resources": [{"ResourceType": "TOPIC", "ResourceName": "__transaction_state",
 		"Configs": [{"Name": "min.insync.replicas", "Value": "1"}]}]}`)

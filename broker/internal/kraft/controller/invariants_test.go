@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// cluster drives a harness with random broker and client requests.
+// cluster generates random broker and client requests for the controller in a property test.
 type cluster struct {
 	*harness
 	rt          *rapid.T
@@ -187,7 +187,7 @@ func (c *cluster) setConfig() {
 
 // After any sequence of operations, each partition is led by a live member of its ISR or has no leader, its replica
 // sets are consistent, and every change bumps its epochs.
-func TestPartitionsKeepTheirInvariants(t *testing.T) {
+func TestPartitionInvariantsHoldAfterRandomOperations(t *testing.T) {
 	for _, version := range []metadata.MetadataVersion{metadata.NewestMetadataVersion, metadata.MetadataVersion37IV2} {
 		t.Run(version.String(), func(t *testing.T) {
 			proptest.Check(t, func(rt *rapid.T) {
@@ -263,8 +263,8 @@ func checkEpochs(t *rapid.T, old, p *metadata.Partition, name string) {
 	}
 }
 
-// checkFailover checks that a Core loaded from the Image has the same derived state as the Core that replayed the
-// records.
+// checkFailover simulates a controller failover by loading a new Core from the metadata image. It checks that the new
+// Core builds the same index of colliding topic names as the Core that replayed the records.
 func checkFailover(t *rapid.T, b *harness) {
 	next := New(b.core.options)
 	next.Load(b.image)

@@ -11,9 +11,9 @@ import (
 type electionPolicy int8
 
 const (
-	// electOnline keeps the current leader if it is still valid, and otherwise elects the first replica that is in
-	// sync. If there is none, it elects the replica with the most complete log as soon as that loses no acknowledged
-	// record (see the type recovery).
+	// electOnline keeps the current leader if it is still valid, and otherwise elects the first in-sync replica. If
+	// there is none, it elects the replica with the most complete log, but only once it is certain that no acknowledged
+	// record would be lost (see the type recovery).
 	electOnline electionPolicy = iota
 	// electPreferred elects the preferred (first) replica if possible, and otherwise behaves like electOnline.
 	electPreferred
@@ -33,7 +33,7 @@ type partitionChange struct {
 	id        int32
 	version   metadata.MetadataVersion
 	election  electionPolicy
-	// isLive reports whether a broker is active once this change is made.
+	// isLive reports whether a broker will be unfenced and not in controlled shutdown after this change.
 	isLive     func(kafka.NodeID) bool
 	minISR     int
 	elrEnabled bool
@@ -47,8 +47,8 @@ type partitionChange struct {
 	directories                     map[kafka.NodeID]kafka.UUID
 }
 
-// newPartitionChange returns a change whose target is the partition's current state. Its record method returns nil
-// unless the caller changes the target or a leader must be elected.
+// newPartitionChange returns a partitionChange whose target state is initialized to the partition's current state. Its
+// record method returns nil unless the caller modifies the target state or the partition needs a leader election.
 func (c *Core) newPartitionChange(topic *metadata.Topic, id int32, partition *metadata.Partition) *partitionChange {
 	p := &partitionChange{
 		core:            c,
@@ -81,8 +81,9 @@ func (c *Core) newPartitionChange(topic *metadata.Topic, id int32, partition *me
 	return p
 }
 
-// tracksELR reports whether eligible leader replicas are maintained for the partition. A partition without an ISR
-// keeps them even if the feature has been switched off, because it has no other way to get a leader.
+// tracksELR reports whether the controller maintains eligible leader replicas (ELR) for the partition. It does so for a
+// partition with an empty ISR even if the ELR feature is disabled, because that partition can elect a leader only from
+// its ELR.
 func (c *Core) tracksELR(partition *metadata.Partition) bool {
 	return c.image.ELREnabled() || len(partition.ISR) == 0
 }
@@ -105,7 +106,7 @@ func (p *partitionChange) record() *metadata.PartitionChangeRecord {
 		r.Leader = p.partition.Leader
 	}
 	p.setELR(r)
-	// Without eligible leader replicas, the last member never leaves the ISR.
+	// If ELR is disabled, never write an empty ISR. The last in-sync replica stays in it instead.
 	if r.ISR == nil && (len(p.isr) > 0 || p.elrEnabled) && !slices.Equal(p.isr, p.partition.ISR) {
 		r.ISR = notNil(p.isr)
 	}
@@ -152,13 +153,14 @@ func (p *partitionChange) updateELR() {
 	}
 }
 
-// outsideISR returns the nodes of list that are replicas and are not in the target ISR.
+// outsideISR returns the brokers in list that are replicas of the partition but will not be in the ISR after the
+// change.
 func (p *partitionChange) outsideISR(list []kafka.NodeID) []kafka.NodeID {
 	return filter(without(list, p.isr...), func(id kafka.NodeID) bool { return slices.Contains(p.replicas, id) })
 }
 
-// clearELR empties the ELR and the last known ELR. It moves their members to FormerISR, the list of replicas that may
-// hold acknowledged records which no leader has synced yet.
+// clearELR empties the ELR and the last known ELR. It moves their replicas to FormerISR, because they may hold
+// acknowledged records that no partition leader has flushed to disk yet.
 func (p *partitionChange) clearELR() {
 	p.formerISR = union(p.formerISR, p.lastKnownELR, p.elr)
 	p.elr, p.lastKnownELR = nil, nil
@@ -323,7 +325,8 @@ func containsAll(list, nodes []kafka.NodeID) bool {
 	return !slices.ContainsFunc(nodes, func(n kafka.NodeID) bool { return !slices.Contains(list, n) })
 }
 
-// notNil converts nil, which means "unchanged" in a record, to an empty list.
+// notNil returns list, or an empty slice if list is nil. In a PartitionChangeRecord, a nil slice would mean
+// "unchanged".
 func notNil(list []kafka.NodeID) []kafka.NodeID {
 	if list == nil {
 		return []kafka.NodeID{}

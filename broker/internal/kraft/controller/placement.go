@@ -21,7 +21,7 @@ type placer struct {
 	unfenced int
 	// round counts the partitions that have been placed since the order of the brokers was last shuffled.
 	round int
-	// offset is the index of the rack in which the next partition starts.
+	// offset is the index in racks of the rack that gets the first replica of the next partition.
 	offset int
 }
 

@@ -17,8 +17,8 @@ import (
 
 // quotaKind describes the valid values of a quota.
 type quotaKind struct {
-	// name is Kafka's name of the type, with its article, for error messages. maxValue is the largest valid value. An
-	// empty name allows any positive value, including fractions.
+	// name is the quota's numeric type as Kafka's error messages write it, including "a" or "an". maxValue is the
+	// largest valid value. If name is empty, any positive value is valid, including fractions.
 	name     string
 	maxValue float64
 }
@@ -55,7 +55,8 @@ func (c *Core) AlterClientQuotas(_ time.Time, req *kmsg.AlterClientQuotasRequest
 		case count[name] == 0:
 			continue // The entity is listed more than once, and the response already has an entry for it.
 		case count[name] > 1:
-			// Differs from Kafka: Kafka returns the same error, but stores the first of the duplicate entries.
+			// Differs from Kafka: no quota is stored for an entity that the request lists more than once. Kafka returns
+			// the same error, but still applies the first entry.
 			count[name] = 0
 			altered = nil
 			err = kafka.Errorf(kerr.InvalidRequest, "Ignoring duplicate entity %s", name)
@@ -94,7 +95,8 @@ func (c *Core) checkMutationQuota(topic string, partitions int) error {
 	return kerr.ThrottlingQuotaExceeded
 }
 
-// lastOfEachType keeps the last component of each entity type, because Kafka reads an entity as a map.
+// lastOfEachType removes duplicate entity types (user, client-id or ip) from a quota entity. The last one wins, because
+// Kafka parses the entity into a map keyed by type.
 func lastOfEachType(
 	parts []kmsg.AlterClientQuotasRequestEntryEntity,
 ) (entity []kmsg.AlterClientQuotasRequestEntryEntity) {
@@ -188,7 +190,7 @@ func quotaKeys(entity []metadata.QuotaEntity) (map[string]quotaKind, error) {
 			"Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId")
 	}
 	if ip := entity[at].Name; ip != nil {
-		// Differs from Kafka: host names are not resolved.
+		// Differs from Kafka: an IP quota entity must be an IP address. Kafka also accepts a host name and resolves it.
 		if _, err := netip.ParseAddr(*ip); err != nil {
 			return nil, kafka.Errorf(kerr.InvalidRequest, "%s is not a valid IP or resolvable host.", *ip)
 		}

@@ -72,12 +72,13 @@ func (c *Core) reassign(
 	return nil, nil
 }
 
-// changeReassignment sets the target replicas of a partition. Replicas to be removed stay at the end of the list until
-// the new ones are in sync. Replicas that an earlier reassignment was adding and that are not in the target are removed
-// immediately, unless they are the only ones in sync.
+// changeReassignment starts a reassignment of a partition to target, replacing any reassignment in progress. Replicas
+// to be removed stay at the end of the replica list until the new ones are in sync. Replicas that the earlier
+// reassignment was adding and that are not in target are removed immediately, unless they are the only ones in sync.
 //
-// Differs from Kafka: Kafka keeps the earlier adding or removing replicas if the new target adds or removes none. The
-// reassignment then never ends, or removes replicas that are in the target.
+// Differs from Kafka: if the new target adds no replicas or removes none, Kafka keeps the AddingReplicas or
+// RemovingReplicas of the earlier reassignment. The reassignment then never completes, or removes replicas that are in
+// the target.
 func (c *Core) changeReassignment(p *partitionChange, target []kafka.NodeID, allowChange bool) error {
 	if err := c.checkAssignment(target, 0); err != nil {
 		return err
@@ -124,8 +125,8 @@ func (c *Core) cancelReassignment(topic *metadata.Topic, p *partitionChange) err
 				topic.Name, p.id)
 		}
 		if !p.elrEnabled {
-			// If no original replica is in sync, force one into the ISR. With ELR enabled, leave the ISR empty instead,
-			// so that the replica with the most complete log is elected.
+			// None of the replicas from before the reassignment is in sync, so force the first one into the ISR. With
+			// ELR enabled, the ISR stays empty instead, so that the replica with the most complete log is elected.
 			p.isr = p.replicas[:1]
 		}
 	}
@@ -158,7 +159,8 @@ func notNilPartitions(ids []int32) []int32 {
 	return ids
 }
 
-// addReassignments adds the reassignments of one topic to resp. A nil ids selects all partitions.
+// addReassignments adds the ongoing reassignments of the topic's partitions in ids to resp. If ids is nil, it checks
+// all partitions.
 func addReassignments(resp *kmsg.ListPartitionReassignmentsResponse, topic *metadata.Topic, ids []int32) {
 	rt := kmsg.NewListPartitionReassignmentsResponseTopic()
 	rt.Topic = topic.Name

@@ -14,16 +14,17 @@ import (
 // and leader epochs that the live replicas have reported (the unclean recovery of KIP-966).
 //
 // Three lists in the partition's metadata show which replicas may hold acknowledged records:
-//   - The ELR has every committed record.
-//   - The last known ELR had every committed record, but has crashed since and may have lost the end of its log.
-//   - The former ISR holds replicas that left the ISR after acknowledging records which no leader has synced since.
-//     They may be missing later records.
+//   - Replicas in the ELR have every committed record.
+//   - Replicas in the last known ELR had every committed record, but have crashed since and may have lost the end of
+//     their logs.
+//   - Replicas in the former ISR left the ISR after acknowledging records that no leader has flushed to disk yet. They
+//     may be missing later records.
 //
-// This file calls the replicas in the first two lists members. A replica is dropped from all three lists only after a
-// leader has synced the records that it acknowledged. That leader then holds them, and is tracked in the same way when
-// it leaves the ISR. So if the controller waits for the replicas in all three lists and elects the most complete log,
-// it keeps every acknowledged record that survives on a disk. It need not wait if a member reports that it has lost
-// nothing.
+// In this file, "members" are the replicas in the first two lists. A replica is dropped from all three lists only after
+// a leader has flushed the records that the replica acknowledged. That leader then holds the records, and enters the
+// lists itself when it leaves the ISR. So if the controller waits for the replicas in all three lists and elects the
+// most complete log, it keeps every acknowledged record that survives on a disk. It need not wait if a member reports
+// that it has lost no records.
 //
 // Differs from Kafka: Kafka elects the last known leader without looking at any log, and an unclean election takes the
 // first live replica. The other replicas are then truncated to that log, even if they have more records.
@@ -61,8 +62,8 @@ func (p *partitionChange) newRecovery() *recovery {
 	}
 }
 
-// report returns the state of this partition's log as a live broker has reported it in its heartbeat, or nil if there
-// is no current report.
+// report returns the state of broker id's replica of this partition, as sent in the broker's heartbeat. It returns nil
+// if the broker is not active or has sent no report for the current partition epoch.
 func (r *recovery) report(id kafka.NodeID) *logreport.Report {
 	state := r.core.brokers[id]
 	if state == nil || !r.isLive(id) {
@@ -79,8 +80,8 @@ func (r *recovery) isOpen(id kafka.NodeID) bool {
 	return report != nil && report.IsOpen()
 }
 
-// cannotReport reports whether the replica may lead, but is on a broker that never reports its log end offsets, such as
-// an Apache Kafka broker.
+// cannotReport reports whether replica id is electable, but no report of its log end offset can be expected. That is
+// the case if it is the only replica, or if its broker does not support such reports, like an Apache Kafka broker.
 func (r *recovery) cannotReport(id kafka.NodeID) bool {
 	return r.canLead(id) && (len(r.replicas) == 1 || r.core.omitsLogReports(id))
 }
@@ -96,8 +97,8 @@ func (r *recovery) safeLeader() (kafka.NodeID, []awaitedBroker) {
 	complete := slices.ContainsFunc(r.members, func(id kafka.NodeID) bool {
 		return r.isOpen(id) && r.report(id).State == logreport.Lossless
 	})
-	// Do not trust a single replica's claim that it has lost no records, because a replica restored from an old backup
-	// claims that too. Wait for a second replica's log to compare it with.
+	// A single replica's report that it has lost no records is not enough, because a replica restored from an old
+	// backup reports the same. Wait for a second replica's report, so that the two logs can be compared.
 	complete = complete && len(filter(r.replicas, r.isOpen)) >= min(2, len(r.replicas)-1)
 	members := r.members
 	if len(members) == 0 {
@@ -145,16 +146,19 @@ func (r *recovery) uncleanLeader() kafka.NodeID {
 
 // mostComplete returns the candidate replica with the most complete log, or kafka.NoNode if none has a log.
 //
-// Comparing the last leader epochs is not sufficient. A leader also commits records of earlier epochs, so the log of a
-// replica that led in between may end in a higher epoch and still be missing them (figure 8 of the Raft paper). A
-// replica in the ELR or the last known ELR never keeps records that conflict with committed ones. So the longest log
-// among those replicas is the baseline, and another replica is preferred only if its log contains the baseline.
+// The highest last leader epoch does not identify that replica. A leader can commit records that were written in an
+// earlier epoch. A replica that was the leader between those two epochs may then have a higher last epoch and still
+// lack the committed records (figure 8 of the Raft paper).
+//
+// A replica in the ELR or the last known ELR never keeps records that conflict with committed ones. So the longest log
+// among those replicas is the baseline, and another replica is preferred only if its log contains the whole baseline.
 func (r *recovery) mostComplete(candidates []kafka.NodeID) kafka.NodeID {
 	isCandidate := func(id kafka.NodeID) bool { return slices.Contains(candidates, id) }
 	members := filter(r.members, isCandidate)
 	if slices.ContainsFunc(members, r.cannotReport) {
-		// An eligible replica cannot report its log end offset, and may have more records than any replica that fell
-		// behind. So consider only replicas that were recently in the ISR.
+		// A replica in the ELR or last known ELR cannot report its log end offset, so its log cannot be compared with
+		// the others. It may have more records than any replica that fell behind, so consider only replicas that were
+		// recently in the ISR.
 		candidates = union(members, filter(r.formerISR, isCandidate))
 	}
 	if baseline := r.longestLog(members); baseline != kafka.NoNode {
@@ -170,8 +174,9 @@ func (r *recovery) mostComplete(candidates []kafka.NodeID) kafka.NodeID {
 	return best
 }
 
-// longestLog returns the candidate with the highest last epoch and log end offset, or kafka.NoNode if no log is open.
-// Among equal logs it returns the first that may lead.
+// longestLog returns the candidate replica with the highest last leader epoch, and among those the highest log end
+// offset. On a tie, it prefers the first replica that is electable. It returns kafka.NoNode if no candidate has
+// reported an open log.
 func (r *recovery) longestLog(candidates []kafka.NodeID) kafka.NodeID {
 	best := kafka.NoNode
 	for _, id := range filter(candidates, r.isOpen) {
@@ -194,8 +199,8 @@ func (r *recovery) String() string {
 	return fmt.Sprint(logs)
 }
 
-// omitsLogReports reports whether the broker's heartbeats lack the tagged field that describes its partition logs, as
-// those of an Apache Kafka broker do.
+// omitsLogReports reports whether the broker sends heartbeats without the tagged field that describes the state of its
+// partition logs. Apache Kafka brokers never send that field.
 func (c *Core) omitsLogReports(id kafka.NodeID) bool {
 	state := c.brokers[id]
 	return state != nil && state.noLogReports
@@ -204,15 +209,15 @@ func (c *Core) omitsLogReports(id kafka.NodeID) bool {
 // storedReport is the state of one partition log, as a broker has reported it in its last heartbeat.
 type storedReport struct {
 	logreport.Report
-	// settled indicates that this report about a replica's log has been evaluated and caused no metadata change. It is
-	// not evaluated again when the broker repeats it, because any other event that allows an election re-evaluates the
-	// partition.
+	// settled is set if the controller has processed this report and it caused no partition change. The same report in
+	// later heartbeats is then skipped. That is safe because every other event that can enable a leader election checks
+	// the partition again.
 	settled bool
 }
 
-// applyLogReports stores the state of the partition logs that a broker reports in a heartbeat, and returns the
-// resulting records. They elect leaders, remove replicas with lost logs from the ELR, and clear the FormerISR list of
-// partitions whose leader has synced its log.
+// applyLogReports stores the state of the partition logs that a broker reports in a heartbeat. It returns the resulting
+// partition change records. These elect leaders, remove replicas that have lost their logs from the ELR, and clear
+// Partition.FormerISR once the partition's leader has flushed its log to disk.
 func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logreport.Report) []metadata.Record {
 	state := c.brokers[id]
 	previous := state.reports
@@ -248,9 +253,10 @@ func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, reports []logrepo
 	return records
 }
 
-// applyMissingLogReports handles the heartbeat of a broker that cannot report the state of its logs, such as an Apache
-// Kafka broker. Elections for leaderless partitions stop waiting for its reports. It will never report an fsync either,
-// so the heartbeat clears the FormerISR list of the partitions that it leads.
+// applyMissingLogReports handles the heartbeat of a broker that cannot report the state of its partition logs, such as
+// an Apache Kafka broker. Leader elections stop waiting for reports from this broker. It also clears
+// Partition.FormerISR for the partitions that the broker leads. That normally happens when the leader reports that it
+// has flushed its log, which this broker never does.
 func (c *Core) applyMissingLogReports(id kafka.NodeID) []metadata.Record {
 	c.brokers[id].reports, c.brokers[id].noLogReports = nil, true
 	if !c.isActive(id) {
@@ -286,15 +292,15 @@ func (c *Core) reportedPartition(report *logreport.Report) (*metadata.Topic, *me
 	return nil, nil
 }
 
-// Partitions that wait for a recovery are first logged after recoveryLogDelay, and then once in every
+// A partition whose leader election is waiting for replicas is first logged after recoveryLogDelay, and then every
 // recoveryLogInterval.
 const (
 	recoveryLogDelay    = 2 * time.Second
 	recoveryLogInterval = 30 * time.Second
 )
 
-// logWaitingRecoveries logs one message for each broker that delays the election for leaderless partitions which have a
-// live replica.
+// logWaitingRecoveries logs one warning for each broker that leader elections are waiting for. It covers only
+// leaderless partitions that have a live replica.
 func (c *Core) logWaitingRecoveries(now time.Time) {
 	if c.nextRecoveryLog.IsZero() || now.Before(c.nextRecoveryLog) {
 		return
@@ -309,8 +315,9 @@ func (c *Core) logWaitingRecoveries(now time.Time) {
 	}
 }
 
-// waitingRecoveries returns the names of the leaderless partitions for which a broker has reported a log. They are
-// grouped by the broker that the election is waiting for, and by the reason.
+// waitingRecoveries returns the names of the leaderless partitions whose leader election is waiting for a broker,
+// grouped by that broker and the reason for waiting. It includes only partitions for which at least one broker has
+// reported the state of its replica.
 func (c *Core) waitingRecoveries() map[awaitedBroker][]string {
 	waiting, seen := map[awaitedBroker][]string{}, map[logreport.Key]bool{}
 	for _, state := range c.brokers {

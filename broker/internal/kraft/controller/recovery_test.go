@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// outage is a test fixture that crashes and restarts the brokers 1, 2 and 3, which hold the partition t-0 and report
-// their logs to the controller.
+// outage is a test fixture that crashes and restarts brokers 1, 2 and 3. Each has a replica of partition t-0 and
+// reports the state of that replica's log in its heartbeats.
 type outage struct {
 	*harness
 	partition func() *metadata.Partition
@@ -38,7 +38,8 @@ func newOutage(t *testing.T, minISR int) *outage {
 	return o
 }
 
-// logOf returns the report of a log that ends at end. The pairs in epochs are a leader epoch and its start offset.
+// logOf returns a Report for a replica log with the given state and log end offset. epochs holds pairs of a leader
+// epoch and its start offset.
 func logOf(state logreport.State, end kafka.Offset, epochs ...int) logreport.Report {
 	r := logreport.Report{State: state, LogEndOffset: end}
 	for pair := range slices.Chunk(epochs, 2) {
@@ -50,7 +51,8 @@ func logOf(state logreport.State, end kafka.Offset, epochs ...int) logreport.Rep
 
 func readable(end kafka.Offset) logreport.Report { return logOf(logreport.Readable, end, 0, 0) }
 
-// sendHeartbeats sends enough heartbeats of the running brokers for the controller to act on all of their log reports.
+// sendHeartbeats sends two rounds of heartbeats from the running brokers, each with the state of the broker's replica.
+// Two rounds are enough for the controller to act on all of these reports.
 func (o *outage) sendHeartbeats() {
 	for range 2 {
 		for id := int32(1); id <= 3; id++ {
@@ -95,8 +97,8 @@ func (o *outage) expectLeader(want kafka.NodeID) {
 
 var orders = [][]int32{{1, 2, 3}, {1, 3, 2}, {2, 1, 3}, {2, 3, 1}, {3, 1, 2}, {3, 2, 1}}
 
-// inEveryOrder crashes all brokers and runs test, once for each min.insync.replicas, each order of fencing and each
-// order of restarts.
+// inEveryOrder runs test after a crash of all brokers. It repeats this for every combination of min.insync.replicas,
+// the order in which the brokers are fenced, and the order in which they restart.
 func inEveryOrder(t *testing.T, minISRs []int, test func(o *outage, returning []int32)) {
 	for _, minISR := range minISRs {
 		for _, fenced := range orders {
@@ -132,14 +134,14 @@ func TestElectionDoesNotWaitForDownBrokerIfReplicasLostNoRecords(t *testing.T) {
 	})
 }
 
-func TestReplicaOutsideELRIsNotElectedAloneEvenWithIntactLog(t *testing.T) {
+func TestSoleLiveReplicaOutsideELRIsNotElectedDespiteIntactLog(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(1, 2, 3)
 	o.restart(1, logOf(logreport.Lossless, 100, 0, 0))
 	o.expectLeader(kafka.NoNode)
 }
 
-func TestElectionDoesNotWaitForReplicaWhoseRecordsLeaderHasFsynced(t *testing.T) {
+func TestElectionDoesNotWaitForReplicaThatLeftISRBeforeLeaderFsync(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(3)
 	o.crash(1, 2)
@@ -192,8 +194,8 @@ func TestUncleanElectionTakesTheMostCompleteLiveReplica(t *testing.T) {
 	}
 }
 
-// Broker 1 led in epoch 1 and wrote a record that was never committed. Brokers 2 and 3 then committed records of
-// epoch 0 at the same offsets.
+// Broker 1 was the leader in epoch 1 and wrote a record that was never committed. At the same offset, brokers 2 and 3
+// have a record from epoch 0 that was committed later. Broker 1 must not win because of its higher epoch.
 func TestElectionPrefersCommittedRecordsToHigherLeaderEpoch(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(1, 2, 3)
@@ -264,7 +266,8 @@ func TestLoweringMinISRClearsELRIfPartitionHasLeader(t *testing.T) {
 	}
 }
 
-// restartAsKafka starts a broker that does not report its logs.
+// restartAsKafka restarts a broker as an Apache Kafka broker, whose heartbeats do not report the state of its partition
+// logs.
 func (o *outage) restartAsKafka(id int32) {
 	o.incarnation++
 	o.register(id, o.incarnation, nil)

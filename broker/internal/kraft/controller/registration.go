@@ -106,8 +106,8 @@ func (c *Core) checkRegistration(now time.Time, req *kmsg.BrokerRegistrationRequ
 	return c.checkFeatures(req)
 }
 
-// checkProtocols rejects listeners with an unknown security protocol. An Apache Kafka controller that reads such a
-// protocol fails and resigns.
+// checkProtocols rejects listeners with an unknown security protocol. If such a registration reached the metadata log,
+// an Apache Kafka controller would fail to replay it and resign.
 func checkProtocols(endpoints []metadata.Endpoint) error {
 	for _, e := range endpoints {
 		if p := config.SecurityProtocol(e.SecurityProtocol); p < config.Plaintext || p > config.SASLSSL {
@@ -148,7 +148,8 @@ func (c *Core) checkDirectories(req *kmsg.BrokerRegistrationRequest) error {
 	return nil
 }
 
-// isReserved reports whether a directory ID is one of the first hundred, which have special meanings.
+// isReserved reports whether dir is one of the directory IDs 0 to 99, which Kafka reserves for special values such as
+// "unassigned" and "lost".
 func isReserved(dir kafka.UUID) bool {
 	return !slices.ContainsFunc(dir[:15], func(b byte) bool { return b != 0 }) && dir[15] < 100
 }

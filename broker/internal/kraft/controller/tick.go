@@ -86,8 +86,8 @@ func (c *Core) balanceLeaders() []metadata.Record {
 		electPreferred)
 }
 
-// electUncleanLeaders elects the most complete live replica for each leaderless partition whose topic allows unclean
-// elections.
+// electUncleanLeaders runs an unclean leader election for each leaderless partition whose topic allows it. The live
+// replica with the most up-to-date log wins.
 func (c *Core) electUncleanLeaders() []metadata.Record {
 	return c.electLeadersWhere(func(topic *metadata.Topic, p *metadata.Partition) bool {
 		return p.Leader == kafka.NoNode && c.uncleanElectionEnabled(topic.Name)

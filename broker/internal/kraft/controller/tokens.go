@@ -29,13 +29,14 @@ const (
 	maxTokensPerSweep = 1000
 )
 
-// deletedUserBlockTime is how long the active controller rejects new tokens for a deleted user. It covers requests that
-// a broker forwarded before it learned of the deletion. The block must end, because the same name may also authenticate
-// with a mechanism that the controller knows nothing about.
+// deletedUserBlockTime is how long the active controller refuses to create delegation tokens for a user whose last
+// SCRAM credential was deleted. It covers requests that a broker forwarded before it learned of the deletion. The
+// period is limited because the same user name may still be valid for another SASL mechanism, which the controller
+// cannot check.
 const deletedUserBlockTime = 5 * time.Minute
 
-// TokenOwner returns the owner of the requested token, and a response in which the owner and the requester are filled
-// in.
+// TokenOwner returns the principal that will own the delegation token that req asks for. It also returns a
+// CreateDelegationToken response with the owner and requester fields set.
 func TokenOwner(
 	req *kmsg.CreateDelegationTokenRequest, requester string,
 ) (string, *kmsg.CreateDelegationTokenResponse) {

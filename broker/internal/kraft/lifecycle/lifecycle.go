@@ -80,7 +80,7 @@ type Lifecycle struct {
 	ready           bool       // Whether the broker wants to be unfenced.
 	shuttingDown    bool       // Whether the broker has requested a controlled shutdown.
 	fenced          bool       // Whether the last heartbeat response reported the broker as fenced.
-	lostErr         error      // The controller's error that showed that this broker is no longer registered, or nil.
+	lostErr         error      // The controller's error once the registration is lost, or nil.
 	registrationErr error      // The error of the last registration attempt.
 	offline         []kafka.UUID
 	// logReports returns the state of the partition logs to send to the controller in the next heartbeat. It is nil
@@ -144,8 +144,8 @@ func (l *Lifecycle) Register(parent context.Context) error {
 			l.epoch.Store(resp.BrokerEpoch)
 			l.o.Logger.Info("Registered broker",
 				"brokerId", int32(l.o.NodeID), "brokerEpoch", resp.BrokerEpoch, "incarnationId", l.incarnation.String())
-			// Wait until the local metadata reaches the registration. The broker epoch serves as the offset, because it
-			// is at most the offset of the registration record.
+			// Wait until the local metadata contains the registration. Broker epochs are metadata log offsets, and this
+			// one is at most the offset of the registration record.
 			return l.o.Metadata.WaitOffset(ctx, kafka.Offset(resp.BrokerEpoch))
 		case !isRetriable(err):
 			return fmt.Errorf("register broker %d: %w", l.o.NodeID, err)

@@ -107,7 +107,7 @@ func createTopic(t *testing.T, c channel.Controller, name string) {
 	}
 }
 
-func TestBrokerServesWithoutWaitingForAHeartbeat(t *testing.T) {
+func TestStartupDoesNotWaitForHeartbeatInterval(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, newFormattedFS(t))
 		defer n.stop()
@@ -136,7 +136,7 @@ func TestBrokerServesWithoutWaitingForAHeartbeat(t *testing.T) {
 	})
 }
 
-func TestHeartbeatsKeepTheSession(t *testing.T) {
+func TestHeartbeatsPreventSessionExpiry(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, newFormattedFS(t))
 		defer n.stop()
@@ -303,7 +303,7 @@ func TestRegisterWaitsForPreviousSession(t *testing.T) {
 	})
 }
 
-// unavailableController lets every registration time out.
+// unavailableController is a fake controller on which every broker registration times out.
 type unavailableController struct{ channel.Controller }
 
 func (unavailableController) RegisterBroker(

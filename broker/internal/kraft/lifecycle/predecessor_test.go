@@ -21,7 +21,7 @@ func (c remoteController) RegisterBroker(
 	return c.RegisterRemoteBroker(ctx, req)
 }
 
-func TestOnlyRestartedBrokerEndsPreviousSession(t *testing.T) {
+func TestCopiedDiskOrConfigCannotEndAnotherBrokersSession(t *testing.T) {
 	for name, c := range map[string]struct {
 		change    func(*Options)
 		registers bool

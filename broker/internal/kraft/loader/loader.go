@@ -15,8 +15,8 @@ import (
 // Loader holds the metadata of one node. Only the goroutine that follows the log may call Load and Commit. The other
 // methods are safe for concurrent use.
 type Loader struct {
-	image atomic.Pointer[metadata.Image] // The committed metadata image.
-	wake  chan struct{}                  // Wakes Run. Its capacity is 1.
+	image atomic.Pointer[metadata.Image]
+	wake  chan struct{} // Wakes Run. Its capacity is 1.
 
 	mu          sync.Mutex // Guards the fields below. It is not held while subscribers run.
 	subscribers []Subscriber
@@ -26,7 +26,8 @@ type Loader struct {
 	waiters   []waiter
 }
 
-// Subscriber receives a change of the metadata and the resulting image. It must not wait for later changes.
+// Subscriber is a callback that receives a change of the metadata and the resulting image. It must not block waiting
+// for a later metadata change, because that change is not delivered until it returns.
 type Subscriber func(delta *metadata.Delta, image *metadata.Image)
 
 type waiter struct {

@@ -28,12 +28,13 @@ const (
 	Offline State = iota
 	// Lost means that the log no longer exists, because its disk or its directory was lost.
 	Lost
-	// Readable means that the log is open. A crash may have truncated records that the replica had acknowledged.
+	// Readable means that the replica's log is open but may be incomplete, because a crash may have truncated records
+	// that the replica had acknowledged.
 	Readable
 	// Lossless means that the log is open, and has every record that the replica has ever acknowledged.
 	Lossless
-	// Synced means that the leader has synced its log at least up to its end offset at the start of the partition
-	// epoch.
+	// Synced means that the partition leader has flushed to disk all records that it had when the current partition
+	// epoch began.
 	Synced
 )
 
@@ -46,7 +47,8 @@ type Key struct {
 	Partition int32
 }
 
-// Report describes one replica's log. It is valid only in its partition epoch.
+// Report describes the state of one replica's log. It becomes stale when the partition epoch changes from
+// PartitionEpoch.
 type Report struct {
 	Key
 	PartitionEpoch kafka.PartitionEpoch
@@ -92,16 +94,17 @@ func (r *Report) Compare(other *Report) int {
 	return cmp.Or(cmp.Compare(mine, theirs), cmp.Compare(r.LogEndOffset, other.LogEndOffset))
 }
 
-// Contains reports whether the log has all records of the other log. Two logs that have a record of the same epoch at
-// the same offset are equal up to that offset (KIP-101). If a report does not include that epoch, only the offsets are
-// compared.
+// Contains reports whether the log that r describes has all records of the log that other describes. Two logs that have
+// a record of the same epoch at the same offset are equal up to that offset (KIP-101). If a report does not include
+// that epoch, only the log end offsets are compared.
 func (r *Report) Contains(other *Report) bool {
 	mine, theirs := r.epochAt(other.LogEndOffset-1), other.LastEpoch()
 	return r.LogEndOffset >= other.LogEndOffset &&
 		(mine == theirs || mine == kafka.NoLeaderEpoch || theirs == kafka.NoLeaderEpoch)
 }
 
-// Attach puts the reports into a heartbeat. A heartbeat with no reports still shows that the broker can send them.
+// Attach stores the reports in a tagged field of a broker heartbeat. The field is set even if reports is empty, which
+// tells the controller that the broker supports log reports.
 func Attach(req *kmsg.BrokerHeartbeatRequest, reports []Report) {
 	c := flex.Encoder(nil)
 	codeReports(&c, &reports)

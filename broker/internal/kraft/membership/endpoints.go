@@ -65,8 +65,8 @@ func ControllerAddress(q *quorum.Quorum, b *config.Broker, id kafka.NodeID) (str
 	return hostPort(e.Host, e.Port), ok
 }
 
-// BrokerAddress returns the host:port at which the node with the configuration b reaches a broker. That is the broker's
-// listener with the name in this node's inter.broker.listener.name.
+// BrokerAddress returns the host:port of the inter-broker listener of broker id. The listener name is
+// inter.broker.listener.name in b, the local node's configuration.
 func BrokerAddress(image *metadata.Image, b *config.Broker, id kafka.NodeID) (string, bool) {
 	if broker := image.Broker(id); broker != nil {
 		if e, ok := broker.Endpoint(b.InterBrokerListener); ok {

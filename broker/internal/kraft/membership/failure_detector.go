@@ -15,7 +15,7 @@ import (
 // need not wait for a session timeout. Every controller runs one, because the next active controller may not have been
 // active when a broker died. A broker uses its detector only to make clients wait for the new partition leaders.
 type FailureDetector struct {
-	// Watcher holds a connection to each watched process.
+	// Watcher keeps an idle connection open to each monitored node, to detect when its process exits.
 	Watcher *peer.Watcher
 	// Inbound tracks the connections that other nodes have opened to this controller.
 	Inbound *channel.Inbound
@@ -24,8 +24,8 @@ type FailureDetector struct {
 	quorum *quorum.Quorum
 }
 
-// NewFailureDetector returns a detector that watches no process until Follow is called. q is nil on a node without the
-// controller role, and a nil dial means TCP. The caller must close the detector's Watcher.
+// NewFailureDetector returns a FailureDetector. It monitors no nodes until Follow is called. q is nil on a node without
+// the controller role. If dial is nil, the detector uses plain TCP. The caller must close the detector's Watcher.
 func NewFailureDetector(
 	b *config.Broker, q *quorum.Quorum, dial func(ctx context.Context, network, address string) (net.Conn, error),
 ) *FailureDetector {
@@ -34,7 +34,8 @@ func NewFailureDetector(
 	return d
 }
 
-// Follow makes the detector watch the unfenced brokers in image and, on a controller, the other voters.
+// Follow updates the set of nodes that the failure detector monitors. These are the unfenced brokers in image and, if
+// this node is a controller, the other voters.
 func (d *FailureDetector) Follow(image *metadata.Image) {
 	addresses := map[peer.Process]string{}
 	if d.quorum != nil {
@@ -59,8 +60,8 @@ func (d *FailureDetector) Follow(image *metadata.Image) {
 	d.Watcher.SetProcesses(addresses)
 }
 
-// BrokerDisconnected reports whether a broker has just closed both its heartbeat connection and the idle connection
-// with which this node monitors its listener.
+// BrokerDisconnected reports whether a broker has recently closed two connections: the one on which it sends
+// heartbeats, and the one that this node keeps open to the broker to detect its exit.
 func (d *FailureDetector) BrokerDisconnected(p peer.Process) bool {
 	return d.Watcher.RecentlyDisconnected(p) && !d.Inbound.SendsHeartbeats(p)
 }

@@ -21,7 +21,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// reconnectTime is slightly longer than the longest back-off after which a node dials a controller again.
+// reconnectTime is slightly longer than the maximum reconnect back-off, so every running node of an existing cluster
+// tries to connect to the controller within this time.
 const reconnectTime = 1200 * time.Millisecond
 
 // DetectOptions are the arguments of DetectCluster.
@@ -32,8 +33,9 @@ type DetectOptions struct {
 	ClusterID string
 	// Peers configures connections to controllers.
 	Peers peer.Options
-	// Serve accepts connections on the controller listener until ctx ends, and then closes the listener. It must call
-	// wrap with a handler for ApiVersions, and pass all requests to the handler that wrap returns.
+	// Serve accepts connections on the controller listener until ctx is done, and then closes the listener. wrap is a
+	// middleware. Serve must call it with a handler that serves ApiVersions, and pass all requests to the returned
+	// handler.
 	Serve  func(ctx context.Context, wrap func(network.Handler) network.Handler) error
 	Logger *slog.Logger
 }
@@ -46,19 +48,20 @@ type Detection struct {
 	ClusterID string
 }
 
-// DetectCluster decides whether a controller without a metadata log joins an existing quorum. It writes nothing. It
-// returns an error if the node can neither join nor create a cluster, and the zero Detection for any other node.
+// DetectCluster decides whether a controller without a metadata log joins an existing quorum or creates a new cluster.
+// It writes nothing to disk. It returns an error if the node can do neither. It returns the zero Detection if the node
+// is not a controller or already has a metadata log.
 //
-// Such a controller is either the first node of a new cluster, or a node whose disk was replaced. It must not create a
-// second cluster in the latter case. Its configuration determines what it does:
+// A controller without a metadata log is either the first node of a new cluster, or a node whose disk was replaced. In
+// the latter case it must not create a second cluster. Its configuration determines what it does:
 //
-//   - If controller.quorum.bootstrap.servers leads to other nodes, it joins their quorum.
+//   - If controller.quorum.bootstrap.servers resolves to other nodes, it joins their quorum.
 //   - If controller.quorum.voters lists other nodes, it waits for all of them before it votes (see package quorum).
 //   - If the configuration names only the node itself, other nodes may still have joined it, or may share its address.
-//     It looks for them before it creates a cluster.
+//     It tries to detect them before it creates a cluster.
 //
-// In the last case all other nodes may be down, so that nothing shows that they exist. The node then creates a cluster,
-// and stops when their quorum is back (see Member.WatchForOtherQuorum).
+// In the last case, detection fails if all other nodes are down. The node then creates a second cluster, and shuts down
+// when the original quorum is running again (see Member.WatchForOtherQuorum).
 func DetectCluster(ctx context.Context, o DetectOptions) (Detection, error) {
 	b := o.Static.Broker
 	if formatted, err := quorum.IsFormatted(o.FS, b.MetadataDir); formatted || err != nil || !b.IsController {
@@ -94,9 +97,10 @@ func DetectCluster(ctx context.Context, o DetectOptions) (Detection, error) {
 		b.MetadataDir, node.id, node.clusterID)
 }
 
-// detectionTime returns how long a new controller whose configuration lists no other controller listens for nodes of an
-// existing cluster. It returns 0 for a development node, which must start at once. Such a node has a port chosen by the
-// system, the host localhost, or another loopback address without a cluster ID.
+// detectionTime returns how long a new controller waits for connections from an existing cluster before it creates its
+// own. It applies if the configuration lists no other controller. The result is 0 for a development node, which must
+// start immediately. A node counts as one if its port is 0, its host is localhost, or it has a loopback address and no
+// configured cluster ID.
 func detectionTime(static *config.Static) time.Duration {
 	b := static.Broker
 	var host string
@@ -107,8 +111,8 @@ func detectionTime(static *config.Static) time.Duration {
 	} else {
 		_, port, _ = config.ParseHostPort(b.BootstrapServers[0])
 		host = b.AdvertisedControllerListeners[0].Host
-		// Listen longer for an existing cluster, because its voters may send nothing for up to two election timeouts
-		// while they have no leader.
+		// Wait longer to detect an existing dynamic quorum, because its voters may send nothing for up to two election
+		// timeouts while they have no leader.
 		wait += 2 * b.ControllerQuorumElectionTimeout
 	}
 	addr, _ := netip.ParseAddr(host) // A host name yields the zero Addr, which is not a loopback address.
@@ -118,8 +122,9 @@ func detectionTime(static *config.Static) time.Duration {
 	return wait
 }
 
-// bootstrapServerResponds reports whether a node responds at the only bootstrap server. This node does not listen yet,
-// so a response comes from another node, for example one behind the same load balancer.
+// bootstrapServerResponds reports whether the single address in controller.quorum.bootstrap.servers responds to
+// DescribeQuorum. This node is not listening yet, so a response must come from another node, for example one behind the
+// same load balancer.
 func (o DetectOptions) bootstrapServerResponds(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, reconnectTime)
 	defer cancel()
@@ -140,16 +145,16 @@ func (o DetectOptions) listenForNodes(ctx context.Context, wait time.Duration) (
 	return detector.result(), errors.Join(err, ctx.Err())
 }
 
-// clusterNode is a node of an existing cluster.
+// clusterNode describes a node of an existing cluster that was detected when this controller started.
 type clusterNode struct {
 	id           kafka.NodeID
 	clusterID    string
 	isController bool
 }
 
-// nodeDetector serves the controller listener before the quorum has started, to detect nodes of an existing cluster. It
-// records requests that only a node with a metadata log sends, and closes the connection after every request except
-// ApiVersions.
+// nodeDetector handles requests on the controller listener before the quorum has started, to detect nodes of an
+// existing cluster. It records the sender of any request that only a member of a cluster would send. It responds only
+// to ApiVersions, and closes the connection after any other request.
 type nodeDetector struct {
 	nodeID kafka.NodeID
 	// clusterID is this node's cluster ID. If it is empty, the detector accepts nodes of any cluster.
@@ -157,7 +162,7 @@ type nodeDetector struct {
 	apiVersions     network.Handler
 	foundController func()
 
-	mu    sync.Mutex // Guards the field found.
+	mu    sync.Mutex // Guards found.
 	found *clusterNode
 }
 

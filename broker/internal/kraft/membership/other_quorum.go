@@ -29,13 +29,14 @@ const (
 	otherQuorumPause = 200 * time.Millisecond
 )
 
-// WatchForOtherQuorum returns an error when this node turns out to be a voter of a second cluster that has the ID of an
-// older cluster. DetectCluster describes how that can happen. It returns nil when ctx ends.
+// WatchForOtherQuorum returns an error when it detects that this node is a voter of an accidental second cluster, which
+// has the same cluster ID as the original cluster. DetectCluster describes how that can happen. It returns nil when ctx
+// is done.
 //
-// The voters of the older cluster keep sending raft messages that are addressed to this node's previous disk. The
-// second cluster has no reason to send anything to them, so only its nodes stop. A message alone is not enough to stop
-// a node. This node connects to the sender with its own TLS and SASL settings, and the sender must show a working
-// quorum.
+// The voters of the original cluster keep sending raft messages to this node's old directory ID. The second cluster
+// sends nothing to them, so only the nodes of the second cluster stop. Such a message alone does not stop this node.
+// The node first sends DescribeQuorum to the sender, using its own TLS and SASL settings, and stops only if the
+// response shows a different working quorum.
 //
 // Differs from Kafka: in Kafka both clusters keep running.
 func (m *Member) WatchForOtherQuorum(ctx context.Context) error {
@@ -69,9 +70,10 @@ func (m *Member) WatchForOtherQuorum(ctx context.Context) error {
 	}
 }
 
-// isOtherQuorum reports whether resp describes a working quorum that has a voter with this node's ID, and no voter in
-// common with own. A deposed leader of this node's own quorum does not qualify, because it shares voters with own or
-// has not heard from a majority within the election timeout.
+// isOtherQuorum reports whether resp describes a different, working quorum. Such a quorum has a voter with this node's
+// ID, but shares no voter (node ID and directory ID) with own, this node's voter set. A response from a deposed leader
+// of this node's own quorum does not match, because that leader shares voters with own or has not heard from a majority
+// within the election timeout.
 func isOtherQuorum(resp *kmsg.DescribeQuorumResponse, own []quorum.Voter, b *config.Broker) bool {
 	if resp.ErrorCode != 0 || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		return false

@@ -55,8 +55,8 @@ func (m *Member) MaintainVoter(ctx context.Context) error {
 	return nil
 }
 
-// nextVoterChange returns the request that this controller should send to the leader, or nil if there is none. It also
-// reports whether the controller is a voter with the correct endpoints.
+// nextVoterChange returns the AddRaftVoter or UpdateRaftVoter request that this controller should send to the leader,
+// or nil if none is needed. upToDate reports whether the controller is already a voter with the correct endpoints.
 func (m *Member) nextVoterChange() (req kmsg.Request, upToDate bool) {
 	b := m.Config
 	voters := m.Quorum.Voters()
@@ -85,7 +85,7 @@ func (m *Member) nextVoterChange() (req kmsg.Request, upToDate bool) {
 		return nil, true
 	}
 	if leader, _ := m.Quorum.Leader(); leader == b.NodeID {
-		return nil, false // A leader updates its own endpoints without a request.
+		return nil, false // The leader needs no UpdateRaftVoter request to update its own endpoints.
 	}
 	update := kmsg.NewPtrUpdateRaftVoterRequest()
 	update.ClusterID = &m.ClusterID
@@ -122,8 +122,8 @@ func (m *Member) removeStaleVoter(ctx context.Context) error {
 	return err
 }
 
-// followAsObserver makes the leader replicate the log to this controller. It does nothing if the controller already
-// knows a leader.
+// followAsObserver finds the quorum leader and asks it to replicate the metadata log to this controller as a non-voter.
+// It does nothing if this controller already knows a leader.
 func (m *Member) followAsObserver(ctx context.Context) error {
 	if leader, _ := m.Quorum.Leader(); leader != kafka.NoNode {
 		return nil

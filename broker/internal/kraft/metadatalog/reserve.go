@@ -11,10 +11,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// The log preallocates disk space beyond its end, called the reserve, so that the cluster can still be
-// operated when partitions have filled the disk. The reserve has one part for each Priority. Records may use
-// the part of their own priority and those of lower priorities, so frequent unimportant records cannot use
-// the space that a restart or a deletion needs.
+// The metadata log preallocates disk space beyond its end, called the reserve, so that the cluster can still be
+// operated when partition logs have filled the disk. The reserve has one share for each Priority. A record may use the
+// share of its own priority and the shares of lower priorities. Frequent low-priority records therefore cannot use up
+// the space that a broker restart or a topic deletion needs.
 const (
 	// deletionBytes is the disk space that is reserved for topic deletions. It is enough for several hundred requests.
 	deletionBytes = 64 << 10
@@ -55,8 +55,9 @@ const (
 type reserve struct {
 	path string
 	end  int64 // The position in the file up to which space is allocated.
-	// rejected is set when an append is rejected for lack of disk space, and cleared when the disk has space again. A
-	// large append can be rejected even though all preallocated space is still unused.
+	// rejected is set when an append is rejected for lack of disk space, and cleared when the disk has space again. The
+	// amount of preallocated space alone would not show a full disk, because a large append can be rejected while all
+	// of that space is unused.
 	rejected bool
 }
 
@@ -71,9 +72,9 @@ func (l *Log) EnsureSpace(n int64, p Priority) error {
 	return err
 }
 
-// MinPriority preallocates more disk space if possible, and returns the lowest record priority for which there is room.
-// It returns PriorityIdle unless the disk is full. Call it after each append, which may have rolled a new segment that
-// has no preallocated space yet.
+// MinPriority returns the lowest Priority of records that can still be appended with the available disk space. Unless
+// the disk is full, that is PriorityIdle, which admits all records. MinPriority first tries to preallocate more space.
+// Call it after each append, because the append may have rolled a new segment that has no preallocated space yet.
 func (l *Log) MinPriority() Priority {
 	left, err := l.extendReserve(0)
 	p := PriorityIdle
@@ -102,8 +103,8 @@ func (l *Log) reservedAbove(p Priority) int64 {
 	}[p]
 }
 
-// extendReserve tries to preallocate n bytes in addition to the space that the log keeps for a full disk. It returns
-// how many preallocated bytes would be left after writing n bytes, which is negative if they do not fit.
+// extendReserve tries to preallocate enough disk space for a write of n bytes plus the full reserve. It returns how
+// many preallocated bytes would be left after the write. The result is negative if the write does not fit.
 func (l *Log) extendReserve(n int64) (left int64, err error) {
 	size, err := l.followActiveSegment()
 	if err != nil {
@@ -111,8 +112,8 @@ func (l *Log) extendReserve(n int64) (left int64, err error) {
 	}
 	end, complete := size+n, l.reservedAbove(PriorityIdle)
 	l.reserve.end = max(l.reserve.end, size)
-	// Halve the size of the preallocation after each attempt. On a full disk, a smaller one can succeed because the
-	// file may still hold space that was preallocated before a restart.
+	// Halve the preallocation size after each attempt. Even on a full disk, a smaller size can succeed, because the
+	// segment file may still own blocks that were preallocated before a restart.
 	step := end + complete + idleBytes - l.reserve.end
 	for ; l.reserve.end-end < complete && step >= minStepBytes; step /= 2 {
 		err := l.withReserveFile(func(f vfs.File) error { return f.Preallocate(l.reserve.end, step) })
@@ -144,14 +145,15 @@ func (l *Log) followActiveSegment() (size int64, err error) {
 	return active.Size, nil
 }
 
-// hasSpace reports whether the disk has room to preallocate space for a new segment. If not, the log does not roll.
-// Preallocated space cannot be moved between files, because partition logs would take it as soon as it is released.
+// hasSpace reports whether the disk has room to preallocate a new segment. If not, the metadata log keeps its active
+// segment. It cannot free that segment's preallocated space to make room, because partition logs on the same disk would
+// immediately use it up.
 func (l *Log) hasSpace() bool {
 	_, usable, err := l.o.FS.DiskUsage(l.o.Dir)
 	return err != nil || usable >= l.reservedAbove(PriorityIdle)+idleBytes
 }
 
-// withReserveFile calls do with the segment file in which disk space is preallocated.
+// withReserveFile opens the segment file that holds the preallocated disk space, calls do with it, and closes it.
 func (l *Log) withReserveFile(do func(vfs.File) error) error {
 	f, err := l.o.FS.OpenFile(l.reserve.path, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {

@@ -43,7 +43,6 @@ func (s *ClusterIDLookup) ClusterID(ctx context.Context) (string, error) {
 			req.Version, req.EndpointType = req.MaxVersion(), 2 // Endpoint type 2 selects the controllers.
 			resp, err := client.Do(ctx, id, req)
 			if err == nil {
-				// The client always returns the response type of the request.
 				described := resp.(*kmsg.DescribeClusterResponse)
 				if err = kerr.ErrorForCode(described.ErrorCode); err == nil && described.ClusterID != "" {
 					return described.ClusterID, nil

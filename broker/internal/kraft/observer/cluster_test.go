@@ -135,7 +135,7 @@ func (c *testCluster) appendBatch(b record.Batch) {
 	c.change(func() { c.batches = append(c.batches, b) })
 }
 
-// append appends one batch in the leader's epoch.
+// append appends records to the leader's log as one batch with the current leader epoch.
 func (c *testCluster) append(records ...metadata.Record) {
 	c.change(func() {
 		o := record.NewOptions(c.endLocked().Offset)
@@ -332,7 +332,8 @@ func (c *testCluster) fetch(ctx context.Context, id kafka.NodeID, req *kmsg.Fetc
 	}
 }
 
-// responseLocked returns a controller's response for the partition, and reports whether it has no new data.
+// responseLocked builds the Fetch response of controller id for the metadata partition. waits reports whether the
+// response has no new data and may therefore be delayed.
 func (c *testCluster) responseLocked(
 	id kafka.NodeID, requested *kmsg.FetchRequestTopicPartition,
 ) (p kmsg.FetchResponseTopicPartition, waits bool) {
@@ -365,7 +366,7 @@ func (c *testCluster) responseLocked(
 		p.SnapshotID.Epoch = int32(c.snapshot.Epoch)
 		return p, false
 	}
-	last := c.snapshot // Find the end of the latest epoch that is not newer than the fetcher's.
+	last := c.snapshot // Find the end offset of the last epoch up to the fetcher's last fetched epoch.
 	for _, b := range c.batches {
 		if b.LeaderEpoch() <= from.Epoch {
 			last = snapshot.ID{Offset: b.NextOffset(), Epoch: b.LeaderEpoch()}
@@ -452,7 +453,8 @@ func (r *runningObserver) stop() {
 	}
 }
 
-// expect waits until the broker has applied all committed records, and checks which topics have a configuration.
+// expect waits until the broker has applied all committed records, and checks that exactly the given topics have
+// configs.
 func (r *runningObserver) expect(topics ...string) {
 	r.c.t.Helper()
 	r.c.mu.Lock()

@@ -108,9 +108,9 @@ func (c *controllerAddresses) addressLocked(id kafka.NodeID) (string, bool) {
 	return "", false
 }
 
-// queryTargets returns the nodes to query for the leader: the voters, and the bootstrap servers whose address is not
-// that of a voter. Both sources stay in use, so the configuration finds a controller that has moved, and the log finds
-// a controller that is missing from the configuration.
+// queryTargets returns the nodes to ask for the current leader: all voters, plus the bootstrap servers whose address is
+// not a voter's. The bootstrap servers can reach a controller whose address has changed, and the voter set can list a
+// controller that is missing from the configuration.
 func (c *controllerAddresses) queryTargets() []kafka.NodeID {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -62,7 +62,8 @@ func causeOf(err error) failureCause {
 	return causeUnreachable
 }
 
-// explain returns an error message with a hint for this cause. key is the configuration key that lists the controllers.
+// explain returns a message that describes the failure cause and how to fix it. key is the name of the config that
+// lists the controllers.
 func (c failureCause) explain(key string) string {
 	switch c {
 	case causeDenied:

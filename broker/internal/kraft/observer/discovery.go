@@ -22,8 +22,8 @@ type leaderHint struct {
 	epoch  kafka.LeaderEpoch
 	// fromLeader indicates that the controller responded as the leader.
 	fromLeader bool
-	// staleRequest indicates that the Fetch request had an older leader epoch than the one known now. Its rejection
-	// then does not show that the responding controller is not the leader.
+	// staleRequest is set if the Fetch request was sent with a leader epoch that is now outdated. Even the leader
+	// rejects such a request, so the rejection does not mean that the leader has changed.
 	staleRequest bool
 }
 
@@ -32,8 +32,8 @@ type leaderHint struct {
 type leaderDiscovery struct {
 	leader kafka.NodeID
 	epoch  kafka.LeaderEpoch
-	// leaderTrusted indicates that only the leader is queried. It is cleared when the leader fails a request or no
-	// longer responds as the leader.
+	// leaderTrusted is true while the known leader is believed to be current, so that no other controller is queried.
+	// It is cleared when a request to the leader fails or the leader no longer responds as the leader.
 	leaderTrusted bool
 	contacts      map[kafka.NodeID]*controllerState
 	// Round-robin counter that selects which controller to query next for the quorum leader.
@@ -68,9 +68,9 @@ func (d *leaderDiscovery) stateOf(id kafka.NodeID) *controllerState {
 	return c
 }
 
-// nextTarget returns the controller to query now. If there is none, it returns kafka.NoNode and the time to wait before
-// calling again, unless a response arrives first. others lists the controllers that may know the leader. Each
-// controller has at most one request in flight.
+// nextTarget returns the controller to send the next Fetch request to. others lists the controllers that may know the
+// leader. Each controller has at most one request in flight. If no request is due, nextTarget returns kafka.NoNode and
+// a delay. The caller calls it again after that delay, or as soon as a response arrives.
 //
 // Differs from Kafka: during an election, Kafka's brokers repeat the request as soon as they get a response, hundreds
 // of times per second.
@@ -123,12 +123,13 @@ func (d *leaderDiscovery) onFailure(now time.Time, id kafka.NodeID) {
 	}
 }
 
-// mayLongPoll reports whether the next fetch from a controller may wait for new data.
+// mayLongPoll reports whether the next Fetch request to controller id may use long polling. That requires that its last
+// response had the current leader epoch.
 func (d *leaderDiscovery) mayLongPoll(id kafka.NodeID) bool {
 	return d.stateOf(id).reportedEpoch == d.epoch
 }
 
-// delayNext postpones the next request to a controller by pause.
+// delayNext schedules the next request to controller id for no earlier than now + pause.
 func (d *leaderDiscovery) delayNext(now time.Time, id kafka.NodeID, pause time.Duration) {
 	d.stateOf(id).retryAt = now.Add(pause)
 }

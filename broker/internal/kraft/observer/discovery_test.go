@@ -122,7 +122,7 @@ func TestStaleLeaderHintsAreIgnored(t *testing.T) {
 
 // A leader rejects a request that was sent with an older epoch. That does not mean that it has resigned, so it is
 // queried again immediately.
-func TestLeaderIsKeptAfterItRejectsFetchWithOldEpoch(t *testing.T) {
+func TestFetchWithStaleEpochIsRetriedOnSameLeaderWithoutBackoff(t *testing.T) {
 	now := time.Unix(1000, 0)
 	for stale, want := range map[bool]time.Duration{true: 0, false: maxPause} {
 		q := newLeaderDiscovery(1, 7)

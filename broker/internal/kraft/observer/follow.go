@@ -94,7 +94,7 @@ func (x *Observer) fetch(ctx context.Context, to kafka.NodeID) {
 		resp, err := x.client.Do(ctx, to, req)
 		a.err = err
 		if err == nil {
-			a.resp = resp.(*kmsg.FetchResponse) // The client always returns the response type of the request.
+			a.resp = resp.(*kmsg.FetchResponse)
 		}
 		select {
 		case x.results <- a:
@@ -103,8 +103,8 @@ func (x *Observer) fetch(ctx context.Context, to kafka.NodeID) {
 	})
 }
 
-// handleResult processes the outcome of a Fetch request. An error stops the node, which could otherwise continue only
-// with metadata that differs from the cluster's.
+// handleResult processes the response or the failure of a Fetch request. An error that it returns is fatal for the
+// node, because the node's metadata would otherwise diverge from the cluster's.
 func (x *Observer) handleResult(ctx context.Context, a fetchResult) error {
 	var p *kmsg.FetchResponseTopicPartition
 	if a.err == nil {
@@ -159,7 +159,8 @@ func (x *Observer) applyResponse(ctx context.Context, from kafka.NodeID, p *kmsg
 		return err
 	}
 	if x.log.LogEndOffset() == end && x.applied.Offset == applied {
-		// The leader should have delayed an empty response. Avoid a busy loop if it did not.
+		// The response had no new data. The leader normally delays such a response (long polling), but pause anyway to
+		// avoid a busy loop if it did not.
 		x.discovery.delayNext(time.Now(), from, minPause)
 	}
 	return nil
@@ -223,8 +224,8 @@ func (x *Observer) updateLeader(from kafka.NodeID, hint leaderHint) error {
 	if !x.stateDirty {
 		return nil
 	}
-	// Persist the epoch before appending its records. If this node becomes a voter later, its log must not contain an
-	// epoch that its quorum state does not know.
+	// Write the new leader epoch to the quorum-state file before appending records of that epoch. If this node becomes
+	// a voter later, its log must not contain a newer epoch than that file.
 	err := quorum.SaveLeader(x.o.FS, x.dir, x.discovery.leader, x.discovery.epoch, x.applied.KRaftVersion,
 		x.controllers.voterList())
 	if err != nil {
@@ -282,7 +283,8 @@ func (x *Observer) truncate(epoch kafka.LeaderEpoch, end kafka.Offset) error {
 	return x.log.TruncateTo(end)
 }
 
-// lostMetadataError returns the fatal error for controllers that no longer have records which they had committed.
+// lostMetadataError returns the fatal error that the broker reports when the controllers' log no longer has records
+// that were committed. end is the offset up to which both logs agree.
 func (x *Observer) lostMetadataError(end kafka.Offset) error {
 	return fatalf("the controllers' metadata log agrees with this broker's only up to offset %d, but all records up "+
 		"to %d were committed: the controllers have lost metadata, or were restored from an older backup. If their "+
@@ -305,7 +307,8 @@ func (x *Observer) append(batches []byte) error {
 	return err
 }
 
-// commit applies the records below the leader's high watermark, which is -1 while a new leader does not know it yet.
+// commit applies the records of the local log that are below the leader's highWatermark. A newly elected leader may
+// report -1, in which case nothing is applied.
 func (x *Observer) commit(highWatermark kafka.Offset) error {
 	end := min(highWatermark, x.log.LogEndOffset())
 	for x.applied.Offset < end {
@@ -336,8 +339,8 @@ func (x *Observer) commit(highWatermark kafka.Offset) error {
 	return nil
 }
 
-// advanceApplied updates the header for the next snapshot with the position and the control records of a committed
-// batch.
+// advanceApplied records the end offset, epoch and timestamp of a committed batch, and any change of the voter set or
+// kraft.version in it. These values become the header of the next snapshot.
 func (x *Observer) advanceApplied(b record.Batch) error {
 	x.applied.ID = snapshot.ID{Offset: b.NextOffset(), Epoch: b.LeaderEpoch()}
 	x.applied.Timestamp = b.MaxTimestamp()

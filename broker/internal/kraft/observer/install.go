@@ -81,7 +81,7 @@ func (x *Observer) fetchChunk(
 	if err != nil {
 		return nil, err
 	}
-	resp := result.(*kmsg.FetchSnapshotResponse) // The client always returns the response type of the request.
+	resp := result.(*kmsg.FetchSnapshotResponse)
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return nil, err
 	}

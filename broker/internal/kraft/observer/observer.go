@@ -37,7 +37,8 @@ type Observer struct {
 
 	// Only Run uses the fields below.
 	discovery *leaderDiscovery
-	// applied is the header that a snapshot of the current image would have.
+	// applied holds the offset, epoch and voter set as of the last applied batch. It becomes the header of the next
+	// snapshot.
 	applied snapshot.Header
 	results chan fetchResult
 	fetches sync.WaitGroup
@@ -108,7 +109,8 @@ func (x *Observer) open() (err error) {
 		return err
 	}
 	x.Snapshots, x.applied = snapshots, newest.Header
-	// Recover from offset 0, because a snapshot does not guarantee that the log before it was synced.
+	// Run log recovery from offset 0 instead of from the snapshot, because the log before the snapshot may not have
+	// been synced to disk.
 	if x.log, err = metadatalog.Open(options, 0, snapshots.Oldest().Offset); err != nil {
 		return err
 	}
@@ -187,7 +189,7 @@ func (x *Observer) checkpoint(ctx context.Context) error {
 	}
 }
 
-// retention adapts the metadata log to snapshot.Log.
+// retention wraps the metadata log so that it implements the snapshot.Log interface.
 type retention struct{ *metadatalog.Log }
 
 var _ snapshot.Log = retention{}

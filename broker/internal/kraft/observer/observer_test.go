@@ -76,8 +76,8 @@ func TestObserverResumesFromLocalLog(t *testing.T) {
 		}
 		x.stop()
 
-		// Stop the broker twice, each time until the leader has deleted its log. The broker has no snapshot the first
-		// time, and an outdated snapshot the second time.
+		// Restart the observer twice. While it is stopped, the leader deletes the records that it has not fetched yet.
+		// The observer has no snapshot the first time, and an outdated snapshot the second time.
 		for _, topic := range []string{"c", "d"} {
 			c.write(topic)
 			c.compact()
@@ -125,7 +125,7 @@ func TestObserverWritesAndLoadsOwnSnapshots(t *testing.T) {
 		for _, topic := range strings.Split("abcdefghij", "") {
 			c.write(topic)
 			x.expect(strings.Split("abcdefghij"[:strings.Index("abcdefghij", topic)+1], "")...)
-			synctest.Wait() // Wait for the snapshot writer, because a pending snapshot postpones the next one.
+			synctest.Wait() // Wait until any scheduled snapshot is written, because no new one is scheduled before that.
 		}
 		newest := x.Snapshots.Newest()
 		x.stop()

@@ -58,7 +58,8 @@ func (q *Quorum) checkEndpoints(voter Voter) error {
 	return nil
 }
 
-// changeVoters runs begin on the quorum loop, and waits until the operation that it starts has completed.
+// changeVoters calls begin on the quorum loop to start a change of the voter set, and waits until that change has
+// completed.
 func (q *Quorum) changeVoters(ctx context.Context, begin func(op *operation)) error {
 	op := &operation{done: make(chan struct{})}
 	run := func() {
@@ -78,12 +79,13 @@ func (q *Quorum) changeVoters(ctx context.Context, begin func(op *operation)) er
 	return err
 }
 
-// pendingJoin is a controller that is being added to the voter set. Raft replicates the log to it as a learner, which
-// only the leader knows about.
+// pendingJoin is the state of a controller that is being added to the voter set. Until it has caught up, the leader
+// replicates the log to it as a raft learner, which is not recorded in the log.
 type pendingJoin struct {
 	voter Voter
 	op    *operation
-	// target is the leader's last index at the previous tick. A learner that reaches it has caught up.
+	// target is the leader's last raft index as of the previous raft tick. The joining controller counts as caught up
+	// once it has replicated the log up to this index.
 	target uint64
 }
 
@@ -202,8 +204,8 @@ func (q *Quorum) announceVoters() error {
 	return q.proposeBatch(b)
 }
 
-// advanceJoin promotes a controller that is being added from a raft learner to a voter if it has caught up. It abandons
-// the addition if the caller of AddVoter has stopped waiting.
+// advanceJoin continues a pending AddVoter. It promotes the new controller from raft learner to voter once it has
+// caught up, or cancels the addition if the caller of AddVoter has stopped waiting.
 func (q *Quorum) advanceJoin() {
 	j := q.joining
 	if j == nil {

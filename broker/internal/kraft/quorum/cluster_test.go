@@ -177,7 +177,7 @@ func TestLostLeadershipFailsUncommittedOperations(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.runPendingWork(n)
-	s.inFlight = nil // Drop the messages, so that no follower receives the record.
+	s.inFlight = nil // Drop the messages, so that no follower gets the record.
 	other := s.nodes[1]
 	if other == n {
 		other = s.nodes[2]
@@ -272,7 +272,8 @@ func TestQuorumSurvivesVoterChanges(t *testing.T) {
 	})
 }
 
-// A voter of controller.quorum.voters whose disk was replaced gets the log again.
+// In a static quorum (controller.quorum.voters), the leader replicates the log again to a voter whose disk was
+// replaced.
 func TestVoterWithNewDiskCatchesUp(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}

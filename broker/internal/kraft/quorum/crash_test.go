@@ -44,7 +44,7 @@ func (q *steppedQuorum) becomeLeader() error {
 	return q.processReady(context.Background())
 }
 
-// do runs one operation until it completes or the quorum fails.
+// do submits one controller operation, runs one iteration of the quorum loop, and returns the operation's error.
 func (q *steppedQuorum) do(op Operation) error {
 	o := &operation{decide: op, done: make(chan struct{})}
 	if err := q.admit(o); err != nil {
@@ -341,7 +341,7 @@ func TestOpenRejectsLogWithMissingFirstSegment(t *testing.T) {
 
 // A new leader overwrites an uncommitted Voters record with a different one at the same offset. Raft must use the new
 // voter set.
-func TestVotersRecordThatOverwritesUncommittedOneTakesEffect(t *testing.T) {
+func TestOverwrittenVotersRecordUpdatesRaftVoterSet(t *testing.T) {
 	fsys := memfs.New()
 	if err := errors.Join(fsys.MkdirAll(testDir, 0o755), fsys.SyncDir("/")); err != nil {
 		t.Fatal(err)

@@ -26,20 +26,21 @@ const emptyStartFile = "empty-start"
 // Differs from Kafka: a new cluster with controller.quorum.voters that was not formatted needs all voters for its first
 // election.
 type emptyStart struct {
-	logEnds map[uint64]logEnd // The log ends of the other voters, by raft ID.
+	logEnds map[uint64]logEnd // The last term and index of each other voter's log, by raft ID.
 	commit  uint64            // The highest commit index that a leader has sent.
 }
 
 // logEnd is the term and the index of the last entry in a voter's log.
 type logEnd struct{ term, index uint64 }
 
-// compare orders logs as raft does in an election.
+// compare orders two log ends by term and then by index, as raft does to decide which log is more up to date.
 func (e logEnd) compare(other logEnd) int {
 	return cmp.Or(cmp.Compare(e.term, other.term), cmp.Compare(e.index, other.index))
 }
 
-// beginEmptyStart restricts this node's voting if it is one of several static voters and may have lost its disk. That
-// is the case if its log is empty, or if it has not caught up since its log was empty.
+// beginEmptyStart restricts this node's voting if it may have lost its disk, so that it cannot help to elect a leader
+// that lacks committed records. This applies to a static quorum with several voters, if the node's log is empty or the
+// node has not caught up since it started with an empty log.
 func (q *Quorum) beginEmptyStart() error {
 	if v := q.log.voters.latest(); v.kraftVersion > 0 || len(v.voters) <= 1 {
 		return nil
@@ -56,8 +57,9 @@ func (q *Quorum) beginEmptyStart() error {
 	return vfs.WriteFileAtomic(q.o.FS, path, nil)
 }
 
-// mustAbstain records the sender's log end or commit index from a raft message. It reports whether the message belongs
-// to an election in which this node must not take part.
+// mustAbstain reports whether this node must ignore the election message m, because it started with an empty disk and
+// its voting is still restricted (see emptyStart). As a side effect, it records the sender's last log position or
+// commit index.
 func (q *Quorum) mustAbstain(m *raftpb.Message) bool {
 	s := q.emptyStart
 	if s == nil {
@@ -85,8 +87,9 @@ func (q *Quorum) mustAbstain(m *raftpb.Message) bool {
 	return false
 }
 
-// endEmptyStart lets this node vote freely once it has applied everything that the leader has committed. The
-// leader's commit index covers all earlier epochs only when it lies in the leader's own epoch.
+// endEmptyStart lifts the voting restriction of a node that started with an empty disk, once the node has applied the
+// log up to the leader's commit index. The node must also have applied a record of the current epoch, because until
+// then the leader's commit index may be missing records that earlier leaders committed.
 func (q *Quorum) endEmptyStart() {
 	if q.emptyStart == nil || q.applied.index() < q.emptyStart.commit ||
 		uint64(q.applied.epoch) != q.node.BasicStatus().HardState.GetTerm() {

@@ -19,8 +19,9 @@ import (
 // Fillers are neither stored nor sent. Raft may split a sequence of entries anywhere, but the log stores only whole
 // batches, so a node that has one entry of a batch has all of them.
 
-// fillerSize is the data length of a filler, which is a raft entry that only occupies the index of a record. An entry
-// with no data is one that raft created itself.
+// fillerSize is the data length of a filler entry. A filler is a placeholder raft entry that keeps raft indexes aligned
+// with Kafka offsets, because one entry carries a whole batch of several records. The length is not 0, because
+// the entries that raft creates itself are empty.
 const fillerSize = 1
 
 func isFiller(e *raftpb.Entry) bool { return len(e.GetData()) == fillerSize }
@@ -39,8 +40,9 @@ func appendEntries(entries []*raftpb.Entry, b record.Batch) []*raftpb.Entry {
 	return entries
 }
 
-// pack removes the filler entries, which only occupy raft indexes, from an outgoing message. It replaces each entry
-// that raft created itself with the batch that was stored for it, so that every voter stores the same bytes.
+// pack prepares the entries of an outgoing raft message. It removes the filler entries, which are placeholders for the
+// second and later offsets of a batch. It replaces each empty entry that raft created itself with the control batch
+// that the leader stored for it, so that every voter stores the same bytes.
 func (q *Quorum) pack(m *raftpb.Message) {
 	entries := m.GetEntries()
 	m.Entries = nil
@@ -48,7 +50,7 @@ func (q *Quorum) pack(m *raftpb.Message) {
 		if len(e.GetData()) == 0 {
 			stored, err := q.storage.Entries(e.GetIndex(), e.GetIndex()+1, math.MaxUint64)
 			if err != nil || stored[0].GetTerm() != e.GetTerm() {
-				return // Send no further entries, because a newer leader has overwritten this one in the local log.
+				return // Stop here, because a newer leader has overwritten this entry in the local log.
 			}
 			e = stored[0]
 		}
@@ -66,8 +68,8 @@ func (q *Quorum) unpack(m *raftpb.Message) {
 		return
 	}
 	m.Entries = nil
-	// The message may start in the middle of a batch. If the local log has that batch, continue from its end. Otherwise
-	// raft rejects the message.
+	// The first index of the append message may be in the middle of a record batch. If the local log already has that
+	// batch, move the index to the end of the batch. If it does not, raft rejects the message.
 	if base := uint64(record.Batch(packed[0].GetData()).BaseOffset()); base > m.GetIndex() {
 		if epoch, ok := q.log.epochOf(base); ok && uint64(epoch) == m.GetLogTerm() {
 			m.Index = &base

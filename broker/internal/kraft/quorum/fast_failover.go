@@ -21,9 +21,9 @@ type fastFailover struct {
 	began      time.Time
 }
 
-// ReportVoterDown reports that the process of a voter has exited. If it was the leader, the other voters campaign
-// immediately, staggered in the order of their IDs. Call it repeatedly while the voter is down, because a voter that
-// does not know of the failure yet rejects votes.
+// ReportVoterDown tells the quorum that the process of a voter has exited. If that voter was the leader, the other
+// voters start an election immediately, one after another in the order of their IDs. Call it repeatedly while the voter
+// is down, because voters that have not noticed the failure yet reject vote requests.
 func (q *Quorum) ReportVoterDown(ctx context.Context, voter kafka.NodeID) {
 	q.runOnLoop(ctx, func() { q.failOver(voter) })
 }
@@ -54,8 +54,8 @@ func (q *Quorum) failOver(gone kafka.NodeID) {
 	}
 }
 
-// campaignRank returns the number of voters that campaign before this node when the given voter is down, or -1 if this
-// node is not a voter.
+// campaignRank returns this node's zero-based position in the order in which the voters start an election after the
+// voter gone has failed. It returns -1 if this node is not a voter.
 func (q *Quorum) campaignRank(gone kafka.NodeID) int {
 	others := slices.DeleteFunc(slices.Clone(q.conf.voters), func(v Voter) bool { return v.ID == gone })
 	return slices.IndexFunc(others, func(v Voter) bool { return raftIDOf(v) == q.id })

@@ -74,7 +74,7 @@ func (q *Quorum) Fetch(ctx context.Context, o FetchOptions) FetchResult {
 	}
 }
 
-// maxDelay returns how long this result may be held back while waiting for new data.
+// maxDelay returns how long the leader may delay this Fetch response to wait for new records (long polling).
 func (f *FetchResult) maxDelay(o FetchOptions) time.Duration {
 	switch {
 	case errors.Is(f.Err, kerr.NotLeaderForPartition):
@@ -105,10 +105,10 @@ func (q *Quorum) fetch(o FetchOptions) FetchResult {
 	}
 }
 
-// CheckFollower returns INCONSISTENT_CLUSTER_ID if a node has followed another quorum with the same cluster ID. That is
-// the case if the node has never registered here and has records that are not in this log. Such a node must learn
-// neither this quorum's epoch nor where the logs diverge, because it would truncate its log and leave the cluster that
-// it belongs to.
+// CheckFollower returns INCONSISTENT_CLUSTER_ID if a fetching node belongs to a different quorum that has the same
+// cluster ID. It assumes so if the node has never registered with this quorum and has records that are not in this log.
+// The response to such a node must not include the leader epoch or the diverging offset, because the node would then
+// truncate its log and leave its own cluster.
 func (q *Quorum) CheckFollower(o FetchOptions) error {
 	image := q.Metadata.Image()
 	if !q.IsActive() || o.Node < 0 || image.Broker(o.Node) != nil || image.Controller(o.Node) != nil ||
@@ -122,7 +122,8 @@ func (q *Quorum) CheckFollower(o FetchOptions) error {
 	return kafka.Errorf(kerr.InconsistentClusterID, "Node %d has followed another cluster with this ID.", o.Node)
 }
 
-// read fills in the fetch result for a node whose epoch matches this leader's.
+// read fills in f with committed records, a snapshot ID or a diverging epoch. The caller has checked that the Fetch
+// request has the current leader epoch.
 func (q *Quorum) read(f *FetchResult, o FetchOptions) {
 	f.HighWatermark = q.HighWatermark()
 	q.fullDisks.record(o.Node, o.MinPriority)
@@ -148,7 +149,7 @@ func (q *Quorum) read(f *FetchResult, o FetchOptions) {
 
 // notifier wakes all goroutines that wait for a change. The zero value is ready to use.
 type notifier struct {
-	mu sync.Mutex    // Guards the field below.
+	mu sync.Mutex    // Guards ch.
 	ch chan struct{} // The channel that the next notify closes, or nil if there are no waiters.
 }
 

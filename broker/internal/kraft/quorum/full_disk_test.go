@@ -126,7 +126,8 @@ func writeUntilRejected(t *testing.T, q *steppedQuorum) {
 	t.Fatal("no operation was rejected on a full disk")
 }
 
-// A leader that cannot write would block all metadata changes, including the fencing of dead brokers.
+// A quorum leader with a full disk must hand over its leadership. Otherwise it would block all metadata changes,
+// including the fencing of dead brokers.
 func TestLeaderWithFullDiskTransfersLeadership(t *testing.T) {
 	s := newSimulation(t, 1, 3, 3)
 	s.converge()

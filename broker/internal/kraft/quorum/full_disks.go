@@ -30,7 +30,8 @@ func SetMinPriority(req *kmsg.FetchRequest, p metadatalog.Priority) {
 	}
 }
 
-// MinPriorityOf returns the priority that SetMinPriority has added to req, or PriorityIdle.
+// MinPriorityOf returns the lowest priority of records for which the sender of req has disk space. It reads the tagged
+// field that SetMinPriority writes, and returns PriorityIdle if the field is absent.
 func MinPriorityOf(req *kmsg.FetchRequest) (p metadatalog.Priority) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
 		if tag == extension.FetchMinPriorityTag && len(value) == 1 {
@@ -40,16 +41,18 @@ func MinPriorityOf(req *kmsg.FetchRequest) (p metadatalog.Priority) {
 	return p
 }
 
-// carriesMinPriority reports whether the raft message m uses its RejectHint field to report the lowest record priority
-// for which the sender has disk space. Raft itself uses that field only in rejections.
+// carriesMinPriority reports whether the RejectHint field of the raft message m holds the sender's disk space status,
+// which is the lowest metadatalog.Priority of records that it still has room to append. The field is free for this use
+// because raft itself sets it only in rejections.
 func carriesMinPriority(m *raftpb.Message) bool {
 	return m.GetType() == raftpb.MsgHeartbeatResp || m.GetType() == raftpb.MsgAppResp && !m.GetReject()
 }
 
-// fullDisks holds the last report of each other node whose disk is full. A report stays until the next election even if
-// its node is down, because a node that restarts must store all records that it has missed.
+// fullDisks tracks the other nodes that have reported a full metadata log disk, with the lowest record priority for
+// which each still has space. The entry of a node that is down is kept until the next election, because after its
+// restart the node must store all records that it has missed.
 type fullDisks struct {
-	mu     sync.Mutex // Guards the field below.
+	mu     sync.Mutex // Guards byNode.
 	byNode map[kafka.NodeID]metadatalog.Priority
 }
 
@@ -83,12 +86,12 @@ func (d *fullDisks) reset() {
 	clear(d.byNode)
 }
 
-// checkDiskSpace returns KAFKA_STORAGE_ERROR if full disks prevent the leader from appending size bytes with priority
-// p. The leader transfers its leadership if a majority of the voters has room for such records and has more room than
-// the leader. Every election uses some preallocated disk space, so leadership must not rotate among voters whose disks
-// are equally full.
+// checkDiskSpace returns KAFKA_STORAGE_ERROR if full disks prevent the leader from appending size bytes of records with
+// priority p. If the leader's own disk is full, it also starts a leadership transfer, but only if a majority of the
+// voters has room for these records and more room than the leader. Otherwise leadership would rotate among voters with
+// equally full disks, and each election would use up preallocated disk space.
 //
-// Differs from Kafka: no NoOp records are written while the disk of any node's metadata log is full.
+// Differs from Kafka: no NoOp records are written while any node's metadata log disk is full.
 func (q *Quorum) checkDiskSpace(size int64, p metadatalog.Priority) error {
 	if p == metadatalog.PriorityIdle && slices.ContainsFunc(q.fullDisks.nodes(), q.isMember) {
 		return kafka.Errorf(kerr.KafkaStorageError, "The disk of another node's metadata log is full.")
@@ -130,7 +133,8 @@ func (q *Quorum) followersByDiskSpace(p metadatalog.Priority) (withRoom int, ful
 	return withRoom, full
 }
 
-// priorityOf returns the priority of a result's records on a full disk.
+// priorityOf returns the priority that decides whether the records of result may still be written when the disk is
+// nearly full.
 func priorityOf(result controller.Result) metadatalog.Priority {
 	p := metadatalog.PriorityIdle
 	for _, r := range result.Records {
@@ -156,8 +160,8 @@ func recordPriority(r metadata.Record) metadatalog.Priority {
 		}
 	case *metadata.ConfigRecord:
 		if r.Name == "min.insync.replicas" {
-			// Allow changes of min.insync.replicas on a full disk, because unfencing a new broker may include one for
-			// an internal topic.
+			// Allow changes of min.insync.replicas on a full disk. Unfencing a new broker may add replicas to an
+			// internal topic and set this config in the same operation, and that must not fail.
 			return metadatalog.PriorityUpkeep
 		}
 		if r.Value != nil && r.Name != "retention.ms" && r.Name != "retention.bytes" {

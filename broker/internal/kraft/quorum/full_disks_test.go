@@ -14,7 +14,8 @@ import (
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// upkeep is an operation with the priority of an ISR change, and about 30 KB of records.
+// upkeep is an operation that writes about 30 KB of records with the same disk space priority as ISR changes
+// (metadatalog.PriorityUpkeep).
 func upkeep(*controller.Core, time.Time) controller.Result {
 	remove := &metadata.ClientQuotaRecord{Name: string(make([]byte, 30_000)), Remove: true}
 	return controller.Result{Records: []metadata.Record{remove}}
@@ -83,8 +84,8 @@ func TestQuorumRecoversAfterDisksAreFullForDays(t *testing.T) {
 			leader := s.leader()
 			for _, n := range s.nodes {
 				if n != leader || fillsLeader {
-					// Disk space that the log releases never becomes available again, as if partition logs had taken
-					// it.
+					// Set the capacity to 0, so that even space that the metadata log frees is not available again.
+					// This simulates partition logs that use up all free space.
 					n.fs.SetCapacity(0)
 				}
 			}

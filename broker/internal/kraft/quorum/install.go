@@ -54,7 +54,8 @@ func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 	}
 	q.runOnLoop(ctx, func() {
 		if q.blockedWrite != nil {
-			// Drop this snapshot, because a write that is blocked by a full disk may still need the previous snapshot.
+			// Ignore the received snapshot while a log write is waiting for disk space, because that write may still
+			// need the previous snapshot.
 			return
 		}
 		// Raft accepts a snapshot only if it lists this node. A joining node is not a voter in it yet, so list the node
@@ -132,8 +133,8 @@ var _ snapshot.Log = retention{}
 // Size implements snapshot.Log.
 func (r retention) Size() int64 { return r.log.records.Size() }
 
-// DeleteBefore implements snapshot.Log. It advances the start of the raft log on the quorum loop, because raft checks
-// that position and then reads without a lock.
+// DeleteBefore implements snapshot.Log. It first advances raft's first index, and then deletes the records. The first
+// step runs on the quorum loop, because raft checks the first index and then reads entries without holding a lock.
 func (r retention) DeleteBefore(ctx context.Context, s snapshot.Header) error {
 	if !r.runOnLoop(ctx, func() { r.log.raiseFloor(endOf(s)) }) {
 		return context.Canceled

@@ -58,9 +58,9 @@ func newKafkaWrittenFS(t *testing.T, inSnapshot, end kafka.Offset) *memfs.FS {
 	return fsys
 }
 
-// Voters 2 and 3 have committed 40 changes. Voter 1 is missing some of them and has the newest snapshot. Voter 3 has
-// additional uncommitted changes and starts late.
-func TestVotersConvergeFromDifferentKafkaDirectories(t *testing.T) {
+// Voters 2 and 3 have all 40 committed config changes. Voter 1 has only 35 of them, but the newest snapshot. Voter 3
+// also has three uncommitted changes, and starts after a leader has been elected.
+func TestVotersConvergeFromDivergentLogsWrittenByApacheKafka(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
 		voters := simVoters()

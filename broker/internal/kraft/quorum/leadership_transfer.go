@@ -13,7 +13,7 @@ import (
 // leadershipTransfer is a leader's attempt to make another voter the leader. The leader runs no operations meanwhile,
 // and resumes if no voter takes over.
 type leadershipTransfer struct {
-	candidates []uint64 // The voters that have not been tried yet, with the best one last.
+	candidates []uint64 // The voters not yet tried as the new leader, with the most up-to-date one last.
 	done       []func()
 }
 
@@ -35,7 +35,8 @@ func (q *Quorum) Shutdown(ctx context.Context) {
 // voters have the same problem, such as a full disk.
 const resignInterval = time.Minute
 
-// resign starts a leadership transfer because another voter would be a better leader.
+// resign logs reason and starts to transfer the quorum leadership to another voter. It does nothing if this node is the
+// only voter or has resigned within resignInterval.
 func (q *Quorum) resign(reason string) {
 	now := q.o.Now()
 	if !q.canExecute() || q.isOnlyVoter() || now.Before(q.nextResign) {
@@ -46,9 +47,10 @@ func (q *Quorum) resign(reason string) {
 	q.transferLeadership(func() {})
 }
 
-// transferLeadership offers leadership to each other live voter in turn, and calls done when one has taken over or all
-// have failed. A voter that has just died still appears alive, and raft allows each candidate one election timeout. It
-// must run on the quorum loop.
+// transferLeadership tries to transfer the quorum leadership to each other live voter in turn. It calls done when one
+// has become the leader or all attempts have failed. Several attempts may be needed, because a voter that has just died
+// still appears alive. Raft aborts each attempt after one election timeout. transferLeadership must run on the quorum
+// loop.
 func (q *Quorum) transferLeadership(done func()) {
 	if !q.canExecute() {
 		if q.transfer == nil {

@@ -10,20 +10,23 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// A controller that is not a voter, because it is joining or was removed, still needs the log. The broker on the same
-// node has no other source of metadata, and would otherwise act on stale metadata. Such a controller therefore sends
-// pre-vote requests to the voters. These do not affect the voters, and a removed voter that has not learned of its
-// removal sends them anyway. The leader reacts by replicating the log to the sender as a learner, which only the leader
-// knows about. The context of a pre-vote holds the sender's directory ID, which is needed to make it a voter.
+// A controller that is not a voter, because it is joining or was removed, still needs the metadata log. The broker on
+// the same node has no other source of metadata, and would otherwise act on stale metadata.
+//
+// Such a controller requests the log by sending pre-vote requests to the voters. Pre-votes are harmless, and a removed
+// voter that has not learned of its removal sends them anyway. The leader reacts by adding the sender as a raft learner
+// and replicating the log to it. Learners are kept only in the leader's memory. The Context field of the pre-vote holds
+// the sender's directory ID, which the leader needs to promote it to a voter.
 
 const (
 	maxLearners = 100
-	// learnerExpiry is the number of election timeouts after which a silent learner is removed.
+	// learnerExpiry is the number of election timeouts without a message from a learner after which the leader removes
+	// it.
 	learnerExpiry = 10
 )
 
-// requestLog makes the leader replicate the log to this node if it is not a voter and has not heard from a leader
-// recently. It does so by sending pre-vote requests to the voters.
+// requestLog asks the leader to replicate the log to this node, by sending pre-vote requests to all voters. It does so
+// only if this node is not a voter and has not heard from a leader recently.
 func (q *Quorum) requestLog() {
 	now := q.o.Now()
 	if _, votes := q.conf.byRaftID(q.id); votes || q.o.Transport == nil || now.Before(q.nextLogRequest) {
@@ -38,8 +41,8 @@ func (q *Quorum) requestLog() {
 	}
 }
 
-// Follow requests the log from a leader that is not in this node's voter set. A new node needs this, because its log
-// lists no voters.
+// Follow asks leader to replicate the metadata log to this node, even if leader is not in this node's voter set. A new
+// node needs this, because its log lists no voters yet.
 func (q *Quorum) Follow(ctx context.Context, leader Voter) {
 	q.runOnLoop(ctx, func() { q.requestLogFrom(leader) })
 }

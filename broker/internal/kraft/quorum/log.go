@@ -22,7 +22,8 @@ type logPosition struct {
 	epoch  kafka.LeaderEpoch
 }
 
-// index returns the raft index of the record before the position.
+// index returns the raft index of the last record before p. It equals p.offset, because a record's raft index is its
+// offset + 1.
 func (p logPosition) index() uint64 { return uint64(p.offset) }
 
 // id returns the ID of a snapshot that ends at the position.
@@ -38,10 +39,10 @@ func endOf(h snapshot.Header) logPosition {
 type metadataLog struct {
 	records *metadatalog.Log
 	options metadatalog.Options
-	// floor is the start of the raft log, initially the end of the newest snapshot. Records below it stay on disk until
-	// retention deletes them.
+	// floor is the position at which the log starts for raft, initially the end of the newest snapshot. Older records
+	// stay on disk until retention deletes them.
 	floor logPosition
-	end   logPosition // Invariant: the start of the raft log (floor) is never after its end.
+	end   logPosition // The end of the log. It is never before floor.
 	// epochs holds the position after the first record of each epoch.
 	epochs []logPosition
 	recent recentBatches
@@ -93,7 +94,7 @@ func (l *metadataLog) load(at logPosition, voters voterSet) error {
 	return nil
 }
 
-// reset makes the in-memory state describe an empty raft log at a position.
+// reset resets the in-memory state to an empty log that starts at the given position, with the given voter set.
 func (l *metadataLog) reset(at logPosition, voters voterSet) {
 	l.floor = at
 	l.end = at
@@ -101,7 +102,7 @@ func (l *metadataLog) reset(at logPosition, voters voterSet) {
 	l.epochs, l.recent = nil, recentBatches{}
 }
 
-// advance updates the in-memory state for the next batch of the log.
+// advance updates the log end, the epoch list and the voter set after batch b has been added to the log.
 func (l *metadataLog) advance(b record.Batch) {
 	l.end = logPosition{offset: b.NextOffset(), epoch: b.LeaderEpoch()}
 	if n := len(l.epochs); n == 0 || l.epochs[n-1].epoch != b.LeaderEpoch() {
@@ -151,8 +152,8 @@ func (l *metadataLog) epochOf(index uint64) (kafka.LeaderEpoch, bool) {
 	return l.epochs[searchPositions(l.epochs, index)].epoch, true
 }
 
-// searchPositions returns the slice index of the last position whose raft index is at most index. Such a position must
-// exist.
+// searchPositions returns the largest i for which positions[i] has a raft index of at most index. The caller must
+// ensure that there is one.
 func searchPositions(positions []logPosition, index uint64) int {
 	i := sort.Search(len(positions), func(i int) bool { return positions[i].index() > index }) - 1
 	invariant.Assert(i >= 0, "index %d lies before the log", index)

@@ -18,22 +18,25 @@ import (
 )
 
 const (
-	// maxGroupBytes limits how much the operations of one loop iteration may write before a sync.
+	// maxGroupBytes is the maximum size of a group commit: the records that one iteration of the quorum loop writes
+	// with a single fsync.
 	maxGroupBytes = maxBatchBytes
-	// maxCoreTick is the longest delay between an operation and the next run of the controller's periodic work. The
-	// operation may have created a deadline that is earlier than the scheduled run.
+	// maxCoreTick is the maximum delay between a controller operation and the next call of Core.Tick. It is needed
+	// because the operation may have created a deadline that is earlier than the next scheduled Tick.
 	maxCoreTick = time.Second
 )
 
-// leadership is the quorum loop's state about the leader. Only the loop uses it.
+// leadership holds the current quorum leader and the state that this node keeps for elections and while it is the
+// leader. Only the quorum loop accesses it.
 type leadership struct {
 	leader kafka.NodeID
 	// The leader epoch in which this node was elected. It is valid only while this node is the leader.
 	epoch kafka.LeaderEpoch
-	// elected is set when this node wins an election. active is set once the whole log is committed and loaded into the
-	// core.
+	// elected is set when this node wins an election. active is set when it becomes the active controller, which is
+	// once the whole log is committed and loaded into the controller.Core.
 	elected, active bool
-	// activateAt is the index of the first entry of this node's own epoch.
+	// activateAt is the raft index of the first entry that this node appended as the leader. The node becomes the
+	// active controller when that entry is committed.
 	activateAt uint64
 	// grantedVotes lists the voters that voted for this node in the current epoch.
 	grantedVotes []kafka.NodeID
@@ -90,7 +93,8 @@ func (q *Quorum) loop(ctx context.Context) (err error) {
 	}
 }
 
-// start makes the only voter of a quorum the leader without waiting for an election timeout.
+// start starts an election immediately if this node is the only voter, so that it need not wait for an election
+// timeout.
 func (q *Quorum) start() error {
 	if q.isOnlyVoter() {
 		return q.node.Campaign()
@@ -171,9 +175,9 @@ func (t *raftTicker) stop() {
 	}
 }
 
-// tick advances raft's clock. It also reports a snapshot as failed one election timeout after it was sent, so that raft
-// sends it again if needed. Raft would otherwise wait indefinitely if the voter lost the message or is still fetching
-// the file.
+// tick advances raft's logical clock by one tick. If a snapshot was sent to a voter at least one election timeout ago,
+// tick reports it to raft as failed, so that raft sends it again if it is still needed. Otherwise raft would wait
+// indefinitely for a voter that lost the message or is still fetching the file.
 func (q *Quorum) tick() error {
 	q.node.Tick()
 	q.requestLog()
@@ -279,7 +283,8 @@ func (q *Quorum) runQueuedOperations(first *operation) error {
 	}
 }
 
-// admit runs an operation, rejects it, or queues it until an election has finished.
+// admit runs an operation if this node is the active controller, and fails it with NOT_CONTROLLER if another node is
+// the leader. Otherwise it queues the operation until there is an active controller.
 func (q *Quorum) admit(op *operation) error {
 	switch {
 	case q.canExecute():

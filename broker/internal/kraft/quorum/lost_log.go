@@ -11,7 +11,8 @@ import (
 // if a heartbeat commits records that it does not have. Only a new leader probes the log of each voter, so the voter
 // requests a leader change.
 
-// reportLostLog responds to a leader whose heartbeat commits records that this node no longer has.
+// reportLostLog asks the leader to transfer its leadership, so that a new leader replicates the log to this node again.
+// It is called when the commit index in the leader's heartbeat m is beyond the end of this node's log.
 func (q *Quorum) reportLostLog(m *raftpb.Message) {
 	if q.o.Transport == nil {
 		return
@@ -29,8 +30,9 @@ func (q *Quorum) reportLostLog(m *raftpb.Message) {
 	})
 }
 
-// handleLostLog transfers leadership to a voter other than the one that has lost its log. If there is no majority
-// without that voter, this leader will step down anyway.
+// handleLostLog runs on the leader when a voter reports that it has lost its log. It transfers the leadership to a
+// different voter, because only a new leader replicates the lost records again. If the other voters are not a majority,
+// this leader steps down anyway.
 func (q *Quorum) handleLostLog(voter uint64) {
 	if _, known := q.conf.byRaftID(voter); known {
 		delete(q.lastHeard, voter)

@@ -12,8 +12,8 @@ func ReadState(fsys vfs.FS, dir string) (State, error) {
 	return State{Leader: s.leader, Epoch: s.epoch, Voted: s.voted, VotedDirectory: s.votedDirectory}, err
 }
 
-// SaveLeader records the leader and its epoch in the quorum-state file of an observer. If the node was or becomes a
-// voter, the file keeps it from taking part in epochs that have ended.
+// SaveLeader records the leader and its epoch in the quorum-state file of an observer. If the node later runs as a
+// voter, the stored epoch prevents it from voting in older epochs.
 func SaveLeader(
 	fsys vfs.FS, dir string, leader kafka.NodeID, epoch kafka.LeaderEpoch, kraftVersion int16, voters []Voter,
 ) error {

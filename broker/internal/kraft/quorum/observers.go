@@ -18,7 +18,7 @@ const (
 
 // observers is the leader's view of the non-voting nodes that fetch the log.
 type observers struct {
-	mu     sync.Mutex // Guards the field below.
+	mu     sync.Mutex // Guards byNode.
 	byNode map[kafka.NodeID]VoterStatus
 }
 

@@ -99,7 +99,7 @@ func timeoutError(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// execute runs an operation that has reached the active controller.
+// execute runs an operation on the active controller and proposes the resulting records to raft.
 func (q *Quorum) execute(op *operation) error {
 	if !op.claimed.CompareAndSwap(false, true) {
 		return nil // Skip the operation, because its caller has already stopped waiting for it.

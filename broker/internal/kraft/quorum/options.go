@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Options configures this node's member of the quorum.
+// Options configures a Quorum.
 type Options struct {
 	FS vfs.FS
 	// Dir is metadata.log.dir. The log is stored in its subdirectory __cluster_metadata-0, which is created if it is

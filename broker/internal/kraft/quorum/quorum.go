@@ -37,8 +37,9 @@ const (
 	maxInflightBytes = 16 << 20
 	// raftTicksPerElection is the number of raft ticks in one election timeout.
 	raftTicksPerElection = 10
-	// raftTicksPerHeartbeat lets a follower miss one heartbeat from its leader. Heartbeats are kept rare because they
-	// are the main cost of an idle cluster, and a crashed leader is detected by other means.
+	// raftTicksPerHeartbeat is the heartbeat interval in raft ticks. A follower can miss one heartbeat without starting
+	// an election. The interval is long because heartbeats are the main cost of an idle cluster, and a crashed leader
+	// is detected by its closed connections instead.
 	raftTicksPerHeartbeat = 4
 	maxRaftMessageBytes   = 1 << 20
 	maxApplyBytes         = 16 << 20
@@ -61,8 +62,8 @@ type Quorum struct {
 	inboundBytes atomic.Int64
 	calls        chan func()
 	stopped      chan struct{}        // Closed when the loop has ended.
-	offered      chan *raftpb.Message // Snapshot messages from the leader. Its capacity is 1.
-	// The senders of raft messages that were addressed to a previous disk of this node. The channel's capacity is 1.
+	offered      chan *raftpb.Message // MsgSnap messages from the leader. Its capacity is 1.
+	// Receives the senders of raft messages that were addressed to an old directory ID of this node. Its capacity is 1.
 	misaddressed chan kafka.NodeID
 
 	gauges         gauges
@@ -80,7 +81,7 @@ type Quorum struct {
 	bootstrap    []metadata.Record
 	applied      logPosition
 	blockedWrite *blockedWrite    // The write that is blocked by a full disk, or nil.
-	offer        *fetchedSnapshot // The last snapshot that was offered to raft.
+	offer        *fetchedSnapshot // The last snapshot fetched from the leader and passed to raft.
 	emptyStart   *emptyStart      // Set while this voter has not caught up after starting with an empty disk.
 	leadership
 }
@@ -233,15 +234,17 @@ func (q *Quorum) openRaft() error {
 // ownRaftID returns this node's raft ID. It includes the directory ID unless the quorum has static voters.
 func (q *Quorum) ownRaftID() uint64 {
 	if q.conf.kraftVersion == 0 && len(q.conf.voters) > 0 {
-		// Only static voters have a raft ID without a directory ID. A joining node formatted by Apache Kafka also has
-		// kraft.version 0, but lists no voters.
+		// In a static quorum, the raft ID does not include the directory ID. Checking kraft.version alone is not
+		// enough: a node that Apache Kafka formatted to join a dynamic quorum also has kraft.version 0, but its voter
+		// set is empty.
 		return raftID(q.o.NodeID, kafka.UUID{})
 	}
 	return raftID(q.o.NodeID, q.o.DirectoryID)
 }
 
-// votedRaftID returns the raft ID for which this node voted in the current epoch. If Kafka recorded a leader but no
-// vote, the leader counts as having the vote, so that no other candidate of that epoch can get it.
+// votedRaftID returns the raft ID of the candidate that this node voted for in the current epoch. A quorum-state file
+// written by Apache Kafka may have a leader but no vote. The node is then treated as having voted for that leader, so
+// that it cannot vote for another candidate in the same epoch.
 func (q *Quorum) votedRaftID(logEpoch kafka.LeaderEpoch) uint64 {
 	s := q.state
 	if s.epoch < logEpoch {
@@ -358,9 +361,9 @@ func (q *Quorum) LeaderError() error {
 	return errors.New("a majority of the quorum's voters is down, or the voters cannot reach each other")
 }
 
-// Misaddressed returns a channel with the senders of raft messages that were addressed to a previous disk of this node,
-// while this node is a voter with its current disk. Such a sender is outdated or belongs to another quorum. The channel
-// buffers one sender, and further senders are dropped.
+// Misaddressed returns a channel that receives the sender's ID when a raft message is addressed to an old directory ID
+// of this node, although this node is a voter with its current directory ID. Such a sender has an outdated voter set or
+// belongs to another quorum. The channel has capacity 1, and IDs are dropped while it is full.
 func (q *Quorum) Misaddressed() <-chan kafka.NodeID { return q.misaddressed }
 
 func (q *Quorum) reportMisaddressed(from uint64) {

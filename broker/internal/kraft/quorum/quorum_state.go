@@ -15,8 +15,8 @@ import (
 // quorumStateFile is the name of the file with raft's persistent state in the metadata partition's directory.
 const quorumStateFile = "quorum-state"
 
-// quorumState is raft's hard state in Kafka's form: the epoch, its leader, and this node's vote in it. It does not
-// include the commit index, which a restarted node learns from the leader.
+// quorumState is the content of Kafka's quorum-state file: the epoch, its leader, and this node's vote. It corresponds
+// to raft's HardState without the commit index, which a restarted node learns from the leader.
 type quorumState struct {
 	leader         kafka.NodeID
 	epoch          kafka.LeaderEpoch
@@ -71,7 +71,7 @@ func (s quorumState) encode(v voterSet) []byte {
 			VotedDirectoryID: s.votedDirectory.String(), DataVersion: 1,
 		}
 	}
-	b, _ := json.Marshal(data) // Plain integers and strings always marshal.
+	b, _ := json.Marshal(data) // Marshaling integers and strings cannot fail.
 	return b
 }
 
@@ -108,7 +108,7 @@ func decodeQuorumState(b []byte) (quorumState, error) {
 		s.votedDirectory = id
 	}
 	if s.epoch < 0 {
-		s.epoch = 0 // Kafka writes -1 before the first epoch.
+		s.epoch = 0 // Apache Kafka writes epoch -1 before the first election.
 	}
 	return s, nil
 }

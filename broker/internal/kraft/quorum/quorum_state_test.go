@@ -9,8 +9,8 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// A vote whose sync failed must not be reported as durable, even if the cause was a full disk.
-func TestFailedSyncOfVoteIsReported(t *testing.T) {
+// writeQuorumState must return an error if the fsync of a vote fails, even if the cause is a full disk.
+func TestWriteQuorumStateReturnsFsyncError(t *testing.T) {
 	mem := memfs.New()
 	fsys := faultfs.New(mem)
 	state := quorumState{leader: -1, epoch: 1, voted: 1}

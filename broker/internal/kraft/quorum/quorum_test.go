@@ -26,7 +26,7 @@ const testDir = "/data"
 
 var testDirectory = kafka.UUID{1, 2, 3, 4, 5, 6, 7, 8, 9}
 
-// testCore builds a controller core as a node would.
+// testCore returns a controller.Core with the default configuration.
 func testCore(t testing.TB, node kafka.NodeID) *controller.Core {
 	t.Helper()
 	static, _, err := config.Load(config.Sources{})
@@ -168,7 +168,7 @@ func TestSingleVoterCommitsAndSurvivesRestart(t *testing.T) {
 	}
 }
 
-// An adopted cluster is bootstrapped with all its topics, which may be more records than fit into one batch.
+// With "moldau format --adopt", the bootstrap records include all existing topics, so they may not fit into one batch.
 func TestBootstrapMayNeedSeveralBatches(t *testing.T) {
 	fsys := newFormattedFS(t)
 	records := metadata.BootstrapRecords(metadata.NewestMetadataVersion)

@@ -18,8 +18,8 @@ import (
 type raftStorage struct {
 	log       *metadataLog
 	snapshots *snapshot.Store
-	// hard is the content of quorum-state plus the commit index, and conf is the voter set. Both hold the values at the
-	// time of Open.
+	// hard is raft's initial HardState, built from the quorum-state file and the commit index. conf is the initial
+	// voter set. Neither is updated after Open.
 	hard *raftpb.HardState
 	conf *raftpb.ConfState
 }
@@ -58,8 +58,8 @@ func (s *raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 // panic itself.
 type readPanic struct{ err error }
 
-// recoverReadError converts a readPanic into an error. Callers of raft defer it, and must not use the raft node after
-// such an error.
+// recoverReadError recovers from a panic caused by a failed read of the metadata log (readPanic), and stores the error
+// in *err. Functions that call into raft defer it. The raft node must not be used after such an error.
 func recoverReadError(err *error) {
 	switch cause := recover().(type) {
 	case nil:

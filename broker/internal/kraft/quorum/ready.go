@@ -15,8 +15,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// handleReady processes a raft.Ready. It makes the state and the entries durable before it sends messages or applies
-// records. If the disk is full, it saves rd in q.blockedWrite, and may be called with it again.
+// handleReady processes a raft.Ready. It syncs the hard state and the entries to disk before it sends messages or
+// applies records. If the disk is full, it saves rd in q.blockedWrite and returns nil, so that the caller can retry
+// with the same rd.
 //
 // Differs from Kafka: a Kafka controller exits when its disk is full.
 func (q *Quorum) handleReady(ctx context.Context, rd raft.Ready) error {
@@ -56,18 +57,18 @@ type blockedWrite struct {
 	err   error
 }
 
-// checkStalled marks this node as unable to apply new metadata if its disk has been full for a while. It is called for
-// each message from the leader, because only those messages show that the quorum is advancing without this node. A
-// leader that has no majority without this node steps down within two election timeouts, and the metadata then stops
-// changing on all nodes.
+// checkStalled marks this node as unable to apply new metadata (see StallError) if a full disk has blocked its log for
+// more than three election timeouts. It is called for each message from the leader, because such a message shows that
+// the quorum is making progress without this node. If the leader needed this node for a majority, it would have stepped
+// down within two election timeouts, and no node would have newer metadata.
 func (q *Quorum) checkStalled() {
 	if u := q.blockedWrite; u != nil && q.o.Now().Sub(u.since) > 3*q.o.ElectionTimeout {
 		q.gauges.stalled.Store(&u.err)
 	}
 }
 
-// StallError returns the error that keeps this node from applying new metadata while the cluster makes progress, or
-// nil.
+// StallError returns the error that prevents this node from applying the metadata that the rest of the cluster commits.
+// It returns nil if the node is not stalled.
 func (q *Quorum) StallError() error {
 	if err := q.gauges.stalled.Load(); err != nil {
 		return *err
@@ -156,8 +157,8 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 		offset, size = b.NextOffset(), size+int64(len(b))
 	}
 	if !q.active {
-		// Check for disk space here unless this node is the active controller, which checked before it proposed the
-		// records.
+		// Check for disk space before appending. The active controller skips this, because it checked before proposing
+		// the records.
 		if err := q.log.records.EnsureSpace(size, metadatalog.PriorityCritical); err != nil {
 			return err
 		}
@@ -173,7 +174,7 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 	return nil
 }
 
-// truncate removes the entries from index first, which a new leader overwrites.
+// truncate removes the raft entries at index first and later, because they conflict with the log of a new leader.
 func (q *Quorum) truncate(first uint64) error {
 	if err := q.log.truncate(kafka.Offset(first - 1)); err != nil {
 		return err
@@ -185,10 +186,11 @@ func (q *Quorum) truncate(first uint64) error {
 	return nil
 }
 
-// batchOf returns the batch of an entry that is to be stored at offset.
+// batchOf returns the record batch to store at offset for the raft entry e. For the empty entry that raft appends after
+// an election, it returns a LeaderChange control batch.
 func (q *Quorum) batchOf(e *raftpb.Entry, offset kafka.Offset) (record.Batch, error) {
 	epoch := kafka.LeaderEpoch(e.GetTerm())
-	if len(e.GetData()) == 0 { // Raft creates an entry itself only at the start of an epoch.
+	if len(e.GetData()) == 0 { // An empty entry is the one that raft appends after winning an election.
 		q.activateAt = e.GetIndex()
 		return q.leaderChangeBatch(offset, epoch, q.o.Now().UnixMilli()), nil
 	}
@@ -225,23 +227,24 @@ func (q *Quorum) send(messages []*raftpb.Message) {
 		to := q.voterOf(m.GetTo())
 		q.pack(m)
 		if m.GetType() == raftpb.MsgPreVote {
-			// Send the directory ID with the pre-vote, because this node may have been removed from the voter set
-			// without knowing it.
+			// Always send the directory ID with a pre-vote. This node may have been removed from the voter set without
+			// knowing it, and the leader then needs the ID to add it as a learner.
 			m.Context = q.o.DirectoryID[:]
 		}
 		if carriesMinPriority(m) {
 			m.RejectHint = new(uint64(q.log.records.MinPriority()))
 		}
 		if m.GetType() == raftpb.MsgSnap {
-			// Remember when the snapshot was sent, so that it can be resent after a timeout. The map exists, because
-			// only a leader sends snapshots.
+			// Remember when the snapshot was sent, so that it can be resent after a timeout. snapshotsSent is not nil
+			// here, because it is created on the leader and only the leader sends snapshots.
 			q.snapshotsSent[m.GetTo()] = q.o.Now()
 		}
 		q.o.Transport.Send(to, m)
 	}
 }
 
-// voterOf returns the voter with a raft ID. If the voter is unknown, as on a joining node, only the node ID is set.
+// voterOf returns the Voter that has the given raft ID. If the voter is unknown, for example because this node is still
+// joining the quorum, only the ID field of the result is set.
 func (q *Quorum) voterOf(raftID uint64) Voter {
 	if v, ok := q.conf.byRaftID(raftID); ok {
 		return v

@@ -7,9 +7,9 @@ import (
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// TestStaticVotersSurviveDiskReplacement adds the replacement of a voter's disk to the random schedules of
-// TestControllersAgree. One disk is replaced at a time, so every acknowledged operation is still on some disk,
-// and must survive whichever voters are down or behind at that moment.
+// TestStaticVotersSurviveDiskReplacement runs a simulation with random faults, and also replaces the disks of random
+// voters. Only one disk is replaced at a time, so every acknowledged write is still on some disk. No such write may be
+// lost, regardless of which voters are down or lagging at that moment.
 func TestStaticVotersSurviveDiskReplacement(t *testing.T) {
 	seeds := testtier.Pick[uint64](1, 4)
 	acked, replaced := 0, 0

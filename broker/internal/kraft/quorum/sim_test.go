@@ -380,7 +380,8 @@ func (s *simulation) markStopped(n *simNode) {
 	maps.DeleteFunc(s.pending, func(_ *operation, pendingOp simOperation) bool { return pendingOp.node == n })
 }
 
-// beginStop starts a graceful shutdown with a leadership transfer. endStop may still cancel the shutdown.
+// beginStop starts a graceful shutdown of n by transferring its leadership. The node keeps running until endStop
+// completes or cancels the shutdown.
 func (s *simulation) beginStop(n *simNode) {
 	if n.leaving != nil {
 		return
@@ -414,7 +415,7 @@ func (s *simulation) endStop(n *simNode) {
 	s.markStopped(n)
 }
 
-// changeVoters requests a random voter change from the leader. The node to add may be down or may not exist.
+// changeVoters asks the leader to add or remove a random voter. The node to add may be down or may not exist.
 func (s *simulation) changeVoters() {
 	s.t.Helper()
 	if s.change != nil {
@@ -523,7 +524,8 @@ func (s *simulation) isConverged() bool {
 	return true
 }
 
-// members returns the nodes in the leader's voter set, with nil for a voter that does not exist.
+// members returns the simulated node of each voter in the leader's voter set. The entry is nil if no node has the
+// voter's node ID and directory ID.
 func (s *simulation) members(leader *simNode) (members []*simNode) {
 	for _, v := range leader.q.conf.voters {
 		n := s.nodes[v.ID]
@@ -535,7 +537,8 @@ func (s *simulation) members(leader *simNode) (members []*simNode) {
 	return members
 }
 
-// checkEnd runs more operations, and then checks that every voter has all acknowledged operations.
+// checkEnd ends a simulation. It proposes more writes, waits for the nodes to converge, and checks that every voter has
+// every acknowledged write.
 func (s *simulation) checkEnd() {
 	s.t.Helper()
 	leader := s.leader()

@@ -2,11 +2,11 @@ package quorum
 
 import "time"
 
-// extendSessionsAfterStall keeps a pause of this controller from counting against the brokers' session timeouts. It
-// must be called before the controller runs an operation or its periodic work.
+// extendSessionsAfterStall extends the broker sessions by the time for which this controller was stalled, so that the
+// stall does not cause brokers to be fenced. It must be called before the controller runs an operation or Core.Tick.
 //
-// The periodic work is never scheduled more than Core.MaxTickInterval ahead. If it is overdue, the controller has been
-// unable to process heartbeats since it was due, because the process was paused, a sync was slow, or the disk was full.
+// Core.Tick is never scheduled more than Core.MaxTickInterval ahead. If it is overdue, the controller has been unable
+// to process heartbeats since it was due, because the process was paused, an fsync was slow, or the disk was full.
 // Sessions are extended only by the overdue time, so the session of a dead broker still expires on a controller that is
 // always busy.
 func (q *Quorum) extendSessionsAfterStall(now time.Time) {

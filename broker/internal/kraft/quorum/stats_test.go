@@ -35,7 +35,7 @@ func TestStatsOfLeaderAndFollowers(t *testing.T) {
 				t.Errorf("node %d: %+v", v.ID, s)
 			}
 			if q == leader {
-				// The leader counts its records as appended, and commits each within a heartbeat interval.
+				// The leader must report the records in AppendedRecords, and a commit latency of at most one second.
 				if s.State != "leader" || s.AppendedRecords < 100 || s.Commits.Count < 100 ||
 					s.Commits.Max > time.Second || s.Elections.Count != 1 {
 					t.Errorf("leader %d: %+v", v.ID, s)

@@ -94,7 +94,8 @@ func (q *Quorum) status() Status {
 	return s
 }
 
-// updateCaughtUp records the current time for the sender of a message if it has all committed records.
+// updateCaughtUp sets the last caught-up time of the node with raft ID from to now, if that node has all committed
+// records.
 func (q *Quorum) updateCaughtUp(from uint64) {
 	if !q.elected {
 		return

@@ -110,7 +110,7 @@ type voterHistory []voterSet
 
 func (h voterHistory) latest() voterSet { return h[len(h)-1] }
 
-// before returns the voter set for a snapshot that ends at offset.
+// before returns the voter set that was in effect just before offset. A snapshot that ends at offset stores this set.
 func (h voterHistory) before(offset kafka.Offset) voterSet {
 	for i := len(h) - 1; i > 0; i-- {
 		if h[i].offset < offset {
@@ -120,7 +120,7 @@ func (h voterHistory) before(offset kafka.Offset) voterSet {
 	return h[0]
 }
 
-// apply adds the voter set that results from a control batch, if the batch changes it.
+// apply appends a new voter set to the history if control batch b changes the voters or the kraft.version.
 func (h *voterHistory) apply(b record.Batch) error {
 	records, err := b.ControlRecords()
 	if err != nil {

@@ -149,8 +149,9 @@ func (s *Store) Newest() Header {
 	return s.newest
 }
 
-// RecordCommit records that size more bytes were committed and resulted in image. When the size or time threshold is
-// reached, it schedules the snapshot that h describes, and Run writes it.
+// RecordCommit tells the Store that size more bytes of records were committed, and that image is the resulting
+// metadata. Once Options.Bytes or Options.Interval is reached, it schedules a snapshot of image with header h, which
+// Run writes.
 func (s *Store) RecordCommit(h Header, image *metadata.Image, size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -167,8 +168,9 @@ func (s *Store) RecordCommit(h Header, image *metadata.Image, size int64) {
 	s.notify()
 }
 
-// Install makes a received snapshot the base of the node's metadata. replace must reset the log to start at the end of
-// the snapshot. After a crash, Open completes the installation. After an error, another call of Install completes it.
+// Install replaces the node's metadata log with a snapshot that was fetched from another node. It calls replace, which
+// must empty the log and make it start at the snapshot's end offset. If a crash interrupts the installation, Open
+// completes it. If Install returns an error, calling it again completes it.
 func (s *Store) Install(h Header, replace func(ID) error) error {
 	path := h.path(s.o.Dir)
 	begun, err := vfs.Exists(s.o.FS, path+installingSuffix)

@@ -29,7 +29,8 @@ type Server struct {
 	MaxVersions int16
 	// Handle, if set, handles all requests except ApiVersions. If it returns nil, no response is sent.
 	Handle func(h protocol.Header, req kmsg.Request) kmsg.Response
-	// Write, if set, writes each response except for ApiVersions to the connection.
+	// Write, if set, replaces the default write of an encoded response to the connection. It is not called for
+	// ApiVersions.
 	Write func(conn net.Conn, frame []byte)
 	// Accept, if set, may wrap a new connection. It may also serve the connection itself and return nil.
 	Accept func(conn net.Conn) net.Conn
