@@ -128,7 +128,7 @@ func (p *avroParser) lookupType(name, namespace string) *AvroType {
 	}
 	t := cmp.Or(p.byName[newAvroName(name, namespace)], p.byName[newAvroName(name, "")])
 	if t != nil && (t.complete || p.lax) {
-		return t // Since Apache Avro 1.12, a type without a namespace is not found from within its own definition.
+		return t // Since Apache Avro 1.12, a type in the null namespace is not visible inside its own definition.
 	}
 	return p.declare(newAvroName(name, namespace))
 }

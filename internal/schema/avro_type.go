@@ -27,7 +27,7 @@ type AvroType struct {
 	// definition is the JSON object that defines the type. It is nil for unions and for primitive types that are
 	// written as a name.
 	definition *node
-	// complete is true once the parser has reached the end of the definition.
+	// complete is false while the parser is still inside the definition of this type.
 	complete bool
 	// imported is true if the definition is in an import.
 	imported bool

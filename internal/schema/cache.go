@@ -73,7 +73,8 @@ func (c *Cache[V]) add(key Hash, entry cacheEntry[V]) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.entries == nil {
-		// The limit is on bytes and not on the number of entries. NewLRU fails only if its size is not positive.
+		// The cache limits bytes rather than entries, so give the LRU list an unlimited capacity. NewLRU cannot fail
+		// for a positive capacity.
 		c.entries, _ = simplelru.NewLRU[Hash, cacheEntry[V]](math.MaxInt, nil)
 	}
 	if c.entries.Contains(key) {

@@ -13,7 +13,8 @@ type Policy string
 // These are the compatibility policies. The empty Policy is equivalent to Strict.
 const (
 	Strict Policy = "STRICT"
-	// Lenient assumes that documents contain only the properties that their schema declares.
+	// Lenient checks JSON Schema compatibility on the assumption that documents contain only the properties that their
+	// schema declares.
 	Lenient Policy = "LENIENT"
 )
 
@@ -23,8 +24,8 @@ type Difference struct {
 	Kind string
 	// Path identifies the field, for example Order.total or #/properties/total.
 	Path string
-	// Cause completes a sentence whose subject is Path, and Hint explains how to fix the problem. Both refer to the two
-	// schemas as "the reader" and "the writer".
+	// Cause describes the incompatibility and is printed directly after Path. Hint explains how to fix it. Both call
+	// the reader schema "the reader" and the writer schema "the writer".
 	Cause, Hint string
 }
 
@@ -57,7 +58,7 @@ func (s *Schema) equivalent(other *Schema) bool {
 	return s.Type() == other.Type() && slices.Equal(imports(s), imports(other)) && s.Normalized() == other.Normalized()
 }
 
-// compare compares the structures of two schemas.
+// compare returns the reasons why data written with the schema writer cannot be read with the schema reader.
 func compare(reader, writer *Schema, policy Policy) []Difference {
 	if reader.Type() != writer.Type() {
 		return newDifference("SCHEMA_TYPE_CHANGED", "the schema",
@@ -82,8 +83,8 @@ func compare(reader, writer *Schema, policy Policy) []Difference {
 	}
 }
 
-// budget counts the steps of one traversal of a schema. If the budget is exhausted, the result of the traversal is
-// invalid.
+// budget limits the work and the recursion depth of one traversal of a schema. If a limit is exceeded, the caller must
+// discard the result of the traversal.
 type budget struct{ steps, depth int }
 
 func (b *budget) exhausted() bool { return b.steps > maxSteps }
@@ -94,8 +95,8 @@ func (b *budget) spend(steps int) bool {
 	return !b.exhausted()
 }
 
-// enter increases the recursion depth, deducts steps, and reports whether the traversal may continue. The caller must
-// call leave afterwards, whatever the result.
+// enter increases the recursion depth and deducts steps from the work budget. It reports whether both are still within
+// their limits. The caller must call leave afterwards in either case.
 func (b *budget) enter(steps int) bool {
 	b.depth++
 	if b.depth > maxRecursion {
@@ -122,8 +123,8 @@ type pairResult struct {
 	assumed bool
 }
 
-// pairSteps is the number of steps that a compatibility check deducts from its work budget for each pair of reader and
-// writer types that it remembers. This also limits the memory of the check.
+// pairSteps is the cost, toward maxSteps, of memoizing the result for one pair of reader and writer types. It bounds
+// the memory of a compatibility check.
 const pairSteps = 20
 
 func (c *comparison) memoize(reader, writer any, compare func() []Difference) []Difference {

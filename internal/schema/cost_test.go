@@ -119,7 +119,7 @@ func TestRepeatedFieldNamesAreRejectedEarly(t *testing.T) {
 	}
 }
 
-func TestProtobufLinkingLimitIgnoresTypesUnusedByOptions(t *testing.T) {
+func TestLargeProtobufTypeRaisesOptionCostOnlyIfOptionUsesIt(t *testing.T) {
 	t.Parallel()
 	const imports = `import "google/protobuf/descriptor.proto"; import "google/protobuf/any.proto";`
 	large := `syntax="proto3";` + imports + "enum E {Z=0;" + repeatTemplate(4000, "V#=#;") +

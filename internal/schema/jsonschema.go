@@ -122,7 +122,8 @@ func (l *jsonLinker) add(document Import, base *url.URL) (*node, error) {
 	return root, l.walk(root, l.declare(root, base, document.Name))
 }
 
-// declare registers the schema n under a URI, and returns the base URI for references inside n.
+// declare registers the subschema n under the URI address, resolved against base, so that a $ref can find it. It
+// returns the base URI for references inside n.
 func (l *jsonLinker) declare(n *node, base *url.URL, address string) *url.URL {
 	u, err := base.Parse(address)
 	if err != nil || len(u.String()) > maxName {

@@ -10,8 +10,9 @@ import (
 // may report two compatible schemas as incompatible.
 type facet struct {
 	schema *node
-	// constraint selects a part of the schema. A type name selects the keywords for that type. The values "types",
-	// "enum", "not", "allOf", "anyOf" and "oneOf" select that keyword. The empty string selects the whole schema.
+	// constraint selects which keywords of the JSON Schema are compared. A JSON type name, such as "string", selects
+	// the keywords for that type. The values "types", "enum", "not", "allOf", "anyOf" and "oneOf" select the
+	// corresponding keyword. The empty string selects the whole schema.
 	constraint string
 }
 
@@ -122,8 +123,9 @@ func (c jsonComparison) compareFacets(reader, writer facet) []Difference {
 				return narrowingDifference("TYPE_CHANGED", reader.schema)
 			}
 		case reader.constraint == "oneOf" && writer.constraint == "anyOf":
-			// A value may match several anyOf alternatives of the writer, but must match exactly one oneOf alternative
-			// of the reader. A single alternative of the reader must therefore accept all those of the writer.
+			// The writer schema's anyOf allows a value to match several alternatives, but the reader schema's oneOf
+			// requires exactly one match. The schemas count as compatible only if one alternative of the reader accepts
+			// every alternative of the writer.
 			if len(c.compareAlternatives(reader, writer)) == 0 {
 				return nil
 			}
@@ -146,8 +148,9 @@ func (c jsonComparison) compareFacets(reader, writer facet) []Difference {
 	})
 }
 
-// compareAlternatives returns nil if one branch of the reader accepts the writer, or if one constraint of the writer
-// satisfies the reader. Otherwise it returns the differences of the closest match.
+// compareAlternatives checks compatibility if the reader schema is a union such as anyOf, or the writer schema is an
+// allOf. It returns nil if one alternative of the reader accepts the writer, or if the reader accepts one part of the
+// writer. Otherwise it returns the differences of the closest match.
 func (c jsonComparison) compareAlternatives(reader, writer facet) []Difference {
 	var pairs [][2]facet
 	kind := "PRODUCT_TYPE_EXTENDED"
@@ -266,7 +269,8 @@ func upperSnakeCase(keyword string) string {
 	return strings.ToUpper(keyword)
 }
 
-// compareAdditional compares the schemas for additional properties or additional items.
+// compareAdditional checks the compatibility of the subschemas of a keyword such as additionalProperties or
+// additionalItems.
 func (c jsonComparison) compareAdditional(reader, writer *node) []Difference {
 	switch {
 	case c.acceptsAll(reader) || writer.isFalse():

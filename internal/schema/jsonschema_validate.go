@@ -52,8 +52,8 @@ type validation struct {
 // violation identifies a value of the document and the schema keyword that rejects it.
 type violation struct{ value, rule *node }
 
-// check validates the value n against the schema s. It returns the members or items of n that s has evaluated, which
-// the keywords unevaluatedProperties and unevaluatedItems need.
+// check validates the JSON value n against the schema s. It returns the object members or array items of n that a
+// keyword of s has covered, so that unevaluatedProperties and unevaluatedItems can skip them.
 func (v *validation) check(s, n *node) (evaluated []*node, _ *violation) {
 	if s == nil {
 		return nil, nil
@@ -195,8 +195,8 @@ func (v *validation) apply(rule, n *node) (evaluated []*node, f *violation) {
 	return evaluated, nil
 }
 
-// checkChildren validates the members or items of n. before lists the children that other keywords have already
-// evaluated.
+// checkChildren validates the object members or array items of the JSON value n against the schema s. before lists
+// those that other keywords have already covered, to which unevaluatedProperties and unevaluatedItems do not apply.
 func (v *validation) checkChildren(s, n *node, before []*node) (evaluated []*node, _ *violation) {
 	seen := map[*node]bool{}
 	for _, item := range before {

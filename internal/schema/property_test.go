@@ -11,12 +11,11 @@ import (
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// checkRoundTrip reports whether Parse accepts the source. If it does, checkRoundTrip checks each text that the
-// registry may store. That text must parse, print identically again, and be compatible with the original in both
-// directions.
+// checkRoundTrip reports whether Parse accepts the source. If so, it checks the printed and the normalized text. Each
+// must parse, print identically again, and be compatible with the original in both directions.
 //
-// Except for Avro, it calls compare instead of Check, because Check treats equal schemas as compatible without
-// comparing them. Avro needs that shortcut for a record in which the alias of one field is the name of another field.
+// It calls compare instead of Check, because Check skips the comparison for equal schemas. For Avro it calls Check,
+// because a record in which one field's alias is another field's name is not structurally compatible with itself.
 func checkRoundTrip(t *testing.T, source Source) bool {
 	t.Helper()
 	s, err := Parse(source)

@@ -31,8 +31,9 @@ type protoSchema struct {
 const (
 	// maxProtoDepth limits the nesting depth of messages and options, as protoc does.
 	maxProtoDepth = 32
-	// maxMisnamed limits the fallback of lax parsing, which searches all schema references for a Protobuf import whose
-	// name matches none of them. The limit applies to the number of imports times the number of references.
+	// maxMisnamed limits the work spent on Protobuf imports whose file name matches no schema reference. With
+	// Source.Lax, such an import is resolved by searching all references, but only while the number of files times the
+	// number of references is below this limit.
 	maxMisnamed = 100
 	// protoFileName is the name that Confluent's registry uses for the top-level file of a schema.
 	protoFileName = "default"
@@ -343,8 +344,8 @@ func (l *protoLinker) load(name string) (file linker.File, err error) {
 	if known != "" {
 		known = `syntax = "proto3";` + known
 	} else if l.lax && l.texts[name] == "" && len(l.files)*len(l.texts) < maxMisnamed {
-		// No schema reference has the name in the import statement. Other registries accept that, so let the import
-		// stand for all references.
+		// The imported file name matches none of the schema's references. Other registries accept that, so treat it as
+		// a file that publicly imports all referenced schemas.
 		for _, other := range slices.Sorted(maps.Keys(l.texts)) {
 			known += "import public " + protoQuote(other) + ";"
 		}

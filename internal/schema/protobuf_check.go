@@ -109,7 +109,8 @@ func checkOneofMerge(oneof protoreflect.OneofDescriptor, written fieldsByNumber)
 		"lets the reader keep only one of several fields that the writer may set together")
 }
 
-// wireKind returns the same kind for all field kinds whose encodings are compatible with each other.
+// wireKind returns a representative of the Protobuf types that are wire-compatible with f. For example, it returns
+// int64 for int32, bool and enum fields.
 func wireKind(f protoreflect.FieldDescriptor) protoreflect.Kind {
 	switch f.Kind() {
 	case protoreflect.Int32Kind, protoreflect.Uint32Kind, protoreflect.Uint64Kind, protoreflect.BoolKind,

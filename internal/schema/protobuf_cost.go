@@ -12,16 +12,18 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// linkCost bounds the work of linking one schema with all its imports.
+// linkCost limits the work of linking a Protobuf schema with all its imports.
 //
-// The compiler library is written for trusted files. It cannot be cancelled, and it searches lists linearly, so 2 MiB
-// of input can keep it busy for minutes. Its work is bounded in two ways. Searches within a file follow from the shape
-// of the file, and chargeFile charges for them in advance. Searches through imports usually end early, so meteredFile
-// counts them as they happen.
+// The protocompile library is written for trusted files. It cannot be cancelled, and it searches lists linearly, so 2
+// MiB of input can keep it busy for minutes. linkCost counts that work in two ways. The cost of searches within a file
+// can be computed from its declarations, so chargeFile adds it before linking. Searches through imports usually end
+// early, so meteredFile counts them as they happen.
 type linkCost struct {
-	// steps counts the list elements that the linker has searched. One step takes a few nanoseconds.
+	// steps measures the work of the Protobuf linker as the number of elements that its linear searches visit. One step
+	// takes a few nanoseconds.
 	steps int64
-	// longestList is the largest number of fields, enum values or extension ranges of one type so far.
+	// longestList is the largest number of fields, enum values or extension ranges in any Protobuf type seen so far. It
+	// is the worst-case length of one linear search by the linker.
 	longestList int64
 	// optionTypes contains the message types that can occur in the value of an option. longestOptionList is the largest
 	// number of fields or enum values in any type that can occur there.
@@ -29,22 +31,26 @@ type linkCost struct {
 	longestOptionList int64
 	// columns is the sum of the column positions, in bytes, of all punctuation tokens seen so far.
 	columns int64
-	// done is set when linking has finished. The linked files are then shared between goroutines, so counting stops.
+	// done is set when linking has finished. Lookups no longer update steps after that, because the linked files are
+	// then shared between goroutines.
 	done bool
 }
 
 const (
 	// maxLinkSteps limits the searches of the linker to one or two seconds.
 	maxLinkSteps = 200_000_000
-	// maxColumns limits the parser's work of computing column numbers. If the column positions of all punctuation
-	// tokens add up to more, prepareText inserts line breaks into the .proto text.
+	// maxColumns limits the time that the Protobuf parser spends computing source positions, which is high for very
+	// long lines. If the column numbers of all punctuation tokens add up to more than this, prepareText splits the
+	// lines of the .proto text.
 	maxColumns = 100_000_000
 	// nameSteps is the estimated work, in linker steps, of building one Protobuf name and comparing it.
 	nameSteps = 32
-	// nameByteSteps is the cost of one byte of a full name. It limits the memory of the linked files and the size of
-	// the normalized text, in which every name is a full name.
+	// nameByteSteps is the cost, in linker steps, of one byte of a fully qualified name. Counting it toward
+	// maxLinkSteps limits the memory of the linked files and the size of the normalized schema, which uses only fully
+	// qualified names.
 	nameByteSteps = 16
-	// optionByteSteps is the cost of copying one byte of the text of an option. It limits the memory of the copies.
+	// optionByteSteps is the cost, in linker steps, of copying one byte of a Protobuf option. Counting it toward
+	// maxLinkSteps limits the memory of the copies.
 	optionByteSteps = 256
 )
 
@@ -117,11 +123,11 @@ func skipToken(text string) (rest string) {
 	return rest
 }
 
-// chargeSource checks a declaration before the parser turns it into a descriptor.
+// chargeSource guards against Protobuf declarations that are expensive to convert to descriptors.
 //
-// The parser copies the options of an extensions statement to each of its ranges, so chargeSource charges for the
-// copies. It also rejects two fields with the same name. The linker would reject them too, but before that the parser
-// takes cubic time to generate distinct names for the oneofs of optional fields.
+// The parser copies the options of an extensions statement to each of its ranges, so chargeSource counts the copies
+// toward maxLinkSteps. It also rejects duplicate field names. The linker would reject them too, but only after the
+// parser has spent cubic time generating unique names for the synthetic oneofs of optional fields.
 func (c *linkCost) chargeSource(e *element) error {
 	if len(e.spans) > 1 {
 		if err := c.spend(optionByteSteps * int64(len(e.spans)-1) * int64(len(optionLines(e)))); err != nil {
@@ -143,8 +149,8 @@ func (c *linkCost) chargeSource(e *element) error {
 	return nil
 }
 
-// chargeFile checks the name lengths of a file that is about to be linked, and charges for the searches within the
-// file.
+// chargeFile adds the estimated cost of linking a Protobuf file to c.steps, before the file is linked. It also returns
+// an error if a fully qualified name is longer than maxName.
 func (c *linkCost) chargeFile(file *descriptorpb.FileDescriptorProto) error {
 	longest, total := declaredNameSizes(file.ProtoReflect(), len(file.GetPackage()))
 	for _, name := range append(referencedNames(file), file.Dependency...) {
@@ -170,8 +176,9 @@ func (c *linkCost) chargeFile(file *descriptorpb.FileDescriptorProto) error {
 	return c.spend(steps + int64(searches)*c.longestList)
 }
 
-// chargeLinked charges for the full names in a linked file, and for interpreting its options. The compiler searches for
-// each name in an option among the fields or enum values of the option's type.
+// chargeLinked adds to the linker's step count the cost of a file's fully qualified names and of interpreting its
+// options. The latter is a linear search for each name in an option, among the fields or enum values of the option's
+// type.
 func (c *linkCost) chargeLinked(linked linker.Result) error {
 	// Ignore the error, because walking the descriptors fails only if the callback does.
 	_ = walk.Descriptors(linked, func(d protoreflect.Descriptor) error {
@@ -192,14 +199,15 @@ func (c *linkCost) chargeLinked(linked linker.Result) error {
 		searches += int64(len(o.Name) + len(o.GetAggregateValue())/4)
 	})
 	if c.optionTypes["google.protobuf.Any"] {
-		// An option that contains a google.protobuf.Any can hold every message type, so assume the cost of the largest
-		// type.
+		// A google.protobuf.Any in an option can hold any message type, so estimate the linker's work from the type
+		// with the most fields.
 		return c.spend(steps + searches*c.longestList)
 	}
 	return c.spend(steps + searches*c.longestOptionList)
 }
 
-// isOptionsMessage reports whether a message with the given name would replace an options message of descriptor.proto.
+// isOptionsMessage reports whether name is one of the option messages of descriptor.proto, such as
+// google.protobuf.FieldOptions.
 func isOptionsMessage(name protoreflect.FullName) bool {
 	return name.Parent() == "google.protobuf" &&
 		(strings.HasSuffix(string(name), "Options") || name.Name() == "FeatureSet")
@@ -218,8 +226,8 @@ func (c *linkCost) addOptionType(f protoreflect.FieldDescriptor) {
 	}
 }
 
-// countMapsAndGroups counts the map and group fields of m. The linker searches for their types by name among the nested
-// messages.
+// countMapsAndGroups counts the map and group fields of a Protobuf message. Each costs the linker a linear search
+// through the nested messages.
 func countMapsAndGroups(m *descriptorpb.DescriptorProto) (n int) {
 	for _, nested := range m.NestedType {
 		if nested.GetOptions().GetMapEntry() {
@@ -234,8 +242,8 @@ func countMapsAndGroups(m *descriptorpb.DescriptorProto) (n int) {
 	return n
 }
 
-// declaredNameSizes returns the size in bytes of the longest full name that is declared in m, and of all of them
-// together. scope is the size of the full name of m.
+// declaredNameSizes returns the maximum and the total length in bytes of the fully qualified names declared in the
+// descriptor m. scope is the length of m's own fully qualified name.
 func declaredNameSizes(m protoreflect.Message, scope int) (longest int, total int64) {
 	longest = scope
 	for _, part := range childMessages(m) {
@@ -263,13 +271,14 @@ func referencedNames(file *descriptorpb.FileDescriptorProto) (names []string) {
 	return names
 }
 
-// meteredFile counts how often the linker visits a file, which it does several times per import for each name that it
-// looks up. The linker has no way to return an error from here, so meteredFile panics with errLinkCost, and
-// parseProtobuf recovers.
+// meteredFile wraps a parsed .proto file and counts the Protobuf linker's accesses to it toward maxLinkSteps. The
+// linker accesses each import several times for every name that it looks up. The wrapped methods cannot return an
+// error, so meteredFile panics with errLinkCost at the limit, and parseProtobuf recovers.
 type meteredFile struct {
 	parser.Result
 	cost *linkCost
-	// visitSteps is the cost of one visit by the linker, which may scan the imports of the file.
+	// visitSteps is the cost of one symbol lookup in this file by the Protobuf linker. It accounts for a scan of the
+	// file's imports.
 	visitSteps int64
 }
 

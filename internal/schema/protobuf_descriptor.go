@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// descriptorReader converts a file descriptor to a tree of elements. Its value is the syntax of the file, such as
-// "proto3".
+// descriptorReader converts a Protobuf FileDescriptorProto to this package's syntax tree. The string is the syntax of
+// the file, such as "proto3".
 type descriptorReader string
 
 func fileFromDescriptor(f *descriptorpb.FileDescriptorProto) *element {
@@ -154,8 +154,8 @@ func newElement(keyword, name string, options proto.Message) *element {
 	return e
 }
 
-// optionsToNode converts an options message to a node. Fields come first, in declaration order, followed by extensions.
-// The name of each extension is enclosed in left and right.
+// optionsToNode converts a Protobuf options message to a tree of values. Fields come first, in declaration order,
+// followed by extensions. left and right are the brackets to put around the name of each extension.
 func optionsToNode(m protoreflect.Message, left, right string) *node {
 	var fields []protoreflect.FieldDescriptor
 	for f := range m.Range {
@@ -185,7 +185,8 @@ func optionsToNode(m protoreflect.Message, left, right string) *node {
 				entry.set("key", optionValueToNode(f.MapKey(), k.Value()))
 				entry.set("value", optionValueToNode(f.MapValue(), v))
 				if f.FullName() == "confluent.Meta.params" && (entry.key == "precision" || entry.key == "scale") {
-					// Confluent's serializers print the value before the key for the parameters of a decimal.
+					// Confluent's serializers print the map entries "precision" and "scale" with the value before the
+					// key. Use the same order.
 					slices.Reverse(entry.items)
 				}
 				value.items = append(value.items, entry)
@@ -213,7 +214,7 @@ func optionValueToNode(f protoreflect.FieldDescriptor, v protoreflect.Value) *no
 		}
 	case float32, float64:
 		if digits := strings.ToLower(v.String()); strings.Contains(digits, "n") {
-			// Only the float values inf and nan contain the letter n.
+			// The text contains "n" only if the value is inf or nan.
 			return newLiteral(strings.TrimPrefix(digits, "+"))
 		}
 		return newLiteral(javaDouble(v.String()))

@@ -26,7 +26,8 @@ type element struct {
 	children []*element
 }
 
-// span is the printed form of a field number, a range of numbers or a field name. first is its sort key.
+// span is one item of a Protobuf reserved or extensions statement: a field number, a range of numbers or a field name.
+// text is its printed form, and first is its sort key.
 type span struct {
 	first int64
 	text  string
@@ -46,7 +47,8 @@ func numberSpan(first, last int64) span {
 
 func nameSpan(text string) span { return span{math.MaxInt64, text} }
 
-// option is a Protobuf option. Its name is split at the dots. In its value, every unquoted literal has the kind number.
+// option is a Protobuf option. name holds the dot-separated parts of its name. In value, all unquoted literals,
+// including identifiers, are stored as number nodes.
 type option struct {
 	name  []string
 	value *node

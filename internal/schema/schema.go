@@ -53,7 +53,7 @@ type Schema struct {
 	model  model
 }
 
-// model is the language-specific representation of a schema.
+// model is the parsed form of a schema. Avro, Protobuf and JSON Schema each have an implementation.
 type model interface {
 	print(style) string
 	name() string

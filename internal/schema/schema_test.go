@@ -180,7 +180,7 @@ func TestRetagAddsAndRemovesTags(t *testing.T) {
 }
 
 // Without the limits of the parser, each of these schemas would use unbounded time or memory.
-func TestMaliciousSchemasHitLimits(t *testing.T) {
+func TestMaliciousSchemasAreRejectedWithBoundedWork(t *testing.T) {
 	t.Parallel()
 	many := strings.Repeat
 	for name, s := range map[string]Source{

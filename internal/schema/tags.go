@@ -29,8 +29,8 @@ const (
 	metaPrefix   = "(confluent."
 )
 
-// tagTarget is an entity together with the definition that stores its tags. short is an alternative path without the
-// namespace.
+// tagTarget is a record or field that can be tagged, together with the schema element that stores its tags. short is
+// its path without the namespace, which is accepted too.
 type tagTarget struct {
 	Entity
 	short string
@@ -52,8 +52,9 @@ func (s *Schema) Tags() (all []Tags) {
 	return all
 }
 
-// Retag returns a copy of the schema with the tags in inherit and add added, and the tags in remove removed. It ignores
-// entities in inherit that the schema does not have. For unknown entities in add or remove it returns an error.
+// Retag returns a copy of the schema with changed tags on its records and fields. It adds the tags listed in inherit
+// and add, and removes those listed in remove. If the schema lacks a listed record or field, Retag ignores the entry
+// for inherit, but returns an error for add and remove.
 func (s *Schema) Retag(inherit, add, remove []Tags) (*Schema, error) {
 	clone, err := Parse(s.source)
 	if err != nil {

@@ -218,7 +218,7 @@ func (p *treeParser) value(depth int) (*node, error) {
 func splitExponent(digits string) (mantissa string, exponent int) {
 	mantissa, e, found := strings.Cut(strings.ToLower(digits), "e")
 	if found {
-		exponent, _ = strconv.Atoi(e) // Atoi returns the nearest int for an exponent that is out of range.
+		exponent, _ = strconv.Atoi(e) // Ignore the error, because Atoi clamps an exponent that is out of range.
 	}
 	return mantissa, exponent
 }

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// smallBody is the maximum size in bytes of a request body that is read without reserving memory from the shared
-	// pool.
+	// smallBody is the size in bytes up to which a request body does not count toward the Host's total memory limit for
+	// bodies.
 	smallBody = 64 << 10
 	// largeBodies is the number of request bodies of the maximum size that may be in memory at once.
 	largeBodies = 4
@@ -25,9 +25,9 @@ const (
 	maxLoginBody = 16 << 10
 )
 
-// Body reads a request's body in pieces that are held in memory, such as the records of a stream. Read returns an
-// *http.MaxBytesError if a piece is larger than moldau.http.max.request.bytes. For a piece larger than 64 KiB, Read
-// waits until memory is available.
+// Body reads an HTTP request body in parts that the caller buffers one at a time, such as the records of a streaming
+// produce request. Read returns an *http.MaxBytesError if a part exceeds moldau.http.max.request.bytes. For a part
+// larger than 64 KiB, Read blocks until it has reserved memory.
 type Body struct {
 	host       *Host
 	r          *http.Request
@@ -69,7 +69,8 @@ func (b *Body) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Unread pushes back bytes that were read beyond the end of a piece, so that the next Read returns them.
+// Unread pushes p back, so that the next Read returns it. A buffering decoder uses it for bytes that it has read beyond
+// the end of the current record.
 func (b *Body) Unread(p []byte) { b.pushedBack = append(p, b.pushedBack...) }
 
 // Release frees the memory reserved for the piece of the request body that was just read, and starts a new piece.
@@ -132,8 +133,9 @@ func WriteJSON(w http.ResponseWriter, status int, v any) {
 	_ = encoder.Encode(v) // Ignore a write error, which means that the client has disconnected.
 }
 
-// streamStallTimeout is how long a Stream waits for its client to receive the next smallBody bytes. A client must also
-// receive a large write at minStreamRate bytes per second, because other requests may be waiting for that memory.
+// streamStallTimeout is the write timeout of a streaming response, per chunk of smallBody bytes. minStreamRate is the
+// minimum rate, in bytes per second, at which a client must read a large write, because other requests may be waiting
+// for its memory.
 const streamStallTimeout, minStreamRate = 10 * time.Second, 256 << 10
 
 // Stream is a response without a time limit, as long as its client keeps reading. It adds no buffering to that of the

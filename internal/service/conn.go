@@ -18,7 +18,8 @@ const (
 	// headerLineCost is the memory in bytes that net/http needs for a header line in addition to its text. It was
 	// measured: 51,000 empty headers take 4.8 MB.
 	headerLineCost = 100
-	// smallHeader is the memory in bytes that a request header may use without a reservation from the shared pool.
+	// smallHeader is the memory in bytes that a request header may use before it counts toward the server's total limit
+	// for headers (headerMemory).
 	smallHeader = 32 << 10
 )
 
@@ -52,8 +53,8 @@ func (l listener) Accept() (net.Conn, error) {
 	return tlsConn{c}, nil
 }
 
-// conn is an HTTP connection that counts the memory which net/http holds for it against its client's share of the
-// server's limits. It is layered above TLS, so it sees the decrypted bytes.
+// conn wraps an HTTP connection to enforce the server's per-client limits on open connections and on memory for request
+// headers. It wraps the TLS connection, so it sees the decrypted bytes.
 type conn struct {
 	net.Conn
 	server *Server
@@ -61,8 +62,8 @@ type conn struct {
 	// lease counts this connection against the server's limit on open connections.
 	lease *fair.Lease
 
-	// The fields that track the request header need no lock, because net/http never reads while it reports a change of
-	// state.
+	// These fields track the memory of the request header that is being read. They need no lock, because net/http never
+	// calls Read concurrently with its ConnState callback.
 	inHeader    bool
 	headerCost  int64
 	headerLease *fair.Lease
@@ -115,18 +116,18 @@ func (c *conn) Read(p []byte) (int, error) {
 		if c.headerCost > smallHeader {
 			c.headerLease.Release()
 			c.headerLease = c.server.headers.Seize(c.client, c.headerCost)
-			// Yield, so that connections which were just closed for using too much header memory can run and free it.
-			// Otherwise every runnable connection would first parse a whole header. 2,000 of them were measured to take
-			// 1 GB.
+			// Yield the processor, so that the goroutines of connections that Seize has just evicted can run and free
+			// their header memory. Otherwise every runnable connection would first parse a whole header, which took 1
+			// GB for 2,000 connections in a measurement.
 			runtime.Gosched()
 		}
 	}
 	return n, err
 }
 
-// Write reserves memory from the shared pool while the client receives a large response. The buffers of net/http pass
-// large writes through, so p is about as large as the handler's buffer. A Stream writes small pieces and has its own
-// limits.
+// Write counts a large write toward the server's memory limit for responses, until the client has received it. net/http
+// does not split large writes, so len(p) approximates the memory that the handler holds. A Stream writes small chunks
+// and has its own limits.
 func (c *conn) Write(p []byte) (int, error) {
 	if len(p) > smallBody {
 		defer c.server.responses.Seize(c.client, int64(len(p))).Release()
@@ -134,7 +135,8 @@ func (c *conn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// CloseWrite lets net/http deliver an error response before it closes a connection that has unread input.
+// CloseWrite half-closes the connection. net/http uses this so that the client receives an error response even if the
+// request has not been read completely.
 func (c *conn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()

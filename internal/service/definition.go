@@ -17,7 +17,8 @@ type Name string
 // These constants name the services that the HTTP host treats specially or that other services call. A new service
 // needs no constant here.
 const (
-	// Registry is the schema registry. moldau.registry.url can replace it, and the produce path uses it.
+	// Registry is the schema registry. Brokers also use it to validate the schema IDs of produced records. If
+	// moldau.registry.url is set, its HTTP requests are proxied to that URL.
 	Registry Name = "registry"
 	// REST is the REST proxy.
 	REST Name = "rest"

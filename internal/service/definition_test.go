@@ -27,7 +27,7 @@ func (closeRecorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	io.WriteString(w, service.BaseURL(r)+" "+r.URL.Path)
 }
 
-func TestNodeStartsAndMountsAnAdditionalEagerService(t *testing.T) {
+func TestNodeOpensCustomServiceAtStartupAndServesItsPath(t *testing.T) {
 	t.Parallel()
 	opened := make(chan error, 1)
 	closed := false
@@ -47,7 +47,7 @@ func TestNodeStartsAndMountsAnAdditionalEagerService(t *testing.T) {
 	}
 	w := httptest.NewRecorder()
 	node.Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/jobs/list", nil))
-	// The address of an httptest request is not a loopback address, so the node must reject it.
+	// httptest.NewRequest uses a remote address that is not a loopback address, so the node must reject the request.
 	if w.Code != http.StatusForbidden {
 		t.Errorf("request from another machine: got status %d, want 403", w.Code)
 	}

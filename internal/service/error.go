@@ -25,8 +25,8 @@ var (
 	ErrNotReady = Errorf(50301, "This node is starting or stopping: try again later, or use another node")
 )
 
-// HealthHint is a hint for errors that are created without an Identity, and so cannot name the brokers. The placeholder
-// makes a copied command fail instead of running against the default cluster.
+// HealthHint is an error hint that suggests the health command, for code that does not know the bootstrap servers. The
+// placeholder BROKER makes the command fail if it is copied unchanged, instead of running against the default cluster.
 const HealthHint = "'moldau cluster health -b BROKER' shows the cause"
 
 // Errorf returns an *Error with the given code and a formatted message.

@@ -140,7 +140,8 @@ func BaseURL(r *http.Request) string {
 	}
 	mount := ""
 	if r.RequestURI != "" {
-		// An internal request from Host.Call has no RequestURI, and must not inherit its caller's mount point.
+		// Add the service's path prefix only for external requests. An internal request from Host.Call has no
+		// RequestURI, and its context holds the prefix of the calling service.
 		mount, _ = r.Context().Value(mountKey{}).(string)
 	}
 	return cmp.Or(forwarded("Proto"), scheme) + "://" + cmp.Or(forwarded("Host"), r.Host) +

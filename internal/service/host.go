@@ -36,7 +36,8 @@ type Cluster struct {
 	Mechanisms []string
 	// SubjectClaim is the claim of a bearer token that holds the user name. The default is "sub".
 	SubjectClaim string
-	// Admit, if not nil, returns an *Error for a client address that could not connect to the cluster directly.
+	// Admit is an optional check of an HTTP client's IP address. It returns an *Error if a Kafka client at that address
+	// could not connect to the cluster.
 	Admit func(from netip.Addr) error
 }
 
@@ -51,8 +52,9 @@ type Options struct {
 	HostNames []string
 	// MaxRequests limits the number of concurrent requests. The default is 1,024.
 	MaxRequests int
-	// RecheckInterval is how long a revoked credential may still be accepted if Cluster.PasswordVersion does not show
-	// the revocation. It is also the minimum time for which an unused identity is cached. The default is 30 seconds.
+	// RecheckInterval is the interval at which cached credentials are verified again. It bounds how long a revoked
+	// credential is still accepted if Cluster.PasswordVersion does not report the change. It is also the minimum time
+	// for which an unused Identity stays cached. The default is 30 seconds.
 	RecheckInterval time.Duration
 	// Stats, if not nil, counts the requests that were rejected or stopped at a limit.
 	Stats *fair.Stats
@@ -71,7 +73,8 @@ type Host struct {
 	cluster Cluster
 	// services lists the HTTP services in the order of Options.Services.
 	services []*lazyService
-	// builtinRegistry is the registry of Options.Services, even if an external registry replaces it in services.
+	// builtinRegistry is the built-in schema registry. It is kept for schema ID validation even if moldau.registry.url
+	// replaces it with a proxy in the field services.
 	builtinRegistry *lazyService
 	// starting tracks the goroutines that open eager services.
 	starting   sync.WaitGroup
@@ -219,9 +222,9 @@ func (h *Host) CheckWritable() error {
 // Serve handles a request that has arrived at the port of the named service. The console's port also serves /session,
 // and each other service under its Definition.Path.
 //
-// The context that a service gets ends when the client disconnects, when Timeout passes (except for a Stream), when the
-// credentials become invalid, when a pool revokes one of the request's leases, and when the host closes. It carries a
-// fair.Client, so every fair.Pool of a service is divided by principal and address, and is counted in Stats.
+// The request context is canceled when the client disconnects, Timeout passes (except for a Stream), the credentials
+// become invalid, a fair.Pool revokes a resource that the request holds, or the Host closes. The context carries a
+// fair.Client, which each fair.Pool uses to share its capacity among principals and addresses and to update Stats.
 func (h *Host) Serve(service Name, w http.ResponseWriter, r *http.Request) {
 	if inner := h.mountedAt(r.URL.Path); inner != nil && service == Console {
 		serveInner := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.Serve(inner.Name, w, r) })
@@ -279,9 +282,9 @@ func (h *Host) enter() error {
 	return nil
 }
 
-// serve authenticates a request and passes it to its service. It takes a slot of h.requests only after the login and
-// after the body has arrived. Until then the request holds only its connection, which the Server may close, so a
-// stalled sender cannot block other requests.
+// serve authenticates a request and passes it to its service. The request counts toward the limit on concurrent
+// requests (h.requests) only once it is authenticated and its body has arrived. Until then it holds only its
+// connection, which the Server may close, so a stalled client cannot block other requests.
 func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.CancelCauseFunc) error {
 	if responded, err := h.guard.check(service, w, r); responded || err != nil {
 		return err
@@ -332,7 +335,7 @@ func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.
 type requestInfo struct {
 	id      *Identity
 	service Name
-	// request is the method and the path, for the audit trail.
+	// request is the HTTP method and path, for the audit log.
 	request string
 }
 

@@ -27,8 +27,9 @@ const ClusterName = "kafka-cluster"
 
 const codeDenied = 40301
 
-// Identity is a user of the services at one address. All requests of that user from that address share it. It stays
-// valid until the last of these requests has returned and every Hold has been released.
+// Identity is a logged-in user of the HTTP services at one client IP address. All requests from that user and address
+// share one Identity. It is reference-counted, and stays usable until the last of these requests has returned and every
+// Hold has been released.
 type Identity struct {
 	// Principal is the user's Kafka principal, such as User:alice.
 	Principal string
@@ -80,13 +81,15 @@ type resource struct {
 // closes.
 func (id *Identity) Context() context.Context { return id.ctx }
 
-// FairClient returns the user as a client of a fair.Pool, for work that outlives a request. revoke may be nil.
+// FairClient returns the fair.Client under which a fair.Pool accounts for this user's background work, which has no
+// request context. The pool calls revoke, which may be nil, to take its resources back.
 func (id *Identity) FairClient(revoke func(cause error)) fair.Client {
 	return fair.Client{Principal: id.Principal, Addr: id.Addr, Revoke: revoke, Stats: id.host.stats}
 }
 
-// AtAddress returns the identity that has the same credentials and another client address. If there is none yet, it
-// logs in to the cluster. It must not be called on a Forwarded identity. The caller must call Release on the result.
+// AtAddress returns the Identity for the same credentials at the client IP address addr. It logs in to the cluster if
+// that Identity is not cached. It must not be called if id.Forwarded is set. The caller must call Release on the
+// result.
 func (id *Identity) AtAddress(ctx context.Context, addr netip.Addr) (*Identity, error) {
 	return id.host.identities.get(ctx, id.credentials, addr)
 }
@@ -108,8 +111,8 @@ func (id *Identity) clientLocked() *kgo.Client {
 	return id.shared
 }
 
-// userDefaults returns the default options of a user's clients. They send records without lingering, and stop retrying
-// early enough that the HTTP request can still report the error.
+// userDefaults returns the default options of the Kafka clients that act on behalf of a user. These clients produce
+// without lingering, and stop retrying before the HTTP request times out.
 func userDefaults() []kgo.Opt {
 	return append(clientDefaults(), kgo.RecordPartitioner(client.NewPartitioner()), kgo.ProducerLinger(0),
 		kgo.RetryTimeout(Timeout*2/3), kgo.RecordRetries(10))
@@ -171,7 +174,7 @@ func (id *Identity) deniedError(kind kmsg.ACLResourceType, name string, op kmsg.
 		id.Principal, op, acl.CLIName(kind), name, id.SuggestCommand(action.Hint(acl.Decision{})))
 }
 
-// Brokers returns the bootstrap servers at which the user's own tools reach the cluster.
+// Brokers returns the bootstrap servers that external Kafka clients use to connect to the cluster.
 func (id *Identity) Brokers() string { return id.host.cluster.Brokers }
 
 // SuggestCommand adds -b to a command line that the user may copy, so that the command cannot act on another cluster.

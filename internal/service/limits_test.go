@@ -32,7 +32,8 @@ type serviceFunc struct{ http.HandlerFunc }
 
 func (serviceFunc) Close() {}
 
-// newHostHandler returns the main port of a host that requires no login and serves two requests at once.
+// newHostHandler returns the HTTP handler for the console port of a service.Host that requires no login and allows two
+// concurrent requests.
 func newHostHandler(t *testing.T, handler http.HandlerFunc) http.Handler {
 	host := service.NewHost(service.Options{
 		Config: config.HTTP{MaxRequestBytes: 1 << 20}, MaxRequests: 2,
@@ -74,8 +75,8 @@ func TestStalledUploadsDoNotBlockRequestsFromSameAddress(t *testing.T) {
 			}
 		}
 	}
-	// The host serves two requests at once, and one stream is already open. A second stream is therefore accepted, and
-	// a third is rejected.
+	// The limit is two concurrent streaming responses, and one is already open. The second is accepted and the third is
+	// rejected.
 	for _, want := range []int{http.StatusOK, http.StatusTooManyRequests} {
 		if status := servicetest.Status(servicetest.Send(t, port, get("/stream"))); status != want {
 			t.Errorf("got status %d, want %d", status, want)
@@ -83,7 +84,7 @@ func TestStalledUploadsDoNotBlockRequestsFromSameAddress(t *testing.T) {
 	}
 }
 
-func TestRequestOverFairShareIsStoppedWithReason(t *testing.T) {
+func TestGreedyClientsOldestRequestIsCanceledWithExplanation(t *testing.T) {
 	t.Parallel()
 	s, handler := newServer(t, 8), newHostHandler(t, waitOrRespond)
 	greedy := servicetest.Listen(t, s, handler, "10.0.0.1")
@@ -129,7 +130,7 @@ func TestStalledLargeBodiesAreEvicted(t *testing.T) {
 	}
 }
 
-func TestOnlyStreamsOutliveTheTimeout(t *testing.T) {
+func TestRequestTimeoutDoesNotApplyToStreamingResponses(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		handler, bodies := newHostHandler(t, waitOrRespond), make(chan string, 2)
 		for _, path := range []string{"/wait", "/stream"} {
@@ -190,7 +191,7 @@ func TestOneClientCannotStarveOthersOnMonitoringEndpoints(t *testing.T) {
 	})
 }
 
-func TestMonitoringMayUseAnyHostName(t *testing.T) {
+func TestMetricsAndHealthEndpointsAcceptAnyHostHeader(t *testing.T) {
 	t.Parallel()
 	handler := servicetest.Start(t, service.Services{}, 1)[0].Handler()
 	for agent, host := range map[string]string{
@@ -225,7 +226,7 @@ func (w stalledWriter) Write([]byte) (int, error) {
 	return 0, io.ErrClosedPipe
 }
 
-func TestSlowScrapeDoesNotBlockOthers(t *testing.T) {
+func TestSlowMetricsScrapeDoesNotBlockOtherScrapes(t *testing.T) {
 	t.Parallel()
 	handler := servicetest.Start(t, service.Services{}, 1)[0].Handler()
 	stalled := make(chan struct{})

@@ -165,8 +165,8 @@ func (p *identityCache) get(ctx context.Context, c credentials, addr netip.Addr)
 	return id, nil
 }
 
-// newIdentity returns an identity that has not logged in yet. The caller must either pass it to acquire or cancel it
-// with Identity.end.
+// newIdentity returns an Identity whose credentials have not been verified yet. The caller must either add it to the
+// cache with acquire or discard it with Identity.end.
 func (p *identityCache) newIdentity(c credentials, addr netip.Addr) *Identity {
 	cluster := p.host.cluster
 	id := &Identity{Principal: Anonymous, Addr: addr, host: p.host, credentials: c, wake: make(chan struct{}, 1)}
@@ -196,16 +196,17 @@ func (p *identityCache) login(ctx context.Context, id *Identity) error {
 	return errCredentials
 }
 
-// verify checks whether the cluster accepts the credentials of an identity, and records the version of the password if
-// it does. If the cluster rejects them, the error is errCredentials or errTokenExpired.
+// verify logs in to the cluster with the credentials of id. On success, it remembers which version of the user's
+// password was valid, so that a later password change can be detected. If the cluster rejects the credentials, verify
+// returns errCredentials or errTokenExpired.
 func (p *identityCache) verify(ctx context.Context, id *Identity, opts ...kgo.Opt) error {
 	slot, err := p.logins.Acquire(ctx, 1)
 	if err != nil {
 		return err
 	}
 	defer slot.Release()
-	// Read the version of the password before logging in, so that a password change during the login is noticed
-	// afterwards.
+	// Read the password's version before logging in. If the password changes during the login, the stored version is
+	// then out of date and the change is detected.
 	version := id.passwordVersion()
 	err = p.tryLogin(ctx, id, opts...)
 	// The bearer token may have expired during the login. A broker then accepts the login, because it allows for clock
@@ -237,8 +238,8 @@ func (p *identityCache) tryLogin(ctx context.Context, id *Identity, opts ...kgo.
 	return err
 }
 
-// acquire adds a reference to the cached identity for key and returns it. If there is none, acquire caches the identity
-// fresh. It returns nil if fresh is nil or the cache is full.
+// acquire adds a reference to the cached Identity for key and returns it. If none is cached, it caches and returns the
+// argument fresh. In that case it returns nil if fresh is nil or the cache is full.
 func (p *identityCache) acquire(key identityKey, fresh *Identity) *Identity {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -300,12 +301,13 @@ func (p *identityCache) watch(key identityKey, id *Identity) {
 		}
 	}
 	id.retireProducer()
-	// Close the user's shared Kafka client, and create it first if necessary. A late request then gets a closed client
-	// instead of leaking a new one.
+	// Client creates the user's shared Kafka client if it does not exist yet. Closing it in either case ensures that a
+	// late request gets a closed client instead of creating one that would leak.
 	id.Client().Close()
 }
 
-// Hold keeps the identity valid after the current request has returned, until Release is called.
+// Hold adds a reference to the identity, so that it stays usable after the current request has returned. The caller
+// must call Release.
 func (id *Identity) Hold() { id.addReferences(1) }
 
 // Release drops a reference that Hold or AtAddress has added.

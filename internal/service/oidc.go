@@ -12,8 +12,9 @@ import (
 	"golang.org/x/oauth2"
 )
 
-// returnPage leads the browser back to the console. An HTTP redirect would not work, because after a redirect chain
-// that began at the provider a browser does not send the SameSite=Strict session cookie.
+// returnPage is an HTML page that redirects the browser to the console after an OpenID Connect login. An HTTP redirect
+// would not work, because a browser does not send the SameSite=Strict session cookie in a redirect chain that began at
+// the identity provider.
 const returnPage = `<!DOCTYPE html><html lang="en"><title>Moldau</title><meta http-equiv="refresh" content="0; ` +
 	`url=../"><a href="../">Continue</a>`
 

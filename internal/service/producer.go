@@ -20,12 +20,12 @@ type topicLayout struct {
 	partitions int
 }
 
-// Producer returns the user's shared idempotent producer for a topic. t must be the topic's current metadata. A record
-// goes to its Partition, or is partitioned by its key if that field is client.AnyPartition. The caller must call done
-// with the first produce error, or with nil.
+// Producer returns the user's shared idempotent producer for a topic. t must be the topic's current metadata. The
+// producer sends each record to Record.Partition, or partitions by key if that field is client.AnyPartition. The caller
+// must call done with the first produce error, or with nil.
 //
-// After an error or a change of the topic, the next request gets a new producer. A client takes minutes to notice new
-// partitions, and never recovers from a rejected producer ID or from a topic that was re-created.
+// The producer is replaced after an error, and when the topic's ID or partition count changes. A franz-go client takes
+// minutes to notice new partitions, and never recovers from a rejected producer ID or from a re-created topic.
 func (id *Identity) Producer(t *kmsg.MetadataResponseTopic) (_ *kgo.Client, done func(error), _ error) {
 	layout := topicLayout{t.TopicID, len(t.Partitions)}
 	var stale *producer

@@ -33,7 +33,7 @@ type response struct {
 	// replaced is true if WriteHeader has sent another response, so that the handler's body is discarded.
 	replaced bool
 
-	mu sync.Mutex // mu serializes changes of the write deadline, so that a later change cannot undo an interruption.
+	mu sync.Mutex // mu keeps a new write deadline from overwriting the one that interrupt has set.
 }
 
 // interrupt unblocks the reads and writes of the connection. It is called when the request's context has ended.
@@ -43,15 +43,15 @@ func (w *response) interrupt() {
 	// Ignore the errors, because not every ResponseWriter supports deadlines.
 	control := http.NewResponseController(w.ResponseWriter)
 	_ = control.SetWriteDeadline(time.Now().Add(finalWriteTimeout))
-	// An expired read deadline makes net/http cancel all later requests on the connection, so set it only if the
-	// handler may still be reading the body.
+	// Interrupt a blocked read only if the handler may still be reading the body, because an expired read deadline
+	// makes net/http cancel all later requests on the connection.
 	if w.bodyUnread.Load() {
 		_ = control.SetReadDeadline(time.Now())
 	}
 }
 
-// WriteHeader replaces a server error with 401 if the request's login has ended. A service cannot detect that by
-// itself, because it sees only a canceled context or a closed Kafka connection.
+// WriteHeader replaces a 5xx status with 401 if the user's credentials or session became invalid during the request.
+// The handler cannot detect that itself, because it sees only a canceled context or a closed Kafka connection.
 func (w *response) WriteHeader(status int) {
 	if w.ctx.Err() != nil {
 		w.Header().Set("Connection", "close")
@@ -89,8 +89,9 @@ func (w *response) SetWriteDeadline(t time.Time) error {
 // Unwrap returns the underlying writer for http.ResponseController.
 func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// Cause returns the reason why the host stopped the request of ctx. It returns err if the host did not stop it.
-// WriteError calls Cause itself, but a stream needs it to report an error in its body.
+// Cause returns the reason why the Host canceled the request context ctx, which is a timeout or a revoked resource.
+// Otherwise it returns err. WriteError calls Cause itself. Streaming handlers call it to report an error in the
+// response body.
 func Cause(ctx context.Context, err error) error {
 	cause := context.Cause(ctx)
 	if _, revoked := errors.AsType[*fair.Error](cause); revoked || errors.Is(cause, errTimeout) {

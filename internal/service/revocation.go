@@ -20,8 +20,9 @@ func (h *Host) PasswordsChanged() {
 	}
 }
 
-// confirm returns nil if a cached identity is still valid. It logs in again only if the user's password has been set
-// or deleted since the last login, so an identity survives when the same password is set again.
+// confirm returns nil if the credentials of a cached identity are still valid. If the user's password has been set or
+// deleted since the last login, it logs in again to find out. Setting the same password again therefore does not end
+// the user's sessions.
 func (p *identityCache) confirm(ctx context.Context, key identityKey, id *Identity) error {
 	if err := id.invalidReason(); err != nil {
 		return err

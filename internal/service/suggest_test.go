@@ -9,7 +9,7 @@ import (
 )
 
 // Without -b, a command that a user copies from a response would act on the default cluster of the user's shell.
-func TestEverySuggestedCommandNamesACluster(t *testing.T) {
+func TestCLICommandsInHintsIncludeClusterAddress(t *testing.T) {
 	command := regexp.MustCompile(`".*moldau (acls|cluster|configs|groups|partitions|quotas|schemas|topics|users) `)
 	continuation := regexp.MustCompile(`(\()\n\s*|" \+\n\s*"|"\+\n\s*"`)
 	for _, dir := range []string{".", "console", "registry", "registry/catalog", "rest"} {
@@ -25,7 +25,8 @@ func TestEverySuggestedCommandNamesACluster(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// Join the lines of wrapped calls and strings.
+			// Join calls and string concatenations that span several source lines, so that each can be matched as one
+			// line.
 			joined := continuation.ReplaceAllString(string(text), "$1")
 			for line := range strings.Lines(joined) {
 				if command.MatchString(line) && !strings.Contains(line, " -b ") &&

@@ -25,7 +25,8 @@ import (
 const (
 	// maxImports limits the number of schemas that one schema refers to, directly or indirectly.
 	maxImports = 1000
-	// qualified is the query that makes the registry include the context in the subject of each reference.
+	// qualified is the URL query string that makes the registry prefix the subject of each schema reference with its
+	// schema context.
 	qualified = "?referenceFormat=qualified"
 )
 

@@ -59,7 +59,8 @@ func FormatDecimal(unscaled *big.Int, scale int) string {
 
 // hasAtMostDigits reports whether n has at most the given number of decimal digits.
 func hasAtMostDigits(n *big.Int, digits int) bool {
-	// One digit is between 3 and 4 bits. Only numbers near the limit need to be formatted.
+	// A decimal digit takes between 3 and 4 bits, so the bit length usually decides. Format the number and count its
+	// digits only if it is near the limit.
 	bits := n.BitLen()
 	return bits <= 3*digits || bits <= 4*digits && len(strings.TrimPrefix(n.String(), "-")) <= digits
 }

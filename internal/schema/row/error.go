@@ -17,8 +17,9 @@ var (
 
 // PathError is an error in a nested part of a type or value.
 type PathError struct {
-	// Path locates the part, for example "items[2].price". Map entries are identified by their position, because
-	// keys may be confidential. In the path of a type, "element" and "value" are the contents of lists and maps.
+	// Path is the location of the invalid field or element, for example "items[2].price". Map entries are identified by
+	// position, because keys may be confidential. If the error is about a type rather than a value, "element" stands
+	// for a list's element type and "value" for a map's value type.
 	Path string
 	Err  error
 }
@@ -34,7 +35,8 @@ func InField(name string, err error) error {
 	if err == nil {
 		return nil
 	}
-	// Only a direct PathError is extended, because a wrapper's message already contains the inner path.
+	// Use a type assertion instead of errors.As. If a PathError is wrapped, the wrapper's message already contains its
+	// path.
 	inner, ok := err.(*PathError) //nolint:errorlint // See the comment above.
 	switch {
 	case !ok:

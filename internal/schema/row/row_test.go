@@ -74,7 +74,7 @@ func TestCheckRejectsMalformedTypes(t *testing.T) {
 	}
 }
 
-func TestCheckLimitsCyclicAndExponentialTypes(t *testing.T) {
+func TestCheckRejectsCyclicAndExponentiallyLargeTypes(t *testing.T) {
 	cyclic := &row.Type{Kind: row.List}
 	cyclic.Elem = cyclic
 	doubling := rowtest.Struct()

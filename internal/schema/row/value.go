@@ -24,8 +24,9 @@ func (t *Type) Validate(value any) error {
 
 // validator holds the state for validating one value.
 type validator struct {
-	// scanned counts the enum symbols in linear searches. After MaxTypeSize of them the validator switches to
-	// symbolSets, so that a long list of a large enum does not take quadratic time.
+	// scanned counts the enum symbols that linear searches have visited. Once it exceeds MaxTypeSize, the validator
+	// uses the hash sets in symbolSets instead, so that validating many values of a large enum does not take quadratic
+	// time.
 	scanned    int
 	symbolSets map[*Type]map[string]bool
 }

@@ -29,7 +29,7 @@ type avroCodec struct {
 	hasFloat bool
 	// maxDefaultsSize is the most bytes that defaults can add for one object of a document.
 	maxDefaultsSize float64
-	// maxDecimalSize is the most bytes that one number of a document can take as a decimal.
+	// maxDecimalSize is the maximum encoded size in bytes of a value of any decimal type in the schema.
 	maxDecimalSize float64
 }
 
@@ -51,8 +51,8 @@ func newAvroCodec(parsed *schema.Schema, aliases aliases) *avroCodec {
 	return c
 }
 
-// analyze visits each type in t once, updates the fields of c, and collects the aliases of record fields. It returns
-// the most bytes that defaults can add for one object of type t, and remembers that result in sizes.
+// analyze walks the Avro type t, records in c which features it uses, and collects the aliases of record fields. It
+// returns the maximum number of bytes that field defaults can add to one value of type t. sizes memoizes the results.
 func (c *avroCodec) analyze(t *schema.AvroType, aliases aliases, sizes map[*schema.AvroType]float64) float64 {
 	if size, seen := sizes[t]; seen {
 		return size

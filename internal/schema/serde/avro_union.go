@@ -43,8 +43,8 @@ func prepareDocument(root *schema.AvroType, document []byte) ([]byte, error) {
 // documentPreparer modifies a document in place. It records its first error, and leaves other invalid input for the
 // Avro library to reject.
 type documentPreparer struct {
-	// spent is the cost of rewriting the JSON document so far: the steps of work plus the bytes of the added union
-	// branch names.
+	// spent measures the work of rewriting the JSON document so far, so that it can be limited. It is the number of
+	// processing steps plus the bytes of the union branch names that were added.
 	spent int
 	err   error
 }
@@ -101,8 +101,8 @@ func (p *documentPreparer) union(t *schema.AvroType, v any) any {
 	candidates := slices.DeleteFunc(slices.Clone(t.Parts), func(branch *schema.AvroType) bool {
 		return branch.Kind == "null" || isChoice(t) && !couldMatch(branch, v)
 	})
-	// If several union branches match a JSON object, prefer the record that has as many fields as the object, because
-	// decoded documents always have all fields.
+	// If several union branches match a JSON object, prefer the record with the same number of fields. The JSON that
+	// this package produces when decoding always includes all fields of a record.
 	if complete := slices.DeleteFunc(slices.Clone(candidates), func(branch *schema.AvroType) bool {
 		return branch.Kind != "map" && len(branch.Fields) != len(members)
 	}); members != nil && len(complete) == 1 {
@@ -122,8 +122,8 @@ func (p *documentPreparer) union(t *schema.AvroType, v any) any {
 	return v
 }
 
-// namedBranch returns the union branch that the only member of an object names, with or without its namespace. It also
-// returns the name of that member.
+// namedBranch recognizes Avro's JSON encoding of a union, {"type name": value}, in which the namespace is optional. It
+// returns the named branch of t and the object's key, or nil if members does not have that form.
 func namedBranch(t *schema.AvroType, members map[string]any) (*schema.AvroType, string) {
 	if len(members) != 1 {
 		return nil, ""
@@ -135,8 +135,8 @@ func namedBranch(t *schema.AvroType, members map[string]any) (*schema.AvroType, 
 				return strings.HasSuffix(branch.FullName(), "."+name)
 			})
 		}
-		// The member is not a branch name if the branch needs an object and the member has another type. It may then be
-		// a record field with the same name as a record, or the map key "map".
+		// If the branch is a record or map but the value is not a JSON object, the key does not name the branch. It may
+		// be a record field with the same name as a record type, or a map key that happens to be "map".
 		if _, isObject := member.(map[string]any); i >= 0 && (isObject || !couldMatch(t.Parts[i], map[string]any{})) {
 			return t.Parts[i], name
 		}

@@ -29,8 +29,8 @@ const (
 	// budget is the work that a filter may do for one record, in units of about a nanosecond. Each operand and each
 	// element of an operand costs stepCost, and each byte of a string costs 1.
 	budget, stepCost = 50_000_000, 100
-	// functions lists the allowed built-in functions of expr. Their work and their results are no larger than their
-	// arguments.
+	// functions lists the built-in functions of the expr library that a filter may call. The running time and the
+	// result size of each are bounded by the size of its arguments.
 	functions = "abs all any ceil count filter find first float floor get hasPrefix hasSuffix indexOf int keys last " +
 		"len lower max mean min none one round sum trimPrefix trimSuffix type upper values"
 	variables = "key value headers partition offset timestamp"
@@ -47,7 +47,8 @@ type Filter struct {
 	machine vm.VM
 	// uses contains the variables that the expression refers to. Matches computes only these.
 	uses map[string]bool
-	// remaining is the unused budget of the current call of Matches. done is the Done channel of that call's context.
+	// remaining is how much work the current call of Matches may still do, in the units of the constant budget. done is
+	// the Done channel of that call's context.
 	remaining int
 	done      <-chan struct{}
 }
@@ -98,11 +99,11 @@ func checkExpandedSize(text string) error {
 	return nil
 }
 
-// sizer counts the nodes and the string bytes that a walk over a syntax tree visits.
+// sizer is an AST visitor that measures a filter expression as the number of nodes and string bytes that it visits.
 //
-// The parser uses the node of x twice in "x ?: y" and in "a < x < b", so each level of nesting can double the count.
-// A walk cannot be aborted. Beyond maxExpandedSize, sizer therefore replaces each visited node with a leaf, so that no
-// subtree is walked again. The tree is unusable afterwards.
+// The parser shares the node of x in "x ?: y" and in "a < x < b", so x is visited twice and each level of nesting can
+// double the count. The expr library cannot abort a walk. Once the count exceeds maxExpandedSize, sizer therefore
+// replaces each visited node with a leaf, so that no subtree is walked again. The tree is unusable afterwards.
 type sizer int
 
 func (s *sizer) Visit(node *ast.Node) {
@@ -139,7 +140,8 @@ func (f *Filter) Matches(ctx context.Context, r Record) (bool, error) {
 		}
 		env["headers"] = headers
 	}
-	// The work budget grows with the record, so that a filter can search once through a value of any size.
+	// Raise the filter's work limit in proportion to the size of the record, so that a filter can always scan the value
+	// once.
 	f.remaining = budget + 4*len(r.Record.Value)
 	f.done = ctx.Done()
 	result, err := f.machine.Run(f.program, env)
@@ -174,9 +176,9 @@ func convertNumbers(tree any) any {
 	return tree
 }
 
-// spend deducts the cost of an operand from the filter's work budget. Calls of spend are inserted into the user's
-// filter expression, and pass the operand and its cost per byte. It returns the operand, or ErrBudget if the budget is
-// exhausted.
+// spend deducts the cost of an operand from the filter's work limit. The meter visitor inserts calls to it into the
+// user's filter expression, with the operand and its cost per byte as arguments. spend returns the operand unchanged,
+// or ErrBudget if the limit is exceeded.
 func (f *Filter) spend(arguments ...any) (any, error) {
 	select {
 	case <-f.done:
@@ -210,12 +212,13 @@ func (f *Filter) charge(value any, cost int) {
 	}
 }
 
-// meter rewrites an expression so that every operand is passed through Filter.spend. It rejects constructs that could
-// create large values. This is needed because the library limits only memory, not time.
+// meter is an AST visitor that instruments a filter expression to limit its running time, because the expr library
+// limits only memory. It wraps every operand in a call to Filter.spend, and rejects constructs that could create large
+// values.
 type meter struct {
 	uses map[string]bool
-	// metered contains the syntax tree nodes that need no further cost checks inserted. It is needed because a node
-	// that the parser shares is visited more than once.
+	// metered contains the AST nodes that are already instrumented or need no instrumentation. It prevents
+	// instrumenting a node twice, because the parser shares some nodes between several parents.
 	metered      map[ast.Node]bool
 	patternsSize int
 	err          error

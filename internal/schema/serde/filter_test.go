@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// TestCompilingNestedFiltersIsBounded nests each construct of the filter language in itself, up to the maximum filter
-// size. It measures the work of compiling as the number of allocations.
+// TestCompilingNestedFiltersIsBounded checks that deeply nested record filter expressions are cheap to compile. It
+// nests each operator and function up to the maximum filter size, and limits the number of allocations.
 func TestCompilingNestedFiltersIsBounded(t *testing.T) {
 	testtier.RequireFull(t)
 	const maxAllocations = 100_000

@@ -35,7 +35,8 @@ func MaskOf(c config.HTTP, principal, topic string) Mask {
 // aliases is the set of alternative names that a schema declares for its fields. A mask also matches these names.
 type aliases map[alias]bool
 
-// alias is the name of a field in JSON and another name of that field, both normalized.
+// alias pairs the name of a field in the decoded JSON with an alternative name by which a masking rule may refer to it.
+// Both names are normalized.
 type alias struct{ shown, other string }
 
 func (a aliases) add(shown, other string) {
@@ -84,17 +85,18 @@ func (d *Data) mask(paths [][]string, aliases aliases) {
 	}
 }
 
-// selection is the part of a mask that applies to one value of a document.
+// selection holds the masking rules that apply to one value within a JSON document.
 type selection struct {
-	// paths are relative to the value. An empty path hides the whole value.
+	// paths are the field paths to mask, relative to the current JSON value. An empty path masks the whole value.
 	paths [][]string
-	// byName is set if a path reaches the value by its name rather than by a wildcard. The mask then expects an object.
-	// A scalar in its place is hidden, because it may hold the masked field in an encoding such as Base64.
+	// byName is set if a mask path matched this value by field name rather than by a wildcard, so the value is expected
+	// to be an object. If it is a scalar instead, it is redacted, because it may contain the masked field in an
+	// encoding such as Base64.
 	byName bool
 }
 
-// masker copies a valid JSON document token by token and hides the masked fields. Working on tokens preserves the order
-// of members and also masks duplicate members.
+// masker copies a valid JSON document token by token and redacts the masked fields. Working on tokens preserves the
+// order of object keys, and redacts every occurrence of a duplicate key.
 type masker struct {
 	in      *json.Decoder
 	aliases aliases
@@ -115,7 +117,7 @@ func (m *masker) value(s selection, depth int) {
 	token, _ := m.in.Token() // Ignore the error, because the document is known to be valid JSON.
 	opening, nested := token.(json.Delim)
 	if !nested {
-		// A string may contain a nested JSON document that has the masked field.
+		// Redact strings that look like embedded JSON, because they may contain a field that must be masked.
 		text := strings.TrimLeftFunc(as[string](token), func(r rune) bool {
 			return unicode.IsSpace(r) || r == '"' || r == '\\' || r == '\ufeff'
 		})
@@ -140,8 +142,8 @@ func (m *masker) value(s selection, depth int) {
 	m.out = append(m.out, byte(as[json.Delim](closing)))
 }
 
-// descend returns the parts of the mask paths that apply inside the field with the given name. None of the paths may be
-// empty.
+// descend returns the mask paths that apply to the value of the named field, relative to that value. No element of
+// paths may be empty.
 func (m *masker) descend(paths [][]string, name string) (inner selection) {
 	add := func(p []string) {
 		if !slices.ContainsFunc(inner.paths, func(q []string) bool { return slices.Equal(p, q) }) {

@@ -102,7 +102,8 @@ type protobufScope interface {
 	Extensions() protoreflect.ExtensionDescriptors
 }
 
-// addProtobuf adds the declared names of extensions, and of fields that have the option json_name.
+// addProtobuf adds an alias from the JSON name to the .proto name of each field and extension in scope. The two names
+// differ for extensions and for fields with the json_name option.
 func (a aliases) addProtobuf(scope protobufScope) {
 	for i := range scope.Extensions().Len() {
 		extension := scope.Extensions().Get(i)
@@ -184,7 +185,8 @@ func (s *Schema) decode(payload []byte, taggedUnions bool) ([]byte, error) {
 	}
 }
 
-// readMessageType returns the message type that the indexes at the start of payload name, and the bytes after them.
+// readMessageType parses the message indexes of Confluent's Protobuf wire format at the start of payload. It returns
+// the message type that they select and the rest of the payload.
 func (s *Schema) readMessageType(payload []byte) (protoreflect.MessageDescriptor, []byte, error) {
 	indexes, payload, ok := schema.ReadIndexes(payload)
 	if !ok {
@@ -229,9 +231,9 @@ type protobufWalk struct {
 	undeclared bool
 }
 
-// isWithinLimits reports whether decoding the message b stays within the limits on size and depth. It deducts the
-// memory of each message, and the names that JSON repeats, from the budget. It leaves malformed input for the decoder
-// to reject.
+// isWithinLimits reports whether the Protobuf message b can be decoded to JSON without exceeding maxDepth or the byte
+// budget in walk. For each nested message, it deducts the estimated memory and the size of the field names and enum
+// names. It leaves malformed input for the decoder to reject.
 func (s *Schema) isWithinLimits(message protoreflect.MessageDescriptor, b []byte, walk *protobufWalk, depth int) bool {
 	const messageSize = 100
 	budget := &walk.budget

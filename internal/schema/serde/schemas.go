@@ -14,8 +14,9 @@ const (
 	// maxFoundSize limits the total source size, in bytes, of the schemas that are remembered for one request or
 	// command.
 	maxFoundSize = 2 * schema.DefaultCacheSize
-	// A Schemas value looks up at most maxLookups schema IDs within lookupTime, and then forgets the results. The limit
-	// prevents a flood of requests for binary data that happens to begin like a schema ID.
+	// A Schemas value looks up at most maxLookups schema IDs in the registry per lookupTime, after which its cached
+	// results expire. The limit prevents a flood of registry requests for binary data that happens to begin like a
+	// schema ID.
 	maxLookups = 256
 	lookupTime = 30 * time.Second
 )
@@ -109,8 +110,9 @@ func (s *Schemas) fetch(id schema.ID, subject string) (*Schema, error) {
 	return s.cache.Get(source, parse)
 }
 
-// isUnique reports whether id identifies the schema found in every context that has this ID. ByID must just have
-// returned found. The result is false if the check fails, for example because the user may not read one of the schemas.
+// isUnique reports whether id refers to the same schema, found, in every schema context that uses this ID. found must
+// be the result of the preceding ByID call. isUnique returns false if the check fails, for example because the user may
+// not read one of the schemas.
 func (s *Schemas) isUnique(id schema.ID, found *Schema) bool {
 	key := uniqueKey{id, found.hash}
 	unique, known := s.unique[key]
@@ -122,7 +124,8 @@ func (s *Schemas) isUnique(id schema.ID, found *Schema) bool {
 }
 
 func (s *Schemas) checkUnique(id schema.ID, found *Schema) bool {
-	// A GUID is a hash of the schema's text and of the names of its references, but not of the referenced schemas.
+	// A GUID is a hash of the schema's text and of the names of its references, but not of their content. It therefore
+	// identifies a schema unambiguously only if the schema has no references.
 	isGUID := id.GUID != (schema.GUID{})
 	if isGUID && !found.hasImports {
 		return true

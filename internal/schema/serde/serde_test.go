@@ -157,7 +157,7 @@ func FuzzView(f *testing.F) {
 	})
 }
 
-func TestExpansionOfSmallInputIsLimited(t *testing.T) {
+func TestSmallPayloadCannotDecodeToHugeJSON(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("n", 1000)
 	doubling := `{"type":"record","name":"R0","fields":[]}`
@@ -245,7 +245,7 @@ func TestMaskHidesMatchingJSONFields(t *testing.T) {
 	}
 }
 
-func TestFilterResultsAndLimits(t *testing.T) {
+func TestFilterExpressionsEvaluateCorrectlyWithinWorkLimit(t *testing.T) {
 	t.Parallel()
 	shown := new(View).Decode(kgo.KeyStringRecord("Key",
 		`{"n":5,"items":[{"sku":"A1"}],"s":"`+strings.Repeat("a", 1<<20)+`","l":[0`+strings.Repeat(",0", 999)+`]}`))

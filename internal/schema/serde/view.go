@@ -71,7 +71,8 @@ func (v *View) decodePart(r *kgo.Record, name string, b []byte, idHeader string)
 	}
 	d, framed := raw, b
 	for _, h := range slices.Backward(r.Headers) {
-		// The last ID header takes precedence, as in deserializers and in the broker's validation.
+		// If a record has several schema ID headers, the last one takes precedence, as in Confluent's deserializers and
+		// in the broker's schema ID validation.
 		if h.Key == idHeader && h.Value != nil && len(b) <= maxDecoded {
 			framed = slices.Concat(h.Value, b)
 			break
@@ -110,9 +111,9 @@ func (v *View) decodePart(r *kgo.Record, name string, b []byte, idHeader string)
 	return &raw
 }
 
-// errAmbiguous indicates that the field names of masked data are uncertain. A record does not identify the context in
-// which its schema ID was assigned. A user who may register schemas can obtain any ID in a new context, for a schema
-// with field names that no mask matches.
+// errAmbiguous indicates that a record cannot be masked safely, because its schema ID may refer to different schemas in
+// different schema contexts. A record does not say which context its ID belongs to. An attacker could bypass the
+// masking by registering a schema with the same ID and other field names in a new context.
 var errAmbiguous = errors.New("fields are masked, and the ID may mean a different schema in another context")
 
 // decodePayload stores the payload in d as JSON, and returns its schema. It leaves d unchanged if it fails.

@@ -9,9 +9,10 @@ import (
 
 // Inspector validates the schema IDs of records. The schema registry implements it.
 type Inspector interface {
-	// Inspect validates a batch against the schemas that this node knows now. It reports no findings for a malformed
-	// batch, because the log rejects such a batch. If it must parse a schema to get its record name, it waits for a
-	// slot on behalf of the context's fair.Client. It returns an error only if ctx ends before it has all the names.
+	// Inspect validates the schema IDs in a batch against the schemas that this node currently knows. It reports no
+	// findings for a malformed batch, because the log rejects such a batch anyway. If it must parse a schema to get its
+	// record name, it waits for the registry's CPU limiter, as the fair.Client in ctx. It returns an error only if ctx
+	// ends during that wait.
 	Inspect(ctx context.Context, topic string, rules *config.SchemaValidation, batch record.Batch) (Findings, error)
 	// CatchUp waits until this node knows every schema that any node has acknowledged.
 	CatchUp(ctx context.Context) error

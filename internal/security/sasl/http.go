@@ -21,7 +21,7 @@ func Authorization(ctx context.Context, o Options) (string, error) {
 		return "", err
 	}
 	_, message, err := client.Authenticate(ctx, "")
-	// The auth field of RFC 7628 has the format of the HTTP header.
+	// The auth value of an OAUTHBEARER message (RFC 7628) has the same format as the HTTP Authorization header.
 	_, header, _ := strings.Cut(string(message), "\x01auth=")
 	header, _, _ = strings.Cut(header, "\x01")
 	return header, err

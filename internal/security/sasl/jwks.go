@@ -7,8 +7,8 @@ import (
 	"crypto/elliptic"
 	"crypto/hmac"
 	"crypto/rsa"
-	_ "crypto/sha256" // Registers the hash of the algorithms that end in 256.
-	_ "crypto/sha512" // Registers the hashes of the algorithms that end in 384 and 512.
+	_ "crypto/sha256" // Registers SHA-256 for RS256, ES256 and similar algorithms.
+	_ "crypto/sha512" // Registers SHA-384 and SHA-512 for RS384, RS512 and similar algorithms.
 	"encoding/json"
 	"errors"
 	"fmt"

@@ -100,7 +100,7 @@ func TestGSSAPISecurityLayerChoiceIsVerified(t *testing.T) {
 		"acceptor flag": func(offer, _ []byte) []byte { return offer },
 		"not signed":    func(_, choice []byte) []byte { return append(choice, 0) },
 		"shorter":       func(_, _ []byte) []byte { return nil },
-		"User:alice": func(_, choice []byte) []byte { // Rotate the token as Windows does.
+		"User:alice": func(_, choice []byte) []byte { // Rotate the token bytes (RFC 4121 RRC), as Windows does.
 			choice[7] = 12
 			return slices.Concat(choice[:16], choice[20:], choice[16:20])
 		},

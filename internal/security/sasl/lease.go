@@ -18,14 +18,15 @@ const (
 	renewalWait = time.Second
 )
 
-// lease is a value with a limited lifetime from an external service, such as a key set, a token or a ticket.
+// lease is an expiring value that was fetched from an external service, such as a JSON Web Key Set, an OAuth token or a
+// Kerberos ticket.
 type lease[T any] struct {
 	value              T
 	renewAt, expiresAt time.Time
 }
 
-// leaseUntil returns a cache entry for a token, ticket or key set that expires at end. It is due for renewal after the
-// fraction factor of its lifetime.
+// leaseUntil returns a cache entry for a token, ticket or key set that expires at end. factor is the fraction of the
+// remaining lifetime, such as 0.8, after which the entry is due for renewal.
 func leaseUntil[T any](value T, end time.Time, factor float64) lease[T] {
 	return lease[T]{value, time.Now().Add(time.Duration(float64(time.Until(end)) * factor)), end}
 }

@@ -215,7 +215,7 @@ func unsecuredToken(options map[string]string) (string, error) {
 			c[name] = value
 		case kind == "Number":
 			c[name] = json.Number(value)
-		case kind == "List" && value != "": // The first character of a list claim is its separator.
+		case kind == "List" && value != "": // The first character is the list separator, as in ",a,b".
 			c[name] = strings.Split(value[1:], value[:1])
 		}
 	}

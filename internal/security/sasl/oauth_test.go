@@ -128,7 +128,7 @@ func TestCachedTokenIsUsedWhileProviderIsDown(t *testing.T) {
 	})
 }
 
-func TestOAuthClientTokenSources(t *testing.T) {
+func TestOAuthClientObtainsTokenFromEachSupportedSource(t *testing.T) {
 	p := sasltest.Start(t)
 	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	encrypted := httptest.NewTLSServer(p)

@@ -104,8 +104,8 @@ func (o *Options) Username() string {
 	return entry["username"]
 }
 
-// entries returns the entry in sasl.jaas.config if that is set, and otherwise the entries in the applicable section of
-// the JAAS file.
+// entries returns the JAAS login module entries: the one in sasl.jaas.config if that is set, and otherwise those in the
+// JAAS file's section for this client or listener.
 func (o *Options) entries() ([]jaasEntry, error) {
 	if o.JAASConfig != "" {
 		entry, err := parseJAASConfig(o.JAASConfig)

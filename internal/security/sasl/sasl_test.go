@@ -160,7 +160,7 @@ func TestSCRAMChallengeDoesNotRevealUnknownUsers(t *testing.T) {
 	}
 }
 
-func TestSCRAMDecoySaltsAreUnpredictable(t *testing.T) {
+func TestSCRAMSaltsOfUnknownUsersAreUnpredictable(t *testing.T) {
 	saltOf := func(users fakeUsers, message string) string {
 		step := must(OpenServer(options("SCRAM-SHA-256", ""), users)).Begin(netip.Addr{})(t.Context(), []byte(message))
 		return strings.Split(string(step.Response), ",")[1]

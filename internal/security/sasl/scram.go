@@ -23,21 +23,22 @@ type Users interface {
 	// AnyCredential returns the credential of an arbitrary user. All nodes must choose the same user.
 	AnyCredential(m scram.Mechanism) (scram.Credential, bool)
 	// Secret returns unguessable bytes that are the same on all nodes and rarely change, or nil if there are none yet.
-	// Decoy salts are derived from the secret. It must not be derived from a password, because the salts would then
-	// allow an offline attack on that password.
+	// The server derives fake SCRAM salts for unknown users from it, so that clients cannot tell which users exist. The
+	// secret must not be derived from a password, because the salts would then allow an offline attack on that
+	// password.
 	Secret() []byte
 	// Token returns the password and the owner of a delegation token. The owner is nil if the token does not exist.
 	Token(id string) (password string, owner *Identity)
-	// NeedsQuorum reports whether the server belongs to a controller. A controller has no credentials from the metadata
-	// log until the other controllers have logged in.
+	// NeedsQuorum reports whether the SASL server runs on a KRaft controller. A controller cannot load SCRAM
+	// credentials from the metadata log until a quorum exists, which requires the other controllers to log in first.
 	NeedsQuorum() bool
 }
 
 type scramServer struct {
 	mechanism scram.Mechanism
 	users     Users
-	// configured holds the credentials from the JAAS entry, which take precedence over users. key is the name of the
-	// entry's setting.
+	// configured holds the credentials from the JAAS configuration, which take precedence over those in the field
+	// users. key is the name of the setting that contains the JAAS configuration.
 	configured map[string]scram.Credential
 	key        string
 	// decoyTemplate is a random credential. The fake credentials of unknown users are derived from it while the cluster
@@ -75,8 +76,8 @@ func newSCRAMServer(o *Options, entry map[string]string, users Users) (Server, e
 // account is the user or delegation token that a client claims to be.
 type account struct {
 	scram.Credential
-	// identity is the result for the correct password, or nil if the login cannot succeed. rejection is the result of a
-	// failed login.
+	// identity is returned if the client proves the password. It is nil if the login must fail anyway, as for an
+	// unknown user. rejection is returned if the login fails.
 	identity  *Identity
 	rejection Rejection
 }
@@ -166,8 +167,8 @@ func (s *scramServer) tokenAccount(id string) *account {
 		Credential: s.decoyTemplate,
 		rejection:  Rejection{User: id, Hint: "create a new token with moldau tokens create"},
 	}
-	// Use a random salt for a delegation token. Reusing the fake salt that an unknown user of this name gets would let
-	// a client detect unknown users by comparing salts.
+	// Use a random salt for a delegation token. If it used the fake salt of an unknown user with the same name, a
+	// client could log in both ways and compare the salts to find out whether that user exists.
 	a.Salt = scram.NewSalt()
 	switch password, owner := s.users.Token(id); {
 	case owner == nil:

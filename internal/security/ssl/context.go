@@ -223,8 +223,8 @@ func (c *Context) CheckMutual() error {
 
 // AllowedChanges specifies how a renewed certificate may differ from its predecessor (KIP-978).
 type AllowedChanges struct {
-	Name             bool // Name is the value of ssl.allow.dn.changes.
-	AlternativeNames bool // AlternativeNames is the value of ssl.allow.san.changes.
+	Name             bool // Name allows a different distinguished name (ssl.allow.dn.changes).
+	AlternativeNames bool // AlternativeNames allows different SANs (ssl.allow.san.changes).
 }
 
 // CheckRenewal returns an error if next cannot safely replace c on a running listener.

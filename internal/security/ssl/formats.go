@@ -130,7 +130,8 @@ func decodePKCS12(data []byte, p passwords) (store, error) {
 	case err == nil:
 		s := store{keys: []any{key}, certificates: append([]*x509.Certificate{first}, others...)}
 		for _, raw := range s.chain(first)[1:] {
-			// A CA certificate that is also trusted appears twice, so remove only one copy.
+			// A CA certificate that is both in the key's chain and a trusted entry appears twice in the store. Remove
+			// only one copy, so that it stays trusted.
 			i := slices.IndexFunc(s.certificates, func(c *x509.Certificate) bool { return bytes.Equal(c.Raw, raw) })
 			s.issuers = append(s.issuers, s.certificates[i])
 			s.certificates = slices.Delete(s.certificates, i, i+1)

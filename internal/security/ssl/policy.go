@@ -81,8 +81,9 @@ func (p policy) filterSuites(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	return nil, nil
 }
 
-// restoringConn undoes policy.filterSuites at the server's first write, when the cipher suite has been chosen. This is
-// needed because, after a HelloRetryRequest, crypto/tls compares the suite list with that of the second ClientHello.
+// restoringConn restores the ClientHello's original cipher suite list, which policy.filterSuites has overwritten. It
+// does so at the server's first write, when the suite has been chosen. Otherwise a handshake with a HelloRetryRequest
+// would fail, because crypto/tls requires both ClientHello messages to have the same list.
 type restoringConn struct {
 	net.Conn
 	suites, sent []uint16

@@ -20,8 +20,9 @@ type rules []rule
 type rule struct {
 	pattern, whole *regexp.Regexp
 	template       string // template is the replacement in the syntax of regexp.Expand.
-	// matchesEnd is true if the pattern matches the empty string at the end of a name. Java replaces that empty match
-	// too, but Go skips it if the previous match ends there.
+	// matchesEnd is true if the pattern matches the empty string at the end of a distinguished name. It is needed to
+	// emulate Java's replaceAll, which also replaces an empty match directly after another match. Go's regexp skips
+	// such a match.
 	matchesEnd bool
 	letterCase string
 }

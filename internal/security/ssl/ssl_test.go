@@ -92,7 +92,7 @@ func TestLoadStoresCreatedByKeytoolAndOpenSSL(t *testing.T) {
 	}
 }
 
-func TestIssuerInKeyChainIsNotTrusted(t *testing.T) {
+func TestCACertificateInPrivateKeyChainIsNotTrusted(t *testing.T) {
 	for _, file := range []string{"openssl.p12", "key.jks"} {
 		trusted := must(load("truststore.location=testdata/"+file, "truststore.password=storepass")).Trusted()
 		if len(trusted) != 1 || trusted[0].IsCA {

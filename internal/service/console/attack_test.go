@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
+func TestStalledClientCannotStarveOtherClientsOnAnyRoute(t *testing.T) {
 	routes := []string{
 		"GET /", "GET /app.js", "GET /session", "POST /session", "DELETE /session", "GET /session/oidc",
 		"GET /api/v1/overview", "GET /api/v1/brokers", "GET /api/v1/topics", "GET /api/v1/groups",
@@ -30,7 +30,7 @@ func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
 }
 
 // The test uses assignments so large that a quadratic algorithm would exceed the timeout of the request.
-func TestHugeAssignmentsDoNotBlockTheConsole(t *testing.T) {
+func TestHugeGroupAssignmentsDoNotBlockTheConsole(t *testing.T) {
 	t.Parallel()
 	node := servicetest.Start(t, service.Services{Definition()}, 1, "group.initial.rebalance.delay.ms=0")[0]
 	client, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka))

@@ -75,7 +75,7 @@ func (c *call) failf(format string, args ...any) {
 	}
 }
 
-// selection returns the arguments as exact names.
+// selection returns an admin.Selection of the resources whose names equal the request's arg parameters.
 func (c *call) selection() admin.Selection { return admin.Selection{Names: c.args} }
 
 // optionalArg returns the argument at index i, or nil if it is not given.
@@ -125,7 +125,7 @@ func (c *call) int(name string, bitSize int, fallback int64) int64 {
 }
 
 func (c *call) parseInt(name, text string, bitSize int) int64 {
-	n, err := strconv.ParseInt(text, 0, bitSize) // Base 0 accepts the same notations as the command line.
+	n, err := strconv.ParseInt(text, 0, bitSize) // Base 0 allows prefixes such as 0x, as the CLI's flags do.
 	if err != nil {
 		c.failf("--%s %s: want a whole number of at most %d bits", name, text, bitSize)
 	}

@@ -87,7 +87,8 @@ func apiHandler(serve func(*http.Request, *service.Identity) (any, error)) http.
 	}
 }
 
-// onePacketBytes is the response size in bytes that fits into one network packet, so that compression gains nothing.
+// onePacketBytes is the size in bytes of a response that fits into one network packet. Compressing smaller responses
+// gains nothing.
 const onePacketBytes = 1400
 
 // useGzip reports whether the client accepts gzip, and sets the response headers accordingly.

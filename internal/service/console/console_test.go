@@ -31,7 +31,8 @@ func start(t *testing.T, settings ...string) func(request string, status int, te
 	return requester(t, servicetest.Start(t, service.Services{Definition()}, 1, settings...)[0])
 }
 
-// requester is like start, but uses a node that is already running.
+// requester returns a function that sends an HTTP request to the node's console and checks the status and body of the
+// response.
 func requester(t *testing.T, node *servicetest.Node) func(request string, status int, texts ...string) {
 	return func(request string, status int, texts ...string) {
 		t.Helper()
@@ -85,7 +86,7 @@ func TestSuggestedCommandsNameTheCluster(t *testing.T) {
 	want("GET topics/describe?arg=nothing", 404, "moldau topics list -b 127.0.0.1:")
 }
 
-func TestHealthHintNamesTheCluster(t *testing.T) {
+func TestHealthHintIncludesBootstrapServer(t *testing.T) {
 	t.Parallel()
 	nodes := servicetest.Start(t, service.Services{Definition()}, 2)
 	nodes[1].Stop()

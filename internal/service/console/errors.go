@@ -15,7 +15,8 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// itemErrors returns the failures of the individual items in err, or err itself if it is not about several items.
+// itemErrors returns the individual errors in an *admin.MultiError, such as one per topic. For any other error, it
+// returns a slice that contains only err.
 func itemErrors(err error) []error {
 	if multi, ok := errors.AsType[*admin.MultiError](err); ok {
 		return multi.Errs
@@ -70,8 +71,8 @@ func errorCode(err error) int {
 	}
 }
 
-// isUnlisted reports whether err is a single failure because package admin did not find a name in the lists that the
-// cluster returned. It reports false if a broker responded with an error code.
+// isUnlisted reports whether err means that a single resource was missing from the cluster's list of topics, groups or
+// other resources. It reports false if a broker responded with an error code.
 func isUnlisted(err error) bool {
 	return len(itemErrors(err)) == 1 && errors.Is(err, admin.ErrNotFound) && !errors.As(err, new(*kerr.Error))
 }

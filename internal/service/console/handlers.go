@@ -26,8 +26,8 @@ func objectResult[T any](object *T, err error) (any, error) {
 	return object, err
 }
 
-// planResult returns the result of an administrative change that package admin has planned, given the error from
-// applying it. The web page has already obtained the user's confirmation, so handlers apply changes immediately.
+// planResult converts an admin.Plan and the error from applying it into the result of a handler. Handlers apply a plan
+// immediately, because the web page has already asked the user for confirmation.
 func planResult[T any](plan *admin.Plan[T], err error) (any, error) {
 	if err != nil && !errors.Is(err, admin.ErrPartial) {
 		return nil, err

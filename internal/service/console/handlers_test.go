@@ -44,7 +44,7 @@ func TestInvalidParameterValuesAreRejected(t *testing.T) {
 	want("GET topics", 200, `"total":0`)
 }
 
-func TestSecurityOperations(t *testing.T) {
+func TestACLUserAndQuotaOperations(t *testing.T) {
 	t.Parallel()
 	want := start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"super.users=User:ANONYMOUS")

@@ -119,8 +119,9 @@ func (v *view) groupsPage(query url.Values) (any, error) {
 	return p, err
 }
 
-// pageOf returns the page that the query selects. The parameter q is a substring of the name, sort is a key of by, and
-// page counts from 1. A page number beyond the end selects the last page.
+// pageOf returns one page of rows, as selected by the URL query. The parameter q filters by a substring of the name,
+// sort selects one of the orders in by, and page is the page number, starting at 1. A page number beyond the end
+// selects the last page.
 func pageOf[R named](all []R, query url.Values, by sortOrders[R], keep func(R) bool) (page[R], error) {
 	order := by[cmp.Or(query.Get("sort"), "name")]
 	wanted := strings.ToLower(query.Get("q"))

@@ -35,8 +35,8 @@ type operation struct {
 	requiredACL permission
 }
 
-// permission is an ACL operation on the resource that the first argument names, or on the cluster. It is used only for
-// error messages. The cluster makes the actual decision.
+// permission is the ACL that a console operation requires, on the cluster or on the resource named by the operation's
+// first argument. It is used only in error messages. The brokers perform the authorization.
 type permission struct {
 	operation kmsg.ACLOperation
 	resource  kmsg.ACLResourceType
@@ -47,7 +47,8 @@ const (
 	group       = kmsg.ACLResourceTypeGroup
 	cluster     = kmsg.ACLResourceTypeCluster
 	transaction = kmsg.ACLResourceTypeTransactionalId
-	// configResource stands for a topic if the first argument is "topic", and for the cluster otherwise.
+	// configResource is a placeholder for the ACL resource type of a config operation. It resolves to the topic type if
+	// the operation's first argument is "topic", and to the cluster otherwise.
 	configResource = kmsg.ACLResourceTypeAny
 )
 

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// A snapshot is reused for at least minRefreshInterval, and for refreshFactor times as long as it took to read.
-	// This limits the load that an open page puts on a large cluster.
+	// A cached cluster snapshot is reused for minRefreshInterval, or for refreshFactor times the duration of fetching
+	// it if that is longer. This limits the load that an open console page puts on a large cluster.
 	minRefreshInterval = time.Second
 	refreshFactor      = 10
 	// If a refresh takes longer than refreshWait, the previous snapshot is served meanwhile, provided that it is

@@ -22,7 +22,8 @@ type view struct {
 	snapshot *admin.Snapshot
 	began    time.Time
 	took     time.Duration
-	// healthError and groupsProblem hold the texts of the snapshot's errors with their hints, or are empty.
+	// healthError explains why the cluster is unhealthy, and groupsProblem why the consumer groups could not be read.
+	// Both include a hint, and are empty if there is no error.
 	healthError, groupsProblem string
 	// topics and groups are sorted by name.
 	topics []*topicRow

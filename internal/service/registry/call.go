@@ -38,7 +38,8 @@ type call struct {
 	// beginStep waits until the request may start CPU-intensive work, such as decoding its body or parsing a schema. A
 	// handler must authorize the caller first.
 	beginStep func() error
-	// stable is set by a handler if only a permanent deletion of a schema could change its response.
+	// stable is set by a handler whose response can change only if a schema is permanently deleted. Such a response may
+	// be served from memory without reading the latest records of _schemas.
 	stable bool
 }
 
@@ -69,8 +70,9 @@ func (c *call) authorizeSubject(op kmsg.ACLOperation) error {
 	return c.authorize(c.subject, op)
 }
 
-// authorizeUnnamed is like authorize, for a subject that the registry has looked up and that the request does not name.
-// Unless the caller may describe the subject's topic, the error contains description instead of the name.
+// authorizeUnnamed is like authorize, for a subject whose name the client has not sent, such as one found by schema ID.
+// To avoid leaking the name, the error uses the argument description instead, unless the caller has DESCRIBE permission
+// on the subject's topic.
 func (c *call) authorizeUnnamed(subject catalog.Subject, op kmsg.ACLOperation, description string) error {
 	err := c.authorize(subject, op)
 	if err == nil || subject.Name() == "" ||
@@ -86,8 +88,9 @@ func (c *call) authorizeUnnamed(subject catalog.Subject, op kmsg.ACLOperation, d
 		c.identity.Principal, op, description)
 }
 
-// authorize checks a permission on the topic of a subject, or on the cluster if the subject is a whole context. Either
-// READ or WRITE on the topic allows reading a subject, because serializers also look up schemas.
+// authorize checks that the caller may perform op on the topic that the subject belongs to. If subject names a whole
+// schema context, it checks the cluster resource instead. Either READ or WRITE on the topic allows reading a subject,
+// because producers also look up schemas.
 func (c *call) authorize(subject catalog.Subject, op kmsg.ACLOperation) error {
 	if subject.Name() == "" {
 		return c.identity.Authorize(c.ctx, kmsg.ACLResourceTypeCluster, service.ClusterName, op)
@@ -147,8 +150,8 @@ func (c *call) decode(v any) error {
 		return service.Errorf(http.StatusUnprocessableEntity, "The request needs a JSON body")
 	}
 	if err := c.beginStep(); err != nil {
-		// Wait for the registry's CPU and memory limits before decoding, because the decoded body may be a hundred
-		// times as large as its text.
+		// beginStep waits for CPU and memory capacity. It must succeed before decoding, because the decoded body may be
+		// a hundred times as large as its text.
 		return err
 	}
 	return service.JSONError(jackson.Unmarshal(c.body, v))

@@ -16,8 +16,8 @@ import (
 const (
 	// maxRecordErrors limits the number of invalid records that are reported individually for one batch.
 	maxRecordErrors = 100
-	// maxPrefixes limits the number of distinct schemas in the keys, or in the values, of one batch. This bounds the
-	// cost of validating the batch.
+	// maxPrefixes limits the number of distinct schema ID prefixes among the keys of one batch, and separately among
+	// its values. This bounds the cost of validating the batch.
 	maxPrefixes = 1000
 )
 
@@ -66,8 +66,8 @@ func (r *registry) Inspect(
 	if timeoutErr != nil || !wellFormed || found.Count > 0 && !batch.HasValidChecksum() {
 		return validation.Findings{}, timeoutErr
 	}
-	// If invalid schema IDs are only counted and not rejected, producers must not wait for the _schemas topic while it
-	// is known to be unavailable.
+	// If the topic only counts invalid schema IDs and does not reject them, do not make producers wait for _schemas
+	// while it is known to be unavailable.
 	found.NeedsCatchUp = (keys.needsRefresh || values.needsRefresh) && (!rules.OnlyCounts || !r.store.failing.Load())
 	return found, nil
 }
@@ -137,8 +137,9 @@ func (i *idValidator) validate(b []byte) string {
 	return problem
 }
 
-// recordName returns the record name of the schema with the given ID, or "" if the schema is unknown or has no name. It
-// also returns rest without any Protobuf message indexes.
+// recordName returns the record name of the schema with the given ID, or "" if the schema is unknown or has no name.
+// rest holds the bytes after the schema ID. The second result is rest with any leading Protobuf message indexes
+// removed.
 func (i *idValidator) recordName(id schema.ID, rest []byte) (string, []byte) {
 	s, cached := i.schemas[id]
 	if v := i.firstUse(id, ""); !cached && v != nil {

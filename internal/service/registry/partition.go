@@ -27,8 +27,8 @@ type partition struct {
 	topicID     [16]byte
 	leader      int32
 	leaderEpoch int32
-	// witnesses lists the brokers that would know of a newer leader. These are the in-sync replicas, or all brokers if
-	// the topic does not exist.
+	// witnesses lists the brokers to ask whether a newer leader has been elected for the partition. These are the
+	// in-sync replicas, or all brokers if the topic does not exist.
 	witnesses []int32
 }
 
@@ -210,8 +210,9 @@ func (p partition) fetch(
 	return records, to, nil
 }
 
-// fenceProducerID is added to an offset to form the producer ID of the batch for that offset. A cluster never allocates
-// producer IDs that high.
+// fenceProducerID is the base of the producer IDs that the registry uses: the batch to be written at offset n has the
+// producer ID fenceProducerID+n. Kafka never allocates IDs that high, so they cannot collide with those of real
+// producers.
 const fenceProducerID = 1 << 62
 
 // produceAt appends the records at the given offset, unless the leader already has a batch for that offset. All

@@ -74,7 +74,7 @@ func TestSlowHandlerIsRetriedWithoutWriteLock(t *testing.T) {
 	expect(t, send(base, "GET /config"), "NONE")
 }
 
-func TestSchemaIDValidationWaitsForCPUOnlyOnCacheMiss(t *testing.T) {
+func TestSchemaIDValidationIsThrottledOnlyOnCacheMiss(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t)
 	for _, name := range []string{"A", "B"} {
 		text := fmt.Sprintf(`{"type":"fixed","name":%q,"size":1}`, name)

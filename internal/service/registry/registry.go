@@ -23,8 +23,8 @@ type registry struct {
 	store  *store
 	routes []route
 	parsed schema.Cache[*schema.Schema]
-	// writePool serializes the writes of this process, so that they do not fence each other. cpuPool limits work on
-	// schemas to half of the CPUs, and leaves the rest to the broker.
+	// writePool serializes this process's writes to _schemas, because concurrent writes would conflict and have to be
+	// retried. cpuPool limits parsing and comparing schemas to half of the CPUs, and leaves the rest to the broker.
 	writePool, cpuPool *fair.Pool
 	// requestPool limits the number of calls that hold a decoded body, which may be a hundred times as large as its
 	// text.
@@ -98,7 +98,8 @@ type outcome struct {
 
 func (o outcome) isRead() bool { return o.err == nil && len(o.records) == 0 }
 
-// execute runs a call on a snapshot that is recent enough for the kind of request, and stores any resulting records.
+// execute runs a request against a sufficiently recent snapshot of the registry state, and appends any resulting
+// records to _schemas.
 func (r *registry) execute(c *call) (any, error) {
 	known := r.store.current.Load()
 	if known != nil && c.route.byID {
@@ -135,7 +136,8 @@ func (r *registry) execute(c *call) (any, error) {
 	return r.write(c, o)
 }
 
-// write appends the records of an outcome. If another write was appended first, it runs the handler again.
+// write appends the records that a request handler has produced to _schemas. If another write was appended first, it
+// runs the handler again on the new state.
 func (r *registry) write(c *call, o outcome) (any, error) {
 	if err := r.host.CheckWritable(); err != nil {
 		return nil, err
@@ -151,8 +153,9 @@ func (r *registry) write(c *call, o outcome) (any, error) {
 	return o.response, o.err
 }
 
-// writeExclusively is like write, but blocks the other writes of this process. The outcome has errBusy if the request
-// ends first, or if running the handler again takes longer than maxWriteLockTime.
+// writeExclusively appends the records of o while holding this process's write lock, and runs the handler again if
+// _schemas has changed. The outcome has errBusy if the request ends before it gets the lock, or if running the handler
+// takes longer than maxWriteLockTime.
 func (r *registry) writeExclusively(c *call, o outcome) outcome {
 	lease, err := r.writePool.Acquire(c.ctx, 1)
 	if err != nil {
@@ -178,8 +181,8 @@ func (r *registry) writeExclusively(c *call, o outcome) outcome {
 		if appended {
 			shortCtx, cancel := context.WithTimeout(c.ctx, staleReadTimeout)
 			defer cancel()
-			// Read the write back, so that this node stops serving a deleted ID at once. The write is durable even if
-			// this read fails.
+			// Read _schemas up to the new records, so that this node immediately stops serving a schema that was just
+			// deleted. The write is durable even if this read fails.
 			_, _ = r.store.tryCatchUp(shortCtx)
 			return o
 		}
@@ -192,9 +195,9 @@ const maxDecodedRequests = 8
 var errBusy = catalog.Errorf(catalog.TimedOut,
 	"The registry is busy with other schemas, or this subject has too many versions to compare with: try again")
 
-// evaluate runs the handler of a call on a snapshot. The call queues for cpuPool before it decodes its body and before
-// each schema that it parses, so other principals wait for one such step and not for the whole call. The outcome has
-// errBusy if the request ends before the last of these steps begins.
+// evaluate runs a request's handler against a snapshot of the registry state. The request reacquires cpuPool before it
+// decodes its body and before each schema that it parses, so that one expensive request cannot delay other users for
+// long. The outcome has errBusy if the request is canceled or times out while it waits.
 func (r *registry) evaluate(c *call, at *snapshot) outcome {
 	var requestLease, cpuLease *fair.Lease
 	defer func() {
@@ -213,9 +216,9 @@ func (r *registry) evaluate(c *call, at *snapshot) outcome {
 	})
 }
 
-// evaluateAsWriter is like evaluate, for the request that holds the registry's write lock. The result has errBusy if
-// decoding or parsing would begin after maxWriteLockTime. The request does not queue for CPU or memory, because the
-// work of other principals would use up its time on every attempt while all writes are blocked.
+// evaluateAsWriter is like evaluate, but for the request that holds the registry's write lock. It fails with errBusy if
+// decoding or parsing a schema would begin after maxWriteLockTime. It bypasses the queues for CPU and memory. Otherwise
+// it could time out behind other users' requests on every attempt, while blocking all other writes.
 func (r *registry) evaluateAsWriter(c *call, at *snapshot) outcome {
 	shortCtx, cancel := context.WithTimeout(c.ctx, maxWriteLockTime)
 	defer cancel()

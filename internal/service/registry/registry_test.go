@@ -128,7 +128,7 @@ func TestLeaderAcceptsOnlyOneBatchPerOffset(t *testing.T) {
 	}
 }
 
-func TestReadDoesNotCreateTopicAndDeletePolicyIsRejected(t *testing.T) {
+func TestSchemasTopicIsNotCreatedByReadsAndMustBeCompacted(t *testing.T) {
 	node := start(t, 1)[0]
 	expect(t, send(node.Registry, "GET /schemas/ids/1"), "40403")
 	must(kadm.NewClient(connect(t, node)).CreateTopic(t.Context(), 1, 1, nil, "_schemas"))
@@ -171,7 +171,7 @@ func TestUnauthorizedRegistryReportsRequiredACLs(t *testing.T) {
 	expect(t, send(node.Registry, "GET /subjects"), "super.users")
 }
 
-func TestResolvedSchemaListHasSizeLimit(t *testing.T) {
+func TestSchemaListWithInlinedReferencesHasSizeLimit(t *testing.T) {
 	base := start(t, 1)[0].Registry
 	expect(t, send(base, "POST /subjects/large/versions "+
 		"{\"schema\":`{\"type\":\"fixed\",\"name\":\"F\",\"size\":1,\"doc\":\""+strings.Repeat("a", 900_000)+"\"}`}"),
@@ -201,7 +201,7 @@ func TestAuthorizationPrecedesSchemaParsing(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t, securedSettings...)
 	alice := strings.Replace(base, "//", "//alice:p@", 1)
 	await(t, "the registry", func() bool { return send(alice, "GET /subjects") == "200 []" })
-	// Take all of the registry's CPU capacity, so that any attempt to parse a schema would block.
+	// Acquire the whole semaphore that limits CPU-intensive work, so that any attempt to parse a schema would block.
 	defer must((<-opened).cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
 	expect(t, send(alice, `POST /subjects/a/versions {"schema":"\"int\""}`), "403")
 }

@@ -77,7 +77,8 @@ func (c *call) schemaByID() (any, error) {
 	return s, nil
 }
 
-// listUses applies project to each version that has the requested ID, and returns the results without duplicates.
+// listUses finds the subject versions that use the requested schema ID, maps each one with the function project, and
+// returns the distinct results.
 func listUses[T comparable](c *call, f catalog.Filter, project func(*catalog.Version) T) (any, error) {
 	uses, err := c.readableVersionsWithID(0)
 	slices.SortFunc(uses, func(a, b *catalog.Version) int {

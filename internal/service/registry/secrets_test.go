@@ -10,8 +10,9 @@ import (
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// TestNoRouteRevealsSecretNames calls every route with every parameter that the caller could guess. The names that the
-// caller must not learn all contain the word "secret", which appears in no request.
+// TestNoRouteRevealsSecretNames checks that no response contains the name of a subject, context or record that the user
+// is not authorized to see. It calls every route with every parameter that the user could guess. All protected names
+// contain the word "secret", which appears in no request.
 func TestNoRouteRevealsSecretNames(t *testing.T) {
 	_, root, alice, allow := startSecured(t)
 	const (
@@ -74,7 +75,8 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 	await(t, "the ACL", func() bool { return strings.Contains(send(alice, "GET /schemas/ids/1"), "on topic secret") })
 }
 
-// expand appends the segments to each of the paths, with all combinations of values for the placeholders.
+// expand appends the URL path segments to each path. A placeholder segment such as {subject} yields one path for each
+// of its values in placeholders.
 func expand(paths, segments []string, placeholders map[string][]string) []string {
 	for _, segment := range segments {
 		values := []string{segment}

@@ -13,7 +13,8 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// configResponse returns config without the fields that version 8 added, unless the client accepts them.
+// configResponse returns config without the fields that Confluent Platform 8 added, unless the client has declared that
+// it accepts them.
 func (c *call) configResponse(config catalog.Config, err error) (any, error) {
 	if !c.acceptsV8Fields {
 		config.Policy = ""
@@ -64,7 +65,8 @@ func (c *call) setMode() (any, error) {
 	}
 	mode := catalog.Mode(strings.ToUpper(string(body.Mode)))
 	if mode == catalog.Import {
-		// All subjects share one ID space, so importing with chosen IDs requires a permission on the cluster.
+		// IMPORT mode lets a user choose schema IDs, which are shared between subjects. It therefore requires a
+		// permission on the cluster.
 		err := c.authorize("", configure)
 		if err == nil && !c.flag("force") && c.Mode(c.subject) != mode {
 			err = c.ClearForImport(c.subject)
@@ -84,8 +86,8 @@ func (c *call) deleteMode() (any, error) {
 	return modeBody{mode}, err
 }
 
-// listContexts lists the default context and the contexts in which the caller may read a subject. A caller who may read
-// the settings of contexts gets all contexts.
+// listContexts lists the default schema context and those in which the caller may read a subject. It lists all contexts
+// if the caller has the cluster permission to read their configuration.
 func (c *call) listContexts() (any, error) {
 	if c.query.Has("schemaId") {
 		return c.contextsOfID(c.query.Get("schemaId"))
@@ -102,14 +104,15 @@ func (c *call) listContexts() (any, error) {
 	return page(c, slices.DeleteFunc(contexts, func(name string) bool { return !strings.HasPrefix(name, prefix) })), nil
 }
 
-// contextsOfID lists all contexts that have a schema with the given ID or GUID. Field masks rely on this list being
-// complete, so it fails if the caller may not read the schema in one of them.
+// contextsOfID lists all schema contexts that contain the given schema ID or GUID. It fails if the caller may not read
+// the schema in one of them, because field masking needs the complete list to detect ambiguous IDs.
 func (c *call) contextsOfID(text string) (any, error) {
 	id, ok := parseID(text, text)
 	if !ok {
 		return nil, service.Errorf(http.StatusBadRequest, "The parameter schemaId must be a schema ID or a GUID")
 	}
-	// uses holds one version for each context, preferably one that the caller may read.
+	// uses maps each schema context to one subject version with this schema ID, preferably one that the caller may
+	// read.
 	uses := map[string]*catalog.Version{}
 	for v := range c.VersionsWithIDInAllContexts(id) {
 		if context := v.Subject.Context(); uses[context] == nil || !c.canRead(uses[context].Subject) {

@@ -25,20 +25,20 @@ import (
 type store struct {
 	client *kgo.Client
 	logger *slog.Logger
-	// current is nil until the topic has been read to its end once.
+	// current is the registry state that requests see. It is nil until _schemas has been read to its end once.
 	current atomic.Pointer[snapshot]
 	// attempts counts the started attempts to read _schemas to its end. failing is true if the last attempt failed.
 	attempts atomic.Uint64
 	failing  atomic.Bool
 
-	// reading is held during an attempt to catch up with _schemas, and guards the field read, which may be ahead of
-	// current. It is a semaphore, so that waiting can be cancelled.
+	// reading is a lock that is held while reading _schemas to its end. It guards the field read, which is the state
+	// replayed so far and may be newer than current. It is a semaphore, so that waiting for it can be cancelled.
 	reading *semaphore.Weighted
 	read    snapshot
 }
 
-// snapshot is the state of _schemas up to a position. attempt identifies the catch-up attempt that found this position
-// to be the end of the topic.
+// snapshot is the registry state after replaying _schemas up to a position. attempt is the sequence number (see
+// store.attempts) of the read that found this position to be the end of the topic.
 type snapshot struct {
 	*catalog.State
 	position
@@ -173,8 +173,8 @@ func (s *store) readToEnd(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Also fetch if the end offset of _schemas is below the read position, because the fetch detects whether records
-	// were lost.
+	// Fetch at least once even if the end offset of _schemas is below our position, because the fetch detects log
+	// truncation.
 	for behind := r.end != end; behind; behind = r.end < end {
 		records, to, err := r.fetch(ctx, r.position, fetchBytes)
 		if err != nil {

@@ -16,7 +16,8 @@ func (c *call) filterReadable(subjects []catalog.Subject) []catalog.Subject {
 func (c *call) listSubjects() (any, error) {
 	prefix := c.prefix()
 	if !c.query.Has("subjectPrefix") {
-		// Without a prefix, the list of subjects covers all contexts, unlike the list of schemas.
+		// Without the parameter subjectPrefix, GET /subjects lists the subjects of all schema contexts. GET /schemas
+		// has no such default.
 		prefix = catalog.Subject("").InContext(cmp.Or(c.context, catalog.AnyContext))
 	}
 	return page(c, c.filterReadable(c.Subjects(prefix, c.filter()))), nil
@@ -120,8 +121,8 @@ func (c *call) register() (any, error) {
 	return c.registerResponse(c.Register(c.subject, p))
 }
 
-// registerResponse builds the response to a registration. A client before version 8 gets only the ID, unless the schema
-// has metadata or rules.
+// registerResponse builds the response to a schema registration. Clients that do not accept the fields added in
+// Confluent Platform 8 get only the ID, unless the schema has metadata or rules.
 func (c *call) registerResponse(v *catalog.Version, err error) (any, error) {
 	s, err := c.render(v, err)
 	if err != nil {

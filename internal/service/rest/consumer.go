@@ -39,17 +39,18 @@ type consumer struct {
 	slot    *fair.Lease
 	revoked chan struct{}
 
-	// owner is the user at the address of the latest request, and conn is that user's connection. Changing them
-	// requires both exclusive access (see requests) and mu. Reading them requires either.
+	// owner is the Identity (user and client address) of the latest request, and conn is its Kafka connection. To
+	// change them, a goroutine must hold mu and have exclusive access through the requests channel. Either one suffices
+	// for reading.
 	owner *service.Identity
 	conn  *browse.Conn
 
 	// The following fields may be used only by the request that has exclusive access to the consumer instance.
 	member       *kgo.Client        // member is nil unless the instance is subscribed.
-	cancelMember context.CancelFunc // cancelMember cancels the pending operations of member.
+	cancelMember context.CancelFunc // cancelMember cancels the pending requests of the Kafka client in the field member.
 	deleted      bool
-	// subscriber is the identity that created member. The instance holds a reference to it, because member cannot
-	// connect after the identity has been released.
+	// subscriber is the user whose credentials the group's Kafka client (the field member) uses. The consumer instance
+	// holds a reference to it, because the client cannot connect after the Identity has been released.
 	subscriber *service.Identity
 
 	mu sync.Mutex // mu guards the fields below, which a rebalance can change at any time.
@@ -69,8 +70,8 @@ const unknownOffset = -1
 // leaveTimeout is the timeout for the final offset commit and for leaving the group.
 const leaveTimeout = 5 * time.Second
 
-// run admits one request at a time to the instance. It shuts the instance down when the instance is deleted, times out
-// or is evicted, or when its owner's login ends.
+// run serializes the HTTP requests to the consumer instance. It closes the consumer when the instance is deleted, times
+// out or is evicted, or when its owner's credentials become invalid.
 func (k *consumer) run() {
 	for !k.deleted {
 		select {
@@ -179,7 +180,8 @@ func (k *consumer) snapshot() (positions, int) {
 	return maps.Clone(k.positions), k.revision
 }
 
-// setPositions updates the positions and returns true, unless the assignment has changed since the given revision.
+// setPositions sets the consumer's next offsets and returns true. It does nothing and returns false if the partition
+// assignment has changed since k.revision had the given value.
 func (k *consumer) setPositions(revision int, to positions) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

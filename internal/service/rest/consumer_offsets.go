@@ -26,7 +26,8 @@ type offsetJSON struct {
 	Metadata string `json:"metadata"`
 }
 
-// connectConsumer returns a connection that commits by topic name, because v2 has no topic IDs.
+// connectConsumer returns the Kafka connection for a consumer instance. It limits OffsetCommit to version 9, the last
+// that uses topic names, because REST API v2 has no topic IDs.
 func (p *proxy) connectConsumer(id *service.Identity) (*browse.Conn, error) {
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(kmsg.OffsetCommit.Int16(), 9)

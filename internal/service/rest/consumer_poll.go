@@ -81,8 +81,8 @@ func (k *consumer) fatalGroupError() error {
 	return nil
 }
 
-// deliver fetches records and writes them to the response, unless the assignment changes meanwhile. The reader stays
-// open until the records are written, so that they count against the reader's limits.
+// deliver fetches records and writes them to the response, unless the partition assignment changes meanwhile. It keeps
+// the browse.Reader open until the write has finished, so that the memory of the records stays reserved.
 func (k *consumer) deliver(
 	c *call, from positions, revision int, deadline time.Time, maxBytes int,
 ) (sent bool, err error) {

@@ -113,8 +113,8 @@ func TestOneClientCannotMonopolizeConsumerInstances(t *testing.T) {
 		`moldau_http_rejections_total{resource="consumer instances",action="revoked"} 1`)
 }
 
-// A group member connects with the client options of the address that subscribed. Those options stop working when that
-// address's identity expires, so the instance must keep the identity alive.
+// A consumer's Kafka client uses the Identity of the client address that sent the subscribe request. The consumer
+// instance must keep that Identity from expiring, even if all later requests come from another address.
 func TestGroupMemberStaysLoggedInWhenClientAddressChanges(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1)[0]

@@ -136,9 +136,9 @@ func (c *call) createConsumer() (any, error) {
 	if err := c.consumers.add(k); err != nil {
 		return nil, err
 	}
-	// Each node registers the name locally before it queries the other nodes, so two concurrent requests for one name
-	// cannot both succeed. A node that does not respond is assumed to be down. Otherwise a client could not replace an
-	// instance that was on a failed node.
+	// Check that no other node has a consumer instance with this name. Each node registers the name locally before it
+	// queries the others, so two concurrent requests cannot both succeed. A node that does not respond is assumed to be
+	// down, so that a client can replace an instance that was on a failed node.
 	var err error
 	if body.ID+body.Name != "" {
 		if _, locateErr := c.locate(k.name); locateErr == nil {
@@ -203,7 +203,7 @@ func onInstance(serve func(*consumer, *call) (any, error)) func(*call) (any, err
 	}
 }
 
-// locate returns the ID of the other broker that hosts a consumer instance.
+// locate returns the ID of the broker that hosts a consumer instance that is not on this broker.
 func (c *call) locate(name consumerName) (int32, error) {
 	if c.host.Node == nil || c.id.Forwarded {
 		return 0, name.notFound()

@@ -16,7 +16,8 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// describeGroups describes the group named in the request path, or all consuming groups if the path names none.
+// describeGroups describes the group named in the request path, or all groups if the path names none. It omits dead
+// groups, and classic groups that are not consumer groups, such as those of Kafka Connect.
 func (c *call) describeGroups() ([]*client.Group, error) {
 	lease, err := c.describing.Acquire(c.ctx, 1)
 	if err != nil {

@@ -24,8 +24,9 @@ func parseFormat(name string) (serde.Type, bool) {
 	return format, format == serde.Binary || format == serde.JSON || format.HasSchema()
 }
 
-// formatOf returns the embedded format of a v1 or v2 media type, and reports whether the media type is supported. The
-// format is empty for a generic type such as application/json.
+// formatOf returns the record format, such as Avro for application/vnd.kafka.avro.v2+json, that a media type of REST
+// API v1 or v2 selects. It also reports whether the media type is supported. The format is empty for a generic type
+// such as application/json.
 func formatOf(media string) (serde.Type, bool) {
 	media, _, _ = strings.Cut(strings.ToLower(media), ";")
 	media = strings.TrimSpace(media)

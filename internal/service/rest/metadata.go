@@ -80,7 +80,8 @@ func (c *call) topicsMetadata(req kmsg.MetadataRequest, op kmsg.ACLOperation) ([
 	}
 }
 
-// byVersion returns the error code v2 or v3, depending on the API version of the request.
+// byVersion selects an error code. It returns the argument v3 for a request to REST API v3, and the argument v2
+// otherwise.
 func (c *call) byVersion(v2, v3 int) int {
 	if strings.HasPrefix(c.r.URL.Path, "/v3/") {
 		return v3

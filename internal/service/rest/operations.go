@@ -13,12 +13,13 @@ import (
 const (
 	// adminTimeout is shorter than the timeout of the HTTP request, so that the user gets the broker's error.
 	adminTimeout = service.Timeout / 2
-	// createTimeout is the protocol's default for CreateTopics, which takes longer for a topic with many partitions.
+	// createTimeout is the default timeout of CreateTopics in the Kafka protocol. It is long because creating many
+	// partitions takes time.
 	createTimeout = time.Minute
 )
 
-// operations returns an admin client that acts as the user of the request. Like Confluent's proxy, it responds as soon
-// as the controller has accepted a change to a topic.
+// operations returns an admin client that acts as the user of the request. As in Confluent's REST Proxy, its topic
+// operations return as soon as the controller has accepted the change, without waiting for the brokers.
 func (c *call) operations(timeout time.Duration) *admin.Client {
 	return admin.New(c.id.Client(), admin.Options{RequestTimeout: timeout, NoTopicWait: true})
 }

@@ -28,7 +28,8 @@ type v3Record struct {
 type v3Part struct {
 	encodingSpec
 	Data json.RawMessage `json:"data"`
-	// Truncated and Masked are present if a client sends back a record that it got from the read endpoint.
+	// Truncated and Masked are set by the read endpoint on incomplete data. They appear here if a client tries to
+	// produce such a record again.
 	Truncated bool `json:"truncated"`
 	Masked    bool `json:"masked"`
 }

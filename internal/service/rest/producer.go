@@ -117,7 +117,7 @@ type encodingSpec struct {
 	part string
 }
 
-// partEncoding is the encoding and schema that an encodingSpec resolves to.
+// partEncoding is the resolved format and schema for serializing a record's key or value.
 type partEncoding struct {
 	part    string
 	kind    serde.Type
@@ -297,7 +297,8 @@ func produce(ctx context.Context, kafkaClient *kgo.Client, records []*kgo.Record
 		if ctx.Err() != nil {
 			break
 		}
-		// Canceling the record's context would also fail the queued records of other requests.
+		// Detach the record from the request's context. Canceling a record's context makes franz-go also fail the
+		// records that other requests have queued behind it.
 		r.Context = context.Background()
 		kafkaClient.Produce(ctx, r, func(_ *kgo.Record, err error) { outcomes <- func() { errs[i] = err } })
 	}

@@ -24,8 +24,9 @@ import (
 // error response.
 const requestTimeout = service.Timeout * 5 / 6
 
-// maxPlainBody limits the size in bytes of a request body that contains no records. A decoded body can be thirty times
-// as large, and each consumer instance retains one.
+// maxPlainBody is the maximum size in bytes of a request body without Kafka records, such as a consumer's
+// configuration. The limit is low because the parsed JSON can take 30 times as much memory, and each consumer instance
+// retains one such body.
 const maxPlainBody = 256 << 10
 
 // maxGroupDescribes limits the number of concurrent requests that describe groups.
@@ -39,7 +40,8 @@ type proxy struct {
 	parsed    serde.Cache
 	encoders  *fair.Pool
 	consumers consumers
-	// describing limits concurrent group descriptions, whose memory use is controlled by the groups' members.
+	// describing limits the number of concurrent requests that describe consumer groups, because group members can make
+	// the responses arbitrarily large.
 	describing *fair.Pool
 }
 
@@ -160,8 +162,9 @@ func (c *call) admit(route route) (err error) {
 	return nil
 }
 
-// compute runs work on the proxy's share of the CPUs. Use it for work whose cost depends on a client's schema or
-// filter. It returns an error without running work if the client has disconnected or the request has timed out.
+// compute calls work while holding the semaphore that limits the REST proxy's CPU usage. Use it for work whose cost
+// depends on a client's schema or filter. It returns an error without calling work if the client has disconnected or
+// the request has timed out.
 func (c *call) compute(work func()) error {
 	lease, err := c.encoders.Acquire(c.ctx, 1)
 	if err != nil {

@@ -105,7 +105,7 @@ func (u testClient) want(request string, status int, parts ...string) string {
 	return body
 }
 
-// await repeats a request until the response has the expected status and parts.
+// await repeats a request until the response has the expected status and contains all strings in parts.
 func (u testClient) await(request string, status int, parts ...string) {
 	u.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {

@@ -55,7 +55,7 @@ type readRequest struct {
 	follow bool
 
 	reader    *browse.Reader
-	out       *service.Stream // out is nil until the response status has been sent.
+	out       *service.Stream // out is nil until the HTTP status has been written.
 	delivered int
 }
 
@@ -209,8 +209,9 @@ func (r *readRequest) run() error {
 	}
 }
 
-// liveLinger is how long a live tail waits for records to accumulate, about half a display frame. One fetch and one
-// packet per record would cost the broker and the browser more than the records themselves.
+// liveLinger is how long a streaming read waits for more records before it sends them. It is about half a frame of a 60
+// Hz display. Without batching, the overhead of one fetch and one packet per record would dominate in the broker and
+// the browser.
 const liveLinger = 8 * time.Millisecond
 
 func (r *readRequest) progress() progress {
@@ -253,7 +254,7 @@ func (r *readRequest) record(record []byte) error {
 	case r.format == asEvents:
 		r.printf("id: %s\ndata: ", r.reader.Cursor())
 		defer r.printf("\n\n")
-	case r.format == asLines: // Add the cursor to every line, because the connection can break after any line.
+	case r.format == asLines: // Put the resume cursor in every line, because the connection can break at any time.
 		record = record[:len(record)-1]
 		defer r.printf(",\"cursor\":%q}\n", r.reader.Cursor())
 	case r.delivered > 1:

@@ -72,7 +72,7 @@ func TestProduceAndReadRecords(t *testing.T) {
 	u.want("GET "+v3+"/topics/t/compare?with=copy", 200, `"data":"k"`, `"kind":"changed"`)
 }
 
-func TestProducerHandlesTopicChanges(t *testing.T) {
+func TestProduceWorksAfterTopicIsAlteredOrRecreated(t *testing.T) {
 	t.Parallel()
 	u := clientAt(t, start(t, 1)[0].REST).withFormat("json")
 	u.want(`POST /topics/t {"records":[{"value":1}]}`, 200, `"offset":0`)
@@ -104,7 +104,7 @@ func TestRequestBodySizeIsLimited(t *testing.T) {
 		`"offset":3009`, `"error_code":413`)
 }
 
-func TestMemoryAmplifyingRequestsAreRejected(t *testing.T) {
+func TestRequestsThatWouldUseExcessiveMemoryAreRejected(t *testing.T) {
 	t.Parallel()
 	u := clientAt(t, start(t, 1)[0].REST)
 	// A long X-Forwarded-Prefix header is rejected, because every link in the response repeats it.

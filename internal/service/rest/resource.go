@@ -52,7 +52,8 @@ func (c *call) resource(kind string, p resourcePath, fields object) object {
 	return fields
 }
 
-// selects reports whether the path wildcard with the given name equals value, is "-" or is absent.
+// selects reports whether the URL path parameter with the given name matches value. A parameter that is "-" or absent
+// matches every value.
 func (c *call) selects(name string, value any) bool {
 	named := c.r.PathValue(name)
 	return named == "" || named == "-" || named == fmt.Sprint(value)

@@ -71,7 +71,7 @@ type credentialUser struct {
 	*securedNode
 	t    *testing.T
 	name string
-	// mechanism is the mechanism of the user's SCRAM credential.
+	// mechanism is SCRAM-SHA-256 or SCRAM-SHA-512.
 	mechanism kadm.ScramMechanism
 	login     sasl.Client
 	// authorization is the credential as an HTTP header, and tokenHMAC is set for a delegation token.
@@ -168,7 +168,8 @@ func (h *credentialUser) connect(login sasl.Client) sasl.RoundTrip {
 	return roundTrip
 }
 
-// isAccepted reports whether an HTTP request succeeds. The only other allowed outcome is the status 401.
+// isAccepted reports whether an HTTP request returns status 200. It fails the test for any status other than 200 or
+// 401.
 func isAccepted(u testClient, request string) bool {
 	resp := u.open(request)
 	defer resp.Body.Close()
@@ -217,7 +218,8 @@ func (h *credentialUser) follow(u testClient, prefix string) func() bool {
 type accessPath struct {
 	name string
 	open func(h *credentialUser) (works func() bool)
-	// background is set if access ends shortly after the revocation is acknowledged, instead of before.
+	// background is set if this kind of access is revoked asynchronously, so that it may still work briefly after the
+	// credential change has been acknowledged.
 	background bool
 }
 
@@ -261,8 +263,8 @@ var (
 	}
 )
 
-// openPaths starts each use of a credential, such as a connection or a console session. It returns functions that
-// report whether each use still works, and the names of those that do not work.
+// openPaths uses the credential in each of the given ways, such as a Kafka connection or a console session. It returns
+// one function for each that reports whether access still works, and the names of those that failed immediately.
 func (h *credentialUser) openPaths(paths []accessPath) (probes []func() bool, broken []string) {
 	for _, path := range paths {
 		works := path.open(h)
@@ -274,8 +276,8 @@ func (h *credentialUser) openPaths(paths []accessPath) (probes []func() bool, br
 	return probes, broken
 }
 
-// awaitRevoked waits until one use of a revoked credential, such as an open connection, stops working. Its timeout is
-// below the 30 s after which the HTTP host would verify the login again anyway.
+// awaitRevoked waits until works reports that access with a revoked credential has ended. Its timeout is below the 30 s
+// interval of the periodic credential check, so that this check cannot make the test pass.
 func awaitRevoked(t *testing.T, path string, works func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); works(); time.Sleep(5 * time.Millisecond) {
@@ -290,8 +292,8 @@ func awaitRevoked(t *testing.T, path string, works func() bool) {
 type credentialChange struct {
 	name  string
 	apply func(h *credentialUser)
-	// harmless is set if every use of the credential must keep working after the change. Otherwise only the use named
-	// by exempt keeps working.
+	// harmless is set if the user must keep all access after the credential change. Otherwise the user must lose all
+	// access, except through the accessPath whose name is exempt.
 	harmless bool
 	exempt   string
 	// delayed is set if the change takes effect some time after it has been acknowledged.
@@ -352,8 +354,8 @@ func TestRevokedCredentialsLoseAccess(t *testing.T) {
 		}
 		t.Run(fmt.Sprint(m, " password/same password set again"), func(t *testing.T) {
 			change := credentialChange{apply: func(h *credentialUser) { h.setPassword(m, "secret") }, harmless: true}
-			// The broker cannot distinguish setting the same password from setting a new one, so a client must
-			// reconnect to create a token.
+			// Skip the creation of delegation tokens. After any password update, even to the same password, the broker
+			// requires a client to reconnect before it creates a token.
 			change.check(n.withPassword(t, m), slices.DeleteFunc(slices.Clone(paths), func(path accessPath) bool {
 				return path.name == tokenCreation.name
 			}))

@@ -17,8 +17,8 @@ func (r route) isProduce() bool {
 	return strings.HasPrefix(r.pattern, "POST /topics/") || strings.Contains(r.pattern, "{topic}/records")
 }
 
-// recordOperation returns the permission that the route needs on the topic of its path to read or write records.
-// It reports false for all other routes.
+// recordOperation returns the ACL operation, READ or WRITE, that a route needs on the topic in its URL. It reports
+// false if the route does not read or produce records.
 func (r route) recordOperation() (kmsg.ACLOperation, bool) {
 	if strings.HasPrefix(r.pattern, "GET ") {
 		return kmsg.ACLOperationRead, strings.HasSuffix(r.pattern, "{topic}/records")

@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// The limits in these tests are small, so that a few connections exhaust them.
+// Use low limits on connections and concurrent requests, so that a few test clients exhaust them.
 const maxConnections, maxRequests = 12, 4
 
 // AttackService runs Attack against one service, on a separate host that uses the node as its cluster. Every service

@@ -77,7 +77,7 @@ func TestApacheKafkaAuthorizationMatrix(t *testing.T) {
 	runMatrix(n)
 }
 
-// matrix holds the state of one run over the files in testdata.
+// matrix holds the state of one run of the authorization test cases in testdata against one node.
 type matrix struct {
 	*node
 	// values holds alternating placeholders and replacements, as strings.NewReplacer expects them.

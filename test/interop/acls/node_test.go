@@ -98,8 +98,9 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// send sends a request as the given user. The argument at selects the route and is "broker", "controller" or
-// "envelope". send returns nil if the node closes the connection.
+// send sends a request as the given user. The parameter at is "broker" or "controller" to send the request directly, or
+// "envelope" to forward it to the controller in an Envelope request. send returns nil if the node closes the
+// connection.
 func (n *node) send(username, at string, req kmsg.Request) kmsg.Response {
 	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID("acls")).AppendRequest(nil, req, 1)
 	var respBytes []byte

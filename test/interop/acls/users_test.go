@@ -12,8 +12,8 @@ import (
 // user is a test principal with a set of ACLs.
 type user struct {
 	name, label string
-	// baseline is the user to compare with, which has either no permissions or all permissions. The output omits a user
-	// that gets the same response as its baseline.
+	// baseline is a reference user that has either no permissions or all permissions. To keep the golden files short,
+	// this user's response is listed only if it differs from the baseline's.
 	baseline *user
 	acls     []acl.Binding
 }

@@ -38,7 +38,8 @@ type scenario struct {
 // advertisedAt returns the APIs that Moldau advertises on its controller listener or its broker listener.
 var advertisedAt func(controller bool) map[int16]kmsg.ApiVersionsResponseApiKey
 
-// scenarios returns the scenarios that share the first pair of brokers, in execution order.
+// scenarios returns the main scenarios in execution order. They all run on the same Apache Kafka broker and the same
+// Moldau broker.
 func scenarios() []scenario {
 	return slices.Concat(
 		apiVersionsScenarios(), produceScenarios(), fetchScenarios(), offsetScenarios(), metadataScenarios(),
@@ -55,11 +56,12 @@ type result struct {
 	deviatingSteps map[string]bool
 	skipped        bool
 	covered        coverage
-	// differences holds the differences that no deviation explains.
+	// differences holds the mismatches between Apache Kafka and Moldau that are not in the list of known deviations.
 	differences []*difference
 }
 
-// difference is a diff between the responses of the two brokers, together with all steps that produced the same diff.
+// difference is a diff between the responses of Apache Kafka and Moldau, with the names of all scenario steps that
+// produced this diff.
 type difference struct {
 	diff  string
 	steps []string

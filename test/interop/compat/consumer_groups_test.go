@@ -18,8 +18,8 @@ func consumerGroupScenarios() []scenario {
 	}
 }
 
-// consumers is a consumer group and a topic of the same name with four partitions. The members request the "range"
-// assignor, because its result does not depend on the iteration order of a hash map.
+// consumers is a test fixture with a consumer group and a four-partition topic of the same name. The members request
+// the "range" assignor, because its result does not depend on the iteration order of a hash map.
 type consumers struct {
 	*client
 	name    string

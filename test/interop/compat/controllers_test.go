@@ -182,7 +182,7 @@ func brokerLifecycle(c *client) {
 	at.call("heartbeat of an unregistered broker", heartbeat(epoch, 0, false, false)(0))
 }
 
-// quorum describes the only voter of the quorum.
+// quorum holds the leader epoch, directory ID and listener of a KRaft quorum with a single voter.
 type quorum struct {
 	epoch     int32
 	directory [16]byte
@@ -238,9 +238,8 @@ func voters(c *client) {
 		id        int32
 		directory [16]byte
 		listener  string
-		// rejected is true if the quorum leader rejects the request to change a voter without contacting that voter.
-		// Only such requests can be sent with the current epoch, because the voter is the leader itself and Apache
-		// Kafka would otherwise exit.
+		// rejected is true if the leader rejects the voter change during validation. Only such requests are sent with
+		// the current leader epoch, because a valid one would change the only voter and make Apache Kafka exit.
 		rejected bool
 	}{
 		{"the only voter", &c.node.clusterID, apachekafka.NodeID, known.directory, known.listener.Name, false},

@@ -9,14 +9,15 @@ import "regexp"
 type deviation struct {
 	// scenario, step and field are regular expressions that must match the whole name.
 	scenario, step, field string
-	// kafka and moldau are regular expressions for each broker's value. "-" stands for an absent field.
+	// kafka and moldau are regular expressions for the field's value in the responses of Apache Kafka and Moldau. "-"
+	// stands for an absent field.
 	kafka, moldau string
 	// reason explains the difference to users. It is printed in the report.
 	reason string
 	used   bool
 }
 
-// These reasons apply to several deviations.
+// These explanations are shared by several of the known differences from Apache Kafka.
 const (
 	reasonErrorMessage = "Moldau adds an error message where Kafka returns only the error code"
 	reasonClientError  = "Moldau returns a specific error code for a client error instead of UNKNOWN_SERVER_ERROR"

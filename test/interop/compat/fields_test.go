@@ -305,8 +305,8 @@ func (s *script) normalizeFetch(r *kmsg.FetchResponse) {
 	r.Topics = topics
 }
 
-// normalizeMetadataLog clamps the offsets, epochs and records in a fetch of the metadata log, so that only their
-// presence is compared.
+// normalizeMetadataLog caps the offsets, epochs and record bytes in a Fetch response for the metadata log at 1. Their
+// exact values differ between Apache Kafka and Moldau, so the test compares only whether they are set.
 func normalizeMetadataLog(r *kmsg.FetchResponse) {
 	for _, t := range r.Topics {
 		for i := range t.Partitions {
@@ -326,7 +326,8 @@ func sortBy[E any](s []E, key func(E) string) {
 	slices.SortStableFunc(s, func(a, b E) int { return strings.Compare(key(a), key(b)) })
 }
 
-// note records a value that the scenario computed, so that the value is compared between the brokers like a response.
+// note adds a value that the scenario has computed to the recorded results, so that it is compared between Apache Kafka
+// and Moldau like a response.
 func (s *script) note(name string, value any) {
 	s.steps = append(s.steps, step{name: name, fields: map[string]string{"value": fmt.Sprint(value)}})
 }

@@ -197,7 +197,8 @@ func fillDeleted(c *client) {
 	c.callUnrecorded(req)
 }
 
-// fillOffsets commits offsets without group membership and as the only member of a group.
+// fillOffsets writes records to __consumer_offsets. It commits offsets once without joining a group, and once as the
+// only member of a group.
 func fillOffsets(c *client) {
 	c.createTopic("committed", 3)
 	for _, group := range []string{"alone", "member"} {
@@ -276,8 +277,8 @@ func (s *script) readDir(root, dir string) error {
 	return nil
 }
 
-// align makes the sorted step names of both scripts equal. It adds a "missing" step for each file that only the other
-// broker has.
+// align prepares the file lists of the two brokers for comparison. Each step of a script is one file. align adds a
+// "missing" step for each file that only the other broker has, and sorts the steps by name.
 func align(scripts [2]*script) {
 	for i, s := range scripts {
 		for _, theirs := range scripts[1-i].steps {
@@ -415,8 +416,8 @@ func offsetsFields(raw []byte) map[string]string {
 	return fields
 }
 
-// offsetsRecord formats the key and value of a __consumer_offsets record. It decodes the value, masks it and encodes it
-// again, so that all other bytes are still compared.
+// offsetsRecord formats the key and value of a __consumer_offsets record. It replaces the parts that differ between
+// runs, such as timestamps, with constants, and keeps all other bytes for comparison.
 func offsetsRecord(key, value []byte) string {
 	if len(key) < 2 {
 		return hex.EncodeToString(key) + " = " + hex.EncodeToString(value)

@@ -19,7 +19,8 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// compareMoves runs alterReplicaLogDirs on two new brokers, with three log directories each.
+// compareMoves runs the AlterReplicaLogDirs scenario on a new Apache Kafka broker and a new Moldau broker, with three
+// log directories each, and compares the responses.
 func compareMoves(t *testing.T, install *apachekafka.Install) result {
 	t.Helper()
 	kafka, moldau := startBoth(t, install, "2", "3")
@@ -109,8 +110,8 @@ func TestReassignPartitionsCommandOnMoldau(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Set the throttle in advance. The tool does not wait until the broker has applied its throttle, and an in-memory
-	// copy would finish before that.
+	// Set the replication throttle before running kafka-reassign-partitions. The tool does not wait for its own
+	// throttle to take effect, and a move between in-memory log directories would finish first.
 	if _, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{
 		Name:  "replica.alter.log.dirs.io.max.bytes.per.second",
 		Value: new("1"),

@@ -62,8 +62,8 @@ func describeQuotas(filter string, strict bool) *kmsg.DescribeClientQuotasReques
 	return req
 }
 
-// setQuota sets the only quota of an entity and waits until the broker has applied it. The returned function removes
-// the quota.
+// setQuota sets a client quota on an entity that has no other quota, and waits until the broker has applied it. The
+// returned function removes the quota.
 func (c *client) setQuota(entity, key string, value float64) (remove func()) {
 	req := alterQuota(entity, key, value)
 	alter := func(entries int) {

@@ -11,8 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// newGroup returns a member of a new share group that begins at offset 0 of the same topic. Its partition is loaded,
-// and it holds the first batch of records.
+// newGroup returns a member of a new share group that starts at offset 0 of the same topic. The share partition is
+// initialized, and the member has already acquired the first batch of records.
 func (s *shareMember) newGroup(name string) *shareMember {
 	g := *s
 	g.group, g.epoch = name, 0
@@ -28,7 +28,7 @@ func (s *shareMember) newGroup(name string) *shareMember {
 // a broker that waits fails the comparison.
 func shareLimits(c *client) {
 	type request = kmsg.ShareFetchRequest
-	const briefly, forever = 200, math.MaxInt32 // These constants are values for MaxWaitMs.
+	const briefly, forever = 200, math.MaxInt32 // Values for MaxWaitMs.
 	topic := c.newShareMember("limits", 2)
 	try := func(name string, change func(*request)) {
 		s := topic.newGroup(name)

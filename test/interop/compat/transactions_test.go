@@ -190,7 +190,8 @@ func (x *transactor) inspect(when string) {
 	}
 }
 
-// tryAll sends every request type of a transactional producer, in each version in which the response changes.
+// tryAll sends every request that a transactional producer uses, in each API version that changes the broker's
+// response.
 func (x *transactor) tryAll(label string) {
 	for _, req := range []kmsg.Request{
 		x.add(1, 1), x.add(3, 1), x.add(5, 1), x.addOffsets(1), x.addOffsets(4), x.write(10, 1, "z"),
@@ -342,8 +343,9 @@ func listTransactions(c *client) {
 	}
 }
 
-// tornTransactions delays requests of transaction version 1 on an abandoned connection until the client has begun its
-// next transaction (KAFKA-17754). The entries in deviations state what consumers then read on each broker.
+// tornTransactions reproduces KAFKA-17754 with transaction protocol version 1. A request on an abandoned connection is
+// delayed until the producer has begun its next transaction. Consumers then read different records on Apache Kafka and
+// Moldau, as the table of deviations documents.
 func tornTransactions(c *client) {
 	// delay moves the producer to a new connection. It returns a function that delivers req on the old connection.
 	delay := func(x *transactor, req kmsg.Request) (deliver func()) {
@@ -390,7 +392,8 @@ func tornTransactions(c *client) {
 	c.script.note(x.name, c.callUnrecorded(x.stableOffset()).(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0].Offset)
 }
 
-// noteCommitted records the values of all records that precede a commit marker, for comparison between the brokers.
+// noteCommitted reads the topic and adds the values of the committed records to the results that are compared between
+// Apache Kafka and Moldau.
 func (x *transactor) noteCommitted() {
 	var committed []string
 	resp := x.callUnrecorded(x.read()).(*kmsg.FetchResponse)

@@ -58,9 +58,9 @@ type accounts struct {
 	latest, open map[string]string
 }
 
-// begin starts a transaction that writes three recently used keys and a new key. One of the four records is a
-// tombstone. The timestamps are in the future, so that the records roll a new segment no matter when the previous
-// marker was written.
+// begin starts a transaction that overwrites three recently used keys and writes a new key. One of the four records is
+// a tombstone. The timestamps are in the future, so that the log rolls a new segment regardless of when the previous
+// transaction marker was written.
 func (a *accounts) begin(ctx context.Context) {
 	check(a.t, a.cl.BeginTransaction(), "begin")
 	a.begun, a.open = a.begun+1, map[string]string{}

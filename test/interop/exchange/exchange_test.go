@@ -93,10 +93,10 @@ func TestDataDirectorySurvivesBrokerSwitch(t *testing.T) {
 	}
 }
 
-// scenario configures one test of a data directory.
+// scenario configures one test in which Apache Kafka and Moldau take turns running on the same data directory.
 type scenario struct {
 	name string
-	// byMoldau makes Moldau, rather than Apache Kafka, format the directory and write first.
+	// byMoldau makes Moldau, rather than Apache Kafka, format the data directory and run on it first.
 	byMoldau bool
 	// static selects a static quorum (controller.quorum.voters).
 	static bool
@@ -301,7 +301,8 @@ func (ch *chain) writeInitialData(ctx context.Context, w *writer) {
 	ch.pinned.send(ctx, ch.t, w)
 }
 
-// writeMore adds to the data that earlier brokers have written.
+// writeMore produces more records, and creates and deletes topics, on top of the data that earlier broker runs have
+// left in the data directory.
 func (ch *chain) writeMore(ctx context.Context, w *writer) {
 	if id := w.allocateProducerID(ctx); ch.producerIDs[id] {
 		ch.t.Errorf("producer ID %d was allocated twice", id)

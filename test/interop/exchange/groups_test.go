@@ -63,7 +63,8 @@ type groups struct {
 	members []*heartbeats
 }
 
-// heartbeats holds the next heartbeat requests of a client that is a member of all three groups.
+// heartbeats holds the next heartbeat requests of a test client that is a member of the consumer group, the share group
+// and the streams group.
 type heartbeats struct {
 	consumer kmsg.ConsumerGroupHeartbeatRequest
 	share    kmsg.ShareGroupHeartbeatRequest

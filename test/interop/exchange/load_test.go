@@ -60,7 +60,7 @@ type writer struct {
 	t   *testing.T
 	cl  *kgo.Client
 	adm *kadm.Client
-	// round identifies the current broker run. It makes the written data unique.
+	// round is a label that differs each time the test starts a broker, so that each broker writes different data.
 	round string
 }
 

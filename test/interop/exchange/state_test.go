@@ -174,8 +174,8 @@ func capturePartition(
 	return s
 }
 
-// fetchAll reads a range of a partition with raw Fetch requests. Unlike a consumer, this exposes the fetch position
-// even if the last records are filtered out.
+// fetchAll reads the offsets [from, to) of a partition with raw Fetch requests. A consumer could not tell when it has
+// reached the end if the last records are aborted or are control records.
 func fetchAll(
 	ctx context.Context,
 	t *testing.T,
@@ -333,8 +333,8 @@ func compareCompacted(t *testing.T, before, after *brokerState) {
 	}
 }
 
-// reapplyDeletion removes from the later state the records that DeleteRecords had deleted before a kill. Such records
-// can reappear, because both brokers only checkpoint the log start offset once a minute.
+// reapplyDeletion removes from after the records that DeleteRecords had already deleted in before. Such records can
+// reappear after SIGKILL, because Apache Kafka and Moldau checkpoint the log start offset only once a minute.
 func reapplyDeletion(before, after *brokerState) {
 	b := before.Topics[trimmedTopic].Partitions[0]
 	a := after.Topics[trimmedTopic].Partitions[0]

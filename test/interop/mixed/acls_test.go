@@ -17,8 +17,8 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// Compacted topics and consumer groups do not block a migration. ACLs prevent a Moldau broker without an authorizer
-// from joining, and the brokers that do join must respect them.
+// Compacted topics and consumer groups do not block a migration. If the cluster has ACLs, a Moldau broker can join only
+// if it has an authorizer, and it must then enforce those ACLs.
 func TestMoldauBrokerJoinsKafkaClusterWithACLs(t *testing.T) {
 	c := newCluster(t, static, map[string]string{
 		"authorizer.class.name":          "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

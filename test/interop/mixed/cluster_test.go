@@ -40,11 +40,11 @@ type node struct {
 	roles, dir       string
 	addr, controller string // addr and controller are the addresses of the broker listener and the controller listener.
 	settings         *apachekafka.Node
-	running          *process // The process is nil while the node is stopped.
+	running          *process // running is nil while the node is stopped.
 }
 
-// process is a starting or running node. Its function fields are valid after the channel started is closed, if err is
-// nil.
+// process is a starting or running node. The functions stop, kill and output may be called once the channel started is
+// closed and err is nil.
 type process struct {
 	started chan struct{}
 	err     error
@@ -139,8 +139,8 @@ func (c *cluster) formatAndStart(nodes ...*node) {
 	c.start(byKafka, nodes...)
 }
 
-// launch starts a node without waiting for it. A controller only becomes ready once a majority of the voters run the
-// same implementation.
+// launch starts a node without waiting until it is ready, because a controller cannot become ready alone. It needs a
+// majority of the voters to run the same implementation, either Apache Kafka or Moldau.
 func (c *cluster) launch(by program, n *node) {
 	p := &process{started: make(chan struct{})}
 	n.running = p

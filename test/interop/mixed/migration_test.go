@@ -37,7 +37,8 @@ func TestDynamicQuorumMigratesToMoldauAndBack(t *testing.T) {
 	kafkaBrokers := c.nodes[3:5]
 	moldauBrokers := c.nodes[5:]
 	c.release = "4.3"
-	// Start the controllers first. A Kafka broker that sees the very first leader fail may never learn the voter set.
+	// Start the controllers first, because an Apache Kafka broker may never learn the voter set if the quorum's first
+	// leader fails while the broker is running.
 	c.formatAndStart(controllers...)
 	m := beginMigration(c, kafkaBrokers)
 
@@ -91,7 +92,8 @@ type migration struct {
 	stopLoad func()
 	// markerTopics lists the topics whose creation was acknowledged. They are used to detect lost metadata changes.
 	markerTopics []string
-	// stored holds each acknowledged batch as it was first read from any replica's log.
+	// stored holds the first copy of each acknowledged batch that was read from any replica, for comparison with the
+	// other replicas.
 	stored map[history.Partition]map[int64]record.Batch
 }
 
@@ -208,9 +210,9 @@ func (m *migration) decommission(brokers []*node) {
 	m.verify()
 }
 
-// moveControllers migrates three controllers under harsher conditions than the documented procedure. The first
-// controller misses a metadata change, the other two are killed, and the last one keeps running for a while next to the
-// new majority.
+// moveControllers migrates three controllers to the implementation to, with failures that the documented procedure
+// avoids. The first controller misses a metadata change, and the other two are killed instead of stopped. The third
+// keeps running the old implementation for a while after the other two have formed a quorum.
 func (m *migration) moveControllers(to program, nodes []*node) {
 	m.stop(nodes[0])
 	if to == byKafka {
@@ -286,7 +288,8 @@ func (m *migration) compareCommits() error {
 		at, _ := offsets.Lookup(g.Topic, g.Partition.Partition)
 		check(m.t, m.commits.Check(g, at.At, before), "committed offsets")
 	}
-	// Commit once with a new group, so that no later commit can hide the loss of this offset.
+	// Commit an offset for a new group that never commits again. If the migration loses this offset, no later commit
+	// can hide the loss.
 	g := history.GroupPartition{Group: fmt.Sprint("once-", len(before)), Partition: history.Partition{Topic: loadTopic}}
 	at := int64(len(before))
 	m.commits.Attempt(g, at)
@@ -299,8 +302,8 @@ func (m *migration) compareCommits() error {
 	return err
 }
 
-// compareFiles checks that exactly two replicas have the partition up to offset end, and that their batches are
-// identical to those of all earlier replicas.
+// compareFiles checks that exactly two replicas have the partition's log up to offset end. It also checks that each
+// batch is byte-identical to the one that was first seen at its offset, on any replica.
 func (m *migration) compareFiles(p history.Partition, end int64) error {
 	if m.stored[p] == nil {
 		m.stored[p] = map[int64]record.Batch{}

@@ -37,16 +37,17 @@ type Codec struct {
 	root *node
 }
 
-// node links a type of the Avro schema to its row type.
+// node is one node of the codec's type tree. It pairs an Avro type with the row type that it is converted to.
 type node struct {
 	avro *schema.AvroType
 	// typ is nil for the null branch of a union.
 	typ *row.Type
-	// children corresponds to the fields of a record, or to avro.Parts.
+	// children holds the nodes of a record's fields, a union's branches, an array's items or a map's values.
 	children []*node
 	// symbolIndex maps the symbols of an enum to their positions.
 	symbolIndex map[string]int
-	// isStructUnion is true for a union that has several non-null branches and therefore becomes a struct.
+	// isStructUnion is true for an Avro union with several non-null branches. Such a union is decoded as a struct with
+	// one field per branch.
 	isStructUnion bool
 	// fieldIndex is the position of a union branch in the struct that represents the union.
 	fieldIndex int
@@ -74,16 +75,17 @@ func NewCodec(s *schema.Schema) (*Codec, error) {
 // Type returns the type of the values that the codec decodes and encodes.
 func (c *Codec) Type() *row.Type { return c.root.typ }
 
-// builder converts an Avro type tree to nodes.
+// builder compiles a parsed Avro type into the tree of nodes that the codec uses for encoding and decoding.
 type builder struct {
 	expansion codec.Expansion
-	// defaults limits the total size of all defaults in the schema.
+	// defaults is the memory budget that all decoded default values of the schema share.
 	defaults codec.Budget
 	// names caches the names of Avro types, so that all uses of a named type share one copy of its name.
 	names map[*schema.AvroType]typeNames
 }
 
-// typeNames holds the full name of a type, and the short and long name of its field if it is a union branch.
+// typeNames holds the names derived from an Avro type. full is its full name. If the type is a union branch, its struct
+// field is named short, without the namespace, or long if short is already taken.
 type typeNames struct {
 	full, short, long string
 }
@@ -187,7 +189,8 @@ func (b *builder) buildUnion(n *node) error {
 		if err != nil {
 			return err
 		}
-		// A branch is named after its type. The namespace, and then a number, are added only to resolve a conflict.
+		// Name the struct field for this union branch after the branch's type. On a conflict, add the namespace and
+		// then a number.
 		names := b.namesOf(branch)
 		name := names.short
 		if used[name] {

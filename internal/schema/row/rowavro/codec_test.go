@@ -124,7 +124,7 @@ func TestUnionBranchesGetUniqueNames(t *testing.T) {
 	rowtest.CheckType(t, c.Type(), "struct<E: struct<>?, E1: struct<>?>")
 }
 
-func TestSchemaReplacesReservedAndLongNames(t *testing.T) {
+func TestGeneratedSchemaRenamesReservedAndLongTypeNames(t *testing.T) {
 	for _, name := range []string{"string", "null", strings.Repeat("n", 1100)} {
 		typ := rowtest.Struct()
 		typ.Name = name

@@ -109,8 +109,8 @@ func (d *decoder) decodeCollection(n *node) (any, error) {
 	d.in.Blocks(func() {
 		element, err := d.decodeElement(n)
 		if err != nil {
-			// Store the error with the element's index in a new Reader, because a Reader keeps only its first error and
-			// may already hold this one without the index.
+			// Add the element's index to the error. This needs a new Reader, because a Reader keeps only its first
+			// error.
 			d.in = avrowire.Reader{}
 			d.in.Fail(row.AtIndex(len(elements), err))
 		}

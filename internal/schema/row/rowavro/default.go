@@ -16,9 +16,9 @@ import (
 	"moldau.dev/moldau/internal/schema/row/internal/codec"
 )
 
-// parseDefault returns the default of a field, and reports whether the field has a valid default. It converts the
-// JSON default to the binary encoding and decodes that, so that logical types and unions are handled in one place.
-// It returns an error only if the budget is exhausted.
+// parseDefault returns the default of a field, and reports whether the field has a valid default. It converts the JSON
+// default to Avro's binary encoding and decodes that, so that only the decoder has to handle logical types and unions.
+// It returns an error only if the defaults exceed the memory limit in budget.
 func parseDefault(n *node, field *schema.AvroField, budget *codec.Budget) (value any, ok bool, _ error) {
 	e := defaultEncoder{budget: budget}
 	if e.fieldDefault(n, field) {
@@ -37,7 +37,8 @@ type defaultEncoder struct {
 }
 
 func (e *defaultEncoder) fieldDefault(n *node, field *schema.AvroField) bool {
-	// Parsed JSON takes much more memory and time than its text.
+	// Count each byte of the default 16 times toward the size limit, because parsed JSON takes much more memory than
+	// its text.
 	const costPerByte = 16
 	text := field.DefaultJSON()
 	if text == "" || e.budget.Spend(costPerByte*len(text)) != nil {
@@ -138,8 +139,8 @@ func (e *defaultEncoder) encodeArray(n *node, elements []any) bool {
 }
 
 func (e *defaultEncoder) encodeMap(n *node, members map[string]any) bool {
-	// Count the map's keys against the size limit before sorting them, because the same default may be tried for every
-	// branch of a union.
+	// Count the map's keys toward the size limit of decoded values before sorting them. This bounds the work, because
+	// the same default may be tried against every branch of a union.
 	for key := range members {
 		if e.budget.Spend(2*codec.ValueOverhead+len(key)) != nil {
 			return false

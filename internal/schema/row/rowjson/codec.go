@@ -59,7 +59,7 @@ func newCodec(t *row.Type) *Codec {
 	return &Codec{typ: t, indexes: map[*row.Type]map[string]int{}, defaultSizes: map[*row.Field]int{}}
 }
 
-// index fills the lookup tables for t and its nested types.
+// index builds the maps from field names and enum symbols to their positions, for t and its nested types.
 func (c *Codec) index(t *row.Type) {
 	if c.indexes[t] != nil {
 		return
@@ -82,7 +82,8 @@ func (c *Codec) index(t *row.Type) {
 	}
 }
 
-// sizeOf returns the approximate memory of a value in bytes, without regard to sharing.
+// sizeOf returns the approximate memory size of a value in bytes. Data that is referenced several times is counted each
+// time.
 func sizeOf(value any) int {
 	size := codec.ValueOverhead
 	switch value := value.(type) {

@@ -88,7 +88,7 @@ func TestTypeOfHandwrittenSchemas(t *testing.T) {
 	}
 }
 
-func TestDecodeAcceptsAlternativeForms(t *testing.T) {
+func TestDecodeAcceptsNonCanonicalJSONValues(t *testing.T) {
 	for _, test := range []struct {
 		typ, document string
 		want          any
@@ -149,7 +149,7 @@ func TestRepeatedDefaultsCountTowardsSizeLimit(t *testing.T) {
 	}
 }
 
-func TestExponentialSchemaIsRejected(t *testing.T) {
+func TestSchemaThatExpandsExponentiallyIsRejected(t *testing.T) {
 	text := `{"$ref":"#/$defs/0","$defs":{"40":{}`
 	for i := range 40 {
 		text += fmt.Sprintf(`,"%d":{"properties":{"a":{"$ref":"#/$defs/%d"},"b":{"$ref":"#/$defs/%[2]d"}}}`, i, i+1)

@@ -110,7 +110,8 @@ func (d *decoder) decodeStruct(t *row.Type) (any, error) {
 			return nil, row.InField(f.Name,
 				errors.New("the field is missing, and it has no default and is not nullable"))
 		}
-		// A default is shared, but it is charged in full because every consumer of the value has to process it.
+		// Count the full size of the default toward the size limit of the decoded value. The default is not copied, but
+		// the caller still has to process it.
 		err = d.budget.Spend(d.codec.defaultSizes[f])
 	}
 	return values, err

@@ -19,7 +19,8 @@ import (
 // encoder writes valid values as JSON.
 type encoder struct {
 	out []byte
-	// limit is the maximum length of out. JSON repeats field names, so it can be much larger than the value.
+	// limit is the maximum length of out in bytes. It is needed because JSON repeats the field names in every list
+	// element, so the output can be much larger than the value in memory.
 	limit int
 }
 

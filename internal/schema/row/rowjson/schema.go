@@ -80,7 +80,8 @@ func generateScalar(t *row.Type) object {
 	case row.TimestampTZ:
 		return object{"type": "string", "format": "date-time", codec.TypeKey: name}
 	}
-	// The formats time and date-time require a time zone, so they do not apply to time and timestamp.
+	// The row types time and timestamp get no "format", because the JSON Schema formats "time" and "date-time" require
+	// a time zone.
 	return object{"type": "string", codec.TypeKey: name}
 }
 

@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/schema/row/internal/codec"
 )
 
-// keyTypeKey annotates an object with the key type of a map, unless that type is string.
+// keyTypeKey is the JSON Schema keyword that stores the key type of a map. It is omitted for string keys.
 const keyTypeKey = "moldau.key.type"
 
 // TypeOf returns the row type for a JSON Schema. The types correspond as follows:
@@ -53,7 +53,8 @@ func TypeOf(s *schema.Schema) (*row.Type, error) {
 // builder converts a JSON Schema to a row type.
 type builder struct {
 	expansion codec.Expansion
-	// defaults decodes the defaults of properties, and budget limits their total size.
+	// defaults is the codec that decodes the default values of JSON Schema properties. budget limits the total size of
+	// the decoded values.
 	defaults *Codec
 	budget   codec.Budget
 }
@@ -78,14 +79,15 @@ func (b *builder) build(s schema.JSONNode) (*row.Type, error) {
 	if len(types) == 1 {
 		typeName = types[0].Text()
 	}
-	// inner lists the subschemas from which this schema's type is derived, except for a null alternative.
+	// inner lists the subschemas, such as a $ref target or union alternatives, that determine the row type. It omits
+	// {"type": "null"}.
 	var inner []schema.JSONNode
 	switch {
 	case s.Target().Exists():
 		inner = []schema.JSONNode{s.Target()}
 	case s.Get("type").Exists() && (typeName != "object" || !addsProperties(s, slices.Concat(branches, all))):
-		// The keyword "type" applies to all alternatives of a union in the same schema, so the union can be ignored
-		// unless it adds properties.
+		// If a schema has both "type" and oneOf or anyOf, every alternative must have that type. The alternatives can
+		// therefore be ignored unless they add properties.
 	case len(branches) > 0:
 		var hasNullBranch bool
 		inner, hasNullBranch = withoutNull(branches, func(n schema.JSONNode) bool {
@@ -112,7 +114,8 @@ func (b *builder) build(s schema.JSONNode) (*row.Type, error) {
 	return t, nil
 }
 
-// addsProperties reports whether one of the parts may declare a property that s does not declare.
+// addsProperties reports whether one of the subschemas in parts may declare a property that the JSON Schema s does not
+// declare.
 func addsProperties(s schema.JSONNode, parts []schema.JSONNode) bool {
 	return slices.ContainsFunc(parts, func(part schema.JSONNode) bool {
 		return cmp.Or(part.Target(), part.Get("allOf"), part.Get("oneOf"), part.Get("anyOf")).Exists() ||
@@ -177,7 +180,8 @@ func enumOf(symbols []schema.JSONNode) *row.Type {
 	return t
 }
 
-// integerType returns int64, or a decimal if the maximum of the schema is that of a type such as uint64.
+// integerType returns the row type of a JSON Schema integer. It is int64, or decimal(20,0) if the schema's "maximum"
+// exceeds int64 and has at most 20 digits, as for uint64.
 func integerType(s schema.JSONNode) *row.Type {
 	const maxUint64Digits = 20
 	if maximum := s.Get("maximum"); maximum.Type() == "number" {

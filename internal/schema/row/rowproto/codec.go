@@ -59,22 +59,23 @@ type wireValue struct {
 type converter struct {
 	typ    *row.Type
 	decode func(*codec.Budget, wireValue) (any, error)
-	// encode requires a value that is valid for typ.
+	// encode converts a row value to its wire value. The caller must have validated the value against typ.
 	encode func(any) (wireValue, error)
 }
 
-// message is the plan for converting a message to a struct.
+// message holds the precomputed field information for converting a Protobuf message to a row struct.
 type message struct {
 	fields   []*field
 	byNumber map[protowire.Number]int
 	oneofs   int
 }
 
-// field is the plan for converting a field of a message.
+// field holds the precomputed information for converting one field of a Protobuf message.
 type field struct {
 	desc protoreflect.FieldDescriptor
 	wire protowire.Type
-	// value converts one occurrence of the field. For a map it converts an entry to a pair of key and value.
+	// value is the converter for a single value of the field, such as one element of a repeated field. For a map field,
+	// it converts one entry to a key-value pair.
 	value *converter
 	// typ is the row type of the whole field.
 	typ *row.Type
@@ -124,14 +125,16 @@ func (c *Codec) Append(dst []byte, value any) ([]byte, error) {
 	return append(dst, w.bytes...), nil
 }
 
-// builder converts descriptors to converters.
+// builder builds the converters between Protobuf wire values and row values from message descriptors.
 type builder struct {
 	expansion codec.Expansion
-	// metas caches parsed options, because a descriptor can be expanded many times.
+	// metas caches the parsed Confluent options of each descriptor, because a message type is converted once for every
+	// field that uses it.
 	metas map[protoreflect.Descriptor]meta
 }
 
-// messageValue returns the converter for a message. params are those of the field that has this message type.
+// messageValue returns the converter for a Protobuf message. params are the confluent.field_meta params of the field
+// whose type is this message.
 func (b *builder) messageValue(desc protoreflect.MessageDescriptor, params map[string]string) (*converter, error) {
 	if err := b.expansion.Enter(desc.FullName(), desc.Fields().Len()); err != nil {
 		return nil, err
@@ -219,7 +222,8 @@ func (b *builder) enumValue(desc protoreflect.EnumDescriptor) (*converter, error
 	}, nil
 }
 
-// declaredType returns the scalar type that the params of a field declare, or nil.
+// declaredType returns the scalar row type that a field's confluent.field_meta params specify, or nil if they specify
+// none.
 func declaredType(params map[string]string) *row.Type {
 	const defaultPrecision = 38
 	if params["precision"] == "" && params["scale"] == "" {

@@ -64,7 +64,7 @@ func TestEveryTypeRoundTripsDirectlyAndThroughLibrary(t *testing.T) {
 }
 
 // The package io.confluent must not shadow the package confluent, which declares the option field_meta.
-func TestMetaOptionsApplyInPackagesThatContainConfluent(t *testing.T) {
+func TestConfluentMetaOptionsResolveInPackageIoConfluent(t *testing.T) {
 	sample := rowtest.Samples()[1]
 	sample.Type.Name = "io.confluent.examples.Order"
 	rowtest.CheckType(t, generatedCodec(sample.Type).Type(), sample.Type.String())

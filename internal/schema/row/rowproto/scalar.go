@@ -50,7 +50,7 @@ func scalar(kind protoreflect.Kind, declared *row.Type) *converter {
 	return bytesScalar(declared)
 }
 
-// numeric returns a converter for a type whose values all correspond to a number on the wire.
+// numeric returns a converter for a Protobuf scalar type that is encoded as a varint or as a fixed-width number.
 func numeric[T any](kind row.Kind, decode func(uint64) T, encode func(T) uint64) *converter {
 	return &converter{
 		typ:    &row.Type{Kind: kind},
@@ -59,8 +59,8 @@ func numeric[T any](kind row.Kind, decode func(uint64) T, encode func(T) uint64)
 	}
 }
 
-// derive returns a converter for the type typ that applies the functions from and to on top of base. B is the Go type
-// of the values of base. The decoded values are validated.
+// derive returns a converter for the row type typ that wraps base. It applies from after base has decoded a value, and
+// to before base encodes one. B is the Go type of base's values. Decoded values are validated against typ.
 func derive[B any](base *converter, typ *row.Type, from func(B) (any, error), to func(any) (B, error)) *converter {
 	return &converter{
 		typ: typ,
@@ -72,8 +72,8 @@ func derive[B any](base *converter, typ *row.Type, from func(B) (any, error), to
 			if value, err = from(value.(B)); err != nil {
 				return nil, err
 			}
-			// Count extra memory for a decimal, which can exceed its encoding by up to half a byte for each digit of
-			// its scale.
+			// Count half a byte per digit of precision toward the memory limit, because rescaling can make a decimal
+			// much larger than its encoding.
 			return value, cmp.Or(budget.Spend(typ.Precision/2), typ.Validate(value))
 		},
 		encode: func(value any) (wireValue, error) {
@@ -91,7 +91,8 @@ func declares(declared *row.Type, kinds ...row.Kind) bool {
 	return declared != nil && slices.Contains(kinds, declared.Kind)
 }
 
-// narrow applies a declared int8 or int16 to the converter for int32.
+// narrow wraps the int32 converter base so that it yields int8 or int16, if the field's options declare one of these
+// types. Otherwise it returns base.
 func narrow(declared *row.Type, base *converter) *converter {
 	if !declares(declared, row.Int8, row.Int16) {
 		return base
@@ -101,7 +102,8 @@ func narrow(declared *row.Type, base *converter) *converter {
 		func(v any) (int32, error) { return int32(codec.ToInt64(v)), nil })
 }
 
-// rawNumber returns a converter whose values are the numbers on the wire. It is only a base for derive.
+// rawNumber returns a converter that passes a Protobuf wire value through unchanged as a uint64. It is used only as the
+// argument of derive, which builds other converters on it.
 func rawNumber() *converter {
 	identity := func(n uint64) uint64 { return n }
 	return numeric(row.Int64, identity, identity)
@@ -129,7 +131,8 @@ func unsigned64() *converter {
 		})
 }
 
-// rawBytes returns a converter whose values alias the bytes on the wire. It is only a base for derive.
+// rawBytes returns a converter that passes the bytes of a length-delimited field through without copying them. It is
+// used only as the argument of derive, which builds other converters on it.
 func rawBytes() *converter {
 	return &converter{
 		decode: func(budget *codec.Budget, w wireValue) (any, error) { return w.bytes, budget.Spend(len(w.bytes)) },

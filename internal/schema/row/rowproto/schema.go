@@ -42,8 +42,8 @@ func Schema(t *row.Type) (*schema.Schema, error) {
 	return schema.Parse(schema.Source{Type: schema.Protobuf, Text: text + strings.Join(g.messages, "\n")})
 }
 
-// isImportedPackage reports whether a generated file may import declarations of the package. A message in such a
-// package could conflict with them, or be mistaken for a well-known type.
+// isImportedPackage reports whether name is a Protobuf package that generated .proto files may import. A message
+// generated in such a package could conflict with an imported type, or be mistaken for a well-known type.
 func isImportedPackage(name string) bool {
 	return slices.Contains([]string{"google", "google.protobuf", "google.type", "confluent", "confluent.type"}, name)
 }
@@ -57,7 +57,8 @@ type generator struct {
 	messages      []string
 }
 
-// declare reserves an unused message name and a position in the file. It returns the name and the position.
+// declare picks an unused Protobuf message name and reserves a slot for the message in g.messages. It returns the name
+// and the slot's index.
 func (g *generator) declare(preferred, fallback string) (string, int) {
 	base := preferred[strings.LastIndexByte(preferred, '.')+1:]
 	if !codec.IsTypeName(base) {

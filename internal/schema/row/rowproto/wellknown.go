@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/schema/row/internal/codec"
 )
 
-// These messages correspond to scalar row types.
+// These well-known Protobuf message types are converted to scalar row types instead of structs.
 const (
 	timestampMessage = "google.protobuf.Timestamp"
 	dateMessage      = "google.type.Date"
@@ -45,8 +45,9 @@ func unwrap(wrapper *converter) *converter {
 	}
 }
 
-// wellKnown returns the converter to a scalar type if base converts a well-known message, and base otherwise.
-// declared is the type that the field declares, or nil.
+// wellKnown maps a well-known Protobuf message, such as google.protobuf.Timestamp, to a scalar row type. It returns a
+// converter that wraps base, or base itself for any other message. declared is the row type that the field's options
+// specify, or nil.
 func wellKnown(base *converter, declared *row.Type) (*converter, error) {
 	// A schema can define its own message with a well-known name, so the fields must be checked too.
 	is := func(name string, kinds ...row.Kind) bool {

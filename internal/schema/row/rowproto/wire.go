@@ -92,10 +92,11 @@ func (m *message) decode(budget *codec.Budget, w wireValue) (any, error) {
 	return values, nil
 }
 
-// collect returns the occurrences of each field in data. It skips fields with an unknown number or wire type.
+// collect parses an encoded Protobuf message and returns the wire values of each field, in the order of m.fields. It
+// skips unknown field numbers and unexpected wire types.
 func (m *message) collect(budget *codec.Budget, data []byte) ([][]wireValue, error) {
 	occurrences := make([][]wireValue, len(m.fields))
-	// current holds the index of the most recent field of each oneof, plus one.
+	// current holds, for each oneof, one plus the index of the field that was read last, or 0 if none has been read.
 	current := make([]int, m.oneofs)
 	for len(data) > 0 {
 		number, wire, value, size := consumeField(data)

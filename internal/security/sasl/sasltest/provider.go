@@ -67,8 +67,8 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(body) // Ignore a write error, because the HTTP client notices the incomplete response.
 }
 
-// InvalidClaims returns the claims that make the tokens of the clients "expired" and "elsewhere" invalid. It returns
-// nil for other clients.
+// InvalidClaims returns claims that make the token of a test client invalid: a past expiry for the client ID "expired",
+// and a wrong audience for "elsewhere". It returns nil for other client IDs.
 func InvalidClaims(client string) map[string]any {
 	return map[string]map[string]any{"expired": {"iat": 1e9, "exp": 1e9 + 1}, "elsewhere": {"aud": "other"}}[client]
 }

@@ -68,8 +68,8 @@ func (v *View) incompatibilities(c *candidate, earlier []*Version) ([]string, er
 	return messages, nil
 }
 
-// checkReservedFields checks the candidate against the field names that its metadata reserves. It does nothing unless
-// validateFields is set.
+// checkReservedFields returns a message if the new schema uses a field name that its metadata lists as reserved, or if
+// it drops a reservation of the previous version. It does nothing unless the subject's config enables validateFields.
 func (c *candidate) checkReservedFields(earlier []*Version) []string {
 	if !isTrue(c.config.ValidateFields) {
 		return nil

@@ -181,8 +181,8 @@ func (s *RuleSet) names() (names []string) {
 	return names
 }
 
-// mergeRules returns a new rule set in which a rule replaces any rule of the same name from an earlier layer. It
-// returns nil if all layers are nil.
+// mergeRules merges the given rule sets into a new one. If two rules have the same name, the one from the later set
+// takes precedence. It returns nil if all sets are nil.
 func mergeRules(layers ...*RuleSet) (merged *RuleSet) {
 	for _, s := range layers {
 		if s == nil {

@@ -15,8 +15,8 @@ func (v *View) DeleteSubject(subject Subject) ([]*Version, error) {
 		return nil, Errorf(SubjectSoftDeleted, "Subject '%s' was soft deleted.Set permanent=true to delete permanently",
 			subject)
 	}
-	// Use the highest version, including soft-deleted ones, because compaction replaces an earlier DELETE_SUBJECT
-	// record with this one.
+	// Store the highest version number, including soft-deleted versions. Log compaction removes any earlier
+	// DELETE_SUBJECT record, so this record must also cover the versions that the earlier one deleted.
 	v.put(key{Type: deleteSubjectKey, Subject: subject}, value{Subject: subject, Version: all[len(all)-1].Version})
 	return live, v.checkDeletable(subject, 0, Live)
 }

@@ -93,9 +93,9 @@ func (s *State) VersionWithID(subject Subject, id schema.ID) *Version {
 	return nil
 }
 
-// VersionsWithID returns all versions that have the given ID, including soft-deleted ones. A version of subject, which
-// may be empty, comes first. A numeric ID is looked up in the context of subject, or else in the first context where a
-// subject of the same name has that ID.
+// VersionsWithID returns all subject versions that use the given schema ID, including soft-deleted ones. If subject is
+// not empty and uses the ID, its version comes first. A numeric ID is looked up in the schema context of subject, or
+// else in the first context where a subject of the same name uses that ID.
 func (s *State) VersionsWithID(id schema.ID, subject Subject) iter.Seq[*Version] {
 	return func(yield func(*Version) bool) {
 		context, own := subject.Context(), s.VersionWithID(subject, id)
@@ -123,7 +123,8 @@ func (s *State) VersionsWithID(id schema.ID, subject Subject) iter.Seq[*Version]
 	}
 }
 
-// VersionsWithIDInAllContexts returns the versions of all contexts that have an ID, including the soft-deleted ones.
+// VersionsWithIDInAllContexts returns the subject versions that use the given schema ID in any schema context,
+// including soft-deleted versions.
 func (s *State) VersionsWithIDInAllContexts(id schema.ID) iter.Seq[*Version] {
 	if id.GUID != (schema.GUID{}) {
 		return s.VersionsWithID(id, "")

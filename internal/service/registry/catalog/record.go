@@ -26,12 +26,13 @@ const (
 	noopKey          = "NOOP"
 )
 
-// highestIDsKey is the key of the record that preserves the highest ID of each context after the schema with that ID is
-// deleted. Other registries ignore it as a NOOP record. Its fields are in a different order than in their NOOP keys, so
-// compaction treats it as a different key.
+// highestIDsKey is the key of the _schemas record that stores the highest schema ID of each context, so that deleted
+// IDs are not reused. Other registries ignore it as a NOOP record. The order of its JSON fields differs from their own
+// NOOP keys, so log compaction does not replace it with one of theirs.
 const highestIDsKey = `{"magic":0,"keytype":"NOOP"}`
 
-// key is a decoded record key. Different byte sequences can decode to the same key.
+// key is the decoded JSON key of a record in _schemas. Keys with different bytes, for example in the order of their
+// fields, can decode to the same value.
 type key struct {
 	Type    string  `json:"keytype"`
 	Subject Subject `json:"subject"`
@@ -72,7 +73,7 @@ type Version struct {
 
 func (v *Version) key() key { return key{Type: schemaKey, Subject: v.Subject, Version: v.Version} }
 
-// value is the JSON value of all record types except SCHEMA.
+// value is the JSON value of every record type in _schemas except SCHEMA.
 type value struct {
 	Subject Subject `json:"subject,omitempty"`
 	Version int32   `json:"version,omitempty"`

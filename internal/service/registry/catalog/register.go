@@ -14,8 +14,8 @@ import (
 // Proposal is a schema that a client registers, looks up or checks for compatibility.
 type Proposal struct {
 	Content
-	// Version must be 0, Latest or the number of the next version. Latest requests the next version. ID may be set only
-	// in the mode Import.
+	// Version is the requested version number. It must be 0, Latest or the subject's next version number, and Latest
+	// means the next one. ID may be set only in IMPORT mode.
 	Version       int32         `json:"version,omitempty"`
 	ID            *int32        `json:"id,omitempty"`
 	AddTags       []schema.Tags `json:"schemaTagsToAdd,omitempty"`
@@ -29,14 +29,15 @@ type Proposal struct {
 
 // candidate is a proposal that has been parsed and converted to its stored form.
 type candidate struct {
-	// submitted has only the metadata and rules that the client sent. merged also has those inherited from the config
-	// and the previous version.
+	// submitted is the schema with only the metadata and rules that the client sent. merged also includes the metadata
+	// and rules inherited from the subject's config and its previous version.
 	submitted, merged Content
 	parsed            *schema.Schema
 	config            Config
 }
 
-// prepare parses a proposal. The versions that the proposal refers to must match the filter.
+// prepare parses the schema that a client has submitted, and merges in the inherited metadata and rules. The subject
+// versions that the schema references must match f.
 func (v *View) prepare(subject Subject, p Proposal, f Filter) (*candidate, error) {
 	previous, err := v.Version(subject, Latest, Live)
 	if err != nil {
@@ -105,8 +106,8 @@ func (v *View) parseProposal(subject Subject, p Proposal, previous *Version) (*s
 	return parsed, invalidSchemaError(p.Type, err)
 }
 
-// validate checks a new schema strictly against the rules of its language. It parses exactly the text that will be
-// stored, so that every stored schema can be parsed again.
+// validate checks that a new schema is valid. The check is lax in IMPORT mode and if validateNewSchemas is false. It
+// parses exactly the text that will be stored, so that every stored schema can be parsed again.
 func (v *View) validate(subject Subject, c *candidate) error {
 	imports, err := v.resolveImports(subject, c.submitted.References)
 	if err != nil {
@@ -150,9 +151,9 @@ func (v *View) Lookup(subject Subject, p Proposal, f Filter) (*Version, error) {
 	return nil, ErrNoSchema
 }
 
-// match returns the newest version that has one of the contents, or nil. The contents may differ only in metadata and
-// rules. An exact match of the first content takes precedence over a match that ignores versionProperty, so that a
-// serializer keeps getting the same ID.
+// match returns the newest version whose schema equals one of contents, or nil. The elements of contents may differ
+// from each other only in metadata and rules. An exact match with contents[0] takes precedence over a match that
+// ignores the version number in the metadata, so that a serializer keeps getting the same schema ID.
 func (v *View) match(versions []*Version, contents ...Content) *Version {
 	for _, version := range slices.Backward(versions) {
 		if version.equal(contents[0]) {
@@ -182,8 +183,9 @@ func (v *View) match(versions []*Version, contents ...Content) *Version {
 	return nil
 }
 
-// reformat returns the content of a version in the form in which a client may send it. Older registries stored schemas
-// with different formatting, and Avro's generated classes inline their references.
+// reformat returns the content of a stored version in a form that can be compared with the submitted schema like. It
+// reprints the schema, because older registries stored different formatting. If like has no references, it inlines
+// them, as Avro's generated classes do.
 func (v *View) reformat(old *Version, like Content) Content {
 	c := old.Content
 	if parsed, err := v.Schema(old); err == nil {
@@ -203,7 +205,7 @@ func (v *View) Register(subject Subject, p Proposal) (*Version, error) {
 		referable = All
 	}
 	if p.ID != nil && (*p.ID < 0 || *p.ID == 0 && !importing) {
-		p.ID = nil // Treat the schema ID as absent, because clients that cannot omit the field send 0 or -1.
+		p.ID = nil // Clients that cannot omit the schema ID send 0 or -1 to mean "not set".
 	}
 	c, err := v.prepare(subject, p, referable)
 	if err != nil {
@@ -308,8 +310,8 @@ func (v *View) assignImported(version *Version, p Proposal) error {
 	return nil
 }
 
-// add writes a version. It removes earlier soft-deleted versions of the subject that have the same ID and are not
-// referenced.
+// add appends the record for a new subject version. It also writes tombstones for earlier soft-deleted versions of the
+// subject that have the same schema ID and that no other schema references.
 func (v *View) add(version *Version) error {
 	if version.ID < 0 || version.Version < 0 {
 		return Errorf(NotPermitted,

@@ -22,7 +22,8 @@ type Config struct {
 	ValidateRules      *bool         `json:"validateRules,omitempty"`
 	Level              Level         `json:"compatibilityLevel,omitempty"`
 	Policy             schema.Policy `json:"compatibilityPolicy,omitempty"`
-	// Group is the name of a metadata property. Only versions with the same value of that property are compared.
+	// Group is the name of a metadata property. Compatibility is checked only between versions that have the same value
+	// for that property.
 	Group            string    `json:"compatibilityGroup,omitempty"`
 	DefaultMetadata  *Metadata `json:"defaultMetadata,omitempty"`
 	OverrideMetadata *Metadata `json:"overrideMetadata,omitempty"`
@@ -90,7 +91,7 @@ func (s *State) Unalias(subject Subject) Subject {
 	return subject
 }
 
-// Aliases maps each subject to the sorted list of its aliases that have the prefix.
+// Aliases returns the sorted alias names of each subject. It includes only aliases whose names start with prefix.
 func (s *State) Aliases(prefix Subject) map[Subject][]Subject {
 	aliases := map[Subject][]Subject{}
 	for _, alias := range slices.Sorted(maps.Keys(s.configs)) {
@@ -184,8 +185,8 @@ func (v *View) SetMode(subject Subject, mode Mode) error {
 	}
 	v.put(key{Type: modeKey, Subject: subject}, value{Subject: subject, Mode: mode})
 	if v.modes[subject] != "" {
-		// Skip the registry's size limit when changing an existing mode. Otherwise read-only subjects could not be
-		// deleted from a full registry.
+		// Skip the registry's size limit when changing an existing mode. Otherwise a user could not make a read-only
+		// subject writable in order to delete it from a full registry.
 		return nil
 	}
 	return v.admit(subject)

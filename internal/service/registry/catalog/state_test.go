@@ -75,8 +75,8 @@ func legacyTopic() *topic {
 			`{"keytype":"SCHEMA","subject":"b","version":1,"magic":0}`,
 			`{"subject":"b","version":1,"id":22,"schema":"\"int\""}`,
 		},
-		// This tombstone encodes the previous record's key with other bytes, so compaction would remove the tombstone
-		// and keep the deleted value.
+		// This tombstone deletes the previous record, but its key has different bytes. Log compaction would therefore
+		// remove the tombstone and keep the deleted value.
 		{`{"keytype":"SCHEMA","subject":"b","version":1,"magic":1}`},
 		{
 			`{"keytype":"SCHEMA","subject":"c","version":1,"magic":1}`,
@@ -138,8 +138,8 @@ func TestCompactionPreservesStateAndIDsAreNotReused(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		log := legacyTopic()
 		texts := map[contextID]string{}
-		// Make one write first. It adds tombstones for deleted records whose keys an older registry encoded
-		// differently.
+		// Start with an arbitrary write, because the first write also appends tombstones for deleted records whose keys
+		// an older registry serialized differently.
 		log.do(func(v *View) error { return v.SetMode("", ReadWrite) })
 		for step := range 60 {
 			subject, number := []Subject{"a", "b", ":.x:a"}[r.IntN(3)], 1+r.Int32N(3)

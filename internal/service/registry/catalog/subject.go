@@ -71,12 +71,14 @@ func (s Subject) hasPrefix(prefix Subject) bool {
 	return (context == AnyContext || context == s.Context()) && strings.HasPrefix(s.Name(), name)
 }
 
-// covers reports whether s is the other subject, the context of the other subject, or the global scope.
+// covers reports whether the scope s includes the subject other: s is that subject, its schema context, or the global
+// scope.
 func (s Subject) covers(other Subject) bool {
 	return s == other || s == global || s.Name() == "" && s.Context() == other.Context()
 }
 
-// scopes returns the scopes from which the subject gets its settings, starting with the most specific.
+// scopes returns the places where the subject's settings are looked up, in order of precedence: the subject, its schema
+// context, and the global scope.
 func (s Subject) scopes() []Subject { return []Subject{s, Subject("").InContext(s.Context()), global} }
 
 func (s Subject) check() error {

@@ -16,7 +16,8 @@ type View struct {
 	Parse func(schema.Source) (*schema.Schema, error)
 
 	records []Record
-	// deletesHighestID is true if the records delete the version with the highest ID of its context.
+	// deletesHighestID is true if the View's pending records delete the version that has the highest schema ID in its
+	// schema context.
 	deletesHighestID bool
 }
 
@@ -25,8 +26,8 @@ const (
 	maxStateSize = 512 << 20
 	// MaxImports limits the number of schemas that one schema refers to, directly or indirectly.
 	MaxImports = 1000
-	// maxOrphansPerWrite limits the number of cleanup tombstones that are added to one write. They remove deleted
-	// records that remain in _schemas under another encoding of their key.
+	// maxOrphansPerWrite limits the number of extra tombstones that one write appends. They clean up logically deleted
+	// records that remain in _schemas because their tombstone serialized the key differently (see State.keyEncodings).
 	maxOrphansPerWrite = 100
 )
 
@@ -56,8 +57,8 @@ func (v *View) Records() []Record {
 	return append(first, v.records...)
 }
 
-// put adds a record for the key, or a tombstone if value is nil. It also adds tombstones for all other encodings of the
-// key.
+// put adds a _schemas record for the key, or a tombstone if value is nil. If the topic has the same key in other JSON
+// serializations, put also adds tombstones for those.
 func (v *View) put(k key, value any) {
 	r := Record{Key: k.bytes()}
 	for _, other := range without(v.keyEncodings[k], string(r.Key)) {

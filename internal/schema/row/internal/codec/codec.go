@@ -16,7 +16,8 @@ import (
 // ValueOverhead is the approximate memory in bytes of one value in an interface, excluding variable-length data.
 const ValueOverhead = 32
 
-// Budget counts the memory of one decoded value. The zero value is ready to use.
+// Budget tracks the memory that decoding one value uses, in order to enforce row.MaxValueSize. The zero value is ready
+// to use.
 type Budget struct {
 	Used int
 }
@@ -30,8 +31,9 @@ func (b *Budget) Spend(size int) error {
 	return nil
 }
 
-// Expansion limits the conversion of a schema to a row.Type. A schema that uses each named type twice doubles in size
-// at every level, so the limits must be enforced before the type is complete. The zero value is ready to use.
+// Expansion enforces the size and depth limits while a schema is converted to a row.Type. The limits cannot be checked
+// afterwards, because the result can be exponentially larger than the schema if each named type uses the previous one
+// twice. The zero value is ready to use.
 type Expansion struct {
 	ancestors []any
 	size      int
@@ -41,7 +43,8 @@ type Expansion struct {
 // such as enum symbols. Enter returns row.ErrRecursive if the node is its own ancestor, and row.ErrTypeTooLarge if a
 // limit is exceeded. The caller must call Leave if Enter succeeds.
 func (e *Expansion) Enter(node any, size int) error {
-	// One level of a row.Type can take several schema nodes, such as a union and its branch.
+	// Allow more schema nodes than row types, because several nodes, such as a union and its branch, can map to one
+	// row.Type.
 	const nodesPerType = 4
 	e.size += 1 + size
 	switch {
@@ -57,7 +60,7 @@ func (e *Expansion) Enter(node any, size int) error {
 // Leave ends the conversion of the most recently entered node.
 func (e *Expansion) Leave() { e.ancestors = e.ancestors[:len(e.ancestors)-1] }
 
-// These annotations preserve row types for which a schema language has no equivalent.
+// These schema attributes record the exact row type when Avro, Protobuf or JSON Schema has no equivalent type.
 const (
 	// TypeKey annotates a scalar type with the text that ScalarName returns.
 	TypeKey = "moldau.type"

@@ -7,16 +7,16 @@ import (
 	"moldau.dev/moldau/internal/schema/row"
 )
 
-// maxTypeNameSize is the length in bytes above which a generated schema replaces the name of a type. A full name in a
-// schema may have 1024 bytes, which leaves room for the namespace of the parent and for a number.
+// maxTypeNameSize is the maximum length in bytes of a type name in a generated schema. Longer names are replaced. It
+// leaves room for a namespace and a numeric suffix within the limit of 1024 bytes for a full name.
 const maxTypeNameSize = 500
 
 // IsTypeName reports whether a generated Avro or Protobuf schema can use name as the full name of a type.
 func IsTypeName(name string) bool { return len(name) <= maxTypeNameSize && IsFullName(name) }
 
-// CheckGenerable returns an error if t does not pass row.Type.Check, or if its texts alone exceed schema.MaxSize. A
-// type shares the texts of a named type between all uses, but a generated schema repeats them. Without this check, a
-// schema of a few kilobytes could become gigabytes in another format.
+// CheckGenerable returns an error if t does not pass row.Type.Check, or if its names, doc strings and defaults alone
+// exceed schema.MaxSize. A row.Type stores a reused named type once, but a generated schema may repeat it at every use.
+// Without this check, a schema of a few kilobytes could become gigabytes in another format.
 func CheckGenerable(t *row.Type, withDefaults bool) error {
 	if err := t.Check(); err != nil {
 		return err
@@ -28,7 +28,8 @@ func CheckGenerable(t *row.Type, withDefaults bool) error {
 	return nil
 }
 
-// textSize returns the approximate size in bytes of the texts in a type.
+// textSize returns the approximate total size in bytes of the names, enum symbols and doc strings in a type. It
+// includes the default values if withDefaults is set.
 func textSize(t *row.Type, withDefaults bool) int64 {
 	size := int64(len(t.Name))
 	switch t.Kind {

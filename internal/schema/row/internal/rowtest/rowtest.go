@@ -124,7 +124,8 @@ func Samples() []Sample {
 	return samples
 }
 
-// combine returns a struct with one field for each sample, and enough values to use all values of the fields.
+// combine returns a Sample of a struct type with one field for each given sample. Every value of every given sample
+// occurs in at least one of its rows.
 func combine(fields ...Sample) Sample {
 	var types []*row.Type
 	count := 0
@@ -209,7 +210,8 @@ func CheckAllocation(t testing.TB, limit uint64, f func()) {
 	}
 }
 
-// CheckRepeatedTexts checks that generate rejects a type that uses a long text many times, before it repeats the text.
+// CheckRepeatedTexts checks that generate rejects a type that reuses a long doc string many times, without allocating
+// memory for each use.
 func CheckRepeatedTexts(t testing.TB, generate func(*row.Type) (*schema.Schema, error)) {
 	t.Helper()
 	shared := Struct(&row.Type{Kind: row.Boolean})
