@@ -9,8 +9,9 @@ type alias struct {
 	labels []string
 }
 
-// aliases returns the additional names of a metric. They cover Confluent's dashboards (meters), Strimzi's dashboards
-// (attributes and percentages), and kafka_exporter.
+// aliases returns the additional names under which a metric is exported, so that existing dashboards work. They are the
+// names that Confluent's dashboards use for meters, those that Strimzi's dashboards use for MBean attributes and
+// percentages, and those of kafka_exporter.
 func (m *metric) aliases() []alias {
 	all := exporterNames[m.Name()]
 	switch name := m.Name(); {

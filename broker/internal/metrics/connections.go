@@ -126,7 +126,8 @@ func (s *ConnectionStats) write(e *exposition, servers []*network.Server) {
 	total := totalOf(servers)
 	e.begin(connectionCount)
 	for _, name := range names {
-		// Take the number of open connections from the servers. Subtracting closed from opened connections could drift.
+		// Ask the servers for the number of open connections. The difference between the opened and closed counters
+		// could become inaccurate over time.
 		e.sample(float64(total.connections(name)), name)
 	}
 	each(connectionCreation, func(l *listenerStats) float64 { return float64(l.created) })

@@ -34,7 +34,7 @@ func TestClientSoftwareSeriesAreBounded(t *testing.T) {
 	}
 	shown := mostCommonSoftware(software)
 	if len(shown) != maxSoftware+2 {
-		// Expect one extra "(others)" entry for each of the two listeners, which sums the less common client software.
+		// Besides the maxSoftware most common clients, each of the two listeners has one "(others)" entry for the rest.
 		t.Errorf("%d kinds", len(shown))
 	}
 	for _, kind := range shown {

@@ -32,9 +32,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Limits bounds how many topics, partitions and groups get their own series. The rest appear only in the totals, and
-// are counted in moldau_metrics_dropped. The first ones in name order are exported, so that the set of series is
-// stable.
+// Limits bounds how many topics, partitions and groups get their own Prometheus time series. Those that come first by
+// name are exported, so that the set of series is stable. The rest appear only in the totals, and are counted in
+// moldau_metrics_dropped.
 type Limits struct {
 	// Topics is moldau.metrics.max.topics, and Groups is moldau.metrics.max.groups.
 	Topics, Groups int
@@ -62,7 +62,8 @@ type Sources struct {
 	ClusterID string
 	Metadata  *loader.Loader
 	Raft      Raft
-	Quorum    *quorum.Quorum // Quorum is nil on a node without the controller role.
+	// Quorum is the source of the controller metrics. It is nil on a node without the controller role.
+	Quorum    *quorum.Quorum
 	Lifecycle *lifecycle.Lifecycle
 	Loading   *storage.LoadProgress
 	Logs      *storage.Manager
@@ -94,7 +95,8 @@ type Exporter struct {
 	sourcesMu sync.Mutex // sourcesMu guards sources. No other lock is acquired while it is held.
 	sources   Sources
 
-	// writing is a semaphore with one permit, so that only one scrape runs at a time. It guards the following fields.
+	// writing is a semaphore with one permit, so that only one Prometheus scrape runs at a time. It guards the
+	// following fields.
 	writing *fair.Pool
 	cluster clusterCounts
 	raft    raftSnapshot
@@ -132,7 +134,8 @@ func (x *Exporter) SetState(s BrokerState) { x.state.Store(int32(s)) }
 // State returns the broker's state.
 func (x *Exporter) State() BrokerState { return BrokerState(x.state.Load()) }
 
-// Attach calls change with the exporter's sources, so that it can add components.
+// Attach registers node components from which the exporter reads metrics. It calls change under a lock, and change sets
+// the components in s.
 func (x *Exporter) Attach(change func(s *Sources)) {
 	x.sourcesMu.Lock()
 	defer x.sourcesMu.Unlock()

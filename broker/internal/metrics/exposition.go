@@ -12,14 +12,15 @@ import (
 // ContentType is the media type of the output of Exporter.Write.
 const ContentType = "text/plain; version=0.0.4; charset=utf-8"
 
-// exposition writes samples in the Prometheus text format, in which all samples of a metric are consecutive. It buffers
-// only the alias samples of the current metric, so its memory use does not grow with the output.
+// exposition writes samples in the Prometheus text format, which requires all samples of a metric to be consecutive. It
+// buffers only the samples for the current metric's alternative names, so its memory use does not grow with the output.
 type exposition struct {
-	w       *bufio.Writer
-	line    []byte
-	name    string
-	labels  []string
-	aliases []aliasBuffer // aliases buffers the samples of the current metric under each of its aliases.
+	w      *bufio.Writer
+	line   []byte
+	name   string
+	labels []string
+	// aliases buffers the samples of the current metric for each alternative name under which it is also exported.
+	aliases []aliasBuffer
 }
 
 // aliasBuffer holds the samples of a metric under one alias.
@@ -38,7 +39,8 @@ func (e *exposition) flush() error {
 	return e.w.Flush()
 }
 
-// end completes the current metric by writing its alias samples.
+// end finishes the current metric. If the metric is also exported under alternative names, end writes the samples for
+// those names.
 func (e *exposition) end() {
 	for i := range e.aliases {
 		_, _ = e.w.Write(e.aliases[i].text) // The error is ignored here, because flush returns the first write error.

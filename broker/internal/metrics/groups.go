@@ -23,7 +23,7 @@ var classicStates = []struct {
 	{numGroupsDead, "Dead"},
 }
 
-// modernTypes lists the metrics and states of consumer, share and streams groups.
+// modernTypes lists the metrics and states of each group type other than classic: consumer, share and streams.
 var modernTypes = []struct {
 	name              group.Type
 	count, rebalances id
@@ -49,7 +49,7 @@ func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (
 	defer cancel()
 	snapshot, err := s.Groups.Snapshot(ctx)
 	if err != nil {
-		return 0, 0 // The coordinator timed out, or the scrape was canceled.
+		return 0, 0 // Omit the group metrics, because the group coordinator timed out or the scrape was canceled.
 	}
 	writeGroupCounts(e, &snapshot, s.Groups)
 	shown := snapshot.Groups

@@ -18,7 +18,8 @@ import (
 type lag struct {
 	*group.Commit
 	partition string // partition is the partition number as a label value.
-	// hasRecords indicates that the partition leader has responded, so the lag in records is valid.
+	// hasRecords is true if the lag as a number of records is known, which requires a response from the partition
+	// leader.
 	hasRecords bool
 	records    int64
 	// hasAge is true if the age of the oldest record that the group has not consumed is known.
@@ -26,7 +27,8 @@ type lag struct {
 	age    time.Duration
 }
 
-// partitionEnd holds a partition's high watermark and the timestamps of the records at the committed offsets.
+// partitionEnd holds what is needed to compute consumer lag in a partition: its high watermark, and the timestamps of
+// the records at the groups' committed offsets.
 type partitionEnd struct {
 	from          observed.Offsets
 	known         bool
@@ -108,7 +110,7 @@ func (all partitionEnds) fetchRemote(ctx context.Context, brokers *peer.Client, 
 		byTopic[tp.Topic] = append(byTopic[tp.Topic], p)
 	}
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Version = 7 // Version 7 supports tagged fields and is available since Kafka 3.0.
+	req.Version = 7 // ListOffsets version 7 supports the tagged fields set above and is available since Kafka 3.0.
 	for topic, partitions := range byTopic {
 		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: topic, Partitions: partitions})
 	}

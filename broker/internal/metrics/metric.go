@@ -14,10 +14,11 @@ const (
 	histogram kind = "histogram"
 )
 
-// metric describes one entry in the table of metrics.
+// metric describes one exported metric.
 type metric struct {
-	// mbean is the name of the Kafka MBean. A * marks a value that becomes a label, and the attribute follows a # if
-	// the MBean has several. If Kafka has no such MBean, mbean is the Prometheus name.
+	// mbean is the name of the corresponding MBean in Kafka. A "*" in it stands for a value that becomes a Prometheus
+	// label. If the MBean has several attributes, the name ends with "#" and the attribute. For a metric without an
+	// MBean, mbean is the Prometheus name.
 	mbean string
 	// labelNames holds the label names of a metric that has no MBean.
 	labelNames []string

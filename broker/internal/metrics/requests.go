@@ -65,7 +65,7 @@ func apiIndex(key int16, fromFollower bool) (i int, ok bool) {
 func (s *RequestStats) RequestDone(_ *network.Conn, t network.RequestTimes) {
 	i, ok := apiIndex(t.Key, t.FromFollower)
 	if !ok {
-		return // The API key is unknown, so the connection was closed without a response.
+		return // A request with an unknown API key gets no response, because the server closes the connection.
 	}
 	a := s.api(i)
 	// Clamp the durations of the request's phases so that none is negative. Their timestamps can be out of order,

@@ -785,8 +785,8 @@ var metrics = [numMetrics]metric{
 	},
 }
 
-// These suffixes describe gauges that cover the time since the previous scrape. Apache Kafka uses its own sampling
-// window instead.
+// These suffixes end the help texts of gauges that cover the time since the previous scrape. Apache Kafka's gauges
+// cover a fixed sampling window instead.
 const (
 	sinceScrape = ", since the previous scrape."
 	orNaN       = " NaN if there were no events."

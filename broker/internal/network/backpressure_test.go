@@ -71,8 +71,8 @@ func TestBackPressureOnClientsThatDoNotRead(t *testing.T) {
 	})
 }
 
-// The server must release the resources of a response that the client never reads, regardless of why the connection
-// closes.
+// The server must release the resources of a response that the client never reads, whatever the reason for closing the
+// connection.
 func TestUnreadResponseIsReleasedOnClose(t *testing.T) {
 	for name, end := range map[string]func(s *Server, c *client){
 		"client disconnects": func(_ *Server, c *client) { _ = c.Close() },

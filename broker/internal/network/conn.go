@@ -35,9 +35,9 @@ type Conn struct {
 	Listener string
 	// ClientHost is the client's address as Kafka prints it, "/127.0.0.1".
 	ClientHost string
-	// RequiredPrincipal, if not empty, is the only principal that may send requests on the connection. It is set when
-	// the HTTP gateway proves its client's address with a signed token, so that no other user can use that address.
-	// Only the connection's handlers may access it.
+	// RequiredPrincipal, if not empty, is the only principal that may send requests on the connection. The HTTP gateway
+	// connects on behalf of an HTTP client and passes that client's address in a signed token. This field then prevents
+	// other users from appearing to connect from that address. Only the connection's handlers may access it.
 	RequiredPrincipal string
 
 	server              *Server
@@ -61,12 +61,12 @@ type Conn struct {
 	peerClosed atomic.Bool
 	// lastActivity is the last time at which bytes were sent or received, in nanoseconds since the server started.
 	lastActivity atomic.Int64
-	// progress tracks how fast the partially read frame is arriving.
+	// progress tracks how fast the current, partially read request is arriving, to detect stalled clients.
 	progress frameProgress
 	// frameBytes is the amount of the server's request memory that this connection's frames use.
 	frameBytes atomic.Int64
 
-	// The fields from here to mu are owned by the goroutine that serves the connection.
+	// The fields between this comment and the field mu may be used only by the goroutine that serves the connection.
 
 	handler Handler
 	framing Framing

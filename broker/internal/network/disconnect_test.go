@@ -15,7 +15,8 @@ import (
 func TestClientDisconnectCancelsRequestContext(t *testing.T) {
 	eachTransportConcurrently(t, func(t *testing.T, w transport) {
 		limits := DefaultLimits()
-		// The server checks for disconnected clients 16 times per idle timeout, so use a short timeout.
+		// The server checks for disconnected clients 16 times per connections.max.idle.ms, so a short timeout speeds up
+		// the test.
 		limits.ConnectionsMaxIdle = 3 * time.Second
 		began, ended := make(chan struct{}, 2), make(chan struct{}, 2)
 		observer := newCounters()

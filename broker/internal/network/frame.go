@@ -14,9 +14,10 @@ const (
 	// readBufferBytes is the size of a connection's read buffer, which is the only buffer that an idle connection
 	// holds. It is large enough for one system call to read a small request, or several pipelined requests.
 	readBufferBytes = 2 << 10
-	// initialLargestFrame is the size in bytes that is assumed for the largest request of a new connection. Before a
-	// frame's bytes arrive, the server reserves at most twice the size of the connection's largest frame so far. A new
-	// client that announces 100 MiB and sends nothing therefore costs only twice this amount.
+	// initialLargestFrame is the assumed size in bytes of the largest request on a new connection. The server does not
+	// trust a request's size prefix: before the data arrives, it allocates at most twice the size of the connection's
+	// largest request so far. A new client that sends a size prefix of 100 MiB and no data therefore uses only twice
+	// this constant.
 	initialLargestFrame = 4 << 10
 )
 
@@ -54,8 +55,8 @@ func (c *Conn) fill(n int) error {
 // partialFrame is a frame that has been received only in part.
 type partialFrame struct {
 	frame *buffer // frame is nil if no frame is being read.
-	// size is the total size of the frame, reserved is the number of bytes charged to the request memory so far, and n
-	// is the number of bytes received.
+	// size is the total size of the request frame. reserved is the number of bytes counted against
+	// queued.max.request.bytes so far, and n is the number of bytes received.
 	size, reserved, n int
 }
 
@@ -104,8 +105,8 @@ func (c *Conn) parseHeader(frame []byte) ([]byte, error) {
 	return c.header.Parse(frame)
 }
 
-// beginFrame reads the size and the API key of the next frame. If the request may start, beginFrame reserves memory and
-// moves the buffered bytes into a frame buffer.
+// beginFrame reads the size and the API key of the next request. If no earlier request has to finish first, it reserves
+// memory for the request and moves the bytes received so far into a request buffer.
 func (c *Conn) beginFrame() error {
 	if err := c.fill(4); err != nil {
 		return err
@@ -176,7 +177,8 @@ func (c *Conn) readRemainder() error {
 		c.markActive(c.server.now())
 		f.n += m
 	}
-	// Move the bytes that belong to the next frame into the connection's read buffer, which is empty at this point.
+	// The read also returned the start of the next request. Move those bytes into the connection's read buffer, which
+	// is empty at this point.
 	c.in.start, c.in.end = 0, copy(c.in.bytes[:], f.frame.bytes[f.size:f.n])
 	f.n = f.size
 	return nil

@@ -12,8 +12,8 @@ const (
 	sweepsPerIdle    = 16
 	minSweepInterval = 10 * time.Millisecond
 	maxSweepInterval = time.Minute
-	// sweepPause is the minimum delay before an unscheduled check for idle connections, because each check visits every
-	// connection.
+	// sweepPause is the minimum delay before a check for idle connections that an event triggers between the periodic
+	// checks. It limits their cost, because each check visits every connection.
 	sweepPause = 100 * time.Millisecond
 	// fdPressureInterval is the interval between checks for idle connections while the number of connections is close
 	// to the limit on open files. fdPressureMinIdle is how long a connection must have been idle to be closed in that

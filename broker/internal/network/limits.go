@@ -38,9 +38,9 @@ type Limits struct {
 	SendBufferBytes, ReceiveBufferBytes int
 }
 
-// OpenFiles is the share of the process's file descriptors that connections may use. Above it, new connections are
-// rejected so that descriptors remain for files and for the HTTP listener. Close to it, idle connections are evicted.
-// The zero value means no limit.
+// OpenFiles limits the number of file descriptors that Kafka connections may use, so that some remain for files and for
+// the HTTP listener. Near the limit, the server closes idle connections. At the limit, it rejects new connections. The
+// zero value means no limit.
 type OpenFiles struct {
 	// Connections is the maximum number of connections.
 	Connections int

@@ -138,7 +138,7 @@ func (b *syncBuffer) reset() {
 }
 
 // The server must not allocate the announced size of a frame before the bytes arrive.
-func TestAnnouncedFrameSizeIsNotAllocated(t *testing.T) {
+func TestLargeSizePrefixDoesNotAllocateLargeBuffer(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		observer := newCounters()
 		s, address := w.start(t, Options{Handler: handlerFunc(echo), Observer: observer})
@@ -227,7 +227,7 @@ func TestConnectionCreationRateIsLimited(t *testing.T) {
 	})
 }
 
-func TestChangingConnectionRateLimitKeepsUnusedFractionOfBurst(t *testing.T) {
+func TestConnectionRateLimitChangeDoesNotResetBurstAllowance(t *testing.T) {
 	var quotas connectionQuotas
 	quotas.init(Limits{MaxConnectionCreationRate: 10}, func() {})
 	now := time.Now()

@@ -16,8 +16,9 @@ type link interface {
 	// read reads from the connection into b. If it returns errWouldBlock, the read may continue in the background, so
 	// the caller must not use b until a later call returns data or another error.
 	read(b []byte) (int, error)
-	// send writes as much of p as possible and advances p. If more is true, further bytes follow immediately. It
-	// returns errCopyRequired if p is a file range that the link cannot send directly.
+	// send writes as much of p as possible and removes the written bytes from p. The caller sets more if it will send
+	// further bytes immediately. send returns errCopyRequired if p is a file range and the connection cannot use
+	// sendfile.
 	send(p *Part, more bool) error
 	// closeWrite shuts down the sending side, so that the client reads the end of the stream.
 	closeWrite() error
@@ -46,9 +47,10 @@ type blockingLink struct {
 	// never block.
 	readRequests chan []byte
 	results      chan readResult
-	run          func() // run is Conn.runUntilIdle, bound once to avoid allocations.
-	// mayBlock is true while a request handler may be blocking. It is set by prepareToBlock and cleared by the next
-	// read.
+	// run caches the method value Conn.runUntilIdle, so that starting a goroutine with it does not allocate.
+	run func()
+	// mayBlock is true while a request handler that may block is running. It is set by prepareToBlock and cleared by
+	// the next read.
 	mayBlock atomic.Bool
 	// The fields below are owned by the goroutine that serves the connection.
 	reading bool
@@ -152,6 +154,6 @@ func (b *blockingLink) interrupt() { _ = b.SetDeadline(time.Unix(1, 0)) }
 
 func (b *blockingLink) schedule() { go b.run() }
 
-// prepareToBlock only records that the handler may block. No other goroutine has to take over, because this one serves
-// only one connection.
+// prepareToBlock only records that the request handler may block. Unlike with epoll, each connection has its own
+// goroutine here, so blocking does not delay other connections.
 func (b *blockingLink) prepareToBlock() { b.mayBlock.Store(true) }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Framing describes how frames differ from ordinary requests while a client authenticates. The zero value selects
-// ordinary framing.
+// Framing describes the format of the frames that a client sends during SASL authentication. The zero value selects the
+// format of ordinary Kafka requests.
 type Framing struct {
 	// MaxBytes overrides Limits.MaxRequestBytes if it is positive and smaller.
 	MaxBytes int
@@ -40,9 +40,9 @@ func (c *Conn) Evict() {
 	c.drain()
 }
 
-// RespondAndClose closes the connection of a client that failed authentication or whose session has expired. No further
-// request is read. After the delay, the response last is sent, unless its Message is nil, and the connection is closed.
-// The handler calls RespondAndClose instead of Respond.
+// RespondAndClose is called instead of Respond if the client has failed authentication or its SASL session has expired.
+// The server reads no further request. After the given delay, it sends the final response, unless last.Message is nil,
+// and closes the connection.
 func (r *Request) RespondAndClose(last Response, delay time.Duration) {
 	c := r.Conn
 	r.Release()

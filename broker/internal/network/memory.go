@@ -16,14 +16,17 @@ import (
 // Differs from Kafka: Kafka charges the announced size, so a few clients that announce large frames and send nothing
 // can block all other clients.
 type requestMemory struct {
-	// onPressure is called with mu held when the first connection starts to wait for memory.
+	// onPressure is called when request memory becomes exhausted, that is, when the first connection starts to wait for
+	// it. It is called with mu held.
 	onPressure func()
 
 	mu  sync.Mutex // mu guards the fields below.
 	max int64      // max is the limit in bytes, or 0 for no limit.
-	// waiting holds the connections whose reservation failed. They are woken when memory may be available.
+	// waiting holds the connections that could not reserve memory for a request. They are woken when memory may be
+	// available.
 	waiting map[*Conn]struct{}
-	// small and large are the bytes reserved for small frames and for all other frames.
+	// small and large are the bytes of memory that are currently reserved for small requests and for all other
+	// requests.
 	small, large int64
 	// overdraft is the one connection that may exceed queued.max.request.bytes to finish receiving a request, which
 	// prevents a deadlock among partially received requests.
@@ -43,19 +46,20 @@ func (m *requestMemory) setMax(limit int64) {
 	m.mu.Unlock()
 }
 
-// smallFrame is the request memory in bytes that is first reserved for a request on a new connection. A smaller request
-// frame never needs a second reservation.
+// smallFrame is the number of bytes that the server initially reserves for a request on a new connection. A request up
+// to this size is received without reserving more memory.
 const smallFrame = 2 * initialLargestFrame
 
-// begin reserves the first n bytes of a new frame. For a small frame, n is the whole size. It returns false if no
-// memory is available, and the connection is then woken when memory is released.
+// begin reserves request memory for the first n bytes of a new request. For a small request, n is its whole size. It
+// returns false if no memory is available, and the connection is then woken when memory is released.
 func (m *requestMemory) begin(c *Conn, n int64) bool {
 	return m.reserve(c, n, func() bool {
 		return m.small+m.large < m.max || n < smallFrame && m.small < m.max/8
 	}, n < smallFrame)
 }
 
-// grow reserves n more bytes for a large frame that is partially received, and reports whether it succeeded.
+// grow reserves n more bytes of memory for a large request that is partially received, and reports whether it
+// succeeded.
 func (m *requestMemory) grow(c *Conn, n int64) bool {
 	return m.reserve(c, n, func() bool {
 		full := m.small+m.large >= m.max
@@ -66,7 +70,8 @@ func (m *requestMemory) grow(c *Conn, n int64) bool {
 	}, false)
 }
 
-// reserve reserves n bytes if there is no limit or if allowed returns true. It calls allowed with mu held.
+// reserve reserves n bytes of request memory for c and reports whether it succeeded. If a memory limit is set, the
+// callback allowed decides, and is called with mu held. After a failure, c waits until memory is released.
 func (m *requestMemory) reserve(c *Conn, n int64, allowed func() bool, small bool) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -91,7 +96,7 @@ func (m *requestMemory) addLocked(n int64, small bool) {
 	}
 }
 
-// release frees the whole reservation of one frame, which is n bytes.
+// release frees the n bytes of memory that were reserved for one request.
 func (m *requestMemory) release(c *Conn, n int64) {
 	c.frameBytes.Add(-n)
 	m.mu.Lock()
@@ -109,7 +114,7 @@ func (m *requestMemory) wakeLocked() {
 	}
 }
 
-// forget removes a closed connection from the set of waiting connections.
+// forget removes a closed connection from the set of connections that wait for request memory.
 func (m *requestMemory) forget(c *Conn) {
 	m.mu.Lock()
 	delete(m.waiting, c)
@@ -122,14 +127,14 @@ func (m *requestMemory) hasWaiters() bool {
 	return len(m.waiting) > 0
 }
 
-// While connections wait for request memory, the server closes connections that hold memory without making progress.
-// After a grace period (stallGrace), a request must arrive at stallRate or faster, and a client must read part of its
-// response at least once per grace period.
+// When memory for requests is exhausted, the server closes connections that hold some of it without making progress.
+// After a grace period (stallGrace), a client must send its request at stallRate or faster. It must also read part of
+// its response at least once per grace period.
 const (
 	stallGrace = 2 * time.Second
 	// stallRate is the rate in bytes per second below which a client that is sending a request counts as stalled.
 	stallRate        = 64 << 10
-	stallExemptBytes = 4 << 10 // A connection that holds at most this much request memory is never closed as stalled.
+	stallExemptBytes = 4 << 10 // A slow client is not disconnected if its request holds at most this much memory.
 	stallInterval    = 500 * time.Millisecond
 )
 
@@ -156,7 +161,8 @@ func (a *frameProgress) add(n int) {
 	a.mu.Unlock()
 }
 
-// end records that the server is no longer waiting for the client's data.
+// end stops measuring the receive rate of the current request, because the server is no longer waiting for the client's
+// data.
 func (a *frameProgress) end() {
 	a.mu.Lock()
 	a.since = time.Time{}

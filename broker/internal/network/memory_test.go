@@ -90,7 +90,8 @@ func TestStalledSendersAreClosedUnderMemoryPressure(t *testing.T) {
 	})
 }
 
-// Partially received frames whose total size exceeds the memory limit must not deadlock.
+// The server must not deadlock if the sizes of several partially received requests add up to more than the memory
+// limit.
 func TestPartialFramesDoNotDeadlockOnMemoryLimit(t *testing.T) {
 	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		s := memoryServer(t, l)
@@ -104,7 +105,8 @@ func TestPartialFramesDoNotDeadlockOnMemoryLimit(t *testing.T) {
 			whole := frame(7, []byte(body))
 			busy.Go(func() {
 				for len(whole) > 0 {
-					// Send slowly enough that the frames overlap, but fast enough not to count as stalled.
+					// Send slowly enough that several requests are partially received at once, but fast enough that the
+					// server does not close the connections as stalled.
 					n := min(len(whole), 100<<10)
 					if _, err := c.Write(whole[:n]); err != nil {
 						return

@@ -30,8 +30,9 @@ type RequestTimes struct {
 	FromFollower                                    bool
 	RequestBytes, ResponseBytes                     int64
 	Received, Handled, Responded, SendStarted, Sent time.Time
-	// Waited is how long the handler was blocked on other components before Handled. Throttle is how long the response
-	// mutes the connection.
+	// Waited is the part of the time between Received and Handled during which the handler was blocked on other
+	// components. Throttle is the quota throttle time, during which the server reads no further request from the
+	// connection.
 	Waited, Throttle time.Duration
 }
 

@@ -56,8 +56,8 @@ func TestAsynchronousResponsesAreWrittenInRequestOrder(t *testing.T) {
 	})
 }
 
-// This test mixes immediate, parked, delayed, throttled and response-less requests. Several goroutines complete them in
-// any order, and some clients disconnect early.
+// This test mixes requests whose responses are immediate, asynchronous, delayed, throttled or omitted. Several
+// goroutines complete them in any order, and some clients disconnect early.
 func TestResponseOrderWithConcurrentCompletion(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		var responders sync.WaitGroup
@@ -82,8 +82,8 @@ func TestResponseOrderWithConcurrentCompletion(t *testing.T) {
 				r.Park()
 				respondWith(r, body)
 			case 4:
-				// Call Park later from another goroutine to let the next request start, as a Produce request does that
-				// must wait before it appends.
+				// Call Park, which lets the connection's next request start, later and from another goroutine. The
+				// Produce handler does this if it must wait before it can append.
 				responders.Go(func() {
 					runtime.Gosched()
 					r.Park()
@@ -177,7 +177,7 @@ func TestQueuedMaxRequestBytesAppliesBackPressure(t *testing.T) {
 		s := serveOn(t, Options{Handler: p, Limits: limits}, l)
 		a, b := &client{t, l.dial()}, &client{t, l.dial()}
 		defer a.Close()
-		// The request is larger than queued.max.request.bytes, but is accepted because no request memory is in use.
+		// A request larger than queued.max.request.bytes is accepted if no other request is using memory.
 		a.send(1, string(make([]byte, 5000)))
 		synctest.Wait()
 		go func() { _, _ = b.Write(frame(2, make([]byte, 5000))) }()
@@ -211,7 +211,7 @@ func TestQueuedMaxRequestBytesAppliesBackPressure(t *testing.T) {
 	})
 }
 
-func TestThrottleMutesAfterTheResponse(t *testing.T) {
+func TestThrottledConnectionIsMutedAfterResponseIsSent(t *testing.T) {
 	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		serveOn(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) {
 			r.Respond(Response{Parts: []Part{{Bytes: []byte("y")}}, Throttle: time.Second})

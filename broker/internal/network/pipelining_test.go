@@ -53,7 +53,7 @@ func TestPipelinedProduceResponsesAreWrittenTogether(t *testing.T) {
 	})
 }
 
-// Each Produce request is larger than the bytes that the server reads past the end of the preceding request.
+// The Produce requests in this test are larger than the server's read-ahead buffer.
 func TestLargePipelinedProduceRequestsAreServed(t *testing.T) {
 	eachClient(t, Options{Handler: handlerFunc(echo)}, func(t *testing.T, c *client) {
 		body := strings.Repeat("x", 100<<10)
@@ -98,8 +98,8 @@ func TestBufferedResponsesAreFlushedBeforeWaitingForInput(t *testing.T) {
 	})
 }
 
-// A Produce response that is held back to share a write with later responses must not wait for a later request whose
-// handler blocks.
+// The server delays a Produce response so that it can send several responses in one write. If the handler of a later
+// request blocks, the delayed response must still be sent.
 func TestBufferedResponsesAreFlushedBeforeHandlerBlocks(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		release := make(chan struct{})
@@ -120,9 +120,9 @@ func TestBufferedResponsesAreFlushedBeforeHandlerBlocks(t *testing.T) {
 	})
 }
 
-// A Produce response that is held back to share a write with later responses must not keep the request memory that the
-// next request is waiting for.
-func TestBufferedResponsesReleaseRequestMemory(t *testing.T) {
+// The server delays a Produce response so that it can send several responses in one write. It must release that
+// request's memory in the meantime, because the next request may be waiting for it.
+func TestRequestMemoryIsReleasedOnceResponseIsBuffered(t *testing.T) {
 	limits := DefaultLimits()
 	limits.QueuedMaxRequestBytes = 1000
 	eachClient(t, Options{Handler: handlerFunc(echo), Limits: limits}, func(t *testing.T, c *client) {

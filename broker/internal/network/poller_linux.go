@@ -20,14 +20,14 @@ const (
 	// watchdogInterval is how often the watchdog goroutine checks whether one connection is blocking an epoll loop.
 	// Such a connection delays the other connections by at most two intervals.
 	watchdogInterval = time.Millisecond
-	// watchdogIdleTicks is the number of consecutive intervals in which no poller serves a connection before the
-	// watchdog goroutine parks. The value is low because each tick wakes a thread. With a value of 100, an otherwise
-	// idle cluster node that received a request every few milliseconds spent most of its CPU time on ticks.
+	// watchdogIdleTicks is the number of consecutive checks without any connection activity after which the goroutine
+	// that detects blocked epoll loops goes to sleep. The value is low because each check wakes a thread. With a value
+	// of 100, a node that received only one request every few milliseconds spent most of its CPU time on these checks.
 	watchdogIdleTicks = 1
-	// yieldTicks is the number of watchdog intervals between calls of runtime.Gosched by a poller goroutine, which
-	// might otherwise never enter the scheduler. Once a goroutine has run for 10 ms, the runtime's monitor thread takes
-	// its P away at every check, that is, every 20 µs. Yielding more often is costly too, because each yield moves the
-	// goroutine to another thread.
+	// yieldTicks is how often an epoll loop calls runtime.Gosched, as a multiple of watchdogInterval. Otherwise the
+	// loop's goroutine might never enter the Go scheduler. Once a goroutine has run for 10 ms, the runtime's sysmon
+	// thread takes its P (scheduler slot) away at every check, that is, every 20 µs. Yielding more often is costly too,
+	// because each yield moves the goroutine to another thread.
 	yieldTicks = 4
 )
 
@@ -91,8 +91,8 @@ const (
 type Pollers struct {
 	all  []*poller
 	next atomic.Uint32
-	// watchdogParked is true while the goroutine that detects blocked epoll loops sleeps until it receives from
-	// watchdogWake. It is initially true.
+	// watchdogParked is true while the goroutine that detects blocked epoll loops is asleep. A send on watchdogWake
+	// wakes it. The field is initially true.
 	watchdogParked atomic.Bool
 	watchdogWake   chan struct{}
 }
@@ -102,12 +102,13 @@ type poller struct {
 	pollers *Pollers
 	fd      int
 	wakeFD  int           // wakeFD is an eventfd that interrupts epoll_wait.
-	done    chan struct{} // done is closed when the last poller goroutine exits the loop.
+	done    chan struct{} // done is closed when the epoll loop has ended.
 
-	// activeSlice identifies the current time slice, in which the epoll loop serves one connection. It is 0 between
-	// time slices. The goroutine that swaps it to 0 decides which goroutine continues the loop.
+	// activeSlice is the sequence number of the epoll loop's current turn of serving one connection, or 0 between
+	// turns. Both the loop at the end of the turn and handOff try to swap it to 0. If handOff succeeds, a new goroutine
+	// continues the loop.
 	activeSlice atomic.Uint64
-	yield       atomic.Bool // yield asks the poller goroutine to call runtime.Gosched.
+	yield       atomic.Bool // yield asks the goroutine that runs the epoll loop to call runtime.Gosched.
 
 	mu sync.Mutex
 	// sockets maps IDs to sockets. IDs are never reused, unlike file descriptors, so a stale event of a closed
@@ -118,12 +119,13 @@ type poller struct {
 	inEpollWait bool      // inEpollWait is true while the poller goroutine blocks or is about to block.
 	stopped     bool
 
-	// The fields below are owned by the current poller goroutine.
+	// Only the goroutine that currently runs the epoll loop may access the fields below.
 
 	sliceCount uint64
-	queue      []*socket // queue is the run queue. The sockets in queue[next:] are still to be served.
-	next       int
-	events     [pollEvents]unix.EpollEvent
+	// queue holds the sockets that are ready to be served. Those in queue[next:] have not been served yet.
+	queue  []*socket
+	next   int
+	events [pollEvents]unix.EpollEvent
 }
 
 // wakeID is the ID under which wakeFD is registered with epoll.
@@ -179,8 +181,8 @@ func newPoller(ps *Pollers) (*poller, error) {
 	return p, nil
 }
 
-// epollAdd registers a descriptor with epoll under the given ID. Events are edge-triggered, so a reader needs no system
-// call to re-arm them, and wakeFD never needs to be read.
+// epollAdd registers a file descriptor with epoll under the given ID. Events are edge-triggered, so no system call is
+// needed to re-arm them, and the eventfd used for wake-ups never needs to be read.
 func (p *poller) epollAdd(fd int, id int64, events uint32) error {
 	event := unix.EpollEvent{Events: events | unix.EPOLLET, Fd: int32(id), Pad: int32(id >> 32)}
 	return os.NewSyscallError("epoll_ctl", unix.EpollCtl(p.fd, unix.EPOLL_CTL_ADD, fd, &event))
@@ -250,14 +252,14 @@ func (p *Pollers) runWatchdog(ctx context.Context) {
 	}
 }
 
-// parkWatchdog suspends the periodic check for blocked epoll loops until a poller serves a connection, a connection is
-// registered, or ctx is done.
+// parkWatchdog suspends the goroutine that periodically checks for blocked epoll loops. It returns when a poller serves
+// a connection, a connection is registered, or ctx is done.
 func (p *Pollers) parkWatchdog(ctx context.Context) {
 	p.watchdogParked.Store(true)
 	for _, poller := range p.all {
 		if poller.activeSlice.Load() != 0 {
-			// Keep the watchdog awake, because this poller is serving a connection and may have started before
-			// watchdogParked was set.
+			// Do not suspend the check for blocked epoll loops. This poller is serving a connection, and may have
+			// started to do so too early to see watchdogParked.
 			p.unparkWatchdog()
 		}
 	}
@@ -271,13 +273,14 @@ func (p *Pollers) parkWatchdog(ctx context.Context) {
 // is registered and when a poller starts to serve one.
 func (p *Pollers) unparkWatchdog() {
 	if p.watchdogParked.Load() && p.watchdogParked.CompareAndSwap(true, false) {
-		// Sending on watchdogWake never blocks, because the watchdog receives the previous value before it parks again.
+		// This send never blocks, because the watchdog goroutine drains the channel before it sets watchdogParked
+		// again.
 		p.watchdogWake <- struct{}{}
 	}
 }
 
-// attach sets up a socket link for the connection and registers it with a poller. It returns errors.ErrUnsupported if
-// p is nil or conn is not a TCP connection.
+// attach registers the connection's socket with one of the epoll pollers, which then performs its I/O. It returns
+// errors.ErrUnsupported if p is nil or conn is not a TCP connection.
 func (p *Pollers) attach(c *Conn, conn net.Conn) error {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok || p == nil {
@@ -340,8 +343,8 @@ func (p *poller) wakeLocked() {
 	}
 }
 
-// stop ends the loop and waits for the poller goroutine to exit. A goroutine that has handed off the loop may still be
-// serving a connection, and Server.Shutdown waits for that connection.
+// stop ends the epoll loop and waits for its goroutine to exit. A goroutine that ran the loop earlier, and was replaced
+// because it blocked, may still be serving a connection. Server.Shutdown waits for that connection.
 func (p *poller) stop() {
 	p.mu.Lock()
 	p.stopped = true
@@ -352,19 +355,19 @@ func (p *poller) stop() {
 		case <-p.done:
 			return
 		case <-time.After(watchdogInterval):
-			// Start a new poller goroutine, because the current one may be blocked in a handler.
+			// Run the epoll loop on a new goroutine, because the current one may be blocked in a request handler.
 			p.handOff(p.activeSlice.Load())
 		}
 	}
 }
 
-// loop is the body of the poller goroutine. It serves ready connections until the poller stops or the loop is handed
-// off to another goroutine.
+// loop is the epoll event loop. It serves ready connections until the poller stops, or until another goroutine takes
+// over the loop because this one has blocked.
 func (p *poller) loop() {
 	for more := true; more; more = p.poll() {
 		for p.next < len(p.queue) {
-			// A goroutine that has taken over the poll loop first serves the sockets that its predecessor left in the
-			// run queue.
+			// When a new goroutine replaces the blocked goroutine of an epoll loop, it must first serve the sockets
+			// that are still in the run queue.
 			s := p.queue[p.next]
 			p.queue[p.next] = nil
 			p.next++
@@ -383,8 +386,8 @@ func (p *poller) loop() {
 	}
 }
 
-// handOff starts a new goroutine that continues the epoll loop, if the current goroutine is still serving a connection
-// in the given time slice.
+// handOff moves the epoll loop to a new goroutine, so that a blocking call does not delay the other connections. It
+// does nothing if the given turn of serving a connection has already ended.
 func (p *poller) handOff(timeSlice uint64) {
 	if timeSlice != 0 && p.activeSlice.CompareAndSwap(timeSlice, 0) {
 		go p.loop()
@@ -421,7 +424,8 @@ func (p *poller) epollWait(timeout int) []unix.EpollEvent {
 	return p.events[:max(n, 0)]
 }
 
-// dispatch records the events in their sockets and adds the sockets of idle connections to the run queue.
+// dispatch stores each epoll event in the flags of its socket, and queues the socket to be served unless its connection
+// is already queued or running.
 func (p *poller) dispatch(events []unix.EpollEvent) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -34,15 +34,15 @@ func TestBlockedHandlerDoesNotStallEpollLoop(t *testing.T) {
 		}
 		request := frame(id, "wait")
 		if id == 1 {
-			// Before it handles a JoinGroup request, the server hands the poll loop to another goroutine without
-			// waiting for the watchdog.
+			// A JoinGroup handler may block. Before calling it, the server must move the epoll loop to another
+			// goroutine, instead of relying on the periodic check for blocked loops.
 			request = frameOf(kmsg.JoinGroup, 0, id, "wait")
 		}
 		if _, err := stuck.Write(request); err != nil {
 			t.Fatal(err)
 		}
 		<-began
-		for range 2 * runtime.GOMAXPROCS(0) { // Open enough connections to reach every poller.
+		for range 2 * runtime.GOMAXPROCS(0) { // Open enough connections that every epoll loop serves at least one.
 			c := w.dial(t, address)
 			if _, err := c.Write(frame(9, "go")); err != nil {
 				t.Fatal(err)
@@ -79,8 +79,8 @@ func TestIdleConnectionsHaveNoGoroutine(t *testing.T) {
 	}
 }
 
-// OpenPollers must leave one P for other goroutines and one P idle. Without an idle P, the runtime checks every 20 µs
-// for goroutines that block in system calls.
+// OpenPollers must leave two of the Go scheduler's GOMAXPROCS processors (Ps) free: one to run other goroutines and one
+// to stay idle. Without an idle P, the runtime checks every 20 µs for goroutines that block in system calls.
 func TestPollerCountIsGOMAXPROCSMinusTwo(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
 	for procs, want := range map[int]int{1: 0, 2: 1, 3: 1, 6: 4} {

@@ -15,7 +15,7 @@ type Pollers struct{}
 // OpenPollers returns a nil *Pollers, which is valid and makes servers use a goroutine per connection.
 func OpenPollers() (*Pollers, error) { return nil, nil }
 
-// Run waits until ctx ends.
+// Run blocks until ctx is done. It has nothing else to do, because this platform has no epoll.
 func (*Pollers) Run(ctx context.Context) error {
 	<-ctx.Done()
 	return nil

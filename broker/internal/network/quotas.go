@@ -118,8 +118,9 @@ func (q *connectionQuotas) excessConnections() int {
 	return max(0, q.total-q.limits.MaxConnections)
 }
 
-// fdExcess returns the number of connections above seven eighths of OpenFiles.Connections. Idle connections are evicted
-// to keep the last eighth free for new connections.
+// fdExcess returns how many connections should be closed to save file descriptors. It is the amount by which the open
+// connections exceed 7/8 of the limit OpenFiles.Connections. The server closes that many idle connections, so that it
+// can still accept new ones.
 func (q *connectionQuotas) fdExcess() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -181,16 +182,16 @@ func (q *connectionQuotas) maxPerIPLocked(ip netip.Addr) int {
 	return q.limits.MaxConnectionsPerIP
 }
 
-// newCreationLimiter returns a limiter for new connections that allows a burst of one second's worth.
-//
-// Its tokens are nanoseconds, and a connection costs one second divided by the configured rate. A dynamic change of the
-// rate therefore applies to the next connection and preserves the unused fraction of the burst.
+// newCreationLimiter returns a rate limiter for new connections. It allows a burst of as many connections as the rate
+// permits in one second. Each token stands for one nanosecond, and a connection costs one second divided by the
+// configured rate. The limiter itself is thus independent of the rate, so a dynamic change of the rate applies to the
+// next connection and does not reset the burst allowance.
 func newCreationLimiter() *rate.Limiter {
 	return rate.NewLimiter(rate.Limit(time.Second), int(time.Second))
 }
 
-// reserveCreation charges one connection to the limiter and returns how long that connection must wait. A rate that is
-// not positive, or is as high as Kafka's default, means no limit.
+// reserveCreation charges one new connection to the rate limiter and returns how long that connection must wait. There
+// is no limit if perSecond is not positive or exceeds one billion, as Kafka's default does.
 func reserveCreation(limiter *rate.Limiter, perSecond int, now time.Time) time.Duration {
 	if perSecond <= 0 || perSecond > int(time.Second) {
 		return 0

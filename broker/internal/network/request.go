@@ -31,16 +31,16 @@ type Request struct {
 	Size int
 	// ReceivedAt is the time at which the last byte of the frame was read.
 	ReceivedAt time.Time
-	// The handler sets FromFollower for a Fetch request from a follower, and sets Waited to the time for which it
-	// blocked the connection's goroutine while waiting for other components. Both fields are reported to the Observer
-	// and must be set before the response.
+	// FromFollower and Waited are for request metrics, and the handler must set them before it responds. FromFollower
+	// is true for a Fetch request from a follower. Waited is the time for which the handler blocked while waiting for
+	// other components.
 	FromFollower bool
 	Waited       time.Duration
 
 	frame *buffer
 	// dropped is true if the server must close the connection instead of sending the response. See Drop.
 	dropped bool
-	raw     bool     // raw is true if the frame has no header (see Framing.Raw).
+	raw     bool     // raw is true if the frame has no Kafka request header (see Framing.Raw).
 	next    *Request // next is the next in-flight request of the connection.
 
 	// handledAt is the time at which Handle returned. It is set only if there is an Observer.
@@ -80,10 +80,10 @@ func (r *Request) Close(reason error) {
 // tests, and must be called before the request is handled.
 func (r *Request) Drop() { r.dropped = true }
 
-// Park lets the connection proceed to its next request once Handle has returned, although this request has no response
-// yet. Responses are still written in order. The owner of the request may call Park from any goroutine at any time
-// before the response. For example, a Produce request that must wait before it appends returns from Handle and calls
-// Park after the append, so that the client's next batch cannot overtake it.
+// Park marks the request as waiting for an asynchronous response, and lets the connection start its next request once
+// Handle has returned. Responses are still written in order. The handler may call Park from any goroutine at any time
+// before it responds. For example, if a Produce request must wait before it appends, its handler returns from Handle
+// and calls Park only after the append, so that the client's next batch cannot be appended first.
 func (r *Request) Park() {
 	c := r.Conn
 	c.mu.Lock()
@@ -92,8 +92,8 @@ func (r *Request) Park() {
 	c.wake()
 }
 
-// Mute stops reading from the connection for the duration d, like Response.Throttle. It is meant for requests that are
-// parked or have no response, and must be called before the request is completed.
+// Mute stops reading from the connection for the duration d to enforce a quota, like Response.Throttle. It is meant for
+// requests whose response comes later (see Park) or that have none. It must be called before the request is completed.
 func (r *Request) Mute(d time.Duration) {
 	r.Conn.mu.Lock()
 	defer r.Conn.mu.Unlock()
@@ -118,8 +118,8 @@ func (r *Request) Suspend(forceComplete func()) {
 	c := r.Conn
 	c.mu.Lock()
 	r.forceComplete = forceComplete
-	// Complete the request at once if the connection is already closing. The context alone does not show this, because
-	// it is canceled only later, and never for a client whose credential was revoked.
+	// End the long poll immediately if the connection is already closing. Checking c.ctx is not enough, because it is
+	// canceled later in the close sequence, and never if the client's credential was revoked.
 	if c.ctx.Err() != nil || c.phase.Load() >= phaseClosing || c.reason == ClosedAuthentication {
 		c.forceCompleteLocked()
 	}
@@ -148,7 +148,7 @@ func (r *Request) complete(resp Response, hasResponse bool) {
 		c.close(ClosedByHandler)
 	}
 	c.mu.Lock()
-	if r.completed { // Call Assert only on failure, because its arguments would allocate.
+	if r.completed { // Call Assert only if the condition is false, because evaluating its arguments allocates.
 		invariant.Assert(false, "%s request completed twice", protocol.KeyName(r.Header.Key))
 	}
 	r.response = resp
@@ -194,7 +194,7 @@ func (r *Request) times(started, sent time.Time) RequestTimes {
 // Response is either a message that this package encodes, or the parts of a body that the handler has encoded. This
 // package writes the response header in both cases.
 type Response struct {
-	// Message is encoded in the version it carries, which must be the request's.
+	// Message is the response body. Its Version field must equal the request's API version.
 	Message kmsg.Response
 	// Parts is the encoded body, in the request's version. It is used if Message is nil.
 	Parts []Part

@@ -13,20 +13,19 @@ import (
 )
 
 const (
-	// sendfileMin is the size of a file range from which sendfile is cheaper
-	// than reading it into the staging buffer (measured on loopback: at 64 KiB
-	// they are equal, at 128 KiB sendfile takes 60 % of the CPU time).
+	// sendfileMin is the smallest file range for which the server uses sendfile instead of copying the data into the
+	// write buffer. On loopback, both cost the same at 64 KiB, and sendfile takes 60% of the CPU time at 128 KiB.
 	sendfileMin = 64 << 10
 	// stageMax limits how many response bytes are buffered before they are written. A slow client must accept a write
 	// of up to this size within connections.max.idle.ms.
 	stageMax = 256 << 10
-	// maxPooledStage is the largest staging buffer that is kept for reuse.
+	// maxPooledStage is the size in bytes of the largest write buffer that is kept for reuse.
 	maxPooledStage = 1 << 20
 )
 
-// sender writes the responses of a list of consecutive requests to a link. It copies small parts into a staging buffer
-// and sends them together, and it sends large parts directly. If the link would block, the sender keeps its position
-// and resumes later. Senders are pooled.
+// sender writes the responses of consecutive requests to a connection. It copies small parts into a write buffer and
+// sends them together, and it sends large parts directly. If the write would block, the sender keeps its position and
+// resumes later. Senders are pooled.
 type sender struct {
 	requests *Request
 	started  time.Time
@@ -34,11 +33,12 @@ type sender struct {
 	// staged holds the buffered response bytes that have not been sent yet. direct is a large part of a response that
 	// is sent after them without being copied.
 	staged, direct Part
-	// request and part identify the next data to copy into the staging buffer. part is an index into the response's
-	// parts, or beforeParts for the header.
+	// request and part identify the next response data to copy into the write buffer. part is an index into the
+	// response's Parts, or the constant beforeParts if the response header is next.
 	request *Request
 	part    int
-	// pieces is the remainder of a large message that is encoded incrementally, or nil.
+	// pieces produces the rest of a large response, which is encoded incrementally while it is sent. It is nil if no
+	// such response is being sent.
 	pieces *protocol.Pieces
 }
 
@@ -66,7 +66,7 @@ func (p *senderPool) put(s *sender) {
 	p.pool.Put(s)
 }
 
-// send writes the remaining data. It returns errWouldBlock if the link cannot accept all of it yet.
+// send writes the remaining data. It returns errWouldBlock if the connection cannot accept all of it yet.
 func (s *sender) send(c *Conn) (err error) {
 	for err == nil {
 		switch {
@@ -127,8 +127,8 @@ func (s *sender) fill(c *Conn) error {
 	return nil
 }
 
-// stageHeader copies the header of a response into the staging buffer. If the response is a small Message, it encodes
-// the whole response there.
+// stageHeader copies the header of a response into the write buffer. If the response has a small Message as its body,
+// it encodes the whole response there.
 func (s *sender) stageHeader(r *Request) (err error) {
 	s.part = 0
 	var size int64
@@ -157,7 +157,8 @@ func (s *sender) stageHeader(r *Request) (err error) {
 	return nil
 }
 
-// addPart copies a small part into the staging buffer, or selects a large part for direct sending.
+// addPart copies a small part of a response into the write buffer. A large part is instead marked to be sent directly,
+// without copying.
 func (s *sender) addPart(c *Conn, p *Part) error {
 	switch {
 	case p.size() >= sendfileMin:
@@ -170,8 +171,8 @@ func (s *sender) addPart(c *Conn, p *Part) error {
 	return nil
 }
 
-// copyDirect reads the next chunk of a large file range into the staging buffer, because the link cannot use sendfile
-// for it.
+// copyDirect reads the next chunk of a large file range into the write buffer. It is used if the connection cannot use
+// sendfile.
 func (s *sender) copyDirect(c *Conn) error {
 	p := &s.direct
 	n := min(p.Size, stageMax)
@@ -183,7 +184,7 @@ func (s *sender) copyDirect(c *Conn) error {
 	return err
 }
 
-// copyFile reads a file range into the staging buffer.
+// copyFile reads a file range into the connection's write buffer.
 func (s *sender) copyFile(c *Conn, f *os.File, position int64, size int) error {
 	start := len(s.stage)
 	s.stage = slices.Grow(s.stage, size)[:start+size]

@@ -31,9 +31,10 @@ import (
 // another goroutine may own the connection, so run must not touch it. A closed connection never returns to stateIdle
 // and is therefore never scheduled again.
 const (
-	stateIdle     int32 = iota // The connection has no work and is not scheduled.
-	stateRunning               // A goroutine is serving the connection.
-	stateNotified              // The connection is scheduled or running, and must check for work again.
+	stateIdle    int32 = iota // The connection has no work, and no goroutine is serving it or is about to.
+	stateRunning              // A goroutine is serving the connection.
+	// The connection has been woken, so the goroutine that serves it, or is about to, must check for work again.
+	stateNotified
 )
 
 // These are the lifecycle phases of a connection. The phase only advances. A graceful shutdown passes through all
@@ -42,7 +43,7 @@ const (
 	phaseOpen      int32 = iota
 	phaseDraining        // No new request is read, but in-flight requests still get responses.
 	phaseLingering       // All responses are written, and the server waits for the client to disconnect.
-	phaseClosing         // The serving goroutine releases the connection's resources in its next step.
+	phaseClosing         // The goroutine that serves the connection is about to release the connection's resources.
 	phaseClosed
 )
 
@@ -50,9 +51,10 @@ const (
 	// maxInFlight limits the requests of one connection that have been read but whose responses have not been written.
 	// Java producers send up to 5 requests at a time, and librdkafka has no practical limit.
 	maxInFlight = 64
-	// stepsPerSlice is the number of steps in a time slice, after which other connections are served. It also limits
-	// how many responses to pipelined Produce requests are combined into one write. Combining them matters because
-	// writing a response costs as much as appending its batch, both on loopback and with a network card.
+	// stepsPerSlice is the maximum number of steps, such as handling a request or writing responses, that one
+	// connection performs before other connections are served. It also limits how many responses to pipelined Produce
+	// requests are combined into one write. Combining them matters because writing a response costs as much as
+	// appending its batch, both on loopback and with a network card.
 	stepsPerSlice = 8
 )
 
@@ -70,12 +72,12 @@ func (c *Conn) wake() {
 	}
 }
 
-// run serves the connection for one time slice and reports whether it must be called again. After run has returned
-// false, another goroutine may already be serving the connection.
+// run serves the connection for a limited number of steps, and reports whether work remains, in which case it must be
+// called again. After run has returned false, another goroutine may already be serving the connection.
 func (c *Conn) run() (again bool) {
 	for range stepsPerSlice {
-		// Store the state before checking for work, so that a concurrent change is either seen now or triggers another
-		// run.
+		// Set runState before checking for work, so that a concurrent wake-up is either seen by this step or causes
+		// another run.
 		c.runState.Store(stateRunning)
 		if !c.step() {
 			return c.phase.Load() != phaseClosed && !c.runState.CompareAndSwap(stateRunning, stateIdle)
@@ -117,8 +119,8 @@ func (c *Conn) step() bool {
 	return true
 }
 
-// checkCanStart returns errWouldBlock if a request with the given API key cannot start yet. The connection is woken
-// when the blocking condition changes.
+// checkCanStart returns errWouldBlock if a request with the given API key must wait, for example for earlier requests
+// of the connection. The connection is woken when that may have changed.
 func (c *Conn) checkCanStart(key int16) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -286,9 +288,10 @@ const (
 	lingerMax = 500 * time.Millisecond
 )
 
-// linger moves a drained connection to phaseLingering and reports whether it did so. It shuts down the sending side, so
-// that the client reads its last responses followed by the end of the stream, and then disconnects. Closing a socket
-// that has unread data would instead reset the connection, and the kernel would drop the undelivered responses.
+// linger begins the graceful close of a connection whose responses have all been written, and reports whether it did
+// so. It shuts down only the sending side, so that the client reads its last responses and EOF, and then disconnects.
+// Closing a socket that has unread data would instead reset the connection, and the kernel would drop the undelivered
+// responses.
 func (c *Conn) linger() bool {
 	c.mu.Lock()
 	drained := c.phase.Load() == phaseDraining && c.inFlight == 0

@@ -48,12 +48,13 @@ type Options struct {
 	// Pollers, if not nil, serves the TCP connections and must keep running until Shutdown has returned. Connections
 	// without a poller are served by their own goroutines.
 	Pollers linkProvider
-	// FetchBlocks must be set if the handler of Fetch blocks until it has a response, as a controller's does.
+	// FetchBlocks must be set if the handler of Fetch requests blocks until it has a response. The controller's Fetch
+	// handler does so.
 	FetchBlocks bool
 }
 
-// linkProvider supplies non-blocking I/O for connections. It is implemented by Pollers and by a fake in tests. attach
-// takes over a connection, or returns errors.ErrUnsupported if it cannot serve this kind of connection.
+// linkProvider supplies non-blocking I/O for connections. It is implemented by Pollers and by a fake in tests. Its
+// attach method takes over a connection's I/O, or returns errors.ErrUnsupported for an unsupported connection type.
 type linkProvider interface {
 	attach(c *Conn, conn net.Conn) error
 }
@@ -72,8 +73,8 @@ type Server struct {
 	// held counts the rejected connections that are kept open for a while to slow down their clients.
 	held atomic.Int32
 
-	// handlers is the parent context of all handlers. It is stored here because no caller's context spans the server's
-	// lifetime.
+	// handlers is the parent of the contexts that are passed to request handlers. It is stored in the struct because it
+	// must live as long as the server.
 	handlers context.Context
 	cancel   context.CancelFunc
 	// wg tracks the open connections and the server's background goroutines.
@@ -336,12 +337,14 @@ func (s *Server) openConns() []*Conn {
 }
 
 // Shutdown stops accepting connections and reading requests, lets in-flight requests finish, and closes all
-// connections. After a short grace period, it cancels the handlers' context, so that blocked handlers respond with the
-// data they have. It waits for parked requests until ctx is done, and for three seconds for clients that do not read
-// their responses.
+// connections.
+//
+// After a short grace period, it cancels the handlers' context, so that blocked handlers respond with the data they
+// have. It waits for asynchronous responses (see Request.Park) until ctx is done. It waits three seconds for clients
+// that do not read their responses.
 //
 // If ctx is done first, Shutdown closes the remaining connections, waits up to five seconds for their handlers, and
-// returns ctx.Err(). Parked requests may still be completed afterwards, and their responses are dropped.
+// returns ctx.Err(). Responses that handlers send later are dropped.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stopAccepting()
 	defer s.cancel()

@@ -40,8 +40,8 @@ func (simulatedPollers) attach(c *Conn, conn net.Conn) error {
 // simulatedMax is the buffer size of a simulated socket in each direction, in bytes.
 const simulatedMax = 1000
 
-// simulatedLink is a non-blocking link that behaves like a socket. Its buffers are so small that all but the smallest
-// frames and responses are fragmented.
+// simulatedLink is an in-memory transport that behaves like a non-blocking socket. Its buffers are so small that all
+// but the smallest requests and responses are fragmented.
 type simulatedLink struct {
 	conn *Conn
 	pipe net.Conn

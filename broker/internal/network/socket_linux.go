@@ -11,10 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sendfileChunk limits the bytes per sendfile call, so that Conn.lastActivity is updated during a long transfer.
+// sendfileChunk limits the bytes per sendfile call. The connection's last-activity time is updated between calls, so
+// that a long transfer does not trigger the idle timeout.
 const sendfileChunk = 4 << 20
 
-// socket is the link of a TCP connection that is registered with a poller.
+// socket performs non-blocking I/O on a TCP connection that is registered with epoll. It implements link.
 type socket struct {
 	conn   *Conn
 	poller *poller
@@ -22,8 +23,9 @@ type socket struct {
 	fd     int
 	// readable is set when epoll reports data or the end of the stream.
 	readable atomic.Bool
-	// timeSlice identifies the poller's latest turn of serving this connection. It is needed to pass the epoll loop to
-	// another goroutine before a blocking call.
+	// timeSlice is the sequence number of the epoll loop's latest turn of serving this connection. Before a blocking
+	// call, it is passed to poller.handOff, which moves the loop to another goroutine if that turn is still in
+	// progress.
 	timeSlice uint64
 }
 
@@ -61,7 +63,7 @@ func (s *socket) read(b []byte) (int, error) {
 	// Clear the flag before reading, so that an epoll event for data that arrives during the read is not lost.
 	s.readable.Store(false)
 	for {
-		n, err := syscall.Read(s.fd, b) // Use package syscall, like package net, for its race detector annotations.
+		n, err := syscall.Read(s.fd, b) // Unlike unix.Read, syscall.Read is annotated for the race detector.
 		switch {
 		case n > 0:
 			// Keep the socket marked as readable if the read filled the buffer, because more data may remain. Do the
@@ -130,7 +132,7 @@ func (s *socket) sendSome(p *Part, more bool) (n int, err error) {
 	case more: // MSG_MORE delays the last partial packet until more data follows.
 		n, err = unix.SendmsgN(s.fd, p.Bytes, nil, nil, unix.MSG_MORE|unix.MSG_NOSIGNAL)
 	default:
-		// Use package syscall, like package net, for its race detector annotations.
+		// Use package syscall instead of unix, because its I/O functions are annotated for the race detector.
 		n, err = syscall.Write(s.fd, p.Bytes)
 	}
 	p.Bytes = p.Bytes[max(n, 0):]
@@ -155,7 +157,7 @@ func (s *socket) close() {
 	_ = unix.Close(s.fd) // There is no way to handle a close error.
 }
 
-func (s *socket) interrupt() {} // A socket never blocks, so there is nothing to interrupt.
+func (s *socket) interrupt() {} // The socket is non-blocking, so there is no read or write to interrupt.
 
 func (s *socket) schedule() {
 	if !s.poller.schedule(s) {

@@ -12,7 +12,7 @@ type Stats struct {
 	Software map[ListenerSoftware]int
 }
 
-// ListenerSoftware identifies the clients of one listener that use the same software.
+// ListenerSoftware is a pair of a listener and a client software name and version, by which connections are counted.
 type ListenerSoftware struct {
 	Listener string
 	ClientSoftware

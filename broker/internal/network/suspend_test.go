@@ -175,8 +175,8 @@ func TestDisconnectForcesPipelinedLongPollsToComplete(t *testing.T) {
 	})
 }
 
-// A request that starts to wait after its connection was closed must be forced to complete.
-func TestLongPollOnClosedConnectionIsForcedToComplete(t *testing.T) {
+// If a long poll begins after its connection was closed, the server must end it immediately.
+func TestLongPollOnClosedConnectionEndsImmediately(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		handler := newSuspender()
 		observer := newCounters()
@@ -223,15 +223,15 @@ func TestResponseAfterCloseIsDropped(t *testing.T) {
 	})
 }
 
-// noopLink is a link for connections that are never served.
+// noopLink is a stub transport whose methods do nothing, for tests that perform no I/O on the connection.
 type noopLink struct{ link }
 
 func (noopLink) interrupt() {}
 func (noopLink) schedule()  {}
 
-// Another goroutine may close the connection just as a request starts to wait. The request must then be forced to
-// complete.
-func TestLongPollRacingWithCloseIsForcedToComplete(t *testing.T) {
+// Another goroutine may close the connection just as a long poll begins. The server must still end the long poll
+// immediately.
+func TestLongPollEndsIfConnectionClosesConcurrently(t *testing.T) {
 	for i := range testtier.Pick(3000, 30_000) {
 		ctx, cancel := context.WithCancel(context.Background())
 		c := &Conn{link: noopLink{}, ctx: ctx, cancel: cancel}

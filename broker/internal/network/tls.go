@@ -18,7 +18,8 @@ type TLS struct {
 	Context func() *ssl.Context
 	// Authenticates is true if the client certificate determines the principal, as with SSL but not with SASL_SSL.
 	Authenticates bool
-	// Done, if not nil, is called for each handshake that has failed or has authenticated a client. It must not block.
+	// Done, if not nil, is called when a TLS handshake fails, or when it authenticates a client by its certificate. It
+	// must not block.
 	Done func(c *Conn, err error)
 }
 
@@ -43,12 +44,12 @@ type tlsLink struct {
 	established bool
 	// needsInput is true if crypto/tls cannot return plaintext until more data arrives.
 	needsInput bool
-	// sealed is the number of bytes of the response data being sent that have already been encrypted.
+	// sealed is the number of bytes of the current response part that have already been encrypted.
 	sealed int
 	err    error // err is the handshake or read error that all further reads return.
 }
 
-// setLink sets the connection's link, wrapped in TLS if the listener is encrypted. It must be called before the
+// setLink sets the connection's transport, wrapped in TLS if the listener is encrypted. It must be called before the
 // connection is first served.
 func (c *Conn) setLink(l link) {
 	if c.server.options.TLS[c.Listener].Context != nil {
@@ -105,8 +106,8 @@ func (s *tlsLink) continueHandshake() error {
 	if s.tls == nil {
 		s.resume, s.abandon = iter.Pull(s.handshake)
 	}
-	// Let another goroutine serve the other connections, because the signature in a TLS handshake takes as long to
-	// compute as a hundred requests.
+	// Let another goroutine serve the other connections, because computing the signature for a TLS handshake takes as
+	// long as handling a hundred requests.
 	s.prepareToBlock()
 	_, pending := s.resume()
 	defer s.records.flush(false) //nolint:errcheck // The next read detects a disconnected client.
@@ -176,7 +177,8 @@ func (s *Server) EvictUntrusted(listener string) {
 func (s *tlsLink) reject() {
 	c := s.conn
 	if header, ok := errors.AsType[tls.RecordHeaderError](s.err); ok && header.Conn != nil {
-		// Send the alert internal_error, as Java does. Clients recognize it and report that the listener requires TLS.
+		// Send the TLS alert internal_error, as Kafka's Java implementation does. Clients recognize it and report that
+		// the listener requires TLS.
 		_, _ = s.records.Write([]byte{21, 3, 3, 0, 2, 2, 80})
 	}
 	c.LogClientError("Failed authentication: SSL handshake failed",
@@ -236,8 +238,8 @@ func (s *tlsLink) close() {
 const (
 	// readAheadMax limits the bytes that one system call reads from a TLS connection.
 	readAheadMax = 128 << 10
-	// unsentMax limits the buffered TLS records. Only a client that repeatedly requests key updates without reading can
-	// reach the limit.
+	// unsentMax limits the bytes of encrypted data that wait to be sent. Only a client that repeatedly requests TLS key
+	// updates without reading the replies can reach the limit.
 	unsentMax = 2 * stageMax
 )
 
@@ -263,7 +265,7 @@ type recordConn struct {
 	yield func(struct{}) bool
 }
 
-// fill reads from the link if the input buffer is empty. It returns nil if unread data is available.
+// fill reads from the underlying connection if the input buffer is empty. It returns nil if unread data is available.
 func (r *recordConn) fill() error {
 	if len(r.unread) > 0 || r.err != nil {
 		return r.err

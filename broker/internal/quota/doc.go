@@ -1,14 +1,14 @@
 // Package quota enforces client quotas on one node.
 //
-// A Manager applies the quotas from the metadata. It has a ledger for each Kind, and each ledger has one account for
-// each set of clients that share a quota. The Manager computes throttle times. The caller must report them to the
-// client and mute its connection.
+// A Manager applies the quotas from the cluster metadata. For each Kind of quota, it tracks the usage of each client,
+// or of each set of clients that share a quota. The Manager only computes throttle times. The caller must report them
+// to the client and mute its connection.
 //
 // Invariants:
 //
 //   - If no quota of a kind is set, checking that kind costs one atomic load.
-//   - Only clients that have a quota have an account.
-//   - The number of accounts is bounded, regardless of the client IDs that clients choose.
+//   - Usage is tracked only for clients that have a quota.
+//   - The number of tracked clients is bounded, regardless of the client IDs that clients choose.
 //
 // In Apache Kafka: ClientQuotaManager, ClientRequestQuotaManager, ControllerMutationQuotaManager, ConnectionQuotas.
 // KIPs: 13, 55, 124, 219, 599, 612.

@@ -28,8 +28,8 @@ const (
 	logInterval   = 10 * time.Minute
 )
 
-// ledger holds the quotas of one kind, and tracks their usage in one account for each set of clients that share a
-// quota.
+// ledger holds the configured quotas of one kind, such as all produce quotas, and tracks their usage. Clients that
+// share a quota share one entry in accounts.
 type ledger struct {
 	kind    Kind
 	windows rate.Windows
@@ -43,11 +43,11 @@ type ledger struct {
 }
 
 type account struct {
-	bound  float64 // bound is the quota that applied when usage was last recorded for these clients.
+	bound  float64 // bound is the configured quota limit at the time when usage was last recorded for these clients.
 	used   *rate.Rate
 	bucket rate.Bucket
-	// waits counts how often the clients that share this quota were throttled, and waited sums their throttle times in
-	// milliseconds. Both are nil until the first throttle.
+	// waits counts how often the clients that share this quota were throttled. waited is the sum of their throttle
+	// times in milliseconds. Both are nil until a client is throttled for the first time.
 	waits, waited *rate.Rate
 	loggedAt      time.Time
 }

@@ -32,8 +32,8 @@ func (k Kind) String() string {
 	}[k]
 }
 
-// unit returns the measured amount that corresponds to a quota value of 1. For request_percentage, this is one percent
-// of a second in nanoseconds.
+// unit returns the factor that converts a configured quota value to the unit in which usage is measured. For
+// request_percentage, this is 1% of a second in nanoseconds.
 func (k Kind) unit() float64 {
 	if k == Request {
 		return float64(time.Second / 100)
@@ -46,8 +46,8 @@ func (k Kind) unit() float64 {
 // response's int32 field.
 type Manager struct{ ledgers [kinds]ledger }
 
-// New returns a Manager without quotas. The clients argument holds the quota.window.* settings, and the mutations
-// argument holds the controller.quota.window.* settings.
+// New returns a Manager with no quotas configured. clients holds the quota.window.* settings for client quotas.
+// mutations holds the controller.quota.window.* settings for the controller mutation quota.
 func New(clients, mutations rate.Windows, logger *slog.Logger) *Manager {
 	m := &Manager{}
 	for k := range kinds {
@@ -78,8 +78,8 @@ func ClientOf(principal, clientID string) rate.Client {
 // Has reports whether any quota of the given kind is set.
 func (m *Manager) Has(k Kind) bool { return m != nil && m.ledgers[k].bounds.Load() != nil }
 
-// charge calls use to record a client's usage against its quota, and returns the resulting throttle time. It returns 0
-// if the client has no quota.
+// charge records a client's usage against its quota of kind k by calling the function use, and returns the resulting
+// throttle time. It returns 0 if the client has no such quota.
 func (m *Manager) charge(k Kind, c rate.Client, use func(a *account, now time.Time) time.Duration) time.Duration {
 	if !m.Has(k) {
 		return 0
@@ -102,8 +102,9 @@ func (m *Manager) FetchMaxBytes(c rate.Client) int {
 	return math.MaxInt32
 }
 
-// RecordFetch records a fetch response with the given bytes of records and protocol overhead, and returns the throttle
-// time. If the response would exceed the quota, it is not recorded, and withheld is true.
+// RecordFetch charges a fetch response to the client's quota and returns the throttle time. records and overhead are
+// the sizes in bytes of the records and of the rest of the response. If the response would exceed the quota, it is not
+// charged, and withheld is true to tell the caller not to send the records.
 //
 // Differs from Kafka: a batch that is larger than the quota allows in one response is sent once the client is within
 // its quota. Kafka withholds such a batch forever.
@@ -136,9 +137,9 @@ const (
 	timePerKiB     = 500 * time.Nanosecond
 )
 
-// RecordRequest records a request that kept its handler busy for the given time and transferred size bytes, and returns
-// the throttle time. The result is capped at one quota window, so that a client is not penalized for a pause of the
-// node.
+// RecordRequest charges a request to the client's request quota and returns the throttle time. busy is the time spent
+// in the handler, and size is the number of bytes transferred. The throttle time is capped at one quota window, so that
+// a client is not penalized if the node's process was paused.
 func (m *Manager) RecordRequest(c rate.Client, busy time.Duration, size int) time.Duration {
 	return m.charge(Request, c, func(a *account, now time.Time) time.Duration {
 		spent := busy + timePerRequest + time.Duration(size>>10)*timePerKiB

@@ -81,7 +81,7 @@ func TestRequestThrottleTimeIsCappedAtOneWindow(t *testing.T) {
 	})
 }
 
-func TestControllerMutationThrottleOutlastsSampleWindows(t *testing.T) {
+func TestControllerMutationThrottleCanExceedQuotaWindows(t *testing.T) {
 	withQuota(t, Mutation, 1, func(t *testing.T, m *Manager) {
 		wantThrottle(t, m.TryRecordMutation(alice, 15), 0)
 		wantThrottle(t, m.TryRecordMutation(alice, 1), 4*time.Second)

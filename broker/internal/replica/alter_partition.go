@@ -32,8 +32,8 @@ type isrChanges struct {
 	*workQueue[*partition.ISRChange]
 }
 
-// add queues a change, unless it is nil. A partition has at most one change in flight. The caller must hold the
-// replica's lock, so that changes are queued in the order in which they were proposed.
+// add queues an ISR change for the controller, unless the change is nil. A partition has at most one change in flight.
+// The caller must hold the replica's lock, so that changes are queued in the order in which they were proposed.
 func (c isrChanges) add(r *Replica, change *partition.ISRChange) {
 	if change != nil {
 		c.put(change, r)
@@ -42,8 +42,9 @@ func (c isrChanges) add(r *Replica, change *partition.ISRChange) {
 
 // runISRUpdates sends ISR changes to the controller and periodically checks for lagging followers, until ctx is done.
 func (m *Manager) runISRUpdates(ctx context.Context) error {
-	// Check for lagging followers twice as often as Kafka does, because detecting the lag on an idle partition can take
-	// one extra check. No follower then stays in the ISR longer than it would in Kafka.
+	// Check for lagging followers twice as often as Kafka does. If a fetch session has been skipping a partition, a
+	// follower's lag is measured only from the first check that notices it. The shorter interval ensures that no
+	// follower stays in the ISR longer than it would in Kafka.
 	shrink := time.NewTicker(max(m.options.ReplicaLagTimeMax/4, time.Second))
 	defer shrink.Stop()
 	var retries backoff.Counter
@@ -66,9 +67,9 @@ func (m *Manager) runISRUpdates(ctx context.Context) error {
 	}
 }
 
-// shrinkISRs proposes to remove followers that have lagged for too long, and resends the changes whose outcome is still
-// unknown. It also wakes fetches if retention has advanced the log start offset, because retention causes no wake-up
-// itself.
+// shrinkISRs proposes to remove lagging followers from the ISRs, and resends the ISR changes that the controller has
+// not confirmed. It also wakes the waiting Fetch requests of partitions whose log start offset has advanced, because
+// retention does not wake them.
 func (m *Manager) shrinkISRs() {
 	now := m.now()
 	for _, r := range m.Replicas() {
@@ -84,8 +85,8 @@ func (m *Manager) shrinkISRs() {
 			r.wakeFetches()
 		}
 		if !sole {
-			// Recompute the high watermark, because it stops waiting for a follower that has not joined the ISR in
-			// time.
+			// Recompute the high watermark. It may have been waiting for a follower to join the ISR, and that wait may
+			// have timed out.
 			r.advanceHighWatermark()
 		}
 	}
@@ -187,8 +188,9 @@ func (r *Replica) completeISRChange(change *partition.ISRChange, result *kmsg.Al
 	case result.ErrorCode == kerr.IneligibleReplica.Code:
 		r.core.CompleteISRChange(change, nil, nil)
 	default:
-		// The change may have been applied and its response lost, in which case the controller rejects the retry for
-		// its stale epoch. Keep the change pending until new metadata arrives. Until then, shrinkISRs resends it.
+		// The controller may have applied the ISR change although its response was lost. It then rejects the retry
+		// because the partition epoch is stale. Keep the change pending until new metadata shows the outcome. Until
+		// then, shrinkISRs resends it.
 	}
 	r.mu.Unlock()
 	r.advanceHighWatermark()

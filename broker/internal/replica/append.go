@@ -25,13 +25,15 @@ const (
 	AcksAll Acks = -1
 )
 
-// Appended is a batch that has been appended and possibly waits to be acknowledged.
+// Appended describes a batch that the leader has written to its log. The producer's acknowledgement may still have to
+// wait for replication or an fsync.
 type Appended struct {
 	storage.AppendInfo
 	acks Acks
 	// epoch is the leader epoch of the records.
 	epoch kafka.LeaderEpoch
-	// replica is the replica whose acknowledgement is awaited, or nil if the append needs no waiting.
+	// replica is the replica to which the batch was appended, or nil if the producer does not need to wait for
+	// replication or an fsync.
 	replica *Replica
 }
 
@@ -49,7 +51,8 @@ func (a *Appends) Append(r *Replica, batch record.Batch, acks Acks, as producers
 	return r.append(batch, kafka.NoLeaderEpoch, acks, as, a)
 }
 
-// wakeFetches defers waking the replica's fetches until Done. If a is nil, it wakes them immediately.
+// wakeFetches arranges for the Fetch requests that wait on r to be woken when a.Done is called. If a is nil, it wakes
+// them immediately.
 func (a *Appends) wakeFetches(r *Replica) {
 	if a == nil {
 		r.wakeFetches()
@@ -58,7 +61,7 @@ func (a *Appends) wakeFetches(r *Replica) {
 	a.appended = append(a.appended, r)
 }
 
-// Done wakes the fetches that wait for the appended partitions.
+// Done wakes the Fetch requests that are waiting on the partitions to which records were appended.
 func (a *Appends) Done() {
 	for _, r := range a.appended {
 		r.wakeFetches()
@@ -90,8 +93,8 @@ func (r *Replica) append(
 	} else if written, ok := r.Log().EpochForOffset(info.LastOffset); ok {
 		epoch = written
 	}
-	// Wake the waiting fetches even if it was another Produce request that advanced the high watermark, because that
-	// request may not wake them until much later.
+	// Wake the waiting fetches even if a concurrent Produce request, not this one, advanced the high watermark. That
+	// request wakes them only after all its appends, which may be much later.
 	if _, sole := r.moveHighWatermark(); !sole || r.Log().HighWatermark() != before {
 		appends.wakeFetches(r)
 	}
@@ -120,9 +123,9 @@ func (r *Replica) checkAppend(epoch kafka.LeaderEpoch, acks Acks) (kafka.LeaderE
 	return current, nil
 }
 
-// Acknowledged reports whether the outcome of the append is final. A nil error then means that the acks requirement is
-// met. Otherwise the error is NOT_ENOUGH_REPLICAS_AFTER_APPEND, KAFKA_STORAGE_ERROR, or NOT_LEADER_OR_FOLLOWER if the
-// leader has changed.
+// Acknowledged reports whether the append has either succeeded or failed, so that the producer can get its response. If
+// so, a nil error means that the acks requirement is met. The possible errors are NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+// KAFKA_STORAGE_ERROR, and NOT_LEADER_OR_FOLLOWER if the leader has changed.
 //
 // If the partition's only replica loses the leadership, for example while its node stops, it will still have the batch
 // when it leads again. Such a batch is acknowledged as soon as it is durable.
@@ -155,8 +158,8 @@ func (a *Appended) isStillInLog() bool {
 	return ok && epoch == a.epoch
 }
 
-// hasReached reports whether the end offset has passed the given offset. If the log is offline and can never reach the
-// offset, hasReached returns true and the log's error.
+// hasReached reports whether the record at offset lies below end, such as the high watermark. If it does not and the
+// log is offline, hasReached returns true and the log's error, so that the caller stops waiting.
 func (r *Replica) hasReached(end, offset kafka.Offset) (bool, error) {
 	if end > offset {
 		return true, nil
@@ -210,5 +213,6 @@ func unknownPartitionError(tp kafka.TopicPartition) error {
 	return kafka.Errorf(kerr.UnknownTopicOrPartition, "this broker does not host %v", tp)
 }
 
-// Discard makes Await skip this batch, because its append has failed or it needs no further acknowledgement.
+// Discard tells Await not to wait for this batch to be replicated. It is used if the append has failed or needs no
+// further acknowledgement.
 func (a *Appended) Discard() { a.replica = nil }

@@ -300,7 +300,8 @@ func TestProduceSucceedsAfterTruncationAndReelection(t *testing.T) {
 	})
 }
 
-// A duplicate batch is acknowledged even if a new leader epoch has started or its records have been deleted.
+// An idempotent producer's retry of a batch is acknowledged even if a new leader epoch has started or the original
+// records have been deleted.
 func TestDuplicateBatchIsAcknowledged(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		r := fx.create(1, 2)

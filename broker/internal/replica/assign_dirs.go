@@ -26,10 +26,10 @@ type dirAssignments struct {
 	queue *workQueue[struct{}]
 
 	mu sync.Mutex // mu guards the fields below.
-	// lost holds the replicas that are reported to the controller as being in a lost log directory because their disk
-	// is full.
+	// lost holds the replicas whose disk is full. They are reported to the controller as being in a lost log directory,
+	// so that their partitions continue without them.
 	lost map[*Replica]struct{}
-	// futures holds the future logs that are about to replace the replicas' current logs.
+	// futures holds the future logs of replicas that are moving to another log directory and are about to switch to it.
 	futures map[*Replica]*storage.Future
 }
 
@@ -41,7 +41,8 @@ func newDirAssignments() *dirAssignments {
 	}
 }
 
-// markLost reports the replica as lost, so that other replicas lead the partition and commit without it.
+// markLost tells the controller that the replica's log directory is lost, so that the other replicas lead the partition
+// and commit records without this one.
 func (a *dirAssignments) markLost(r *Replica) {
 	a.mu.Lock()
 	_, already := a.lost[r]
@@ -52,9 +53,9 @@ func (a *dirAssignments) markLost(r *Replica) {
 	}
 }
 
-// restoreLost reports the real log directory to the controller again for replicas that were reported as lost because of
-// a full disk and are writable again. It also does so for partitions without a leader, because all disks may be full at
-// the same time. It returns true if any replicas are still reported as lost.
+// restoreLost reverses markLost, which tells the controller that a replica on a full disk is in a lost log directory.
+// It reports the real directory again for replicas that have become writable. It does the same for partitions without a
+// leader, because the disks of all replicas may be full. It returns true if any replicas are still reported as lost.
 func (a *dirAssignments) restoreLost() (remaining bool) {
 	var restored []*Replica
 	a.mu.Lock()
@@ -81,8 +82,8 @@ func (a *dirAssignments) announceMove(mv move) {
 	a.add(mv.replica)
 }
 
-// withdrawMove reports a replica's actual log directory to the controller after a move between directories has
-// succeeded or failed.
+// withdrawMove is called when a replica's move between log directories has succeeded or failed. It queues a report to
+// the controller of the directory that now holds the replica.
 func (a *dirAssignments) withdrawMove(mv move) {
 	a.mu.Lock()
 	if a.futures[mv.replica] == mv.future {
@@ -95,7 +96,9 @@ func (a *dirAssignments) withdrawMove(mv move) {
 	a.add(mv.replica)
 }
 
-// directory returns the log directory to report for the replica.
+// directory returns the ID of the log directory that the controller should record for the replica. This is the
+// destination of a move that is about to finish, kafka.LostDirectory if the replica is marked as lost, and otherwise
+// its current directory.
 func (a *dirAssignments) directory(r *Replica) kafka.UUID {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -197,8 +200,8 @@ func (m *Manager) newAssignRequest(replicas []*Replica) *kmsg.AssignReplicasToDi
 	return req
 }
 
-// onAppendError handles a failed append. If the disk is full and the ISR has other members, it reports this replica as
-// lost so that the other members continue without it.
+// onAppendError handles a failed append. If the disk is full and the ISR has other members, it tells the controller
+// that this replica's log directory is lost, so that the partition continues without this replica.
 func (r *Replica) onAppendError() {
 	if !r.Log().IsDiskFull() {
 		return

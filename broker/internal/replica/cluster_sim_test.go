@@ -159,7 +159,7 @@ func (s *clusterSim) produceTo(b *broker, m *replica.Manager, batch record.Batch
 	return true
 }
 
-// hasAcknowledged reports whether a batch was acknowledged in the current incarnation of the topic.
+// hasAcknowledged reports whether any batch was acknowledged since the topic was last created.
 func (s *clusterSim) hasAcknowledged() bool {
 	s.controller.mu.Lock()
 	topicID := s.controller.core.Image().Topic(events.Topic).ID
@@ -284,8 +284,8 @@ func (s *clusterSim) restartClean(b *broker) bool {
 	return true
 }
 
-// crashOne simulates a power failure of one broker. Without syncs, the broker may lose records or its whole disk, so no
-// other broker may crash until it has rejoined the ISR.
+// crashOne simulates a power failure of one broker. Unless every record is synced before it is acknowledged, the broker
+// may lose records or its whole disk, so no other broker may crash until it has rejoined the ISR.
 func (s *clusterSim) crashOne(b *broker) bool {
 	options := memfs.CrashOptions{Seed: s.rng.Uint64(), KeepPercent: []int{0, 50, 90}[s.rng.IntN(3)]}
 	if !s.durable {
@@ -379,8 +379,8 @@ func (s *clusterSim) check() {
 	s.checkBatches(s.equalRecords())
 }
 
-// checkStrays checks that the broker deleted the replicas that it lost while it was down. A stray directory is allowed
-// only if a power failure has destroyed its topic ID.
+// checkStrays checks that a restarted broker has deleted the replicas that were deleted or reassigned while it was
+// down. It may keep one as a "-stray" directory only if a power failure has destroyed the topic ID stored there.
 func (s *clusterSim) checkStrays(b *broker) {
 	dirs, err := b.disk.ReadDir("/data")
 	if err != nil {

@@ -102,7 +102,7 @@ func (l *metadataLog) do(op func(*controller.Core, time.Time) controller.Result)
 	return result.Response, result.Err
 }
 
-// run ticks the controller so that broker sessions expire.
+// run advances the controller's timers periodically, so that broker sessions expire.
 func (l *metadataLog) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		_, _ = l.do(func(c *controller.Core, now time.Time) controller.Result {
@@ -156,7 +156,8 @@ type broker struct {
 	server  *network.Server
 	image   *metadata.Image
 	epoch   kafka.BrokerEpoch
-	// cleanEpoch is the broker epoch for which the broker reports a clean shutdown, or -1.
+	// cleanEpoch is the broker epoch of the broker's previous run if that run ended in a clean shutdown, and -1
+	// otherwise.
 	cleanEpoch kafka.BrokerEpoch
 
 	// testCluster.mu guards the fields below.
@@ -272,7 +273,7 @@ func (tc *testCluster) crash(options memfs.CrashOptions, crashed ...*broker) map
 	return disks
 }
 
-// isDead reports whether the broker has been stopped, so that its actions no longer count.
+// isDead reports whether the broker has been stopped or crashed by the test.
 func (b *broker) isDead() bool {
 	b.cluster.mu.Lock()
 	defer b.cluster.mu.Unlock()
@@ -414,7 +415,8 @@ func (b *broker) addressOf(id kafka.NodeID) (string, bool) {
 	return "", false
 }
 
-// register registers the broker. It retries until the session of the previous incarnation has expired.
+// register registers the broker with the controller. After a restart, it retries until the broker's previous session
+// has expired.
 func (b *broker) register() bool {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4

@@ -103,8 +103,8 @@ func eachBatch(buf []byte, fn func(record.Batch) error) (next kafka.Offset, err 
 	return next, nil
 }
 
-// HighWatermark returns the partition's high watermark. It returns 0 if this node does not host the partition, or if
-// another leader may have committed records that differ from the coordinator's.
+// HighWatermark returns the partition's high watermark if this node is the leader or the only replica, and 0 otherwise.
+// A follower's high watermark could cover records of a new leader instead of those that the local coordinator wrote.
 func (c CoordinatorLog) HighWatermark(tp kafka.TopicPartition) kafka.Offset {
 	r, err := c.Replica(tp)
 	if err != nil {

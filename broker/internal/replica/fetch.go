@@ -60,8 +60,9 @@ type FetchPartition struct {
 	LogStartOffset   kafka.Offset
 	// LastSent is the partition state that the fetch session last sent to the client.
 	LastSent fetchsession.SentState
-	// Err, if not nil, is returned for the partition without reading it. Because a client may repeat such a request
-	// indefinitely, the error does not end the wait for the other partitions, except when it is new to a fetch session.
+	// Err, if not nil, is returned for the partition without reading it. The error ends the long poll only if a fetch
+	// session shows that it is new to the client. Otherwise a client that keeps requesting the partition would cause a
+	// busy loop.
 	Err error
 }
 
@@ -73,8 +74,8 @@ type FetchResult struct {
 	LastStableOffset kafka.Offset
 	LogStartOffset   kafka.Offset
 	Records          storage.Slice
-	// EndsEarly is set when more records are readable than one read can return, whatever its size limit. This
-	// happens at the end of a segment. A fetch does not wait for MinBytes then, because Records would not grow.
+	// EndsEarly is true if Records stops at the end of a log segment although later segments have more records. The
+	// fetch then does not wait for MinBytes, because waiting cannot make Records larger.
 	EndsEarly bool
 	// Aborted lists the aborted transactions among the records. It is nil unless the isolation level is ReadCommitted.
 	Aborted []producerstate.AbortedTxn
@@ -87,17 +88,18 @@ type FetchResult struct {
 	Redirected  bool
 	ReadReplica kafka.NodeID
 
-	// leaderEnd is the log end offset from before the read, and leaderEpoch is the epoch in which the fetch was
-	// accepted.
+	// leaderEnd is the leader's log end offset just before the records were read. leaderEpoch is the leader epoch at
+	// the time when the fetch request was validated.
 	leaderEnd   kafka.Offset
 	leaderEpoch kafka.LeaderEpoch
-	// mayIdle is true if the fetch session may skip the partition until it changes. It is false for a follower outside
-	// the ISR, because each of its fetches may let it join the ISR. idle is true if the session does skip the
-	// partition.
+	// mayIdle is true if the fetch session is allowed to skip the partition until it changes. It is false for a
+	// follower outside the ISR, because the leader must check on every fetch whether that follower has caught up. idle
+	// is true if the session now skips the partition.
 	mayIdle, idle bool
 	// stats holds the topic's counters. It is nil after an error.
 	stats *TopicStats
-	// throttle is the replication quota to which the records are charged when they are sent, or nil.
+	// throttle is the replication quota against which the fetched bytes are counted when they are sent, or nil if they
+	// are not throttled.
 	throttle *throttle
 }
 
@@ -156,9 +158,9 @@ type Fetch struct {
 	// Done is called once when AwaitFetch has filled in Results. Freed is called once afterwards, when the Fetch may be
 	// reused. Neither function may block.
 	Done, Freed func()
-	// Session is the client's incremental fetch session, or nil. If it is set, RefreshPartitions is called while the
-	// fetch waits, and must update Partitions to the session's active partitions. RefreshPartitions returns false if a
-	// later request of the session has superseded this request.
+	// Session is the client's incremental fetch session, or nil. If it is set, RefreshPartitions is called during the
+	// long poll, and must set Partitions to those that the session does not currently skip. RefreshPartitions returns
+	// false if a later request of the session has replaced this one.
 	Session           *fetchsession.Fetch
 	RefreshPartitions func() bool
 
@@ -176,7 +178,8 @@ type Fetch struct {
 func (m *Manager) Fetch(f *Fetch) bool {
 	f.manager = m
 	if f.Session != nil {
-		// Wake the previous request of this fetch session if it is still waiting, because this request supersedes it.
+		// If an earlier request of this fetch session is still in its long poll, end it, because this request replaces
+		// it.
 		m.fetches.Check(f.Session.Session())
 	}
 	f.lookupReplicas()
@@ -191,7 +194,8 @@ func (m *Manager) Fetch(f *Fetch) bool {
 	return false
 }
 
-// canWait reports whether the request allows waiting and has a partition that could still return records.
+// canWait reports whether the fetch may long-poll. MaxWait and MinBytes must be positive, and at least one partition
+// must not have failed.
 func (f *Fetch) canWait() bool {
 	if f.MaxWait <= 0 || f.MinBytes <= 0 {
 		return false
@@ -203,16 +207,16 @@ func (f *Fetch) canWait() bool {
 // partitionStatus summarizes what a fetch has found in one partition. It is used to decide whether to respond or to
 // keep waiting.
 type partitionStatus struct {
-	// size is the number of bytes that were read or are available.
+	// size is the number of record bytes that the fetch has read, or could read, from the partition.
 	size int
 	// failed is true if the partition's result is an error. The other fields are then not set.
 	failed bool
-	// redirected is true if the client must truncate its log or fetch from another replica. It is checked only when the
-	// request arrives, and does not end a wait.
+	// redirected is true if the client must truncate its log or fetch from another replica. It is computed only when
+	// the request arrives, not again during a long poll.
 	redirected bool
-	// endsEarly is true if the available records end at a segment boundary, so that waiting cannot make the response
-	// larger. It is set only when a waiting fetch checks for new records, because a consumer's actual read can also
-	// stop early for another reason, at an empty batch left by compaction.
+	// endsEarly is true if the available records end at a log segment boundary, so that waiting cannot make the
+	// response larger. It is computed only when a long poll checks for new records. It is not derived from a consumer's
+	// actual read, which can also stop at an empty batch left by compaction.
 	endsEarly bool
 
 	highWatermark  kafka.Offset
@@ -224,8 +228,8 @@ type partitionStatus struct {
 func (f *Fetch) shouldRespond(w *FetchPartition, status partitionStatus, bytesBefore int) bool {
 	switch {
 	case status.failed && w.Err != nil:
-		// Do not respond at once to every partition error, because a client that repeats the rejected partition would
-		// cause a busy loop. Only a fetch session records whether an error is new to the client.
+		// Respond immediately only if the partition's error is new to the client, which only a fetch session can tell.
+		// Otherwise a client that keeps requesting the rejected partition would cause a busy loop.
 		return f.Session != nil && !w.LastSent.Failed
 	case status.failed, status.redirected, status.endsEarly:
 		return true
@@ -237,9 +241,10 @@ func (f *Fetch) shouldRespond(w *FetchPartition, status partitionStatus, bytesBe
 	}
 }
 
-// AwaitFetch waits without blocking until MinBytes are available, another reason to respond arises (see
-// Fetch.shouldRespond), or MaxWait has passed since this call. It then fills in Results and calls Done, either on the
-// goroutine that ended the wait or on the caller's goroutine.
+// AwaitFetch starts the long poll of a fetch and returns without blocking. The long poll ends when MinBytes are
+// available, when MaxWait has passed since this call, or on another event such as a partition error (see
+// Fetch.shouldRespond). Results is then filled in and Done is called, either on the goroutine that ended the long poll
+// or on the caller's goroutine.
 func (m *Manager) AwaitFetch(f *Fetch) {
 	if f.operation.TryComplete == nil {
 		f.operation.TryComplete = f.tryComplete
@@ -279,15 +284,16 @@ func (f *Fetch) expire() {
 	f.complete()
 }
 
-// complete reads the final results and calls Done.
+// complete ends the long poll: it reads all partitions into Results and calls Done.
 func (f *Fetch) complete() {
 	f.lookupReplicas()
 	f.readPartitions()
 	f.Done()
 }
 
-// syncWithSession updates Partitions and the replicas to the session's active partitions. It returns false if a later
-// request has superseded the fetch. Without a session, it does nothing and returns true.
+// syncWithSession sets f.Partitions and f.replicas to the partitions that the fetch session does not currently skip. It
+// returns false if a later request of the same session has replaced this fetch. Without a session, it does nothing and
+// returns true.
 func (f *Fetch) syncWithSession() bool {
 	if f.Session == nil {
 		return true
@@ -347,7 +353,8 @@ func (f *FetchResult) status() partitionStatus {
 	}
 }
 
-// readPartition reads one partition. If *r is nil, it looks up the replica and stores it in *r.
+// readPartition reads the records of one partition of a fetch. r points to the partition's cached Replica, which is
+// looked up and stored there if it is nil.
 func (m *Manager) readPartition(params FetchParams, w *FetchPartition, r **Replica, left int, minOne bool) FetchResult {
 	switch {
 	case w.Err != nil:
@@ -412,8 +419,8 @@ func (r *Replica) readRecords(params FetchParams, w *FetchPartition, left int, m
 	return f, nil
 }
 
-// endsEarly reports whether the records stop before the offset end regardless of the size limit, as they do at the end
-// of a segment. See FetchResult.EndsEarly.
+// endsEarly reports whether a read of the log stopped below the offset in end for a reason other than its size limit,
+// such as the end of a segment. See FetchResult.EndsEarly.
 func endsEarly(records *storage.Slice, end kafka.Offset) bool {
 	return records.Size > 0 && records.UpperBound < end
 }
@@ -513,8 +520,9 @@ func (r *Replica) checkDivergence(w *FetchPartition, f *FetchResult) error {
 	return nil
 }
 
-// markIdlePartitions makes the session skip the partitions that have nothing new for the client, until they change. It
-// probes each candidate again after registering for wake-ups, so that a change since the read is not missed.
+// markIdlePartitions makes the fetch session skip the partitions that have nothing new for the client, until they
+// change. It first subscribes to each partition's changes and then checks the partition again, so that no change since
+// the read is missed.
 func (f *Fetch) markIdlePartitions() {
 	if f.Session == nil {
 		return
@@ -565,8 +573,8 @@ func (r *Replica) onFollowerFetch(params FetchParams, w *FetchPartition, got *Fe
 	r.manager.deletes.Check(r)
 }
 
-// probePartitions reports whether the waiting fetch should respond now. It runs on the goroutine that changed one of
-// the partitions.
+// probePartitions checks the partitions of a long poll and reports whether it should respond now. It runs on the
+// goroutine that changed one of the partitions, for example by appending to it.
 func (f *Fetch) probePartitions() bool {
 	if !f.syncWithSession() {
 		return true
@@ -586,8 +594,9 @@ func (f *Fetch) probePartitions() bool {
 	return false
 }
 
-// probePartition returns the status of a partition without keeping any records. r is nil if this node does not host
-// the partition or w.Err is set. The size is a lower bound, because counting stops at about enough bytes.
+// probePartition checks whether a waiting fetch has something to return for a partition, without keeping any records. r
+// is nil if this node does not host the partition or w.Err is set. The returned size may be less than the bytes
+// available, because the function reads only about as many bytes as the argument enough specifies.
 func (f *Fetch) probePartition(r *Replica, w *FetchPartition, enough int) partitionStatus {
 	if r == nil || r.Log().Offline() != nil {
 		return partitionStatus{failed: true}

@@ -18,7 +18,7 @@ import (
 )
 
 // This test covers every event that can end a long poll, and the error that the consumer then receives.
-func TestEventsThatEndALongPoll(t *testing.T) {
+func TestLongPollWakeUpConditions(t *testing.T) {
 	const wait = time.Hour
 	other := kafka.TopicPartition{Topic: "other", Partition: 0}
 	tests := []struct {
@@ -145,7 +145,8 @@ func TestEventsThatEndALongPoll(t *testing.T) {
 	}
 }
 
-// A read covers one segment, so a fetch from an older segment cannot reach MinBytes by waiting.
+// Each read returns data from only one log segment. If that is not the active segment, waiting for MinBytes cannot make
+// the response larger.
 func TestFetchDoesNotWaitAtTheEndOfAnOlderSegment(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		fx.configure(events.Topic, func(c *config.Topic) { c.SegmentBytes = 1024 })
@@ -264,7 +265,7 @@ func TestFetchRespectsByteLimits(t *testing.T) {
 		}
 		for _, test := range []struct{ maxBytes, partitionBytes, first, second int }{
 			{1 << 20, 1 << 20, 3 * size, 3 * size},
-			{1, 1, size, 0}, // Only the first partition returns a batch that exceeds the limits.
+			{1, 1, size, 0}, // Only the first partition may exceed the byte limits, by one batch.
 			{0, 0, size, 0},
 			{1 << 20, size, size, size},
 			{4 * size, 1 << 20, 3 * size, size},
@@ -296,13 +297,13 @@ func TestConsumerReadsUpToTheHighWatermark(t *testing.T) {
 	})
 }
 
-// Records that a follower has beyond the leader's end of the same epoch must not advance the high watermark.
+// If a follower's log has diverged from the leader's log, its fetch offset must not advance the high watermark.
 func TestDivergingFollowerIsNotInSync(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		r := fx.create(1, 2)
-		fx.append(r, 4, AcksLeader) // Leader epoch 5 has the offsets 0 to 3.
+		fx.append(r, 4, AcksLeader) // The records at offsets 0 to 3 belong to leader epoch 5.
 		fx.change(metadata.PartitionChangeRecord{Leader: 1})
-		fx.append(r, 4, AcksLeader) // Leader epoch 6 has the offsets 4 to 7.
+		fx.append(r, 4, AcksLeader) // The records at offsets 4 to 7 belong to leader epoch 6.
 		f := fx.fetchAs(2, FetchPartition{
 			TopicPartition:     events,
 			Offset:             7,
@@ -342,8 +343,8 @@ func TestFetchByNonReplicaOrStaleBrokerIsRejected(t *testing.T) {
 	})
 }
 
-// A follower that fetches from the log end offset of its previous fetch stays in sync, even if records arrive
-// continuously and during its fetches.
+// A follower stays in the ISR if each fetch reaches the log end offset that the leader had at the previous fetch, even
+// if records keep arriving during its fetches.
 func TestFollowerStaysInISRUnderContinuousAppends(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		r := fx.create(1, 2)
@@ -373,8 +374,8 @@ func TestFollowerStaysInISRUnderContinuousAppends(t *testing.T) {
 	})
 }
 
-// A follower's position is recorded when its fetch arrives, and not again when the wait ends.
-func TestFollowerPositionIsRecordedOnlyOnArrival(t *testing.T) {
+// The leader records a follower's fetch offset when the request arrives, and not again when its long poll ends.
+func TestWaitingFetchDoesNotOverwriteNewerFollowerOffset(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		r := fx.create(1, 2)
 		params := followerParams(2)

@@ -34,8 +34,9 @@ type fetchers struct {
 
 	mu        sync.Mutex // mu guards the fields below. It is acquired before replicaFetcher.mu.
 	perLeader int        // perLeader is the number of fetchers per leader (num.replica.fetchers).
-	// clients holds one client per fetcher number. Fetchers cannot share a connection, because a connection carries one
-	// request at a time and a fetch may wait for a long time.
+	// clients holds the network clients of the replica fetchers. The i-th fetcher of every leader uses the i-th client.
+	// Fetchers of one leader cannot share a connection, because a connection carries one request at a time and a fetch
+	// may wait for a long time.
 	clients []*peer.Client
 	all     map[fetcherID]*replicaFetcher
 	closed  bool

@@ -45,7 +45,8 @@ type fixture struct {
 	controller *fakeController
 	image      *metadata.Image
 	ids        map[string]kafka.UUID
-	// validated, if set, blocks the validation of the next batch until the channel is closed. See startPausedAppend.
+	// validated, if set, is a channel on which the next append blocks before it validates its batch. Closing the
+	// channel lets the append continue. See startPausedAppend.
 	validated atomic.Pointer[chan struct{}]
 
 	mu      sync.Mutex
@@ -136,7 +137,8 @@ func registration(id kafka.NodeID, epoch kafka.BrokerEpoch) *metadata.RegisterBr
 	}
 }
 
-// now is the clock of the logs. A log reads it before it validates a batch, which lets tests pause an append.
+// now is the clock function that the fixture passes to its logs. It blocks while fx.validated is set. A log reads the
+// clock before it validates a batch, so tests can use this to pause an append.
 func (fx *fixture) now() time.Time {
 	if validated := fx.validated.Swap(nil); validated != nil {
 		<-*validated
@@ -171,7 +173,7 @@ func (fx *fixture) startPausedAppend(r *Replica, b record.Batch, acks Acks) *pau
 	return p
 }
 
-// finish resumes the append and returns its result.
+// finish lets the paused append continue, waits for it, and returns its result.
 func (p *pausedAppend) finish() (Appended, error) {
 	close(p.validated)
 	<-p.done
@@ -287,14 +289,15 @@ func (fx *fixture) append(r *Replica, records int, acks Acks) Appended {
 	return a
 }
 
-// produced is the state of a produce that waits for its acknowledgement.
+// produced is the result so far of a test's Produce request, which may still be waiting for its acknowledgement.
 type produced struct {
 	completed, expired bool
 	acknowledged       bool
 	err                error
 }
 
-// await waits for a batch like a Produce request, and returns a function that reports the current state.
+// await starts to wait for the batch's acknowledgement, as a Produce request does. It returns a function that reports
+// the result so far.
 func (fx *fixture) await(a Appended, timeout time.Duration) func() produced {
 	var mu sync.Mutex
 	var p produced

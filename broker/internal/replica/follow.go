@@ -86,8 +86,9 @@ func (r *Replica) appendFetched(requested fetcher.Partition, p *kmsg.FetchRespon
 	})
 }
 
-// alignEmptyLog handles a leader whose log start offset lies inside a batch. If the local log is empty and starts
-// inside the first fetched batch, it restarts the log at the batch's base offset so that the batch can be appended.
+// alignEmptyLog handles the case that the leader's log start offset lies in the middle of a batch. If the follower's
+// log is empty and starts inside the first fetched batch, alignEmptyLog moves its start back to the batch's base
+// offset, so that the whole batch can be appended.
 func (r *Replica) alignEmptyLog(records []byte, epoch kafka.LeaderEpoch) error {
 	b, _, err := record.Read(records)
 	start, end := r.Log().LogStartOffset(), r.Log().LogEndOffset()

@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// An idle partition loses a follower and gets it back, which requires the leader to keep evaluating a follower that is
-// outside the ISR. Much later, all replicas must still be in sync and must stay in the ISR when a record arrives.
+// A follower of a partition without traffic crashes, leaves the ISR and restarts. It must rejoin the ISR although no
+// records arrive. Much later, all replicas must still be in sync and must stay in the ISR when a record arrives.
 func TestIdlePartitionKeepsISRCorrect(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		tc := newTestCluster(t, topicConfig())

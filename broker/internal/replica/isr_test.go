@@ -172,8 +172,9 @@ func TestLaggingFollowerOutsideISRDoesNotDelayProduce(t *testing.T) {
 	})
 }
 
-// A follower that is one fetch behind a busy leader can only join if the high watermark waits for its next fetch.
-func TestHighWatermarkWaitsForOneFetchOfAJoiningFollower(t *testing.T) {
+// A follower that is always one fetch behind a busy leader can join the ISR only if the high watermark waits for its
+// next fetch.
+func TestHighWatermarkWaitsForFollowerAboutToJoinISR(t *testing.T) {
 	for _, fetchesAgain := range []bool{true, false} {
 		withFixture(t, func(t *testing.T, fx *fixture) {
 			r := fx.create(1, 2)
@@ -336,8 +337,9 @@ func TestFencedFollowerDoesNotDelayProduce(t *testing.T) {
 	})
 }
 
-// If a response is lost, the controller may have applied the change and then reject the retry for its stale epoch. The
-// added replica could then be elected at any time, so no record may be committed without it until new metadata arrives.
+// If an AlterPartition response is lost, the controller may have added the replica to the ISR, and then rejects the
+// retry for its stale partition epoch. That replica could be elected at any time, so the high watermark must wait for
+// it until new metadata arrives.
 func TestUnconfirmedISRExpansionHoldsBackHighWatermark(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		fx.controller.partitionErr = kerr.InvalidUpdateVersion.Code

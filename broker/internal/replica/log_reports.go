@@ -12,14 +12,14 @@ import (
 // logReports holds the state of this node's logs, such as their end offsets, that heartbeats send to the controller for
 // leader elections. There is at most one report per partition.
 type logReports struct {
-	mu      sync.Mutex // mu guards reports. It is a leaf lock.
+	mu      sync.Mutex // mu guards reports. No other lock is acquired while it is held.
 	reports map[logreport.Key]*logReport
 }
 
 type logReport struct {
 	logreport.Report
-	// ready is true if the report may be sent to the controller. A report that the log is synced is not ready until the
-	// sync has finished.
+	// ready is true if the report may be sent to the controller. If the report states that the log is synced to disk,
+	// ready is false until the fsync has finished.
 	ready bool
 }
 
@@ -44,9 +44,12 @@ func (l *logReports) remove(key logreport.Key) {
 	delete(l.reports, key)
 }
 
-// LogReports returns the state of local logs that the next heartbeat sends to the controller for leader elections. It
-// covers each replicated partition without a leader, including those whose log cannot be opened. It also covers each
-// partition that this node leads and has synced since replicas left its ISR (metadata.Partition.FormerISR).
+// LogReports returns the state of local logs, which the next heartbeat sends to the controller for leader elections.
+// There is a report for:
+//
+//   - each replicated partition without a leader, even if its log cannot be opened;
+//   - each partition that this node leads and has synced to disk since replicas left its ISR
+//     (metadata.Partition.FormerISR).
 func (m *Manager) LogReports() []logreport.Report {
 	m.reports.mu.Lock()
 	defer m.reports.mu.Unlock()
@@ -59,7 +62,8 @@ func (m *Manager) LogReports() []logreport.Report {
 	return ready
 }
 
-// publishLogReport allows a stored report about a log to be sent to the controller with the next heartbeat.
+// publishLogReport marks a report about the state of a local log as ready, so that the next broker heartbeat sends it
+// to the controller.
 func (m *Manager) publishLogReport(report *logReport) {
 	m.reports.mu.Lock()
 	report.ready = true
@@ -74,14 +78,15 @@ func newLogReport(topicID kafka.UUID, partition int32, p *metadata.Partition) *l
 	return &logReport{Report: logreport.Report{Key: key, PartitionEpoch: p.PartitionEpoch}}
 }
 
-// needsLogReports reports whether the controller compares the logs of the partition to elect a leader.
+// needsLogReports reports whether the controller needs the replicas' log end offsets to elect a leader. This is the
+// case for a partition that has several replicas and no leader.
 func needsLogReports(p *metadata.Partition) bool {
 	return p.Leader == kafka.NoNode && len(p.Replicas) > 1
 }
 
-// reportLog updates the log state that is reported to the controller for a replica, after the partition metadata p was
-// applied. A partition without a leader accepts no writes, so the reported end offset stays valid until the metadata
-// changes again.
+// reportLog updates the replica's log state, such as its end offset, that heartbeats send to the controller for leader
+// elections. It is called after the partition metadata p was applied. A partition without a leader accepts no writes,
+// so the reported end offset stays valid until the metadata changes again.
 func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 	log := r.Log()
 	report := newLogReport(r.topicID, r.TopicPartition().Partition, p)
@@ -91,8 +96,8 @@ func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 		if m.reports.put(report) {
 			log.OnFlushed(func(err error) {
 				if err == nil {
-					// Do not report the log as synced to the controller if the sync failed. This node is then about to
-					// lose the leadership.
+					// Tell the controller that the log is synced only if the fsync succeeded. After a failure, this
+					// node loses the leadership anyway.
 					m.publishLogReport(report)
 				}
 			})
@@ -120,9 +125,9 @@ func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 	}
 }
 
-// reportOffline reports to the controller that a replica's log cannot be opened. A member of the eligible leader
-// replicas (ELR) sends this report even while the partition has a leader, because it must not stay eligible without its
-// log.
+// reportOffline reports to the controller that a replica's log cannot be opened. If the replica is one of the eligible
+// leader replicas (ELR), it is reported even while the partition has a leader, so that it is not elected later without
+// its log.
 func (m *Manager) reportOffline(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition) {
 	report := newLogReport(topicID, tp.Partition, p)
 	if !needsLogReports(p) && !slices.Contains(p.ELR, m.options.NodeID) {

@@ -7,25 +7,25 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// losslessMarks queues the replicas whose marker file moldau.lossless must be created or removed. The file records that
-// the log keeps all acknowledged records after a power failure. Changing it requires a sync, which must not delay the
-// goroutine that applies metadata.
+// losslessMarks queues the replicas whose marker file moldau.lossless must be created or removed. The file states that
+// a power failure cannot lose acknowledged records of the log. Changing it requires an fsync, so it is done in the
+// background instead of on the goroutine that applies metadata.
 type losslessMarks struct {
 	*workQueue[struct{}]
 }
 
-// enqueueIfStale queues the replica if the marker file that declares its log safe against power failures must be
-// created or removed.
+// enqueueIfStale queues the replica for a background update if its moldau.lossless marker file must be created or
+// removed. That file states that a power failure cannot lose acknowledged records of the log.
 func (l losslessMarks) enqueueIfStale(r *Replica) {
 	if r.needsLosslessMark() != r.Log().IsLossless() {
 		l.put(struct{}{}, r)
 	}
 }
 
-// needsLosslessMark reports whether the log should be marked as keeping all acknowledged records after a power failure.
-// A log gets the mark only while the replica is in the ISR, because only then is it known to have recovered any records
-// lost in an earlier crash. A partition without a leader is not written, so its log keeps the mark for the next
-// election even if flush.messages has changed.
+// needsLosslessMark reports whether the log should have the moldau.lossless marker file, which states that a power
+// failure cannot lose its acknowledged records. The marker is created only while the replica is in the ISR, which
+// proves that it has recovered any records lost in an earlier crash. While the partition has no leader, nothing is
+// written, so the marker stays for the next election even if flush.messages has changed.
 func (r *Replica) needsLosslessMark() bool {
 	r.mu.RLock()
 	registration := r.core.Registration()
@@ -59,8 +59,8 @@ func (m *Manager) runLosslessMarks(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return nil
 			} else if err == nil {
-				// Check the replica again, because flush.messages may have changed while its marker file was being
-				// updated.
+				// Check again whether the log needs the moldau.lossless marker file, because flush.messages may have
+				// changed while the file was being updated.
 				m.lossless.enqueueIfStale(r)
 			} else if !r.isRetired() {
 				m.options.Logger.Warn("Updating the lossless mark of a log failed",

@@ -15,9 +15,9 @@ import (
 // openLog opens or creates the log of a replica. If this node has lost the log together with its disk or directory,
 // openLog creates an empty log, which is then replicated from the leader.
 //
-// Differs from Kafka: a replica that has lost its log stays offline until another replica is the leader. In Kafka, it
-// may be elected as the last known leader, and all other replicas then truncate their logs to match its empty log. The
-// replica also stays offline until its log report has made the controller remove it from the ELR.
+// Differs from Kafka: a replica that has lost its log stays offline until another replica is the leader, and until the
+// controller has learned of the loss and removed it from the eligible leader replicas (ELR). In Kafka, it may be
+// elected as the last known leader, and all other replicas then truncate their logs to match its empty log.
 func (m *Manager) openLog(
 	tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool,
 ) (*storage.Log, error) {
@@ -40,9 +40,9 @@ func (m *Manager) openLog(
 	return logs.Resume(tp, topicID, kafka.UnassignedDirectory)
 }
 
-// reportOfflineAsLost reports to the controller that this node's replicas without a usable log are in a lost log
-// directory (KIP-858), so that other replicas lead and commit without them. It is called periodically while such
-// replicas exist.
+// reportOfflineAsLost tells the controller that the log directory of each replica without a usable log is lost
+// (KIP-858), so that the other replicas lead the partition and commit records without it. It is called periodically
+// while such replicas exist.
 func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 	image, self := m.image.Load(), m.options.NodeID
 	lost := kmsg.AssignReplicasToDirsRequestDirectory{ID: kafka.LostDirectory}
@@ -64,9 +64,9 @@ func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 	}
 }
 
-// isRequiredOrElectable reports whether a partition needs the node's replica to commit records, or may elect it later.
-// In the second case, the loss of the log must be stored in the metadata, because the node forgets the loss when it
-// restarts.
+// isRequiredOrElectable reports whether the given node is in the partition's ISR or, if the partition has no leader,
+// may be elected leader later. If such a candidate loses its log, the loss must be stored in the cluster metadata,
+// because the node keeps it only in memory.
 func isRequiredOrElectable(p *metadata.Partition, id kafka.NodeID) bool {
 	if p.Leader != kafka.NoNode {
 		return slices.Contains(p.ISR, id)

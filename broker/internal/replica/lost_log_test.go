@@ -31,7 +31,8 @@ func forEachLogLoss(t *testing.T, test func(tc *testCluster, lose func(*broker) 
 			return b.disk
 		},
 		"directory removed after a crash": func(b *broker) *memfs.FS {
-			// Nothing was synced, so only the high watermark checkpoint shows that the log had records.
+			// Simulate a log that was never synced, so that only the high watermark checkpoint shows that it had
+			// records.
 			if err := errors.Join(b.disk.RemoveAll("/data/"+events.String()),
 				checkpoint.RemoveCleanShutdown(b.disk, "/data"),
 				checkpoint.WriteOffsets(b.disk, "/data/"+checkpoint.RecoveryPointFile, nil)); err != nil {
@@ -85,8 +86,8 @@ func TestLastKnownLeaderIsNotElectedWithoutItsLog(t *testing.T) {
 	})
 }
 
-// A broker detects a lost log from its checkpoint files, but rewrites those files while it waits for another replica to
-// lead. It must still detect the loss after a restart.
+// A broker detects that a log was lost because its checkpoint files still list the partition. It rewrites those files
+// while the partition has no leader, but must still know of the loss after a restart.
 func TestLogLossIsRememberedAcrossRestart(t *testing.T) {
 	forEachLogLoss(t, func(tc *testCluster, lose func(*broker) *memfs.FS) {
 		previous := tc.live()
@@ -144,8 +145,8 @@ func TestReassignedPartitionIsNoLongerOffline(t *testing.T) {
 	})
 }
 
-// Disks of equal size fill up at the same time, and each replica then reports itself as lost. The partition must keep a
-// leader, because clients could otherwise neither read nor delete records.
+// If the disks of all replicas fill up at the same time, each replica tells the controller that its log directory is
+// lost. The partition must keep a leader, because clients could otherwise neither read nor delete records.
 func TestPartitionHasALeaderWhenAllDisksAreFull(t *testing.T) {
 	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
 		tc.produce(1)
@@ -179,9 +180,9 @@ func TestPartitionHasALeaderWhenAllDisksAreFull(t *testing.T) {
 	})
 }
 
-// A coordinator must not see a follower's high watermark, because it may cover records of the new leader that differ
-// from those that the coordinator wrote.
-func TestCoordinatorLogHidesHighWatermarkOnFollower(t *testing.T) {
+// On a follower, CoordinatorLog must report a high watermark of 0. Otherwise a former coordinator could consider its
+// writes committed, although the new leader has other records at those offsets.
+func TestCoordinatorLogReportsZeroHighWatermarkOnFollower(t *testing.T) {
 	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
 		tc.produce(1)
 		tc.await("the replicas to converge", tc.converged)

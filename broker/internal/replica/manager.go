@@ -188,8 +188,8 @@ func (m *Manager) isAlive(id kafka.NodeID) bool {
 func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 	m.applyMu.Lock()
 	defer m.applyMu.Unlock()
-	// Never treat partitions in the first metadata image as new, because they may have logs from before the broker
-	// started.
+	// Partitions in the first metadata image do not count as newly created, because their logs may already exist on
+	// disk from before the broker started.
 	started := m.image.Swap(image).Offset() >= 0
 	var changed errgroup.Group
 	changed.SetLimit(applyParallel)
@@ -223,8 +223,8 @@ func (m *Manager) hadReplica(topic *metadata.Topic, id int32) bool {
 	return p != nil && p.HasReplica(m.options.NodeID)
 }
 
-// applyPartition applies the metadata of one partition. isNew is true if this node cannot have hosted the partition
-// before.
+// applyPartition applies the metadata of one partition. isNew is true if the partition was newly assigned to this node,
+// so that no existing log is expected on disk.
 func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool) {
 	tp := kafka.TopicPartition{Topic: topic.Name, Partition: id}
 	p := topic.Partition(id)
@@ -237,8 +237,8 @@ func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool) {
 		err = r.update(registrationOf(p), m.now())
 	}
 	if dir, _ := p.Directory(m.options.NodeID); err == nil && dir == kafka.LostDirectory {
-		// Report the replica's real log directory to the controller, because it may have been reported as lost just
-		// before its log could be opened.
+		// Report the replica's real log directory to the controller. While the log could not be opened, this node may
+		// have reported that directory as lost.
 		m.assignments.add(r)
 	}
 	m.updateOfflineState(tp, isNew, err)
@@ -307,8 +307,8 @@ func (m *Manager) removeReplica(tp kafka.TopicPartition, topicID kafka.UUID) {
 	case ok && r.topicID == topicID:
 		r.retire()
 	case ok || !onDisk || log.Damage() == nil || !log.MatchesTopicID(topicID):
-		// Delete nothing, unless the log on disk is a damaged log of this topic. Such a log has no Replica but must
-		// also be deleted.
+		// This node has no Replica for the partition with this topic ID, so there is nothing to delete. The condition
+		// excludes a damaged log of this topic, which has no Replica either but must be deleted.
 		return
 	}
 	if err := m.options.Logs.Delete(tp); err != nil {
@@ -317,11 +317,12 @@ func (m *Manager) removeReplica(tp kafka.TopicPartition, topicID kafka.UUID) {
 	}
 }
 
-// RemoveStrays takes out of service the logs on disk that the metadata does not assign to this node. It deletes the
-// logs of the replicas in the set removed, whose topic was deleted or whose partition was reassigned while the node was
-// down. The other logs are of unknown origin and may be the only copies in a cluster that has lost its metadata, so
-// their directories are renamed with the suffix "-stray". A log that cannot be renamed stays in place, and is never
-// used for another topic.
+// RemoveStrays removes the logs on disk that the cluster metadata does not assign to this node.
+//
+// It deletes a log if its replica is in the argument removed, which means that the topic was deleted or the partition
+// was reassigned while the node was down. Any other such log may be the only copy in a cluster that has lost its
+// metadata, so its directory is only renamed with the suffix "-stray". A log that cannot be renamed stays in place, and
+// is never used for another topic.
 func (m *Manager) RemoveStrays(image *metadata.Image, removed map[metadata.Replica]struct{}) {
 	for _, log := range append(m.options.Logs.Logs(), m.options.Logs.AbandonedFutures()...) {
 		tp := log.TopicPartition()
@@ -357,9 +358,10 @@ func (m *Manager) UpdateConfigs(topics []string, configFor func(topic string) *c
 	}
 }
 
-// RaiseMinISR is like UpdateConfigs, but only updates logs whose min.insync.replicas increases. It must be called
-// before Apply, and UpdateConfigs after Apply. Otherwise a leader could briefly combine the smaller ISR of one metadata
-// version with the lower minimum of another, and commit records that the eligible leader replicas do not have.
+// RaiseMinISR applies new topic configs like UpdateConfigs, but only to logs whose min.insync.replicas increases. For
+// each metadata change, call RaiseMinISR, then Apply, then UpdateConfigs. In another order, a leader could briefly use
+// the smaller ISR of one metadata version with the lower min.insync.replicas of another, and commit records that the
+// eligible leader replicas do not have.
 func (m *Manager) RaiseMinISR(configFor func(topic string) *config.Topic) {
 	for _, r := range m.Replicas() {
 		if c := configFor(r.TopicPartition().Topic); c.MinInSyncReplicas > r.Log().Config().MinInSyncReplicas {

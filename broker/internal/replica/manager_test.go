@@ -37,7 +37,7 @@ func TestTopicIsRecreatedWithinOneMetadataDelta(t *testing.T) {
 	})
 }
 
-func TestReplicasFollowAssignmentChanges(t *testing.T) {
+func TestReplicasAreCreatedAndRemovedOnReassignment(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		fx.create(1)
 		at := func(p int32) kafka.TopicPartition { return kafka.TopicPartition{Topic: events.Topic, Partition: p} }
@@ -78,7 +78,7 @@ func TestReplicasFollowAssignmentChanges(t *testing.T) {
 	})
 }
 
-func TestRemoveStraysDeletesOrRenamesLogs(t *testing.T) {
+func TestLogsOfUnassignedReplicasAreDeletedOrRenamed(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		fx.create(1)
 		ids := map[string]kafka.UUID{}
@@ -107,7 +107,7 @@ func TestRemoveStraysDeletesOrRenamesLogs(t *testing.T) {
 // A partition whose log cannot be created must come online without a restart once the cause is fixed.
 func TestOfflinePartitionIsRetried(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
-		// The directory of an older topic with the same name blocks the new log.
+		// Create a log for an older topic with the same name, so that the new topic's log cannot be created.
 		if _, err := fx.logs.Create(events, kafka.NewUUID(), dirA); err != nil {
 			t.Fatal(err)
 		}
@@ -153,7 +153,7 @@ func TestListOffsetResolvesTimestamps(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		r := fx.create(1, 2)
 		const first = 1_700_000_000_000
-		fx.append(r, 10, AcksLeader) // The ten records have consecutive timestamps, starting at the constant first.
+		fx.append(r, 10, AcksLeader) // The ten records have the timestamps first, first+1, and so on.
 		fx.append(r, 10, AcksLeader)
 		fx.follow(2, 10)
 		query := func(timestamp int64, replica kafka.NodeID) (OffsetResult, error) {
@@ -180,7 +180,8 @@ func TestListOffsetResolvesTimestamps(t *testing.T) {
 				t.Errorf("timestamp %d for %d: %+v, %v; want %+v", test.timestamp, test.replica, got, err, test.want)
 			}
 		}
-		// The leader of a new epoch has not established its high watermark yet.
+		// After a leader election, the latest offset is unavailable until the high watermark reaches the start of the
+		// new epoch (KIP-207).
 		fx.change(metadata.PartitionChangeRecord{Leader: 1})
 		for timestamp, want := range map[int64]error{
 			LatestTimestamp:       kerr.OffsetNotAvailable,

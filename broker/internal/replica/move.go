@@ -28,9 +28,10 @@ type move struct {
 
 // moves queues the moves of replicas between log directories that have not started yet.
 type moves struct {
-	mu      sync.Mutex // mu guards the fields below. It is a leaf lock.
+	mu      sync.Mutex // mu guards the fields below. No other lock is acquired while it is held.
 	waiting []move
-	// preferred holds the requested log directories of replicas that this node does not host yet.
+	// preferred holds the log directories that AlterReplicaLogDirs requests have chosen for replicas that this node
+	// does not host yet.
 	preferred map[kafka.TopicPartition]string
 	wake      wakeSignal
 }
@@ -57,8 +58,9 @@ func (ms *moves) take() []move {
 	return taken
 }
 
-// maxPreferred limits the log directory requests that are stored for replicas that this node does not host yet, and may
-// never host. At the limit, an arbitrary entry is dropped. The client can repeat its request once the replica exists.
+// maxPreferred limits the number of stored AlterReplicaLogDirs choices for replicas that this node does not host yet,
+// and may never host. At the limit, an arbitrary entry is dropped. The client can repeat its request once the replica
+// exists.
 const maxPreferred = 100_000
 
 func (ms *moves) setPreferredDir(tp kafka.TopicPartition, dir string) {
@@ -178,8 +180,8 @@ func (mv move) try(ctx context.Context) error {
 	}
 	err := mv.future.Sync(ctx)
 	if err != nil {
-		// Sync the future log again, so that little is left to sync while producers are blocked for the switch to that
-		// log.
+		// Sync the future log again, so that little is left to sync during the final switch to it, which blocks
+		// producers.
 		return err
 	}
 	if err := mv.replaceLog(ctx); err != nil {
@@ -189,8 +191,8 @@ func (mv move) try(ctx context.Context) error {
 	return nil
 }
 
-// catchUp copies records at the rate that the quota allows, until the future log has reached a recent end offset of the
-// current log.
+// catchUp copies records from the current log to the future log, within the throttle for log directory moves. It
+// returns when the future log has caught up, although producers may have appended more records since.
 func (mv move) catchUp(ctx context.Context) error {
 	throttle := mv.replica.manager.throttles.alterLogDirs
 	for ctx.Err() == nil {
@@ -210,8 +212,8 @@ func (mv move) catchUp(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// isAssigned reports whether the metadata assigns the replica to the new directory, or does not support directory
-// assignments.
+// isAssigned reports whether the cluster metadata already assigns the replica to the destination log directory. It also
+// returns true if the metadata.version is too old to store directory assignments.
 func (mv move) isAssigned() bool {
 	m := mv.replica.manager
 	image := m.Image()

@@ -35,7 +35,7 @@ func TestFollowersFetchFromNewLeaderImmediately(t *testing.T) {
 		}
 		tc.produce(1)
 		for range 5 {
-			time.Sleep(1234 * time.Millisecond) // Change the leader in the middle of a long poll.
+			time.Sleep(1234 * time.Millisecond) // Wait so that the leader change happens during a follower's long poll.
 			before := tc.leader()
 			if _, err := tc.controller.do(func(c *controller.Core, _ time.Time) controller.Result {
 				return c.EndSession(before.id, before.epoch) // The next heartbeat unfences the broker.

@@ -18,7 +18,7 @@ const offlineRetryInterval = time.Second
 //
 // Differs from Kafka: in Kafka, such partitions stay offline until the broker restarts.
 type offlinePartitions struct {
-	mu sync.Mutex // mu guards partitions. It is a leaf lock.
+	mu sync.Mutex // mu guards partitions. No other lock is acquired while it is held.
 	// partitions holds the offline partitions. The value is true if the partition was newly assigned to this node, so
 	// that no earlier log is expected on disk.
 	partitions map[kafka.TopicPartition]bool

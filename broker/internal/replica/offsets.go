@@ -42,8 +42,9 @@ type OffsetResult struct {
 
 var noOffset = OffsetResult{Offset: kafka.UnknownOffset, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
 
-// ListOffset returns the offset for a timestamp, which may be one of the special timestamps. A new leader returns
-// OFFSET_NOT_AVAILABLE if the result depends on a high watermark that it has not established yet.
+// ListOffset returns the offset for a timestamp, which may be a special value such as LatestTimestamp. A new leader
+// returns OFFSET_NOT_AVAILABLE if the result depends on its high watermark and that has not yet reached the start of
+// its leader epoch (KIP-207).
 func (m *Manager) ListOffset(tp kafka.TopicPartition, q OffsetQuery) (OffsetResult, error) {
 	r, err := m.Replica(tp)
 	if err != nil {
@@ -85,8 +86,9 @@ func (m *Manager) AwaitHighWatermark(ctx context.Context, tp kafka.TopicPartitio
 	}, r)
 }
 
-// latestOffset returns the end offset that is visible to the requesting client. unavailable is the error to return if
-// the result depends on a high watermark that this leader has not established yet.
+// latestOffset returns the end offset that is visible to the requesting client. For a consumer, unavailable is
+// OFFSET_NOT_AVAILABLE if this leader's high watermark has not yet reached the start of its epoch (KIP-207). The caller
+// decides whether to return that error.
 func (r *Replica) latestOffset(q OffsetQuery) (latest OffsetResult, unavailable, err error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -100,8 +102,7 @@ func (r *Replica) latestOffset(q OffsetQuery) (latest OffsetResult, unavailable,
 	return OffsetResult{Offset: end, Timestamp: noTimestamp, LeaderEpoch: r.core.LeaderEpoch()}, unavailable, nil
 }
 
-// earliestOffset returns the log start offset. The result has a leader epoch only if the epoch history reaches back to
-// that offset.
+// earliestOffset returns the log start offset, and its leader epoch if the leader epoch cache has an entry for it.
 func (r *Replica) earliestOffset() OffsetResult {
 	start := r.Log().LogStartOffset()
 	result := OffsetResult{Offset: start, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
@@ -225,8 +226,8 @@ func (m *Manager) deleteRecords(d *Deletion) error {
 	return nil
 }
 
-// isPending updates LowWatermark and reports whether a live replica has not deleted the records yet. It sets Err if
-// this node has lost the leadership.
+// isPending reports whether a DeleteRecords request must keep waiting, because a live replica has not yet advanced its
+// log start offset. It updates d.LowWatermark, and sets d.Err if this node has lost the leadership.
 func (d *Deletion) isPending() bool {
 	if d.Err != nil || d.replica == nil || d.LowWatermark >= d.Offset {
 		return false

@@ -66,7 +66,7 @@ func TestElectionDoesNotWaitForReplicaThatLeftISRBeforeOutage(t *testing.T) {
 	})
 }
 
-func TestElectionReliesOnFlushMessagesOnlyIfSetBeforeOutage(t *testing.T) {
+func TestElectionTrustsLogsOnlyIfFlushMessagesWasSetBeforeCrash(t *testing.T) {
 	for _, enabled := range []bool{true, false} {
 		topic := topicConfig()
 		if enabled {
@@ -108,7 +108,7 @@ func TestEligibleReplicaThatLostItsLogDoesNotLead(t *testing.T) {
 	})
 }
 
-func TestReplicaRestoredFromOldBackupIsNotElectedAlone(t *testing.T) {
+func TestStaleReplicaIsNotElectedWhileOtherReplicasAreDown(t *testing.T) {
 	topic := topicConfig()
 	topic.FlushMessages = 1
 	inCluster(t, topic, func(t *testing.T, tc *testCluster) {

@@ -23,7 +23,7 @@ func (s wakeSignal) notify() {
 type workQueue[V any] struct {
 	wake wakeSignal
 
-	mu      sync.Mutex // mu guards pending. It is a leaf lock.
+	mu      sync.Mutex // mu guards pending. No other lock is acquired while it is held.
 	pending map[*Replica]V
 }
 
@@ -31,7 +31,8 @@ func newWorkQueue[V any]() *workQueue[V] {
 	return &workQueue[V]{wake: newWakeSignal(), pending: map[*Replica]V{}}
 }
 
-// put queues the replicas with the given value, which replaces any value that is already queued.
+// put adds the replicas to the queue, each with the given value. For a replica that is already queued, it replaces the
+// value.
 func (q *workQueue[V]) put(value V, replicas ...*Replica) {
 	q.mu.Lock()
 	for _, r := range replicas {

@@ -32,8 +32,8 @@ func (f *Fetch) RecordThrottle(delay time.Duration) {
 	}
 }
 
-// Observe returns the replica's statistics about its consumers, and describes the unread records of a consumer at
-// offset from. It reads a few batch headers from the log.
+// Observe returns statistics about the consumers of this replica, and about the records that a consumer at the given
+// offset has not read yet, such as their age. It reads a few batch headers from the log.
 func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 	log, now := r.Log(), r.manager.now()
 	start := log.LogStartOffset()
@@ -62,7 +62,7 @@ func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 	return p
 }
 
-// maxSkippedBatches limits the number of marker and aborted batches that firstVisibleOffset skips.
+// maxSkippedBatches limits the number of transaction markers and aborted batches that firstVisibleOffset skips.
 const maxSkippedBatches = 32
 
 // firstVisibleOffset skips transaction markers and aborted batches from offset up to end, and returns the offset

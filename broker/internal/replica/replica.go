@@ -22,7 +22,7 @@ type Replica struct {
 	// log is replaced when the replica moves to another log directory, with both writeMu and mu held.
 	log   atomic.Pointer[storage.Log]
 	stats *TopicStats
-	// eligible reports whether a broker may join the ISR. It stores the method value isEligible to avoid allocations.
+	// eligible caches the method value r.isEligible, so that passing it as a callback does not allocate.
 	eligible func(kafka.NodeID, kafka.BrokerEpoch) bool
 	// fetcher replicates the partition from its leader, or is nil. It is guarded by Manager.applyMu.
 	fetcher *replicaFetcher
@@ -58,8 +58,8 @@ func (r *Replica) Stats() *TopicStats { return r.stats }
 // Log returns the replica's log, for reading its offsets and sizes.
 func (r *Replica) Log() *storage.Log { return r.log.Load() }
 
-// writeLog calls change with the current log and prevents the log from being replaced during the call. Only updates of
-// the high watermark may modify the log without this protection.
+// writeLog calls change with the replica's log, and prevents that log from being swapped for another during the call.
+// All writes to the log must use writeLog, except updates of the high watermark.
 func (r *Replica) writeLog(change func(*storage.Log) error) error {
 	r.writeMu.RLock()
 	defer r.writeMu.RUnlock()
@@ -100,8 +100,9 @@ func (r *Replica) advanceHighWatermark() {
 	}
 }
 
-// moveHighWatermark is like advanceHighWatermark, but leaves waking the fetches to the caller. sole is true if there
-// are no followers, which are the only clients that wait for records above the high watermark.
+// moveHighWatermark is like advanceHighWatermark, but the caller must wake the waiting Fetch requests. moved is true if
+// the high watermark advanced. sole is true if the partition has no followers, so that an append needs to wake no fetch
+// unless the high watermark moved.
 func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	now := r.manager.now()
 	// Hold the lock until the high watermark is set. Otherwise a leader that has become a follower and truncated its
@@ -126,12 +127,12 @@ func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	return true, sole
 }
 
-// recheckWaiters recomputes the high watermark and checks the waiting requests after a sync, a disk failure or a
-// configuration change.
+// recheckWaiters recomputes the high watermark and completes the waiting Produce and Fetch requests that are now ready.
+// It is called after an fsync, a disk failure or a configuration change.
 func (r *Replica) recheckWaiters() {
 	r.advanceHighWatermark()
-	// Check the waiting Produce requests even if the high watermark has not moved, because some wait only for a sync or
-	// must now fail.
+	// Check the waiting Produce requests even if the high watermark has not moved. Some of them wait only for an fsync,
+	// and some must fail because of a disk error.
 	r.manager.produces.Check(r)
 	if r.Log().Offline() != nil {
 		r.wakeFetches()
@@ -162,8 +163,8 @@ func (r *Replica) update(registration partition.Registration, now time.Time) err
 	return nil
 }
 
-// beginEpoch fences the log if the registration starts a new leader epoch, so that appends in progress from an older
-// epoch are rejected before the new epoch takes effect. It returns the log end offset.
+// beginEpoch makes the log reject appends from older leader epochs if the partition metadata in registration starts a
+// new epoch. This includes appends that are already in progress. It returns the log end offset.
 func (r *Replica) beginEpoch(registration partition.Registration) (end kafka.Offset, err error) {
 	r.mu.RLock()
 	begins := r.core.BeginsEpoch(registration)
@@ -179,7 +180,8 @@ func (r *Replica) beginEpoch(registration partition.Registration) (end kafka.Off
 	return r.Log().LogEndOffset(), nil
 }
 
-// retire takes the replica out of service and completes all operations that wait for it.
+// retire takes the replica out of service after its partition was deleted or reassigned, and completes all requests
+// that wait for it.
 func (r *Replica) retire() {
 	if r.fetcher != nil {
 		r.fetcher.unfollow(r)
@@ -206,9 +208,9 @@ func (r *Replica) wakeAll() {
 	r.manager.deletes.Check(r)
 }
 
-// checkReadable returns an error unless the replica may serve a request with the given leader epoch. The error is one
-// of the fencing errors of KIP-320, or NOT_LEADER_OR_FOLLOWER if the replica is retired or if leaderOnly is set on a
-// follower.
+// checkReadable returns an error unless the replica may serve a request with the given leader epoch. It returns
+// FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH if the epoch differs (KIP-320). It returns NOT_LEADER_OR_FOLLOWER if the
+// replica has been removed from this node, or if leaderOnly is set and it is a follower.
 func (r *Replica) checkReadable(epoch kafka.LeaderEpoch, leaderOnly bool) error {
 	if r.core.IsRetired() {
 		return kerr.NotLeaderForPartition

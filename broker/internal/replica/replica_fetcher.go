@@ -34,8 +34,8 @@ type replicaFetcher struct {
 	closed   bool
 	// failing is true if the last request got no response.
 	failing bool
-	// urgent is true if a partition has switched to this leader and is missing from the request in flight. interrupted
-	// is true if that request was aborted for this reason.
+	// urgent is true if the broker that this fetcher reads from has become the leader of a partition that the Fetch
+	// request in flight does not include. interrupted is true if that request was aborted for this reason.
 	urgent, interrupted bool
 	timer               *time.Timer
 }
@@ -51,7 +51,8 @@ func newReplicaFetcher(m *Manager, leader kafka.NodeID, client *peer.Client) *re
 	}
 }
 
-// follow adds the replica to the fetcher. Fetching starts with the next call of fetch.
+// follow adds the replica's partition to those that f replicates from the leader. It does not send a Fetch request; the
+// next call of f.fetch does.
 func (f *replicaFetcher) follow(r *Replica, epoch kafka.LeaderEpoch) {
 	f.mu.Lock()
 	if f.replicas[r.fetchKey()] != r && epoch > 0 {
@@ -64,7 +65,8 @@ func (f *replicaFetcher) follow(r *Replica, epoch kafka.LeaderEpoch) {
 	f.followDurable(r, epoch)
 }
 
-// followDurable starts fetching for the replica as soon as its whole log is durable.
+// followDurable starts replicating the partition from the leader once the local log is synced to disk as far as
+// flush.messages requires.
 func (f *replicaFetcher) followDurable(r *Replica, epoch kafka.LeaderEpoch) {
 	if !r.isDurable() {
 		r.Log().OnFlushed(func(err error) {
@@ -98,11 +100,12 @@ func (f *replicaFetcher) close() {
 	}
 }
 
-// fetch sends the next request unless one is in flight. If all partitions are paused, it schedules the request for the
-// end of the first pause.
+// fetch sends the next Fetch request unless one is in flight. If all partitions are paused, it schedules the request
+// for when the first of them resumes.
 //
-// Differs from Kafka: a long poll for other partitions is aborted when a partition switches to this leader. Otherwise
-// the new leader's appends could remain unacknowledged for up to replica.fetch.wait.max.ms.
+// Differs from Kafka: if this leader becomes the leader of another partition, the follower aborts its current long poll
+// to add that partition. Otherwise the new leader's appends could remain unacknowledged for up to
+// replica.fetch.wait.max.ms.
 func (f *replicaFetcher) fetch() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -212,8 +215,8 @@ func (f *replicaFetcher) fetchNext() {
 	f.fetch()
 }
 
-// onRequestLost records that a request got no response. No back-off is needed here, because the client waits before it
-// reconnects.
+// onRequestLost records that a Fetch request got no response. It adds no back-off, because the network client already
+// waits before it reconnects to the leader.
 func (f *replicaFetcher) onRequestLost(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -284,8 +287,8 @@ func (f *replicaFetcher) logPartitionError(r *Replica, respErr error) {
 		"partition", r.TopicPartition().String(), "leader", int32(f.leader), "error", respErr)
 }
 
-// reportOutcomes records each partition's log state after a fetch response, so that the next fetch request uses the new
-// offsets.
+// reportOutcomes passes each partition's new log offsets to the fetch state machine after a response was applied, so
+// that the next Fetch request continues from there.
 func (f *replicaFetcher) reportOutcomes(done []outcome) {
 	f.awaitSyncs(done)
 	now := f.manager.now()
@@ -318,9 +321,9 @@ func (f *replicaFetcher) reportOutcomes(done []outcome) {
 	}
 }
 
-// awaitSyncs waits for the syncs that flush.messages requires, so that the next request can report the new offsets. It
-// waits for at most replica.fetch.wait.max.ms, so a slow disk delays only its own partitions, which are not fetched
-// until their sync has finished.
+// awaitSyncs waits for the fsyncs that flush.messages requires, so that the follower's next Fetch request can report
+// the new offsets. It waits for at most replica.fetch.wait.max.ms. Partitions whose fsync takes longer are not fetched
+// until it has finished, so a slow disk does not delay partitions on other disks.
 func (f *replicaFetcher) awaitSyncs(done []outcome) {
 	var ctx context.Context
 	for _, o := range done {
@@ -331,7 +334,7 @@ func (f *replicaFetcher) awaitSyncs(done []outcome) {
 		if ctx == nil {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(context.Background(), f.manager.options.Fetch.MaxWait)
-			defer cancel() // Deferring inside the loop is safe, because the context is created only once.
+			defer cancel() // This defer runs at most once in the loop, because the context is created only once.
 		}
 		// Ignore the error, because the caller checks afterwards whether the log is synced.
 		_ = log.Flush(ctx, log.LogEndOffset())

@@ -78,7 +78,7 @@ func (tc *testCluster) deleteBelow(offset kafka.Offset) {
 
 // Followers learn of a new high watermark and a new log start offset immediately, even if there are no records to
 // fetch.
-func TestFollowersLearnOffsetChangesImmediately(t *testing.T) {
+func TestFollowersLearnHighWatermarkAndLogStartImmediately(t *testing.T) {
 	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
 		tc.produce(1) // Wait until all followers are fetching.
 		began := time.Now()
@@ -99,8 +99,8 @@ func TestFollowersLearnOffsetChangesImmediately(t *testing.T) {
 	})
 }
 
-// A follower that returns after the leader has deleted the records that it needs must restart its log. In this test,
-// the leader's log start offset lies inside a batch.
+// If the leader has deleted the records that a returning follower needs next, the follower must empty its log and
+// continue at the leader's log start offset. In this test, that offset lies in the middle of a batch.
 func TestFollowerRestartsAtLeaderLogStartOffset(t *testing.T) {
 	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
 		tc.produce(3)

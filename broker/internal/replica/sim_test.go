@@ -37,7 +37,8 @@ type sim struct {
 	flushMessages int64
 	leads         bool
 	paused        []*pausedAppend
-	// later holds appended batches for which the simulation has not started to wait for an acknowledgement yet.
+	// later holds the Produce requests whose batches are appended, but which have not yet started to wait for
+	// replication.
 	later     []*simProduce
 	produces  []*simProduce
 	followers map[kafka.NodeID]*simFetcher
@@ -45,17 +46,17 @@ type sim struct {
 
 	ends          []kafka.Offset // ends holds the end offset of each batch in the simulated partition's log.
 	highWatermark kafka.Offset
-	// committed is the highest acknowledged end offset, and atRisk is the number of acknowledged records that may be
-	// unsynced.
+	// committed is the offset below which all records have been acknowledged to the producer. atRisk is the maximum
+	// number of those records that flush.messages allows to be unsynced.
 	committed kafka.Offset
 	atRisk    int64
 
-	syncing sync.Mutex // syncing guards the fields below.
+	syncing sync.Mutex // syncing is the mutex that guards the fields below.
 	holding bool
 	syncs   []chan struct{}
 }
 
-// simProduce is a produce that waits to be acknowledged.
+// simProduce is a simulated Produce request that waits to be acknowledged.
 type simProduce struct {
 	appended Appended
 	last     kafka.Offset
@@ -65,7 +66,8 @@ type simProduce struct {
 	poll func() produced
 }
 
-// simFetcher is a client that fetches from offset. known is false until it has fetched from the current leader.
+// simFetcher is a simulated follower or consumer. offset is its fetch offset, and known is false until it has fetched
+// from the current leader.
 type simFetcher struct {
 	offset kafka.Offset
 	known  bool
@@ -238,7 +240,7 @@ func (s *sim) trackAppend(a Appended) {
 	}
 }
 
-// awaitLater starts to wait for the acknowledgement of the oldest appended batch that nothing waits for yet.
+// awaitLater takes the oldest Produce request from s.later and starts to wait for its batch to be replicated.
 func (s *sim) awaitLater() {
 	if len(s.later) > 0 {
 		p := s.later[0]
@@ -248,8 +250,8 @@ func (s *sim) awaitLater() {
 	}
 }
 
-// recordAck records that all offsets below end are acknowledged, and checks that fewer than flush.messages of them
-// are unsynced.
+// recordAck notes that the producer has received acknowledgements for all offsets below end. It fails the test if
+// flush.messages or more of these records are not yet synced to disk.
 func (s *sim) recordAck(end kafka.Offset) {
 	if end <= s.committed {
 		return
@@ -305,7 +307,8 @@ func (s *sim) blockSyncs(hold bool) {
 	synctest.Wait()
 }
 
-// follow makes a random follower fetch from the end of a random batch that it may have received.
+// follow picks a random follower and sends a fetch for it. The fetch offset is a random batch boundary at or after the
+// follower's previous offset.
 func (s *sim) follow() {
 	if len(s.followers) == 0 {
 		return
@@ -378,7 +381,8 @@ func (s *sim) changeLeader() {
 	s.change(metadata.PartitionChangeRecord{Leader: 1})
 }
 
-// replicate truncates uncommitted records and appends a batch from another leader.
+// replicate simulates this node as a follower: it truncates some uncommitted records and appends a batch from the new
+// leader.
 func (s *sim) replicate() {
 	// Expect only records below the high watermark to survive, because the truncation may remove records acknowledged
 	// with acks=1.
@@ -426,12 +430,13 @@ func (s *sim) finishAndCheck() {
 	s.blockSyncs(true)
 }
 
-// durableEnd returns the offset up to which flush.messages allows acknowledgements.
+// durableEnd returns the offset below which records may be acknowledged without leaving more records unsynced than
+// flush.messages allows.
 func (s *sim) durableEnd() kafka.Offset {
 	flushMessages := s.flushMessages
 	if s.r.Log().IsLossless() {
-		// A log that is marked as safe against power failures syncs every record. A higher flush.messages applies only
-		// after the marker file has been removed.
+		// While the moldau.lossless marker file exists, the log syncs every record, as with flush.messages=1. A higher
+		// flush.messages applies only after the file has been removed.
 		flushMessages = 1
 	}
 	if end := s.r.Log().LogEndOffset(); int64(end-s.r.Log().RecoveryPoint()) < flushMessages {
@@ -440,8 +445,8 @@ func (s *sim) durableEnd() kafka.Offset {
 	return s.r.Log().RecoveryPoint()
 }
 
-// bounds returns the range in which the high watermark must lie. The lower bound is the position of the slowest
-// replica, and the upper bound that of the slowest ISR member. Neither bound is below the previous high watermark.
+// bounds returns the range in which the high watermark must lie. The lower bound is the smallest log end offset of all
+// replicas, and the upper bound is the smallest in the ISR. Neither bound is below the previous high watermark.
 func (s *sim) bounds() (lowest, highest kafka.Offset) {
 	if !s.leads {
 		return s.highWatermark, s.highWatermark
@@ -478,7 +483,8 @@ func (s *sim) check() {
 	}
 }
 
-// checkProduces checks that exactly the produces that the model considers complete have completed.
+// checkProduces checks that each pending Produce request has completed if and only if the test's reference model
+// expects it to.
 func (s *sim) checkProduces() {
 	waiting := s.produces[:0]
 	for _, p := range s.produces {
@@ -502,7 +508,8 @@ func (s *sim) checkProduces() {
 	s.produces = waiting
 }
 
-// checkFetcher fails the test if a fetch is waiting although records below end are available.
+// checkFetcher fails the test if the simulated client's long poll is still waiting although it could read records below
+// the offset end.
 func (s *sim) checkFetcher(name string, f *simFetcher, end kafka.Offset) {
 	if f.poll != nil && f.poll.waiting() && f.offset < end {
 		s.fatalf("the %s waits at offset %d of %d", name, f.offset, end)

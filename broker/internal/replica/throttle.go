@@ -16,7 +16,7 @@ import (
 //
 // The equivalent in Apache Kafka is ReplicationQuotaManager.
 type throttle struct {
-	mu    sync.Mutex // mu guards the fields below. It is a leaf lock.
+	mu    sync.Mutex // mu guards the fields below. No other lock is acquired while it is held.
 	rate  *rate.Rate
 	limit int64 // limit is the quota in bytes per second.
 }
@@ -64,12 +64,13 @@ func (m *Manager) SetQuotas(s config.QuotaSettings) {
 	m.throttles.alterLogDirs.set(s.ReplicaAlterLogDirsIOMaxBytesPerSecond)
 }
 
-// ThrottledRates returns the current rates, in bytes per second, that count against each of the quotas.
+// ThrottledRates returns the current rates, in bytes per second, of throttled leader replication, follower replication
+// and log directory moves.
 func (m *Manager) ThrottledRates() (leader, follower, alterLogDirs float64) {
 	return m.throttles.leader.byteRate(), m.throttles.follower.byteRate(), m.throttles.alterLogDirs.byteRate()
 }
 
-// leaderThrottle returns the throttle that applies to the records of a fetch, or nil.
+// leaderThrottle returns the leader replication throttle if it applies to the given fetch, and nil otherwise.
 func (r *Replica) leaderThrottle(params FetchParams) *throttle {
 	if params.fromFollower() &&
 		r.Log().Config().LeaderThrottledReplicas.Has(r.TopicPartition().Partition, r.manager.options.NodeID) {
@@ -78,11 +79,11 @@ func (r *Replica) leaderThrottle(params FetchParams) *throttle {
 	return nil
 }
 
-// fetchEndLocked returns the offset up to which a fetch may read. A throttled follower gets no records while the quota
-// is exceeded, unless the high watermark waits for that follower.
+// fetchEndLocked returns the offset up to which a fetch may read. While the replication quota is exceeded, a throttled
+// follower gets no records, unless it is in the ISR and would therefore hold back the high watermark.
 //
-// Differs from Kafka: a follower that is about to join the ISR is exempt like an ISR member, because the high watermark
-// already waits for it.
+// Differs from Kafka: a follower that is about to join the ISR is not throttled either, because it already holds back
+// the high watermark.
 func (r *Replica) fetchEndLocked(params FetchParams, w *FetchPartition) kafka.Offset {
 	end := r.ReadEnd(params.Isolation)
 	if t := r.leaderThrottle(params); t != nil && !r.core.WaitsFor(params.Replica, r.manager.now()) && t.delay() > 0 {
@@ -96,8 +97,8 @@ func (r *Replica) isThrottledFollower() bool {
 	return r.Log().Config().FollowerThrottledReplicas.Has(r.TopicPartition().Partition, r.manager.options.NodeID)
 }
 
-// pausesForQuota reports whether fetching for the replica pauses while the quota is exceeded. This is the case if the
-// replica is throttled, lags, and is not in the ISR. It acquires no lock.
+// pausesForQuota reports whether the follower must stop fetching this partition while the replication quota is
+// exceeded. This is the case if the replica is throttled, lags, and is not in the ISR. It acquires no lock.
 func (r *Replica) pausesForQuota() bool {
 	if !r.isThrottledFollower() || r.Lag() == 0 {
 		return false

@@ -14,8 +14,7 @@ func (m *Manager) Timestamps(tp kafka.TopicPartition, offsets observed.Offsets) 
 	}
 	found := observed.Timestamps{}
 	for _, offset := range offsets {
-		// Start no earlier than the log start offset, because retention may have deleted the record at the requested
-		// offset.
+		// Read from the log start offset if retention has deleted the record at the requested offset.
 		first := max(kafka.Offset(offset), r.Log().LogStartOffset())
 		if _, done := found[offset]; done || first >= r.Log().HighWatermark() {
 			continue

@@ -15,7 +15,8 @@ type TopicStats struct {
 	BytesOut, ReplicationBytesOut, ReplicationBytesIn atomic.Int64
 	// Produces and Fetches are incremented once per partition in a request, as in Kafka.
 	Produces, FailedProduces, Fetches, FailedFetches atomic.Int64
-	// ShareFetches and ShareAcknowledgements are incremented once per partition in a response.
+	// ShareFetches and ShareAcknowledgements count ShareFetch and ShareAcknowledge operations. They are incremented
+	// once for each partition in a response.
 	ShareFetches, FailedShareFetches, ShareAcknowledgements, FailedShareAcknowledgements atomic.Int64
 	// InvalidSchemaRecords counts the records that failed schema validation, whether or not they were rejected.
 	InvalidSchemaRecords atomic.Int64
@@ -42,7 +43,7 @@ func (s *TopicStats) counters() [15]*atomic.Int64 {
 // topicStats holds the counters of all topics.
 type topicStats struct {
 	byName map[string]*TopicStats
-	// others holds the counters of topics that were deleted or never existed.
+	// others holds the combined counters of all deleted topics and of requests for unknown topics.
 	others TopicStats
 }
 
@@ -57,8 +58,8 @@ func (t *topicStats) acquire(topic string) *TopicStats {
 	return s
 }
 
-// release records that a replica of a topic was removed from this node. After the last one, the topic's counters are
-// added to those of deleted topics, so that they remain in the total.
+// release is called when a replica of the topic is removed from this node. When the topic's last replica is removed,
+// its counters are added to t.others, so that the broker's totals do not decrease.
 func (t *topicStats) release(topic string, s *TopicStats) {
 	s.replicas--
 	if s.replicas > 0 {
@@ -83,7 +84,8 @@ func (m *Manager) TopicStats() (byName map[string]*TopicStats, total *TopicStats
 	return byName, total
 }
 
-// StatsFor returns the counters in which to count a request for the topic. It never returns nil.
+// StatsFor returns the topic's traffic counters. For a topic without a replica on this node, it returns counters that
+// all such topics share. It never returns nil.
 func (m *Manager) StatsFor(topic string) *TopicStats {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -103,7 +105,7 @@ func (s *TopicStats) recordAppend(size int, first, last kafka.Offset) {
 // RecordStats adds this fetch result and its records to the topic's counters and to the replication quota.
 func (f *FetchResult) RecordStats(follower bool) {
 	if f.stats == nil {
-		return // Count nothing for a partition whose fetch has failed.
+		return // The partition's fetch has failed, so the topic's traffic counters do not change.
 	}
 	f.stats.Fetches.Add(1)
 	switch {

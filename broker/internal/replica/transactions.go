@@ -7,8 +7,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// StartVerification starts to verify that a partition led by this node belongs to the producer's transaction (KIP-890).
-// It returns the verification guard that the later append must present.
+// StartVerification is called before the leader asks the transaction coordinator whether this partition was added to
+// the producer's transaction (KIP-890). It returns a token, Kafka's VerificationGuard, that the caller must pass to the
+// append afterwards.
 func (m *Manager) StartVerification(
 	tp kafka.TopicPartition, v producerstate.Verification,
 ) (producerstate.Guard, error) {
@@ -19,8 +20,8 @@ func (m *Manager) StartVerification(
 	if err != nil {
 		return producerstate.NoGuard, err
 	}
-	// Hold the lock so that a move to another log directory cannot replace the log now and lose the new verification
-	// guard (KIP-890).
+	// Hold the lock so that a move to another log directory cannot swap the log now. The new log would lack the
+	// transaction verification state (KIP-890) that is created here.
 	r.writeMu.RLock()
 	defer r.writeMu.RUnlock()
 	return r.Log().StartVerification(v)

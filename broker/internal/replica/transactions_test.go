@@ -78,8 +78,9 @@ func TestAbortedRecordsStayHiddenDuringSegmentDeletion(t *testing.T) {
 	})
 }
 
-// A transaction's verification guard (KIP-890) must survive a move to another log directory. Otherwise the producer's
-// batch would fail with INVALID_TXN_STATE, which is fatal for a Java producer.
+// With KIP-890, the leader remembers that it has verified a producer's transaction with the coordinator. That state
+// must survive a move to another log directory. Otherwise the producer's batch would fail with INVALID_TXN_STATE, which
+// is fatal for a Java producer.
 func TestVerificationGuardSurvivesLogDirMove(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx := newFixture(t, "/other")

@@ -30,7 +30,7 @@ func (l FileLimit) Logs() int {
 	return min(int(l)/4, segment.DefaultMaxOpen)
 }
 
-// HTTP returns the number of connections that the HTTP ports may have.
+// HTTP returns the maximum number of concurrent HTTP connections.
 func (l FileLimit) HTTP() int {
 	if l <= 0 {
 		return maxHTTPConnections

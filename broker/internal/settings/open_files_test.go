@@ -6,7 +6,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/segment"
 )
 
-func TestOpenFileSharesAddUpToLimit(t *testing.T) {
+func TestFileDescriptorBudgetsAddUpToProcessLimit(t *testing.T) {
 	for _, limit := range []FileLimit{128, 256, 1024, 4096, 20_000, 1 << 20} {
 		clients, controllers := limit.Connections()
 		sum := limit.Logs() + limit.HTTP() + reservedFiles + clients.Connections + controllers.Connections

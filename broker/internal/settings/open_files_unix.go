@@ -15,8 +15,8 @@ func ProcessFileLimit() FileLimit {
 		return 0
 	}
 	if limit.Cur+1 == limit.Max {
-		// Report the hard limit that the operator configured, because the Go runtime raises the soft limit only to one
-		// below it.
+		// At startup, the Go runtime raises the soft limit to the hard limit minus 1. Return the hard limit in that
+		// case, because it is the number that the operator configured.
 		limit.Cur = limit.Max
 	}
 	return FileLimit(limit.Cur)

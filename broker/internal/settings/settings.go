@@ -50,7 +50,8 @@ const maxLoggedTopics = 10
 func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics []string, brokerChanged bool) {
 	next := &snapshot{image: image, broker: s.Broker()}
 	self := strconv.Itoa(int(s.static.Broker.NodeID))
-	// ineffective maps a description of config keys that have no effect to the topics that set them.
+	// ineffective collects topic configs that are set but have no effect. It maps a description of those configs to the
+	// names of the topics that set them.
 	ineffective := map[string][]string{}
 	for _, resource := range delta.Configs() {
 		switch {
@@ -122,7 +123,8 @@ func (s *Settings) Group(id string) *config.Group {
 	return resolved.(*config.Group)
 }
 
-// NetworkLimits returns the effective limits of a network server that has the given share of file descriptors.
+// NetworkLimits returns the effective limits of a network server, given the number of file descriptors that its
+// connections may use.
 func (s *Settings) NetworkLimits(files network.OpenFiles) network.Limits {
 	b := s.Broker()
 	overrides := make(map[netip.Addr]int, len(b.MaxConnectionsPerIPOverrides))

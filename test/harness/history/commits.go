@@ -39,7 +39,8 @@ func (c *Commits) Acked(g GroupPartition, offset int64) {
 	c.committed[g] = max(c.committed[g], offset)
 }
 
-// Snapshot returns the currently committed offsets. From now on, a broker must not return lower offsets.
+// Snapshot returns the offsets that are known to be committed. A broker must not return lower offsets to any request
+// that is sent after this call.
 func (c *Commits) Snapshot() map[GroupPartition]int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -70,7 +71,8 @@ func (c *Commits) Check(g GroupPartition, offset int64, before map[GroupPartitio
 			g.Group, g.Partition, offset, c.attempted[g])
 	}
 	if offset >= 0 {
-		c.committed[g] = max(c.committed[g], offset) // Once a broker has returned an offset, it must not lose it.
+		// Once a broker has returned a committed offset, later responses must not return a lower one.
+		c.committed[g] = max(c.committed[g], offset)
 	}
 	return nil
 }

@@ -171,7 +171,7 @@ func TestCheckerDetectsOffsetsSkippedByGroup(t *testing.T) {
 	}
 }
 
-func TestCheckerDetectsLostAndResurrectedTopics(t *testing.T) {
+func TestCheckerDetectsLostTopicsAndReappearingDeletedTopics(t *testing.T) {
 	topics := NewTopics()
 	one, two := kadm.TopicID{1}, kadm.TopicID{2}
 	topics.Created("kept", one)

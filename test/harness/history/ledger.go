@@ -20,8 +20,8 @@ type Ledger struct {
 
 // partitionState holds the acknowledged and consumed records of one partition.
 type partitionState struct {
-	// acked maps offsets to acknowledged records, and offsets is the reverse map. For a topic with retention, both hold
-	// only the records that no Reader has reached yet.
+	// acked maps offsets to acknowledged records, and offsets is the reverse map. If retention may delete the topic's
+	// records, both maps hold only the records that have not been consumed and checked yet.
 	acked   map[int64]id
 	offsets map[id]int64
 	// read holds the records that were consumed before their acknowledgement arrived. It is used only for topics with
@@ -55,7 +55,7 @@ func (l *Ledger) state(p Partition) *partitionState {
 	return t
 }
 
-// Attempt is a record that has not been acknowledged yet.
+// Attempt is a record that a producer has sent, and that has not been acknowledged yet.
 type Attempt struct {
 	Record *kgo.Record
 	id     id

@@ -80,9 +80,9 @@ func (l *Ledger) read(i id, offset int64) error {
 	return nil
 }
 
-// SkipTo advances the reader to the given offset after the broker has deleted the earlier records. The broker may only
-// delete records below the offset allowed, so SkipTo returns an error if it skips an acknowledged record at or above
-// that offset.
+// SkipTo advances the reader to the offset given as "to", after the broker has deleted the earlier records. The
+// parameter allowed is the offset below which deletion was permitted. SkipTo returns an error if it skips an
+// acknowledged record at or above that offset.
 func (r *Reader) SkipTo(p Partition, to, allowed int64) error {
 	from := r.next[p]
 	r.next[p] = to

@@ -35,7 +35,7 @@ func (i id) String() string {
 	return fmt.Sprintf("record %d of %s in %v", i.number, i.producer, i.Partition)
 }
 
-// letters is the compressible text that record values are padded with. The other half of the padding is random.
+// letters is compressible text that makes up half of the padding of record values. The other half is random.
 const letters = "the quick brown fox jumps over the lazy dog; 0123456789 pack my box with five dozen liquor jugs. "
 
 // record builds the record for an id. The content is derived from the id and size, so that a reader can detect

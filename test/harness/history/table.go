@@ -50,8 +50,9 @@ func (t *Table) Configs() map[string]*string {
 	}
 }
 
-// Record creates a record to send. choose must return a random number in [0, n). The range of keys shifts over time, so
-// that later writes cannot hide a lost or resurrected value.
+// Record returns a new record to produce to the partition. choose must return a random number in [0, n). Each key is
+// used only for a short time, so that later writes cannot hide that compaction lost a value or brought back a deleted
+// one.
 func (t *Table) Record(partition int32, choose func(n int) int) *kgo.Record {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -68,7 +69,7 @@ func (t *Table) Record(partition int32, choose func(n int) int) *kgo.Record {
 	return r
 }
 
-// Acked adds an acknowledged record to the model, at the record's offset.
+// Acked adds an acknowledged record to the expected contents of the compacted topic, at the record's offset.
 func (t *Table) Acked(r *kgo.Record) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -82,7 +83,7 @@ func (t *Table) Acked(r *kgo.Record) error {
 	return nil
 }
 
-// Read records that the topic's only consumer has just received r.
+// Read adds r to the history of records that the topic's only consumer has received.
 func (t *Table) Read(r *kgo.Record) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -158,7 +159,7 @@ func CompareCompacted(leader, follower []byte) error {
 	return want.compare(got)
 }
 
-// row is a comparable form of a record.
+// row holds the fields of a record in a struct that can be compared with ==.
 type row struct {
 	offset, timestampMs int64
 	key, value          string
@@ -169,7 +170,7 @@ func rowOf(r *kgo.Record) row {
 	return row{r.Offset, r.Timestamp.UnixMilli(), string(r.Key), string(r.Value), r.Value == nil}
 }
 
-// compacted is the state that results from replaying a compacted log.
+// compacted holds the records of a compacted log, the latest value of each key, and the open transactions.
 type compacted struct {
 	rows   map[int64]row
 	latest map[string]row

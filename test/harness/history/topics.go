@@ -29,7 +29,8 @@ func (t *Topics) Created(topic string, id kadm.TopicID) {
 	t.created[topic] = id
 }
 
-// Deleting records that a DeleteTopics request is about to be sent. From then on, the topic may or may not exist.
+// Deleting must be called just before a DeleteTopics request is sent. From then on, the checker accepts both that the
+// topic exists and that it does not.
 func (t *Topics) Deleting(topic string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -43,7 +44,8 @@ func (t *Topics) Deleted(topic string) {
 	t.deleted[topic] = true
 }
 
-// Counts returns the number of topics that must exist and the number that must not exist.
+// Counts returns the number of topics that must exist because their creation was acknowledged, and the number that must
+// not exist because their deletion was.
 func (t *Topics) Counts() (created, deleted int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -29,7 +29,7 @@ type Transactions struct {
 
 	mu     sync.Mutex // mu guards the fields below and the values that they point to.
 	all    []*transaction
-	writes map[string]*write // writes is keyed by record value.
+	writes map[string]*write // writes holds the transactional writes, keyed by the value of their record.
 }
 
 // txnState is the result of a transaction, as far as the client knows it.
@@ -58,7 +58,7 @@ type write struct {
 	offset int64 // The offset is -1 until the record is acknowledged or read.
 }
 
-// slot is a key in a partition. Compaction keeps one record per slot.
+// slot identifies a record key within a partition. Compaction keeps one record for each slot.
 type slot struct {
 	Partition
 	key string
@@ -135,8 +135,8 @@ func (h *Transactions) Read(r *kgo.Record) error {
 
 var errZombie = errors.New("zombie")
 
-// markVisible marks the transaction as committed because a consumer has seen part of it. It returns an error if the
-// transaction must not have committed.
+// markVisible marks the transaction as committed because a consumer has seen part of it. It returns an error if no
+// commit was requested or the producer was fenced.
 func (t *transaction) markVisible() error {
 	switch t.state {
 	case uncommitted:
@@ -154,9 +154,9 @@ type Outcome struct {
 	offsets map[string]bool // offsets is keyed by group ID. The value is true if the group has a committed offset.
 }
 
-// ReadOutcome reads all committed records and offsets with a new client. No producer may be writing. Every error may be
-// transient, so the caller should retry. The error "stuck last stable offset" must clear within the transaction
-// timeout.
+// ReadOutcome reads all committed records and offsets with a new client. No producer may be writing. Any error may be
+// transient, so the caller should retry. The error "stuck last stable offset" means that a transaction is still open,
+// and must stop occurring within the transaction timeout.
 func (h *Transactions) ReadOutcome(ctx context.Context, connect func(...kgo.Opt) *kgo.Client) (o Outcome, err error) {
 	cl := connect(kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
 	defer cl.Close()
@@ -247,8 +247,8 @@ func (h *Transactions) readOffsets(ctx context.Context, cl *kgo.Client) (map[str
 	return found, nil
 }
 
-// Check verifies that the outcome contains all data of every committed transaction and no data of any other
-// transaction.
+// Check verifies that o, the records and offsets read at the end of a test, contains all data of every committed
+// transaction and no data of any other transaction.
 func (h *Transactions) Check(o Outcome) error {
 	present := map[slot][]int64{}
 	for _, r := range o.records {

@@ -59,21 +59,22 @@ type Monitor struct {
 
 	// phase describes the current step of the startup or the shutdown.
 	phase atomic.Pointer[string]
-	// blocker, if set, returns the reason why the current startup or shutdown step cannot finish.
+	// blocker optionally holds a function that explains why the current startup or shutdown step cannot finish.
 	blocker atomic.Pointer[func() error]
-	// running holds the components that determine readiness. It is nil before the node serves clients and after its
-	// shutdown has begun.
+	// running holds the components that the readiness check inspects. It is nil before the node serves clients and
+	// after its shutdown has begun.
 	running atomic.Pointer[Components]
 }
 
-// NewMonitor returns the monitor of a starting node. failure returns the node's fatal error, or nil. The monitor sets
-// the broker state in exporter, and reads the progress of log recovery from loading.
+// NewMonitor returns the health monitor of a starting node. The function failure must return the node's fatal error, or
+// nil. The monitor publishes the broker state through the metrics exporter, and reads the progress of log recovery from
+// the argument loading.
 func NewMonitor(failure func() error, exporter *metrics.Exporter, loading *storage.LoadProgress) *Monitor {
 	return &Monitor{failure: failure, metrics: exporter, loading: loading}
 }
 
-// SetPhase records the step that the node is executing, such as "recovering logs". It removes the function that
-// SetBlocker has registered.
+// SetPhase records the startup or shutdown step that the node is executing, such as "recovering logs". It also clears
+// any explanation, set with SetBlocker, of why the previous step could not finish.
 func (m *Monitor) SetPhase(phase string) {
 	m.blocker.Store(nil)
 	m.phase.Store(&phase)
@@ -171,7 +172,8 @@ func (r *Report) checkLogs(logs *storage.Manager) {
 	}
 }
 
-// progress describes the current phase, with the progress of log recovery or the reason why the phase is blocked.
+// progress returns a description of the current startup or shutdown step. It includes the progress of log recovery, or
+// the reason why the step cannot finish.
 func (m *Monitor) progress() string {
 	phase := "starting"
 	if p := m.phase.Load(); p != nil {

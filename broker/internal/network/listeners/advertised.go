@@ -61,8 +61,8 @@ func (c AdvertisedCheck) logUnreachable(l config.Listener, err error) {
 			l.Name+"://localhost:"+port+" if they all run on this machine")
 }
 
-// mappingTarget returns the local port to which the advertised port of l would have to be mapped. It returns false if
-// no mapping can explain why the advertised address is unreachable from inside the container.
+// mappingTarget checks whether a container port mapping, such as docker run -p, can explain why the advertised listener
+// l is unreachable from inside the container. If so, it returns the container port that the mapping must point to.
 func (c AdvertisedCheck) mappingTarget(l config.Listener) (port int, ok bool) {
 	for _, b := range c.Listeners {
 		bound, err := netip.ParseAddrPort(b.Socket.Addr().String())
@@ -71,8 +71,8 @@ func (c AdvertisedCheck) mappingTarget(l config.Listener) (port int, ok bool) {
 			// cannot reach.
 			continue
 		}
-		// Even if the advertised port equals the bound port, localhost is unreachable from inside the container when
-		// the listener is bound only to the container's address.
+		// Even if the advertised and bound ports are equal, a port mapping can explain the failure: a listener that is
+		// bound only to the container's IP address is not reachable as localhost from inside the container.
 		host, _ := netip.ParseAddr(l.Host)
 		notOnLoopback := (l.Host == "localhost" || host.IsLoopback()) && !bound.Addr().IsUnspecified()
 		return int(bound.Port()), int(bound.Port()) != l.Port || notOnLoopback

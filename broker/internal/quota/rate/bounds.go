@@ -1,7 +1,7 @@
 package rate
 
-// Client identifies a client, or a set of clients that share a quota. For a set, a field is empty if the clients may
-// differ in it.
+// Client identifies a client, or a set of clients that share a quota. In a set, an empty field matches any value. For
+// example, an empty ClientID stands for all clients of User.
 type Client struct {
 	// User is the principal name without its type. For connection rate quotas, it is the IP address.
 	User, ClientID string
@@ -13,9 +13,11 @@ type Match uint8
 // These are the match types, from the most to the least specific.
 const (
 	Exact Match = iota // Exact matches one specific name.
-	// Default matches each name that has no quota of its own, and applies the quota to each separately.
+	// Default matches every user name or client ID that has no quota of its own. Each of them gets a separate quota.
 	Default
-	Absent // Absent ignores the name, so all names share the quota.
+	// Absent means that the entity does not specify the user or the client ID, so all users or client IDs share the
+	// quota.
+	Absent
 )
 
 // Entity identifies the clients that a quota is set for. The fields of Client are set only if their match type is
@@ -25,7 +27,7 @@ type Entity struct {
 	UserMatch, ClientIDMatch Match
 }
 
-// Bounds maps entities to their quotas of one kind.
+// Bounds maps quota entities, such as a user or a client ID, to their configured limits for one kind of quota.
 type Bounds map[Entity]float64
 
 // Find returns the most specific quota entity that matches a client, the set of clients that share its quota, and the

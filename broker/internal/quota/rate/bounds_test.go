@@ -13,7 +13,7 @@ func TestQuotaPrecedenceMatchesKafka(t *testing.T) {
 	for i, level := range []struct {
 		entity  Entity
 		sharers Client
-	}{ // The quota entities are ordered from the lowest to the highest precedence.
+	}{ // The quota entities below are listed from the lowest to the highest precedence.
 		{Entity{Client{}, Absent, Default}, client},
 		{Entity{client, Absent, Exact}, client},
 		{Entity{Client{}, Default, Absent}, user},

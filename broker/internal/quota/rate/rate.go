@@ -20,7 +20,8 @@ func (w Windows) WindowSize() time.Duration { return cmp.Or(w.Size, time.Second)
 // Total returns the combined duration of all quota windows.
 func (w Windows) Total() time.Duration { return time.Duration(w.number()) * w.WindowSize() }
 
-// MinPeriod returns the shortest period over which a rate is measured, which applies when a window has just begun.
+// MinPeriod returns the shortest period over which a rate is averaged. This is the duration of all quota windows except
+// the current one, but at least that of one window.
 func (w Windows) MinPeriod() time.Duration { return max(w.Total()-w.WindowSize(), w.WindowSize()) }
 
 func (w Windows) number() int { return cmp.Or(w.Number, 11) }
@@ -28,7 +29,7 @@ func (w Windows) number() int { return cmp.Or(w.Number, 11) }
 // Rate tracks usage over a sliding set of windows. It is not safe for concurrent use.
 type Rate struct {
 	size time.Duration
-	// used is a ring buffer with the usage in each window, and total is its sum.
+	// used is a ring buffer with the usage recorded in each quota window. total is the sum of its elements.
 	used  []int64
 	total int64
 	// newest is the index of the current window, and began is that window's start time.

@@ -52,14 +52,15 @@ type Fetcher struct {
 	// partition is starved.
 	order []*partition
 	first int
-	// changed holds the partitions whose state may differ from the leader's session.
+	// changed holds the partitions that may have to be listed in the next incremental Fetch request, because their
+	// state may differ from that in the leader's fetch session.
 	changed []*partition
 	// paused holds the partitions that are temporarily not fetched, sorted by the time at which they resume. An entry
 	// is obsolete if its time no longer equals the partition's resumeAt field.
 	paused []pause
 
 	sessionID, sessionEpoch int32
-	sessionSize             int // members is the number of partitions in the leader's session.
+	sessionSize             int // sessionSize is the number of partitions in the leader's fetch session.
 	rejections              int
 	retryAt                 time.Time
 }
@@ -68,7 +69,8 @@ type partition struct {
 	index    int // index is the partition's position in the order in which a full fetch request lists partitions.
 	followed bool
 	desired  Partition
-	// sent is the partition's state in the leader's session. It is valid only if inSession is true.
+	// sent is the partition's fetch state as last sent to the leader, which keeps it in the fetch session. It is valid
+	// only if inSession is true.
 	sent      Partition
 	inSession bool
 	changed   bool
@@ -112,8 +114,8 @@ func (f *Fetcher) Unfollow(key Key) {
 	}
 }
 
-// Suspend stops fetching a partition, unless the partition's leader epoch has changed since the given fetch request
-// entry was built.
+// Suspend stops fetching the partition. It does nothing if the partition's leader epoch is no longer
+// requested.LeaderEpoch.
 func (f *Fetcher) Suspend(requested Partition) {
 	if p := f.partitions[requested.Key]; p != nil && p.desired.LeaderEpoch == requested.LeaderEpoch {
 		f.Unfollow(requested.Key)
@@ -252,7 +254,7 @@ func (f *Fetcher) RequestRejected(now time.Time) {
 	f.rejections++
 }
 
-// forgetSession makes the next request a full request, which closes the old session.
+// forgetSession makes the next Fetch request a full one, which closes the old fetch session on the leader.
 func (f *Fetcher) forgetSession() { f.sessionEpoch = fetchsession.InitialEpoch }
 
 // backoffFor returns the back-off after the given number of consecutive failures, which is at least 1. The first delay
@@ -261,11 +263,12 @@ func (f *Fetcher) backoffFor(failures int) time.Duration {
 	return backoff.Policy{Min: f.maxBackoff / 32, Max: f.maxBackoff}.Delay(failures - 1)
 }
 
-// Step is the action to take for one partition of a fetch response.
+// Step is the action that a follower takes for one partition of a fetch response, such as appending or truncating.
 type Step int8
 
 const (
-	// Ignore means that the partition is no longer fetched, or is fetched in a newer leader epoch.
+	// Ignore means that the caller discards the partition's response, because the follower has stopped replicating the
+	// partition or its leader epoch has changed since the request.
 	Ignore Step = iota
 	// Append means that the caller appends any records and adopts the leader's high watermark and log start offset.
 	Append

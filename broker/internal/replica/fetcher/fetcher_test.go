@@ -89,7 +89,7 @@ func (s *script) do(t *testing.T, command string, n []int, words []string) strin
 		// The arguments of "result" are the partition and its fetch outcome: "records", "diverging" or an error name.
 		return s.result(t, n[0], words[1])
 	case "advanced":
-		// The arguments of "advanced" are the partition, its new log end offset and its last fetched epoch.
+		// The test script command "advanced" takes a partition, its new log end offset and its last fetched epoch.
 		s.f.StepSucceeded(s.requested[keyOf(n[0])], stateOf(n[1], n[2]))
 	case "failed":
 		s.f.StepFailed(s.requested[keyOf(n[0])], stateOf(n[1], n[2]), s.now)

@@ -133,7 +133,8 @@ func (c *Cache) find(r *Request) *Session {
 	return nil
 }
 
-// touch updates the session's size and last-use time. It returns false if the cache has no space for the new size.
+// touch updates the session's size and last-use time. It returns false if the session cache has no space for the new
+// number of partitions.
 func (c *Cache) touch(s *Session, size int, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -195,9 +196,11 @@ func (c *Cache) create(r Request, now time.Time) *Session {
 	return s
 }
 
-// evictFor evicts and returns a session to make space for a new session of the given size, or returns nil. It prefers
-// an unused session. Otherwise it picks the smallest session that is old enough and has a lower priority than the new
-// session.
+// evictFor evicts a session to make space for a new session with size partitions, and returns it. It returns nil if no
+// session may be evicted. It prefers a session that has been unused for evictionAge. Otherwise it picks the
+// lowest-ranked session that ranks below the new one, where follower sessions outrank consumer sessions and larger
+// sessions outrank smaller ones. A session younger than evictionAge is evicted only if it is a consumer's and the new
+// session is a follower's.
 func (c *Cache) evictFor(privileged bool, size int, now time.Time) *Session {
 	var victim *Session
 	for _, s := range c.sessions {

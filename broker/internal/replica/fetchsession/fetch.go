@@ -12,15 +12,16 @@ import (
 // Fetch is the session state of one fetch request in progress. It is not safe for concurrent use, and can be reused
 // after Reset.
 type Fetch struct {
-	cache      *Cache
-	request    Request
-	session    *Session
-	epoch      int32
-	size       int // size counts all partitions of the session, including idle partitions.
+	cache   *Cache
+	request Request
+	session *Session
+	epoch   int32
+	// size is the number of partitions in the session, including the unchanged ones that this fetch skips.
+	size       int
 	mayCreate  bool
 	partitions []Partition
 
-	// all and include are the reusable buffers behind the results of Partitions and Finish.
+	// all and include back the slices that Partitions and Finish return, and are reused across requests.
 	all     []Partition
 	include []bool
 	// seen maps the partitions of a full request to their index, to detect duplicates.
@@ -112,8 +113,8 @@ func (f *Fetch) Finish(results []Result, now time.Time) (sessionID int32, includ
 	return f.session.id, include, nil
 }
 
-// FinishEmpty is called instead of Finish if the response will contain no partitions. The session's next fetch checks
-// the partitions again. FinishEmpty never creates a session.
+// FinishEmpty is called instead of Finish if the response will contain no partitions, and returns the session ID. The
+// session's next fetch reads all partitions of this fetch again. FinishEmpty never creates a session.
 func (f *Fetch) FinishEmpty() (sessionID int32) {
 	if f.session == nil {
 		return NoSession

@@ -35,7 +35,8 @@ func begin(c *Cache, r Request, now time.Time) (*Fetch, error) {
 	return f, c.Begin(f, r, now)
 }
 
-// start opens a session for the given topics. Its first response reports high watermark 5 and no records for each.
+// start opens a fetch session for the given topics and returns its ID. The session's first response has high watermark
+// 5 and no records for each topic.
 func start(t *testing.T, c *Cache, topics ...string) int32 {
 	t.Helper()
 	f, err := begin(c, Request{Partitions: partitionsNamed(topics...)}, now)
@@ -76,8 +77,8 @@ func TestIncrementalFetchIncludesOnlyChangedPartitions(t *testing.T) {
 	if !include[0] || include[1] || !include[2] {
 		t.Fatalf("include %v", include)
 	}
-	// Partition a returned records and moves to the end. Partition c failed, so it is included again although its
-	// offsets are unchanged.
+	// Partition "a" returned records, so it moves to the end of the session's order. Partition "c" returned an error,
+	// so the next response includes it although its offsets are unchanged.
 	f, _ = begin(c, Request{SessionID: id, Epoch: 2}, now)
 	if names(f.Partitions()) != "bca" {
 		t.Fatalf("order %q, want bca", names(f.Partitions()))
@@ -175,7 +176,7 @@ func TestSessionSizeIsBounded(t *testing.T) {
 	}
 }
 
-func TestSessionMayBeginEmpty(t *testing.T) {
+func TestSessionCanBeCreatedWithoutPartitions(t *testing.T) {
 	c := NewCache(10)
 	id := start(t, c)
 	f, err := begin(c, Request{SessionID: id, Epoch: 1, Partitions: partitionsNamed("a")}, now)
@@ -261,9 +262,9 @@ func TestFullCacheEvictsIdleSessionsBeforeSmallerOnes(t *testing.T) {
 	}
 }
 
-// TestCacheServesMoreConcurrentClientsThanSlots runs more concurrent clients than
+// TestFetchesSucceedWithMoreClientsThanSessionSlots runs more concurrent clients than
 // max.incremental.fetch.session.cache.slots allows sessions for.
-func TestCacheServesMoreConcurrentClientsThanSlots(t *testing.T) {
+func TestFetchesSucceedWithMoreClientsThanSessionSlots(t *testing.T) {
 	c := NewCache(4)
 	var clients sync.WaitGroup
 	for client := range 8 {
@@ -360,7 +361,7 @@ func TestConsumerSessionMemoryIsBounded(t *testing.T) {
 		}
 	}
 	for _, follower := range []bool{false, true} {
-		// Creating a session for the consumer evicts the unused session from the full cache.
+		// The session cache is full, so creating a session for the consumer evicts the unused session.
 		if open(Request{FromReplica: follower, Partitions: partitionsNamed("x", "y", "z")},
 			now.Add(time.Hour)) == NoSession {
 			t.Errorf("follower %v: no session", follower)

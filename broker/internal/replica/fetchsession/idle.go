@@ -12,18 +12,20 @@ import (
 // costs almost nothing.
 type Watchers struct {
 	count atomic.Int64 // count is the number of sessions that watch the partition. Changed reads it without holding mu.
-	mu    sync.Mutex   // mu guards the list that starts at first. It is acquired after Session.mu.
+	// mu guards the linked list of watching sessions, whose head is the field first. It is acquired after Session.mu.
+	mu    sync.Mutex
 	first *entry
 }
 
-// Changed reactivates the partition in all watching sessions and removes them from the set. It calls wake for each
-// session, without holding a lock.
+// Changed notifies all subscribed sessions that the partition has changed, so that their fetches stop skipping it, and
+// unsubscribes them. It calls wake for each session, without holding a lock.
 func (w *Watchers) Changed(wake func(*Session)) {
 	if w.count.Load() == 0 {
 		return
 	}
 	var few [16]*entry
-	// Copy the list of watching sessions, so that a session that registers again during this call is not woken twice.
+	// Copy the list of subscribed sessions, so that a session that subscribes again during this call is not woken
+	// twice.
 	all := few[:0]
 	w.mu.Lock()
 	for e := w.first; e != nil; e = e.nextWatcher {
@@ -114,8 +116,8 @@ func (f *Fetch) MarkIdle(i int) bool {
 	return true
 }
 
-// entry returns the session entry of partition i. It returns nil if the session is closed or a later request has
-// superseded this fetch.
+// entry returns the session's state for the i-th partition of this fetch. It returns nil if the session is closed or
+// has received a later request.
 func (f *Fetch) entry(i int) *entry {
 	if f.session.closed || f.session.epoch != f.epoch {
 		return nil
@@ -135,7 +137,7 @@ func (f *Fetch) Refresh() bool {
 	return true
 }
 
-// HasIdle reports whether the session has idle partitions, which may become active later.
+// HasIdle reports whether the session has partitions that fetches currently skip because they have not changed.
 func (f *Fetch) HasIdle() bool {
 	f.session.mu.Lock()
 	defer f.session.mu.Unlock()

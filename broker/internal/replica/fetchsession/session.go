@@ -40,15 +40,15 @@ type SentState struct {
 
 var nothingSent = SentState{HighWatermark: kafka.UnknownOffset, LogStartOffset: kafka.UnknownOffset}
 
-// Session is the fetch session of one client. Other packages use it only as the key under which a waiting fetch is
-// woken (see Watchers). Its lock is never held together with the cache's lock.
+// Session is the fetch session of one client. Other packages use it only as a purgatory key, to wake the session's long
+// poll (see Watchers). Its lock is never held together with the Cache's lock.
 type Session struct {
 	id           int32
 	principal    string
 	privileged   bool
 	usesTopicIDs bool
 	created      time.Time
-	// lastUsed and cachedSize are guarded by the cache's lock.
+	// lastUsed and cachedSize are guarded by Cache.mu.
 	lastUsed   time.Time
 	cachedSize int
 
@@ -68,8 +68,8 @@ type entry struct {
 	// prev and next link the session's active partitions. They are nil while fetches skip this partition because it has
 	// not changed.
 	prev, next *entry
-	// watches is the set of sessions waiting for this partition to change, if this session is in it, and otherwise nil.
-	// The set's lock guards prevWatcher and nextWatcher.
+	// watches is the partition's list of subscribers while this session is subscribed to its changes, and nil
+	// otherwise. prevWatcher and nextWatcher link this entry into that list, and are guarded by the list's lock.
 	watches                  *Watchers
 	prevWatcher, nextWatcher *entry
 }
@@ -129,8 +129,8 @@ func (s *Session) update(wanted []Partition, forgotten []Key) {
 	}
 }
 
-// begin applies an incremental request to the session and sets the partitions of f. If the session becomes empty, f is
-// left without a session.
+// begin applies an incremental Fetch request to the session and sets the partitions that f must read. If the request
+// removes all partitions from the session, f proceeds without a session.
 func (s *Session) begin(f *Fetch) error {
 	r := &f.request
 	s.mu.Lock()
@@ -153,7 +153,8 @@ func (s *Session) begin(f *Fetch) error {
 	return nil
 }
 
-// listActive sets the partitions of f to the session's active partitions.
+// listActive sets the partitions that f must read to those of the session, except the unchanged partitions that it
+// skips.
 func (s *Session) listActive(f *Fetch) {
 	clear(f.all)
 	f.all = f.all[:0]
@@ -163,8 +164,8 @@ func (s *Session) listActive(f *Fetch) {
 	f.partitions = f.all
 }
 
-// close unregisters the session from the change notifications of all its partitions. A fetch that is waiting in the
-// session gets no more wake-ups and ends at its deadline.
+// close unregisters the session from the change notifications of all its partitions. A long poll that uses the session
+// is no longer woken and ends at its deadline.
 func (s *Session) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -174,7 +175,7 @@ func (s *Session) close() {
 	}
 }
 
-// activate moves an idle partition back to the list of active partitions.
+// activate makes the session's fetches read a partition again that they have been skipping because it had not changed.
 func (s *Session) activate(e *entry) {
 	if e.prev == nil {
 		s.numIdle--

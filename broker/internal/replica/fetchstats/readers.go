@@ -19,8 +19,9 @@ import (
 const (
 	// maxReaders limits the number of connections that are tracked per partition.
 	maxReaders = 32
-	// The entry of a consumer that has not fetched for forgetAfter may be reused for a new consumer. If the partition's
-	// table of consumers is full, the shorter evictAfter applies.
+	// The statistics of a consumer that has not fetched for the duration forgetAfter may be overwritten by those of a
+	// new consumer. If the partition already tracks the maximum number of consumers, the shorter duration evictAfter
+	// applies.
 	forgetAfter = time.Hour
 	evictAfter  = time.Minute
 	// The high watermark is sampled at most once per sampleInterval, and the last maxSamples samples are kept.
@@ -28,7 +29,7 @@ const (
 	maxSamples     = 8
 )
 
-// Fetcher describes the parts of a consumer's fetch request that are the same for all its partitions.
+// Fetcher holds the fields of a consumer's Fetch request that are common to all its partitions.
 type Fetcher struct {
 	// Connection distinguishes clients that have the same client ID and host.
 	Connection     string
@@ -41,10 +42,11 @@ type Fetcher struct {
 // Table tracks the consumers that fetch from one partition. It is safe for concurrent use. The zero value is an empty
 // table.
 type Table struct {
-	mu      sync.Mutex // mu guards all fields. It is a leaf lock.
+	mu      sync.Mutex // mu guards all fields. No other lock is acquired while it is held.
 	readers []reader
 	growth  []sample
-	// lastFullMs is the last time at which a new consumer could not be tracked because the table was full.
+	// lastFullMs is the last time, in Unix milliseconds, at which a new consumer could not be tracked because the
+	// partition already had the maximum number of consumers.
 	lastFullMs int64
 }
 
@@ -101,7 +103,7 @@ func (t *Table) RecordThrottle(f *Fetcher, delay time.Duration) {
 	}
 }
 
-// Describe fills p with the partition's recent high watermark samples and the consumers that have fetched from it.
+// Describe stores in p how the partition's high watermark has grown recently and which consumers have fetched from it.
 func (t *Table) Describe(now time.Time, p *observed.Partition) {
 	ago := func(ms int64) time.Duration { return max(0, now.Sub(time.UnixMilli(ms))) }
 	convert := func(m sample) observed.Mark { return observed.Mark{Ago: ago(m.atMs), Offset: int64(m.offset)} }
@@ -135,8 +137,8 @@ func (t *Table) findLocked(f *Fetcher) *reader {
 	return nil
 }
 
-// slotLocked returns a table entry for a new consumer, or nil if all entries belong to consumers that have fetched
-// recently.
+// slotLocked returns an entry in the table of tracked consumers that a new consumer can use, or nil if all entries
+// belong to consumers that have fetched recently.
 func (t *Table) slotLocked(nowMs int64) *reader {
 	var oldest *reader
 	var silentMs int64

@@ -18,9 +18,9 @@ type Limits struct {
 	Eligible func(id kafka.NodeID, fetchedUnder kafka.BrokerEpoch) bool
 }
 
-// HighWatermark computes the high watermark from the local log end offset and the followers' positions. ok is false if
-// the high watermark must not advance, because this node is not the leader, the ISR is too small, or a follower that
-// counts has not fetched yet. The caller must never decrease the log's high watermark.
+// HighWatermark computes the high watermark from the log end offsets of this node and the followers. ok is false if the
+// high watermark must not advance, because this node is not the leader, the ISR is too small, or an in-sync or joining
+// follower has not fetched yet. The caller must never decrease the log's high watermark.
 func (p *Partition) HighWatermark(
 	logEndOffset kafka.Offset, limits Limits, now time.Time,
 ) (offset kafka.Offset, ok bool) {
@@ -41,14 +41,14 @@ func (p *Partition) HighWatermark(
 	return offset, true
 }
 
-// WaitsFor reports whether the high watermark waits for the given follower.
+// WaitsFor reports whether the high watermark may not advance past the given follower's log end offset.
 func (p *Partition) WaitsFor(id kafka.NodeID, now time.Time) bool {
 	f := p.follower(id)
 	return f != nil && p.blocksHighWatermark(f, now)
 }
 
-// blocksHighWatermark reports whether the high watermark waits for the follower. It waits for the maximal ISR, and for
-// one fetch of a follower that is joining (see BeginJoin).
+// blocksHighWatermark reports whether the high watermark must not pass the follower's log end offset. This is true if
+// the follower is in the ISR or proposed for it, and briefly if it is about to join the ISR (see BeginJoin).
 func (p *Partition) blocksHighWatermark(f *follower, now time.Time) bool {
 	return p.inMaximalISR(f.id) || now.Before(f.joinDeadline)
 }

@@ -16,22 +16,23 @@ type follower struct {
 	logEndOffset kafka.Offset
 	// logStartOffset is the follower's log start offset as of its last fetch.
 	logStartOffset kafka.Offset
-	// leaderEndAtLastFetch and lastFetch are used to compute lastCaughtUp. A follower that fetches from the log end
-	// offset that the leader had at the previous fetch was caught up at the time of that fetch.
+	// leaderEndAtLastFetch is the leader's log end offset at the follower's previous fetch, and lastFetch is the time
+	// of that fetch. If the next fetch starts at that offset or later, the follower was caught up at lastFetch, which
+	// becomes lastCaughtUp.
 	leaderEndAtLastFetch kafka.Offset
 	lastFetch            time.Time
 	lastCaughtUp         time.Time
 	// brokerEpoch is the broker epoch in the follower's last fetch, or -1 if it is unknown.
 	brokerEpoch kafka.BrokerEpoch
-	// idle is true if the follower had all records and its fetch session skips the partition until more arrive.
-	// lastCaughtUp is not updated in the meantime.
+	// idle is true if the follower has caught up and its fetch session skips the partition until new records arrive.
+	// lastCaughtUp is not updated while idle is true.
 	idle bool
 	// joinDeadline is the time until which the high watermark waits for a follower that is about to join the ISR. See
 	// BeginJoin.
 	joinDeadline time.Time
-	// roundTrips are the intervals between the last three fetches. An interval is negative if its fetch offset was
-	// below the leader's log end offset at the previous fetch, which means that the follower is more than one fetch
-	// behind.
+	// roundTrips are the two intervals between the follower's last three fetches. An interval is stored as a negative
+	// value if the follower was more than one fetch behind, that is, if it requested an offset below the log end offset
+	// that the leader had at the previous fetch.
 	roundTrips [2]time.Duration
 }
 
@@ -94,8 +95,9 @@ func (p *Partition) RecordFollowerFetch(f Fetch, leaderEnd kafka.Offset, now tim
 		return
 	}
 	if p.inMaximalISR(f.Replica) {
-		// A follower whose fetch session skipped this idle partition counts as caught up only if it is in the ISR.
-		// Other followers may have been absent for any length of time.
+		// If the follower's fetch session was skipping this partition for lack of new records, treat the follower as
+		// caught up until now. Do this only for ISR members, because another follower may have been offline for any
+		// length of time.
 		state.endIdle(now)
 	}
 	state.roundTrips = [2]time.Duration{-1, state.roundTrips[0]}
@@ -114,8 +116,8 @@ func (p *Partition) RecordFollowerFetch(f Fetch, leaderEnd kafka.Offset, now tim
 	state.brokerEpoch, state.idle = f.BrokerEpoch, f.Idle
 }
 
-// endIdle records that a follower whose fetch session skipped the partition was caught up at the time now, because it
-// had all records until the partition changed.
+// endIdle is called when a partition changes that the follower's fetch session has been skipping. The follower had all
+// records until this moment, so endIdle sets its last caught-up time to now.
 func (f *follower) endIdle(now time.Time) {
 	if f.idle {
 		f.idle, f.lastCaughtUp = false, now
@@ -150,14 +152,16 @@ func (p *Partition) ProposeExpand(id kafka.NodeID, highWatermark kafka.Offset, l
 	return p.propose(append(slices.Clone(p.registration.ISR), id))
 }
 
-// joinSlack allows for scheduling delays when the high watermark waits for a follower that is about to join the ISR. It
-// is added to two fetch round trips.
+// joinSlack is a margin for scheduling delays. The high watermark waits for a follower that is about to join the ISR
+// for at most two fetch round trips plus joinSlack.
 const joinSlack = 50 * time.Millisecond
 
-// BeginJoin lets a follower join the ISR while the leader is written to continuously. Such a follower is always one
-// fetch behind the high watermark, so the high watermark must wait for its next fetch. Call BeginJoin after a fetch for
-// which ProposeExpand returned nil. It returns the maximum wait, after which the caller must recompute the high
-// watermark, or 0 if the high watermark does not wait for the follower.
+// BeginJoin briefly holds back the high watermark so that a follower can join the ISR. A follower must reach the high
+// watermark to join, but under continuous writes it is always one fetch behind. The high watermark therefore waits for
+// its next fetch.
+//
+// Call BeginJoin after a fetch for which ProposeExpand returned nil. It returns the maximum wait, after which the
+// caller must recompute the high watermark, or 0 if the high watermark does not wait for the follower.
 //
 // Differs from Kafka: in Kafka, a follower outside the ISR delays acks=all for up to replica.lag.time.max.ms after it
 // was last caught up. In Moldau, the follower must have been only one fetch behind twice in a row, and must fetch again
@@ -177,9 +181,9 @@ func (p *Partition) BeginJoin(id kafka.NodeID, limits Limits, now time.Time) tim
 	return wait
 }
 
-// ProposeShrink proposes to remove all followers that have lagged for longer than replica.lag.time.max.ms. It returns
-// nil if there are none or another change is in flight. For an idle follower, the lag time starts at the first call
-// that finds it behind.
+// ProposeShrink proposes to remove from the ISR all followers that have lagged for longer than replica.lag.time.max.ms.
+// It returns nil if there are none or another ISR change is in flight. If a follower's fetch session has been skipping
+// the partition for lack of new records, its lag is measured from the first call that finds it behind.
 func (p *Partition) ProposeShrink(leaderEnd kafka.Offset, limits Limits, now time.Time) *ISRChange {
 	if p.role != leader || p.pending != nil {
 		return nil
@@ -207,7 +211,8 @@ func (p *Partition) ProposeRecovered() *ISRChange {
 	return p.propose(p.registration.ISR)
 }
 
-// propose creates the pending change for the given ISR. Every change also ends a leader recovery.
+// propose creates the pending ISR change for the given ISR. If the controller accepts it, it also sets the leader
+// recovery state to RECOVERED (KIP-704).
 func (p *Partition) propose(isr []kafka.NodeID) *ISRChange {
 	change := &ISRChange{
 		LeaderEpoch: p.registration.LeaderEpoch, PartitionEpoch: p.registration.PartitionEpoch, ISR: isr,
@@ -226,13 +231,13 @@ func (p *Partition) brokerEpoch(id kafka.NodeID) kafka.BrokerEpoch {
 	return -1
 }
 
-// InISR reports whether the replica is in the ISR that the controller has committed. A fetch session may skip the
-// partition for such a follower until its position or the leader's log changes.
+// InISR reports whether the replica is in the ISR that the controller has committed, ignoring pending ISR changes. The
+// fetch session of an in-sync follower may skip the partition until the fetch offset or the leader's log changes.
 func (p *Partition) InISR(id kafka.NodeID) bool { return slices.Contains(p.registration.ISR, id) }
 
-// ReadReplica returns the preferred read replica for a consumer at the given offset. The candidates are the in-sync
-// followers for which the function near returns true and whose log covers the offset. The candidate with the highest
-// log end offset wins.
+// ReadReplica returns the preferred read replica for a consumer at the given offset (KIP-392). The function near
+// reports whether a broker is close to the consumer. Among the in-sync followers that are near and whose log contains
+// the offset, ReadReplica picks the one with the highest log end offset.
 func (p *Partition) ReadReplica(offset kafka.Offset, near func(kafka.NodeID) bool) (id kafka.NodeID, ok bool) {
 	best := offset - 1
 	for i := range p.followers {
@@ -250,10 +255,12 @@ func (p *Partition) ReadReplica(offset kafka.Offset, near func(kafka.NodeID) boo
 // Pending returns the ISR change that is in flight, or nil.
 func (p *Partition) Pending() *ISRChange { return p.pending }
 
-// CompleteISRChange applies the controller's response to the pending change. An accepted change comes with the new ISR
-// and partition epoch. If newEpoch is nil, the change was rejected and the committed ISR remains. The caller may report
-// a rejection only if the controller definitely did not apply the change. Until then, or until newer metadata arrives,
-// the change may be in effect, so the replicas that it adds count for the high watermark.
+// CompleteISRChange applies the controller's AlterPartition response to the pending ISR change. If the change was
+// accepted, isr and newEpoch are the new ISR and partition epoch. If newEpoch is nil, it was rejected and the ISR stays
+// the same.
+//
+// The caller may report a rejection only if the controller definitely did not apply the change. While the outcome is
+// unknown, the high watermark must keep waiting for the replicas that the change adds.
 func (p *Partition) CompleteISRChange(change *ISRChange, isr []kafka.NodeID, newEpoch *kafka.PartitionEpoch) {
 	if p.pending != change {
 		return // Newer metadata has already superseded the change.

@@ -27,7 +27,7 @@ type Registration struct {
 type Partition struct {
 	self         kafka.NodeID
 	registration Registration
-	// role is this node's role in registration.LeaderEpoch.
+	// role is whether this node is the leader or a follower in the current leader epoch.
 	role role
 	// epochStart is the log end offset at the time this node became the leader.
 	epochStart kafka.Offset
@@ -157,8 +157,9 @@ func (p *Partition) CheckEnoughReplicas(minInSyncReplicas int) error {
 	return nil
 }
 
-// CheckEnoughReplicasAfterAppend returns NOT_ENOUGH_REPLICAS_AFTER_APPEND if the maximal ISR is too small. Call it when
-// the high watermark has passed a batch that was produced with acks=all.
+// CheckEnoughReplicasAfterAppend returns NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR, including replicas whose addition
+// is pending, is smaller than min.insync.replicas. Call it when the high watermark has passed a batch that was produced
+// with acks=all.
 func (p *Partition) CheckEnoughReplicasAfterAppend(minInSyncReplicas int) error {
 	if len(p.maximalISR()) < p.effectiveMinISR(minInSyncReplicas) {
 		return kerr.NotEnoughReplicasAfterAppend

@@ -121,8 +121,8 @@ func TestHighWatermarkWaitsForFollowerUntilISRShrinkIsAccepted(t *testing.T) {
 	}
 }
 
-// A follower that fetches from the log end offset of its previous fetch was caught up at that time, regardless of how
-// many records have been appended since.
+// If a follower fetches from the log end offset that the leader had at the previous fetch, it was caught up at the time
+// of that previous fetch, however many records have been appended since.
 func TestFollowerLagIsMeasuredAgainstPreviousFetch(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2), 0)
 	for i := range 100 {
@@ -132,7 +132,8 @@ func TestFollowerLagIsMeasuredAgainstPreviousFetch(t *testing.T) {
 			t.Fatalf("after %d s: %+v", i, c)
 		}
 	}
-	// A follower that fetches less than was available falls behind.
+	// A follower that never reaches the log end offset that the leader had at its previous fetch is removed from the
+	// ISR.
 	for i := range 60 {
 		now := start.Add(time.Duration(100+i) * time.Second)
 		fetch(p, 2, kafka.Offset(1000+i), kafka.Offset(2000+10*i), now)

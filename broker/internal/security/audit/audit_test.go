@@ -50,7 +50,7 @@ func (w *fixture) decide(principal string, op kmsg.ACLOperation, topic string, a
 		acl.Decision{Allowed: allowed, Reason: acl.NoACL})
 }
 
-// serve audits a request whose response has the error err for every resource.
+// serve passes req through the audit wrapper, with a fake handler that returns err for every resource in the request.
 func (w *fixture) serve(req kmsg.Request, err error) {
 	w.RecordChanges(func(context.Context, *request.Context, kmsg.Request) kmsg.Response {
 		return protocol.ErrorResponse(req, err)
@@ -154,7 +154,8 @@ func TestExcessDenialsAreAggregatedPerSource(t *testing.T) {
 		}) {
 			t.Fatalf("%d more lines: %.200s", len(got), fmt.Sprint(got))
 		}
-		// Simulate an interval without events, after which the next event is no longer counted as a repeat.
+		// Simulate a reporting interval without events. The audit log then writes the next event in full instead of
+		// counting it as a repeat.
 		w.writeRepeats()
 	}
 }

@@ -21,9 +21,9 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// RecordChanges wraps a handler to record the changes that its requests make. It writes one line per changed resource
-// when the handler returns. Authorization decisions are not enough for this. For example, a client that may delete all
-// topics is not authorized topic by topic.
+// RecordChanges wraps a handler so that the changes made by its requests are written to the audit log, one line per
+// changed resource, when the handler returns. Authorization decisions alone would not show these resources. For
+// example, if a client may delete all topics, the individual topics are not checked.
 func (t *Trail) RecordChanges(next request.Handler) request.Handler {
 	if next == nil || !t.isEnabled(kindChange) {
 		return next
@@ -279,7 +279,8 @@ func (c changeRecorder) recordSecurity(req kmsg.Request, resp kmsg.Response) {
 	case *kmsg.CreateDelegationTokenResponse:
 		c(resp.ErrorCode, "token %s of %s:%s", resp.TokenID, resp.PrincipalType, resp.PrincipalName)
 	case *kmsg.RenewDelegationTokenResponse:
-		// Renew and expire requests identify the token by its secret HMAC, which must not be logged.
+		// Do not log which delegation token was renewed or expired, because these requests identify it only by its
+		// secret HMAC.
 		c(resp.ErrorCode, "a token, until %d", resp.ExpiryTimestamp)
 	case *kmsg.ExpireDelegationTokenResponse:
 		c(resp.ErrorCode, "a token, until %d", resp.ExpiryTimestamp)

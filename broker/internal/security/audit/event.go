@@ -66,7 +66,8 @@ func (o Origin) RequestName() string {
 	return protocol.KeyName(o.Key)
 }
 
-// event is a login or an authorization decision. Equal events are counted as repeats.
+// event is a login or an authorization decision. Identical events that follow each other closely are counted instead of
+// being logged individually.
 type event struct {
 	Origin
 	kind string
@@ -84,7 +85,8 @@ func (e *event) clientStrings() [5]*string {
 	return [...]*string{&e.Principal, &e.ClientID, &e.Via, &e.action.Resource.Name, &e.failure}
 }
 
-// aggregate returns the aggregated form of a denial, which omits all fields that the client can choose freely.
+// aggregate returns a copy of an "access denied" event without the fields that the client can choose freely, so that
+// all denials of one client can be counted as one event.
 func (e *event) aggregate() event {
 	s := event{Origin: Origin{Host: e.Host, Listener: e.Listener}, kind: e.kind, aggregated: true}
 	if e.kind != kindLogin {

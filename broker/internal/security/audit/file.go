@@ -71,8 +71,8 @@ func (f File) append(file vfs.File, text []byte) error {
 	return nil
 }
 
-// rotate renames each file to the next older generation, up to the first generation that is missing. A retry after a
-// partial failure therefore does not discard an additional generation.
+// rotate renames the audit file NAME to NAME.1, NAME.1 to NAME.2, and so on. It stops at the first number that is not
+// in use, so that a retry after a partial failure does not overwrite another old file.
 func (f File) rotate() error {
 	free := 1
 	for ; free < generations-1; free++ {

@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// maxQueued limits the bytes that are queued for a Sink. maxBatch is the approximate limit for one write.
+	// maxQueued is the maximum number of bytes of audit lines that are queued for a Sink. maxBatch is the approximate
+	// maximum size in bytes of one write to it.
 	maxQueued = 16 << 20
 	maxBatch  = 256 << 10
 	// writeInterval is the minimum time between two flushes of the queued audit lines. It limits the fsync rate.
@@ -52,7 +53,7 @@ func (t *Trail) newOutlet(name string, logger *slog.Logger) *Outlet {
 	return o
 }
 
-// add queues a line, or drops it if the queue would exceed limit bytes.
+// add queues an audit log line, or drops it if the queue would then hold more than limit bytes.
 func (o *Outlet) add(line []byte, limit int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -15,12 +15,13 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// maxRepeating limits the number of distinct events whose repeats are counted. Further events are written every time
-// they occur.
+// maxRepeating limits the number of distinct audit events for which repetitions are counted instead of logged
+// individually. Events beyond this limit are logged every time they occur.
 const maxRepeating = 10_000
 
-// maxDenials limits the distinct denials that are tracked per source. Further denials from that source are aggregated
-// into one event. Otherwise a client without any permissions could flood the trail until older entries are rotated out.
+// maxDenials limits the number of distinct "access denied" events that are tracked per client. Further denials of that
+// client are aggregated into one event. Otherwise a client without any permissions could flood the audit log until
+// older entries are rotated out.
 const maxDenials = 100
 
 // Trail is the audit trail of one node. It is safe for concurrent use and never waits for I/O. A nil Trail records
@@ -38,7 +39,8 @@ type Trail struct {
 	mu sync.Mutex
 	// repeats counts how often each event has occurred since it was last written.
 	repeats map[event]*int64
-	// denials counts the distinct denial events in repeats for each client, keyed by the aggregated form of the event.
+	// denials counts, for each client, the distinct "access denied" events in the repeats map. The key identifies the
+	// client: it is a denial event without the fields that vary between the client's requests.
 	denials map[event]int
 }
 
@@ -57,8 +59,8 @@ func New(b *config.Broker, logger *slog.Logger) *Trail {
 	return t
 }
 
-// Outlets returns the queues of the configured audit destinations, which are a file, a topic or both. The caller must
-// not modify the slice.
+// Outlets returns one queue of audit lines for each configured destination (file or topic). The caller must not modify
+// the slice.
 func (t *Trail) Outlets() []*Outlet { return t.outlets }
 
 // RecordLogin records a login with the mechanism origin.Via. If err is not nil, the login failed, and origin.Principal
@@ -101,7 +103,7 @@ func (t *Trail) isEnabled(kind string) bool {
 
 func (t *Trail) shouldRecordAllowed(origin Origin, action acl.Action, d acl.Decision) bool {
 	s, name := &t.settings, action.Resource.Name
-	// Skip the trail's own writes to the audit topic, because recording them would cause an endless loop.
+	// Do not audit this node's own writes to the audit topic, because that would cause an endless loop.
 	own := origin.ClientID == ClientID && name == s.AuditTopic && action.Operation == kmsg.ACLOperationWrite &&
 		(d.Reason == acl.SuperUser || d.Reason == acl.NoAuthorizer)
 	return !own && !slices.Contains(s.AuditExcludePrincipals, origin.Principal) &&
@@ -118,8 +120,9 @@ func (t *Trail) record(e event) {
 	}
 }
 
-// countRepeat reports whether e was written recently, and if so counts the repeat. Otherwise it starts tracking e. If
-// the source of a denial has reached maxDenials, e is replaced by its aggregated form.
+// countRepeat reports whether an identical event was logged recently, and if so increments its repeat count. Otherwise
+// it starts tracking e. If e is a denial and its client already has maxDenials distinct ones, e is first replaced by
+// one generic denial event for that client.
 func (t *Trail) countRepeat(e *event) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -181,8 +184,8 @@ func (t *Trail) writeRepeats() {
 func (t *Trail) write(l Line) {
 	text, limit := l.encode(t.node), maxQueued/2
 	if l.Event == kindChange {
-		// Events that record changes may fill the whole queue, while other events may fill only half. A flood of
-		// denials therefore cannot crowd out changes.
+		// Audit events that record changes to the cluster may fill the whole queue, while other events may fill only
+		// half. A flood of "access denied" events therefore cannot cause change events to be dropped.
 		limit = maxQueued
 	}
 	for _, o := range t.outlets {

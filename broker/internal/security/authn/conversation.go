@@ -34,8 +34,9 @@ type conversation struct {
 
 	state     state
 	mechanism *mechanism
-	// These fields are used in the authenticating state. raw indicates that SASL messages arrive without Kafka request
-	// headers. rejection is a failure that has already been reported, and is returned for any further message.
+	// These fields are used while the SASL exchange is in progress. raw is true if SASL messages arrive without Kafka
+	// request headers. rejection is the authentication failure that was already sent to the client, if any. Every
+	// further message gets the same failure.
 	exchange  sasl.Exchange
 	raw       bool
 	rejection *sasl.Rejection
@@ -174,8 +175,8 @@ func (c *conversation) step(ctx context.Context, conn *network.Conn, message []b
 	return step
 }
 
-// accept decides whether an identity that the mechanism has verified may use the connection. If so, the connection is
-// from then on closed when the identity's credential is revoked.
+// accept decides whether a client that the SASL mechanism has authenticated may use the connection. If so, it arranges
+// for the connection to be closed when the client's credential is revoked.
 func (c *conversation) accept(ctx context.Context, conn *network.Conn, identity *sasl.Identity) *sasl.Rejection {
 	if c.principal != "" && identity.Principal != c.principal {
 		dotted := func(principal string) string { return strings.Replace(principal, ":", ".", 1) }

@@ -87,8 +87,8 @@ func connect(t *testing.T, listener string) *fixture {
 	return w
 }
 
-// observe records an event. It is deliberately slow for a failed first login, to check that this does not affect the
-// response time.
+// observe records an authentication event. It sleeps if the connection's initial login failed, so that tests can check
+// that a slow observer does not change the response time.
 func (w *fixture) observe(e Event) {
 	w.events = append(w.events, e)
 	if e.Err != nil && !e.Reauthentication {
@@ -171,7 +171,8 @@ func TestSASLResponsesMatchApacheKafka(t *testing.T) {
 }
 
 func replay(t *testing.T, lines []string) {
-	// Connect lazily, after the virtual clock has advanced to the time of the recording.
+	// Connect on first use, by which time the fake clock has been advanced to the time at which the test's SASL
+	// exchange was recorded.
 	client := sync.OnceValue(func() *fixture { return connect(t, strings.Fields(lines[0])[0]) })
 	for _, line := range lines[1:] {
 		kind, value, _ := strings.Cut(line, " ")

@@ -14,7 +14,8 @@ const anonymous = "User:ANONYMOUS"
 
 // nodeLogin describes how this node authenticates at one listener of other nodes.
 type nodeLogin struct {
-	// listener is the name of the listener. It is set only if the listener does not use SASL.
+	// listener is the name of the listener through which this node connects to other nodes. It is set only if that
+	// listener does not use SASL.
 	listener string
 	// mechanism is set if the listener uses SASL, and username if the mechanism takes one.
 	mechanism, username string
@@ -23,9 +24,10 @@ type nodeLogin struct {
 // checkNodePrincipal prevents SASL users from impersonating nodes. Principals of all mechanisms share one namespace, so
 // an OAuth subject such as CN=localhost would otherwise get the permissions of the node with that certificate.
 //
-// Only names that are implausible for a SASL user are rejected. A short name can be shared on purpose, for example
-// while the nodes move to another mechanism. Such a name causes a warning if an external identity provider has asserted
-// it. Nothing is rejected for a mechanism that the nodes use themselves, because the client could then be a node.
+// Only names that no real SASL user would have, such as distinguished names, are rejected. A node and a SASL user may
+// share a simple name on purpose, for example while the nodes migrate to another mechanism. Such a name causes a
+// warning if it comes from an external identity provider. Nothing is rejected for a mechanism that the nodes use
+// themselves, because the client could then be a node.
 //
 // Differs from Kafka: if the nodes authenticate with certificates, a SASL login is rejected when its name is a
 // distinguished name that belongs to this node or is in super.users. If the nodes are anonymous, the SASL name

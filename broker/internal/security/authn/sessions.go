@@ -35,16 +35,16 @@ type session struct {
 	sasl.Identity
 	conn      *network.Conn
 	mechanism scram.Mechanism
-	// stop cancels the automatic removal of the session when its connection closes.
+	// stop unregisters the callback that removes the session when its connection closes.
 	stop func() bool
 	// timer closes the connection when its delegation token expires. It is set only if the token's expiry has been
 	// moved to before the end of the SASL session.
 	timer *time.Timer
 }
 
-// add tracks a login until ctx is canceled or remove is called. It returns no session for a credential that is not in
-// the metadata. It rejects a credential that was revoked or replaced during the SASL exchange, because a client can
-// prolong the exchange.
+// add tracks a login, so that its connection can be closed if the credential is revoked. Tracking ends when ctx is
+// canceled or remove is called. add returns nil unless the login used a SCRAM credential or a delegation token. It
+// rejects a credential that was revoked or replaced during the SASL exchange, which a client can prolong at will.
 func (all *sessions) add(
 	ctx context.Context, conn *network.Conn, mechanism string, identity *sasl.Identity,
 ) (*session, *sasl.Rejection) {
@@ -98,8 +98,8 @@ func (all *sessions) follow(delta *metadata.Delta) {
 	defer all.mu.Unlock()
 	image := all.image()
 	for s := range all.open {
-		// Check the delta as well as the image, because the user may have been deleted and then created again with
-		// another password.
+		// Check the metadata delta as well as the resulting image, because one delta may delete the user and create it
+		// again with another password.
 		deleted := s.passwordChanged(image) &&
 			(s.credential(image) == nil || delta.ScramRemoved(int8(s.mechanism), s.user()))
 		if deleted {
@@ -110,8 +110,9 @@ func (all *sessions) follow(delta *metadata.Delta) {
 	}
 }
 
-// checkTokenLocked returns why the session's delegation token counts as revoked, or "" if it does not or there is no
-// token. If the token now expires before the session does, it schedules another check for that time.
+// checkTokenLocked returns a reason to close the connection if the session's delegation token has been removed or has
+// expired, and "" otherwise. If the token's lifetime was shortened to end before the SASL session, it schedules another
+// check for the new expiry time.
 func (all *sessions) checkTokenLocked(s *session) (reason string) {
 	if s.TokenID == "" {
 		return ""

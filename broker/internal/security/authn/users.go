@@ -31,7 +31,8 @@ func (u users) AnyCredential(m scram.Mechanism) (scram.Credential, bool) {
 func (u users) Secret() []byte {
 	for b := range u.image().Brokers() {
 		if len(b.Directories) == 0 {
-			// Use the incarnation ID instead, because brokers register no log directories before metadata.version 3.7.
+			// Before metadata.version 3.7, brokers register no log directory IDs, so use the broker's incarnation ID as
+			// the secret.
 			return b.IncarnationID[:]
 		}
 		return b.Directories[0][:]

@@ -10,8 +10,9 @@ import (
 
 const (
 	warnInterval = time.Hour
-	// warnAhead is how long before a certificate expires the warnings begin. They are also limited to the last quarter
-	// of its validity period, because short-lived certificates are usually renewed automatically when a third remains.
+	// warnAhead is how long before a certificate expires the node starts to log warnings. It never warns before the
+	// last quarter of the validity period, because short-lived certificates are usually renewed automatically when a
+	// third remains.
 	warnAhead = 30 * 24 * time.Hour
 )
 

@@ -259,8 +259,8 @@ func (k *Keyring) refreshLocked(l *listener) {
 	load := l.loadReplacement
 	switch now := l.loaded.Load(); {
 	case !maps.Equal(now.keys, l.configs):
-		// Load the new stores without checking that they are compatible with the current ones. That check ran when the
-		// dynamic config was altered, possibly before the node restarted.
+		// Load the new key store and trust store without checking that they are compatible with the current ones. That
+		// check already ran when the dynamic config was altered.
 		load = l.load
 	case !now.IsStale():
 		l.lastError = ""
