@@ -132,15 +132,15 @@ type groupDescriber struct {
 	failed []error
 }
 
-// groupToFill returns the named group with its member list cleared, so that the caller can store a describe response in
-// it. If err is not nil, it records the error and returns a dummy group.
+// groupToFill returns the Group in which the caller stores the describe response for name, with its member list
+// cleared. If the response has an error (err), groupToFill records it and returns a throwaway Group.
 func (d *groupDescriber) groupToFill(name string, coordinator int32, err error) *Group {
 	if g := d.groups[name]; g != nil && err == nil {
 		g.Coordinator, g.Members = coordinator, []Member{}
 		return g
 	}
-	// The broker hides the members of a group from a user who may not describe one of its topics. Report that
-	// authorization error only if the caller requested just this one group.
+	// The broker refuses to describe a group if the user may not describe one of its topics. Report that error if only
+	// one group was requested. In a list of groups, show the group without members instead.
 	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) &&
 		(len(d.groups) == 1 || !errors.Is(err, kerr.TopicAuthorizationFailed)) {
 		d.failed = append(d.failed, fmt.Errorf("describe group %q: %w", name, err))
@@ -175,12 +175,12 @@ func (d *groupDescriber) describeClassic(ctx context.Context, names []string) er
 	return cmp.Or(err, d.dropUnknownPartitions(ctx, large))
 }
 
-// maxUncheckedListing is a limit in bytes. If a table of a classic group's assigned partitions would be larger, the
-// partitions are checked against the topic metadata before they are reported.
+// maxUncheckedListing is the output size in bytes up to which a classic group's assignment is reported as is. A larger
+// assignment is first checked against the topic metadata, to remove partitions that do not exist.
 const maxUncheckedListing = 64 << 10
 
-// listingSize estimates the size in bytes of a table of the group's assigned partitions, in which each row repeats the
-// group, member, client and topic names.
+// listingSize estimates how many bytes it takes to print the group's assignment with one row per partition. Each row
+// repeats the group, member, client and topic names.
 func (g *Group) listingSize() (size int64) {
 	const perEntry = 200
 	for _, m := range g.Members {
@@ -193,10 +193,10 @@ func (g *Group) listingSize() (size int64) {
 }
 
 // dropUnknownPartitions removes the partitions that do not exist, or that the user may not describe, from the
-// assignments of classic groups. The coordinator does not check these assignments. A group's leader can therefore
-// invent 250,000 partitions with a long topic name, and a listing of them would take gigabytes.
+// assignments of classic groups. The coordinator does not validate these assignments, so a malicious group leader could
+// assign 250,000 nonexistent partitions, and listing them would take gigabytes.
 //
-// Differs from Kafka: its tools and Confluent's REST proxy list such partitions, however many there are.
+// Differs from Kafka: Kafka's tools and Confluent's REST proxy list all such partitions.
 func (d *groupDescriber) dropUnknownPartitions(ctx context.Context, groups []*Group) error {
 	if len(groups) == 0 {
 		return nil
@@ -317,15 +317,15 @@ func (d *groupDescriber) describeStreams(ctx context.Context, names []string) er
 	return nil
 }
 
-// add appends partitions of a topic to the assignment without sorting them. Call sorted after the last add. Sorting on
-// each call would take quadratic time, because a group's leader may repeat a topic any number of times.
+// add appends partitions of a topic to the assignment. The caller must call the method sorted after the last add.
+// Sorting here would take quadratic time if a group leader lists the same topic many times.
 func (a Assignment) add(name string, partitions []int32) {
 	if len(partitions) > 0 {
 		a[name] = append(a[name], partitions...)
 	}
 }
 
-// sorted sorts the partitions in place, removes duplicates and returns a.
+// sorted sorts each topic's partitions in place, removes duplicates, and returns the assignment.
 func (a Assignment) sorted() Assignment {
 	for name, partitions := range a {
 		slices.Sort(partitions)
@@ -366,8 +366,8 @@ func (d *groupDescriber) inputPartitions(
 		}
 		var topics kadm.TopicDetails
 		if len(sources) > 1 && len(numbers) > 0 {
-			// Get the partition counts of the source topics from the client's metadata cache. If that fails, assume
-			// that every task has a partition in each source topic.
+			// The source topics of a Kafka Streams task may have different partition counts, so look them up in the
+			// metadata cache. If that fails, assume that task N reads partition N of every source topic.
 			topics, _ = d.admin.ListTopics(ctx, sources...)
 		}
 		for _, topic := range sources {

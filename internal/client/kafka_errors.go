@@ -44,7 +44,7 @@ func ExplainError(err error, brokerMessage string) error {
 	return WithHint(explained, "%s", known.hint)
 }
 
-// IsExplained reports whether err already has a hint or comes from ExplainError.
+// IsExplained reports whether err already carries an explanation for the user, added by WithHint or ExplainError.
 func IsExplained(err error) bool {
 	_, hasHint := Hint(err)
 	return hasHint || errors.As(err, new(*KafkaError))
@@ -55,7 +55,8 @@ type explanation struct{ description, hint string }
 const aclHint = "an ACL must allow it for your principal; " +
 	"the broker's log has the command that adds the ACL, and 'moldau acls explain' shows the reason"
 
-// producerFenced explains the codes that report a fenced producer. The code depends on the request and its version.
+// producerFenced is the explanation for the error codes that mean that a producer has been fenced. Several codes share
+// it, because the code differs between APIs and versions.
 var producerFenced = explanation{
 	"the transaction has timed out, or another producer has taken its id",
 	"raise -X transaction.timeout.ms; producers that run at the same time need different transactional IDs",

@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// MaxListedPartitions is the maximum number of partitions in a list of partitions and ranges. It limits the memory that
-// a short text can claim.
+// MaxListedPartitions is the maximum number of partitions that a list such as "0,3-5" may expand to. It prevents a
+// short input from allocating a lot of memory.
 const MaxListedPartitions = 100_000
 
 // ParsePartitions parses a comma-separated list of partitions and ranges, such as "0,3-5". The result is sorted and
@@ -41,8 +41,8 @@ func ParsePartitions(text string) ([]int32, error) {
 
 // CompileNamePattern compiles a regular expression that must match a whole name, as in Kafka's tools.
 func CompileNamePattern(expression string) (*regexp.Regexp, error) {
-	// Compile the user's expression alone before wrapping it in ^(?:...)$. Syntax errors then quote only the user's
-	// text, and an unbalanced ")" cannot escape the wrapper.
+	// Compile the expression on its own before anchoring it with ^(?:...)$. Syntax errors then quote only the user's
+	// text, and an expression with an unbalanced ")" is rejected.
 	if _, err := regexp.Compile(expression); err != nil {
 		return nil, PatternError(expression, err)
 	}

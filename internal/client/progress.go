@@ -11,8 +11,8 @@ import (
 
 // Progress holds the position of a group in each of its partitions.
 type Progress struct {
-	// Offsets holds the committed offsets. For a share group it holds the start offsets, below which all records are
-	// acknowledged or archived. An offset is -1 if the group has not started to consume the partition.
+	// Offsets holds the group's committed offsets. For a share group (KIP-932), it holds the share-partition start
+	// offsets. An offset is -1 if the group has not started to consume the partition.
 	Offsets kadm.OffsetResponses
 	// Err is the error that prevented fetching the group's offsets. A group that does not exist has no offsets and no
 	// error.

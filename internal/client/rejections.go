@@ -39,7 +39,8 @@ const maxRejections = 1024
 // Dial is the function type that kgo.Dialer takes. With TLS, the function also performs the handshake.
 type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Intercept returns a client option that connects with dial and records the rejections in Produce responses.
+// Intercept returns a franz-go option that opens connections with dial and stores in r the error messages of the
+// Produce responses received on them.
 func (r *Rejections) Intercept(dial Dial) kgo.Opt {
 	return kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
@@ -92,13 +93,14 @@ func (r *Rejections) recordResponse(frame []byte, version int16) {
 	}
 }
 
-// interceptedConn is a franz-go connection whose Produce responses are inspected. It relies on three properties of
-// franz-go: each request is written in one call, Produce has its own connections, and no other request is sent on them
-// while a response is outstanding.
+// interceptedConn wraps a network connection of franz-go to capture the error messages in Produce responses. It assumes
+// that franz-go writes each request with one Write call, uses dedicated connections for Produce, and sends no other
+// request type on them while a response is outstanding.
 type interceptedConn struct {
 	net.Conn
 	rejections *Rejections
-	// version is the version of the last request if that was a Produce request, and 0 otherwise.
+	// version is the API version of the last request sent on the connection if that was a Produce request, and 0
+	// otherwise.
 	version atomic.Int32
 	// frame holds the bytes of the next response that have arrived so far.
 	frame []byte

@@ -18,7 +18,8 @@ type ACLResources struct {
 	Groups           []string
 	TransactionalIDs []string
 	DelegationTokens []string
-	// Users names the principals whose delegation tokens are the resource.
+	// Users lists resources of the type USER (KIP-373). Their ACLs control who may create or describe delegation tokens
+	// for those users.
 	Users []string
 	// Cluster selects the cluster resource.
 	Cluster bool
@@ -64,8 +65,8 @@ func (r *ACLResources) validate() error {
 	return nil
 }
 
-// filterCovering returns the ACLs that cover at least one of the resources. If no resource is named, it returns all
-// ACLs.
+// filterCovering returns the ACLs whose resource pattern matches at least one of the resources in r. If r is empty, it
+// returns all ACLs.
 func (r *ACLResources) filterCovering(all []acl.Binding) []acl.Binding {
 	named := r.Patterns()
 	return slices.DeleteFunc(all, func(b acl.Binding) bool {
@@ -83,7 +84,7 @@ type ACL struct {
 	ResourceName string `json:"resourceName"`
 	PatternType  string `json:"patternType"`
 	Host         string `json:"host"`
-	// Binding is the same ACL with typed fields.
+	// Binding is the same ACL as an acl.Binding, with enum values instead of strings.
 	Binding acl.Binding `json:"-"`
 }
 

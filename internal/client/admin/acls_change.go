@@ -13,11 +13,12 @@ import (
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
-// Limits of one CreateACLsRequest. A short request can describe billions of combinations, and the console expands them
-// before the cluster has authorized the user.
+// These constants limit the ACLs that one CreateACLsRequest may create. A short request can expand to billions of ACLs,
+// and the web console expands it in memory before the cluster checks the user's permissions.
 const (
 	maxNewACLs = 10_000
-	// maxNewACLBytes limits the total length of the principals, resource names and hosts of all ACLs.
+	// maxNewACLBytes limits the combined length of the principals, resource names and hosts of the ACLs that one
+	// request creates.
 	maxNewACLBytes = 2 << 20
 )
 
@@ -68,7 +69,8 @@ func (cl *Client) CreateACLs(ctx context.Context, req CreateACLsRequest) (_ []AC
 	return done, failed.partialError()
 }
 
-// bindings expands the request into ACLs. It rejects ACLs that the brokers would accept but never apply.
+// bindings returns one ACL for each combination of resource, operation and host in the request. It rejects ACLs that
+// the brokers would store but that could never match a request.
 func (req *CreateACLsRequest) bindings(principal string) (all []acl.Binding, err error) {
 	if err := req.Resources.validate(); err != nil {
 		return nil, err
@@ -114,8 +116,8 @@ func (req *CreateACLsRequest) bindings(principal string) (all []acl.Binding, err
 func checkEffect(b acl.Binding) error {
 	has := acl.Operations(b.Type) | 1<<kmsg.ACLOperationAll
 	if b.Type == kmsg.ACLResourceTypeCluster {
-		// Accept the operation Delete on the cluster resource. It allows deleting any topic, although brokers do not
-		// list it among the cluster's operations.
+		// Accept an ACL for the Delete operation on the cluster resource. It allows deleting any topic, although
+		// brokers do not list Delete as an operation of that resource.
 		has |= 1 << kmsg.ACLOperationDelete
 	}
 	_, addrErr := netip.ParseAddr(b.Host)
@@ -176,8 +178,8 @@ func (cl *Client) PlanDeleteACLs(ctx context.Context, req DeleteACLsRequest) (_ 
 	return &Plan[ACL]{Items: toACLs(selected)}, nil
 }
 
-// DeleteACLs deletes exactly the ACLs of the plan, and waits until the brokers have applied the change. Afterwards
-// the plan's items are the ACLs that were deleted. Unless the whole request fails, DeleteACLs returns plan.Err().
+// DeleteACLs deletes the ACLs that the plan lists, and waits until the brokers have applied the change. Afterwards
+// plan.Items holds the ACLs that were deleted. If only some deletions fail, it returns their errors as plan.Err().
 func (cl *Client) DeleteACLs(ctx context.Context, plan *Plan[ACL]) (err error) {
 	defer convertError(&err)
 	var selected []acl.Binding
@@ -197,7 +199,8 @@ func (cl *Client) DeleteACLs(ctx context.Context, plan *Plan[ACL]) (err error) {
 	return plan.Err()
 }
 
-// finishACLs waits until the brokers have applied the changes, and returns the ACLs that were added or removed.
+// finishACLs waits until the brokers have applied a CreateACLs or DeleteACLs request. It returns the ACLs that were
+// added or removed, and the errors of the others.
 func (cl *Client) finishACLs(
 	ctx context.Context, requested []acl.Binding, verb string, result func(i int) (code int16, message *string),
 ) ([]ACL, failures) {

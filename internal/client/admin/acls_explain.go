@@ -19,7 +19,7 @@ type ExplainACLRequest struct {
 	Principal string
 	// Operation is one of ACLOperationNames, except "all".
 	Operation string
-	// Resource must name exactly one resource.
+	// Resource is the topic, group or other resource to check access to. Exactly one must be named.
 	Resource ACLResources
 	// Host is the client's IP address. If it is empty, only ACLs for all hosts apply.
 	Host string
@@ -32,7 +32,7 @@ type ACLExplanation struct {
 	Hint    string   `json:"hint,omitempty"`
 	Notes   []string `json:"notes,omitempty"`
 	ACLs    []ACL    `json:"acls"`
-	// Action is the parsed request.
+	// Action is the principal, host, operation and resource that were checked, as parsed from the ExplainACLRequest.
 	Action acl.Action `json:"-"`
 }
 

@@ -74,16 +74,16 @@ func (cl *Client) awaitDeleted(ctx context.Context, topics []string) error {
 	})
 }
 
-// awaitAllBrokers polls each broker with list until done reports true, so that the next client can rely on a change. It
-// ignores brokers that fail or lag. done is called concurrently.
+// awaitAllBrokers waits until a change is visible on every broker. It polls each broker by calling list until done
+// returns true for the result. It gives up on a broker after an error or a timeout. done is called concurrently.
 func awaitAllBrokers[T any](
 	ctx context.Context, cl *Client, list func(context.Context, kmsg.Requestor) (T, error), done func(T) bool,
 ) {
 	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	// If the brokers cannot be listed, skip waiting for them. The controller has already made the change, so the
-	// operation has succeeded.
+	// Ignore an error from listing the brokers. Waiting for them is optional, because the controller has already
+	// accepted the change.
 	brokers, _ := cl.kadm.ListBrokers(ctx)
 	for _, broker := range brokers {
 		wg.Go(func() {

@@ -24,8 +24,8 @@ type Options struct {
 	// NoTopicWait makes operations on topics return as soon as the controller has responded. By default they wait
 	// until the brokers' metadata shows the change, so that the next operation can rely on it.
 	NoTopicWait bool
-	// Allowed, if not nil, reports whether the user has a permission. The Client then skips optional requests that
-	// the cluster would deny. Without it, a page that refreshes itself would fill the audit log with denials.
+	// Allowed, if not nil, reports whether the user has an ACL permission. The Client uses it to skip optional requests
+	// that the cluster would deny, so that auto-refreshing console pages do not fill the audit log with denials.
 	Allowed func(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool
 	// OnProgress, if not nil, receives a one-line status while an operation waits for the cluster. It receives an
 	// empty status when the wait ends.
@@ -101,6 +101,6 @@ type Plan[T any] struct {
 	failed failures
 }
 
-// Err returns the failures of individual items so far, such as names that do not exist, as an error of kind
-// ErrPartial. It returns nil if there are none.
+// Err returns an ErrPartial error that lists the items of the plan that have failed so far, such as names that do not
+// exist. It returns nil if no item has failed.
 func (p *Plan[T]) Err() error { return p.failed.partialError() }

@@ -19,7 +19,7 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// start starts one broker and returns it with a Client.
+// start starts a test broker and returns it together with an admin Client that is connected to it.
 func start(t *testing.T, opts ...moldautest.Option) (*moldautest.Broker, *Client) {
 	t.Helper()
 	broker := moldautest.Start(t, opts...)
@@ -58,7 +58,7 @@ func wantError(t *testing.T, err error, hint string, kinds ...error) {
 	}
 }
 
-func TestUnknownNameIsNotFound(t *testing.T) {
+func TestUnknownTopicOrConfigKeyReturnsErrNotFound(t *testing.T) {
 	t.Parallel()
 	_, cl := start(t, moldautest.WithTopic("orders", 1))
 	resource := ConfigResource{Type: kmsg.ConfigResourceTypeTopic, Name: "order"}
@@ -70,7 +70,7 @@ func TestUnknownNameIsNotFound(t *testing.T) {
 	wantError(t, err, "did you mean retention.ms?", ErrNotFound)
 }
 
-func TestMalformedRequestIsInvalid(t *testing.T) {
+func TestBadArgumentsReturnErrInvalidRequest(t *testing.T) {
 	t.Parallel()
 	_, cl := start(t)
 	_, err := cl.ListTopics(t.Context(), ListTopicsRequest{Patterns: []string{"("}})
@@ -133,8 +133,8 @@ func TestDeniedOperationIsUnauthorized(t *testing.T) {
 		t.Errorf("got %+v, want a denial with one ACL", explanation)
 	}
 
-	// Describing the topic fails partially, because the user may not read its configuration. If Options.Allowed
-	// predicts that denial, the configuration is skipped and there is no error.
+	// The user may not read the topic's configuration, so DescribeTopics returns ErrPartial. If Options.Allowed reports
+	// that the permission is missing, DescribeTopics does not request the configuration and succeeds.
 	_, err = cl.DescribeTopics(t.Context(), named("orders"))
 	wantError(t, err, "", ErrPartial, ErrUnauthorized)
 	denyAll := func(context.Context, kmsg.ACLResourceType, string, kmsg.ACLOperation) bool { return false }
@@ -265,8 +265,8 @@ func TestWaitingOperationReportsProgress(t *testing.T) {
 	}
 }
 
-// Short inputs that expand to huge lists of partitions, offsets or ACLs must be rejected, because the web console
-// expands them before the cluster has authorized the user.
+// A short input such as "a:0-99999" can expand to a huge list of partitions, offsets or ACLs. It must be rejected,
+// because the web console parses input before the cluster has authorized the user.
 func TestInputThatExpandsToHugeListIsRejected(t *testing.T) {
 	t.Parallel()
 	_, err := ParseTopicPartitions([]string{"a:0-99999", "b:0-99999"})
@@ -315,7 +315,8 @@ func TestGroupWithMembersCannotBeResetOrDeleted(t *testing.T) {
 	wantError(t, plan.Err(), "", ErrPartial, ErrGroupNotEmpty)
 }
 
-// A caller must not conclude that an offline partition is gone, or that its records have been deleted.
+// An offset reset or a record deletion must fail for an offline partition. If it silently skipped the partition, the
+// caller would assume that it had succeeded.
 func TestOfflinePartitionFailsOffsetResetAndRecordDeletion(t *testing.T) {
 	t.Parallel()
 	broker := moldautest.Start(t, moldautest.WithTopic("orders", 1))

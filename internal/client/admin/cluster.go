@@ -28,7 +28,7 @@ type Node struct {
 	// Version is the Kafka release that the broker is compatible with.
 	Version string `json:"kafkaVersion"`
 	Leaders int    `json:"leaders"`
-	// PreferredLeaders is the number of partitions that the broker leads when all brokers are up.
+	// PreferredLeaders is the number of partitions for which this broker is the preferred leader.
 	PreferredLeaders int    `json:"preferredLeaders"`
 	Replicas         int    `json:"replicas"`
 	SizeBytes        *int64 `json:"sizeBytes"`
@@ -204,7 +204,8 @@ func (cl *Client) readBrokers(ctx context.Context, metadata kadm.Metadata) ([]No
 	return nodes, nil
 }
 
-// addControllers marks the nodes that are controllers, and adds the controllers that are not brokers.
+// addControllers sets Node.Controller for each voter of the quorum. It appends controller-only nodes, which are not in
+// the broker list.
 func (o *overview) addControllers() {
 	for _, r := range o.Quorum.Replicas {
 		if !r.Voter {

@@ -74,8 +74,8 @@ type UnhealthyPartition struct {
 	Replicas  []int32 `json:"replicas"`
 	ISR       []int32 `json:"isr"`
 	State     string  `json:"state"`
-	// WaitingFor lists the unavailable replicas that may have acknowledged records which the others do not have. It is
-	// set only for a partition without a leader.
+	// WaitingFor lists the offline replicas that the controller waits for before it elects a leader, because they may
+	// hold the only copy of acknowledged records. It is set only for a partition without a leader.
 	WaitingFor []int32 `json:"waitingFor,omitempty"`
 }
 
@@ -112,7 +112,7 @@ func (h *ClusterHealth) Err() error {
 const awaitedHint = "partitions are waiting for broker %s, which may have the only copy of some records;\n" +
 	"bring it or its disk back, or accept the loss of these records with 'moldau partitions elect --unclean'"
 
-// Problems returns a short description of each problem.
+// Problems returns a short description of each problem that the health check found, such as "2 partitions offline".
 func (h *ClusterHealth) Problems() []string {
 	var wrong []string
 	if h.leaderless {
@@ -220,8 +220,8 @@ func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 	return h
 }
 
-// readAwaitedReplicas finds, for each leaderless partition, the offline replicas that its leader election waits for,
-// and stores them in WaitingFor. A cluster older than Kafka 3.8 does not report them.
+// readAwaitedReplicas sets WaitingFor of each leaderless partition to the offline replicas that must restart before the
+// controller can elect a leader. Clusters older than Kafka 3.8 do not report these replicas.
 func (cl *Client) readAwaitedReplicas(ctx context.Context, h *ClusterHealth) {
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	leaderless := map[replicaKey]*UnhealthyPartition{}
@@ -253,9 +253,9 @@ func (cl *Client) readAwaitedReplicas(ctx context.Context, h *ClusterHealth) {
 	}
 }
 
-// awaitedReplicas returns the offline replicas that the controller waits for before it elects a leader for p. These are
-// the eligible leader replicas (ELR or last known ELR) on fenced brokers or, if there are none, those on running
-// brokers. The controller does not wait for an unregistered broker.
+// awaitedReplicas returns the offline replicas of p that must come back before the controller can elect a leader. Only
+// eligible leader replicas (KIP-966: ELR or last known ELR) on registered brokers count. It returns those on fenced
+// brokers if there are any, and otherwise those on running brokers.
 func (h *ClusterHealth) awaitedReplicas(p *kmsg.DescribeTopicPartitionsResponseTopicPartition) []int32 {
 	candidates := slices.Concat(p.EligibleLeaderReplicas, p.LastKnownELR)
 	among := func(brokers []int32) []int32 {

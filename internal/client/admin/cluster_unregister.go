@@ -15,7 +15,7 @@ import (
 // UnregisterNodeRequest identifies the registration to remove.
 type UnregisterNodeRequest struct {
 	NodeID int32
-	// Controller selects the node's registration as a controller instead of that as a broker.
+	// Controller, if true, unregisters the node as a controller instead of as a broker.
 	Controller bool
 }
 

@@ -23,7 +23,7 @@ type Feature struct {
 	Level   *int16 `json:"finalized"`
 }
 
-// Description returns the meaning of the finalized level, or "" if it is unknown.
+// Description describes the feature's finalized version level (KIP-584). It returns "" if the level is unknown.
 func (f *Feature) Description() string {
 	if f.Level == nil {
 		return ""

@@ -41,7 +41,8 @@ var kindNames = map[kmsg.ConfigResourceType]string{
 // DefaultBroker is the name under which users address the default configuration of all brokers.
 const DefaultBroker = "default"
 
-// displayName returns the name of a resource as users write it.
+// displayName returns the name of a configuration resource for output. For the cluster-wide broker defaults, whose name
+// is empty, it returns DefaultBroker.
 func displayName(r ConfigResource) string {
 	if r.Name == "" {
 		return DefaultBroker
@@ -155,7 +156,8 @@ func (e *ConfigEntry) overridesDefault(kind kmsg.ConfigResourceType) bool {
 		e.IsSet() && (e.Sensitive || e.Value == nil || e.Default == nil || *e.Value != *e.Default)
 }
 
-// isSetOnResource reports whether the value is set on the resource itself, so that it can be unset there.
+// isSetOnResource reports whether the configuration value is an override on the resource itself, as opposed to an
+// inherited value. Only an override can be deleted.
 func (e *ConfigEntry) isSetOnResource(kind kmsg.ConfigResourceType) bool {
 	switch e.SourceCode {
 	case kmsg.ConfigSourceDynamicTopicConfig, kmsg.ConfigSourceGroupConfig, kmsg.ConfigSourceClientMetricsConfig,
@@ -198,8 +200,8 @@ func toConfigEntries(kind kmsg.ConfigResourceType, configs []kmsg.DescribeConfig
 		}
 		for _, syn := range c.ConfigSynonyms {
 			e.Synonyms = append(e.Synonyms, ConfigSynonym{syn.Name, syn.Value, sourceName(syn.Source), syn.Source})
-			// Take the key's default from a config synonym only if both have the same unit. For example, the default of
-			// log.retention.hours is not a valid default for retention.ms.
+			// Use a synonym's default as the key's default only if both keys have the same unit. For example, the
+			// default of log.retention.hours is not valid for retention.ms.
 			if syn.Source == kmsg.ConfigSourceDefaultConfig && keyUnit(syn.Name) == keyUnit(c.Name) {
 				e.Default = syn.Value
 			}
@@ -219,8 +221,8 @@ func toConfigEntries(kind kmsg.ConfigResourceType, configs []kmsg.DescribeConfig
 // keyUnit returns the last component of a key's name, which is the unit of its value.
 func keyUnit(name string) string { return name[strings.LastIndexByte(name, '.')+1:] }
 
-// documentedDefault returns Kafka's default of a key, or nil if there is none. It is needed when the synonyms do not
-// include the default, as for a topic's retention.ms, which falls back on three broker keys.
+// documentedDefault returns the default of a key from the built-in key definitions, or nil if there is none. It is used
+// when the synonyms in a DescribeConfigs response do not include the default, as for retention.ms.
 func documentedDefault(kind kmsg.ConfigResourceType, name string) *string {
 	for _, k := range ConfigKeys(kind) {
 		if k.Name != name || k.Default == nil {

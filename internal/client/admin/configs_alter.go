@@ -148,8 +148,8 @@ func (cl *Client) AlterTopicConfigs(ctx context.Context, req AlterTopicConfigsRe
 	return cl.alterAll(ctx, req.DryRun, req.Changes, resources, failed)
 }
 
-// alterAll applies the same configuration changes to each resource. The returned error combines the caller's earlier
-// failures, passed in failed, with the resources that the cluster rejects.
+// alterAll applies the same configuration changes to each resource. The returned error lists the resources that the
+// cluster rejected, together with the errors that the caller passed in failed.
 func (cl *Client) alterAll(
 	ctx context.Context, dryRun bool, changes []ConfigChange, resources []ConfigResource, failed failures,
 ) ([]AlteredConfigs, error) {
@@ -247,7 +247,7 @@ func addKeyHint(err error, message string, kind kmsg.ConfigResourceType, names [
 	return err
 }
 
-// keyDoc returns the name of a key followed by its documentation.
+// keyDoc returns "name: documentation" for a configuration key, or only the name if the key is unknown.
 func keyDoc(kind kmsg.ConfigResourceType, name string) string {
 	for _, k := range ConfigKeys(kind) {
 		if k.Name == name {

@@ -17,10 +17,10 @@ import (
 // DescribeConfigsRequest selects configuration entries of one resource.
 type DescribeConfigsRequest struct {
 	Resource ConfigResource
-	// Keys, if not empty, selects these keys. Otherwise the result has the entries that are set on the resource or
-	// differ from Kafka's default.
+	// Keys, if not empty, lists the configuration keys to describe. By default, the result has the keys that are set on
+	// the resource or differ from Kafka's default.
 	Keys []string
-	// All selects every entry if Keys is empty.
+	// All includes configuration entries that have their default value. It applies only if Keys is empty.
 	All bool
 }
 

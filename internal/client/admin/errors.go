@@ -139,11 +139,12 @@ func (f *failures) add(err error, format string, args ...any) {
 	}
 }
 
-// partialError returns the failures as the error of an operation that also has a result. It returns nil if there are
-// none.
+// partialError combines the failures into one ErrPartial error, for an operation that succeeded for its other items. It
+// returns nil if there are no failures.
 func (f *failures) partialError() error { return f.asError(ErrPartial) }
 
-// fatalError returns the failures as the error of an operation that has no result. It returns nil if there are none.
+// fatalError combines the failures into one error that fails the whole operation, unlike partialError. It returns nil
+// if there are no failures.
 func (f *failures) fatalError() error { return f.asError(nil) }
 
 func (f *failures) asError(kind error) error {
@@ -158,7 +159,8 @@ func (f *failures) asError(kind error) error {
 	return &Error{Kind: kind, Hint: hint, Err: multi}
 }
 
-// firstError returns err or, if that is nil, the first failure. It is for operations on a single item.
+// firstError returns err or, if that is nil, the first error in failed. Operations on a single resource use it to
+// return a plain error instead of ErrPartial.
 func firstError(err error, failed failures) error {
 	if err == nil && len(failed) > 0 {
 		return failed[0]

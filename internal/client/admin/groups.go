@@ -111,7 +111,8 @@ type GroupPartition struct {
 	Members []*client.Member `json:"-"`
 }
 
-// groupPartitions returns the committed and the assigned partitions of each group with their lag, keyed by group name.
+// groupPartitions returns, by group name, the partitions that are assigned to the group or have a committed offset,
+// each with its lag.
 func (cl *Client) groupPartitions(
 	ctx context.Context, groups []*client.Group,
 ) (map[string][]GroupPartition, failures, error) {
@@ -193,11 +194,11 @@ func sortPartitions(rows []GroupPartition) {
 	})
 }
 
-// addAssigned sets the members of the committed partitions, and adds the partitions that are assigned but have no
-// committed offset.
+// addAssigned fills in the assigned group members of each partition in rows. It appends a row for each assigned
+// partition that has no committed offset.
 func addAssigned(rows []GroupPartition, g *client.Group) []GroupPartition {
-	// Look up partitions in a map, because the group's leader chooses the assignment and may name any number of
-	// partitions.
+	// Index the rows by partition to avoid quadratic time. The group leader is an untrusted client and can put any
+	// number of partitions into the assignment.
 	index := make(map[kafka.TopicPartition]int, len(rows))
 	for i, r := range rows {
 		index[kafka.TopicPartition{Topic: r.Topic, Partition: r.Partition}] = i

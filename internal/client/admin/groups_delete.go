@@ -40,8 +40,8 @@ func (cl *Client) PlanDeleteGroups(ctx context.Context, sel GroupSelection) (_ *
 	return &Plan[DeletedGroup]{Items: rows, failed: failed}, nil
 }
 
-// DeleteGroups deletes the groups of the plan with their committed offsets. Unless the whole request fails, it
-// returns plan.Err().
+// DeleteGroups deletes the groups in the plan, including their committed offsets. If only some deletions fail, it
+// returns their errors as plan.Err().
 func (cl *Client) DeleteGroups(ctx context.Context, plan *Plan[DeletedGroup]) (err error) {
 	defer convertError(&err)
 	rows := plan.Items
@@ -84,9 +84,10 @@ func (cl *Client) DeleteGroups(ctx context.Context, plan *Plan[DeletedGroup]) (e
 // DeleteOffsetsRequest selects committed offsets of one group.
 type DeleteOffsetsRequest struct {
 	Group string
-	// Type, if not empty, is the type that the group must have.
+	// Type, if not empty, is the expected group type, such as client.ShareGroup.
 	Type string
-	// Topics maps each topic to its partitions, or to nil for all partitions. Share groups allow only nil.
+	// Topics maps each topic to the partitions whose offsets are deleted, or to nil for all partitions. For a share
+	// group, offsets can be deleted only for whole topics.
 	Topics map[string][]int32
 }
 
@@ -145,7 +146,8 @@ func (cl *Client) PlanDeleteOffsets(
 	return &OffsetPlan[DeletedOffset]{Plan: Plan[DeletedOffset]{Items: rows}, Group: g}, nil
 }
 
-// DeleteOffsets deletes the committed offsets of the plan. Unless the whole request fails, it returns plan.Err().
+// DeleteOffsets deletes the committed offsets that the plan lists. If only some partitions fail, it returns their
+// errors as plan.Err().
 func (cl *Client) DeleteOffsets(ctx context.Context, plan *OffsetPlan[DeletedOffset]) (err error) {
 	defer convertError(&err)
 	rows := plan.Items

@@ -19,7 +19,8 @@ var GroupTypes = []string{client.ClassicGroup, client.ConsumerGroup, client.Shar
 type ListGroupsRequest struct {
 	// Patterns holds regular expressions, of which one must match the whole name.
 	Patterns []string
-	// States and Types hold values of GroupStates and GroupTypes, in any case.
+	// States and Types filter by group state and group type. The valid values are listed in GroupStates and GroupTypes
+	// and are case-insensitive.
 	States, Types []string
 	// NamesOnly skips the requests for members and lag.
 	NamesOnly bool
@@ -106,8 +107,8 @@ type DescribeGroupsRequest struct {
 	LaggingOnly bool
 }
 
-// group is an alias for embedding client.Group in GroupDescription. Embedded under its own name, the struct would
-// shadow its field Group, which holds the group ID.
+// group is an alias that lets GroupDescription embed client.Group under a different field name. An embedded field named
+// Group would hide client.Group's own field Group, the group ID.
 type group = client.Group
 
 // GroupDescription describes a group with its members and partitions. Lag is the total lag, or nil if it is unknown.

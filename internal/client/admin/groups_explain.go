@@ -34,7 +34,7 @@ type GroupEvent struct {
 	What string `json:"what"`
 }
 
-// RewriteCommands applies rewrite to the moldau commands that the findings suggest.
+// RewriteCommands applies rewrite to each moldau shell command that the lag explanation suggests to the user.
 func (e *LagExplanation) RewriteCommands(rewrite func(command string) string) {
 	for i := range e.Findings {
 		f := &e.Findings[i]
@@ -73,8 +73,8 @@ func (cl *Client) explainGroup(
 	if err != nil {
 		return LagExplanation{}, err
 	}
-	// Run a first lag analysis to see whether extra requests are needed. Sample record keys only for a skewed
-	// partition, and look up a transactional ID only for an open transaction.
+	// Analyze the lag once to find out which additional data is worth requesting: a sample of record keys for a skewed
+	// partition, and the transactional ID for an open transaction.
 	for _, f := range lag.Explain(&obs.Group, req.Tolerance).Findings {
 		switch p := obs.partitions[f.Topic][f.Partition]; {
 		case f.Cause == lag.Skew && req.SampleKeys:

@@ -29,7 +29,7 @@ type groupFixture struct {
 	ctx     context.Context
 	cluster *moldautest.Cluster
 	name    string
-	// protocol holds the client options that select the group type.
+	// protocol holds the kgo options that make a client join as a member of the group type under test.
 	protocol []kgo.Opt
 }
 
@@ -56,7 +56,8 @@ func (s groupFixture) must(err error) {
 
 const unlimited = 10_000
 
-// scenarios maps each cause of lag to a function that produces it and to text that its explanation must contain.
+// scenarios holds one test case per cause of lag: a function that provokes the lag, and text that the diagnosis must
+// contain.
 type scenarios map[lag.Cause]struct {
 	wantText string
 	run      func(groupFixture)
@@ -90,7 +91,7 @@ var groupScenarios = scenarios{
 	}},
 	lag.Rebalances: {"left (consumer poll timeout has expired)", func(s groupFixture) {
 		for s.ctx.Err() == nil {
-			// Leave the group as the Java client does when a batch takes longer than max.poll.interval.ms.
+			// Imitate a Java consumer that exceeds max.poll.interval.ms: it sends LeaveGroup with that reason.
 			cl := s.join("worker")
 			cl.PollFetches(s.ctx)
 			s.sleep(15 * time.Second)
@@ -210,8 +211,9 @@ func (s groupFixture) produce(producer *kgo.Client) {
 	}
 }
 
-// TestEachCauseOfLagIsNamed runs misbehaving real clients against three nodes for some minutes of virtual time. The
-// build tag makes franz-go block in ways that synctest supports. `make sim` runs this test.
+// TestEachCauseOfLagIsNamed checks the lag diagnosis of real consumers that misbehave in different ways. It runs a
+// three-node cluster for several minutes of virtual time. This file's build tag makes franz-go compatible with
+// testing/synctest. `make sim` runs the test.
 func TestEachCauseOfLagIsNamed(t *testing.T) {
 	t.Run("classic", func(t *testing.T) { runScenarios(t, groupScenarios) })
 	t.Run("consumer", func(t *testing.T) {
@@ -256,7 +258,8 @@ func runScenarios(t *testing.T, selected scenarios, protocol ...kgo.Opt) {
 			if len(g.Findings) > 0 {
 				got = g.Findings[0].Cause
 			}
-			// A rejected acknowledgement must not end the member's share session with a leader.
+			// When the broker rejects an acknowledgement because its lock has expired, the member must keep its share
+			// session and continue to fetch.
 			if want == lag.LocksExpire && strings.Contains(findings, "no member fetches") {
 				t.Errorf("%s: the member has lost a partition", want)
 			}

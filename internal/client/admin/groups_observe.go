@@ -117,8 +117,8 @@ func (cl *Client) observeGroup(ctx context.Context, g *client.Group) (observed.G
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{g.Group}
 	observed.Put(&req.UnknownTags, true)
-	// Send the request directly to the coordinator. franz-go's routing would rebuild it and drop the tagged field that
-	// requests the lag diagnostics.
+	// Send the request directly to the group coordinator. If franz-go routed it, it would rebuild the request and drop
+	// the tagged field that asks for Moldau's lag diagnostics.
 	resp, err := req.RequestWith(ctx, cl.kgo.Broker(int(g.Coordinator)))
 	if err != nil {
 		return observed.Group{}, err
@@ -134,8 +134,8 @@ func (cl *Client) observeGroup(ctx context.Context, g *client.Group) (observed.G
 	return observed.Group{}, errNoObservations(g.Coordinator)
 }
 
-// observeReplicas requests the lag diagnostics of the group's partitions from the brokers concurrently. Partitions
-// whose leader does not respond stay marked as unavailable in their field Problem.
+// observeReplicas requests lag diagnostics for the group's partitions from all their brokers concurrently. If a
+// partition's leader does not respond, the partition remains marked as unavailable.
 func (cl *Client) observeReplicas(ctx context.Context, o *observation) error {
 	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
@@ -166,7 +166,8 @@ func (cl *Client) observeReplicas(ctx context.Context, o *observation) error {
 	return nil
 }
 
-// requests returns one DescribeProducers request for each broker that has an in-sync replica.
+// requests builds the DescribeProducers requests that query lag diagnostics, one for each broker with an in-sync
+// replica of the group's partitions.
 func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
 	requests := map[int32]*kmsg.DescribeProducersRequest{}
 	for topic, partitions := range o.partitions {
@@ -194,8 +195,8 @@ func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
 	return requests
 }
 
-// add merges one replica's DescribeProducers response into the group's lag diagnostics. A follower responds with an
-// error code, but its response lists the consumers that fetch from it anyway.
+// add merges one replica's DescribeProducers response into the group's lag diagnostics. A follower's response has an
+// error code, but is still used, because its tagged field lists the consumers that fetch from that follower.
 func (o *observation) add(
 	broker int32, topic string, partitionResp *kmsg.DescribeProducersResponseTopicPartition,
 ) error {

@@ -16,7 +16,7 @@ import (
 // OffsetPlan is a Plan that changes the offsets of one group.
 type OffsetPlan[T any] struct {
 	Plan[T]
-	// Group is the affected group. Its State is empty if the group does not exist yet.
+	// Group is the group whose offsets the plan changes. Its State is empty if the group does not exist yet.
 	Group *client.Group
 }
 
@@ -60,8 +60,8 @@ func formatTopicPartitions(topics map[string][]int32) string {
 	return strings.Join(texts, ", ")
 }
 
-// maxOffsetTopics is the maximum number of topics that ParseOffsets accepts. Each topic takes far more memory than the
-// line that names it, and the console parses the input before the cluster has authorized the user.
+// maxOffsetTopics is the maximum number of topics that ParseOffsets accepts. It bounds the memory that an unauthorized
+// user can consume, because the web console parses the input before the cluster checks permissions.
 const maxOffsetTopics = 50_000
 
 // ParseOffsets parses lines of the form topic,partition,offset into offsets by topic and partition. It skips empty

@@ -18,19 +18,19 @@ import (
 type ResetTarget interface{ resetTarget() }
 
 type (
-	// ToEarliest moves to the start of each partition.
+	// ToEarliest resets each offset to the start of its partition.
 	ToEarliest struct{}
-	// ToLatest moves to the end of each partition.
+	// ToLatest resets each offset to the end of its partition.
 	ToLatest struct{}
-	// ToOffset moves to the same offset in each partition. It must not be negative.
+	// ToOffset resets every partition to the given offset, which must not be negative.
 	ToOffset int64
-	// ToTime moves to the first record with this timestamp or a later one.
+	// ToTime resets each offset to the first record whose timestamp is at or after the given time.
 	ToTime time.Time
 	// ShiftBy moves each committed offset by this amount, backwards if it is negative.
 	ShiftBy int64
 	// ToGroup copies the committed offsets of the named group.
 	ToGroup string
-	// ToOffsets moves to explicit offsets, keyed by topic and partition.
+	// ToOffsets resets to the given offsets, keyed by topic and partition.
 	ToOffsets map[string]map[int32]int64
 )
 
@@ -47,8 +47,9 @@ type ResetOffsetsRequest struct {
 	Group string
 	// Type, if not empty, is the type that the group must have, or that a new group gets.
 	Type string
-	// Topics maps each topic to its partitions, or to nil for all partitions. If Topics is empty, the request covers
-	// the partitions of ToGroup or ToOffsets, or else those for which the group has committed offsets.
+	// Topics maps each topic to the partitions to reset, or to nil for all its partitions. If Topics is empty, the
+	// partitions are taken from Target if that is a ToGroup or ToOffsets. Otherwise all partitions with committed
+	// offsets are reset.
 	Topics map[string][]int32
 	Target ResetTarget
 }
@@ -80,7 +81,7 @@ func (cl *Client) PlanResetOffsets(
 			return nil, invalidf("the target offset %d is negative", target)
 		}
 	case ToEarliest, ToLatest, ToTime, ShiftBy, ToGroup, ToOffsets:
-	default: // Reject other types, such as *ToOffset, which also implements ResetTarget.
+	default: // Reject pointer types such as *ToOffset. They implement ResetTarget too, but only values are supported.
 		return nil, invalidf("the target has the unsupported type %T: pass it by value", target)
 	}
 	g, err := cl.findGroup(ctx, req.Group, req.Type)
@@ -101,7 +102,8 @@ func (cl *Client) PlanResetOffsets(
 	return &OffsetPlan[MovedOffset]{Plan: Plan[MovedOffset]{Items: rows}, Group: g}, nil
 }
 
-// ResetOffsets commits the offsets of the plan. Unless the whole request fails, it returns plan.Err().
+// ResetOffsets commits the new offsets in the plan for the group. If only some partitions fail, it returns their errors
+// as plan.Err().
 func (cl *Client) ResetOffsets(ctx context.Context, plan *OffsetPlan[MovedOffset]) (err error) {
 	defer convertError(&err)
 	g := plan.Group
@@ -131,8 +133,8 @@ func (cl *Client) ResetOffsets(ctx context.Context, plan *OffsetPlan[MovedOffset
 	return plan.Err()
 }
 
-// findGroup returns the listed group with that name. If there is none, it returns a group of type groupType with an
-// empty state, which stands for the group that a reset would create.
+// findGroup looks up a group by name. If the group does not exist, it returns a placeholder with the given type and an
+// empty state, because an offset reset can create a group.
 func (cl *Client) findGroup(ctx context.Context, name, groupType string) (*client.Group, error) {
 	all, err := cl.listGroups(ctx)
 	return cmp.Or(all[name], &client.Group{Group: name, Type: groupType}), err
@@ -224,7 +226,8 @@ func (cl *Client) planOffsets(
 				if row.Before == nil {
 					return nil, invalidf("--shift-by: group %s has committed nothing for %s-%d", name, topic.Topic, p)
 				}
-				// Cap the shift at the end offset, so that the sum cannot overflow.
+				// Limit the shift to the value of the end offset, so that the addition cannot overflow. The result is
+				// clamped to the log below.
 				row.Offset = *row.Before + min(int64(target), end)
 			case ToOffset:
 				row.Offset = int64(target)
@@ -237,7 +240,8 @@ func (cl *Client) planOffsets(
 	return rows, nil
 }
 
-// explicitOffsets returns the offsets of a ToOffsets or ToGroup target, and nil for other targets.
+// explicitOffsets returns the per-partition offsets to reset to if req.Target lists them (ToOffsets) or copies them
+// from another group (ToGroup). Otherwise it returns nil.
 func (cl *Client) explicitOffsets(ctx context.Context, req *ResetOffsetsRequest) (map[string]map[int32]int64, error) {
 	switch target := req.Target.(type) {
 	case ToOffsets:
@@ -269,9 +273,9 @@ func (cl *Client) explicitOffsets(ctx context.Context, req *ResetOffsetsRequest)
 	}
 }
 
-// partitionsToReset returns the partitions whose offsets a reset changes. If explicit target offsets are given, these
-// are their partitions, restricted to the request's topics. Otherwise they are the partitions that the request names
-// or, if it names none, those with committed offsets.
+// partitionsToReset returns the partitions to reset. If the target lists offsets per partition (explicit), it returns
+// those partitions, filtered by req.Topics. Otherwise it returns the partitions in req.Topics or, if that is empty, all
+// partitions with committed offsets.
 func partitionsToReset(
 	req *ResetOffsetsRequest,
 	details kadm.TopicDetails,

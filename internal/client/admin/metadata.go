@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// uncachedClient is a kadm client that always requests topic metadata from the cluster. franz-go's cache may predate
-// the last operation, and its list of all topics includes every name that was requested but not found. Each response
-// also refreshes that cache, which later requests use to find partition leaders.
+// uncachedClient is a kadm client that bypasses franz-go's metadata cache. The cache may be stale, and it lists topics
+// that were once requested but do not exist. Responses still update the cache, so that later requests find the current
+// partition leaders.
 type uncachedClient struct {
 	*kadm.Client
 	cluster kmsg.Requestor
@@ -80,9 +80,9 @@ func (u uncachedClient) ListTopics(ctx context.Context, topics ...string) (kadm.
 // nextBrokerAfter is how long requestAnyBroker waits for a response before it also tries the next broker.
 const nextBrokerAfter = time.Second
 
-// requestAnyBroker sends a read-only request to one broker after another and returns the first successful response.
-// franz-go would insist on the broker that the metadata names, and without an active controller the metadata still
-// names dead brokers. Requests that are still in flight end when the client is closed, at the latest.
+// requestAnyBroker sends a read-only request to one broker after another and returns the first successful response. It
+// bypasses the request routing of franz-go, which would keep retrying a dead broker: without an active controller, dead
+// brokers are never removed from the metadata. The other requests may stay in flight until the client is closed.
 func requestAnyBroker[Req, Resp any](
 	ctx context.Context,
 	kafkaClient *kgo.Client,

@@ -60,7 +60,7 @@ func TestParseOffsets(t *testing.T) {
 	}
 }
 
-func TestSelectionMatchesWholeNames(t *testing.T) {
+func TestNameSelectionRequiresFullMatch(t *testing.T) {
 	names := []string{"orders", "orders-2", "payments"}
 	for _, test := range []struct {
 		regex  bool
@@ -86,7 +86,7 @@ func TestSelectionMatchesWholeNames(t *testing.T) {
 	}
 }
 
-func TestConfigEntryOverridesDefault(t *testing.T) {
+func TestConfigEntryReportsWhetherItOverridesDefault(t *testing.T) {
 	value, other := "1", "2"
 	const topic = kmsg.ConfigResourceTypeTopic
 	for _, test := range []struct {

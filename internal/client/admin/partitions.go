@@ -50,7 +50,8 @@ type Reassignment struct {
 	Removing  []int32 `json:"removing"`
 	// LogDir is set if a single replica moves between log directories of its broker.
 	LogDir *LogDirMove `json:"logDir,omitempty"`
-	// CopiedBytes is how much of SizeBytes the new replicas already have. Both are nil if they are unknown.
+	// CopiedBytes is the number of bytes copied to the new replicas so far, and SizeBytes is the total to copy. Both
+	// are nil if unknown.
 	CopiedBytes *int64 `json:"copiedBytes"`
 	SizeBytes   *int64 `json:"sizeBytes"`
 }
@@ -149,8 +150,8 @@ func (cl *Client) addSizes(ctx context.Context, all []Reassignment) {
 		}
 		if total >= 0 && r.LogDir == nil {
 			total *= int64(len(r.Adding))
-			// Cap the progress at 100%. A new replica can be larger than its source if the source has deleted segments
-			// since they were copied.
+			// Cap the progress at 100%. A new replica can be larger than the existing ones if retention has deleted
+			// segments from those after they were copied.
 			copied = min(copied, total)
 			r.SizeBytes, r.CopiedBytes = &total, &copied
 		}

@@ -43,8 +43,9 @@ type ElectionPlan struct {
 	unclean, dryRun bool
 }
 
-// PlanElections returns the selected partitions that need an election. Unless req.DryRun is set, it fails if an
-// unclean election on Apache Kafka would choose an empty replica although another replica has records.
+// PlanElections returns the selected partitions that need a leader election. Unless req.DryRun is set, it refuses an
+// unclean election in which Apache Kafka would elect an empty replica, because that would erase the records of the
+// other replicas.
 func (cl *Client) PlanElections(ctx context.Context, req ElectionRequest) (_ *ElectionPlan, err error) {
 	defer convertError(&err)
 	details, selected, err := cl.selectPartitions(ctx, req.PartitionSelection)
@@ -84,8 +85,8 @@ func (cl *Client) PlanElections(ctx context.Context, req ElectionRequest) (_ *El
 	return &ElectionPlan{Plan: Plan[Election]{Items: elections}, unclean: req.Unclean, dryRun: req.DryRun}, nil
 }
 
-// ElectLeaders runs the elections of the plan and waits until the metadata shows the new leaders. Unless the whole
-// request fails, it returns plan.Err().
+// ElectLeaders runs the leader elections in the plan and waits until the metadata shows the new leaders. If only some
+// elections fail, it returns their errors as plan.Err().
 func (cl *Client) ElectLeaders(ctx context.Context, plan *ElectionPlan) (err error) {
 	defer convertError(&err)
 	elections := plan.Items
@@ -138,9 +139,9 @@ func (cl *Client) ElectLeaders(ctx context.Context, plan *ElectionPlan) (err err
 	return plan.Err()
 }
 
-// checkEmptyLeaders returns an error for each partition whose first live replica is empty and on a broker of Apache
-// Kafka, while another replica has records. Kafka would elect the empty replica, and the other replica would lose its
-// records.
+// checkEmptyLeaders returns an error for each partition in which an unclean election would elect an empty replica
+// although another replica has records, which would then be lost. Apache Kafka elects the first live replica, so the
+// check applies only if that replica is not on a Moldau broker.
 func (cl *Client) checkEmptyLeaders(
 	ctx context.Context, details kadm.TopicDetails, elections []Election,
 ) (failed failures) {

@@ -65,7 +65,8 @@ func (l *replicaLogs) moveTo(at replicaKey, dir string) Reassignment {
 	}
 }
 
-// moves returns the log directory moves in progress. It skips replicas whose current log is offline.
+// moves returns the replicas that are being moved between log directories. It skips replicas whose source directory is
+// offline.
 func (l *replicaLogs) moves() (all []Reassignment) {
 	for at, future := range l.future {
 		if _, ok := l.current[at]; ok {
@@ -75,7 +76,8 @@ func (l *replicaLogs) moves() (all []Reassignment) {
 	return all
 }
 
-// movesFor returns the moves that put the replicas of a partition into the log directories that the plan names.
+// movesFor returns the moves between log directories that are needed to put each replica of p into its directory in
+// p.LogDirs.
 func (l *replicaLogs) movesFor(p *PlannedMove) (all []Reassignment) {
 	for i, dir := range p.LogDirs {
 		at := replicaKey{p.Topic, p.Partition, p.Replicas[i]}
@@ -112,14 +114,15 @@ func (cl *Client) alterLogDir(ctx context.Context, m *Reassignment, dir string) 
 func (cl *Client) preferLogDirs(ctx context.Context, p *PlannedMove) {
 	for _, m := range p.logDirMoves {
 		if !slices.Contains(p.Previous, m.LogDir.Broker) {
-			// AlterReplicaLogDirs is expected to return an error, because the replica does not exist yet.
-			// startLogDirMoves repeats the request later.
+			// The replica does not exist on this broker yet, so AlterReplicaLogDirs fails, but the broker remembers the
+			// directory. startLogDirMoves sends the request again later.
 			_ = cl.alterLogDir(ctx, &m, m.LogDir.To)
 		}
 	}
 }
 
-// startLogDirMoves starts the log directory moves of a partition. It retries until the brokers know their new replicas.
+// startLogDirMoves starts moving the replicas of a partition to their target log directories. It retries on
+// REPLICA_NOT_AVAILABLE, because a broker may not have created its new replica yet.
 func (cl *Client) startLogDirMoves(ctx context.Context, p *PlannedMove) error {
 	deadline := cl.opts.Now().Add(propagationTimeout)
 	for _, m := range p.logDirMoves {

@@ -69,8 +69,8 @@ func (cl *Client) move(ctx context.Context, plan *ReassignmentPlan, opts MoveOpt
 	if err != nil || opts.NoWait {
 		return failed, err
 	}
-	// While waiting, poll only the reassignments unless the plan has log directory moves, because describing all log
-	// directories is expensive.
+	// Describing all log directories is expensive, so poll them only if the plan moves replicas between log
+	// directories.
 	read := cl.readReassignments
 	if slices.ContainsFunc(plan.Partitions, func(p PlannedMove) bool { return len(p.logDirMoves) > 0 }) {
 		read = cl.readMoves
@@ -104,8 +104,8 @@ func (cl *Client) move(ctx context.Context, plan *ReassignmentPlan, opts MoveOpt
 	return failed, err
 }
 
-// startMoves starts the reassignments and log directory moves of the plan, and returns the partitions for which they
-// have started.
+// startMoves starts the plan's partition reassignments and its moves between log directories. It returns the partitions
+// that are now moving.
 func (cl *Client) startMoves(
 	ctx context.Context, plan *ReassignmentPlan,
 ) (moving map[replicaKey]bool, failed failures, err error) {

@@ -50,7 +50,8 @@ func (p *PlannedMove) addedReplicas() []int32 {
 	return c.Added()
 }
 
-// Copies returns how many copies of the partition's log the move makes.
+// Copies returns the number of replicas whose data must be copied: the new replicas plus those that change their log
+// directory.
 func (p *PlannedMove) Copies() int {
 	n := len(p.addedReplicas())
 	for _, m := range p.logDirMoves {
@@ -78,10 +79,11 @@ func (p *PlannedMove) fail(err error, failed *failures) {
 	failed.add(err, "move %s-%d", p.Topic, p.Partition)
 }
 
-// MoveRequest describes where the replicas of the selected partitions should be.
+// MoveRequest describes a partition reassignment: which brokers to drain or use, the new replication factor, or
+// explicit replica lists.
 type MoveRequest struct {
 	PartitionSelection
-	// From lists the brokers to move all replicas off. To, if not empty, lists the only brokers that may have replicas.
+	// From lists the brokers to drain. To, if not empty, lists the brokers on which the replicas may be placed.
 	From, To []int32
 	// Replicas, if not zero, is the new replication factor.
 	Replicas int
@@ -138,7 +140,7 @@ func (cl *Client) PlanBalance(ctx context.Context, sel PartitionSelection) (_ *R
 	return cl.completePlan(ctx, plannedMoves(placement.Balance(*c)), details)
 }
 
-// placementCluster returns the brokers and partitions in the form that package placement plans with.
+// placementCluster converts the cluster's brokers and partitions to the input of the replica placement algorithms.
 func (cl *Client) placementCluster(
 	ctx context.Context, details kadm.TopicDetails, movable func(topic string, partition int32) bool,
 ) (*placement.Cluster, error) {
@@ -182,7 +184,8 @@ func (cl *Client) placementCluster(
 	return c, nil
 }
 
-// checkBrokers returns an error if a named broker does not exist or, when asTarget is true, is fenced.
+// checkBrokers returns an error if one of the named brokers does not exist. If asTarget is true, the brokers are to
+// receive replicas, so a fenced broker is also an error.
 func checkBrokers(c *placement.Cluster, named []int32, asTarget bool) error {
 	for _, id := range named {
 		i := slices.IndexFunc(c.Brokers, func(b placement.Broker) bool { return b.ID == id })
@@ -196,7 +199,8 @@ func checkBrokers(c *placement.Cluster, named []int32, asTarget bool) error {
 	return nil
 }
 
-// checkAssignments validates explicit assignments against the cluster, and adds the current replicas to them.
+// checkAssignments validates user-supplied replica assignments against the cluster's partitions and brokers. It returns
+// them with each partition's current replicas filled in.
 func checkAssignments(assignments []PlannedMove, c *placement.Cluster) ([]PlannedMove, error) {
 	var planned []PlannedMove
 	for _, p := range assignments {
@@ -224,7 +228,8 @@ func checkAssignments(assignments []PlannedMove, c *placement.Cluster) ([]Planne
 	return planned, nil
 }
 
-// completePlan adds the log directory moves and the sizes to the planned moves, and drops those that change nothing.
+// completePlan builds a reassignment plan from the planned moves. It adds partition sizes and moves between log
+// directories, and omits partitions that would not change.
 func (cl *Client) completePlan(
 	ctx context.Context, planned []PlannedMove, details kadm.TopicDetails,
 ) (*ReassignmentPlan, error) {

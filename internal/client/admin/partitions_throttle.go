@@ -22,8 +22,8 @@ const (
 	logDirsRateKey      = "replica.alter.log.dirs.io.max.bytes.per.second"
 )
 
-// SetThrottle limits the bytes per second that each broker copies for the moves in progress, and returns these moves.
-// It fails if no partition is moving. A rate of 0 removes the throttles from all topics and brokers.
+// SetThrottle sets the replication throttle, in bytes per second per broker, for the reassignments in progress, and
+// returns them. It fails if there are none. A rate of 0 instead removes the throttles from all topics and brokers.
 func (cl *Client) SetThrottle(ctx context.Context, rate int64) (_ []Reassignment, err error) {
 	defer convertError(&err)
 	moves, err := cl.readMoves(ctx)
@@ -44,7 +44,8 @@ func (cl *Client) SetThrottle(ctx context.Context, rate int64) (_ []Reassignment
 	return moves, nil
 }
 
-// throttles holds throttle configurations by resource and key. Each value is a list.
+// throttles holds replication throttle settings by topic or broker, and then by configuration key. Each value is stored
+// as a list of strings.
 type throttles map[ConfigResource]map[string][]string
 
 func (t throttles) add(r ConfigResource, key, value string) {
@@ -88,7 +89,8 @@ func (cl *Client) setThrottles(ctx context.Context, moves []Reassignment, rate i
 	return cl.alterThrottles(ctx, kmsg.IncrementalAlterConfigOpSet, throttlesOf(moves, rate))
 }
 
-// removeThrottles removes the throttles of finished moves, except for keys that other moves in progress still need.
+// removeThrottles removes the replication throttles of finished reassignments. It keeps the throttle settings that
+// other reassignments in progress still need.
 func (cl *Client) removeThrottles(ctx context.Context, finished []Reassignment) error {
 	others, err := cl.readMoves(ctx)
 	if err != nil {
@@ -119,8 +121,8 @@ func (cl *Client) removeAllThrottles(ctx context.Context) error {
 	for _, b := range metadata.Brokers {
 		t[brokerResource(b.NodeID)] = rates
 	}
-	// The metadata's broker list omits brokers that are down, so add every broker that hosts a replica to the brokers
-	// whose throttles are removed.
+	// Brokers that are down are missing from the metadata's broker list, so also include every broker that hosts a
+	// replica.
 	metadata.Topics.EachPartition(func(p kadm.PartitionDetail) {
 		for _, broker := range p.Replicas {
 			t[brokerResource(broker)] = rates

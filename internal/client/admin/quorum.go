@@ -117,9 +117,9 @@ func (cl *Client) DescribeQuorum(ctx context.Context) (_ *Quorum, err error) {
 	return cl.readQuorum(ctx)
 }
 
-// WatchController checks in the background whether the cluster has an active controller, and reports a warning if not.
-// The check starts after three seconds, so it affects only slow operations. It is useful because brokers silently hold
-// a request for a minute while they wait for a controller. stop ends the check and waits for it.
+// WatchController starts a background check that warns the user if the cluster has no active controller. Without the
+// warning, an operation would appear to hang, because brokers hold its request for a minute. The check runs after three
+// seconds. Calling stop cancels it and waits for it to end.
 func (cl *Client) WatchController(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup

@@ -155,7 +155,8 @@ func (cl *Client) RemoveVoter(ctx context.Context, plan *VoterRemoval) (_ *Voter
 	return cl.voterChange(ctx, voter, "removed")
 }
 
-// voterChange returns the outcome of adding or removing r, with the current voters.
+// voterChange builds the result of adding r to the controller quorum or removing it. The result includes the current
+// voters.
 func (cl *Client) voterChange(ctx context.Context, r *QuorumReplica, status string) (*VoterChange, error) {
 	q, err := cl.awaitQuorum(ctx)
 	if err != nil {

@@ -51,7 +51,7 @@ func (e QuotaEntity) components() kadm.ClientQuotaEntity {
 	return entity
 }
 
-// requireComponents is like components, but rejects an empty entity.
+// requireComponents converts e to a kadm quota entity. It returns an error if e names no user, client ID or IP address.
 func (e QuotaEntity) requireComponents() (kadm.ClientQuotaEntity, error) {
 	if e == (QuotaEntity{}) {
 		return nil, invalidf("want --user, --client-id or --ip, or one of their defaults such as --default-user")
@@ -84,7 +84,8 @@ func quotaOf(entity kadm.ClientQuotaEntity, key string, value float64) Quota {
 	}
 }
 
-// ListQuotas returns the quotas of all entities that have the components of filter. An empty filter selects all.
+// ListQuotas returns the client quotas of all entities that match every component of filter, such as its user or client
+// ID. An empty filter matches all entities.
 func (cl *Client) ListQuotas(ctx context.Context, filter QuotaEntity) (_ []Quota, err error) {
 	defer convertError(&err)
 	return cl.describeQuotas(ctx, filter.components(), false)
@@ -113,7 +114,7 @@ func (cl *Client) describeQuotas(ctx context.Context, entity kadm.ClientQuotaEnt
 	return all, err
 }
 
-// QuotaLimit is the value of one of QuotaKeys.
+// QuotaLimit is a client quota setting, such as producer_byte_rate, with its value. QuotaKeys lists the valid keys.
 type QuotaLimit struct {
 	Key   string
 	Value float64
@@ -201,7 +202,8 @@ func checkQuotaKey(key string) error {
 	return withHint(invalidf("there is no quota %q", key), "the quotas are %s", strings.Join(QuotaKeys, ", "))
 }
 
-// alterQuotas sets or deletes quotas, depending on status, and waits until a broker reports the change.
+// alterQuotas deletes the given client quotas if status is "deleted", and sets them otherwise. It waits until a broker
+// reports the change.
 func (cl *Client) alterQuotas(
 	ctx context.Context, entity kadm.ClientQuotaEntity, changed []Quota, status string, dryRun bool,
 ) ([]Quota, error) {

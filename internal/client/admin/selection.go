@@ -9,15 +9,15 @@ import (
 
 // Selection selects topics, groups or users.
 type Selection struct {
-	// Names lists exact names, or regular expressions if Regex is set. An entry that matches nothing is a failure of
-	// that entry, not of the whole operation.
+	// Names lists exact names, or regular expressions if Regex is set. If an entry matches nothing, the operation
+	// continues with the other entries and reports a partial failure.
 	Names []string
 	// Regex indicates that Names holds regular expressions, each of which must match a whole name.
 	Regex bool
 }
 
-// resolve returns the existing names that the selection matches, sorted, and a failure for each entry that matches
-// none. noun names the kind of resource in errors.
+// resolve returns the sorted elements of names that the selection matches, and an error for each entry of the selection
+// that matches nothing. noun is the resource type for error messages, such as "topic".
 func (sel Selection) resolve(names []string, noun string) ([]string, failures, error) {
 	var picked []string
 	var failed failures

@@ -150,8 +150,9 @@ func periodMillis(period time.Duration) int64 {
 	return max(period.Milliseconds(), 1)
 }
 
-// changeToken looks up the HMAC of a token, passes it to change, and waits until the brokers have the new expiry time.
-// The protocol identifies tokens by HMAC, but callers use the ID so that the secret stays out of the shell history.
+// changeToken renews or expires the delegation token with the given ID. It calls change with the token's HMAC, and
+// waits until the brokers have the new expiry time. Kafka's requests need the HMAC, but it is a secret, so users pass
+// the ID on the command line instead.
 func (cl *Client) changeToken(
 	ctx context.Context, id string, change func(hmac []byte) (expiryMs int64, err error),
 ) (*Token, error) {

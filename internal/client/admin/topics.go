@@ -47,7 +47,7 @@ func filterTopics(details kadm.TopicDetails, names []string) kadm.TopicDetails {
 // partitionLogs holds the offsets and sizes of partitions, as far as they could be read.
 type partitionLogs struct {
 	starts, ends kadm.ListedOffsets
-	// leaders holds the size and compaction status of each partition's log on its leader. A partition is missing if its
+	// leaders maps each partition to the size and compaction status of its leader replica. It has no entry if the
 	// leader did not report them.
 	leaders map[kafka.TopicPartition]leaderLog
 }
@@ -90,8 +90,8 @@ func (cl *Client) readOffsets(ctx context.Context, names []string) (*partitionLo
 	return &partitionLogs{starts: starts, ends: ends}, ignorePartial(err)
 }
 
-// readLeaders reads the log of each partition from its leader. The information is optional, so leaders that are too
-// old, are down or deny the request are skipped.
+// readLeaders requests the size and compaction status of each partition from its leader with DescribeLogDirs. It skips
+// leaders that are down, deny the request or do not support it.
 func (cl *Client) readLeaders(ctx context.Context, details kadm.TopicDetails) map[kafka.TopicPartition]leaderLog {
 	if !cl.mayDescribeCluster(ctx) {
 		return nil
@@ -154,8 +154,8 @@ func (l *partitionLogs) size(topic string, partition int32) int64 {
 	return -1
 }
 
-// records returns the number of offsets in a partition, or -1 if it is unknown. A compacted topic has fewer records
-// than offsets, and transaction markers also use offsets.
+// records estimates the number of records in a partition as its end offset minus its start offset, or returns -1 if
+// they are unknown. The estimate is too high for compacted topics and for topics with transaction markers.
 func (l *partitionLogs) records(topic string, partition int32) int64 {
 	start := listedOffset(l.starts, topic, partition)
 	end := listedOffset(l.ends, topic, partition)

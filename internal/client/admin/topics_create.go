@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// ClusterDefault is the number of partitions, or the replication factor, that selects the cluster's default.
+// ClusterDefault, used as the partition count or replication factor of a new topic, selects the cluster's default.
 const ClusterDefault = -1
 
 // StatusCreated is the Status of a topic that CreateTopics has created.
@@ -122,9 +122,9 @@ func (cl *Client) createTopics(
 	return responses, nil
 }
 
-// IneffectiveTopicSettings returns a warning for each of the configurations that the cluster accepts for the topic
-// but ignores. It returns nil after an error, because a user who may create topics may not be allowed to describe
-// their configuration.
+// IneffectiveTopicSettings returns a warning for each of the given topic settings that the cluster accepts but ignores.
+// It returns nil if DescribeConfigs fails, because a user who can create topics may lack the permission to describe
+// them.
 func (cl *Client) IneffectiveTopicSettings(ctx context.Context, topic string, configs []Config) []string {
 	if len(configs) == 0 {
 		return nil

@@ -52,8 +52,8 @@ func (cl *Client) PlanDeleteTopics(ctx context.Context, req DeleteTopicsRequest)
 	return &Plan[DeletedTopic]{Items: topics, failed: failed}, nil
 }
 
-// DeleteTopics deletes the topics of the plan and waits until the metadata no longer lists them. Only the field Topic
-// of the items must be set. Unless the whole request fails, DeleteTopics returns plan.Err().
+// DeleteTopics deletes the topics in the plan and waits until the metadata no longer lists them. It needs only the
+// topic name of each plan item. If only some deletions fail, it returns their errors as plan.Err().
 func (cl *Client) DeleteTopics(ctx context.Context, plan *Plan[DeletedTopic]) (err error) {
 	defer convertError(&err)
 	topics := plan.Items

@@ -20,7 +20,8 @@ type DeleteRecordsRequest struct {
 	Partitions []int32
 	// BeforeOffset is the first offset to keep, or EndOffset. It is ignored if BeforeTime is set.
 	BeforeOffset int64
-	// BeforeTime, if not zero, keeps the records from the first one with this timestamp or a later one.
+	// BeforeTime, if not zero, deletes all records that precede the first record whose timestamp is at or after this
+	// time.
 	BeforeTime time.Time
 }
 
@@ -36,7 +37,7 @@ type DeletedRecords struct {
 	Error     *string `json:"error,omitempty"`
 }
 
-// fail marks the partition as unchanged because of err, and adds err to failed.
+// fail records that deleting the partition's records failed with err. It also adds err to the list failed.
 func (r *DeletedRecords) fail(err error, failed *failures) {
 	r.Status = StatusFailed
 	r.Error = errorText(err)
@@ -116,8 +117,8 @@ func (cl *Client) planStartOffsets(
 	return rows, nil
 }
 
-// DeleteRecords advances the start offsets as planned. It skips partitions that already start at the planned offset.
-// Unless the whole request fails, it returns plan.Err().
+// DeleteRecords advances the log start offsets to those in the plan. It skips partitions that already start there. If
+// only some partitions fail, it returns their errors as plan.Err().
 func (cl *Client) DeleteRecords(ctx context.Context, plan *Plan[DeletedRecords]) (err error) {
 	defer convertError(&err)
 	rows := plan.Items

@@ -37,7 +37,7 @@ type PartitionDescription struct {
 	StartOffset     *int64  `json:"startOffset"`
 	EndOffset       *int64  `json:"endOffset"`
 	SizeBytes       *int64  `json:"sizeBytes"`
-	// Cleaner is set only for compacted topics on Moldau brokers.
+	// Cleaner is the log compaction status. It is set only for compacted topics on Moldau brokers.
 	Cleaner *cleanertag.Status `json:"cleaner,omitempty"`
 }
 

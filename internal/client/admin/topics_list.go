@@ -19,8 +19,8 @@ type ListTopicsRequest struct {
 	MetadataOnly bool
 }
 
-// TopicSummary is one entry in a list of topics. Records counts offsets, and SizeBytes is the size of one replica. Both
-// are nil if they are unknown.
+// TopicSummary is one entry in a list of topics. Records is the sum over all partitions of the end offset minus the
+// start offset. SizeBytes is the topic's size without replication. Both are nil if unknown.
 type TopicSummary struct {
 	Topic      string      `json:"topic"`
 	TopicID    string      `json:"topicId"`

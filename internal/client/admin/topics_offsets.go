@@ -15,12 +15,12 @@ type ListOffsetsRequest struct {
 	Selection
 	// At, if not zero, looks up the first record with this timestamp or a later one.
 	At time.Time
-	// MaxTimestamp looks up the record with the largest timestamp.
+	// MaxTimestamp, if true, also requests the offset of the record with the largest timestamp in each partition.
 	MaxTimestamp bool
 }
 
-// PartitionOffsets holds the offsets of a partition. At and Max are set only if they were requested. Other pointer
-// fields are nil if the value is unknown.
+// PartitionOffsets holds the start and end offset of a partition, which are nil if unknown. At (the lookup by
+// timestamp) and Max (the record with the largest timestamp) are set only if they were requested.
 type PartitionOffsets struct {
 	Topic       string           `json:"topic"`
 	Partition   int32            `json:"partition"`

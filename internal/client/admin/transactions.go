@@ -40,7 +40,7 @@ type Transaction struct {
 type ListTransactionsRequest struct {
 	// Patterns holds regular expressions, of which one must match the whole transactional ID.
 	Patterns []string
-	// States holds values of TransactionStates, in any case.
+	// States filters by transaction state. The valid values are listed in TransactionStates and are case-insensitive.
 	States      []string
 	ProducerIDs []int64
 	// OlderThan, if positive, selects only transactions that have been open for at least this long.

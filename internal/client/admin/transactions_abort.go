@@ -54,16 +54,16 @@ type AbortHangingRequest struct {
 	StartOffset int64
 }
 
-// String describes the position for messages.
+// String returns the transaction's start offset and partition, such as "offset 5 of orders-0".
 func (req AbortHangingRequest) String() string {
 	return fmt.Sprintf("offset %d of %s-%d", req.StartOffset, req.Topic, req.Partition)
 }
 
-// AbortHangingTransaction writes the abort marker for a transaction that no coordinator will end (KIP-664). It fails
-// if a coordinator still tracks the transaction.
+// AbortHangingTransaction writes the abort marker for a hanging transaction (KIP-664). It fails if a coordinator still
+// tracks the transaction.
 //
-// The marker ends whichever transaction the producer has open when it is written. The check and the write are
-// therefore one call, and a caller that needs confirmation must obtain it beforehand.
+// An abort marker ends the producer's current transaction, which could be a newer one if time passed after the check.
+// This operation therefore has no separate planning step. Ask the user for confirmation before calling it.
 func (cl *Client) AbortHangingTransaction(
 	ctx context.Context, req AbortHangingRequest,
 ) (_ *OpenTransaction, err error) {

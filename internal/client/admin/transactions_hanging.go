@@ -22,16 +22,17 @@ type OpenTransaction struct {
 	CoordinatorEpoch int32  `json:"coordinatorEpoch"`
 	LastTimestamp    int64  `json:"lastTimestamp"`
 
-	// owner is the transactional ID whose coordinator will end the transaction. It is empty if the transaction hangs.
+	// owner is the transactional ID under which a coordinator tracks this transaction. It is empty for a hanging
+	// transaction, which no coordinator tracks.
 	owner string
 }
 
-// FindHangingTransactions returns the transactions that are open in a partition although no coordinator tracks them
-// there (KIP-664). It searches the given topics, or all topics if there are none. The error is of kind ErrPartial if a
-// transaction hangs, or if a partition could not be searched.
+// FindHangingTransactions returns the transactions that are open in a partition but that no coordinator tracks for it
+// (KIP-664). It searches the given topics, or all topics if none is given. It also returns ErrPartial if it finds a
+// hanging transaction or cannot search a partition.
 //
-// Coordinators report only the transactional IDs that the user may describe, so the open transactions of other IDs
-// appear to hang.
+// A transaction is wrongly reported as hanging if the user may not describe its transactional ID, because coordinators
+// hide such IDs.
 func (cl *Client) FindHangingTransactions(ctx context.Context, topics []string) (_ []OpenTransaction, err error) {
 	defer convertError(&err)
 	names, failed, details, err := cl.selectTopics(ctx, Selection{Names: topics})
@@ -82,8 +83,10 @@ func (cl *Client) openTransactions(
 	return open, failed
 }
 
-// partitionTransactions returns the transactions that are open both before and after the coordinators are queried. A
-// transaction without an owner therefore really hangs and has not just ended, so no minimum age is needed.
+// partitionTransactions returns the open transactions of the partitions, each with the transactional ID under which a
+// coordinator tracks it, if any. It queries the partitions both before and after the coordinators, and keeps only
+// transactions that were open both times. This prevents a transaction that has just ended from being reported as
+// hanging.
 func (cl *Client) partitionTransactions(
 	ctx context.Context, partitions kadm.TopicsSet,
 ) ([]OpenTransaction, failures, error) {

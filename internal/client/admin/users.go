@@ -104,7 +104,8 @@ func (cl *Client) SetPassword(ctx context.Context, req SetPasswordRequest) (err 
 	return nil
 }
 
-// alterCredential sends a request that changes one credential. A request may name each user only once.
+// alterCredential sends an AlterUserScramCredentials request for a single credential. Changes are not batched, because
+// a request may name each user only once.
 func (cl *Client) alterCredential(ctx context.Context, req kmsg.AlterUserSCRAMCredentialsRequest) error {
 	resp, err := req.RequestWith(ctx, cl.kgo)
 	if err != nil {
@@ -119,7 +120,7 @@ func (cl *Client) alterCredential(ctx context.Context, req kmsg.AlterUserSCRAMCr
 // DeleteUsersRequest selects SCRAM credentials.
 type DeleteUsersRequest struct {
 	Selection
-	// Mechanisms, if not empty, restricts the deletion to these mechanisms.
+	// Mechanisms, if not empty, lists the SCRAM mechanisms whose credentials are deleted.
 	Mechanisms []scram.Mechanism
 }
 

@@ -22,20 +22,21 @@ const (
 	// leaseTimeout limits how long a request waits for its turn to fetch an oversized batch or to compare two topics.
 	leaseTimeout        = 15 * time.Second
 	admissionsPerSecond = 200
-	// largeLeaseTime is how long a reader may keep the exclusive right to fetch oversized batches while another client
-	// waits for it. It is less than leaseTimeout, so that the waiting client does not time out.
+	// largeLeaseTime limits how long a reader may hold the single slot for fetching oversized batches while another
+	// client waits for it. It is shorter than leaseTimeout, so that the waiting client does not time out.
 	largeLeaseTime = 10 * time.Second
-	// maxComparisons is the number of topic comparisons that may run at a time. With two, one client can neither block
-	// nor cancel the comparison of another. Allowing only one, with a time limit, would let any client cancel all long
-	// comparisons.
+	// maxComparisons is the maximum number of concurrent topic comparisons. It is 2 so that one client's long
+	// comparison does not block another client. A single slot would need preemption, which would let any client cancel
+	// the comparisons of others.
 	maxComparisons = 2
 )
 
-// Browser holds the limits that all reads of a process share. It is safe for concurrent use.
+// Browser enforces process-wide limits on reading topics: throughput, CPU use and the number of open readers. It is
+// safe for concurrent use.
 type Browser struct {
 	quota, admissionRate *rate.Limiter
-	// admissionQueue makes clients take turns at the rate limiter for new reads (admissionRate), which alone would
-	// serve requests in FIFO order.
+	// admissionQueue shares the rate limit for new reads (admissionRate) fairly among clients. The rate limiter alone
+	// is FIFO, so one client could starve the others.
 	admissionQueue                           *fair.Pool
 	readers, cpus, largeBatches, comparisons *fair.Pool
 }
@@ -58,8 +59,9 @@ func New(bytesPerSecond int64) *Browser {
 	return b
 }
 
-// Admit waits until the rate limit allows a new read. Call it before connecting to the cluster, which is expensive. It
-// returns a *fair.Error if the client identified by ctx cannot open a Reader because too many are open.
+// Admit waits until the rate limit allows a new read. Call it before connecting to the cluster, because connecting is
+// expensive. It returns a *fair.Error if the limit on open Readers prevents the client identified by ctx from opening
+// another one.
 func (b *Browser) Admit(ctx context.Context) error {
 	lease, err := b.admissionQueue.Acquire(ctx, 1)
 	if err != nil {
@@ -68,7 +70,8 @@ func (b *Browser) Admit(ctx context.Context) error {
 	defer lease.Release()
 	arrival := b.admissionRate.Reserve()
 	if err := pause.For(ctx, arrival.Delay()); err != nil {
-		arrival.Cancel() // Return the rate limiter's token, or abandoned requests would delay all later reads.
+		// Return the token to the rate limiter. Otherwise canceled requests would delay all later reads.
+		arrival.Cancel()
 		return err
 	}
 	reader, err := b.readers.TryAcquire(fair.FromContext(ctx), 1)
@@ -76,12 +79,12 @@ func (b *Browser) Admit(ctx context.Context) error {
 	return err
 }
 
-// compute runs work, whose cost depends on client input, within the Browser's share of the CPUs. It returns the error
-// of work or of ctx.
+// compute runs CPU-intensive work, and limits how many such calls run concurrently. It returns the error of work or of
+// ctx.
 //
-// The work starts only when earlier reads no longer exceed the bytes-per-second quota. Clients take turns at the CPUs,
-// so they also take turns at using the quota. Otherwise all readers of one client could overdraw the quota at once, and
-// delay the other clients for a long time.
+// It first waits for a CPU slot, and then until the read throughput quota is no longer exceeded. Slots are shared
+// fairly among clients, so this order also shares the quota fairly. Otherwise one client with many readers could exceed
+// the quota by far and delay all other clients.
 func (b *Browser) compute(ctx context.Context, work func() error) error {
 	lease, err := b.cpus.Acquire(ctx, 1)
 	if err != nil {
@@ -96,8 +99,8 @@ func (b *Browser) compute(ctx context.Context, work func() error) error {
 	return work()
 }
 
-// charge deducts size bytes from the bytes-per-second quota that all readers share, and returns the earliest time for
-// the next read. Closing a reader does not refund its bytes.
+// charge deducts size bytes from the read throughput quota that all readers share. It returns the earliest time at
+// which the quota allows another read. The bytes stay deducted even if the reader is closed.
 func (b *Browser) charge(size int) time.Time {
 	now := time.Now()
 	if b.quota == nil {

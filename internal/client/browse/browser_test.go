@@ -10,14 +10,14 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 )
 
-// requestContext returns the context of a request by the given principal. A fair.Pool may cancel it to take back a
-// resource for another client.
+// requestContext returns a context that identifies a request as coming from principal. A fair.Pool cancels the context
+// when it preempts the request in favor of another client.
 func requestContext(t *testing.T, principal string) context.Context {
 	ctx, revoke := context.WithCancelCause(t.Context())
 	return fair.NewContext(ctx, fair.Client{Principal: principal, Revoke: revoke})
 }
 
-func TestSlowReaderLosesItsLargeBatchOnlyToAnotherClient(t *testing.T) {
+func TestLargeBatchSlotIsPreemptedOnlyByAnotherClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b, slow := New(0), requestContext(t, "eve")
 		_, _ = acquireLease(slow, b.largeBatches)
@@ -36,7 +36,7 @@ func TestSlowReaderLosesItsLargeBatchOnlyToAnotherClient(t *testing.T) {
 	})
 }
 
-func TestOneClientCanNeitherBlockNorStopAComparison(t *testing.T) {
+func TestClientCannotBlockOrPreemptAnotherClientsTopicComparison(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b, honest := New(0), requestContext(t, "alice")
 		fill := func() {
@@ -55,7 +55,7 @@ func TestOneClientCanNeitherBlockNorStopAComparison(t *testing.T) {
 	})
 }
 
-func TestManyReadersOfOneClientDoNotTakeTheWholeQuota(t *testing.T) {
+func TestOneClientCannotExhaustSharedByteQuota(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := New(fetchSize) // Set the bytes-per-second quota so that it allows one fetch per second.
 		b.cpus = fair.NewPool(fair.Limit{Size: 1})

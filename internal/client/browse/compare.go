@@ -44,8 +44,8 @@ type Setting struct {
 	Right string `json:"right"`
 }
 
-// Difference is a differing key and the location of its latest record in each topic. A location is nil if that topic
-// has no value for the key.
+// Difference describes a record key whose value differs between the two compared topics. Left and Right locate the
+// key's latest record in each topic, and are nil if that topic has no value for the key.
 type Difference struct {
 	// Key is truncated to 4 KiB. It is nil if the record was deleted during the comparison.
 	Key   []byte    `json:"keyBase64"`
@@ -71,12 +71,14 @@ type Location struct {
 	Offset    int64 `json:"offset"`
 }
 
-// maxKeys is the number of keys that one pass compares, which takes about 100 MB of memory.
+// maxKeys is the maximum number of record keys that a topic comparison holds in memory at a time. They take about 100
+// MB.
 const maxKeys = 800_000
 
-// Compare compares the settings of two topics and the latest committed value of each key. As after compaction, a key
-// with a tombstone counts as absent. The result lists up to limit differences. The topics are read once for every
-// 400,000 to 800,000 keys. At most two comparisons run at a time.
+// Compare compares the configuration of two topics and the latest committed value of each record key. A key whose
+// latest record is a tombstone counts as absent. The result lists up to limit differences. To bound memory, Compare
+// reads the topics in several passes, each of which covers 400,000 to 800,000 keys. At most two comparisons run at a
+// time.
 func Compare(ctx context.Context, left, right Side, limit int) (*Comparison, error) {
 	return compare(ctx, [2]Side{left, right}, limit, maxKeys)
 }
@@ -158,8 +160,9 @@ func (c *Comparison) compareSettings(ctx context.Context, sides [2]Side) error {
 	return nil
 }
 
-// keyTable holds the latest record of each key whose hash is between first and last. When it is full, it halves that
-// range and leaves the upper half to a later pass.
+// keyTable holds the latest record per key of the two topics being compared. To bound memory, it covers only keys whose
+// hash is between first and last. When the table is full, it drops the upper half of that range, which a later pass
+// over the topics compares.
 type keyTable struct {
 	seeds       [2]maphash.Seed
 	first, last uint64
@@ -227,7 +230,8 @@ func (c *Comparison) count(t *keyTable, limit int) {
 	}
 }
 
-// findKeys fetches the keys of the differences, because the table stores only their hashes.
+// findKeys reads the record key of each entry in c.Differences from its topic, because the comparison keeps only hashes
+// of the keys in memory.
 func (c *Comparison) findKeys(ctx context.Context, sides [2]Side) error {
 	for i, d := range c.Differences {
 		side, place := sides[0], d.Left

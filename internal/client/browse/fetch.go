@@ -17,25 +17,25 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// The fetch size of a partition starts at firstFetchSize and grows up to fetchSize while the reader uses all fetched
-// data.
+// The number of bytes fetched per partition starts at firstFetchSize. It grows up to fetchSize as long as the reader
+// consumes everything that it fetches.
 const firstFetchSize, fetchSize = 32 << 10, 1 << 20
 
 // fetchResult is the outcome of one fetch request.
 type fetchResult struct {
 	broker int32
 	large  bool
-	// offsets holds the requested fetch offsets.
+	// offsets maps each partition in the Fetch request to the offset that was requested.
 	offsets map[*partition]int64
 	resp    *kmsg.FetchResponse
 	err     error
 }
 
-// advance sends fetches to the brokers whose partitions need data, and processes at most one response.
+// advance sends Fetch requests for the partitions that need more records, and then waits for at most one response and
+// processes it.
 func (r *Reader) advance(timeout time.Duration) error {
 	if len(r.wantsLarge) == 0 {
-		// The caller has consumed all records of oversized batches, so give up the exclusive right to fetch such
-		// batches.
+		// No oversized batch is pending, so release the slot that allows one reader at a time to fetch such batches.
 		r.releaseLargeLease()
 	}
 	if !r.query.Follow && r.Remaining() == 0 {
@@ -47,7 +47,8 @@ func (r *Reader) advance(timeout time.Duration) error {
 		}
 	}
 	r.sendFetches(timeout)
-	// Wait slightly longer than the broker's maximum wait, because abandoning a fetch closes its connection.
+	// Wait slightly longer than the Fetch request's max wait time, so that the response can arrive. Canceling the
+	// request would close its connection.
 	timer := time.NewTimer(timeout + 50*time.Millisecond)
 	defer timer.Stop()
 	select {
@@ -75,8 +76,8 @@ func (r *Reader) sendFetches(wait time.Duration) {
 		}
 	}
 	for broker, partitions := range wanted {
-		// Skip a long poll for new records while another partition of the same broker has buffered records. Only one
-		// fetch per broker may be in flight, so the poll would delay that partition's next fetch.
+		// Only one Fetch per broker may be in flight. Do not send one that would wait for new records while another
+		// partition on that broker still has buffered records, because that partition will soon need the next Fetch.
 		if !r.inFlight[broker] && (behind[broker] || !merging[broker]) {
 			r.sendFetch(broker, partitions, wait)
 		}
@@ -159,8 +160,8 @@ func (r *Reader) handleResult(a fetchResult) error {
 	return r.handleFailures(failures)
 }
 
-// scanAll scans the records of a fetch response until it must yield the CPU to other readers, and adds partition errors
-// to failures.
+// scanAll scans the records of a Fetch response until the end of the response or of the reader's CPU time slice. It
+// stores partition errors in failures.
 func (r *Reader) scanAll(a fetchResult, failures map[*partition]error) error {
 	// Old Fetch versions identify a topic by name, and new versions by ID.
 	type name struct {

@@ -28,7 +28,7 @@ const (
 	atStart positionKind = iota
 	// atEnd is the high watermark, or the last stable offset with read_committed.
 	atEnd
-	// atOffset is an offset, the same in each partition.
+	// atOffset is an absolute offset that applies to every partition.
 	atOffset
 	// beforeEnd is n records before the end of each partition.
 	beforeEnd
@@ -76,7 +76,8 @@ func ParsePosition(s string, now time.Time) (Position, error) {
 	return Position{kind: atTime, at: at}, nil
 }
 
-// End returns the position after the last readable record.
+// End returns the Position at the end of each partition: the high watermark, or the last stable offset with
+// read_committed.
 func End() Position { return Position{kind: atEnd} }
 
 // Since returns the position of the first record whose timestamp is at or after t.
@@ -101,7 +102,8 @@ func (p Position) String() string {
 	}
 }
 
-// ForGroup converts p to the start offset that a group consumer uses for partitions without a committed offset.
+// ForGroup converts p to the franz-go offset at which a consumer group starts in partitions that have no committed
+// offset.
 func (p Position) ForGroup() kgo.Offset {
 	switch p.kind {
 	case atEnd:

@@ -21,20 +21,20 @@ import (
 // Query describes the records to read. Offsets outside a log are clamped to its start or end.
 type Query struct {
 	// Topic is the topic to read. If Partitions is empty, all partitions are read, including those added later. Reading
-	// starts at Cursor if it is set, and at From otherwise.
+	// resumes at the pagination cursor Cursor if it is set, and otherwise starts at the position From.
 	Topic      string
 	Partitions []int32
 	From       Position
 	Cursor     Cursor
-	// Offsets, if set, holds start offsets for partitions of any topics. It replaces Topic, Partitions, From and
-	// Cursor.
+	// Offsets, if set, lists the partitions to read, which may belong to several topics, with their start offsets.
+	// Topic, Partitions, From and Cursor are then ignored.
 	Offsets map[kafka.TopicPartition]int64
 
 	// Key, if not nil, selects only the records with this key.
 	Key []byte
 	// Uncommitted includes the records of open and aborted transactions.
 	Uncommitted bool
-	// Follow continues to read past the initial end offsets.
+	// Follow makes the reader wait for new records at the end of the partitions, like tail -f.
 	Follow bool
 	// Limit, if positive, is the maximum number of results.
 	Limit int
@@ -44,8 +44,9 @@ type Query struct {
 }
 
 const (
-	// queueSize is the number of result bytes that a reader buffers for merging. Above twice this size, which takes
-	// large records or thousands of partitions, results are returned out of timestamp order.
+	// queueSize is the number of output bytes that a reader buffers in order to merge partitions by timestamp. If large
+	// records or thousands of partitions push the buffer to twice this size, the reader gives up strict timestamp
+	// order.
 	queueSize = 512 << 10
 	// metadataAge is the interval at which a reader refreshes metadata and discovers new partitions.
 	metadataAge = 30 * time.Second
@@ -69,8 +70,8 @@ type Reader struct {
 	fetchers sync.WaitGroup
 	// notBefore is the earliest time at which the bytes-per-second quota allows the next fetch.
 	notBefore time.Time
-	// largeLease is not nil while this reader has the exclusive right to fetch batches above the normal size limit.
-	// wantsLarge holds the brokers from which it needs such a batch.
+	// Only one reader at a time may fetch batches larger than normalSize. largeLease is not nil while this reader holds
+	// that slot. wantsLarge holds the brokers from which it needs such a batch.
 	largeLease *fair.Lease
 	wantsLarge map[int32]bool
 
@@ -98,7 +99,7 @@ type result struct {
 	err                 error
 }
 
-// position returns the first offset whose result has not been returned to the caller.
+// position returns the offset of the first record of the partition that the Reader has not yet returned to its caller.
 func (p *partition) position() int64 {
 	if len(p.queue) > 0 {
 		return p.queue[0].offset
@@ -224,8 +225,9 @@ func (q *Query) includes(id kafka.TopicPartition) bool {
 	return len(q.Partitions) == 0 || slices.Contains(q.Partitions, id.Partition)
 }
 
-// Next returns the next result, or io.EOF at the end of the data or at the limit. If no result is ready, it waits up to
-// about timeout for one fetch response, and may then return nil without an error.
+// Next returns the next record as formatted by Query.Render. It returns io.EOF at the end of the data or after
+// Query.Limit records. If no record is buffered, it waits up to about timeout for one Fetch response, and returns nil,
+// nil if there is still none.
 func (r *Reader) Next(timeout time.Duration) ([]byte, error) {
 	if r.query.Limit > 0 && r.returned >= r.query.Limit {
 		return nil, io.EOF
@@ -266,7 +268,7 @@ func (r *Reader) Each(fn func([]byte) error) error {
 	}
 }
 
-// Ready reports whether Next can return a result without waiting, and the size of that result.
+// Ready reports whether Next can return a formatted record without blocking. If so, size is its length in bytes.
 func (r *Reader) Ready() (size int, ok bool) {
 	if p := r.nextPartition(); p != nil {
 		return len(p.queue[0].rendered), true
@@ -274,8 +276,8 @@ func (r *Reader) Ready() (size int, ok bool) {
 	return 0, false
 }
 
-// nextPartition returns the partition with the oldest queued result. It returns nil if another partition may still
-// produce an older one.
+// nextPartition returns the partition whose next buffered record has the oldest timestamp. It returns nil if a
+// partition that has not been fetched yet may have an older record.
 func (r *Reader) nextPartition() *partition {
 	var oldest *partition
 	horizon := int64(math.MaxInt64)
@@ -293,7 +295,8 @@ func (r *Reader) nextPartition() *partition {
 	return oldest
 }
 
-// Offsets returns, for each partition, the first offset whose result Next has not yet returned.
+// Offsets returns, for each partition, the offset from which to resume reading so that it continues after the last
+// record returned by Next.
 func (r *Reader) Offsets() map[kafka.TopicPartition]int64 {
 	offsets := make(map[kafka.TopicPartition]int64, len(r.partitions))
 	for _, p := range r.partitions {
@@ -302,7 +305,8 @@ func (r *Reader) Offsets() map[kafka.TopicPartition]int64 {
 	return offsets
 }
 
-// Cursor returns the reader's offsets as a Cursor. It is valid only for a query of one topic.
+// Cursor returns a pagination cursor from which a later query can resume reading. It may be used only if the query
+// reads a single topic.
 func (r *Reader) Cursor() Cursor { return newCursor(r.partitions) }
 
 // Scanned returns the number of records that the reader has examined.

@@ -42,7 +42,8 @@ func produce(t *testing.T, by *kgo.Client, records ...*kgo.Record) {
 	}
 }
 
-// read runs a query on topic "t". It returns the values without their padding, and the closed reader.
+// read runs a query on topic "t". It returns the record values with white space trimmed, and the Reader, which it has
+// closed.
 func read(t *testing.T, c *Conn, q Query) (values []string, r *Reader) {
 	t.Helper()
 	q.Topic = "t"
@@ -164,7 +165,7 @@ func TestQueryByKey(t *testing.T) {
 	}
 }
 
-func TestCompareWithSingleAndMultiplePasses(t *testing.T) {
+func TestTopicComparisonGivesSameResultWithMultiplePasses(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 3), moldautest.WithTopic("u", 1, "retention.ms=-1"))
 	c := connect(t, New(0), b.Addr())
 	left, _ := numbered(100, 3)
@@ -215,7 +216,7 @@ func TestByteQuotaAndReaderLimitApplyAcrossReaders(t *testing.T) {
 	}
 }
 
-func TestAbandonedReadsDoNotDelayLaterOnes(t *testing.T) {
+func TestCanceledReadsDoNotConsumeRateLimit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := New(0)
 		for range 10 * admissionsPerSecond {

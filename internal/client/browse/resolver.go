@@ -68,7 +68,8 @@ func (r *Resolver) Resolve(
 	return offsets, nil
 }
 
-// load fetches the start and end offsets once, so that all positions refer to the same snapshot.
+// load fetches and caches the partitions' start and end offsets, so that every Position is resolved against the same
+// values.
 func (r *Resolver) load(ctx context.Context, partitions []kafka.TopicPartition) (err error) {
 	if r.starts != nil {
 		return nil
@@ -101,8 +102,8 @@ func (r *Resolver) list(
 	}
 }
 
-// listOnce sends one round of ListOffsets requests and adds the offsets to found. It returns the partitions to retry
-// and the last error. An error without partitions is fatal.
+// listOnce sends ListOffsets for the partitions once and adds the results to found. It returns the partitions to retry
+// and the last error. If it returns an error but no partitions, the error is not retriable.
 func (r *Resolver) listOnce(
 	ctx context.Context, timestamp int64, partitions []kafka.TopicPartition, found map[kafka.TopicPartition]int64,
 ) ([]kafka.TopicPartition, error) {

@@ -13,16 +13,16 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// timeSlice is how long a reader may render records before it yields the CPU to other readers.
+// timeSlice is how long a reader may decode and format records before it yields the CPU to other readers.
 const timeSlice = 50 * time.Millisecond
 
-// scan processes the records of one fetch response in place, for at most the duration timeSlice. Records that it does
-// not reach are fetched again.
+// scan holds the state of processing one Fetch response. It stops after the duration timeSlice so that other readers
+// get the CPU. The remaining records are fetched again later.
 type scan struct {
 	*Reader
 	maxDecompressed int
-	// size is the number of bytes scanned. queueBudget is the number of bytes of rendered records that may yet be
-	// buffered for the current partition.
+	// size is the number of bytes scanned so far. queueBudget is the space, in bytes, that remains in the current
+	// partition's output buffer.
 	size, queueBudget int
 	started           time.Time
 	done              bool
@@ -115,9 +115,10 @@ func (s *scan) scanMessageSet(p *partition, data []byte) error {
 	return got.Err
 }
 
-// advancePast advances past a record and reports whether the record matches the query's key.
+// advancePast moves the partition's scan position past a record. It reports whether the record belongs in the output,
+// that is, whether it is before the end offset and matches Query.Key.
 func (s *scan) advancePast(p *partition, offset, timestampMs int64, key []byte, valueSize int) bool {
-	const overhead = 8 // overhead is the size in bytes of an empty record.
+	const overhead = 8 // overhead is the encoded size in bytes of a record without key and value.
 	s.advanceTo(p, offset+1)
 	if offset >= p.end {
 		return false
@@ -136,7 +137,7 @@ func (s *scan) advanceTo(p *partition, next int64) {
 	p.next = max(p.next, min(next, p.end))
 }
 
-// render renders the most recently scanned record and queues the result.
+// render formats the record that was just scanned with Query.Render, and appends the output to the partition's buffer.
 func (s *scan) render(p *partition, r *kgo.Record) {
 	if s.started.IsZero() {
 		s.started = time.Now()
@@ -155,10 +156,11 @@ func (s *scan) render(p *partition, r *kgo.Record) {
 	s.done = s.queued >= 2*queueSize || time.Since(s.started) > timeSlice
 }
 
-// aborts tracks the aborted transactions while the batches of a response are scanned.
+// aborts tracks aborted transactions while a Fetch response is scanned, so that their records can be recognized.
 type aborts struct {
 	ahead []kmsg.FetchResponseTopicPartitionAbortedTransaction
-	open  map[int64]bool // open holds the producer IDs whose current transaction is aborted.
+	// open holds the IDs of the producers that are inside an aborted transaction at the current scan position.
+	open map[int64]bool
 }
 
 func newAborts(all []kmsg.FetchResponseTopicPartitionAbortedTransaction) aborts {

@@ -12,14 +12,14 @@ import (
 
 const (
 	forever = time.Duration(math.MaxInt64)
-	// recentWindow is how long events count as recent. It is three times the default max.poll.interval.ms, so that an
-	// event with that period is seen repeatedly.
+	// recentWindow is the maximum age of the group events that the analysis considers. It is three times the default
+	// max.poll.interval.ms, so that repeated poll timeouts fall into one window.
 	recentWindow = 15 * time.Minute
-	// manyRebalances is the number of rebalances within recentWindow that indicates an unstable group. Starting and
-	// then restarting a group causes fewer.
+	// manyRebalances is the number of rebalances within recentWindow at which a group counts as unstable. It is higher
+	// than the number that a normal start and restart of the consumers cause.
 	manyRebalances = 5
-	// manyStarts is how often consumers must restart at the same offset for the record there to count as a poison
-	// record.
+	// manyStarts is the number of consumer restarts at the same offset after which the record at that offset is
+	// diagnosed as a poison record.
 	manyStarts = 3
 	// retentionWarnRatio is the fraction of the retention limit above which unread records are at risk.
 	retentionWarnRatio = 0.75
@@ -28,11 +28,11 @@ const (
 // cause is a possible reason for lag, with a predicate that selects the partitions it explains.
 type cause struct {
 	matches func(*Partition) bool
-	// describe builds the finding for the matching partitions, which are sorted by descending lag.
+	// describe builds the diagnosis for the partitions that have this cause of lag. They are sorted by descending lag.
 	describe func([]*Partition) Finding
 }
 
-// causes returns the causes for a consumer group in order of precedence.
+// causes returns the possible causes of a consumer group's lag, in the order in which they are tested.
 func (q *analysis) causes() []cause {
 	unstable := q.isUnstable()
 	returns := len(q.Members) == 0 && q.assignmentAge <= q.tolerance &&
@@ -53,7 +53,8 @@ func (q *analysis) causes() []cause {
 	}
 }
 
-// whenBehind restricts a predicate to the partitions whose oldest unread record has waited longer than the tolerance.
+// whenBehind returns a predicate that is true if matches is true and the partition is lagging, which means that its
+// oldest unread record is older than q.tolerance.
 func (q *analysis) whenBehind(matches func(*Partition) bool) func(*Partition) bool {
 	return func(p *Partition) bool { return p.waitTime() > q.tolerance && matches(p) }
 }
@@ -63,8 +64,9 @@ func (q *analysis) hasRetentionRisk(p *Partition) bool {
 	return p.lostOffsets() > 0 || p.waitTime() > q.tolerance && (p.expiresByTime() || p.expiresBySize())
 }
 
-// hasPoisonRecord reports whether reading restarts repeatedly at the committed offset because members exit or seek
-// back. Restarts that are caused by slow members or by rebalances do not count.
+// hasPoisonRecord reports whether the group is stuck on a record that it cannot process. The symptom is that consumers
+// repeatedly restart from the committed offset because they exit or seek back. Restarts caused by poll timeouts or
+// rebalances are ignored.
 func (q *analysis) hasPoisonRecord(p *Partition) bool {
 	starters, stuck := q.readersStartedAtCommit(p), q.sinceCommit(p)
 	if countStarts(starters) < manyStarts {
@@ -83,7 +85,8 @@ func (q *analysis) hasPoisonRecord(p *Partition) bool {
 			p.waitTime() > q.tolerance
 }
 
-// readersStartedAtCommit returns the group's consumer connections that started to fetch at the committed offset.
+// readersStartedAtCommit returns the group's consumer connections whose first fetch from p was at the current committed
+// offset.
 func (q *analysis) readersStartedAtCommit(p *Partition) []observed.Reader {
 	return filter(p.Readers, func(r observed.Reader) bool {
 		return q.knownClients[r.Client] && r.Starts > 0 && r.Start.Offset == p.position() &&
@@ -123,8 +126,8 @@ func (q *analysis) isUnstable() bool {
 		intervals = append(intervals, q.rebalances[i-1].Ago-q.rebalances[i].Ago)
 	}
 	slices.Sort(intervals)
-	// Compare the time since the last rebalance with the second longest interval between rebalances. The longest one
-	// may be the stable period before a deployment.
+	// The group is still unstable if the last rebalance is recent compared with the earlier intervals between
+	// rebalances. Ignore the longest interval, which may be the stable period before the trouble began.
 	return q.rebalances[n-1].Ago <= 2*intervals[len(intervals)-2]
 }
 
@@ -144,8 +147,8 @@ func (q *analysis) isThrottled(p *Partition) bool {
 	return r != nil && r.Throttle > 0 && r.ThrottledAgo < r.Throttle+q.tolerance
 }
 
-// isStalled reports whether the committed offset has not advanced within the tolerance, although the assignment has
-// been stable for that long.
+// isStalled reports whether the partition's committed offset has not advanced for longer than q.tolerance. Time before
+// the last change of the assignment does not count.
 func (q *analysis) isStalled(p *Partition) bool {
 	return min(q.sinceCommit(p), q.assignmentAge) > q.tolerance
 }
@@ -169,21 +172,21 @@ func (q *analysis) cannotKeepUp(p *Partition) bool {
 	return out > 0 && p.produceRate() >= 0.95*out
 }
 
-// isHot reports whether the consumer cannot keep up with a partition that receives most of its topic's records, or four
-// times its fair share.
+// isHot reports whether p is a hot partition that its consumer cannot keep up with. A hot partition receives most of
+// its topic's records, or more than four times the average per partition.
 func (q *analysis) isHot(p *Partition) bool {
 	share, fair := q.trafficShare(p), 1/float64(q.topics[p.Topic].partitions)
 	return q.cannotKeepUp(p) && (share > max(0.5, 1.5*fair) || share > 4*fair)
 }
 
-// reader returns the connection on which the group reads a partition, or nil if none was observed.
+// reader returns the consumer connection through which the group fetches from p, or nil if the brokers have seen none.
 func (q *analysis) reader(p *Partition) *observed.Reader {
 	candidates := filter(p.Readers, func(r observed.Reader) bool {
 		if p.Owner != nil {
 			return r.Client == *p.Owner
 		}
-		// In a group without members, assume that a fetching connection belongs to the group if the committed offset
-		// advances and the connection has fetched past that offset.
+		// Consumers with manual assignment commit offsets without joining the group. Attribute a connection to such a
+		// group if the committed offset is advancing and lies in the range that the connection has fetched.
 		return len(q.Members) == 0 && q.sinceCommit(p) < min(q.assignmentAge, recentWindow) &&
 			len(q.Commits[p.Topic][p.Index]) > 1 &&
 			r.Last.Ago <= max(q.tolerance, q.sinceCommit(p)) && r.Start.Offset < p.Committed &&
@@ -198,7 +201,8 @@ func (q *analysis) reader(p *Partition) *observed.Reader {
 			candidates = fitting
 		}
 	}
-	// Ignore a consumer connection if a newer one resumed at its last offset, because the client has reconnected.
+	// If a newer connection started fetching at the offset where an older one stopped, the consumer has reconnected.
+	// Ignore the older connection.
 	candidates = filter(candidates, func(r observed.Reader) bool {
 		return !slices.ContainsFunc(candidates, func(next observed.Reader) bool {
 			return next.Start.Offset == r.Last.Offset && next.Start.Ago < r.Last.Ago

@@ -37,7 +37,8 @@ func (q *analysis) retentionFinding(ps []*Partition) Finding {
 		f.Command = fmt.Sprintf("moldau groups reset %s -t %s:%d --to-earliest",
 			human.ShellQuote(q.Name), p.Topic, p.Index)
 		if q.Share {
-			// Do not suggest an offset reset for a share group, because it would process acknowledged records again.
+			// Do not suggest an offset reset for a share group, because the group would then receive acknowledged
+			// records again.
 			f.Hint = "The records are lost, and the group continues with the remaining ones. Increase the retention."
 			f.Command = ""
 		}
@@ -107,8 +108,8 @@ func (q *analysis) poisonRecordFinding(ps []*Partition) Finding {
 		Command: fmt.Sprintf("moldau groups reset %s -t %s:%d --to-offset %d",
 			human.ShellQuote(q.Name), p.Topic, p.Index, p.Unread+1),
 	}
-	// If several partitions are stuck, the poison record may be in any of them, because a crashing member stalls all
-	// its partitions. Do not suggest a command that skips a record, because it could skip a valid one.
+	// A crashing consumer stalls all its partitions, so if several are stuck, it is unknown which one holds the poison
+	// record. Do not suggest skipping a record in that case, because it could be a valid one.
 	if len(ps) > 1 {
 		var suspects []string
 		for _, p := range ps[:min(len(ps), maxEvidence)] {
@@ -133,8 +134,8 @@ func (q *analysis) rebalancesFinding(ps []*Partition) Finding {
 		Evidence: append(eventEvidence(q.Events), lagEvidence(ps)),
 		Hint:     "A member takes too long between two polls: lower max.poll.records, or raise max.poll.interval.ms.",
 	}
-	// Prefer a member's departure as the reported trigger of the rebalances, because most join requests are only a
-	// reaction to another member leaving.
+	// Report members that left as the trigger of the rebalances, if there are any. Joins are less informative, because
+	// members usually rejoin only after another member has left.
 	triggers := filter(q.departures, func(e observed.Event) bool { return e.Ago < recentWindow })
 	if len(triggers) < 2 {
 		triggers = filter(q.Events, func(e observed.Event) bool { return e.Kind != observed.Rebalance })
@@ -281,8 +282,8 @@ func (q *analysis) skewFinding(ps []*Partition) Finding {
 func (q *analysis) tooFewMembersFinding(ps []*Partition) Finding {
 	in, out := q.totalRates(q.Partitions)
 	if in < 0.95*out {
-		// If the group as a whole consumes faster than records arrive, estimate the required members from the rates of
-		// the lagging partitions only.
+		// The group keeps up overall, so only some partitions lag. Estimate the number of consumers needed from the
+		// rates of those partitions alone.
 		in, out = q.totalRates(ps)
 	}
 	members, partitions := max(1, len(q.Members)), q.topics[ps[0].Topic].partitions

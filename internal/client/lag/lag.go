@@ -22,7 +22,7 @@ import (
 // DefaultTolerance is slightly longer than the longest common commit interval, which is 30 s in Kafka Streams.
 const DefaultTolerance = 40 * time.Second
 
-// Group holds everything that is known about a group.
+// Group is the input of the lag analysis: a group's state, members, recent events and partitions.
 type Group struct {
 	observed.Group
 	Name string
@@ -37,7 +37,8 @@ type Group struct {
 	Partitions []*Partition
 }
 
-// Partition holds the leader's observations of a partition, and the readers seen by all its replicas.
+// Partition is the input of the lag analysis for one partition. It combines the offsets reported by the leader with the
+// consumer connections reported by all replicas.
 type Partition struct {
 	observed.Partition
 	Topic string
@@ -48,16 +49,18 @@ type Partition struct {
 	Owner *observed.Client
 	// StoredLag is a share group's lag as reported by its coordinator. It is set only if Queue is nil.
 	StoredLag *int64
-	// LockOwner is the client of the member that holds the lock on the oldest record of a share group, or the zero
-	// value if it is unknown.
+	// LockOwner identifies the share group member that has acquired the partition's oldest unacknowledged record. It is
+	// the zero value if the member is unknown.
 	LockOwner observed.Client
-	// Problem explains why the partition could not be observed. It is normally empty.
+	// Problem is the reason why no diagnostics are available for the partition, such as an unreachable leader. It is
+	// empty otherwise.
 	Problem string
 	// Producer is the ID of the producer whose open transaction holds back the last stable offset. TransactionalID is
 	// empty if it is unknown.
 	Producer        int64
 	TransactionalID string
-	// Keys counts each key among the newest Sampled records, if the partition was sampled.
+	// Keys holds the number of occurrences of each record key in a sample of the partition's newest records. Sampled is
+	// the size of the sample, or 0 if none was taken.
 	Keys    map[string]int
 	Sampled int
 }
@@ -91,7 +94,7 @@ type Finding struct {
 	Sentence string   `json:"sentence"`
 	Evidence []string `json:"evidence"`
 	Hint     string   `json:"hint"`
-	// Command is an optional shell command that accompanies the hint.
+	// Command is an optional shell command that the user can run to follow the advice in Hint.
 	Command string `json:"command,omitempty"`
 	// Topic, Partition and Offset identify the first unread record of the most affected partition.
 	Topic     string `json:"topic"`
@@ -101,7 +104,8 @@ type Finding struct {
 
 // Explanation is the result of Explain for one group.
 type Explanation struct {
-	// Sentence is the summary of the first finding, or states that the group keeps up.
+	// Sentence is a one-sentence summary of the most urgent finding. If there are no findings, it says that the group
+	// is not lagging.
 	Sentence string `json:"sentence"`
 	// Lag is the number of unread offsets. WaitedMs is how long the oldest of them has waited, in milliseconds.
 	Lag      int64 `json:"lag"`
@@ -116,15 +120,15 @@ type analysis struct {
 	tolerance time.Duration
 	// rebalances holds the recent rebalance events, and departures holds the events in which a member left.
 	rebalances, departures []observed.Event
-	// assignmentAge is how long the current assignment has been in effect.
+	// assignmentAge is the time since the group's partition assignment last changed.
 	assignmentAge time.Duration
-	// knownClients holds the current and former members.
+	// knownClients holds the client ID and host of each current and former member of the group.
 	knownClients map[observed.Client]bool
 	topics       map[string]traffic
 }
 
-// Explain returns the reasons why a group is behind. It reports partitions whose records have waited longer than
-// tolerance, or clearly will.
+// Explain returns the reasons for a group's lag. It reports the partitions whose records have waited, or are expected
+// to wait, longer than tolerance to be consumed.
 func Explain(g *Group, tolerance time.Duration) Explanation {
 	q := newAnalysis(g, tolerance)
 	open := filter(g.Partitions, func(p *Partition) bool { return p.lag() > 0 || p.Problem != "" })
@@ -139,7 +143,7 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 			e.Findings = append(e.Findings, f)
 		}
 	}
-	// If retention threatens unread records, report that as a finding in addition to the cause of the lag.
+	// Warn if retention may soon delete unread records. This warning is separate from the cause of the lag.
 	report(filter(g.Partitions, q.hasRetentionRisk), q.retentionFinding)
 	causes, verb := q.causes(), "commit"
 	if g.Share {

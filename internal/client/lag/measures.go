@@ -25,11 +25,12 @@ func (p *Partition) lag() int64 {
 	return min(unread, *cmp.Or(p.StoredLag, &unread))
 }
 
-// position returns the offset at which a new member would start to read.
+// position returns the offset at which a consumer would resume: the committed offset or the log start offset, whichever
+// is higher.
 func (p *Partition) position() int64 { return max(p.Committed, p.LogStartOffset) }
 
-// lostOffsets returns the number of offsets that were deleted before they were committed. A single offset is ignored,
-// because it is usually a transaction marker.
+// lostOffsets returns how far the group's committed offset is below the log start offset, that is, how many records
+// were deleted unread. A gap of one is ignored, because it is usually a transaction marker.
 func (p *Partition) lostOffsets() int64 {
 	if n := p.LogStartOffset - p.Committed; p.Committed >= 0 && n > 1 {
 		return n
@@ -37,8 +38,8 @@ func (p *Partition) lostOffsets() int64 {
 	return 0
 }
 
-// waitTime returns how long the first unread record has been in the log. Producers can set any timestamp, so the
-// observed history of the high watermark takes precedence.
+// waitTime returns how long the first unread record has been in the log. It starts from the record's timestamp.
+// Producers can set any timestamp, so it corrects the estimate with the broker's samples of the high watermark.
 func (p *Partition) waitTime() time.Duration {
 	if p.lag() == 0 {
 		return 0
@@ -54,7 +55,8 @@ func (p *Partition) waitTime() time.Duration {
 	return waited
 }
 
-// blocks reports whether an open transaction prevents r from reading further.
+// blocks reports whether the consumer r uses read_committed and is held at the last stable offset by an open
+// transaction.
 func (p *Partition) blocks(r observed.Reader) bool {
 	return r.ReadCommitted && p.LastStableOffset < p.HighWatermark && r.Last.Offset >= p.LastStableOffset
 }

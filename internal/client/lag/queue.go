@@ -8,14 +8,14 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 )
 
-// queueCauses returns the causes for a share group in order of precedence. Partition leaders know which member holds
-// each record, so nothing has to be inferred from fetches and commits.
+// queueCauses returns the possible causes of a share group's lag, in the order in which they are tested. The tests use
+// the per-record delivery state that the partition leaders keep.
 func (q *analysis) queueCauses() []cause {
 	return []cause{
 		{func(p *Partition) bool { return p.Problem != "" }, q.unavailableFinding},
 		{func(p *Partition) bool { return p.Owner == nil && !q.subscribes(p.Topic) }, q.noConsumerFinding},
-		// An unassigned partition is not reported as having no consumer if a member subscribes to its topic, because it
-		// is about to be assigned.
+		// An unassigned partition that reaches this rule has a subscribed member and will be assigned soon. Report its
+		// cause of lag as unknown, not as a missing consumer.
 		{q.whenBehind(func(p *Partition) bool { return p.Owner == nil }), q.unknownFinding},
 		{
 			q.whenBehind(func(p *Partition) bool { return p.isRedelivering() && p.Queue.Expired > p.Queue.Released }),
@@ -41,15 +41,16 @@ func (q *analysis) subscribes(topic string) bool {
 	return len(q.Members) > 0 && slices.Contains(q.Topics, topic)
 }
 
-// isRedelivering reports whether the oldest record, or most records, are being redelivered. The second test is needed
-// because the oldest record may just have reached the delivery limit.
+// isRedelivering reports whether a share group is redelivering records: either its oldest record has been delivered
+// more than once, or most deliveries end in a release or a lock timeout. The oldest record alone is not enough, because
+// it is replaced whenever it reaches the delivery limit.
 func (p *Partition) isRedelivering() bool {
 	s := p.Queue
 	return s != nil && (s.Deliveries > 1 || s.Expired+s.Released > s.Accepted+s.Rejected)
 }
 
-// hasStuckRecord reports whether a member holds the oldest record while either nothing is being acknowledged or nearly
-// all later records have been acknowledged.
+// hasStuckRecord reports whether one unacknowledged record holds back a share group. That is the case if a member has
+// acquired the oldest record, and the group has either stopped acknowledging or acknowledged nearly all later records.
 func (q *analysis) hasStuckRecord(p *Partition) bool {
 	if p.Queue == nil {
 		return false

@@ -44,7 +44,7 @@ func TestExplainShareGroupLag(t *testing.T) {
 			g.Topics = []string{"jobs"}
 			p.Owner = nil
 			p.Queue = nil
-		}, // The member has just joined and has no assignment yet.
+		}, // In the case above, the member has just joined and has no assignment yet.
 		"The group is behind": func(_ *Group, p *Partition) { p.Queue.Accepted = 0 },
 	} {
 		member := observed.NewClient("w", "h")

@@ -29,15 +29,15 @@ const (
 
 // Config specifies how to connect to a cluster.
 type Config struct {
-	// Options configure the client that creates topics and requests metadata. They must include kgo.SeedBrokers. The
-	// options kgo.Dialer and kgo.SASL also apply to the connections that carry the load.
+	// Options configure the client that creates topics and requests metadata. They must include kgo.SeedBrokers.
+	// kgo.Dialer and kgo.SASL also apply to the benchmark's own Produce and Fetch connections.
 	Options []kgo.Opt
 	// PIDs are the process IDs of the brokers, if they run on this machine. If PIDs is nil, Open looks for the
 	// processes that listen on the brokers' ports (Linux only).
 	PIDs []int
 }
 
-// Cluster is a connection to the cluster under test. It runs one load at a time.
+// Cluster is a connection to the cluster under test. It runs one benchmark at a time.
 type Cluster struct {
 	config Config
 	dialer dialer
@@ -122,7 +122,7 @@ func (c *Cluster) localPIDs() []int {
 	return pids
 }
 
-// Topic specifies the topic that a load uses.
+// Topic specifies the topic that a benchmark uses.
 type Topic struct {
 	// Name is the name of the topic. If it is empty, a random name is generated. An existing topic is used unchanged
 	// and is not deleted.
@@ -154,8 +154,8 @@ type leader struct {
 	partitions []int32
 }
 
-// Topics that a load creates have a short retention time, so their data expires if the process dies before it deletes
-// them.
+// Benchmark topics have a short retention time, so that their data expires even if the load generator crashes before
+// deleting them.
 const (
 	retention       = time.Hour
 	fileDeleteDelay = time.Second

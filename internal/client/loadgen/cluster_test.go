@@ -59,7 +59,7 @@ func records(t *testing.T, b *moldautest.Broker, topic string) int64 {
 	return sum
 }
 
-// small returns the options of a produce load that finishes quickly.
+// small returns the options of a Produce benchmark that finishes quickly.
 func small() ProduceOptions {
 	return ProduceOptions{
 		Topic: Topic{Partitions: 3}, Window: Window{Bytes: 300_000}, Connections: 2, InFlight: 3,
@@ -248,7 +248,8 @@ func TestConsumeFillsTopicAndReadsItRepeatedly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The run reads ten times the size of the topic, so the consumers must have restarted from the beginning.
+	// The benchmark reads ten times the size of the topic, which is possible only if the consumers wrap around to the
+	// first offset.
 	if r.Bytes < o.Window.Bytes || r.Records < r.Bytes/130 || r.APIVersions["Fetch"] < 12 {
 		t.Errorf("%d records in %d bytes, versions %v", r.Records, r.Bytes, r.APIVersions)
 	}
@@ -313,7 +314,8 @@ func TestEndToEndReceivesEveryRecord(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The measurement may overrun on a busy machine, so derive the expected number of records from its actual duration.
+	// On a busy machine the benchmark may run longer than configured, so derive the expected number of records from its
+	// actual duration.
 	due := 2000 * r.Seconds
 	if r.Missing != 0 || float64(r.Records) < due*0.9-2000*r.BehindSeconds || r.Latency.Count != r.Records ||
 		!r.Latency.Corrected {
@@ -343,8 +345,8 @@ func TestEndToEndLatencyIncludesBrokerPause(t *testing.T) {
 	if r.Load.Late == nil || r.Load.Late.Max > 500 || r.Load.Late.Count > r.Records {
 		t.Errorf("the load was late by %+v", r.Load.Late)
 	}
-	// About half of all records were scheduled during the pause and waited for half of it on average. A single late
-	// request would not affect p90.
+	// About half of the records were scheduled while the broker was paused, so the pause must show in the p90 latency.
+	// Without the correction for coordinated omission, only one request would be slow.
 	if r.Latency.P90 < 300 || r.Latency.Max < 900 || r.Missing != 0 {
 		t.Errorf("latency %+v, %d missing", r.Latency, r.Missing)
 	}
@@ -360,7 +362,7 @@ func TestEndToEndRejectsExistingTopic(t *testing.T) {
 	}
 }
 
-func TestCompareAlternatesClusters(t *testing.T) {
+func TestCompareAlternatesOrderOfClustersBetweenRounds(t *testing.T) {
 	t.Parallel()
 	_, a := open(t)
 	_, b := open(t)

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// Load is a function that runs one load on a cluster and returns its result.
+// Load is a function that runs one benchmark on a cluster and returns its result.
 type Load func(ctx context.Context, c *Cluster) (*Result, error)
 
-// Comparison holds the results of running the same load alternately on two clusters, A and B.
+// Comparison holds the results of running the same benchmark alternately on two clusters, A and B.
 type Comparison struct {
 	Schema  string    `json:"schema"`
 	A       []*Result `json:"a"`
@@ -47,8 +47,9 @@ func NewSpread(values []float64) Spread {
 	return Spread{Median: (sorted[(n-1)/2] + sorted[n/2]) / 2, Min: sorted[0], Max: sorted[n-1], Values: values}
 }
 
-// Compare runs the load alternately on a and b, so that changes in the machine's speed affect both clusters equally.
-// The order is reversed in every second round. Compare calls beforeRun before each run, and stops at the first error.
+// Compare runs the benchmark alternately on the clusters a and b, so that changes in the machine's speed affect both
+// equally. The order is reversed in every second round. Compare calls beforeRun before each run, and stops at the first
+// error.
 func Compare(
 	ctx context.Context, a, b *Cluster, rounds int, load Load, beforeRun func(round int, c *Cluster),
 ) (*Comparison, error) {

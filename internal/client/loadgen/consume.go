@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// ConsumeOptions configures a load of Fetch requests that repeatedly read a topic from start to end.
+// ConsumeOptions configures a Fetch benchmark, which repeatedly reads a topic from start to end.
 type ConsumeOptions struct {
 	Topic  Topic  `json:"topic"`
 	Window Window `json:"window"`
@@ -23,8 +23,8 @@ type ConsumeOptions struct {
 	Consumers int `json:"consumers"`
 	// FetchBytes is the maximum number of bytes requested from a partition, like max.partition.fetch.bytes.
 	FetchBytes int `json:"fetchBytes"`
-	// Fill is the number of bytes to produce before the run if the topic is empty. RecordSize, BatchSize and Codec
-	// apply to those records.
+	// Fill is the number of bytes to produce before the benchmark if the topic is empty. RecordSize, BatchSize and
+	// Codec configure the records that are produced for that purpose.
 	Fill       int64 `json:"fillBytes"`
 	RecordSize int   `json:"recordSize"`
 	BatchSize  int   `json:"batchSize"`
@@ -34,7 +34,8 @@ type ConsumeOptions struct {
 // fetchWait is the maximum time that a broker waits for records (fetch.max.wait.ms).
 const fetchWait = 500 * time.Millisecond
 
-// Consume runs a load of Fetch requests and returns the result. It creates and fills the topic if necessary.
+// Consume runs a Fetch benchmark and returns the result. It first creates the topic and fills it with records if
+// necessary.
 func (c *Cluster) Consume(ctx context.Context, o ConsumeOptions) (_ *Result, err error) {
 	t, err := c.prepareTopic(ctx, ScenarioConsume, o.Topic)
 	if err != nil {
@@ -142,16 +143,17 @@ func (f *fetcher) loop() error {
 type fetchFrame struct {
 	partition int32
 	version   int16
-	// start is the log start offset of the partition, and offset is the next offset to fetch. At the end of the
-	// partition, offset returns to start.
+	// start is the log start offset of the partition, and offset is the next offset to fetch. When offset reaches the
+	// end of the partition, it wraps around to start.
 	start, offset int64
 	request       []byte
 	// offsetAt is the byte position of the fetch offset in request.
 	offsetAt int
-	// header is the size of the response header. The other fields are byte positions in the response body: the
-	// top-level error code, the partition's error code, the high watermark, and the length of the records.
+	// header is the size of the Fetch response header. errorAt, partitionErrorAt, highWatermarkAt and recordsAt are the
+	// byte positions in the response body of the top-level error code, the partition's error code, the high watermark
+	// and the length of the records.
 	header, errorAt, partitionErrorAt, highWatermarkAt, recordsAt int
-	// compact is true if the length of the records is encoded as a varint.
+	// compact is true if the Fetch response uses the flexible encoding, in which the length of the records is a varint.
 	compact bool
 	// tail is the number of bytes that follow the records in a response.
 	tail int
@@ -184,7 +186,8 @@ func newFetchFrame(t *topic, partition int32, version int16, start int64, fetchB
 	return f
 }
 
-// findLayout finds the byte position of each response field by encoding two responses that differ only in that field.
+// findLayout determines the byte position of each field in a Fetch response. It encodes two responses that differ only
+// in that field and finds the first byte that differs.
 func (f *fetchFrame) findLayout(t *topic) {
 	encode := func(change func(*kmsg.FetchResponse, *kmsg.FetchResponseTopicPartition)) []byte {
 		resp := kmsg.NewPtrFetchResponse()
@@ -222,7 +225,7 @@ func firstDifference(a, b []byte) int {
 	return min(len(a), len(b))
 }
 
-// encode returns the request for the next offset.
+// encode writes the next fetch offset into the pre-encoded Fetch request and returns the request.
 func (f *fetchFrame) encode() []byte {
 	binary.BigEndian.PutUint64(f.request[f.offsetAt:], uint64(f.offset))
 	return f.request

@@ -11,7 +11,8 @@ import (
 // kernel discards the remaining bytes.
 const fetchBuffer = 4 << 10
 
-// discardBuffer supplies the length argument of recvfrom. With MSG_TRUNC, the kernel never writes to the buffer.
+// discardBuffer is a dummy buffer for recvfrom with MSG_TRUNC. The kernel uses only its length, to decide how many
+// bytes to discard.
 var discardBuffer [1 << 20]byte
 
 // discard skips n bytes of a response. It uses MSG_TRUNC to drop unread bytes in the kernel without copying them, so

@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// EndToEndOptions configures a load that produces records at a constant rate and measures their latency until a
+// EndToEndOptions configures a benchmark that produces records at a constant rate and measures the time until a
 // consumer receives them.
 type EndToEndOptions struct {
 	Topic  Topic  `json:"topic"`
@@ -40,7 +40,8 @@ type EndToEndOptions struct {
 // send time.
 const stampSize = 8
 
-// MinEndToEndRecord is the smallest RecordSize of an end-to-end run.
+// MinEndToEndRecord is the minimum record size in bytes for an end-to-end latency test, because each value must hold a
+// timestamp.
 const MinEndToEndRecord = stampSize
 
 // deliveryTimeout is how long the consumers wait for outstanding records after the producers have stopped.
@@ -183,8 +184,8 @@ func (s *e2eProducer) work(ctx context.Context) error {
 	return preferContextError(ctx, writeErr)
 }
 
-// write sends records at their scheduled times until the run stops. For each request, it sends the number of records to
-// the channel named waiting.
+// write produces records at their scheduled times until the run stops. It passes each request's record count on the
+// channel "waiting" to the goroutine that reads the responses.
 func (s *e2eProducer) write(slots chan<- struct{}, waiting chan<- int) error {
 	defer close(waiting)
 	for {
@@ -214,7 +215,9 @@ func (s *e2eProducer) buildRequest() (records int) {
 		s.builder.Append(wall, nil, s.value)
 		records++
 	}
-	if records == 0 { // The timer fired slightly early, so send the next record now.
+	// No record is due yet, because the timer fired slightly early. Send the next record anyway, so that the batch is
+	// not empty.
+	if records == 0 {
 		binary.BigEndian.PutUint64(s.value, uint64(s.due))
 		s.builder.Append(wall, nil, s.value)
 		s.due += s.interval
@@ -292,7 +295,8 @@ func (f *e2eConsumer) work(ctx context.Context) error {
 			if deadline.IsZero() {
 				deadline = time.Now().Add(deliveryTimeout)
 			} else if time.Now().After(deadline) {
-				// Stop waiting for the outstanding records. This is not an error, because Result.Missing counts them.
+				// The delivery timeout has expired, so stop waiting for the remaining records. They are reported in
+				// Result.Missing, not as an error.
 				return nil
 			}
 		}

@@ -18,7 +18,7 @@ type Codec compress.Codec
 // MarshalText returns the codec's name.
 func (c Codec) MarshalText() ([]byte, error) { return []byte(compress.Codec(c).String()), nil }
 
-// batch is a prebuilt record batch that a load sends repeatedly.
+// batch is a prebuilt record batch that the load generator sends repeatedly.
 type batch struct {
 	bytes   record.Batch
 	records int
@@ -73,7 +73,8 @@ type frame struct {
 	request []byte
 	// records is the number of records in the request, and bytes is the total size of its batches.
 	records, bytes int
-	// size is the size of a successful response, and codes holds the byte positions of its error codes.
+	// size is the size in bytes of a successful Produce response, and codes holds the byte positions of the partition
+	// error codes in it.
 	size    int
 	codes   []int
 	header  int
@@ -98,8 +99,8 @@ func (f *frame) check(payload []byte) error {
 	return nil
 }
 
-// produceFrames encodes a set of requests that together write the batch once to each partition. Each request covers at
-// most BatchesPerRequest partitions.
+// produceFrames encodes Produce requests that together write one copy of the batch to each partition. Each request
+// covers at most BatchesPerRequest partitions.
 func produceFrames(t *topic, partitions []int32, version int16, b batch, o ProduceOptions) []frame {
 	perRequest := max(o.BatchesPerRequest, 1)
 	frames := make([]frame, (len(partitions)+perRequest-1)/perRequest)
@@ -153,7 +154,7 @@ func produceResponseLayout(req *kmsg.ProduceRequest, header int) (size int, code
 	for i := 0; i < len(succeeded); i++ {
 		if succeeded[i] != failed[i] {
 			codes = append(codes, header+i)
-			i++ // Skip the second byte of the error code.
+			i++ // An error code has two bytes, so skip the second one.
 		}
 	}
 	return header + len(succeeded), codes

@@ -121,7 +121,7 @@ func versioned(req kmsg.Request, version int16) kmsg.Request {
 	return req
 }
 
-func TestFrameCheckDetectsProduceErrors(t *testing.T) {
+func TestProduceResponseCheckDetectsPartitionErrors(t *testing.T) {
 	for version := int16(3); version <= kmsg.NewPtrProduceRequest().MaxVersion(); version++ {
 		frames := produceFrames(testTopic(), []int32{0, 1, 2, 3, 4}, version, newBatch(10, 0, 0),
 			ProduceOptions{Acks: -1, BatchesPerRequest: 5})
@@ -148,7 +148,7 @@ func TestFrameCheckDetectsProduceErrors(t *testing.T) {
 	}
 }
 
-func TestFrameCheckRejectsMalformedResponses(t *testing.T) {
+func TestProduceResponseCheckRejectsMalformedResponses(t *testing.T) {
 	frames := produceFrames(testTopic(), []int32{0}, 13, newBatch(10, 0, 0), ProduceOptions{Acks: -1})
 	for _, payload := range [][]byte{nil, {0}, bytes.Repeat([]byte{0xff}, 64)} {
 		if err := frames[0].check(payload); err == nil {
@@ -225,7 +225,7 @@ func TestFetchCountsOnlyCompleteBatches(t *testing.T) {
 	}
 }
 
-func TestFetchRestartsAtHighWatermark(t *testing.T) {
+func TestFetchWrapsAroundToLogStartAfterHighWatermark(t *testing.T) {
 	f := newFetchFrame(testTopic(), 3, 18, 2, 1<<20)
 	stream := encodeFetchResponse(18, func(r *kmsg.FetchResponse) {
 		r.Topics[0].Partitions[0].RecordBatches = batchesAt(90, 10)

@@ -51,7 +51,7 @@ func newMeter() *meter {
 	return m
 }
 
-// shard returns the shard of the i-th connection.
+// shard returns the set of counters that connection i updates.
 func (m *meter) shard(i int) *shard { return &m.shards[i%meterShards] }
 
 // count adds c to the shard's totals.

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ProduceOptions configures a load of Produce requests.
+// ProduceOptions configures a Produce benchmark.
 type ProduceOptions struct {
 	Topic  Topic  `json:"topic"`
 	Window Window `json:"window"`
@@ -38,7 +38,7 @@ type ProduceOptions struct {
 	transactionalID *string
 }
 
-// Produce runs a load of Produce requests and returns the result. scenario is copied to Result.Scenario.
+// Produce runs a Produce benchmark and returns the result. scenario is the label to store in Result.Scenario.
 func (c *Cluster) Produce(ctx context.Context, scenario string, o ProduceOptions) (_ *Result, err error) {
 	t, err := c.prepareTopic(ctx, scenario, o.Topic)
 	if err != nil {
@@ -48,7 +48,7 @@ func (c *Cluster) Produce(ctx context.Context, scenario string, o ProduceOptions
 	return c.produce(ctx, scenario, t, o)
 }
 
-// produce runs a load of Produce requests on a topic that has already been prepared.
+// produce runs a Produce benchmark on a topic that already exists and has leaders.
 func (c *Cluster) produce(ctx context.Context, scenario string, t *topic, o ProduceOptions) (*Result, error) {
 	conns, closeAll, err := c.connect(ctx, t, o.Connections, readBuffer)
 	if err != nil {
@@ -100,14 +100,14 @@ type producer struct {
 	run   *run
 	conn  *Conn
 	shard *shard
-	// frames are the encoded requests, which the producer sends round-robin starting at index next. They are read-only
-	// and shared between producers, except that a transactional producer modifies its own copy.
+	// frames holds the pre-encoded Produce requests, which are sent round-robin. next is the index of the next one.
+	// Producers share the slice and must not modify it, but a transactional producer has a private copy.
 	frames   []frame
 	next     int
 	inFlight int
 	noAcks   bool
-	// interval is the time between requests, or 0 for no rate limit. due is the scheduled time of the next request,
-	// relative to the start of the run. Before the producer starts, due holds its initial delay.
+	// interval is the time between requests, or 0 if there is no rate limit. due is the scheduled time of the next
+	// request, relative to the start of the run. Its initial value is the delay before the first request.
 	interval, due time.Duration
 	pacer         *pacer
 	transactor    *transactor // transactor is nil if the producer does not use transactions.
@@ -153,8 +153,8 @@ func preferContextError(ctx context.Context, err error) error {
 	return err
 }
 
-// nextRequest waits until the next request is due and returns it with its scheduled time. It returns a nil frame at the
-// end of the run or of the current transaction.
+// nextRequest waits until the next Produce request is due, and returns the encoded request and its scheduled send time.
+// It returns a nil request when the run or the current transaction must end.
 func (p *producer) nextRequest() (*frame, time.Duration, error) {
 	f, due := &p.frames[p.next%len(p.frames)], p.run.now()
 	if p.transactor != nil && max(due, p.due) >= p.transactor.until {

@@ -27,7 +27,7 @@ type Result struct {
 	Started    time.Time   `json:"started"`
 	Parameters any         `json:"parameters"`
 	Cluster    ClusterInfo `json:"cluster"`
-	// APIVersions maps the name of each API that the load used to the request version.
+	// APIVersions maps the name of each Kafka API that the benchmark used to the version of its requests.
 	APIVersions map[string]int16 `json:"apiVersions"`
 	Load        LoadInfo         `json:"load"`
 	// Seconds is the duration of the measurement. Ended is the reason why it ended, one of the EndedBy constants.
@@ -44,8 +44,8 @@ type Result struct {
 	BytesEachSecond []int64 `json:"bytesEachSecond"`
 	// Missing is the number of acknowledged records that no consumer received. Only end-to-end runs set it.
 	Missing int64 `json:"missing,omitempty"`
-	// BehindSeconds is how far an open-loop load was behind its schedule when it ended. A large value means that the
-	// cluster cannot sustain the rate.
+	// BehindSeconds is how far a fixed-rate (open-loop) benchmark was behind its send schedule when it ended. A large
+	// value means that the cluster cannot sustain the rate.
 	BehindSeconds float64  `json:"behindSeconds,omitempty"`
 	Latency       *Latency `json:"latency,omitempty"`
 	// Broker is the resource usage of the brokers. It is nil unless they run on this machine.

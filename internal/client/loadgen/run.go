@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Window specifies how long a load runs and which part of the run is measured.
+// Window specifies the warm-up time of a benchmark and when its measurement ends.
 type Window struct {
-	// Warmup is how long the load runs before the measurement starts.
+	// Warmup is how long the benchmark runs before the measurement starts.
 	Warmup time.Duration `json:"warmupNs"`
 	// Duration is the length of the measurement. Zero means no time limit.
 	Duration time.Duration `json:"durationNs"`
@@ -40,7 +40,7 @@ type Progress struct {
 	P50, P99 time.Duration
 }
 
-// loop selects how a load schedules its requests.
+// loop selects whether a benchmark sends requests at a fixed rate (open loop) or as responses arrive (closed loop).
 type loop int8
 
 const (
@@ -65,7 +65,7 @@ const (
 	EndedByInterrupt = "interrupt"
 )
 
-// run is the state of a load that is in progress.
+// run is the state of a running benchmark.
 type run struct {
 	window Window
 	loop   loop
@@ -77,12 +77,12 @@ type run struct {
 	phase atomic.Int32
 	// bytesLeft is the number of bytes that the run may still transfer.
 	bytesLeft atomic.Int64
-	// measureStart is the start of the measurement, in nanoseconds since the run was created. maxDelay is the largest
-	// delay of an open-loop sender at the end of the run, in nanoseconds.
+	// measureStart is the start of the measurement, in nanoseconds since the run was created. maxDelay is how far the
+	// slowest fixed-rate sender was behind its schedule when the run ended, in nanoseconds.
 	measureStart, maxDelay atomic.Int64
 	epoch                  time.Time
 
-	// The remaining fields hold the results of the run other than the request counts and latencies.
+	// The fields below hold the run's duration, resource usage, reason for ending and throughput per second.
 	seconds   float64
 	usedFrom  usage
 	used      usage
@@ -116,13 +116,15 @@ func (r *run) now() time.Duration { return time.Since(r.epoch) }
 // isStopped reports whether the run has ended or has used up its byte limit.
 func (r *run) isStopped() bool { return r.phase.Load() == ended || r.bytesLeft.Load() <= 0 }
 
-// spend deducts n bytes from the run's byte limit. It returns false if the sender must stop.
+// spend deducts n bytes from the number of bytes that the benchmark may still transfer. It returns false if none were
+// left or the benchmark has ended.
 func (r *run) spend(n int) bool {
 	return r.phase.Load() != ended && r.bytesLeft.Add(-int64(n)) > -int64(n)
 }
 
-// inWindow reports whether a request scheduled at due belongs to the measurement. An open loop counts such a request
-// even if its response arrives after the end, because omitting late responses would hide the worst latencies.
+// inWindow reports whether a request with the scheduled send time due falls into the measurement period. A fixed-rate
+// run counts such a request even if the response arrives after that period, because dropping late responses would hide
+// the worst latencies.
 func (r *run) inWindow(due time.Duration) bool {
 	return r.phase.Load() != warming && due >= time.Duration(r.measureStart.Load())
 }
@@ -140,8 +142,9 @@ func (r *run) sleep(p *pacer, due time.Duration) error {
 	return nil
 }
 
-// complete records the response to a request that was scheduled at due. A closed loop counts the responses that arrive
-// during the measurement. An open loop counts the requests that were scheduled during it.
+// complete records the counts and latency of a response whose request was scheduled at time due. A closed-loop run
+// counts the response if it arrives during the measurement. An open-loop run counts it if the request was scheduled
+// during the measurement.
 func (r *run) complete(s *shard, due time.Duration, c counts) {
 	counted, timed := r.phase.Load() == measuring, r.inWindow(due)
 	if r.loop == openLoop {
@@ -155,7 +158,8 @@ func (r *run) complete(s *shard, due time.Duration, c counts) {
 	}
 }
 
-// recordDelay records how far an open-loop sender was behind its schedule at the end. The run keeps the maximum.
+// recordDelay records how far a fixed-rate sender was behind its schedule when the run ended. Only the maximum over all
+// senders is kept.
 func (r *run) recordDelay(late time.Duration) {
 	for {
 		longest := r.maxDelay.Load()
@@ -165,8 +169,8 @@ func (r *run) recordDelay(late time.Duration) {
 	}
 }
 
-// execute runs the workers through the warm-up and the measurement. A worker must return when the run is stopped. An
-// error from any worker ends the run. If outer is canceled, the measurements so far form the result.
+// execute runs the worker goroutines for the warm-up and measurement phases. Workers must return when the run is
+// stopped, and an error from any of them stops it. If outer is canceled, the run ends early and keeps its measurements.
 func (r *run) execute(outer context.Context, workers []func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(outer)
 	defer cancel()

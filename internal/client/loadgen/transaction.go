@@ -26,11 +26,12 @@ type transactor struct {
 	// end is the reusable EndTxn request. It also stores the transactional ID, the producer ID and the producer epoch.
 	end    kmsg.EndTxnRequest
 	length time.Duration
-	// batches maps each of the producer's frames to the record batches inside it. The slices alias the frame's bytes.
+	// batches maps each pre-encoded Produce request to the record batches inside it. The batches alias the request's
+	// bytes.
 	batches map[*frame][]record.Batch
 
-	// until is the time at which the open transaction ends. sequences holds the next sequence number for the partitions
-	// of each frame.
+	// until is the time at which the open transaction must end. sequences holds the next producer sequence number for
+	// each pre-encoded Produce request.
 	until     time.Duration
 	sequences map[*frame]int32
 }
@@ -77,7 +78,8 @@ func (c *Cluster) newTransactor(
 	return t, nil
 }
 
-// stamp writes the producer ID, the epoch and the next sequence number into the batches of f.
+// stamp writes the producer ID, the producer epoch and the next sequence number into the record batches of the Produce
+// request f.
 func (t *transactor) stamp(f *frame) {
 	for _, b := range t.batches[f] {
 		b.SetTransactional(kafka.ProducerID(t.end.ProducerID), kafka.ProducerEpoch(t.end.ProducerEpoch), t.sequences[f])
@@ -95,8 +97,8 @@ func (p *producer) transact() error {
 			return err
 		}
 		t.until = due + t.length
-		// Do not pipeline the first request. The broker may reject it while it writes the markers of the previous
-		// transaction.
+		// Wait for the response to the transaction's first Produce request before sending more. The broker may reject
+		// it with CONCURRENT_TRANSACTIONS while the previous transaction is being completed.
 		if err := retryConcurrent(func() error { return p.exchange(pendingRequest{first, due}) }); err != nil {
 			return err
 		}

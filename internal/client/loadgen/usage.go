@@ -8,7 +8,8 @@ type usage struct {
 	rss int64
 }
 
-// since returns the CPU time used between from and u, together with the resident memory of u.
+// since returns the CPU time used between the earlier sample from and the sample u. The resident memory is copied from
+// u.
 func (u usage) since(from usage) usage {
 	return usage{cpu: u.cpu - from.cpu, own: u.own - from.own, rss: u.rss}
 }
@@ -19,7 +20,7 @@ func (c *Cluster) usage() usage {
 	for _, pid := range c.pids {
 		p, err := ReadProcess(pid)
 		if err != nil {
-			continue // Skip a broker process that has exited. The load reports its exit as a connection error.
+			continue // Skip a broker process that has exited. The benchmark will fail with a connection error anyway.
 		}
 		u.cpu += p.CPUSeconds
 		u.rss += p.RSS

@@ -47,15 +47,16 @@ func (p *plan) spreadLeaders() {
 	}
 }
 
-// leaderMove is a possible transfer of a partition's preferred leadership away from the broker from.
+// leaderMove is a candidate change of a partition's preferred leader. The field from is the broker that would lose the
+// leadership.
 type leaderMove struct {
 	partition int
 	from      int32
 }
 
-// shiftLeader moves one leadership from a broker to another that leads at least two fewer partitions, and reports
-// whether it found such a move. If the two brokers share no partition, a breadth-first search finds a chain of brokers
-// that each pass on one leadership.
+// shiftLeader transfers one preferred leadership from a broker to another that leads at least two fewer partitions, and
+// reports whether that was possible. If the two brokers have no partition in common, it uses a breadth-first search to
+// find a chain of transfers through other brokers.
 func (p *plan) shiftLeader(
 	partitions []int, counts load, allowed func(i int, to int32) bool, lead func(i int, to int32),
 ) bool {

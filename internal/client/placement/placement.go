@@ -23,7 +23,7 @@ type Partition struct {
 	Topic    string
 	ID       int32
 	Replicas []int32
-	// Fixed partitions are never moved, but count toward the load of their brokers.
+	// Fixed is true if the partition must not be moved. Its replicas still count toward the load of their brokers.
 	Fixed bool
 }
 
@@ -43,7 +43,7 @@ type Change struct {
 // Added returns the brokers that gain a replica.
 func (c *Change) Added() []int32 { return without(c.To, c.From) }
 
-// Removed returns the brokers that lose a replica.
+// Removed returns the brokers from which the change removes the partition's replica.
 func (c *Change) Removed() []int32 { return without(c.From, c.To) }
 
 func without(ids, gone []int32) []int32 {
@@ -199,8 +199,9 @@ func (p *plan) errTooFewBrokers(replicas int) error {
 		replicas, len(p.eligible))
 }
 
-// replicaToRemove returns the index of the replica to remove first. It prefers a replica on a draining broker, then one
-// that shares its rack, and then one on the most loaded broker. The preferred leader is removed last.
+// replicaToRemove returns the index of the replica that partition i should lose first. It prefers a replica on a
+// draining broker, then one in the same rack as another replica, and then one on the most loaded broker. The preferred
+// leader is removed last.
 func (p *plan) replicaToRemove(i int) int {
 	replicas, least := p.partitions[i].Replicas, 0
 	for slot, id := range replicas {
@@ -226,7 +227,8 @@ func compareBool(a, b bool) int {
 	}
 }
 
-// separateRacks moves replicas that share a rack with another replica of their partition to racks with fewer of them.
+// separateRacks improves rack awareness. If two replicas of a partition are in the same rack, it moves one of them to a
+// rack that has fewer replicas of that partition.
 func (p *plan) separateRacks() {
 	for i := range p.partitions {
 		if p.partitions[i].Fixed {
@@ -259,8 +261,8 @@ func (p *plan) separate(i int) bool {
 	return true
 }
 
-// spreadReplicas balances the replicas of each topic, and then the totals. The second step moves a replica only to a
-// broker with fewer replicas of that topic, so it preserves the result of the first.
+// spreadReplicas balances replicas across brokers in two steps: first for each topic, and then by total replica count.
+// The second step moves a replica only to a broker with fewer replicas of its topic, so each topic stays balanced.
 func (p *plan) spreadReplicas() {
 	for first := 0; first < len(p.partitions); {
 		end := first
@@ -279,8 +281,8 @@ func (p *plan) spreadReplicas() {
 	}
 }
 
-// shiftReplica moves one replica of the partitions in [first, end) to a broker with at least two fewer replicas, and
-// reports whether it found such a move.
+// shiftReplica moves one replica to a broker that has at least two fewer replicas than its current broker. It considers
+// only p.partitions[first:end], and reports whether it found such a move.
 func (p *plan) shiftReplica(first, end int, counts load, allowed func(i int, from, to int32) bool) bool {
 	order := slices.Clone(p.eligible)
 	slices.SortStableFunc(order, func(a, b int32) int {

@@ -123,7 +123,7 @@ func TestBalanceRandomClusters(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		c := Cluster{}
 		racks := 1 + random.IntN(3)
-		// Use racks of equal size, because balance and rack awareness would otherwise conflict.
+		// Give all racks the same number of brokers. Otherwise an assignment cannot always be both even and rack-aware.
 		size := racks * (1 + random.IntN(3))
 		for id := range size {
 			c.Brokers = append(c.Brokers, Broker{ID: int32(id), Rack: fmt.Sprint("r", id%racks), Eligible: true})

@@ -19,7 +19,8 @@ const (
 	all      = kmsg.ACLOperationAll
 )
 
-// hosts maps each ACL host to the sample client addresses that it matches.
+// clients lists sample client addresses. hosts maps each value of an ACL's host field to the addresses that it must
+// match.
 var (
 	clients = []string{"10.0.0.1", "10.1.0.1", "0:0:0:0:0:0:0:1"}
 	hosts   = map[string][]string{

@@ -34,7 +34,7 @@ const (
 type Resource struct {
 	Type kmsg.ACLResourceType
 	Name string
-	// Any selects any resource of the type and ignores Name. A permission on at least one such resource is sufficient.
+	// Any, if true, asks whether the action is allowed on at least one resource of the type. Name is then ignored.
 	Any bool
 }
 
@@ -202,8 +202,8 @@ func parseHostRange(host string) netip.Prefix {
 	return netip.Prefix{}
 }
 
-// operations returns a bit set of the operations that the ACL applies to. An ALLOW ACL may imply the corresponding
-// describe operation. A DENY ACL implies no other operation.
+// operations returns a bit set of the operations that the ACL applies to. As in Kafka, allowing READ, WRITE, DELETE or
+// ALTER implies DESCRIBE, and allowing ALTER_CONFIGS implies DESCRIBE_CONFIGS. A DENY ACL implies nothing.
 func (b Binding) operations() uint32 {
 	bits := operationBit(b.Operation)
 	switch {

@@ -70,7 +70,8 @@ func (p *patterns) add(r *rule) {
 	p.all[r.Principal] = append(p.all[r.Principal], r)
 }
 
-// decide evaluates the ACLs that cover all resources of the given pattern, from the broadest to the most specific.
+// decide returns the authorization decision for a resource name or name prefix. It applies the wildcard ACLs, then the
+// matching prefixed ACLs, and, for a literal name, the ACLs with exactly that name.
 func (p *patterns) decide(a *Action, name string, patternType kmsg.ACLResourcePatternType) Decision {
 	d := Decision{Reason: NoACL}
 	d.apply(p.literal[Wildcard], a)
@@ -86,7 +87,8 @@ func (p *patterns) decide(a *Action, name string, patternType kmsg.ACLResourcePa
 	return d
 }
 
-// decideAny allows the action if an ACL allows it on a pattern that is not entirely covered by a DENY ACL.
+// decideAny decides whether the action is allowed on at least one resource of the type. That requires a matching ALLOW
+// ACL whose resources are not all covered by a DENY ACL.
 func (p *patterns) decideAny(a *Action) Decision {
 	d := p.decide(a, "", Prefixed)
 	if d.Rule != nil {

@@ -9,7 +9,7 @@ import (
 
 // Policy is the part of a node's configuration that affects authorization in addition to the ACLs.
 type Policy struct {
-	// Open indicates that the node has no authorizer, so that every action is allowed.
+	// Open is true if no authorizer is configured, in which case every action is allowed.
 	Open bool
 	// SuperUsers is the value of super.users.
 	SuperUsers []string
@@ -23,7 +23,7 @@ type Action struct {
 	// Host is the client's IP address, without a port. Any other value matches only ACLs with the wildcard host.
 	Host      string
 	Operation kmsg.ACLOperation
-	// Resource must have one of the six known resource types.
+	// Resource is the resource being accessed. Its type must be a concrete resource type, not ANY or UNKNOWN.
 	Resource Resource
 }
 
@@ -92,7 +92,8 @@ func (a Action) Hint(d Decision) string {
 	}
 	b := Binding{Pattern{a.Resource.Name, a.Resource.Type, Literal}, a.Principal, Wildcard, a.Operation, Allow}
 	if a.Resource.Any || b.Name == Wildcard {
-		// Never suggest a wildcard ACL, even if the client requested a topic named "*".
+		// Use a placeholder in the suggested command. An ACL for the name "*" would grant access to all resources, even
+		// if the client only requested a topic with that name.
 		b.Name = "NAME"
 	}
 	return "moldau acls allow " + b.arguments()

@@ -88,7 +88,7 @@ func parseLZ4Header(src []byte) (lz4Frame, []byte, error) {
 		return lz4Frame{}, nil, fmt.Errorf("%w: lz4: unsupported frame descriptor %#02x %#02x",
 			errCorrupt, flags, descriptor)
 	case flags&lz4Independent == 0:
-		// Java consumers cannot read dependent blocks, so such batches must not be written to the log.
+		// Reject LZ4 frames whose blocks depend on earlier blocks, because Java consumers cannot decompress them.
 		return lz4Frame{}, nil, fmt.Errorf("%w: lz4: dependent blocks are not supported", errCorrupt)
 	case byte(xxh32(src[4:4+size])>>8) != src[4+size]:
 		return lz4Frame{}, nil, fmt.Errorf("%w: lz4: frame header checksum mismatch", errCorrupt)
@@ -116,7 +116,7 @@ func decompressLZ4(dst, src []byte, maxSize int) ([]byte, error) {
 		src = src[4:]
 		if size == 0 {
 			if frame.contentSum && len(src) < 4 {
-				// Java does not verify the content checksum, but fails if it is missing.
+				// Kafka's Java decoder requires the LZ4 content checksum to be present, although it does not verify it.
 				return nil, fmt.Errorf("%w: lz4: no content checksum", errCorrupt)
 			}
 			return dst, nil

@@ -46,7 +46,7 @@ func decompressSnappy(dst, src []byte, maxSize int) ([]byte, error) {
 	start := len(dst)
 	for len(src) > 0 {
 		if bytes.HasPrefix(src, xerialMagic) {
-			// A header can appear more than once, because snappy streams may be concatenated.
+			// The snappy-java stream header can appear more than once, because streams may be concatenated.
 			if len(src) < xerialHeaderSize {
 				return nil, fmt.Errorf("%w: snappy: truncated header", errCorrupt)
 			}

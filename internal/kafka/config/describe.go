@@ -27,7 +27,7 @@ type Synonym struct {
 	Source kmsg.ConfigSource
 }
 
-// These are short names for the configuration sources.
+// These constants abbreviate the kmsg.ConfigSource values of DescribeConfigs.
 const (
 	sourceTopic         = kmsg.ConfigSourceDynamicTopicConfig
 	sourceBroker        = kmsg.ConfigSourceDynamicBrokerConfig
@@ -38,7 +38,8 @@ const (
 	sourceGroup         = kmsg.ConfigSourceGroupConfig
 )
 
-// describer holds the broker-level configurations that topics and groups fall back on.
+// describer builds DescribeConfigs entries. It holds the broker's static and dynamic configuration, from which topics
+// and groups inherit their defaults.
 type describer struct {
 	static                *Static
 	dynBroker, dynDefault map[string]string
@@ -54,8 +55,8 @@ func newDescriber(static *Static, dynDefault, dynBroker map[string]string) *desc
 	}
 }
 
-// synonyms lists the sources of a broker key's value in order of precedence. As in Kafka, entries before the first one
-// with exactly that name are omitted. For example, log.roll.ms has no synonyms if only log.roll.hours is set.
+// synonyms returns the DescribeConfigs synonyms of a broker key in order of precedence. As in Kafka, the list starts at
+// the first entry whose key is name itself. For example, it is empty for log.roll.ms if only log.roll.hours is set.
 func (d *describer) synonyms(name string, sensitive bool) []Synonym {
 	var out []Synonym
 	names := brokerSynonyms(name, true)
@@ -103,7 +104,7 @@ func formatRedacted(value any, sensitive bool) *string {
 	return redact(format(value), sensitive)
 }
 
-// withSource returns the entry with Source set from its first synonym.
+// withSource returns e with Source set to the source of its highest-precedence synonym, which is the value in effect.
 func (e Entry) withSource() Entry {
 	e.Source = sourceDefault
 	if len(e.Synonyms) > 0 {
@@ -207,7 +208,8 @@ func DescribeBroker(static *Static, dynDefault, dynBroker map[string]string) []E
 			}
 		}
 	}
-	// Add the remaining keys that are set: internal keys, listener overrides, throttles and plug-in settings.
+	// Add the configured keys that the loop above did not describe: internal keys, listener overrides, replication
+	// throttles and plug-in settings.
 	for _, name := range slices.Sorted(maps.Keys(d.broker.raw)) {
 		if !described[name] {
 			raw := d.broker.raw[name]
@@ -270,8 +272,8 @@ func IsPublic(of kmsg.ConfigResourceType, name string) bool {
 	return known && !k.Sensitive()
 }
 
-// describedKey returns the key definition that determines the type of name. For a listener override, that is the
-// overridden key.
+// describedKey returns the definition of the configuration key name. For a key with a listener prefix, it returns the
+// definition of the key without the prefix.
 func describedKey(name string) (*Key, bool) {
 	if k, ok := staticKey(name); ok {
 		return k, true

@@ -11,10 +11,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// The golden file holds the DescribeConfigs responses of an Apache Kafka 4.4.0 broker that was started with
-// testdata/describe.properties. They were recorded after altering the topic, group and subscription, and again after
-// setting dynamic broker configurations. Kafka itself set min.insync.replicas, because the cluster was formatted with
-// eligible leader replicas.
+// The golden file holds DescribeConfigs responses recorded from an Apache Kafka 4.4.0 broker that was started with
+// testdata/describe.properties. The first set was recorded after altering a topic, a group and a client metrics
+// subscription. The second was recorded after also setting dynamic broker configurations. It includes
+// min.insync.replicas, which Kafka sets automatically when eligible leader replicas (KIP-966) are enabled.
 func TestDescribeConfigsMatchesKafka(t *testing.T) {
 	static, _, err := Load(Sources{File: "testdata/describe.properties"})
 	if err != nil {

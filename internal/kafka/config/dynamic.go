@@ -20,11 +20,12 @@ func dynamicKey(name string) (*Key, bool) {
 // Differs from Kafka: a dynamic change that would have no effect is rejected.
 var restartRequiredKeys = []string{"listeners", "listener.security.protocol.map", "cordoned.log.dirs"}
 
-// isStartupOnly reports whether name is read only at startup although it is not in Kafka's key table. Kafka accepts any
-// dynamic value for such a key.
+// isStartupOnly reports whether name is a moldau.* key, super.users or allow.everyone.if.no.acl.found. These keys are
+// read only at startup, but Kafka does not define them as broker keys and so accepts dynamic values for them.
 //
-// Differs from Kafka: a new dynamic value of super.users or allow.everyone.if.no.acl.found is rejected, and an existing
-// one is not described. Kafka accepts and shows these values, but keeps using the static ones.
+// Differs from Kafka: setting super.users or allow.everyone.if.no.acl.found dynamically is rejected, and
+// DescribeConfigs omits an existing dynamic value. Kafka accepts and shows these values, but keeps using the static
+// ones.
 func isStartupOnly(name string) bool {
 	_, own := moldauDef.Lookup(name)
 	return own || name == SuperUsersKey || name == AllowIfNoACLKey
@@ -46,8 +47,8 @@ var storeKeys = map[string]bool{
 	"ssl.truststore.certificates": true,
 }
 
-// clusterLevelListenerKeys lists the keys that can be set as cluster-wide defaults even though listeners can override
-// them.
+// clusterLevelListenerKeys lists the listener settings that may also be set as dynamic cluster-wide defaults. Other
+// listener settings can be changed only per broker.
 var clusterLevelListenerKeys = map[string]bool{
 	"max.connections": true, "max.connection.creation.rate": true, "num.network.threads": true,
 }
@@ -83,8 +84,9 @@ var synonymGroups = [][]string{
 	{"log.retention.ms", "log.retention.minutes", "log.retention.hours"},
 }
 
-// brokerSynonyms returns the keys that can set a broker value, in order of precedence. If listeners is true, a listener
-// override falls back on the key without the prefix.
+// brokerSynonyms returns the synonyms of a broker key in order of precedence, such as log.retention.ms and
+// log.retention.hours. If listeners is true and name has a listener prefix, the result includes the key without the
+// prefix.
 func brokerSynonyms(name string, listeners bool) []string {
 	for _, group := range synonymGroups {
 		if slices.Contains(group, name) {

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// loadDifferences maps added configuration lines to the expected result, for cases in which Moldau differs from Kafka.
+// loadDifferences lists the test cases in which Moldau deliberately differs from Kafka. It maps a server.properties
+// line to Moldau's expected result: "OK" or an error message.
 var loadDifferences = map[string]string{
 	// Moldau accepts 0.0.0.0 without advertised.listeners (see fillAdvertised).
 	"listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://:9093": "OK",

@@ -78,10 +78,11 @@ func newGroup(v values) *Group {
 	}
 }
 
-// groupBound names the broker keys that bound a group key.
+// groupBound names a group configuration key and the broker keys that set its minimum and maximum value.
 type groupBound struct{ key, min, max string }
 
-// groupBounds lists the bounds that are checked, in order, when a group's configuration is altered.
+// groupBounds lists the group configuration keys whose values must lie between a minimum and a maximum set on the
+// broker. They are checked in this order.
 var groupBounds = []groupBound{
 	{
 		"consumer.heartbeat.interval.ms", "group.consumer.min.heartbeat.interval.ms",
@@ -121,7 +122,8 @@ var groupBounds = []groupBound{
 	{"streams.num.warmup.replicas", "", "group.streams.max.warmup.replicas"},
 }
 
-// groupValues returns the value of every group key, before it is clamped to the broker's bounds.
+// groupValues returns the value of every group configuration key: the group's override if it is valid, or else the
+// broker's default. It does not apply the broker's minimum and maximum values.
 func groupValues(broker values, group map[string]string) values {
 	v := make(values, len(groupDef.keys))
 	for i := range groupDef.keys {

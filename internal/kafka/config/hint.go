@@ -65,7 +65,8 @@ var pluginKeys = []string{
 	SuperUsersKey, AllowIfNoACLKey, "quota.callback.static.produce",
 }
 
-// base64Line matches the key that results from pasting a multi-line PEM value into a properties file.
+// base64Line matches a line of base64 text. If a multi-line PEM value is pasted into a properties file, each such line
+// is parsed as a key.
 var base64Line = regexp.MustCompile(`^[A-Za-z0-9+/]{20,}$`)
 
 // warnUnknown warns about an unknown key. As in Kafka, unknown keys do not prevent startup.
@@ -135,7 +136,8 @@ func unusedOverrideReason(name string, listeners []string) string {
 	return reason
 }
 
-// isMechanismKey reports whether name is a known key, other than ssl.*, prefixed with a SASL mechanism.
+// isMechanismKey reports whether name is a SASL mechanism followed by a known configuration key, as in
+// plain.sasl.jaas.config. It returns false for ssl.* keys.
 func isMechanismKey(name string) bool {
 	mechanism, key, _ := strings.Cut(name, ".")
 	_, known := staticKey(key)

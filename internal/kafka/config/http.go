@@ -145,8 +145,8 @@ var httpKeys = []Key{
 // HTTP is the configuration of the schema registry, the REST proxy and the console. Each field is named after its key.
 // Most of the keys start with "moldau.http.".
 type HTTP struct {
-	// ServiceListeners maps the key of each service's own port, such as moldau.rest.listener, to its host:port. An
-	// empty address means that the service has no port of its own.
+	// ServiceListeners maps the listener setting of each HTTP service, such as moldau.rest.listener, to its host:port.
+	// The address is empty if the service has no dedicated port.
 	ServiceListeners             map[string]string
 	ConsoleEnable                bool
 	RegistryURL                  string
@@ -165,16 +165,19 @@ type HTTP struct {
 	ConsumerInstanceTimeout time.Duration
 }
 
-// MaskedField is one entry of moldau.http.masked.fields.
+// MaskedField identifies a record field whose content the HTTP services mask. It is one entry of the setting
+// moldau.http.masked.fields.
 type MaskedField struct {
 	// Topics is a pattern for topic names, in the syntax of path.Match.
 	Topics string
-	// Path starts with "key", "value" or "headers". After "headers", the remainder is a single header name.
+	// Path locates the field to mask within a record. Its first element is "key", "value" or "headers". "headers" is
+	// followed by a single header name.
 	Path []string
 }
 
 func httpSettings(v values, raw map[string]string) HTTP {
-	// If moldau.http.listener is disabled or uses an ephemeral port, the service listeners do the same by default.
+	// The ports of the individual HTTP services, such as the REST proxy, follow moldau.http.listener by default: they
+	// are disabled if it is disabled, and ephemeral if it is ephemeral.
 	port := func(key string) string {
 		switch _, set := raw[key]; {
 		case !set && v.text("moldau.http.listener") == "":
@@ -188,8 +191,8 @@ func httpSettings(v values, raw map[string]string) HTTP {
 		}
 		return v.text(key)
 	}
-	// By default, enable the web console only if the HTTP listener is on loopback. An operator who opens the port for
-	// Prometheus must not expose records by accident.
+	// By default, enable the web console only if the HTTP listener is on loopback. Otherwise an operator who opens the
+	// port for Prometheus would also expose topic data through the console.
 	host, _, _ := ParseHostPort(v.text("moldau.http.listener"))
 	_, chosen := raw["moldau.console.enable"]
 	h := HTTP{

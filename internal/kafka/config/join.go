@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// adaptToJoin applies the defaults for joining an existing cluster if the bootstrap servers name other controllers. The
-// node is then only a broker, unless process.roles or listeners make it a controller, and it listens on an interface
-// that the controllers can reach.
+// adaptToJoin changes the defaults if controller.quorum.bootstrap.servers names other nodes, which means that this node
+// joins an existing cluster. The node then defaults to the broker role, and to a listener that the other nodes can
+// reach.
 func (l *loader) adaptToJoin() {
 	if !l.isExplicit("controller.quorum.bootstrap.servers") || l.isExplicit("controller.quorum.voters") {
 		return
@@ -30,8 +30,7 @@ func (l *loader) adaptToJoin() {
 	l.joins = true
 	defaults := map[string]string{"process.roles": "broker", "listeners": "PLAINTEXT://:9092"}
 	if allLoopback {
-		// The node joins a cluster on this machine, whose first node has taken the default ports, so use ephemeral
-		// ports.
+		// The cluster to join runs on this machine, so the default ports are probably in use. Use ephemeral ports.
 		defaults["listeners"] = "PLAINTEXT://localhost:0"
 		defaults["moldau.http.listener"] = "localhost:0"
 	}
@@ -47,9 +46,9 @@ func (l *loader) adaptToJoin() {
 	}
 }
 
-// isOwnController reports whether the address server certainly refers only to this node's controller listener. Port 0
-// matches any port of that listener. Host names are not resolved, because a name that all controllers share resolves
-// only to this node while the other controllers are down.
+// isOwnController reports whether the bootstrap address server unambiguously refers to this node's controller listener.
+// Port 0 matches any port. The function does not use DNS: a name shared by all controllers can resolve to this node
+// alone while the others are down.
 func (l *loader) isOwnController(server string) bool {
 	host, port, ok := ParseHostPort(server)
 	own, listens := l.controllerListener()
@@ -72,8 +71,8 @@ func (l *loader) isOwnController(server string) bool {
 	case sameHost(own), host == "", isWildcard(host):
 		return true
 	case port == advertisedPort && slices.ContainsFunc(advertised, sameHost):
-		// The address is this node's own only if both host and port are advertised, because another port on the same
-		// host may be mapped to another container.
+		// Require the port to match as well as the advertised host, because another port on that host may be mapped to
+		// a different container.
 		return true
 	case isLoopback(host):
 		return own.isWildcard() || isLocalhost(host) && isLocalhost(own.Host)
@@ -119,6 +118,7 @@ func isLocalhost(host string) bool {
 }
 
 func isLoopback(host string) bool {
-	addr, _ := netip.ParseAddr(host) // A host name parses to the zero address, which is not a loopback address.
+	// If host is not an IP address, addr is the zero value, for which IsLoopback is false.
+	addr, _ := netip.ParseAddr(host)
 	return addr.IsLoopback() || strings.EqualFold(host, "localhost")
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestBootstrapServersSelectJoinDefaults(t *testing.T) {
+func TestQuorumBootstrapServersDetermineDefaultRolesAndListeners(t *testing.T) {
 	for overrides, want := range map[string]string{
 		"localhost:9093":                          "joins broker PLAINTEXT://localhost:0",
 		"one:9093,two:9093":                       "joins broker PLAINTEXT://:9092",
@@ -36,7 +36,7 @@ func TestBootstrapServersSelectJoinDefaults(t *testing.T) {
 	}
 }
 
-func TestNodeRecognizesItselfAsOnlyBootstrapServer(t *testing.T) {
+func TestNodeDetectsThatQuorumBootstrapServerIsItself(t *testing.T) {
 	for _, test := range []struct {
 		servers, listener, advertised string
 		want                          bool
@@ -76,7 +76,7 @@ func TestNodeRecognizesItselfAsOnlyBootstrapServer(t *testing.T) {
 	}
 }
 
-func TestQualifiedHostnameIsOwnController(t *testing.T) {
+func TestNodeRecognizesOwnFQDNInQuorumBootstrapServers(t *testing.T) {
 	for server, want := range map[string]bool{"kafka-0.kafka.svc:9093": true, "kafka-1.kafka.svc:9093": false} {
 		s, _, err := Load(Sources{
 			Overrides: []string{

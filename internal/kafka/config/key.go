@@ -64,7 +64,7 @@ type Key struct {
 	Importance Importance
 	// Dynamic is the update mode. It applies only to broker keys.
 	Dynamic Dynamic
-	// Synonyms are the broker keys that a topic or group key falls back on, in order of precedence.
+	// Synonyms lists the broker keys that provide the default for this topic or group key, in order of precedence.
 	Synonyms []string
 	// Internal marks keys that are accepted but omitted from the documentation and from DescribeConfigs.
 	Internal bool
@@ -73,7 +73,7 @@ type Key struct {
 	// Doc describes the effect and the unit of the value in a few sentences.
 	Doc string
 
-	// unsupported is the unsupported feature that the key belongs to. It is nil if Moldau reads the value.
+	// unsupported is the unimplemented Kafka feature that this key configures. It is nil if Moldau supports the key.
 	unsupported *unsupportedFeature
 }
 

@@ -45,7 +45,7 @@ func TestKeyTablesAreConsistent(t *testing.T) {
 			}
 		}
 	}
-	// The key counts are those of Apache Kafka 4.4.0.
+	// The expected numbers of broker, topic and group configuration keys are those of Apache Kafka 4.4.0.
 	if n, m, g := len(brokerDef.keys), len(topicKeys), len(groupDef.keys); n != 379 || m != 38 || g != 27 {
 		t.Errorf("%d broker, %d topic and %d group keys", n, m, g)
 	}
@@ -83,7 +83,7 @@ func TestNearestSuggestsKeyForTypo(t *testing.T) {
 }
 
 // A name of one or two letters must not match a candidate with which it shares no letter.
-func TestNearestWithShortNames(t *testing.T) {
+func TestTypoSuggestionsForShortNames(t *testing.T) {
 	for name, want := range map[string]string{"x": "", "ab": "a", "qq": "", "orde": "orders"} {
 		if got, _ := Nearest(name, slices.Values([]string{"a", "b", "orders"})); got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)

@@ -28,7 +28,8 @@ func (d *Def) SubtractFromList(name string, current *string, removed string) str
 	return strings.Join(list, ",")
 }
 
-// list returns the non-empty elements of current, or of the key's default if current is nil.
+// list returns the non-empty elements of the comma-separated value current. If current is nil, it uses the default of
+// the named key.
 func (d *Def) list(name string, current *string) []string {
 	var list []string
 	if current != nil {

@@ -46,8 +46,8 @@ type Listener struct {
 	Host             string
 	Port             int
 	SecurityProtocol SecurityProtocol
-	// Derived indicates that Host was detected and not configured, because the listener binds all interfaces and
-	// advertised.listeners is not set.
+	// Derived is true if Host is this machine's detected host name. That is the case if the listener binds all
+	// interfaces and advertised.listeners is not set.
 	Derived bool
 }
 
@@ -70,8 +70,9 @@ func (l Listener) String() string { return l.Name + "://" + l.Address() }
 
 var listenerURI = regexp.MustCompile(`^(.*)://\[?([0-9a-zA-Z\-%._:]*)\]?:(-?[0-9]+)$`)
 
-// ParseListeners parses the value of listeners or, if distinctPorts is false, of advertised.listeners. The protocols
-// map holds the protocol of each upper-case listener name. Port 0 selects an ephemeral port.
+// ParseListeners parses the value of the setting "listeners" or "advertised.listeners". distinctPorts must be true for
+// the former, and rejects listeners that share a port. protocols maps each upper-case listener name to its security
+// protocol. Port 0 selects an ephemeral port.
 func ParseListeners(list []string, protocols map[string]SecurityProtocol, distinctPorts bool) ([]Listener, error) {
 	listeners := make([]Listener, 0, len(list))
 	for _, entry := range list {

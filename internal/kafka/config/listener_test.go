@@ -91,7 +91,8 @@ func TestListenersOnAllInterfaces(t *testing.T) {
 	if got := l.HostFor(netip.MustParseAddr("127.0.0.1")); got != "box" {
 		t.Errorf("HostFor(127.0.0.1) = %s, want box", got)
 	}
-	// A dynamic change of the listeners keeps the detected host name.
+	// After a dynamic update of the setting "listeners", the broker must still advertise the host name that it detected
+	// at startup.
 	b := ResolveBroker(s, nil, map[string]string{"listeners": "PLAINTEXT://:9099,CONTROLLER://0.0.0.0:9093"})
 	if got := b.AdvertisedListeners[0].Address(); got != "box:9099" {
 		t.Errorf("after a change: %s", got)

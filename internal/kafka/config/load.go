@@ -19,7 +19,7 @@ type Sources struct {
 	Defaults map[string]string
 	// File is the path of a server.properties file, or empty for no file.
 	File string
-	// Properties are values that an embedding program supplies.
+	// Properties holds broker settings supplied by a Go program that runs the broker in-process.
 	Properties map[string]string
 	// Environ holds "NAME=value" entries as returned by os.Environ. Load reads CLUSTER_ID and the KAFKA_* variables in
 	// the same way as the official container image.
@@ -160,7 +160,8 @@ func (l *loader) isConfiguredByEnvironment() bool {
 	})
 }
 
-// adaptDefaults adjusts the single-node defaults to match the explicitly set keys.
+// adaptDefaults changes or removes the defaults of a single-node cluster where they conflict with the user's settings.
+// For example, setting log.dir removes the default of log.dirs.
 func (l *loader) adaptDefaults() {
 	drop := func(name string) {
 		if !l.isExplicit(name) {
@@ -185,7 +186,7 @@ func (l *loader) adaptDefaults() {
 		l.explicit["listeners"] = "CONTROLLER://localhost:9093"
 	}
 	l.addControllerListener(l.list("controller.listener.names"))
-	// A single node bootstraps from its own controller listener.
+	// A single-node cluster uses its own controller listener as the default for controller.quorum.bootstrap.servers.
 	own, ok := l.controllerListener()
 	if ok && l.isExplicit("listeners") && !l.isExplicit("controller.quorum.bootstrap.servers") {
 		if own.isWildcard() {
@@ -200,8 +201,8 @@ func (l *loader) isExplicit(name string) bool { return l.origins[name] != "" }
 
 func (l *loader) list(name string) []string { return splitList(javaTrim(l.explicit[name])) }
 
-// addControllerListener adds a controller listener to a single node that has only client listeners. The new listener
-// uses the port after that of the first listener.
+// addControllerListener adds a controller listener to the configuration of a single-node cluster that has only client
+// listeners. Its port is the first listener's port plus one.
 func (l *loader) addControllerListener(controllers []string) {
 	listeners := splitList(javaTrim(l.explicit["listeners"]))
 	port := 0
@@ -227,7 +228,8 @@ func (l *loader) build() *Static {
 	l.checkRequired()
 	for _, k := range brokerDef.keys {
 		if k.Required && v[k.Name] == nil {
-			// Use the single-node default for a missing required key, so that the remaining checks can run.
+			// The missing required key has already been reported. Substitute its single-node default, so that the
+			// remaining checks can run.
 			v[k.Name], _ = k.Parse(Defaults()[k.Name])
 		}
 	}
@@ -264,8 +266,8 @@ func (l *loader) parse() values {
 		if err != nil {
 			l.invalidKeys[name] = true
 			if name != "broker.id" || l.explicit["node.id"] != l.explicit[name] {
-				// Report the invalid value, unless it is a broker.id that equals node.id, which would repeat the error
-				// of node.id.
+				// Do not report an invalid broker.id that has the same value as node.id, because the error is already
+				// reported for node.id.
 				l.fail(l.explain(k, err))
 			}
 			continue
@@ -438,8 +440,8 @@ func (l *loader) checkRequired() {
 		l.fail(l.zookeeperError(), "process.roles", "node.id", "controller.listener.names",
 			"controller.quorum.bootstrap.servers")
 		if l.explicit["listeners"] == "" {
-			// Suppress further errors about listeners, because the ZooKeeper migration error already suggests a value
-			// for that key.
+			// Suppress further errors about the key "listeners", because the error about ZooKeeper mode already
+			// suggests a value for it.
 			l.invalidKeys["listeners"] = true
 		}
 		return
@@ -482,8 +484,8 @@ func (l *loader) zookeeperError() error {
 			key, value, _ := strings.Cut(line, "=")
 			name := strings.TrimPrefix(l.origins[key], originVariable)
 			if sets, ok := EnvironmentKey(name); !ok || sets != key {
-				// Derive the variable name from the key, unless an existing environment variable sets exactly this key.
-				// For example, node.id may have been copied from KAFKA_BROKER_ID.
+				// The user has no environment variable for this key, so build its name from the key. This includes a
+				// node.id whose value was copied from KAFKA_BROKER_ID.
 				name = strings.TrimSuffix(variable, "ZOOKEEPER_CONNECT") +
 					strings.ToUpper(strings.ReplaceAll(key, ".", "_"))
 			}

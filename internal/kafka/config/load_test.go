@@ -174,8 +174,9 @@ func TestBitnamiEnvironmentVariables(t *testing.T) {
 	}
 }
 
-// The single-node defaults are not applied if the environment holds a complete configuration.
-func TestEnvironmentReplacesDefaults(t *testing.T) {
+// If environment variables provide a complete KRaft configuration, Load must not apply the defaults for a single-node
+// cluster.
+func TestCompleteEnvironmentConfigDisablesSingleNodeDefaults(t *testing.T) {
 	s, _, err := Load(Sources{Environ: []string{
 		"KAFKA_PROCESS_ROLES=broker,controller", "KAFKA_NODE_ID=3", "KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093,3@b:9093",
 		"KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093", "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://b:9092",
@@ -307,7 +308,7 @@ func TestLoadErrorMessages(t *testing.T) {
 			t.Errorf("%s:\n got %v\nwant %s", c.add, err, c.want)
 		}
 	}
-	// A wildcard controller address that is derived from controller.quorum.voters causes only a warning.
+	// A wildcard address such as 0.0.0.0 in controller.quorum.voters must cause a warning, not an error.
 	voters := combined + "advertised.listeners=PLAINTEXT://a:9092\ncontroller.quorum.voters=1@0.0.0.0:9093\n" +
 		"controller.quorum.bootstrap.servers=\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\n"
 	if _, warnings, err := Load(Sources{
@@ -335,7 +336,8 @@ func TestLoadErrorMessages(t *testing.T) {
 	}
 }
 
-// A single call of Load reports every problem exactly once, from all sources.
+// One call of Load must report every configuration error exactly once, whether it is in the file, the environment or an
+// override.
 func TestLoadReportsAllErrorsAtOnce(t *testing.T) {
 	text := combined + `num.io.threads=0
 log.retention.bytes=much
@@ -479,8 +481,8 @@ func TestLoadWarnings(t *testing.T) {
 		if err != nil {
 			t.Errorf("%s: %v", c.add, err)
 		}
-		// Ignore the warning that listeners is set twice, because both the base configuration and some test cases set
-		// it.
+		// Some test cases set the key "listeners", which the base configuration also sets. Ignore the resulting warning
+		// about a duplicate key.
 		warnings = slices.DeleteFunc(warnings, func(w Warning) bool {
 			return strings.HasPrefix(string(w), "listeners is set twice")
 		})
@@ -563,7 +565,8 @@ func FuzzLoad(f *testing.F) {
 	})
 }
 
-// A client listener is enough to start a second node on a machine, because the controller listener is derived from it.
+// To start a second node on the same machine, it must be enough to set the client listener. The controller listener
+// then defaults to the next port.
 func TestControllerListenerIsDerivedFromClientListener(t *testing.T) {
 	for listeners, want := range map[string]string{
 		"PLAINTEXT://localhost:9192":                          "localhost:9193",
@@ -605,8 +608,8 @@ func TestConfigurationWithZooKeeperIsTranslated(t *testing.T) {
 	}
 }
 
-// The environment variables that Load suggests in its error about a ZooKeeper-mode environment must form a valid KRaft
-// configuration, even if advertised.listeners is set without listeners.
+// If the environment configures ZooKeeper mode, Load fails and suggests replacement variables. Applying them must give
+// a valid KRaft configuration, even if advertised.listeners is set and listeners is not.
 func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
 	for _, prefix := range []string{"KAFKA_", "KAFKA_CFG_"} {
 		old := []string{
@@ -624,8 +627,8 @@ func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
 			if variable, _, ok := strings.Cut(line, "="); ok && strings.HasPrefix(variable, "KAFKA_") {
 				at := slices.IndexFunc(old, func(entry string) bool { return strings.HasPrefix(entry, variable+"=") })
 				if at < 0 {
-					// Put the suggested variable first, to check that Load does not depend on the order of the
-					// environment.
+					// Prepend the variable that the error message suggests, to check that the order of environment
+					// variables does not matter.
 					old = append([]string{line}, old...)
 				} else {
 					old[at] = line

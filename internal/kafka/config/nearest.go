@@ -17,7 +17,7 @@ func (d *Def) Nearest(name string) (string, bool) {
 // Nearest returns the candidate with the smallest edit distance to a misspelled name, counting substituted, inserted,
 // deleted and transposed bytes. It returns false if no candidate is close enough.
 func Nearest(name string, candidates iter.Seq[string]) (string, bool) {
-	// For a short name, limit the distance so that at least one letter must match.
+	// Keep the allowed edit distance below the length of name. Otherwise a short name would match unrelated candidates.
 	best, bestDistance := "", min(len(name)/4+2, max(len(name), 1))
 	for candidate := range candidates {
 		if n := editDistance(name, candidate, bestDistance); n < bestDistance {

@@ -12,8 +12,8 @@ import (
 
 // Error describes why a value was rejected, using Kafka's wording.
 type Error struct {
-	// Name is the configuration key. It is empty if Kafka's message does not have the form "Invalid value ... for
-	// configuration ...".
+	// Name is the configuration key that has the invalid value. It is empty for errors that do not use Kafka's standard
+	// message "Invalid value ... for configuration ...".
 	Name string
 	// Value is the rejected value as shown in the message, or "null".
 	Value string

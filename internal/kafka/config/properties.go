@@ -58,13 +58,14 @@ type lineScanner struct {
 	pos    int
 	number int // number counts the physical lines read so far.
 
-	line  []byte
-	start int // start is the 1-based physical line on which the logical line starts.
+	line []byte
+	// start is the 1-based line number at which the current property starts. A property may span several lines.
+	start int
 }
 
 func (s *lineScanner) next() bool {
 	s.line = nil
-	lone := false // lone is true if the last line read held only a backslash.
+	lone := false // lone is true if the previous line consisted of a single backslash.
 	for s.pos < len(s.text) {
 		natural := trimBlank(s.physicalLine())
 		if len(s.line) == 0 {

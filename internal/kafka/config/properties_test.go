@@ -12,7 +12,7 @@ import (
 	"github.com/magiconair/properties"
 )
 
-// latin1 returns the bytes of a text whose characters are all below 256.
+// latin1 encodes s as ISO 8859-1. All code points of s must be below 256.
 func latin1(s string) []byte {
 	var b []byte
 	for _, r := range s {
@@ -94,7 +94,7 @@ func FuzzProperties(f *testing.F) {
 		}
 		for _, p := range list {
 			if p.Name == "" {
-				return // The third-party parser does not support empty keys.
+				return // The reference parser that this test compares against does not support empty keys.
 			}
 		}
 		loader := properties.Loader{Encoding: properties.ISO_8859_1, DisableExpansion: true}

@@ -15,7 +15,8 @@ import (
 // variable matches ${provider:key} and ${provider:path:key} (KIP-297).
 var variable = regexp.MustCompile(`\$\{([^}]*?):(([^}]*?):)?([^}]*?)\}`)
 
-// provider resolves a variable. If ok is false, the reference is left unchanged, as in Kafka.
+// provider is a config provider (KIP-297), which resolves a ${provider:path:key} variable. If ok is false, the variable
+// is left unexpanded, as in Kafka.
 type provider func(path, key string) (value string, ok bool, err error)
 
 // resolveProviders expands the variables in all values with the providers listed in config.providers. It does nothing
@@ -59,7 +60,8 @@ func ResolveProviders(properties map[string]string, src Sources) error {
 	return errors.Join(l.errs...)
 }
 
-// errNoProvider marks a reference to a provider whose creation error has already been reported.
+// errNoProvider indicates that a variable refers to a config provider that could not be created. That failure has
+// already been reported.
 var errNoProvider = errors.New("no such provider")
 
 func expand(text string, providers map[string]provider) (string, error) {

@@ -18,15 +18,16 @@ func ResolveBroker(static *Static, dynDefault, dynBroker map[string]string) *Bro
 	clampIntervals(v, raw)
 	b, errs := newBroker(v, raw)
 	if len(errs) > 0 {
-		// The values are valid individually but conflict, for example a listener without a security protocol. Fall back
-		// to the static configuration.
+		// The dynamic settings conflict with each other, for example because a listener has no security protocol. Fall
+		// back to the static configuration.
 		return static.Broker
 	}
 	b.fillAdvertised(static.hostname)
 	return b
 }
 
-// applicableEntries returns the entries of a dynamic configuration that ResolveBroker may apply.
+// applicableEntries filters a dynamic broker configuration. It drops invalid values, read-only keys, and keys that are
+// not allowed at the given scope (per broker or cluster-wide).
 func applicableEntries(dynamic map[string]string, perBroker bool) map[string]string {
 	out := make(map[string]string, len(dynamic))
 	for name, raw := range dynamic {
@@ -47,8 +48,8 @@ func applicableEntries(dynamic map[string]string, perBroker bool) map[string]str
 	return out
 }
 
-// overlay copies the entries of set into v and raw. Setting a key unsets its synonyms, so that the dynamic value takes
-// precedence regardless of its unit.
+// overlay applies the dynamic settings in set to the parsed values v and the unparsed values raw. It clears the
+// synonyms of each key, so that the dynamic value wins even over a key with a finer unit.
 func overlay(v values, raw, set map[string]string) {
 	for name, text := range set {
 		for _, synonym := range brokerSynonyms(name, false) {
@@ -59,12 +60,14 @@ func overlay(v values, raw, set map[string]string) {
 		}
 		raw[name] = text
 		if k, ok := dynamicKey(name); ok {
-			v[name], _ = k.Parse(text) // applicableEntries has already validated the value.
+			// Parse cannot fail, because applicableEntries has already removed invalid values.
+			v[name], _ = k.Parse(text)
 		}
 	}
 }
 
-// clampIntervals keeps the dynamic assignment intervals within their bounds.
+// clampIntervals clamps group.<type>.assignment.interval.ms to its configured minimum and maximum, for consumer, share
+// and streams groups.
 func clampIntervals(v values, raw map[string]string) {
 	for _, group := range []string{"consumer", "share", "streams"} {
 		name := "group." + group + ".assignment.interval.ms"
@@ -78,9 +81,9 @@ func clampIntervals(v values, raw map[string]string) {
 	}
 }
 
-// IgnoredDynamic returns the sorted keys of a dynamic configuration that ResolveBroker ignores. perBroker selects a
-// per-broker configuration instead of the cluster-wide defaults. Callers should log these keys, because a different
-// software version must have accepted them.
+// IgnoredDynamic returns the sorted keys of a dynamic configuration that ResolveBroker ignores because they are invalid
+// or read-only. perBroker is false for the cluster-wide defaults. Callers should log these keys. They can be present
+// only if another software version has stored them.
 func IgnoredDynamic(dynamic map[string]string, perBroker bool) []string {
 	used := applicableEntries(dynamic, perBroker)
 	var ignored []string

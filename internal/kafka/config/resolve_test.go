@@ -154,7 +154,7 @@ func TestResolveBrokerAppliesDynamicConfigs(t *testing.T) {
 	}
 }
 
-// Arbitrary dynamic configurations must leave the node with a usable configuration.
+// ResolveBroker must return a usable configuration even if the dynamic configurations contain random, invalid values.
 func TestResolveBrokerToleratesArbitraryValues(t *testing.T) {
 	s := load(t)
 	names := slices.Sorted(maps.Keys(brokerDef.index))

@@ -17,17 +17,19 @@ func checkConsistency(b *Broker, v values) []error {
 	return append(errs, checkSizesAndTimeouts(b, v)...)
 }
 
-// keyNames lists the keys whose values a rule compares.
+// keyNames lists the configuration keys that one validation rule checks against each other.
 type keyNames []string
 
-// require appends an error to errs unless ok is true. The error holds Kafka's message, the keys involved and a hint.
+// require appends a validation error to errs if the condition ok is false. The error holds Kafka's message, the
+// configuration keys involved and a hint.
 func require(errs *[]error, ok bool, keys keyNames, hint, format string, args ...any) {
 	if !ok {
 		*errs = append(*errs, &Error{Reason: fmt.Sprintf(format, args...), Keys: keys, Hint: hint})
 	}
 }
 
-// checkSizesAndTimeouts checks the constraints between sizes and between timeouts.
+// checkSizesAndTimeouts validates the broker's size and time settings, such as log retention and buffer sizes,
+// including the constraints between them.
 func checkSizesAndTimeouts(b *Broker, v values) []error {
 	var errs []error
 	retention := v.retentionMs()
@@ -186,7 +188,7 @@ func checkRoles(b *Broker) []error {
 	return errs
 }
 
-// controllerListeners are the keys that determine which listeners belong to the controller.
+// controllerListeners names the configuration keys that determine which listeners are controller listeners.
 var controllerListeners = keyNames{"process.roles", "controller.listener.names", "listeners"}
 
 func checkBrokerOnly(b *Broker) []error {
@@ -255,8 +257,8 @@ func checkBrokerListeners(b *Broker) []error {
 	if advertised, explicit := b.raw["advertised.listeners"]; explicit {
 		for _, l := range slices.Concat(b.AdvertisedListeners, b.AdvertisedControllerListeners) {
 			if !strings.Contains(strings.ToUpper(advertised), l.Name+"://") {
-				// Skip a controller endpoint that is derived from other keys, because only the entries of
-				// advertised.listeners are checked here.
+				// Check only the endpoints that are written in advertised.listeners. A controller endpoint may instead
+				// be derived from other settings.
 				continue
 			}
 			// Differs from Kafka: advertised.listeners may not contain the IPv6 wildcard address [::], just as it may

@@ -19,7 +19,7 @@ type SASL struct {
 	JAASConfig, JAASFile                      string
 	// Classes maps each key that names a Java class to its value, which is empty if the key is not set.
 	Classes map[string]string
-	// Retry holds the values of the sasl.login.retry.backoff.* keys.
+	// Retry is the backoff between SASL login attempts (sasl.login.retry.backoff.*).
 	Retry    Backoff
 	Kerberos Kerberos
 	OAuth    OAuth
@@ -33,8 +33,8 @@ type Kerberos struct {
 	ServiceName       string
 	Rules             []string
 	RenewWindowFactor float64
-	// ConfFile is the path of krb5.conf. TicketCache is the credential cache that kinit writes, and has no
-	// configuration key.
+	// ConfFile is the path of krb5.conf. TicketCache is the path of the credential cache that kinit writes. No
+	// configuration key sets TicketCache.
 	ConfFile, TicketCache string
 }
 

@@ -22,8 +22,8 @@ func (b *Broker) fillAdvertised(hostname func() string) {
 	}
 }
 
-// hostOf returns a host name to use in a hint. It is this machine's name if id is this node, and a placeholder
-// otherwise.
+// hostOf returns the host name of node id for an example setting in an error message. It returns a placeholder for any
+// node other than this one.
 func (l *loader) hostOf(b *Broker, id kafka.NodeID) string {
 	if id == b.NodeID {
 		return l.src.Hostname()

@@ -15,8 +15,8 @@ type Static struct {
 	ClusterID string
 	// File is the path of the properties file that was read, or empty.
 	File string
-	// Joins indicates that the node has no configuration file and bootstraps from other controllers. Such a node never
-	// creates a new cluster.
+	// Joins is true if the node was started without a configuration file and with other controllers in
+	// controller.quorum.bootstrap.servers. Such a node joins their cluster and never creates a new one.
 	Joins bool
 
 	values   values

@@ -41,7 +41,8 @@ func (b *Broker) setTelemetry(v values) error {
 type ClientMetrics struct {
 	MetricPrefixes []string      // The subscription's key "metrics" lists the prefixes of the requested metric names.
 	PushInterval   time.Duration // The subscription's key "interval.ms" sets how often clients push their metrics.
-	// ClientPatterns is the value of the key match, parsed by ParseClientMatch.
+	// ClientPatterns selects the clients that the subscription applies to. It is the "match" setting, parsed by
+	// ParseClientMatch.
 	ClientPatterns map[string]*regexp.Regexp
 }
 

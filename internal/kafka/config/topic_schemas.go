@@ -8,11 +8,11 @@ type SchemaValidation struct {
 	// ChecksKeys and ChecksValues are the values of confluent.key.schema.validation and
 	// confluent.value.schema.validation.
 	ChecksKeys, ChecksValues bool
-	// OnlyCounts indicates that invalid records are counted but still accepted.
+	// OnlyCounts is true if records that fail schema validation are only counted, and not rejected.
 	OnlyCounts bool
 }
 
-// Enabled reports whether keys or values are validated.
+// Enabled reports whether schema validation is enabled for record keys or record values.
 func (v *SchemaValidation) Enabled() bool { return v.ChecksKeys || v.ChecksValues }
 
 // SubjectStrategy determines the subject under which a record's schema must be registered.

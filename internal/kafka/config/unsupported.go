@@ -11,16 +11,17 @@ import (
 type unsupportedFeature struct {
 	// reason explains why the feature's keys have no effect. It is a clause for use in warnings and documentation.
 	reason string
-	// hint is set if security or data depend on the feature. Setting one of the keys is then an error, and hint advises
-	// the operator. Without a hint, setting a key only causes a warning.
+	// hint is advice for the operator. It is set if ignoring the unsupported feature would endanger security or data.
+	// Configuring such a feature is an error, whereas configuring a feature without a hint only causes a warning.
 	hint string
 	// broker, topic and group list the feature's broker, topic and group configuration keys. A trailing * matches any
 	// suffix.
 	broker, topic, group []string
 }
 
-// unsupportedFeatures lists exactly the keys that Moldau does not read. A test in test/arch compares the list with the
-// code. If two entries match a key, the first one applies.
+// unsupportedFeatures lists the Kafka features that Moldau does not implement, with their configuration keys. A test in
+// test/arch checks that these are exactly the keys that the code never reads. If two entries match a key, the first one
+// applies.
 var unsupportedFeatures = []unsupportedFeature{
 	{
 		reason: "Java classes are not supported",
@@ -130,7 +131,7 @@ var unsupportedFeatures = []unsupportedFeature{
 	},
 }
 
-// markUnsupported links each key of the table to the unsupported feature that lists it, and returns d.
+// markUnsupported sets Key.unsupported for each key of d that is listed in unsupportedFeatures. It returns d.
 func (d *Def) markUnsupported(names func(*unsupportedFeature) []string) *Def {
 	for i := range unsupportedFeatures {
 		for _, name := range names(&unsupportedFeatures[i]) {
@@ -167,8 +168,8 @@ func (k *Key) missingFeature(raw string) *unsupportedFeature {
 	return k.unsupported
 }
 
-// rejectedFeature returns the unsupported feature that causes a broker or listener setting to be rejected. It returns
-// nil if the setting is accepted.
+// rejectedFeature returns the unsupported feature that a broker setting would enable, if the setting must be rejected
+// for that reason. It returns nil if the setting is supported or only causes a warning.
 func rejectedFeature(name, raw string) *unsupportedFeature {
 	base, _ := cutListenerPrefix(name)
 	if k, ok := brokerDef.Lookup(base); ok {
@@ -179,8 +180,8 @@ func rejectedFeature(name, raw string) *unsupportedFeature {
 	return nil
 }
 
-// noEffect precedes the reason in the documentation of an ineffective value. Clients search DescribeConfigs responses
-// for this text (see IneffectiveNote), so it must not change.
+// noEffect is the marker text that a broker adds to the DescribeConfigs documentation of a setting that it ignores. The
+// reason follows it. Clients search for this text (see IneffectiveNote), so it must not change.
 const noEffect = " has no effect here: "
 
 // doc returns the documentation that DescribeConfigs reports for the key with the given value.
@@ -193,15 +194,15 @@ func (k *Key) doc(value any) string {
 	return k.Doc
 }
 
-// IneffectiveNote reports whether the documentation in a DescribeConfigs response marks a value as having no effect. If
-// so, it also returns a message with the reason.
+// IneffectiveNote reports whether the broker ignores a setting, according to the documentation string in its
+// DescribeConfigs response. If so, it also returns a warning that gives the reason.
 func IneffectiveNote(name, value, documentation string) (string, bool) {
 	_, reason, ineffective := strings.Cut(documentation, noEffect)
 	return name + "=" + value + noEffect + strings.TrimSuffix(reason, "."), ineffective
 }
 
-// Ineffective returns a description of the settings that have no effect, with the reasons, or "" if there are none. It
-// ignores keys that are not in the table.
+// Ineffective returns a message that lists the entries of set which Moldau accepts but ignores, with the reasons. It
+// returns "" if there are none. Keys that d does not define are skipped.
 func (d *Def) Ineffective(set map[string]string) string {
 	names := map[*unsupportedFeature][]string{}
 	for _, name := range slices.Sorted(maps.Keys(set)) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestUnsupportedFeaturesNameExistingKeys(t *testing.T) {
+func TestUnsupportedFeaturesListOnlyDefinedConfigKeys(t *testing.T) {
 	defs := map[*Def]func(*unsupportedFeature) []string{
 		brokerDef: func(l *unsupportedFeature) []string { return l.broker },
 		topicDef:  func(l *unsupportedFeature) []string { return l.topic },
@@ -70,7 +70,7 @@ func TestIneffectiveNoteIsExtractedFromKeyDocumentation(t *testing.T) {
 	}
 }
 
-func TestUnsupportedKeysAreRejectedDynamicallyAndPerListener(t *testing.T) {
+func TestUnsupportedKeysAreRejectedInDynamicConfigsAndListenerOverrides(t *testing.T) {
 	static, _, _ := Load(Sources{})
 	for _, def := range []*Def{brokerDef, topicDef, groupDef, clientMetricsDef} {
 		for _, k := range def.keys {

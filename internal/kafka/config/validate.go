@@ -27,7 +27,8 @@ func (d *Def) IsList(name string) bool {
 	return ok && k.Type == List
 }
 
-// parseAll checks the values of all keys that are set, in the table's order.
+// parseAll parses and validates the values in raw, in the order in which d defines the keys. It returns the first
+// error.
 func (d *Def) parseAll(raw map[string]string) (map[string]any, error) {
 	parsed := make(map[string]any, len(raw))
 	for i := range d.keys {
@@ -42,7 +43,7 @@ func (d *Def) parseAll(raw map[string]string) (map[string]any, error) {
 	return parsed, nil
 }
 
-// checkNames rejects keys that are not in the table.
+// checkNames returns an error if raw contains a configuration key that d does not define.
 func (d *Def) checkNames(raw map[string]string, code *kerr.Error, message string) error {
 	for _, name := range slices.Sorted(maps.Keys(raw)) {
 		if _, ok := d.index[name]; !ok {
@@ -261,8 +262,8 @@ func ValidateClientMetrics(subscription map[string]string) error {
 	return invalidConfig(err)
 }
 
-// ParseClientMatch parses the match key of a subscription. It maps each client attribute to a regular expression that
-// must match the whole attribute value.
+// ParseClientMatch parses the "match" setting of a client metrics subscription (KIP-714). The result maps each client
+// attribute, such as client_id, to a regular expression that must match its whole value.
 func ParseClientMatch(match []string) (map[string]*regexp.Regexp, error) {
 	patterns := make(map[string]*regexp.Regexp, len(match))
 	for _, entry := range match {
@@ -271,8 +272,8 @@ func ParseClientMatch(match []string) (map[string]*regexp.Regexp, error) {
 		if !ok || expression == "" || strings.Contains(expression, "=") || !slices.Contains(clientMatchKeys, key) {
 			return nil, messageError("Illegal client matching pattern: %s", entry)
 		}
-		// Differs from Kafka: an expression cannot have lookaround, backreferences, atomic groups or possessive
-		// quantifiers, so that matching takes linear time.
+		// Differs from Kafka: the regular expression may not use lookaround, backreferences, atomic groups or
+		// possessive quantifiers. This guarantees that matching takes linear time.
 		whole, err := saferegexp.CompileJavaFullMatch(expression)
 		if errors.Is(err, saferegexp.ErrUnsupported) {
 			return nil, messageError("Illegal client matching pattern: %s: %v", entry, err)
@@ -401,7 +402,8 @@ var threadKeys = []string{
 	"remote.log.manager.follower.thread.pool.size",
 }
 
-// checkThreads checks that no thread count is more than doubled or halved.
+// checkThreads rejects a dynamic update that raises the size of a thread pool to more than double, or lowers it to less
+// than half.
 func checkThreads(from, to *Broker) error {
 	for _, key := range threadKeys {
 		was, n := from.values.int(key), to.values.int(key)

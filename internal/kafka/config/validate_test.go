@@ -37,7 +37,8 @@ var messageDifferences = map[string]string{
 		"Security protocol cannot be updated for existing listener PLAINTEXT",
 }
 
-// The golden file starts from the dynamic configurations that are set at the end of TestDescribeConfigsMatchesKafka.
+// The golden file was recorded from a Kafka broker that had the same dynamic configuration as at the end of
+// TestDescribeConfigsMatchesKafka.
 func TestAlterConfigsValidationMatchesKafka(t *testing.T) {
 	static, _, err := Load(Sources{File: "testdata/describe.properties"})
 	if err != nil {
@@ -104,8 +105,8 @@ func TestAlterConfigsValidationMatchesKafka(t *testing.T) {
 	}
 }
 
-// An operator who removes a super user or enables the audit log dynamically must get an error, because the change has
-// no effect.
+// Keys such as super.users are read only at startup. A dynamic update must be rejected, so that the operator does not
+// believe that it has taken effect.
 func TestStartupOnlyKeysRejectDynamicUpdates(t *testing.T) {
 	static, _, err := Load(Sources{Overrides: []string{"super.users=User:a"}})
 	if err != nil {
@@ -159,7 +160,8 @@ func formatResult(err error) string {
 	return "not a protocol error: " + err.Error()
 }
 
-// expectedResult translates Kafka's result to the result that is expected from Moldau.
+// expectedResult converts a validation result recorded from Apache Kafka to the result expected from Moldau, whose
+// error messages differ in a few cases.
 func expectedResult(want string) string {
 	code, message, ok := strings.Cut(want, "|")
 	if !ok {

@@ -114,7 +114,7 @@ func (o oneOfFold) Check(name string, value any) error {
 
 func (o oneOfFold) String() string { return "(case insensitive) [" + strings.Join(o, ", ") + "]" }
 
-// nonNull rejects null. nonEmptyText rejects the empty string but accepts null.
+// nonNull is a validator that rejects null. nonEmptyText is a validator that rejects the empty string but accepts null.
 type (
 	nonNull      struct{}
 	nonEmptyText struct{}
@@ -140,7 +140,7 @@ func (nonEmptyText) String() string { return "non-empty string" }
 
 // listOf validates lists (KIP-1161). It rejects empty entries, duplicates, and entries that are not in allowed.
 type listOf struct {
-	allowed    []string // If allowed is nil, any entry is accepted.
+	allowed    []string // allowed lists the valid list entries. If it is nil, any entry is valid.
 	allowEmpty bool     // allowEmpty accepts an empty list.
 	allowNull  bool     // allowNull accepts null, which means that the key is not set.
 }

@@ -42,7 +42,7 @@ func (v values) bool(name string) bool     { return get[bool](v, name) }
 func (v values) text(name string) string   { return get[string](v, name) }
 func (v values) list(name string) []string { return get[[]string](v, name) }
 
-// duration reads an integer key of any width as a count of units.
+// duration returns the integer value of the named key multiplied by unit.
 func (v values) duration(name string, unit time.Duration) time.Duration {
 	n, _ := v.integer(name)
 	return duration(n, unit)
@@ -67,8 +67,8 @@ const (
 	millisPerHour   = int64(time.Hour / time.Millisecond)
 )
 
-// rollMs, rollJitterMs, retentionMs and flushMs resolve values that have several keys. The key with the finest unit
-// takes precedence.
+// rollMs, rollJitterMs, retentionMs and flushMs return settings that can be given by several keys, such as log.roll.ms
+// and log.roll.hours. The key with the finest unit takes precedence.
 func (v values) rollMs() int64 {
 	if ms, ok := v.integer("log.roll.ms"); ok {
 		return ms

@@ -21,8 +21,8 @@ const (
 
 // These tagged fields are exchanged between nodes.
 const (
-	// RelayTag carries a request of an HTTP service to another broker in DescribeCluster, and the response back. It
-	// requires the CLUSTER_ACTION permission.
+	// RelayTag is the tagged field of DescribeCluster in which an HTTP service forwards a request to another broker and
+	// receives the response. It requires the CLUSTER_ACTION permission.
 	RelayTag = 20_000
 
 	// TransactionListingTag carries, in ListTransactions, the state of a transaction coordinator for the detection of
@@ -33,8 +33,8 @@ const (
 	// elect the most complete replica. Package logreport defines the payloads.
 	LogReportTag = 0x4d4c
 
-	// FetchMinPriorityTag indicates, in a Fetch request for the metadata log, that the disk of the broker's metadata
-	// log is full.
+	// FetchMinPriorityTag is a tagged field of Fetch. A broker sets it when it fetches the metadata log, to tell the
+	// controller that the disk holding its own copy of that log is full.
 	FetchMinPriorityTag = 20_000
 )
 

@@ -44,8 +44,8 @@ func ErrorResponse(req kmsg.Request, err error) kmsg.Response {
 	return resp
 }
 
-// requestedElements returns the struct with the request's lists, such as its topics. The error response has one element
-// for each element of those lists.
+// requestedElements returns a struct whose slices list the items that req asks for, such as topics. This is usually req
+// itself. The error response gets one entry per item.
 func requestedElements(req kmsg.Request) reflect.Value {
 	alter, ok := req.(*kmsg.AlterReplicaLogDirsRequest)
 	if !ok {
@@ -101,7 +101,8 @@ var (
 		"ProducerID":      "ProducerID",
 		"TransactionalID": "TransactionalID",
 	}
-	// requestListNames maps response lists to the request lists that they mirror, for lists whose names can differ.
+	// requestListNames maps the name of an array field in a response to the possible names of the corresponding array
+	// in the request. Arrays that always have the same name are not listed.
 	requestListNames = map[string][]string{
 		"Topics":            {"Topics", "TopicNames"},
 		"Groups":            {"Groups", "GroupIDs"},
@@ -109,7 +110,7 @@ var (
 		"TransactionStates": {"TransactionalIDs"},
 		"Results":           {"Creations", "Filters", "Users", "Deletions", "Upsertions"},
 	}
-	// minusOneFields are the numeric fields that default to 0 but must be -1 in an error response.
+	// minusOneFields names the numeric response fields that Kafka sets to -1, instead of 0, in an error response.
 	minusOneFields = []string{"BaseOffset", "HighWatermark", "LowWatermark", "Offset", "NodeID", "Port"}
 	// nonNullFields are the nullable fields that must be empty, not null, in an error response.
 	nonNullFields = []string{"AbortedTransactions", "RecordBatches", "Configs", "Status", "Metadata"}
@@ -121,8 +122,8 @@ type responseError struct {
 	message *string
 }
 
-// shape is a plan for building a response struct from a request struct. It is computed once for all elements of a list,
-// because a request may have a million elements.
+// shape caches the reflection data for building an error response struct from the matching request struct. It is
+// computed once per array, not per element, because a request may have a million elements.
 type shape struct {
 	// blank is the template for the response struct. It has the error set, but not the fields that are copied from the
 	// request.
@@ -131,16 +132,17 @@ type shape struct {
 	lists  []link
 }
 
-// link maps a response field to a request field by index. from is -1 if the source is a list element that is not a
-// struct.
+// link holds the index of a response struct field (to) and of the request struct field that it is copied from (from).
+// from is -1 if the request element is a plain value, such as a group ID, instead of a struct.
 type link struct {
 	to, from int
-	// shape is the plan for building each element, if the response field is a list that mirrors a request list.
+	// shape describes how to build each element if the response field is an array with one element per request element.
 	shape *shape
 }
 
-// shapeOf returns the plan for building error response structs of blank's type from request structs, and fills in blank
-// as their template. here and below select whether the error is set in this struct, in its nested lists, or both.
+// shapeOf analyzes how to build an error response struct of blank's type from a request struct of type from. It also
+// initializes blank as the template for such structs. If here is true, the error code is set in this struct. If below
+// is true, it is set in the elements of its arrays.
 func (r *responseError) shapeOf(blank reflect.Value, from reflect.Type, here, below bool) *shape {
 	s := &shape{blank: blank}
 	_, top := blank.Addr().Interface().(kmsg.Response)
@@ -158,8 +160,8 @@ func (r *responseError) shapeOf(blank reflect.Value, from reflect.Type, here, be
 		case slices.Contains(nonNullFields, name):
 			field.Set(reflect.MakeSlice(field.Type(), 0, 0))
 		case isList(field.Type()) && (below || name == "Entity"):
-			// Mirror the request's list in the response. This includes the list Entity, whose elements identify a
-			// client quota entity.
+			// Give the response array one element for each element of the request array. Always do so for the array
+			// named Entity, because it identifies the client quota that the error refers to.
 			s.lists = append(s.lists, r.listsOf(i, blank.Type().Field(i), from)...)
 		case !top && identityFields[name] != "":
 			if source, ok := sourceOf(field.Type(), from, identityFields[name]); ok {
@@ -170,8 +172,8 @@ func (r *responseError) shapeOf(blank reflect.Value, from reflect.Type, here, be
 	return s
 }
 
-// sourceOf returns the index of the request field from which a response field is copied, or -1 if the source is the
-// list element itself.
+// sourceOf returns the index of the request struct field from which the response field name can be copied. The index is
+// -1 if the request element is a plain value, which is then copied as a whole. ok is false if there is no such source.
 func sourceOf(field, from reflect.Type, name string) (index int, ok bool) {
 	value, index := from, -1
 	if from.Kind() == reflect.Struct {
@@ -188,7 +190,8 @@ func isList(t reflect.Type) bool {
 	return t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Struct
 }
 
-// listsOf links a response list to the request lists that it mirrors.
+// listsOf returns the links from an array field of the response to the corresponding array fields of the request, which
+// are matched by name.
 func (r *responseError) listsOf(to int, list reflect.StructField, from reflect.Type) (links []link) {
 	names := requestListNames[list.Name]
 	if names == nil {
@@ -211,7 +214,7 @@ func (r *responseError) listsOf(to int, list reflect.StructField, from reflect.T
 	return links
 }
 
-// fill builds the response struct to from the request struct from.
+// fill builds an error response struct in the argument "to", copying identifying fields from the request struct "from".
 func (s *shape) fill(to, from reflect.Value) {
 	to.Set(s.blank)
 	for _, l := range s.copied {
@@ -232,7 +235,8 @@ func (s *shape) fill(to, from reflect.Value) {
 	}
 }
 
-// assign sets field to value. It allocates a pointer if only the field is nullable.
+// assign sets field to value by reflection. If field is a pointer and value is not, it stores a pointer to a copy of
+// value.
 func assign(field, value reflect.Value) {
 	if field.Kind() == reflect.Pointer && value.Kind() != reflect.Pointer {
 		field.Set(reflect.New(value.Type()))

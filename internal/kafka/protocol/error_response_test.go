@@ -28,8 +28,8 @@ func fillDistinct(v reflect.Value, next *int) {
 	case reflect.Struct:
 		v.Addr().Interface().(interface{ Default() }).Default()
 		for i := range v.NumField() {
-			// Leave some fields at their defaults. For these, kmsg encodes other values in API versions in which Apache
-			// Kafka rejects them.
+			// Leave these fields at their defaults. kmsg would encode a non-default value even in API versions in which
+			// Apache Kafka rejects it.
 			if !slices.Contains([]string{
 				"Version", "UnknownTags", "ReplicaState", "ReplicaDirectoryID", "HighWatermark", "OfflineLogDirs",
 				"CordonedLogDirs",
@@ -79,8 +79,8 @@ func TestErrorResponsesMatchKafka(t *testing.T) {
 		}
 		if scram, ok := want.(*kmsg.DescribeUserSCRAMCredentialsResponse); ok {
 			for i, user := range req.(*kmsg.DescribeUserSCRAMCredentialsRequest).Users {
-				// Add the user names to the expected response, because Kafka omits them from
-				// DescribeUserScramCredentials errors.
+				// Kafka omits the user names from a DescribeUserScramCredentials error response, whereas Moldau
+				// includes them. Add them to Kafka's response before comparing.
 				scram.Results[i].User = user.Name
 			}
 		}
@@ -96,7 +96,8 @@ func TestErrorResponsesMatchKafka(t *testing.T) {
 
 func parseGoldenLine(t *testing.T, line string) (h Header, request, response []byte) {
 	t.Helper()
-	// In the golden file, the hex-encoded request and response start with "x", so that an empty one is still a field.
+	// In the golden file, the hex-encoded request and response have the prefix "x", so that strings.Fields does not
+	// drop an empty one.
 	fields := strings.Fields(line)
 	_, err := fmt.Sscan(line, &h.Key, &h.Version)
 	if err == nil {

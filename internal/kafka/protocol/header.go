@@ -22,7 +22,7 @@ const controlledShutdownKey int16 = 7
 type MalformedError struct {
 	// Key and Version identify the API. They are -1 if the frame is too short or the key is unknown.
 	Key, Version int16
-	// Reason is a sentence fragment for the log.
+	// Reason describes why the message is malformed. It is intended for the broker's log.
 	Reason string
 }
 

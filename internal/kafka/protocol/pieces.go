@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// minListLength is the length of a response's longest list at which the response is encoded in pieces. For shorter
-	// lists, the two encoding passes cost more than they save.
+	// minListLength is the number of array elements from which a response is encoded incrementally. Incremental
+	// encoding needs two passes, which is not worthwhile for smaller responses.
 	minListLength = 1000
 	// pieceBytes is the approximate size in bytes of each chunk in which a large response is encoded.
 	pieceBytes = 64 << 10
@@ -25,13 +25,13 @@ const (
 // of its longest list and removing the bytes before and after the list.
 type Pieces struct {
 	resp kmsg.Response
-	// list is the response field that is split, all holds its original elements, and next is the index of the first
-	// element that has not been encoded.
+	// list is the array field of the response that is encoded in chunks. all holds its original elements, and next is
+	// the index of the next element to encode.
 	list, all reflect.Value
 	next      int
-	// step is the number of list elements to encode in the next chunk of the response.
+	// step is the number of array elements to encode in the next chunk of the response.
 	step int
-	// prefix and suffix are the encoded bytes before the list's length and after its elements.
+	// prefix and suffix are the encoded parts of the response before and after the array that is encoded in chunks.
 	prefix, suffix []byte
 	size           int
 }
@@ -72,8 +72,9 @@ func longestList(resp reflect.Value) (longest reflect.Value) {
 	return longest
 }
 
-// findList stores the encoded bytes before and after the response's longest list in prefix and suffix. It returns false
-// if the list is in a tagged field, whose size prefix depends on the list.
+// findList locates the response's longest array in the encoded response, and sets p.prefix and p.suffix to the bytes
+// before and after it. It returns false if the array is in a tagged field, because the size prefix of that field
+// depends on the array's content.
 func (p *Pieces) findList() bool {
 	one, two := p.appendRange(nil, 0, 1), p.appendRange(nil, 0, 2)
 	at := 0
@@ -91,7 +92,7 @@ func (p *Pieces) findList() bool {
 	return true
 }
 
-// appendRange appends the encoded message with only the list elements in the range [i, j).
+// appendRange encodes the whole response into dst, but with its longest array reduced to the elements [i, j).
 func (p *Pieces) appendRange(dst []byte, i, j int) []byte {
 	p.list.Set(p.all.Slice(i, j))
 	return p.resp.AppendTo(dst)
@@ -104,7 +105,8 @@ func (p *Pieces) appendLength(dst []byte, n int) []byte {
 	return binary.BigEndian.AppendUint32(dst, uint32(n))
 }
 
-// appendElements appends the next group of list elements and adjusts step to approach pieceBytes.
+// appendElements encodes the next p.step array elements into dst. It then adjusts p.step so that the next chunk has
+// about pieceBytes bytes.
 func (p *Pieces) appendElements(dst []byte) []byte {
 	start, n := len(dst), min(p.step, p.all.Len()-p.next)
 	dst = p.appendRange(dst, p.next, p.next+n)
@@ -118,7 +120,7 @@ func (p *Pieces) appendElements(dst []byte) []byte {
 // Size returns the size of the whole body in bytes.
 func (p *Pieces) Size() int { return p.size }
 
-// Append appends the next piece to dst. The result more is false after the last piece.
+// Append appends the next chunk of the encoded response to dst. It also reports whether more chunks follow.
 func (p *Pieces) Append(dst []byte) (appended []byte, more bool) {
 	if p.next == 0 {
 		dst = p.appendLength(append(dst, p.prefix...), p.all.Len())

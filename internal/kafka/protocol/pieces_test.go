@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func TestPiecesConcatenateToFullResponse(t *testing.T) {
+func TestChunkedEncodingMatchesWholeResponseEncoding(t *testing.T) {
 	splits := 0
 	for key := range int16(kmsg.MaxKey + 1) {
 		resp := kmsg.ResponseForKey(key)

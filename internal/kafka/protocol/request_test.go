@@ -77,7 +77,7 @@ func TestEveryRequestOfEveryVersionDecodes(t *testing.T) {
 	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test"))
 	eachRequest(func(req kmsg.Request, want Header) {
 		if want.Key == controlledShutdownKey && want.Version == 0 {
-			return // Skip ControlledShutdown version 0, whose body kmsg does not encode.
+			return // Skip ControlledShutdown version 0, because kmsg does not encode the body of that request.
 		}
 		for range 4 {
 			fill(reflect.ValueOf(req).Elem(), r, 3)
@@ -184,7 +184,7 @@ func TestDecodeRejectsInvalidLengthsAndCounts(t *testing.T) {
 }
 
 // Like Kafka, Decode treats any negative length of a nullable field as null.
-func TestNegativeLengthsAreNull(t *testing.T) {
+func TestAnyNegativeArrayLengthDecodesAsNull(t *testing.T) {
 	for name, body := range map[string][]byte{"-1": {0xff, 0xff, 0xff, 0xff}, "-2": {0xff, 0xff, 0xff, 0xfe}} {
 		req, err := Decode(Header{Key: 3, Version: 1}, body)
 		if err != nil || req.(*kmsg.MetadataRequest).Topics != nil {

@@ -9,9 +9,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-// This file decodes Produce and Fetch requests into reused memory. The kmsg decoder allocates new partition lists for
-// every request, which would be nearly all of a broker's garbage. checkBody has already validated the bodies. The loops
-// over topics and partitions are written inline, because calling a function per element is 50% slower.
+// This file decodes Produce and Fetch requests into reused memory. The kmsg decoder allocates new partition slices for
+// every request, which would account for nearly all of a broker's garbage collection load. The decoders assume that
+// checkBody has validated the request. Their loops are inlined by hand, because a function call per element is 50%
+// slower.
 
 // These are the first versions of Produce and Fetch that identify topics by ID.
 const (
@@ -19,7 +20,8 @@ const (
 	fetchTopicIDs   = 13
 )
 
-// reader reads a body whose strings and lists are compact in flexible versions.
+// reader reads the body of a request. It uses the compact encoding for strings and arrays if the API version is
+// flexible (KIP-482).
 type reader struct {
 	kbin.Reader
 	flexible bool

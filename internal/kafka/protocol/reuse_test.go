@@ -15,8 +15,8 @@ var reusableRequests = []func() kmsg.Request{
 	func() kmsg.Request { return kmsg.NewPtrFetchRequest() },
 }
 
-// A reused request must not keep data from an earlier decode. In the fields of all versions, it must equal a new
-// request decoded by kmsg.
+// A request struct that is reused for decoding must not keep data from the previous request, even if that had another
+// API version. It must equal a new struct decoded by kmsg.
 func TestReusedRequestsMatchFreshlyDecoded(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	for _, newRequest := range reusableRequests {
@@ -82,7 +82,8 @@ func TestReusedRequestsAllocateNothing(t *testing.T) {
 	}
 }
 
-// Elements must reflect the largest request decoded so far, not the most recent one.
+// A reused request struct keeps the capacity of its slices, so the Elements function must report the size of the
+// largest request decoded into it, not the latest.
 func TestElementsCountsRetainedCapacity(t *testing.T) {
 	for _, newRequest := range reusableRequests {
 		reused := newRequest()

@@ -24,15 +24,17 @@ const (
 	tags
 )
 
-// forever is the value of field.last for a message field that no API version has removed.
+// forever is the highest possible API version. It is the last version of a message field that has never been removed.
 const forever = 1<<15 - 1
 
-// field is one field of a message, or the tagged fields that end a structure.
+// field describes one field in the schema of a Kafka message. The tagged fields section at the end of a struct is also
+// represented as one field.
 type field struct {
 	kind kind
 	// first and last are the inclusive range of versions that have the field.
 	first, last int16
-	// nullableSince is the first version in which a field of a nullable kind may be null.
+	// nullableSince is the first API version in which the field may be null. It is ignored for types that are never
+	// null.
 	nullableSince int16
 	// tag is the tag number if this field is a tagged field.
 	tag uint32

@@ -20,8 +20,8 @@ import (
 
 var update = flag.Bool("update", false, "write schema_gen.go")
 
-// The schemas are generated from the source of kmsg's decoders, so that validation covers exactly the fields that kmsg
-// decodes. This test fails if a kmsg upgrade changes the decoders.
+// The request schemas are generated from the source code of franz-go's kmsg decoders, so that validation covers exactly
+// the fields that kmsg decodes. This test fails if they must be regenerated after a kmsg upgrade.
 func TestSchemasMatchKmsg(t *testing.T) {
 	out, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/twmb/franz-go/pkg/kmsg").Output()
 	if err != nil {
@@ -68,14 +68,14 @@ func TestSchemasMatchKmsg(t *testing.T) {
 	}
 }
 
-// schemaWriter turns the statements of a generated decoder into fields.
+// schemaWriter generates the Go source of a message schema from the syntax tree of a kmsg decoder.
 type schemaWriter struct {
 	t    *testing.T
 	name string
 	out  *bytes.Buffer
 }
 
-// fields writes the fields that a list of statements decodes.
+// fields generates a schema entry for each message field that the given statements of a kmsg decoder read.
 func (g *schemaWriter) fields(stmts []ast.Stmt, last int) {
 	for _, stmt := range stmts {
 		switch stmt := stmt.(type) {
@@ -92,7 +92,8 @@ func (g *schemaWriter) fields(stmts []ast.Stmt, last int) {
 				g.t.Fatalf("%s: unknown condition %s", g.name, cond)
 			}
 		case *ast.AssignStmt, *ast.ExprStmt, *ast.ReturnStmt:
-			// Skip the boilerplate statements, such as v.Default(), the variable declarations and the final return.
+			// Skip the statements of the kmsg decoder that read no field, such as v.Default(), variable declarations
+			// and the final return.
 		default:
 			g.t.Fatalf("%s: unknown statement %T", g.name, stmt)
 		}
@@ -107,7 +108,7 @@ func (g *schemaWriter) versions(cond string) (first, last int) {
 	return first, last
 }
 
-// field writes the one field that a block decodes.
+// field generates the schema entry for the single message field that the given statements of a kmsg decoder read.
 func (g *schemaWriter) field(stmts []ast.Stmt, first, last, tag int) {
 	kind, nullableSince, element := g.kind(stmts)
 	fmt.Fprintf(g.out, "{kind: %s, ", kind)
@@ -137,8 +138,8 @@ func (g *schemaWriter) field(stmts []ast.Stmt, first, last, tag int) {
 	fmt.Fprint(g.out, "},\n")
 }
 
-// structureOf returns the statements that decode the fields of a nested struct, which follow "s := v" in kmsg's
-// generated decoders. It returns nil if the block does not decode a struct.
+// structureOf takes statements from a generated kmsg decoder and returns those that decode the fields of a nested
+// struct. It returns nil if the statements do not decode a struct.
 func structureOf(stmts []ast.Stmt) []ast.Stmt {
 	for i, stmt := range stmts {
 		if source(stmt) == "s := v" {
@@ -154,8 +155,8 @@ var kinds = map[string]string{
 	"String": "text", "NullableString": "nullableText", "Bytes": "blob", "NullableBytes": "nullableBlob",
 }
 
-// kind returns the kind of field that a block decodes. element holds the statements that decode a struct or an array
-// element.
+// kind returns the wire type of the field that the given statements of a kmsg decoder read. For a struct or an array,
+// element holds the statements that decode its content.
 func (g *schemaWriter) kind(stmts []ast.Stmt) (kind string, nullableSince int, element []ast.Stmt) {
 	for _, stmt := range stmts {
 		switch stmt := stmt.(type) {
@@ -173,7 +174,8 @@ func (g *schemaWriter) kind(stmts []ast.Stmt) (kind string, nullableSince int, e
 	for _, stmt := range stmts {
 		if cond, ok := stmt.(*ast.IfStmt); ok {
 			if n, _ := fmt.Sscanf(source(cond.Cond), "version < %d", &nullableSince); n == 1 {
-				// A version check in the decoder indicates a string field that is nullable only from that version on.
+				// If the kmsg decoder has a version check here, the field is a string that is nullable only from that
+				// API version on.
 				return "nullableText", nullableSince, nil
 			}
 		}
@@ -197,7 +199,8 @@ func arrayKind(stmts, element []ast.Stmt) (kind string, nullableSince int, _ []a
 	return "array", 0, element
 }
 
-// firstRead returns the name of the first reader method that a block calls, without the prefixes Unsafe and Compact.
+// firstRead returns the name of the first kbin.Reader method that the statements call, without the prefixes "Unsafe"
+// and "Compact".
 func firstRead(stmts []ast.Stmt) (method string) {
 	for _, stmt := range stmts {
 		ast.Inspect(stmt, func(n ast.Node) bool {
@@ -214,7 +217,7 @@ func firstRead(stmts []ast.Stmt) (method string) {
 	return method
 }
 
-// tagged writes the tagged fields at the end of a structure.
+// tagged generates the schema entry for the tagged fields of a struct from the statements that decode them in kmsg.
 func (g *schemaWriter) tagged(stmts []ast.Stmt) {
 	loop, ok := stmts[0].(*ast.ForStmt)
 	if !ok {
@@ -231,7 +234,8 @@ func (g *schemaWriter) tagged(stmts []ast.Stmt) {
 		if err != nil {
 			g.t.Fatal(err)
 		}
-		// Skip the first statement of the case, which only creates the kbin.Reader for the tagged field.
+		// Skip the first statement of the case clause in kmsg's source. It only creates the kbin.Reader for the tagged
+		// field.
 		body := clause.Body[1:]
 		g.field(body[:len(body)-1], 0, forever, tag)
 	}

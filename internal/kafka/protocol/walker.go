@@ -24,7 +24,7 @@ type walker struct {
 	version  int16
 	flexible bool
 	elements int
-	// reason describes the first violation, as a sentence fragment. It is empty unless a method has returned false.
+	// reason describes the first schema violation found in the message. It is empty if none has been found.
 	reason string
 }
 
@@ -111,7 +111,7 @@ func (w *walker) length() (int, bool) {
 	return n, true
 }
 
-// content skips n bytes. As in Kafka, any negative length means null, not only -1.
+// content skips the n bytes of a string or byte array. As in Kafka, any negative n means null, not only -1.
 func (w *walker) content(n int, nullable bool) bool {
 	switch {
 	case n >= 0:
@@ -142,7 +142,8 @@ func (w *walker) array(f *field) bool {
 	return true
 }
 
-// count adds n array elements or tagged fields to the total, and fails if the total exceeds maxElements.
+// count adds n to the number of array elements and tagged fields seen in the message. It returns false if that number
+// exceeds maxElements.
 func (w *walker) count(n int) bool {
 	w.elements += n
 	if w.elements > maxElements {

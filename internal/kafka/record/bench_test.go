@@ -38,7 +38,8 @@ func BenchmarkValidate(b *testing.B) {
 	}
 }
 
-// BenchmarkFraming is BenchmarkValidate without the checksum.
+// BenchmarkFraming measures the validation of a batch's records. Unlike BenchmarkValidate, it excludes the checksum
+// verification.
 func BenchmarkFraming(b *testing.B) {
 	for _, size := range []int{100, 1024} {
 		b.Run(fmt.Sprintf("%dB", size), func(b *testing.B) {

@@ -20,7 +20,8 @@ func (b Batch) CorrectSingleBitError() bool {
 		b.updateCRC()
 		return b.Check() == nil
 	}
-	// bitSyndromes holds the syndromes of the 8 bits of one byte. The loop starts at the last byte and moves backward.
+	// bitSyndromes[i] is the change in the CRC that results from flipping bit i of the current byte. The loop starts at
+	// the last byte of the batch and moves backward.
 	var bitSyndromes [8]uint32
 	for bit := range bitSyndromes {
 		bitSyndromes[bit] = castagnoli[1<<bit]

@@ -93,7 +93,7 @@ func (b *Builder) Append(timestampMs int64, key, value []byte, headers ...Header
 // because compaction creates them. A nil key or value is encoded as null.
 func (b *Builder) AppendAt(offset kafka.Offset, timestampMs int64, key, value []byte, headers ...Header) {
 	delta := offset - b.opts.BaseOffset
-	// Call invariant.Assert only if the offset is invalid, because passing its arguments would allocate for every
+	// Test the condition before calling invariant.Assert, because its variadic arguments would allocate for every
 	// record.
 	if offset < b.nextOffset || delta > math.MaxInt32 {
 		invariant.Assert(false, "record at offset %d in a batch at %d whose next offset is %d",
@@ -174,7 +174,7 @@ func (b *Builder) Build() Batch {
 	return out
 }
 
-// levelOf maps the zero value of a configured level to the codec's default level.
+// levelOf returns the given compression level, or compress.DefaultLevel if it is 0 (not configured).
 func levelOf(level int) int {
 	if level == 0 {
 		return compress.DefaultLevel
@@ -207,7 +207,7 @@ func (h *header) attributes() Attributes {
 	return a
 }
 
-// write writes the header and checksum into b, which must already contain the payload.
+// write writes the batch header and the CRC into b, which must already contain the encoded records.
 func (h *header) write(b Batch) {
 	be := binary.BigEndian
 	be.PutUint64(b[offBaseOffset:], uint64(h.BaseOffset))

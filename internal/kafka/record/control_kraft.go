@@ -14,7 +14,7 @@ import (
 
 // LeaderChange is the first record of every epoch of the metadata log.
 type LeaderChange struct {
-	// Version is the content version, which is 0 in the records that Moldau writes.
+	// Version is the version field of the control record's value. Moldau always writes 0.
 	Version  int16
 	LeaderID kafka.NodeID
 	// Voters is the voter set, and GrantingVoters lists the voters that voted for the leader.
@@ -40,7 +40,8 @@ type SnapshotFooter struct {
 type KRaftVersion struct {
 	// Version is the content version, which is 0 in the records that Moldau writes.
 	Version int16
-	// Level is 0 for a static voter set, and 1 if the voter set is stored in the log (KIP-853).
+	// Level is the kraft.version feature level: 0 for a static voter set, or 1 if the voter set is stored in the log
+	// (KIP-853).
 	Level int16
 }
 
@@ -188,7 +189,8 @@ func ParseVoters(value []byte) (*Voters, error) {
 	return m, endControl(&r, ControlVoters)
 }
 
-// endControl skips the final tagged fields, and returns a *CorruptError if any read from r has failed.
+// endControl finishes parsing a control record's value by skipping its tagged fields. It returns a *CorruptError if any
+// read from r has failed.
 func endControl(r *kbin.Reader, t ControlType) error {
 	skipTags(r)
 	if !r.Ok() {

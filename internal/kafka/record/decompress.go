@@ -38,10 +38,11 @@ func (b Batch) decompressInto(s *scratch, maxSize int) ([]byte, *scratch, error)
 // scratch is a pooled buffer for decompressed records.
 type scratch struct {
 	buf []byte
-	// sem is the semaphore to release together with the buffer, or nil.
+	// sem, if not nil, is the decompression semaphore that the buffer's user holds. Releasing the buffer also releases
+	// it.
 	sem semaphore
-	// large is the pool that a large scratch buffer returns to, or nil for a small buffer. kept is a weak reference to
-	// a large buffer's memory while the buffer is idle.
+	// large is the pool to which this buffer is returned if it is for large batches, and nil otherwise. While such a
+	// buffer is idle, kept holds only a weak reference to its memory, so that the garbage collector can free it.
 	large chan *scratch
 	kept  weak.Pointer[[]byte]
 }
@@ -72,8 +73,8 @@ func (s *scratch) release() {
 }
 
 // semaphore limits how many client batches are decompressed concurrently. This bounds the memory that clients can
-// consume, since a batch can expand by a factor of 1,000. Holders do only CPU work, so waits are short, and more
-// holders than CPUs would not increase throughput.
+// consume, since a batch can expand by a factor of 1,000. Decompression is CPU-bound, so a limit above the number of
+// CPUs would not increase throughput.
 type semaphore chan struct{}
 
 var smallBatchSem = make(semaphore, 2*runtime.GOMAXPROCS(0))
@@ -90,8 +91,8 @@ func (g semaphore) release() {
 // Machines with few CPUs use a lower limit of half the CPUs, because large batches take a long time.
 const maxLargeDecompressions = 2
 
-// largeScratches is both the semaphore and the buffer pool for large batches. Consecutive large batches reuse a buffer,
-// and the garbage collector frees an idle one.
+// largeScratches is a channel of buffers for decompressing large batches. It also acts as a semaphore that limits how
+// many are decompressed at a time. The garbage collector may free the memory of an idle buffer.
 var largeScratches = newLargeScratches(min(max(1, runtime.GOMAXPROCS(0)/2), maxLargeDecompressions))
 
 func newLargeScratches(n int) chan *scratch {
@@ -102,8 +103,9 @@ func newLargeScratches(n int) chan *scratch {
 	return scratches
 }
 
-// decompressThrottled is like decompress, but limits concurrency because the batch comes from a client. A batch that
-// exceeds maxPooledScratch is decompressed again under the stricter limit for large batches.
+// decompressThrottled is like decompress, but limits the number of concurrent decompressions to bound the memory that
+// clients can consume. If the output exceeds maxPooledScratch bytes, it starts over under a separate, lower concurrency
+// limit for large batches.
 func (b Batch) decompressThrottled(maxSize int) ([]byte, *scratch, error) {
 	if b.Codec() == compress.None || b.Count() == 0 {
 		return b.decompress(maxSize)

@@ -11,11 +11,11 @@ type frame struct {
 	keyAt, valueAt   int
 	headers          int32
 	headersAt        int
-	// end is the position of the next record in the payload.
+	// end is the byte position in the batch's payload at which this record ends and the next one starts.
 	end int
 }
 
-// These are the reasons that scan and its callers give for a malformed record.
+// These are the error texts for the ways in which a record can be malformed.
 const (
 	reasonTruncated = "premature end of the records"
 	reasonLength    = "invalid record size"

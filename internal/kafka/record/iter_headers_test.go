@@ -19,7 +19,8 @@ func TestRecordsRejectsTooManyHeaders(t *testing.T) {
 	}
 }
 
-// If a record with too many headers were stored, its partition could never be compacted.
+// Validate must reject a record with more headers than the record iterator decodes. Otherwise the log cleaner could not
+// read the record, and the partition could never be compacted.
 func TestValidateRejectsTooManyHeaders(t *testing.T) {
 	o := NewOptions(0)
 	o.Codec = compress.Snappy

@@ -16,13 +16,13 @@ import (
 type Origin int8
 
 const (
-	// Client is the origin of batches in a Produce request, which are fully validated.
+	// Client marks batches that come from a Produce request. They are fully validated.
 	Client Origin = iota
 	// Coordinator is the origin of batches from a group or transaction coordinator on this node. They are validated
 	// like client batches, but may contain control records and a non-zero base offset.
 	Coordinator
-	// RaftLeader is the origin of batches from the leader of the metadata quorum. Only their size, checksum and header
-	// are validated.
+	// RaftLeader marks batches that the leader of the metadata quorum appends. Only their size, checksum and header are
+	// validated.
 	RaftLeader
 	// Replication is the origin of batches that a follower fetches from its leader. Only their checksum and header are
 	// validated, and there is no size limit.
@@ -52,8 +52,8 @@ const ProducerCodec compress.Codec = -1
 const DefaultMaxDecompressed = 128 << 20
 
 // MaxStoredDecompressed is the limit in bytes for the decompressed size of a batch that is already in a log. It is
-// higher than DefaultMaxDecompressed because compaction can change the base timestamp, which can grow a record from 7
-// to 16 bytes.
+// higher than DefaultMaxDecompressed because compaction can change a batch's base timestamp. The longer timestamp
+// deltas can grow a minimal record from 7 to 16 bytes.
 const MaxStoredDecompressed = 3 * DefaultMaxDecompressed
 
 // maxRecordErrors is the maximum number of record errors that are returned for a rejected batch.
@@ -104,9 +104,9 @@ type ValidationResult struct {
 	// MaxTimestamp is the largest record timestamp, or NoTimestamp if no record has one. With LogAppendTime, it is
 	// NowMs.
 	MaxTimestamp int64
-	// OffsetOfMaxTimestamp is the offset delta of the first record that has MaxTimestamp. It is the last offset delta
-	// with LogAppendTime and for the origins RaftLeader and Replication, whose records are not read. Kafka's time index
-	// stores the batch's last offset instead.
+	// OffsetOfMaxTimestamp is the offset delta of the first record whose timestamp is MaxTimestamp. With LogAppendTime,
+	// and for Raft and follower appends, whose records are not parsed, it is the batch's last offset delta. Kafka's
+	// time index always stores the batch's last offset.
 	OffsetOfMaxTimestamp int32
 	// Count is the number of records in the batch.
 	Count int32
@@ -148,8 +148,9 @@ func (v *Validation) Validate(b Batch) (ValidationResult, error) {
 	return v.accept(&c)
 }
 
-// checkIntegrity runs the checks that apply to every origin. Like Kafka, it checks a client's base offset and the size
-// before the checksum, so that a batch with several problems gets the same error.
+// checkIntegrity checks the format version, size and checksum of a batch from any source, and the base offset of a
+// client's batch. The checks run in Kafka's order, so that a batch with several problems gets the same error as in
+// Kafka.
 func (v *Validation) checkIntegrity(b Batch) error {
 	if len(b) < HeaderSize || b.Size() != len(b) {
 		return v.reject(kerr.CorruptMessage, "Record batch of %d bytes is incomplete", len(b))

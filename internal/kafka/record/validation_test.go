@@ -419,7 +419,8 @@ func TestValidateEnforcesMaxMessageBytes(t *testing.T) {
 	if _, err := v.Validate(b); err != nil {
 		t.Errorf("a replicated batch must have no size limit: %v", err)
 	}
-	// A batch can exceed the size limit once it is stored uncompressed.
+	// A compressed batch within max.message.bytes must be rejected if the topic stores it uncompressed and it then
+	// exceeds the limit.
 	compressed := batchWithPayload(compress.Zstd, 1, encodeRecords(Record{Value: make([]byte, 100_000)}))
 	v = validation()
 	v.MaxMessageBytes, v.TargetCodec = 50_000, compress.None

@@ -24,7 +24,8 @@ type Status struct {
 	CleanBytes   int64 `json:"cleanBytes"`
 	DirtyBytes   int64 `json:"dirtyBytes"`
 	WaitingBytes int64 `json:"waitingBytes"`
-	// KeepsDeletes indicates that tombstones and transaction markers are retained for an out-of-sync replica.
+	// KeepsDeletes is true if the log cleaner postpones removing tombstones and transaction markers because a replica
+	// is out of sync.
 	KeepsDeletes bool `json:"keepsDeletes"`
 }
 

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// maxEvents bounds the event history of a group. At most maxEventsBetween events are kept between two rebalances, so
-// that a burst of joins cannot push the rebalances out of the history.
+// maxEvents is the maximum length of a group's event history. maxEventsBetween is the maximum number of events kept
+// between two rebalances, so that a burst of joins cannot evict the rebalance events.
 const (
 	maxEvents        = 64
 	maxEventsBetween = 8

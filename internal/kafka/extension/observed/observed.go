@@ -25,10 +25,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-// Tag is the number of the tagged field. It is far above Kafka's own tags, which count from 0.
+// Tag is the number of the tagged field (KIP-482) that carries the payloads of this package. It is high enough not to
+// collide with Kafka's own tags.
 const Tag = extension.DiagnosticsTag
 
-// Value is the set of payload types of the tagged field.
+// Value is a type constraint that lists the payload types which this package's tagged field can carry.
 type Value interface {
 	bool | ShareGroup | PartitionOffsets | Group | Partition | Offsets | Timestamps
 }
@@ -77,13 +78,14 @@ func Truncate(s string) string {
 	return strings.Clone(strings.ToValidUTF8(s[:limit], ""))
 }
 
-// Mark is a sample of an offset, together with the age of the sample.
+// Mark is an offset together with how long ago it was observed.
 type Mark struct {
 	Ago    time.Duration `json:"ago"`
 	Offset int64         `json:"offset"`
 }
 
-// Group holds a coordinator's observations of a group.
+// Group holds the lag diagnostics that a group coordinator reports for a group, such as its recent rebalances and
+// commits.
 type Group struct {
 	// InState is the time that the group has spent in its current state, or 0 if that is unknown.
 	InState time.Duration `json:"inState"`
@@ -91,8 +93,8 @@ type Group struct {
 	Topics []string `json:"topics"`
 	// Events are the most recent events since this node became the coordinator, oldest first.
 	Events []Event `json:"events"`
-	// Commits holds up to three commits that changed the offset for each topic and partition, oldest first. The last
-	// commit set the current offset.
+	// Commits holds up to three offset commits per topic and partition, oldest first. Commits that did not change the
+	// offset are omitted. The last entry is the current committed offset.
 	Commits map[string]map[int32][]Mark `json:"commits"`
 }
 
@@ -126,24 +128,26 @@ func (k Kind) IsDeparture() bool {
 	return k == Left || k == Restarted || k == SessionExpired || k == RebalanceTimedOut
 }
 
-// PartitionOffsets maps each partition to the next offset that a group will read. For a partition without an entry, the
-// log start offset is used.
+// PartitionOffsets maps each partition of a topic to the next offset that a group will read. The broker assumes the log
+// start offset for a partition that is not in the map.
 type PartitionOffsets map[int32]int64
 
-// Offsets lists, for one partition, the next offsets that groups will read.
+// Offsets lists the positions of consumer groups in one partition. A client sends it with ListOffsets to request the
+// timestamps at those offsets.
 type Offsets []int64
 
-// Timestamps maps each offset to the timestamp in milliseconds of the first retained batch at or after that offset, if
-// the batch has a timestamp.
+// Timestamps maps each requested offset to the timestamp, in milliseconds, of the first batch in the log at or after
+// that offset. The entry is missing if that batch has no timestamp.
 type Timestamps map[int64]int64
 
-// Partition holds one replica's observations of its consumers.
+// Partition holds the lag diagnostics that a broker reports for its replica of a partition: log offsets, retention, and
+// the consumers that fetch from it.
 type Partition struct {
 	LogStartOffset   int64 `json:"logStartOffset"`
 	LastStableOffset int64 `json:"lastStableOffset"`
 	HighWatermark    int64 `json:"highWatermark"`
-	// Unread is the first offset, at or after the requested one, that may hold a record visible to consumers. It skips
-	// transaction markers and aborted records.
+	// Unread is the offset of the next record that the group would receive. It is the offset given in the request,
+	// advanced past transaction markers and aborted records.
 	Unread int64 `json:"unread"`
 	// UnreadAge and UnstableAge are the ages of the batches at Unread and LastStableOffset, based on their timestamps.
 	// An age is 0 if there is no timestamp.
@@ -155,13 +159,16 @@ type Partition struct {
 	// Growth holds samples of the high watermark taken during fetches, oldest first.
 	Growth  []Mark   `json:"growth"`
 	Readers []Reader `json:"readers"`
-	// HasUntrackedReaders indicates that the partition has more readers than the broker tracks.
+	// HasUntrackedReaders is true if the list Readers is incomplete, because the broker tracks only a limited number of
+	// consumers per partition.
 	HasUntrackedReaders bool `json:"crowded"`
-	// Queue is nil unless the request named a ShareGroup that fetches from this leader.
+	// Queue is the state of the share group that the request asked about. It is nil if the request named no share
+	// group, or if that group does not fetch from this partition leader.
 	Queue *Queue `json:"queue,omitempty"`
 }
 
-// ShareGroup is the ID of the share group whose Queue is requested.
+// ShareGroup is a share group ID. A client sends it with DescribeProducers to request that group's delivery state
+// (Queue) for each partition.
 type ShareGroup string
 
 // Queue is the state of one share group on a partition leader.
@@ -170,23 +177,23 @@ type Queue struct {
 	StartOffset int64 `json:"startOffset"`
 	EndOffset   int64 `json:"endOffset"`
 	MaxInFlight int64 `json:"maxInFlight"`
-	// Lag is the number of offsets that have not been fully processed. Acquired is the number of records that members
-	// currently hold.
+	// Lag is the number of records that the share group still has to process. Acquired is the number of records that
+	// are currently locked by its members.
 	Lag      int64 `json:"lag"`
 	Acquired int64 `json:"acquired"`
 	// AcquiredBy is the ID of the member that has acquired the record at StartOffset, if any. Deliveries is that
 	// record's delivery count.
 	AcquiredBy string `json:"holder"`
 	Deliveries int    `json:"deliveries"`
-	// Age is the period over which this leader has counted the delivery outcomes Accepted, Released, Rejected and
-	// Expired.
+	// Age is the length of the period that the counters Accepted, Released, Rejected and Expired cover. They count the
+	// outcomes of record deliveries on this partition leader.
 	Age      time.Duration `json:"age"`
 	Accepted int64         `json:"accepted"`
 	Released int64         `json:"released"`
 	Rejected int64         `json:"rejected"`
 	Expired  int64         `json:"expired"`
-	// FetchedAgo and AcknowledgedAgo are the times since the last fetch and the last acknowledgement. Each equals Age
-	// if there has been none.
+	// FetchedAgo and AcknowledgedAgo are the times since the share group last fetched and last acknowledged records. If
+	// it never has, the value is the length of the observation period (Age).
 	FetchedAgo      time.Duration `json:"fetchedAgo"`
 	AcknowledgedAgo time.Duration `json:"acknowledgedAgo"`
 }
@@ -201,11 +208,11 @@ type Retention struct {
 // Reader is one connection that has fetched from a partition.
 type Reader struct {
 	Client Client `json:"client"`
-	// Last is the reader's most recent fetch. Fetches in a fetch session are not recorded while the partition has no
-	// new records.
+	// Last is the offset and age of the consumer's most recent fetch. Incremental fetches (KIP-227) do not update it
+	// while the partition has no new records.
 	Last Mark `json:"last"`
-	// Start is the offset at which the reader started or to which it last rewound. Starts counts how often the reader
-	// started at that same offset while records were available.
+	// Start is the offset at which the consumer began to fetch, or to which it last seeked back. Starts is the number
+	// of times that it has begun at this same offset while records were available there.
 	Start         Mark `json:"start"`
 	Starts        int  `json:"starts"`
 	ReadCommitted bool `json:"readCommitted"`
