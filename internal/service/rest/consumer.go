@@ -46,8 +46,9 @@ type consumer struct {
 	conn  *browse.Conn
 
 	// The following fields may be used only by the request that has exclusive access to the consumer instance.
-	member       *kgo.Client        // member is nil unless the instance is subscribed.
-	cancelMember context.CancelFunc // cancelMember cancels the pending requests of the Kafka client in the field member.
+	member *kgo.Client // member is nil unless the instance is subscribed.
+	// cancelMember cancels the pending requests of the Kafka client in the field member.
+	cancelMember context.CancelFunc
 	deleted      bool
 	// subscriber is the user whose credentials the group's Kafka client (the field member) uses. The consumer instance
 	// holds a reference to it, because the client cannot connect after the Identity has been released.

@@ -125,7 +125,8 @@ func TestObserverWritesAndLoadsOwnSnapshots(t *testing.T) {
 		for _, topic := range strings.Split("abcdefghij", "") {
 			c.write(topic)
 			x.expect(strings.Split("abcdefghij"[:strings.Index("abcdefghij", topic)+1], "")...)
-			synctest.Wait() // Wait until any scheduled snapshot is written, because no new one is scheduled before that.
+			// Wait until any scheduled snapshot is written, because no new one is scheduled before that.
+			synctest.Wait()
 		}
 		newest := x.Snapshots.Newest()
 		x.stop()
