@@ -250,13 +250,13 @@ func TestDecodeRejectsMalformedRecords(t *testing.T) {
 		"a long varint":            {"0114ffffffffffffffffff7f", "32 bits"},
 		"bytes at the end":         {"0114000000", "1 bytes too many"},
 		"a null where none may be": {"01020000" + strings.Repeat("00", 17), "non-nullable field is null"},
-		"a string beyond the end":  {"010200" + "ff7f" + "61", "exceeds the size of the record"},
+		"a string beyond the end":  {"010200ff7f61", "exceeds the size of the record"},
 		"too many array elements": {
-			"010300" + "00000000" + strings.Repeat("00", 16) + "ff01", "exceeds the size of the record",
+			"01030000000000" + strings.Repeat("00", 16) + "ff01", "exceeds the size of the record",
 		},
-		"a tag beyond the end":  {"01140001" + "0009", "ends in the middle"},
-		"tags out of order":     {"01140002" + "050100" + "050100", "is out of order"},
-		"a tag with bytes left": {"011700" + "01" + "0003" + "02" + "61" + "62", "trailing bytes"},
+		"a tag beyond the end":  {"011400010009", "ends in the middle"},
+		"tags out of order":     {"01140002050100050100", "is out of order"},
+		"a tag with bytes left": {"011700010003026162", "trailing bytes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, err := hex.DecodeString(test.digits)
