@@ -282,7 +282,9 @@ func (s *sharedServer) formatLogDirs(ctx context.Context) error {
 		}
 		s.dirs.ClusterID = id
 	case membership.HasSeveralControllers(b):
-		return fmt.Errorf("log directory %s is new, and the configuration names several controllers, which must have the same cluster id: set CLUSTER_ID in the environment; for a new cluster you can instead run moldau format with the same --cluster-id for each node", b.MetadataDir)
+		return fmt.Errorf("log directory %s is new, and the configuration names several controllers, which must have "+
+			"the same cluster id: set CLUSTER_ID in the environment; for a new cluster you can instead run moldau "+
+			"format with the same --cluster-id for each node", b.MetadataDir)
 	}
 	return s.dirs.Format()
 }

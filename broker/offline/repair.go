@@ -47,7 +47,10 @@ type Repair struct {
 func (r *Repair) checkMetadata() error {
 	for _, s := range r.Segments {
 		if r.metadata && len(s.Lost) > 0 {
-			return fmt.Errorf("%s: cluster metadata records from offset %d are lost and cannot be replaced: restore %s from a backup. If there are other controllers, you can instead move it out of the log directory, remove this controller from the quorum and let it rejoin. If there are none, you can move it out and adopt the topics into a new cluster with 'moldau format --adopt'", s.File, s.Lost[0].First, r.Dir)
+			return fmt.Errorf("%s: cluster metadata records from offset %d are lost and cannot be replaced: restore "+
+				"%s from a backup. If there are other controllers, you can instead move it out of the log directory, "+
+				"remove this controller from the quorum and let it rejoin. If there are none, you can move it out "+
+				"and adopt the topics into a new cluster with 'moldau format --adopt'", s.File, s.Lost[0].First, r.Dir)
 		}
 	}
 	return nil
@@ -432,7 +435,9 @@ func (r *Repair) Apply() (err error) {
 		return err
 	}
 	if r.WouldDiverge() && !r.DespiteReplicas {
-		return fmt.Errorf("%s has other replicas, and this repair would permanently drop records that they may have: move %s out of its log directory and start the node, which replicates the partition again. Use --despite-replicas only if the other replicas have also lost the records", r.Partition, r.Dir)
+		return fmt.Errorf("%s has other replicas, and this repair would permanently drop records that they may have: "+
+			"move %s out of its log directory and start the node, which replicates the partition again. "+
+			"Use --despite-replicas only if the other replicas have also lost the records", r.Partition, r.Dir)
 	}
 	lock, err := r.fs.Lock(filepath.Join(filepath.Dir(r.Dir), lockFile))
 	if errors.Is(err, vfs.ErrLocked) {

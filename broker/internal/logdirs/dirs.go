@@ -252,7 +252,9 @@ func (d *Dirs) InitMetadataLog(detection membership.Detection, endpoints []quoru
 			"hint", "to create a new cluster instead, empty the log directories and run moldau format --standalone")
 		return quorum.Format(d.fs, b.MetadataDir, quorum.FormatOptions{NoInitialVoters: true}, time.Now())
 	case !membership.KnowsOnlyItself(b):
-		return fmt.Errorf("log directory %s has no metadata log, and controller.quorum.bootstrap.servers names several controllers: run moldau format with the same cluster id on each node to set the initial voters", b.MetadataDir)
+		return fmt.Errorf("log directory %s has no metadata log, and controller.quorum.bootstrap.servers names "+
+			"several controllers: run moldau format with the same cluster id on each node to set the initial voters",
+			b.MetadataDir)
 	}
 	return d.BootstrapCluster(endpoints)
 }

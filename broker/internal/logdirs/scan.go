@@ -104,7 +104,9 @@ func (d *Dirs) CheckStart(detection membership.Detection, sources config.Sources
 	}
 	createsCluster := c.MetadataDir == "" && membership.KnowsOnlyItself(b) && !detection.Joins
 	if createsCluster && len(c.Partitions) > 0 {
-		return fmt.Errorf("there is no metadata log in %s, but there are partitions (%s, %d in all), which a new cluster would not know: restore the directory %s-0, or set metadata.log.dir to its location; if it is lost, or the metadata was in ZooKeeper, adopt the topics into a new cluster with: %s",
+		return fmt.Errorf("there is no metadata log in %s, but there are partitions (%s, %d in all), which a new "+
+			"cluster would not know: restore the directory %s-0, or set metadata.log.dir to its location; "+
+			"if it is lost, or the metadata was in ZooKeeper, adopt the topics into a new cluster with: %s",
 			b.MetadataDir, c.Partitions[0], len(c.Partitions), kafka.ClusterMetadataTopic, adoptCommand(sources))
 	}
 	formatted := slices.IndexFunc(d.dirs, logDir.isFormatted)

@@ -9,7 +9,8 @@ import (
 )
 
 // instantForms describes the formats that ParseInstant accepts, for error messages.
-const instantForms = "a time such as 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31 or 18:00 (local time unless a zone is given), a duration before now (10m, 2h30m, 7d), milliseconds since 1970, or now"
+const instantForms = "a time such as 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31 or 18:00 (local time " +
+	"unless a zone is given), a duration before now (10m, 2h30m, 7d), milliseconds since 1970, or now"
 
 // layouts lists the accepted date formats, most precise first.
 var layouts = [...]string{

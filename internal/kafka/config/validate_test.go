@@ -25,7 +25,9 @@ var messageDifferences = map[string]string{
 	"Invalid dynamic configuration: Validation of dynamic config update of Set(metric.reporters) failed with class " +
 		"class kafka.server.DynamicMetricsReporters": "OK",
 	"Invalid value x.y for configuration principal.builder.class: Class x.y could not " +
-		"be found.": "Invalid dynamic configuration: principal.builder.class requires an unsupported feature: Java classes are not supported. Remove it, and map principals with ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules.",
+		"be found.": "Invalid dynamic configuration: principal.builder.class requires an unsupported feature: Java " +
+		"classes are not supported. " +
+		"Remove it, and map principals with ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules.",
 	"Configuration 'sasl.enabled.mechanisms' values must not be " +
 		"duplicated.": "OK",
 	"Cannot update these configs dynamically: [node.id, " +

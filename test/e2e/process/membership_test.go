@@ -139,7 +139,8 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 		initial = append(initial, fmt.Sprintf("%d@%s:%v", i+1, o.addresses[i], kafka.NewUUID()))
 		dirs = append(dirs, t.TempDir())
 	}
-	common := " -o metadata.log.max.record.bytes.between.snapshots=1000 -o metadata.max.retention.bytes=1 -o moldau.http.listener= -o controller.quorum.auto.join.enable=false -o controller.quorum.bootstrap.servers=" +
+	common := " -o metadata.log.max.record.bytes.between.snapshots=1000 -o metadata.max.retention.bytes=1 -o " +
+		"moldau.http.listener= -o controller.quorum.auto.join.enable=false -o controller.quorum.bootstrap.servers=" +
 		strings.Join(o.addresses[:size], ",")
 	flags := func(i int) string {
 		return fmt.Sprintf("-o process.roles=controller -o node.id=%d -o listeners=CONTROLLER://%s",

@@ -90,7 +90,9 @@ func DetectCluster(ctx context.Context, o DetectOptions) (Detection, error) {
 			"cluster.id", node.clusterID, "controller", int32(node.id))
 		return Detection{Joins: true, ClusterID: node.clusterID}, nil
 	}
-	return Detection{}, fmt.Errorf("log directory %s has no metadata log, but node %d of the existing cluster %s expects this controller to have one: mount or restore the disk, or add the other controllers to the configuration; if the metadata is permanently lost, run moldau format to create a new cluster",
+	return Detection{}, fmt.Errorf("log directory %s has no metadata log, but node %d of the existing cluster %s "+
+		"expects this controller to have one: mount or restore the disk, or add the other controllers to the "+
+		"configuration; if the metadata is permanently lost, run moldau format to create a new cluster",
 		b.MetadataDir, node.id, node.clusterID)
 }
 
