@@ -123,8 +123,8 @@ type pairResult struct {
 	assumed bool
 }
 
-// pairSteps is the cost, toward maxSteps, of memoizing the result for one pair of reader and writer types. It bounds
-// the memory of a compatibility check.
+// pairSteps is the number of steps that a compatibility check is charged for caching the result of one pair of reader
+// and writer types. Counting it toward maxSteps limits the size of that cache.
 const pairSteps = 20
 
 func (c *comparison) memoize(reader, writer any, compare func() []Difference) []Difference {

@@ -18,9 +18,9 @@ func repeatTemplate(n int, form string) string {
 	return b.String()
 }
 
-// diamondImports returns n imports in which each refers to the two before it, so that the number of paths to the first
-// import grows exponentially. The first two imports use the template first. The others use the format string form,
-// whose arguments are the numbers of the import and of its two predecessors.
+// diamondImports returns n imported schemas, each of which refers to the previous two. The number of paths to the first
+// one therefore grows exponentially. The first two schemas are built from the template first. The others are built from
+// the format string form, which receives the schema's number and the numbers of the previous two.
 func diamondImports(n int, first, form string) []Import {
 	var imports []Import
 	for i := range n {
@@ -33,7 +33,7 @@ func diamondImports(n int, first, form string) []Import {
 	return imports
 }
 
-func TestDiamondImportsTakePolynomialTime(t *testing.T) {
+func TestSchemasWithSharedImportsAvoidExponentialParseTime(t *testing.T) {
 	t.Parallel()
 	public := diamondImports(100, "message F# {}",
 		`package a.b; import public "F%[2]d"; import public "F%[3]d"; message F%[1]d { optional F0 f = 1; }`)
@@ -111,7 +111,7 @@ func TestLongProtobufLinesAreSplitBeforeParsing(t *testing.T) {
 	}
 }
 
-func TestRepeatedFieldNamesAreRejectedEarly(t *testing.T) {
+func TestDuplicateProtobufFieldNamesAreRejectedBeforeLinking(t *testing.T) {
 	text := `syntax="proto3"; message M {` + repeatTemplate(10_000, "optional M a=#;") + "}"
 	_, err := Parse(Source{Type: Protobuf, Text: text})
 	if err == nil || !strings.Contains(err.Error(), "has a twice") {
@@ -119,7 +119,7 @@ func TestRepeatedFieldNamesAreRejectedEarly(t *testing.T) {
 	}
 }
 
-func TestLargeProtobufTypeRaisesOptionCostOnlyIfOptionUsesIt(t *testing.T) {
+func TestOnlyTypesUsedInProtobufOptionCountTowardItsCost(t *testing.T) {
 	t.Parallel()
 	const imports = `import "google/protobuf/descriptor.proto"; import "google/protobuf/any.proto";`
 	large := `syntax="proto3";` + imports + "enum E {Z=0;" + repeatTemplate(4000, "V#=#;") +
@@ -133,7 +133,7 @@ func TestLargeProtobufTypeRaisesOptionCostOnlyIfOptionUsesIt(t *testing.T) {
 	}
 }
 
-func TestDuplicateImportKeepsPublicImports(t *testing.T) {
+func TestPublicImportStaysVisibleIfImportIsDuplicated(t *testing.T) {
 	for _, text := range []string{
 		`import "a"; import "a"; import public "b";`,
 		`import "a"; import "a"; import public "b"; import "c";`,

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// facet is one of the constraints that a JSON Schema combines. Comparing schemas facet by facet is conservative, so it
-// may report two compatible schemas as incompatible.
+// facet is one part of a JSON Schema, such as its "enum" keyword or its keywords for strings. The compatibility check
+// compares schemas one facet at a time, so it may report two compatible schemas as incompatible.
 type facet struct {
 	schema *node
 	// constraint selects which keywords of the JSON Schema are compared. A JSON type name, such as "string", selects
@@ -149,8 +149,8 @@ func (c jsonComparison) compareFacets(reader, writer facet) []Difference {
 }
 
 // compareAlternatives checks compatibility if the reader schema is a union such as anyOf, or the writer schema is an
-// allOf. It returns nil if one alternative of the reader accepts the writer, or if the reader accepts one part of the
-// writer. Otherwise it returns the differences of the closest match.
+// allOf. The schemas are compatible if one alternative of the reader accepts the writer, or if the reader accepts one
+// subschema of the writer's allOf. The result is then nil. Otherwise it lists the differences of the closest match.
 func (c jsonComparison) compareAlternatives(reader, writer facet) []Difference {
 	var pairs [][2]facet
 	kind := "PRODUCT_TYPE_EXTENDED"

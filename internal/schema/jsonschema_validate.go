@@ -195,8 +195,9 @@ func (v *validation) apply(rule, n *node) (evaluated []*node, f *violation) {
 	return evaluated, nil
 }
 
-// checkChildren validates the object members or array items of the JSON value n against the schema s. before lists
-// those that other keywords have already covered, to which unevaluatedProperties and unevaluatedItems do not apply.
+// checkChildren validates the object members or array items of the JSON value n against the schema s. The argument
+// before lists the members or items that other keywords have already evaluated. The keywords unevaluatedProperties and
+// unevaluatedItems skip those.
 func (v *validation) checkChildren(s, n *node, before []*node) (evaluated []*node, _ *violation) {
 	seen := map[*node]bool{}
 	for _, item := range before {

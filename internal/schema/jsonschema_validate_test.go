@@ -63,7 +63,7 @@ func TestValidateMatchesJSONSchemaLibrary(t *testing.T) {
 	}
 }
 
-func TestPatternsMatchLikeJavaOrReturnError(t *testing.T) {
+func TestRegexpsBehaveAsInJavaOrFailWithError(t *testing.T) {
 	const mismatch, unsupported = "does not meet", `\p{InGreek} is not supported`
 	for _, c := range [][3]string{
 		{`{"pattern":"^(?!x)"}`, `"y"`, ""},

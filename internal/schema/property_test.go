@@ -14,8 +14,8 @@ import (
 // checkRoundTrip reports whether Parse accepts the source. If so, it checks the printed and the normalized text. Each
 // must parse, print identically again, and be compatible with the original in both directions.
 //
-// It calls compare instead of Check, because Check skips the comparison for equal schemas. For Avro it calls Check,
-// because a record in which one field's alias is another field's name is not structurally compatible with itself.
+// Compatibility is tested with compare, because Check skips the comparison for equal schemas. Avro is an exception and
+// uses Check, because compare finds a record incompatible with itself if the alias of one field is the name of another.
 func checkRoundTrip(t *testing.T, source Source) bool {
 	t.Helper()
 	s, err := Parse(source)
@@ -48,7 +48,7 @@ func checkRoundTrip(t *testing.T, source Source) bool {
 	return true
 }
 
-func TestPrintedSchemasParseAgain(t *testing.T) {
+func TestPrintedSchemasCanBeParsedAgain(t *testing.T) {
 	t.Parallel()
 	for _, source := range []Source{
 		{Type: JSON, Text: `{"oneOf":[{"type":"null"},{"anyOf":[{"type":"string"},{"type":"integer"}]}]}`},
@@ -69,7 +69,7 @@ func TestPrintedSchemasParseAgain(t *testing.T) {
 	})
 }
 
-func TestPrintedRandomSchemasParseAgain(t *testing.T) {
+func TestPrintedRandomSchemasCanBeParsedAgain(t *testing.T) {
 	t.Parallel()
 	for typ, generate := range map[Type]func(*rand.Rand) string{
 		Avro:     func(r *rand.Rand) string { return generateAvro(r.Uint64(), 0.1) },

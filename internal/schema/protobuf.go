@@ -32,8 +32,8 @@ const (
 	// maxProtoDepth limits the nesting depth of messages and options, as protoc does.
 	maxProtoDepth = 32
 	// maxMisnamed limits the work spent on Protobuf imports whose file name matches no schema reference. With
-	// Source.Lax, such an import is resolved by searching all references, but only while the number of files times the
-	// number of references is below this limit.
+	// Source.Lax, such an import is resolved by searching all references. The search is done only if the number of
+	// files times the number of references is below this limit.
 	maxMisnamed = 100
 	// protoFileName is the name that Confluent's registry uses for the top-level file of a schema.
 	protoFileName = "default"
@@ -164,7 +164,8 @@ func (l *protoLinker) decompile(descriptor []byte) (string, error) {
 			_ = extensions.RegisterExtension(f.Type())
 		}
 	}
-	// Decode the descriptor again with the extensions known, to get the file's custom options.
+	// Decode the descriptor a second time. Its custom options are extensions, which can be decoded only now that they
+	// are registered.
 	decoder.Resolver = extensions
 	if err := decoder.Unmarshal(descriptor, withOptions); err != nil {
 		return "", fmt.Errorf("read the descriptor's options: %w", err)

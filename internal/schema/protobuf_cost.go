@@ -31,17 +31,16 @@ type linkCost struct {
 	longestOptionList int64
 	// columns is the sum of the column positions, in bytes, of all punctuation tokens seen so far.
 	columns int64
-	// done is set when linking has finished. Lookups no longer update steps after that, because the linked files are
-	// then shared between goroutines.
+	// done is true once linking has finished. From then on, symbol lookups no longer update the field steps, because
+	// the linked files are shared between goroutines.
 	done bool
 }
 
 const (
 	// maxLinkSteps limits the searches of the linker to one or two seconds.
 	maxLinkSteps = 200_000_000
-	// maxColumns limits the time that the Protobuf parser spends computing source positions, which is high for very
-	// long lines. If the column numbers of all punctuation tokens add up to more than this, prepareText splits the
-	// lines of the .proto text.
+	// maxColumns limits the sum of the column numbers of all punctuation tokens in a .proto file. Above the limit,
+	// prepareText splits long lines, because the Protobuf parser is slow to compute source positions in them.
 	maxColumns = 100_000_000
 	// nameSteps is the estimated work, in linker steps, of building one Protobuf name and comparing it.
 	nameSteps = 32
@@ -123,11 +122,11 @@ func skipToken(text string) (rest string) {
 	return rest
 }
 
-// chargeSource guards against Protobuf declarations that are expensive to convert to descriptors.
-//
-// The parser copies the options of an extensions statement to each of its ranges, so chargeSource counts the copies
-// toward maxLinkSteps. It also rejects duplicate field names. The linker would reject them too, but only after the
-// parser has spent cubic time generating unique names for the synthetic oneofs of optional fields.
+// chargeSource rejects Protobuf declarations that are too expensive to convert to descriptors. There are two cases:
+//   - The parser copies the options of an extensions statement to each of its ranges. The copies count toward
+//     maxLinkSteps.
+//   - Duplicate field names are rejected early. Otherwise the parser would spend cubic time generating unique names for
+//     the synthetic oneofs of optional fields.
 func (c *linkCost) chargeSource(e *element) error {
 	if len(e.spans) > 1 {
 		if err := c.spend(optionByteSteps * int64(len(e.spans)-1) * int64(len(optionLines(e)))); err != nil {
@@ -176,9 +175,9 @@ func (c *linkCost) chargeFile(file *descriptorpb.FileDescriptorProto) error {
 	return c.spend(steps + int64(searches)*c.longestList)
 }
 
-// chargeLinked adds to the linker's step count the cost of a file's fully qualified names and of interpreting its
-// options. The latter is a linear search for each name in an option, among the fields or enum values of the option's
-// type.
+// chargeLinked adds two costs of a linked Protobuf file to the count of linker steps: building its fully qualified
+// names, and interpreting its options. Each name in an option costs one linear search through the fields or enum values
+// of the option's type.
 func (c *linkCost) chargeLinked(linked linker.Result) error {
 	// Ignore the error, because walking the descriptors fails only if the callback does.
 	_ = walk.Descriptors(linked, func(d protoreflect.Descriptor) error {
@@ -271,14 +270,15 @@ func referencedNames(file *descriptorpb.FileDescriptorProto) (names []string) {
 	return names
 }
 
-// meteredFile wraps a parsed .proto file and counts the Protobuf linker's accesses to it toward maxLinkSteps. The
-// linker accesses each import several times for every name that it looks up. The wrapped methods cannot return an
-// error, so meteredFile panics with errLinkCost at the limit, and parseProtobuf recovers.
+// meteredFile wraps a parsed .proto file to limit the work of the Protobuf linker. Each access to the file counts
+// toward maxLinkSteps, and the linker accesses each import several times per name lookup.
+//
+// The wrapped methods cannot return an error. At the limit they panic with errLinkCost, and parseProtobuf recovers.
 type meteredFile struct {
 	parser.Result
 	cost *linkCost
-	// visitSteps is the cost of one symbol lookup in this file by the Protobuf linker. It accounts for a scan of the
-	// file's imports.
+	// visitSteps is the cost, in linker steps, of looking up one symbol in this Protobuf file. It includes a scan of
+	// the file's imports.
 	visitSteps int64
 }
 

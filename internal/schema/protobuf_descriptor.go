@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// descriptorReader converts a Protobuf FileDescriptorProto to this package's syntax tree. The string is the syntax of
-// the file, such as "proto3".
+// descriptorReader converts a Protobuf FileDescriptorProto to this package's syntax tree. Its value is the syntax
+// version of the file, such as "proto3".
 type descriptorReader string
 
 func fileFromDescriptor(f *descriptorpb.FileDescriptorProto) *element {

@@ -25,7 +25,8 @@ func (s protoNormalizer) normalize(e *element, scope string) *element {
 		n.label, scope = strings.TrimPrefix(e.label, `syntax = "proto2"`), e.name
 	case "message", "group", "service":
 		scope = qualify(scope, e.name)
-		// Drop map entry messages. found is nil for one that was renamed to protoc's standard name before linking.
+		// Omit map entry messages from the normalized schema. The lookup returns nil for a map entry that was renamed
+		// to protoc's standard name before linking.
 		found := s.find(scope)
 		if m, ok := found.(protoreflect.MessageDescriptor); found == nil || ok && m.IsMapEntry() {
 			return nil

@@ -19,7 +19,7 @@ func parse(t *testing.T, typ Type, text string, imports ...Import) *Schema {
 	return s
 }
 
-func TestPrintedAndNormalizedText(t *testing.T) {
+func TestPrintedAndNormalizedSchemasMatchGoldenFile(t *testing.T) {
 	datadriven.RunTest(t, "testdata/texts", func(t *testing.T, d *datadriven.TestData) string {
 		typ := Type(d.Cmd)
 		s, err := Parse(Source{Type: typ, Text: d.Input})
@@ -98,7 +98,7 @@ func TestCheckReportsIncompatibleChanges(t *testing.T) {
 	}
 }
 
-func TestCheckDetectsChangeInImport(t *testing.T) {
+func TestIncompatibleChangeInImportedSchemaIsDetected(t *testing.T) {
 	for typ, c := range map[Type][3]string{
 		Avro: {`["null","I"]`, `{"type":"fixed","name":"I","size":1}`, `{"type":"fixed","name":"I","size":2}`},
 		Protobuf: {
@@ -118,7 +118,7 @@ func TestCheckDetectsChangeInImport(t *testing.T) {
 	}
 }
 
-func TestLaxParsingAcceptsLegacySchemas(t *testing.T) {
+func TestLaxModeAcceptsInvalidSchemasOfOlderRegistries(t *testing.T) {
 	for _, s := range []Source{
 		{Text: `{"type":"fixed","name":"a-b.F","size":1}`},
 		{

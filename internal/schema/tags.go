@@ -30,7 +30,7 @@ const (
 )
 
 // tagTarget is a record or field that can be tagged, together with the schema element that stores its tags. short is
-// its path without the namespace, which is accepted too.
+// the path without the namespace. A request may use either form of the path.
 type tagTarget struct {
 	Entity
 	short string

@@ -138,8 +138,8 @@ func WriteJSON(w http.ResponseWriter, status int, v any) {
 // for its memory.
 const streamStallTimeout, minStreamRate = 10 * time.Second, 256 << 10
 
-// Stream is a response without a time limit, as long as its client keeps reading. It adds no buffering to that of the
-// HTTP server.
+// Stream is a streaming HTTP response. It has no time limit as long as the client keeps reading. It does no buffering
+// of its own.
 type Stream struct {
 	w       http.ResponseWriter
 	control *http.ResponseController

@@ -116,9 +116,9 @@ func (c *conn) Read(p []byte) (int, error) {
 		if c.headerCost > smallHeader {
 			c.headerLease.Release()
 			c.headerLease = c.server.headers.Seize(c.client, c.headerCost)
-			// Yield the processor, so that the goroutines of connections that Seize has just evicted can run and free
-			// their header memory. Otherwise every runnable connection would first parse a whole header, which took 1
-			// GB for 2,000 connections in a measurement.
+			// Seize may have evicted other connections. Yield the processor, so that their goroutines can run and free
+			// their header memory. Without this, 2,000 connections used 1 GB in a measurement, because each parsed a
+			// whole header first.
 			runtime.Gosched()
 		}
 	}

@@ -58,7 +58,7 @@ func TestNodeOpensCustomServiceAtStartupAndServesItsPath(t *testing.T) {
 	}
 }
 
-func TestEagerServiceIsRetriedUntilItOpens(t *testing.T) {
+func TestOpeningServiceAtStartupIsRetriedAfterFailure(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		var closed []service.Name

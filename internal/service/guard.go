@@ -140,8 +140,8 @@ func BaseURL(r *http.Request) string {
 	}
 	mount := ""
 	if r.RequestURI != "" {
-		// Add the service's path prefix only for external requests. An internal request from Host.Call has no
-		// RequestURI, and its context holds the prefix of the calling service.
+		// Add the service's path prefix only for requests from HTTP clients. An internal request from Host.Call would
+		// get the prefix of the calling service, which is still in its context. Internal requests have no RequestURI.
 		mount, _ = r.Context().Value(mountKey{}).(string)
 	}
 	return cmp.Or(forwarded("Proto"), scheme) + "://" + cmp.Or(forwarded("Host"), r.Host) +

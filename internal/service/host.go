@@ -73,8 +73,8 @@ type Host struct {
 	cluster Cluster
 	// services lists the HTTP services in the order of Options.Services.
 	services []*lazyService
-	// builtinRegistry is the built-in schema registry. It is kept for schema ID validation even if moldau.registry.url
-	// replaces it with a proxy in the field services.
+	// builtinRegistry is the built-in schema registry. Schema ID validation uses it even if moldau.registry.url sends
+	// HTTP requests to an external registry.
 	builtinRegistry *lazyService
 	// starting tracks the goroutines that open eager services.
 	starting   sync.WaitGroup
@@ -222,9 +222,15 @@ func (h *Host) CheckWritable() error {
 // Serve handles a request that has arrived at the port of the named service. The console's port also serves /session,
 // and each other service under its Definition.Path.
 //
-// The request context is canceled when the client disconnects, Timeout passes (except for a Stream), the credentials
-// become invalid, a fair.Pool revokes a resource that the request holds, or the Host closes. The context carries a
-// fair.Client, which each fair.Pool uses to share its capacity among principals and addresses and to update Stats.
+// The request's context is canceled in these cases:
+//   - The client disconnects.
+//   - Timeout passes, unless the response is a Stream.
+//   - The credentials become invalid.
+//   - A fair.Pool revokes a resource that the request holds.
+//   - The Host closes.
+//
+// The context carries a fair.Client. Each fair.Pool uses it to share its capacity among principals and addresses, and
+// to update Stats.
 func (h *Host) Serve(service Name, w http.ResponseWriter, r *http.Request) {
 	if inner := h.mountedAt(r.URL.Path); inner != nil && service == Console {
 		serveInner := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.Serve(inner.Name, w, r) })
@@ -283,8 +289,8 @@ func (h *Host) enter() error {
 }
 
 // serve authenticates a request and passes it to its service. The request counts toward the limit on concurrent
-// requests (h.requests) only once it is authenticated and its body has arrived. Until then it holds only its
-// connection, which the Server may close, so a stalled client cannot block other requests.
+// requests only after it is authenticated and its body has arrived. A stalled client therefore holds only a connection,
+// which the Server may close, and cannot block other requests.
 func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.CancelCauseFunc) error {
 	if responded, err := h.guard.check(service, w, r); responded || err != nil {
 		return err
@@ -331,7 +337,8 @@ func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.
 	return h.dispatch(service, id, w, r)
 }
 
-// requestInfo is the value that dispatch stores in the context of a request. Its zero value is the context key.
+// requestInfo describes an HTTP request and its user. It is stored in the request's context, with the zero requestInfo
+// as the key.
 type requestInfo struct {
 	id      *Identity
 	service Name

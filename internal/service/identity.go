@@ -55,7 +55,8 @@ type Identity struct {
 	verifiedVersion atomic.Pointer[string]
 	// revoked is set before ctx ends if the cluster has rejected the credentials.
 	revoked atomic.Bool
-	// wake makes the identity's watcher goroutine check for a changed password. Its capacity is 1.
+	// wake signals the goroutine that runs identityCache.watch to check whether the user's password has changed. Its
+	// capacity is 1.
 	wake chan struct{}
 
 	// refs is the number of references to the identity, and lastUsed is the time of the last Hold or Release. Both are
@@ -81,8 +82,8 @@ type resource struct {
 // closes.
 func (id *Identity) Context() context.Context { return id.ctx }
 
-// FairClient returns the fair.Client under which a fair.Pool accounts for this user's background work, which has no
-// request context. The pool calls revoke, which may be nil, to take its resources back.
+// FairClient returns the fair.Client that represents this user in a fair.Pool. Use it for background work, which has no
+// request context. The pool calls revoke to reclaim resources from that work. revoke may be nil.
 func (id *Identity) FairClient(revoke func(cause error)) fair.Client {
 	return fair.Client{Principal: id.Principal, Addr: id.Addr, Revoke: revoke, Stats: id.host.stats}
 }
@@ -104,8 +105,8 @@ func (id *Identity) Client() *kgo.Client {
 
 func (id *Identity) clientLocked() *kgo.Client {
 	if id.shared == nil {
-		// Creating the Kafka client fails only for a user whose request another broker has relayed, because such a user
-		// has no credentials here.
+		// Creating the Kafka client fails only for a request that another broker has relayed, because this broker does
+		// not have the user's credentials.
 		id.shared, _ = id.NewClient(kgo.WithContext(id.ctx))
 	}
 	return id.shared
@@ -125,7 +126,7 @@ func (id *Identity) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 		return nil, Errorf(500,
 			"A request that another broker has relayed has no credentials: send it directly to this broker")
 	}
-	// Each client needs its own compression option, because franz-go writes to the option's slice.
+	// Create a new compression option for each client, because franz-go modifies the slice inside the option.
 	uncompressed := []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression())}
 	return kgo.NewClient(slices.Concat(uncompressed, id.options, opts)...)
 }

@@ -27,7 +27,7 @@ func newServer(t *testing.T, connections int) *service.Server {
 	return s
 }
 
-// serviceFunc is a service without any limits of its own.
+// serviceFunc adapts an http.HandlerFunc to a service.
 type serviceFunc struct{ http.HandlerFunc }
 
 func (serviceFunc) Close() {}
@@ -75,8 +75,8 @@ func TestStalledUploadsDoNotBlockRequestsFromSameAddress(t *testing.T) {
 			}
 		}
 	}
-	// The limit is two concurrent streaming responses, and one is already open. The second is accepted and the third is
-	// rejected.
+	// The limit is two concurrent streaming responses, and one is already open. One more stream is accepted, and the
+	// next is rejected.
 	for _, want := range []int{http.StatusOK, http.StatusTooManyRequests} {
 		if status := servicetest.Status(servicetest.Send(t, port, get("/stream"))); status != want {
 			t.Errorf("got status %d, want %d", status, want)
@@ -84,7 +84,7 @@ func TestStalledUploadsDoNotBlockRequestsFromSameAddress(t *testing.T) {
 	}
 }
 
-func TestGreedyClientsOldestRequestIsCanceledWithExplanation(t *testing.T) {
+func TestRequestLimitCancelsOldestRequestOfBusiestClient(t *testing.T) {
 	t.Parallel()
 	s, handler := newServer(t, 8), newHostHandler(t, waitOrRespond)
 	greedy := servicetest.Listen(t, s, handler, "10.0.0.1")

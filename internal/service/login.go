@@ -238,8 +238,8 @@ func (p *identityCache) tryLogin(ctx context.Context, id *Identity, opts ...kgo.
 	return err
 }
 
-// acquire adds a reference to the cached Identity for key and returns it. If none is cached, it caches and returns the
-// argument fresh. In that case it returns nil if fresh is nil or the cache is full.
+// acquire returns the cached Identity for key and adds a reference to it. On a cache miss, it stores the Identity fresh
+// in the cache and returns that. It returns nil on a miss if fresh is nil or the cache is full.
 func (p *identityCache) acquire(key identityKey, fresh *Identity) *Identity {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -301,8 +301,8 @@ func (p *identityCache) watch(key identityKey, id *Identity) {
 		}
 	}
 	id.retireProducer()
-	// Client creates the user's shared Kafka client if it does not exist yet. Closing it in either case ensures that a
-	// late request gets a closed client instead of creating one that would leak.
+	// Close the user's shared Kafka client, even if that means creating it first. Otherwise a late request could create
+	// a client that is never closed.
 	id.Client().Close()
 }
 

@@ -152,7 +152,7 @@ func TestHTTPCannotBypassRequiredClientCertificates(t *testing.T) {
 	b.want("GET", node.Console+"/metrics", "", "go_goroutines")
 }
 
-func TestStandaloneHostLogsOutDeletedUser(t *testing.T) {
+func TestServiceOutsideBrokerLogsOutDeletedUser(t *testing.T) {
 	t.Parallel()
 	node, b := startSecured(t, "SASL_PLAINTEXT")
 	admin := addAlice(t, node)
@@ -197,7 +197,8 @@ func TestOpenIDConnectLoginAndTokenRefresh(t *testing.T) {
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch self := "http://" + r.Host; {
 		case r.URL.Path == "/authorize":
-			// The provider uses the PKCE challenge as the authorization code, so that it needs no state.
+			// The fake OpenID provider returns the PKCE challenge as the authorization code, so that it does not have
+			// to store the challenge.
 			http.Redirect(w, r,
 				r.FormValue("redirect_uri")+"?state="+r.FormValue("state")+"&code="+r.FormValue("code_challenge"),
 				http.StatusFound)

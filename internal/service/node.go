@@ -46,7 +46,7 @@ type Action struct {
 // LocalNode is the node ID that selects this process in Call and Forward.
 const LocalNode int32 = -1
 
-// call is an HTTP request from one service to another. Its JSON form is the message of Node.Relay.
+// call is an HTTP request from one service to another. Node.Relay sends it to other brokers as JSON.
 type call struct {
 	Service   Name        `json:"service"`
 	Principal string      `json:"principal"`

@@ -11,7 +11,8 @@ import (
 type producer struct {
 	client *kgo.Client
 	topics map[string]topicLayout
-	// refs counts the requests that use the producer, plus one while it is the identity's current producer.
+	// refs is the reference count of the producer. Each request that uses the producer holds one reference. The
+	// Identity holds one more until it replaces the producer.
 	refs int
 }
 

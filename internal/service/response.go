@@ -23,17 +23,18 @@ var errTimeout = Errorf(50003, "The request took longer than %v and was stopped.
 type response struct {
 	http.ResponseWriter
 	ctx context.Context
-	// timeout cancels the context after Timeout. NewStream stops it.
+	// timeout is the timer that cancels the request's context after Timeout. NewStream stops the timer.
 	timeout *time.Timer
 	// bodyUnread is true while the handler may still read the body from the connection.
 	bodyUnread atomic.Bool
 	// id is nil before the login, and session is nil unless a session cookie authenticated the request.
 	id      *Identity
 	session *session
-	// replaced is true if WriteHeader has sent another response, so that the handler's body is discarded.
+	// replaced is true if WriteHeader has sent an error in place of the handler's response. The body that the handler
+	// writes is then discarded.
 	replaced bool
 
-	mu sync.Mutex // mu keeps a new write deadline from overwriting the one that interrupt has set.
+	mu sync.Mutex // mu serializes changes to the write deadline, so that a handler cannot extend it after the request was interrupted.
 }
 
 // interrupt unblocks the reads and writes of the connection. It is called when the request's context has ended.
@@ -43,8 +44,8 @@ func (w *response) interrupt() {
 	// Ignore the errors, because not every ResponseWriter supports deadlines.
 	control := http.NewResponseController(w.ResponseWriter)
 	_ = control.SetWriteDeadline(time.Now().Add(finalWriteTimeout))
-	// Interrupt a blocked read only if the handler may still be reading the body, because an expired read deadline
-	// makes net/http cancel all later requests on the connection.
+	// A blocked read is interrupted with an expired read deadline. Set one only if the handler may still be reading the
+	// body, because it makes net/http cancel all later requests on the connection.
 	if w.bodyUnread.Load() {
 		_ = control.SetReadDeadline(time.Now())
 	}
@@ -89,9 +90,9 @@ func (w *response) SetWriteDeadline(t time.Time) error {
 // Unwrap returns the underlying writer for http.ResponseController.
 func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// Cause returns the reason why the Host canceled the request context ctx, which is a timeout or a revoked resource.
-// Otherwise it returns err. WriteError calls Cause itself. Streaming handlers call it to report an error in the
-// response body.
+// Cause explains why a request was canceled. If the Host canceled ctx because of a timeout or a revoked resource, Cause
+// returns an error that says so. Otherwise it returns err. Only streaming handlers need to call Cause, because
+// WriteError calls it for the others.
 func Cause(ctx context.Context, err error) error {
 	cause := context.Cause(ctx)
 	if _, revoked := errors.AsType[*fair.Error](cause); revoked || errors.Is(cause, errTimeout) {

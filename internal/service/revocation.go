@@ -44,7 +44,8 @@ func (p *identityCache) confirm(ctx context.Context, key identityKey, id *Identi
 	return err
 }
 
-// revoke ends an identity whose credentials are no longer valid, even if it is in use.
+// revoke removes an identity from the cache and cancels its context, even if requests are still using it. It is called
+// when the credentials have become invalid.
 func (p *identityCache) revoke(key identityKey, id *Identity) {
 	id.revoked.Store(true)
 	p.mu.Lock()
@@ -75,8 +76,8 @@ func (id *Identity) invalidReason() error {
 	return nil
 }
 
-// bindToLogin ties a request to its identity and its console session. It calls cancel when either ends, until the
-// caller calls unbind.
+// bindToLogin arranges for cancel to be called when the user's identity or console session ends, for example at logout.
+// Calling unbind undoes this.
 func (h *Host) bindToLogin(id *Identity, w *response, r *http.Request, cancel func()) (unbind func()) {
 	w.id = id
 	stopIdentity := context.AfterFunc(id.ctx, cancel)

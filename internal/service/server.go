@@ -28,9 +28,11 @@ const (
 )
 
 // Server serves HTTP on several ports. The ports share limits on connections, on memory for request headers, and on
-// memory for responses that clients have not received yet. At a limit, the server closes the connection that has been
-// waiting longest, from the address that holds the most. A new client is therefore always served, even if stalled
-// clients share its address. The limit on connections never closes a connection whose request a Host is serving.
+// memory for responses that clients have not received yet.
+//
+// When a limit is reached, the server picks the client address that uses most of the resource. It closes the connection
+// of that address that has been waiting longest. A new client is therefore always served, even if stalled clients share
+// its address. The limit on connections never closes a connection whose request a Host is serving.
 type Server struct {
 	// MaxConnections limits the number of open connections on all ports together. It must be positive.
 	MaxConnections int
@@ -62,7 +64,7 @@ func (s *Server) Serve(l net.Listener, handler http.Handler) {
 		ConnState:   func(c net.Conn, state http.ConnState) { c.(trackedConn).setState(state) },
 	}
 	s.servers = append(s.servers, server)
-	s.serving.Go(func() { _ = server.Serve(listener{l, s}) }) // http.Server.Serve returns only after Close.
+	s.serving.Go(func() { _ = server.Serve(listener{l, s}) }) // Ignore the error, because Serve returns only after Close.
 }
 
 // trackedConn is the interface that plain and TLS connections of the server have in common.

@@ -25,7 +25,7 @@ const (
 // sessions holds the browser logins of this process. A session cookie is only a random key and contains no credentials.
 type sessions struct {
 	mu       sync.Mutex // mu guards the fields below.
-	all      []*session // all is ordered from oldest to newest.
+	all      []*session // all lists the sessions from oldest to newest.
 	byCookie map[[sha256.Size]byte]*session
 	provider *oauth2.Endpoint
 }

@@ -45,7 +45,7 @@ func TestValidateRejectsInvalidValuesWithTheirPath(t *testing.T) {
 	}
 }
 
-func TestValidateHandlesLongListOfLargeEnum(t *testing.T) {
+func TestValidatingManyValuesOfLargeEnumIsNotQuadratic(t *testing.T) {
 	enum := &row.Type{Kind: row.Enum}
 	var values []any
 	for i := range row.MaxTypeSize / 2 {
@@ -88,7 +88,7 @@ func TestCheckRejectsCyclicAndExponentiallyLargeTypes(t *testing.T) {
 	}
 }
 
-func TestParseDecimalIsExact(t *testing.T) {
+func TestParseDecimalNeverRounds(t *testing.T) {
 	for text, want := range map[string]string{
 		"-0.05": "-0.05", "999.990": "999.99", "1E2": "100.00", "12e-2": "0.12", "-0": "0.00", "0e2000000000": "0.00",
 	} {

@@ -24,9 +24,8 @@ func (t *Type) Validate(value any) error {
 
 // validator holds the state for validating one value.
 type validator struct {
-	// scanned counts the enum symbols that linear searches have visited. Once it exceeds MaxTypeSize, the validator
-	// uses the hash sets in symbolSets instead, so that validating many values of a large enum does not take quadratic
-	// time.
+	// scanned counts the enum symbols that were compared by linear search. Once it exceeds MaxTypeSize, the validator
+	// switches to the hash sets in symbolSets. This avoids quadratic time for many values of a large enum.
 	scanned    int
 	symbolSets map[*Type]map[string]bool
 }

@@ -69,7 +69,7 @@ func (c *avroCodec) analyze(t *schema.AvroType, aliases aliases, sizes map[*sche
 		for _, alias := range field.Aliases {
 			aliases.add(field.Name, alias)
 		}
-		// Each object in the default can omit fields too, which are then filled from their own defaults.
+		// The default value may itself contain objects with omitted fields, so add the size of their defaults too.
 		fieldSize := c.analyze(field.Type, aliases, sizes)
 		value := cmp.Or(field.DefaultJSON(), "null")
 		added := float64(len(value)) + float64(strings.Count(value, "{"))*fieldSize

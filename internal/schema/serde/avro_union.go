@@ -43,8 +43,8 @@ func prepareDocument(root *schema.AvroType, document []byte) ([]byte, error) {
 // documentPreparer modifies a document in place. It records its first error, and leaves other invalid input for the
 // Avro library to reject.
 type documentPreparer struct {
-	// spent measures the work of rewriting the JSON document so far, so that it can be limited. It is the number of
-	// processing steps plus the bytes of the union branch names that were added.
+	// spent is the work done so far on rewriting the JSON document. Each processing step counts as one, and so does
+	// each byte of an added union branch name.
 	spent int
 	err   error
 }
@@ -135,8 +135,8 @@ func namedBranch(t *schema.AvroType, members map[string]any) (*schema.AvroType, 
 				return strings.HasSuffix(branch.FullName(), "."+name)
 			})
 		}
-		// If the branch is a record or map but the value is not a JSON object, the key does not name the branch. It may
-		// be a record field with the same name as a record type, or a map key that happens to be "map".
+		// A record or map branch requires a JSON object as its value. With any other value, the key only looks like a
+		// branch name. For example, it may be a map key that happens to be "map".
 		if _, isObject := member.(map[string]any); i >= 0 && (isObject || !couldMatch(t.Parts[i], map[string]any{})) {
 			return t.Parts[i], name
 		}

@@ -26,8 +26,8 @@ const (
 	maxFilterSize, maxExpandedSize = 2000, 4000
 	// maxPatternsSize bounds the cost of compiling all regular expressions of one filter (see measurePattern).
 	maxPatternsSize = 64 << 10
-	// budget is the work that a filter may do for one record, in units of about a nanosecond. Each operand and each
-	// element of an operand costs stepCost, and each byte of a string costs 1.
+	// budget limits the work of evaluating a filter on one record. One unit is about a nanosecond. Each operand and
+	// each element of an operand costs stepCost units, and each byte of a string costs one unit.
 	budget, stepCost = 50_000_000, 100
 	// functions lists the built-in functions of the expr library that a filter may call. The running time and the
 	// result size of each are bounded by the size of its arguments.
@@ -47,16 +47,17 @@ type Filter struct {
 	machine vm.VM
 	// uses contains the variables that the expression refers to. Matches computes only these.
 	uses map[string]bool
-	// remaining is how much work the current call of Matches may still do, in the units of the constant budget. done is
-	// the Done channel of that call's context.
+	// remaining is the work that the current call of Matches may still do. It has the same unit as budget, about a
+	// nanosecond. done is the Done channel of that call's context.
 	remaining int
 	done      <-chan struct{}
 }
 
 // NewFilter compiles a filter with a bounded amount of work. The error is meant for the author of the filter.
 //
-// It runs the steps of expr.Compile separately, because that function checks types before it passes the tree to a
-// visitor. The type check already takes exponential time for some trees, and it compiles regular expressions.
+// NewFilter does not call expr.Compile, but runs its steps separately. expr.Compile would check types before a visitor
+// could measure the expression. That check takes exponential time for some expressions, and it compiles regular
+// expressions.
 func NewFilter(text string) (*Filter, error) {
 	if len(text) > maxFilterSize {
 		return nil, fmt.Errorf("the filter is longer than the limit of %d bytes", maxFilterSize)
@@ -99,11 +100,13 @@ func checkExpandedSize(text string) error {
 	return nil
 }
 
-// sizer is an AST visitor that measures a filter expression as the number of nodes and string bytes that it visits.
+// sizer is an AST visitor that measures a filter expression by counting its nodes and string bytes.
 //
-// The parser shares the node of x in "x ?: y" and in "a < x < b", so x is visited twice and each level of nesting can
-// double the count. The expr library cannot abort a walk. Once the count exceeds maxExpandedSize, sizer therefore
-// replaces each visited node with a leaf, so that no subtree is walked again. The tree is unusable afterwards.
+// The count can grow exponentially with the nesting depth. In "x ?: y" and "a < x < b", the parser uses the node of x
+// twice, so x is visited twice.
+//
+// The expr library cannot abort a walk. Once the count exceeds maxExpandedSize, sizer therefore replaces each visited
+// node with a leaf, so that no subtree is walked again. The tree is unusable afterwards.
 type sizer int
 
 func (s *sizer) Visit(node *ast.Node) {
@@ -176,9 +179,9 @@ func convertNumbers(tree any) any {
 	return tree
 }
 
-// spend deducts the cost of an operand from the filter's work limit. The meter visitor inserts calls to it into the
-// user's filter expression, with the operand and its cost per byte as arguments. spend returns the operand unchanged,
-// or ErrBudget if the limit is exceeded.
+// spend deducts the cost of an operand from the filter's work limit. It returns the operand unchanged, or ErrBudget if
+// the limit is exceeded. Its arguments are the operand and its cost per byte. Calls to spend are inserted into the
+// user's filter expression when it is compiled (see meter).
 func (f *Filter) spend(arguments ...any) (any, error) {
 	select {
 	case <-f.done:

@@ -35,8 +35,8 @@ func MaskOf(c config.HTTP, principal, topic string) Mask {
 // aliases is the set of alternative names that a schema declares for its fields. A mask also matches these names.
 type aliases map[alias]bool
 
-// alias pairs the name of a field in the decoded JSON with an alternative name by which a masking rule may refer to it.
-// Both names are normalized.
+// alias is a pair of names for one field: its name in the decoded JSON, and another name that a masking rule may use.
+// Both have been passed through normalizeName.
 type alias struct{ shown, other string }
 
 func (a aliases) add(shown, other string) {
@@ -89,9 +89,9 @@ func (d *Data) mask(paths [][]string, aliases aliases) {
 type selection struct {
 	// paths are the field paths to mask, relative to the current JSON value. An empty path masks the whole value.
 	paths [][]string
-	// byName is set if a mask path matched this value by field name rather than by a wildcard, so the value is expected
-	// to be an object. If it is a scalar instead, it is redacted, because it may contain the masked field in an
-	// encoding such as Base64.
+	// byName is true if a mask path selected this value by its field name and not by a wildcard. The rest of the path
+	// then expects an object. A scalar is redacted completely, because it may contain the masked field in an encoding
+	// such as Base64.
 	byName bool
 }
 
@@ -142,8 +142,8 @@ func (m *masker) value(s selection, depth int) {
 	m.out = append(m.out, byte(as[json.Delim](closing)))
 }
 
-// descend returns the mask paths that apply to the value of the named field, relative to that value. No element of
-// paths may be empty.
+// descend selects the mask paths that apply inside the named JSON field. The returned paths are relative to the field's
+// value. The argument must not contain an empty path.
 func (m *masker) descend(paths [][]string, name string) (inner selection) {
 	add := func(p []string) {
 		if !slices.ContainsFunc(inner.paths, func(q []string) bool { return slices.Equal(p, q) }) {

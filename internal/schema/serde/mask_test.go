@@ -17,7 +17,7 @@ import (
 func TestMasksApplyToEveryFormat(t *testing.T) {
 	const (
 		avroSecret  = "\x0csecret"
-		protoSecret = "\x00\x0a\x06secret" // The Protobuf message index 0, followed by field 1.
+		protoSecret = "\x00\x0a\x06secret" // The payload is the Protobuf message index 0, followed by field 1 with the value "secret".
 		proto3      = `syntax="proto3"; `
 		hiddenWhole = `"***"`
 	)
@@ -84,7 +84,7 @@ func TestMaskedDataIsHiddenIfTheRegistryFails(t *testing.T) {
 	}
 }
 
-func TestSizeOfCachedSchemaLookupsIsLimited(t *testing.T) {
+func TestTotalSizeOfCachedSchemasIsLimited(t *testing.T) {
 	text := fmt.Sprintf(`{"type":"fixed","name":"F","size":1,"doc":%q}`, strings.Repeat("a", maxFoundSize/8))
 	schemas := NewSchemas(t.Context(), new(Cache), func(_ context.Context, _, _ string, _ []byte, out any) error {
 		return json.Unmarshal(Marshal(map[string]any{"schema": text}), out)

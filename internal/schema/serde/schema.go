@@ -231,9 +231,9 @@ type protobufWalk struct {
 	undeclared bool
 }
 
-// isWithinLimits reports whether the Protobuf message b can be decoded to JSON without exceeding maxDepth or the byte
-// budget in walk. For each nested message, it deducts the estimated memory and the size of the field names and enum
-// names. It leaves malformed input for the decoder to reject.
+// isWithinLimits reports whether the Protobuf message b can be decoded to JSON without exceeding maxDepth or
+// walk.budget. Each nested message reduces the budget by its estimated memory and by the size of its field names and
+// enum names. Malformed input is left for the decoder to reject.
 func (s *Schema) isWithinLimits(message protoreflect.MessageDescriptor, b []byte, walk *protobufWalk, depth int) bool {
 	const messageSize = 100
 	budget := &walk.budget

@@ -14,9 +14,9 @@ const (
 	// maxFoundSize limits the total source size, in bytes, of the schemas that are remembered for one request or
 	// command.
 	maxFoundSize = 2 * schema.DefaultCacheSize
-	// A Schemas value looks up at most maxLookups schema IDs in the registry per lookupTime, after which its cached
-	// results expire. The limit prevents a flood of registry requests for binary data that happens to begin like a
-	// schema ID.
+	// One Schemas value looks up at most maxLookups schema IDs in the registry per lookupTime. Its cached results also
+	// expire after lookupTime. Without the limit, binary data that happens to begin like a schema ID would flood the
+	// registry with requests.
 	maxLookups = 256
 	lookupTime = 30 * time.Second
 )
@@ -110,9 +110,9 @@ func (s *Schemas) fetch(id schema.ID, subject string) (*Schema, error) {
 	return s.cache.Get(source, parse)
 }
 
-// isUnique reports whether id refers to the same schema, found, in every schema context that uses this ID. found must
-// be the result of the preceding ByID call. isUnique returns false if the check fails, for example because the user may
-// not read one of the schemas.
+// isUnique reports whether id refers to the same schema in every schema context that uses this ID. The argument found
+// is the schema that the preceding ByID call returned. isUnique returns false if the check fails, for example because
+// the user may not read one of the schemas.
 func (s *Schemas) isUnique(id schema.ID, found *Schema) bool {
 	key := uniqueKey{id, found.hash}
 	unique, known := s.unique[key]

@@ -122,7 +122,7 @@ func TestEncodeIgnoresInvalidDefaultsAndLogicalTypes(t *testing.T) {
 	}
 }
 
-func TestNullIsNotWrittenAsNaN(t *testing.T) {
+func TestEncodeRejectsNullForFloatOrDouble(t *testing.T) {
 	for _, test := range [][2]string{
 		{`"float"`, `null`},
 		{`["double"]`, `null`},
@@ -201,7 +201,7 @@ func TestSmallPayloadCannotDecodeToHugeJSON(t *testing.T) {
 }
 
 // The Protobuf library decodes each Any from a copy of its bytes, and does not limit how deeply they are nested.
-func TestNestedAnyDepthIsLimited(t *testing.T) {
+func TestNestingDepthOfProtobufAnyIsLimited(t *testing.T) {
 	_, s := viewOf(t, Protobuf, `import "google/protobuf/any.proto"; message M { optional google.protobuf.Any a = 1; `+
 		`extensions 2; } extend M { optional google.protobuf.Any x = 2; }`)
 	in := func(number protowire.Number, parts ...[]byte) []byte {

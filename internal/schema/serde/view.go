@@ -41,7 +41,8 @@ type Record struct {
 type View struct {
 	Schemas *Schemas
 	Mask    Mask
-	// Raw returns keys and values as Binary, unless a mask hides a part of them.
+	// Raw disables decoding, so that keys and values have the type Binary. It does not apply to a key or value in which
+	// a field must be masked.
 	Raw bool
 	// TaggedUnions wraps each value of an Avro union in an object that names its branch, as the Avro specification
 	// requires. It is ignored for masked data, because the branch names would change the paths of fields.

@@ -22,9 +22,9 @@ type Inspector interface {
 type Findings struct {
 	// Count is the number of invalid records.
 	Count int
-	// Errors describes the first invalid records.
+	// Errors describes the first few invalid records of the batch.
 	Errors []record.RecordError
-	// NeedsCatchUp is true if some of the records may become valid after CatchUp, so that the caller should call
-	// CatchUp and inspect the batch again.
+	// NeedsCatchUp is true if a record may be invalid only because this node's copy of the schemas is out of date. The
+	// caller should then call CatchUp and inspect the batch again.
 	NeedsCatchUp bool
 }

@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// dist holds the built pages. `make console` generates them.
+// dist holds the generated files of the web UI. `make console` builds them.
 //
 //go:embed dist
 var dist embed.FS

@@ -60,7 +60,7 @@ func TestHugeGroupAssignmentsDoNotBlockTheConsole(t *testing.T) {
 
 // A group member can claim partitions that do not exist. Responses must omit them, because they repeat the topic and
 // member names for each partition and would become huge.
-func TestNonexistentAssignedPartitionsDoNotInflateResponses(t *testing.T) {
+func TestResponsesOmitAssignedPartitionsThatDoNotExist(t *testing.T) {
 	t.Parallel()
 	services := service.Services{rest.Definition(), Definition()}
 	node := servicetest.Start(t, services, 1, "group.initial.rebalance.delay.ms=0")[0]

@@ -51,7 +51,7 @@ func (op *operation) checkParams(query url.Values) error {
 	return nil
 }
 
-// checkArgs rejects a number of arguments that the named operation cannot use.
+// checkArgs returns an error if the operation is given too few or too many arguments.
 func (op *operation) checkArgs(name string, args []string) error {
 	switch n := len(args); {
 	case n < op.minArgs:

@@ -86,7 +86,7 @@ func TestSuggestedCommandsNameTheCluster(t *testing.T) {
 	want("GET topics/describe?arg=nothing", 404, "moldau topics list -b 127.0.0.1:")
 }
 
-func TestHealthHintIncludesBootstrapServer(t *testing.T) {
+func TestSuggestedHealthCommandIncludesBootstrapServer(t *testing.T) {
 	t.Parallel()
 	nodes := servicetest.Start(t, service.Services{Definition()}, 2)
 	nodes[1].Stop()
@@ -105,7 +105,7 @@ func TestHealthHintIncludesBootstrapServer(t *testing.T) {
 	requester(t, nodes[0])("GET overview", 200, "'moldau cluster status -b "+nodes[0].Kafka+"'")
 }
 
-func TestUnlistedOperationsAndParametersAreRejected(t *testing.T) {
+func TestUnsupportedOperationsAndParametersAreRejected(t *testing.T) {
 	t.Parallel()
 	want := start(t, "moldau.http.read.only=true")
 	want("POST quorum/remove?arg=1", 404)
@@ -134,7 +134,7 @@ func TestConsoleIsDisabledByDefaultOnPublicListener(t *testing.T) {
 	start(t, "moldau.http.listener=0.0.0.0:0", "moldau.console.enable=true")("GET topics", 200)
 }
 
-func TestDenialNamesTheMissingACL(t *testing.T) {
+func TestAuthorizationErrorIncludesMissingACL(t *testing.T) {
 	t.Parallel()
 	want := start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"allow.everyone.if.no.acl.found=true")
@@ -188,7 +188,7 @@ func TestRatesAreComputedFromConsecutiveSnapshots(t *testing.T) {
 	}
 }
 
-func TestBuiltAssetsAreCurrentAndSmall(t *testing.T) {
+func TestEmbeddedUIFilesMatchSourcesAndSizeLimit(t *testing.T) {
 	files := []string{"ui/package.json"}
 	filepath.WalkDir("ui/src", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() && d.Name()[0] != '.' {

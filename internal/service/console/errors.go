@@ -103,8 +103,8 @@ func (c *console) missingACLError(ctx context.Context, call *call, needs permiss
 	return nil
 }
 
-// target returns the resource that the permission applies to for the given arguments. The name is empty if the
-// arguments do not name a resource.
+// target returns the type and name of the ACL resource for a console operation with the given arguments. The name is
+// empty if the arguments do not name a resource.
 func (p permission) target(args []string) (kmsg.ACLResourceType, string) {
 	switch {
 	case p.resource == configResource && len(args) > 1 && args[0] == "topic":

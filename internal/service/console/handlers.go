@@ -9,8 +9,8 @@ import (
 	"moldau.dev/moldau/internal/client/admin"
 )
 
-// listResult adapts the return values of an admin method to those of a handler. An empty list with an error counts as
-// a complete failure, not as a partial one.
+// listResult converts the results of an admin.Client method that returns a list to the results of a handler. If the
+// list is empty and err is not nil, it returns only the error, because nothing succeeded.
 func listResult[T any](items []T, err error) (any, error) {
 	if err != nil && len(items) == 0 {
 		return nil, err

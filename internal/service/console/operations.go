@@ -47,8 +47,8 @@ const (
 	group       = kmsg.ACLResourceTypeGroup
 	cluster     = kmsg.ACLResourceTypeCluster
 	transaction = kmsg.ACLResourceTypeTransactionalId
-	// configResource is a placeholder for the ACL resource type of a config operation. It resolves to the topic type if
-	// the operation's first argument is "topic", and to the cluster otherwise.
+	// configResource stands for the ACL resource type of an operation on configs, which depends on the arguments. It
+	// means a topic if the first argument is "topic", and the cluster otherwise.
 	configResource = kmsg.ACLResourceTypeAny
 )
 

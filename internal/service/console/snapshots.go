@@ -72,8 +72,8 @@ func (s *snapshotCache) get(ctx context.Context, id *service.Identity) (*view, e
 	}
 }
 
-// lookup returns the user's cached view if it may still be served. If that view is missing or due for a refresh, lookup
-// also returns the refresh in progress, which it starts if necessary.
+// lookup returns the user's cached view of the cluster, or nil if it is missing or too old. If the view needs a
+// refresh, lookup starts one unless one is in progress, and returns that refresh too.
 func (s *snapshotCache) lookup(id *service.Identity) (usable *view, next *refresh) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,7 +17,8 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// call holds the state of one API request. Its handler may run several times, each time with a newer View.
+// call holds the state of one API request. After a conflicting write, the request's handler runs again with a View of
+// the newer registry state.
 type call struct {
 	*catalog.View
 	ctx      context.Context
@@ -38,8 +39,8 @@ type call struct {
 	// beginStep waits until the request may start CPU-intensive work, such as decoding its body or parsing a schema. A
 	// handler must authorize the caller first.
 	beginStep func() error
-	// stable is set by a handler whose response can change only if a schema is permanently deleted. Such a response may
-	// be served from memory without reading the latest records of _schemas.
+	// stable is true if the response can change only when a schema is permanently deleted. The handler sets it. Such a
+	// response may be served from memory without reading the latest records of _schemas.
 	stable bool
 }
 
@@ -70,9 +71,9 @@ func (c *call) authorizeSubject(op kmsg.ACLOperation) error {
 	return c.authorize(c.subject, op)
 }
 
-// authorizeUnnamed is like authorize, for a subject whose name the client has not sent, such as one found by schema ID.
-// To avoid leaking the name, the error uses the argument description instead, unless the caller has DESCRIBE permission
-// on the subject's topic.
+// authorizeUnnamed is like authorize, for a subject that the client did not name, such as one found by schema ID. The
+// error reveals the subject's name only if the caller may describe its topic. Otherwise the error refers to the subject
+// by the text in description.
 func (c *call) authorizeUnnamed(subject catalog.Subject, op kmsg.ACLOperation, description string) error {
 	err := c.authorize(subject, op)
 	if err == nil || subject.Name() == "" ||
@@ -159,7 +160,7 @@ func (c *call) decode(v any) error {
 
 // page returns the part of a list that the query parameters offset and limit select. The result is never nil.
 func page[T any](c *call, list []T) []T {
-	offset, _ := strconv.Atoi(c.query.Get("offset")) // A parameter that is not a number is ignored.
+	offset, _ := strconv.Atoi(c.query.Get("offset")) // Treat an offset or limit that is not a number as absent.
 	limit, _ := strconv.Atoi(c.query.Get("limit"))
 	list = list[min(max(offset, 0), len(list)):]
 	if limit > 0 {

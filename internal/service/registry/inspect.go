@@ -66,8 +66,8 @@ func (r *registry) Inspect(
 	if timeoutErr != nil || !wellFormed || found.Count > 0 && !batch.HasValidChecksum() {
 		return validation.Findings{}, timeoutErr
 	}
-	// If the topic only counts invalid schema IDs and does not reject them, do not make producers wait for _schemas
-	// while it is known to be unavailable.
+	// A topic can be configured to count invalid schema IDs without rejecting the records. Producers to such a topic
+	// should not wait for _schemas while it is unavailable.
 	found.NeedsCatchUp = (keys.needsRefresh || values.needsRefresh) && (!rules.OnlyCounts || !r.store.failing.Load())
 	return found, nil
 }
@@ -96,7 +96,8 @@ type idValidator struct {
 	view        *catalog.View
 	topic, part string
 	strategy    config.SubjectStrategy
-	// lastValid is the most recent ID prefix that passed validation. Most batches use only one schema.
+	// lastValid is the last schema ID prefix of a key or value that passed validation. Remembering it saves work,
+	// because most batches use only one schema.
 	lastValid    []byte
 	problems     map[string]string
 	schemas      map[schema.ID]*schema.Schema

@@ -160,7 +160,8 @@ func (p partition) listOffset(ctx context.Context, timestamp int64) (kafka.Offse
 type position struct {
 	end       kafka.Offset
 	lastEpoch kafka.LeaderEpoch
-	// external is true if the last batch was not written by a Moldau registry.
+	// external is true if the last batch in _schemas was written by another registry implementation, such as
+	// Confluent's.
 	external bool
 }
 

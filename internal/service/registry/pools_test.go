@@ -40,7 +40,7 @@ func writeStale(t *testing.T, r *registry, handle func(*call) (any, error)) (any
 	return r.write(c, outcome{base: &snapshot{State: new(catalog.State)}, records: make([]catalog.Record, 1)})
 }
 
-func TestRetriedWriteSucceedsWhileCPULimitIsExhausted(t *testing.T) {
+func TestRetriedWriteDoesNotWaitForCPULimit(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t)
 	expect(t, send(base, `PUT /config {"compatibility":"FULL"}`), "200")
 	r := <-opened
@@ -50,7 +50,7 @@ func TestRetriedWriteSucceedsWhileCPULimitIsExhausted(t *testing.T) {
 	}
 }
 
-func TestSlowHandlerIsRetriedWithoutWriteLock(t *testing.T) {
+func TestSlowWriteReleasesWriteLockAndIsRetried(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t)
 	expect(t, send(base, `PUT /config {"compatibility":"FULL"}`), "200")
 	r, decisions := <-opened, 0
@@ -74,7 +74,7 @@ func TestSlowHandlerIsRetriedWithoutWriteLock(t *testing.T) {
 	expect(t, send(base, "GET /config"), "NONE")
 }
 
-func TestSchemaIDValidationIsThrottledOnlyOnCacheMiss(t *testing.T) {
+func TestSchemaIDValidationWaitsForCPUOnlyIfSchemaIsNotCached(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t)
 	for _, name := range []string{"A", "B"} {
 		text := fmt.Sprintf(`{"type":"fixed","name":%q,"size":1}`, name)

@@ -37,7 +37,7 @@ const (
 	requestTimeout = 25 * time.Second
 	// staleReadTimeout is how long a read waits for the leader before it falls back to the data in memory.
 	staleReadTimeout = 2 * time.Second
-	// maxWriteLockTime limits how long a request may work on schemas while it blocks other writes.
+	// maxWriteLockTime limits how long a request may parse and compare schemas while it holds the write lock.
 	maxWriteLockTime = time.Second
 	// pollInterval is the time between background reads of the topic. It limits how long this node serves an ID that
 	// another node has permanently deleted.
@@ -153,9 +153,9 @@ func (r *registry) write(c *call, o outcome) (any, error) {
 	return o.response, o.err
 }
 
-// writeExclusively appends the records of o while holding this process's write lock, and runs the handler again if
-// _schemas has changed. The outcome has errBusy if the request ends before it gets the lock, or if running the handler
-// takes longer than maxWriteLockTime.
+// writeExclusively appends the records in o to _schemas while holding this process's write lock. If _schemas has
+// changed since the records were computed, it runs the request handler again. The request fails with errBusy if it ends
+// before it gets the lock, or if the handler takes longer than maxWriteLockTime.
 func (r *registry) writeExclusively(c *call, o outcome) outcome {
 	lease, err := r.writePool.Acquire(c.ctx, 1)
 	if err != nil {
@@ -195,9 +195,9 @@ const maxDecodedRequests = 8
 var errBusy = catalog.Errorf(catalog.TimedOut,
 	"The registry is busy with other schemas, or this subject has too many versions to compare with: try again")
 
-// evaluate runs a request's handler against a snapshot of the registry state. The request reacquires cpuPool before it
-// decodes its body and before each schema that it parses, so that one expensive request cannot delay other users for
-// long. The outcome has errBusy if the request is canceled or times out while it waits.
+// evaluate runs a request's handler against a snapshot of the registry state. The request waits for its turn in cpuPool
+// before decoding its body, and again before parsing each schema. One expensive request therefore cannot delay other
+// users for long. The request fails with errBusy if it is canceled or times out while it waits.
 func (r *registry) evaluate(c *call, at *snapshot) outcome {
 	var requestLease, cpuLease *fair.Lease
 	defer func() {
@@ -216,9 +216,11 @@ func (r *registry) evaluate(c *call, at *snapshot) outcome {
 	})
 }
 
-// evaluateAsWriter is like evaluate, but for the request that holds the registry's write lock. It fails with errBusy if
-// decoding or parsing a schema would begin after maxWriteLockTime. It bypasses the queues for CPU and memory. Otherwise
-// it could time out behind other users' requests on every attempt, while blocking all other writes.
+// evaluateAsWriter is like evaluate, for a request that holds the registry's write lock. It fails with errBusy if it
+// would have to decode or parse a schema after maxWriteLockTime has passed.
+//
+// It does not wait for the CPU and memory limits. Waiting behind other users' requests would block all other writes,
+// and could time out on every attempt.
 func (r *registry) evaluateAsWriter(c *call, at *snapshot) outcome {
 	shortCtx, cancel := context.WithTimeout(c.ctx, maxWriteLockTime)
 	defer cancel()
@@ -226,7 +228,7 @@ func (r *registry) evaluateAsWriter(c *call, at *snapshot) outcome {
 }
 
 // run runs a request handler on a snapshot of _schemas. It calls beginStep before each expensive step, such as parsing
-// a schema. After beginStep has failed, no further step begins and the result has errBusy.
+// a schema. Once beginStep has failed, all later steps are skipped and the request fails with errBusy.
 func (r *registry) run(c *call, at *snapshot, beginStep func() error) outcome {
 	timedOut := false
 	c.beginStep = func() error {

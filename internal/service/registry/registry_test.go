@@ -115,7 +115,7 @@ func TestLeaderAcceptsOnlyOneBatchPerOffset(t *testing.T) {
 		stale = must(s.catchUp(ctx))
 		return must(s.append(ctx, stale, []catalog.Record{mode("IMPORT")}))
 	})
-	for range 10 { // Write more batches than the leader remembers for one producer.
+	for range 10 { // Write more batches than the partition leader retains per producer for deduplication.
 		must(s.append(ctx, must(s.catchUp(ctx)), []catalog.Record{mode("READWRITE")}))
 	}
 	for _, late := range [][]catalog.Record{{mode("READONLY")}, {mode("READONLY"), mode("READONLY")}} {
@@ -184,7 +184,7 @@ func TestSchemaListWithInlinedReferencesHasSizeLimit(t *testing.T) {
 	expect(t, send(base, "GET /schemas?format=resolved&limit=4"), "200 [{")
 }
 
-func TestJSONScalarsAreCoercedLikeJackson(t *testing.T) {
+func TestJSONStringsAndNumbersAreConvertedAsInConfluentRegistry(t *testing.T) {
 	base := start(t, 1)[0].Registry
 	for _, c := range [][2]string{
 		{`POST /subjects/a/versions {"schema":"\"int\"","version":"1","metadata":{"properties":{"n":1}}}`, `"n":"1"`},
@@ -266,7 +266,7 @@ func TestSubjectsUseACLsOfTheirTopic(t *testing.T) {
 	}
 }
 
-func TestSchemaIDsAreCheckedAtProduce(t *testing.T) {
+func TestProduceValidatesSchemaIDs(t *testing.T) {
 	nodes := start(t, 2)
 	client := connect(t, nodes[0])
 	const (
@@ -296,7 +296,8 @@ func TestSchemaIDsAreCheckedAtProduce(t *testing.T) {
 			Topics:        []kmsg.CreateTopicsRequestTopic{topic},
 		}).RequestWith(t.Context(), client)).Topics[0].TopicID
 	}
-	// produce returns the error code and the record errors. Each record uses the same bytes as key and value.
+	// produce sends a batch and returns the error code and record errors of the response as text. Each payload is used
+	// as both the key and the value of one record.
 	produce := func(topic string, header []byte, payloads ...[]byte) (outcome string) {
 		options := record.NewOptions(0)
 		options.Codec = compress.LZ4

@@ -77,8 +77,8 @@ func (c *call) schemaByID() (any, error) {
 	return s, nil
 }
 
-// listUses finds the subject versions that use the requested schema ID, maps each one with the function project, and
-// returns the distinct results.
+// listUses returns the subject versions that use the requested schema ID. Each version is converted with the function
+// project, and duplicates are removed.
 func listUses[T comparable](c *call, f catalog.Filter, project func(*catalog.Version) T) (any, error) {
 	uses, err := c.readableVersionsWithID(0)
 	slices.SortFunc(uses, func(a, b *catalog.Version) int {
@@ -115,8 +115,8 @@ func (c *call) idsOfGUID() (any, error) {
 // maxListed limits the number of schemas in one response, as in Confluent's registry.
 const maxListed = 1000
 
-// maxFormatted limits the total size in bytes of reformatted schemas in one response. Each schema may inline the same
-// large reference.
+// maxFormatted limits the total size in bytes of reformatted schemas in one response. The limit is needed because
+// reformatting can copy one large referenced schema into every schema of the response.
 const maxFormatted = 2 * schema.MaxSize
 
 // listing is a response that is encoded one element at a time, because the schemas in it may total hundreds of MiB.

@@ -52,7 +52,7 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 			}
 		}
 	}
-	// Only the full test tier also calls all routes before the user has received an ACL.
+	// In the full test tier, also call all routes while the user still has no ACLs.
 	if testtier.IsFull() {
 		callAllRoutes()
 	}

@@ -105,7 +105,8 @@ func (c *call) listContexts() (any, error) {
 }
 
 // contextsOfID lists all schema contexts that contain the given schema ID or GUID. It fails if the caller may not read
-// the schema in one of them, because field masking needs the complete list to detect ambiguous IDs.
+// the schema in one of them. A partial list would be unsafe, because field masking uses the list to detect ambiguous
+// IDs.
 func (c *call) contextsOfID(text string) (any, error) {
 	id, ok := parseID(text, text)
 	if !ok {

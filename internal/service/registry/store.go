@@ -31,14 +31,15 @@ type store struct {
 	attempts atomic.Uint64
 	failing  atomic.Bool
 
-	// reading is a lock that is held while reading _schemas to its end. It guards the field read, which is the state
-	// replayed so far and may be newer than current. It is a semaphore, so that waiting for it can be cancelled.
+	// reading is held while _schemas is read to its end. It is a semaphore and not a mutex, so that waiting for it can
+	// be cancelled. It guards the field read, which holds the state replayed so far and may be newer than the field
+	// current.
 	reading *semaphore.Weighted
 	read    snapshot
 }
 
-// snapshot is the registry state after replaying _schemas up to a position. attempt is the sequence number (see
-// store.attempts) of the read that found this position to be the end of the topic.
+// snapshot is the registry state after replaying _schemas up to a position. attempt identifies the read of _schemas
+// that last found no records after this position. Reads are numbered by store.attempts.
 type snapshot struct {
 	*catalog.State
 	position

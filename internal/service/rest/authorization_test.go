@@ -54,7 +54,7 @@ func startSecured(t *testing.T, n int, settings ...string) []*servicetest.Node {
 }
 
 // A request that is both unauthorized and malformed must get 403. Any other status shows that it was parsed first.
-func TestRecordRoutesAuthorizeBeforeParsing(t *testing.T) {
+func TestProduceAndCompareEndpointsAuthorizeBeforeParsing(t *testing.T) {
 	t.Parallel()
 	u := clientAt(t, startSecured(t, 1)[0].REST)
 	root, alice := u.as("root"), u.as("alice")
@@ -93,8 +93,8 @@ func TestRequestsAreAuthorizedWithCallersACLs(t *testing.T) {
 	root.await("GET /topics/t/partitions/1/offsets", 200) // Wait until broker 2 has created its partition.
 	const send = `POST /topics/t {"records":[{"value":1,"partition":0},{"value":1,"partition":1}]}`
 	root.want(send, 200)
-	// Search by key as the super user, which builds the key index. Later searches by an unauthorized user must not be
-	// served from it.
+	// Search by key as the super user, so that the key index gets built. The test later checks that the index does not
+	// serve unauthorized users.
 	root.want("GET "+records+"?key=k", 200)
 	alice.want("GET /topics", 200, "[]")
 	denied := map[string]string{

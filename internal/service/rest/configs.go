@@ -12,7 +12,8 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// configScope identifies the configs that a route serves: a topic's, a broker's, or the cluster-wide broker defaults.
+// configScope identifies which configs an endpoint serves: those of a topic, those of a broker, or the cluster-wide
+// broker defaults.
 type configScope struct {
 	kind     string
 	resource kmsg.ConfigResourceType

@@ -30,12 +30,12 @@ type consumer struct {
 	autoCommit, readUncommitted bool
 	minBytes, waitMs            int
 
-	// requests serializes the requests to the instance. A request gains exclusive access by sending a channel, and
-	// closes that channel when it has finished.
+	// requests acts as a lock that serializes the HTTP requests to the consumer instance. A request acquires the lock
+	// by sending a new channel, and releases it by closing that channel.
 	requests chan (<-chan struct{})
 	done     chan struct{}
-	// slot counts this instance against the node's limit on consumer instances. revoked is closed when the instance is
-	// evicted in favor of another client's.
+	// slot counts this instance toward the node's limit on consumer instances. revoked is closed when this instance is
+	// evicted to make room for an instance of another client.
 	slot    *fair.Lease
 	revoked chan struct{}
 
@@ -47,11 +47,11 @@ type consumer struct {
 
 	// The following fields may be used only by the request that has exclusive access to the consumer instance.
 	member *kgo.Client // member is nil unless the instance is subscribed.
-	// cancelMember cancels the pending requests of the Kafka client in the field member.
+	// cancelMember cancels the pending requests of the Kafka client that is the group member.
 	cancelMember context.CancelFunc
 	deleted      bool
-	// subscriber is the user whose credentials the group's Kafka client (the field member) uses. The consumer instance
-	// holds a reference to it, because the client cannot connect after the Identity has been released.
+	// subscriber is the user whose credentials are used for the group membership. The consumer instance holds a
+	// reference to this Identity, because a Kafka client cannot connect after its Identity has been released.
 	subscriber *service.Identity
 
 	mu sync.Mutex // mu guards the fields below, which a rebalance can change at any time.

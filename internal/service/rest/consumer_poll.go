@@ -81,8 +81,9 @@ func (k *consumer) fatalGroupError() error {
 	return nil
 }
 
-// deliver fetches records and writes them to the response, unless the partition assignment changes meanwhile. It keeps
-// the browse.Reader open until the write has finished, so that the memory of the records stays reserved.
+// deliver fetches records and writes them to the poll response. It delivers none if the partition assignment has
+// changed during the fetch. The browse.Reader stays open during the write, so that the memory of the records stays
+// reserved.
 func (k *consumer) deliver(
 	c *call, from positions, revision int, deadline time.Time, maxBytes int,
 ) (sent bool, err error) {

@@ -113,8 +113,8 @@ func TestOneClientCannotMonopolizeConsumerInstances(t *testing.T) {
 		`moldau_http_rejections_total{resource="consumer instances",action="revoked"} 1`)
 }
 
-// A consumer's Kafka client uses the Identity of the client address that sent the subscribe request. The consumer
-// instance must keep that Identity from expiring, even if all later requests come from another address.
+// The Kafka client of a consumer instance keeps using the Identity (user and client address) that sent the subscribe
+// request. That Identity must not expire, even if all later requests come from another address.
 func TestGroupMemberStaysLoggedInWhenClientAddressChanges(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1)[0]

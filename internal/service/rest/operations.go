@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// Timeouts that the proxy passes to the broker with a change to a topic.
+// These are the timeouts of the Kafka requests that create, change or delete a topic.
 const (
 	// adminTimeout is shorter than the timeout of the HTTP request, so that the user gets the broker's error.
 	adminTimeout = service.Timeout / 2

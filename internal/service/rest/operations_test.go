@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-func TestBrokerTimesOutBeforeTheHTTPRequest(t *testing.T) {
+func TestKafkaRequestTimeoutIsShorterThanHTTPTimeout(t *testing.T) {
 	t.Parallel()
 	broker := moldautest.Start(t, moldautest.WithTopic("orders", 1))
 	short := broker.Inject(moldautest.Fault{Match: func(req kmsg.Request) bool {

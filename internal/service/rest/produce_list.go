@@ -92,8 +92,8 @@ type v2Offset struct {
 	Error     *string `json:"error"`
 }
 
-// v2PartEncoder encodes all keys, or all values, of a v2 produce request. It looks up the schema at the first non-null
-// item, so null keys or values need no schema.
+// v2PartEncoder encodes all keys, or all values, of a v2 produce request. It looks up the schema only when it meets the
+// first non-null key or value, so a request with only nulls needs no schema.
 type v2PartEncoder struct {
 	name, text  string
 	format      serde.Type

@@ -28,8 +28,8 @@ type v3Record struct {
 type v3Part struct {
 	encodingSpec
 	Data json.RawMessage `json:"data"`
-	// Truncated and Masked are set by the read endpoint on incomplete data. They appear here if a client tries to
-	// produce such a record again.
+	// Truncated and Masked mark incomplete data in the responses of the read endpoint. They are parsed here to detect a
+	// client that tries to produce such data.
 	Truncated bool `json:"truncated"`
 	Masked    bool `json:"masked"`
 }

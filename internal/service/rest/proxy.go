@@ -175,7 +175,8 @@ func (c *call) compute(work func()) error {
 	return nil
 }
 
-// explain converts an error into an HTTP error. It also assigns status codes and hints to errors from reading records.
+// explain returns the HTTP error response for err. For errors from reading records, it also chooses the status code and
+// adds a hint.
 func (c *call) explain(err error) *service.Error {
 	switch read, isRead := errors.AsType[*browse.PartitionError](err); {
 	case errors.Is(err, browse.ErrCursor), errors.Is(err, serde.ErrBudget):

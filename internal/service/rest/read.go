@@ -59,7 +59,7 @@ type readRequest struct {
 	delivered int
 }
 
-// progress reports the position of a read to the client.
+// progress is the JSON object that tells the client how far the read endpoint has scanned the topic.
 type progress struct {
 	Cursor    browse.Cursor `json:"cursor"`
 	End       bool          `json:"end"`

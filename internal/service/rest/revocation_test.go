@@ -74,7 +74,8 @@ type credentialUser struct {
 	// mechanism is SCRAM-SHA-256 or SCRAM-SHA-512.
 	mechanism kadm.ScramMechanism
 	login     sasl.Client
-	// authorization is the credential as an HTTP header, and tokenHMAC is set for a delegation token.
+	// authorization is the value of the HTTP Authorization header. tokenHMAC is set only if the credential is a
+	// delegation token.
 	authorization string
 	tokenHMAC     []byte
 	// ownerLogin is the password login of a delegation token's owner.
@@ -218,7 +219,7 @@ func (h *credentialUser) follow(u testClient, prefix string) func() bool {
 type accessPath struct {
 	name string
 	open func(h *credentialUser) (works func() bool)
-	// background is set if this kind of access is revoked asynchronously, so that it may still work briefly after the
+	// background is true if this kind of access is revoked asynchronously. It may then still work briefly after the
 	// credential change has been acknowledged.
 	background bool
 }
@@ -263,8 +264,9 @@ var (
 	}
 )
 
-// openPaths uses the credential in each of the given ways, such as a Kafka connection or a console session. It returns
-// one function for each that reports whether access still works, and the names of those that failed immediately.
+// openPaths uses the credential in each of the given ways, such as a Kafka connection or a console session. For each
+// way, it returns a function that reports whether access still works. It also returns the names of the ways that failed
+// immediately.
 func (h *credentialUser) openPaths(paths []accessPath) (probes []func() bool, broken []string) {
 	for _, path := range paths {
 		works := path.open(h)
@@ -276,8 +278,8 @@ func (h *credentialUser) openPaths(paths []accessPath) (probes []func() bool, br
 	return probes, broken
 }
 
-// awaitRevoked waits until works reports that access with a revoked credential has ended. Its timeout is below the 30 s
-// interval of the periodic credential check, so that this check cannot make the test pass.
+// awaitRevoked calls works until it reports that the revoked credential no longer grants access. It times out before
+// the periodic credential check, which runs every 30 s, so the test passes only if revocation is immediate.
 func awaitRevoked(t *testing.T, path string, works func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); works(); time.Sleep(5 * time.Millisecond) {
@@ -292,11 +294,11 @@ func awaitRevoked(t *testing.T, path string, works func() bool) {
 type credentialChange struct {
 	name  string
 	apply func(h *credentialUser)
-	// harmless is set if the user must keep all access after the credential change. Otherwise the user must lose all
-	// access, except through the accessPath whose name is exempt.
+	// harmless is true if the user must keep all access after the credential change. If it is false, the user must lose
+	// all access. The field exempt may name one accessPath that is an exception.
 	harmless bool
 	exempt   string
-	// delayed is set if the change takes effect some time after it has been acknowledged.
+	// delayed is true if the credential change takes effect some time after it has been acknowledged.
 	delayed bool
 }
 

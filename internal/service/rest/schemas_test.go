@@ -71,7 +71,7 @@ func TestSchemaWithSameIDCannotBypassMask(t *testing.T) {
 	u.want("GET "+records, 200, `"masked":true`, "!secret")
 }
 
-func TestRecordIsDecodedWithSchemaRegisteredWithoutValidation(t *testing.T) {
+func TestRecordWithInvalidButRegisteredSchemaIsDecoded(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1)[0]
 	u, schemas := clientAt(t, node.REST), clientAt(t, node.Registry)
@@ -96,8 +96,8 @@ func TestRejectedRecordIncludesBrokerMessage(t *testing.T) {
 	u.want("POST "+records+` {"value":{"type":"STRING","data":"x"}}`, 200, "its value has no schema id")
 }
 
-// In each case, a user who may read and write the masked topic registers a schema in another context. That schema has
-// the same ID as the record's schema, but gives the masked field another name.
+// TestSchemaContextCannotBypassMask checks that a user cannot read a masked field by registering a forged schema in
+// another schema context. The forged schema has the same ID as the record's schema, but renames the masked field.
 func TestSchemaContextCannotBypassMask(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct{ original, forged string }{

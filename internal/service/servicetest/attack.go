@@ -65,8 +65,8 @@ func Attack(t *testing.T, handler http.Handler, probe string, routes []string) {
 			for range maxConnections + 1 {
 				held = append(held, Send(t, attacker, line+"Host: x\r\n"+tail))
 			}
-			// Connections are accepted in order. When this last connection gets a response or ends, the server has
-			// accepted all stalled connections.
+			// The server accepts connections in order. Open one more connection and wait for its response, to be sure
+			// that the server has accepted all the stalled ones.
 			last := Send(t, attacker, "OPTIONS * HTTP/1.1\r\nHost: x\r\n\r\n")
 			Status(last)
 			conn := Send(t, victim, "GET "+probe+" HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")

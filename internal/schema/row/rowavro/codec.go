@@ -84,8 +84,9 @@ type builder struct {
 	names map[*schema.AvroType]typeNames
 }
 
-// typeNames holds the names derived from an Avro type. full is its full name. If the type is a union branch, its struct
-// field is named short, without the namespace, or long if short is already taken.
+// typeNames holds the names derived from an Avro type. full is its full name. short and long are candidates for the
+// name of the struct field that represents the type as a union branch. short omits the namespace, and long is used if
+// short is already taken.
 type typeNames struct {
 	full, short, long string
 }

@@ -29,7 +29,7 @@ func record(name, fields string) string {
 	return `{"type":"record","name":"` + name + `","fields":[` + fields + `]}`
 }
 
-func TestEveryTypeRoundTripsAndIsReadableByLibrary(t *testing.T) {
+func TestEveryTypeRoundTripsAndIsReadableByAvroLibrary(t *testing.T) {
 	for _, sample := range rowtest.Samples() {
 		t.Run(sample.Type.Fields[0].Type.String(), func(t *testing.T) {
 			generated := rowtest.Must(Schema(sample.Type))
@@ -124,7 +124,7 @@ func TestUnionBranchesGetUniqueNames(t *testing.T) {
 	rowtest.CheckType(t, c.Type(), "struct<E: struct<>?, E1: struct<>?>")
 }
 
-func TestGeneratedSchemaRenamesReservedAndLongTypeNames(t *testing.T) {
+func TestReservedAndLongTypeNamesAreReplacedInGeneratedSchema(t *testing.T) {
 	for _, name := range []string{"string", "null", strings.Repeat("n", 1100)} {
 		typ := rowtest.Struct()
 		typ.Name = name
@@ -147,7 +147,7 @@ func TestSchemaGenerationRejectsOversizedOutputEarly(t *testing.T) {
 	})
 }
 
-func TestNameOfReusedTypeIsAllocatedOnce(t *testing.T) {
+func TestAllUsesOfNamedTypeShareOneNameString(t *testing.T) {
 	fields := `{"name":"f","type":` + record("E", "") + "}"
 	for i := range 5000 {
 		fields += fmt.Sprintf(`,{"name":"f%d","type":"E"}`, i)
@@ -165,7 +165,7 @@ func wideUnion(n int, fields string) string {
 	return "[" + text.String() + `"null"]`
 }
 
-func TestLargeMapDefaultInWideUnionExceedsSizeLimit(t *testing.T) {
+func TestMatchingDefaultAgainstManyUnionBranchesIsLimited(t *testing.T) {
 	var members []string
 	for i := range 1000 {
 		members = append(members, fmt.Sprintf(`"%s%d":1`, strings.Repeat("k", 500), i))

@@ -139,8 +139,8 @@ func (e *defaultEncoder) encodeArray(n *node, elements []any) bool {
 }
 
 func (e *defaultEncoder) encodeMap(n *node, members map[string]any) bool {
-	// Count the map's keys toward the size limit of decoded values before sorting them. This bounds the work, because
-	// the same default may be tried against every branch of a union.
+	// Count the map's keys toward the size limit of decoded values before sorting them. Otherwise the work would be
+	// unbounded, because one default value may be tried against every branch of a union.
 	for key := range members {
 		if e.budget.Spend(2*codec.ValueOverhead+len(key)) != nil {
 			return false

@@ -161,7 +161,7 @@ func toLong(t *row.Type, value any) (int64, error) {
 	case row.Timestamp, row.TimestampTZ:
 		instant := value.(time.Time)
 		v := instant.Unix()*int64(time.Second/t.Unit) + int64(instant.Nanosecond())/int64(t.Unit)
-		// If the computation has overflowed, the result converts back to a different time.
+		// Detect integer overflow by converting the result back to a time.
 		if !fromEpoch(v, t.Unit).Equal(instant) {
 			return 0, fmt.Errorf("the timestamp is out of range for Avro at a resolution of %v", t.Unit)
 		}

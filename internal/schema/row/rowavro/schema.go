@@ -37,12 +37,12 @@ type object = map[string]any
 
 // generator builds the JSON tree of an Avro schema.
 type generator struct {
-	// names contains the names of the built-in types and of the types that are already defined.
+	// names contains the type names that are taken: those of Avro's built-in types and of the types generated so far.
 	names map[string]bool
 }
 
-// nullable returns the Avro type for t, inside a union if t is nullable. The branch that matches the default comes
-// first, which Avro required before version 1.12.
+// nullable returns the Avro type for t. If t is nullable, the result is a union with null. The branch that matches the
+// default value comes first, as Avro required before version 1.12.
 func (g *generator) nullable(t *row.Type, defaultValue any) (any, error) {
 	tree, err := g.nonNull(t)
 	switch {

@@ -22,7 +22,7 @@ func codecOf(text string) *Codec {
 	return rowtest.Must(NewCodec(rowtest.Must(TypeOf(rowtest.Parse(schema.JSON, text)))))
 }
 
-func TestEveryTypeRoundTripsAndPassesLibraryValidation(t *testing.T) {
+func TestEveryTypeRoundTripsAndIsValidForGeneratedSchema(t *testing.T) {
 	for _, sample := range rowtest.Samples() {
 		t.Run(sample.Type.Fields[0].Type.String(), func(t *testing.T) {
 			text := rowtest.Must(Schema(sample.Type)).Text()
@@ -61,7 +61,7 @@ func TestNamesDocsAndDefaultsSurviveSchemaGeneration(t *testing.T) {
 	}
 }
 
-func TestTypeOfHandwrittenSchemas(t *testing.T) {
+func TestJSONSchemasMapToExpectedRowTypes(t *testing.T) {
 	for text, want := range map[string]string{
 		`true`:                          "json",
 		`{"type":["integer","null"]}`:   "int64?",
@@ -129,7 +129,7 @@ func TestDecodeErrorsNameTheField(t *testing.T) {
 	}
 }
 
-func TestConnectDecimalAcceptsBothFormats(t *testing.T) {
+func TestConnectDecimalAcceptsNumberAndBase64(t *testing.T) {
 	c := codecOf(`{"type":"number","title":"org.apache.kafka.connect.data.Decimal","connect.type":"bytes",
 		"connect.parameters":{"scale":"2"}}`)
 	for _, document := range []string{`-12.30`, `"+zI="`} {
@@ -142,7 +142,7 @@ func TestSchemaGenerationRejectsOversizedOutputEarly(t *testing.T) {
 	rowtest.CheckRepeatedTexts(t, Schema)
 }
 
-func TestRepeatedDefaultsCountTowardsSizeLimit(t *testing.T) {
+func TestEachUseOfDefaultCountsTowardSizeLimit(t *testing.T) {
 	c := codecOf(`{"type":"array","items":{"properties":{"a":{"default":"` + strings.Repeat("a", 100_000) + `"}}}}`)
 	if _, err := c.Decode([]byte("[{}" + strings.Repeat(",{}", 1000) + "]")); !errors.Is(err, row.ErrValueTooLarge) {
 		t.Errorf("got %v, want ErrValueTooLarge", err)

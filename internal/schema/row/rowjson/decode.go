@@ -110,8 +110,8 @@ func (d *decoder) decodeStruct(t *row.Type) (any, error) {
 			return nil, row.InField(f.Name,
 				errors.New("the field is missing, and it has no default and is not nullable"))
 		}
-		// Count the full size of the default toward the size limit of the decoded value. The default is not copied, but
-		// the caller still has to process it.
+		// Count the size of the default toward the size limit of the decoded value on each use. The uses share memory,
+		// but the caller has to process each of them.
 		err = d.budget.Spend(d.codec.defaultSizes[f])
 	}
 	return values, err
@@ -215,7 +215,7 @@ func parseString(t *row.Type, text string) (any, error) {
 }
 
 func parseTime(t *row.Type, text string) (any, error) {
-	// time.Parse silently drops digits after the ninth digit of a fraction.
+	// Limit the digits of a fraction of a second, because time.Parse silently drops those after the ninth.
 	const maxFractionDigits = 9
 	_, fraction, _ := strings.Cut(strings.ReplaceAll(text, ",", "."), ".")
 	fraction = fraction[:len(fraction)-len(strings.TrimLeft(fraction, "0123456789"))]

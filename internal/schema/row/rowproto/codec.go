@@ -77,7 +77,8 @@ type field struct {
 	// value is the converter for a single value of the field, such as one element of a repeated field. For a map field,
 	// it converts one entry to a key-value pair.
 	value *converter
-	// typ is the row type of the whole field.
+	// typ is the row type of the field. For a repeated or map field, it is the type of the collection and not of one
+	// element.
 	typ *row.Type
 	// absentIsNull is true if a missing field decodes as null and not as its zero value.
 	absentIsNull bool
@@ -128,8 +129,8 @@ func (c *Codec) Append(dst []byte, value any) ([]byte, error) {
 // builder builds the converters between Protobuf wire values and row values from message descriptors.
 type builder struct {
 	expansion codec.Expansion
-	// metas caches the parsed Confluent options of each descriptor, because a message type is converted once for every
-	// field that uses it.
+	// metas caches the parsed Confluent options of each descriptor. Without it, the options of a message type would be
+	// parsed again for every field of that type.
 	metas map[protoreflect.Descriptor]meta
 }
 

@@ -39,7 +39,7 @@ func generatedCodec(t *row.Type) rowtest.Codec {
 	return rowtest.Must(NewCodec(firstMessage(rowtest.Must(Schema(t)))))
 }
 
-func TestEveryTypeRoundTripsDirectlyAndThroughLibrary(t *testing.T) {
+func TestEveryTypeRoundTripsThroughCodecAndProtobufLibrary(t *testing.T) {
 	for _, sample := range rowtest.Samples() {
 		t.Run(sample.Type.Fields[0].Type.String(), func(t *testing.T) {
 			sample.Type.Name = "shop.Order"
@@ -70,7 +70,7 @@ func TestConfluentMetaOptionsResolveInPackageIoConfluent(t *testing.T) {
 	rowtest.CheckType(t, generatedCodec(sample.Type).Type(), sample.Type.String())
 }
 
-func TestSchemaReplacesConflictingNames(t *testing.T) {
+func TestGeneratedSchemaAvoidsConflictingTypeNames(t *testing.T) {
 	for _, name := range []string{
 		"google", "confluent", "confluent.Meta", "google.protobuf.Timestamp", strings.Repeat("n", 1100),
 	} {
@@ -81,7 +81,7 @@ func TestSchemaReplacesConflictingNames(t *testing.T) {
 	}
 }
 
-func TestSchemaErrorNamesEnumSymbolThatIsKeyword(t *testing.T) {
+func TestKeywordAsEnumSymbolIsReportedInError(t *testing.T) {
 	_, err := Schema(rowtest.Struct(&row.Type{Kind: row.Enum, Symbols: []string{"free", "reserved"}}))
 	rowtest.CheckError(t, err, `f0: the enum symbol "reserved" is a keyword`)
 }

@@ -59,8 +59,9 @@ func numeric[T any](kind row.Kind, decode func(uint64) T, encode func(T) uint64)
 	}
 }
 
-// derive returns a converter for the row type typ that wraps base. It applies from after base has decoded a value, and
-// to before base encodes one. B is the Go type of base's values. Decoded values are validated against typ.
+// derive returns a converter for the row type typ that is built on the converter base. B is the Go type of base's
+// values. Decoding calls base and then the function from, and validates the result against typ. Encoding calls the
+// function to and then base.
 func derive[B any](base *converter, typ *row.Type, from func(B) (any, error), to func(any) (B, error)) *converter {
 	return &converter{
 		typ: typ,
@@ -102,8 +103,8 @@ func narrow(declared *row.Type, base *converter) *converter {
 		func(v any) (int32, error) { return int32(codec.ToInt64(v)), nil })
 }
 
-// rawNumber returns a converter that passes a Protobuf wire value through unchanged as a uint64. It is used only as the
-// argument of derive, which builds other converters on it.
+// rawNumber returns a converter that yields the raw uint64 of a numeric Protobuf field. It serves only as the base of
+// other converters (see derive).
 func rawNumber() *converter {
 	identity := func(n uint64) uint64 { return n }
 	return numeric(row.Int64, identity, identity)
@@ -131,8 +132,8 @@ func unsigned64() *converter {
 		})
 }
 
-// rawBytes returns a converter that passes the bytes of a length-delimited field through without copying them. It is
-// used only as the argument of derive, which builds other converters on it.
+// rawBytes returns a converter that yields the bytes of a length-delimited Protobuf field without copying them. It
+// serves only as the base of other converters (see derive).
 func rawBytes() *converter {
 	return &converter{
 		decode: func(budget *codec.Budget, w wireValue) (any, error) { return w.bytes, budget.Spend(len(w.bytes)) },

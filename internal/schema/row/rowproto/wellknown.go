@@ -45,9 +45,9 @@ func unwrap(wrapper *converter) *converter {
 	}
 }
 
-// wellKnown maps a well-known Protobuf message, such as google.protobuf.Timestamp, to a scalar row type. It returns a
-// converter that wraps base, or base itself for any other message. declared is the row type that the field's options
-// specify, or nil.
+// wellKnown returns a converter that maps a well-known Protobuf message, such as google.protobuf.Timestamp, to a scalar
+// row type. For any other message it returns base, the converter to a struct. declared is the row type that the field's
+// options specify, or nil.
 func wellKnown(base *converter, declared *row.Type) (*converter, error) {
 	// A schema can define its own message with a well-known name, so the fields must be checked too.
 	is := func(name string, kinds ...row.Kind) bool {
@@ -103,7 +103,7 @@ func fromDate(fields []any) (any, error) {
 	month := time.Month(fields[1].(int32))
 	day := int(fields[2].(int32))
 	t := time.Date(year, month, day, 0, 0, 0, 0, time.UTC)
-	// time.Date normalizes an invalid date, such as a partial date with the day 0.
+	// Detect an invalid date, such as one with the day 0, by checking whether time.Date has normalized it.
 	if t.Month() != month || t.Day() != day || t.Year() != year || !isValidTimestamp(t.Unix()) {
 		return nil, errYear
 	}

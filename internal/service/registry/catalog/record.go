@@ -26,9 +26,11 @@ const (
 	noopKey          = "NOOP"
 )
 
-// highestIDsKey is the key of the _schemas record that stores the highest schema ID of each context, so that deleted
-// IDs are not reused. Other registries ignore it as a NOOP record. The order of its JSON fields differs from their own
-// NOOP keys, so log compaction does not replace it with one of theirs.
+// highestIDsKey is the key of the _schemas record that stores the highest schema ID of each context. The record
+// prevents the reuse of deleted IDs.
+//
+// Other registry implementations ignore it as a NOOP record. Their own NOOP keys have the JSON fields in a different
+// order, so log compaction does not replace this record with one of theirs.
 const highestIDsKey = `{"magic":0,"keytype":"NOOP"}`
 
 // key is the decoded JSON key of a record in _schemas. Keys with different bytes, for example in the order of their
@@ -73,7 +75,7 @@ type Version struct {
 
 func (v *Version) key() key { return key{Type: schemaKey, Subject: v.Subject, Version: v.Version} }
 
-// value is the JSON value of every record type in _schemas except SCHEMA.
+// value is the decoded JSON value of a record in _schemas. It is used for all record types except SCHEMA.
 type value struct {
 	Subject Subject `json:"subject,omitempty"`
 	Version int32   `json:"version,omitempty"`

@@ -152,8 +152,10 @@ func (v *View) Lookup(subject Subject, p Proposal, f Filter) (*Version, error) {
 }
 
 // match returns the newest version whose schema equals one of contents, or nil. The elements of contents may differ
-// from each other only in metadata and rules. An exact match with contents[0] takes precedence over a match that
-// ignores the version number in the metadata, so that a serializer keeps getting the same schema ID.
+// only in metadata and rules.
+//
+// It first looks for an exact match with contents[0], so that a serializer keeps getting the same schema ID. It then
+// compares again, ignoring the version number in the metadata.
 func (v *View) match(versions []*Version, contents ...Content) *Version {
 	for _, version := range slices.Backward(versions) {
 		if version.equal(contents[0]) {
@@ -183,9 +185,11 @@ func (v *View) match(versions []*Version, contents ...Content) *Version {
 	return nil
 }
 
-// reformat returns the content of a stored version in a form that can be compared with the submitted schema like. It
-// reprints the schema, because older registries stored different formatting. If like has no references, it inlines
-// them, as Avro's generated classes do.
+// reformat returns the content of a stored version in a form that can be compared with a submitted schema, the argument
+// like. It prints the stored schema again, because older registries used different formatting.
+//
+// If the submitted schema has no references, reformat inlines the references of the stored one. Avro's generated
+// classes submit schemas in that form.
 func (v *View) reformat(old *Version, like Content) Content {
 	c := old.Content
 	if parsed, err := v.Schema(old); err == nil {

@@ -26,10 +26,11 @@ type State struct {
 	contexts   map[string]bool
 	configs    map[Subject]Config
 	modes      map[Subject]Mode
-	// keyEncodings lists, for each logical record key, the different JSON serializations of it that still have a value
-	// in _schemas. A key that exists only in its standard serialization has no entry. Log compaction compares keys as
-	// bytes, so a tombstone for only one serialization would leave the others behind, and the deleted value would
-	// reappear after compaction.
+	// keyEncodings lists the JSON serializations of each record key that still have a value in _schemas. A key that
+	// exists only in its standard serialization has no entry.
+	//
+	// Log compaction compares keys as bytes, so deleting a key needs one tombstone per serialization. Otherwise the
+	// deleted value would reappear after compaction.
 	keyEncodings map[key][]string
 	// size is an estimate of the memory used by versions and configs, in bytes.
 	size int

@@ -91,7 +91,7 @@ func legacyTopic() *topic {
 	return t
 }
 
-func TestWritesToLegacyTopicStayConfluentCompatible(t *testing.T) {
+func TestRecordsAppendedToExistingTopicKeepConfluentFormat(t *testing.T) {
 	log := legacyTopic()
 	before := len(log.records)
 	for _, decide := range []func(*View) error{
@@ -138,8 +138,8 @@ func TestCompactionPreservesStateAndIDsAreNotReused(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		log := legacyTopic()
 		texts := map[contextID]string{}
-		// Start with an arbitrary write, because the first write also appends tombstones for deleted records whose keys
-		// an older registry serialized differently.
+		// Do one arbitrary write before the test. The first write has a side effect: it appends tombstones that clean
+		// up records of older registry versions.
 		log.do(func(v *View) error { return v.SetMode("", ReadWrite) })
 		for step := range 60 {
 			subject, number := []Subject{"a", "b", ":.x:a"}[r.IntN(3)], 1+r.Int32N(3)

@@ -11,8 +11,8 @@ import (
 // must discard the records.
 type View struct {
 	*State
-	// Parse is schema.Parse or a caching wrapper. The View calls it before every expensive step, so it can abort a
-	// request that has timed out.
+	// Parse is schema.Parse or a caching wrapper. The View calls it before every expensive step, so a wrapper can abort
+	// a timed-out request by returning an error.
 	Parse func(schema.Source) (*schema.Schema, error)
 
 	records []Record
@@ -26,8 +26,9 @@ const (
 	maxStateSize = 512 << 20
 	// MaxImports limits the number of schemas that one schema refers to, directly or indirectly.
 	MaxImports = 1000
-	// maxOrphansPerWrite limits the number of extra tombstones that one write appends. They clean up logically deleted
-	// records that remain in _schemas because their tombstone serialized the key differently (see State.keyEncodings).
+	// maxOrphansPerWrite limits the number of cleanup tombstones that one write appends to _schemas. These tombstones
+	// remove deleted records that log compaction has kept because the original tombstone's key had different bytes (see
+	// State.keyEncodings).
 	maxOrphansPerWrite = 100
 )
 

@@ -57,7 +57,7 @@ func (e *Expansion) Enter(node any, size int) error {
 	return nil
 }
 
-// Leave ends the conversion of the most recently entered node.
+// Leave marks the end of converting the schema node that was last passed to Enter.
 func (e *Expansion) Leave() { e.ancestors = e.ancestors[:len(e.ancestors)-1] }
 
 // These schema attributes record the exact row type when Avro, Protobuf or JSON Schema has no equivalent type.

@@ -210,8 +210,8 @@ func CheckAllocation(t testing.TB, limit uint64, f func()) {
 	}
 }
 
-// CheckRepeatedTexts checks that generate rejects a type that reuses a long doc string many times, without allocating
-// memory for each use.
+// CheckRepeatedTexts passes generate a type in which one long doc string occurs many times. It checks that generate
+// returns schema.ErrTooLarge without copying the string for each occurrence.
 func CheckRepeatedTexts(t testing.TB, generate func(*row.Type) (*schema.Schema, error)) {
 	t.Helper()
 	shared := Struct(&row.Type{Kind: row.Boolean})
