@@ -42,10 +42,10 @@ func syncDisks() { unix.Sync() }
 
 // dropCaches drops the kernel's page cache, dentries and inodes. It requires root.
 //
-// Without a journal, ext4 avoids reusing the inodes of files that were deleted in the last few minutes, and it
-// recognizes them from cached inode table blocks. It skips all such inodes for every new file or directory, so after
-// tens of thousands of deletions, creating 30,000 files can take more than ten seconds instead of one. Dropping the
-// page cache (1) fixes this. Dropping only dentries and inodes (2) does not.
+// This speeds up file creation after many deletions. Without a journal, ext4 avoids reusing the inodes of files that
+// were deleted in the last few minutes, and it scans past all of them for every new file. After tens of thousands of
+// deletions, creating 30,000 files can take more than ten seconds instead of one. ext4 recognizes these inodes only
+// while their inode table blocks are in the page cache, so dropping only dentries and inodes is not enough.
 func dropCaches() error {
 	syncDisks() // The kernel does not drop dirty pages, so flush them first.
 	return os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0)
@@ -61,10 +61,12 @@ const prefaultChunk = 1 << 20
 // prefaultMemory touches and then releases the given number of bytes of memory, up to a quarter of the machine's
 // memory.
 //
-// A hypervisor may reclaim a guest's free memory. The next process that uses that memory then pays several seconds per
-// GB to fault it in again, which is several times a broker's cost of writing a GB. prefaultMemory keeps one page of
-// each chunk resident, so that no free block is large enough to be reported. Otherwise the hypervisor would reclaim the
-// memory within seconds, and stall a CPU for several milliseconds each time.
+// A hypervisor may reclaim a guest's free memory. Faulting that memory in again takes several seconds per GB, which is
+// several times a broker's cost of writing a GB.
+//
+// prefaultMemory keeps one page of each chunk resident, so that no free block is large enough for Linux to report it to
+// the hypervisor. Otherwise the hypervisor would reclaim the memory within seconds, and stall a CPU for several
+// milliseconds each time.
 func prefaultMemory(bytes int64) error {
 	if prefaulted == nil {
 		bytes = min(bytes, memory()/4) / prefaultChunk * prefaultChunk

@@ -45,8 +45,8 @@ func (s *suite) compactOn(ctx context.Context, b *broker) error {
 		return err
 	}
 	defer client.Close()
-	// Shorten log.cleaner.backoff.ms, so that the CPU time that the idle broker uses while the log cleaner sleeps does
-	// not distort the result.
+	// Shorten log.cleaner.backoff.ms, so that compaction starts promptly. The measurement would otherwise include the
+	// CPU time of an idle broker.
 	_, err = kadm.NewClient(client).AlterBrokerConfigs(ctx, []kadm.AlterConfig{{
 		Name:  "log.cleaner.backoff.ms",
 		Value: new("200"),
@@ -122,8 +122,8 @@ func fillTable(ctx context.Context, client *kgo.Client, topic string, keys int) 
 		size += int64(len(key) + len(value))
 		client.Produce(ctx, &kgo.Record{Topic: topic, Key: key, Value: value, Timestamp: now}, sent.Promise())
 		if i == 0 && sent.Err() != nil {
-			// The call to sent.Err waits for the first record, so that later batches cannot overtake it while the new
-			// topic's leader is not ready.
+			// Wait until the first record is acknowledged (sent.Err blocks). Later batches could otherwise overtake it
+			// while the new topic's leader is not ready.
 			break
 		}
 	}

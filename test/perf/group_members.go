@@ -151,7 +151,8 @@ func (a *groupMember) run(ctx context.Context, after time.Duration) error {
 	return nil
 }
 
-// beat sends the member's next request and returns the time to wait before the following one.
+// beat sends the member's next group protocol request, usually a heartbeat. It returns the time to wait before the
+// following request.
 func (a *groupMember) beat() (time.Duration, error) {
 	switch a.spec.protocol {
 	case client.ClassicGroup:

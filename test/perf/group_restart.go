@@ -120,8 +120,8 @@ type memberTracker struct {
 	addr string
 	// incarnation is 1 before the broker's restart, 2 after it, and 0 while the broker is down.
 	incarnation atomic.Int64
-	// alive counts the members whose last heartbeat succeeded. It is indexed by incarnation, so that heartbeats before
-	// and after the broker's restart are counted separately.
+	// alive counts the members whose last heartbeat succeeded. alive[1] counts them before the broker's restart, and
+	// alive[2] after it.
 	alive [3]atomic.Int64
 }
 
@@ -185,7 +185,8 @@ type member struct {
 	// partitions.
 	groupMembers []kmsg.JoinGroupResponseMember
 	assigned     []int32
-	// counted is the index of the memberTracker.alive counter that includes this member, or 0 if none does.
+	// counted is 1 if the member is counted as alive before the broker's restart, 2 if after it, and 0 if it is not
+	// counted. It is an index into memberTracker.alive.
 	counted int64
 }
 

@@ -245,7 +245,8 @@ func produceOnce(ctx context.Context, conn *loadgen.Conn, t kmsg.ProduceRequestT
 	return nil
 }
 
-// awaitEndOffsets waits until ListOffsets returns the end offset 1 for every partition.
+// awaitEndOffsets waits until ListOffsets returns the end offset 1 for every partition of the 10,000-partition
+// benchmark, which writes one record to each.
 func awaitEndOffsets(ctx context.Context, b *broker) error {
 	ctx, cancel := context.WithTimeout(ctx, manyTimeout)
 	defer cancel()

@@ -25,8 +25,8 @@ type modelConsumer struct {
 
 	id    string
 	epoch int32
-	// owned is the set of partitions that the consumer reads. assigned is its latest assignment, which owned catches up
-	// with later.
+	// owned is the set of partitions that the consumer currently reads. assigned is the latest assignment that it has
+	// received. The two differ until the consumer applies that assignment.
 	owned, assigned common.Assignment
 	// waiting is set while a request is in flight. needsResync forces a full heartbeat or a rejoin. ownedChanged makes
 	// the next heartbeat report the owned partitions.
@@ -182,8 +182,8 @@ func (c *modelConsumer) sync() {
 	})
 }
 
-// lead computes a round-robin assignment as the group leader. It withholds partitions that another member still owns
-// until the next rebalance (KIP-429).
+// lead computes a round-robin assignment, as the leader of a classic group does. A partition that another member still
+// owns stays unassigned until the next rebalance (KIP-429).
 func (c *modelConsumer) lead(
 	members []kmsg.JoinGroupResponseMember,
 ) (assignments []kmsg.SyncGroupRequestGroupAssignment) {

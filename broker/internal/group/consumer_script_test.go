@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// TestConsumerGroupProtocolScripts runs the scripts in testdata/consumer. A member sends the epoch from its last
+// TestConsumerGroupScriptsProduceExpectedOutput runs the scripts in testdata/consumer. A member sends the epoch from its last
 // response unless epoch= overrides it. The commands are:
 //
 //	join|beat|leave a [topics=] [regex=] [instance=] [assignor=] [timeout=ms] [owns=(t-0,t-1)]
@@ -30,7 +30,7 @@ import (
 //
 // The argument "unwritten" rolls back the command's records. Each command prints the responses, the records and the
 // group's state.
-func TestConsumerGroupProtocolScripts(t *testing.T) {
+func TestConsumerGroupScriptsProduceExpectedOutput(t *testing.T) {
 	datadriven.Walk(t, "testdata/consumer", func(t *testing.T, path string) {
 		s := &consumerScript{
 			consumerHarness: newConsumerHarness(nil),

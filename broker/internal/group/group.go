@@ -95,8 +95,8 @@ func newFilter(states, types []string) filter {
 	return filter{lowerCaseSet(states), lowerCaseSet(types)}
 }
 
-// lowerCaseSet builds a set of normalized names, so that matching a group takes constant time however many names a
-// client sends.
+// lowerCaseSet returns a set of the names in lower case. With a set, the time to match a group against a ListGroups
+// filter does not depend on the number of names in the filter.
 func lowerCaseSet(names []string) map[string]bool {
 	set := make(map[string]bool)
 	for _, name := range names {

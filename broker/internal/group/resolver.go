@@ -13,11 +13,10 @@ import (
 // slices, so an expensive expression delays only its own group.
 type resolver struct {
 	// queue holds the regular expressions that are waiting to be matched against topic names. A send never blocks,
-	// because each group queues at most one, and no more groups are admitted than the channel can hold.
+	// because each group has at most one entry and the number of waiting groups is limited to the channel's capacity.
 	queue chan resolution
 
-	// mu guards groups, the set of groups that have a regular expression waiting, being matched or having its result
-	// stored.
+	// mu guards groups. groups is the set of group IDs whose regular expression is still being processed.
 	mu     sync.Mutex
 	groups map[string]bool
 }

@@ -43,8 +43,8 @@ func (s *Service) ConsumerGroupHeartbeat(
 
 func newMemberID() string { return kafka.NewUUID().String() }
 
-// storeResolved stores the topics that a group's regular expression matched. If the write fails, the next heartbeat has
-// the expression matched again.
+// storeResolved stores the topics that a group's regular expression matched. If the write fails, the next heartbeat
+// starts the matching again.
 func (s *Service) storeResolved(q *consumer.Query, done func()) {
 	s.runtime.Submit(s.runtime.PartitionOf(q.Group),
 		func(shard *Shard, now now) (result, error) { return shard.storeResolvedRegex(now, q) }, func(err error) {

@@ -110,7 +110,7 @@ func (s *Service) ListGroups(
 		case err == nil:
 			list = append(list, found[i]...)
 		case errors.Is(err, kerr.NotCoordinator):
-			// The __consumer_offsets partition has moved to another broker, which lists its groups.
+			// Skip this __consumer_offsets partition, because it has moved to another broker.
 		default:
 			return nil, s.clientError(kmsg.ListGroups, err)
 		}
@@ -287,7 +287,8 @@ func (s *Service) fetchOffsets(
 			continue
 		case errors.Is(err, kerr.RequestTimedOut), errors.Is(err, kerr.NotEnoughReplicas),
 			errors.Is(err, kerr.UnknownTopicOrPartition):
-			// Consumers older than 3.9 do not retry COORDINATOR_NOT_AVAILABLE for this API.
+			// Return NOT_COORDINATOR, because Java consumers older than 3.9 do not retry OffsetFetch after
+			// COORDINATOR_NOT_AVAILABLE.
 			err = kerr.NotCoordinator
 		}
 		responses[i] = kmsg.NewOffsetFetchResponseGroup()

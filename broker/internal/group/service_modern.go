@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// decide runs op as one atomic operation on the shard that holds the group, and waits until all state that op wrote or
-// read is committed. After an error, the caller must not read variables that op sets.
+// decide runs op atomically on the state machine of the group's __consumer_offsets partition. It waits until all state
+// that op wrote or read is committed. If decide returns an error, the caller must not read the variables that op sets.
 func (s *Service) decide(ctx context.Context, id string, op func(*Shard, now) error) error {
 	return s.runtime.Write(ctx, s.runtime.PartitionOf(id), func(shard *Shard, now now) (result, error) {
 		return shard.decide(func() error { return op(shard, now) })

@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// These constants limit how many share state initializations, which heartbeats trigger, may be queued or running. If
-// the queue is full, the initialization is dropped and a later heartbeat triggers it again.
+// These constants limit the number of queued and running share state initializations. Heartbeats trigger these
+// initializations. If the queue is full, an initialization is dropped and a later heartbeat triggers it again.
 const (
 	maxWaitingShareJobs = 1024
 	maxRunningShareJobs = 32

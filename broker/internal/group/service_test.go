@@ -215,7 +215,7 @@ func wantCode(t *testing.T, label string, got int16, want *kerr.Error) {
 	}
 }
 
-func TestClassicGroupLifecycle(t *testing.T) {
+func TestClassicGroupMembersJoinSyncAndLeave(t *testing.T) {
 	run(t, func(f *fixture) {
 		var joined [2]*kmsg.JoinGroupResponse
 		var group sync.WaitGroup
@@ -594,7 +594,7 @@ func TestPanicResetsOnlyTheAffectedGroup(t *testing.T) {
 }
 
 // The longest possible client ID must fit in the group's record, whose strings have a 16-bit length prefix.
-func TestALongClientIDCanBeStored(t *testing.T) {
+func TestMemberWithLongClientIDCanBeStored(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.clientID = strings.Repeat("ä", 16383)
 		joined := f.joinWithID("g")
@@ -726,7 +726,8 @@ func TestEventLoopStallDoesNotExpireSessionsOrCommits(t *testing.T) {
 	})
 }
 
-// If an earlier write fails, the group can be rolled back while members are joining it.
+// When a write to __consumer_offsets fails, the creation of a group can be rolled back while members are joining it.
+// Their JoinGroup requests must then fail.
 func TestPendingJoinFailsWhenGroupCreationIsRolledBack(t *testing.T) {
 	t.Run("group created by an offset commit", func(t *testing.T) {
 		joinRolledBackGroup(t, func(*fixture) {}, func(f *fixture) { f.commit("g", nil, 1) })
@@ -738,9 +739,9 @@ func TestPendingJoinFailsWhenGroupCreationIsRolledBack(t *testing.T) {
 	})
 }
 
-// joinRolledBackGroup tests JoinGroup requests whose group is rolled back. It calls before to set up the group and
-// stalls the log. It then queues the request that change sends, followed by two JoinGroup requests. When the log
-// resumes, their append fails, and both joins must receive an error.
+// joinRolledBackGroup checks that JoinGroup requests fail when the creation of their group is rolled back. The function
+// before sets up the group. The function change sends a request whose write to __consumer_offsets fails, and two
+// JoinGroup requests are queued behind that request.
 func joinRolledBackGroup(t *testing.T, before, change func(f *fixture)) {
 	var stalling stallingLog
 	runOn(t, func(log *coordinatortest.Log) coordinator.Log {

@@ -24,8 +24,8 @@ import (
 
 type result = coordinator.Result[Record]
 
-// softResult is the result of a classic group operation that writes no record. It completes immediately, so members are
-// unaffected if the high watermark stalls.
+// softResult is the result of a classic group operation that writes no record. Such an operation responds without
+// waiting for the high watermark of __consumer_offsets, so stalled replication does not affect the members.
 var softResult = result{Soft: true}
 
 // Shard is the state machine of one partition of __consumer_offsets. It holds the groups that hash to the partition and
@@ -46,8 +46,9 @@ type Shard struct {
 	// hasMetadata is set once the shard has received its first cluster metadata update.
 	hasMetadata bool
 
-	// groups and offsets are the state that is stored in the log. If a write fails, the creation or deletion of a
-	// classic group is rolled back. Changes to its members are not, because they take effect before they are written.
+	// groups and offsets are the state that is stored in __consumer_offsets. If a write fails, the creation or deletion
+	// of a classic group is rolled back. Membership changes of a classic group are not rolled back, because they take
+	// effect before they are written.
 	groups  map[string]group
 	offsets *offset.Store
 }
@@ -279,8 +280,8 @@ func (s *Shard) joinGroup(
 		simple := g.IsSimple()
 		r, err := s.updateClassic(now, g.Group, func() *classic.Store { return g.Join(now, c, req, reply) })
 		if simple && r.Soft {
-			// The group was created by an offset commit that may still fail to be written. If that rolls the group
-			// back, fail the waiting JoinGroup request.
+			// The group was created by an offset commit whose write may still fail. If the group is then rolled back,
+			// fail the waiting JoinGroup request.
 			r = result{Done: func(_ time.Time, err error) { s.releaseIfRolledBack(g.Group, err) }}
 		}
 		return r, err

@@ -11,9 +11,9 @@ import (
 	"moldau.dev/moldau/broker/internal/group/consumer"
 )
 
-// consumerHeartbeat handles ConsumerGroupHeartbeat. If the member's regular expression must be matched against the
-// topic names, it returns that job for the caller to run in the background. It must run inside Shard.decide, which
-// collects the records that it writes.
+// consumerHeartbeat handles ConsumerGroupHeartbeat. If the member's regular expression has not been matched against the
+// topic names yet, it returns a Query that the caller must run in the background. consumerHeartbeat must be called
+// inside Shard.decide, which collects the written records.
 func (s *Shard) consumerHeartbeat(
 	now time.Time, h consumer.Heartbeat, resp *kmsg.ConsumerGroupHeartbeatResponse,
 ) (*consumer.Query, error) {

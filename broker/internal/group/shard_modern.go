@@ -30,11 +30,12 @@ func kindOf(t common.RecordType) *common.Kind {
 	return nil
 }
 
-// replayModern applies a record of a consumer, share or streams group. If a group of another type has the same ID, it
-// is replaced.
+// replayModern applies a record of a consumer, share or streams group. It replaces any group of another type with the
+// same ID.
 //
-// That can happen in a compacted log. A group's offsets may come before its first remaining record, and so create a
-// classic group. The tombstone of an earlier group with the same ID may also have been removed.
+// A compacted log can contain such a conflict for two reasons. A group's committed offsets may precede its other
+// records, and replaying them creates a classic group. Compaction may also have removed the tombstone of an earlier
+// group with the same ID.
 func (s *Shard) replayModern(r Modern) {
 	kind := kindOf(r.Type)
 	g, ok := s.groups[r.Group].(modernGroup)

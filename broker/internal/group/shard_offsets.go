@@ -159,7 +159,8 @@ func offsetFetchResponse(group string, topics []topicOffsets) kmsg.OffsetFetchRe
 			case t.unstable[partition]:
 				rp.ErrorCode = kerr.UnstableOffsetCommit.Code
 			case !ok || !c.TopicID.IsZero() && !kafka.UUID(t.TopicID).IsZero() && c.TopicID != t.TopicID:
-				// There is no offset, or it belongs to a deleted topic with the same name.
+				// The group has no committed offset for the partition, or the offset belongs to a deleted topic with
+				// the same name.
 			default:
 				// Point to a copy of the metadata string, so that the whole committed offset struct does not escape to
 				// the heap.

@@ -36,7 +36,7 @@ func TestListGroupsFilterMatchesInConstantTime(t *testing.T) {
 	f := newFilter(append(names, " empty "), nil)
 	g := classicGroup{classic.NewGroup(time.Now(), "g", &classic.Env{})}
 	start := time.Now()
-	for range 1000 { // A linear scan of the filter would take seconds.
+	for range 1000 { // These 1000 matches would take seconds if each one scanned the filter's whole list of states.
 		if !f.matches(g) {
 			t.Fatal("the filter does not match the group")
 		}

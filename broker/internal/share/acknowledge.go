@@ -14,8 +14,8 @@ import (
 type ackResult struct {
 	name kafka.TopicPartition
 	err  error
-	// These fields identify the share partition and the version of its state that must be saved before the
-	// acknowledgements are durable. p is nil if there is nothing to wait for.
+	// The acknowledgements are durable once this version of the share partition's state has been saved. p is nil if
+	// there is nothing to wait for.
 	p       *partition
 	core    *sharepartition.Partition
 	version sharepartition.Version
@@ -107,8 +107,8 @@ func (s *Service) apply(req *Request, n RequestPartition, r *ackResult) error {
 // stored later.
 func (r *ackResult) await(ctx context.Context) error {
 	for p := r.p; ; {
-		// Check whether the share partition has stopped before checking whether its state is saved. It may stop right
-		// after saving, which must not be reported as an error.
+		// Read the share partition's stop reason first, and then check whether its state is saved. In the opposite
+		// order, a partition that stops right after saving would be reported as an error.
 		ended := context.Cause(p.ctx)
 		p.mu.Lock()
 		saved := r.core.IsSaved(r.version)

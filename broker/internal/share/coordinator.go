@@ -66,8 +66,8 @@ func (c *Coordinator) submit(req sharestate.Request, done func(stateResult)) {
 	var a stateResult
 	c.runtime.Submit(c.runtime.PartitionOf(req.Key.String()),
 		func(s *sharestate.Shard, now time.Time) (r sharestate.Result, _ error) {
-			// Store a rejection in a.err instead of returning it. The runtime then delays the response until the state
-			// that caused the rejection is committed.
+			// If the request is rejected, store the error in a.err instead of returning it. The coordinator runtime
+			// then delays the response until the state that caused the rejection is committed.
 			a.State, r, a.err = s.Decide(now, req)
 			c.stats.StateWrites.Add(int64(len(r.Records)))
 			return r, nil

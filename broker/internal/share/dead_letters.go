@@ -28,14 +28,14 @@ const (
 // dlqWriter writes records to their group's dead-letter queue (KIP-1191).
 type dlqWriter struct {
 	*partition
-	// pending lists the source records that have not been added to a batch yet. All source records below the offset
-	// written are already committed in the dead-letter queue.
+	// pending lists the source records that have not been added to a batch yet. written is the source offset below
+	// which all records are committed in the dead-letter queue.
 	pending       []sharepartition.DeadLetters
 	written, next kafka.Offset
 	queue         *metadata.Topic
 	maxBatchSize  int
-	// batch collects the records for the next write to the dead-letter queue. full is set when the source record at the
-	// offset in the next field does not fit in batch.
+	// batch collects the records for the next write to the dead-letter queue. full is set when the next source record
+	// does not fit in batch.
 	batch record.Builder
 	full  bool
 }
@@ -166,8 +166,8 @@ func (b *dlqWriter) copyBatch() error {
 	batch, _, err := record.Read(stored)
 	switch {
 	case err != nil && b.next >= b.replica.Log().HighWatermark() && b.next < b.replica.Log().LogEndOffset():
-		// Retry later, because the record is in the log but above the high watermark. The previous leader, which
-		// delivered it, had a higher high watermark.
+		// Retry later, because the record is in the log but above this broker's high watermark. The previous leader
+		// delivered the record when its own high watermark was higher.
 		return kerr.OffsetNotAvailable
 	case err != nil:
 		b.add(nil, nil)

@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// Many share partitions may wait for a dead-letter queue, each with a highly compressed batch. They must not keep the
-// decompressed batches in memory.
+// The test checks that a share partition does not keep a decompressed batch in memory while its write to the
+// dead-letter queue is blocked. Many blocked partitions could otherwise exhaust the memory.
 func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const size = 24 << 20
@@ -75,7 +75,7 @@ func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 func liveHeap() int64 {
 	var m runtime.MemStats
 	runtime.GC()
-	runtime.GC() // Collect twice, because a sync.Pool keeps its contents for one GC cycle.
+	runtime.GC() // Run the garbage collector twice, because a sync.Pool keeps its contents for one GC cycle.
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
 }

@@ -17,7 +17,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// fetchState is the state of one request that acquires records. Its MaxRecords and MaxBytes hold the remaining limits.
+// fetchState is the state of one ShareFetch request. Its MaxRecords and MaxBytes fields hold the number of records and
+// bytes that the request may still acquire.
 type fetchState struct {
 	Fetch
 	session    *session
@@ -148,8 +149,8 @@ func (f *fetchState) tryAcquire() bool {
 	return f.gotRecords || f.failed || f.ready && f.MinBytes <= 0
 }
 
-// hasEnough reports whether the fetch can stop waiting, because MinBytes are available or because waiting would not
-// increase the result for one of its partitions.
+// hasEnough reports whether the fetch can stop waiting. That is the case if MinBytes are available, or if one of its
+// partitions cannot return more records by waiting longer.
 func (f *fetchState) hasEnough() bool {
 	size, endsEarly := 0, false
 	f.forEachAvailable(func(_ *fetchPartition, got *replica.FetchResult) {

@@ -28,9 +28,9 @@ func (p *partition) load(tickets int) error {
 		return err
 	}
 	settings, isolation := p.configuration()
-	// Rebuild the in-memory state if the share coordinator's state differs from the one last written. A re-created
-	// group can have the same state epoch and start offset as before, so compare the number of acknowledged or archived
-	// records as well.
+	// Rebuild the in-memory state if the share coordinator's state differs from what this broker last wrote. Also
+	// compare the number of acknowledged or archived records, because a re-created group can have the same state epoch
+	// and start offset as before.
 	if core == nil || stored.StateEpoch != p.stateEpoch || stored.StartOffset != p.storedStart ||
 		countComplete(stored) < p.storedComplete {
 		p.stateEpoch = stored.StateEpoch
@@ -61,7 +61,7 @@ func (p *partition) load(tickets int) error {
 	return nil
 }
 
-// countComplete counts the complete records in the state's batches, because ReadShareGroupState does not return that
+// countComplete returns the number of acknowledged or archived records in s. ReadShareGroupState does not return that
 // number.
 func countComplete(s sharestate.State) int32 { return s.Below(s.End()).DeliveryCompleteCount }
 

@@ -203,8 +203,8 @@ func (p *partition) usage() (users, tickets int) {
 	return p.users, p.tickets
 }
 
-// stopIfUnused stops an idle share partition, unless a new share session has started to use it since the caller read
-// tickets from p.tickets.
+// stopIfUnused stops an idle share partition, unless a new share session has started to use it in the meantime. tickets
+// is the session counter p.tickets as the caller last read it.
 func (p *partition) stopIfUnused(tickets int) {
 	p.Service.mu.Lock()
 	defer p.Service.mu.Unlock()

@@ -21,8 +21,8 @@ import (
 type Persister struct {
 	opts  *Options
 	local *Coordinator
-	// senders batch the requests to remote share coordinators. A request covers only one group. With a single sender,
-	// all other groups would have to wait until that group's write is replicated.
+	// senders batch the requests to remote share coordinators. There are several senders, because a request covers only
+	// one group. With a single sender, each group's write would block all other groups until it is replicated.
 	senders [8]peer.Batcher[sharestate.Key, sharestate.Request, map[Partition]stateResult]
 	// creating is a lock that is held while __share_group_state is being created.
 	creating chan struct{}

@@ -26,8 +26,8 @@ type waitQueue struct {
 
 type waiter struct {
 	signal
-	// mayKeepWaiting indicates that the fetch may leave available records unacquired and continue to wait. The next
-	// waiter in the queue must then be woken too.
+	// mayKeepWaiting is set if the fetch may continue to wait although records are available. When such a fetch is
+	// woken, the next fetch in the queue must be woken too.
 	mayKeepWaiting bool
 }
 

@@ -46,19 +46,19 @@ type Fetch struct {
 	// as records are available, which makes such a client repeat its request in a tight loop.
 	MaxRecords int
 	Mode       AcquireMode
-	// BatchSize is the number of records after which the response begins another range of acquired records.
+	// BatchSize is the preferred number of records in each AcquiredRecords range of the response.
 	BatchSize int
 	// MaxWait limits the wait for MinBytes. With zero or less the request does not wait.
 	MaxWait time.Duration
 	// MinBytes is the number of bytes of records to wait for, capped at MaxBytes. If it is zero or less, the request
 	// waits only until one of its partitions is loaded and is below its limit of in-flight records.
 	MinBytes int
-	// MaxBytes limits the size of the records, except that the first batch is always returned. The value 0 has the
-	// same effect as MaxRecords 0.
+	// MaxBytes limits the size of the records, except that the first batch is always returned. The value 0 has the same
+	// effect as MaxRecords 0.
 	//
-	// Differs from Kafka: the partitions use MaxBytes one after another, and each request begins with another
-	// partition. Kafka divides it evenly, and so returns less when some of the partitions have no records. It also
-	// sends the beginning of a batch that does not fit, which no client can use.
+	// Differs from Kafka: each partition may use all of MaxBytes that the preceding partitions have left, and each
+	// request starts with a different partition. Kafka divides MaxBytes evenly, and so returns less when some
+	// partitions have no records. Kafka also sends the beginning of a batch that does not fit, which no client can use.
 	MaxBytes  int
 	Forgotten []Partition
 }

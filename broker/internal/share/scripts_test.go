@@ -27,7 +27,7 @@ import (
 
 // Each test case in testdata/scripts runs on a new broker in virtual time, with the case's arguments as broker
 // settings. Each input line is one command for group "g" and topic "t".
-func TestShareConsumptionScripts(t *testing.T) {
+func TestShareFetchScriptsProduceExpectedOutput(t *testing.T) {
 	datadriven.RunTest(t, "testdata/scripts", func(t *testing.T, d *datadriven.TestData) (out string) {
 		bubble.Test(t, func(t *testing.T) {
 			settings := []string{"transaction.state.log.num.partitions=1"}
@@ -174,8 +174,8 @@ func (f *fixture) fetchRequest(words []string) *kmsg.ShareFetchRequest {
 		IsRenewAck: strings.HasSuffix(words[len(words)-1], "renew"), BatchSize: intArg(words, "batch", 500),
 		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: f.topicID, Partitions: named}},
 	}
-	// unit scales the defaults below. It is 0 for a lock renewal, in which MaxWaitMillis, MaxRecords and the byte
-	// limits must be 0.
+	// unit is a multiplier for the default request limits below. It is 0 for a lock renewal, in which MaxWaitMillis,
+	// MaxRecords and the byte limits must be 0, and 1 otherwise.
 	var unit int32
 	if !req.IsRenewAck {
 		unit = 1

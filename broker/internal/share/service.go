@@ -66,8 +66,8 @@ type Service struct {
 	opts        Options
 	coordinator *Coordinator
 	persister   *Persister
-	// producer is the client that writes to dead-letter topics. clients lists all clients for other brokers, which are
-	// producer and those of the persister.
+	// producer is the client that writes to dead-letter topics. clients lists all inter-broker clients, including
+	// producer.
 	producer *peer.Client
 	clients  []*peer.Client
 
@@ -76,7 +76,7 @@ type Service struct {
 	mu         sync.Mutex
 	sessions   map[Member]*session
 	partitions map[sharestate.Key]*partition
-	// Once stopped is set, no new tasks are started.
+	// stopped is set when the service shuts down. No new goroutines are started after that.
 	stopped bool
 	tasks   sync.WaitGroup
 }

@@ -23,8 +23,8 @@ type Member struct{ Group, ID string }
 type session struct {
 	Member
 	epoch int32
-	// fetchCount counts the session's fetches, so that each fetch starts with a different partition. The session epoch
-	// cannot be used for that, because it is always even if a ShareAcknowledge follows each fetch.
+	// fetchCount counts the session's fetches, and selects the partition that the next fetch reads first. The session
+	// epoch would skip partitions, because ShareAcknowledge requests also increment it.
 	fetchCount int
 	// entries lists the session's partitions. The slice is never modified in place, so a fetch can use it without
 	// holding Service.mu.
@@ -43,8 +43,8 @@ type entry struct {
 	mayOmit bool
 }
 
-// maxUnknownPartitions limits the size of a share session, which may have at most this many partitions more than exist
-// in this broker's metadata.
+// maxUnknownPartitions limits the size of a share session. The maximum size is the number of partitions in the cluster
+// metadata plus maxUnknownPartitions.
 const maxUnknownPartitions = 1000
 
 // findOrOpenSession finds or opens the request's session and advances its epoch. ctx is the context of the client's

@@ -72,8 +72,9 @@ func (s *Service) addOrVerify(ctx context.Context, a Addition, timeout time.Dura
 	return failures
 }
 
-// sendToCoordinator submits an addition to its local or remote coordinator. While the previous transaction is ending,
-// it retries for up to add.partitions.to.txn.retry.backoff.max.ms.
+// sendToCoordinator sends an AddPartitionsToTxn request to the transaction coordinator, which may be on this broker.
+// While the producer's previous transaction is still ending, it retries for up to
+// add.partitions.to.txn.retry.backoff.max.ms.
 func (s *Service) sendToCoordinator(ctx context.Context, a Addition) Failures {
 	c := s.opts.Config()
 	for start := time.Now(); ; {

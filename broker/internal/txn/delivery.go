@@ -15,7 +15,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// shard is a txnstate.Shard plus the requests that wait for its transactions to end. Only its event loop accesses it.
+// shard wraps a txnstate.Shard and tracks the requests that are waiting for a transaction to end. It is accessed only
+// from its event loop.
 type shard struct {
 	*txnstate.Shard
 	leaderEpoch func() kafka.LeaderEpoch

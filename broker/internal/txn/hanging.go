@@ -63,15 +63,16 @@ func (s *Service) scanOpenTransactions(ctx context.Context) {
 	}
 }
 
-// maxSpeedup is how many times the interval between scans for hanging transactions is halved after a leader election
-// (by default from 5 s to 0.3 s).
+// maxSpeedup controls how much more often the broker scans for hanging transactions after a leader election. The scan
+// interval is divided by 2^maxSpeedup, by default from 5 s to 0.3 s.
 const maxSpeedup = 4
 
-// waitForScan waits until the next scan for hanging transactions is due. The scan interval is halved speedup times, and
-// the result is the speedup for the next call.
+// waitForScan waits until the next scan for hanging transactions is due. It divides the scan interval by 2^speedup, and
+// returns the speedup for the next call.
 //
-// A leader election sets the speedup to its maximum, and each later scan reduces it by one. The election may follow a
-// crash that lost writes and left a transaction hanging, and that transaction's timeout is unknown and may be short.
+// A leader election sets speedup to its maximum, and each later scan decrements it. Scans are more frequent then,
+// because the election may follow a crash that left a transaction hanging. That transaction's timeout is unknown and
+// may be short.
 func (s *Service) waitForScan(ctx context.Context, speedup int) int {
 	interval := s.opts.Config().TransactionAbortTimedOutCleanupInterval / 2
 	select {
@@ -84,11 +85,11 @@ func (s *Service) waitForScan(ctx context.Context, speedup int) int {
 	return max(speedup-1, 0)
 }
 
-// signalElections speeds up the scan for hanging transactions when a __transaction_state partition, or a partition that
-// this broker leads, has changed.
+// signalElections speeds up the scan for hanging transactions after a metadata change that affects __transaction_state
+// or a partition that this broker leads.
 //
-// It does nothing if transaction verification is disabled. This broker may then accept a batch from a producer whose
-// coordinator is not in its metadata yet, and it needs the full scan interval to learn about that coordinator.
+// It does nothing if transaction verification is disabled. Without verification, this broker can accept a batch before
+// it knows the producer's current coordinator. The full scan interval gives its metadata time to catch up.
 func (s *Service) signalElections(delta *metadata.Delta) {
 	isRelevant := func(c metadata.TopicChange) bool {
 		return c.New != nil && (c.New.Name == kafka.TransactionStateTopic ||
@@ -104,11 +105,11 @@ func (s *Service) signalElections(delta *metadata.Delta) {
 	}
 }
 
-// endHanging writes a marker for each transaction in suspects that no coordinator knows about.
+// endHanging writes a transaction marker for each transaction in suspects that no coordinator knows about.
 //
-// A coordinator lists a partition as part of a transaction from before the first batch until after the marker is
-// written. So if it does not list the partition, and the transaction is still open in the partition afterwards, the
-// coordinator will never send a marker.
+// A coordinator lists a partition in a transaction from before the first batch is written until after the marker is
+// written. If the coordinator does not list the partition but the transaction is still open there, no marker will ever
+// arrive.
 func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producerstate.Entry) error {
 	producers := map[kafka.ProducerID]bool{}
 	for _, e := range suspects {

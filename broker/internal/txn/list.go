@@ -62,7 +62,7 @@ func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) 
 		case err == nil:
 			l.Records = append(l.Records, found[i]...)
 			l.LeaderEpochs[tps[i].Partition] = epochs[i]
-		// NOT_COORDINATOR means that the partition has moved to another broker, which lists its transactions.
+		// Skip this __transaction_state partition, because it has moved to another broker.
 		case !errors.Is(err, kerr.NotCoordinator):
 			return Listing{}, responseError(err)
 		}

@@ -85,8 +85,8 @@ func (s *Service) WriteMarkers(ctx context.Context, all []Markers) []Failures {
 	return failures
 }
 
-// asLeaderError maps a group coordinator error to a partition leader error. Apache Kafka's transaction coordinator
-// handles only the latter.
+// asLeaderError converts a group coordinator error to the error that a partition leader would return. Apache Kafka's
+// transaction coordinator handles only partition leader errors.
 func asLeaderError(err error) error {
 	if isCoordinatorUnavailable(err) || errors.Is(err, context.Canceled) {
 		return kerr.NotLeaderForPartition

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// claims holds the header or the payload of a JSON Web Token (RFC 7519). The accessors treat a member of the wrong type
-// as missing.
+// claims holds the header or the payload of a JSON Web Token (RFC 7519). Its methods treat a JSON field of the wrong
+// type as missing.
 type claims map[string]any
 
 func parseClaims(text []byte) claims {
@@ -58,7 +58,7 @@ func decodeBase64(text string) ([]byte, error) {
 	}, text))
 }
 
-// bytes decodes a required Base64 member of the JSON object.
+// bytes decodes a required JSON field that holds Base64 text.
 func (c claims) bytes(name string) ([]byte, error) {
 	value, err := decodeBase64(c.text(name))
 	if err != nil {
@@ -70,7 +70,7 @@ func (c claims) bytes(name string) ([]byte, error) {
 	return value, nil
 }
 
-// integers decodes two required members that hold unsigned big-endian numbers in Base64.
+// integers decodes two required JSON fields, each of which holds an unsigned big-endian integer in Base64.
 func (c claims) integers(first, second string) (a, b *big.Int, err error) {
 	x, errFirst := c.bytes(first)
 	y, errSecond := c.bytes(second)

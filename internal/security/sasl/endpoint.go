@@ -56,7 +56,8 @@ func openEndpoint(address string, o *Options, entry map[string]string) (*endpoin
 		Timeout:   connect + read,
 		CheckRedirect: func(req *http.Request, via []*http.Request) error {
 			if req.URL.Scheme != u.Scheme || via[0].Method != http.MethodGet || len(via) > 5 {
-				// A redirect must not downgrade from TLS or forward credentials to another URL.
+				// Do not follow this redirect, because it could downgrade from TLS or forward credentials to another
+				// URL.
 				return http.ErrUseLastResponse
 			}
 			return nil
@@ -96,7 +97,7 @@ func (e *endpoint) do(req *http.Request) ([]byte, error) {
 	defer func() { _ = resp.Body.Close() }()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
 	if resp.StatusCode/100 != 2 {
-		errorBody := parseClaims(body) // RFC 6749, section 5.2, defines the error response.
+		errorBody := parseClaims(body) // The format of the error response is defined in RFC 6749, section 5.2.
 		cause := strings.Fields(resp.Status + " " + errorBody.text("error") + " " + errorBody.text("error_description"))
 		return nil, fmt.Errorf("%s responded with %.400s", e, strings.Join(cause, " "))
 	}

@@ -58,8 +58,8 @@ func fetchKeys(from *endpoint) ([]webKey, error) {
 	return keys, nil
 }
 
-// parseKey returns the material of a key. It ignores certificates and thumbprints. It also ignores the member alg,
-// which jose4j uses only to choose between keys with the same ID.
+// parseKey returns the public key or shared secret of a JSON Web Key. It ignores certificates and thumbprints. It also
+// ignores the alg field, which Kafka's JWT library (jose4j) uses only to choose between keys with the same ID.
 func parseKey(members claims) (any, error) {
 	if use := members.text("use"); use != "" && use != "sig" {
 		return nil, fmt.Errorf(`its use is %.20q, not "sig"`, use)
@@ -138,8 +138,8 @@ func parseAlgorithm(name string) (algorithm, bool) {
 
 var errSignature = errors.New("the signature does not match")
 
-// verify returns nil if the key has signed the text, and otherwise the reason. The type of the key must fit the
-// algorithm, so a public key is never used as a shared secret.
+// verify checks that signature is a valid signature of text by this key, and returns an error if it is not. The key
+// type must match the algorithm, so a public key is never used as a shared secret.
 func (k *webKey) verify(a algorithm, text, signature []byte) error {
 	if k.err != nil {
 		return k.err
@@ -159,7 +159,7 @@ func (k *webKey) verify(a algorithm, text, signature []byte) error {
 			return rsa.VerifyPSS(key, a.hash, digest(), signature, nil)
 		}
 	case *ecdsa.PublicKey:
-		fits = a.family == "ES" && 8*a.hash.Size() == min(key.Params().BitSize, 512) // ES512 uses P-521.
+		fits = a.family == "ES" && 8*a.hash.Size() == min(key.Params().BitSize, 512) // The algorithm ES512 uses the curve P-521, so cap the key size at 512 bits.
 		r, s := signature[:len(signature)/2], signature[len(signature)/2:]
 		valid = fits && ecdsa.Verify(key, digest(), new(big.Int).SetBytes(r), new(big.Int).SetBytes(s))
 	case ed25519.PublicKey:

@@ -51,7 +51,7 @@ func signRS256(header string, payload []byte, encode func([]byte) string) string
 	return text + "." + encode(must(rsa.SignPKCS1v15(nil, rsaKey(), crypto.SHA256, digest[:])))
 }
 
-// keySet returns a JSON Web Key Set with one key. The entries of changes override the key's members.
+// keySet returns a JSON Web Key Set with one key. The entries of changes override the key's JSON fields.
 func keySet(public any, changes claims) []byte {
 	members := parseClaims(must(jose.JSONWebKey{Key: public, KeyID: "k"}.MarshalJSON()))
 	maps.Copy(members, changes)
@@ -97,7 +97,7 @@ func keyCases() map[string]keyCase {
 			signWith(jose.HS256, must(x509.MarshalPKIXPublicKey(public))), "does not fit the token's algorithm"),
 		"key set is HTML": {[]byte("<html>"), token, "invalid character '<'"},
 	}
-	for short := false; !short; { // One EC key in 256 has an x coordinate with a leading zero byte.
+	for short := false; !short; { // Generate keys until the x coordinate has a leading zero byte, which is true for one key in 256.
 		key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 		point := must(key.PublicKey.Bytes())
 		short = point[1] == 0
@@ -113,7 +113,7 @@ func keyCases() map[string]keyCase {
 }
 
 // Every key and token that this test expects to be accepted is also accepted by jose4j 0.9.6, which Kafka uses.
-func TestKeyAndTokenEncodingsAreAcceptedOrRejectedWithReason(t *testing.T) {
+func TestOAuthServerValidatesKeyAndTokenEncodings(t *testing.T) {
 	for name, test := range keyCases() {
 		t.Run(name, func(t *testing.T) {
 			expectBearer(t, oauthServerOf("file:"+writeTempFile(t, test.keys)), test.token, test.want)

@@ -97,7 +97,7 @@ func (t *ticket) startLogin() (franz.Session, []byte, error) {
 	if err := auth.GenerateSeqNumberAndSubKey(t.key.KeyType, len(t.key.KeyValue)); err != nil {
 		return nil, nil, err
 	}
-	auth.SeqNumber &= 1<<30 - 1 // Some Kerberos implementations treat the sequence number as signed.
+	auth.SeqNumber &= 1<<30 - 1 // Keep the sequence number below 2^30, because some Kerberos implementations treat it as signed.
 	noBinding := [20]byte{16}   // This is an empty channel binding (RFC 4121, section 4.1.1).
 	auth.Cksum = types.Checksum{
 		CksumType: chksumtype.GSSAPI,
@@ -155,7 +155,7 @@ func (c *kerberosClient) loginByKeytab() (*krbclient.Client, ticket, error) {
 	}
 	name, realm := types.ParseSPNString(c.principal)
 	realm = cmp.Or(realm, c.conf.LibDefaults.DefaultRealm)
-	// Active Directory does not support PA-FX-FAST.
+	// Disable the Kerberos pre-authentication type PA-FX-FAST, which Active Directory does not support.
 	client := krbclient.NewWithKeytab(name.PrincipalNameString(), realm, keys, c.conf, krbclient.DisablePAFXFAST(true))
 	req, err := messages.NewASReqForTGT(realm, c.conf, name)
 	if err != nil {

@@ -203,7 +203,7 @@ const maxReplays = 1 << 18
 type ReplayCache struct {
 	mu           sync.Mutex // mu guards the fields below.
 	newer, older map[[16]byte]bool
-	since        time.Time // since is the time at which the replay cache started to fill the newer of its two maps.
+	since        time.Time // since is when the replay cache last rotated its two maps of authenticators.
 }
 
 // add records an authenticator and reports whether it was not in the cache before.

@@ -50,7 +50,7 @@ func (t *ticket) logIn(server Server) (string, [][]byte) {
 	return runExchange(server, session, message, err)
 }
 
-func TestKerberosTicketValidation(t *testing.T) {
+func TestKerberosServerRejectsInvalidTickets(t *testing.T) {
 	r := newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96)
 	server := r.server()
 	otherRealm := r.ticket("alice@OTHER", "kafka/node", time.Hour)
@@ -94,13 +94,13 @@ func TestKerberosReplayAtAnotherListenerIsRejected(t *testing.T) {
 	}
 }
 
-func TestGSSAPISecurityLayerChoiceIsVerified(t *testing.T) {
+func TestGSSAPIServerRejectsInvalidSecurityLayerReply(t *testing.T) {
 	r := newRealm(t, etypeID.AES128_CTS_HMAC_SHA1_96)
 	for want, change := range map[string]func(offer, choice []byte) []byte{
 		"acceptor flag": func(offer, _ []byte) []byte { return offer },
 		"not signed":    func(_, choice []byte) []byte { return append(choice, 0) },
 		"shorter":       func(_, _ []byte) []byte { return nil },
-		"User:alice": func(_, choice []byte) []byte { // Rotate the token bytes (RFC 4121 RRC), as Windows does.
+		"User:alice": func(_, choice []byte) []byte { // Rotate the token bytes, as Windows does (the right rotation count of RFC 4121).
 			choice[7] = 12
 			return slices.Concat(choice[:16], choice[20:], choice[16:20])
 		},
@@ -116,7 +116,7 @@ func TestGSSAPISecurityLayerChoiceIsVerified(t *testing.T) {
 	}
 }
 
-func TestKerberosPrincipalToLocalRules(t *testing.T) {
+func TestKerberosRulesConvertPrincipalToLocalName(t *testing.T) {
 	rules := must(parseNameRules([]string{
 		"RULE:[1:$1@$0](.*@AD)s/@.*///L", `RULE:[2:$1](App\..*)s/App\.(.*)/$1_x/g`, "RULE:[2:$2](aa)s/a/b/U",
 		"RULE:[1:$1@$0](.*@RAW)", "DEFAULT",

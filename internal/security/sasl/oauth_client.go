@@ -29,7 +29,7 @@ type oauthClient struct {
 	extensions map[string]string
 }
 
-// opaqueLifetime is how long a token without a readable expiry time is used.
+// opaqueLifetime is the assumed lifetime of an OAuth token whose expiry time cannot be read.
 const opaqueLifetime = time.Minute
 
 func openOAuthClient(o *Options, entry map[string]string) (Client, error) {
@@ -107,8 +107,8 @@ func openRetriever(o *Options, entry map[string]string) (func() (string, error),
 	return g.token, err
 }
 
-// grant requests OAuth tokens with a client secret (RFC 6749, section 4.4) or with a JWT assertion (RFC 7523). The
-// assertion replaces the secret or, if bearer is set, is itself the authorization grant.
+// grant requests OAuth tokens with a client secret (RFC 6749, section 4.4) or with a JWT assertion (RFC 7523). If
+// bearer is set, the assertion is sent as the authorization grant. Otherwise it replaces the client secret.
 type grant struct {
 	config.OAuth
 	from   *endpoint
@@ -215,7 +215,7 @@ func unsecuredToken(options map[string]string) (string, error) {
 			c[name] = value
 		case kind == "Number":
 			c[name] = json.Number(value)
-		case kind == "List" && value != "": // The first character is the list separator, as in ",a,b".
+		case kind == "List" && value != "": // The first character of the value is the list separator, as in ",a,b".
 			c[name] = strings.Split(value[1:], value[:1])
 		}
 	}

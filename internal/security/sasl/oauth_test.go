@@ -38,7 +38,7 @@ func expectBearer(t *testing.T, server Server, token, want string) {
 	}
 }
 
-func TestSignedTokenClaimValidation(t *testing.T) {
+func TestOAuthServerRejectsSignedTokenWithInvalidClaims(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p, now := sasltest.New(t), time.Now().Unix()
 		server := oauthServerOf("file:" + writeTempFile(t, p.Keys()))
@@ -73,14 +73,14 @@ func TestSignedTokenClaimValidation(t *testing.T) {
 	})
 }
 
-func TestOAuthKeyRotation(t *testing.T) {
+func TestOAuthServerPicksUpRotatedSigningKeys(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		old, next := sasltest.New(t), sasltest.New(t)
 		file := writeTempFile(t, old.Keys())
 		server := oauthServerOf("file://" + file)
 		expectBearer(t, server, old.Token("a", nil), "User:a")
 		os.WriteFile(file, next.Keys(), 0o600)
-		// Fetches of the key set are rate-limited, even for an unknown key.
+		// The new key is not accepted yet, because the server rate-limits fetches of the key set.
 		expectBearer(t, server, next.Token("a", nil), "not signed by")
 		time.Sleep(minFetchInterval)
 		expectBearer(t, server, next.Token("a", nil), "User:a")

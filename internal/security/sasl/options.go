@@ -91,7 +91,7 @@ func (o *Options) entry() (map[string]string, error) {
 			return nil, fmt.Errorf("the login module %s is a Java class that is not supported: the module for %s is %s",
 				e.module, o.Mechanism, o.module())
 		case options == nil && e.options["username"] != "":
-			// Kafka's Java code takes the user name and password from any login module.
+			// Accept the username and password options of any JAAS login module, as Kafka does.
 			options = map[string]string{"username": e.options["username"], "password": e.options["password"]}
 		}
 	}

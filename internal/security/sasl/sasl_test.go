@@ -102,7 +102,7 @@ func logIn(server Server, client Client) (outcome string, sent [][]byte) {
 	return runExchange(server, session, message, err)
 }
 
-func TestSCRAMLogin(t *testing.T) {
+func TestSCRAMLoginAcceptsOnlyValidPasswordsAndTokens(t *testing.T) {
 	for _, m := range scram.Mechanisms() {
 		for _, test := range []struct {
 			controller  bool
@@ -180,7 +180,7 @@ func TestSCRAMSaltsOfUnknownUsersAreUnpredictable(t *testing.T) {
 	}
 }
 
-func TestParseJAASConfig(t *testing.T) {
+func TestJAASConfigParserHandlesValidAndInvalidInput(t *testing.T) {
 	e, err := parseJAASConfig(
 		"a.B$C /* why */ REQUIRED\n user_a-b = \"x \\\"y\\\\;//\\101\\t\" 'user_a@b'='ü' on=true empty=\"\"; // end")
 	want := map[string]string{"user_a-b": "x \"y\\;//A\t", "user_a@b": "ü", "on": "true", "empty": ""}
@@ -189,7 +189,7 @@ func TestParseJAASConfig(t *testing.T) {
 	}
 }
 
-func TestJAASFileSectionSelection(t *testing.T) {
+func TestJAASSectionIsSelectedByListenerAndMechanism(t *testing.T) {
 	file := writeTempFile(t, []byte(`// Of a real cluster.
 		KafkaServer { `+SCRAMModule+` required username=scram; `+plainModule+` required username=plain; };
 		inner.KafkaServer { `+plainModule+` required username=inner; };

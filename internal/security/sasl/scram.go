@@ -37,8 +37,8 @@ type Users interface {
 type scramServer struct {
 	mechanism scram.Mechanism
 	users     Users
-	// configured holds the credentials from the JAAS configuration, which take precedence over those in the field
-	// users. key is the name of the setting that contains the JAAS configuration.
+	// configured holds the credentials from the JAAS configuration. They take precedence over the cluster's SCRAM
+	// credentials. key is the name of the setting that contains the JAAS configuration.
 	configured map[string]scram.Credential
 	key        string
 	// decoyTemplate is a random credential. The fake credentials of unknown users are derived from it while the cluster
@@ -76,8 +76,8 @@ func newSCRAMServer(o *Options, entry map[string]string, users Users) (Server, e
 // account is the user or delegation token that a client claims to be.
 type account struct {
 	scram.Credential
-	// identity is returned if the client proves the password. It is nil if the login must fail anyway, as for an
-	// unknown user. rejection is returned if the login fails.
+	// identity is the result of a successful login. It is nil if the login must fail regardless of the password, as for
+	// an unknown user. rejection is the result of a failed login.
 	identity  *Identity
 	rejection Rejection
 }
@@ -167,8 +167,8 @@ func (s *scramServer) tokenAccount(id string) *account {
 		Credential: s.decoyTemplate,
 		rejection:  Rejection{User: id, Hint: "create a new token with moldau tokens create"},
 	}
-	// Use a random salt for a delegation token. If it used the fake salt of an unknown user with the same name, a
-	// client could log in both ways and compare the salts to find out whether that user exists.
+	// Use a random salt for an unknown delegation token. If a token and a user with the same name had the same fake
+	// salt, a client could compare the two salts to find out whether the user exists.
 	a.Salt = scram.NewSalt()
 	switch password, owner := s.users.Token(id); {
 	case owner == nil:

@@ -68,7 +68,8 @@ func (c *Context) config() *tls.Config {
 	return &tls.Config{
 		Certificates: c.own, RootCAs: c.roots, VerifyConnection: c.policy.check,
 		MinVersion: c.policy.minVersion, MaxVersion: c.policy.maxVersion, CipherSuites: c.policy.suites,
-		// Small TLS records do not help, because Kafka clients wait for the whole response.
+		// Always use full-size TLS records. Small records would not lower the latency, because Kafka clients wait for
+		// the whole response.
 		DynamicRecordSizingDisabled: true,
 	}
 }
@@ -223,8 +224,8 @@ func (c *Context) CheckMutual() error {
 
 // AllowedChanges specifies how a renewed certificate may differ from its predecessor (KIP-978).
 type AllowedChanges struct {
-	Name             bool // Name allows a different distinguished name (ssl.allow.dn.changes).
-	AlternativeNames bool // AlternativeNames allows different SANs (ssl.allow.san.changes).
+	Name             bool // Name allows a renewed certificate to have a different distinguished name (ssl.allow.dn.changes).
+	AlternativeNames bool // AlternativeNames allows a renewed certificate to have different SANs (ssl.allow.san.changes).
 }
 
 // CheckRenewal returns an error if next cannot safely replace c on a running listener.

@@ -43,7 +43,7 @@ func decryptTripleDES(der []byte, password string) (key any, ok bool) {
 	plain := make([]byte, len(info.Data))
 	cipher.NewCBCDecrypter(block, derive(forIV, secret, p.Salt, p.Iterations, des.BlockSize)).
 		CryptBlocks(plain, info.Data)
-	key, err = x509.ParsePKCS8PrivateKey(plain) // The parser ignores the padding after the key.
+	key, err = x509.ParsePKCS8PrivateKey(plain) // ParsePKCS8PrivateKey ignores the CBC padding after the key.
 	return key, err == nil
 }
 

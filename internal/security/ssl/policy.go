@@ -67,8 +67,8 @@ func (p policy) check(state tls.ConnectionState) error {
 }
 
 // filterSuites makes the server choose an allowed TLS 1.3 cipher suite, by overwriting the other suites in the parsed
-// ClientHello. The handshake transcript uses the received bytes and is not affected. If a later Go version passes a
-// copy of the list, handshakes will fail in check, and a test will detect that.
+// ClientHello. The handshake transcript uses the received bytes and is not affected. This relies on crypto/tls not
+// copying the list. If a later Go version copies it, the check method rejects the handshakes and a test fails.
 func (p policy) filterSuites(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	if conn, ok := hello.Conn.(*restoringConn); ok {
 		conn.suites, conn.sent = hello.CipherSuites, slices.Clone(hello.CipherSuites)

@@ -101,7 +101,7 @@ func TestCACertificateInPrivateKeyChainIsNotTrusted(t *testing.T) {
 	}
 }
 
-func TestLoadErrorsNameTheSettingAndOmitSecrets(t *testing.T) {
+func TestLoadErrorsIncludeSettingNameButNoSecrets(t *testing.T) {
 	t.Chdir("testdata")
 	for settings, want := range map[string]string{
 		"keystore.location=none":                                         "ssl.keystore.location=none: no such file",
@@ -131,7 +131,7 @@ func TestLoadErrorsNameTheSettingAndOmitSecrets(t *testing.T) {
 	}
 }
 
-func TestPrincipalMappingRules(t *testing.T) {
+func TestMappingRulesConvertSubjectToPrincipal(t *testing.T) {
 	const name = "CN=Alice,OU=Dev,O=A/B"
 	for text, want := range map[string]string{
 		"": name, "RULE:^CN=Bob.*$/bob/, DEFAULT": name, "RULE:CN=Alice/part/": "",
@@ -225,7 +225,7 @@ func FuzzDistinguishedName(f *testing.F) {
 	})
 }
 
-func TestUnsupportedStoresAndCertificatesHaveHints(t *testing.T) {
+func TestErrorsForUnsupportedStoresAndCertificatesIncludeHint(t *testing.T) {
 	ca := must(NewCA("ca", time.Hour))
 	node := contextWithCert(ca, Subject{"node", []string{"host"}}, time.Hour)
 	for want, data := range map[string][]byte{"JCEKS": {0xce, 0xce, 0xce, 0xce, 0}, "in DER": node.Trusted()[0].Raw} {

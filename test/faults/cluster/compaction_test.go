@@ -23,7 +23,7 @@ const (
 )
 
 // table is the workload for a compacted topic, with one producer and one consumer. The topic's delete.retention.ms is
-// shorter than an injected fault lasts.
+// shorter than the duration of an injected fault.
 type table struct {
 	*history.Table
 	c      *cluster

@@ -153,7 +153,8 @@ func restartStorm(c *cluster) {
 	}
 }
 
-// cut drops the packets from the nodes in from to the nodes in to that satisfy the nftables expression match.
+// cut simulates a one-way network partition between two sets of nodes. It drops only the packets that satisfy the
+// nftables expression match.
 func (c *cluster) cut(from, to []*node, match string) {
 	c.logf("cut from %v to %v %s", from, to, match)
 	var senders []string

@@ -125,8 +125,7 @@ func (l *load) commit(ctx context.Context) {
 	}
 }
 
-// awaitProgress waits until each producer has had a record acknowledged in each partition that was sent after this
-// call.
+// awaitProgress waits until every producer has sent a new record to every partition and received its acknowledgement.
 func (l *load) awaitProgress() {
 	var marks []counts
 	for _, w := range l.trackers {

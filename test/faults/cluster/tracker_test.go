@@ -17,7 +17,7 @@ import (
 // counts maps a partition to a number of records.
 type counts map[history.Partition]int64
 
-// tracker records the acknowledgements and records that one client receives. It is safe for concurrent use.
+// tracker stores the produce acknowledgements and the consumed records of one client. It is safe for concurrent use.
 type tracker struct {
 	t      *testing.T
 	name   string
@@ -30,8 +30,8 @@ type tracker struct {
 	// waiting holds the unacknowledged records, keyed by a unique number that is assigned when a record is sent.
 	waiting map[int64]history.Attempt
 	tickets int64
-	// unverified holds consumed records until all sent records are acknowledged. Only then does the test know which
-	// record belongs at each offset, and can it detect that a consumer read a different one.
+	// unverified holds consumed records until all sent records are acknowledged. The test needs the acknowledgements to
+	// know which record to expect at each offset.
 	unverified []*kgo.Record
 	readers    map[history.Partition]*history.Reader
 	deliveries int64

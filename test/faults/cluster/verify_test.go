@@ -62,8 +62,7 @@ func (c *cluster) awaitInSync() assignment {
 }
 
 // checkInSync checks that node n reports every partition as fully in sync and led by its preferred replica. It also
-// checks that the replica assignments match those that other nodes have added to reported, and adds n's assignments to
-// it.
+// checks that all nodes agree on the replica assignments. The map reported collects those assignments across calls.
 func (c *cluster) checkInSync(ctx context.Context, n *node, reported assignment) error {
 	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.client.SeedBrokers()[n.id-1])
 	if err != nil {

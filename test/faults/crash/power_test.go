@@ -27,7 +27,7 @@ import (
 type outage struct {
 	name  string
 	kinds []faultfs.Kind
-	path  string // path is a substring of the operation's path. An empty path matches every operation.
+	path  string // path restricts the power failure to operations on files whose path contains this string.
 	// The power fails just before an operation that is chosen at random from the first maxOps matching operations.
 	maxOps int
 }
@@ -98,8 +98,8 @@ func (f *powerFailure) hook(op faultfs.Op) {
 	if f.left > 0 {
 		return
 	}
-	// Snapshot the acknowledged state before cloning the disk, so that the clone was taken after every acknowledgement
-	// in the snapshot.
+	// Copy the list of acknowledged writes before cloning the disk. The clone must then contain every write in that
+	// list.
 	f.op, f.acked = op, f.expected.snapshot()
 	f.fsys = f.mem.CrashClone(f.crashOptions)
 	close(f.taken)

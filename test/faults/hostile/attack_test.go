@@ -149,8 +149,8 @@ func (a *attacker) sendRandomFrames(ctx context.Context, rng *rand.Rand, conn ne
 			return sent
 		}
 		if _, err := readResponse(conn, 20*time.Millisecond); err != nil {
-			// Give up on a connection without a prompt response. Either the broker closed it, or the request is blocked
-			// like a long poll.
+			// Abandon the connection if no response arrives within 20 ms. Either the broker has closed it, or the
+			// request is a long poll.
 			return sent + 1
 		}
 	}

@@ -23,9 +23,9 @@ import (
 
 const (
 	hugeBytes = 100_000_000
-	// httpMemoryBound is the most memory in bytes that the node may use during the HTTP attacks. It allows for the
-	// record browser's readers and for the copies of one huge record in the produce request, the fetch response and the
-	// JSON encoder.
+	// httpMemoryBound is the maximum memory in bytes that the node may use during the HTTP attacks. It includes the
+	// read buffers of the record browser, and the copies of one huge record in the produce request, the fetch response
+	// and the JSON encoder.
 	httpMemoryBound = collectorOverhead*(browse.MaxReaders*2*mib+4*hugeBytes) + idleBytes
 )
 

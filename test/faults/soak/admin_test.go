@@ -372,8 +372,8 @@ func restartTimes(run time.Duration) []time.Duration {
 	return times
 }
 
-// steadyBegin returns when the long period without broker restarts begins, in a test that lasts for run. That time is
-// shortly after a restart.
+// steadyBegin returns the start of the long period without broker restarts, which is shortly after a restart. run is
+// the duration of the test.
 func steadyBegin(run time.Duration) time.Duration { return run * 34 / 100 }
 
 func steadyEnd(run time.Duration) time.Duration { return run * 85 / 100 }

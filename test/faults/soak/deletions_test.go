@@ -85,7 +85,7 @@ func isPermanent(topic string) bool {
 	return false
 }
 
-// deletableBelow returns the offset of p below which the broker is currently allowed to have deleted records.
+// deletableBelow returns the highest log start offset that partition p may have by now without having lost data.
 func (d *deletions) deletableBelow(p history.Partition) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()

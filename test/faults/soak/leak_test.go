@@ -31,8 +31,8 @@ var bounds = []bound{
 // trend describes how a measured quantity changed during the period without restarts.
 type trend struct {
 	bound
-	second, last float64 // second and last are the medians of the period's second and last quarter.
-	slope        float64 // slope is the metric's growth per hour over the last three quarters of that period.
+	second, last float64 // second and last are the metric's medians in the second and last quarter of the period without broker restarts.
+	slope        float64 // slope is the metric's growth per hour over the last three quarters of the period without broker restarts.
 	measured     bool
 }
 

@@ -45,7 +45,7 @@ func newScript() *script {
 	return s
 }
 
-// TestClassicGroupScripts runs the scripts in testdata/scripts. The first argument of join and sync is a label for the
+// TestClassicGroupScriptsProduceExpectedOutput runs the scripts in testdata/scripts. The first argument of join and sync is a label for the
 // request. The commands are:
 //
 //	join a [member=] [instance=] [version=9] [protocols=range:x,rr:y] [session=10s] [rebalance=60s] [type=consumer]
@@ -62,7 +62,7 @@ func newScript() *script {
 //	describe
 //
 // Every command prints the responses that it caused, and then the group's state.
-func TestClassicGroupScripts(t *testing.T) {
+func TestClassicGroupScriptsProduceExpectedOutput(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
 		s := newScript()
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {

@@ -275,8 +275,8 @@ func (g *Group) replaceStatic(instanceID, newID string) *member {
 	return m
 }
 
-// countProtocols adds by to the counter of each protocol that m supports. A joining member must have a protocol in
-// common with all other members. The caller checks that with supportsProtocols.
+// countProtocols adds by (1 or -1) to the count of supporting members for each of m's protocols. Before adding a
+// member, the caller must check with supportsProtocols that it has a protocol in common with all other members.
 func (g *Group) countProtocols(m *member, by int) {
 	for _, p := range m.protocols {
 		g.supported[p.Name] += by

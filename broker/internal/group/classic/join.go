@@ -24,7 +24,7 @@ func (g *Group) Join(now time.Time, c Client, req *kmsg.JoinGroupRequest, reply 
 	case !g.hasRoomFor(req.MemberID):
 		g.remove(req.MemberID)
 		reply(joinError("", kerr.GroupMaxSizeReached))
-		return g.maybeCompleteJoin(now) // The removed member may be the last one that the join phase was waiting for.
+		return g.maybeCompleteJoin(now) // Try to end the join phase, because the removed member may be the last one that had not rejoined.
 	case g.state == Dead:
 		reply(joinError(req.MemberID, kerr.CoordinatorNotAvailable))
 	case !g.supportsProtocols(req.ProtocolType, protocols):
@@ -37,7 +37,8 @@ func (g *Group) Join(now time.Time, c Client, req *kmsg.JoinGroupRequest, reply 
 	return nil
 }
 
-// StoreNew returns the write of the first metadata record of a group that a JoinGroup request has just created.
+// StoreNew returns a Store that asks the caller to write the group's first metadata record. Call it after a JoinGroup
+// request has created the group.
 func (g *Group) StoreNew() *Store {
 	value := newValue()
 	value.CurrentStateTimestamp = g.stateTime.UnixMilli()

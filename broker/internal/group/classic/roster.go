@@ -12,7 +12,7 @@ type Roster struct {
 	Generation int32
 	// Protocol is empty if no protocol has been selected.
 	ProtocolType, Protocol string
-	// Rebalancing indicates that the assignments are not final.
+	// Rebalancing is set if the group is in a rebalance, so the members' assignments may still change.
 	Rebalancing bool
 	Members     []RosterMember
 }

@@ -62,8 +62,8 @@ type request struct {
 // wellBehaved is the request of a correctly configured client.
 var wellBehaved = request{version: 9, protocols: []string{"range"}, session: 10000, rebalance: 20000}
 
-// requests generates arbitrary client requests. Only the session timeout is kept valid, because it is the only field
-// that is checked before a request reaches the group.
+// requests generates random JoinGroup parameters, including invalid ones. The session timeout is always valid, because
+// the coordinator checks it before a request reaches the group.
 var requests = rapid.Custom(func(t *rapid.T) request {
 	r := request{
 		version:   rapid.SampledFrom([]int16{9, 5, 3, 0}).Draw(t, "version"),

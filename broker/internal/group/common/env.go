@@ -31,14 +31,14 @@ type Env struct {
 	// Downgrade replaces a consumer group with a classic group and returns the selected protocol. It must be the last
 	// step of an operation.
 	Downgrade func(now time.Time, id string, roster classic.Roster) (protocol string)
-	// Image is the latest metadata, which Follow updates.
+	// Image is the latest snapshot of the cluster metadata. Env.Follow updates it.
 	Image *metadata.Image
 
 	racks map[kafka.NodeID]string
 	// hashes caches topic hashes by topic name. changes counts the invalidations of that cache.
 	hashes  map[string]uint64
 	changes int
-	// lastNewTopic is an offset in the metadata log since which no topic has been created or deleted.
+	// lastNewTopic is an offset in the metadata log. No topic has been created or deleted after it.
 	lastNewTopic kafka.Offset
 }
 

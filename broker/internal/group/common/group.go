@@ -46,7 +46,7 @@ type Group interface {
 	Replay(r Record)
 	// Loaded sets the group's timers after the whole log has been replayed. It must not write records.
 	Loaded(now time.Time)
-	// Expire handles an expired timer, which an earlier group with the same ID may have set.
+	// Expire handles an expired timer. The timer may have been set by an earlier group with the same ID.
 	Expire(now time.Time, key coordinator.TimerKey)
 	// ValidateCommit checks an OffsetCommit or TxnOffsetCommit request. It is called only if Kind.CommitsOffsets is
 	// set.

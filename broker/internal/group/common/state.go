@@ -47,8 +47,8 @@ type Base[M, T, C Value] struct {
 type topicCache struct {
 	names []string
 	hash  int64
-	// hashed is the value of Env.changes plus one at the time hash was computed, or 0 if it never was. hash is outdated
-	// once Env.changes has advanced.
+	// hashed is used to detect that hash is outdated. It is Env.changes + 1 as of the time when hash was computed, or 0
+	// if hash has not been computed yet.
 	hashed int
 }
 

@@ -76,9 +76,9 @@ func (g *Group) ClassicJoin(
 
 // ClassicSync handles SyncGroup from a classic-protocol member.
 //
-// Differs from Kafka: a classic member of a consumer group may sync with any of its protocols, because the classic
-// group that responded to its join may not have selected its first protocol. Kafka returns INCONSISTENT_GROUP_PROTOCOL,
-// which is fatal for a consumer.
+// Differs from Kafka: a classic member of a consumer group may send SyncGroup with any protocol that it supports.
+// Before its upgrade, the classic group may have selected a protocol other than the member's first. Kafka returns
+// INCONSISTENT_GROUP_PROTOCOL, which is fatal for a consumer.
 func (g *Group) ClassicSync(now time.Time, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
 	id := req.MemberID
 	if err := g.validateClassicMember(id, req.InstanceID, req.Generation); err != nil {
@@ -94,8 +94,8 @@ func (g *Group) ClassicSync(now time.Time, req *kmsg.SyncGroupRequest) (*kmsg.Sy
 	case c.MemberEpoch < g.AssignmentEpoch && c.State != Unrevoked:
 		return nil, g.requestRejoin(now, id)
 	}
-	// Cancel the member's rebalance timeout now that it has synced. A later heartbeat restarts the timeout if the
-	// member must rejoin.
+	// Cancel the member's rebalance timer, because the member has sent SyncGroup. A later heartbeat restarts the timer
+	// if the member must rejoin.
 	g.Env.Timers.Cancel(g.TimerKey(common.RebalanceTimer, id))
 	g.resetSession(now, id)
 	resp := kmsg.NewPtrSyncGroupResponse()

@@ -95,9 +95,9 @@ func (g *Group) countMember(id string, m *Member, by int) (topics []string) {
 	return m.Topics
 }
 
-// countCurrent updates the counts of partition owners and stable members when a member's assignment changes. by is 1 if
-// c is the new assignment and other the old one, and -1 for the reverse. The counts of partitions that are in both
-// assignments do not change.
+// countCurrent adds by (1 or -1) to the counters of partition owners and stable members for the assignment c. It is
+// called with 1 for a member's new assignment and with -1 for its old one. Partitions that are also in other, the
+// opposite assignment, are skipped.
 func (g *Group) countCurrent(c, other *Current, by int) {
 	if c == nil {
 		return

@@ -182,8 +182,9 @@ func (g *Group) validateMember(id string, instanceID *string) error {
 	return nil
 }
 
-// checkEpoch accepts the member's current epoch. It also accepts the previous epoch if the member has only missed the
-// last response.
+// checkEpoch returns FENCED_MEMBER_EPOCH unless the heartbeat has the member's current epoch. The previous epoch is
+// also accepted if the member owns only partitions that are assigned to it, because it may have missed the last
+// response.
 func (g *Group) checkEpoch(h Heartbeat) error {
 	c := g.current(h.MemberID)
 	if h.MemberEpoch == c.MemberEpoch ||
@@ -214,7 +215,7 @@ func (g *Group) leave(now time.Time, h Heartbeat) error {
 		g.remove(now, observed.Left, h.MemberID)
 		return nil
 	}
-	c := g.current(h.MemberID) // A static member keeps its partitions until its session expires.
+	c := g.current(h.MemberID) // A static member that leaves temporarily keeps its partitions until its session expires.
 	c.MemberEpoch = common.StaticLeaveEpoch
 	c.Assigned = newOwnedPartitions(c.Assigned.Partitions(), 0)
 	c.Revoking = nil

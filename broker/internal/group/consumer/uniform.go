@@ -100,9 +100,9 @@ func poolsOf(p *assignorInput) []*pool {
 	return pools
 }
 
-// balanceQuotas decides how many of the pool's partitions each member gets. A pool is a set of topics with the same
-// subscribers. The partitions go to the members that have the fewest partitions over all pools, until their totals are
-// equal (water-filling). It reports whether any member's number changed.
+// balanceQuotas decides how many partitions of a pool each member gets. A pool is a set of topics with the same
+// subscribers. Members with the fewest partitions in total are served first (water-filling). balanceQuotas reports
+// whether any member's partition count changed.
 func (pl *pool) balanceQuotas(loads []int) (moved bool) {
 	baseLoad := func(s memberShare) int { return loads[s.member] - s.quota }
 	volume := func(height int) (n int) {
@@ -137,8 +137,8 @@ func (pl *pool) balanceQuotas(loads []int) (moved bool) {
 	return moved
 }
 
-// freeExcess unassigns the partitions by which a member exceeds its quota. It first takes partitions that have no
-// replica in the member's rack, and spreads the removals across topics.
+// freeExcess unassigns partitions from each member that has more than its quota. It first unassigns partitions that
+// have no replica in the member's rack, and spreads the removals across topics.
 func (pl *pool) freeExcess(p *assignorInput) {
 	for i := range pl.shares {
 		s := &pl.shares[i]

@@ -8,8 +8,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// sampleIntervalMs is the minimum time in milliseconds between the two earlier commits that are remembered for each
-// partition in addition to the latest.
+// sampleIntervalMs is the minimum time in milliseconds between two samples in the history of a partition's committed
+// offsets.
 const sampleIntervalMs = 60_000
 
 // progress holds three commits that advanced a group's offset in one partition: the latest and two earlier ones. It is
@@ -21,8 +21,8 @@ type sample struct {
 	offset kafka.Offset
 }
 
-// after returns a copy of p that includes the commit c. A commit that moves the offset backwards discards the earlier
-// commits.
+// after returns a copy of p with the offset commit c added. If c moves the committed offset backwards, the earlier
+// commits are discarded.
 func (p progress) after(c Committed) progress {
 	m := sample{c.CommitTimestamp, c.Offset}
 	switch {

@@ -14,9 +14,9 @@ type subscriber struct {
 	previous, assigned common.Assignment
 }
 
-// assign implements the "simple" assignor. Topics with the same subscribers form a pool. Each partition of a pool is
-// shared by enough members that every member gets at least one partition. Members get equal numbers of partitions and
-// keep their previous ones where possible.
+// assign implements the "simple" assignor. Topics with the same subscribers are assigned together. If there are more
+// members than partitions, members share partitions, so that each member gets at least one. Members get equal numbers
+// of partitions and keep their previous ones where possible.
 func assign(members []*subscriber, partitions common.Assignment) {
 	subscribers, names := map[kafka.UUID][]*subscriber{}, map[kafka.UUID][]byte{}
 	for i, m := range members {

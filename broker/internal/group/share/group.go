@@ -24,8 +24,8 @@ type Group struct {
 	busyUntil time.Time
 	// stateEpoch is the latest group epoch in which share state may have been initialized.
 	stateEpoch int32
-	// settled identifies the group state in which all subscribed partitions were last found to be initialized and
-	// assigned. Heartbeats skip that check while the state is unchanged.
+	// settled caches the result of the check that all subscribed partitions are initialized and assigned. It identifies
+	// the group state for which the check last passed. Heartbeats skip the check while that state is unchanged.
 	settled settledKey
 }
 
@@ -58,8 +58,8 @@ func (g *Group) Loaded(now time.Time) {
 	}
 	g.stateEpoch = g.Epoch
 	if len(g.state.Deleting) > 0 {
-		// Delay share state initializations until any deletion sent by the previous group coordinator has timed out.
-		// Deletions are not fenced by an epoch, so a late one could remove the new state.
+		// Delay share state initializations until any DeleteShareGroupState request of the previous group coordinator
+		// has timed out. Those requests are not fenced by an epoch, so a late one could delete the new state.
 		g.busyUntil = now.Add(g.jobTimeout())
 	}
 	g.RecordStateChange(now, g.State(), "")

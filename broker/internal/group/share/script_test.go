@@ -25,7 +25,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// persister is a model of the share coordinators.
+// persister is a fake that stores share partition state in memory, in place of the share coordinators.
 type persister struct {
 	group.SharePersister
 
@@ -162,14 +162,14 @@ func TestValidateRejectsOversizedSubscription(t *testing.T) {
 	}
 }
 
-// TestShareGroupScripts supports these directives in addition to those of package grouptest:
+// TestShareGroupScriptsProduceExpectedOutput supports these directives in addition to those of package grouptest:
 //
 //	beat MEMBER epoch= [topics=()]                    send a heartbeat
 //	persister [slow] [fail-responses|fail-deletes]    set the persister's behavior
 //	states                                            print the persister's state
 //	alter topic= offset=                              reset the offset of partition 0
 //	delete-offsets
-func TestShareGroupScripts(t *testing.T) {
+func TestShareGroupScriptsProduceExpectedOutput(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
 		run(t, func(s *grouptest.Harness, p *persister) {
 			errorName := func(o share.Outcome, err error) string {

@@ -90,8 +90,8 @@ func (g *Group) beginInitialization(now time.Time, offsets map[common.Partition]
 	partitions := common.NewAssignment(slices.Collect(maps.Keys(offsets)))
 	reinitialized := topicsOf(partitions)
 	deleting := slices.DeleteFunc(g.deleting(), func(p common.Partition) bool { return reinitialized[p.TopicID] })
-	// An earlier deletion of these topics' share state may have failed. Record the partitions that it left behind as
-	// initializing, so that the next deletion includes them.
+	// An earlier deletion of these topics' share state may have failed. Mark the partitions that may still have state
+	// as initializing, so that the next deletion includes them.
 	remains := without(g.deleting(), deleting)
 	g.writeState(union(flatten(g.state.Initializing), partitions, remains), g.Initialized(), deleting)
 	return g.begin(now, &Job{Partitions: partitions, StartOffsets: offsets, StateEpoch: g.Epoch})
@@ -151,8 +151,8 @@ func (g *Group) Finish(now time.Time, job *Job, outcome Outcome) error {
 	failed := topicsOf(without(job.Partitions, done))
 	initializing := flatten(g.state.Initializing)
 	if job.StartOffsets != nil {
-		// Mark a topic as initialized only if all its partitions succeeded. Otherwise the failed partitions would later
-		// be treated as newly added and start at offset 0.
+		// Mark a topic as initialized only if the initialization succeeded for all its partitions. Otherwise the failed
+		// partitions would later be treated as newly added and start at offset 0.
 		done = slices.DeleteFunc(done, func(p common.Partition) bool {
 			return failed[p.TopicID] && job.StartOffsets[p] < 0
 		})

@@ -76,7 +76,8 @@ func (a *assignor) assignActive(all []task) {
 	}
 }
 
-// tryAssignActive makes an unassigned task active on the least loaded eligible worker that is within its quota.
+// tryAssignActive assigns a task that has no owner yet as an active task. It picks the least loaded eligible member
+// that is below its task quota.
 func (a *assignor) tryAssignActive(t task, to []*worker, fits func(*worker) bool) {
 	if len(a.owners[t]) > 0 {
 		return
@@ -170,8 +171,7 @@ func (a *assignor) unassign(t task, w *worker) {
 	w.process.tasks--
 }
 
-// bestWorker returns the smallest worker according to order among those for which fits returns true, or nil if there is
-// none.
+// bestWorker returns the first worker in the given sort order for which fits returns true, or nil if there is none.
 func bestWorker(workers []*worker, fits func(*worker) bool, order func(a, b *worker) int) (best *worker) {
 	for _, w := range workers {
 		if (best == nil || order(w, best) < 0) && fits(w) {

@@ -275,7 +275,8 @@ func (g *Group) Observe(now time.Time) observed.Group {
 }
 
 // ValidateCommit implements common.Group. It accepts an older member epoch for tasks that the member has owned since
-// that epoch, so that a transaction does not fail just because a heartbeat overtook its commit.
+// that epoch. A transaction therefore does not fail if a heartbeat bumps the epoch while its offset commit is in
+// flight.
 func (g *Group) ValidateCommit(commit common.Commit) error {
 	_, err := g.Member(commit.MemberID)
 	c := g.current(commit.MemberID)

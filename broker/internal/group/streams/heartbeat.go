@@ -20,7 +20,7 @@ type (
 	response = kmsg.StreamsGroupHeartbeatResponse
 )
 
-// These limits bound the work for one heartbeat, which blocks other groups.
+// These constants limit the size of a heartbeat request, because other groups are blocked while it is processed.
 const (
 	// maxHeartbeatEntries limits the tasks and offsets in one heartbeat.
 	maxHeartbeatEntries = 200_000
@@ -196,8 +196,8 @@ func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 	c := *g.current(holder)
 	g.recordEvent(now, observed.Restarted, holder)
 	g.WriteRemoval(holder)
-	// A returning static member may now run in a different process. Drop those of its tasks whose state directories
-	// another member of that process already uses.
+	// A returning static member may now run in a different Kafka Streams process. Unassign a task if another member in
+	// that process already uses the task's state directory.
 	c.MemberEpoch = common.JoinEpoch
 	c.PreviousMemberEpoch = common.JoinEpoch
 	c.Assigned = maps.Clone(c.Assigned)

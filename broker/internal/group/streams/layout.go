@@ -106,8 +106,8 @@ func (l *layout) partitionCount(topic string) int32 {
 	return cmp.Or(l.partitions[topic], l.required[topic])
 }
 
-// copartition assigns one partition count to joined topics. It uses the count of the topics whose count is fixed, or
-// else the largest count.
+// copartition gives all topics of a join the same partition count. If any of them has a fixed count, that count is
+// used. Otherwise the largest count is used.
 //
 // Differs from Kafka: if a streams group joins only repartition topics, Kafka uses the fixed partition count of any
 // other repartition topic in the topology, and stops the application if two such counts differ.

@@ -43,7 +43,7 @@ func TestWordCountMatchesKafkaCapture(t *testing.T) {
 	})
 }
 
-// sortTopics removes the dependence on Kafka's hash map order from a response.
+// sortTopics sorts the topics in a response, because Kafka lists them in hash map order.
 func sortTopics(resp kmsg.Response) {
 	r := resp.(*kmsg.StreamsGroupHeartbeatResponse)
 	for i := range r.Status {
@@ -58,14 +58,14 @@ func sortTopics(resp kmsg.Response) {
 	}
 }
 
-// TestStreamsGroupScripts supports these directives in addition to those of package grouptest:
+// TestStreamsGroupScriptsProduceExpectedOutput supports these directives in addition to those of package grouptest:
 //
 //	topology [epoch=]    one subtopology per line: ID <source <~repartition[:partitions] >sink =changelog [joined]
 //	beat MEMBER epoch= [active=() standby=() warmup=() | none] [process= instance= zone= port= endpoints=EPOCH]
 //	     [offsets=(TASK:READ/END)] [shutdown]
 //	commit MEMBER epoch= topic= partition= [transaction]
 //	describe
-func TestStreamsGroupScripts(t *testing.T) {
+func TestStreamsGroupScriptsProduceExpectedOutput(t *testing.T) {
 	options := grouptest.Options{Kind: streams.Kind, Settings: []string{
 		"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0",
 		"group.streams.max.size=4",

@@ -38,8 +38,8 @@ type thread struct {
 	instanceID  *string
 	version     int16
 	epoch       int32
-	// has holds the tasks that the thread runs, assigned its latest assignment, and sent the tasks that it last
-	// reported. sent is nil after an error.
+	// has holds the tasks that the stream thread runs. assigned holds its latest assignment. sent holds the tasks that
+	// it last reported in a heartbeat, and is nil after an error.
 	has, assigned, sent map[string]int
 	// stateDirs holds the tasks for which the thread has a state directory, which are all tasks that it has ever run.
 	stateDirs map[string]int
@@ -290,8 +290,8 @@ func (s *simulation) stopFaults() {
 		g := describe(s.Harness)
 		stableRounds++
 		if g.State != "Stable" || showGroup(g) != last || round < 13 {
-			// Do not count the group as stable while it still changes, or during the first 13 iterations, in which the
-			// sessions of crashed members expire.
+			// Restart the count of stable rounds if the group has changed. Also ignore the first 13 rounds, in which
+			// the sessions of crashed members expire.
 			stableRounds, last = 0, showGroup(g)
 		}
 		if round > 200 {

@@ -193,8 +193,8 @@ func sortInKafkaOrder(subtopologies []subtopology) []subtopology {
 }
 
 // repartitionCounts returns the partition count of each repartition topic. This is the count that the topology
-// specifies, or else the largest count among the inputs of the subtopology that writes the topic. Topics that no source
-// topic leads to are omitted.
+// specifies, or else the largest count among the inputs of the subtopology that writes the topic. Topics that are not
+// reachable from a source topic are omitted.
 func repartitionCounts(subtopologies []subtopology, partitions func(topic string) int32) map[string]int32 {
 	counts := map[string]int32{}
 	for _, s := range subtopologies {

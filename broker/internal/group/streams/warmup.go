@@ -80,11 +80,11 @@ func (g *Group) hasFinishedWarmup(now time.Time, id string) bool {
 	return false
 }
 
-// delayMovesForWarmup keeps a stateful task on its current member until the process that it is moving to has restored
-// the task's state. Up to budget of these tasks are assigned to their new members as warm-up tasks.
+// delayMovesForWarmup keeps a stateful task on its current member until the destination process has restored the task's
+// state. It assigns up to budget of these tasks to their destination members as warm-up tasks.
 //
-// budget must be positive. A warm-up task is then running whenever a move is delayed, and its completion triggers the
-// next assignment.
+// budget must be positive, so that a warm-up task is running whenever a move is delayed. The completion of a warm-up
+// task triggers the next assignment.
 func (a *assignor) delayMovesForWarmup(l *layout, budget int, warm func(*worker, task) bool) {
 	for _, started := range []bool{true, false} {
 		for _, t := range l.all() {

@@ -30,8 +30,8 @@ type LogBatch struct {
 	Undeliverable bool
 }
 
-// maxInFlight is a hard limit on in-flight records, which is enforced even in the middle of a record batch. It ensures
-// that the snapshot of their delivery states fits in 1 MiB for any pattern of acknowledgements.
+// maxInFlight is a hard limit on the in-flight records of a share partition. It is enforced even in the middle of a
+// record batch, so that a share state snapshot always fits in 1 MiB.
 const maxInFlight = 30_000
 
 // NextFetchOffset returns the offset from which to read the log for Acquire. It returns false if no record can be
@@ -95,8 +95,8 @@ type acquisition struct {
 	deadline time.Time
 	ranges   []sharestate.Batch
 	n        int
-	// throttled indicates that the acquired records have failed repeatedly and are delivered separately from other
-	// records.
+	// throttled is set if the acquired records have been delivered many times without success. Such records are
+	// delivered separately from other records.
 	throttled bool
 }
 
@@ -143,9 +143,9 @@ func (a *acquisition) take(at, end kafka.Offset) bool {
 	}
 }
 
-// redeliveryLimit limits the size of the next delivery for records that have used half of their delivery attempts. The
-// size halves with each attempt, and the last attempt has a single record. A poison record therefore does not exhaust
-// the attempts of other records.
+// redeliveryLimit returns the maximum number of records in the next delivery, for records that have used half of their
+// delivery attempts. The number halves with each attempt and is 1 for the last attempt. A poison record therefore does
+// not exhaust the attempts of other records.
 func (p *Partition) redeliveryLimit(f recordState) (n int, throttle bool) {
 	switch limit := p.Config.DeliveryCountLimit; {
 	case f.count < max(2, (limit+1)/2):

@@ -18,7 +18,8 @@ type offsetModel struct {
 	gone     bool
 	holder   string
 	deadline time.Time
-	// now is the current leader's state of the record, and stored is the state that the next leader would load.
+	// now is the record's delivery state on the current partition leader. stored is the state that a new leader would
+	// load from the share coordinator.
 	now, stored outcome
 	inDLQ       bool
 }
@@ -44,8 +45,9 @@ type simulation struct {
 	written []sharestate.State
 }
 
-// The test checks that no record has two holders, is redelivered after its completion was saved, has a wrong delivery
-// count, or is skipped. Once faults stop, all records must complete.
+// The test checks that no record is acquired by two members at once, is skipped, or has a wrong delivery count. It also
+// checks that no record is redelivered after its acknowledgement was saved. Once faults stop, every record must be
+// acknowledged or archived.
 func TestRandomOperationsMatchModel(t *testing.T) {
 	for seed := range testtier.Pick[uint64](100, 300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

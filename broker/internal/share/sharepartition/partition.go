@@ -137,8 +137,8 @@ func (p *Partition) Archiving() (all []DeadLetters) {
 	return all
 }
 
-// Archive moves records from the Archiving state to the Archived state. all holds ranges that the Archiving method
-// returned.
+// Archive changes the state of the given offset ranges from Archiving to Archived. The ranges must come from
+// Partition.Archiving.
 func (p *Partition) Archive(all []DeadLetters) {
 	for _, d := range all {
 		p.archive(d.FirstOffset, d.LastOffset+1, sharestate.Archiving)
@@ -158,8 +158,8 @@ func (p *Partition) Trim(logStartOffset kafka.Offset) {
 type Summary struct {
 	StartOffset, EndOffset                     kafka.Offset
 	Acquired, Redelivered, Archiving, Complete int
-	// Runs is the number of contiguous offset ranges, each with one delivery state, into which the in-flight records
-	// are divided.
+	// Runs is the number of offset ranges that hold the in-flight records. All records in a range have the same
+	// delivery state.
 	Runs int
 	// Holder is the member that has acquired the record at the start offset, if any. Deliveries is that record's
 	// delivery count.
@@ -195,7 +195,7 @@ func (p *Partition) Summary() Summary {
 	return s
 }
 
-// archive archives the records in [first, end) that are in the given state.
+// archive sets the delivery state of the records in [first, end) to Archived, if they are currently in the given state.
 func (p *Partition) archive(first, end kafka.Offset, state sharestate.DeliveryState) {
 	runs := p.isolate(first, end)
 	for i := range runs {

@@ -39,7 +39,7 @@ func (f *fixture) store(update sharestate.State) {
 }
 
 // Each test case in testdata/traces runs on a new share partition, and each input line is one command.
-func TestSharePartitionScripts(t *testing.T) {
+func TestSharePartitionScriptsProduceExpectedOutput(t *testing.T) {
 	datadriven.RunTest(t, "testdata/traces", func(t *testing.T, d *datadriven.TestData) string {
 		limit, locks := 5, 100
 		for name, value := range map[string]*int{"limit": &limit, "locks": &locks} {

@@ -12,7 +12,7 @@ type Position struct {
 	Complete int64
 }
 
-// Positions returns the positions of the share partitions that have a start offset, in unspecified order.
+// Positions returns the consumption progress of every share partition that has a start offset, in unspecified order.
 func (s *Shard) Positions() (all []Position) {
 	for key, state := range s.states {
 		topic := s.image.TopicByID(key.TopicID)

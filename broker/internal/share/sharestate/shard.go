@@ -180,8 +180,8 @@ func (s *Shard) check(req Request, old *storedState) error {
 
 // initialize returns the snapshot record that resets a share partition's state, or nil if the request is a duplicate.
 //
-// Differs from Kafka: a delayed duplicate of a share state initialization without a start offset does not discard the
-// progress made since the original request.
+// Differs from Kafka: if an InitializeShareGroupState request has no start offset, a delayed duplicate of it is
+// ignored. The group keeps the progress that it has made since the original request.
 func initialize(now time.Time, req Request, old *storedState) []Record {
 	v := &Value{
 		State:    State{StateEpoch: req.StateEpoch, StartOffset: req.StartOffset},
@@ -219,9 +219,9 @@ func (s *Shard) write(now time.Time, key Key, old *storedState, update State) []
 	return []Record{{Update, key, &Value{State: update, SnapshotEpoch: old.SnapshotEpoch}}}
 }
 
-// Expire implements coordinator.Shard. It rewrites snapshots older than ColdSnapshotInterval at the end of the log, so
-// that the start of the log can be pruned. It skips this if every state already consists only of a rewritten snapshot,
-// because the log is then not growing.
+// Expire implements coordinator.Shard. It appends a new copy of each snapshot that is older than ColdSnapshotInterval,
+// so that the start of the log can be deleted. It skips the copies if no share partition has changed since its last
+// copy.
 //
 // It also deletes the old states of topics that no longer exist, in case the topic was deleted while no coordinator was
 // running.

@@ -114,7 +114,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-func TestShareStateScript(t *testing.T) {
+func TestShareCoordinatorScriptProducesExpectedOutput(t *testing.T) {
 	fx := newFixture(2)
 	apis := map[string]kmsg.Key{
 		"initialize": kmsg.InitializeShareGroupState,
@@ -172,7 +172,8 @@ func TestShareStateScript(t *testing.T) {
 	})
 }
 
-// Each offset must have the most advanced state that was written for it, even after the pruned log is reloaded.
+// Each offset must have the highest delivery count and state that was written for it. That must also hold after old
+// records are deleted from the log and the log is reloaded.
 func TestRandomWritesMatchModel(t *testing.T) {
 	type model struct {
 		start  kafka.Offset

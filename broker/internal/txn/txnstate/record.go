@@ -23,8 +23,8 @@ type Record struct {
 	ValueVersion int16
 }
 
-// maxGrowth is the maximum number of bytes that tagged fields add to the record that ends a transaction, compared with
-// the preceding record.
+// maxGrowth is the maximum number of bytes by which a transaction's record in __transaction_state grows when the
+// transaction ends. The growth comes from additional tagged fields.
 const maxGrowth = 32
 
 // Codec is the coordinator.Codec of Record.

@@ -156,8 +156,8 @@ func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 	case t == nil:
 		return rejection
 	case t.State != Ongoing && (req.Version == V1 || outcome == Commit):
-		// Without an open transaction, only an abort in protocol version 2 is allowed. Such a client cannot know
-		// whether a failed write started a transaction.
+		// If no transaction is open, accept only an abort with transaction protocol version 2. A version 2 client
+		// cannot know whether its failed Produce request started a transaction.
 		return reject(kerr.InvalidTxnState)
 	case req.Version == V1 && !s.belongsToOpenTxn(now, req, t):
 		return retryLater(kerr.ConcurrentTransactions)
@@ -172,7 +172,7 @@ func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 	return Decision{Result: s.write(id, next), Producer: next.successor()}
 }
 
-// wasEndedBy reports whether req is a retry of the EndTxn request for t, which has already completed.
+// wasEndedBy reports whether t has completed and req is a retry of the EndTxn request that ended it.
 func (t *Transaction) wasEndedBy(req Request) bool {
 	if req.Version == V1 {
 		return t.isComplete() && t.Producer == req.Producer

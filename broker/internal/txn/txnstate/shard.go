@@ -126,8 +126,8 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) Result {
 	case s.markers[id] == markerDelivery{of: t, written: true}:
 		return s.MarkersWritten(now, id, t)
 	default:
-		// Send the markers only once the PrepareCommit or PrepareAbort record is committed. That is not yet certain if
-		// the record was just loaded or its write timed out.
+		// Send the transaction markers only after the PrepareCommit or PrepareAbort record is committed. The record may
+		// still be uncommitted if it was just loaded from the log or if its write timed out.
 		return Result{Done: s.whenCommitted(id, t)}
 	}
 }
@@ -169,7 +169,8 @@ func (s *Shard) write(id string, t *Transaction) Result {
 	return result
 }
 
-// whenCommitted returns the hook that runs after the write of t has been committed or has failed.
+// whenCommitted returns the callback for the write of t to __transaction_state. After a successful write, the callback
+// sends the markers if the transaction is ending. After a failed write, it schedules a retry.
 func (s *Shard) whenCommitted(id string, t *Transaction) func(time.Time, error) {
 	return func(now time.Time, err error) {
 		if err != nil {

@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// TestTransactionStateScripts runs scripts against one transactional ID. Producers are written as id/epoch, and the
+// TestTransactionScriptsProduceExpectedOutput runs scripts against one transactional ID. Producers are written as id/epoch, and the
 // transaction timeout is 10s. The commands are:
 //
 //	init [as=1/0]                               send InitProducerId
@@ -28,7 +28,7 @@ import (
 //	failover                                    load the log into a new shard
 //	level is=1                                  set transaction.version, which starts at 2
 //	epoch is=32766                              set the producer epoch
-func TestTransactionStateScripts(t *testing.T) {
+func TestTransactionScriptsProduceExpectedOutput(t *testing.T) {
 	datadriven.Walk(t, "testdata/traces", func(t *testing.T, path string) {
 		f := newFixture(2)
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {

@@ -33,7 +33,8 @@ const (
 	V2 Version = 2
 )
 
-// lastEpoch is the largest epoch assigned to a producer. The next epoch is reserved for fencing that producer.
+// lastEpoch is the largest producer epoch that is given to a client. The one epoch above it is reserved for fencing
+// that client.
 const lastEpoch kafka.ProducerEpoch = math.MaxInt16 - 1
 
 // Producer is a producer ID with its epoch.
@@ -66,8 +67,8 @@ func (t *Transaction) Has(tp kafka.TopicPartition) bool {
 	return found
 }
 
-// IsCommitted reports whether all writes of the given producer epoch are known to be committed. This can be known only
-// in V2, where each epoch has exactly one transaction.
+// IsCommitted reports whether all records that p wrote in its producer epoch are known to be committed. That is known
+// only in transaction protocol version 2, where each epoch has exactly one transaction.
 func (t *Transaction) IsCommitted(p Producer) bool {
 	return t.State == CompleteCommit && t.Version >= V2 && t.follows(p)
 }
