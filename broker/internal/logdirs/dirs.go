@@ -243,8 +243,9 @@ func (d *Dirs) InitMetadataLog(detection membership.Detection, endpoints []quoru
 	case formatted || err != nil:
 		return err
 	case len(b.Voters) > 1:
-		// With several static voters, format without bootstrap records. Their absence tells the quorum that this node
-		// may belong to an existing cluster and have a replaced disk, so that it restricts its voting.
+		// If controller.quorum.voters lists several voters, write no bootstrap records. Without them, the quorum
+		// assumes that this node may be a member of an existing cluster whose disk was replaced. The node then
+		// restricts its voting until it has caught up.
 		return quorum.Format(d.fs, b.MetadataDir, quorum.FormatOptions{}, time.Now())
 	case detection.Joins:
 		d.logger.Info("There is no metadata log: joining the quorum of the other controllers",

@@ -110,8 +110,8 @@ func (p *FormatPlan) Apply(fsys vfs.FS, sources config.Sources) (FormatResult, e
 	}
 	defer dirs.Unlock()
 	if !p.joins {
-		// A new cluster must not be created on top of existing partitions. The check is skipped when joining an
-		// existing quorum, because its controllers already have the metadata of these partitions.
+		// A new cluster must not be created in log directories that already contain partitions. Skip this check if the
+		// node joins an existing quorum, because that quorum already has the metadata of these partitions.
 		if err := dirs.CheckStart(membership.Detection{}, sources); err != nil {
 			return FormatResult{}, err
 		}

@@ -22,7 +22,7 @@ func TestReleaseVersionSelectsFeatureLevels(t *testing.T) {
 	}
 }
 
-func TestFormatRejectsImpossibleFeatureLevels(t *testing.T) {
+func TestFormatRejectsInvalidFeatureLevels(t *testing.T) {
 	for want, o := range map[string]FormatOptions{
 		"--release-version 4 is unknown": {ReleaseVersion: "4"},
 		"the features are":               {Features: []string{"grop.version=1"}},

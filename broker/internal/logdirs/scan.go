@@ -60,7 +60,7 @@ func (d *Dirs) Scan() (*Contents, error) {
 	return c, nil
 }
 
-// scanDir adds the contents of one log directory to c. It ignores partition directories unless dir is listed in
+// scanDir adds the contents of one log directory to c. It ignores partition directories if dir is not listed in
 // log.dirs.
 func (d *Dirs) scanDir(dir logDir, c *Contents) error {
 	entries, err := d.fs.ReadDir(dir.path)

@@ -18,7 +18,7 @@ type Delta struct {
 	base    *Image
 	next    state
 	changes changes
-	// before is a copy of next and changes as of the start of the open metadata transaction. It is nil if no
+	// before is a copy of the next and changes fields, taken when the open metadata transaction began. It is nil if no
 	// transaction is open.
 	before *openTransaction
 }

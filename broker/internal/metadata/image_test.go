@@ -188,7 +188,7 @@ func (g *generator) brokerChange() Record {
 
 // The same records produce the same Image, whether they are replayed one by one, all at once, or from a snapshot.
 // Earlier Images stay unchanged, and the Delta of the records includes every change that Diff finds.
-func TestImagesAreDeterminedByTheirRecords(t *testing.T) {
+func TestSameRecordsProduceSameImage(t *testing.T) {
 	proptest.Check(t, func(rt *rapid.T) {
 		start := replay(t, EmptyImage(), &FeatureLevelRecord{
 			Name:  FeatureMetadataVersion,
@@ -414,7 +414,7 @@ func TestBootstrapRecordsMatchKafkaStorageFormat(t *testing.T) {
 	}
 }
 
-func TestMetadataVersionNames(t *testing.T) {
+func TestMetadataVersionHasReleaseNameAndReportsFormatChanges(t *testing.T) {
 	for v, want := range map[MetadataVersion]string{
 		7:  "3.3-IV3",
 		17: "3.7-IV2",
@@ -534,7 +534,7 @@ func TestDeltaReportsRemovedReplicas(t *testing.T) {
 	}
 }
 
-func TestDeltaRemembersARemovedScramCredential(t *testing.T) {
+func TestDeltaReportsRemovedScramCredentialEvenIfSetAgain(t *testing.T) {
 	first := NewDelta(EmptyImage())
 	if err := first.Replay(&RemoveUserScramCredentialRecord{Name: "alice", Mechanism: 1}); err != nil {
 		t.Fatal(err)

@@ -25,7 +25,7 @@ type Batcher[K comparable, Item, Result any] struct {
 	// together.
 	CanBatch func(a, b Item) bool
 
-	mu      sync.Mutex // Guards waiting, which has an entry for a broker while a request to that broker is in flight.
+	mu      sync.Mutex // Guards waiting. That map holds the queued items of each broker that has a request in flight.
 	waiting map[kafka.NodeID][]pendingItem[K, Item, Result]
 }
 

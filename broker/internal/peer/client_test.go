@@ -80,7 +80,7 @@ func TestCallbackMaySendNextRequest(t *testing.T) {
 // cutConn closes itself after a given number of bytes has been read or written.
 type cutConn struct {
 	*simnet.Conn
-	read, write int // Bytes that may be read and written before the connection closes. Negative means unlimited.
+	read, write int // How many bytes may be read and written before the connection closes. Negative means unlimited.
 	reset       bool
 }
 
@@ -122,7 +122,7 @@ func (c *cutConn) Write(p []byte) (int, error) {
 
 // The connection is cut after each possible number of bytes that the node reads or writes. The client must never report
 // a received request as not delivered, and the next request must succeed.
-func TestConnectionLostAtEveryByte(t *testing.T) {
+func TestClientHandlesConnectionLossAtEveryByte(t *testing.T) {
 	for _, reset := range []bool{false, true} {
 		for _, direction := range []string{"read", "write"} {
 			succeeded := false
@@ -329,7 +329,7 @@ func FuzzNode(f *testing.F) {
 }
 
 // The client allocates no memory for response bytes that a node announces but does not send.
-func TestAnnouncedResponseSizeIsNotPreallocated(t *testing.T) {
+func TestResponseSizePrefixDoesNotCauseLargeAllocation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx := newFixture(t, Options{RequestTimeout: time.Second})
 		fx.serve("one", &peertest.Server{Write: func(conn net.Conn, _ []byte) {
@@ -359,7 +359,7 @@ func TestUnsolicitedBytesCloseConnection(t *testing.T) {
 	})
 }
 
-func TestReconnectBackoff(t *testing.T) {
+func TestReconnectBackoffDoublesUpToMaximum(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx := newFixture(t, Options{})
 		var pauses []time.Duration
@@ -533,7 +533,7 @@ func TestSendRejectsRequestsWhenQueueIsFull(t *testing.T) {
 		if err := send(4); !errors.Is(err, ErrNotDelivered) || !errors.Is(err, errQueueFull) {
 			t.Errorf("request beyond MaxWaiting: %v", err)
 		}
-		// Close completes all requests.
+		// Close must call the callback of every outstanding request.
 		fx.client.Close()
 		if ended != 4 {
 			t.Errorf("%d requests have completed, want 4", ended)
@@ -544,7 +544,7 @@ func TestSendRejectsRequestsWhenQueueIsFull(t *testing.T) {
 	})
 }
 
-func TestVersionNegotiation(t *testing.T) {
+func TestClientUsesRequestVersionThatBothSidesSupport(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx := newFixture(t, Options{ClusterID: "cluster"})
 		var got int16

@@ -28,7 +28,7 @@ var reconnectBackoff = backoff.Policy{Min: 50 * time.Millisecond, Max: time.Seco
 type link struct {
 	client *Client
 	node   kafka.NodeID
-	ctx    context.Context // Canceled by Client.Disconnect. Later requests to the node use a new connection.
+	ctx    context.Context // The context that Client.Disconnect cancels. Later requests use a new connection.
 	cancel context.CancelFunc
 
 	// Client.mu guards the following fields.
@@ -41,7 +41,7 @@ type link struct {
 	address     string
 	versions    supportedVersions
 	correlation int32
-	attempts    int // Connection attempts since the last response.
+	attempts    int // The number of connection attempts since the node last responded.
 	attemptedAt time.Time
 	reauthAt    time.Time // Time of the next SASL re-authentication, or zero if the session never expires.
 	start       [512]byte // Buffer for the first bytes of a response. A small response needs only one read.
@@ -293,7 +293,7 @@ func (l *link) roundTrip(req kmsg.Request, resp kmsg.Response, buffer *[]byte) e
 	return nil
 }
 
-// failureCause returns ErrDisconnected if the link was disconnected, and err otherwise.
+// failureCause returns ErrDisconnected if the client has aborted this connection, and err otherwise.
 func (l *link) failureCause(err error) error {
 	if l.ctx.Err() != nil {
 		return ErrDisconnected

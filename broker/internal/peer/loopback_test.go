@@ -86,7 +86,7 @@ func TestIdleConnectionIsReusedWithAndWithoutTLS(t *testing.T) {
 					t.Fatalf("request %d: %+v, %v", i, resp, err)
 				}
 				if i%20 == 0 {
-					// Let the connection become idle. The result does not depend on this timing.
+					// Let the connection become idle. The test must pass however long this sleep takes.
 					time.Sleep(time.Millisecond)
 				}
 			}

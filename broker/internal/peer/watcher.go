@@ -18,8 +18,8 @@ import (
 const (
 	refusalsUntilDown = 3
 	refusalPause      = 50 * time.Millisecond
-	// downtimePerPause sets the probe interval for a listener that stays down. The interval is the downtime so far
-	// divided by this value.
+	// downtimePerPause controls how often the Watcher tries to reconnect to a listener that stays down. The delay
+	// between attempts is the listener's downtime so far divided by this value.
 	downtimePerPause = 10
 	// firstPause is the delay before the first retry after a failed or short-lived connection. watchBackoffMax is the
 	// longest delay.
@@ -39,7 +39,7 @@ const (
 // Process identifies a process that a Watcher monitors: either one incarnation of a broker, or a controller.
 type Process struct {
 	Node kafka.NodeID
-	// BrokerEpoch is the epoch of the broker's registration, or NoBrokerEpoch for the node's controller.
+	// BrokerEpoch is the epoch of the broker's registration. It is NoBrokerEpoch if the process is a controller.
 	BrokerEpoch kafka.BrokerEpoch
 }
 
@@ -60,7 +60,7 @@ type Watcher struct {
 	// onDown is called repeatedly while a monitored process refuses connections.
 	onDown func(ctx context.Context, p Process)
 
-	ctx     context.Context // Canceled by Close.
+	ctx     context.Context // The context that Watcher.Close cancels.
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
@@ -240,8 +240,8 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 			// The connection was reset because the process closed its listener during the dial, so retry soon.
 			wait = firstPause
 		default:
-			// Other dial errors, such as a timeout, do not show that the process has exited, so release the callers of
-			// AwaitFailover.
+			// Other dial errors, such as a timeout, do not prove that the monitored process has exited. Unblock the
+			// callers of AwaitFailover.
 			w.clearSuspect(p)
 			at = address
 			refusals = 0

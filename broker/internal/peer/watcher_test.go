@@ -71,7 +71,7 @@ func watchOne(t *testing.T, m *fakeHost) (gone *atomic.Int64, w *Watcher) {
 func TestWatcherReportsOnlyDeadProcesses(t *testing.T) {
 	const session = 9 * time.Second
 	for name, test := range map[string]struct {
-		before error // The error that dialing returns at first, or nil.
+		before error // The dial error in the first phase of the test, or nil.
 		closes bool
 		after  error
 		gone   bool

@@ -209,7 +209,7 @@ func TestForwardWaitsForNewController(t *testing.T) {
 
 // If the local controller responds with NOT_CONTROLLER and another leader is known, the request goes to that leader
 // immediately.
-func TestRetriesWithNewLeaderImmediately(t *testing.T) {
+func TestRequestIsRetriedImmediatelyOnNewQuorumLeader(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx, local := newFixture(t), newLocal(t)
 		c := fx.newChannel(9, local)
@@ -281,7 +281,7 @@ func TestFailoverAfterControllerPowerLoss(t *testing.T) {
 // Clients create topics and a broker sends heartbeats while the active controller changes at random, through a
 // leadership transfer, a crash or a network partition. Every topic must be created, and no request may take much longer
 // than an election.
-func TestRandomControllerFailovers(t *testing.T) {
+func TestRequestsSucceedDuringRandomControllerFailovers(t *testing.T) {
 	for seed := range testtier.Pick[uint64](2, 10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

@@ -49,8 +49,8 @@ func isFenced(l *Local) bool {
 	return imageOf(l).Broker(1).Fenced
 }
 
-// After a pause of the process, timers fire before the waiting heartbeats have been read from their sockets. This
-// must not fence the broker, whenever the pause begins and however long it lasts.
+// When the controller's process resumes after a pause, its timers fire before it has read the pending broker heartbeats
+// from their sockets. The broker must not be fenced, regardless of when the pause begins and how long it lasts.
 func TestControllerStallDoesNotExpireSessions(t *testing.T) {
 	for _, begin := range []time.Duration{0, heartbeatInterval / 2, heartbeatInterval} {
 		for _, length := range []time.Duration{sessionTimeout - begin - time.Millisecond, sessionTimeout, time.Hour} {
@@ -99,8 +99,8 @@ func TestControllerWithSlowDiskFencesOnlyBrokersWithoutHeartbeats(t *testing.T) 
 			}
 		})
 		time.Sleep(30 * syncTime)
-		// Check the partition's leader epoch, which rises when its broker is fenced. The broker's fenced flag would not
-		// show a past fencing, because the next heartbeat clears it.
+		// Detect a past fencing through the partition's leader epoch, which increases when the leader's broker is
+		// fenced. The broker's fenced flag is not enough, because the next heartbeat clears it.
 		if epoch := imageOf(l).Partition(kafka.TopicPartition{Topic: "t"}).LeaderEpoch; epoch > 0 {
 			t.Errorf("the leader epoch is %d, so a broker that sends heartbeats was fenced", epoch)
 		}
@@ -122,7 +122,7 @@ type inboundConn struct{ closed atomic.Bool }
 
 func (c *inboundConn) IsOpen() bool { return !c.closed.Load() }
 
-func TestFenceIfDisconnected(t *testing.T) {
+func TestBrokerIsFencedOnlyIfDisconnected(t *testing.T) {
 	type testEnv struct {
 		connect func() *inboundConn
 		t       *testing.T

@@ -161,17 +161,16 @@ func (l *Local) RegisterRemoteBroker(
 		l.RecentlyDisconnected(peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) &&
 		old.IncarnationID != req.IncarnationID && len(req.LogDirs) > 0 &&
 		slices.Contains(old.Directories, req.LogDirs[0]) {
-		// Ignore a failure to end the broker's old session, because the registration below then fails and returns an
-		// error.
+		// Ignore the error. If the broker's old session has not ended, the registration below fails and reports that.
 		_ = l.endSession(ctx, peer.Process{Node: old.ID, BrokerEpoch: old.Epoch})
 	}
 	return runOperation[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0,
 		bind((*controller.Core).RegisterBroker, req))
 }
 
-// RegisterBroker implements Controller. The broker of this process holds the locks of its log directories, so any
-// previously registered incarnation has exited. Its session is treated as expired, and a restart after a crash need not
-// wait for it.
+// RegisterBroker implements Controller. The broker in this process holds the locks of its log directories, so any
+// previously registered incarnation has exited. RegisterBroker therefore treats the old session as expired, and a
+// broker that restarts after a crash can register immediately.
 //
 // Differs from Kafka: Kafka rejects the restarted broker with DUPLICATE_BROKER_REGISTRATION until
 // broker.session.timeout.ms has passed.
@@ -197,13 +196,13 @@ func (l *Local) BrokerHeartbeat(
 // connectGrace is how long live brokers get to connect to a controller that has just become active.
 const connectGrace = 200 * time.Millisecond
 
-// FenceIfDisconnected fences a broker whose listener is unreachable, unless its node has an open connection to this
-// controller. If a quorum election is in progress, it waits for the result. It returns NOT_CONTROLLER if another
-// controller is active.
+// FenceIfDisconnected fences a broker whose listener is unreachable, unless the broker's node has an open connection to
+// this controller. It waits for any quorum election in progress, and returns NOT_CONTROLLER if another controller is
+// active.
 //
-// If this controller has not seen the node recently, it may have only just been elected, so the missing connection does
-// not prove that the broker is dead. In that case it waits for connectGrace after the election, to give the node time
-// to connect.
+// A missing connection does not prove that the broker is dead if this controller has only just been elected. So if the
+// node has sent no request to this controller recently, FenceIfDisconnected first waits for connectGrace, to give the
+// node time to connect.
 func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound *Inbound) error {
 	if !inbound.wasRecentlySeen(p.Node) {
 		awaitActive := func(*controller.Core, time.Time) controller.Result { return controller.Result{} }
@@ -216,8 +215,8 @@ func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound
 	}
 	_, err := l.quorum.Do(ctx, 0, func(c *controller.Core, _ time.Time) controller.Result {
 		if inbound.IsConnected(p.Node) {
-			// Do not fence a broker that is connected. The check is inside the operation, because the broker may have
-			// reconnected while the operation was queued.
+			// Do not fence a broker that is connected. Check this inside the quorum.Do callback, because the broker may
+			// have reconnected while the callback was queued.
 			return controller.Result{}
 		}
 		return c.EndSession(p.Node, p.BrokerEpoch)

@@ -159,14 +159,14 @@ func TestZeroTimeoutExpiresImmediately(t *testing.T) {
 	}
 }
 
-func TestUnknownRequestIsRejected(t *testing.T) {
+func TestForwardRejectsUnsupportedAPI(t *testing.T) {
 	l := newLocal(t)
 	if _, err := l.Forward(t.Context(), caller, kmsg.NewPtrProduceRequest()); !errors.Is(err, kerr.UnsupportedVersion) {
 		t.Fatalf("err %v, want UNSUPPORTED_VERSION", err)
 	}
 }
 
-func TestDescribeQuorum(t *testing.T) {
+func TestDescribeQuorumAcceptsOnlyMetadataPartition(t *testing.T) {
 	l := newLocal(t)
 	describeTopics := func(names ...string) *kmsg.DescribeQuorumResponse {
 		req := kmsg.NewPtrDescribeQuorumRequest()

@@ -205,7 +205,8 @@ func (l *raftLane) sendNextLocked(to kafka.NodeID, q *raftQueue) {
 	}
 }
 
-// onResponse records the outcome of a request and sends the next batch.
+// onResponse records whether a request to another controller succeeded, and sends the next batch of Raft messages to
+// that controller.
 func (l *raftLane) onResponse(to kafka.NodeID, q *raftQueue, batch []outgoingMessage, err error) {
 	if err != nil {
 		for i := range batch {

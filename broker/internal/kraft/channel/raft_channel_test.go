@@ -249,7 +249,8 @@ func TestRaftHeartbeatsAreNotBlockedByAppends(t *testing.T) {
 				<-release
 			}
 			for i := range messages {
-				// Drop the record batches before keeping the messages, because they point into the request's buffer.
+				// Clear the record batches before the test stores the messages, because the batches alias the request's
+				// buffer.
 				messages[i].Batches = nil
 			}
 			received <- messages

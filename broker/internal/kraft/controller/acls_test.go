@@ -16,7 +16,7 @@ import (
 )
 
 // ACL validation and filter matching are compared with Apache Kafka in test/interop/acls.
-func TestACLLimits(t *testing.T) {
+func TestACLRequestsExceedingLimitsAreRejected(t *testing.T) {
 	static, _, err := config.Load(config.Sources{
 		Overrides: []string{"authorizer.class.name=" + config.StandardAuthorizer},
 	})

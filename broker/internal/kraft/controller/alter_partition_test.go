@@ -9,8 +9,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// A log directory whose meta.properties was lost gets a new ID. Its partitions are offline only until the broker
-// assigns them to the new ID.
+// A log directory gets a new directory ID if its meta.properties was lost. The partitions in that directory stay
+// offline until the broker assigns them to the new ID.
 func TestLeaderIsElectedAfterDirectoryIDChange(t *testing.T) {
 	b := newHarness(t)
 	b.start(1)

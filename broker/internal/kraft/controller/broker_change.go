@@ -10,10 +10,10 @@ import (
 // leadershipChange describes a change of a broker's state that affects the partitions with a replica on it. Fields that
 // do not apply are kafka.NoNode.
 type leadershipChange struct {
-	// remove is a broker that leaves all ISRs and loses all leaderships.
+	// remove is the ID of a broker that must leave all ISRs and stop leading partitions.
 	remove kafka.NodeID
-	// add is a broker that is being unfenced. It may become a leader although the metadata image still shows it as
-	// fenced.
+	// add is the ID of a broker that is being unfenced. That broker may become a partition leader although the metadata
+	// image still shows it as fenced.
 	add kafka.NodeID
 	// unclean is a broker that stopped without a clean shutdown. It may have lost acknowledged records, so it leaves
 	// the ISRs and ELRs.

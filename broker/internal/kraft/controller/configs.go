@@ -223,8 +223,8 @@ func isKnownResourceType(t metadata.ResourceType) bool { return t.String() != "U
 // resourceCount counts how often each resource occurs in a request.
 type resourceCount map[metadata.ConfigResource]int
 
-// checkDuplicate reports whether a config resource occurs in the request more than once, and whether an earlier call
-// has already found that duplicate.
+// checkDuplicate reports whether the config resource r occurs in the request more than once. reported is true if an
+// earlier call has already returned that result for r.
 func (n resourceCount) checkDuplicate(r metadata.ConfigResource) (duplicate, reported bool) {
 	count := n[r]
 	if count > 1 {

@@ -96,7 +96,8 @@ type Core struct {
 	// partition is waiting.
 	nextRecoveryLog time.Time
 	// internalTopicsMayGrow is set once the cluster has several brokers and the replication factor of the internal
-	// topics has been raised as far as currently possible. Tick then skips that check.
+	// topics has been raised as far as currently possible. While it is set, Tick does not check whether these topics
+	// need more replicas.
 	internalTopicsMayGrow bool
 	// minISROffset is a metadata log offset at or after the last change of a min.insync.replicas config.
 	minISROffset kafka.Offset

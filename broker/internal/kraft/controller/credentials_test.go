@@ -28,7 +28,7 @@ func (b *harness) createToken(requester string, renewer string) *kmsg.CreateDele
 	}).Response.(*kmsg.CreateDelegationTokenResponse)
 }
 
-func TestDelegationTokenLifecycle(t *testing.T) {
+func TestDelegationTokenCanBeRenewedAndExpired(t *testing.T) {
 	b := activeHarness(t, metadata.NewestMetadataVersion, "delegation.token.secret.key=k")
 	created, token := b.now, b.createToken("User:owner", "renewer")
 	b.core.Load(b.image) // Simulate a controller failover.
@@ -87,7 +87,7 @@ func TestDelegationTokenLifecycle(t *testing.T) {
 	}
 }
 
-func TestCreateDelegationTokenErrors(t *testing.T) {
+func TestCreateDelegationTokenRejectsInvalidRequests(t *testing.T) {
 	const key = "delegation.token.secret.key=k"
 	full := activeHarness(t, metadata.NewestMetadataVersion, key)
 	full.do(func() (r Result) {
@@ -142,7 +142,7 @@ func TestAlterScramCredentialsReturnsResultPerUser(t *testing.T) {
 	}
 }
 
-func TestSuperUsersShortenButDoNotExtendTokens(t *testing.T) {
+func TestSuperUserCanShortenButNotExtendTokenLifetime(t *testing.T) {
 	b := activeHarness(t, metadata.NewestMetadataVersion, "delegation.token.secret.key=k", "super.users=User:root")
 	token := b.createToken("User:owner", "renewer")
 	expire := func(periodMs int64) *metadata.DelegationTokenRecord {

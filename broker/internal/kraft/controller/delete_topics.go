@@ -97,8 +97,8 @@ func (d *topicResolver) count(t *kmsg.DeleteTopicsRequestTopic) {
 }
 
 // resolve looks up one topic of a DeleteTopics request by name or by ID. skip is true for a duplicate entry that needs
-// no entry of its own in the response. Together with an error, topic is non-nil only if the client already knows both
-// the topic's name and its ID.
+// no entry of its own in the response. If err is not nil, the topic is returned only if the client already knows both
+// its name and its ID.
 func (d *topicResolver) resolve(t *kmsg.DeleteTopicsRequestTopic) (topic *metadata.Topic, err error, skip bool) {
 	id := kafka.UUID(t.TopicID)
 	switch {

@@ -20,11 +20,11 @@ type brokerState struct {
 	lastContact time.Time
 	// metadataOffset is the metadata offset that the broker last reported, or -1.
 	metadataOffset kafka.Offset
-	// registrationOffset is the offset of the broker's registration record. The broker must reach it before it is
-	// unfenced.
+	// registrationOffset is the offset of the broker's registration record. The broker is unfenced only after it has
+	// applied the metadata up to this offset.
 	registrationOffset kafka.Offset
-	// shutdownOffset is the offset that every active broker must reach before this broker may stop. It is -1 outside of
-	// a controlled shutdown.
+	// shutdownOffset is the metadata offset that every active broker must reach before this broker may stop. It is -1
+	// unless this broker is in controlled shutdown.
 	shutdownOffset kafka.Offset
 	// reports describes the broker's partition logs as of its last heartbeat, for electing the most complete replica.
 	// noLogReports is set if that heartbeat showed that the broker does not support such reports.
@@ -89,9 +89,11 @@ const (
 	stateShutdownNow
 )
 
-// BrokerHeartbeat renews a broker's session and advances its state. A broker stays fenced until it has caught up with
-// its registration, and is then unfenced. It stays in controlled shutdown until it leads no partition and all other
-// brokers have seen that, and may then stop. A broker that has been replaced gets STALE_BROKER_EPOCH.
+// BrokerHeartbeat renews a broker's session and updates the broker's state. It returns STALE_BROKER_EPOCH if the broker
+// has been replaced.
+//
+// A broker stays fenced until it has applied its own registration record, and is then unfenced. A broker in controlled
+// shutdown may stop once it leads no partition and all other brokers have seen the leader changes.
 func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) Result {
 	b, err := c.checkBrokerEpoch(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
 	if err != nil {

@@ -108,8 +108,8 @@ func (c *Core) startGrowingInternalTopics() []metadata.Record {
 		return nil
 	}
 	records := c.growInternalTopics()
-	// Set the flag only when there are no more records to write. If these records are not written, the next Tick then
-	// tries again.
+	// Set internalTopicsMayGrow only when the internal topics need no more changes. If writing the returned records
+	// fails, the next Tick then tries again.
 	c.internalTopicsMayGrow = len(records) == 0
 	return records
 }
@@ -185,8 +185,8 @@ func (c *Core) addReplicas(
 }
 
 // restoreMinISR returns the records that remove the temporary min.insync.replicas override that growInternalTopics sets
-// on an internal topic. It removes the override once, with the given ISR changes applied, every partition could lose
-// one broker and still meet the configured min.insync.replicas.
+// on an internal topic. The override is removed when every partition of the topic has more in-sync replicas than the
+// configured min.insync.replicas. The ISRs are checked with the given changes applied.
 func (c *Core) restoreMinISR(changes []metadata.Record) []metadata.Record {
 	var records []metadata.Record
 	for _, internal := range c.internalTopics() {

@@ -104,7 +104,7 @@ func TestTransactionLogWithAddedReplicasSurvivesLossOfAnyBroker(t *testing.T) {
 	}
 }
 
-func TestInternalTopicMinISRIsRestoredOnlyWithSpareInSyncReplica(t *testing.T) {
+func TestInternalTopicMinISRIsRestoredOnlyWhenISRExceedsIt(t *testing.T) {
 	b := grownTransactionLog(t, 2, "default.replication.factor=3")
 	b.kill(2)
 	b.join(3)

@@ -222,8 +222,9 @@ func checkImage(t *rapid.T, c *Core, before, image *metadata.Image) {
 				continue
 			}
 			checkEpochs(t, old.Partition(id), p, name)
-			// The ELR must be empty if the ISR meets min.insync.replicas. Use the effective minimum from before the
-			// operation, because reassigning partition 0 to fewer replicas can lower it for the whole topic.
+			// The ELR must be empty if the ISR meets min.insync.replicas. Use the effective min.insync.replicas from
+			// before the operation, because a reassignment that shrinks partition 0 can lower that value for the whole
+			// topic.
 			if !p.Equal(old.Partition(id)) && len(p.ISR) >= c.effectiveMinISR(old) && len(p.ELR) > 0 {
 				t.Fatalf("%s: eligible leader replicas beside an ISR that is large enough", name)
 			}

@@ -11,9 +11,9 @@ import (
 type electionPolicy int8
 
 const (
-	// electOnline keeps the current leader if it is still valid, and otherwise elects the first in-sync replica. If
-	// there is none, it elects the replica with the most complete log, but only once it is certain that no acknowledged
-	// record would be lost (see the type recovery).
+	// electOnline keeps the current leader if it is still valid, and otherwise elects the first in-sync replica. If no
+	// replica is in sync, it elects the replica with the most complete log. That election waits until it is certain
+	// that no acknowledged record would be lost (see the recovery type).
 	electOnline electionPolicy = iota
 	// electPreferred elects the preferred (first) replica if possible, and otherwise behaves like electOnline.
 	electPreferred
@@ -40,7 +40,8 @@ type partitionChange struct {
 	// uncleanShutdown is a broker whose replicas may have lost data, or kafka.NoNode.
 	uncleanShutdown kafka.NodeID
 
-	// The fields below hold the target state. newPartitionChange initializes them to the current state.
+	// The fields below hold the state that the partition will have after the change. newPartitionChange initializes
+	// them to the partition's current state.
 	isr, replicas, removing, adding []kafka.NodeID
 	elr, lastKnownELR, formerISR    []kafka.NodeID
 	recovery                        metadata.LeaderRecoveryState

@@ -30,8 +30,8 @@ type rack struct {
 	unfenced, fenced brokerRing
 }
 
-// brokerRing iterates over brokers round robin for replica placement. For each new partition, it starts one broker
-// later than for the previous one.
+// brokerRing iterates over brokers in round-robin order for replica placement. The starting position advances by one
+// broker for each new partition.
 type brokerRing struct {
 	brokers              []kafka.NodeID
 	index, offset, round int
@@ -144,8 +144,8 @@ func (p *placer) place(partitions, replicationFactor int) ([][]kafka.NodeID, err
 // must be unfenced.
 func (p *placer) placeOne(replicationFactor int) []kafka.NodeID {
 	if p.round == p.unfenced && p.unfenced > 1 {
-		// Every unfenced broker has had its turn as the leader. Shuffle, so that the next partitions do not repeat the
-		// same assignments.
+		// Every unfenced broker has been chosen as a partition leader once. Shuffle the brokers, so that the next
+		// partitions do not get the same replica assignments.
 		p.shuffle()
 		p.round = 0
 	}

@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// quotaKind describes the valid values of a quota.
+// quotaKind describes the numeric type and the maximum value of a client quota.
 type quotaKind struct {
 	// name is the quota's numeric type as Kafka's error messages write it, including "a" or "an". maxValue is the
 	// largest valid value. If name is empty, any positive value is valid, including fractions.

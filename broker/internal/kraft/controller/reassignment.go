@@ -18,7 +18,8 @@ import (
 func (c *Core) AlterPartitionReassignments(_ time.Time, req *kmsg.AlterPartitionAssignmentsRequest) Result {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	resp.Version = req.Version
-	if len(req.Topics) == 0 { // As in Apache Kafka, an empty request does not echo AllowReplicationFactorChange.
+	if len(req.Topics) == 0 {
+		// As in Apache Kafka, the response to an empty request does not echo AllowReplicationFactorChange.
 		resp.ErrorMessage = kmsg.StringPtr("")
 		return Result{Response: resp}
 	}

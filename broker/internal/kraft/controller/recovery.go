@@ -97,12 +97,13 @@ func (r *recovery) safeLeader() (kafka.NodeID, []awaitedBroker) {
 	complete := slices.ContainsFunc(r.members, func(id kafka.NodeID) bool {
 		return r.isOpen(id) && r.report(id).State == logreport.Lossless
 	})
-	// A single replica's report that it has lost no records is not enough, because a replica restored from an old
-	// backup reports the same. Wait for a second replica's report, so that the two logs can be compared.
+	// Do not trust a single replica's report that it has lost no records, because a replica restored from an old backup
+	// would send the same report. Wait for a second replica's report, so that the two logs can be compared.
 	complete = complete && len(filter(r.replicas, r.isOpen)) >= min(2, len(r.replicas)-1)
 	members := r.members
 	if len(members) == 0 {
-		// An Apache Kafka controller has cleared the ELR, so any replica may hold committed records.
+		// The ELR and the last known ELR are empty because an Apache Kafka controller has cleared them. Any replica may
+		// therefore hold committed records.
 		members = r.replicas
 	}
 	var waits []awaitedBroker
@@ -156,9 +157,9 @@ func (r *recovery) mostComplete(candidates []kafka.NodeID) kafka.NodeID {
 	isCandidate := func(id kafka.NodeID) bool { return slices.Contains(candidates, id) }
 	members := filter(r.members, isCandidate)
 	if slices.ContainsFunc(members, r.cannotReport) {
-		// A replica in the ELR or last known ELR cannot report its log end offset, so its log cannot be compared with
-		// the others. It may have more records than any replica that fell behind, so consider only replicas that were
-		// recently in the ISR.
+		// One of the replicas in the ELR or last known ELR cannot report its log end offset, so its log cannot be
+		// compared with the other logs. That replica may have more records than any lagging replica. Therefore,
+		// consider only replicas that were recently in the ISR.
 		candidates = union(members, filter(r.formerISR, isCandidate))
 	}
 	if baseline := r.longestLog(members); baseline != kafka.NoNode {
@@ -209,9 +210,9 @@ func (c *Core) omitsLogReports(id kafka.NodeID) bool {
 // storedReport is the state of one partition log, as a broker has reported it in its last heartbeat.
 type storedReport struct {
 	logreport.Report
-	// settled is set if the controller has processed this report and it caused no partition change. The same report in
-	// later heartbeats is then skipped. That is safe because every other event that can enable a leader election checks
-	// the partition again.
+	// settled is set if the controller has processed this log report without changing the partition. The controller
+	// then skips identical reports in later heartbeats. That is safe because any other event that can enable a leader
+	// election makes the controller check the partition again.
 	settled bool
 }
 
@@ -315,9 +316,9 @@ func (c *Core) logWaitingRecoveries(now time.Time) {
 	}
 }
 
-// waitingRecoveries returns the names of the leaderless partitions whose leader election is waiting for a broker,
-// grouped by that broker and the reason for waiting. It includes only partitions for which at least one broker has
-// reported the state of its replica.
+// waitingRecoveries returns the names of the leaderless partitions whose leader election is waiting for a broker. The
+// names are grouped by that broker and by the reason for waiting. A partition is included only if at least one broker
+// has reported the state of its replica.
 func (c *Core) waitingRecoveries() map[awaitedBroker][]string {
 	waiting, seen := map[awaitedBroker][]string{}, map[logreport.Key]bool{}
 	for _, state := range c.brokers {

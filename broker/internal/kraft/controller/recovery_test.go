@@ -134,7 +134,7 @@ func TestElectionDoesNotWaitForDownBrokerIfReplicasLostNoRecords(t *testing.T) {
 	})
 }
 
-func TestSoleLiveReplicaOutsideELRIsNotElectedDespiteIntactLog(t *testing.T) {
+func TestOnlyLiveReplicaIsNotElectedIfNotInELR(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(1, 2, 3)
 	o.restart(1, logOf(logreport.Lossless, 100, 0, 0))
@@ -162,7 +162,7 @@ func TestElectionAfterOutageWaitsForReplicaWithOfflineLog(t *testing.T) {
 	o.expectLeader(3)
 }
 
-func TestStaleReplicaNeedsUncleanElectionAfterLogLoss(t *testing.T) {
+func TestStaleReplicaNeedsUncleanElectionAfterLeaderLosesLog(t *testing.T) {
 	o := newOutage(t, 1)
 	o.crash(2, 3)
 	o.crash(1)
@@ -174,7 +174,7 @@ func TestStaleReplicaNeedsUncleanElectionAfterLogLoss(t *testing.T) {
 	o.expectLeader(3)
 }
 
-func TestUncleanElectionTakesTheMostCompleteLiveReplica(t *testing.T) {
+func TestUncleanElectionChoosesLiveReplicaWithMostCompleteLog(t *testing.T) {
 	for operation, request := range map[string]string{
 		"elect-leaders": `{"ElectionType": 1, "Topics": [{"Topic": "t", "Partitions": [0]}]}`,
 		"incremental": `{"Resources": [{"ResourceType": "TOPIC", "ResourceName": "t",
@@ -195,7 +195,8 @@ func TestUncleanElectionTakesTheMostCompleteLiveReplica(t *testing.T) {
 }
 
 // Broker 1 was the leader in epoch 1 and wrote a record that was never committed. At the same offset, brokers 2 and 3
-// have a record from epoch 0 that was committed later. Broker 1 must not win because of its higher epoch.
+// have a record from epoch 0 that was committed later. Broker 1 must not be elected, although its log has the highest
+// leader epoch.
 func TestElectionPrefersCommittedRecordsToHigherLeaderEpoch(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(1, 2, 3)

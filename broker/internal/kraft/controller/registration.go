@@ -66,8 +66,8 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 		records = c.removeIncarnation(kafka.NodeID(req.BrokerID), clean, record.LogDirs)
 		record.BrokerEpoch = kafka.BrokerEpoch(c.nextOffset)
 	}
-	// Write the broker's registration record last. If only the earlier records are committed, the broker registers
-	// again and the cleanup of its previous incarnation is repeated.
+	// Write the broker's registration record after the records that clean up its previous incarnation. If only the
+	// cleanup records are committed, the broker registers again and the cleanup is repeated.
 	records = append(records, record)
 	c.brokers[record.BrokerID] = &brokerState{
 		epoch:              record.BrokerEpoch,

@@ -6,9 +6,10 @@ import "time"
 // stalled.
 const ticksPerSession = 8
 
-// MaxTickInterval returns the maximum delay that the caller should schedule between two calls of Tick. The caller
-// detects a stall of the controller when a Tick is overdue, and then extends the broker sessions by the overdue time.
-// MaxTickInterval is therefore the longest part of a stall for which sessions are not extended.
+// MaxTickInterval returns the maximum delay that the caller should schedule between two calls of Tick.
+//
+// An overdue Tick shows that the controller has stalled. The caller then extends the broker sessions by the overdue
+// time. Up to MaxTickInterval of a stall can therefore go undetected.
 func (c *Core) MaxTickInterval() time.Duration { return c.sessionTimeout() / ticksPerSession }
 
 // ExtendSessions extends every broker session by the duration of a stall that ended at now. A stall is a period in

@@ -73,14 +73,15 @@ type Lifecycle struct {
 	incarnation kafka.UUID
 	epoch       atomic.Int64
 	stale       atomic.Bool
-	// When the broker became unable to apply new metadata, or zero if it is able to. Only Run uses it.
+	// stalledSince is the time at which the broker became unable to apply new metadata. It is zero while the broker can
+	// apply metadata. Only Run uses it.
 	stalledSince time.Time
 
 	mu              sync.Mutex // Guards the fields below.
 	ready           bool       // Whether the broker wants to be unfenced.
 	shuttingDown    bool       // Whether the broker has requested a controlled shutdown.
 	fenced          bool       // Whether the last heartbeat response reported the broker as fenced.
-	lostErr         error      // The controller's error once the registration is lost, or nil.
+	lostErr         error      // The controller's error after the broker was unregistered or replaced, or nil.
 	registrationErr error      // The error of the last registration attempt.
 	offline         []kafka.UUID
 	// logReports returns the state of the partition logs to send to the controller in the next heartbeat. It is nil
@@ -144,8 +145,8 @@ func (l *Lifecycle) Register(parent context.Context) error {
 			l.epoch.Store(resp.BrokerEpoch)
 			l.o.Logger.Info("Registered broker",
 				"brokerId", int32(l.o.NodeID), "brokerEpoch", resp.BrokerEpoch, "incarnationId", l.incarnation.String())
-			// Wait until the local metadata contains the registration. Broker epochs are metadata log offsets, and this
-			// one is at most the offset of the registration record.
+			// Wait until the local metadata contains the registration. A broker epoch is a metadata log offset at or
+			// before the broker's registration record, so it can be used as the offset to wait for.
 			return l.o.Metadata.WaitOffset(ctx, kafka.Offset(resp.BrokerEpoch))
 		case !isRetriable(err):
 			return fmt.Errorf("register broker %d: %w", l.o.NodeID, err)
@@ -159,8 +160,8 @@ func (l *Lifecycle) Register(parent context.Context) error {
 			l.o.Logger.Warn("Registering the broker failed, trying again", "err", err)
 		case !logged:
 			// Wait for the old session to expire instead of reusing the previous incarnation ID. Apache Kafka's
-			// controller would accept that ID immediately, but would keep the broker in controlled shutdown, where it
-			// gets no new partitions.
+			// controller would accept the old ID immediately. But it would keep the broker in controlled shutdown, so
+			// the broker would get no new partitions.
 			l.o.Logger.Info("Waiting for the session of the previous broker with this ID to expire",
 				"brokerId", int32(l.o.NodeID), "err", err,
 				"cause", "this node was stopped less than broker.session.timeout.ms ago, or another node has the "+

@@ -334,7 +334,7 @@ func TestRegisterReportsWhichDeadlineExpired(t *testing.T) {
 	})
 }
 
-func TestControlledShutdown(t *testing.T) {
+func TestControlledShutdownCompletesWithoutDelay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, newFormattedFS(t))
 		defer n.stop()

@@ -28,13 +28,14 @@ func (l *Lifecycle) endPreviousSession(ctx context.Context) {
 	req.BrokerID, req.BrokerEpoch = int32(b.ID), int64(b.Epoch)
 	req.CurrentMetadataOffset = int64(l.o.Metadata.PublishedOffset())
 	req.WantFence, req.WantShutdown = true, true
-	// Ignore the response, because the next registration attempt shows whether the old session has ended.
+	// Ignore the heartbeat response. The next registration attempt shows whether the previous incarnation's session has
+	// ended.
 	_, _ = l.o.Controller.BrokerHeartbeat(ctx, req)
 }
 
-// isSuccessorOf reports whether this process is a restart of the registered broker b. That is the case if it has all
-// the addresses of b and holds the lock of one of its log directories. Either condition alone could result from a
-// copied configuration or a copied disk.
+// isSuccessorOf reports whether this process is a restart of the registered broker b. That is the case if this process
+// has all the listener addresses of b and has locked one of b's log directories. Both conditions are needed, because a
+// copied configuration would meet the first and a copied disk the second.
 func (l *Lifecycle) isSuccessorOf(b *metadata.Broker) bool {
 	for _, e := range b.Endpoints {
 		if !slices.Contains(l.o.Listeners, Listener{

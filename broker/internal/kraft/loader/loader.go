@@ -151,8 +151,7 @@ func (l *Loader) WaitOffset(ctx context.Context, offset kafka.Offset) error {
 	case <-w.done:
 		return nil
 	case <-ctx.Done():
-		// The canceled caller's entry stays in the list of waiters, and is removed when the metadata reaches its
-		// offset.
+		// Leave this call's entry in the list of waiters. It is removed when the metadata reaches the requested offset.
 		return ctx.Err()
 	}
 }

@@ -72,7 +72,8 @@ func TestSlowSubscriberGetsMergedDeltas(t *testing.T) {
 	})
 }
 
-// The records of a metadata transaction are committed one by one, and become visible only at its end.
+// The records of a metadata transaction are committed one by one. They become visible together when the transaction
+// ends.
 func TestTransactionIsVisibleAtomically(t *testing.T) {
 	l := New()
 	config := &metadata.ConfigRecord{

@@ -34,7 +34,7 @@ func TestReplicaLogsAreComparedByEpochAndEndOffset(t *testing.T) {
 	}
 }
 
-func TestHeartbeatShowsWhetherLogReportsAreSupported(t *testing.T) {
+func TestHeartbeatIndicatesSupportForLogReports(t *testing.T) {
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	if _, supported, err := Extract(req); supported || err != nil {
 		t.Errorf("without the field: %t, %v", supported, err)

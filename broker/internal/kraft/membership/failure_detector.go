@@ -75,8 +75,8 @@ func (d *FailureDetector) listenerDown(ctx context.Context, p peer.Process) {
 	case p.BrokerEpoch == peer.NoBrokerEpoch:
 		d.quorum.ReportVoterDown(ctx, p.Node)
 	default:
-		// Ignore the error. Fencing the dead broker fails if another controller is active, and that controller detects
-		// the broker's failure itself.
+		// Ignore the error. Fencing the dead broker fails if another controller is active. In that case, the active
+		// controller detects the broker's failure itself.
 		_ = channel.NewLocal(d.quorum).FenceIfDisconnected(ctx, p, d.Inbound)
 	}
 }

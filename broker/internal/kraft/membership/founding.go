@@ -96,10 +96,11 @@ func DetectCluster(ctx context.Context, o DetectOptions) (Detection, error) {
 		b.MetadataDir, node.id, node.clusterID)
 }
 
-// detectionTime returns how long a new controller waits for connections from an existing cluster before it creates its
-// own. It applies if the configuration lists no other controller. The result is 0 for a development node, which must
-// start immediately. A node counts as one if its port is 0, its host is localhost, or it has a loopback address and no
-// configured cluster ID.
+// detectionTime returns how long a new controller waits for connections from an existing cluster before it creates a
+// new cluster. The wait applies if the configuration lists no other controller.
+//
+// The result is 0 for a development node, which must start immediately. A development node is one whose port is 0,
+// whose host is localhost, or that has a loopback address and no configured cluster ID.
 func detectionTime(static *config.Static) time.Duration {
 	b := static.Broker
 	var host string
@@ -187,8 +188,8 @@ func (d *nodeDetector) inspect(req kmsg.Request) {
 			d.record(clusterNode{id: kafka.NodeID(req.From), clusterID: req.ClusterID, isController: true})
 		}
 	case *kmsg.FetchRequest:
-		// A fetch from offset 0 does not prove that a cluster exists, because a new broker may start together with the
-		// first controller.
+		// A Fetch request for offset 0 does not prove that a cluster already exists. It may come from a new broker that
+		// is starting at the same time as the first controller.
 		if req.ClusterID != nil && len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1 &&
 			req.Topics[0].Partitions[0].FetchOffset > 0 {
 			d.record(clusterNode{id: kafka.NodeID(max(req.ReplicaID, req.ReplicaState.ID)), clusterID: *req.ClusterID})

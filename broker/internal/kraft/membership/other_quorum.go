@@ -70,15 +70,16 @@ func (m *Member) WatchForOtherQuorum(ctx context.Context) error {
 	}
 }
 
-// isOtherQuorum reports whether resp describes a different, working quorum. Such a quorum has a voter with this node's
-// ID, but shares no voter (node ID and directory ID) with own, this node's voter set. A response from a deposed leader
-// of this node's own quorum does not match, because that leader shares voters with own or has not heard from a majority
-// within the election timeout.
+// isOtherQuorum reports whether resp describes a working quorum other than this node's. own is this node's voter set.
+// The other quorum has a voter with this node's ID, but no voter whose node ID and directory ID are both in own.
+//
+// The result is false for a response from a former leader of this node's own quorum. Such a leader either shares voters
+// with own, or has not heard from a majority within the election timeout.
 func isOtherQuorum(resp *kmsg.DescribeQuorumResponse, own []quorum.Voter, b *config.Broker) bool {
 	if resp.ErrorCode != 0 || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		return false
 	}
-	voters := resp.Topics[0].Partitions[0].CurrentVoters // Only an active leader lists the voters.
+	voters := resp.Topics[0].Partitions[0].CurrentVoters // Empty unless the sender is the active quorum leader.
 	// The leader's own last fetch timestamp in a DescribeQuorum response is the current time on the leader's clock.
 	var nowMs int64
 	for _, v := range voters {

@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-func TestSecondQuorumWithSameClusterIDIsRecognized(t *testing.T) {
+func TestSecondQuorumWithSameClusterIDIsDetected(t *testing.T) {
 	const now, stale = 100_000, 90_000
 	voter := func(id int32, disk byte, heardMs int64) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
 		return kmsg.DescribeQuorumResponseTopicPartitionReplicaState{

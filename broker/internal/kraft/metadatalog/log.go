@@ -175,8 +175,8 @@ func (l *Log) ReadBatches(from, to kafka.Offset) ([]record.Batch, error) {
 			return nil, l.CorruptionError(from, fmt.Errorf("the batch at offset %d: %w", from, err))
 		}
 		if err != nil {
-			// Return the valid batches read so far. The next batch is either cut off by the read size limit, or
-			// corrupt, which the next read reports.
+			// Return the valid batches read so far. The next batch is either truncated by the read size limit or
+			// corrupt. If it is corrupt, the next call returns the error.
 			break
 		}
 		batches = append(batches, b)

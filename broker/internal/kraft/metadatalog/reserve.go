@@ -25,8 +25,8 @@ const (
 	upkeepBytesPerPartition = 2 << 10
 	maxUpkeepBytes          = 256 << 20
 	growthBytes             = 512 << 10
-	// idleBytes is the preallocated disk space that NoOp records may use. It is also the step by which the preallocated
-	// space is extended.
+	// idleBytes is the amount of preallocated disk space that NoOp records may use. The preallocated space also grows
+	// in increments of this size.
 	idleBytes = 512 << 10
 	// minStepBytes is the smallest amount by which the log tries to extend its preallocated space. It is the usual size
 	// of a disk block.
@@ -46,18 +46,18 @@ const (
 	// PriorityUpkeep is for records that keep the cluster running: registrations, fencing, and changes of
 	// leaders and ISRs.
 	PriorityUpkeep
-	// PriorityCritical is for records that free disk space, for elections, and for all records that a
-	// leader has already accepted.
+	// PriorityCritical is for records that free disk space, records that an election writes, and all records that the
+	// quorum leader has already accepted.
 	PriorityCritical
 )
 
-// reserve is the space that is preallocated for one segment.
+// reserve describes the disk space that is preallocated for one segment file.
 type reserve struct {
 	path string
 	end  int64 // The position in the file up to which space is allocated.
-	// rejected is set when an append is rejected for lack of disk space, and cleared when the disk has space again. The
-	// amount of preallocated space alone would not show a full disk, because a large append can be rejected while all
-	// of that space is unused.
+	// rejected is set when an append is rejected for lack of disk space, and cleared when the disk has space again. A
+	// full disk cannot be detected from the remaining preallocated space alone, because a large append can be rejected
+	// before any of that space is used.
 	rejected bool
 }
 
@@ -120,7 +120,7 @@ func (l *Log) extendReserve(n int64) (left int64, err error) {
 		if err == nil {
 			l.reserve.end += step
 		} else if vfs.Classify(err) != vfs.Full {
-			return complete, nil // Preallocation failed for another reason than a full disk, so let the write proceed.
+			return complete, nil // Preallocation failed although the disk is not full, so let the write proceed.
 		}
 	}
 	return l.reserve.end - end, nil

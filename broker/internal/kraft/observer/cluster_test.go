@@ -366,7 +366,8 @@ func (c *testCluster) responseLocked(
 		p.SnapshotID.Epoch = int32(c.snapshot.Epoch)
 		return p, false
 	}
-	last := c.snapshot // Find the end offset of the last epoch up to the fetcher's last fetched epoch.
+	// Find the highest epoch that does not exceed the request's last fetched epoch, and its end offset.
+	last := c.snapshot
 	for _, b := range c.batches {
 		if b.LeaderEpoch() <= from.Epoch {
 			last = snapshot.ID{Offset: b.NextOffset(), Epoch: b.LeaderEpoch()}

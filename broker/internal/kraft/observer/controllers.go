@@ -23,7 +23,7 @@ type controllerAddresses struct {
 
 	mu     sync.Mutex // Guards the fields below. No other lock is acquired while it is held.
 	voters []record.Voter
-	// leader and leaderAddress come from the latest response that named the leader's endpoint.
+	// leader and leaderAddress are the quorum leader's ID and address, from the latest response that contained them.
 	leader        kafka.NodeID
 	leaderAddress string
 	// outcomes holds the error of the last request to each controller since the leader was lost.

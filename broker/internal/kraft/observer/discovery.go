@@ -48,7 +48,7 @@ type controllerState struct {
 	// reportedEpoch is the epoch in the controller's last response. If it is current, the next fetch may be a long
 	// poll.
 	reportedEpoch kafka.LeaderEpoch
-	failures      int // Failed requests since the last response.
+	failures      int // The number of failed requests since the controller last responded.
 	// retryAt is the earliest time of the next request.
 	retryAt time.Time
 }
@@ -123,8 +123,8 @@ func (d *leaderDiscovery) onFailure(now time.Time, id kafka.NodeID) {
 	}
 }
 
-// mayLongPoll reports whether the next Fetch request to controller id may use long polling. That requires that its last
-// response had the current leader epoch.
+// mayLongPoll reports whether the next Fetch request to controller id may use long polling. That is the case if the
+// controller's last response contained the current leader epoch.
 func (d *leaderDiscovery) mayLongPoll(id kafka.NodeID) bool {
 	return d.stateOf(id).reportedEpoch == d.epoch
 }

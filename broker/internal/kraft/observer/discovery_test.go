@@ -29,7 +29,7 @@ func simulateDiscovery(
 		if hint, ok := respond(to, at); ok {
 			q.onResponse(now, to, hint)
 			if hint.fromLeader {
-				q.delayNext(now, to, maxWait) // The leader holds the next fetch as a long poll.
+				q.delayNext(now, to, maxWait) // Simulate long polling, in which the leader delays its next response.
 			}
 		} else {
 			q.onFailure(now, to)
@@ -75,8 +75,8 @@ func TestDiscoveryLimitsRequestRateWithoutLeader(t *testing.T) {
 	}
 }
 
-// The observer loses its connection to the quorum leader, but no election follows. The observer must reconnect to that
-// leader although no controller reports a leader change.
+// The observer loses its connection to the quorum leader, but no election follows. The observer must reconnect to the
+// same leader without waiting for a leader change.
 func TestUnreachableLeaderIsRetried(t *testing.T) {
 	start := time.Unix(1000, 0)
 	q := newLeaderDiscovery(1, 7)
@@ -120,8 +120,8 @@ func TestStaleLeaderHintsAreIgnored(t *testing.T) {
 	}
 }
 
-// A leader rejects a request that was sent with an older epoch. That does not mean that it has resigned, so it is
-// queried again immediately.
+// The quorum leader rejects a Fetch request that has an old epoch. The rejection does not mean that the leader has
+// resigned, so the observer retries on the same leader immediately.
 func TestFetchWithStaleEpochIsRetriedOnSameLeaderWithoutBackoff(t *testing.T) {
 	now := time.Unix(1000, 0)
 	for stale, want := range map[bool]time.Duration{true: 0, false: maxPause} {

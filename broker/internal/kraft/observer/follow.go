@@ -159,8 +159,8 @@ func (x *Observer) applyResponse(ctx context.Context, from kafka.NodeID, p *kmsg
 		return err
 	}
 	if x.log.LogEndOffset() == end && x.applied.Offset == applied {
-		// The response had no new data. The leader normally delays such a response (long polling), but pause anyway to
-		// avoid a busy loop if it did not.
+		// The response had no new data. The leader normally delays an empty response (long polling). Pause anyway, to
+		// avoid a busy loop if the leader responds immediately.
 		x.discovery.delayNext(time.Now(), from, minPause)
 	}
 	return nil

@@ -109,8 +109,8 @@ func (x *Observer) open() (err error) {
 		return err
 	}
 	x.Snapshots, x.applied = snapshots, newest.Header
-	// Run log recovery from offset 0 instead of from the snapshot, because the log before the snapshot may not have
-	// been synced to disk.
+	// Run log recovery from offset 0 instead of from the snapshot's offset, because the records before that offset may
+	// not have been synced to disk.
 	if x.log, err = metadatalog.Open(options, 0, snapshots.Oldest().Offset); err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (x *Observer) logEnd() snapshot.ID {
 	if epoch, ok := x.log.EpochForOffset(end - 1); ok && end > x.log.LogStartOffset() {
 		return snapshot.ID{Offset: end, Epoch: epoch}
 	}
-	return x.applied.ID // The log is empty and starts at the snapshot.
+	return x.applied.ID // The log is empty, so its end is the end of the snapshot.
 }
 
 // Run replicates the metadata until ctx is done, and then returns nil. It returns an error if the disk fails, if the

@@ -125,13 +125,13 @@ func TestObserverWritesAndLoadsOwnSnapshots(t *testing.T) {
 		for _, topic := range strings.Split("abcdefghij", "") {
 			c.write(topic)
 			x.expect(strings.Split("abcdefghij"[:strings.Index("abcdefghij", topic)+1], "")...)
-			// Wait until any scheduled snapshot is written, because no new one is scheduled before that.
+			// Wait until a pending snapshot has been written. The next snapshot cannot be scheduled until then.
 			synctest.Wait()
 		}
 		newest := x.Snapshots.Newest()
 		x.stop()
-		// Each topic config advances the offset by one after the initial control batch, so a recent snapshot ends at
-		// offset 8 or later.
+		// The test has written ten config records, one per offset. A recent snapshot therefore ends at offset 8 or
+		// later.
 		if newest.Offset < 8 || len(newest.Voters) != 3 {
 			t.Fatalf("the newest snapshot is %+v", newest)
 		}

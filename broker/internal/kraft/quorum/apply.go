@@ -22,7 +22,7 @@ func (q *Quorum) apply(entries []*raftpb.Entry) error {
 			return err
 		}
 		last := batches[len(batches)-1]
-		if last.NextOffset() > end { // Apply a batch only when its last entry is committed.
+		if last.NextOffset() > end { // Apply a batch only when all of its records are committed.
 			end = last.BaseOffset()
 			continue
 		}

@@ -154,7 +154,7 @@ func TestThreeVotersFailOverAndCatchUpFromSnapshot(t *testing.T) {
 			t.Fatalf("status %+v", status)
 		}
 
-		// A single remaining voter is not a majority.
+		// Stop all voters except the leader. The leader then has no majority, so the write must fail.
 		for _, v := range simVoters() {
 			if q := n.node(v.ID); q != nil && q != third {
 				n.stop(t, q)
@@ -177,7 +177,7 @@ func TestLostLeadershipFailsUncommittedOperations(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.runPendingWork(n)
-	s.inFlight = nil // Drop the messages, so that no follower gets the record.
+	s.inFlight = nil // Drop the leader's raft messages, so that no follower receives the record.
 	other := s.nodes[1]
 	if other == n {
 		other = s.nodes[2]

@@ -117,7 +117,7 @@ func TestAcknowledgedOperationsSurviveCrashes(t *testing.T) {
 				q.runBackgroundWork()
 			}
 		}
-		// Sometimes the crash interrupts an append.
+		// In half of the runs, simulate a crash between an append and its fsync.
 		if random.IntN(2) == 0 {
 			writeUnsynced(t, q)
 		}

@@ -87,9 +87,9 @@ func (q *Quorum) mustAbstain(m *raftpb.Message) bool {
 	return false
 }
 
-// endEmptyStart lifts the voting restriction of a node that started with an empty disk, once the node has applied the
-// log up to the leader's commit index. The node must also have applied a record of the current epoch, because until
-// then the leader's commit index may be missing records that earlier leaders committed.
+// endEmptyStart lifts the voting restriction of a node that started with an empty disk. It does so once the node has
+// applied the log up to the leader's commit index, including a record of the current epoch. Until such a record is
+// committed, the leader's commit index may not cover all records that earlier leaders committed.
 func (q *Quorum) endEmptyStart() {
 	if q.emptyStart == nil || q.applied.index() < q.emptyStart.commit ||
 		uint64(q.applied.epoch) != q.node.BasicStatus().HardState.GetTerm() {

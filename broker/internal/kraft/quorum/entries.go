@@ -68,8 +68,8 @@ func (q *Quorum) unpack(m *raftpb.Message) {
 		return
 	}
 	m.Entries = nil
-	// The first index of the append message may be in the middle of a record batch. If the local log already has that
-	// batch, move the index to the end of the batch. If it does not, raft rejects the message.
+	// The Index field of the append message may point into the middle of a record batch. If the local log already has
+	// that batch, advance Index to the end of the batch. Otherwise leave it unchanged, and raft rejects the message.
 	if base := uint64(record.Batch(packed[0].GetData()).BaseOffset()); base > m.GetIndex() {
 		if epoch, ok := q.log.epochOf(base); ok && uint64(epoch) == m.GetLogTerm() {
 			m.Index = &base

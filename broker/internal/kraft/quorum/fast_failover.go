@@ -40,8 +40,8 @@ func (q *Quorum) failOver(gone kafka.NodeID) {
 		q.failover = fastFailover{deadLeader: gone, epoch: epoch, began: q.o.Now()}
 		status = q.node.BasicStatus()
 	}
-	// Start an election only in the dead leader's epoch. A higher epoch means that another voter has already started
-	// one, and if that fails, raft's election timeout starts the next.
+	// Start an election only if the current epoch is still that of the dead leader. A higher epoch means that another
+	// voter has already started an election. If that election fails, raft starts a new one after its election timeout.
 	s := q.failover
 	electing := status.Lead == raft.None && s.deadLeader == gone && s.epoch == epoch &&
 		status.RaftState != raft.StateCandidate

@@ -35,7 +35,7 @@ type FetchOptions struct {
 type FetchResult struct {
 	Leader kafka.NodeID // The quorum leader, or kafka.NoNode if there is none.
 	Epoch  kafka.LeaderEpoch
-	Err    error // FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER, or a read error.
+	Err    error // FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER, or a log read error.
 	// HighWatermark is -1 until the leader has committed a record in its own epoch. Before that, its value may be lower
 	// than the previous leader's, and the high watermark must never appear to decrease.
 	HighWatermark  kafka.Offset
@@ -106,8 +106,10 @@ func (q *Quorum) fetch(o FetchOptions) FetchResult {
 }
 
 // CheckFollower returns INCONSISTENT_CLUSTER_ID if a fetching node belongs to a different quorum that has the same
-// cluster ID. It assumes so if the node has never registered with this quorum and has records that are not in this log.
-// The response to such a node must not include the leader epoch or the diverging offset, because the node would then
+// cluster ID. A node counts as such if it has never registered with this quorum and has records that this quorum's log
+// does not have.
+//
+// The Fetch response to that node must not include the leader epoch or the diverging offset. Otherwise the node would
 // truncate its log and leave its own cluster.
 func (q *Quorum) CheckFollower(o FetchOptions) error {
 	image := q.Metadata.Image()

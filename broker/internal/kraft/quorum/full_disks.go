@@ -41,16 +41,18 @@ func MinPriorityOf(req *kmsg.FetchRequest) (p metadatalog.Priority) {
 	return p
 }
 
-// carriesMinPriority reports whether the RejectHint field of the raft message m holds the sender's disk space status,
-// which is the lowest metadatalog.Priority of records that it still has room to append. The field is free for this use
-// because raft itself sets it only in rejections.
+// carriesMinPriority reports whether the RejectHint field of the raft message m holds the sender's disk space status.
+// That status is the lowest metadatalog.Priority of records that the sender still has room to append. The field can be
+// reused for this because raft itself sets it only in rejections.
 func carriesMinPriority(m *raftpb.Message) bool {
 	return m.GetType() == raftpb.MsgHeartbeatResp || m.GetType() == raftpb.MsgAppResp && !m.GetReject()
 }
 
-// fullDisks tracks the other nodes that have reported a full metadata log disk, with the lowest record priority for
-// which each still has space. The entry of a node that is down is kept until the next election, because after its
-// restart the node must store all records that it has missed.
+// fullDisks tracks the other nodes that have reported a full metadata log disk. For each node, it holds the lowest
+// record priority for which the node still has space.
+//
+// The entry of a node that is down is kept until the next election, because the node must store all missed records
+// after its restart.
 type fullDisks struct {
 	mu     sync.Mutex // Guards byNode.
 	byNode map[kafka.NodeID]metadatalog.Priority
@@ -87,9 +89,11 @@ func (d *fullDisks) reset() {
 }
 
 // checkDiskSpace returns KAFKA_STORAGE_ERROR if full disks prevent the leader from appending size bytes of records with
-// priority p. If the leader's own disk is full, it also starts a leadership transfer, but only if a majority of the
-// voters has room for these records and more room than the leader. Otherwise leadership would rotate among voters with
-// equally full disks, and each election would use up preallocated disk space.
+// priority p.
+//
+// If the leader's own disk is full, checkDiskSpace may also start a leadership transfer. It does so only if a majority
+// of the voters has room for these records and more room than the leader. Otherwise leadership would rotate among
+// voters with equally full disks, and each election would use up preallocated disk space.
 //
 // Differs from Kafka: no NoOp records are written while any node's metadata log disk is full.
 func (q *Quorum) checkDiskSpace(size int64, p metadatalog.Priority) error {
@@ -111,15 +115,15 @@ func (q *Quorum) checkDiskSpace(size int64, p metadatalog.Priority) error {
 	return nil
 }
 
-// isMember reports whether node is a voter or a registered broker. Full-disk reports of other nodes are ignored,
-// because a decommissioned node never withdraws its report.
+// isMember reports whether node is a voter or a registered broker. The leader ignores a full disk on any other node,
+// because a decommissioned node would never report that its disk has space again.
 func (q *Quorum) isMember(node kafka.NodeID) bool {
 	_, votes := q.conf.byNode(node)
 	return votes || q.Metadata.Image().Broker(node) != nil
 }
 
-// followersByDiskSpace counts the other voters that are alive and have disk space for records of priority p, and lists
-// the voters that have reported no space for them.
+// followersByDiskSpace returns the number of live followers that have disk space for records of priority p. It also
+// returns the IDs of the followers that have reported too little space for such records.
 func (q *Quorum) followersByDiskSpace(p metadatalog.Priority) (withRoom int, full []kafka.NodeID) {
 	for _, v := range q.conf.voters {
 		switch id := raftIDOf(v); {

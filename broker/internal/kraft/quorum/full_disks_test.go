@@ -134,7 +134,7 @@ func TestQuorumRecoversAfterDisksAreFullForDays(t *testing.T) {
 	}
 }
 
-func TestNoOpsPauseForABrokerWithAFullDisk(t *testing.T) {
+func TestLeaderWritesNoNoOpRecordsWhileBrokerDiskIsFull(t *testing.T) {
 	s := newSimulation(t, 1, 3, 3)
 	s.converge()
 	q := s.leader().q

@@ -40,9 +40,8 @@ func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 		return
 	}
 	if id.Offset <= q.HighWatermark() {
-		// The leader's snapshot is not needed, because this node has already committed the records that it covers.
-		// Skip the download but pass the snapshot message to raft, so that raft reports this node's log position to the
-		// leader.
+		// This node has already committed the records that the leader's snapshot covers, so skip the download. Still
+		// pass the snapshot message to raft, so that raft reports this node's log position to the leader.
 		q.runOnLoop(ctx, func() { q.step(m) })
 		return
 	}
@@ -58,8 +57,8 @@ func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 			// need the previous snapshot.
 			return
 		}
-		// Raft accepts a snapshot only if it lists this node. A joining node is not a voter in it yet, so list the node
-		// as a learner.
+		// Raft accepts a snapshot only if the snapshot's configuration includes this node. A joining node is not among
+		// the snapshot's voters yet, so add it as a learner.
 		voters := q.votersOf(o.header)
 		state := voters.confState()
 		if _, member := voters.byRaftID(q.id); !member {
@@ -125,7 +124,7 @@ func decodeSnapshotID(b []byte) (snapshot.ID, error) {
 	return id, nil
 }
 
-// retention adapts the quorum's log to snapshot.Log.
+// retention implements snapshot.Log, so that the snapshot store can delete old records from the quorum's log.
 type retention struct{ *Quorum }
 
 var _ snapshot.Log = retention{}

@@ -13,7 +13,7 @@ import (
 // leadershipTransfer is a leader's attempt to make another voter the leader. The leader runs no operations meanwhile,
 // and resumes if no voter takes over.
 type leadershipTransfer struct {
-	candidates []uint64 // The voters not yet tried as the new leader, with the most up-to-date one last.
+	candidates []uint64 // The voters that have not been offered the leadership yet. The most up-to-date voter is last.
 	done       []func()
 }
 

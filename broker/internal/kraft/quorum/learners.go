@@ -20,8 +20,7 @@ import (
 
 const (
 	maxLearners = 100
-	// learnerExpiry is the number of election timeouts without a message from a learner after which the leader removes
-	// it.
+	// learnerExpiry is how long the leader keeps a learner that sends no messages, in election timeouts.
 	learnerExpiry = 10
 )
 

@@ -22,8 +22,8 @@ type logPosition struct {
 	epoch  kafka.LeaderEpoch
 }
 
-// index returns the raft index of the last record before p. It equals p.offset, because a record's raft index is its
-// offset + 1.
+// index returns the raft index of the last record before the log position p. A record's raft index is its offset + 1,
+// so the result equals p.offset.
 func (p logPosition) index() uint64 { return uint64(p.offset) }
 
 // id returns the ID of a snapshot that ends at the position.
@@ -39,10 +39,10 @@ func endOf(h snapshot.Header) logPosition {
 type metadataLog struct {
 	records *metadatalog.Log
 	options metadatalog.Options
-	// floor is the position at which the log starts for raft, initially the end of the newest snapshot. Older records
+	// floor is the first log position that raft can read. Initially it is the end of the newest snapshot. Older records
 	// stay on disk until retention deletes them.
 	floor logPosition
-	end   logPosition // The end of the log. It is never before floor.
+	end   logPosition // The position after the last record. It is never before the floor position.
 	// epochs holds the position after the first record of each epoch.
 	epochs []logPosition
 	recent recentBatches

@@ -13,13 +13,13 @@ import (
 
 // The test randomly appends, truncates, advances the start of the log and reopens it, and compares the entries that
 // raft reads with an in-memory model.
-func TestLogFindsBatchesByIndex(t *testing.T) {
+func TestLogReturnsCorrectBatchForEachRaftIndex(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
 	fsys := newFormattedFS(t)
 	q := open(t, smallSegments(testOptions(t, fsys)))
 	voters := q.conf
 	l := q.log
-	model := []record.Batch{nil} // The batch for each raft index.
+	model := []record.Batch{nil} // The expected record batch at each raft index.
 	floor := logPosition{}
 	epoch := kafka.LeaderEpoch(1)
 	for step := range 2000 {

@@ -54,7 +54,7 @@ type leadership struct {
 	nextResign time.Time           // The earliest time at which this node may resign again.
 	// The earliest time at which this node, if it is not a voter, again asks the leader to replicate the log to it.
 	nextLogRequest time.Time
-	joining        *pendingJoin // The addition of a voter that is in progress, or nil.
+	joining        *pendingJoin // The AddVoter call in progress, or nil.
 	failover       fastFailover
 	// These maps are keyed by raft ID. lastHeard is when each node last sent a message, caughtUp is when it last had
 	// all committed records, and snapshotsSent is when it was sent a snapshot.
@@ -114,7 +114,7 @@ func (q *Quorum) handleNextEvent(ctx context.Context, ticker *raftTicker, timer 
 	}
 	ops := q.ops
 	if len(q.waiting) >= maxQueuedOperations {
-		ops = nil // Stop receiving operations, which applies back-pressure by making Do block.
+		ops = nil // The queue is full. Stop receiving from q.ops, so that callers of Do block (back-pressure).
 	}
 	select {
 	case <-ctx.Done():
@@ -150,8 +150,8 @@ func (q *Quorum) handleNextEvent(ctx context.Context, ticker *raftTicker, timer 
 	}
 }
 
-// raftTicker drives raft's clock. It stops while a single voter leads without learners, because there are no timeouts
-// then and an idle node need not wake up.
+// raftTicker drives raft's clock. It is stopped while this node is the only voter and has no learners. Raft has no
+// timeouts to check in that state, so an idle node does not need to wake up.
 type raftTicker struct {
 	interval time.Duration
 	ticker   *time.Ticker
@@ -175,9 +175,11 @@ func (t *raftTicker) stop() {
 	}
 }
 
-// tick advances raft's logical clock by one tick. If a snapshot was sent to a voter at least one election timeout ago,
-// tick reports it to raft as failed, so that raft sends it again if it is still needed. Otherwise raft would wait
-// indefinitely for a voter that lost the message or is still fetching the file.
+// tick advances raft's logical clock by one tick.
+//
+// It also reports a snapshot transfer to raft as failed once an election timeout has passed since the snapshot was
+// sent. Raft then resends the snapshot if the voter still needs it. Without this timeout, raft could wait for that
+// voter indefinitely.
 func (q *Quorum) tick() error {
 	q.node.Tick()
 	q.requestLog()
@@ -204,7 +206,7 @@ func (q *Quorum) tick() error {
 // deadlineTimer is a timer that is reset only when its deadline changes, because each reset may wake a thread.
 type deadlineTimer struct {
 	*time.Timer
-	at time.Time // The deadline, or zero if the timer is stopped.
+	at time.Time // When the timer fires, or zero if it is stopped.
 }
 
 // setTimer arms the timer for the controller's periodic work or the next NoOp record, whichever is due first.
@@ -227,7 +229,8 @@ func (q *Quorum) setTimer(timer *deadlineTimer) {
 	}
 }
 
-// writesNoOps reports whether an idle leader appends NoOp records, which show followers that they are up to date.
+// writesNoOps reports whether this node appends NoOp records when it is an idle leader. These records let followers
+// confirm that their metadata is up to date.
 func (q *Quorum) writesNoOps() bool { return q.o.MaxIdleInterval > 0 && !q.isOnlyVoter() }
 
 // runTimers runs the core's periodic work, and appends a NoOp record if one is due.
@@ -271,7 +274,8 @@ func (q *Quorum) runQueuedOperations(first *operation) error {
 		if err := q.admit(op); err != nil {
 			return err
 		}
-		// Estimate the bytes that the operation will write from its record count, at 64 bytes per record.
+		// Limit the size of the group commit. Estimate its size from the number of proposed records, at 64 bytes per
+		// record.
 		if int64(q.proposedEnd-start)*64 > maxGroupBytes {
 			return nil
 		}

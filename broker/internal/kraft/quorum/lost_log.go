@@ -7,12 +7,15 @@ import (
 )
 
 // A voter in controller.quorum.voters is identified by its node ID alone, so it keeps its identity when its disk is
-// replaced. The leader remembers which records the voter had and would never resend them, and raft panics on the voter
-// if a heartbeat commits records that it does not have. Only a new leader probes the log of each voter, so the voter
-// requests a leader change.
+// replaced. The leader remembers which records the voter had, and would never resend them. In addition, raft panics on
+// the voter if a heartbeat commits records that the voter does not have.
+//
+// Only a newly elected leader checks where each voter's log ends. A voter that has lost its log therefore requests a
+// leader change.
 
-// reportLostLog asks the leader to transfer its leadership, so that a new leader replicates the log to this node again.
-// It is called when the commit index in the leader's heartbeat m is beyond the end of this node's log.
+// reportLostLog asks the leader to step down because this node has lost records of its log. Only a new leader
+// replicates those records again. The caller has detected the loss from the leader's heartbeat m, whose commit index is
+// beyond the end of this node's log.
 func (q *Quorum) reportLostLog(m *raftpb.Message) {
 	if q.o.Transport == nil {
 		return
@@ -31,8 +34,8 @@ func (q *Quorum) reportLostLog(m *raftpb.Message) {
 }
 
 // handleLostLog runs on the leader when a voter reports that it has lost its log. It transfers the leadership to a
-// different voter, because only a new leader replicates the lost records again. If the other voters are not a majority,
-// this leader steps down anyway.
+// different voter, because only a new leader replicates the lost records again. The leader steps down even if the
+// voters with intact logs do not form a majority.
 func (q *Quorum) handleLostLog(voter uint64) {
 	if _, known := q.conf.byRaftID(voter); known {
 		delete(q.lastHeard, voter)

@@ -7,9 +7,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// farEpoch is a leader epoch that is too high to be reached by normal elections. Above it, a raft message may raise the
-// epoch by at most maxEpochJump. Without this limit, a forged message could set the epoch to its maximum value and make
-// further elections impossible.
+// farEpoch is a leader epoch that is too high to be reached by normal elections. Above farEpoch, a raft message may
+// raise the epoch by at most maxEpochJump. Without this limit, a forged message could set the epoch to its maximum
+// value and make further elections impossible.
 const farEpoch, maxEpochJump = 1 << 30, 100
 
 // checkMessage rejects messages that no correct voter sends. Raft trusts its input and would panic on them. The check

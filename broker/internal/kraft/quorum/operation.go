@@ -22,8 +22,8 @@ const maxBatchRecords = 10_000
 // operation is the state of one call of Do.
 type operation struct {
 	decide Operation
-	// claimed is set by the loop when it starts the operation, or by the caller when it stops waiting, whichever
-	// happens first.
+	// claimed decides the race between starting and canceling the operation. The quorum loop sets it before it starts
+	// the operation, and the caller sets it when it stops waiting. The operation runs only if the loop sets it first.
 	claimed  atomic.Bool
 	response any
 	err      error

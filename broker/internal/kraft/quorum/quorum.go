@@ -62,7 +62,7 @@ type Quorum struct {
 	inboundBytes atomic.Int64
 	calls        chan func()
 	stopped      chan struct{}        // Closed when the loop has ended.
-	offered      chan *raftpb.Message // MsgSnap messages from the leader. Its capacity is 1.
+	offered      chan *raftpb.Message // Queues the leader's snapshot messages (MsgSnap). Its capacity is 1.
 	// Receives the senders of raft messages that were addressed to an old directory ID of this node. Its capacity is 1.
 	misaddressed chan kafka.NodeID
 
@@ -80,7 +80,7 @@ type Quorum struct {
 	conf         voterSet    // The voter set that raft currently uses.
 	bootstrap    []metadata.Record
 	applied      logPosition
-	blockedWrite *blockedWrite    // The write that is blocked by a full disk, or nil.
+	blockedWrite *blockedWrite    // The metadata log write that is waiting for disk space, or nil.
 	offer        *fetchedSnapshot // The last snapshot fetched from the leader and passed to raft.
 	emptyStart   *emptyStart      // Set while this voter has not caught up after starting with an empty disk.
 	leadership
@@ -288,8 +288,8 @@ func (q *Quorum) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// checkpoint periodically saves the recovery point. The log is always synced before it is used, but without the
-// recovery point a restart could not distinguish a write torn by a power failure from a corrupted file.
+// checkpoint periodically saves the log's recovery point, although the log is always synced before it is used. After a
+// restart, recovery needs the recovery point to distinguish a torn write from file corruption.
 func (q *Quorum) checkpoint(ctx context.Context) error {
 	ticker := time.NewTicker(q.o.CheckpointInterval)
 	defer ticker.Stop()

@@ -169,7 +169,7 @@ func TestSingleVoterCommitsAndSurvivesRestart(t *testing.T) {
 }
 
 // With "moldau format --adopt", the bootstrap records include all existing topics, so they may not fit into one batch.
-func TestBootstrapMayNeedSeveralBatches(t *testing.T) {
+func TestBootstrapRecordsAreAppliedIfTheyExceedOneBatch(t *testing.T) {
 	fsys := newFormattedFS(t)
 	records := metadata.BootstrapRecords(metadata.NewestMetadataVersion)
 	for i := range maxBatchRecords {

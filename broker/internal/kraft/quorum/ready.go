@@ -57,10 +57,11 @@ type blockedWrite struct {
 	err   error
 }
 
-// checkStalled marks this node as unable to apply new metadata (see StallError) if a full disk has blocked its log for
-// more than three election timeouts. It is called for each message from the leader, because such a message shows that
-// the quorum is making progress without this node. If the leader needed this node for a majority, it would have stepped
-// down within two election timeouts, and no node would have newer metadata.
+// checkStalled marks this node as unable to apply new metadata (see StallError) if a full disk has blocked writes to
+// its log for more than three election timeouts.
+//
+// It is called for each message from the leader. Such a message shows that the quorum is making progress without this
+// node, because a leader without a majority steps down within two election timeouts.
 func (q *Quorum) checkStalled() {
 	if u := q.blockedWrite; u != nil && q.o.Now().Sub(u.since) > 3*q.o.ElectionTimeout {
 		q.gauges.stalled.Store(&u.err)
@@ -157,8 +158,8 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 		offset, size = b.NextOffset(), size+int64(len(b))
 	}
 	if !q.active {
-		// Check for disk space before appending. The active controller skips this, because it checked before proposing
-		// the records.
+		// Check for disk space before appending. The active controller skips the check here, because it has already
+		// done it before proposing the records.
 		if err := q.log.records.EnsureSpace(size, metadatalog.PriorityCritical); err != nil {
 			return err
 		}
@@ -180,8 +181,8 @@ func (q *Quorum) truncate(first uint64) error {
 		return err
 	}
 	q.proposedEnd = q.log.end.offset
-	// Update raft's voter set right after the truncation. Otherwise a new Voters record at the same offset would be
-	// mistaken for the truncated one.
+	// Update raft's voter set right after the truncation. Otherwise, if a new Voters record is appended at the offset
+	// of a truncated one, the change of voters would go unnoticed.
 	q.reconfigure()
 	return nil
 }
@@ -235,8 +236,8 @@ func (q *Quorum) send(messages []*raftpb.Message) {
 			m.RejectHint = new(uint64(q.log.records.MinPriority()))
 		}
 		if m.GetType() == raftpb.MsgSnap {
-			// Remember when the snapshot was sent, so that it can be resent after a timeout. snapshotsSent is not nil
-			// here, because it is created on the leader and only the leader sends snapshots.
+			// Record when the snapshot was sent, so that it can be resent after a timeout. Only the leader sends
+			// snapshots, and the snapshotsSent map is never nil on the leader.
 			q.snapshotsSent[m.GetTo()] = q.o.Now()
 		}
 		q.o.Transport.Send(to, m)

@@ -42,8 +42,8 @@ func TestStaticVotersSurviveDiskReplacement(t *testing.T) {
 	}
 }
 
-// A voter that has copied only a part of the log to its replaced disk must not vote for a candidate that is missing a
-// committed record.
+// After a disk replacement, a voter has copied only a part of the log. It must not vote for a candidate that is missing
+// a committed record, even after a restart.
 func TestVotingRestrictionAfterDiskReplacementSurvivesRestart(t *testing.T) {
 	s := newStaticSimulation(t, 1)
 	s.converge()

@@ -42,7 +42,7 @@ type simulation struct {
 	pending    map[*operation]simOperation
 	acked      []string
 	next       int
-	change     *simChange // The voter change whose caller is still waiting, if any.
+	change     *simChange // The AddVoter or RemoveVoter call in progress, or nil.
 	changed    int
 	committed  map[kafka.Offset][]byte // Committed batches by base offset.
 	leaders    map[kafka.LeaderEpoch]kafka.NodeID
@@ -57,10 +57,10 @@ type simNode struct {
 	disks   byte // The number of disks that the simulated node has had, which rises with each disk replacement.
 	// end is the log end at the time the node went down. The whole log was synced at that point.
 	end logPosition
-	// leaving is closed when the node's leadership transfer has ended. leaveBy is the deadline for that.
+	// leaving is closed when the node's leadership transfer has ended. leaveBy is the deadline of the transfer.
 	leaving chan struct{}
 	leaveBy time.Time
-	full    bool // Whether the node's disk is full.
+	full    bool
 }
 
 func (n *simNode) makeSpace() {
@@ -560,11 +560,11 @@ func (s *simulation) checkEnd() {
 	}
 }
 
-// TestControllersAgree runs random schedules with lost, duplicated and reordered messages, voter changes, shutdowns,
-// temporarily full disks, crashes that lose or tear unsynced data, snapshots and retention. No acknowledged operation
-// may be lost, no node's applied offset may decrease, and all nodes must have the same bytes at the same offsets. When
-// all nodes are running again, the quorum must work.
-func TestControllersAgree(t *testing.T) {
+// TestControllersHaveSameMetadataAfterRandomFaults runs random schedules with lost, duplicated and reordered messages,
+// voter changes, shutdowns, temporarily full disks, crashes that lose or tear unsynced data, snapshots and retention.
+// No acknowledged operation may be lost, no node's applied offset may decrease, and all nodes must have the same bytes
+// at the same offsets. When all nodes are running again, the quorum must work.
+func TestControllersHaveSameMetadataAfterRandomFaults(t *testing.T) {
 	seeds := testtier.Pick[uint64](2, 30)
 	acked := 0
 	snapshots := 0

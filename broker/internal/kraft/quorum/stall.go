@@ -16,8 +16,8 @@ func (q *Quorum) extendSessionsAfterStall(now time.Time) {
 	}
 }
 
-// scheduleTick schedules the controller's periodic work for the given time, or earlier if that is needed to detect a
-// pause of the controller.
+// scheduleTick schedules the next call of Core.Tick for the given time, but at most Core.MaxTickInterval from now. That
+// limit lets the controller detect a stall of its own process from an overdue Tick.
 func (q *Quorum) scheduleTick(now, at time.Time) {
 	q.nextTick = now.Add(min(at.Sub(now), q.core().MaxTickInterval()))
 }

@@ -31,7 +31,7 @@ type Stats struct {
 type Latency struct {
 	Count int64
 	Total time.Duration
-	// Max is the longest duration since the previous call of Stats.
+	// Max is the highest latency measured since the previous call of Stats.
 	Max time.Duration
 }
 
@@ -77,8 +77,8 @@ type latency struct{ count, total, longest atomic.Int64 }
 func (l *latency) observe(d time.Duration) {
 	l.count.Add(1)
 	l.total.Add(int64(d))
-	// Updating the maximum latency needs no compare-and-swap, because there is only one writer. If a reader resets it
-	// concurrently, the same maximum is at worst reported twice.
+	// Updating the maximum latency needs no compare-and-swap, because only one goroutine records latencies. If Stats
+	// resets the maximum concurrently, the worst outcome is that the same maximum is reported twice.
 	l.longest.Store(max(l.longest.Load(), int64(d)))
 }
 
@@ -138,7 +138,8 @@ func (q *Quorum) recordRole(role raft.SoftState) {
 		}
 	case "leader":
 		if s.candidate.IsZero() {
-			// A single voter becomes the leader without a visible candidate phase, so record an election time of zero.
+			// A single voter becomes the leader without being seen as a candidate, so record an election latency of
+			// zero.
 			s.candidate = now
 		}
 		s.elections.observe(now.Sub(s.candidate))

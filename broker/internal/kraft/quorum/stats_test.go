@@ -10,7 +10,7 @@ import (
 )
 
 // Three voters elect a leader and commit records. The statistics of each node must match its role.
-func TestStatsOfLeaderAndFollowers(t *testing.T) {
+func TestStatsMatchRoleOfEachNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
 		for _, v := range simVoters() {
@@ -35,7 +35,7 @@ func TestStatsOfLeaderAndFollowers(t *testing.T) {
 				t.Errorf("node %d: %+v", v.ID, s)
 			}
 			if q == leader {
-				// The leader must report the records in AppendedRecords, and a commit latency of at most one second.
+				// The leader's statistics must include the appended records and a commit latency of at most one second.
 				if s.State != "leader" || s.AppendedRecords < 100 || s.Commits.Count < 100 ||
 					s.Commits.Max > time.Second || s.Elections.Count != 1 {
 					t.Errorf("leader %d: %+v", v.ID, s)

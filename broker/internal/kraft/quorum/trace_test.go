@@ -67,7 +67,8 @@ func (tr *tracer) run(t *testing.T, d *datadriven.TestData) string {
 	return tr.out.String()
 }
 
-// do queues one config change per argument of the test command, and runs them all in one iteration of the quorum loop.
+// do implements the "do" command of the data-driven test. It queues one config change per argument, and runs them all
+// in one iteration of the quorum loop.
 func (tr *tracer) do(t *testing.T, d *datadriven.TestData) {
 	var ops []*operation
 	for _, arg := range d.CmdArgs {

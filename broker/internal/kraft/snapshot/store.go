@@ -277,7 +277,8 @@ func (s *Store) deleteOldest(ctx context.Context, log Log) bool {
 	if len(files) < 2 || files[1].compare(newest.ID) > 0 || !s.exceedsRetention(files, log.Size()) {
 		return false
 	}
-	// Delete the snapshot before the log, because the log must always reach back to the oldest snapshot.
+	// Delete the snapshot before the log records, because the log must always contain all records after the oldest
+	// snapshot.
 	err := errors.Join(vfs.RemoveIfExists(s.o.FS, files[0].path(s.o.Dir)), s.o.FS.SyncDir(s.o.Dir))
 	if err == nil {
 		err = log.DeleteBefore(ctx, files[1].Header)
