@@ -180,7 +180,7 @@ func TestSCRAMSaltsOfUnknownUsersAreUnpredictable(t *testing.T) {
 	}
 }
 
-func TestJAASConfigParserHandlesValidAndInvalidInput(t *testing.T) {
+func TestJAASConfigParserHandlesCommentsQuotesAndEscapes(t *testing.T) {
 	e, err := parseJAASConfig(
 		"a.B$C /* why */ REQUIRED\n user_a-b = \"x \\\"y\\\\;//\\101\\t\" 'user_a@b'='ü' on=true empty=\"\"; // end")
 	want := map[string]string{"user_a-b": "x \"y\\;//A\t", "user_a@b": "ü", "on": "true", "empty": ""}
