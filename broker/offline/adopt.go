@@ -26,9 +26,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Adoption describes the topics whose partitions are in the log directories of a stopped node, although their metadata
-// is lost, damaged beyond repair, or was in ZooKeeper. Apply creates a new single-node cluster that contains these
-// topics with their IDs, records and committed offsets. The log directories stay locked until Close is called.
+// Adoption is a plan to recover the topics in the log directories of a stopped node without their cluster metadata. It
+// is used when the metadata is lost, is damaged beyond repair, or was stored in ZooKeeper. Apply creates a new
+// single-node cluster that contains these topics with their IDs, records and committed offsets. The log directories
+// stay locked until Close is called.
 type Adoption struct {
 	NodeID kafka.NodeID
 	// ClusterID is the ID in meta.properties, which the new cluster keeps. It is empty before Apply if there is no such
@@ -52,8 +53,8 @@ type AdoptedTopic struct {
 	Name string
 	// TopicID is newly generated if the directories are older than Kafka 2.8 and so have no topic ID.
 	TopicID kafka.UUID
-	// Partitions is the number of partitions, which is at least one more than the highest partition found. Missing
-	// lists the partitions without a directory, which start empty.
+	// Partitions is the topic's partition count. It is greater than the highest partition number found on disk. Missing
+	// lists the partitions that have no directory, which are created empty.
 	Partitions int32
 	Missing    []int32
 	// Offsets is the sum of log end offset minus log start offset over all partitions. A compacted topic may have fewer
@@ -329,9 +330,10 @@ func (a *Adoption) records(now time.Time) []metadata.Record {
 			})
 		}
 	}
-	// Start new producer IDs at the current Unix time in milliseconds, above any ID in the existing logs. If an ID were
-	// reused, the new producer's first batches would be dropped as duplicates. Kafka assigns IDs from 0 in blocks of
-	// 1,000, so no cluster has reached that value, and repeating this recovery later starts higher still.
+	// New producer IDs must be above any ID in the existing logs. If an ID were reused, the new producer's first
+	// batches would be dropped as duplicates. The current Unix time in milliseconds is a safe first ID: Kafka assigns
+	// IDs from 0 in blocks of 1,000, so no cluster has reached that value. It is also higher each time this recovery is
+	// repeated.
 	return append(records, &metadata.ProducerIDsRecord{
 		BrokerID:       kafka.NoNode,
 		BrokerEpoch:    -1,
@@ -339,10 +341,9 @@ func (a *Adoption) records(now time.Time) []metadata.Record {
 	})
 }
 
-// leaderEpochBump is added to the last leader epoch in a partition's log to get the epoch for its recreated metadata.
+// leaderEpochBump is added to the last leader epoch in a partition's log to get its leader epoch in the new cluster.
 // The old cluster's epoch may be much higher than the one in the log, because restarts and elections increase it
-// without writing records. Clients that are still running remember that epoch, and would reject metadata with a lower
-// one.
+// without writing records. Running clients remember the old epoch, and would reject metadata with a lower one.
 const leaderEpochBump = 10_000
 
 func (a *Adoption) partitionRecord(t *AdoptedTopic, p int32) *metadata.PartitionRecord {

@@ -125,7 +125,7 @@ func withoutNull(v any) any {
 			if field == nil || name == "subscription" || name == "assignment" || isDefault(name, field) {
 				delete(v, name)
 			} else if v[name] = withoutNull(field); name == "inControlledShutdown" {
-				v[name] = true // It is a number in broker change records and a boolean elsewhere.
+				v[name] = true // This field is a number in BrokerRegistrationChangeRecord and a boolean elsewhere.
 			}
 		}
 	case []any:

@@ -71,8 +71,9 @@ func (f *Finding) withSeverity(s Severity) *Finding {
 	return f
 }
 
-// withTailSeverity sets the severity of a finding about a torn batch or zeros at the end of a file. The finding is only
-// a warning if the node truncates those bytes at startup, as it does for the last segment after an unclean shutdown.
+// withTailSeverity sets the severity of a finding about a torn batch or zeros at the end of a file. The severity is
+// Warning if the node truncates those bytes at startup, and Error otherwise. The node truncates them in the last
+// segment after an unclean shutdown.
 func (f *Finding) withTailSeverity(truncatedAtStartup bool) *Finding {
 	switch f.Code {
 	case codeZeros.Name, codeBatchTorn.Name:
@@ -102,7 +103,8 @@ func newFinding(code *Code, file, format string, args ...any) *Finding {
 // maxPerKind is the maximum number of findings with the same code that are reported for one file.
 const maxPerKind = 20
 
-// reporter forwards the findings of one partition, and drops those that exceed maxPerKind.
+// reporter passes the findings of one partition to emit. It reports at most maxPerKind findings with the same code for
+// each file.
 type reporter struct {
 	partition string
 	emit      func(*Finding) error
@@ -114,7 +116,8 @@ func newReporter(partition string, emit func(*Finding) error) *reporter {
 	return &reporter{partition: partition, emit: emit, counts: map[string]int{}}
 }
 
-// report emits a finding unless its file has reached maxPerKind or an earlier emit has failed.
+// report emits a finding, unless maxPerKind findings with the same code were already reported for its file. It emits
+// nothing after emit has returned an error.
 func (r *reporter) report(f *Finding) {
 	key := f.Code + " " + f.File
 	r.counts[key]++

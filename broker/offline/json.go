@@ -145,7 +145,8 @@ func writeJSON(b *bytes.Buffer, v reflect.Value) {
 	}
 }
 
-// isUnsetExtension reports whether a field is unknown to Kafka and has no value. Such a field is not shown.
+// isUnsetExtension reports whether a field is a Moldau extension to Kafka's schema and is not set. Such a field is
+// omitted from the output.
 func isUnsetExtension(f reflect.StructField, v reflect.Value) bool {
 	return f.Name == "FormerISR" && v.IsNil()
 }
@@ -188,7 +189,7 @@ func fieldName(of, name string) string {
 	return string(runes)
 }
 
-// fieldsNode converts a struct to a directory node that has one leaf per field.
+// fieldsNode converts a struct to a Node of the metadata tree, with one child per struct field.
 func fieldsNode(name string, v any) *Node {
 	n := dirNode(name)
 	s := reflect.ValueOf(v).Elem()

@@ -163,8 +163,8 @@ func (v *verifier) logEnd(f *partitionDir, s *segmentFiles, report func(*Finding
 	return w.next, nil
 }
 
-// lastIndexedPosition returns the position of the last complete batch in the offset index, or 0 if the index has no
-// valid entry. It skips an indexed batch that is torn, because that batch does not show where the previous one ends.
+// lastIndexedPosition returns the file position of the last complete batch that the offset index points to, or 0 if
+// there is none. It skips a torn batch, because the log end offset must then be read from an earlier batch.
 func (v *verifier) lastIndexedPosition(f *partitionDir, s *segmentFiles, log *window) int64 {
 	const width = segment.OffsetIndexEntrySize
 	if s.index < width {

@@ -135,7 +135,7 @@ func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, er
 		if err != nil {
 			return nil, err
 		}
-		if d.single { // The checkpoints in the parent log directory show which offsets must exist.
+		if d.single { // Read the parent log directory's checkpoints, which show which offsets must exist.
 			whole, err := scanDir(v.fs, d.path, v.report)
 			if err != nil {
 				return nil, err
@@ -271,11 +271,11 @@ type segmentRepairer struct {
 	*SegmentRepair
 	next kafka.Offset // next is the expected base offset of the next batch.
 	end  int64        // end is the byte position after the last accepted batch.
-	lost bool         // lost is true if records before the next batch are lost.
+	lost bool         // lost is true if the records just before the next batch could not be recovered.
 	torn bool         // torn is true if the node may truncate the end of this segment at startup.
-	// These fields describe the most recently read batch if its base offset is higher than expected. gapBatch is that
-	// batch, or nil if there is no offset gap. expectedOffset is the base offset that it should have. piecesBeforeGap
-	// is the number of entries in SegmentRepair.pieces that precede it.
+	// These fields describe an offset gap just before the most recently read batch. gapBatch is that batch, or nil if
+	// there is no gap. expectedOffset is the base offset that the batch would have without the gap. piecesBeforeGap is
+	// the length of SegmentRepair.pieces before the batch was added.
 	gapBatch        record.Batch
 	expectedOffset  kafka.Offset
 	piecesBeforeGap int
@@ -325,8 +325,8 @@ func (s *segmentRepairer) finish(w *walker, problem *Finding) error {
 	return err
 }
 
-// repairUnframed handles the bytes before the next valid batch, which starts at position. They are either one batch
-// with a corrupt length or magic byte, which is corrected, or lost records.
+// repairUnframed handles the corrupt bytes before the next valid batch, which starts at position. If they are a single
+// batch with a corrupt length or magic byte, it corrects that batch. Otherwise it treats them as lost records.
 func (s *segmentRepairer) repairUnframed(w *window, position int64) error {
 	if n := position - s.end; n >= record.HeaderSize && n <= maxBatchBytes {
 		b, err := w.bytesAt(s.end, int(n))
@@ -391,8 +391,8 @@ func (s *segmentRepairer) addBatch(b *batch) bool {
 		s.gapBatch = whole.Clone()
 		s.expectedOffset = s.next
 		s.piecesBeforeGap = len(s.pieces)
-		// Append an empty piece as a separator, so that this batch is not merged with the preceding byte range.
-		// closeOffsetGap may need to replace the batch.
+		// Append an empty entry to the list of byte ranges, so that this batch is not merged with the preceding range.
+		// closeOffsetGap may later replace the batch with a corrected copy.
 		s.pieces = append(s.pieces, piece{})
 	}
 	s.lost = false
@@ -405,9 +405,9 @@ func (s *segmentRepairer) addBatch(b *batch) bool {
 	return true
 }
 
-// closeOffsetGap tries to repair an offset gap that a bit flip caused in the base offset of s.gapBatch. The batch
-// checksum does not cover that field. The repair applies only if the base offset differs from the expected one in
-// exactly one bit, and the corrected batch ends at or before offset. It reports whether it repaired the batch.
+// closeOffsetGap tries to correct a flipped bit in the base offset of s.gapBatch, and reports whether it did. The batch
+// checksum does not cover that field, so the flipped bit appears as an offset gap. The correction is made only if the
+// base offset differs from the expected one in exactly one bit, and the corrected batch ends at or before offset.
 func (s *segmentRepairer) closeOffsetGap(offset kafka.Offset) bool {
 	if s.gapBatch == nil || bits.OnesCount64(uint64(s.gapBatch.BaseOffset()^s.expectedOffset)) != 1 {
 		return false

@@ -49,7 +49,7 @@ var loadSchema = sync.OnceValues(func() (map[string]map[int16]recordType, error)
 func parseSchema(text string) (map[string]map[int16]recordType, error) {
 	topics := map[string]map[int16]recordType{}
 	var topic map[int16]recordType
-	var open []*[]*schemaField // open[i] is the list to which fields at indentation depth i are appended.
+	var open []*[]*schemaField // open[i] collects the schema fields at indentation depth i.
 	for number, line := range strings.Split(text, "\n") {
 		words := strings.Fields(line)
 		if len(words) == 0 || words[0] == "#" {

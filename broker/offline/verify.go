@@ -134,8 +134,8 @@ func (v *verifier) scan(dir string) (*logDir, error) {
 			return nil, err
 		}
 		if len(f.segments) > 0 || f.partitionMetadata {
-			// Treat the path as a partition directory if it has segments or a partition.metadata file, because it may
-			// have lost all its segments.
+			// A path with segments is a partition directory. So is a path with only a partition.metadata file, because
+			// a partition may have lost all its segments.
 			d := &logDir{path: filepath.Dir(dir), partitionDirs: []*partitionDir{f}, single: true}
 			f.dir = d
 			f.tp = tp

@@ -163,7 +163,7 @@ func (x *indexCursor) checkUpToPosition(s *segmentCheck, b *batch) {
 	}
 }
 
-// checkUpToOffset checks the time index entries up to the last offset of a batch.
+// checkUpToOffset verifies the time index entries whose offsets are at or below the last offset of the batch v2.
 func (x *indexCursor) checkUpToOffset(s *segmentCheck, v2 record.Batch) {
 	for {
 		e, ok := x.timeEntry(s)
@@ -252,8 +252,8 @@ func (s *segmentCheck) checkTxnIndex() {
 			// the node drops the entry at startup.
 			continue
 		}
-		// Report a transaction index entry that matches no abort marker, but only if the log must still contain the
-		// whole transaction. Retention or compaction may otherwise have removed part of it.
+		// Report a transaction index entry that matches no abort marker. Skip the check if retention or compaction may
+		// have removed part of the transaction.
 		if !expected[e.LastOffset] && kafka.Offset(e.FirstOffset) >= s.first && s.policy != policyCompact && !s.gaps {
 			s.reportIndex(newFinding(codeTxnExtra, path, "no transaction of producer %d was aborted at offset %d",
 				e.ProducerID, e.LastOffset).

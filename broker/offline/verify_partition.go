@@ -240,7 +240,7 @@ func (c *partitionCheck) checkEpoch(path string, b *batch, v2 record.Batch, need
 	case !c.epochsRead && c.partitionDir.epochs, known == epoch:
 		return
 	case known == kafka.NoLeaderEpoch && c.isMetadata():
-		return // The metadata log's file may omit epochs that precede a metadata snapshot.
+		return // The metadata log's epoch checkpoint may omit epochs that precede a snapshot.
 	case needsRecovery && known < epoch:
 		return // After a crash, the file may lack the latest epochs. Recovery adds them at startup.
 	}

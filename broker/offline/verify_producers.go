@@ -34,7 +34,8 @@ func (p *producerCheck) compareUpTo(offset kafka.Offset) {
 	}
 }
 
-// finish compares the snapshots at the log end offset, and reports snapshots beyond it.
+// finish compares any producer snapshot at the log end offset with the replayed producer state. It reports the
+// snapshots beyond that offset as findings.
 func (p *producerCheck) finish() {
 	p.compareUpTo(max(p.c.next, 0))
 	for _, offset := range p.snapshots {

@@ -313,8 +313,8 @@ var damages = []struct {
 	}, []string{"error metadata-gap", "error offset-order"}},
 }
 
-// fileAfterRemoval is like file, but also works for the index files of the second segment (n = 1) after a test case has
-// removed that segment's .log file.
+// fileAfterRemoval returns the path of a file of the n-th segment. Unlike the method file, it still finds the index
+// files of segment 1 after a test case has removed that segment's .log file.
 func (w *fixture) fileAfterRemoval(n int, suffix string) string {
 	const second = 1
 	if n == second && suffix != ".log" {

@@ -34,7 +34,7 @@ type window struct {
 	onRead func(n int64)
 }
 
-// openWindow opens a file for reading. The caller must close the window.
+// openWindow opens a file for buffered random-access reads. The caller must close the result.
 func openWindow(fsys vfs.FS, path string) (*window, error) {
 	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
@@ -92,7 +92,8 @@ func (w *window) isZeroFrom(position int64) (bool, error) {
 	return true, nil
 }
 
-// batch is a batch in a file whose length and magic byte are plausible. Its checksum may be wrong.
+// batch is a record batch that was read from a file. Its length and magic byte are plausible, but its checksum may be
+// wrong.
 type batch struct {
 	record.Peeked
 	position int64
@@ -248,8 +249,8 @@ func (w *walker) resume(ctx context.Context, problem *Finding) (done bool, err e
 	return false, nil
 }
 
-// search scans forward from the current position for a magic 2 batch with a valid checksum and a plausible offset. It
-// stops early if checksumming false candidates exceeds a work budget.
+// search scans forward from the current position for a magic 2 batch with a valid checksum and a plausible offset. To
+// bound its running time, it gives up after it has checksummed too many bytes without finding a valid batch.
 func (w *walker) search(ctx context.Context) (position int64, ok bool, err error) {
 	budget := 4*(w.size-w.position) + 16*windowBytes
 	for at := w.position + 1; at+record.HeaderSize <= w.size; {
@@ -288,8 +289,9 @@ func (w *walker) search(ctx context.Context) (position int64, ok bool, err error
 	return 0, false, nil
 }
 
-// plausibleBatchSize returns the size of the batch whose header starts at b[0]. It returns 0 if the bytes do not look
-// like the header of a batch that follows the batches read so far and fits in the rest bytes that remain in the file.
+// plausibleBatchSize returns the size of the batch whose header starts at b[0], or 0 if the header is implausible. A
+// plausible batch has a base offset that follows the batches read so far, and fits in the file. rest is the number of
+// bytes that remain in the file.
 func (w *walker) plausibleBatchSize(b []byte, rest int64) int {
 	const magicAt = 16
 	if b[magicAt] != record.Magic {

@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// flush.messages limits the number of acknowledged records that are not on disk, also when the setting changes. The log
-// starts the required sync by itself.
+// flush.messages limits the number of acknowledged records that are not on disk, even if the setting changes at run
+// time. The log starts the required sync without an explicit call of Flush.
 func TestFlushMessagesLimitsUnsyncedAcknowledgedRecords(t *testing.T) {
 	mem := memfs.New()
 	fs := faultfs.New(mem)

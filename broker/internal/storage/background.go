@@ -136,8 +136,8 @@ func (l *Log) requestRetention() {
 	l.dir.wakeUp()
 }
 
-// reclaimSpace applies retention to the logs that requested it and performs the pending deletions that are due. On a
-// full disk it does so for all logs and all pending deletions.
+// reclaimSpace applies retention to the logs that requested it, and removes the deleted files whose delay has elapsed.
+// On a full disk it applies retention to all logs and removes all deleted files immediately.
 func (d *logDir) reclaimSpace() {
 	if requested := d.retentionRequested.Swap(false); requested || d.isFull() {
 		d.deleteOldSegments(slices.DeleteFunc(d.logs(), func(l *Log) bool {

@@ -77,8 +77,8 @@ func (d *logDir) writeRecoveryPointsLocked() error {
 	}
 	for _, l := range logs {
 		// The recovery point may have changed during the sync above, so checkpoint the lower of its old and new values.
-		// A truncation may have lowered it. If it has risen, the leader epochs and transaction index entries of the
-		// newer records may not be durable yet.
+		// A lower new value comes from a truncation. A higher one is not safe to write yet, because the leader epochs
+		// and transaction index entries of the newer records may not be durable.
 		offsets[l.tp] = min(offsets[l.tp], l.RecoveryPoint())
 	}
 	if err := d.write(checkpoint.RecoveryPointFile, offsets); err != nil {
@@ -96,8 +96,8 @@ func (d *logDir) writeRecoveryPointsLocked() error {
 	return nil
 }
 
-// syncDerivedStateLocked makes the leader epoch checkpoints and transaction indexes of the logs durable up to their
-// recovery points. Recovery rebuilds both only from the records above the recovery point.
+// syncDerivedStateLocked syncs each log's leader epoch checkpoint and transaction indexes up to the log's recovery
+// point. This is needed because recovery rebuilds these files only from the records above the recovery point.
 //
 // Usually there is nothing to do, because every sync of a log writes these files too. They lag behind only if the disk
 // was full, or if raising the log start offset has removed leader epochs.
@@ -142,7 +142,7 @@ func (d *logDir) flushEpochs(ends map[*leaderepoch.Cache]kafka.Offset) error {
 	return leaderepoch.FlushTogether(d.disk, ends)
 }
 
-// raiseRecoveryPoint rewrites the recovery point checkpoint if the log's entry is below offset.
+// raiseRecoveryPoint rewrites the recovery point checkpoint if the checkpointed recovery point of l is below offset.
 func (d *logDir) raiseRecoveryPoint(l *Log, offset kafka.Offset) error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
@@ -152,9 +152,11 @@ func (d *logDir) raiseRecoveryPoint(l *Log, offset kafka.Offset) error {
 	return d.writeRecoveryPointsLocked()
 }
 
-// lowerRecoveryPoint rewrites the checkpoint if it is above the log's recovery point, which happens only after a
-// truncation. One write serves all concurrent callers. If there is no space for a new file, the old file is modified in
-// place. It must not be removed, because recovery would then mistake damage in other logs for lost writes.
+// lowerRecoveryPoint rewrites the recovery point checkpoint after a truncation has lowered the recovery point of l. One
+// write serves all concurrent callers.
+//
+// If there is no space for a new file, the old file is modified in place. Removing the file is not safe, because
+// recovery needs the other logs' recovery points to distinguish damage from unsynced writes.
 func (d *logDir) lowerRecoveryPoint(l *Log) error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
@@ -255,9 +257,9 @@ func (d *logDir) writeLogStarts() error {
 	return d.writeLogStartsLocked(nil)
 }
 
-// writeLogStartsLocked writes the log start offset checkpoint. For a log that is being truncated, it writes the
-// previously checkpointed offset again. The exception is the log passed as truncated, whose segment files have already
-// been truncated.
+// writeLogStartsLocked writes the log start offset checkpoint. A log whose truncation is unfinished keeps its
+// previously checkpointed offset. The argument truncated, if not nil, is exempt from this rule because its segment
+// files have already been truncated.
 func (d *logDir) writeLogStartsLocked(truncated *Log) error {
 	d.startOffsetsChanged.Store(false)
 	logs := d.logs()

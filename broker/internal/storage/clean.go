@@ -103,8 +103,8 @@ type cleaning struct {
 	ctx     context.Context
 	options CleanOptions
 	pass    *compaction.Pass
-	// startTruncations and minLagMs are the log's truncation counter and its min.compaction.lag.ms when the compaction
-	// pass began. The pass is aborted if either increases.
+	// startTruncations is the log's truncation counter at the start of the compaction pass, and minLagMs is its
+	// min.compaction.lag.ms at that time. The pass is aborted if the log is truncated or that setting is raised.
 	startTruncations uint32
 	minLagMs         int64
 	// sources holds the segments that this compaction pass has yet to process.
@@ -237,8 +237,8 @@ func (c *cleaning) run() error {
 }
 
 // prepareRecovery ensures that crash recovery does not need the records that compaction is about to remove. It syncs
-// the newer records and transaction markers that supersede them. It also deletes old producer snapshots, which may list
-// a transaction as open although compaction will remove its marker.
+// the newer records and transaction markers that supersede them. It also deletes old producer snapshots. Such a
+// snapshot may list a transaction as open, and after compaction the log would have no marker to end it.
 func (c *cleaning) prepareRecovery() error {
 	end := c.sources[len(c.sources)-1].NextOffset()
 	if err := c.Flush(c.ctx, c.HighWatermark()); err != nil {
@@ -352,8 +352,8 @@ func (m *merge) replace() error {
 	return m.swap(m.out, m.aborted, m.old)
 }
 
-// filterBatch writes the records of one batch that compaction retains. The last batch of the segments being merged is
-// always kept, if necessary without records. Recovery uses its offset to determine which old segments the new one
+// filterBatch compacts one batch and writes the retained records to the new segment. The last batch of the old segments
+// is always kept, as an empty batch if necessary. Recovery needs its offset to determine which old segments the new one
 // replaces, and to verify that no records are missing before the next segment.
 func (m *merge) filterBatch(s *segment.Segment, b record.Batch) error {
 	kept, err := m.pass.Filter(b)

@@ -349,7 +349,7 @@ func collectCrashStates(mem *memfs.FS, fs *faultfs.FS, keep []int, do func()) (l
 	return left
 }
 
-func TestCompactionAndItsRecoverySurvivePowerFailure(t *testing.T) {
+func TestPowerFailureDuringCompactionOrRecoveryIsSafe(t *testing.T) {
 	fx := newCompactionFixture(t).fillWithDirtyData()
 	before, tried := fx.l.Size(), 0
 	for _, first := range collectCrashStates(fx.mem, fx.fs, []int{50, 100}, func() { fx.must(fx.clean(1000, nil)) }) {
@@ -408,7 +408,7 @@ func TestCompactionSurvivesAnyIOError(t *testing.T) {
 
 // The test interrupts a compaction pass with a conflicting operation, such as a truncation. It repeats this at every
 // step of the pass at which the cleaner holds no lock.
-func TestConcurrentLogChangeAbortsCompaction(t *testing.T) {
+func TestCompactionIsAbortedByConflictingLogOperation(t *testing.T) {
 	for name, conflict := range map[string]func(*compactionFixture){
 		"truncation": func(fx *compactionFixture) { fx.must(fx.l.TruncateTo(4)) },
 		"full truncation": func(fx *compactionFixture) {
@@ -506,7 +506,7 @@ func TestTruncationAndDeletionLowerCleanerCheckpoint(t *testing.T) {
 			fx.l = mustCreate(t, fx.m, testPartition)
 		} else {
 			fx.must(fx.l.TruncateTo(offset))
-			// A compaction gap at the end of the log must not be reported as damage.
+			// If the truncated log ends in an offset gap left by compaction, recovery must not report that as damage.
 			fx.startOn(fx.mem.CrashClone(memfs.CrashOptions{})).close()
 		}
 		fx.put(0, strings.Repeat("n", 40))
@@ -521,7 +521,7 @@ func TestTruncationAndDeletionLowerCleanerCheckpoint(t *testing.T) {
 
 // A former leader may abort a transaction that it considers hanging, while the new leader has committed it. The abort
 // marker must therefore not advance the last stable offset until it is below the high watermark.
-func TestUnreplicatedAbortMarkerKeepsTransactionUnstable(t *testing.T) {
+func TestUnreplicatedAbortMarkerDoesNotAdvanceLastStableOffset(t *testing.T) {
 	for name, forget := range map[string]func(*compactionFixture) *compactionFixture{
 		"restart": func(fx *compactionFixture) *compactionFixture {
 			fx.close()

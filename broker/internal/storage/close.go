@@ -182,8 +182,8 @@ func (l *Log) syncSealed() error {
 }
 
 // snapshotIdle writes a producer snapshot for an idle log, so that recovery after a crash does not need to read the
-// active segment. It removes the snapshot that its previous call wrote. It does nothing if the log end offset is no
-// longer offset.
+// active segment. It removes the snapshot that the previous call wrote. It does nothing if the log end offset differs
+// from the given offset.
 func (l *Log) snapshotIdle(offset kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -214,10 +214,9 @@ func (l *Log) snapshotIdle(offset kafka.Offset) error {
 // the log at startup.
 const snapshotThresholdBytes = 1 << 20
 
-// snapshotLocked writes a producer snapshot at the log end offset during a clean shutdown. It writes none for a small
-// log without producers, because the next startup treats a missing snapshot as an empty producer state. A large log
-// always gets a snapshot, because recovery after a later crash would otherwise scan the whole log to rebuild that
-// state.
+// snapshotLocked writes a producer snapshot at the log end offset during a clean shutdown. It skips a small log without
+// producers, because the next startup treats a missing snapshot as an empty producer state. A large log always gets a
+// snapshot. Without one, recovery after a later crash would scan the whole log to rebuild the producer state.
 func (l *Log) snapshotLocked(end kafka.Offset) (taken bool, err error) {
 	if _, ok := l.producers.LatestSnapshotOffset(); !ok && l.producers.IsEmpty() && l.Size() < snapshotThresholdBytes {
 		l.producers.SetMapEndOffset(end)

@@ -26,7 +26,7 @@ import (
 
 // Concurrent appends to one partition get consecutive offsets, concurrent readers see only complete batches, and group
 // commit needs fewer syncs than appends.
-func TestConcurrentAppendsReadsAndGroupCommit(t *testing.T) {
+func TestConcurrentAppendsGetConsecutiveOffsetsAndShareSyncs(t *testing.T) {
 	t.Parallel()
 	fs := faultfs.New(memfs.New())
 	c := topicConfig(50_000)
@@ -106,7 +106,7 @@ func readWhole(t *testing.T, l *Log) {
 }
 
 // A read in progress can finish after its log is deleted, but appends fail.
-func TestDeletedLogLetsReadersFinish(t *testing.T) {
+func TestReadsInProgressFinishAfterLogIsDeleted(t *testing.T) {
 	fs := memfs.New()
 	c := crashConfig()
 	m := mustOpen(t, testOptions(fs, c, "/data"))
@@ -291,7 +291,7 @@ func TestAppendDoesNotAllocate(t *testing.T) {
 	}
 }
 
-func TestOpenHandlesDeletedAndStrayDirectories(t *testing.T) {
+func TestOpenDoesNotLoadDeletedOrStrayDirectoriesAsLogs(t *testing.T) {
 	fs := memfs.New()
 	for _, name := range []string{
 		"orders-1.0123456789abcdef0123456789abcdef-delete", "orders-2.0123456789abcdef0123456789abcdef-stray",
@@ -337,7 +337,7 @@ func TestOpenHandlesDeletedAndStrayDirectories(t *testing.T) {
 
 // A truncation fails the callers that wait for a sync of truncated records. Callers that wait for retained records
 // succeed.
-func TestTruncationFailsSyncWaitersOfTruncatedRecords(t *testing.T) {
+func TestFlushInProgressFailsIfItsRecordsAreTruncated(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	m := mustOpen(t, testOptions(fs, topicConfig(1<<20), "/data"))
 	l := mustCreate(t, m, testPartition)
@@ -377,7 +377,7 @@ func TestTruncationFailsSyncWaitersOfTruncatedRecords(t *testing.T) {
 
 // If fewer callers are waiting for a log's fsync than waited for its previous fsync, the fsync is postponed once: the
 // log moves to the back of the sync queue, so that more callers can join the group commit.
-func TestSyncIsPostponedOnceIfFewerCallersWaitThanLastTime(t *testing.T) {
+func TestSyncIsPostponedOnceIfGroupCommitHasShrunk(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(50_000), "/data"))
 	defer mustClose(t, m)
 	a := mustCreate(t, m, kafka.TopicPartition{Topic: "a"})
@@ -425,7 +425,7 @@ func TestSyncIsPostponedOnceIfFewerCallersWaitThanLastTime(t *testing.T) {
 }
 
 // A log directory with slow syncs runs several syncs concurrently. A fast directory runs one at a time.
-func TestSlowDirectoriesSyncSeveralLogsAtATime(t *testing.T) {
+func TestLogsAreSyncedConcurrentlyOnSlowDisk(t *testing.T) {
 	for _, test := range []struct {
 		took time.Duration
 		want int
@@ -492,7 +492,7 @@ func TestWholeDiskSyncAndCheckpointDoNotDeadlock(t *testing.T) {
 				commitAll(l)
 			}
 			syncWholeDisk(logs)
-			for _, l := range logs { // Raise the start offsets, so that all epoch checkpoints need a rewrite.
+			for _, l := range logs { // Raise the log start offsets, so that all leader epoch checkpoints are stale.
 				if err := l.IncrementLogStartOffset(round + 1); err != nil {
 					t.Error(err)
 				}
@@ -517,7 +517,7 @@ func TestWholeDiskSyncAndCheckpointDoNotDeadlock(t *testing.T) {
 
 // Deleting a log renames its directory while the checkpoint writes a file in it. This must not take the log directory
 // offline.
-func TestDeletionDuringCheckpointKeepsDirectoryOnline(t *testing.T) {
+func TestDeletingLogDuringCheckpointKeepsLogDirOnline(t *testing.T) {
 	for _, partitions := range []int32{1, 100} {
 		fs := faultfs.New(memfs.New())
 		m := mustOpen(t, testOptions(fs, topicConfig(1<<20), "/data"))
@@ -551,7 +551,7 @@ func TestDeletionDuringCheckpointKeepsDirectoryOnline(t *testing.T) {
 }
 
 // Deleting a partition at any step of a truncation must not take the log directory offline.
-func TestDeletionDuringTruncationKeepsDirectoryOnline(t *testing.T) {
+func TestDeletingLogDuringTruncationKeepsLogDirOnline(t *testing.T) {
 	for n := 0; ; n++ {
 		fs := faultfs.New(memfs.New())
 		m := mustOpen(t, testOptions(fs, topicConfig(1<<20), "/data"))
@@ -612,7 +612,7 @@ func TestFlushOfTruncatedRecordsFails(t *testing.T) {
 }
 
 // Deleting a topic while its log is being synced must not take the log directory offline.
-func TestDeletionDuringSyncKeepsDirectoryOnline(t *testing.T) {
+func TestDeletingLogDuringSyncKeepsLogDirOnline(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	o := testOptions(fs, topicConfig(1<<20), "/data")
 	m := mustOpen(t, o)

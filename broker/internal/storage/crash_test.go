@@ -259,7 +259,7 @@ func TestAcknowledgedRecordsSurviveAnyIOError(t *testing.T) {
 }
 
 // A failed sync takes its log directory offline permanently and does not affect the other directory.
-func TestFailedSyncTakesItsDirectoryOfflineOnly(t *testing.T) {
+func TestFailedSyncTakesOnlyAffectedLogDirOffline(t *testing.T) {
 	t.Parallel()
 	fs := faultfs.New(memfs.New())
 	o := testOptions(fs, crashConfig(), "/a", "/b")

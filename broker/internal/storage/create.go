@@ -60,8 +60,9 @@ func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	return m.create(tp, topicID, dirID)
 }
 
-// IsLost reports whether a log that was in the log directory dirID is known to be lost. That is the case if the node no
-// longer has that log directory, or if a checkpoint shows that the partition had records but its directory is missing.
+// IsLost reports whether the partition's log, which was assigned to the log directory dirID, is known to be lost. That
+// is the case if the node no longer has that log directory. It is also the case if the partition directory is missing
+// although a checkpoint shows that it had records.
 func (m *Manager) IsLost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) bool {
 	m.creating.Lock()
 	defer m.creating.Unlock()
@@ -92,8 +93,8 @@ func (m *Manager) offlineCandidate(dirID kafka.UUID) (offline *logDir) {
 	return offline
 }
 
-// adoptTopicID returns l if it can serve as the log of the given topic ID. If the log's own topic ID is unknown or has
-// a flipped bit, it stores the given ID in partition.metadata.
+// adoptTopicID checks that l belongs to the topic with the given ID, and returns l. If the log's own topic ID is
+// unknown or has a flipped bit, it stores the given ID in partition.metadata.
 func (l *Log) adoptTopicID(topicID kafka.UUID) (*Log, error) {
 	have := l.TopicID()
 	switch {
@@ -280,8 +281,8 @@ func (m *Manager) delete(l *Log) error {
 // transient error the log stays in place.
 func (m *Manager) MarkStray(tp kafka.TopicPartition) error {
 	if l, ok := m.Log(tp); ok && l.damage == nil && l.dir.err() == nil {
-		// Sync the log now, because the recovery point checkpoint will no longer track which of its records are on
-		// disk.
+		// Sync the log now. A stray log has no entry in the recovery point checkpoint, so nothing will record which of
+		// its records are on disk.
 		if err := l.ioError("sync", l.syncTo(l.LogEndOffset())); err != nil {
 			return err
 		}
@@ -335,8 +336,7 @@ func (l *Log) markDeleted() {
 }
 
 // closeAndRename closes a log and adds the given suffix to the name of its directory. It returns the log and the
-// directory's path. The log is nil if the caller has nothing left to do, because the files are already removed or their
-// log directory is offline.
+// directory's path. It returns a nil log if the files are already removed or their log directory is offline.
 func (m *Manager) closeAndRename(l *Log, suffix string) (_ *Log, path string, err error) {
 	if l == nil {
 		return nil, "", nil

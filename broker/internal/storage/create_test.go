@@ -12,7 +12,7 @@ import (
 )
 
 // If the log directory of a partition is offline or unknown, the error names the directory and includes a hint.
-func TestCreateErrorNamesUnavailableLogDirectory(t *testing.T) {
+func TestCreateErrorIdentifiesUnavailableLogDir(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(1<<20), "/a", "/b"))
 	a := kafka.UUID{1}
 	b := kafka.UUID{2}
@@ -34,7 +34,7 @@ func TestCreateErrorNamesUnavailableLogDirectory(t *testing.T) {
 
 // If several partition directories are missing, an error must be logged for each of them, even after the first one has
 // been recreated.
-func TestEachMissingPartitionDirectoryIsLogged(t *testing.T) {
+func TestErrorIsLoggedForEachMissingPartitionDirectory(t *testing.T) {
 	fs := memfs.New()
 	var log bytes.Buffer
 	o := testOptions(fs, topicConfig(1<<20), "/data")

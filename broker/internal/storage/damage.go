@@ -46,8 +46,9 @@ type knownState struct {
 	cleaned kafka.Offset
 }
 
-// requiredEnd returns the lowest valid log end offset, which is the recovery point. It returns 0 if the recovery point
-// is at or below the log start offset, because all synced records have then been deleted.
+// requiredEnd returns the offset that the log must reach if no synced records are lost. This is normally the recovery
+// point. It is 0 if the recovery point is at or below the log start offset, because all synced records have then been
+// deleted.
 func (k *knownState) requiredEnd() kafka.Offset {
 	if k.recoveryPoint <= k.logStart {
 		return 0
@@ -55,9 +56,8 @@ func (k *knownState) requiredEnd() kafka.Offset {
 	return k.recoveryPoint
 }
 
-// classifyTail decides whether a segment ends correctly, lost unsynced writes in a crash, or is damaged. end is the
-// offset at which the valid records stop, due is the offset that they should reach, and trailing describes the bytes
-// after them.
+// classifyTail classifies the end of a segment as intact, torn by a crash, or damaged. end is the offset after the last
+// valid record, and due is the expected end offset. trailing describes the bytes after the last valid record.
 func (k *knownState) classifyTail(end, due kafka.Offset, trailing segment.TrailingBytes) tailState {
 	switch {
 	case end == due && trailing.Bytes == 0:
@@ -69,9 +69,9 @@ func (k *knownState) classifyTail(end, due kafka.Offset, trailing segment.Traili
 	}
 }
 
-// checkSegmentEnd reports whether segment i ends correctly, lost unsynced writes in a crash, or is damaged. Its records
-// must reach the base offset of the next segment or, for the last segment, the recovery point. The error is non-nil
-// only for damage.
+// checkSegmentEnd classifies the end of segment i as intact, torn by a crash, or damaged. The segment's records must
+// reach the base offset of the next segment. Those of the last segment must reach the recovery point. The error is
+// non-nil only for damage.
 func (l *loader) checkSegmentEnd(i int, trailing segment.TrailingBytes) (found tailState, damage error) {
 	list := l.segmentList()
 	s := list[i]
@@ -111,7 +111,7 @@ func (l *loader) checkSegmentEnd(i int, trailing segment.TrailingBytes) (found t
 // records that the log must still have.
 func (l *loader) checkMissingSegments() error {
 	for _, base := range l.listing.missing {
-		// The missing segment must have held synced records from its base offset up to end.
+		// The records from the missing segment's base offset up to end were synced, so they are expected to exist.
 		end := l.known.recoveryPoint
 		if l.known.cleanShutdown {
 			end = math.MaxInt64

@@ -162,7 +162,7 @@ func TestDamagedLogGoesOfflineAndIsNotModified(t *testing.T) {
 
 // If a partition's records may be in an offline log directory, Resume must not create an empty log in another
 // directory. New partitions can still be created.
-func TestPartitionOfAnOfflineDirectoryIsNotCreatedElsewhere(t *testing.T) {
+func TestPartitionInOfflineLogDirIsNotRecreatedInAnotherLogDir(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	o := testOptions(fs, topicConfig(1<<20), "/a", "/b")
 	m := mustOpen(t, o)
@@ -188,7 +188,7 @@ func TestPartitionOfAnOfflineDirectoryIsNotCreatedElsewhere(t *testing.T) {
 }
 
 // A single flipped bit in partition.metadata must not make the log appear to belong to another topic.
-func TestTopicIDWithAFlippedBitIsTakenFromTheMetadata(t *testing.T) {
+func TestCorruptTopicIDIsRestoredFromClusterMetadata(t *testing.T) {
 	mem := memfs.New()
 	o := testOptions(mem, topicConfig(1<<20), "/data")
 	m := mustOpen(t, o)
@@ -224,7 +224,7 @@ func TestTopicIDWithAFlippedBitIsTakenFromTheMetadata(t *testing.T) {
 }
 
 // A failed roll leaves an empty segment file whose base offset is within the range of the previous segment.
-func TestOpenIgnoresEmptyFileOfFailedRoll(t *testing.T) {
+func TestOpenIgnoresEmptySegmentLeftByFailedSegmentRoll(t *testing.T) {
 	for _, killed := range []bool{false, true} {
 		mem := memfs.New()
 		o := testOptions(mem, topicConfig(1<<20), "/data")
@@ -253,7 +253,7 @@ func TestOpenIgnoresEmptyFileOfFailedRoll(t *testing.T) {
 
 // Retention may have deleted all synced records, and a power failure may have lost the file of the next segment. The
 // log is then empty, not damaged.
-func TestLeftoverIndexOfDeletedRecordsIsNotDamage(t *testing.T) {
+func TestLeftoverIndexOfDeletedSegmentIsNotReportedAsDamage(t *testing.T) {
 	mem := memfs.New()
 	o := testOptions(mem, crashConfig(), "/data")
 	m := mustOpen(t, o)

@@ -76,8 +76,8 @@ type logDir struct {
 	startOffsetsChanged   atomic.Bool
 	recoveryPointsChanged atomic.Bool
 	cleanedChanged        atomic.Bool
-	// renaming is read-locked by syncs, which access files by path, and write-locked while the directory of an open log
-	// is renamed. It is acquired before Log.fileOpsMu and checkpointing.
+	// renaming prevents a partition directory from being renamed during a sync, which accesses files by path. Syncs
+	// take the read lock, and renames take the write lock. Lock it before Log.fileOpsMu and the checkpointing mutex.
 	renaming      sync.RWMutex
 	checkpointing sync.Mutex // checkpointing serializes checkpoint writes.
 	// logStartsUncertain indicates that the last write of the log start offset checkpoint failed, so the file may hold
@@ -86,15 +86,16 @@ type logDir struct {
 	// anyCleaned indicates that the cleaner-offset-checkpoint file may have entries, and so must be kept up to date. It
 	// is guarded by the checkpointing mutex.
 	anyCleaned     bool
-	flushingEpochs sync.Mutex // flushingEpochs serializes calls of flushEpochs. It is acquired after checkpointing.
+	flushingEpochs sync.Mutex // flushingEpochs serializes calls of flushEpochs. Lock it after the checkpointing mutex.
 
 	// staleEntries holds the partitions that have no log in this directory but may still appear in its checkpoint
 	// files. missingLogs holds the highest checkpointed offset of each partition whose log was missing at startup. Both
 	// are guarded by Manager.creating.
 	staleEntries map[kafka.TopicPartition]bool
 	missingLogs  map[kafka.TopicPartition]kafka.Offset
-	// exhaustion is non-nil while the disk is full or too many files are open. rejected is set when an operation fails
-	// for one of those reasons, and is cleared by the periodic check of whether the condition has ended.
+	// exhaustion is non-nil while the disk is full or too many files are open. rejected is set whenever an operation
+	// fails for one of those reasons. The background goroutine clears rejected when it checks whether the shortage has
+	// ended.
 	exhaustion atomic.Pointer[Exhaustion]
 	rejected   atomic.Bool
 	// wake signals the background goroutine to check the directory immediately.

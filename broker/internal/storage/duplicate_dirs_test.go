@@ -37,7 +37,7 @@ func twoDirs(
 	}
 }
 
-func TestDeletedLogDoesNotReappearAfterRecreationInAnotherDirectory(t *testing.T) {
+func TestDeletedLogStaysDeletedIfPartitionIsRecreatedInOtherLogDir(t *testing.T) {
 	mem, _, write := twoDirs(t)
 	m := mustOpen(t, testOptions(mem, topicConfig(5000), "/a", "/b"))
 	topicID := kafka.NewUUID()

@@ -332,7 +332,7 @@ func TestRecreatedTopicDoesNotInheritCheckpoints(t *testing.T) {
 
 // An aborted transaction must stay in the transaction index even if the disk was full when its entry should have been
 // written.
-func TestAbortedTransactionSurvivesAFullDisk(t *testing.T) {
+func TestTransactionIndexEntryIsNotLostOnFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		name string
@@ -419,8 +419,8 @@ func TestRebuiltIndexesOfASealedSegmentSurviveAPowerFailure(t *testing.T) {
 	}
 }
 
-// The checkpointed recovery point must not advance past an abort marker whose transaction index entry was not yet
-// synced when the checkpoint began.
+// The test aborts a transaction while a recovery point checkpoint is being written. The checkpoint must stay below the
+// abort marker, because the marker's transaction index entry may not be on disk yet.
 func TestTransactionAbortedDuringCheckpointSurvivesCrash(t *testing.T) {
 	t.Parallel()
 	mem := memfs.New()

@@ -109,8 +109,9 @@ const probeInterval = time.Second
 // fail again.
 const probeBytes = 1 << 20
 
-// probe marks the log directory as no longer out of disk space or file descriptors if no operation has failed since the
-// previous call and a test write succeeds. This lets a node without write traffic notice that the condition has ended.
+// probe checks whether a shortage of disk space or file descriptors has ended. It marks the log directory as writable
+// again if no operation has failed since the previous call and a test write succeeds. The test write is needed on a
+// node without write traffic.
 func (d *logDir) probe() {
 	s := d.exhaustion.Load()
 	if s == nil || d.err() != nil || d.rejected.Swap(false) || d.tryWrite() != nil ||
@@ -121,9 +122,9 @@ func (d *logDir) probe() {
 		"dir", d.path, "after", d.env.now().Sub(s.Since).Round(time.Second).String())
 }
 
-// tryWrite tests whether the log directory is writable by writing and removing a probe file. The file has the name of
-// the recovery point checkpoint's temporary file, so that the next checkpoint overwrites it if a crash leaves it
-// behind.
+// tryWrite tests whether the log directory is writable by writing and removing a probe file. The probe uses the same
+// name as the temporary file of the recovery point checkpoint. If a crash leaves it behind, the next checkpoint
+// overwrites it.
 func (d *logDir) tryWrite() error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()

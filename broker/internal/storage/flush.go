@@ -164,8 +164,8 @@ func (l *Log) scheduleSync(offset kafka.Offset, priority syncPriority) {
 	}
 }
 
-// failTruncatedWaiters makes a sync worker return an error to the callers that wait for a sync of truncated records.
-// end is the log end offset after the truncation.
+// failTruncatedWaiters fails the pending sync requests for records that were truncated. A sync worker delivers the
+// errors. end is the log end offset after the truncation.
 func (l *Log) failTruncatedWaiters(end kafka.Offset) {
 	l.commit.mu.Lock()
 	enqueue := l.commit.state.truncate(end)
@@ -219,8 +219,9 @@ func (l *Log) completeSync(err error) (requeue bool) {
 	return outcome.requeue
 }
 
-// handleSyncError converts the error of a sync to the error for its waiters. After a transient error it frees file
-// descriptors, sleeps to avoid a busy loop, and returns nil, so that the waiters keep waiting and the sync is retried.
+// handleSyncError returns the error to report to the callers that are waiting for a failed sync. After a transient
+// error it returns nil, so that they keep waiting and the sync is retried. In that case it first frees file descriptors
+// and sleeps to avoid a busy loop.
 func (l *Log) handleSyncError(err error) error {
 	if err == nil || isProtocolError(err) {
 		return err
@@ -295,8 +296,8 @@ func (f *flusher) next() *Log {
 	return nil
 }
 
-// deferSync queues l again if more sync requests are expected for it and another log can be synced first. It reports
-// whether it did.
+// deferSync postpones the sync of l to collect a larger group commit, and reports whether it did. It moves l to the end
+// of the sync queue if more sync requests are expected and another log is waiting.
 func (f *flusher) deferSync(l *Log) bool {
 	l.commit.mu.Lock()
 	shouldDefer := l.commit.state.shouldDefer()

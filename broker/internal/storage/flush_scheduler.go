@@ -23,8 +23,8 @@ type commitState struct {
 	scheduled bool
 	// target is the highest offset for which a sync was requested.
 	target kafka.Offset
-	// waiters holds the callers that wait for a sync. truncated holds those whose records were truncated and that have
-	// not received their error yet.
+	// waiters holds the pending sync requests. truncated holds the requests that must still be failed because their
+	// records were truncated.
 	waiters, truncated []syncWaiter
 	// requests counts the sync requests since the last sync began. lastRequests is the number that the last sync
 	// served.
@@ -33,8 +33,8 @@ type commitState struct {
 	deferred bool
 }
 
-// schedule marks the log as needing a sync. It reports whether the log was idle, in which case the caller must add it
-// to the sync queue.
+// schedule marks the log as needing a sync. It returns true if no sync was queued or running, in which case the caller
+// must add the log to the sync queue.
 func (s *commitState) schedule() (enqueue bool) {
 	enqueue = !s.scheduled
 	s.scheduled = true
@@ -70,8 +70,8 @@ func (s *commitState) begin() (target kafka.Offset) {
 
 // syncOutcome tells a sync worker what to do after a sync: which callers to notify, and whether to queue the log again.
 type syncOutcome struct {
-	// completed holds the waiting callers to notify: those whose records are on disk or, after a failed sync, all of
-	// them.
+	// completed holds the sync requests whose records are now on disk. If the sync failed, it holds all pending
+	// requests.
 	completed []syncWaiter
 	// truncated holds the callers that waited for a sync of records that have since been truncated.
 	truncated []syncWaiter
@@ -106,9 +106,9 @@ func (s *commitState) finish(recoveryPoint, logEnd kafka.Offset, failed bool) sy
 	return outcome
 }
 
-// truncate records that the log was truncated to logEnd. Callers that are waiting for a sync beyond logEnd must fail,
-// even if new records reach their offsets later, so the next call of finish returns them as truncated. truncate reports
-// whether the caller must add the log to the sync queue.
+// truncate records that the log was truncated to logEnd. Sync requests for offsets beyond logEnd must fail, even if new
+// records are later written at those offsets. The next call of finish returns these requests as truncated. truncate
+// reports whether the caller must add the log to the sync queue.
 func (s *commitState) truncate(logEnd kafka.Offset) (enqueue bool) {
 	s.target = min(s.target, logEnd)
 	var waiting []syncWaiter
@@ -146,9 +146,10 @@ const (
 type syncPriority int
 
 const (
-	// foreground is the priority of a sync that a caller or an acknowledgment waits for.
+	// foreground is the high priority. It is used for syncs that delay a call of Flush or a produce acknowledgment.
 	foreground syncPriority = iota
-	// background is the priority of a sync for a segment roll, flush.ms or an idle log.
+	// background is the low priority. It is used for syncs that are triggered by a segment roll, by flush.ms or by a
+	// log becoming idle.
 	background
 )
 
@@ -183,7 +184,8 @@ func (s *flushScheduler[T]) enqueue(n *syncNode[T], priority syncPriority) (star
 	return startWorker
 }
 
-// next returns the next log for a worker to sync. If it returns nil, the worker is no longer counted and must exit.
+// next returns the next log for a worker to sync. If there is none, it decrements the worker count and returns nil, and
+// the worker must exit.
 func (s *flushScheduler[T]) next() *syncNode[T] {
 	n := s.foreground.pop()
 	if n == nil && !s.wholeDisk {
@@ -205,8 +207,8 @@ func (s *flushScheduler[T]) deferSync(n *syncNode[T]) bool {
 	return true
 }
 
-// beginWholeDisk starts a sync of the whole file system, which replaces one fsync per queued log. It removes all logs
-// from the queue and returns them. The worker must sync them and then call endWholeDisk.
+// beginWholeDisk records the start of one sync of the whole file system, which is used instead of one fsync per queued
+// log. It removes all logs from the sync queues and returns them. The worker must sync them and then call endWholeDisk.
 //
 // It returns nil if such a sync is already running, or if preferWhole reports that syncing the logs one by one is
 // cheaper.
@@ -223,7 +225,8 @@ func (s *flushScheduler[T]) beginWholeDisk(preferWhole func(logs int) bool) []T 
 	return s.background.drain(s.foreground.drain(logs))
 }
 
-// endWholeDisk records that the whole-disk sync has finished and that its worker is taking logs from the queues again.
+// endWholeDisk records that the sync of the whole file system has finished. The worker that ran it is available for
+// other syncs again.
 func (s *flushScheduler[T]) endWholeDisk() {
 	s.wholeDisk = false
 	s.workers++

@@ -7,7 +7,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// stateWithWaiters returns the commitState of a scheduled log that has one waiter for each offset.
+// stateWithWaiters returns the group commit state of a log that has one pending sync request for each of the given
+// offsets.
 func stateWithWaiters(offsets ...kafka.Offset) *commitState {
 	s := new(commitState)
 	for _, offset := range offsets {
@@ -82,7 +83,7 @@ func TestSyncNotifiesOnlyCallersWhoseRecordsItSynced(t *testing.T) {
 	}
 }
 
-func TestSyncWaiterForTruncatedRecordsFailsEvenIfOffsetIsReused(t *testing.T) {
+func TestFlushOfTruncatedRecordsFailsEvenIfOffsetsAreReused(t *testing.T) {
 	s := stateWithWaiters(2, 6)
 	if s.truncate(2) {
 		t.Error("the truncation queued a log that was already scheduled")
@@ -98,7 +99,7 @@ func TestSyncWaiterForTruncatedRecordsFailsEvenIfOffsetIsReused(t *testing.T) {
 	checkWaiters(t, "repeated", s.finish(10, 10, false).truncated)
 }
 
-func TestTruncateAndCloseScheduleWorkerOnlyIfCallersAwaitSync(t *testing.T) {
+func TestTruncateAndCloseQueueLogOnlyIfSyncRequestsArePending(t *testing.T) {
 	for name, event := range map[string]func(*commitState) bool{
 		"truncate": func(s *commitState) bool { return s.truncate(0) },
 		"close":    (*commitState).close,

@@ -118,8 +118,8 @@ func (l *Log) syncFiles(from, end kafka.Offset) error {
 		return err
 	}
 	list := l.segmentList()
-	// Also sync a segment that ends exactly where the unsynced range begins, because a roll may have finalized its
-	// files since the last sync.
+	// Also sync a segment that ends exactly at offset from. It has no unsynced records, but a segment roll may have
+	// changed its files since the last sync.
 	for i := floorSegmentIndex(list, from-1); i < len(list) && list[i].BaseOffset() < end; i++ {
 		err := list[i].Sync()
 		if err == nil && (i+1 < len(list) || l.closed.Load()) {
@@ -156,8 +156,8 @@ func (l *Log) writeAborted(from kafka.Offset) (wrote bool, err error) {
 	return wrote, nil
 }
 
-// ignoreDeleted returns err unless the log was deleted or the segment was removed by retention, compaction or a
-// truncation. The records of such a segment no longer need to be durable.
+// ignoreDeleted returns nil if the log was deleted or s is no longer one of its segments, and err otherwise. Retention,
+// compaction and truncation remove segments, and a removed segment does not need to be synced.
 func (l *Log) ignoreDeleted(s *segment.Segment, err error) error {
 	if l.deleted.Load() || !slices.Contains(l.segmentList(), s) {
 		return nil
@@ -165,8 +165,8 @@ func (l *Log) ignoreDeleted(s *segment.Segment, err error) error {
 	return err
 }
 
-// syncDirEntries makes the entries of the partition directory durable, and then the directory itself and its
-// partition.metadata file.
+// syncDirEntries syncs the partition directory, which makes the names of its files durable. It then syncs
+// partition.metadata and the parent log directory, if they have unsynced changes.
 func (l *Log) syncDirEntries() error {
 	disk := l.dir.disk
 	if err := l.dirEntries.Sync(disk, func() error { return disk.SyncDir(l.Dir()) }); err != nil {

@@ -20,7 +20,7 @@ func fetched(offset kafka.Offset, epoch kafka.LeaderEpoch) record.Batch {
 
 // A node that leads an epoch without appending and then becomes a follower may receive records of an older epoch. Those
 // records must not be attributed to its own epoch.
-func TestFollowDropsLeaderEpochWithoutRecords(t *testing.T) {
+func TestBecomingFollowerRemovesLeaderEpochWithoutRecords(t *testing.T) {
 	m := mustOpen(t, testOptions(memfs.New(), topicConfig(1<<20), "/data"))
 	defer mustClose(t, m)
 	l := mustCreate(t, m, testPartition)

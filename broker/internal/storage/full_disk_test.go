@@ -93,7 +93,7 @@ func TestTruncationSucceedsOnFullDisk(t *testing.T) {
 func TestRetentionFreesSpaceOnFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, rejected := range []faultfs.Kind{faultfs.Lock, faultfs.Rename} {
-		// faultfs.Lock is the control case. Retention never locks a file, so no operation fails.
+		// The case that rejects file locks is a baseline without failures, because retention never locks a file.
 		for _, full := range []bool{false, true} {
 			// If full is set, the disk stays full even after retention has removed the first segment.
 			name := fmt.Sprintf("%v rejected, full=%v", rejected, full)
@@ -138,7 +138,7 @@ func TestRetentionFreesSpaceOnFullDisk(t *testing.T) {
 
 // After a full truncation, a log may reuse the base offset of a segment whose removal is still pending. The pending
 // removal must not delete the new files.
-func TestPendingDeletionDoesNotRemoveNewSegments(t *testing.T) {
+func TestDelayedSegmentDeletionKeepsNewSegmentWithSameName(t *testing.T) {
 	t.Parallel()
 	mem := memfs.New()
 	fs := faultfs.New(mem)
@@ -210,7 +210,7 @@ func TestPartialWriteIsRemovedWhenSegmentIsRolled(t *testing.T) {
 
 // The time index of a sealed segment must end with its largest timestamp. If that entry cannot be written on a full
 // disk, the log must not roll.
-func TestRollOnAFullDiskLeavesNoIncompleteTimeIndex(t *testing.T) {
+func TestTimeIndexIsCompleteAfterSegmentRollOnFullDisk(t *testing.T) {
 	t.Parallel()
 	mem := memfs.New()
 	fs := faultfs.New(mem)

@@ -243,8 +243,9 @@ func (l *Log) copyStateFrom(from *Log) error {
 	return err
 }
 
-// replaceCurrent is the last step of a move. It renames the future log and registers it as the partition's log. It
-// cannot be undone, so a failure takes the destination directory offline. The caller must hold f.mu.
+// replaceCurrent is the last step of moving a log to another log directory. It renames the future log and registers it
+// as the partition's log. This step cannot be undone, so a failure takes the destination directory offline. The caller
+// must hold f.mu.
 func (f *Future) replaceCurrent() {
 	m := f.manager
 	l := f.log
@@ -301,8 +302,7 @@ func (d *logDir) retryOrFail(do func() error) {
 }
 
 // HandleError logs an error from another method of f and reports whether the caller should retry. If the move cannot
-// continue, the future log is deleted. The exception is a failure of the source log, because the future log may then be
-// the only copy.
+// continue, the future log is deleted. It is kept if the source log has failed, because it may then be the only copy.
 //
 // Differs from Kafka: a move that fills the destination disk is canceled and its space is released immediately. Kafka
 // takes the log directory offline with all its partitions.

@@ -27,7 +27,8 @@ import (
 
 var movedTopic = kafka.UUID{1}
 
-// openMoving opens three log directories and resumes the test partition, which is created in /a if it does not exist.
+// openMoving opens a Manager with the log directories /a, /b and /c, and returns it with the test partition's log. The
+// log is created in /a if it does not exist.
 func openMoving(t *testing.T, fs vfs.FS) (*Manager, *Log) {
 	t.Helper()
 	m := mustOpen(t, testOptions(fs, crashConfig(), "/a", "/b", "/c"))
@@ -304,7 +305,7 @@ func TestFutureLogIsNotPromotedWhileSourceDirectoryIsOffline(t *testing.T) {
 	}
 }
 
-func TestMissingLogIsReportedAsLostUnlessDeleted(t *testing.T) {
+func TestMissingLogIsReportedAsDataLossUnlessPartitionWasDeleted(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		remove func(*Manager, vfs.FS, *Log) error
@@ -340,7 +341,7 @@ func TestMissingLogIsReportedAsLostUnlessDeleted(t *testing.T) {
 	}
 }
 
-func TestRemovingLogCancelsItsLogDirMove(t *testing.T) {
+func TestRemovingLogCancelsMoveToAnotherLogDir(t *testing.T) {
 	t.Parallel()
 	for want, remove := range map[string]func(*Manager, kafka.TopicPartition) error{
 		"":         (*Manager).Delete,

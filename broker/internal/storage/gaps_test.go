@@ -73,7 +73,8 @@ func writeWithGaps(t *testing.T, fs vfs.FS, path string, id kafka.UUID) {
 	}
 }
 
-// An Apache Kafka follower may have gaps from the leader's compaction beyond its own cleaner checkpoint.
+// An Apache Kafka follower copies the offset gaps that compaction left on the leader. Recovery must accept these gaps
+// even above the follower's own cleaner checkpoint.
 func TestRecoveryAcceptsCompactionGapsOfApacheKafkaFollower(t *testing.T) {
 	for _, point := range []kafka.Offset{20, 22} {
 		fs := memfs.New()

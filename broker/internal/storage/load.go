@@ -370,9 +370,9 @@ func (l *loader) findEnd() (kafka.Offset, error) {
 	return end, err
 }
 
-// firstToRecover returns the index of the first segment that recovery must check. This includes a segment that ends at
-// the recovery point, because it may have been sealed after the last sync and its indexes may not be on disk. Segments
-// below the log start offset are skipped because some may already be deleted.
+// firstToRecover returns the index of the first segment that recovery must check. A segment that ends exactly at the
+// recovery point is checked too, because its indexes may have been written after the last sync. Segments below the log
+// start offset are skipped, because some may already be deleted.
 func (l *loader) firstToRecover() int {
 	return floorSegmentIndex(l.segmentList(), max(l.known.recoveryPoint-1, l.known.logStart))
 }

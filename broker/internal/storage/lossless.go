@@ -35,8 +35,8 @@ func (l *Log) MarkLossless(ctx context.Context) error {
 	return l.ioError("mark as lossless", vfs.WriteFileAtomic(l.dir.disk, filepath.Join(l.Dir(), LosslessFile), nil))
 }
 
-// UnmarkLossless durably removes the marker file which guarantees that every acknowledged record is on disk (see
-// IsLossless). From then on, flush.messages alone decides when the log is synced.
+// UnmarkLossless ends the guarantee that every acknowledged record is on disk (see IsLossless), by durably removing the
+// log's marker file. From then on, flush.messages alone decides when the log is synced.
 func (l *Log) UnmarkLossless() error {
 	l.dir.renaming.RLock()
 	err := RemoveLosslessFile(l.dir.disk, l.Dir())

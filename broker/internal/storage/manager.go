@@ -385,9 +385,10 @@ func (m *Manager) addLoadedLog(l *Log) (stale *Log, err error) {
 	return stale, nil
 }
 
-// pickStale returns the stale log if two log directories hold the same partition, or nil if it cannot tell which log is
-// stale. A log that never held a record is left over from a failed creation. Otherwise one log was deleted while its
-// directory was offline or just before a power failure, and the partition was later created in another directory.
+// pickStale decides which of two logs of the same partition, found in different log directories, is stale. It returns
+// nil if it cannot tell. A log that never held a record is left over from a failed creation. A stale log with records
+// can remain if it was deleted while its directory was offline or just before a power failure, and the partition was
+// later created in another directory.
 //
 // Differs from Kafka: Kafka fails to start if a partition has two directories, regardless of the metadata.
 func (m *Manager) pickStale(a, b *Log) *Log {
@@ -488,8 +489,8 @@ func (m *Manager) DamagedLogs() []*Log {
 	return damaged
 }
 
-// logsIn returns the logs of a directory. Future logs come first, so that a current log of the same partition overrides
-// their checkpoint entries.
+// logsIn returns the logs of a log directory, with the future logs first. If a partition has both a future and a
+// current log, the current log's offsets are then the ones that are checkpointed.
 func (m *Manager) logsIn(d *logDir) []*Log {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

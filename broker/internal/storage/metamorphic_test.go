@@ -30,7 +30,7 @@ type logModel struct {
 	// batches holds the batches that the log is expected to contain. It may also hold deleted batches below the log
 	// start offset.
 	batches   []record.Batch
-	undone    []record.Batch // undone holds the batches from before a truncation until that truncation completes.
+	undone    []record.Batch // undone holds the log's previous batches while a truncation is in progress.
 	start     kafka.Offset
 	flushed   kafka.Offset // All records below flushed must survive a power failure.
 	epoch     kafka.LeaderEpoch
@@ -163,8 +163,8 @@ func (lm *logModel) sendAgain(t *rapid.T) {
 	for i := len(lm.batches) - 1; i >= 0; i-- {
 		b := lm.batches[i]
 		if !b.HasProducerID() || b.NextOffset() <= lm.start {
-			// Resend only batches from idempotent producers that have not been deleted, because the log may no longer
-			// detect a deleted batch as a duplicate.
+			// Skip batches without a producer ID and batches below the log start offset, because the log may not detect
+			// them as duplicates.
 			continue
 		}
 		again := b.Clone()

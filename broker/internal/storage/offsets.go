@@ -35,8 +35,8 @@ func (l *Log) RecoveryPoint() kafka.Offset { return kafka.Offset(l.recovery.Load
 // long as fewer than flush.messages records are unsynced. Otherwise it is the recovery point, until the pending sync
 // completes. Use OnDurableEnd to be notified when it advances.
 func (l *Log) DurableEnd() kafka.Offset {
-	// Read the recovery point before the log end offset. A concurrent sync can then make the result too low, which is
-	// safe, but never too high.
+	// Read the recovery point before the log end offset. With this order, a concurrent sync can only make the returned
+	// offset too low, which is safe.
 	synced, end := l.RecoveryPoint(), l.LogEndOffset()
 	if int64(end-synced) >= l.flushMessages() || l.Offline() != nil {
 		return synced
@@ -56,8 +56,8 @@ func (l *Log) syncIfDue() {
 // watermark. It never lowers the high watermark. Only a truncation does that.
 func (l *Log) SetHighWatermark(offset kafka.Offset) kafka.Offset {
 	for {
-		// A concurrent truncation may lower the log end offset after it is read here, which would leave the high
-		// watermark beyond it. The truncation counter detects this, and the high watermark is then corrected under the
+		// A concurrent truncation may lower the log end offset after it is read here, so the high watermark could end
+		// up beyond it. If the truncation counter shows such a truncation, the high watermark is corrected under the
 		// log's lock.
 		truncations := l.truncations.Load()
 		target := min(int64(offset), l.logEnd.Load())
@@ -95,10 +95,11 @@ func (l *Log) updateUnstableLocked() {
 	l.unstable.Store(l.producers.Unstable())
 }
 
-// restoreUnstableLocked recomputes the transactions that hold back the last stable offset after the producer state was
-// loaded. They include aborted transactions whose marker is not yet below the high watermark. Such a marker may still
-// be truncated: a former leader may have aborted a transaction that it considered hanging, while the new leader has
-// committed it.
+// restoreUnstableLocked recomputes which transactions limit the last stable offset. It is called after the producer
+// state is loaded.
+//
+// An aborted transaction still limits that offset until its marker is below the high watermark, because the marker may
+// be truncated. For example, a former leader may have aborted a hanging transaction that the new leader has committed.
 func (l *Log) restoreUnstableLocked() error {
 	if high, end := l.HighWatermark(), l.LogEndOffset(); high < end {
 		aborted, err := l.abortedTxns(high, end)
@@ -181,8 +182,8 @@ func (l *Log) Lead(epoch kafka.LeaderEpoch) (start kafka.Offset, err error) {
 }
 
 // Follow records that this node is not the leader in the given epoch. From then on, appends for older epochs are
-// rejected. It also forgets any epoch in which this node led without appending a record, because other replicas may
-// have records of older epochs at those offsets.
+// rejected. Follow also removes any epoch without records from the end of the leader epoch cache, because the new
+// leader may have records of older epochs at those offsets.
 func (l *Log) Follow(epoch kafka.LeaderEpoch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

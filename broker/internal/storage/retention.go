@@ -86,8 +86,8 @@ func (l *Log) rollExpired(now time.Time) (rolled bool, err error) {
 	}
 	err = l.rollLocked(l.LogEndOffset(), now.UnixMilli())
 	if l.dir.recordIfTransient(err) {
-		// The roll failed, probably on a full disk. Add the new segment anyway, and skip writing the expired segment's
-		// indexes, because that needs disk space.
+		// The roll failed, probably because the disk is full. Add the new segment anyway, without completing the
+		// indexes of the expired segment, which would need disk space.
 		err = l.addSegmentLocked(l.LogEndOffset(), now.UnixMilli())
 	}
 	return err == nil, l.readError(err)
@@ -120,8 +120,9 @@ func (l *Log) advanceStartForRetention(now time.Time) (expiredSegments, error) {
 		}
 	}
 	if err == nil && old.segments == len(l.segmentList()) {
-		// All segments have expired, including the active one, which received old records after rollExpired ran. The
-		// active segment cannot be deleted, so skip this log until the next retention check.
+		// All segments have expired, including the active one. This happens if records with old timestamps were
+		// appended after rollExpired ran. The active segment cannot be deleted, so skip this log until the next
+		// retention check.
 		old = expiredSegments{}
 	}
 	if err == nil && old.segments > 0 {

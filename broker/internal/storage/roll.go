@@ -46,8 +46,8 @@ func (l *Log) rollLocked(base kafka.Offset, nowMs int64) error {
 	if err != nil && !l.dir.recordIfTransient(err) {
 		return err
 	}
-	// Seal the active segment before creating the next one. If sealing fails on a full disk, appends continue in the
-	// active segment, and their offsets would overlap a next segment that already existed.
+	// Seal the active segment before creating the next one. Sealing can fail on a full disk, and appends then continue
+	// in the active segment. If the next segment already existed, the two would have overlapping offsets.
 	if err := active.Seal(); err != nil {
 		return err
 	}

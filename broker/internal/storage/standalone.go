@@ -68,8 +68,9 @@ func (a StandaloneOptions) Open() (*Log, error) {
 	return d.standalone, nil
 }
 
-// Checkpoint writes the recovery point checkpoint of a log that has no Manager. At the next startup, the log is
-// reported as damaged if records below that offset are missing. If the disk is full, the old checkpoint is kept.
+// Checkpoint writes the recovery point of a standalone log, which has no Manager, to the checkpoint file. At the next
+// startup, the log is reported as damaged if records below that offset are missing. If the disk is full, the old
+// checkpoint is kept.
 //
 // Call Checkpoint periodically, because it also detects when a full disk has free space again.
 func (l *Log) Checkpoint() error {

@@ -20,8 +20,8 @@ func (l *LoadProgress) Logs() (opened, found int) {
 	return int(l.opened.Load()), int(l.found.Load())
 }
 
-// addFound counts the partition directories among the entries of a log directory. It adds that number to the total
-// number of logs to open, and returns it.
+// addFound counts the partition directories in the listing of a log directory and returns the count. It also adds the
+// count to the total number of logs to open.
 func (l *LoadProgress) addFound(entries []fs.DirEntry) (logs int) {
 	for _, e := range entries {
 		tp, ok := parsePartitionDir(e.Name())
@@ -66,7 +66,8 @@ func (l *Log) TimestampAt(offset kafka.Offset) (int64, error) {
 	case b.Magic() != record.Magic:
 		return record.NoTimestamp, nil
 	case b.TimestampType() == record.LogAppendTime, hasHorizon, b.Count() == 0:
-		// In these cases the base timestamp field does not hold a record's timestamp, so use the max timestamp.
+		// With LogAppendTime, a delete horizon or an empty batch, the base timestamp is not a record's timestamp. Use
+		// the max timestamp instead.
 		return b.MaxTimestamp(), nil
 	}
 	return b.BaseTimestamp(), nil

@@ -180,8 +180,8 @@ func TestAppendedRecordsAreReadBackAfterRestart(t *testing.T) {
 // errNoSpace is the error of a write to a full disk.
 var errNoSpace error = syscall.ENOSPC
 
-// checkpointRecoveryPoints syncs the idle logs and then checkpoints the resulting recovery points. The periodic
-// checkpoint task needs two runs to do the same.
+// checkpointRecoveryPoints syncs the idle logs, waits for the syncs, and checkpoints the new recovery points. In
+// production this takes two runs of the periodic checkpoint task.
 func (m *Manager) checkpointRecoveryPoints() {
 	for _, d := range m.dirs {
 		d.checkpointRecoveryPoints()

@@ -97,8 +97,8 @@ func (m *Manager) restoreStray(s stray, tp kafka.TopicPartition) (*Log, error) {
 	return l, nil
 }
 
-// renameDeferredStray renames a stray directory that still has the partition's name because the disk was full. It is
-// called before a new log takes that name.
+// renameDeferredStray adds the suffix -stray to a partition directory that could not be renamed earlier because the
+// disk was full. It is called before a new log of that partition needs the directory name.
 func (m *Manager) renameDeferredStray(d *logDir, tp kafka.TopicPartition) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

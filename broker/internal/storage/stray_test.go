@@ -50,7 +50,7 @@ func checkRecords(t *testing.T, l *Log, want kafka.Offset) {
 }
 
 // A log becomes stray if the cluster metadata is temporarily lost. It is restored when its topic ID reappears.
-func TestStrayLogIsRestoredForItsTopicID(t *testing.T) {
+func TestStrayLogIsRestoredOnlyIfTopicIDMatches(t *testing.T) {
 	t.Parallel()
 	o := testOptions(memfs.New(), topicConfig(400), "/a", "/b")
 	id := createStray(t, o)
@@ -77,7 +77,7 @@ func TestStrayLogIsRestoredForItsTopicID(t *testing.T) {
 
 // A broker that started without its metadata log may have created an empty log for the partition. The stray log must
 // replace it.
-func TestStrayLogReplacesEmptyLog(t *testing.T) {
+func TestRestoredStrayLogReplacesEmptyLogOfSamePartition(t *testing.T) {
 	t.Parallel()
 	for _, empty := range []string{"/a/orders-3", "/b/orders-3"} {
 		fs := memfs.New()

@@ -42,8 +42,9 @@ func (c *cleaning) swap(cleaned *segment.Cleaned, aborted []segment.AbortedTxn, 
 	return nil
 }
 
-// commitSwap irreversibly replaces old segments with their compacted segment and updates the segment list. A truncation
-// that starts later sees the new segment, and finishes renaming its files before it modifies any file.
+// commitSwap irreversibly replaces the old segments with the compacted segment and updates the segment list. The
+// compacted segment's files still have temporary names afterwards. A later truncation completes the renames before it
+// modifies any file.
 func (c *cleaning) commitSwap(cleaned *segment.Cleaned, old []*segment.Segment) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -30,8 +30,8 @@ type history struct {
 	synced kafka.Offset
 }
 
-// validContents describes the acceptable contents of a log after a power failure. The log's batches must be a
-// contiguous subsequence of one of the histories, and must extend at least to the offset synced.
+// validContents describes the acceptable contents of a log after a power failure. The log must hold a contiguous range
+// of one of the batch lists in histories, and its end offset must be at least synced.
 type validContents struct {
 	histories [][]record.Batch
 	synced    kafka.Offset
@@ -133,8 +133,8 @@ func (p *retryingClient) flush(l *Log) {
 	}
 }
 
-// truncate keeps only the first keep batches in the test's model, and then calls truncate to truncate the real log,
-// retrying on errors.
+// truncate shortens the list of expected batches to the first keep batches. It then truncates the real log by calling
+// the given function, and retries on errors.
 func (p *retryingClient) truncate(keep int, truncate func() error) {
 	p.h.mu.Lock()
 	p.h.before = p.h.now

@@ -133,8 +133,8 @@ func (l *Log) beginFullTruncationLocked(offset kafka.Offset) error {
 	return nil
 }
 
-// invalidateProducersLocked marks the producer state as stale after a truncation, so that it is reloaded. An empty
-// state remains valid.
+// invalidateProducersLocked marks the producer state as stale after a truncation, so that it is reloaded. If there are
+// no producers, no reload is needed.
 func (l *Log) invalidateProducersLocked() {
 	if !l.producers.IsEmpty() {
 		l.producers.SetMapEndOffset(kafka.UnknownOffset)

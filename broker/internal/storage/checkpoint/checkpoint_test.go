@@ -159,7 +159,7 @@ func TestOffsetCheckpointRoundTrip(t *testing.T) {
 
 // LowerOffsets works on a full disk, and the file is readable after a power failure at any step. Unaffected offsets are
 // unchanged, and no offset is higher than before.
-func TestLowerOffsetsIsCrashSafeOnFullDisk(t *testing.T) {
+func TestLoweringCheckpointedOffsetsIsCrashSafeOnFullDisk(t *testing.T) {
 	const path = "/" + RecoveryPointFile
 	before := map[kafka.TopicPartition]kafka.Offset{}
 	for i := range int32(200) { // Make the file longer than one sector, so that a crash can tear it.
@@ -327,7 +327,7 @@ func TestCleanShutdownMarkerRoundTrip(t *testing.T) {
 	check(NoBrokerEpoch, false)
 }
 
-func TestRemoveCleanShutdownIsDurable(t *testing.T) {
+func TestCleanShutdownMarkerRemovalSurvivesPowerFailure(t *testing.T) {
 	fsys := memfs.New()
 	must(t, WriteCleanShutdown(fsys, "/", 1))
 	must(t, RemoveCleanShutdown(fsys, "/"))
@@ -385,7 +385,7 @@ func TestReadPartitionMetadataParsesOrRejectsFiles(t *testing.T) {
 	}
 }
 
-func TestUnsyncedPartitionMetadataIsCorrectOrUnknownAfterCrash(t *testing.T) {
+func TestCrashNeverLeavesWrongTopicIDInPartitionMetadata(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(100) {
 		fsys := memfs.New()

@@ -40,9 +40,9 @@ type partitionOffset struct {
 // Differs from Kafka: Kafka writes no checksum line. It ignores this line as an entry for an unknown partition.
 const checksumTopic = "#crc32c"
 
-// The checksum of an offset checkpoint is stored as an extra "topic partition offset" line. These values of its
-// partition field say whether the checksum must be verified. LowerOffsets disables verification, because it edits the
-// file in place.
+// The checksum of an offset checkpoint is stored as an extra "topic partition offset" line. The partition field of that
+// line holds one of these constants, which says whether to verify the checksum. LowerOffsets disables verification,
+// because it edits the file in place.
 const (
 	checksumEnabled int32 = iota
 	checksumDisabled
@@ -111,9 +111,11 @@ func LowerOffsets(fsys vfs.FS, path string, offsets map[kafka.TopicPartition]kaf
 	if err != nil {
 		return err
 	}
-	// A crash may tear any write, so the update has three synced steps. The first disables the checksum by changing a
-	// single digit. The second sets the offsets to 0, because a mix of old digits and zeros is never larger than the
-	// old value. The third writes the new offsets.
+	// A crash may tear any write, so the file is updated in three steps, with a sync after each:
+	//
+	//   - Disable the checksum, which changes only a single digit.
+	//   - Overwrite the offsets with zeros. A torn write mixes old digits with zeros, so it cannot raise an offset.
+	//   - Write the new offsets.
 	var steps [3][]digits
 	for at := 0; at < len(data); {
 		line, _, _ := bytes.Cut(data[at:], []byte("\n"))
@@ -150,8 +152,8 @@ func LowerOffsets(fsys vfs.FS, path string, offsets map[kafka.TopicPartition]kaf
 	return errors.Join(err, f.Close())
 }
 
-// digits describes an in-place edit of a checkpoint file: value is written at the byte offset position as a decimal
-// number, zero-padded to width.
+// digits describes an in-place edit of one number in a checkpoint file. The number is written in decimal at the given
+// byte position, and is padded with zeros to the given width.
 type digits struct {
 	position, width int
 	value           int64

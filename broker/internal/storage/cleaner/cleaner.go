@@ -100,8 +100,8 @@ func (c *Cleaner) Run(ctx context.Context) error {
 	defer wg.Wait()
 	var queue []candidate
 	for ctx.Err() == nil {
-		// Clean all logs from one scan before scanning again. This is fair to every log and avoids a scan per small
-		// log.
+		// Clean all logs that the last scan found before scanning for dirty logs again. This way no log is starved, and
+		// a scan is not repeated after every small log.
 		if len(queue) == 0 && c.hasIdleThread() {
 			queue = c.scan()
 		}
@@ -185,8 +185,8 @@ func (c *Cleaner) scan() (due []candidate) {
 }
 
 // roll rolls the log's active segment and reports whether it did. It rolls at most once per max.compaction.lag.ms,
-// which is enough to meet that limit. Otherwise records that arrive with old timestamps, from a mirror or a leader,
-// would keep the cleaner permanently busy.
+// which is enough to meet that limit. Without this restriction, mirrored or replicated records with old timestamps
+// would cause constant rolling and compaction.
 func (c *Cleaner) roll(l *storage.Log) bool {
 	if time.Since(c.lastRolled[l]).Milliseconds() < l.Config().MaxCompactionLagMs || l.Roll() != nil {
 		return false

@@ -131,7 +131,7 @@ func (n *node) want(l *storage.Log, state string, records int32) {
 	}
 }
 
-func TestAllDueLogsAreCleanedInOneRound(t *testing.T) {
+func TestAllDirtyLogsAreCompactedWithinOneBackoffInterval(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerDedupeBufferSize = 4096 })
 		large := n.write(0, 1000, []byte("v"))
@@ -148,7 +148,7 @@ func TestAllDueLogsAreCleanedInOneRound(t *testing.T) {
 	})
 }
 
-func TestThrottleIsSharedAndFollowsRateChanges(t *testing.T) {
+func TestCompactionRateLimitIsSharedByLogsAndCanBeChanged(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerIOMaxBytesPerSecond = 1000 })
 		a, b := n.write(0, 5, make([]byte, 1000)), n.write(1, 5, make([]byte, 1000))
@@ -220,7 +220,7 @@ func TestDisabledCleanerReportsPaused(t *testing.T) {
 
 // Records from MirrorMaker, or those that a lagging follower fetches, may already be older than max.compaction.lag.ms
 // when they are appended. They must not trigger a compaction pass after every append.
-func TestOldRecordsDoNotKeepTheCleanerBusy(t *testing.T) {
+func TestRecordsWithOldTimestampsDoNotCauseRepeatedCompaction(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.age = time.Hour
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerBackoff = minBackoff })

@@ -4,8 +4,8 @@ package cleaner
 
 import "golang.org/x/sys/unix"
 
-// allocate returns size bytes of zeroed memory and a function that frees it. The memory is outside the Go heap, where
-// it would raise the garbage collection target by the same amount and stay resident for minutes.
+// allocate returns size bytes of zeroed memory and a function that frees it. The memory is mapped outside the Go heap.
+// A heap allocation would raise the garbage collection target by the same amount and stay resident for minutes.
 func allocate(size int) (memory []byte, free func(), err error) {
 	memory, err = unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	return memory, func() { _ = unix.Munmap(memory) }, err

@@ -10,10 +10,11 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 )
 
-// throttle limits the combined I/O rate of all cleanings.
+// throttle limits the combined I/O rate of all compaction passes.
 //
 // It does not use rate.Limiter.WaitN, which would allow a burst after an idle period and would ignore a rate change
-// during the wait. Instead, a caller takes its bytes from a very large bucket and waits until the bucket is full again.
+// during the wait. Instead, a caller takes one token per byte from a very large token bucket, and waits until the
+// bucket is full again.
 type throttle struct {
 	limiter *rate.Limiter
 }
@@ -38,8 +39,8 @@ func (t throttle) wait(ctx context.Context, size int, bytesPerSecond func() floa
 	}
 }
 
-// reserve sets the rate, takes size bytes from the bucket, and returns the time until the bucket is full again, up to
-// throttleStep. A rate below 1 or NaN counts as 1 byte per second.
+// reserve sets the rate of the token bucket and takes size bytes from it. It returns the time until the bucket is full
+// again, capped at throttleStep. A rate that is below 1 or NaN counts as 1 byte per second.
 func (t throttle) reserve(size int, bytesPerSecond float64) time.Duration {
 	limit := rate.Limit(1)
 	if bytesPerSecond > 1 {

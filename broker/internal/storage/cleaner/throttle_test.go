@@ -8,7 +8,7 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 )
 
-func TestThrottleDelaysByRateWithoutBurstAfterIdling(t *testing.T) {
+func TestThrottleAllowsNoBurstAfterIdlePeriod(t *testing.T) {
 	for _, test := range []struct {
 		bytesPerSecond float64
 		want           time.Duration

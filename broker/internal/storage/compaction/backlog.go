@@ -23,8 +23,8 @@ type Segment struct {
 type Backlog struct {
 	// FirstDirtyOffset is the offset below which every key occurs at most once.
 	FirstDirtyOffset kafka.Offset
-	// FirstUncleanableOffset is the base offset of the first segment that cannot be cleaned yet. Obstacle is the
-	// reason.
+	// FirstUncleanableOffset is the base offset of the first segment that cannot be compacted yet. The Obstacle field
+	// says why it cannot.
 	FirstUncleanableOffset kafka.Offset
 	Obstacle               Obstacle
 	// CleanBytes is the size of the segments below FirstDirtyOffset, and DirtyBytes is the size of those from there to
@@ -38,8 +38,7 @@ type Backlog struct {
 	RollDue bool
 }
 
-// Obstacle is the reason why a segment cannot be compacted yet. Its value is a noun phrase that status messages print
-// after "waiting for".
+// Obstacle describes why a segment cannot be compacted yet. Status messages print it after the words "waiting for".
 type Obstacle string
 
 // These are the reasons why a segment cannot be cleaned yet.
@@ -93,8 +92,9 @@ func (b Backlog) DirtyRatio() float64 {
 	return float64(b.DirtyBytes) / float64(max(b.CleanBytes+b.DirtyBytes, 1))
 }
 
-// GroupSize returns the number of leading segments to merge into one cleaned segment, which is at least 1. It takes as
-// many as are guaranteed to fit segment.bytes, segment.index.bytes and the 31-bit relative offsets of an index.
+// GroupSize returns how many segments from the start of the list to merge into one cleaned segment. The result is at
+// least 1. The merged segment is guaranteed to stay within segment.bytes, segment.index.bytes and the 31-bit relative
+// offsets of an index.
 func GroupSize(segments []Segment, c *config.Topic) int {
 	const timeEntrySize = 12
 	indexable := int64(c.SegmentIndexBytes/timeEntrySize-1) * int64(max(c.IndexIntervalBytes, record.HeaderSize))

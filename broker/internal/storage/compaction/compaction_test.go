@@ -43,7 +43,7 @@ type trace struct {
 	aborted    []producerstate.AbortedTxn
 }
 
-func TestCompactionDataDriven(t *testing.T) {
+func TestCompactionMatchesGoldenFiles(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		var tr trace
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {

@@ -26,8 +26,9 @@ type offsetMap struct {
 	replaced []byte
 	// n is the number of keys in the table, and limit is the maximum.
 	n, limit int
-	// pending buffers entries so that they are inserted into the hash table as a group and their CPU cache misses
-	// overlap. touched stores the result of the prefetching loads, so that the compiler does not remove them.
+	// pending buffers entries so that they are inserted into the hash table as a group, which overlaps their CPU cache
+	// misses. The table's slots are read in advance to prefetch them. touched stores the bytes read, so that the
+	// compiler does not optimize those reads away.
 	pending []entry
 	touched byte
 
@@ -35,7 +36,7 @@ type offsetMap struct {
 	block  [aes.BlockSize]byte
 }
 
-// entry is a slot of the table. An empty slot is zero and sorts below every other entry.
+// entry is a slot of the offset map's hash table. An empty slot is zero and sorts below every other entry.
 type entry struct {
 	high uint64
 	low  uint32
@@ -45,7 +46,7 @@ type entry struct {
 
 const (
 	entrySize = 16
-	// The bitmap of superseded offsets takes 1/replacedShare of the memory.
+	// replacedShare is the ratio of the offset map's total memory to the size of its bitmap of superseded offsets.
 	replacedShare = 32
 	maxPending    = 64
 	// MinMemory is the minimum memory of a Pass in bytes.

@@ -41,7 +41,7 @@ type Pass struct {
 	latest  *offsetMap
 	aborted map[kafka.ProducerID][]producerstate.AbortedTxn
 	// indexed is the set of producers whose current transaction has records in the offset map. kept is the set of
-	// producers for which compaction has retained a batch of the current transaction.
+	// producers whose current transaction has at least one batch that survives compaction.
 	indexed, kept map[kafka.ProducerID]bool
 	leaderEpoch   kafka.LeaderEpoch
 	builder       record.Builder
@@ -144,8 +144,8 @@ func (p *Pass) NumKeyless() int64 { return p.keyless }
 // call.
 //
 // Differs from Kafka: compaction retains at least the header of the first batch of each leader epoch. Otherwise a
-// replica that copies the log would record a later start offset for the epoch and, as leader, would let followers keep
-// records that were never committed.
+// replica that copies the log would record a later start offset for the epoch. If that replica became the leader, its
+// followers could keep records that were never committed.
 func (p *Pass) Filter(b record.Batch) (kept record.Batch, err error) {
 	p.latest.insertPending()
 	beginsEpoch := b.LeaderEpoch() > p.leaderEpoch
@@ -277,9 +277,8 @@ func (p *Pass) emptyBatch(b record.Batch, o record.Options) record.Batch {
 
 // deleteHorizon returns the time after which the tombstones in a batch may be removed (KIP-534).
 //
-// It ignores the horizon of a batch that this replica has not compacted yet. Such a horizon was set by the leader or a
-// client. It does not apply here, because consumers of this replica could still read the values that the tombstones
-// delete.
+// If this replica has not compacted the batch yet, any delete horizon in it was set by the leader or a client and is
+// ignored. This replica may still hold the older values of the deleted keys, so it must keep the tombstones.
 func (p *Pass) deleteHorizon(b record.Batch) (horizonMs int64, ok bool) {
 	horizonMs, ok = b.DeleteHorizon()
 	return horizonMs, ok && b.NextOffset() <= p.o.FirstDirtyOffset

@@ -237,9 +237,9 @@ func (c *Cache) SetPath(path string) {
 // Flush makes the history durable. It does nothing if the file is up to date.
 func (c *Cache) Flush() error { return c.FlushUpTo(notDirty) }
 
-// FlushUpTo makes the history durable for the records below logEndOffset. It writes nothing if only later offsets have
-// changed, because the truncation after Open removes an epoch without records anyway. As a result, idle partitions that
-// only changed their leader need no write at shutdown.
+// FlushUpTo makes the leader epoch history durable for the records below logEndOffset. It writes nothing if the only
+// changes are epochs that have no records yet, because those are discarded at the next startup anyway. A leader change
+// on an idle partition therefore causes no write at shutdown.
 func (c *Cache) FlushUpTo(logEndOffset kafka.Offset) error {
 	c.flushing.Lock()
 	defer c.flushing.Unlock()

@@ -97,7 +97,7 @@ func TestOpenParsesOrRejectsEpochCheckpoint(t *testing.T) {
 
 // A node leads epoch 3 without appending any records, and then fetches more records of epoch 1 from a new leader. Epoch
 // 3 must be removed, and epoch 1 must keep its original start offset.
-func TestEpochKeepsStartOffsetWhenLaterEmptyEpochIsRemoved(t *testing.T) {
+func TestRemovingEmptyEpochKeepsStartOffsetOfPreviousEpoch(t *testing.T) {
 	c := cacheOf([2]int64{0, 0}, [2]int64{1, 5}, [2]int64{3, 23})
 	c.Assign(1, 23)
 	wantEntries(t, c, [2]int64{0, 0}, [2]int64{1, 5})
@@ -202,7 +202,7 @@ func TestTruncationRemovesEpochsOutsideOffsetRange(t *testing.T) {
 	wantEntries(t, c)
 }
 
-func TestFlushWritesOnlyChanges(t *testing.T) {
+func TestFlushWritesCheckpointOnlyIfEpochsChanged(t *testing.T) {
 	fsys := faultfs.New(memfs.New())
 	c := New(fsys, "/d/"+File)
 	must(t, fsys.MkdirAll("/d", 0o755))
@@ -282,10 +282,9 @@ func TestFailedFlushCanBeRetried(t *testing.T) {
 	}
 }
 
-// The test simulates a log with leader changes, truncations, a recovery point and crashes. It follows the rules of the
-// package: the cache is flushed before the recovery point advances, and after a crash it is truncated and the batches
-// above the recovery point are replayed. The recovered cache must equal the original, except for epochs without
-// records.
+// The test simulates a log with leader changes, truncations and crashes. The leader epoch cache is flushed before the
+// recovery point advances. After a crash, the cache is truncated and the batches above the recovery point are replayed.
+// The recovered cache must equal the original, except for epochs without records.
 func TestCrashNeverLosesLeaderEpochHistory(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
 		fsys := memfs.New()

@@ -123,9 +123,9 @@ func (m *Manager) checkData(b record.Batch, p *producer, origin record.Origin) e
 
 func (m *Manager) checkSequence(b record.Batch, p *producer) error {
 	sequence := b.BaseSequence()
-	// Apply the sequence checks of transaction verification (KIP-890) only if the producer has no batch in the log.
-	// Otherwise the lowest sequence number seen during verification may come from a delayed retry of an earlier
-	// transaction, and would cause valid batches to be rejected.
+	// Use the sequence numbers seen during transaction verification (KIP-890) only if the producer has no batch in the
+	// log. If it has one, the lowest of those numbers may come from a delayed retry of an earlier transaction. Checking
+	// against that number would reject valid batches.
 	if v := m.verifications[b.ProducerID()]; v != nil && p.n == 0 {
 		if v.supportsEpochBump && sequence != 0 {
 			return kafka.Errorf(kerr.OutOfOrderSequenceNumber,
@@ -187,9 +187,12 @@ func (m *Manager) checkMarkerEpoch(b record.Batch, p *producer, transactionVersi
 			return nil
 		}
 	} else {
-		// In transaction version 2 a marker bumps the producer epoch, with two exceptions. A marker with the same epoch
-		// and no open transaction is a retry after a coordinator change or a lost response, and is written again
-		// (KAFKA-19999). The maximum epoch cannot be bumped.
+		// In transaction version 2 a marker must bump the producer epoch. A marker with the same epoch is accepted in
+		// two cases:
+		//
+		//   - No transaction is open. The marker is then a retry after a coordinator change or a lost response
+		//     (KAFKA-19999).
+		//   - The epoch is already at its maximum.
 		again := epoch == p.epoch && (!p.inTxn() || epoch == math.MaxInt16)
 		if epoch > p.epoch || again {
 			return nil

@@ -54,7 +54,7 @@ type Manager struct {
 
 	// snapshots are the offsets of the snapshot files, sorted.
 	snapshots []kafka.Offset
-	// mapEnd is the offset below which all records are reflected in the state.
+	// mapEnd is the offset of the first record that has not been applied to the producer state.
 	mapEnd kafka.Offset
 	// snapEnd is the offset of the newest snapshot.
 	snapEnd kafka.Offset
@@ -187,9 +187,12 @@ func (m *Manager) Unstable() *Unstable {
 	return m.unstable
 }
 
-// TrackUnreplicated makes the given aborted transactions hold back the last stable offset until their markers are below
-// the high watermark. It is needed after loading a producer snapshot, which does not record them. They must be sorted
-// by marker offset. To bound memory use, they are merged into one entry that spans all their offsets.
+// TrackUnreplicated registers aborted transactions whose markers may not be replicated yet. The last stable offset
+// stays below them until the high watermark passes their markers. Call it after loading a producer snapshot, because
+// snapshots do not record such transactions.
+//
+// aborted must be sorted by marker offset. To bound memory use, the transactions are merged into one entry that spans
+// all their offsets.
 func (m *Manager) TrackUnreplicated(aborted []AbortedTxn) {
 	if len(aborted) == 0 {
 		return

@@ -20,9 +20,8 @@ import (
 type model struct {
 	log           []record.Batch
 	highWatermark kafka.Offset
-	// snapshots holds the offsets of the producer snapshots, and loaded is the offset of the one that was loaded last.
-	// Transactions that completed below loaded do not hold back the last stable offset, because snapshots do not record
-	// them.
+	// snapshots holds the offsets of the producer snapshots, and loaded is the offset of the most recently loaded one.
+	// Snapshots do not record completed transactions, so those below loaded do not affect the last stable offset.
 	snapshots []kafka.Offset
 	loaded    kafka.Offset
 }
@@ -40,8 +39,8 @@ type modelProducer struct {
 	batches []record.Batch // batches holds the recent batches of the current epoch.
 }
 
-// producers computes the producer state from the whole log. unstable is the first offset of the oldest transaction that
-// is open or not replicated.
+// producers computes the producer state from the whole log. It also returns the first offset of the oldest transaction
+// that is open or whose marker is not replicated yet.
 func (m *model) producers() (producers map[kafka.ProducerID]*modelProducer, unstable kafka.Offset) {
 	producers = map[kafka.ProducerID]*modelProducer{}
 	unstable = math.MaxInt64

@@ -47,9 +47,9 @@ const maxRejected = 16
 // from an abandoned connection.
 func (s *Sender) Trust(c Connection) { *s = Sender{trusted: c.Number} }
 
-// Admit reports whether a request on connection c is known not to be a delayed request from an abandoned connection. If
-// it returns false, the caller must reject the request with a retriable error. The retry is admitted on the same
-// connection or on a newly opened one.
+// Admit reports whether a request on connection c may be processed. It returns false if the request could be a delayed
+// one from a connection that the producer no longer uses. The caller must then reject it with a retriable error. The
+// producer's retry is accepted on the same connection or on a newly opened one.
 func (s *Sender) Admit(c Connection, nowMs int64) bool {
 	if c.Number == s.trusted || slices.Contains(s.rejected, c.Number) ||
 		len(s.rejected) > 0 && c.OpenedMs > s.rejectedMs {
@@ -69,16 +69,16 @@ var ErrMayBeLate = kafka.Errorf(kerr.NotEnoughReplicas,
 	"The batch may be a delayed write of a transaction that has already ended (KAFKA-17754). "+
 		"It will be accepted when it is retried.")
 
-// epochSender is the Sender of one producer epoch. It detects delayed requests within that epoch. Delayed requests from
-// older epochs are already rejected by epoch fencing.
+// epochSender tracks which connection a producer uses during one producer epoch, in order to detect delayed requests.
+// Delayed requests from older epochs are already rejected by epoch fencing.
 type epochSender struct {
 	Sender
 	epoch kafka.ProducerEpoch
 }
 
 // Admit is the last check before an append, and runs after CheckAppend has accepted the batch. It returns ErrMayBeLate
-// if the batch may belong to an earlier transaction and have arrived late on a connection that the producer has
-// abandoned. See Sender.
+// if the batch may be a delayed request from an earlier transaction. Such a request can arrive on a connection that the
+// producer no longer uses. See Sender.
 func (m *Manager) Admit(b record.Batch, a Append, nowMs int64) error {
 	if a.Connection.Number == 0 {
 		return nil
@@ -103,8 +103,8 @@ func (m *Manager) awaitsRetry(b record.Batch, c Connection) bool {
 	return s != nil && s.epoch == b.ProducerEpoch() && slices.Contains(s.rejected, c.Number)
 }
 
-// resetSender forgets which connection the batch's producer is using, so that requests on any connection count as
-// possibly delayed.
+// resetSender clears the record of which connection the producer of b is using. Afterwards, a request on any connection
+// is treated as a possibly delayed request from an earlier transaction.
 func (m *Manager) resetSender(b record.Batch) *epochSender {
 	if m.senders == nil {
 		m.senders = make(map[kafka.ProducerID]*epochSender)

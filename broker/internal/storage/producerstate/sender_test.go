@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-func TestBatchRejectedAsDelayedIsAcceptedOnRetry(t *testing.T) {
+func TestBatchRejectedAsPossiblyDelayedIsAcceptedOnRetry(t *testing.T) {
 	const nowMs = 100
 	a := Connection{Number: 1}
 	b := Connection{Number: 2}
@@ -49,7 +49,7 @@ func TestBatchRejectedAsDelayedIsAcceptedOnRetry(t *testing.T) {
 	}
 }
 
-func TestMarkerWithIfUnchangedIsRejectedIfProducerStateChanged(t *testing.T) {
+func TestConditionalMarkerIsRejectedIfProducerStateChanged(t *testing.T) {
 	m := New(partition, nil)
 	m.Update(dataSpec{id: 1, transactional: true}.batch())
 	marker := markerSpec{id: 1, epoch: 1, offset: 2}.batch()

@@ -31,13 +31,14 @@ func ParseSnapshotFileName(name string) (kafka.Offset, bool) {
 	return kafka.Offset(offset), err == nil && offset >= 0
 }
 
-// Load restores the state from the newest valid snapshot in dir, at startup or after the log was truncated to
-// logEndOffset. It removes corrupt snapshots and those outside (logStartOffset, logEndOffset]. The current state is
-// kept if it already ends at logEndOffset, or if it ends later and has no producers.
+// Load restores the producer state from the newest valid snapshot in dir. It is called at startup, and after the log
+// was truncated to logEndOffset. It removes corrupt snapshots and those outside (logStartOffset, logEndOffset]. It
+// keeps the in-memory state if that state reflects the log exactly up to logEndOffset, or if it extends further but has
+// no producers.
 //
-// Load returns MapEndOffset. The caller must replay the batches from there to logEndOffset and then call
-// SetMapEndOffset(logEndOffset). Transactions that completed before the snapshot are no longer tracked as unreplicated
-// (see TrackUnreplicated).
+// Load returns the offset of the first record that the state does not reflect (MapEndOffset). The caller must replay
+// the batches from there to logEndOffset and then call SetMapEndOffset(logEndOffset). Transactions that completed
+// before the snapshot are no longer tracked as unreplicated (see TrackUnreplicated).
 func (m *Manager) Load(
 	fsys vfs.FS, dir string, logStartOffset, logEndOffset kafka.Offset, nowMs int64,
 ) (kafka.Offset, error) {

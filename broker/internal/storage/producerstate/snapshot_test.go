@@ -82,7 +82,7 @@ func asKafkaReads(data []byte) []byte {
 
 // Every batch that a client may still retry must be detected as a duplicate after a restart. Otherwise a batch that was
 // written but not acknowledged would be written twice.
-func TestSnapshotPreservesDuplicateDetectionForAllInFlightBatches(t *testing.T) {
+func TestDuplicateBatchesAreDetectedAfterLoadingSnapshot(t *testing.T) {
 	m := New(partition, nil)
 	var batches []record.Batch
 	for i := range 8 {
@@ -234,7 +234,7 @@ func managerWithSnapshots(t *testing.T, fsys vfs.FS) (*Manager, []record.Batch) 
 	return m, log
 }
 
-func TestTakeSnapshotSkipsExistingOffset(t *testing.T) {
+func TestTakeSnapshotDoesNotRewriteExistingSnapshot(t *testing.T) {
 	fsys := memfs.New()
 	m, _ := managerWithSnapshots(t, fsys)
 	for offset, want := range map[kafka.Offset]bool{30: false} {
@@ -367,7 +367,7 @@ func TestRaisingLogStartOffsetUpdatesProducerState(t *testing.T) {
 	}
 }
 
-func TestSnapshotsAreRemovedByOffset(t *testing.T) {
+func TestSnapshotRemovalDeletesOnlySelectedOffsets(t *testing.T) {
 	for name, test := range map[string]struct {
 		remove func(m *Manager, fsys vfs.FS) error
 		left   []kafka.Offset

@@ -23,8 +23,8 @@ type AbortedTxn struct {
 	FirstOffset kafka.Offset
 	// LastOffset is the offset of the abort marker.
 	LastOffset kafka.Offset
-	// LastStableOffset is the last stable offset just after the abort marker. No later index entry has a transaction
-	// that starts below it, so a search for lower offsets can stop at this entry.
+	// LastStableOffset is the last stable offset just after the abort marker. The transactions of all later index
+	// entries start at or above it. A search for transactions below this offset can therefore stop at this entry.
 	LastStableOffset kafka.Offset
 }
 

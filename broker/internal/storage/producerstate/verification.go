@@ -24,7 +24,8 @@ type verification struct {
 	supportsEpochBump bool
 }
 
-// Verification describes the first batch of a transaction in this partition.
+// Verification identifies a producer's first batch of a transaction in this partition, which must be verified with the
+// transaction coordinator (KIP-890).
 type Verification struct {
 	ProducerID    kafka.ProducerID
 	ProducerEpoch kafka.ProducerEpoch
@@ -61,17 +62,16 @@ func (m *Manager) StartVerification(v Verification) (Guard, error) {
 		m.verifications[v.ProducerID] = entry
 	}
 	if v.ProducerEpoch > entry.epoch {
-		// Update the transaction version, because a new producer epoch may belong to a client that uses a different
-		// one.
+		// A new producer epoch may belong to a different client, so update the transaction protocol version too.
 		entry.supportsEpochBump = v.SupportsEpochBump
 	}
 	entry.observe(v.ProducerEpoch, v.BaseSequence)
 	return entry.guard, nil
 }
 
-// observe is called for each batch whose transaction is being verified with the coordinator. It tracks the lowest
-// sequence number in the newest producer epoch. If a batch with a higher sequence number finishes verification first,
-// it can then be rejected as out of order.
+// observe records the lowest sequence number in the newest producer epoch. It is called for each batch whose
+// transaction is being verified with the coordinator. This lets the leader reject a later batch as out of order if its
+// verification finishes first.
 func (v *verification) observe(epoch kafka.ProducerEpoch, sequence int32) {
 	switch {
 	case epoch > v.epoch:
@@ -100,8 +100,8 @@ func (m *Manager) checkVerified(b record.Batch, p *producer, guard Guard) error 
 }
 
 // clearVerification discards the producer's transaction verification state (KIP-890) after the transactional batch b
-// has been written. The exception is a transaction version 2 marker with the same producer epoch as the verification.
-// That marker ends the previous transaction, so the verification of the next one is kept.
+// has been written. It keeps the state if b is a transaction version 2 marker with the same producer epoch as that
+// state. Such a marker ends the previous transaction, whereas the state belongs to the next one.
 func (m *Manager) clearVerification(b record.Batch) {
 	v := m.verifications[b.ProducerID()]
 	if v == nil || v.supportsEpochBump && b.IsControl() && b.ProducerEpoch() == v.epoch {

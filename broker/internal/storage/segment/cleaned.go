@@ -57,8 +57,8 @@ func (c *Cleaned) Complete() error {
 	return err
 }
 
-// Prepare writes the transaction index of a completed segment and renames all files except the .log file to SwapSuffix.
-// Recovery would still discard the segment at this point.
+// Prepare writes the transaction index of the compacted segment and gives all its files except the .log file the suffix
+// .swap. After a crash at this point, recovery still discards the compacted segment.
 func (c *Cleaned) Prepare(aborted []AbortedTxn) error {
 	if len(aborted) > 0 {
 		if err := c.create(segmentFile{&c.txnFile, TxnIndexSuffix}); err != nil {
@@ -83,8 +83,8 @@ func (c *Cleaned) Prepare(aborted []AbortedTxn) error {
 	return err
 }
 
-// Commit renames the .log file to SwapSuffix. From then on, recovery replaces the segments whose offsets the cleaned
-// segment covers.
+// Commit gives the compacted segment's .log file the suffix .swap. After a crash from this point on, recovery completes
+// the swap and removes the old segments.
 func (c *Cleaned) Commit() error { return c.markSwap(LogSuffix) }
 
 func (c *Cleaned) markSwap(suffix string) error {

@@ -15,11 +15,11 @@ import (
 const DefaultMaxOpen = 4096
 
 // Handles limits the number of open segment files on a node. Above the limit it closes the least recently used file
-// that is not pinned, using the clock (second-chance) algorithm.
+// that is not in use, using the clock (second-chance) algorithm.
 //
-// The operating system reports a failed write-back only to descriptors that are open at the time. A file that is closed
-// with unsynced data is therefore made durable by a whole-disk sync, which reports all such failures. If the disk does
-// not support that, the file is synced before it is closed.
+// The operating system reports a failed write-back only to descriptors that are open at the time. If a file is closed
+// with unsynced data, Handles therefore makes it durable by syncing the whole file system, which reports all such
+// failures. If that is not supported, the file is synced before it is closed.
 type Handles struct {
 	max int
 
@@ -55,8 +55,8 @@ type handle struct {
 	// bytes tracks whether the file has unsynced writes. closedEarly tracks whether the file was closed before they
 	// were synced, in which case only a sync of the whole file system makes them durable.
 	bytes, closedEarly vfs.Mark
-	// derived is true for the offset and time indexes, which can be rebuilt from the records. They may be closed
-	// without an fsync, even though a write-back error could then go unnoticed.
+	// derived is true if the file is an offset or time index. Such a file can be rebuilt from the records, so it may be
+	// closed without an fsync, even though a write-back error could then go unnoticed.
 	derived bool
 
 	mu      sync.Mutex // mu guards opening and closing the file.
@@ -167,9 +167,9 @@ func (hs *Handles) CloseIdle() {
 	hs.closePicked(idle)
 }
 
-// pickIdle reports whether the file can be evicted from the cache of open files: it is not in use and has not been used
-// since the previous call. If so, pickIdle increments the reference count, and the caller must decrement it before
-// closing the file.
+// pickIdle reports whether the file can be evicted from the cache of open files. That is the case if it is not in use
+// and has not been used since the previous call. When it returns true, it has incremented the reference count, which
+// the caller must decrement before closing the file.
 func (h *handle) pickIdle() bool { return !h.recent.Swap(false) && h.pins.CompareAndSwap(1, 2) }
 
 func (hs *Handles) closePicked(idle []*handle) {
@@ -180,8 +180,8 @@ func (hs *Handles) closePicked(idle []*handle) {
 	}
 }
 
-// sync fsyncs the file. The caller must hold a reference that keeps it open, and must call sync through h.bytes.Sync,
-// which records the result.
+// sync fsyncs the file. The caller must keep the file open during the call. Call sync only through h.bytes.Sync, which
+// records whether the file's data is on disk.
 func (h *handle) sync() error {
 	if h.closedEarly.IsDirty(h.disk) {
 		return h.disk.Sync()
@@ -207,8 +207,10 @@ func (hs *Handles) close(h *handle) error {
 }
 
 // detach removes the open file from h and returns it, so that the caller can close it. It returns nil if the file is in
-// use. If the file needs an fsync before it is closed, detach instead leaves it in h, increments its reference count
-// for the caller, and returns unsynced = true.
+// use.
+//
+// If the file needs an fsync before it is closed, detach leaves it in h and returns unsynced = true. The caller then
+// holds a reference to the file.
 func (hs *Handles) detach(h *handle) (f vfs.File, unsynced bool) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()

@@ -80,7 +80,7 @@ func TestFilesClosedWithUnsyncedDataBecomeDurable(t *testing.T) {
 }
 
 // After concurrent appends, syncs and closes, Handles must still track every open file and be able to close it.
-func TestHandlesTrackAllFilesUnderConcurrentUse(t *testing.T) {
+func TestOpenFileCacheLeaksNoFilesUnderConcurrentUse(t *testing.T) {
 	const writers, rounds = 8, 200
 	disk, err := vfs.OpenDisk(memfs.New(), "/")
 	if err != nil {

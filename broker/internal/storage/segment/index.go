@@ -89,8 +89,8 @@ type index struct {
 	buffer []byte
 }
 
-// bufferSnapshot calls fn, with the index locked, on the entries that have not been written to the index file yet. It
-// returns the number of entries that have been written.
+// bufferSnapshot locks the index and calls fn with the buffered entries, which are not in the index file yet. It
+// returns the number of entries in the file.
 func (x *index) bufferSnapshot(fn func(buffer []byte)) (inFile int32) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

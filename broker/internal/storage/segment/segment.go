@@ -14,8 +14,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// A segment that has grown beyond preallocateFrom preallocates space after its end, so that appends only fill existing
-// blocks. The chunk size grows with the segment up to preallocateMax. Small partitions preallocate nothing.
+// These constants control the preallocation of disk space, which lets appends write to existing blocks. A segment
+// preallocates space only once it is larger than preallocateFrom bytes. The amount grows with the segment, up to
+// preallocateMax bytes at a time.
 const (
 	preallocateFrom = 1 << 20
 	preallocateMax  = 16 << 20
@@ -33,8 +34,8 @@ type Limits struct {
 	IndexInterval int
 	// Preallocate reserves SegmentBytes when the segment is created.
 	Preallocate bool
-	// OwnerPreallocates indicates that the code which opened the log preallocates disk space after the end of the
-	// segment itself. Appends then preallocate none, and recovery releases none.
+	// OwnerPreallocates indicates that the caller manages the preallocated disk space at the end of the segment.
+	// Appends then do not preallocate space, and recovery does not release it.
 	OwnerPreallocates bool
 }
 
@@ -54,7 +55,8 @@ func (t *tail) load() (size int64, next kafka.Offset) {
 	return size, next
 }
 
-// loadLast is like load, but also returns the header of the last batch. Its size is 0 if it is unknown.
+// loadLast returns the segment's size, its next offset and the header of its last batch. last.size is 0 if that batch
+// is unknown.
 func (t *tail) loadLast() (size int64, next kafka.Offset, last header) {
 	for {
 		before := t.sequence.Load()
@@ -303,8 +305,8 @@ func (s *Segment) reserve(f vfs.File, end int64, limits Limits) {
 	if to <= end {
 		return
 	}
-	// Preallocation is only an optimization, and the write itself reports a full disk. Advance the reserved position
-	// even after a failure, so that a full disk is not retried for every batch.
+	// Ignore errors, because preallocation is only an optimization and the append itself reports a full disk. Advance
+	// s.reserved even after a failure, so that preallocation is not retried for every batch.
 	_ = f.Preallocate(end, to-end)
 	s.reserved = to
 }

@@ -86,7 +86,7 @@ func TestIndexLookupsUseBufferedAndWrittenEntries(t *testing.T) {
 }
 
 // Errors from the operating system already contain the file name, so it must not be added a second time.
-func TestErrorsNameTheirFileOnce(t *testing.T) {
+func TestErrorMessagesContainFileNameOnlyOnce(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	s := newTestSegment(t, fs, 0, 1)
 	fs.Inject(faultfs.Fault{
@@ -106,7 +106,7 @@ func TestErrorsNameTheirFileOnce(t *testing.T) {
 
 // Reading the most recently appended batch needs no disk read, and returns the same result as reading it from a newly
 // opened segment.
-func TestReadOfLastBatchNeedsNoDiskRead(t *testing.T) {
+func TestLastAppendedBatchIsLocatedWithoutDiskRead(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	s := newTestSegment(t, fs, 7, 20)
 	b := record.NewBuilder(record.NewOptions(27))

@@ -89,9 +89,9 @@ func hasZeroSector(b []byte, position int64, next kafka.Offset) bool {
 	return false
 }
 
-// hasCorruptLength reports whether the batch at the start of b, whose length field points past the end of the file, is
-// in fact complete and only that field is corrupt. It looks for an end position at which the batch's checksum is valid.
-// The candidates are the end of b and each occurrence of next, the expected base offset of the following batch.
+// hasCorruptLength reports whether the batch at the start of b is complete but has a corrupt length field. It is called
+// when that field points past the end of the file. It looks for an end position at which the batch's checksum is valid.
+// It tries the end of b and each occurrence of next, which is the expected base offset of the following batch.
 func hasCorruptLength(b []byte, next kafka.Offset) bool {
 	following := binary.BigEndian.AppendUint64(nil, uint64(next))
 	for end := record.HeaderSize; end < len(b); end++ {

@@ -10,10 +10,11 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Truncate ends the segment, in memory only, before the first batch with an offset at or above offset. It returns the
-// new next offset. That is less than offset if offset is within a batch or follows a compaction gap, because recovery
-// would treat a gap at the end as missing records. The caller must call TruncateFiles before appending. If Truncate
-// fails, the segment is unchanged.
+// Truncate removes the batches that contain offsets at or above offset. It changes only the in-memory state, so the
+// caller must call TruncateFiles before appending. If Truncate fails, the segment is unchanged.
+//
+// It returns the offset after the last remaining batch. The result is less than offset if offset is within a batch or
+// follows a compaction gap. The gap is removed because recovery would treat a gap at the end as missing records.
 func (s *Segment) Truncate(offset kafka.Offset) (next kafka.Offset, err error) {
 	size, next := s.tail.load()
 	if offset >= next {
@@ -167,8 +168,9 @@ func (s *Segment) Remove() error {
 	return s.remove(LogSuffix, IndexSuffix, TimeIndexSuffix, TxnIndexSuffix)
 }
 
-// RemoveInOrder is like Remove, but syncs between the steps. A power failure leaves either no segment or a complete one
-// whose indexes can be rebuilt.
+// RemoveInOrder removes the segment's offset and time indexes, its .log file and its transaction index, in that order.
+// It syncs the directory after each step. A power failure leaves either no segment or a complete one whose indexes can
+// be rebuilt.
 func (s *Segment) RemoveInOrder() error {
 	s.Discard()
 	for _, suffixes := range [][]string{{IndexSuffix, TimeIndexSuffix}, {LogSuffix}, {TxnIndexSuffix}} {

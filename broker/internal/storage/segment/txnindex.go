@@ -103,9 +103,8 @@ func (s *Segment) AppendAborted(t AbortedTxn) error {
 		err = s.writeTxnsLocked()
 	}
 	if vfs.IsTransient(err) {
-		// After a transient write error, keep the aborted transaction in memory until WriteAborted writes it before the
-		// next sync. This is safe because its abort marker is already in the log, from which recovery rebuilds the
-		// index.
+		// The error is transient, so keep the aborted transaction in memory. WriteAborted writes it before the next
+		// sync. If the node crashes before then, recovery rebuilds the index entry from the abort marker in the log.
 		return nil
 	}
 	return err
@@ -209,12 +208,12 @@ func (s *Segment) CollectAborted(dst []AbortedTxn, from, upTo kafka.Offset) (all
 // response.
 const maxAbortedWithoutScan = 64
 
-// AbortedEnd returns the exclusive end of the offset range for which a fetch response with this Slice must list aborted
-// transactions. The Slice must not be empty.
+// AbortedEnd returns the offset up to which (exclusive) a fetch response for this Slice must list aborted transactions.
+// The Slice must not be empty.
 //
-// If there are few aborted transactions, it returns UpperBound. Otherwise it reads the batch headers to find the
-// Slice's exact end offset. UpperBound may be a gigabyte of records further on, which could make the list very long,
-// and the fetch size limits do not apply to that list.
+// If there are few aborted transactions, it returns s.UpperBound. Otherwise it reads the batch headers to find the
+// Slice's exact end offset. That keeps the list short: UpperBound may be a gigabyte of records past the Slice, and the
+// fetch size limits do not apply to the list.
 func (s *Slice) AbortedEnd() (end kafka.Offset, err error) {
 	txns := &s.seg.txns
 	txns.mu.Lock()
