@@ -98,8 +98,8 @@ func (c *Cluster) configure(o options) {
 	common := []string{
 		"metadata.max.idle.interval.ms=0", "broker.heartbeat.interval.ms=3600000", "broker.session.timeout.ms=86400000",
 	}
-	// Set the controller quorum's bootstrap address to port 0. No other node can reach a controller by that address, so
-	// the controller starts without first looking for an existing cluster.
+	// Use port 0 in the controller quorum's bootstrap address. No controller can be reached at that address, so the
+	// node starts without first looking for an existing cluster.
 	common = append(common, "controller.quorum.bootstrap.servers=localhost:0")
 	if size > 1 {
 		voters := make([]string, size)

@@ -55,7 +55,7 @@ func TestClusterSurvivesRepeatedLeaderFailures(t *testing.T) {
 }
 
 // In a synctest bubble, the timeouts with which a cluster detects a dead broker take no real time.
-func TestControllerFailoverInVirtualTime(t *testing.T) {
+func TestControllerFailsOverInsideSynctestBubble(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork(), moldautest.WithTopic("t", 1))

@@ -53,7 +53,7 @@ func ExampleStartCluster() {
 // This example tests a service that writes a bill for each order.
 func ExampleBroker_WantRecords() {
 	b := moldautest.Start(t, moldautest.WithTopic("orders", 1), moldautest.WithTopic("bills", 1))
-	go func() { // This goroutine is the service under test.
+	go func() { // This goroutine stands in for the application that the test exercises.
 		cl := b.Client(kgo.ConsumeTopics("orders"), kgo.DefaultProduceTopic("bills"))
 		for {
 			fetches := cl.PollFetches(t.Context())
@@ -152,7 +152,7 @@ func ExampleBroker_PowerFailure() {
 // In a testing/synctest bubble, a day passes in a fraction of a second. A record with a retention of one hour is gone
 // the next day.
 func ExampleWithVirtualNetwork() {
-	_ = func(t *testing.T) { // In real code, this is the body of your test function.
+	_ = func(t *testing.T) { // In real code, the following lines are the body of your test function.
 		synctest.Test(t, func(t *testing.T) {
 			b := moldautest.Start(t, moldautest.WithVirtualNetwork(),
 				moldautest.WithTopic("codes", 1, "retention.ms=3600000"))

@@ -46,7 +46,7 @@ func (r *recorder) failure() string {
 	return r.failed
 }
 
-// fatal is the value with which the fake testing.TB panics to stop a test in Fatal and Fatalf.
+// fatal is the panic value that the fake testing.TB uses to stop a test in Fatal and Fatalf.
 type fatal string
 
 func (r *recorder) Fatalf(format string, args ...any) { panic(fatal(fmt.Sprintf(format, args...))) }
@@ -88,7 +88,7 @@ func TestUnexpectedBrokerExitFailsTheTest(t *testing.T) {
 	_ = catchFatal(b.Stop)
 }
 
-func TestMisuseFailsWithClearMessage(t *testing.T) {
+func TestInvalidOptionsFailTestWithClearMessage(t *testing.T) {
 	t.Parallel()
 	for want, use := range map[string]func(r *recorder){
 		"num.partitions": func(r *recorder) { Start(r, WithConfig("num.partitions=many")) },
@@ -124,7 +124,7 @@ func TestMisuseFailsWithClearMessage(t *testing.T) {
 	}
 }
 
-func TestSynctestRequiresVirtualNetwork(t *testing.T) {
+func TestBrokerInSynctestBubbleRequiresVirtualNetwork(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		if got := catchFatal(func() { Start(&recorder{TB: t}) }); !strings.Contains(got, "WithVirtualNetwork") {

@@ -86,7 +86,7 @@ func TestDisconnectFaultDiscardsRequest(t *testing.T) {
 	}
 }
 
-func TestFaultHonorsSkipTimesAndMatch(t *testing.T) {
+func TestSkipTimesAndMatchFieldsSelectAffectedRequests(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1), moldautest.WithTopic("other", 1))
 	fault := b.Inject(moldautest.Fault{
@@ -201,7 +201,8 @@ func rawRequest(t *testing.T, b *moldautest.Broker, req kmsg.Request) kmsg.Respo
 	return resp
 }
 
-// fillOneOfEach puts one element in every list of a request, and a value in every string.
+// fillOneOfEach fills the request struct v with test data. Every slice gets one element, and every string is set to
+// "x".
 func fillOneOfEach(v reflect.Value) {
 	for i := range v.NumField() {
 		f := v.Field(i)

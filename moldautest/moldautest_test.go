@@ -45,7 +45,7 @@ func TestKillKeepsWrittenRecords(t *testing.T) {
 		b := moldautest.Start(t, append(opts, moldautest.WithTopic("t", 1))...)
 		produce(t, b, "t", "a")
 		b.Kill()
-		b.Kill() // The second Kill does nothing.
+		b.Kill() // Killing a broker that is already down does nothing.
 		b.Start()
 		produce(t, b, "t", "b")
 		b.Kill()
@@ -104,7 +104,7 @@ func TestTopicsAreCreatedWithTheirConfigs(t *testing.T) {
 	}
 }
 
-func TestBrokersRunInParallel(t *testing.T) {
+func TestParallelTestsGetIndependentBrokers(t *testing.T) {
 	t.Parallel()
 	for i := range 20 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {

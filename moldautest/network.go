@@ -53,8 +53,8 @@ func (p *endpoint) close() {
 	}
 }
 
-// onVirtualNetwork reports whether an address belongs to the in-memory network. That is true for host names with the
-// test domain as their suffix, and for all IP addresses except loopback, the only one on which real sockets are used.
+// onVirtualNetwork reports whether an address belongs to the in-memory network. That is true for host names in the test
+// domain, and for all IP addresses except loopback. Loopback addresses use real sockets.
 func onVirtualNetwork(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -173,8 +173,8 @@ func (w *connTracker) isCut() bool {
 	return w.cut
 }
 
-// track registers c and returns a wrapper that unregisters it on Close. The wrapper keeps the methods of c's concrete
-// type, which the broker uses. If resetAll has been called, track resets c and returns nil.
+// track registers the connection c and returns a wrapper that unregisters it on Close. The wrapper exposes the methods
+// of c's concrete type, because the broker calls them. If resetAll has been called, track resets c and returns nil.
 func (w *connTracker) track(c net.Conn) net.Conn {
 	switch conn := c.(type) {
 	case *net.TCPConn:

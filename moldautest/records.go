@@ -124,7 +124,8 @@ type topicReader struct {
 	topic   string
 	records []*kgo.Record
 	next    map[int32]int64 // next is the next offset to read, by partition.
-	// heldBack is true if the topic had records beyond the last stable offset when its offsets were last listed.
+	// heldBack is true if an open transaction hid records from read_committed consumers at the last ListOffsets
+	// request.
 	heldBack bool
 }
 
@@ -238,8 +239,10 @@ func (r *topicReader) listOffsets(ctx context.Context, timestamp int64, isolatio
 	return offsets, nil
 }
 
-// describeDifference compares the sorted records of a topic with the expected values and returns a diff, or "" if they
-// match. final reports whether the mismatch is permanent. It is false if records are only missing, because they may
+// describeDifference compares the sorted records of a topic with the expected values. It returns a diff, or "" if they
+// match.
+//
+// final reports whether the mismatch is permanent. It is false if the only difference is missing records, which may
 // still arrive.
 func describeDifference(want []string, records []*kgo.Record) (text string, final bool) {
 	unmatched := map[string][]*kgo.Record{}

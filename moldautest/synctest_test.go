@@ -33,7 +33,7 @@ func inBubble(t *testing.T, test func(t *testing.T, b *moldautest.Broker), opts 
 // days later.
 func TestRetentionDeletesSegments(t *testing.T) {
 	t.Parallel()
-	// Simulating a whole day takes too much CPU time for the quick test tier, so it uses two hours instead.
+	// Simulating a whole day takes too much CPU time, so simulate only two hours unless MOLDAU_TESTS=full is set.
 	day := testtier.Pick(2*time.Hour, day)
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 		for range 3 {
@@ -96,8 +96,8 @@ func TestPartitionsAreReassignedAfterSessionTimeout(t *testing.T) {
 		time.Sleep(time.Minute)
 		wantAssignmentSizes(t, adm, map[string]int{"one": 2, "two": 2})
 		b.Inject(moldautest.Fault{Disconnect: true, ClientID: "two"})
-		// After 40 seconds, the 45-second session timeout has not expired yet, because the member's last heartbeat was
-		// at most 3 seconds before the disconnect.
+		// The member's last heartbeat was at most 3 seconds before the disconnect. So 40 seconds later, its 45-second
+		// session timeout has not expired yet.
 		time.Sleep(40 * time.Second)
 		wantAssignmentSizes(t, adm, map[string]int{"one": 2, "two": 2})
 		time.Sleep(20 * time.Second)
@@ -109,7 +109,7 @@ func TestPartitionsAreReassignedAfterSessionTimeout(t *testing.T) {
 // offsets.retention.minutes has passed, and is gone one day after.
 func TestCommittedOffsetsExpire(t *testing.T) {
 	t.Parallel()
-	// Advancing virtual time costs CPU time, so the quick test tier uses a shorter duration for a day.
+	// Advancing virtual time costs CPU time, so simulate less than a whole day unless MOLDAU_TESTS=full is set.
 	day := testtier.Pick(time.Hour, day)
 	var retention []string
 	if !testtier.IsFull() {

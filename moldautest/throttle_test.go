@@ -21,8 +21,10 @@ func TestReplicationThrottleLimitsReassignmentRate(t *testing.T) {
 	const soon = 2 * time.Second
 	for name, test := range map[string]struct {
 		side, replicas string
-		// If inSync is set, the reassignment starts while the replication quota's window still includes the traffic of
-		// the in-sync replicas. If raised is set, the test increases the throttle rate after five seconds.
+		// inSync starts the reassignment while the traffic of the in-sync replicas still counts toward the replication
+		// quota.
+		//
+		// raised increases the throttle rate after five seconds.
 		inSync, raised bool
 		least, most    time.Duration
 	}{

@@ -24,8 +24,8 @@ const (
 	cleanupInterval = 10 * time.Second
 )
 
-// txnFixture is a transactional producer that writes to one partition. In a cluster, the partition's leader is not the
-// transaction coordinator.
+// txnFixture is a test fixture with a transactional producer that writes to one partition. In a multi-broker cluster,
+// the partition's leader and the transaction coordinator are different brokers.
 type txnFixture struct {
 	t                   *testing.T
 	client              func(...kgo.Opt) *kgo.Client
@@ -70,8 +70,8 @@ func (x *txnFixture) write(cl *kgo.Client, value string) {
 		FirstErr())
 }
 
-// begin opens a transaction and writes the value "inside" in it. It then writes the value "behind" with a
-// non-transactional producer.
+// begin opens a transaction and produces a record with the value "inside". It then produces a non-transactional record
+// with the value "behind", which read_committed consumers cannot see until the transaction ends.
 func (x *txnFixture) begin() {
 	x.t.Helper()
 	x.must(x.producer.BeginTransaction())
@@ -121,9 +121,9 @@ func TestTransactionTimesOutAfterCoordinatorOrLeaderFailure(t *testing.T) {
 	}
 }
 
-// A transaction's record in __transaction_state can grow when the transaction is aborted. The coordinator must abort a
-// timed-out transaction even if that record already has the maximum size.
-func TestTransactionWithMaximumStateSizeTimesOut(t *testing.T) {
+// A transaction's record in __transaction_state can grow when the transaction is aborted. The coordinator must be able
+// to abort a timed-out transaction even if that record is already at the size limit.
+func TestTransactionWhoseStateFillsMaxRecordSizeIsAbortedOnTimeout(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 		x := &txnFixture{t: t}
@@ -155,7 +155,7 @@ func TestTransactionWithMaximumStateSizeTimesOut(t *testing.T) {
 		moldautest.WithConfig("message.max.bytes=200", "transaction.state.log.num.partitions=1"))
 }
 
-func TestPendingMarkersSurviveCoordinatorFailure(t *testing.T) {
+func TestPendingCommitMarkersAreWrittenAfterCoordinatorFailure(t *testing.T) {
 	t.Parallel()
 	onThreeBrokers(t, func(x *txnFixture) {
 		x.begin()
@@ -210,7 +210,7 @@ func TestTransactionCommitsAfterTopicDeletion(t *testing.T) {
 
 // The data partition is synced but __transaction_state is not. After the power failure, the partition therefore has an
 // open transaction that the coordinator does not know.
-func TestTransactionThatHangsAfterAPowerFailureIsAborted(t *testing.T) {
+func TestTransactionLeftOpenByPowerFailureIsAborted(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 		x := newTxnFixture(t, b.Client)
@@ -249,7 +249,7 @@ func TestTransactionIsNotAbortedWhileCoordinatorIsDown(t *testing.T) {
 
 // With transaction version 1, a commit marker that was delayed on an old connection must not commit the producer's next
 // transaction.
-func TestLateMarkerDoesNotCommitNextTransaction(t *testing.T) {
+func TestDelayedCommitMarkerDoesNotCommitNextTransaction(t *testing.T) {
 	t.Parallel()
 	onThreeBrokers(t, func(x *txnFixture) {
 		x.producer = x.client(kgo.TransactionalID("x"), kgo.MaxVersions(kversion.V3_5_0()),
@@ -277,7 +277,7 @@ func TestLateMarkerDoesNotCommitNextTransaction(t *testing.T) {
 	})
 }
 
-func TestRecordsMethodWaitsForPendingCommitMarkers(t *testing.T) {
+func TestReadingRecordsWaitsForPendingCommitMarkers(t *testing.T) {
 	t.Parallel()
 	onThreeBrokers(t, func(x *txnFixture) {
 		x.begin()

@@ -11,8 +11,9 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// runMainVariable is the environment variable that makes the test binary run moldau's main function. Tests start that
-// binary instead of a separately built one, so that a change to the broker invalidates the go test cache.
+// runMainVariable is the environment variable that makes the test binary run moldau's main function. Tests run the test
+// binary instead of a separately built moldau binary. This way, go test does not reuse cached results after the
+// broker's code changes.
 const runMainVariable = "TEST_RUN_MOLDAU_MAIN"
 
 func TestMain(m *testing.M) {

@@ -63,7 +63,8 @@ func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 			return nil
 		}
 		if err := fetches.Err(); err != nil {
-			// Only print a fetch error, because the client retries automatically, for example while the broker is down.
+			// Print the fetch error and continue. The client retries automatically, for example while the broker is
+			// down.
 			fmt.Fprintln(out, err)
 		}
 		for _, record := range fetches.Records() {

@@ -22,7 +22,7 @@ import (
 // update both in one transaction.
 type ledger struct {
 	Balances map[string]int64 `json:"balances"`
-	Next     int64            `json:"next"` // Next is the offset of the first payment that has not been counted.
+	Next     int64            `json:"next"` // Next is the offset of the next payment to apply to Balances.
 }
 
 // payment is the JSON value of a payment record.

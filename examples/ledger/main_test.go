@@ -27,9 +27,9 @@ func (s *stopAt) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestEveryPaymentCountsOnce produces payments while responses get lost and the broker loses power. It restarts the
-// ledger for every payment.
-func TestEveryPaymentCountsOnce(t *testing.T) {
+// TestEachPaymentIsAppliedExactlyOnce produces payments while responses get lost and the broker loses power. It
+// restarts the ledger for every payment.
+func TestEachPaymentIsAppliedExactlyOnce(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("payments", 1, "flush.messages=1"))
 	file := filepath.Join(t.TempDir(), "ledger.json")
 	runUntil := func(text string) {

@@ -51,7 +51,7 @@ func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
 	for ctx.Err() == nil {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil && ctx.Err() == nil {
-			fmt.Fprintln(out, err) // Only print a fetch error, because the client retries automatically.
+			fmt.Fprintln(out, err) // Print the fetch error and continue. The client retries automatically.
 		}
 		for _, job := range fetches.Records() {
 			outcome := work(ctx, string(job.Value))

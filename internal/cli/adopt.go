@@ -25,7 +25,7 @@ quotas are lost. Because the retention settings are unknown, adopted topics keep
 you reconfigure them. Directories that a new cluster has renamed to *-stray are imported too. In
 that case, move the __cluster_metadata-0 directory of that cluster away first.`
 
-// adoption implements 'moldau format --adopt'.
+// adoption implements 'moldau format --adopt', which imports the topics found in existing log directories.
 type adoption struct {
 	env     *cmdline.Env
 	enabled bool

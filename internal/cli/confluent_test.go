@@ -26,13 +26,13 @@ type goldenRecord struct {
 	SchemaType schema.Type
 	Schema     string
 	Document   json.RawMessage
-	// Payload is what follows the schema ID, in hexadecimal.
+	// Payload holds the serialized bytes after the schema ID, in hexadecimal.
 	Payload string
 }
 
-// TestConfluentWireFormat checks for every top-level type that REST and the command line write the same bytes as
-// Confluent's serializers, and that they read those bytes as the same document. The quick tier checks
-// every fifth type.
+// TestConfluentWireFormat checks that the REST proxy and the command line serialize records to the same bytes as
+// Confluent's serializers. It also checks that they deserialize those bytes to the original JSON document. It covers
+// every top-level schema type, but only every fifth case unless MOLDAU_TESTS=full is set.
 func TestConfluentWireFormat(t *testing.T) {
 	t.Parallel()
 	golden, err := os.ReadFile("testdata/confluent/golden.jsonl")
@@ -70,8 +70,8 @@ func TestConfluentWireFormat(t *testing.T) {
 		produced("Confluent", callHTTP(t, "POST", records,
 			fmt.Sprintf(`{"value":{"type":"BINARY","data":%q}}`, base64.StdEncoding.EncodeToString(value))))
 		if g.SchemaType == schema.Protobuf && payload[0] != 0 {
-			// The remaining requests produce the record from JSON. Skip them if its Protobuf message type is not the
-			// first in the schema, because Moldau can serialize only the first type.
+			// The remaining requests produce the record from JSON. Moldau can serialize JSON only as the first message
+			// type of a Protobuf schema, so skip records of other message types.
 			continue
 		}
 		produced("v3", callHTTP(t, "POST", records,
@@ -117,8 +117,8 @@ func callHTTP(t *testing.T, method, url, body string) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The Avro content type works for every request. Only the REST proxy's v2 API checks it, and that API takes the
-	// actual format from the schema ID.
+	// Send the Avro content type for all schema formats. Only the REST proxy's v2 API checks the header, and it
+	// determines the actual format from the schema ID.
 	req.Header.Set("Content-Type", "application/vnd.kafka.avro.v2+json")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // With --wait, a script can run "cluster health" before the cluster is up.
-func TestHealthWaitsForTheCluster(t *testing.T) {
+func TestHealthCommandWithWaitFlagWaitsUntilClusterIsUp(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t)
 	b.Stop()

@@ -60,7 +60,8 @@ again to restart the cluster. A node whose data was deleted rejoins the cluster 
 const (
 	maxLocalNodes = 9
 	// defaultPort and defaultHTTPPort are the ports of a node with the default configuration. The controller listens on
-	// the client port plus 1. The ports of each further local node are higher by localPortStep.
+	// the client port plus 1. In a local cluster, each additional node adds localPortStep to the ports of the previous
+	// node.
 	defaultPort, defaultHTTPPort, localPortStep = 9092, 9080, 100
 	// localStartTimeout is the maximum time to wait for the nodes to become ready.
 	localStartTimeout = time.Minute
@@ -157,7 +158,8 @@ func (l *localCluster) loadNodes() error {
 	for id := 1; id <= maxLocalNodes; id++ {
 		n := &localNode{id: id, dir: filepath.Join(dir, fmt.Sprint("node-", id))}
 		if _, err := os.Stat(n.configFile()); err != nil {
-			// Continue after an unused node ID, so that existing nodes with higher IDs are found and not overwritten.
+			// Do not stop at a gap in the node IDs. Existing nodes with higher IDs must be found, so that they are not
+			// overwritten.
 			continue
 		}
 		static, _, err := config.Load(config.Sources{File: n.configFile()})

@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func TestLogFormatAndLevel(t *testing.T) {
+func TestLogFlagsSelectFormatAndLevel(t *testing.T) {
 	for name, test := range map[string]struct {
 		flags    logFlags
 		variable string

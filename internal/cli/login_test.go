@@ -8,8 +8,8 @@ import (
 	"moldau.dev/moldau/internal/cli/clitest"
 )
 
-// TestLoginScripts runs the scripts of testdata/login, each against a node with SASL.
-func TestLoginScripts(t *testing.T) {
+// TestCommandsAuthenticateWithSASL runs the scripts of testdata/login, each against a node with SASL.
+func TestCommandsAuthenticateWithSASL(t *testing.T) {
 	t.Parallel()
 	clitest.Run(t,
 		clitest.Params{Dir: "testdata/login", Software: clitest.Moldau, Cluster: func(t *testing.T) clitest.Cluster {

@@ -49,8 +49,8 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 func Execute(ctx context.Context, env *cmdline.Env, args []string) int {
 	addCommands := addAllCommands
 	if len(args) > 0 && args[0] == "start" {
-		// For 'moldau start', build only that command. Building the others would add about a tenth to the startup time
-		// of a node.
+		// For 'moldau start', construct only that cobra command. Constructing all commands would increase a node's
+		// startup time by about 10%.
 		addCommands = func(root *cobra.Command, _ *cmdline.Env) { addToGroup(root, groupNode, newStart()) }
 	}
 	root := newRoot(env, addCommands)

@@ -15,8 +15,8 @@ import (
 
 func TestMain(m *testing.M) { clitest.MainInProcess(m) }
 
-// TestSingleNodeScripts runs each script in testdata/script against a new node.
-func TestSingleNodeScripts(t *testing.T) {
+// TestCommandScriptsPassOnSingleNode runs each script in testdata/script against a new node.
+func TestCommandScriptsPassOnSingleNode(t *testing.T) {
 	t.Parallel()
 	clitest.Run(t, clitest.Params{Dir: "testdata/script", Software: clitest.Moldau, Cluster: startNode})
 }
@@ -31,7 +31,8 @@ func TestClusterScripts(t *testing.T) {
 				// Use one replica for __consumer_offsets, because the test scripts move all replicas off one of the
 				// three brokers.
 				"offsets.topic.replication.factor=1",
-				// Long quota windows keep a throttled replica move blocked until the test script removes the throttle.
+				// Use long quota windows, so that a throttled reassignment makes no progress until the test script
+				// removes the throttle.
 				"replication.quota.window.size.seconds=600", "alter.log.dirs.replication.quota.window.size.seconds=600",
 			))
 			do := func(action func(*moldautest.Broker)) func(int) error {
@@ -55,7 +56,8 @@ func startNode(t *testing.T) clitest.Cluster {
 			"controller.quorum.bootstrap.servers=localhost:0",
 			"moldau.http.listener=", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=4",
 			"share.coordinator.state.topic.num.partitions=2",
-			// Use the production replication factor for __consumer_offsets, which must also work on a single node.
+			// Use Kafka's default replication factor for __consumer_offsets, to check that it also works on a single
+			// node.
 			"offsets.topic.replication.factor=3",
 			// Delay the broker's check for timed-out transactions, because the test scripts abort hanging transactions
 			// themselves.

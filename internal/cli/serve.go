@@ -146,8 +146,8 @@ func (s *standaloneService) run(ctx context.Context, logger *slog.Logger) error 
 	name, _, _ := config.ParseHostPort(s.listen)
 	hosted := services()
 	for i := range hosted {
-		// Only the HTTP service that this command serves may start eagerly. The other services are merely its
-		// dependencies, so they start on their first request.
+		// Only the HTTP service that the user asked for may start immediately. The services that it depends on start on
+		// their first request.
 		hosted[i].Eager = hosted[i].Eager && hosted[i].Name == s.service
 	}
 	host := service.NewHost(service.Options{

@@ -120,8 +120,9 @@ func portOverrides(port uint16) []string {
 	return settings
 }
 
-// noServicePorts returns settings that disable the dedicated listeners of the schema registry and the REST proxy, which
-// leaves their ports to the node on the default port. The services remain available under /registry/ and /rest/.
+// noServicePorts returns settings that disable the dedicated listeners of the schema registry and the REST proxy. This
+// avoids port conflicts with a node that uses the default ports. The services remain available under the paths
+// /registry/ and /rest/.
 func noServicePorts() []string { return []string{"moldau.registry.listener=", "moldau.rest.listener="} }
 
 // raiseGOMAXPROCS increases GOMAXPROCS by two on Linux, unless $GOMAXPROCS is set.
@@ -142,9 +143,9 @@ const ballast = 32 << 20
 
 // delayFirstGC postpones the first garbage collection, which would otherwise slow down the node's startup by 10%.
 //
-// Go first collects when the heap reaches 4 MiB times GOGC/100, and allocating the memory ballast would exceed that.
-// For the first 100 ms, delayFirstGC raises the threshold to twice the ballast, which is also its value in the steady
-// state.
+// Go first collects when the heap reaches 4 MiB times GOGC/100. The heap ballast alone would exceed that threshold. For
+// the first 100 ms, delayFirstGC therefore raises the threshold to its steady-state value, which is twice the size of
+// the ballast.
 func delayFirstGC() {
 	if os.Getenv("GOGC") != "" {
 		return

@@ -75,7 +75,7 @@ func leaves(cmd *cobra.Command) (all []*cobra.Command) {
 func path(cmd *cobra.Command) string { return strings.TrimPrefix(cmd.CommandPath(), "moldau ") }
 
 // Every example in the help is valid and contacts the given cluster, never a default address.
-func TestEveryCommandContactsTheGivenCluster(t *testing.T) {
+func TestEveryCommandConnectsToTheSpecifiedCluster(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, file := range []string{"order.avsc", "order.proto"} {
 		if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -108,7 +108,7 @@ func TestEveryCommandContactsTheGivenCluster(t *testing.T) {
 	}
 }
 
-func TestEveryDryRunChangesNothing(t *testing.T) {
+func TestNoCommandChangesAnythingWithDryRun(t *testing.T) {
 	t.Parallel()
 	cluster := moldautest.StartCluster(t, 2, moldautest.WithConfig(
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
@@ -134,8 +134,8 @@ func TestEveryDryRunChangesNothing(t *testing.T) {
 		files, _ := filepath.Glob(filepath.Join(dir, "*"))
 		return all + strings.Join(files, "\n")
 	}
-	// arguments maps each command either to arguments with which it would change something without --dry-run, or to the
-	// test script that covers its --dry-run flag.
+	// arguments has an entry for each command with a --dry-run flag. The value is either arguments that make the
+	// command change something, or the name of the script that tests the flag.
 	arguments := map[string]string{
 		"format":                "--standalone -o log.dirs=" + filepath.Join(dir, "data"),
 		"topics create":         "payments",

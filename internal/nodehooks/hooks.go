@@ -5,7 +5,8 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// Hooks is the type of broker.Config.Internal. The zero value changes nothing.
+// Hooks holds the internal options and callbacks of a node. It is passed in broker.Config.Internal. The zero value
+// keeps the default behavior.
 type Hooks struct {
 	// FS replaces the file system of the operating system if it is not nil.
 	FS vfs.FS

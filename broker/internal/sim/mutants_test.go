@@ -11,11 +11,13 @@ import (
 // bug is a mutation of the broker's source code that a simulation must detect.
 type bug struct {
 	name string
-	// file is the source file to mutate, relative to broker/internal. right is the original text, and wrong is the
-	// buggy text that replaces it.
+	// file is the source file into which the bug is injected, relative to broker/internal.
+	//
+	// right is the original code, and wrong is the buggy code that replaces it.
 	file, right, wrong string
-	// simulation holds the "go test" arguments that run the simulation which must detect this injected bug. violation
-	// is a regular expression that its first failure message must match.
+	// simulation holds the "go test" arguments of the simulation that must detect this bug.
+	//
+	// violation is a regular expression that the simulation's first failure message must match.
 	simulation []string
 	violation  string
 }

@@ -11,13 +11,13 @@ import (
 	"testing"
 )
 
-// TestPlantedBugsAreCaught is a mutation test. For each entry in bugs, it compiles the broker with that bug and expects
+// TestSimulationsDetectInjectedBugs is a mutation test. For each entry in bugs, it compiles the broker with that bug and expects
 // a simulation to report an invariant violation. It uses go test -overlay, so the source files are not modified.
-func TestPlantedBugsAreCaught(t *testing.T) {
+func TestSimulationsDetectInjectedBugs(t *testing.T) {
 	caught := regexp.MustCompile(`--- FAIL: Test\w+/(\d+).*\n.*violation: (.*)`)
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
-			// The pattern above needs the output format without -v, which GOFLAGS may have turned on.
+			// Pass -v=false in case GOFLAGS sets -v. The regular expression above does not match verbose test output.
 			args := append([]string{
 				"test", "-overlay", b.overlay(t), "-tags=synctests", "-vet=off", "-failfast", "-v=false",
 				"-run=TestSeeds",

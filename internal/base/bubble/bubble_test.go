@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// With synctest.Test in place of Test, this test crashes the race detector on a machine with several CPUs.
+// This test crashes the race detector on a machine with several CPUs if it calls synctest.Test directly instead of
+// bubble.Test.
 func TestExpiredTimersInParallelBubblesDoNotCrashRaceDetector(t *testing.T) {
 	procs := runtime.GOMAXPROCS(0)
 	t.Cleanup(func() {

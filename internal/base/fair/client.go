@@ -34,8 +34,7 @@ func FromContext(ctx context.Context) Client {
 	return c
 }
 
-// levels is the number of levels at which a pool is divided: among principals, then their networks, then their IP
-// addresses.
+// levels is the depth of the hierarchy by which a pool's capacity is divided: principal, network and IP address.
 const levels = 3
 
 // accountKey identifies the principal, network or IP address whose resource usage a pool tracks.
@@ -85,7 +84,7 @@ func (s *Stats) Counts() map[Error]int64 {
 	return maps.Clone(s.counts)
 }
 
-// count increments the counter for e and returns e as an error. The receiver may be nil.
+// count records the error e in the statistics and returns e. The receiver may be nil.
 func (s *Stats) count(e Error) error {
 	if s != nil {
 		s.mu.Lock()

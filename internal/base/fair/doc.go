@@ -1,13 +1,15 @@
 // Package fair divides limited resources among the clients of a server.
 //
-// A Pool has no fixed quota per client. One client may use all of it while no other client needs it, so a proxy
-// with many users behind it, or a cluster without logins, loses no capacity. When the pool is full, it approaches
-// max-min fairness in two ways: the client that holds the least is served first, and it may revoke a Lease of the
-// client that holds the most.
+// A Pool has no fixed quota per client. One client may use the whole pool while no other client needs it. No capacity
+// is therefore wasted if many users share one proxy, or if the cluster has no authentication.
 //
-// Shares are nested. A pool is divided among principals, the share of a principal among its networks (an IPv4 address
-// or an IPv6 /64), and the share of a network among its addresses. More addresses therefore do not give a principal
-// more. All clients that have not logged in count as one principal.
+// A full pool approximates max-min fairness in two ways:
+//   - The client with the lowest usage is served first.
+//   - That client may revoke a Lease of the client with the highest usage.
 //
-// The Client travels in the context of a request, so code that uses a pool needs no knowledge of HTTP or logins.
+// Capacity is divided hierarchically: first among principals, then among each principal's networks (an IPv4 address or
+// an IPv6 /64), and then among each network's addresses. A principal therefore gains nothing by using more addresses.
+// All unauthenticated clients count as one principal.
+//
+// The Client is stored in the request's context, so code that uses a pool does not depend on HTTP or authentication.
 package fair

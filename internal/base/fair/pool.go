@@ -23,9 +23,9 @@ type Limit struct {
 	// Revocable allows a full pool to revoke leases. Set it if clients control how long they hold the resource. Leave
 	// it unset for short computations, for which waiting in a fair queue is enough.
 	Revocable bool
-	// TimeSlice, if positive, lets clients take turns when the pool is Revocable but too small to give each client a
-	// share. If a lease has not been renewed for this long, the first client in the wait queue may revoke it, provided
-	// that this client holds less capacity than the lease's owner.
+	// TimeSlice, if positive, lets clients take turns when a Revocable pool is too small to serve all of them at once.
+	// A lease that has not been renewed for this long may be revoked for the first client in the wait queue. That
+	// client must hold less capacity than the lease's owner.
 	TimeSlice time.Duration
 }
 
@@ -40,7 +40,7 @@ type Pool struct {
 	mu       sync.Mutex // mu guards the fields below and the fields of all leases. It is not held during Client.Revoke.
 	used     int64
 	accounts map[accountKey]*account
-	// revocable lists the leases that the pool may revoke, least recently renewed first.
+	// revocable lists the leases that the pool may revoke, ordered from least to most recently renewed.
 	revocable list.List
 	// waiting holds the requests for which Acquire is blocked, in order of arrival.
 	waiting []*Lease
@@ -53,10 +53,11 @@ type Pool struct {
 type account struct {
 	key  accountKey
 	refs int
-	// held is the amount of the resource that counts toward this client's fair share. It excludes pinned leases.
+	// held is the amount of the resource that counts toward this client's fair share. It excludes leases that Lease.Pin
+	// protects from revocation.
 	held int64
-	// lastServed is the value of the pool's logical clock when the account was created or last released capacity.
-	// Clients with equal usage are served in this order, which makes it round-robin.
+	// lastServed is the logical time at which the account was created or last released capacity. Among clients with
+	// equal usage, the one with the lowest value is served first, which results in round-robin order.
 	lastServed uint64
 }
 
@@ -123,7 +124,8 @@ func (p *Pool) Acquire(ctx context.Context, units int64) (*Lease, error) {
 }
 
 // TryAcquire acquires the given amount of the resource without waiting. If the pool is full, it revokes leases of
-// clients whose usage exceeds the caller's, including this request. It returns an *Error if there is no such client.
+// clients with higher usage than the caller. The caller's usage includes the requested amount. If there is no such
+// client, TryAcquire returns an *Error.
 func (p *Pool) TryAcquire(c Client, units int64) (*Lease, error) {
 	p.mu.Lock()
 	l := p.newLeaseLocked(c, units)
@@ -169,8 +171,10 @@ func (l *Lease) Release() {
 	l.pool.dispatchLocked()
 }
 
-// Pin prevents the pool from revoking the lease until Renew is called. A pinned lease does not count toward the
-// client's fair share, so the caller must limit the number of pinned leases with another pool.
+// Pin prevents the pool from revoking the lease until Renew is called.
+//
+// A pinned lease does not count toward the client's fair share. The caller must therefore limit the number of pinned
+// leases itself, by using a second pool.
 func (l *Lease) Pin() {
 	l.pool.mu.Lock()
 	defer l.pool.mu.Unlock()
@@ -189,8 +193,8 @@ func (l *Lease) Renew() {
 	}
 }
 
-// preempt tries to grant a waiting request. If the pool is full, it revokes leases of clients with higher usage. It
-// reports whether the request was granted.
+// preempt tries to grant the waiting request l, and reports whether it succeeded. If the pool is full, it first revokes
+// leases of clients with higher usage.
 func (l *Lease) preempt() (granted bool) {
 	p := l.pool
 	var victims []*Lease
@@ -203,8 +207,8 @@ func (l *Lease) preempt() (granted bool) {
 		p.endLocked(victim)
 		victims = append(victims, victim)
 	}
-	// A request that is already in the wait queue may be granted out of order only if it has just revoked other leases
-	// to make room. Otherwise small requests would starve a large one.
+	// A queued request may skip ahead of others only if it has just revoked leases to make room for itself. Otherwise
+	// small requests would starve a large one.
 	if l.state == pending && p.fitsLocked(l) && (l.granted == nil || victims != nil) {
 		p.grantLocked(l)
 	}
@@ -234,16 +238,16 @@ func (l *Lease) mayRevoke(other *Lease) bool {
 	return false
 }
 
-// isNextAfterTimeSlice reports whether l is first in the wait queue and the lease other has been held for at least
-// Limit.TimeSlice without renewal. The caller must hold Pool.mu.
+// isNextAfterTimeSlice reports whether it is l's turn to take over from the lease "other". That requires l to be first
+// in the wait queue, and "other" not to have been renewed for Limit.TimeSlice. The caller must hold Pool.mu.
 func (l *Lease) isNextAfterTimeSlice(other *Lease) bool {
 	p := l.pool
 	return p.limit.TimeSlice > 0 && time.Since(other.renewed) >= p.limit.TimeSlice && len(p.waiting) > 0 &&
 		p.nextLocked() == l
 }
 
-// pickVictimLocked chooses the lease to revoke when the pool is full. Among the eligible leases of the client with the
-// highest usage, it returns the least recently renewed one. It returns nil if no lease is eligible.
+// pickVictimLocked chooses the lease to revoke when the pool is full. It finds the client with the highest usage, and
+// returns that client's least recently renewed revocable lease. It returns nil if no lease may be revoked.
 func (p *Pool) pickVictimLocked(eligible func(*Lease) bool) (victim *Lease) {
 	byHeld := func(a, b *account) int { return cmp.Compare(a.held, b.held) }
 	for e := p.revocable.Front(); e != nil; e = e.Next() {
@@ -261,8 +265,8 @@ func (p *Pool) revoke(victims []*Lease) {
 	}
 }
 
-// nextLocked returns the waiting request to serve next: that of the client with the lowest usage or, on a tie, of the
-// client that was served least recently. The wait queue must not be empty.
+// nextLocked returns the waiting request to serve next. It prefers the client with the lowest usage. On a tie, it
+// prefers the client that was served least recently. The wait queue must not be empty.
 func (p *Pool) nextLocked() *Lease {
 	byNeed := func(a, b *account) int {
 		return cmp.Or(cmp.Compare(a.held, b.held), cmp.Compare(a.lastServed, b.lastServed))

@@ -73,7 +73,7 @@ func TestCompetingClientsConvergeToFairShares(t *testing.T) {
 	}
 }
 
-func TestOneClientMayUseAnIdlePool(t *testing.T) {
+func TestSingleClientCanUseWholePoolCapacity(t *testing.T) {
 	p := NewPool(Limit{Name: "things", Size: 10, Revocable: true})
 	h := newTestClient("User:ANONYMOUS", "10.0.0.1")
 	h.client.Stats = new(Stats)
@@ -153,8 +153,8 @@ func TestLeaseGoesToFirstWaiterAfterTimeSlice(t *testing.T) {
 		p := NewPool(Limit{Size: 1, Revocable: true, TimeSlice: 10 * revocationDelay})
 		newTestClient("slow", "10.0.0.1").tryAcquire(p)
 		granted := make(chan string)
-		// Start two waiters at different times, so that the second one is the first to retry after the current lease's
-		// time slice expires. The first waiter must still get the lease first.
+		// Start two waiting clients at different times. The second client then retries first after the current lease's
+		// time slice expires. The lease must still go to the client that has waited longest.
 		for _, name := range []string{"first", "second"} {
 			time.Sleep(revocationDelay * 2 / 3)
 			go func() {

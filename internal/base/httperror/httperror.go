@@ -7,7 +7,7 @@ import (
 	"net/http"
 )
 
-// Error is an error response. It must not get more fields, because old Confluent clients reject unknown fields.
+// Error is the JSON body of an error response. Do not add fields, because old Confluent clients reject unknown fields.
 type Error struct {
 	// Code is an HTTP status, optionally followed by two more digits, as in 40403.
 	Code    int    `json:"error_code"`

@@ -11,7 +11,7 @@ import (
 var (
 	// ErrUnsupported is wrapped by the error for an expression that is valid in Java but cannot be evaluated here.
 	ErrUnsupported = errors.New("is not supported")
-	// ErrTooExpensive is returned when matching exhausts the caller's step budget before it has a result.
+	// ErrTooExpensive is returned if matching a regular expression needs more steps than the caller allows.
 	ErrTooExpensive = errors.New("matching takes too long: avoid nested repetitions, or use shorter strings")
 )
 
@@ -30,8 +30,8 @@ func ToRE2(expression string) (string, error) {
 	return re.String(), nil
 }
 
-// CompileJavaFullMatch returns a regexp that matches the names that an expression of java.util.regex matches as a
-// whole. The errors are those of ToRE2.
+// CompileJavaFullMatch compiles a java.util.regex expression into a Go regexp that must match the whole input. It
+// returns the same errors as ToRE2.
 func CompileJavaFullMatch(expression string) (*regexp.Regexp, error) {
 	translated, err := ToRE2(expression)
 	if err != nil {
@@ -51,8 +51,8 @@ func (p *javaParser) compileRE2() (*regexp.Regexp, error) {
 	p.root.writeRE2(&b)
 	re, err := regexp.Compile(b.String())
 	if err != nil {
-		// regexp.Compile can fail here only for a repetition count above 1,000, because the Java parser has rejected
-		// all other causes.
+		// The Java parser has already validated the expression. The only remaining cause of a regexp.Compile error is a
+		// repetition count above 1,000.
 		return nil, fmt.Errorf("repeating more than 1,000 times %w here: use + or *", ErrUnsupported)
 	}
 	return re, nil
@@ -97,13 +97,14 @@ func (n *node) writeRE2(b *strings.Builder) {
 	}
 }
 
-// Java is a compiled regular expression in the syntax of java.util.regex. If possible, it is matched by package regexp
-// in linear time. Expressions with lookaround, backreferences, atomic groups or long repetitions are matched by
-// backtracking, within a step budget. A Java is not safe for concurrent use.
+// Java is a compiled regular expression in the syntax of java.util.regex. It is not safe for concurrent use.
+//
+// If possible, it is matched by package regexp in linear time. Expressions with lookaround, backreferences, atomic
+// groups or long repetitions use a backtracking matcher, whose number of steps is limited.
 type Java struct {
 	root   *node
 	groups int
-	// linear is the equivalent expression for package regexp, or nil if the expression needs backtracking.
+	// linear is the equivalent Go regexp, which matches in linear time. It is nil if the expression needs backtracking.
 	linear *regexp.Regexp
 	// hasDollar is set if the expression has $ or \Z.
 	hasDollar bool

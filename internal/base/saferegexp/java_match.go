@@ -10,8 +10,8 @@ const (
 	// Each repetition of a group uses several levels, so a group can repeat about ten thousand times. Java's matcher
 	// overflows its stack sooner.
 	maxMatchDepth = 50_000
-	// visitsPerStep is the number of syntax tree nodes or characters that count as one step. The caller of the
-	// backtracking matcher limits the number of steps.
+	// visitsPerStep is the amount of work that the backtracking matcher counts as one step, in visited syntax tree
+	// nodes or characters. The caller sets a limit on the number of steps.
 	visitsPerStep = 4
 )
 
@@ -43,8 +43,8 @@ func backtrack(j *Java, text string) (bool, error) {
 	return found, nil
 }
 
-// visit adds n visited syntax tree nodes or characters to the cost of the match. It returns false once the cost exceeds
-// the caller's step limit.
+// visit adds n to the work that the current match has done, counted in syntax tree nodes or characters. It returns
+// false once the work exceeds the caller's step limit.
 func (m *backtracker) visit(n int) bool {
 	m.visits += n
 	if m.visits >= visitsPerStep {
@@ -58,8 +58,8 @@ func (m *backtracker) isCharacterStart(at int) bool {
 	return at == len(m.text) || utf8.RuneStart(m.text[at])
 }
 
-// match tries every possible match of node n at a position, in Java's order of preference. It calls next with the end
-// position of each match until next returns true.
+// match tries every possible match of the subexpression n at a position in the text, in the order in which Java tries
+// them. It calls next with the end position of each match until next returns true.
 func (m *backtracker) match(n *node, at int, next func(end int) bool) bool {
 	m.depth++
 	m.exhausted = m.exhausted || m.depth > maxMatchDepth
@@ -176,7 +176,7 @@ func (m *backtracker) matchRepeatSet(n *node, at int, next func(int) bool) bool 
 	return false
 }
 
-// matchLookbehind reports whether n has a match that ends at a position.
+// matchLookbehind reports whether the subexpression n matches text that ends at byte offset at.
 func (m *backtracker) matchLookbehind(n *node, at int) bool {
 	for start := at; start >= 0 && (at-start)/utf8.UTFMax <= n.width && m.visit(1); start-- {
 		if m.isCharacterStart(start) && m.match(n, start, func(end int) bool { return end == at }) {

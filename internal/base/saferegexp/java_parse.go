@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// node is a part of a parsed Java expression.
+// node is a node in the syntax tree of a Java regular expression.
 type node struct {
 	op   op
 	subs []*node
@@ -53,8 +53,8 @@ const (
 	maxRanges = 100_000
 )
 
-// newNode returns a copy of the syntax tree node n with its maximum match length (width) and its estimated program size
-// computed from its subexpressions.
+// newNode returns a copy of the syntax tree node n with two fields computed from its subexpressions: width, the maximum
+// match length, and size, the estimated size of the compiled program.
 func newNode(n node) *node {
 	var width, size int64
 	for _, sub := range n.subs {

@@ -54,7 +54,7 @@ func TestExpressionsMatchLikeJavaRegex(t *testing.T) {
 	}
 }
 
-func TestJavaRegexErrorsNameTheCause(t *testing.T) {
+func TestJavaRegexErrorsDescribeTheCause(t *testing.T) {
 	for expression, want := range map[string]string{
 		`a)|(b`: "unexpected )", `[a`: "missing closing ]", `*`: "missing argument", `a{2,1}`: "repeat count",
 		`\y`: `escape sequence \y`, `\p{InGreek}`: `\p{InGreek} is not supported`, `(?U)\w`: "flag U is not supported",
@@ -84,7 +84,7 @@ func TestJavaRegexMatchingStopsAtStepBudget(t *testing.T) {
 	}
 }
 
-func TestAFinalNewlineDoesNotMakeMatchingExpensive(t *testing.T) {
+func TestLongInputWithTrailingNewlineMatchesWithinStepLimit(t *testing.T) {
 	text := strings.Repeat("a", 30_000) + "\n"
 	for expression, want := range map[string]bool{`^(.|\n)*$`: true, `^(\w+\s?)*$`: true, `\S+@\S+`: false} {
 		if got, err := find(expression, text); got != want || err != nil {

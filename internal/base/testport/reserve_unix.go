@@ -16,7 +16,7 @@ import (
 // Reserve binds a free loopback port without listening on it. Until release is called, the kernel does not assign the
 // port to another socket. Connections to it fail with ECONNREFUSED except while a listener from [Listen] is open.
 func Reserve() (address string, release func(), err error) {
-	syscall.ForkLock.RLock() // Block forks until close-on-exec is set, because macOS has no SOCK_CLOEXEC.
+	syscall.ForkLock.RLock() // macOS has no SOCK_CLOEXEC, so prevent fork until close-on-exec is set.
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM, 0)
 	if err == nil {
 		unix.CloseOnExec(fd)

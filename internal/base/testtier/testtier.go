@@ -9,14 +9,15 @@ import (
 	"testing"
 )
 
-// IsFull reports whether the full tier is selected.
+// IsFull reports whether the full test suite is selected with MOLDAU_TESTS=full.
 //
-// Call it from a test, not from TestMain or from the initializer of a global variable. The go command tracks
-// environment variables only while tests run, so it would reuse a cached result of the other tier.
+// Call it from a test, not from TestMain or from the initializer of a global variable. The go test cache tracks only
+// the environment variables that are read while tests run. It could otherwise reuse a result from a run with a
+// different setting.
 func IsFull() bool { return os.Getenv("MOLDAU_TESTS") == "full" }
 
-// Pick returns quick or full, depending on the selected test tier. Use it for values such as a number of seeds. Like
-// [IsFull], it must be called from a running test.
+// Pick returns the argument full if MOLDAU_TESTS=full is set, and the argument quick otherwise. Use it for values such
+// as a number of seeds. Like [IsFull], it must be called from a running test.
 func Pick[T any](quick, full T) T {
 	if IsFull() {
 		return full
@@ -24,7 +25,7 @@ func Pick[T any](quick, full T) T {
 	return quick
 }
 
-// RequireFull skips the test unless the full tier is selected.
+// RequireFull skips the test unless the full test suite is selected with MOLDAU_TESTS=full.
 func RequireFull(t testing.TB) {
 	t.Helper()
 	if !IsFull() {

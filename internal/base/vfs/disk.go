@@ -17,10 +17,10 @@ import (
 type Disk struct {
 	FS
 	volume Volume // volume is nil if the file system cannot be synced with a single call.
-	// generation is 1 plus the number of file-system-wide syncs that have started. Each change is tagged with it, to
-	// tell which sync makes the change durable.
+	// generation is the sequence number of the next sync of the whole file system, starting at 1. Each change is tagged
+	// with the current generation, which identifies the sync that will make it durable.
 	generation atomic.Int64
-	// durable is a value of the counter generation. All changes tagged with a lower value have been synced to disk.
+	// durable is the generation below which all changes have been synced to disk.
 	durable atomic.Int64
 	failure atomic.Pointer[error]
 }
@@ -98,8 +98,8 @@ func (d *Disk) recordFailure(err error) error {
 	return err
 }
 
-// These are the special values of Mark.at, a file's sync state. Any other value is the sequence number of the
-// whole-file-system sync that will make the file's last change durable.
+// Mark.at holds the sync state of a file, and these are its special values. Any other value means that the file has
+// unsynced changes. It is then the sequence number of the syncfs call that will make them durable.
 const (
 	unknown int64 = 0
 	clean   int64 = -1
@@ -109,7 +109,7 @@ const (
 // a file or directory that existed before the Disk was opened and whose state is unknown. The first Mark.Sync or
 // Disk.Sync makes it durable. Call Changed for a newly created file or directory. A Mark is safe for concurrent use.
 type Mark struct {
-	mu sync.Mutex // mu is held during a sync, so that concurrent callers wait for its result.
+	mu sync.Mutex // mu is held during a sync, so that concurrent callers wait until that sync has finished.
 	at atomic.Int64
 }
 

@@ -14,7 +14,7 @@ const (
 	// Full means that the disk is out of space or quota. The operation did no damage, and can succeed once space is
 	// available.
 	Full
-	// TryAgain means that the system temporarily ran out of another resource, such as file descriptors.
+	// TryAgain means that the system temporarily ran out of a resource other than disk space, such as file descriptors.
 	TryAgain
 )
 

@@ -70,7 +70,7 @@ func create(t *testing.T, fsys vfs.FS, name, content string) vfs.File {
 	return f
 }
 
-func TestFilesAreReadAndWrittenByPosition(t *testing.T) {
+func TestReadAtAndWriteAtUseGivenOffset(t *testing.T) {
 	forEach(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		f := create(t, fsys, filepath.Join(dir, "f"), "hello")
 		_, err := f.WriteAt([]byte("world"), 10000)

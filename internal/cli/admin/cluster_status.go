@@ -87,8 +87,8 @@ func quorumText(env *cmdline.Env, q *admin.Quorum) string {
 func (s *session) writeUnhealthy(unhealthy []admin.UnhealthyPartition) error {
 	const limit = 20
 	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">LEADER", "REPLICAS", "ISR", "STATE")
-	// Sort by severity. Within one severity, put internal topics last, because their many partitions would fill the
-	// table.
+	// Sort the problems by severity. Within one severity, list internal topics last, because their many partitions
+	// would otherwise fill the table.
 	rank := func(p admin.UnhealthyPartition) int {
 		r := 2 * slices.Index([]string{admin.StateOffline, admin.StateUnderMinISR, admin.StateUnderReplicated}, p.State)
 		if strings.HasPrefix(p.Topic, "__") {

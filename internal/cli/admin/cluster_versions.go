@@ -24,7 +24,8 @@ of "-" means that the feature is disabled.`,
 	}
 }
 
-// featureLevelText formats the finalized level with the release that it belongs to.
+// featureLevelText formats the finalized level of a feature, followed by the name of the matching release if it is
+// known.
 func featureLevelText(f *admin.Feature) string {
 	text := formatOptional(f.Level)
 	if f.Level != nil {

@@ -31,7 +31,7 @@ func TestPlainTextStripsHTML(t *testing.T) {
 	}
 }
 
-func TestTopicHealthText(t *testing.T) {
+func TestTopicHealthShowsOfflineAndUnderReplicatedCounts(t *testing.T) {
 	env := cmdline.NewEnv(nil, new(bytes.Buffer), new(bytes.Buffer))
 	for health, want := range map[admin.TopicHealth]string{
 		{}:                               "ok",

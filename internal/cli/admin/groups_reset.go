@@ -69,7 +69,7 @@ type groupsReset struct {
 	file             string
 	dryRun           bool
 
-	mode string // mode is the name of the given flag that selects the target offsets, such as to-earliest.
+	mode string // mode is the name of the offset reset flag that the user set, such as to-earliest.
 }
 
 // Names of the flags that select the target offsets.
@@ -85,8 +85,8 @@ const (
 
 var resetModes = []string{toEarliest, toLatest, toOffset, toTime, shiftBy, toGroup, fromFile}
 
-// readMode records which offset reset flag, such as --to-earliest, was given. It checks for the presence of a flag
-// rather than its value, because --shift-by 0 is valid.
+// readMode stores which offset reset flag was given, such as --to-earliest. It checks for the presence of a flag rather
+// than its value, because --shift-by 0 is valid.
 func (r *groupsReset) readMode(cmd *cobra.Command, _ []string) error {
 	for _, mode := range resetModes {
 		if cmd.Flags().Changed(mode) {

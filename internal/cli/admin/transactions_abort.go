@@ -75,8 +75,8 @@ func (a *transactionsAbort) abortByID(ctx context.Context, s *session, name stri
 	})
 }
 
-// abortHanging aborts a hanging transaction. It asks for confirmation first and looks up the transaction afterwards.
-// Otherwise the producer could start another transaction during the prompt, and the abort marker would end that one.
+// abortHanging aborts a hanging transaction. It looks up the transaction only after the user has confirmed. Otherwise
+// the producer could start a new transaction during the prompt, and the command would abort the wrong one.
 func (a *transactionsAbort) abortHanging(ctx context.Context, s *session) error {
 	req := admin.AbortHangingRequest{Topic: a.topic, Partition: a.partition, StartOffset: a.startOffset}
 	where := req.String()

@@ -52,7 +52,7 @@ type session struct {
 	window   loadgen.Window
 	bytes    human.Size
 	maxBytes human.Size
-	// newTopicFlags lists the flags on the command line that apply only if the benchmark creates its topic.
+	// newTopicFlags lists the topic creation flags that the user set. They have no effect if the topic already exists.
 	newTopicFlags []string
 
 	against     []string
@@ -69,9 +69,9 @@ const (
 	defaultRounds     = 3
 )
 
-// ballast is the size in bytes of the heap ballast, which makes garbage collection in the load generator rare. Its
-// pauses would otherwise count as broker latency. Without the ballast, an end-to-end run at 30,000 records per second
-// had 38 collections per second of about 1 ms each.
+// ballast is the size in bytes of the heap ballast, an unused allocation that makes garbage collection less frequent.
+// GC pauses in the benchmark would otherwise be measured as broker latency. Without the ballast, an end-to-end run at
+// 30,000 records per second had 38 collections per second, each about 1 ms long.
 const ballast = 128 << 20
 
 // newSession adds the common benchmark flags to cmd.

@@ -7,7 +7,7 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-func TestNumberFormatting(t *testing.T) {
+func TestNumbersAreFormattedWithThreeSignificantDigits(t *testing.T) {
 	for n, want := range map[float64]string{
 		0:       "0",
 		0.01234: "0.0123",

@@ -28,8 +28,8 @@ func Main(m *testing.M) {
 	testscript.Main(m, map[string]func(){"moldau": mainMasked})
 }
 
-// MainInProcess is like [Main], but in the quick tier most commands run inside the test process, which is much faster.
-// The scripts must be run with [Run].
+// MainInProcess is like [Main], but runs most moldau commands inside the test process, which is much faster. With
+// MOLDAU_TESTS=full, they still run in child processes. The scripts must be run with [Run].
 func MainInProcess(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "moldau" {
 		mainMasked()
@@ -77,7 +77,8 @@ func runWithMoldauInPath(m *testing.M) (exitCode int, err error) {
 	return m.Run(), nil
 }
 
-// mainMasked runs moldau with the arguments of this process and masked output, and exits.
+// mainMasked runs moldau with the arguments of this process, and exits. It replaces variable text in the output, such
+// as addresses and IDs, with placeholders.
 func mainMasked() {
 	os.Exit(withMasks(os.Getenv, os.Stdout, os.Stderr, func(stdout, stderr io.Writer) int {
 		return cli.Main(os.Args[1:], os.Stdin, stdout, stderr)
@@ -148,9 +149,10 @@ func executeProcess(ts *testscript.TestScript, name string, args []string) resul
 	return r
 }
 
-// needsProcess reports whether moldau must run in a child process. That is the case if the full test tier is selected,
-// if the cluster is Apache Kafka, or if the command depends on the script's working directory, standard input or
-// process environment.
+// needsProcess reports whether moldau must run in a child process. That is the case if:
+//   - the full test suite is running (MOLDAU_TESTS=full),
+//   - the cluster is Apache Kafka, or
+//   - the command depends on the script's working directory, standard input or environment.
 func needsProcess(ts *testscript.TestScript, args []string) bool {
 	if !ts.Value(quickKey{}).(bool) || ts.Getenv(cmdline.ConfigVariable) != "" || ts.Getenv("KAFKA_OPTS") != "" {
 		return true

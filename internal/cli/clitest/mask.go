@@ -23,8 +23,8 @@ var masks = []*regexp.Regexp{
 	regexp.MustCompile(`([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})`),
 }
 
-// masks[uuidMask] is the regular expression for Kafka UUIDs. It is applied only to words of uuidLength characters. The
-// later elements of masks match other IDs.
+// uuidMask is the index in masks of the regular expression for Kafka UUIDs. That expression is applied only to words of
+// uuidLength characters.
 const (
 	uuidMask   = 4
 	uuidLength = 22

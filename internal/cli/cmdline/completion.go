@@ -66,8 +66,8 @@ func (c *Connection) CompleteBrokers(_ *cobra.Command, args []string, _ string) 
 	})
 }
 
-// complete returns shell completions: the names that list fetches from the cluster, except those in taken. After an
-// error or a timeout, it silently returns none, because a message would garble the user's command line.
+// complete calls list to fetch names from the cluster, and returns those that are not in taken as shell completions.
+// After an error or a timeout, it silently returns none, because a message would garble the user's command line.
 func (c *Connection) complete(
 	taken []string, list func(context.Context, *kadm.Client) ([]string, error),
 ) ([]string, cobra.ShellCompDirective) {

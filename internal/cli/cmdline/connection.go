@@ -63,8 +63,8 @@ type settings struct {
 // NewConnection adds the connection flags to cmd and its subcommands. The extra properties are client properties that
 // only this command accepts, such as those of a producer.
 func NewConnection(env *Env, cmd *cobra.Command, extra ...Property) *Connection {
-	// Every command has a Connection, but only one command runs. The list of properties is therefore built on first
-	// use.
+	// Build the list of properties on first use. Every command creates a Connection at startup, but only the command
+	// that runs needs the list.
 	c := &Connection{env: env, properties: sync.OnceValue(func() []Property {
 		return slices.Concat(clientProperties(), securityProperties(), loginProperties(), registryProperties(), extra)
 	})}
@@ -146,9 +146,9 @@ const (
 	AuthCertificate
 )
 
-// WithoutLogin returns the client options without the SASL credentials, for clients that supply their own, and the
-// configured authentication method. A client certificate stays in the options. Call it only after Options has
-// succeeded.
+// WithoutLogin returns the client options without the SASL credentials, and the configured authentication method. Use
+// it for clients that supply their own credentials. The options still include any TLS client certificate. Call it only
+// after Options has succeeded.
 func (c *Connection) WithoutLogin() ([]kgo.Opt, AuthMethod) {
 	s, auth := c.resolved, AuthNone
 	if strings.HasPrefix(s.security.protocol, "SASL") {
@@ -178,7 +178,7 @@ func (c *Connection) transportOptions(s *settings) []kgo.Opt {
 	return opts
 }
 
-// Dialer returns the dial function of the connection's clients. Call it only after Options has succeeded.
+// Dialer returns the dial function that the Kafka clients created from c use. Call it only after Options has succeeded.
 func (c *Connection) Dialer() dialContext { return c.dials.dialer(c.resolved) }
 
 // Logger returns the client logger for the level that -v selects, or nil without -v.
@@ -292,8 +292,10 @@ func newAPIVersionsRequest() kmsg.Request {
 	return req
 }
 
-// httpProbeDelay is the time without a first response after which the client checks for an HTTP server.
-// slowResponseDelay is the time after which it notifies the user.
+// httpProbeDelay is how long the client waits for the first response before it checks whether the address belongs to an
+// HTTP server.
+//
+// slowResponseDelay is how long it waits before it tells the user that the response is slow.
 const httpProbeDelay, slowResponseDelay = time.Second, 3 * time.Second
 
 // httpError indicates that the bootstrap address belongs to an HTTP server.

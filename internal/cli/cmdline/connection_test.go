@@ -241,7 +241,7 @@ func TestUnreachableAdvertisedAddressHasHint(t *testing.T) {
 	}
 }
 
-func TestTLSConnection(t *testing.T) {
+func TestClientConnectsOverTLS(t *testing.T) {
 	listener, file, err := tlsListener(t)
 	received := make(chan int, 16)
 	address := serve(t, listener, err, func(conn net.Conn) {
@@ -337,7 +337,7 @@ func TestSecurityPropertiesAreValidated(t *testing.T) {
 	}
 }
 
-func TestBrokersComeFromFlagsPropertiesAndEnvironment(t *testing.T) {
+func TestBootstrapServersAreReadFromFlagsPropertiesAndEnvironment(t *testing.T) {
 	for _, test := range []struct {
 		variable string
 		flags    []string
@@ -396,7 +396,7 @@ func TestKafkaErrorsAreReadable(t *testing.T) {
 }
 
 // An HTTP server does not respond to a Kafka request, because the request contains no line ending.
-func TestHTTPServerIsRecognised(t *testing.T) {
+func TestErrorExplainsThatBootstrapAddressIsHTTPServer(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()

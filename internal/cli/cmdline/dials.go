@@ -45,7 +45,7 @@ func (d *dialTracker) record(address string, err error) {
 	d.failures[address] = err
 }
 
-// failed returns the addresses whose last attempt failed.
+// failed returns the dial error for each address whose last connection attempt failed.
 func (d *dialTracker) failed() map[string]error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

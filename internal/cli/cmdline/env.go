@@ -24,8 +24,8 @@ type Env struct {
 	Now func() time.Time
 
 	color colorMode
-	// root and conn are the root command and the running command's connection, which Suggest needs. They are set before
-	// the command runs, and are nil if it does not connect to a cluster.
+	// root is the root command, and conn is the connection of the running command. Suggest needs both. They are set
+	// before the command runs, and are nil if the command does not connect to a cluster.
 	root *cobra.Command
 	conn *Connection
 }

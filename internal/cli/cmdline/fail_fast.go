@@ -20,9 +20,9 @@ const (
 
 var errUnresponsive = errors.New("the broker does not respond")
 
-// FailFastClient is like Client, but for commands that must report on a cluster in which some machines are paused or
-// down. Each unresponsive broker delays the command once by a few seconds, instead of by request.timeout.ms for every
-// request.
+// FailFastClient is like Client, but the returned client gives up quickly on unresponsive brokers. Use it for commands
+// that must work while some machines are paused or down. Each unresponsive broker delays the command once by a few
+// seconds, instead of by request.timeout.ms for every request.
 func (c *Connection) FailFastClient(ctx context.Context) (*kgo.Client, error) {
 	s, err := c.settings()
 	if err != nil {

@@ -26,8 +26,8 @@ func Check(cmd *cobra.Command, rule func(args []string) error) {
 	}
 }
 
-// Given returns those of the named flags that are on the command line, each as --name. A Boolean flag that is set
-// to false does not count.
+// Given returns the flags among names that the user set on the command line, each in the form --name. It omits Boolean
+// flags that are set to false.
 func Given(cmd *cobra.Command, names ...string) (given []string) {
 	for _, name := range names {
 		if f := cmd.Flag(name); f.Changed && (f.Value.Type() != "bool" || f.Value.String() == "true") {
@@ -54,7 +54,7 @@ func OneOf(cmd *cobra.Command, names ...string) {
 	})
 }
 
-// Excludes makes cmd reject the flag name together with any of the others.
+// Excludes makes the named flag mutually exclusive with each of the flags in others.
 func Excludes(cmd *cobra.Command, name string, others ...string) {
 	Check(cmd, func([]string) error {
 		if given := Given(cmd, others...); len(given) > 0 && len(Given(cmd, name)) > 0 {
@@ -120,8 +120,8 @@ func isEmpty(f *pflag.Flag) bool {
 	return len(list.GetSlice()) == 0 || slices.Contains(list.GetSlice(), "")
 }
 
-// AddIndependent adds a subcommand that does not inherit the persistent flags of parent. To achieve that, it moves
-// those flags from parent to its existing subcommands.
+// AddIndependent adds a subcommand that does not inherit the persistent flags of parent. Cobra has no option for this,
+// so the function moves those flags from parent to its existing subcommands.
 func AddIndependent(parent, child *cobra.Command) {
 	for _, sibling := range parent.Commands() {
 		sibling.PersistentFlags().AddFlagSet(parent.PersistentFlags())

@@ -22,8 +22,8 @@ type Property struct {
 	// the valid ones.
 	Options func(value string) ([]kgo.Opt, error)
 
-	// set stores the property's value in s. It is used instead of Options for properties that Connection interprets
-	// itself.
+	// set stores the property's value in s. Properties that Connection handles itself have a set function instead of an
+	// Options function.
 	set func(s *settings, value string) error
 }
 

@@ -20,7 +20,7 @@ import (
 // from the properties of its Connection. It is not safe for concurrent use.
 type Registry struct {
 	conn *Connection
-	// defaultPort is the first port on which the command looks for a schema registry if no URL is configured.
+	// defaultPort is the port that is tried first when looking for a schema registry without a configured URL.
 	defaultPort string
 	// base is the URL of the registry. It is empty until the first request.
 	base string
@@ -123,8 +123,9 @@ func (r *Registry) do(s *settings, req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// authenticate adds credentials to a request. It sends the cluster's credentials only to a broker's host, over HTTPS or
-// the loopback interface, unless the user has set SASL_INHERIT.
+// authenticate adds credentials to a schema registry request. By default, the Kafka cluster's credentials are sent only
+// to a broker's host, and only over HTTPS or the loopback interface. The user can lift this restriction with
+// SASL_INHERIT.
 func (r *Registry) authenticate(s *settings, req *http.Request) error {
 	host := req.URL.Hostname()
 	// Ignore the parse error for a host name, because the resulting zero address does not count as loopback.

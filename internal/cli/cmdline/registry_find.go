@@ -14,10 +14,9 @@ import (
 )
 
 // find returns the base URL of the schema registry for the Kafka cluster that the command connects to.
-//
-// A registry URL from the command line, or from the same properties file as the bootstrap servers, is used without a
-// check. A URL from another source may belong to a different cluster, so it is rejected if the registry reports a
-// different cluster ID. If no URL is configured, find calls discover.
+//   - It trusts a URL from the command line, or from the properties file that also sets the bootstrap servers.
+//   - It rejects a URL from any other source if that registry reports a different Kafka cluster ID.
+//   - If no URL is configured, it calls discover.
 func (r *Registry) find(ctx context.Context, s *settings) (string, error) {
 	named, origin := r.conn.registryURL()
 	base := baseURL(named)
@@ -51,8 +50,8 @@ func (r *Registry) find(ctx context.Context, s *settings) (string, error) {
 	return base, nil
 }
 
-// discover returns the URL of the first schema registry that reports this cluster's ID. It tries the registry's default
-// port on each bootstrap server, and then the addresses in a broker's configuration.
+// discover returns the URL of the first schema registry that reports the ID of the connected Kafka cluster. It first
+// tries the registry's default port on each bootstrap server. It then tries the addresses in a broker's configuration.
 func (r *Registry) discover(ctx context.Context, s *settings, admin *kadm.Client, c kadm.Metadata) (string, error) {
 	var failures []error
 	tried := map[string]bool{}

@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// origin identifies the source of the address of a cluster or registry.
+// origin identifies where the address of a cluster or schema registry was configured, such as in a flag or a file.
 type origin int
 
 const (
@@ -139,9 +139,10 @@ func (c *Connection) securityProtocol() string {
 	return strings.ToUpper(cmp.Or(c.flagProperty("security.protocol"), c.fileValues["security.protocol"], "PLAINTEXT"))
 }
 
-// usesFileKey reports whether the command uses the given key from the client properties file. Several programs often
-// share one file, so the command ignores unknown keys, and TLS or SASL keys that security.protocol does not need, as
-// Kafka's tools do. Passing such a key with -X is an error.
+// usesFileKey reports whether the command uses the given key from the client properties file.
+//
+// Several programs often share one file. Like Kafka's tools, the command therefore ignores unknown keys in the file. It
+// also ignores TLS or SASL keys that security.protocol does not need. Passing such a key with -X is an error.
 func (c *Connection) usesFileKey(key string) bool {
 	switch protocol := c.securityProtocol(); {
 	case strings.HasPrefix(key, "ssl.") && !strings.HasSuffix(protocol, "SSL"),
@@ -187,7 +188,7 @@ func (c *Connection) noteIgnored(keys []string) {
 	}
 }
 
-// correctionHint returns a hint with the property that an unknown key probably stands for.
+// correctionHint returns a hint that suggests the property that the user probably meant by an unknown key.
 func (c *Connection) correctionHint(key string) (hint string, ok bool) {
 	if ours, ok := librdkafkaNames[key]; ok {
 		return "that is a librdkafka property, but this command uses the Java names: set " + ours, true

@@ -10,9 +10,9 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// Suggest prepares a command line for a hint, such as "moldau groups delete billing", by appending the connection flags
-// of the running command, so that both use the same cluster. It returns the line unchanged if the suggested command
-// does not connect to a cluster or already has -b.
+// Suggest appends the connection flags of the running command to a command line that a hint suggests, such as "moldau
+// groups delete billing". The suggested command then connects to the same cluster. Suggest returns the line unchanged
+// if it already has -b or needs no cluster.
 func (e *Env) Suggest(line string) string {
 	words := strings.Fields(line)
 	if e.conn == nil || len(words) < 2 || slices.Contains(words, "-b") || slices.Contains(words, "--help") {

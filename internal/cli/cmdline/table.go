@@ -112,7 +112,8 @@ var escapes = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 func cellWidth(cell string) int {
 	width := 0
 	for _, r := range escapes.ReplaceAllString(cell, "") {
-		// Measure runes, because the tables for grapheme clusters would add about 330 kB to the binary.
+		// Add up the widths of single runes. Measuring grapheme clusters would need Unicode tables that add about 330
+		// kB to the binary.
 		width += runewidth.RuneWidth(r)
 	}
 	return width

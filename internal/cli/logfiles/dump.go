@@ -142,7 +142,8 @@ func (p *printer) close() error {
 	return p.env.Printf("\n]")
 }
 
-// entryText formats an entry as one line, labeled with its JSON field names.
+// entryText formats one entry of a log dump, such as a file or a record batch, as one line. The values are labeled with
+// their JSON field names.
 func entryText(env *cmdline.Env, e offline.Entry) string {
 	switch e := e.(type) {
 	case *offline.File:

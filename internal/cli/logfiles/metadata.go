@@ -83,8 +83,8 @@ func printTree(env *cmdline.Env, n *offline.Node, depth int) error {
 	return nil
 }
 
-// leafText returns the value of a leaf of the metadata tree as JSON. It omits the quotes around a string that needs no
-// escaping.
+// leafText returns the JSON value of a single field of the cluster metadata. It omits the quotes around a string that
+// needs no escaping.
 func leafText(n *offline.Node) string {
 	text := string(n.Value)
 	if word := strings.Trim(text, `"`); len(word)+2 == len(text) && fmt.Sprintf("%q", word) == text {

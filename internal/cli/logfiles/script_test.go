@@ -52,7 +52,8 @@ func copyDir(from, to string) error {
 	})
 }
 
-// edit returns a script command that takes a file and a number, and rewrites the file with change.
+// edit returns a testscript command with the arguments FILE and N. The command replaces the file's content with
+// change(content, N).
 func edit(usage string, change func(data []byte, n int) []byte) func(*testscript.TestScript, bool, []string) {
 	return func(ts *testscript.TestScript, neg bool, args []string) {
 		if neg || len(args) != 2 {

@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-func TestConsumerCountsPartitionsNotReadToEndOffset(t *testing.T) {
+func TestCursorsTrackNumberOfUnfinishedPartitions(t *testing.T) {
 	c := newCursors()
 	a := partitionID{Topic: "t", Partition: 0}
 	b := partitionID{Topic: "t", Partition: 1}

@@ -13,7 +13,8 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// codec converts keys and values with the encoding "schema" to JSON and back. It is not safe for concurrent use.
+// codec converts record keys and values between their Schema Registry serialization and JSON, if --key-as or --value-as
+// is "schema". It is not safe for concurrent use.
 type codec struct {
 	key, value part
 	registry   *cmdline.Registry
@@ -35,7 +36,7 @@ uses the latest version of the subject TOPIC-key or TOPIC-value, or a fixed ID a
 in schema:7. See 'moldau schemas --help' for how to connect to the registry.`
 
 // newCodec adds the flags --key-as, --value-as and --registry to cmd, and returns the codec that they configure. The
-// strings keys and values are the help text for --key-as and --value-as.
+// parameter "keys" is the help text for --key-as, and "values" is the help text for --value-as.
 func newCodec(cmd *cobra.Command, conn *cmdline.Connection, keyAs, valueAs *encoding, keys, values string) *codec {
 	c := &codec{
 		key:      part{encoding: keyAs, name: "key"},
@@ -69,8 +70,8 @@ func (p *part) Set(s string) error {
 	return nil
 }
 
-// rejectSchemaID makes cmd reject the form schema:ID for keys or values that it reads, because each record has its own
-// schema ID.
+// rejectSchemaID makes a consuming command reject --key-as schema:ID and --value-as schema:ID. An explicit ID would
+// have no effect, because each record contains its own schema ID.
 func rejectSchemaID(cmd *cobra.Command, parts ...*part) {
 	cmdline.Check(cmd, func([]string) error {
 		for _, p := range parts {
@@ -92,7 +93,7 @@ func (p *part) field(r *kgo.Record) *[]byte {
 	return &r.Value
 }
 
-// open prepares the codec for use. Its requests to the schema registry are canceled with ctx.
+// open prepares the codec for use. Canceling ctx cancels the codec's requests to the schema registry.
 func (c *codec) open(ctx context.Context) {
 	if c.key.hasSchema() || c.value.hasSchema() {
 		c.schemas = newSchemas(ctx, c.registry)

@@ -61,8 +61,8 @@ func (c *compareCommand) run(ctx context.Context, leftTopic, rightTopic string) 
 	}
 	right, err := connectTo(ctx, browser, c.conn, rightTopic, rightOpts...)
 	if len(rightOpts) > 0 && errors.As(err, new(*unknownTopicError)) {
-		// Suggest listing the topics of the second cluster, because the default hint for an unknown topic would refer
-		// to the first.
+		// The default hint for an unknown topic refers to the first of the two compared clusters. Replace it with a
+		// hint for the second.
 		brokers := human.ShellQuote(strings.Join(c.rightBrokers, ","))
 		return cmdline.WithHint(err, "'moldau topics list -b %s' lists the topics of that cluster", brokers)
 	}

@@ -54,7 +54,7 @@ func TestHigherCompressionLevelProducesSmallerOutput(t *testing.T) {
 	}
 }
 
-func TestParseCompressor(t *testing.T) {
+func TestParseCompressorRejectsInvalidCodecsAndLevels(t *testing.T) {
 	for in, want := range map[string]string{
 		"brotli":   "want none",
 		"":         "want none",

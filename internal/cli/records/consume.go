@@ -43,7 +43,8 @@ type consumeCommand struct {
 	watchInterval time.Duration
 }
 
-// watchInterval is the default interval between checks for new partitions and topics in follow mode.
+// watchInterval is the default interval between checks for new partitions and topics while the consumer waits for new
+// records.
 const watchInterval = 5 * time.Second
 
 func newConsume(env *cmdline.Env, watchEvery time.Duration) *cobra.Command {
@@ -479,8 +480,8 @@ func (s *session) assignNewPartitions(topics kadm.TopicDetails) {
 	}
 }
 
-// summarize prints the number of records that were read. If standard error is not a terminal, it does so only for a run
-// with an end position or a record limit.
+// summarize prints the number of records that were read. It prints the summary only if standard error is a terminal, or
+// if the user set an end position or a record limit.
 func (s *session) summarize() {
 	if s.command.quiet || !s.options.bounded && s.command.number == 0 && !s.command.env.ErrIsTerminal() {
 		return

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestEncodingRoundTrip(t *testing.T) {
+func TestEncodingsParseTheirOwnOutput(t *testing.T) {
 	for _, c := range []struct {
 		as    encoding
 		bytes string

@@ -53,7 +53,7 @@ func TestFormatDistinguishesNullFromEmpty(t *testing.T) {
 	}
 }
 
-func TestFormatEscapesForTerminal(t *testing.T) {
+func TestFormatEscapesUnprintableBytesOnTerminal(t *testing.T) {
 	f, err := parseFormat("%k %v %v{raw}", encodingText, encodingText)
 	if err != nil {
 		t.Fatal(err)

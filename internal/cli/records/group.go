@@ -85,8 +85,9 @@ func requireAPI(ctx context.Context, cl *kgo.Client, key kmsg.Key, feature strin
 		"upgrade the brokers; 'moldau cluster api-versions' lists the APIs that they support")
 }
 
-// isAssignmentComplete reports whether every partition is assigned to a member and this member has read its partitions
-// to the end. With KIP-848, partitions are assigned incrementally, and the first assignment may be empty.
+// isAssignmentComplete reports whether the group has assigned every partition, and this member has read its own
+// partitions to their end offsets. The check is needed because KIP-848 assigns partitions incrementally, so a member's
+// first assignment may be empty.
 func (s *session) isAssignmentComplete(ctx context.Context) (bool, error) {
 	self, _ := s.reader.client.GroupMetadata()
 	g := &client.Group{Group: s.command.group, Type: client.ConsumerGroup}
@@ -148,8 +149,8 @@ func (s *session) groupOptions() []kgo.Opt {
 	return append(opts, kgo.ConsumeTopics(topics...))
 }
 
-// onAssigned is the rebalance callback for newly assigned partitions. Reading starts later, when franz-go calls
-// initOffsets. If it started here, the command could exit before it has committed the initial offsets.
+// onAssigned is the rebalance callback for newly assigned partitions. It leaves it to initOffsets, which franz-go calls
+// next, to start tracking them. Otherwise the command could exit before it has committed the initial offsets.
 func (s *session) onAssigned(ctx context.Context, client *kgo.Client, assigned map[string][]int32) {
 	s.member = client
 	if len(assigned) == 0 {
@@ -157,8 +158,8 @@ func (s *session) onAssigned(ctx context.Context, client *kgo.Client, assigned m
 	}
 }
 
-// addCursors starts tracking the read positions of newly assigned partitions. If the command stops at end offsets,
-// addCursors also looks up where reading starts, to detect partitions that are already at their end.
+// addCursors starts tracking the read positions of newly assigned partitions. If the command has end offsets,
+// addCursors also looks up the start offsets, to detect partitions with nothing to read.
 func (s *session) addCursors(ctx context.Context, assigned map[string][]int32) {
 	var starts map[partitionID]int64
 	if s.options.bounded {
@@ -178,9 +179,11 @@ func (s *session) addCursors(ctx context.Context, assigned map[string][]int32) {
 	}
 }
 
-// initOffsets is franz-go's AdjustFetchOffsetsFn callback, which runs after onAssigned. For each partition without a
-// committed offset, it starts at the offset that --from was resolved to at startup. It also commits that offset, so
-// that the next member starts there even if this one exits before it reads a record.
+// initOffsets sets the start offset of each assigned partition that has no committed offset. It uses the position given
+// by --from. It also commits that offset, so that the partition's next owner starts there even if this member reads
+// nothing.
+//
+// initOffsets is franz-go's AdjustFetchOffsetsFn callback, which runs after onAssigned.
 func (s *session) initOffsets(
 	ctx context.Context, offsets map[string]map[int32]kgo.Offset,
 ) (map[string]map[int32]kgo.Offset, error) {

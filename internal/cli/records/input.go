@@ -43,8 +43,8 @@ func (f *inputFormat) Set(s string) error {
 	}
 }
 
-// input is a source of records in write order. If read returns an error, it also returns the records that precede the
-// error. At the end of the input, the error is io.EOF.
+// input is a source of records to produce, in order. If read returns an error, it also returns the records that precede
+// the error. At the end of the input, the error is io.EOF.
 type input interface {
 	read() ([]*kgo.Record, error)
 }
@@ -57,7 +57,7 @@ type template struct {
 	// keySeparator separates the key from the value in the input text. If it is empty, the whole text is the value.
 	keySeparator   []byte
 	keyAs, valueAs encoding
-	null           string // If hasNull is set, input text equal to this string becomes a null key or value.
+	null           string // null is the input text that stands for a null key or value. It is used only if hasNull is set.
 	hasNull        bool
 	tombstone      bool // If tombstone is set, each input text is used as the record's key, and the value is null.
 }

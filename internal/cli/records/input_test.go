@@ -137,7 +137,7 @@ func TestEachInputLineBecomesItsOwnRecord(t *testing.T) {
 	}
 }
 
-func TestFilesAreReadInSequence(t *testing.T) {
+func TestInputFilesAreReadInArgumentOrder(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)

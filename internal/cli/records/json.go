@@ -336,8 +336,8 @@ func appendJSONBytes(dst []byte, field string, b []byte, as encoding) []byte {
 		dst = base64.StdEncoding.AppendEncode(dst, b)
 		return append(dst, '"')
 	case (as == encodingJSON || as == encodingSchema) && isJSONContainer(b):
-		// Embed a key or value as JSON only if it is an object or array, because then only white space is lost. The
-		// produce command would read an embedded string or number back as plain text.
+		// Embed a key or value as JSON only if it is an object or array. Those survive a round trip through 'moldau
+		// produce', except for white space. An embedded string or number would be read back as plain text.
 		dst = append(dst, `":`...)
 		compact := bytes.NewBuffer(dst)
 		_ = json.Compact(compact, b) // Compact cannot fail, because isJSONContainer has validated b.

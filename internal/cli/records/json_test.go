@@ -30,7 +30,7 @@ func readJSON(text string, keyAs, valueAs encoding) ([]*kgo.Record, error) {
 	}
 }
 
-func TestReadJSON(t *testing.T) {
+func TestJSONReaderParsesRecordFields(t *testing.T) {
 	for name, c := range map[string]struct {
 		in      string
 		as      encoding
@@ -151,7 +151,7 @@ func TestReadJSONReturnsRecordsBeforeAnError(t *testing.T) {
 	}
 }
 
-func TestWriteJSON(t *testing.T) {
+func TestJSONWriterAppliesKeyAndValueEncodings(t *testing.T) {
 	r := sampleRecord()
 	for name, c := range map[string]struct {
 		keyAs, valueAs encoding
@@ -181,8 +181,7 @@ func FuzzJSONRoundTrip(f *testing.F) {
 	f.Fuzz(func(t *testing.T, key, value, header []byte, ms int64, null bool, which uint8) {
 		as := encodings[int(which)%len(encodings)]
 		if as == encodingJSON {
-			// Skip the JSON encoding in favor of text, because it removes white space and so does not round-trip
-			// exactly.
+			// Test the text encoding instead. The JSON encoding removes white space, so it does not round-trip exactly.
 			as = encodingText
 		}
 		r := &kgo.Record{

@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// These are the output formats of consume, in addition to JSON.
+// These are the output formats of 'moldau consume', in addition to JSON.
 const (
 	// formatText prints the value of each record, or applies the -f format.
 	formatText cmdline.Format = "text"
@@ -59,7 +59,7 @@ type printer struct {
 // printerConfig controls how a printer formats records.
 type printerConfig struct {
 	output         cmdline.Format
-	format         *format // format is used only with formatText.
+	format         *format // format is the parsed -f format string. It is used only if the output format is formatText.
 	keyAs, valueAs encoding
 	null           string
 	terminal       bool

@@ -9,17 +9,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// probeAfter is how long a consumer that stops at end offsets waits for records. It then sends a separate Fetch request
-// to check whether only transaction markers and aborted records remain.
+// probeAfter is how long a consumer with end offsets waits for records before it checks whether any are left. The check
+// is a separate Fetch request, which detects that only transaction markers and aborted records remain.
 const probeAfter = 500 * time.Millisecond
 
-// probeBytes is the max bytes of the Fetch request that checks whether a partition has any records left other than
-// transaction markers and aborted records. The broker still returns a first batch that is larger.
+// probeBytes is the size limit of the Fetch request that checks whether a partition has any visible records left. The
+// broker always returns the first batch, even if it exceeds this limit.
 const probeBytes = 1 << 20
 
-// prober sends its own Fetch requests to advance read positions over offsets that have no visible record, such as
-// aborted transactions and batches emptied by compaction. The client skips these offsets silently, so the command would
-// otherwise never notice that it has reached its end offset.
+// prober advances read positions past offsets that have no visible record, such as aborted transactions and batches
+// emptied by compaction. It finds them with its own Fetch requests. The Kafka client skips these offsets silently, so
+// the command would otherwise never notice that it has reached its end offset.
 type prober struct {
 	client    *kgo.Client
 	topicIDs  map[string][16]byte

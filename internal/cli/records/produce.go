@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/internal/client/browse"
 )
 
-// These are the output formats of produce, in addition to JSON.
+// These are the output formats of 'moldau produce', in addition to JSON.
 const (
 	// formatSummary prints only a summary line on standard error.
 	formatSummary cmdline.Format = "summary"
@@ -330,7 +330,7 @@ func (c *produceCommand) template() (*template, error) {
 	return t, nil
 }
 
-// input returns the source of the records.
+// input returns the source of the records to produce.
 func (c *produceCommand) input(t *template, args []string) (input, error) {
 	values := args[min(1, len(args)):]
 	delimiter, err := unescape(c.delimiter)
@@ -478,7 +478,8 @@ func (c *produceCommand) sendAll(ctx context.Context, s *sender, results <-chan 
 	}
 }
 
-// sendResult produces the records in p. If that succeeds, it returns p.err, the error from reading the input.
+// sendResult produces the records from one read of the input. It returns the produce error, if any, and otherwise the
+// error of that read.
 func (c *produceCommand) sendResult(s *sender, p readResult) error {
 	for _, r := range p.records {
 		if err := s.send(r); err != nil {
@@ -502,7 +503,7 @@ func (c *produceCommand) drain(ctx context.Context, s *sender, results <-chan re
 	}
 }
 
-// redrawInterval is the interval at which acknowledgements are flushed and progress is updated.
+// redrawInterval is how often 'moldau produce' prints buffered acknowledgements and updates its progress line.
 const redrawInterval = 100 * time.Millisecond
 
 // display shows the progress of the produce command.

@@ -26,7 +26,7 @@ type reader struct {
 	filter  filter
 	prober  *prober
 	limit   int64 // limit is the number of records to print, or 0 for no limit.
-	bounded bool  // bounded is true if reading stops at end offsets instead of waiting for new records.
+	bounded bool  // bounded is true if the consumer stops at fixed end offsets instead of waiting for new records.
 	group   bool
 	// retryTimeout is how long a partition may return only retriable errors before the command fails. It applies only
 	// if reading stops at end offsets.
@@ -83,7 +83,7 @@ func (r *reader) run(ctx context.Context) error {
 	}
 }
 
-// poll waits for records. If reading stops at end offsets, it waits at most probeAfter.
+// poll waits for records. If the reader has end offsets to stop at, poll returns after probeAfter at the latest.
 func (r *reader) poll(ctx context.Context) (kgo.Fetches, error) {
 	pollCtx := ctx
 	if r.bounded {
@@ -106,8 +106,10 @@ func (r *reader) allowRebalance() {
 	}
 }
 
-// finished reports whether the command should stop because all partitions have been read to their end offsets. In
-// follow mode it always returns false, but calls the atEnd callback once when the end offsets are reached.
+// finished reports whether the command should stop because all partitions have been read to their end offsets.
+//
+// If the command keeps waiting for new records, finished always returns false. It then calls the atEnd callback once,
+// when the end offsets are reached.
 func (r *reader) finished() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -138,7 +140,7 @@ func (r *reader) process(fetches kgo.Fetches) error {
 	if stop != nil && !errors.Is(stop, errStop) {
 		return stop
 	}
-	// Flush first, because only records that have been written may be committed.
+	// Flush the output first. A record's offset may be committed only after the record has been printed.
 	if err := r.printer.flush(); err != nil {
 		return err
 	}
@@ -287,8 +289,8 @@ type errorStreak struct {
 	reported    bool
 }
 
-// record notes a retriable fetch error of a partition. It returns how long the partition has been failing, and whether
-// to report the error now. Consecutive errors are reported only once.
+// record tracks a retriable fetch error of a partition. It returns how long the partition has been failing, and whether
+// to report the error now. A series of consecutive errors is reported only once.
 func (ts *errorTracker) record(id partitionID, now time.Time) (since time.Duration, report bool) {
 	ts.backOff = true
 	t := ts.all[id]
@@ -306,8 +308,8 @@ func (ts *errorTracker) record(id partitionID, now time.Time) (since time.Durati
 	return since, report
 }
 
-// probe advances the read position of each partition that has not reached its end offset, skipping offsets that the
-// consumer never returns, such as those of aborted transactions.
+// probe advances the read position of each unfinished partition past offsets that the consumer never returns, such as
+// those of aborted transactions.
 func (r *reader) probe(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -320,13 +322,13 @@ func (r *reader) probe(ctx context.Context) {
 	}
 }
 
-// watcher detects new topics, new partitions and deleted topics in follow mode.
+// watcher detects new topics, new partitions and deleted topics while 'moldau consume' waits for new records.
 type watcher struct {
 	env      *cmdline.Env
 	admin    *kadm.Client
 	selector selector
 	interval time.Duration // interval is the time between two checks of the topic metadata.
-	// onTopics is called with all existing topics that the selector matches.
+	// onTopics is called with all existing topics that match the selected names or patterns.
 	onTopics func(kadm.TopicDetails)
 }
 

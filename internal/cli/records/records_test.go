@@ -324,7 +324,7 @@ func TestConsumeGroupCommitsOnlyPrintedRecords(t *testing.T) {
 }
 
 // A group member commits its start offset even if it exits before the first record.
-func TestConsumeGroupCommitsInitialOffset(t *testing.T) {
+func TestConsumeWithGroupCommitsInitialOffset(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	write := func(value string) {
@@ -349,8 +349,8 @@ func TestConsumeGroupCommitsInitialOffset(t *testing.T) {
 	}
 }
 
-// A retriable fetch error that persists is printed once. It fails the command only if the command stops at end offsets,
-// and not in follow mode.
+// A retriable fetch error that persists is printed once. It fails a command that reads up to fixed end offsets. A
+// command that follows the topic keeps retrying.
 func TestReaderRetriesTransientErrors(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := command{}

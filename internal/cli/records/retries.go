@@ -103,7 +103,7 @@ func isRemoteError(err error) bool {
 
 // errorNamed returns the Kafka error with the given name, or nil.
 func errorNamed(name string) error {
-	const maxCode = 200 // Kafka's error codes are consecutive and below this limit.
+	const maxCode = 200 // maxCode is an upper bound for Kafka's error codes.
 	for code := range int16(maxCode) {
 		if err := (*kerr.Error)(nil); errors.As(kerr.ErrorForCode(code), &err) && err.Message == name {
 			return err

@@ -30,11 +30,11 @@ const (
 	maxBufferedBytes = 128 << 20
 )
 
-// recordOverrides holds the fields that flags set on every record.
+// recordOverrides holds the record fields that command-line flags override in every produced record.
 type recordOverrides struct {
 	topic       string // topic, if not empty, overrides the topic of each input record.
 	headers     []kgo.RecordHeader
-	partition   int32     // If partition is anyPartition, each record keeps its partition.
+	partition   int32     // If partition is anyPartition, the partition that is set in each record is not overridden.
 	timestamp   time.Time // If timestamp is zero, each record keeps its timestamp.
 	repartition bool      // If repartition is set, the partitioner overrides each record's partition.
 }
@@ -160,11 +160,11 @@ func (s *sender) send(r *kgo.Record) error {
 }
 
 // watch enforces the delivery timeout until ctx is canceled. It calls stalled if records are in flight and none
-// completes within timeout, or within interruptedTimeout after a signal such as SIGINT. While no record completes, it
-// prints the error that causes the retries.
+// completes within timeout. After a signal such as SIGINT, the limit is interruptedTimeout instead. While no record
+// completes, watch prints the error that causes the retries.
 //
-// The delivery timeout of franz-go is unsuitable, because it counts from the record's timestamp, which may be years in
-// the past.
+// The delivery timeout of franz-go is unsuitable. It counts from the record's timestamp, which may be years in the
+// past.
 func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stalled func(error)) {
 	last := int64(-1)
 	since := time.Now()

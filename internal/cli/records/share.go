@@ -117,8 +117,8 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 	c.codec.open(ctx)
 	quiet := &idleTracker{last: time.Now()}
 	var ackErr atomic.Pointer[error]
-	// Every acquired record has its delivery count incremented. Configure the client not to prefetch, and to acquire no
-	// more records than -n requests.
+	// The broker increments the delivery count of every record that the client acquires. So disable prefetching, and
+	// acquire no more records than the user requested with -n.
 	member, err := c.conn.Client(ctx, kgo.ShareGroup(group), kgo.ConsumeTopics(topics...), kgo.ShareMaxRecordsStrict(),
 		kgo.ShareMaxRecords(int32(min(cmp.Or(c.number, shareMaxRecords), shareMaxRecords))),
 		kgo.FetchMaxWait(shareMaxWait), kgo.WithHooks(quiet),
@@ -188,8 +188,8 @@ func (c *shareCommand) consume(ctx context.Context, r *reader, ack kgo.AckStatus
 		}
 		switch empty, silent := quiet.durations(); {
 		case !fetches.Empty() && ack == kgo.AckRelease:
-			// If the acknowledgement type is release, stop after the first records. The broker would otherwise
-			// redeliver them to this member until they reach the delivery count limit.
+			// If the records are being released instead of accepted, stop after the first records. The broker would
+			// otherwise redeliver them to this member until they reach the delivery count limit.
 			return errStop
 		case !fetches.Empty():
 			quiet.reset()
@@ -226,15 +226,16 @@ func (r *reader) deliver(records []*kgo.Record, ack kgo.AckStatus) (err error) {
 }
 
 // idleTracker measures how long a share consumer has received no records. It is a franz-go hook that observes
-// ShareFetch responses, so it can distinguish empty responses from no responses, as while the member joins or the
-// brokers are down.
+// ShareFetch responses. It can therefore tell an idle topic from a lack of responses, which occurs while the member
+// joins or the brokers are down.
 type idleTracker struct {
 	mu sync.Mutex // mu guards the fields below. It is a leaf lock.
-	// last is the time of the latest ShareFetch response, or of the idle timer's last reset if that is later. first is
-	// the time of the first response after that reset.
+	// last is the time of the latest ShareFetch response or idle timer reset.
+	//
+	// first is the time of the first ShareFetch response since the idle timer was reset.
 	last, first time.Time
-	// empty is how long ShareFetch responses have contained no records. It does not include the latest response, which
-	// may have records that have not been polled yet.
+	// empty is the time for which all ShareFetch responses have been empty. It excludes the latest response, because
+	// that response may contain records that have not been polled yet.
 	empty time.Duration
 }
 

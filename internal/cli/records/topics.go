@@ -59,8 +59,8 @@ type unknownTopicError struct {
 
 func (e *unknownTopicError) Error() string { return "there is no topic " + strconv.Quote(e.name) }
 
-// hint returns the hint for an unknown topic. If alternative is not empty, it is inserted after 'moldau topics create'
-// as another way to create the topic.
+// hint returns the hint for an unknown topic, which suggests 'moldau topics create'. If alternative is not empty, the
+// hint also mentions that text as another way to create the topic.
 func (e *unknownTopicError) hint(alternative string) string {
 	create := fmt.Sprintf("'moldau topics create %s'%s creates it", e.name, alternative)
 	if e.near != "" {
@@ -71,7 +71,7 @@ func (e *unknownTopicError) hint(alternative string) string {
 
 func unknownTopic(ctx context.Context, admin *kadm.Client, name string) error {
 	err := &unknownTopicError{name: name}
-	// The suggestion is optional, so ignore a failure to list the topics.
+	// Ignore a failure to list the topics. The list is needed only to suggest a similar topic name.
 	if all, listErr := admin.ListTopics(ctx); listErr == nil {
 		if near, ok := cmdline.Nearest(name, all.Names()); ok {
 			err.near = near

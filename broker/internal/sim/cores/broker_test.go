@@ -12,8 +12,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// broker simulates one broker process from start to exit. Its per-partition arrays have the same order as the package
-// variable partitions.
+// broker simulates one broker process from start to exit.
+//
+// Its per-partition arrays are indexed like the package-level array "partitions".
 type broker struct {
 	*process
 	*disk
@@ -24,8 +25,9 @@ type broker struct {
 	shuttingDown bool
 	image        *metadata.Image
 	replicas     [len(partitions)]*replica
-	// links holds this broker's fetch connections to leaders, by leader ID. sessions holds the fetch sessions that it
-	// serves, by follower ID.
+	// links holds this broker's fetch connections to leaders, indexed by leader ID.
+	//
+	// sessions holds the fetch sessions of this broker's followers, indexed by follower ID.
 	links    [maxBrokers + 1]link
 	sessions [maxBrokers + 1]session
 }
@@ -34,7 +36,7 @@ type broker struct {
 type disk struct {
 	directoryID kafka.UUID
 	logs        [len(partitions)]*log
-	// cleanEpoch is the previous broker epoch if it ended with a clean shutdown, and -1 otherwise.
+	// cleanEpoch is the broker epoch of the previous run if the broker shut down cleanly, and -1 otherwise.
 	cleanEpoch kafka.BrokerEpoch
 	// lostEpoch is the latest broker epoch in which the broker may have lost records.
 	lostEpoch kafka.BrokerEpoch
@@ -113,9 +115,10 @@ func (b *broker) heartbeat() {
 		})
 }
 
-// logReports returns the state of the broker's partition logs. The broker sends it in its heartbeats, and the
-// controller uses it to elect leaders. A partition leader first syncs its log if replicas have left the ISR since the
-// last sync.
+// logReports returns the state of the broker's partition logs. The broker sends these reports in its heartbeats, and
+// the controller uses them to elect leaders.
+//
+// If the broker leads a partition from whose ISR replicas were removed, logReports first syncs that log to disk.
 func (b *broker) logReports() (reports []logreport.Report) {
 	for i, tp := range partitions {
 		p, l := b.image.Partition(tp), b.logs[i]
@@ -187,8 +190,8 @@ func (b *broker) apply() {
 		case p == nil || !p.HasReplica(b.id):
 			b.dropReplica(i)
 		case b.logs[i] == nil && b.isMisplaced(p) && (p.Leader == kafka.NoNode || p.Leader == b.id):
-			// A replica whose log was lost re-creates it only when another broker leads the partition, so that it can
-			// replicate the data.
+			// A broker re-creates a lost log only once another broker leads the partition. It can then copy the data
+			// from that leader.
 		default:
 			b.ensureReplica(i).update(p)
 			leader = p.Leader

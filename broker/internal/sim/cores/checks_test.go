@@ -44,7 +44,7 @@ func (sm *simulation) onMetadataCommitted(before *metadata.Image) {
 	}
 }
 
-// onRecordsCommitted records that everything below the high watermark of the leader r is committed, and checks the
+// onRecordsCommitted marks all records below the high watermark of the leader r as committed, and checks the
 // replication invariants.
 func (sm *simulation) onRecordsCommitted(r *replica) {
 	tp, known := partitions[r.index], sm.committed[r.index]
@@ -75,8 +75,8 @@ func (sm *simulation) onRecordsCommitted(r *replica) {
 	sm.checkElectable(r.index)
 }
 
-// acknowledge records how many committed records of partition i the ISR member id has stored, by advancing its log's
-// acknowledged offset over all entries that match the committed log.
+// acknowledge notes that the ISR member id has stored committed records of partition i. It advances the replica's
+// "acknowledged" offset past all entries that match the committed log.
 func (sm *simulation) acknowledge(id kafka.NodeID, i int) {
 	l, committed := sm.brokers[id-1].logs[i], sm.committed[i]
 	for l != nil && int(l.acknowledged) < min(len(l.entries), len(committed)) &&
@@ -85,8 +85,8 @@ func (sm *simulation) acknowledge(id kafka.NodeID, i int) {
 	}
 }
 
-// forgetDestroyed exempts committed records of partition i from the durability checks if crashes have erased them from
-// every replica that had them. No leader election could recover such records. All other committed records must survive.
+// forgetDestroyed excludes unrecoverable records of partition i from the durability checks. A committed record is
+// unrecoverable if crashes have erased it from every replica. All other committed records must survive.
 func (sm *simulation) forgetDestroyed(i int) {
 	survived := 0
 	for _, b := range sm.brokers {
@@ -113,7 +113,8 @@ func (sm *simulation) forgetDestroyed(i int) {
 }
 
 // commitBound is the maximum time for the high watermark to advance after all ISR members have replicated a record. It
-// leaves time to wait for a follower that is joining the ISR, but is shorter than replica.lag.time.max.ms.
+// is long enough for the leader to wait for a follower that is joining the ISR. It is shorter than
+// replica.lag.time.max.ms.
 const commitBound = 1500 * time.Millisecond
 
 // checkCommitLatency checks that a leader with a healthy ISR advances its high watermark soon after all ISR members

@@ -60,9 +60,8 @@ func (sm *simulation) crashAll(victim *broker) {
 	}
 }
 
-// replaceDisk restarts a broker with an empty disk. It does nothing unless all replicas are in sync, because the broker
-// might otherwise hold the only complete copy of a partition, which could then get a leader only through a manual
-// election.
+// replaceDisk restarts a broker with an empty disk. It does nothing unless all replicas are in sync. Otherwise the
+// broker might hold the only complete copy of a partition, and losing that copy would require a manual leader election.
 func (sm *simulation) replaceDisk(b *broker) {
 	if !sm.replacesDisks || sm.checkInSync() != nil {
 		return
@@ -75,8 +74,8 @@ func (sm *simulation) replaceDisk(b *broker) {
 	sm.crash(b)
 }
 
-// changeMinISR sets min.insync.replicas to a random value, either for the topic that must not lose records or for the
-// whole cluster. The value may equal the current one.
+// changeMinISR sets min.insync.replicas to a random value, either for keptTopic or as the cluster-wide default. The
+// value may equal the current one.
 func (sm *simulation) changeMinISR(*broker) {
 	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic}
 	r.ResourceName = keptTopic
@@ -153,8 +152,7 @@ func (sm *simulation) reassign(*broker) {
 		func(*kmsg.AlterPartitionAssignmentsResponse) {})
 }
 
-// elect requests either a preferred leader election for all partitions, or an unclean election for the topic that may
-// lose records.
+// elect requests either a preferred leader election for all partitions, or an unclean leader election for uncleanTopic.
 func (sm *simulation) elect(*broker) {
 	req := kmsg.NewPtrElectLeadersRequest()
 	if sm.OneIn(2) {

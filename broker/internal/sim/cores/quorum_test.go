@@ -22,8 +22,8 @@ type quorum struct {
 	pending []pendingResponse
 }
 
-// pendingResponse is a controller response that is delayed until the metadata log is committed up to the offset in the
-// field end.
+// pendingResponse is a controller response that waits for its metadata records to be committed. The field "end" is the
+// offset that the commit must reach.
 type pendingResponse struct {
 	end  int
 	then func()

@@ -149,8 +149,9 @@ type log struct {
 	entries       []entry
 	epochs        *leaderepoch.Cache
 	highWatermark kafka.Offset
-	// synced is the offset up to which the log has been synced to disk. acknowledged is the end of the committed
-	// records that the replica is known to have stored while it was in the ISR.
+	// synced is the offset up to which the log has been synced to disk.
+	//
+	// acknowledged is the offset up to which this replica stored the committed records while it was in the ISR.
 	synced, acknowledged kafka.Offset
 	// lossless indicates that the log has every record that this replica has acknowledged, even after a power failure.
 	// It models storage.Log.IsLossless.

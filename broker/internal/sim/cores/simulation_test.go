@@ -29,8 +29,8 @@ const (
 	minInSyncReplicas = "min.insync.replicas"
 	// uncleanTopic is the only topic that is allowed to lose records.
 	uncleanTopic = "unclean"
-	// recoveryBound is how long the cluster may take to recover. It includes time for the last faults to end and for
-	// clocks that were set back to catch up.
+	// recoveryBound is the maximum time that the cluster may take to recover from faults. It includes time for the last
+	// faults to end, and for clocks that were set back to catch up.
 	recoveryBound = time.Minute
 )
 

@@ -39,7 +39,7 @@ var (
 func (c *cluster) await(conditions ...condition) { c.awaitWithin(recoveryBound, conditions...) }
 
 // awaitWithin waits until all conditions hold, and fails the test if that takes longer than bound. The failure message
-// names the condition furthest down the list that has failed, because earlier conditions can fail transiently.
+// names the last condition in the list that was reached and failed. Earlier conditions may fail only briefly.
 func (c *cluster) awaitWithin(bound time.Duration, conditions ...condition) {
 	furthest, cause := 0, errors.New("the conditions held only after the deadline")
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
@@ -72,8 +72,8 @@ func (c *cluster) awaitRecovery() {
 	c.logEvent("recovered after %v", time.Since(faultsEnded))
 }
 
-// recordSuccess notes that a client has completed an operation. After a client's first success, awaitRecovery requires
-// it to make progress again after faults.
+// recordSuccess notes that a client has completed an operation. Once a client has succeeded at least once,
+// awaitRecovery requires it to succeed again after the faults end.
 func (c *cluster) recordSuccess(client string) { c.successes.Store(client, time.Now()) }
 
 // watchInvariants periodically passes the state of all nodes to a sim.Checker, at moments when all goroutines are

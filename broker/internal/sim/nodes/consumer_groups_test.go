@@ -95,7 +95,7 @@ func (o *ownership) balanced(groupType string, members int) condition {
 	}
 }
 
-func TestGroupProtocolMigrationDuringCoordinatorFailover(t *testing.T) {
+func TestGroupMigratesBetweenProtocolsDuringCoordinatorFailover(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		o := newOwnership(t, 12)
 		o.newMember("classic 1")

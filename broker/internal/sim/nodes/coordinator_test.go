@@ -30,7 +30,7 @@ type stableGroup struct {
 	offset     int64
 }
 
-// stableGroupID maps to partition 0 of the three partitions of __consumer_offsets.
+// stableGroupID is a group ID that hashes to partition 0 of __consumer_offsets, which has three partitions here.
 const stableGroupID = "c"
 
 func newStableGroup(c *cluster) *stableGroup {
@@ -64,8 +64,8 @@ func (g *stableGroup) commitNext(to kmsg.Requestor) error {
 
 func (g *stableGroup) coordinator() *machine { return g.leader(kafka.ConsumerOffsetsTopic, 0) }
 
-// servedWithout returns a condition that holds when a broker other than old has become the group coordinator. The new
-// coordinator must have the committed offsets and accept a commit with the member's existing generation ID.
+// servedWithout returns a condition that holds once the group coordinator has moved away from the broker "old". The new
+// coordinator must have the committed offsets. It must also accept a commit with the member's existing generation ID.
 func (g *stableGroup) servedWithout(old *machine) condition {
 	return func(*cluster) error {
 		next := g.coordinator()
@@ -95,7 +95,7 @@ func (g *stableGroup) checkRedirects(*cluster) error {
 	return nil
 }
 
-func TestGroupCoordinatorFailsOverWithPartitionLeader(t *testing.T) {
+func TestGroupCoordinatorMovesWhenOffsetsPartitionLeaderChanges(t *testing.T) {
 	for name, test := range map[string]struct {
 		do    func(*injection)
 		bound time.Duration
@@ -140,7 +140,7 @@ func (s *injection) drainCoordinator() {
 	s.check(err)
 }
 
-func TestGroupSurvivesLossOfFirstBrokerAfterScaleOut(t *testing.T) {
+func TestGroupSurvivesLossOfOriginalBrokerAfterBrokersAreAdded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newCluster(t, layout{roles: "cbbb", logDirs: 1, latency: time.Millisecond})
 		first := c.brokers[0]
@@ -152,7 +152,8 @@ func TestGroupSurvivesLossOfFirstBrokerAfterScaleOut(t *testing.T) {
 		g := newStableGroup(c)
 		c.boot(c.brokers[1:]...)
 		c.await((*cluster).allServing)
-		// Creating the first replicated topic also adds replicas to the internal topics.
+		// The internal topics were created with one broker. Creating the first topic with several replicas makes the
+		// controller raise their replication factor too.
 		c.createTopic(trimmedTopic, 3, nil)
 		time.Sleep(time.Second) // Give the controller's periodic task time to add replicas to the internal topics.
 		c.await(quiescent...)

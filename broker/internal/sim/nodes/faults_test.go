@@ -29,15 +29,17 @@ type fault struct {
 	do       func(*injection)
 }
 
-// severity classifies faults, to decide which of them may be injected at the same time without exceeding Kafka's
-// durability guarantees. With min.insync.replicas=2, one replica may lose records only while the others are known to
-// have all committed records (KIP-966).
+// severity classifies faults by the damage they can do. It determines which faults may be injected at the same time
+// without exceeding Kafka's durability guarantees.
+//
+// With min.insync.replicas=2, one replica may lose records only while the other replicas are known to have all
+// committed records (KIP-966).
 type severity int
 
 const (
 	harmless severity = iota
-	// weakens marks a fault that may cause an unclean shutdown or shrink the controller quorum, but loses no
-	// acknowledged records.
+	// weakens is the severity of a fault that reduces redundancy but loses no acknowledged records. Such a fault may
+	// cause an unclean shutdown or shrink the controller quorum.
 	weakens
 	// losesData marks a fault that makes a node lose acknowledged records.
 	losesData
@@ -113,7 +115,7 @@ func (c *cluster) randomVictim(rng sim.RNG) *machine {
 		kafka.TransactionStateTopic, keptTopic, kafka.ShareGroupStateTopic, ""), 0), sim.Pick(rng, c.machines...))
 }
 
-// injection is one occurrence of a fault.
+// injection holds the state of a fault while it is being injected, including the target machine.
 type injection struct {
 	*cluster
 	sim.RNG
@@ -137,9 +139,11 @@ func (s *injection) undoAtEnd(undo func()) {
 	undo()
 }
 
-// crashDuringDiskIO calls crash just before a randomly chosen upcoming disk write of the machines, or within a second
-// if they do not write. From that write until the crash, fsync calls block while all other goroutines run until they
-// block too. This exposes code that does not wait for an fsync.
+// crashDuringDiskIO calls crash just before a randomly chosen disk write on one of the machines. If the machines do not
+// write, it calls crash within a second.
+//
+// Before the crash, it blocks all fsync calls and lets the other goroutines run as far as they can. This exposes code
+// that continues without waiting for an fsync.
 func (s *injection) crashDuringDiskIO(crash func(), machines ...*machine) {
 	var left atomic.Int32
 	left.Store(1 + s.Int32N(30))
@@ -329,7 +333,8 @@ func (s *injection) resetConnections() {
 	}
 }
 
-// firewall makes the outgoing connections of the target node fail, so that it considers healthy nodes to be down.
+// firewall makes the outgoing connections of the target node fail, so that the node wrongly concludes that its peers
+// are down.
 func (s *injection) firewall() {
 	s.victim.rejecting.Add(1)
 	defer s.victim.rejecting.Add(-1)
@@ -395,8 +400,8 @@ func (s *injection) preferredElection() {
 	}
 }
 
-// uncleanElection lets a leader commit records as the only ISR member, and then forces the election of its out-of-sync
-// follower.
+// uncleanElection isolates a follower, so that the leader commits records as the only ISR member. It then isolates the
+// leader and forces the election of the out-of-sync follower.
 func (s *injection) uncleanElection() {
 	p := s.image().Partition(kafka.TopicPartition{Topic: uncleanTopic})
 	if p == nil {

@@ -84,8 +84,8 @@ func TestClusterStaysUsableWhenAllDisksAreFull(t *testing.T) {
 	}
 }
 
-// fillExactly fills the disk completely. Unlike with fillDisk, space that the node frees later can be reused, as on a
-// real full disk. The metadata log needs that space to append again after it has truncated uncommitted records.
+// fillExactly fills the disk completely. As on a real disk, the node can reuse space that it frees later, which
+// fillDisk does not allow. The metadata log needs this to append again after it has truncated uncommitted records.
 func (m *machine) fillExactly() {
 	_, disk := m.current()
 	total, usable, err := disk.DiskUsage("/")
@@ -99,9 +99,9 @@ func paddingConfig() map[string]*string {
 	return map[string]*string{"leader.replication.throttled.replicas": new(strings.Repeat("9:9,", 4000) + "9:9")}
 }
 
-// consumeMetadataHeadroom fills the metadata log with topic configuration changes, to simulate the NoOp records of
-// several hours. It writes 640 KB if the controllers have free disk space, and otherwise continues until they return
-// KAFKA_STORAGE_ERROR.
+// consumeMetadataHeadroom grows the metadata log as much as several hours of NoOp records would, by changing a topic's
+// configuration repeatedly. It writes 640 KB if the controllers have free disk space. Otherwise it writes until they
+// return KAFKA_STORAGE_ERROR.
 func (c *cluster) consumeMetadataHeadroom() {
 	for i := 0; i < 40 || c.brokers[0].isController; i++ {
 		value := *paddingConfig()["leader.replication.throttled.replicas"] + fmt.Sprintf(",9:%d", 10+i)

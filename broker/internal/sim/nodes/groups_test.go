@@ -16,9 +16,11 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// committedOffsets starts a workload that checks that no committed offset is lost. Each client repeatedly commits an
-// offset for one partition and then fetches all of the group's offsets from the same coordinator. The successful commit
-// shows that this coordinator is not stale, so it must return every offset that earlier coordinators acknowledged.
+// committedOffsets starts a workload that checks that no committed offset is lost.
+//
+// Each client repeatedly commits an offset for one partition. It then fetches all of the group's offsets from the same
+// coordinator. A successful commit proves that this broker is the current coordinator. The broker must therefore return
+// every offset that earlier coordinators acknowledged.
 func committedOffsets(l *load) func() error {
 	commits := history.NewCommits()
 	for host := range l.clientHosts {

@@ -14,8 +14,8 @@ import (
 
 const (
 	clusterID = "MoldauSimulation00001A"
-	// sessionTimeout is broker.session.timeout.ms. Like most durations in this simulation, it is a third of the
-	// default, because a run's CPU time grows with its simulated time.
+	// sessionTimeout is broker.session.timeout.ms. Like most durations in this simulation, it is a third of Kafka's
+	// default, because simulating less time takes less CPU time.
 	sessionTimeout = 3 * time.Second
 )
 
@@ -27,8 +27,8 @@ type layout struct {
 	dynamicQuorum bool
 	// durable sets flush.messages=1 for all topics.
 	durable bool
-	// keepsMetadata leaves metadata.max.retention.bytes at its large default, so that the metadata log is not trimmed
-	// and no node has to fetch a snapshot.
+	// keepsMetadata prevents the deletion of old metadata log segments, so that no node has to fetch a snapshot. It
+	// leaves metadata.max.retention.bytes at its large default.
 	keepsMetadata bool
 	// logDirs is the number of log directories per node.
 	logDirs int

@@ -61,7 +61,7 @@ func (c *cluster) startProxy(m *machine) (stop func()) {
 	return cancel
 }
 
-// livenessTest is a cluster in which each broker leads a partition of the topic "t".
+// livenessTest is a test fixture with a cluster in which each broker leads a partition of the topic "t".
 type livenessTest struct {
 	*cluster
 	stopProxies []func()
@@ -82,7 +82,7 @@ func runLiveness(t *testing.T, name, roles string, proxied bool, test func(t *te
 			c.must(err)
 			c.await(recovered...)
 			// Nodes treat a recent connection from a peer as a sign that the peer is alive. Wait until the connections
-			// from the first controller election are too old for that.
+			// made during the first controller election no longer count as recent.
 			time.Sleep(2 * sessionTimeout)
 			test(t, c)
 		})
@@ -148,7 +148,7 @@ func (c *livenessTest) killAndAwaitFailover(victims ...*machine) {
 	c.t.Log("failover took", time.Since(killed))
 }
 
-func TestFailoverAfterKill(t *testing.T) {
+func TestPartitionsGetNewLeadersSoonAfterNodeIsKilled(t *testing.T) {
 	for _, proxied := range []bool{false, true} {
 		for _, roles := range []string{"xxx", "cbbb"} {
 			runLiveness(t, "broker", roles, proxied, func(_ *testing.T, c *livenessTest) {
@@ -164,7 +164,7 @@ func TestFailoverAfterKill(t *testing.T) {
 	}
 }
 
-func TestProxyRestartFencesNoBroker(t *testing.T) {
+func TestBrokersAreNotFencedWhenProxyRestarts(t *testing.T) {
 	for _, roles := range []string{"xxx", "cbbb"} {
 		runLiveness(t, "restart", roles, true, func(_ *testing.T, c *livenessTest) {
 			c.forbidFencing()
@@ -211,7 +211,7 @@ func TestProxyRestartKeepsTheActiveController(t *testing.T) {
 }
 
 // This test kills a broker and the only controller, so that the dead broker is never fenced and stays in the metadata.
-func TestDeadBrokerDelaysMetadataRequestsOnlyForItsTopics(t *testing.T) {
+func TestDeadBrokerDoesNotDelayMetadataRequestsForUnrelatedTopics(t *testing.T) {
 	runLiveness(t, "metadata", "cbbb", true, func(t *testing.T, c *livenessTest) {
 		_, err := c.admin.CreateTopic(c.ctx, 1, 1, nil, "unrelated")
 		c.must(err)

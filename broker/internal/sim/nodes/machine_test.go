@@ -38,8 +38,9 @@ type machine struct {
 	mu      sync.Mutex // mu guards the fields below.
 	disk    *memfs.FS
 	process *process // process is the most recent process, or nil before the first start.
-	// held counts the active faults that keep the node from starting. filled counts the active faults that fill the
-	// disk.
+	// held is the number of active faults that prevent the node from starting.
+	//
+	// filled is the number of active faults that keep the disk full.
 	held, filled int
 }
 
@@ -49,7 +50,9 @@ type process struct {
 	// probe gives access to the node's internal state. It is nil before the node is ready and once it begins to shut
 	// down.
 	probe atomic.Pointer[nodehooks.Probe]
-	// terminate simulates SIGTERM. abandon makes the process exit immediately, without a graceful shutdown.
+	// terminate simulates SIGTERM, which starts a graceful shutdown.
+	//
+	// abandon makes the process exit immediately, without a graceful shutdown.
 	terminate, abandon context.CancelFunc
 	// mayExit is set if the test has killed the process or injected a disk fault. An exit with an error then does not
 	// fail the test.
@@ -121,8 +124,8 @@ func (m *machine) runProcess(ctx context.Context) {
 	}
 }
 
-// admit registers p as the machine's running process and returns true, unless an injected fault currently prevents the
-// node from starting.
+// admit registers p as the machine's running process and returns true. It returns false if an injected fault currently
+// prevents the node from starting.
 func (m *machine) admit(p *process) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"moldau.dev/moldau/internal/base/simnet"
 )
 
-// network wraps a simulated network so that faults can overlap. The cuts and delays of all active faults add up on each
-// link.
+// network wraps a simulated network so that several faults can be active at once. Each link gets the combined
+// disconnections and delays of all active faults.
 type network struct {
 	*simnet.Network
 	hosts []*simnet.Host

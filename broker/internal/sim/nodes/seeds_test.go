@@ -67,7 +67,8 @@ func runSeed(t *testing.T, seed uint64, only string) {
 		l := randomLayout(rng)
 		choices := faults(l)
 		if only == "" {
-			// Use only a few kinds of faults per run, so that those kinds occur at the same time much more often.
+			// Enable only a few kinds of faults per run. This makes it much more likely that those particular kinds
+			// overlap in time.
 			choices = sim.Sample(rng, 3+rng.IntN(10), choices)
 		} else {
 			choices = slices.DeleteFunc(choices, func(f fault) bool {
@@ -88,9 +89,11 @@ func runSeed(t *testing.T, seed uint64, only string) {
 	})
 }
 
-// TestClusterRecoversFromEachFault injects each kind of fault into the active controller, which is also a broker. The
-// fault outlasts the broker session timeout, and the retention of the metadata log and of trimmedTopic. The scenarios
-// are fixed, whereas a seed selects a different scenario whenever faults or workloads are added.
+// TestClusterRecoversFromEachFault injects each kind of fault into the active controller, which is also a broker. Each
+// fault lasts longer than the broker session timeout. It also lasts longer than the retention time of the metadata log
+// and of trimmedTopic.
+//
+// Unlike the randomized tests, this test runs the same scenarios even after new faults or workloads are added.
 func TestClusterRecoversFromEachFault(t *testing.T) {
 	l := layout{roles: "xxx", dynamicQuorum: true, durable: true, logDirs: 2, latency: time.Millisecond}
 	for _, f := range faults(l) {

@@ -30,9 +30,10 @@ const (
 type jobs struct {
 	*load
 	topicID kafka.UUID
-	// handled is the set of records that reached the dead-letter queue or for which a consumer sent an accept, even one
-	// that failed. finished maps each record whose accept or reject the broker confirmed to the time at which that
-	// acknowledgement was sent.
+	// handled is the set of records that reached the dead-letter queue, or that a consumer tried to accept.
+	//
+	// finished has the records whose accept or reject acknowledgement the broker has confirmed. The value is the time
+	// at which the acknowledgement was sent.
 	handled, finished sync.Map
 }
 

@@ -15,7 +15,7 @@ import (
 
 const (
 	paymentsTopic = "payments"
-	// balancesTopic is compacted while transactions write to it.
+	// balancesTopic is a compacted topic. It tests log compaction concurrently with transactional writes.
 	balancesTopic = "balances"
 )
 

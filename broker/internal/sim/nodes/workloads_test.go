@@ -231,7 +231,7 @@ func trimmedRecords(l *load) func() error {
 	}
 }
 
-// uncleanRecords starts a workload that produces with acks=1 to a topic that may have unclean leader elections. Records
+// uncleanRecords starts a workload that produces with acks=1 to a topic that allows unclean leader elections. Records
 // may be lost, but the replicas must eventually be identical.
 func uncleanRecords(l *load) func() error {
 	l.createTopic(uncleanTopic, 2, map[string]*string{
@@ -250,7 +250,8 @@ func uncleanRecords(l *load) func() error {
 	return func() error { return nil }
 }
 
-// transientTopics creates and deletes topics, one of them repeatedly under the same name.
+// transientTopics starts a workload that creates and deletes topics. It re-creates one topic repeatedly under the same
+// name.
 func transientTopics(l *load) func() error {
 	topics, cl := history.NewTopics(), l.client(0, kgo.DisableIdempotentWrite())
 	admin := kadm.NewClient(cl)

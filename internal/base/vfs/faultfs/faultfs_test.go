@@ -113,7 +113,7 @@ func TestDelayFaultSlowsOperations(t *testing.T) {
 	})
 }
 
-func TestEveryOperationCanFail(t *testing.T) {
+func TestFaultCanBeInjectedIntoEveryOperation(t *testing.T) {
 	// With a fault that matches everything, every operation must fail, but Close must still close the file.
 	fsys := New(memfs.New())
 	f := open(t, fsys, "/f")

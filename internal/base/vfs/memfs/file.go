@@ -25,17 +25,19 @@ type node struct {
 	links, handles int
 	locked         bool
 
-	// blocks holds the file's current content. A nil block, or a dirty block beyond the end of the slice, reads as
-	// zeros. Blocks are copy-on-write, because unmodified blocks are shared with the field synced and with clones of
-	// the file system.
+	// blocks holds the file's current content. A nil block reads as zeros, and so does a dirty block beyond the end of
+	// the slice.
+	//
+	// Blocks are copy-on-write. Unmodified blocks are shared with the file's synced content and with clones of the file
+	// system.
 	blocks []*block
 	dirty  map[int]bool
 	size   int64
 	// synced and syncedSize are the durable content and size.
 	synced     []*block
 	syncedSize int64
-	// reserved is the number of blocks allocated to the file. syncedReserved is that number at the last sync, which is
-	// restored after a crash.
+	// reserved is the number of blocks allocated to the file. syncedReserved is the value of reserved at the last sync.
+	// A crash resets reserved to that value.
 	reserved, syncedReserved int
 }
 

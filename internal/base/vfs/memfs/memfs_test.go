@@ -128,8 +128,8 @@ func TestCrossDirectoryRenameNeedsBothDirectoriesSynced(t *testing.T) {
 	// If only the source directory of a rename is synced, a crash can leave the file in neither directory.
 	must(t, fsys.SyncDir("/a"))
 	check(" false,  false", " false, first true")
-	// Create a new file under the old name. It must survive a crash, even if the earlier rename into the unsynced
-	// directory /b survives too.
+	// Create and sync a new file under the old name. It must survive a crash, whether or not the renamed file in the
+	// unsynced directory /b survives.
 	must(t, create(t, fsys, "/a/f", []byte("second")).Sync())
 	must(t, fsys.SyncDir("/a"))
 	must(t, fsys.SyncDir("/a"))
@@ -260,8 +260,8 @@ func TestLocksDoNotSurviveCrash(t *testing.T) {
 	}
 }
 
-// This property test applies random operations to a file, and to a model that has one byte slice for the current
-// content and one for the synced content. It compares the file and its CrashClone copies with the model.
+// This property test applies the same random operations to a file and to a simple model. The model is one byte slice
+// for the current content and one for the synced content. The file must match the model, also after a simulated crash.
 func TestFileMatchesByteSliceModel(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
 		fsys := New()

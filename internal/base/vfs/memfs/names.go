@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// edit is a change to one directory entry, which pointed to the inode from and now points to the inode to. A nil inode
+// edit is a change to one directory entry. The field "from" is the old inode, and "to" is the new one. A nil inode
 // means that the entry does not exist.
 type edit struct {
 	dir      *node
