@@ -11,8 +11,9 @@ import (
 	"testing"
 )
 
-// TestSimulationsDetectInjectedBugs is a mutation test. For each entry in bugs, it compiles the broker with that bug and expects
-// a simulation to report an invariant violation. It uses go test -overlay, so the source files are not modified.
+// TestSimulationsDetectInjectedBugs is a mutation test. For each entry in bugs, it compiles the broker with that bug
+// and expects a simulation to report an invariant violation. It uses go test -overlay, so the source files are not
+// modified.
 func TestSimulationsDetectInjectedBugs(t *testing.T) {
 	caught := regexp.MustCompile(`--- FAIL: Test\w+/(\d+).*\n.*violation: (.*)`)
 	for _, b := range bugs {

@@ -172,7 +172,7 @@ func (s *stream) putLocked(p []byte, now time.Time) {
 	s.size += len(p)
 	defer s.cond.Broadcast()
 	if last := len(s.chunks) - 1; last >= 0 {
-		if s.chunks[last].at.After(at) { // Keep the bytes in order, even if the latency was lowered after the previous write.
+		if s.chunks[last].at.After(at) { // Keep the bytes in order, even if the latency was just lowered.
 			at = s.chunks[last].at
 		}
 		if s.latency == 0 {

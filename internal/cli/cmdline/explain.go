@@ -151,7 +151,8 @@ func (c *Connection) explainStream(err error) error {
 	case errors.As(err, &controller):
 		return WithHint(controller,
 			"pass the port of a broker listener with -b; see 'listeners' in the node's configuration")
-	case strings.Contains(text, "response size 1213486160"): // 1213486160 is the ASCII text "HTTP", misread as the 4-byte length prefix of a Kafka response.
+	case strings.Contains(text, "response size 1213486160"):
+		// 1213486160 is the ASCII text "HTTP", misread as the 4-byte length prefix of a Kafka response.
 		return c.explainStream(&httpError{address})
 	case errors.As(err, &eof):
 		return WithHint(fmt.Errorf("%s closed the connection at the first request", address), closed)

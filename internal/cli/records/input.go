@@ -57,7 +57,7 @@ type template struct {
 	// keySeparator separates the key from the value in the input text. If it is empty, the whole text is the value.
 	keySeparator   []byte
 	keyAs, valueAs encoding
-	null           string // null is the input text that stands for a null key or value. It is used only if hasNull is set.
+	null           string // null is the input text that stands for a null key or value, if hasNull is set.
 	hasNull        bool
 	tombstone      bool // If tombstone is set, each input text is used as the record's key, and the value is null.
 }
