@@ -132,8 +132,9 @@ type groupDescriber struct {
 	failed []error
 }
 
-// groupToFill returns the Group in which the caller stores the describe response for name, with its member list
-// cleared. If the response has an error (err), groupToFill records it and returns a throwaway Group.
+// groupToFill returns the Group in which the caller stores the description of the named group. The member list of the
+// result is empty. err is the error in the broker's response. If err is not nil, the result is a placeholder that is
+// discarded, and errors that the user must see are added to d.failed.
 func (d *groupDescriber) groupToFill(name string, coordinator int32, err error) *Group {
 	if g := d.groups[name]; g != nil && err == nil {
 		g.Coordinator, g.Members = coordinator, []Member{}

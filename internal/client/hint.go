@@ -34,8 +34,8 @@ func Hint(err error) (string, bool) {
 // by human.ShellQuote.
 var quotedCommand = regexp.MustCompile(`'moldau( ([^' \n]+|'[^'\n]*'(\\''[^'\n]*')*))+'`)
 
-// RewriteCommands applies rewrite to every moldau command that message has in single quotes. Callers use it to add
-// the address of the cluster to the commands in a hint.
+// RewriteCommands replaces each single-quoted moldau command in message with the result of rewrite. Callers use it to
+// add the cluster's address to the commands that an error message suggests.
 func RewriteCommands(message string, rewrite func(command string) string) string {
 	return quotedCommand.ReplaceAllStringFunc(message, func(quoted string) string {
 		return "'" + rewrite(quoted[1:len(quoted)-1]) + "'"

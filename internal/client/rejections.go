@@ -93,9 +93,12 @@ func (r *Rejections) recordResponse(frame []byte, version int16) {
 	}
 }
 
-// interceptedConn wraps a network connection of franz-go to capture the error messages in Produce responses. It assumes
-// that franz-go writes each request with one Write call, uses dedicated connections for Produce, and sends no other
-// request type on them while a response is outstanding.
+// interceptedConn wraps a network connection of franz-go to capture the error messages in Produce responses. It relies
+// on these properties of franz-go:
+//
+//   - Each request is written with one Write call.
+//   - Produce requests use dedicated connections.
+//   - No other request type is sent on such a connection while a Produce response is outstanding.
 type interceptedConn struct {
 	net.Conn
 	rejections *Rejections

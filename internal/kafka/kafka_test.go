@@ -28,7 +28,7 @@ func TestCoordinatorPartitionMatchesKafka(t *testing.T) {
 	for id, want := range map[string]int32{
 		// The expected partitions were observed in Apache Kafka with a 4-partition offsets topic.
 		"classic": 2, "join-instance-6": 3, "join-instance-8": 1, "listed": 3, "protocols": 1,
-		"polygenelubricants": 0, // This ID hashes to MinInt32, which has no absolute value.
+		"polygenelubricants": 0, // The hash is MinInt32, whose absolute value overflows an int32.
 	} {
 		if got := CoordinatorPartition(id, 4); got != want {
 			t.Errorf("%s (hash %d): got partition %d, want %d", id, HashCode(id), got, want)

@@ -84,7 +84,7 @@ type ACL struct {
 	ResourceName string `json:"resourceName"`
 	PatternType  string `json:"patternType"`
 	Host         string `json:"host"`
-	// Binding is the same ACL as an acl.Binding, with enum values instead of strings.
+	// Binding holds this ACL in typed form, with enum values instead of strings.
 	Binding acl.Binding `json:"-"`
 }
 
@@ -155,7 +155,8 @@ func parseACLOperations(list string) (ops []kmsg.ACLOperation, err error) {
 	return ops, nil
 }
 
-// ACLOperationNames returns the names of the operations whose bits are set. Pass -1 to get all names.
+// ACLOperationNames returns the names of the ACL operations in a bit set, in which bit n stands for operation code n.
+// Pass -1 to get all names.
 func ACLOperationNames(bits int32) (words []string) {
 	for op := kmsg.ACLOperationAll; op <= acl.TwoPhaseCommit; op++ {
 		if bits&(1<<op) != 0 {

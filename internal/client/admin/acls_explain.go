@@ -36,8 +36,9 @@ type ACLExplanation struct {
 	Action acl.Action `json:"-"`
 }
 
-// ExplainACL reports whether the cluster would allow the action, and which rule decides. It uses the brokers' own
-// authorization code with the cluster's ACLs and the settings of its first broker.
+// ExplainACL reports whether the cluster would allow the action, and which ACL or setting determines the result. It
+// runs the brokers' authorization logic locally, with the cluster's ACLs and the authorizer settings of the first
+// broker.
 func (cl *Client) ExplainACL(ctx context.Context, req ExplainACLRequest) (_ *ACLExplanation, err error) {
 	defer convertError(&err)
 	action, err := req.action()

@@ -24,8 +24,9 @@ type Options struct {
 	// NoTopicWait makes operations on topics return as soon as the controller has responded. By default they wait
 	// until the brokers' metadata shows the change, so that the next operation can rely on it.
 	NoTopicWait bool
-	// Allowed, if not nil, reports whether the user has an ACL permission. The Client uses it to skip optional requests
-	// that the cluster would deny, so that auto-refreshing console pages do not fill the audit log with denials.
+	// Allowed, if not nil, reports whether the ACLs allow the user to perform op on a resource. The Client uses it to
+	// skip optional requests that the cluster would deny. Otherwise every automatic refresh of the web console would
+	// add denials to the audit log.
 	Allowed func(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool
 	// OnProgress, if not nil, receives a one-line status while an operation waits for the cluster. It receives an
 	// empty status when the wait ends.
@@ -91,9 +92,10 @@ func (cl *Client) progressDone() { cl.progressf("") }
 // StatusFailed is the Status of an item for which the operation failed.
 const StatusFailed = "failed"
 
-// Plan lists the changes that a destructive operation would make. A method named PlanX creates it without changing
-// the cluster. The caller can show the items and obtain confirmation, and then passes the plan to the method X. That
-// method updates the items in place with the actual outcome. A plan keeps its failures, so a retry needs a new plan.
+// Plan lists the changes that a destructive operation would make. For example, PlanDeleteTopics creates a plan without
+// changing the cluster. The caller can show the items, ask for confirmation, and then pass the plan to DeleteTopics.
+// That method updates the items in place with the actual outcome. Failed items stay marked as failed, so a retry needs
+// a new plan.
 type Plan[T any] struct {
 	// Items has one entry for each planned change. It is not nil.
 	Items []T

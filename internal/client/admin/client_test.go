@@ -107,7 +107,7 @@ func TestPartialFailureReturnsResultAndItemErrors(t *testing.T) {
 	wantError(t, multi.Errs[1], "moldau topics list", ErrNotFound)
 }
 
-func TestDeniedOperationIsUnauthorized(t *testing.T) {
+func TestDeniedOperationReturnsErrUnauthorized(t *testing.T) {
 	t.Parallel()
 	_, cl := start(t, moldautest.WithTopic("orders", 1), moldautest.WithConfig(
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -133,8 +133,8 @@ func TestDeniedOperationIsUnauthorized(t *testing.T) {
 		t.Errorf("got %+v, want a denial with one ACL", explanation)
 	}
 
-	// The user may not read the topic's configuration, so DescribeTopics returns ErrPartial. If Options.Allowed reports
-	// that the permission is missing, DescribeTopics does not request the configuration and succeeds.
+	// The user has no permission to read the topic's configuration, so DescribeTopics returns ErrPartial. If
+	// Options.Allowed reports the missing permission in advance, DescribeTopics skips the configuration and succeeds.
 	_, err = cl.DescribeTopics(t.Context(), named("orders"))
 	wantError(t, err, "", ErrPartial, ErrUnauthorized)
 	denyAll := func(context.Context, kmsg.ACLResourceType, string, kmsg.ACLOperation) bool { return false }
@@ -215,8 +215,8 @@ func TestOffsetResetIsClampedToLogRange(t *testing.T) {
 	}
 }
 
-// Operations must see topic changes even with a Kafka client that caches metadata for an hour. This matters because the
-// web console shares one client among operations.
+// Admin operations must see topic changes even if the Kafka client caches metadata for an hour. The web console depends
+// on this, because it reuses one long-lived client.
 func TestOperationsBypassTheMetadataCache(t *testing.T) {
 	t.Parallel()
 	cl := New(moldautest.Start(t).Client(kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour)), Options{})

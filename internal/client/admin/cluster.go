@@ -118,7 +118,8 @@ type overview struct {
 	Features []Feature
 	// Quorum is nil if the cluster does not report its quorum.
 	Quorum *Quorum
-	// MinISR holds min.insync.replicas of the under-replicated topics, as far as it could be read.
+	// MinISR maps each under-replicated topic to its min.insync.replicas. A topic is missing if the setting could not
+	// be read.
 	MinISR map[string]int
 }
 

@@ -253,9 +253,9 @@ func (cl *Client) readAwaitedReplicas(ctx context.Context, h *ClusterHealth) {
 	}
 }
 
-// awaitedReplicas returns the offline replicas of p that must come back before the controller can elect a leader. Only
-// eligible leader replicas (KIP-966: ELR or last known ELR) on registered brokers count. It returns those on fenced
-// brokers if there are any, and otherwise those on running brokers.
+// awaitedReplicas returns the offline replicas of p that must come back online before the controller can elect a
+// leader. It considers only replicas on registered brokers that are in the ELR or the last known ELR (KIP-966). If any
+// of these replicas are on fenced brokers, it returns only those. Otherwise it returns the ones on running brokers.
 func (h *ClusterHealth) awaitedReplicas(p *kmsg.DescribeTopicPartitionsResponseTopicPartition) []int32 {
 	candidates := slices.Concat(p.EligibleLeaderReplicas, p.LastKnownELR)
 	among := func(brokers []int32) []int32 {

@@ -43,8 +43,8 @@ func (cl *Client) CheckMigration(ctx context.Context) (_ []MigrationObstacle, er
 	return found, failed.partialError()
 }
 
-// topicsWith returns a function that lists the non-internal topics for which the setting named key contains the
-// substring value.
+// topicsWith returns a function that lists topics by configuration. It selects the non-internal topics whose setting
+// for the given key contains the given value as a substring.
 func (cl *Client) topicsWith(key, value string) func(context.Context) ([]string, error) {
 	return func(ctx context.Context) (names []string, err error) {
 		topics, err := cl.kadm.ListTopics(ctx)

@@ -119,7 +119,7 @@ type ConfigEntry struct {
 	Synonyms      []ConfigSynonym `json:"synonyms"`
 	Documentation *string         `json:"documentation"`
 
-	// SourceCode is the protocol value of Source.
+	// SourceCode is Source as the numeric enum that DescribeConfigs returns.
 	SourceCode kmsg.ConfigSource `json:"-"`
 }
 
@@ -128,7 +128,7 @@ type ConfigSynonym struct {
 	Key    string  `json:"key"`
 	Value  *string `json:"value"`
 	Source string  `json:"source"`
-	// SourceCode is the protocol value of Source.
+	// SourceCode is Source as the numeric enum that DescribeConfigs returns.
 	SourceCode kmsg.ConfigSource `json:"-"`
 }
 
@@ -146,7 +146,7 @@ var sourceNames = map[kmsg.ConfigSource]string{
 
 func sourceName(source kmsg.ConfigSource) string { return cmp.Or(sourceNames[source], source.String()) }
 
-// IsSet reports whether the value is set explicitly, on the resource or on its broker.
+// IsSet reports whether the value was configured explicitly, as opposed to being the built-in default.
 func (e *ConfigEntry) IsSet() bool { return e.SourceCode != kmsg.ConfigSourceDefaultConfig }
 
 // overridesDefault reports whether the value is set on the resource itself, or is inherited from the broker and differs
@@ -200,8 +200,8 @@ func toConfigEntries(kind kmsg.ConfigResourceType, configs []kmsg.DescribeConfig
 		}
 		for _, syn := range c.ConfigSynonyms {
 			e.Synonyms = append(e.Synonyms, ConfigSynonym{syn.Name, syn.Value, sourceName(syn.Source), syn.Source})
-			// Use a synonym's default as the key's default only if both keys have the same unit. For example, the
-			// default of log.retention.hours is not valid for retention.ms.
+			// A synonym's default applies only if the synonym has the same unit as the key. For example, the default of
+			// log.retention.hours must not be shown as the default of retention.ms.
 			if syn.Source == kmsg.ConfigSourceDefaultConfig && keyUnit(syn.Name) == keyUnit(c.Name) {
 				e.Default = syn.Value
 			}
@@ -218,7 +218,7 @@ func toConfigEntries(kind kmsg.ConfigResourceType, configs []kmsg.DescribeConfig
 	return list
 }
 
-// keyUnit returns the last component of a key's name, which is the unit of its value.
+// keyUnit returns the unit suffix of a configuration key, such as "ms" for retention.ms.
 func keyUnit(name string) string { return name[strings.LastIndexByte(name, '.')+1:] }
 
 // documentedDefault returns the default of a key from the built-in key definitions, or nil if there is none. It is used

@@ -148,8 +148,8 @@ func (cl *Client) AlterTopicConfigs(ctx context.Context, req AlterTopicConfigsRe
 	return cl.alterAll(ctx, req.DryRun, req.Changes, resources, failed)
 }
 
-// alterAll applies the same configuration changes to each resource. The returned error lists the resources that the
-// cluster rejected, together with the errors that the caller passed in failed.
+// alterAll applies the same configuration changes to each resource. The argument "failed" holds the caller's earlier
+// per-item errors. The returned error lists those errors and the resources that the cluster rejected.
 func (cl *Client) alterAll(
 	ctx context.Context, dryRun bool, changes []ConfigChange, resources []ConfigResource, failed failures,
 ) ([]AlteredConfigs, error) {

@@ -108,7 +108,7 @@ func notFoundf(format string, args ...any) error {
 	return &Error{Kind: ErrNotFound, Err: fmt.Errorf(format, args...)}
 }
 
-// errNoLeader returns the error for a partition that exists, but whose leader did not respond.
+// errNoLeader returns the error for an existing partition whose leader did not respond.
 func errNoLeader() error { return client.ExplainError(kerr.LeaderNotAvailable, "") }
 
 func withHint(err error, format string, args ...any) error {

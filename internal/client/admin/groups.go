@@ -16,8 +16,8 @@ import (
 // GroupSelection selects groups by name and type.
 type GroupSelection struct {
 	Selection
-	// Type, if not empty, is the required group type, such as client.ShareGroup. A group of another type is a failure
-	// if it is named exactly, and is skipped if a regular expression matches it.
+	// Type, if not empty, is the required group type, such as client.ShareGroup. Selecting a group of another type by
+	// its exact name is an error. A regular expression skips groups of other types.
 	Type string
 }
 

@@ -107,8 +107,8 @@ type DescribeGroupsRequest struct {
 	LaggingOnly bool
 }
 
-// group is an alias that lets GroupDescription embed client.Group under a different field name. An embedded field named
-// Group would hide client.Group's own field Group, the group ID.
+// group is an alias for embedding client.Group in GroupDescription. Without the alias, the embedded field would be
+// named Group and would shadow client.Group.Group, which holds the group ID.
 type group = client.Group
 
 // GroupDescription describes a group with its members and partitions. Lag is the total lag, or nil if it is unknown.

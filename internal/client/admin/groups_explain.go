@@ -13,8 +13,8 @@ import (
 // ExplainGroupsRequest selects the groups whose lag to explain.
 type ExplainGroupsRequest struct {
 	GroupSelection
-	// Tolerance is how long a record may wait for its commit before the group counts as lagging. It must be positive.
-	// lag.DefaultTolerance is a good value.
+	// Tolerance is how long a record may remain in the log before the group commits an offset past it. After that time,
+	// the group counts as lagging. Tolerance must be positive; lag.DefaultTolerance suits most groups.
 	Tolerance time.Duration
 	// SampleKeys allows reading the newest records of a skewed partition, so that the explanation can name the most
 	// frequent key. Leave it false if the user must not see record contents.
@@ -73,8 +73,8 @@ func (cl *Client) explainGroup(
 	if err != nil {
 		return LagExplanation{}, err
 	}
-	// Analyze the lag once to find out which additional data is worth requesting: a sample of record keys for a skewed
-	// partition, and the transactional ID for an open transaction.
+	// Run a preliminary lag analysis to decide which additional data to request. A skewed partition needs a sample of
+	// record keys. An open transaction needs its transactional ID.
 	for _, f := range lag.Explain(&obs.Group, req.Tolerance).Findings {
 		switch p := obs.partitions[f.Topic][f.Partition]; {
 		case f.Cause == lag.Skew && req.SampleKeys:

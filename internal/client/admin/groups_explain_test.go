@@ -258,8 +258,8 @@ func runScenarios(t *testing.T, selected scenarios, protocol ...kgo.Opt) {
 			if len(g.Findings) > 0 {
 				got = g.Findings[0].Cause
 			}
-			// When the broker rejects an acknowledgement because its lock has expired, the member must keep its share
-			// session and continue to fetch.
+			// The broker rejects an acknowledgement if the record's acquisition lock has expired. The share group
+			// member must then keep its share session and continue to fetch.
 			if want == lag.LocksExpire && strings.Contains(findings, "no member fetches") {
 				t.Errorf("%s: the member has lost a partition", want)
 			}

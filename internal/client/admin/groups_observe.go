@@ -166,8 +166,8 @@ func (cl *Client) observeReplicas(ctx context.Context, o *observation) error {
 	return nil
 }
 
-// requests builds the DescribeProducers requests that query lag diagnostics, one for each broker with an in-sync
-// replica of the group's partitions.
+// requests builds the requests for lag diagnostics, which are a Moldau extension of DescribeProducers. It returns one
+// request for each broker that has an in-sync replica of a partition that the group consumes.
 func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
 	requests := map[int32]*kmsg.DescribeProducersRequest{}
 	for topic, partitions := range o.partitions {
@@ -195,8 +195,8 @@ func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
 	return requests
 }
 
-// add merges one replica's DescribeProducers response into the group's lag diagnostics. A follower's response has an
-// error code, but is still used, because its tagged field lists the consumers that fetch from that follower.
+// add merges one replica's DescribeProducers response into the group's lag diagnostics. Followers respond with an error
+// code. Their responses are merged anyway, because the tagged field lists the consumers that fetch from the follower.
 func (o *observation) add(
 	broker int32, topic string, partitionResp *kmsg.DescribeProducersResponseTopicPartition,
 ) error {

@@ -47,8 +47,8 @@ type ResetOffsetsRequest struct {
 	Group string
 	// Type, if not empty, is the type that the group must have, or that a new group gets.
 	Type string
-	// Topics maps each topic to the partitions to reset, or to nil for all its partitions. If Topics is empty, the
-	// partitions are taken from Target if that is a ToGroup or ToOffsets. Otherwise all partitions with committed
+	// Topics maps each topic to the partitions to reset, or to nil for all its partitions. If Topics is empty, a
+	// ToGroup or ToOffsets target determines the partitions. With any other target, all partitions with committed
 	// offsets are reset.
 	Topics map[string][]int32
 	Target ResetTarget
@@ -226,8 +226,8 @@ func (cl *Client) planOffsets(
 				if row.Before == nil {
 					return nil, invalidf("--shift-by: group %s has committed nothing for %s-%d", name, topic.Topic, p)
 				}
-				// Limit the shift to the value of the end offset, so that the addition cannot overflow. The result is
-				// clamped to the log below.
+				// Cap the shift at the end offset, so that the addition cannot overflow. The code below clamps the
+				// result to the partition's start and end offsets.
 				row.Offset = *row.Before + min(int64(target), end)
 			case ToOffset:
 				row.Offset = int64(target)
@@ -240,8 +240,8 @@ func (cl *Client) planOffsets(
 	return rows, nil
 }
 
-// explicitOffsets returns the per-partition offsets to reset to if req.Target lists them (ToOffsets) or copies them
-// from another group (ToGroup). Otherwise it returns nil.
+// explicitOffsets returns the target offset of each partition for an offset reset. The offsets are either listed in the
+// request (ToOffsets) or copied from another group (ToGroup). For any other req.Target, it returns nil.
 func (cl *Client) explicitOffsets(ctx context.Context, req *ResetOffsetsRequest) (map[string]map[int32]int64, error) {
 	switch target := req.Target.(type) {
 	case ToOffsets:
@@ -273,9 +273,9 @@ func (cl *Client) explicitOffsets(ctx context.Context, req *ResetOffsetsRequest)
 	}
 }
 
-// partitionsToReset returns the partitions to reset. If the target lists offsets per partition (explicit), it returns
-// those partitions, filtered by req.Topics. Otherwise it returns the partitions in req.Topics or, if that is empty, all
-// partitions with committed offsets.
+// partitionsToReset returns the partitions whose offsets are reset. If the argument "explicit" holds per-partition
+// target offsets, the result is those partitions, filtered by req.Topics. Otherwise it is the partitions in req.Topics.
+// If req.Topics is empty too, it is all partitions with committed offsets.
 func partitionsToReset(
 	req *ResetOffsetsRequest,
 	details kadm.TopicDetails,

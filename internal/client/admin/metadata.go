@@ -80,9 +80,11 @@ func (u uncachedClient) ListTopics(ctx context.Context, topics ...string) (kadm.
 // nextBrokerAfter is how long requestAnyBroker waits for a response before it also tries the next broker.
 const nextBrokerAfter = time.Second
 
-// requestAnyBroker sends a read-only request to one broker after another and returns the first successful response. It
-// bypasses the request routing of franz-go, which would keep retrying a dead broker: without an active controller, dead
-// brokers are never removed from the metadata. The other requests may stay in flight until the client is closed.
+// requestAnyBroker sends a read-only request to one broker after another and returns the first successful response.
+// Requests to slower brokers may stay in flight until the client is closed.
+//
+// It does not let franz-go choose the broker. Without an active controller, dead brokers stay in the metadata, and
+// franz-go would keep retrying one of them.
 func requestAnyBroker[Req, Resp any](
 	ctx context.Context,
 	kafkaClient *kgo.Client,

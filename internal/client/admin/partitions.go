@@ -21,8 +21,8 @@ type PartitionSelection struct {
 	Partitions []int32
 }
 
-// selectPartitions returns the metadata of all topics, and a function that reports whether a partition is selected.
-// Every named topic must exist, because a partial plan would be misleading.
+// selectPartitions returns the metadata of all topics, and a function that reports whether sel includes a partition. It
+// fails if any topic named in sel does not exist, so that a reassignment or election does not silently omit a topic.
 func (cl *Client) selectPartitions(
 	ctx context.Context, sel PartitionSelection,
 ) (kadm.TopicDetails, func(topic string, partition int32) bool, error) {
@@ -48,7 +48,7 @@ type Reassignment struct {
 	Replicas  []int32 `json:"replicas"`
 	Adding    []int32 `json:"adding"`
 	Removing  []int32 `json:"removing"`
-	// LogDir is set if a single replica moves between log directories of its broker.
+	// LogDir is set only if this reassignment moves one replica between two log directories of the same broker.
 	LogDir *LogDirMove `json:"logDir,omitempty"`
 	// CopiedBytes is the number of bytes copied to the new replicas so far, and SizeBytes is the total to copy. Both
 	// are nil if unknown.

@@ -122,7 +122,7 @@ func (cl *Client) ElectLeaders(ctx context.Context, plan *ElectionPlan) (err err
 		}
 		elected[one.Topic][one.Partition] = true
 	}
-	// Brokers learn of the new leaders shortly after the controller responds.
+	// Wait until the brokers' metadata shows the new leaders, which happens shortly after the controller responds.
 	if err := cl.awaitTopics(ctx, sortedKeys(elected), "led", func(details kadm.TopicDetails) bool {
 		for i := range elections {
 			one := &elections[i]
@@ -139,9 +139,9 @@ func (cl *Client) ElectLeaders(ctx context.Context, plan *ElectionPlan) (err err
 	return plan.Err()
 }
 
-// checkEmptyLeaders returns an error for each partition in which an unclean election would elect an empty replica
-// although another replica has records, which would then be lost. Apache Kafka elects the first live replica, so the
-// check applies only if that replica is not on a Moldau broker.
+// checkEmptyLeaders returns an error for each partition in which an unclean election would lose all records. That
+// happens if the elected replica is empty and another replica is not. Apache Kafka always elects the first live
+// replica. The check is skipped if that replica is on a Moldau broker.
 func (cl *Client) checkEmptyLeaders(
 	ctx context.Context, details kadm.TopicDetails, elections []Election,
 ) (failed failures) {

@@ -184,8 +184,8 @@ func (cl *Client) placementCluster(
 	return c, nil
 }
 
-// checkBrokers returns an error if one of the named brokers does not exist. If asTarget is true, the brokers are to
-// receive replicas, so a fenced broker is also an error.
+// checkBrokers returns an error if one of the named brokers does not exist. asTarget indicates that replicas will be
+// moved to the brokers. In that case, a fenced broker is also an error.
 func checkBrokers(c *placement.Cluster, named []int32, asTarget bool) error {
 	for _, id := range named {
 		i := slices.IndexFunc(c.Brokers, func(b placement.Broker) bool { return b.ID == id })
@@ -228,8 +228,8 @@ func checkAssignments(assignments []PlannedMove, c *placement.Cluster) ([]Planne
 	return planned, nil
 }
 
-// completePlan builds a reassignment plan from the planned moves. It adds partition sizes and moves between log
-// directories, and omits partitions that would not change.
+// completePlan builds a reassignment plan from the planned moves. It fills in each partition's size and any required
+// log directory changes. It omits partitions that would not change.
 func (cl *Client) completePlan(
 	ctx context.Context, planned []PlannedMove, details kadm.TopicDetails,
 ) (*ReassignmentPlan, error) {

@@ -61,8 +61,8 @@ func brokerResource(id int32) ConfigResource {
 	return ConfigResource{kmsg.ConfigResourceTypeBroker, human.Number(id)}
 }
 
-// throttlesOf returns the throttles that kafka-reassign-partitions would set for these moves. Every existing replica is
-// throttled as a leader, because it may become one, and the new replicas are throttled as followers.
+// throttlesOf returns the replication throttles that kafka-reassign-partitions would set for these moves. Existing
+// replicas get the leader throttle, because any of them may become the leader. New replicas get the follower throttle.
 func throttlesOf(moves []Reassignment, rate int64) throttles {
 	t := throttles{}
 	for _, m := range moves {

@@ -140,7 +140,7 @@ func (cl *Client) WatchController(ctx context.Context) (stop func()) {
 // readQuorum describes the quorum, and waits for an election in progress. It returns ErrNoController if no leader is
 // elected, and kerr.UnsupportedVersion for a cluster without KRaft.
 func (cl *Client) readQuorum(ctx context.Context) (*Quorum, error) {
-	// Without an active controller, a broker would hold the DescribeQuorum request for a minute.
+	// Set a timeout. Without an active controller, a broker takes a minute to respond to DescribeQuorum.
 	requestCtx, cancel := context.WithTimeout(ctx, voterTimeout)
 	defer cancel()
 	for began := time.Now(); ; {

@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-func TestWatchControllerWarnsOfLostMajority(t *testing.T) {
+func TestWatchControllerWarnsWhenQuorumIsLost(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork())
 		client := c.Client()

@@ -44,11 +44,11 @@ func filterTopics(details kadm.TopicDetails, names []string) kadm.TopicDetails {
 	return kept
 }
 
-// partitionLogs holds the offsets and sizes of partitions, as far as they could be read.
+// partitionLogs holds the offsets and sizes of partitions. Values that could not be read are missing.
 type partitionLogs struct {
 	starts, ends kadm.ListedOffsets
-	// leaders maps each partition to the size and compaction status of its leader replica. It has no entry if the
-	// leader did not report them.
+	// leaders maps each partition to the size and compaction status of its leader replica. A partition is missing if
+	// its leader did not report this information.
 	leaders map[kafka.TopicPartition]leaderLog
 }
 

@@ -37,7 +37,7 @@ type DeletedRecords struct {
 	Error     *string `json:"error,omitempty"`
 }
 
-// fail records that deleting the partition's records failed with err. It also adds err to the list failed.
+// fail marks the record deletion for this partition as failed, and appends err to the list of failures.
 func (r *DeletedRecords) fail(err error, failed *failures) {
 	r.Status = StatusFailed
 	r.Error = errorText(err)

@@ -72,15 +72,15 @@ func (cl *Client) ListTransactions(ctx context.Context, req ListTransactionsRequ
 	}), nil
 }
 
-// TransactionDescription is a transaction with the partitions that it has added.
+// TransactionDescription describes a transaction and the partitions that take part in it.
 type TransactionDescription struct {
 	Transaction
 	Partitions []TransactionPartition `json:"partitions"`
 }
 
-// TransactionPartition is a partition of an open transaction. StartOffset is the offset of the transaction's first
-// record, and HeldBack is the number of offsets that read_committed consumers cannot read because of it. Both are nil
-// until the transaction has written to the partition.
+// TransactionPartition is a partition that takes part in an open transaction. StartOffset is the offset of the
+// transaction's first record in the partition. HeldBack is the number of offsets that the transaction blocks for
+// read_committed consumers. Both are nil until the transaction has written to the partition.
 type TransactionPartition struct {
 	Topic       string `json:"topic"`
 	Partition   int32  `json:"partition"`

@@ -62,8 +62,9 @@ func (req AbortHangingRequest) String() string {
 // AbortHangingTransaction writes the abort marker for a hanging transaction (KIP-664). It fails if a coordinator still
 // tracks the transaction.
 //
-// An abort marker ends the producer's current transaction, which could be a newer one if time passed after the check.
-// This operation therefore has no separate planning step. Ask the user for confirmation before calling it.
+// Ask the user for confirmation before calling it, because there is no separate Plan method. An abort marker ends
+// whichever transaction the producer has open. A delay between the check and the write could therefore abort a newer
+// transaction.
 func (cl *Client) AbortHangingTransaction(
 	ctx context.Context, req AbortHangingRequest,
 ) (_ *OpenTransaction, err error) {

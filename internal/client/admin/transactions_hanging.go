@@ -83,10 +83,11 @@ func (cl *Client) openTransactions(
 	return open, failed
 }
 
-// partitionTransactions returns the open transactions of the partitions, each with the transactional ID under which a
-// coordinator tracks it, if any. It queries the partitions both before and after the coordinators, and keeps only
-// transactions that were open both times. This prevents a transaction that has just ended from being reported as
-// hanging.
+// partitionTransactions returns the open transactions of the given partitions. Each result includes the transactional
+// ID, if a transaction coordinator knows the transaction.
+//
+// It queries the partition leaders, then the coordinators, and then the leaders again. It keeps only the transactions
+// that were open both times, so that a transaction that has just ended is not reported as hanging.
 func (cl *Client) partitionTransactions(
 	ctx context.Context, partitions kadm.TopicsSet,
 ) ([]OpenTransaction, failures, error) {

@@ -22,12 +22,12 @@ const (
 	// leaseTimeout limits how long a request waits for its turn to fetch an oversized batch or to compare two topics.
 	leaseTimeout        = 15 * time.Second
 	admissionsPerSecond = 200
-	// largeLeaseTime limits how long a reader may hold the single slot for fetching oversized batches while another
+	// largeLeaseTime limits how long a reader may keep the exclusive lease for fetching oversized batches while another
 	// client waits for it. It is shorter than leaseTimeout, so that the waiting client does not time out.
 	largeLeaseTime = 10 * time.Second
 	// maxComparisons is the maximum number of concurrent topic comparisons. It is 2 so that one client's long
-	// comparison does not block another client. A single slot would need preemption, which would let any client cancel
-	// the comparisons of others.
+	// comparison does not block another client. With a limit of 1, fairness would require letting one client cancel
+	// another client's comparison.
 	maxComparisons = 2
 )
 
@@ -35,8 +35,8 @@ const (
 // safe for concurrent use.
 type Browser struct {
 	quota, admissionRate *rate.Limiter
-	// admissionQueue shares the rate limit for new reads (admissionRate) fairly among clients. The rate limiter alone
-	// is FIFO, so one client could starve the others.
+	// admissionQueue orders waiting reads so that all clients get a fair share of admissionRate, the rate limit for new
+	// reads. The rate limiter alone is FIFO, so one client could starve the others.
 	admissionQueue                           *fair.Pool
 	readers, cpus, largeBatches, comparisons *fair.Pool
 }
@@ -79,12 +79,12 @@ func (b *Browser) Admit(ctx context.Context) error {
 	return err
 }
 
-// compute runs CPU-intensive work, and limits how many such calls run concurrently. It returns the error of work or of
-// ctx.
+// compute runs the CPU-intensive function work, and limits how many such calls run concurrently. It returns the error
+// from work, or the error from ctx.
 //
-// It first waits for a CPU slot, and then until the read throughput quota is no longer exceeded. Slots are shared
-// fairly among clients, so this order also shares the quota fairly. Otherwise one client with many readers could exceed
-// the quota by far and delay all other clients.
+// It first waits for a CPU slot, and only then waits for the read throughput quota. CPU slots are shared fairly among
+// clients, so this order also shares the quota fairly. Otherwise one client with many readers could far exceed the
+// quota and delay all other clients.
 func (b *Browser) compute(ctx context.Context, work func() error) error {
 	lease, err := b.cpus.Acquire(ctx, 1)
 	if err != nil {

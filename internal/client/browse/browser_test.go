@@ -17,7 +17,7 @@ func requestContext(t *testing.T, principal string) context.Context {
 	return fair.NewContext(ctx, fair.Client{Principal: principal, Revoke: revoke})
 }
 
-func TestLargeBatchSlotIsPreemptedOnlyByAnotherClient(t *testing.T) {
+func TestLargeBatchLeaseCannotBeRevokedBySameClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b, slow := New(0), requestContext(t, "eve")
 		_, _ = acquireLease(slow, b.largeBatches)
@@ -36,7 +36,7 @@ func TestLargeBatchSlotIsPreemptedOnlyByAnotherClient(t *testing.T) {
 	})
 }
 
-func TestClientCannotBlockOrPreemptAnotherClientsTopicComparison(t *testing.T) {
+func TestTopicComparisonSlotsAreSharedFairlyBetweenClients(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b, honest := New(0), requestContext(t, "alice")
 		fill := func() {
@@ -59,7 +59,8 @@ func TestOneClientCannotExhaustSharedByteQuota(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := New(fetchSize) // Set the bytes-per-second quota so that it allows one fetch per second.
 		b.cpus = fair.NewPool(fair.Limit{Size: 1})
-		// fetch simulates one fetch of a Reader. It waits for the byte quota and then charges the fetched bytes to it.
+		// fetch simulates one fetch by a Reader. It waits until the byte-rate quota allows the fetch, and then deducts
+		// the fetched bytes from the quota.
 		fetch := func(ctx context.Context) error {
 			if err := pause.For(ctx, time.Until(b.charge(0))); err != nil {
 				return err

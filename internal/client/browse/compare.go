@@ -37,7 +37,7 @@ type Comparison struct {
 	Differences []Difference `json:"differences"`
 }
 
-// Setting is a configuration whose value differs between the two topics.
+// Setting is a topic configuration key whose value differs between the two compared topics.
 type Setting struct {
 	Name  string `json:"name"`
 	Left  string `json:"left"`
@@ -160,9 +160,9 @@ func (c *Comparison) compareSettings(ctx context.Context, sides [2]Side) error {
 	return nil
 }
 
-// keyTable holds the latest record per key of the two topics being compared. To bound memory, it covers only keys whose
-// hash is between first and last. When the table is full, it drops the upper half of that range, which a later pass
-// over the topics compares.
+// keyTable holds the latest record for each key in the two topics being compared. To bound memory, it holds only the
+// keys whose hash is in the range [first, last]. When the table is full, it drops the keys in the upper half of that
+// range. A later pass over the topics compares the dropped keys.
 type keyTable struct {
 	seeds       [2]maphash.Seed
 	first, last uint64

@@ -7,9 +7,8 @@ import (
 	"math"
 )
 
-// Cursor is the position of a reader in one topic, as URL-safe text. It is the Base64 encoding of:
-//
-//	the first 4 bytes of the topic ID | (partition, next offset) as unsigned varints ...
+// Cursor is a reader's position in one topic, encoded as URL-safe Base64. The data consists of the first 4 bytes of the
+// topic ID, followed by pairs of a partition number and its next offset, as unsigned varints.
 type Cursor string
 
 // ErrCursor indicates that a cursor is malformed or belongs to a different topic.

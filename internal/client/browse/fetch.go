@@ -35,7 +35,8 @@ type fetchResult struct {
 // processes it.
 func (r *Reader) advance(timeout time.Duration) error {
 	if len(r.wantsLarge) == 0 {
-		// No oversized batch is pending, so release the slot that allows one reader at a time to fetch such batches.
+		// Only one reader at a time may fetch oversized record batches. This reader has none left to fetch, so it
+		// releases its lease.
 		r.releaseLargeLease()
 	}
 	if !r.query.Follow && r.Remaining() == 0 {
@@ -76,8 +77,9 @@ func (r *Reader) sendFetches(wait time.Duration) {
 		}
 	}
 	for broker, partitions := range wanted {
-		// Only one Fetch per broker may be in flight. Do not send one that would wait for new records while another
-		// partition on that broker still has buffered records, because that partition will soon need the next Fetch.
+		// Only one Fetch per broker may be in flight, and a Fetch at the end of the log blocks until new records
+		// arrive. Do not send such a Fetch while another partition on the same broker still has buffered records. It
+		// would delay that partition's next Fetch.
 		if !r.inFlight[broker] && (behind[broker] || !merging[broker]) {
 			r.sendFetch(broker, partitions, wait)
 		}
@@ -90,8 +92,8 @@ func (r *Reader) sendFetches(wait time.Duration) {
 }
 
 func (r *Reader) sendFetch(broker int32, partitions []*partition, wait time.Duration) {
-	// The broker fills a response in request order. List first the partitions with the oldest timestamps, because
-	// merging records by timestamp needs their data first.
+	// The broker fills a Fetch response in the order of the request. Put the partitions with the oldest timestamps
+	// first, because the merge by timestamp needs their records next.
 	slices.SortStableFunc(partitions, func(a, b *partition) int {
 		return cmp.Compare(a.lastTimestamp, b.lastTimestamp)
 	})
@@ -160,8 +162,8 @@ func (r *Reader) handleResult(a fetchResult) error {
 	return r.handleFailures(failures)
 }
 
-// scanAll scans the records of a Fetch response until the end of the response or of the reader's CPU time slice. It
-// stores partition errors in failures.
+// scanAll scans the records in a Fetch response. It stops early if the reader has used up its CPU time slice. It stores
+// per-partition errors in the failures map.
 func (r *Reader) scanAll(a fetchResult, failures map[*partition]error) error {
 	// Old Fetch versions identify a topic by name, and new versions by ID.
 	type name struct {

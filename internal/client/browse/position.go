@@ -102,8 +102,8 @@ func (p Position) String() string {
 	}
 }
 
-// ForGroup converts p to the franz-go offset at which a consumer group starts in partitions that have no committed
-// offset.
+// ForGroup converts p to a franz-go start offset for a consumer group. The group uses it for partitions that have no
+// committed offset.
 func (p Position) ForGroup() kgo.Offset {
 	switch p.kind {
 	case atEnd:

@@ -20,8 +20,8 @@ import (
 
 // Query describes the records to read. Offsets outside a log are clamped to its start or end.
 type Query struct {
-	// Topic is the topic to read. If Partitions is empty, all partitions are read, including those added later. Reading
-	// resumes at the pagination cursor Cursor if it is set, and otherwise starts at the position From.
+	// Topic is the topic to read. If Partitions is empty, all partitions are read, including those added later. If
+	// Cursor is set, reading resumes there. Otherwise it starts at From.
 	Topic      string
 	Partitions []int32
 	From       Position
@@ -44,8 +44,8 @@ type Query struct {
 }
 
 const (
-	// queueSize is the number of output bytes that a reader buffers in order to merge partitions by timestamp. If large
-	// records or thousands of partitions push the buffer to twice this size, the reader gives up strict timestamp
+	// queueSize is the number of bytes of results that a Reader buffers to merge partitions by timestamp. Large records
+	// or thousands of partitions can overfill the buffer. At twice this size, the Reader stops enforcing timestamp
 	// order.
 	queueSize = 512 << 10
 	// metadataAge is the interval at which a reader refreshes metadata and discovers new partitions.
@@ -70,8 +70,9 @@ type Reader struct {
 	fetchers sync.WaitGroup
 	// notBefore is the earliest time at which the bytes-per-second quota allows the next fetch.
 	notBefore time.Time
-	// Only one reader at a time may fetch batches larger than normalSize. largeLease is not nil while this reader holds
-	// that slot. wantsLarge holds the brokers from which it needs such a batch.
+	// Only one reader at a time may fetch batches larger than normalSize. largeLease is the lease that grants this
+	// right, or nil if this reader does not hold it. wantsLarge is the set of brokers from which this reader needs such
+	// a batch.
 	largeLease *fair.Lease
 	wantsLarge map[int32]bool
 

@@ -77,7 +77,7 @@ func numbered(n int, partitions int32) (records []*kgo.Record, values []string) 
 	return records, values
 }
 
-func TestPagesAreMergedByTimeWithoutGapsOrDuplicates(t *testing.T) {
+func TestPaginationReturnsEachRecordOnceInTimestampOrder(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 7))
 	c := connect(t, New(0), b.Addr())
 	records, want := numbered(5000, 7)
@@ -98,7 +98,7 @@ func TestPagesAreMergedByTimeWithoutGapsOrDuplicates(t *testing.T) {
 	}
 }
 
-func TestReaderHandlesTransactionsAndLargeBatches(t *testing.T) {
+func TestReaderReadsTransactionalAndOversizedBatches(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	writer := b.Client(kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchMaxBytes(2*normalSize),
 		kgo.ProducerBatchCompression(kgo.ZstdCompression()))
@@ -142,7 +142,7 @@ func TestScanSkipsOffsetsRemovedByCompaction(t *testing.T) {
 	}
 }
 
-func TestQueryByKey(t *testing.T) {
+func TestQueryFiltersRecordsByKey(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 2))
 	c := connect(t, New(0), b.Addr())
 	records, _ := numbered(3000, 2)

@@ -16,8 +16,8 @@ import (
 // timeSlice is how long a reader may decode and format records before it yields the CPU to other readers.
 const timeSlice = 50 * time.Millisecond
 
-// scan holds the state of processing one Fetch response. It stops after the duration timeSlice so that other readers
-// get the CPU. The remaining records are fetched again later.
+// scan holds the state for processing one Fetch response. Processing stops when timeSlice has elapsed, so that other
+// readers get CPU time. The unprocessed records are fetched again later.
 type scan struct {
 	*Reader
 	maxDecompressed int

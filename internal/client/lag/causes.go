@@ -15,8 +15,8 @@ const (
 	// recentWindow is the maximum age of the group events that the analysis considers. It is three times the default
 	// max.poll.interval.ms, so that repeated poll timeouts fall into one window.
 	recentWindow = 15 * time.Minute
-	// manyRebalances is the number of rebalances within recentWindow at which a group counts as unstable. It is higher
-	// than the number that a normal start and restart of the consumers cause.
+	// manyRebalances is the number of rebalances within recentWindow at which a group counts as unstable. Starting and
+	// restarting the consumers normally causes fewer rebalances.
 	manyRebalances = 5
 	// manyStarts is the number of consumer restarts at the same offset after which the record at that offset is
 	// diagnosed as a poison record.
@@ -28,7 +28,8 @@ const (
 // cause is a possible reason for lag, with a predicate that selects the partitions it explains.
 type cause struct {
 	matches func(*Partition) bool
-	// describe builds the diagnosis for the partitions that have this cause of lag. They are sorted by descending lag.
+	// describe builds the Finding for the partitions that have this cause of lag. The partitions are passed in order of
+	// descending lag.
 	describe func([]*Partition) Finding
 }
 
@@ -53,8 +54,8 @@ func (q *analysis) causes() []cause {
 	}
 }
 
-// whenBehind returns a predicate that is true if matches is true and the partition is lagging, which means that its
-// oldest unread record is older than q.tolerance.
+// whenBehind returns a predicate that selects the partitions that are lagging and that satisfy the function "matches".
+// A partition is lagging if its oldest unread record is older than q.tolerance.
 func (q *analysis) whenBehind(matches func(*Partition) bool) func(*Partition) bool {
 	return func(p *Partition) bool { return p.waitTime() > q.tolerance && matches(p) }
 }
@@ -74,7 +75,7 @@ func (q *analysis) hasPoisonRecord(p *Partition) bool {
 	}
 	latest := slices.MinFunc(starters, func(a, b observed.Reader) int { return cmp.Compare(a.Start.Ago, b.Start.Ago) })
 	if latest.Start.Ago > recentWindow || latest.Start.Ago-latest.Last.Ago > q.tolerance {
-		return false // This is not a poison record, because the consumer has stopped retrying it or has moved past it.
+		return false // The consumer has stopped retrying the record or has moved past it.
 	}
 	ends := filter(q.departures, func(e observed.Event) bool {
 		return e.Ago < stuck && !isPollTimeout(e) &&
@@ -126,8 +127,8 @@ func (q *analysis) isUnstable() bool {
 		intervals = append(intervals, q.rebalances[i-1].Ago-q.rebalances[i].Ago)
 	}
 	slices.Sort(intervals)
-	// The group is still unstable if the last rebalance is recent compared with the earlier intervals between
-	// rebalances. Ignore the longest interval, which may be the stable period before the trouble began.
+	// The group is still unstable if the time since the last rebalance is at most twice the second-longest interval
+	// between rebalances. The longest interval is ignored, because the group may have been healthy during it.
 	return q.rebalances[n-1].Ago <= 2*intervals[len(intervals)-2]
 }
 
@@ -147,8 +148,8 @@ func (q *analysis) isThrottled(p *Partition) bool {
 	return r != nil && r.Throttle > 0 && r.ThrottledAgo < r.Throttle+q.tolerance
 }
 
-// isStalled reports whether the partition's committed offset has not advanced for longer than q.tolerance. Time before
-// the last change of the assignment does not count.
+// isStalled reports whether the partition's committed offset has not advanced for longer than q.tolerance. The timer
+// restarts whenever the group's partition assignment changes.
 func (q *analysis) isStalled(p *Partition) bool {
 	return min(q.sinceCommit(p), q.assignmentAge) > q.tolerance
 }

@@ -134,7 +134,7 @@ func (q *analysis) rebalancesFinding(ps []*Partition) Finding {
 		Evidence: append(eventEvidence(q.Events), lagEvidence(ps)),
 		Hint:     "A member takes too long between two polls: lower max.poll.records, or raise max.poll.interval.ms.",
 	}
-	// Report members that left as the trigger of the rebalances, if there are any. Joins are less informative, because
+	// Prefer to report departing members as the cause of the rebalances. Join events are less informative, because
 	// members usually rejoin only after another member has left.
 	triggers := filter(q.departures, func(e observed.Event) bool { return e.Ago < recentWindow })
 	if len(triggers) < 2 {
@@ -282,8 +282,8 @@ func (q *analysis) skewFinding(ps []*Partition) Finding {
 func (q *analysis) tooFewMembersFinding(ps []*Partition) Finding {
 	in, out := q.totalRates(q.Partitions)
 	if in < 0.95*out {
-		// The group keeps up overall, so only some partitions lag. Estimate the number of consumers needed from the
-		// rates of those partitions alone.
+		// The group consumes fast enough overall, so the lag is limited to some partitions. Estimate the required
+		// number of consumers from the produce and consume rates of those partitions only.
 		in, out = q.totalRates(ps)
 	}
 	members, partitions := max(1, len(q.Members)), q.topics[ps[0].Topic].partitions

@@ -55,8 +55,8 @@ type Partition struct {
 	// Problem is the reason why no diagnostics are available for the partition, such as an unreachable leader. It is
 	// empty otherwise.
 	Problem string
-	// Producer is the ID of the producer whose open transaction holds back the last stable offset. TransactionalID is
-	// empty if it is unknown.
+	// Producer is the ID of the producer whose open transaction prevents the last stable offset from advancing.
+	// TransactionalID is that producer's transactional ID, or empty if it is unknown.
 	Producer        int64
 	TransactionalID string
 	// Keys holds the number of occurrences of each record key in a sample of the partition's newest records. Sampled is
@@ -118,7 +118,8 @@ type Explanation struct {
 type analysis struct {
 	*Group
 	tolerance time.Duration
-	// rebalances holds the recent rebalance events, and departures holds the events in which a member left.
+	// rebalances holds the group's recent rebalance events. departures holds the events in which a member left the
+	// group.
 	rebalances, departures []observed.Event
 	// assignmentAge is the time since the group's partition assignment last changed.
 	assignmentAge time.Duration

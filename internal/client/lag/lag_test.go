@@ -15,7 +15,8 @@ func at(secondsAgo int, offset int64) observed.Mark {
 	return observed.Mark{Ago: time.Duration(secondsAgo) * time.Second, Offset: offset}
 }
 
-// stuckGroup returns a group whose only member has neither fetched nor committed for two minutes, at offset 100 of 220.
+// stuckGroup returns a consumer group whose only member has neither fetched nor committed for two minutes. The
+// committed offset is 100, and the high watermark is 220.
 func stuckGroup() (*Group, *Partition) {
 	p := &Partition{Topic: "t", Committed: 100, Owner: &worker, Partition: observed.Partition{
 		HighWatermark:    220,

@@ -38,8 +38,9 @@ func (p *Partition) lostOffsets() int64 {
 	return 0
 }
 
-// waitTime returns how long the first unread record has been in the log. It starts from the record's timestamp.
-// Producers can set any timestamp, so it corrects the estimate with the broker's samples of the high watermark.
+// waitTime returns how long the first unread record has been in the log. The initial estimate is the age of the
+// record's timestamp. Because producers can set any timestamp, the estimate is then corrected with the broker's samples
+// of the high watermark.
 func (p *Partition) waitTime() time.Duration {
 	if p.lag() == 0 {
 		return 0

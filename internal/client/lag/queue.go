@@ -8,14 +8,14 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 )
 
-// queueCauses returns the possible causes of a share group's lag, in the order in which they are tested. The tests use
-// the per-record delivery state that the partition leaders keep.
+// queueCauses returns the possible causes of a share group's lag, in the order in which they are checked. The checks
+// use the record delivery state that the partition leaders report.
 func (q *analysis) queueCauses() []cause {
 	return []cause{
 		{func(p *Partition) bool { return p.Problem != "" }, q.unavailableFinding},
 		{func(p *Partition) bool { return p.Owner == nil && !q.subscribes(p.Topic) }, q.noConsumerFinding},
-		// An unassigned partition that reaches this rule has a subscribed member and will be assigned soon. Report its
-		// cause of lag as unknown, not as a missing consumer.
+		// The previous rule handles topics without subscribers. Any other unassigned partition will be assigned soon,
+		// so report its cause of lag as unknown, not as a missing consumer.
 		{q.whenBehind(func(p *Partition) bool { return p.Owner == nil }), q.unknownFinding},
 		{
 			q.whenBehind(func(p *Partition) bool { return p.isRedelivering() && p.Queue.Expired > p.Queue.Released }),
@@ -41,16 +41,19 @@ func (q *analysis) subscribes(topic string) bool {
 	return len(q.Members) > 0 && slices.Contains(q.Topics, topic)
 }
 
-// isRedelivering reports whether a share group is redelivering records: either its oldest record has been delivered
-// more than once, or most deliveries end in a release or a lock timeout. The oldest record alone is not enough, because
-// it is replaced whenever it reaches the delivery limit.
+// isRedelivering reports whether a share group is redelivering records. That is the case if either condition holds:
+//
+//   - The oldest unacknowledged record has been delivered more than once.
+//   - Most deliveries end in a release or a lock timeout. This detects redelivery even if the oldest record has just
+//     been discarded at the delivery limit.
 func (p *Partition) isRedelivering() bool {
 	s := p.Queue
 	return s != nil && (s.Deliveries > 1 || s.Expired+s.Released > s.Accepted+s.Rejected)
 }
 
-// hasStuckRecord reports whether one unacknowledged record holds back a share group. That is the case if a member has
-// acquired the oldest record, and the group has either stopped acknowledging or acknowledged nearly all later records.
+// hasStuckRecord reports whether one unacknowledged record prevents a share group's start offset from advancing. A
+// member must have acquired the oldest unacknowledged record. In addition, the group must have stopped acknowledging,
+// or have acknowledged nearly all later records.
 func (q *analysis) hasStuckRecord(p *Partition) bool {
 	if p.Queue == nil {
 		return false

@@ -8,7 +8,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-func TestExplainShareGroupLag(t *testing.T) {
+func TestExplainIdentifiesCauseOfShareGroupLag(t *testing.T) {
 	for sentence, change := range map[string]func(*Group, *Partition){
 		"With 1 member, the group is processing":        func(*Group, *Partition) {},
 		"The group keeps up: 90 records to acknowledge": func(_ *Group, p *Partition) { p.UnreadAge = time.Second },
@@ -44,7 +44,7 @@ func TestExplainShareGroupLag(t *testing.T) {
 			g.Topics = []string{"jobs"}
 			p.Owner = nil
 			p.Queue = nil
-		}, // In the case above, the member has just joined and has no assignment yet.
+		}, // The entry above models a member that has just joined the group and has no assignment yet.
 		"The group is behind": func(_ *Group, p *Partition) { p.Queue.Accepted = 0 },
 	} {
 		member := observed.NewClient("w", "h")
@@ -60,7 +60,7 @@ func TestExplainShareGroupLag(t *testing.T) {
 	}
 }
 
-func TestExplainHandlesConsumerAndStreamsGroupStates(t *testing.T) {
+func TestLagCauseIsDerivedFromGroupState(t *testing.T) {
 	for state, cause := range map[string]Cause{
 		"Reconciling": Rebalances,
 		"Assigning":   Rebalances,

@@ -237,7 +237,7 @@ func TestProduceStopsAtByteLimit(t *testing.T) {
 	}
 }
 
-func TestConsumeFillsTopicAndReadsItRepeatedly(t *testing.T) {
+func TestConsumeBenchmarkRereadsTopicUntilByteTargetIsReached(t *testing.T) {
 	t.Parallel()
 	b, c := open(t)
 	o := ConsumeOptions{
@@ -258,7 +258,7 @@ func TestConsumeFillsTopicAndReadsItRepeatedly(t *testing.T) {
 	}
 }
 
-func TestConsumeDoesNotFillNonEmptyTopic(t *testing.T) {
+func TestConsumeBenchmarkDoesNotProduceToNonEmptyTopic(t *testing.T) {
 	t.Parallel()
 	b, c := open(t, moldautest.WithTopic("orders", 1))
 	client := b.Client()
@@ -352,7 +352,7 @@ func TestEndToEndLatencyIncludesBrokerPause(t *testing.T) {
 	}
 }
 
-func TestEndToEndRejectsExistingTopic(t *testing.T) {
+func TestEndToEndBenchmarkRejectsExistingTopic(t *testing.T) {
 	t.Parallel()
 	_, c := open(t, moldautest.WithTopic("orders", 1))
 	o := endToEndOptions()
@@ -387,7 +387,7 @@ func TestCompareAlternatesOrderOfClustersBetweenRounds(t *testing.T) {
 	}
 }
 
-func TestCompareErrorNamesRoundAndCluster(t *testing.T) {
+func TestCompareIncludesRoundAndClusterInError(t *testing.T) {
 	t.Parallel()
 	_, a := open(t)
 	broken := errors.New("broken")

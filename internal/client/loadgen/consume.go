@@ -149,9 +149,12 @@ type fetchFrame struct {
 	request       []byte
 	// offsetAt is the byte position of the fetch offset in request.
 	offsetAt int
-	// header is the size of the Fetch response header. errorAt, partitionErrorAt, highWatermarkAt and recordsAt are the
-	// byte positions in the response body of the top-level error code, the partition's error code, the high watermark
-	// and the length of the records.
+	// header is the size of the Fetch response header. The other fields are byte positions in the response body:
+	//
+	//   - errorAt is the position of the top-level error code.
+	//   - partitionErrorAt is the position of the partition's error code.
+	//   - highWatermarkAt is the position of the high watermark.
+	//   - recordsAt is the position of the length prefix of the records.
 	header, errorAt, partitionErrorAt, highWatermarkAt, recordsAt int
 	// compact is true if the Fetch response uses the flexible encoding, in which the length of the records is a varint.
 	compact bool
@@ -186,8 +189,8 @@ func newFetchFrame(t *topic, partition int32, version int16, start int64, fetchB
 	return f
 }
 
-// findLayout determines the byte position of each field in a Fetch response. It encodes two responses that differ only
-// in that field and finds the first byte that differs.
+// findLayout determines the byte positions of the fields in an encoded Fetch response. For each field, it encodes two
+// responses that differ only in that field, and takes the position of the first differing byte.
 func (f *fetchFrame) findLayout(t *topic) {
 	encode := func(change func(*kmsg.FetchResponse, *kmsg.FetchResponseTopicPartition)) []byte {
 		resp := kmsg.NewPtrFetchResponse()

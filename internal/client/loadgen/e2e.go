@@ -21,9 +21,9 @@ type EndToEndOptions struct {
 	Window Window `json:"window"`
 	// Rate is the total number of records per second across all producers.
 	Rate float64 `json:"rate"`
-	// Producers is the number of producers. A producer sends each record at its scheduled time (linger.ms=0) and has up
-	// to InFlight unacknowledged requests. Records that become due while it waits are sent as one batch, as in real
-	// clients.
+	// Producers is the number of producers. Each producer sends a record at its scheduled time (linger.ms=0), and has
+	// up to InFlight unacknowledged requests. While a producer waits for a response, it collects new records into one
+	// batch, as real clients do.
 	Producers int `json:"producers"`
 	InFlight  int `json:"inFlight"`
 	// Consumers is the number of consumers. They divide the partitions among themselves, and each has one Fetch request
@@ -276,7 +276,8 @@ func newE2EConsumer(e *endToEnd, conn *Conn, i, n int) *e2eConsumer {
 	return f
 }
 
-// assign selects, for consumer i of n, a share of the partitions of the leader that it is connected to.
+// assign assigns partitions to this consumer, which is number i of n. Each consumer is connected to one broker. The
+// consumers of a broker divide the partitions that it leads among themselves.
 func (f *e2eConsumer) assign(i, n int) {
 	leaders := f.topic.leaders
 	rank, of := i/len(leaders), (n-i%len(leaders)+len(leaders)-1)/len(leaders)

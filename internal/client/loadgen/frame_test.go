@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-func TestBatchesFillTheBatchSize(t *testing.T) {
+func TestGeneratedBatchHoldsAsManyRecordsAsFit(t *testing.T) {
 	for _, test := range []struct {
 		name                  string
 		recordSize, batchSize int
@@ -64,7 +64,7 @@ func testTopic() *topic {
 	}
 }
 
-func TestProduceFramesWriteToEveryPartitionOnce(t *testing.T) {
+func TestPreEncodedProduceRequestsCoverEachPartitionOnce(t *testing.T) {
 	b := newBatch(10, 0, 0)
 	for _, perRequest := range []int{0, 1, 2, 3, 5, 9} {
 		written := map[int32]int{}

@@ -65,7 +65,7 @@ func (s *shard) count(c counts) {
 func (s *shard) observe(latency time.Duration) {
 	units := min(max(int64(latency/latencyUnit), 1), int64(latencyMax/latencyUnit))
 	s.mu.Lock()
-	_ = s.hist.RecordValue(units) // RecordValue cannot fail because units is within the histogram's range.
+	_ = s.hist.RecordValue(units) // This cannot fail, because units was clamped to the histogram's range.
 	s.mu.Unlock()
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Schema identifies the JSON format of a Result. It changes whenever the meaning of a field changes.
+// Schema is the version identifier of the JSON format of a Result. It changes whenever the meaning of a field changes.
 const Schema = "moldau-bench/1"
 
 // These constants are the values of Result.Scenario.

@@ -122,9 +122,9 @@ func (r *run) spend(n int) bool {
 	return r.phase.Load() != ended && r.bytesLeft.Add(-int64(n)) > -int64(n)
 }
 
-// inWindow reports whether a request with the scheduled send time due falls into the measurement period. A fixed-rate
-// run counts such a request even if the response arrives after that period, because dropping late responses would hide
-// the worst latencies.
+// inWindow reports whether due, the scheduled send time of a request, is within the measurement period. A fixed-rate
+// benchmark counts such a request even if its response arrives after the period. Dropping late responses would hide the
+// worst latencies.
 func (r *run) inWindow(due time.Duration) bool {
 	return r.phase.Load() != warming && due >= time.Duration(r.measureStart.Load())
 }
@@ -169,8 +169,9 @@ func (r *run) recordDelay(late time.Duration) {
 	}
 }
 
-// execute runs the worker goroutines for the warm-up and measurement phases. Workers must return when the run is
-// stopped, and an error from any of them stops it. If outer is canceled, the run ends early and keeps its measurements.
+// execute runs the benchmark's worker goroutines through the warm-up and measurement phases. Workers must return when
+// the benchmark stops. An error from any worker stops the benchmark. If the context outer is canceled, the benchmark
+// ends early and keeps its measurements.
 func (r *run) execute(outer context.Context, workers []func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(outer)
 	defer cancel()

@@ -40,10 +40,10 @@ func TestWarmupIsNotCounted(t *testing.T) {
 	})
 }
 
-// TestOpenLoopCountsDelayedRequests checks the correction for coordinated omission. A server pause delays all requests
+// TestFixedRateRunCountsLateReplies checks the correction for coordinated omission. A server pause delays all requests
 // that are scheduled during it. The run must count all of them, including those that complete after the end of the
 // measurement.
-func TestOpenLoopCountsDelayedRequests(t *testing.T) {
+func TestFixedRateRunCountsLateReplies(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRun(Window{Duration: 2 * time.Second}, 0, openLoop, noUsage)
 		worker := func(context.Context) error {

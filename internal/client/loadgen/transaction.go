@@ -36,7 +36,8 @@ type transactor struct {
 	sequences map[*frame]int32
 }
 
-// newTransactor initializes a transactional ID and locates the copies of batch b in frames. The caller must close the
+// newTransactor sets up a transactional producer. It sends InitProducerId for the transactional ID, and finds the
+// record batches (copies of b) inside the pre-encoded Produce requests in frames. The caller must close the
 // transactor's connection to the coordinator.
 func (c *Cluster) newTransactor(
 	ctx context.Context, id string, length time.Duration, frames []frame, b batch,

@@ -8,8 +8,8 @@ type usage struct {
 	rss int64
 }
 
-// since returns the CPU time used between the earlier sample from and the sample u. The resident memory is copied from
-// u.
+// since returns the CPU time that was used between an earlier sample and u. The resident memory in the result is that
+// of u.
 func (u usage) since(from usage) usage {
 	return usage{cpu: u.cpu - from.cpu, own: u.own - from.own, rss: u.rss}
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestListenerFindsProcessByPort(t *testing.T) {
+func TestProcessIsFoundByListeningPort(t *testing.T) {
 	for _, addr := range []string{"127.0.0.1:0", "[::1]:0", ":0"} {
 		l, err := net.Listen("tcp", addr)
 		if err != nil {

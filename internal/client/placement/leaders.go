@@ -54,9 +54,9 @@ type leaderMove struct {
 	from      int32
 }
 
-// shiftLeader transfers one preferred leadership from a broker to another that leads at least two fewer partitions, and
-// reports whether that was possible. If the two brokers have no partition in common, it uses a breadth-first search to
-// find a chain of transfers through other brokers.
+// shiftLeader moves the preferred leadership of one partition to a less loaded broker, and reports whether it
+// succeeded. The receiving broker must lead at least two fewer partitions than the giving broker. If the two brokers
+// share no partition, a breadth-first search finds a chain of such moves through other brokers.
 func (p *plan) shiftLeader(
 	partitions []int, counts load, allowed func(i int, to int32) bool, lead func(i int, to int32),
 ) bool {

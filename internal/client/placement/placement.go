@@ -75,7 +75,7 @@ func Balance(c Cluster) []Change {
 	return p.changes()
 }
 
-// load counts replicas or leaders per broker.
+// load maps a broker ID to the number of replicas, or of partition leaders, on that broker.
 type load map[int32]int
 
 // plan holds the original and the proposed assignment while a reassignment is computed.

@@ -167,8 +167,8 @@ func TestBalanceRandomClusters(t *testing.T) {
 				count[id]++
 			}
 		}
-		// The replica counts of the brokers may differ by one. Their leader counts may differ by two, because leaders
-		// are also balanced within each topic.
+		// After balancing, the number of replicas per broker may differ by at most one. The number of leaders per
+		// broker may differ by two, because leaders are also balanced within each topic.
 		for what, l := range map[string]load{"replicas": count, "leaders": leaders} {
 			low, high := l[0], l[0]
 			for _, b := range c.Brokers {
@@ -183,7 +183,7 @@ func TestBalanceRandomClusters(t *testing.T) {
 
 func BenchmarkBalance(b *testing.B) {
 	c := Cluster{Brokers: brokers("1/a 2/b 3/c 4/a 5/b 6/c")}
-	for i := range int32(10_000) { // All replicas start on the first three brokers.
+	for i := range int32(10_000) { // The cluster starts unbalanced, with all replicas on brokers 1 to 3.
 		c.Partitions = append(c.Partitions, Partition{
 			Topic:    fmt.Sprint("t", i/10),
 			ID:       i % 10,

@@ -19,8 +19,8 @@ const (
 	all      = kmsg.ACLOperationAll
 )
 
-// clients lists sample client addresses. hosts maps each value of an ACL's host field to the addresses that it must
-// match.
+// clients lists sample client IP addresses. hosts maps each ACL host pattern to the sample addresses that the pattern
+// must match.
 var (
 	clients = []string{"10.0.0.1", "10.1.0.1", "0:0:0:0:0:0:0:1"}
 	hosts   = map[string][]string{
@@ -56,7 +56,7 @@ func decideByLinearScan(acls []Binding, allowIfNoACL bool, a Action) bool {
 
 func drawOneOf[T any](t *rapid.T, of ...T) T { return rapid.SampledFrom(of).Draw(t, "") }
 
-func TestIndexMatchesLinearScan(t *testing.T) {
+func TestACLIndexGivesSameDecisionsAsLinearScan(t *testing.T) {
 	names := []string{"a", "ab", "abc", "b", "*"}
 	proptest.Check(t, func(t *rapid.T) {
 		acls := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) Binding {

@@ -87,8 +87,8 @@ func (p *patterns) decide(a *Action, name string, patternType kmsg.ACLResourcePa
 	return d
 }
 
-// decideAny decides whether the action is allowed on at least one resource of the type. That requires a matching ALLOW
-// ACL whose resources are not all covered by a DENY ACL.
+// decideAny decides whether the action is allowed on at least one resource of the requested type. There must be a
+// matching ALLOW ACL, and at least one of its resources must not be covered by a DENY ACL.
 func (p *patterns) decideAny(a *Action) Decision {
 	d := p.decide(a, "", Prefixed)
 	if d.Rule != nil {
@@ -102,7 +102,8 @@ func (p *patterns) decideAny(a *Action) Decision {
 	return d
 }
 
-// apply updates the decision with the ACLs of one more pattern. A DENY ACL takes precedence over an ALLOW ACL.
+// apply updates the authorization decision with the ACLs of one matching resource pattern. A DENY ACL takes precedence
+// over an ALLOW ACL.
 func (d *Decision) apply(acls principals, a *Action) {
 	if acls == nil {
 		return

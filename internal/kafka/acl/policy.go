@@ -84,16 +84,16 @@ func (d Decision) String() string {
 	}
 }
 
-// Hint returns a command that removes the cause of a denial. The command is safe to paste into a shell, even if a
-// client chose malicious names.
+// Hint returns a moldau command that changes the ACLs so that the denied action is no longer blocked for that reason.
+// The command is safe to paste into a shell, even if a client chose malicious names.
 func (a Action) Hint(d Decision) string {
 	if d.Rule != nil {
 		return "moldau acls remove --deny " + d.Rule.arguments()
 	}
 	b := Binding{Pattern{a.Resource.Name, a.Resource.Type, Literal}, a.Principal, Wildcard, a.Operation, Allow}
 	if a.Resource.Any || b.Name == Wildcard {
-		// Use a placeholder in the suggested command. An ACL for the name "*" would grant access to all resources, even
-		// if the client only requested a topic with that name.
+		// Suggest the placeholder NAME instead of "*". A client can request a topic that is literally named "*", but an
+		// ACL for that name would grant access to all topics.
 		b.Name = "NAME"
 	}
 	return "moldau acls allow " + b.arguments()

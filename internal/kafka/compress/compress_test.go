@@ -103,7 +103,7 @@ func TestDecompressEnforcesSizeLimit(t *testing.T) {
 
 // The size limit must hold for a zstd frame that has no content size, and a frame with a wrong content size must be
 // rejected.
-func TestZstdMissingOrWrongContentSize(t *testing.T) {
+func TestZstdDecompressionDoesNotTrustDeclaredContentSize(t *testing.T) {
 	t.Parallel()
 	bomb := make([]byte, testtier.Pick(16<<20, 64<<20))
 	var stream bytes.Buffer
@@ -148,7 +148,7 @@ func TestDecompressConcatenatedZstdFrames(t *testing.T) {
 	}
 }
 
-func TestGzipMultipleMembersAndTrailingBytes(t *testing.T) {
+func TestGzipReadsConcatenatedStreamsAndIgnoresTrailingBytes(t *testing.T) {
 	t.Parallel()
 	member := func(s string) []byte {
 		compressed, err := Compress(nil, Gzip, DefaultLevel, []byte(s))

@@ -33,7 +33,8 @@ var (
 )
 
 func compressLZ4(dst []byte, level int, src []byte) []byte {
-	// Like Kafka's Java client, use the fast compressor only for the default level.
+	// Like Kafka's Java client, use LZ4's fast mode for the default level and its high-compression mode for all other
+	// levels.
 	var compressBlock func(src, dst []byte) (int, error)
 	if level == DefaultLevel || level == LZ4DefaultLevel {
 		c := lz4Fast.Get().(*lz4.Compressor)

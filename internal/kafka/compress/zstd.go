@@ -86,8 +86,8 @@ func decompressZstd(dst, src []byte, maxSize int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Raise the decoder's limit to the window size, because it rejects a frame with a larger window even if the content
-	// is small.
+	// The decoder's memory limit must be at least the zstd window size. Otherwise the decoder rejects the frame, even
+	// if the decompressed data is small.
 	bound := max(maxSize, window)
 	z, ok := zstdDecoders.Get().(*zstdDecoder)
 	if !ok {

@@ -36,7 +36,7 @@ type Broker struct {
 
 	LogDirs      []string // log.dirs, or log.dir
 	CordonedDirs []string // cordoned.log.dirs, with "*" expanded
-	MetadataDir  string   // metadata.log.dir, or the first log dir
+	MetadataDir  string   // metadata.log.dir; defaults to the first entry of LogDirs
 
 	Voters           []Voter  // controller.quorum.voters
 	BootstrapServers []string // controller.quorum.bootstrap.servers

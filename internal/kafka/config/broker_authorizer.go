@@ -83,7 +83,7 @@ var auditKeys = []Key{
 // AuthorizerSettings holds the values of the authorizer and audit log keys.
 type AuthorizerSettings struct {
 	HasAuthorizer          bool          // authorizer.class.name
-	EarlyStartListeners    []string      // early.start.listeners, or else controller.listener.names
+	EarlyStartListeners    []string      // early.start.listeners; defaults to controller.listener.names
 	AuditFile              string        // moldau.audit.file
 	AuditTopic             string        // moldau.audit.topic
 	AuditMaxBytes          int64         // moldau.audit.max.bytes

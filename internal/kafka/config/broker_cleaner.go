@@ -98,8 +98,8 @@ var cleanerKeys = []Key{
 	},
 }
 
-// CleanerSettings holds the values of the log cleaner keys. Each field is named after its key. Negative durations are
-// preserved.
+// CleanerSettings holds the log cleaner settings. Each field is named after its configuration key. Negative durations
+// are not clamped to zero.
 type CleanerSettings struct {
 	LogCleanerThreads             int           // log.cleaner.threads
 	LogCleanerDedupeBufferSize    int64         // log.cleaner.dedupe.buffer.size

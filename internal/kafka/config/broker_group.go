@@ -518,8 +518,8 @@ var groupCoordinatorKeys = []Key{
 	},
 }
 
-// GroupCoordinatorSettings holds the values of the group coordinator keys. Each field is named after its key. Negative
-// durations are preserved.
+// GroupCoordinatorSettings holds the group coordinator settings. Each field is named after its configuration key.
+// Negative durations are not clamped to zero.
 type GroupCoordinatorSettings struct {
 	GroupCoordinatorThreads              int           // group.coordinator.threads
 	GroupCoordinatorBackgroundThreads    int           // group.coordinator.background.threads
@@ -539,7 +539,7 @@ type GroupCoordinatorSettings struct {
 	GroupMaxSize                         int           // group.max.size
 
 	GroupConsumerMaxSize                  int           // group.consumer.max.size
-	GroupConsumerAssignors                []string      // group.consumer.assignors: uniform, range
+	GroupConsumerAssignors                []string      // group.consumer.assignors, as short names such as "uniform"
 	GroupConsumerMigrationPolicy          string        // group.consumer.migration.policy, in lower case
 	GroupConsumerRegexRefreshInterval     time.Duration // group.consumer.regex.refresh.interval.ms
 	GroupShareMaxSize                     int           // group.share.max.size

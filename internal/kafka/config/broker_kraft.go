@@ -193,8 +193,8 @@ var kraftKeys = []Key{
 	},
 }
 
-// KRaftSettings holds the values of the KRaft keys. Each field is named after its key. Negative durations are
-// preserved.
+// KRaftSettings holds the KRaft settings. Each field is named after its configuration key. Negative durations are not
+// clamped to zero.
 type KRaftSettings struct {
 	InitialBrokerRegistrationTimeout          time.Duration // initial.broker.registration.timeout.ms
 	BrokerHeartbeatInterval                   time.Duration // broker.heartbeat.interval.ms

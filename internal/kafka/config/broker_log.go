@@ -221,7 +221,8 @@ var logKeys = []Key{
 	},
 }
 
-// LogSettings holds the values of the log keys. Each field is named after its key. Negative durations are preserved.
+// LogSettings holds the settings for partition logs. Each field is named after its configuration key. Negative
+// durations are not clamped to zero.
 type LogSettings struct {
 	NumPartitions                         int           // num.partitions
 	LogRetentionCheckInterval             time.Duration // log.retention.check.interval.ms

@@ -108,8 +108,8 @@ var networkKeys = []Key{
 	},
 }
 
-// NetworkSettings holds the values of the network keys. Each field is named after its key. Negative durations are
-// preserved.
+// NetworkSettings holds the network settings. Each field is named after its configuration key. Negative durations are
+// not clamped to zero.
 type NetworkSettings struct {
 	SocketSendBufferBytes               int           // socket.send.buffer.bytes
 	SocketReceiveBufferBytes            int           // socket.receive.buffer.bytes

@@ -136,8 +136,8 @@ var replicationKeys = []Key{
 	},
 }
 
-// ReplicationSettings holds the values of the replication keys. Each field is named after its key. Negative durations
-// are preserved.
+// ReplicationSettings holds the replication settings. Each field is named after its configuration key. Negative
+// durations are not clamped to zero.
 type ReplicationSettings struct {
 	DefaultReplicationFactor               int           // default.replication.factor
 	ReplicaLagTimeMax                      time.Duration // replica.lag.time.max.ms

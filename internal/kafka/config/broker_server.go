@@ -155,8 +155,8 @@ var serverKeys = []Key{
 	},
 }
 
-// ServerSettings holds the values of the general server keys. Each field is named after its key. Negative durations are
-// preserved.
+// ServerSettings holds the general server settings. Each field is named after its configuration key. Negative durations
+// are not clamped to zero.
 type ServerSettings struct {
 	NumReplicaAlterLogDirsThreads        int           // num.replica.alter.log.dirs.threads; 0 if the key is not set.
 	RequestTimeout                       time.Duration // request.timeout.ms

@@ -190,8 +190,8 @@ var shareKeys = []Key{
 	},
 }
 
-// ShareSettings holds the values of the share group and share coordinator keys. Each field is named after its key.
-// Negative durations are preserved.
+// ShareSettings holds the share group and share coordinator settings. Each field is named after its configuration key.
+// Negative durations are not clamped to zero.
 type ShareSettings struct {
 	ShareCoordinatorStateTopicNumPartitions     int   // share.coordinator.state.topic.num.partitions
 	ShareCoordinatorStateTopicReplicationFactor int16 // share.coordinator.state.topic.replication.factor

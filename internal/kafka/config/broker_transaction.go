@@ -95,8 +95,8 @@ var transactionKeys = []Key{
 	},
 }
 
-// TransactionSettings holds the values of the producer and transaction keys. Each field is named after its key.
-// Negative durations are preserved.
+// TransactionSettings holds the broker settings for idempotent producers and transactions. Each field is named after
+// its configuration key. Negative durations are not clamped to zero.
 type TransactionSettings struct {
 	TransactionStateLogMinISR               int           // transaction.state.log.min.isr
 	TransactionStateLogReplicationFactor    int16         // transaction.state.log.replication.factor

@@ -55,8 +55,9 @@ func newDescriber(static *Static, dynDefault, dynBroker map[string]string) *desc
 	}
 }
 
-// synonyms returns the DescribeConfigs synonyms of a broker key in order of precedence. As in Kafka, the list starts at
-// the first entry whose key is name itself. For example, it is empty for log.roll.ms if only log.roll.hours is set.
+// synonyms returns the DescribeConfigs synonyms of a broker key in order of precedence. As in Kafka, entries that come
+// before the first entry for the requested key are dropped. For example, the result for log.roll.ms is empty if only
+// log.roll.hours is set.
 func (d *describer) synonyms(name string, sensitive bool) []Synonym {
 	var out []Synonym
 	names := brokerSynonyms(name, true)

@@ -10,7 +10,7 @@ import (
 // loadDifferences lists the test cases in which Moldau deliberately differs from Kafka. It maps a server.properties
 // line to Moldau's expected result: "OK" or an error message.
 var loadDifferences = map[string]string{
-	// Moldau accepts 0.0.0.0 without advertised.listeners (see fillAdvertised).
+	// Unlike Kafka, Moldau accepts a listener on 0.0.0.0 even if advertised.listeners is not set (see fillAdvertised).
 	"listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://:9093": "OK",
 	// Listener names are case-insensitive in Moldau.
 	"controller.listener.names=controller": "OK",

@@ -105,8 +105,8 @@ func (l *loader) warnUnusedOverrides(b *Broker) {
 	}
 }
 
-// unusedOverrideReason returns the reason why a listener override has no effect. It returns "" if the key has an effect
-// or is not a listener override.
+// unusedOverrideReason explains why a per-listener setting (listener.name.<listener>.<key>) has no effect. It returns
+// "" if the setting has an effect or is not a per-listener setting.
 func unusedOverrideReason(name string, listeners []string) string {
 	const jaas, forMechanism = "sasl.jaas.config", "it must be set as " +
 		"listener.name.<listener>.<mechanism>.sasl.jaas.config"

@@ -170,14 +170,14 @@ type HTTP struct {
 type MaskedField struct {
 	// Topics is a pattern for topic names, in the syntax of path.Match.
 	Topics string
-	// Path locates the field to mask within a record. Its first element is "key", "value" or "headers". "headers" is
-	// followed by a single header name.
+	// Path locates the field to mask within a record. The first element is "key", "value" or "headers". For "headers",
+	// the second and last element is the header name.
 	Path []string
 }
 
 func httpSettings(v values, raw map[string]string) HTTP {
-	// The ports of the individual HTTP services, such as the REST proxy, follow moldau.http.listener by default: they
-	// are disabled if it is disabled, and ephemeral if it is ephemeral.
+	// By default, each HTTP service, such as the REST proxy, follows moldau.http.listener. If that listener is
+	// disabled, the service is disabled too. If that listener has port 0, the service also gets an ephemeral port.
 	port := func(key string) string {
 		switch _, set := raw[key]; {
 		case !set && v.text("moldau.http.listener") == "":

@@ -30,7 +30,7 @@ func (l *loader) adaptToJoin() {
 	l.joins = true
 	defaults := map[string]string{"process.roles": "broker", "listeners": "PLAINTEXT://:9092"}
 	if allLoopback {
-		// The cluster to join runs on this machine, so the default ports are probably in use. Use ephemeral ports.
+		// This node joins a cluster on the same machine, so the default ports are probably in use. Use ephemeral ports.
 		defaults["listeners"] = "PLAINTEXT://localhost:0"
 		defaults["moldau.http.listener"] = "localhost:0"
 	}
@@ -46,9 +46,11 @@ func (l *loader) adaptToJoin() {
 	}
 }
 
-// isOwnController reports whether the bootstrap address server unambiguously refers to this node's controller listener.
-// Port 0 matches any port. The function does not use DNS: a name shared by all controllers can resolve to this node
-// alone while the others are down.
+// isOwnController reports whether server, a quorum bootstrap address, unambiguously refers to this node's controller
+// listener. Port 0 matches any port.
+//
+// It does not resolve host names. A DNS name for all controllers may resolve to this node alone while the other
+// controllers are down.
 func (l *loader) isOwnController(server string) bool {
 	host, port, ok := ParseHostPort(server)
 	own, listens := l.controllerListener()
@@ -71,8 +73,8 @@ func (l *loader) isOwnController(server string) bool {
 	case sameHost(own), host == "", isWildcard(host):
 		return true
 	case port == advertisedPort && slices.ContainsFunc(advertised, sameHost):
-		// Require the port to match as well as the advertised host, because another port on that host may be mapped to
-		// a different container.
+		// A matching advertised host is not enough, so the port must match too. Another port on the same host may be
+		// mapped to a different container.
 		return true
 	case isLoopback(host):
 		return own.isWildcard() || isLocalhost(host) && isLocalhost(own.Host)

@@ -40,7 +40,7 @@ func (i Importance) String() string {
 type Dynamic int8
 
 const (
-	// ReadOnly keys are read only at startup.
+	// ReadOnly keys cannot be updated dynamically. A change requires a restart.
 	ReadOnly Dynamic = iota
 	// PerBroker keys can be altered for one broker.
 	PerBroker

@@ -83,7 +83,7 @@ func TestNearestSuggestsKeyForTypo(t *testing.T) {
 }
 
 // A name of one or two letters must not match a candidate with which it shares no letter.
-func TestTypoSuggestionsForShortNames(t *testing.T) {
+func TestShortNameIsNotMatchedToUnrelatedSuggestion(t *testing.T) {
 	for name, want := range map[string]string{"x": "", "ab": "a", "qq": "", "orde": "orders"} {
 		if got, _ := Nearest(name, slices.Values([]string{"a", "b", "orders"})); got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)

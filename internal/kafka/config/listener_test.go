@@ -63,7 +63,7 @@ func TestParseListeners(t *testing.T) {
 	}
 }
 
-func TestListenersOnAllInterfaces(t *testing.T) {
+func TestWildcardListenerAdvertisesDetectedHostName(t *testing.T) {
 	s, _, err := Load(Sources{
 		Hostname:  host,
 		Overrides: []string{"listeners=PLAINTEXT://:9092,CONTROLLER://0.0.0.0:9093"},
@@ -86,7 +86,8 @@ func TestListenersOnAllInterfaces(t *testing.T) {
 			t.Errorf("HostFor(%s) = %s, want %s", local, got, want)
 		}
 	}
-	// An explicitly configured host is advertised to loopback clients too.
+	// If the advertised host is configured explicitly, clients that connect through the loopback interface receive it
+	// too.
 	l.Derived = false
 	if got := l.HostFor(netip.MustParseAddr("127.0.0.1")); got != "box" {
 		t.Errorf("HostFor(127.0.0.1) = %s, want box", got)

@@ -15,7 +15,8 @@ import (
 // Sources specifies where Load reads a node's configuration. In increasing order of precedence, the sources are
 // Defaults, File, Properties, Environ and Overrides.
 type Sources struct {
-	// Defaults is used only if neither File nor Properties is set. If it is nil, Load uses Defaults().
+	// Defaults holds the base configuration for a node that has neither File nor Properties. If it is nil, Load calls
+	// the package's Defaults function.
 	Defaults map[string]string
 	// File is the path of a server.properties file, or empty for no file.
 	File string
@@ -196,7 +197,7 @@ func (l *loader) adaptDefaults() {
 	}
 }
 
-// isExplicit reports whether a key was set explicitly and not by the defaults.
+// isExplicit reports whether the user set the configuration key, as opposed to it having a default value.
 func (l *loader) isExplicit(name string) bool { return l.origins[name] != "" }
 
 func (l *loader) list(name string) []string { return splitList(javaTrim(l.explicit[name])) }
@@ -440,8 +441,8 @@ func (l *loader) checkRequired() {
 		l.fail(l.zookeeperError(), "process.roles", "node.id", "controller.listener.names",
 			"controller.quorum.bootstrap.servers")
 		if l.explicit["listeners"] == "" {
-			// Suppress further errors about the key "listeners", because the error about ZooKeeper mode already
-			// suggests a value for it.
+			// Suppress further errors about the missing "listeners" setting. The error that rejects the ZooKeeper
+			// configuration already suggests a value.
 			l.invalidKeys["listeners"] = true
 		}
 		return
@@ -484,8 +485,8 @@ func (l *loader) zookeeperError() error {
 			key, value, _ := strings.Cut(line, "=")
 			name := strings.TrimPrefix(l.origins[key], originVariable)
 			if sets, ok := EnvironmentKey(name); !ok || sets != key {
-				// The user has no environment variable for this key, so build its name from the key. This includes a
-				// node.id whose value was copied from KAFKA_BROKER_ID.
+				// No existing environment variable sets this key, so derive a variable name from the key. This also
+				// applies to node.id if its value was copied from KAFKA_BROKER_ID.
 				name = strings.TrimSuffix(variable, "ZOOKEEPER_CONNECT") +
 					strings.ToUpper(strings.ReplaceAll(key, ".", "_"))
 			}

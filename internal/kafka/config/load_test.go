@@ -43,7 +43,7 @@ func TestDefaultConfigurationIsValid(t *testing.T) {
 	}
 }
 
-func TestDefaultsAdaptToOverrides(t *testing.T) {
+func TestSingleNodeDefaultsFollowExplicitSettings(t *testing.T) {
 	for _, c := range []struct {
 		overrides []string
 		name      string
@@ -157,7 +157,7 @@ func TestEnvironmentVariablesMapToConfigKeys(t *testing.T) {
 }
 
 // Bitnami's image uses the prefix KAFKA_CFG_ and its own variable for the cluster ID.
-func TestBitnamiEnvironmentVariables(t *testing.T) {
+func TestLoadAcceptsBitnamiEnvironmentVariables(t *testing.T) {
 	s, warnings, err := Load(Sources{Environ: []string{
 		"KAFKA_CFG_PROCESS_ROLES=broker,controller", "KAFKA_CFG_NODE_ID=7",
 		"KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=7@localhost:9093",
@@ -196,7 +196,7 @@ func TestCompleteEnvironmentConfigDisablesSingleNodeDefaults(t *testing.T) {
 	}
 }
 
-func TestLoadErrorMessages(t *testing.T) {
+func TestLoadErrorsIncludeLocationAndHint(t *testing.T) {
 	for _, c := range []struct{ add, want string }{
 		{
 			"num.io.threads=0", "Invalid value 0 for configuration num.io.threads: " +
@@ -393,7 +393,7 @@ func TestSecretsStayOutOfErrors(t *testing.T) {
 	}
 }
 
-func TestLoadWarnings(t *testing.T) {
+func TestLoadWarnsAboutUnknownAndIneffectiveKeys(t *testing.T) {
 	for _, c := range []struct{ add, want string }{
 		{
 			"zookeeper.connect=localhost:2181",
@@ -586,7 +586,7 @@ func TestControllerListenerIsDerivedFromClientListener(t *testing.T) {
 
 // The settings that Load suggests in its error about a ZooKeeper-mode configuration must form a valid KRaft
 // configuration.
-func TestConfigurationWithZooKeeperIsTranslated(t *testing.T) {
+func TestErrorForZooKeeperPropertiesSuggestsKRaftProperties(t *testing.T) {
 	old := map[string]string{
 		"broker.id":         "3",
 		"listeners":         "PLAINTEXT://localhost:9192",
@@ -610,7 +610,7 @@ func TestConfigurationWithZooKeeperIsTranslated(t *testing.T) {
 
 // If the environment configures ZooKeeper mode, Load fails and suggests replacement variables. Applying them must give
 // a valid KRaft configuration, even if advertised.listeners is set and listeners is not.
-func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
+func TestErrorForZooKeeperEnvironmentSuggestsKRaftVariables(t *testing.T) {
 	for _, prefix := range []string{"KAFKA_", "KAFKA_CFG_"} {
 		old := []string{
 			prefix + "BROKER_ID=3", prefix + "ZOOKEEPER_CONNECT=zookeeper:2181",
@@ -656,7 +656,7 @@ func TestPastedPrivateKeyIsNotLoggedOrDescribed(t *testing.T) {
 	}
 }
 
-func TestSecretFileEnvironmentVariables(t *testing.T) {
+func TestEnvironmentVariablesLoadSecretsFromFiles(t *testing.T) {
 	s, warnings, err := Load(Sources{
 		ReadFile: files(map[string]string{"/etc/kafka/secrets/creds": "secret\n"}),
 		Environ: []string{

@@ -56,7 +56,7 @@ func ReadProperties(text []byte) (map[string]string, error) {
 type lineScanner struct {
 	text   []byte
 	pos    int
-	number int // number counts the physical lines read so far.
+	number int // number is the number of lines read so far, including continuation lines.
 
 	line []byte
 	// start is the 1-based line number at which the current property starts. A property may span several lines.

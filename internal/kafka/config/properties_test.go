@@ -64,7 +64,7 @@ func TestParsePropertiesMatchesJava(t *testing.T) {
 	}
 }
 
-func TestParsePropertiesLineNumbers(t *testing.T) {
+func TestParsePropertiesReportsLineNumbers(t *testing.T) {
 	list, err := parseProperties([]byte("# one\n\na=1,\\\n  2\n\rb=3\r\nc=4"))
 	want := []property{{"a", "1,2", 3}, {"b", "3", 6}, {"c", "4", 7}}
 	if diff := cmp.Diff(want, list); err != nil || diff != "" {

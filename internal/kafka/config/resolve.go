@@ -48,8 +48,8 @@ func applicableEntries(dynamic map[string]string, perBroker bool) map[string]str
 	return out
 }
 
-// overlay applies the dynamic settings in set to the parsed values v and the unparsed values raw. It clears the
-// synonyms of each key, so that the dynamic value wins even over a key with a finer unit.
+// overlay applies the dynamic settings in the map "set" to the parsed values v and the unparsed values raw. It first
+// resets the synonyms of each key. A dynamic value therefore wins even over a synonym that normally takes precedence.
 func overlay(v values, raw, set map[string]string) {
 	for name, text := range set {
 		for _, synonym := range brokerSynonyms(name, false) {

@@ -36,7 +36,7 @@ func TestTopicConfigPrecedence(t *testing.T) {
 	}
 }
 
-func TestConfigSynonymPrecedence(t *testing.T) {
+func TestMostPreciseTimeUnitTakesPrecedenceAmongSynonyms(t *testing.T) {
 	hour, minute := int64(3600000), int64(60000)
 	for _, c := range []struct {
 		static          []string
@@ -72,7 +72,7 @@ func TestConfigSynonymPrecedence(t *testing.T) {
 	}
 }
 
-func TestResolveTopic(t *testing.T) {
+func TestResolveTopicAppliesOverridesToDefaults(t *testing.T) {
 	b := load(t).Broker
 	d := b.TopicDefaults
 	if b.ResolveTopic(nil) != d {

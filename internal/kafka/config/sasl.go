@@ -45,7 +45,8 @@ type OAuth struct {
 	JWKSRetry              Backoff
 	Audiences              []string
 	Issuer, SubjectClaim   string
-	// sasl.oauthbearer.allow.unverified.audience and sasl.oauthbearer.allow.unverified.issuer
+	// AnyAudience and AnyIssuer are the values of sasl.oauthbearer.allow.unverified.audience and
+	// sasl.oauthbearer.allow.unverified.issuer.
 	AnyAudience, AnyIssuer bool
 
 	TokenURL, ClientID, ClientSecret, Scope string
@@ -76,10 +77,11 @@ func SASLPrefix(listener, mechanism string) string {
 	return strings.ToLower("listener.name." + listener + "." + mechanism + ".")
 }
 
-// SASLOf returns the SASL settings of one mechanism on a listener, or of the listener itself if mechanism is empty. A
-// key with both prefixes takes precedence over a key with only the listener prefix, which takes precedence over the
-// plain key. As in Apache Kafka, sasl.jaas.config applies only with both prefixes. The error identifies an invalid
-// value.
+// SASLOf returns the SASL settings of one mechanism on a listener, or of the listener itself if mechanism is empty. It
+// returns an error if a value is invalid.
+//
+// The order of precedence is listener.name.<listener>.<mechanism>.<key>, then listener.name.<listener>.<key>, then
+// <key>. As in Apache Kafka, sasl.jaas.config applies only in the first form.
 func (b *Broker) SASLOf(listener, mechanism string) (SASL, error) {
 	v := b.values.clone()
 	for _, prefix := range []string{

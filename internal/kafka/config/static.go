@@ -15,8 +15,8 @@ type Static struct {
 	ClusterID string
 	// File is the path of the properties file that was read, or empty.
 	File string
-	// Joins is true if the node was started without a configuration file and with other controllers in
-	// controller.quorum.bootstrap.servers. Such a node joins their cluster and never creates a new one.
+	// Joins is true if the node must join an existing cluster and never create a new one. That is the case if it was
+	// started without a configuration file and controller.quorum.bootstrap.servers lists other controllers.
 	Joins bool
 
 	values   values

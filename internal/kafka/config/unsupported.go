@@ -11,11 +11,11 @@ import (
 type unsupportedFeature struct {
 	// reason explains why the feature's keys have no effect. It is a clause for use in warnings and documentation.
 	reason string
-	// hint is advice for the operator. It is set if ignoring the unsupported feature would endanger security or data.
-	// Configuring such a feature is an error, whereas configuring a feature without a hint only causes a warning.
+	// hint is advice for the operator. It is set only if ignoring the unsupported feature would endanger security or
+	// data. If hint is set, configuring the feature is an error. Otherwise it only causes a warning.
 	hint string
-	// broker, topic and group list the feature's broker, topic and group configuration keys. A trailing * matches any
-	// suffix.
+	// broker, topic and group list the configuration keys of the unsupported feature, by resource type. A trailing *
+	// matches any suffix.
 	broker, topic, group []string
 }
 
@@ -168,8 +168,8 @@ func (k *Key) missingFeature(raw string) *unsupportedFeature {
 	return k.unsupported
 }
 
-// rejectedFeature returns the unsupported feature that a broker setting would enable, if the setting must be rejected
-// for that reason. It returns nil if the setting is supported or only causes a warning.
+// rejectedFeature returns the unsupported feature that a broker setting would enable, if enabling that feature is an
+// error. It returns nil if the setting is supported or only causes a warning.
 func rejectedFeature(name, raw string) *unsupportedFeature {
 	base, _ := cutListenerPrefix(name)
 	if k, ok := brokerDef.Lookup(base); ok {
@@ -201,14 +201,14 @@ func IneffectiveNote(name, value, documentation string) (string, bool) {
 	return name + "=" + value + noEffect + strings.TrimSuffix(reason, "."), ineffective
 }
 
-// Ineffective returns a message that lists the entries of set which Moldau accepts but ignores, with the reasons. It
-// returns "" if there are none. Keys that d does not define are skipped.
+// Ineffective returns a message that lists the given settings that Moldau accepts but ignores, with the reason for
+// each. It returns "" if there are none. It skips keys that d does not define.
 func (d *Def) Ineffective(set map[string]string) string {
 	names := map[*unsupportedFeature][]string{}
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		k, ok := d.Lookup(name)
 		for _, overridden := range brokerSynonyms(name, true) {
-			// Resolve a listener override to the key that it overrides.
+			// Map a per-listener key, such as listener.name.<listener>.<key>, to its base key.
 			if !ok && d == brokerDef {
 				k, ok = d.Lookup(overridden)
 			}

@@ -290,9 +290,9 @@ func invalidRequest(format string, args ...any) error {
 	return kafka.Errorf(kerr.InvalidRequest, format, args...)
 }
 
-// ValidateBroker validates a change to this broker's dynamic configuration or, if perBroker is false, to the
-// cluster-wide defaults. dynDefault and dynBroker are the current configurations, and next is the complete new content
-// of the altered one. Errors are INVALID_REQUEST with Kafka's message.
+// ValidateBroker validates a change to this broker's dynamic configuration. If perBroker is false, it validates a
+// change to the cluster-wide defaults instead. dynDefault and dynBroker are the current cluster-wide and per-broker
+// configurations. next is the complete configuration after the change. Errors are INVALID_REQUEST with Kafka's message.
 func ValidateBroker(
 	static *Static, dynDefault, dynBroker map[string]string, perBroker bool, next map[string]string,
 ) error {
@@ -363,7 +363,7 @@ func ValidateBrokerDynamic(perBroker bool, next map[string]string) error {
 	return reject("Cannot update these configs at default cluster level, broker id must be specified", isPerBrokerOnly)
 }
 
-// checkChange checks that a dynamic update from one configuration to the other is allowed.
+// checkChange returns an error if a dynamic update may not change the broker configuration "from" into "to".
 func checkChange(from, to *Broker) error {
 	rules := []func(from, to *Broker) error{checkThreads, checkRetentionDefaults, checkListenerChange}
 	var errs []error

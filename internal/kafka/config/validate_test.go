@@ -105,8 +105,8 @@ func TestAlterConfigsValidationMatchesKafka(t *testing.T) {
 	}
 }
 
-// Keys such as super.users are read only at startup. A dynamic update must be rejected, so that the operator does not
-// believe that it has taken effect.
+// Keys such as super.users take effect only at startup. A dynamic update must be rejected, because the operator would
+// otherwise assume that the new value is in use.
 func TestStartupOnlyKeysRejectDynamicUpdates(t *testing.T) {
 	static, _, err := Load(Sources{Overrides: []string{"super.users=User:a"}})
 	if err != nil {

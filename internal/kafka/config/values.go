@@ -67,8 +67,8 @@ const (
 	millisPerHour   = int64(time.Hour / time.Millisecond)
 )
 
-// rollMs, rollJitterMs, retentionMs and flushMs return settings that can be given by several keys, such as log.roll.ms
-// and log.roll.hours. The key with the finest unit takes precedence.
+// rollMs, rollJitterMs, retentionMs and flushMs return broker settings that have synonyms, such as log.roll.ms and
+// log.roll.hours. The synonym with the smallest time unit takes precedence.
 func (v values) rollMs() int64 {
 	if ms, ok := v.integer("log.roll.ms"); ok {
 		return ms

@@ -7,8 +7,8 @@
 // Declare every new extension here. The subpackages define the payloads that both brokers and clients read.
 package extension
 
-// These tagged fields are exchanged between clients and brokers. A broker sets one in a response only if the request
-// has it.
+// These tagged fields are exchanged between clients and brokers. A broker includes a tagged field in a response only if
+// the request contains the same tag.
 const (
 	// DiagnosticsTag carries data for the diagnosis of consumer lag in DescribeGroups, DescribeProducers and
 	// ListOffsets. Package observed defines the payloads.
@@ -25,25 +25,26 @@ const (
 	// receives the response. It requires the CLUSTER_ACTION permission.
 	RelayTag = 20_000
 
-	// TransactionListingTag carries, in ListTransactions, the state of a transaction coordinator for the detection of
-	// hanging transactions. Package txn defines the payload.
+	// TransactionListingTag is a tagged field of ListTransactions. It carries a transaction coordinator's state, which
+	// is used to detect hanging transactions. Package txn defines the payload.
 	TransactionListingTag = 10_000
 
-	// LogReportTag carries, in BrokerHeartbeat, the last epoch and the end offset of logs, so that the controller can
-	// elect the most complete replica. Package logreport defines the payloads.
+	// LogReportTag is a tagged field of BrokerHeartbeat. It carries the last leader epoch and the end offset of
+	// partition logs, so that the controller can elect the most complete replica. Package logreport defines the
+	// payloads.
 	LogReportTag = 0x4d4c
 
-	// FetchMinPriorityTag is a tagged field of Fetch. A broker sets it when it fetches the metadata log, to tell the
-	// controller that the disk holding its own copy of that log is full.
+	// FetchMinPriorityTag is a tagged field of Fetch requests for the metadata log. A broker sets it to tell the
+	// controller that the broker's metadata log directory is full.
 	FetchMinPriorityTag = 20_000
 )
 
-// FormerISRTag is the tagged field of PartitionRecord and PartitionChangeRecord that lists the replicas which have left
-// the ISR and the eligible leader replicas since the leader last synced its log. After a power failure they may have
-// the only copy of acknowledged records (ADR 9).
+// FormerISRTag is a tagged field of PartitionRecord and PartitionChangeRecord. It lists the replicas that have left
+// both the ISR and the eligible leader replicas since the leader last synced its log to disk. After a power failure,
+// these replicas may have the only copy of acknowledged records (ADR 9).
 const FormerISRTag = 0x4d46
 
-// AddressTokenPrefix marks a client software version (KIP-511) as a token that stands for an end user's IP address. An
-// HTTP service sends such a token when it connects on behalf of a user, so that ACLs and the audit log see the user's
-// address.
+// AddressTokenPrefix is a prefix of the client software version in ApiVersions (KIP-511). It indicates that the field
+// holds a token that identifies an end user's IP address. Moldau's HTTP services send this token when they connect on
+// behalf of a user, so that ACLs and the audit log use the user's address.
 const AddressTokenPrefix = "for-"

@@ -44,8 +44,8 @@ func ErrorResponse(req kmsg.Request, err error) kmsg.Response {
 	return resp
 }
 
-// requestedElements returns a struct whose slices list the items that req asks for, such as topics. This is usually req
-// itself. The error response gets one entry per item.
+// requestedElements returns a struct whose slices hold the items in the request, such as topics. The error response
+// gets one entry for each item. The struct is req itself, except for AlterReplicaLogDirs.
 func requestedElements(req kmsg.Request) reflect.Value {
 	alter, ok := req.(*kmsg.AlterReplicaLogDirsRequest)
 	if !ok {
@@ -62,8 +62,8 @@ func requestedElements(req kmsg.Request) reflect.Value {
 	return reflect.ValueOf(all)
 }
 
-// errorPlacement reports whether a response carries the error at the top level, and whether it carries it in each
-// requested element. Some APIs do both, and others have moved the error between versions.
+// errorPlacement reports where a response carries its error code: at the top level, in each item (such as a topic or
+// partition), or in both places. For some APIs, this depends on the version.
 func errorPlacement(req kmsg.Request, resp reflect.Value) (top, each bool) {
 	version := req.GetVersion()
 	switch kmsg.Key(req.Key()) {
@@ -125,24 +125,26 @@ type responseError struct {
 // shape caches the reflection data for building an error response struct from the matching request struct. It is
 // computed once per array, not per element, because a request may have a million elements.
 type shape struct {
-	// blank is the template for the response struct. It has the error set, but not the fields that are copied from the
-	// request.
+	// blank is the template for the error response struct. Its error fields are set. The fields that are copied from
+	// the request are still empty.
 	blank  reflect.Value
 	copied []link
 	lists  []link
 }
 
-// link holds the index of a response struct field (to) and of the request struct field that it is copied from (from).
-// from is -1 if the request element is a plain value, such as a group ID, instead of a struct.
+// link maps a request field to the error response field that is copied from it. The fields "from" and "to" are indexes
+// into the request and response structs. "from" is -1 if the request element is not a struct but a plain value, such as
+// a group ID.
 type link struct {
 	to, from int
-	// shape describes how to build each element if the response field is an array with one element per request element.
+	// shape is set if the response field is an array. It describes how to build each response element from the
+	// corresponding request element.
 	shape *shape
 }
 
-// shapeOf analyzes how to build an error response struct of blank's type from a request struct of type from. It also
-// initializes blank as the template for such structs. If here is true, the error code is set in this struct. If below
-// is true, it is set in the elements of its arrays.
+// shapeOf computes how to build an error response struct from a request struct of the type "from". The argument blank
+// is a struct of the response type, which shapeOf initializes as a template. The argument "here" selects whether the
+// error code is set in the struct itself, and "below" whether it is set in the elements of its arrays.
 func (r *responseError) shapeOf(blank reflect.Value, from reflect.Type, here, below bool) *shape {
 	s := &shape{blank: blank}
 	_, top := blank.Addr().Interface().(kmsg.Response)
@@ -160,8 +162,8 @@ func (r *responseError) shapeOf(blank reflect.Value, from reflect.Type, here, be
 		case slices.Contains(nonNullFields, name):
 			field.Set(reflect.MakeSlice(field.Type(), 0, 0))
 		case isList(field.Type()) && (below || name == "Entity"):
-			// Give the response array one element for each element of the request array. Always do so for the array
-			// named Entity, because it identifies the client quota that the error refers to.
+			// Add one response element for each element of the request array. An array named Entity is always filled,
+			// because it identifies the client quota that the error refers to.
 			s.lists = append(s.lists, r.listsOf(i, blank.Type().Field(i), from)...)
 		case !top && identityFields[name] != "":
 			if source, ok := sourceOf(field.Type(), from, identityFields[name]); ok {
@@ -172,8 +174,9 @@ func (r *responseError) shapeOf(blank reflect.Value, from reflect.Type, here, be
 	return s
 }
 
-// sourceOf returns the index of the request struct field from which the response field name can be copied. The index is
-// -1 if the request element is a plain value, which is then copied as a whole. ok is false if there is no such source.
+// sourceOf finds the request field to copy into the named response field. It returns the field's index in the request
+// struct type "from". If "from" is not a struct, the index is -1 and the whole value is copied. ok is false if no field
+// has a matching name and type.
 func sourceOf(field, from reflect.Type, name string) (index int, ok bool) {
 	value, index := from, -1
 	if from.Kind() == reflect.Struct {
@@ -214,7 +217,8 @@ func (r *responseError) listsOf(to int, list reflect.StructField, from reflect.T
 	return links
 }
 
-// fill builds an error response struct in the argument "to", copying identifying fields from the request struct "from".
+// fill populates "to", a struct in an error response, from the corresponding request struct "from". It copies the
+// identifying fields, such as topic names and partition numbers.
 func (s *shape) fill(to, from reflect.Value) {
 	to.Set(s.blank)
 	for _, l := range s.copied {

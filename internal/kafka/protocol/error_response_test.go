@@ -28,8 +28,8 @@ func fillDistinct(v reflect.Value, next *int) {
 	case reflect.Struct:
 		v.Addr().Interface().(interface{ Default() }).Default()
 		for i := range v.NumField() {
-			// Leave these fields at their defaults. kmsg would encode a non-default value even in API versions in which
-			// Apache Kafka rejects it.
+			// Leave the fields listed below at their defaults. kmsg would encode any other value even in API versions
+			// in which Apache Kafka rejects the field.
 			if !slices.Contains([]string{
 				"Version", "UnknownTags", "ReplicaState", "ReplicaDirectoryID", "HighWatermark", "OfflineLogDirs",
 				"CordonedLogDirs",

@@ -10,23 +10,23 @@ import (
 )
 
 const (
-	// minListLength is the number of array elements from which a response is encoded incrementally. Incremental
-	// encoding needs two passes, which is not worthwhile for smaller responses.
+	// minListLength is the minimum number of array elements for which a response is encoded in chunks. Chunked encoding
+	// needs two passes, which is not worthwhile for smaller responses.
 	minListLength = 1000
 	// pieceBytes is the approximate size in bytes of each chunk in which a large response is encoded.
 	pieceBytes = 64 << 10
 )
 
-// Pieces encodes the body of a large response incrementally. A response such as the configurations of 100,000 topics is
-// then encoded only as fast as the client reads it, which bounds the buffer memory. The response is encoded twice,
-// because its size comes first on the wire.
+// Pieces encodes the body of a large response in chunks, only as fast as the client reads them. This bounds the buffer
+// memory for a response such as the configurations of 100,000 topics. The response is encoded twice: once to compute
+// its size prefix, and once to send it.
 //
-// The kmsg package encodes only whole messages. Each piece is therefore produced by encoding the message with a slice
-// of its longest list and removing the bytes before and after the list.
+// The kmsg package encodes only whole messages. To produce a chunk, Pieces therefore encodes the message with only part
+// of its longest array, and removes the bytes before and after that array.
 type Pieces struct {
 	resp kmsg.Response
-	// list is the array field of the response that is encoded in chunks. all holds its original elements, and next is
-	// the index of the next element to encode.
+	// list is the response's array field that is encoded in chunks. The field all holds the complete array. The field
+	// next is the index of the next element to encode.
 	list, all reflect.Value
 	next      int
 	// step is the number of array elements to encode in the next chunk of the response.
@@ -72,9 +72,9 @@ func longestList(resp reflect.Value) (longest reflect.Value) {
 	return longest
 }
 
-// findList locates the response's longest array in the encoded response, and sets p.prefix and p.suffix to the bytes
-// before and after it. It returns false if the array is in a tagged field, because the size prefix of that field
-// depends on the array's content.
+// findList locates the longest array in the encoded response. It sets p.prefix and p.suffix to the bytes before and
+// after the array. It returns false if the array is inside a tagged field, because the field's size prefix would then
+// change with the array.
 func (p *Pieces) findList() bool {
 	one, two := p.appendRange(nil, 0, 1), p.appendRange(nil, 0, 2)
 	at := 0

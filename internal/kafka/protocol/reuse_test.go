@@ -17,7 +17,7 @@ var reusableRequests = []func() kmsg.Request{
 
 // A request struct that is reused for decoding must not keep data from the previous request, even if that had another
 // API version. It must equal a new struct decoded by kmsg.
-func TestReusedRequestsMatchFreshlyDecoded(t *testing.T) {
+func TestDecodingIntoReusedRequestMatchesFreshDecoding(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	for _, newRequest := range reusableRequests {
 		reused := newRequest()
@@ -82,9 +82,9 @@ func TestReusedRequestsAllocateNothing(t *testing.T) {
 	}
 }
 
-// A reused request struct keeps the capacity of its slices, so the Elements function must report the size of the
-// largest request decoded into it, not the latest.
-func TestElementsCountsRetainedCapacity(t *testing.T) {
+// A request struct that is reused for decoding keeps the capacity of its slices. Elements must therefore count the
+// array elements of the largest request decoded so far, not of the latest one.
+func TestElementCountOfReusedRequestIncludesSliceCapacity(t *testing.T) {
 	for _, newRequest := range reusableRequests {
 		reused := newRequest()
 		for _, n := range []int{1000, 1} {

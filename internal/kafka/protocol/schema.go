@@ -38,7 +38,8 @@ type field struct {
 	nullableSince int16
 	// tag is the tag number if this field is a tagged field.
 	tag uint32
-	// fields holds the fields of a structure, the fields of an array's elements, or the known tagged fields.
+	// fields describes the nested fields. For a struct, these are its members. For an array, they are the members of
+	// one element. For a tagged-field section, they are the known tagged fields.
 	fields []field
 }
 

@@ -174,8 +174,8 @@ func (g *schemaWriter) kind(stmts []ast.Stmt) (kind string, nullableSince int, e
 	for _, stmt := range stmts {
 		if cond, ok := stmt.(*ast.IfStmt); ok {
 			if n, _ := fmt.Sscanf(source(cond.Cond), "version < %d", &nullableSince); n == 1 {
-				// If the kmsg decoder has a version check here, the field is a string that is nullable only from that
-				// API version on.
+				// A condition "version < N" in the kmsg decoder marks a string field that is nullable only in API
+				// version N and later.
 				return "nullableText", nullableSince, nil
 			}
 		}
@@ -234,8 +234,8 @@ func (g *schemaWriter) tagged(stmts []ast.Stmt) {
 		if err != nil {
 			g.t.Fatal(err)
 		}
-		// Skip the first statement of the case clause in kmsg's source. It only creates the kbin.Reader for the tagged
-		// field.
+		// The kmsg decoder has one case clause per tagged field. Skip the clause's first statement, which only creates
+		// a kbin.Reader.
 		body := clause.Body[1:]
 		g.field(body[:len(body)-1], 0, forever, tag)
 	}

@@ -259,7 +259,8 @@ func (b Batch) Check() error {
 	return nil
 }
 
-// SetFrame sets the length field from len(b) and the magic byte to Magic. The checksum covers neither field.
+// SetFrame sets the batch's length field to match len(b), and sets the magic byte to 2. The checksum covers neither
+// field.
 func (b Batch) SetFrame() {
 	binary.BigEndian.PutUint32(b[offLength:], uint32(len(b)-LogOverhead))
 	b[offMagic] = Magic

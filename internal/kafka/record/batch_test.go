@@ -47,7 +47,7 @@ func TestReadRejectsTruncatedAndCorruptBatches(t *testing.T) {
 	}
 }
 
-func TestBatchesIteratesOverLog(t *testing.T) {
+func TestBatchIteratorYieldsConsecutiveBatches(t *testing.T) {
 	t.Parallel()
 	one := goldenBuilder(compress.None).Build()
 	two := goldenBuilder(compress.LZ4).Build()
@@ -300,7 +300,7 @@ func TestBuilderMatchesKmsgEncoding(t *testing.T) {
 	})
 }
 
-func TestBuilderReset(t *testing.T) {
+func TestBuilderIsReusableAfterReset(t *testing.T) {
 	t.Parallel()
 	b := goldenBuilder(compress.None)
 	want := b.Build().Clone()

@@ -16,7 +16,7 @@ func (b Batch) CorrectSingleBitError() bool {
 	}
 	syndrome := b.computeCRC() ^ b.CRC()
 	if bits.OnesCount32(syndrome) == 1 {
-		// A syndrome with one bit set means that the stored checksum itself has the flipped bit.
+		// If the stored and computed checksums differ in exactly one bit, the flipped bit is in the stored checksum.
 		b.updateCRC()
 		return b.Check() == nil
 	}

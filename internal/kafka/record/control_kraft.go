@@ -12,7 +12,7 @@ import (
 // encoding of schema version 0. The Version field inside a value is the version of its content. Unknown tagged fields
 // are skipped.
 
-// LeaderChange is the first record of every epoch of the metadata log.
+// LeaderChange is the control record that starts each leader epoch in the metadata log.
 type LeaderChange struct {
 	// Version is the version field of the control record's value. Moldau always writes 0.
 	Version  int16
@@ -23,7 +23,7 @@ type LeaderChange struct {
 
 // SnapshotHeader is the first record of a snapshot.
 type SnapshotHeader struct {
-	// Version is the content version, which is 0 in the records that Moldau writes.
+	// Version is the version field of the control record's value. Moldau always writes 0.
 	Version int16
 	// LastContainedLogTimestamp is the append time of the last record in the
 	// snapshot, in milliseconds.

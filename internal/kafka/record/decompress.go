@@ -41,8 +41,9 @@ type scratch struct {
 	// sem, if not nil, is the decompression semaphore that the buffer's user holds. Releasing the buffer also releases
 	// it.
 	sem semaphore
-	// large is the pool to which this buffer is returned if it is for large batches, and nil otherwise. While such a
-	// buffer is idle, kept holds only a weak reference to its memory, so that the garbage collector can free it.
+	// large is the pool of buffers for large batches, if this buffer belongs to it, and nil otherwise. While a large
+	// buffer is idle, its memory is referenced only by the weak pointer "kept", so that the garbage collector can free
+	// it.
 	large chan *scratch
 	kept  weak.Pointer[[]byte]
 }
@@ -87,8 +88,8 @@ func (g semaphore) release() {
 	}
 }
 
-// maxLargeDecompressions limits the number of large batches that are decompressed concurrently, and so their memory.
-// Machines with few CPUs use a lower limit of half the CPUs, because large batches take a long time.
+// maxLargeDecompressions limits how many large batches are decompressed concurrently, which bounds their memory. The
+// limit is also capped at half the number of CPUs, because decompressing a large batch takes a long time.
 const maxLargeDecompressions = 2
 
 // largeScratches is a channel of buffers for decompressing large batches. It also acts as a semaphore that limits how
@@ -103,9 +104,9 @@ func newLargeScratches(n int) chan *scratch {
 	return scratches
 }
 
-// decompressThrottled is like decompress, but limits the number of concurrent decompressions to bound the memory that
-// clients can consume. If the output exceeds maxPooledScratch bytes, it starts over under a separate, lower concurrency
-// limit for large batches.
+// decompressThrottled is like decompress, but limits the number of concurrent decompressions. This bounds the memory
+// that clients can make the broker allocate. If the output exceeds maxPooledScratch bytes, decompression restarts under
+// a lower concurrency limit for large batches.
 func (b Batch) decompressThrottled(maxSize int) ([]byte, *scratch, error) {
 	if b.Codec() == compress.None || b.Count() == 0 {
 		return b.decompress(maxSize)

@@ -70,8 +70,8 @@ func (f *frame) scan(payload []byte, at int) (reason string) {
 	return ""
 }
 
-// record returns the scanned record and reuses the headers slice for its headers. The key, value and header values
-// alias payload.
+// record converts the field positions in f to a Record. The headers argument is a buffer that is reused for the
+// record's headers. The key, value and header values share memory with payload.
 func (f *frame) record(payload []byte, headers []Header) Record {
 	r := Record{
 		Attributes:     f.attributes,

@@ -129,7 +129,7 @@ func TestReadKafkaGoldenBatches(t *testing.T) {
 	}
 }
 
-func TestReadLargeKafkaBatches(t *testing.T) {
+func TestLargeCompressedBatchesFromKafkaAreReadable(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"gzip-large", "snappy-large", "lz4-large", "zstd-large"} {
 		b, _, err := Read(golden(t)[name])

@@ -1,8 +1,10 @@
 package record
 
-// VisitSchemaIDSources calls visit for each record in a client's batch with the bytes that identify the schemas of its
-// key and value. Those bytes are the value of the last non-null header named keyHeader or valueHeader, or else the key
-// or value itself. They are nil if the key or value is null.
+// VisitSchemaIDSources calls visit for each record in a client's batch. It passes the bytes that contain the schema IDs
+// of the record's key and value.
+//
+// For the key, these bytes are the value of the last non-null header named keyHeader. Without such a header, they are
+// the key itself. For a null key, they are nil. The same rules apply to the value and valueHeader.
 //
 // The slices are valid only during the call to visit, which must not block. VisitSchemaIDSources reports whether all
 // records were well formed. It does not allocate per record.

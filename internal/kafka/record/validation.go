@@ -52,8 +52,8 @@ const ProducerCodec compress.Codec = -1
 const DefaultMaxDecompressed = 128 << 20
 
 // MaxStoredDecompressed is the limit in bytes for the decompressed size of a batch that is already in a log. It is
-// higher than DefaultMaxDecompressed because compaction can change a batch's base timestamp. The longer timestamp
-// deltas can grow a minimal record from 7 to 16 bytes.
+// higher than DefaultMaxDecompressed because compaction can enlarge a batch. If compaction changes the base timestamp,
+// the timestamp deltas need longer varints, and a minimal record can grow from 7 to 16 bytes.
 const MaxStoredDecompressed = 3 * DefaultMaxDecompressed
 
 // maxRecordErrors is the maximum number of record errors that are returned for a rejected batch.
@@ -105,8 +105,8 @@ type ValidationResult struct {
 	// NowMs.
 	MaxTimestamp int64
 	// OffsetOfMaxTimestamp is the offset delta of the first record whose timestamp is MaxTimestamp. With LogAppendTime,
-	// and for Raft and follower appends, whose records are not parsed, it is the batch's last offset delta. Kafka's
-	// time index always stores the batch's last offset.
+	// it is the batch's last offset delta. The same holds for Raft and follower appends, because their records are not
+	// parsed. Kafka's time index always stores the batch's last offset.
 	OffsetOfMaxTimestamp int32
 	// Count is the number of records in the batch.
 	Count int32
@@ -236,7 +236,8 @@ func (v *Validation) decompressError(b Batch, err error) error {
 	return v.reject(kerr.InvalidRecord, "Failed to read %v records: %v", b.Codec(), err)
 }
 
-// accept converts a valid batch to the form in which it is stored.
+// accept prepares a validated batch for appending to the log. It applies the topic's timestamp type and compression
+// codec.
 func (v *Validation) accept(c *validationPass) (ValidationResult, error) {
 	result := ValidationResult{
 		Batch:                c.batch,

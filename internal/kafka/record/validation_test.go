@@ -75,7 +75,7 @@ func put32(at int, v int32) func(Batch) {
 	return func(b Batch) { binary.BigEndian.PutUint32(b[at:], uint32(v)) }
 }
 
-func TestValidateReusesInputBatch(t *testing.T) {
+func TestValidateDoesNotCopyOrModifyValidBatch(t *testing.T) {
 	t.Parallel()
 	for codec := compress.None; codec <= compress.Zstd; codec++ {
 		for _, target := range []compress.Codec{ProducerCodec, codec} {
@@ -115,7 +115,7 @@ func TestValidateCorrectsMaxTimestamp(t *testing.T) {
 	}
 }
 
-func TestValidateWithoutTimestamps(t *testing.T) {
+func TestValidateAcceptsRecordsWithoutTimestamps(t *testing.T) {
 	t.Parallel()
 	b := NewBuilder(NewOptions(0))
 	b.Append(NoTimestamp, nil, nil)
@@ -128,7 +128,7 @@ func TestValidateWithoutTimestamps(t *testing.T) {
 	}
 }
 
-func TestValidateLogAppendTime(t *testing.T) {
+func TestValidateSetsLogAppendTimeOnBatch(t *testing.T) {
 	t.Parallel()
 	for codec := compress.None; codec <= compress.Zstd; codec++ {
 		b := producerBatch(codec, 4)
@@ -149,7 +149,7 @@ func TestValidateLogAppendTime(t *testing.T) {
 	}
 }
 
-func TestValidateRecompresses(t *testing.T) {
+func TestValidateRecompressesBatchWithTargetCodec(t *testing.T) {
 	t.Parallel()
 	for from := compress.None; from <= compress.Zstd; from++ {
 		for to := compress.None; to <= compress.Zstd; to++ {
@@ -336,7 +336,7 @@ func TestValidateRejectsUndecodablePayload(t *testing.T) {
 	}
 }
 
-func TestValidateBoundsDecompression(t *testing.T) {
+func TestValidateLimitsDecompressedSize(t *testing.T) {
 	t.Parallel()
 	for codec := compress.Gzip; codec <= compress.Zstd; codec++ {
 		b := batchWithPayload(codec, 1, encodeRecords(Record{Value: make([]byte, 100_000)}))
@@ -353,7 +353,7 @@ func TestValidateBoundsDecompression(t *testing.T) {
 }
 
 // max.decompressed.message.bytes limits each record of a compressed batch, not the batch as a whole.
-func TestValidateBoundsDecompressedRecords(t *testing.T) {
+func TestValidateLimitsRecordSizeInCompressedBatches(t *testing.T) {
 	t.Parallel()
 	for codec := compress.None; codec <= compress.Zstd; codec++ {
 		record := encodeRecords(Record{Value: make([]byte, 1000)})
@@ -481,7 +481,7 @@ func TestValidateReportsPerRecordErrors(t *testing.T) {
 	}
 }
 
-func TestValidateBoundsRecordErrors(t *testing.T) {
+func TestValidateLimitsNumberOfReportedRecordErrors(t *testing.T) {
 	t.Parallel()
 	o := NewOptions(0)
 	b := NewBuilder(o)
@@ -518,7 +518,7 @@ func TestValidateRejectsLogAppendTimeFromClient(t *testing.T) {
 	}
 }
 
-func TestValidateDependsOnAppendOrigin(t *testing.T) {
+func TestValidateAppliesStricterRulesToClientBatches(t *testing.T) {
 	t.Parallel()
 	marker := NewEndTxnBatch(EndTxnMarker{Commit: true}, testNow, 7, 3)
 	for origin, ok := range map[Origin]bool{Client: false, Coordinator: true, RaftLeader: true, Replication: true} {
@@ -552,7 +552,7 @@ func TestValidateDependsOnAppendOrigin(t *testing.T) {
 	}
 }
 
-func TestReadProduceRequiresOneValidBatch(t *testing.T) {
+func TestProduceRequestMustHaveOneValidBatchPerPartition(t *testing.T) {
 	t.Parallel()
 	good := producerBatch(compress.None, 2)
 	zstd := producerBatch(compress.Zstd, 2)

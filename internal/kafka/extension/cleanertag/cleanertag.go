@@ -19,8 +19,8 @@ type Status struct {
 	Reason string `json:"reason"`
 	// FirstDirtyOffset is the offset up to which the log is compacted.
 	FirstDirtyOffset int64 `json:"firstDirtyOffset"`
-	// CleanBytes is the size of the compacted part of the log, DirtyBytes of the part that is eligible for compaction,
-	// and WaitingBytes of the part that is not eligible yet.
+	// CleanBytes is the size of the compacted part of the log. DirtyBytes is the size of the part that is eligible for
+	// compaction. WaitingBytes is the size of the part that is not eligible yet.
 	CleanBytes   int64 `json:"cleanBytes"`
 	DirtyBytes   int64 `json:"dirtyBytes"`
 	WaitingBytes int64 `json:"waitingBytes"`

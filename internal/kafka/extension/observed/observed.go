@@ -78,7 +78,7 @@ func Truncate(s string) string {
 	return strings.Clone(strings.ToValidUTF8(s[:limit], ""))
 }
 
-// Mark is an offset together with how long ago it was observed.
+// Mark is a sample of an offset. Ago is the time since the sample was taken.
 type Mark struct {
 	Ago    time.Duration `json:"ago"`
 	Offset int64         `json:"offset"`
@@ -109,7 +109,8 @@ type Event struct {
 	Reason string `json:"reason"`
 }
 
-// Kind is the type of an event. Its value is a phrase that follows the name of the member or group in a sentence.
+// Kind is the type of a group event. Its value is a verb phrase, so that it forms a sentence when it is printed after
+// the name of the member or group.
 type Kind string
 
 // These are the event kinds.
@@ -146,11 +147,11 @@ type Partition struct {
 	LogStartOffset   int64 `json:"logStartOffset"`
 	LastStableOffset int64 `json:"lastStableOffset"`
 	HighWatermark    int64 `json:"highWatermark"`
-	// Unread is the offset of the next record that the group would receive. It is the offset given in the request,
-	// advanced past transaction markers and aborted records.
+	// Unread is the offset of the next record that the group would receive. The broker starts from the group's offset
+	// in the request (see PartitionOffsets) and skips transaction markers and aborted records.
 	Unread int64 `json:"unread"`
-	// UnreadAge and UnstableAge are the ages of the batches at Unread and LastStableOffset, based on their timestamps.
-	// An age is 0 if there is no timestamp.
+	// UnreadAge is the age of the record batch at offset Unread. UnstableAge is the age of the batch at
+	// LastStableOffset. Both are computed from the batch's timestamp, and are 0 if it has none.
 	UnreadAge   time.Duration `json:"unreadAge"`
 	UnstableAge time.Duration `json:"unstableAge"`
 	// Retention is the zero value if the topic never deletes records, or if the client is not allowed to describe the
@@ -171,7 +172,7 @@ type Partition struct {
 // (Queue) for each partition.
 type ShareGroup string
 
-// Queue is the state of one share group on a partition leader.
+// Queue is the delivery state of a share group (KIP-932) in one partition, as reported by the partition leader.
 type Queue struct {
 	// Records in the range [StartOffset, EndOffset) are in flight. At most MaxInFlight records can be in flight.
 	StartOffset int64 `json:"startOffset"`
@@ -211,13 +212,13 @@ type Reader struct {
 	// Last is the offset and age of the consumer's most recent fetch. Incremental fetches (KIP-227) do not update it
 	// while the partition has no new records.
 	Last Mark `json:"last"`
-	// Start is the offset at which the consumer began to fetch, or to which it last seeked back. Starts is the number
-	// of times that it has begun at this same offset while records were available there.
+	// Start is the offset of the consumer's first fetch, or of its last backward seek. Starts counts how often the
+	// consumer has started from this offset while records were available there.
 	Start         Mark `json:"start"`
 	Starts        int  `json:"starts"`
 	ReadCommitted bool `json:"readCommitted"`
-	// Throttle is the reader's most recent quota delay, and ThrottledAgo is the time since that delay. Both are 0 if
-	// the reader was never throttled.
+	// Throttle is the most recent throttle time that a quota imposed on the consumer. ThrottledAgo is the time since
+	// then. Both are 0 if the consumer was never throttled.
 	Throttle     time.Duration `json:"throttle"`
 	ThrottledAgo time.Duration `json:"throttledAgo"`
 }
