@@ -9,9 +9,11 @@ type alias struct {
 	labels []string
 }
 
-// aliases returns the additional names under which a metric is exported, so that existing dashboards work. They are the
-// names that Confluent's dashboards use for meters, those that Strimzi's dashboards use for MBean attributes and
-// percentages, and those of kafka_exporter.
+// aliases returns the additional names under which a metric is exported, so that existing dashboards work. The aliases
+// are:
+//   - the names of meters in Confluent's dashboards;
+//   - the names of MBean attributes and percentages in Strimzi's dashboards;
+//   - the names that kafka_exporter uses.
 func (m *metric) aliases() []alias {
 	all := exporterNames[m.Name()]
 	switch name := m.Name(); {

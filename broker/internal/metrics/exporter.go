@@ -134,8 +134,8 @@ func (x *Exporter) SetState(s BrokerState) { x.state.Store(int32(s)) }
 // State returns the broker's state.
 func (x *Exporter) State() BrokerState { return BrokerState(x.state.Load()) }
 
-// Attach registers node components from which the exporter reads metrics. It calls change under a lock, and change sets
-// the components in s.
+// Attach registers node components from which the exporter reads metrics. The callback sets the components in s, and
+// runs with the exporter's lock held.
 func (x *Exporter) Attach(change func(s *Sources)) {
 	x.sourcesMu.Lock()
 	defer x.sourcesMu.Unlock()

@@ -12,8 +12,9 @@ import (
 // ContentType is the media type of the output of Exporter.Write.
 const ContentType = "text/plain; version=0.0.4; charset=utf-8"
 
-// exposition writes samples in the Prometheus text format, which requires all samples of a metric to be consecutive. It
-// buffers only the samples for the current metric's alternative names, so its memory use does not grow with the output.
+// exposition writes samples in the Prometheus text format, which requires all samples of a metric to be consecutive.
+// Samples are written directly. Only their copies under the current metric's aliases are buffered, so memory use does
+// not grow with the output.
 type exposition struct {
 	w      *bufio.Writer
 	line   []byte

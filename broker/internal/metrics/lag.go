@@ -22,7 +22,8 @@ type lag struct {
 	// leader.
 	hasRecords bool
 	records    int64
-	// hasAge is true if the age of the oldest record that the group has not consumed is known.
+	// hasAge is true if the group's time lag is known. The time lag is the age of the oldest record that the group has
+	// not consumed.
 	hasAge bool
 	age    time.Duration
 }

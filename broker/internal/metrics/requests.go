@@ -68,8 +68,8 @@ func (s *RequestStats) RequestDone(_ *network.Conn, t network.RequestTimes) {
 		return // A request with an unknown API key gets no response, because the server closes the connection.
 	}
 	a := s.api(i)
-	// Clamp the durations of the request's phases so that none is negative. Their timestamps can be out of order,
-	// because several responses can share one write and a response can be ready before its handler returns.
+	// Clamp the durations of the request's phases so that none is negative. The timestamps can be out of order, because
+	// several responses can share one write, and because a response can be ready before its handler returns.
 	waited := min(t.Waited, t.Handled.Sub(t.Received))
 	a.total.Observe(t.Sent.Sub(t.Received))
 	a.local.Observe(t.Handled.Sub(t.Received) - waited)
@@ -81,7 +81,7 @@ func (s *RequestStats) RequestDone(_ *network.Conn, t network.RequestTimes) {
 	if t.ResponseBytes > 0 {
 		a.responseBytes.Observe(t.ResponseBytes)
 	}
-	// Count the request last, so that a scrape that sees it also sees its histogram samples.
+	// Increment the request counter last, so that a scrape never sees a request without its histogram samples.
 	a.versions[min(max(t.Version, 0), maxVersion)].Add(1)
 }
 

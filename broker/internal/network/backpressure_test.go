@@ -18,7 +18,7 @@ const exceedsSocketBuffers = 8 << 20
 
 // While a client does not read its response, the server must not handle its next request, and a connection served by
 // epoll must use no goroutine. The client receives all responses once it reads.
-func TestBackPressureOnClientsThatDoNotRead(t *testing.T) {
+func TestNextRequestWaitsWhileClientDoesNotReadResponse(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		body := strings.Repeat("0123456789abcdef", 1<<15)
 		large := []Part{{Bytes: []byte(body)}}

@@ -35,9 +35,11 @@ type Conn struct {
 	Listener string
 	// ClientHost is the client's address as Kafka prints it, "/127.0.0.1".
 	ClientHost string
-	// RequiredPrincipal, if not empty, is the only principal that may send requests on the connection. The HTTP gateway
-	// connects on behalf of an HTTP client and passes that client's address in a signed token. This field then prevents
-	// other users from appearing to connect from that address. Only the connection's handlers may access it.
+	// RequiredPrincipal, if not empty, is the only principal that may send requests on the connection. Only the
+	// connection's handlers may access it.
+	//
+	// It is used when the HTTP gateway connects on behalf of an HTTP client and passes that client's address in a
+	// signed token. Other users must not be able to send requests that appear to come from that address.
 	RequiredPrincipal string
 
 	server              *Server

@@ -14,10 +14,11 @@ const (
 	// readBufferBytes is the size of a connection's read buffer, which is the only buffer that an idle connection
 	// holds. It is large enough for one system call to read a small request, or several pipelined requests.
 	readBufferBytes = 2 << 10
-	// initialLargestFrame is the assumed size in bytes of the largest request on a new connection. The server does not
-	// trust a request's size prefix: before the data arrives, it allocates at most twice the size of the connection's
-	// largest request so far. A new client that sends a size prefix of 100 MiB and no data therefore uses only twice
-	// this constant.
+	// initialLargestFrame is the size in bytes that is assumed for the largest request of a new connection.
+	//
+	// The server does not trust a request's size prefix. Before the data arrives, it allocates at most twice the size
+	// of the connection's largest request so far. If a new client sends a size prefix of 100 MiB and no data, the
+	// server therefore allocates only twice this constant.
 	initialLargestFrame = 4 << 10
 )
 

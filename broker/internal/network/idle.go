@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// sweepsPerIdle is how often per connections.max.idle.ms the server checks for idle connections, so an idle connection
-// is closed at most one sixteenth of the timeout late. Read deadlines would be exact, but would cost a timer update per
-// request.
+// sweepsPerIdle is the number of checks for idle connections per connections.max.idle.ms. An idle connection is
+// therefore closed with a delay of at most one sixteenth of the timeout. Read deadlines would be exact, but would cost
+// a timer update per request.
 const (
 	sweepsPerIdle    = 16
 	minSweepInterval = 10 * time.Millisecond
 	maxSweepInterval = time.Minute
-	// sweepPause is the minimum delay before a check for idle connections that an event triggers between the periodic
-	// checks. It limits their cost, because each check visits every connection.
+	// sweepPause is the minimum delay before an extra check for idle connections. Events can trigger such checks
+	// between the periodic ones. The delay limits their cost, because each check visits every connection.
 	sweepPause = 100 * time.Millisecond
 	// fdPressureInterval is the interval between checks for idle connections while the number of connections is close
 	// to the limit on open files. fdPressureMinIdle is how long a connection must have been idle to be closed in that

@@ -183,7 +183,7 @@ func TestMaxConnectionsBlocksAcceptor(t *testing.T) {
 	})
 }
 
-func TestMaxConnectionsPerIP(t *testing.T) {
+func TestMaxConnectionsPerIPRejectsExcessConnections(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		limits := DefaultLimits()
 		limits.MaxConnectionsPerIP = 0
@@ -324,7 +324,7 @@ func TestIdleConnectionsAreEvictedNearOpenFilesLimit(t *testing.T) {
 	})
 }
 
-func TestConnReportsClientDetails(t *testing.T) {
+func TestConnExposesClientHostListenerAndPrincipal(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		conns := make(chan *Conn, 1)
 		_, address := w.start(t, Options{Handler: handlerFunc(func(ctx context.Context, r *Request) {
@@ -379,13 +379,13 @@ func TestServingAllocatesNothing(t *testing.T) {
 			}
 		})
 		if n >= 1 && !race.Enabled && w.server == nil {
-			// Allow allocations on TLS connections, because crypto/tls allocates.
+			// The check excludes TLS connections, because crypto/tls allocates.
 			t.Errorf("%v allocations per request", n)
 		}
 	})
 }
 
-func TestBufferSizeClasses(t *testing.T) {
+func TestBufferSizeClassesWasteAtMostAQuarter(t *testing.T) {
 	last := -1
 	for n := 1; n <= maxPooledBytes; n += 1 + n/50 {
 		class, size := bufferClass(n)

@@ -142,7 +142,7 @@ func (b *blockingLink) closeWrite() error {
 }
 
 func (b *blockingLink) close() {
-	_ = b.Close() // Unsent data is lost whether or not Close fails.
+	_ = b.Close() // Ignore the error from Close, because unsent data is lost either way.
 	if b.reading {
 		<-b.results // Wait for the pending read, so that its buffer can be reused safely.
 	}

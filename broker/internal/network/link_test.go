@@ -38,7 +38,7 @@ func TestFragmentedFramesAreReassembled(t *testing.T) {
 	})
 }
 
-func TestEOFAfterLastRequestIsDetected(t *testing.T) {
+func TestClientHalfCloseAfterLastRequestClosesConnection(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		observer := newCounters()
 		_, address := w.start(t, Options{Handler: handlerFunc(echo), Observer: observer})

@@ -28,8 +28,8 @@ type requestMemory struct {
 	// small and large are the bytes of memory that are currently reserved for small requests and for all other
 	// requests.
 	small, large int64
-	// overdraft is the one connection that may exceed queued.max.request.bytes to finish receiving a request, which
-	// prevents a deadlock among partially received requests.
+	// overdraft is the only connection that may currently exceed queued.max.request.bytes to finish receiving a
+	// request. Without this exception, partially received requests could fill the memory and deadlock.
 	overdraft *Conn
 }
 
@@ -70,8 +70,9 @@ func (m *requestMemory) grow(c *Conn, n int64) bool {
 	}, false)
 }
 
-// reserve reserves n bytes of request memory for c and reports whether it succeeded. If a memory limit is set, the
-// callback allowed decides, and is called with mu held. After a failure, c waits until memory is released.
+// reserve reserves n bytes of request memory for a connection and reports whether it succeeded. If a memory limit is
+// set, it succeeds only if the callback allowed returns true. The callback runs with mu held. After a failure, the
+// connection waits until memory is released.
 func (m *requestMemory) reserve(c *Conn, n int64, allowed func() bool, small bool) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

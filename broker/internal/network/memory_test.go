@@ -29,7 +29,7 @@ func sendPartialFrame(t *testing.T, l *memListener, n int) *client {
 	return c
 }
 
-func TestLargeSizePrefixWithoutDataDoesNotBlockOtherClients(t *testing.T) {
+func TestClientThatSendsOnlyFrameSizeDoesNotBlockOtherClients(t *testing.T) {
 	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		s := memoryServer(t, l)
 		for range 20 {
@@ -51,7 +51,7 @@ func TestLargeSizePrefixWithoutDataDoesNotBlockOtherClients(t *testing.T) {
 	})
 }
 
-func TestStalledSendersAreClosedUnderMemoryPressure(t *testing.T) {
+func TestClientsThatStopSendingAreDisconnectedUnderMemoryPressure(t *testing.T) {
 	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		s := memoryServer(t, l)
 		var stalled []*client
@@ -147,7 +147,7 @@ func TestPartialFramesDoNotDeadlockOnMemoryLimit(t *testing.T) {
 	})
 }
 
-func TestStalledReadersAreClosedUnderMemoryPressure(t *testing.T) {
+func TestClientsThatStopReadingAreDisconnectedUnderMemoryPressure(t *testing.T) {
 	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		memoryServer(t, l)
 		for range 4 { // The server echoes each request, so the unread responses are as large as the requests.

@@ -58,7 +58,7 @@ func TestAsynchronousResponsesAreWrittenInRequestOrder(t *testing.T) {
 
 // This test mixes requests whose responses are immediate, asynchronous, delayed, throttled or omitted. Several
 // goroutines complete them in any order, and some clients disconnect early.
-func TestResponseOrderWithConcurrentCompletion(t *testing.T) {
+func TestResponsesStayInOrderWhenRequestsCompleteConcurrently(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		var responders sync.WaitGroup
 		handler := handlerFunc(func(_ context.Context, r *Request) {
@@ -82,8 +82,8 @@ func TestResponseOrderWithConcurrentCompletion(t *testing.T) {
 				r.Park()
 				respondWith(r, body)
 			case 4:
-				// Call Park, which lets the connection's next request start, later and from another goroutine. The
-				// Produce handler does this if it must wait before it can append.
+				// Call Park later and from another goroutine. Park lets the connection start its next request. The
+				// Produce handler calls it in this way if it must wait before it can append.
 				responders.Go(func() {
 					runtime.Gosched()
 					r.Park()
@@ -143,7 +143,7 @@ func TestResponseOrderWithConcurrentCompletion(t *testing.T) {
 	})
 }
 
-func TestInFlightRequestsAreBounded(t *testing.T) {
+func TestInFlightRequestsPerConnectionAreLimited(t *testing.T) {
 	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		p := &parkingHandler{make(chan *Request, 2*maxInFlight)}
 		serveOn(t, Options{Handler: p}, l)
@@ -233,7 +233,7 @@ func TestThrottledConnectionIsMutedAfterResponseIsSent(t *testing.T) {
 }
 
 // If several responses throttle a connection, the longest throttle applies regardless of their order.
-func TestLongestThrottleApplies(t *testing.T) {
+func TestConnectionIsMutedForLongestThrottleTime(t *testing.T) {
 	for _, throttles := range [][2]time.Duration{
 		{200 * time.Millisecond, time.Millisecond},
 		{time.Millisecond, 200 * time.Millisecond},
@@ -261,7 +261,7 @@ func TestLongestThrottleApplies(t *testing.T) {
 }
 
 // If a handler returns without responding, the connection's next request must wait until the handler responds or calls
-// Request.Park. A batch that must wait before it is appended therefore cannot be overtaken.
+// Request.Park. This keeps batches in order when a Produce request must wait before it appends.
 func TestNextRequestWaitsUntilHandlerAllowsPipelining(t *testing.T) {
 	requests := make(chan *Request, 10)
 	held := handlerFunc(func(_ context.Context, r *Request) { requests <- r })
@@ -454,7 +454,7 @@ func TestShutdownDeliversResponsesDespiteUnreadRequests(t *testing.T) {
 			}),
 		})
 		c := w.dial(t, address)
-		// Keep most of the response in the server's socket buffer.
+		// Shrink the client's receive buffer, so that most of the response stays in the server's socket buffer.
 		c.shrinkReadBuffer()
 		c.send(1, "read")
 		<-entered

@@ -20,14 +20,16 @@ const (
 	// watchdogInterval is how often the watchdog goroutine checks whether one connection is blocking an epoll loop.
 	// Such a connection delays the other connections by at most two intervals.
 	watchdogInterval = time.Millisecond
-	// watchdogIdleTicks is the number of consecutive checks without any connection activity after which the goroutine
-	// that detects blocked epoll loops goes to sleep. The value is low because each check wakes a thread. With a value
-	// of 100, a node that received only one request every few milliseconds spent most of its CPU time on these checks.
+	// watchdogIdleTicks is the number of consecutive idle checks after which the watchdog goes to sleep. The watchdog
+	// is the goroutine that detects blocked epoll loops.
+	//
+	// The value is low because each check wakes a thread. With a value of 100, a node that received only one request
+	// every few milliseconds spent most of its CPU time on these checks.
 	watchdogIdleTicks = 1
-	// yieldTicks is how often an epoll loop calls runtime.Gosched, as a multiple of watchdogInterval. Otherwise the
-	// loop's goroutine might never enter the Go scheduler. Once a goroutine has run for 10 ms, the runtime's sysmon
-	// thread takes its P (scheduler slot) away at every check, that is, every 20 µs. Yielding more often is costly too,
-	// because each yield moves the goroutine to another thread.
+	// yieldTicks is how often an epoll loop calls runtime.Gosched, as a multiple of watchdogInterval. Without these
+	// calls, the loop's goroutine might never enter the Go scheduler. After 10 ms, the runtime's sysmon thread would
+	// then take away its P (scheduler slot) every 20 µs. Yielding more often is costly too, because each yield moves
+	// the goroutine to another thread.
 	yieldTicks = 4
 )
 
@@ -104,9 +106,9 @@ type poller struct {
 	wakeFD  int           // wakeFD is an eventfd that interrupts epoll_wait.
 	done    chan struct{} // done is closed when the epoll loop has ended.
 
-	// activeSlice is the sequence number of the epoll loop's current turn of serving one connection, or 0 between
-	// turns. Both the loop at the end of the turn and handOff try to swap it to 0. If handOff succeeds, a new goroutine
-	// continues the loop.
+	// activeSlice is the sequence number of the time slice in which the epoll loop is serving a connection, or 0
+	// between time slices. The loop swaps it to 0 at the end of the time slice. If handOff swaps it first, a new
+	// goroutine continues the loop.
 	activeSlice atomic.Uint64
 	yield       atomic.Bool // yield asks the goroutine that runs the epoll loop to call runtime.Gosched.
 
@@ -258,8 +260,8 @@ func (p *Pollers) parkWatchdog(ctx context.Context) {
 	p.watchdogParked.Store(true)
 	for _, poller := range p.all {
 		if poller.activeSlice.Load() != 0 {
-			// Do not suspend the check for blocked epoll loops. This poller is serving a connection, and may have
-			// started to do so too early to see watchdogParked.
+			// Keep the watchdog running, because this poller is serving a connection. The poller may have checked
+			// watchdogParked just before it was set, and would then not wake the watchdog.
 			p.unparkWatchdog()
 		}
 	}
@@ -269,8 +271,8 @@ func (p *Pollers) parkWatchdog(ctx context.Context) {
 	}
 }
 
-// unparkWatchdog resumes the periodic check for blocked epoll loops if it is suspended. It is called when a connection
-// is registered and when a poller starts to serve one.
+// unparkWatchdog resumes the watchdog's periodic check for blocked epoll loops if it is suspended. It is called when a
+// connection is registered, and whenever a poller starts to serve a connection.
 func (p *Pollers) unparkWatchdog() {
 	if p.watchdogParked.Load() && p.watchdogParked.CompareAndSwap(true, false) {
 		// This send never blocks, because the watchdog goroutine drains the channel before it sets watchdogParked
@@ -343,8 +345,8 @@ func (p *poller) wakeLocked() {
 	}
 }
 
-// stop ends the epoll loop and waits for its goroutine to exit. A goroutine that ran the loop earlier, and was replaced
-// because it blocked, may still be serving a connection. Server.Shutdown waits for that connection.
+// stop ends the epoll loop and waits for its goroutine to exit. It does not wait for earlier loop goroutines that were
+// replaced because they blocked. Such a goroutine may still be serving a connection, for which Server.Shutdown waits.
 func (p *poller) stop() {
 	p.mu.Lock()
 	p.stopped = true
@@ -387,7 +389,7 @@ func (p *poller) loop() {
 }
 
 // handOff moves the epoll loop to a new goroutine, so that a blocking call does not delay the other connections. It
-// does nothing if the given turn of serving a connection has already ended.
+// does nothing if the loop has already finished serving the connection in the given time slice.
 func (p *poller) handOff(timeSlice uint64) {
 	if timeSlice != 0 && p.activeSlice.CompareAndSwap(timeSlice, 0) {
 		go p.loop()

@@ -118,9 +118,8 @@ func (q *connectionQuotas) excessConnections() int {
 	return max(0, q.total-q.limits.MaxConnections)
 }
 
-// fdExcess returns how many connections should be closed to save file descriptors. It is the amount by which the open
-// connections exceed 7/8 of the limit OpenFiles.Connections. The server closes that many idle connections, so that it
-// can still accept new ones.
+// fdExcess returns how many idle connections the server should close, so that it keeps enough file descriptors to
+// accept new ones. This is the number of open connections above 7/8 of OpenFiles.Connections.
 func (q *connectionQuotas) fdExcess() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -183,15 +182,17 @@ func (q *connectionQuotas) maxPerIPLocked(ip netip.Addr) int {
 }
 
 // newCreationLimiter returns a rate limiter for new connections. It allows a burst of as many connections as the rate
-// permits in one second. Each token stands for one nanosecond, and a connection costs one second divided by the
-// configured rate. The limiter itself is thus independent of the rate, so a dynamic change of the rate applies to the
-// next connection and does not reset the burst allowance.
+// permits in one second.
+//
+// Each token stands for one nanosecond, and a connection costs one second divided by the configured rate. The limiter
+// therefore does not store the rate. A dynamic change of the rate applies to the next connection and does not reset the
+// burst allowance.
 func newCreationLimiter() *rate.Limiter {
 	return rate.NewLimiter(rate.Limit(time.Second), int(time.Second))
 }
 
-// reserveCreation charges one new connection to the rate limiter and returns how long that connection must wait. There
-// is no limit if perSecond is not positive or exceeds one billion, as Kafka's default does.
+// reserveCreation charges one new connection to the rate limiter and returns how long that connection must wait. The
+// rate is unlimited if perSecond is not positive or exceeds one billion. Kafka's default value exceeds one billion.
 func reserveCreation(limiter *rate.Limiter, perSecond int, now time.Time) time.Duration {
 	if perSecond <= 0 || perSecond > int(time.Second) {
 		return 0

@@ -80,10 +80,12 @@ func (r *Request) Close(reason error) {
 // tests, and must be called before the request is handled.
 func (r *Request) Drop() { r.dropped = true }
 
-// Park marks the request as waiting for an asynchronous response, and lets the connection start its next request once
-// Handle has returned. Responses are still written in order. The handler may call Park from any goroutine at any time
-// before it responds. For example, if a Produce request must wait before it appends, its handler returns from Handle
-// and calls Park only after the append, so that the client's next batch cannot be appended first.
+// Park marks the request as waiting for an asynchronous response. The connection may then start its next request once
+// Handle has returned. Responses are still written in order.
+//
+// The handler may call Park from any goroutine at any time before it responds. For example, a Produce request may have
+// to wait before it appends. Its handler then calls Park only after the append, so that the client's next batch cannot
+// be appended first.
 func (r *Request) Park() {
 	c := r.Conn
 	c.mu.Lock()
@@ -110,16 +112,18 @@ func (r *Request) muteLocked(d time.Duration) {
 	}
 }
 
-// Suspend indicates that the request may wait for a long time. The server calls forceComplete if the client disconnects
-// or the server shuts down, and the handler must then respond soon. forceComplete is called at most once and never
-// after the response. It must not call Respond directly, because it runs with a lock held that Respond acquires.
-// Suspend must be called before the request becomes visible to another goroutine.
+// Suspend indicates that the request may wait for a long time. It must be called before the request becomes visible to
+// another goroutine.
+//
+// The server calls forceComplete if the client disconnects or the server shuts down, and the handler must then respond
+// soon. The callback is called at most once and never after the response. It must not call Respond directly, because
+// the server holds a lock that Respond acquires.
 func (r *Request) Suspend(forceComplete func()) {
 	c := r.Conn
 	c.mu.Lock()
 	r.forceComplete = forceComplete
-	// End the long poll immediately if the connection is already closing. Checking c.ctx is not enough, because it is
-	// canceled later in the close sequence, and never if the client's credential was revoked.
+	// End the long poll immediately if the connection is already closing. Checking c.ctx is not enough. That context is
+	// canceled later in the close sequence, and is not canceled at all if the client's credential was revoked.
 	if c.ctx.Err() != nil || c.phase.Load() >= phaseClosing || c.reason == ClosedAuthentication {
 		c.forceCompleteLocked()
 	}
@@ -148,7 +152,7 @@ func (r *Request) complete(resp Response, hasResponse bool) {
 		c.close(ClosedByHandler)
 	}
 	c.mu.Lock()
-	if r.completed { // Call Assert only if the condition is false, because evaluating its arguments allocates.
+	if r.completed { // The if statement avoids allocating the arguments of Assert for every request.
 		invariant.Assert(false, "%s request completed twice", protocol.KeyName(r.Header.Key))
 	}
 	r.response = resp

@@ -33,7 +33,8 @@ import (
 const (
 	stateIdle    int32 = iota // The connection has no work, and no goroutine is serving it or is about to.
 	stateRunning              // A goroutine is serving the connection.
-	// The connection has been woken, so the goroutine that serves it, or is about to, must check for work again.
+	// The connection has been woken and must be checked for work again. A goroutine is serving it or has been scheduled
+	// to do so.
 	stateNotified
 )
 
@@ -51,10 +52,12 @@ const (
 	// maxInFlight limits the requests of one connection that have been read but whose responses have not been written.
 	// Java producers send up to 5 requests at a time, and librdkafka has no practical limit.
 	maxInFlight = 64
-	// stepsPerSlice is the maximum number of steps, such as handling a request or writing responses, that one
-	// connection performs before other connections are served. It also limits how many responses to pipelined Produce
-	// requests are combined into one write. Combining them matters because writing a response costs as much as
-	// appending its batch, both on loopback and with a network card.
+	// stepsPerSlice is the maximum number of steps that one connection performs before other connections are served. A
+	// step is, for example, handling a request or writing responses.
+	//
+	// The value also limits how many responses to pipelined Produce requests are combined into one write. Combining
+	// them matters because writing a response costs as much as appending a batch, both on loopback and over a real
+	// network.
 	stepsPerSlice = 8
 )
 
@@ -120,7 +123,7 @@ func (c *Conn) step() bool {
 }
 
 // checkCanStart returns errWouldBlock if a request with the given API key must wait, for example for earlier requests
-// of the connection. The connection is woken when that may have changed.
+// of the connection. The connection is woken when the request may be able to start.
 func (c *Conn) checkCanStart(key int16) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

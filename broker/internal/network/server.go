@@ -83,7 +83,7 @@ type Server struct {
 	mu          sync.Mutex
 	draining    bool
 	stop        chan struct{} // stop is closed when the shutdown begins.
-	sweeperWake chan struct{} // changed wakes the goroutine that closes idle and stalled connections.
+	sweeperWake chan struct{} // sweeperWake wakes the goroutine that closes idle and stalled connections.
 	sweeping    bool
 	listeners   map[net.Listener]struct{}
 	conns       map[*Conn]struct{}
@@ -160,7 +160,8 @@ func (s *Server) Serve(l net.Listener, name string) error {
 	}
 }
 
-// admit serves the connection once the limits allow it, or closes it.
+// admit waits until the connection limits allow a new connection, and then serves it. It closes a connection that the
+// limits reject.
 func (s *Server) admit(conn net.Conn, listener string) {
 	ip := remoteIP(conn)
 	if s.options.CheckConnectionQuota != nil {

@@ -309,7 +309,7 @@ func (c *client) expectClosed() {
 	}
 }
 
-func TestEchoBodiesOfVariousSizes(t *testing.T) {
+func TestRequestsAndResponsesOfAnySizeArriveIntact(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		_, address := w.start(t, Options{Handler: handlerFunc(echo)})
 		c := w.dial(t, address)
@@ -320,7 +320,7 @@ func TestEchoBodiesOfVariousSizes(t *testing.T) {
 	})
 }
 
-func TestResponseMessageIsEncoded(t *testing.T) {
+func TestServerEncodesResponseGivenAsMessage(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		_, address := w.start(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) {
 			resp := kmsg.NewPtrHeartbeatResponse()

@@ -23,9 +23,9 @@ type socket struct {
 	fd     int
 	// readable is set when epoll reports data or the end of the stream.
 	readable atomic.Bool
-	// timeSlice is the sequence number of the epoll loop's latest turn of serving this connection. Before a blocking
-	// call, it is passed to poller.handOff, which moves the loop to another goroutine if that turn is still in
-	// progress.
+	// timeSlice is the sequence number of the latest time slice in which the epoll loop served this connection. Before
+	// a blocking call, it is passed to poller.handOff. If that time slice is still running, handOff moves the loop to
+	// another goroutine.
 	timeSlice uint64
 }
 
@@ -57,7 +57,7 @@ func (s *socket) recordEvents(events uint32) {
 
 func (s *socket) read(b []byte) (int, error) {
 	if !s.readable.Load() {
-		// epoll has reported no new data, so skip the read system call, which would return EAGAIN.
+		// Skip the read system call, which would return EAGAIN, because epoll has reported no new data.
 		return 0, errWouldBlock
 	}
 	// Clear the flag before reading, so that an epoll event for data that arrives during the read is not lost.

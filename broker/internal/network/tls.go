@@ -255,8 +255,8 @@ type recordConn struct {
 	in, out *buffer
 	unread  []byte // unread is the part of the input buffer that crypto/tls has not consumed yet.
 	unsent  Part   // unsent is the part of the output buffer that has not been sent yet.
-	// These fields determine how much to read from the socket. callerSpace is the free space in the buffer that
-	// receives the plaintext. expectedBytes estimates the bytes waiting in the socket, and is nonzero only if the
+	// These fields determine how many bytes to read from the socket. callerSpace is the free space in the buffer that
+	// receives the plaintext. expectedBytes estimates the bytes waiting in the socket. It is nonzero only if the
 	// previous read filled its buffer.
 	callerSpace, expectedBytes int
 	err                        error // err is the error or EOF that ended the input.

@@ -39,7 +39,7 @@ func dialTruncating(t testing.TB, address string, left int) *truncatingConn {
 
 // An incomplete handshake must not leak, whether the client disconnects or stops sending. goleak would report a leaked
 // handshake coroutine.
-func TestTruncatedHandshakesDoNotLeak(t *testing.T) {
+func TestTruncatedTLSHandshakesDoNotLeakConnections(t *testing.T) {
 	for _, pollers := range []*Pollers{nil, startPollers(t)} {
 		w := tlsTransport(t, pollers)
 		w.server.Authenticates = true

@@ -15,9 +15,8 @@ import (
 )
 
 const (
-	// maxAccounts limits the number of clients whose usage is tracked separately for one kind of quota. Once half of
-	// the limit is reached, all new client IDs of a user are tracked together. At the limit, all new clients are
-	// tracked together.
+	// maxAccounts limits the number of clients whose usage is tracked separately for one kind of quota. Above half of
+	// the limit, the new client IDs of each user share one usage entry. At the limit, all new clients share one entry.
 	maxAccounts = 100_000
 	// maxNameBytes is the length to which user names and client IDs are truncated when their quota usage is tracked.
 	maxNameBytes = 256
@@ -43,7 +42,7 @@ type ledger struct {
 }
 
 type account struct {
-	bound  float64 // bound is the configured quota limit at the time when usage was last recorded for these clients.
+	bound  float64 // bound is the quota that was configured when usage was last recorded in this account.
 	used   *rate.Rate
 	bucket rate.Bucket
 	// waits counts how often the clients that share this quota were throttled. waited is the sum of their throttle

@@ -14,7 +14,7 @@ import (
 // Kind is the type of resource that a quota limits.
 type Kind uint8
 
-// These are the quota kinds.
+// These constants list the resources that a quota can limit.
 const (
 	Produce Kind = iota
 	Fetch
@@ -41,9 +41,9 @@ func (k Kind) unit() float64 {
 	return 1
 }
 
-// Manager tracks quota usage and computes throttle times. It is safe for concurrent use and never blocks. Except in
-// Follow, a nil Manager behaves as if no quotas were set. Throttle times are whole milliseconds and fit into a
-// response's int32 field.
+// Manager tracks quota usage and computes throttle times. It is safe for concurrent use and never blocks. A nil Manager
+// behaves as if no quotas were set, but Follow must not be called on it. Throttle times are whole milliseconds and fit
+// into a response's int32 field.
 type Manager struct{ ledgers [kinds]ledger }
 
 // New returns a Manager with no quotas configured. clients holds the quota.window.* settings for client quotas.
@@ -78,8 +78,8 @@ func ClientOf(principal, clientID string) rate.Client {
 // Has reports whether any quota of the given kind is set.
 func (m *Manager) Has(k Kind) bool { return m != nil && m.ledgers[k].bounds.Load() != nil }
 
-// charge records a client's usage against its quota of kind k by calling the function use, and returns the resulting
-// throttle time. It returns 0 if the client has no such quota.
+// charge records a client's usage against its quota of the given kind and returns the throttle time. The callback
+// updates the client's usage and computes that time. charge returns 0 if the client has no such quota.
 func (m *Manager) charge(k Kind, c rate.Client, use func(a *account, now time.Time) time.Duration) time.Duration {
 	if !m.Has(k) {
 		return 0
@@ -130,8 +130,9 @@ func (m *Manager) RecordShareFetch(c rate.Client, size int) time.Duration {
 	return m.charge(Fetch, c, func(a *account, now time.Time) time.Duration { return a.record(now, int64(size)) })
 }
 
-// These constants estimate the network cost of a request outside its handler, based on the system calls and copies on
-// loopback. Measuring the real time would include the time during which the client is not reading.
+// These constants estimate the time that a request spends in the network layer, outside its handler. They are based on
+// the cost of system calls and copies on loopback. A real measurement would also include the time spent waiting for a
+// slow client.
 const (
 	timePerRequest = 10 * time.Microsecond
 	timePerKiB     = 500 * time.Nanosecond

@@ -81,14 +81,14 @@ func TestRequestThrottleTimeIsCappedAtOneWindow(t *testing.T) {
 	})
 }
 
-func TestControllerMutationThrottleCanExceedQuotaWindows(t *testing.T) {
+func TestControllerMutationThrottleTimeIsNotCappedByQuotaWindows(t *testing.T) {
 	withQuota(t, Mutation, 1, func(t *testing.T, m *Manager) {
 		wantThrottle(t, m.TryRecordMutation(alice, 15), 0)
 		wantThrottle(t, m.TryRecordMutation(alice, 1), 4*time.Second)
 		wantThrottle(t, m.RecordMutation(alice, 1000), 1004*time.Second)
 		time.Sleep(1000 * time.Second)
-		// Manager.Usage removes the state of idle clients, but must keep this client's, because its token bucket is
-		// still negative.
+		// Manager.Usage removes the quota state of idle clients. It must keep the state of a client whose token bucket
+		// is still negative.
 		m.Usage(Mutation)
 		wantThrottle(t, m.TryRecordMutation(alice, 1), 4*time.Second)
 		time.Sleep(4 * time.Second)

@@ -42,9 +42,9 @@ func (c isrChanges) add(r *Replica, change *partition.ISRChange) {
 
 // runISRUpdates sends ISR changes to the controller and periodically checks for lagging followers, until ctx is done.
 func (m *Manager) runISRUpdates(ctx context.Context) error {
-	// Check for lagging followers twice as often as Kafka does. If a fetch session has been skipping a partition, a
-	// follower's lag is measured only from the first check that notices it. The shorter interval ensures that no
-	// follower stays in the ISR longer than it would in Kafka.
+	// Check for lagging followers twice as often as Kafka does. Incremental fetches skip idle partitions, so a
+	// follower's lag in such a partition is measured only from the first check that finds the follower behind. The
+	// shorter interval ensures that no follower stays in the ISR longer than it would in Kafka.
 	shrink := time.NewTicker(max(m.options.ReplicaLagTimeMax/4, time.Second))
 	defer shrink.Stop()
 	var retries backoff.Counter
@@ -68,8 +68,10 @@ func (m *Manager) runISRUpdates(ctx context.Context) error {
 }
 
 // shrinkISRs proposes to remove lagging followers from the ISRs, and resends the ISR changes that the controller has
-// not confirmed. It also wakes the waiting Fetch requests of partitions whose log start offset has advanced, because
-// retention does not wake them.
+// not confirmed.
+//
+// It also wakes the waiting Fetch requests of partitions whose log start offset has advanced. Log retention advances
+// that offset without waking any requests.
 func (m *Manager) shrinkISRs() {
 	now := m.now()
 	for _, r := range m.Replicas() {

@@ -51,7 +51,7 @@ func (a *Appends) Append(r *Replica, batch record.Batch, acks Acks, as producers
 	return r.append(batch, kafka.NoLeaderEpoch, acks, as, a)
 }
 
-// wakeFetches arranges for the Fetch requests that wait on r to be woken when a.Done is called. If a is nil, it wakes
+// wakeFetches defers waking the replica's waiting Fetch requests until Done is called. If the receiver is nil, it wakes
 // them immediately.
 func (a *Appends) wakeFetches(r *Replica) {
 	if a == nil {
@@ -93,8 +93,8 @@ func (r *Replica) append(
 	} else if written, ok := r.Log().EpochForOffset(info.LastOffset); ok {
 		epoch = written
 	}
-	// Wake the waiting fetches even if a concurrent Produce request, not this one, advanced the high watermark. That
-	// request wakes them only after all its appends, which may be much later.
+	// Wake the waiting fetches even if a concurrent Produce request advanced the high watermark. That request wakes the
+	// fetches only after it has appended to all its partitions, which may be much later.
 	if _, sole := r.moveHighWatermark(); !sole || r.Log().HighWatermark() != before {
 		appends.wakeFetches(r)
 	}
@@ -127,8 +127,8 @@ func (r *Replica) checkAppend(epoch kafka.LeaderEpoch, acks Acks) (kafka.LeaderE
 // so, a nil error means that the acks requirement is met. The possible errors are NOT_ENOUGH_REPLICAS_AFTER_APPEND,
 // KAFKA_STORAGE_ERROR, and NOT_LEADER_OR_FOLLOWER if the leader has changed.
 //
-// If the partition's only replica loses the leadership, for example while its node stops, it will still have the batch
-// when it leads again. Such a batch is acknowledged as soon as it is durable.
+// A partition with a single replica is an exception. If that replica loses the leadership, for example during a
+// shutdown, no other leader can overwrite the batch. The batch is therefore acknowledged as soon as it is durable.
 func (a *Appended) Acknowledged() (bool, error) {
 	r := a.replica
 	if r == nil {
@@ -158,8 +158,8 @@ func (a *Appended) isStillInLog() bool {
 	return ok && epoch == a.epoch
 }
 
-// hasReached reports whether the record at offset lies below end, such as the high watermark. If it does not and the
-// log is offline, hasReached returns true and the log's error, so that the caller stops waiting.
+// hasReached reports whether end, for example the high watermark, is greater than offset. If the log has gone offline
+// before that, it returns true and the log's error, so that the caller stops waiting.
 func (r *Replica) hasReached(end, offset kafka.Offset) (bool, error) {
 	if end > offset {
 		return true, nil

@@ -39,7 +39,7 @@ func TestProduceWaitsForAllInSyncReplicas(t *testing.T) {
 	})
 }
 
-func TestProduceTimesOut(t *testing.T) {
+func TestProduceWithAcksAllTimesOutIfFollowersDoNotFetch(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		result := fx.await(fx.append(fx.create(1, 2, 3), 1, AcksAll), 5*time.Second)
 		time.Sleep(4 * time.Second)
@@ -53,7 +53,7 @@ func TestProduceTimesOut(t *testing.T) {
 	})
 }
 
-func TestProduceNeedsEnoughReplicas(t *testing.T) {
+func TestProduceWithAcksAllRequiresMinInSyncReplicas(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		fx.configure(events.Topic, func(c *config.Topic) { c.MinInSyncReplicas = 2 })
 		fx.controller.partitionErr = kerr.IneligibleReplica.Code
@@ -162,8 +162,9 @@ func TestFlushMessagesDelaysCommitUntilSync(t *testing.T) {
 }
 
 // The only replica of a partition loses the leadership, as during a shutdown, while appended batches wait for a sync.
-// No other leader can overwrite them, so they are acknowledged and the producer does not resend them.
-func TestOnlyReplicaAcknowledgesAfterLosingLeadership(t *testing.T) {
+// No other leader can overwrite these batches. They must therefore be acknowledged, so that the producer does not
+// resend them.
+func TestSingleReplicaAcknowledgesPendingBatchesAfterLosingLeadership(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		fx.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
 		r := fx.create(1)
@@ -244,7 +245,7 @@ func TestAcksLeaderWaitsForSyncButNotForFollowers(t *testing.T) {
 	})
 }
 
-func TestFailedSyncIsNeverAcknowledged(t *testing.T) {
+func TestBatchIsNotAcknowledgedIfItsSyncFails(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		fx.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
 		r := fx.create(1)
@@ -269,7 +270,7 @@ func TestFailedSyncIsNeverAcknowledged(t *testing.T) {
 	})
 }
 
-// A former leader that truncated its records as a follower must acknowledge new batches when it leads again.
+// A leader becomes a follower, truncates its log, and is then elected again. It must still acknowledge new batches.
 func TestProduceSucceedsAfterTruncationAndReelection(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		fx.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })

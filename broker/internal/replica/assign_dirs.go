@@ -29,7 +29,8 @@ type dirAssignments struct {
 	// lost holds the replicas whose disk is full. They are reported to the controller as being in a lost log directory,
 	// so that their partitions continue without them.
 	lost map[*Replica]struct{}
-	// futures holds the future logs of replicas that are moving to another log directory and are about to switch to it.
+	// futures holds the future log of each replica whose move to another log directory is about to complete. A future
+	// log is the copy in the destination directory.
 	futures map[*Replica]*storage.Future
 }
 
@@ -53,9 +54,12 @@ func (a *dirAssignments) markLost(r *Replica) {
 	}
 }
 
-// restoreLost reverses markLost, which tells the controller that a replica on a full disk is in a lost log directory.
-// It reports the real directory again for replicas that have become writable. It does the same for partitions without a
-// leader, because the disks of all replicas may be full. It returns true if any replicas are still reported as lost.
+// restoreLost reverses markLost, which reports a replica on a full disk to the controller as being in a lost log
+// directory. restoreLost reports the real directory again in these cases:
+//   - The replica has become writable.
+//   - The partition has no leader, which can mean that the disks of all replicas are full.
+//
+// It returns true if any replicas are still reported as lost.
 func (a *dirAssignments) restoreLost() (remaining bool) {
 	var restored []*Replica
 	a.mu.Lock()
@@ -82,8 +86,8 @@ func (a *dirAssignments) announceMove(mv move) {
 	a.add(mv.replica)
 }
 
-// withdrawMove is called when a replica's move between log directories has succeeded or failed. It queues a report to
-// the controller of the directory that now holds the replica.
+// withdrawMove is called when a replica's move between log directories has succeeded or failed. It queues the replica,
+// so that its current directory is reported to the controller.
 func (a *dirAssignments) withdrawMove(mv move) {
 	a.mu.Lock()
 	if a.futures[mv.replica] == mv.future {
@@ -200,8 +204,8 @@ func (m *Manager) newAssignRequest(replicas []*Replica) *kmsg.AssignReplicasToDi
 	return req
 }
 
-// onAppendError handles a failed append. If the disk is full and the ISR has other members, it tells the controller
-// that this replica's log directory is lost, so that the partition continues without this replica.
+// onAppendError handles a failed append. If the disk is full and the ISR has other members, it reports this replica's
+// log directory to the controller as lost. The partition then continues without this replica.
 func (r *Replica) onAppendError() {
 	if !r.Log().IsDiskFull() {
 		return

@@ -69,7 +69,7 @@ func TestSlowValidationDoesNotBlockOtherOperations(t *testing.T) {
 
 // Follower and consumer fetches must not block while a batch is being written to a slow disk, even if a transaction is
 // open.
-func TestFollowersAndReadersDoNotWaitForTheDisk(t *testing.T) {
+func TestFetchesDoNotBlockDuringSlowDiskWrite(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		r := fx.create(1, 2, 3)
 		o := record.NewOptions(0)

@@ -26,8 +26,8 @@ import (
 type clusterSim struct {
 	*testCluster
 	rng *rand.Rand // rng is used only by the test's goroutine.
-	// durable is true if brokers acknowledge only synced records, so that any number of brokers may lose power.
-	// Otherwise only one broker crashes at a time, and only while all replicas are in sync.
+	// durable is true if brokers sync records before they acknowledge them. The simulation may then cut the power of
+	// any number of brokers. Otherwise it crashes only one broker at a time, and only while all replicas are in sync.
 	durable bool
 	trace   []string
 	disks   map[kafka.NodeID]*memfs.FS // disks holds the disks of the brokers that are down.
@@ -39,7 +39,8 @@ type clusterSim struct {
 	violation string
 }
 
-// position identifies an acknowledged batch. It includes the topic ID, because the topic may be deleted and re-created.
+// position identifies an acknowledged batch by its topic ID and offset. The topic name would be ambiguous, because the
+// topic may be deleted and re-created.
 type position struct {
 	topicID kafka.UUID
 	offset  kafka.Offset
@@ -285,7 +286,7 @@ func (s *clusterSim) restartClean(b *broker) bool {
 }
 
 // crashOne simulates a power failure of one broker. Unless every record is synced before it is acknowledged, the broker
-// may lose records or its whole disk, so no other broker may crash until it has rejoined the ISR.
+// may lose records or its whole disk. In that case, no other broker may crash until this broker has rejoined the ISR.
 func (s *clusterSim) crashOne(b *broker) bool {
 	options := memfs.CrashOptions{Seed: s.rng.Uint64(), KeepPercent: []int{0, 50, 90}[s.rng.IntN(3)]}
 	if !s.durable {
@@ -380,7 +381,8 @@ func (s *clusterSim) check() {
 }
 
 // checkStrays checks that a restarted broker has deleted the replicas that were deleted or reassigned while it was
-// down. It may keep one as a "-stray" directory only if a power failure has destroyed the topic ID stored there.
+// down. A replica may remain as a "-stray" directory only if a power failure has destroyed the topic ID in that
+// directory.
 func (s *clusterSim) checkStrays(b *broker) {
 	dirs, err := b.disk.ReadDir("/data")
 	if err != nil {

@@ -104,7 +104,8 @@ func eachBatch(buf []byte, fn func(record.Batch) error) (next kafka.Offset, err 
 }
 
 // HighWatermark returns the partition's high watermark if this node is the leader or the only replica, and 0 otherwise.
-// A follower's high watermark could cover records of a new leader instead of those that the local coordinator wrote.
+// On a follower, a new leader may have replaced the records that the local coordinator wrote. The follower's high
+// watermark would then wrongly show them as committed.
 func (c CoordinatorLog) HighWatermark(tp kafka.TopicPartition) kafka.Offset {
 	r, err := c.Replica(tp)
 	if err != nil {

@@ -60,9 +60,9 @@ type FetchPartition struct {
 	LogStartOffset   kafka.Offset
 	// LastSent is the partition state that the fetch session last sent to the client.
 	LastSent fetchsession.SentState
-	// Err, if not nil, is returned for the partition without reading it. The error ends the long poll only if a fetch
-	// session shows that it is new to the client. Otherwise a client that keeps requesting the partition would cause a
-	// busy loop.
+	// Err, if not nil, is returned for the partition without reading it. The error ends the long poll only if the
+	// client has a fetch session and has not received this error yet. Otherwise a client that keeps requesting the
+	// partition would cause a busy loop.
 	Err error
 }
 
@@ -93,8 +93,9 @@ type FetchResult struct {
 	leaderEnd   kafka.Offset
 	leaderEpoch kafka.LeaderEpoch
 	// mayIdle is true if the fetch session is allowed to skip the partition until it changes. It is false for a
-	// follower outside the ISR, because the leader must check on every fetch whether that follower has caught up. idle
-	// is true if the session now skips the partition.
+	// follower outside the ISR, because the leader must check on every fetch whether that follower has caught up.
+	//
+	// idle is true if the session currently skips the partition.
 	mayIdle, idle bool
 	// stats holds the topic's counters. It is nil after an error.
 	stats *TopicStats
@@ -158,9 +159,9 @@ type Fetch struct {
 	// Done is called once when AwaitFetch has filled in Results. Freed is called once afterwards, when the Fetch may be
 	// reused. Neither function may block.
 	Done, Freed func()
-	// Session is the client's incremental fetch session, or nil. If it is set, RefreshPartitions is called during the
-	// long poll, and must set Partitions to those that the session does not currently skip. RefreshPartitions returns
-	// false if a later request of the session has replaced this one.
+	// Session is the client's incremental fetch session, or nil. If there is a session, RefreshPartitions is called
+	// during the long poll. It must set Partitions to the session's active partitions, which excludes the unchanged
+	// ones. It returns false if a later request of the session has replaced this one.
 	Session           *fetchsession.Fetch
 	RefreshPartitions func() bool
 
@@ -215,20 +216,20 @@ type partitionStatus struct {
 	// the request arrives, not again during a long poll.
 	redirected bool
 	// endsEarly is true if the available records end at a log segment boundary, so that waiting cannot make the
-	// response larger. It is computed only when a long poll checks for new records. It is not derived from a consumer's
-	// actual read, which can also stop at an empty batch left by compaction.
+	// response larger. It is computed only when a long poll checks for new records. A short read does not set it,
+	// because a read can also stop at an empty batch left by compaction.
 	endsEarly bool
 
 	highWatermark  kafka.Offset
 	logStartOffset kafka.Offset
 }
 
-// shouldRespond reports whether the fetch should respond now instead of waiting, given the status of partition w and
-// the number of bytes found in the partitions before it.
+// shouldRespond reports whether the fetch should respond now instead of waiting. It decides from the status of one
+// partition and the number of bytes available in the preceding partitions of the request.
 func (f *Fetch) shouldRespond(w *FetchPartition, status partitionStatus, bytesBefore int) bool {
 	switch {
 	case status.failed && w.Err != nil:
-		// Respond immediately only if the partition's error is new to the client, which only a fetch session can tell.
+		// Respond immediately only if the fetch session shows that the client has not received this error yet.
 		// Otherwise a client that keeps requesting the rejected partition would cause a busy loop.
 		return f.Session != nil && !w.LastSent.Failed
 	case status.failed, status.redirected, status.endsEarly:
@@ -265,8 +266,9 @@ func (m *Manager) AwaitFetch(f *Fetch) {
 	m.fetches.Watch(&f.operation, f.watched...)
 }
 
-// ForceComplete makes a waiting fetch complete soon with the records that are available. It may be called from just
-// before AwaitFetch until Done starts, even while holding a lock that Done acquires.
+// ForceComplete makes a waiting fetch complete soon with the records that are available. It may be called at any time
+// between the moment just before AwaitFetch and the start of the Done callback. The caller may hold a lock that Done
+// acquires.
 func (m *Manager) ForceComplete(f *Fetch) { m.fetches.ForceComplete(&f.operation) }
 
 // tryComplete is the purgatory's TryComplete callback.
@@ -353,8 +355,8 @@ func (f *FetchResult) status() partitionStatus {
 	}
 }
 
-// readPartition reads the records of one partition of a fetch. r points to the partition's cached Replica, which is
-// looked up and stored there if it is nil.
+// readPartition reads the records of one partition of a fetch. r points to the cached Replica of the partition. If that
+// is nil, readPartition looks up the Replica and caches it.
 func (m *Manager) readPartition(params FetchParams, w *FetchPartition, r **Replica, left int, minOne bool) FetchResult {
 	switch {
 	case w.Err != nil:
@@ -419,8 +421,8 @@ func (r *Replica) readRecords(params FetchParams, w *FetchPartition, left int, m
 	return f, nil
 }
 
-// endsEarly reports whether a read of the log stopped below the offset in end for a reason other than its size limit,
-// such as the end of a segment. See FetchResult.EndsEarly.
+// endsEarly reports whether a log read stopped before the given end offset without reaching its size limit. This
+// happens, for example, at the end of a segment. See FetchResult.EndsEarly.
 func endsEarly(records *storage.Slice, end kafka.Offset) bool {
 	return records.Size > 0 && records.UpperBound < end
 }
@@ -500,8 +502,8 @@ func (r *Replica) ReadEnd(isolation Isolation) kafka.Offset {
 	}
 }
 
-// checkDivergence sets f.Diverging if the client's last fetched epoch ends earlier in this log than in the client's
-// log. The client then has records that were never committed, and must truncate them (KIP-595).
+// checkDivergence sets f.Diverging if the client's last fetched epoch has a lower end offset in this log than in the
+// client's log. The client then has records that were never committed, and must truncate them (KIP-595).
 func (r *Replica) checkDivergence(w *FetchPartition, f *FetchResult) error {
 	epoch, end := r.Log().EndOffsetForEpoch(w.LastFetchedEpoch)
 	if epoch == kafka.NoLeaderEpoch || end == kafka.UnknownOffset {
@@ -520,9 +522,9 @@ func (r *Replica) checkDivergence(w *FetchPartition, f *FetchResult) error {
 	return nil
 }
 
-// markIdlePartitions makes the fetch session skip the partitions that have nothing new for the client, until they
-// change. It first subscribes to each partition's changes and then checks the partition again, so that no change since
-// the read is missed.
+// markIdlePartitions makes the fetch session skip each partition that has nothing new for the client, until that
+// partition changes. It subscribes to the partition's changes first and then checks the partition again. This order
+// ensures that it misses no change made after the partition was read.
 func (f *Fetch) markIdlePartitions() {
 	if f.Session == nil {
 		return
@@ -594,9 +596,10 @@ func (f *Fetch) probePartitions() bool {
 	return false
 }
 
-// probePartition checks whether a waiting fetch has something to return for a partition, without keeping any records. r
-// is nil if this node does not host the partition or w.Err is set. The returned size may be less than the bytes
-// available, because the function reads only about as many bytes as the argument enough specifies.
+// probePartition checks whether a waiting fetch has something to return for a partition. It does not keep any records.
+// The replica r is nil if this node does not host the partition or w.Err is set.
+//
+// It stops counting the available bytes at about the limit given by enough, so the returned size may be too low.
 func (f *Fetch) probePartition(r *Replica, w *FetchPartition, enough int) partitionStatus {
 	if r == nil || r.Log().Offline() != nil {
 		return partitionStatus{failed: true}

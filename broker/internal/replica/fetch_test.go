@@ -18,7 +18,7 @@ import (
 )
 
 // This test covers every event that can end a long poll, and the error that the consumer then receives.
-func TestLongPollWakeUpConditions(t *testing.T) {
+func TestLongPollEndsOnEachRelevantEventWithExpectedError(t *testing.T) {
 	const wait = time.Hour
 	other := kafka.TopicPartition{Topic: "other", Partition: 0}
 	tests := []struct {

@@ -34,9 +34,9 @@ type fetchers struct {
 
 	mu        sync.Mutex // mu guards the fields below. It is acquired before replicaFetcher.mu.
 	perLeader int        // perLeader is the number of fetchers per leader (num.replica.fetchers).
-	// clients holds the network clients of the replica fetchers. The i-th fetcher of every leader uses the i-th client.
-	// Fetchers of one leader cannot share a connection, because a connection carries one request at a time and a fetch
-	// may wait for a long time.
+	// clients holds the network clients of the replica fetchers. Fetcher number i of each leader uses clients[i]. Two
+	// fetchers of the same leader cannot share a connection, because a connection carries one request at a time and a
+	// fetch may wait for a long time.
 	clients []*peer.Client
 	all     map[fetcherID]*replicaFetcher
 	closed  bool
@@ -74,8 +74,9 @@ func (f *fetchers) fetcherFor(leader kafka.NodeID, tp kafka.TopicPartition) *rep
 	return f.all[id]
 }
 
-// startFetches makes every fetcher without a request in flight send one. It is called only after a whole metadata
-// change has been applied, because an early long poll for one partition would delay the other partitions.
+// startFetches sends a Fetch request on every fetcher that has none in flight. It is called only after a whole metadata
+// change has been applied. Otherwise a long poll could start with only the first partition, and the other partitions
+// would have to wait for it to end.
 func (f *fetchers) startFetches(image *metadata.Image) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

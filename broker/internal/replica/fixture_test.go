@@ -137,8 +137,9 @@ func registration(id kafka.NodeID, epoch kafka.BrokerEpoch) *metadata.RegisterBr
 	}
 }
 
-// now is the clock function that the fixture passes to its logs. It blocks while fx.validated is set. A log reads the
-// clock before it validates a batch, so tests can use this to pause an append.
+// now is the clock function that the fixture passes to its logs. If fx.validated holds a channel, the next call blocks
+// until that channel is closed. A log reads the clock before it validates a batch, so tests can use this to pause an
+// append.
 func (fx *fixture) now() time.Time {
 	if validated := fx.validated.Swap(nil); validated != nil {
 		<-*validated
@@ -289,7 +290,7 @@ func (fx *fixture) append(r *Replica, records int, acks Acks) Appended {
 	return a
 }
 
-// produced is the result so far of a test's Produce request, which may still be waiting for its acknowledgement.
+// produced is the current state of a test's Produce request, which may still be waiting for its acknowledgement.
 type produced struct {
 	completed, expired bool
 	acknowledged       bool
@@ -376,7 +377,7 @@ func releaseAll(results []FetchResult) {
 	}
 }
 
-// poll is a fetch that runs on its own goroutine.
+// poll is a Fetch request that a test runs in the background.
 type poll struct {
 	done    chan struct{}
 	results []FetchResult

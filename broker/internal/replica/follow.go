@@ -112,9 +112,9 @@ func (r *Replica) followHighWatermark(epoch kafka.LeaderEpoch, highWatermark kaf
 	}
 }
 
-// truncateDiverging removes the records that the leader does not have. The leader reports its largest epoch that does
-// not exceed the follower's last epoch, and the end offset of that epoch. The logs match up to that offset or up to the
-// epoch's end in the local log, whichever is lower (KIP-279).
+// truncateDiverging removes the records that the leader does not have. The leader reports a diverging epoch and its end
+// offset. This is the leader's largest epoch that does not exceed the follower's last epoch. The logs match up to the
+// lower of that epoch's end offsets on the leader and on the follower (KIP-279).
 func (r *Replica) truncateDiverging(
 	requested fetcher.Partition, diverging *kmsg.FetchResponseTopicPartitionDivergingEpoch,
 ) error {
@@ -124,8 +124,8 @@ func (r *Replica) truncateDiverging(
 	}
 	end := r.Log().LogEndOffset()
 	if offset < 0 || offset >= end {
-		// Fail if the diverging epoch in the leader's response would truncate no records, because the same fetch would
-		// otherwise repeat in a tight loop.
+		// Fail if the diverging epoch in the leader's response does not cause any records to be truncated. Otherwise
+		// the follower would repeat the same fetch in a busy loop.
 		return kafka.Errorf(kerr.InvalidRequest,
 			"the leader of %v reports divergence at offset %d, but the local log ends at %d",
 			r.TopicPartition(), offset, end)

@@ -14,7 +14,7 @@ import (
 
 // A follower of a partition without traffic crashes, leaves the ISR and restarts. It must rejoin the ISR although no
 // records arrive. Much later, all replicas must still be in sync and must stay in the ISR when a record arrives.
-func TestIdlePartitionKeepsISRCorrect(t *testing.T) {
+func TestFollowerOfIdlePartitionRejoinsAndStaysInISR(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		tc := newTestCluster(t, topicConfig())
 		tc.startAll(3)

@@ -135,7 +135,7 @@ func TestSupersededISRChangeIsDropped(t *testing.T) {
 	})
 }
 
-func TestUncleanLeaderRetriesReportingRecoveredState(t *testing.T) {
+func TestUncleanlyElectedLeaderRetriesRecoveryReportToController(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		fx.controller.partitionErr = kerr.InvalidRequest.Code
 		p := fx.partitionRecord(events, 1, 2)
@@ -337,9 +337,9 @@ func TestFencedFollowerDoesNotDelayProduce(t *testing.T) {
 	})
 }
 
-// If an AlterPartition response is lost, the controller may have added the replica to the ISR, and then rejects the
-// retry for its stale partition epoch. That replica could be elected at any time, so the high watermark must wait for
-// it until new metadata arrives.
+// If an AlterPartition response is lost, the controller may already have added the replica to the ISR. The controller
+// then rejects the retry, because its partition epoch is stale. The replica could be elected at any time, so the high
+// watermark must wait for it until new metadata arrives.
 func TestUnconfirmedISRExpansionHoldsBackHighWatermark(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		fx.controller.partitionErr = kerr.InvalidUpdateVersion.Code

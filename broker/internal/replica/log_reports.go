@@ -18,8 +18,8 @@ type logReports struct {
 
 type logReport struct {
 	logreport.Report
-	// ready is true if the report may be sent to the controller. If the report states that the log is synced to disk,
-	// ready is false until the fsync has finished.
+	// ready is true if this report of the log's state may be sent to the controller. A report that declares the log
+	// synced to disk is not ready until the fsync has finished.
 	ready bool
 }
 
@@ -84,9 +84,11 @@ func needsLogReports(p *metadata.Partition) bool {
 	return p.Leader == kafka.NoNode && len(p.Replicas) > 1
 }
 
-// reportLog updates the replica's log state, such as its end offset, that heartbeats send to the controller for leader
-// elections. It is called after the partition metadata p was applied. A partition without a leader accepts no writes,
-// so the reported end offset stays valid until the metadata changes again.
+// reportLog updates the report about the replica's log, which includes its end offset. Broker heartbeats send the
+// report to the controller for leader elections. reportLog is called after new partition metadata was applied.
+//
+// A partition without a leader accepts no writes, so the reported end offset stays valid until the metadata changes
+// again.
 func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 	log := r.Log()
 	report := newLogReport(r.topicID, r.TopicPartition().Partition, p)
@@ -125,9 +127,9 @@ func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 	}
 }
 
-// reportOffline reports to the controller that a replica's log cannot be opened. If the replica is one of the eligible
-// leader replicas (ELR), it is reported even while the partition has a leader, so that it is not elected later without
-// its log.
+// reportOffline reports to the controller that a replica's log cannot be opened. A member of the eligible leader
+// replicas (ELR) is reported even while the partition has a leader. Otherwise the controller could later elect it
+// without its log.
 func (m *Manager) reportOffline(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition) {
 	report := newLogReport(topicID, tp.Partition, p)
 	if !needsLogReports(p) && !slices.Contains(p.ELR, m.options.NodeID) {

@@ -22,10 +22,12 @@ func (l losslessMarks) enqueueIfStale(r *Replica) {
 	}
 }
 
-// needsLosslessMark reports whether the log should have the moldau.lossless marker file, which states that a power
-// failure cannot lose its acknowledged records. The marker is created only while the replica is in the ISR, which
-// proves that it has recovered any records lost in an earlier crash. While the partition has no leader, nothing is
-// written, so the marker stays for the next election even if flush.messages has changed.
+// needsLosslessMark reports whether the log should have the marker file moldau.lossless. The file states that a power
+// failure cannot lose acknowledged records of the log.
+//
+// The marker is created only while the replica is in the ISR, because the replica has then recovered any records lost
+// in an earlier crash. While the partition has no leader, no records are written. The marker is then kept for the next
+// election, even if flush.messages has changed.
 func (r *Replica) needsLosslessMark() bool {
 	r.mu.RLock()
 	registration := r.core.Registration()
@@ -59,8 +61,8 @@ func (m *Manager) runLosslessMarks(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return nil
 			} else if err == nil {
-				// Check again whether the log needs the moldau.lossless marker file, because flush.messages may have
-				// changed while the file was being updated.
+				// The flush.messages setting may have changed while the marker file moldau.lossless was being updated,
+				// so check again whether the log needs the file.
 				m.lossless.enqueueIfStale(r)
 			} else if !r.isRetired() {
 				m.options.Logger.Warn("Updating the lossless mark of a log failed",

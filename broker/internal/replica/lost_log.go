@@ -15,9 +15,9 @@ import (
 // openLog opens or creates the log of a replica. If this node has lost the log together with its disk or directory,
 // openLog creates an empty log, which is then replicated from the leader.
 //
-// Differs from Kafka: a replica that has lost its log stays offline until another replica is the leader, and until the
-// controller has learned of the loss and removed it from the eligible leader replicas (ELR). In Kafka, it may be
-// elected as the last known leader, and all other replicas then truncate their logs to match its empty log.
+// Differs from Kafka: a replica that has lost its log stays offline until two conditions hold. Another replica must be
+// the leader, and the controller must have removed this replica from the eligible leader replicas (ELR). In Kafka, the
+// replica may be elected as the last known leader. All other replicas then truncate their logs to match its empty log.
 func (m *Manager) openLog(
 	tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool,
 ) (*storage.Log, error) {
@@ -40,9 +40,9 @@ func (m *Manager) openLog(
 	return logs.Resume(tp, topicID, kafka.UnassignedDirectory)
 }
 
-// reportOfflineAsLost tells the controller that the log directory of each replica without a usable log is lost
-// (KIP-858), so that the other replicas lead the partition and commit records without it. It is called periodically
-// while such replicas exist.
+// reportOfflineAsLost reports each replica without a usable log to the controller as being in a lost log directory
+// (KIP-858). The other replicas can then elect a leader and commit records without it. It is called periodically while
+// such replicas exist.
 func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 	image, self := m.image.Load(), m.options.NodeID
 	lost := kmsg.AssignReplicasToDirsRequestDirectory{ID: kafka.LostDirectory}
@@ -64,9 +64,9 @@ func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 	}
 }
 
-// isRequiredOrElectable reports whether the given node is in the partition's ISR or, if the partition has no leader,
-// may be elected leader later. If such a candidate loses its log, the loss must be stored in the cluster metadata,
-// because the node keeps it only in memory.
+// isRequiredOrElectable reports whether the given node is in the partition's ISR, or is a candidate for leader of a
+// leaderless partition. If such a node loses its log, the loss must be stored in the cluster metadata. The node itself
+// records the loss only in memory.
 func isRequiredOrElectable(p *metadata.Partition, id kafka.NodeID) bool {
 	if p.Leader != kafka.NoNode {
 		return slices.Contains(p.ISR, id)

@@ -86,9 +86,9 @@ func TestLastKnownLeaderIsNotElectedWithoutItsLog(t *testing.T) {
 	})
 }
 
-// A broker detects that a log was lost because its checkpoint files still list the partition. It rewrites those files
-// while the partition has no leader, but must still know of the loss after a restart.
-func TestLogLossIsRememberedAcrossRestart(t *testing.T) {
+// A broker detects that a log was lost because its checkpoint files still list the partition. The broker rewrites these
+// files while the partition has no leader. It must still detect the loss after another restart.
+func TestBrokerStillKnowsOfLostLogAfterRestart(t *testing.T) {
 	forEachLogLoss(t, func(tc *testCluster, lose func(*broker) *memfs.FS) {
 		previous := tc.live()
 		for _, b := range previous {

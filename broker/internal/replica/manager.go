@@ -307,8 +307,8 @@ func (m *Manager) removeReplica(tp kafka.TopicPartition, topicID kafka.UUID) {
 	case ok && r.topicID == topicID:
 		r.retire()
 	case ok || !onDisk || log.Damage() == nil || !log.MatchesTopicID(topicID):
-		// This node has no Replica for the partition with this topic ID, so there is nothing to delete. The condition
-		// excludes a damaged log of this topic, which has no Replica either but must be deleted.
+		// There is nothing to delete, because this node has neither a Replica nor a damaged log with this topic ID. A
+		// damaged log has no Replica, so it must be checked separately.
 		return
 	}
 	if err := m.options.Logs.Delete(tp); err != nil {
@@ -319,10 +319,10 @@ func (m *Manager) removeReplica(tp kafka.TopicPartition, topicID kafka.UUID) {
 
 // RemoveStrays removes the logs on disk that the cluster metadata does not assign to this node.
 //
-// It deletes a log if its replica is in the argument removed, which means that the topic was deleted or the partition
-// was reassigned while the node was down. Any other such log may be the only copy in a cluster that has lost its
-// metadata, so its directory is only renamed with the suffix "-stray". A log that cannot be renamed stays in place, and
-// is never used for another topic.
+// The set removed lists the replicas that were deleted or reassigned while the node was down. Their logs are deleted.
+// Any other unassigned log may be the only copy of its data if the cluster has lost its metadata. Its directory is
+// therefore only renamed with the suffix "-stray". A log that cannot be renamed stays in place, and is never used for
+// another topic.
 func (m *Manager) RemoveStrays(image *metadata.Image, removed map[metadata.Replica]struct{}) {
 	for _, log := range append(m.options.Logs.Logs(), m.options.Logs.AbandonedFutures()...) {
 		tp := log.TopicPartition()
@@ -359,9 +359,10 @@ func (m *Manager) UpdateConfigs(topics []string, configFor func(topic string) *c
 }
 
 // RaiseMinISR applies new topic configs like UpdateConfigs, but only to logs whose min.insync.replicas increases. For
-// each metadata change, call RaiseMinISR, then Apply, then UpdateConfigs. In another order, a leader could briefly use
-// the smaller ISR of one metadata version with the lower min.insync.replicas of another, and commit records that the
-// eligible leader replicas do not have.
+// each metadata change, call RaiseMinISR, then Apply, then UpdateConfigs.
+//
+// In any other order, a leader could briefly combine the smaller of the old and new ISRs with the lower of the two
+// min.insync.replicas values. It could then commit records that the eligible leader replicas do not have.
 func (m *Manager) RaiseMinISR(configFor func(topic string) *config.Topic) {
 	for _, r := range m.Replicas() {
 		if c := configFor(r.TopicPartition().Topic); c.MinInSyncReplicas > r.Log().Config().MinInSyncReplicas {

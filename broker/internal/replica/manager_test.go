@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-func TestTopicIsRecreatedWithinOneMetadataDelta(t *testing.T) {
+func TestTopicCanBeDeletedAndRecreatedInOneMetadataDelta(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		old := fx.create(1)
 		fx.append(old, 3, AcksAll)
@@ -105,7 +105,7 @@ func TestLogsOfUnassignedReplicasAreDeletedOrRenamed(t *testing.T) {
 }
 
 // A partition whose log cannot be created must come online without a restart once the cause is fixed.
-func TestOfflinePartitionIsRetried(t *testing.T) {
+func TestOfflinePartitionComesOnlineOnceItsLogCanBeCreated(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		// Create a log for an older topic with the same name, so that the new topic's log cannot be created.
 		if _, err := fx.logs.Create(events, kafka.NewUUID(), dirA); err != nil {
@@ -221,7 +221,7 @@ func TestListOffsetResolvesTimestamps(t *testing.T) {
 	})
 }
 
-func TestEpochEndReturnsEndOffsetOfEpoch(t *testing.T) {
+func TestEpochEndReturnsEndOffsetOfRequestedLeaderEpoch(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		r := fx.create(1)
 		fx.append(r, 4, AcksAll)
@@ -247,7 +247,7 @@ func TestEpochEndReturnsEndOffsetOfEpoch(t *testing.T) {
 	})
 }
 
-func TestCoordinatorReadsItsLog(t *testing.T) {
+func TestCoordinatorLogReadsBackAppendedBatches(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		r := fx.create(1)
 		log := CoordinatorLog{fx.m}

@@ -58,9 +58,9 @@ func (ms *moves) take() []move {
 	return taken
 }
 
-// maxPreferred limits the number of stored AlterReplicaLogDirs choices for replicas that this node does not host yet,
-// and may never host. At the limit, an arbitrary entry is dropped. The client can repeat its request once the replica
-// exists.
+// maxPreferred limits how many AlterReplicaLogDirs destinations are stored for replicas that this node does not host
+// yet, and may never host. At the limit, an arbitrary entry is dropped. The client can repeat its request once the
+// replica exists.
 const maxPreferred = 100_000
 
 func (ms *moves) setPreferredDir(tp kafka.TopicPartition, dir string) {
@@ -154,8 +154,8 @@ func (mv move) run(ctx context.Context) {
 	}
 }
 
-// assignmentPollInterval is how often a replica that is moving to another log directory checks whether the metadata
-// contains that directory.
+// assignmentPollInterval is how often a move between log directories checks whether the cluster metadata assigns the
+// replica to the destination directory.
 const assignmentPollInterval = 20 * time.Millisecond
 
 func (mv move) try(ctx context.Context) error {

@@ -9,8 +9,8 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 )
 
-// A new leader's appends must be acknowledged immediately, even though its followers are in a long poll for another
-// partition of that leader.
+// After a leader change, appends must be acknowledged without delay. This must hold even if the followers already have
+// a long poll open to the new leader for another partition.
 func TestFollowersFetchFromNewLeaderImmediately(t *testing.T) {
 	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
 		create := kmsg.NewPtrCreateTopicsRequest()

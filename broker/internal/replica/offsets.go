@@ -42,9 +42,9 @@ type OffsetResult struct {
 
 var noOffset = OffsetResult{Offset: kafka.UnknownOffset, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
 
-// ListOffset returns the offset for a timestamp, which may be a special value such as LatestTimestamp. A new leader
-// returns OFFSET_NOT_AVAILABLE if the result depends on its high watermark and that has not yet reached the start of
-// its leader epoch (KIP-207).
+// ListOffset returns the offset for a timestamp, which may be a special value such as LatestTimestamp. A new leader's
+// high watermark may be stale until it reaches the start of the leader epoch. Until then, queries that depend on the
+// high watermark return OFFSET_NOT_AVAILABLE (KIP-207).
 func (m *Manager) ListOffset(tp kafka.TopicPartition, q OffsetQuery) (OffsetResult, error) {
 	r, err := m.Replica(tp)
 	if err != nil {

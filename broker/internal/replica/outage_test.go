@@ -66,7 +66,7 @@ func TestElectionDoesNotWaitForReplicaThatLeftISRBeforeOutage(t *testing.T) {
 	})
 }
 
-func TestElectionTrustsLogsOnlyIfFlushMessagesWasSetBeforeCrash(t *testing.T) {
+func TestLogsCountAsDurableInElectionOnlyIfFlushMessagesWasSetBeforeCrash(t *testing.T) {
 	for _, enabled := range []bool{true, false} {
 		topic := topicConfig()
 		if enabled {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestRequeuedWorkDoesNotOverwriteNewerWork(t *testing.T) {
+func TestWorkQueueRetryDoesNotOverwriteNewerValue(t *testing.T) {
 	q := newWorkQueue[int]()
 	a, b := new(Replica), new(Replica)
 	q.put(1, a, b)

@@ -23,7 +23,8 @@ func (f *Fetch) recordConsumerFetch() {
 	}
 }
 
-// RecordThrottle records in the statistics of the fetch's partitions that a quota delays the consumer.
+// RecordThrottle records that a quota has throttled the consumer. It updates the consumer statistics of each partition
+// in the fetch.
 func (f *Fetch) RecordThrottle(delay time.Duration) {
 	for _, r := range f.replicas {
 		if r != nil {
@@ -66,7 +67,7 @@ func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 const maxSkippedBatches = 32
 
 // firstVisibleOffset skips transaction markers and aborted batches from offset up to end, and returns the offset
-// reached. Many consumers never commit past such batches, which must not count as lag.
+// reached. Many consumers never commit an offset past such batches, so the batches must not count as consumer lag.
 func firstVisibleOffset(log *storage.Log, offset, end kafka.Offset) kafka.Offset {
 	b := make(record.Batch, record.HeaderSize)
 	for n := 0; n < maxSkippedBatches && offset < end; n++ {

@@ -101,8 +101,8 @@ func (r *Replica) advanceHighWatermark() {
 }
 
 // moveHighWatermark is like advanceHighWatermark, but the caller must wake the waiting Fetch requests. moved is true if
-// the high watermark advanced. sole is true if the partition has no followers, so that an append needs to wake no fetch
-// unless the high watermark moved.
+// the high watermark advanced. sole is true if the partition has no followers. In that case, only consumers can be
+// waiting, and they must be woken only if moved is true.
 func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	now := r.manager.now()
 	// Hold the lock until the high watermark is set. Otherwise a leader that has become a follower and truncated its
@@ -163,8 +163,8 @@ func (r *Replica) update(registration partition.Registration, now time.Time) err
 	return nil
 }
 
-// beginEpoch makes the log reject appends from older leader epochs if the partition metadata in registration starts a
-// new epoch. This includes appends that are already in progress. It returns the log end offset.
+// beginEpoch fences the log if the given partition metadata starts a new leader epoch. The log then rejects appends
+// from older epochs, including those that are already in progress. It returns the log end offset.
 func (r *Replica) beginEpoch(registration partition.Registration) (end kafka.Offset, err error) {
 	r.mu.RLock()
 	begins := r.core.BeginsEpoch(registration)

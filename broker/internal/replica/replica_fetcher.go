@@ -27,15 +27,15 @@ type replicaFetcher struct {
 	mu       sync.Mutex
 	core     *fetcher.Fetcher
 	replicas map[fetcher.Key]*Replica
-	// throttled holds the partitions that may have to wait for the replication quota.
+	// throttled holds the partitions whose fetching may be paused by the replication quota.
 	throttled map[fetcher.Key]struct{}
 	// inFlight is true while a request is pending or its response is being processed.
 	inFlight bool
 	closed   bool
 	// failing is true if the last request got no response.
 	failing bool
-	// urgent is true if the broker that this fetcher reads from has become the leader of a partition that the Fetch
-	// request in flight does not include. interrupted is true if that request was aborted for this reason.
+	// urgent is true if the source broker has become the leader of a partition that the in-flight Fetch request does
+	// not include. interrupted is true if that request was aborted for this reason.
 	urgent, interrupted bool
 	timer               *time.Timer
 }
@@ -51,13 +51,13 @@ func newReplicaFetcher(m *Manager, leader kafka.NodeID, client *peer.Client) *re
 	}
 }
 
-// follow adds the replica's partition to those that f replicates from the leader. It does not send a Fetch request; the
-// next call of f.fetch does.
+// follow adds the replica's partition to the partitions that this fetcher replicates. It does not send a Fetch request.
+// The next call of the method fetch does so.
 func (f *replicaFetcher) follow(r *Replica, epoch kafka.LeaderEpoch) {
 	f.mu.Lock()
 	if f.replicas[r.fetchKey()] != r && epoch > 0 {
-		// After a leader change, producers may be waiting for this follower, so interrupt the current long poll. A new
-		// partition (epoch 0) has no waiting producers yet.
+		// Interrupt the current long poll after a leader change, because acks=all producers may be waiting for this
+		// follower to fetch the partition. A new partition (leader epoch 0) has no waiting producers yet.
 		f.urgent = true
 	}
 	f.replicas[r.fetchKey()] = r
@@ -103,8 +103,8 @@ func (f *replicaFetcher) close() {
 // fetch sends the next Fetch request unless one is in flight. If all partitions are paused, it schedules the request
 // for when the first of them resumes.
 //
-// Differs from Kafka: if this leader becomes the leader of another partition, the follower aborts its current long poll
-// to add that partition. Otherwise the new leader's appends could remain unacknowledged for up to
+// Differs from Kafka: if the source broker becomes the leader of another partition, the follower aborts its current
+// long poll to add that partition. Otherwise appends to that partition could remain unacknowledged for up to
 // replica.fetch.wait.max.ms.
 func (f *replicaFetcher) fetch() {
 	f.mu.Lock()
@@ -322,8 +322,8 @@ func (f *replicaFetcher) reportOutcomes(done []outcome) {
 }
 
 // awaitSyncs waits for the fsyncs that flush.messages requires, so that the follower's next Fetch request can report
-// the new offsets. It waits for at most replica.fetch.wait.max.ms. Partitions whose fsync takes longer are not fetched
-// until it has finished, so a slow disk does not delay partitions on other disks.
+// the new offsets. It waits for at most replica.fetch.wait.max.ms. A partition whose fsync takes longer is left out of
+// Fetch requests until the fsync has finished. A slow disk therefore does not delay partitions on other disks.
 func (f *replicaFetcher) awaitSyncs(done []outcome) {
 	var ctx context.Context
 	for _, o := range done {

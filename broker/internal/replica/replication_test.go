@@ -101,7 +101,7 @@ func TestFollowersLearnHighWatermarkAndLogStartImmediately(t *testing.T) {
 
 // If the leader has deleted the records that a returning follower needs next, the follower must empty its log and
 // continue at the leader's log start offset. In this test, that offset lies in the middle of a batch.
-func TestFollowerRestartsAtLeaderLogStartOffset(t *testing.T) {
+func TestFollowerResetsItsLogToLeaderLogStartOffset(t *testing.T) {
 	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
 		tc.produce(3)
 		crashed := tc.live()[2]

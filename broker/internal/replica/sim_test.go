@@ -25,9 +25,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// sim runs one partition through a random sequence of events. These include appends that overtake each other during
+// sim runs one partition through a random sequence of events. These include appends that are reordered during
 // validation, slow syncs, follower and consumer fetches, leader changes, and changes of flush.messages. After each
-// step, it waits until all goroutines are blocked, and check compares the replica with a small model.
+// step, sim waits until all goroutines are blocked, and then compares the replica with a reference model.
 type sim struct {
 	*fixture
 	r     *Replica
@@ -51,7 +51,7 @@ type sim struct {
 	committed kafka.Offset
 	atRisk    int64
 
-	syncing sync.Mutex // syncing is the mutex that guards the fields below.
+	syncing sync.Mutex // syncing guards the fields below.
 	holding bool
 	syncs   []chan struct{}
 }
@@ -92,7 +92,7 @@ func TestPartitionMatchesModelUnderRandomEvents(t *testing.T) {
 }
 
 // This test runs produces, fetches and leader changes on many goroutines at once. No produce may time out.
-func TestConcurrentProducesNeverMissAWakeUp(t *testing.T) {
+func TestConcurrentProduceRequestsCompleteWithoutTimeout(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		r := fx.create(1, 2, 3)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -240,7 +240,8 @@ func (s *sim) trackAppend(a Appended) {
 	}
 }
 
-// awaitLater takes the oldest Produce request from s.later and starts to wait for its batch to be replicated.
+// awaitLater starts to wait for the replication of the oldest Produce request that has appended its batch but is not
+// waiting yet.
 func (s *sim) awaitLater() {
 	if len(s.later) > 0 {
 		p := s.later[0]
@@ -250,8 +251,8 @@ func (s *sim) awaitLater() {
 	}
 }
 
-// recordAck notes that the producer has received acknowledgements for all offsets below end. It fails the test if
-// flush.messages or more of these records are not yet synced to disk.
+// recordAck notes that the producer has received acknowledgements for all offsets below end. It fails the test if the
+// number of unsynced acknowledged records has reached flush.messages.
 func (s *sim) recordAck(end kafka.Offset) {
 	if end <= s.committed {
 		return
@@ -430,8 +431,8 @@ func (s *sim) finishAndCheck() {
 	s.blockSyncs(true)
 }
 
-// durableEnd returns the offset below which records may be acknowledged without leaving more records unsynced than
-// flush.messages allows.
+// durableEnd returns the offset below which records may be acknowledged. It is the log end offset while fewer than
+// flush.messages records are unsynced, and the recovery point otherwise.
 func (s *sim) durableEnd() kafka.Offset {
 	flushMessages := s.flushMessages
 	if s.r.Log().IsLossless() {
@@ -508,8 +509,8 @@ func (s *sim) checkProduces() {
 	s.produces = waiting
 }
 
-// checkFetcher fails the test if the simulated client's long poll is still waiting although it could read records below
-// the offset end.
+// checkFetcher fails the test if the simulated client's long poll is still waiting although its fetch offset is below
+// end.
 func (s *sim) checkFetcher(name string, f *simFetcher, end kafka.Offset) {
 	if f.poll != nil && f.poll.waiting() && f.offset < end {
 		s.fatalf("the %s waits at offset %d of %d", name, f.offset, end)

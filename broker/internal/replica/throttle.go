@@ -92,7 +92,8 @@ func (r *Replica) fetchEndLocked(params FetchParams, w *FetchPartition) kafka.Of
 	return end
 }
 
-// isThrottledFollower reports whether the replica's fetches count against the follower quota.
+// isThrottledFollower reports whether the topic lists this replica in follower.replication.throttled.replicas. Its
+// fetches then count against the follower replication quota.
 func (r *Replica) isThrottledFollower() bool {
 	return r.Log().Config().FollowerThrottledReplicas.Has(r.TopicPartition().Partition, r.manager.options.NodeID)
 }

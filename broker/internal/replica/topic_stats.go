@@ -105,7 +105,7 @@ func (s *TopicStats) recordAppend(size int, first, last kafka.Offset) {
 // RecordStats adds this fetch result and its records to the topic's counters and to the replication quota.
 func (f *FetchResult) RecordStats(follower bool) {
 	if f.stats == nil {
-		return // The partition's fetch has failed, so the topic's traffic counters do not change.
+		return // Do not count a failed fetch in the topic's traffic counters.
 	}
 	f.stats.Fetches.Add(1)
 	switch {

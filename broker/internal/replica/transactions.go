@@ -27,8 +27,8 @@ func (m *Manager) StartVerification(
 	return r.Log().StartVerification(v)
 }
 
-// OpenTransactions returns the producers with an open transaction in the partitions that this node leads and whose last
-// stable offset is below the high watermark.
+// OpenTransactions returns the producers with an open transaction in the partitions that this node leads. It skips
+// partitions whose last stable offset has reached the high watermark.
 func (m *Manager) OpenTransactions() iter.Seq2[kafka.TopicPartition, producerstate.Entry] {
 	return func(yield func(kafka.TopicPartition, producerstate.Entry) bool) {
 		for _, r := range m.Replicas() {

@@ -81,7 +81,7 @@ func TestAbortedRecordsStayHiddenDuringSegmentDeletion(t *testing.T) {
 // With KIP-890, the leader remembers that it has verified a producer's transaction with the coordinator. That state
 // must survive a move to another log directory. Otherwise the producer's batch would fail with INVALID_TXN_STATE, which
 // is fatal for a Java producer.
-func TestVerificationGuardSurvivesLogDirMove(t *testing.T) {
+func TestTransactionVerificationStateSurvivesLogDirMove(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx := newFixture(t, "/other")
 		r := fx.create(1)

@@ -27,8 +27,9 @@ type Settings struct {
 type snapshot struct {
 	image  *metadata.Image
 	broker *config.Broker
-	// topics caches the resolved configurations by topic name. Every partition requests its topic's configuration,
-	// and a list of throttled replicas grows with the partitions, so resolving each time would take quadratic time.
+	// topics caches the resolved configurations by topic name. Without the cache, loading a topic would take time
+	// quadratic in its partition count. Every partition requests the topic's configuration, and the list of throttled
+	// replicas in it grows with the partition count.
 	topics sync.Map
 	// groups caches the resolved configurations by group ID, because every ShareFetch request needs one.
 	groups sync.Map
@@ -58,7 +59,7 @@ func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics 
 		case resource.Type == metadata.ResourceTopic:
 			topics = append(topics, resource.Name)
 			if kafka.IsInternalTopic(resource.Name) {
-				// Do not warn about configs without effect on an internal topic, because the broker chose them, not the
+				// Do not warn about ineffective configs of an internal topic, because the broker set them, not the
 				// user.
 				continue
 			}

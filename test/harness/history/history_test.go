@@ -101,9 +101,9 @@ func TestReaderDetectsAnomalies(t *testing.T) {
 	}
 }
 
-// TestCheckerHandlesTopicWithRetention covers acknowledgements that arrive before and after the record is read, and
-// records that are deleted before they are read.
-func TestCheckerHandlesTopicWithRetention(t *testing.T) {
+// TestLedgerDetectsAnomaliesInTopicWithRetention covers acknowledgements that arrive before and after the record is
+// read, and records that are deleted before they are read.
+func TestLedgerDetectsAnomaliesInTopicWithRetention(t *testing.T) {
 	l := NewLedger("t")
 	r := l.Reader()
 	var a []Attempt

@@ -27,8 +27,8 @@ type partitionState struct {
 	// read holds the records that were consumed before their acknowledgement arrived. It is used only for topics with
 	// retention.
 	read map[id]int64
-	// verified is the offset up to which the most advanced Reader has checked the partition. It is used only for topics
-	// with retention.
+	// verified is the highest offset up to which any Reader has checked the partition. It is used only for topics with
+	// retention.
 	verified int64
 	// deletedBelow is the offset below which retention may have deleted records before they were read.
 	deletedBelow int64

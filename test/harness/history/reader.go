@@ -55,7 +55,8 @@ func (r *Reader) Read(record *kgo.Record) error {
 	return r.ledger.read(i, record.Offset)
 }
 
-// read checks a record that was read at offset against the acknowledgements, and marks it as read.
+// read marks a record as read at the given offset. It returns an error if this contradicts the offset in a produce
+// acknowledgement.
 func (l *Ledger) read(i id, offset int64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -80,9 +81,9 @@ func (l *Ledger) read(i id, offset int64) error {
 	return nil
 }
 
-// SkipTo advances the reader to the offset given as "to", after the broker has deleted the earlier records. The
-// parameter allowed is the offset below which deletion was permitted. SkipTo returns an error if it skips an
-// acknowledged record at or above that offset.
+// SkipTo advances the reader to the given offset after the broker has deleted the earlier records. The broker was
+// permitted to delete only the offsets below allowed. SkipTo returns an error if it skips an acknowledged record at or
+// above that limit.
 func (r *Reader) SkipTo(p Partition, to, allowed int64) error {
 	from := r.next[p]
 	r.next[p] = to

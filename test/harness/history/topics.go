@@ -29,15 +29,15 @@ func (t *Topics) Created(topic string, id kadm.TopicID) {
 	t.created[topic] = id
 }
 
-// Deleting must be called just before a DeleteTopics request is sent. From then on, the checker accepts both that the
-// topic exists and that it does not.
+// Deleting must be called just before a DeleteTopics request is sent. From then on, Check allows the topic to be either
+// present or absent.
 func (t *Topics) Deleting(topic string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.created, topic)
 }
 
-// Deleted records that the deletion of a topic was acknowledged.
+// Deleted marks a topic as deleted after the broker has acknowledged the deletion.
 func (t *Topics) Deleted(topic string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

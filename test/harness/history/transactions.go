@@ -55,10 +55,10 @@ type transaction struct {
 type write struct {
 	txn *transaction
 	slot
-	offset int64 // The offset is -1 until the record is acknowledged or read.
+	offset int64 // offset is -1 until the record is acknowledged or read.
 }
 
-// slot identifies a record key within a partition. Compaction keeps one record for each slot.
+// slot is a record key together with its partition. Compaction keeps one record for each slot.
 type slot struct {
 	Partition
 	key string
@@ -70,7 +70,7 @@ func NewTransactions(plain, compacted string) *Transactions {
 	return &Transactions{compacted: map[string]bool{plain: false, compacted: true}, writes: map[string]*write{}}
 }
 
-// Topics returns the sorted names of the two topics.
+// Topics returns the names of the compacted and the non-compacted test topic, sorted.
 func (h *Transactions) Topics() []string { return slices.Sorted(maps.Keys(h.compacted)) }
 
 // Count returns the number of transactions that are known to be committed, and the number of all other transactions.
@@ -155,8 +155,8 @@ type Outcome struct {
 }
 
 // ReadOutcome reads all committed records and offsets with a new client. No producer may be writing. Any error may be
-// transient, so the caller should retry. The error "stuck last stable offset" means that a transaction is still open,
-// and must stop occurring within the transaction timeout.
+// transient, so the caller should retry. The error "stuck last stable offset" means that a transaction is still open.
+// If that error persists beyond the transaction timeout, the broker has a bug.
 func (h *Transactions) ReadOutcome(ctx context.Context, connect func(...kgo.Opt) *kgo.Client) (o Outcome, err error) {
 	cl := connect(kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
 	defer cl.Close()
@@ -207,9 +207,9 @@ func stableEnds(ctx context.Context, admin *kadm.Client, topics []string) (map[P
 	return ends, nil
 }
 
-// readOffsets reports for each transaction's group whether it has a committed offset. The request names the partition
-// explicitly. If a request is for all offsets of a group, Kafka returns only partitions with an earlier commit and does
-// not report pending offsets of other partitions.
+// readOffsets reports, for the consumer group of each transaction, whether the group has a committed offset. The
+// OffsetFetch request names the partition explicitly. A request for all offsets would hide pending offsets, because
+// Kafka then returns only the partitions that already have a committed offset.
 func (h *Transactions) readOffsets(ctx context.Context, cl *kgo.Client) (map[string]bool, error) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.RequireStable = true
@@ -247,8 +247,8 @@ func (h *Transactions) readOffsets(ctx context.Context, cl *kgo.Client) (map[str
 	return found, nil
 }
 
-// Check verifies that o, the records and offsets read at the end of a test, contains all data of every committed
-// transaction and no data of any other transaction.
+// Check verifies the records and offsets that were read at the end of a test. They must include all data of every
+// committed transaction, and no data of any other transaction.
 func (h *Transactions) Check(o Outcome) error {
 	present := map[slot][]int64{}
 	for _, r := range o.records {

@@ -33,8 +33,8 @@ type Transactor struct {
 	abandonedIDs int
 }
 
-// Step runs one transaction, or stops early when ctx ends. It reports whether the transaction committed. The returned
-// error is always a consistency anomaly. Error responses and timeouts are not returned.
+// Step runs one transaction, or stops early when ctx ends. It reports whether the transaction committed. It returns an
+// error only if the broker has violated a transactional guarantee. Error responses and timeouts do not cause an error.
 func (a *Transactor) Step(ctx context.Context) (commits bool, anomaly error) {
 	if a.client == nil && !a.start(ctx) || a.client.BeginTransaction() != nil {
 		a.Close()

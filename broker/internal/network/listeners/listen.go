@@ -25,8 +25,8 @@ type Bound struct {
 // Set holds the open sockets of a node. A listener has several sockets if its host name has several addresses.
 type Set []Bound
 
-// Open opens the sockets of the configured listeners. If custom is not nil, it opens one socket for each listener.
-// Otherwise Open uses TCP with the given backlog. After an error no socket remains open.
+// Open opens the sockets of the configured listeners. If a custom ListenFunc is given, Open calls it once for each
+// listener. Otherwise it opens TCP sockets with the given backlog. After an error no socket remains open.
 func Open(ctx context.Context, configured []config.Listener, backlog int, custom ListenFunc) (Set, error) {
 	open := func(address string) ([]net.Listener, error) {
 		if custom != nil {

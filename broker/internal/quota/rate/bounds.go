@@ -10,7 +10,7 @@ type Client struct {
 // Match specifies how a quota entity matches the user or the client ID.
 type Match uint8
 
-// These are the match types, from the most to the least specific.
+// These constants specify how a quota entity matches a user or client ID, from the most to the least specific.
 const (
 	Exact Match = iota // Exact matches one specific name.
 	// Default matches every user name or client ID that has no quota of its own. Each of them gets a separate quota.

@@ -10,15 +10,15 @@ type Bucket struct {
 }
 
 // Take removes n tokens, where n may be 0, and returns the number that remain. The result is negative if more tokens
-// were taken than the bucket held. The bucket refills at bound tokens per second, and its capacity is bound times the
-// total duration of the quota windows w.
+// were taken than the bucket held. The parameter bound is the refill rate in tokens per second. The bucket's capacity
+// is that rate times the total duration of the quota windows.
 func (b *Bucket) Take(now time.Time, n, bound float64, w Windows) (left float64) {
 	b.taken, b.at = max(b.taken-bound*max(now.Sub(b.at).Seconds(), 0), 0)+n, now
 	return bound*w.Total().Seconds() - b.taken
 }
 
-// RefillTime returns how long a token bucket takes to refill from a negative token count, left, to zero at bound tokens
-// per second. It returns 0 if left is not negative.
+// RefillTime returns how long a token bucket takes to refill to zero. left is the current token count, and bound is the
+// refill rate in tokens per second. It returns 0 if left is not negative.
 func RefillTime(left, bound float64) time.Duration {
 	return time.Duration(min(max(-left, 0)/bound*float64(time.Second), float64(maxThrottleTime)))
 }

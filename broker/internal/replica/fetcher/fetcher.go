@@ -52,8 +52,8 @@ type Fetcher struct {
 	// partition is starved.
 	order []*partition
 	first int
-	// changed holds the partitions that may have to be listed in the next incremental Fetch request, because their
-	// state may differ from that in the leader's fetch session.
+	// changed holds the partitions whose fetch state may differ from the state in the leader's fetch session. They are
+	// the candidates for the next incremental Fetch request.
 	changed []*partition
 	// paused holds the partitions that are temporarily not fetched, sorted by the time at which they resume. An entry
 	// is obsolete if its time no longer equals the partition's resumeAt field.
@@ -179,7 +179,8 @@ func (f *Fetcher) resume(now time.Time) {
 	f.paused = slices.Delete(f.paused, 0, expired)
 }
 
-// addToRequest adds the partition to the request if its state differs from the leader's session.
+// addToRequest adds the partition to the Fetch request if its fetch state differs from the state stored in the leader's
+// fetch session.
 func (f *Fetcher) addToRequest(r *Request, p *partition) {
 	switch fetched := p.isActive(); {
 	case fetched && !p.inSession:
@@ -254,7 +255,7 @@ func (f *Fetcher) RequestRejected(now time.Time) {
 	f.rejections++
 }
 
-// forgetSession makes the next Fetch request a full one, which closes the old fetch session on the leader.
+// forgetSession makes the next request a full Fetch request, which replaces the old fetch session on the leader.
 func (f *Fetcher) forgetSession() { f.sessionEpoch = fetchsession.InitialEpoch }
 
 // backoffFor returns the back-off after the given number of consecutive failures, which is at least 1. The first delay
@@ -281,9 +282,9 @@ const (
 	Pause
 )
 
-// HandlePartition returns the action to take for one partition of a fetch response, such as appending or truncating,
-// and the matching entry of the request. Unless the action is Ignore or Pause, the caller must report its outcome with
-// StepSucceeded or StepFailed.
+// HandlePartition returns the action to take for one partition of a fetch response, such as appending or truncating. It
+// also returns that partition's entry in the Fetch request. Unless the action is Ignore or Pause, the caller must
+// report its outcome with StepSucceeded or StepFailed.
 func (f *Fetcher) HandlePartition(
 	key Key, partitionErr error, diverging bool, now time.Time,
 ) (step Step, requested Partition) {

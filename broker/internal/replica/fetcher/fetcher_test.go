@@ -21,7 +21,7 @@ type script struct {
 	requested map[Key]Partition
 }
 
-func TestFetcherScripts(t *testing.T) {
+func TestFetcherOutputMatchesTestdataScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		now := time.Unix(1000, 0)
 		s := &script{f: New(time.Second), began: now, now: now, requested: map[Key]Partition{}}
@@ -89,7 +89,7 @@ func (s *script) do(t *testing.T, command string, n []int, words []string) strin
 		// The arguments of "result" are the partition and its fetch outcome: "records", "diverging" or an error name.
 		return s.result(t, n[0], words[1])
 	case "advanced":
-		// The test script command "advanced" takes a partition, its new log end offset and its last fetched epoch.
+		// The arguments of "advanced" are a partition, its new log end offset and its last fetched epoch.
 		s.f.StepSucceeded(s.requested[keyOf(n[0])], stateOf(n[1], n[2]))
 	case "failed":
 		s.f.StepFailed(s.requested[keyOf(n[0])], stateOf(n[1], n[2]), s.now)
@@ -146,7 +146,7 @@ func (s *script) next() string {
 
 // This test applies random operations to a Fetcher and to a model of the leader's session. After each request, the
 // session must contain exactly the followed partitions that are not paused, with their current state.
-func TestLeaderSessionMatchesFollowedPartitions(t *testing.T) {
+func TestIncrementalRequestsKeepLeaderFetchSessionInSyncWithFollower(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		f, now := New(time.Second), time.Unix(1000, 0)
@@ -233,8 +233,8 @@ func BenchmarkNextIdle(b *testing.B) {
 	}
 }
 
-// A request to stop fetching a partition in an old leader epoch must be ignored. Otherwise fetching could restart in
-// that old epoch, which the leader would reject forever.
+// Suspend and Follow must ignore calls with an old leader epoch. Otherwise the follower could resume fetching with that
+// epoch, and the leader would reject every request.
 func TestStopFetchingIsIgnoredForOlderLeaderEpoch(t *testing.T) {
 	f := New(time.Second)
 	f.Follow(Key{}, 2, State{})

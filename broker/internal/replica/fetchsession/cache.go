@@ -196,11 +196,12 @@ func (c *Cache) create(r Request, now time.Time) *Session {
 	return s
 }
 
-// evictFor evicts a session to make space for a new session with size partitions, and returns it. It returns nil if no
-// session may be evicted. It prefers a session that has been unused for evictionAge. Otherwise it picks the
-// lowest-ranked session that ranks below the new one, where follower sessions outrank consumer sessions and larger
-// sessions outrank smaller ones. A session younger than evictionAge is evicted only if it is a consumer's and the new
-// session is a follower's.
+// evictFor evicts a session to make space for a new session with size partitions. It returns the evicted session, or
+// nil if no session may be evicted. The rules are:
+//   - A session that has been unused for evictionAge is evicted first.
+//   - Otherwise the session with the lowest priority is evicted, if its priority is below that of the new session.
+//     Follower sessions have priority over consumer sessions, and then larger sessions over smaller ones.
+//   - A session younger than evictionAge is evicted only to replace a consumer session with a follower session.
 func (c *Cache) evictFor(privileged bool, size int, now time.Time) *Session {
 	var victim *Session
 	for _, s := range c.sessions {

@@ -65,8 +65,8 @@ func (f *Fetch) deduplicate() {
 // meaningful. The result is valid until Finish.
 func (f *Fetch) IsIncremental() bool { return f.session != nil }
 
-// Partitions returns the partitions to read, in the order in which they use up the response size limit. Idle partitions
-// of a session are omitted. The caller must not modify the slice.
+// Partitions returns the partitions to read, in order. Earlier partitions have priority if the response size limit is
+// reached. Idle partitions of a session are omitted. The caller must not modify the slice.
 func (f *Fetch) Partitions() []Partition { return f.partitions }
 
 // Result summarizes the response for one partition.
@@ -113,8 +113,8 @@ func (f *Fetch) Finish(results []Result, now time.Time) (sessionID int32, includ
 	return f.session.id, include, nil
 }
 
-// FinishEmpty is called instead of Finish if the response will contain no partitions, and returns the session ID. The
-// session's next fetch reads all partitions of this fetch again. FinishEmpty never creates a session.
+// FinishEmpty is called instead of Finish if the response will contain no partitions. It returns the session ID, and
+// never creates a session. The omitted partitions are read again by the session's next fetch.
 func (f *Fetch) FinishEmpty() (sessionID int32) {
 	if f.session == nil {
 		return NoSession

@@ -143,7 +143,7 @@ func TestDuplicatePartitionsAreFetchedOnce(t *testing.T) {
 	}
 }
 
-func TestSessionSizeIsBounded(t *testing.T) {
+func TestPartitionsPerFetchSessionAreLimited(t *testing.T) {
 	many := func(from, n int) []Partition {
 		all := make([]Partition, n)
 		for i := range all {
@@ -324,7 +324,8 @@ func TestOffsetsAreResentAfterLeaderEpochChange(t *testing.T) {
 	}
 }
 
-// A follower whose log diverges truncates the log and ignores the high watermark in that response.
+// A follower truncates its log and ignores the high watermark if a response reports a diverging epoch. The next
+// response must therefore include the high watermark again.
 func TestHighWatermarkIsResentAfterDivergence(t *testing.T) {
 	c := NewCache(10)
 	id := start(t, c, "a")

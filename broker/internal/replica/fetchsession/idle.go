@@ -12,13 +12,13 @@ import (
 // costs almost nothing.
 type Watchers struct {
 	count atomic.Int64 // count is the number of sessions that watch the partition. Changed reads it without holding mu.
-	// mu guards the linked list of watching sessions, whose head is the field first. It is acquired after Session.mu.
+	// mu guards the linked list of watching sessions. It is acquired after Session.mu.
 	mu    sync.Mutex
 	first *entry
 }
 
-// Changed notifies all subscribed sessions that the partition has changed, so that their fetches stop skipping it, and
-// unsubscribes them. It calls wake for each session, without holding a lock.
+// Changed notifies all subscribed fetch sessions that the partition has changed, and unsubscribes them. Their next
+// fetches read the partition again. Changed calls wake for each session, without holding a lock.
 func (w *Watchers) Changed(wake func(*Session)) {
 	if w.count.Load() == 0 {
 		return
@@ -43,7 +43,8 @@ func (s *Session) onPartitionChange(e *entry, in *Watchers) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e.watches != in {
-		// Another goroutine has already stopped this session from watching the partition, so no wake-up is needed.
+		// No wake-up is needed, because another goroutine has already unsubscribed this session from the partition's
+		// changes.
 		return false
 	}
 	e.unwatch()

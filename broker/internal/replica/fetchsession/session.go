@@ -40,8 +40,8 @@ type SentState struct {
 
 var nothingSent = SentState{HighWatermark: kafka.UnknownOffset, LogStartOffset: kafka.UnknownOffset}
 
-// Session is the fetch session of one client. Other packages use it only as a purgatory key, to wake the session's long
-// poll (see Watchers). Its lock is never held together with the Cache's lock.
+// Session is the fetch session of one client. Other packages use it only as the purgatory key under which the client's
+// long poll waits (see Watchers). Session.mu and Cache.mu are never held at the same time.
 type Session struct {
 	id           int32
 	principal    string
@@ -65,11 +65,11 @@ type Session struct {
 type entry struct {
 	Partition
 	session *Session
-	// prev and next link the session's active partitions. They are nil while fetches skip this partition because it has
-	// not changed.
+	// prev and next link the list of partitions that the session's fetches must read. They are nil while fetches skip
+	// this partition because it has not changed.
 	prev, next *entry
-	// watches is the partition's list of subscribers while this session is subscribed to its changes, and nil
-	// otherwise. prevWatcher and nextWatcher link this entry into that list, and are guarded by the list's lock.
+	// watches is the list of fetch sessions that are notified when the partition changes. It is nil unless this session
+	// is in the list. prevWatcher and nextWatcher are the list's links, and are guarded by the list's lock.
 	watches                  *Watchers
 	prevWatcher, nextWatcher *entry
 }
@@ -153,8 +153,8 @@ func (s *Session) begin(f *Fetch) error {
 	return nil
 }
 
-// listActive sets the partitions that f must read to those of the session, except the unchanged partitions that it
-// skips.
+// listActive sets the partitions that the fetch must read. These are the session's partitions, except for the unchanged
+// ones.
 func (s *Session) listActive(f *Fetch) {
 	clear(f.all)
 	f.all = f.all[:0]
@@ -175,7 +175,7 @@ func (s *Session) close() {
 	}
 }
 
-// activate makes the session's fetches read a partition again that they have been skipping because it had not changed.
+// activate marks a partition as changed, so that the session's fetches stop skipping it.
 func (s *Session) activate(e *entry) {
 	if e.prev == nil {
 		s.numIdle--

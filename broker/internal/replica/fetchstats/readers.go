@@ -19,9 +19,8 @@ import (
 const (
 	// maxReaders limits the number of connections that are tracked per partition.
 	maxReaders = 32
-	// The statistics of a consumer that has not fetched for the duration forgetAfter may be overwritten by those of a
-	// new consumer. If the partition already tracks the maximum number of consumers, the shorter duration evictAfter
-	// applies.
+	// forgetAfter is how long a consumer must be inactive before a new consumer may overwrite its statistics. The
+	// shorter evictAfter applies instead if the partition already tracks maxReaders consumers.
 	forgetAfter = time.Hour
 	evictAfter  = time.Minute
 	// The high watermark is sampled at most once per sampleInterval, and the last maxSamples samples are kept.

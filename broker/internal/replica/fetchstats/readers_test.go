@@ -17,7 +17,7 @@ func describe(t *Table) (p observed.Partition) {
 	return p
 }
 
-func TestConsumerRewindsToSameOffsetAreCounted(t *testing.T) {
+func TestRepeatedSeeksBackToSameOffsetAreCounted(t *testing.T) {
 	for name, c := range map[string]struct {
 		offsets       []kafka.Offset
 		start, starts int

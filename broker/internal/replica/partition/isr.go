@@ -16,9 +16,8 @@ type follower struct {
 	logEndOffset kafka.Offset
 	// logStartOffset is the follower's log start offset as of its last fetch.
 	logStartOffset kafka.Offset
-	// leaderEndAtLastFetch is the leader's log end offset at the follower's previous fetch, and lastFetch is the time
-	// of that fetch. If the next fetch starts at that offset or later, the follower was caught up at lastFetch, which
-	// becomes lastCaughtUp.
+	// leaderEndAtLastFetch is the leader's log end offset at the follower's previous fetch. lastFetch is the time of
+	// that fetch. If the next fetch starts at that offset or later, lastCaughtUp is set to lastFetch.
 	leaderEndAtLastFetch kafka.Offset
 	lastFetch            time.Time
 	lastCaughtUp         time.Time
@@ -30,9 +29,9 @@ type follower struct {
 	// joinDeadline is the time until which the high watermark waits for a follower that is about to join the ISR. See
 	// BeginJoin.
 	joinDeadline time.Time
-	// roundTrips are the two intervals between the follower's last three fetches. An interval is stored as a negative
-	// value if the follower was more than one fetch behind, that is, if it requested an offset below the log end offset
-	// that the leader had at the previous fetch.
+	// roundTrips holds the two intervals between the follower's last three fetches. An interval is negative if the
+	// follower was more than one fetch behind. This means that its fetch offset was below the log end offset that the
+	// leader had at the previous fetch.
 	roundTrips [2]time.Duration
 }
 
@@ -50,7 +49,7 @@ func (f *follower) isCaughtUp(leaderEnd kafka.Offset, lagMax time.Duration, now 
 	return f.logEndOffset == leaderEnd || now.Sub(f.lastCaughtUp) <= lagMax
 }
 
-// Fetch is the information that the leader takes from a follower's fetch request.
+// Fetch holds the fields of a follower's Fetch request that the leader needs to track replication.
 type Fetch struct {
 	Replica     kafka.NodeID
 	BrokerEpoch kafka.BrokerEpoch
@@ -95,9 +94,9 @@ func (p *Partition) RecordFollowerFetch(f Fetch, leaderEnd kafka.Offset, now tim
 		return
 	}
 	if p.inMaximalISR(f.Replica) {
-		// If the follower's fetch session was skipping this partition for lack of new records, treat the follower as
-		// caught up until now. Do this only for ISR members, because another follower may have been offline for any
-		// length of time.
+		// Incremental fetches skip a partition that has no new records. If this partition was skipped, treat the
+		// follower as caught up until now. Do this only for ISR members, because a follower outside the ISR may have
+		// been offline for any length of time.
 		state.endIdle(now)
 	}
 	state.roundTrips = [2]time.Duration{-1, state.roundTrips[0]}
@@ -116,8 +115,8 @@ func (p *Partition) RecordFollowerFetch(f Fetch, leaderEnd kafka.Offset, now tim
 	state.brokerEpoch, state.idle = f.BrokerEpoch, f.Idle
 }
 
-// endIdle is called when a partition changes that the follower's fetch session has been skipping. The follower had all
-// records until this moment, so endIdle sets its last caught-up time to now.
+// endIdle sets the follower's last caught-up time to now if its incremental fetches have been skipping the partition.
+// It is called when the partition changes. Until then, the follower had all records.
 func (f *follower) endIdle(now time.Time) {
 	if f.idle {
 		f.idle, f.lastCaughtUp = false, now
@@ -158,14 +157,14 @@ const joinSlack = 50 * time.Millisecond
 
 // BeginJoin briefly holds back the high watermark so that a follower can join the ISR. A follower must reach the high
 // watermark to join, but under continuous writes it is always one fetch behind. The high watermark therefore waits for
-// its next fetch.
+// the follower's next fetch.
 //
 // Call BeginJoin after a fetch for which ProposeExpand returned nil. It returns the maximum wait, after which the
-// caller must recompute the high watermark, or 0 if the high watermark does not wait for the follower.
+// caller must recompute the high watermark. It returns 0 if the high watermark does not wait for the follower.
 //
 // Differs from Kafka: in Kafka, a follower outside the ISR delays acks=all for up to replica.lag.time.max.ms after it
-// was last caught up. In Moldau, the follower must have been only one fetch behind twice in a row, and must fetch again
-// within two of its own round trips.
+// was last caught up. Moldau waits only for a follower that was one fetch behind in both of its last two fetches. It
+// waits for about twice the follower's fetch round-trip time.
 func (p *Partition) BeginJoin(id kafka.NodeID, limits Limits, now time.Time) time.Duration {
 	f := p.follower(id)
 	if f == nil || p.inMaximalISR(id) {
@@ -182,8 +181,10 @@ func (p *Partition) BeginJoin(id kafka.NodeID, limits Limits, now time.Time) tim
 }
 
 // ProposeShrink proposes to remove from the ISR all followers that have lagged for longer than replica.lag.time.max.ms.
-// It returns nil if there are none or another ISR change is in flight. If a follower's fetch session has been skipping
-// the partition for lack of new records, its lag is measured from the first call that finds it behind.
+// It returns nil if there are none or another ISR change is in flight.
+//
+// Incremental fetches skip a partition that has no new records. For such a partition, a follower's lag is measured from
+// the first call that finds the follower behind the leader.
 func (p *Partition) ProposeShrink(leaderEnd kafka.Offset, limits Limits, now time.Time) *ISRChange {
 	if p.role != leader || p.pending != nil {
 		return nil
@@ -211,8 +212,8 @@ func (p *Partition) ProposeRecovered() *ISRChange {
 	return p.propose(p.registration.ISR)
 }
 
-// propose creates the pending ISR change for the given ISR. If the controller accepts it, it also sets the leader
-// recovery state to RECOVERED (KIP-704).
+// propose creates the pending ISR change for the given ISR. An accepted change also sets the leader recovery state to
+// RECOVERED (KIP-704).
 func (p *Partition) propose(isr []kafka.NodeID) *ISRChange {
 	change := &ISRChange{
 		LeaderEpoch: p.registration.LeaderEpoch, PartitionEpoch: p.registration.PartitionEpoch, ISR: isr,
@@ -231,8 +232,8 @@ func (p *Partition) brokerEpoch(id kafka.NodeID) kafka.BrokerEpoch {
 	return -1
 }
 
-// InISR reports whether the replica is in the ISR that the controller has committed, ignoring pending ISR changes. The
-// fetch session of an in-sync follower may skip the partition until the fetch offset or the leader's log changes.
+// InISR reports whether the replica is in the ISR that the controller has committed, ignoring pending ISR changes. If
+// it is, the follower's incremental fetches may skip the partition until the fetch offset or the leader's log changes.
 func (p *Partition) InISR(id kafka.NodeID) bool { return slices.Contains(p.registration.ISR, id) }
 
 // ReadReplica returns the preferred read replica for a consumer at the given offset (KIP-392). The function near

@@ -85,8 +85,9 @@ func (p *Partition) Retire() {
 // IsRetired reports whether Retire was called.
 func (p *Partition) IsRetired() bool { return p.role == retired }
 
-// refreshFollowers rebuilds the follower list and keeps the state of existing followers unless reset is true. A new
-// leader does not know its followers' positions, so it treats ISR members as caught up for one replica.lag.time.max.ms.
+// refreshFollowers rebuilds the follower list. It keeps the state of existing followers unless reset is true. A new
+// leader does not know its followers' log end offsets, so it treats ISR members as caught up until
+// replica.lag.time.max.ms has passed.
 func (p *Partition) refreshFollowers(reset bool, now time.Time) {
 	old := p.followers
 	p.followers = nil

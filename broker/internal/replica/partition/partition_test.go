@@ -55,7 +55,7 @@ func TestHighWatermarkIsMinimumLogEndOffsetOfISR(t *testing.T) {
 	}
 }
 
-func TestHighWatermarkStopsBelowMinISR(t *testing.T) {
+func TestHighWatermarkDoesNotAdvanceWhileISRIsBelowMinimum(t *testing.T) {
 	p := newLeader(t, threeReplicas(1), 100)
 	if hw, ok := p.HighWatermark(100, limits, start); ok {
 		t.Fatalf("the high watermark advanced to %d with one in-sync replica, but the minimum is two", hw)
@@ -121,8 +121,8 @@ func TestHighWatermarkWaitsForFollowerUntilISRShrinkIsAccepted(t *testing.T) {
 	}
 }
 
-// If a follower fetches from the log end offset that the leader had at the previous fetch, it was caught up at the time
-// of that previous fetch, however many records have been appended since.
+// If a follower's fetch offset equals the log end offset that the leader had at the previous fetch, the follower was
+// caught up at that previous fetch. Records that were appended since then do not change this.
 func TestFollowerLagIsMeasuredAgainstPreviousFetch(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2), 0)
 	for i := range 100 {
@@ -176,7 +176,7 @@ func TestAcceptedISRChangeEndsLeaderRecovery(t *testing.T) {
 	}
 }
 
-func TestOlderMetadataIsIgnored(t *testing.T) {
+func TestMetadataWithOlderPartitionEpochIsIgnored(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2, 3), 100)
 	old := threeReplicas(1)
 	old.PartitionEpoch = 9
@@ -273,7 +273,7 @@ func TestFetchFromOlderLeaderEpochIsIgnored(t *testing.T) {
 }
 
 // A fetch session skips an idle partition, so the missing fetches must not count as follower lag.
-func TestIdleFollowerStaysInISR(t *testing.T) {
+func TestFollowerOfIdlePartitionStaysInISR(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2), 100)
 	at := func(after time.Duration) time.Time { return start.Add(time.Hour + after) }
 	p.RecordFollowerFetch(Fetch{Replica: 2, BrokerEpoch: 7, LeaderEpoch: p.LeaderEpoch(), Offset: 100, Idle: true}, 100,

@@ -94,7 +94,7 @@ func TestAuditFilterNeverHidesDenials(t *testing.T) {
 		"denied User:a payments 1", "denied User:a logs 1", "denied User:node payments 1", "login User:node wrong 1")
 }
 
-func TestRepeatedEventsAreCountedAndFailedWritesRetried(t *testing.T) {
+func TestRepeatedEventsAreCountedAndFailedAuditWritesAreRetried(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newFixture(t)
 		go w.Run(t.Context())
@@ -138,7 +138,7 @@ func TestFullQueueStillAcceptsChangeEvents(t *testing.T) {
 	}
 }
 
-func TestExcessDenialsAreAggregatedPerSource(t *testing.T) {
+func TestDenialsBeyondLimitAreAuditedAsOneCountPerClient(t *testing.T) {
 	w := newFixture(t)
 	for range 2 {
 		for i := range maxDenials + 1000 {
@@ -183,7 +183,7 @@ func TestChangeEventsOmitSensitiveValues(t *testing.T) {
 }
 
 // If a controller loses leadership or its client disconnects, the change may still have taken effect.
-func TestChangeWithUnknownOutcomeIsRecorded(t *testing.T) {
+func TestRequestThatMayHaveTakenEffectIsAuditedDespiteError(t *testing.T) {
 	w := newFixture(t)
 	for _, err := range []error{context.Canceled, kerr.NotController, kerr.TopicDeletionDisabled} {
 		w.serve(&kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}}, err)
@@ -282,7 +282,7 @@ func TestFileSinkRecoversFromAnyIOError(t *testing.T) {
 	}
 }
 
-func TestTornLineDoesNotCorruptNextLine(t *testing.T) {
+func TestPartiallyWrittenAuditLineDoesNotCorruptNextLine(t *testing.T) {
 	w := newFixture(t)
 	vfs.WriteFile(w.disk, "/audit", []byte(`{"ti`))
 	w.file.Write(t.Context(), [][]byte{[]byte("{}")})

@@ -21,9 +21,9 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// RecordChanges wraps a handler so that the changes made by its requests are written to the audit log, one line per
-// changed resource, when the handler returns. Authorization decisions alone would not show these resources. For
-// example, if a client may delete all topics, the individual topics are not checked.
+// RecordChanges wraps a handler so that the changes made by its requests are audited. When the handler returns, one
+// line is written for each changed resource. Authorization decisions alone would not name these resources. For example,
+// if a client may delete all topics, no authorization check is made for the individual topics.
 func (t *Trail) RecordChanges(next request.Handler) request.Handler {
 	if next == nil || !t.isEnabled(kindChange) {
 		return next

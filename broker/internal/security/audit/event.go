@@ -85,8 +85,8 @@ func (e *event) clientStrings() [5]*string {
 	return [...]*string{&e.Principal, &e.ClientID, &e.Via, &e.action.Resource.Name, &e.failure}
 }
 
-// aggregate returns a copy of an "access denied" event without the fields that the client can choose freely, so that
-// all denials of one client can be counted as one event.
+// aggregate returns a copy of an "access denied" event without the fields that the client controls. All denials of one
+// client then become identical, and are counted as one event.
 func (e *event) aggregate() event {
 	s := event{Origin: Origin{Host: e.Host, Listener: e.Listener}, kind: e.kind, aggregated: true}
 	if e.kind != kindLogin {

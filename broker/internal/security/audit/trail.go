@@ -39,8 +39,8 @@ type Trail struct {
 	mu sync.Mutex
 	// repeats counts how often each event has occurred since it was last written.
 	repeats map[event]*int64
-	// denials counts, for each client, the distinct "access denied" events in the repeats map. The key identifies the
-	// client: it is a denial event without the fields that vary between the client's requests.
+	// denials counts the distinct "access denied" events of each client in repeats. The key is a denial event in which
+	// only the fields that identify the client are set.
 	denials map[event]int
 }
 
@@ -121,8 +121,8 @@ func (t *Trail) record(e event) {
 }
 
 // countRepeat reports whether an identical event was logged recently, and if so increments its repeat count. Otherwise
-// it starts tracking e. If e is a denial and its client already has maxDenials distinct ones, e is first replaced by
-// one generic denial event for that client.
+// it starts to count repeats of the event. Once a client has maxDenials distinct denials, its further denials are all
+// counted as one generic denial event.
 func (t *Trail) countRepeat(e *event) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

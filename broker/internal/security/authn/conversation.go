@@ -89,8 +89,8 @@ func (c *conversation) serve(ctx context.Context, r *network.Request) {
 
 // managesTokens reports whether an API creates, changes or reveals delegation tokens.
 //
-// Differs from Kafka: a connection that logged in with a previous password is closed when it sends such a request.
-// Otherwise a leaked password could be exchanged for a token after it has been replaced.
+// Differs from Kafka: if the user's password has changed since the login, such a request closes the connection.
+// Otherwise an attacker with a leaked password could still obtain a token after the password was changed.
 func managesTokens(key kmsg.Key) bool {
 	return key >= kmsg.CreateDelegationToken && key <= kmsg.DescribeDelegationToken
 }

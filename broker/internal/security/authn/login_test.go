@@ -171,8 +171,7 @@ func TestSASLResponsesMatchApacheKafka(t *testing.T) {
 }
 
 func replay(t *testing.T, lines []string) {
-	// Connect on first use, by which time the fake clock has been advanced to the time at which the test's SASL
-	// exchange was recorded.
+	// Connect lazily, so that the fake clock is first advanced to the time of the recorded SASL exchange.
 	client := sync.OnceValue(func() *fixture { return connect(t, strings.Fields(lines[0])[0]) })
 	for _, line := range lines[1:] {
 		kind, value, _ := strings.Cut(line, " ")

@@ -12,7 +12,7 @@ import (
 
 const anonymous = "User:ANONYMOUS"
 
-// nodeLogin describes how this node authenticates at one listener of other nodes.
+// nodeLogin describes how this node authenticates when it connects to other nodes on one listener.
 type nodeLogin struct {
 	// listener is the name of the listener through which this node connects to other nodes. It is set only if that
 	// listener does not use SASL.
@@ -24,10 +24,10 @@ type nodeLogin struct {
 // checkNodePrincipal prevents SASL users from impersonating nodes. Principals of all mechanisms share one namespace, so
 // an OAuth subject such as CN=localhost would otherwise get the permissions of the node with that certificate.
 //
-// Only names that no real SASL user would have, such as distinguished names, are rejected. A node and a SASL user may
-// share a simple name on purpose, for example while the nodes migrate to another mechanism. Such a name causes a
-// warning if it comes from an external identity provider. Nothing is rejected for a mechanism that the nodes use
-// themselves, because the client could then be a node.
+// It rejects only names that no real SASL user would have, such as distinguished names. A node and a SASL user may
+// share a simple name on purpose, for example while the nodes migrate to another mechanism. A shared simple name causes
+// a warning if it comes from an external identity provider. Logins with a mechanism that the nodes use themselves are
+// never rejected, because the client could be a node.
 //
 // Differs from Kafka: if the nodes authenticate with certificates, a SASL login is rejected when its name is a
 // distinguished name that belongs to this node or is in super.users. If the nodes are anonymous, the SASL name

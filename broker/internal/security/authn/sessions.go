@@ -14,14 +14,14 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// sessions tracks the connections that logged in with a credential from the metadata, and closes them when it is
-// revoked. The checks run when the metadata changes, so they add nothing to the cost of a request.
+// sessions tracks the connections that logged in with a credential from the metadata, and closes them when the
+// credential is revoked. The checks run when the metadata changes, so they add nothing to the cost of a request.
 //
-// No revocation is missed, because add and Follow both read the latest image while they hold mu. A revocation that is
-// committed before add is seen by add. A later one is seen by Follow, which then finds the session in open.
+// No revocation is missed, because the methods add and Follow both read the latest metadata image while they hold mu.
+// The method add sees every earlier revocation. Follow sees every later one, and by then the session is tracked.
 //
-// A changed password does not close connections. A user has only one password for each mechanism, so the user's
-// clients, which may be nodes, could not reconnect until all of them had been reconfigured.
+// A password change does not close connections. A user has only one password for each mechanism. If the connections
+// were closed, the user's clients, which may include nodes, could not reconnect until they had been reconfigured.
 type sessions struct {
 	image  func() *metadata.Image
 	logger *slog.Logger
@@ -35,7 +35,7 @@ type session struct {
 	sasl.Identity
 	conn      *network.Conn
 	mechanism scram.Mechanism
-	// stop unregisters the callback that removes the session when its connection closes.
+	// stop unregisters the callback that runs when the connection closes and removes this session.
 	stop func() bool
 	// timer closes the connection when its delegation token expires. It is set only if the token's expiry has been
 	// moved to before the end of the SASL session.
@@ -43,8 +43,10 @@ type session struct {
 }
 
 // add tracks a login, so that its connection can be closed if the credential is revoked. Tracking ends when ctx is
-// canceled or remove is called. add returns nil unless the login used a SCRAM credential or a delegation token. It
-// rejects a credential that was revoked or replaced during the SASL exchange, which a client can prolong at will.
+// canceled or remove is called. add returns nil unless the login used a SCRAM credential or a delegation token.
+//
+// It rejects a credential that was revoked or replaced during the SASL exchange. A client could otherwise delay the
+// exchange to keep using an old credential.
 func (all *sessions) add(
 	ctx context.Context, conn *network.Conn, mechanism string, identity *sasl.Identity,
 ) (*session, *sasl.Rejection) {
@@ -83,10 +85,11 @@ func (all *sessions) removeLocked(s *session) {
 	}
 }
 
-// Follow closes the connections whose credentials a change of the metadata has revoked. It does not block.
+// Follow closes the connections whose credentials were revoked by a metadata change. It does not block.
 //
 // Differs from Kafka: deleting a SCRAM credential, or expiring a delegation token, closes the connections that logged
-// in with it. Kafka serves them until they have to re-authenticate, which by default a password never requires.
+// in with it. Kafka serves them until they have to re-authenticate. By default, a password login never has to
+// re-authenticate.
 func (all *Logins) Follow(delta *metadata.Delta) {
 	if delta.ScramChanged() || delta.DelegationTokensChanged() {
 		all.sessions.follow(delta)

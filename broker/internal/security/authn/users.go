@@ -25,9 +25,11 @@ func (u users) AnyCredential(m scram.Mechanism) (scram.Credential, bool) {
 	return credentialOf(u.image().FirstScramCredential(int8(m)))
 }
 
-// Secret returns a stable random value from which fake SCRAM credentials for unknown users are derived, so that a login
-// does not reveal whether a user exists. The value is the ID of a log directory of the first broker. It is visible only
-// to clients that may describe the cluster, and those can list the users anyway.
+// Secret returns a stable random value from which fake SCRAM credentials for unknown users are derived. The fake
+// credentials keep a login from revealing whether a user exists.
+//
+// The value is the ID of a log directory of the first broker. Only clients with Describe permission on the cluster can
+// see it, and they can list the users anyway.
 func (u users) Secret() []byte {
 	for b := range u.image().Brokers() {
 		if len(b.Directories) == 0 {

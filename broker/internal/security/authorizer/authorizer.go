@@ -23,8 +23,8 @@ type Authorizer struct {
 	logger *slog.Logger
 
 	index atomic.Pointer[acl.Index]
-	// image is the latest cluster metadata. It is updated after index, so a reader that sees an image also sees the
-	// ACLs of that image enforced.
+	// image is the latest cluster metadata. It is stored after the ACL index has been updated, so the ACLs in this
+	// image are always already enforced.
 	image           atomic.Pointer[metadata.Image]
 	loaded          atomic.Bool
 	allowed, denied atomic.Int64

@@ -10,9 +10,9 @@ import (
 
 const (
 	warnInterval = time.Hour
-	// warnAhead is how long before a certificate expires the node starts to log warnings. It never warns before the
-	// last quarter of the validity period, because short-lived certificates are usually renewed automatically when a
-	// third remains.
+	// warnAhead is how long before a certificate's expiry the node starts to log warnings. The node warns only in the
+	// last quarter of the validity period. Short-lived certificates are usually renewed automatically before that, when
+	// a third of the period remains.
 	warnAhead = 30 * 24 * time.Hour
 )
 
