@@ -50,7 +50,7 @@ func adopt(t *testing.T, fs vfs.FS) error {
 
 // Rebuilding a lost metadata log from the partition directories must be atomic. After an I/O error or a power failure,
 // there is either no metadata log, so that the rebuild can be repeated, or a metadata log with all topics.
-func TestInterruptedMetadataRebuildCanBeRepeated(t *testing.T) {
+func TestMetadataRebuildCanBeRetriedAfterInterruption(t *testing.T) {
 	t.Parallel()
 	base, h := filesWithoutMetadataLog(t)
 	step := testtier.Pick(4, 1)
@@ -80,7 +80,7 @@ func TestInterruptedMetadataRebuildCanBeRepeated(t *testing.T) {
 }
 
 // Rebuilding the metadata must also recover partition directories with the suffix -stray. An earlier version of Moldau
-// renamed all directories that way when it created a new cluster after losing the metadata log.
+// added that suffix to every partition directory when it started without its metadata log.
 func TestMetadataRebuildRecoversStrayPartitionDirectories(t *testing.T) {
 	t.Parallel()
 	fs, h := filesWithoutMetadataLog(t)

@@ -146,7 +146,7 @@ func TestBrokerOnlyNodeEnforcesACLs(t *testing.T) {
 	}
 }
 
-func TestFetchSessionIsPrivateToItsPrincipal(t *testing.T) {
+func TestFetchSessionCannotBeUsedByAnotherPrincipal(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, securedSettings("max.incremental.fetch.session.cache.slots=1")...)
 	fetch := func(user string, replica, session, epoch int32) *kmsg.FetchResponse {
@@ -210,7 +210,7 @@ func TestControllerServesOnlySuperUsersBeforeACLsLoad(t *testing.T) {
 	}
 }
 
-func TestAuditLogRecordsEventsAndNoOutputLeaksSecrets(t *testing.T) {
+func TestSecurityEventsAreAuditedWithoutLeakingSecrets(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "audit")
 	n := &testNode{

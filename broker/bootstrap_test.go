@@ -21,7 +21,7 @@ import (
 
 const (
 	bootstrapKey = "controller.quorum.bootstrap.servers"
-	// settleTime is enough virtual time for a cluster to elect a leader and add its voters.
+	// settleTime is how long a test waits, in virtual time, for a cluster to elect a KRaft leader and add its voters.
 	settleTime = 15 * time.Second
 )
 
@@ -37,9 +37,8 @@ type virtualNode struct {
 	err     error
 }
 
-// newVirtualNodes configures n combined brokers and controllers on the simulated hosts node1, node2 and so on. On each
-// host, the name "controllers" resolves to that host itself. This simulates a shared DNS name that never leads a node
-// to its peers.
+// newVirtualNodes configures n nodes in combined mode on the simulated hosts node1, node2 and so on. On each host, the
+// DNS name "controllers" resolves to that same host, so a node cannot discover its peers through that name.
 func newVirtualNodes(t *testing.T, n int, properties map[string]string) []*virtualNode {
 	network := simnet.New()
 	network.SetLatency(time.Millisecond)
@@ -239,9 +238,9 @@ func TestControllerRejoinsWithItsPartitionsAfterLosingTheMetadataLog(t *testing.
 	})
 }
 
-// A new controller must join the existing cluster even if it advertises the same host as its bootstrap server, as nodes
-// behind one load balancer do. It must find the cluster by itself, because the existing controllers contact only
-// voters.
+// Nodes behind one load balancer advertise the same host. A new controller must join the existing cluster even if it
+// advertises the same host as its bootstrap server. The new controller must make the first contact, because the
+// existing controllers contact only voters.
 func TestControllerJoinsWhenItAdvertisesBootstrapServerHost(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := newVirtualNodes(t, 2, map[string]string{bootstrapKey: "node1:9093"})
@@ -257,7 +256,7 @@ func TestControllerJoinsWhenItAdvertisesBootstrapServerHost(t *testing.T) {
 	})
 }
 
-func TestUnformattedControllersBehindOneDNSNameDoNotBootstrap(t *testing.T) {
+func TestControllersSharingDNSNameDoNotCreateSeparateClusters(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := newVirtualNodes(t, 3, map[string]string{bootstrapKey: "controllers:9093"})
 		startNodes(nodes...)
@@ -284,7 +283,7 @@ func TestSoleControllerWithEmptyDiskRefusesToStartWhileBrokersRun(t *testing.T) 
 
 // Node 1 restarts with an empty disk while the other nodes are down, so it bootstraps a second cluster. It must stop
 // once a majority of the original controllers is back.
-func TestAccidentallyBootstrappedClusterStopsWhenOriginalQuorumReturns(t *testing.T) {
+func TestAccidentalSecondClusterStopsWhenOriginalQuorumRestarts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := grownCluster(t, 4, 3)
 		first, broker := nodes[0], nodes[3]
@@ -292,9 +291,9 @@ func TestAccidentallyBootstrappedClusterStopsWhenOriginalQuorumReturns(t *testin
 		first.replaceDisk()
 		startNodes(first)
 
-		// Node 1 has accidentally bootstrapped a second cluster. It must keep running when only one voter and one
-		// broker of the original cluster restart. They are not a quorum majority, so they could be leftovers of an
-		// abandoned cluster.
+		// Node 1 has lost its disk and accidentally created a second cluster. Restart only one voter and one broker of
+		// the original cluster. Node 1 must keep running, because without a majority of the voters those nodes could
+		// belong to an abandoned cluster.
 		startNodes(nodes[1], broker)
 		wantState("serving", first)
 		wantState("starting", nodes[1], broker)
@@ -314,7 +313,7 @@ func TestAccidentallyBootstrappedClusterStopsWhenOriginalQuorumReturns(t *testin
 	})
 }
 
-func TestAccidentallyBootstrappedTwoNodeClusterStops(t *testing.T) {
+func TestNodesStopIfTheyAccidentallyFormSecondCluster(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := grownCluster(t, 5, 5)
 		stopAll(nodes...)

@@ -73,8 +73,8 @@ func (b *brokerServer) recordHandlers() *records.Handlers {
 	}
 }
 
-// groupHandlers returns the handlers of the group APIs. They use the client leaders to fetch the end offsets of
-// partitions that other brokers lead.
+// groupHandlers returns the handlers of the group APIs. The parameter leaders is the client with which the handlers
+// request end offsets from the leaders of partitions on other brokers.
 func (b *brokerServer) groupHandlers(leaders *peer.Client) *groups.Handlers {
 	return &groups.Handlers{
 		Groups:       b.groups,

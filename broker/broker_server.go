@@ -52,7 +52,8 @@ type brokerServer struct {
 	// producerIDs allocates producer IDs for idempotent producers and for the transaction coordinator.
 	producerIDs  *records.ProducerIDs
 	transactions *txn.Service
-	// cleaner is an atomic pointer because the metadata publisher may already be reading it when it is set.
+	// cleaner is the log cleaner. The pointer is atomic because the metadata publisher can read it while the startup
+	// sets it.
 	cleaner    atomic.Pointer[cleaner.Cleaner]
 	auditTopic audit.Topic
 
@@ -233,8 +234,8 @@ func (b *brokerServer) startReplicas(context.Context) error {
 	return nil
 }
 
-// startCoordinators starts the share, group and transaction coordinators, each of which uses the previous one. It then
-// applies the current metadata to the replicas and the coordinators.
+// startCoordinators starts the share, group and transaction coordinators in this order, because each depends on the one
+// before it. It then applies the current metadata to the replicas and the coordinators.
 func (b *brokerServer) startCoordinators(context.Context) error {
 	b.creator = topics.NewCreator(b.meta.controller, b.shared.static, b.shared.logger)
 	b.startShareCoordinator()
@@ -334,9 +335,9 @@ func (b *brokerServer) startCleaner(context.Context) error {
 // client already finds a leader for this broker's partitions and coordinators.
 func (b *brokerServer) unfence(ctx context.Context) error { return b.lifecycle.Unfence(ctx) }
 
-// openAuditTopic creates the writer of the audit topic and registers a final flush for the shutdown. It runs before the
-// broker serves clients. Shutdown steps run in reverse order, so that flush happens after the last client has
-// disconnected.
+// openAuditTopic creates the writer of the audit topic and registers a shutdown step that flushes the writer. It must
+// run before the broker serves clients. Shutdown steps run in reverse order, so the flush then happens after the last
+// client has disconnected.
 func (b *brokerServer) openAuditTopic(context.Context) error {
 	s := b.shared
 	name := s.static.Broker.AuditTopic
@@ -363,9 +364,9 @@ func (b *brokerServer) openAuditTopic(context.Context) error {
 	return nil
 }
 
-// startAuditTopic starts writing the audit log to its topic. It must run after enableControlledShutdown, because
-// shutdown steps run in reverse order. The audit log is then flushed before this broker gives up partition leadership.
-// On the last running broker of a cluster, no leader would remain to accept the records afterwards.
+// startAuditTopic starts writing the audit log to its topic. It must run after enableControlledShutdown. Shutdown steps
+// run in reverse order, so the audit log is then flushed while this broker still leads its partitions. A later flush
+// would fail on the last running broker of a cluster, because the topic would have no leader.
 func (b *brokerServer) startAuditTopic(context.Context) error {
 	s := b.shared
 	if s.static.Broker.AuditTopic == "" {

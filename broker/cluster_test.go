@@ -173,7 +173,7 @@ func (c *testCluster) createTopic(client *kgo.Client, topic string, partitions i
 	eventually(c.t, "the topic is created", func() bool {
 		_, err := kadm.NewClient(client).CreateTopic(c.t.Context(), partitions, 3, configs, topic)
 		if errors.Is(err, kerr.InvalidReplicationFactor) {
-			return false // Retry, because fewer than three brokers are unfenced so far.
+			return false // Retry, because fewer than three brokers are available for the three replicas yet.
 		}
 		// Accept TOPIC_ALREADY_EXISTS, because the client may resend a successful CreateTopics request after a
 		// controller election.
@@ -223,8 +223,8 @@ func TestClusterSurvivesControllerFailure(t *testing.T) {
 	}
 }
 
-// Nodes that are stopped one at a time do not wait for a majority that no longer exists.
-func TestSequentialShutdownDoesNotWaitForLostQuorum(t *testing.T) {
+// When the nodes stop one at a time, the last ones no longer have a KRaft majority. They must still shut down promptly.
+func TestLastNodesShutDownPromptlyWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters)
 	c.start(0, 1, 2)

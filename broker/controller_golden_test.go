@@ -59,7 +59,7 @@ func (r *replay) normalize(resp kmsg.Response) kmsg.Response {
 			for i := range topic.Partitions {
 				p := &topic.Partitions[i]
 				p.HighWatermark = min(p.HighWatermark, 0)
-				// Keep only the base offset of the first batch.
+				// Keep only the first 8 bytes of the records, which hold the base offset of the first batch.
 				p.RecordBatches = p.RecordBatches[:min(len(p.RecordBatches), 8)]
 				p.DivergingEpoch.EndOffset = min(p.DivergingEpoch.EndOffset, 0)
 			}

@@ -146,10 +146,11 @@ func (c *controllerServer) controllerAddress(id kafka.NodeID) (string, bool) {
 	return membership.ControllerAddress(c.quorum, c.shared.static.Broker, id)
 }
 
-// hasAllACLs reports whether the metadata image contains all records, and therefore all ACLs, that were committed
-// before this controller started. That is true once the image contains the registration that the controller sent after
-// starting. Controllers do not register before metadata.version 3.7. With an older version, the image must have reached
-// the current leader epoch instead.
+// hasAllACLs reports whether the metadata image contains all ACLs that were committed before this controller started.
+// The controller registers after it starts, so an image with that registration also contains all earlier records.
+//
+// Controllers do not register before metadata.version 3.7. With an older version, the image must have reached the
+// current leader epoch instead.
 func (c *controllerServer) hasAllACLs(image *metadata.Image) bool {
 	if self := image.Controller(c.shared.nodeID()); self != nil && self.IncarnationID == c.incarnation {
 		return true

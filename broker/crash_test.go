@@ -97,8 +97,8 @@ func TestPowerFailureLosesNoAcknowledgedWrite(t *testing.T) {
 	}
 }
 
-// crashesUnderLoad runs a node under client load and simulates power failures at random points, starting with the
-// node's first startup. It returns the resulting disk states, of which there are limit.
+// crashesUnderLoad runs a node under client load and simulates power failures at random points, including during the
+// first startup. It stops after limit failures, and returns the state of the disk at each one.
 func crashesUnderLoad(t *testing.T, seed uint64, limit int) []crash {
 	t.Helper()
 	mem := memfs.New()

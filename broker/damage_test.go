@@ -153,8 +153,8 @@ func storedRecords(files map[string]string) map[string]string {
 func TestDamagedFilesCauseNoSilentDataLoss(t *testing.T) {
 	t.Parallel()
 	starts := 0
-	// The quick test run covers only every ninth case. Nine is coprime to len(damages), so it still covers every kind
-	// of file damage.
+	// The short test run covers only every ninth case. Because nine and len(damages) have no common divisor, the run
+	// still covers every kind of file corruption.
 	every := testtier.Pick(9, 1)
 	disks := intactDisks(t)
 	for _, how := range slices.Sorted(maps.Keys(disks)) {
@@ -186,7 +186,7 @@ func TestDamagedFilesCauseNoSilentDataLoss(t *testing.T) {
 
 // A node that has lost its metadata log does not create a new cluster, because the new cluster would not know the
 // existing partitions.
-func TestLostMetadataLogDoesNotCreateNewCluster(t *testing.T) {
+func TestNodeWithoutMetadataLogRefusesToCreateNewCluster(t *testing.T) {
 	t.Parallel()
 	fs := intactDisks(t)["stopped"]
 	if err := fs.RemoveAll("/a/" + damagedMetadata); err != nil {
@@ -208,7 +208,7 @@ func TestLostMetadataLogDoesNotCreateNewCluster(t *testing.T) {
 
 // When a new directory is prepended to log.dirs, the node must not create a second metadata log there, because all
 // topics and configurations would be lost.
-func TestStartErrorNamesMisplacedMetadataLog(t *testing.T) {
+func TestStartSuggestsMetadataLogDirIfLogIsElsewhere(t *testing.T) {
 	t.Parallel()
 	for name, override := range map[string]string{
 		"bootstrap servers": "node.id=1",

@@ -229,8 +229,8 @@ var (
 	}
 )
 
-// checkQuery returns a message for each series and label in the query that is not known. It parses just enough PromQL
-// to distinguish series and labels from functions.
+// checkQuery returns an error message for each unknown metric or label in a PromQL query. It parses only enough PromQL
+// to distinguish metrics and labels from functions.
 func checkQuery(query string, known map[string]map[string]bool) []string {
 	var problems, used []string
 	if m := labelArgs.FindStringSubmatch(query); m != nil {

@@ -18,9 +18,9 @@ import (
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
-// On one of three nodes, a log directory with leaders and followers fails or fills up while a client writes to all
-// partitions. The other nodes take over leadership and commit without that node. If the disk was only full, the node
-// rejoins the ISRs once there is space again.
+// A log directory on one of three nodes fails or fills up while a client writes to all partitions. The directory holds
+// both leader and follower replicas. The other nodes must take over leadership and commit records without that node. If
+// the disk was only full, the node must rejoin the ISRs once there is space again.
 func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 	t.Parallel()
 	const partitions = 8

@@ -23,8 +23,8 @@ import (
 // write.
 func TestAnyDiskErrorLosesNoAcknowledgedWrite(t *testing.T) {
 	t.Parallel()
-	// Inject the error only at every step-th file system operation. The order of operations varies between runs, so
-	// repeated test runs eventually cover all of them.
+	// To save time, advance the failing file system operation by step in each subtest instead of by one. The order of
+	// operations varies between runs, so repeated test runs eventually cover all of them.
 	step := testtier.Pick(23, 3)
 	n := 1
 	for hit := true; hit; n += step {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestEpollSettingSelectsNetworkImplementation(t *testing.T) {
+func TestEpollIsEnabledByDefaultAndCanBeDisabled(t *testing.T) {
 	if runtime.GOMAXPROCS(0) == 1 {
 		t.Skip("a node has no pollers if GOMAXPROCS is 1")
 	}

@@ -20,7 +20,7 @@ var (
 	ErrAlreadyFormatted = errors.New("node is already formatted")
 )
 
-// classifiedError makes an error match a sentinel error without changing its message.
+// classifiedError wraps err so that errors.Is also matches sentinel. Its message is that of err.
 type classifiedError struct {
 	sentinel error
 	err      error

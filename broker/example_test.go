@@ -94,7 +94,7 @@ func ExampleNode_Done() {
 	select {
 	case <-node.Done():
 		fmt.Println("the broker has failed:", node.Err())
-	case <-ctx.Done(): // The program is shutting down.
+	case <-ctx.Done():
 	}
 	fmt.Println(node.Shutdown(context.Background()), node.Err())
 	// Output: <nil> <nil>

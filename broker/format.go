@@ -38,7 +38,7 @@ type FormatOptions struct {
 	DryRun bool
 }
 
-// Formatted describes a formatted node.
+// Formatted is the result of Format. It identifies the node and its cluster.
 type Formatted struct {
 	ClusterID string
 	NodeID    int32

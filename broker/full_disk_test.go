@@ -138,7 +138,7 @@ func TestFullDiskIsReportedByReadinessAndMetrics(t *testing.T) {
 	n.scrape().want(0, "moldau_log_directory_refuses_writes", "logdirectory", "/a")
 }
 
-// checkTail checks that a topic has as many records as were acknowledged, minus the deleted ones.
+// checkTail checks that the number of records in byPartition equals the number of acknowledged records minus deleted.
 func (h *history) checkTail(t *testing.T, byPartition map[int32][]*kgo.Record, deleted int) {
 	t.Helper()
 	got := 0

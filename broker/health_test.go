@@ -105,7 +105,7 @@ func TestReadinessReportsRecoveryProgress(t *testing.T) {
 	}
 }
 
-func TestReadinessNamesAnOfflineLogDirectory(t *testing.T) {
+func TestReadinessReportsOfflineLogDirectory(t *testing.T) {
 	t.Parallel()
 	faulty := faultfs.New(memfs.New())
 	n := startNodeOn(t, faulty, "moldau.http.listener=localhost:0")
@@ -126,7 +126,7 @@ func TestReadinessNamesAnOfflineLogDirectory(t *testing.T) {
 	if err := json.Unmarshal([]byte(body), &got); err != nil || header.Get("Content-Type") != "application/json" {
 		t.Fatalf("%q: %v", body, err)
 	}
-	// The node stays ready, because it still serves the partitions in the other directory.
+	// The node stays ready, because it still serves the partitions in its healthy log directory.
 	if status != http.StatusOK || !got.OK || len(got.Reasons) != 1 || got.Reasons[0].Component != "log.dirs" ||
 		!strings.Contains(got.Reasons[0].Detail, "/b is offline") {
 		t.Errorf("%d %s", status, body)
@@ -211,8 +211,8 @@ func TestRepeatedLogLinesAreRateLimited(t *testing.T) {
 	// The log rate limiter allows an initial burst of lines, and then one line per second.
 	most := int64(20 + time.Since(begun)/time.Second + 30)
 	if garbage.Load() > 4 || topics.Load() > most {
-		// The malformed requests have a lower limit on log lines, because they all come from one address and are
-		// rate-limited per client.
+		// Expect fewer log lines for the malformed requests. They all come from one address, so the stricter per-client
+		// rate limit applies.
 		t.Errorf("%d and %d lines of 200 each, want 4 and %d at most", garbage.Load(), topics.Load(), most)
 	}
 }
@@ -225,7 +225,7 @@ func (f writerFunc) Write(p []byte) (int, error) {
 }
 
 // If the default HTTP port is in use and the user has not configured it, the node logs a warning and starts anyway.
-func TestDefaultHTTPPortInUseIsAWarning(t *testing.T) {
+func TestNodeWarnsAndStartsIfDefaultHTTPPortIsInUse(t *testing.T) {
 	t.Parallel()
 	if l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "localhost:9080"); err == nil {
 		defer l.Close()

@@ -146,7 +146,8 @@ func (h *history) topicLoad(ctx context.Context, admin *kadm.Client) error {
 		if i%3 != 0 {
 			continue
 		}
-		// While the deletion is in flight, the topic may or may not survive a crash.
+		// Remove the topic from the expected topics first. After a crash during the DeleteTopics request, the topic may
+		// or may not exist.
 		h.update(func() { delete(h.topics, topic) })
 		if _, err := admin.DeleteTopic(ctx, topic); err != nil {
 			return err

@@ -108,7 +108,8 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 		return errors.Is(err, kerr.OffsetMetadataTooLarge)
 	})
 
-	// Join with more members than group.max.size. The first round obtains member IDs from the coordinator.
+	// Try to add more members than group.max.size allows. The first JoinGroup request of each member only obtains a
+	// member ID.
 	rejected := 0
 	var ids []string
 	for range 10 {

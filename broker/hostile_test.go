@@ -94,7 +94,8 @@ func peakHeap() (stop func() int64) {
 
 const mib = 1 << 20
 
-// attackWith sends hostile frames until ctx is canceled, reconnecting as needed. It returns the number of frames sent.
+// attackWith sends malformed requests to addr until ctx is canceled, reconnecting as needed. It returns the number of
+// requests sent.
 func attackWith(ctx context.Context, f *hostile.Frames, addr string) (sent int) {
 	for ctx.Err() == nil {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
@@ -116,10 +117,10 @@ func attackWith(ctx context.Context, f *hostile.Frames, addr string) (sent int) 
 	return sent
 }
 
-// TestHostileFramesDoNotAffectOtherClients sends random requests of every API, both intact and corrupted, to both
+// TestMalformedRequestsDoNotAffectOtherClients sends random requests of every API, both intact and corrupted, to both
 // listeners while a well-behaved client produces and fetches. The node must not panic, the client must see no errors,
 // and memory must stay bounded.
-func TestHostileFramesDoNotAffectOtherClients(t *testing.T) {
+func TestMalformedRequestsDoNotAffectOtherClients(t *testing.T) {
 	seed := seedOf(t)
 	n := startNodeOn(t, memfs.New(), "group.initial.rebalance.delay.ms=0")
 	n.createTopic("good", 2, nil)
@@ -201,9 +202,9 @@ func isReset(err error) bool {
 	return errors.As(err, &op) && !op.Timeout()
 }
 
-// TestClientsThatNeverReadGetBackpressure has clients send many requests without reading the responses. The node must
+// TestNodeStopsReadingFromClientsThatIgnoreResponses has clients send many requests without reading the responses. The node must
 // stop reading from them instead of buffering responses.
-func TestClientsThatNeverReadGetBackpressure(t *testing.T) {
+func TestNodeStopsReadingFromClientsThatIgnoreResponses(t *testing.T) {
 	n := startNodeOn(t, memfs.New())
 	n.createTopic("good", 1, nil)
 	c := n.raw()

@@ -65,7 +65,7 @@ func loginAtControllers(user, password string) string {
 
 // A broker that lacks the permissions to join the cluster reports which ACLs it needs. Granting those ACLs must let it
 // join.
-func TestJoiningBrokerNamesMissingACLs(t *testing.T) {
+func TestJoiningBrokerReportsMissingACLs(t *testing.T) {
 	t.Parallel()
 	first := startNode(t, securedSettings()...)
 	j := startJoining(t, first.Addr("CONTROLLER").String(), nil,

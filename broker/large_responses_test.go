@@ -93,8 +93,8 @@ func (n *testNode) checkMemory(what string, frame []byte) {
 	}
 }
 
-// bulkFiller generates large requests. It gives many elements to the lists at one nesting depth of the request, and one
-// element to every other list.
+// bulkFiller generates large requests. It fills the arrays at one chosen nesting depth with many elements, and every
+// other array with one element.
 type bulkFiller struct {
 	kind         int64
 	items, depth int

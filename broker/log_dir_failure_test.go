@@ -90,7 +90,7 @@ func TestLogDirFailureAffectsOnlyItsPartitions(t *testing.T) {
 
 // One of two disks fails while the starting node renames an unknown partition directory to -stray. Only that disk's log
 // directory goes offline.
-func TestFailedStrayRenameAffectsOnlyItsLogDir(t *testing.T) {
+func TestRenameErrorTakesOnlyOneLogDirOffline(t *testing.T) {
 	t.Parallel()
 	mem := memfs.New()
 	faulty := faultfs.New(mem)

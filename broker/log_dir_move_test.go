@@ -48,9 +48,9 @@ func (n *testNode) alterLogDir(dir string, want error) {
 	}
 }
 
-// awaitReplicaInDirs waits until the test partition has a leader, and both DescribeLogDirs and the metadata report
-// dirs[0] as its log directory. Any further elements are the expected future replicas, in the form "/a begun=true
-// behind=true".
+// awaitReplicaInDirs waits until the test partition has a leader and is in the log directory dirs[0], according to both
+// DescribeLogDirs and the metadata. dirs[1:] describes the expected future replicas, in the form "/a begun=true
+// behind=true". "begun" means that the future replica has data, and "behind" means that it has an offset lag.
 func (n *testNode) awaitReplicaInDirs(dirs ...string) {
 	n.t.Helper()
 	admin := n.admin()
@@ -108,8 +108,9 @@ func TestThrottledLogDirMoveCanBeCanceledAndResumesAfterRestart(t *testing.T) {
 	checkContiguous(t, moved.Topic, n.consume(moved.Topic, 500), 500)
 }
 
-// A shutdown while a replica moves between log directories must count as clean, although the checkpoint files of the
-// destination list a partition that exists there only as a future replica.
+// A shutdown during a replica move between log directories must still count as a clean shutdown. This case is special
+// because the checkpoint files of the destination directory list a partition that exists there only as a future
+// replica.
 func TestShutdownDuringLogDirMoveCountsAsCleanShutdown(t *testing.T) {
 	t.Parallel()
 	n, _ := startNodeWithThreeDisks(t)
@@ -183,7 +184,7 @@ func TestReplicasMoveBetweenLogDirsUnderLoad(t *testing.T) {
 	client := c.client(kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
 	admin := kadm.NewClient(client)
 	eventually(t, "every node has a replica", func() bool {
-		// Ignore errors, because the topic creation is retried until every node has a replica.
+		// Ignore the CreateTopic error, because the enclosing loop retries until every node has a replica.
 		_, _ = admin.CreateTopic(t.Context(), 1, 3,
 			map[string]*string{"internal.segment.bytes": new("20000"), "flush.messages": new("3")}, moved.Topic)
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return len(n.broker.replicas.Replicas()) == 0 })

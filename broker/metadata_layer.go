@@ -75,8 +75,8 @@ func newMetadataLayer(s *sharedServer, role raftRole) *metadataLayer {
 		sources.Raft = role.raft
 		sources.Metadata = m.metadata
 	})
-	// Subscribe the broker failure detector to metadata updates after the metadata publisher. A request that waits for
-	// a new partition leader then resumes only after the update has been applied to the local replicas.
+	// Start the broker failure detector after the metadata publisher, so that it receives each metadata update later. A
+	// request that waits for a new partition leader then resumes only after the local replicas have been updated.
 	m.startFailureDetector()
 	m.openControllerChannel()
 	return m
@@ -126,7 +126,8 @@ func (m *metadataLayer) followTelemetrySubscriptions() {
 	s.metrics.Attach(func(sources *metrics.Sources) { sources.Telemetry = m.telemetry })
 }
 
-// followCredentials is a metadata subscriber that ends the Kafka connections and HTTP logins of revoked credentials.
+// followCredentials is called for each metadata change. It closes the Kafka connections and invalidates the HTTP logins
+// whose credentials were revoked.
 func (m *metadataLayer) followCredentials(delta *metadata.Delta, _ *metadata.Image) {
 	m.shared.logins.Follow(delta)
 	if delta.ScramChanged() {

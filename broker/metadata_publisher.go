@@ -12,7 +12,7 @@ import (
 type metadataPublisher struct {
 	shared *sharedServer
 
-	mu sync.Mutex // mu guards the fields below, and is held while a metadata change is applied.
+	mu sync.Mutex // mu guards the fields below. It is held while a metadata change is applied.
 	// latest is the most recent metadata image.
 	latest *metadata.Image
 	// broker is nil until attach is called. It stays nil on a controller-only node.
@@ -45,9 +45,9 @@ func (f *metadataPublisher) publish(delta *metadata.Delta, image *metadata.Image
 	}
 }
 
-// attach connects a starting broker to the publisher and applies the latest metadata image to it. It first removes the
-// logs of partitions that are no longer assigned to the broker, because a topic may have been re-created with the same
-// name.
+// attach subscribes a starting broker to metadata changes and applies the latest metadata image to the broker. Before
+// that, it removes the logs of partitions that are no longer assigned to the broker. Otherwise a re-created topic could
+// reuse the log of a deleted topic with the same name.
 func (f *metadataPublisher) attach(b *brokerServer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

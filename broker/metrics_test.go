@@ -222,14 +222,14 @@ func TestGroupLagMetricsMatchCommits(t *testing.T) {
 	for _, at := range []int{0, 20, 49} {
 		commit(int64(at))
 		check(records-at, old.Add(time.Duration(at)*time.Minute))
-		// Scrape again to check the lag age that is computed from the cached record timestamp.
+		// Scrape the metrics again. This time the lag in seconds is computed from a cached record timestamp.
 		check(records-at, old.Add(time.Duration(at)*time.Minute))
 	}
 	commit(10)
 	if _, err := n.admin().DeleteRecords(t.Context(), offsetsOf("events", 30)); err != nil {
 		t.Fatal(err)
 	}
-	check(40, old.Add(30*time.Minute)) // The lag in seconds is the age of the oldest remaining record.
+	check(40, old.Add(30*time.Minute)) // The record at the committed offset has been deleted, so the lag in seconds is the age of the oldest remaining record.
 	commit(records)
 	s := n.scrape()
 	s.want(0, "moldau_group_lag", labels...)
@@ -299,14 +299,14 @@ func TestRequestsAreCountedByAPIVersionAndError(t *testing.T) {
 		GetSampleSum()
 	local := s.find("kafka_network_requestmetrics_localtimems", "request", "FetchConsumer").GetHistogram().
 		GetSampleSum()
-	// The time that a long-poll fetch waits for records must count as remote time, not as local time, even if it waits
-	// on the goroutine that handles requests.
+	// The time that a long-poll fetch waits for records must be reported in the RemoteTimeMs metric, not in
+	// LocalTimeMs. This also applies if the fetch waits on the goroutine that handles requests.
 	if total < 199 || remote <= 0 || local > total-remote+1e-6 {
 		t.Errorf("a fetch that waited 200 ms took %v ms: %v local, %v remote", total, local, remote)
 	}
 }
 
-func TestConnectionsAreCounted(t *testing.T) {
+func TestMetricsReportNumberOfOpenConnections(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	// At startup, the node connects to its own advertised address to check that it is reachable. Wait until that

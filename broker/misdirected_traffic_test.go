@@ -13,9 +13,9 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestMisdirectedTrafficIsLoggedWithHint sends the traffic that typically reaches a broker's port by mistake. One log
+// TestWrongProtocolOrListenerIsLoggedWithHint sends the traffic that typically reaches a broker's port by mistake. One log
 // line must identify the traffic and its sender, and contain a hint.
-func TestMisdirectedTrafficIsLoggedWithHint(t *testing.T) {
+func TestWrongProtocolOrListenerIsLoggedWithHint(t *testing.T) {
 	t.Parallel()
 	request := func(req kmsg.Request, version int16) string {
 		req.SetVersion(version)

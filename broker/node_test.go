@@ -74,7 +74,7 @@ func (n *testNode) restart() {
 }
 
 // clientOptions returns the default options of test clients. The clients refresh metadata every 100 ms instead of every
-// five seconds, so they need a higher retry limit to wait equally long for a new topic.
+// five seconds. Their retry limit for unknown topics is raised, so that they still wait as long as by default.
 func clientOptions(seeds ...string) []kgo.Opt {
 	return []kgo.Opt{
 		kgo.SeedBrokers(seeds...),
@@ -403,7 +403,7 @@ func TestDeleteRecordsAdvancesLogStartOffset(t *testing.T) {
 	}
 }
 
-func TestProduceWithFlushAfterEveryMessage(t *testing.T) {
+func TestRecordsAreReadableWhenEveryMessageIsFlushed(t *testing.T) {
 	t.Parallel()
 	n := startNodeOnDisk(t)
 	n.createTopic("f", 2, map[string]*string{"flush.messages": kadm.StringPtr("1")})
@@ -411,9 +411,9 @@ func TestProduceWithFlushAfterEveryMessage(t *testing.T) {
 	checkContiguous(t, "f", n.consume("f", 200), 200)
 }
 
-// TestLeaderRecoversAfterACrash starts a second node on a copy of a running node's directory. The copy has no
+// TestPartitionLeaderCrashLosesNoAcknowledgedRecords starts a second node on a copy of a running node's directory. The copy has no
 // clean-shutdown marker.
-func TestLeaderRecoversAfterACrash(t *testing.T) {
+func TestPartitionLeaderCrashLosesNoAcknowledgedRecords(t *testing.T) {
 	t.Parallel()
 	n := startNodeOnDisk(t)
 	n.createTopic("t", 3, nil)
@@ -477,7 +477,7 @@ func TestControllerLearnsWhichDirectoryAPartitionIsIn(t *testing.T) {
 	}
 }
 
-func TestNodeServesDespiteOneUnusableLogDirectory(t *testing.T) {
+func TestNodeStartsIfOneLogDirectoryIsUnusable(t *testing.T) {
 	t.Parallel()
 	broken := t.TempDir() + "/file"
 	if err := os.WriteFile(broken, nil, 0o600); err != nil {

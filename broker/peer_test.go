@@ -11,14 +11,13 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// A connection to a node's registered address succeeds only if the connecting node expects the correct node ID and
-// cluster ID.
+// Connecting to another node must fail if that node's ID or cluster ID differs from the expected one.
 func TestPeerConnectionsCheckNodeAndClusterID(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	id := n.shared.nodeID()
 	var address string
-	for ok := false; !ok; { // The controller registers asynchronously during the start.
+	for ok := false; !ok; { // The controller's address may not be in the metadata yet.
 		seen := n.meta.metadata.PublishedOffset()
 		if address, ok = n.controller.controllerAddress(id); !ok {
 			if err := n.meta.metadata.WaitOffset(t.Context(), seen+1); err != nil {

@@ -56,8 +56,8 @@ func TestNewControllerIsObserverUntilAdded(t *testing.T) {
 	})
 }
 
-// A broker that cannot write its metadata log must get itself fenced. Otherwise the controller would assign it
-// partitions that it never learns of.
+// A broker that cannot write its copy of the metadata log must make the controller fence it. Otherwise the controller
+// would assign new partitions to the broker, and the broker would never learn of them.
 func TestBrokerWithStaleMetadataIsFenced(t *testing.T) {
 	t.Parallel()
 	for _, role := range []string{"voter", "observer"} {

@@ -100,7 +100,7 @@ func TestProducersAndConsumersAreThrottled(t *testing.T) {
 	}
 }
 
-func TestThrottledConnectionIsMuted(t *testing.T) {
+func TestBrokerStopsReadingFromThrottledConnection(t *testing.T) {
 	t.Parallel()
 	for key, req := range map[string]kmsg.Request{
 		"producer_byte_rate": produceRequest("events", 0, batchAt(time.Now(), 10_000)),

@@ -11,8 +11,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// A consumer reads from the follower in its rack, including records that are produced later. When that follower fails,
-// the consumer returns to the leader, which franz-go does only after its recheck interval.
+// A consumer must fetch from the follower in its rack, including records that are produced later. When that follower
+// fails, the consumer must fetch from the leader again. franz-go switches back only after its
+// RecheckPreferredReplicaInterval.
 func TestConsumerFetchesFromFollowerInItsRack(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters, "replica.selector.class="+config.RackAwareReplicaSelector)
@@ -24,7 +25,7 @@ func TestConsumerFetchesFromFollowerInItsRack(t *testing.T) {
 	leader := c.leaderOf("events")
 	near := (leader + 1) % 3
 	if near == c.awaitActiveController() {
-		near = (leader + 2) % 3 // Avoid the active controller, because this test is not about controller failover.
+		near = (leader + 2) % 3 // Choose a follower that is not the active controller, because this test is not about controller failover.
 	}
 	producer := c.client(kgo.DefaultProduceTopic("events"))
 	consumer := c.client(kgo.ConsumeTopics("events"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),

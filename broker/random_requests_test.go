@@ -25,7 +25,7 @@ import (
 var robustness = flag.Duration("robustness", 0,
 	"how long to send random requests to a node (default: depends on the test tier)")
 
-// Whatever a request contains, the node either responds or closes that connection.
+// For any request, however malformed, the node must either respond or close the client's connection.
 func TestRandomRequestsDoNotCrashNode(t *testing.T) {
 	n := startNode(t, "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=2")
 	n.createTopic("t", 2, nil)

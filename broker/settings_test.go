@@ -12,9 +12,9 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestConfigsWithoutEffectAreLogged alters the broker's configuration and then creates topics. Metadata is applied in
+// TestSettingIgnoredConfigIsLogged alters the broker's configuration and then creates topics. Metadata is applied in
 // order, so the node has applied all changes once the topics have leaders.
-func TestConfigsWithoutEffectAreLogged(t *testing.T) {
+func TestSettingIgnoredConfigIsLogged(t *testing.T) {
 	t.Parallel()
 	n := prepareNodeOn(t, memfs.New())
 	var log bytes.Buffer
@@ -48,7 +48,7 @@ func TestConfigsWithoutEffectAreLogged(t *testing.T) {
 
 // Each broker's dynamic configs can be altered, even if the broker has to forward the request to a controller with a
 // different node.id.
-func TestEachBrokerOfAClusterHasItsOwnConfigs(t *testing.T) {
+func TestDynamicConfigsCanDifferBetweenBrokers(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters)
 	c.start(0, 1, 2)

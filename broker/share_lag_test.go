@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-func TestShareGroupLagMatchesAcknowledgements(t *testing.T) {
+func TestShareGroupLagMetricReflectsAcknowledgements(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "moldau.http.listener=localhost:0", "offsets.topic.num.partitions=1",
 		"share.coordinator.state.topic.num.partitions=1",

@@ -184,9 +184,9 @@ func (s *sharedServer) updateLimits() {
 	}
 }
 
-// selfHost returns the host that this broker advertises to a client that is connected to the address local, or "" if
-// the listener's advertised host was configured explicitly. A client on the same machine gets the loopback address. It
-// implements request.Node.SelfHost.
+// selfHost returns the host that this broker advertises to a client. local is the broker's own address on the client's
+// connection. A client on the same machine gets the loopback address. selfHost returns "" if the listener's advertised
+// host was configured explicitly. It implements request.Node.SelfHost.
 func (s *sharedServer) selfHost(listener string, local net.Addr) string {
 	for _, l := range s.settings.Broker().AdvertisedListeners {
 		if l.Name != listener || !l.Derived {

@@ -40,7 +40,7 @@ type sharedServer struct {
 	static *config.Static
 	logger *slog.Logger
 
-	// newSharedServer initializes the following fields.
+	// The fields below are set by newSharedServer.
 	tasks     *supervisor.Supervisor
 	settings  *settings.Settings
 	fileLimit settings.FileLimit
@@ -67,11 +67,12 @@ type sharedServer struct {
 	loader atomic.Pointer[loader.Loader]
 
 	mu sync.Mutex // mu guards servers.
-	// servers holds the running network server of each kind of listener.
+	// servers holds the running network servers: one for the broker listeners and one for the controller listeners.
 	servers map[api.Listener]*network.Server
 }
 
-// newSharedServer creates the components that need no I/O.
+// newSharedServer creates the components that the broker and controller roles share, except for those that need I/O to
+// start.
 func newSharedServer(cfg *resolvedConfig) *sharedServer {
 	b := cfg.static.Broker
 	s := &sharedServer{
@@ -135,8 +136,8 @@ func (s *sharedServer) runSteps(ctx context.Context, steps []startupStep) error 
 	return nil
 }
 
-// start prepares the log directories and opens the listeners. It formats the directories last, so that invalid security
-// settings or a port that is in use leave them unchanged.
+// start prepares the log directories and opens the listeners. It formats the directories last, so that they stay
+// unchanged if the security settings are invalid or a port is in use.
 func (s *sharedServer) start(ctx context.Context) error {
 	return s.runSteps(ctx, []startupStep{
 		{"loading certificates", s.openKeyring},

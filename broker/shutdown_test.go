@@ -76,8 +76,8 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 					t.Errorf("a request got no response: %v", err)
 				}
 			}
-			// Clear the expected error about skipped shutdown steps, so that the test's cleanup does not report it as a
-			// failure.
+			// This test expects Shutdown to report that it skipped steps. Clear that error, so that the cleanup
+			// function does not fail the test.
 			n.shutdownErr = nil
 			for _, cl := range append(clients, admin.cl) {
 				cl.Close()
@@ -87,9 +87,9 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 	}
 }
 
-// Produce requests that are waiting for a sync when the shutdown begins are acknowledged before their connection
-// closes, however slow the disk is. Later requests are rejected and not written. Otherwise a producer would have to
-// resend records that are already in the log.
+// Produce requests that are waiting for fsync when the shutdown begins must be acknowledged before their connection
+// closes, even on a slow disk. Otherwise a producer would have to resend records that are already in the log. Later
+// requests must be rejected and not written.
 func TestShutdownAcknowledgesAppendedRecords(t *testing.T) {
 	t.Parallel()
 	disk := faultfs.New(memfs.New())

@@ -30,7 +30,7 @@ func (n *testNode) subscribeToClients(op kmsg.IncrementalAlterConfigOp) {
 	}
 }
 
-func TestTelemetryIsAdvertisedWhileThereIsASubscription(t *testing.T) {
+func TestTelemetryAPIsAreAdvertisedWhileSubscriptionExists(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	want := func(advertised bool) {

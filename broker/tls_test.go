@@ -80,7 +80,7 @@ func requestAPIVersions(conn *tls.Conn) error {
 	return err
 }
 
-func TestReplicationOverMutualTLS(t *testing.T) {
+func TestBrokersReplicateOverMutualTLS(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t)
 	c := newTestCluster(t, 3, staticVoters, a.settings()...)

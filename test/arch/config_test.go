@@ -86,7 +86,7 @@ func loadWith(t *testing.T, more map[string]string) *config.Static {
 	return static // Validation errors are ignored, because only the resolved fields matter here.
 }
 
-// otherValues holds non-default values for the keys that need a special syntax.
+// otherValues holds a valid non-default value for each configuration key whose value has a special syntax.
 var otherValues = map[string]string{
 	"replica.selector.class": config.RackAwareReplicaSelector,
 	"moldau.audit.events":    "login",
@@ -118,7 +118,8 @@ var otherValues = map[string]string{
 	"streams.heartbeat.interval.ms":       "6000",
 }
 
-// otherValue returns a valid value for the key that differs from its default and from the value in loadWith.
+// otherValue returns a valid value for a configuration key. The value differs from the key's default and from the base
+// configuration that loadWith uses.
 func otherValue(t *testing.T, k config.Key) string {
 	t.Helper()
 	if value, ok := otherValues[k.Name]; ok {

@@ -44,7 +44,8 @@ func mayBypassVFS(file, function string) bool {
 	}
 }
 
-// I/O errors, crashes and full disks are injected through vfs. Code that bypasses vfs is never tested against them.
+// Tests inject I/O errors, crashes and full disks through package vfs. Code that bypasses vfs is never tested against
+// these faults.
 func TestFilesAreAccessedThroughVFS(t *testing.T) {
 	for _, file := range sourceFiles(t) {
 		if !strings.HasPrefix(file, "broker/") && !strings.HasPrefix(file, "internal/") {
@@ -65,7 +66,7 @@ func diskFunctions(t *testing.T, file string) (found []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	local := map[string]string{} // Maps the name of an import in this file to its path.
+	local := map[string]string{} // local maps each imported package's name in this file to its import path.
 	for _, spec := range parsed.Imports {
 		imported, err := strconv.Unquote(spec.Path.Value)
 		if err != nil {

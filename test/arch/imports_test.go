@@ -111,7 +111,8 @@ func subsystemImports(packages map[string]*pkg) map[string]map[string]string {
 	return graph
 }
 
-// The compiler rejects cycles between packages, but not cycles between the directories that group them.
+// The compiler rejects import cycles between packages. It does not detect cycles between subsystems, which are
+// directories of related packages.
 func TestSubsystemsHaveNoImportCycle(t *testing.T) {
 	graph := subsystemImports(readPackages(t))
 	finished := map[string]bool{}

@@ -15,7 +15,7 @@ var (
 )
 
 // A log message starts with a capital letter. It ends with a period only if it has several sentences.
-func TestLogMessagesHaveOneStyle(t *testing.T) {
+func TestLogMessagesAreCapitalizedAndPunctuated(t *testing.T) {
 	found := 0
 	for _, file := range sourceFiles(t) {
 		text := stringBreak.ReplaceAllString(readFile(t, file), "")

@@ -21,7 +21,8 @@ type API struct {
 	// Access is the ACL operation on the cluster that every request of this API requires, or one of the special values
 	// Unrestricted and ByHandler.
 	Access kmsg.ACLOperation
-	// Quota is the client quota that requests are charged to. Most requests are also charged to the request time quota.
+	// Quota is the type of client quota that requests of this API count against. Most requests also count against the
+	// request_percentage quota.
 	Quota Quota
 	// Remote indicates that Handle spends most of its time waiting for the controller, for group members or for records
 	// to be committed. Metrics report that time as remote time.
@@ -29,8 +30,8 @@ type API struct {
 	// IsAdvertised reports whether ApiVersions currently lists the API. If it is nil, the API is always listed. An
 	// unlisted API is still served, because clients may have seen it advertised earlier.
 	IsAdvertised func() bool
-	// Exactly one of Handle and Raw is set. Raw decodes the request and sends the response itself, possibly after it
-	// has returned, so it receives its own copy of the request context.
+	// Exactly one of Handle and Raw is set. Raw decodes the request and sends the response itself. It may send the
+	// response after it has returned, so it receives its own copy of the request context.
 	Handle request.Handler
 	Raw    func(ctx context.Context, rc request.Context, r *network.Request)
 }
@@ -67,11 +68,11 @@ type Quota uint8
 const (
 	// RequestTime is the request_percentage quota.
 	RequestTime Quota = iota
-	// ProduceBytes is the producer_byte_rate quota. RequestTime applies as well.
+	// ProduceBytes is the producer_byte_rate quota. Such requests also count against the request_percentage quota.
 	ProduceBytes
-	// FetchBytes is the consumer_byte_rate quota. RequestTime applies as well.
+	// FetchBytes is the consumer_byte_rate quota. Such requests also count against the request_percentage quota.
 	FetchBytes
-	// Mutations is the controller_mutation_rate quota. RequestTime applies as well.
+	// Mutations is the controller_mutation_rate quota. Such requests also count against the request_percentage quota.
 	Mutations
 	// NoQuota exempts an API from throttling, because nodes and operators must be able to use it at any time.
 	NoQuota

@@ -11,7 +11,7 @@ import (
 )
 
 // A client must specify both the expected cluster ID and node ID, or neither (KIP-1242).
-func TestApiVersionsChecksClusterAndNode(t *testing.T) {
+func TestApiVersionsRejectsWrongClusterOrNodeID(t *testing.T) {
 	v := &apiVersions{clusterID: "c", nodeID: 1, image: metadata.EmptyImage}
 	for name, test := range map[string]struct {
 		cluster *string

@@ -22,8 +22,8 @@ type envelopeHandler struct {
 }
 
 // Envelope serves a client request that a broker has forwarded, as if the client had sent it to this controller
-// (KIP-590). Errors are returned in the inner response, except for NOT_CONTROLLER, which the forwarding broker must
-// see.
+// (KIP-590). Errors are returned in the wrapped response. NOT_CONTROLLER is returned in the Envelope response instead,
+// so that the forwarding broker sees it.
 func (e *envelopeHandler) Envelope(
 	ctx context.Context, rc *request.Context, req *kmsg.EnvelopeRequest,
 ) (*kmsg.EnvelopeResponse, error) {

@@ -32,10 +32,11 @@ func (s *Server) rejectAPI(r *network.Request) {
 	}
 }
 
-// rejectSASL returns ILLEGAL_SASL_STATE, as Apache Kafka does, for a SASL request on a listener without SASL or on an
-// authenticated connection that needs no reauthentication. The SASL APIs are advertised even on such listeners.
-// Otherwise clients would send their credentials without a handshake, and report the resulting disconnect as wrong
-// credentials.
+// rejectSASL returns ILLEGAL_SASL_STATE for an unexpected SASL request, as Apache Kafka does. A request is unexpected
+// on a listener without SASL, and on an authenticated connection that needs no reauthentication.
+//
+// The SASL APIs are advertised even on listeners without SASL. Otherwise clients would send their credentials without a
+// handshake, and report the resulting disconnect as wrong credentials.
 func rejectSASL(_ context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 	reason := "the client attempted SASL authentication, but this listener does not use SASL: " +
 		"set security.protocol=PLAINTEXT or SSL in the client, and remove sasl.mechanism"

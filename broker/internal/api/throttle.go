@@ -11,9 +11,9 @@ import (
 	"moldau.dev/moldau/broker/internal/network"
 )
 
-// throttle charges a request to the client's request_percentage quota and returns the throttle time, which it also sets
-// in the response. If the controller has already set a longer throttle time in the response, that time is used.
-// decoding is the time it took to decode the request.
+// throttle counts a request against the client's request_percentage quota. It returns the throttle time and also sets
+// it in the response. If the controller has already set a longer throttle time there, the longer time is kept. decoding
+// is the time it took to decode the request.
 func (a *API) throttle(
 	rc *request.Context, r *network.Request, decoding time.Duration, resp kmsg.Response,
 ) (wait time.Duration) {

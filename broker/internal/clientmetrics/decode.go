@@ -17,9 +17,9 @@ import (
 
 const (
 	maxDepth = 16
-	// elementBytes is the minimum number of bytes that each element of a repeated Protobuf field counts toward
-	// telemetry.max.bytes. An empty element takes only two bytes when encoded, and almost nothing when compressed, but
-	// up to 200 bytes of memory when decoded.
+	// elementBytes is the minimum size in bytes that is assumed for each element of a repeated Protobuf field when
+	// telemetry.max.bytes is checked. The encoded size alone would not limit memory use: an empty element is only two
+	// bytes, but needs up to 200 bytes of memory after decoding.
 	elementBytes = 16
 )
 

@@ -91,8 +91,8 @@ func (f *Forwarder) add(data *otlp.MetricsData, c *Client) {
 	f.queue <- encoded
 }
 
-// merge combines consecutive OTLP ResourceMetrics that have the same Resource, because the Java client sends a separate
-// copy of the Resource with each metric.
+// merge combines consecutive OTLP ResourceMetrics messages that have the same Resource field. The Java client repeats
+// that field for every metric.
 func merge(resources []*otlp.ResourceMetrics) (merged []*otlp.ResourceMetrics) {
 	for _, r := range resources {
 		n := len(merged) - 1
@@ -105,7 +105,8 @@ func merge(resources []*otlp.ResourceMetrics) (merged []*otlp.ResourceMetrics) {
 	return merged
 }
 
-// setAttributes adds the client's identity to each resource, replacing any such attributes that the client supplied.
+// setAttributes adds attributes that identify the client to each OTLP resource in data. They replace any attributes
+// with the same keys that the client supplied.
 func (f *Forwarder) setAttributes(data *otlp.MetricsData, c *Client) {
 	own := c.attributes()
 	own["node_id"] = fmt.Sprint(f.receiver.NodeID)

@@ -25,8 +25,8 @@ type instance struct {
 	expires time.Time
 }
 
-// minInstanceTTL is the minimum time that an instance is kept, so that a scrape can see the last push of a terminated
-// client.
+// minInstanceTTL is the minimum time that an inactive client instance is kept. It lets Prometheus scrape the last
+// metrics that a client pushed before it exited.
 const minInstanceTTL = time.Minute
 
 // pacer enforces the push interval of one client's subscription.

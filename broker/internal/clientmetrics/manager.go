@@ -20,7 +20,8 @@ import (
 const (
 	// maxInstances is the maximum number of tracked client instances. Kafka has the same limit.
 	maxInstances = 16384
-	// maxSeriesPerInstance limits the series per instance, so that one client cannot use up the overall limit.
+	// maxSeriesPerInstance is the maximum number of time series per client instance, so that one client cannot use up
+	// Options.MaxSeries.
 	maxSeriesPerInstance = 2000
 	// maxDecodeWait limits how long a push waits for other pushes to be decoded, because it delays later requests on
 	// the client's connection.
@@ -31,8 +32,8 @@ const (
 type Options struct {
 	// MaxBytes limits both the compressed and the decompressed size of a push (telemetry.max.bytes).
 	MaxBytes int
-	// MaxSeries limits the total number of time series of all clients. At the limit, a client can update its metrics
-	// but cannot increase its number of series.
+	// MaxSeries is the maximum total number of time series of all clients. Once it is reached, a client can still
+	// update its metrics, but cannot increase its number of time series.
 	MaxSeries int
 	// Forwarder is nil if no OTLP receiver is configured.
 	Forwarder *Forwarder
@@ -96,8 +97,8 @@ func (m *Manager) Subscribe(c Client) (*kmsg.GetTelemetrySubscriptionsResponse, 
 	}, nil
 }
 
-// Push stores the metrics of a PushTelemetry request, and keeps no reference to req. Requests are decoded one at a
-// time, and Push fails if it has to wait longer than maxDecodeWait. It returns the errors defined in KIP-714, or
+// Push stores the metrics of a PushTelemetry request, and keeps no reference to req. Only one request is decoded at a
+// time. Push fails if it waits longer than maxDecodeWait for its turn. It returns the errors defined in KIP-714, or
 // ctx.Err().
 func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryRequest) error {
 	if c.InstanceID.IsZero() || c.InstanceID == (kafka.UUID{15: 1}) {
@@ -156,7 +157,7 @@ func (m *Manager) admit(c *Client, decide func(*pacer, time.Time) error) (subscr
 	if in.subscriptionID != s.id {
 		m.setSeriesLocked(in, nil, 0)
 	}
-	if in.subscriptionID != s.id || in.Client != *c { // As in Kafka, a new connection resets the push interval.
+	if in.subscriptionID != s.id || in.Client != *c { // As in Kafka, a client that has reconnected does not have to wait for the rest of its telemetry push interval.
 		in.Client, in.pacer = *c, pacer{subscriptionID: s.id, interval: s.interval}
 	}
 	err := decide(&in.pacer, now)

@@ -187,7 +187,7 @@ func TestPushSizeLimitAppliesToEveryCodec(t *testing.T) {
 	}
 }
 
-func TestPushedNamesAndLabelsAreSanitized(t *testing.T) {
+func TestPushedMetricNamesAndLabelsAreSanitized(t *testing.T) {
 	m := newManager(10, nil)
 	p := newPusher(t, m)
 	p.push(gauge("org.apache.kafka.a-b", "__name__=x", "1=y", "a.b=1", "a-b=2", "none=")+
@@ -202,7 +202,7 @@ func TestPushedNamesAndLabelsAreSanitized(t *testing.T) {
 	}}}})
 }
 
-func TestSeriesAndInstancesAreBounded(t *testing.T) {
+func TestNumberOfTimeSeriesAndClientsIsLimited(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := newManager(maxSeriesPerInstance+5, nil)
 		first := newPusher(t, m)
@@ -220,8 +220,8 @@ func TestSeriesAndInstancesAreBounded(t *testing.T) {
 	})
 }
 
-// A push with many empty messages compresses to a few hundred bytes, but must not allocate much memory when it is
-// decoded.
+// A PushTelemetry payload with many empty Protobuf messages compresses to a few hundred bytes. Decoding it must not
+// allocate much memory.
 func TestDecodingManyEmptyMessagesUsesBoundedMemory(t *testing.T) {
 	for name, path := range map[string][]protowire.Number{"resources": nil, "points of a histogram": {10, 2, 2, 1}} {
 		payload := []byte(strings.Repeat("\x0a\x00", 500_000))
@@ -252,7 +252,7 @@ func TestPushIsThrottledWhileDecoderIsBusy(t *testing.T) {
 	})
 }
 
-func TestPushKeepsOmittedCountersAndDropsOmittedGauges(t *testing.T) {
+func TestCountersMissingFromPushAreKeptButGaugesAreDropped(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var data otlp.MetricsData
 		proto.Unmarshal([]byte(gauge("org.total")), &data)

@@ -19,8 +19,8 @@ type Client struct {
 	Address, Port, Principal          string
 }
 
-// attributes returns the client's attributes under their KIP-714 names. They are matched against subscriptions and sent
-// to the receiver.
+// attributes returns the client's attributes under their KIP-714 names. The attributes select the client's metrics
+// subscriptions, and are also sent to the OTLP receiver.
 func (c *Client) attributes() map[string]string {
 	return map[string]string{
 		"client_instance_id": c.InstanceID.String(), "client_id": c.ID,
@@ -36,10 +36,10 @@ const (
 	longestInterval = 5 * time.Minute
 )
 
-// subscription is the union of all subscriptions that match one client.
+// subscription is the union of all client metrics subscriptions (KIP-714) that match one client.
 type subscription struct {
-	// id is the subscription ID. Every broker computes the same value, so it stays valid when a client switches
-	// brokers.
+	// id is the telemetry subscription ID (KIP-714). Every broker computes the same value, so it stays valid when a
+	// client switches brokers.
 	id       int32
 	prefixes []string
 	interval time.Duration

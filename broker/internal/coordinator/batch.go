@@ -16,11 +16,12 @@ import (
 type batch[R any] struct {
 	builder record.Builder
 	waiters []waiter
-	// start is the time when the first record was added. position is the undo log position before that record, to which
-	// the state is rolled back if the append fails.
+	// start is the time when the batch's first record was added. position is the undo log position before that record.
+	// If the append fails, the state is rolled back to position.
 	start    time.Time
 	position int
-	// proof is the transaction verification result that is appended with a transactional batch.
+	// proof is the result of verifying that the partition is part of the producer's transaction. It is passed to the
+	// log together with a transactional batch.
 	proof producerstate.VerificationResult
 }
 
@@ -78,7 +79,7 @@ func (p *partition[S, R]) append(now time.Time, r Result[R], w waiter) {
 	if r.Producer != nil {
 		producer = *r.Producer
 	}
-	transactional := producer != NoProducer // A batch can hold the records of only one producer.
+	transactional := producer != NoProducer // A record batch has one producer ID, so a transactional write needs its own batch.
 	atomic := r.Atomic || transactional
 	encoded, size := p.encode(r.Records)
 	if err := p.checkSize(now, encoded, size, r.Reserve, atomic); err != nil {
@@ -154,7 +155,8 @@ func (p *partition[S, R]) checkSize(now time.Time, records []keyValue, size, res
 	return nil
 }
 
-// checkBatch builds and compresses a trial batch and returns an error if it exceeds the limit.
+// checkBatch returns MESSAGE_TOO_LARGE if the compressed size of a batch with the given records, plus reserve, exceeds
+// limit bytes.
 func (p *partition[S, R]) checkBatch(now time.Time, records []keyValue, reserve, limit int) error {
 	o := record.NewOptions(p.lastWritten)
 	o.Codec = p.rt.settings().Compression

@@ -17,8 +17,8 @@ func ResponseError(err error) error {
 	}
 	switch code.Code {
 	case kerr.NetworkException.Code:
-		// Transaction verification can fail with NETWORK_EXCEPTION. Old clients do not retry that error, but they retry
-		// COORDINATOR_LOAD_IN_PROGRESS.
+		// Transaction verification can fail with NETWORK_EXCEPTION, which old clients do not retry. Return
+		// COORDINATOR_LOAD_IN_PROGRESS, which they do retry.
 		return kerr.CoordinatorLoadInProgress
 	case kerr.UnknownTopicOrPartition.Code, kerr.NotEnoughReplicas.Code, kerr.RequestTimedOut.Code:
 		return kerr.CoordinatorNotAvailable

@@ -39,7 +39,8 @@ func Delete[K comparable, V any](j *Journal, m map[K]V, key K) {
 	}
 }
 
-// Assign sets a field of the shard, or of a value in its maps, and records the change.
+// Assign sets *to to value, and records the old value in the journal so that the change can be undone. to must point
+// into the coordinator's state.
 func Assign[V any](j *Journal, to *V, value V) {
 	if !j.disabled {
 		j.changes = append(j.changes, &field[V]{to, *to})
@@ -75,10 +76,10 @@ func (e *entry[K, V]) swap() {
 // Len returns the number of uncommitted changes.
 func (j *Journal) Len() int { return len(j.changes) }
 
-// End returns the journal position after the last change.
+// End returns the position after the journal's last change, which is the number of committed and uncommitted changes.
 func (j *Journal) End() int { return j.committed + len(j.changes) }
 
-// Commit makes the changes before position permanent and discards their undo information.
+// Commit makes the journal's changes before the given position permanent, so that they can no longer be undone.
 func (j *Journal) Commit(position int) {
 	n := position - j.committed
 	j.committed = position
@@ -89,7 +90,7 @@ func (j *Journal) Commit(position int) {
 	}
 }
 
-// Rollback undoes all changes at and after position.
+// Rollback undoes all state changes at or after the given position in the journal.
 func (j *Journal) Rollback(position int) {
 	from := position - j.committed
 	j.swapBack(from)

@@ -70,9 +70,9 @@ func (p *partition[S, R]) cancelLoad() {
 	}
 }
 
-// finishLoad activates the partition with the state that the loader has built from the log. All loaded records are
-// treated as committed, because they include every write that the previous leader acknowledged. A new leader cannot
-// tell those from unacknowledged writes until it knows the high watermark (KIP-207).
+// finishLoad activates the partition with the state that was loaded from the log. All loaded records are treated as
+// committed, because any of them may have been acknowledged by the previous leader. A new leader cannot distinguish
+// acknowledged from unacknowledged records until it knows the high watermark (KIP-207).
 func (p *partition[S, R]) finishLoad(now time.Time, l *loader[S, R], err error, start time.Time) {
 	if err != nil {
 		p.handleLoadFailure(now, err)

@@ -66,7 +66,8 @@ func (l *loop[S, R]) run(ctx context.Context) {
 	l.close()
 }
 
-// take removes and returns all queued events. It reuses emptied, the slice from the previous call, as the new queue.
+// take removes and returns all queued events. The parameter emptied is the slice that the previous call returned. It is
+// reused as the new queue.
 func (l *loop[S, R]) take(emptied []func(time.Time)) []func(time.Time) {
 	// Do not reuse a queue with a capacity above keep, so that the memory from a burst of events is released.
 	const keep = 1024
@@ -80,8 +81,9 @@ func (l *loop[S, R]) take(emptied []func(time.Time)) []func(time.Time) {
 	return events
 }
 
-// tick runs the timers, timeouts and batch flushes that are due in every partition. It returns when it must be called
-// next, or false if nothing is scheduled. The caller must have handled all events that were queued before cutoff.
+// tick runs the timers, timeouts and batch flushes that are due in every partition. next is the time at which tick must
+// be called again, and scheduled is false if there is no such time. The caller must have handled all events that were
+// queued before cutoff.
 func (l *loop[S, R]) tick(now, cutoff time.Time) (next time.Time, scheduled bool) {
 	for _, p := range l.partitions {
 		at, ok := p.tick(now, cutoff)

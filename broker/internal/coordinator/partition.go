@@ -31,8 +31,8 @@ const (
 	failed
 )
 
-// partition is the runtime's state for one partition of the internal topic. Only its loop's goroutine accesses it,
-// except where a field's comment states otherwise.
+// partition is the state that Runtime keeps for one partition of the internal topic. Only the goroutine of the
+// partition's event loop accesses it, unless a field's comment states otherwise.
 type partition[S Shard[R], R any] struct {
 	rt   *Runtime[S, R]
 	loop *loop[S, R]
@@ -49,7 +49,7 @@ type partition[S Shard[R], R any] struct {
 	loadRetries int
 	// closed is set when the runtime has stopped.
 	closed bool
-	// loadsQueued counts the queued calls of load (guarded by Runtime.mu).
+	// loadsQueued is the number of queued events that will load this partition. It is guarded by Runtime.mu.
 	loadsQueued int
 
 	// shard and env are valid only in the active state, that is, after the partition has been loaded.
@@ -60,11 +60,11 @@ type partition[S Shard[R], R any] struct {
 	batch       batch[R]
 	// written has one entry for each batch that is appended but not yet committed.
 	written []commitPoint
-	// parked holds the operations that wait for the high watermark. Their offsets and deadlines are in non-decreasing
-	// order.
+	// parked holds the operations that wait for the high watermark to reach their offset. It is sorted by offset, and
+	// also by deadline.
 	parked []parked
-	// reads holds the queued read operations. They run together at the end of the event loop iteration, so that
-	// uncommitted changes need to be undone only once for all of them.
+	// reads holds the queued read operations. A read must not see uncommitted changes, so those changes are undone
+	// temporarily. All reads run together at the end of the event loop iteration, so that this happens only once.
 	reads []read[S]
 
 	cancelListener func()
@@ -253,15 +253,17 @@ func (p *partition[S, R]) follow(now time.Time, topics []metadata.TopicChange, i
 		func(error) {})
 }
 
-// maxExpired limits the timers fired per loop iteration, so that requests are not starved.
+// maxExpired is the maximum number of timers that a partition fires in one event loop iteration, so that requests are
+// not starved.
 const maxExpired = 1000
 
-// timerRetryDelay is the delay before a timer fires again after its records could not be written.
+// timerRetryDelay is the delay before an expired timer is retried if the records that its handler returned could not be
+// written to the log.
 const timerRetryDelay = time.Second
 
-// fireTimers fires the timers whose deadline is at or before cutoff, a time up to which all queued requests have been
-// handled. Using the current time would be wrong after a stall, such as a slow disk write, because a request that
-// resets a timer may have arrived in time and still be queued.
+// fireTimers fires the timers whose deadline is at or before cutoff. All requests that were queued before cutoff must
+// have been handled. The current time cannot serve as the cutoff: after a stall, such as a slow disk write, a request
+// that would reset a timer may still be in the queue.
 func (p *partition[S, R]) fireTimers(now, cutoff time.Time) {
 	for n := 0; p.state == active && n < maxExpired; n++ {
 		timers := p.env.Timers
@@ -303,7 +305,8 @@ func (p *partition[S, R]) completeParked(now time.Time, err error, ready func(*p
 	}
 }
 
-// onHighWatermark is called by the log when the high watermark advances. Consecutive calls share one queued event.
+// onHighWatermark is called by the log when the high watermark advances. It queues an event for the event loop, unless
+// such an event is already queued.
 func (p *partition[S, R]) onHighWatermark(highWatermark kafka.Offset) {
 	p.raiseHighWatermark(highWatermark)
 	if p.hwQueued.CompareAndSwap(false, true) {
@@ -343,7 +346,8 @@ func (p *partition[S, R]) tick(now, cutoff time.Time) (next time.Time, scheduled
 	return p.nextTickTime()
 }
 
-// nextTickTime returns the earliest time at which tick has work to do.
+// nextTickTime returns the earliest time at which the partition has scheduled work, such as firing a timer, flushing a
+// batch or retrying a failed load.
 func (p *partition[S, R]) nextTickTime() (next time.Time, scheduled bool) {
 	earliest := func(at time.Time) {
 		if !scheduled || at.Before(next) {

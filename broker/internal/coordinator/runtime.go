@@ -55,8 +55,8 @@ type Settings struct {
 // AdaptiveLinger is the AppendLinger value that batches already queued writes without waiting for more.
 const AdaptiveLinger time.Duration = -1
 
-// Runtime runs the shards of one internal topic. It is safe for concurrent use. Operations complete only while Run is
-// running.
+// Runtime runs a coordinator's state machines (shards), one for each partition of an internal topic that this broker
+// leads. It is safe for concurrent use. Operations complete only while Run is running.
 type Runtime[S Shard[R], R any] struct {
 	opts  Options[S, R]
 	loops []*loop[S, R]

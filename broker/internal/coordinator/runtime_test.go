@@ -113,7 +113,7 @@ type fixture struct {
 // self is the node that runs the runtime, and other is a second node.
 const self, other kafka.NodeID = 1, 2
 
-// elect makes this node the leader of the test partition.
+// elect simulates a leader election that makes this node the leader of the test partition in the given epoch.
 func (f *fixture) elect(epoch kafka.LeaderEpoch) {
 	f.rt.Follow(coordinatortest.MetadataWithLeader(tp.Topic, 1, self, epoch))
 }
@@ -182,7 +182,7 @@ func (f *fixture) submitResult(r coordinator.Result[string]) <-chan error {
 	return outcome
 }
 
-// read returns the strings in the test shard whose writes are committed.
+// read returns the committed strings of the test state machine, wordShard.
 func (f *fixture) read() (text []string, err error) {
 	outcome := make(chan error, 1)
 	f.rt.Read(tp, func(s *wordShard) { text = s.text() }, func(err error) { outcome <- err })
@@ -342,8 +342,8 @@ func TestBatchesRespectMaxBatchSize(t *testing.T) {
 	})
 }
 
-// The number of uncommitted changes must be limited, because each one is kept in memory for rollback.
-func TestWritesAreRejectedAtUncommittedChangeLimit(t *testing.T) {
+// The coordinator must limit the number of uncommitted state changes, because it keeps each one in memory for rollback.
+func TestWritesAreRejectedIfTooManyChangesAreUncommitted(t *testing.T) {
 	run(t, nil, func(f *fixture) {
 		f.log.HoldCommits()
 		many := f.submit(slices.Repeat([]string{"a"}, 1<<17)...)
@@ -423,11 +423,11 @@ func TestUnloadFailsPendingOperations(t *testing.T) {
 		}
 		f.elect(3)
 		synctest.Wait()
-		f.wantWords("a") // The unacknowledged write is in the log, so the new leader loads it.
+		f.wantWords("a") // The write of "a" was not acknowledged, but it is in the log, so it is loaded after the election.
 	})
 }
 
-func TestReelectedLeaderKeepsItsState(t *testing.T) {
+func TestReelectedCoordinatorDoesNotReloadItsState(t *testing.T) {
 	run(t, nil, func(f *fixture) {
 		f.elect(2)
 		f.resign(1) // A stale leadership change must be ignored.
@@ -741,9 +741,9 @@ func TestEmptyPartitionLogsNothingAtInfoLevel(t *testing.T) {
 	}
 }
 
-// After a long read failure, the partition must load within 30 seconds of recovery, and must not have flooded the
-// broker's log.
-func TestPartitionLoadsSoonAfterLongReadFailureEnds(t *testing.T) {
+// Reading the partition's log fails for an hour. The coordinator must load the partition within 30 seconds after reads
+// work again. The retries must not flood the broker's log output.
+func TestPartitionLoadResumesSoonAfterDiskRecovers(t *testing.T) {
 	var lines bytes.Buffer
 	logged := func(o *coordinator.Options[*wordShard, string]) {
 		o.Logger = slog.New(slog.NewTextHandler(&lines, nil))

@@ -31,7 +31,7 @@ type Producer struct {
 // NoProducer is the Producer of non-transactional records.
 var NoProducer = Producer{ID: kafka.NoProducerID, Epoch: kafka.NoProducerEpoch}
 
-// Env holds the facilities that the runtime provides to one shard.
+// Env holds the services that Runtime provides to one shard, such as the undo log and the timers.
 type Env struct {
 	// Journal is the undo log that is used to roll back uncommitted changes. Replay must record in it every change to
 	// the shard's state. See Set and Delete.
@@ -54,9 +54,9 @@ type Shard[R any] interface {
 	ReplayEndTransaction(producer Producer, committed bool)
 	// Loaded is called once, after the whole log has been replayed.
 	Loaded(now time.Time)
-	// Follow applies a cluster metadata update to the shard. topics lists the changed topics, and is empty in the first
-	// call, which comes right after Loaded. If the returned records cannot be written to the log, Follow is not called
-	// again for that update.
+	// Follow applies a cluster metadata update to the coordinator's state. topics lists the changed topics. The first
+	// call comes right after Loaded and has no topics. If writing the returned records to the log fails, the update is
+	// not retried.
 	Follow(now time.Time, topics []metadata.TopicChange, image *metadata.Image) Result[R]
 	// Expire handles an expired timer. The shard must check that the timer still applies to its current state. Expire
 	// is called again if the returned records cannot be written to the log.
@@ -67,15 +67,15 @@ type Shard[R any] interface {
 
 // Result holds the records that an operation wants to write, and the options for writing them.
 type Result[R any] struct {
-	// Records are appended to the log. An operation without records is a read, which completes once the state that it
-	// saw is committed. Soft skips that wait. Set it if the operation read only in-memory state, such as heartbeat
-	// times.
+	// Records are appended to the log. An operation without records is a read. A read normally waits until the state
+	// that it saw is committed. If Soft is true, the read completes immediately. Set Soft if the operation read only
+	// state that is never written to the log, such as heartbeat times.
 	Records []R
 	Soft    bool
 	// Atomic requires all Records to be written in a single record batch, so that either all or none are committed.
 	Atomic bool
-	// Reserve is added to the size of Records when they are checked against the maximum batch size. The write is
-	// rejected if the sum exceeds that size. The unit is bytes.
+	// Reserve is the number of bytes that must remain free in the batch. The write is rejected if the size of Records
+	// plus Reserve exceeds the maximum batch size.
 	Reserve int
 	// Producer, unless nil or NoProducer, makes the batch part of that producer's transaction. Such a batch is atomic
 	// and is appended immediately.

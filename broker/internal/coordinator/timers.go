@@ -27,7 +27,7 @@ type Timers struct {
 type timer struct {
 	key   TimerKey
 	at    time.Time
-	order int64 // order breaks ties between equal deadlines, so that runs are reproducible.
+	order int64 // order determines which of several timers with the same deadline fires first, so that runs are reproducible.
 	index int
 }
 

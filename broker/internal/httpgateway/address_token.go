@@ -40,21 +40,23 @@ var (
 	errWrongTokenPrincipal = errors.New("the connection presented the address token of another principal")
 )
 
-// httpUser is the principal and IP address of an HTTP client on whose behalf an HTTP service connects to Kafka. It is
-// also the JSON response when another broker asks this broker to verify a token that it issued for that client.
+// httpUser is the principal and IP address of an HTTP client. HTTP services connect to Kafka on behalf of this client,
+// using a token that this broker issues. When another broker asks to verify the token, the response is this struct as
+// JSON.
 type httpUser struct {
 	Principal string     `json:"principal"`
 	Addr      netip.Addr `json:"addr"`
 }
 
-// addressTokens holds the valid tokens that this node has issued to convey HTTP users' IP addresses to brokers. There
-// are at most as many tokens as cached HTTP logins. The zero value is ready for concurrent use.
+// addressTokens holds the valid tokens that this node has issued. A token tells a broker the IP address of the HTTP
+// client behind a Kafka connection. There is at most one token per cached HTTP login. The zero value is ready for
+// concurrent use.
 type addressTokens struct {
-	valid sync.Map // Maps each issued token to the HTTP user's principal and IP address.
+	valid sync.Map // valid maps each issued token to the HTTP user's principal and IP address.
 }
 
-// IssueAddressToken returns a new token with which an HTTP service proves to brokers that it connects for the given
-// user and IP address. The token expires when ctx ends.
+// IssueAddressToken returns a new token for an HTTP user and its IP address. An HTTP service presents the token to
+// brokers to prove that it connects on behalf of that user. The token expires when ctx ends.
 func (g *Gateway) IssueAddressToken(ctx context.Context, principal string, addr netip.Addr) string {
 	random := make([]byte, addressTokenRandomBytes)
 	_, _ = rand.Read(random) // crypto/rand.Read never fails.
@@ -86,8 +88,8 @@ func (g *Gateway) verifyToken(ctx context.Context, from netip.Addr, token string
 		return g.tokens.lookUp(token)
 	}
 	// Limit the number of concurrent token verification requests to other brokers, because any client can trigger one.
-	// A pending request may be canceled to make room for another client's request, so that tokens naming an
-	// unresponsive broker cannot use up all slots.
+	// A pending request may be canceled to make room for another client's request. Otherwise tokens issued by an
+	// unresponsive broker could use up the whole limit.
 	ctx, revoke := context.WithCancelCause(ctx)
 	defer revoke(nil)
 	client := fair.Client{Addr: from, Revoke: revoke, Stats: &g.rejections}
@@ -104,17 +106,18 @@ func (g *Gateway) verifyToken(ctx context.Context, from netip.Addr, token string
 	return user, err
 }
 
-// WithAddressTokens wraps the ApiVersions handler in table so that it verifies the tokens with which HTTP services
-// convey their users' IP addresses. It modifies and returns table.
+// WithAddressTokens wraps the ApiVersions handler in table so that it verifies address tokens. An HTTP service sends
+// such a token to tell the broker the IP address of an HTTP user. WithAddressTokens modifies and returns table.
 func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 	for i, row := range table {
 		if row.Key != kmsg.ApiVersions {
 			continue
 		}
 		table[i].Handle = func(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
-			// The HTTP services' Kafka client sends a token in the ClientSoftwareVersion field to convey the HTTP
-			// user's IP address. That field requires ApiVersions version 3. Reject older versions, to which the client
-			// falls back after connection resets, because ACLs would then be checked against the broker's address.
+			// Reject ApiVersions requests below version 3 from the Kafka client of the HTTP services. That client falls
+			// back to older versions after connection resets. Older versions lack the ClientSoftwareVersion field,
+			// which carries the token for the HTTP user's IP address. Without the token, ACLs would be checked against
+			// the broker's own address.
 			if rc.ClientID == service.Software && rc.Version < 3 {
 				return rc.Reject(req, kerr.InvalidRequest)
 			}
@@ -138,9 +141,9 @@ func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 	return table
 }
 
-// CheckTokenPrincipal returns a handler that closes a connection if it presented a token that was issued for one
-// principal and then authenticated as another. verifyToken cannot check this, because the token arrives in the
-// ApiVersions request, before SASL authentication.
+// CheckTokenPrincipal returns a handler that closes a connection whose authenticated principal differs from the
+// principal of its address token. verifyToken cannot check this, because the token arrives in the ApiVersions request,
+// before SASL authentication.
 func CheckTokenPrincipal(next network.Handler) network.Handler { return addressTokenGate{next} }
 
 type addressTokenGate struct{ next network.Handler }

@@ -21,7 +21,7 @@ func TestOneClientIPCannotMonopolizeTokenVerification(t *testing.T) {
 	random := strings.Repeat("0", 32)
 	dialing := make(chan struct{}, 2*maxTokenChecks)
 	// Simulate two brokers that cannot verify a token. Connecting to broker 2 hangs. Broker 3 has no address, so a
-	// request to it fails immediately unless the limit on concurrent verifications blocks it.
+	// request to it fails immediately. It can be delayed only by the limit on concurrent token verifications.
 	var brokers peer.Options
 	brokers.Address = func(id kafka.NodeID) (string, bool) { return "silent:9092", id == 2 }
 	brokers.Dial = func(ctx context.Context, _, _ string) (net.Conn, error) {

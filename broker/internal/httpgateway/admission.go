@@ -12,8 +12,8 @@ import (
 )
 
 // userListener returns the advertised listener through which HTTP users reach the cluster. If
-// moldau.http.kafka.listener is not set, it chooses the most secure listener. An unsecured listener next to a secured
-// one is usually protected by a firewall, which HTTP must not let clients bypass.
+// moldau.http.kafka.listener is not set, it chooses the most secure listener. A less secure listener is usually
+// protected by a firewall, and HTTP clients must not be able to bypass that firewall.
 func userListener(b *config.Broker, advertised []config.Listener) (config.Listener, error) {
 	if name := b.HTTP.KafkaListener; name != "" {
 		i := slices.IndexFunc(advertised, func(l config.Listener) bool { return l.Name == name })
@@ -53,9 +53,9 @@ func requiresClientCertificate(b *config.Broker, l config.Listener) bool {
 		strings.EqualFold(b.SSL.ForListener(l.Name, l.SecurityProtocol)["ssl.client.auth"], "required")
 }
 
-// admit returns an error if the HTTP client at the address from would bypass a restriction of the Kafka listener l:
-// required client certificates, encryption, or a loopback-only address. bound is the address that the listener is bound
-// to.
+// admit returns an error if serving an HTTP client would bypass a restriction of the Kafka listener l. The restrictions
+// are required client certificates, encryption, and a loopback-only address. from is the HTTP client's address, and
+// bound is the listener's local address.
 func admit(b *config.Broker, l config.Listener, bound, from netip.Addr) error {
 	const code = 40305
 	switch {

@@ -28,7 +28,8 @@ import (
 // mainListenerKey is the configuration key of the main port, which serves health checks, metrics and the console.
 const mainListenerKey = "moldau.http.listener"
 
-// profileTimeout limits a pprof request, whose duration the client chooses.
+// profileTimeout is the maximum duration of a pprof request. A limit is needed because the client chooses the profiling
+// duration.
 const profileTimeout = 5 * time.Minute
 
 // scrapeTimeout limits how long a /metrics request waits for concurrent scrapes to finish. It is shorter than the HTTP
@@ -57,7 +58,7 @@ type Options struct {
 	Services service.Services
 	Health   *health.Monitor
 	Metrics  *metrics.Exporter
-	// MaxConnections limits the connections of all ports together. It must be positive.
+	// MaxConnections is the maximum total number of connections on all HTTP ports. It must be positive.
 	MaxConnections int
 	Logger         *slog.Logger
 }
@@ -183,8 +184,8 @@ func (g *Gateway) Handler() http.Handler {
 			"": pprof.Index, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
 		} {
 			handle("GET /debug/pprof/"+path, func(w http.ResponseWriter, r *http.Request) {
-				// Extend the write deadline, because profiling takes long. Ignore the error, which only means that the
-				// writer has no deadline.
+				// Extend the HTTP write deadline, because profiling can take a long time. Ignore the error, which only
+				// means that the ResponseWriter does not support deadlines.
 				_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(profileTimeout))
 				serve(w, r)
 			})
@@ -193,7 +194,8 @@ func (g *Gateway) Handler() http.Handler {
 	return mux
 }
 
-// hostNames returns the host names of the node's listeners. Browsers may use them without moldau.http.allowed.hosts.
+// hostNames returns the host names of the node's listeners. HTTP requests to these hosts are allowed even if
+// moldau.http.allowed.hosts does not list them.
 func hostNames(b *config.Broker) []string {
 	var names []string
 	for _, l := range b.AdvertisedListeners {

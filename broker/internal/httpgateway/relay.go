@@ -23,16 +23,16 @@ const maxIdleRelayClients = 8
 // maxTokenChecks is the maximum number of concurrent requests to other brokers to verify an HTTP user's token.
 const maxTokenChecks = 8
 
-// relay sends messages to the gateways of other brokers. Each concurrent message has its own connection, so that a long
-// poll does not delay other messages.
+// relay sends messages to the HTTP gateways of other brokers. Each message in flight has its own connection, so that a
+// long-polling request does not delay the others.
 type relay struct {
 	options     peer.Options
 	idle        chan *peer.Client
 	tokenChecks *fair.Pool
 }
 
-// OpenRelay prepares the gateway to send messages to other brokers. Call it before the broker accepts clients, because
-// a client may present a token that only the broker that issued it can verify.
+// OpenRelay prepares the gateway to send messages to other brokers. Call it before the broker accepts clients. A client
+// may present a token that another broker issued, and verifying that token requires a message to that broker.
 func (g *Gateway) OpenRelay(brokers peer.Options) {
 	brokers.RequestTimeout = service.Timeout
 	g.relay = &relay{
@@ -50,7 +50,8 @@ func (g *Gateway) CloseRelay() {
 	}
 }
 
-// send passes a message to HandleRelayed on another broker, and returns the response.
+// send sends a message to the broker with the ID to, and returns the response. The receiving broker handles the message
+// in HandleRelayed.
 func (r *relay) send(ctx context.Context, to int32, message []byte) ([]byte, error) {
 	var client *peer.Client
 	select {

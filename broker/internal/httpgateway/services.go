@@ -91,7 +91,7 @@ func (g *Gateway) serviceHandler(name service.Name) http.Handler {
 	})
 }
 
-// Inspector returns the schema registry as a validator for the topics that validate schema IDs.
+// Inspector returns the validator that checks the schema IDs of produced records against the schema registry.
 func (g *Gateway) Inspector() (validation.Inspector, error) {
 	if !g.options.Services.Has(service.Registry) {
 		return nil, errors.New(
@@ -110,8 +110,8 @@ func (g *Gateway) PasswordsChanged() {
 	}
 }
 
-// clusterOptions returns the options with which the services and their users connect to the cluster. The services use
-// the inter-broker listener and the broker's own credentials.
+// clusterOptions returns the options with which the HTTP services connect to the cluster, for themselves or on behalf
+// of an HTTP user. For their own connections, they use the inter-broker listener and the broker's credentials.
 func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 	b := g.config
 	advertised := backend.Listeners.Resolve(b.AdvertisedListeners)

@@ -94,9 +94,9 @@ func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// When the active controller is killed, another controller takes over, its partitions get new leaders, and no record is
-// lost. The killed node can then rejoin. The session timeout is longer than the test, so the failover cannot rely on
-// session expiry.
+// The test kills the node that is the active controller. Another controller must take over and elect new leaders for
+// the killed node's partitions, without losing records. The killed node must then be able to rejoin. The session
+// timeout is longer than the test, so the failover cannot rely on session expiry.
 func TestClusterSurvivesActiveControllerKill(t *testing.T) {
 	c := startCluster(t, "broker.session.timeout.ms=600000")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -162,9 +162,9 @@ func activeController(ctx context.Context, t *testing.T, cl *kgo.Client) int32 {
 	return id
 }
 
-// "moldau cluster status" must report a paused broker rather than hang. The controllers have lost their majority and
-// cannot fence the broker, so the command still sends requests to it.
-func TestStatusReportsPausedBrokerWithoutQuorum(t *testing.T) {
+// "moldau cluster status" must report a broker that was paused with SIGSTOP, and must not hang. The controllers have
+// lost their majority and cannot fence the broker, so the command still sends requests to it.
+func TestClusterStatusDoesNotHangOnUnresponsiveBroker(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, "broker.session.timeout.ms=600000")
 	for _, p := range c.nodes {

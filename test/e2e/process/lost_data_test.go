@@ -113,12 +113,12 @@ var adoptCommand = regexp.MustCompile(`moldau format --adopt.*`)
 
 // A node that cannot find its metadata must not bootstrap a new cluster, whatever the cause. Following the hint in its
 // error message must restore all data.
-func TestFollowingStartupErrorAdviceRestoresDataAfterMetadataLoss(t *testing.T) {
+func TestStartupErrorHintRestoresDataAfterMetadataLoss(t *testing.T) {
 	const metadata = "__cluster_metadata-0"
 	for name, c := range map[string]struct {
 		overrides []string
 		damage    func(a, b string) error
-		dirs      string // dirs is the value of log.dirs after the damage. A, B and NEW stand for directories.
+		dirs      string // dirs is the value of log.dirs after the function damage has run. A, B and NEW are placeholders for directory paths.
 		// hint is the config setting that the startup error must suggest. If it is empty, the error must suggest a
 		// command.
 		hint string
@@ -190,9 +190,9 @@ func adopt(t *testing.T, message string) {
 	}
 }
 
-// With two log directories, the disk that holds the metadata log and all topics is not mounted, and the other disk has
-// never held data. The node must fail to start instead of bootstrapping a new cluster. If the first disk is lost for
-// good, the command that the error message suggests must let the node start.
+// The node has two log directories. The disk with the metadata log and all topics is not mounted, and the other disk
+// has never held data. The node must fail to start instead of creating a new cluster. The error message suggests a
+// command for the case that the first disk is permanently lost. After that command, the node must start.
 func TestStartupFailsIfMetadataDiskIsMissing(t *testing.T) {
 	root := t.TempDir()
 	a, b := filepath.Join(root, "a"), filepath.Join(root, "b")
@@ -215,7 +215,7 @@ func TestStartupFailsIfMetadataDiskIsMissing(t *testing.T) {
 
 // The node starts with an old copy of the metadata log that does not contain the topic, so it renames the partition
 // directories with the suffix -stray. It must restore them when it restarts with the newer metadata log.
-func TestStrayPartitionsAreRestoredWhenNewerMetadataLogReturns(t *testing.T) {
+func TestStrayPartitionsAreRestoredByNewerMetadataLog(t *testing.T) {
 	dir := t.TempDir()
 	metadata := filepath.Join(dir, "__cluster_metadata-0")
 	old := t.TempDir() + "/old"

@@ -129,8 +129,9 @@ func TestNodesJoinWithoutConfigFile(t *testing.T) {
 	o.awaitOutput(second, "quorum describe", o.addresses[1])
 }
 
-// Five controllers bootstrap a quorum, and two of them are killed. They return after the metadata log has been
-// truncated past their position, one of them at a new address. Finally, one voter is removed permanently.
+// Five controllers bootstrap a quorum, and two of them are killed. The two restart after the leader has deleted
+// metadata records that they have not replicated. One of them restarts at a new address. Finally, one voter is removed
+// permanently.
 func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	const size = 5
 	o := newOperator(t, size+1)
@@ -173,9 +174,9 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	}
 	admin, topics := kadm.NewClient(o.client(broker)), 0
 	for range 4 {
-		// Wait for four new metadata snapshots on each running controller, so that the log is truncated past the
-		// position of the two killed controllers. One is not enough, because a snapshot may have been in progress when
-		// they were killed.
+		// Wait for four new metadata snapshots on each running controller. The running controllers then delete records
+		// that the two killed controllers have not replicated. One snapshot is not enough, because it may have been
+		// started before the controllers were killed.
 		newest := slices.Max(slices.Concat(snapshots(dirs[0]), snapshots(dirs[1]), snapshots(dirs[2])))
 		for slices.ContainsFunc(dirs[:3], func(dir string) bool {
 			return slices.ContainsFunc(snapshots(dir), func(name string) bool { return name <= newest })

@@ -57,7 +57,7 @@ func stop(t *testing.T, p *moldau.Process) {
 }
 
 // SIGHUP is tested too, because a node receives that signal when its terminal is closed.
-func TestSignalsStopCleanly(t *testing.T) {
+func TestNodeShutsDownCleanlyOnSignal(t *testing.T) {
 	// If the test runs under nohup, the node's process would inherit the setting to ignore SIGHUP. Installing a handler
 	// here makes child processes start with the default SIGHUP behavior.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
@@ -102,7 +102,7 @@ func TestUsageErrorExitsWithCode2(t *testing.T) {
 var controllerAddress = regexp.MustCompile(`CONTROLLER://([^ \]]+\d)`)
 
 // A controller closes the connection of a client that mistakes it for a broker. The CLI must explain the mistake.
-func TestCLIDetectsControllerListener(t *testing.T) {
+func TestCLIReportsConnectionToControllerListenerAsError(t *testing.T) {
 	p := start(t, t.TempDir())
 	address := controllerAddress.FindStringSubmatch(p.Output())
 	if address == nil {

@@ -27,8 +27,8 @@ import (
 var registryFaults = flag.Int("registry-faults", 2,
 	"number of failures of the _schemas leader; every third is a pause, and the others are kills")
 
-// registrars runs eight clients that register schemas with randomly chosen schema registry instances. It checks that
-// the responses assign schema IDs and versions consistently.
+// registrars runs eight clients that register schemas. Each request goes to a randomly chosen schema registry instance.
+// registrars checks that the returned schema IDs and versions never conflict.
 type registrars struct {
 	*operator
 	running sync.WaitGroup
@@ -112,7 +112,8 @@ func (r *registrars) register(ctx context.Context, subject, schema string) {
 
 func (v schemaVersion) path() string { return fmt.Sprint(v.Subject, "/versions/", v.Version) }
 
-// record stores a registered version and fails the test if it conflicts with an earlier one.
+// record stores a schema version that the schema registry has acknowledged. It fails the test if the schema's ID or
+// version conflicts with an earlier response.
 func (r *registrars) record(v schemaVersion) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -139,7 +140,7 @@ func (o *operator) awaitThat(what string, holds func() bool) {
 	}
 }
 
-// awaitMore waits until n more schema IDs have been acknowledged.
+// awaitMore waits until the schema registry has assigned IDs to n more schemas.
 func (r *registrars) awaitMore(n int) {
 	r.t.Helper()
 	count := func() int {
@@ -214,8 +215,8 @@ func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
 		})
 		if fault%3 == 0 {
 			c.nodes[leader].Signal(syscall.SIGSTOP)
-			// Wait for nine schema registrations. At most eight are in flight, so at least one was sent after the
-			// partition leader was paused.
+			// Wait for nine more schemas to be registered. At most eight requests are in flight at a time, so at least
+			// one of the nine was sent after the partition leader was paused.
 			r.awaitMore(9)
 			c.nodes[leader].Signal(syscall.SIGCONT)
 			continue

@@ -29,7 +29,7 @@ import (
 
 // This test runs the settings and commands of docs/ops/security.md. Producers write throughout, first to the plaintext
 // listeners and then to the secured listeners, and must see no errors.
-func TestSecuringRunningClusterCausesNoErrors(t *testing.T) {
+func TestEnablingSecurityOnRunningClusterCausesNoErrors(t *testing.T) {
 	for _, quorum := range []string{fixedQuorum, "controller.quorum.bootstrap.servers"} {
 		t.Run(quorum, func(t *testing.T) {
 			w := newWalkthrough(t, quorum)

@@ -40,8 +40,8 @@ func TestNodeNotifiesSystemdOfItsState(t *testing.T) {
 	expectNotification("STOPPING=1")
 }
 
-// The container's entry point reads its settings from the same places as Apache Kafka's image. The test moves the
-// container's directories to a temporary directory.
+// The container's entry point must read its settings from the same files and environment variables as Apache Kafka's
+// image. The test uses a temporary directory in place of the container's root.
 func TestContainerAcceptsKafkaImageSettings(t *testing.T) {
 	for name, c := range map[string]struct {
 		mounted string // mounted is the content of a mounted server.properties.

@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-func TestStandaloneRESTProxyWhenDefaultPortIsInUse(t *testing.T) {
+func TestStandaloneRESTProxyWorksIfDefaultPortIsInUse(t *testing.T) {
 	addresses, err := moldau.FreeAddresses(2)
 	if err != nil {
 		t.Fatal(err)

@@ -68,8 +68,8 @@ func TestClientsAuthenticateWithEverySASLMechanism(t *testing.T) {
 		"sasl.kerberos.service.name=kafka")
 }
 
-// Five Moldau nodes, each authenticating with a different mechanism, and an Apache Kafka broker replicate from each
-// other.
+// The cluster has five Moldau nodes and one Apache Kafka broker. Each Moldau node authenticates with a different SASL
+// mechanism. All brokers must be able to replicate from each other.
 func TestNodesAuthenticateWithEverySASLMechanism(t *testing.T) {
 	f := newFixture(t)
 	nodes := f.start(mechanisms...)

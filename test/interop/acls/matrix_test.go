@@ -27,7 +27,7 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-func TestMoldauAuthorizationMatrix(t *testing.T) {
+func TestMoldauEnforcesACLsLikeApacheKafka(t *testing.T) {
 	if flag.Lookup("rewrite").Value.String() == "true" {
 		t.Fatal("only Apache Kafka may rewrite the expected responses: add -run ApacheKafka")
 	}
@@ -111,8 +111,8 @@ func runMatrix(n *node) *matrix {
 			if got != d.Expected && flag.Lookup("rewrite").Value.String() != "true" {
 				differences = append(differences,
 					fmt.Sprintf("%s: %s\nwant (from Apache Kafka):\n%s\ngot:\n%s", d.Pos, d.Cmd, d.Expected, got))
-				// The mismatch is reported later. Return the expected text, so that the datadriven library continues
-				// with the rest of the test file.
+				// The differences are reported after the loop. Return the expected text, so that the datadriven library
+				// continues with the rest of the test file.
 				return d.Expected
 			}
 			return got
@@ -181,8 +181,9 @@ func (m *matrix) sendAsAllUsers(d *datadriven.TestData, at, version string) stri
 	return all.format("  %s\n    %s\n", " ")
 }
 
-// denialPattern matches authorization errors in a response summary. It does not match errors of prefixed fields such as
-// ConfigErrorCode, because a topic is created even if the user may not describe its configs.
+// denialPattern matches authorization errors in a response summary. It ignores errors in fields such as
+// ConfigErrorCode. Those do not mean that the request was denied: a topic is created even if the user may not describe
+// its configs.
 var denialPattern = regexp.MustCompile(`\B!\w+_AUTHORIZATION_FAILED`)
 
 // sendAndCheckLog is like send, but also reports whether the node logged an authorization denial. It always reports
@@ -232,7 +233,8 @@ func argument(d *datadriven.TestData, key, fallback string) []string {
 	return []string{fallback}
 }
 
-// grouping groups names that have the same output text, so that each distinct text is printed only once.
+// grouping collects the distinct output texts of a test, each with the names that produced it, so that each text is
+// printed only once.
 type grouping struct {
 	texts []string
 	names [][]string

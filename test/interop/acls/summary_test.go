@@ -21,7 +21,8 @@ var (
 		"ResourcePatternType",
 		"Principal", "Host", "Operation", "PermissionType",
 	}
-	// bulkyFields are the lists for which a summary only shows whether they are non-empty.
+	// bulkyFields are the response fields that hold long lists. The golden files record only whether these lists are
+	// empty.
 	bulkyFields = []string{
 		"Configs", "ApiKeys", "SupportedFeatures", "FinalizedFeatures", "Dirs", "Nodes", "CurrentVoters", "Brokers",
 	}

@@ -12,8 +12,8 @@ import (
 // user is a test principal with a set of ACLs.
 type user struct {
 	name, label string
-	// baseline is a reference user that has either no permissions or all permissions. To keep the golden files short,
-	// this user's response is listed only if it differs from the baseline's.
+	// baseline is another user, with either no permissions or all permissions. To keep the golden files short, they
+	// list this user's response only if it differs from the baseline user's response.
 	baseline *user
 	acls     []acl.Binding
 }

@@ -13,7 +13,8 @@ import (
 
 func adminScenarios() []scenario {
 	return []scenario{
-		// The telemetry scenario must run first, because later scenarios leave client metrics subscriptions behind.
+		// The telemetry scenario must run first, because later scenarios create client metrics subscriptions and do not
+		// delete them.
 		{name: "GetTelemetrySubscriptions, PushTelemetry", run: clientTelemetry},
 		{name: "CreateTopics", run: createTopics},
 		{name: "CreateTopics: validate only, and every version", run: createTopicsVersions},

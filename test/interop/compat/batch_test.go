@@ -18,7 +18,7 @@ const headerSize = 61
 type rec struct {
 	key, value []byte
 	ms         int64 // ms is the record's timestamp in milliseconds after the batch's first timestamp.
-	delta      int32 // A non-zero delta is added to the record's offset delta to make it invalid.
+	delta      int32 // delta is added to the record's offset delta. A non-zero value makes the record invalid.
 	headers    []kmsg.Header
 }
 

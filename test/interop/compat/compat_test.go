@@ -25,9 +25,9 @@ var binaryPath = flag.String("binary", "", "the absolute `path` of the moldau bi
 
 var reportFile = flag.String("answers", "", "write the report to this `file` if all scenarios ran and passed")
 
-// scenario is a sequence of requests that runs on both brokers.
+// scenario is a sequence of requests that is sent to both Apache Kafka and Moldau.
 type scenario struct {
-	// name states the API and the aspect under test.
+	// name is the scenario's name. It states the API and the behavior that is tested.
 	name string
 	// needs lists the APIs that the scenario requires. The scenario is skipped if Moldau does not advertise one of
 	// them.
@@ -52,7 +52,8 @@ type result struct {
 	name       string
 	requests   int
 	deviations []*deviation
-	// deviatingSteps holds the names of the steps whose responses differ because of a listed deviation.
+	// deviatingSteps holds the names of the scenario steps whose responses differ intentionally between Apache Kafka
+	// and Moldau.
 	deviatingSteps map[string]bool
 	skipped        bool
 	covered        coverage
@@ -105,8 +106,9 @@ func TestResponsesMatchApacheKafka(t *testing.T) {
 		})
 	}
 	t.Run("RemainingFiles", func(t *testing.T) { results = append(results, compareRemainingFiles(t, kafka, moldau)) })
-	// These scenarios need separate brokers. The other scenarios assume that __transaction_state does not exist, and
-	// that no log contains topic IDs, which differ between the brokers.
+	// The following scenarios run on newly started brokers, because they would break two assumptions of the other
+	// scenarios. One is that __transaction_state does not exist. The other is that no log contains topic IDs, which
+	// differ between Apache Kafka and Moldau.
 	coordinators := slices.Concat(transactionScenarios(), shareDeliveryScenarios(), consumerGroupScenarios())
 	t.Run("Coordinators", func(t *testing.T) {
 		results = append(results, compareOnNewBrokers(t, install, settings, coordinators)...)
@@ -120,7 +122,7 @@ func TestResponsesMatchApacheKafka(t *testing.T) {
 	t.Run("AlterReplicaLogDirs", func(t *testing.T) { results = append(results, compareMoves(t, install)) })
 	if len(results) <
 		len(all)+2+len(shareAndStreamsScenarios())+len(fileScenarios())+len(loginScenarios())+len(coordinators) {
-		return // The -run flag selected only some scenarios, so the checks for completeness do not apply.
+		return // The -run flag selected only some scenarios, so skip the checks below, which need the results of all scenarios.
 	}
 	for i := range deviations {
 		if d := &deviations[i]; !d.used {

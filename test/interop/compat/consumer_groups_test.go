@@ -87,7 +87,8 @@ func (g *consumers) delete() kmsg.Request {
 	return &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{g.name}}
 }
 
-// do sends a request and then describes the group. Both responses are compared.
+// do sends a request and then describes the consumer group. It records both responses for the comparison with Apache
+// Kafka.
 func (g *consumers) do(name string, req kmsg.Request) {
 	g.call(fmt.Sprintf("%s, v%d", name, g.version), req)
 	g.call(fmt.Sprintf("after %s, v%d", name, g.version), g.describe())

@@ -238,8 +238,9 @@ func voters(c *client) {
 		id        int32
 		directory [16]byte
 		listener  string
-		// rejected is true if the leader rejects the voter change during validation. Only such requests are sent with
-		// the current leader epoch, because a valid one would change the only voter and make Apache Kafka exit.
+		// rejected is true if the request is invalid, so that the leader rejects it. Only invalid requests are sent
+		// with the current leader epoch. A valid request in that epoch would change the only voter and make Apache
+		// Kafka exit.
 		rejected bool
 	}{
 		{"the only voter", &c.node.clusterID, apachekafka.NodeID, known.directory, known.listener.Name, false},

@@ -38,7 +38,8 @@ type tally struct {
 // coverage holds the request counts of each API version that the scenarios used.
 type coverage map[apiVersion]tally
 
-// count adds one request and its result on Apache Kafka to the coverage counts.
+// count updates the test coverage of a request's API version. It counts the request as sent, and as succeeded or failed
+// according to Apache Kafka's response.
 func (c coverage) count(s step) {
 	if s.api == nil {
 		return
@@ -76,8 +77,8 @@ func (c coverage) add(other coverage) {
 	}
 }
 
-// gaps returns a message for each advertised API version that was not tested with both a successful and a failing
-// request.
+// gaps checks the test coverage. It returns a message for each advertised API version that was not tested with both a
+// successful and a failing request.
 func (c coverage) gaps(n *node) []string {
 	var gaps []string
 	for _, key := range slices.Sorted(maps.Keys(n.versions)) {
@@ -96,7 +97,8 @@ func (c coverage) gaps(n *node) []string {
 	return gaps
 }
 
-// neverSucceeds reports whether a single Apache Kafka node advertises an API version but fails every request for it.
+// neverSucceeds reports whether every request of an API version fails on the single-node Apache Kafka cluster of these
+// tests, although Kafka advertises that version.
 func neverSucceeds(api apiVersion) bool {
 	switch api.key {
 	case kmsg.Produce:
@@ -174,7 +176,7 @@ func listener(controller bool) string {
 
 // The coverage check must report API versions that are untested, or tested only with successful or only with failing
 // requests.
-func TestCoverageReportsGaps(t *testing.T) {
+func TestCoverageCheckReportsUntestedAPIVersions(t *testing.T) {
 	n := &node{versions: map[int16]kmsg.ApiVersionsResponseApiKey{
 		int16(kmsg.ListGroups): {ApiKey: int16(kmsg.ListGroups), MinVersion: 1, MaxVersion: 4},
 	}}

@@ -7,10 +7,11 @@ import "regexp"
 // deviation describes an intentional difference between the responses of Moldau and Apache Kafka. The code that causes
 // it has a comment that begins with "Differs from Kafka".
 type deviation struct {
-	// scenario, step and field are regular expressions that must match the whole name.
+	// scenario, step and field select the response fields that may differ. They are regular expressions that must match
+	// the whole scenario name, step name and field name.
 	scenario, step, field string
-	// kafka and moldau are regular expressions for the field's value in the responses of Apache Kafka and Moldau. "-"
-	// stands for an absent field.
+	// kafka is a regular expression for the field's value in Apache Kafka's response, and moldau is one for its value
+	// in Moldau's response. "-" matches an absent field.
 	kafka, moldau string
 	// reason explains the difference to users. It is printed in the report.
 	reason string

@@ -70,8 +70,8 @@ func everyByte(c *client) {
 	}
 }
 
-// hasShortTimeout reports whether a frame contains a timeout that could expire on a busy machine. This happens when a
-// mutated count makes the broker decode another field as the timeout.
+// hasShortTimeout reports whether an encoded request has a timeout that could expire on a busy machine. This can happen
+// when the test corrupts an array length, so that the broker decodes another field as the timeout.
 func hasShortTimeout(frame []byte) bool {
 	timed, ok := requestOf(frame).(kmsg.TimeoutRequest)
 	return ok && timed.Timeout() > 0 && timed.Timeout() < 10_000
@@ -169,7 +169,8 @@ func populate(v reflect.Value) {
 		for i := range v.NumField() {
 			switch f := v.Type().Field(i); {
 			case f.Name == "TimeoutMillis":
-				// Use a request timeout that stays long even if the test overwrites any one of its bytes.
+				// Choose a request timeout that is still long after the test has overwritten any one byte of the
+				// encoded value.
 				v.Field(i).SetInt(0x07070707)
 			case f.IsExported() && !slices.Contains(notPopulated, f.Name):
 				populate(v.Field(i))

@@ -86,7 +86,7 @@ var masks = []struct{ what, why string }{
 	},
 }
 
-// ownSettings lists the settings that necessarily differ between the two brokers.
+// ownSettings lists the settings that necessarily differ between Apache Kafka and Moldau.
 var ownSettings = []string{"listeners", "log.dirs", "controller.quorum.bootstrap.servers"}
 
 // startMillis is the start time of the test, in Unix milliseconds. Scenarios set timestamps relative to it, and all
@@ -97,8 +97,8 @@ func newScript() *script {
 	return &script{names: &names{topics: map[[16]byte]string{}, producers: map[int64]string{}}}
 }
 
-// names maps the topic and producer IDs of one scenario run to broker-independent names, numbered in order of
-// appearance.
+// names replaces the topic IDs and producer IDs of one scenario run with names that are the same for Apache Kafka and
+// Moldau. The names are numbered in order of appearance.
 type names struct {
 	topics    map[[16]byte]string
 	producers map[int64]string
@@ -305,8 +305,9 @@ func (s *script) normalizeFetch(r *kmsg.FetchResponse) {
 	r.Topics = topics
 }
 
-// normalizeMetadataLog caps the offsets, epochs and record bytes in a Fetch response for the metadata log at 1. Their
-// exact values differ between Apache Kafka and Moldau, so the test compares only whether they are set.
+// normalizeMetadataLog limits the offsets and epochs in a Fetch response for the metadata log to at most 1, and
+// truncates the records to one byte. The exact values differ between Apache Kafka and Moldau, so the test compares only
+// whether they are set.
 func normalizeMetadataLog(r *kmsg.FetchResponse) {
 	for _, t := range r.Topics {
 		for i := range t.Partitions {

@@ -44,12 +44,14 @@ func fileScenarios() []fileScenario {
 			scenario{name: "Files: committed offsets", run: fillOffsets},
 			[]string{"__consumer_offsets-0", "__consumer_offsets-1", "__consumer_offsets-2", "__consumer_offsets-3"},
 		},
-		// This scenario compares the checkpoint files that cover all partitions of the preceding scenarios.
+		// This scenario compares the log directory's checkpoint files, which list the partitions that the scenarios
+		// above have created.
 		{scenario{name: "Files: checkpoints", run: func(*client) {}}, []string{"."}},
 	}
 }
 
-// compareFiles runs the file scenarios on two new brokers, stops both, and compares their data directories.
+// compareFiles runs the file scenarios on a new Apache Kafka broker and a new Moldau broker. It then stops both and
+// compares their data directories.
 func compareFiles(t *testing.T, install *apachekafka.Install) []result {
 	t.Helper()
 	kafka, moldau := startBoth(t, install)
@@ -92,8 +94,8 @@ func compareFiles(t *testing.T, install *apachekafka.Install) []result {
 // excludedDirs matches the partition directories that compareRemainingFiles skips:
 //   - the metadata log and deleted partitions
 //   - topics in which the broker sets timestamps or compresses records
-//   - topics of the scenarios in which the brokers differ on purpose
-//   - the offsets partition of the groups that commit a duplicate partition, which is stored only once
+//   - topics whose contents intentionally differ between Apache Kafka and Moldau
+//   - __consumer_offsets-3, whose groups list the same partition twice in one OffsetCommit request
 var excludedDirs = regexp.MustCompile(`^(__cluster_metadata-0|__consumer_offsets-3|.*-delete|(list-)?append-time-0|` +
 	`codec-.*|(twice|surplus|deltas|marked)-0)$`)
 
@@ -146,7 +148,7 @@ func fillSegments(c *client) {
 				records = append(records, rec{value: []byte(fmt.Sprint(i, k)), ms: int64(k * 7)})
 			}
 			b := newBatch(records...)
-			// Make the timestamps non-monotonic.
+			// Vary the timestamps, so that some batches are older than the batch before them.
 			b.FirstTimestamp += int64((i%11)*13 - i%3)
 			b.MaxTimestamp += int64((i%11)*13 - i%3)
 			c.appendBatches("segments", id, partition, encodeBatch(b))
@@ -248,7 +250,8 @@ func fillOffsets(c *client) {
 	c.callUnrecorded(del)
 }
 
-// readDir records the contents of each file in a directory as one step of the comparison.
+// readDir records the contents of each file in a directory, for the comparison between Apache Kafka and Moldau. Each
+// file is compared separately.
 func (s *script) readDir(root, dir string) error {
 	entries, err := os.ReadDir(filepath.Join(root, dir))
 	if err != nil {
@@ -277,8 +280,8 @@ func (s *script) readDir(root, dir string) error {
 	return nil
 }
 
-// align prepares the file lists of the two brokers for comparison. Each step of a script is one file. align adds a
-// "missing" step for each file that only the other broker has, and sorts the steps by name.
+// align makes the file lists of Apache Kafka and Moldau comparable. If a file is in only one list, align adds it to the
+// other list and marks it as "missing". It then sorts both lists by file name.
 func align(scripts [2]*script) {
 	for i, s := range scripts {
 		for _, theirs := range scripts[1-i].steps {
@@ -359,7 +362,7 @@ func lineFields(raw []byte) map[string]string {
 	for lines := bufio.NewScanner(bytes.NewReader(raw)); lines.Scan(); {
 		line := lines.Text()
 		if strings.HasPrefix(line, "__cluster_metadata") || strings.HasPrefix(line, "#") {
-			continue // Skip comment lines and entries for the metadata log, which differ between the brokers.
+			continue // Skip comment lines and entries for the metadata log, which differ between Apache Kafka and Moldau.
 		}
 		fields[generatedValue.ReplaceAllString(line, "$1...")] = "present"
 	}
@@ -374,7 +377,7 @@ func jsonFields(raw []byte) map[string]string {
 	fields := map[string]string{}
 	for key, value := range object {
 		// Compare only the type of each JSON value. The file holds the broker epoch, which is an offset in the metadata
-		// log and differs between the brokers.
+		// log and differs between Apache Kafka and Moldau.
 		fields[key] = fmt.Sprintf("%T", value)
 	}
 	return fields

@@ -52,8 +52,8 @@ func join(group, member string, protocols ...string) *kmsg.JoinGroupRequest {
 	req.Group = group
 	req.MemberID = member
 	req.ProtocolType = "consumer"
-	// The timeouts exceed the duration of all scenarios. No member may expire, because the stored group state is
-	// compared at the end.
+	// Use timeouts that are longer than all scenarios together. No group member may expire, because the stored group
+	// state is compared at the end.
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 1_700_000, 1_700_000
 	for _, name := range protocols {
 		p := kmsg.NewJoinGroupRequestProtocol()

@@ -26,7 +26,7 @@ const (
 	stopTimeout  = 30 * time.Second
 )
 
-// settings is the default configuration of both brokers.
+// settings is the default configuration of both Apache Kafka and Moldau.
 var settings = map[string]string{
 	"quota.window.size.seconds":            fmt.Sprint(quotaWindow.Seconds()),
 	"controller.quota.window.size.seconds": fmt.Sprint(quotaWindow.Seconds()),
@@ -46,8 +46,8 @@ var settings = map[string]string{
 	"num.replica.alter.log.dirs.threads":                          "1",
 }
 
-// startBoth starts Apache Kafka and Moldau with the default settings. Both stop at the end of the test at the latest.
-// Each suffix adds a log directory, whose path is the first directory's path plus the suffix.
+// startBoth starts Apache Kafka and Moldau with the default settings. The test's cleanup stops them if they are still
+// running. Each suffix adds a log directory, whose path is the first directory's path plus the suffix.
 func startBoth(t *testing.T, install *apachekafka.Install, suffixes ...string) (kafka, moldau *node) {
 	t.Helper()
 	return startBothWith(t, install, settings, nil, suffixes...)
@@ -158,7 +158,8 @@ func startMoldau(ctx context.Context, t *testing.T, binary, properties string) (
 	}
 	end = sync.OnceFunc(func() {
 		stop(t, "Moldau", func(ctx context.Context) error {
-			// The signal fails if the process has already exited. The exited channel reports that case.
+			// Ignore the error. Sending SIGTERM fails if the process has already exited, and the select below handles
+			// that case.
 			_ = cmd.Process.Signal(syscall.SIGTERM)
 			select {
 			case err := <-exited:

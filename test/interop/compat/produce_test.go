@@ -109,8 +109,8 @@ func produceAcks(c *client) {
 	c.call("the end offset", listOffsets("acks", map[int32]int64{0: -1}))
 }
 
-// sendWithoutAcks sends an acks=0 request followed by an ApiVersions request. The recorded step shows whether the
-// broker responded to the second request or closed the connection.
+// sendWithoutAcks sends a Produce request with acks=0, which gets no response, followed by an ApiVersions request. It
+// records whether the broker responded to ApiVersions or closed the connection.
 func (c *client) sendWithoutAcks(name string, req kmsg.Request) {
 	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID))
 	if err := c.write(formatter.AppendRequest(nil, req, c.last+1)); err != nil {

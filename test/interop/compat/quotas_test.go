@@ -11,8 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// quotaWindow is long enough that the duration of a scenario does not affect throttle times, which are rounded to
-// tenths of the window. With this window, a quota of 1 byte per second allows a burst of 100,000 bytes.
+// quotaWindow is the length of a quota sample window. It is so long that the running time of a scenario does not affect
+// throttle times, which the test rounds to tenths of the window. With this window, a quota of 1 byte per second allows
+// a burst of 100,000 bytes.
 const quotaWindow = 10_000 * time.Second
 
 func tenthsOfQuotaWindow(ms int64) float64 {
@@ -137,8 +138,8 @@ func describeClientQuotas(c *client) {
 	}
 }
 
-// callAs is like call, but uses a new connection with the given client ID, because throttling mutes a connection for
-// hours.
+// callAs is like call, but uses a new connection with the given client ID. A separate connection is needed because the
+// broker stops reading from a throttled connection, in these tests for hours.
 func (c *client) callAs(clientID, name string, req kmsg.Request) {
 	other := c.newConnection(clientID)
 	defer other.close()
@@ -176,7 +177,7 @@ func throttledBytes(c *client) {
 }
 
 func throttledMutations(c *client) {
-	// This rate allows a burst of 1.1 partition mutations.
+	// With this controller mutation quota, the client may create or delete 1.1 partitions before it is throttled.
 	defer c.setQuota("client-id=maker", "controller_mutation_rate", 1e-5)()
 	c.createTopic("mutated", 1)
 	create := createTopic("mutations", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = 3 })

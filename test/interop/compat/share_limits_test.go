@@ -23,12 +23,12 @@ func (s *shareMember) newGroup(name string) *shareMember {
 	return &g
 }
 
-// shareLimits sends ShareFetch requests with extreme limits, each in a separate share group. A second fetch then shows
-// which records were acquired. A request that must not wait has a MaxWaitMs above the test's response timeout, so that
-// a broker that waits fails the comparison.
+// shareLimits sends ShareFetch requests with extreme values for fields such as MaxBytes, each in a separate share
+// group. A second fetch then shows which records were acquired. If a request must return immediately, its MaxWaitMs
+// exceeds the test's response timeout. A broker that waits anyway then fails the test.
 func shareLimits(c *client) {
 	type request = kmsg.ShareFetchRequest
-	const briefly, forever = 200, math.MaxInt32 // Values for MaxWaitMs.
+	const briefly, forever = 200, math.MaxInt32 // These constants are values for the MaxWaitMs field of ShareFetch.
 	topic := c.newShareMember("limits", 2)
 	try := func(name string, change func(*request)) {
 		s := topic.newGroup(name)

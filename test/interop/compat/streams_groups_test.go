@@ -246,9 +246,14 @@ func streamsStatic(c *client) {
 	a.heartbeat("leave", "a", -1)
 }
 
-// streamsSizes compares the partition counts of four repartition topics: one with two writers, one with a fixed count,
-// one that is co-partitioned with a source topic, and one downstream of that. The subtopology IDs are chosen so that
-// the result depends on the iteration order of Kafka's hash map.
+// streamsSizes compares the partition counts that Apache Kafka and Moldau compute for four repartition topics:
+//
+//   - a topic that two subtopologies write to,
+//   - a topic with a fixed partition count,
+//   - a topic that is co-partitioned with a source topic,
+//   - a topic downstream of the co-partitioned one.
+//
+// The subtopology IDs are chosen so that the result depends on the iteration order of Kafka's hash map.
 func streamsSizes(c *client) {
 	a := c.newApplication("streams-sizes", 1)
 	const (

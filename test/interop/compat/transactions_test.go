@@ -190,8 +190,8 @@ func (x *transactor) inspect(when string) {
 	}
 }
 
-// tryAll sends every request that a transactional producer uses, in each API version that changes the broker's
-// response.
+// tryAll sends each kind of request that a transactional producer uses. If the broker's behavior depends on the API
+// version, it sends one request for each behavior.
 func (x *transactor) tryAll(label string) {
 	for _, req := range []kmsg.Request{
 		x.add(1, 1), x.add(3, 1), x.add(5, 1), x.addOffsets(1), x.addOffsets(4), x.write(10, 1, "z"),
@@ -343,9 +343,9 @@ func listTransactions(c *client) {
 	}
 }
 
-// tornTransactions reproduces KAFKA-17754 with transaction protocol version 1. A request on an abandoned connection is
-// delayed until the producer has begun its next transaction. Consumers then read different records on Apache Kafka and
-// Moldau, as the table of deviations documents.
+// tornTransactions reproduces KAFKA-17754 with transaction protocol version 1. A request on the producer's old
+// connection arrives after the producer has begun its next transaction. Consumers then read different records on Apache
+// Kafka and Moldau. This difference is intentional and is listed in deviations_test.go.
 func tornTransactions(c *client) {
 	// delay moves the producer to a new connection. It returns a function that delivers req on the old connection.
 	delay := func(x *transactor, req kmsg.Request) (deliver func()) {

@@ -33,8 +33,8 @@ type node struct {
 	// dir is the data directory. It may only be read after stop has been called.
 	dir  string
 	stop func()
-	// controller is true if this is a controller listener. For a broker listener, atController is the controller
-	// listener of the same process.
+	// controller is true if this struct describes a controller listener. If it describes a broker listener,
+	// atController describes the controller listener of the same process.
 	controller   bool
 	atController *node
 }
@@ -198,7 +198,8 @@ func readFrame(r io.Reader) ([]byte, error) {
 	return frame, err
 }
 
-// These are the endpoint types of DescribeCluster. A listener only describes its own type.
+// These constants are the endpoint types of DescribeCluster. A broker listener describes only brokers, and a controller
+// listener only controllers.
 const (
 	endpointBrokers     = 1
 	endpointControllers = 2

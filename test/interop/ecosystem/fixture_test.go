@@ -64,7 +64,7 @@ type broker struct {
 	*apachekafka.Node
 	kind string
 	kill func()
-	// cluster is set if the test runs against a multi-node Moldau cluster instead of the single embedded Node.
+	// cluster is the multi-node Moldau cluster that the test runs against. It is nil if the test uses a single node.
 	cluster *moldautest.Cluster
 }
 
@@ -118,8 +118,8 @@ func (s fixture) must(err error) {
 	}
 }
 
-// restartBroker kills the broker, starts it again and waits until it is ready. In a cluster it kills the coordinator of
-// all groups, and restarts that node after another one has taken over.
+// restartBroker kills the broker, starts it again and waits until it is ready. In a multi-node cluster, it kills the
+// broker that is the group coordinator, and restarts it after another broker has become the coordinator.
 func (s fixture) restartBroker() {
 	if s.cluster != nil {
 		coordinator := s.cluster.Leader(kafka.ConsumerOffsetsTopic, 0)

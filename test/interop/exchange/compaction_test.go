@@ -13,8 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Each broker starts with segments that the other broker has compacted and with an open transaction. It must let the
-// producer commit that transaction, compact the log again, and keep the latest committed value of each key.
+// Apache Kafka and Moldau take turns on one data directory. Each starts with an open transaction and with segments that
+// the other has compacted. It must let the producer commit that transaction, compact the log again, and keep the latest
+// committed value of each key.
 func TestCompactedLogAndOpenTransactionSurviveBrokerSwitch(t *testing.T) {
 	if kafkaError != nil {
 		t.Skip(kafkaError)
@@ -50,7 +51,8 @@ func TestCompactedLogAndOpenTransactionSurviveBrokerSwitch(t *testing.T) {
 	ch.verify()
 }
 
-// accounts is a transactional producer that outlives the brokers. It tracks the latest committed value of each key.
+// accounts is a transactional producer that keeps running while the test switches between Apache Kafka and Moldau. It
+// tracks the latest committed value of each record key.
 type accounts struct {
 	t            *testing.T
 	cl           *kgo.Client
@@ -58,9 +60,9 @@ type accounts struct {
 	latest, open map[string]string
 }
 
-// begin starts a transaction that overwrites three recently used keys and writes a new key. One of the four records is
-// a tombstone. The timestamps are in the future, so that the log rolls a new segment regardless of when the previous
-// transaction marker was written.
+// begin starts a transaction that overwrites three recently used record keys and writes a new key. One of the four
+// records is a tombstone. The timestamps are in the future, so that the records always trigger a time-based segment
+// roll.
 func (a *accounts) begin(ctx context.Context) {
 	check(a.t, a.cl.BeginTransaction(), "begin")
 	a.begun, a.open = a.begun+1, map[string]string{}
@@ -98,7 +100,8 @@ func (a *accounts) check(p *partitionState) {
 	}
 }
 
-// isClean reports whether each key occurs at most once below the last stable offset.
+// isClean reports whether the partition is fully compacted: each record key occurs at most once below the last stable
+// offset.
 func isClean(p *partitionState) bool {
 	seen := map[string]bool{}
 	for _, r := range withoutMarkers(p.Records) {

@@ -34,7 +34,7 @@ type chain struct {
 	// last is the state that clients saw just before the previous broker stopped. It is nil before the first broker has
 	// run.
 	last *brokerState
-	// producerIDs holds all producer IDs that the brokers have allocated.
+	// producerIDs holds all producer IDs that Apache Kafka and Moldau have allocated so far.
 	producerIDs map[int64]bool
 	pinned      pinnedProducer
 	round       int
@@ -70,8 +70,8 @@ func TestDataDirectorySurvivesBrokerSwitch(t *testing.T) {
 					ch.writeMore(ctx, w)
 					ch.recreateTopic(ctx, w)
 					if ch.kill {
-						// Join with the classic protocol, which converts the consumer group. Apache Kafka converts it
-						// back when it next runs on the directory.
+						// Joining with the classic protocol converts the KIP-848 consumer group to a classic group. The
+						// group is converted back the next time that Apache Kafka runs on this data directory.
 						w.consume(ctx, consumerGroup, "codec-zstd")
 					} else {
 						w.consume(ctx, consumerGroup, "codec-zstd", kgo.ServerSideBalancer(),
@@ -100,15 +100,15 @@ type scenario struct {
 	byMoldau bool
 	// static selects a static quorum (controller.quorum.voters).
 	static bool
-	// kill stops both brokers with SIGKILL instead of a clean shutdown.
+	// kill, if true, stops Apache Kafka and Moldau with SIGKILL instead of a clean shutdown.
 	kill bool
-	// snapshots makes both brokers write metadata snapshots frequently.
+	// snapshots, if true, makes Apache Kafka and Moldau write metadata snapshots frequently.
 	snapshots bool
 	// dirs is the number of log directories. The zero value means 1.
 	dirs int
 	// release is the Apache Kafka release whose feature levels the directory is formatted with.
 	release string
-	// properties holds additional settings for both brokers.
+	// properties holds additional settings for both Apache Kafka and Moldau.
 	properties map[string]string
 }
 
@@ -141,8 +141,8 @@ func newChain(t *testing.T, c scenario) *chain {
 	return ch
 }
 
-// runBroker starts a broker on the directory, checks that it serves the state that the previous broker left, calls
-// work, and stops the broker.
+// runBroker starts Apache Kafka or Moldau on the shared data directory. It checks that the broker serves the same state
+// as the previous broker did. It then calls work and stops the broker.
 func (ch *chain) runBroker(kind string, work func(ctx context.Context, w *writer)) {
 	ch.t.Helper()
 	began := time.Now()
@@ -219,8 +219,8 @@ func (ch *chain) compareWithLast(now *brokerState) {
 	})
 }
 
-// logProblems matches log lines that indicate a problem with the data directory. For Apache Kafka it only matches the
-// classes that read the directory, because other classes log unrelated warnings during startup.
+// logProblems matches log lines that indicate a problem with the data directory. For Apache Kafka, it matches only
+// lines from the Java classes that read the directory. Other classes log unrelated warnings during startup.
 var logProblems = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ ` +
 	`(Log|UnifiedLog|LocalLog|ProducerStateManager|KafkaMetadataLog|KafkaRaft|Recording|Snapshot|` +
 	`Metadata|CoordinatorRuntime|GroupMetadata|OffsetMetadata|ShareCoordinatorShard|TransactionState|OffsetIndex|` +

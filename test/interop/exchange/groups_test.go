@@ -28,7 +28,8 @@ func TestGroupStateSurvivesBrokerSwitch(t *testing.T) {
 		t.Skip(kafkaError)
 	}
 	properties := map[string]string{
-		// The rack is part of the metadata hash of a group's topics, so both brokers must hash it identically.
+		// The rack is part of the metadata hash of a group's topics, so Apache Kafka and Moldau must hash it
+		// identically.
 		"broker.rack": "süd", "group.share.delivery.count.limit": "10",
 		"group.streams.initial.rebalance.delay.ms": "0", "group.streams.num.standby.replicas": "1",
 	}
@@ -63,8 +64,7 @@ type groups struct {
 	members []*heartbeats
 }
 
-// heartbeats holds the next heartbeat requests of a test client that is a member of the consumer group, the share group
-// and the streams group.
+// heartbeats holds a test client's next heartbeat request for each group type: consumer, share and streams.
 type heartbeats struct {
 	consumer kmsg.ConsumerGroupHeartbeatRequest
 	share    kmsg.ShareGroupHeartbeatRequest
@@ -196,8 +196,8 @@ func (g *groups) sendHeartbeats(ctx context.Context, m *heartbeats) {
 		m.streams.ActiveTasks = streams.ActiveTasks
 		m.streams.StandbyTasks = streams.StandbyTasks
 	}
-	// Commit an offset, because Kafka only describes the computed partition counts of internal topics after the group's
-	// next write.
+	// Commit an offset to make the coordinator write a record for the group. Until that write, Apache Kafka does not
+	// describe the partition counts that it computed for the group's internal topics.
 	send(ctx, g, &kmsg.OffsetCommitRequest{
 		Group:      "streams",
 		MemberID:   streams.MemberID,

@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// pinnedProducer is an idempotent producer that keeps its ID and sequence numbers when the broker changes. Each broker
-// must therefore recover the producer state that the previous broker wrote.
+// pinnedProducer is an idempotent producer that keeps its ID and sequence numbers when the test switches between Apache
+// Kafka and Moldau. Each of them must therefore recover the producer state that the other wrote.
 type pinnedProducer struct {
 	id         mkafka.ProducerID
 	sequence   int32

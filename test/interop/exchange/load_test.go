@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// These are the topics that the tests use.
+// These constants are the names of the test topics.
 const (
 	// txnTopic contains committed and aborted transactions, and no open transaction.
 	txnTopic       = "transactions"
@@ -31,7 +31,7 @@ const (
 	pinnedTopic    = "idempotent" // pinnedTopic is written by one idempotent producer across all broker restarts.
 )
 
-// These are the groups that the tests use.
+// These constants are the names of the test groups.
 const (
 	classicGroup = "classic" // classicGroup uses the classic group protocol. Its members join and leave.
 	// simpleGroup only has offsets that an admin client committed. Its name has a negative hash code, which tests the

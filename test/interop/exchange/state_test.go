@@ -22,7 +22,7 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// brokerState is the client-visible state of a broker, which must survive a switch to the other broker.
+// brokerState is the client-visible state of a broker, which must survive a switch between Apache Kafka and Moldau.
 type brokerState struct {
 	ClusterID string
 	Topics    map[string]*topicState
@@ -273,9 +273,9 @@ func shorten(b []byte) string {
 	return fmt.Sprintf("%d bytes %s", len(b), hex.EncodeToString(sum[:8]))
 }
 
-// compare fails the test if the two states differ. The topics for which grows returns true may have additional records,
-// because brokers write to them on their own. Examples are internal topics and topics with an open transaction that the
-// next coordinator aborts.
+// compare fails the test if the broker states before and after differ. grows reports whether a topic may have
+// additional records that the broker itself wrote. Examples are internal topics, and topics that get an abort marker
+// for an open transaction.
 func compare(t *testing.T, before, after *brokerState, grows func(topic string) bool) {
 	t.Helper()
 	if d := cmp.Diff(slices.Sorted(maps.Keys(before.Topics)), slices.Sorted(maps.Keys(after.Topics))); d != "" {
@@ -333,8 +333,9 @@ func compareCompacted(t *testing.T, before, after *brokerState) {
 	}
 }
 
-// reapplyDeletion removes from after the records that DeleteRecords had already deleted in before. Such records can
-// reappear after SIGKILL, because Apache Kafka and Moldau checkpoint the log start offset only once a minute.
+// reapplyDeletion removes the records below the earlier log start offset from the later broker state. Records that
+// DeleteRecords has deleted can reappear after SIGKILL, because Apache Kafka and Moldau checkpoint the log start offset
+// only once a minute.
 func reapplyDeletion(before, after *brokerState) {
 	b := before.Topics[trimmedTopic].Partitions[0]
 	a := after.Topics[trimmedTopic].Partitions[0]
@@ -383,8 +384,7 @@ func compareRecords(t *testing.T, where string, before, after []recordState) {
 	}
 }
 
-// withoutLaterRecords returns a copy of the later state a without the records that were appended after the earlier
-// state b.
+// withoutLaterRecords returns a copy of the topic state a, truncated to the end offsets of the earlier topic state b.
 func withoutLaterRecords(b, a *topicState) *topicState {
 	cut := &topicState{ID: a.ID, Configs: a.Configs, Partitions: map[int32]*partitionState{}}
 	for id, ap := range a.Partitions {

@@ -139,8 +139,8 @@ func (c *cluster) formatAndStart(nodes ...*node) {
 	c.start(byKafka, nodes...)
 }
 
-// launch starts a node without waiting until it is ready, because a controller cannot become ready alone. It needs a
-// majority of the voters to run the same implementation, either Apache Kafka or Moldau.
+// launch starts a node without waiting until it is ready, because a controller cannot become ready alone. A quorum
+// forms only when a majority of the voters run the same software, either Apache Kafka or Moldau.
 func (c *cluster) launch(by program, n *node) {
 	p := &process{started: make(chan struct{})}
 	n.running = p

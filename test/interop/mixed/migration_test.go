@@ -29,7 +29,8 @@ import (
 // controllers migrate in both directions and while metadata.version changes.
 func TestDynamicQuorumMigratesToMoldauAndBack(t *testing.T) {
 	properties := maps.Clone(replicated)
-	// Use a long session, because a slow JVM that gets fenced cannot be unfenced while no controller is active.
+	// Use a long broker session timeout, so that a slow Apache Kafka broker is not fenced. It could not be unfenced
+	// while there is no active controller.
 	properties["broker.session.timeout.ms"] = "60000"
 	c := newCluster(t, dynamic, properties, "controller", "controller", "controller", "broker", "broker",
 		"broker", "broker")
@@ -81,8 +82,8 @@ const (
 	loadPartitions       = 4
 )
 
-// migration is a cluster under load from a producer, which must not see any error, and from a consumer group that
-// commits offsets.
+// migration is a cluster that is migrated between Apache Kafka and Moldau while clients use it. The clients are a
+// producer, which must not see any error, and a consumer group that commits offsets.
 type migration struct {
 	*cluster
 	serving  []*node // serving holds the brokers that currently host the partitions.
@@ -90,7 +91,8 @@ type migration struct {
 	ledger   *history.Ledger
 	commits  *history.Commits
 	stopLoad func()
-	// markerTopics lists the topics whose creation was acknowledged. They are used to detect lost metadata changes.
+	// markerTopics lists the topics whose creation the controller acknowledged. If one of them is missing later, a
+	// metadata change was lost.
 	markerTopics []string
 	// stored holds the first copy of each acknowledged batch that was read from any replica, for comparison with the
 	// other replicas.
@@ -201,7 +203,7 @@ func (m *migration) drain(to []*node) {
 }
 
 func (m *migration) decommission(brokers []*node) {
-	// Move the partitions of topics that were created since the brokers were drained.
+	// The brokers were drained earlier, but topics created since then may have replicas on them. Move those too.
 	m.run("partitions", "move", "--from", ids(brokers), "--yes")
 	m.stop(brokers...)
 	for _, n := range brokers {
@@ -210,9 +212,9 @@ func (m *migration) decommission(brokers []*node) {
 	m.verify()
 }
 
-// moveControllers migrates three controllers to the implementation to, with failures that the documented procedure
-// avoids. The first controller misses a metadata change, and the other two are killed instead of stopped. The third
-// keeps running the old implementation for a while after the other two have formed a quorum.
+// moveControllers migrates three controllers to Apache Kafka or Moldau, as selected by the parameter to. It
+// deliberately causes failures that the documented procedure avoids. The first controller misses a metadata change, and
+// the other two are killed instead of stopped. The third is migrated only after the first two have formed a quorum.
 func (m *migration) moveControllers(to program, nodes []*node) {
 	m.stop(nodes[0])
 	if to == byKafka {
@@ -288,8 +290,8 @@ func (m *migration) compareCommits() error {
 		at, _ := offsets.Lookup(g.Topic, g.Partition.Partition)
 		check(m.t, m.commits.Check(g, at.At, before), "committed offsets")
 	}
-	// Commit an offset for a new group that never commits again. If the migration loses this offset, no later commit
-	// can hide the loss.
+	// Commit an offset for a new group that never commits again. If the migration loses this offset, the test detects
+	// it, because no later commit replaces it.
 	g := history.GroupPartition{Group: fmt.Sprint("once-", len(before)), Partition: history.Partition{Topic: loadTopic}}
 	at := int64(len(before))
 	m.commits.Attempt(g, at)
@@ -302,8 +304,8 @@ func (m *migration) compareCommits() error {
 	return err
 }
 
-// compareFiles checks that exactly two replicas have the partition's log up to offset end. It also checks that each
-// batch is byte-identical to the one that was first seen at its offset, on any replica.
+// compareFiles checks that exactly two replicas have the partition's log up to offset end. It also checks that the
+// batch at each offset is byte-identical on all replicas, and has not changed since an earlier call.
 func (m *migration) compareFiles(p history.Partition, end int64) error {
 	if m.stored[p] == nil {
 		m.stored[p] = map[int64]record.Batch{}

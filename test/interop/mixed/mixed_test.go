@@ -27,7 +27,7 @@ func TestMain(m *testing.M) { os.Exit(moldau.Main(m, &binary)) }
 // controller is a controller-only node of Apache Kafka or Moldau. Its start function returns when the node is ready.
 type controller struct {
 	addr string
-	// sessionLinger is how long the controller keeps a broker's session after the broker has shut down cleanly.
+	// sessionLinger is how long the controller keeps a broker's session alive after a clean shutdown of that broker.
 	sessionLinger time.Duration
 	start         func(ctx context.Context) (stop func(ctx context.Context) error, err error)
 }

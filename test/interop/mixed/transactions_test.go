@@ -15,8 +15,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// An Apache Kafka broker and a Moldau broker each coordinate transactions, in both protocol versions, that write to the
-// other broker. Apache Kafka then takes over the transactions that Moldau left open.
+// An Apache Kafka broker and a Moldau broker each coordinate transactions that write to partitions on the other broker.
+// Both versions of the transaction protocol are tested. Apache Kafka then becomes the coordinator of the transactions
+// that Moldau left open.
 func TestTransactionsSpanKafkaAndMoldauBrokers(t *testing.T) {
 	c := newCluster(t, static, map[string]string{
 		"transaction.state.log.num.partitions":     "2",

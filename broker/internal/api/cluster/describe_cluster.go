@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// These are the endpoint types of DescribeCluster (KIP-919).
+// These constants are the endpoint types of DescribeCluster (KIP-919).
 const (
 	endpointBroker     int8 = 1
 	endpointController int8 = 2

@@ -123,8 +123,8 @@ func applyResults(alterations []alteration, results []resourceResult) {
 	}
 }
 
-// preprocess completes the alterations that do not need the controller. It rejects invalid or unauthorized alterations,
-// validates this broker's configs, and applies log level changes.
+// preprocess handles the config changes that need not be forwarded to the controller. It rejects invalid or
+// unauthorized changes, validates this broker's configs, and applies log level changes.
 func (h *Handlers) preprocess(rc *request.Context, alterations []alteration, validateOnly bool) {
 	count := map[metadata.ConfigResource]int{}
 	for i := range alterations {

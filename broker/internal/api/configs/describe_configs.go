@@ -33,7 +33,7 @@ func (h *Handlers) DescribeConfigs(
 		}
 		r.ErrorCode, r.ErrorMessage = protocol.Code(err), protocol.Message(err)
 		if r.ErrorMessage == nil {
-			// Unlike other APIs, DescribeConfigs returns an empty string instead of a null error message.
+			// If there is no error message, DescribeConfigs returns an empty string. Other APIs return null.
 			r.ErrorMessage = new(string)
 		}
 		resp.Resources = append(resp.Resources, r)
@@ -87,8 +87,8 @@ func (d *describer) configs(
 	return configs, nil
 }
 
-// cacheKey returns a key that is equal for all resources with the same description. It returns false if the description
-// is specific to this resource and should not be cached.
+// cacheKey returns the key under which the resource's DescribeConfigs result is cached. Resources with identical
+// results share a key. ok is false if the result is specific to this resource and should not be cached.
 func (d *describer) cacheKey(resource metadata.ConfigResource) (name metadata.ConfigResource, ok bool) {
 	switch resource.Type {
 	case metadata.ResourceBroker, metadata.ResourceBrokerLogger:
@@ -133,7 +133,7 @@ func (h *Handlers) checkResource(image *metadata.Image, resource metadata.Config
 		}
 	case metadata.ResourceBroker:
 		if resource.Name == "" {
-			return nil // The empty name stands for the cluster-wide broker defaults.
+			return nil // An empty resource name means the default configs for all brokers.
 		}
 		id, err := parseBrokerID(resource.Name)
 		if err != nil {

@@ -50,8 +50,8 @@ func (h *Handlers) Fetch(
 	return h.fetchResponse(rc, req, &f), nil
 }
 
-// rejectFetch returns an error response without partitions, because Apache Kafka brokers shut down when a partition has
-// the error INVALID_REQUEST.
+// rejectFetch returns a Fetch response with only a top-level error. It omits the partitions, because an Apache Kafka
+// broker shuts down if it receives INVALID_REQUEST for a partition.
 func rejectFetch(rc *request.Context, req *kmsg.FetchRequest, err error) *kmsg.FetchResponse {
 	resp := rc.Reject(req, err).(*kmsg.FetchResponse)
 	resp.ErrorCode = protocol.Code(err)

@@ -66,7 +66,7 @@ func (h *Handlers) FetchSnapshot(
 // readSnapshot reads up to maxBytes of the snapshot into p, starting at p.Position.
 func (h *Handlers) readSnapshot(p *kmsg.FetchSnapshotResponseTopicPartition, maxBytes int) error {
 	id := snapshot.ID{Offset: kafka.Offset(p.SnapshotID.EndOffset), Epoch: kafka.LeaderEpoch(p.SnapshotID.Epoch)}
-	if id.Offset <= 0 || id.Epoch < 0 { // The bootstrap snapshot is never served to other nodes.
+	if id.Offset <= 0 || id.Epoch < 0 { // Never serve the bootstrap snapshot, whose end offset is 0.
 		return kerr.SnapshotNotFound
 	}
 	file, err := h.Quorum.Snapshots.Open(id)

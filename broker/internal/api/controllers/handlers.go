@@ -32,8 +32,8 @@ type Handlers struct {
 // CheckActive returns NOT_CONTROLLER unless this node is the active controller.
 func (h *Handlers) CheckActive() error { return h.Quorum.CheckActive() }
 
-// IfActive returns a request handler that calls decide if this node is the active controller, and fails with
-// NOT_CONTROLLER otherwise.
+// IfActive wraps the controller method decide in a request handler. The handler returns NOT_CONTROLLER unless this node
+// is the active controller.
 func IfActive[Req kmsg.Request, Resp kmsg.Response](
 	h *Handlers, decide func(*channel.Local, context.Context, Req) (Resp, error),
 ) request.Handler {

@@ -11,7 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// checkFeature returns UNSUPPORTED_VERSION if the cluster has the feature at level 0.
+// checkFeature returns UNSUPPORTED_VERSION if the given feature is disabled in the cluster, which means that its level
+// is 0.
 func (h *Handlers) checkFeature(feature string) error {
 	if h.Image().Feature(feature) < 1 {
 		return kafka.Errorf(kerr.UnsupportedVersion, "This group type is disabled. Upgrade the feature %s to level 1.",

@@ -32,7 +32,7 @@ func enableConsumerGroups(h *Handlers) {
 	h.Image = func() *metadata.Image { return im }
 }
 
-func TestConsumerGroupsRequireGroupVersionFeature(t *testing.T) {
+func TestConsumerGroupsAreRejectedIfFeatureIsDisabled(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
 		for _, want := range []int16{kerr.UnsupportedVersion.Code, 0} {
 			req := regexJoin()
@@ -57,7 +57,7 @@ func (s *topicSwitch) Authorize(_ *request.Context, _ kmsg.ACLOperation, r reque
 	return r.Type != kmsg.ACLResourceTypeTopic || s.Load()
 }
 
-func TestRegexSubscriptionFollowsMemberACLs(t *testing.T) {
+func TestRegexSubscriptionMatchesOnlyAuthorizedTopics(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
 		enableConsumerGroups(h)
 		var authorizer topicSwitch

@@ -19,7 +19,8 @@ type endOffset struct {
 	err           error
 }
 
-// endOffsetsTimeout prevents one unresponsive leader from using up the client's whole request timeout.
+// endOffsetsTimeout is the maximum time to wait for end offsets from partition leaders. It prevents one unresponsive
+// leader from using up the client's whole request timeout.
 const endOffsetsTimeout = 10 * time.Second
 
 // fetchEndOffsets fetches the high watermarks of partitions from their leaders in parallel. It sorts partitions in
@@ -49,7 +50,7 @@ func (h *Handlers) fetchEndOffsets(
 	defer cancel()
 	var (
 		wg sync.WaitGroup
-		mu sync.Mutex // mu guards ends.
+		mu sync.Mutex // mu guards the result map, ends.
 	)
 	for leader, led := range byLeader {
 		wg.Go(func() {

@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// These are the coordinator key types of FindCoordinator.
+// These constants are the values of the KeyType field in a FindCoordinator request.
 const (
 	GroupKey       int8 = 0
 	TransactionKey int8 = 1

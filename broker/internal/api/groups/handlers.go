@@ -38,8 +38,8 @@ type Handlers struct {
 	// CreateTopicsAsync creates topics in the background. It returns the error of the most recent failed attempt, if
 	// any.
 	CreateTopicsAsync func(channel.Caller, []kmsg.CreateTopicsRequestTopic) error
-	// NodeID is the ID of this broker. The handlers read the end offsets of partitions that this broker leads from
-	// Replicas, and request all other end offsets through Brokers.
+	// NodeID is the ID of this broker. Replicas provides the end offsets of the partitions that this broker leads.
+	// Brokers is the client that requests the end offsets of all other partitions.
 	NodeID   kafka.NodeID
 	Replicas *replica.Manager
 	Brokers  *peer.Client
@@ -106,8 +106,8 @@ func (h *Handlers) DescribeGroups(
 			}
 		}
 	}
-	// If the client requests diagnostics in a tagged field, add them for a group of any type, even though
-	// DescribeGroups reports non-classic groups as not found.
+	// A client can request group diagnostics in a tagged field. Add them for every group type, including the
+	// non-classic groups that DescribeGroups reports as not found.
 	if requested, _ := observed.Get[bool](&req.UnknownTags); requested && len(resp.Groups) == 1 && len(ids) == 1 {
 		return resp, h.addDiagnostics(ctx, rc, &resp.Groups[0])
 	}

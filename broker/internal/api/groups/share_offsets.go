@@ -106,7 +106,7 @@ func (h *Handlers) shareOffsets(
 }
 
 // shareProgress returns the start offset and lag of each share partition (KIP-1226). The lag is the number of records
-// from the start offset on whose delivery is not complete.
+// at or after the start offset whose delivery is not complete.
 //
 // Differs from Kafka: if the share coordinator is unavailable, DescribeShareGroupOffsets returns the error. Kafka
 // responds as if the group had no offset.

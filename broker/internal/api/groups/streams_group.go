@@ -58,8 +58,9 @@ func (h *Handlers) createInternalTopics(rc *request.Context, topics []kmsg.Creat
 	return ""
 }
 
-// descriptionNotStored is the status that reports that a streams group's topology description (KIP-1331) is not stored.
-// It is always used, because Kafka stores descriptions only through a Java plugin.
+// descriptionNotStored is the response status which means that the broker has not stored a streams group's topology
+// description (KIP-1331). Moldau always returns this status, because Kafka stores descriptions only through a Java
+// plugin.
 const descriptionNotStored = 1
 
 // StreamsGroupDescribe describes streams groups. The client must be allowed to describe each group and the topics of

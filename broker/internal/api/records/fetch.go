@@ -51,12 +51,13 @@ type fetchRequest struct {
 	busy, throttleTime time.Duration
 	// forbidden indicates that the client claims to be a follower but does not have the CLUSTER_ACTION permission.
 	forbidden bool
-	// refs is a reference count. The response holds one reference, and a delayed fetch holds another.
+	// refs is the reference count of this struct. The response holds one reference. A fetch that is waiting for records
+	// holds a second one.
 	refs atomic.Int32
 	// releaseFunc and forceCompleteFunc are method values that are created once, to avoid an allocation per request.
 	releaseFunc, forceCompleteFunc func()
 
-	// The remaining fields are slices that are reused between requests to avoid allocations.
+	// The slices below are reused between requests to avoid allocations.
 	requested []fetchsession.Partition
 	results   []fetchsession.Result
 	included  []int
@@ -160,8 +161,8 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	h.Replicas.AwaitFetch(&f.fetch)
 }
 
-// addChangedPartitions adds the session's partitions that changed while the fetch was waiting, and reports whether
-// there were any.
+// addChangedPartitions extends a waiting fetch to the partitions of its fetch session that have changed in the
+// meantime. It reports whether there were any.
 func (f *fetchRequest) addChangedPartitions() bool {
 	if !f.session.Refresh() {
 		return false
@@ -464,8 +465,8 @@ func (f *fetchRequest) respondEmpty(errorCode int16, sessionID int32) {
 	f.request.Respond(network.Response{Parts: f.parts, Throttle: f.throttleTime, Done: f.releaseFunc})
 }
 
-// recordsPart returns the segment of a network response that holds the records. If they are in an operating system
-// file, it refers to a byte range of that file, which stays open until the records are released. Otherwise the records
+// recordsPart returns the part of a network response that holds the records. If the records are in a file on disk, the
+// part refers to a byte range of that file. The file stays open until the records are released. Otherwise the records
 // are copied into memory.
 func recordsPart(records *storage.Slice) (network.Part, error) {
 	if file, position, size := records.File(); file != nil {

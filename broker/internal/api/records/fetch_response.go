@@ -22,7 +22,8 @@ import (
 type fetchResponse struct {
 	version int16
 	buf     []byte
-	// gaps holds the positions in buf where records are inserted, in ascending order.
+	// gaps holds the positions in buf at which record batches are inserted when the response is sent, in ascending
+	// order.
 	gaps []gap
 }
 

@@ -108,7 +108,7 @@ func TestFetchWithStaleSessionEpochIsRejected(t *testing.T) {
 	})
 }
 
-func TestLongPollFetchWaitsUntilItCanComplete(t *testing.T) {
+func TestLongPollFetchWaitsForRecordsOrTimeout(t *testing.T) {
 	poll := func(w *fixture) *kmsg.FetchRequest {
 		w.create("events", []kafka.NodeID{1}, []kafka.NodeID{1})
 		req := w.fetch(newestFetch, "events", 0, 1)
@@ -215,8 +215,8 @@ func TestAbortedTransactionsAreNullUnlessReadCommitted(t *testing.T) {
 	})
 }
 
-// Records arrive in random partitions while a consumer sends incremental fetches, which examine only changed
-// partitions. A fetch must wait only while fewer than MinBytes are available.
+// Records arrive in random partitions while a consumer sends incremental fetch requests. For such requests, the broker
+// examines only the partitions that have changed. A fetch must wait only while fewer than MinBytes are available.
 func TestIncrementalFetchSeesAllNewRecords(t *testing.T) {
 	for seed := range uint64(testtier.Pick(4, 20)) {
 		withFixture(t, fmt.Sprint(seed), func(t *testing.T, w *fixture) {

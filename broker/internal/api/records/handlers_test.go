@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-func TestProducerIDsAreAllocatedFromControllerBlocks(t *testing.T) {
+func TestProducerIDsComeFromRangesAllocatedByController(t *testing.T) {
 	withFixture(t, "", func(t *testing.T, w *fixture) {
 		next, allocations := kafka.ProducerID(7000), 0
 		var failure error

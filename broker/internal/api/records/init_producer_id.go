@@ -24,8 +24,8 @@ type ProducerIDs struct {
 	// Allocate requests a new block of producer IDs from the controller.
 	Allocate func(ctx context.Context) (IDBlock, error)
 
-	// once initializes mu, a channel with capacity 1 that serves as a mutex with cancellable locking. The lock is held
-	// during Allocate, so that concurrent producers share one new block.
+	// mu is a channel with capacity 1 that is used as a mutex, so that waiting for it can be canceled. once creates the
+	// channel. The lock is held during Allocate, so that concurrent producers share one new block of producer IDs.
 	once  sync.Once
 	mu    chan struct{}
 	block IDBlock

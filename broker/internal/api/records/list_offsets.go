@@ -40,11 +40,12 @@ var firstListOffsetsVersion = map[int64]int16{
 	replica.EarliestPendingUpload:  11,
 }
 
-// newLeaderWait is the total time that a ListOffsets request waits for new leaders to establish their high watermarks.
+// newLeaderWait is the maximum time that a ListOffsets request waits for newly elected leaders to learn their high
+// watermarks. It covers all partitions of the request together.
 const newLeaderWait = time.Second
 
-// maxTimestamps is the maximum number of timestamp lookups that one ListOffsets request can ask for through Moldau's
-// own tagged field (observed.Offsets).
+// maxTimestamps is the maximum number of timestamps that one ListOffsets request can look up. The timestamps are in a
+// tagged field that only Moldau supports (see observed.Offsets).
 const maxTimestamps = 20_000
 
 // ListOffsets looks up offsets by timestamp.
@@ -141,7 +142,7 @@ func (h *Handlers) offsetResponse(
 		resp.LeaderEpoch = int32(result.LeaderEpoch)
 	}
 	if errors.Is(err, kerr.OffsetNotAvailable) && version < 5 {
-		err = kerr.LeaderNotAvailable // Clients before version 5 do not know OFFSET_NOT_AVAILABLE.
+		err = kerr.LeaderNotAvailable // Clients that use ListOffsets versions below 5 do not know OFFSET_NOT_AVAILABLE.
 	}
 	resp.ErrorCode = h.codeOf(kmsg.ListOffsets, tp, err)
 	return resp

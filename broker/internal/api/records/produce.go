@@ -20,7 +20,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// These are the Produce versions that introduced a change in behavior.
+// These constants are the Produce API versions that introduced a change in behavior.
 const (
 	produceLeaderHints       = 10 // From this Produce version on, errors include the current leader (KIP-951).
 	produceAbortable         = 11 // From this Produce version on, clients understand TRANSACTION_ABORTABLE (KIP-890).
@@ -40,19 +40,20 @@ type produceRequest struct {
 	resp     kmsg.ProduceResponse
 	// topics has one entry for each topic in the request, in the same order.
 	topics []producedTopic
-	// write holds the transactional batches, which must be verified before they are appended.
+	// write holds the request's transactional batches. Before they are appended, the transaction coordinator must
+	// confirm that their partitions belong to the transaction.
 	write txn.Write
 	// appended has one entry for each partition in the request, in the same order. The entry is empty if the batch was
 	// rejected immediately.
 	appended []replica.Appended
 	appends  replica.Appends
-	// schemaChecks holds the schema validation state of each partition, in request order. It ends at the last partition
-	// whose topic has schema validation enabled.
+	// schemaChecks holds the schema validation state of each partition, in request order. Trailing partitions whose
+	// topics have no schema validation have no entry.
 	schemaChecks []schemaCheck
 	// failed counts the partitions that have an error.
 	failed int
-	// encoded is the buffer for the body of a successful response. parts holds it in the form that the network layer
-	// sends, to avoid an allocation.
+	// encoded is the buffer for the body of a successful response. parts wraps encoded for the network layer, and is a
+	// field to avoid an allocation per request.
 	encoded []byte
 	parts   [1]network.Part
 	// onVerified, onAcknowledged and onSent are method values that are created once, to avoid allocations per request.
@@ -153,8 +154,8 @@ func (p *produceRequest) collectTransactionalBatches() error {
 			continue
 		}
 		for _, part := range slices.Backward(p.req.Topics[i].Partitions) {
-			// Iterate backward, so that if the request lists a partition twice, its first batch is the one that is
-			// verified with the transaction coordinator.
+			// Iterate backward. If the request lists a partition twice, the transaction coordinator then verifies that
+			// partition's first batch.
 			b, err := record.ReadProduce(part.Records, p.req.Version)
 			if err != nil || !b.IsTransactional() || !b.HasProducerID() {
 				continue

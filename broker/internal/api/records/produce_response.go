@@ -41,7 +41,7 @@ func appendProduceResponse(dst []byte, resp *kmsg.ProduceResponse) []byte {
 				dst = binary.BigEndian.AppendUint64(dst, uint64(p.LogStartOffset))
 			}
 			switch {
-			case compact: // Encode an empty list of record errors, a null error message and no tagged fields.
+			case compact: // Encode an empty RecordErrors array, a null ErrorMessage and no tagged fields.
 				dst = append(dst, 1, 0, 0)
 			case resp.Version >= messagesSince:
 				dst = append(dst, 0, 0, 0, 0, 0xff, 0xff)

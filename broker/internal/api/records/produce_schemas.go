@@ -26,8 +26,8 @@ type schemaCheck struct {
 	err error
 }
 
-// registryTimeout limits how long a request waits for the schema registry to parse schemas and to catch up with its
-// topic.
+// registryTimeout is the maximum time that a Produce request waits for the schema registry to parse schemas and to read
+// the latest records of the _schemas topic.
 const registryTimeout = 5 * time.Second
 
 // checkSchemas validates the schema IDs in batches for topics that have schema validation enabled, and then calls next.
@@ -89,8 +89,8 @@ func (p *produceRequest) collectSchemaChecks() {
 }
 
 // validateSchemaIDs validates the schema IDs of the batches that still need validation. It reports whether any batch
-// must be validated again after the local schema registry has caught up. If registryErr is not nil, those batches fail
-// with that error instead.
+// must be validated again once the local schema registry has read the latest schemas. If registryErr is not nil,
+// nothing is validated, and the batches fail with that error.
 func (p *produceRequest) validateSchemaIDs(
 	ctx context.Context, inspector validation.Inspector, registryErr error,
 ) (inconclusive bool) {

@@ -25,8 +25,9 @@ func busyFor(began time.Time) time.Duration {
 	return time.Since(began)
 }
 
-// throttle charges the request to the client's quotas and returns the throttle time in milliseconds. It mutes the
-// connection immediately, because further requests would otherwise be appended while the response is pending.
+// throttle counts the Produce request against the client's quotas and returns the throttle time in milliseconds. If the
+// client is throttled, the broker stops reading from the connection immediately. Otherwise it would append further
+// requests while the response is pending.
 func (p *produceRequest) throttle(busy time.Duration) int32 {
 	quotas, client := p.rc.Node.Quotas, p.rc.QuotaClient()
 	wait := quotas.RecordProduce(client, p.request.Size)
@@ -47,16 +48,16 @@ func (f *fetchRequest) quotaMaxBytes() int {
 	return f.rc.Node.Quotas.FetchMaxBytes(f.rc.QuotaClient())
 }
 
-// These constants are estimates of the per-response and per-partition overhead of a Fetch response, in bytes. An
-// estimate is needed because the quota is checked before the response is built. Building it updates the fetch session,
-// which must not happen if the records are then withheld.
+// These constants estimate the overhead of a Fetch response per response and per partition, in bytes. The exact size is
+// unknown, because the quota is checked before the response is built. The response cannot be built first: building it
+// updates the fetch session, which would be wrong if throttling then omits the records.
 const (
 	bytesPerResponse  = 32
 	bytesPerPartition = 40
 )
 
-// throttle charges the fetched bytes to the consumer's quotas, and reports whether the records must be withheld from
-// the response.
+// throttle counts the fetched bytes against the consumer's quotas. It reports whether the response must omit the
+// records because the consumer has exceeded its byte rate.
 func (f *fetchRequest) throttle() (withheld bool) {
 	quotas := f.rc.Node.Quotas
 	if !quotas.Has(quota.Fetch) && !quotas.Has(quota.Request) || f.isFromReplica() && !f.forbidden {
@@ -73,8 +74,8 @@ func (f *fetchRequest) throttle() (withheld bool) {
 	if withheld {
 		records = 0
 	}
-	// Differs from Kafka: exceeding request_percentage throttles the client but does not withhold the records, because
-	// the time to read them has already been spent.
+	// Differs from Kafka: a client that exceeds its request_percentage quota is throttled, but the Fetch response still
+	// contains the records. The broker has already spent the time to read them.
 	f.throttleTime = max(f.throttleTime, quotas.RecordRequest(client, f.busy, records))
 	return withheld
 }

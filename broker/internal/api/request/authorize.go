@@ -30,16 +30,18 @@ func TransactionalID(id string) Resource {
 	return Resource{Type: kmsg.ACLResourceTypeTransactionalId, Name: id}
 }
 
-// Purpose is the reason for an authorization check. It determines how the result is logged.
+// Purpose is the reason for an authorization check, such as enforcing a permission or listing the authorized
+// operations. It determines how the result is logged.
 type Purpose uint8
 
 const (
-	// Required indicates that a denial fails the request, or the part of it that concerns the resource.
+	// Required marks an authorization check whose denial fails the request, or the part of it that concerns the
+	// resource.
 	Required Purpose = iota
 	// Optional marks an authorization check whose denial does not fail the request, because another permission may
 	// suffice or because the check only filters a list.
 	Optional
-	// Informational indicates that the result is only reported to the client as an authorized operation.
+	// Informational marks an authorization check that only fills the AuthorizedOperations field of a response.
 	Informational
 )
 

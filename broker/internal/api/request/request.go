@@ -65,13 +65,13 @@ type Context struct {
 	Conn *network.Conn
 	// Node describes the node that serves the request.
 	Node Node
-	// Waited is the total time that the handler has spent in Wait.
+	// Waited is the total time that the handler has been blocked in calls to Context.Wait.
 	Waited time.Duration
 	// Rejected is the error that failed the whole request. Reject sets it.
 	Rejected error
 }
 
-// Node holds the node-wide state that handlers need.
+// Node holds the state that all request handlers of a node share, such as the node ID and the authorizer.
 type Node struct {
 	ID kafka.NodeID
 	// SelfHost, if not nil, returns the host name to advertise for this node to a client that connected through the

@@ -71,9 +71,9 @@ func TestAuthorizeRequiresPermissionOnEveryResource(t *testing.T) {
 	}
 }
 
-// Each authorization method passes its purpose to the authorizer, so that denials of optional permissions are not
-// logged.
-func TestAuthorizerReceivesPurposeOfCheck(t *testing.T) {
+// Each authorization method must tell the authorizer whether the permission is required or optional. The authorizer
+// does not log denials of optional permissions.
+func TestAuthorizerIsToldWhetherPermissionIsRequired(t *testing.T) {
 	authorizer := &prefixAuthorizer{}
 	rc := &Context{Node: Node{Authorizer: authorizer}}
 	_ = rc.Authorize(kmsg.ACLOperationRead, Topic("b"))

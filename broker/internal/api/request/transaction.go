@@ -11,8 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Transaction returns a transaction coordinator request for the given transactional ID, producer ID and epoch. It
-// derives the client's transaction protocol version (KIP-890) from the API version of the current request.
+// Transaction builds a request to the transaction coordinator for the given transactional ID, producer ID and epoch.
+// The API version of the client's request determines the transaction protocol version (KIP-890).
 func (rc *Context) Transaction(id string, producerID int64, epoch int16) txnstate.Request {
 	req := txnstate.Request{
 		TransactionalID: id,
@@ -28,7 +28,7 @@ func (rc *Context) Transaction(id string, producerID int64, epoch int16) txnstat
 	return req
 }
 
-// Connection returns the identity of the connection that the request arrived on.
+// Connection returns the number and the opening time of the connection that the request arrived on.
 func (rc *Context) Connection() producerstate.Connection {
 	if rc.Conn == nil {
 		return producerstate.Connection{}

@@ -150,8 +150,8 @@ func (c *Creator) reserveLocked(name string) bool {
 
 func (c *Creator) queueLocked(w creation) {
 	if len(w.topics) > 0 {
-		// The send cannot block. The queue has room for maxCreating entries, each entry has at least one topic, and at
-		// most maxCreating topics are pending.
+		// The channel send cannot block. At most maxCreating topics are pending and each entry has at least one topic,
+		// so the channel's capacity of maxCreating is enough.
 		c.queue <- w
 	}
 }

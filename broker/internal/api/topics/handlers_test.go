@@ -211,7 +211,7 @@ func TestMetadataReportsOfflineReplicasAndMissingLeaders(t *testing.T) {
 
 // If no broker is live, the responding broker lists itself, because librdkafka hangs after receiving an empty broker
 // list.
-func TestMetadataListsOwnBrokerIfNoneIsLive(t *testing.T) {
+func TestMetadataListsRespondingBrokerIfAllAreFenced(t *testing.T) {
 	broker := func(id kafka.NodeID, fenced bool) metadata.Record {
 		return &metadata.RegisterBrokerRecord{
 			BrokerID:  id,
@@ -245,7 +245,7 @@ func TestMetadataListsOwnBrokerIfNoneIsLive(t *testing.T) {
 	}
 }
 
-func TestMetadataTopicSelectionDependsOnVersion(t *testing.T) {
+func TestEmptyTopicListMeansAllTopicsOnlyInMetadataV0(t *testing.T) {
 	h := handlers(image(t, map[string]int32{"a": 1}))
 	rc := &request.Context{Listener: "PLAINTEXT"}
 	req := kmsg.NewPtrMetadataRequest()
@@ -302,7 +302,7 @@ func creator(t *testing.T, f *fakeController, overrides ...string) *Creator {
 	return NewCreator(f, static, slog.New(slog.DiscardHandler))
 }
 
-func TestMissingTopicsAreCreated(t *testing.T) {
+func TestMetadataRequestAutoCreatesMissingTopics(t *testing.T) {
 	f := &fakeController{}
 	h := handlers(image(t, map[string]int32{"a": 1}))
 	names := func(list ...string) []kmsg.MetadataRequestTopic {

@@ -70,7 +70,8 @@ func (h *Handlers) WriteTxnMarkers(
 // coordinator's previous markers.
 //
 // Differs from Kafka: a possibly stale marker is not written until the coordinator resends it. With transaction version
-// 1, a stale marker would commit or abort the producer's next transaction, and only in this partition.
+// 1, a stale marker would commit or abort the producer's next transaction in this partition only, which breaks
+// atomicity.
 func (h *Handlers) mayBeStale(rc *request.Context) bool {
 	var from kafka.NodeID
 	_, err := fmt.Sscanf(rc.ClientID, txn.MarkerClientIDFormat, &from)

@@ -42,7 +42,7 @@ func (c *Codec) Decoding() bool { return c.decoding }
 // Buffer returns the bytes that have been encoded so far, or the bytes that remain to be decoded.
 func (c *Codec) Buffer() []byte { return c.buf }
 
-// Err returns the first error.
+// Err returns the first encoding or decoding error, or nil if there was none.
 func (c *Codec) Err() error { return c.err }
 
 // Fail records err, unless the Codec has already failed.

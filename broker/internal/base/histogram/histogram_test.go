@@ -28,7 +28,7 @@ func TestBucketUpperBoundsAreInclusive(t *testing.T) {
 	}
 }
 
-func TestSizesAreCountedCumulatively(t *testing.T) {
+func TestSizeHistogramBucketsAreCumulative(t *testing.T) {
 	var h Sizes
 	for _, n := range []int64{64, 65, 1 << 30} {
 		h.Observe(n)

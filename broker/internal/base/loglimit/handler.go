@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// Source is a log attribute value that identifies who caused a log line, such as a client's address. Each combination
+// Source is a log attribute value that identifies the cause of a log line, such as a client's address. Each combination
 // of Source and message has its own rate limit: a few lines at first, and then one line per minute. A client that keeps
 // causing an error therefore neither fills the log nor suppresses the lines of other clients. If a line has several
-// Source attributes, they form one key together.
+// Source attributes, the rate limit applies to their combination.
 type Source string
 
 // limit configures a token bucket for log lines. burst is the bucket's capacity, and one token is added every perLine.
@@ -31,8 +31,8 @@ const (
 	// maxBuckets is the maximum number of token buckets, which bounds the memory use. It is far above the number of
 	// distinct log messages, because those are string constants.
 	maxBuckets = 1000
-	// scanInterval is the minimum time between checks for messages that are no longer repeated, so that the count of
-	// their suppressed lines can be logged.
+	// scanInterval is the minimum time between two scans for log messages that have stopped repeating. A scan logs how
+	// many lines of each such message were suppressed.
 	scanInterval = 10 * time.Second
 )
 
@@ -42,7 +42,7 @@ type Handler struct {
 	state *state
 }
 
-// state is shared by all handlers that derive from one call of New.
+// state holds the rate limits that a Handler shares with the handlers that WithAttrs and WithGroup derive from it.
 type state struct {
 	enabled atomic.Bool
 	now     func() time.Time
@@ -71,7 +71,7 @@ func (k key) limit() limit {
 // bucket is the token bucket for the lines of one key.
 type bucket struct {
 	tokens  int
-	filled  time.Time // filled is the time at which the last token was added.
+	filled  time.Time // filled is the time at which the last token was added to this token bucket.
 	last    time.Time // last is the time of the latest log line, including suppressed lines.
 	omitted int
 }
@@ -139,9 +139,9 @@ func sourceOf(r slog.Record) (source Source) {
 	return source
 }
 
-// admit reports whether the rate limits allow a line to be logged. omitted is the number of lines with the same key
-// that were suppressed since the last logged one. ended holds the unreported counts of suppressed lines for messages
-// that have stopped repeating.
+// admit reports whether the rate limits allow a line with key k to be logged. omitted is the number of lines with that
+// key that were suppressed since the last logged line. ended lists the messages that have stopped repeating, each with
+// its number of suppressed lines that has not been logged yet.
 func (s *state) admit(k key) (pass bool, omitted int, ended map[key]int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,7 +160,8 @@ func (s *state) admit(k key) (pass bool, omitted int, ended map[key]int) {
 	return pass, omitted, s.endedFloods(now)
 }
 
-// take consumes a token if one is available, and then returns and resets the count of omitted lines.
+// take consumes a token from the key's token bucket and reports whether one was available. If so, omitted is the number
+// of log lines that were suppressed since the last logged line.
 func (s *state) take(which key, now time.Time) (pass bool, omitted int) {
 	k, a := s.bucketFor(which, now), which.limit()
 	for k.tokens < a.burst && now.Sub(k.filled) >= a.perLine {
@@ -187,8 +188,8 @@ func (s *state) bucketFor(which key, now time.Time) *bucket {
 		return k
 	}
 	if len(s.buckets) >= maxBuckets {
-		// To bound memory, drop the per-client token buckets (those with a Source). Keep the per-message buckets, of
-		// which there are few.
+		// To bound memory, drop the token buckets that limit the log lines per client. Keep those that limit the lines
+		// per message, because there are few of them.
 		maps.DeleteFunc(s.buckets, func(k key, _ *bucket) bool { return k.source != "" })
 	}
 	if len(s.buckets) >= maxBuckets {
@@ -201,7 +202,8 @@ func (s *state) bucketFor(which key, now time.Time) *bucket {
 	return k
 }
 
-// endedFloods returns and resets the counts of suppressed lines for the messages that are no longer being repeated.
+// endedFloods finds the log messages that are no longer being repeated. It returns the number of suppressed lines for
+// each, and resets those counters.
 func (s *state) endedFloods(now time.Time) map[key]int {
 	if !s.omitted || now.Sub(s.lastScan) < scanInterval {
 		return nil

@@ -74,7 +74,7 @@ func TestRepeatedMessageIsRateLimited(t *testing.T) {
 	}
 }
 
-func TestOmittedLinesAreCounted(t *testing.T) {
+func TestNextLogLineIncludesNumberOfSuppressedLines(t *testing.T) {
 	f := newFixture()
 	f.Start()
 	for range perMessage.burst + 7 {
@@ -93,7 +93,7 @@ func TestOmittedLinesAreCounted(t *testing.T) {
 	}
 }
 
-func TestSuppressedLineCountIsLoggedAfterRepetitionStops(t *testing.T) {
+func TestNumberOfSuppressedLinesIsLoggedAfterFlood(t *testing.T) {
 	f := newFixture()
 	f.Start()
 	for range perMessage.burst + 5 {

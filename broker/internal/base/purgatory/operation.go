@@ -24,18 +24,18 @@ type Operation struct {
 	// Deadline is the time at which the operation expires. The zero value means never.
 	Deadline time.Time
 
-	// state holds the bits defined below. It guarantees exactly-once completion without holding a lock during the
-	// callbacks.
+	// state is a bit set of the flags running, retry, expiring, listed and done. Updating it atomically ensures that
+	// the operation completes exactly once, without holding a lock during the callbacks.
 	state atomic.Uint32
-	// lists gives access to the watch lists that contain the operation. Its leave method removes the operation from
-	// them. It is called once the operation has ended and Watch has finished adding it to the lists.
+	// lists holds the watch lists that contain the operation. lists.leave removes the operation from them. leave is
+	// called once the operation has ended and Watch has finished adding it.
 	lists interface{ leave(op *Operation) }
 	// pins is the operation's reference count. A running Watch call holds one reference, and so does each goroutine
 	// that has found the operation on a watch list. One more is held for as long as the operation is on the watch
 	// lists.
 	pins atomic.Int32
-	// timerIndex is the index in the timer heap plus one, or 0 if the operation is not in the heap. forced records a
-	// ForceComplete call made while the operation was not in the heap. Both are guarded by timers.mu.
+	// timerIndex is the operation's index in the timer heap plus one, or 0 if it is not in the heap. forced is true if
+	// ForceComplete was called while the operation was not in the heap. Both fields are guarded by timers.mu.
 	timerIndex int
 	forced     bool
 }
@@ -156,7 +156,8 @@ func (op *Operation) leave() {
 	op.unpin()
 }
 
-// begin resets the operation's state at the start of Watch, and sets its reference count to 1 for that call.
+// begin resets the operation's state at the start of Watch. It sets the reference count to 1, which is the reference
+// that Watch holds.
 func (op *Operation) begin() {
 	op.state.Store(0)
 	op.pins.Store(1)

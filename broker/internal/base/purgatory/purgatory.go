@@ -115,13 +115,13 @@ func (p *Purgatory[K]) shard(key K) *shard[K] {
 
 // shard holds the watch lists of the keys that hash to it.
 type shard[K comparable] struct {
-	// nodes is the number of watch list entries in the shard. Check reads it without the lock in order to skip an empty
-	// shard. It is safe for Check to miss an entry that is being added, because Watch calls TryComplete again after
-	// adding it.
+	// nodes is the number of watch list entries in the shard. Check reads it without the lock, to skip an empty shard.
+	// Check may therefore miss an entry that is being added. This is safe, because Watch calls TryComplete again after
+	// adding an entry.
 	nodes atomic.Int64
 
 	mu    sync.Mutex
-	lists map[K]*node[K] // lists maps each key to the head of its list.
+	lists map[K]*node[K] // lists maps each key to the head of its watch list, which holds the operations that wait on that key.
 }
 
 // node is an element of a key's doubly linked watch list. It refers to one operation that watches the key.
@@ -179,7 +179,7 @@ func (s *shard[K]) pin(key K, ops []*Operation) []*Operation {
 	return ops
 }
 
-// watchEntries holds an operation's list nodes, so that the operation can be removed from its lists.
+// watchEntries holds an operation's entries in the watch lists, so that the entries can be removed later.
 type watchEntries[K comparable] struct {
 	purgatory *Purgatory[K]
 	nodes     []node[K]

@@ -70,7 +70,7 @@ func TestWatchCompletesAtOnceWhenReady(t *testing.T) {
 	expectEmpty(t, p)
 }
 
-func TestCheckOfAnyWatchedKeyCompletesOperationOnce(t *testing.T) {
+func TestOperationWatchingSeveralKeysCompletesOnce(t *testing.T) {
 	p := New[string]("Produce")
 	op := newCountingOp(time.Now().Add(time.Hour))
 	if p.Watch(&op.Operation, "a", "b", "a") {
@@ -110,8 +110,9 @@ func TestCheckTriesOperationOnceDespiteDuplicateKeys(t *testing.T) {
 	expectEmpty(t, p)
 }
 
-// A completed operation must be removed even from the lists of keys that are never checked.
-func TestCompletedOperationsAreRemovedFromAllKeys(t *testing.T) {
+// A completed operation must be removed from the watch lists of all its keys, even if Check is never called for those
+// keys.
+func TestCompletedOperationsAreRemovedFromAllWatchLists(t *testing.T) {
 	p := New[int]("Fetch")
 	for i := range 10_000 {
 		op := newCountingOp(time.Time{})
@@ -192,7 +193,7 @@ func TestCheckCalledFromTryCompleteTriggersRetry(t *testing.T) {
 
 // Many goroutines change state, call Check and expire operations concurrently. Each operation must end exactly once,
 // and none may remain in the purgatory.
-func TestOperationsEndExactlyOnceUnderRaces(t *testing.T) {
+func TestConcurrentOperationsCompleteOrExpireExactlyOnce(t *testing.T) {
 	p := New[int]("Produce")
 	ctx, cancel := context.WithCancel(t.Context())
 	var run, work sync.WaitGroup
@@ -240,7 +241,7 @@ func TestOperationsEndExactlyOnceUnderRaces(t *testing.T) {
 	expectEmpty(t, p)
 }
 
-func TestWaitEndsOnConditionDeadlineOrCancel(t *testing.T) {
+func TestWaitReturnsOnSuccessTimeoutOrCancellation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := New[string]("Fetch")
 		running, end := context.WithCancel(t.Context())
@@ -274,7 +275,7 @@ func TestWaitEndsOnConditionDeadlineOrCancel(t *testing.T) {
 	})
 }
 
-// reusedOp is an operation that is watched again as soon as it is freed.
+// reusedOp is a test operation that is passed to Watch again as soon as its Freed callback has run.
 type reusedOp struct {
 	Operation
 	inUse atomic.Bool // inUse is true from the call of Watch until the Freed callback runs.

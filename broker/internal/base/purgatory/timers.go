@@ -13,14 +13,15 @@ const minSleep = time.Millisecond
 // timers holds the deadlines of a purgatory's operations in a heap.
 type timers struct {
 	base time.Time
-	wake chan struct{} // wake is signaled when the earliest deadline has become earlier.
+	wake chan struct{} // wake wakes up the timer goroutine when there is a new earliest deadline.
 
 	mu     sync.Mutex
 	heap   []timer // heap is a binary min-heap ordered by deadline.
 	closed bool
 }
 
-// timer is an operation with its deadline relative to timers.base.
+// timer is an entry of the timer heap: an operation and its deadline. The deadline is measured from the start time
+// timers.base.
 type timer struct {
 	deadline time.Duration
 	op       *Operation

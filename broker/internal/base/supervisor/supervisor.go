@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// Supervisor keeps the shutdown order and the first failure of a node. OnStop, OnClose, Go and Stop must not be called
-// concurrently. The other methods are safe for concurrent use.
+// Supervisor shuts down a node's components in reverse order of registration, and records the node's first failure.
+// OnStop, OnClose, Go and Stop must not be called concurrently. The other methods are safe for concurrent use.
 type Supervisor struct {
 	logger *slog.Logger
 	stops  []stop
@@ -30,8 +30,8 @@ func New(logger *slog.Logger) *Supervisor {
 	return &Supervisor{logger: logger, done: make(chan struct{})}
 }
 
-// OnStop registers a function that Stop calls before all functions that were registered earlier. The name appears in
-// the error of Stop.
+// OnStop registers a shutdown function. Stop calls these functions in reverse order of registration. If the function
+// fails, the error that Stop returns includes name.
 func (s *Supervisor) OnStop(name string, fn func(context.Context) error) {
 	s.stops = append(s.stops, stop{name: name, fn: fn})
 }
@@ -44,8 +44,8 @@ func (s *Supervisor) OnClose(fn func()) {
 	})
 }
 
-// Go runs a task in a new goroutine, and registers a shutdown step, as OnStop does, that cancels the task's context and
-// waits for it. If the task returns an error before it is canceled, the node fails.
+// Go runs a task in a new goroutine. It also registers a shutdown step, like OnStop, that cancels the task's context
+// and waits for the task to return. If the task returns an error before it is canceled, the node fails.
 func (s *Supervisor) Go(name string, task func(context.Context) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -75,7 +75,8 @@ func (s *Supervisor) Stop(ctx context.Context) error {
 	return errors.Join(append(errs, s.Err())...)
 }
 
-// Fail closes the Done channel, and records err unless an error is already recorded. It does not call Stop.
+// Fail marks the node as failed by closing the Done channel. Only the err of the first call is stored. Fail does not
+// call Stop.
 func (s *Supervisor) Fail(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

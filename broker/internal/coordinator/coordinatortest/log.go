@@ -19,7 +19,7 @@ type Log struct {
 	mu         sync.Mutex
 	partitions map[kafka.TopicPartition]*partition
 
-	// holdCommits stops appends from advancing the high watermark.
+	// holdCommits, if true, prevents appends from advancing the high watermark.
 	holdCommits bool
 	// checkErr, appendErrs and readErrs are the errors to inject into CheckAppend, Append and Read.
 	checkErr     error
