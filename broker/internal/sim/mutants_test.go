@@ -20,6 +20,9 @@ type bug struct {
 	// violation is a regular expression that the simulation's first failure message must match.
 	simulation []string
 	violation  string
+	// also is a second mutation in another file, for a fault that two independent safeguards prevent. Only its fields
+	// file, right and wrong are used.
+	also *bug
 }
 
 var cores = []string{"./cores", "-seeds=0:5000"}
@@ -359,6 +362,8 @@ var bugs = []bug{
 		wrong:      "c.entries[n-1].Epoch >= entry.Epoch",
 		simulation: cores,
 		violation:  "leader epochs are wrong",
+		// A new follower drops its empty leader epoch, as storage.Log.Follow does, which would hide the bug.
+		also: &bug{file: "sim/cores/replica_test.go", right: "r.epochs.TruncateFromEnd(r.end())"},
 	},
 	{
 		name:       "treat an omitted partition list as a revocation",
@@ -398,7 +403,11 @@ var bugs = []bug{
 // broker's code.
 func TestMutationsApplyToCurrentSource(t *testing.T) {
 	for _, b := range bugs {
-		t.Run(b.name, func(t *testing.T) { b.mutate(t) })
+		t.Run(b.name, func(t *testing.T) {
+			for m := &b; m != nil; m = m.also {
+				m.mutate(t)
+			}
+		})
 	}
 }
 

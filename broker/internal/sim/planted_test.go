@@ -40,12 +40,15 @@ func (b *bug) overlay(t *testing.T) (path string) {
 			t.Fatal(err)
 		}
 	}
-	original, mutated := b.mutate(t)
 	dir := t.TempDir()
-	planted := filepath.Join(dir, "planted.go")
+	replace := map[string]string{}
+	for m := b; m != nil; m = m.also {
+		original, mutated := m.mutate(t)
+		replace[original] = filepath.Join(dir, filepath.Base(original))
+		must(os.WriteFile(replace[original], mutated, 0o600))
+	}
 	path = filepath.Join(dir, "overlay.json")
-	must(os.WriteFile(planted, mutated, 0o600))
-	overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{original: planted}})
+	overlay, err := json.Marshal(map[string]any{"Replace": replace})
 	must(err)
 	must(os.WriteFile(path, overlay, 0o600))
 	return path
