@@ -114,20 +114,20 @@ func crashesUnderLoad(t *testing.T, seed uint64, limit int) []crash {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup
-	load := func(f func(context.Context) error) {
+	load := func(name string, f func(context.Context) error) {
 		wg.Go(func() {
 			if err := f(ctx); err != nil && !errors.Is(err, context.Canceled) {
-				t.Errorf("a client failed: %v", err)
+				t.Errorf("%s failed: %v", name, err)
 			}
 		})
 	}
 	for range 2 {
 		cl := n.client(kgo.DefaultProduceTopic(crashTopic), kgo.ProducerLinger(0),
 			kgo.AllowIdempotentProduceCancellation())
-		load(func(ctx context.Context) error { return h.produceLoad(ctx, cl) })
+		load("producing", func(ctx context.Context) error { return h.produceLoad(ctx, cl) })
 	}
-	load(func(ctx context.Context) error { return h.commitLoad(ctx, kadm.NewClient(n.client())) })
-	load(func(ctx context.Context) error { return h.topicLoad(ctx, kadm.NewClient(n.client())) })
+	load("committing offsets", func(ctx context.Context) error { return h.commitLoad(ctx, kadm.NewClient(n.client())) })
+	load("changing topics", func(ctx context.Context) error { return h.topicLoad(ctx, kadm.NewClient(n.client())) })
 	select {
 	case <-c.enough:
 	case <-ctx.Done():

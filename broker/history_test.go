@@ -108,6 +108,10 @@ func commitOnceLoaded(ctx context.Context, admin *kadm.Client, offsets kadm.Offs
 func commitGroup(ctx context.Context, admin *kadm.Client, group string, offsets kadm.Offsets) error {
 	for {
 		err := admin.CommitAllOffsets(ctx, group, offsets)
+		if ctx.Err() != nil && errors.Is(err, kerr.UnknownTopicOrPartition) {
+			// kadm reports this error when the context ends while it looks up the topic ID.
+			return ctx.Err()
+		}
 		if !errors.Is(err, kerr.CoordinatorLoadInProgress) {
 			return err
 		}
