@@ -202,8 +202,8 @@ func isReset(err error) bool {
 	return errors.As(err, &op) && !op.Timeout()
 }
 
-// TestNodeStopsReadingFromClientsThatIgnoreResponses has clients send many requests without reading the responses. The node must
-// stop reading from them instead of buffering responses.
+// TestNodeStopsReadingFromClientsThatIgnoreResponses has clients send many requests without reading the responses. The
+// node must stop reading from them instead of buffering responses.
 func TestNodeStopsReadingFromClientsThatIgnoreResponses(t *testing.T) {
 	n := startNodeOn(t, memfs.New())
 	n.createTopic("good", 1, nil)

@@ -229,7 +229,9 @@ func TestGroupLagMetricsMatchCommits(t *testing.T) {
 	if _, err := n.admin().DeleteRecords(t.Context(), offsetsOf("events", 30)); err != nil {
 		t.Fatal(err)
 	}
-	check(40, old.Add(30*time.Minute)) // The record at the committed offset has been deleted, so the lag in seconds is the age of the oldest remaining record.
+	// The record at the committed offset has been deleted, so the lag in seconds is the age of the oldest remaining
+	// record.
+	check(40, old.Add(30*time.Minute))
 	commit(records)
 	s := n.scrape()
 	s.want(0, "moldau_group_lag", labels...)

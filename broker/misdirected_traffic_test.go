@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// TestWrongProtocolOrListenerIsLoggedWithHint sends the traffic that typically reaches a broker's port by mistake. One log
-// line must identify the traffic and its sender, and contain a hint.
+// TestWrongProtocolOrListenerIsLoggedWithHint sends the traffic that typically reaches a broker's port by mistake. One
+// log line must identify the traffic and its sender, and contain a hint.
 func TestWrongProtocolOrListenerIsLoggedWithHint(t *testing.T) {
 	t.Parallel()
 	request := func(req kmsg.Request, version int16) string {

@@ -411,8 +411,8 @@ func TestRecordsAreReadableWhenEveryMessageIsFlushed(t *testing.T) {
 	checkContiguous(t, "f", n.consume("f", 200), 200)
 }
 
-// TestPartitionLeaderCrashLosesNoAcknowledgedRecords starts a second node on a copy of a running node's directory. The copy has no
-// clean-shutdown marker.
+// TestPartitionLeaderCrashLosesNoAcknowledgedRecords starts a second node on a copy of a running node's directory. The
+// copy has no clean-shutdown marker.
 func TestPartitionLeaderCrashLosesNoAcknowledgedRecords(t *testing.T) {
 	t.Parallel()
 	n := startNodeOnDisk(t)

@@ -25,7 +25,8 @@ func TestConsumerFetchesFromFollowerInItsRack(t *testing.T) {
 	leader := c.leaderOf("events")
 	near := (leader + 1) % 3
 	if near == c.awaitActiveController() {
-		near = (leader + 2) % 3 // Choose a follower that is not the active controller, because this test is not about controller failover.
+		// Choose a follower that is not the active controller, because this test is not about controller failover.
+		near = (leader + 2) % 3
 	}
 	producer := c.client(kgo.DefaultProduceTopic("events"))
 	consumer := c.client(kgo.ConsumeTopics("events"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),

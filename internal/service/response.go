@@ -34,7 +34,9 @@ type response struct {
 	// writes is then discarded.
 	replaced bool
 
-	mu sync.Mutex // mu serializes changes to the write deadline, so that a handler cannot extend it after the request was interrupted.
+	// mu serializes changes to the write deadline, so that a handler cannot extend it after the request was
+	// interrupted.
+	mu sync.Mutex
 }
 
 // interrupt unblocks the reads and writes of the connection. It is called when the request's context has ended.

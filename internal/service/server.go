@@ -64,7 +64,8 @@ func (s *Server) Serve(l net.Listener, handler http.Handler) {
 		ConnState:   func(c net.Conn, state http.ConnState) { c.(trackedConn).setState(state) },
 	}
 	s.servers = append(s.servers, server)
-	s.serving.Go(func() { _ = server.Serve(listener{l, s}) }) // Ignore the error, because Serve returns only after Close.
+	// Ignore the error, because Serve returns only after Close.
+	s.serving.Go(func() { _ = server.Serve(listener{l, s}) })
 }
 
 // trackedConn is the interface that plain and TLS connections of the server have in common.

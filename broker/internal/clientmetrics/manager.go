@@ -157,7 +157,8 @@ func (m *Manager) admit(c *Client, decide func(*pacer, time.Time) error) (subscr
 	if in.subscriptionID != s.id {
 		m.setSeriesLocked(in, nil, 0)
 	}
-	if in.subscriptionID != s.id || in.Client != *c { // As in Kafka, a client that has reconnected does not have to wait for the rest of its telemetry push interval.
+	if in.subscriptionID != s.id || in.Client != *c {
+		// As in Kafka, a client that has reconnected does not have to wait for the rest of its telemetry push interval.
 		in.Client, in.pacer = *c, pacer{subscriptionID: s.id, interval: s.interval}
 	}
 	err := decide(&in.pacer, now)

@@ -79,7 +79,8 @@ func (p *partition[S, R]) append(now time.Time, r Result[R], w waiter) {
 	if r.Producer != nil {
 		producer = *r.Producer
 	}
-	transactional := producer != NoProducer // A record batch has one producer ID, so a transactional write needs its own batch.
+	// A record batch has one producer ID, so a transactional write needs its own batch.
+	transactional := producer != NoProducer
 	atomic := r.Atomic || transactional
 	encoded, size := p.encode(r.Records)
 	if err := p.checkSize(now, encoded, size, r.Reserve, atomic); err != nil {

@@ -423,7 +423,8 @@ func TestUnloadFailsPendingOperations(t *testing.T) {
 		}
 		f.elect(3)
 		synctest.Wait()
-		f.wantWords("a") // The write of "a" was not acknowledged, but it is in the log, so it is loaded after the election.
+		// The write of "a" was not acknowledged, but it is in the log, so it is loaded after the election.
+		f.wantWords("a")
 	})
 }
 

@@ -25,9 +25,10 @@ type Timers struct {
 }
 
 type timer struct {
-	key   TimerKey
-	at    time.Time
-	order int64 // order determines which of several timers with the same deadline fires first, so that runs are reproducible.
+	key TimerKey
+	at  time.Time
+	// order determines which of several timers with the same deadline fires first, so that runs are reproducible.
+	order int64
 	index int
 }
 

@@ -18,8 +18,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// TestConsumerGroupScriptsProduceExpectedOutput runs the scripts in testdata/consumer. A member sends the epoch from its last
-// response unless epoch= overrides it. The commands are:
+// TestConsumerGroupScriptsProduceExpectedOutput runs the scripts in testdata/consumer. A member sends the epoch from
+// its last response unless epoch= overrides it. The commands are:
 //
 //	join|beat|leave a [topics=] [regex=] [instance=] [assignor=] [timeout=ms] [owns=(t-0,t-1)]
 //	classic a [owns=] [protocols=]                   join with the classic protocol, for topic t

@@ -16,8 +16,9 @@ import (
 // TestMasksApplyToEveryFormat checks that neither the decoded nor the raw view shows a masked value.
 func TestMasksApplyToEveryFormat(t *testing.T) {
 	const (
-		avroSecret  = "\x0csecret"
-		protoSecret = "\x00\x0a\x06secret" // The payload is the Protobuf message index 0, followed by field 1 with the value "secret".
+		avroSecret = "\x0csecret"
+		// The payload is the Protobuf message index 0, followed by field 1 with the value "secret".
+		protoSecret = "\x00\x0a\x06secret"
 		proto3      = `syntax="proto3"; `
 		hiddenWhole = `"***"`
 	)

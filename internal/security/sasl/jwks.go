@@ -159,7 +159,8 @@ func (k *webKey) verify(a algorithm, text, signature []byte) error {
 			return rsa.VerifyPSS(key, a.hash, digest(), signature, nil)
 		}
 	case *ecdsa.PublicKey:
-		fits = a.family == "ES" && 8*a.hash.Size() == min(key.Params().BitSize, 512) // The algorithm ES512 uses the curve P-521, so cap the key size at 512 bits.
+		// The algorithm ES512 uses the curve P-521, so cap the key size at 512 bits.
+		fits = a.family == "ES" && 8*a.hash.Size() == min(key.Params().BitSize, 512)
 		r, s := signature[:len(signature)/2], signature[len(signature)/2:]
 		valid = fits && ecdsa.Verify(key, digest(), new(big.Int).SetBytes(r), new(big.Int).SetBytes(s))
 	case ed25519.PublicKey:

@@ -97,7 +97,8 @@ func keyCases() map[string]keyCase {
 			signWith(jose.HS256, must(x509.MarshalPKIXPublicKey(public))), "does not fit the token's algorithm"),
 		"key set is HTML": {[]byte("<html>"), token, "invalid character '<'"},
 	}
-	for short := false; !short; { // Generate keys until the x coordinate has a leading zero byte, which is true for one key in 256.
+	for short := false; !short; {
+		// Generate keys until the x coordinate has a leading zero byte, which is true for one key in 256.
 		key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 		point := must(key.PublicKey.Bytes())
 		short = point[1] == 0

@@ -97,8 +97,9 @@ func (t *ticket) startLogin() (franz.Session, []byte, error) {
 	if err := auth.GenerateSeqNumberAndSubKey(t.key.KeyType, len(t.key.KeyValue)); err != nil {
 		return nil, nil, err
 	}
-	auth.SeqNumber &= 1<<30 - 1 // Keep the sequence number below 2^30, because some Kerberos implementations treat it as signed.
-	noBinding := [20]byte{16}   // This is an empty channel binding (RFC 4121, section 4.1.1).
+	// Keep the sequence number below 2^30, because some Kerberos implementations treat it as signed.
+	auth.SeqNumber &= 1<<30 - 1
+	noBinding := [20]byte{16} // This is an empty channel binding (RFC 4121, section 4.1.1).
 	auth.Cksum = types.Checksum{
 		CksumType: chksumtype.GSSAPI,
 		Checksum:  binary.LittleEndian.AppendUint32(noBinding[:], gssapi.ContextFlagInteg),

@@ -100,7 +100,8 @@ func TestGSSAPIServerRejectsInvalidSecurityLayerReply(t *testing.T) {
 		"acceptor flag": func(offer, _ []byte) []byte { return offer },
 		"not signed":    func(_, choice []byte) []byte { return append(choice, 0) },
 		"shorter":       func(_, _ []byte) []byte { return nil },
-		"User:alice": func(_, choice []byte) []byte { // Rotate the token bytes, as Windows does (the right rotation count of RFC 4121).
+		// Rotate the token bytes, as Windows does (the right rotation count of RFC 4121).
+		"User:alice": func(_, choice []byte) []byte {
 			choice[7] = 12
 			return slices.Concat(choice[:16], choice[20:], choice[16:20])
 		},

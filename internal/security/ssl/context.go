@@ -224,8 +224,10 @@ func (c *Context) CheckMutual() error {
 
 // AllowedChanges specifies how a renewed certificate may differ from its predecessor (KIP-978).
 type AllowedChanges struct {
-	Name             bool // Name allows a renewed certificate to have a different distinguished name (ssl.allow.dn.changes).
-	AlternativeNames bool // AlternativeNames allows a renewed certificate to have different SANs (ssl.allow.san.changes).
+	// Name allows a renewed certificate to have a different distinguished name (ssl.allow.dn.changes).
+	Name bool
+	// AlternativeNames allows a renewed certificate to have different SANs (ssl.allow.san.changes).
+	AlternativeNames bool
 }
 
 // CheckRenewal returns an error if next cannot safely replace c on a running listener.

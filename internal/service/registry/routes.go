@@ -132,7 +132,8 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 func segments(path string) []string {
 	parts := strings.FieldsFunc(path, func(r rune) bool { return r == '/' })
 	for i, part := range parts {
-		parts[i], _ = url.PathUnescape(part) // Ignore the error, because net/http has already validated the percent-encoding.
+		// Ignore the error, because net/http has already validated the percent-encoding.
+		parts[i], _ = url.PathUnescape(part)
 	}
 	return parts
 }

@@ -118,7 +118,9 @@ func TestStartupErrorHintRestoresDataAfterMetadataLoss(t *testing.T) {
 	for name, c := range map[string]struct {
 		overrides []string
 		damage    func(a, b string) error
-		dirs      string // dirs is the value of log.dirs after the function damage has run. A, B and NEW are placeholders for directory paths.
+		// dirs is the value of log.dirs after the function damage has run. A, B and NEW are placeholders for directory
+		// paths.
+		dirs string
 		// hint is the config setting that the startup error must suggest. If it is empty, the error must suggest a
 		// command.
 		hint string

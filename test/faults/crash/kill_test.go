@@ -28,7 +28,8 @@ type killPoint struct {
 	event     event
 	maxEvents int // The process is killed after a random number of events between 1 and maxEvents.
 	maxDelay  time.Duration
-	signal    syscall.Signal // signal, if set, is sent to the broker first. The test then waits for up to maxDelay and kills the broker.
+	// signal, if set, is sent to the broker first. The test then waits for up to maxDelay and kills the broker.
+	signal syscall.Signal
 }
 
 // killPoints lists the moments at which the broker is killed. The test cycles through them, using one per crash.

@@ -31,9 +31,11 @@ var bounds = []bound{
 // trend describes how a measured quantity changed during the period without restarts.
 type trend struct {
 	bound
-	second, last float64 // second and last are the metric's medians in the second and last quarter of the period without broker restarts.
-	slope        float64 // slope is the metric's growth per hour over the last three quarters of the period without broker restarts.
-	measured     bool
+	// second and last are the metric's medians in the second and last quarter of the period without broker restarts.
+	second, last float64
+	// slope is the metric's growth per hour over the last three quarters of the period without broker restarts.
+	slope    float64
+	measured bool
 }
 
 func (l trend) isStable() bool { return !l.measured || l.last <= l.second*(1+l.fraction)+l.amount }

@@ -122,7 +122,9 @@ func TestResponsesMatchApacheKafka(t *testing.T) {
 	t.Run("AlterReplicaLogDirs", func(t *testing.T) { results = append(results, compareMoves(t, install)) })
 	if len(results) <
 		len(all)+2+len(shareAndStreamsScenarios())+len(fileScenarios())+len(loginScenarios())+len(coordinators) {
-		return // The -run flag selected only some scenarios, so skip the checks below, which need the results of all scenarios.
+		// The -run flag selected only some scenarios, so skip the checks below, which need the results of all
+		// scenarios.
+		return
 	}
 	for i := range deviations {
 		if d := &deviations[i]; !d.used {

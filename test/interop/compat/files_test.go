@@ -362,7 +362,8 @@ func lineFields(raw []byte) map[string]string {
 	for lines := bufio.NewScanner(bytes.NewReader(raw)); lines.Scan(); {
 		line := lines.Text()
 		if strings.HasPrefix(line, "__cluster_metadata") || strings.HasPrefix(line, "#") {
-			continue // Skip comment lines and entries for the metadata log, which differ between Apache Kafka and Moldau.
+			// Skip comment lines and entries for the metadata log, which differ between Apache Kafka and Moldau.
+			continue
 		}
 		fields[generatedValue.ReplaceAllString(line, "$1...")] = "present"
 	}

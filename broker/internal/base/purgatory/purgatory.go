@@ -120,8 +120,9 @@ type shard[K comparable] struct {
 	// adding an entry.
 	nodes atomic.Int64
 
-	mu    sync.Mutex
-	lists map[K]*node[K] // lists maps each key to the head of its watch list, which holds the operations that wait on that key.
+	mu sync.Mutex
+	// lists maps each key to the head of its watch list, which holds the operations that wait on that key.
+	lists map[K]*node[K]
 }
 
 // node is an element of a key's doubly linked watch list. It refers to one operation that watches the key.

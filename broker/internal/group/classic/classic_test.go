@@ -45,8 +45,8 @@ func newScript() *script {
 	return s
 }
 
-// TestClassicGroupScriptsProduceExpectedOutput runs the scripts in testdata/scripts. The first argument of join and sync is a label for the
-// request. The commands are:
+// TestClassicGroupScriptsProduceExpectedOutput runs the scripts in testdata/scripts. The first argument of join and
+// sync is a label for the request. The commands are:
 //
 //	join a [member=] [instance=] [version=9] [protocols=range:x,rr:y] [session=10s] [rebalance=60s] [type=consumer]
 //	sync a member= generation= [assign=m1:x,m2:y]

@@ -24,7 +24,8 @@ func (g *Group) Join(now time.Time, c Client, req *kmsg.JoinGroupRequest, reply 
 	case !g.hasRoomFor(req.MemberID):
 		g.remove(req.MemberID)
 		reply(joinError("", kerr.GroupMaxSizeReached))
-		return g.maybeCompleteJoin(now) // Try to end the join phase, because the removed member may be the last one that had not rejoined.
+		// Try to end the join phase, because the removed member may be the last one that had not rejoined.
+		return g.maybeCompleteJoin(now)
 	case g.state == Dead:
 		reply(joinError(req.MemberID, kerr.CoordinatorNotAvailable))
 	case !g.supportsProtocols(req.ProtocolType, protocols):

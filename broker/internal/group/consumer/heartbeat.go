@@ -215,7 +215,8 @@ func (g *Group) leave(now time.Time, h Heartbeat) error {
 		g.remove(now, observed.Left, h.MemberID)
 		return nil
 	}
-	c := g.current(h.MemberID) // A static member that leaves temporarily keeps its partitions until its session expires.
+	// A static member that leaves temporarily keeps its partitions until its session expires.
+	c := g.current(h.MemberID)
 	c.MemberEpoch = common.StaticLeaveEpoch
 	c.Assigned = newOwnedPartitions(c.Assigned.Partitions(), 0)
 	c.Revoking = nil

@@ -182,7 +182,8 @@ func TestStoreMatchesModel(t *testing.T) {
 	}
 	proptest.Check(t, func(t *rapid.T) {
 		s := offset.NewStore(&coordinator.Journal{})
-		committed := make(map[offset.Key]kafka.Offset) // committed maps each group and partition to the position in the log of its committed offset record.
+		// committed maps each group and partition to the position in the log of its committed offset record.
+		committed := make(map[offset.Key]kafka.Offset)
 		open := make(map[kafka.ProducerID]map[offset.Key]kafka.Offset)
 		var log []entry
 		keys := rapid.Custom(func(t *rapid.T) offset.Key {

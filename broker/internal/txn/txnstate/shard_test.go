@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// TestTransactionScriptsProduceExpectedOutput runs scripts against one transactional ID. Producers are written as id/epoch, and the
-// transaction timeout is 10s. The commands are:
+// TestTransactionScriptsProduceExpectedOutput runs scripts against one transactional ID. Producers are written as
+// id/epoch, and the transaction timeout is 10s. The commands are:
 //
 //	init [as=1/0]                               send InitProducerId
 //	add as=1/0 partitions=(0,1) [v1] [conn=1]   send AddPartitionsToTxn
