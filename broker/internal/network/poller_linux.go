@@ -345,8 +345,7 @@ func (p *poller) wakeLocked() {
 	}
 }
 
-// stop ends the epoll loop and waits for its goroutine to exit. It does not wait for earlier loop goroutines that were
-// replaced because they blocked. Such a goroutine may still be serving a connection, for which Server.Shutdown waits.
+// stop ends the epoll loop and waits for the current poller goroutine to exit. Former poller goroutines may still be serving connections. Server.Shutdown waits for those.
 func (p *poller) stop() {
 	p.mu.Lock()
 	p.stopped = true

@@ -248,7 +248,7 @@ func TestWatcherDetectsADeadListenerBehindAProxy(t *testing.T) {
 	})
 }
 
-func TestAwaitFailoverWaitsOnlyForSelectedBrokers(t *testing.T) {
+func TestFailoverWaitIgnoresBrokersThatTheCallerDoesNotNeed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := &fakeHost{accepts: make(chan net.Conn, 100)}
 		_, w := watchOne(t, m)

@@ -230,10 +230,9 @@ func (r *reader) deliver(records []*kgo.Record, ack kgo.AckStatus) (err error) {
 // joins or the brokers are down.
 type idleTracker struct {
 	mu sync.Mutex // mu guards the fields below. It is a leaf lock.
-	// last is the time of the latest ShareFetch response or idle timer reset.
-	//
-	// first is the time of the first ShareFetch response since the idle timer was reset.
-	last, first time.Time
+	// first and last are the times of the first and the latest ShareFetch response since the measurement was reset.
+	// Until there is a response, first is zero and last is the time of the reset.
+	first, last time.Time
 	// empty is the time for which all ShareFetch responses have been empty. It excludes the latest response, because
 	// that response may contain records that have not been polled yet.
 	empty time.Duration

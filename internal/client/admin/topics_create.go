@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// ClusterDefault, used as the partition count or replication factor of a new topic, selects the cluster's default.
+// ClusterDefault selects the cluster's default when it is the partition count or replication factor of a new topic.
 const ClusterDefault = -1
 
 // StatusCreated is the Status of a topic that CreateTopics has created.

@@ -387,7 +387,7 @@ func TestCompareAlternatesOrderOfClustersBetweenRounds(t *testing.T) {
 	}
 }
 
-func TestCompareIncludesRoundAndClusterInError(t *testing.T) {
+func TestBenchmarkComparisonErrorNamesTheFailedRun(t *testing.T) {
 	t.Parallel()
 	_, a := open(t)
 	broken := errors.New("broken")

@@ -198,6 +198,7 @@ func TestCrossOriginAndDNSRebindingRequestsAreRejected(t *testing.T) {
 		"image":                                    {"Sec-Fetch-Site", "cross-site"},
 		"image over plain HTTP":                    {"Referer", "http://evil.test/"},
 		"another port":                             {"Origin", "http://127.0.0.1:3", "Sec-Fetch-Site", "same-site"},
+
 		"rebinding":                                {"Host", "evil.test", "Origin", "http://evil.test"},
 		"rebinding with GET":                       {"Host", "evil.test", "User-Agent", "Mozilla/5.0"},
 		"rebinding with another User-Agent":        {"Host", "evil.test", "Accept-Language", ""},

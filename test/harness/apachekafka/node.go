@@ -66,6 +66,7 @@ func (i *Install) NewNode(o Options) (*Node, error) {
 		"log.dirs":                                         strings.Join(o.LogDirs, ","),
 		"listeners":                                        "PLAINTEXT://" + n.addr + ",CONTROLLER://" + n.controller,
 		"controller.listener.names":                        "CONTROLLER",
+
 		"offsets.topic.replication.factor":                 "1",
 		"offsets.topic.num.partitions":                     "4",
 		"transaction.state.log.replication.factor":         "1",

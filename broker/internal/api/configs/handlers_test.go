@@ -115,7 +115,7 @@ func startNode(t *testing.T) (*node, *Handlers) {
 	return n, h
 }
 
-// serve decodes a request from JSON, serves it in its newest version, and returns the response as generic JSON.
+// serve decodes a request from JSON, handles it at the latest API version, and returns the response as generic JSON.
 func serve[Req kmsg.Request, Resp kmsg.Response](
 	t *testing.T, req Req, input json.RawMessage, handle func(context.Context, *request.Context, Req) (Resp, error),
 ) any {

@@ -20,7 +20,7 @@ func (m createAuthorizer) Authorize(
 	return op == kmsg.ACLOperationCreate && slices.Contains(m, resource)
 }
 
-func TestCreatingStreamsInternalTopicsRequiresPermissionForAll(t *testing.T) {
+func TestCreatingStreamsInternalTopicsRequiresPermissionForEveryTopic(t *testing.T) {
 	for _, test := range []struct {
 		allowed createAuthorizer
 		want    bool

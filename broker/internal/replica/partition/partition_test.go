@@ -132,8 +132,7 @@ func TestFollowerLagIsMeasuredAgainstPreviousFetch(t *testing.T) {
 			t.Fatalf("after %d s: %+v", i, c)
 		}
 	}
-	// A follower that never reaches the log end offset that the leader had at its previous fetch is removed from the
-	// ISR.
+	// A follower that keeps fetching but does not catch up within replica.lag.time.max.ms is removed from the ISR.
 	for i := range 60 {
 		now := start.Add(time.Duration(100+i) * time.Second)
 		fetch(p, 2, kafka.Offset(1000+i), kafka.Offset(2000+10*i), now)

@@ -62,7 +62,7 @@ func (e *Expansion) Leave() { e.ancestors = e.ancestors[:len(e.ancestors)-1] }
 
 // These schema attributes record the exact row type when Avro, Protobuf or JSON Schema has no equivalent type.
 const (
-	// TypeKey annotates a scalar type with the text that ScalarName returns.
+	// TypeKey is the schema property that preserves the exact row type of a scalar. ScalarName returns its value.
 	TypeKey = "moldau.type"
 	// ConnectTypeKey is the annotation that Confluent's converters use for types such as int8.
 	ConnectTypeKey = "connect.type"
