@@ -27,7 +27,8 @@ func (w *fixture) repair() []*Repair {
 	return repairs
 }
 
-// readEvents opens the log of the topic "events", checks that it is online and has no offset gaps, and returns its end offset and record count.
+// readEvents opens the log of the topic "events", checks that it is online and has no offset gaps, and returns its end
+// offset and record count.
 func (w *fixture) readEvents() (end kafka.Offset, records int) {
 	w.t.Helper()
 	m := w.storage()

@@ -321,7 +321,8 @@ func (l *protoLinker) loadVisible(file *descriptorpb.FileDescriptorProto) (linke
 	return files, nil
 }
 
-// visibleDescriptors returns the declarations of a linked .proto file and of the files that it imports. The map keys are fully qualified names.
+// visibleDescriptors returns the declarations of a linked .proto file and of the files that it imports. The map keys
+// are fully qualified names.
 func visibleDescriptors(file protoreflect.FileDescriptor) map[protoreflect.FullName]protoreflect.Descriptor {
 	all := map[protoreflect.FullName]protoreflect.Descriptor{}
 	for _, f := range append(listOf(file.Imports()), protoreflect.FileImport{FileDescriptor: file}) {

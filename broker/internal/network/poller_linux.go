@@ -345,7 +345,8 @@ func (p *poller) wakeLocked() {
 	}
 }
 
-// stop ends the epoll loop and waits for the current poller goroutine to exit. Former poller goroutines may still be serving connections. Server.Shutdown waits for those.
+// stop ends the epoll loop and waits for the current poller goroutine to exit. Former poller goroutines may still be
+// serving connections. Server.Shutdown waits for those.
 func (p *poller) stop() {
 	p.mu.Lock()
 	p.stopped = true

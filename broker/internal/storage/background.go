@@ -136,7 +136,9 @@ func (l *Log) requestRetention() {
 	l.dir.wakeUp()
 }
 
-// reclaimSpace applies retention to the logs that are marked for an early check. It then removes the files whose scheduled deletion is due. On a full disk it applies retention to all logs, and removes all scheduled files immediately.
+// reclaimSpace applies retention to the logs that are marked for an early check. It then removes the files whose
+// scheduled deletion is due. On a full disk it applies retention to all logs, and removes all scheduled files
+// immediately.
 func (d *logDir) reclaimSpace() {
 	if requested := d.retentionRequested.Swap(false); requested || d.isFull() {
 		d.deleteOldSegments(slices.DeleteFunc(d.logs(), func(l *Log) bool {

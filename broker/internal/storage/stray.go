@@ -116,7 +116,8 @@ func (m *Manager) renameDeferredStray(d *logDir, tp kafka.TopicPartition) error 
 	return nil
 }
 
-// ReportStrays logs a warning for each stray directory, with a summary of its contents. Call it after the logs of all partitions in the cluster metadata have been opened.
+// ReportStrays logs a warning for each stray directory, with a summary of its contents. Call it after the logs of all
+// partitions in the cluster metadata have been opened.
 func (m *Manager) ReportStrays() {
 	type replica struct {
 		topicID   kafka.UUID

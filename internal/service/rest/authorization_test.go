@@ -193,11 +193,11 @@ func TestCrossOriginAndDNSRebindingRequestsAreRejected(t *testing.T) {
 		"form": {
 			"Origin", "https://evil.test", "Sec-Fetch-Site", "cross-site", "Content-Type", "text/plain",
 		},
-		"form over plain HTTP":                     {"Origin", "http://evil.test"},
-		"sandboxed frame":                          {"Origin", "null"},
-		"image":                                    {"Sec-Fetch-Site", "cross-site"},
-		"image over plain HTTP":                    {"Referer", "http://evil.test/"},
-		"another port":                             {"Origin", "http://127.0.0.1:3", "Sec-Fetch-Site", "same-site"},
+		"form over plain HTTP":  {"Origin", "http://evil.test"},
+		"sandboxed frame":       {"Origin", "null"},
+		"image":                 {"Sec-Fetch-Site", "cross-site"},
+		"image over plain HTTP": {"Referer", "http://evil.test/"},
+		"another port":          {"Origin", "http://127.0.0.1:3", "Sec-Fetch-Site", "same-site"},
 
 		"rebinding":                                {"Host", "evil.test", "Origin", "http://evil.test"},
 		"rebinding with GET":                       {"Host", "evil.test", "User-Agent", "Mozilla/5.0"},

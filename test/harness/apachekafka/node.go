@@ -61,11 +61,11 @@ func (i *Install) NewNode(o Options) (*Node, error) {
 		log4j:      filepath.Join(o.WorkDir, "log4j2.properties"),
 	}
 	p := map[string]string{
-		"node.id":                                          fmt.Sprint(NodeID),
-		"process.roles":                                    "broker,controller",
-		"log.dirs":                                         strings.Join(o.LogDirs, ","),
-		"listeners":                                        "PLAINTEXT://" + n.addr + ",CONTROLLER://" + n.controller,
-		"controller.listener.names":                        "CONTROLLER",
+		"node.id":                   fmt.Sprint(NodeID),
+		"process.roles":             "broker,controller",
+		"log.dirs":                  strings.Join(o.LogDirs, ","),
+		"listeners":                 "PLAINTEXT://" + n.addr + ",CONTROLLER://" + n.controller,
+		"controller.listener.names": "CONTROLLER",
 
 		"offsets.topic.replication.factor":                 "1",
 		"offsets.topic.num.partitions":                     "4",

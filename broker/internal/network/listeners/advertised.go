@@ -71,7 +71,9 @@ func (c AdvertisedCheck) mappingTarget(l config.Listener) (port int, ok bool) {
 			// cannot reach.
 			continue
 		}
-		// A port mapping can make the advertised address unreachable even if the advertised and bound ports are equal. A listener that is bound only to the container's IP address is not reachable as localhost from inside the container.
+		// A port mapping can make the advertised address unreachable even if the advertised and bound ports are equal.
+		// A listener that is bound only to the container's IP address is not reachable as localhost from inside the
+		// container.
 		host, _ := netip.ParseAddr(l.Host)
 		notOnLoopback := (l.Host == "localhost" || host.IsLoopback()) && !bound.Addr().IsUnspecified()
 		return int(bound.Port()), int(bound.Port()) != l.Port || notOnLoopback
