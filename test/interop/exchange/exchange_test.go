@@ -231,7 +231,7 @@ var logProblems = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ ` +
 //   - Some settings have no effect in Moldau.
 //   - After a kill, the high watermark checkpoint may be older than the log start offset checkpoint.
 var expectedWarnings = regexp.MustCompile(`Could not find offset index file corresponding to log file|` +
-	`(without|no) effect here|Non-monotonic update of high watermark`)
+	`have no effect|Non-monotonic update of high watermark`)
 
 func (ch *chain) checkLog(kind, output string) {
 	ch.t.Helper()
