@@ -88,7 +88,7 @@ func startBothWith(
 	if err != nil {
 		t.Fatal(err)
 	}
-	stopKafka := sync.OnceFunc(func() { stop(t, "Apache Kafka", running.Stop, running.Output) })
+	stopKafka := sync.OnceFunc(func() { stop(t, kafkaName, running.Stop, running.Output) })
 	t.Cleanup(stopKafka)
 	stopMoldau := startMoldau(ctx, t, binary, moldauNode.PropertiesFile())
 	both := func(name string, n *apachekafka.Node) *node {
@@ -101,7 +101,7 @@ func startBothWith(
 		}
 		return probed
 	}
-	kafka, moldau = both("Apache Kafka", kafkaNode), both("Moldau", moldauNode)
+	kafka, moldau = both(kafkaName, kafkaNode), both("Moldau", moldauNode)
 	kafka.stop, kafka.dir = stopKafka, filepath.Join(dir, "kafka", "data")
 	moldau.stop, moldau.dir = stopMoldau, filepath.Join(dir, "moldau", "data")
 	return kafka, moldau

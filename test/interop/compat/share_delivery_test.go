@@ -56,11 +56,13 @@ func (c *client) newShareMember(name string, version int16) *shareMember {
 	return s
 }
 
-func (s *shareMember) do(name string, req kmsg.Request) {
+// do sends a request, records and returns the response, and advances the session epoch if the request succeeded.
+func (s *shareMember) do(name string, req kmsg.Request) kmsg.Response {
 	resp := s.call(fmt.Sprintf("%s: %s, v%d", s.group, name, req.GetVersion()), req)
 	if code := reflect.ValueOf(resp).Elem().FieldByName("ErrorCode"); code.IsValid() && code.IsZero() {
 		s.epoch++
 	}
+	return resp
 }
 
 type shareAck = kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch

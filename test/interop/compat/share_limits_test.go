@@ -5,6 +5,7 @@ package compat
 import (
 	"fmt"
 	"math"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -23,6 +24,23 @@ func (s *shareMember) newGroup(name string) *shareMember {
 	return &g
 }
 
+// fetchAvailable sends a ShareFetch request for a partition that has records available, and records the response.
+//
+// Apache Kafka sends a ShareFetch response before it releases the partition's fetch lock (DelayedShareFetch). If the
+// next request expires before the release, its response lists no topics and acquires nothing. A client cannot observe
+// the release, so fetchAvailable repeats the request after such a response from Kafka. Moldau has no such race, so its
+// first response is always the one that is compared.
+func (s *shareMember) fetchAvailable(name string, req *kmsg.ShareFetchRequest) {
+	for deadline := time.Now().Add(responseTimeout); ; req.ShareSessionEpoch = s.epoch {
+		resp, ok := s.do(name, req).(*kmsg.ShareFetchResponse)
+		foundLocked := ok && s.node.name == kafkaName && resp.ErrorCode == 0 && len(resp.Topics) == 0
+		if !foundLocked || time.Now().After(deadline) {
+			return
+		}
+		s.script.steps = s.script.steps[:len(s.script.steps)-1]
+	}
+}
+
 // shareLimits sends ShareFetch requests with extreme values for fields such as MaxBytes, each in a separate share
 // group. A second fetch then shows which records were acquired. If a request must return immediately, its MaxWaitMs
 // exceeds the test's response timeout. A broker that waits anyway then fails the test.
@@ -34,7 +52,11 @@ func shareLimits(c *client) {
 		s := topic.newGroup(name)
 		req := s.fetch(10)
 		change(req)
-		s.do("the request", req)
+		if req.MaxWaitMillis < briefly {
+			s.fetchAvailable("the request", req)
+		} else {
+			s.do("the request", req)
+		}
 		next := s.fetch(1)
 		next.MaxWaitMillis = briefly
 		s.do("the next fetch", next)

@@ -22,6 +22,9 @@ import (
 // responseTimeout is the default time to wait for one response.
 const responseTimeout = 15 * time.Second
 
+// kafkaName is the name of every node that runs Apache Kafka.
+const kafkaName = "Apache Kafka"
+
 // node is one listener of Apache Kafka or Moldau.
 type node struct {
 	name      string
