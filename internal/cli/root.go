@@ -114,8 +114,8 @@ $MOLDAU_CONFIG to a properties file for other settings, such as TLS and SASL.
 
 The exit code is 0 on success, 1 if any operation failed, 2 for a usage error
 (nothing was changed), and 130 if the command was interrupted.`,
-		Example: ` moldau start # run a node: Kafka on localhost:9092
-  moldau topics create orders -p 6 # create a topic
+		Example: `  moldau start                                   # run a node: Kafka on localhost:9092
+  moldau topics create orders -p 6               # create a topic
   moldau groups describe billing -b kafka:9092   # show a group's lag and members`,
 		SilenceErrors: true,
 		SilenceUsage:  true,

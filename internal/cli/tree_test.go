@@ -74,6 +74,18 @@ func leaves(cmd *cobra.Command) (all []*cobra.Command) {
 
 func path(cmd *cobra.Command) string { return strings.TrimPrefix(cmd.CommandPath(), "moldau ") }
 
+func TestHelpExamplesAreIndented(t *testing.T) {
+	for commands := []*cobra.Command{newTree()}; len(commands) > 0; commands = commands[1:] {
+		cmd := commands[0]
+		commands = append(commands, cmd.Commands()...)
+		for line := range strings.Lines(cmd.Example) {
+			if line != "\n" && !strings.HasPrefix(line, "  ") {
+				t.Errorf("%s: example %q is not indented by two spaces", cmd.CommandPath(), line)
+			}
+		}
+	}
+}
+
 // Every example in the help is valid and contacts the given cluster, never a default address.
 func TestEveryCommandConnectsToTheSpecifiedCluster(t *testing.T) {
 	t.Chdir(t.TempDir())

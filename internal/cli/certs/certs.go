@@ -51,7 +51,7 @@ func New(env *cmdline.Env) *cobra.Command {
 
 The CA is created when it is first needed. To renew a certificate, run the same command again.
 A running node reloads the new file automatically.`,
-		Example: ` moldau certs node kafka1 kafka1.example.com 10.0.0.1
+		Example: `  moldau certs node kafka1 kafka1.example.com 10.0.0.1
   moldau certs client alice
   moldau certs show`,
 		Args: cmdline.Args(0, 0),
@@ -72,14 +72,14 @@ A running node reloads the new file automatically.`,
 		Long: `Create or renew a node's certificate for the host names and IP addresses that clients and
 other nodes use to reach it. Without HOST, a renewed certificate keeps its hosts, and a new
 certificate is valid for NAME and the loopback addresses.`,
-		Example: ` moldau certs node localhost
+		Example: `  moldau certs node localhost
   moldau certs node kafka1 kafka1.example.com 10.0.0.1`,
 		Args: cmdline.Args(1, cmdline.Many), RunE: func(_ *cobra.Command, args []string) error {
 			return f.issue(ssl.Subject{Name: args[0], Hosts: f.hosts(args[0], args[1:])}, "")
 		},
 	}, &cobra.Command{
 		Use: "client NAME", Short: "Create or renew a client's certificate",
-		Example: ` moldau certs client alice
+		Example: `  moldau certs client alice
   MOLDAU_CONFIG=certs/alice.properties moldau topics list`,
 		Args: cmdline.Args(1, 1), RunE: func(_ *cobra.Command, args []string) error {
 			return f.issue(ssl.Subject{Name: args[0]}, "security.protocol=SSL\n")

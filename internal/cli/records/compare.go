@@ -32,7 +32,7 @@ func newCompare(env *cmdline.Env) *cobra.Command {
 		Long: `Compare the settings of two topics and the latest committed value of each key, as
 compaction would leave it. Partitions, offsets and headers are ignored. Records
 without a key are only counted. The exit code is 1 if any key differs.`,
-		Example: ` moldau compare orders orders-copy
+		Example: `  moldau compare orders orders-copy
   moldau compare orders orders -b old:9092 --right-brokers new:9092`,
 		Args: cmdline.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0], args[1]) },
