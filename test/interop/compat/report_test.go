@@ -7,6 +7,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/human"
 )
 
 // writeReport writes the results as a Markdown page of the documentation.
@@ -45,7 +47,8 @@ func writeReport(file string, results []result, covered coverage) error {
 	b.WriteString("\n## Masked values\n\nThe following values cannot be equal on both brokers, so the test " +
 		"normalizes them before the comparison.\n\n")
 	for _, m := range masks {
-		fmt.Fprintf(&b, "- **%s.** %s\n", m.what, m.why)
+		item := human.Wrap(fmt.Sprintf("**%s.** %s", m.what, m.why), 120, "  ")
+		b.WriteString("-" + item[1:] + "\n")
 	}
 	return os.WriteFile(file, []byte(b.String()), 0o644)
 }
