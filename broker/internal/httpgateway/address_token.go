@@ -30,8 +30,7 @@ import (
 // for, so other brokers query the issuer. A token is valid for one principal, and it expires with that principal's
 // cached HTTP login.
 const (
-	addressTokenPrefix      = extension.AddressTokenPrefix
-	addressTokenFormat      = addressTokenPrefix + "%d-%x"
+	addressTokenFormat      = extension.AddressTokenPrefix + "%d-%x"
 	addressTokenRandomBytes = 16
 )
 
@@ -123,7 +122,8 @@ func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 			}
 			r := req.(*kmsg.ApiVersionsRequest)
 			token := r.ClientSoftwareVersion
-			hasToken := r.ClientSoftwareName == service.Software && strings.HasPrefix(token, addressTokenPrefix)
+			hasToken := r.ClientSoftwareName == service.Software &&
+				strings.HasPrefix(token, extension.AddressTokenPrefix)
 			if hasToken && !rc.OnControllerListener {
 				user, err := g.verifyToken(ctx, rc.Conn.IP(), token)
 				if err != nil {

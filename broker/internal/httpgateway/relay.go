@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -79,7 +80,7 @@ func (g *Gateway) HandleRelayed(ctx context.Context, rc *request.Context, messag
 	switch {
 	case rc.Listener != g.config.InterBrokerListener:
 		return nil, errors.New("relayed requests are accepted only on the listener of inter.broker.listener.name")
-	case bytes.HasPrefix(message, fmt.Append(nil, addressTokenPrefix, int32(g.config.NodeID), "-")):
+	case bytes.HasPrefix(message, fmt.Append(nil, extension.AddressTokenPrefix, int32(g.config.NodeID), "-")):
 		user, err := g.tokens.lookUp(string(message))
 		if err != nil {
 			return nil, err

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // openTxn identifies an open transaction in a partition by its first offset.
@@ -196,7 +197,7 @@ func (s *Service) fetchListing(
 		return s.List(ctx, func(t *txnstate.Transaction) bool { return producers[t.ID] })
 	}
 	req := kmsg.NewPtrListTransactionsRequest()
-	req.UnknownTags.Set(ListingTag, nil)
+	req.UnknownTags.Set(extension.TransactionListingTag, nil)
 	for id := range producers {
 		req.ProducerIDFilters = append(req.ProducerIDFilters, int64(id))
 	}
@@ -210,7 +211,7 @@ func (s *Service) fetchListing(
 	}
 	err = errors.New("the broker runs Apache Kafka, which does not report whether its transaction list is complete")
 	listed.UnknownTags.Each(func(tag uint32, content []byte) {
-		if tag == ListingTag {
+		if tag == extension.TransactionListingTag {
 			l, err = decodeListing(content)
 		}
 	})

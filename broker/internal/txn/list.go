@@ -12,7 +12,6 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // Describe returns the committed state of a transactional ID, or TRANSACTIONAL_ID_NOT_FOUND.
@@ -73,14 +72,12 @@ func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) 
 	return l, nil
 }
 
-// ListingTag is a tagged field of ListTransactions. Moldau brokers use it to ask each other for all transactions of a
-// coordinator (a Listing). The standard response cannot prove that a producer has no transaction, because it silently
-// omits partitions that have moved and IDs that ACLs hide. Apache Kafka ignores the field. The format is:
+// Encode serializes l as the value of extension.TransactionListingTag, a tagged field of ListTransactions. Moldau
+// brokers use that field to ask each other for all transactions of a coordinator. The standard response cannot prove
+// that a producer has no transaction, because it silently omits partitions that have moved and IDs that ACLs hide.
+// Apache Kafka ignores the field. The format is:
 //
 //	int32 count | partition int32, leader epoch int32 ... | int32 count | key bytes, value bytes ...
-const ListingTag = extension.TransactionListingTag
-
-// Encode serializes l as the value of the tagged field ListingTag.
 func (l Listing) Encode() []byte {
 	b := kbin.AppendArrayLen(nil, len(l.LeaderEpochs))
 	for partition, epoch := range l.LeaderEpochs {

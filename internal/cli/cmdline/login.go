@@ -6,14 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/sasl"
 )
 
 // loginProperties returns the SASL client properties. Most of them are also broker configuration keys.
-var loginProperties = sync.OnceValue(func() []Property {
+func loginProperties() []Property {
 	properties := []Property{
 		{Name: "sasl.mechanism", Doc: sasl.Mechanisms},
 		{Name: "sasl.jaas.config", Doc: `... required username="..." password="...";`},
@@ -35,7 +34,7 @@ var loginProperties = sync.OnceValue(func() []Property {
 		}
 	}
 	return properties
-})
+}
 
 // login returns the SASL client for the properties, or nil if the protocol does not use SASL. Like Kafka's tools, it
 // looks for a JAAS file and krb5.conf in $KAFKA_OPTS.

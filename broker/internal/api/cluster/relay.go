@@ -12,17 +12,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-// relayTag is the tagged field that carries a message between the HTTP services of two brokers.
+// RelayRequest returns a request that delivers message to Handlers.HandleRelayed on another broker.
 //
 // Differs from Kafka: brokers relay schema registry, REST proxy and console requests to each other in tagged field
 // 20000 of DescribeCluster, which requires CLUSTER_ACTION. Apache Kafka ignores the field, and clients do not see an
 // unknown API.
-const relayTag = extension.RelayTag
-
-// RelayRequest returns a request that delivers message to Handlers.HandleRelayed on another broker.
 func RelayRequest(message []byte) kmsg.Request {
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(relayTag, message)
+	req.UnknownTags.Set(extension.RelayTag, message)
 	return req
 }
 
@@ -42,7 +39,7 @@ func RelayReply(resp *kmsg.DescribeClusterResponse) ([]byte, error) {
 
 func relayMessage(tags *kmsg.Tags) (message []byte) {
 	tags.Each(func(tag uint32, value []byte) {
-		if tag == relayTag {
+		if tag == extension.RelayTag {
 			message = value
 		}
 	})
@@ -60,6 +57,6 @@ func (h *Handlers) relay(
 		return nil, kafka.Errorf(kerr.BrokerNotAvailable, "%v", err)
 	}
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
-	resp.UnknownTags.Set(relayTag, reply)
+	resp.UnknownTags.Set(extension.RelayTag, reply)
 	return resp, nil
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/base/saferegexp"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // ListTransactions lists the transactional IDs that this broker coordinates. They can be filtered by state and producer
@@ -35,12 +35,14 @@ func (h *Handlers) ListTransactions(
 		return nil, err
 	}
 	fromBroker := false
-	req.UnknownTags.Each(func(tag uint32, _ []byte) { fromBroker = fromBroker || tag == txn.ListingTag })
+	req.UnknownTags.Each(func(tag uint32, _ []byte) {
+		fromBroker = fromBroker || tag == extension.TransactionListingTag
+	})
 	if fromBroker {
 		if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {
 			return nil, err
 		}
-		resp.UnknownTags.Set(txn.ListingTag, listing.Encode())
+		resp.UnknownTags.Set(extension.TransactionListingTag, listing.Encode())
 		return resp, nil
 	}
 	resp.UnknownStateFilters = unknownStates(req.StateFilters)

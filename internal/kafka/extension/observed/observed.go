@@ -25,10 +25,6 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-// Tag is the number of the tagged field (KIP-482) that carries the payloads of this package. It is high enough not to
-// collide with Kafka's own tags.
-const Tag = extension.DiagnosticsTag
-
 // Value is a type constraint that lists the payload types which this package's tagged field can carry.
 type Value interface {
 	bool | ShareGroup | PartitionOffsets | Group | Partition | Offsets | Timestamps
@@ -37,7 +33,7 @@ type Value interface {
 // Put stores a value in the tagged field.
 func Put[T Value](tags *kmsg.Tags, value T) {
 	text, _ := json.Marshal(value) // Marshaling the payload types cannot fail.
-	tags.Set(Tag, text)
+	tags.Set(extension.DiagnosticsTag, text)
 }
 
 // maxRequestPayload bounds the encoded size in bytes of PartitionOffsets and Offsets. It allows about 30,000 partitions
@@ -52,7 +48,7 @@ func Get[T Value](tags *kmsg.Tags) (value T, ok bool) {
 		limit = maxRequestPayload
 	}
 	tags.Each(func(tag uint32, text []byte) {
-		if tag == Tag && len(text) <= limit {
+		if tag == extension.DiagnosticsTag && len(text) <= limit {
 			ok = json.Unmarshal(text, &value) == nil
 		}
 	})

@@ -2,7 +2,8 @@ package catalog
 
 import "fmt"
 
-// Error is a rejected request with an error_code of Confluent's API.
+// Error is a rejected request with an error_code of Confluent's API. It is a separate type from
+// httperror.Error, so that the registry can distinguish a rejection by the catalog from a failure of the cluster.
 type Error struct {
 	Code    int
 	Message string
