@@ -39,10 +39,9 @@ func (c *client) awaitCoordinator(group string) {
 	beat := kmsg.NewPtrHeartbeatRequest()
 	beat.SetVersion(3)
 	beat.Group, beat.MemberID = group, "unknown"
+	// A coordinator that is still loading reports success for every heartbeat. Only a loaded one rejects this member.
 	c.retryUntil("the coordinator has loaded", beat, func(r kmsg.Response) bool {
-		code := codeName(r.(*kmsg.HeartbeatResponse).ErrorCode)
-		return code != "COORDINATOR_LOAD_IN_PROGRESS" && code != "NOT_COORDINATOR" &&
-			code != "COORDINATOR_NOT_AVAILABLE"
+		return codeName(r.(*kmsg.HeartbeatResponse).ErrorCode) == "UNKNOWN_MEMBER_ID"
 	})
 }
 
