@@ -88,6 +88,30 @@ func (c *clients) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	}, opts...)...)
 }
 
+// awaitAllBrokers waits until each of the client's seed brokers lists all of them in its metadata. A broker is ready as
+// soon as it is unfenced itself, which can be before it learns about the others. A client would then be directed to a
+// coordinator or leader that is missing from its broker list.
+func awaitAllBrokers(ctx context.Context, cl *kgo.Client) error {
+	seeds := cl.SeedBrokers()
+	for i, seed := range seeds {
+		for {
+			req := kmsg.NewPtrMetadataRequest()
+			req.Topics = []kmsg.MetadataRequestTopic{} // An empty list requests no topics, and nil requests all.
+			resp, err := req.RequestWith(ctx, seed)
+			if err != nil {
+				return fmt.Errorf("get the metadata of broker %d: %w", i+1, err)
+			}
+			if len(resp.Brokers) >= len(seeds) {
+				break
+			}
+			if pause.For(ctx, retryPause) != nil {
+				return fmt.Errorf("broker %d lists only %d of %d brokers", i+1, len(resp.Brokers), len(seeds))
+			}
+		}
+	}
+	return nil
+}
+
 // awaitCoordinator makes the broker create and load __consumer_offsets. Otherwise the test's first consumer would get a
 // retriable error and back off for a long time.
 func awaitCoordinator(ctx context.Context, cl *kgo.Client) error {

@@ -34,7 +34,7 @@ func Start(t testing.TB, opts ...Option) *Broker {
 
 // StartCluster is like [Start], but starts a cluster of size brokers. The size must be at least 1. The options apply to
 // every broker. Unless default.replication.factor is set, topics have three replicas, or one per broker in a smaller
-// cluster.
+// cluster. When StartCluster returns, every broker lists all brokers in its metadata.
 func StartCluster(t testing.TB, size int, opts ...Option) *Cluster {
 	t.Helper()
 	if size < 1 {
@@ -80,6 +80,9 @@ func StartCluster(t testing.TB, size int, opts ...Option) *Cluster {
 		t.Fatalf("moldautest: %v", err)
 	}
 	c.withClient(func(ctx context.Context, cl *kgo.Client) error {
+		if err := awaitAllBrokers(ctx, cl); err != nil {
+			return err
+		}
 		for _, topic := range o.topics {
 			if err := createTopic(ctx, cl, topic); err != nil {
 				return err

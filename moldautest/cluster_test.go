@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -68,4 +70,22 @@ func TestControllerFailsOverInsideSynctestBubble(t *testing.T) {
 		c.Produce("t", "b")
 		c.WantRecords("t", "a", "b")
 	})
+}
+
+// A broker rarely lags behind the others at startup, so the full tier starts many clusters that compete for the CPUs.
+func TestEveryBrokerOfNewClusterListsAllBrokers(t *testing.T) {
+	for range testtier.Pick(4, 600) {
+		t.Run("", func(t *testing.T) {
+			t.Parallel()
+			for i, seed := range moldautest.StartCluster(t, 3).Client().SeedBrokers() {
+				resp, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), seed)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if len(resp.Brokers) != 3 {
+					t.Errorf("broker %d lists %d brokers, want 3", i+1, len(resp.Brokers))
+				}
+			}
+		})
+	}
 }
