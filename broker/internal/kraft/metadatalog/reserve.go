@@ -3,6 +3,7 @@ package metadatalog
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -116,7 +117,7 @@ func (l *Log) extendReserve(n int64) (left int64, err error) {
 	// segment file may still own blocks that were preallocated before a restart.
 	step := end + complete + idleBytes - l.reserve.end
 	for ; l.reserve.end-end < complete && step >= minStepBytes; step /= 2 {
-		err := l.withReserveFile(func(f vfs.File) error { return f.Preallocate(l.reserve.end, step) })
+		err := l.withReserveFile(os.O_CREATE, func(f vfs.File) error { return f.Preallocate(l.reserve.end, step) })
 		if err == nil {
 			l.reserve.end += step
 		} else if vfs.Classify(err) != vfs.Full {
@@ -136,7 +137,10 @@ func (l *Log) followActiveSegment() (size int64, err error) {
 	}
 	for _, s := range segments {
 		if s.Path == l.reserve.path {
-			if err := l.withReserveFile(func(f vfs.File) error { return f.Truncate(s.Size) }); err != nil {
+			// Do not create the file. A concurrent DeleteBefore may have deleted the segment since it was listed, and
+			// Truncate would then fill a new file with zeros.
+			err := l.withReserveFile(0, func(f vfs.File) error { return f.Truncate(s.Size) })
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return 0, fmt.Errorf("release the reserve of %s: %w", s.Path, err)
 			}
 		}
@@ -154,8 +158,9 @@ func (l *Log) hasSpace() bool {
 }
 
 // withReserveFile opens the segment file that holds the preallocated disk space, calls do with it, and closes it.
-func (l *Log) withReserveFile(do func(vfs.File) error) error {
-	f, err := l.o.FS.OpenFile(l.reserve.path, os.O_RDWR|os.O_CREATE, 0o644)
+// flag is added to os.O_RDWR.
+func (l *Log) withReserveFile(flag int, do func(vfs.File) error) error {
+	f, err := l.o.FS.OpenFile(l.reserve.path, os.O_RDWR|flag, 0o644)
 	if err != nil {
 		return err
 	}
