@@ -320,9 +320,7 @@ func (l *loader) rebuildSealedIndexes() error {
 		l.logger.Warn("Rebuilding a missing index file", "segment", list[i].Path())
 		next := list[i].NextOffset()
 		trailing, err := list[i].Recover(l.limits, f.base, func(record.Batch) error { return nil })
-		// A segment below the log start offset may be incomplete, because a power failure can restore a deleted file
-		// that was never synced.
-		if err == nil && trailing.Bytes > 0 && next > l.known.logStart {
+		if err == nil && trailing.Bytes > 0 {
 			_, err = l.checkSegmentEnd(i, trailing)
 		}
 		if err != nil {

@@ -1,11 +1,8 @@
 package storage
 
 import (
-	"errors"
-	"os"
 	"testing"
 
-	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -60,40 +57,5 @@ func TestStandaloneLogWorksWithoutManager(t *testing.T) {
 	mustClose(t, m)
 	if _, l := reopen(t, mem, testOptions(mem, topicConfig(1<<20), "/data")); l.LogEndOffset() != 1 {
 		t.Errorf("got %v for the Manager's log, want end offset 1", l)
-	}
-}
-
-// A power failure can restore the .log file of a deleted segment without its indexes and without its unsynced content.
-func TestTornSegmentBelowLogStartOffsetIsNotDamage(t *testing.T) {
-	mem := memfs.New()
-	a := StandaloneOptions{FS: mem, Dir: "/t-0", Partition: testPartition, Config: topicConfig(1 << 20)}
-	a.LogStartOffset = 100
-	l, err := a.Open()
-	if err != nil {
-		t.Fatal(err)
-	}
-	mustAppend(t, l, newBatch(3, 100, 1))
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	f, err := mem.OpenFile("/t-0/"+segment.FileName(0, segment.LogSuffix), os.O_RDWR|os.O_CREATE, 0o644)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(f.Truncate(20_000), f.Close()); err != nil {
-		t.Fatal(err)
-	}
-
-	if l, err = a.Open(); err != nil {
-		t.Fatal(err)
-	}
-	if l.LogStartOffset() != 100 || l.LogEndOffset() != 103 || len(readAll(t, l, 100)) != 1 {
-		t.Errorf("got %v, want one batch with offsets 100 to 103", l)
-	}
-	if n, err := l.DeleteOldSegments(l.dir.env.now()); n != 1 || err != nil {
-		t.Errorf("retention deleted %d segments with error %v, want the torn one", n, err)
-	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
 	}
 }
