@@ -121,8 +121,8 @@ exchange: build $(NEEDJARS) ## move data directories between Apache Kafka and Mo
 mixed: build $(NEEDJARS) ## run mixed clusters and migrate them in both directions under load (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 40m ./test/interop/mixed $(BINARY)
 
-compat: build $(NEEDJARS) ## compare responses with Apache Kafka's; writes docs/compat/answers.md (needs Java 17 and Maven)
-	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/compat $(BINARY) -answers $(CURDIR)/docs/compat/answers.md
+compat: build $(NEEDJARS) ## compare responses with Apache Kafka's; writes docs/internals/kafka-comparison.md (needs Java 17 and Maven)
+	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/compat $(BINARY) -answers $(CURDIR)/docs/internals/kafka-comparison.md
 	$(WITHJARS) $(GO) test -count 1 -timeout 20m ./test/interop/acls -run ApacheKafka
 
 ecosystem: build $(NEEDJARS) ## run Kafka Streams, Connect and a schema registry (REGISTRY) on both brokers (needs Java 17 and Maven)
@@ -140,15 +140,15 @@ schemas: build $(NEEDJARS) ## test the schema registry against Apache Avro, on A
 bench: build $(NEEDJARS) ## benchmark Moldau and Apache Kafka; writes docs/performance.md (Linux, Java 17, Maven; 30 minutes)
 	$(WITHJARS) $(GO) run ./test/perf $(if $(ROUNDS),-rounds $(ROUNDS)) $(BENCH)
 
-crash: build $(NEEDJARS) ## inject ROUNDS kills and power failures under load; writes docs/reliability/crash.md (needs Java 17 and Maven)
+crash: build $(NEEDJARS) ## inject ROUNDS kills and power failures under load; writes docs/internals/reliability/crash.md (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 2h ./test/faults/crash $(BINARY) -rounds $(or $(ROUNDS),50) \
-	  -report $(CURDIR)/docs/reliability/crash.md
+	  -report $(CURDIR)/docs/internals/reliability/crash.md
 
-cluster: build ## inject every fault ROUNDS times into clusters; writes docs/reliability/cluster.md (root on Linux; see CONTRIBUTING.md)
+cluster: build ## inject every fault ROUNDS times into clusters; writes docs/internals/reliability/cluster.md (root on Linux; see CONTRIBUTING.md)
 	test/interop/clients/run install java
 	test/interop/clients/run install python
 	$(E2E) -timeout 2h -parallel 3 ./test/faults/cluster $(BINARY) -clients $(CURDIR)/bin/clients \
-	  -rounds $(or $(ROUNDS),1) -report $(CURDIR)/docs/reliability/cluster.md $(CLUSTER)
+	  -rounds $(or $(ROUNDS),1) -report $(CURDIR)/docs/internals/reliability/cluster.md $(CLUSTER)
 
 cluster-secured: ## run the cluster test on three nodes with SASL_SSL, and then with mutual TLS
 	$(MAKE) cluster CLUSTER='-report= -run /3_nodes -security SASL_SSL $(CLUSTER)'
@@ -158,23 +158,23 @@ sasl: build $(NEEDJARS) ## test every SASL mechanism with real clients (needs Ja
 	test/interop/clients/run install python
 	$(WITHJARS) $(E2E) -v ./test/e2e/sasl $(BINARY) -clients $(CURDIR)/bin/clients
 
-hostile: build ## run hostile clients for DURATION; writes docs/reliability/hostile.md
+hostile: build ## run hostile clients for DURATION; writes docs/internals/reliability/hostile.md
 	$(E2E) -timeout 2h ./test/faults/hostile $(BINARY) -duration $(or $(DURATION),5m) \
-	  -report $(CURDIR)/docs/reliability/hostile.md
+	  -report $(CURDIR)/docs/internals/reliability/hostile.md
 
-soak: build ## run a mixed load for DURATION; writes docs/reliability/soak.md
-	$(E2E) -timeout 0 ./test/faults/soak $(BINARY) -duration $(or $(DURATION),1h) -report $(CURDIR)/docs/reliability
+soak: build ## run a mixed load for DURATION; writes docs/internals/reliability/soak.md
+	$(E2E) -timeout 0 ./test/faults/soak $(BINARY) -duration $(or $(DURATION),1h) -report $(CURDIR)/docs/internals/reliability
 
 bench-micro: ## run the Go benchmarks of all packages
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
 # Both brokers are tested and the page is written even if a case fails. KAFKA_LIBS is cleared for Moldau's run, because
 # make passes variables from its command line to every recipe.
-clients: build $(NEEDJARS) ## test real Kafka clients; writes docs/compat/clients.md (uses mvn, pip, npm and go if present)
+clients: build $(NEEDJARS) ## test real Kafka clients; writes docs/reference/clients.md (uses mvn, pip, npm and go if present)
 	test/interop/clients/run install
 	KAFKA_LIBS= test/interop/clients/run >bin/clients/moldau; status=$$?; cat bin/clients/moldau; \
 	$(WITHJARS) test/interop/clients/run >bin/clients/kafka; \
-	test/interop/clients/run report bin/clients/moldau bin/clients/kafka >docs/compat/clients.md; exit $$status
+	test/interop/clients/run report bin/clients/moldau bin/clients/kafka >docs/reference/clients.md; exit $$status
 
 clean: ## remove the build output
 	rm -rf bin

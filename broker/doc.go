@@ -1,7 +1,7 @@
 // Package broker runs a Kafka node inside a Go program. A node is a broker, a controller, or both.
 //
 // [Start] reads the configuration and returns a running [Node], and [Node.Shutdown] stops it. [Format] prepares the log
-// directories of a node that belongs to a cluster with several controllers. docs/embedding.md has a guide.
+// directories of a node that belongs to a cluster with several controllers. docs/guides/embedding.md has a guide.
 //
 // A process may run several nodes. A node handles no signals, has no global state, and leaves no goroutine behind after
 // Shutdown. It panics if an internal invariant is violated, because continuing could corrupt data.

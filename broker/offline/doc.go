@@ -5,7 +5,7 @@
 // the directories and reports each problem as a [Finding], with the file, position, cause and hint. [FindRepairs] plans
 // the repair of damaged logs, and [Repair.Apply] executes a plan. [LoadMetadata] builds the metadata from the newest
 // snapshot and the log that follows it. The files may have been written by Moldau or by Apache Kafka, which use the
-// same formats (see docs/formats).
+// same formats (see docs/internals/formats).
 //
 // [FindAdoption] and [Adoption.Apply] create a new cluster for partitions whose metadata is lost.
 //

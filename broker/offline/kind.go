@@ -16,7 +16,7 @@ import (
 // Kind is the format of a file.
 type Kind string
 
-// These are the file formats that Dump can read. They are described in docs/formats.
+// These are the file formats that Dump can read. They are described in docs/internals/formats.
 const (
 	KindLog               Kind = "log"
 	KindIndex             Kind = "index"

@@ -107,7 +107,7 @@ var explanations = map[string]explanation{
 	},
 	"SECURITY_DISABLED": {
 		"the cluster has no authorizer",
-		"all operations are allowed; docs/ops/security.md explains how to set authorizer.class.name",
+		"all operations are allowed; docs/operations/security.md explains how to set authorizer.class.name",
 	},
 	"INVALID_GROUP_ID":             {"the group ID is invalid", ""},
 	"GROUP_SUBSCRIBED_TO_TOPIC":    {"a member of the group consumes this topic", "stop its consumers first"},

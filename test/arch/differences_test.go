@@ -58,7 +58,7 @@ Missing features are listed in skipped.md. The responses that are compared with 
 			fmt.Fprintf(&page, "- %s\n", strings.TrimSpace(human.Wrap(item, 120, "  ")))
 		}
 	}
-	docgen.Page(t, "docs/compat/differences.md", page.String())
+	docgen.Page(t, "docs/reference/differences.md", page.String())
 }
 
 // differences returns the comments of a file that describe a deliberate difference from Apache Kafka, in source order.

@@ -30,7 +30,7 @@ func TestArchitectureDocMentionsEverySubsystem(t *testing.T) {
 var directDependency = regexp.MustCompile(`(?m)^\t(\S+) v\S+$`)
 
 func TestEveryDependencyIsJustifiedInADR(t *testing.T) {
-	const adr = "docs/adr/0003-dependencies.md"
+	const adr = "docs/internals/adr/0003-dependencies.md"
 	text := readFile(t, adr)
 	dependencies := directDependency.FindAllStringSubmatch(readFile(t, "go.mod"), -1)
 	if len(dependencies) == 0 {
@@ -46,7 +46,7 @@ func TestEveryDependencyIsJustifiedInADR(t *testing.T) {
 // link matches a Markdown link and captures its target.
 var link = regexp.MustCompile(`\]\(([^)#]+)`)
 
-// formatPage matches the name of a page in docs/formats/README.md.
+// formatPage matches the name of a page in docs/internals/formats/README.md.
 var formatPage = regexp.MustCompile(`[a-z.-]+\.md`)
 
 func TestMarkdownLinksAreValid(t *testing.T) {

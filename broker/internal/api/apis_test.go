@@ -189,7 +189,7 @@ func TestAPIsPageIsUpToDate(t *testing.T) {
 		inKafka := strings.TrimSpace(k.versions + " " + listeners(k.listener))
 		fmt.Fprintf(&table, "| %d | %s | %s | %s | %s |\n", k.key, k.name, here, inKafka, status)
 	}
-	docgen.Page(t, "docs/compat/apis.md", fmt.Sprintf(`# APIs
+	docgen.Page(t, "docs/reference/apis.md", fmt.Sprintf(`# APIs
 
 This page lists every API key of Apache Kafka 4.4. `+"`make generate`"+` generates it from `+
 		"`broker/internal/api/apis.go`"+`.

@@ -15,7 +15,7 @@
 //   - Settings may change while the runtime is running.
 //
 // Shards keep their state in plain Go maps. The Journal records uncommitted changes to these maps, rolls them back when
-// an append fails, and hides them from reads (docs/adr/0002-coordinators-without-timelines.md).
+// an append fails, and hides them from reads (docs/internals/adr/0002-coordinators-without-timelines.md).
 //
 // Invariants:
 //

@@ -1,7 +1,7 @@
 // Package metrics exports the state of a node to Prometheus at /metrics.
 //
 // A metric that corresponds to a Kafka MBean has the name that the usual JMX exporter rules give that MBean (see
-// metric.Name). Other metrics begin with moldau_. The table of all metrics is in table.go, and docs/ops/metrics.md is
+// metric.Name). Other metrics begin with moldau_. The table of all metrics is in table.go, and docs/reference/metrics.md is
 // generated from it.
 //
 // This package owns the request counters. RequestStats observes every request and the error codes in responses. Its

@@ -86,10 +86,10 @@ func TestMetricsPageIsUpToDate(t *testing.T) {
 			fmt.Fprintf(&others, "| %s | `%s` |\n", strings.Join(names, ", "), metrics[i].Name())
 		}
 	}
-	docgen.Page(t, "docs/ops/metrics.md", fmt.Sprintf(page, mbeans.String(), own.String(), others.String()))
+	docgen.Page(t, "docs/reference/metrics.md", fmt.Sprintf(page, mbeans.String(), own.String(), others.String()))
 }
 
-// page is the template of docs/ops/metrics.md. A raw string cannot contain backquotes, so ´ stands for one.
+// page is the template of docs/reference/metrics.md. A raw string cannot contain backquotes, so ´ stands for one.
 var page = strings.ReplaceAll(`# Metrics
 
 This page is generated from the code by ´make generate´. Do not edit it.

@@ -5,7 +5,7 @@
 // violated invariants. The results that clients observe are checked by test/harness/history. The mutation test in this
 // package plants bugs in the broker to verify that the simulations detect them.
 //
-// docs/reliability/simulation.md describes how to run the simulations and what they do not cover.
+// docs/internals/reliability/simulation.md describes how to run the simulations and what they do not cover.
 //
 // The counterpart in Apache Kafka is RaftEventSimulationTest, which covers only the quorum.
 package sim

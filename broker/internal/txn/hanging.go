@@ -144,7 +144,7 @@ func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producers
 				"partition", m.Partitions[0].String(),
 				"producer.id", int64(m.ID), "offset", int64(m.IfUnchanged.CurrentTxnFirstOffset),
 				"committed", m.Committed,
-				"hint", "consumers resume automatically; see docs/ops/transactions.md for the possible causes")
+				"hint", "consumers resume automatically; see docs/guides/transactions.md for the possible causes")
 		}
 	}
 	return nil

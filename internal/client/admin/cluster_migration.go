@@ -38,7 +38,7 @@ func (cl *Client) CheckMigration(ctx context.Context) (_ []MigrationObstacle, er
 	}
 	if len(found) > 0 {
 		failed = append(failed, withHint(errors.New("the cluster uses features that Moldau does not support yet"),
-			"stop using them, or stay with Apache Kafka; see docs/ops/migrate.md"))
+			"stop using them, or stay with Apache Kafka; see docs/operations/migrate.md"))
 	}
 	return found, failed.partialError()
 }

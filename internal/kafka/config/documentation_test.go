@@ -33,7 +33,7 @@ func TestConfigReferenceIsCurrent(t *testing.T) {
 	} {
 		page.WriteString("\n## " + section.title + "\n\n" + section.def.Markdown())
 	}
-	docgen.Page(t, "docs/compat/configs.md", page.String())
+	docgen.Page(t, "docs/reference/settings.md", page.String())
 }
 
 func TestEveryKeyIsDocumented(t *testing.T) {

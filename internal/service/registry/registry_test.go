@@ -95,10 +95,10 @@ func TestAPIResponsesMatchGoldenFile(t *testing.T) {
 }
 
 func TestEveryRouteIsDocumented(t *testing.T) {
-	page := string(must(os.ReadFile("../../../docs/compat/registry.md")))
+	page := string(must(os.ReadFile("../../../docs/reference/registry-api.md")))
 	for _, r := range routes() {
 		if name := "`" + r.method + " /" + strings.Join(r.path, "/") + "`"; !strings.Contains(page, name) {
-			t.Error(name, "is missing from docs/compat/registry.md")
+			t.Error(name, "is missing from docs/reference/registry-api.md")
 		}
 	}
 }

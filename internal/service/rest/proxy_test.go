@@ -151,7 +151,7 @@ func field(document, name string) string {
 }
 
 func TestEveryEndpointIsDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/compat/rest.md")
+	page, err := os.ReadFile("../../../docs/reference/rest-api.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,7 +160,7 @@ func TestEveryEndpointIsDocumented(t *testing.T) {
 	for _, route := range routes() {
 		method, path, _ := strings.Cut(short.Replace(route.pattern), " ")
 		if !regexp.MustCompile(`(?m)^\|[A-Z, ]*` + method + `[^|]*` + regexp.QuoteMeta("`"+path+"`")).Match(page) {
-			t.Errorf("%s %s is missing from docs/compat/rest.md", method, path)
+			t.Errorf("%s %s is missing from docs/reference/rest-api.md", method, path)
 		}
 	}
 }

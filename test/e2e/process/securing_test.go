@@ -27,7 +27,7 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// This test runs the settings and commands of docs/ops/security.md. Producers write throughout, first to the plaintext
+// This test runs the settings and commands of docs/operations/security.md. Producers write throughout, first to the plaintext
 // listeners and then to the secured listeners, and must see no errors.
 func TestEnablingSecurityOnRunningClusterCausesNoErrors(t *testing.T) {
 	for _, quorum := range []string{fixedQuorum, "controller.quorum.bootstrap.servers"} {
@@ -79,12 +79,12 @@ type walkthrough struct {
 	*cluster
 	ctx         context.Context
 	dir, quorum string
-	// blocks holds the code blocks of docs/ops/security.md that have not been used yet. Each entry holds the regexp
+	// blocks holds the code blocks of docs/operations/security.md that have not been used yet. Each entry holds the regexp
 	// submatches: the whole block, its language and its content.
 	blocks [][]string
-	// localize replaces the example addresses and directories in docs/ops/security.md with those that the test uses.
+	// localize replaces the example addresses and directories in docs/operations/security.md with those that the test uses.
 	localize *strings.Replacer
-	// settings accumulates the properties from the code blocks of docs/ops/security.md that have been applied so far.
+	// settings accumulates the properties from the code blocks of docs/operations/security.md that have been applied so far.
 	// exports accumulates their shell export lines.
 	settings, exports string
 	// reserved holds open listeners on the ports that each node will need after its first restart, so that no other
@@ -101,7 +101,7 @@ func newWalkthrough(t *testing.T, quorum string) *walkthrough {
 		dir:     t.TempDir(),
 		quorum:  quorum,
 	}
-	page, err := os.ReadFile("../../../docs/ops/security.md")
+	page, err := os.ReadFile("../../../docs/operations/security.md")
 	w.must(err)
 	w.blocks = regexp.MustCompile("(?s)```(\\w+)\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	w.addresses, err = moldau.FreeAddresses(5 * clusterSize)
@@ -169,7 +169,7 @@ func (w *walkthrough) shell(script string) {
 	w.exports += regexp.MustCompile("export .*\n").FindString(script)
 }
 
-// configure adds the next block of properties from docs/ops/security.md to each node's configuration file.
+// configure adds the next block of properties from docs/operations/security.md to each node's configuration file.
 func (w *walkthrough) configure() {
 	w.settings += w.nextBlock("properties")
 	for i, name := range nodeNames {

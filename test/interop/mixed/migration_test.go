@@ -25,7 +25,7 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// This test follows the procedure in docs/ops/migrate.md. Apache Kafka and Moldau brokers keep serving while the
+// This test follows the procedure in docs/operations/migrate.md. Apache Kafka and Moldau brokers keep serving while the
 // controllers migrate in both directions and while metadata.version changes.
 func TestDynamicQuorumMigratesToMoldauAndBack(t *testing.T) {
 	properties := maps.Clone(replicated)

@@ -109,7 +109,7 @@ func (c *Core) updateFeature(
 	case update.Feature == metadata.FeatureKRaftVersion && level > current:
 		// Differs from Kafka: a static quorum (controller.quorum.voters) cannot be upgraded to kraft.version 1.
 		return nil, invalid("These controllers cannot convert a static quorum to a dynamic one yet. " +
-			"Apache Kafka's controllers can do that on the same directories: see docs/ops/migrate.md.")
+			"Apache Kafka's controllers can do that on the same directories: see docs/operations/migrate.md.")
 	case update.Feature == metadata.FeatureKRaftVersion && level < current:
 		return nil, invalid("Can't downgrade the version of this feature.")
 	case update.Feature == metadata.FeatureKRaftVersion:

@@ -101,7 +101,7 @@ const maxText = 1024
 // Clip truncates a client-supplied string to the maximum length that is recorded.
 func Clip(text string) string { return text[:min(len(text), maxText)] }
 
-// Line is one entry of the audit trail. docs/ops/security.md documents its fields.
+// Line is one entry of the audit trail. docs/operations/security.md documents its fields.
 type Line struct {
 	Time         time.Time    `json:"time"`
 	Node         kafka.NodeID `json:"node"`

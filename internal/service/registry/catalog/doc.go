@@ -8,7 +8,7 @@
 //   - Within a context, an ID identifies one schema. The ID is not reused after a permanent delete, unless a user
 //     imports another schema with that ID.
 //   - Replaying the compacted topic results in the same state as replaying the full topic.
-//   - The records have the format of Confluent's registry (see docs/formats/schemas.md).
+//   - The records have the format of Confluent's registry (see docs/internals/formats/schemas.md).
 //
 // The package uses no clock, locks or I/O, and knows nothing about HTTP or authorization.
 package catalog
