@@ -76,7 +76,7 @@ func TestMarkdownLinksAreValid(t *testing.T) {
 }
 
 func TestFormatPagesAreListedInReadme(t *testing.T) {
-	dir := filepath.Join(root, "docs", "formats")
+	dir := filepath.Join(root, "docs", "internals", "formats")
 	text, err := os.ReadFile(filepath.Join(dir, "README.md"))
 	if err != nil {
 		t.Fatal(err)
