@@ -2,6 +2,9 @@
 GO        ?= go
 LINT      := bin/golangci-lint
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+VERSION   := $(shell sed -n 's/^const Number = "\(.*\)"$$/\1/p' internal/base/version/version.go)
+COMMIT    := $(if $(wildcard .git),$(shell git describe --always --dirty --abbrev=12 --exclude '*'))
+LINKFLAGS := -s -w -X moldau.dev/moldau/internal/base/version.linkedCommit=$(COMMIT)
 # All build tags that hide tests. Keep .golangci.yml in step.
 TAGS      := e2e,planted,synctests
 # How long `make fuzz` runs each target: a number of inputs, or a duration such as 1h. Go 1.26 sometimes reports the end
@@ -23,7 +26,7 @@ help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
 
 build: ## build the static binary bin/moldau
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o bin/moldau ./cmd/moldau
+	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LINKFLAGS)' -o bin/moldau ./cmd/moldau
 
 test: ## run go vet and the quick tier of tests (needs only Go)
 	$(GO) vet -tags $(TAGS) ./...

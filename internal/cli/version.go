@@ -1,12 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
-	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -16,19 +17,19 @@ const kafkaVersion = "4.4"
 // versions is the JSON output of 'moldau version'.
 type versions struct {
 	Moldau string `json:"moldau"`
+	// Commit is empty if the build did not record it.
+	Commit string `json:"commit"`
 	Kafka  string `json:"kafka"`
 	Go     string `json:"go"`
 }
 
 func newVersions() versions {
-	v := versions{Moldau: "(devel)", Kafka: kafkaVersion, Go: runtime.Version()}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
-		v.Moldau = info.Main.Version
-	}
-	return v
+	return versions{Moldau: version.Number, Commit: version.Commit(), Kafka: kafkaVersion, Go: runtime.Version()}
 }
 
-func (v versions) String() string { return fmt.Sprintf("moldau %s (Kafka %s)", v.Moldau, v.Kafka) }
+func (v versions) String() string {
+	return fmt.Sprintf("moldau %s (commit %s, Kafka %s)", v.Moldau, cmp.Or(v.Commit, "unknown"), v.Kafka)
+}
 
 func newVersion(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -178,7 +179,7 @@ func (h *Host) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 // also their client ID.
 const (
 	Software        = "moldau-http"
-	SoftwareVersion = "1"
+	SoftwareVersion = version.Number
 )
 
 func clientDefaults() []kgo.Opt {

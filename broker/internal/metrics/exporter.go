@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"maps"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -29,6 +30,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/cleaner"
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -222,9 +224,8 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 }
 
 func (x *Exporter) writeNode(e *exposition, s *Sources) {
-	version, revision, goVersion := readBuildInfo()
 	e.begin(buildInfo)
-	e.sample(1, version, revision, goVersion)
+	e.sample(1, version.Number, version.Commit(), runtime.Version())
 	e.begin(nodeInfo)
 	e.sample(1, s.ClusterID, itoa(int(x.options.NodeID)), x.options.Roles)
 	e.writeSingle(brokerState, float64(x.State()))

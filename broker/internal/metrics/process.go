@@ -1,8 +1,6 @@
 package metrics
 
 import (
-	"runtime"
-	"runtime/debug"
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -10,24 +8,6 @@ import (
 )
 
 func itoa(n int) string { return strconv.Itoa(n) }
-
-// readBuildInfo returns the module version, VCS revision and Go version of the binary.
-func readBuildInfo() (version, revision, goVersion string) {
-	version, goVersion = "(devel)", runtime.Version()
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return version, revision, goVersion
-	}
-	if info.Main.Version != "" {
-		version = info.Main.Version
-	}
-	for _, s := range info.Settings {
-		if s.Key == "vcs.revision" {
-			revision = s.Value
-		}
-	}
-	return version, revision, goVersion
-}
 
 // writeProcess writes the metrics of the Go runtime and of the process.
 func (x *Exporter) writeProcess(e *exposition) error {

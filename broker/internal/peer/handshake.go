@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/security/sasl"
@@ -74,7 +75,7 @@ func (l *link) login(deadline time.Time) error {
 func (l *link) fetchVersions() (*kmsg.ApiVersionsResponse, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version = req.MaxVersion()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau", "1"
+	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau", version.Number
 	if id := l.client.o.ClusterID; id != "" && l.node >= 0 {
 		req.ClusterID, req.NodeID = &id, int32(l.node)
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/version"
 )
 
 // BrokersVariable is the environment variable that lists the bootstrap servers if neither -b nor bootstrap.servers is
@@ -28,7 +30,7 @@ const ConfigVariable = "MOLDAU_CONFIG"
 const defaultBrokers = "localhost:9092"
 
 // softwareName and softwareVersion identify the command line to brokers in ApiVersions requests (KIP-511).
-const softwareName, softwareVersion = "moldau-cli", "1"
+const softwareName, softwareVersion = "moldau-cli", version.Number
 
 // Connection holds the connection flags of a command and its subcommands, and creates Kafka clients from them.
 type Connection struct {

@@ -2,10 +2,11 @@ package loadgen
 
 import (
 	"runtime"
-	"runtime/debug"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"moldau.dev/moldau/internal/base/version"
 )
 
 // Schema is the version identifier of the JSON format of a Result. It changes whenever the meaning of a field changes.
@@ -181,8 +182,8 @@ func (c *Cluster) result(scenario string, r *run, parameters any, versions map[s
 
 // NewLoadInfo describes this process and the machine it runs on.
 func NewLoadInfo() LoadInfo {
-	info := LoadInfo{
-		Version:    "(devel)",
+	return LoadInfo{
+		Version:    version.Number,
 		Go:         runtime.Version(),
 		OS:         runtime.GOOS,
 		Arch:       runtime.GOARCH,
@@ -191,8 +192,4 @@ func NewLoadInfo() LoadInfo {
 		Processors: onlineCPUs(),
 		MaxProcs:   runtime.GOMAXPROCS(0),
 	}
-	if build, ok := debug.ReadBuildInfo(); ok && build.Main.Version != "" {
-		info.Version = build.Main.Version
-	}
-	return info
 }
