@@ -67,6 +67,21 @@ fmt: $(LINT) ## format the code
 generate: ## regenerate the protocol schemas and the reference pages in docs/
 	$(GO) generate ./...
 
+# The variables turn off a notice about MkDocs 2, which is not used, and keep __pycache__ out of the source tree.
+MKDOCS := NO_MKDOCS_2_WARNING=1 PYTHONDONTWRITEBYTECODE=1 bin/docs-venv/bin/mkdocs
+
+bin/docs-venv/complete: tools/docs/requirements.txt
+	python3 -m venv --clear $(@D)
+	$(@D)/bin/pip install -q -r $<
+	@touch $@
+
+.PHONY: docs docs-serve
+docs: bin/docs-venv/complete ## build the documentation site into bin/site; a broken link is an error (needs Python 3)
+	$(MKDOCS) build
+
+docs-serve: bin/docs-venv/complete ## serve the documentation on localhost:8000 and rebuild it after each edit (needs Python 3)
+	$(MKDOCS) serve --no-strict
+
 # The built pages of the console are committed, so only people who change them need Node.
 UI    := internal/service/console/ui
 PAGES := $(sort $(shell find $(UI)/src -type f ! -name '.*'))

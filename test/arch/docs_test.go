@@ -43,37 +43,8 @@ func TestEveryDependencyIsJustifiedInADR(t *testing.T) {
 	}
 }
 
-// link matches a Markdown link and captures its target.
-var link = regexp.MustCompile(`\]\(([^)#]+)`)
-
 // formatPage matches the name of a page in docs/internals/formats/README.md.
 var formatPage = regexp.MustCompile(`[a-z.-]+\.md`)
-
-func TestMarkdownLinksAreValid(t *testing.T) {
-	pages, err := filepath.Glob(filepath.Join(root, "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	deeper, err := filepath.Glob(filepath.Join(root, "docs", "*", "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, page := range append(pages, deeper...) {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, match := range link.FindAllStringSubmatch(string(text), -1) {
-			target := match[1]
-			if strings.Contains(target, "://") {
-				continue
-			}
-			if _, err := os.Stat(filepath.Join(filepath.Dir(page), target)); err != nil {
-				t.Errorf("%s links to %s: %v", page, target, err)
-			}
-		}
-	}
-}
 
 func TestFormatPagesAreListedInReadme(t *testing.T) {
 	dir := filepath.Join(root, "docs", "internals", "formats")

@@ -1,0 +1,164 @@
+# The documentation site. `make docs` builds it into bin/site, and `make docs-serve` shows it while you edit.
+site_name: Moldau
+site_description: Documentation of Moldau, an implementation of Apache Kafka in Go
+site_dir: bin/site
+strict: true
+use_directory_urls: false # Relative paths in HTML tags are then the same in the site and in the repository.
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+hooks:
+  - tools/docs/repository_files.py # It provides the files below repository/ and assets/.
+
+theme:
+  name: material
+  font: false # Use system fonts, so that the site sends no requests to other hosts.
+  logo: assets/icon.svg
+  favicon: assets/icon.svg
+  features:
+    - content.code.copy
+    - navigation.footer
+    - navigation.indexes
+    - navigation.tabs
+    - navigation.top
+    - search.highlight
+    - search.suggest
+    - toc.follow
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      primary: white
+      toggle: {icon: material/weather-night, name: Switch to dark mode}
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      primary: black
+      toggle: {icon: material/weather-sunny, name: Switch to light mode}
+
+extra_css:
+  - assets/site.css
+
+plugins:
+  - search:
+      # Dots and underscores do not separate words, so a search finds whole names such as log.dirs.
+      separator: '[\s\-,:!=\[\]()"`/]+|\.(?=\s|$)'
+
+markdown_extensions:
+  - sane_lists
+  - tables
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - pymdownx.tasklist
+  - toc:
+      permalink: true
+      toc_depth: 3
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}} # These are GitHub's anchors.
+
+nav:
+  - Home: README.md
+  - Getting started:
+      - getting-started/install.md
+      - getting-started/quickstart.md
+      - getting-started/clients.md
+      - getting-started/from-kafka.md
+  - Concepts:
+      - concepts/topics.md
+      - concepts/replication.md
+      - concepts/consumers.md
+      - concepts/delivery-guarantees.md
+  - Guides:
+      - guides/cli.md
+      - guides/console.md
+      - guides/groups.md
+      - guides/lag.md
+      - guides/queues.md
+      - guides/transactions.md
+      - guides/compaction.md
+      - guides/schemas.md
+      - guides/rest.md
+      - guides/containers.md
+      - guides/testing.md
+      - guides/embedding.md
+  - Operations:
+      - Deploy:
+          - operations/production.md
+          - operations/checklist.md
+          - operations/sizing.md
+          - operations/migrate.md
+      - Maintain:
+          - operations/cluster.md
+          - operations/upgrade.md
+          - operations/backup.md
+      - Secure:
+          - operations/security.md
+          - operations/tls.md
+          - operations/sasl.md
+          - operations/quotas.md
+          - operations/http-services.md
+      - Monitor and troubleshoot:
+          - operations/monitoring.md
+          - operations/telemetry.md
+          - operations/runbook.md
+          - operations/troubleshooting.md
+  - Performance: performance.md
+  - Reference:
+      - reference/commands.md
+      - reference/kafka-scripts.md
+      - reference/settings.md
+      - reference/metrics.md
+      - reference/registry-api.md
+      - reference/rest-api.md
+      - Compatibility:
+          - reference/apis.md
+          - reference/differences.md
+          - reference/unsupported.md
+          - reference/clients.md
+          - reference/client-suites.md
+      - reference/stability.md
+      - Changelog: repository/CHANGELOG.md
+  - Internals:
+      - internals/README.md
+      - Architecture: repository/ARCHITECTURE.md
+      - Design decisions:
+          - internals/adr/README.md
+          - internals/adr/0001-raft-index-and-offset.md
+          - internals/adr/0002-coordinators-without-timelines.md
+          - internals/adr/0003-dependencies.md
+          - internals/adr/0004-epoll.md
+          - internals/adr/0005-requests-to-other-nodes.md
+          - internals/adr/0006-raft-between-controllers.md
+          - internals/adr/0007-observers.md
+          - internals/adr/0008-registry-writes.md
+          - internals/adr/0009-unclean-recovery.md
+      - File formats:
+          - internals/formats/README.md
+          - internals/formats/log.md
+          - internals/formats/offset-index.md
+          - internals/formats/timeindex.md
+          - internals/formats/txnindex.md
+          - internals/formats/producer-snapshot.md
+          - internals/formats/leader-epoch-checkpoint.md
+          - internals/formats/partition.metadata.md
+          - internals/formats/meta.properties.md
+          - internals/formats/offset-checkpoints.md
+          - internals/formats/clean-shutdown.md
+          - internals/formats/cluster-metadata.md
+          - internals/formats/metadata-snapshot.md
+          - internals/formats/quorum-state.md
+          - internals/formats/consumer-offsets.md
+          - internals/formats/share-group-state.md
+          - internals/formats/schemas.md
+      - Reliability tests:
+          - internals/reliability/README.md
+          - internals/reliability/simulation.md
+          - internals/reliability/crash.md
+          - internals/reliability/cluster.md
+          - internals/reliability/hostile.md
+          - internals/reliability/soak.md
+      - internals/kafka-comparison.md
+      - internals/performance-profile.md
+      - Contributing: repository/CONTRIBUTING.md
+      - Style: repository/STYLE.md
