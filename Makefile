@@ -19,7 +19,7 @@ E2E       := $(GO) test -tags e2e
 BINARY    := -binary $(CURDIR)/bin/moldau
 
 .PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
-  console-bench man cross fuzz exchange mixed compat ecosystem schemas bench crash cluster cluster-secured sasl \
+  console-bench man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster cluster-secured sasl \
   hostile soak bench-micro clients clean
 
 help: ## list the targets
@@ -142,6 +142,9 @@ mixed: build $(NEEDJARS) ## run mixed clusters and migrate them in both directio
 compat: build $(NEEDJARS) ## compare responses with Apache Kafka's; writes docs/internals/kafka-comparison.md (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/compat $(BINARY) -answers $(CURDIR)/docs/internals/kafka-comparison.md
 	$(WITHJARS) $(GO) test -count 1 -timeout 20m ./test/interop/acls -run ApacheKafka
+
+scripts: build $(NEEDJARS) ## compare kafka-topics and the other scripts with the Java tools (needs Java 17 and Maven)
+	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/scripts $(BINARY)
 
 ecosystem: build $(NEEDJARS) ## run Kafka Streams, Connect and a schema registry (REGISTRY) on both brokers (needs Java 17 and Maven)
 	mvn -q -B -f test/interop/ecosystem/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/bin/ecosystem

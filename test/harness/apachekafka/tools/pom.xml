@@ -12,6 +12,12 @@
       <artifactId>kafka-tools</artifactId>
       <version>4.3.1</version>
     </dependency>
+    <!-- In this release, kafka-configs and kafka-storage are still part of the broker's jar. -->
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka_2.13</artifactId>
+      <version>4.3.1</version>
+    </dependency>
     <dependency>
       <groupId>org.apache.logging.log4j</groupId>
       <artifactId>log4j-slf4j-impl</artifactId>
