@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/internal/cli/bench"
 	"moldau.dev/moldau/internal/cli/certs"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/kafkascripts"
 	"moldau.dev/moldau/internal/cli/logfiles"
 	"moldau.dev/moldau/internal/cli/records"
 )
@@ -36,6 +37,15 @@ func cancelSignals() []os.Signal {
 	return signals
 }
 
+// MainAs is like Main for a process that was started under the name program. If that is the name of one of Kafka's
+// scripts, such as /opt/kafka/bin/kafka-topics.sh, MainAs runs that script.
+func MainAs(program string, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	if kafkascripts.IsScript(program) {
+		args = append([]string{"scripts", "run", program}, args...)
+	}
+	return Main(args, stdin, stdout, stderr)
+}
+
 // Main runs the command line and returns the exit code for the process. SIGINT, SIGTERM and SIGHUP cancel the command.
 // A second signal terminates the process immediately.
 func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
@@ -47,6 +57,10 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 
 // Execute runs a command line in env, reports its error, and returns the exit code.
 func Execute(ctx context.Context, env *cmdline.Env, args []string) int {
+	if len(args) > 2 && args[0] == "scripts" && args[1] == "run" && kafkascripts.IsScript(args[2]) {
+		// Kafka's scripts have their own flag syntax, error output and exit codes.
+		return kafkascripts.Run(ctx, env, Execute, args[2], args[3:])
+	}
 	addCommands := addAllCommands
 	if len(args) > 0 && args[0] == "start" {
 		// For 'moldau start', construct only that cobra command. Constructing all commands would increase a node's
@@ -153,6 +167,7 @@ func addAllCommands(root *cobra.Command, env *cmdline.Env) {
 	addToGroup(root, groupData, records.New(env)...)
 	addToGroup(root, groupCluster, withExtraSubcommands(env, admin.New(env))...)
 	addToGroup(root, groupCluster, bench.New(env)...)
+	addToGroup(root, groupCluster, kafkascripts.NewCommand(env))
 }
 
 // withExtraSubcommands adds the subcommands that are implemented outside package admin to the admin commands.

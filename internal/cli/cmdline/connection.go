@@ -65,11 +65,7 @@ type settings struct {
 // NewConnection adds the connection flags to cmd and its subcommands. The extra properties are client properties that
 // only this command accepts, such as those of a producer.
 func NewConnection(env *Env, cmd *cobra.Command, extra ...Property) *Connection {
-	// Build the list of properties on first use. Every command creates a Connection at startup, but only the command
-	// that runs needs the list.
-	c := &Connection{env: env, properties: sync.OnceValue(func() []Property {
-		return slices.Concat(clientProperties(), securityProperties(), loginProperties(), registryProperties(), extra)
-	})}
+	c := newConnection(env, extra)
 	flags := cmd.PersistentFlags()
 	flags.StringSliceVarP(&c.brokers, "brokers", "b", nil,
 		"bootstrap servers, as comma-separated `host:port` (default $"+BrokersVariable+", or "+defaultBrokers+")")
@@ -94,6 +90,31 @@ func NewConnection(env *Env, cmd *cobra.Command, extra ...Property) *Connection 
 		return names, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 	})
 	return c
+}
+
+// NewConnectionTo returns a Connection without flags, for a command that parses its own. It connects to the
+// comma-separated brokers, or to bootstrap.servers if brokers is empty. It treats properties like the contents of a
+// client properties file, and ignores the environment variables $MOLDAU_BROKERS and $MOLDAU_CONFIG.
+func NewConnectionTo(env *Env, brokers string, properties map[string]string, extra ...Property) *Connection {
+	isolated := *env
+	isolated.Getenv = func(name string) string {
+		if name == BrokersVariable || name == ConfigVariable {
+			return ""
+		}
+		return env.Getenv(name)
+	}
+	c := newConnection(&isolated, extra)
+	c.brokers = []string{brokers}
+	c.fileValues = properties
+	return c
+}
+
+func newConnection(env *Env, extra []Property) *Connection {
+	// Build the list of properties on first use. Every command creates a Connection at startup, but only the command
+	// that runs needs the list.
+	return &Connection{env: env, properties: sync.OnceValue(func() []Property {
+		return slices.Concat(clientProperties(), securityProperties(), loginProperties(), registryProperties(), extra)
+	})}
 }
 
 // printProperties implements -X list. It prints the supported properties and returns ErrDone, so that the command does
@@ -127,6 +148,15 @@ func (c *Connection) RequestTimeout() (time.Duration, error) {
 		return 0, err
 	}
 	return s.requestTimeout, nil
+}
+
+// APITimeout returns the value of default.api.timeout.ms.
+func (c *Connection) APITimeout() (time.Duration, error) {
+	s, err := c.settings()
+	if err != nil {
+		return 0, err
+	}
+	return s.apiTimeout, nil
 }
 
 // Options returns the options for a client of the cluster. Options that the caller appends take precedence.

@@ -2,6 +2,7 @@ package cmdline
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -110,28 +111,38 @@ func (c *Connection) readProperties() (map[string]string, error) {
 	return values, c.checkBrokers()
 }
 
-// readFile reads the properties file into fileValues. It trims the values, as Kafka's ConfigDef does.
+// readFile reads the properties file, if there is one, into fileValues.
 func (c *Connection) readFile() error {
 	file, namedBy := c.configFile()
 	if file == "" {
 		return nil
 	}
-	text, err := os.ReadFile(file)
+	values, err := ReadClientProperties(file)
 	if err != nil {
 		return Usagef("%s: %w", namedBy, err)
+	}
+	c.fileValues = values
+	return nil
+}
+
+// ReadClientProperties reads a properties file of a Kafka client and resolves its configuration providers. It trims the
+// values, as Kafka's ConfigDef does.
+func ReadClientProperties(file string) (map[string]string, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
 	}
 	values, err := config.ReadProperties(text)
 	if err == nil {
 		err = config.ResolveProviders(values, config.Sources{Environ: os.Environ(), ReadFile: os.ReadFile})
 	}
 	if err != nil {
-		return Usagef("%s %s: %w", namedBy, file, err)
+		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	for key, value := range values {
 		values[key] = strings.TrimSpace(value)
 	}
-	c.fileValues = values
-	return nil
+	return values, nil
 }
 
 // securityProtocol returns the value of security.protocol in upper case.
@@ -160,6 +171,7 @@ var propertyName = regexp.MustCompile(`^[a-z][a-z0-9_-]*(\.[a-z0-9_-]+)+$`)
 // separate note with a suggestion.
 func (c *Connection) noteIgnored(keys []string) {
 	file, _ := c.configFile()
+	file = cmp.Or(file, "client properties")
 	var ofOtherProtocol, others []string
 	unnamed := 0
 	for _, key := range keys {

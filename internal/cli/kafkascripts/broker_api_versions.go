@@ -1,0 +1,5 @@
+package kafkascripts
+
+func brokerAPIVersionsScript() script {
+	return script{name: "kafka-broker-api-versions", equivalent: "moldau cluster api-versions"}
+}

@@ -1,0 +1,5 @@
+package kafkascripts
+
+func clusterScript() script {
+	return script{name: "kafka-cluster", equivalent: "moldau cluster"}
+}

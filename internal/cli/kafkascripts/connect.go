@@ -1,0 +1,222 @@
+package kafkascripts
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
+)
+
+// retryDelays are the delays between attempts to reach the cluster, as with Kafka's default reconnect.backoff.ms.
+var retryDelays = backoff.Policy{Min: 50 * time.Millisecond, Max: time.Second}
+
+// connectionFlags returns --bootstrap-server and --command-config, followed by more.
+func connectionFlags(more ...flag) []flag {
+	return slices.Concat([]flag{bootstrapServerFlag(), commandConfigFlag()}, more)
+}
+
+// bootstrapServerFlag returns --bootstrap-server. It has the alias --broker-list, which Kafka 4.0 removed.
+func bootstrapServerFlag(aliases ...string) flag {
+	return flag{
+		name: "bootstrap-server", aliases: append(aliases, "broker-list"), arg: "host:port,...",
+		help: "The brokers to connect to.",
+	}
+}
+
+func bootstrapControllerFlag(aliases ...string) flag {
+	return flag{
+		name: "bootstrap-controller", aliases: aliases, arg: "host:port,...",
+		help: "The controllers to connect to, instead of brokers.",
+	}
+}
+
+func commandConfigFlag(aliases ...string) flag {
+	return flag{
+		name: "command-config", aliases: aliases, arg: "file",
+		help: "A file with client properties, such as those for TLS and SASL.",
+	}
+}
+
+// cluster is a connection to a cluster. It is closed when the script ends.
+type cluster struct {
+	// Requestor sends a request to the appropriate broker, or with --bootstrap-controller to the active controller.
+	kmsg.Requestor
+	// admin and kgo are nil with --bootstrap-controller, because controllers do not serve Metadata requests.
+	admin *admin.Client
+	kgo   *kgo.Client
+	// timeoutMs is the value of request.timeout.ms, for requests that pass a timeout to the broker.
+	timeoutMs int32
+}
+
+// connect connects to the cluster that --bootstrap-server and --command-config describe. Like Kafka's admin client, it
+// waits for the cluster for up to default.api.timeout.ms.
+func (in *invocation) connect(ctx context.Context) (*cluster, error) {
+	if err := in.require("bootstrap-server"); err != nil {
+		return nil, err
+	}
+	if err := in.configure("bootstrap-server"); err != nil {
+		return nil, err
+	}
+	kafkaClient, err := in.dial(ctx, in.conn.FailFastClient)
+	if err != nil {
+		return nil, err
+	}
+	timeout, err := in.conn.RequestTimeout()
+	if err != nil {
+		return nil, err
+	}
+	adminClient := admin.New(kafkaClient, admin.Options{
+		RequestTimeout: timeout,
+		OnWarning:      func(message string) { in.warnf("%s", message) },
+		Dial:           in.conn.DirectClient,
+		Now:            in.env.Now,
+	})
+	return &cluster{Requestor: kafkaClient, admin: adminClient, kgo: kafkaClient, timeoutMs: millis(timeout)}, nil
+}
+
+// connectToEither is like connect for a script that also has --bootstrap-controller.
+func (in *invocation) connectToEither(ctx context.Context) (*cluster, error) {
+	switch in.count("bootstrap-server", "bootstrap-controller") {
+	case 0:
+		return nil, usagef("You must specify either --bootstrap-controller or --bootstrap-server.")
+	case 2:
+		return nil, usagef("You cannot specify both --bootstrap-controller and --bootstrap-server.")
+	}
+	if in.has("bootstrap-server") {
+		return in.connect(ctx)
+	}
+	if err := in.configure("bootstrap-controller"); err != nil {
+		return nil, err
+	}
+	kafkaClient, err := in.dial(ctx, in.activeControllerClient)
+	if err != nil {
+		return nil, err
+	}
+	timeout, err := in.conn.RequestTimeout()
+	return &cluster{Requestor: kafkaClient.SeedBrokers()[0], timeoutMs: millis(timeout)}, err
+}
+
+// activeControllerClient returns a client whose only bootstrap server is the active controller.
+func (in *invocation) activeControllerClient(ctx context.Context) (*kgo.Client, error) {
+	addresses, err := in.conn.Brokers()
+	for _, address := range addresses {
+		var active string
+		if active, err = in.findActiveController(ctx, address); err == nil {
+			return in.conn.DirectClient(active)
+		}
+	}
+	return nil, err
+}
+
+// endpointControllers makes DescribeCluster list the controllers instead of the brokers (KIP-919).
+const endpointControllers = 2
+
+// findActiveController asks the controller at address for the address of the active controller.
+func (in *invocation) findActiveController(ctx context.Context, address string) (string, error) {
+	kafkaClient, err := in.conn.DirectClient(address)
+	if err != nil {
+		return "", err
+	}
+	defer kafkaClient.Close()
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.EndpointType = endpointControllers
+	resp, err := req.RequestWith(ctx, kafkaClient.SeedBrokers()[0])
+	if err != nil {
+		return "", err
+	}
+	if err := responseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		return "", err
+	}
+	for _, node := range resp.Brokers {
+		if node.NodeID == resp.ControllerID {
+			return net.JoinHostPort(node.Host, strconv.Itoa(int(node.Port))), nil
+		}
+	}
+	return "", kerr.NotController
+}
+
+func millis(d time.Duration) int32 { return int32(d.Milliseconds()) }
+
+// configure sets in.conn from --command-config and the addresses in the flag bootstrapFlag. It does not connect.
+func (in *invocation) configure(bootstrapFlag string) error {
+	properties, err := in.propertiesFile("command-config")
+	if err != nil {
+		return err
+	}
+	return in.configureWith(bootstrapFlag, properties)
+}
+
+// configureWith is like configure with the given client properties.
+func (in *invocation) configureWith(
+	bootstrapFlag string, properties map[string]string, extra ...cmdline.Property,
+) error {
+	if in.has(bootstrapFlag) && in.value(bootstrapFlag) == "" {
+		// An unset shell variable must not select the default address, where another cluster may run.
+		return usagef("Option %s requires an argument", bootstrapFlag)
+	}
+	in.conn = cmdline.NewConnectionTo(in.env, in.value(bootstrapFlag), properties, extra...)
+	_, err := in.conn.Options()
+	return err
+}
+
+// propertiesFile returns the properties in the file that a flag names. The map is empty if the flag is absent.
+func (in *invocation) propertiesFile(flagName string) (map[string]string, error) {
+	if !in.has(flagName) {
+		return map[string]string{}, nil
+	}
+	return cmdline.ReadClientProperties(in.value(flagName))
+}
+
+// dial calls newClient until the cluster responds or default.api.timeout.ms has passed. Health checks and init
+// containers rely on this wait, because they often start before the broker does. The client is closed when the script
+// ends.
+func (in *invocation) dial(
+	ctx context.Context, newClient func(context.Context) (*kgo.Client, error),
+) (*kgo.Client, error) {
+	timeout, err := in.conn.APITimeout()
+	if err != nil {
+		return nil, err
+	}
+	waitCtx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var lastErr error
+	for attempt := 0; ; attempt++ {
+		kafkaClient, err := newClient(waitCtx)
+		switch {
+		case err == nil:
+			in.cleanups = append(in.cleanups, kafkaClient.Close)
+			return kafkaClient, nil
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case waitCtx.Err() != nil:
+			return nil, &exception{
+				class:   exceptionClass(kerr.RequestTimedOut),
+				message: "Timed out waiting for a node assignment.",
+				cause:   lastErr,
+			}
+		case !isTransient(err):
+			return nil, err
+		case lastErr == nil:
+			in.warnf("WARN %v; retrying for up to %v", err, timeout)
+		}
+		lastErr = err
+		_ = pause.For(waitCtx, retryDelays.Delay(attempt)) // The next attempt notices the end of waitCtx.
+	}
+}
+
+// isTransient reports whether a connection error may go away when the broker has started.
+func isTransient(err error) bool {
+	return errors.As(err, new(*net.OpError)) || errors.Is(err, io.EOF) || kerr.IsRetriable(err)
+}

@@ -1,0 +1,143 @@
+package kafkascripts
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client"
+)
+
+// exitCode is an error that ends a script with that exit code and without further output.
+type exitCode int
+
+func (c exitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
+
+// usageError is an error in the command line. Its report points to --help.
+type usageError struct{ message string }
+
+func (e usageError) Error() string { return e.message }
+
+// usagef returns a usageError. Kafka's tools exit with code 1 after such an error, as after any other.
+func usagef(format string, args ...any) error { return usageError{fmt.Sprintf(format, args...)} }
+
+// exception is an error that Kafka's tool reports as a Java exception. Its text is Kafka's, so it may be a sentence.
+type exception struct {
+	// class is the qualified name of the Java class, or empty if the tool prints only the message.
+	class   string
+	message string
+	cause   error
+}
+
+func (e *exception) Error() string { return e.message }
+func (e *exception) Unwrap() error { return e.cause }
+
+// failf returns an error with one of Kafka's messages.
+func failf(format string, args ...any) error {
+	return &exception{message: fmt.Sprintf(format, args...)}
+}
+
+// illegalArgumentf returns an error that corresponds to Java's IllegalArgumentException.
+func illegalArgumentf(format string, args ...any) error {
+	return &exception{class: "java.lang.IllegalArgumentException", message: fmt.Sprintf(format, args...)}
+}
+
+// responseError returns the error for the code and message of a response, or nil if the code is 0.
+func responseError(code int16, message *string) error {
+	if message == nil {
+		message = new(string)
+	}
+	return client.ExplainError(kerr.ErrorForCode(code), *message)
+}
+
+// javaMessage returns the result of getMessage for the exception that Kafka's client throws in place of err.
+func javaMessage(err error) string { return asException(err).message }
+
+// javaString returns the result of toString for the exception that Kafka's client throws in place of err: the class
+// name and the message. It is also the message of an ExecutionException that wraps the exception.
+func javaString(err error) string {
+	e := asException(err)
+	if e.class == "" {
+		return e.message
+	}
+	return e.class + ": " + e.message
+}
+
+func asException(err error) *exception {
+	if e, ok := errors.AsType[*exception](err); ok {
+		return e
+	}
+	code, ok := errors.AsType[*kerr.Error](err)
+	if !ok {
+		return &exception{message: err.Error()}
+	}
+	e := &exception{class: exceptionClass(code), message: code.Description}
+	if explained, ok := errors.AsType[*client.KafkaError](err); ok {
+		e.message = cmp.Or(explained.BrokerMessage, e.message)
+	}
+	return e
+}
+
+// exceptionClass returns the Java class for an error code, as in org.apache.kafka.common.protocol.Errors.
+func exceptionClass(code *kerr.Error) string {
+	const prefix = "org.apache.kafka.common.errors."
+	if name, ok := irregularExceptions[code.Message]; ok {
+		return prefix + name + "Exception"
+	}
+	name := strings.Replace(code.Message, "AUTHORIZATION_FAILED", "AUTHORIZATION", 1)
+	var class strings.Builder
+	for word := range strings.SplitSeq(name, "_") {
+		if word != "EXCEPTION" && word != "ERROR" {
+			class.WriteString(word[:1] + strings.ToLower(word[1:]))
+		}
+	}
+	return prefix + class.String() + "Exception"
+}
+
+// irregularExceptions lists the error codes whose Java class cannot be derived from the name of the code.
+var irregularExceptions = map[string]string{
+	"CORRUPT_MESSAGE":              "CorruptRecord",
+	"INVALID_CONFIG":               "InvalidConfiguration",
+	"MESSAGE_TOO_LARGE":            "RecordTooLarge",
+	"NON_EMPTY_GROUP":              "GroupNotEmpty",
+	"OUT_OF_ORDER_SEQUENCE_NUMBER": "OutOfOrderSequence",
+	"RECORD_LIST_TOO_LARGE":        "RecordBatchTooLarge",
+	"REQUEST_TIMED_OUT":            "Timeout",
+	"SASL_AUTHENTICATION_FAILED":   "SaslAuthentication",
+	"TOPIC_ALREADY_EXISTS":         "TopicExists",
+}
+
+// report writes the error of a script to standard error, and returns the exit code.
+func (in *invocation) report(ctx context.Context, err error) int {
+	if code, ok := errors.AsType[exitCode](err); ok {
+		return int(code)
+	}
+	switch {
+	case err == nil:
+		return cmdline.ExitOK
+	case ctx.Err() != nil && errors.Is(err, context.Canceled):
+		return cmdline.ExitInterrupted
+	}
+	if in.conn != nil {
+		err = in.conn.Explain(err)
+	}
+	in.warnf("%s", javaString(err))
+	if hint, ok := cmdline.Hint(err); ok {
+		in.warnf("  hint: %s", scriptFlags.Replace(hint))
+	} else if errors.As(err, new(usageError)) {
+		in.warnf("  hint: '%s --help' lists the options", in.script.name)
+	}
+	return cmdline.ExitFailure
+}
+
+// scriptFlags rewrites the flags of moldau commands in the hints of package cmdline.
+var scriptFlags = strings.NewReplacer(
+	"with -b host:port or $"+cmdline.BrokersVariable, "with --bootstrap-server",
+	"with -b", "with --bootstrap-server",
+	"-X ", "the client property ",
+)

@@ -1,0 +1,5 @@
+package kafkascripts
+
+func getOffsetsScript() script {
+	return script{name: "kafka-get-offsets", equivalent: "moldau topics offsets"}
+}

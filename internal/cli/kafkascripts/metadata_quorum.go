@@ -1,0 +1,5 @@
+package kafkascripts
+
+func metadataQuorumScript() script {
+	return script{name: "kafka-metadata-quorum", equivalent: "moldau quorum"}
+}

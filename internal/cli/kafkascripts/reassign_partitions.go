@@ -1,0 +1,5 @@
+package kafkascripts
+
+func reassignPartitionsScript() script {
+	return script{name: "kafka-reassign-partitions", equivalent: "moldau partitions"}
+}

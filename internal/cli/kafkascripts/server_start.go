@@ -1,0 +1,5 @@
+package kafkascripts
+
+func serverStartScript() script {
+	return script{name: "kafka-server-start", equivalent: "moldau start"}
+}

@@ -1,0 +1,5 @@
+package kafkascripts
+
+func storageScript() script {
+	return script{name: "kafka-storage", equivalent: "moldau format"}
+}
