@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -292,7 +293,13 @@ func (s *sharedServer) formatLogDirs(ctx context.Context) error {
 
 // probe returns accessors for the node's internal state, which are passed to the hook nodehooks.Hooks.OnReady.
 func (s *sharedServer) probe() nodehooks.Probe {
+	advertised := s.listeners.Resolve(s.static.Broker.AdvertisedListeners)
+	for i, l := range advertised {
+		advertised[i].Host = l.HostFor(netip.IPv6Loopback())
+	}
 	return nodehooks.Probe{
+		Config:     s.static.Broker,
+		Listeners:  advertised,
 		ServiceURL: s.gateway.ServiceURL,
 		AuthorizationDenials: func() int64 {
 			_, _, denied := s.authorizer.Stats()

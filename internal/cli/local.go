@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -30,13 +31,14 @@ func newLocal(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "local",
 		Short: "Run a test cluster on this machine",
-		Long: `Run a test cluster on this machine. By default it has three nodes, each in its own process. To try
-out failover, kill a node. Press Enter to restart it.
+		Long: `Run a test cluster on this machine. By default it has three nodes, each in its own process. To test
+failover, type a node's ID and Enter, which kills the node. Press Enter to restart it.
 
-Each node has a directory under --dir with its server.properties, data and log. Run the same command
-again to restart the cluster. A node whose data was deleted rejoins the cluster as an empty node.`,
+Each node has a directory under --dir with its server.properties, data, log and pid file. Run the
+same command again to restart the cluster. A node whose data was deleted rejoins as an empty node.`,
 		Example: `  moldau cluster local
-  moldau cluster local --nodes 5 --dir /tmp/five --port 19092`,
+  moldau cluster local --nodes 5 --dir /tmp/five --port 19092
+  kill -9 $(cat moldau-cluster/node-3/pid)       # crash node 3 from another terminal`,
 		Args: cmdline.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if l.count < 1 || l.count > maxLocalNodes {
@@ -93,6 +95,7 @@ type localNode struct {
 
 func (n *localNode) configFile() string { return filepath.Join(n.dir, "server.properties") }
 func (n *localNode) logFile() string    { return filepath.Join(n.dir, "log") }
+func (n *localNode) pidFile() string    { return filepath.Join(n.dir, "pid") }
 
 // isDown reports whether the node's process has exited or was never started.
 func (n *localNode) isDown() bool {
@@ -125,11 +128,11 @@ func (l *localCluster) run(ctx context.Context) error {
 	if err := l.printOverview(); err != nil {
 		return err
 	}
-	enter := make(chan struct{})
+	input := make(chan string)
 	// A read from a terminal cannot be interrupted, so this goroutine runs until the process exits.
 	go func() {
 		for lines := bufio.NewScanner(l.env.In); lines.Scan(); {
-			enter <- struct{}{}
+			input <- strings.TrimSpace(lines.Text())
 		}
 	}()
 	for {
@@ -138,14 +141,26 @@ func (l *localCluster) run(ctx context.Context) error {
 			l.env.Notef("Stopping; the data stays in %s", l.dir)
 			return nil
 		case n := <-ended:
-			l.env.Notef("Node %d exited: %v. Press Enter to restart it, or run in another shell: moldau start %s",
-				n.id, n.cmd.ProcessState, n.configFile())
-		case <-enter:
-			if err := l.start(ctx, ended); err != nil {
+			l.env.Notef("Node %d exited: %v. Press Enter to restart it, or run in another terminal:\n  %s start %s",
+				n.id, n.cmd.ProcessState, programName(os.Args[0]), human.ShellQuote(n.configFile()))
+		case line := <-input:
+			if err := l.handleInput(ctx, line, ended); err != nil {
 				l.env.Report(err)
 			}
 		}
 	}
+}
+
+// handleInput kills the node whose ID is in line. An empty line restarts the nodes that are down.
+func (l *localCluster) handleInput(ctx context.Context, line string, ended chan<- *localNode) error {
+	if line != "" {
+		return l.kill(line)
+	}
+	if err := l.start(ctx, ended); err != nil {
+		return err
+	}
+	l.env.Notef("All nodes are running")
+	return nil
 }
 
 // loadNodes loads the nodes that an earlier run created.
@@ -212,14 +227,10 @@ func (l *localCluster) create(ctx context.Context) error {
 		initial = append(initial, fmt.Sprintf("%d@%s:%v", id, controller, kafka.NewUUID()))
 		port += localPortStep
 	}
-	var addresses []string
-	for _, n := range l.nodes {
-		addresses = append(addresses, n.kafkaAddr)
-	}
 	if err := os.MkdirAll(l.dir, 0o750); err != nil {
 		return err
 	}
-	err := os.WriteFile(l.clientFile(), []byte("bootstrap.servers="+strings.Join(addresses, ",")+"\n"), 0o600)
+	err := os.WriteFile(l.clientFile(), []byte("bootstrap.servers="+l.bootstrapServers()+"\n"), 0o600)
 	if err != nil {
 		return err
 	}
@@ -240,6 +251,15 @@ func (l *localCluster) create(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// bootstrapServers returns the client addresses of all nodes, separated by commas.
+func (l *localCluster) bootstrapServers() string {
+	var addresses []string
+	for _, n := range l.nodes {
+		addresses = append(addresses, n.kafkaAddr)
+	}
+	return strings.Join(addresses, ",")
 }
 
 // clientFile returns the path of the client properties file for the cluster.
@@ -363,12 +383,15 @@ func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	}
 	exited := make(chan struct{})
 	n.cmd, n.exited = cmd, exited
+	err = os.WriteFile(n.pidFile(), fmt.Appendln(nil, cmd.Process.Pid), 0o600)
 	go func() {
 		_ = cmd.Wait() // Ignore the error from Wait, because the exit status is available in cmd.ProcessState.
+		// Remove the file, because the system may give the ID to another process. The user may have deleted it already.
+		_ = os.Remove(n.pidFile())
 		close(exited)
 		ended <- n
 	}()
-	return nil
+	return err
 }
 
 func (n *localNode) awaitReady(ctx context.Context) error {
@@ -395,22 +418,48 @@ func (n *localNode) awaitReady(ctx context.Context) error {
 	}
 }
 
-// printOverview prints the addresses of the nodes and some commands to try.
+// printOverview prints the addresses of the nodes and the steps of a failover test.
 func (l *localCluster) printOverview() error {
-	table := cmdline.NewTable(l.env, ">NODE", "KAFKA", "METRICS", ">PID", "DIRECTORY")
+	env := l.env
+	err := env.Printf("%s is %s with %s in %s\n", env.Bold("Moldau "+newVersions().Moldau), env.Good("ready"),
+		human.Count(len(l.nodes), "node"), l.dir)
+	if err != nil {
+		return err
+	}
+	table := cmdline.NewTable(env, "NODE", "KAFKA", "CONSOLE", ">PID")
 	for _, n := range l.nodes {
-		table.Row(n.id, n.kafkaAddr, "http://"+n.httpAddr+"/metrics", n.cmd.Process.Pid, n.dir)
+		table.Row(n.id, env.Key(n.kafkaAddr), env.Key("http://"+n.httpAddr), n.cmd.Process.Pid)
 	}
 	if err := table.Write(); err != nil {
 		return err
 	}
+	if l.nodes[0].kafkaAddr != fmt.Sprint("localhost:", defaultPort) {
+		err := env.Printf("\n%s", env.Warn(fmt.Sprintf(
+			"This cluster does not use port %d. Commands reach it only with the export below, or with -b.", defaultPort)))
+		if err != nil {
+			return err
+		}
+	}
 	last := l.nodes[len(l.nodes)-1]
-	return l.env.Printf(`
-In another shell:
-  export %s=%s
-  moldau cluster status
-  kill -9 %d    # then check the status again; press Enter here to restart the node
-Press Ctrl-C to stop all nodes.`, cmdline.ConfigVariable, l.clientFile(), last.cmd.Process.Pid)
+	return env.Printf(`
+Try it in another terminal:
+  export %[1]s=%[2]s
+  %[3]s topics create demo -p 6
+  %[3]s cluster status
+
+To test failover, type %[4]d and Enter here, which kills node %[4]d. Then check the status again.
+Press Enter to restart the node. Press Ctrl-C to stop all nodes.`,
+		cmdline.BrokersVariable, l.bootstrapServers(), programName(os.Args[0]), last.id)
+}
+
+// kill ends the process of the node with the given ID with SIGKILL, as in a crash.
+func (l *localCluster) kill(id string) error {
+	i := slices.IndexFunc(l.nodes, func(n *localNode) bool { return strconv.Itoa(n.id) == id })
+	if i < 0 || l.nodes[i].isDown() {
+		return cmdline.WithHint(fmt.Errorf("%q is not the ID of a running node", id),
+			"type the ID of a node to kill it, or only Enter to restart the stopped nodes")
+	}
+	return l.nodes[i].cmd.Process.Kill()
 }
 
 // stop sends SIGTERM to all running nodes and waits for them to exit.

@@ -29,6 +29,11 @@ func (l *logFlags) addFlags(cmd *cobra.Command) {
 		[]string{"trace", "debug", "info", "warn", "error", "fatal"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
+// isSet reports whether the user has chosen a log format or a log level.
+func (l *logFlags) isSet(cmd *cobra.Command, getenv func(string) string) bool {
+	return cmd.Flags().Changed("log-format") || l.level != "" || getenv(logLevelVariable) != ""
+}
+
 // newLogger returns a logger that writes to w, and the variable through which its level can be changed.
 func (l *logFlags) newLogger(w io.Writer, getenv func(string) string) (*slog.Logger, *slog.LevelVar, error) {
 	level := new(slog.LevelVar)

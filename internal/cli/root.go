@@ -65,7 +65,7 @@ func Execute(ctx context.Context, env *cmdline.Env, args []string) int {
 	if len(args) > 0 && args[0] == "start" {
 		// For 'moldau start', construct only that cobra command. Constructing all commands would increase a node's
 		// startup time by about 10%.
-		addCommands = func(root *cobra.Command, _ *cmdline.Env) { addToGroup(root, groupNode, newStart()) }
+		addCommands = func(root *cobra.Command, _ *cmdline.Env) { addToGroup(root, groupNode, newStart(env)) }
 	}
 	root := newRoot(env, addCommands)
 	root.SetArgs(args)
@@ -162,7 +162,7 @@ The exit code is 0 on success, 1 if any operation failed, 2 for a usage error
 }
 
 func addAllCommands(root *cobra.Command, env *cmdline.Env) {
-	addToGroup(root, groupNode, newStart(), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
+	addToGroup(root, groupNode, newStart(env), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
 	addServices(root, env)
 	addToGroup(root, groupData, records.New(env)...)
 	addToGroup(root, groupCluster, withExtraSubcommands(env, admin.New(env))...)

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -21,7 +22,10 @@ import (
 // start.
 const shutdownTimeout = 5 * time.Minute
 
-func newStart() *cobra.Command {
+// slowStart is the time after which a node that is not ready yet shows its log on a terminal.
+const slowStart = 3 * time.Second
+
+func newStart(env *cmdline.Env) *cobra.Command {
 	var overrides []string
 	var port uint16
 	var log logFlags
@@ -44,7 +48,9 @@ With a file, the node reads Kafka's settings from it. KAFKA_* environment
 variables take precedence over the file, and --override takes precedence over
 both.
 
-The node logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
+The node logs to standard error. On a terminal, it prints a summary and logs only
+warnings and errors, unless --log-level or --log-format is set. SIGTERM, SIGINT
+and SIGHUP stop it cleanly.`,
 		Example: `  moldau start
   moldau start --port 9192                       # a second node on the same machine
   moldau start server.properties --override log.dirs=/var/lib/moldau`,
@@ -54,12 +60,16 @@ The node logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
 			if err != nil {
 				return err
 			}
+			hooks := nodehooks.Hooks{Services: services()}
+			if env.OutIsTerminal() && env.ErrIsTerminal() && !log.isSet(cmd, os.Getenv) {
+				hooks.OnReady = replaceLogWithSummary(env, level)
+			}
 			cfg := broker.Config{
 				Overrides: overrides,
 				Environ:   os.Environ(),
 				Logger:    logger,
 				LogLevel:  level,
-				Internal:  nodehooks.Hooks{Services: services()},
+				Internal:  hooks,
 			}
 			if len(args) == 1 {
 				cfg.File = args[0]
@@ -85,6 +95,27 @@ The node logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
 	log.addFlags(cmd)
 	addOverrides(cmd, &overrides)
 	return cmd
+}
+
+// replaceLogWithSummary hides the log below the level warn, and returns a function that prints the summary when the
+// node is ready. A slow start shows its log until then, because the log explains what the node is waiting for.
+func replaceLogWithSummary(env *cmdline.Env, level *slog.LevelVar) (onReady func(nodehooks.Probe)) {
+	began := time.Now()
+	level.Set(slog.LevelWarn)
+	shown := make(chan struct{})
+	slow := time.AfterFunc(slowStart, func() {
+		defer close(shown)
+		env.Notef("The node is still starting. Its log follows until it is ready.")
+		level.Set(slog.LevelInfo)
+	})
+	return func(node nodehooks.Probe) {
+		if !slow.Stop() {
+			<-shown
+			level.Set(slog.LevelWarn)
+		}
+		summary := startSummary{env: env, program: programName(os.Args[0]), node: node, took: time.Since(began)}
+		_ = summary.print() // A terminal that cannot be written to is no reason to stop the node.
+	}
 }
 
 // addOverrides adds the flag -o, --override to a command that reads a node's configuration.

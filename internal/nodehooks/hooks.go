@@ -2,6 +2,7 @@ package nodehooks
 
 import (
 	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -17,8 +18,12 @@ type Hooks struct {
 	OnReady func(Probe)
 }
 
-// Probe gives tests access to a running node. Its functions are safe for concurrent use.
+// Probe gives the command line and tests access to a running node. Its functions are safe for concurrent use.
 type Probe struct {
+	// Config holds the node's static settings. It must not be modified.
+	Config *config.Broker
+	// Listeners are the advertised listeners, with the ports that are in use, as a client on this machine sees them.
+	Listeners []config.Listener
 	// ServiceURL returns the URL of a service's own port, or "" if the service has none.
 	ServiceURL func(service.Name) string
 	// AuthorizationDenials returns the number of operations that the authorizer has denied.
