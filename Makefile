@@ -21,6 +21,7 @@ BINARY    := -binary $(CURDIR)/bin/moldau
 .PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
   console-bench man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster cluster-secured sasl \
   hostile soak bench-micro clients clean
+.PHONY: docs-test
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -43,6 +44,9 @@ race: ## run the tests with the race detector; add MOLDAU_TESTS=full for the ful
 
 e2e: build ## test the binary as a process, with short runs of the crash, hostile and soak tests (needs only Go)
 	$(E2E) -timeout 20m ./test/e2e/process ./test/faults/crash ./test/faults/hostile ./test/faults/soak $(BINARY)
+
+docs-test: build ## run the commands in the documentation, or in one PAGE, and check their output (Linux, iproute2, curl, jq)
+	$(E2E) -timeout 30m ./test/e2e/docs $(if $(PAGE),-v -run 'TestPages/$(PAGE)') $(BINARY)
 
 nightly: ## run every target that .ci/run leaves out, or those in TARGETS; a skipped test is a failure
 	.ci/nightly $(TARGETS)

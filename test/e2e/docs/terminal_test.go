@@ -1,0 +1,142 @@
+//go:build e2e && linux
+
+package docs
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// shellSetup defines the function that runs a block. The block is sourced, so its variables and its working directory
+// persist. The function then prints the exit status as an escape sequence. Status 141 is SIGPIPE, which a command
+// receives in a pipeline that ends with head.
+const shellSetup = `
+set -o pipefail
+trap : INT
+run_block() {
+	trap 'block_status=$?; [ $block_status = 141 ] || return $block_status 2>/dev/null' ERR
+	source "$1"
+}
+report_status() {
+	printf '\033]status;%d\a' $(($? == 141 ? 0 : $?))
+	trap - ERR
+}
+`
+
+var (
+	statusSequence = regexp.MustCompile(`\x1b\]status;(\d+)\a`)
+	escapeSequence = regexp.MustCompile(`\x1b\[[0-9;?]*[A-Za-z]|\x1b\][^\a\x1b]*(\a|\x1b\\)`)
+	overwritten    = regexp.MustCompile(`(?m)^.*\r`)
+)
+
+// A terminal is a shell on a pseudo-terminal. The shell reads its commands from a pipe, so it prints no prompts, and
+// the commands can read the keyboard.
+type terminal struct {
+	t        *testing.T
+	keyboard io.Writer
+	commands io.Writer
+	screen   string // The file that receives all output.
+	start    int    // The position in screen at which the output of the current step starts.
+}
+
+// openTerminal starts a shell. The command line in prefix, if there is one, moves the shell to another host. The shell
+// ends with the PID namespace.
+func openTerminal(t *testing.T, name string, prefix ...string) *terminal {
+	master, slave := openPseudoTerminal(t)
+	defer slave.Close()
+	script, commands, err := os.Pipe()
+	check(t, err)
+	defer script.Close()
+	screen, err := os.Create(filepath.Join(terminalsDir, name))
+	check(t, err)
+
+	args := append(prefix, "bash", "/dev/fd/3")
+	shell := exec.Command(args[0], args[1:]...)
+	shell.Stdin, shell.Stdout, shell.Stderr = slave, slave, slave
+	shell.ExtraFiles = []*os.File{script}
+	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	check(t, shell.Start())
+	go io.Copy(screen, master) //nolint:errcheck // The copy ends with an error when the shell exits.
+
+	_, err = io.WriteString(commands, shellSetup)
+	check(t, err)
+	return &terminal{t: t, keyboard: master, commands: commands, screen: screen.Name()}
+}
+
+func openPseudoTerminal(t *testing.T) (master, slave *os.File) {
+	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	check(t, err)
+	fd := int(master.Fd())
+	check(t, unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0))
+	check(t, unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: 50, Col: 120}))
+	modes, err := unix.IoctlGetTermios(fd, unix.TCGETS)
+	check(t, err)
+	modes.Lflag &^= unix.ECHO
+	check(t, unix.IoctlSetTermios(fd, unix.TCSETS, modes))
+	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
+	check(t, err)
+	slave, err = os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
+	check(t, err)
+	return master, slave
+}
+
+// run starts a block of commands and does not wait for it.
+func (term *terminal) run(block string) {
+	term.clear()
+	_, err := fmt.Fprintf(term.commands, "run_block %s; report_status\n", writeTemp(term.t, block))
+	check(term.t, err)
+}
+
+func (term *terminal) press(key string) {
+	term.clear()
+	_, err := io.WriteString(term.keyboard, key)
+	check(term.t, err)
+}
+
+// clear makes read ignore the output so far.
+func (term *terminal) clear() {
+	info, err := os.Stat(term.screen)
+	check(term.t, err)
+	term.start = int(info.Size())
+}
+
+// A result is the state of the commands in a terminal.
+type result struct {
+	output string // The visible text.
+	ended  bool
+	status int
+}
+
+// read returns what has happened since the last call of run, press or clear.
+func (term *terminal) read() result {
+	screen, err := os.ReadFile(term.screen)
+	check(term.t, err)
+	text := strings.ReplaceAll(string(screen[term.start:]), "\r\n", "\n")
+	r := result{output: overwritten.ReplaceAllString(escapeSequence.ReplaceAllString(text, ""), "")}
+	if m := statusSequence.FindStringSubmatch(text); m != nil {
+		r.ended = true
+		r.status, err = strconv.Atoi(m[1])
+		check(term.t, err)
+	}
+	return r
+}
+
+// writeTemp writes text to a new file and returns its path.
+func writeTemp(t *testing.T, text string) string {
+	file, err := os.CreateTemp(blocksDir, "")
+	check(t, err)
+	_, err = file.WriteString(text)
+	check(t, err)
+	check(t, file.Close())
+	return file.Name()
+}
