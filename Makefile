@@ -117,6 +117,32 @@ console-bench: build $(UI)/node_modules ## measure the console with 10,000 parti
 man: ## write manual pages and shell completions to bin/share
 	$(GO) run ./internal/cli/manual bin/share
 
+# The container image is built from Debian's packages, so it is left out on systems without APT.
+FORMATS ?= archive deb rpm $(if $(shell command -v apt-get),image)
+
+.PHONY: dist dist-test vulncheck lint-workflows
+
+dist: ## write the release files for PLATFORMS to dist/; FORMATS selects from archive, deb, rpm and image
+	cd tools && $(GO) build -trimpath -o ../bin/dist ./dist
+	bin/dist -platforms '$(PLATFORMS)' -formats '$(FORMATS)' -ldflags '$(LINKFLAGS)'
+
+dist-test: ## install the packages under systemd, and run the image and compose.yaml (root on Debian; see CONTRIBUTING.md)
+	cd tools && $(GO) test -trimpath ./dist
+	$(MAKE) dist PLATFORMS=linux/$$($(GO) env GOARCH)
+	$(E2E) -timeout 20m ./test/e2e/dist -dist $(CURDIR)/dist
+
+bin/govulncheck: tools/go.mod
+	cd tools && $(GO) build -o ../$@ golang.org/x/vuln/cmd/govulncheck
+
+vulncheck: bin/govulncheck ## report known vulnerabilities in the code that Moldau calls (needs the internet)
+	bin/govulncheck ./...
+
+bin/actionlint: tools/go.mod
+	cd tools && $(GO) build -o ../$@ github.com/rhysd/actionlint/cmd/actionlint
+
+lint-workflows: bin/actionlint ## check the GitHub workflows
+	bin/actionlint .github/workflows/*.yml
+
 # Source files differ by operating system but not by architecture, so one macOS target is enough to vet the tests.
 cross: ## compile for every platform in PLATFORMS
 	@for p in $(PLATFORMS); do \
@@ -202,4 +228,4 @@ clients: build $(NEEDJARS) ## test real Kafka clients; writes docs/reference/cli
 	test/interop/clients/run report bin/clients/moldau bin/clients/kafka >docs/reference/clients.md; exit $$status
 
 clean: ## remove the build output
-	rm -rf bin
+	rm -rf bin dist
