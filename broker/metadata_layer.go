@@ -150,8 +150,8 @@ func (m *metadataLayer) followACLs(delta *metadata.Delta, image *metadata.Image)
 // loadACLs completes the authorizer's initial load on a broker that has caught up with the metadata. It fails if the
 // cluster has ACLs that this broker would not enforce, unless authorizer.class.name is explicitly empty.
 //
-// Differs from Kafka: a Kafka broker without authorizer.class.name starts in a cluster that has ACLs, and allows
-// everything.
+// Differs from Kafka: a broker without authorizer.class.name refuses to start in a cluster that has ACLs, unless the
+// key is explicitly empty. A Kafka broker starts and allows everything.
 func (m *metadataLayer) loadACLs(ctx context.Context) error {
 	static := m.shared.static
 	if static.Broker.HasAuthorizer {

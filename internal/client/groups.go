@@ -197,7 +197,8 @@ func (g *Group) listingSize() (size int64) {
 // assignments of classic groups. The coordinator does not validate these assignments, so a malicious group leader could
 // assign 250,000 nonexistent partitions, and listing them would take gigabytes.
 //
-// Differs from Kafka: Kafka's tools and Confluent's REST proxy list all such partitions.
+// Differs from Kafka: the tools, the console and the REST proxy omit nonexistent partitions from the assignments of
+// classic groups. Kafka's tools and Confluent's REST proxy list all such partitions.
 func (d *groupDescriber) dropUnknownPartitions(ctx context.Context, groups []*Group) error {
 	if len(groups) == 0 {
 		return nil

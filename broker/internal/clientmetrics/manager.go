@@ -78,8 +78,8 @@ func (m *Manager) Enabled() bool {
 // THROTTLING_QUOTA_EXCEEDED if the push interval has not passed, and INVALID_REQUEST if the instance ID belongs to
 // another user.
 //
-// Differs from Kafka: the broker requests cumulative sums instead of deltas. Prometheus accepts only cumulative sums,
-// and they stay correct when a push is lost or the client switches brokers.
+// Differs from Kafka: the broker asks clients for cumulative sums instead of deltas. Prometheus accepts only cumulative
+// sums, and they stay correct when a push is lost or the client switches brokers.
 func (m *Manager) Subscribe(c Client) (*kmsg.GetTelemetrySubscriptionsResponse, error) {
 	if c.InstanceID.IsZero() {
 		c.InstanceID = kafka.NewUUID()

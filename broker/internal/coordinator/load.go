@@ -122,8 +122,8 @@ func (p *partition[S, R]) lifecycleLogLevel() slog.Level {
 
 // handleLoadFailure handles a failed load, which leaves the partition without a coordinator.
 //
-// Differs from Kafka: the load is retried unless another broker has become the leader. In Kafka the groups stay
-// unavailable until the next leader election, which never happens on a single broker.
+// Differs from Kafka: if a coordinator fails to load its partition, it retries unless another broker has become the
+// leader. In Kafka the groups stay unavailable until the next leader election, which never happens on a single broker.
 func (p *partition[S, R]) handleLoadFailure(now time.Time, err error) {
 	p.state = failed
 	if isNotLeaderError(err) {

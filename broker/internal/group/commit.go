@@ -15,7 +15,8 @@ import (
 //
 // If a request lists a partition more than once, the last entry wins, so at most one record per partition is stored.
 //
-// Differs from Kafka: Kafka stores a record for each entry of an offset commit, including duplicates.
+// Differs from Kafka: if an offset commit lists a partition more than once, only the last entry is stored. Kafka stores
+// a record for each entry.
 type commit struct {
 	group       string
 	maxMetadata int

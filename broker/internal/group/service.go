@@ -119,8 +119,8 @@ func (s *Service) PartitionOf(id string) kafka.TopicPartition { return s.runtime
 // maxProtocols limits the protocols of one member. Clients send one protocol per assignor, and the group compares them
 // with those of all other members.
 //
-// Differs from Kafka: Kafka does not limit the protocols in a JoinGroup request, so a million of them stall its
-// coordinator.
+// Differs from Kafka: the number of protocols in a JoinGroup request is limited. Kafka has no limit, so a million of
+// them stall its coordinator.
 const maxProtocols = 100
 
 // JoinGroup handles a JoinGroup request. It returns when the join phase of the rebalance has ended.

@@ -168,7 +168,8 @@ func (s *Service) newCommit(group string) *commit {
 // store runs op, which writes the offset commit c. It returns INVALID_COMMIT_OFFSET_SIZE if the commit does not fit in
 // one batch of __consumer_offsets.
 //
-// Differs from Kafka: Kafka returns UNKNOWN_SERVER_ERROR for an offset commit that does not fit in one batch.
+// Differs from Kafka: an offset commit that does not fit in one batch fails with INVALID_COMMIT_OFFSET_SIZE. Kafka
+// returns UNKNOWN_SERVER_ERROR.
 func (s *Service) store(ctx context.Context, c *commit, op func(*Shard, now) (result, error)) error {
 	if c.isTooLarge() {
 		s.opts.Logger.Warn("Rejected an offset commit that exceeds the maximum batch size",

@@ -27,8 +27,8 @@ const (
 // read its response.
 //
 // Differs from Kafka: a connection with a request in progress, such as a JoinGroup that waits for a slow rebalance,
-// does not count as idle. If its client disconnects in the meantime, the sweeper closes the connection and cancels the
-// request's context.
+// does not count as idle for connections.max.idle.ms. If its client disconnects in the meantime, the request is
+// canceled.
 func (s *Server) sweepIdle() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()

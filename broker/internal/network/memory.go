@@ -13,8 +13,8 @@ import (
 // additional eighth of the limit, so that large frames cannot starve them. One partially received frame at a time may
 // exceed the limit, because partial frames could otherwise deadlock.
 //
-// Differs from Kafka: Kafka charges the announced size, so a few clients that announce large frames and send nothing
-// can block all other clients.
+// Differs from Kafka: queued.max.request.bytes counts the bytes of a request as they arrive. Kafka counts the announced
+// size, so a few clients that announce large requests and send nothing can block all other clients.
 type requestMemory struct {
 	// onPressure is called when request memory becomes exhausted, that is, when the first connection starts to wait for
 	// it. It is called with mu held.

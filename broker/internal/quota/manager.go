@@ -106,8 +106,8 @@ func (m *Manager) FetchMaxBytes(c rate.Client) int {
 // the sizes in bytes of the records and of the rest of the response. If the response would exceed the quota, it is not
 // charged, and withheld is true to tell the caller not to send the records.
 //
-// Differs from Kafka: a batch that is larger than the quota allows in one response is sent once the client is within
-// its quota. Kafka withholds such a batch forever.
+// Differs from Kafka: a batch that is larger than the fetch quota allows in one response is sent once the client is
+// within its quota. Kafka withholds such a batch forever.
 func (m *Manager) RecordFetch(c rate.Client, records, overhead int) (wait time.Duration, withheld bool) {
 	wait = m.charge(Fetch, c, func(a *account, now time.Time) time.Duration {
 		oversize := float64(records) > a.bound*m.ledgers[Fetch].windows.MinPeriod().Seconds()

@@ -16,7 +16,8 @@ const offlineRetryInterval = time.Second
 // offlinePartitions holds the partitions of this node whose log could not be opened or created, because it is damaged
 // or the disk is full. Requests for them fail with KAFKA_STORAGE_ERROR until a retry succeeds.
 //
-// Differs from Kafka: in Kafka, such partitions stay offline until the broker restarts.
+// Differs from Kafka: a partition whose log cannot be opened or created is retried until it comes online. In Kafka, it
+// stays offline until the broker restarts.
 type offlinePartitions struct {
 	mu sync.Mutex // mu guards partitions. No other lock is acquired while it is held.
 	// partitions holds the offline partitions. The value is true if the partition was newly assigned to this node, so

@@ -103,9 +103,9 @@ func (f *replicaFetcher) close() {
 // fetch sends the next Fetch request unless one is in flight. If all partitions are paused, it schedules the request
 // for when the first of them resumes.
 //
-// Differs from Kafka: if the source broker becomes the leader of another partition, the follower aborts its current
-// long poll to add that partition. Otherwise appends to that partition could remain unacknowledged for up to
-// replica.fetch.wait.max.ms.
+// Differs from Kafka: if the broker that a follower fetches from becomes the leader of another partition, the follower
+// aborts its current long poll to add that partition. Otherwise appends to that partition could remain unacknowledged
+// for up to replica.fetch.wait.max.ms.
 func (f *replicaFetcher) fetch() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -82,8 +82,8 @@ func (r *Replica) leaderThrottle(params FetchParams) *throttle {
 // fetchEndLocked returns the offset up to which a fetch may read. While the replication quota is exceeded, a throttled
 // follower gets no records, unless it is in the ISR and would therefore hold back the high watermark.
 //
-// Differs from Kafka: a follower that is about to join the ISR is not throttled either, because it already holds back
-// the high watermark.
+// Differs from Kafka: replication throttles do not apply to a follower that is about to join the ISR, because it
+// already holds back the high watermark.
 func (r *Replica) fetchEndLocked(params FetchParams, w *FetchPartition) kafka.Offset {
 	end := r.ReadEnd(params.Isolation)
 	if t := r.leaderThrottle(params); t != nil && !r.core.WaitsFor(params.Replica, r.manager.now()) && t.delay() > 0 {

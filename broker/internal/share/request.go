@@ -42,8 +42,8 @@ type Fetch struct {
 	// MaxRecords limits the number of acquired records, and Mode determines whether the limit is strict. With 0 the
 	// request only acknowledges records and updates its session, and returns immediately.
 	//
-	// Differs from Kafka: with a negative MaxRecords, the empty response is sent after MaxWait. Kafka sends it as soon
-	// as records are available, which makes such a client repeat its request in a tight loop.
+	// Differs from Kafka: a ShareFetch request with a negative MaxRecords gets its empty response after MaxWait. Kafka
+	// sends it as soon as records are available, which makes such a client repeat its request in a tight loop.
 	MaxRecords int
 	Mode       AcquireMode
 	// BatchSize is the preferred number of records in each AcquiredRecords range of the response.
@@ -56,9 +56,10 @@ type Fetch struct {
 	// MaxBytes limits the size of the records, except that the first batch is always returned. The value 0 has the same
 	// effect as MaxRecords 0.
 	//
-	// Differs from Kafka: each partition may use all of MaxBytes that the preceding partitions have left, and each
-	// request starts with a different partition. Kafka divides MaxBytes evenly, and so returns less when some
-	// partitions have no records. Kafka also sends the beginning of a batch that does not fit, which no client can use.
+	// Differs from Kafka: in a ShareFetch request, each partition may use all of MaxBytes that the preceding partitions
+	// have left, and each request starts with a different partition. Kafka divides MaxBytes evenly, and so returns less
+	// when some partitions have no records. Kafka also sends the beginning of a batch that does not fit, which no
+	// client can use.
 	MaxBytes  int
 	Forgotten []Partition
 }
@@ -79,7 +80,8 @@ func (f *Fetch) mayAcquire() bool { return f.MaxRecords != 0 && f.MaxBytes != 0 
 // validate returns INVALID_REQUEST if MaxBytes is negative or Mode is unknown. The response reports this error for each
 // partition.
 //
-// Differs from Kafka: Kafka does not check these fields, and returns UNKNOWN_SERVER_ERROR when it fails on them.
+// Differs from Kafka: a ShareFetch request with a negative MaxBytes or an unknown acquire mode results in
+// INVALID_REQUEST. Kafka does not check these fields, and returns UNKNOWN_SERVER_ERROR when it fails on them.
 func (f *Fetch) validate() error {
 	switch {
 	case f.MaxBytes < 0:

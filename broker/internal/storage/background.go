@@ -160,8 +160,8 @@ func (d *logDir) checkRetentionError(l *Log, err error) bool {
 // that have been idle since the previous call, so that the next checkpoint covers them and they need no recovery after
 // a crash. These syncs are cheap because the kernel has usually written the data already.
 //
-// Differs from Kafka: Kafka syncs only at a segment roll and at shutdown, so after a crash it reads every active
-// segment from the start.
+// Differs from Kafka: idle logs are synced in the background, so they need no recovery after a crash. Kafka syncs only
+// at a segment roll and at shutdown, so after a crash it reads every active segment from the start.
 func (d *logDir) checkpointRecoveryPoints() {
 	if d.err() != nil || !d.recoveryPointsChanged.Load() {
 		return

@@ -289,8 +289,8 @@ func (d *logDir) writeLogStartsLocked(truncated *Log) error {
 // after a crash. One write serves all concurrent callers in the log directory. A full disk does not prevent deleting
 // records, so in that case SyncLogStart returns nil and the checkpoint is written once there is space.
 //
-// Differs from Kafka: Kafka checkpoints the offset up to a minute later, so deleted records reappear if it is killed
-// before then.
+// Differs from Kafka: DeleteRecords stores the new log start offset on disk before it responds, unless the disk is
+// full. Kafka checkpoints the offset up to a minute later, so deleted records reappear if it is killed before then.
 func (l *Log) SyncLogStart() error {
 	d := l.dir
 	d.checkpointing.Lock()

@@ -31,7 +31,8 @@ import (
 //
 // The methods must be called from a single goroutine. The Manager may cancel the move at any time.
 //
-// Differs from Kafka: Kafka renames the copy first, and fails to start after a crash between the two renames.
+// Differs from Kafka: a move between log directories renames the original before the copy, so it survives a crash at
+// any step. Kafka renames the copy first, and fails to start after a crash between the two renames.
 type Future struct {
 	manager *Manager
 	log     *Log
@@ -304,8 +305,8 @@ func (d *logDir) retryOrFail(do func() error) {
 // HandleError logs an error from another method of f and reports whether the caller should retry. If the move cannot
 // continue, the future log is deleted. It is kept if the source log has failed, because it may then be the only copy.
 //
-// Differs from Kafka: a move that fills the destination disk is canceled and its space is released immediately. Kafka
-// takes the log directory offline with all its partitions.
+// Differs from Kafka: a move between log directories that fills the destination disk is canceled, and its space is
+// released immediately. Kafka takes the log directory offline with all its partitions.
 func (f *Future) HandleError(err error) bool {
 	logger := f.manager.env.logger.With("partition", f.log.name, "from", f.current.dir.path, "to", f.log.dir.path,
 		"error", err)

@@ -390,7 +390,8 @@ func (m *Manager) addLoadedLog(l *Log) (stale *Log, err error) {
 // can remain if it was deleted while its directory was offline or just before a power failure, and the partition was
 // later created in another directory.
 //
-// Differs from Kafka: Kafka fails to start if a partition has two directories, regardless of the metadata.
+// Differs from Kafka: if a partition is found in two log directories, the node starts if it can tell which copy is
+// stale. Kafka always fails to start.
 func (m *Manager) pickStale(a, b *Log) *Log {
 	switch {
 	case a.isUnused():

@@ -122,8 +122,9 @@ func (m *Manager) addFuture(l, current *Log) *Future {
 // resumeMove handles the future logs of a partition that were found at startup. It keeps at most one. If the partition
 // has a current log, the move continues. Otherwise the future log becomes the current log.
 //
-// Differs from Kafka: at startup, Kafka replaces the current log with a future log in the directory that the metadata
-// assigns, even though the future log may be missing the last records.
+// Differs from Kafka: a move between log directories that a restart interrupted continues from the current log. At
+// startup, Kafka replaces the current log with a future log in the directory that the metadata assigns, even though the
+// future log may be missing the last records.
 func (m *Manager) resumeMove(tp kafka.TopicPartition, topicID, dirID kafka.UUID) error {
 	futures := m.futuresOf(tp)
 	slices.SortFunc(futures, func(a, b *Future) int {

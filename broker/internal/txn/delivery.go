@@ -136,8 +136,8 @@ func (s *Service) completeTransaction(
 // deliverMarkers makes one attempt to send markers to the partition leaders, and returns the partitions that still need
 // a marker.
 //
-// Differs from Kafka: a partition that has seen a newer producer epoch counts as done. In Kafka the transactional ID
-// stays stuck forever.
+// Differs from Kafka: a partition that has seen a newer producer epoch needs no transaction marker, so the transaction
+// completes. In Kafka the transactional ID stays stuck forever.
 func (s *Service) deliverMarkers(ctx context.Context, m Markers) (missing Failures) {
 	image := s.opts.Replicas.Image()
 	byLeader := map[kafka.NodeID][]kafka.TopicPartition{}

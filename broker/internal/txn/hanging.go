@@ -32,7 +32,7 @@ const lateTransactionMargin = 5 * time.Minute
 // scanOpenTransactions periodically scans the partitions that this broker leads for open transactions. It queries the
 // coordinators about any transaction that was also open in the previous scan.
 //
-// Differs from Kafka: the leader ends a hanging transaction, which no coordinator will complete, within
+// Differs from Kafka: a partition leader ends a hanging transaction, which no coordinator will complete, within
 // transaction.abort.timed.out.transaction.cleanup.interval.ms. In Kafka such a transaction blocks read_committed
 // consumers and compaction until an operator aborts it (KIP-664).
 func (s *Service) scanOpenTransactions(ctx context.Context) {

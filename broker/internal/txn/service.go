@@ -155,8 +155,8 @@ func (s *Service) spawn(f func()) {
 // clientWaitTimeout is how long a client's request waits for the markers of the previous transaction. Markers take one
 // round of replication, unless a partition has no leader.
 //
-// Differs from Kafka: Kafka responds with CONCURRENT_TRANSACTIONS immediately, and the client backs off for 20 to 100
-// ms.
+// Differs from Kafka: a request that arrives while the producer's previous transaction is completing waits for it.
+// Kafka responds with CONCURRENT_TRANSACTIONS immediately, and the client backs off for 20 to 100 ms.
 const clientWaitTimeout = time.Second
 
 // InitProducerID assigns a producer ID and epoch to the producer of a transactional ID.

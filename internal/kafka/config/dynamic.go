@@ -17,7 +17,8 @@ func dynamicKey(name string) (*Key, bool) {
 
 // restartRequiredKeys lists the keys that Kafka can update dynamically but Moldau cannot.
 //
-// Differs from Kafka: a dynamic change that would have no effect is rejected.
+// Differs from Kafka: a dynamic change of listeners, listener.security.protocol.map or cordoned.log.dirs is rejected,
+// because it would have no effect.
 var restartRequiredKeys = []string{"listeners", "listener.security.protocol.map", "cordoned.log.dirs"}
 
 // isStartupOnly reports whether name is a moldau.* key, super.users or allow.everyone.if.no.acl.found. These keys are

@@ -162,21 +162,3 @@ func TestDurationConversionAndISOParsing(t *testing.T) {
 		}
 	}
 }
-
-func TestKeyTableRendersAsMarkdown(t *testing.T) {
-	text := brokerDef.Markdown()
-	for _, want := range []string{
-		"| `node.id` | int | (required) | [0,...] | high | read-only | The ID",
-		"| `listeners` | list | `PLAINTEXT://:9092` |", "| `log.dirs` | list | (not set) |",
-	} {
-		if !strings.Contains(text, want) {
-			t.Errorf("the table does not contain %s", want)
-		}
-	}
-	if strings.Contains(text, "unstable.api.versions.enable") {
-		t.Error("the table has internal keys")
-	}
-	if !strings.Contains(topicDef.Markdown(), "| any time |") {
-		t.Error("the topic table does not show the update mode \"any time\"")
-	}
-}

@@ -111,8 +111,8 @@ func parseListener(entry string, protocols map[string]SecurityProtocol) (Listene
 	l := Listener{Name: strings.ToUpper(m[1]), Host: m[2]}
 	port, err := strconv.ParseInt(m[3], 10, 32)
 	if err != nil || port < 0 || port > 65535 {
-		// Differs from Kafka: a port outside the valid range is rejected. Kafka accepts a negative port, and fails to
-		// bind one that is too large.
+		// Differs from Kafka: a listener port outside the valid range is rejected. Kafka accepts a negative port, and
+		// fails to bind one that is too large.
 		return Listener{}, &Error{
 			Reason: "Unable to parse " + entry + " to a broker endpoint: the port must be between 0 and 65535",
 			Hint:   endpointForm,
@@ -164,8 +164,8 @@ func checkPorts(listeners []Listener, list []string) error {
 			return messageError("Each listener must have a different port unless exactly one listener has an IPv4 "+
 				"address and the other IPv6 address, listeners: %s, port: %d", javaString(list), l.Port)
 		case v4+v6 == 1 && names == 1:
-			// Differs from Kafka: an IP address and a host name on the same port are rejected. Kafka accepts them and
-			// then fails to bind.
+			// Differs from Kafka: two listeners with an IP address and a host name on the same port are rejected. Kafka
+			// accepts them and then fails to bind.
 			return messageError("Each listener must have a different port, listeners: %s", javaString(list))
 		}
 	}

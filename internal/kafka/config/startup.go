@@ -10,8 +10,8 @@ import (
 
 // fillAdvertised sets the advertised host of each wildcard listener to the machine's host name.
 //
-// Differs from Kafka: listeners=PLAINTEXT://0.0.0.0:9092 without advertised.listeners is treated like an empty host.
-// Kafka rejects it.
+// Differs from Kafka: a listener on 0.0.0.0 without advertised.listeners advertises the machine's host name, as an
+// empty host does. Kafka rejects it.
 func (b *Broker) fillAdvertised(hostname func() string) {
 	for _, list := range [][]Listener{b.AdvertisedListeners, b.AdvertisedControllerListeners} {
 		for i := range list {

@@ -272,8 +272,8 @@ func ParseClientMatch(match []string) (map[string]*regexp.Regexp, error) {
 		if !ok || expression == "" || strings.Contains(expression, "=") || !slices.Contains(clientMatchKeys, key) {
 			return nil, messageError("Illegal client matching pattern: %s", entry)
 		}
-		// Differs from Kafka: the regular expression may not use lookaround, backreferences, atomic groups or
-		// possessive quantifiers. This guarantees that matching takes linear time.
+		// Differs from Kafka: the match expression of a client metrics subscription may not use lookaround,
+		// backreferences, atomic groups or possessive quantifiers. This guarantees that matching takes linear time.
 		whole, err := saferegexp.CompileJavaFullMatch(expression)
 		if errors.Is(err, saferegexp.ErrUnsupported) {
 			return nil, messageError("Illegal client matching pattern: %s: %v", entry, err)
@@ -326,7 +326,8 @@ func ValidateBroker(
 		return invalidRequest("requirement failed: %v", errs[0])
 	}
 	if err := checkChange(ResolveBroker(static, dynDefault, dynBroker), b); err != nil {
-		// Differs from Kafka: the response states why the dynamic configuration is invalid. Kafka only logs the reason.
+		// Differs from Kafka: if a dynamic configuration is invalid, the response states why. Kafka only logs the
+		// reason.
 		return invalidRequest("Invalid dynamic configuration: %v", err)
 	}
 	return nil

@@ -9,7 +9,8 @@ const (
 	// maxElements bounds the total number of array elements and tagged fields in a request, and thus the memory that
 	// decoding allocates in addition to the frame.
 	//
-	// Differs from Kafka: the limit applies to the whole request. Kafka applies it to each array.
+	// Differs from Kafka: the limit on array elements and tagged fields applies to a whole request. Kafka applies it to
+	// each array.
 	maxElements = 1_000_000
 	// maxTaggedFields bounds the tagged fields of one structure, as in Kafka.
 	maxTaggedFields = 10_000

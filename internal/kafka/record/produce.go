@@ -42,7 +42,8 @@ func ReadProduce(records []byte, version int16) (Batch, error) {
 			"Produce requests with version %d are not allowed to use ZStandard compression", version)
 	}
 	if p.Size < len(records) {
-		// Differs from Kafka: Kafka silently drops bytes after the batch, unless they form another complete batch.
+		// Differs from Kafka: trailing bytes after the batch of a Produce request are an error. Kafka silently drops
+		// them, unless they form another complete batch.
 		return nil, kafka.Errorf(kerr.InvalidRecord,
 			"Produce requests with version %d are only allowed to contain exactly one record batch per partition",
 			version)

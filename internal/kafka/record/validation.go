@@ -58,7 +58,8 @@ const MaxStoredDecompressed = 3 * DefaultMaxDecompressed
 
 // maxRecordErrors is the maximum number of record errors that are returned for a rejected batch.
 //
-// Differs from Kafka: Kafka returns an error for every invalid record in the batch.
+// Differs from Kafka: the number of record errors that are returned for a rejected batch is limited. Kafka returns an
+// error for every invalid record.
 const maxRecordErrors = 1000
 
 // RecordError describes why one record in a rejected batch is invalid.
@@ -222,9 +223,9 @@ func (v *Validation) maxDecompressed() int {
 
 // decompressError returns the protocol error for records that cannot be decompressed.
 //
-// Differs from Kafka: Kafka responds with UNKNOWN_SERVER_ERROR to undecodable records, and does not limit the
-// decompressed size of a batch. Moldau returns MESSAGE_TOO_LARGE above the limit, which makes producers split the
-// batch.
+// Differs from Kafka: a batch whose decompressed size exceeds a limit gets MESSAGE_TOO_LARGE, which makes producers
+// split it. Kafka has no such limit. Undecodable records get a specific error code, where Kafka returns
+// UNKNOWN_SERVER_ERROR.
 func (v *Validation) decompressError(b Batch, err error) error {
 	if errors.Is(err, compress.ErrTooLarge) {
 		return v.reject(kerr.MessageTooLarge, "Record batch decompresses to more than %d bytes", v.maxDecompressed())
@@ -276,8 +277,8 @@ func (v *Validation) accept(c *validationPass) (ValidationResult, error) {
 // rebuild returns a newly allocated batch whose records are compressed with the target codec and have consecutive
 // offset deltas.
 //
-// Differs from Kafka: Kafka stores invalid offset deltas if the batch is uncompressed, and responds with
-// UNKNOWN_SERVER_ERROR if a compressed batch keeps its codec.
+// Differs from Kafka: records whose offset deltas are not consecutive are renumbered. Kafka stores invalid offset
+// deltas if the batch is uncompressed, and responds with UNKNOWN_SERVER_ERROR if a compressed batch keeps its codec.
 func (v *Validation) rebuild(c *validationPass, target compress.Codec, maxTimestamp int64) (Batch, error) {
 	records := c.payload
 	if !c.consecutive {
@@ -330,9 +331,9 @@ type validationPass struct {
 // validateRecords checks that the payload consists of exactly the number of well-formed records stated in the header,
 // and validates each record against the topic's configuration.
 //
-// Differs from Kafka: field lengths must fit within the record's size even in compressed batches, where Kafka skips the
-// fields unchecked. Only the length -1 means null. A record with more than 2²⁰ headers is rejected, because it could
-// not be compacted.
+// Differs from Kafka: the field lengths of a record must fit within its size even in compressed batches, where Kafka
+// skips the fields unchecked. Only the length -1 means null. A record with more than 2²⁰ headers is rejected, because
+// it could not be compacted.
 func (c *validationPass) validateRecords() error {
 	var (
 		f        frame
@@ -412,8 +413,8 @@ func (c *validationPass) rejectMissingKey(index int32) {
 // rejectTimestamp adds a record error for a timestamp that is out of range, or for the timestamp type LogAppendTime,
 // which only the broker may set.
 //
-// Differs from Kafka: with message.timestamp.type=CreateTime, Kafka accepts a LogAppendTime batch and stores a maximum
-// timestamp that no record has.
+// Differs from Kafka: a produced batch with the timestamp type LogAppendTime is rejected. With
+// message.timestamp.type=CreateTime, Kafka accepts it and stores a maximum timestamp that no record has.
 func (c *validationPass) rejectTimestamp(index int32, timestamp int64, f *frame) {
 	c.badTimestamp = true
 	offset := c.batch.BaseOffset() + kafka.Offset(f.offsetDelta)

@@ -32,8 +32,8 @@ type webKey struct {
 
 // fetchKeys returns all entries of a key set. An entry that cannot be used does not affect the others (RFC 7517, 5).
 //
-// Differs from Kafka: a shared secret (key type oct) is accepted only from a file: URL. Anyone who can download the
-// key set could sign tokens with it.
+// Differs from Kafka: an OAuth key set (JWKS) may contain a shared secret (key type oct) only if it comes from a file:
+// URL. Anyone who can download the key set could sign tokens with it.
 func fetchKeys(from *endpoint) ([]webKey, error) {
 	text, err := from.get()
 	if err != nil {

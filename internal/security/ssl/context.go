@@ -29,8 +29,8 @@ type Context struct {
 // ssl.keystore.location, or "" if it is not set. Both stores are optional. Without a trust store, the system's CAs are
 // trusted. An error names the setting to change.
 //
-// Differs from Kafka: the format of a store is detected from its content, regardless of ssl.keystore.type and
-// ssl.truststore.type. PEM keys may also be in PKCS#1 or SEC 1 format.
+// Differs from Kafka: the format of a key store or trust store is detected from its content, regardless of
+// ssl.keystore.type and ssl.truststore.type. PEM keys may also be in PKCS#1 or SEC 1 format.
 func Load(get func(key string) string) (*Context, error) {
 	c := &Context{files: files{}}
 	var err error
@@ -232,7 +232,7 @@ type AllowedChanges struct {
 
 // CheckRenewal returns an error if next cannot safely replace c on a running listener.
 //
-// Differs from Kafka: a new certificate that has expired or is not valid yet is rejected.
+// Differs from Kafka: a replacement certificate that has expired or is not valid yet is rejected.
 func (c *Context) CheckRenewal(next *Context, allowed AllowedChanges, now time.Time) error {
 	if len(c.own) > 0 && len(next.own) == 0 {
 		return errors.New("the key store cannot be removed while it is in use")

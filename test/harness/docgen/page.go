@@ -4,6 +4,7 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -28,6 +29,9 @@ func Page(t *testing.T, name, text string) {
 		t.Errorf("%s is out of date (%v): run make generate", name, err)
 	}
 }
+
+// Backquotes replaces each ´ in text with a backquote. It lets a raw string literal hold Markdown with code.
+func Backquotes(text string) string { return strings.ReplaceAll(text, "´", "`") }
 
 // moduleRoot returns the nearest directory at or above the working directory that contains go.mod.
 func moduleRoot() (string, error) {

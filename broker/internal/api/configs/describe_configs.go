@@ -104,8 +104,8 @@ func (d *describer) cacheKey(resource metadata.ConfigResource) (name metadata.Co
 
 // dedupResources removes repeated requests for all configs of the same resource.
 //
-// Differs from Kafka: Kafka responds to every duplicate. A 10 KB request can list a broker 2,000 times, which results
-// in a 300 MB response.
+// Differs from Kafka: if a DescribeConfigs request asks for all configs of a resource more than once, the resource is
+// described once. Kafka responds to every duplicate, so a 10 KB request can result in a 300 MB response.
 func dedupResources(resources []kmsg.DescribeConfigsRequestResource) []kmsg.DescribeConfigsRequestResource {
 	seen := make(map[metadata.ConfigResource]bool, len(resources))
 	return slices.DeleteFunc(slices.Clone(resources), func(r kmsg.DescribeConfigsRequestResource) bool {

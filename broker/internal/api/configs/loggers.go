@@ -38,7 +38,7 @@ func (h *Handlers) describeLoggers() []config.Entry {
 
 // alterLoggers sets the log level of this node (KIP-412).
 //
-// Differs from Kafka: the only logger is root. There are no per-class loggers.
+// Differs from Kafka: a node has one log level, which is that of the logger named root. There are no per-class loggers.
 func (h *Handlers) alterLoggers(a *alteration, validateOnly bool) error {
 	id, err := strconv.ParseInt(a.resource.Name, 10, 32)
 	switch {

@@ -124,8 +124,8 @@ func (f *coordinatorFinder) coordinator(ctx context.Context, key string) (node, 
 
 // findTopic looks up the internal topic, and creates it if it does not exist.
 //
-// Differs from Kafka: the request waits for the topic to be created, so the client need not retry. If creation fails,
-// the response includes the reason.
+// Differs from Kafka: FindCoordinator waits until the coordinator's internal topic is created, so the client need not
+// retry. If creation fails, the response includes the reason.
 func (f *coordinatorFinder) findTopic(ctx context.Context, name string) {
 	f.image = f.Image()
 	f.topic = f.image.Topic(name)

@@ -61,7 +61,8 @@ func (h *Handlers) fetchOffsets(
 
 // dedupGroups removes repeated requests for all offsets of the same group.
 //
-// Differs from Kafka: Kafka responds to every duplicate. A 1 MB request can list a large group 100,000 times.
+// Differs from Kafka: if an OffsetFetch request asks for all offsets of a group more than once, the group is returned
+// once. Kafka responds to every duplicate, and a 1 MB request can list a large group 100,000 times.
 func dedupGroups(groups []kmsg.OffsetFetchRequestGroup) []kmsg.OffsetFetchRequestGroup {
 	seen := make(map[string]struct{})
 	unique := make([]kmsg.OffsetFetchRequestGroup, 0, len(groups))
@@ -113,8 +114,8 @@ func toLegacyTopics(topics []kmsg.OffsetFetchResponseGroupTopic) (flat []kmsg.Of
 // resolveTopics fills in the name and current ID of each topic. For unknown topic IDs and unauthorized topics, it
 // returns error entries instead. A nil list, which requests all topics, stays nil.
 //
-// Differs from Kafka: Kafka matches topics that are requested by name only by that name. If its coordinator has missed
-// a deletion, it returns the offsets of an earlier topic with the same name.
+// Differs from Kafka: OffsetFetch checks the current ID of a topic that is requested by name. Kafka matches only the
+// name, so if its coordinator has missed a deletion, it returns the offsets of an earlier topic with the same name.
 func resolveTopics(
 	rc *request.Context, image *metadata.Image, byID bool, topics []kmsg.OffsetFetchRequestGroupTopic,
 ) (known []kmsg.OffsetFetchRequestGroupTopic, rejected []kmsg.OffsetFetchResponseGroupTopic) {

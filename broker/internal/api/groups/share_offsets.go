@@ -152,8 +152,8 @@ func (h *Handlers) resolveReadableTopic(rc *request.Context, name string) (*meta
 
 // AlterShareGroupOffsets sets the start offsets of a share group.
 //
-// Differs from Kafka: Kafka's AlterShareGroupOffsets reveals the ID of a topic, and thus its existence, to clients
-// without permission on the topic.
+// Differs from Kafka: AlterShareGroupOffsets does not reveal the ID of a topic to clients without permission on the
+// topic. Kafka reveals the ID, and thus that the topic exists.
 func (h *Handlers) AlterShareGroupOffsets(
 	ctx context.Context, rc *request.Context, req *kmsg.AlterShareGroupOffsetsRequest,
 ) (*kmsg.AlterShareGroupOffsetsResponse, error) {

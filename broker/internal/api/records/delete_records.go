@@ -13,8 +13,8 @@ import (
 
 // DeleteRecords advances the log start offset of partitions.
 //
-// Differs from Kafka: a partition that is listed twice gets two results, so that each request entry has a response
-// entry.
+// Differs from Kafka: a partition that is listed twice in DeleteRecords gets two results, so that each request entry
+// has a response entry.
 func (h *Handlers) DeleteRecords(
 	ctx context.Context, rc *request.Context, req *kmsg.DeleteRecordsRequest,
 ) (*kmsg.DeleteRecordsResponse, error) {

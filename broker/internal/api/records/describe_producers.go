@@ -13,8 +13,8 @@ import (
 
 // DescribeProducers returns the active producers of partitions (KIP-664).
 //
-// Differs from Kafka: a partition that is listed twice is described only once, because it can have thousands of
-// producers and a request can list it a million times.
+// Differs from Kafka: a partition that is listed twice in DescribeProducers is described only once, because it can have
+// thousands of producers and a request can list it a million times.
 func (h *Handlers) DescribeProducers(
 	_ context.Context, rc *request.Context, req *kmsg.DescribeProducersRequest,
 ) (*kmsg.DescribeProducersResponse, error) {
@@ -73,8 +73,8 @@ func (h *Handlers) describeProducers(tp kafka.TopicPartition, err error) kmsg.De
 // addDiagnostics adds information about the consumers that fetch from the local replica to the DescribeProducers
 // response. This also applies to follower replicas, because consumers can fetch from followers.
 //
-// Differs from Kafka: a client can set a tagged field to ask which consumers fetch from a partition. `moldau groups
-// explain` uses this.
+// Differs from Kafka: a client can set a tagged field in DescribeProducers to ask which consumers fetch from a
+// partition. `moldau groups explain` uses this.
 func (h *Handlers) addDiagnostics(
 	rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, queue *observed.Queue, tags *kmsg.Tags,
 ) {

@@ -22,7 +22,7 @@ const (
 
 // checkIsolation returns INVALID_REQUEST for an unknown isolation level.
 //
-// Differs from Kafka: Kafka returns UNKNOWN_SERVER_ERROR.
+// Differs from Kafka: an unknown isolation level results in INVALID_REQUEST. Kafka returns UNKNOWN_SERVER_ERROR.
 func checkIsolation(level int8) error {
 	if level != readUncommitted && level != readCommitted {
 		return kerr.InvalidRequest
@@ -50,9 +50,9 @@ const maxTimestamps = 20_000
 
 // ListOffsets looks up offsets by timestamp.
 //
-// Differs from Kafka: a partition that is listed twice gets two results, so that each request entry has a response
-// entry. Also, a new leader waits up to one second before it returns OFFSET_NOT_AVAILABLE, because many tools do not
-// retry. It usually needs only one fetch from each follower, or one fsync, to establish its high watermark.
+// Differs from Kafka: a new leader waits up to one second before ListOffsets returns OFFSET_NOT_AVAILABLE, because many
+// tools do not retry. It usually needs only one fetch from each follower, or one fsync, to establish its high
+// watermark. Also, a partition that is listed twice gets two results.
 func (h *Handlers) ListOffsets(
 	ctx context.Context, rc *request.Context, req *kmsg.ListOffsetsRequest,
 ) (*kmsg.ListOffsetsResponse, error) {

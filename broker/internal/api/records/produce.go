@@ -212,8 +212,8 @@ func (p *produceRequest) rejectAll(err error) {
 
 // appendAll appends every partition's batch and prepares the response.
 //
-// Differs from Kafka: if a request lists a partition twice, both batches are appended and each gets a result. Kafka
-// silently drops the first batch.
+// Differs from Kafka: if a Produce request lists a partition twice, both batches are appended and each gets a result.
+// Kafka silently drops the first batch.
 func (p *produceRequest) appendAll() {
 	p.resp = kmsg.ProduceResponse{Version: p.req.Version, Topics: p.resp.Topics[:0], Brokers: p.resp.Brokers[:0]}
 	p.appended = p.appended[:0]

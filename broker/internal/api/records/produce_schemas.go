@@ -112,8 +112,9 @@ func (p *produceRequest) validateSchemaIDs(
 // schemaError returns an error if schema validation forbids appending the next batch of the request. A batch that could
 // not be validated gets an error that every producer retries.
 //
-// Differs from Kafka: Kafka does not validate schema IDs and does not have the related configs, such as
-// confluent.value.schema.validation. DescribeConfigs lists these configs only where they are set.
+// Differs from Kafka: a topic can reject records that have no valid schema ID, through configs such as
+// confluent.value.schema.validation. Kafka does not have these configs, so DescribeConfigs lists them only where they
+// are set.
 func (p *produceRequest) schemaError(r *replica.Replica) ([]record.RecordError, error) {
 	rules := &r.Log().Config().Schemas
 	if !rules.Enabled() {

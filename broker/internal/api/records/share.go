@@ -122,8 +122,9 @@ func groupByTopic(all []share.Outcome) (topics [][]share.Outcome) {
 // client contacted the wrong broker, it returns the leader's ID and epoch, and adds the leader's endpoint to hints. If
 // the partition has no error, it returns zeros, as Kafka does.
 //
-// Differs from Kafka: for any other error, the leader ID is -1 instead of 0. Otherwise franz-go would switch to broker
-// 0 and stop reading the partition after a single late acknowledgement.
+// Differs from Kafka: if a partition in a ShareFetch or ShareAcknowledge response has an error that does not concern
+// its leader, the leader ID is -1 instead of 0. Otherwise franz-go would switch to broker 0 and stop reading the
+// partition after a single late acknowledgement.
 func (h *Handlers) shareLeader(rc *request.Context, o *share.Outcome, hints *[]node) (id, leaderEpoch int32) {
 	err := errors.Join(o.FetchErr, o.AcknowledgeErr)
 	if err == nil {

@@ -121,8 +121,8 @@ func describeTopic(
 		p.EligibleLeaderReplicas = int32s(partition.ELR)
 		p.LastKnownELR = int32s(partition.LastKnownELR)
 		if partition.Leader == kafka.NoNode {
-			// Differs from Kafka: for a leaderless partition, LastKnownELR also lists every replica that the controller
-			// may wait for before it elects a new leader. Kafka lists only the last leader.
+			// Differs from Kafka: for a leaderless partition, LastKnownELR in DescribeTopicPartitions lists every
+			// replica that the controller may wait for before it elects a new leader. Kafka lists only the last leader.
 			for _, id := range partition.RecoveryCandidates() {
 				if !slices.Contains(partition.LastKnownELR, id) && !slices.Contains(partition.ELR, id) {
 					p.LastKnownELR = append(p.LastKnownELR, int32(id))

@@ -17,7 +17,7 @@ import (
 // Metadata returns the brokers and the requested topics. If auto-creation is allowed, missing topics that are requested
 // by name are created in the background, and the client sees them when it retries.
 //
-// Differs from Kafka: if the leader of a requested partition has just failed, the response waits a few hundred
+// Differs from Kafka: if the leader of a requested partition has just failed, the Metadata response waits a few hundred
 // milliseconds for the new leader. Clients refresh their metadata at exactly that moment, and some retry only after
 // several seconds.
 func (h *Handlers) Metadata(
@@ -278,9 +278,9 @@ func offlineReplicas(image *metadata.Image, listener string, p *metadata.Partiti
 // brokers returns the live brokers with their endpoints for the client's listener. It reports a random one as the
 // controller, because every broker forwards admin requests.
 //
-// Differs from Kafka: if no broker is live, this broker lists itself. This happens while it is starting or stopping. A
-// client that receives an empty list forgets all known brokers, and librdkafka 2.16 then sometimes hangs forever, even
-// after the node is back.
+// Differs from Kafka: if no broker is live, a broker lists itself in the Metadata response. This happens while it is
+// starting or stopping. A client that receives an empty list forgets all known brokers, and librdkafka 2.16 then
+// sometimes hangs forever, even after the node is back.
 func (d *describer) brokers() (brokers []kmsg.MetadataResponseBroker, controller int32) {
 	brokers = []kmsg.MetadataResponseBroker{}
 	list := func(b *metadata.Broker) {

@@ -12,8 +12,8 @@ import (
 
 // DescribeTransactions returns the state of transactional IDs (KIP-664).
 //
-// Differs from Kafka: an ID that is listed twice is described only once. A transaction that is completing lists all its
-// partitions, including those whose marker has already been written.
+// Differs from Kafka: an ID that is listed twice in DescribeTransactions is described only once. A transaction that is
+// completing lists all its partitions, including those whose marker has already been written.
 func (h *Handlers) DescribeTransactions(
 	ctx context.Context, rc *request.Context, req *kmsg.DescribeTransactionsRequest,
 ) (*kmsg.DescribeTransactionsResponse, error) {

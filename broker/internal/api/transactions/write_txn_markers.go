@@ -69,9 +69,9 @@ func (h *Handlers) WriteTxnMarkers(
 // transaction coordinator no longer uses. This is possible if the request arrives on a different connection than the
 // coordinator's previous markers.
 //
-// Differs from Kafka: a possibly stale marker is not written until the coordinator resends it. With transaction version
-// 1, a stale marker would commit or abort the producer's next transaction in this partition only, which breaks
-// atomicity.
+// Differs from Kafka: a transaction marker that may have been delayed on an old connection is not written until the
+// coordinator resends it. With transaction version 1, a stale marker would commit or abort the producer's next
+// transaction in one partition only, which breaks atomicity.
 func (h *Handlers) mayBeStale(rc *request.Context) bool {
 	var from kafka.NodeID
 	_, err := fmt.Sscanf(rc.ClientID, txn.MarkerClientIDFormat, &from)

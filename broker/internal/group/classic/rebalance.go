@@ -60,8 +60,8 @@ func (g *Group) prepareRebalance(now time.Time, reason string, args ...any) *Sto
 
 // extendInitialDelay makes an initial rebalance wait for another member.
 //
-// Differs from Kafka: the first rebalance of a group ends group.initial.rebalance.delay.ms after the last member
-// joined. Kafka waits in whole periods of that length, so members that start together wait twice as long.
+// Differs from Kafka: the first rebalance of a classic group ends group.initial.rebalance.delay.ms after the last
+// member joined. Kafka waits in whole periods of that length, so members that start together wait twice as long.
 func (g *Group) extendInitialDelay(now time.Time) {
 	if !g.initialDelayDeadline.IsZero() {
 		g.setJoinTimer(now, min(g.env.InitialRebalanceDelay, g.initialDelayDeadline.Sub(now)))

@@ -40,8 +40,9 @@ type Query struct {
 // Query returns a query for the member's regular expression if it is due to be resolved, and nil otherwise. It keeps
 // returning queries until StoreResolved stores a result.
 //
-// Differs from Kafka: a regular expression is resolved with the permissions of a member that subscribes to it, and is
-// refreshed after one second if there are new topics. Kafka uses the permissions of any member, and waits ten seconds.
+// Differs from Kafka: a subscription by regular expression is resolved with the permissions of a member that subscribes
+// to it, and is refreshed after one second if there are new topics. Kafka uses the permissions of any member, and waits
+// ten seconds.
 func (g *Group) Query(now time.Time, memberID string) *Query {
 	m := g.Members[memberID]
 	if m == nil || m.Regex == "" {

@@ -34,7 +34,8 @@ const maxRounds = 32
 //  2. Partitions stay with their current members.
 //  3. A partition that moves goes to a member in the rack of one of its replicas.
 //
-// Differs from Kafka: Kafka's uniform assignor ignores racks.
+// Differs from Kafka: the uniform assignor prefers to move a partition to a member in the rack of one of its replicas.
+// Kafka's uniform assignor ignores racks.
 func assignUniform(p *assignorInput) [][]common.Partition {
 	pools, loads := poolsOf(p), make([]int, len(p.members))
 	for _, pl := range pools {

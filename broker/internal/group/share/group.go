@@ -88,8 +88,8 @@ func Validate(req *kmsg.ShareGroupHeartbeatRequest) error {
 
 // shortHeartbeatInterval is the heartbeat interval for a member that is about to receive its first partitions.
 //
-// Differs from Kafka: in Kafka, a member of a new share group waits a full heartbeat interval (5 seconds) for its first
-// partitions.
+// Differs from Kafka: a member of a new share group gets a shorter heartbeat interval until it receives its first
+// partitions. In Kafka it waits a full heartbeat interval (5 seconds) for them.
 const shortHeartbeatInterval = 500 * time.Millisecond
 
 // Heartbeat handles a validated request and fills in resp. If it returns a Job, the caller must execute the job after

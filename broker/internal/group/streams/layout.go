@@ -109,8 +109,9 @@ func (l *layout) partitionCount(topic string) int32 {
 // copartition gives all topics of a join the same partition count. If any of them has a fixed count, that count is
 // used. Otherwise the largest count is used.
 //
-// Differs from Kafka: if a streams group joins only repartition topics, Kafka uses the fixed partition count of any
-// other repartition topic in the topology, and stops the application if two such counts differ.
+// Differs from Kafka: if a streams group joins only repartition topics, the partition count depends only on the topics
+// of that join. Kafka uses the fixed partition count of any other repartition topic in the topology, and stops the
+// application if two such counts differ.
 func (l *layout) copartition(s *subtopology, c copartition) (notReady *Status) {
 	var given, free []string
 	for _, i := range c.SourceTopics {

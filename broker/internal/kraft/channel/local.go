@@ -172,8 +172,9 @@ func (l *Local) RegisterRemoteBroker(
 // previously registered incarnation has exited. RegisterBroker therefore treats the old session as expired, and a
 // broker that restarts after a crash can register immediately.
 //
-// Differs from Kafka: Kafka rejects the restarted broker with DUPLICATE_BROKER_REGISTRATION until
-// broker.session.timeout.ms has passed.
+// Differs from Kafka: a node that is both broker and controller registers with its own controller immediately after a
+// crash. Kafka rejects the restarted broker with DUPLICATE_BROKER_REGISTRATION until broker.session.timeout.ms has
+// passed.
 func (l *Local) RegisterBroker(
 	ctx context.Context, req *kmsg.BrokerRegistrationRequest,
 ) (*kmsg.BrokerRegistrationResponse, error) {

@@ -104,8 +104,9 @@ func (c *Core) alterPartition(
 // delayed duplicate of the AlterPartition request cannot add that replica later. bumpPartitionEpoch returns nil if the
 // requested ISR has a stale broker epoch, because such a request can never succeed.
 //
-// Differs from Kafka: rejecting a request with INELIGIBLE_REPLICA may increment the partition epoch. Kafka accepts the
-// delayed duplicate once the broker is unfenced, which puts a replica that is missing committed records into the ISR.
+// Differs from Kafka: rejecting an AlterPartition request with INELIGIBLE_REPLICA may increment the partition epoch, so
+// that a delayed duplicate of the request fails. Kafka accepts the duplicate once the broker is unfenced, which puts a
+// replica that is missing committed records into the ISR.
 func (c *Core) bumpPartitionEpoch(
 	topic *metadata.Topic, id int32, isr []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR,
 ) metadata.Record {

@@ -89,8 +89,9 @@ func (c *Core) configResult(records []metadata.Record, response any, validateOnl
 // requires. If a partition's ISR meets the new minimum, its leader resumes committing records. The eligible leader
 // replicas (ELR) would miss those records, so the ELR is cleared.
 //
-// Differs from Kafka: in Kafka, any change of min.insync.replicas clears the ELR of all affected partitions. A
-// leaderless partition then has no electable replica left, even though it cannot have committed new records.
+// Differs from Kafka: a change of min.insync.replicas clears a partition's eligible leader replicas (ELR) only if its
+// ISR meets the new minimum. Kafka clears the ELR of all affected partitions. A leaderless partition then has no
+// electable replica left, even though it cannot have committed new records.
 func (c *Core) withMinISRChanges(configs []metadata.Record) []metadata.Record {
 	if !slices.ContainsFunc(configs, func(r metadata.Record) bool {
 		config, ok := r.(*metadata.ConfigRecord)

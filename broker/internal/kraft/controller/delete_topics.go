@@ -64,9 +64,9 @@ func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 
 // configDeletionRecords returns the records that delete a topic's configs.
 //
-// Differs from Kafka: Kafka relies on RemoveTopicRecord to delete the configs, but misses that when it replays a log in
-// which the topic was also created. After its next restart, a new topic of the same name then has the old topic's
-// configs. The explicit records prevent that.
+// Differs from Kafka: deleting a topic also writes explicit records that delete its configs. Kafka relies on
+// RemoveTopicRecord, but misses that when it replays a log in which the topic was also created. After its next restart,
+// a new topic of the same name then has the old topic's configs.
 func configDeletionRecords(topic string, config map[string]string) []metadata.Record {
 	var records []metadata.Record
 	for _, key := range slices.Sorted(maps.Keys(config)) {

@@ -136,7 +136,7 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	state.metadataOffset = kafka.Offset(req.CurrentMetadataOffset)
 	switch {
 	case next == stateShutdownNow:
-		// Differs from Kafka: the broker's session ends as soon as its controlled shutdown is complete, so that the
+		// Differs from Kafka: a broker's session ends as soon as its controlled shutdown is complete, so that the
 		// restarted broker can register without waiting for the session to expire.
 		state.lastContact, state.shutdownOffset = time.Time{}, -1
 	case fenced:
@@ -220,8 +220,9 @@ func (c *Core) expireSession(now time.Time) []metadata.Record {
 // EndSession fences a broker whose process is known to have exited. It returns STALE_BROKER_EPOCH if epoch belongs to
 // an earlier registration. If the broker is in fact alive, its next heartbeat unfences it.
 //
-// Differs from Kafka: in Kafka, the partitions of a crashed broker have no leader until broker.session.timeout.ms has
-// passed, even though its port refuses connections.
+// Differs from Kafka: failover begins as soon as a broker's process is known to have exited. In Kafka, the partitions
+// of a crashed broker have no leader until broker.session.timeout.ms has passed, even though its port refuses
+// connections.
 func (c *Core) EndSession(id kafka.NodeID, epoch kafka.BrokerEpoch) Result {
 	b, err := c.checkBrokerEpoch(id, epoch)
 	if err != nil {

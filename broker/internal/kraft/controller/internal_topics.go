@@ -33,7 +33,8 @@ func (c *Core) internalTopics() []internalTopic {
 // internalReplicationFactor returns the replication factor for a new internal topic. It is the number of usable
 // brokers, up to the configured factor.
 //
-// Differs from Kafka: with too few brokers, Kafka does not create the topic at all, so consumer groups never work in a
+// Differs from Kafka: if there are fewer brokers than the replication factor of an internal topic, the topic starts
+// with one replica per broker and grows later. Kafka does not create it at all, so consumer groups never work in a
 // cluster with fewer than offsets.topic.replication.factor brokers.
 func (c *Core) internalReplicationFactor(topic string, replicationFactor int) int {
 	brokers := len(c.usableBrokers())

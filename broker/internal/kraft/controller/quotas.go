@@ -55,8 +55,8 @@ func (c *Core) AlterClientQuotas(_ time.Time, req *kmsg.AlterClientQuotasRequest
 		case count[name] == 0:
 			continue // The entity is listed more than once, and the response already has an entry for it.
 		case count[name] > 1:
-			// Differs from Kafka: no quota is stored for an entity that the request lists more than once. Kafka returns
-			// the same error, but still applies the first entry.
+			// Differs from Kafka: no quota is stored for an entity that AlterClientQuotas lists more than once. Kafka
+			// returns the same error, but still applies the first entry.
 			count[name] = 0
 			altered = nil
 			err = kafka.Errorf(kerr.InvalidRequest, "Ignoring duplicate entity %s", name)

@@ -77,9 +77,9 @@ func (c *Core) reassign(
 // to be removed stay at the end of the replica list until the new ones are in sync. Replicas that the earlier
 // reassignment was adding and that are not in target are removed immediately, unless they are the only ones in sync.
 //
-// Differs from Kafka: if the new target adds no replicas or removes none, Kafka keeps the AddingReplicas or
-// RemovingReplicas of the earlier reassignment. The reassignment then never completes, or removes replicas that are in
-// the target.
+// Differs from Kafka: a new reassignment fully replaces one in progress. If the new target adds no replicas or removes
+// none, Kafka keeps the AddingReplicas or RemovingReplicas of the earlier reassignment. The reassignment then never
+// completes, or removes replicas that are in the target.
 func (c *Core) changeReassignment(p *partitionChange, target []kafka.NodeID, allowChange bool) error {
 	if err := c.checkAssignment(target, 0); err != nil {
 		return err

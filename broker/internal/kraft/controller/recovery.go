@@ -26,8 +26,10 @@ import (
 // most complete log, it keeps every acknowledged record that survives on a disk. It need not wait if a member reports
 // that it has lost no records.
 //
-// Differs from Kafka: Kafka elects the last known leader without looking at any log, and an unclean election takes the
-// first live replica. The other replicas are then truncated to that log, even if they have more records.
+// Differs from Kafka: if no in-sync or eligible replica is live, the controller compares the replicas' logs and elects
+// the most complete one (the unclean recovery of KIP-966). Kafka elects the last known leader without looking at any
+// log, and an unclean election takes the first live replica. The other replicas are then truncated to that log, even if
+// they have more records.
 type recovery struct {
 	replicas, members, formerISR []kafka.NodeID
 	// isLive reports whether a broker is active. canLead reports whether the broker is active and its replica's log

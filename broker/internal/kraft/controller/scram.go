@@ -83,8 +83,8 @@ func (c *Core) countScram(user string) (n int) {
 // ScramRecord validates one upsertion of an AlterUserScramCredentials request, and returns the record that stores the
 // credential. The record does not alias the request's byte slices.
 //
-// Differs from Kafka: an empty salted password fails with UNACCEPTABLE_CREDENTIAL instead of UNKNOWN_SERVER_ERROR. A
-// user name and salt that together exceed 4 KiB also fail with UNACCEPTABLE_CREDENTIAL.
+// Differs from Kafka: a SCRAM credential with an empty salted password fails with UNACCEPTABLE_CREDENTIAL instead of
+// UNKNOWN_SERVER_ERROR. A user name and salt that together exceed 4 KiB also fail with UNACCEPTABLE_CREDENTIAL.
 func ScramRecord(u *kmsg.AlterUserSCRAMCredentialsRequestUpsertion) (metadata.Record, error) {
 	switch err := checkScramUser(u.Name, u.Mechanism); {
 	case err != nil:

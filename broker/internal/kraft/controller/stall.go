@@ -16,7 +16,8 @@ func (c *Core) MaxTickInterval() time.Duration { return c.sessionTimeout() / tic
 // which this controller could not process heartbeats, for example because its process was paused or its disk was slow.
 // An extended session expires no later than one session timeout after now.
 //
-// Differs from Kafka: in Kafka, broker sessions can expire while the controller's own process is paused.
+// Differs from Kafka: broker sessions are extended by the time for which the controller was paused or blocked by its
+// disk. In Kafka, they can expire while the controller's own process is paused.
 func (c *Core) ExtendSessions(now time.Time, stall time.Duration) {
 	for _, state := range c.brokers {
 		if !state.lastContact.IsZero() {

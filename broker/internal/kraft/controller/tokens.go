@@ -109,8 +109,8 @@ func (c *Core) RenewDelegationToken(now time.Time, principal string, req *kmsg.R
 
 // ExpireDelegationToken sets the expiry time of a token, which may also extend it. A negative period removes the token.
 //
-// Differs from Kafka: a super user can remove any token or shorten its lifetime, so that a leaked token can be revoked
-// without its owner. Kafka returns DELEGATION_TOKEN_OWNER_MISMATCH.
+// Differs from Kafka: a super user can remove any delegation token or shorten its lifetime, so that a leaked token can
+// be revoked without its owner. Kafka returns DELEGATION_TOKEN_OWNER_MISMATCH.
 func (c *Core) ExpireDelegationToken(now time.Time, principal string, req *kmsg.ExpireDelegationTokenRequest) Result {
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
 	t, err := c.tokenByHMAC(req.HMAC)

@@ -107,7 +107,8 @@ func (c *Core) updateFeature(
 	case update.Feature == metadata.FeatureMetadataVersion:
 		return c.updateMetadataVersion(metadata.MetadataVersion(level), update.UpgradeType == unsafeDowngrade)
 	case update.Feature == metadata.FeatureKRaftVersion && level > current:
-		// Differs from Kafka: a static quorum (controller.quorum.voters) cannot be upgraded to kraft.version 1.
+		// Differs from Kafka: a static quorum (controller.quorum.voters) cannot be upgraded to a dynamic quorum
+		// (kraft.version 1).
 		return nil, invalid("These controllers cannot convert a static quorum to a dynamic one yet. " +
 			"Apache Kafka's controllers can do that on the same directories: see docs/operations/migrate.md.")
 	case update.Feature == metadata.FeatureKRaftVersion && level < current:

@@ -297,8 +297,8 @@ func (l *Lifecycle) waitUnfenced(ctx context.Context) error {
 // Run sends heartbeats until ctx is done. A failed heartbeat is logged and retried with back-off, at the latest after
 // one heartbeat interval.
 //
-// Differs from Kafka: heartbeats stop after STALE_BROKER_EPOCH. Later heartbeats would fail too, because a broker epoch
-// never becomes valid again.
+// Differs from Kafka: a broker stops sending heartbeats after STALE_BROKER_EPOCH. Later heartbeats would fail too,
+// because a broker epoch never becomes valid again.
 func (l *Lifecycle) Run(ctx context.Context) error {
 	timer := time.NewTimer(l.o.HeartbeatInterval)
 	defer timer.Stop()

@@ -14,8 +14,8 @@ import (
 // noticed. That happens if its machine failed, if the controllers failed with it, or if the controllers run Apache
 // Kafka. The heartbeat carries the old broker epoch, so it cannot affect a later incarnation even if it arrives late.
 //
-// Differs from Kafka: in Kafka, the partitions of a broker that is killed and restarted have no leader until
-// broker.session.timeout.ms has passed.
+// Differs from Kafka: a broker that restarts after a crash ends its previous session, so failover does not wait for the
+// session to expire. In Kafka, its partitions have no leader until broker.session.timeout.ms has passed.
 func (l *Lifecycle) endPreviousSession(ctx context.Context) {
 	b := l.o.Metadata.Image().Broker(l.o.NodeID)
 	if b == nil || !b.IsActive() || !l.isSuccessorOf(b) {

@@ -6,8 +6,8 @@ import "time"
 // a broker would never learn of partitions that are assigned to it, so it requests to be fenced. It cannot see the
 // fencing either and still considers itself a leader, so it must not serve clients.
 //
-// Differs from Kafka: a Kafka broker exits if it cannot write its metadata log. This broker recovers when it can write
-// again.
+// Differs from Kafka: a broker that cannot write its metadata log stops serving clients, and recovers when it can write
+// again. A Kafka broker exits.
 func (l *Lifecycle) HasStaleMetadata() bool { return l.stale.Load() }
 
 func (l *Lifecycle) checkMetadata() {

@@ -38,7 +38,8 @@ const (
 // The node first sends DescribeQuorum to the sender, using its own TLS and SASL settings, and stops only if the
 // response shows a different working quorum.
 //
-// Differs from Kafka: in Kafka both clusters keep running.
+// Differs from Kafka: if controllers with empty disks accidentally form a second cluster with the same cluster ID, they
+// stop when they detect the original cluster. In Kafka both clusters keep running.
 func (m *Member) WatchForOtherQuorum(ctx context.Context) error {
 	b := m.Config
 	peers := m.Peers

@@ -72,8 +72,8 @@ func (d *leaderDiscovery) stateOf(id kafka.NodeID) *controllerState {
 // leader. Each controller has at most one request in flight. If no request is due, nextTarget returns kafka.NoNode and
 // a delay. The caller calls it again after that delay, or as soon as a response arrives.
 //
-// Differs from Kafka: during an election, Kafka's brokers repeat the request as soon as they get a response, hundreds
-// of times per second.
+// Differs from Kafka: during a controller election, brokers wait between their requests for the new leader. Kafka's
+// brokers repeat the request as soon as they get a response, hundreds of times per second.
 func (d *leaderDiscovery) nextTarget(now time.Time, others []kafka.NodeID) (kafka.NodeID, time.Duration) {
 	wait := maxBackoff
 	due := func(id kafka.NodeID) bool {

@@ -30,8 +30,8 @@ func (q *Quorum) AddVoter(ctx context.Context, voter Voter) error {
 // RemoveVoter removes a controller from the voter set, and returns when the change is committed. It returns the errors
 // of AddVoter, and VOTER_NOT_FOUND. The last voter cannot be removed.
 //
-// Differs from Kafka: a leader that is to be removed first transfers its leadership and returns NOT_CONTROLLER, so that
-// the next leader removes it. A leader is therefore always a voter.
+// Differs from Kafka: an active controller that is to be removed from the quorum first transfers its leadership and
+// returns NOT_CONTROLLER, so that the next leader removes it. A leader is therefore always a voter.
 func (q *Quorum) RemoveVoter(ctx context.Context, id kafka.NodeID, directory kafka.UUID) error {
 	return q.changeVoters(ctx, func(op *operation) { q.removeVoter(op, id, directory) })
 }
@@ -184,7 +184,8 @@ func (q *Quorum) proposeVoters(op *operation, voters []Voter) error {
 // announceVoters makes a new leader append the voter set if it is stored only in the bootstrap snapshot, or if the
 // leader's own listeners have changed.
 //
-// Differs from Kafka: Kafka writes these records in the same batch as the LeaderChange record.
+// Differs from Kafka: a new quorum leader writes the voter set in its own batch. Kafka writes it in the same batch as
+// the LeaderChange record.
 func (q *Quorum) announceVoters() error {
 	updated := slices.Clone(q.conf.voters)
 	for i := range updated {

@@ -24,7 +24,7 @@ const emptyStartFile = "empty-start"
 // bootstrap snapshot has records, because the operator then declared the cluster to be new by formatting it.
 //
 // Differs from Kafka: a new cluster with controller.quorum.voters that was not formatted needs all voters for its first
-// election.
+// election. This keeps voters with replaced disks from creating a second cluster.
 type emptyStart struct {
 	logEnds map[uint64]logEnd // The last term and index of each other voter's log, by raft ID.
 	commit  uint64            // The highest commit index that a leader has sent.

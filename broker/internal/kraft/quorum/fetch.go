@@ -50,7 +50,8 @@ type FetchResult struct {
 
 // Fetch returns the committed records from o.Offset. If there are none, it waits up to o.MaxWait.
 //
-// Differs from Kafka: Kafka also sends uncommitted records to observers, and reports their commit in a later response.
+// Differs from Kafka: brokers receive only committed metadata records. Kafka also sends uncommitted records to
+// observers, and reports their commit in a later response.
 func (q *Quorum) Fetch(ctx context.Context, o FetchOptions) FetchResult {
 	began := time.Now()
 	for {

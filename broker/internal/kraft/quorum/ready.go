@@ -19,7 +19,7 @@ import (
 // applies records. If the disk is full, it saves rd in q.blockedWrite and returns nil, so that the caller can retry
 // with the same rd.
 //
-// Differs from Kafka: a Kafka controller exits when its disk is full.
+// Differs from Kafka: a controller whose disk is full retries the write until there is space. A Kafka controller exits.
 func (q *Quorum) handleReady(ctx context.Context, rd raft.Ready) error {
 	err := q.persist(ctx, rd)
 	switch {

@@ -25,8 +25,8 @@ const evictionAge = 2 * time.Minute
 
 // maxPartitions limits the partitions of one session. A client that fetches more must send full requests.
 //
-// Differs from Kafka: in Kafka, each request can add partitions to a session, even partitions that do not exist, until
-// a small fetch needs more memory than the broker has.
+// Differs from Kafka: the number of partitions in a fetch session is limited. In Kafka, each request can add partitions
+// to a session, even partitions that do not exist, until a small fetch needs more memory than the broker has.
 const maxPartitions = 100_000
 
 // maxConsumerPartitions limits the total number of partitions in all consumer sessions, because creating a session

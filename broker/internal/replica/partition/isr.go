@@ -162,9 +162,9 @@ const joinSlack = 50 * time.Millisecond
 // Call BeginJoin after a fetch for which ProposeExpand returned nil. It returns the maximum wait, after which the
 // caller must recompute the high watermark. It returns 0 if the high watermark does not wait for the follower.
 //
-// Differs from Kafka: in Kafka, a follower outside the ISR delays acks=all for up to replica.lag.time.max.ms after it
-// was last caught up. Moldau waits only for a follower that was one fetch behind in both of its last two fetches. It
-// waits for about twice the follower's fetch round-trip time.
+// Differs from Kafka: a follower outside the ISR delays acks=all only briefly while it joins: for about twice its fetch
+// round-trip time, and only if it was one fetch behind in both of its last two fetches. In Kafka, it delays acks=all
+// for up to replica.lag.time.max.ms after it was last caught up.
 func (p *Partition) BeginJoin(id kafka.NodeID, limits Limits, now time.Time) time.Duration {
 	f := p.follower(id)
 	if f == nil || p.inMaximalISR(id) {

@@ -89,8 +89,8 @@ func (c *conversation) serve(ctx context.Context, r *network.Request) {
 
 // managesTokens reports whether an API creates, changes or reveals delegation tokens.
 //
-// Differs from Kafka: if the user's password has changed since the login, such a request closes the connection.
-// Otherwise an attacker with a leaked password could still obtain a token after the password was changed.
+// Differs from Kafka: if a user's password has changed since the login, a delegation token request closes the
+// connection. Otherwise an attacker with a leaked password could still obtain a token after the password was changed.
 func managesTokens(key kmsg.Key) bool {
 	return key >= kmsg.CreateDelegationToken && key <= kmsg.DescribeDelegationToken
 }

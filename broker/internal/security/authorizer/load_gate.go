@@ -15,8 +15,8 @@ import (
 // authorize yet. Those clients reconnect, whereas they would treat a denial as final. Super users are served on the
 // earlyListeners (early.start.listeners). The receiver may be nil, in which case the result is next.
 //
-// Differs from Kafka: until it has loaded the ACLs, a Kafka controller responds to all clients except super users with
-// UNKNOWN_SERVER_ERROR. Moldau closes their connections.
+// Differs from Kafka: until a controller has loaded the ACLs, it closes the connections of all clients except super
+// users, so that they reconnect. Kafka responds with UNKNOWN_SERVER_ERROR.
 func (a *Authorizer) GateUntilLoaded(earlyListeners []string, next network.Handler) network.Handler {
 	if a == nil || a.IsLoaded() {
 		return next

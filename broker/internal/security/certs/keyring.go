@@ -228,7 +228,7 @@ func (k *Keyring) Follow(b *config.Broker) {
 
 // Run reloads changed store files and warns about expiring certificates until ctx is canceled.
 //
-// Differs from Kafka: a store file that is replaced in place is reloaded within five seconds.
+// Differs from Kafka: a key store or trust store file that is replaced in place is reloaded within five seconds.
 func (k *Keyring) Run(ctx context.Context) error {
 	for warned := (time.Time{}); len(k.listeners) > 0; {
 		if time.Since(warned) >= warnInterval {

@@ -17,8 +17,9 @@ type AcquireRequest struct {
 	// BatchSize is the number of records after which the response starts a new range of acquired records. A range ends
 	// only at the end of a record batch in the log.
 	//
-	// Differs from Kafka: zero or less has the same effect as 1, where Kafka returns an additional range that ends
-	// before it begins. Adjacent records with the same delivery count may share a range that Kafka would split.
+	// Differs from Kafka: a ShareFetch BatchSize of zero or less has the same effect as 1, where Kafka returns an
+	// additional range that ends before it begins. Adjacent records with the same delivery count may share a range that
+	// Kafka would split.
 	BatchSize int
 }
 

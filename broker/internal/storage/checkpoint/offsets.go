@@ -37,7 +37,8 @@ type partitionOffset struct {
 // topic name. The offset field of that line is the CRC-32C of the preceding entries. The checksum matters because one
 // flipped bit in an offset could hide records or expose deleted ones.
 //
-// Differs from Kafka: Kafka writes no checksum line. It ignores this line as an entry for an unknown partition.
+// Differs from Kafka: offset checkpoint files end with a checksum line. Kafka writes none, and ignores this line as an
+// entry for an unknown partition.
 const checksumTopic = "#crc32c"
 
 // The checksum of an offset checkpoint is stored as an extra "topic partition offset" line. The partition field of that

@@ -60,7 +60,8 @@ type failure struct {
 // These are the delays before a log is cleaned again after a transient error, such as a full disk, and after any other
 // error.
 //
-// Differs from Kafka: in Kafka an uncleanable partition stays uncleanable until the broker is restarted.
+// Differs from Kafka: compaction of a partition is retried after an error. In Kafka an uncleanable partition stays
+// uncleanable until the broker is restarted.
 const (
 	transientBackoff = time.Minute
 	damageBackoff    = time.Hour

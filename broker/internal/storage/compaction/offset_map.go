@@ -18,8 +18,9 @@ import (
 // (Amble and Knuth, 1974). In addition, a bitmap marks each offset that a later record has superseded, so most dirty
 // records need no table lookup.
 //
-// Differs from Kafka: a key is identified by 96 bits of a MAC with a new secret for each pass, and takes 16 bytes.
-// Kafka uses MD5 and 24 bytes, so a producer can craft two colliding keys of which one deletes the other.
+// Differs from Kafka: compaction identifies a key by 96 bits of a MAC with a new secret for each pass, and needs 16
+// bytes per key. Kafka uses MD5 and 24 bytes, so a producer can craft two colliding keys of which one deletes the
+// other.
 type offsetMap struct {
 	base     kafka.Offset
 	table    []byte

@@ -75,7 +75,7 @@ func Open(fsys vfs.FS, path string) (*Cache, error) {
 // entries, which have a higher epoch or the same or a later start offset, because their records are no longer in the
 // log. It ignores a negative epoch, which marks a batch from an unknown leader. Assign performs no I/O.
 //
-// Differs from Kafka: if an epoch continues at the offset where a later epoch without records began, it keeps its
+// Differs from Kafka: if a leader epoch continues at the offset where a later epoch without records began, it keeps its
 // original start offset. Kafka restarts the epoch there, so its earlier records are attributed to the previous epoch or
 // to none.
 func (c *Cache) Assign(epoch kafka.LeaderEpoch, startOffset kafka.Offset) bool {

@@ -20,9 +20,11 @@ type Connection struct {
 // abandoned. Before transaction version 2, a request does not identify its transaction, so a delayed request can
 // corrupt the next transaction (KAFKA-17754). The zero value trusts no connection.
 //
-// Differs from Kafka: a transaction version 1 request that may be delayed is rejected once with a retriable error, at
-// the cost of one retry back-off. A client retries a current request, but never retries on an abandoned connection.
-// This applies to three kinds of request:
+// Differs from Kafka: with transaction version 1, a request that may have been delayed on an old connection is rejected
+// once with a retriable error, so that it cannot corrupt the next transaction. This costs one retry back-off. A client
+// retries a current request, but never retries on an abandoned connection.
+//
+// The check applies to three kinds of request:
 //
 //   - an EndTxn on a connection that is older than the transaction and did not carry its last AddPartitionsToTxn
 //   - the first Produce or TxnOffsetCommit to a partition after an abort

@@ -26,8 +26,9 @@ import (
 // written but not acknowledged before a crash, and each of them must be detected as a duplicate. Only a producer's last
 // entry has the open transaction. Apache Kafka uses that entry, which equals the one in its own snapshots.
 //
-// Differs from Kafka: Kafka stores only the last batch. After a restart it rejects retries of earlier batches with
-// OUT_OF_ORDER_SEQUENCE_NUMBER, and clients may then write them again with a new epoch.
+// Differs from Kafka: an idempotent producer's last five batches are still recognized as duplicates after a restart.
+// Kafka stores only the last batch. It rejects retries of earlier batches with OUT_OF_ORDER_SEQUENCE_NUMBER, and
+// clients may then write them again with a new epoch.
 const (
 	snapshotVersion    = 1
 	snapshotHeaderSize = 2 + 4 + 4

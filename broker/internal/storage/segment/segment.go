@@ -133,9 +133,11 @@ const unknownTimestamp int64 = math.MinInt64
 // Create creates a new segment and its .log file. An existing file with that name is truncated.
 //
 // Differs from Kafka: index files are created with their first entries, after index.interval.bytes of records, so a log
-// whose only segment is smaller has none. kafka-dump-log then finds no indexes, and Apache Kafka logs an error and
-// creates them when it opens the log. With index files, 10,000 partitions took 2.6 s instead of 1.5 s to create, 2.4 s
-// instead of 1.4 s to open, and 7.4 s instead of 1.2 s to open after a crash.
+// whose only segment is smaller has none. This makes creating and opening many partitions faster. kafka-dump-log then
+// finds no indexes, and Apache Kafka logs an error and creates them when it opens the log.
+//
+// With index files, 10,000 partitions took 2.6 s instead of 1.5 s to create, 2.4 s instead of 1.4 s to open, and 7.4 s
+// instead of 1.2 s to open after a crash.
 func Create(dir *Dir, base kafka.Offset, limits Limits, nowMs int64) (*Segment, error) {
 	s := New(dir, base, nowMs)
 	// Do not add the new file to the cache of open files, because on a node with many partitions most new segments stay
