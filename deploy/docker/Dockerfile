@@ -14,7 +14,7 @@ COPY . .
 # COMMIT is the commit that 'moldau --version' prints. The build context does not include .git.
 ARG COMMIT
 RUN make dist FORMATS=image PLATFORMS="linux/$(go env GOARCH)" COMMIT="$COMMIT" && \
-    tar -xf dist/*.image.tar.gz layer.tar && \
+    tar -xf dist/*.image.tar layer.tar && \
     mkdir /rootfs && \
     tar -xf layer.tar -C /rootfs
 

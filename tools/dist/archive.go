@@ -13,7 +13,8 @@ import (
 func writeArchive(w io.Writer, b *build) error {
 	var t tree
 	b.addInstallation(&t, b.name())
-	return t.writeTarGzip(w, b.time)
+	compressed := gzip.NewWriter(w)
+	return errors.Join(t.writeTar(compressed, b.time), compressed.Close())
 }
 
 // addProgram adds the binary and the licences below prefix.

@@ -47,7 +47,8 @@ func writeImage(w io.Writer, b *build) error {
 	archive.addFile("manifest.json", 0o644, manifest)
 	archive.addFile(configName, 0o644, config)
 	archive.addFile(layerName, 0o644, layer.Bytes())
-	return archive.writeTarGzip(w, b.time)
+	// The archive is not compressed, because Podman 4.3 fails to load it with gzip.
+	return archive.writeTar(w, b.time)
 }
 
 // imageFiles returns the root file system of the image.

@@ -35,7 +35,7 @@ var formats = map[string]format{
 	"archive": {suffix: ".tar.gz", write: writeArchive},
 	"deb":     {suffix: ".deb", linuxOnly: true, write: writeDeb},
 	"rpm":     {suffix: ".rpm", linuxOnly: true, write: writeRPM},
-	"image":   {suffix: ".image.tar.gz", linuxOnly: true, write: writeImage},
+	"image":   {suffix: ".image.tar", linuxOnly: true, write: writeImage},
 }
 
 func main() {

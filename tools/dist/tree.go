@@ -2,7 +2,6 @@ package main
 
 import (
 	"archive/tar"
-	"compress/gzip"
 	"errors"
 	"io"
 	"maps"
@@ -101,9 +100,4 @@ func (t *tree) writeTar(w io.Writer, modTime time.Time) error {
 		}
 	}
 	return archive.Close()
-}
-
-func (t *tree) writeTarGzip(w io.Writer, modTime time.Time) error {
-	compressed := gzip.NewWriter(w)
-	return errors.Join(t.writeTar(compressed, modTime), compressed.Close())
 }
