@@ -42,7 +42,7 @@ two must be in sync. One of the two main topics syncs every write. An unresponsi
 
 Three client libraries write to every partition (idempotent, acks=all, unlimited retries) and read all partitions in a
 consumer group. A consumer that loses its assignment reads some records again. librdkafka is limited to one in-flight
-record per partition ([reason](README.md#what-the-runs-have-found)). Transactional producers of both protocol versions
+record per partition ([reason](README.md#why-librdkafka-is-limited)). Transactional producers of both protocol versions
 commit, abort, crash and are fenced. One of their topics is compacted.
 
 The test checks the following after each fault:

@@ -1,0 +1,52 @@
+# Prints the Markdown tables of docs/reference/clients.md from the output of two test runs. The variable "broker" names
+# the run that is being read (moldau or kafka), and "part" selects the summary or the details.
+
+BEGIN {
+  title["java"] = "Apache Kafka Java client"
+  title["tools"] = "Apache Kafka command-line tools"
+  title["librdkafka"] = "librdkafka (confluent-kafka for Python)"
+  title["kafkajs"] = "KafkaJS (Node.js)"
+  title["sarama"] = "Sarama (Go)"
+  title["kafka-go"] = "kafka-go (Go)"
+  title["franz-go"] = "franz-go (Go)"
+}
+
+/^(ok|FAIL) [^:]*: / {
+  client = name = substr($0, length($1) + 2)
+  sub(/: .*/, "", client)
+  sub(/^[^:]*: /, "", name)
+  if (!(client in caseCount)) {
+    clients[++clientCount] = client
+    if (!(client in title)) title[client] = client
+  }
+  if (!((client, name) in seen)) cases[client, ++caseCount[client]] = name
+  seen[client, name] = 1
+  result[broker, client, name] = $1 == "ok" ? "passed" : "**failed**"
+  total[broker, client]++
+  passed[broker, client] += $1 == "ok"
+}
+
+function score(broker, client) {
+  return total[broker, client] ? passed[broker, client] " of " total[broker, client] : "not run"
+}
+
+function outcome(broker, client, name) {
+  return (broker, client, name) in result ? result[broker, client, name] : "not run"
+}
+
+function printDetails(client,    i, name) {
+  printf "\n### %s\n\n| Test case | Moldau | Apache Kafka |\n|---|---|---|\n", title[client]
+  for (i = 1; i <= caseCount[client]; i++) {
+    name = cases[client, i]
+    printf "| %s | %s | %s |\n", name, outcome("moldau", client, name), outcome("kafka", client, name)
+  }
+}
+
+END {
+  if (part == "summary") print "| Client | Moldau | Apache Kafka |\n|---|---|---|"
+  for (n = 1; n <= clientCount; n++) {
+    client = clients[n]
+    if (part == "summary") printf "| %s | %s | %s |\n", title[client], score("moldau", client), score("kafka", client)
+    else printDetails(client)
+  }
+}
