@@ -341,7 +341,7 @@ func TestSuggestedCommandsNameTheCluster(t *testing.T) {
 		},
 		{nil, "produce nothing a" + b, "'moldau topics create nothing" + b + "'"},
 		{nil, "cluster" + b + " api-versions --broker 7", "'moldau cluster nodes" + b + "'"},
-		{nil, "groups explain g --tolerance 1ns" + b, "moldau groups delete g" + b + "\n"},
+		{nil, "groups explain g --tolerance 1ns" + b, "moldau groups describe g" + b + "\n"},
 		{nil, "compare orders orders --right-brokers " + other + b, "'moldau topics list -b " + other + "'"},
 		{nil, "topics list -b 127.0.0.1:1", "Start one with 'moldau start',"},
 	} {

@@ -58,7 +58,7 @@ const aclHint = "an ACL must allow it for your principal; " +
 // producerFenced is the explanation for the error codes that mean that a producer has been fenced. Several codes share
 // it, because the code differs between APIs and versions.
 var producerFenced = explanation{
-	"the transaction has timed out, or another producer has taken its id",
+	"the transaction has timed out or was aborted, or another producer uses the same transactional ID",
 	"raise -X transaction.timeout.ms; producers that run at the same time need different transactional IDs",
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -52,13 +53,22 @@ func AsError(err error) *Error {
 		}
 	}
 	if e, ok := errors.AsType[*kerr.Error](err); ok {
-		return &Error{Code: kafkaCode(e), Message: err.Error()}
+		return &Error{Code: kafkaCode(e), Message: kafkaMessage(err, e)}
 	}
 	_, ok := errors.AsType[net.Error](err)
 	if ok || errors.Is(err, context.Canceled) || errors.Is(err, kgo.ErrRecordTimeout) {
 		return &Error{Code: 50301, Message: "The cluster does not respond; " + HealthHint + ": " + err.Error()}
 	}
 	return &Error{Code: http.StatusInternalServerError, Message: err.Error()}
+}
+
+// kafkaMessage returns the text of err, which wraps e. Kafka's description of an unknown topic speaks of "this server",
+// which wrongly suggests that another node has the topic.
+func kafkaMessage(err error, e *kerr.Error) string {
+	if e == kerr.UnknownTopicOrPartition {
+		return strings.Replace(err.Error(), e.Description, "The topic or partition does not exist.", 1)
+	}
+	return err.Error()
 }
 
 func kafkaCode(e *kerr.Error) int {

@@ -35,7 +35,7 @@ func findHanging(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	if err == nil {
-		s.env.Notef("no transaction hangs")
+		s.env.Notef("found no hanging transactions")
 	}
 	return cmp.Or(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">START OFFSET", ">PRODUCER", ">EPOCH", "LAST RECORD")

@@ -65,7 +65,7 @@ type scenarios map[lag.Cause]struct {
 
 var groupScenarios = scenarios{
 	"healthy": {"The group keeps up", func(s groupFixture) { s.consume(s.join("worker"), unlimited, unlimited) }},
-	lag.NoConsumer: {"since the last member, worker at", func(s groupFixture) {
+	lag.NoConsumer: {"The last one, worker at", func(s groupFixture) {
 		cl := s.join("worker")
 		s.consume(cl, unlimited, 10)
 		cl.Close()
@@ -191,7 +191,7 @@ var shareScenarios = scenarios{
 			}
 		})
 	}},
-	lag.NoConsumer: {"since the last member, worker at", func(s groupFixture) {
+	lag.NoConsumer: {"The last one, worker at", func(s groupFixture) {
 		var cancel context.CancelFunc
 		s.ctx, cancel = context.WithTimeout(s.ctx, 20*time.Second)
 		defer cancel()

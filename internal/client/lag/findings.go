@@ -65,7 +65,7 @@ func (q *analysis) retentionFinding(ps []*Partition) Finding {
 			p.Topic, 2*max(p.Retention.Bytes, p.Retention.SizeBytes))
 	}
 	if len(ps) > 1 {
-		f.Evidence = append(f.Evidence, "also in danger: "+human.Count(len(ps)-1, "other partition"))
+		f.Evidence = append(f.Evidence, "also at risk: "+human.Count(len(ps)-1, "other partition"))
 	}
 	return f
 }
@@ -181,12 +181,13 @@ func (q *analysis) noConsumerFinding(ps []*Partition) Finding {
 	f.Sentence = "No consumer is reading: the group has no members."
 	if n := len(q.departures); n > 0 {
 		last := q.departures[n-1]
-		f.Sentence = fmt.Sprintf("No consumer has been reading for %s, since the last member, %s, %s.",
+		f.Sentence = fmt.Sprintf("The group has had no members for %s. The last one, %s, %s.",
 			formatDuration(last.Ago), formatClient(last.Client), last.Kind)
 		f.Evidence = append(f.Evidence, eventEvidence(q.departures[n-1:])...)
 	}
-	f.Hint = "Start its consumers. If the group is no longer needed, delete it."
-	f.Command = "moldau groups delete " + human.ShellQuote(q.Name)
+	// Do not suggest deleting the group. Its consumers have usually just failed, and they would lose their offsets.
+	f.Hint = "Start the group's consumers. They continue at the offsets that this command shows."
+	f.Command = "moldau groups describe " + human.ShellQuote(q.Name)
 	return f
 }
 
@@ -340,7 +341,7 @@ func (q *analysis) commitEvidence(p *Partition) string {
 		return deliveryEvidence(p)
 	}
 	if d := q.sinceCommit(p); d != forever {
-		return fmt.Sprintf("the commit moved to %d, %s ago", p.Committed, formatDuration(d))
+		return fmt.Sprintf("offset %d was committed %s ago", p.Committed, formatDuration(d))
 	}
 	return "nothing is committed"
 }
@@ -360,7 +361,7 @@ func (q *analysis) fetchEvidence(p *Partition) string {
 }
 
 func (q *analysis) rateEvidence(p *Partition) string {
-	return fmt.Sprintf("%s come in, %s are committed, %d wait",
+	return fmt.Sprintf("%s are produced, %s are committed, and the lag is %d",
 		formatRate(p.produceRate()), formatRate(q.commitRate(p)), p.lag())
 }
 

@@ -74,7 +74,7 @@ const (
 	Unavailable     Cause = "unavailable"
 	PoisonRecord    Cause = "poison-record"
 	Rebalances      Cause = "rebalances"
-	NoConsumer      Cause = "nobody-reads"
+	NoConsumer      Cause = "no-consumer"
 	OpenTransaction Cause = "open-transaction"
 	Quota           Cause = "quota"
 	BusyMember      Cause = "busy-member"

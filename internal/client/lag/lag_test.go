@@ -136,7 +136,7 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 			g.Members = nil
 			p.Owner = nil
 			addRebalances(g, observed.SessionExpired, 70)
-		}, "for 1m10s, since the last member, worker at 10.0.0.1, sent no heartbeat", []Cause{NoConsumer}},
+		}, "for 1m10s. The last one, worker at 10.0.0.1, sent no heartbeat", []Cause{NoConsumer}},
 		{"client reads without membership", func(g *Group, p *Partition) {
 			g.State = "Empty"
 			g.Members = nil

@@ -174,6 +174,7 @@ func TestTopicAndConfigAdminEndpoints(t *testing.T) {
 	u.want("PUT /topics", 405, `"error_code":405`)
 	u.want("POST "+v3+`/topics {"topic_name":"t","validate_only":true}`, 200)
 	u.want("GET "+v3+"/topics/t", 404, "40403")
+	u.want("GET "+v3+"/topics/t/records", 404, "The topic or partition does not exist")
 	u.want("GET /topics/t/partitions", 404, "40401")
 	u.want("POST "+v3+`/topics `+
 		`{"topic_name":"t","replicas_assignments":{"0":[1]},"configs":[{"name":"retention.ms","value":5000000}]}`, 201,
