@@ -227,5 +227,9 @@ clients: build $(NEEDJARS) ## test real Kafka clients; writes docs/reference/cli
 	$(WITHJARS) test/interop/clients/run >bin/clients/kafka; \
 	test/interop/clients/run report bin/clients/moldau bin/clients/kafka >docs/reference/clients.md; exit $$status
 
+.PHONY: client-examples
+client-examples: build ## run the programs in examples/clients (needs Java 17, Maven, Python 3 and Node)
+	KAFKA_LIBS= test/interop/clients/run examples
+
 clean: ## remove the build output
 	rm -rf bin dist
