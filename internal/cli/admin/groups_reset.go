@@ -114,7 +114,7 @@ func (r *groupsReset) run(ctx context.Context, s *session, args []string) error 
 	if r.dryRun {
 		return s.out.Write(rows, func() error { return s.movedTable(groupType, rows).WriteUnlessEmpty() })
 	}
-	if s.env.InIsTerminal() && s.env.ErrIsTerminal() && !s.out.JSON() {
+	if r.confirm.WillPrompt() && !s.out.JSON() {
 		if err := s.movedTable(groupType, rows).Write(); err != nil {
 			return err
 		}

@@ -24,6 +24,11 @@ func NewConfirmation(env *Env, cmd *cobra.Command) *Confirmation {
 	return c
 }
 
+// WillPrompt reports whether Ask will prompt the user.
+func (c *Confirmation) WillPrompt() bool {
+	return !c.yes && c.env.InIsTerminal() && c.env.ErrIsTerminal()
+}
+
 // errDeclined indicates that the user answered no.
 var errDeclined = errors.New("nothing done")
 
@@ -34,7 +39,7 @@ func (c *Confirmation) Ask(ctx context.Context, format string, args ...any) erro
 		return nil
 	}
 	prompt := fmt.Sprintf(format, args...)
-	if !c.env.InIsTerminal() || !c.env.ErrIsTerminal() {
+	if !c.WillPrompt() {
 		return WithHint(Usagef("%s Cannot ask for confirmation without a terminal", prompt),
 			"add -y to skip the confirmation, or --dry-run to see what would be done")
 	}

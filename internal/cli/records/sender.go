@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -380,10 +381,24 @@ func (s *sender) rejectionLocked(number int64, r *kgo.Record, err error) error {
 		return cmdline.WithHint(fmt.Errorf("%s: %w", where, cmdline.KafkaError(kerr.MessageTooLarge, text)),
 			"raise the limit with 'moldau configs set topic %s max.message.bytes=%d'", r.Topic, size+batchOverhead)
 	case reason != "":
-		return fmt.Errorf("%s: %w",
+		err = fmt.Errorf("%s: %w",
 			where, cmdline.KafkaError(err, "the broker rejected the batch that starts with this record: "+reason))
+		return withRejectionHint(err, reason)
 	default:
 		return fmt.Errorf("%s: %w", where, cmdline.KafkaError(err, ""))
+	}
+}
+
+// withRejectionHint adds the flag that avoids a rejection to err. INVALID_RECORD has many causes, and only the broker's
+// message tells them apart.
+func withRejectionHint(err error, reason string) error {
+	switch {
+	case strings.Contains(reason, "without key"):
+		return cmdline.WithHint(err, "a compacted topic requires a key: set it with -k or -K")
+	case strings.Contains(reason, "has no schema id"):
+		return cmdline.WithHint(err, "encode the data with --value-as schema or --key-as schema")
+	default:
+		return err
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -36,6 +35,7 @@ report_status() {
 var (
 	statusSequence = regexp.MustCompile(`\x1b\]status;(\d+)\a`)
 	escapeSequence = regexp.MustCompile(`\x1b\[[0-9;?]*[A-Za-z]|\x1b\][^\a\x1b]*(\a|\x1b\\)`)
+	lineEnd        = regexp.MustCompile(`\r+\n`)
 	overwritten    = regexp.MustCompile(`(?m)^.*\r`)
 )
 
@@ -121,7 +121,7 @@ type result struct {
 func (term *terminal) read() result {
 	screen, err := os.ReadFile(term.screen)
 	check(term.t, err)
-	text := strings.ReplaceAll(string(screen[term.start:]), "\r\n", "\n")
+	text := lineEnd.ReplaceAllString(string(screen[term.start:]), "\n")
 	r := result{output: overwritten.ReplaceAllString(escapeSequence.ReplaceAllString(text, ""), "")}
 	if m := statusSequence.FindStringSubmatch(text); m != nil {
 		r.ended = true
