@@ -1,5 +1,3 @@
-// Package clients checks that the quick start for clients shows the programs in this directory. To run the programs,
-// use "make client-examples".
 package clients
 
 import (
