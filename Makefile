@@ -2,7 +2,6 @@
 GO        ?= go
 LINT      := bin/golangci-lint
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
-VERSION   := $(shell sed -n 's/^const Number = "\(.*\)"$$/\1/p' internal/base/version/version.go)
 COMMIT    := $(if $(wildcard .git),$(shell git describe --always --dirty --abbrev=12 --exclude '*'))
 LINKFLAGS := -s -w -X moldau.dev/moldau/internal/base/version.linkedCommit=$(COMMIT)
 # All build tags that hide tests. Keep .golangci.yml in step.

@@ -1,5 +1,6 @@
 # A three-node Moldau cluster for development. It keeps working while any one node is down.
 #
+#   docker build -f deploy/docker/Dockerfile -t moldau .
 #   docker compose up --wait
 #
 # Kafka clients on this machine use localhost:9092, localhost:9192 and localhost:9292. Clients in other containers of

@@ -21,3 +21,9 @@ need_java() {
   need java openjdk-17-jdk-headless || need java default-jdk-headless
   need mvn maven
 }
+
+# need_dist_tools installs the tools that boot a Debian system and run containers for 'make dist-test'.
+need_dist_tools() {
+  need ip iproute2 && need mmdebstrap mmdebstrap && need systemd-nspawn systemd-container &&
+    need podman-compose podman podman-compose crun netavark aardvark-dns iptables catatonit
+}

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Number is the semantic version of this release, without a leading "v". The Makefile reads it from this line.
+// Number is the semantic version of this release, without a leading "v".
 const Number = "0.1.0"
 
 const modulePath = "moldau.dev/moldau"

@@ -27,7 +27,9 @@ moldau.audit.file=/var/log/moldau/audit.log
 func TestInstalledServiceRunsUnderSystemd(t *testing.T) {
 	t.Parallel()
 	host, _ := newShell(t)
-	host.run(`mmdebstrap --quiet --variant=essential --include=systemd,passwd,rpm bookworm debian`)
+	host.run(`
+		mmdebstrap --quiet --variant=essential --include=systemd,passwd,rpm bookworm debian
+		echo 127.0.0.1 localhost >debian/etc/hosts`)
 	for name, c := range map[string]struct{ install, upgrade, remove string }{
 		"deb": {install: `dpkg -i $RELEASE.deb`, upgrade: `dpkg -i $RELEASE.deb`, remove: `dpkg --purge moldau`},
 		// The dependencies are not in the RPM database of a Debian system.
@@ -129,7 +131,7 @@ func boot(t *testing.T, host *shell) *shell {
 		},
 		prelude: "cd /root\nRELEASE=/dist/" + baseName + "\n",
 	}
-	s.logOnFailure(`journalctl --no-pager --lines 100`)
+	s.logOnFailure(`journalctl --no-pager --lines 30`)
 	s.await(`systemctl is-active multi-user.target`)
 	return s
 }
