@@ -43,29 +43,13 @@ func TestEveryDependencyIsJustifiedInADR(t *testing.T) {
 	}
 }
 
-// formatPage matches the name of a page in docs/internals/formats/README.md.
-var formatPage = regexp.MustCompile(`[a-z.-]+\.md`)
-
-func TestFormatPagesAreListedInReadme(t *testing.T) {
-	dir := filepath.Join(root, "docs", "internals", "formats")
-	text, err := os.ReadFile(filepath.Join(dir, "README.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	named := map[string]bool{"README.md": true}
-	for _, name := range formatPage.FindAllString(string(text), -1) {
-		named[name] = true
-		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
-			t.Errorf("README.md names %s: %v", name, err)
-		}
-	}
-	pages, err := os.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, page := range pages {
-		if !named[page.Name()] {
-			t.Errorf("README.md does not name %s", page.Name())
+func TestInternalsPagesAreListedInTheirIndex(t *testing.T) {
+	for _, dir := range []string{"docs/internals/adr", "docs/internals/formats", "docs/internals/reliability"} {
+		index := readFile(t, dir+"/README.md")
+		for _, page := range markdownFiles(t, os.DirFS(filepath.Join(root, dir))) {
+			if page != "README.md" && !strings.Contains(index, "]("+page+")") {
+				t.Errorf("%s/README.md does not link to %s", dir, page)
+			}
 		}
 	}
 }
