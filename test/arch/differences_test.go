@@ -24,8 +24,8 @@ const topicsFile = "test/arch/testdata/difference_topics.txt"
 
 const differencesIntroduction = `# Differences from Apache Kafka
 
-Moldau is meant to behave like Apache Kafka 4.4. This page lists the %d cases in which it deliberately does not. Most of
-them shorten an outage, protect data or close a security gap, and need no change in your applications. Within each
+Moldau behaves like Apache Kafka 4.4, except in the %d cases on this page. Most of these deliberate differences
+shorten an outage, protect data or close a security gap, and need no change in your applications. Within each
 section, the differences that you are most likely to notice come first.
 
 Other pages cover [unsupported features](unsupported.md), the differences from Confluent's

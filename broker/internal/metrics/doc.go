@@ -1,8 +1,8 @@
 // Package metrics exports the state of a node to Prometheus at /metrics.
 //
 // A metric that corresponds to a Kafka MBean has the name that the usual JMX exporter rules give that MBean (see
-// metric.Name). Other metrics begin with moldau_. The table of all metrics is in table.go, and docs/reference/metrics.md is
-// generated from it.
+// metric.Name). Other metrics begin with moldau_. The table of all metrics is in table.go, and
+// docs/reference/metrics.md is generated from it.
 //
 // This package owns the request counters. RequestStats observes every request and the error codes in responses. Its
 // counters are arrays of atomics, so updating them neither locks nor allocates. All other values are read from the

@@ -37,8 +37,9 @@ const (
 //
 // Go's network poller needs a goroutine per connection and wakes it through the scheduler. With small requests this
 // costs 3 to 5 µs per request, up to half of the kernel's cost of receiving the request and sending the response.
-// Pollers avoids that cost with the Leader/Followers pattern (Schmidt et al., 2000). See docs/internals/adr/0004-epoll.md for the
-// measurements. The setting moldau.network.epoll.enable=false selects the portable path (blockingLink) instead.
+// Pollers avoids that cost with the Leader/Followers pattern (Schmidt et al., 2000). See
+// docs/internals/adr/0004-epoll.md for the measurements. The setting moldau.network.epoll.enable=false selects the
+// portable path (blockingLink) instead.
 //
 // # The loop
 //

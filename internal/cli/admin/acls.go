@@ -18,10 +18,11 @@ func newACLs(env *cmdline.Env) *cobra.Command {
 		Short:   "Manage ACLs and explain authorization decisions",
 		Long: `Manage ACLs and explain authorization decisions.
 
-An ACL allows or denies an operation on some resources to a principal: User:alice, or
-just alice; 'User:*' is any user. A deny ACL overrides allow ACLs. A producer
-needs write on its topics and its transactional id, a consumer read on its topics and
-its group. Both imply describe.`,
+An ACL allows or denies a principal an operation on some resources. Write a
+principal as User:alice or alice. 'User:*' matches any user. A deny ACL takes
+precedence over allow ACLs. A producer needs write on its topics and its
+transactional ID. A consumer needs read on its topics and its group. Both read and
+write imply describe.`,
 		Example: `  moldau acls allow shop write --topic orders
   moldau acls allow billing read --topic orders --group billing
   moldau acls list --topic orders

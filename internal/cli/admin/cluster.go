@@ -67,8 +67,8 @@ func (t *commandGroup) newClusterDescribe() *cobra.Command {
 		Long: `Show the cluster in a few lines: its id, the active controller, brokers, versions,
 the number of topics and partitions, and whether all partitions are healthy.
 
-The version of Kafka is the release that the newest metadata.version which the
-brokers support belongs to.`,
+The Kafka version is derived from the newest metadata.version that the brokers
+support.`,
 		Example: `  moldau cluster describe
   moldau cluster describe -o json | jq -r .clusterId`,
 		Args: cmdline.Args(0, 0),

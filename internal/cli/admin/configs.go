@@ -17,7 +17,7 @@ const resourceHelp = `A resource is named by its kind and its name:
 
   topic NAME            a topic
   broker ID             one broker
-  broker default        all brokers, where none has its own
+  broker default        the default for all brokers
   broker-logger ID      the log levels of one broker
   group NAME            a group
   client-metrics NAME   a subscription to metrics of clients`
@@ -92,9 +92,9 @@ func (t *commandGroup) newConfigsDescribe() *cobra.Command {
 		Use:     "describe KIND NAME [KEY]...",
 		Aliases: []string{"desc", "show", "list", "ls"},
 		Short:   "Show configurations that differ from the default, with their source",
-		Long: `Show the configurations of a resource that are set on it, or that differ from
-Kafka's default because of its broker: value, default, and where the value is set.
-With keys it shows those, with --all every one.
+		Long: `Show the configurations of a resource that are set on it or inherited from its
+broker, each with its value, default and source. Name keys to show only those, or
+use --all to include the keys that have their default value.
 
 ` + resourceHelp,
 		Example: `  moldau configs describe topic orders
@@ -106,7 +106,7 @@ With keys it shows those, with --all every one.
 		ValidArgsFunction: t.completeResource(""),
 		RunE:              t.run(describe.run),
 	}
-	cmd.Flags().BoolVarP(&describe.all, "all", "a", false, "every configuration, also those that are at their default")
+	cmd.Flags().BoolVarP(&describe.all, "all", "a", false, "include configurations that have their default value")
 	cmd.Flags().BoolVar(&describe.doc, "doc", false, "explain each configuration")
 	cmdline.OnlyIf(cmd, func(args []string) bool { return len(args) == 2 }, "when keys are named", "all")
 	return cmd
@@ -148,8 +148,8 @@ func (t *commandGroup) newConfigsGet() *cobra.Command {
 	return &cobra.Command{
 		Use:   "get KIND NAME KEY",
 		Short: "Print one value, for scripts",
-		Long: `Print the value of one configuration and nothing else. A value that is not set is
-an empty line; one that is hidden is an error.
+		Long: `Print only the value of one configuration. The command prints an empty line if the
+value is not set, and fails if the value is sensitive.
 
 ` + resourceHelp,
 		Example:           `  retention=$(moldau configs get topic orders retention.ms)`,
@@ -183,8 +183,8 @@ func (t *commandGroup) newConfigsSet() *cobra.Command {
 		Use:     "set KIND NAME KEY=VALUE...",
 		Aliases: []string{"alter"},
 		Short:   "Set configurations",
-		Long: `Set configurations of a resource. All of them are set, or none. KEY+=VALUE adds to
-a list, KEY-=VALUE removes from it.
+		Long: `Set configurations of a resource atomically. KEY+=VALUE adds a value to a list, and
+KEY-=VALUE removes it.
 
 ` + resourceHelp,
 		Example: `  moldau configs set topic orders retention.ms=604800000 cleanup.policy+=compact

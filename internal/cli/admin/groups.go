@@ -15,7 +15,7 @@ func newGroups(env *cmdline.Env) *cobra.Command {
 		Long: `List and describe consumer groups with their lag and members, move or remove their
 committed offsets, and delete them.
 
-All of it works for every type: classic, consumer (KIP-848), share and streams.`,
+The commands support all group types: classic, consumer (KIP-848), share and streams.`,
 		Example: `  moldau groups list
   moldau groups describe billing
   moldau groups explain billing

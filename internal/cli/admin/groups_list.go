@@ -19,9 +19,9 @@ func (t *commandGroup) newGroupsList() *cobra.Command {
 		Long: `List the groups of the cluster, all of them or those whose whole names match one
 of the regular expressions.
 
-LAG adds up how many offsets are between the committed one and the end, over all
-partitions of the topics that the group reads; where it has committed nothing, all
-records count.`,
+LAG is the number of offsets between the committed offset and the end of the log,
+summed over all partitions of the group's topics. In a partition without a committed
+offset, all records count as lag.`,
 		Example: `  moldau groups list
   moldau groups list 'billing-.*' --state Stable,Empty
   moldau groups list -q --type classic`,

@@ -48,8 +48,8 @@ func (t *commandGroup) newTopicsAlter() *cobra.Command {
 		Short: "Set and unset configurations of topics",
 		Long: `Set and unset configurations of topics.
 
-A configuration that is unset falls back on the broker's, and that on Kafka's
-default. 'moldau configs describe topic NAME --all --doc' explains all of them.`,
+If a configuration is unset, the broker's value or the default applies. 'moldau
+configs describe topic NAME --all --doc' explains every configuration.`,
 		Example: `  moldau topics alter orders -c retention.ms=604800000
   moldau topics alter -r 'orders-.*' -c segment.bytes=1073741824 --dry-run
   moldau topics alter orders --unset retention.ms

@@ -36,7 +36,7 @@ ago: 10m, 2h30m, 7d.`,
 	flags := cmd.Flags()
 	flags.Int64Var(&remove.offset, "before-offset", 0, "the first `offset` that is kept; -1 keeps none")
 	flags.StringVar(&remove.time, "before", "", "the `time` from which records are kept")
-	flags.BoolVar(&remove.all, "all", false, "keep no record")
+	flags.BoolVar(&remove.all, "all", false, "delete all records")
 	remove.partitions = cmdline.NewPartitions(t.env, cmd)
 	flags.BoolVar(&remove.dryRun, "dry-run", false, "show what would be deleted, and delete nothing")
 	cmdline.OneOf(cmd, "before-offset", "before", "all")

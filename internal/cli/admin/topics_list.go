@@ -18,9 +18,8 @@ func (t *commandGroup) newTopicsList() *cobra.Command {
 		Long: `List the topics of the cluster, all of them or those whose whole names match one
 of the regular expressions.
 
-RECORDS counts offsets: a compacted topic holds fewer records. SIZE is that of one
-replica. HEALTH names partitions without a leader (offline) and those of which
-not all replicas are in sync.`,
+RECORDS counts offsets, so a compacted topic holds fewer records. SIZE is the size
+of one replica. HEALTH reports offline and under-replicated partitions.`,
 		Example: `  moldau topics list
   moldau topics list 'orders-.*' -o json
   moldau topics list --unhealthy
@@ -28,7 +27,7 @@ not all replicas are in sync.`,
 		ValidArgsFunction: t.conn.CompleteTopics,
 		RunE:              t.run(list.run),
 	}
-	cmd.Flags().BoolVarP(&list.internal, "internal", "i", false, "with internal topics, such as __consumer_offsets")
+	cmd.Flags().BoolVarP(&list.internal, "internal", "i", false, "include internal topics, such as __consumer_offsets")
 	t.addQuiet(cmd, &list.quiet)
 	cmd.Flags().BoolVar(&list.unhealthy, "unhealthy", false,
 		"only topics with a partition that is offline or under-replicated")

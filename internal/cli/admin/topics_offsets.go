@@ -17,11 +17,11 @@ func (t *commandGroup) newTopicsOffsets() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "offsets NAME...",
 		Short: "Show where partitions start and end, and the offset at a time",
-		Long: `Show the first offset of each partition (START), the one that its next record
-gets (END), and how many there are between.
+		Long: `Show the first offset of each partition (START), the offset of its next record
+(END), and the difference between them.
 
---at adds the offset of the first record at or after a time, and that record's
-timestamp; where there is none, the end. --max-timestamp adds the record with the
+--at adds the offset and timestamp of the first record at or after a time, or the
+end offset if there is no such record. --max-timestamp adds the record with the
 largest timestamp.
 
 A time is 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31, 18:00 or how long
@@ -33,7 +33,7 @@ ago: 10m, 2h30m, 7d.`,
 		ValidArgsFunction: t.conn.CompleteTopics,
 		RunE:              t.run(offsets.run),
 	}
-	cmd.Flags().StringVar(&offsets.at, "at", "", "a `time` of which to show the offset")
+	cmd.Flags().StringVar(&offsets.at, "at", "", "also show the offset at this `time`")
 	cmd.Flags().BoolVar(&offsets.maxTimestamp, "max-timestamp", false, "show the record with the largest timestamp")
 	offsets.addFlags(cmd, "topics")
 	return cmd

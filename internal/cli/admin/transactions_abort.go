@@ -30,8 +30,8 @@ At a terminal the command asks for confirmation. Elsewhere it needs -y.`,
 		RunE:              t.run(abort.run),
 	}
 	cmd.Flags().StringVarP(&abort.topic, "topic", "t", "", "the `topic` in which a transaction hangs")
-	cmd.Flags().Int32VarP(&abort.partition, "partition", "p", -1, "its `partition`")
-	cmd.Flags().Int64Var(&abort.startOffset, "start-offset", -1, "the `offset` of the transaction's first record there")
+	cmd.Flags().Int32VarP(&abort.partition, "partition", "p", -1, "the `partition` of the hanging transaction")
+	cmd.Flags().Int64Var(&abort.startOffset, "start-offset", -1, "the first `offset` of the hanging transaction")
 	cmdline.HideDefault(cmd.Flags(), "partition", "start-offset")
 	t.env.CompleteFlag(cmd, "topic", t.conn.CompleteTopics)
 	abort.confirm = cmdline.NewConfirmation(t.env, cmd)

@@ -88,10 +88,11 @@ func (t *commandGroup) newUsersSet() *cobra.Command {
 		Use:     "set NAME",
 		Aliases: []string{"add", "create"},
 		Short:   "Add a user, or change a password",
-		Long: `Add a user, or change a password. At a terminal it asks for the password; elsewhere it reads it
-from standard input. The cluster gets a salted hash that is enough to log in with: use TLS.
+		Long: `Add a user, or change a password. At a terminal the command prompts for the
+password. Otherwise it reads the password from standard input. Use TLS, because the
+command sends a salted hash that is sufficient to log in.
 
-Open connections go on until they have to log in again (connections.max.reauth.ms).`,
+Existing connections stay open until they re-authenticate (connections.max.reauth.ms).`,
 		Example: `  moldau users set alice
   moldau users set billing < password.txt
   moldau users set billing --generate > password.txt`,
@@ -100,7 +101,7 @@ Open connections go on until they have to log in again (connections.max.reauth.m
 	}
 	set.mechanisms.addTo(cmd)
 	cmd.Flags().Int32Var(&set.iterations, "iterations", scram.MinIterations,
-		"how often the password is hashed: a `number` from 4096 to 16384")
+		"`number` of hash iterations, from 4096 to 16384")
 	cmd.Flags().BoolVar(&set.generate, "generate", false, "generate a password and print it")
 	return cmd
 }

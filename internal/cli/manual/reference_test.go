@@ -177,15 +177,15 @@ func (p *referencePage) writeCode(language, code string) {
 
 // special matches the parts of a help text that are shown as code (a quoted command, a flag or a variable), and the
 // characters that have a meaning in Markdown.
-var special = regexp.MustCompile(`'moldau [^']*'|\B--?[a-zA-Z][a-z-]*(=\w+)?|\$[A-Z][A-Z0-9_]*|\b_+|[\\*<|]`)
+var special = regexp.MustCompile(`'moldau [^']*'|\*-\w+|\B--?[a-zA-Z][a-z-]*(=\w+)?|\$[A-Z][A-Z0-9_]*|\b_+|[\\*<|]`)
 
 // asMarkdown converts plain text to one line of Markdown.
 func asMarkdown(text string) string {
 	return special.ReplaceAllStringFunc(strings.Join(strings.Fields(text), " "), func(match string) string {
-		switch match[0] {
-		case '<':
+		switch {
+		case match == "<":
 			return "&lt;"
-		case '\\', '*', '|', '_':
+		case strings.Trim(match, `\*|_`) == "":
 			return `\` + strings.Join(strings.Split(match, ""), `\`)
 		}
 		return "`" + strings.Trim(match, "'") + "`"

@@ -14,6 +14,6 @@
 // the clients observe.
 //
 // The test samples the process (memory, goroutines, files, threads, CPU, disk) and the clients (throughput, latency),
-// and writes a CSV file, a report and a chart to docs/internals/reliability. Values that the system does not provide, for example
-// without /proc, are omitted.
+// and writes a CSV file, a report and a chart to docs/internals/reliability. Values that the system does not provide,
+// for example without /proc, are omitted.
 package soak

@@ -11,8 +11,8 @@
 // be tested with a request that succeeds and with one that fails (see coverage). In addition, everyByte mutates each
 // byte of a request in turn. After all scenarios, both brokers stop and their data directories are compared.
 //
-// `make compat` runs the comparison and writes the result to docs/internals/kafka-comparison.md. The tests skip themselves if
-// Apache Kafka is not installed (KAFKA_LIBS).
+// `make compat` runs the comparison and writes the result to docs/internals/kafka-comparison.md. The tests skip
+// themselves if Apache Kafka is not installed (KAFKA_LIBS).
 //
 // The package also runs the command-line test scripts of package cli against Apache Kafka, where they must produce the
 // same output as against Moldau.
