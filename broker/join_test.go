@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
 // joiner is a broker that is starting in the background.
@@ -67,7 +69,9 @@ func loginAtControllers(user, password string) string {
 // join.
 func TestJoiningBrokerReportsMissingACLs(t *testing.T) {
 	t.Parallel()
-	first := startNode(t, securedSettings()...)
+	first := prepareNodeOn(t, memfs.New(), securedSettings("log.dirs=/data")...)
+	logged := logToFile(t, &first.cfg)
+	first.start()
 	j := startJoining(t, first.Addr("CONTROLLER").String(), nil,
 		securedSettings(loginAtControllers("alice", "hush-alice"))...)
 	allow := func(op kadm.ACLOperation) {
@@ -79,6 +83,9 @@ func TestJoiningBrokerReportsMissingACLs(t *testing.T) {
 	}
 	const denied = "the controllers deny this node access: it needs the ACL CLUSTER_ACTION on the cluster, and ALTER"
 	j.wantReadinessMessage("formatting the log directories: " + denied)
+	if !strings.Contains(logged(), "moldau acls allow User:alice cluster-action,alter --cluster") {
+		t.Errorf("the controller's first hint does not name both ACLs:\n%s", logged())
+	}
 	allow(kadm.OpAlter)
 	j.wantReadinessMessage("metadata from the controllers: " + denied)
 	allow(kadm.OpClusterAction)

@@ -68,9 +68,9 @@ func (c failureCause) explain(key string) string {
 	switch c {
 	case causeDenied:
 		return "the controllers deny this node access: it needs the ACL CLUSTER_ACTION on the cluster, and ALTER on " +
-			"the cluster to learn the cluster ID at its first start. Add its principal to super.users on the " +
-			"controllers, or run 'moldau acls allow PRINCIPAL cluster-action,alter --cluster -b BROKER'. " +
-			"The controllers' log names the principal"
+			"the cluster to learn the cluster ID at its first start. To grant both without a restart, run " +
+			"'moldau acls allow PRINCIPAL cluster-action,alter --cluster' as an administrator. " +
+			"The controllers' log names the principal. A controller must be in super.users on every node instead"
 	case causeLogin:
 		return "SASL authentication with the controllers failed: check sasl.mechanism.controller.protocol and the " +
 			"sasl.jaas.config of the controller listener"

@@ -112,15 +112,21 @@ func (a *Authorizer) record(origin audit.Origin, action acl.Action, d acl.Decisi
 		"principal", action.Principal, "operation", acl.Name(action.Operation), "resource", action.Resource.String(),
 		"request", origin.RequestName(), "address", action.Host, "listener", origin.Listener,
 		"client.id", audit.Clip(origin.ClientID),
-		"rule", d.String(), "hint", loglimit.Source(denialHint(action, d)))
+		"rule", d.String(), "hint", loglimit.Source(denialHint(origin, action, d)))
 }
 
-func denialHint(action acl.Action, d acl.Decision) string {
+// denialHint returns the advice for a denied action. A new broker is denied twice: first ALTER on the cluster, when it
+// asks a controller for the cluster ID, and then CLUSTER_ACTION. Both hints name all that the broker needs.
+func denialHint(origin audit.Origin, action acl.Action, d acl.Decision) string {
+	joining := action.Operation == kmsg.ACLOperationClusterAction ||
+		action.Operation == kmsg.ACLOperationAlter && origin.Key == kmsg.DescribeCluster.Int16()
 	switch {
 	case d.Reason == acl.NotLoaded:
 		return "wait until the node is ready"
-	case action.Operation == kmsg.ACLOperationClusterAction && action.Principal != request.Anonymous:
-		return "if the client is a node of this cluster, add " + action.Principal + " to super.users on every node"
+	case joining && action.Principal != request.Anonymous && d.Rule == nil:
+		return "if the client is a broker of this cluster, this lets it join without a restart: moldau acls allow " +
+			acl.Quote(action.Principal) + " cluster-action,alter --cluster. " +
+			"Also add it to super.users on every node for their next restart; a controller needs that first"
 	case action.Principal == request.Anonymous:
 		return "have the client authenticate with SASL or a certificate; or, to allow all anonymous clients: " +
 			action.Hint(d)
