@@ -31,11 +31,14 @@ func (cl *Client) UnregisterNode(ctx context.Context, req UnregisterNodeRequest)
 	if i := slices.IndexFunc(o.Nodes, func(other Node) bool { return other.NodeID == n.NodeID }); i >= 0 {
 		n = o.Nodes[i]
 	}
-	role, unregister := "broker", cl.unregisterBroker
+	role := "broker"
 	if req.Controller {
-		role, unregister = "controller", cl.unregisterController
+		role = "controller"
+		err = cl.unregisterController(ctx, &n, o.Quorum)
+	} else {
+		err = cl.unregisterBroker(ctx, &n)
 	}
-	if err := unregister(ctx, &n); err != nil {
+	if err != nil {
 		return fmt.Errorf("unregister %s %d: %w", role, req.NodeID, err)
 	}
 	return nil
@@ -58,8 +61,12 @@ func (cl *Client) unregisterBroker(ctx context.Context, n *Node) error {
 	return kerr.ErrorForCode(resp.ErrorCode)
 }
 
-func (cl *Client) unregisterController(ctx context.Context, n *Node) error {
+// unregisterController unregisters a controller that is not a voter. q may be nil if n is not known as a controller.
+func (cl *Client) unregisterController(ctx context.Context, n *Node, q *Quorum) error {
 	if n.Controller {
+		if voter := q.Replica(n.NodeID); voter != nil && voter.isStaticVoter() {
+			return staticVoterError(n.NodeID)
+		}
 		return withHint(errors.New("it is a voter"), "'moldau quorum remove %d' removes it from the voters", n.NodeID)
 	}
 	req := kmsg.NewPtrUnregisterControllerRequest()

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -118,7 +119,8 @@ type VoterRemoval struct {
 	voter *QuorumReplica
 }
 
-// PlanRemoveVoter checks that the node is a voter, and returns the voters that would remain without it.
+// PlanRemoveVoter checks that the node is a voter, and returns the voters that would remain without it. It fails
+// for a static quorum.
 func (cl *Client) PlanRemoveVoter(ctx context.Context, node int32) (_ *VoterRemoval, err error) {
 	defer convertError(&err)
 	q, err := cl.readQuorum(ctx)
@@ -129,20 +131,32 @@ func (cl *Client) PlanRemoveVoter(ctx context.Context, node int32) (_ *VoterRemo
 	if voter == nil || !voter.Voter {
 		return nil, withHint(fmt.Errorf("controller %d is not a voter", node), "the voters are %s", joinIDs(q.Voters()))
 	}
+	if voter.isStaticVoter() {
+		return nil, fmt.Errorf("remove controller %d: %w", node, staticVoterError(node))
+	}
 	left := slices.DeleteFunc(q.Voters(), func(id int32) bool { return id == node })
 	return &VoterRemoval{Remaining: left, voter: voter}, nil
 }
 
-// RemoveVoter removes the voter of the plan (KIP-853). It fails for a static quorum.
+// isStaticVoter reports whether the replica is listed in controller.quorum.voters. Only a dynamic quorum records the
+// directory IDs of its voters.
+func (r *QuorumReplica) isStaticVoter() bool {
+	return r.Voter && r.directoryID == [16]byte{}
+}
+
+// staticVoterError explains how to remove a voter from a static quorum, which no request can do.
+func staticVoterError(node int32) error {
+	return withHint(errors.New("it is a voter of a static quorum, which only controller.quorum.voters can change"),
+		"to replace it, start a new controller with the same node.id and address. To remove it, stop it, delete it "+
+			"from controller.quorum.voters on all nodes, restart them one at a time, and then run "+
+			"'moldau cluster unregister --controller %d'", node)
+}
+
+// RemoveVoter removes the voter of the plan (KIP-853).
 func (cl *Client) RemoveVoter(ctx context.Context, plan *VoterRemoval) (_ *VoterChange, err error) {
 	defer convertError(&err)
 	voter := plan.voter
 	node := voter.NodeID
-	if voter.directoryID == [16]byte{} {
-		return nil, withHint(
-			fmt.Errorf("remove controller %d: the voters are a fixed set, that of controller.quorum.voters", node),
-			"to replace such a controller, start one with the same node.id and address")
-	}
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
 	req.VoterID, req.VoterDirectoryID = node, voter.directoryID
 	resp, err := req.RequestWith(ctx, cl.kgo)
