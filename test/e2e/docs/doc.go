@@ -54,11 +54,12 @@
 //	expect NAME       Wait until the terminal NAME has printed the expected output since its last step.
 //	interrupt NAME    Press Ctrl-C in the terminal NAME, and wait until its command has ended.
 //	hosts NAME...     Create servers with these fully qualified names. Other directives use the first label.
+//	                  Braces expand as in Bash.
 //
 // # Hosts
 //
 // A host has its own network interface, host name, home directory, /etc, /var/lib, /var/log and /var/backups. It is
 // prepared as if the moldau package were installed. The scripts in testdata/bin stand in for ssh, scp, sudo and
-// systemctl. If the test runs as root, moldau is a separate user and file permissions are enforced. Otherwise it is
-// another name for the only user of the namespace.
+// systemctl, and power-failure kills nodes. If the test runs as root, moldau is a separate user and file
+// permissions are enforced. Otherwise it is another name for the only user of the namespace.
 package docs

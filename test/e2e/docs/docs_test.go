@@ -30,7 +30,9 @@ func TestMain(m *testing.M) {
 
 func TestPages(t *testing.T) {
 	files := markdownFiles(t)
-	files["testdata/directives.md"] = command(t, "cat", "testdata/directives.md")
+	for _, name := range []string{"testdata/directives.md", "testdata/static-quorum.md"} {
+		files[name] = command(t, "cat", name)
+	}
 	for name, text := range files {
 		if !isTested(text) {
 			continue
@@ -70,7 +72,7 @@ type reader struct {
 func (r *reader) perform(s *step, host string) {
 	if s.action == actionHosts {
 		r.t.Setenv("PATH", standInsDir+":"+os.Getenv("PATH"))
-		command(r.t, filepath.Join(standInsDir, "../create-hosts"), strings.Fields(s.text)...)
+		command(r.t, "bash", "-c", filepath.Join(standInsDir, "../create-hosts")+" "+s.text)
 		return
 	}
 	term := r.terminal(s.terminal, host)

@@ -52,7 +52,7 @@ func runInSandbox(t *testing.T) {
 	}
 }
 
-// prepareSandbox gives the current process the files, the environment and the working directory of a new reader.
+// prepareSandbox sets up the files, the environment and the working directory of a new reader.
 func prepareSandbox(t *testing.T, p page) {
 	var goEnv map[string]string
 	settings := command(t, "go", "env", "-json", "GOROOT", "GOCACHE", "GOMODCACHE", "GOFLAGS")
