@@ -47,6 +47,9 @@ type Formatted struct {
 	// DirectoryID is the ID of Dir in Kafka's 22-character base64 form. The quorum identifies a controller by its node
 	// ID and this ID.
 	DirectoryID string
+	// ReleaseVersion is the metadata.version that the options select, such as 4.0-IV3. If the node was already
+	// formatted or joins a cluster, the cluster may have another version.
+	ReleaseVersion string
 	// Already is true if the node had been formatted before Format was called.
 	Already bool
 }
@@ -70,10 +73,11 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 	result, err := plan.Apply(resolved.hooks.FS, resolved.sources)
 	b := resolved.static.Broker
 	f := Formatted{
-		ClusterID: result.ClusterID,
-		NodeID:    int32(b.NodeID),
-		Dir:       b.MetadataDir,
-		Already:   result.AlreadyFormatted,
+		ClusterID:      result.ClusterID,
+		NodeID:         int32(b.NodeID),
+		Dir:            b.MetadataDir,
+		ReleaseVersion: plan.Version.String(),
+		Already:        result.AlreadyFormatted,
 	}
 	if !result.DirectoryID.IsZero() {
 		f.DirectoryID = result.DirectoryID.String()

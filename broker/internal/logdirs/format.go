@@ -35,6 +35,9 @@ type FormatOptions struct {
 
 // FormatPlan is a validated request to format the log directories of a node.
 type FormatPlan struct {
+	// Version is the metadata.version that the options select.
+	Version metadata.MetadataVersion
+
 	options FormatOptions
 	static  *config.Static
 	logger  *slog.Logger
@@ -84,6 +87,7 @@ func PlanFormat(static *config.Static, o FormatOptions, logger *slog.Logger) (*F
 		logger.Warn("This node gets its metadata from the cluster, so it ignores " +
 			"--initial-controllers, --add-scram, --release-version and --feature")
 	}
+	version := metadata.MetadataVersion(records[0].(*metadata.FeatureLevelRecord).Level)
 	if joins {
 		records = nil
 	}
@@ -93,7 +97,9 @@ func PlanFormat(static *config.Static, o FormatOptions, logger *slog.Logger) (*F
 		return nil, errors.New("all nodes of a cluster must be formatted with the same cluster id: " +
 			"use --cluster-id random for the first node, and the ID that it prints for the others")
 	}
-	return &FormatPlan{options: o, static: static, logger: logger, voters: voters, records: records, joins: joins}, nil
+	return &FormatPlan{
+		Version: version, options: o, static: static, logger: logger, voters: voters, records: records, joins: joins,
+	}, nil
 }
 
 // Apply locks and formats the log directories, and unlocks them again. sources is used to build the command lines that

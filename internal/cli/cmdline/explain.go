@@ -40,6 +40,19 @@ func (c *Connection) Explain(err error) error {
 	return KafkaError(err, "")
 }
 
+// rewordedError replaces the text of an error. Callers can still inspect the cause, for example to decide on a retry.
+type rewordedError struct {
+	text  string
+	cause error
+}
+
+func (e *rewordedError) Error() string { return e.text }
+func (e *rewordedError) Unwrap() error { return e.cause }
+
+func rewordf(cause error, format string, args ...any) error {
+	return &rewordedError{fmt.Sprintf(format, args...), cause}
+}
+
 // explainDial explains a failure to establish a connection. It returns nil for other errors.
 func (c *Connection) explainDial(err error) error {
 	var op *net.OpError
@@ -68,7 +81,7 @@ func (c *Connection) explainDial(err error) error {
 	if len(lines) > 1 {
 		sep = "\n"
 	}
-	e := fmt.Errorf("cannot reach%s%s", sep, strings.Join(lines, "\n"))
+	e := rewordf(err, "cannot reach%s%s", sep, strings.Join(lines, "\n"))
 	if advertised {
 		return WithHint(e, "%s responded, and returned this address from a broker's advertised.listeners.\n"+
 			"Make the name resolve and the port reachable from here, or advertise another address",
@@ -155,9 +168,9 @@ func (c *Connection) explainStream(err error) error {
 		// 1213486160 is the ASCII text "HTTP", misread as the 4-byte length prefix of a Kafka response.
 		return c.explainStream(&httpError{address})
 	case errors.As(err, &eof):
-		return WithHint(fmt.Errorf("%s closed the connection at the first request", address), closed)
+		return WithHint(rewordf(err, "%s closed the connection at the first request", address), closed)
 	case errors.As(err, &op) && op.Op == "read" && op.Timeout():
-		return WithHint(fmt.Errorf("%s accepted the connection but did not respond in time", address),
+		return WithHint(rewordf(err, "%s accepted the connection but did not respond in time", address),
 			"the server may be starting (check its log and /readyz), require TLS (-X security.protocol=SSL),\n"+
 				"be overloaded, or not be a Kafka broker. To wait longer, raise -X request.timeout.ms")
 	case errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET):

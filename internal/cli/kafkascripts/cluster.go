@@ -1,5 +1,147 @@
 package kafkascripts
 
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// clusterScript corresponds to ClusterTool.
 func clusterScript() script {
-	return script{name: "kafka-cluster", equivalent: "moldau cluster"}
+	idFlag := []flag{{name: "id", aliases: []string{"i"}, arg: "id", bits: 32, required: true, help: "The node's ID."}}
+	return script{
+		name:       "kafka-cluster",
+		summary:    "Print the cluster's ID and nodes, or unregister a node.",
+		equivalent: "moldau cluster",
+		syntax:     argparse,
+		flags:      []flag{bootstrapServerFlag("b"), bootstrapControllerFlag("C"), commandConfigFlag("c", "config")},
+		commands: []subcommand{
+			{name: "cluster-id", summary: "Print the ID of the cluster.", run: runClusterID},
+			{
+				name: "list-endpoints", summary: "List the brokers, or the controllers.", run: runListEndpoints,
+				flags: []flag{{name: "include-fenced-brokers", help: "Also list fenced brokers."}},
+			},
+			{name: "api-versions", summary: "Print the API versions of each node.", run: runClusterAPIVersions},
+			{name: "unregister", summary: "Unregister a broker.", flags: idFlag, run: runUnregisterBroker},
+			{
+				name: "unregister-controller", summary: "Unregister a controller.", flags: idFlag,
+				run: runUnregisterController,
+			},
+		},
+	}
+}
+
+// describeCluster returns the cluster's ID and its brokers, or with --bootstrap-controller its controllers.
+func describeCluster(ctx context.Context, in *invocation) (string, []clusterNode, error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeFencedBrokers = in.accepts("include-fenced-brokers") && in.has("include-fenced-brokers")
+	if in.has("bootstrap-controller") {
+		req.EndpointType = endpointControllers
+		if req.IncludeFencedBrokers {
+			return "", nil, usagef("The option --include-fenced-brokers is only supported with --bootstrap-server option")
+		}
+	}
+	c, err := in.connectToEither(ctx)
+	if err != nil {
+		return "", nil, err
+	}
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return "", nil, err
+	}
+	var nodes []clusterNode
+	for _, n := range resp.Brokers {
+		nodes = append(nodes, clusterNode(n))
+	}
+	slices.SortFunc(nodes, func(a, b clusterNode) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	return resp.ClusterID, nodes, responseError(resp.ErrorCode, resp.ErrorMessage)
+}
+
+func runClusterID(ctx context.Context, in *invocation) error {
+	id, _, err := describeCluster(ctx, in)
+	if err == nil {
+		in.println("Cluster ID: " + id)
+	}
+	return err
+}
+
+func runListEndpoints(ctx context.Context, in *invocation) error {
+	_, nodes, err := describeCluster(ctx, in)
+	if err != nil {
+		return err
+	}
+	hostWidth, rackWidth := 0, 0
+	for _, n := range nodes {
+		hostWidth = max(hostWidth, len(n.Host))
+		if n.Rack != nil {
+			rackWidth = max(rackWidth, len(*n.Rack))
+		}
+	}
+	row := func(id, host, port, rack, state, endpointType string) {
+		in.printf("%-10s %-*s %-10s %-*s ", id, hostWidth, host, port, cmp.Or(rackWidth, 10), rack)
+		if in.has("bootstrap-server") {
+			in.printf("%-10s ", state)
+		}
+		in.printf("%-15s\n", endpointType)
+	}
+	row("ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE")
+	for _, n := range nodes {
+		state, endpointType := "unfenced", "broker"
+		if n.IsFenced {
+			state = "fenced"
+		}
+		if in.has("bootstrap-controller") {
+			endpointType = "controller"
+		}
+		row(fmt.Sprint(n.NodeID), n.Host, fmt.Sprint(n.Port), n.rack(), state, endpointType)
+	}
+	return nil
+}
+
+func runClusterAPIVersions(ctx context.Context, in *invocation) error {
+	_, nodes, err := describeCluster(ctx, in)
+	if err == nil {
+		printAPIVersions(ctx, in, nodes)
+	}
+	return err
+}
+
+// runUnregisterBroker does not use admin.UnregisterNode, which refuses to unregister a broker that has replicas.
+func runUnregisterBroker(ctx context.Context, in *invocation) error {
+	c, err := in.connectToEither(ctx)
+	if err != nil {
+		return err
+	}
+	req := kmsg.NewPtrUnregisterBrokerRequest()
+	req.BrokerID = in.int32("id")
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	if err := responseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		return err
+	}
+	in.printf("Broker %d is no longer registered.\n", req.BrokerID)
+	return nil
+}
+
+func runUnregisterController(ctx context.Context, in *invocation) error {
+	c, err := in.connectToEither(ctx)
+	if err != nil {
+		return err
+	}
+	req := kmsg.NewPtrUnregisterControllerRequest()
+	req.ControllerID = in.int32("id")
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	if err := responseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		return err
+	}
+	in.printf("Controller %d is no longer registered.\n", req.ControllerID)
+	return nil
 }

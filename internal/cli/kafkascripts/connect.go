@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -125,14 +124,13 @@ const endpointControllers = 2
 
 // findActiveController asks the controller at address for the address of the active controller.
 func (in *invocation) findActiveController(ctx context.Context, address string) (string, error) {
-	kafkaClient, err := in.conn.DirectClient(address)
-	if err != nil {
-		return "", err
-	}
-	defer kafkaClient.Close()
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType = endpointControllers
-	resp, err := req.RequestWith(ctx, kafkaClient.SeedBrokers()[0])
+	var resp *kmsg.DescribeClusterResponse
+	err := in.withNode(address, func(node *kgo.Broker) (err error) {
+		resp, err = req.RequestWith(ctx, node)
+		return err
+	})
 	if err != nil {
 		return "", err
 	}
@@ -141,10 +139,20 @@ func (in *invocation) findActiveController(ctx context.Context, address string) 
 	}
 	for _, node := range resp.Brokers {
 		if node.NodeID == resp.ControllerID {
-			return net.JoinHostPort(node.Host, strconv.Itoa(int(node.Port))), nil
+			return clusterNode(node).address(), nil
 		}
 	}
 	return "", kerr.NotController
+}
+
+// withNode calls f with a connection to the broker or controller at address, and closes the connection afterwards.
+func (in *invocation) withNode(address string, f func(node *kgo.Broker) error) error {
+	kafkaClient, err := in.conn.DirectClient(address)
+	if err != nil {
+		return err
+	}
+	defer kafkaClient.Close()
+	return f(kafkaClient.SeedBrokers()[0])
 }
 
 func millis(d time.Duration) int32 { return int32(d.Milliseconds()) }
@@ -189,6 +197,13 @@ func (in *invocation) dial(
 	if err != nil {
 		return nil, err
 	}
+	return in.dialFor(ctx, timeout, newClient)
+}
+
+// dialFor is like dial with the given timeout.
+func (in *invocation) dialFor(
+	ctx context.Context, timeout time.Duration, newClient func(context.Context) (*kgo.Client, error),
+) (*kgo.Client, error) {
 	waitCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var lastErr error
@@ -201,15 +216,11 @@ func (in *invocation) dial(
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		case waitCtx.Err() != nil:
-			return nil, &exception{
-				class:   exceptionClass(kerr.RequestTimedOut),
-				message: "Timed out waiting for a node assignment.",
-				cause:   lastErr,
-			}
+			return nil, timeoutf(lastErr, "Timed out waiting for a node assignment.")
 		case !isTransient(err):
 			return nil, err
 		case lastErr == nil:
-			in.warnf("WARN %v; retrying for up to %v", err, timeout)
+			in.warnf("WARN %v; retrying", err)
 		}
 		lastErr = err
 		_ = pause.For(waitCtx, retryDelays.Delay(attempt)) // The next attempt notices the end of waitCtx.

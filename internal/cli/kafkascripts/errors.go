@@ -47,6 +47,11 @@ func illegalArgumentf(format string, args ...any) error {
 	return &exception{class: "java.lang.IllegalArgumentException", message: fmt.Sprintf(format, args...)}
 }
 
+// timeoutf returns an error that corresponds to Kafka's TimeoutException. cause provides the hint, and may be nil.
+func timeoutf(cause error, format string, args ...any) error {
+	return &exception{class: exceptionClass(kerr.RequestTimedOut), message: fmt.Sprintf(format, args...), cause: cause}
+}
+
 // responseError returns the error for the code and message of a response, or nil if the code is 0.
 func responseError(code int16, message *string) error {
 	if message == nil {

@@ -5,11 +5,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// invocation is one run of a script. Only the goroutine that runs the script uses it.
+// invocation is one run of a script. Except for warnf, its methods are not safe for concurrent use.
 type invocation struct {
 	options
 	env    *cmdline.Env
@@ -21,6 +22,8 @@ type invocation struct {
 	cleanups []func()
 	// writeErr is the first error of a write to standard output.
 	writeErr error
+	// warnMu serializes the writes of warnf.
+	warnMu sync.Mutex
 }
 
 // run parses the command line, handles --help and --version, and runs the script.
@@ -76,5 +79,7 @@ func (in *invocation) println(line string) { in.printf("%s\n", line) }
 
 // warnf writes a line to standard error.
 func (in *invocation) warnf(format string, args ...any) {
+	in.warnMu.Lock()
+	defer in.warnMu.Unlock()
 	_, _ = fmt.Fprintf(in.env.Err, format+"\n", args...)
 }

@@ -37,6 +37,9 @@ func (cl *Client) awaitTopics(
 		if err == nil && done(details) {
 			return nil
 		}
+		if errors.As(err, new(*kadm.AuthError)) { // The user may change the topics but not describe them.
+			return nil
+		}
 		if cl.opts.Now().After(deadline) {
 			cl.warnf("%s still not %s after %v; 'moldau topics list' shows them",
 				human.Count(len(topics), "topic"), state, propagationTimeout)

@@ -1,0 +1,219 @@
+package kafkascripts_test
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"moldau.dev/moldau/internal/cli"
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/kafkascripts"
+	"moldau.dev/moldau/moldautest"
+)
+
+// step is a command line and its expected result.
+type step struct {
+	// line is split at spaces. $ADDRESS is the broker's address, and $B is --bootstrap-server with that address.
+	line  string
+	stdin string
+	// stdout is a regular expression for the whole standard output, and stderr one for a part of the standard error.
+	stdout, stderr string
+	code           int
+}
+
+func execute(ctx context.Context, line string, stdin io.Reader, stdout, stderr io.Writer) int {
+	args := append([]string{"scripts", "run"}, strings.Fields(line)...)
+	return cli.Execute(ctx, cmdline.NewEnv(stdin, stdout, stderr), args)
+}
+
+func runSteps(t *testing.T, address string, steps []step) {
+	t.Helper()
+	variables := strings.NewReplacer("$B", "--bootstrap-server "+address, "$ADDRESS", address)
+	for _, s := range steps {
+		var stdout, stderr bytes.Buffer
+		code := execute(t.Context(), variables.Replace(s.line), strings.NewReader(s.stdin), &stdout, &stderr)
+		if code != s.code || !regexp.MustCompile(`^(?s:`+s.stdout+`)$`).Match(stdout.Bytes()) ||
+			!regexp.MustCompile(s.stderr).Match(stderr.Bytes()) {
+			t.Errorf("%s\ngot exit code %d, stdout %q, stderr %q\nwant exit code %d, stdout %q, stderr %q",
+				s.line, code, &stdout, &stderr, s.code, s.stdout, s.stderr)
+		}
+	}
+}
+
+func TestCommandLinesAreParsedAsInKafka(t *testing.T) {
+	t.Parallel()
+	runSteps(t, "unused:1", []step{
+		{line: "kafka-topics", code: 1, stderr: "--if-not-exists"},
+		{line: "/opt/kafka/bin/kafka-topics.sh --version", stdout: `4\.\d+\.\d+\n`},
+		{line: "kafka-topics -vers", stdout: `4\.\d+\.\d+\n`},
+		{line: "kafka-topics --zookeeper z:2181 --list", code: 1, stderr: "hint: .*--bootstrap-server"},
+		{line: "kafka-topics $B --de", code: 1, stderr: "could mean --describe or --delete"},
+		{line: "kafka-topics $B --lisst", code: 1, stderr: `did you mean --list\?`},
+		{line: "kafka-topics $B --create --topic", code: 1, stderr: "Option topic requires an argument"},
+		{line: "kafka-topics $B --create --topic a --topic b", code: 1, stderr: "Found multiple arguments"},
+		{line: "kafka-topics $B --create --topic a --partitions=x", code: 1, stderr: "Cannot parse argument 'x'"},
+		{line: "kafka-get-offsets --bootstrap-server=", code: 1, stderr: "requires an argument"},
+		{line: "kafka-storage format --help", stdout: ".*--cluster-id.*"},
+		{line: "kafka-storage format -c x", code: 1, stderr: "argument --cluster-id is required"},
+		{line: "kafka-storage format -c x --cluster-id=", code: 1, stderr: "must specify the cluster id"},
+		{line: "kafka-storage shred", code: 1, stderr: "invalid choice: 'shred'"},
+		{line: "kafka-storage random-uuid x", code: 1, stderr: "unrecognized arguments"},
+		{line: "kafka-server-start -daemon", code: 1, stderr: "USAGE"},
+		{line: "kafka-console-consumer $B --topic a --formatter my.Class", code: 1, stderr: "moldau consume"},
+		{line: "kafka-connect", code: 2, stderr: "there is no script"},
+	})
+}
+
+// TestCommandsOfComposeFiles covers the forms in which health checks and init containers call the scripts.
+func TestCommandsOfComposeFiles(t *testing.T) {
+	t.Parallel()
+	const create = "kafka-topics.sh $B --create "
+	runSteps(t, moldautest.Start(t).Addr(), []step{
+		{line: "kafka-topics.sh --list --bootstrap-server=$ADDRESS", stdout: `\n`},
+		{line: "kafka-topics --bootstrap-server PLAINTEXT://$ADDRESS --describe"},
+		{line: "kafka-broker-api-versions.sh $B", stdout: `\S+ \(id: 1 rack: null .*\tFetch\(1\): .*\)\n`},
+		{line: "kafka-cluster.sh cluster-id $B", stdout: `Cluster ID: \S+\n`},
+		{line: create + "--if-not-exists --topic a --partitions 2 --replication-factor 1", stdout: `Created topic a\.\n`},
+		{line: create + "--if-not-exists --topic a"},
+		{line: create + "--topic a", code: 1, stdout: `Error while executing topic command : Topic 'a' already exists\.\n`},
+		{line: create + "--topic b.c --config cleanup.policy=compact", stdout: `WARNING: .*\nCreated topic b\.c\.\n`},
+		{line: "kafka-topics $B --list", stdout: `a\nb\.c\n`},
+		{line: "kafka-topics $B --alter --topic a --partitions 3"},
+		{
+			line: "kafka-topics $B --describe --topic a",
+			stdout: `Topic: a\tTopicId: \S+\tPartitionCount: 3\tReplicationFactor: 1\tConfigs: \S*\n` +
+				`(\tTopic: a\tPartition: \d\tLeader: 1\tReplicas: 1\tIsr: 1\tElr: \tLastKnownElr: \n){3}`,
+		},
+		{line: "kafka-console-producer --broker-list $ADDRESS -topic b.c --property parse.key=true", stdin: "k\tv\n"},
+		{line: "kafka-get-offsets $B --topic-partitions a:1-,b.*", stdout: `a:1:0\na:2:0\nb\.c:0:1\n`},
+		{line: "kafka-topics $B --delete --topic a,b.*"},
+		{line: "kafka-topics $B --describe --topic a", code: 1, stdout: `.*Topic 'a' does not exist as expected\n`},
+	})
+}
+
+func TestConsoleProducerAndConsumer(t *testing.T) {
+	t.Parallel()
+	const (
+		produce = "kafka-console-producer $B --topic "
+		consume = "kafka-console-consumer $B --topic t "
+	)
+	b := moldautest.Start(t, moldautest.WithTopic("t", 1), moldautest.WithTopic("small", 1, "max.message.bytes=20000"))
+	small := strings.Repeat("0123456789\n", 3000)
+	runSteps(t, b.Addr(), []step{
+		{
+			line:  produce + "t --property parse.headers=true --property parse.key=true --property null.marker=~",
+			stdin: "h:1,g:~\tk\t1\r\n~\t~\t2\r~\t\t~",
+		},
+		{
+			line:   consume + "--from-beginning --max-messages 3 --property print.key=true --property print.headers=true",
+			stdout: `h:1,g:null\tk\t1\nNO_HEADERS\tnull\t2\nNO_HEADERS\t\tnull\n`, stderr: "a total of 3 messages",
+		},
+		{line: "kafka-console-consumer $B --whitelist t|u --from-beginning --max-messages 1", stdout: `1\n`},
+		{line: consume + "--partition 0 --offset 1 --max-messages 1", stdout: `2\n`},
+		{line: consume + "--timeout-ms 50", stderr: "TimeoutException"},
+		{line: consume + "--from-beginning --value-deserializer LongDeserializer", code: 1, stderr: "is not 8"},
+		// A group continues after the last record that was printed, not the last that was fetched.
+		{line: consume + "--group g --from-beginning --max-messages 1", stdout: `1\n`},
+		{line: consume + "--group g --from-beginning --max-messages 1", stdout: `2\n`},
+		// Records before an invalid line are delivered.
+		{line: produce + "t --property parse.key=true", stdin: "k\t4\nbad\n", code: 1, stderr: "line number 2"},
+		{line: "kafka-get-offsets $B --topic t", stdout: `t:0:4\n`},
+		// Only the oversized record fails.
+		{line: produce + "small", stdin: small + strings.Repeat("x", 30000) + "\n" + small, stderr: "RecordTooLarge"},
+		{line: "kafka-get-offsets $B --topic small", stdout: `small:0:6000\n`},
+		{line: produce + "small --sync", stdin: strings.Repeat("x", 30000), code: 1, stderr: "RecordTooLarge"},
+	})
+}
+
+// notifyingWriter calls notify at its first write.
+type notifyingWriter struct {
+	once   sync.Once
+	notify func()
+}
+
+func (w *notifyingWriter) Write(p []byte) (int, error) {
+	w.once.Do(w.notify)
+	return len(p), nil
+}
+
+func TestTopicsWaitsForTheBrokerToStart(t *testing.T) {
+	t.Parallel()
+	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
+	b.Kill()
+	var stdout bytes.Buffer
+	// The broker starts only after the script has warned about the failed connection.
+	code := execute(t.Context(), "kafka-topics --list --bootstrap-server "+b.Addr(), nil, &stdout,
+		&notifyingWriter{notify: b.Start})
+	if code != 0 || stdout.String() != "t\n" {
+		t.Errorf("got exit code %d and output %q, want the topic t", code, &stdout)
+	}
+}
+
+func TestHealthChecksFailWithoutABroker(t *testing.T) {
+	t.Parallel()
+	config := writeFile(t, "default.api.timeout.ms=100")
+	runSteps(t, "127.0.0.1:1", []step{
+		{line: "kafka-broker-api-versions $B", code: 1, stderr: "127.0.0.1:1"},
+		{line: "kafka-topics $B --list --command-config " + config, code: 1, stdout: ".*Timed out.*"},
+		{line: "kafka-cluster cluster-id -C $ADDRESS -c " + config, code: 1, stderr: "TimeoutException"},
+	})
+}
+
+func writeFile(t *testing.T, lines ...string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "file.properties")
+	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+func TestStorageFormatsOnce(t *testing.T) {
+	t.Parallel()
+	config := writeFile(t, "node.id=1", "process.roles=broker,controller", "controller.listener.names=CONTROLLER",
+		"listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
+		"controller.quorum.bootstrap.servers=localhost:9093", "log.dirs="+t.TempDir())
+	format := "kafka-storage.sh format -t KZ8S2o4yRJW9xN0pP3oOrg --standalone -c " + config
+	runSteps(t, "", []step{
+		{line: "kafka-storage random-uuid", stdout: `[\w-]{22}\n`},
+		{line: "kafka-storage info -c " + config, code: 1, stdout: `.*is not formatted\.\n\n`},
+		{
+			line:   format + " -r 4.0 --add-scram SCRAM-SHA-256=[name=a,password=b]",
+			stdout: `Formatting dynamic metadata voter directory \S+ with metadata\.version 4\.0-IV3\.\n`,
+		},
+		{line: format, code: 1, stderr: "Use --ignore-formatted"},
+		{line: format + " --ignore-formatted", stdout: `All of the log directories are already formatted\.\n`},
+		{line: "kafka-storage info -c " + config, stdout: `.*\{cluster\.id=KZ8S2o4yRJW9xN0pP3oOrg, .*version=1\}\n\n`},
+	})
+}
+
+func TestServerStartRunsMoldauStart(t *testing.T) {
+	t.Parallel()
+	var got string
+	start := func(_ context.Context, _ *cmdline.Env, args []string) int {
+		got = strings.Join(args, " ")
+		return cmdline.ExitUsage
+	}
+	code := kafkascripts.Run(t.Context(), cmdline.NewEnv(nil, io.Discard, io.Discard), start, "kafka-server-start.sh",
+		strings.Fields("server.properties --override a=1 --override b"))
+	if want := "start --override a=1 --override b= -- server.properties"; got != want || code != 1 {
+		t.Errorf("ran %q with exit code %d, want %q and 1", got, code, want)
+	}
+}
+
+func TestBinaryActsAsTheScriptWhoseNameItHas(t *testing.T) {
+	t.Parallel()
+	for _, name := range kafkascripts.LinkNames() {
+		var help bytes.Buffer
+		cli.MainAs("/usr/bin/"+name, []string{"--help"}, nil, &help, &help)
+		if want := "usage: " + strings.TrimSuffix(name, ".sh") + " "; !strings.HasPrefix(help.String(), want) {
+			t.Errorf("%s --help printed %q", name, &help)
+		}
+	}
+}
