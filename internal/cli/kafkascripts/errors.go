@@ -132,12 +132,17 @@ func (in *invocation) report(ctx context.Context, err error) int {
 		err = in.conn.Explain(err)
 	}
 	in.warnf("%s", javaString(err))
+	in.warnHint(err)
+	return cmdline.ExitFailure
+}
+
+// warnHint writes the hint of err to standard error, if it has one.
+func (in *invocation) warnHint(err error) {
 	if hint, ok := cmdline.Hint(err); ok {
 		in.warnf("  hint: %s", scriptFlags.Replace(hint))
 	} else if errors.As(err, new(usageError)) {
 		in.warnf("  hint: '%s --help' lists the options", in.script.name)
 	}
-	return cmdline.ExitFailure
 }
 
 // scriptFlags rewrites the flags of moldau commands in the hints of package cmdline.

@@ -101,6 +101,25 @@ func awaitAllBrokers[T any](
 	wg.Wait()
 }
 
+// metadataLagTimeout limits how long AwaitMetadata waits for a broker that lags or does not respond.
+const metadataLagTimeout = 3 * time.Second
+
+// AwaitMetadata waits for up to three seconds until the brokers have applied all committed metadata changes. Callers
+// that send their own requests use it to make a change visible to the next command. It does not wait if the user may
+// not describe the quorum.
+func (cl *Client) AwaitMetadata(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, metadataLagTimeout)
+	defer cancel()
+	q, err := cl.requestQuorum(ctx)
+	if err != nil {
+		return
+	}
+	// A broker reports the offset of its last applied metadata record as the epoch of its features.
+	awaitAllBrokers(ctx, cl, ReadAPIVersions, func(resp *kmsg.ApiVersionsResponse) bool {
+		return resp.FinalizedFeaturesEpoch >= q.HighWatermark-1
+	})
+}
+
 // retryCoordinator repeats f while it fails because the coordinator is not ready. That happens when the first group
 // creates the offsets topic, and while a coordinator loads after a restart. It also retries while a transaction is
 // being completed. It stops retrying after the request timeout.

@@ -141,7 +141,7 @@ func (cl *Client) readOverview(ctx context.Context) (*overview, error) {
 	for i := range o.Nodes {
 		if v, ok := versions[o.Nodes[i].NodeID]; ok && v.Err == nil {
 			o.Nodes[i].Version = kafkaRelease(v.Raw())
-			o.Features = parseFeatures(v.Raw())
+			o.Features = ParseFeatures(v.Raw())
 		} else if ok {
 			o.Nodes[i].Unreachable = !o.Nodes[i].Fenced
 		}

@@ -6,9 +6,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -41,8 +43,20 @@ func (cl *Client) ListFeatures(ctx context.Context) (_ []Feature, err error) {
 	return nonNil(o.Features), nil
 }
 
-// parseFeatures extracts the features from an ApiVersions response, sorted by name.
-func parseFeatures(r *kmsg.ApiVersionsResponse) []Feature {
+// ReadAPIVersions returns the ApiVersions response of a broker or a controller. It includes the node's features.
+func ReadAPIVersions(ctx context.Context, from kmsg.Requestor) (*kmsg.ApiVersionsResponse, error) {
+	req := kmsg.NewPtrApiVersionsRequest()
+	req.ClientSoftwareName = "moldau"
+	req.ClientSoftwareVersion = version.Number
+	resp, err := req.RequestWith(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	return resp, kerr.ErrorForCode(resp.ErrorCode)
+}
+
+// ParseFeatures extracts the features from an ApiVersions response, sorted by name.
+func ParseFeatures(r *kmsg.ApiVersionsResponse) []Feature {
 	list := []Feature{}
 	for _, supported := range r.SupportedFeatures {
 		f := Feature{Feature: supported.Name, Min: supported.MinVersion, Max: supported.MaxVersion}
@@ -60,7 +74,7 @@ func parseFeatures(r *kmsg.ApiVersionsResponse) []Feature {
 // kafkaRelease returns the Kafka release that a broker is compatible with. It uses the highest supported
 // metadata.version or, for brokers without that feature, the supported request versions.
 func kafkaRelease(r *kmsg.ApiVersionsResponse) string {
-	for _, f := range parseFeatures(r) {
+	for _, f := range ParseFeatures(r) {
 		if f.Feature != MetadataVersion {
 			continue
 		}

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -81,6 +82,27 @@ func (cl *Client) fetchProgress(
 		return retryErr
 	})
 	return all, err
+}
+
+// DescribeConsumerGroup describes a classic or consumer group and its members. Unlike DescribeGroups, it contacts only
+// the group's coordinator. It fails with ErrNotFound if the group does not exist or has another type.
+func (cl *Client) DescribeConsumerGroup(ctx context.Context, name string) (_ *client.Group, err error) {
+	defer convertError(&err)
+	for _, groupType := range []string{client.ConsumerGroup, client.ClassicGroup} {
+		g := &client.Group{Group: name, Type: groupType}
+		err = cl.retryCoordinator(ctx, func() error { return client.DescribeGroups(ctx, cl.kgo, g) })
+		// Other errors of the first attempt may only mean that the cluster lacks the consumer protocol (KIP-848).
+		if g.State != "" || errors.Is(kindOf(err), ErrUnauthorized) || isCoordinatorError(err) {
+			return g, err
+		}
+	}
+	return nil, cmp.Or(err, notFoundf("there is no consumer group %q", name))
+}
+
+// CommittedOffsets returns the committed offsets of a group. A group that does not exist has none.
+func (cl *Client) CommittedOffsets(ctx context.Context, g *client.Group) (_ kadm.OffsetResponses, err error) {
+	defer convertError(&err)
+	return cl.committedOffsets(ctx, g)
 }
 
 // committedOffsets returns the committed offsets of one group.

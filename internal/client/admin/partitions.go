@@ -104,7 +104,13 @@ func (cl *Client) CancelMoves(ctx context.Context, sel PartitionSelection) (_ []
 
 // readReassignments returns the reassignments between brokers that are in progress, for all topics.
 func (cl *Client) readReassignments(ctx context.Context) ([]Reassignment, error) {
-	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, cl.kgo)
+	return ReadReassignments(ctx, cl.kgo)
+}
+
+// ReadReassignments returns the reassignments between brokers that are in progress, sorted and without their sizes.
+// Unlike Client.ListMoves, it also works on a connection to the active controller.
+func ReadReassignments(ctx context.Context, from kmsg.Requestor) ([]Reassignment, error) {
+	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, from)
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ func (cl *Client) SetThrottle(ctx context.Context, rate int64) (_ []Reassignment
 	switch {
 	case err != nil:
 	case rate == 0:
-		err = cl.removeAllThrottles(ctx)
+		err = cl.clearThrottles(ctx, func(string) bool { return true })
 	case len(moves) == 0:
 		err = withHint(errors.New("no partition is moving"),
 			"'moldau partitions move --throttle' throttles from the start")
@@ -42,6 +42,20 @@ func (cl *Client) SetThrottle(ctx context.Context, rate int64) (_ []Reassignment
 	}
 	cl.addSizes(ctx, moves)
 	return moves, nil
+}
+
+// ThrottleMoves sets the replication throttle, in bytes per second per broker, for moves that may not have started yet.
+// It uses the fields Topic, Partition, Replicas, Adding and LogDir.Broker of each move.
+func (cl *Client) ThrottleMoves(ctx context.Context, moves []Reassignment, rate int64) (err error) {
+	defer convertError(&err)
+	return cl.setThrottles(ctx, moves, rate)
+}
+
+// RemoveThrottles removes the replication throttles from all brokers and from the given topics. It skips topics that do
+// not exist.
+func (cl *Client) RemoveThrottles(ctx context.Context, topics []string) (err error) {
+	defer convertError(&err)
+	return cl.clearThrottles(ctx, func(topic string) bool { return slices.Contains(topics, topic) })
 }
 
 // throttles holds replication throttle settings by topic or broker, and then by configuration key. Each value is stored
@@ -105,13 +119,17 @@ func (cl *Client) removeThrottles(ctx context.Context, finished []Reassignment) 
 	return cl.alterThrottles(ctx, kmsg.IncrementalAlterConfigOpDelete, t)
 }
 
-func (cl *Client) removeAllThrottles(ctx context.Context) error {
+// clearThrottles removes the replication throttles from all brokers and from the selected topics.
+func (cl *Client) clearThrottles(ctx context.Context, selected func(topic string) bool) error {
 	metadata, err := cl.kadm.Metadata(ctx)
 	if err != nil {
 		return err
 	}
 	t := throttles{}
 	for name := range metadata.Topics {
+		if !selected(name) {
+			continue
+		}
 		t[ConfigResource{kmsg.ConfigResourceTypeTopic, name}] = map[string][]string{
 			leaderReplicasKey:   nil,
 			followerReplicasKey: nil,

@@ -1,0 +1,65 @@
+package kafkascripts
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// joinValues formats each value with %v and joins the results.
+func joinValues[T any](values []T, separator string) string {
+	texts := make([]string, len(values))
+	for i, v := range values {
+		texts[i] = fmt.Sprint(v)
+	}
+	return strings.Join(texts, separator)
+}
+
+// sortedSet returns the distinct values in ascending order. Scripts use this order where Kafka's tools print the
+// elements of a hash table.
+func sortedSet[T cmp.Ordered](values []T) []T {
+	return slices.Compact(slices.Sorted(slices.Values(values)))
+}
+
+func sortedPartitions[V any](byPartition map[kafka.TopicPartition]V) []kafka.TopicPartition {
+	return slices.SortedFunc(maps.Keys(byPartition), kafka.TopicPartition.Compare)
+}
+
+// topicsOf returns the distinct topics of the partitions, sorted.
+func topicsOf(partitions []kafka.TopicPartition) []string {
+	var topics []string
+	for _, tp := range partitions {
+		topics = append(topics, tp.Topic)
+	}
+	return sortedSet(topics)
+}
+
+// duplicates returns each value that occurs more than once.
+func duplicates[T comparable](values []T) []T {
+	var repeated []T
+	counts := map[T]int{}
+	for _, v := range values {
+		counts[v]++
+		if counts[v] == 2 {
+			repeated = append(repeated, v)
+		}
+	}
+	return repeated
+}
+
+// pluralSuffix returns the ending of a noun that stands for n things.
+func pluralSuffix(n int) string {
+	if n == 1 {
+		return ""
+	}
+	return "s"
+}
+
+// without returns the values that are not in excluded.
+func without[T comparable](values, excluded []T) []T {
+	return slices.DeleteFunc(slices.Clone(values), func(v T) bool { return slices.Contains(excluded, v) })
+}
