@@ -80,7 +80,10 @@ func aclPatternType(in *invocation) (kmsg.ACLResourcePatternType, error) {
 	name := in.value("resource-pattern-type")
 	patternType, err := kmsg.ParseACLResourcePatternType(name)
 	if err != nil {
-		return 0, illegalArgumentf("Cannot parse argument '%s' of option resource-pattern-type", name)
+		return 0, &exception{
+			class:   "joptsimple.OptionArgumentConversionException",
+			message: "Cannot parse argument '" + name + "' of option resource-pattern-type",
+		}
 	}
 	return patternType, nil
 }

@@ -5,13 +5,10 @@ import (
 	"context"
 	"maps"
 	"net"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-
-	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // These constants are the entity types of kafka-configs.
@@ -291,13 +288,4 @@ func splitOutsideBrackets(text string, separator byte) []string {
 	parts = append(parts, text[:end])
 	slices.Reverse(parts)
 	return parts
-}
-
-// readProperties reads a properties file as it is. It does not resolve references to configuration providers.
-func readProperties(file string) (map[string]string, error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-	return config.ReadProperties(text)
 }

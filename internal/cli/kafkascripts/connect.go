@@ -23,7 +23,11 @@ var retryDelays = backoff.Policy{Min: 50 * time.Millisecond, Max: time.Second}
 
 // connectionFlags returns --bootstrap-server and --command-config, followed by more.
 func connectionFlags(more ...flag) []flag {
-	return slices.Concat([]flag{bootstrapServerFlag(), commandConfigFlag()}, more)
+	server := bootstrapServerFlag()
+	if slices.ContainsFunc(more, func(f flag) bool { return f.name == "broker-list" }) {
+		server.aliases = nil // In these scripts, --broker-list takes broker IDs.
+	}
+	return slices.Concat([]flag{server, commandConfigFlag()}, more)
 }
 
 // bootstrapServerFlag returns --bootstrap-server. It has the alias --broker-list, which Kafka 4.0 removed.

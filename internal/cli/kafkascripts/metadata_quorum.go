@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -251,7 +250,7 @@ func addVoterRequest(properties map[string]string) (*kmsg.AddRaftVoterRequest, e
 	case properties["controller.listener.names"] == "":
 		return nil, failf("controller.listener.names was not found. %s", question)
 	}
-	meta, err := readProperties(filepath.Join(dir, "meta.properties"))
+	meta, err := readMetaProperties(dir)
 	if err != nil {
 		return nil, cmdline.WithHint(failf("Unable to read meta.properties from %s", dir),
 			"run the script on the controller's machine, after formatting its storage: %v", err)

@@ -152,13 +152,13 @@ func (c *cluster) observe(t *testing.T, client *kgo.Client, tc testCase, twin st
 	if failed := result.ExitCode != 0; failed != tc.fails {
 		t.Errorf("%s: the exit code is %d\n%s%s", twin, result.ExitCode, result.Stdout, result.Stderr)
 	}
-	text := fmt.Sprintf("exit code %d\n%s", result.ExitCode, tc.normalized(result.Stdout, twin))
+	text := fmt.Sprintf("exit code %d\n%s", result.ExitCode, tc.normalized(result.Stdout))
 	if tc.stderr {
 		message, _, _ := strings.Cut(strings.TrimSpace(result.Stderr), "\n")
-		text += "\nstderr: " + tc.masked(message, twin)
+		text += "\nstderr: " + tc.masked(message)
 	}
 	if tc.effect != "" {
-		text += "\neffect:\n" + tc.masked(c.mustRun(t, c.expand(tc.effect, twin)), twin)
+		text += "\neffect:\n" + tc.masked(c.mustRun(t, c.expand(tc.effect, twin)))
 	}
 	return text
 }
@@ -177,20 +177,20 @@ func (c *cluster) expand(s, twin string) string {
 // stackTrace matches the frames and causes of a Java stack trace.
 var stackTrace = regexp.MustCompile(`(?m)^(\s+at \S+\(.*\)|\s+\.\.\. \d+ more|Caused by: .*|\s+Suppressed: .*)\n`)
 
-func (tc testCase) normalized(stdout, twin string) string {
+func (tc testCase) normalized(stdout string) string {
 	stdout = stackTrace.ReplaceAllString(stdout, "")
 	if tc.normalize != nil {
 		stdout = tc.normalize(stdout)
 	}
-	lines := strings.Split(tc.masked(stdout, twin), "\n")
+	lines := strings.Split(tc.masked(stdout), "\n")
 	if tc.unordered {
 		slices.Sort(lines)
 	}
 	return strings.Join(lines, "\n")
 }
 
-func (tc testCase) masked(s, twin string) string {
-	s = strings.ReplaceAll(s, twin, "$TWIN")
+func (tc testCase) masked(s string) string {
+	s = strings.NewReplacer("twin1", "$TWIN", "twin2", "$TWIN").Replace(s)
 	for _, mask := range tc.masks {
 		s = regexp.MustCompile(mask).ReplaceAllString(s, "*")
 	}

@@ -223,7 +223,7 @@ func TestReassignPartitions(t *testing.T) {
 		{line: cancel, file: toDir},
 		invalid(strings.Replace(toDir, "node2/b", "missing", 1)),
 
-		{line: execute + " --throttle 1", file: moveLarge, setup: []string{cancel}, effect: throttles},
+		{line: execute + " --throttle 1", file: moveLarge, setup: append(startLarge, cancel), effect: throttles},
 		{line: reassign + "--list"},
 		{line: "kafka-reassign-partitions --bootstrap-controller $CONTROLLER --list"},
 		{line: verify, file: moveLarge},

@@ -39,7 +39,7 @@ func TestMetadataQuorum(t *testing.T) {
 		{line: "kafka-metadata-quorum --bootstrap-controller $CONTROLLER describe --status", masks: status},
 		{line: quorum + remove + " --dry-run"},
 		{line: quorum + add + " --dry-run"},
-		usage(add),
+		{line: quorum + add, fails: true},
 		{line: quorum + remove, prepare: ensure(add, true)},
 		{line: quorum + "describe --status", masks: status},
 		{line: quorum + "describe --replication", masks: progress},
