@@ -196,7 +196,7 @@ func listConsumerGroups(ctx context.Context, in *invocation, c *cluster) error {
 		}
 		return nil
 	}
-	t := paddedTable{fixed("GROUP", maxLength(15, names) + 10)}
+	t := paddedTable{fixed("GROUP", maxLength(15, names)+10)}
 	t.addIf(in.has("type"), fixed("TYPE", 20))
 	t.addIf(in.has("state"), fixed("STATE", 20))
 	var rows []paddedRow

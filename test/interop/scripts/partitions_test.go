@@ -205,8 +205,10 @@ func TestReassignPartitions(t *testing.T) {
 		failing(generate("2,3", `{"topics": [{"topic": "missing"}]}`)),
 		failing(generate("2,3", `{"topics": [{"topic": "a"}, {"topic": "a"}]}`)),
 		{line: verify, file: moveTwin},
-		{line: execute + " --disallow-replication-factor-change", fails: true, masks: []string{chosenDir},
-			file: plan(`"topic": "$TWIN", "partition": 0, "replicas": [1]`)},
+		{
+			line: execute + " --disallow-replication-factor-change", fails: true, masks: []string{chosenDir},
+			file: plan(`"topic": "$TWIN", "partition": 0, "replicas": [1]`),
+		},
 		{
 			line: execute + " --throttle 100000000 --additional", file: moveTwin, masks: []string{chosenDir},
 			effect: "kafka-configs $B --describe --topic $TWIN",
