@@ -69,7 +69,8 @@ func runACLs(ctx context.Context, in *invocation) error {
 	if err == nil || errors.As(err, new(usageError)) {
 		return err
 	}
-	return in.failOnStdout(ctx, "Error while executing ACL command: "+wrappedMessage(err)+"\n"+wrappedString(err)+"\n", err)
+	text := fmt.Sprintf("Error while executing ACL command: %s\n%s\n", wrappedMessage(err), wrappedString(err))
+return in.failOnStdout(ctx, text, err)
 }
 
 func checkACLFlags(in *invocation) error {
@@ -167,7 +168,7 @@ func removeACLs(ctx context.Context, in *invocation) error {
 		return err
 	}
 	defer c.awaitMetadata(ctx)
-	answers := bufio.NewScanner(in.env.In)
+	input := bufio.NewScanner(in.env.In)
 	for _, p := range sortedPatterns(wanted) {
 		req := kmsg.NewPtrDeleteACLsRequest()
 		for _, b := range wanted[p] {
@@ -180,11 +181,11 @@ func removeACLs(ctx context.Context, in *invocation) error {
 		}
 		if !in.has("force") {
 			in.printf("Are you sure you want to %s resource filter `%s`? (y/n)\n", question, formatPattern(p))
-			answer, err := readAnswer(ctx, answers)
+			line, err := readInputLine(ctx, input)
 			if err != nil {
 				return err
 			}
-			if !strings.EqualFold(answer, "y") {
+			if !strings.EqualFold(line, "y") {
 				continue
 			}
 		}
@@ -195,15 +196,15 @@ func removeACLs(ctx context.Context, in *invocation) error {
 	return nil
 }
 
-// readAnswer returns the next line. If ctx ends first, the reading goroutine remains until the process exits, because
+// readInputLine returns the next line. If ctx ends first, the reading goroutine remains until the process exits, because
 // a read from a terminal cannot be interrupted.
-func readAnswer(ctx context.Context, lines *bufio.Scanner) (string, error) {
+func readInputLine(ctx context.Context, lines *bufio.Scanner) (string, error) {
 	scanned := make(chan bool, 1)
 	go func() { scanned <- lines.Scan() }()
 	select {
 	case ok := <-scanned:
 		if !ok {
-			return "", cmdline.WithHint(errors.New("the question has no answer"), "pass --force to skip the question")
+			return "", cmdline.WithHint(errors.New("standard input ended before the confirmation"), "pass --force to skip the question")
 		}
 		return lines.Text(), nil
 	case <-ctx.Done():
@@ -252,7 +253,8 @@ func listACLs(ctx context.Context, in *invocation) error {
 	}
 	for _, principal := range principals {
 		in.printf("ACLs for principal `%s`\n", principal)
-		printACLs(in, slices.DeleteFunc(slices.Clone(all), func(b acl.Binding) bool { return b.Principal != principal }))
+		isOther := func(b acl.Binding) bool { return b.Principal != principal }
+printACLs(in, slices.DeleteFunc(slices.Clone(all), isOther))
 	}
 	return nil
 }

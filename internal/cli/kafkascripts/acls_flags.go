@@ -113,7 +113,8 @@ func aclPrincipals(in *invocation, flagName string) ([]string, error) {
 	for _, principal := range in.values(flagName) {
 		principal = strings.TrimSpace(principal)
 		if !strings.Contains(principal, ":") {
-			return nil, illegalArgumentf("expected a string in format principalType:principalName but got %s", principal)
+			return nil, illegalArgumentf("expected a string in format principalType:principalName but got %s",
+principal)
 		}
 		principals = append(principals, principal)
 	}

@@ -117,7 +117,8 @@ func describeCredentials(ctx context.Context, in *invocation, c *cluster, users 
 	for _, result := range resp.Results {
 		var credentials []string
 		for _, info := range result.CredentialInfos {
-			credentials = append(credentials, fmt.Sprintf("%v=iterations=%d", scram.Mechanism(info.Mechanism), info.Iterations))
+			credentials = append(credentials,
+fmt.Sprintf("%v=iterations=%d", scram.Mechanism(info.Mechanism), info.Iterations))
 		}
 		switch result.ErrorCode {
 		case kerr.ResourceNotFound.Code:
@@ -277,7 +278,8 @@ func parseCredential(
 	match := credentialSyntax.FindStringSubmatch(text)
 	if match == nil {
 		// Kafka's message includes the text, which may contain a password.
-		return u, usagef("Invalid credential property %v: want [password=...] or [iterations=...,password=...]", mechanism)
+		return u, usagef("Invalid credential property %v: want [password=...] or [iterations=...,password=...]",
+mechanism)
 	}
 	if n, err := strconv.ParseInt(match[1], 10, 32); err == nil && n != -1 {
 		u.Iterations = int32(n)

@@ -153,7 +153,9 @@ func describeResource(
 }
 
 // resourceOwner returns the connection for requests about a resource. Only a node itself knows its own settings.
-func resourceOwner(ctx context.Context, in *invocation, c *cluster, e configEntity, name string) (kmsg.Requestor, error) {
+func resourceOwner(
+ctx context.Context, in *invocation, c *cluster, e configEntity, name string,
+) (kmsg.Requestor, error) {
 	id, err := strconv.ParseInt(name, 10, 32)
 	if err == nil && e.hasType(entityBrokers, entityLoggers) {
 		return in.connectToNode(ctx, c, int32(id))

@@ -114,7 +114,8 @@ func checkGroupFlags(in *invocation) error {
 		return usagef("Command must include exactly one action: --list, --describe, --delete, --reset-offsets, " +
 			"--delete-offsets, --validate-regex")
 	}
-	return cmp.Or(checkResetFlags(in), in.exclude("group", "all-groups", "list"), in.exclude("topic", "list", "describe"))
+	return cmp.Or(checkResetFlags(in),
+in.exclude("group", "all-groups", "list"), in.exclude("topic", "list", "describe"))
 }
 
 func validateRegex(in *invocation, expression string) {
@@ -202,7 +203,8 @@ func listConsumerGroups(ctx context.Context, in *invocation, c *cluster) error {
 	var rows []paddedRow
 	for _, name := range names {
 		g := groups[name]
-		rows = append(rows, paddedRow{"GROUP": name, "TYPE": strings.ToUpper(g.Type[:1]) + g.Type[1:], "STATE": g.State})
+		groupType := strings.ToUpper(g.Type[:1]) + g.Type[1:]
+rows = append(rows, paddedRow{"GROUP": name, "TYPE": groupType, "STATE": g.State})
 	}
 	in.println(strings.Join(t.lines(rows), "\n"))
 	return nil

@@ -222,7 +222,9 @@ func parseFeatureLevel(text string) (name string, level int16, _ error) {
 }
 
 // updateFeatures requests the levels, and returns the error of each feature.
-func updateFeatures(ctx context.Context, in *invocation, c *cluster, levels map[string]int16) (map[string]error, error) {
+func updateFeatures(
+ctx context.Context, in *invocation, c *cluster, levels map[string]int16,
+) (map[string]error, error) {
 	upgradeType := int8(featureSafeDowngrade)
 	if in.command.name == "upgrade" {
 		upgradeType = featureUpgrade
@@ -237,8 +239,11 @@ func updateFeatures(ctx context.Context, in *invocation, c *cluster, levels map[
 			return nil, usagef("The upgradeType flag should be set to SAFE_DOWNGRADE or UNSAFE_DOWNGRADE when the " +
 				"provided maxVersionLevel:0 is < 1.")
 		}
-		req.FeatureUpdates = append(req.FeatureUpdates,
-			kmsg.UpdateFeaturesRequestFeatureUpdate{Feature: name, MaxVersionLevel: levels[name], UpgradeType: upgradeType})
+		req.FeatureUpdates = append(req.FeatureUpdates, kmsg.UpdateFeaturesRequestFeatureUpdate{
+Feature: name,
+MaxVersionLevel: levels[name],
+UpgradeType: upgradeType,
+})
 	}
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {

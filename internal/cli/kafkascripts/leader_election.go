@@ -127,7 +127,8 @@ func printElections(in *invocation, electionType string, results kadm.ElectLeade
 		in.printf("Valid replica already elected for partitions %s\n", joinValues(unchanged, ", "))
 	}
 	for _, tp := range failed {
-		in.printf("Error completing leader election (%s) for partition: %v: %s\n", electionType, tp, javaString(errs[tp]))
+		in.printf("Error completing leader election (%s) for partition: %v: %s\n",
+electionType, tp, javaString(errs[tp]))
 	}
 	if failed != nil {
 		return failf("%d replica(s) could not be elected", len(failed))

@@ -70,7 +70,8 @@ func reassignActions() []reassignAction {
 			"disable-rack-aware",
 		}},
 		{"execute", executeReassignment, planFile, []string{
-			"additional", "throttle", "replica-alter-log-dirs-throttle", "timeout", "disallow-replication-factor-change",
+			"additional", "throttle", "replica-alter-log-dirs-throttle", "timeout",
+"disallow-replication-factor-change",
 		}},
 		{"verify", verifyReassignment, planFile, []string{"preserve-throttles"}},
 		{"cancel", cancelReassignment, planFile, []string{"bootstrap-controller", "preserve-throttles", "timeout"}},
@@ -116,7 +117,8 @@ func selectReassignAction(in *invocation) (reassignAction, error) {
 	if err := in.require(action.required...); err != nil {
 		return action, err
 	}
-	allowed := slices.Concat(action.required, action.allowed, []string{action.name, "bootstrap-server", "command-config"})
+	allowed := slices.Concat(action.required, action.allowed,
+[]string{action.name, "bootstrap-server", "command-config"})
 	for _, g := range in.given {
 		if !slices.Contains(allowed, g.name) {
 			return action, usagef(`Option "[%s]" can't be used with action "[%s]"`, g.name, action.name)
@@ -271,7 +273,8 @@ func proposeAssignment(current assignment, brokers []placement.Broker) (assignme
 	for _, tp := range sortedPartitions(current) {
 		if n := len(current[tp]); n > len(brokers) {
 			return nil, cmdline.WithHint(failf("The target replication factor of %d cannot be reached because only "+
-				"%d broker(s) are registered or some brokers have all their log directories cordoned.", n, len(brokers)),
+				"%d broker(s) are registered or some brokers have all their log directories cordoned.",
+n, len(brokers)),
 				"--broker-list must name at least %d running brokers", n)
 		}
 		layout.Partitions = append(layout.Partitions,

@@ -75,7 +75,8 @@ func TestLogDirsAndDeleteRecords(t *testing.T) {
 			{"topic": "$TWIN", "partition": 1, "offset": -1}]}`),
 		deletion(`{"partitions": [{"topic": "$TWIN", "partition": 0, "offset": 1}]}`),
 		deletion(`{"partitions": []}`),
-		invalid(`{"partitions": [{"topic": "a", "partition": 0, "offset": 1}, {"topic": "a", "partition": 0, "offset": 2}]}`),
+		invalid(`{"partitions": [{"topic": "a", "partition": 0, "offset": 1},
+{"topic": "a", "partition": 0, "offset": 2}]}`),
 		invalid(`{"partitions": [{"topic": "a", "partition": 0}]}`),
 		invalid(`{"partitions": [{"topic": "a", "offset": 0}]}`),
 		invalid(`{"version": 2, "partitions": []}`),
@@ -190,7 +191,9 @@ func TestReassignPartitions(t *testing.T) {
 		return tc
 	}
 	invalid := func(file string) testCase {
-		return testCase{line: execute, file: file, fails: true, masks: []string{chosenDir}, normalize: dropExceptionLine}
+		return testCase{
+line: execute, file: file, fails: true, masks: []string{chosenDir}, normalize: dropExceptionLine,
+}
 	}
 	usage := func(args string) testCase { return testCase{line: reassign + args, fails: true, stderr: true} }
 	const topics = `{"version": 1, "topics": [{"topic": "$TWIN"}]}`
@@ -236,7 +239,8 @@ func TestReassignPartitions(t *testing.T) {
 		},
 		{line: cancel + " --preserve-throttles", file: moveLarge, setup: startLarge, effect: throttles},
 		{
-			line: "kafka-reassign-partitions --bootstrap-controller $CONTROLLER --cancel --preserve-throttles" + withPlan,
+			line: "kafka-reassign-partitions --bootstrap-controller $CONTROLLER --cancel --preserve-throttles" +
+withPlan,
 			file: moveLarge, setup: startLarge, effect: reassign + "--list",
 		},
 		{line: cancel, file: moveLarge, setup: startLarge, effect: throttles},
