@@ -70,7 +70,7 @@ func runACLs(ctx context.Context, in *invocation) error {
 		return err
 	}
 	text := fmt.Sprintf("Error while executing ACL command: %s\n%s\n", wrappedMessage(err), wrappedString(err))
-return in.failOnStdout(ctx, text, err)
+	return in.failOnStdout(ctx, text, err)
 }
 
 func checkACLFlags(in *invocation) error {
@@ -254,7 +254,7 @@ func listACLs(ctx context.Context, in *invocation) error {
 	for _, principal := range principals {
 		in.printf("ACLs for principal `%s`\n", principal)
 		isOther := func(b acl.Binding) bool { return b.Principal != principal }
-printACLs(in, slices.DeleteFunc(slices.Clone(all), isOther))
+		printACLs(in, slices.DeleteFunc(slices.Clone(all), isOther))
 	}
 	return nil
 }

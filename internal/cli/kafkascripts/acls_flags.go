@@ -114,7 +114,7 @@ func aclPrincipals(in *invocation, flagName string) ([]string, error) {
 		principal = strings.TrimSpace(principal)
 		if !strings.Contains(principal, ":") {
 			return nil, illegalArgumentf("expected a string in format principalType:principalName but got %s",
-principal)
+				principal)
 		}
 		principals = append(principals, principal)
 	}

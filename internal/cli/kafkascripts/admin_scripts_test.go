@@ -62,14 +62,14 @@ func TestConfigsChangesTopicsQuotasAndUsers(t *testing.T) {
 			stdout: `Quota configs for user-principal 'u', the default client-id are producer_byte_rate=1\.048576E7\n`,
 		},
 		{
-			line:   alter + "--user u --add-config SCRAM-SHA-256=[iterations=8192,password=p]," +
-"SCRAM-SHA-512=[password=p]",
+			line: alter + "--user u --add-config SCRAM-SHA-256=[iterations=8192,password=p]," +
+				"SCRAM-SHA-512=[password=p]",
 			stdout: `Completed updating config for user u\.\n`,
 		},
-{
-line: describe + "--user u",
-stdout: `SCRAM .* are SCRAM-SHA-256=iterations=8192, SCRAM-SHA-512=iterations=4096\n`,
-},
+		{
+			line:   describe + "--user u",
+			stdout: `SCRAM .* are SCRAM-SHA-256=iterations=8192, SCRAM-SHA-512=iterations=4096\n`,
+		},
 		{line: alter + "--user u --delete-config request_percentage", code: 1, stderr: `Invalid config\(s\)`},
 	})
 }
@@ -98,7 +98,7 @@ func TestPartitionAndClusterScripts(t *testing.T) {
 	const reassign = "kafka-reassign-partitions $B "
 	topics := " --topics-to-move-json-file " + inputFile(t, `{"topics": [{"topic": "a"}]}`)
 	plan := " --reassignment-json-file " +
-inputFile(t, `{"partitions": [{"topic":"a", "partition":0, "replicas":[2,1]}]}`)
+		inputFile(t, `{"partitions": [{"topic":"a", "partition":0, "replicas":[2,1]}]}`)
 	deletion := "kafka-delete-records $B --offset-json-file "
 	runSteps(t, c.Addr(), []step{
 		{line: "kafka-topics $B --create --topic a --replica-assignment 1:2", stdout: `Created topic a\.\n`},
@@ -117,17 +117,17 @@ inputFile(t, `{"partitions": [{"topic":"a", "partition":0, "replicas":[2,1]}]}`)
 			line:   deletion + inputFile(t, `{"partitions": [{"topic": "a", "partition": 0, "offset": 1}]}`),
 			stdout: `Executing .*partition: a-0\tlow_watermark: 1\n`,
 		},
-{
-line: deletion + inputFile(t, `{"partitions": [{"topic": "a", "offset": 1}]}`),
-code: 1, stderr: "`partition`",
-},
+		{
+			line: deletion + inputFile(t, `{"partitions": [{"topic": "a", "offset": 1}]}`),
+			code: 1, stderr: "`partition`",
+		},
 		{line: "kafka-log-dirs $B --describe --broker-list 2 --topic-list a", stdout: `.*"broker":2,.*"a-0".*`},
 		{line: "kafka-metadata-quorum $B describe --status", stdout: `ClusterId: .*CurrentVoters: +\[\{"id": 1.*`},
 		{line: "kafka-features $B disable --feature streams.version", stdout: `streams\.version was disabled\.\n`},
 		{line: "kafka-features $B describe", stdout: `.*streams\.version [^\n]*FinalizedVersionLevel: 0 .*`},
-{
-line: "kafka-features version-mapping --release-version 3.9",
-stdout: `metadata.version=21 .*kraft.version=1\n.*`,
-},
+		{
+			line:   "kafka-features version-mapping --release-version 3.9",
+			stdout: `metadata.version=21 .*kraft.version=1\n.*`,
+		},
 	})
 }

@@ -118,7 +118,7 @@ func describeCredentials(ctx context.Context, in *invocation, c *cluster, users 
 		var credentials []string
 		for _, info := range result.CredentialInfos {
 			credentials = append(credentials,
-fmt.Sprintf("%v=iterations=%d", scram.Mechanism(info.Mechanism), info.Iterations))
+				fmt.Sprintf("%v=iterations=%d", scram.Mechanism(info.Mechanism), info.Iterations))
 		}
 		switch result.ErrorCode {
 		case kerr.ResourceNotFound.Code:
@@ -279,7 +279,7 @@ func parseCredential(
 	if match == nil {
 		// Kafka's message includes the text, which may contain a password.
 		return u, usagef("Invalid credential property %v: want [password=...] or [iterations=...,password=...]",
-mechanism)
+			mechanism)
 	}
 	if n, err := strconv.ParseInt(match[1], 10, 32); err == nil && n != -1 {
 		u.Iterations = int32(n)

@@ -154,7 +154,7 @@ func describeResource(
 
 // resourceOwner returns the connection for requests about a resource. Only a node itself knows its own settings.
 func resourceOwner(
-ctx context.Context, in *invocation, c *cluster, e configEntity, name string,
+	ctx context.Context, in *invocation, c *cluster, e configEntity, name string,
 ) (kmsg.Requestor, error) {
 	id, err := strconv.ParseInt(name, 10, 32)
 	if err == nil && e.hasType(entityBrokers, entityLoggers) {

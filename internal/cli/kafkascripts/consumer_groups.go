@@ -115,7 +115,7 @@ func checkGroupFlags(in *invocation) error {
 			"--delete-offsets, --validate-regex")
 	}
 	return cmp.Or(checkResetFlags(in),
-in.exclude("group", "all-groups", "list"), in.exclude("topic", "list", "describe"))
+		in.exclude("group", "all-groups", "list"), in.exclude("topic", "list", "describe"))
 }
 
 func validateRegex(in *invocation, expression string) {
@@ -204,7 +204,7 @@ func listConsumerGroups(ctx context.Context, in *invocation, c *cluster) error {
 	for _, name := range names {
 		g := groups[name]
 		groupType := strings.ToUpper(g.Type[:1]) + g.Type[1:]
-rows = append(rows, paddedRow{"GROUP": name, "TYPE": groupType, "STATE": g.State})
+		rows = append(rows, paddedRow{"GROUP": name, "TYPE": groupType, "STATE": g.State})
 	}
 	in.println(strings.Join(t.lines(rows), "\n"))
 	return nil

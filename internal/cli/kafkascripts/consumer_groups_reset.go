@@ -68,7 +68,7 @@ func resetOffsets(ctx context.Context, in *invocation, c *cluster, names []strin
 	var rows []paddedRow
 	for _, o := range moved {
 		rows = append(rows,
-paddedRow{"GROUP": o.Group, "TOPIC": o.Topic, "PARTITION": o.Partition, "NEW-OFFSET": o.Offset})
+			paddedRow{"GROUP": o.Group, "TOPIC": o.Topic, "PARTITION": o.Partition, "NEW-OFFSET": o.Offset})
 	}
 	paddedTable{
 		fixed("GROUP", maxLength(15, names)), growing("TOPIC", 15), fixed("PARTITION", 10), fixed("NEW-OFFSET", 0),

@@ -223,7 +223,7 @@ func parseFeatureLevel(text string) (name string, level int16, _ error) {
 
 // updateFeatures requests the levels, and returns the error of each feature.
 func updateFeatures(
-ctx context.Context, in *invocation, c *cluster, levels map[string]int16,
+	ctx context.Context, in *invocation, c *cluster, levels map[string]int16,
 ) (map[string]error, error) {
 	upgradeType := int8(featureSafeDowngrade)
 	if in.command.name == "upgrade" {
@@ -240,10 +240,10 @@ ctx context.Context, in *invocation, c *cluster, levels map[string]int16,
 				"provided maxVersionLevel:0 is < 1.")
 		}
 		req.FeatureUpdates = append(req.FeatureUpdates, kmsg.UpdateFeaturesRequestFeatureUpdate{
-Feature: name,
-MaxVersionLevel: levels[name],
-UpgradeType: upgradeType,
-})
+			Feature:         name,
+			MaxVersionLevel: levels[name],
+			UpgradeType:     upgradeType,
+		})
 	}
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {

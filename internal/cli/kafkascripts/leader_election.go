@@ -128,7 +128,7 @@ func printElections(in *invocation, electionType string, results kadm.ElectLeade
 	}
 	for _, tp := range failed {
 		in.printf("Error completing leader election (%s) for partition: %v: %s\n",
-electionType, tp, javaString(errs[tp]))
+			electionType, tp, javaString(errs[tp]))
 	}
 	if failed != nil {
 		return failf("%d replica(s) could not be elected", len(failed))

@@ -38,10 +38,10 @@ func metadataQuorumScript() script {
 				flags:   []flag{dryRun},
 			},
 			{name: "remove-controller", summary: "Remove a voter.", run: removeController, flags: []flag{
-{
-name: "controller-id", aliases: []string{"i"}, arg: "id", bits: 32,
-required: true, help: "Its node ID.",
-},
+				{
+					name: "controller-id", aliases: []string{"i"}, arg: "id", bits: 32,
+					required: true, help: "Its node ID.",
+				},
 				{
 					name: "controller-directory-id", aliases: []string{"d"}, arg: "id", required: true,
 					help: "Its directory ID.",

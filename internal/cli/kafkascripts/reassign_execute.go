@@ -37,7 +37,7 @@ func readReassignmentPlan(in *invocation) (*reassignmentPlan, error) {
 		}
 		if p.LogDirs != nil && len(p.LogDirs) != len(p.Replicas) {
 			return nil, failf("Size of replicas list [%s] is different from size of log dirs list [%s] "+
-"for partition %v", joinValues(p.Replicas, ", "), strings.Join(p.LogDirs, ", "), p.id())
+				"for partition %v", joinValues(p.Replicas, ", "), strings.Join(p.LogDirs, ", "), p.id())
 		}
 		plan.replicas[p.id()] = p.Replicas
 		for i, dir := range p.LogDirs {
@@ -69,7 +69,7 @@ func (p *reassignmentPlan) checkExecutable() error {
 		}
 		if repeated := duplicates(p.replicas[tp]); repeated != nil {
 			problems = append(problems,
-fmt.Sprintf("%v contains multiple entries for %s", tp, joinValues(repeated, ",")))
+				fmt.Sprintf("%v contains multiple entries for %s", tp, joinValues(repeated, ",")))
 		}
 	}
 	if problems != nil {
@@ -129,8 +129,8 @@ func printRollbackPlan(ctx context.Context, in *invocation, c *cluster, plan *re
 		return nil, err
 	}
 	missing := slices.DeleteFunc(slices.Clone(plan.listed), func(tp kafka.TopicPartition) bool {
-return current[tp] != nil
-})
+		return current[tp] != nil
+	})
 	if len(missing) > 0 {
 		return nil, codeErrorf(kerr.UnknownTopicOrPartition, "Unable to find partition: %s", joinValues(missing, ", "))
 	}
@@ -280,7 +280,7 @@ func cancelReassignment(ctx context.Context, in *invocation, c *cluster) error {
 	}
 	if c.admin == nil && (len(plan.logDirs) > 0 || !in.has("preserve-throttles")) {
 		return cmdline.WithHint(
-errors.New("a controller cannot remove throttles or cancel moves between log directories"),
+			errors.New("a controller cannot remove throttles or cancel moves between log directories"),
 			"pass the address of a broker with --bootstrap-server, or pass --preserve-throttles")
 	}
 	active, err := activeReassignments(ctx, c)

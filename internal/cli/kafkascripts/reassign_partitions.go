@@ -71,7 +71,7 @@ func reassignActions() []reassignAction {
 		}},
 		{"execute", executeReassignment, planFile, []string{
 			"additional", "throttle", "replica-alter-log-dirs-throttle", "timeout",
-"disallow-replication-factor-change",
+			"disallow-replication-factor-change",
 		}},
 		{"verify", verifyReassignment, planFile, []string{"preserve-throttles"}},
 		{"cancel", cancelReassignment, planFile, []string{"bootstrap-controller", "preserve-throttles", "timeout"}},
@@ -118,7 +118,7 @@ func selectReassignAction(in *invocation) (reassignAction, error) {
 		return action, err
 	}
 	allowed := slices.Concat(action.required, action.allowed,
-[]string{action.name, "bootstrap-server", "command-config"})
+		[]string{action.name, "bootstrap-server", "command-config"})
 	for _, g := range in.given {
 		if !slices.Contains(allowed, g.name) {
 			return action, usagef(`Option "[%s]" can't be used with action "[%s]"`, g.name, action.name)
@@ -274,7 +274,7 @@ func proposeAssignment(current assignment, brokers []placement.Broker) (assignme
 		if n := len(current[tp]); n > len(brokers) {
 			return nil, cmdline.WithHint(failf("The target replication factor of %d cannot be reached because only "+
 				"%d broker(s) are registered or some brokers have all their log directories cordoned.",
-n, len(brokers)),
+				n, len(brokers)),
 				"--broker-list must name at least %d running brokers", n)
 		}
 		layout.Partitions = append(layout.Partitions,

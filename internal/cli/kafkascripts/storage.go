@@ -28,7 +28,7 @@ func storageScript() script {
 		summary:    "Format or inspect the log directories of a node.",
 		equivalent: "moldau format",
 		syntax:     argparse,
-		commands: []subcommand{
+		commands: append([]subcommand{
 			{name: "random-uuid", summary: "Print a new cluster ID.", run: runRandomUUID},
 			{name: "info", summary: "Describe the log directories.", flags: []flag{configFlag}, run: runStorageInfo},
 			{name: "format", summary: "Format the log directories.", run: runStorageFormat, flags: []flag{
@@ -54,7 +54,7 @@ func storageScript() script {
 					help: "The initial level of a feature.",
 				},
 			}},
-		},
+		}, featureTableCommands()...),
 	}
 }
 

@@ -35,9 +35,9 @@ func TestConfigs(t *testing.T) {
 		alter("--topic $TWIN", "--add-config 'cleanup.policy=[compact,delete], segment.ms = 600000,'"),
 		alter("--topic $TWIN", "--add-config max.message.bytes=5000 --delete-config retention.ms,flush.ms"),
 		{
-			line: configs + "--alter --topic $TWIN --add-config-file $FILE",
-effect: configs + "--describe --topic $TWIN",
-			file: "# comment\nretention.bytes=77\ncleanup.policy=delete,compact\n",
+			line:   configs + "--alter --topic $TWIN --add-config-file $FILE",
+			effect: configs + "--describe --topic $TWIN",
+			file:   "# comment\nretention.bytes=77\ncleanup.policy=delete,compact\n",
 		},
 		describe("--topic $TWIN"),
 		describe("--topic $TWIN --all"),

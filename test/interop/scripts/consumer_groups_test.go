@@ -137,10 +137,10 @@ func TestConsumerGroups(t *testing.T) {
 		reset("--topic orders --by-duration 1h --execute"),
 		fromFile("", "orders,0,1\norders,1,99\n\n"),
 		fromFile("--group other", "$TWIN,orders,2,8\n"),
-{
-line: groups + "--reset-offsets --group $TWIN --topic " + long + " --shift-by 1 --execute",
-fails: true, stderr: true,
-},
+		{
+			line:  groups + "--reset-offsets --group $TWIN --topic " + long + " --shift-by 1 --execute",
+			fails: true, stderr: true,
+		},
 		reset("--topic " + long + " --to-current --execute"),
 		exact("--reset-offsets --group new-$TWIN --topic orders:1 --to-latest --execute"),
 		exact("--reset-offsets --group unknown --all-topics --to-latest --execute"),
@@ -160,10 +160,10 @@ fails: true, stderr: true,
 		{line: groups + "--delete --group $TWIN", setup: []string{commit + "$TWIN"}},
 		exact("--delete --group classic"),
 		exact("--delete --group missing --group new-$TWIN"),
-{
-line: groups + "--delete --all-groups",
-setup: []string{commit + "idle-group-with-a-long-name"}, unordered: true,
-},
+		{
+			line:  groups + "--delete --all-groups",
+			setup: []string{commit + "idle-group-with-a-long-name"}, unordered: true,
+		},
 
 		{line: "kafka-consumer-groups --validate-regex 'orders-.*'"},
 		{line: "kafka-consumer-groups --validate-regex '[a'"},

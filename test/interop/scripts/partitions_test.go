@@ -192,8 +192,8 @@ func TestReassignPartitions(t *testing.T) {
 	}
 	invalid := func(file string) testCase {
 		return testCase{
-line: execute, file: file, fails: true, masks: []string{chosenDir}, normalize: dropExceptionLine,
-}
+			line: execute, file: file, fails: true, masks: []string{chosenDir}, normalize: dropExceptionLine,
+		}
 	}
 	usage := func(args string) testCase { return testCase{line: reassign + args, fails: true, stderr: true} }
 	const topics = `{"version": 1, "topics": [{"topic": "$TWIN"}]}`
@@ -240,7 +240,7 @@ line: execute, file: file, fails: true, masks: []string{chosenDir}, normalize: d
 		{line: cancel + " --preserve-throttles", file: moveLarge, setup: startLarge, effect: throttles},
 		{
 			line: "kafka-reassign-partitions --bootstrap-controller $CONTROLLER --cancel --preserve-throttles" +
-withPlan,
+				withPlan,
 			file: moveLarge, setup: startLarge, effect: reassign + "--list",
 		},
 		{line: cancel, file: moveLarge, setup: startLarge, effect: throttles},

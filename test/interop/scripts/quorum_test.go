@@ -20,7 +20,7 @@ func TestMetadataQuorum(t *testing.T) {
 		node = 2
 	}
 	remove := fmt.Sprintf("remove-controller --controller-id %d --controller-directory-id %s",
-node, c.directoryIDs[node-1])
+		node, c.directoryIDs[node-1])
 	add := fmt.Sprintf("--command-config $DIR/node%d.properties add-controller", node)
 	// ensure repeats a change until it has taken effect. The quorum rejects a change while another is in progress.
 	ensure := func(change string, voter bool) func(*testing.T, string) {
@@ -67,7 +67,7 @@ func TestFeatures(t *testing.T) {
 	// The Java tools are from Kafka 4.3, and do not know the name of the newest metadata.version.
 	masks := []string{`Epoch: \d+`, `(UNKNOWN 33|4\.4-IV2   )`}
 	const upgrade = features + "upgrade --feature streams.version=1"
-const disable = features + "disable --feature streams.version"
+	const disable = features + "disable --feature streams.version"
 	change := func(args, setup string) testCase {
 		return testCase{line: features + args, setup: []string{setup}, effect: features + "describe", masks: masks}
 	}
@@ -86,10 +86,10 @@ const disable = features + "disable --feature streams.version"
 		rejected("upgrade --feature group.version=0"),
 		rejected("upgrade --metadata 3.9"),
 		rejected("downgrade --metadata 4.0-IV1"),
-{
-line: features + "downgrade --release-version 4.0 --dry-run",
-fails: true, masks: []string{`\. The update .*`},
-},
+		{
+			line:  features + "downgrade --release-version 4.0 --dry-run",
+			fails: true, masks: []string{`\. The update .*`},
+		},
 		{line: features + "upgrade --release-version 3.9", fails: true, masks: []string{`\. The update .*`}},
 		rejected("upgrade"),
 		rejected("upgrade --feature group.version"),
