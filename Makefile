@@ -18,7 +18,7 @@ E2E       := $(GO) test -tags e2e
 BINARY    := -binary $(CURDIR)/bin/moldau
 
 .PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
-  console-bench man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster cluster-secured sasl \
+  console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster cluster-secured sasl \
   hostile soak bench-micro clients clean
 .PHONY: docs-test
 
@@ -112,6 +112,11 @@ console-test: build $(UI)/node_modules ## test the console in a browser; screens
 
 console-bench: build $(UI)/node_modules ## measure the console with 10,000 partitions and 1,000 groups (needs Node and Chromium)
 	$(E2E) -timeout 20m -v ./test/e2e/console -run TestConsolePerformance $(BINARY)
+
+# The pictures show the default ports, which must be free. The fonts Inter and JetBrains Mono are used if installed.
+screenshots: build $(UI)/node_modules ## take the pictures in docs/images after FILL of load (Linux, Node, Chromium; 16 minutes)
+	$(E2E) -timeout 30m -v ./test/e2e/console -run TestScreenshots $(BINARY) -images $(CURDIR)/docs/images \
+	  -fill $(or $(FILL),15m)
 
 man: ## write manual pages and shell completions to bin/share
 	$(GO) run ./internal/cli/manual bin/share

@@ -10,11 +10,13 @@ import (
 	"moldau.dev/moldau/broker/internal/api/transactions"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/metrics"
+	"moldau.dev/moldau/broker/internal/metrics/timeseries"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica/fetchsession"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/service"
 )
 
 // serve starts to handle requests on the broker listeners.
@@ -31,6 +33,16 @@ func (b *brokerServer) serve(context.Context) error {
 	handlers.Cluster.Cleaner = b.cleaner.Load()
 	handlers.Cluster.AlterLogDir = b.replicas.AlterLogDir
 	handlers.Cluster.HandleRelayed = s.gateway.HandleRelayed
+	if s.cfg.hooks.Services.Has(service.Console) {
+		// Record even if the console is disabled on this node, because it may run on another node or on its own.
+		recorder := timeseries.NewRecorder(timeseries.Sources{
+			Traffic: b.replicas.Traffic,
+			Groups:  b.groups.Snapshot,
+			Lags:    s.metrics.GroupLags,
+		})
+		s.tasks.Go("history", recorder.Run)
+		handlers.Cluster.History = recorder
+	}
 	handlers.Topics.AwaitLeaders = b.meta.failureDetector.Watcher.AwaitFailover
 	if s.static.Broker.AutoCreateTopicsEnable {
 		handlers.Topics.Creator = b.creator

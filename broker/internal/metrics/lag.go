@@ -2,12 +2,15 @@ package metrics
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/metrics/timeseries"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"
@@ -35,6 +38,8 @@ type partitionEnd struct {
 	known         bool
 	highWatermark kafka.Offset
 	timestamps    observed.Timestamps
+	// denied is true if this broker's principal may not describe the topic on the partition leader.
+	denied bool
 }
 
 type partitionEnds map[kafka.TopicPartition]*partitionEnd
@@ -68,6 +73,39 @@ func (x *Exporter) computeLags(ctx context.Context, s *Sources, commits []group.
 		all[i] = l
 	}
 	return all
+}
+
+// GroupLags returns the total lag of groups that this broker coordinates, without reading any log. It implements
+// timeseries.Sources.Lags, and must be called only after the groups and replicas have been attached.
+func (x *Exporter) GroupLags(ctx context.Context, ids []string) (map[string]timeseries.Lag, error) {
+	s := x.currentSources()
+	commits, err := s.Groups.Commits(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	ends := partitionEnds{}
+	for _, c := range commits {
+		ends[c.TopicPartition] = new(partitionEnd)
+	}
+	x.findPartitionEnds(ctx, &s, ends)
+	lags, unknown := map[string]timeseries.Lag{}, map[string]bool{}
+	for _, c := range commits {
+		end, total := ends[c.TopicPartition], lags[c.Group]
+		if end.denied {
+			err = kerr.TopicAuthorizationFailed
+		}
+		if !end.known {
+			unknown[c.Group] = true
+		}
+		total.Records += max(0, int64(end.highWatermark-c.Offset))
+		// The commits of a group are sorted by topic.
+		if n := len(total.Topics); n == 0 || total.Topics[n-1] != c.TopicPartition.Topic {
+			total.Topics = append(total.Topics, c.TopicPartition.Topic)
+		}
+		lags[c.Group] = total
+	}
+	maps.DeleteFunc(lags, func(id string, _ timeseries.Lag) bool { return unknown[id] })
+	return lags, err
 }
 
 // findPartitionEnds queries all partition leaders in parallel, until they respond or ctx is canceled.
@@ -122,7 +160,11 @@ func (all partitionEnds) fetchRemote(ctx context.Context, brokers *peer.Client, 
 	for _, topic := range resp.(*kmsg.ListOffsetsResponse).Topics {
 		for _, p := range topic.Partitions {
 			t := all[kafka.TopicPartition{Topic: topic.Topic, Partition: p.Partition}]
-			if t != nil && p.ErrorCode == 0 {
+			if t == nil {
+				continue
+			}
+			t.denied = p.ErrorCode == kerr.TopicAuthorizationFailed.Code
+			if p.ErrorCode == 0 {
 				t.known, t.highWatermark = true, kafka.Offset(p.Offset)
 				t.timestamps, _ = observed.Get[observed.Timestamps](&p.UnknownTags)
 			}

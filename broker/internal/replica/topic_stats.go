@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/historytag"
 )
 
 // TopicStats holds the counters of one topic on this node, like Kafka's BrokerTopicMetrics. Each replica points to the
@@ -21,6 +22,8 @@ type TopicStats struct {
 	// InvalidSchemaRecords counts the records that failed schema validation, whether or not they were rejected.
 	InvalidSchemaRecords atomic.Int64
 
+	// traffic points to the totals of the node. It is nil for an internal topic, which does not count towards them.
+	traffic  *traffic
 	replicas int // replicas counts the local replicas of this topic. It is guarded by Manager.mu.
 }
 
@@ -40,11 +43,15 @@ func (s *TopicStats) counters() [15]*atomic.Int64 {
 	}
 }
 
+// traffic holds the totals of the topics that are not internal, so that they can be read without visiting each topic.
+type traffic struct{ recordsIn, bytesIn, bytesOut atomic.Int64 }
+
 // topicStats holds the counters of all topics.
 type topicStats struct {
 	byName map[string]*TopicStats
 	// others holds the combined counters of all deleted topics and of requests for unknown topics.
-	others TopicStats
+	others  TopicStats
+	traffic traffic
 }
 
 // acquire returns the counters of a topic and records that one more local replica uses them.
@@ -52,6 +59,9 @@ func (t *topicStats) acquire(topic string) *TopicStats {
 	s := t.byName[topic]
 	if s == nil {
 		s = new(TopicStats)
+		if !kafka.IsInternalTopic(topic) {
+			s.traffic = &t.traffic
+		}
 		t.byName[topic] = s
 	}
 	s.replicas++
@@ -84,6 +94,12 @@ func (m *Manager) TopicStats() (byName map[string]*TopicStats, total *TopicStats
 	return byName, total
 }
 
+// Traffic returns what clients have produced and fetched since the node started. It takes constant time.
+func (m *Manager) Traffic() historytag.Traffic {
+	t := &m.topics.traffic
+	return historytag.Traffic{RecordsIn: t.recordsIn.Load(), BytesIn: t.bytesIn.Load(), BytesOut: t.bytesOut.Load()}
+}
+
 // StatsFor returns the topic's traffic counters. For a topic without a replica on this node, it returns counters that
 // all such topics share. It never returns nil.
 func (m *Manager) StatsFor(topic string) *TopicStats {
@@ -100,6 +116,18 @@ func (m *Manager) StatsFor(topic string) *TopicStats {
 func (s *TopicStats) recordAppend(size int, first, last kafka.Offset) {
 	s.BytesIn.Add(int64(size))
 	s.MessagesIn.Add(int64(last - first + 1))
+	if s.traffic != nil {
+		s.traffic.bytesIn.Add(int64(size))
+		s.traffic.recordsIn.Add(int64(last - first + 1))
+	}
+}
+
+// RecordBytesOut counts bytes that are sent to a consumer.
+func (s *TopicStats) RecordBytesOut(size int64) {
+	s.BytesOut.Add(size)
+	if s.traffic != nil {
+		s.traffic.bytesOut.Add(size)
+	}
 }
 
 // RecordStats adds this fetch result and its records to the topic's counters and to the replication quota.
@@ -116,6 +144,6 @@ func (f *FetchResult) RecordStats(follower bool) {
 			f.throttle.record(f.Records.Size)
 		}
 	default:
-		f.stats.BytesOut.Add(int64(f.Records.Size))
+		f.stats.RecordBytesOut(int64(f.Records.Size))
 	}
 }

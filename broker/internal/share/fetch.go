@@ -64,7 +64,7 @@ func (s *Service) fetch(ctx context.Context, sn *session, req *Request, deadline
 		o.Records = src.records
 		o.Acquired = src.acquired
 		stats := s.opts.Replicas.StatsFor(src.name.Topic)
-		stats.BytesOut.Add(int64(src.records.Size))
+		stats.RecordBytesOut(int64(src.records.Size))
 		stats.ShareFetches.Add(1)
 		if src.err != nil {
 			stats.FailedShareFetches.Add(1)

@@ -36,7 +36,7 @@ to check retention. Brokers of Apache Kafka do not provide these observations.`,
 		RunE:              t.run(explain.run),
 	}
 	cmd.Flags().DurationVar(&explain.tolerance, "tolerance", lag.DefaultTolerance,
-		"how `long` a record may wait for its commit before the group counts as behind")
+		"`duration` for which a record may stay uncommitted before the group counts as lagging")
 	cmd.Flags().BoolVar(&explain.noKeys, "no-keys", false,
 		"do not read records, and so do not name the most frequent key")
 	explain.addFlags(cmd, "groups")

@@ -26,8 +26,8 @@ The records of one key are then ordered only before and after the change, not ac
 		ValidArgsFunction: t.conn.CompleteTopics,
 		RunE:              t.run(add.run),
 	}
-	cmd.Flags().IntVarP(&add.num, "num", "n", 0, "how `many` partitions to add to each topic")
-	cmd.Flags().IntVar(&add.to, "to", 0, "how `many` partitions each topic has afterwards")
+	cmd.Flags().IntVarP(&add.num, "num", "n", 0, "`number` of partitions to add to each topic")
+	cmd.Flags().IntVar(&add.to, "to", 0, "total `number` of partitions that each topic will have")
 	cmd.Flags().BoolVar(&add.dryRun, "dry-run", false, "validate the request, and add nothing")
 	cmdline.OneOf(cmd, "num", "to")
 	add.addFlags(cmd, "topics")

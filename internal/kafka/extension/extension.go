@@ -17,6 +17,10 @@ const (
 	// CleanerStatusTag carries the compaction status of partitions in DescribeLogDirs. Package cleanertag defines the
 	// payload.
 	CleanerStatusTag = 0x4d43
+
+	// HistoryTag carries a broker's recent traffic and consumer lag in DescribeCluster. Package historytag defines the
+	// payloads.
+	HistoryTag = 20_001
 )
 
 // These tagged fields are exchanged between nodes.

@@ -20,6 +20,7 @@ func TestStalledClientCannotStarveOtherClientsOnAnyRoute(t *testing.T) {
 	routes := []string{
 		"GET /", "GET /app.js", "GET /session", "POST /session", "DELETE /session", "GET /session/oidc",
 		"GET /api/v1/overview", "GET /api/v1/brokers", "GET /api/v1/topics", "GET /api/v1/groups",
+		"GET /api/v1/lag-history",
 	}
 	for name, cmd := range operations() {
 		method := map[bool]string{false: "GET", true: "POST"}[cmd.mutates]

@@ -5,7 +5,7 @@
 // the logged-in user, so ACLs, quotas and the audit log apply as for any other client. The command line uses the same
 // package, so a page can show the equivalent command beside each action. The overview and the long lists come from a
 // cluster snapshot that is cached per user for some seconds. The pages get records from the REST proxy and schemas from
-// the schema registry.
+// the schema registry. The charts start with the history that Moldau's brokers keep (see package historytag).
 //
 // Invariants:
 //
@@ -53,6 +53,7 @@ func Open(h *service.Host) (service.Handler, error) {
 	c.HandleFunc("GET /api/v1/brokers", c.fromSnapshot((*view).brokersPage))
 	c.HandleFunc("GET /api/v1/topics", c.fromSnapshot((*view).topicsPage))
 	c.HandleFunc("GET /api/v1/groups", c.fromSnapshot((*view).groupsPage))
+	c.HandleFunc("GET /api/v1/lag-history", apiHandler(c.serveLagHistory))
 	c.HandleFunc("GET /api/v1/{noun}/{verb}", apiHandler(c.serveOperation))
 	c.HandleFunc("POST /api/v1/{noun}/{verb}", apiHandler(c.serveOperation))
 	return c, nil

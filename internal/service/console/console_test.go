@@ -150,6 +150,9 @@ func TestAuthorizationErrorIncludesMissingACL(t *testing.T) {
 	want("GET groups/explain?arg=g", 403, "READ", "topic seen")
 	want("GET groups/explain?arg=h", 200, "!hidden")
 	want("GET topics", 200, "seen", "!hidden")
+	want("GET overview", 200, `"history"`)
+	want("POST acls/allow?arg=other&arg=all&cluster=true", 200)
+	want("GET overview", 200, `!"history"`)
 }
 
 func TestOperationsMatchCLICommandsAndFlags(t *testing.T) {

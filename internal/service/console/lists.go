@@ -19,16 +19,17 @@ const pageRows, topRows = 25, 5
 type overview struct {
 	ClusterID string `json:"clusterId"`
 	// HealthError describes why the cluster is unhealthy. Problem describes why the groups could not be read.
-	HealthError string       `json:"healthError,omitempty"`
-	Problem     string       `json:"problem,omitempty"`
-	Brokers     int          `json:"brokers"`
-	Topics      int          `json:"topics"`
-	Partitions  int          `json:"partitions"`
-	Groups      int          `json:"groups"`
-	SizeBytes   *int64       `json:"sizeBytes"`
-	Traffic     [][3]float64 `json:"traffic"`
-	Behind      []*groupRow  `json:"behind"`
-	Largest     []*topicRow  `json:"largest"`
+	HealthError string          `json:"healthError,omitempty"`
+	Problem     string          `json:"problem,omitempty"`
+	Brokers     int             `json:"brokers"`
+	Topics      int             `json:"topics"`
+	Partitions  int             `json:"partitions"`
+	Groups      int             `json:"groups"`
+	SizeBytes   *int64          `json:"sizeBytes"`
+	Traffic     [][3]float64    `json:"traffic"`
+	History     *trafficHistory `json:"history,omitempty"`
+	Behind      []*groupRow     `json:"behind"`
+	Largest     []*topicRow     `json:"largest"`
 }
 
 // page is the JSON for one page of a list. First is the index of its first row, and Total is the length of the list.
@@ -86,7 +87,7 @@ func (v *view) overviewPage(url.Values) (any, error) {
 	o := overview{
 		ClusterID: v.snapshot.Status.ClusterID, HealthError: v.healthError, Problem: v.groupsProblem,
 		Brokers: len(v.snapshot.Status.Health.Brokers),
-		Topics:  len(topics), Groups: len(v.groups), Traffic: v.traffic,
+		Topics:  len(topics), Groups: len(v.groups), Traffic: v.traffic, History: v.history,
 		Behind: behind[:min(topRows, len(behind))], Largest: topics[:min(topRows, len(topics))],
 	}
 	for _, t := range v.topics {

@@ -2,9 +2,11 @@ package console
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client/admin"
@@ -180,10 +182,16 @@ func operations() map[string]operation {
 }
 
 // operationResponse is the JSON response of an operation. Problem is set if the operation failed for some items.
+// Notice is set instead of a result if the cluster does not use the feature, which is not an error.
 type operationResponse struct {
 	Result  any    `json:"result,omitempty"`
 	Problem string `json:"problem,omitempty"`
+	Notice  string `json:"notice,omitempty"`
 }
+
+const noAuthorizerNotice = "This cluster has no authorizer, so it has no ACLs and allows every operation.\n" +
+	"To use ACLs, set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users " +
+	"on every node. See docs/operations/security.md."
 
 // serveOperation runs the operation that the path names, as the logged-in user. The body of a POST may have a field
 // "input", which takes the place of the command's standard input.
@@ -231,6 +239,9 @@ func (c *console) serveOperation(r *http.Request, id *service.Identity) (any, er
 	result, err := op.handle(ctx, call)
 	if err == nil {
 		return operationResponse{Result: result}, nil
+	}
+	if !op.mutates && errors.Is(err, kerr.SecurityDisabled) {
+		return operationResponse{Notice: noAuthorizerNotice}, nil
 	}
 	problem := errorText(id, err)
 	if denied := c.missingACLError(ctx, call, op.requiredACL, err, problem); denied != nil {

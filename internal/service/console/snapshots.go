@@ -123,7 +123,9 @@ func (s *snapshotCache) read(id *service.Identity, previous *view) (*view, error
 	if err != nil {
 		return nil, err
 	}
+	history := readTrafficHistory(ctx, adminClient(id), snapshot.Status.Health)
 	v := newView(snapshot, began, time.Since(began), previous)
+	v.history = history
 	v.healthError = errorText(id, snapshot.Status.Health.Err())
 	v.groupsProblem = errorText(id, snapshot.GroupsErr)
 	return v, nil

@@ -7,14 +7,15 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/extension/historytag"
 )
 
 const (
 	// smoothingPeriod is the period over which rates are averaged. Averaging is needed because groups commit in bursts.
 	smoothingPeriod = 15 * time.Second
-	// trafficHistory is the period that the overview's chart covers. The chart has at most one point per
+	// chartPeriod is the period that the overview's chart covers. The chart has at most one point per
 	// minRefreshInterval.
-	trafficHistory = 10 * time.Minute
+	chartPeriod = historytag.Period
 )
 
 // view is a cluster snapshot together with the rates computed from the previous snapshot. It is immutable.
@@ -31,6 +32,8 @@ type view struct {
 	// traffic holds the chart's points: Unix milliseconds, records written per second, and records committed per
 	// second.
 	traffic [][3]float64
+	// history is the traffic that the brokers have recorded. If it is not nil, the overview shows it instead of traffic.
+	history *trafficHistory
 }
 
 // topicRow is the JSON for a topic in a list. In and Out are records written and committed per second. They are null
@@ -81,7 +84,7 @@ func newView(snapshot *admin.Snapshot, began time.Time, took time.Duration, prev
 			}
 		}
 	}
-	if previous != nil && began.After(previous.began) && began.Sub(previous.began) < trafficHistory {
+	if previous != nil && began.After(previous.began) && began.Sub(previous.began) < chartPeriod {
 		v.addRates(previous)
 	}
 	return v
@@ -124,7 +127,7 @@ func (v *view) addRates(previous *view) {
 		}
 	}
 	v.traffic = slices.DeleteFunc(slices.Clone(previous.traffic), func(p [3]float64) bool {
-		return point[0]-p[0] > float64(trafficHistory.Milliseconds())
+		return point[0]-p[0] > float64(chartPeriod.Milliseconds())
 	})
 	if elapsed >= minRefreshInterval.Seconds() {
 		v.traffic = append(v.traffic, point)

@@ -70,7 +70,7 @@ func (n *node) must(err error) {
 }
 
 func (n *node) connect(opts ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(n.kafka), kgo.ProducerLinger(0))...)
+	client, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(n.kafka), kgo.ProducerLinger(0)}, opts...)...)
 	n.must(err)
 	n.Cleanup(client.Close)
 	return client

@@ -47,6 +47,7 @@ func (h *Handlers) DescribeCluster(
 		h.addControllers(resp, image, rc.Listener)
 		return resp, nil
 	}
+	h.addHistory(rc, req, resp)
 	var live []int32
 	for b := range image.Brokers() {
 		endpoint, ok := rc.Endpoint(b)

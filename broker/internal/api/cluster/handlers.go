@@ -31,6 +31,8 @@ type Handlers struct {
 	// EnforcedACLImage returns the metadata image whose ACLs are currently enforced. It is nil on a node without an
 	// authorizer.
 	EnforcedACLImage func() *metadata.Image
+	// History is nil on a controller listener, and on a broker that keeps no history.
+	History History
 	// HandleRelayed handles the message in a RelayRequest and returns the reply. It is nil on a controller listener.
 	HandleRelayed func(ctx context.Context, rc *request.Context, message []byte) ([]byte, error)
 }

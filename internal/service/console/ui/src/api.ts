@@ -39,6 +39,8 @@ export function parse(text: string) {
 export interface Loaded<T> {
   data?: T;
   problem?: string;
+  /** Explains why there is no data, if the reason is not an error. */
+  notice?: string;
 }
 
 const refreshMs = 3000;

@@ -5,7 +5,10 @@ import { time } from "./format";
 /** A Unix time in milliseconds, followed by one value for each line of the chart. */
 export type Point = number[];
 
-export function Chart(p: { title: string; lines: string[]; points: Point[] }) {
+/** The period that a chart covers at most. */
+export const chartPeriodMs = 15 * 60_000;
+
+export function Chart(p: { title: string; lines: string[]; points: Point[]; unit?: "bytes" }) {
   const figure = useRef<HTMLElement>(null);
   const [chart, setChart] = useState<uPlot>();
   const hasData = p.points.length > 1;
@@ -13,7 +16,9 @@ export function Chart(p: { title: string; lines: string[]; points: Point[] }) {
     if (!hasData) return;
     const container = figure.current!.querySelector<HTMLElement>(".plot")!;
     const legend = [...figure.current!.querySelectorAll(".legend")];
-    const created = import("./plot").then(({ plot }) => plot(container, legend, (ms) => time(ms).slice(11, 19)));
+    const created = import("./plot").then(({ plot }) =>
+      plot(container, legend, (ms) => time(ms).slice(11, 19), p.unit),
+    );
     const resizeObserver = new ResizeObserver(() =>
       created.then((c) => c.setSize({ width: container.clientWidth, height: container.clientHeight })),
     );

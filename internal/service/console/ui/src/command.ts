@@ -13,6 +13,7 @@ export interface Command {
 interface Output<T> {
   result?: T;
   problem?: string;
+  notice?: string;
 }
 
 /** Builds a `moldau` command. Empty and false flags are omitted, and an array value repeats its flag. */
@@ -67,5 +68,5 @@ export async function run(c: Command, input?: string): Promise<void> {
 /** Runs a read-only command and polls its result in the same way as useLoad. */
 export function useCommand<T>(c: Command | undefined, everyMs?: number): Loaded<T> {
   const { data, problem } = useLoad<Output<T>>(c && commandURL(c), everyMs);
-  return { data: data?.result, problem: problem ?? data?.problem };
+  return { data: data?.result, problem: problem ?? data?.problem, notice: data?.notice };
 }

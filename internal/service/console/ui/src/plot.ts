@@ -3,10 +3,20 @@
 import uPlot from "uplot";
 
 /** Creates a line chart in `container`. Each line takes the CSS color of its legend entry. */
-export function plot(container: HTMLElement, legend: Element[], formatTime: (ms: number) => string): uPlot {
+export function plot(
+  container: HTMLElement,
+  legend: Element[],
+  formatTime: (ms: number) => string,
+  unit?: "bytes",
+): uPlot {
   const style = getComputedStyle(container);
   const axis = { stroke: () => style.color, font: `12px ${style.fontFamily}`, ticks: { show: false } };
   const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+  const formatValue = (n: number) => {
+    if (!unit) return short.format(n);
+    const power = Math.floor(Math.log10(Math.max(1, n)) / 3);
+    return `${+(n / 1000 ** power).toPrecision(3)} ${["B", "kB", "MB", "GB", "TB"][power]}`;
+  };
   const options: uPlot.Options = {
     width: container.clientWidth,
     height: container.clientHeight,
@@ -22,13 +32,15 @@ export function plot(container: HTMLElement, legend: Element[], formatTime: (ms:
       {
         ...axis,
         grid: { stroke: () => style.borderColor, width: 1 },
-        values: (_, values) => values.map((v) => short.format(v)),
+        values: (_, values) => values.map(formatValue),
+        size: unit ? 62 : 50,
       },
     ],
     series: [
       {},
       ...legend.map((entry, i) => ({
         stroke: () => getComputedStyle(entry).color,
+        fill: i ? undefined : () => getComputedStyle(entry).color.replace(")", ", 0.08)"),
         width: 2,
         dash: i ? [6, 4] : [],
         points: { show: false },

@@ -63,9 +63,11 @@ export function Show<T>({ of, children }: { of: Loaded<T>; children: (data: T) =
   return (
     <>
       <Problem text={of.problem} />
+      {of.notice && <p class="note plain problem">{of.notice}</p>}
       {of.data != null
         ? children(of.data)
-        : !of.problem && (
+        : !of.problem &&
+          !of.notice && (
             <p class="muted" aria-busy="true">
               Loading…
             </p>

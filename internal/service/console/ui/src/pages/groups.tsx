@@ -1,6 +1,6 @@
 import { useMemo, useRef } from "preact/hooks";
-import type { Long } from "../api";
-import { Chart, type Point } from "../chart";
+import { type Long, useLoad } from "../api";
+import { Chart, type Point, chartPeriodMs } from "../chart";
 import { command, useCommand } from "../command";
 import { Action, ActionLink } from "../form";
 import { duration, none, number, rate, time } from "../format";
@@ -109,18 +109,25 @@ export function GroupList({ topic }: { topic?: string }) {
   );
 }
 
+/** Returns the lag that the group's coordinator has recorded, followed by the lag of each description since then. */
+function useLagHistory(name: string, current?: GroupDescription): Point[] {
+  const { data } = useLoad<Point[]>(`api/v1/lag-history?${new URLSearchParams({ group: name })}`, 0);
+  const recorded = useMemo(() => data?.map(([ageMs, lag]) => [Date.now() - ageMs, Number(lag)]) ?? [], [data]);
+  const seen = useRef<Point[]>([]);
+  const isRecent = ([time]: Point) => time > Date.now() - chartPeriodMs;
+  useMemo(() => {
+    if (current?.lag != null) seen.current = [...seen.current.filter(isRecent), [Date.now(), Number(current.lag)]];
+  }, [current]);
+  const firstSeen = seen.current[0]?.[0] ?? Infinity;
+  return [...recorded.filter((point) => isRecent(point) && point[0] < firstSeen), ...seen.current];
+}
+
 export function Group({ name }: { name: string }) {
   const described = useCommand<GroupDescription[]>(command("groups describe", [name]));
   const explain = command("groups explain", [name], { tolerance: route().query.tolerance });
   const explained = useCommand<Explanation[]>(explain);
   const explanation = explained.data?.[0];
-  const history = useRef<Point[]>([]);
-  useMemo(
-    () =>
-      described.data &&
-      (history.current = [...history.current.slice(-1200), [Date.now(), Number(described.data[0].lag)]]),
-    [described.data],
-  );
+  const lagPoints = useLagHistory(name, described.data?.[0]);
   const actions = (
     <>
       <a class="button" href={href(["groups", name, "reset"])}>
@@ -161,8 +168,8 @@ export function Group({ name }: { name: string }) {
             ) : (
               <Show of={explained}>{([explanation]) => <LagExplanation group={name} explanation={explanation} />}</Show>
             )}
+            <Chart title="Lag" lines={["records"]} points={lagPoints} />
             <Offsets of={g} />
-            <Chart title="Lag" lines={["records"]} points={history.current} />
             <h2>Members</h2>
             <Table
               label="Members"

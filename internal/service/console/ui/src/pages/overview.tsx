@@ -17,6 +17,8 @@ interface Cluster {
   groups: number;
   sizeBytes: Long | null;
   traffic: Point[];
+  /** The records in, bytes in and bytes out per second that the brokers have recorded. */
+  history?: { points: Point[]; incomplete: number[] };
   behind: GroupRow[];
   largest: TopicRow[];
 }
@@ -41,11 +43,11 @@ export function Overview() {
                 Topics: <a href={href(["topics"])}>{number(c.topics)}</a>,
                 Partitions: number(c.partitions),
                 Groups: <a href={href(["groups"])}>{number(c.groups)}</a>,
-                "Records in": rate(c.traffic.at(-1)?.[1]),
+                "Records in": rate((c.history?.points ?? c.traffic).at(-1)?.[1]),
                 "Total size": bytes(c.sizeBytes),
               }}
             />
-            <Chart title="Records per second" lines={["produced", "committed by groups"]} points={c.traffic} />
+            <Traffic of={c} />
             <div class="halves">
               <section>
                 <h2>Groups with the highest lag</h2>
@@ -84,5 +86,38 @@ export function Overview() {
         )}
       </Show>
     </Page>
+  );
+}
+
+function Traffic({ of: { history, traffic } }: { of: Cluster }) {
+  if (!history)
+    return (
+      <>
+        <Chart title="Records per second" lines={["produced", "committed by groups"]} points={traffic} />
+        <p class="muted">
+          This chart starts when you open the console. Earlier traffic requires Moldau brokers and the Describe
+          permission on the cluster.
+        </p>
+      </>
+    );
+  const { points, incomplete } = history;
+  return (
+    <>
+      <div class="halves">
+        <Chart title="Records per second" lines={["produced"]} points={points} />
+        <Chart
+          title="Bytes per second"
+          lines={["produced", "consumed"]}
+          points={points.map(([time, , ...bytes]) => [time, ...bytes])}
+          unit="bytes"
+        />
+      </div>
+      {incomplete.length > 0 && (
+        <p class="muted">
+          The charts lack the earlier traffic of {incomplete.length > 1 ? "brokers" : "broker"} {incomplete.join(", ")}.
+          A broker loses its history when it stops.
+        </p>
+      )}
+    </>
   );
 }

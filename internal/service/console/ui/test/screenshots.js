@@ -1,0 +1,53 @@
+// Takes the pictures of the documentation. TestScreenshots in test/e2e/console calls it in two ways:
+//
+//   screenshots.js console DIRECTORY URL
+//   screenshots.js terminal DIRECTORY SCREEN...
+
+import { launch } from "./browser.js";
+
+const [subject, directory, ...args] = process.argv.slice(2);
+const browser = await launch();
+const page = await browser.newPage({ viewport: { width: 1400, height: 800 }, timezoneId: "UTC" });
+const save = (name) => page.screenshot({ path: `${directory}/${name}.png` });
+
+async function takeConsole(url) {
+  await page.goto(url);
+  // The rates in the tables need several snapshots of the cluster.
+  await page.waitForTimeout(20_000);
+  await save("console");
+  await page.goto(`${url}#/groups/analytics`);
+  await page.locator(".plot canvas").waitFor();
+  await page.waitForTimeout(1000);
+  await save("console-group");
+  await page.goto(`${url}#/topics/orders`);
+  await page.getByText("customer-").first().waitFor();
+  await save("console-records");
+}
+
+/** Converts a terminal's output to HTML. It supports the color codes that moldau prints. */
+function toHTML(screen) {
+  return screen
+    .replaceAll("&", "&amp;")
+    .replaceAll("<", "&lt;")
+    .replace(/^\$ (.*)/gm, '<span class="sgr2">$</span> <span class="sgr1">$1</span>')
+    .replaceAll("\x1b[0m", "</span>")
+    .replace(/\x1b\[(\d+)m/g, '<span class="sgr$1">');
+}
+
+async function takeTerminal(screens) {
+  await page.setContent(`<style>
+    body { margin: 0; height: 100vh; display: grid; gap: 3px; background: #3a484f; color: #d5dee2; }
+    pre { margin: 0; padding: 0 40px; align-content: center; background: #11181c; }
+    pre { font: 22px/28px "JetBrains Mono", monospace; font-variant-ligatures: none; }
+    .sgr1 { color: #fff; font-weight: bold; }
+    .sgr2 { color: #8798a1; }
+    .sgr31 { color: #ff9a94; }
+    .sgr32 { color: #6fd39d; }
+    .sgr33 { color: #ecbb63; }
+    .sgr36 { color: #6cc5e3; }
+  </style>${screens.map((screen) => `<pre>${toHTML(screen)}</pre>`).join("")}`);
+  await save("terminal");
+}
+
+await (subject === "console" ? takeConsole(args[0]) : takeTerminal(args));
+await browser.close();
