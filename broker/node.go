@@ -13,6 +13,19 @@ import (
 	"moldau.dev/moldau/broker/internal/metrics/health"
 )
 
+// This package only connects the subsystems in broker/internal. It corresponds to Apache Kafka's KafkaRaftServer,
+// SharedServer, ControllerServer, BrokerServer and StorageTool. A node starts in three steps:
+//
+//  1. The node locks its log directories, opens its ports, and formats new directories (shared_server.go). It rejects
+//     a start that would create a new cluster next to existing partitions, before it has written anything.
+//  2. A controller replays the metadata log and waits for the quorum to elect a leader (controller_server.go). A node
+//     without the controller role fetches the metadata from the controllers (observer.go). On both, the components in
+//     metadata_layer.go follow the metadata.
+//  3. A broker registers with the active controller, recovers its logs, starts its coordinators, is unfenced, and
+//     serves clients (broker_server.go). Clients that connect earlier wait in the listen backlog.
+//
+// Shutdown runs these steps in reverse.
+
 // Node is a running node. Its methods are safe for concurrent use.
 type Node struct {
 	shared *sharedServer

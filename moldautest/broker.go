@@ -35,7 +35,7 @@ type Broker struct {
 	tracker *connTracker
 	// stopExpected is set when the test has stopped or killed the node.
 	stopExpected bool
-	exitHandled  chan struct{} // watched is closed after the node has exited and its exit error has been checked.
+	exitHandled  chan struct{} // exitHandled is closed after the node has exited and its error has been checked.
 }
 
 // ID returns the broker's node.id. The brokers of a cluster are numbered from 1.

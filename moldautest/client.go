@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -28,8 +29,12 @@ type clients struct {
 }
 
 // Addr returns the value for a client's bootstrap.servers. For a cluster, this is a comma-separated list of all
-// brokers. The address does not change during the test.
+// brokers. For a client that takes a slice, such as franz-go or Sarama, use Addrs.
 func (c *clients) Addr() string { return strings.Join(c.addresses, ",") }
+
+// Addrs returns the host:port of each broker, as in kgo.SeedBrokers(c.Addrs()...). The addresses do not change during
+// the test, even if a broker restarts.
+func (c *clients) Addrs() []string { return slices.Clone(c.addresses) }
 
 // DialContext connects to a broker. With [WithVirtualNetwork], clients must use it as their dialer. Otherwise it is
 // optional and opens a TCP connection.

@@ -1,12 +1,14 @@
 // Package moldautest runs a real Kafka broker inside a Go test. The broker is Moldau itself, not a fake. It starts in
 // milliseconds and stops when the test ends.
 //
-//	func TestOrders(t *testing.T) {
-//		b := moldautest.Start(t, moldautest.WithTopic("orders", 3))
-//		go service.Run(t.Context(), b.Addr()) // The service can use any Kafka client.
+//	func TestBilling(t *testing.T) {
+//		b := moldautest.Start(t, moldautest.WithTopic("orders", 3), moldautest.WithTopic("bills", 1))
+//		go runBilling(t.Context(), b.Addrs()) // Your code, with any Kafka client.
 //		b.Produce("orders", "one beer")
 //		b.WantRecords("bills", `{"bill": "one beer"}`)
 //	}
+//
+// Create every topic that your code writes to. Some clients, including franz-go, do not create topics by default.
 //
 // Each test gets its own broker, so tests can run in parallel. By default, the broker keeps its data in memory and
 // listens on a free loopback port. [WithTempDir] stores the data in a temporary directory instead. [WithVirtualNetwork]
@@ -17,8 +19,8 @@
 // [StartCluster] starts several brokers that replicate to each other. Use it to test how a program behaves during a
 // failover, which takes a second or two.
 //
-// Transactions and compaction work without any configuration. The schema registry, the REST proxy and the console are
-// not available.
+// Transactions and compaction work without any configuration. Package [moldau.dev/moldau/moldautest/registrytest] adds
+// a schema registry. The REST proxy and the console are not available.
 //
 // A test can simulate these failures:
 //

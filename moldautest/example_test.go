@@ -14,8 +14,42 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// This example starts a broker with a topic and uses it with franz-go. Any Kafka client works. In all examples, t is
-// the test's *testing.T.
+// This example tests a service that writes a bill for each order. In all examples, t is the test's *testing.T.
+func Example() {
+	// runBilling stands for the code under test. It uses a franz-go client with the default settings.
+	runBilling := func(ctx context.Context, brokers []string) {
+		cl, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics("orders"))
+		if err != nil {
+			panic(err)
+		}
+		defer cl.Close()
+		for ctx.Err() == nil {
+			for _, order := range cl.PollFetches(ctx).Records() {
+				cl.ProduceSync(ctx, &kgo.Record{Topic: "bills", Value: fmt.Appendf(nil, `{"bill": %q}`, order.Value)})
+			}
+		}
+	}
+
+	b := moldautest.Start(t, moldautest.WithTopic("orders", 3), moldautest.WithTopic("bills", 1))
+	go runBilling(t.Context(), b.Addrs())
+	b.Produce("orders", "one beer")
+	b.WantRecords("bills", `{"bill": "one beer"}`)
+	// Output:
+}
+
+// A client that takes a slice of addresses connects to a cluster with Addrs.
+func ExampleCluster_Addrs() {
+	c := moldautest.StartCluster(t, 3)
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	fmt.Println(len(c.Addrs()), cl.Ping(t.Context()))
+	// Output: 3 <nil>
+}
+
+// This example starts a broker with a topic and uses it with franz-go. Any Kafka client works.
 func ExampleStart() {
 	b := moldautest.Start(t, moldautest.WithTopic("orders", 3))
 
@@ -50,23 +84,11 @@ func ExampleStartCluster() {
 	// Output: the leader has changed: true
 }
 
-// This example tests a service that writes a bill for each order.
+// WantRecords waits for the records of a topic. It ignores the formatting of JSON values.
 func ExampleBroker_WantRecords() {
-	b := moldautest.Start(t, moldautest.WithTopic("orders", 1), moldautest.WithTopic("bills", 1))
-	go func() { // This goroutine stands in for the application that the test exercises.
-		cl := b.Client(kgo.ConsumeTopics("orders"), kgo.DefaultProduceTopic("bills"))
-		for {
-			fetches := cl.PollFetches(t.Context())
-			if fetches.IsClientClosed() {
-				return
-			}
-			for _, order := range fetches.Records() {
-				cl.ProduceSync(t.Context(), kgo.StringRecord(fmt.Sprintf(`{"bill": %q}`, order.Value)))
-			}
-		}
-	}()
-	b.Produce("orders", "one beer", "dinner")
-	b.WantRecords("bills", `{"bill":"one beer"}`, `{"bill":"dinner"}`)
+	b := moldautest.Start(t)
+	b.Produce("bills", `{"item": "one beer", "amount": 45}`)
+	b.WantRecords("bills", `{"amount":45,"item":"one beer"}`)
 	// Output:
 }
 

@@ -181,6 +181,10 @@ func TestWantRecordsReportsDifferences(t *testing.T) {
 		if r.failed != "" {
 			t.Error(r.failed)
 		}
+		b.WantRecords("nowhere", "x")
+		if !strings.Contains(r.failed, "the topic does not exist") {
+			t.Errorf("unexpected failure message %q", r.failed)
+		}
 	})
 }
 

@@ -106,7 +106,11 @@ func (c *clients) read(topic string, enough func([]*kgo.Record) bool) ([]*kgo.Re
 			err = failed
 		}
 	}
-	if err == nil && r.heldBack {
+	switch {
+	case err != nil:
+	case r.missing:
+		err = errors.New("the topic does not exist: create it with WithTopic, or let the producer create topics")
+	case r.heldBack:
 		err = errors.New("an open transaction holds back records")
 	}
 	return r.records, cmp.Or(err, ctx.Err())
@@ -127,6 +131,8 @@ type topicReader struct {
 	// heldBack is true if an open transaction hid records from read_committed consumers at the last ListOffsets
 	// request.
 	heldBack bool
+	// missing is true if the topic did not exist at the last Metadata request.
+	missing bool
 }
 
 // stableEnds returns the last stable offset of each partition. It first waits for transactions that are completing,
@@ -212,6 +218,7 @@ func (r *topicReader) listOffsets(ctx context.Context, timestamp int64, isolatio
 	if err != nil {
 		return nil, err
 	}
+	r.missing = found.Topics[0].ErrorCode == kerr.UnknownTopicOrPartition.Code
 	list := kmsg.NewPtrListOffsetsRequest()
 	list.IsolationLevel = isolation
 	topic := kmsg.NewListOffsetsRequestTopic()

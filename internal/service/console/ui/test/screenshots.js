@@ -7,7 +7,7 @@ import { launch } from "./browser.js";
 
 const [subject, directory, ...args] = process.argv.slice(2);
 const browser = await launch();
-const page = await browser.newPage({ viewport: { width: 1400, height: 800 }, timezoneId: "UTC" });
+const page = await browser.newPage({ viewport: { width: 1400, height: 820 }, timezoneId: "UTC" });
 const save = (name) => page.screenshot({ path: `${directory}/${name}.png` });
 
 async function takeConsole(url) {
@@ -19,7 +19,8 @@ async function takeConsole(url) {
   await page.locator(".plot canvas").waitFor();
   await page.waitForTimeout(1000);
   await save("console-group");
-  await page.goto(`${url}#/topics/orders`);
+  const search = new URLSearchParams({ since: "10m", filter: 'value.amount > 190 && value.item == "coffee"' });
+  await page.goto(`${url}#/topics/orders?${search}`);
   await page.getByText("customer-").first().waitFor();
   await save("console-records");
 }
@@ -38,7 +39,7 @@ async function takeTerminal(screens) {
   await page.setContent(`<style>
     body { margin: 0; height: 100vh; display: grid; gap: 3px; background: #3a484f; color: #d5dee2; }
     pre { margin: 0; padding: 0 40px; align-content: center; background: #11181c; }
-    pre { font: 22px/28px "JetBrains Mono", monospace; font-variant-ligatures: none; }
+    pre { font: 22px/27.5px "JetBrains Mono", monospace; font-variant-ligatures: none; }
     .sgr1 { color: #fff; font-weight: bold; }
     .sgr2 { color: #8798a1; }
     .sgr31 { color: #ff9a94; }
