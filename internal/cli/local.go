@@ -435,7 +435,8 @@ func (l *localCluster) printOverview() error {
 	}
 	if l.nodes[0].kafkaAddr != fmt.Sprint("localhost:", defaultPort) {
 		err := env.Printf("\n%s", env.Warn(fmt.Sprintf(
-			"This cluster does not use port %d. Commands reach it only with the export below, or with -b.", defaultPort)))
+			"This cluster does not use port %d. Commands reach it only with the export below, or with -b.",
+			defaultPort)))
 		if err != nil {
 			return err
 		}

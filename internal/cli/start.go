@@ -160,7 +160,8 @@ func noServicePorts() []string { return []string{"moldau.registry.listener=", "m
 //
 // The broker waits for client requests in a blocking epoll system call, which keeps one of the Go scheduler's
 // processors (Ps) busy for a while. Without a spare P, it would have to wait in a way that costs more CPU. An idle P
-// also keeps the scheduler from taking Ps away from goroutines that block on disk I/O. See docs/internals/adr/0004-epoll.md.
+// also keeps the scheduler from taking Ps away from goroutines that block on disk I/O. See
+// docs/internals/adr/0004-epoll.md.
 func raiseGOMAXPROCS() {
 	if runtime.GOOS == "linux" && os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 2)

@@ -18,7 +18,7 @@ type Hooks struct {
 	OnReady func(Probe)
 }
 
-// Probe gives the command line and tests access to a running node. Its functions are safe for concurrent use.
+// Probe lets the command line and tests inspect a running node. Its functions are safe for concurrent use.
 type Probe struct {
 	// Config holds the node's static settings. It must not be modified.
 	Config *config.Broker

@@ -31,7 +31,8 @@ start a cluster.`,
   moldau cluster health --wait 30s && ./run-tests`,
 		Args: cmdline.Args(0, 0),
 	}
-	cmd.Flags().DurationVarP(&wait, "wait", "w", 0, "wait up to this `duration` for the cluster to become healthy, such as 30s")
+	cmd.Flags().DurationVarP(&wait, "wait", "w", 0,
+		"wait up to this `duration` for the cluster to become healthy, such as 30s")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if wait < 0 {
 			return cmdline.Usagef("--wait %v: want a time such as 30s", wait)

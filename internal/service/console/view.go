@@ -32,7 +32,7 @@ type view struct {
 	// traffic holds the chart's points: Unix milliseconds, records written per second, and records committed per
 	// second.
 	traffic [][3]float64
-	// history is the traffic that the brokers have recorded. If it is not nil, the overview shows it instead of traffic.
+	// history is the traffic that the brokers have recorded. The overview prefers it to the field traffic.
 	history *trafficHistory
 }
 

@@ -61,7 +61,8 @@ func newWorkDir(t *testing.T) string {
 // for a while and then catches up.
 func (n *node) runShop() {
 	n.runCommands("topics create page-views -p 12", "topics create orders payments app-logs -p 6",
-		"topics create shipments notifications -p 3", "topics create inventory customers -p 3 -c cleanup.policy=compact")
+		"topics create shipments notifications -p 3",
+		"topics create inventory customers -p 3 -c cleanup.policy=compact")
 	began := time.Now()
 	progress := func() float64 { return time.Since(began).Seconds() / fill.Seconds() }
 	demand := func() float64 {

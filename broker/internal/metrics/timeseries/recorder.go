@@ -1,5 +1,5 @@
 // Package timeseries keeps the last 15 minutes of a broker's traffic and of its groups' lag, so that the console's
-// charts are filled even if nobody has had the console open. Package historytag defines how clients read it.
+// charts are filled even if the console has not been open. Package historytag defines how clients read it.
 //
 // The history is in memory and is lost at a restart. Its size and the work per sample have fixed limits: traffic comes
 // from three counters for the whole broker, and lag is measured for at most maxGroups groups and maxOffsets offsets.

@@ -34,7 +34,7 @@ async function pages() {
     await page.addInitScript(install);
     await page.goto(base);
     const filled = await page.evaluate("overview");
-    await page.locator("canvas").waitFor();
+    await page.locator("canvas").first().waitFor();
     addSample(
       "bytes transferred, including the chart",
       await page.evaluate(() => performance.getEntries().reduce((sum, e) => sum + (e.transferSize ?? 0), 0)),

@@ -201,7 +201,7 @@ const steps = {
   async overview() {
     await open("Overview");
     await expectText("The cluster is healthy", "billing");
-    await page.locator("canvas").waitFor();
+    await page.locator("canvas").first().waitFor();
     await checkPage("overview");
   },
 

@@ -1,0 +1,71 @@
+//go:build e2e
+
+package process
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"moldau.dev/moldau/test/harness/moldau"
+)
+
+func TestStartOnTerminalPrintsSummaryAndWarnings(t *testing.T) {
+	t.Parallel()
+	addresses, err := moldau.FreeAddresses(3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	screen, terminal := openPTY(t)
+	cmd := exec.CommandContext(t.Context(), binary, "start", "--color", "never", "-o", "log.dirs="+t.TempDir(),
+		"-o", fmt.Sprintf("listeners=PLAINTEXT://%s,CONTROLLER://%s", addresses[0], addresses[1]),
+		"-o", "moldau.http.listener="+addresses[2], "-o", "moldau.registry.listener=", "-o", "moldau.rest.listener=",
+		"-o", "no.such.key=1")
+	cmd.Stdout, cmd.Stderr = terminal, terminal
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() })
+	_ = screen.SetReadDeadline(time.Now().Add(time.Minute))
+	var shown string
+	for lines := bufio.NewScanner(screen); !strings.Contains(shown, "Ctrl-C") && lines.Scan(); {
+		shown += lines.Text() + "\n"
+	}
+	for _, want := range []string{"is ready", "Console", "consume greetings -b " + addresses[0], "no.such.key"} {
+		if !strings.Contains(shown, want) {
+			t.Errorf("the terminal does not show %q:\n%s", want, shown)
+		}
+	}
+	// On an overloaded machine, the start can be slow enough to show the log.
+	if strings.Contains(shown, "level=INFO") && !strings.Contains(shown, "still starting") {
+		t.Errorf("the terminal shows the log:\n%s", shown)
+	}
+}
+
+// openPTY returns a new pseudo-terminal, and the file from which its output can be read.
+func openPTY(t *testing.T) (screen, terminal *os.File) {
+	fd, err := unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	if err != nil {
+		t.Skipf("no pseudo-terminal: %v", err)
+	}
+	screen = os.NewFile(uintptr(fd), "/dev/ptmx")
+	t.Cleanup(func() { _ = screen.Close() })
+	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
+	if err == nil {
+		err = unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0)
+	}
+	if err == nil {
+		terminal, err = os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_WRONLY|unix.O_NOCTTY, 0)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = terminal.Close() })
+	return screen, terminal
+}
