@@ -35,6 +35,8 @@ x-settings: &settings
   KAFKA_MOLDAU_REGISTRY_LISTENER: ":8081"
   KAFKA_MOLDAU_REST_LISTENER: ":8082"
   KAFKA_MOLDAU_HTTP_ALLOWED_HOSTS: moldau1,moldau2,moldau3
+  # The bootstrap server for commands such as 'docker compose exec moldau1 moldau topics list'.
+  MOLDAU_BROKERS: localhost:19092
 
 services:
   moldau1:

@@ -79,6 +79,7 @@ func TestComposeClusterSurvivesNodeFailureAndRestart(t *testing.T) {
 	const healthy = `for n in 1 2 3; do podman healthcheck run test_moldau${n}_1; done; moldau cluster health`
 	s.run(`compose up -d`)
 	s.await(healthy)
+	s.run(`podman exec test_moldau1_1 moldau cluster status`, "moldau3:19092")
 	s.run(`moldau topics create orders -p 3; echo first | moldau produce orders`)
 	s.run(`podman exec test_moldau2_1 kafka-topics.sh --bootstrap-server moldau1:19092 --describe --topic orders`,
 		"ReplicationFactor: 3")

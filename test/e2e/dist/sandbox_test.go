@@ -22,7 +22,7 @@ import (
 )
 
 // timeout limits each command and each wait. It is generous, because the machine may be overloaded.
-const timeout = 3 * time.Minute
+const timeout = 8 * time.Minute
 
 // baseName is the name of the release files for this machine, without their suffixes.
 const baseName = "moldau-" + version.Number + "-linux-" + runtime.GOARCH
