@@ -7,7 +7,7 @@ import { launch } from "./browser.js";
 
 const [subject, directory, ...args] = process.argv.slice(2);
 const browser = await launch();
-const page = await browser.newPage({ viewport: { width: 1400, height: 820 }, timezoneId: "UTC" });
+const page = await browser.newPage({ viewport: { width: 1400, height: 810 }, timezoneId: "UTC" });
 const save = (name) => page.screenshot({ path: `${directory}/${name}.png` });
 
 async function takeConsole(url) {
