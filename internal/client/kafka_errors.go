@@ -111,9 +111,9 @@ var explanations = map[string]explanation{
 	},
 	"INVALID_GROUP_ID":             {"the group ID is invalid", ""},
 	"GROUP_SUBSCRIBED_TO_TOPIC":    {"a member of the group consumes this topic", "stop its consumers first"},
-	"TOPIC_AUTHORIZATION_FAILED":   {"you may not do this to the topic", aclHint},
-	"GROUP_AUTHORIZATION_FAILED":   {"you may not do this to the group", aclHint},
-	"CLUSTER_AUTHORIZATION_FAILED": {"you may not do this to the cluster", aclHint},
+	"TOPIC_AUTHORIZATION_FAILED":   {"not authorized to access the topic", aclHint},
+	"GROUP_AUTHORIZATION_FAILED":   {"not authorized to access the group", aclHint},
+	"CLUSTER_AUTHORIZATION_FAILED": {"not authorized for this cluster operation", aclHint},
 	"SASL_AUTHENTICATION_FAILED": {
 		"the cluster rejected the credentials",
 		"check sasl.mechanism and sasl.jaas.config; the broker's log has the reason",
@@ -205,6 +205,7 @@ var explanations = map[string]explanation{
 	},
 	"DELEGATION_TOKEN_EXPIRED": {"the token has expired", "'moldau tokens create' creates a new one"},
 	"DELEGATION_TOKEN_AUTHORIZATION_FAILED": {
-		"you may not create tokens for this user", "an ACL of that user must allow CreateTokens for your principal",
+		"not authorized to create tokens for this user",
+		"an ACL of that user must allow CreateTokens for your principal",
 	},
 }

@@ -410,7 +410,7 @@ var metrics = [numMetrics]metric{
 	leaderCount:    replicaManager("LeaderCount", gauge, "Partitions that this broker leads."),
 	partitionCount: replicaManager("PartitionCount", gauge, "Partitions with a replica on this broker."),
 	offlineReplicaCount: replicaManager("OfflineReplicaCount", gauge,
-		"Replicas of this broker whose log directory is offline."),
+		"Replicas of this broker whose log is damaged or whose log directory is offline."),
 	underReplicatedPartitions: replicaManager("UnderReplicatedPartitions", gauge,
 		"Partitions led by this broker that have out-of-sync replicas."),
 	underMinISRPartitionCount: replicaManager("UnderMinIsrPartitionCount", gauge,

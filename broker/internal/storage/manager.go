@@ -327,9 +327,10 @@ func (m *Manager) load(d *logDir, tp kafka.TopicPartition, path string, k knownS
 	config := m.opts.ConfigFor(tp.Topic)
 	l, err := loadLog(d, tp, path, config, k)
 	if damage := (*segment.CorruptError)(nil); errors.As(err, &damage) {
-		m.env.logger.Error("A partition is offline because its log is damaged. Its files were not modified. "+
-			"Restore them, or stop the node and run moldau log repair.",
-			"partition", tp.String(), "dir", path, "error", err)
+		m.env.logger.Error("A partition is offline because its log is damaged. Its files were not modified.",
+			"partition", tp.String(), "dir", path, "error", err,
+			"hint", "stop the node; if the partition has other replicas, move its directory out of the log directory, "+
+				"otherwise restore its files or run moldau log repair")
 		return newDamagedLog(d, tp, path, config, k, err), nil
 	}
 	if err != nil {

@@ -161,7 +161,7 @@ func TestConnectionErrorsHaveCauseAndHint(t *testing.T) {
 		},
 		{"TLS server closes without an alert", encrypted, nil, "closed the connection", "TLS or SASL"},
 		{
-			"TLS server sends an alert", alerting, nil, " speaks TLS, and this connection is plain text",
+			"TLS server sends an alert", alerting, nil, " requires TLS, but the client does not use it",
 			"security.protocol=SSL",
 		},
 		{"HTTP server", web, nil, " speaks HTTP, not Kafka's protocol", "port of a Kafka listener"},

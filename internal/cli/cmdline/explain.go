@@ -157,7 +157,7 @@ func (c *Connection) explainStream(err error) error {
 		"The server may also be shutting down, or not be a Kafka broker. See the broker's log for the cause"
 	switch {
 	case strings.Contains(text, "appear to be a tls alert record"):
-		return WithHint(fmt.Errorf("%s speaks TLS, and this connection is plain text", address),
+		return WithHint(fmt.Errorf("%s requires TLS, but the client does not use it", address),
 			"add -X security.protocol=SSL (or SASL_SSL)")
 	case errors.As(err, &http):
 		return WithHint(http, "pass the port of a Kafka listener with -b")

@@ -168,7 +168,9 @@ func (r *Report) checkLogs(logs *storage.Manager) {
 			return
 		}
 		r.warn("logs", "partition %v is offline, its log is damaged: %v; "+
-			"restore its files, or stop the node and run moldau log repair %s", l.TopicPartition(), l.Damage(), l.Dir())
+			"stop the node; if the partition has other replicas, move its directory out of the log directory, "+
+			"otherwise restore its files or run moldau log repair %s",
+			l.TopicPartition(), l.Damage(), l.Dir())
 	}
 }
 
