@@ -6,6 +6,7 @@
 #       static_configs: [{targets: ["localhost:9080"]}]
 #
 # Each summary states the problem and the first step. Each description explains the impact and how to resolve it.
+# Each runbook annotation is the path of the alert's entry in the runbook, relative to the root of the repository.
 # The thresholds are starting points. Adjust them to your workload.
 groups:
   - name: moldau-availability
@@ -15,24 +16,31 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/operations/runbook.md#moldaunodedown
           summary: "{{ $labels.instance }} is not responding: start the node, or check its log to see why it stopped"
           description: >-
             Its partitions have failed over to other brokers or are unavailable. If the process is running, check
             moldau.http.listener and the network between the node and Prometheus.
       - alert: MoldauNoActiveController
-        expr: sum by (cluster) (kafka_controller_kafkacontroller_activecontrollercount * on (instance) group_left (cluster) moldau_node_info) < 1
+        expr: >-
+          sum by (cluster) (kafka_controller_kafkacontroller_activecontrollercount
+          * on (instance) group_left (cluster) moldau_node_info) < 1
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/operations/runbook.md#moldaunoactivecontroller
           summary: "Cluster {{ $labels.cluster }} has no active controller: restore a majority of the controllers"
           description: >-
             Topics cannot be created, and partitions cannot elect new leaders. Start the controllers that are down, and
             check that the voters can reach each other on the controller listener.
       - alert: MoldauMoreThanOneActiveController
-        expr: sum by (cluster) (kafka_controller_kafkacontroller_activecontrollercount * on (instance) group_left (cluster) moldau_node_info) > 1
+        expr: >-
+          sum by (cluster) (kafka_controller_kafkacontroller_activecontrollercount
+          * on (instance) group_left (cluster) moldau_node_info) > 1
         for: 2m
         labels: {severity: critical}
         annotations:
+          runbook: docs/operations/runbook.md#moldaumorethanoneactivecontroller
           summary: >-
             Cluster {{ $labels.cluster }} has {{ $value }} active controllers: find the isolated controller and restart
             it
@@ -40,10 +48,13 @@ groups:
             This is normal for a moment during a failover. If it persists, the previous leader cannot reach the new one.
             Check the network between the controllers.
       - alert: MoldauOfflinePartitions
-        expr: kafka_controller_kafkacontroller_offlinepartitionscount > 0 and kafka_controller_kafkacontroller_activecontrollercount == 1
+        expr: >-
+          kafka_controller_kafkacontroller_offlinepartitionscount > 0
+          and kafka_controller_kafkacontroller_activecontrollercount == 1
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/operations/runbook.md#moldauofflinepartitions
           summary: >-
             {{ $value }} partitions have no leader: start the brokers or repair the log directories that hold their
             replicas
@@ -55,6 +66,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldauunderreplicatedpartitions
           summary: >-
             {{ $value }} partitions led by {{ $labels.instance }} are under-replicated: find the follower that is down
             or slow
@@ -66,15 +78,19 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/operations/runbook.md#moldauunderminisr
           summary: "{{ $value }} partitions led by {{ $labels.instance }} reject writes: restore their followers"
           description: >-
             They have fewer in-sync replicas than min.insync.replicas, so producers with acks=all get
             NOT_ENOUGH_REPLICAS. Start the brokers that are down.
       - alert: MoldauFencedBrokers
-        expr: kafka_controller_kafkacontroller_fencedbrokercount > 0 and kafka_controller_kafkacontroller_activecontrollercount == 1
+        expr: >-
+          kafka_controller_kafkacontroller_fencedbrokercount > 0
+          and kafka_controller_kafkacontroller_activecontrollercount == 1
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldaufencedbrokers
           summary: >-
             {{ $value }} brokers are registered but fenced: start them, or unregister those that are permanently gone
           description: >-
@@ -84,6 +100,7 @@ groups:
         expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m]) > 0
         labels: {severity: critical}
         annotations:
+          runbook: docs/operations/runbook.md#moldauuncleanleaderelection
           summary: >-
             An out-of-sync replica became leader, so records may be lost: check the controller's log for the affected
             partitions
@@ -95,6 +112,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldauslowrecovery
           summary: "{{ $labels.instance }} has been recovering its logs for 15 minutes: check the progress at /readyz"
           description: >-
             The node was not shut down cleanly. On fast disks, raising num.recovery.threads.per.data.dir speeds up
@@ -104,6 +122,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldaumetadatalag
           summary: >-
             {{ $labels.instance }} is {{ $value }} records behind the cluster metadata: check for a slow disk or high
             CPU usage
@@ -113,6 +132,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
+          runbook: docs/operations/runbook.md#moldaugroupcoordinatorfailed
           summary: >-
             {{ $value }} partitions of __consumer_offsets failed to load on {{ $labels.instance }}: check its log, then
             repair or restore them
@@ -125,15 +145,26 @@ groups:
         expr: kafka_log_logmanager_logdirectoryoffline > 0
         labels: {severity: critical}
         annotations:
+          runbook: docs/operations/runbook.md#moldaulogdirectoryoffline
           summary: >-
             {{ $labels.logdirectory }} on {{ $labels.instance }} is offline: replace the disk and restart the node
           description: >-
             A read, write or fsync failed, so the partitions in this directory are unavailable on this node. Other
             directories are not affected. The log contains the error.
+      - alert: MoldauOfflineReplicas
+        expr: kafka_server_replicamanager_offlinereplicacount > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          runbook: docs/operations/runbook.md#moldauofflinereplicas
+          summary: "{{ $value }} replicas on {{ $labels.instance }} are offline: check /readyz for damaged logs"
+          description: >-
+            A log is damaged, or its disk has failed. A partition that has no other replica is unavailable.
       - alert: MoldauLogDirectoryRefusesWrites
         expr: moldau_log_directory_refuses_writes > 0
         labels: {severity: critical}
         annotations:
+          runbook: docs/operations/runbook.md#moldaulogdirectoryrefuseswrites
           summary: >-
             {{ $labels.logdirectory }} on {{ $labels.instance }} rejects writes: delete topics or records, lower
             retention, or enlarge the disk
@@ -141,10 +172,13 @@ groups:
             The disk is full, or the process has reached its open file limit. /readyz reports the cause. Producers
             retry, reads and deletions continue, and writes resume automatically.
       - alert: MoldauDiskWillBeFull
-        expr: predict_linear(moldau_log_directory_usable_bytes[6h], 24 * 3600) < 0 and moldau_log_directory_usable_bytes / moldau_log_directory_total_bytes < 0.5
+        expr: >-
+          predict_linear(moldau_log_directory_usable_bytes[6h], 24 * 3600) < 0
+          and moldau_log_directory_usable_bytes / moldau_log_directory_total_bytes < 0.5
         for: 30m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldaudiskwillbefull
           summary: >-
             {{ $labels.logdirectory }} on {{ $labels.instance }} will be full within a day: lower retention, or enlarge
             the disk
@@ -156,6 +190,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
+          runbook: docs/operations/runbook.md#moldaudiskalmostfull
           summary: >-
             {{ $labels.logdirectory }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free space:
             delete topics or records, lower retention, or enlarge the disk
@@ -167,16 +202,20 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldauuncleanablepartitions
           summary: >-
             {{ $value }} partitions on {{ $labels.instance }} cannot be compacted: check its log, then free disk space
             or repair them
           description: >-
             These partitions keep growing until the disk has room for a segment or their corruption is repaired.
       - alert: MoldauSlowFlushes
-        expr: histogram_quantile(0.99, sum by (le, instance) (rate(kafka_log_logflushstats_logflushrateandtimems_bucket[5m]))) > 1000
+        expr: >-
+          histogram_quantile(0.99,
+          sum by (le, instance) (rate(kafka_log_logflushstats_logflushrateandtimems_bucket[5m]))) > 1000
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldauslowflushes
           summary: >-
             The 99th percentile of fsync time on {{ $labels.instance }} is {{ $value | humanize }} ms: check the disk
             and the other processes that use it
@@ -185,18 +224,22 @@ groups:
         expr: moldau_log_directory_unclean_start > 0 and on (instance) (time() - process_start_time_seconds < 900)
         labels: {severity: info}
         annotations:
+          runbook: docs/operations/runbook.md#moldauuncleanstart
           summary: >-
             {{ $labels.instance }} was not shut down cleanly: find out what killed it, and allow more time for shutdown
           description: >-
-            Its logs were recovered, and no records that all replicas acknowledged were lost. TimeoutStopSec in systemd
-            and terminationGracePeriodSeconds in Kubernetes are often too short.
+            Its logs were recovered. A power failure can lose unsynced records of partitions with a single replica.
+            TimeoutStopSec in systemd and terminationGracePeriodSeconds in Kubernetes are often too short.
   - name: moldau-clients
     rules:
       - alert: MoldauGroupLagGrows
-        expr: max by (instance, group, topic) (moldau_group_lag_seconds) > 300 and sum by (instance, group, topic) (deriv(moldau_group_lag[15m])) > 0
+        expr: >-
+          max by (instance, group, topic) (moldau_group_lag_seconds) > 300
+          and sum by (instance, group, topic) (deriv(moldau_group_lag[15m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldaugrouplaggrows
           summary: >-
             Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }} and its lag is
             growing: add consumers, or make them faster
@@ -204,10 +247,13 @@ groups:
             Adding members helps until there is one per partition. If the group has no members, its consumers are down.
             The group misses any records that retention deletes before they are read.
       - alert: MoldauProduceErrors
-        expr: rate(kafka_server_brokertopicmetrics_failedproducerequests_total{topic=""}[5m]) / rate(kafka_server_brokertopicmetrics_totalproducerequests_total{topic=""}[5m]) > 0.05
+        expr: >-
+          rate(kafka_server_brokertopicmetrics_failedproducerequests_total{topic=""}[5m])
+          / rate(kafka_server_brokertopicmetrics_totalproducerequests_total{topic=""}[5m]) > 0.05
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldauproduceerrors
           summary: >-
             {{ $value | humanizePercentage }} of the partition writes on {{ $labels.instance }} fail: check the errors
             by code
@@ -216,10 +262,13 @@ groups:
             NOT_ENOUGH_REPLICAS a missing follower, MESSAGE_TOO_LARGE a batch above max.message.bytes, and
             NOT_LEADER_OR_FOLLOWER a client with outdated metadata.
       - alert: MoldauFetchErrors
-        expr: rate(kafka_server_brokertopicmetrics_failedfetchrequests_total{topic=""}[5m]) / rate(kafka_server_brokertopicmetrics_totalfetchrequests_total{topic=""}[5m]) > 0.05
+        expr: >-
+          rate(kafka_server_brokertopicmetrics_failedfetchrequests_total{topic=""}[5m])
+          / rate(kafka_server_brokertopicmetrics_totalfetchrequests_total{topic=""}[5m]) > 0.05
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldaufetcherrors
           summary: >-
             {{ $value | humanizePercentage }} of the partition reads on {{ $labels.instance }} fail: check the errors by
             code
@@ -227,10 +276,14 @@ groups:
             See kafka_network_requestmetrics_errors_total for FetchConsumer. OFFSET_OUT_OF_RANGE indicates a consumer
             that has fallen behind retention, and UNKNOWN_TOPIC_OR_PARTITION a consumer of a deleted topic.
       - alert: MoldauServerErrors
-        expr: sum by (instance, request, error) (rate(kafka_network_requestmetrics_errors_total{error=~"UNKNOWN_SERVER_ERROR|KAFKA_STORAGE_ERROR|CORRUPT_MESSAGE"}[5m])) > 0
+        expr: >-
+          sum by (instance, request, error) (rate(
+          kafka_network_requestmetrics_errors_total{error=~"UNKNOWN_SERVER_ERROR|KAFKA_STORAGE_ERROR|CORRUPT_MESSAGE"}
+          [5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldauservererrors
           summary: >-
             {{ $labels.instance }} responds to {{ $labels.request }} with {{ $labels.error }}: check its log for the
             cause
@@ -238,10 +291,13 @@ groups:
             UNKNOWN_SERVER_ERROR indicates a bug. Please report it with the log lines. KAFKA_STORAGE_ERROR indicates a
             full or failed disk, and CORRUPT_MESSAGE a faulty client or disk.
       - alert: MoldauSlowProduce
-        expr: histogram_quantile(0.99, sum by (le, instance) (rate(kafka_network_requestmetrics_totaltimems_bucket{request="Produce"}[5m]))) > 1000
+        expr: >-
+          histogram_quantile(0.99,
+          sum by (le, instance) (rate(kafka_network_requestmetrics_totaltimems_bucket{request="Produce"}[5m]))) > 1000
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldauslowproduce
           summary: >-
             The 99th percentile of produce latency on {{ $labels.instance }} is {{ $value | humanize }} ms: check which
             request phase is slow
@@ -253,17 +309,19 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldauconnectionsrefused
           summary: >-
             {{ $labels.instance }} rejects connections on {{ $labels.listener }}: raise max.connections.per.ip, or find
             the client that leaks connections
           description: >-
-            An IP address has reached its connection limit or exceeds its connection_creation_rate. The log identifies
-            the address.
+            An IP address has reached its connection limit or exceeds its connection_creation_rate, or the process has
+            reached its open file limit. The log identifies the address.
       - alert: MoldauCertificateExpires
         expr: moldau_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 15m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldaucertificateexpires
           summary: >-
             The certificate {{ $labels.subject }} on {{ $labels.instance }} expires in less than two weeks: put a
             renewed certificate in the {{ $labels.store }} of {{ $labels.listener }}
@@ -277,6 +335,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations/runbook.md#moldaufiledescriptors
           summary: >-
             {{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptors: raise the limit,
             or find the client that leaks connections
@@ -288,6 +347,7 @@ groups:
         for: 1h
         labels: {severity: info}
         annotations:
+          runbook: docs/operations/runbook.md#moldaumetricsdropped
           summary: >-
             {{ $value }} {{ $labels.what }} on {{ $labels.instance }} have no series of their own: raise
             moldau.metrics.max.topics, .partitions or .groups if you need them

@@ -27,8 +27,8 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// This test runs the settings and commands of docs/operations/security.md. Producers write throughout, first to the plaintext
-// listeners and then to the secured listeners, and must see no errors.
+// This test runs the settings and commands of the procedure in docs/operations/security.md. Producers write throughout,
+// first to the plaintext listeners and then to the secured listeners, and must see no errors.
 func TestEnablingSecurityOnRunningClusterCausesNoErrors(t *testing.T) {
 	for _, quorum := range []string{fixedQuorum, "controller.quorum.bootstrap.servers"} {
 		t.Run(quorum, func(t *testing.T) {
@@ -44,6 +44,7 @@ func TestEnablingSecurityOnRunningClusterCausesNoErrors(t *testing.T) {
 			w.restartAll()
 
 			w.shell(w.nextBlock("sh"))
+			w.shell(w.nextBlock("sh"))
 			stopSecured := w.produce(ledger, "secured", w.clientOptions("shop")...)
 			w.restartAll()
 
@@ -51,6 +52,9 @@ func TestEnablingSecurityOnRunningClusterCausesNoErrors(t *testing.T) {
 			w.restartAll()
 			w.shell(w.nextBlock("sh"))
 			stopSecured()
+			if len(w.blocks) > 0 {
+				t.Errorf("the test does not run these code blocks of the guide: %q", w.blocks)
+			}
 
 			t.Logf("%d records were acknowledged", ledger.AckedRecords())
 			w.must(ledger.ReadAll(w.ctx, w.client(w.clientOptions("billing")...)))
@@ -72,20 +76,20 @@ func TestEnablingSecurityOnRunningClusterCausesNoErrors(t *testing.T) {
 
 const fixedQuorum = "controller.quorum.voters"
 
-var nodeNames = [clusterSize]string{"one", "two", "three"}
+var nodeNames = [clusterSize]string{"kafka1", "kafka2", "kafka3"}
 
 // walkthrough applies the steps of the security guide to a cluster.
 type walkthrough struct {
 	*cluster
 	ctx         context.Context
 	dir, quorum string
-	// blocks holds the code blocks of docs/operations/security.md that have not been used yet. Each entry holds the regexp
-	// submatches: the whole block, its language and its content.
+	// blocks holds the code blocks of the guide that have not been used yet. Each entry holds the regexp submatches:
+	// the whole block, its language and its content.
 	blocks [][]string
-	// localize replaces the example addresses and directories in docs/operations/security.md with those that the test uses.
+	// localize replaces the example addresses and directories in the guide with those that the test uses.
 	localize *strings.Replacer
-	// settings accumulates the properties from the code blocks of docs/operations/security.md that have been applied so far.
-	// exports accumulates their shell export lines.
+	// settings accumulates the properties from the code blocks that have been applied so far. exports accumulates their
+	// shell export lines.
 	settings, exports string
 	// reserved holds open listeners on the ports that each node will need after its first restart, so that no other
 	// process takes those ports in the meantime.
@@ -103,10 +107,12 @@ func newWalkthrough(t *testing.T, quorum string) *walkthrough {
 	}
 	page, err := os.ReadFile("../../../docs/operations/security.md")
 	w.must(err)
-	w.blocks = regexp.MustCompile("(?s)```(\\w+)\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	_, section, _ := strings.Cut(string(page), "\n## Secure a running cluster without downtime\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	w.blocks = regexp.MustCompile("(?s)```(\\w+)\n(.*?)```").FindAllStringSubmatch(section, -1)
 	w.addresses, err = moldau.FreeAddresses(5 * clusterSize)
 	w.must(err)
-	pairs := []string{"/etc/moldau", w.dir, "/var/log/moldau", w.dir}
+	pairs := []string{"/etc/moldau/tls", filepath.Join(w.dir, "certs"), "/var/log/moldau", w.dir}
 	for i, name := range nodeNames {
 		for port := 9092; port <= 9096; port++ {
 			pairs = append(pairs, fmt.Sprint(name, ".example.com:", port), w.addressesFor(port)[i])
@@ -155,7 +161,7 @@ func (w *walkthrough) nextBlock(language string) string {
 
 func (w *walkthrough) try(script string) error {
 	cmd := exec.CommandContext(w.ctx, "sh", "-ec", w.exports+script)
-	cmd.Dir, cmd.Env = w.dir, []string{"PATH=" + filepath.Dir(binary)}
+	cmd.Dir, cmd.Env = w.dir, []string{"PATH=" + filepath.Dir(binary) + ":/usr/bin:/bin"}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", script, err, out)
 	}
@@ -169,15 +175,18 @@ func (w *walkthrough) shell(script string) {
 	w.exports += regexp.MustCompile("export .*\n").FindString(script)
 }
 
-// configure adds the next block of properties from docs/operations/security.md to each node's configuration file.
+// configure adds the next block of properties from the guide to each node's configuration file.
 func (w *walkthrough) configure() {
-	w.settings += w.nextBlock("properties")
+	w.settings += strings.ReplaceAll(w.nextBlock("properties"), "\\\n  ", "")
 	for i, name := range nodeNames {
 		text := fmt.Sprintf("node.id=%d\nprocess.roles=broker,controller\nlog.dirs=%s\nmoldau.http.listener=\n", i+1,
 			filepath.Join(w.dir, name)) +
 			"offsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n"
 		set := map[string]string{}
-		for line := range strings.Lines(w.localize.Replace(strings.ReplaceAll(w.settings, "NODE", name))) {
+		// The guide shows the file of the first node, and the nodes of the test share their directories.
+		forNode := strings.NewReplacer(
+			"://"+nodeNames[0], "://"+name, "node.pem", name+".pem", "audit.log", "audit-"+name+".jsonl")
+		for line := range strings.Lines(w.localize.Replace(forNode.Replace(w.settings))) {
 			key, _, _ := strings.Cut(line, "=")
 			set[key] = line
 		}
@@ -226,13 +235,7 @@ func (w *walkthrough) restartAll() {
 		}
 		w.start(i)
 		w.must(w.nodes[i].Await(w.ctx))
-		for err := w.try("moldau cluster status"); err != nil; err = w.try("moldau cluster status") {
-			select {
-			case <-w.ctx.Done():
-				w.must(err)
-			case <-time.After(100 * time.Millisecond):
-			}
-		}
+		w.must(w.try("moldau cluster health --wait 2m"))
 	}
 }
 
@@ -295,7 +298,7 @@ func (w *walkthrough) checkAudit() {
 	}
 	intruder := `"denied".*User:billing.*"WRITE".*"orders"`
 	for _, want := range []string{
-		`"allowed".*User:ANONYMOUS.*"Produce"`, `"login","allowed":true.*User:CN=two.*"QUORUM".*"SSL"`,
+		`"allowed".*User:ANONYMOUS.*"Produce"`, `"login","allowed":true.*User:CN=node.*"QUORUM".*"SSL"`,
 		`"login","allowed":true.*User:shop.*SCRAM-SHA-512`,
 		`"change".*User:CN=admin.*user shop`, `"change".*User:CN=admin.*ALLOW User:shop WRITE`,
 		`"allowed".*User:shop.*"Produce"`, intruder,
