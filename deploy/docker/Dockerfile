@@ -25,7 +25,8 @@ ENV PATH=/opt/kafka/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:
     KAFKA_MOLDAU_HTTP_LISTENER=:9080
 # This is appuser. Kubernetes can check runAsNonRoot only for a numeric user.
 USER 1000:1000
-WORKDIR /var/lib/kafka/data
+# Health checks for the Apache Kafka image use relative paths such as ./opt/kafka/bin/kafka-topics.sh.
+WORKDIR /
 EXPOSE 9092 9080
 VOLUME /etc/kafka/secrets /var/lib/kafka/data /mnt/shared/config
 HEALTHCHECK --interval=5s --timeout=5s --start-period=5m --start-interval=250ms \

@@ -65,6 +65,7 @@ func (b *build) imageFiles() (*tree, error) {
 		}
 	}
 	t.addLink("opt/kafka/bin/moldau", "usr/bin/moldau")
+	t.copyFile("usr/bin/cub", 0o755, "deploy/docker/cub")
 	t.copyFile("etc/kafka/docker/run", 0o755, "deploy/docker/run")
 	t.copyFile("etc/kafka/docker/server.properties", 0o644, "deploy/docker/server.properties")
 

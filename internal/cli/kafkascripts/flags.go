@@ -12,8 +12,8 @@ import (
 
 // syntax identifies one of the two Java libraries with which Kafka's tools parse flags.
 //
-// Both accept "--flag value", "--flag=value" and unambiguous abbreviations. For simplicity, both also accept long flags
-// with one dash here, and flags of the script after the name of a subcommand.
+// Both accept "--flag value" and "--flag=value". The parser also accepts for both what only one of them allows:
+// unambiguous abbreviations, and long flags with one dash. Flags of the script may follow the name of a subcommand.
 type syntax int
 
 const (

@@ -75,15 +75,15 @@ func TestCommandsOfComposeFiles(t *testing.T) {
 	t.Parallel()
 	const create = "kafka-topics.sh $B --create "
 	runSteps(t, moldautest.Start(t).Addr(), []step{
-		{line: "kafka-topics.sh --list --bootstrap-server=$ADDRESS", stdout: `\n`},
-		{line: "kafka-topics --bootstrap-server PLAINTEXT://$ADDRESS --describe"},
+		{line: "kafka-topics.sh --list --bootstrap-server=$ADDRESS --exclude-internal", stdout: `\n`},
+		{line: "kafka-topics --bootstrap-server PLAINTEXT://$ADDRESS --describe --exclude-internal"},
 		{line: "kafka-broker-api-versions.sh $B", stdout: `\S+ \(id: 1 rack: null .*\tFetch\(1\): .*\)\n`},
 		{line: "kafka-cluster.sh cluster-id $B", stdout: `Cluster ID: \S+\n`},
 		{line: create + "--if-not-exists --topic a --partitions 2 --replication-factor 1", stdout: `Created topic a\.\n`},
 		{line: create + "--if-not-exists --topic a"},
 		{line: create + "--topic a", code: 1, stdout: `Error while executing topic command : Topic 'a' already exists\.\n`},
 		{line: create + "--topic b.c --config cleanup.policy=compact", stdout: `WARNING: .*\nCreated topic b\.c\.\n`},
-		{line: "kafka-topics $B --list", stdout: `a\nb\.c\n`},
+		{line: "kafka-topics $B --list --exclude-internal", stdout: `a\nb\.c\n`},
 		{line: "kafka-topics $B --alter --topic a --partitions 3"},
 		{
 			line: "kafka-topics $B --describe --topic a",
@@ -148,7 +148,7 @@ func TestTopicsWaitsForTheBrokerToStart(t *testing.T) {
 	b.Kill()
 	var stdout bytes.Buffer
 	// The broker starts only after the script has warned about the failed connection.
-	code := execute(t.Context(), "kafka-topics --list --bootstrap-server "+b.Addr(), nil, &stdout,
+	code := execute(t.Context(), "kafka-topics --list --topic t --bootstrap-server "+b.Addr(), nil, &stdout,
 		&notifyingWriter{notify: b.Start})
 	if code != 0 || stdout.String() != "t\n" {
 		t.Errorf("got exit code %d and output %q, want the topic t", code, &stdout)

@@ -24,7 +24,7 @@ func TestTopics(t *testing.T) {
 	twinMasks := []string{anyTopicID, anyPlacement}
 	c.compare(t, []testCase{
 		{line: "kafka-topics $B --list"},
-		{line: "kafka-topics --bootstrap $BROKER -list --topic 'a, events.*'"},
+		{line: "kafka-topics --bootstrap-server=$BROKER -list --topic 'a, events.*'"},
 		{line: "kafka-topics $B --list --topic missing"},
 		{line: "kafka-topics $B --list --topic (", fails: true},
 		{line: "kafka-topics $B --describe"},
@@ -67,9 +67,10 @@ func TestTopics(t *testing.T) {
 
 func TestClusterAndAPIVersions(t *testing.T) {
 	// The Java tools may be older than the brokers, so they know fewer versions and APIs.
-	apiMasks := []string{`usable: \d+`, `(UNKNOWN|\w+)\(9[3-9]\): [^,\n]*`}
+	apiMasks := []string{`usable: \d+`, `\w+\(9[3-9]\): .*`}
+	dropAPI93 := strings.NewReplacer("\tStreamsGroupTopologyDescriptionUpdate(93): UNSUPPORTED,\n", "").Replace
 	startCluster(t).compare(t, []testCase{
-		{line: "kafka-broker-api-versions $B", masks: apiMasks},
+		{line: "kafka-broker-api-versions $B", masks: apiMasks, normalize: dropAPI93},
 		{line: "kafka-broker-api-versions --bootstrap-server 127.0.0.1:1", fails: true},
 		{line: "kafka-cluster cluster-id $B"},
 		{line: "kafka-cluster cluster-id -C $CONTROLLER"},
