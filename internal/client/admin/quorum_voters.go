@@ -157,9 +157,7 @@ func (cl *Client) RemoveVoter(ctx context.Context, plan *VoterRemoval) (_ *Voter
 	defer convertError(&err)
 	voter := plan.voter
 	node := voter.NodeID
-	req := kmsg.NewPtrRemoveRaftVoterRequest()
-	req.VoterID, req.VoterDirectoryID = node, voter.directoryID
-	resp, err := req.RequestWith(ctx, cl.kgo)
+	resp, err := cl.requestVoterRemoval(ctx, voter)
 	if err != nil {
 		return nil, err
 	}
@@ -167,6 +165,24 @@ func (cl *Client) RemoveVoter(ctx context.Context, plan *VoterRemoval) (_ *Voter
 		return nil, client.ExplainError(fmt.Errorf("remove controller %d: %w", node, err), orEmpty(resp.ErrorMessage))
 	}
 	return cl.voterChange(ctx, voter, "removed")
+}
+
+// requestVoterRemoval sends RemoveRaftVoter, and repeats it while the response is NOT_CONTROLLER. That is the normal
+// response when the active controller is removed: it transfers its leadership, and its successor removes it.
+func (cl *Client) requestVoterRemoval(
+	ctx context.Context, voter *QuorumReplica,
+) (*kmsg.RemoveRaftVoterResponse, error) {
+	req := kmsg.NewPtrRemoveRaftVoterRequest()
+	req.VoterID, req.VoterDirectoryID = voter.NodeID, voter.directoryID
+	for deadline := cl.opts.Now().Add(propagationTimeout); ; {
+		resp, err := req.RequestWith(ctx, cl.kgo)
+		if err != nil || resp.ErrorCode != kerr.NotController.Code || cl.opts.Now().After(deadline) {
+			return resp, err
+		}
+		if err := pause.For(ctx, pollInterval); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // voterChange builds the result of adding r to the controller quorum or removing it. The result includes the current

@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 
 func TestPages(t *testing.T) {
 	files := markdownFiles(t)
-	for _, name := range []string{"testdata/directives.md", "testdata/static-quorum.md"} {
+	for _, name := range strings.Fields(command(t, "sh", "-c", "ls testdata/*.md")) {
 		files[name] = command(t, "cat", name)
 	}
 	for name, text := range files {
