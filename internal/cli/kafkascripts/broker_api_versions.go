@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -126,14 +127,11 @@ func printAPIVersions(ctx context.Context, in *invocation, nodes []clusterNode) 
 }
 
 func requestAPIVersions(ctx context.Context, node kmsg.Requestor) ([]kmsg.ApiVersionsResponseApiKey, error) {
-	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName = "moldau-cli"
-	req.ClientSoftwareVersion = "1"
-	resp, err := req.RequestWith(ctx, node)
+	resp, err := admin.ReadAPIVersions(ctx, node)
 	if err != nil {
 		return nil, err
 	}
-	return resp.ApiKeys, responseError(resp.ErrorCode, nil)
+	return resp.ApiKeys, nil
 }
 
 // nonClientAPIs lists the APIs that brokers never offer: those of the controllers, and those of ZooKeeper clusters.

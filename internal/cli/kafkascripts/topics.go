@@ -233,6 +233,7 @@ func createTopic(ctx context.Context, in *invocation) error {
 	}
 	results, err := c.admin.CreateTopics(ctx, req)
 	if err == nil && results[0].Status == admin.StatusCreated {
+		c.awaitMetadata(ctx)
 		in.printf("Created topic %s.\n", name)
 	}
 	return err
@@ -275,19 +276,11 @@ func parseReplicaAssignment(text string) ([][]int32, error) {
 		}
 		if len(assignment) > 0 && len(replicas) != len(assignment[0]) {
 			return nil, failf("Partition %d has different replication factor: [%s]",
-				len(assignment), joinIDs(replicas, ", "))
+				len(assignment), joinValues(replicas, ", "))
 		}
 		assignment = append(assignment, replicas)
 	}
 	return assignment, nil
-}
-
-func joinIDs(ids []int32, separator string) string {
-	texts := make([]string, len(ids))
-	for i, id := range ids {
-		texts[i] = strconv.Itoa(int(id))
-	}
-	return strings.Join(texts, separator)
 }
 
 func alterTopics(ctx context.Context, in *invocation, c *cluster, topics []kmsg.MetadataResponseTopic) error {
@@ -315,6 +308,7 @@ func alterTopics(ctx context.Context, in *invocation, c *cluster, topics []kmsg.
 	for _, t := range resp.Topics {
 		err = errors.Join(err, responseError(t.ErrorCode, t.ErrorMessage))
 	}
+	c.awaitMetadata(ctx)
 	return err
 }
 
@@ -332,5 +326,6 @@ func deleteTopics(ctx context.Context, c *cluster, names []string) error {
 	for _, t := range resp.Topics {
 		err = errors.Join(err, responseError(t.ErrorCode, t.ErrorMessage))
 	}
+	c.awaitMetadata(ctx)
 	return err
 }

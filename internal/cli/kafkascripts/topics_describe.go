@@ -146,7 +146,7 @@ func (topics describedTopics) readELR(ctx context.Context, c *cluster, pageSize 
 				if described := topics.find(*t.Topic, p.Partition); described != nil {
 					*described = describedPartition{
 						partition: p.Partition, leader: p.LeaderID, replicas: p.Replicas, isr: p.ISR,
-						elr: joinIDs(p.EligibleLeaderReplicas, ","), lastKnownELR: joinIDs(p.LastKnownELR, ","),
+						elr: joinValues(p.EligibleLeaderReplicas, ","), lastKnownELR: joinValues(p.LastKnownELR, ","),
 					}
 				}
 			}
@@ -259,10 +259,10 @@ func (p *describedPartition) print(in *invocation, topic string) {
 		leader = strconv.Itoa(int(p.leader))
 	}
 	in.printf("\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s",
-		topic, p.partition, leader, joinIDs(p.replicas, ","), joinIDs(p.isr, ","))
+		topic, p.partition, leader, joinValues(p.replicas, ","), joinValues(p.isr, ","))
 	if r := p.reassignment; r != nil {
 		in.printf("\tAdding Replicas: %s\tRemoving Replicas: %s",
-			joinIDs(r.AddingReplicas, ","), joinIDs(r.RemovingReplicas, ","))
+			joinValues(r.AddingReplicas, ","), joinValues(r.RemovingReplicas, ","))
 	}
 	in.printf("\tElr: %s\tLastKnownElr: %s\n", p.elr, p.lastKnownELR)
 }

@@ -52,6 +52,9 @@ func TestImageServesClientsAndStopsCleanly(t *testing.T) {
 	for _, check := range []string{
 		`kafka-topics.sh --bootstrap-server localhost:9092 --list | grep -q orders`,
 		`/usr/bin/kafka-topics --bootstrap-server localhost:9092 --list`,
+		`./opt/kafka/bin/kafka-broker-api-versions.sh --bootstrap-server localhost:9092`,
+		`/opt/bitnami/kafka/bin/kafka-cluster.sh cluster-id --bootstrap-server localhost:9092`,
+		`cub kafka-ready -b localhost:9092 1 60 && ! cub kafka-ready 2 1 -b localhost:9092`,
 		`nc -z localhost 9092 && ! nc -z localhost 1`,
 		`sleep 0.1 && echo >/dev/tcp/localhost/9092`,
 		`/bin/bash -c "grep -q BEGIN.CERTIFICATE /etc/ssl/certs/ca-certificates.crt"`,

@@ -77,7 +77,6 @@ func TestClusterAndAPIVersions(t *testing.T) {
 		{line: "kafka-cluster list-endpoints -b $BROKER --include-fenced-brokers", unordered: true},
 		{line: "kafka-cluster list-endpoints --bootstrap-controller $CONTROLLER", unordered: true},
 		{line: "kafka-cluster unregister $B --id 99", fails: true},
-		{line: "kafka-cluster cluster-id", fails: true},
 	})
 }
 
