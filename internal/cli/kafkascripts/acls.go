@@ -196,15 +196,16 @@ func removeACLs(ctx context.Context, in *invocation) error {
 	return nil
 }
 
-// readInputLine returns the next line. If ctx ends first, the reading goroutine remains until the process exits, because
-// a read from a terminal cannot be interrupted.
+// readInputLine returns the next line. If ctx ends first, the reading goroutine remains until the process exits,
+// because a read from a terminal cannot be interrupted.
 func readInputLine(ctx context.Context, lines *bufio.Scanner) (string, error) {
 	scanned := make(chan bool, 1)
 	go func() { scanned <- lines.Scan() }()
 	select {
 	case ok := <-scanned:
 		if !ok {
-			return "", cmdline.WithHint(errors.New("standard input ended before the confirmation"), "pass --force to skip the question")
+			return "", cmdline.WithHint(errors.New("standard input ended before the confirmation"),
+				"pass --force to skip the question")
 		}
 		return lines.Text(), nil
 	case <-ctx.Done():

@@ -266,8 +266,8 @@ func targetBrokers(ctx context.Context, in *invocation, c *cluster, ids []int32)
 	return brokers, nil
 }
 
-// proposeAssignment spreads the replicas evenly over the brokers. Kafka's tool places them anew from a random start,
-// whereas this function moves few replicas.
+// proposeAssignment spreads the replicas evenly over the brokers. Kafka's tool re-creates the assignment from a
+// random start, whereas this function moves few replicas.
 func proposeAssignment(current assignment, brokers []placement.Broker) (assignment, error) {
 	layout := placement.Cluster{Brokers: slices.Clone(brokers)}
 	for _, tp := range sortedPartitions(current) {

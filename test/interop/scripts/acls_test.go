@@ -43,7 +43,7 @@ func TestACLs(t *testing.T) {
 		list("--topic pre --resource-pattern-type prefixed"),
 		list("--topic c --resource-pattern-type any"),
 		list("--topic prefix --resource-pattern-type match"),
-		list("--principal User:$TWIN --principal User:nobody"),
+		list("--principal User:$TWIN --principal User:missing"),
 		list("--user-principal User:bob"),
 		{line: "kafka-acls --bootstrap-controller $CONTROLLER --list", unordered: true},
 		{line: "kafka-acls --bootstrap-controller $CONTROLLER --add --group $TWIN" + twin, effect: ofTwin},

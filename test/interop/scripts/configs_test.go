@@ -97,7 +97,7 @@ func TestConfigs(t *testing.T) {
 		alter("--ip-defaults", "--add-config connection_creation_rate=100"),
 		quotas("--entity-type users"),
 		quotas("--user $TWIN"),
-		quotas("--user nobody"),
+		quotas("--user missing"),
 		quotas("--user-defaults"),
 		quotas("--entity-type clients"),
 		quotas("--client-defaults"),
