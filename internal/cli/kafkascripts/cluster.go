@@ -41,7 +41,8 @@ func describeCluster(ctx context.Context, in *invocation) (string, []clusterNode
 	if in.has("bootstrap-controller") {
 		req.EndpointType = endpointControllers
 		if req.IncludeFencedBrokers {
-			return "", nil, usagef("The option --include-fenced-brokers is only supported with --bootstrap-server option")
+			return "", nil, usagef(
+				"The option --include-fenced-brokers is only supported with --bootstrap-server option")
 		}
 	}
 	c, err := in.connectToEither(ctx)

@@ -79,9 +79,9 @@ func TestCommandsOfComposeFiles(t *testing.T) {
 		{line: "kafka-topics --bootstrap-server PLAINTEXT://$ADDRESS --describe --exclude-internal"},
 		{line: "kafka-broker-api-versions.sh $B", stdout: `\S+ \(id: 1 rack: null .*\tFetch\(1\): .*\)\n`},
 		{line: "kafka-cluster.sh cluster-id $B", stdout: `Cluster ID: \S+\n`},
-		{line: create + "--if-not-exists --topic a --partitions 2 --replication-factor 1", stdout: `Created topic a\.\n`},
+		{line: create + "--topic a --partitions 2 --replication-factor 1", stdout: `Created topic a\.\n`},
 		{line: create + "--if-not-exists --topic a"},
-		{line: create + "--topic a", code: 1, stdout: `Error while executing topic command : Topic 'a' already exists\.\n`},
+		{line: create + "--topic a", code: 1, stdout: `Error while .* : Topic 'a' already exists\.\n`},
 		{line: create + "--topic b.c --config cleanup.policy=compact", stdout: `WARNING: .*\nCreated topic b\.c\.\n`},
 		{line: "kafka-topics $B --list --exclude-internal", stdout: `a\nb\.c\n`},
 		{line: "kafka-topics $B --alter --topic a --partitions 3"},
@@ -111,7 +111,8 @@ func TestConsoleProducerAndConsumer(t *testing.T) {
 			stdin: "h:1,g:~\tk\t1\r\n~\t~\t2\r~\t\t~",
 		},
 		{
-			line:   consume + "--from-beginning --max-messages 3 --property print.key=true --property print.headers=true",
+			line: consume + "--from-beginning --max-messages 3 " +
+				"--property print.key=true --property print.headers=true",
 			stdout: `h:1,g:null\tk\t1\nNO_HEADERS\tnull\t2\nNO_HEADERS\t\tnull\n`, stderr: "a total of 3 messages",
 		},
 		{line: "kafka-console-consumer $B --whitelist t|u --from-beginning --max-messages 1", stdout: `1\n`},

@@ -127,7 +127,8 @@ func runStorageFormat(ctx context.Context, in *invocation) error {
 		in.println("All of the log directories are already formatted.")
 	}
 	for _, dir := range newDirs {
-		in.printf("Formatting %s %s with metadata.version %s.\n", directoryType(dir, node, opts), dir, node.ReleaseVersion)
+		in.printf("Formatting %s %s with metadata.version %s.\n",
+			directoryType(dir, node, opts), dir, node.ReleaseVersion)
 	}
 	return nil
 }

@@ -173,7 +173,9 @@ func selectTopicsByName(in *invocation, topics []kmsg.MetadataResponseTopic) ([]
 	if err != nil {
 		return nil, err
 	}
-	topics = slices.DeleteFunc(topics, func(t kmsg.MetadataResponseTopic) bool { return !pattern.MatchString(*t.Topic) })
+	topics = slices.DeleteFunc(topics, func(t kmsg.MetadataResponseTopic) bool {
+		return !pattern.MatchString(*t.Topic)
+	})
 	if len(topics) == 0 && in.value("topic") != "" && in.count("list", "if-exists") == 0 {
 		return nil, illegalArgumentf("Topic '%s' does not exist as expected", in.value("topic"))
 	}

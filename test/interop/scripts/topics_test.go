@@ -37,14 +37,18 @@ func TestTopics(t *testing.T) {
 		{line: "kafka-topics $B --describe --topic-id KZ8S2o4yRJW9xN0pP3oOrg", fails: true},
 		{line: "kafka-topics $B --create --topic x.$TWIN", effect: describe + "x.$TWIN", masks: twinMasks},
 		{
-			line:   "kafka-topics $B --create --topic m-$TWIN --replica-assignment 1:2,3:1 --config 'retention.ms = 5000'",
+			line: "kafka-topics $B --create --topic m-$TWIN --replica-assignment 1:2,3:1 " +
+				"--config 'retention.ms = 5000'",
 			effect: describe + "m-$TWIN", masks: []string{anyTopicID},
 		},
 		{
 			line:   "kafka-topics $B --alter --topic m-$TWIN --partitions 3 --replica-assignment 1:2,3:1,2:3",
 			effect: describe + "m-$TWIN", masks: []string{anyTopicID},
 		},
-		{line: "kafka-topics $B --alter --topic .*$TWIN --partitions 4", effect: describe + "x.$TWIN", masks: twinMasks},
+		{
+			line:   "kafka-topics $B --alter --topic .*$TWIN --partitions 4",
+			effect: describe + "x.$TWIN", masks: twinMasks,
+		},
 		{line: "kafka-topics $B --alter --topic orders --partitions 2", fails: true},
 		{line: "kafka-topics $B --delete --topic .*$TWIN", effect: "kafka-topics $B --list --topic .*$TWIN"},
 		{line: "kafka-topics $B --delete --topic missing", fails: true},
