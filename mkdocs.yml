@@ -159,6 +159,7 @@ nav:
           - internals/reliability/hostile.md
           - internals/reliability/soak.md
       - internals/kafka-comparison.md
+      - internals/performance-targets.md
       - internals/performance-profile.md
       - Contributing: repository/CONTRIBUTING.md
       - Style: repository/STYLE.md
