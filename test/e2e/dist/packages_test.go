@@ -3,6 +3,7 @@
 package dist
 
 import (
+	"crypto/rand"
 	"os"
 	"path/filepath"
 	"strings"
@@ -140,14 +141,16 @@ func boot(t *testing.T, host *shell) *shell {
 // services of this machine. It returns their directories.
 func newCgroups(t *testing.T) []string {
 	t.Helper()
+	// systemd-nspawn uses the same path in all hierarchies.
+	name := "moldau-test-" + rand.Text()
 	var dirs []string
 	// The first directory is a hierarchy with cgroup v2, and the others are hierarchies with the hybrid layout.
 	for _, root := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/systemd"} {
 		if _, err := os.Stat(filepath.Join(root, "cgroup.procs")); err != nil {
 			continue
 		}
-		dir, err := os.MkdirTemp(root, "moldau-test")
-		if err != nil {
+		dir := filepath.Join(root, name)
+		if err := os.Mkdir(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { (&shell{t: t}).await(`find ` + dir + ` -depth -type d -exec rmdir {} +`) })
