@@ -29,7 +29,7 @@ USER 1000:1000
 WORKDIR /
 EXPOSE 9092 9080
 VOLUME /etc/kafka/secrets /var/lib/kafka/data /mnt/shared/config
-HEALTHCHECK --interval=5s --timeout=5s --start-period=5m --start-interval=250ms \
+HEALTHCHECK --interval=5s --timeout=5s --start-period=5m \
     CMD wget -q -O /dev/null http://127.0.0.1:9080/readyz
 STOPSIGNAL SIGTERM
 CMD ["/etc/kafka/docker/run"]

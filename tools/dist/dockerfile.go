@@ -23,12 +23,11 @@ type imageSettings struct {
 }
 
 type healthCheck struct {
-	Test          []string
-	Interval      time.Duration `json:",omitempty"`
-	Timeout       time.Duration `json:",omitempty"`
-	StartPeriod   time.Duration `json:",omitempty"`
-	StartInterval time.Duration `json:",omitempty"`
-	Retries       int           `json:",omitempty"`
+	Test        []string
+	Interval    time.Duration `json:",omitempty"`
+	Timeout     time.Duration `json:",omitempty"`
+	StartPeriod time.Duration `json:",omitempty"`
+	Retries     int           `json:",omitempty"`
 }
 
 // parseLastStage returns the settings that the last stage of a Dockerfile makes. It supports only the syntax that our
@@ -109,8 +108,6 @@ func (h *healthCheck) parse(args string) error {
 			h.Timeout, err = time.ParseDuration(value)
 		case "--start-period":
 			h.StartPeriod, err = time.ParseDuration(value)
-		case "--start-interval":
-			h.StartInterval, err = time.ParseDuration(value)
 		case "--retries":
 			h.Retries, err = strconv.Atoi(value)
 		default:
