@@ -191,8 +191,9 @@ schemas: build $(NEEDJARS) ## test the schema registry against Apache Avro, on A
 	AVRO_LIBS=$(CURDIR)/bin/avro $(GO) test -count 1 -run ApacheAvro ./internal/schema
 	$(WITHJARS) $(E2E) -run TestRegistr ./test/e2e/process $(BINARY) -registry-faults 6
 
-# BENCH holds flags of the runner and the names of benchmark groups (default: all). ROUNDS is the number of repetitions.
-bench: build $(NEEDJARS) ## benchmark Moldau and Apache Kafka; writes docs/performance.md (Linux, Java 17, Maven; 30 minutes)
+# BENCH holds flags of the runner and the names of benchmark groups (default: those of the performance page).
+# ROUNDS is the number of repetitions.
+bench: build $(NEEDJARS) ## benchmark Moldau and Apache Kafka; writes docs/performance.md (Linux, Java 17, Maven; 50 minutes)
 	$(WITHJARS) $(GO) run ./test/perf $(if $(ROUNDS),-rounds $(ROUNDS)) $(BENCH)
 
 crash: build $(NEEDJARS) ## inject ROUNDS kills and power failures under load; writes docs/internals/reliability/crash.md (needs Java 17 and Maven)

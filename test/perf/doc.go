@@ -1,6 +1,6 @@
 // Command perf benchmarks Moldau and Apache Kafka in the same run. It writes the measurements of every round to
-// test/perf/results, and a table of targets, medians and ranges to docs/performance.md. The table includes missed
-// targets.
+// test/perf/results. From those files it generates docs/performance.md with its charts, the summary in README.md, and
+// docs/internals/performance-targets.md. The text of the pages is in the directory templates.
 //
 // Both brokers run as separate processes with the same server.properties (Kafka's defaults), data directories on the
 // same file system, and the same load generator, `moldau bench`. In the load benchmarks, the broker is pinned to one

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+
+	"moldau.dev/moldau/internal/client/loadgen"
 )
 
 // These constants set the data volumes and the warm-up time of the workloads. The produce benchmarks write a fixed
@@ -21,7 +23,14 @@ const (
 	keepFiles = "file.delete.delay.ms=7200000"
 )
 
-// measureProduce measures the broker's CPU time per GB produced in large batches.
+// recordTransfer stores the brokers' CPU seconds per GB under the given name, and the throughput in MB/s under the name
+// with the suffix "-rate".
+func (s *suite) recordTransfer(name, kind string, round int, r *loadgen.Result) {
+	s.record(measurement{Metric: name, Broker: kind, Round: round, Value: r.Broker.CPUSecondsPerGB})
+	s.record(measurement{Metric: name + "-rate", Broker: kind, Round: round, Value: r.BytesPerSecond() / 1e6})
+}
+
+// measureProduce measures the throughput and the CPU cost of producing large batches.
 func (s *suite) measureProduce(ctx context.Context, b *broker, round int) error {
 	for _, partitions := range []int{8, 64} {
 		name := fmt.Sprintf("produce-%d", partitions)
@@ -30,7 +39,7 @@ func (s *suite) measureProduce(ctx context.Context, b *broker, round int) error 
 		if err != nil {
 			return err
 		}
-		s.record(measurement{Metric: name, Broker: b.kind, Round: round, Value: r.Broker.CPUSecondsPerGB})
+		s.recordTransfer(name, b.kind, round, r)
 	}
 	return nil
 }
@@ -44,7 +53,7 @@ func (s *suite) fetchArgs(consumers int) []string {
 	}
 }
 
-// measureFetch measures the broker's CPU time per GB fetched from the page cache.
+// measureFetch measures the throughput and the CPU cost of fetching from the page cache.
 func (s *suite) measureFetch(ctx context.Context, b *broker, round int) error {
 	for _, consumers := range []int{1, 8, 100} {
 		name := fmt.Sprintf("fetch-%d", consumers)
@@ -53,12 +62,12 @@ func (s *suite) measureFetch(ctx context.Context, b *broker, round int) error {
 		if err != nil {
 			return err
 		}
-		s.record(measurement{Metric: name, Broker: b.kind, Round: round, Value: r.Broker.CPUSecondsPerGB})
+		s.recordTransfer(name, b.kind, round, r)
 	}
 	return nil
 }
 
-// measureRequests measures the broker's CPU cost of Produce requests that contain a single record.
+// measureRequests measures the rate and the CPU cost of Produce requests that contain a single record.
 func (s *suite) measureRequests(ctx context.Context, b *broker, round int) error {
 	for _, connections := range []int{1, 100, 1000} {
 		name := fmt.Sprintf("requests-%d", connections)
@@ -73,6 +82,7 @@ func (s *suite) measureRequests(ctx context.Context, b *broker, round int) error
 			Round:  round,
 			Value:  float64(r.Requests) / r.Broker.CPUSeconds,
 		})
+		s.record(measurement{Metric: name + "-rate", Broker: b.kind, Round: round, Value: r.RequestsPerSecond()})
 		if connections == 1 {
 			s.record(measurement{Metric: name + "-p50", Broker: b.kind, Round: round, Value: r.Latency.P50 * 1e3})
 		}
@@ -101,6 +111,7 @@ func (s *suite) measureEndToEnd(ctx context.Context, b *broker, round int) error
 		if err != nil {
 			return err
 		}
+		s.record(measurement{Metric: name + "-p50", Broker: b.kind, Round: round, Value: r.Latency.P50})
 		s.record(measurement{Metric: name + "-p99", Broker: b.kind, Round: round, Value: r.Latency.P99})
 		s.record(measurement{Metric: name + "-p99.9", Broker: b.kind, Round: round, Value: r.Latency.P999})
 	}

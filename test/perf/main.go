@@ -17,17 +17,17 @@ import (
 
 // options holds the command-line flags and arguments.
 type options struct {
-	groups                  []string
-	rounds, kafkaSlowRounds int
-	members                 int
-	compactionKeys          int
-	moldau, dir             string
-	results, page           string
-	warmup                  string
-	duration                time.Duration
-	brokerCore, loadCore    int
-	onlyTable, writePage    bool
-	skipKafka               bool
+	groups                     []string
+	rounds, kafkaSlowRounds    int
+	members                    int
+	compactionKeys             int
+	moldau, dir                string
+	results                    string
+	warmup                     string
+	duration                   time.Duration
+	brokerCore, loadCore       int
+	all, onlyPages, writePages bool
+	skipKafka                  bool
 }
 
 func main() {
@@ -48,8 +48,8 @@ func run(ctx context.Context, args []string) error {
 		}
 		return err
 	}
-	if o.onlyTable {
-		return writePage(o.page, o.results)
+	if o.onlyPages {
+		return writePages(".", o.results)
 	}
 	if runtime.GOOS != "linux" {
 		return errors.New("the benchmarks require Linux to pin processes to CPUs and to read CPU times from /proc")
@@ -81,11 +81,12 @@ func parse(args []string) (options, error) {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.Usage = func() {
 		_, _ = fmt.Fprintf(flags.Output(),
-			"usage: bench [flags] [group ...]\n\nBenchmark groups: %s. By default, all groups run.\n\n",
-			strings.Join(groupNames(), ", "))
+			"usage: bench [flags] [group ...]\n\nBenchmark groups: %s. "+
+				"By default, the groups of the performance page run.\n\n",
+			strings.Join(groupsOf(allRows()), ", "))
 		flags.PrintDefaults()
 	}
-	flags.IntVar(&o.rounds, "rounds", 5, "number of measurements of each benchmark on each broker")
+	flags.IntVar(&o.rounds, "rounds", 3, "number of measurements of each benchmark on each broker")
 	flags.IntVar(&o.kafkaSlowRounds, "kafka-slow-rounds", 1,
 		"number of rounds for Apache Kafka with 10,000 partitions; each takes about five minutes")
 	flags.IntVar(&o.compactionKeys, "compaction-keys", 10_000_000,
@@ -95,27 +96,30 @@ func parse(args []string) (options, error) {
 	flags.StringVar(&o.moldau, "moldau", "bin/moldau", "the Moldau `binary`, which is also the load generator")
 	flags.StringVar(&o.dir, "dir", "bin/bench", "`directory` for the brokers' data")
 	flags.StringVar(&o.results, "results", "test/perf/results", "`directory` for the result files")
-	flags.StringVar(&o.page, "page", "docs/performance.md", "the Markdown `file` to generate")
 	flags.StringVar(&o.warmup, "warmup", "4GB", "amount of data to produce to each broker before the first measurement")
 	flags.DurationVar(&o.duration, "duration", 5*time.Second, "duration of each load that has no fixed volume")
 	flags.IntVar(&o.brokerCore, "broker-core", 0, "the CPU to pin the broker to")
 	flags.IntVar(&o.loadCore, "load-core", 1, "the CPU to pin the load generator to")
-	flags.BoolVar(&o.onlyTable, "table", false,
-		"only regenerate the page from the latest stored results, without measuring")
-	flags.BoolVar(&o.writePage, "write", false,
-		"regenerate the page even if only some groups ran; the other groups keep their latest results")
+	flags.BoolVar(&o.onlyPages, "pages", false,
+		"only regenerate the pages from the stored results, without measuring")
+	flags.BoolVar(&o.writePages, "write", false, "regenerate the pages even if only some groups ran")
+	flags.BoolVar(&o.all, "all", false, "also run the groups that appear only in the table of targets")
 	flags.BoolVar(&o.skipKafka, "skip-kafka", false, "measure only Moldau")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
 	o.groups = flags.Args()
 	for _, g := range o.groups {
-		if !slices.Contains(groupNames(), g) {
-			return o, fmt.Errorf("unknown benchmark group %q: use one of %s", g, strings.Join(groupNames(), ", "))
+		if !slices.Contains(groupsOf(allRows()), g) {
+			return o, fmt.Errorf("unknown benchmark group %q: use one of %s", g, strings.Join(groupsOf(allRows()), ", "))
 		}
 	}
 	if len(o.groups) == 0 {
-		o.groups, o.writePage = groupNames(), true
+		o.writePages = true
+		o.groups = groupsOf(comparisonRows())
+		if o.all {
+			o.groups = groupsOf(allRows())
+		}
 	}
 	if o.rounds < 1 || o.kafkaSlowRounds < 0 {
 		return o, errors.New("-rounds must be at least 1, and -kafka-slow-rounds must not be negative")

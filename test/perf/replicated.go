@@ -48,6 +48,7 @@ func (s *suite) measureReplicatedOf(ctx context.Context, kind string) (err error
 		if err != nil {
 			return err
 		}
+		s.record(measurement{Metric: "replicated-e2e-p50", Broker: kind, Round: round, Value: r.Latency.P50})
 		s.record(measurement{Metric: "replicated-e2e-p99", Broker: kind, Round: round, Value: r.Latency.P99})
 	}
 	produce := []string{"produce", "--warmup", "200ms", "--config", "file.delete.delay.ms=0"}
@@ -59,7 +60,7 @@ func (s *suite) measureReplicatedOf(ctx context.Context, kind string) (err error
 		if err != nil {
 			return err
 		}
-		s.record(measurement{Metric: "replicated-produce", Broker: kind, Round: round, Value: r.Broker.CPUSecondsPerGB})
+		s.recordTransfer("replicated-produce", kind, round, r)
 	}
 	return nil
 }

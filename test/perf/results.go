@@ -70,8 +70,10 @@ func thisMachine(dir string) machine {
 	}
 }
 
-// save writes the results to a file in dir that is named after the start time of the run. It returns the path of the
-// file.
+// FileName returns the name of the run's result file, which is its start time.
+func (r *runResults) FileName() string { return r.Started.UTC().Format("2006-01-02T150405Z") + ".json" }
+
+// save writes the results to a file in dir and returns the path of the file.
 func (r *runResults) save(dir string) (string, error) {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return "", err
@@ -80,7 +82,7 @@ func (r *runResults) save(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	file := filepath.Join(dir, r.Started.UTC().Format("2006-01-02T150405Z")+".json")
+	file := filepath.Join(dir, r.FileName())
 	return file, os.WriteFile(file, append(text, '\n'), 0o644)
 }
 

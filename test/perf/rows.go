@@ -1,6 +1,9 @@
 package main
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // These constants name the benchmark groups that can be selected on the command line.
 const (
@@ -22,17 +25,22 @@ const (
 	groupReplicated   = "replicated"
 	groupFailover     = "failover"
 	groupTLS          = "tls"
+	groupPerfTest     = "perf-test"
 )
 
-// row describes one benchmark in the results table.
+// row describes one benchmark in a table of results.
 type row struct {
 	group string
 	// metric is the name of the row's measurements in the result files.
 	metric string
 	title  string
 	unit   string
+	// target is zero in the rows of the performance page.
 	target target
 }
+
+// higherIsBetter reports whether the row measures a benefit, such as throughput, and not a cost.
+func (r row) higherIsBetter() bool { return strings.HasSuffix(r.unit, "/s") || r.target.atLeast > 0 }
 
 // target is the performance goal of one row of the results table. Exactly one of speedup, atMost and atLeast is
 // nonzero.
@@ -43,12 +51,10 @@ type target struct {
 	atMost float64
 	// atLeast is the smallest acceptable value.
 	atLeast float64
-	// higherIsBetter is true if higher values are better.
-	higherIsBetter bool
 }
 
-// rows lists the benchmarks in the order in which the results table shows them.
-var rows = []row{
+// targetRows lists the benchmarks that have a target, in the order of the table of targets.
+var targetRows = []row{
 	{
 		groupProduce, "produce-8", "Produce, 8 partitions (1 KiB records, 64 KiB batches, acks=all): broker CPU per GB",
 		"s/GB",
@@ -64,21 +70,21 @@ var rows = []row{
 	{
 		groupRequests, "requests-1", "Single-record produce (100 B, acks=all), 1 connection: requests per CPU-second",
 		"1/s",
-		target{speedup: 3, higherIsBetter: true},
+		target{speedup: 3},
 	},
 	{
 		groupRequests, "requests-100", "Single-record produce, 100 connections: requests per CPU-second", "1/s",
-		target{speedup: 3, higherIsBetter: true},
+		target{speedup: 3},
 	},
 	{
 		groupRequests, "requests-1000", "Single-record produce, 1,000 connections: requests per CPU-second", "1/s",
-		target{speedup: 3, higherIsBetter: true},
+		target{speedup: 3},
 	},
 	{groupRequests, "requests-1-p50", "Single-record produce, 1 connection: p50 latency", "µs", target{speedup: 2}},
 	{
 		groupFlush, "flush", "Produce with flush.messages=1 (100 B, 64 connections, 8 partitions): requests per second",
 		"1/s",
-		target{speedup: 8, higherIsBetter: true},
+		target{speedup: 8},
 	},
 	{groupEndToEnd, "e2e-10000-p99", "End-to-end latency at 10,000 records/s (1 KiB): p99", "ms", target{speedup: 5}},
 	{groupEndToEnd, "e2e-10000-p99.9", "End-to-end latency at 10,000 records/s: p99.9", "ms", target{speedup: 10}},
@@ -88,16 +94,16 @@ var rows = []row{
 		groupTransactions, "exactly-once",
 		"Transactions of 100 ms (1 KiB records, 64 KiB batches, 8 partitions): throughput relative to no transactions",
 		"%",
-		target{atLeast: 90, higherIsBetter: true},
+		target{atLeast: 90},
 	},
 	{
 		groupTransactions, "transactions", "Single-record transactions (100 B, 64 producers): commits per second",
 		"1/s",
-		target{speedup: 3, higherIsBetter: true},
+		target{speedup: 3},
 	},
 	{
 		groupTransactions, "transactions-cpu", "Single-record transactions: commits per CPU-second", "1/s",
-		target{speedup: 3, higherIsBetter: true},
+		target{speedup: 3},
 	},
 	{
 		groupTLS, "tls-produce", "Produce over TLS 1.3 (AES-256-GCM, 8 partitions): broker CPU per GB", "s/GB",
@@ -164,11 +170,11 @@ var rows = []row{
 	{
 		groupConsuming, "share-1024",
 		"Share group, 1 KiB records (8 consumers, 8 partitions, 500 records per fetch): records accepted", "1/s",
-		target{speedup: 2, higherIsBetter: true},
+		target{speedup: 2},
 	},
 	{
 		groupConsuming, "share-100", "Share group, 100 B records: records accepted", "1/s",
-		target{speedup: 2, higherIsBetter: true},
+		target{speedup: 2},
 	},
 	{
 		groupConsuming, "groups-idle", "1,000 idle groups of 5 members, half classic and half KIP-848: broker CPU",
@@ -181,10 +187,7 @@ var rows = []row{
 		target{atMost: 300},
 	},
 	{
-		groupRegistry, "registry-reads", "Schema registry, 10,000 schemas: reads by ID per CPU-second", "1/s", target{
-			atLeast:        20_000,
-			higherIsBetter: true,
-		},
+		groupRegistry, "registry-reads", "Schema registry, 10,000 schemas: reads by ID per CPU-second", "1/s", target{atLeast: 20_000},
 	},
 	{
 		groupRegistry, "registry-produce",
@@ -243,8 +246,8 @@ var rows = []row{
 	},
 }
 
-// groupNames returns the names of all benchmark groups.
-func groupNames() []string {
+// groupsOf returns the names of the benchmark groups that measure the rows.
+func groupsOf(rows []row) []string {
 	var names []string
 	for _, r := range rows {
 		if !slices.Contains(names, r.group) {
@@ -253,3 +256,6 @@ func groupNames() []string {
 	}
 	return names
 }
+
+// allRows returns the rows of the performance page, followed by those of the table of targets.
+func allRows() []row { return slices.Concat(comparisonRows(), targetRows) }

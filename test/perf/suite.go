@@ -67,6 +67,7 @@ func (s *suite) run(ctx context.Context) error {
 		{groupRequests, s.measureRequests},
 		{groupFlush, s.measureFlush},
 		{groupEndToEnd, s.measureEndToEnd},
+		{groupPerfTest, s.measurePerfTest},
 		{groupTransactions, s.measureTransactions},
 	}, func(g group) bool { return !s.isSelected(g.name) })
 	var failed error
@@ -218,6 +219,9 @@ func (s *suite) warm(ctx context.Context, b *broker) error {
 			return err
 		}
 	}
+	if s.isSelected(groupPerfTest) {
+		return s.warmPerfTest(ctx, b)
+	}
 	return nil
 }
 
@@ -322,8 +326,7 @@ func (s *suite) logf(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "%5.0fs  %s\n", time.Since(s.results.Started).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// save writes the result file and prints the results table. It also regenerates docs/performance.md if all benchmark
-// groups ran or -write is set.
+// save writes the result file, prints the results, and regenerates the pages unless the run is only a trial.
 func (s *suite) save() error {
 	s.results.Seconds = time.Since(s.results.Started).Seconds()
 	file, err := s.results.save(s.options.results)
@@ -331,9 +334,11 @@ func (s *suite) save() error {
 		return err
 	}
 	fmt.Fprintln(os.Stderr, "results:", filepath.ToSlash(file))
-	fmt.Print(formatTable(onlyMeasured(outcomes([]*runResults{s.results}))))
-	if !s.options.writePage {
+	run := []*runResults{s.results}
+	fmt.Println(formatComparison(onlyMeasured(outcomes(comparisonRows(), run))))
+	fmt.Print(formatTargets(onlyMeasured(outcomes(targetRows, run))))
+	if !s.options.writePages {
 		return nil
 	}
-	return writePage(s.options.page, s.options.results)
+	return writePages(".", s.options.results)
 }

@@ -2,8 +2,7 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -47,7 +46,7 @@ func TestResultRowShowsSpeedupAndWhetherTargetIsMet(t *testing.T) {
 		{"bound, zero value", "idle-cpu", []float64{0}, []float64{5}, "–", "met"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			all := onlyMeasured(outcomes([]*runResults{
+			all := onlyMeasured(outcomes(targetRows, []*runResults{
 				newResults("2026-01-01T00:00:00Z", test.metric, test.ours, test.theirs),
 			}))
 			if len(all) != 1 || all[0].formatRatio() != test.ratio || all[0].status() != test.status {
@@ -60,64 +59,46 @@ func TestResultRowShowsSpeedupAndWhetherTargetIsMet(t *testing.T) {
 func TestTableShowsTimedOutMeasurementAsLowerBound(t *testing.T) {
 	r := newResults("2026-01-01T00:00:00Z", "partitions-killed", []float64{3}, []float64{300})
 	r.Measurements[1].AtLeast = true
-	text := formatTable(outcomes([]*runResults{r}))
+	text := formatTargets(outcomes(targetRows, []*runResults{r}))
 	if !strings.Contains(text, "| 3 (once) | more than 300 (once) | 1 : 100 | met |") {
 		t.Error(text)
 	}
 }
 
-func TestPerformanceDocUsesLatestResultOfEachBenchmark(t *testing.T) {
-	dir := t.TempDir()
-	results := filepath.Join(dir, "bench", "results")
-	page := filepath.Join(dir, "docs", "performance.md")
-	if err := writePage(page, results); err != nil {
-		t.Fatal(err)
-	}
-	if text, err := os.ReadFile(page); err != nil || strings.Count(string(text), "**not measured**") != len(rows) {
-		t.Errorf("%s, %v", text, err)
-	}
-	for _, r := range []*runResults{
-		newResults("2026-01-03T00:00:00Z", "flush", []float64{900}, []float64{100}),
+func TestTargetsUseNewestResultOfEachBenchmark(t *testing.T) {
+	p := &pages{runs: []*runResults{
 		newResults("2026-01-01T00:00:00Z", "flush", []float64{200}, []float64{100}),
 		newResults("2026-01-02T00:00:00Z", "start", []float64{50, 40, 60}, []float64{3000}),
-	} {
-		if _, err := r.save(results); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := os.WriteFile(filepath.Join(results, "other.json"), []byte(`{"schema": "else"}`), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := writePage(page, results); err != nil {
-		t.Fatal(err)
-	}
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
+		newResults("2026-01-03T00:00:00Z", "flush", []float64{900}, []float64{100}),
+	}}
 	for _, want := range []string{
-		"900 (once) | 100 (once) | 9 : 1 | met", "50 (40 … 60, 3×) | 3,000 (once) | 1 : 60 | met", "**not measured**",
-		fmt.Sprintf("2 of %d targets are met", len(rows)),
-		"[2026-01-03T000000Z](../test/perf/results/2026-01-03T000000Z.json) | flush |",
-		"[2026-01-02T000000Z](../test/perf/results/2026-01-02T000000Z.json) | start |",
+		"900 (once) | 100 (once) | 9 : 1 | met", "50 (40–60) | 3,000 (once) | 1 : 60 | met", "**not measured**",
+		fmt.Sprintf("2 of %d targets are met", len(targetRows)),
 	} {
-		if !strings.Contains(string(text), want) {
-			t.Errorf("the page does not contain %q:\n%s", want, text)
+		if !strings.Contains(p.Targets(), want) {
+			t.Errorf("the table does not contain %q:\n%s", want, p.Targets())
 		}
 	}
-	if strings.Contains(string(text), "2026-01-01") {
-		t.Error("the page lists a run from which it takes no result")
+	var used []string
+	for _, run := range p.TargetRuns() {
+		used = append(used, run.FileName()+" "+run.Groups)
+	}
+	if want := []string{"2026-01-02T000000Z.json start", "2026-01-03T000000Z.json flush"}; !slices.Equal(used, want) {
+		t.Errorf("got the runs %q, want %q", used, want)
 	}
 }
 
 func TestParseAcceptsOnlyKnownBenchmarkGroupsAndFlags(t *testing.T) {
-	for _, name := range groupNames() {
-		if o, err := parse([]string{"-rounds", "1", name}); err != nil || len(o.groups) != 1 || o.writePage {
+	for _, name := range groupsOf(allRows()) {
+		if o, err := parse([]string{"-rounds", "1", name}); err != nil || len(o.groups) != 1 || o.writePages {
 			t.Errorf("%s: %+v, %v", name, o, err)
 		}
 	}
-	if o, err := parse(nil); err != nil || len(o.groups) != len(groupNames()) || !o.writePage {
-		t.Errorf("all: %+v, %v", o, err)
+	if o, err := parse(nil); err != nil || len(o.groups) != len(groupsOf(comparisonRows())) || !o.writePages {
+		t.Errorf("no arguments: %+v, %v", o, err)
+	}
+	if o, err := parse([]string{"-all"}); err != nil || !slices.Contains(o.groups, groupCompaction) {
+		t.Errorf("-all: %+v, %v", o, err)
 	}
 	for _, args := range [][]string{{"nothing"}, {"-rounds", "0"}, {"-unknown"}} {
 		if _, err := parse(args); err == nil {

@@ -36,7 +36,7 @@ func (s *suite) measureTLS(ctx context.Context) (err error) {
 				return err
 			}
 			if round >= 0 {
-				s.record(measurement{Metric: name, Broker: b.kind, Round: round, Value: r.Broker.CPUSecondsPerGB})
+				s.recordTransfer(name, b.kind, round, r)
 			}
 		}
 		return nil

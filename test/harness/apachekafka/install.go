@@ -28,6 +28,8 @@ const (
 	QuorumCommand        = "org.apache.kafka.tools.MetadataQuorumCommand"
 	ReassignCommand      = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
 	MetadataShell        = "org.apache.kafka.shell.MetadataShell"
+	ProducerPerformance  = "org.apache.kafka.tools.ProducerPerformance"
+	ConsumerPerformance  = "org.apache.kafka.tools.ConsumerPerformance"
 	StorageTool          = "kafka.tools.StorageTool"
 	brokerClass          = "kafka.Kafka"
 	toolsPackage         = "org.apache.kafka.tools."
@@ -82,10 +84,19 @@ func (i *Install) Version() string {
 // commonFlags reduce the memory use and startup time of a JVM, which suits short tests.
 var commonFlags = []string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto", "-Djava.awt.headless=true"}
 
+// runClassFlags are the JVM flags that all of Apache Kafka's scripts share.
+var runClassFlags = []string{
+	"-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
+	"-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15", "-Djava.awt.headless=true",
+}
+
 // StartScriptFlags are the JVM flags that Apache Kafka's start script uses. They are meant for benchmarks.
-var StartScriptFlags = []string{
-	"-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
-	"-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true",
+var StartScriptFlags = append([]string{"-Xmx1G", "-Xms1G"}, runClassFlags...)
+
+// PerfTest returns a command that runs ProducerPerformance or ConsumerPerformance with the JVM flags of its script.
+// The caller must start the command.
+func (i *Install) PerfTest(ctx context.Context, class string, args ...string) *exec.Cmd {
+	return i.jvm(ctx, i.tools, "", append([]string{"-Xmx512M"}, runClassFlags...), class, args...)
 }
 
 // command returns the command that runs a main class.

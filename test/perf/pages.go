@@ -1,0 +1,158 @@
+package main
+
+import (
+	"embed"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"text/template"
+)
+
+//go:embed templates
+var templates embed.FS
+
+// readmeSummary matches the generated part of README.md, and captures the comments around it.
+var readmeSummary = regexp.MustCompile(`(?s)(<!-- make bench: begin -->\n).*(<!-- make bench: end -->)`)
+
+// writePages generates the pages and charts below the repository's root from the result files in the directory results.
+func writePages(root, results string) error {
+	files, err := renderPages(root, results)
+	if err != nil {
+		return err
+	}
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(root, name), []byte(text), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// renderPages returns the text of each generated file by its path relative to root.
+func renderPages(root, results string) (map[string]string, error) {
+	runs, err := readResults(results)
+	if err != nil {
+		return nil, err
+	}
+	p := &pages{Run: newestCompleteRun(runs), runs: runs, files: map[string]string{}}
+	if p.Run == nil {
+		return nil, errors.New("no stored run has all benchmarks of the performance page: run `make bench`")
+	}
+	parsed, err := template.ParseFS(templates, "templates/*")
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range []string{"README.md", "docs/performance.md", "docs/internals/performance-targets.md"} {
+		var b strings.Builder
+		if err := parsed.ExecuteTemplate(&b, filepath.Base(name)+".tmpl", p); err != nil {
+			return nil, err
+		}
+		p.files[name] = b.String()
+	}
+	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
+	if err != nil {
+		return nil, err
+	}
+	at := readmeSummary.FindSubmatchIndex(readme)
+	if at == nil {
+		return nil, fmt.Errorf("README.md has no part that matches %s", readmeSummary)
+	}
+	p.files["README.md"] = string(readme[:at[3]]) + p.files["README.md"] + string(readme[at[4]:])
+	return p.files, nil
+}
+
+// pages is the data of the templates, which use its exported fields and methods.
+type pages struct {
+	// Run is the newest complete run. All numbers of the performance page and the README come from it.
+	Run  *runResults
+	runs []*runResults
+	// files collects the generated files by path.
+	files map[string]string
+}
+
+// compare returns the results of the rows in the complete run.
+func (p *pages) compare(rows []row) []outcome { return outcomes(rows, []*runResults{p.Run}) }
+
+// section returns the results of the named section.
+func (p *pages) section(name string) ([]outcome, error) {
+	for _, section := range sections {
+		if section.name == name {
+			return p.compare(section.rows), nil
+		}
+	}
+	return nil, fmt.Errorf("unknown section %q", name)
+}
+
+// Table returns the table of the named section.
+func (p *pages) Table(name string) (string, error) {
+	all, err := p.section(name)
+	return formatComparison(all), err
+}
+
+// Chart draws the chart of the named section and returns its path relative to the performance page.
+func (p *pages) Chart(name string) (string, error) {
+	all, err := p.section(name)
+	if err != nil {
+		return "", err
+	}
+	file := "images/performance-" + name + ".svg"
+	p.files["docs/"+file] = chart(all)
+	return file, nil
+}
+
+// Cells returns three table cells for a metric: Moldau's median, Apache Kafka's median, and the difference.
+func (p *pages) Cells(metric string) (string, error) {
+	for _, o := range p.compare(comparisonRows()) {
+		if o.row.metric == metric {
+			return fmt.Sprintf("**%s** | %s | %s", o.withUnit(o.ours.Median), o.withUnit(o.theirs.Median),
+				o.difference()), nil
+		}
+	}
+	return "", fmt.Errorf("unknown metric %q", metric)
+}
+
+// NotFaster returns a table of all benchmarks in which Moldau is not clearly better.
+func (p *pages) NotFaster() string {
+	return formatComparison(slices.DeleteFunc(p.compare(comparisonRows()), outcome.moldauWins))
+}
+
+// Targets returns the table of targets, with the newest result of each benchmark, and the number of targets met.
+func (p *pages) Targets() string {
+	all := outcomes(targetRows, p.runs)
+	met := 0
+	for _, o := range all {
+		if ok, known := o.met(); known && ok {
+			met++
+		}
+	}
+	return fmt.Sprintf("%d of %d targets are met.\n\n%s", met, len(all), formatTargets(all))
+}
+
+// targetRun is a run that the table of targets uses.
+type targetRun struct {
+	*runResults
+	// Groups names the benchmark groups whose results come from the run, separated by commas.
+	Groups string
+}
+
+// TargetRuns returns the runs that the table of targets uses, oldest first.
+func (p *pages) TargetRuns() []targetRun {
+	var used []targetRun
+	all := outcomes(targetRows, p.runs)
+	for _, run := range p.runs {
+		var rows []row
+		for _, o := range all {
+			if o.run == run {
+				rows = append(rows, o.row)
+			}
+		}
+		if len(rows) > 0 {
+			used = append(used, targetRun{run, strings.Join(groupsOf(rows), ", ")})
+		}
+	}
+	return used
+}
