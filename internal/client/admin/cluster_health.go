@@ -97,7 +97,8 @@ func (h *ClusterHealth) Err() error {
 	if h.Healthy {
 		return nil
 	}
-	hint := "'moldau cluster status' and 'moldau topics list --unhealthy' show more"
+	hint := "start the nodes that are down, and check the logs of the others; " +
+		"'moldau topics list --unhealthy' lists the affected topics"
 	if h.leaderless {
 		hint = noControllerHint
 	} else if awaited := h.awaitedBrokers(); len(awaited) > 0 {

@@ -90,6 +90,7 @@ func prepareSandbox(t *testing.T, p page) {
 		t.Setenv(name, value)
 	}
 	t.Setenv("GOPROXY", "off")
+	t.Setenv("GOSUMDB", "off") // The sandbox has no network. The modules in the cache were verified when downloaded.
 	t.Setenv("PATH", path)
 	t.Setenv("HOME", homeDir)
 	t.Setenv("TERM", "xterm")
