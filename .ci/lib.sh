@@ -27,3 +27,8 @@ need_dist_tools() {
   need ip iproute2 && need mmdebstrap mmdebstrap && need systemd-nspawn systemd-container &&
     need podman-compose podman podman-compose crun netavark aardvark-dns iptables catatonit
 }
+
+# need_python installs Python 3 with its module for virtual environments.
+need_python() {
+  python3 -c 'import ensurepip' 2>/dev/null || provide "Python's venv module" python3-venv
+}
