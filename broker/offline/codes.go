@@ -247,5 +247,6 @@ var (
 
 // codeFormat describes a checkpoint or other small file that Dump cannot parse.
 var codeFormat = &Code{
-	"file-format", Error, causeRecovery, "Restore the file, or remove it if the node can rebuild it. See docs/internals/formats.",
+	"file-format", Error, causeRecovery,
+	"Restore the file, or remove it if the node can rebuild it. See docs/internals/formats.",
 }

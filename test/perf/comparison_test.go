@@ -14,7 +14,10 @@ func TestDifferenceIsReportedOnlyBeyondNoise(t *testing.T) {
 		{"lower rate", "flush", []float64{100}, []float64{150}, "1.5× lower (worse)", false},
 		{"higher cost", "start", []float64{200}, []float64{100}, "2.0× higher (worse)", false},
 		{"close medians", "flush", []float64{115}, []float64{100}, "no clear difference", false},
-		{"overlapping ranges", "flush", []float64{105, 200, 210}, []float64{90, 100, 110}, "no clear difference", false},
+		{
+			"overlapping ranges", "flush", []float64{105, 200, 210}, []float64{90, 100, 110},
+			"no clear difference", false,
+		},
 		{"zero cost", "cluster-idle-cpu", []float64{0}, []float64{5}, "lower", true},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -111,7 +111,8 @@ func parse(args []string) (options, error) {
 	o.groups = flags.Args()
 	for _, g := range o.groups {
 		if !slices.Contains(groupsOf(allRows()), g) {
-			return o, fmt.Errorf("unknown benchmark group %q: use one of %s", g, strings.Join(groupsOf(allRows()), ", "))
+			return o, fmt.Errorf("unknown benchmark group %q: use one of %s",
+				g, strings.Join(groupsOf(allRows()), ", "))
 		}
 	}
 	if len(o.groups) == 0 {

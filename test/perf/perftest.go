@@ -26,8 +26,8 @@ const (
 // captures the records per second and the 99th percentile of the latency in milliseconds.
 var producerSummary = regexp.MustCompile(`steady state records sent, ([\d.]+) records/sec .* (\d+) ms 99th`)
 
-// consumerSummary matches the result line of kafka-consumer-perf-test.sh. It captures the number of records and the last
-// column, which is the records per second without the time that joining the group took.
+// consumerSummary matches the result line of kafka-consumer-perf-test.sh. It captures the number of records and the
+// last column, which is the records per second without the time that joining the group took.
 var consumerSummary = regexp.MustCompile(`(?m)^[^,]+, [^,]+, [\d.]+, [\d.]+, (\d+), .*, ([\d.]+)$`)
 
 // warmPerfTest lets the broker's JVM compile the paths that only the Java clients use.

@@ -12,7 +12,8 @@ func TestPerfTestSummariesAreParsed(t *testing.T) {
 	}
 	const consumer = "start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, " +
 		"rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec\n" +
-		"2026-01-01 00:00:00:000, 2026-01-01 00:00:05:000, 0.9766, 0.1953, 1000, 200.0000, 3000, 2000, 0.4883, 500.0000\n"
+		"2026-01-01 00:00:00:000, 2026-01-01 00:00:05:000, 0.9766, 0.1953, 1000, 200.0000, 3000, 2000, 0.4883, " +
+		"500.0000\n"
 	if records, rate, err := parseSummary(consumerSummary, consumer); records != 1000 || rate != 500 || err != nil {
 		t.Errorf("consumer: got %v, %v, %v", records, rate, err)
 	}

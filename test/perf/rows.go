@@ -187,7 +187,8 @@ var targetRows = []row{
 		target{atMost: 300},
 	},
 	{
-		groupRegistry, "registry-reads", "Schema registry, 10,000 schemas: reads by ID per CPU-second", "1/s", target{atLeast: 20_000},
+		groupRegistry, "registry-reads", "Schema registry, 10,000 schemas: reads by ID per CPU-second", "1/s",
+		target{atLeast: 20_000},
 	},
 	{
 		groupRegistry, "registry-produce",
