@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"io"
 	"log/slog"
+	"math"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -64,4 +66,35 @@ func durationsWithUnits(_ []string, a slog.Attr) slog.Attr {
 		a.Value = slog.StringValue(a.Value.Duration().String())
 	}
 	return a
+}
+
+// logRecorder keeps log lines of the level info and above in memory until it is stopped. The zero value is recording.
+type logRecorder struct {
+	level slog.LevelVar
+
+	mu   sync.Mutex // mu guards text.
+	text []byte
+}
+
+// handler returns a handler that writes to r in the text format.
+func (r *logRecorder) handler() slog.Handler {
+	return slog.NewTextHandler(r, &slog.HandlerOptions{Level: &r.level})
+}
+
+// Write implements io.Writer.
+func (r *logRecorder) Write(line []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.text = append(r.text, line...)
+	return len(line), nil
+}
+
+// stop ends the recording, and removes and returns its lines.
+func (r *logRecorder) stop() []byte {
+	r.level.Set(math.MaxInt32)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	text := r.text
+	r.text = nil
+	return text
 }

@@ -62,7 +62,7 @@ and SIGHUP stop it cleanly.`,
 			}
 			hooks := nodehooks.Hooks{Services: services()}
 			if env.OutIsTerminal() && env.ErrIsTerminal() && !log.isSet(cmd, os.Getenv) {
-				hooks.OnReady = replaceLogWithSummary(env, level)
+				logger, hooks.OnReady = replaceLogWithSummary(env, logger, level)
 			}
 			cfg := broker.Config{
 				Overrides: overrides,
@@ -97,22 +97,28 @@ and SIGHUP stop it cleanly.`,
 	return cmd
 }
 
-// replaceLogWithSummary hides the log below the level warn, and returns a function that prints the summary when the
-// node is ready. A slow start shows its log until then, because the log explains what the node is waiting for.
-func replaceLogWithSummary(env *cmdline.Env, level *slog.LevelVar) (onReady func(nodehooks.Probe)) {
+// replaceLogWithSummary hides the log below the level warn. It returns the logger for the node, and a function that
+// prints the summary when the node is ready. A slow start shows its log from the first line, because a node may say
+// only once what it is waiting for.
+func replaceLogWithSummary(
+	env *cmdline.Env, logger *slog.Logger, level *slog.LevelVar,
+) (_ *slog.Logger, onReady func(nodehooks.Probe)) {
 	began := time.Now()
 	level.Set(slog.LevelWarn)
+	early := new(logRecorder)
 	shown := make(chan struct{})
 	slow := time.AfterFunc(slowStart, func() {
 		defer close(shown)
-		env.Notef("The node is still starting. Its log follows until it is ready.")
+		env.Notef("The node is still starting. Its complete log follows until it is ready.")
 		level.Set(slog.LevelInfo)
+		_, _ = env.Err.Write(early.stop()) // The logger also ignores write errors.
 	})
-	return func(node nodehooks.Probe) {
+	return slog.New(slog.NewMultiHandler(logger.Handler(), early.handler())), func(node nodehooks.Probe) {
 		if !slow.Stop() {
 			<-shown
 			level.Set(slog.LevelWarn)
 		}
+		early.stop()
 		summary := startSummary{env: env, program: programName(os.Args[0]), node: node, took: time.Since(began)}
 		_ = summary.print() // A terminal that cannot be written to is no reason to stop the node.
 	}

@@ -1,11 +1,15 @@
 package cli
 
 import (
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/nodehooks"
@@ -98,4 +102,22 @@ func TestProgramNameIsShortOnlyIfPathLeadsToTheSameFile(t *testing.T) {
 			t.Errorf("programName(%q) = %q, want %q", arg0, got, want)
 		}
 	}
+}
+
+func TestSlowStartShowsTheLogFromItsFirstLine(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		level := new(slog.LevelVar)
+		terminal := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: level}))
+		logger, _ := replaceLogWithSummary(cmdline.NewEnv(nil, &out, &out), terminal, level)
+		logger.Info("Early line")
+		time.Sleep(slowStart)
+		synctest.Wait()
+		logger.Info("Late line")
+		for _, text := range []string{"still starting", "Early line", "Late line"} {
+			if strings.Count(out.String(), text) != 1 {
+				t.Errorf("the terminal does not show %q once:\n%s", text, &out)
+			}
+		}
+	})
 }
