@@ -111,7 +111,7 @@ func (r *Recorder) sampleLag(ctx context.Context) {
 		if err != nil {
 			return // The coordinator is busy, so the history has a gap.
 		}
-		r.selected = selectGroups(snapshot.Groups)
+		r.selected = selectGroups(snapshot.Groups, r.selected)
 		r.nextSelection = now.Add(time.Duration(len(snapshot.Groups)/listedPerSample) * historytag.Interval)
 	}
 	var lags map[string]Lag
@@ -134,10 +134,17 @@ func (r *Recorder) sampleLag(ctx context.Context) {
 	maps.DeleteFunc(r.groups, func(id string, _ *groupHistory) bool { return !slices.Contains(r.selected, id) })
 }
 
-// selectGroups returns the IDs of the groups whose lag is recorded. Groups with members have priority. Apart from that
-// the order of all is kept, so that the selection is stable.
-func selectGroups(all []group.Info) (ids []string) {
-	slices.SortStableFunc(all, func(a, b group.Info) int { return cmp.Compare(min(b.Members, 1), min(a.Members, 1)) })
+// selectGroups returns the IDs of the groups whose lag is recorded, most important first. Groups with members have
+// priority. Apart from that the order of the previous selection is kept, so that a group whose consumers have just
+// stopped does not lose its history to groups that have long been idle.
+func selectGroups(all []group.Info, previous []string) (ids []string) {
+	rank := make(map[string]int, len(previous))
+	for i, id := range previous {
+		rank[id] = len(previous) - i
+	}
+	slices.SortStableFunc(all, func(a, b group.Info) int {
+		return cmp.Or(cmp.Compare(min(b.Members, 1), min(a.Members, 1)), cmp.Compare(rank[b.ID], rank[a.ID]))
+	})
 	offsets := 0
 	for _, g := range all {
 		if g.Offsets > 0 && offsets+g.Offsets <= maxOffsets && len(ids) < maxGroups {

@@ -128,3 +128,19 @@ func TestDenialPausesTheSamplingOfLag(t *testing.T) {
 		}
 	})
 }
+
+func TestGroupKeepsItsHistoryWhenItsConsumersStop(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var groups []group.Info
+		for i := range maxGroups {
+			groups = append(groups, group.Info{ID: fmt.Sprint("console-consumer-", i), Offsets: 1})
+		}
+		b := start(t, append(groups, group.Info{ID: "orders", Members: 1, Offsets: 1})...)
+		b.advance(historytag.Interval)
+		b.groups[maxGroups].Members = 0
+		b.advance(2 * historytag.Interval)
+		if lag, _ := b.Lag("orders"); len(lag) != 3 {
+			t.Errorf("%d samples, want 3", len(lag))
+		}
+	})
+}
