@@ -23,8 +23,8 @@ type broker struct {
 	mu                 sync.Mutex // mu guards the fields below. The test holds it except in advance.
 	groups             []group.Info
 	topics             []string
-	lagErr             error
-	listings, lagCalls int
+	denied             string // denied is a group whose topics the broker may not describe.
+	listings, denials int
 }
 
 func start(t *testing.T, groups ...group.Info) *broker {
@@ -42,12 +42,16 @@ func start(t *testing.T, groups ...group.Info) *broker {
 		Lags: func(_ context.Context, ids []string) (map[string]Lag, error) {
 			b.mu.Lock()
 			defer b.mu.Unlock()
-			b.lagCalls++
 			lags := map[string]Lag{}
 			for _, id := range ids {
 				lags[id] = Lag{Records: records(), Topics: b.topics}
 			}
-			return lags, b.lagErr
+			if slices.Contains(ids, b.denied) {
+				b.denials++
+				delete(lags, b.denied)
+				return lags, kerr.TopicAuthorizationFailed
+			}
+			return lags, nil
 		},
 	})
 	b.mu.Lock()
@@ -118,13 +122,16 @@ func TestSamplesIncludeOnlyTheReportedTopics(t *testing.T) {
 	})
 }
 
-func TestDenialPausesTheSamplingOfLag(t *testing.T) {
+func TestDenialPausesOnlyTheAffectedGroup(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		b := start(t, group.Info{ID: "billing", Offsets: 1})
-		b.lagErr = kerr.TopicAuthorizationFailed
+		b := start(t, group.Info{ID: "billing", Offsets: 1}, group.Info{ID: "payroll", Offsets: 1})
+		b.denied = "payroll"
 		b.advance(time.Hour)
-		if b.lagCalls != 4 {
-			t.Errorf("%d denied attempts in an hour, want 4", b.lagCalls)
+		if b.denials != 4 {
+			t.Errorf("%d denied attempts in an hour, want 4", b.denials)
+		}
+		if lag, _ := b.Lag("billing"); len(lag) != maxSamples {
+			t.Errorf("the other group has %d samples, want %d", len(lag), maxSamples)
 		}
 	})
 }
