@@ -2,7 +2,7 @@
 # command. See docs/guides/containers.md. Run these commands in the repository root:
 #
 #   docker build -f deploy/docker/Dockerfile -t moldau .
-#   docker run -p 9092:9092 moldau
+#   docker run -p 127.0.0.1:9092:9092 moldau
 #
 # 'make dist' builds the same image without a container engine. The files of the image are defined in
 # tools/dist/image.go. Its settings are defined in the last stage below, which 'make dist' reads.
