@@ -119,8 +119,8 @@ func (r *Recorder) sampleLag(ctx context.Context) {
 		var err error
 		lags, err = r.sources.Lags(ctx, r.selected)
 		if errors.Is(err, kerr.TopicAuthorizationFailed) {
-			// The broker's principal may not describe a topic. Pause the groups that could not be measured, because each
-			// attempt is logged as a denial.
+			// The broker's principal may not describe a topic. Pause the groups that could not be measured, because
+			// each attempt is logged as a denial.
 			r.selected = slices.DeleteFunc(r.selected, func(id string) bool {
 				_, measured := lags[id]
 				return !measured

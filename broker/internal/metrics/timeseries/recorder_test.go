@@ -20,10 +20,10 @@ import (
 type broker struct {
 	*Recorder
 
-	mu                 sync.Mutex // mu guards the fields below. The test holds it except in advance.
-	groups             []group.Info
-	topics             []string
-	denied             string // denied is a group whose topics the broker may not describe.
+	mu                sync.Mutex // mu guards the fields below. The test holds it except in advance.
+	groups            []group.Info
+	topics            []string
+	denied            string // denied is a group whose topics the broker may not describe.
 	listings, denials int
 }
 
