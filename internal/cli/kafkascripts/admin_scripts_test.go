@@ -131,3 +131,13 @@ func TestPartitionAndClusterScripts(t *testing.T) {
 		},
 	})
 }
+
+func TestRemoveControllerRetriesAfterTheLeadershipHasMoved(t *testing.T) {
+	t.Parallel()
+	b := moldautest.Start(t)
+	b.Inject(moldautest.Fault{Error: "NOT_CONTROLLER", Times: 2}, "RemoveRaftVoter")
+	runSteps(t, b.Addr(), []step{{
+		line: "kafka-metadata-quorum $B remove-controller -i 9 -d KZ8S2o4yRJW9xN0pP3oOrg",
+		code: 1, stderr: "VoterNotFoundException",
+	}})
+}

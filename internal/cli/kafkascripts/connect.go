@@ -103,12 +103,21 @@ func (in *invocation) connectToEither(ctx context.Context) (*cluster, error) {
 	if err := in.configure("bootstrap-controller"); err != nil {
 		return nil, err
 	}
-	kafkaClient, err := in.dial(ctx, in.activeControllerClient)
+	timeout, err := in.conn.RequestTimeout()
+	return &cluster{Requestor: activeController{in}, timeoutMs: millis(timeout)}, err
+}
+
+// activeController looks up the active controller for each request, so that a retry reaches the new one after a
+// failover.
+type activeController struct{ in *invocation }
+
+// Request implements kmsg.Requestor.
+func (a activeController) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	kafkaClient, err := a.in.dial(ctx, a.in.activeControllerClient)
 	if err != nil {
 		return nil, err
 	}
-	timeout, err := in.conn.RequestTimeout()
-	return &cluster{Requestor: kafkaClient.SeedBrokers()[0], timeoutMs: millis(timeout)}, err
+	return kafkaClient.SeedBrokers()[0].Request(ctx, req)
 }
 
 // activeControllerClient returns a client whose only bootstrap server is the active controller.

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -46,6 +47,7 @@ func metadataQuorumScript() script {
 					name: "controller-directory-id", aliases: []string{"d"}, arg: "id", required: true,
 					help: "Its directory ID.",
 				},
+				{name: "unregister", unsupported: "run 'kafka-cluster unregister-controller' after the removal"},
 				dryRun,
 			}},
 		},
@@ -288,12 +290,13 @@ func controllerListeners(properties map[string]string) ([]kmsg.AddRaftVoterReque
 	return listeners, nil
 }
 
-func removeController(ctx context.Context, in *invocation) (err error) {
-	req := kmsg.NewPtrRemoveRaftVoterRequest()
-	if req.VoterID = in.int32("controller-id"); req.VoterID < 0 {
-		return usagef("Invalid negative --controller-id: %d", req.VoterID)
+func removeController(ctx context.Context, in *invocation) error {
+	id := in.int32("controller-id")
+	if id < 0 {
+		return usagef("Invalid negative --controller-id: %d", id)
 	}
-	if req.VoterDirectoryID, err = kafka.ParseUUID(in.value("controller-directory-id")); err != nil {
+	directoryID, err := kafka.ParseUUID(in.value("controller-directory-id"))
+	if err != nil {
 		return usagef("Failed to parse --controller-directory-id: %v", err)
 	}
 	verb := "DRY RUN of removing"
@@ -303,7 +306,7 @@ func removeController(ctx context.Context, in *invocation) (err error) {
 		if err != nil {
 			return err
 		}
-		resp, err := req.RequestWith(ctx, c)
+		resp, err := admin.RequestVoterRemoval(ctx, c, id, directoryID)
 		if err != nil {
 			return err
 		}
@@ -311,6 +314,6 @@ func removeController(ctx context.Context, in *invocation) (err error) {
 			return err
 		}
 	}
-	in.printf("%s  KRaft controller %d with directory id %v\n", verb, req.VoterID, kafka.UUID(req.VoterDirectoryID))
+	in.printf("%s  KRaft controller %d with directory id %v\n", verb, id, directoryID)
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -157,7 +158,7 @@ func (cl *Client) RemoveVoter(ctx context.Context, plan *VoterRemoval) (_ *Voter
 	defer convertError(&err)
 	voter := plan.voter
 	node := voter.NodeID
-	resp, err := cl.requestVoterRemoval(ctx, voter)
+	resp, err := RequestVoterRemoval(ctx, cl.kgo, node, voter.directoryID)
 	if err != nil {
 		return nil, err
 	}
@@ -167,16 +168,16 @@ func (cl *Client) RemoveVoter(ctx context.Context, plan *VoterRemoval) (_ *Voter
 	return cl.voterChange(ctx, voter, "removed")
 }
 
-// requestVoterRemoval sends RemoveRaftVoter, and repeats it while the response is NOT_CONTROLLER. That is the normal
+// RequestVoterRemoval sends RemoveRaftVoter, and repeats it while the response is NOT_CONTROLLER. That is the normal
 // response when the active controller is removed: it transfers its leadership, and its successor removes it.
-func (cl *Client) requestVoterRemoval(
-	ctx context.Context, voter *QuorumReplica,
+func RequestVoterRemoval(
+	ctx context.Context, to kmsg.Requestor, node int32, directoryID [16]byte,
 ) (*kmsg.RemoveRaftVoterResponse, error) {
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
-	req.VoterID, req.VoterDirectoryID = voter.NodeID, voter.directoryID
-	for deadline := cl.opts.Now().Add(propagationTimeout); ; {
-		resp, err := req.RequestWith(ctx, cl.kgo)
-		if err != nil || resp.ErrorCode != kerr.NotController.Code || cl.opts.Now().After(deadline) {
+	req.VoterID, req.VoterDirectoryID = node, directoryID
+	for waited := time.Duration(0); ; waited += pollInterval {
+		resp, err := req.RequestWith(ctx, to)
+		if err != nil || resp.ErrorCode != kerr.NotController.Code || waited >= propagationTimeout {
 			return resp, err
 		}
 		if err := pause.For(ctx, pollInterval); err != nil {
