@@ -116,6 +116,8 @@ func newConsoleProducer(in *invocation) (*consoleProducer, error) {
 			kgo.ProducerLinger(props.takeMillis("linger.ms", 5*time.Millisecond)),
 			kgo.ProducerBatchMaxBytes(props.takeInt("max.request.size", 1<<20)),
 			kgo.RecordDeliveryTimeout(props.takeMillis("delivery.timeout.ms", 2*time.Minute)),
+			// Without this option, the timeout would not apply to records whose request got no response.
+			kgo.AllowIdempotentProduceCancellation(),
 			kgo.RecordPartitioner(client.NewPartitioner()),
 		},
 	}
@@ -168,6 +170,7 @@ func (p *consoleProducer) send(ctx context.Context, record *kgo.Record) error {
 		p.logFailure(record, err)
 		return nil
 	}
+	ctx = context.WithoutCancel(ctx) // Deliver a record that was read, also after a signal.
 	if p.in.has("sync") {
 		return p.client.ProduceSync(ctx, record).FirstErr()
 	}
@@ -178,7 +181,6 @@ func (p *consoleProducer) send(ctx context.Context, record *kgo.Record) error {
 	for _, h := range record.Headers {
 		size += len(h.Key) + len(h.Value)
 	}
-	ctx = context.WithoutCancel(ctx)
 	if p.unflushed+size > p.batchSize {
 		if err := p.client.Flush(ctx); err != nil {
 			return err

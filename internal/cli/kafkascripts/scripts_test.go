@@ -132,6 +132,16 @@ func TestConsoleProducerAndConsumer(t *testing.T) {
 	})
 }
 
+func TestConsoleProducerGivesUpOnRecordsWithoutAResponse(t *testing.T) {
+	t.Parallel()
+	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
+	b.Inject(moldautest.Fault{Disconnect: true}, "Produce")
+	runSteps(t, b.Addr(), []step{{
+		line:  "kafka-console-producer $B --topic t --sync --command-property delivery.timeout.ms=1000",
+		stdin: "1\n", code: 1, stderr: "timed out",
+	}})
+}
+
 // notifyingWriter calls notify at its first write.
 type notifyingWriter struct {
 	once   sync.Once
