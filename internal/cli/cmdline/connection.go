@@ -95,7 +95,7 @@ func NewConnection(env *Env, cmd *cobra.Command, extra ...Property) *Connection 
 // NewConnectionTo returns a Connection without flags, for a command that parses its own. It connects to the
 // comma-separated brokers, or to bootstrap.servers if brokers is empty. It treats properties like the contents of a
 // client properties file, and ignores the environment variables $MOLDAU_BROKERS and $MOLDAU_CONFIG.
-func NewConnectionTo(env *Env, brokers string, properties map[string]string, extra ...Property) *Connection {
+func NewConnectionTo(env *Env, brokers string, properties map[string]string) *Connection {
 	isolated := *env
 	isolated.Getenv = func(name string) string {
 		if name == BrokersVariable || name == ConfigVariable {
@@ -103,7 +103,7 @@ func NewConnectionTo(env *Env, brokers string, properties map[string]string, ext
 		}
 		return env.Getenv(name)
 	}
-	c := newConnection(&isolated, extra)
+	c := newConnection(&isolated, nil)
 	c.brokers = []string{brokers}
 	c.fileValues = properties
 	return c

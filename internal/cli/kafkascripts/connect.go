@@ -3,6 +3,7 @@ package kafkascripts
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"slices"
@@ -179,17 +180,22 @@ func (in *invocation) configure(bootstrapFlag string) error {
 	return in.configureWith(bootstrapFlag, properties)
 }
 
-// configureWith is like configure with the given client properties.
-func (in *invocation) configureWith(
-	bootstrapFlag string, properties map[string]string, extra ...cmdline.Property,
-) error {
+// configureWith is like configure with the given client properties. It also checks opts, the script's own client
+// options, because the console producer and consumer only log the errors that occur once they run.
+func (in *invocation) configureWith(bootstrapFlag string, properties map[string]string, opts ...kgo.Opt) error {
 	if in.has(bootstrapFlag) && in.value(bootstrapFlag) == "" {
 		// An unset shell variable must not select the default address, where another cluster may run.
 		return usagef("Option %s requires an argument", bootstrapFlag)
 	}
-	in.conn = cmdline.NewConnectionTo(in.env, in.value(bootstrapFlag), properties, extra...)
-	_, err := in.conn.Options()
-	return err
+	in.conn = cmdline.NewConnectionTo(in.env, in.value(bootstrapFlag), properties)
+	common, err := in.conn.Options()
+	if err != nil {
+		return err
+	}
+	if err := kgo.ValidateOpts(slices.Concat(common, opts)...); err != nil {
+		return fmt.Errorf("invalid client configuration: %w", err)
+	}
+	return nil
 }
 
 // propertiesFile returns the properties in the file that a flag names. The map is empty if the flag is absent.

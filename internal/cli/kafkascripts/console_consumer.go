@@ -147,7 +147,7 @@ func (c *consoleConsumer) configure() error {
 	if props.err != nil {
 		return props.err
 	}
-	return in.configureWith("bootstrap-server", props.values)
+	return in.configureWith("bootstrap-server", props.values, c.opts...)
 }
 
 // subscribe adds the options that select the topics or the partition.

@@ -56,6 +56,9 @@ func consoleProducerScript() script {
 	}
 }
 
+// largestRequest is the highest limit for the size of a request that franz-go accepts.
+const largestRequest = 1 << 30
+
 // consoleProducer sends the records of kafka-console-producer.
 type consoleProducer struct {
 	in    *invocation
@@ -114,7 +117,8 @@ func newConsoleProducer(in *invocation) (*consoleProducer, error) {
 			kgo.RequiredAcks(acks),
 			kgo.ProducerBatchCompression(codec),
 			kgo.ProducerLinger(props.takeMillis("linger.ms", 5*time.Millisecond)),
-			kgo.ProducerBatchMaxBytes(props.takeInt("max.request.size", 1<<20)),
+			kgo.ProducerBatchMaxBytes(min(props.takeInt("max.request.size", 1<<20), largestRequest)),
+			kgo.BrokerMaxWriteBytes(largestRequest),
 			kgo.RecordDeliveryTimeout(props.takeMillis("delivery.timeout.ms", 2*time.Minute)),
 			// Without this option, the timeout would not apply to records whose request got no response.
 			kgo.AllowIdempotentProduceCancellation(),
@@ -127,7 +131,7 @@ func newConsoleProducer(in *invocation) (*consoleProducer, error) {
 	if props.err != nil {
 		return nil, props.err
 	}
-	return p, in.configureWith("bootstrap-server", props.values)
+	return p, in.configureWith("bootstrap-server", props.values, p.opts...)
 }
 
 // sendAll sends the lines of standard input until it ends or ctx is canceled.

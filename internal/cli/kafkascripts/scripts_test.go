@@ -128,6 +128,9 @@ func TestConsoleProducerAndConsumer(t *testing.T) {
 		// Only the oversized record fails.
 		{line: produce + "small", stdin: small + strings.Repeat("x", 30000) + "\n" + small, stderr: "RecordTooLarge"},
 		{line: "kafka-get-offsets $B --topic small", stdout: `small:0:6000\n`},
+		{line: produce + "small --sync --command-property max.request.size=2147483647", stdin: "1\n"},
+		{line: produce + "small --timeout 100000", stdin: "1\n", code: 1, stderr: "invalid client configuration"},
+		{line: consume + "--command-property fetch.max.wait.ms=1", code: 1, stderr: "invalid client configuration"},
 		{line: produce + "small --sync", stdin: strings.Repeat("x", 30000), code: 1, stderr: "RecordTooLarge"},
 	})
 }
