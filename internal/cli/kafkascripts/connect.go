@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -183,7 +184,7 @@ func (in *invocation) configure(bootstrapFlag string) error {
 // configureWith is like configure with the given client properties. It also checks opts, the script's own client
 // options, because the console producer and consumer only log the errors that occur once they run.
 func (in *invocation) configureWith(bootstrapFlag string, properties map[string]string, opts ...kgo.Opt) error {
-	if in.has(bootstrapFlag) && in.value(bootstrapFlag) == "" {
+	if in.has(bootstrapFlag) && strings.Trim(in.value(bootstrapFlag), ", \t\r\n") == "" {
 		// An unset shell variable must not select the default address, where another cluster may run.
 		return usagef("Option %s requires an argument", bootstrapFlag)
 	}

@@ -116,9 +116,12 @@ func (o *options) parseFlag(arg string, rest []string) ([]string, error) {
 		return nil, err
 	case f.unsupported != "":
 		return nil, cmdline.WithHint(fmt.Errorf("%s is not a supported option", name), "%s", f.unsupported)
+	case f.arg == "" && hasValue && o.syntax == argparse:
+		return nil, usagef("argument --%s: ignored explicit argument '%s'", f.name, value)
 	case f.arg == "", hasValue:
 		// JOpt Simple ignores a value for a flag that takes none.
-	case len(rest) > 0 && (!f.optionalArg || !isFlag(rest[0])):
+	case len(rest) > 0 && (!isFlag(rest[0]) || o.syntax == joptSimple && !f.optionalArg):
+		// Only JOpt Simple takes the next flag for a missing value.
 		value = rest[0]
 		rest = rest[1:]
 	case !f.optionalArg:

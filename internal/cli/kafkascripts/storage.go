@@ -65,6 +65,9 @@ func runRandomUUID(_ context.Context, in *invocation) error {
 
 // logDirectories returns the node's sorted log directories, including the metadata directory.
 func logDirectories(file string) ([]string, error) {
+	if file == "" { // An unset shell variable must not select the default settings.
+		return nil, usagef("Option config requires an argument")
+	}
 	static, _, err := config.Load(config.Sources{File: file, Environ: os.Environ()})
 	if err != nil {
 		return nil, err
