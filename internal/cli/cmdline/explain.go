@@ -176,7 +176,7 @@ func (c *Connection) explainStream(err error) error {
 	case errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET):
 		return WithHint(fmt.Errorf("%s closed the connection: %w", address, err), closed)
 	case errors.Is(err, context.DeadlineExceeded):
-		return WithHint(fmt.Errorf("%s did not respond in time", address), "raise -X request.timeout.ms and -X "+
+		return WithHint(rewordf(err, "%s did not respond in time", address), "raise -X request.timeout.ms and -X "+
 			"default.api.timeout.ms to wait longer, or add -v to log the client's attempts")
 	case strings.Contains(text, "broker is too old") || errors.Is(err, kerr.UnsupportedVersion):
 		return WithHint(fmt.Errorf("the cluster does not support this request: %w", err),

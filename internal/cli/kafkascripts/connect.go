@@ -249,5 +249,8 @@ func (in *invocation) dialFor(
 
 // isTransient reports whether a connection error may go away when the broker has started.
 func isTransient(err error) bool {
-	return errors.As(err, new(*net.OpError)) || errors.Is(err, io.EOF) || kerr.IsRetriable(err)
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		return op.Op != "remote error" // With a TLS alert, the broker has rejected this client.
+	}
+	return errors.Is(err, io.EOF) || errors.Is(err, context.DeadlineExceeded) || kerr.IsRetriable(err)
 }

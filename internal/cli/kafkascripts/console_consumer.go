@@ -270,7 +270,7 @@ func fatalFetchError(fetches kgo.Fetches) error {
 	for _, e := range fetches.Errors() {
 		_, lostMembership := errors.AsType[*kgo.ErrGroupSession](e.Err)
 		switch {
-		case errors.Is(e.Err, context.DeadlineExceeded), errors.As(e.Err, new(*kgo.ErrDataLoss)), isTransient(e.Err):
+		case errors.As(e.Err, new(*kgo.ErrDataLoss)), isTransient(e.Err):
 		case lostMembership && (errors.Is(e.Err, kerr.UnknownMemberID) || errors.Is(e.Err, kerr.IllegalGeneration) ||
 			errors.Is(e.Err, kerr.FencedMemberEpoch)):
 		default:
