@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/kafkascripts"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/internal/service"
@@ -116,6 +117,9 @@ func withLocalhost(address string) string {
 // programName returns the name by which a shell in the current directory can run the binary that was called as arg0.
 // That is the plain file name if $PATH leads to the same file, and arg0 otherwise.
 func programName(arg0 string) string {
+	if kafkascripts.IsScript(arg0) { // kafka-server-start does not take moldau's subcommands.
+		return "moldau"
+	}
 	name := filepath.Base(arg0)
 	if found, err := exec.LookPath(name); err == nil {
 		onPath, pathErr := os.Stat(found)

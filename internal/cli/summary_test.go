@@ -121,3 +121,9 @@ func TestSlowStartShowsTheLogFromItsFirstLine(t *testing.T) {
 		}
 	})
 }
+
+func TestSummaryOfKafkaServerStartSuggestsMoldauCommands(t *testing.T) {
+	if got := programName("bin/kafka-server-start.sh"); got != "moldau" {
+		t.Errorf("the commands start with %s, want moldau", got)
+	}
+}
