@@ -1,22 +1,10 @@
 package kafkascripts_test
 
 import (
-	"os"
-	"path/filepath"
 	"testing"
 
 	"moldau.dev/moldau/moldautest"
 )
-
-// inputFile writes a temporary file and returns its path.
-func inputFile(t *testing.T, content string) string {
-	t.Helper()
-	file := filepath.Join(t.TempDir(), "input")
-	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return file
-}
 
 func TestConsumerGroupsResetsDescribesAndDeletes(t *testing.T) {
 	t.Parallel()
@@ -36,7 +24,7 @@ func TestConsumerGroupsResetsDescribesAndDeletes(t *testing.T) {
 		{line: reset + "--all-topics --to-current --export --dry-run", stdout: `a,0,1\n\n`},
 		{line: reset + "--all-topics --by-duration PT1H --dry-run", stdout: table + `0\n`},
 		{line: reset + "--all-topics --to-datetime 1969-12-31T23:59:59.999 --dry-run", stdout: table + `0\n`},
-		{line: reset + "--execute --from-file " + inputFile(t, "g,a,0,3\nother,a,0,0\n"), stdout: table + `3\n`},
+		{line: reset + "--execute --from-file " + writeFile(t, "g,a,0,3\nother,a,0,0\n"), stdout: table + `3\n`},
 		{line: reset + "--topic a:1 --to-latest --execute", stdout: `\nError: .*"a-1" do not exist\n`},
 		{line: groups + "--describe --group g", stdout: `\nGROUP .*\ng +a +0 +3 +4 +1 +- +- +-\n`, stderr: "no active"},
 		{line: groups + "--list --state empty", stdout: `GROUP +STATE +\ng +Empty +\n`},
@@ -96,9 +84,9 @@ func TestPartitionAndClusterScripts(t *testing.T) {
 	t.Parallel()
 	c := moldautest.StartCluster(t, 2)
 	const reassign = "kafka-reassign-partitions $B "
-	topics := " --topics-to-move-json-file " + inputFile(t, `{"topics": [{"topic": "a"}]}`)
+	topics := " --topics-to-move-json-file " + writeFile(t, `{"topics": [{"topic": "a"}]}`)
 	plan := " --reassignment-json-file " +
-		inputFile(t, `{"partitions": [{"topic":"a", "partition":0, "replicas":[2,1]}]}`)
+		writeFile(t, `{"partitions": [{"topic":"a", "partition":0, "replicas":[2,1]}]}`)
 	deletion := "kafka-delete-records $B --offset-json-file "
 	runSteps(t, c.Addr(), []step{
 		{line: "kafka-topics $B --create --topic a --replica-assignment 1:2", stdout: `Created topic a\.\n`},
@@ -114,11 +102,11 @@ func TestPartitionAndClusterScripts(t *testing.T) {
 		},
 		{line: "kafka-console-producer $B --topic a", stdin: "0\n1\n"},
 		{
-			line:   deletion + inputFile(t, `{"partitions": [{"topic": "a", "partition": 0, "offset": 1}]}`),
+			line:   deletion + writeFile(t, `{"partitions": [{"topic": "a", "partition": 0, "offset": 1}]}`),
 			stdout: `Executing .*partition: a-0\tlow_watermark: 1\n`,
 		},
 		{
-			line: deletion + inputFile(t, `{"partitions": [{"topic": "a", "offset": 1}]}`),
+			line: deletion + writeFile(t, `{"partitions": [{"topic": "a", "offset": 1}]}`),
 			code: 1, stderr: "`partition`",
 		},
 		{line: "kafka-log-dirs $B --describe --broker-list 2 --topic-list a", stdout: `.*"broker":2,.*"a-0".*`},

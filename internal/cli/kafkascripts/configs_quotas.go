@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -82,26 +81,9 @@ func formatQuota(entry kmsg.DescribeClientQuotasResponseEntry) string {
 		}
 	}
 	for _, v := range entry.Values {
-		values = append(values, v.Key+"="+formatDouble(v.Value))
+		values = append(values, v.Key+"="+javaFloat(v.Value, 64))
 	}
 	return fmt.Sprintf("Quota configs for %s are %s", strings.Join(parts, ", "), strings.Join(sortedSet(values), ", "))
-}
-
-// formatDouble formats a finite number like Java's Double.toString, for example as 1024.0 or 1.048576E7.
-func formatDouble(v float64) string {
-	format := byte('f')
-	if size := math.Abs(v); size >= 1e7 || size != 0 && size < 1e-3 {
-		format = 'e'
-	}
-	text, exponent, scientific := strings.Cut(strconv.FormatFloat(v, format, -1, 64), "e")
-	if !strings.Contains(text, ".") {
-		text += ".0"
-	}
-	if scientific {
-		n, _ := strconv.Atoi(exponent)
-		text += "E" + strconv.Itoa(n)
-	}
-	return text
 }
 
 func describeCredentials(ctx context.Context, in *invocation, c *cluster, users []string) error {

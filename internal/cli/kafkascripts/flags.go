@@ -33,8 +33,6 @@ type flag struct {
 	arg string
 	// optionalArg means that the argument may be omitted, in which case the value is empty.
 	optionalArg bool
-	// manyArgs means that the flag takes all arguments up to the next flag, like nargs("+") in argparse4j.
-	manyArgs bool
 	// repeated means that the flag may occur several times, each with its own value.
 	repeated bool
 	// required means that the command line must have the flag.
@@ -130,12 +128,6 @@ func (o *options) parseFlag(arg string, rest []string) ([]string, error) {
 	if err := o.add(f, value); err != nil {
 		return nil, err
 	}
-	for f.manyArgs && len(rest) > 0 && !isFlag(rest[0]) {
-		if err := o.add(f, rest[0]); err != nil {
-			return nil, err
-		}
-		rest = rest[1:]
-	}
 	return rest, nil
 }
 
@@ -173,7 +165,7 @@ func (o *options) add(f flag, value string) error {
 			return usagef("Cannot parse argument '%s' of option %s", value, f.name)
 		}
 	}
-	single := f.arg != "" && !f.repeated && !f.manyArgs
+	single := f.arg != "" && !f.repeated
 	if single && o.syntax == joptSimple && o.has(f.name) {
 		return usagef("Found multiple arguments for option %s, but you asked for only one", f.name)
 	}

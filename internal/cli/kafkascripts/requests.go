@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -65,7 +63,7 @@ func (in *invocation) connectToNode(ctx context.Context, c *cluster, id int32) (
 		if node.NodeID != id {
 			continue
 		}
-		direct, err := in.conn.DirectClient(net.JoinHostPort(node.Host, strconv.Itoa(int(node.Port))))
+		direct, err := in.conn.DirectClient(clusterNode(node).address())
 		if err != nil {
 			return nil, err
 		}
