@@ -58,6 +58,8 @@ type consoleConsumer struct {
 	in        *invocation
 	formatter *formatter
 	opts      []kgo.Opt
+	// reset is the value of auto.offset.reset.
+	reset kgo.Offset
 	// timeout limits the wait for the next record.
 	timeout time.Duration
 	// limit is the number of records to print, or -1. processed counts them.
@@ -120,12 +122,12 @@ func (c *consoleConsumer) configure() error {
 		}
 		props.values["auto.offset.reset"] = "earliest"
 	}
-	reset := takeChoice(props, "auto.offset.reset", "latest", map[string]kgo.Offset{
+	c.reset = takeChoice(props, "auto.offset.reset", "latest", map[string]kgo.Offset{
 		"earliest": kgo.NewOffset().AtStart(), "latest": kgo.NewOffset().AtEnd(),
 	})
 	c.opts = []kgo.Opt{
-		kgo.ConsumeStartOffset(reset),
-		kgo.ConsumeResetOffset(reset),
+		kgo.ConsumeStartOffset(c.reset),
+		kgo.ConsumeResetOffset(c.reset),
 		kgo.FetchIsolationLevel(takeChoice(props, "isolation.level", "read_uncommitted", map[string]kgo.IsolationLevel{
 			"read_uncommitted": kgo.ReadUncommitted(), "read_committed": kgo.ReadCommitted(),
 		})),
@@ -252,8 +254,33 @@ func (c *consoleConsumer) run(ctx context.Context) error {
 		if c.processed == before && time.Since(lastRecord) >= c.timeout {
 			return c.stop(ctx, timeoutf(nil, "no record arrived within %v", c.timeout))
 		}
+		c.followRecreatedTopics(kafkaClient, fetches)
 	}
 	return nil
+}
+
+// followRecreatedTopics subscribes again to the topics that were deleted. Unlike Kafka's consumer, franz-go never reads
+// a new topic of the same name by itself.
+func (c *consoleConsumer) followRecreatedTopics(kafkaClient *kgo.Client, fetches kgo.Fetches) {
+	var deleted []string
+	fetches.EachError(func(topic string, _ int32, err error) {
+		if errors.Is(err, kerr.UnknownTopicID) {
+			deleted = append(deleted, topic)
+		}
+	})
+	for _, topic := range sortedSet(deleted) {
+		c.in.warnf("WARN The topic %s was deleted. The consumer continues with a new topic of that name.", topic)
+		if c.positions != nil {
+			c.positions.forgetTopic(topic)
+		}
+		kafkaClient.AllowRebalance()
+		kafkaClient.PurgeTopicsFromConsuming(topic)
+		if c.in.has("partition") {
+			kafkaClient.AddConsumePartitions(map[string]map[int32]kgo.Offset{topic: {c.in.int32("partition"): c.reset}})
+		} else if c.in.has("topic") {
+			kafkaClient.AddConsumeTopics(topic)
+		}
+	}
 }
 
 // stop logs the error that ends the consumer. It returns an error only after a signal.

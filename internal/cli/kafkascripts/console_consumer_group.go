@@ -109,6 +109,12 @@ func (g *groupPositions) forget(assignment map[string][]int32) {
 	}
 }
 
+func (g *groupPositions) forgetTopic(topic string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(g.offsets, topic)
+}
+
 // commitIfDue commits the positions once per interval, and returns the time until the next commit.
 func (g *groupPositions) commitIfDue(ctx context.Context, client *kgo.Client) time.Duration {
 	if !time.Now().Before(g.nextCommit) {

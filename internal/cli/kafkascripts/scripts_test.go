@@ -160,6 +160,23 @@ func (w *notifyingWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+func TestConsoleConsumerFollowsARecreatedTopic(t *testing.T) {
+	t.Parallel()
+	b := moldautest.Start(t, moldautest.WithTopic("t", 1), moldautest.WithConfig("auto.create.topics.enable=false"))
+	b.Produce("t", "old")
+	recreate := &notifyingWriter{notify: func() {
+		runSteps(t, b.Addr(), []step{{line: "kafka-topics $B --delete --topic t"}})
+		b.CreateTopic("t", 1)
+		b.Produce("t", "new")
+	}}
+	var stdout bytes.Buffer
+	line := "kafka-console-consumer --topic t --from-beginning --max-messages 2 --timeout-ms 60000 --bootstrap-server "
+	execute(t.Context(), line+b.Addr(), nil, io.MultiWriter(&stdout, recreate), io.Discard)
+	if stdout.String() != "old\nnew\n" {
+		t.Errorf("got %q, want the records of both topics", &stdout)
+	}
+}
+
 func TestTopicsWaitsForTheBrokerToStart(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
