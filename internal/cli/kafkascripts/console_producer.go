@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -71,6 +73,8 @@ type consoleProducer struct {
 	// client is nil until the cluster has responded, and topicExists is false until the topic has been found.
 	client      *kgo.Client
 	topicExists bool
+	// topicDeleted is set when a record has failed because the topic was deleted.
+	topicDeleted atomic.Bool
 }
 
 func runConsoleProducer(ctx context.Context, in *invocation) error {
@@ -167,6 +171,15 @@ func (p *consoleProducer) sendAll(ctx context.Context, reader *lineReader) error
 
 // send sends a record. Without --sync, a record that fails is only logged, as in Kafka.
 func (p *consoleProducer) send(ctx context.Context, record *kgo.Record) error {
+	if p.topicDeleted.Load() {
+		// Unlike Kafka's producer, franz-go never writes to a new topic of the same name by itself.
+		if err := p.client.Flush(context.WithoutCancel(ctx)); err != nil {
+			return err
+		}
+		p.client.PurgeTopicsFromProducing(p.topic)
+		p.topicDeleted.Store(false)
+		p.topicExists = false
+	}
 	if err := p.awaitTopic(ctx); err != nil {
 		if p.in.has("sync") || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
@@ -199,6 +212,9 @@ func (p *consoleProducer) send(ctx context.Context, record *kgo.Record) error {
 func (p *consoleProducer) logFailure(record *kgo.Record, err error) {
 	if err == nil {
 		return
+	}
+	if errors.Is(err, kerr.UnknownTopicID) {
+		p.topicDeleted.Store(true)
 	}
 	size := func(field []byte) string {
 		if field == nil {
