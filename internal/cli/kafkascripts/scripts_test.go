@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/cli"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/kafkascripts"
@@ -161,6 +162,7 @@ func (w *notifyingWriter) Write(p []byte) (int, error) {
 }
 
 func TestConsoleConsumerFollowsARecreatedTopic(t *testing.T) {
+	testtier.RequireFull(t) // franz-go takes several seconds to report the deletion.
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1), moldautest.WithConfig("auto.create.topics.enable=false"))
 	b.Produce("t", "old")
