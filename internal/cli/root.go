@@ -8,6 +8,7 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -51,7 +52,12 @@ func MainAs(program string, args []string, stdin io.Reader, stdout, stderr io.Wr
 func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), cancelSignals()...)
 	defer stop()
-	context.AfterFunc(ctx, stop)
+	var grace time.Duration
+	if len(args) > 0 && args[0] == "scripts" {
+		// timeout(1) sends its signal twice: to the process and to its group. Kafka's scripts still commit and flush.
+		grace = 200 * time.Millisecond
+	}
+	context.AfterFunc(ctx, func() { time.AfterFunc(grace, stop) })
 	return Execute(ctx, cmdline.NewEnv(stdin, stdout, stderr), args)
 }
 
