@@ -140,7 +140,7 @@ func TestConsoleProducerAndConsumer(t *testing.T) {
 	})
 }
 
-func TestConsoleProducerGivesUpOnRecordsWithoutAResponse(t *testing.T) {
+func TestConsoleProducerTimesOutWithoutAResponse(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	b.Inject(moldautest.Fault{Disconnect: true}, "Produce")
