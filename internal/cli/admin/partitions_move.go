@@ -181,7 +181,7 @@ func (r *moveFlags) execute(ctx context.Context, s *session, plan *admin.Reassig
 	}
 	prompt := fmt.Sprintf("Move %s of %s (%s)?",
 		human.Count(copies, "replica"), human.Count(len(plan.Partitions), "partition"), human.Bytes(bytes))
-	if s.env.ErrIsTerminal() && !s.out.JSON() && s.env.InIsTerminal() { // Show the plan before the confirmation prompt.
+	if r.confirm.WillPrompt() && !s.out.JSON() {
 		if err := s.writePlan(plan); err != nil {
 			return err
 		}
