@@ -51,6 +51,14 @@ func (e *partitionsElect) run(ctx context.Context, s *session, args []string) er
 	if err != nil {
 		return err
 	}
+	if len(plan.Items) == 0 && !s.out.JSON() {
+		leader := "its preferred leader"
+		if e.unclean {
+			leader = "a leader"
+		}
+		s.env.Notef("No election is needed: each partition has %s", leader)
+		return nil
+	}
 	if e.unclean && !e.dryRun && len(plan.Items) > 0 {
 		err := e.confirm.Ask(ctx, "Elect leaders of %s that may be missing acknowledged records?",
 			human.Count(len(plan.Items), "partition"))

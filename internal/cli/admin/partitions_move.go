@@ -170,6 +170,10 @@ func (r *moveFlags) addPlanFlags(env *cmdline.Env, cmd *cobra.Command) {
 
 // execute prints the reassignment plan, prompts for confirmation, and starts the partition reassignments.
 func (r *moveFlags) execute(ctx context.Context, s *session, plan *admin.ReassignmentPlan) error {
+	if len(plan.Partitions) == 0 && !s.out.JSON() {
+		s.env.Notef("No replica needs to move")
+		return nil
+	}
 	if len(plan.Partitions) == 0 || r.dryRun {
 		return s.writePlan(plan)
 	}
