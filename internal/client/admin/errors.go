@@ -168,14 +168,19 @@ func firstError(err error, failed failures) error {
 	return err
 }
 
-// ignorePartial returns nil if err comes from a request to several brokers and at least one of them responded.
+// ignorePartial returns nil if err comes from a request to several brokers, and either one of them responded or none of
+// the requested partitions has a leader. The caller must then handle the items that are missing from the result.
 // Otherwise it returns err.
 func ignorePartial(err error) error {
-	var shards *kadm.ShardErrors
-	if errors.As(err, &shards) && !shards.AllFailed {
-		return nil
+	shards, ok := errors.AsType[*kadm.ShardErrors](err)
+	if !ok {
+		return err
 	}
-	return err
+	hasOtherCause := func(shard kadm.ShardError) bool { return !errors.Is(shard.Err, kerr.LeaderNotAvailable) }
+	if shards.AllFailed && slices.ContainsFunc(shards.Errs, hasOtherCause) {
+		return err
+	}
+	return nil
 }
 
 // onlyIf returns err if is(err) reports true, and nil otherwise.

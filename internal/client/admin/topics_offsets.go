@@ -76,8 +76,11 @@ func (cl *Client) ListOffsets(ctx context.Context, req ListOffsetsRequest) (_ []
 				At:          timestampOffset(atTime, d.Topic, p.Partition),
 				Max:         timestampOffset(atMax, d.Topic, p.Partition),
 			}
-			if l, ok := logs.ends.Lookup(d.Topic, p.Partition); ok && l.Err != nil {
-				err := client.ExplainError(l.Err, "")
+			if l, ok := logs.ends.Lookup(d.Topic, p.Partition); !ok || l.Err != nil {
+				err := errNoLeader()
+				if ok {
+					err = client.ExplainError(l.Err, "")
+				}
 				row.Error = errorText(err)
 				failed.add(err, "offsets of %s-%d", d.Topic, p.Partition)
 			}
