@@ -26,7 +26,7 @@ const (
 )
 
 // errNoActiveController is returned while the active controller is unknown or unreachable.
-var errNoActiveController = kafka.Errorf(kerr.NotController, "The active controller cannot be reached.")
+var errNoActiveController = kafka.Errorf(kerr.NotController, "the active controller cannot be reached")
 
 // ControllerOptions configures a ControllerChannel.
 type ControllerOptions struct {
@@ -124,6 +124,8 @@ func callRemote[Resp kmsg.Response](
 		if !errors.Is(err, kerr.NotController) {
 			return none, err
 		}
+		// Replace the error, because errNoActiveController has the same code and would repeat it.
+		err = fmt.Errorf("node %d is not active", leader)
 	case ctx.Err() != nil, errors.Is(err, kerr.UnsupportedVersion):
 		return none, err
 	}

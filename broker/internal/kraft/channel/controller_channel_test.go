@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -187,7 +188,7 @@ func TestForwardWaitsForNewController(t *testing.T) {
 				c := fx.newChannel(before.leader, nil)
 				// The channel does not retry heartbeats and ISR changes, because their callers retry with fresh state.
 				_, err := c.BrokerHeartbeat(t.Context(), kmsg.NewPtrBrokerHeartbeatRequest())
-				if !errors.Is(err, kerr.NotController) {
+				if !errors.Is(err, kerr.NotController) || strings.Count(err.Error(), "NOT_CONTROLLER") != 1 {
 					t.Errorf("heartbeat: %v", err)
 				}
 				began := time.Now()

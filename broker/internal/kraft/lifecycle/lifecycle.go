@@ -137,6 +137,7 @@ func (l *Lifecycle) Register(parent context.Context) error {
 	ctx, cancel := context.WithTimeout(parent, l.o.RegistrationTimeout)
 	defer cancel()
 	var retries backoff.Counter
+	began := time.Now()
 	for logged := false; ; {
 		resp, err := l.o.Controller.RegisterBroker(ctx, l.registrationRequest())
 		l.setRegistrationErr(err)
@@ -156,6 +157,9 @@ func (l *Lifecycle) Register(parent context.Context) error {
 			l.endPreviousSession(ctx)
 		}
 		switch {
+		case errors.Is(err, kerr.NotController) && time.Since(began) < l.o.SessionTimeout:
+			// This is normal while the controllers start or elect a leader.
+			l.o.Logger.Debug("Waiting for an active controller to register the broker", "err", err)
 		case !duplicate:
 			l.o.Logger.Warn("Registering the broker failed, trying again", "err", err)
 		case !logged:

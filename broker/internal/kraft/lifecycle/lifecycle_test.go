@@ -513,3 +513,38 @@ func TestLostRegistrationIsLoggedOnce(t *testing.T) {
 		})
 	}
 }
+
+// inactiveController rejects registrations with NOT_CONTROLLER until activeAt.
+type inactiveController struct {
+	channel.Controller
+	activeAt time.Time
+}
+
+func (c *inactiveController) RegisterBroker(
+	ctx context.Context, req *kmsg.BrokerRegistrationRequest,
+) (*kmsg.BrokerRegistrationResponse, error) {
+	if time.Now().Before(c.activeAt) {
+		return nil, kerr.NotController
+	}
+	return c.Controller.RegisterBroker(ctx, req)
+}
+
+// A short election is part of every start of a cluster, so only a long one is worth a warning.
+func TestRegisterWarnsOnlyAboutLongElection(t *testing.T) {
+	for election, wantWarning := range map[time.Duration]bool{2 * time.Second: false, 20 * time.Second: true} {
+		bubble.Test(t, func(t *testing.T) {
+			n := startNode(t, newFormattedFS(t))
+			defer n.stop()
+			var log bytes.Buffer
+			o := options(n)
+			o.Controller = &inactiveController{Controller: n.controller, activeAt: time.Now().Add(election)}
+			o.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+			if err := New(o).Register(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if warned := log.Len() > 0; warned != wantWarning {
+				t.Errorf("election of %v: warned %t, want %t; log:\n%s", election, warned, wantWarning, &log)
+			}
+		})
+	}
+}
