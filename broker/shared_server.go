@@ -283,6 +283,11 @@ func (s *sharedServer) formatLogDirs(ctx context.Context) error {
 			return fmt.Errorf("get the cluster id from the controllers: %w", err)
 		}
 		s.dirs.ClusterID = id
+	case len(b.Voters) == 0 && membership.HasSeveralControllers(b):
+		return fmt.Errorf("log directory %s is new, and the configuration names several controllers: if this node "+
+			"has run before, check that its disk is mounted; to join an existing cluster, run moldau format with its "+
+			"--cluster-id and --no-initial-controllers; for a new cluster, see docs/operations/production.md",
+			b.MetadataDir)
 	case membership.HasSeveralControllers(b):
 		return fmt.Errorf("log directory %s is new, and the configuration names several controllers, which must have "+
 			"the same cluster id: set CLUSTER_ID in the environment; for a new cluster you can instead run moldau "+
