@@ -112,8 +112,13 @@ func (n *localNode) isDown() bool {
 
 func (l *localCluster) run(ctx context.Context) error {
 	err := l.loadNodes()
-	if err == nil && len(l.nodes) == 0 {
+	if err != nil {
+		return err
+	}
+	if len(l.nodes) == 0 {
 		err = l.create(ctx)
+	} else {
+		err = l.checkPorts(ctx)
 	}
 	if err != nil {
 		return err
@@ -194,6 +199,25 @@ func (l *localCluster) loadNodes() error {
 		return cmdline.WithHint(cmdline.Usagef("%s already contains a cluster of %s, which has its own settings",
 			l.dir, human.Count(len(l.nodes), "node")),
 			"omit the flags to restart that cluster, or choose another directory with --dir")
+	}
+	return nil
+}
+
+// checkPorts returns an error if another process listens on an address of an existing node. Starting that node would
+// overwrite the pid file of a running one, and the other process would answer the readiness check in its place.
+func (l *localCluster) checkPorts(ctx context.Context) error {
+	for _, n := range l.nodes {
+		for _, address := range []string{n.kafkaAddr, n.httpAddr} {
+			listener, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
+			if err == nil {
+				_ = listener.Close()
+			}
+			// The node reports any other error when it starts.
+			if errors.Is(err, syscall.EADDRINUSE) {
+				return cmdline.WithHint(fmt.Errorf("cannot start node %d: %s is in use", n.id, address),
+					"this cluster or another node may be running in another terminal: press Ctrl-C there")
+			}
+		}
 	}
 	return nil
 }
