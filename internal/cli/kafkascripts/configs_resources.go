@@ -183,7 +183,7 @@ func alterResource(ctx context.Context, in *invocation, c *cluster, e configEnti
 			return err
 		}
 	}
-	// The active controller also changes the settings of a broker that is down.
+	// With --bootstrap-controller, send the change to the active controller. This works even if the broker is down.
 	var node kmsg.Requestor = c
 	if c.kgo != nil || e.hasType(entityLoggers) {
 		if node, err = resourceOwner(ctx, in, c, e, e.names[0]); err != nil {

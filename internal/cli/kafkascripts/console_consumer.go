@@ -283,7 +283,8 @@ func (c *consoleConsumer) followRecreatedTopics(kafkaClient *kgo.Client, fetches
 	}
 }
 
-// stop logs the error that ends the consumer. It returns an error only after a signal.
+// stop logs the error that ends the consumer. Like Kafka's consumer, the script then exits with code 0, so stop
+// returns nil unless a signal has canceled ctx.
 func (c *consoleConsumer) stop(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		c.in.warnf("ERROR Error processing message, terminating consumer process:")

@@ -91,7 +91,7 @@ func (cl *Client) DescribeConsumerGroup(ctx context.Context, name string) (_ *cl
 	for _, groupType := range []string{client.ConsumerGroup, client.ClassicGroup} {
 		g := &client.Group{Group: name, Type: groupType}
 		err = cl.retryCoordinator(ctx, func() error { return client.DescribeGroups(ctx, cl.kgo, g) })
-		// Other errors of the first attempt may only mean that the cluster lacks the consumer protocol (KIP-848).
+		// After any other error, try the classic type, because the cluster may lack the consumer protocol (KIP-848).
 		if g.State != "" || errors.Is(kindOf(err), ErrUnauthorized) || isCoordinatorError(err) {
 			return g, err
 		}

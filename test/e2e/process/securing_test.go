@@ -183,7 +183,7 @@ func (w *walkthrough) configure() {
 			filepath.Join(w.dir, name)) +
 			"offsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n"
 		set := map[string]string{}
-		// The guide shows the file of the first node, and the nodes of the test share their directories.
+		// The guide shows only the first node. Give each node its own files, because they share one directory here.
 		forNode := strings.NewReplacer(
 			"://"+nodeNames[0], "://"+name, "node.pem", name+".pem", "audit.log", "audit-"+name+".jsonl")
 		for line := range strings.Lines(w.localize.Replace(forNode.Replace(w.settings))) {
