@@ -204,7 +204,7 @@ func (l *localCluster) loadNodes() error {
 }
 
 // checkPorts returns an error if another process listens on an address of an existing node. Starting that node would
-// overwrite the pid file of a running one, and the other process would answer the readiness check in its place.
+// overwrite the pid file of a running one, and the readiness check would reach the other process instead.
 func (l *localCluster) checkPorts(ctx context.Context) error {
 	for _, n := range l.nodes {
 		for _, address := range []string{n.kafkaAddr, n.httpAddr} {
