@@ -102,7 +102,7 @@ func TestSuggestedHealthCommandIncludesBootstrapServer(t *testing.T) {
 		}
 		brokers = len(resp.Brokers)
 	}
-	requester(t, nodes[0])("GET overview", 200, "'moldau cluster status -b "+nodes[0].Kafka+"'")
+	requester(t, nodes[0])("GET overview", 200, "'moldau topics list --unhealthy -b "+nodes[0].Kafka+"'")
 }
 
 func TestUnsupportedOperationsAndParametersAreRejected(t *testing.T) {
