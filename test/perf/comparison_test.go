@@ -15,7 +15,9 @@ func TestDifferenceIsReportedOnlyBeyondNoise(t *testing.T) {
 		{"higher cost", "start", []float64{200}, []float64{100}, "2.0× higher (worse)", false},
 		{"close medians", "flush", []float64{115}, []float64{100}, "no clear difference", false},
 		{
-			"overlapping ranges", "flush", []float64{105, 200, 210}, []float64{90, 100, 110},
+			"overlapping ranges", "flush",
+			[]float64{105, 200, 210},
+			[]float64{90, 100, 110},
 			"no clear difference", false,
 		},
 		{"zero cost", "cluster-idle-cpu", []float64{0}, []float64{5}, "lower", true},

@@ -67,7 +67,8 @@ func (n *node) runShop() {
 	progress := func() float64 { return time.Since(began).Seconds() / fill.Seconds() }
 	demand := func() float64 {
 		x := progress()
-		return 0.8 + 0.3*x + 0.07*math.Sin(23*x) + 0.04*math.Sin(61*x) + 0.7*math.Exp(-math.Pow((x-0.38)/0.07, 2))
+		fromPeak := (x - 0.38) / 0.07
+		return 0.8 + 0.3*x + 0.07*math.Sin(23*x) + 0.04*math.Sin(61*x) + 0.7*math.Exp(-fromPeak*fromPeak)
 	}
 	producer := n.connect(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(100*time.Millisecond))
 	for topic, perSecond := range map[string]float64{

@@ -237,7 +237,7 @@ func TestDirectivesAreValid(t *testing.T) {
 
 func TestMistakesInDirectivesAreRejected(t *testing.T) {
 	for _, text := range []string{
-		"<!-- test: eventualy -->\n```sh\ntrue\n```",
+		"<!-- test: sometimes -->\n```sh\ntrue\n```",
 		"<!-- test: skip -->\n```sh\ntrue\n```",
 		"<!-- test: fails -->\n```text\ntrue\n```",
 		"<!-- test: fails -->",

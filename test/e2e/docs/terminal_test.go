@@ -66,7 +66,7 @@ func openTerminal(t *testing.T, name string, prefix ...string) *terminal {
 	shell.ExtraFiles = []*os.File{script}
 	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	check(t, shell.Start())
-	go io.Copy(screen, master) //nolint:errcheck // The copy ends with an error when the shell exits.
+	go io.Copy(screen, master) // The copy ends with an error when the shell exits.
 
 	_, err = io.WriteString(commands, shellSetup)
 	check(t, err)
