@@ -2,9 +2,11 @@ package moldautest_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/moldautest"
@@ -37,4 +39,15 @@ func poll(t *testing.T, cl *kgo.Client, count int) []string {
 		fetches.EachRecord(func(r *kgo.Record) { values = append(values, string(r.Value)) })
 	}
 	return values
+}
+
+// The broker of a test has no schema registry. A producer must learn that at once instead of retrying.
+func TestSchemaValidationFailsWithoutRetries(t *testing.T) {
+	t.Parallel()
+	b := moldautest.Start(t, moldautest.WithTopic("orders", 1, "confluent.value.schema.validation=true"))
+	cl := b.Client(kgo.RecordRetries(1))
+	err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("tea")}).FirstErr()
+	if !errors.Is(err, kerr.InvalidRecord) {
+		t.Errorf("got %v, want INVALID_RECORD", err)
+	}
 }

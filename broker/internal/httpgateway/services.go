@@ -2,7 +2,6 @@ package httpgateway
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/http"
 	"net/netip"
@@ -94,8 +93,7 @@ func (g *Gateway) serviceHandler(name service.Name) http.Handler {
 // Inspector returns the validator that checks the schema IDs of produced records against the schema registry.
 func (g *Gateway) Inspector() (validation.Inspector, error) {
 	if !g.options.Services.Has(service.Registry) {
-		return nil, errors.New(
-			"this program embeds the broker without a schema registry; disable the topic's schema validation")
+		return nil, validation.ErrNoRegistry
 	}
 	if host := g.host.Load(); host != nil {
 		return host.Inspector()

@@ -2,10 +2,14 @@ package validation
 
 import (
 	"context"
+	"errors"
 
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
 )
+
+// ErrNoRegistry indicates that the broker is embedded in a program that has no schema registry. A retry cannot succeed.
+var ErrNoRegistry = errors.New("this program embeds the broker without a schema registry")
 
 // Inspector validates the schema IDs of records. The schema registry implements it.
 type Inspector interface {

@@ -2,6 +2,7 @@ package records
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -110,7 +111,7 @@ func (p *produceRequest) validateSchemaIDs(
 }
 
 // schemaError returns an error if schema validation forbids appending the next batch of the request. A batch that could
-// not be validated gets an error that every producer retries.
+// not be validated gets an error that every producer retries, unless the broker has no schema registry at all.
 //
 // Differs from Kafka: a topic can reject records that have no valid schema ID, through configs such as
 // confluent.value.schema.validation. Kafka does not have these configs, so DescribeConfigs lists them only where they
@@ -132,6 +133,10 @@ func (p *produceRequest) schemaError(r *replica.Replica) ([]record.RecordError, 
 	case in.rules == nil:
 		return nil, kafka.Errorf(kerr.NotEnoughReplicas,
 			"Schema validation was just enabled for the partition. Retry the request.")
+	case errors.Is(in.err, validation.ErrNoRegistry):
+		return nil, kafka.Errorf(kerr.InvalidRecord,
+			"Schema ids cannot be checked, because %v. Disable the schema validation of %s.",
+			validation.ErrNoRegistry, in.topic)
 	case in.err != nil:
 		return nil, kafka.Errorf(kerr.NotEnoughReplicas, "Schema ids cannot be checked while %v", in.err)
 	case in.Count > 0:
