@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -23,10 +24,11 @@ import (
 // testCluster is a cluster of nodes that are both broker and controller. Each node keeps its loopback ports across
 // restarts.
 type testCluster struct {
-	t         *testing.T
-	nodes     []*testNode // An entry of nodes is nil while that node is down.
-	configs   []Config
-	addresses []string // addresses are the addresses of the client listeners.
+	t           *testing.T
+	nodes       []*testNode // An entry of nodes is nil while that node is down.
+	configs     []Config
+	addresses   []string // addresses are the addresses of the client listeners.
+	controllers []string // controllers are the addresses of the controller listeners.
 }
 
 // staticVoters returns the setting for a static quorum of these controllers. For a dynamic quorum, use
@@ -49,8 +51,7 @@ func newTestCluster(
 ) *testCluster {
 	t.Helper()
 	ports := reservePorts(t, 2*size)
-	c := &testCluster{t: t, nodes: make([]*testNode, size), addresses: ports[:size:size]}
-	controllers := ports[size:]
+	c := &testCluster{t: t, nodes: make([]*testNode, size), addresses: ports[:size:size], controllers: ports[size:]}
 	for i := range size {
 		c.configs = append(c.configs, Config{
 			Logger: testLogger(t).With("node", i+1), Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
@@ -58,8 +59,8 @@ func newTestCluster(
 			Internal: nodehooks.Hooks{FS: memfs.New()},
 			Overrides: append([]string{
 				fmt.Sprint("node.id=", i+1),
-				"listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + controllers[i],
-				quorum(controllers), "moldau.http.listener=", "log.dirs=/data",
+				"listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + c.controllers[i],
+				quorum(c.controllers), "moldau.http.listener=", "log.dirs=/data",
 				"controller.quorum.election.timeout.ms=200",
 			}, overrides...),
 		})
@@ -262,6 +263,70 @@ func TestControllersJoinARunningCluster(t *testing.T) {
 	c.awaitActiveController()
 	if _, err := kadm.NewClient(c.client()).CreateTopic(t.Context(), 1, 1, nil, "after"); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// A node whose disk was replaced must not be formatted as a second cluster.
+func TestFormatRefusesToCreateAClusterBesideARunningOne(t *testing.T) {
+	t.Parallel()
+	for name, settings := range map[string][]string{"plaintext": nil, "TLS": newTestCA(t).settings()} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newTestCluster(t, 2, bootstrapServers, settings...)
+			if _, err := Format(t.Context(), c.configs[0], FormatOptions{Standalone: true}); err != nil {
+				t.Fatal(err)
+			}
+			c.start(0)
+			eventually(t, "the controller has registered", func() bool {
+				return c.nodes[0].controller.quorum.Metadata.Image().Controller(1) != nil
+			})
+			const want = "--cluster-id MoldauTestCluster00001 --no-initial-controllers"
+			for _, o := range []FormatOptions{
+				{Standalone: true},
+				{Standalone: true, ClusterID: kafka.NewUUID().String()},
+				{Standalone: true, IgnoreFormatted: true},
+				{InitialControllers: []string{"2@localhost:1:" + kafka.NewUUID().String()}},
+			} {
+				if _, err := Format(t.Context(), c.configs[1], o); err == nil || !strings.Contains(err.Error(), want) {
+					t.Fatalf("%+v: got %v, want the hint %q", o, err, want)
+				}
+			}
+			if _, err := Format(t.Context(), c.configs[1], FormatOptions{NoInitialControllers: true}); err != nil {
+				t.Fatal(err)
+			}
+			// An init container runs the same command before every start.
+			if _, err := Format(t.Context(), c.configs[1], FormatOptions{
+				Standalone: true, IgnoreFormatted: true,
+			}); err != nil {
+				t.Errorf("format of a formatted node: %v", err)
+			}
+		})
+	}
+}
+
+// The controllers that join a new cluster may start before its first controller is formatted.
+func TestFormatIgnoresControllersThatWaitToJoin(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 2, bootstrapServers)
+	if _, err := Format(t.Context(), c.configs[1], FormatOptions{NoInitialControllers: true}); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var joining sync.WaitGroup
+	defer joining.Wait()
+	defer cancel()
+	joining.Go(func() {
+		if node, err := Start(ctx, c.configs[1]); err == nil {
+			t.Error("the node started without a quorum")
+			_ = node.Shutdown(ctx)
+		}
+	})
+	eventually(t, "the waiting controller responds", func() bool {
+		_, err := peer.DoOnce(ctx, peer.Options{}, c.controllers[1], kmsg.NewPtrDescribeClusterRequest())
+		return err == nil
+	})
+	if _, err := Format(t.Context(), c.configs[0], FormatOptions{Standalone: true}); err != nil {
+		t.Error(err)
 	}
 }
 

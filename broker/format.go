@@ -2,8 +2,13 @@ package broker
 
 import (
 	"context"
+	"errors"
 
+	"moldau.dev/moldau/broker/internal/kraft/membership"
+	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/logdirs"
+	"moldau.dev/moldau/broker/internal/security/authn"
+	"moldau.dev/moldau/broker/internal/security/certs"
 )
 
 // FormatOptions specifies the cluster that a node belongs to and the cluster's initial controllers. The options
@@ -61,7 +66,10 @@ type Formatted struct {
 // [ErrAlreadyFormatted] if the node is formatted and o.IgnoreFormatted is not set. In the last case the result
 // describes the node. Format also fails if a directory belongs to another node or cluster, or holds partitions without
 // metadata.
-func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
+//
+// Before Format makes the node the only controller of a new cluster, it contacts the other addresses in
+// controller.quorum.bootstrap.servers for up to three seconds. It fails if one of them belongs to a running cluster.
+func Format(ctx context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 	resolved, err := cfg.resolve()
 	if err != nil {
 		return Formatted{}, err
@@ -69,6 +77,11 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 	plan, err := logdirs.PlanFormat(resolved.static, logdirs.FormatOptions(o), resolved.Logger)
 	if err != nil {
 		return Formatted{}, &classifiedError{ErrInvalidConfig, err}
+	}
+	if plan.CreatesClusterAlone() {
+		if err := checkNoRunningCluster(ctx, resolved); err != nil {
+			return Formatted{}, err
+		}
 	}
 	result, err := plan.Apply(resolved.hooks.FS, resolved.sources)
 	b := resolved.static.Broker
@@ -83,4 +96,24 @@ func Format(_ context.Context, cfg Config, o FormatOptions) (Formatted, error) {
 		f.DirectoryID = result.DirectoryID.String()
 	}
 	return f, classifyLogDirError(err)
+}
+
+// checkNoRunningCluster returns an error if the node has no metadata log, and its configuration names a controller of
+// a running cluster.
+func checkNoRunningCluster(ctx context.Context, cfg *resolvedConfig) error {
+	b := cfg.static.Broker
+	if formatted, err := quorum.IsFormatted(cfg.hooks.FS, b.MetadataDir); formatted || err != nil {
+		return nil //nolint:nilerr // Formatting reports both cases with a better message.
+	}
+	if membership.KnowsOnlyItself(b) {
+		return nil
+	}
+	keyring, keyringErr := certs.Open(b, cfg.Logger)
+	logins, loginsErr := authn.Open(authn.Options{Config: b, Logger: cfg.Logger})
+	if err := errors.Join(keyringErr, loginsErr); err != nil {
+		// Do not fail, because Kafka lets a node be formatted before its credentials are installed.
+		cfg.Logger.Warn("Cannot check whether the other controllers belong to a running cluster", "error", err)
+		return nil
+	}
+	return membership.CheckNoRunningCluster(ctx, cfg.controllerPeers(keyring, logins), b.BootstrapServers)
 }

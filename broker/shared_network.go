@@ -23,6 +23,8 @@ import (
 	"moldau.dev/moldau/broker/internal/quota"
 	"moldau.dev/moldau/broker/internal/quota/rate"
 	"moldau.dev/moldau/broker/internal/security/audit"
+	"moldau.dev/moldau/broker/internal/security/authn"
+	"moldau.dev/moldau/broker/internal/security/certs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -30,13 +32,19 @@ import (
 // controllerPeers returns the options for connections to controllers. address resolves a node ID to its host:port. It
 // may be nil if the options are used only with peer.DoOnce, which is given the address directly.
 func (s *sharedServer) controllerPeers(address func(kafka.NodeID) (string, bool)) peer.Options {
-	b := s.static.Broker
+	peers := s.cfg.controllerPeers(s.keyring, s.logins)
+	peers.ClusterID = s.dirs.ClusterID
+	peers.Address = address
+	return peers
+}
+
+// controllerPeers returns the options for connections to the controllers of any cluster.
+func (c *resolvedConfig) controllerPeers(keyring *certs.Keyring, logins *authn.Logins) peer.Options {
+	b := c.static.Broker
 	return peer.Options{
 		ClientID:        strconv.Itoa(int(b.NodeID)),
-		ClusterID:       s.dirs.ClusterID,
-		Address:         address,
-		Dial:            s.keyring.Dialer(b.ControllerListenerNames[0], s.cfg.Dial),
-		SASL:            s.logins.ControllerClient,
+		Dial:            keyring.Dialer(b.ControllerListenerNames[0], c.Dial),
+		SASL:            logins.ControllerClient,
 		RequestTimeout:  b.RequestTimeout,
 		MaxIdle:         b.ConnectionsMaxIdle,
 		SetupTimeout:    b.SocketConnectionSetupTimeout,

@@ -102,6 +102,11 @@ func PlanFormat(static *config.Static, o FormatOptions, logger *slog.Logger) (*F
 	}, nil
 }
 
+// CreatesClusterAlone reports whether the node is formatted as the only voter of a new dynamic quorum.
+func (p *FormatPlan) CreatesClusterAlone() bool {
+	return p.options.Standalone || len(p.voters) == 1 && p.static.Broker.IsController
+}
+
 // Apply locks and formats the log directories, and unlocks them again. sources is used to build the command lines that
 // error messages suggest. Apply returns a *LockedError if a directory is in use, and an *AlreadyFormattedError if the
 // node is formatted and IgnoreFormatted is not set.
