@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"errors"
 	"io"
 	"os"
@@ -10,7 +11,7 @@ import (
 )
 
 // writeArchive writes a tar.gz file with one directory, which has the same layout as /usr in the packages.
-func writeArchive(w io.Writer, b *build) error {
+func writeArchive(_ context.Context, w io.Writer, b *build) error {
 	var t tree
 	b.addInstallation(&t, b.name())
 	compressed := gzip.NewWriter(w)

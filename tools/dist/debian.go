@@ -3,6 +3,7 @@ package main
 import (
 	"archive/tar"
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -26,12 +27,13 @@ var basePackages = []string{
 var applets = strings.Fields(`[ awk base64 basename cat chgrp chmod chown clear cmp cp cut date dd df diff dirname du
 	echo egrep env expr false fgrep find free grep gunzip gzip head hexdump hostname id ip kill less ln ls md5sum mkdir
 	mkfifo mktemp more mv netstat nproc nslookup od paste pidof ping printf ps pwd readlink realpath rm rmdir sed seq
-	sha256sum sleep sort stat sync tac tail tar tee telnet test time timeout top touch tr true uname uniq uptime vi watch
-	wc wget which whoami xargs xxd yes zcat`)
+	sha256sum sleep sort stat sync tac tail tar tee telnet test time timeout top touch tr true uname uniq uptime vi
+	watch wc wget which whoami xargs xxd yes zcat`)
 
 // wanted matches the files that are taken from the packages. It leaves out translations, manuals and character sets.
 var wanted = regexp.MustCompile(`^(etc/(os-release|debian_version)|usr/lib/os-release|usr/bin/.+|` +
-	`usr/lib(64|/[^/]+-linux-gnu)?/[^/]+\.so[.0-9]*|usr/share/(doc/[^/]+/copyright|(common-licenses|ca-certificates)/.+))$`)
+	`usr/lib(64|/[^/]+-linux-gnu)?/[^/]+\.so[.0-9]*|` +
+	`usr/share/(doc/[^/]+/copyright|(common-licenses|ca-certificates)/.+))$`)
 
 // mergedDirs are the directories that are links to their counterparts in /usr.
 var mergedDirs = []string{"bin", "sbin", "lib", "lib64"}
@@ -48,25 +50,25 @@ PACKAGE=VERSION SOURCE=VERSION
 
 // debianBase returns a minimal root file system with a shell. The packages come from the APT sources of this machine,
 // and APT checks their signatures. They are only unpacked, so this needs no privileges and works for any architecture.
-func debianBase(arch, tempDir string) (*tree, error) {
-	debs, err := downloadPackages(arch, filepath.Join(tempDir, "apt-"+arch))
+func debianBase(ctx context.Context, arch, tempDir string) (*tree, error) {
+	debs, err := downloadPackages(ctx, arch, filepath.Join(tempDir, "apt-"+arch))
 	if err != nil {
 		return nil, err
 	}
 	t := &tree{}
 	notice := []byte(sourceNotice)
 	for _, deb := range debs {
-		if err := unpack(t, deb); err != nil {
+		if err := unpack(ctx, t, deb); err != nil {
 			return nil, fmt.Errorf("unpack %s: %w", deb, err)
 		}
 		// Vulnerability scanners read this directory in images that have no package manager.
-		control, err := output(exec.Command("dpkg-deb", "--field", deb))
+		control, err := output(exec.CommandContext(ctx, "dpkg-deb", "--field", deb))
 		if err != nil {
 			return nil, err
 		}
 		name, _, _ := strings.Cut(filepath.Base(deb), "_")
 		t.addFile("var/lib/dpkg/status.d/"+name, 0o644, control)
-		line, err := output(exec.Command("dpkg-deb", "--show",
+		line, err := output(exec.CommandContext(ctx, "dpkg-deb", "--show",
 			"--showformat=${Package}=${Version} ${source:Package}=${source:Version}\n", deb))
 		if err != nil {
 			return nil, err
@@ -90,7 +92,7 @@ func debianBase(arch, tempDir string) (*tree, error) {
 
 // downloadPackages downloads basePackages into dir and returns their sorted paths. It keeps APT's package lists in dir
 // too, and does not change those of the machine.
-func downloadPackages(arch, dir string) ([]string, error) {
+func downloadPackages(ctx context.Context, arch, dir string) ([]string, error) {
 	if _, err := exec.LookPath("apt-get"); err != nil {
 		return nil, fmt.Errorf("the image needs Debian's packages; build %s with Docker instead: %w", dockerfile, err)
 	}
@@ -107,7 +109,7 @@ func downloadPackages(arch, dir string) ([]string, error) {
 		"-o", "Dir::State::Status=/dev/null",
 	}
 	for _, args := range [][]string{{"update"}, append([]string{"download"}, basePackages...)} {
-		cmd := exec.Command("apt-get", slices.Concat(options, args)...)
+		cmd := exec.CommandContext(ctx, "apt-get", slices.Concat(options, args)...)
 		cmd.Dir = dir
 		if _, err := output(cmd); err != nil {
 			return nil, err
@@ -117,8 +119,8 @@ func downloadPackages(arch, dir string) ([]string, error) {
 }
 
 // unpack adds the wanted files of a Debian package to t.
-func unpack(t *tree, deb string) error {
-	data, err := output(exec.Command("dpkg-deb", "--fsys-tarfile", deb))
+func unpack(ctx context.Context, t *tree, deb string) error {
+	data, err := output(exec.CommandContext(ctx, "dpkg-deb", "--fsys-tarfile", deb))
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -21,8 +22,8 @@ const (
 //
 // The files of the image are defined by imageFiles, and its settings by the last stage of the Dockerfile. A build of
 // the Dockerfile runs this program and extracts the layer, so both ways give the same image.
-func writeImage(w io.Writer, b *build) error {
-	root, err := b.imageFiles()
+func writeImage(ctx context.Context, w io.Writer, b *build) error {
+	root, err := b.imageFiles(ctx)
 	if err != nil {
 		return err
 	}
@@ -52,8 +53,8 @@ func writeImage(w io.Writer, b *build) error {
 }
 
 // imageFiles returns the root file system of the image.
-func (b *build) imageFiles() (*tree, error) {
-	t, err := debianBase(b.arch, b.tempDir)
+func (b *build) imageFiles(ctx context.Context) (*tree, error) {
+	t, err := debianBase(ctx, b.arch, b.tempDir)
 	if err != nil {
 		return nil, err
 	}

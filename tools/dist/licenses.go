@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"maps"
 	"os"
@@ -20,7 +21,7 @@ var legalFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)([-.
 
 // collectLicenses returns the licences of all third-party code in the binary: the Go runtime, the Go modules and the
 // libraries of the console.
-func collectLicenses() ([]byte, error) {
+func collectLicenses(ctx context.Context) ([]byte, error) {
 	var text bytes.Buffer
 	text.WriteString("Moldau contains the following third-party software.\n")
 	section := func(title, file string) error {
@@ -29,11 +30,11 @@ func collectLicenses() ([]byte, error) {
 		fmt.Fprintf(&text, "\n%s\n%s\n%s\n\n%s\n", rule, title, rule, bytes.TrimRight(license, "\n"))
 		return err
 	}
-	files, err := moduleLicenses()
+	files, err := moduleLicenses(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if files["The Go runtime and standard library"], err = goLicense(); err != nil {
+	if files["The Go runtime and standard library"], err = goLicense(ctx); err != nil {
 		return nil, err
 	}
 	files["The JavaScript libraries of the console"] = "internal/service/console/dist/licenses.txt"
@@ -47,17 +48,17 @@ func collectLicenses() ([]byte, error) {
 
 // goLicense returns the path of Go's licence. Homebrew keeps it above GOROOT, and Debian keeps it with the
 // documentation. The modules at golang.org/x have the same licence, so the path of one of them works everywhere.
-func goLicense() (string, error) {
-	dir, err := output(exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "golang.org/x/sys"))
+func goLicense(ctx context.Context) (string, error) {
+	dir, err := output(exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "golang.org/x/sys"))
 	return filepath.Join(strings.TrimSpace(string(dir)), "LICENSE"), err
 }
 
 // moduleLicenses returns the paths of the legal files of all linked modules on all systems, indexed by a title.
-func moduleLicenses() (map[string]string, error) {
+func moduleLicenses(ctx context.Context) (map[string]string, error) {
 	const template = "{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}}\t{{.Dir}}\t{{$.Dir}}\n{{end}}{{end}}"
 	files := map[string]string{}
 	for _, goos := range []string{"linux", "darwin"} {
-		out, err := output(goCommand(goos, runtime.GOARCH, "list", "-deps", "-f", template, "./cmd/moldau"))
+		out, err := output(goCommand(ctx, goos, runtime.GOARCH, "list", "-deps", "-f", template, "./cmd/moldau"))
 		if err != nil {
 			return nil, err
 		}

@@ -6,6 +6,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"flag"
@@ -15,9 +16,11 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // outputDir is the directory for the release files, relative to the repository's root.
@@ -28,7 +31,7 @@ type format struct {
 	// suffix ends the name of the file.
 	suffix    string
 	linuxOnly bool
-	write     func(io.Writer, *build) error
+	write     func(context.Context, io.Writer, *build) error
 }
 
 var formats = map[string]format{
@@ -45,12 +48,16 @@ func main() {
 	names := flag.String("formats", "archive deb rpm image", "the kinds of files, separated by spaces")
 	linkFlags := flag.String("ldflags", "", "the flags for the Go linker")
 	flag.Parse()
-	if err := run(strings.Fields(*platforms), strings.Fields(*names), *linkFlags); err != nil {
+	// Catch the signals, so that an interrupted run removes its temporary directory.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, strings.Fields(*platforms), strings.Fields(*names), *linkFlags)
+	stop()
+	if err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(platforms, formatNames []string, linkFlags string) error {
+func run(ctx context.Context, platforms, formatNames []string, linkFlags string) error {
 	for _, name := range formatNames {
 		if _, ok := formats[name]; !ok {
 			return fmt.Errorf("unknown format %q: choose from %v", name, slices.Sorted(maps.Keys(formats)))
@@ -61,7 +68,7 @@ func run(platforms, formatNames []string, linkFlags string) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(tempDir) }()
-	r, err := newRelease(tempDir, linkFlags)
+	r, err := newRelease(ctx, tempDir, linkFlags)
 	if err != nil {
 		return err
 	}
@@ -71,7 +78,7 @@ func run(platforms, formatNames []string, linkFlags string) error {
 	}
 	var checksums bytes.Buffer
 	for _, platform := range platforms {
-		b, err := r.build(platform)
+		b, err := r.build(ctx, platform)
 		if err != nil {
 			return err
 		}
@@ -82,7 +89,7 @@ func run(platforms, formatNames []string, linkFlags string) error {
 			}
 			name := b.name() + f.suffix
 			var data bytes.Buffer
-			if err := f.write(&data, b); err != nil {
+			if err := errors.Join(f.write(ctx, &data, b), ctx.Err()); err != nil {
 				return fmt.Errorf("build %s: %w", name, err)
 			}
 			if err := publish(name, data.Bytes(), &checksums); err != nil {

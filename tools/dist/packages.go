@@ -2,6 +2,7 @@ package main
 
 import (
 	"archive/tar"
+	"context"
 	"io"
 	"io/fs"
 	"os"
@@ -20,7 +21,7 @@ const (
 	summary        = "Apache Kafka-compatible broker and tools in one binary"
 )
 
-func writeDeb(w io.Writer, b *build) error {
+func writeDeb(_ context.Context, w io.Writer, b *build) error {
 	var t tree
 	b.addInstallation(&t, "usr")
 	// Debian's zsh does not read /usr/share/zsh/site-functions.
@@ -34,7 +35,7 @@ func writeDeb(w io.Writer, b *build) error {
 	return deb.Default.Package(info, w)
 }
 
-func writeRPM(w io.Writer, b *build) error {
+func writeRPM(_ context.Context, w io.Writer, b *build) error {
 	var t tree
 	b.addInstallation(&t, "usr")
 	info, err := b.packageInfo(&t)

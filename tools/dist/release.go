@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -29,30 +30,30 @@ type release struct {
 }
 
 // newRelease compiles Moldau for this machine, and asks that binary for its version and its scripts.
-func newRelease(tempDir, linkFlags string) (*release, error) {
+func newRelease(ctx context.Context, tempDir, linkFlags string) (*release, error) {
 	r := &release{tempDir: tempDir, linkFlags: linkFlags, shareDir: filepath.Join(tempDir, "share")}
-	host, err := r.build(runtime.GOOS + "/" + runtime.GOARCH)
+	host, err := r.build(ctx, runtime.GOOS+"/"+runtime.GOARCH)
 	if err != nil {
 		return nil, err
 	}
-	if r.version, r.commit, err = readVersion(host.binary); err != nil {
+	if r.version, r.commit, err = readVersion(ctx, host.binary); err != nil {
 		return nil, err
 	}
-	if r.scripts, err = listScripts(host.binary, filepath.Join(tempDir, "scripts")); err != nil {
+	if r.scripts, err = listScripts(ctx, host.binary, filepath.Join(tempDir, "scripts")); err != nil {
 		return nil, err
 	}
-	if r.time, err = sourceTime(); err != nil {
+	if r.time, err = sourceTime(ctx); err != nil {
 		return nil, err
 	}
-	if r.licenses, err = collectLicenses(); err != nil {
+	if r.licenses, err = collectLicenses(ctx); err != nil {
 		return nil, err
 	}
-	_, err = output(goCommand(host.os, host.arch, "run", "./internal/cli/manual", r.shareDir))
+	_, err = output(goCommand(ctx, host.os, host.arch, "run", "./internal/cli/manual", r.shareDir))
 	return r, err
 }
 
-func readVersion(binary string) (version, commit string, err error) {
-	out, err := output(exec.Command(binary, "version", "-o", "json"))
+func readVersion(ctx context.Context, binary string) (version, commit string, err error) {
+	out, err := output(exec.CommandContext(ctx, binary, "version", "-o", "json"))
 	if err != nil {
 		return "", "", err
 	}
@@ -61,8 +62,8 @@ func readVersion(binary string) (version, commit string, err error) {
 	return v.Moldau, v.Commit, err
 }
 
-func listScripts(binary, dir string) ([]string, error) {
-	if _, err := output(exec.Command(binary, "scripts", "install", dir)); err != nil {
+func listScripts(ctx context.Context, binary, dir string) ([]string, error) {
+	if _, err := output(exec.CommandContext(ctx, binary, "scripts", "install", dir)); err != nil {
 		return nil, err
 	}
 	entries, err := os.ReadDir(dir)
@@ -79,13 +80,13 @@ func listScripts(binary, dir string) ([]string, error) {
 }
 
 // sourceTime returns $SOURCE_DATE_EPOCH or the time of the commit. Without both, it returns a fixed time.
-func sourceTime() (time.Time, error) {
+func sourceTime(ctx context.Context) (time.Time, error) {
 	text := os.Getenv("SOURCE_DATE_EPOCH")
 	if text == "" {
 		if _, err := os.Stat(".git"); err != nil {
 			return time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), nil
 		}
-		out, err := output(exec.Command("git", "log", "-1", "--no-show-signature", "--format=%ct"))
+		out, err := output(exec.CommandContext(ctx, "git", "log", "-1", "--no-show-signature", "--format=%ct"))
 		if err != nil {
 			return time.Time{}, err
 		}
@@ -107,14 +108,14 @@ type build struct {
 }
 
 // build compiles Moldau for a platform of the form GOOS/GOARCH.
-func (r *release) build(platform string) (*build, error) {
+func (r *release) build(ctx context.Context, platform string) (*build, error) {
 	goos, arch, ok := strings.Cut(platform, "/")
 	if !ok {
 		return nil, fmt.Errorf("invalid platform %q: use the form linux/amd64", platform)
 	}
 	b := &build{release: r, os: goos, arch: arch, binary: filepath.Join(r.tempDir, goos+"-"+arch, "moldau")}
 	// The commit is in the linker flags. Go's own stamp would differ between a clone and a linked worktree.
-	_, err := output(goCommand(goos, arch,
+	_, err := output(goCommand(ctx, goos, arch,
 		"build", "-buildvcs=false", "-ldflags", r.linkFlags, "-o", b.binary, "./cmd/moldau"))
 	return b, err
 }
@@ -123,8 +124,8 @@ func (r *release) build(platform string) (*build, error) {
 func (b *build) name() string { return fmt.Sprintf("moldau-%s-%s-%s", b.version, b.os, b.arch) }
 
 // goCommand returns a go command for a platform. It overrides the user's settings that would change the binary.
-func goCommand(goos, arch string, args ...string) *exec.Cmd {
-	cmd := exec.Command("go", args...)
+func goCommand(ctx context.Context, goos, arch string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Env = append(os.Environ(),
 		"GOOS="+goos, "GOARCH="+arch, "GOAMD64=v1", "GOARM64=v8.0", "CGO_ENABLED=0", "GOFLAGS=-trimpath", "GOWORK=off")
 	return cmd
