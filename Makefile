@@ -18,9 +18,9 @@ E2E       := $(GO) test -tags e2e
 BINARY    := -binary $(CURDIR)/bin/moldau
 
 .PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
-  console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster cluster-secured sasl \
-  hostile soak bench-micro clients clean
-.PHONY: docs-test
+  console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
+  cluster-secured sasl hostile soak bench-micro clients client-examples docs docs-serve docs-test dist dist-test \
+  vulncheck lint-workflows clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -47,8 +47,9 @@ e2e: build ## test the binary as a process, with short runs of the crash, hostil
 docs-test: build ## run the commands in the documentation, or in one PAGE, and check their output (Linux, iproute2, curl, jq)
 	$(E2E) -timeout 30m ./test/e2e/docs $(if $(PAGE),-v -run 'TestPages/$(PAGE)') $(BINARY)
 
+# TARGETS can be an input of a GitHub workflow. It is read from the environment, so that it is never parsed as code.
 nightly: ## run every target that .ci/run leaves out, or those in TARGETS; a skipped test is a failure
-	.ci/nightly $(TARGETS)
+	.ci/nightly $$TARGETS
 
 sim: ## simulate clusters under faults; CORES and NODES are ranges of seeds, as first:end
 	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
@@ -63,9 +64,11 @@ $(LINT): tools/go.mod
 
 lint: $(LINT) ## run the linters
 	$(LINT) run ./...
+	cd tools && ../$(LINT) run ./...
 
 fmt: $(LINT) ## format the code
 	$(LINT) fmt ./...
+	cd tools && ../$(LINT) fmt ./...
 
 generate: ## regenerate the protocol schemas and the reference pages in docs/
 	$(GO) generate ./...
@@ -78,7 +81,6 @@ bin/docs-venv/complete: tools/docs/requirements.txt
 	$(@D)/bin/pip install -q -r $<
 	@touch $@
 
-.PHONY: docs docs-serve
 docs: bin/docs-venv/complete ## build the documentation site into bin/site; a broken link is an error (needs Python 3)
 	$(MKDOCS) build
 
@@ -123,8 +125,6 @@ man: ## write manual pages and shell completions to bin/share
 
 # The container image is built from Debian's packages, so it is left out on systems without APT.
 FORMATS ?= archive deb rpm $(if $(shell command -v apt-get),image)
-
-.PHONY: dist dist-test vulncheck lint-workflows
 
 dist: ## write the release files for PLATFORMS to dist/; FORMATS selects from archive, deb, rpm and image
 	cd tools && $(GO) build -trimpath -o ../bin/dist ./dist
@@ -232,7 +232,6 @@ clients: build $(NEEDJARS) ## test real Kafka clients; writes docs/reference/cli
 	$(WITHJARS) test/interop/clients/run >bin/clients/kafka; \
 	test/interop/clients/run report bin/clients/moldau bin/clients/kafka >docs/reference/clients.md; exit $$status
 
-.PHONY: client-examples
 client-examples: build ## run the programs in examples/clients (needs Java 17, Maven, Python 3 and Node)
 	KAFKA_LIBS= test/interop/clients/run examples
 

@@ -28,6 +28,11 @@ need_dist_tools() {
     need podman-compose podman podman-compose crun netavark aardvark-dns iptables catatonit
 }
 
+# need_docs_test_tools installs the tools that 'make docs-test' and the commands in the documentation use.
+need_docs_test_tools() {
+  need ip iproute2 && need curl curl && need jq jq
+}
+
 # need_python installs Python 3 with its module for virtual environments.
 need_python() {
   python3 -c 'import ensurepip' 2>/dev/null || provide "Python's venv module" python3-venv
