@@ -3,9 +3,12 @@
 package compat
 
 import (
+	"context"
 	"fmt"
 	"reflect"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -56,13 +59,47 @@ func (c *client) newShareMember(name string, version int16) *shareMember {
 	return s
 }
 
-// do sends a request, records and returns the response, and advances the session epoch if the request succeeded.
+// do sends a request, records and returns the response, and advances the session epoch if the request succeeded. It
+// aborts the scenario if there is no valid response, because the session epoch is then unknown.
 func (s *shareMember) do(name string, req kmsg.Request) kmsg.Response {
-	resp := s.call(fmt.Sprintf("%s: %s, v%d", s.group, name, req.GetVersion()), req)
+	if s.node.name == kafkaName {
+		defer s.startBackgroundRequests()()
+	}
+	name = fmt.Sprintf("%s: %s, v%d", s.group, name, req.GetVersion())
+	resp := s.call(name, req)
+	if resp == nil {
+		s.fail("step %q: %s", name, s.script.steps[len(s.script.steps)-1].fields["outcome"])
+	}
 	if code := reflect.ValueOf(resp).Elem().FieldByName("ErrorCode"); code.IsValid() && code.IsZero() {
 		s.epoch++
 	}
 	return resp
+}
+
+// startBackgroundRequests sends an ApiVersions request on another connection every 100 ms until stop is called.
+//
+// Apache Kafka needs this traffic to wake a ShareFetch request that found its partition locked by the previous one.
+// When Kafka releases the lock, it only adds the wake-up to its action queue (DelayedShareFetch), and it runs that
+// queue after it has handled a request (KafkaApis). An idle broker therefore lets the request wait for its whole
+// MaxWaitMs. The traffic does not complete a request that waits for any other reason. Moldau must not need it.
+func (c *client) startBackgroundRequests() (stop func()) {
+	ctx, cancel := context.WithCancel(c.ctx)
+	requests := scenario{run: func(other *client) {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(100 * time.Millisecond):
+				other.callUnrecorded(&kmsg.ApiVersionsRequest{})
+			}
+		}
+	}}
+	var wg sync.WaitGroup
+	wg.Go(func() { _, _ = runOn(ctx, requests, c.node) }) // If the broker is down, the caller's request fails too.
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
 type shareAck = kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch

@@ -32,8 +32,8 @@ func (s *shareMember) newGroup(name string) *shareMember {
 // first response is always the one that is compared.
 func (s *shareMember) fetchAvailable(name string, req *kmsg.ShareFetchRequest) {
 	for deadline := time.Now().Add(responseTimeout); ; req.ShareSessionEpoch = s.epoch {
-		resp, ok := s.do(name, req).(*kmsg.ShareFetchResponse)
-		foundLocked := ok && s.node.name == kafkaName && resp.ErrorCode == 0 && len(resp.Topics) == 0
+		resp := s.do(name, req).(*kmsg.ShareFetchResponse)
+		foundLocked := s.node.name == kafkaName && resp.ErrorCode == 0 && len(resp.Topics) == 0
 		if !foundLocked || time.Now().After(deadline) {
 			return
 		}
