@@ -158,14 +158,24 @@ func (b *broker) isRunning() bool {
 // pause suspends the node's process with SIGSTOP.
 func (b *broker) pause() error {
 	b.paused = true
-	return b.cmd.Process.Signal(syscall.SIGSTOP)
+	return b.signal(syscall.SIGSTOP)
+}
+
+// signal sends a signal to the node. If the node has exited, the error includes its exit status and its log.
+func (b *broker) signal(sig syscall.Signal) error {
+	err := b.cmd.Process.Signal(sig)
+	if errors.Is(err, os.ErrProcessDone) {
+		<-b.exited
+		return fmt.Errorf("%s exited unexpectedly (%v)\n%s", b.kind, b.cmd.ProcessState, b.logTail())
+	}
+	return err
 }
 
 // resume continues a paused process and waits until it serves requests. A broker that was paused for longer than its
 // session timeout stays fenced until its next heartbeat.
 func (b *broker) resume(ctx context.Context) error {
 	if b.paused {
-		if err := b.cmd.Process.Signal(syscall.SIGCONT); err != nil {
+		if err := b.signal(syscall.SIGCONT); err != nil {
 			return err
 		}
 		b.paused = false
@@ -175,7 +185,7 @@ func (b *broker) resume(ctx context.Context) error {
 
 // stop sends SIGTERM to the node and waits for it to exit. It kills the node if ctx is done first.
 func (b *broker) stop(ctx context.Context) error {
-	if err := b.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := b.signal(syscall.SIGTERM); err != nil {
 		return err
 	}
 	select {

@@ -120,6 +120,9 @@ func (p *pages) NotFaster() string {
 	return formatComparison(slices.DeleteFunc(p.compare(comparisonRows()), outcome.moldauWins))
 }
 
+// Notes returns the notes about the benchmarks of the performance page.
+func (p *pages) Notes() []string { return p.Run.notesAbout(groupsOf(comparisonRows())) }
+
 // Targets returns the table of targets, with the newest result of each benchmark, and the number of targets met.
 func (p *pages) Targets() string {
 	all := outcomes(targetRows, p.runs)
@@ -137,6 +140,8 @@ type targetRun struct {
 	*runResults
 	// Groups names the benchmark groups whose results come from the run, separated by commas.
 	Groups string
+	// Notes holds only the notes about these groups. A later run has superseded the others.
+	Notes []string
 }
 
 // TargetRuns returns the runs that the table of targets uses, oldest first.
@@ -151,7 +156,8 @@ func (p *pages) TargetRuns() []targetRun {
 			}
 		}
 		if len(rows) > 0 {
-			used = append(used, targetRun{run, strings.Join(groupsOf(rows), ", ")})
+			groups := groupsOf(rows)
+			used = append(used, targetRun{run, strings.Join(groups, ", "), run.notesAbout(groups)})
 		}
 	}
 	return used

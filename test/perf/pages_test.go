@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
@@ -17,5 +18,18 @@ func TestPagesMatchStoredResults(t *testing.T) {
 		if got, err := os.ReadFile(filepath.Join(root, name)); err != nil || string(got) != want {
 			t.Errorf("%s is outdated (read error: %v): run `go run ./test/perf -pages`", name, err)
 		}
+	}
+}
+
+func TestPagesShowOnlyNotesAboutTheResultsThatTheyUse(t *testing.T) {
+	const superseded, current, notOnPage = "failed: start: EOF", "failed: flush: EOF", "compaction: a caveat"
+	old := newResults("2026-01-01T00:00:00Z", "flush", []float64{200}, []float64{100})
+	old.Notes = []string{superseded, current, notOnPage}
+	p := &pages{Run: old, runs: []*runResults{old, newResults("2026-01-02T00:00:00Z", "start", []float64{50}, nil)}}
+	if got, want := p.TargetRuns()[0].Notes, []string{current}; !slices.Equal(got, want) {
+		t.Errorf("the table of targets has the notes %q, want %q", got, want)
+	}
+	if got, want := p.Notes(), []string{superseded, current}; !slices.Equal(got, want) {
+		t.Errorf("the performance page has the notes %q, want %q", got, want)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"moldau.dev/moldau/internal/client/loadgen"
@@ -12,6 +14,9 @@ import (
 
 // schema is the name and version of the JSON format of result files.
 const schema = "moldau-beside-kafka/1"
+
+// failurePrefix starts the note about a benchmark group that failed.
+const failurePrefix = "failed: "
 
 // runResults holds all measurements of one benchmark run. It is stored as a JSON file in test/perf/results.
 type runResults struct {
@@ -26,7 +31,8 @@ type runResults struct {
 	// KafkaFlags are the flags of Apache Kafka's JVM.
 	KafkaFlags []string `json:"kafkaFlags"`
 	Rounds     int      `json:"rounds"`
-	// Notes are caveats about the run, such as failed benchmarks. They appear on the generated page.
+	// Notes are caveats about the run, such as failed benchmarks. Each has the form "GROUP: TEXT", after failurePrefix
+	// if the group failed. They appear on the generated pages.
 	Notes        []string      `json:"notes,omitempty"`
 	Measurements []measurement `json:"measurements"`
 	// Loads are the `moldau bench` results from which the measurements were derived.
@@ -72,6 +78,14 @@ func thisMachine(dir string) machine {
 
 // FileName returns the name of the run's result file, which is its start time.
 func (r *runResults) FileName() string { return r.Started.UTC().Format("2006-01-02T150405Z") + ".json" }
+
+// notesAbout returns the notes about the given benchmark groups.
+func (r *runResults) notesAbout(groups []string) []string {
+	return slices.DeleteFunc(slices.Clone(r.Notes), func(note string) bool {
+		group, _, _ := strings.Cut(strings.TrimPrefix(note, failurePrefix), ":")
+		return !slices.Contains(groups, group)
+	})
+}
 
 // save writes the results to a file in dir and returns the path of the file.
 func (r *runResults) save(dir string) (string, error) {

@@ -142,7 +142,7 @@ func (s *suite) recordFailure(group string, err error) error {
 	err = fmt.Errorf("%s: %w", group, err)
 	s.logf("FAILED %v", err)
 	first, _, _ := strings.Cut(err.Error(), "\n")
-	s.results.Notes = append(s.results.Notes, "failed: "+first)
+	s.results.Notes = append(s.results.Notes, failurePrefix+first)
 	return err
 }
 

@@ -155,7 +155,8 @@ func formatTargets(all []outcome) string {
 	return b.String()
 }
 
-// formatSpread formats the median of a benchmark's measurements, followed by their range.
+// formatSpread formats the median of a benchmark's measurements, followed by their range. It states the number of
+// rounds if there are fewer than the usual three.
 func formatSpread(s loadgen.Spread, rounds int, timedOut bool) string {
 	more := ""
 	if timedOut {
@@ -166,6 +167,9 @@ func formatSpread(s loadgen.Spread, rounds int, timedOut bool) string {
 		return "–"
 	case 1:
 		return more + formatNumber(s.Median) + " (once)"
+	case 2:
+		return fmt.Sprintf("%s%s (%s–%s, 2 rounds)", more, formatNumber(s.Median), formatNumber(s.Min),
+			formatNumber(s.Max))
 	default:
 		return fmt.Sprintf("%s%s (%s–%s)", more, formatNumber(s.Median), formatNumber(s.Min), formatNumber(s.Max))
 	}
@@ -182,8 +186,6 @@ func formatNumber(n float64) string {
 		return fmt.Sprintf("%.0f", n)
 	case a < 0.1:
 		return fmt.Sprintf("%.2g", n)
-	case a < 1:
-		return fmt.Sprintf("%.2f", n)
 	case a < 10:
 		return fmt.Sprintf("%.2f", n)
 	case a < 100:

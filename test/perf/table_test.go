@@ -117,3 +117,11 @@ func TestBrokerOrderAlternatesBetweenBenchmarkRounds(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestResultOfFewerThanThreeRoundsIsMarked(t *testing.T) {
+	r := newResults("2026-01-01T00:00:00Z", "start", []float64{40, 60}, []float64{100, 200, 300})
+	text := formatTargets(outcomes(targetRows, []*runResults{r}))
+	if !strings.Contains(text, "| 50 (40–60, 2 rounds) | 200 (100–300) |") {
+		t.Error(text)
+	}
+}
