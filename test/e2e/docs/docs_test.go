@@ -4,6 +4,7 @@ package docs
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,9 +31,7 @@ func TestMain(m *testing.M) {
 
 func TestPages(t *testing.T) {
 	files := markdownFiles(t)
-	for _, name := range strings.Fields(command(t, "sh", "-c", "ls testdata/*.md")) {
-		files[name] = command(t, "cat", name)
-	}
+	maps.Copy(files, readFiles(t, glob(t, "testdata/*.md")))
 	for name, text := range files {
 		if !isTested(text) {
 			continue
@@ -130,7 +129,7 @@ func runBlock(term *terminal, s *step) (result, bool) {
 // awaitEnd waits until the commands have ended, and reports whether their status and output are as expected.
 func awaitEnd(term *terminal, s *step) (result, bool) {
 	timeout := 2 * outputTimeout
-	if strings.Contains(s.text, "go ") {
+	if strings.Contains(s.text, "go ") { // The block may compile a program.
 		timeout = commandTimeout
 	}
 	got := await(term, timeout, func(got result) bool { return got.ended })

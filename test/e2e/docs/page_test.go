@@ -83,6 +83,9 @@ func parsePage(name, text string) (page, error) {
 			for i++; i < len(lines) && strings.TrimSpace(lines[i]) != m[2]; i++ {
 				body.WriteString(strings.TrimPrefix(lines[i], m[1]) + "\n")
 			}
+			if i == len(lines) {
+				return page{}, fmt.Errorf("%s: the block is not closed", position)
+			}
 			err = p.block(position, m[3], body.String())
 		} else if strings.Contains(lines[i], "<!-- test:") {
 			err = errors.New("a directive must be on one line of its own")
@@ -105,6 +108,9 @@ func (p *parser) directive(position, name, argument string) error {
 	case "checkout":
 		p.checkout = true
 	case "continues":
+		if len(p.steps) > 0 || p.checkout {
+			return errors.New(`"continues" must precede the steps of the page, and excludes "checkout"`)
+		}
 		first, err := readPage(filepath.Join(filepath.Dir(p.name), argument))
 		p.page = first
 		return err
@@ -113,14 +119,23 @@ func (p *parser) directive(position, name, argument string) error {
 		p.varies = append(p.varies, pattern)
 		return err
 	case "run", "hosts":
-		p.add(position, action(name), argument)
+		return p.stepDirective(position, action(name), argument)
 	case "enter", "expect", "interrupt":
 		p.next.terminal = argument
-		p.add(position, action(name), "")
+		return p.stepDirective(position, action(name), "")
 	default:
 		p.pending = true
 		return p.next.modify(name, argument)
 	}
+	return nil
+}
+
+// stepDirective adds a step that takes the place of a block.
+func (p *parser) stepDirective(position string, a action, text string) error {
+	if p.next.path != "" {
+		return fmt.Errorf(`"file" needs a block, but the directive %q follows it`, a)
+	}
+	p.add(position, a, text)
 	return nil
 }
 
@@ -195,10 +210,7 @@ func (p *parser) add(position string, a action, text string) {
 // markdownFiles returns the contents of the pages for users and contributors, by path.
 func markdownFiles(t *testing.T) map[string]string {
 	t.Helper()
-	names, err := filepath.Glob(root + "/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	names := glob(t, root+"/*.md")
 	for _, dir := range []string{"docs", "deploy", "examples"} {
 		err := filepath.WalkDir(filepath.Join(root, dir), func(name string, _ fs.DirEntry, err error) error {
 			if strings.HasSuffix(name, ".md") && !strings.Contains(name, "node_modules") {
@@ -210,6 +222,21 @@ func markdownFiles(t *testing.T) map[string]string {
 			t.Fatal(err)
 		}
 	}
+	return readFiles(t, names)
+}
+
+func glob(t *testing.T, pattern string) []string {
+	t.Helper()
+	names, err := filepath.Glob(pattern)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return names
+}
+
+// readFiles returns the contents of the files by path.
+func readFiles(t *testing.T, names []string) map[string]string {
+	t.Helper()
 	files := map[string]string{}
 	for _, name := range names {
 		text, err := os.ReadFile(name)
@@ -243,6 +270,9 @@ func TestMistakesInDirectivesAreRejected(t *testing.T) {
 		"<!-- test: fails -->",
 		"Prose. <!-- test: page -->",
 		"<!-- test: varies ( -->",
+		"<!-- test: file name -->\n<!-- test: run true -->",
+		"```sh\nfalse\n```\n<!-- test: continues testdata/directives.md -->",
+		"```text\nunclosed\n<!-- test: run false -->",
 	} {
 		if _, err := parsePage("page.md", text); err == nil {
 			t.Errorf("no error for %q", text)
@@ -260,7 +290,7 @@ func TestMentionedFilesExist(t *testing.T) {
 			continue // It describes earlier versions.
 		}
 		for _, m := range mentionedFile.FindAllStringSubmatch(text, -1) {
-			if found, _ := filepath.Glob(filepath.Join(root, m[1])); len(found) == 0 {
+			if len(glob(t, filepath.Join(root, m[1]))) == 0 {
 				t.Errorf("%s mentions %s, which does not exist", strings.TrimPrefix(name, root+"/"), m[1])
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -86,6 +87,9 @@ func prepareSandbox(t *testing.T, p page) {
 
 	os.Clearenv()
 	delete(goEnv, "GOROOT")
+	// .ci/nightly sets -v, which would add the names of packages to the output of go build.
+	goFlags := slices.DeleteFunc(strings.Fields(goEnv["GOFLAGS"]), func(flag string) bool { return flag == "-v" })
+	goEnv["GOFLAGS"] = strings.Join(goFlags, " ")
 	for name, value := range goEnv {
 		t.Setenv(name, value)
 	}

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"golang.org/x/sys/unix"
+	"moldau.dev/moldau/test/harness/pty"
 )
 
 // shellSetup defines the function that runs a block. The block is sourced, so its variables and its working directory
@@ -52,8 +52,8 @@ type terminal struct {
 // openTerminal starts a shell. The command line in prefix, if there is one, moves the shell to another host. The shell
 // ends with the PID namespace.
 func openTerminal(t *testing.T, name string, prefix ...string) *terminal {
-	master, slave := openPseudoTerminal(t)
-	defer slave.Close()
+	control, tty := pty.Open(t)
+	defer tty.Close()
 	script, commands, err := os.Pipe()
 	check(t, err)
 	defer script.Close()
@@ -62,32 +62,15 @@ func openTerminal(t *testing.T, name string, prefix ...string) *terminal {
 
 	args := append(prefix, "bash", "/dev/fd/3")
 	shell := exec.Command(args[0], args[1:]...)
-	shell.Stdin, shell.Stdout, shell.Stderr = slave, slave, slave
+	shell.Stdin, shell.Stdout, shell.Stderr = tty, tty, tty
 	shell.ExtraFiles = []*os.File{script}
 	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	check(t, shell.Start())
-	go io.Copy(screen, master) // The copy ends with an error when the shell exits.
+	go io.Copy(screen, control) // The copy ends with an error when the shell exits.
 
 	_, err = io.WriteString(commands, shellSetup)
 	check(t, err)
-	return &terminal{t: t, keyboard: master, commands: commands, screen: screen.Name()}
-}
-
-func openPseudoTerminal(t *testing.T) (master, slave *os.File) {
-	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
-	check(t, err)
-	fd := int(master.Fd())
-	check(t, unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0))
-	check(t, unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: 50, Col: 120}))
-	modes, err := unix.IoctlGetTermios(fd, unix.TCGETS)
-	check(t, err)
-	modes.Lflag &^= unix.ECHO
-	check(t, unix.IoctlSetTermios(fd, unix.TCSETS, modes))
-	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
-	check(t, err)
-	slave, err = os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
-	check(t, err)
-	return master, slave
+	return &terminal{t: t, keyboard: control, commands: commands, screen: screen.Name()}
 }
 
 // run starts a block of commands and does not wait for it.

@@ -5,15 +5,13 @@ package process
 import (
 	"bufio"
 	"fmt"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"moldau.dev/moldau/test/harness/moldau"
+	"moldau.dev/moldau/test/harness/pty"
 )
 
 func TestStartOnTerminalPrintsSummaryAndWarnings(t *testing.T) {
@@ -22,7 +20,7 @@ func TestStartOnTerminalPrintsSummaryAndWarnings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	screen, terminal := openPTY(t)
+	screen, terminal := pty.Open(t)
 	cmd := exec.CommandContext(t.Context(), binary, "start", "--color", "never", "-o", "log.dirs="+t.TempDir(),
 		"-o", fmt.Sprintf("listeners=PLAINTEXT://%s,CONTROLLER://%s", addresses[0], addresses[1]),
 		"-o", "moldau.http.listener="+addresses[2], "-o", "moldau.registry.listener=", "-o", "moldau.rest.listener=",
@@ -46,26 +44,4 @@ func TestStartOnTerminalPrintsSummaryAndWarnings(t *testing.T) {
 	if strings.Contains(shown, "level=INFO") && !strings.Contains(shown, "still starting") {
 		t.Errorf("the terminal shows the log:\n%s", shown)
 	}
-}
-
-// openPTY returns a new pseudo-terminal, and the file from which its output can be read.
-func openPTY(t *testing.T) (screen, terminal *os.File) {
-	fd, err := unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
-	if err != nil {
-		t.Skipf("no pseudo-terminal: %v", err)
-	}
-	screen = os.NewFile(uintptr(fd), "/dev/ptmx")
-	t.Cleanup(func() { _ = screen.Close() })
-	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
-	if err == nil {
-		err = unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0)
-	}
-	if err == nil {
-		terminal, err = os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_WRONLY|unix.O_NOCTTY, 0)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = terminal.Close() })
-	return screen, terminal
 }
