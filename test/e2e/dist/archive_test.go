@@ -9,12 +9,12 @@ import (
 )
 
 func TestChecksumsCoverAllFiles(t *testing.T) {
-	s, _ := newShell(t)
+	s := newShell(t)
 	s.run(`cd "$DIST"; sha256sum --check SHA256SUMS; diff <(ls -I SHA256SUMS) <(cut -c 67- SHA256SUMS | sort)`)
 }
 
 func TestArchiveWorksInAnyDirectory(t *testing.T) {
-	s, _ := newShell(t)
+	s := newShell(t)
 	s.run(`tar -xzf "$RELEASE.tar.gz" --strip-components 1; bin/moldau --version`, "moldau "+version.Number+" (commit ")
 	s.run(`lib/moldau/bin/kafka-topics.sh --help || true`, "--bootstrap-server")
 	s.run(`ls share/man/man1/moldau-start.1.gz share/bash-completion/completions/moldau lib/sysusers.d/moldau.conf`)

@@ -25,7 +25,7 @@ network_config_dir = "/run/networks"
 // startPodman returns a shell in a sandbox where Podman has loaded the image. The archive's moldau is on its PATH.
 func startPodman(t *testing.T) *shell {
 	t.Helper()
-	s, _ := newShell(t)
+	s := newShell(t)
 	s.prelude += `export CONTAINERS_CONF=$PWD/containers.conf PATH=$PWD/bin:$PATH` + "\n"
 	s.run(`tar -xzf "$RELEASE.tar.gz" --strip-components 1; echo '` + podmanConfig + `' >containers.conf`)
 	pid := s.startSandbox(`

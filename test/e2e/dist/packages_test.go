@@ -27,7 +27,7 @@ moldau.audit.file=/var/log/moldau/audit.log
 
 func TestInstalledServiceRunsUnderSystemd(t *testing.T) {
 	t.Parallel()
-	host, _ := newShell(t)
+	host := newShell(t)
 	host.run(`
 		mmdebstrap --quiet --variant=essential --include=systemd,passwd,rpm bookworm debian
 		echo 127.0.0.1 localhost >debian/etc/hosts`)

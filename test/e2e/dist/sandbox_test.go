@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -49,27 +50,27 @@ type shell struct {
 
 // newShell returns a shell on this machine. Its scripts start in a temporary directory, and find the release files in
 // $DIST, their common path without a suffix in $RELEASE, and the repository in $REPOSITORY.
-func newShell(t *testing.T) (s *shell, dir string) {
+func newShell(t *testing.T) *shell {
 	t.Helper()
 	repository, err := filepath.Abs("../../..")
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The path from t.TempDir is too long for Podman's sockets.
-	dir, err = os.MkdirTemp("", "dist")
+	dir, err := os.MkdirTemp("", "dist")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	prelude := fmt.Sprintf("cd %q\nDIST=%q\nRELEASE=$DIST/%s\nREPOSITORY=%q\n", dir, *distDir, baseName, repository)
-	return &shell{t: t, prelude: prelude}, dir
+	return &shell{t: t, prelude: prelude}
 }
 
 // try runs a script that stops at its first failure, and returns its standard output and standard error.
 func (s *shell) try(script string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	args := append(s.enter[:len(s.enter):len(s.enter)], "bash", "-euo", "pipefail", "-c", s.prelude+script)
+	args := slices.Concat(s.enter, []string{"bash", "-euo", "pipefail", "-c", s.prelude + script})
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()

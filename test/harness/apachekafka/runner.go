@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 )
 
 //go:embed ToolRunner.java
@@ -54,7 +55,10 @@ func (i *Install) StartToolRunner(dir string) (*ToolRunner, error) {
 	if r.responses, err = r.cmd.StdoutPipe(); err != nil {
 		return nil, err
 	}
-	return r, r.cmd.Start()
+	if err := r.cmd.Start(); err != nil {
+		return nil, err
+	}
+	return r, nil
 }
 
 // Run calls the main method of class and waits until the tool exits. A tool that fails is not an error. If ctx ends
@@ -93,6 +97,7 @@ func readString(r io.Reader) (string, error) {
 	if err := binary.Read(r, binary.BigEndian, &size); err != nil {
 		return "", err
 	}
-	s, err := io.ReadAll(io.LimitReader(r, int64(size)))
-	return string(s), err
+	var s strings.Builder
+	_, err := io.CopyN(&s, r, int64(size))
+	return s.String(), err
 }
