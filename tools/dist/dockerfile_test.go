@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -22,6 +23,44 @@ func TestSettingsOfTheDockerfileReachTheArchive(t *testing.T) {
 		!slices.Contains(s.Env, "KAFKA_MOLDAU_HTTP_LISTENER=:9080") ||
 		!slices.Equal(s.Cmd, []string{"/etc/kafka/docker/run"}) {
 		t.Errorf("some settings are missing: %+v", s)
+	}
+}
+
+func TestEverySupportedInstructionIsApplied(t *testing.T) {
+	got, err := parseLastStage(`USER ignored
+FROM scratch
+COPY --from=build /rootfs/ /
+# A comment.
+LABEL a=1 b=2
+ENV A=1 \
+    B=2
+USER 1000:1000
+WORKDIR /work
+EXPOSE 1 2
+VOLUME /a /b
+HEALTHCHECK --interval=1s --timeout=2s --start-period=3s --retries=4 CMD check now
+STOPSIGNAL SIGTERM
+CMD ["run", "now"]
+`)
+	want := &imageSettings{
+		User:         "1000:1000",
+		WorkingDir:   "/work",
+		StopSignal:   "SIGTERM",
+		Env:          []string{"A=1", "B=2"},
+		Cmd:          []string{"run", "now"},
+		ExposedPorts: map[string]struct{}{"1/tcp": {}, "2/tcp": {}},
+		Volumes:      map[string]struct{}{"/a": {}, "/b": {}},
+		Labels:       map[string]string{"a": "1", "b": "2"},
+		Healthcheck: healthCheck{
+			Test:        []string{"CMD-SHELL", "check now"},
+			Interval:    time.Second,
+			Timeout:     2 * time.Second,
+			StartPeriod: 3 * time.Second,
+			Retries:     4,
+		},
+	}
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 }
 
