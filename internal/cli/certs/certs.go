@@ -210,12 +210,35 @@ func (f *certDir) issue(s ssl.Subject, properties string) error {
 	if err := f.write(settings, []byte(properties), 0o600, os.Link); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+	if len(s.Hosts) == 0 {
+		f.warnIfNamedLikeNode(s.Name)
+	}
 	principal := "User:" + ssl.Name(identity.Certificate.RawSubject)
 	if len(s.Hosts) > 0 {
 		principal += " at " + strings.Join(s.Hosts, ", ")
 	}
 	return f.env.Printf("Created %s for %s, valid until %s; the settings are in %s",
 		f.path(store), principal, identity.Certificate.NotAfter.Format(time.DateOnly), f.path(settings))
+}
+
+// warnIfNamedLikeNode warns if a client's name differs from a node's name only in its final number. A rule in
+// ssl.principal.mapping.rules often gives all such names the permissions of a node.
+func (f *certDir) warnIfNamedLikeNode(client string) {
+	const digits = "0123456789"
+	prefix := strings.TrimRight(client, digits)
+	if prefix == client {
+		return
+	}
+	files, _ := os.ReadDir(f.dir) // The certificate has been written, so an error must not fail the command.
+	for _, file := range files {
+		name, ok := strings.CutSuffix(file.Name(), ".pem")
+		if ok && strings.TrimRight(name, digits) == prefix && len(f.existingHosts(name)) > 0 {
+			f.env.Notef("Warning: the client %s is named like the node %s. If ssl.principal.mapping.rules matches "+
+				"both names, the client has the permissions of a node: delete its files and choose another name.",
+				client, name)
+			return
+		}
+	}
 }
 
 // escape escapes a value for a properties file, which Java reads as Latin-1.
