@@ -135,6 +135,24 @@ func (c *testCluster) start(nodes ...int) {
 	}
 }
 
+// startWithoutQuorum starts a node that cannot become ready, and waits until its controller listener responds.
+func (c *testCluster) startWithoutQuorum(index int) {
+	c.t.Helper()
+	ctx := c.t.Context()
+	var starting sync.WaitGroup
+	c.t.Cleanup(starting.Wait)
+	starting.Go(func() {
+		if node, err := Start(ctx, c.configs[index]); err == nil {
+			c.t.Error("the node started without a quorum")
+			_ = node.Shutdown(ctx)
+		}
+	})
+	eventually(c.t, "the controller responds", func() bool {
+		_, err := peer.DoOnce(ctx, peer.Options{}, c.controllers[index], kmsg.NewPtrDescribeClusterRequest())
+		return err == nil
+	})
+}
+
 // stopAbruptly stops a node at once, without a controlled shutdown.
 func (n *testNode) stopAbruptly() {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -277,9 +295,6 @@ func TestFormatRefusesToCreateAClusterBesideARunningOne(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.start(0)
-			eventually(t, "the controller has registered", func() bool {
-				return c.nodes[0].controller.quorum.Metadata.Image().Controller(1) != nil
-			})
 			const want = "--cluster-id MoldauTestCluster00001 --no-initial-controllers"
 			for _, o := range []FormatOptions{
 				{Standalone: true},
@@ -311,22 +326,54 @@ func TestFormatIgnoresControllersThatWaitToJoin(t *testing.T) {
 	if _, err := Format(t.Context(), c.configs[1], FormatOptions{NoInitialControllers: true}); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	var joining sync.WaitGroup
-	defer joining.Wait()
-	defer cancel()
-	joining.Go(func() {
-		if node, err := Start(ctx, c.configs[1]); err == nil {
-			t.Error("the node started without a quorum")
-			_ = node.Shutdown(ctx)
+	c.startWithoutQuorum(1)
+	logged := logToFile(t, &c.configs[0])
+	_, err := Format(t.Context(), c.configs[0], FormatOptions{Standalone: true})
+	if err != nil || strings.Contains(logged(), "level=WARN") {
+		t.Errorf("got the error %v and the log %q, want no error and no warning", err, logged())
+	}
+}
+
+// After a power failure that has destroyed one disk, the other controllers may be running without a leader.
+func TestFormatDetectsAClusterWithoutALeader(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 2, bootstrapServers)
+	var o FormatOptions
+	for i, address := range c.controllers {
+		o.InitialControllers = append(o.InitialControllers, fmt.Sprintf("%d@%s:%v", i+1, address, kafka.NewUUID()))
+	}
+	for _, cfg := range c.configs {
+		if _, err := Format(t.Context(), cfg, o); err != nil {
+			t.Fatal(err)
 		}
-	})
-	eventually(t, "the waiting controller responds", func() bool {
-		_, err := peer.DoOnce(ctx, peer.Options{}, c.controllers[1], kmsg.NewPtrDescribeClusterRequest())
-		return err == nil
-	})
+	}
+	c.start(0, 1)
+	for i, node := range c.nodes {
+		c.nodes[i] = nil
+		node.stopAbruptly()
+	}
+	c.startWithoutQuorum(0)
+	c.configs[1].Internal = nodehooks.Hooks{FS: memfs.New()}
+	_, err := Format(t.Context(), c.configs[1], FormatOptions{Standalone: true})
+	if err == nil || !strings.Contains(err.Error(), "belongs to the running cluster") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
+func TestFormatWarnsIfAControllerRejectsTheNode(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 2, bootstrapServers, newTestCA(t).settings()...)
 	if _, err := Format(t.Context(), c.configs[0], FormatOptions{Standalone: true}); err != nil {
-		t.Error(err)
+		t.Fatal(err)
+	}
+	c.start(0)
+	c.configs[1].Overrides = append(c.configs[1].Overrides, newTestCA(t).settings()...)
+	logged := logToFile(t, &c.configs[1])
+	if _, err := Format(t.Context(), c.configs[1], FormatOptions{Standalone: true}); err != nil {
+		t.Fatal(err)
+	}
+	if log := logged(); strings.Count(log, "Cannot check") != 1 || !strings.Contains(log, c.controllers[0]) {
+		t.Errorf("want one warning, about %s:\n%s", c.controllers[0], log)
 	}
 }
 

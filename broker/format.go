@@ -112,8 +112,8 @@ func checkNoRunningCluster(ctx context.Context, cfg *resolvedConfig) error {
 	logins, loginsErr := authn.Open(authn.Options{Config: b, Logger: cfg.Logger})
 	if err := errors.Join(keyringErr, loginsErr); err != nil {
 		// Do not fail, because Kafka lets a node be formatted before its credentials are installed.
-		cfg.Logger.Warn("Cannot check whether the other controllers belong to a running cluster", "error", err)
+		membership.WarnUncheckedCluster(cfg.Logger, err)
 		return nil
 	}
-	return membership.CheckNoRunningCluster(ctx, cfg.controllerPeers(keyring, logins), b.BootstrapServers)
+	return membership.CheckNoRunningCluster(ctx, cfg.controllerPeers(keyring, logins), b.BootstrapServers, cfg.Logger)
 }

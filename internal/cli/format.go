@@ -26,8 +26,9 @@ when it first starts. Pass the same arguments as to 'moldau start'.
 
 All nodes need the same cluster ID. With a static quorum (controller.quorum.voters), nothing else is
 required. With a dynamic quorum, also pass --standalone, --initial-controllers or
---no-initial-controllers. --standalone fails if the configuration names a controller of a running
-cluster. The command accepts the flags of 'kafka-storage.sh format'.
+--no-initial-controllers. --standalone fails if it can reach a controller of a running cluster in
+controller.quorum.bootstrap.servers. The command accepts the flags of
+'kafka-storage.sh format'.
 
 ` + adoptHelp,
 		Example: `  moldau format --cluster-id random server.properties     # with controller.quorum.voters

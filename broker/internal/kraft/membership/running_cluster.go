@@ -2,13 +2,18 @@ package membership
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
+	"net"
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // runningClusterTimeout limits how long CheckNoRunningCluster waits for an address that does not respond.
@@ -17,44 +22,80 @@ const runningClusterTimeout = 3 * time.Second
 // CheckNoRunningCluster returns an error if one of the addresses belongs to a controller of an existing cluster. A node
 // calls it with its controller.quorum.bootstrap.servers before it is formatted as the only voter of a new cluster.
 //
-// The check ignores an address that does not respond, because the other nodes of a new cluster usually start later. It
-// also ignores a controller that has no metadata, because that controller is waiting to join the new cluster.
+// The check ignores an address at which no controller listens, because the other nodes of a new cluster usually start
+// later. It logs a warning for an address that rejects this node or does not respond in time.
 //
 // Differs from Kafka: formatting a controller as the only voter of a new cluster fails if one of its
-// controller.quorum.bootstrap.servers belongs to a running cluster. In Kafka, a controller that is formatted with
-// --standalone after its disk was replaced starts a second, empty cluster.
-func CheckNoRunningCluster(ctx context.Context, peers peer.Options, addresses []string) error {
+// controller.quorum.bootstrap.servers belongs to a running cluster. In Kafka, a controller that is formatted this way
+// after its disk was replaced starts a second, empty cluster.
+func CheckNoRunningCluster(ctx context.Context, peers peer.Options, addresses []string, logger *slog.Logger) error {
 	bounded, cancel := context.WithTimeout(ctx, runningClusterTimeout)
 	defer cancel()
 	clusterIDs := make([]string, len(addresses))
+	errs := make([]error, len(addresses))
 	var requests sync.WaitGroup
 	for i, address := range addresses {
-		requests.Go(func() { clusterIDs[i] = runningClusterID(bounded, peers, address) })
+		requests.Go(func() { clusterIDs[i], errs[i] = runningClusterID(bounded, peers, address) })
 	}
 	requests.Wait()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	for i, id := range clusterIDs {
 		if id != "" {
-			return fmt.Errorf("controller %s in controller.quorum.bootstrap.servers belongs to the running cluster "+
-				"%s, and this node would create a second, empty cluster: to join the running cluster, format with "+
-				"--cluster-id %s --no-initial-controllers; to replace it, stop its controllers first",
+			return fmt.Errorf("this node would create a second, empty cluster, because the controller at %s "+
+				"belongs to the running cluster %s\n"+
+				"To join that cluster, format with --cluster-id %s --no-initial-controllers.\n"+
+				"To create a separate cluster, remove that address from controller.quorum.bootstrap.servers",
 				addresses[i], id, id)
 		}
 	}
-	return ctx.Err()
+	for i, err := range errs {
+		if failed, ok := errors.AsType[*net.OpError](err); err != nil && (!ok || failed.Op != "dial") {
+			WarnUncheckedCluster(logger.With("address", addresses[i]), err)
+		}
+	}
+	return nil
 }
 
-// runningClusterID returns the cluster ID of the controller at address. It returns "" if the controller does not
-// respond or has no metadata.
-func runningClusterID(ctx context.Context, peers peer.Options, address string) string {
-	const controllerEndpoints = 2 // The endpoint type of KIP-919.
+// WarnUncheckedCluster logs that err prevented the check for a running cluster.
+func WarnUncheckedCluster(logger *slog.Logger, err error) {
+	logger.Warn("Cannot check whether the other controllers already form a cluster; formatting continues",
+		"error", err,
+		"hint", "if they do, do not start this node: empty its log directories, "+
+			"and format it with the cluster's ID and --no-initial-controllers")
+}
+
+// runningClusterID returns the cluster ID of the controller at address. It returns "" if the controller has never had a
+// leader, because such a controller is waiting to join the new cluster.
+func runningClusterID(ctx context.Context, peers peer.Options, address string) (string, error) {
+	if epoch, err := quorumEpoch(ctx, peers, address); err != nil || epoch <= 0 {
+		return "", err
+	}
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType = controllerEndpoints
+	req.EndpointType = 2 // Endpoint type 2 selects the controllers (KIP-919).
 	resp, err := peer.DoOnce(ctx, peers, address, req)
 	if err != nil {
-		return ""
+		return "", err
 	}
-	if cluster := resp.(*kmsg.DescribeClusterResponse); len(cluster.Brokers) > 0 {
-		return cluster.ClusterID
+	cluster := resp.(*kmsg.DescribeClusterResponse)
+	return cluster.ClusterID, kerr.ErrorForCode(cluster.ErrorCode)
+}
+
+// quorumEpoch returns the Raft epoch of the controller at address. It requests a snapshot that does not exist, because
+// the error response has the epoch even if the quorum has no leader. A response to DescribeQuorum does not.
+func quorumEpoch(ctx context.Context, peers peer.Options, address string) (kafka.LeaderEpoch, error) {
+	req := kmsg.NewPtrFetchSnapshotRequest()
+	req.Topics = []kmsg.FetchSnapshotRequestTopic{{
+		Topic: kafka.ClusterMetadataTopic, Partitions: []kmsg.FetchSnapshotRequestTopicPartition{{}},
+	}}
+	resp, err := peer.DoOnce(ctx, peers, address, req)
+	if err != nil {
+		return 0, err
 	}
-	return ""
+	snapshot := resp.(*kmsg.FetchSnapshotResponse)
+	if len(snapshot.Topics) == 0 || len(snapshot.Topics[0].Partitions) == 0 {
+		return 0, kerr.ErrorForCode(snapshot.ErrorCode)
+	}
+	return kafka.LeaderEpoch(snapshot.Topics[0].Partitions[0].CurrentLeader.LeaderEpoch), nil
 }
