@@ -222,7 +222,7 @@ func (f *certDir) issue(s ssl.Subject, properties string) error {
 }
 
 // warnIfNamedLikeNode warns if a client's name differs from a node's name only in its final number. A rule in
-// ssl.principal.mapping.rules often gives all such names the permissions of a node.
+// ssl.principal.mapping.rules often grants all such names the permissions of a node.
 func (f *certDir) warnIfNamedLikeNode(client string) {
 	const digits = "0123456789"
 	prefix := strings.TrimRight(client, digits)
