@@ -271,7 +271,7 @@ func TestSecurityEventsAreAuditedWithoutLeakingSecrets(t *testing.T) {
 			var l audit.Line
 			show(string(r.Value), json.Unmarshal(r.Value, &l))
 			delete(want, strings.Join(
-				strings.Fields(fmt.Sprintln(l.Event, l.Principal, l.Mechanism, l.Request, l.Resource, l.What)), " "))
+				strings.Fields(fmt.Sprintln(l.Event, l.Principal, l.Mechanism, l.Request, l.Resource, l.Detail)), " "))
 			records = append(records, string(r.Value))
 		}
 		if ctx.Err() != nil {

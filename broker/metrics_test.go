@@ -362,22 +362,22 @@ func TestMetricCardinalityIsBounded(t *testing.T) {
 	if want := []string{kafka.ConsumerOffsetsTopic, "a"}; !slices.Equal(topics, want) {
 		t.Errorf("topics %v, want %v", topics, want)
 	}
-	s.want(2, "moldau_metrics_dropped", "what", "topics")
+	s.want(2, "moldau_metrics_dropped", "kind", "topics")
 	// There are 59 partitions: 3 in each of 3 topics, and 50 in __consumer_offsets.
 	if got := len(s.families["kafka_log_log_size"].GetMetric()); got != 4 {
 		t.Errorf("%d partitions", got)
 	}
-	s.want(55, "moldau_metrics_dropped", "what", "partitions")
+	s.want(55, "moldau_metrics_dropped", "kind", "partitions")
 	if groups := s.values("moldau_group_members", "group"); !slices.Equal(groups, []string{"g1", "g2"}) {
 		t.Errorf("groups %v", groups)
 	}
-	s.want(1, "moldau_metrics_dropped", "what", "groups")
+	s.want(1, "moldau_metrics_dropped", "kind", "groups")
 	// When the limit on metric series is reached, a group's lag is exported either for all of its partitions or for
 	// none.
 	if groups := s.values("moldau_group_lag", "group"); !slices.Equal(groups, []string{"g1"}) {
 		t.Errorf("groups with lags: %v", groups)
 	}
-	s.want(3, "moldau_metrics_dropped", "what", "group partitions")
+	s.want(3, "moldau_metrics_dropped", "kind", "group partitions")
 	// The aggregate metrics still count the topics, partitions and groups whose individual series were dropped because
 	// of the cardinality limit.
 	s.want(59, "kafka_server_replicamanager_partitioncount")

@@ -71,9 +71,9 @@ type SegmentRepair struct {
 	Corrected int `json:"correctedBatches"`
 	// Lost lists the offset ranges whose records are lost.
 	Lost []OffsetRange `json:"lost"`
-	// Cut is the number of bytes that the repair truncates from the end of the segment. The offsets of the records in
-	// those bytes are unknown.
-	Cut int64 `json:"cutBytes"`
+	// TruncatedBytes is the number of bytes that the repair truncates from the end of the segment. The offsets of the
+	// records in those bytes are unknown.
+	TruncatedBytes int64 `json:"truncatedBytes"`
 
 	pieces []piece
 	epoch  kafka.LeaderEpoch // epoch is the leader epoch of the last batch that was read.
@@ -114,7 +114,9 @@ func (s *SegmentRepair) markLost(first, end kafka.Offset) {
 	s.Lost = append(s.Lost, OffsetRange{int64(first), int64(end - 1)})
 }
 
-func (s *SegmentRepair) hasChanges() bool { return s.Corrected > 0 || len(s.Lost) > 0 || s.Cut > 0 }
+func (s *SegmentRepair) hasChanges() bool {
+	return s.Corrected > 0 || len(s.Lost) > 0 || s.TruncatedBytes > 0
+}
 
 // FindRepairs reads the log directories or individual partition directories of a stopped node, and returns a repair
 // plan for each damaged log. It changes nothing. It ignores damage that the node truncates or rebuilds at startup.
@@ -314,12 +316,12 @@ func (s *segmentRepairer) read(ctx context.Context, fsys vfs.FS) error {
 	return nil
 }
 
-// finish adds the trailing bytes that do not form a batch to s.Cut, the number of bytes that the repair truncates. It
+// finish adds the trailing bytes that do not form a batch to s.TruncatedBytes. It
 // does not count a torn write that the node would truncate at startup anyway.
 func (s *segmentRepairer) finish(w *walker, problem *Finding) error {
 	zeros, err := w.isZeroFrom(s.end)
 	if torn := zeros || problem != nil && problem.Code == codeBatchTorn.Name; !s.torn || !torn {
-		s.Cut += w.size - s.end
+		s.TruncatedBytes += w.size - s.end
 	}
 	s.end = w.size
 	return err

@@ -349,7 +349,7 @@ groups:
         annotations:
           runbook: docs/operations/runbook.md#moldaumetricsdropped
           summary: >-
-            {{ $value }} {{ $labels.what }} on {{ $labels.instance }} have no series of their own: raise
+            {{ $value }} {{ $labels.kind }} on {{ $labels.instance }} have no series of their own: raise
             moldau.metrics.max.topics, .partitions or .groups if you need them
           description: >-
             They are still included in the totals. Each partition adds seven series, and each partition of a group adds

@@ -778,7 +778,7 @@ var metrics = [numMetrics]metric{
 	},
 	dropped: {
 		"moldau_metrics_dropped",
-		[]string{"what"},
+		[]string{"kind"},
 		gauge,
 		"Topics, partitions, groups and client metrics that have no series of their own because of " +
 			"moldau.metrics.max.*.",

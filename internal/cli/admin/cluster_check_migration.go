@@ -31,9 +31,9 @@ func checkMigration(ctx context.Context, s *session, _ []string) error {
 		if err == nil {
 			return s.env.Printf("The cluster uses no feature that Moldau does not support")
 		}
-		table := cmdline.NewTable(s.env, "WHAT", "USED BY", "WITH MOLDAU")
+		table := cmdline.NewTable(s.env, "FEATURE", "USED BY", "WITH MOLDAU")
 		for _, o := range found {
-			table.Row(o.What, abbreviateList(o.UsedBy), o.Effect)
+			table.Row(o.Feature, abbreviateList(o.UsedBy), o.Effect)
 		}
 		return table.Write()
 	}), err)

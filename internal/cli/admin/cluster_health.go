@@ -101,7 +101,7 @@ func healthFacts(env *cmdline.Env, h *admin.ClusterHealth) *cmdline.Facts {
 	facts.Add("Controller", formatOptional(h.Controller))
 	facts.Add("Brokers", joinIDs(h.Brokers))
 	facts.Add("Fenced", env.Bad(joinIDs(h.Fenced)))
-	facts.Add("Silent controllers", env.Bad(joinIDs(h.SilentVoters)))
+	facts.Add("Silent controllers", env.Bad(joinIDs(h.UnresponsiveVoters)))
 	facts.Add("Offline", env.Bad(abbreviateList(h.Offline)))
 	facts.Add("Under-replicated", env.Warn(abbreviateList(h.UnderReplicated)))
 	facts.Add("Under min ISR", env.Bad(abbreviateList(h.UnderMinISR)))

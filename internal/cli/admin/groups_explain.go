@@ -79,13 +79,13 @@ func (e *groupsExplain) run(ctx context.Context, s *session, args []string) erro
 func explanationText(env *cmdline.Env, g *admin.LagExplanation) string {
 	text := env.Bold(g.Group) + ": "
 	if len(g.Findings) == 0 {
-		return text + env.Good(g.Sentence)
+		return text + env.Good(g.Summary)
 	}
 	for i, f := range g.Findings {
 		if i > 0 {
 			text += "\nAlso: "
 		}
-		text += env.Warn(f.Sentence)
+		text += env.Warn(f.Summary)
 		label := "Evidence"
 		for _, line := range f.Evidence {
 			text += fmt.Sprintf("\n  %-8s  %s", label, line)

@@ -55,7 +55,7 @@ func quorumDescribe(ctx context.Context, s *session, _ []string) error {
 		facts.Add("Leader epoch", q.LeaderEpoch)
 		facts.Add("High watermark", q.HighWatermark)
 		facts.Add("Voters", joinIDs(q.Voters()))
-		if silent := q.SilentVoters(); len(silent) > 0 {
+		if silent := q.UnresponsiveVoters(); len(silent) > 0 {
 			facts.Add("Silent voters", s.env.Bad(joinIDs(silent)))
 		}
 		if err := facts.Write(); err != nil {

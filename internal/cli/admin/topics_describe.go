@@ -110,7 +110,7 @@ func (s *session) writeCleaner(partitions []admin.PartitionDescription) error {
 	for _, p := range partitions {
 		c := p.Cleaner
 		state := strings.TrimSuffix(c.State+": "+c.Reason, ": ")
-		if c.KeepsDeletes {
+		if c.RetainsTombstones {
 			state += s.env.Warn("; keeps tombstones until all replicas are in sync")
 		}
 		ratio := fmt.Sprintf("%.2f", float64(c.DirtyBytes)/float64(max(c.CleanBytes+c.DirtyBytes, 1)))

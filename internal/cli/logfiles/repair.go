@@ -103,8 +103,9 @@ func repairText(env *cmdline.Env, s *offline.SegmentRepair) string {
 	for _, lost := range s.Lost {
 		parts = append(parts, env.Bad(fmt.Sprintf("the records at offsets %d to %d are lost", lost.First, lost.Last)))
 	}
-	if s.Cut > 0 {
-		parts = append(parts, env.Bad(fmt.Sprintf("%d trailing bytes that are not valid records are truncated", s.Cut)))
+	if s.TruncatedBytes > 0 {
+		parts = append(parts,
+			env.Bad(fmt.Sprintf("%d trailing bytes that are not valid records are truncated", s.TruncatedBytes)))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -52,8 +52,8 @@ type ClusterHealth struct {
 	// Brokers lists the brokers that serve clients, and Fenced lists the fenced brokers.
 	Brokers []int32 `json:"brokers"`
 	Fenced  []int32 `json:"fencedBrokers"`
-	// SilentVoters lists the controllers that have not recently fetched from the active controller.
-	SilentVoters []int32 `json:"silentVoters"`
+	// UnresponsiveVoters lists the controllers that have not recently fetched from the active controller.
+	UnresponsiveVoters []int32 `json:"unresponsiveVoters"`
 	// Offline lists the partitions that have no leader, or whose leader's log is offline.
 	Offline         []string `json:"offline"`
 	UnderReplicated []string `json:"underReplicated"`
@@ -122,8 +122,8 @@ func (h *ClusterHealth) Problems() []string {
 	if len(h.Fenced) > 0 {
 		wrong = append(wrong, human.Count(len(h.Fenced), "broker")+" fenced")
 	}
-	if len(h.SilentVoters) > 0 {
-		wrong = append(wrong, human.Count(len(h.SilentVoters), "controller")+" silent")
+	if len(h.UnresponsiveVoters) > 0 {
+		wrong = append(wrong, human.Count(len(h.UnresponsiveVoters), "controller")+" silent")
 	}
 	if len(h.Offline) > 0 {
 		wrong = append(wrong, human.Count(len(h.Offline), "partition")+" offline")
@@ -171,13 +171,13 @@ func (cl *Client) readHealth(ctx context.Context, o *overview) *ClusterHealth {
 
 func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 	h := &ClusterHealth{
-		Brokers:         []int32{},
-		Fenced:          []int32{},
-		SilentVoters:    []int32{},
-		Offline:         []string{},
-		UnderReplicated: []string{},
-		UnderMinISR:     []string{},
-		FullLogDirs:     d.full,
+		Brokers:            []int32{},
+		Fenced:             []int32{},
+		UnresponsiveVoters: []int32{},
+		Offline:            []string{},
+		UnderReplicated:    []string{},
+		UnderMinISR:        []string{},
+		FullLogDirs:        d.full,
 	}
 	for _, n := range o.Nodes {
 		switch {
@@ -214,10 +214,11 @@ func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 	// A cluster that does not report its quorum, such as one that uses ZooKeeper, is assumed to have a controller.
 	led := o.Quorum == nil || o.Quorum.LeaderID >= 0
 	if o.Quorum != nil && led {
-		h.Controller, h.SilentVoters = &o.Quorum.LeaderID, o.Quorum.SilentVoters()
+		h.Controller, h.UnresponsiveVoters = &o.Quorum.LeaderID, o.Quorum.UnresponsiveVoters()
 	}
 	h.leaderless = !led
-	h.Healthy = led && len(h.Fenced)+len(h.SilentVoters)+len(h.Offline)+len(h.UnderReplicated)+len(h.FullLogDirs) == 0
+	h.Healthy = led &&
+		len(h.Fenced)+len(h.UnresponsiveVoters)+len(h.Offline)+len(h.UnderReplicated)+len(h.FullLogDirs) == 0
 	return h
 }
 

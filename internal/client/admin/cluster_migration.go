@@ -9,9 +9,9 @@ import (
 
 // MigrationObstacle is a feature that a cluster uses and Moldau does not support.
 type MigrationObstacle struct {
-	What   string   `json:"what"`
-	UsedBy []string `json:"usedBy"`
-	Effect string   `json:"effect"`
+	Feature string   `json:"feature"`
+	UsedBy  []string `json:"usedBy"`
+	Effect  string   `json:"effect"`
 }
 
 // CheckMigration returns the features that an Apache Kafka cluster uses and Moldau does not support. The error is of

@@ -30,8 +30,8 @@ type LagExplanation struct {
 
 // GroupEvent is an event in the history of a group, such as a member that joined or left.
 type GroupEvent struct {
-	Time string `json:"time"`
-	What string `json:"what"`
+	Time        string `json:"time"`
+	Description string `json:"description"`
 }
 
 // RewriteCommands applies rewrite to each moldau shell command that the lag explanation suggests to the user.

@@ -253,7 +253,7 @@ func runScenarios(t *testing.T, selected scenarios, protocol ...kgo.Opt) {
 		}
 		for _, g := range groups {
 			findings := fmt.Sprint(g.Findings)
-			t.Logf("%s: %s %s", g.Group, g.Sentence, findings)
+			t.Logf("%s: %s %s", g.Group, g.Summary, findings)
 			got, want := lag.Cause("healthy"), lag.Cause(g.Group)
 			if len(g.Findings) > 0 {
 				got = g.Findings[0].Cause
@@ -263,9 +263,9 @@ func runScenarios(t *testing.T, selected scenarios, protocol ...kgo.Opt) {
 			if want == lag.LocksExpire && strings.Contains(findings, "no member fetches") {
 				t.Errorf("%s: the member has lost a partition", want)
 			}
-			if got != want || !strings.Contains(g.Sentence, selected[want].wantText) {
+			if got != want || !strings.Contains(g.Summary, selected[want].wantText) {
 				t.Errorf("%s is diagnosed as %s: got %q, want it to contain %q",
-					want, got, g.Sentence, selected[want].wantText)
+					want, got, g.Summary, selected[want].wantText)
 			}
 		}
 	})

@@ -59,12 +59,12 @@ func (r *QuorumReplica) Address() string {
 	return r.Endpoints[0].String()
 }
 
-// voterTimeout is the time without a fetch after which SilentVoters reports a voter.
+// voterTimeout is the time without a fetch after which UnresponsiveVoters reports a voter.
 const voterTimeout = 10 * time.Second
 
-// SilentVoters returns the voters that have not fetched from the leader for ten seconds. The leader's own last fetch
-// time serves as the current time, so the local clock does not matter.
-func (q *Quorum) SilentVoters() []int32 {
+// UnresponsiveVoters returns the voters that have not fetched from the leader for ten seconds. The leader's own last
+// fetch time serves as the current time, so the local clock does not matter.
+func (q *Quorum) UnresponsiveVoters() []int32 {
 	now := int64(0)
 	for _, r := range q.Replicas {
 		if r.NodeID == q.LeaderID {

@@ -27,7 +27,7 @@ func (q *analysis) retentionFinding(ps []*Partition) Finding {
 	f := Finding{Cause: Retention, Hint: "Increase the retention until the group has caught up."}
 	switch left := p.Retention.Time - p.UnreadAge; {
 	case p.lostOffsets() > 0:
-		f.Sentence = fmt.Sprintf("%s of %s were deleted before the group had committed them.",
+		f.Summary = fmt.Sprintf("%s of %s were deleted before the group had committed them.",
 			human.Count(p.lostOffsets(), "record"), p)
 		f.Evidence = []string{
 			fmt.Sprintf("%s starts at offset %d; the group has committed %d", p, p.LogStartOffset, p.Committed),
@@ -47,7 +47,7 @@ func (q *analysis) retentionFinding(ps []*Partition) Finding {
 		if left > 0 {
 			when = "in " + formatDuration(left)
 		}
-		f.Sentence = fmt.Sprintf("Retention may delete unread records of %s %s.", p, when)
+		f.Summary = fmt.Sprintf("Retention may delete unread records of %s %s.", p, when)
 		f.Evidence = []string{
 			fmt.Sprintf("the first unread record, at offset %d, is %s old; retention.ms is %s",
 				p.Unread, formatDuration(p.UnreadAge), formatDuration(p.Retention.Time)),
@@ -55,7 +55,7 @@ func (q *analysis) retentionFinding(ps []*Partition) Finding {
 		f.Command = fmt.Sprintf("moldau topics alter %s -c retention.ms=%d",
 			p.Topic, 2*max(p.Retention.Time, p.UnreadAge).Milliseconds())
 	default:
-		f.Sentence = fmt.Sprintf(
+		f.Summary = fmt.Sprintf(
 			"Retention is about to delete unread records of %s: they fill most of retention.bytes.", p)
 		f.Evidence = []string{
 			fmt.Sprintf("about %s are unread; retention.bytes is %s",
@@ -72,7 +72,7 @@ func (q *analysis) retentionFinding(ps []*Partition) Finding {
 
 func (*analysis) unavailableFinding(ps []*Partition) Finding {
 	return Finding{
-		Cause: Unavailable, Sentence: fmt.Sprintf("No leader is available for %s.", formatPartitions(ps)),
+		Cause: Unavailable, Summary: fmt.Sprintf("No leader is available for %s.", formatPartitions(ps)),
 		Evidence: partitionEvidence(ps, func(p *Partition) string { return p.Problem }),
 		Hint:     "Restart the brokers that host the replicas.", Command: "moldau cluster status",
 	}
@@ -82,13 +82,13 @@ func (*analysis) unavailableFinding(ps []*Partition) Finding {
 // topology.
 func (q *analysis) notReadyFinding() Finding {
 	f := Finding{
-		Cause: NotReady, Sentence: "No member gets tasks: the topics do not fit the topology.",
+		Cause: NotReady, Summary: "No member gets tasks: the topics do not fit the topology.",
 		Evidence: append([]string{"the group is NotReady"}, eventEvidence(q.Events)...),
 		Hint: "The application's log names the topic. Source topics must exist, joined topics need the same " +
 			"number of partitions, and the application needs permission to create its internal topics.",
 	}
 	if len(q.Missing) > 0 {
-		f.Sentence = "No member gets tasks: the topology needs " + printable(strings.Join(q.Missing, ", ")) +
+		f.Summary = "No member gets tasks: the topology needs " + printable(strings.Join(q.Missing, ", ")) +
 			", which the cluster does not have."
 	}
 	return f
@@ -97,8 +97,8 @@ func (q *analysis) notReadyFinding() Finding {
 func (q *analysis) poisonRecordFinding(ps []*Partition) Finding {
 	p, member := ps[0], formatClient(q.readersStartedAtCommit(ps[0])[0].Client)
 	f := Finding{
-		Cause:    PoisonRecord,
-		Sentence: fmt.Sprintf("Record %d of %s, or one soon after it, stops %s each time.", p.Unread, p, member),
+		Cause:   PoisonRecord,
+		Summary: fmt.Sprintf("Record %d of %s, or one soon after it, stops %s each time.", p.Unread, p, member),
 		Evidence: append(partitionEvidence(ps, func(p *Partition) string {
 			return fmt.Sprintf("reading began %d times at offset %d; %s",
 				countStarts(q.readersStartedAtCommit(p)), p.position(), q.commitEvidence(p))
@@ -118,7 +118,7 @@ func (q *analysis) poisonRecordFinding(ps []*Partition) Finding {
 		if len(ps) > maxEvidence {
 			suspects = append(suspects, "the next of "+human.Count(len(ps)-maxEvidence, "other partition"))
 		}
-		f.Sentence = fmt.Sprintf("One record stops %s each time: %s, or one soon after it.",
+		f.Summary = fmt.Sprintf("One record stops %s each time: %s, or one soon after it.",
 			member, strings.Join(suspects, ", or "))
 		f.Hint = "The member's log shows which record it is. " +
 			"Fix the consumer, or stop the members and skip that record with 'moldau groups reset'."
@@ -130,8 +130,8 @@ func (q *analysis) poisonRecordFinding(ps []*Partition) Finding {
 func (q *analysis) rebalancesFinding(ps []*Partition) Finding {
 	f := Finding{
 		Cause: Rebalances, Command: "moldau groups members " + human.ShellQuote(q.Name),
-		Sentence: fmt.Sprintf("A rebalance has been waiting for a member for %s.", formatDuration(q.InState)),
-		Evidence: append(eventEvidence(q.Events), lagEvidence(ps)),
+		Summary:  fmt.Sprintf("A rebalance has been waiting for a member for %s.", formatDuration(q.InState)),
+		Evidence: append(eventEvidence(q.Events), q.lagEvidence(ps)),
 		Hint:     "A member takes too long between two polls: lower max.poll.records, or raise max.poll.interval.ms.",
 	}
 	// Prefer to report departing members as the cause of the rebalances. Join events are less informative, because
@@ -151,7 +151,7 @@ func (q *analysis) rebalancesFinding(ps []*Partition) Finding {
 			most = e
 		}
 	}
-	f.Sentence = fmt.Sprintf("The group rebalances repeatedly, %d times in %s: %s, %s.",
+	f.Summary = fmt.Sprintf("The group rebalances repeatedly, %d times in %s: %s, %s.",
 		len(q.rebalances), formatDuration(q.rebalances[0].Ago), DescribeEvent(most), human.Count(counts[most], "time"))
 	switch {
 	case isPollTimeout(most):
@@ -170,18 +170,18 @@ func (q *analysis) rebalancesFinding(ps []*Partition) Finding {
 func (q *analysis) noConsumerFinding(ps []*Partition) Finding {
 	f := Finding{
 		Cause:    NoConsumer,
-		Evidence: append([]string{lagEvidence(ps)}, partitionEvidence(ps, q.commitEvidence)...),
+		Evidence: append([]string{q.lagEvidence(ps)}, partitionEvidence(ps, q.commitEvidence)...),
 	}
 	if len(q.Members) > 0 {
-		f.Sentence = fmt.Sprintf("No member reads %s: the members are assigned other partitions.", formatPartitions(ps))
+		f.Summary = fmt.Sprintf("No member reads %s: the members are assigned other partitions.", formatPartitions(ps))
 		f.Hint = "Subscribe to the topic again. If the group is done with it, remove its offsets."
 		f.Command = fmt.Sprintf("moldau groups delete-offsets %s -t %s", human.ShellQuote(q.Name), ps[0].Topic)
 		return f
 	}
-	f.Sentence = "No consumer is reading: the group has no members."
+	f.Summary = "No consumer is reading: the group has no members."
 	if n := len(q.departures); n > 0 {
 		last := q.departures[n-1]
-		f.Sentence = fmt.Sprintf("The group has had no members for %s. The last one, %s, %s.",
+		f.Summary = fmt.Sprintf("The group has had no members for %s. The last one, %s, %s.",
 			formatDuration(last.Ago), formatClient(last.Client), last.Kind)
 		f.Evidence = append(f.Evidence, eventEvidence(q.departures[n-1:])...)
 	}
@@ -195,7 +195,7 @@ func (q *analysis) openTransactionFinding(ps []*Partition) Finding {
 	p := ps[0]
 	f := Finding{
 		Cause: OpenTransaction,
-		Sentence: fmt.Sprintf("An open transaction of producer %s has been holding readers of %s back for %s.",
+		Summary: fmt.Sprintf("An open transaction of producer %s has been holding readers of %s back for %s.",
 			printable(cmp.Or(p.TransactionalID, strconv.FormatInt(p.Producer, 10))), p,
 			formatDuration(cmp.Or(p.UnstableAge, p.waitTime()))),
 		Evidence: partitionEvidence(ps, func(p *Partition) string {
@@ -214,13 +214,13 @@ func (q *analysis) openTransactionFinding(ps []*Partition) Finding {
 
 func (q *analysis) quotaFinding(ps []*Partition) Finding {
 	return Finding{
-		Cause:    Quota,
-		Sentence: fmt.Sprintf("A quota slows %s down.", q.consumerName(ps[0])),
+		Cause:   Quota,
+		Summary: fmt.Sprintf("A quota slows %s down.", q.consumerName(ps[0])),
 		Evidence: append(partitionEvidence(ps, func(p *Partition) string {
 			r := q.reader(p)
 			return fmt.Sprintf("%s was throttled for %s, %s ago",
 				q.consumerName(p), formatDuration(r.Throttle), formatDuration(r.ThrottledAgo))
-		}), lagEvidence(ps)),
+		}), q.lagEvidence(ps)),
 		Hint:    "Raise consumer_byte_rate or request_percentage for its user or client ID.",
 		Command: "moldau quotas list",
 	}
@@ -230,15 +230,15 @@ func (q *analysis) busyMemberFinding(ps []*Partition) Finding {
 	p := ps[0]
 	f := Finding{
 		Cause: BusyMember,
-		Sentence: fmt.Sprintf("%s has been busy with the records from offset %d of %s for %s.",
+		Summary: fmt.Sprintf("%s has been busy with the records from offset %d of %s for %s.",
 			q.consumerName(p), p.Unread, p, formatDuration(min(q.sinceCommit(p), q.assignmentAge, p.waitTime()))),
 		Evidence: append(partitionEvidence(ps, q.fetchEvidence),
-			"the client is still a member, so it still sends heartbeats", lagEvidence(ps)),
+			"the client is still a member, so it still sends heartbeats", q.lagEvidence(ps)),
 		Hint: "Take a thread dump to see what the member is waiting for, and check whether it has paused the " +
 			"partition. If it is only slow, lower max.poll.records.",
 	}
 	if q.reader(p) == nil {
-		f.Sentence = fmt.Sprintf("%s is assigned %s but does not fetch from it.", q.consumerName(p), p)
+		f.Summary = fmt.Sprintf("%s is assigned %s but does not fetch from it.", q.consumerName(p), p)
 		f.Hint += " Also check that it has permission to read the topic and can reach the leader."
 	}
 	return f
@@ -251,7 +251,7 @@ func (q *analysis) noCommitsFinding(ps []*Partition) Finding {
 	}
 	return Finding{
 		Cause:    NoCommits,
-		Sentence: fmt.Sprintf("%s reads %s, but %s.", q.consumerName(ps[0]), ps[0], since),
+		Summary:  fmt.Sprintf("%s reads %s, but %s.", q.consumerName(ps[0]), ps[0], since),
 		Evidence: partitionEvidence(ps, q.fetchEvidence),
 		Hint: "Commit after processing, or set enable.auto.commit=true: otherwise a restart loses the position. " +
 			"If the application does commit, its client has prefetched records while processing is stalled.",
@@ -262,7 +262,7 @@ func (q *analysis) skewFinding(ps []*Partition) Finding {
 	p := ps[0]
 	f := Finding{
 		Cause: Skew,
-		Sentence: fmt.Sprintf("Partition %d gets %.0f %% of the records of %s",
+		Summary: fmt.Sprintf("Partition %d gets %.0f %% of the records of %s",
 			p.Index, 100*q.trafficShare(p), p.Topic),
 		Evidence: append(partitionEvidence(ps, q.rateEvidence), fmt.Sprintf("all %d partitions together get %s",
 			q.topics[p.Topic].partitions, formatRate(q.topics[p.Topic].produceRate))),
@@ -271,12 +271,12 @@ func (q *analysis) skewFinding(ps []*Partition) Finding {
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.Keys)) {
 		if n := p.Keys[key]; 2*n > p.Sampled {
-			f.Sentence += fmt.Sprintf("; key %.60q alone %.0f %%",
+			f.Summary += fmt.Sprintf("; key %.60q alone %.0f %%",
 				key, 100*q.trafficShare(p)*float64(n)/float64(p.Sampled))
 			f.Evidence = append(f.Evidence, fmt.Sprintf("%d of %d recent records of %s have that key", n, p.Sampled, p))
 		}
 	}
-	f.Sentence += "."
+	f.Summary += "."
 	return f
 }
 
@@ -291,9 +291,9 @@ func (q *analysis) tooFewMembersFinding(ps []*Partition) Finding {
 	needed := max(members+1, int(math.Ceil(float64(members)*in/out)))
 	f := Finding{
 		Cause: TooFewMembers,
-		Sentence: fmt.Sprintf("The group has too few members: %s come in, and with %s it reads %s.",
+		Summary: fmt.Sprintf("The group has too few members: %s come in, and with %s it reads %s.",
 			formatRate(in), human.Count(members, "member"), formatRate(out)),
-		Evidence: append(partitionEvidence(ps, q.rateEvidence), lagEvidence(ps)),
+		Evidence: append(partitionEvidence(ps, q.rateEvidence), q.lagEvidence(ps)),
 		Hint: fmt.Sprintf("Run at least %d members; %d partitions allow %d more than now.",
 			needed, partitions, partitions-members),
 	}
@@ -307,13 +307,17 @@ func (q *analysis) tooFewMembersFinding(ps []*Partition) Finding {
 }
 
 func (q *analysis) catchingUpFinding(ps []*Partition) Finding {
+	// The estimate is for the whole group, so include the partitions whose lag is already within the tolerance.
+	ps = slices.Concat(ps, filter(q.Partitions, func(p *Partition) bool {
+		return p.lag() > 0 && p.waitTime() <= q.tolerance && q.commitRate(p) > p.produceRate()
+	}))
 	in, out := q.totalRates(ps)
 	seconds := min(float64(totalLag(ps))/(out-in), forever.Seconds()/2)
 	return Finding{
 		Cause: CatchingUp,
-		Sentence: fmt.Sprintf("The group is catching up, and will be done in about %s.",
+		Summary: fmt.Sprintf("The group is catching up, and will be done in about %s.",
 			formatDuration(time.Duration(seconds*float64(time.Second)))),
-		Evidence: append(partitionEvidence(ps, q.rateEvidence), lagEvidence(ps)),
+		Evidence: append(partitionEvidence(ps, q.rateEvidence), q.lagEvidence(ps)),
 		Hint:     "Wait, or add members while there are more partitions than members.",
 	}
 }
@@ -321,10 +325,10 @@ func (q *analysis) catchingUpFinding(ps []*Partition) Finding {
 func (q *analysis) unknownFinding(ps []*Partition) Finding {
 	return Finding{
 		Cause: Unknown,
-		Sentence: fmt.Sprintf(
+		Summary: fmt.Sprintf(
 			"The group is behind in %s, but the brokers have not yet seen enough to determine the cause.",
 			formatPartitions(ps)),
-		Evidence: append(partitionEvidence(ps, q.fetchEvidence), lagEvidence(ps)),
+		Evidence: append(partitionEvidence(ps, q.fetchEvidence), q.lagEvidence(ps)),
 		Hint:     "Try again in a minute. A rebalance or a leader change restarts the observation.",
 	}
 }
@@ -365,9 +369,15 @@ func (q *analysis) rateEvidence(p *Partition) string {
 		formatRate(p.produceRate()), formatRate(q.commitRate(p)), p.lag())
 }
 
-func lagEvidence(ps []*Partition) string {
+// lagEvidence states the lag of ps. If other partitions lag too, it also states the lag of the whole group, which
+// users see next to the finding.
+func (q *analysis) lagEvidence(ps []*Partition) string {
+	records := human.Count(totalLag(ps), "record")
+	if all := totalLag(q.Partitions); all > totalLag(ps) {
+		records = fmt.Sprintf("%d of the group's %s,", totalLag(ps), human.Count(all, "record"))
+	}
 	return fmt.Sprintf("waiting: %s in %s, the oldest for %s",
-		human.Count(totalLag(ps), "record"), human.Count(len(ps), "partition"), formatDuration(longestWait(ps)))
+		records, human.Count(len(ps), "partition"), formatDuration(longestWait(ps)))
 }
 
 func partitionEvidence(ps []*Partition, line func(*Partition) string) (lines []string) {

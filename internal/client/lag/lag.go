@@ -91,7 +91,7 @@ const (
 // Finding is one cause of a group's lag.
 type Finding struct {
 	Cause    Cause    `json:"cause"`
-	Sentence string   `json:"sentence"`
+	Summary  string   `json:"summary"`
 	Evidence []string `json:"evidence"`
 	Hint     string   `json:"hint"`
 	// Command is an optional shell command that the user can run to follow the advice in Hint.
@@ -104,12 +104,12 @@ type Finding struct {
 
 // Explanation is the result of Explain for one group.
 type Explanation struct {
-	// Sentence is a one-sentence summary of the most urgent finding. If there are no findings, it says that the group
+	// Summary is a one-sentence summary of the most urgent finding. If there are no findings, it says that the group
 	// is not lagging.
-	Sentence string `json:"sentence"`
-	// Lag is the number of unread offsets. WaitedMs is how long the oldest of them has waited, in milliseconds.
-	Lag      int64 `json:"lag"`
-	WaitedMs int64 `json:"waitedMs"`
+	Summary string `json:"summary"`
+	// Lag is the number of unread offsets. TimeLagMs is how long the oldest of them has waited, in milliseconds.
+	Lag       int64 `json:"lag"`
+	TimeLagMs int64 `json:"timeLagMs"`
 	// Findings are sorted by urgency. The list is empty if the group keeps up.
 	Findings []Finding `json:"findings"`
 }
@@ -134,7 +134,7 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 	q := newAnalysis(g, tolerance)
 	open := filter(g.Partitions, func(p *Partition) bool { return p.lag() > 0 || p.Problem != "" })
 	slices.SortStableFunc(open, func(a, b *Partition) int { return cmp.Compare(b.lag(), a.lag()) })
-	e := Explanation{Lag: totalLag(open), WaitedMs: longestWait(open).Milliseconds(), Findings: []Finding{}}
+	e := Explanation{Lag: totalLag(open), TimeLagMs: longestWait(open).Milliseconds(), Findings: []Finding{}}
 	report := func(ps []*Partition, describe func([]*Partition) Finding) {
 		if len(ps) > 0 {
 			f := describe(ps)
@@ -158,13 +158,13 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 	}
 	switch {
 	case len(e.Findings) > 0:
-		e.Sentence = e.Findings[0].Sentence
+		e.Summary = e.Findings[0].Summary
 	case len(g.Partitions) == 0:
-		e.Sentence = "The group has no partitions to read and no committed offsets."
+		e.Summary = "The group has no partitions to read and no committed offsets."
 	case e.Lag == 0:
-		e.Sentence = "The group keeps up: there is nothing to read."
+		e.Summary = "The group keeps up: there is nothing to read."
 	default:
-		e.Sentence = fmt.Sprintf("The group keeps up: %s to %s, none older than %s.",
+		e.Summary = fmt.Sprintf("The group keeps up: %s to %s, none older than %s.",
 			human.Count(e.Lag, "record"), verb, formatDuration(longestWait(open)))
 	}
 	return e

@@ -66,10 +66,10 @@ func addCommits(g *Group, p *Partition, perMinute int64) {
 
 func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 	for _, c := range []struct {
-		name     string
-		change   func(*Group, *Partition)
-		sentence string
-		want     []Cause
+		name    string
+		change  func(*Group, *Partition)
+		summary string
+		want    []Cause
 	}{
 		{
 			"member neither fetches nor commits", func(*Group, *Partition) {},
@@ -211,8 +211,34 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 				t.Errorf("%s: evidence or hint is missing: %+v", c.name, f)
 			}
 		}
-		if !slices.Equal(got, c.want) || !strings.Contains(e.Sentence, c.sentence) {
-			t.Errorf("%s: %v, %q; want %v, %q", c.name, got, e.Sentence, c.want, c.sentence)
+		if !slices.Equal(got, c.want) || !strings.Contains(e.Summary, c.summary) {
+			t.Errorf("%s: %v, %q; want %v, %q", c.name, got, e.Summary, c.want, c.summary)
+		}
+	}
+}
+
+func TestEvidenceAccountsForTotalLag(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		perMinute int64
+		want      string
+	}{
+		{"catching up includes partitions within the tolerance", 90, "waiting: 150 records in 2 partitions,"},
+		{"other finding states the total", 30, "waiting: 120 of the group's 150 records, in 1 partition,"},
+	} {
+		g, p := stuckGroup()
+		addCommits(g, p, c.perMinute)
+		recent := *p
+		recent.Topic = "u"
+		recent.HighWatermark = 130
+		recent.UnreadAge = time.Second
+		recent.Growth = nil
+		g.Partitions = append(g.Partitions, &recent)
+		g.Commits["u"] = g.Commits["t"]
+
+		e := Explain(g, DefaultTolerance)
+		if len(e.Findings) != 1 || !strings.Contains(strings.Join(e.Findings[0].Evidence, "\n"), c.want) {
+			t.Errorf("%s: got %+v, want one finding with %q", c.name, e.Findings, c.want)
 		}
 	}
 }

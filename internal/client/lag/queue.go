@@ -65,8 +65,8 @@ func (q *analysis) hasStuckRecord(p *Partition) bool {
 func (q *analysis) noFetchesFinding(ps []*Partition) Finding {
 	return Finding{
 		Cause:    BusyMember,
-		Sentence: fmt.Sprintf("%s is assigned %s but does not fetch from it.", q.consumerName(ps[0]), ps[0]),
-		Evidence: append(partitionEvidence(ps, deliveryEvidence), lagEvidence(ps)),
+		Summary:  fmt.Sprintf("%s is assigned %s but does not fetch from it.", q.consumerName(ps[0]), ps[0]),
+		Evidence: append(partitionEvidence(ps, deliveryEvidence), q.lagEvidence(ps)),
 		Hint: "Take a thread dump to see what the member is waiting for. " +
 			"Check that it has permission to read the topic and can reach the leader.",
 	}
@@ -75,10 +75,10 @@ func (q *analysis) noFetchesFinding(ps []*Partition) Finding {
 func (q *analysis) locksExpireFinding(ps []*Partition) Finding {
 	return Finding{
 		Cause: LocksExpire,
-		Sentence: fmt.Sprintf(
+		Summary: fmt.Sprintf(
 			"Locks on records of %s expire before the records are acknowledged, so they are processed again.",
 			formatPartitions(ps)),
-		Evidence: append(partitionEvidence(ps, deliveryEvidence), lagEvidence(ps)),
+		Evidence: append(partitionEvidence(ps, deliveryEvidence), q.lagEvidence(ps)),
 		Hint: "Fetch fewer records at a time (max.poll.records with share.acquire.mode=record_limit), renew the " +
 			"locks, or increase the lock duration.",
 		Command: "moldau configs describe group " + human.ShellQuote(q.Name) + " share.record.lock.duration.ms",
@@ -87,13 +87,13 @@ func (q *analysis) locksExpireFinding(ps []*Partition) Finding {
 
 func (q *analysis) releasedFinding(ps []*Partition) Finding {
 	p := ps[0]
-	sentence := fmt.Sprintf("Members release most records of %s.", formatPartitions(ps))
+	summary := fmt.Sprintf("Members release most records of %s.", formatPartitions(ps))
 	if p.Queue.Deliveries > 1 {
-		sentence = fmt.Sprintf("Members release record %d of %s: it has been delivered %d times.",
+		summary = fmt.Sprintf("Members release record %d of %s: it has been delivered %d times.",
 			p.Queue.StartOffset, p, p.Queue.Deliveries)
 	}
 	return Finding{
-		Cause: Released, Sentence: sentence,
+		Cause: Released, Summary: summary,
 		Evidence: append(partitionEvidence(ps, deliveryEvidence), eventEvidence(q.departures)...),
 		Hint: "Check the record and the members' logs. Reject records that cannot be processed. " +
 			"Otherwise they are redelivered until share.delivery.count.limit.",
@@ -105,9 +105,9 @@ func (q *analysis) stuckRecordFinding(ps []*Partition) Finding {
 	p := ps[0]
 	f := Finding{
 		Cause: BusyMember,
-		Sentence: fmt.Sprintf("%s holds record %d of %s, and does not acknowledge it.",
+		Summary: fmt.Sprintf("%s holds record %d of %s, and does not acknowledge it.",
 			formatClient(cmp.Or(p.LockOwner, *p.Owner)), p.Queue.StartOffset, p),
-		Evidence: append(partitionEvidence(ps, deliveryEvidence), lagEvidence(ps)),
+		Evidence: append(partitionEvidence(ps, deliveryEvidence), q.lagEvidence(ps)),
 		Hint: "Take a thread dump to see what the member is waiting for. " +
 			"Another member gets the record when the lock expires, unless it is renewed.",
 	}
@@ -120,9 +120,9 @@ func (q *analysis) stuckRecordFinding(ps []*Partition) Finding {
 func (q *analysis) backlogFinding(ps []*Partition) Finding {
 	f := Finding{
 		Cause: TooFewMembers,
-		Sentence: fmt.Sprintf("With %s, the group is processing records that have waited for %s.",
+		Summary: fmt.Sprintf("With %s, the group is processing records that have waited for %s.",
 			human.Count(len(q.Members), "member"), formatDuration(longestWait(ps))),
-		Evidence: append(partitionEvidence(ps, deliveryEvidence), lagEvidence(ps)),
+		Evidence: append(partitionEvidence(ps, deliveryEvidence), q.lagEvidence(ps)),
 		Hint:     "If that time does not decrease, add members. A share group can have more members than partitions.",
 	}
 	if ps[0].isAtInFlightLimit() {

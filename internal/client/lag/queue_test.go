@@ -9,7 +9,7 @@ import (
 )
 
 func TestExplainIdentifiesCauseOfShareGroupLag(t *testing.T) {
-	for sentence, change := range map[string]func(*Group, *Partition){
+	for summary, change := range map[string]func(*Group, *Partition){
 		"With 1 member, the group is processing":        func(*Group, *Partition) {},
 		"The group keeps up: 90 records to acknowledge": func(_ *Group, p *Partition) { p.UnreadAge = time.Second },
 		"The group keeps up: there is nothing":          func(_ *Group, p *Partition) { p.Queue.Lag = 0 },
@@ -54,8 +54,8 @@ func TestExplainIdentifiesCauseOfShareGroupLag(t *testing.T) {
 		}}
 		g := &Group{Name: "workers", Share: true, Members: []observed.Client{member}, Partitions: []*Partition{p}}
 		change(g, p)
-		if got := Explain(g, DefaultTolerance); !strings.HasPrefix(got.Sentence, sentence) || len(got.Findings) > 1 {
-			t.Errorf("want %q, got %+v", sentence, got)
+		if got := Explain(g, DefaultTolerance); !strings.HasPrefix(got.Summary, summary) || len(got.Findings) > 1 {
+			t.Errorf("want %q, got %+v", summary, got)
 		}
 	}
 }

@@ -25,7 +25,7 @@ type Report struct {
 // Reason describes one problem of a node.
 type Reason struct {
 	// Component is "node", "start", "controller", "log.dirs" or "logs".
-	Component string `json:"what"`
+	Component string `json:"component"`
 	Detail    string `json:"detail"`
 }
 

@@ -67,7 +67,8 @@ func (w *fixture) take() (summaries []string) {
 			w.t.Fatalf("%s: %v", line, err)
 		}
 		summaries = append(summaries,
-			strings.Join(strings.Fields(fmt.Sprintln(l.Event, l.Principal, l.Resource, l.What, l.Error, l.Count)), " "))
+			strings.Join(strings.Fields(
+				fmt.Sprintln(l.Event, l.Principal, l.Resource, l.Detail, l.Error, l.Count)), " "))
 	}
 	return summaries
 }

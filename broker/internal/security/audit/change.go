@@ -36,7 +36,7 @@ func (t *Trail) RecordChanges(next request.Handler) request.Handler {
 			}
 			l := OriginOf(rc).line(kindChange)
 			l.Request = protocol.KeyName(rc.Key)
-			l.What = Clip(fmt.Sprintf(format, args...))
+			l.Detail = Clip(fmt.Sprintf(format, args...))
 			if code != 0 {
 				l.Error = protocol.ErrorName(code)
 			}

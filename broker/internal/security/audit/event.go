@@ -118,7 +118,7 @@ type Line struct {
 	ResourceType string       `json:"resourceType,omitempty"`
 	Resource     string       `json:"resource,omitempty"`
 	Rule         string       `json:"rule,omitempty"`
-	What         string       `json:"what,omitempty"`
+	Detail       string       `json:"detail,omitempty"`
 	Error        string       `json:"error,omitempty"`
 	Count        int64        `json:"count,omitempty"`
 }
@@ -138,7 +138,7 @@ func (e event) line(count int64) Line {
 	l := e.Origin.line(e.kind)
 	l.Allowed, l.Count = new(e.decision.Allowed), count
 	if e.aggregated {
-		l.What = "various"
+		l.Detail = "various"
 		return l
 	}
 	if e.kind == kindLogin {

@@ -57,11 +57,11 @@ func (c *Cleaner) Status(l *storage.Log) (cleanertag.Status, bool) {
 	tp := l.TopicPartition()
 	backlog, err := l.Backlog()
 	s := cleanertag.Status{
-		FirstDirtyOffset: int64(backlog.FirstDirtyOffset),
-		CleanBytes:       backlog.CleanBytes,
-		DirtyBytes:       backlog.DirtyBytes,
-		WaitingBytes:     max(l.Size()-backlog.CleanBytes-backlog.DirtyBytes, 0),
-		KeepsDeletes:     !c.options.InSync(tp),
+		FirstDirtyOffset:  int64(backlog.FirstDirtyOffset),
+		CleanBytes:        backlog.CleanBytes,
+		DirtyBytes:        backlog.DirtyBytes,
+		WaitingBytes:      max(l.Size()-backlog.CleanBytes-backlog.DirtyBytes, 0),
+		RetainsTombstones: !c.options.InSync(tp),
 	}
 	c.mu.Lock()
 	cleaning, failed := c.cleaning[tp], c.uncleanable[l].err

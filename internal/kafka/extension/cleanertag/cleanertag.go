@@ -24,9 +24,9 @@ type Status struct {
 	CleanBytes   int64 `json:"cleanBytes"`
 	DirtyBytes   int64 `json:"dirtyBytes"`
 	WaitingBytes int64 `json:"waitingBytes"`
-	// KeepsDeletes is true if the log cleaner postpones removing tombstones and transaction markers because a replica
-	// is out of sync.
-	KeepsDeletes bool `json:"keepsDeletes"`
+	// RetainsTombstones is true if the log cleaner postpones removing tombstones and transaction markers because a
+	// replica is out of sync.
+	RetainsTombstones bool `json:"retainsTombstones"`
 }
 
 // RequestStatus marks a request so that the response includes the Status of its partitions.

@@ -158,7 +158,7 @@ type Partition struct {
 	Readers []Reader `json:"readers"`
 	// HasUntrackedReaders is true if the list Readers is incomplete, because the broker tracks only a limited number of
 	// consumers per partition.
-	HasUntrackedReaders bool `json:"crowded"`
+	HasUntrackedReaders bool `json:"hasUntrackedReaders"`
 	// Queue is the state of the share group that the request asked about. It is nil if the request named no share
 	// group, or if that group does not fetch from this partition leader.
 	Queue *Queue `json:"queue,omitempty"`
@@ -180,7 +180,7 @@ type Queue struct {
 	Acquired int64 `json:"acquired"`
 	// AcquiredBy is the ID of the member that has acquired the record at StartOffset, if any. Deliveries is that
 	// record's delivery count.
-	AcquiredBy string `json:"holder"`
+	AcquiredBy string `json:"acquiredBy"`
 	Deliveries int    `json:"deliveries"`
 	// Age is the length of the period that the counters Accepted, Released, Rejected and Expired cover. They count the
 	// outcomes of record deliveries on this partition leader.

@@ -22,7 +22,7 @@ interface Node {
 
 interface Status {
   nodes: Node[];
-  health: { silentVoters: number[] };
+  health: { unresponsiveVoters: number[] };
   quorum: {
     leaderId: number;
     replicas: {
@@ -58,7 +58,7 @@ function state(n: Node, s: Status) {
     ? "fenced"
     : n.unreachable
       ? "unreachable"
-      : s.health.silentVoters.includes(n.nodeId) && "unresponsive";
+      : s.health.unresponsiveVoters.includes(n.nodeId) && "unresponsive";
   return <Badge tone={fault ? "bad" : "good"}>{fault || "up"}</Badge>;
 }
 

@@ -50,11 +50,11 @@ export interface GroupDescription {
 }
 
 interface Explanation {
-  sentence: string;
-  waitedMs: number;
+  summary: string;
+  timeLagMs: number;
   findings: {
     cause: string;
-    sentence: string;
+    summary: string;
     evidence: string[];
     hint: string;
     command?: string;
@@ -62,7 +62,7 @@ interface Explanation {
     partition: number;
     offset: Long;
   }[];
-  events: { time: string; what: string }[];
+  events: { time: string; description: string }[];
 }
 
 const state = (g: { state: string }) => (
@@ -158,7 +158,7 @@ export function Group({ name }: { name: string }) {
                 Type: g.type,
                 State: state(g),
                 Lag: number(g.lag),
-                "Oldest unread record": explanation?.waitedMs ? duration(explanation.waitedMs) : none,
+                "Oldest unread record": explanation?.timeLagMs ? duration(explanation.timeLagMs) : none,
                 Members: g.members.length,
                 Coordinator: <Link to="brokers" name={g.coordinator} />,
               }}
@@ -196,7 +196,7 @@ export function Group({ name }: { name: string }) {
                   rows={explanation.events}
                   columns={[
                     ["Time", (e) => time(e.time)],
-                    ["Event", (e) => <span class="long">{e.what}</span>],
+                    ["Event", (e) => <span class="long">{e.description}</span>],
                   ]}
                 />
               </>
@@ -243,7 +243,7 @@ function LagExplanation({ group, explanation }: { group: string; explanation: Ex
   if (!explanation.findings.length)
     return (
       <p class="note good">
-        <strong>{explanation.sentence}</strong>
+        <strong>{explanation.summary}</strong>
       </p>
     );
   return (
@@ -253,7 +253,7 @@ function LagExplanation({ group, explanation }: { group: string; explanation: Ex
           key={f.cause}
           class={`note ${f.cause === "retention" ? "bad" : f.cause === "catching-up" ? "plain" : "warn"}`}
         >
-          <h2>{f.sentence}</h2>
+          <h2>{f.summary}</h2>
           <ul>
             {f.evidence.map((line) => (
               <li>{line}</li>
