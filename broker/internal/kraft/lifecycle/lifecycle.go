@@ -138,7 +138,8 @@ func (l *Lifecycle) Register(parent context.Context) error {
 	defer cancel()
 	var retries backoff.Counter
 	began := time.Now()
-	for logged := false; ; {
+	var warnOnce, informOnce sync.Once
+	for {
 		resp, err := l.o.Controller.RegisterBroker(ctx, l.registrationRequest())
 		l.setRegistrationErr(err)
 		switch {
@@ -151,31 +152,39 @@ func (l *Lifecycle) Register(parent context.Context) error {
 			return l.o.Metadata.WaitOffset(ctx, kafka.Offset(resp.BrokerEpoch))
 		case !isRetriable(err):
 			return fmt.Errorf("register broker %d: %w", l.o.NodeID, err)
-		}
-		duplicate := errors.Is(err, kerr.DuplicateBrokerRegistration)
-		if duplicate {
+		case errors.Is(err, kerr.DuplicateBrokerRegistration):
+			// Wait for the old session to end instead of reusing the previous incarnation ID. Apache Kafka's controller
+			// would accept the old ID immediately. But it would keep the broker in controlled shutdown, so the broker
+			// would get no new partitions.
 			l.endPreviousSession(ctx)
-		}
-		switch {
+			if other := l.otherNodeAddress(); other != "" {
+				warnOnce.Do(func() { l.logDuplicateID(other) })
+			} else {
+				informOnce.Do(func() { l.logPreviousSession(err) })
+			}
 		case errors.Is(err, kerr.NotController) && time.Since(began) < l.o.SessionTimeout:
 			// This is normal while the controllers start or elect a leader.
 			l.o.Logger.Debug("Waiting for an active controller to register the broker", "err", err)
-		case !duplicate:
+		default:
 			l.o.Logger.Warn("Registering the broker failed, trying again", "err", err)
-		case !logged:
-			// Wait for the old session to expire instead of reusing the previous incarnation ID. Apache Kafka's
-			// controller would accept the old ID immediately. But it would keep the broker in controlled shutdown, so
-			// the broker would get no new partitions.
-			l.o.Logger.Info("Waiting for the session of the previous broker with this ID to expire",
-				"brokerId", int32(l.o.NodeID), "err", err,
-				"cause", "this node was stopped less than broker.session.timeout.ms ago, or another node has the "+
-					"same node.id")
-			logged = true
 		}
 		if pause.For(ctx, retries.Next(retryBackoff)) != nil {
 			return l.registrationFailure(parent, err)
 		}
 	}
+}
+
+func (l *Lifecycle) logDuplicateID(address string) {
+	l.o.Logger.Warn("Another broker is registered with this node.id, so this node cannot join the cluster",
+		"brokerId", int32(l.o.NodeID), "address", address,
+		"hint", "to add a node, give it another node.id and empty its log.dirs; to replace that broker, stop it, "+
+			"and this node joins within broker.session.timeout.ms")
+}
+
+func (l *Lifecycle) logPreviousSession(err error) {
+	l.o.Logger.Info("Waiting for the session of the previous broker with this ID to expire",
+		"brokerId", int32(l.o.NodeID), "err", err,
+		"cause", "this node was stopped less than broker.session.timeout.ms ago, or another node has the same node.id")
 }
 
 // registrationFailure returns the error for a Register call that ran out of time. parent is the caller's context,

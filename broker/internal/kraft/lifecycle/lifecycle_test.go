@@ -303,6 +303,33 @@ func TestRegisterWaitsForPreviousSession(t *testing.T) {
 	})
 }
 
+func TestDuplicateNodeIDIsReportedAtOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := startNode(t, newFormattedFS(t))
+		defer n.stop()
+		o := options(n)
+		o.Controller = &kafkaLikeController{node: n, Controller: n.controller}
+		first := New(o)
+		if err := errors.Join(first.Register(t.Context()), first.Unfence(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+
+		var log bytes.Buffer
+		o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		o.LogDirs = []kafka.UUID{kafka.NewUUID()}
+		o.Listeners = []Listener{{Name: "PLAINTEXT", Host: "localhost", Port: 9192}}
+		o.RegistrationTimeout = time.Second
+		if err := New(o).Register(t.Context()); !errors.Is(err, kerr.DuplicateBrokerRegistration) {
+			t.Errorf("Register = %v, want DUPLICATE_BROKER_REGISTRATION", err)
+		}
+		for _, text := range []string{"level=", "level=WARN", "address=localhost:9092", "hint="} {
+			if strings.Count(log.String(), text) != 1 {
+				t.Errorf("the log does not contain %q once:\n%s", text, &log)
+			}
+		}
+	})
+}
+
 // unavailableController is a fake controller on which every broker registration times out.
 type unavailableController struct{ channel.Controller }
 

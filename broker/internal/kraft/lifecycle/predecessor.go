@@ -2,7 +2,9 @@ package lifecycle
 
 import (
 	"context"
+	"net"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -31,6 +33,16 @@ func (l *Lifecycle) endPreviousSession(ctx context.Context) {
 	// Ignore the heartbeat response. The next registration attempt shows whether the previous incarnation's session has
 	// ended.
 	_, _ = l.o.Controller.BrokerHeartbeat(ctx, req)
+}
+
+// otherNodeAddress returns the address of the broker that is registered with this node's ID. It returns "" if this
+// process is a restart of that broker, or if the local metadata does not show the registration yet.
+func (l *Lifecycle) otherNodeAddress() string {
+	b := l.o.Metadata.Image().Broker(l.o.NodeID)
+	if b == nil || len(b.Endpoints) == 0 || l.isSuccessorOf(b) {
+		return ""
+	}
+	return net.JoinHostPort(b.Endpoints[0].Host, strconv.Itoa(int(b.Endpoints[0].Port)))
 }
 
 // isSuccessorOf reports whether this process is a restart of the registered broker b. That is the case if this process
