@@ -143,6 +143,13 @@ func decodePKCS12(data []byte, p passwords) (store, error) {
 		return store{}, fmt.Errorf("%w; openssl pkcs12 -nodes converts it to PEM", err)
 	}
 	certificates, err := pkcs12.DecodeTrustStore(data, p.store)
+	if err != nil && strings.Contains(err.Error(), "not marked as trusted") {
+		// Differs from Kafka: a PKCS12 trust store is rejected if a certificate lacks Java's attribute for trusted
+		// certificates, which OpenSSL omits by default. Kafka ignores such certificates and then fails the handshakes
+		// that need them.
+		return store{}, errors.New("a certificate is not marked as trusted, so Java would ignore it: " +
+			"convert the store to PEM with openssl pkcs12 -nokeys, or create it with keytool -importcert")
+	}
 	return store{certificates: certificates}, err
 }
 

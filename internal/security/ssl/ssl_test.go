@@ -115,6 +115,7 @@ func TestLoadErrorsIncludeSettingNameButNoSecrets(t *testing.T) {
 		"keystore.location=aes.pem key.password=hush":                    "check ssl.key.password",
 		"keystore.location=3des.pem key.password=hush":                   "check ssl.key.password",
 		"truststore.location=trust.p12 truststore.password=hush":         "check ssl.truststore.password",
+		"truststore.location=unmarked.p12 truststore.password=storepass": "keytool -importcert",
 		"truststore.certificates=hush":                                   "the PEM text of ssl.truststore",
 		"keystore.type=PKCS11":                                           "want PEM, PKCS12 or JKS",
 		"client.auth=maybe":                                              "want required",

@@ -11,6 +11,7 @@ openssl req -newkey rsa:2048 -nodes -keyout key -utf8 -multivalue-rdn \
 { openssl pkcs8 -topk8 -in key -v1 PBE-SHA1-3DES -passout pass:keypass; cat crt ca.pem; } >3des.pem
 { openssl req -x509 -key key -subj /CN=old -set_serial -5 -days 36500; cat ca.pem; } >negative.pem
 openssl pkcs12 -export -inkey key -in crt -certfile ca.pem -name node -passout pass:storepass -out openssl.p12
+openssl pkcs12 -export -nokeys -in ca.pem -passout pass:storepass -out unmarked.p12
 from="-importkeystore -srckeystore openssl.p12 -srcstorepass storepass -srcalias node -deststorepass storepass"
 keytool $from -destkeystore key.jks -deststoretype JKS -destkeypass keypass
 keytool $from -destkeystore both.p12
