@@ -1,7 +1,7 @@
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { reloadData, session } from "./api";
 import { type Command, run } from "./command";
-import { type Query, navigate, hrefWith, route } from "./route";
+import { type Query, navigate, href, hrefWith, route } from "./route";
 import { type Children, Problem, ShellCommand } from "./ui";
 
 export type Values = Record<string, string>;
@@ -84,6 +84,12 @@ export function ActionLink(p: { action: string; on?: string; class?: string; lab
 /** Returns a link to the current view with its Action form closed. */
 export const closeActionLink = () => hrefWith({ do: "", on: "" });
 
+/** Identifies the current page and the Action form that is open on it. */
+function currentForm() {
+  const { path, query } = route();
+  return href(path, { do: query.do, on: query.on });
+}
+
 interface FormProps {
   title: string;
   submit?: string;
@@ -114,20 +120,25 @@ export function Form(p: FormProps & { cancel?: string }) {
   const readValues = () => setValues(valuesOf(form.current!));
   useLayoutEffect(() => {
     const opener = document.activeElement as HTMLElement | null;
+    const element = form.current!;
     readValues();
-    form.current!.querySelector<HTMLElement>("input, select, textarea")?.focus();
-    if (p.cancel && document.activeElement === opener) form.current!.focus();
-    return () => opener?.focus();
+    element.querySelector<HTMLElement>("input, select, textarea")?.focus();
+    if (p.cancel && document.activeElement === opener) element.focus();
+    return () => {
+      // The form can close long after it was submitted. Leave the focus alone if the user has moved on.
+      if (document.activeElement === document.body || element.contains(document.activeElement)) opener?.focus();
+    };
   }, []);
   const submit = async (e: SubmitEvent) => {
     e.preventDefault();
     if (state.busy) return;
     const submitted = valuesOf(form.current!);
+    const submittedAt = currentForm();
     setState({ busy: true });
     try {
       const message = await (p.perform ? p.perform(submitted) : run(p.command!(submitted) as Command));
       setState({ message: message || undefined });
-      if (!message) navigate(p.then?.(submitted) ?? closeActionLink());
+      if (!message && currentForm() === submittedAt) navigate(p.then?.(submitted) ?? closeActionLink());
       reloadData();
     } catch (e) {
       setState({ problem: (e as Error).message });
@@ -143,7 +154,11 @@ export function Form(p: FormProps & { cancel?: string }) {
       {values && p.command && <ShellCommand of={p.command(values)} />}
       <Problem text={state.problem} />
       <div class="row">
-        <button class={p.confirm ? "danger" : "primary"} disabled={!!p.confirm && values?.confirm !== p.confirm}>
+        <button
+          class={p.confirm ? "danger" : "primary"}
+          disabled={!!p.confirm && values?.confirm !== p.confirm}
+          aria-busy={state.busy}
+        >
           {p.submit ?? p.title}
         </button>
         {p.cancel && (

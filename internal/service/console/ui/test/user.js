@@ -3,21 +3,26 @@
 import assert from "node:assert/strict";
 import axe from "axe-core";
 
-export function simulatedUser(page, inputDevice, screenshotDir) {
+export async function simulatedUser(page, inputDevice, screenshotDir) {
   const failures = [];
   let checked = 0;
   page.on("pageerror", (error) => failures.push(error.stack));
   page.on("dialog", () => failures.push("a dialog opened, so the contents of a record ran as a script"));
   page.on("console", (message) => /Content.Security/i.test(message.text()) && failures.push(message.text()));
 
+  // The URL changes at once, but the console renders it only in the hashchange event that follows.
+  await page.addInitScript(() => {
+    window.renderedURL = location.href;
+    addEventListener("hashchange", (e) => (window.renderedURL = e.newURL));
+  });
+  // Waits until the page has stopped changing, because a change can move the focus between two key presses. The
+  // predicate must not return a promise, which Playwright would take as true.
   const settled = () =>
     page.waitForFunction(
       () =>
-        new Promise((done) =>
-          requestAnimationFrame(() =>
-            done(document.querySelector("h1") && !document.querySelector("[aria-busy=true]")),
-          ),
-        ),
+        window.renderedURL === location.href &&
+        document.querySelector("h1") &&
+        !document.querySelector("[aria-busy=true]"),
     );
   const currentScope = async () =>
     (await page.locator("form.action").count()) && page.url().includes("do=") ? page.locator("form.action") : page;

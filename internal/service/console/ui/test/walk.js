@@ -16,7 +16,8 @@ const page = await browser.newPage({
   timezoneId: "Asia/Kolkata",
 });
 page.setDefaultTimeout(60_000);
-const { activate, fill, expectText, expectNoText, checkPage, report } = simulatedUser(page, inputDevice, screenshotDir);
+const user = await simulatedUser(page, inputDevice, screenshotDir);
+const { activate, fill, expectText, expectNoText, checkPage, report } = user;
 const externalRequests = [];
 page.on("request", (r) => r.url().startsWith(base) || externalRequests.push(r.url()));
 
@@ -103,6 +104,23 @@ const steps = {
     await checkPage("settings");
     await runAction("Unset retention.ms", {}, "Unset");
     await expectNoText("9223372036854775807");
+  },
+
+  // An action that completes after the user has left its form must not open another page.
+  async slowAction() {
+    await open("Topics");
+    let hold;
+    const held = new Promise((resolve) => (hold = resolve));
+    await page.route(/topics\/create/, hold, { times: 1 });
+    await runAction("New topic", { Name: "late" }, "Create");
+    await expectText("Working…");
+    await page.keyboard.press("Escape");
+    await expectFormClosed();
+    const created = page.waitForEvent("requestfinished", (request) => request.method() === "POST");
+    await (await held).continue();
+    await created;
+    await expectText(/^late$/);
+    assert.equal(page.url(), base + "#/topics");
   },
 
   async records() {
