@@ -201,7 +201,10 @@ type sample[T any] struct {
 }
 
 func (s *series[T]) add(now time.Time, value T) {
-	*s = append(slices.Delete(*s, 0, len(*s)/maxSamples), sample[T]{now, value})
+	if len(*s) == maxSamples {
+		*s = slices.Delete(*s, 0, 1)
+	}
+	*s = append(*s, sample[T]{now, value})
 }
 
 // export returns the samples with their ages. It leaves out those that have expired during a gap in the sampling.

@@ -5,7 +5,7 @@
 package cleanertag
 
 import (
-	"encoding/json"
+	"math"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -35,28 +35,21 @@ func RequestStatus(req *kmsg.DescribeLogDirsRequest) {
 }
 
 // IsRequested reports whether RequestStatus was called for the request.
-func IsRequested(req *kmsg.DescribeLogDirsRequest) bool { return find(&req.UnknownTags) != nil }
+func IsRequested(req *kmsg.DescribeLogDirsRequest) (requested bool) {
+	req.UnknownTags.Each(func(tag uint32, _ []byte) { requested = requested || tag == extension.CleanerStatusTag })
+	return requested
+}
 
 // SetStatus stores a Status in a partition of the response.
 func SetStatus(p *kmsg.DescribeLogDirsResponseDirTopicPartition, s Status) {
-	value, _ := json.Marshal(s) // Marshaling strings, integers and booleans cannot fail.
-	p.UnknownTags.Set(extension.CleanerStatusTag, value)
+	extension.PutJSON(&p.UnknownTags, extension.CleanerStatusTag, s)
 }
 
 // StatusOf returns the Status stored in a partition of the response, or nil if it is missing or malformed.
 func StatusOf(p *kmsg.DescribeLogDirsResponseDirTopicPartition) *Status {
-	var s Status
-	if json.Unmarshal(find(&p.UnknownTags), &s) != nil {
+	s, ok := extension.GetJSON[Status](&p.UnknownTags, extension.CleanerStatusTag, math.MaxInt)
+	if !ok {
 		return nil
 	}
 	return &s
-}
-
-func find(tags *kmsg.Tags) (found []byte) {
-	tags.Each(func(key uint32, value []byte) {
-		if key == extension.CleanerStatusTag {
-			found = value
-		}
-	})
-	return found
 }

@@ -6,7 +6,6 @@
 package historytag
 
 import (
-	"encoding/json"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -52,8 +51,7 @@ type Traffic struct {
 
 // Put stores a value in the tagged field.
 func Put[T Query | History](tags *kmsg.Tags, value T) {
-	text, _ := json.Marshal(value) // Marshaling the payload types cannot fail.
-	tags.Set(extension.HistoryTag, text)
+	extension.PutJSON(tags, extension.HistoryTag, value)
 }
 
 // maxPayload bounds the size of the tagged field in bytes. It is enough for the longest group ID with escapes.
@@ -61,10 +59,5 @@ const maxPayload = 256 << 10
 
 // Get decodes the tagged field. It returns false if the field is missing, too large, or not a valid T.
 func Get[T Query | History](tags *kmsg.Tags) (value T, ok bool) {
-	tags.Each(func(tag uint32, text []byte) {
-		if tag == extension.HistoryTag && len(text) <= maxPayload {
-			ok = json.Unmarshal(text, &value) == nil
-		}
-	})
-	return value, ok
+	return extension.GetJSON[T](tags, extension.HistoryTag, maxPayload)
 }

@@ -15,7 +15,6 @@
 package observed
 
 import (
-	"encoding/json"
 	"math"
 	"strings"
 	"time"
@@ -32,8 +31,7 @@ type Value interface {
 
 // Put stores a value in the tagged field.
 func Put[T Value](tags *kmsg.Tags, value T) {
-	text, _ := json.Marshal(value) // Marshaling the payload types cannot fail.
-	tags.Set(extension.DiagnosticsTag, text)
+	extension.PutJSON(tags, extension.DiagnosticsTag, value)
 }
 
 // maxRequestPayload bounds the encoded size in bytes of PartitionOffsets and Offsets. It allows about 30,000 partitions
@@ -47,12 +45,7 @@ func Get[T Value](tags *kmsg.Tags) (value T, ok bool) {
 	case PartitionOffsets, Offsets:
 		limit = maxRequestPayload
 	}
-	tags.Each(func(tag uint32, text []byte) {
-		if tag == extension.DiagnosticsTag && len(text) <= limit {
-			ok = json.Unmarshal(text, &value) == nil
-		}
-	})
-	return value, ok
+	return extension.GetJSON[T](tags, extension.DiagnosticsTag, limit)
 }
 
 // Client is a client ID and host. It is the only link between a fetch and a group member, because a fetch request names
