@@ -109,7 +109,7 @@ func TestSlowStartShowsTheLogFromItsFirstLine(t *testing.T) {
 		var out strings.Builder
 		level := new(slog.LevelVar)
 		terminal := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: level}))
-		logger, _ := replaceLogWithSummary(cmdline.NewEnv(nil, &out, &out), terminal, level)
+		logger, onReady := replaceLogWithSummary(cmdline.NewEnv(nil, &out, &out), terminal, level)
 		logger.Info("Early line")
 		time.Sleep(slowStart)
 		synctest.Wait()
@@ -118,6 +118,12 @@ func TestSlowStartShowsTheLogFromItsFirstLine(t *testing.T) {
 			if strings.Count(out.String(), text) != 1 {
 				t.Errorf("the terminal does not show %q once:\n%s", text, &out)
 			}
+		}
+
+		onReady(nodehooks.Probe{Config: new(config.Broker), ServiceURL: func(service.Name) string { return "" }})
+		logger.Info("Line after the summary")
+		if !strings.Contains(out.String(), "is ready (") || strings.Contains(out.String(), "after the summary") {
+			t.Errorf("the summary does not end the log:\n%s", &out)
 		}
 	})
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // startWithTraffic starts two brokers. It writes five records to each of two partitions, which have different leaders,
-// and commits offset 1 in both for the group "billing". It sends no request to the console.
+// fetches some of them, and commits offset 1 in both for the group "billing". It sends no request to the console.
 func startWithTraffic(t *testing.T) *servicetest.Node {
 	node := servicetest.Start(t, service.Services{Definition()}, 2, "offsets.topic.replication.factor=1")[1]
 	client, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka), kgo.RecordPartitioner(kgo.ManualPartitioner()),
@@ -33,6 +33,10 @@ func startWithTraffic(t *testing.T) *servicetest.Node {
 		offsets.AddOffset("orders", i%2, 1, -1)
 	}
 	if err := client.ProduceSync(t.Context(), records...).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	client.AddConsumeTopics("orders")
+	if err := client.PollFetches(t.Context()).Err(); err != nil {
 		t.Fatal(err)
 	}
 	if err := kadm.NewClient(client).CommitAllOffsets(t.Context(), "billing", offsets); err != nil {
@@ -62,9 +66,14 @@ func TestFirstOverviewHasEarlierTrafficOfAllBrokers(t *testing.T) {
 	}
 	// Ten records in ten seconds are one per second. Replication and the commit must not count. On a slow machine, the
 	// records can be spread over two points.
-	var highest float64
+	var highest, bytesIn, bytesOut float64
 	for _, p := range o.History.Points {
 		highest = max(highest, p[1])
+		bytesIn += p[2]
+		bytesOut += p[3]
+	}
+	if bytesIn == 0 || bytesOut == 0 {
+		t.Errorf("points: %v, want produced and fetched bytes", o.History.Points)
 	}
 	if highest > 1 || highest < 1 && len(o.History.Points) == 2 || highest == 0 {
 		t.Errorf("points: %v, want a peak of one record per second", o.History.Points)

@@ -24,6 +24,7 @@ type broker struct {
 	groups            []group.Info
 	topics            []string
 	denied            string // denied is a group whose topics the broker may not describe.
+	leaderless        bool   // leaderless makes the lag of all groups unknown.
 	listings, denials int
 }
 
@@ -42,6 +43,9 @@ func start(t *testing.T, groups ...group.Info) *broker {
 		Lags: func(_ context.Context, ids []string) (map[string]Lag, error) {
 			b.mu.Lock()
 			defer b.mu.Unlock()
+			if b.leaderless {
+				return nil, nil
+			}
 			lags := map[string]Lag{}
 			for _, id := range ids {
 				lags[id] = Lag{Records: records(), Topics: b.topics}
@@ -83,6 +87,18 @@ func TestOnlyTheLastPeriodIsKept(t *testing.T) {
 		b.advance(historytag.Interval)
 		if len(b.Recorder.groups) > 0 {
 			t.Error("the history of a deleted group is still in memory")
+		}
+	})
+}
+
+func TestSamplesExpireWhileLagIsUnknown(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := start(t, group.Info{ID: "billing", Offsets: 1})
+		b.advance(time.Minute)
+		b.leaderless = true
+		b.advance(historytag.Period)
+		if lag, _ := b.Lag("billing"); len(lag) != 2 {
+			t.Errorf("lag: %v, want only the last two samples", lag)
 		}
 	})
 }
