@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -70,11 +68,9 @@ type consoleProducer struct {
 	maxBlock time.Duration
 	// batchSize limits unflushed, which is the number of bytes that were produced since the last flush.
 	batchSize, unflushed int
-	// client is nil until the cluster has responded, and topicExists is false until the topic has been found.
-	client      *kgo.Client
-	topicExists bool
-	// topicDeleted is set when a record has failed because the topic was deleted.
-	topicDeleted atomic.Bool
+	// client is nil until the cluster has responded, and producer is nil until the topic has been found.
+	client   *kgo.Client
+	producer *client.Producer
 }
 
 func runConsoleProducer(ctx context.Context, in *invocation) error {
@@ -87,9 +83,9 @@ func runConsoleProducer(ctx context.Context, in *invocation) error {
 		return err
 	}
 	err = p.sendAll(ctx, reader)
-	if p.client != nil {
+	if p.producer != nil {
 		// Deliver the records that were read, also after a signal or an invalid line. A second signal ends the process.
-		err = cmp.Or(err, p.client.Flush(context.WithoutCancel(ctx)))
+		err = cmp.Or(err, p.producer.Flush(context.WithoutCancel(ctx)))
 	}
 	return err
 }
@@ -127,6 +123,9 @@ func newConsoleProducer(in *invocation) (*consoleProducer, error) {
 			// Without this option, the timeout would not apply to records whose request got no response.
 			kgo.AllowIdempotentProduceCancellation(),
 			kgo.RecordPartitioner(client.NewPartitioner()),
+			// If the topic is deleted, its records wait for a new topic until the delivery timeout expires.
+			kgo.AllowAutoTopicCreation(),
+			kgo.UnknownTopicRetries(-1),
 		},
 	}
 	if idempotent := props.takeBool("enable.idempotence", "true"); !idempotent || acks != kgo.AllISRAcks() {
@@ -146,18 +145,13 @@ func (p *consoleProducer) sendAll(ctx context.Context, reader *lineReader) error
 		if interactive {
 			p.in.printf(">")
 		}
-		var line inputLine
-		select {
-		case line = <-lines:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-		if errors.Is(line.err, io.EOF) {
+		line, err := p.nextLine(ctx, lines)
+		if errors.Is(err, io.EOF) {
 			return nil
-		} else if line.err != nil {
-			return fmt.Errorf("read standard input: %w", line.err)
+		} else if err != nil {
+			return err
 		}
-		record, err := reader.parse(line.text)
+		record, err := reader.parse(line)
 		if err != nil {
 			return err
 		}
@@ -169,17 +163,29 @@ func (p *consoleProducer) sendAll(ctx context.Context, reader *lineReader) error
 	}
 }
 
+// nextLine waits for the next line, and meanwhile resends the records of a recreated topic. It returns io.EOF at the
+// end of the input.
+func (p *consoleProducer) nextLine(ctx context.Context, lines <-chan inputLine) (string, error) {
+	var needsFlush <-chan struct{}
+	if p.producer != nil {
+		needsFlush = p.producer.NeedsFlush()
+	}
+	for {
+		select {
+		case line := <-lines:
+			return line.text, line.err
+		case <-needsFlush:
+			if err := p.producer.Flush(context.WithoutCancel(ctx)); err != nil {
+				return "", err
+			}
+		case <-ctx.Done():
+			return "", ctx.Err()
+		}
+	}
+}
+
 // send sends a record. Without --sync, a record that fails is only logged, as in Kafka.
 func (p *consoleProducer) send(ctx context.Context, record *kgo.Record) error {
-	if p.topicDeleted.Load() {
-		// Unlike Kafka's producer, franz-go never writes to a new topic of the same name by itself.
-		if err := p.client.Flush(context.WithoutCancel(ctx)); err != nil {
-			return err
-		}
-		p.client.PurgeTopicsFromProducing(p.topic)
-		p.topicDeleted.Store(false)
-		p.topicExists = false
-	}
 	if err := p.awaitTopic(ctx); err != nil {
 		if p.in.has("sync") || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
@@ -189,7 +195,10 @@ func (p *consoleProducer) send(ctx context.Context, record *kgo.Record) error {
 	}
 	ctx = context.WithoutCancel(ctx) // Deliver a record that was read, also after a signal.
 	if p.in.has("sync") {
-		return p.client.ProduceSync(ctx, record).FirstErr()
+		var failure error
+		p.producer.Produce(ctx, record, func(_ *kgo.Record, err error) { failure = err })
+		err := p.producer.Flush(ctx)
+		return cmp.Or(err, failure)
 	}
 	// franz-go has one size limit for both records and batches. Flush to keep batches below batch.size, so that a topic
 	// with a small max.message.bytes accepts them, and so that an oversized record does not fail its neighbors.
@@ -199,22 +208,19 @@ func (p *consoleProducer) send(ctx context.Context, record *kgo.Record) error {
 		size += len(h.Key) + len(h.Value)
 	}
 	if p.unflushed+size > p.batchSize {
-		if err := p.client.Flush(ctx); err != nil {
+		if err := p.producer.Flush(ctx); err != nil {
 			return err
 		}
 		p.unflushed = 0
 	}
 	p.unflushed += size
-	p.client.Produce(ctx, record, p.logFailure)
+	p.producer.Produce(ctx, record, p.logFailure)
 	return nil
 }
 
 func (p *consoleProducer) logFailure(record *kgo.Record, err error) {
 	if err == nil {
 		return
-	}
-	if errors.Is(err, kerr.UnknownTopicID) {
-		p.topicDeleted.Store(true)
 	}
 	size := func(field []byte) string {
 		if field == nil {
@@ -228,7 +234,7 @@ func (p *consoleProducer) logFailure(record *kgo.Record, err error) {
 
 // awaitTopic waits for up to max.block.ms until the cluster responds and has the topic, which it may create.
 func (p *consoleProducer) awaitTopic(ctx context.Context) error {
-	if p.topicExists {
+	if p.producer != nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.maxBlock)
@@ -248,7 +254,7 @@ func (p *consoleProducer) awaitTopic(ctx context.Context) error {
 			err = responseError(resp.Topics[0].ErrorCode, nil)
 		}
 		if err == nil {
-			p.topicExists = true
+			p.producer = client.NewProducer(p.client)
 			return nil
 		}
 		if isTransient(err) {

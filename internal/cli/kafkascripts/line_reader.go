@@ -3,8 +3,8 @@ package kafkascripts
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"math"
 	"regexp"
@@ -139,10 +139,13 @@ func readLines(ctx context.Context, input io.Reader) <-chan inputLine {
 		scanner.Buffer(nil, math.MaxInt32)
 		scanner.Split(splitLines)
 		for line := (inputLine{}); line.err == nil; {
-			if scanner.Scan() {
+			switch {
+			case scanner.Scan():
 				line.text = scanner.Text()
-			} else {
-				line.err = cmp.Or(scanner.Err(), io.EOF)
+			case scanner.Err() != nil:
+				line = inputLine{err: fmt.Errorf("read standard input: %w", scanner.Err())}
+			default:
+				line = inputLine{err: io.EOF}
 			}
 			select {
 			case lines <- line:

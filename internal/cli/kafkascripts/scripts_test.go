@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/cli"
@@ -176,6 +177,68 @@ func TestConsoleConsumerFollowsARecreatedTopic(t *testing.T) {
 	execute(t.Context(), line+b.Addr(), nil, io.MultiWriter(&stdout, recreate), io.Discard)
 	if stdout.String() != "old\nnew\n" {
 		t.Errorf("got %q, want the records of both topics", &stdout)
+	}
+}
+
+// produceUntilDeletion starts kafka-console-producer, lets it write one record to the topic t, and deletes the topic.
+// It returns the producer's input, and a function that closes the input and waits for the result.
+func produceUntilDeletion(t *testing.T, b *moldautest.Broker, flags string) (io.Writer, func() (int, string)) {
+	t.Helper()
+	stdin, input := io.Pipe()
+	var stderr bytes.Buffer
+	exited := make(chan int, 1)
+	go func() {
+		line := "kafka-console-producer --topic t --property parse.key=true --bootstrap-server " + b.Addr()
+		exited <- execute(t.Context(), line+" "+flags, stdin, io.Discard, &stderr)
+		_ = stdin.Close()
+	}()
+	_, _ = io.WriteString(input, "a\told\n")
+	b.WantRecords("t", "old")
+	runSteps(t, b.Addr(), []step{{line: "kafka-topics $B --delete --topic t"}})
+	return input, func() (int, string) {
+		_ = input.Close()
+		code := <-exited
+		return code, stderr.String()
+	}
+}
+
+func TestConsoleProducerFollowsARecreatedTopic(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		flags       string
+		autoCreated bool
+	}{
+		"asynchronous":          {},
+		"synchronous":           {flags: "--sync"},
+		"created by the broker": {autoCreated: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := moldautest.Start(t, moldautest.WithTopic("t", 8))
+			input, finish := produceUntilDeletion(t, b, test.flags)
+			if !test.autoCreated {
+				b.CreateTopic("t", 1)
+			}
+			// The records must arrive while the input is still open, and although the topic has fewer partitions.
+			_, _ = io.WriteString(input, "a\t1\nb\t2\nc\t3\na\t4\n")
+			b.WantRecords("t", "1", "2", "3", "4")
+			if code, stderr := finish(); code != 0 || stderr != "" {
+				t.Errorf("got exit code %d and stderr %q, want 0 and no message", code, stderr)
+			}
+		})
+	}
+}
+
+func TestConsoleProducerWaitsForADeletedTopicUntilTheTimeout(t *testing.T) {
+	testtier.RequireFull(t)
+	t.Parallel()
+	b := moldautest.Start(t, moldautest.WithTopic("t", 1), moldautest.WithConfig("auto.create.topics.enable=false"))
+	input, finish := produceUntilDeletion(t, b, "--sync --command-property delivery.timeout.ms=8000")
+	start := time.Now()
+	_, _ = io.WriteString(input, "a\tnew\n")
+	code, stderr := finish()
+	if waited := time.Since(start); code != 1 || !strings.Contains(stderr, "UnknownTopic") || waited < 7*time.Second {
+		t.Errorf("got exit code %d and stderr %q after %v, want 1 and an unknown topic after 8s", code, stderr, waited)
 	}
 }
 

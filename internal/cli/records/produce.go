@@ -87,7 +87,8 @@ Input formats (-i):
 Records are partitioned as by Kafka's Java producer: by the hash of the key, or
 batch by batch if there is no key. The command stops at the first rejected record,
 and earlier records stay written. If it is interrupted, it still writes the
-records that it has already read.
+records that it has already read. If the topic is deleted and created again, the
+command continues with the new topic, except in a transaction.
 
 With --transactional-id, the whole input is one transaction. Consumers with
 read_committed see all records, or none after a failure or an interrupt.`,
@@ -463,6 +464,10 @@ func (c *produceCommand) sendAll(ctx context.Context, s *sender, results <-chan 
 			return c.drain(ctx, s, results)
 		case <-s.failed:
 			return nil // Stop sending after a record has failed. The error is returned later, by sender.finish.
+		case <-s.producer.NeedsFlush():
+			if err := s.producer.Flush(s.writeCtx); err != nil {
+				return err
+			}
 		case <-tick.C:
 			if err := show.tick(); err != nil {
 				return err

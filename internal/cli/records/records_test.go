@@ -96,6 +96,46 @@ func values(t *testing.T, b *moldautest.Broker, topic string) string {
 	return c.out.String()
 }
 
+// produceAroundRecreation runs 'moldau produce' with one record before the topic t is recreated, and two after that.
+// The input stays open until the caller calls finish, which returns the error of the command.
+func produceAroundRecreation(t *testing.T, b *moldautest.Broker, flags ...string) (finish func() error) {
+	t.Helper()
+	r, w := io.Pipe()
+	c := command{broker: b, in: r}
+	done := make(chan error, 1)
+	go func() { done <- c.run(t.Context(), append([]string{"produce", "t", "-o", "offsets"}, flags...)...) }()
+	_, _ = io.WriteString(w, "old\n")
+	c.out.await(t, "t-0@0")
+	if _, err := kadm.NewClient(b.Client()).DeleteTopic(t.Context(), "t"); err != nil {
+		t.Fatal(err)
+	}
+	b.CreateTopic("t", 1)
+	_, _ = io.WriteString(w, "a\nb\n")
+	return func() error {
+		_ = w.Close()
+		return <-done
+	}
+}
+
+func TestProduceFollowsARecreatedTopic(t *testing.T) {
+	t.Parallel()
+	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
+	finish := produceAroundRecreation(t, b)
+	b.WantRecords("t", "a", "b")
+	if err := finish(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestProduceAbortsATransactionIfItsTopicIsRecreated(t *testing.T) {
+	t.Parallel()
+	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
+	err := produceAroundRecreation(t, b, "--transactional-id", "x")()
+	if !errors.Is(err, kerr.UnknownTopicID) || !strings.Contains(err.Error(), "record 2") {
+		t.Errorf("got %v, want UNKNOWN_TOPIC_ID for record 2", err)
+	}
+}
+
 func TestProduceFlushesBufferedRecordsOnInterrupt(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))

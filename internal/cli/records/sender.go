@@ -45,6 +45,7 @@ type recordOverrides struct {
 type sender struct {
 	env        *cmdline.Env
 	client     *kgo.Client
+	producer   *client.Producer
 	admin      *kadm.Client
 	overrides  recordOverrides
 	create     bool
@@ -130,10 +131,11 @@ func (s *sender) options(dial client.Dial) []kgo.Opt {
 }
 
 // connect sets the sender's client and the context for its writes.
-func (s *sender) connect(writing context.Context, client *kgo.Client) {
+func (s *sender) connect(writing context.Context, kafkaClient *kgo.Client) {
 	s.writeCtx = writing
-	s.client = client
-	s.admin = kadm.NewClient(client)
+	s.client = kafkaClient
+	s.producer = client.NewProducer(kafkaClient)
+	s.admin = kadm.NewClient(kafkaClient)
 }
 
 // send passes a record to the client, and blocks while too many records are in flight. If it returns an error, the
@@ -156,7 +158,7 @@ func (s *sender) send(r *kgo.Record) error {
 			"ignore the partitions of JSON records")
 	}
 	number := s.sent
-	s.client.Produce(s.writeCtx, r, func(r *kgo.Record, err error) { s.onResult(number, r, err) })
+	s.producer.Produce(s.writeCtx, r, func(r *kgo.Record, err error) { s.onResult(number, r, err) })
 	return nil
 }
 
@@ -325,7 +327,7 @@ func (s *sender) flushAcks() error {
 
 // finish waits for all records in flight and returns an error if any of them failed.
 func (s *sender) finish() error {
-	flushErr := s.client.Flush(s.writeCtx)
+	flushErr := s.producer.Flush(s.writeCtx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	ackErr := s.acks.flush()
