@@ -1,11 +1,11 @@
 package kafkascripts
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -148,14 +148,7 @@ func addResourceACLs(ctx context.Context, in *invocation, c *cluster, p acl.Patt
 		return nil
 	}
 	in.printf("Adding ACLs for resource `%s`: \n %s\n", formatPattern(p), formatACLEntries(missing))
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return err
-	}
-	for _, result := range resp.Results {
-		err = cmp.Or(err, responseError(result.ErrorCode, result.ErrorMessage))
-	}
-	return err
+	return execute(ctx, c, req)
 }
 
 func removeACLs(ctx context.Context, in *invocation) error {
@@ -168,7 +161,10 @@ func removeACLs(ctx context.Context, in *invocation) error {
 		return err
 	}
 	defer c.awaitMetadata(ctx)
-	input := bufio.NewScanner(in.env.In)
+	var input <-chan inputLine
+	if !in.has("force") { // With --force, leave standard input to the caller, such as a shell loop.
+		input = readLines(ctx, in.env.In)
+	}
 	for _, p := range sortedPatterns(wanted) {
 		req := kmsg.NewPtrDeleteACLsRequest()
 		for _, b := range wanted[p] {
@@ -181,50 +177,33 @@ func removeACLs(ctx context.Context, in *invocation) error {
 		}
 		if !in.has("force") {
 			in.printf("Are you sure you want to %s resource filter `%s`? (y/n)\n", question, formatPattern(p))
-			line, err := readInputLine(ctx, input)
+			confirmed, err := readConfirmation(ctx, input)
 			if err != nil {
 				return err
 			}
-			if !strings.EqualFold(line, "y") {
+			if !confirmed {
 				continue
 			}
 		}
-		if err := deleteACLs(ctx, c, req); err != nil {
+		if err := execute(ctx, c, req); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// readInputLine returns the next line. If ctx ends first, the reading goroutine remains until the process exits,
-// because a read from a terminal cannot be interrupted.
-func readInputLine(ctx context.Context, lines *bufio.Scanner) (string, error) {
-	scanned := make(chan bool, 1)
-	go func() { scanned <- lines.Scan() }()
+// readConfirmation reads one line and reports whether it is "y".
+func readConfirmation(ctx context.Context, lines <-chan inputLine) (bool, error) {
 	select {
-	case ok := <-scanned:
-		if !ok {
-			return "", cmdline.WithHint(errors.New("standard input ended before the confirmation"),
+	case line := <-lines:
+		if errors.Is(line.err, io.EOF) {
+			return false, cmdline.WithHint(errors.New("standard input ended before the confirmation"),
 				"pass --force to skip the question")
 		}
-		return lines.Text(), nil
+		return strings.EqualFold(line.text, "y"), line.err
 	case <-ctx.Done():
-		return "", ctx.Err()
+		return false, ctx.Err()
 	}
-}
-
-func deleteACLs(ctx context.Context, c *cluster, req *kmsg.DeleteACLsRequest) error {
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return err
-	}
-	for _, result := range resp.Results {
-		err = cmp.Or(err, responseError(result.ErrorCode, result.ErrorMessage))
-		for _, match := range result.MatchingACLs {
-			err = cmp.Or(err, responseError(match.ErrorCode, match.ErrorMessage))
-		}
-	}
-	return err
 }
 
 func listACLs(ctx context.Context, in *invocation) error {

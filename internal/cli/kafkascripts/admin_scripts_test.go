@@ -3,6 +3,8 @@ package kafkascripts_test
 import (
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -30,6 +32,19 @@ func TestConsumerGroupsResetsDescribesAndDeletes(t *testing.T) {
 		{line: groups + "--list --state empty", stdout: `GROUP +STATE +\ng +Empty +\n`},
 		{line: groups + "--delete --group g", stdout: `Deletion of .* \('g'\) was successful\.\n`},
 		{line: groups + "--list"},
+	})
+}
+
+func TestConsumerGroupsDescribesAGroupWithAForbiddenTopic(t *testing.T) {
+	t.Parallel()
+	b := moldautest.Start(t, moldautest.WithTopic("a", 1), moldautest.WithTopic("b", 1),
+		moldautest.WithConfig("allow.everyone.if.no.acl.found=true",
+			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"))
+	b.Produce("a", "0")
+	b.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("a", "b"), kgo.DisableAutoCommit()).PollFetches(t.Context())
+	runSteps(t, b.Addr(), []step{
+		{line: "kafka-acls $B --add --topic b --deny-principal User:*", stdout: `Adding .*`},
+		{line: "kafka-consumer-groups $B --describe --group g", stdout: `.*\ng +a +0 +- +1 .*\ng +b +0 +- +- .*`},
 	})
 }
 

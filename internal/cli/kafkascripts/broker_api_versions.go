@@ -84,17 +84,10 @@ func findBrokers(ctx context.Context, in *invocation, addresses []string) (nodes
 type clusterNode kmsg.DescribeClusterResponseBroker
 
 func (n clusterNode) String() string {
-	return fmt.Sprintf("%s:%d (id: %d rack: %s isFenced: %t)", n.Host, n.Port, n.NodeID, n.rack(), n.IsFenced)
+	return fmt.Sprintf("%s:%d (id: %d rack: %s isFenced: %t)", n.Host, n.Port, n.NodeID, orNull(n.Rack), n.IsFenced)
 }
 
 func (n clusterNode) address() string { return net.JoinHostPort(n.Host, strconv.Itoa(int(n.Port))) }
-
-func (n clusterNode) rack() string {
-	if n.Rack == nil {
-		return "null"
-	}
-	return *n.Rack
-}
 
 // hashCode returns the result of Node.hashCode for a node that is not fenced.
 func (n clusterNode) hashCode() int32 {
@@ -114,9 +107,9 @@ func (n clusterNode) hashCode() int32 {
 func printAPIVersions(ctx context.Context, in *invocation, nodes []clusterNode) {
 	for _, n := range nodes {
 		err := in.withNode(n.address(), func(node *kgo.Broker) error {
-			versions, err := requestAPIVersions(ctx, node)
+			resp, err := admin.ReadAPIVersions(ctx, node)
 			if err == nil {
-				in.printf("%v -> (\n\t%s\n)\n", n, strings.Join(formatAPIVersions(versions), ",\n\t"))
+				in.printf("%v -> (\n\t%s\n)\n", n, strings.Join(formatAPIVersions(resp.ApiKeys), ",\n\t"))
 			}
 			return err
 		})
@@ -124,14 +117,6 @@ func printAPIVersions(ctx context.Context, in *invocation, nodes []clusterNode) 
 			in.printf("%v -> ERROR: %s\n", n, javaMessage(err))
 		}
 	}
-}
-
-func requestAPIVersions(ctx context.Context, node kmsg.Requestor) ([]kmsg.ApiVersionsResponseApiKey, error) {
-	resp, err := admin.ReadAPIVersions(ctx, node)
-	if err != nil {
-		return nil, err
-	}
-	return resp.ApiKeys, nil
 }
 
 // nonClientAPIs lists the APIs that brokers never offer: those of the controllers, and those of ZooKeeper clusters.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -36,29 +35,15 @@ func clusterScript() script {
 
 // describeCluster returns the cluster's ID and its brokers, or with --bootstrap-controller its controllers.
 func describeCluster(ctx context.Context, in *invocation) (string, []clusterNode, error) {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.IncludeFencedBrokers = in.accepts("include-fenced-brokers") && in.has("include-fenced-brokers")
-	if in.has("bootstrap-controller") {
-		req.EndpointType = endpointControllers
-		if req.IncludeFencedBrokers {
-			return "", nil, usagef(
-				"The option --include-fenced-brokers is only supported with --bootstrap-server option")
-		}
+	includeFenced := in.accepts("include-fenced-brokers") && in.has("include-fenced-brokers")
+	if includeFenced && in.has("bootstrap-controller") {
+		return "", nil, usagef("The option --include-fenced-brokers is only supported with --bootstrap-server option")
 	}
 	c, err := in.connectToEither(ctx)
 	if err != nil {
 		return "", nil, err
 	}
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return "", nil, err
-	}
-	var nodes []clusterNode
-	for _, n := range resp.Brokers {
-		nodes = append(nodes, clusterNode(n))
-	}
-	slices.SortFunc(nodes, func(a, b clusterNode) int { return cmp.Compare(a.NodeID, b.NodeID) })
-	return resp.ClusterID, nodes, responseError(resp.ErrorCode, resp.ErrorMessage)
+	return c.describe(ctx, includeFenced)
 }
 
 func runClusterID(ctx context.Context, in *invocation) error {
@@ -97,7 +82,7 @@ func runListEndpoints(ctx context.Context, in *invocation) error {
 		if in.has("bootstrap-controller") {
 			endpointType = "controller"
 		}
-		row(fmt.Sprint(n.NodeID), n.Host, fmt.Sprint(n.Port), n.rack(), state, endpointType)
+		row(fmt.Sprint(n.NodeID), n.Host, fmt.Sprint(n.Port), orNull(n.Rack), state, endpointType)
 	}
 	return nil
 }
@@ -112,37 +97,21 @@ func runClusterAPIVersions(ctx context.Context, in *invocation) error {
 
 // runUnregisterBroker does not use admin.UnregisterNode, which refuses to unregister a broker that has replicas.
 func runUnregisterBroker(ctx context.Context, in *invocation) error {
-	c, err := in.connectToEither(ctx)
-	if err != nil {
-		return err
-	}
-	req := kmsg.NewPtrUnregisterBrokerRequest()
-	req.BrokerID = in.int32("id")
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return err
-	}
-	if err := responseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
-		return err
-	}
-	in.printf("Broker %d is no longer registered.\n", req.BrokerID)
-	return nil
+	return unregister(ctx, in, "Broker", &kmsg.UnregisterBrokerRequest{BrokerID: in.int32("id")})
 }
 
 func runUnregisterController(ctx context.Context, in *invocation) error {
+	return unregister(ctx, in, "Controller", &kmsg.UnregisterControllerRequest{ControllerID: in.int32("id")})
+}
+
+func unregister(ctx context.Context, in *invocation, role string, req kmsg.Request) error {
 	c, err := in.connectToEither(ctx)
 	if err != nil {
 		return err
 	}
-	req := kmsg.NewPtrUnregisterControllerRequest()
-	req.ControllerID = in.int32("id")
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
+	if err := execute(ctx, c, req); err != nil {
 		return err
 	}
-	if err := responseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
-		return err
-	}
-	in.printf("Controller %d is no longer registered.\n", req.ControllerID)
+	in.printf("%s %d is no longer registered.\n", role, in.int32("id"))
 	return nil
 }

@@ -1,7 +1,6 @@
 package kafkascripts
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -185,14 +184,7 @@ func alterQuotas(ctx context.Context, c *cluster, e configEntity, changes config
 	}
 	req := kmsg.NewPtrAlterClientQuotasRequest()
 	req.Entries = append(req.Entries, entry)
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return err
-	}
-	for _, result := range resp.Entries {
-		err = cmp.Or(err, responseError(result.ErrorCode, result.ErrorMessage))
-	}
-	return err
+	return execute(ctx, c, req)
 }
 
 func checkQuotasExist(ctx context.Context, c *cluster, e configEntity, keys []string) error {
@@ -235,14 +227,8 @@ func alterCredentials(ctx context.Context, c *cluster, user string, changes conf
 		})
 	}
 	for _, req := range requests {
-		resp, err := req.RequestWith(ctx, c)
-		if err != nil {
+		if err := execute(ctx, c, &req); err != nil {
 			return err
-		}
-		for _, result := range resp.Results {
-			if err := responseError(result.ErrorCode, result.ErrorMessage); err != nil {
-				return err
-			}
 		}
 	}
 	return nil

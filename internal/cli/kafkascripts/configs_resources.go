@@ -143,13 +143,12 @@ func describeResource(
 	}
 	var entries []kmsg.DescribeConfigsResponseResourceConfig
 	for _, r := range resp.Resources {
-		err = cmp.Or(err, responseError(r.ErrorCode, r.ErrorMessage))
 		entries = append(entries, r.Configs...)
 	}
 	slices.SortFunc(entries, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int {
 		return cmp.Compare(a.Name, b.Name)
 	})
-	return entries, err
+	return entries, firstError(resp)
 }
 
 // resourceOwner returns the connection for requests about a resource. Only a node itself knows its own settings.
@@ -164,7 +163,6 @@ func resourceOwner(
 }
 
 func formatConfigEntry(entry kmsg.DescribeConfigsResponseResourceConfig) string {
-	orNull := func(value *string) string { return *cmp.Or(value, new("null")) }
 	var synonyms []string
 	for _, s := range entry.ConfigSynonyms {
 		source := s.Source.String()
@@ -203,14 +201,7 @@ func alterResource(ctx context.Context, in *invocation, c *cluster, e configEnti
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = append(req.Resources, resource)
-	resp, err := req.RequestWith(ctx, node)
-	if err != nil {
-		return err
-	}
-	for _, r := range resp.Resources {
-		err = cmp.Or(err, responseError(r.ErrorCode, r.ErrorMessage))
-	}
-	return err
+	return execute(ctx, node, req)
 }
 
 func checkLoggers(ctx context.Context, in *invocation, c *cluster, e configEntity, names []string) error {

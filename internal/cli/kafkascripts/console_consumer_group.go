@@ -10,10 +10,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // finalCommitTimeout limits the commit for revoked partitions, which also happens when the consumer exits.
 const finalCommitTimeout = 10 * time.Second
+
+// minCommitInterval leaves time to poll between two commits. A poll without any time returns no records.
+const minCommitInterval = 10 * time.Millisecond
 
 // groupPositions tracks and commits the position of a console consumer in each assigned partition.
 //
@@ -32,6 +37,7 @@ type groupPositions struct {
 }
 
 func newGroupPositions(in *invocation, interval time.Duration) *groupPositions {
+	interval = max(interval, minCommitInterval)
 	return &groupPositions{in: in, interval: interval, offsets: map[string]map[int32]kgo.EpochOffset{}}
 }
 
@@ -57,34 +63,20 @@ func (g *groupPositions) options() []kgo.Opt {
 func (g *groupPositions) resolveStart(
 	ctx context.Context, offsets map[string]map[int32]kgo.Offset,
 ) (map[string]map[int32]kgo.Offset, error) {
-	client := g.client.Load()
-	req := kmsg.NewPtrListOffsetsRequest()
-	req.IsolationLevel, _ = client.OptValue(kgo.FetchIsolationLevel).(int8)
+	timestamps := map[kafka.TopicPartition]int64{}
 	for topic, partitions := range offsets {
-		t := kmsg.ListOffsetsRequestTopic{Topic: topic}
 		for partition, offset := range partitions {
 			// franz-go represents "earliest" and "latest" by the special timestamps of ListOffsets.
 			if at := offset.EpochOffset().Offset; at < 0 {
-				t.Partitions = append(t.Partitions, listOffsetsPartition(partition, at))
+				timestamps[kafka.TopicPartition{Topic: topic, Partition: partition}] = at
 			}
 		}
-		if len(t.Partitions) > 0 {
-			req.Topics = append(req.Topics, t)
-		}
 	}
-	if len(req.Topics) == 0 {
-		return offsets, nil
-	}
-	resp, _ := req.RequestWith(ctx, client)
-	if resp == nil {
-		return offsets, nil
-	}
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			if _, ok := offsets[t.Topic][p.Partition]; ok && p.ErrorCode == 0 && p.Offset >= 0 {
-				offsets[t.Topic][p.Partition] = kgo.NewOffset().At(p.Offset)
-				g.set(t.Topic, p.Partition, kgo.EpochOffset{Epoch: -1, Offset: p.Offset})
-			}
+	resolved, _ := listOffsets(ctx, g.client.Load(), timestamps)
+	for tp := range timestamps {
+		if offset, ok := resolved[tp]; ok {
+			offsets[tp.Topic][tp.Partition] = kgo.NewOffset().At(offset)
+			g.set(tp.Topic, tp.Partition, kgo.EpochOffset{Epoch: -1, Offset: offset})
 		}
 	}
 	return offsets, nil
@@ -137,21 +129,10 @@ func (g *groupPositions) commit(ctx context.Context, client *kgo.Client) {
 	client.CommitOffsetsSync(ctx, snapshot,
 		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
 			if err == nil {
-				err = firstCommitError(resp)
+				err = firstError(resp)
 			}
 			if err != nil && !errors.Is(err, context.Canceled) {
 				g.in.warnf("WARN Offset commit failed: %s", javaString(err))
 			}
 		})
-}
-
-func firstCommitError(resp *kmsg.OffsetCommitResponse) error {
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			if p.ErrorCode != 0 {
-				return responseError(p.ErrorCode, nil)
-			}
-		}
-	}
-	return nil
 }

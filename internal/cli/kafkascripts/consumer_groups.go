@@ -261,11 +261,7 @@ func deleteGroupOffsets(ctx context.Context, in *invocation, c *cluster) error {
 	for topic, err := range unknown {
 		results[kafka.TopicPartition{Topic: topic, Partition: -1}] = err
 	}
-	set := kadm.TopicsSet{}
-	for _, tp := range partitions {
-		set.Add(tp.Topic, tp.Partition)
-	}
-	deleted, groupErr := kadm.NewClient(c.kgo).DeleteOffsets(ctx, in.value("group"), set)
+	deleted, groupErr := kadm.NewClient(c.kgo).DeleteOffsets(ctx, in.value("group"), topicsSet(partitions))
 	var partitionErr error
 	for _, tp := range partitions {
 		results[tp] = cmp.Or(groupErr, deleted[tp.Topic][tp.Partition])

@@ -99,10 +99,14 @@ func printGroupOffsets(ctx context.Context, in *invocation, c *cluster, g *clien
 	if len(rows) == 0 {
 		return nil
 	}
-	// A partition without a leader has no end offset in the result, and is printed without one.
-	ends, err := kadm.NewClient(c.kgo).ListEndOffsets(ctx, topicsOf(partitions)...)
-	if err != nil && !errors.As(err, new(*kadm.ShardErrors)) {
-		return err
+	timestamps := map[kafka.TopicPartition]int64{}
+	for _, tp := range partitions {
+		timestamps[tp] = namedTimestamps["latest"]
+	}
+	// A partition that fails, for example because it has no leader, is printed without an end offset.
+	ends, _ := listOffsets(ctx, c.kgo, timestamps)
+	if ctx.Err() != nil {
+		return ctx.Err()
 	}
 	for i, tp := range partitions {
 		row := rows[i]
@@ -114,10 +118,10 @@ func printGroupOffsets(ctx context.Context, in *invocation, c *cluster, g *clien
 		if hasOffset && offset.LeaderEpoch >= 0 {
 			row["LEADER-EPOCH"] = offset.LeaderEpoch
 		}
-		if end, ok := ends.Lookup(tp.Topic, tp.Partition); ok && end.Err == nil {
-			row["LOG-END-OFFSET"] = end.Offset
+		if end, ok := ends[tp]; ok {
+			row["LOG-END-OFFSET"] = end
 			if hasOffset {
-				row["LAG"] = end.Offset - offset.At
+				row["LAG"] = end - offset.At
 			}
 		}
 	}

@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
@@ -47,6 +49,11 @@ func illegalArgumentf(format string, args ...any) error {
 	return &exception{class: "java.lang.IllegalArgumentException", message: fmt.Sprintf(format, args...)}
 }
 
+// codeErrorf returns an error with the Java class of an error code, and a message that Kafka's tool composes.
+func codeErrorf(code *kerr.Error, format string, args ...any) error {
+	return &exception{class: exceptionClass(code), message: fmt.Sprintf(format, args...)}
+}
+
 // timeoutf returns an error that corresponds to Kafka's TimeoutException. cause provides the hint, and may be nil.
 func timeoutf(cause error, format string, args ...any) error {
 	return &exception{class: exceptionClass(kerr.RequestTimedOut), message: fmt.Sprintf(format, args...), cause: cause}
@@ -60,6 +67,32 @@ func responseError(code int16, message *string) error {
 	return client.ExplainError(kerr.ErrorForCode(code), *message)
 }
 
+// firstError returns the first error of a response, either at the top level or in an element of a list.
+func firstError(resp kmsg.Response) error { return firstErrorIn(reflect.ValueOf(resp).Elem()) }
+
+// firstErrorIn implements firstError for a struct of package kmsg. These structs share no interface for their errors,
+// but all use the same field names.
+func firstErrorIn(v reflect.Value) error {
+	if code := v.FieldByName("ErrorCode"); code.IsValid() && code.Int() != 0 {
+		var message *string
+		if field := v.FieldByName("ErrorMessage"); field.IsValid() {
+			message, _ = field.Interface().(*string)
+		}
+		return responseError(int16(code.Int()), message)
+	}
+	for _, field := range v.Fields() {
+		if field.Kind() != reflect.Slice || field.Type().Elem().Kind() != reflect.Struct {
+			continue
+		}
+		for i := range field.Len() {
+			if err := firstErrorIn(field.Index(i)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // javaMessage returns the result of getMessage for the exception that Kafka's client throws in place of err.
 func javaMessage(err error) string { return asException(err).message }
 
@@ -71,6 +104,27 @@ func javaString(err error) string {
 		return e.message
 	}
 	return e.class + ": " + e.message
+}
+
+// wrappedMessage returns the message that Kafka's tools print if they do not unwrap an ExecutionException. For an error
+// of the cluster, the message starts with the Java class.
+func wrappedMessage(err error) string {
+	if isFromCluster(err) {
+		return javaString(err)
+	}
+	return javaMessage(err)
+}
+
+// wrappedString returns the first line of the stack trace of the exception that wrappedMessage describes.
+func wrappedString(err error) string {
+	if isFromCluster(err) {
+		return "java.util.concurrent.ExecutionException: " + javaString(err)
+	}
+	return javaString(err)
+}
+
+func isFromCluster(err error) bool {
+	return strings.HasPrefix(asException(err).class, "org.apache.kafka.common.errors.")
 }
 
 func asException(err error) *exception {
@@ -134,6 +188,17 @@ func (in *invocation) report(ctx context.Context, err error) int {
 	in.warnf("%s", javaString(err))
 	in.warnHint(err)
 	return cmdline.ExitFailure
+}
+
+// failOnStdout ends a script whose Java tool reports errors on standard output. It prints text there and the hint of
+// err on standard error.
+func (in *invocation) failOnStdout(ctx context.Context, text string, err error) error {
+	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
+		return err
+	}
+	in.println(text)
+	in.warnHint(err)
+	return exitCode(cmdline.ExitFailure)
 }
 
 // warnHint writes the hint of err to standard error, if it has one.

@@ -232,7 +232,7 @@ func (o *options) count(names ...string) int {
 
 // values returns the value of each occurrence of the flag.
 func (o *options) values(name string) []string {
-	name = o.lookup(name).name
+	o.lookup(name) // Panic if the name is misspelled.
 	var values []string
 	for _, g := range o.given {
 		if g.name == name {

@@ -181,6 +181,14 @@ func escapeBytes(data []byte) string {
 	return text.String()
 }
 
+// orNull returns the text that Java prints for a string that may be null.
+func orNull(s *string) string {
+	if s == nil {
+		return "null"
+	}
+	return *s
+}
+
 // javaFloat returns the result of Double.toString, or of Float.toString if bits is 32.
 func javaFloat(x float64, bits int) string {
 	withPoint := func(digits string) string {

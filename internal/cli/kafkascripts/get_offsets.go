@@ -2,7 +2,6 @@ package kafkascripts
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"math"
 	"regexp"
@@ -10,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // getOffsetsScript corresponds to GetOffsetShell.
@@ -62,59 +61,28 @@ func runGetOffsets(ctx context.Context, in *invocation) error {
 	if err != nil {
 		return err
 	}
-	req := kmsg.NewPtrListOffsetsRequest()
+	timestamps := map[kafka.TopicPartition]int64{}
 	for _, t := range topics {
-		topic := kmsg.ListOffsetsRequestTopic{Topic: *t.Topic}
-		for _, p := range t.Partitions {
-			if slices.ContainsFunc(rules, func(r partitionRule) bool { return r.matches(*t.Topic, p.Partition) }) {
-				topic.Partitions = append(topic.Partitions, listOffsetsPartition(p.Partition, timestamp))
-			}
-		}
-		if len(topic.Partitions) > 0 && (!t.IsInternal || !in.has("exclude-internal-topics")) {
-			req.Topics = append(req.Topics, topic)
-		}
-	}
-	if len(req.Topics) == 0 {
-		return failf("Error occurred: Could not match any topic-partitions with the specified filters")
-	}
-	return printOffsets(ctx, in, c, req)
-}
-
-func listOffsetsPartition(partition int32, timestamp int64) kmsg.ListOffsetsRequestTopicPartition {
-	p := kmsg.NewListOffsetsRequestTopicPartition()
-	p.Partition = partition
-	p.Timestamp = timestamp
-	return p
-}
-
-// printOffsets sends req to the leaders and prints the offsets. A partition that fails only causes a warning.
-func printOffsets(ctx context.Context, in *invocation, c *cluster, req *kmsg.ListOffsetsRequest) error {
-	skip := func(topic string, partition int32, err error) {
-		in.warnf("Skip getting offsets for topic-partition %s-%d due to error: %s", topic, partition, javaString(err))
-	}
-	lines := map[string]string{} // Kafka sorts by the text topic-partition, so partition 10 precedes partition 2.
-	for _, shard := range c.kgo.RequestSharded(ctx, req) {
-		if shard.Err != nil {
-			for _, t := range shard.Req.(*kmsg.ListOffsetsRequest).Topics {
-				for _, p := range t.Partitions {
-					skip(t.Topic, p.Partition, shard.Err)
-				}
-			}
+		if t.IsInternal && in.has("exclude-internal-topics") {
 			continue
 		}
-		for _, t := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
-			for _, p := range t.Partitions {
-				if err := responseError(p.ErrorCode, nil); err != nil {
-					skip(t.Topic, p.Partition, err)
-				} else if p.Offset >= 0 {
-					key := fmt.Sprintf("%s-%d", t.Topic, p.Partition)
-					lines[key] = fmt.Sprintf("%s:%d:%d", t.Topic, p.Partition, p.Offset)
-				}
+		for _, p := range t.Partitions {
+			if slices.ContainsFunc(rules, func(r partitionRule) bool { return r.matches(*t.Topic, p.Partition) }) {
+				timestamps[kafka.TopicPartition{Topic: *t.Topic, Partition: p.Partition}] = timestamp
 			}
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(lines)) {
-		in.println(lines[key])
+	if len(timestamps) == 0 {
+		return failf("Error occurred: Could not match any topic-partitions with the specified filters")
+	}
+	offsets, failed := listOffsets(ctx, c.kgo, timestamps)
+	for _, tp := range sortedPartitions(failed) {
+		in.warnf("Skip getting offsets for topic-partition %v due to error: %s", tp, javaString(failed[tp]))
+	}
+	// Kafka sorts by the text topic-partition, so partition 10 precedes partition 2.
+	byText := func(a, b kafka.TopicPartition) int { return strings.Compare(a.String(), b.String()) }
+	for _, tp := range slices.SortedFunc(maps.Keys(offsets), byText) {
+		in.printf("%s:%d:%d\n", tp.Topic, tp.Partition, offsets[tp])
 	}
 	return ctx.Err()
 }

@@ -94,11 +94,7 @@ func electionPartitions(in *invocation) (kadm.TopicsSet, error) {
 	if repeated := duplicates(file.partitions()); repeated != nil {
 		return nil, failf("Replica election data contains duplicate partitions: [%s]", joinValues(repeated, ", "))
 	}
-	set := kadm.TopicsSet{}
-	for _, tp := range file.partitions() {
-		set.Add(tp.Topic, tp.Partition)
-	}
-	return set, nil
+	return topicsSet(file.partitions()), nil
 }
 
 func printElections(in *invocation, electionType string, results kadm.ElectLeadersResults) error {

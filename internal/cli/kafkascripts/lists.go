@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -36,6 +38,15 @@ func topicsOf(partitions []kafka.TopicPartition) []string {
 		topics = append(topics, tp.Topic)
 	}
 	return sortedSet(topics)
+}
+
+// topicsSet converts partitions to the set that package kadm takes. The set is not nil.
+func topicsSet(partitions []kafka.TopicPartition) kadm.TopicsSet {
+	set := kadm.TopicsSet{}
+	for _, tp := range partitions {
+		set.Add(tp.Topic, tp.Partition)
+	}
+	return set
 }
 
 // duplicates returns each value that occurs more than once.

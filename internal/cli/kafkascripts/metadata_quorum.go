@@ -84,11 +84,11 @@ func describeQuorum(ctx context.Context, in *invocation) error {
 		printReplication(in, q)
 		return nil
 	}
-	described, err := c.describeNodes(ctx)
+	clusterID, _, err := c.describe(ctx, false)
 	if err != nil {
 		return err
 	}
-	printQuorumStatus(in, described.ClusterID, q)
+	printQuorumStatus(in, clusterID, q)
 	return nil
 }
 
@@ -102,18 +102,19 @@ func readQuorum(ctx context.Context, c *cluster) (*quorumState, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = responseError(resp.ErrorCode, resp.ErrorMessage)
+	if err := firstError(resp); err != nil {
+		return nil, err
+	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			err = cmp.Or(err, responseError(p.ErrorCode, p.ErrorMessage))
 			for _, voter := range p.CurrentVoters {
-				if err == nil && voter.ReplicaID == p.LeaderID {
+				if voter.ReplicaID == p.LeaderID {
 					return &quorumState{p, voter, resp.Nodes}, nil
 				}
 			}
 		}
 	}
-	return nil, cmp.Or(err, errors.New("none of the voters is the leader: try again after the election"))
+	return nil, errors.New("none of the voters is the leader: try again after the election")
 }
 
 func printQuorumStatus(in *invocation, clusterID string, q *quorumState) {
@@ -221,11 +222,7 @@ func addController(ctx context.Context, in *invocation) error {
 			return err
 		}
 		req.TimeoutMillis = c.timeoutMs
-		resp, err := req.RequestWith(ctx, c)
-		if err != nil {
-			return err
-		}
-		if err := responseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		if err := execute(ctx, c, req); err != nil {
 			return err
 		}
 	}

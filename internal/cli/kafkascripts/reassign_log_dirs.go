@@ -45,10 +45,7 @@ func readReplicaDirs(
 	if len(partitions) == 0 {
 		return current, future, nil
 	}
-	set := kadm.TopicsSet{}
-	for _, tp := range partitions {
-		set.Add(tp.Topic, tp.Partition)
-	}
+	set := topicsSet(partitions)
 	brokers, err := c.nodeIDs(ctx)
 	if err != nil {
 		return nil, nil, err

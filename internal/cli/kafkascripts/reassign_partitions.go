@@ -242,13 +242,13 @@ func generateReassignment(ctx context.Context, in *invocation, c *cluster) error
 
 // targetBrokers returns the running brokers among ids.
 func targetBrokers(ctx context.Context, in *invocation, c *cluster, ids []int32) ([]placement.Broker, error) {
-	described, err := c.describeNodes(ctx)
+	nodes, err := c.nodes(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var brokers []placement.Broker
 	withRack := 0
-	for _, node := range described.Brokers {
+	for _, node := range nodes {
 		if !slices.Contains(ids, node.NodeID) {
 			continue
 		}

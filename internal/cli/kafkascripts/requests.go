@@ -3,17 +3,22 @@ package kafkascripts
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
-	"strings"
 
-	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka"
 )
+
+// execute sends a request whose response matters only for its errors, and returns the first of them.
+func execute(ctx context.Context, to kmsg.Requestor, req kmsg.Request) error {
+	resp, err := to.Request(ctx, req)
+	if err != nil {
+		return err
+	}
+	return firstError(resp)
+}
 
 // awaitMetadata waits until the brokers have applied a change. Shell scripts rely on this without knowing it, because
 // Kafka's next tool takes a second to start. It does nothing on a connection to a controller.
@@ -23,47 +28,52 @@ func (c *cluster) awaitMetadata(ctx context.Context) {
 	}
 }
 
-// describeNodes returns the cluster ID and the running brokers, or the controllers with --bootstrap-controller. The
-// nodes are sorted by ID.
-func (c *cluster) describeNodes(ctx context.Context) (*kmsg.DescribeClusterResponse, error) {
+// describe returns the cluster ID and the brokers, or the controllers with --bootstrap-controller. The nodes are sorted
+// by ID.
+func (c *cluster) describe(ctx context.Context, includeFenced bool) (id string, nodes []clusterNode, _ error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeFencedBrokers = includeFenced
 	if c.kgo == nil {
 		req.EndpointType = endpointControllers
 	}
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
-		return nil, err
+		return "", nil, err
 	}
-	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int {
-		return cmp.Compare(a.NodeID, b.NodeID)
-	})
-	return resp, responseError(resp.ErrorCode, resp.ErrorMessage)
+	for _, n := range resp.Brokers {
+		nodes = append(nodes, clusterNode(n))
+	}
+	slices.SortFunc(nodes, func(a, b clusterNode) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	return resp.ClusterID, nodes, responseError(resp.ErrorCode, resp.ErrorMessage)
 }
 
-// nodeIDs returns the IDs of the nodes that describeNodes returns.
+// nodes returns the running brokers, or the controllers with --bootstrap-controller, sorted by ID.
+func (c *cluster) nodes(ctx context.Context) ([]clusterNode, error) {
+	_, nodes, err := c.describe(ctx, false)
+	return nodes, err
+}
+
+// nodeIDs returns the IDs of c.nodes.
 func (c *cluster) nodeIDs(ctx context.Context) ([]int32, error) {
-	described, err := c.describeNodes(ctx)
-	if err != nil {
-		return nil, err
-	}
+	nodes, err := c.nodes(ctx)
 	var ids []int32
-	for _, node := range described.Brokers {
+	for _, node := range nodes {
 		ids = append(ids, node.NodeID)
 	}
-	return ids, nil
+	return ids, err
 }
 
-// connectToNode returns a connection to one of the nodes that c.describeNodes returns.
+// connectToNode returns a connection to one of c.nodes.
 func (in *invocation) connectToNode(ctx context.Context, c *cluster, id int32) (kmsg.Requestor, error) {
-	described, err := c.describeNodes(ctx)
+	nodes, err := c.nodes(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for _, node := range described.Brokers {
+	for _, node := range nodes {
 		if node.NodeID != id {
 			continue
 		}
-		direct, err := in.conn.DirectClient(clusterNode(node).address())
+		direct, err := in.conn.DirectClient(node.address())
 		if err != nil {
 			return nil, err
 		}
@@ -103,39 +113,47 @@ func (c *cluster) describePartitions(
 	return partitions, failed, nil
 }
 
-// codeErrorf returns an error with the Java class of an error code, and a message that Kafka's tool composes.
-func codeErrorf(code *kerr.Error, format string, args ...any) error {
-	return &exception{class: exceptionClass(code), message: fmt.Sprintf(format, args...)}
-}
-
-// wrappedMessage returns the message that Kafka's tools print if they do not unwrap an ExecutionException. For an error
-// of the cluster, the message starts with the Java class.
-func wrappedMessage(err error) string {
-	if isFromCluster(err) {
-		return javaString(err)
+// listOffsets asks the leaders for the offset of each partition at its timestamp, with the client's isolation level.
+// It returns the error of each partition that fails, and omits a partition that has no such offset.
+func listOffsets(
+	ctx context.Context, kafkaClient *kgo.Client, timestamps map[kafka.TopicPartition]int64,
+) (offsets map[kafka.TopicPartition]int64, failed map[kafka.TopicPartition]error) {
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.IsolationLevel, _ = kafkaClient.OptValue(kgo.FetchIsolationLevel).(int8)
+	for _, tp := range sortedPartitions(timestamps) {
+		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != tp.Topic {
+			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: tp.Topic})
+		}
+		p := kmsg.NewListOffsetsRequestTopicPartition()
+		p.Partition = tp.Partition
+		p.Timestamp = timestamps[tp]
+		t := &req.Topics[len(req.Topics)-1]
+		t.Partitions = append(t.Partitions, p)
 	}
-	return javaMessage(err)
-}
-
-// wrappedString returns the first line of the stack trace of the exception that wrappedMessage describes.
-func wrappedString(err error) string {
-	if isFromCluster(err) {
-		return "java.util.concurrent.ExecutionException: " + javaString(err)
+	offsets = map[kafka.TopicPartition]int64{}
+	failed = map[kafka.TopicPartition]error{}
+	if len(timestamps) == 0 {
+		return offsets, failed
 	}
-	return javaString(err)
-}
-
-func isFromCluster(err error) bool {
-	return strings.HasPrefix(asException(err).class, "org.apache.kafka.common.errors.")
-}
-
-// failOnStdout ends a script whose Java tool reports errors on standard output. It prints text there and the hint of
-// err on standard error.
-func (in *invocation) failOnStdout(ctx context.Context, text string, err error) error {
-	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
-		return err
+	for _, shard := range kafkaClient.RequestSharded(ctx, req) {
+		if shard.Err != nil {
+			for _, t := range shard.Req.(*kmsg.ListOffsetsRequest).Topics {
+				for _, p := range t.Partitions {
+					failed[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = shard.Err
+				}
+			}
+			continue
+		}
+		for _, t := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
+			for _, p := range t.Partitions {
+				tp := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
+				if err := responseError(p.ErrorCode, nil); err != nil {
+					failed[tp] = err
+				} else if p.Offset >= 0 {
+					offsets[tp] = p.Offset
+				}
+			}
+		}
 	}
-	in.println(text)
-	in.warnHint(err)
-	return exitCode(cmdline.ExitFailure)
+	return offsets, failed
 }

@@ -128,6 +128,11 @@ func TestConsoleProducerAndConsumer(t *testing.T) {
 		// A group continues after the last record that was printed, not the last that was fetched.
 		{line: consume + "--group g --from-beginning --max-messages 1", stdout: `1\n`},
 		{line: consume + "--group g --from-beginning --max-messages 1", stdout: `2\n`},
+		{
+			line: consume + "--group h --from-beginning --max-messages 1 --timeout-ms 20000 " +
+				"--command-property auto.commit.interval.ms=0",
+			stdout: `1\n`,
+		},
 		// Records before an invalid line are delivered.
 		{line: produce + "t --property parse.key=true", stdin: "k\t4\nbad\n", code: 1, stderr: "line number 2"},
 		{line: "kafka-get-offsets $B --topic t", stdout: `t:0:4\n`},

@@ -2,7 +2,6 @@ package kafkascripts
 
 import (
 	"context"
-	"errors"
 	"math"
 	"regexp"
 	"slices"
@@ -303,15 +302,8 @@ func alterTopics(ctx context.Context, in *invocation, c *cluster, topics []kmsg.
 		}
 		req.Topics = append(req.Topics, topic)
 	}
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return err
-	}
-	for _, t := range resp.Topics {
-		err = errors.Join(err, responseError(t.ErrorCode, t.ErrorMessage))
-	}
-	c.awaitMetadata(ctx)
-	return err
+	defer c.awaitMetadata(ctx)
+	return execute(ctx, c, req)
 }
 
 func deleteTopics(ctx context.Context, c *cluster, names []string) error {
@@ -321,13 +313,6 @@ func deleteTopics(ctx context.Context, c *cluster, names []string) error {
 	for _, name := range names {
 		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return err
-	}
-	for _, t := range resp.Topics {
-		err = errors.Join(err, responseError(t.ErrorCode, t.ErrorMessage))
-	}
-	c.awaitMetadata(ctx)
-	return err
+	defer c.awaitMetadata(ctx)
+	return execute(ctx, c, req)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -35,7 +36,7 @@ type describedPartition struct {
 	// elr and lastKnownELR are the eligible leader replicas (KIP-966) as printed.
 	elr, lastKnownELR string
 	// reassignment is nil unless the partition is being reassigned.
-	reassignment *kmsg.ListPartitionReassignmentsResponseTopicPartition
+	reassignment *admin.Reassignment
 }
 
 // describedTopics holds topics by name.
@@ -122,8 +123,8 @@ func (topics describedTopics) find(topic string, partition int32) *describedPart
 // readELR adds the eligible leader replicas, if the cluster supports DescribeTopicPartitions. It also updates the
 // leader and the ISR, so that each line shows the state at one moment.
 func (topics describedTopics) readELR(ctx context.Context, c *cluster, pageSize int32) error {
-	versions, err := requestAPIVersions(ctx, c)
-	if err != nil || !slices.ContainsFunc(versions, func(k kmsg.ApiVersionsResponseApiKey) bool {
+	versions, err := admin.ReadAPIVersions(ctx, c)
+	if err != nil || !slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool {
 		return k.ApiKey == kmsg.DescribeTopicPartitions.Int16()
 	}) {
 		return err
@@ -184,21 +185,13 @@ func (topics describedTopics) readConfigs(ctx context.Context, c *cluster) error
 
 // readReassignments adds the reassignments in progress, if the user may list them.
 func (topics describedTopics) readReassignments(ctx context.Context, c *cluster) error {
-	req := kmsg.NewPtrListPartitionReassignmentsRequest()
-	req.TimeoutMillis = c.timeoutMs
-	resp, err := req.RequestWith(ctx, c)
-	if err != nil {
-		return err
-	}
-	err = responseError(resp.ErrorCode, resp.ErrorMessage)
+	active, err := admin.ReadReassignments(ctx, c)
 	if err != nil && !errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return err
 	}
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			if described := topics.find(t.Topic, p.Partition); described != nil {
-				described.reassignment = &p
-			}
+	for _, r := range active {
+		if described := topics.find(r.Topic, r.Partition); described != nil {
+			described.reassignment = &r
 		}
 	}
 	return nil
@@ -211,10 +204,7 @@ func (t *describedTopic) print(in *invocation) error {
 	var overrides []string
 	minISR := 1
 	for _, c := range t.configs {
-		value := "null"
-		if c.Value != nil {
-			value = *c.Value
-		}
+		value := orNull(c.Value)
 		if c.Source != kmsg.ConfigSourceDefaultConfig {
 			overrides = append(overrides, c.Name+"="+value)
 		}
@@ -245,10 +235,10 @@ func (t *describedTopic) print(in *invocation) error {
 // replicationFactor returns the number of replicas without those that a reassignment is adding.
 func (p *describedPartition) replicationFactor() int {
 	r := p.reassignment
-	if r != nil && slices.ContainsFunc(slices.Concat(r.AddingReplicas, r.RemovingReplicas), func(id int32) bool {
+	if r != nil && slices.ContainsFunc(slices.Concat(r.Adding, r.Removing), func(id int32) bool {
 		return slices.Contains(p.replicas, id)
 	}) {
-		return len(r.Replicas) - len(r.AddingReplicas)
+		return len(r.Replicas) - len(r.Adding)
 	}
 	return len(p.replicas)
 }
@@ -262,7 +252,7 @@ func (p *describedPartition) print(in *invocation, topic string) {
 		topic, p.partition, leader, joinValues(p.replicas, ","), joinValues(p.isr, ","))
 	if r := p.reassignment; r != nil {
 		in.printf("\tAdding Replicas: %s\tRemoving Replicas: %s",
-			joinValues(r.AddingReplicas, ","), joinValues(r.RemovingReplicas, ","))
+			joinValues(r.Adding, ","), joinValues(r.Removing, ","))
 	}
 	in.printf("\tElr: %s\tLastKnownElr: %s\n", p.elr, p.lastKnownELR)
 }
