@@ -37,3 +37,18 @@ func TestProducerResendsOnceIfTheTopicStillExists(t *testing.T) {
 		t.Errorf("got %v, want UNKNOWN_TOPIC_ID", err)
 	}
 }
+
+func TestProducerResendsBeforeItAcceptsTheNextRecord(t *testing.T) {
+	t.Parallel()
+	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
+	p := client.NewProducer(b.Client(kgo.UnknownTopicRetries(0), kgo.MetadataMinAge(10*time.Millisecond)))
+	ignore := func(*kgo.Record, error) {}
+	b.Inject(moldautest.Fault{Error: "UNKNOWN_TOPIC_ID", Times: 1}, "Produce")
+	p.Produce(t.Context(), &kgo.Record{Topic: "t", Value: []byte("resent")}, ignore)
+	<-p.NeedsFlush()
+	p.Produce(t.Context(), &kgo.Record{Topic: "t", Value: []byte("next")}, ignore)
+	if err := p.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	b.WantRecords("t", "resent", "next")
+}

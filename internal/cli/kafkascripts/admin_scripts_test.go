@@ -109,7 +109,9 @@ func TestPartitionAndClusterScripts(t *testing.T) {
 		{line: reassign + "--generate --broker-list 2" + topics, code: 1, stdout: `Error: The target replication .*`},
 		{line: reassign + "--verify --preserve-throttles" + plan, stdout: `Status .* is 1,2 rather than 2,1\.\n\n`},
 		{line: reassign + "--execute --throttle 1000" + plan, stdout: `Current .*1000 B/s\nSuccessfully .* a-0\n`},
+		{line: "kafka-configs $B --alter --topic a --add-config leader.replication.throttled.replicas=*", stdout: `.*`},
 		{line: reassign + "--verify" + plan, stdout: `Status .*a-0 is completed\.\n\nClearing .* on topic a\n`},
+		{line: "kafka-configs $B --describe --topic a", stdout: `Dynamic configs for topic a are:\n`},
 		{line: reassign + "--list", stdout: `No partition reassignments found\.\n`},
 		{
 			line:   "kafka-leader-election $B --election-type preferred --topic a --partition 0",
@@ -133,6 +135,15 @@ func TestPartitionAndClusterScripts(t *testing.T) {
 			stdout: `metadata.version=21 .*kraft.version=1\n.*`,
 		},
 	})
+}
+
+func TestLeaderElectionWithAnEmptyFileSendsNoRequest(t *testing.T) {
+	t.Parallel()
+	const elect = "kafka-leader-election $B --election-type unclean --path-to-json-file "
+	runSteps(t, "127.0.0.1:1", []step{{
+		line: elect + writeFile(t, `{"partitions": []}`) + " --command-config " +
+			writeFile(t, "default.api.timeout.ms=100"),
+	}})
 }
 
 func TestRemoveControllerRetriesAfterTheLeadershipHasMoved(t *testing.T) {

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/cli"
 	"moldau.dev/moldau/internal/cli/cmdline"
@@ -143,6 +145,22 @@ func TestConsoleProducerAndConsumer(t *testing.T) {
 		{line: produce + "small --timeout 100000", stdin: "1\n", code: 1, stderr: "invalid client configuration"},
 		{line: consume + "--command-property fetch.max.wait.ms=1", code: 1, stderr: "invalid client configuration"},
 		{line: produce + "small --sync", stdin: strings.Repeat("x", 30000), code: 1, stderr: "RecordTooLarge"},
+	})
+}
+
+func TestConsoleConsumerCommitsThePositionAtWhichItStarted(t *testing.T) {
+	t.Parallel()
+	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
+	b.Produce("t", "0", "1")
+	ctx, interrupt := context.WithTimeout(t.Context(), 20*time.Second)
+	defer interrupt()
+	b.Inject(moldautest.Fault{Delay: time.Millisecond, Match: func(kmsg.Request) bool {
+		interrupt() // The consumer fetches only after it has found its position.
+		return false
+	}}, "Fetch")
+	execute(ctx, "kafka-console-consumer --topic t --group g --bootstrap-server "+b.Addr(), nil, io.Discard, io.Discard)
+	runSteps(t, b.Addr(), []step{
+		{line: "kafka-consumer-groups $B --describe --group g", stdout: `.*\ng +t +0 +2 +2 +0 .*`},
 	})
 }
 
