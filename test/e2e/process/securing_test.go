@@ -298,7 +298,7 @@ func (w *walkthrough) checkAudit() {
 	}
 	intruder := `"denied".*User:billing.*"WRITE".*"orders"`
 	for _, want := range []string{
-		`"allowed".*User:ANONYMOUS.*"Produce"`, `"login","allowed":true.*User:CN=node.*"QUORUM".*"SSL"`,
+		`"allowed".*User:ANONYMOUS.*"Produce"`, `"login","allowed":true.*User:OU=nodes.*"QUORUM".*"SSL"`,
 		`"login","allowed":true.*User:shop.*SCRAM-SHA-512`,
 		`"change".*User:CN=admin.*user shop`, `"change".*User:CN=admin.*ALLOW User:shop WRITE`,
 		`"allowed".*User:shop.*"Produce"`, intruder,
