@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/scram"
 )
 
@@ -80,7 +81,7 @@ func formatQuota(entry kmsg.DescribeClientQuotasResponseEntry) string {
 		}
 	}
 	for _, v := range entry.Values {
-		values = append(values, v.Key+"="+javaFloat(v.Value, 64))
+		values = append(values, v.Key+"="+config.FormatFloat(v.Value, 64))
 	}
 	return fmt.Sprintf("Quota configs for %s are %s", strings.Join(parts, ", "), strings.Join(sortedSet(values), ", "))
 }

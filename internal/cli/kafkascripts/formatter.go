@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // formatter converts records to the output of kafka-console-consumer. It corresponds to DefaultMessageFormatter.
@@ -157,10 +158,10 @@ func findDeserializer(class string) (deserializer, error) {
 		d.text = func(b []byte) string { return fmt.Sprint(int64(order.Uint64(b))) }
 	case "FloatDeserializer":
 		d.size = 4
-		d.text = func(b []byte) string { return javaFloat(float64(math.Float32frombits(order.Uint32(b))), 32) }
+		d.text = func(b []byte) string { return config.FormatFloat(float64(math.Float32frombits(order.Uint32(b))), 32) }
 	case "DoubleDeserializer":
 		d.size = 8
-		d.text = func(b []byte) string { return javaFloat(math.Float64frombits(order.Uint64(b)), 64) }
+		d.text = func(b []byte) string { return config.FormatFloat(math.Float64frombits(order.Uint64(b)), 64) }
 	default:
 		return d, cmdline.WithHint(failf("the deserializer %s is not available, because it is a Java class", class),
 			"'moldau consume' decodes records with Avro, Protobuf and JSON schemas")
@@ -187,27 +188,4 @@ func orNull(s *string) string {
 		return "null"
 	}
 	return *s
-}
-
-// javaFloat returns the result of Double.toString, or of Float.toString if bits is 32.
-func javaFloat(x float64, bits int) string {
-	withPoint := func(digits string) string {
-		if strings.Contains(digits, ".") {
-			return digits
-		}
-		return digits + ".0"
-	}
-	switch magnitude := math.Abs(x); {
-	case math.IsNaN(x):
-		return "NaN"
-	case math.IsInf(x, 1):
-		return "Infinity"
-	case math.IsInf(x, -1):
-		return "-Infinity"
-	case x == 0, magnitude >= 1e-3 && magnitude < 1e7:
-		return withPoint(strconv.FormatFloat(x, 'f', -1, bits))
-	}
-	digits, exponent, _ := strings.Cut(strconv.FormatFloat(x, 'E', -1, bits), "E")
-	n, _ := strconv.Atoi(exponent) // FormatFloat has written a valid number.
-	return withPoint(digits) + "E" + strconv.Itoa(n)
 }

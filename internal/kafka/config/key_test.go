@@ -107,7 +107,7 @@ func TestDoubleFormatAndParseMatchJava(t *testing.T) {
 		math.Inf(1):          "Infinity",
 		math.Inf(-1):         "-Infinity",
 	} {
-		if got := formatDouble(f); got != want {
+		if got := FormatFloat(f, 64); got != want {
 			t.Errorf("%v: %s, want %s", f, got, want)
 		}
 	}

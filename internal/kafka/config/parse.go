@@ -191,7 +191,7 @@ func format(value any) string {
 	case int64:
 		return strconv.FormatInt(v, 10)
 	case float64:
-		return formatDouble(v)
+		return FormatFloat(v, 64)
 	case []string:
 		return strings.Join(v, ",")
 	}
@@ -199,36 +199,28 @@ func format(value any) string {
 	return ""
 }
 
-// formatDouble prints like Double.toString: at least one decimal, and the
-// exponent form outside [1e-3, 1e7).
-func formatDouble(f float64) string {
-	switch {
-	case math.IsNaN(f):
+// FormatFloat formats x as Kafka does, with Java's Double.toString, or with Float.toString if bits is 32. The result has
+// at least one decimal, and has an exponent if the magnitude of x is outside [1e-3, 1e7).
+func FormatFloat(x float64, bits int) string {
+	withPoint := func(digits string) string {
+		if strings.Contains(digits, ".") {
+			return digits
+		}
+		return digits + ".0"
+	}
+	switch magnitude := math.Abs(x); {
+	case math.IsNaN(x):
 		return "NaN"
-	case math.IsInf(f, 1):
+	case math.IsInf(x, 1):
 		return "Infinity"
-	case math.IsInf(f, -1):
+	case math.IsInf(x, -1):
 		return "-Infinity"
-	case f == 0:
-		if math.Signbit(f) {
-			return "-0.0"
-		}
-		return "0.0"
+	case x == 0, magnitude >= 1e-3 && magnitude < 1e7:
+		return withPoint(strconv.FormatFloat(x, 'f', -1, bits))
 	}
-	if a := math.Abs(f); a >= 1e-3 && a < 1e7 {
-		s := strconv.FormatFloat(f, 'f', -1, 64)
-		if !strings.Contains(s, ".") {
-			s += ".0"
-		}
-		return s
-	}
-	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(f, 'e', -1, 64), "e")
-	if !strings.Contains(mantissa, ".") {
-		mantissa += ".0"
-	}
-	n, err := strconv.Atoi(exponent)
-	invariant.Assert(err == nil, "exponent of %v", f)
-	return mantissa + "E" + strconv.Itoa(n)
+	digits, exponent, _ := strings.Cut(strconv.FormatFloat(x, 'E', -1, bits), "E")
+	n, _ := strconv.Atoi(exponent) // FormatFloat has written a valid number.
+	return withPoint(digits) + "E" + strconv.Itoa(n)
 }
 
 // Forever is the largest time.Duration, about 292 years. Larger configured durations are clamped to it.
