@@ -199,8 +199,8 @@ func format(value any) string {
 	return ""
 }
 
-// FormatFloat formats x as Kafka does, with Java's Double.toString, or with Float.toString if bits is 32. The result has
-// at least one decimal, and has an exponent if the magnitude of x is outside [1e-3, 1e7).
+// FormatFloat formats x as Kafka does, with Java's Double.toString, or with Float.toString if bits is 32. The result
+// has at least one decimal, and has an exponent if the magnitude of x is outside [1e-3, 1e7).
 func FormatFloat(x float64, bits int) string {
 	withPoint := func(digits string) string {
 		if strings.Contains(digits, ".") {
