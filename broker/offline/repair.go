@@ -316,8 +316,8 @@ func (s *segmentRepairer) read(ctx context.Context, fsys vfs.FS) error {
 	return nil
 }
 
-// finish adds the trailing bytes that do not form a batch to s.TruncatedBytes. It
-// does not count a torn write that the node would truncate at startup anyway.
+// finish adds the trailing bytes that do not form a batch to s.TruncatedBytes. It does not count a torn write that the
+// node would truncate at startup anyway.
 func (s *segmentRepairer) finish(w *walker, problem *Finding) error {
 	zeros, err := w.isZeroFrom(s.end)
 	if torn := zeros || problem != nil && problem.Code == codeBatchTorn.Name; !s.torn || !torn {
