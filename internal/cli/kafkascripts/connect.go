@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // retryDelays are the delays between attempts to reach the cluster, as with Kafka's default reconnect.backoff.ms.
@@ -134,13 +135,10 @@ func (in *invocation) activeControllerClient(ctx context.Context) (*kgo.Client, 
 	return nil, err
 }
 
-// endpointControllers makes DescribeCluster list the controllers instead of the brokers (KIP-919).
-const endpointControllers = 2
-
 // findActiveController asks the controller at address for the address of the active controller.
 func (in *invocation) findActiveController(ctx context.Context, address string) (string, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType = endpointControllers
+	req.EndpointType = kafka.EndpointController
 	var resp *kmsg.DescribeClusterResponse
 	err := in.withNode(address, func(node *kgo.Broker) (err error) {
 		resp, err = req.RequestWith(ctx, node)

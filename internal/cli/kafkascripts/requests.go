@@ -34,7 +34,7 @@ func (c *cluster) describe(ctx context.Context, includeFenced bool) (id string, 
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = includeFenced
 	if c.kgo == nil {
-		req.EndpointType = endpointControllers
+		req.EndpointType = kafka.EndpointController
 	}
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {

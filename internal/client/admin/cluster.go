@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // Node describes a broker or a controller.
@@ -161,7 +163,7 @@ func (cl *Client) readOverview(ctx context.Context) (*overview, error) {
 // (Kafka 4.0 and later).
 func (cl *Client) readBrokers(ctx context.Context, metadata kadm.Metadata) ([]Node, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType, req.IncludeFencedBrokers = 1, true
+	req.EndpointType, req.IncludeFencedBrokers = kafka.EndpointBroker, true
 	resp, err := requestAnyBroker(ctx, cl.kgo, req, (*kmsg.DescribeClusterRequest).RequestWith)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // VoterChange is the outcome of adding or removing a voter. Voters lists the voters after the change.
@@ -94,7 +95,7 @@ func (cl *Client) controllerEndpoints(ctx context.Context, q *Quorum, node int32
 	}
 	defer controller.Close()
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType = 2 // Endpoint type 2 makes DescribeCluster list the controllers instead of the brokers.
+	req.EndpointType = kafka.EndpointController
 	raw, err := controller.SeedBrokers()[0].Request(ctx, req)
 	if err != nil {
 		return nil, hint(fmt.Errorf("query the active controller at %s for the address of controller %d: %w",

@@ -12,13 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// These constants are the endpoint types of DescribeCluster (KIP-919).
-const (
-	endpointBroker     int8 = 1
-	endpointController int8 = 2
-)
-
-var endpointNames = map[int8]string{endpointBroker: "BROKER", endpointController: "CONTROLLER"}
+var endpointNames = map[int8]string{kafka.EndpointBroker: "BROKER", kafka.EndpointController: "CONTROLLER"}
 
 // DescribeCluster returns the brokers, or the controllers if the request arrived on a controller listener. Each node is
 // listed with its endpoint for the client's listener.
@@ -28,9 +22,9 @@ func (h *Handlers) DescribeCluster(
 	if message := relayMessage(&req.UnknownTags); message != nil && h.HandleRelayed != nil {
 		return h.relay(ctx, rc, req, message)
 	}
-	expected := endpointBroker
+	expected := kafka.EndpointBroker
 	if rc.OnControllerListener {
-		expected = endpointController
+		expected = kafka.EndpointController
 	}
 	if err := checkEndpoint(rc, req, expected); err != nil {
 		return nil, err
@@ -77,7 +71,7 @@ func (h *Handlers) DescribeCluster(
 func checkEndpoint(rc *request.Context, req *kmsg.DescribeClusterRequest, expected int8) error {
 	wanted := req.EndpointType
 	if req.Version == 0 {
-		wanted = endpointBroker
+		wanted = kafka.EndpointBroker
 	}
 	unsupported := kerr.UnsupportedEndpointType
 	mismatched := kerr.MismatchedEndpointType

@@ -113,7 +113,7 @@ func TestDescribeClusterListsRequestedNodeType(t *testing.T) {
 		},
 	))
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.Version, req.EndpointType = 2, endpointBroker
+	req.Version, req.EndpointType = 2, kafka.EndpointBroker
 	describe := func(rc *request.Context) string {
 		resp := request.Serve(t.Context(), rc, h.DescribeCluster, req)
 		ids := []int32{}
@@ -129,12 +129,12 @@ func TestDescribeClusterListsRequestedNodeType(t *testing.T) {
 	if got := describe(&request.Context{Listener: "PLAINTEXT"}); got != "error 0 nodes [1 2] controller 1" {
 		t.Error(got)
 	}
-	req.EndpointType = endpointController
+	req.EndpointType = kafka.EndpointController
 	got := describe(&request.Context{Listener: "CONTROLLER", OnControllerListener: true})
 	if got != "error 0 nodes [5] controller 5" {
 		t.Error(got)
 	}
-	req.EndpointType = endpointBroker
+	req.EndpointType = kafka.EndpointBroker
 	if got := describe(&request.Context{
 		Listener:             "CONTROLLER",
 		OnControllerListener: true,

@@ -73,7 +73,7 @@ func runningClusterID(ctx context.Context, peers peer.Options, address string) (
 		return "", err
 	}
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType = 2 // Endpoint type 2 selects the controllers (KIP-919).
+	req.EndpointType = kafka.EndpointController
 	resp, err := peer.DoOnce(ctx, peers, address, req)
 	if err != nil {
 		return "", err

@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/loader"
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // ClusterIDLookup requests the cluster ID from the controllers. A new node needs it before it can format its log
@@ -40,7 +41,7 @@ func (s *ClusterIDLookup) ClusterID(ctx context.Context) (string, error) {
 	for failures := 0; ; failures++ {
 		for _, id := range s.controllers.queryTargets() {
 			req := kmsg.NewPtrDescribeClusterRequest()
-			req.Version, req.EndpointType = req.MaxVersion(), 2 // Endpoint type 2 selects the controllers.
+			req.Version, req.EndpointType = req.MaxVersion(), kafka.EndpointController
 			resp, err := client.Do(ctx, id, req)
 			if err == nil {
 				described := resp.(*kmsg.DescribeClusterResponse)
