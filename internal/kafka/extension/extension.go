@@ -21,6 +21,10 @@ const (
 	// HistoryTag carries a broker's recent traffic and consumer lag in DescribeCluster. Package historytag defines the
 	// payloads.
 	HistoryTag = 20_001
+
+	// OperationTag carries a call to the active controller, and its result, in ListPartitionReassignments and
+	// AlterPartitionReassignments. Package operations defines the calls.
+	OperationTag = 20_002
 )
 
 // These tagged fields are exchanged between nodes.
