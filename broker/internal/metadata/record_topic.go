@@ -75,6 +75,8 @@ type PartitionRecord struct {
 	// FormerISR lists the replicas that have left the ISR and may hold acknowledged records which no leader has synced
 	// yet (see Partition.FormerISR). It is nil if there are none.
 	FormerISR []kafka.NodeID
+	// MoveReason is set if the balancer started the reassignment that is in progress.
+	MoveReason MoveReason
 }
 
 // Key returns KeyPartition.
@@ -116,7 +118,8 @@ func (r *PartitionRecord) code(c *codec) {
 		)
 	}
 	known = append(known,
-		flex.Tagged(extension.FormerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }))
+		flex.Tagged(extension.FormerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }),
+		flex.Tagged(extension.MoveReasonTag, r.MoveReason != NoMoveReason, func() { c.Int8((*int8)(&r.MoveReason)) }))
 	c.Tags(known...)
 }
 
@@ -142,6 +145,9 @@ type PartitionChangeRecord struct {
 	Directories         []kafka.UUID   // Directories was added in version 1 of the record.
 	// FormerISR replaces the partition's list of replicas that left the ISR and may hold unsynced acknowledged records.
 	FormerISR []kafka.NodeID
+	// MoveReason is set if the balancer starts a reassignment with this record. It replaces the partition's reason if
+	// the record changes Replicas, AddingReplicas or RemovingReplicas, and is ignored otherwise.
+	MoveReason MoveReason
 }
 
 // NewPartitionChange returns a record that changes nothing yet.
@@ -192,7 +198,8 @@ func (r *PartitionChangeRecord) code(c *codec) {
 		known = append(known, flex.Tagged(8, r.Directories != nil, func() { c.nullableUUIDs(&r.Directories) }))
 	}
 	known = append(known,
-		flex.Tagged(extension.FormerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }))
+		flex.Tagged(extension.FormerISRTag, r.FormerISR != nil, func() { c.nullableNodes(&r.FormerISR) }),
+		flex.Tagged(extension.MoveReasonTag, r.MoveReason != NoMoveReason, func() { c.Int8((*int8)(&r.MoveReason)) }))
 	c.Tags(known...)
 }
 

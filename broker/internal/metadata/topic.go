@@ -52,8 +52,10 @@ type Partition struct {
 	FormerISR           []kafka.NodeID
 	Leader              kafka.NodeID // Leader is kafka.NoNode if the partition has no leader.
 	LeaderRecoveryState LeaderRecoveryState
-	LeaderEpoch         kafka.LeaderEpoch
-	PartitionEpoch      kafka.PartitionEpoch
+	// MoveReason is set while a reassignment that the balancer started is in progress.
+	MoveReason     MoveReason
+	LeaderEpoch    kafka.LeaderEpoch
+	PartitionEpoch kafka.PartitionEpoch
 }
 
 // HasReplica reports whether the node is one of the replicas.
@@ -105,6 +107,7 @@ func PartitionOf(r *PartitionRecord) (*Partition, error) {
 		ELR:                 r.ELR,
 		LastKnownELR:        r.LastKnownELR,
 		FormerISR:           r.FormerISR,
+		MoveReason:          r.MoveReason,
 		Leader:              r.Leader,
 		LeaderRecoveryState: r.LeaderRecoveryState,
 		LeaderEpoch:         r.LeaderEpoch,
@@ -144,6 +147,11 @@ func (p *Partition) Merge(r *PartitionChangeRecord) (*Partition, error) {
 			*f.to = f.from
 		}
 	}
+	if r.Replicas != nil || r.AddingReplicas != nil || r.RemovingReplicas != nil {
+		// A record that completes, cancels or replaces a reassignment clears the reason, even if it was written by a
+		// controller that does not know the field.
+		next.MoveReason = r.MoveReason
+	}
 	if r.Directories != nil {
 		next.Directories = r.Directories
 	}
@@ -174,6 +182,7 @@ func (p *Partition) Record(topicID kafka.UUID, id int32, v MetadataVersion) *Par
 		AddingReplicas:      p.AddingReplicas,
 		Leader:              p.Leader,
 		LeaderRecoveryState: p.LeaderRecoveryState,
+		MoveReason:          p.MoveReason,
 		LeaderEpoch:         p.LeaderEpoch,
 		PartitionEpoch:      p.PartitionEpoch,
 	}
@@ -196,7 +205,7 @@ func (p *Partition) Record(topicID kafka.UUID, id int32, v MetadataVersion) *Par
 func (p *Partition) Equal(q *Partition) bool {
 	return p == q || p != nil && q != nil &&
 		p.Leader == q.Leader && p.LeaderEpoch == q.LeaderEpoch && p.PartitionEpoch == q.PartitionEpoch &&
-		p.LeaderRecoveryState == q.LeaderRecoveryState &&
+		p.LeaderRecoveryState == q.LeaderRecoveryState && p.MoveReason == q.MoveReason &&
 		slices.Equal(p.Replicas, q.Replicas) && slices.Equal(p.Directories, q.Directories) &&
 		slices.Equal(p.ISR, q.ISR) && slices.Equal(p.ELR, q.ELR) && slices.Equal(p.LastKnownELR, q.LastKnownELR) &&
 		slices.Equal(p.FormerISR, q.FormerISR) &&

@@ -52,6 +52,10 @@ const (
 // these replicas may have the only copy of acknowledged records (ADR 9).
 const FormerISRTag = 0x4d46
 
+// MoveReasonTag is a tagged field of PartitionRecord and PartitionChangeRecord. It marks a reassignment that the
+// balancer started, and tells why (ADR 11).
+const MoveReasonTag = 20_030
+
 // AddressTokenPrefix is a prefix of the client software version in ApiVersions (KIP-511). It indicates that the field
 // holds a token that identifies an end user's IP address. Moldau's HTTP services send this token when they connect on
 // behalf of a user, so that ACLs and the audit log use the user's address.
