@@ -18,6 +18,10 @@ const (
 	// payload.
 	CleanerStatusTag = 0x4d43
 
+	// ScrubTag starts a broker's scrub in AlterReplicaLogDirs, and carries its results in DescribeLogDirs. Package
+	// scrubtag defines the payloads.
+	ScrubTag = 20_070
+
 	// HistoryTag carries a broker's recent traffic and consumer lag in DescribeCluster. Package historytag defines the
 	// payloads.
 	HistoryTag = 20_001
