@@ -73,7 +73,7 @@ the topic _schemas. If another schema registry writes to that topic, set
 moldau.registry.url to its URL.
 
 --override accepts the keys moldau.http.*, moldau.registry.* and moldau.rest.*,
-except for the listener keys. It also accepts ssl.* to configure HTTPS.`,
+except for the listener keys. It also accepts ssl.* and moldau.ssl.* for HTTPS.`,
 		Example: fmt.Sprintf(
 			"  moldau %s -b kafka:9092\n  moldau %[1]s -b kafka:9092 --listen :8000 -o moldau.http.read.only=true",
 			d.Name),
@@ -100,7 +100,7 @@ except for the listener keys. It also accepts ssl.* to configure HTTPS.`,
 // service.
 func checkServiceOverrides(overrides []string) error {
 	used := []string{
-		"moldau.http.", "ssl.", "listener.name.http.", "config.providers",
+		"moldau.http.", "ssl.", "moldau.ssl.", "listener.name.http.", "config.providers",
 		"sasl.oauthbearer.sub.claim.name",
 	}
 	for _, d := range services() {

@@ -22,18 +22,15 @@ type security struct {
 // librdkafkaNames maps librdkafka property names, which kcat users know, to the equivalent Java properties.
 var librdkafkaNames = map[string]string{
 	"ssl.ca.location":          "ssl.truststore.location",
-	"ssl.certificate.location": asKeyStore,
-	"ssl.key.location":         asKeyStore,
+	"ssl.certificate.location": "moldau.ssl.certificate.file",
+	"ssl.key.location":         "moldau.ssl.key.file",
 	"sasl.mechanisms":          "sasl.mechanism",
 	"sasl.username":            asJAAS,
 	"sasl.password":            asJAAS,
 }
 
-const (
-	asKeyStore = "ssl.keystore.location to a file with both the key and the certificate"
-	asJAAS     = `sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="..." ` +
-		`password="..."; (for PLAIN: plain.PlainLoginModule)`
-)
+const asJAAS = `sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="..." ` +
+	`password="..."; (for PLAIN: plain.PlainLoginModule)`
 
 // securityProperties returns security.protocol and the TLS properties.
 func securityProperties() []Property {

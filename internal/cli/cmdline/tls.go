@@ -23,6 +23,8 @@ func sslProperties() (all []Property) {
 		{"ssl.key.password", "the password of the key, if it has its own"},
 		{"ssl.keystore.key", "this client's key, as PEM"},
 		{"ssl.keystore.certificate.chain", "this client's certificate, as PEM"},
+		{"moldau.ssl.key.file", "PEM file with this client's key"},
+		{"moldau.ssl.certificate.file", "PEM file with this client's certificate"},
 		{"ssl.enabled.protocols", "TLSv1.2, TLSv1.3 or both (default)"},
 		{"ssl.cipher.suites", "comma-separated list of allowed cipher suites"},
 		{"ssl.protocol", "ignored (Java only); use ssl.enabled.protocols"},
@@ -51,7 +53,7 @@ type sslKeys map[string]string
 
 func (k sslKeys) hasStores() bool {
 	return k["ssl.truststore.location"]+k["ssl.truststore.certificates"]+k["ssl.keystore.location"]+
-		k["ssl.keystore.key"] != ""
+		k["ssl.keystore.key"]+k["moldau.ssl.key.file"] != ""
 }
 
 // load reads the key store and the trust store, and returns a function that returns the TLS configuration for a host.

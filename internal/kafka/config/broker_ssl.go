@@ -1,6 +1,9 @@
 package config
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // sslKeys are the configuration keys for TLS and for mapping clients to principals.
 var sslKeys = []Key{
@@ -131,40 +134,120 @@ var sslKeys = []Key{
 	},
 }
 
-// SSLSettings maps the supported ssl.* keys and their listener overrides, by full name, to their values. It contains
-// passwords.
-type SSLSettings map[string]string
+// These keys name the two PEM files of a key store.
+const (
+	sslKeyFile         = "moldau.ssl.key.file"
+	sslCertificateFile = "moldau.ssl.certificate.file"
+)
+
+// sslFileKeys are the TLS keys that only Moldau has.
+var sslFileKeys = []Key{
+	{
+		Name: sslKeyFile, Type: String, Importance: Medium, MoldauOnly: true,
+		Doc: "The path of a PEM file with the node's private key, such as cert-manager's tls.key. Set it together " +
+			"with moldau.ssl.certificate.file, instead of ssl.keystore.location. A changed file is reloaded.",
+	},
+	{
+		Name: sslCertificateFile, Type: String, Importance: Medium, MoldauOnly: true,
+		Doc: "The path of a PEM file with the certificate chain for moldau.ssl.key.file, such as cert-manager's " +
+			"tls.crt. A changed file is reloaded.",
+	},
+}
+
+// pemSource lists the keys that can provide one part of a TLS configuration. They exclude each other.
+type pemSource struct {
+	// text is the key that holds the part as PEM text.
+	text string
+	// file is the key that names a file with the part.
+	file string
+	// store is the key that names the key store or trust store which contains the part.
+	store string
+}
+
+var pemSources = []pemSource{
+	{"ssl.keystore.key", sslKeyFile, "ssl.keystore.location"},
+	{"ssl.keystore.certificate.chain", sslCertificateFile, "ssl.keystore.location"},
+	{"ssl.truststore.certificates", "ssl.truststore.location", "ssl.truststore.location"},
+}
+
+// SSLSettings holds the supported TLS settings and their listener overrides. It contains passwords.
+type SSLSettings struct {
+	// values maps the full name of each setting to its value.
+	values map[string]string
+	// files maps the full name of a setting to the file from which a config provider has read its value.
+	files map[string]string
+}
 
 func sslSettings(v values, raw map[string]string) SSLSettings {
-	s := SSLSettings{}
+	s := SSLSettings{values: map[string]string{}, files: map[string]string{}}
+	add := func(name string) {
+		s.values[name] = ""
+		if v[name] != nil {
+			s.values[name] = format(v[name])
+		}
+	}
 	for i := range brokerDef.keys {
 		if k := &brokerDef.keys[i]; strings.HasPrefix(k.Name, "ssl.") && k.unsupported == nil {
-			s[k.Name] = ""
-			if v[k.Name] != nil {
-				s[k.Name] = format(v[k.Name])
-			}
+			add(k.Name)
 		}
+	}
+	for _, k := range sslFileKeys {
+		add(k.Name)
 	}
 	for name, value := range raw {
 		if strings.HasPrefix(name, "listener.name.") && strings.Contains(name, ".ssl.") {
-			s[name] = strings.TrimSpace(value)
+			s.values[name] = strings.TrimSpace(value)
 		}
 	}
 	return s
 }
 
-// ForListener returns the effective ssl.* settings of one listener, without the listener prefix. For a SASL listener,
+// trackFiles records which settings are the content of a file. It skips settings that a dynamic value has replaced.
+func (s SSLSettings) trackFiles(provided map[string]providedFile) {
+	for name, file := range provided {
+		if strings.TrimSpace(s.values[name]) == strings.TrimSpace(file.content) {
+			s.files[name] = file.path
+		}
+	}
+}
+
+// ForListener returns the effective TLS settings of one listener, without the listener prefix. For a SASL listener,
 // ssl.client.auth applies only if it is set with the listener prefix (KIP-684).
+//
+// Differs from Kafka: a listener's own key store or trust store takes precedence even if the node's store is given in
+// another form, such as PEM text instead of a file. Kafka rejects that combination.
 func (s SSLSettings) ForListener(listener string, protocol SecurityProtocol) map[string]string {
-	keys := map[string]string{}
-	for name, value := range s {
-		switch own, ok := s["listener.name."+strings.ToLower(listener)+"."+name]; {
-		case !strings.HasPrefix(name, "ssl."):
+	prefix := "listener.name." + strings.ToLower(listener) + "."
+	keys, files := map[string]string{}, map[string]string{}
+	for name, value := range s.values {
+		switch own, ok := s.values[prefix+name]; {
+		case strings.HasPrefix(name, "listener.name."):
 		case ok:
 			keys[name] = own
+			files[name] = s.files[prefix+name]
+		case s.isReplaced(name, prefix):
+			keys[name] = ""
 		case name != "ssl.client.auth" || !protocol.SASL():
 			keys[name] = value
+			files[name] = s.files[name]
+		}
+	}
+	// Differs from Kafka: PEM text that DirectoryConfigProvider reads from a file is reloaded when the file changes.
+	// Kafka reads the file only at startup.
+	for _, source := range pemSources {
+		if path := files[source.text]; path != "" && keys[source.file] == "" {
+			keys[source.file] = path
+			keys[source.text] = ""
 		}
 	}
 	return keys
+}
+
+// isReplaced reports whether the listener with the given prefix sets a key that excludes the named key.
+func (s SSLSettings) isReplaced(name, prefix string) bool {
+	return slices.ContainsFunc(pemSources, func(source pemSource) bool {
+		alternatives := []string{source.text, source.file, source.store}
+		return slices.Contains(alternatives, name) &&
+			slices.ContainsFunc(alternatives, func(other string) bool { return s.values[prefix+other] != "" })
+	})
 }

@@ -283,7 +283,7 @@ func describedKey(name string) (*Key, bool) {
 		return k, true
 	}
 	for _, synonym := range brokerSynonyms(name, true) {
-		if k, ok := brokerDef.Lookup(synonym); ok {
+		if k, ok := staticKey(synonym); ok {
 			return k, true
 		}
 	}

@@ -28,7 +28,8 @@ var restartRequiredKeys = []string{"listeners", "listener.security.protocol.map"
 // DescribeConfigs omits an existing dynamic value. Kafka accepts and shows these values, but keeps using the static
 // ones.
 func isStartupOnly(name string) bool {
-	_, own := moldauDef.Lookup(name)
+	base, _ := cutListenerPrefix(name)
+	_, own := moldauDef.Lookup(base)
 	return own || name == SuperUsersKey || name == AllowIfNoACLKey
 }
 

@@ -85,6 +85,8 @@ type loader struct {
 	errs      []error
 	// invalidKeys holds the keys that already have an error. Follow-up errors about these keys are suppressed.
 	invalidKeys map[string]bool
+	// providedFiles holds the settings whose value is the content of a file, by key.
+	providedFiles map[string]providedFile
 }
 
 func (l *loader) fail(err error, keys ...string) {
@@ -241,13 +243,14 @@ func (l *loader) build() *Static {
 	}
 	l.reportConflicts(checkConsistency(b, v))
 	b.fillAdvertised(l.src.Hostname)
+	b.SSL.trackFiles(l.providedFiles)
 	b.BootstrapsFromItself = len(b.BootstrapServers) == 1 && l.isOwnController(b.BootstrapServers[0])
 	if len(l.errs) == 0 {
 		l.addWarnings(b)
 	}
 	return &Static{
 		Broker: b, ClusterID: l.clusterID, File: l.src.File, Joins: l.joins,
-		values: v, explicit: l.explicit, origins: l.origins, hostname: l.src.Hostname,
+		values: v, explicit: l.explicit, origins: l.origins, hostname: l.src.Hostname, providedFiles: l.providedFiles,
 	}
 }
 

@@ -27,6 +27,7 @@ func (l *loader) resolveProviders() {
 		return
 	}
 	providers := make(map[string]provider, len(names))
+	l.providedFiles = map[string]providedFile{}
 	for _, name := range names {
 		p, err := l.newProvider(name)
 		if err != nil {
@@ -47,8 +48,29 @@ func (l *loader) resolveProviders() {
 			}
 			continue
 		}
+		if path, ok := l.providedPath(l.explicit[key]); ok && value != l.explicit[key] {
+			l.providedFiles[key] = providedFile{path, value}
+		}
 		l.explicit[key] = value
 	}
+}
+
+// providedFile is a file whose whole content is the value of a setting.
+type providedFile struct{ path, content string }
+
+// providedPath returns the path of the file that text names, if text is one variable of a DirectoryConfigProvider.
+func (l *loader) providedPath(text string) (string, bool) {
+	m := variable.FindStringSubmatch(text)
+	if m == nil || m[0] != javaTrim(text) || l.providerKind(m[1]) != "DirectoryConfigProvider" {
+		return "", false
+	}
+	return filepath.Join(m[3], m[4]), true
+}
+
+// providerKind returns the class name of a config provider without its package.
+func (l *loader) providerKind(name string) string {
+	class := javaTrim(l.explicit["config.providers."+name+".class"])
+	return class[strings.LastIndexByte(class, '.')+1:]
 }
 
 // ResolveProviders expands the config provider variables in a client's properties and then removes the config.providers
@@ -86,9 +108,7 @@ func expand(text string, providers map[string]provider) (string, error) {
 
 func (l *loader) newProvider(name string) (provider, error) {
 	prefix := "config.providers." + name
-	class := javaTrim(l.explicit[prefix+".class"])
-	simple := class[strings.LastIndexByte(class, '.')+1:]
-	switch simple {
+	switch l.providerKind(name) {
 	case "EnvVarConfigProvider":
 		return l.environmentProvider(l.explicit[prefix+".param.allowlist.pattern"])
 	case "FileConfigProvider":
@@ -98,7 +118,7 @@ func (l *loader) newProvider(name string) (provider, error) {
 	}
 	return nil, fmt.Errorf("config.providers names %q, but %s.class is %q. Set it to one of Kafka's providers: "+
 		"org.apache.kafka.common.config.provider.EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider",
-		name, prefix, class)
+		name, prefix, javaTrim(l.explicit[prefix+".class"]))
 }
 
 func (l *loader) environmentProvider(allowed string) (provider, error) {

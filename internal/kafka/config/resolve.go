@@ -23,6 +23,7 @@ func ResolveBroker(static *Static, dynDefault, dynBroker map[string]string) *Bro
 		return static.Broker
 	}
 	b.fillAdvertised(static.hostname)
+	b.SSL.trackFiles(static.providedFiles)
 	return b
 }
 

@@ -23,6 +23,8 @@ type Static struct {
 	explicit map[string]string
 	origins  map[string]string
 	hostname func() string
+	// providedFiles holds the settings whose value a config provider has read from a file, by key.
+	providedFiles map[string]providedFile
 }
 
 // Get returns the explicit or default value of a server.properties key as text. It returns false if the value is null,

@@ -77,8 +77,15 @@ func (f files) open(get func(string) string, prefix, text string, p passwords) (
 
 func (f files) keyStore(get func(string) string) ([]tls.Certificate, error) {
 	password := get("ssl.keystore.password")
-	s, source, err := f.open(get, "ssl.keystore", get("ssl.keystore.key")+get("ssl.keystore.certificate.chain"),
-		passwords{store: password, key: cmp.Or(get("ssl.key.password"), password), wantKeys: true})
+	p := passwords{store: password, key: cmp.Or(get("ssl.key.password"), password), wantKeys: true}
+	if get(keyFile)+get(certificateFile) != "" {
+		own, err := f.keyPair(get, p)
+		if err != nil {
+			return nil, fmt.Errorf("load SSL keystore: %w", err)
+		}
+		return own, nil
+	}
+	s, source, err := f.open(get, "ssl.keystore", get("ssl.keystore.key")+get("ssl.keystore.certificate.chain"), p)
 	if source == "" {
 		return nil, nil
 	}
@@ -90,6 +97,64 @@ func (f files) keyStore(get func(string) string) ([]tls.Certificate, error) {
 		return nil, fmt.Errorf("load SSL keystore, %s: %w", source, err)
 	}
 	return own, nil
+}
+
+// These settings name the two files of a key store that is split into a private key and a certificate chain.
+const (
+	keyFile         = "moldau.ssl.key.file"
+	certificateFile = "moldau.ssl.certificate.file"
+)
+
+// keyPair loads a key store whose private key and certificate chain are separate. The two files cannot be read
+// atomically, so a renewal in progress can yield a key and a certificate that do not match. That is an error, after
+// which the caller keeps its previous key store and tries again.
+func (f files) keyPair(get func(string) string, p passwords) ([]tls.Certificate, error) {
+	if get("ssl.keystore.location") != "" {
+		return nil, fmt.Errorf("ssl.keystore.location excludes %s and %s: remove one of the two forms",
+			keyFile, certificateFile)
+	}
+	key, keySource, err := f.openPart(get, keyFile, "ssl.keystore.key", p)
+	if err != nil {
+		return nil, err
+	}
+	if len(key.keys) == 0 {
+		return nil, fmt.Errorf("%s: it contains no private key", keySource)
+	}
+	chain, chainSource, err := f.openPart(get, certificateFile, "ssl.keystore.certificate.chain", passwords{})
+	if err != nil {
+		return nil, err
+	}
+	own, err := store{keys: key.keys, certificates: chain.certificates}.identities()
+	if err != nil {
+		return nil, fmt.Errorf("%s with %s: %w", keySource, chainSource, err)
+	}
+	return own, nil
+}
+
+// openPart decodes the private key or the certificate chain of a key store. The setting fileSetting names its file, or
+// the setting textSetting holds it as PEM text. source describes the part for error messages.
+func (f files) openPart(
+	get func(string) string, fileSetting, textSetting string, p passwords,
+) (s store, source string, err error) {
+	path, data := get(fileSetting), []byte(get(textSetting))
+	switch {
+	case path == "" && len(data) == 0:
+		return s, "", fmt.Errorf("%s is not set: set both %s and %s", fileSetting, keyFile, certificateFile)
+	case path == "":
+		source = textSetting
+	case len(data) > 0:
+		return s, "", fmt.Errorf("%s excludes %s: remove one of the two", fileSetting, textSetting)
+	default:
+		source = fileSetting + "=" + path
+		data, err = f.read(path)
+	}
+	if err == nil {
+		s, err = decodeStore(data, p)
+	}
+	if err != nil {
+		return s, source, fmt.Errorf("%s: %w", source, err)
+	}
+	return s, source, nil
 }
 
 func (f files) trustStore(get func(string) string) ([]*x509.Certificate, error) {

@@ -52,8 +52,8 @@ func (k *Keyring) warnOfExpiry(now time.Time) {
 	for _, c := range k.Certificates() {
 		attrs := []any{
 			"listener", c.Listener, "subject", c.Subject, "expires", c.NotAfter.Format(time.RFC3339),
-			"hint", "put a renewed certificate in the file at ssl." + c.Store +
-				".location; the node reloads it without a restart",
+			"hint", "put a renewed certificate in the file of the " + c.Store +
+				"; the node reloads it without a restart",
 		}
 		switch left := c.NotAfter.Sub(now); {
 		case left < 0:

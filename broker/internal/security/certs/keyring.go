@@ -290,7 +290,7 @@ func (k *Keyring) refreshLocked(l *listener) {
 func (l *listener) sslConfigs(b *config.Broker) map[string]string {
 	keys := b.SSL.ForListener(l.name, b.ListenerProtocols[l.name])
 	for name := range keys {
-		if key, _ := config.BrokerKeys().Lookup(name); key.Dynamic == config.ReadOnly {
+		if key, ok := config.BrokerKeys().Lookup(name); ok && key.Dynamic == config.ReadOnly {
 			keys[name] = l.static[name]
 		}
 	}
@@ -303,8 +303,8 @@ func (l *listener) load(keys map[string]string) (*loadedStores, error) {
 		return nil, err
 	}
 	if l.served && len(c.KeyStoreCertificates()) == 0 {
-		return nil, errors.New(
-			"it uses SSL but has no key store: set ssl.keystore.location (moldau certs can create a key store)")
+		return nil, errors.New("it uses SSL but has no key store: set ssl.keystore.location " +
+			"(moldau certs can create a key store), or moldau.ssl.key.file and moldau.ssl.certificate.file")
 	}
 	return &loadedStores{c, keys}, nil
 }
