@@ -67,6 +67,8 @@ type Broker struct {
 	ShareSettings
 	TransactionSettings
 
+	Balancer BalancerSettings
+
 	// SASL holds the SASL settings without per-listener overrides. SASLOf applies the overrides.
 	SASL             SASL
 	DelegationTokens DelegationTokens
@@ -141,6 +143,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 	b.TopicDefaults = newTopic(topicValues(v, nil))
 	b.groupDefaults = newGroup(groupValues(v, nil))
 	b.SSL = sslSettings(v, raw)
+	b.Balancer = balancerSettings(v)
 	b.SASL, b.DelegationTokens = saslSettings(v), tokenSettings(v)
 	b.setDirs(v)
 	var errs []error

@@ -11,7 +11,7 @@ func dynamicKey(name string) (*Key, bool) {
 	if k, ok := dynamicQuotaDef.Lookup(name); ok {
 		return k, true
 	}
-	k, ok := brokerDef.Lookup(name)
+	k, ok := staticKey(name)
 	return k, ok && k.Dynamic != ReadOnly
 }
 
@@ -21,16 +21,16 @@ func dynamicKey(name string) (*Key, bool) {
 // because it would have no effect.
 var restartRequiredKeys = []string{"listeners", "listener.security.protocol.map", "cordoned.log.dirs"}
 
-// isStartupOnly reports whether name is a moldau.* key, super.users or allow.everyone.if.no.acl.found. These keys are
-// read only at startup, but Kafka does not define them as broker keys and so accepts dynamic values for them.
+// isStartupOnly reports whether name is a read-only moldau.* key, super.users or allow.everyone.if.no.acl.found. These
+// keys are read only at startup, but Kafka does not define them as broker keys and so accepts dynamic values for them.
 //
 // Differs from Kafka: setting super.users or allow.everyone.if.no.acl.found dynamically is rejected, and
 // DescribeConfigs omits an existing dynamic value. Kafka accepts and shows these values, but keeps using the static
 // ones.
 func isStartupOnly(name string) bool {
 	base, _ := cutListenerPrefix(name)
-	_, own := moldauDef.Lookup(base)
-	return own || name == SuperUsersKey || name == AllowIfNoACLKey
+	k, own := moldauDef.Lookup(base)
+	return own && k.Dynamic == ReadOnly || name == SuperUsersKey || name == AllowIfNoACLKey
 }
 
 // isReadOnly reports whether name is a known key that requires a restart. Unknown keys may be set dynamically, because
