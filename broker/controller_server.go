@@ -50,6 +50,9 @@ func startControllerServer(ctx context.Context, s *sharedServer) (*controllerSer
 	c.serve(m) // Serve the controller listeners now, because the controllers must reach each other to elect a leader.
 	s.tasks.Go("voter maintenance", c.member.MaintainVoter)
 	s.tasks.OnStop("quorum leadership", func(ctx context.Context) error {
+		if s.stopGate != nil {
+			s.stopGate.Linger(ctx)
+		}
 		c.quorum.Shutdown(ctx)
 		return nil
 	})

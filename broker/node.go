@@ -35,6 +35,7 @@ type Node struct {
 	// broker is nil on a node without the broker role.
 	broker *brokerServer
 
+	stopWait    sync.Once
 	shutdown    sync.Once
 	shutdownErr error
 }
@@ -102,18 +103,20 @@ func (n *Node) start(ctx context.Context) (err error) {
 		components.Lifecycle = n.broker.lifecycle
 		components.Logs = n.broker.logs
 	}
+	components.CatchUpError = n.enableSafeRestart().Check
 	s.health.SetRunning(components)
 	return nil
 }
 
 // Shutdown stops the node. A broker first asks the controller to move its partition leaders to other brokers, and waits
 // at most 30 seconds for that. The node then lets the requests in flight finish, flushes its logs, and marks the log
-// directories as cleanly shut down.
+// directories as cleanly shut down. If moldau.shutdown.wait.ms is set, all this follows [Node.WaitUntilSafeToStop].
 //
 // If ctx ends first, Shutdown stops waiting for clients, and the error lists the steps that did not finish. The error
 // also includes [Node.Err]. Later calls wait for the first one and return the same result.
 func (n *Node) Shutdown(ctx context.Context) error {
 	n.shutdown.Do(func() {
+		n.WaitUntilSafeToStop(ctx)
 		n.shared.health.SetStopping()
 		n.shutdownErr = n.shared.tasks.Stop(ctx)
 	})
@@ -143,7 +146,7 @@ func (n *Node) HTTPAddr() net.Addr { return n.shared.gateway.Addr() }
 //
 //   - /, an index page
 //   - /healthz, which responds with 200 unless the node has failed, and with 503 otherwise
-//   - /readyz, which responds with 200 while clients may be sent to the node, and with 503 otherwise
+//   - /readyz, which responds with 200 if the node has caught up and serves clients, and with 503 otherwise
 //   - /metrics, in the text format of Prometheus
 //   - /debug/pprof/, if moldau.http.pprof is set
 func (n *Node) Handler() http.Handler { return n.shared.gateway.Handler() }

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/loader"
 	"moldau.dev/moldau/broker/internal/kraft/membership"
 	"moldau.dev/moldau/broker/internal/kraft/observer"
+	"moldau.dev/moldau/broker/internal/kraft/restart"
 	"moldau.dev/moldau/broker/internal/logdirs"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
@@ -62,6 +63,9 @@ type sharedServer struct {
 	detection  membership.Detection
 	pollers    *network.Pollers
 	listeners  listeners.Set
+
+	// stopGate is nil until the startup is complete.
+	stopGate *restart.Gate
 
 	// loader is the metadata loader. It is nil until the metadata log is open. Code that authenticates connections must
 	// handle nil, because other nodes can connect earlier, during detectCluster.

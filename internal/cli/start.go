@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"os/signal"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -50,7 +51,8 @@ both.
 
 The node logs to standard error. On a terminal, it prints a summary and logs only
 warnings and errors, unless --log-level or --log-format is set. SIGTERM, SIGINT
-and SIGHUP stop it cleanly.`,
+and SIGHUP stop it cleanly. With moldau.shutdown.wait.ms, the node first waits
+until it is safe to stop. A second signal ends that wait.`,
 		Example: `  moldau start
   moldau start --port 9192                       # a second node on the same machine
   moldau start server.properties --override log.dirs=/var/lib/moldau`,
@@ -204,6 +206,7 @@ func runNode(ctx context.Context, cfg broker.Config) error {
 			cfg.Logger.Warn("Cannot notify the service manager: check NOTIFY_SOCKET", "error", err)
 		}
 	}
+	waiting, releaseSignals := cancelOnSecondSignal(context.WithoutCancel(ctx))
 	announce("READY=1")
 	select {
 	case <-ctx.Done():
@@ -211,6 +214,8 @@ func runNode(ctx context.Context, cfg broker.Config) error {
 	case <-node.Done():
 	}
 	announce("STOPPING=1")
+	node.WaitUntilSafeToStop(waiting)
+	releaseSignals()
 	start := time.Now()
 	shutdown, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
@@ -219,4 +224,25 @@ func runNode(ctx context.Context, cfg broker.Config) error {
 	}
 	cfg.Logger.Info("Stopped", "took", time.Since(start).Round(time.Millisecond))
 	return nil
+}
+
+// cancelOnSecondSignal returns a copy of ctx that is canceled when the process receives a second signal to stop. That
+// signal does not terminate the process until the caller has called release.
+func cancelOnSecondSignal(ctx context.Context) (_ context.Context, release func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, cancelSignals()...)
+	go func() {
+		defer cancel()
+		for range 2 {
+			select {
+			case <-signals:
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return ctx, func() {
+		signal.Stop(signals)
+		cancel()
+	}
 }

@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
 	"moldau.dev/moldau/broker/internal/kraft/loader"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/kraft/restart"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quota"
@@ -67,6 +68,8 @@ type Sources struct {
 	// Quorum is the source of the controller metrics. It is nil on a node without the controller role.
 	Quorum    *quorum.Quorum
 	Lifecycle *lifecycle.Lifecycle
+	StopGate  *restart.Gate
+	CatchUp   *restart.CatchUp
 	Loading   *storage.LoadProgress
 	Logs      *storage.Manager
 	Cleaner   *cleaner.Cleaner
@@ -229,6 +232,8 @@ func (x *Exporter) writeNode(e *exposition, s *Sources) {
 	e.begin(nodeInfo)
 	e.sample(1, s.ClusterID, itoa(int(x.options.NodeID)), x.options.Roles)
 	e.writeSingle(brokerState, float64(x.State()))
+	e.writeSingle(nodeCatchingUp, boolToFloat(s.CatchUp == nil || s.CatchUp.Check() != nil))
+	e.writeSingle(nodeWaitingToStop, boolToFloat(s.StopGate != nil && s.StopGate.IsWaiting()))
 	x.writeLoad(e)
 }
 

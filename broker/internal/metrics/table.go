@@ -8,6 +8,8 @@ const (
 	buildInfo id = iota
 	nodeInfo
 	brokerState
+	nodeCatchingUp
+	nodeWaitingToStop
 	requestHandlerIdle
 	networkProcessorIdle
 	diskReadBytes
@@ -228,6 +230,12 @@ var metrics = [numMetrics]metric{
 		"kafka.server:type=KafkaServer,name=BrokerState", nil, gauge,
 		"State of the broker: 0 not running, 1 starting, 2 recovering logs, 3 running, 6 controlled shutdown, 7 " +
 			"shutting down.",
+	},
+	nodeCatchingUp: {
+		"moldau_node_catching_up", nil, gauge, "1 from the start of this node until it has caught up, otherwise 0.",
+	},
+	nodeWaitingToStop: {
+		"moldau_node_waiting_to_stop", nil, gauge, "1 while this node waits until it is safe to stop, otherwise 0.",
 	},
 
 	requestHandlerIdle: {

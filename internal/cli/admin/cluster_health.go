@@ -8,12 +8,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
 )
 
-// healthPollInterval is the delay between two health checks with --wait.
-const healthPollInterval = 250 * time.Millisecond
+// waitPollInterval is the delay between two checks with --wait.
+const waitPollInterval = 250 * time.Millisecond
 
 func (t *commandGroup) newClusterHealth() *cobra.Command {
 	var wait time.Duration
@@ -33,12 +34,9 @@ start a cluster.`,
 	}
 	cmd.Flags().DurationVarP(&wait, "wait", "w", 0,
 		"wait up to this `duration` for the cluster to become healthy, such as 30s")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if wait < 0 {
-			return cmdline.Usagef("--wait %v: want a time such as 30s", wait)
-		}
-		h, err := t.awaitHealth(cmd, args, wait)
-		if h == nil {
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		h, err := awaitResult(t, cmd, wait, (*admin.ClusterHealth).Err, readHealth)
+		if err != nil {
 			return err
 		}
 		if err := t.out.Write(h, func() error { return healthFacts(t.env, h).Write() }); err != nil {
@@ -49,38 +47,43 @@ start a cluster.`,
 	return cmd
 }
 
-// awaitHealth checks the cluster until it is healthy or wait has elapsed. It returns the result of the last check, or
-// the error of that check.
-func (t *commandGroup) awaitHealth(
-	cmd *cobra.Command, args []string, wait time.Duration,
-) (*admin.ClusterHealth, error) {
-	var health *admin.ClusterHealth
-	check := t.run(func(ctx context.Context, s *session, _ []string) error {
-		status, err := s.admin.ClusterStatus(ctx)
-		if err == nil {
-			health = status.Health
-		}
+// awaitResult implements the flag --wait. It calls read until problem accepts the result or wait has elapsed, and
+// connects anew for each call. It returns the result of the last call, or the error of that call.
+func awaitResult[T any](
+	t *commandGroup, cmd *cobra.Command, wait time.Duration,
+	problem func(T) error, read func(context.Context, *session) (T, error),
+) (result T, _ error) {
+	if wait < 0 {
+		return result, cmdline.Usagef("--wait %v: want a time such as 30s", wait)
+	}
+	check := t.run(func(ctx context.Context, s *session, _ []string) (err error) {
+		result, err = read(ctx, s)
 		return err
 	})
 	progress := t.env.NewProgress()
 	defer progress.Done()
 	for end := t.env.Now().Add(wait); ; {
-		health = nil
-		err := check(cmd, args)
-		if err == nil && health.Healthy || cmdline.ExitCode(err) == cmdline.ExitUsage || !t.env.Now().Before(end) {
-			return health, err
-		}
+		err := check(cmd, nil)
 		why := err
 		if why == nil {
-			why = health.Err()
+			why = problem(result)
+		}
+		if why == nil || cmdline.ExitCode(err) == cmdline.ExitUsage || !t.env.Now().Before(end) {
+			return result, err
 		}
 		progress.Update("waiting: %s", strings.ReplaceAll(why.Error(), "\n", " "))
-		select {
-		case <-time.After(healthPollInterval):
-		case <-cmd.Context().Done():
-			return nil, cmd.Context().Err()
+		if err := pause.For(cmd.Context(), waitPollInterval); err != nil {
+			return result, err
 		}
 	}
+}
+
+func readHealth(ctx context.Context, s *session) (*admin.ClusterHealth, error) {
+	status, err := s.admin.ClusterStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return status.Health, nil
 }
 
 // healthSummary formats the health of the cluster as one line.

@@ -58,6 +58,7 @@ type Broker struct {
 	AuthorizerSettings
 	TelemetrySettings
 	KRaftSettings
+	RestartSettings
 	NetworkSettings
 	ReplicationSettings
 	QuotaSettings
@@ -126,6 +127,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 		ServerSettings:           serverSettings(v),
 		AuthorizerSettings:       authorizerSettings(v),
 		KRaftSettings:            kraftSettings(v),
+		RestartSettings:          restartSettings(v),
 		NetworkSettings:          networkSettings(v),
 		ReplicationSettings:      replicationSettings(v),
 		QuotaSettings:            quotaSettings(v),

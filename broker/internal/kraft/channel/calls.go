@@ -13,7 +13,9 @@ import (
 )
 
 // callHandlers lists the methods of package operations that the controller implements.
-var callHandlers = []callHandler{}
+var callHandlers = []callHandler{
+	handleCall(operations.MayStop, (*controller.Core).MayStop),
+}
 
 // callHandler implements one method of package operations.
 type callHandler struct {

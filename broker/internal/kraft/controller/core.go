@@ -101,6 +101,9 @@ type Core struct {
 	internalTopicsMayGrow bool
 	// minISROffset is a metadata log offset at or after the last change of a min.insync.replicas config.
 	minISROffset kafka.Offset
+
+	stops             stopState
+	leadershipReturns map[kafka.NodeID]*leadershipReturn
 }
 
 // New returns a Core with empty metadata.
@@ -216,6 +219,8 @@ func (c *Core) Activate(now time.Time, bootstrap []metadata.Record) Result {
 	}
 	c.nextRecoveryLog, c.minISROffset = time.Time{}, c.nextOffset-1
 	c.internalTopicsMayGrow = c.reliesOnSeveralBrokers()
+	c.stops = newStopState(now)
+	c.resumeLeadershipReturns(now)
 	c.nextRebalance = now.Add(c.rebalanceInterval())
 	c.nextUncleanElection = now.Add(c.uncleanElectionInterval())
 

@@ -123,6 +123,7 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 			}
 		case stateUnfenced:
 			records = append(records, after.unfenceBroker(b)...)
+			c.scheduleLeadershipReturn(now, b.ID)
 		case stateControlledShutdown:
 			records = append(records, after.beginControlledShutdown(b)...)
 		}
@@ -139,6 +140,7 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 		// Differs from Kafka: a broker's session ends as soon as its controlled shutdown is complete, so that the
 		// restarted broker can register without waiting for the session to expire.
 		state.lastContact, state.shutdownOffset = time.Time{}, -1
+		delete(c.leadershipReturns, b.ID) // A clean shutdown does not count as a failure.
 	case fenced:
 		state.shutdownOffset = -1
 	case next == stateControlledShutdown && state.shutdownOffset < 0:

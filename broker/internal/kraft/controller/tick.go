@@ -59,6 +59,12 @@ func (c *Core) Tick(now time.Time) (result Result, next time.Time) {
 			return Result{Records: records}, now
 		}
 	}
+	if records := c.returnLeadership(now); records != nil {
+		return Result{Records: records}, now
+	}
+	if records := c.endAdmission(now); records != nil {
+		return Result{Records: records}, now
+	}
 	if records := c.sweepTokens(now); records != nil {
 		return Result{Records: records}, now
 	}

@@ -100,9 +100,12 @@ func (q *Quorum) updateCaughtUp(from uint64) {
 	if !q.elected {
 		return
 	}
-	q.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+	q.node.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
 		if id == from && p.Match >= q.applied.index() {
 			q.caughtUp[id] = q.o.Now()
+			if kind == raft.ProgressTypePeer {
+				q.core().RecordVoterCaughtUp(q.caughtUp[id], nodeOf(id))
+			}
 		}
 	})
 }

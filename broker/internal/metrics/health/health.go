@@ -24,7 +24,7 @@ type Report struct {
 
 // Reason describes one problem of a node.
 type Reason struct {
-	// Component is "node", "start", "controller", "log.dirs" or "logs".
+	// Component is "node", "start", "catch-up", "controller", "log.dirs" or "logs".
 	Component string `json:"component"`
 	Detail    string `json:"detail"`
 }
@@ -46,6 +46,8 @@ type Components struct {
 	NoControllerReason func() error
 	// StallError returns the reason why the node cannot keep up with the cluster's metadata, or nil if it can.
 	StallError func() error
+	// CatchUpError returns the reason why the node has not caught up since its start, or nil if it has.
+	CatchUpError func() error
 	// Lifecycle and Logs are nil on a node without the broker role.
 	Lifecycle *lifecycle.Lifecycle
 	Logs      *storage.Manager
@@ -106,7 +108,8 @@ func (m *Monitor) Liveness() Report {
 	return r
 }
 
-// Readiness passes if clients may be sent to the node.
+// Readiness passes if clients may be sent to the node. After a start, the node must also have caught up once, so that a
+// rolling restart does not stop the next node too early.
 //
 // Offline log directories and damaged logs are listed, but the check passes while at least one directory is online. If
 // a load balancer removed the node, clients would also lose its healthy partitions.
@@ -127,6 +130,9 @@ func (m *Monitor) Readiness() Report {
 	stalled := c.StallError()
 	if stalled != nil {
 		r.fail("controller", "this node cannot keep up with the cluster's metadata: %v", stalled)
+	}
+	if err := c.CatchUpError(); err != nil {
+		r.fail("catch-up", "%v", err)
 	}
 	if c.Lifecycle == nil {
 		return r

@@ -1,0 +1,76 @@
+package controller
+
+import (
+	"time"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+const (
+	// leadershipReturnDelay is how long a broker must have been unfenced before it gets its leaderships back. It is also
+	// the pause between two batches of elections.
+	leadershipReturnDelay = time.Second
+	// leadershipReturnBackoff multiplies the delay each time that a broker fails soon after it was unfenced.
+	leadershipReturnBackoff = 4
+)
+
+// leadershipReturn is the active controller's plan to move the leadership of partitions back to one broker. Unlike
+// brokerState, it outlasts the broker's restarts, so that it can show that the broker keeps failing.
+type leadershipReturn struct {
+	unfencedAt time.Time
+	delay      time.Duration
+	// due is the earliest time for the next batch of elections. It is zero when the broker has all its leaderships.
+	due time.Time
+}
+
+// scheduleLeadershipReturn must be called when a broker is unfenced. A broker that was last unfenced less than
+// leader.imbalance.check.interval.seconds ago, and has not shut down cleanly since, waits longer each time.
+func (c *Core) scheduleLeadershipReturn(now time.Time, id kafka.NodeID) {
+	delay := leadershipReturnDelay
+	if last := c.leadershipReturns[id]; last != nil && now.Sub(last.unfencedAt) < c.rebalanceInterval() {
+		delay = min(last.delay*leadershipReturnBackoff, c.rebalanceInterval())
+	}
+	c.leadershipReturns[id] = &leadershipReturn{unfencedAt: now, delay: delay, due: now.Add(delay)}
+}
+
+// resumeLeadershipReturns must be called when the Core becomes active. It completes the work of the previous active
+// controller, which often stops just after another broker has restarted.
+func (c *Core) resumeLeadershipReturns(now time.Time) {
+	c.leadershipReturns = map[kafka.NodeID]*leadershipReturn{}
+	for b := range c.image.Brokers() {
+		if b.IsActive() {
+			c.leadershipReturns[b.ID] = &leadershipReturn{due: now.Add(leadershipReturnDelay)}
+		}
+	}
+}
+
+// returnLeadership returns one batch of preferred leader elections for a broker that has caught up, or nil. It needs no
+// deadline in nextTick, because the broker's heartbeats cause regular calls of Tick.
+//
+// Differs from Kafka: if auto.leader.rebalance.enable is true, a restarted broker leads its preferred partitions again
+// about a second after all its replicas are in sync. Kafka waits for the next check of
+// leader.imbalance.check.interval.seconds, so a rolling restart leaves the leaders unbalanced for up to five minutes.
+func (c *Core) returnLeadership(now time.Time) []metadata.Record {
+	if !c.options.Config.Broker.AutoLeaderRebalanceEnable {
+		return nil
+	}
+	for b := range c.image.Brokers() {
+		r := c.leadershipReturns[b.ID]
+		if r == nil || r.due.IsZero() || now.Before(r.due) || !b.IsActive() || !c.isBrokerCaughtUp(b.ID) {
+			continue
+		}
+		records := c.electLeadersWhere(func(_ *metadata.Topic, p *metadata.Partition) bool {
+			return !p.HasPreferredLeader() && p.Replicas[0] == b.ID
+		}, electPreferred)
+		r.due = time.Time{}
+		if len(records) == maxElectionsPerTick {
+			r.due = now.Add(leadershipReturnDelay)
+		}
+		if len(records) > 0 {
+			c.log.Info("Returning leadership to a broker that has caught up", "broker", b.ID, "partitions", len(records))
+			return records
+		}
+	}
+	return nil
+}

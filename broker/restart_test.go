@@ -1,0 +1,118 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// blockReplication keeps a node from reaching other brokers after its next start, for as long as the result is true.
+func (c *testCluster) blockReplication(index int) *atomic.Bool {
+	blocked := new(atomic.Bool)
+	blocked.Store(true)
+	c.configs[index].Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if blocked.Load() && slices.Contains(c.addresses, address) {
+			return nil, errors.New("the test blocks replication")
+		}
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	return blocked
+}
+
+func (n *testNode) isReady() bool { return n.shared.health.Readiness().OK }
+
+// The active controller restarts and cannot catch up. The next node must keep serving until it has.
+func TestRollingRestartWaitsForLaggingBroker(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, staticVoters, "moldau.shutdown.wait.ms=600000", "replica.fetch.backoff.ms=50")
+	c.start(0, 1, 2)
+	client := c.client()
+	c.createTopic(client, "t", 3, map[string]*string{"min.insync.replicas": new("2")})
+	first := c.awaitActiveController()
+	second := (first + 1) % 3
+	c.nodes[first].stop()
+	blocked := c.blockReplication(first)
+	c.start(first)
+	report := c.nodes[first].shared.health.Readiness()
+	if report.OK || !strings.Contains(fmt.Sprint(report.Reasons), "3 partitions are not in sync yet") {
+		t.Fatalf("readiness of the lagging broker: %+v", report)
+	}
+
+	waiting := c.nodes[second]
+	stopped := make(chan error, 1)
+	go func() { stopped <- waiting.Shutdown(t.Context()) }()
+	eventually(t, "the next node waits and is ready", func() bool {
+		return waiting.shared.stopGate.IsWaiting() && waiting.isReady()
+	})
+	if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	if !waiting.shared.stopGate.IsWaiting() {
+		t.Fatal("the next node was admitted before the first one had caught up")
+	}
+
+	blocked.Store(false)
+	if err := <-stopped; err != nil {
+		t.Fatal(err)
+	}
+	c.start(second)
+	eventually(t, "all nodes are ready and lead their partitions", func() bool {
+		for _, p := range c.nodes[0].meta.metadata.Image().Topic("t").Partitions() {
+			if !p.HasPreferredLeader() {
+				return false
+			}
+		}
+		return c.nodes[first].isReady() && c.nodes[second].isReady()
+	})
+}
+
+// No node may wait for the others when all of them stop, and none may wait for the others to become ready afterwards.
+func TestWholeClusterStopsAndStartsAgain(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, staticVoters, "moldau.shutdown.wait.ms=600000",
+		"controller.quorum.election.timeout.ms=1000")
+	c.start(0, 1, 2)
+	c.createTopic(c.client(), "t", 3, map[string]*string{"min.insync.replicas": new("2")})
+	var stopping sync.WaitGroup
+	var running atomic.Int32
+	for _, n := range c.nodes {
+		running.Add(1)
+		stopping.Go(func() {
+			defer running.Add(-1)
+			if err := n.Shutdown(t.Context()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	t.Cleanup(stopping.Wait)
+	eventually(t, "all nodes have stopped", func() bool { return running.Load() == 0 })
+	for _, n := range c.nodes {
+		if id := n.shared.nodeID(); !n.broker.lifecycle.IsFenced() {
+			t.Errorf("node %d has stopped without a controlled shutdown", id)
+		}
+	}
+	c.start(0, 1, 2)
+	for _, n := range c.nodes {
+		eventually(t, "the node is ready", n.isReady)
+	}
+}
+
+func TestRestartWaitsAreBounded(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, staticVoters, "moldau.shutdown.wait.ms=300", "moldau.readiness.catch.up.timeout.ms=300")
+	c.start(0, 1, 2)
+	c.createTopic(c.client(), "t", 1, map[string]*string{"min.insync.replicas": new("2")})
+	c.nodes[0].stop()
+	c.blockReplication(0)
+	c.start(0)
+	eventually(t, "the lagging broker reports that it is ready", c.nodes[0].isReady)
+	c.nodes[1].stop()
+}

@@ -1,0 +1,41 @@
+package config
+
+import "time"
+
+// restartKeys configure the safe restart of a node. Apache Kafka does not have them.
+var restartKeys = []Key{
+	{
+		Name:       "moldau.shutdown.wait.ms",
+		Type:       Int,
+		Default:    int32(0),
+		Validator:  atLeast(0),
+		Importance: Medium,
+		MoldauOnly: true,
+		Doc: "How long a node that is told to stop keeps serving while it waits for the active controller to allow " +
+			"the stop. The controller allows one node at a time, and only if every partition keeps " +
+			"min.insync.replicas and the metadata quorum keeps its majority. If 0, the node stops without asking.",
+	},
+	{
+		Name:       "moldau.readiness.catch.up.timeout.ms",
+		Type:       Int,
+		Default:    int32(600_000),
+		Validator:  atLeast(0),
+		Importance: Low,
+		MoldauOnly: true,
+		Doc: "How long after its start a node fails /readyz because its replicas are not in sync yet. " +
+			"If 0, /readyz does not wait for the node to catch up.",
+	},
+}
+
+// RestartSettings holds the settings for the safe restart of a node.
+type RestartSettings struct {
+	ShutdownWait            time.Duration // moldau.shutdown.wait.ms
+	ReadinessCatchUpTimeout time.Duration // moldau.readiness.catch.up.timeout.ms
+}
+
+func restartSettings(v values) RestartSettings {
+	return RestartSettings{
+		ShutdownWait:            v.duration("moldau.shutdown.wait.ms", time.Millisecond),
+		ReadinessCatchUpTimeout: v.duration("moldau.readiness.catch.up.timeout.ms", time.Millisecond),
+	}
+}
