@@ -230,6 +230,9 @@ func (b *brokerServer) startReplicas(context.Context) error {
 	})
 	b.lifecycle.SetLogReporter(b.replicas.LogReports)
 	s.tasks.Go("replica manager", b.replicas.Run)
+	s.tasks.Go("load reporter", func(ctx context.Context) error {
+		return b.lifecycle.RunLoadReports(ctx, b.replicas.MeasureLoad)
+	})
 	s.metrics.Attach(func(m *metrics.Sources) { m.Logs, m.Replicas = b.logs, b.replicas })
 	return nil
 }

@@ -27,9 +27,12 @@ const (
 	MoveLeaderCount
 	// MoveTraffic evens out the traffic of the partition leaders. It copies no data.
 	MoveTraffic
+
+	// NumMoveReasons is the number of values that this version knows.
+	NumMoveReasons
 )
 
-var moveReasonNames = [...]string{
+var moveReasonNames = [NumMoveReasons]string{
 	NoMoveReason:      "none",
 	MoveDecommission:  "decommission",
 	MoveMissingBroker: "missing-broker",
@@ -44,7 +47,7 @@ var moveReasonNames = [...]string{
 
 // String returns the name of the reason in commands, logs and metrics.
 func (r MoveReason) String() string {
-	if r < 0 || int(r) >= len(moveReasonNames) {
+	if r < 0 || r >= NumMoveReasons {
 		return "unknown"
 	}
 	return moveReasonNames[r]

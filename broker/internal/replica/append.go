@@ -90,6 +90,7 @@ func (r *Replica) append(
 	}
 	if !info.Duplicate {
 		r.stats.recordAppend(size, info.FirstOffset, info.LastOffset)
+		r.clientBytes.Add(int64(size))
 	} else if written, ok := r.Log().EpochForOffset(info.LastOffset); ok {
 		epoch = written
 	}

@@ -97,8 +97,8 @@ type FetchResult struct {
 	//
 	// idle is true if the session currently skips the partition.
 	mayIdle, idle bool
-	// stats holds the topic's counters. It is nil after an error.
-	stats *TopicStats
+	// replica is the replica whose counters include this fetch. It is nil after an error.
+	replica *Replica
 	// throttle is the replication quota against which the fetched bytes are counted when they are sent, or nil if they
 	// are not throttled.
 	throttle *throttle
@@ -441,7 +441,7 @@ func (r *Replica) prepareRead(params FetchParams, w *FetchPartition) (f FetchRes
 		LogStartOffset:   r.Log().LogStartOffset(),
 		leaderEnd:        r.Log().LogEndOffset(),
 		leaderEpoch:      r.core.LeaderEpoch(),
-		stats:            r.stats,
+		replica:          r,
 		throttle:         r.leaderThrottle(params),
 		mayIdle:          !params.fromFollower() || r.core.InISR(params.Replica),
 	}

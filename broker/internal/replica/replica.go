@@ -28,6 +28,8 @@ type Replica struct {
 	fetcher *replicaFetcher
 	// lag is the number of offsets by which the log is behind the leader's high watermark.
 	lag atomic.Int64
+	// clientBytes counts the bytes that clients have produced and fetched since the last load report.
+	clientBytes atomic.Int64
 	// sessions holds the fetch sessions to wake when the replica changes.
 	sessions fetchsession.Watchers
 	readers  fetchstats.Table

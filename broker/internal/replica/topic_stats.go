@@ -132,18 +132,19 @@ func (s *TopicStats) RecordBytesOut(size int64) {
 
 // RecordStats adds this fetch result and its records to the topic's counters and to the replication quota.
 func (f *FetchResult) RecordStats(follower bool) {
-	if f.stats == nil {
+	if f.replica == nil {
 		return // Do not count a failed fetch in the topic's traffic counters.
 	}
-	f.stats.Fetches.Add(1)
+	f.replica.stats.Fetches.Add(1)
 	switch {
 	case f.Records.Size == 0:
 	case follower:
-		f.stats.ReplicationBytesOut.Add(int64(f.Records.Size))
+		f.replica.stats.ReplicationBytesOut.Add(int64(f.Records.Size))
 		if f.throttle != nil {
 			f.throttle.record(f.Records.Size)
 		}
 	default:
-		f.stats.RecordBytesOut(int64(f.Records.Size))
+		f.replica.stats.RecordBytesOut(int64(f.Records.Size))
+		f.replica.clientBytes.Add(int64(f.Records.Size))
 	}
 }

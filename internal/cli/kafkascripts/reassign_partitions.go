@@ -12,8 +12,8 @@ import (
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
-	"moldau.dev/moldau/internal/client/placement"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/placement"
 )
 
 // reassignPartitionsScript corresponds to ReassignPartitionsCommand.

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
-	"moldau.dev/moldau/internal/client/placement"
+	"moldau.dev/moldau/internal/kafka/placement"
 )
 
 // ReassignmentPlan is a plan for moving partitions. Its JSON is the format of kafka-reassign-partitions, which ignores

@@ -26,9 +26,9 @@ var balancerKeys = []Key{
 		Importance: Medium,
 		Dynamic:    ClusterWide,
 		MoldauOnly: true,
-		Doc: "Which partitions the controller moves by itself. With auto, it fills new brokers, replaces missing " +
-			"brokers, repairs rack violations and relieves full disks. With continuous, it also evens out size and " +
-			"traffic. With off, it only drains brokers that are being decommissioned.",
+		Doc: "With auto, the controller moves partitions to fill new brokers, replace missing brokers, repair racks " +
+			"and relieve full disks. With continuous, it also evens out size and traffic. With off, it only drains " +
+			"decommissioned brokers.",
 	},
 	{
 		Name:       BalancerPausedKey,

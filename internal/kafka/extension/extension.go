@@ -46,6 +46,10 @@ const (
 	// payloads.
 	LogReportTag = 0x4d4c
 
+	// LoadReportTag is a tagged field of BrokerHeartbeat. The controller uses it to request a broker's disk usage,
+	// partition sizes and traffic, and the broker to send them. Package loadreport defines the payload.
+	LoadReportTag = 20_031
+
 	// FetchMinPriorityTag is a tagged field of Fetch requests for the metadata log. A broker sets it to tell the
 	// controller that the broker's metadata log directory is full.
 	FetchMinPriorityTag = 20_000

@@ -14,6 +14,8 @@ import (
 
 // callHandlers lists the methods of package operations that the controller implements.
 var callHandlers = []callHandler{
+	handleCall(operations.DescribeBalancer, (*controller.Core).DescribeBalancer),
+	handleCall(operations.PlanBalancer, (*controller.Core).PlanBalancer),
 	handleCall(operations.MayStop, (*controller.Core).MayStop),
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/kraft/balancer"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -85,8 +86,9 @@ type Core struct {
 
 	// active indicates that this Core belongs to the active controller. The fields below are soft state that only the
 	// active controller has.
-	active  bool
-	brokers map[kafka.NodeID]*brokerState
+	active   bool
+	brokers  map[kafka.NodeID]*brokerState
+	balancer *balancer.Balancer
 	// nextRebalance is when Tick next checks for partitions that are not led by their preferred replica.
 	// nextUncleanElection is when it next checks for leaderless partitions.
 	nextRebalance       time.Time
@@ -131,6 +133,7 @@ func (c *Core) Load(image *metadata.Image) {
 	c.image = image
 	c.active = false
 	c.brokers = map[kafka.NodeID]*brokerState{}
+	c.resetBalancer()
 	c.collisions = map[string]map[string]struct{}{}
 	for topic := range image.Topics() {
 		c.addCollision(topic.Name)
@@ -172,6 +175,7 @@ func (c *Core) Replay(records ...metadata.Record) error {
 		}
 	}
 	c.image = next
+	c.balancer.Observe(d)
 	return nil
 }
 
@@ -211,6 +215,7 @@ func (c *Core) SetQuorum(kraftVersion int16, voters []kafka.NodeID) {
 func (c *Core) Activate(now time.Time, bootstrap []metadata.Record) Result {
 	c.active = true
 	c.brokers = map[kafka.NodeID]*brokerState{}
+	c.resetBalancer()
 	for b := range c.image.Brokers() {
 		state := c.brokerState(b)
 		if !b.Fenced {
@@ -267,6 +272,7 @@ func (c *Core) bootstrapRecords(bootstrap []metadata.Record) []metadata.Record {
 func (c *Core) Deactivate() {
 	c.active = false
 	c.brokers = map[kafka.NodeID]*brokerState{}
+	c.resetBalancer()
 }
 
 // metadataVersion returns the finalized metadata.version, which determines the records that may be written.

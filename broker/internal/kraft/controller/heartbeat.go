@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/kraft/loadreport"
 	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
@@ -103,6 +104,10 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	if err != nil {
 		return reject(kerr.InvalidRequest, "%v", err)
 	}
+	load, sendsLoad, err := loadreport.Extract(req)
+	if err != nil {
+		return reject(kerr.InvalidRequest, "%v", err)
+	}
 	state := c.brokerState(b)
 	state.lastContact = now
 	current, next := c.nextControlState(b, state, req)
@@ -151,6 +156,9 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	resp.IsCaughtUp = kafka.Offset(req.CurrentMetadataOffset) >= state.registrationOffset
 	resp.IsFenced = fenced
 	resp.ShouldShutdown = next == stateShutdownNow
+	if c.balancer.Heartbeat(now, c.image, b.ID, sendsLoad, load) && next == stateUnfenced {
+		loadreport.Request(resp)
+	}
 	return Result{Records: records, Response: resp}
 }
 

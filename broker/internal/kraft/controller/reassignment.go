@@ -90,6 +90,12 @@ func (c *Core) changeReassignment(p *partitionChange, target []kafka.NodeID, all
 				current, len(target))
 		}
 	}
+	p.reassignTo(target)
+	return nil
+}
+
+// reassignTo sets the state with which a reassignment to target starts (see changeReassignment).
+func (p *partitionChange) reassignTo(target []kafka.NodeID) {
 	original := without(p.partition.Replicas, p.partition.AddingReplicas...)
 	keep := slices.Concat(target, original)
 	if isr := without(p.isr, without(p.isr, keep...)...); len(isr) > 0 {
@@ -102,7 +108,6 @@ func (c *Core) changeReassignment(p *partitionChange, target []kafka.NodeID, all
 	p.replicas = slices.Concat(target, removing)
 	p.removing = removing
 	p.adding = slices.Sorted(slices.Values(without(target, original...)))
-	return nil
 }
 
 // cancelReassignment restores the original replicas. If only added replicas are in sync, that requires an unclean

@@ -66,6 +66,7 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 		records = c.removeIncarnation(kafka.NodeID(req.BrokerID), clean, record.LogDirs)
 		record.BrokerEpoch = kafka.BrokerEpoch(c.nextOffset)
 	}
+	records = append(records, c.awaitShare(record.BrokerID)...)
 	// Write the broker's registration record after the records that clean up its previous incarnation. If only the
 	// cleanup records are committed, the broker registers again and the cleanup is repeated.
 	records = append(records, record)

@@ -65,6 +65,9 @@ func (c *Core) Tick(now time.Time) (result Result, next time.Time) {
 	if records := c.endAdmission(now); records != nil {
 		return Result{Records: records}, now
 	}
+	if records := c.balance(now); records != nil {
+		return Result{Records: records}, now
+	}
 	if records := c.sweepTokens(now); records != nil {
 		return Result{Records: records}, now
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/kraft/channel"
+	"moldau.dev/moldau/broker/internal/kraft/loadreport"
 	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/backoff"
@@ -88,6 +89,11 @@ type Lifecycle struct {
 	// until the logs are open.
 	logReports func() []logreport.Report
 
+	// loadRequested signals that the controller wants a load report. Its capacity is 1. loadReport is the report for the
+	// next heartbeat, or nil.
+	loadRequested chan struct{}
+	loadReport    atomic.Pointer[loadreport.Report]
+
 	wake chan struct{} // Triggers an immediate heartbeat. Its capacity is 1.
 	// heartbeatSem allows only one heartbeat in flight. Otherwise, a heartbeat sent before the broker was ready could
 	// arrive after the one that unfences the broker, and fence it again until the next interval.
@@ -100,11 +106,12 @@ func New(o Options) *Lifecycle {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	l := &Lifecycle{
-		o:            o,
-		incarnation:  kafka.NewUUID(),
-		fenced:       true,
-		wake:         make(chan struct{}, 1),
-		heartbeatSem: make(chan struct{}, 1),
+		o:             o,
+		incarnation:   kafka.NewUUID(),
+		fenced:        true,
+		wake:          make(chan struct{}, 1),
+		loadRequested: make(chan struct{}, 1),
+		heartbeatSem:  make(chan struct{}, 1),
 	}
 	l.epoch.Store(-1)
 	return l
@@ -433,7 +440,11 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	if logReports != nil {
 		logreport.Attach(req, logReports())
 	}
+	loadreport.Attach(req, l.loadReport.Swap(nil))
 	resp, err := l.o.Controller.BrokerHeartbeat(ctx, req)
+	if err == nil && loadreport.IsRequested(resp) {
+		l.requestLoadReport()
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {

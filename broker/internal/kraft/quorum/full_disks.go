@@ -171,6 +171,9 @@ func recordPriority(r metadata.Record) metadatalog.Priority {
 		if r.Name == metadata.StopAdmissionConfig {
 			return metadatalog.PriorityUpkeep // A node may have to restart to get a larger disk.
 		}
+		if r.IsAwaitShare() {
+			return metadatalog.PriorityUpkeep // A new broker must be able to register, because it may relieve the disks.
+		}
 		if r.Value != nil && r.Name != "retention.ms" && r.Name != "retention.bytes" {
 			return metadatalog.PriorityGrowth
 		}

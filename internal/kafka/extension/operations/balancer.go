@@ -3,6 +3,27 @@ package operations
 // DescribeBalancer returns what the balancer is doing.
 var DescribeBalancer = Method[struct{}, BalancerStatus]{Name: "DescribeBalancer"}
 
+// PlanBalancer returns the moves that the balancer would start, and starts none of them.
+var PlanBalancer = Method[BalancerPlanRequest, BalancerPlan]{Name: "PlanBalancer"}
+
+// BalancerPlanRequest holds the arguments of PlanBalancer.
+type BalancerPlanRequest struct {
+	// Mode is the moldau.balancer.mode to plan for. If it is empty, the configured mode is used.
+	Mode string `json:"mode,omitempty"`
+}
+
+// BalancerPlan describes the moves that the balancer would start. It does not include the moves in progress.
+type BalancerPlan struct {
+	Mode string `json:"mode"`
+	// Waiting tells why optional moves are postponed. It is empty if they are not.
+	Waiting string `json:"waiting,omitempty"`
+	// Moves lists the first 10,000 moves in order of urgency. TotalMoves and Bytes include all moves.
+	Moves      []BalancerMove  `json:"moves"`
+	TotalMoves int             `json:"totalMoves"`
+	Bytes      int64           `json:"bytes"`
+	Stalls     []BalancerStall `json:"stalls"`
+}
+
 // BalancerState summarizes what the balancer is doing.
 type BalancerState string
 

@@ -174,7 +174,7 @@ func TestBalanceRandomClusters(t *testing.T) {
 			for _, b := range c.Brokers {
 				low, high = min(low, l[b.ID]), max(high, l[b.ID])
 			}
-			if high-low > map[string]int{"replicas": 1, "leaders": 2}[what] {
+			if high-low > map[string]int64{"replicas": 1, "leaders": 2}[what] {
 				t.Errorf("seed %d: the brokers have %v %s", seed, l, what)
 			}
 		}
