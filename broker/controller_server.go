@@ -75,7 +75,7 @@ func (c *controllerServer) openQuorum() (err error) {
 	b := s.static.Broker
 	endpoints := membership.Endpoints(s.listeners.Resolve(b.AdvertisedControllerListeners))
 	err = errors.Join(membership.CheckSecondCluster(s.cfg.hooks.FS, b.MetadataDir),
-		s.dirs.InitMetadataLog(s.detection, endpoints))
+		s.dirs.InitMetadataLog(s.formation, endpoints))
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (c *controllerServer) openQuorum() (err error) {
 		Endpoints:   endpoints,
 		Quorum:      c.quorum,
 		Channel:     transport,
-		Peers:       s.controllerPeers(nil),
+		Peers:       s.discoveryPeers(),
 		FS:          s.cfg.hooks.FS,
 		Logger:      s.logger,
 	}
@@ -130,7 +130,7 @@ func (c *controllerServer) openQuorum() (err error) {
 // newRaftChannel returns the transport for the raft messages between controllers.
 func (c *controllerServer) newRaftChannel(endpoints []quorum.Endpoint) *channel.RaftChannel {
 	b := c.shared.static.Broker
-	peers := c.shared.controllerPeers(c.controllerAddress)
+	peers := c.shared.controllerPeers(c.voterAddress)
 	peers.ClientID = "raft-client-" + peers.ClientID
 	peers.RequestTimeout = b.ControllerQuorumRequestTimeout
 	o := channel.RaftOptions{
@@ -147,6 +147,15 @@ func (c *controllerServer) newRaftChannel(endpoints []quorum.Endpoint) *channel.
 
 func (c *controllerServer) controllerAddress(id kafka.NodeID) (string, bool) {
 	return membership.ControllerAddress(c.quorum, c.shared.static.Broker, id)
+}
+
+// voterAddress is like controllerAddress, but knows only the voters. The raft channel reaches other controllers at the
+// address that they announce, because a controller with a new disk may have moved since it last registered.
+func (c *controllerServer) voterAddress(id kafka.NodeID) (string, bool) {
+	if !slices.ContainsFunc(c.quorum.Voters(), func(v quorum.Voter) bool { return v.ID == id }) {
+		return "", false
+	}
+	return c.controllerAddress(id)
 }
 
 // hasAllACLs reports whether the metadata image contains all ACLs that were committed before this controller started.
@@ -181,6 +190,7 @@ func (c *controllerServer) serve(m *metadataLayer) {
 	own.Local.RecentlyDisconnected = m.failureDetector.BrokerDisconnected
 	handlers := m.commonHandlers(own.Forward, m.metadata.Image)
 	handlers.Controllers = own
+	handlers.Cluster.ControllerState = c.member.State
 	c.shared.startServer(api.Controller, handlers, m.quotas, nil)
 }
 

@@ -108,7 +108,7 @@ func (s *sharedServer) startServer(
 }
 
 // serveWithoutQuorum runs a temporary server on the controller listener while the node looks for an existing cluster.
-// The server uses the listener's TLS, SASL and authorization settings. It implements membership.DetectOptions.Serve.
+// The server uses the listener's TLS, SASL and authorization settings. It implements membership.Formation.Serve.
 func (s *sharedServer) serveWithoutQuorum(ctx context.Context, wrap func(network.Handler) network.Handler) error {
 	b := s.static.Broker
 	configured := slices.DeleteFunc(slices.Clone(b.Listeners), func(l config.Listener) bool {

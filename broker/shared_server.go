@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -15,7 +14,6 @@ import (
 	"moldau.dev/moldau/broker/internal/httpgateway"
 	"moldau.dev/moldau/broker/internal/kraft/loader"
 	"moldau.dev/moldau/broker/internal/kraft/membership"
-	"moldau.dev/moldau/broker/internal/kraft/observer"
 	"moldau.dev/moldau/broker/internal/kraft/restart"
 	"moldau.dev/moldau/broker/internal/logdirs"
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -60,7 +58,7 @@ type sharedServer struct {
 	audit *audit.Trail
 	// authorizer is nil if the node has neither ACLs nor an audit trail.
 	authorizer *authorizer.Authorizer
-	detection  membership.Detection
+	formation  membership.Outcome
 	pollers    *network.Pollers
 	listeners  listeners.Set
 
@@ -68,7 +66,7 @@ type sharedServer struct {
 	stopGate *restart.Gate
 
 	// loader is the metadata loader. It is nil until the metadata log is open. Code that authenticates connections must
-	// handle nil, because other nodes can connect earlier, during detectCluster.
+	// handle nil, because other nodes can connect earlier, during formCluster.
 	loader atomic.Pointer[loader.Loader]
 
 	mu sync.Mutex // mu guards servers.
@@ -144,17 +142,25 @@ func (s *sharedServer) runSteps(ctx context.Context, steps []startupStep) error 
 // start prepares the log directories and opens the listeners. It formats the directories last, so that they stay
 // unchanged if the security settings are invalid or a port is in use.
 func (s *sharedServer) start(ctx context.Context) error {
-	return s.runSteps(ctx, []startupStep{
+	err := s.runSteps(ctx, []startupStep{
 		{"loading certificates", s.openKeyring},
 		{"reading the SASL settings", s.openLogins},
 		{"locking the log directories", s.lockLogDirs},
 		{"opening the audit trail", s.startAudit},
 		{"opening the audit trail", s.startAuthorizer},
-		{"looking for an existing cluster", s.detectCluster},
-		{"opening the listeners", s.openListeners},
-		{"opening the listeners", s.openHTTPPorts},
-		{"formatting the log directories", s.formatLogDirs},
 	})
+	if err != nil {
+		return err
+	}
+	kafkaPorts := startupStep{"opening the listeners", s.openListeners}
+	httpPorts := startupStep{"opening the listeners", s.openHTTPPorts}
+	format := startupStep{"formatting the log directories", s.formatLogDirs}
+	if s.needsFormation() {
+		// The formation may take long, so health checks must work during it. It opens the controller port itself.
+		formation := startupStep{"looking for an existing cluster", s.formCluster}
+		return s.runSteps(ctx, []startupStep{httpPorts, formation, kafkaPorts, format})
+	}
+	return s.runSteps(ctx, []startupStep{kafkaPorts, httpPorts, format})
 }
 
 func (s *sharedServer) openKeyring(context.Context) (err error) {
@@ -230,20 +236,6 @@ func (s *sharedServer) startAuthorizer(context.Context) error {
 	return nil
 }
 
-// detectCluster finds out whether a controller without a metadata log must join an existing cluster.
-func (s *sharedServer) detectCluster(ctx context.Context) (err error) {
-	s.detection, err = membership.DetectCluster(ctx, membership.DetectOptions{
-		FS:        s.cfg.hooks.FS,
-		Static:    s.static,
-		ClusterID: s.dirs.ClusterID,
-		Peers:     s.controllerPeers(nil),
-		Serve:     s.serveWithoutQuorum,
-		Logger:    s.logger,
-	})
-	s.dirs.ClusterID = cmp.Or(s.detection.ClusterID, s.dirs.ClusterID)
-	return err
-}
-
 // openListeners opens all Kafka ports. Doing so early detects a port that is in use, and makes clients that connect
 // during the startup wait instead of failing.
 func (s *sharedServer) openListeners(ctx context.Context) (err error) {
@@ -266,38 +258,6 @@ func (s *sharedServer) openListeners(ctx context.Context) (err error) {
 func (s *sharedServer) openHTTPPorts(ctx context.Context) error {
 	s.tasks.OnClose(s.gateway.Close)
 	return s.gateway.Listen(ctx)
-}
-
-// formatLogDirs formats the new log directories. A node that joins a cluster and does not know its ID requests the ID
-// from the controllers first.
-func (s *sharedServer) formatLogDirs(ctx context.Context) error {
-	b := s.static.Broker
-	if err := s.dirs.CheckStart(s.detection, s.cfg.sources); err != nil {
-		return err
-	}
-	switch {
-	case s.dirs.ClusterID != "":
-	case !b.IsController || s.detection.Joins:
-		ctx, cancel := context.WithTimeout(ctx, b.InitialBrokerRegistrationTimeout)
-		defer cancel()
-		search := observer.NewClusterIDLookup(s.observerOptions())
-		s.health.SetBlocker(search.LastError)
-		id, err := search.ClusterID(ctx)
-		if err != nil {
-			return fmt.Errorf("get the cluster id from the controllers: %w", err)
-		}
-		s.dirs.ClusterID = id
-	case len(b.Voters) == 0 && membership.HasSeveralControllers(b):
-		return fmt.Errorf("log directory %s is new, and the configuration names several controllers: if this node "+
-			"has run before, check that its disk is mounted; to join an existing cluster, run moldau format with its "+
-			"--cluster-id and --no-initial-controllers; for a new cluster, see docs/operations/production.md",
-			b.MetadataDir)
-	case membership.HasSeveralControllers(b):
-		return fmt.Errorf("log directory %s is new, and the configuration names several controllers, which must have "+
-			"the same cluster id: set CLUSTER_ID in the environment; for a new cluster you can instead run moldau "+
-			"format with the same --cluster-id for each node", b.MetadataDir)
-	}
-	return s.dirs.Format()
 }
 
 // probe returns accessors for the node's internal state, which are passed to the hook nodehooks.Hooks.OnReady.

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/kraft/membership"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
@@ -35,6 +34,8 @@ type Dirs struct {
 	// dirs lists the log directories, with the metadata log directory first. They are formatted in this order, so if a
 	// crash during the first start leaves the metadata log directory unformatted, the others are unformatted too.
 	dirs []logDir
+	// reservedID is the ID that Format gives to the metadata log directory. If it is zero, Format generates one.
+	reservedID kafka.UUID
 }
 
 // logDir is one locked log directory.
@@ -193,7 +194,6 @@ func (d *Dirs) IDs(paths []string) []kafka.UUID {
 // Format writes a meta.properties with a new directory ID to each directory that has no complete one. It generates
 // ClusterID if that is empty.
 func (d *Dirs) Format() error {
-	newCluster := d.config.IsController && !slices.ContainsFunc(d.dirs, logDir.isFormatted)
 	if d.ClusterID == "" {
 		d.ClusterID = kafka.NewUUID().String()
 	}
@@ -208,12 +208,15 @@ func (d *Dirs) Format() error {
 			NodeID:      d.config.NodeID,
 			DirectoryID: kafka.NewUUID(),
 		}
+		if dir == d.metadataDir() && !d.reservedID.IsZero() {
+			dir.meta.DirectoryID = d.reservedID
+		}
 		err := errors.Join(syncAncestors(d.fs, dir.path),
 			checkpoint.WriteMetaProperties(d.fs, dir.path, dir.meta, time.Now()))
 		if err != nil {
 			return newUnusableError(dir.path, err)
 		}
-		d.logger.Info("Formatted log directory", "dir", dir.path, "cluster.id", d.ClusterID, "new cluster", newCluster)
+		d.logger.Info("Formatted log directory", "dir", dir.path, "cluster.id", d.ClusterID)
 	}
 	return nil
 }
@@ -233,31 +236,6 @@ func syncAncestors(fsys vfs.FS, path string) error {
 		}
 	}
 	return nil
-}
-
-// InitMetadataLog creates the metadata log when a controller starts, unless the log exists. detection is the result of
-// membership.DetectCluster, and endpoints are this controller's advertised listeners.
-func (d *Dirs) InitMetadataLog(detection membership.Detection, endpoints []quorum.Endpoint) error {
-	b := d.config
-	switch formatted, err := quorum.IsFormatted(d.fs, b.MetadataDir); {
-	case formatted || err != nil:
-		return err
-	case len(b.Voters) > 1:
-		// If controller.quorum.voters lists several voters, write no bootstrap records. Without them, the quorum
-		// assumes that this node may be a member of an existing cluster whose disk was replaced. The node then
-		// restricts its voting until it has caught up.
-		return quorum.Format(d.fs, b.MetadataDir, quorum.FormatOptions{}, time.Now())
-	case detection.Joins:
-		d.logger.Info("There is no metadata log: joining the quorum of the other controllers",
-			"controller.quorum.bootstrap.servers", b.BootstrapServers,
-			"hint", "to create a new cluster instead, empty the log directories and run moldau format --standalone")
-		return quorum.Format(d.fs, b.MetadataDir, quorum.FormatOptions{NoInitialVoters: true}, time.Now())
-	case !membership.KnowsOnlyItself(b):
-		return fmt.Errorf("log directory %s has no metadata log, and controller.quorum.bootstrap.servers names "+
-			"several controllers: run moldau format with the same cluster id on each node to set the initial voters",
-			b.MetadataDir)
-	}
-	return d.BootstrapCluster(endpoints)
 }
 
 // BootstrapCluster creates the metadata log of a new cluster in which this node is the only controller. The log starts

@@ -123,7 +123,7 @@ func (p *FormatPlan) Apply(fsys vfs.FS, sources config.Sources) (FormatResult, e
 	if !p.joins {
 		// A new cluster must not be created in log directories that already contain partitions. Skip this check if the
 		// node joins an existing quorum, because that quorum already has the metadata of these partitions.
-		if err := dirs.CheckStart(membership.Detection{}, sources); err != nil {
+		if err := dirs.CheckStart(membership.Outcome{}, sources); err != nil {
 			return FormatResult{}, err
 		}
 	}

@@ -94,15 +94,15 @@ func (d *Dirs) scanDir(dir logDir, c *Contents) error {
 
 // CheckStart returns an error if it is unsafe to format the log directories at startup. That is the case if formatting
 // would create a second metadata log, create a new cluster on top of existing partitions, or assign a new directory ID
-// to a directory that holds data. CheckStart writes nothing. detection is the result of membership.DetectCluster.
+// to a directory that holds data. CheckStart writes nothing. outcome is the result of a membership.Formation.
 // sources is used to build the command line that the error suggests.
-func (d *Dirs) CheckStart(detection membership.Detection, sources config.Sources) error {
+func (d *Dirs) CheckStart(outcome membership.Outcome, sources config.Sources) error {
 	b := d.config
 	c, err := d.Scan()
 	if err != nil {
 		return err
 	}
-	createsCluster := c.MetadataDir == "" && membership.KnowsOnlyItself(b) && !detection.Joins
+	createsCluster := c.MetadataDir == "" && membership.KnowsOnlyItself(b) && !outcome.Joins
 	if createsCluster && len(c.Partitions) > 0 {
 		return fmt.Errorf("there is no metadata log in %s, but there are partitions (%s, %d in all), which a new "+
 			"cluster would not know: restore the directory %s-0, or set metadata.log.dir to its location; "+

@@ -40,8 +40,8 @@ type Broker struct {
 
 	Voters           []Voter  // controller.quorum.voters
 	BootstrapServers []string // controller.quorum.bootstrap.servers
-	// BootstrapsFromItself is true if the only entry of BootstrapServers is this node's controller listener.
-	BootstrapsFromItself bool
+	// OwnBootstrapServers holds the entries of BootstrapServers that are this node's controller listener.
+	OwnBootstrapServers []string
 
 	MaxConnectionsPerIPOverrides map[string]int // max.connections.per.ip.overrides
 	RebalanceProtocols           []string       // group.coordinator.rebalance.protocols, in lower case

@@ -131,7 +131,8 @@ var kraftKeys = []Key{
 	},
 	{
 		Name: "controller.quorum.bootstrap.servers", Type: List, Default: []string{}, Validator: bootstrapServers{},
-		Doc: "A comma-separated list of host:port pairs used to discover the controller quorum.",
+		Doc: "A comma-separated list of host:port pairs used to discover the controller quorum. " +
+			"If all of these controllers have empty log directories, they create a new cluster.",
 	},
 	{
 		Name: "controller.quorum.election.timeout.ms", Type: Int, Default: int32(1000), Validator: atLeast(0),
@@ -173,7 +174,8 @@ var kraftKeys = []Key{
 	},
 	{
 		Name: "controller.quorum.auto.join.enable", Type: Boolean, Default: false, Importance: Low,
-		Doc: "Whether a controller that is not a voter joins the quorum automatically.",
+		Doc: "Whether a controller that is not a voter joins the quorum automatically. If the key is not set, a " +
+			"controller joins only once, after it has started with an empty disk or its disk was replaced.",
 	},
 	{
 		Name:       "controller.quorum.fetch.snapshot.max.bytes",

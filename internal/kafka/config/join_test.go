@@ -70,7 +70,7 @@ func TestNodeDetectsThatQuorumBootstrapServerIsItself(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%+v: %v", test, err)
 		}
-		if got := s.Broker.BootstrapsFromItself; got != test.want {
+		if got := len(s.Broker.OwnBootstrapServers) > 0; got != test.want {
 			t.Errorf("%+v: got %v", test, got)
 		}
 	}
@@ -87,7 +87,7 @@ func TestNodeRecognizesOwnFQDNInQuorumBootstrapServers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := s.Broker.BootstrapsFromItself; got != want {
+		if got := len(s.Broker.OwnBootstrapServers) > 0; got != want {
 			t.Errorf("%s: got %v", server, got)
 		}
 	}

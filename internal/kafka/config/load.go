@@ -244,7 +244,11 @@ func (l *loader) build() *Static {
 	l.reportConflicts(checkConsistency(b, v))
 	b.fillAdvertised(l.src.Hostname)
 	b.SSL.trackFiles(l.providedFiles)
-	b.BootstrapsFromItself = len(b.BootstrapServers) == 1 && l.isOwnController(b.BootstrapServers[0])
+	for _, server := range b.BootstrapServers {
+		if l.isOwnController(server) {
+			b.OwnBootstrapServers = append(b.OwnBootstrapServers, server)
+		}
+	}
 	if len(l.errs) == 0 {
 		l.addWarnings(b)
 	}

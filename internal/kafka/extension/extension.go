@@ -53,6 +53,10 @@ const (
 	// FetchMinPriorityTag is a tagged field of Fetch requests for the metadata log. A broker sets it to tell the
 	// controller that the broker's metadata log directory is full.
 	FetchMinPriorityTag = 20_000
+
+	// ControllerStateTag is a tagged field of DescribeCluster on a controller listener. It carries the controller's
+	// identity and its view of the quorum. Package probe defines the payload.
+	ControllerStateTag = 20_040
 )
 
 // FormerISRTag is a tagged field of PartitionRecord and PartitionChangeRecord. It lists the replicas that have left

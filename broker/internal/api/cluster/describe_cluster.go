@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -39,6 +40,9 @@ func (h *Handlers) DescribeCluster(
 	image := h.Image()
 	if rc.OnControllerListener {
 		h.addControllers(resp, image, rc.Listener)
+		if h.ControllerState != nil && probe.IsRequested(req) {
+			h.ControllerState().AddTo(resp)
+		}
 		return resp, nil
 	}
 	h.addHistory(rc, req, resp)

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/cleaner"
@@ -23,6 +24,8 @@ type Handlers struct {
 	ClusterID string
 	// ActiveController returns the ID of the active controller, or kafka.NoNode if there is none.
 	ActiveController func() kafka.NodeID
+	// ControllerState returns this controller's answer to a probe. It is nil on a broker listener.
+	ControllerState func() probe.State
 	// Logs and Cleaner are nil on a node without the broker role.
 	Logs    Logs
 	Cleaner *cleaner.Cleaner

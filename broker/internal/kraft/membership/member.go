@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/kraft/channel"
+	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
@@ -32,6 +33,20 @@ type Member struct {
 	Peers  peer.Options
 	FS     vfs.FS
 	Logger *slog.Logger
+}
+
+// State returns this controller's answer to a probe.
+func (m *Member) State() probe.State {
+	leader, _ := m.Quorum.Leader()
+	return probe.State{
+		NodeID:       m.Config.NodeID,
+		DirectoryID:  m.DirectoryID,
+		Endpoints:    m.Endpoints,
+		ClusterID:    m.ClusterID,
+		Voters:       m.Quorum.Voters(),
+		KRaftVersion: m.Quorum.KRaftVersion(),
+		HasLeader:    leader != kafka.NoNode,
+	}
 }
 
 // NoControllerReason returns the reason why no controller is active, with the state of the connections to the other

@@ -30,8 +30,8 @@ const (
 )
 
 // WatchForOtherQuorum returns an error when it detects that this node is a voter of an accidental second cluster, which
-// has the same cluster ID as the original cluster. DetectCluster describes how that can happen. It returns nil when ctx
-// is done.
+// has the same cluster ID as the original cluster. That happens if all bootstrap servers have lost their disks while
+// all other nodes were down. It returns nil when ctx is done.
 //
 // The voters of the original cluster keep sending raft messages to this node's old directory ID. The second cluster
 // sends nothing to them, so only the nodes of the second cluster stop. Such a message alone does not stop this node.
@@ -81,11 +81,7 @@ func isOtherQuorum(resp *kmsg.DescribeQuorumResponse, own []quorum.Voter, b *con
 		return false
 	}
 	voters := resp.Topics[0].Partitions[0].CurrentVoters // Empty unless the sender is the active quorum leader.
-	// The leader's own last fetch timestamp in a DescribeQuorum response is the current time on the leader's clock.
-	var nowMs int64
-	for _, v := range voters {
-		nowMs = max(nowMs, v.LastFetchTimestamp)
-	}
+	nowMs := leaderTime(voters)
 	alive, hasThisNode := 0, false
 	for _, v := range voters {
 		id := kafka.NodeID(v.ReplicaID)

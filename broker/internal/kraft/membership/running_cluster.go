@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -69,17 +70,14 @@ func WarnUncheckedCluster(logger *slog.Logger, err error) {
 // runningClusterID returns the cluster ID of the controller at address. It returns "" if the controller has never had a
 // leader, because such a controller is waiting to join the new cluster.
 func runningClusterID(ctx context.Context, peers peer.Options, address string) (string, error) {
+	state, err := probe.Controller(ctx, peers, address)
+	if err != nil || state.Candidate != nil {
+		return "", err
+	}
 	if epoch, err := quorumEpoch(ctx, peers, address); err != nil || epoch <= 0 {
 		return "", err
 	}
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType = kafka.EndpointController
-	resp, err := peer.DoOnce(ctx, peers, address, req)
-	if err != nil {
-		return "", err
-	}
-	cluster := resp.(*kmsg.DescribeClusterResponse)
-	return cluster.ClusterID, kerr.ErrorForCode(cluster.ErrorCode)
+	return state.ClusterID, nil
 }
 
 // quorumEpoch returns the Raft epoch of the controller at address. It requests a snapshot that does not exist, because

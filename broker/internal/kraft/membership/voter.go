@@ -15,84 +15,201 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // voterCheckInterval is how often a controller checks its entry in the voter set.
 const voterCheckInterval = 2 * time.Second
 
+// voterBackoff is the delay after a failed change of the voter set.
+var voterBackoff = backoff.Policy{Initial: 100 * time.Millisecond, Max: voterCheckInterval}
+
 // MaintainVoter keeps this controller's entry in a dynamic voter set up to date (KIP-853). It updates the endpoints of
-// a voter. A controller that is not a voter joins the set if controller.quorum.auto.join.enable is set, and otherwise
-// follows the leader as an observer. MaintainVoter returns nil when ctx ends or when nothing is left to do.
+// a voter. A controller that is not a voter follows the leader as an observer, and joins the voter set in three cases:
+//
+//   - controller.quorum.auto.join.enable is true.
+//   - That key is not set, and the controller has started with an empty disk (see MarkJoining).
+//   - That key is not set, and the voter set lists this node with an earlier disk.
+//
+// MaintainVoter returns nil when ctx ends or when nothing is left to do.
+//
+// Differs from Kafka: unless controller.quorum.auto.join.enable is set to false, a controller that has started with an
+// empty disk becomes a voter by itself, and replaces the voter of its earlier disk. It does so only once, so the
+// operator can still remove it. In Kafka the operator must add the controller.
 func (m *Member) MaintainVoter(ctx context.Context) error {
-	ticker := time.NewTicker(voterCheckInterval)
-	defer ticker.Stop()
-	for m.Quorum.KRaftVersion() > 0 {
-		req, upToDate := m.nextVoterChange()
-		switch {
-		case req != nil:
-			_, err := m.sendToLeader(ctx, req)
-			if errors.Is(err, kerr.DuplicateVoter) {
-				err = m.removeStaleVoter(ctx)
-			}
-			if err != nil && ctx.Err() == nil {
-				m.Logger.Info("Cannot change the voters of the quorum yet",
-					"request", kmsg.NameForKey(req.Key()), "error", err)
-			}
-		case !upToDate:
-			if err := m.followAsObserver(ctx); err != nil && ctx.Err() == nil {
-				m.Logger.Info("This controller is not a voter, and has not found a leader to follow yet", "error", err)
-			}
-		case !m.Config.ControllerQuorumAutoJoinEnable:
+	if m.Quorum.AwaitDynamic(ctx) != nil {
+		return nil
+	}
+	marked, err := isMarkedJoining(m.FS, m.Config.MetadataDir)
+	if err != nil {
+		return err
+	}
+	t := &voterTask{Member: m, marked: marked}
+	var failures backoff.Counter
+	var log onceLog
+	for {
+		done, err := t.step(ctx)
+		if done || ctx.Err() != nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		delay := voterCheckInterval
+		if err == nil {
+			failures.Reset()
+		} else {
+			delay = failures.Next(voterBackoff)
+			if log.isDue(strconv.Itoa(int(protocol.Code(err))), time.Now()) {
+				m.Logger.Info("Cannot update this controller's entry in the voter set yet", "error", err)
+			}
+		}
+		if pause.For(ctx, delay) != nil {
 			return nil
-		case <-ticker.C:
 		}
 	}
+}
+
+// voterTask holds the state of MaintainVoter.
+type voterTask struct {
+	*Member
+	// marked is true while the join marker exists.
+	marked bool
+	// reportedObserver is true if the log already says that this controller has no vote.
+	reportedObserver bool
+}
+
+// step does the next thing that this controller's entry needs. done is true if the entry will need nothing more.
+func (t *voterTask) step(ctx context.Context) (done bool, err error) {
+	voters := t.Quorum.Voters()
+	i := slices.IndexFunc(voters, func(v quorum.Voter) bool {
+		return v.ID == t.Config.NodeID && v.DirectoryID == t.DirectoryID
+	})
+	switch {
+	case i < 0:
+		return false, t.followOrJoin(ctx)
+	case !slices.Equal(voters[i].Endpoints, t.Endpoints):
+		return false, t.updateEndpoints(ctx, voters[i])
+	case t.marked && !t.Quorum.AreVotersCommitted():
+		return false, nil
+	}
+	return !t.Config.ControllerQuorumAutoJoinEnable && !t.marked, t.unmark()
+}
+
+func (t *voterTask) unmark() error {
+	if !t.marked {
+		return nil
+	}
+	err := unmarkJoining(t.FS, t.Config.MetadataDir)
+	t.marked = err != nil
+	return err
+}
+
+// mayJoin reports whether the configuration lets this controller change the voter set.
+func (t *voterTask) mayJoin() bool {
+	_, isSet := t.Config.Raw()["controller.quorum.auto.join.enable"]
+	return t.Config.ControllerQuorumAutoJoinEnable || !isSet
+}
+
+// followOrJoin is the step of a controller whose log does not list it as a voter.
+func (t *voterTask) followOrJoin(ctx context.Context) error {
+	b := t.Config
+	joins := b.ControllerQuorumAutoJoinEnable || t.marked && t.mayJoin()
+	leader, _ := t.Quorum.Leader()
+	hasOwnID := func(v quorum.Voter) bool { return v.ID == b.NodeID }
+	if !joins && leader != kafka.NoNode && (!t.mayJoin() || !slices.ContainsFunc(t.Quorum.Voters(), hasOwnID)) {
+		return nil
+	}
+	// Get the voter set from the leader, because this controller's log may be empty or outdated.
+	resp, err := t.describeQuorum(ctx)
+	if err != nil {
+		return err
+	}
+	if leader == kafka.NoNode {
+		t.Quorum.Follow(ctx, leaderOf(resp, b.ControllerListenerNames[0]))
+	}
+	voters := resp.Topics[0].Partitions[0].CurrentVoters
+	i := slices.IndexFunc(voters, func(v replicaState) bool { return kafka.NodeID(v.ReplicaID) == b.NodeID })
+	switch {
+	case i >= 0 && voters[i].ReplicaDirectoryID == t.DirectoryID:
+		return nil // This controller is a voter, and will read that in the log.
+	case i >= 0 && t.mayJoin():
+		if err := t.removeStaleVoter(ctx, voters[i], leaderTime(voters)); err != nil {
+			return err
+		}
+	case !joins:
+		t.reportObserver(i >= 0)
+		return nil
+	}
+	return t.addVoter(ctx)
+}
+
+// removeStaleVoter removes the voter that has this node's ID and the directory ID of its previous disk. That never
+// costs the quorum its majority, because the voter is down. nowMs is the time on the leader's clock.
+func (t *voterTask) removeStaleVoter(ctx context.Context, stale replicaState, nowMs int64) error {
+	if nowMs-stale.LastFetchTimestamp < t.Config.ControllerQuorumElectionTimeout.Milliseconds() {
+		return kafka.Errorf(kerr.DuplicateVoter,
+			"A running controller with another disk has node.id=%d. Give this node another node.id.", stale.ReplicaID)
+	}
+	if !t.marked {
+		if err := MarkJoining(t.FS, t.Config.MetadataDir); err != nil {
+			return err
+		}
+		t.marked = true
+	}
+	remove := kmsg.NewPtrRemoveRaftVoterRequest()
+	remove.ClusterID = &t.ClusterID
+	remove.VoterID = stale.ReplicaID
+	remove.VoterDirectoryID = stale.ReplicaDirectoryID
+	if _, err := t.sendToLeader(ctx, remove); err != nil {
+		return err
+	}
+	t.Logger.Info("Removed the voter of this node's previous disk from the metadata quorum",
+		"directory.id", kafka.UUID(stale.ReplicaDirectoryID).String())
 	return nil
 }
 
-// nextVoterChange returns the AddRaftVoter or UpdateRaftVoter request that this controller should send to the leader,
-// or nil if none is needed. upToDate reports whether the controller is already a voter with the correct endpoints.
-func (m *Member) nextVoterChange() (req kmsg.Request, upToDate bool) {
-	b := m.Config
-	voters := m.Quorum.Voters()
-	i := slices.IndexFunc(voters, func(v quorum.Voter) bool {
-		return v.ID == b.NodeID && v.DirectoryID == m.DirectoryID
-	})
-	switch {
-	case i < 0 && b.ControllerQuorumAutoJoinEnable:
-		add := kmsg.NewPtrAddRaftVoterRequest()
-		add.ClusterID = &m.ClusterID
-		add.VoterID = int32(b.NodeID)
-		add.VoterDirectoryID = m.DirectoryID
-		add.TimeoutMillis = int32(b.ControllerQuorumRequestTimeout.Milliseconds())
-		add.AckWhenCommitted = false
-		for _, e := range m.Endpoints {
-			add.Listeners = append(add.Listeners, kmsg.AddRaftVoterRequestListener{
-				Name: e.Name,
-				Host: e.Host,
-				Port: e.Port,
-			})
-		}
-		return add, false
-	case i < 0:
-		return nil, false
-	case slices.Equal(voters[i].Endpoints, m.Endpoints):
-		return nil, true
+func (t *voterTask) addVoter(ctx context.Context) error {
+	add := kmsg.NewPtrAddRaftVoterRequest()
+	add.ClusterID = &t.ClusterID
+	add.VoterID = int32(t.Config.NodeID)
+	add.VoterDirectoryID = t.DirectoryID
+	add.TimeoutMillis = int32(t.Config.ControllerQuorumRequestTimeout.Milliseconds())
+	add.AckWhenCommitted = false // Moldau always waits for the commit, and takes this as the sign of an automatic join.
+	for _, e := range t.Endpoints {
+		add.Listeners = append(add.Listeners, kmsg.AddRaftVoterRequestListener{Name: e.Name, Host: e.Host, Port: e.Port})
 	}
-	if leader, _ := m.Quorum.Leader(); leader == b.NodeID {
-		return nil, false // The leader needs no UpdateRaftVoter request to update its own endpoints.
+	if _, err := t.sendToLeader(ctx, add); err != nil {
+		return err
+	}
+	t.Logger.Info("This controller has become a voter of the metadata quorum")
+	return t.unmark()
+}
+
+func (t *voterTask) reportObserver(hasStaleVoter bool) {
+	if t.reportedObserver {
+		return
+	}
+	t.reportedObserver = true
+	hint := fmt.Sprint("moldau quorum add ", t.Config.NodeID)
+	if hasStaleVoter {
+		hint = fmt.Sprintf("a voter has this node.id with another disk; "+
+			"if that disk was replaced, run moldau quorum remove %d, then %s", t.Config.NodeID, hint)
+	}
+	t.Logger.Info("Following the metadata quorum without a vote", "hint", hint)
+}
+
+// updateEndpoints sends this controller's endpoints to the leader. own is the controller's outdated entry.
+func (m *Member) updateEndpoints(ctx context.Context, own quorum.Voter) error {
+	if leader, _ := m.Quorum.Leader(); leader == own.ID {
+		return nil // The leader needs no UpdateRaftVoter request to update its own endpoints.
 	}
 	update := kmsg.NewPtrUpdateRaftVoterRequest()
 	update.ClusterID = &m.ClusterID
-	update.VoterID = int32(b.NodeID)
-	update.VoterDirectoryID = m.DirectoryID
-	update.KRaftVersionFeature.MinSupportedVersion = voters[i].MinKRaftVersion
-	update.KRaftVersionFeature.MaxSupportedVersion = voters[i].MaxKRaftVersion
+	update.VoterID = int32(own.ID)
+	update.VoterDirectoryID = own.DirectoryID
+	update.KRaftVersionFeature.MinSupportedVersion = own.MinKRaftVersion
+	update.KRaftVersionFeature.MaxSupportedVersion = own.MaxKRaftVersion
 	for _, e := range m.Endpoints {
 		update.Listeners = append(update.Listeners, kmsg.UpdateRaftVoterRequestListener{
 			Name: e.Name,
@@ -100,61 +217,39 @@ func (m *Member) nextVoterChange() (req kmsg.Request, upToDate bool) {
 			Port: e.Port,
 		})
 	}
-	return update, false
-}
-
-// removeStaleVoter removes the voter that has this node's ID and the directory ID of its previous disk. It gets the
-// voter set from the leader, because a node with a new disk has no log.
-func (m *Member) removeStaleVoter(ctx context.Context) error {
-	resp, err := m.describeQuorum(ctx)
-	if err != nil {
-		return err
-	}
-	for _, v := range resp.Topics[0].Partitions[0].CurrentVoters {
-		if v.ReplicaID == int32(m.Config.NodeID) && v.ReplicaDirectoryID != m.DirectoryID {
-			remove := kmsg.NewPtrRemoveRaftVoterRequest()
-			remove.ClusterID = &m.ClusterID
-			remove.VoterID = v.ReplicaID
-			remove.VoterDirectoryID = v.ReplicaDirectoryID
-			_, err = m.sendToLeader(ctx, remove)
-		}
-	}
+	_, err := m.sendToLeader(ctx, update)
 	return err
 }
 
-// followAsObserver finds the quorum leader and asks it to replicate the metadata log to this controller as a non-voter.
-// It does nothing if this controller already knows a leader.
-func (m *Member) followAsObserver(ctx context.Context) error {
-	if leader, _ := m.Quorum.Leader(); leader != kafka.NoNode {
-		return nil
+// replicaState is the leader's view of one voter.
+type replicaState = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
+
+// leaderTime returns the time in Unix milliseconds at which the leader described the voters. The leader reports that
+// time as its own last fetch.
+func leaderTime(voters []replicaState) (nowMs int64) {
+	for _, v := range voters {
+		nowMs = max(nowMs, v.LastFetchTimestamp)
 	}
-	resp, err := m.describeQuorum(ctx)
-	if err != nil {
-		return err
-	}
-	b := m.Config
+	return nowMs
+}
+
+// leaderOf returns the leader in a result of describeQuorum, with its endpoint for the named listener.
+func leaderOf(resp *kmsg.DescribeQuorumResponse, listener string) quorum.Voter {
 	p := resp.Topics[0].Partitions[0]
 	leader := quorum.Voter{ID: kafka.NodeID(p.LeaderID)}
-	hint := fmt.Sprint("moldau quorum add ", b.NodeID)
 	for _, v := range p.CurrentVoters {
 		if v.ReplicaID == p.LeaderID {
 			leader.DirectoryID = v.ReplicaDirectoryID
 		}
-		if v.ReplicaID == int32(b.NodeID) {
-			hint = fmt.Sprintf("a voter has this node.id with another disk; "+
-				"if that disk was replaced, run moldau quorum remove %d, then %s", b.NodeID, hint)
-		}
 	}
 	for _, node := range resp.Nodes {
 		for _, l := range node.Listeners {
-			if node.NodeID == p.LeaderID && l.Name == b.ControllerListenerNames[0] {
+			if node.NodeID == p.LeaderID && l.Name == listener {
 				leader.Endpoints = []quorum.Endpoint{{Name: l.Name, Host: l.Host, Port: l.Port}}
 			}
 		}
 	}
-	m.Logger.Info("Following the metadata quorum without a vote", "leader", p.LeaderID, "hint", hint)
-	m.Quorum.Follow(ctx, leader)
-	return nil
+	return leader
 }
 
 // describeQuorum returns the leader's description of the quorum. The response has at least one topic and partition.
@@ -190,6 +285,9 @@ func (m *Member) sendToLeader(ctx context.Context, req kmsg.Request) (kmsg.Respo
 	var code int16
 	switch resp := resp.(type) {
 	case *kmsg.AddRaftVoterResponse:
+		if rejection := kerr.TypedErrorForCode(resp.ErrorCode); rejection != nil && resp.ErrorMessage != nil {
+			return resp, kafka.Errorf(rejection, "%s", *resp.ErrorMessage)
+		}
 		code = resp.ErrorCode
 	case *kmsg.RemoveRaftVoterResponse:
 		code = resp.ErrorCode

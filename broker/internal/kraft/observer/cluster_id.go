@@ -6,12 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/kraft/loader"
+	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/internal/kafka"
 )
 
 // ClusterIDLookup requests the cluster ID from the controllers. A new node needs it before it can format its log
@@ -30,7 +29,7 @@ func NewClusterIDLookup(o Options) *ClusterIDLookup {
 // LastError returns an error that explains why no controller has returned the cluster ID yet.
 func (s *ClusterIDLookup) LastError() error { return s.controllers.diagnose() }
 
-// ClusterID returns the cluster ID of the controllers. It retries until a controller returns it or ctx is done.
+// ClusterID returns the cluster ID of the controllers. It retries until they have a leader or ctx is done.
 func (s *ClusterIDLookup) ClusterID(ctx context.Context) (string, error) {
 	client := peer.New(peer.Options{
 		ClientID: fmt.Sprint(s.o.NodeID), Address: s.controllers.address, Dial: s.o.Dial, SASL: s.o.SASL,
@@ -40,13 +39,11 @@ func (s *ClusterIDLookup) ClusterID(ctx context.Context) (string, error) {
 	began, warned := time.Now(), false
 	for failures := 0; ; failures++ {
 		for _, id := range s.controllers.queryTargets() {
-			req := kmsg.NewPtrDescribeClusterRequest()
-			req.Version, req.EndpointType = req.MaxVersion(), kafka.EndpointController
-			resp, err := client.Do(ctx, id, req)
+			resp, err := client.Do(ctx, id, probe.NewRequest())
 			if err == nil {
-				described := resp.(*kmsg.DescribeClusterResponse)
-				if err = kerr.ErrorForCode(described.ErrorCode); err == nil && described.ClusterID != "" {
-					return described.ClusterID, nil
+				var state probe.State
+				if state, err = probe.StateOf(resp.(*kmsg.DescribeClusterResponse)); state.IsRunning() {
+					return state.ClusterID, nil
 				}
 			}
 			if ctx.Err() == nil {

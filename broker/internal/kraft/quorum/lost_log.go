@@ -21,10 +21,13 @@ func (q *Quorum) reportLostLog(m *raftpb.Message) {
 		return
 	}
 	leader := m.GetFrom()
-	q.logger.Warn(
-		"This controller has lost records of its metadata log, and will fetch them again after a leader change",
-		"leader", int32(nodeOf(leader)), "logEndOffset", int64(q.log.end.offset),
-		"cause", "its disk was replaced, or its files were deleted or restored from a backup")
+	if !q.reportedLostLog {
+		q.reportedLostLog = true
+		q.logger.Warn(
+			"This controller has lost records of its metadata log, and will fetch them again after a leader change",
+			"leader", int32(nodeOf(leader)), "logEndOffset", int64(q.log.end.offset),
+			"cause", "its disk was replaced, or its files were deleted or restored from a backup")
+	}
 	q.o.Transport.Send(q.voterOf(leader), &raftpb.Message{
 		Type: raftpb.MsgTransferLeader.Enum(),
 		From: new(q.id),

@@ -83,6 +83,8 @@ type Quorum struct {
 	blockedWrite *blockedWrite    // The metadata log write that is waiting for disk space, or nil.
 	offer        *fetchedSnapshot // The last snapshot fetched from the leader and passed to raft.
 	emptyStart   *emptyStart      // Set while this voter has not caught up after starting with an empty disk.
+	// reportedLostLog is true once the warning about lost records has been logged.
+	reportedLostLog bool
 	leadership
 }
 
@@ -334,6 +336,24 @@ func (q *Quorum) awaitLeaderState(ctx context.Context, wantLeader bool) error {
 	return ctx.Err()
 }
 
+// AwaitDynamic blocks until the log stores the voter set (kraft.version 1) or ctx is done.
+func (q *Quorum) AwaitDynamic(ctx context.Context) error {
+	for ctx.Err() == nil {
+		changed := q.leaderNotifier.next() // A change of kraft.version always causes an election.
+		if q.KRaftVersion() > 0 {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+// AreVotersCommitted reports whether the voter set that Voters returns can no longer be truncated from the log.
+func (q *Quorum) AreVotersCommitted() bool { return q.gauges.voters.Load().offset < q.HighWatermark() }
+
 // Voters returns the voter set from the log or from controller.quorum.voters. The caller must not modify it.
 func (q *Quorum) Voters() []Voter { return q.gauges.voters.Load().voters }
 
@@ -354,9 +374,9 @@ func (q *Quorum) LeaderError() error {
 			"to found a cluster with only a majority, run moldau format on empty log directories")
 	}
 	if len(q.Voters()) == 0 {
-		return errors.New("this controller has no metadata, and waits to join an existing quorum: start the other " +
-			"controllers; if this node is to found a cluster, empty its log directories, and then run " +
-			"moldau format --standalone or use the bootstrap server's host in advertised.listeners")
+		return errors.New("this controller knows no voters, and waits to join an existing quorum: start the other " +
+			"controllers; if the quorum is static (kraft.version 0), set controller.quorum.voters; " +
+			"to create a new cluster instead, empty the log directories")
 	}
 	return errors.New("a majority of the quorum's voters is down, or the voters cannot reach each other")
 }

@@ -24,7 +24,7 @@ func TestDevelopmentNodesDoNotWaitForAnExistingCluster(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if !KnowsOnlyItself(static.Broker) || detectionTime(static) != 0 {
+		if !KnowsOnlyItself(static.Broker) || NeedsFormation(static) {
 			t.Errorf("%s: the node does not found a cluster at once", name)
 		}
 	}
