@@ -21,9 +21,8 @@ x-node: &node
     start_period: 5m
 
 x-settings: &settings
-  CLUSTER_ID: MoldauComposeCluster0w
   KAFKA_PROCESS_ROLES: broker,controller
-  KAFKA_CONTROLLER_QUORUM_VOTERS: 1@moldau1:9093,2@moldau2:9093,3@moldau3:9093
+  KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS: moldau1:9093,moldau2:9093,moldau3:9093
   KAFKA_LISTENERS: INTERNAL://:19092,HOST://:9092,CONTROLLER://:9093
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INTERNAL:PLAINTEXT,HOST:PLAINTEXT,CONTROLLER:PLAINTEXT
   KAFKA_INTER_BROKER_LISTENER_NAME: INTERNAL
@@ -44,7 +43,7 @@ services:
     environment:
       <<: *settings
       KAFKA_NODE_ID: "1"
-      KAFKA_ADVERTISED_LISTENERS: INTERNAL://moldau1:19092,HOST://localhost:9092
+      KAFKA_ADVERTISED_LISTENERS: INTERNAL://moldau1:19092,CONTROLLER://moldau1:9093,HOST://localhost:9092
     ports:
       - 127.0.0.1:9092:9092
       - 127.0.0.1:9080:9080
@@ -58,7 +57,7 @@ services:
     environment:
       <<: *settings
       KAFKA_NODE_ID: "2"
-      KAFKA_ADVERTISED_LISTENERS: INTERNAL://moldau2:19092,HOST://localhost:9192
+      KAFKA_ADVERTISED_LISTENERS: INTERNAL://moldau2:19092,CONTROLLER://moldau2:9093,HOST://localhost:9192
     ports:
       - 127.0.0.1:9192:9092
       - 127.0.0.1:9180:9080
@@ -70,7 +69,7 @@ services:
     environment:
       <<: *settings
       KAFKA_NODE_ID: "3"
-      KAFKA_ADVERTISED_LISTENERS: INTERNAL://moldau3:19092,HOST://localhost:9292
+      KAFKA_ADVERTISED_LISTENERS: INTERNAL://moldau3:19092,CONTROLLER://moldau3:9093,HOST://localhost:9292
     ports:
       - 127.0.0.1:9292:9092
       - 127.0.0.1:9280:9080

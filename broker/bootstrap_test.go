@@ -75,6 +75,12 @@ func (v *virtualNode) makeBrokerOnly() {
 
 // startNodes starts the nodes, and waits long enough for the cluster to elect a leader and add its voters.
 func startNodes(nodes ...*virtualNode) {
+	launchNodes(nodes...)
+	time.Sleep(settleTime)
+}
+
+// launchNodes starts the nodes in the background.
+func launchNodes(nodes ...*virtualNode) {
 	for _, v := range nodes {
 		var ctx context.Context
 		ctx, v.cancel = context.WithCancel(context.Background())
@@ -84,7 +90,6 @@ func startNodes(nodes ...*virtualNode) {
 			v.node, v.err = Start(ctx, v.cfg)
 		}()
 	}
-	time.Sleep(settleTime)
 }
 
 func (v *virtualNode) stop() {

@@ -19,10 +19,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -116,7 +114,7 @@ func (l *localCluster) run(ctx context.Context) error {
 		return err
 	}
 	if len(l.nodes) == 0 {
-		err = l.create(ctx)
+		err = l.create()
 	} else {
 		err = l.checkPorts(ctx)
 	}
@@ -222,10 +220,10 @@ func (l *localCluster) checkPorts(ctx context.Context) error {
 	return nil
 }
 
-// create writes the configuration of new nodes and formats them. All nodes are initial controllers of a dynamic quorum.
-func (l *localCluster) create(ctx context.Context) error {
+// create writes the configuration of new nodes. They form the cluster when they start.
+func (l *localCluster) create() error {
 	port := int(l.port)
-	var controllers, initial []string
+	var controllers []string
 	for id := 1; id <= l.count; id++ {
 		for !isPortFree(port) || !isPortFree(port+1) || !isPortFree(port-defaultPort+defaultHTTPPort) {
 			if l.portSet && id == 1 {
@@ -246,9 +244,7 @@ func (l *localCluster) create(ctx context.Context) error {
 			kafkaAddr: fmt.Sprint("localhost:", port),
 			httpAddr:  fmt.Sprint("localhost:", port-defaultPort+defaultHTTPPort),
 		})
-		controller := fmt.Sprint("localhost:", port+1)
-		controllers = append(controllers, controller)
-		initial = append(initial, fmt.Sprintf("%d@%s:%v", id, controller, kafka.NewUUID()))
+		controllers = append(controllers, fmt.Sprint("localhost:", port+1))
 		port += localPortStep
 	}
 	if err := os.MkdirAll(l.dir, 0o750); err != nil {
@@ -258,14 +254,10 @@ func (l *localCluster) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	clusterID := kafka.NewUUID().String()
 	for i, n := range l.nodes {
 		err := n.writeConfig(l.count, controllers, l.overrides)
 		if err == nil {
-			_, err = broker.Format(ctx, broker.Config{File: n.configFile()}, broker.FormatOptions{
-				ClusterID:          clusterID,
-				InitialControllers: initial,
-			})
+			_, _, err = config.Load(config.Sources{File: n.configFile()})
 		}
 		if err != nil {
 			for _, created := range l.nodes[:i+1] { // Do not leave a partially created cluster behind.
@@ -319,16 +311,15 @@ func (n *localNode) writeConfig(count int, controllers, overrides []string) erro
 // start starts all nodes that are down and waits until they are ready. It launches all of them before it waits, because
 // no node becomes ready without a majority of the controllers.
 func (l *localCluster) start(ctx context.Context, ended chan<- *localNode) error {
+	if err := l.checkData(); err != nil {
+		return err
+	}
 	var started []*localNode
 	for _, n := range l.nodes {
 		if !n.isDown() {
 			continue
 		}
-		flags, err := l.formatWiped(ctx, n)
-		if err == nil {
-			err = n.launch(ended, flags)
-		}
-		if err != nil {
+		if err := n.launch(ended); err != nil {
 			return err
 		}
 		started = append(started, n)
@@ -343,43 +334,34 @@ func (l *localCluster) start(ctx context.Context, ended chan<- *localNode) error
 	return nil
 }
 
-// formatWiped formats the storage of a node whose data directory was deleted, as after a disk replacement. It returns
-// the command-line flags with which the node replaces its previous entry in the KRaft voter set.
-func (l *localCluster) formatWiped(ctx context.Context, n *localNode) (flags []string, err error) {
-	if _, err := n.clusterID(); !errors.Is(err, fs.ErrNotExist) {
-		// Format the node only if its meta.properties is missing. The node reports any other read error when it starts.
-		return nil, nil
+// checkData reports the nodes whose data directory was deleted. It returns an error if they could not rejoin, because
+// the other nodes are no majority.
+func (l *localCluster) checkData() error {
+	wiped := slices.DeleteFunc(slices.Clone(l.nodes), func(n *localNode) bool {
+		// The node reports any other error when it starts.
+		_, err := os.Stat(n.dataDir)
+		return !errors.Is(err, fs.ErrNotExist)
+	})
+	kept := len(l.nodes) - len(wiped)
+	if kept == 0 {
+		return nil // The nodes form a new cluster.
 	}
-	o, kept := broker.FormatOptions{NoInitialControllers: true}, 0
-	for _, other := range l.nodes {
-		if id, err := other.clusterID(); err == nil {
-			o.ClusterID, kept = id, kept+1
+	for _, n := range wiped {
+		if kept <= len(l.nodes)/2 {
+			return cmdline.WithHint(fmt.Errorf(
+				"the data of node %d is missing, and fewer than a majority of the nodes have the metadata", n.id),
+				"remove %s to create a new cluster", l.dir)
 		}
+		l.env.Notef(
+			"The data of node %d is missing. The node rejoins the cluster and copies its replicas from the other nodes",
+			n.id)
 	}
-	if kept <= len(l.nodes)/2 {
-		return nil, cmdline.WithHint(fmt.Errorf(
-			"the data of node %d is missing, and fewer than a majority of the nodes have the metadata", n.id),
-			"remove %s to create a new cluster", l.dir)
-	}
-	l.env.Notef(
-		"The data of node %d is missing. The node rejoins the cluster and copies its replicas from the other nodes",
-		n.id)
-	_, err = broker.Format(ctx, broker.Config{File: n.configFile()}, o)
-	return []string{"--override", "controller.quorum.auto.join.enable=true"}, err
-}
-
-func (n *localNode) clusterID() (string, error) {
-	text, err := os.ReadFile(filepath.Join(n.dataDir, "meta.properties"))
-	if err != nil {
-		return "", err
-	}
-	meta, err := config.ReadProperties(text)
-	return meta["cluster.id"], err
+	return nil
 }
 
 // launch runs the node as a child process of the current executable. When the process exits, launch sends n on the
 // channel ended.
-func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
+func (n *localNode) launch(ended chan<- *localNode) error {
 	program, err := os.Executable()
 	if err != nil {
 		return err
@@ -392,7 +374,7 @@ func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	defer func() { _ = log.Close() }()
 	// Do not use CommandContext, which would kill the node. The node is stopped cleanly with SIGTERM.
 	//nolint:noctx // The node must stop cleanly.
-	cmd := exec.Command(program, append([]string{"start", n.configFile()}, flags...)...)
+	cmd := exec.Command(program, "start", n.configFile())
 	cmd.Args[0] = os.Args[0]
 	cmd.Stdout = log
 	cmd.Stderr = log

@@ -32,6 +32,24 @@ func (o *FormatOptions) scramRecords() ([]metadata.Record, error) {
 	return records, nil
 }
 
+// initialUserRecords returns the records of the users in moldau.initial.scram.users. Its errors never quote the input.
+func initialUserRecords(users string) ([]metadata.Record, error) {
+	var records []metadata.Record
+	for entry := range strings.SplitAfterSeq(users, "];") {
+		if entry = strings.TrimSuffix(strings.TrimSpace(entry), ";"); entry == "" {
+			continue
+		}
+		record, err := parseSCRAM(entry)
+		if err != nil {
+			return nil, fmt.Errorf("entry %d of moldau.initial.scram.users: %w; the expected form is "+
+				"SCRAM-SHA-512=[name=alice,password=secret];SCRAM-SHA-512=[name=bob,password=secret]",
+				len(records)+1, err)
+		}
+		records = append(records, record)
+	}
+	return records, nil
+}
+
 func parseSCRAM(text string) (metadata.Record, error) {
 	name, list, _ := strings.Cut(text, "=[")
 	list, closed := strings.CutSuffix(list, "]")

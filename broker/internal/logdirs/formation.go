@@ -91,26 +91,25 @@ func (d *Dirs) InitMetadataLog(outcome membership.Outcome, endpoints []quorum.En
 }
 
 func (d *Dirs) createMetadataLog(outcome membership.Outcome, endpoints []quorum.Endpoint) error {
-	var o quorum.FormatOptions
-	switch {
-	case len(d.config.Voters) > 1:
+	format := func(o quorum.FormatOptions) error { return quorum.Format(d.fs, d.config.MetadataDir, o, time.Now()) }
+	if len(d.config.Voters) > 1 {
 		// If controller.quorum.voters lists several voters, write no bootstrap records. Without them, the quorum
 		// assumes that this node may be a member of an existing cluster whose disk was replaced. The node then
 		// restricts its voting until it has caught up.
-	case outcome.Joins:
-		d.logger.Info("Joining the existing cluster", "cluster.id", d.ClusterID)
-		o.NoInitialVoters = true
-	case len(outcome.Voters) > 0:
-		var ids []kafka.NodeID
-		for _, v := range outcome.Voters {
-			ids = append(ids, v.ID)
-		}
-		d.logger.Info("Creating a new cluster", "cluster.id", d.ClusterID, "voters", fmt.Sprint(ids))
-		o.Voters = outcome.Voters
-		o.Records = metadata.BootstrapRecords(metadata.NewestMetadataVersion)
-	default:
-		d.logger.Info("Creating a new cluster", "cluster.id", d.ClusterID)
-		return d.BootstrapCluster(endpoints)
+		return format(quorum.FormatOptions{})
 	}
-	return quorum.Format(d.fs, d.config.MetadataDir, o, time.Now())
+	if outcome.Joins {
+		d.logger.Info("Joining the existing cluster", "cluster.id", d.ClusterID)
+		return format(quorum.FormatOptions{NoInitialVoters: true})
+	}
+	users, err := initialUserRecords(d.config.InitialScramUsers)
+	if err != nil {
+		return err
+	}
+	d.logger.Info("Creating a new cluster", "cluster.id", d.ClusterID, "voters", max(1, len(outcome.Voters)))
+	if len(outcome.Voters) == 0 {
+		return d.BootstrapCluster(endpoints, users...)
+	}
+	records := append(metadata.BootstrapRecords(metadata.NewestMetadataVersion), users...)
+	return format(quorum.FormatOptions{Voters: outcome.Voters, Records: records})
 }

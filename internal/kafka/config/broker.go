@@ -42,6 +42,7 @@ type Broker struct {
 	BootstrapServers []string // controller.quorum.bootstrap.servers
 	// OwnBootstrapServers holds the entries of BootstrapServers that are this node's controller listener.
 	OwnBootstrapServers []string
+	InitialScramUsers   string // moldau.initial.scram.users
 
 	MaxConnectionsPerIPOverrides map[string]int // max.connections.per.ip.overrides
 	RebalanceProtocols           []string       // group.coordinator.rebalance.protocols, in lower case
@@ -120,6 +121,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 		NetworkEpollEnable:       v.bool("moldau.network.epoll.enable"),
 		HTTPListener:             v.text("moldau.http.listener"),
 		HTTP:                     httpSettings(v, raw),
+		InitialScramUsers:        v.text("moldau.initial.scram.users"),
 		HTTPPprof:                v.bool("moldau.http.pprof"),
 		MetricsMaxTopics:         v.int("moldau.metrics.max.topics"),
 		MetricsMaxPartitions:     v.int("moldau.metrics.max.partitions"),

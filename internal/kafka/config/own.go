@@ -24,6 +24,12 @@ var moldauKeys = []Key{
 			"Disable it to rule out the loop as the cause of a problem.",
 	},
 	{
+		Name: "moldau.initial.scram.users", Type: Password, Importance: Low, MoldauOnly: true,
+		Doc: "The first SCRAM users of a cluster that is created without moldau format, separated by semicolons. " +
+			"Each has the form SCRAM-SHA-512=[name=alice,password=secret]. Use the same value on all controllers. " +
+			"It has no effect on an existing cluster, or if controller.quorum.voters lists several voters.",
+	},
+	{
 		Name: "moldau.sasl.jaas.file", Type: String, Importance: Low, MoldauOnly: true,
 		Doc: "A JAAS file with a KafkaServer section, used for mechanisms that have no sasl.jaas.config. " +
 			"It can also be set with -Djava.security.auth.login.config in KAFKA_OPTS.",

@@ -33,7 +33,7 @@ const (
 )
 
 // probeBackoff is the delay between two rounds of probes.
-var probeBackoff = backoff.Policy{Initial: 20 * time.Millisecond, Max: 500 * time.Millisecond}
+var probeBackoff = backoff.Policy{Min: 20 * time.Millisecond, Max: 500 * time.Millisecond}
 
 // Formation decides whether a controller without a metadata log joins an existing cluster or creates a new one. Such a
 // controller is new, or its disk was replaced. In the latter case it must not create a second cluster.

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -25,7 +24,7 @@ import (
 const voterCheckInterval = 2 * time.Second
 
 // voterBackoff is the delay after a failed change of the voter set.
-var voterBackoff = backoff.Policy{Initial: 100 * time.Millisecond, Max: voterCheckInterval}
+var voterBackoff = backoff.Policy{Min: 100 * time.Millisecond, Max: voterCheckInterval}
 
 // MaintainVoter keeps this controller's entry in a dynamic voter set up to date (KIP-853). It updates the endpoints of
 // a voter. A controller that is not a voter follows the leader as an observer, and joins the voter set in three cases:
@@ -125,23 +124,26 @@ func (t *voterTask) followOrJoin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if leader == kafka.NoNode {
-		t.Quorum.Follow(ctx, leaderOf(resp, b.ControllerListenerNames[0]))
-	}
 	voters := resp.Topics[0].Partitions[0].CurrentVoters
 	i := slices.IndexFunc(voters, func(v replicaState) bool { return kafka.NodeID(v.ReplicaID) == b.NodeID })
-	switch {
-	case i >= 0 && voters[i].ReplicaDirectoryID == t.DirectoryID:
-		return nil // This controller is a voter, and will read that in the log.
-	case i >= 0 && t.mayJoin():
+	isVoter := i >= 0 && voters[i].ReplicaDirectoryID == t.DirectoryID
+	if i >= 0 && !isVoter && t.mayJoin() {
 		if err := t.removeStaleVoter(ctx, voters[i], leaderTime(voters)); err != nil {
 			return err
 		}
-	case !joins:
-		t.reportObserver(i >= 0)
-		return nil
+		joins = true
 	}
-	return t.addVoter(ctx)
+	if leader == kafka.NoNode {
+		t.Quorum.Follow(ctx, leaderOf(resp, b.ControllerListenerNames[0]))
+	}
+	switch {
+	case isVoter:
+		return nil // This controller will soon read that in the log.
+	case joins:
+		return t.addVoter(ctx)
+	}
+	t.reportObserver(i >= 0)
+	return nil
 }
 
 // removeStaleVoter removes the voter that has this node's ID and the directory ID of its previous disk. That never

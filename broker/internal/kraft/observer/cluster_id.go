@@ -1,6 +1,7 @@
 package observer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,6 +46,7 @@ func (s *ClusterIDLookup) ClusterID(ctx context.Context) (string, error) {
 				if state, err = probe.StateOf(resp.(*kmsg.DescribeClusterResponse)); state.IsRunning() {
 					return state.ClusterID, nil
 				}
+				err = cmp.Or(err, errNoLeader)
 			}
 			if ctx.Err() == nil {
 				s.controllers.recordOutcome(id, err)
