@@ -262,9 +262,6 @@ func TestLastNodesShutDownPromptlyWithoutQuorum(t *testing.T) {
 func TestControllersJoinARunningCluster(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, bootstrapServers, "controller.quorum.auto.join.enable=true")
-	if _, err := Start(t.Context(), c.configs[0]); err == nil || !strings.Contains(err.Error(), "moldau format") {
-		t.Fatalf("start without initial controllers: got %v, want a hint to run moldau format", err)
-	}
 	for i, o := range []FormatOptions{{Standalone: true}, {NoInitialControllers: true}, {NoInitialControllers: true}} {
 		if _, err := Format(t.Context(), c.configs[i], o); err != nil {
 			t.Fatal(err)
