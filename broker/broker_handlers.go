@@ -73,6 +73,7 @@ func (b *brokerServer) recordHandlers() *records.Handlers {
 	return &records.Handlers{
 		Replicas:          b.replicas,
 		Sessions:          sessions,
+		Reconnector:       &b.reconnector,
 		Shares:            b.shares,
 		Inspector:         s.gateway.Inspector,
 		CountError:        s.metrics.CountError,

@@ -59,6 +59,7 @@ type brokerServer struct {
 
 	// producerConfig holds the dynamic settings for producer state that all logs share.
 	producerConfig producerstate.Config
+	reconnector    records.Reconnector
 	// failedDirs is the set of the IDs of offline log directories.
 	failedDirs sync.Map
 }

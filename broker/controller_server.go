@@ -181,6 +181,7 @@ func (c *controllerServer) serve(m *metadataLayer) {
 		Local:   m.localController(),
 		Raft:    c.member.Channel,
 		Inbound: m.failureDetector.Inbound,
+		Monitor: m.monitor,
 		Endpoint: func(id kafka.NodeID, listener string) (quorum.Endpoint, bool) {
 			return membership.ControllerEndpoint(c.quorum, id, listener)
 		},
@@ -192,6 +193,11 @@ func (c *controllerServer) serve(m *metadataLayer) {
 	handlers.Controllers = own
 	handlers.Cluster.ControllerState = c.member.State
 	c.shared.startServer(api.Controller, handlers, m.quotas, nil)
+	if m.monitor != nil {
+		c.shared.metrics.Attach(func(sources *metrics.Sources) { sources.Liveness = m.monitor })
+		// Start the monitor after the server, so that it stops first and the server need not wait for the polls.
+		c.shared.tasks.Go("liveness monitor", m.monitor.Run)
+	}
 }
 
 // register registers this controller with the active controller in the background (KIP-919).

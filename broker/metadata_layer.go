@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/topics"
 	"moldau.dev/moldau/broker/internal/clientmetrics"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
+	"moldau.dev/moldau/broker/internal/kraft/liveness"
 	"moldau.dev/moldau/broker/internal/kraft/loader"
 	"moldau.dev/moldau/broker/internal/kraft/membership"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
@@ -55,6 +56,8 @@ type metadataLayer struct {
 	telemetry       *clientmetrics.Manager
 	publisher       *metadataPublisher
 	failureDetector *membership.FailureDetector
+	// monitor detects frozen brokers. It is nil if the node is only a broker, or if that detection is disabled.
+	monitor *liveness.Monitor
 	// controller sends requests to the active controller, which may be in this node.
 	controller channel.Controller
 }
@@ -177,6 +180,9 @@ func (m *metadataLayer) startFailureDetector() {
 	s := m.shared
 	m.failureDetector = membership.NewFailureDetector(s.static.Broker, m.role.quorum, s.cfg.Dial)
 	s.tasks.OnClose(m.failureDetector.Watcher.Close)
+	if timeout := s.failureDetectionTimeout(); timeout > 0 && m.role.quorum != nil {
+		m.monitor = liveness.NewMonitor(s.nodeID(), timeout, m.role.quorum, m.failureDetector.Inbound, s.logger)
+	}
 	m.failureDetector.Follow(m.metadata.Image())
 	m.metadata.Subscribe(func(_ *metadata.Delta, image *metadata.Image) { m.failureDetector.Follow(image) })
 }

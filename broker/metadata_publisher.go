@@ -85,4 +85,8 @@ func (f *metadataPublisher) applyLocked(
 	b.shares.Follow(delta, image)
 	b.groups.Follow(delta, image)
 	b.transactions.Follow(delta, image)
+	b.lifecycle.Follow(image)
+	if b.meta.failureDetector.FencesFrozenLeader(delta, image) {
+		b.reconnector.Begin()
+	}
 }

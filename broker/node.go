@@ -103,6 +103,7 @@ func (n *Node) start(ctx context.Context) (err error) {
 		components.Lifecycle = n.broker.lifecycle
 		components.Logs = n.broker.logs
 	}
+	n.startPoller()
 	components.CatchUpError = n.enableSafeRestart().Check
 	s.health.SetRunning(components)
 	return nil

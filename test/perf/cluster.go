@@ -306,7 +306,7 @@ func (c *testCluster) measureOutage(
 	for _, run := range concurrent {
 		go run(killed)
 	}
-	acked, err := p.firstAckAfter(ctx, gone)
+	acked, err := p.firstAckAfter(ctx, index, gone)
 	return acked.Sub(killed), err
 }
 
@@ -335,7 +335,7 @@ func (c *testCluster) stopLeader(ctx context.Context, report func(string, float6
 	if err := wait(ctx, settleDelay); err != nil {
 		return err
 	}
-	if _, err := p.firstAckAfter(ctx, time.Now()); err != nil {
+	if _, err := p.firstAckAfter(ctx, index, time.Now()); err != nil {
 		return err
 	}
 	report("cluster-stop-gap", ms(p.longestWait(stopped)))
@@ -355,10 +355,13 @@ type producer struct {
 	acked chan struct{}
 }
 
-type ack struct{ sent, acked time.Time }
+type ack struct {
+	partition   int
+	sent, acked time.Time
+}
 
-// produce starts a producer for the partition that the node at index leads. It returns after producerWarmup.
-func (c *testCluster) produce(ctx context.Context, index int) (*producer, error) {
+// produce starts a producer for the partitions that the nodes at indexes lead. It returns after producerWarmup.
+func (c *testCluster) produce(ctx context.Context, indexes ...int) (*producer, error) {
 	client, err := c.connect(c.producerOpts...)
 	if err != nil {
 		return nil, err
@@ -369,13 +372,15 @@ func (c *testCluster) produce(ctx context.Context, index int) (*producer, error)
 		defer close(p.done)
 		for wait(ctx, produceInterval) == nil {
 			sent := time.Now()
-			client.Produce(ctx, &kgo.Record{Topic: clusterTopic, Partition: int32(index), Value: make([]byte, 100)},
-				func(_ *kgo.Record, err error) { p.recordAck(sent, err) })
+			for _, index := range indexes {
+				client.Produce(ctx, &kgo.Record{Topic: clusterTopic, Partition: int32(index), Value: make([]byte, 100)},
+					func(_ *kgo.Record, err error) { p.recordAck(index, sent, err) })
+			}
 		}
 	}()
 	for began := time.Now(); time.Since(began) < producerWarmup; {
 		// Produce for the whole warm-up period, so that the client then behaves like a long-running producer.
-		if _, err := p.firstAckAfter(ctx, time.Now()); err != nil {
+		if _, err := p.firstAckAfter(ctx, indexes[0], time.Now()); err != nil {
 			p.stop()
 			return nil, err
 		}
@@ -389,26 +394,29 @@ func (p *producer) stop() {
 	p.client.Close()
 }
 
-func (p *producer) recordAck(sent time.Time, err error) {
+func (p *producer) recordAck(partition int, sent time.Time, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil {
 		p.err = errors.Join(p.err, err)
 	} else {
-		p.acks = append(p.acks, ack{sent, time.Now()})
+		p.acks = append(p.acks, ack{partition, sent, time.Now()})
 	}
 	close(p.acked)
 	p.acked = make(chan struct{})
 }
 
-// firstAckAfter waits for the first record sent after the given time, and returns the time of its acknowledgement.
-func (p *producer) firstAckAfter(ctx context.Context, after time.Time) (time.Time, error) {
+// firstAckAfter waits for the first record sent to a partition after the given time, and returns the time of its
+// acknowledgement.
+func (p *producer) firstAckAfter(ctx context.Context, partition int, after time.Time) (time.Time, error) {
 	for {
 		p.mu.Lock()
 		err, changed := p.err, p.acked
 		last := ack{}
-		for i := len(p.acks) - 1; i >= 0 && p.acks[i].sent.After(after); i-- {
-			last = p.acks[i]
+		for i := len(p.acks) - 1; i >= 0 && p.acks[i].acked.After(after); i-- {
+			if p.acks[i].partition == partition && p.acks[i].sent.After(after) {
+				last = p.acks[i]
+			}
 		}
 		p.mu.Unlock()
 		if err != nil || !last.acked.IsZero() {

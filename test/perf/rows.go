@@ -24,6 +24,7 @@ const (
 	groupCluster      = "cluster"
 	groupReplicated   = "replicated"
 	groupFailover     = "failover"
+	groupFrozen       = "frozen"
 	groupTLS          = "tls"
 	groupPerfTest     = "perf-test"
 )
@@ -234,6 +235,24 @@ var targetRows = []row{
 		groupReplicated, "replicated-e2e-p99",
 		"Three replicas, acks=all: p99 end-to-end latency at 5,000 records/s (1 KiB)", "ms",
 		target{speedup: 4},
+	},
+	{
+		groupFrozen, "frozen-broker", "Three nodes, one frozen: time until all partitions accept writes", "ms",
+		target{atMost: 2500},
+	},
+	{
+		groupFrozen, "frozen-controller",
+		"Three nodes, active controller frozen: time until all partitions accept writes", "ms",
+		target{atMost: 2500},
+	},
+	{
+		groupFrozen, "frozen-broker-client", "Three nodes, one frozen: outage of franz-go with default settings", "ms",
+		target{speedup: 1},
+	},
+	{
+		groupFrozen, "frozen-controller-client",
+		"Three nodes, active controller frozen: outage of franz-go with default settings", "ms",
+		target{speedup: 1},
 	},
 	{
 		groupFailover, "failover-led",

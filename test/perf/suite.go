@@ -90,6 +90,7 @@ func (s *suite) run(ctx context.Context) error {
 		{groupCluster, s.measureOutages},
 		{groupReplicated, s.measureReplicated},
 		{groupFailover, s.measureFailover},
+		{groupFrozen, s.measureFrozen},
 	} {
 		if !s.isSelected(g.name) || ctx.Err() != nil {
 			continue

@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/clientmetrics"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
+	"moldau.dev/moldau/broker/internal/kraft/liveness"
 	"moldau.dev/moldau/broker/internal/kraft/loader"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/kraft/restart"
@@ -67,6 +68,7 @@ type Sources struct {
 	Raft      Raft
 	// Quorum is the source of the controller metrics. It is nil on a node without the controller role.
 	Quorum    *quorum.Quorum
+	Liveness  *liveness.Monitor
 	Lifecycle *lifecycle.Lifecycle
 	StopGate  *restart.Gate
 	CatchUp   *restart.CatchUp
@@ -212,6 +214,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	}
 	if s.Quorum != nil {
 		x.writeController(e, s.Quorum)
+	}
+	if s.Liveness != nil {
+		e.writeSingle(frozenBrokers, float64(s.Liveness.Fenced()))
 	}
 	if s.Telemetry != nil {
 		omitted["client series"] = writeClients(e, s.Telemetry.Snapshot())

@@ -184,6 +184,7 @@ const (
 	offlinePartitionsCount
 	preferredReplicaImbalanceCount
 	uncleanLeaderElections
+	frozenBrokers
 	raftCurrentLeader
 	raftCurrentEpoch
 	raftHighWatermark
@@ -714,6 +715,10 @@ var metrics = [numMetrics]metric{
 	uncleanLeaderElections: {
 		"kafka.controller:type=ControllerStats,name=UncleanLeaderElectionsPerSec", nil, counter,
 		"Elections of a leader that was not in sync, which may have lost records.",
+	},
+	frozenBrokers: {
+		"moldau_controller_frozen_brokers_total", nil, counter,
+		"Brokers that this controller has fenced because they did not answer its probes.",
 	},
 	raftCurrentLeader: raft("current-leader", "Node ID of the active controller; -1 if it is unknown."),
 	raftCurrentEpoch:  raft("current-epoch", "Epoch of the quorum."),

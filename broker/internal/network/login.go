@@ -37,7 +37,7 @@ func (c *Conn) Evict() {
 		c.forceCompleteLocked()
 	}
 	c.mu.Unlock()
-	c.drain()
+	c.Drain()
 }
 
 // RespondAndClose is called instead of Respond if the client has failed authentication or its SASL session has expired.
@@ -49,7 +49,7 @@ func (r *Request) RespondAndClose(last Response, delay time.Duration) {
 	c.mu.Lock()
 	c.reason = ClosedAuthentication
 	c.mu.Unlock()
-	c.drain()
+	c.Drain()
 	ctx, cancel := context.WithTimeout(c.ctx, delay)
 	context.AfterFunc(ctx, func() {
 		cancel()

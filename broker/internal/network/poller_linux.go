@@ -55,8 +55,10 @@ const (
 //
 // A handler or a disk read that blocks the poller goroutine would stall all other connections of the poller. The role
 // of poller goroutine is therefore not tied to one goroutine. In a hand-off, a new goroutine continues the loop at the
-// next queued socket, while the old goroutine finishes its time slice and then exits. A hand-off has one of three
+// next queued socket, while the old goroutine finishes its time slice and then exits. A hand-off has one of four
 // causes:
+//   - The poller has little traffic (see quietWaiter). It then hands off before every time slice, which wakes fewer
+//     threads than starting the watchdog.
 //   - The serving code calls link.prepareToBlock before it may block: for any request that is not pipelined, for a file
 //     range that is not in the page cache, and for a TLS handshake.
 //   - The watchdog, one goroutine for all pollers, sees the same time slice at two consecutive ticks. This covers
@@ -129,6 +131,9 @@ type poller struct {
 	queue  []*socket
 	next   int
 	events [pollEvents]unix.EpollEvent
+	quiet  quietWaiter
+	// queuedQuietly is true if the run queue was filled after a wait in Go's network poller.
+	queuedQuietly bool
 }
 
 // wakeID is the ID under which wakeFD is registered with epoll.
@@ -191,7 +196,10 @@ func (p *poller) epollAdd(fd int, id int64, events uint32) error {
 	return os.NewSyscallError("epoll_ctl", unix.EpollCtl(p.fd, unix.EPOLL_CTL_ADD, fd, &event))
 }
 
-func (p *poller) close() error { return errors.Join(unix.Close(p.fd), unix.Close(p.wakeFD)) }
+func (p *poller) close() error {
+	p.quiet.close()
+	return errors.Join(unix.Close(p.fd), unix.Close(p.wakeFD))
+}
 
 func (p *Pollers) close() error {
 	var err error
@@ -377,8 +385,13 @@ func (p *poller) loop() {
 			p.sliceCount++
 			timeSlice := p.sliceCount
 			s.timeSlice = timeSlice
+			quiet := p.queuedQuietly
 			p.activeSlice.Store(timeSlice)
-			p.pollers.unparkWatchdog()
+			if quiet {
+				p.handOff(timeSlice)
+			} else {
+				p.pollers.unparkWatchdog()
+			}
 			if s.conn.run() {
 				s.schedule()
 			}
@@ -403,11 +416,8 @@ func (p *poller) poll() bool {
 	p.mu.Lock()
 	p.queue, p.scheduled, p.next = p.scheduled, p.queue[:0], 0
 	stopped := p.stopped
-	timeout := 0
-	p.inEpollWait = len(p.queue) == 0 && !stopped
-	if p.inEpollWait {
-		timeout = -1
-	}
+	blocks := len(p.queue) == 0 && !stopped
+	p.inEpollWait = blocks
 	p.mu.Unlock()
 	if stopped && len(p.queue) == 0 {
 		close(p.done)
@@ -416,8 +426,31 @@ func (p *poller) poll() bool {
 	if p.yield.Load() && p.yield.Swap(false) {
 		runtime.Gosched()
 	}
-	p.dispatch(p.epollWait(timeout))
+	p.queuedQuietly = false
+	if blocks {
+		p.dispatch(p.awaitEvents())
+	} else {
+		p.dispatch(p.epollWait(0))
+	}
 	return true
+}
+
+// awaitEvents blocks until there are events, and returns them.
+func (p *poller) awaitEvents() []unix.EpollEvent {
+	if !p.quiet.isQuiet(time.Now()) {
+		p.quiet.close()
+		return p.epollWait(-1)
+	}
+	var events []unix.EpollEvent
+	hasEvents := func(uintptr) bool {
+		events = p.epollWait(0)
+		return len(events) > 0
+	}
+	if !p.quiet.wait(p.fd, hasEvents) {
+		return p.epollWait(-1)
+	}
+	p.queuedQuietly = true
+	return events
 }
 
 // epollWait returns the pending events. It waits for at most timeout milliseconds, or indefinitely if timeout is -1.

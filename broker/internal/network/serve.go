@@ -273,8 +273,8 @@ func (c *Conn) handleReadError(err error) {
 	}
 }
 
-// drain stops reading requests and closes the connection once no request is in flight.
-func (c *Conn) drain() {
+// Drain stops reading requests and closes the connection once no request is in flight. It does not block.
+func (c *Conn) Drain() {
 	c.mu.Lock()
 	if c.phase.Load() == phaseOpen {
 		c.phase.Store(phaseDraining)

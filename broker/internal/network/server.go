@@ -412,7 +412,7 @@ func (s *Server) stopAccepting() {
 	s.mu.Unlock()
 	s.quotas.close()
 	for _, c := range s.openConns() {
-		c.drain()
+		c.Drain()
 	}
 }
 

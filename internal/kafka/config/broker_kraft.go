@@ -27,7 +27,8 @@ var kraftKeys = []Key{
 	{
 		Name: "broker.session.timeout.ms", Type: Int, Default: int32(9000), Importance: Medium,
 		Doc: "The time in milliseconds without a heartbeat after which the controller fences a broker and moves its " +
-			"partition leaderships.",
+			"partition leaderships. Setting it disables the faster detection of frozen brokers, unless " +
+			"moldau.failure.detection.timeout.ms is set too.",
 	},
 	{
 		Name: "controller.listener.names", Type: List, Required: true, Validator: listOf{},
@@ -201,6 +202,7 @@ type KRaftSettings struct {
 	InitialBrokerRegistrationTimeout          time.Duration // initial.broker.registration.timeout.ms
 	BrokerHeartbeatInterval                   time.Duration // broker.heartbeat.interval.ms
 	BrokerSessionTimeout                      time.Duration // broker.session.timeout.ms
+	FailureDetectionTimeout                   time.Duration // moldau.failure.detection.timeout.ms
 	MetadataLogMaxRecordBytesBetweenSnapshots int64         // metadata.log.max.record.bytes.between.snapshots
 	MetadataLogMaxSnapshotInterval            time.Duration // metadata.log.max.snapshot.interval.ms
 	MetadataLogSegmentBytes                   int           // metadata.log.segment.bytes
@@ -221,6 +223,7 @@ func kraftSettings(v values) KRaftSettings {
 			time.Millisecond),
 		BrokerHeartbeatInterval:                   v.duration("broker.heartbeat.interval.ms", time.Millisecond),
 		BrokerSessionTimeout:                      v.duration("broker.session.timeout.ms", time.Millisecond),
+		FailureDetectionTimeout:                   v.duration("moldau.failure.detection.timeout.ms", time.Millisecond),
 		MetadataLogMaxRecordBytesBetweenSnapshots: v.int64("metadata.log.max.record.bytes.between.snapshots"),
 		MetadataLogMaxSnapshotInterval: v.duration("metadata.log.max.snapshot.interval.ms",
 			time.Millisecond),

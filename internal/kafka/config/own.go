@@ -30,6 +30,13 @@ var moldauKeys = []Key{
 			"It has no effect on an existing cluster, or if controller.quorum.voters lists several voters.",
 	},
 	{
+		Name: "moldau.failure.detection.timeout.ms", Type: Int, Default: int32(2000), Validator: atLeast(0),
+		Importance: Medium, MoldauOnly: true,
+		Doc: "The time in milliseconds after which the controllers fence a broker that does not answer their " +
+			"probes. 0 disables the probes, so that only broker.session.timeout.ms applies. " +
+			"The default is 0 if broker.session.timeout.ms is set.",
+	},
+	{
 		Name: "moldau.sasl.jaas.file", Type: String, Importance: Low, MoldauOnly: true,
 		Doc: "A JAAS file with a KafkaServer section, used for mechanisms that have no sasl.jaas.config. " +
 			"It can also be set with -Djava.security.auth.login.config in KAFKA_OPTS.",

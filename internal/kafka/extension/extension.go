@@ -50,6 +50,10 @@ const (
 	// partition sizes and traffic, and the broker to send them. Package loadreport defines the payload.
 	LoadReportTag = 20_031
 
+	// LivenessTag is a tagged field of BrokerHeartbeat. It turns the request into a poll that a controller responds to
+	// when it wants a sign of life from the sender. Package liveness defines the payloads.
+	LivenessTag = 20_060
+
 	// FetchMinPriorityTag is a tagged field of Fetch requests for the metadata log. A broker sets it to tell the
 	// controller that the broker's metadata log directory is full.
 	FetchMinPriorityTag = 20_000

@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
+	"moldau.dev/moldau/broker/internal/kraft/liveness"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/kafka"
@@ -22,6 +23,8 @@ type Handlers struct {
 	Raft  *channel.RaftChannel
 	// Inbound tracks the connections on which other nodes send heartbeats, fetches and Raft messages.
 	Inbound *channel.Inbound
+	// Monitor holds the polls with which other nodes answer probes. It is nil if probing is disabled.
+	Monitor *liveness.Monitor
 	// Endpoint returns the endpoint of a controller for the named listener.
 	Endpoint func(node kafka.NodeID, listener string) (endpoint quorum.Endpoint, ok bool)
 	// FetchMaxBytes is controller.quorum.fetch.max.bytes, and SnapshotMaxBytes is
@@ -106,10 +109,18 @@ func (h *Handlers) Forward(ctx context.Context, rc *request.Context, req kmsg.Re
 	return rc.Reject(req, err)
 }
 
-// BrokerHeartbeat renews the session of a broker. It returns NOT_CONTROLLER unless this controller is active.
+// BrokerHeartbeat renews the session of a broker. It returns NOT_CONTROLLER unless this controller is active. The
+// request may also be a poll of package liveness, which every controller accepts.
 func (h *Handlers) BrokerHeartbeat(
 	ctx context.Context, rc *request.Context, req *kmsg.BrokerHeartbeatRequest,
-) (*kmsg.BrokerHeartbeatResponse, error) {
+) (resp *kmsg.BrokerHeartbeatResponse, err error) {
+	if liveness.IsPoll(req) {
+		if h.Monitor == nil {
+			return req.ResponseKind().(*kmsg.BrokerHeartbeatResponse), nil
+		}
+		rc.Wait(func() { resp, err = h.Monitor.Poll(ctx, rc.Conn, req) })
+		return resp, err
+	}
 	sender := peer.Process{Node: kafka.NodeID(req.BrokerID), BrokerEpoch: kafka.BrokerEpoch(req.BrokerEpoch)}
 	h.Inbound.Record(rc.Conn, sender)
 	if err := h.CheckActive(); err != nil {

@@ -137,6 +137,7 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 		return
 	}
 	r.FromFollower = f.isFromReplica()
+	h.Reconnector.closeAfterResponse(r.Conn)
 	f.buildReads(h.image())
 	f.fetch.FetchParams = f.params()
 	f.fetch.Consumer = fetchstats.Fetcher{

@@ -88,6 +88,9 @@ func (h *Handlers) Produce(ctx context.Context, rc request.Context, r *network.R
 		p.release()
 		return
 	}
+	if p.req.Acks != 0 {
+		h.Reconnector.closeAfterResponse(r.Conn)
+	}
 	p.verify(ctx)
 }
 

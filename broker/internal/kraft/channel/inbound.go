@@ -63,6 +63,20 @@ func (in *Inbound) SendsHeartbeats(broker peer.Process) bool {
 	return in.contains(func(conn InboundConn, sender peer.Process) bool { return sender == broker && conn.IsOpen() })
 }
 
+// LastRequests returns the arrival time of each node's latest request. It may omit nodes that have sent no request
+// within the retention time.
+func (in *Inbound) LastRequests() map[kafka.NodeID]time.Time {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	last := map[kafka.NodeID]time.Time{}
+	for _, r := range in.latest {
+		if r.at.After(last[r.sender.Node]) {
+			last[r.sender.Node] = r.at
+		}
+	}
+	return last
+}
+
 // wasRecentlySeen reports whether the node has recently sent a request, even if the connection has been closed since.
 func (in *Inbound) wasRecentlySeen(node kafka.NodeID) bool {
 	return in.contains(func(_ InboundConn, sender peer.Process) bool { return sender.Node == node })

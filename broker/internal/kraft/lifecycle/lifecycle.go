@@ -382,6 +382,14 @@ func (l *Lifecycle) TriggerHeartbeat() {
 	}
 }
 
+// Follow triggers a heartbeat if image shows that the controller has fenced this running broker. A broker that was
+// only paused or cut off thus returns at once instead of at its next heartbeat interval.
+func (l *Lifecycle) Follow(image *metadata.Image) {
+	if b := image.Broker(l.o.NodeID); b != nil && b.Fenced && !l.IsFenced() {
+		l.TriggerHeartbeat()
+	}
+}
+
 // ControlledShutdown requests that the controller move leadership away from this broker, and returns when the broker
 // may stop. If it returns ctx's error, the broker may still stop, but clients will see more errors. All later
 // heartbeats also request the shutdown, so that leadership does not move back.

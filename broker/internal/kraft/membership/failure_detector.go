@@ -60,6 +60,27 @@ func (d *FailureDetector) Follow(image *metadata.Image) {
 	d.Watcher.SetProcesses(addresses)
 }
 
+// FencesFrozenLeader reports whether a metadata change fences another broker that led partitions and has not closed its
+// connections. The clients of such a broker receive no error. It must be called before Follow sees the change.
+func (d *FailureDetector) FencesFrozenLeader(delta *metadata.Delta, image *metadata.Image) bool {
+	for _, id := range delta.Brokers() {
+		before, after := delta.Base().Broker(id), image.Broker(id)
+		if id == d.config.NodeID || before == nil || after == nil || !before.IsActive() || !after.Fenced ||
+			d.Watcher.RecentlyDisconnected(peer.Process{Node: id, BrokerEpoch: before.Epoch}) ||
+			after.InControlledShutdown {
+			continue
+		}
+		for topic := range delta.Base().Topics() {
+			for _, p := range topic.Partitions() {
+				if p.Leader == id {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
 // BrokerDisconnected reports whether a broker has recently closed two connections: the one on which it sends
 // heartbeats, and the one that this node keeps open to the broker to detect its exit.
 func (d *FailureDetector) BrokerDisconnected(p peer.Process) bool {

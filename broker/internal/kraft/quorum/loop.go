@@ -56,6 +56,8 @@ type leadership struct {
 	nextLogRequest time.Time
 	joining        *pendingJoin // The AddVoter call in progress, or nil.
 	failover       fastFailover
+	// heardLeader is set if the last message came from a leader, and the next heartbeat is not overdue yet.
+	heardLeader bool
 	// These maps are keyed by raft ID. lastHeard is when each node last sent a message, caughtUp is when it last had
 	// all committed records, and snapshotsSent is when it was sent a snapshot.
 	lastHeard, caughtUp, snapshotsSent map[uint64]time.Time
@@ -75,16 +77,16 @@ func (q *Quorum) loop(ctx context.Context) (err error) {
 	if err := q.start(); err != nil {
 		return err
 	}
-	ticker := &raftTicker{interval: max(q.o.ElectionTimeout/raftTicksPerElection, time.Millisecond)}
-	defer ticker.stop()
-	timer := &deadlineTimer{Timer: time.NewTimer(time.Hour)}
+	clock := newRaftClock(q.o.ElectionTimeout)
+	defer clock.timer.Stop()
+	timer := newDeadlineTimer()
 	defer timer.Stop()
 	for {
 		if err := q.processReady(ctx); err != nil {
 			return err
 		}
-		q.setTimer(timer)
-		if err := q.handleNextEvent(ctx, ticker, timer); err != nil {
+		q.setTimer(&timer)
+		if err := q.handleNextEvent(ctx, clock, &timer); err != nil {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -108,7 +110,7 @@ func (q *Quorum) isOnlyVoter() bool {
 }
 
 // handleNextEvent waits for one event and handles it.
-func (q *Quorum) handleNextEvent(ctx context.Context, ticker *raftTicker, timer *deadlineTimer) error {
+func (q *Quorum) handleNextEvent(ctx context.Context, clock *raftClock, timer *deadlineTimer) error {
 	if len(q.waiting) >= maxQueuedOperations {
 		q.waiting = slices.DeleteFunc(q.waiting, func(op *operation) bool { return op.claimed.Load() })
 	}
@@ -128,13 +130,21 @@ func (q *Quorum) handleNextEvent(ctx context.Context, ticker *raftTicker, timer 
 		return q.runTimers()
 	case m := <-q.inbound:
 		q.inboundBytes.Add(-entryBytes(m))
+		if q.heardLeader {
+			// Deliver the postponed ticks first, because they must not count as time since this message.
+			if err := q.deliverTicks(clock); err != nil {
+				return err
+			}
+		}
+		q.heardLeader = m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp
 		q.step(m)
 		return nil
 	case f := <-q.calls:
 		f()
 		return nil
-	case <-ticker.ticks(!q.isOnlyVoter() || !q.elected || q.blockedWrite != nil || len(q.learners()) > 0):
-		return q.tick()
+	case <-clock.after(time.Now(), q.tickBatch()):
+		clock.timer.at, q.heardLeader = time.Time{}, false
+		return q.deliverTicks(clock)
 	case <-timer.C:
 		timer.at = time.Time{}
 		select {
@@ -147,31 +157,6 @@ func (q *Quorum) handleNextEvent(ctx context.Context, ticker *raftTicker, timer 
 		default:
 		}
 		return q.runTimers()
-	}
-}
-
-// raftTicker drives raft's clock. It is stopped while this node is the only voter and has no learners. Raft has no
-// timeouts to check in that state, so an idle node does not need to wake up.
-type raftTicker struct {
-	interval time.Duration
-	ticker   *time.Ticker
-}
-
-func (t *raftTicker) ticks(wanted bool) <-chan time.Time {
-	switch {
-	case !wanted:
-		t.stop()
-		return nil
-	case t.ticker == nil:
-		t.ticker = time.NewTicker(t.interval)
-	}
-	return t.ticker.C
-}
-
-func (t *raftTicker) stop() {
-	if t.ticker != nil {
-		t.ticker.Stop()
-		t.ticker = nil
 	}
 }
 
@@ -209,6 +194,25 @@ type deadlineTimer struct {
 	at time.Time // When the timer fires, or zero if it is stopped.
 }
 
+func newDeadlineTimer() deadlineTimer {
+	timer := time.NewTimer(time.Hour)
+	timer.Stop()
+	return deadlineTimer{Timer: timer}
+}
+
+// set makes the timer fire at the given time. The zero time stops it.
+func (t *deadlineTimer) set(now, at time.Time) {
+	if at.Equal(t.at) {
+		return
+	}
+	t.at = at
+	if at.IsZero() {
+		t.Stop()
+	} else {
+		t.Reset(max(at.Sub(now), 0))
+	}
+}
+
 // setTimer arms the timer for the controller's periodic work or the next NoOp record, whichever is due first.
 func (q *Quorum) setTimer(timer *deadlineTimer) {
 	var at time.Time
@@ -218,15 +222,7 @@ func (q *Quorum) setTimer(timer *deadlineTimer) {
 			at = noOp
 		}
 	}
-	if at.Equal(timer.at) {
-		return
-	}
-	timer.at = at
-	if at.IsZero() {
-		timer.Stop()
-	} else {
-		timer.Reset(max(at.Sub(q.o.Now()), 0))
-	}
+	timer.set(q.o.Now(), at)
 }
 
 // writesNoOps reports whether this node appends NoOp records when it is an idle leader. These records let followers

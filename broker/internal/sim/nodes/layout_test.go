@@ -4,6 +4,7 @@ package nodes
 
 import (
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"time"
@@ -35,6 +36,10 @@ type layout struct {
 	latency time.Duration
 	// proxied makes each broker advertise the address of its proxy, which the test must start.
 	proxied bool
+	// defaultTimeouts leaves the settings for failure detection at their defaults.
+	defaultTimeouts bool
+	// brokerProperties and controllerProperties are additional settings of the nodes that have these roles.
+	brokerProperties, controllerProperties map[string]string
 }
 
 func randomLayout(rng sim.RNG) layout {
@@ -76,6 +81,7 @@ func (c *cluster) properties(m *machine) map[string]string {
 		"group.share.record.lock.duration.ms":                    "2000",
 		"group.share.min.record.lock.duration.ms":                "2000",
 		"broker.session.timeout.ms":                              fmt.Sprint(sessionTimeout.Milliseconds()),
+		"moldau.failure.detection.timeout.ms":                    "1500",
 		"broker.heartbeat.interval.ms":                           "700",
 		"replica.lag.time.max.ms":                                "4000",
 		"leader.imbalance.check.interval.seconds":                "20",
@@ -90,12 +96,20 @@ func (c *cluster) properties(m *machine) map[string]string {
 		"metadata.log.segment.ms":                         "2000",
 		"metadata.max.retention.bytes":                    "4000",
 	}
+	if c.defaultTimeouts {
+		delete(p, "broker.session.timeout.ms")
+		delete(p, "broker.heartbeat.interval.ms")
+		delete(p, "moldau.failure.detection.timeout.ms")
+		delete(p, "replica.lag.time.max.ms")
+	}
 	var roles, listeners, voters, addresses []string
 	if m.isBroker {
+		maps.Copy(p, c.brokerProperties)
 		roles = append(roles, "broker")
 		listeners = append(listeners, fmt.Sprintf("PLAINTEXT://%v:9092", m))
 	}
 	if m.isController {
+		maps.Copy(p, c.controllerProperties)
 		roles = append(roles, "controller")
 		listeners = append(listeners, fmt.Sprintf("CONTROLLER://%v:9093", m))
 	}

@@ -1,0 +1,22 @@
+package controller
+
+import "moldau.dev/moldau/internal/kafka"
+
+// FenceFrozen fences a broker that has stopped responding to probes (see package liveness). It returns
+// STALE_BROKER_EPOCH if epoch belongs to an earlier registration. The broker keeps its session, because its process may
+// still exist: no other process can register with its ID yet, and its next heartbeat unfences it.
+//
+// Differs from Kafka: a broker that hangs or is cut off is fenced after moldau.failure.detection.timeout.ms, which is
+// 2 seconds by default. In Kafka, all its partitions stall until broker.session.timeout.ms has passed.
+func (c *Core) FenceFrozen(id kafka.NodeID, epoch kafka.BrokerEpoch) Result {
+	b, err := c.checkBrokerEpoch(id, epoch)
+	if err != nil || b.Fenced {
+		return Result{Err: err}
+	}
+	c.brokerState(b).shutdownOffset = -1
+	c.log.Warn("Fencing broker", "broker", b.ID, "epoch", b.Epoch,
+		"reason", "it does not respond to the probes of a majority of the controllers",
+		"hint", "check the broker's machine and network; if short pauses are normal there, "+
+			"increase moldau.failure.detection.timeout.ms on the controllers")
+	return Result{Records: c.fenceBroker(b)}
+}
