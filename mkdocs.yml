@@ -90,6 +90,7 @@ nav:
           - operations/migrate.md
       - Maintain:
           - operations/cluster.md
+          - operations/apply.md
           - operations/upgrade.md
           - operations/backup.md
       - Secure:

@@ -89,7 +89,7 @@ func TestHelpExamplesAreIndented(t *testing.T) {
 // Every example in the help is valid and contacts the given cluster, never a default address.
 func TestEveryCommandConnectsToTheSpecifiedCluster(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for _, file := range []string{"order.avsc", "order.proto"} {
+	for _, file := range []string{"order.avsc", "order.proto", "cluster.yaml", "topics.yaml"} {
 		if err := os.WriteFile(file, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -172,6 +172,7 @@ func TestNoCommandChangesAnythingWithDryRun(t *testing.T) {
 		"partitions move":       "orders --to 2 -y",
 		"partitions balance":    "orders -y",
 		"partitions elect":      "testdata/cluster/elect.txtar",
+		"apply":                 "testdata/script/apply.txtar",
 		"log repair":            "logfiles/testdata/script/log_repair.txtar",
 	}
 	before := state()

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/version"
+	"moldau.dev/moldau/internal/security/ssl"
 )
 
 // BrokersVariable is the environment variable that lists the bootstrap servers if neither -b nor bootstrap.servers is
@@ -189,6 +190,20 @@ func (c *Connection) WithoutLogin() ([]kgo.Opt, AuthMethod) {
 		auth = AuthCertificate
 	}
 	return slices.Concat(c.transportOptions(s), s.extraOptions), auth
+}
+
+// Principal returns the principal that the brokers most likely assign to this connection, or "" if it is unknown. The
+// result is wrong if the brokers map names with rules. Call it only after Options has succeeded.
+func (c *Connection) Principal() string {
+	switch _, auth := c.WithoutLogin(); {
+	case auth == AuthNone:
+		return "User:ANONYMOUS"
+	case auth == AuthCertificate:
+		return "User:" + ssl.Name(c.resolved.tls("").Certificates[0].Leaf.RawSubject)
+	case c.resolved.security.user != "":
+		return "User:" + c.resolved.security.user
+	}
+	return ""
 }
 
 func (c *Connection) transportOptions(s *settings) []kgo.Opt {

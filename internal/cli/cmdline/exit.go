@@ -2,6 +2,7 @@ package cmdline
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 
 	"moldau.dev/moldau/internal/client"
@@ -15,6 +16,8 @@ const (
 	ExitFailure = 1
 	// ExitUsage indicates that the command line was invalid and nothing was changed.
 	ExitUsage = 2
+	// ExitDrift indicates that the cluster differs from a file.
+	ExitDrift = 3
 	// ExitInterrupted indicates that a signal canceled the command. Shells use this code for SIGINT.
 	ExitInterrupted = 130
 )
@@ -22,6 +25,9 @@ const (
 // ErrReported indicates that a command has already printed its errors. The process exits with ExitFailure and prints
 // nothing more.
 var ErrReported = errors.New("some operations failed; see above")
+
+// ErrDrift indicates that a command has printed differences. The process exits with ExitDrift and prints nothing more.
+var ErrDrift = fmt.Errorf("the cluster differs from the file: %w", ErrReported)
 
 // ErrDone ends a command early and successfully, for example after -X list. The process exits with ExitOK.
 var ErrDone = errors.New("done")
@@ -51,6 +57,8 @@ func ExitCode(err error) int {
 	switch {
 	case err == nil:
 		return ExitOK
+	case errors.Is(err, ErrDrift):
+		return ExitDrift
 	case errors.As(err, &usage):
 		return ExitUsage
 	default:

@@ -62,6 +62,7 @@ func (p *security) login(properties map[string]string, env *Env) (sasl.Client, e
 	settings.Kerberos.TicketCache = env.Getenv("KRB5CCNAME")
 	options := sasl.Options{SASL: settings, Mechanism: cmp.Or(own["sasl.mechanism"], sasl.GSSAPI)}
 	p.authorization = func(ctx context.Context) (string, error) { return sasl.Authorization(ctx, options) }
+	p.user = options.Username()
 	client, err := sasl.OpenClient(options)
 	if err != nil && own["sasl.mechanism"] == "" {
 		return nil, WithHint(fmt.Errorf("sasl.mechanism defaults to GSSAPI: %w", err), "set sasl.mechanism to %s",

@@ -15,6 +15,8 @@ type security struct {
 	protocol    string
 	ssl         sslKeys
 	credentials sasl.Mechanism
+	// user is the name with which the client logs in. It is empty unless the mechanism uses a password.
+	user string
 	// authorization returns the SASL credentials as an HTTP Authorization header. It is nil without SASL.
 	authorization func(context.Context) (string, error)
 }

@@ -47,13 +47,25 @@ func (cl *Client) CreateACLs(ctx context.Context, req CreateACLsRequest) (_ []AC
 		cl.warnf("%s matches no user, unless brokers of Apache Kafka have a principal.builder.class: "+
 			"a user is User:NAME, even if the name has colons", principal)
 	}
-	wanted, err := req.bindings(principal)
+	wanted, err := req.Bindings()
 	if err != nil {
 		return nil, err
+	}
+	for _, b := range wanted {
+		if err := CheckACLEffect(b); err != nil {
+			return nil, err
+		}
 	}
 	if req.DryRun {
 		return toACLs(wanted), nil
 	}
+	return cl.AddACLs(ctx, wanted)
+}
+
+// AddACLs is like CreateACLs, but takes a list of ACLs and does not validate them. It sends one request, which may have
+// at most 10,000 ACLs.
+func (cl *Client) AddACLs(ctx context.Context, wanted []acl.Binding) (_ []ACL, err error) {
+	defer convertError(&err)
 	create := kmsg.NewPtrCreateACLsRequest()
 	for _, b := range wanted {
 		create.Creations = append(create.Creations, b.ToCreation())
@@ -69,9 +81,9 @@ func (cl *Client) CreateACLs(ctx context.Context, req CreateACLsRequest) (_ []AC
 	return done, failed.partialError()
 }
 
-// bindings returns one ACL for each combination of resource, operation and host in the request. It rejects ACLs that
-// the brokers would store but that could never match a request.
-func (req *CreateACLsRequest) bindings(principal string) (all []acl.Binding, err error) {
+// Bindings returns one ACL for each combination of resource, operation and host in the request.
+func (req *CreateACLsRequest) Bindings() (all []acl.Binding, err error) {
+	principal := aclPrincipal(req.Principal)
 	if err := req.Resources.validate(); err != nil {
 		return nil, err
 	}
@@ -94,9 +106,6 @@ func (req *CreateACLsRequest) bindings(principal string) (all []acl.Binding, err
 					Operation:  op,
 					Permission: req.Permission,
 				}
-				if err := checkEffect(b); err != nil {
-					return nil, err
-				}
 				all = append(all, b)
 				size += len(principal) + len(p.Name) + len(host)
 				if len(all) > maxNewACLs || size > maxNewACLBytes {
@@ -113,7 +122,8 @@ func (req *CreateACLsRequest) bindings(principal string) (all []acl.Binding, err
 	return all, nil
 }
 
-func checkEffect(b acl.Binding) error {
+// CheckACLEffect returns an error for an ACL that the brokers would store but that could never match a request.
+func CheckACLEffect(b acl.Binding) error {
 	has := acl.Operations(b.Type) | 1<<kmsg.ACLOperationAll
 	if b.Type == kmsg.ACLResourceTypeCluster {
 		// Accept an ACL for the Delete operation on the cluster resource. It allows deleting any topic, although

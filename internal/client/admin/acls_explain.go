@@ -49,7 +49,7 @@ func (cl *Client) ExplainACL(ctx context.Context, req ExplainACLRequest) (_ *ACL
 	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
 		return nil, err
 	}
-	policy, notes := cl.readPolicy(ctx)
+	policy, notes := cl.ReadPolicy(ctx)
 	policy.Open, all = err != nil, req.Resource.filterCovering(all)
 	d := policy.Decide(acl.NewIndex(all), action)
 	if req.Host == "" && slices.ContainsFunc(all, func(b acl.Binding) bool {
@@ -87,9 +87,9 @@ func (req *ExplainACLRequest) action() (none acl.Action, err error) {
 	}, nil
 }
 
-// readPolicy returns the authorizer settings with which the first broker was started, and notes about settings that
-// cannot be read.
-func (cl *Client) readPolicy(ctx context.Context) (_ acl.Policy, notes []string) {
+// ReadPolicy returns the authorizer settings with which the first broker was started, and notes about settings that
+// cannot be read. Apache Kafka hides super.users and allow.everyone.if.no.acl.found.
+func (cl *Client) ReadPolicy(ctx context.Context) (_ acl.Policy, notes []string) {
 	unknown := []string{
 		"super.users and " + config.AllowIfNoACLKey +
 			" are ignored: reading them requires describe-configs on the cluster",

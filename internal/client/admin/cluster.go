@@ -111,6 +111,17 @@ func (cl *Client) ListNodes(ctx context.Context) (_ []Node, err error) {
 	return o.Nodes, nil
 }
 
+// ListBrokers returns the registered brokers, sorted by ID. Unlike ListNodes, it needs only one broker to respond, and
+// sets only the ID, the address, the rack and Fenced.
+func (cl *Client) ListBrokers(ctx context.Context) (_ []Node, err error) {
+	defer convertError(&err)
+	metadata, err := cl.kadm.BrokerMetadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return cl.readBrokers(ctx, metadata)
+}
+
 // overview holds the nodes, topics, features and quorum that a cluster reports.
 type overview struct {
 	ClusterID string

@@ -22,6 +22,12 @@ const (
 	logDirsRateKey      = "replica.alter.log.dirs.io.max.bytes.per.second"
 )
 
+// IsThrottleKey reports whether a topic or broker setting belongs to the replication throttle of moves.
+func IsThrottleKey(key string) bool {
+	return slices.Contains(
+		[]string{leaderReplicasKey, followerReplicasKey, leaderRateKey, followerRateKey, logDirsRateKey}, key)
+}
+
 // SetThrottle sets the replication throttle, in bytes per second per broker, for the reassignments in progress, and
 // returns them. It fails if there are none. A rate of 0 instead removes the throttles from all topics and brokers.
 func (cl *Client) SetThrottle(ctx context.Context, rate int64) (_ []Reassignment, err error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
 	"moldau.dev/moldau/internal/security/scram"
 )
 
@@ -102,6 +103,26 @@ func (cl *Client) SetPassword(ctx context.Context, req SetPasswordRequest) (err 
 		}
 	}
 	return nil
+}
+
+// HasPassword reports whether password is the user's current password for a mechanism. It needs the same permission as
+// SetPassword. The error matches operations.ErrUnsupported if the controller is Apache Kafka's.
+func (cl *Client) HasPassword(
+	ctx context.Context, user string, m scram.Mechanism, password string,
+) (_ bool, err error) {
+	defer convertError(&err)
+	guess := operations.PasswordGuess{User: user, Mechanism: int8(m)}
+	verdict, err := call(ctx, cl, operations.CheckPassword, guess)
+	if err != nil {
+		return false, err
+	}
+	credential, err := m.Derive(password, verdict.Salt, min(verdict.Iterations, scram.MaxIterations))
+	if err != nil {
+		return false, err
+	}
+	guess.StoredKey = credential.StoredKey
+	verdict, err = call(ctx, cl, operations.CheckPassword, guess)
+	return verdict.Matches, err
 }
 
 // alterCredential sends an AlterUserScramCredentials request for a single credential. Changes are not batched, because

@@ -273,6 +273,21 @@ func IsPublic(of kmsg.ConfigResourceType, name string) bool {
 	return known && !k.Sensitive()
 }
 
+// Canonical returns a value of a topic or broker key in a form in which equivalent values are equal. For example, it
+// removes the spaces from a list. It returns the value unchanged if the key is unknown or the value is invalid.
+func Canonical(of kmsg.ConfigResourceType, name, value string) string {
+	lookup := describedKey
+	if of == kmsg.ConfigResourceTypeTopic {
+		lookup = topicDef.Lookup
+	}
+	if k, known := lookup(name); known {
+		if parsed, err := k.Parse(value); err == nil {
+			return format(parsed)
+		}
+	}
+	return value
+}
+
 // describedKey returns the definition of the configuration key name. For a key with a listener prefix, it returns the
 // definition of the key without the prefix.
 func describedKey(name string) (*Key, bool) {

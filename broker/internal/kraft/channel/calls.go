@@ -17,6 +17,7 @@ var callHandlers = []callHandler{
 	handleCall(operations.DescribeBalancer, (*controller.Core).DescribeBalancer),
 	handleCall(operations.PlanBalancer, (*controller.Core).PlanBalancer),
 	handleCall(operations.MayStop, (*controller.Core).MayStop),
+	handleCall(operations.CheckPassword, (*controller.Core).CheckPassword),
 }
 
 // callHandler implements one method of package operations.

@@ -122,7 +122,8 @@ func TestSeparateFilesAreReloadedOnceTheyMatch(t *testing.T) {
 						t.Errorf("got %s, want %q", line, wantLine)
 					}
 					c := k.Context("SSL")()
-					if !c.KeyStoreCertificates()[0].Equal(want.Certificate) || !c.Trusted()[0].Equal(wantCA.Certificate) {
+					own, trusted := c.KeyStoreCertificates()[0], c.Trusted()[0]
+					if !own.Equal(want.Certificate) || !trusted.Equal(wantCA.Certificate) {
 						t.Errorf("the wrong certificates are in use after %q", wantLine)
 					}
 				}
