@@ -120,6 +120,7 @@ func (x *Exporter) writeController(e *exposition, q *quorum.Quorum) {
 	x.raft.write(e, q.Stats(), x.options.Now(), q.IsActive())
 	if q.IsActive() {
 		x.writeCluster(e, image)
+		writeBalancer(e, q.BalancerStats())
 	}
 }
 

@@ -183,6 +183,11 @@ const (
 	globalPartitionCount
 	offlinePartitionsCount
 	preferredReplicaImbalanceCount
+	balancerMoves
+	balancerQueuedMoves
+	balancerRemainingBytes
+	balancerStalls
+	balancerStartedMoves
 	uncleanLeaderElections
 	frozenBrokers
 	raftCurrentLeader
@@ -710,6 +715,23 @@ var metrics = [numMetrics]metric{
 	globalTopicCount:       kafkaController("GlobalTopicCount", "Topics of the cluster."),
 	globalPartitionCount:   kafkaController("GlobalPartitionCount", "Partitions of the cluster."),
 	offlinePartitionsCount: kafkaController("OfflinePartitionsCount", "Partitions of the cluster without a leader."),
+	balancerMoves:          {"moldau_balancer_moves", nil, gauge, "Moves of the balancer that are in progress."},
+	balancerQueuedMoves: {
+		"moldau_balancer_queued_moves", nil, gauge, "Moves that the balancer has planned and not started yet.",
+	},
+	balancerRemainingBytes: {
+		"moldau_balancer_remaining_bytes", nil, gauge, "Bytes that the balancer's current and queued moves have to copy.",
+	},
+	balancerStalls: {
+		"moldau_balancer_stalls", nil, gauge,
+		"Obstacles that keep the balancer from emptying a broker or relieving a disk.",
+	},
+	balancerStartedMoves: {
+		"moldau_balancer_started_moves_total",
+		[]string{"reason"},
+		counter,
+		"Moves that the balancer has started since this node became the active controller.",
+	},
 	preferredReplicaImbalanceCount: kafkaController("PreferredReplicaImbalanceCount",
 		"Partitions of the cluster that are not led by their preferred replica."),
 	uncleanLeaderElections: {

@@ -25,7 +25,7 @@ directories.`,
 	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(
 		t.newClusterStatus(), t.newClusterHealth(), t.newClusterDescribe(), t.newClusterNodes(), t.newClusterFeatures(),
-		t.newClusterAPIVersions(), t.newClusterLogDirs(),
+		t.newClusterAPIVersions(), t.newClusterLogDirs(), t.newClusterBalancer(),
 		t.newClusterMayStop(), t.newClusterUnregister(), t.newClusterCheckMigration(),
 	)
 	return cmd

@@ -239,6 +239,7 @@ func (q *Quorum) runTimers() error {
 	q.core().SetNextOffset(q.proposedEnd)
 	result, next := q.core().Tick(now)
 	q.scheduleTick(now, next)
+	q.recordBalancer()
 	if result.Err != nil {
 		q.stats.errors.Add(1)
 		q.logger.Error("The controller's periodic work failed", "err", result.Err)

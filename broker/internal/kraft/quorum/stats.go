@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"moldau.dev/moldau/broker/internal/kraft/balancer"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -50,6 +51,21 @@ func (q *Quorum) Stats() Stats {
 	}
 }
 
+// BalancerStats returns the metrics of the balancer. They are valid only while this node is the active controller.
+func (q *Quorum) BalancerStats() balancer.Stats {
+	if stats := q.stats.balancer.Load(); stats != nil {
+		return *stats
+	}
+	return balancer.Stats{}
+}
+
+// recordBalancer publishes the metrics of the balancer if they have changed.
+func (q *Quorum) recordBalancer() {
+	if stats := q.core().BalancerStats(); stats != q.BalancerStats() {
+		q.stats.balancer.Store(new(stats))
+	}
+}
+
 // maxPending is the maximum number of appends whose commit latency is measured at the same time.
 const maxPending = 1024
 
@@ -60,6 +76,7 @@ type stats struct {
 	appended, fetched, errors atomic.Int64
 	lastApplied               atomic.Int64
 	commits, elections        latency
+	balancer                  atomic.Pointer[balancer.Stats]
 
 	// Only the quorum loop uses the fields below.
 	pending   []pendingCommit

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/broker/internal/kraft/loadreport"
 	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica/fetcher"
@@ -96,6 +97,7 @@ func (b *broker) heartbeat() {
 	req.CurrentMetadataOffset = int64(b.image.Offset())
 	req.WantShutdown = b.shuttingDown
 	logreport.Attach(req, b.logReports())
+	loadreport.Attach(req, &loadreport.Report{})
 	b.simulation.quorum.publish(b)
 	callController(b.simulation.quorum, b.process, (*controller.Core).BrokerHeartbeat, req,
 		func(resp *kmsg.BrokerHeartbeatResponse) {

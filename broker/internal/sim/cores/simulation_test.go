@@ -106,8 +106,10 @@ type simulation struct {
 	// replacesDisks enables faults that replace a broker's disk with an empty one. If it is set, reassignments never
 	// reduce a partition to a single replica.
 	replacesDisks bool
-	keptMinISR    int
-	producing     bool
+	// balancing makes the balancer replace every broker that is offline for a moment, and fill it again when it returns.
+	balancing  bool
+	keptMinISR int
+	producing  bool
 
 	operator *process
 	quorum   *quorum
@@ -130,6 +132,7 @@ func runSeed(t *testing.T, static *config.Static, seed uint64, trace io.Writer) 
 		config:    static,
 		checker:   sim.NewChecker(),
 		producing: true,
+		balancing: seed%4 == 2,
 	}
 	sm.keptMinISR = sim.Pick(sm.RNG, 1, 2, 2, 2, 3)
 	sm.durable, sm.replacesDisks = sm.OneIn(3), sm.OneIn(2)
@@ -180,6 +183,21 @@ func (sm *simulation) build() {
 	}
 	callController(sm.quorum, sm.operator, (*controller.Core).CreateTopics, req, func(*kmsg.CreateTopicsResponse) {})
 	sm.awaitCommits()
+	if sm.balancing {
+		sm.makeBalancerEager()
+	}
+}
+
+func (sm *simulation) makeBalancerEager() {
+	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeBroker,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "moldau.balancer.replace.after.ms", Value: new("500")},
+			{Name: "moldau.balancer.delay.ms", Value: new("0")},
+		},
+	}}}
+	callController(sm.quorum, sm.operator, (*controller.Core).IncrementalAlterConfigs, req,
+		func(*kmsg.IncrementalAlterConfigsResponse) {})
 }
 
 func (sm *simulation) minISR(topic string) int {

@@ -31,6 +31,9 @@ type layout struct {
 	// keepsMetadata prevents the deletion of old metadata log segments, so that no node has to fetch a snapshot. It
 	// leaves metadata.max.retention.bytes at its large default.
 	keepsMetadata bool
+	// balancing makes the balancer replace every broker that is offline for a second, fill it again when it returns, and
+	// even out the load.
+	balancing bool
 	// logDirs is the number of log directories per node.
 	logDirs int
 	latency time.Duration
@@ -130,6 +133,11 @@ func (c *cluster) properties(m *machine) map[string]string {
 	}
 	if c.keepsMetadata {
 		delete(p, "metadata.max.retention.bytes")
+	}
+	if c.balancing {
+		p["moldau.balancer.mode"] = "continuous"
+		p["moldau.balancer.replace.after.ms"] = "1000"
+		p["moldau.balancer.delay.ms"] = "1000"
 	}
 	if c.durable {
 		p["log.flush.interval.messages"] = "1"

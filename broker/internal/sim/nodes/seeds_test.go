@@ -65,6 +65,7 @@ func runSeed(t *testing.T, seed uint64, only string) {
 	bubble.Test(t, func(t *testing.T) {
 		rng, began := sim.NewRNG(seed), time.Now()
 		l := randomLayout(rng)
+		l.balancing = seed%4 == 2
 		choices := faults(l)
 		if only == "" {
 			// Enable only a few kinds of faults per run. This makes it much more likely that those particular kinds
