@@ -13,7 +13,7 @@ func writeLogs(e *exposition, logs *storage.Manager) {
 	e.histogram(&flushes)
 	e.writeSingle(openFiles, float64(logs.OpenFiles()))
 	dirs := logs.Dirs()
-	offline := 0
+	offline, cordoned := 0, 0
 	each := func(which id, value func(d *storage.DirInfo) (float64, bool)) {
 		e.begin(which)
 		for i := range dirs {
@@ -26,9 +26,14 @@ func writeLogs(e *exposition, logs *storage.Manager) {
 		if dirs[i].Err != nil {
 			offline++
 		}
+		if dirs[i].Cordoned {
+			cordoned++
+		}
 	}
 	e.writeSingle(offlineLogDirectoryCount, float64(offline))
 	each(logDirectoryOffline, func(d *storage.DirInfo) (float64, bool) { return boolToFloat(d.Err != nil), true })
+	e.writeSingle(cordonedLogDirectoryCount, float64(cordoned))
+	each(logDirectoryCordoned, func(d *storage.DirInfo) (float64, bool) { return boolToFloat(d.Cordoned), true })
 	each(logDirTotal, func(d *storage.DirInfo) (float64, bool) { return float64(d.TotalBytes), d.TotalBytes >= 0 })
 	each(logDirUsable, func(d *storage.DirInfo) (float64, bool) { return float64(d.UsableBytes), d.UsableBytes >= 0 })
 	short := logs.Exhaustions()

@@ -110,6 +110,8 @@ const (
 	remainingLogsToRecover
 	offlineLogDirectoryCount
 	logDirectoryOffline
+	cordonedLogDirectoryCount
+	logDirectoryCordoned
 	logDirSize
 	logDirTotal
 	logDirUsable
@@ -526,6 +528,14 @@ var metrics = [numMetrics]metric{
 	logDirectoryOffline: {
 		"kafka.log:type=LogManager,name=LogDirectoryOffline,logDirectory=*", nil, gauge,
 		"Whether the log directory is offline.",
+	},
+	cordonedLogDirectoryCount: {
+		"kafka.log:type=LogManager,name=CordonedLogDirectoryCount", nil, gauge,
+		"Log directories that are listed in cordoned.log.dirs.",
+	},
+	logDirectoryCordoned: {
+		"kafka.log:type=LogManager,name=LogDirectoryCordoned,logDirectory=*", nil, gauge,
+		"Whether the log directory is listed in cordoned.log.dirs.",
 	},
 	logDirSize:  logDirectory("size_bytes", "Bytes of records in the log directory."),
 	logDirTotal: logDirectory("total_bytes", "Size of the file system that the log directory is on."),

@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -24,10 +23,7 @@ func Load(sources config.Sources, fsys vfs.FS, logger *slog.Logger) (*config.Sta
 	for _, w := range warnings {
 		logger.Warn(string(w)) //nolint:sloglint // The warning is the message.
 	}
-	if static == nil {
-		return nil, err
-	}
-	return static, errors.Join(err, checkSupported(static))
+	return static, err
 }
 
 // storedOrRandomNodeID returns the node ID in the log directories, or a random seven-digit ID if they have none. The
@@ -39,15 +35,4 @@ func storedOrRandomNodeID(fsys vfs.FS, b *config.Broker) kafka.NodeID {
 		}
 	}
 	return 1_000_000 + rand.N[kafka.NodeID](9_000_000)
-}
-
-// checkSupported rejects settings for features that are not implemented and that would be unsafe to ignore. Package
-// config reports the keys that can be ignored.
-func checkSupported(static *config.Static) error {
-	if dirs := static.Broker.CordonedDirs; len(dirs) > 0 {
-		return fmt.Errorf(
-			"cordoned.log.dirs=%v, set %s, is not supported yet: remove it, or take the directories out of log.dirs",
-			dirs, static.OriginPhrase("cordoned.log.dirs"))
-	}
-	return nil
 }

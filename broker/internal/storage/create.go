@@ -18,8 +18,8 @@ import (
 const dirPerm fs.FileMode = 0o755
 
 // Create creates the log of a partition that is new on this node, or returns the existing log. The log is placed in the
-// log directory with the ID dirID. If dirID is zero or another reserved ID, Create picks the directory with the fewest
-// logs.
+// log directory with the ID dirID. If dirID is zero or another reserved ID, Create picks the uncordoned directory with
+// the fewest logs.
 //
 // It returns INCONSISTENT_TOPIC_ID if the existing log belongs to another topic with the same name, and
 // KAFKA_STORAGE_ERROR if the log is damaged or the directory is offline, unknown or full.
@@ -183,7 +183,7 @@ func (m *Manager) pickDir(id kafka.UUID) (*logDir, error) {
 		if d.err() != nil || !isReserved(id) && d.id != id {
 			continue
 		}
-		if best == nil || d.count < best.count {
+		if best == nil || d.isBetterForNewLog(best) {
 			best = d
 		}
 	}
@@ -191,6 +191,16 @@ func (m *Manager) pickDir(id kafka.UUID) (*logDir, error) {
 		return nil, m.noDirError(id)
 	}
 	return best, nil
+}
+
+// isBetterForNewLog reports whether a new log should be created in d rather than in other. A cordoned directory is the
+// last resort, because the controller may assign a replica just before it learns that all directories are cordoned. The
+// caller must hold Manager.mu.
+func (d *logDir) isBetterForNewLog(other *logDir) bool {
+	if cordoned := d.cordoned.Load(); cordoned != other.cordoned.Load() {
+		return !cordoned
+	}
+	return d.count < other.count
 }
 
 // noDirError returns an error that explains why no log directory is available for a new log, with a hint.

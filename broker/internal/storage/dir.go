@@ -68,6 +68,9 @@ type logDir struct {
 	recovered   bool
 	brokerEpoch kafka.BrokerEpoch
 
+	// cordoned indicates that the directory is listed in cordoned.log.dirs.
+	cordoned atomic.Bool
+
 	failure atomic.Pointer[dirFailure]
 	onFail  func(d *logDir, err error)
 

@@ -1,6 +1,9 @@
 package storage
 
 import (
+	"path/filepath"
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
@@ -15,6 +18,8 @@ type DirInfo struct {
 	ID kafka.UUID
 	// Err is the error that took the directory offline, or nil if it is online.
 	Err error
+	// Cordoned indicates that the directory receives no new logs.
+	Cordoned bool
 	// TotalBytes and UsableBytes are the size and the free space of the file system, or -1 if unknown. UsableBytes is 0
 	// while writes fail because the disk is full.
 	TotalBytes, UsableBytes int64
@@ -34,6 +39,7 @@ func (m *Manager) Dirs() []DirInfo {
 			Path:        d.path,
 			ID:          d.id,
 			Err:         d.err(),
+			Cordoned:    d.cordoned.Load(),
 			TotalBytes:  -1,
 			UsableBytes: -1,
 			Clean:       d.clean,
@@ -51,6 +57,23 @@ func (m *Manager) Dirs() []DirInfo {
 		}
 	}
 	return infos
+}
+
+// Cordon makes the log directories with the given paths the only cordoned ones, and returns their IDs (KIP-1066). No
+// log can be moved to a cordoned directory, and new logs are created there only if there is no alternative.
+func (m *Manager) Cordon(paths []string) (ids []kafka.UUID) {
+	for _, d := range m.dirs {
+		cordoned := slices.ContainsFunc(paths, func(path string) bool {
+			return filepath.Clean(path) == filepath.Clean(d.path)
+		})
+		if cordoned {
+			ids = append(ids, d.id)
+		}
+		if d.cordoned.Swap(cordoned) != cordoned {
+			m.env.logger.Info("The cordon of a log directory has changed", "dir", d.path, "cordoned", cordoned)
+		}
+	}
+	return ids
 }
 
 // PreviousBrokerEpoch returns the epoch of the broker's last registration if all log directories were shut down cleanly

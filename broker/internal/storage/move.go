@@ -16,8 +16,9 @@ import (
 )
 
 // Destination returns the ID of the log directory with the given absolute path, if the partition can be moved there. It
-// returns LOG_DIR_NOT_FOUND if there is no such directory, KAFKA_STORAGE_ERROR if it is offline, and
-// INVALID_TOPIC_EXCEPTION if the topic name is too long for the directory name of a Future.
+// returns LOG_DIR_NOT_FOUND if there is no such directory, KAFKA_STORAGE_ERROR if it is offline,
+// INVALID_REPLICA_ASSIGNMENT if it is cordoned, and INVALID_TOPIC_EXCEPTION if the topic name is too long for the
+// directory name of a Future.
 func (m *Manager) Destination(tp kafka.TopicPartition, path string) (kafka.UUID, error) {
 	d, err := m.destination(tp, path)
 	if err != nil {
@@ -32,9 +33,14 @@ func (m *Manager) destination(tp kafka.TopicPartition, path string) (*logDir, er
 			"directories: reassign the replica to another broker and back instead")
 	}
 	for _, d := range m.dirs {
-		if absolute, err := filepath.Abs(d.path); err == nil && absolute == path {
-			return d, d.checkOnline()
+		if absolute, err := filepath.Abs(d.path); err != nil || absolute != path {
+			continue
 		}
+		if d.err() == nil && d.cordoned.Load() {
+			return nil, kafka.Errorf(kerr.InvalidReplicaAssignment,
+				"log directory %s is cordoned: choose another one, or remove it from cordoned.log.dirs", path)
+		}
+		return d, d.checkOnline()
 	}
 	return nil, kafka.Errorf(kerr.LogDirNotFound,
 		"%s is not listed in log.dirs: specify the absolute path of a configured log directory", path)

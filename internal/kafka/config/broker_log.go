@@ -28,7 +28,7 @@ var logKeys = []Key{
 		Importance: Medium,
 		Dynamic:    PerBroker,
 		Doc: "A comma-separated list of log directories that receive no new partitions, or * for all. " +
-			"This is not supported yet: the node does not start if the list is not empty.",
+			"Their existing partitions stay. A broker whose directories are all cordoned receives no new replicas.",
 	},
 	{
 		Name:      "log.segment.bytes",

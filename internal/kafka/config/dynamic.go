@@ -17,9 +17,9 @@ func dynamicKey(name string) (*Key, bool) {
 
 // restartRequiredKeys lists the keys that Kafka can update dynamically but Moldau cannot.
 //
-// Differs from Kafka: a dynamic change of listeners, listener.security.protocol.map or cordoned.log.dirs is rejected,
-// because it would have no effect.
-var restartRequiredKeys = []string{"listeners", "listener.security.protocol.map", "cordoned.log.dirs"}
+// Differs from Kafka: a dynamic change of listeners or listener.security.protocol.map is rejected, because it would
+// have no effect.
+var restartRequiredKeys = []string{"listeners", "listener.security.protocol.map"}
 
 // isStartupOnly reports whether name is a read-only moldau.* key, super.users or allow.everyone.if.no.acl.found. These
 // keys are read only at startup, but Kafka does not define them as broker keys and so accepts dynamic values for them.

@@ -48,7 +48,7 @@ func (h *Handlers) DescribeLogDirs(
 			continue
 		}
 		d.TotalBytes, d.UsableBytes = info.TotalBytes, info.UsableBytes
-		d.IsCordoned = h.isCordoned(info.ID)
+		d.IsCordoned = info.Cordoned && h.Image().MetadataVersion().CordoningSupported()
 		d.Topics = topicsOf(byDir[info.Path], current)
 		if cleanertag.IsRequested(req) {
 			h.addCleanerStatus(d.Topics, current)
@@ -87,15 +87,6 @@ func requestedLogs(req *kmsg.DescribeLogDirsRequest) map[kafka.TopicPartition]bo
 		}
 	}
 	return wanted
-}
-
-func (h *Handlers) isCordoned(dir kafka.UUID) bool {
-	for b := range h.Image().Brokers() {
-		if slices.Contains(b.CordonedDirectories, dir) {
-			return true
-		}
-	}
-	return false
 }
 
 // topicsOf converts logs to DescribeLogDirs response entries, sorted by topic and partition. current maps each

@@ -158,7 +158,11 @@ func (h *Handlers) preprocess(rc *request.Context, alterations []alteration, val
 				// validated it.
 				continue
 			}
-			if err := h.checkBroker(image, a); err != nil {
+			check := h.checkBroker
+			if rc.OnControllerListener && h.onlyCordonsOtherBroker(a) {
+				check = checkUncordon
+			}
+			if err := check(image, a); err != nil {
 				a.finish(err)
 			}
 		case metadata.ResourceBrokerLogger:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -85,6 +86,9 @@ type Lifecycle struct {
 	lostErr         error      // The controller's error after the broker was unregistered or replaced, or nil.
 	registrationErr error      // The error of the last registration attempt.
 	offline         []kafka.UUID
+	// cordoned holds the IDs of the cordoned log directories. It is nil until a directory is cordoned for the first
+	// time, so that a broker without cordons causes no metadata record.
+	cordoned [][16]byte
 	// logReports returns the state of the partition logs to send to the controller in the next heartbeat. It is nil
 	// until the logs are open.
 	logReports func() []logreport.Report
@@ -366,6 +370,20 @@ func (l *Lifecycle) SetOfflineDirs(dirs []kafka.UUID) {
 	l.TriggerHeartbeat()
 }
 
+// SetCordonedDirs sets the log directories that must receive no new replicas (KIP-1066). A change triggers a heartbeat.
+func (l *Lifecycle) SetCordonedDirs(dirs []kafka.UUID) {
+	cordoned := make([][16]byte, len(dirs))
+	for i, dir := range dirs {
+		cordoned[i] = dir
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !slices.Equal(cordoned, l.cordoned) {
+		l.cordoned = cordoned
+		l.TriggerHeartbeat()
+	}
+}
+
 // SetLogReporter sets the function that describes this broker's partition logs in all later heartbeats, so that the
 // controller can elect the most complete replica. The function must not block.
 func (l *Lifecycle) SetLogReporter(reports func() []logreport.Report) {
@@ -443,6 +461,7 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	for _, dir := range l.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, dir)
 	}
+	req.CordonedLogDirs = l.cordoned
 	logReports := l.logReports
 	l.mu.Unlock()
 	if logReports != nil {
