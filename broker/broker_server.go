@@ -111,6 +111,7 @@ func (b *brokerServer) register(ctx context.Context) error {
 		ClusterID:           s.dirs.ClusterID,
 		Listeners:           s.registrationListeners(c.AdvertisedListeners),
 		LogDirs:             s.dirs.IDs(c.LogDirs),
+		Directories:         s.directoryIDs(),
 		PreviousBrokerEpoch: s.dirs.PreviousBrokerEpoch(c.LogDirs),
 		Controller:          b.meta.controller,
 		Metadata:            b.meta.metadata,

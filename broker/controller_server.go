@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/api"
@@ -65,7 +66,7 @@ func startControllerServer(ctx context.Context, s *sharedServer) (*controllerSer
 	if err := c.quorum.AwaitLeader(ctx); err != nil {
 		return nil, nil, err
 	}
-	c.register(m.controller)
+	c.register(m)
 	return c, m, nil
 }
 
@@ -201,17 +202,23 @@ func (c *controllerServer) serve(m *metadataLayer) {
 }
 
 // register registers this controller with the active controller in the background (KIP-919).
-func (c *controllerServer) register(active channel.Controller) {
+func (c *controllerServer) register(m *metadataLayer) {
 	s := c.shared
 	options := lifecycle.Options{
 		NodeID:     s.nodeID(),
 		ClusterID:  s.dirs.ClusterID,
 		Listeners:  s.registrationListeners(s.static.Broker.AdvertisedControllerListeners),
-		Controller: active,
+		Directories: s.directoryIDs(),
+		Controller: m.controller,
+		Metadata: m.metadata,
 		Logger:     s.logger,
 	}
+	if s.static.Broker.IsBroker {
+		// The broker logs the node's decommission.
+		options.Logger = slog.New(slog.DiscardHandler)
+	}
 	s.tasks.Go("controller registration", func(ctx context.Context) error {
-		if err := lifecycle.RegisterController(ctx, options, c.incarnation); err != nil && ctx.Err() == nil {
+		if err := lifecycle.MaintainController(ctx, options, c.incarnation); err != nil && ctx.Err() == nil {
 			s.logger.Warn("The controller is not registered, so tools that list the controllers do not show it",
 				"error", err)
 		}

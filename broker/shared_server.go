@@ -280,3 +280,8 @@ func (s *sharedServer) probe() nodehooks.Probe {
 		},
 	}
 }
+
+// directoryIDs returns the IDs of the node's log directories and of its metadata log directory.
+func (s *sharedServer) directoryIDs() []kafka.UUID {
+	return append(s.dirs.IDs(s.static.Broker.LogDirs), s.dirs.MetadataDirID())
+}

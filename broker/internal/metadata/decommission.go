@@ -67,6 +67,12 @@ func (im *Image) IsDecommissioning(id kafka.NodeID) bool {
 	return len(configs) > 0 && configs[decommissionName(id)] != ""
 }
 
+// AcceptsReplicas reports whether new replicas may be placed on a broker. That requires an uncordoned log directory,
+// and that the broker is not being decommissioned.
+func (im *Image) AcceptsReplicas(b *Broker) bool {
+	return b.HasUncordonedDirectory() && !im.IsDecommissioning(b.ID)
+}
+
 // Decommission returns the decommission of a node, or nil if there is none. The caller may modify the result.
 func (im *Image) Decommission(id kafka.NodeID) *Decommission {
 	if !im.IsDecommissioning(id) {

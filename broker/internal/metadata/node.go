@@ -71,7 +71,7 @@ func (b *Broker) HasOnlineDirectory(dir kafka.UUID) bool {
 	}
 }
 
-// HasUncordonedDirectory reports whether new replicas can be placed on the broker.
+// HasUncordonedDirectory reports whether the broker has a log directory that accepts new replicas.
 func (b *Broker) HasUncordonedDirectory() bool {
 	return len(b.Directories) == 0 || b.CordonedDirectories == nil ||
 		slices.ContainsFunc(b.Directories, func(d kafka.UUID) bool {

@@ -49,6 +49,9 @@ const (
 	// LoadReportTag is a tagged field of BrokerHeartbeat. The controller uses it to request a broker's disk usage,
 	// partition sizes and traffic, and the broker to send them. Package loadreport defines the payload.
 	LoadReportTag = 20_031
+	// NodeDirectoriesTag is a tagged field of BrokerRegistration and ControllerRegistration. It lists the IDs of all
+	// directories of the node as JSON, so that the controller can tell a decommissioned node from a new one.
+	NodeDirectoriesTag = 20_020
 
 	// LivenessTag is a tagged field of BrokerHeartbeat. It turns the request into a poll that a controller responds to
 	// when it wants a sign of life from the sender. Package liveness defines the payloads.

@@ -79,7 +79,7 @@ func (c *Core) unfenceBroker(b *metadata.Broker) []metadata.Record {
 		leadershipChange{remove: kafka.NoNode, add: b.ID, unclean: kafka.NoNode},
 		func(p *metadata.Partition) bool { return p.Leader == kafka.NoNode },
 	)...)
-	if b.HasUncordonedDirectory() && !c.brokersWithReplicas()[b.ID] && c.reliesOnSeveralBrokers() {
+	if c.image.AcceptsReplicas(b) && !c.brokersWithReplicas()[b.ID] && c.reliesOnSeveralBrokers() {
 		// The unfenced broker hosts no replicas yet, so add replicas on it for the internal topics that have fewer than
 		// their configured replication factor.
 		records = append(records, c.withRecords(records...).growInternalTopics()...)

@@ -106,6 +106,7 @@ type Core struct {
 
 	stops             stopState
 	leadershipReturns map[kafka.NodeID]*leadershipReturn
+	decommissions decommissionState
 }
 
 // New returns a Core with empty metadata.
@@ -226,6 +227,7 @@ func (c *Core) Activate(now time.Time, bootstrap []metadata.Record) Result {
 	c.internalTopicsMayGrow = c.reliesOnSeveralBrokers()
 	c.stops = newStopState(now)
 	c.resumeLeadershipReturns(now)
+	c.decommissions = decommissionState{nextStep: now}
 	c.nextRebalance = now.Add(c.rebalanceInterval())
 	c.nextUncleanElection = now.Add(c.uncleanElectionInterval())
 

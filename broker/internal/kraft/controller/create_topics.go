@@ -297,8 +297,9 @@ func int32s(ids []kafka.NodeID) []int32 {
 }
 
 // checkAssignment rejects a replica list that is empty, contains an unknown, cordoned or duplicate broker, or does not
-// match replicationFactor. A replicationFactor of 0 allows any length.
-func (c *Core) checkAssignment(replicas []kafka.NodeID, replicationFactor int) error {
+// match replicationFactor. A replicationFactor of 0 allows any length. A broker that is being decommissioned is allowed
+// only if it is one of the partition's existing replicas.
+func (c *Core) checkAssignment(replicas []kafka.NodeID, replicationFactor int, existing ...kafka.NodeID) error {
 	if len(replicas) == 0 {
 		return kafka.Errorf(kerr.InvalidReplicaAssignment,
 			"The manual partition assignment includes an empty replica list.")
@@ -313,6 +314,9 @@ func (c *Core) checkAssignment(replicas []kafka.NodeID, replicationFactor int) e
 		case !b.HasUncordonedDirectory():
 			return kafka.Errorf(kerr.InvalidReplicaAssignment,
 				"The manual partition assignment includes broker %d, but all its log directories are cordoned.", id)
+		case c.isDecommissioning(id) && !slices.Contains(existing, id):
+			return kafka.Errorf(kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes broker %d, but that broker is being decommissioned.", id)
 		case i > 0 && sorted[i-1] == id:
 			return kafka.Errorf(kerr.InvalidReplicaAssignment,
 				"The manual partition assignment includes the broker %d more than once.", id)

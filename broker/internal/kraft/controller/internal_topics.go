@@ -61,7 +61,7 @@ func (c *Core) usableBrokers() []kafka.NodeID {
 	var usable []kafka.NodeID
 	hosts := c.brokersWithReplicas()
 	for b := range c.image.Brokers() {
-		if b.HasUncordonedDirectory() && (!b.Fenced || hosts[b.ID]) {
+		if c.image.AcceptsReplicas(b) && (!b.Fenced || hosts[b.ID]) {
 			usable = append(usable, b.ID)
 		}
 	}

@@ -67,11 +67,11 @@ func (r *rack) next(round int) (kafka.NodeID, bool) {
 	return r.fenced.next(round)
 }
 
-// newPlacer returns a placer for the brokers that are not in controlled shutdown and have an uncordoned log directory.
+// newPlacer returns a placer for the brokers that are not in controlled shutdown and accept new replicas.
 func newPlacer(random *rand.Rand, image *metadata.Image) *placer {
 	p := &placer{random: random}
 	for b := range image.Brokers() {
-		if b.InControlledShutdown && !b.Fenced || !b.HasUncordonedDirectory() {
+		if b.InControlledShutdown && !b.Fenced || !image.AcceptsReplicas(b) {
 			continue
 		}
 		r := p.rack(b.Rack)

@@ -81,7 +81,7 @@ func (c *Core) reassign(
 // none, Kafka keeps the AddingReplicas or RemovingReplicas of the earlier reassignment. The reassignment then never
 // completes, or removes replicas that are in the target.
 func (c *Core) changeReassignment(p *partitionChange, target []kafka.NodeID, allowChange bool) error {
-	if err := c.checkAssignment(target, 0); err != nil {
+	if err := c.checkAssignment(target, 0, p.partition.Replicas...); err != nil {
 		return err
 	}
 	if !allowChange {

@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // RegisterBroker registers a starting broker, or updates the registration of a running one. A new incarnation gets the
@@ -18,7 +19,7 @@ import (
 // previous incarnation did not shut down cleanly, its replicas are no longer considered complete (KIP-966).
 //
 // The errors are DUPLICATE_BROKER_REGISTRATION while another incarnation has a session, INCONSISTENT_CLUSTER_ID,
-// INVALID_REGISTRATION and UNSUPPORTED_VERSION.
+// INVALID_REGISTRATION, UNSUPPORTED_VERSION, and POLICY_VIOLATION for a decommissioned node.
 func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest) Result {
 	existing := c.image.Broker(kafka.NodeID(req.BrokerID))
 	if err := c.checkRegistration(now, req, existing); err != nil {
@@ -55,7 +56,10 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 			record.LogDirs = append(record.LogDirs, dir)
 		}
 	}
-	var records []metadata.Record
+	records, err := c.admitNode(record.BrokerID, nodeDirectories(&req.UnknownTags, req.LogDirs))
+	if err != nil {
+		return Result{Err: err}
+	}
 	if existing != nil && existing.IncarnationID == req.IncarnationID {
 		record.BrokerEpoch = existing.Epoch
 		record.Fenced = existing.Fenced
@@ -63,7 +67,7 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 	} else {
 		// From version 3, the request contains the broker's epoch at its last clean shutdown.
 		clean := req.Version >= 3 && existing != nil && int64(existing.Epoch) == req.PreviousBrokerEpoch
-		records = c.removeIncarnation(kafka.NodeID(req.BrokerID), clean, record.LogDirs)
+		records = append(records, c.removeIncarnation(kafka.NodeID(req.BrokerID), clean, record.LogDirs)...)
 		record.BrokerEpoch = kafka.BrokerEpoch(c.nextOffset)
 	}
 	records = append(records, c.awaitShare(record.BrokerID)...)
@@ -83,6 +87,19 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 	resp.Version = req.Version
 	resp.BrokerEpoch = int64(record.BrokerEpoch)
 	return Result{Records: records, Response: resp}
+}
+
+// maxNodeDirectoriesSize is the maximum size in bytes of the tagged field that lists a node's directories.
+const maxNodeDirectoriesSize = 64 << 10
+
+// nodeDirectories returns the IDs of the directories of a node that registers. Only Moldau's nodes list all of them in
+// a tagged field. For other nodes, the result is logDirs.
+func nodeDirectories(tags *kmsg.Tags, logDirs [][16]byte) []kafka.UUID {
+	dirs, _ := extension.GetJSON[[]kafka.UUID](tags, extension.NodeDirectoriesTag, maxNodeDirectoriesSize)
+	for _, dir := range logDirs {
+		dirs = append(dirs, dir)
+	}
+	return dirs
 }
 
 func (c *Core) checkRegistration(now time.Time, req *kmsg.BrokerRegistrationRequest, existing *metadata.Broker) error {
@@ -201,23 +218,28 @@ func (c *Core) UnregisterBroker(_ time.Time, req *kmsg.UnregisterBrokerRequest) 
 	if b == nil {
 		return reject(kerr.BrokerIDNotRegistered, "Broker ID %d is not currently registered", req.BrokerID)
 	}
+	resp := kmsg.NewPtrUnregisterBrokerResponse()
+	// On success, Apache Kafka sends an empty error message instead of null.
+	resp.Version = req.Version
+	resp.ErrorMessage = kmsg.StringPtr("")
+	return Result{Records: c.unregisterBroker(b), Response: resp}.checkRecordLimit()
+}
+
+// unregisterBroker returns the records that remove a broker from all ISRs and ELRs and then from the cluster.
+func (c *Core) unregisterBroker(b *metadata.Broker) []metadata.Record {
 	unregister := &metadata.UnregisterBrokerRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}
 	// Compute the partition changes as if the broker were already unregistered, so that elections for leaderless
 	// partitions no longer wait for it to return.
 	records := c.withRecords(unregister).partitionChanges(
 		leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: b.ID},
 		func(p *metadata.Partition) bool { return inISROrELR(b.ID)(p) || p.Leader == kafka.NoNode })
-	records = append(records, unregister)
 	delete(c.brokers, b.ID)
-	resp := kmsg.NewPtrUnregisterBrokerResponse()
-	// On success, Apache Kafka sends an empty error message instead of null.
-	resp.Version = req.Version
-	resp.ErrorMessage = kmsg.StringPtr("")
-	return Result{Records: records, Response: resp}.checkRecordLimit()
+	return append(records, unregister)
 }
 
 // RegisterController registers a controller of the quorum (KIP-919). It returns UNSUPPORTED_VERSION before
-// metadata.version 3.7-IV0, and INVALID_REGISTRATION for an unknown security protocol.
+// metadata.version 3.7-IV0, INVALID_REGISTRATION for an unknown security protocol, and POLICY_VIOLATION for a
+// decommissioned node.
 func (c *Core) RegisterController(_ time.Time, req *kmsg.ControllerRegistrationRequest) Result {
 	if !c.metadataVersion().ControllerRegistrationSupported() {
 		return reject(kerr.UnsupportedVersion,
@@ -245,11 +267,15 @@ func (c *Core) RegisterController(_ time.Time, req *kmsg.ControllerRegistrationR
 			Max:  f.MaxSupportedVersion,
 		})
 	}
+	records, err := c.admitNode(record.ControllerID, nodeDirectories(&req.UnknownTags, nil))
+	if err != nil {
+		return Result{Err: err}
+	}
 	resp := kmsg.NewPtrControllerRegistrationResponse()
 	// On success, Apache Kafka sends an empty error message instead of null.
 	resp.Version = req.Version
 	resp.ErrorMessage = kmsg.StringPtr("")
-	return Result{Records: []metadata.Record{record}, Response: resp, Atomic: true}
+	return Result{Records: append(records, record), Response: resp, Atomic: true}
 }
 
 // UnregisterController permanently removes a controller's registration (KIP-1312). It returns

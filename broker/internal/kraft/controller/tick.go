@@ -38,6 +38,9 @@ func (c *Core) Tick(now time.Time) (result Result, next time.Time) {
 	if records := c.startGrowingInternalTopics(); records != nil {
 		return Result{Records: records}, now
 	}
+	if records := c.advanceDecommissions(now); records != nil {
+		return Result{Records: records, Atomic: true}, now
+	}
 	if !now.Before(c.nextUncleanElection) {
 		records := c.electUncleanLeaders()
 		if len(records) < maxElectionsPerTick {
@@ -79,6 +82,9 @@ func (c *Core) nextTick() time.Time {
 	next := c.nextRebalance
 	if c.nextUncleanElection.Before(next) {
 		next = c.nextUncleanElection
+	}
+	if step := c.decommissions.nextStep; !step.IsZero() && step.Before(next) {
+		next = step
 	}
 	if len(c.tokenIDs) > 0 && c.nextTokenSweep.Before(next) {
 		next = c.nextTokenSweep

@@ -3,6 +3,7 @@ package lifecycle
 import (
 	"context"
 	"fmt"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -10,6 +11,7 @@ import (
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // RegisterController registers this node as a controller with the active controller, including its listeners and
@@ -35,11 +37,16 @@ func RegisterController(ctx context.Context, o Options, incarnation kafka.UUID) 
 		feature.MaxSupportedVersion = f.Max
 		req.Features = append(req.Features, feature)
 	}
+	extension.PutJSON(&req.UnknownTags, extension.NodeDirectoriesTag, o.Directories)
 	var retries backoff.Counter
+	var logOnce sync.Once
 	for {
 		_, err := o.Controller.RegisterController(ctx, req)
 		if err == nil {
 			return nil
+		}
+		if isRefusedAsDecommissioned(err) {
+			logOnce.Do(o.logDecommissioned)
 		}
 		if !isRetriable(err) || pause.For(ctx, retries.Next(retryBackoff)) != nil {
 			return fmt.Errorf("register controller %d: %w", o.NodeID, err)

@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // retryBackoff applies to failed requests. shutdownBackoff applies to the heartbeats of a controlled shutdown.
@@ -55,6 +56,8 @@ type Options struct {
 	Listeners []Listener
 	// LogDirs holds the IDs of the usable log directories.
 	LogDirs []kafka.UUID
+	// Directories holds the IDs of all directories of the node, including that of the metadata log.
+	Directories []kafka.UUID
 	// PreviousBrokerEpoch is the broker epoch at the last shutdown if it was clean, and -1 otherwise. The controller
 	// considers the broker's replicas complete only after a clean shutdown (KIP-966).
 	PreviousBrokerEpoch kafka.BrokerEpoch
@@ -75,6 +78,9 @@ type Lifecycle struct {
 	incarnation kafka.UUID
 	epoch       atomic.Int64
 	stale       atomic.Bool
+	// leaving is set from when the broker sees its own decommission until a heartbeat succeeds without one. It
+	// therefore outlasts a decommission that is canceled just after it has removed the registration.
+	leaving atomic.Bool
 	// stalledSince is the time at which the broker became unable to apply new metadata. It is zero while the broker can
 	// apply metadata. Only Run uses it.
 	stalledSince time.Time
@@ -135,7 +141,8 @@ func (l *Lifecycle) IsFenced() bool {
 }
 
 // LostError returns nil while the broker's registration is valid. After the broker was unregistered or another
-// incarnation took its ID, it returns the controller's error. Only a restart registers the broker again.
+// incarnation took its ID, it returns the controller's error. Only a restart registers the broker again, unless
+// the error is ErrDecommissioned.
 func (l *Lifecycle) LostError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -143,8 +150,23 @@ func (l *Lifecycle) LostError() error {
 }
 
 // Register registers this incarnation as a fenced broker, and waits until the local metadata contains the registration.
-// It retries until RegistrationTimeout, but returns non-retriable errors immediately.
-func (l *Lifecycle) Register(parent context.Context) error {
+// It retries until RegistrationTimeout, but returns non-retriable errors immediately. A decommissioned broker waits
+// without a timeout until the decommission is canceled.
+func (l *Lifecycle) Register(ctx context.Context) error {
+	var logOnce sync.Once
+	for {
+		err := l.register(ctx)
+		if !isRefusedAsDecommissioned(err) {
+			return err
+		}
+		logOnce.Do(l.o.logDecommissioned)
+		if err := pause.For(ctx, retryBackoff.Max); err != nil {
+			return fmt.Errorf("register broker %d: %w", l.o.NodeID, err)
+		}
+	}
+}
+
+func (l *Lifecycle) register(parent context.Context) error {
 	ctx, cancel := context.WithTimeout(parent, l.o.RegistrationTimeout)
 	defer cancel()
 	var retries backoff.Counter
@@ -161,6 +183,9 @@ func (l *Lifecycle) Register(parent context.Context) error {
 			// Wait until the local metadata contains the registration. A broker epoch is a metadata log offset at or
 			// before the broker's registration record, so it can be used as the offset to wait for.
 			return l.o.Metadata.WaitOffset(ctx, kafka.Offset(resp.BrokerEpoch))
+		case isRefusedAsDecommissioned(err):
+			l.setRegistrationErr(ErrDecommissioned)
+			return err
 		case !isRetriable(err):
 			return fmt.Errorf("register broker %d: %w", l.o.NodeID, err)
 		case errors.Is(err, kerr.DuplicateBrokerRegistration):
@@ -253,6 +278,7 @@ func (l *Lifecycle) registrationRequest() *kmsg.BrokerRegistrationRequest {
 	for _, dir := range l.o.LogDirs {
 		req.LogDirs = append(req.LogDirs, dir)
 	}
+	extension.PutJSON(&req.UnknownTags, extension.NodeDirectoriesTag, l.o.Directories)
 	return req
 }
 
@@ -289,7 +315,7 @@ func (l *Lifecycle) Unfence(ctx context.Context) error {
 				return fmt.Errorf("unfence broker %d: %w", l.o.NodeID, err)
 			}
 			continue
-		case errors.Is(err, kerr.StaleBrokerEpoch):
+		case errors.Is(err, kerr.StaleBrokerEpoch) && (!l.lostToDecommission(ctx) || l.isReplaced()):
 			return fmt.Errorf("unfence broker %d: %w", l.o.NodeID, err)
 		}
 		if pause.For(ctx, retries.Next(retryBackoff)) != nil {
@@ -341,9 +367,9 @@ func (l *Lifecycle) Run(ctx context.Context) error {
 		case err == nil:
 			retries.Reset()
 		case errors.Is(err, kerr.StaleBrokerEpoch):
-			l.logLost(err)
-			<-ctx.Done()
-			return nil
+			if err := l.rejoin(ctx, err); err != nil && ctx.Err() == nil {
+				return err
+			}
 		case ctx.Err() == nil:
 			l.o.Logger.Warn("The heartbeat to the controller failed", "brokerId", int32(l.o.NodeID), "err", err)
 			wait = min(retries.Next(retryBackoff), wait)
@@ -455,6 +481,9 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	req.Version = req.MaxVersion()
 	req.BrokerID, req.BrokerEpoch = int32(l.o.NodeID), l.epoch.Load()
 	req.CurrentMetadataOffset = int64(l.o.Metadata.PublishedOffset())
+	// Read the metadata after its offset. The controller unregisters a running broker only after it has reported an
+	// offset that includes its decommission.
+	leaving := l.o.isDecommissioning(l.o.Metadata.Image())
 	l.mu.Lock()
 	req.WantFence = !l.ready || l.HasStaleMetadata()
 	req.WantShutdown = l.shuttingDown
@@ -477,8 +506,12 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	switch {
 	case err == nil:
 		l.fenced = resp.IsFenced
-	case errors.Is(err, kerr.StaleBrokerEpoch):
+		l.leaving.Store(leaving)
+	case errors.Is(err, kerr.StaleBrokerEpoch) && l.lostErr == nil && req.BrokerEpoch == l.epoch.Load():
 		l.fenced, l.lostErr = true, err
+	}
+	if leaving {
+		l.leaving.Store(true)
 	}
 	return resp, err
 }

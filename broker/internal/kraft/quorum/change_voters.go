@@ -19,7 +19,8 @@ import (
 // changes nothing. As in Apache Kafka, changes require kraft.version 1, and only one may be in progress.
 //
 // The errors are NOT_CONTROLLER, UNSUPPORTED_VERSION, DUPLICATE_VOTER, REQUEST_TIMED_OUT if ctx expires or another
-// change is in progress, and INVALID_REQUEST if the voter has no endpoint for the controller listener.
+// change is in progress, INVALID_REQUEST if the voter has no endpoint for the controller listener, and POLICY_VIOLATION
+// if it is decommissioned.
 func (q *Quorum) AddVoter(ctx context.Context, voter Voter) error {
 	if err := q.checkEndpoints(voter); err != nil {
 		return err
@@ -93,6 +94,9 @@ func (q *Quorum) addVoter(op *operation, voter Voter) {
 	err := q.checkVoterChange()
 	if _, ok := q.conf.byNode(voter.ID); ok && err == nil {
 		err = kafka.Errorf(kerr.DuplicateVoter, "The voter id %d is already part of the set of voters.", voter.ID)
+	}
+	if err == nil {
+		err = q.core().CheckNewVoter(voter.ID, voter.DirectoryID)
 	}
 	if err != nil {
 		op.finish(nil, err)
@@ -224,7 +228,12 @@ func (q *Quorum) advanceJoin() {
 		return
 	}
 	q.joining = nil
-	if err := q.proposeVoters(j.op, append(slices.Clone(q.conf.voters), j.voter)); err != nil {
+	// Check again, because the controller's decommission may have started while it caught up.
+	err := q.core().CheckNewVoter(j.voter.ID, j.voter.DirectoryID)
+	if err == nil {
+		err = q.proposeVoters(j.op, append(slices.Clone(q.conf.voters), j.voter))
+	}
+	if err != nil {
 		j.op.finish(nil, err)
 	}
 }

@@ -52,6 +52,9 @@ type leadership struct {
 	idleSince  time.Time
 	transfer   *leadershipTransfer // The leadership transfer in progress, or nil.
 	nextResign time.Time           // The earliest time at which this node may resign again.
+	// nextDecommissionTransfer is the earliest time at which this node tries again to give up the leadership for its
+	// own decommission.
+	nextDecommissionTransfer time.Time
 	// The earliest time at which this node, if it is not a voter, again asks the leader to replicate the log to it.
 	nextLogRequest time.Time
 	joining        *pendingJoin // The AddVoter call in progress, or nil.
@@ -237,6 +240,11 @@ func (q *Quorum) runTimers() error {
 	now := q.o.Now()
 	q.extendSessionsAfterStall(now)
 	q.core().SetNextOffset(q.proposedEnd)
+	if q.core().HasDecommissionStep(now) {
+		q.core().SetQuorumMembers(q.members(now))
+		// Change the voters last, because no record can be proposed once a leadership transfer has begun.
+		defer q.removeDecommissionedVoter(now)
+	}
 	result, next := q.core().Tick(now)
 	q.scheduleTick(now, next)
 	q.recordBalancer()

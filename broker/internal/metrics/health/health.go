@@ -2,6 +2,7 @@ package health
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -137,7 +138,9 @@ func (m *Monitor) Readiness() Report {
 	if c.Lifecycle == nil {
 		return r
 	}
-	if err := c.Lifecycle.LostError(); err != nil {
+	if err := c.Lifecycle.LostError(); errors.Is(err, lifecycle.ErrDecommissioned) {
+		r.fail("controller", "%v", err)
+	} else if err != nil {
 		r.fail("controller", "the broker is not registered any more (%v): "+
 			"it was unregistered, or another node has its node.id; restart it to register it again", err)
 	} else if c.Lifecycle.IsFenced() && stalled == nil {

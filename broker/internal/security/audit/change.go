@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/security/scram"
 )
@@ -296,6 +297,9 @@ func (c changeRecorder) recordCluster(req kmsg.Request, resp kmsg.Response) {
 			}
 		}
 	case *kmsg.AlterPartitionAssignmentsResponse:
+		if call, ok := operations.CallOf(req); ok && !call.IsDryRun() {
+			c(resp.ErrorCode, "%s %s", call.Method, call.Args)
+		}
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				c(p.ErrorCode, "partition %s-%d", t.Topic, p.Partition)

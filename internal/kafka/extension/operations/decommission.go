@@ -26,6 +26,9 @@ type NodeRange struct {
 	Last  int32 `json:"last"`
 }
 
+// Contains reports whether id is in the range.
+func (r NodeRange) Contains(id int32) bool { return r.First <= id && id <= r.Last }
+
 // DecommissionChanges is the result of a DecommissionRequest.
 type DecommissionChanges struct {
 	// Started and Canceled list the nodes for which the request changed something.
@@ -67,6 +70,9 @@ type Decommission struct {
 	// Stalls lists what keeps the decommission from completing. The controller continues when a cause disappears.
 	Stalls []DecommissionStall `json:"stalls"`
 }
+
+// IsComplete reports whether the node has left the cluster.
+func (d *Decommission) IsComplete() bool { return d.Phase == DecommissionComplete }
 
 // DecommissionStall explains why a decommission cannot complete.
 type DecommissionStall struct {
