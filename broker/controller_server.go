@@ -205,13 +205,13 @@ func (c *controllerServer) serve(m *metadataLayer) {
 func (c *controllerServer) register(m *metadataLayer) {
 	s := c.shared
 	options := lifecycle.Options{
-		NodeID:     s.nodeID(),
-		ClusterID:  s.dirs.ClusterID,
-		Listeners:  s.registrationListeners(s.static.Broker.AdvertisedControllerListeners),
+		NodeID:      s.nodeID(),
+		ClusterID:   s.dirs.ClusterID,
+		Listeners:   s.registrationListeners(s.static.Broker.AdvertisedControllerListeners),
 		Directories: s.directoryIDs(),
-		Controller: m.controller,
-		Metadata: m.metadata,
-		Logger:     s.logger,
+		Controller:  m.controller,
+		Metadata:    m.metadata,
+		Logger:      s.logger,
 	}
 	if s.static.Broker.IsBroker {
 		// The broker logs the node's decommission.

@@ -67,6 +67,7 @@ func (f *metadataPublisher) applyLocked(
 	// Set the replication quotas before applying the metadata change, so that new replicas are throttled from the
 	// start.
 	b.replicas.SetQuotas(current.Broker().QuotaSettings)
+	b.replicas.SetMoveThrottle(current.Broker().Balancer.ThrottleBytesPerSecond)
 	b.lifecycle.SetCordonedDirs(b.logs.Cordon(current.Broker().CordonedDirs))
 	if brokerChanged || len(changedTopics) > 0 {
 		b.replicas.RaiseMinISR(current.Topic)

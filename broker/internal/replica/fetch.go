@@ -102,6 +102,10 @@ type FetchResult struct {
 	// throttle is the replication quota against which the fetched bytes are counted when they are sent, or nil if they
 	// are not throttled.
 	throttle *throttle
+	// catchUp is the follower's progress if the move throttle applies to it, or nil. retryAfter is how long that
+	// throttle withholds records.
+	catchUp    *catchUp
+	retryAfter time.Duration
 }
 
 func errorResult(err error) FetchResult {
@@ -252,7 +256,13 @@ func (m *Manager) AwaitFetch(f *Fetch) {
 		f.operation.OnExpire = f.expire
 		f.operation.Freed = f.Freed
 	}
-	f.operation.Deadline = m.now().Add(f.MaxWait)
+	wait := f.MaxWait
+	for i := range f.Results {
+		if retryAfter := f.Results[i].retryAfter; retryAfter > 0 {
+			wait = min(wait, retryAfter) // Nothing wakes the fetch when the move throttle permits more records.
+		}
+	}
+	f.operation.Deadline = m.now().Add(wait)
 	f.watched = f.watched[:0]
 	if f.Session != nil {
 		f.watched = append(f.watched, f.Session.Session())
@@ -451,7 +461,11 @@ func (r *Replica) prepareRead(params FetchParams, w *FetchPartition) (f FetchRes
 	if params.Rack != "" && r.core.IsLeader() {
 		f.ReadReplica, f.Redirected = r.preferredReadReplica(params.Rack, w.Offset)
 	}
-	return f, r.fetchEndLocked(params, w), err
+	if f.catchUp = r.catchUpOf(params.Replica); f.catchUp != nil && err == nil && !f.Diverging {
+		f.catchUp.advance(r.manager.now(), w.Offset, f.leaderEnd, r.manager.throttles.moveOut)
+	}
+	end, f.retryAfter = r.fetchEndLocked(params, w)
+	return f, end, err
 }
 
 // preferredReadReplica returns an in-sync follower in the given rack whose log covers the offset. It returns false if
@@ -605,7 +619,8 @@ func (f *Fetch) probePartition(r *Replica, w *FetchPartition, enough int) partit
 		return partitionStatus{failed: true}
 	}
 	r.mu.RLock()
-	err, end := r.checkFetch(f.FetchParams, w), r.fetchEndLocked(f.FetchParams, w)
+	err := r.checkFetch(f.FetchParams, w)
+	end, _ := r.fetchEndLocked(f.FetchParams, w)
 	r.mu.RUnlock()
 	status := partitionStatus{highWatermark: r.Log().HighWatermark(), logStartOffset: r.Log().LogStartOffset()}
 	switch {

@@ -26,7 +26,8 @@ type FetchOptions struct {
 	Backoff time.Duration
 }
 
-// fetchers manages this node's replica fetchers. There are up to num.replica.fetchers of them per leader.
+// fetchers manages this node's replica fetchers. There are up to num.replica.fetchers of them per leader, and one more
+// for moves.
 //
 // The equivalent in Apache Kafka is ReplicaFetcherManager.
 type fetchers struct {
@@ -37,7 +38,7 @@ type fetchers struct {
 	// clients holds the network clients of the replica fetchers. Fetcher number i of each leader uses clients[i]. Two
 	// fetchers of the same leader cannot share a connection, because a connection carries one request at a time and a
 	// fetch may wait for a long time.
-	clients []*peer.Client
+	clients map[int]*peer.Client
 	all     map[fetcherID]*replicaFetcher
 	closed  bool
 }
@@ -47,29 +48,45 @@ type fetcherID struct {
 	number int
 }
 
+// moveFetcher is the number of the fetcher for the replicas that a move of the controller is adding.
+const moveFetcher = -1
+
 func newFetchers(m *Manager) *fetchers {
-	return &fetchers{manager: m, perLeader: max(m.options.Fetch.Fetchers, 1), all: map[fetcherID]*replicaFetcher{}}
+	return &fetchers{
+		manager:   m,
+		perLeader: max(m.options.Fetch.Fetchers, 1),
+		clients:   map[int]*peer.Client{},
+		all:       map[fetcherID]*replicaFetcher{},
+	}
 }
 
-// fetcherFor returns the fetcher for a partition and creates it if necessary. It returns nil if fetching is disabled or
+// fetcherFor returns the fetcher for a replica and creates it if necessary. It returns nil if fetching is disabled or
 // has stopped.
-func (f *fetchers) fetcherFor(leader kafka.NodeID, tp kafka.TopicPartition) *replicaFetcher {
+func (f *fetchers) fetcherFor(leader kafka.NodeID, r *Replica) *replicaFetcher {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	options := f.manager.options.Fetch.Leaders
 	if options.Address == nil || f.closed {
 		return nil
 	}
+	tp := r.TopicPartition()
 	id := fetcherID{leader: leader, number: int(uint32(31*kafka.HashCode(tp.Topic)+tp.Partition) % uint32(f.perLeader))}
-	if f.all[id] == nil {
-		for len(f.clients) <= id.number {
-			options.ClientID = fmt.Sprintf("broker-%d-fetcher-%d", f.manager.options.NodeID, len(f.clients))
-			// Do not limit the response size, because the leader always sends the first batch whole, regardless of its
-			// size.
-			options.MaxResponseBytes = math.MaxInt32
-			f.clients = append(f.clients, peer.New(options))
+	if r.ownCatchUp() != nil {
+		id.number = moveFetcher
+	}
+	if f.clients[id.number] == nil {
+		options.ClientID = fmt.Sprintf("broker-%d-fetcher-%d", f.manager.options.NodeID, id.number)
+		if id.number == moveFetcher {
+			options.ClientID = fmt.Sprintf("broker-%d-fetcher-moves", f.manager.options.NodeID)
 		}
+		// Do not limit the response size, because the leader always sends the first batch whole, regardless of its
+		// size.
+		options.MaxResponseBytes = math.MaxInt32
+		f.clients[id.number] = peer.New(options)
+	}
+	if f.all[id] == nil {
 		f.all[id] = newReplicaFetcher(f.manager, leader, f.clients[id.number])
+		f.all[id].copiesMoves = id.number == moveFetcher
 	}
 	return f.all[id]
 }

@@ -18,7 +18,7 @@ func (r *Replica) follow(registration partition.Registration) {
 	var next *replicaFetcher
 	if registration.Leader != kafka.NoNode && registration.Leader != r.manager.options.NodeID &&
 		r.Log().Offline() == nil {
-		next = fetchers.fetcherFor(registration.Leader, r.TopicPartition())
+		next = fetchers.fetcherFor(registration.Leader, r)
 	}
 	if r.fetcher != nil && r.fetcher != next {
 		r.fetcher.unfollow(r)
@@ -77,6 +77,12 @@ func (r *Replica) appendFetched(requested fetcher.Partition, p *kmsg.FetchRespon
 		if r.isThrottledFollower() {
 			r.manager.throttles.follower.record(len(p.RecordBatches))
 		}
+	}
+	if c := r.ownCatchUp(); c != nil {
+		now, in := r.manager.now(), r.manager.throttles.moveIn
+		c.advance(now, requested.LogEndOffset, kafka.Offset(p.HighWatermark), in)
+		c.addBytes(len(p.RecordBatches))
+		c.advance(now, r.Log().LogEndOffset(), kafka.Offset(p.HighWatermark), in)
 	}
 	r.lag.Store(max(p.HighWatermark-int64(r.Log().LogEndOffset()), 0))
 	r.followHighWatermark(requested.LeaderEpoch, kafka.Offset(p.HighWatermark))

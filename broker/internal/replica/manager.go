@@ -92,6 +92,8 @@ func New(options Options) *Manager {
 			leader:       newThrottle(options.ReplicationWindows),
 			follower:     newThrottle(options.ReplicationWindows),
 			alterLogDirs: newThrottle(options.AlterLogDirsWindows),
+			moveOut:      newPacer(),
+			moveIn:       newPacer(),
 		},
 	}
 	m.image.Store(metadata.EmptyImage())
@@ -234,6 +236,7 @@ func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool) {
 	}
 	r, err := m.getOrCreateReplica(tp, topic.ID, p, isNew)
 	if err == nil {
+		r.trackMove(p)
 		err = r.update(registrationOf(p), m.now())
 	}
 	if dir, _ := p.Directory(m.options.NodeID); err == nil && dir == kafka.LostDirectory {

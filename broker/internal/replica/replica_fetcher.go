@@ -22,6 +22,8 @@ type replicaFetcher struct {
 	manager *Manager
 	leader  kafka.NodeID
 	client  *peer.Client
+	// copiesMoves is true for the moveFetcher. It does not change after the fetcher is first used.
+	copiesMoves bool
 
 	// mu guards the fields below. It is held only for in-memory work, and is acquired before the client's lock.
 	mu       sync.Mutex
@@ -123,6 +125,7 @@ func (f *replicaFetcher) fetch() {
 	}
 	now := f.manager.now()
 	f.throttleLocked(now)
+	maxBytes := f.throttleMovesLocked(now)
 	next, ok := f.core.Next(now)
 	resumes, pausing := f.core.NextResumeTime()
 	if ok {
@@ -131,7 +134,7 @@ func (f *replicaFetcher) fetch() {
 			maxWait = min(maxWait, max(resumes.Sub(now), time.Millisecond))
 		}
 		// Sending the fetch request fails only if the client for the leader has been closed.
-		f.inFlight = f.client.Send(f.leader, f.newFetchRequest(&next, maxWait), f.onResponse) == nil
+		f.inFlight = f.client.Send(f.leader, f.newFetchRequest(&next, maxWait, maxBytes), f.onResponse) == nil
 		return
 	}
 	if pausing {
@@ -142,7 +145,7 @@ func (f *replicaFetcher) fetch() {
 	}
 }
 
-func (f *replicaFetcher) newFetchRequest(next *fetcher.Request, maxWait time.Duration) *kmsg.FetchRequest {
+func (f *replicaFetcher) newFetchRequest(next *fetcher.Request, maxWait time.Duration, maxBytes int) *kmsg.FetchRequest {
 	m := f.manager
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = req.MaxVersion()
@@ -151,7 +154,7 @@ func (f *replicaFetcher) newFetchRequest(next *fetcher.Request, maxWait time.Dur
 	req.ReplicaState.Epoch = int64(m.options.BrokerEpoch())
 	req.MaxWaitMillis = int32(maxWait.Milliseconds())
 	req.MinBytes = int32(m.options.Fetch.MinBytes)
-	req.MaxBytes = int32(m.options.Fetch.MaxBytes)
+	req.MaxBytes = int32(maxBytes)
 	req.SessionID, req.SessionEpoch = next.SessionID, next.SessionEpoch
 	for i := range next.Partitions {
 		wanted := &next.Partitions[i]

@@ -22,8 +22,11 @@ type throttle struct {
 }
 
 // throttles holds the quotas for the data that this node sends as a leader, fetches as a follower, and copies between
-// its log directories.
-type throttles struct{ leader, follower, alterLogDirs *throttle }
+// its log directories. moveOut and moveIn pace the reassignments that the controller starts by itself.
+type throttles struct {
+	leader, follower, alterLogDirs *throttle
+	moveOut, moveIn                *pacer
+}
 
 func newThrottle(w rate.Windows) *throttle {
 	return &throttle{rate: rate.NewRate(w), limit: math.MaxInt64}
@@ -80,16 +83,20 @@ func (r *Replica) leaderThrottle(params FetchParams) *throttle {
 }
 
 // fetchEndLocked returns the offset up to which a fetch may read. While the replication quota is exceeded, a throttled
-// follower gets no records, unless it is in the ISR and would therefore hold back the high watermark.
+// follower gets no records, unless it is in the ISR and would therefore hold back the high watermark. The same applies
+// to the move throttle, and retryAfter then tells when it ends.
 //
 // Differs from Kafka: replication throttles do not apply to a follower that is about to join the ISR, because it
 // already holds back the high watermark.
-func (r *Replica) fetchEndLocked(params FetchParams, w *FetchPartition) kafka.Offset {
-	end := r.ReadEnd(params.Isolation)
+func (r *Replica) fetchEndLocked(params FetchParams, w *FetchPartition) (end kafka.Offset, retryAfter time.Duration) {
+	end = r.ReadEnd(params.Isolation)
 	if t := r.leaderThrottle(params); t != nil && !r.core.WaitsFor(params.Replica, r.manager.now()) && t.delay() > 0 {
-		return min(end, w.Offset)
+		return min(end, w.Offset), 0
 	}
-	return end
+	if wait := r.moveDelayLocked(params.Replica); wait > 0 {
+		return min(end, w.Offset), wait
+	}
+	return end, 0
 }
 
 // isThrottledFollower reports whether the topic lists this replica in follower.replication.throttled.replicas. Its
@@ -101,11 +108,13 @@ func (r *Replica) isThrottledFollower() bool {
 // pausesForQuota reports whether the follower must stop fetching this partition while the replication quota is
 // exceeded. This is the case if the replica is throttled, lags, and is not in the ISR. It acquires no lock.
 func (r *Replica) pausesForQuota() bool {
-	if !r.isThrottledFollower() || r.Lag() == 0 {
-		return false
-	}
+	return r.isThrottledFollower() && r.Lag() > 0 && !r.isInISR()
+}
+
+// isInISR reports whether this node's metadata lists the replica in the ISR. It acquires no lock.
+func (r *Replica) isInISR() bool {
 	p := r.manager.Image().Partition(r.TopicPartition())
-	return p != nil && !slices.Contains(p.ISR, r.manager.options.NodeID)
+	return p != nil && slices.Contains(p.ISR, r.manager.options.NodeID)
 }
 
 // throttleLocked omits the throttled partitions from the next fetch request if the follower replication quota is

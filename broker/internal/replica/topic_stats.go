@@ -143,6 +143,9 @@ func (f *FetchResult) RecordStats(follower bool) {
 		if f.throttle != nil {
 			f.throttle.record(f.Records.Size)
 		}
+		if f.catchUp != nil {
+			f.catchUp.addBytes(f.Records.Size)
+		}
 	default:
 		f.replica.stats.RecordBytesOut(int64(f.Records.Size))
 		f.replica.clientBytes.Add(int64(f.Records.Size))

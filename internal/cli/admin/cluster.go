@@ -26,7 +26,7 @@ directories.`,
 	cmd.AddCommand(
 		t.newClusterStatus(), t.newClusterHealth(), t.newClusterDescribe(), t.newClusterNodes(), t.newClusterFeatures(),
 		t.newClusterAPIVersions(), t.newClusterLogDirs(), t.newClusterBalancer(),
-		t.newClusterMayStop(), t.newClusterUnregister(), t.newClusterCheckMigration(),
+		t.newClusterMayStop(), t.newClusterDecommission(), t.newClusterUnregister(), t.newClusterCheckMigration(),
 	)
 	return cmd
 }

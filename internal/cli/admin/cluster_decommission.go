@@ -45,8 +45,8 @@ all other nodes, and cancels the decommissions of the listed ones.`,
 	flags.BoolVar(&c.noWait, "no-wait", false, "do not wait until the nodes have left the cluster")
 	c.confirmation = cmdline.NewConfirmation(t.env, cmd)
 	cmdline.Excludes(cmd, "cancel", "keep", "no-wait")
-	cmdline.OnlyIf(cmd, func(args []string) bool { return len(args) > 0 || c.keep != "" }, "with a NODE or --keep",
-		"cancel", "dry-run", "no-wait", "yes")
+	cmdline.OnlyIf(cmd, func(args []string) bool { return len(args) > 0 || c.keep != "" }, "without a NODE",
+		"cancel", "no-wait")
 	cmdline.Check(cmd, c.parse)
 	cmd.RunE = t.run(c.run)
 	return cmd

@@ -96,6 +96,17 @@ var balancerKeys = []Key{
 			"Twenty partitions smaller than 4 MiB count as one.",
 	},
 	{
+		Name:       "moldau.balancer.throttle.bytes.per.second",
+		Type:       Long,
+		Default:    int64(50 << 20),
+		Validator:  atLeast(1),
+		Importance: Medium,
+		Dynamic:    ClusterWide,
+		MoldauOnly: true,
+		Doc: "The maximum rate at which each broker sends, and at which it receives, the data of partitions that the " +
+			"controller moves by itself. The traffic that producers send to these partitions is copied in addition.",
+	},
+	{
 		Name:       "moldau.balancer.exclude.topics",
 		Type:       List,
 		Default:    []string{},
@@ -118,6 +129,8 @@ type BalancerSettings struct {
 	TolerancePercent  int
 	MaxMovesPerBroker int
 	ExcludeTopics     []string
+	// ThrottleBytesPerSecond is read by the brokers, not by the controller.
+	ThrottleBytesPerSecond int64
 }
 
 func balancerSettings(v values) BalancerSettings {
@@ -130,5 +143,7 @@ func balancerSettings(v values) BalancerSettings {
 		TolerancePercent:  v.int("moldau.balancer.tolerance.percent"),
 		MaxMovesPerBroker: v.int("moldau.balancer.max.moves.per.broker"),
 		ExcludeTopics:     v.list("moldau.balancer.exclude.topics"),
+
+		ThrottleBytesPerSecond: v.int64("moldau.balancer.throttle.bytes.per.second"),
 	}
 }

@@ -18,6 +18,8 @@ var callHandlers = []callHandler{
 	handleCall(operations.PlanBalancer, (*controller.Core).PlanBalancer),
 	handleCall(operations.MayStop, (*controller.Core).MayStop),
 	handleCall(operations.CheckPassword, (*controller.Core).CheckPassword),
+	handleCall(operations.AlterDecommissions, (*controller.Core).AlterDecommissions),
+	handleCall(operations.DescribeDecommissions, (*controller.Core).DescribeDecommissions),
 }
 
 // callHandler implements one method of package operations.

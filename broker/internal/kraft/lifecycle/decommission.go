@@ -37,7 +37,9 @@ func (o *Options) awaitImage(ctx context.Context, condition func(*metadata.Image
 	}
 }
 
-func (o *Options) isDecommissioning(image *metadata.Image) bool { return image.IsDecommissioning(o.NodeID) }
+func (o *Options) isDecommissioning(image *metadata.Image) bool {
+	return image.IsDecommissioning(o.NodeID)
+}
 
 // awaitCancellation blocks until the node has no decommission, or ctx is done.
 func (o *Options) awaitCancellation(ctx context.Context) error {

@@ -3,6 +3,7 @@ package audit
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -297,8 +298,8 @@ func (c changeRecorder) recordCluster(req kmsg.Request, resp kmsg.Response) {
 			}
 		}
 	case *kmsg.AlterPartitionAssignmentsResponse:
-		if call, ok := operations.CallOf(req); ok && !call.IsDryRun() {
-			c(resp.ErrorCode, "%s %s", call.Method, call.Args)
+		if call, ok := operations.CallOf(req); ok {
+			c.recordCall(call, resp.ErrorCode)
 		}
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
@@ -324,6 +325,26 @@ func (c changeRecorder) recordCluster(req kmsg.Request, resp kmsg.Response) {
 		c(resp.ErrorCode, "controller %d", req.(*kmsg.AddRaftVoterRequest).VoterID)
 	case *kmsg.RemoveRaftVoterResponse:
 		c(resp.ErrorCode, "controller %d", req.(*kmsg.RemoveRaftVoterRequest).VoterID)
+	}
+}
+
+// recordCall records one of Moldau's own calls to the controller.
+func (c changeRecorder) recordCall(call operations.Call, code int16) {
+	var req operations.DecommissionRequest
+	switch {
+	case call.Method != operations.AlterDecommissions.Name || json.Unmarshal(call.Args, &req) != nil:
+		c(code, "%s %s", call.Method, call.Args)
+	case req.DryRun:
+	default:
+		if len(req.Start) > 0 {
+			c(code, "decommission nodes %v", req.Start)
+		}
+		if len(req.Cancel) > 0 {
+			c(code, "cancel the decommission of nodes %v", req.Cancel)
+		}
+		if len(req.Keep) > 0 {
+			c(code, "decommission all nodes outside the ranges %v", req.Keep)
+		}
 	}
 }
 

@@ -104,13 +104,6 @@ func CallOf(req kmsg.Request) (call Call, ok bool) {
 	return call, ok
 }
 
-// IsDryRun reports whether the call changes nothing because its arguments request a dry run. Only AlterDecommissions
-// supports that. Another method would ignore the argument and make its change.
-func (c Call) IsDryRun() bool {
-	var req DecommissionRequest
-	return c.Method == AlterDecommissions.Name && json.Unmarshal(c.Args, &req) == nil && req.DryRun
-}
-
 // Response returns the response that carries the result of the call. A nil result tells the caller that the method is
 // not supported.
 func (c Call) Response(result any) kmsg.Response {

@@ -1,0 +1,217 @@
+package replica
+
+import (
+	"math"
+	"sync"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/quota/rate"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// The reassignments that the controller starts by itself are throttled by moldau.balancer.throttle.bytes.per.second.
+// Each broker applies that limit once to what it sends as a leader, and once to what it receives as a follower. This
+// throttle differs from the replication quotas in throttle.go, which apply in addition, in three ways:
+//
+//   - It limits only how fast a new replica reduces its lag. Copying as many records as the producers append is free,
+//     so a move finishes whatever the partition's traffic.
+//   - It paces the data with a token bucket that holds moveBurst. A replication quota averages over eleven seconds, and
+//     so permits a burst of that length at full speed.
+//   - A follower fetches these partitions in small responses over a separate connection (see moveFetcher), so that the
+//     copying does not delay the fetches on which acks=all producers wait.
+//
+// Differs from Kafka: reassignments that the controller starts by itself are throttled by default, without a change of
+// the replication throttle settings.
+
+// moveBurst is the longest time for which an unused rate can be made up.
+const moveBurst = 50 * time.Millisecond
+
+// pacer spreads the bytes of all moves of one direction evenly over time. It is safe for concurrent use.
+type pacer struct {
+	mu     sync.Mutex // mu guards the fields below. No other lock is acquired while it is held.
+	bucket rate.Bucket
+	limit  int64 // limit is the rate in bytes per second.
+	// sent measures the bytes of the moves, including the free ones.
+	sent *rate.Rate
+}
+
+func newPacer() *pacer { return &pacer{limit: math.MaxInt64, sent: rate.NewRate(rate.Windows{})} }
+
+func (p *pacer) set(limit int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.limit = limit
+}
+
+// record counts size bytes as copied, of which charged bytes count against the limit.
+func (p *pacer) record(now time.Time, size, charged int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.sent.Record(now, size)
+	p.takeLocked(now, charged)
+}
+
+// delay returns how long to wait before checking the limit again, or 0 if more data may be copied now.
+func (p *pacer) delay(now time.Time) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return min(rate.RefillTime(p.takeLocked(now, 0), float64(p.limit)), throttleRecheck)
+}
+
+func (p *pacer) takeLocked(now time.Time, size int64) (left float64) {
+	return p.bucket.Take(now, float64(size), float64(p.limit), rate.Windows{Number: 1, Size: moveBurst})
+}
+
+func (p *pacer) byteRate(now time.Time) float64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.sent.PerSecond(now)
+}
+
+// minMoveFetchBytes is the smallest size limit of a fetch response for moves.
+const minMoveFetchBytes = 64 << 10
+
+// fetchBytes returns the size of a fetch response that uses up the limit for about ten milliseconds.
+func (p *pacer) fetchBytes() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return max(p.limit/100, minMoveFetchBytes)
+}
+
+// SetMoveThrottle sets the limit in bytes per second for the reassignments that the controller starts by itself. There
+// is no limit before the first call.
+func (m *Manager) SetMoveThrottle(limit int64) {
+	m.throttles.moveOut.set(limit)
+	m.throttles.moveIn.set(limit)
+}
+
+// MoveRates returns the bytes per second that this node sends and receives for reassignments that the controller has
+// started by itself.
+func (m *Manager) MoveRates() (sent, received float64) {
+	now := m.now()
+	return m.throttles.moveOut.byteRate(now), m.throttles.moveIn.byteRate(now)
+}
+
+// catchUp tracks how one new replica catches up with its leader, and decides which of its bytes count against the
+// limit. The leader and the follower each have their own. It is safe for concurrent use.
+//
+// Every offset that the leader appends earns the replica one offset of credit. A chunk of copied records spends the
+// credit first, and only the rest of it is charged. The charged bytes therefore measure how much the lag has shrunk.
+type catchUp struct {
+	mu sync.Mutex // mu guards the fields below. It is acquired before pacer.mu.
+	// offset and leaderEnd are the log end offsets of the replica and of its leader at the last call of advance. They
+	// are valid if started is true.
+	offset, leaderEnd kafka.Offset
+	started           bool
+	// size is the number of bytes that have been copied since the offset last advanced.
+	size int64
+	// credit is the number of offsets that may be copied for free. chunk is the number of offsets in the last chunk.
+	credit, chunk int64
+}
+
+// addBytes records that a chunk of records is being copied.
+func (c *catchUp) addBytes(size int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.size += int64(size)
+}
+
+// advance records the log end offsets of the replica and of its leader. If the replica has made progress, it charges
+// the bytes from addBytes to the pacer.
+func (c *catchUp) advance(now time.Time, offset, leaderEnd kafka.Offset, p *pacer) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.started {
+		c.credit += max(int64(leaderEnd-c.leaderEnd), 0)
+	}
+	if c.started && offset > c.offset {
+		c.chunk = int64(offset - c.offset)
+		free := min(c.credit, c.chunk)
+		c.credit -= free
+		p.record(now, c.size, int64(float64(c.size)*float64(c.chunk-free)/float64(c.chunk)))
+		c.size = 0
+	}
+	c.offset, c.leaderEnd, c.started = offset, leaderEnd, true
+}
+
+// isFree reports whether the next chunk only makes up for what the producers have appended. That is always the
+// case once the replica has reached its leader's log end.
+func (c *catchUp) isFree() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.started && c.credit >= int64(c.leaderEnd-c.offset) || c.chunk > 0 && c.credit >= c.chunk
+}
+
+// delay returns how long the replica must wait before it may copy its next chunk.
+func (c *catchUp) delay(now time.Time, p *pacer) time.Duration {
+	if c.isFree() {
+		return 0
+	}
+	return p.delay(now)
+}
+
+// trackMove updates the set of new replicas whose copying is throttled. The caller must hold Manager.applyMu.
+func (r *Replica) trackMove(p *metadata.Partition) {
+	if p.MoveReason == metadata.NoMoveReason {
+		r.catchUps.Store(nil)
+		return
+	}
+	next := map[kafka.NodeID]*catchUp{}
+	for _, id := range p.AddingReplicas {
+		if next[id] = r.catchUpOf(id); next[id] == nil {
+			next[id] = new(catchUp)
+		}
+	}
+	r.catchUps.Store(&next)
+}
+
+// catchUpOf returns the progress of the replica on the given broker if a move of the controller is adding that replica,
+// and nil otherwise.
+func (r *Replica) catchUpOf(id kafka.NodeID) *catchUp {
+	if all := r.catchUps.Load(); all != nil {
+		return (*all)[id]
+	}
+	return nil
+}
+
+// ownCatchUp returns the progress of this replica if a move of the controller is adding it, and nil otherwise.
+func (r *Replica) ownCatchUp() *catchUp { return r.catchUpOf(r.manager.options.NodeID) }
+
+// moveDelayLocked returns how long the leader withholds records from a follower because of the move throttle. A
+// follower that holds back the high watermark is never delayed.
+func (r *Replica) moveDelayLocked(follower kafka.NodeID) time.Duration {
+	c := r.catchUpOf(follower)
+	if c == nil {
+		return 0
+	}
+	now := r.manager.now()
+	if r.core.WaitsFor(follower, now) {
+		return 0
+	}
+	return c.delay(now, r.manager.throttles.moveOut)
+}
+
+// throttleMovesLocked omits the partitions from the next fetch request that must wait for the move throttle. It returns
+// the size limit of the response.
+func (f *replicaFetcher) throttleMovesLocked(now time.Time) (maxBytes int) {
+	maxBytes = f.manager.options.Fetch.MaxBytes
+	if !f.copiesMoves {
+		return maxBytes
+	}
+	in := f.manager.throttles.moveIn
+	wait := in.delay(now)
+	small := true
+	for key, r := range f.replicas {
+		switch c := r.ownCatchUp(); {
+		case c == nil || c.isFree() || r.isInISR():
+			small = false // Small responses could keep the replica from following its producers.
+		case wait > 0:
+			f.core.Throttle(key, now, wait)
+		}
+	}
+	if small {
+		return int(min(in.fetchBytes(), int64(maxBytes)))
+	}
+	return maxBytes
+}
