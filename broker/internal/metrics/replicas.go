@@ -55,6 +55,10 @@ func (x *Exporter) writeReplicas(e *exposition, replicas *replica.Manager, logs 
 	e.writeSingle(leaderReplicationRate, leader)
 	e.writeSingle(followerReplicationRate, follower)
 	e.writeSingle(alterLogDirsRate, alterLogDirs)
+	sent, received := replicas.MoveRates()
+	e.begin(moveRate)
+	e.sample(sent, "sent")
+	e.sample(received, "received")
 	e.begin(purgatorySize)
 	waiting := replicas.PurgatorySizes()
 	for _, name := range []string{"Produce", "Fetch", "DeleteRecords"} {

@@ -81,6 +81,7 @@ const (
 	leaderReplicationRate
 	followerReplicationRate
 	alterLogDirsRate
+	moveRate
 	producerIDCount
 	purgatorySize
 	fetchSessions
@@ -181,6 +182,7 @@ const (
 	activeControllerCount
 	activeBrokerCount
 	fencedBrokerCount
+	decommissionReplicasLeft
 	globalTopicCount
 	globalPartitionCount
 	offlinePartitionsCount
@@ -454,6 +456,14 @@ var metrics = [numMetrics]metric{
 	alterLogDirsRate: {
 		"kafka.server:type=AlterLogDirsReplication#byte-rate", nil, gauge,
 		"Bytes per second copied between log directories.",
+	},
+	moveRate: {
+		"moldau_move_bytes_per_second", []string{"direction"}, gauge,
+		"Bytes per second that the broker copies for the moves that the controller has started by itself.",
+	},
+	decommissionReplicasLeft: {
+		"moldau_decommission_replicas_left", []string{"node"}, gauge,
+		"Replicas that remain on a node whose decommission is in progress. The series ends with the decommission.",
 	},
 	consumerLag: {
 		"kafka.server:type=FetcherLagMetrics,name=ConsumerLag,clientId=*,topic=*,partition=*", nil, gauge,
