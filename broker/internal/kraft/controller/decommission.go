@@ -65,7 +65,7 @@ func (c *Core) AlterDecommissions(now time.Time, req operations.DecommissionRequ
 	if err != nil {
 		return Result{Err: err}
 	}
-	changes.Decommissions = slices.DeleteFunc(next.describeDecommissions(), func(d operations.Decommission) bool {
+	changes.Decommissions = slices.DeleteFunc(next.describeDecommissions(now), func(d operations.Decommission) bool {
 		return !slices.Contains(start, kafka.NodeID(d.NodeID))
 	})
 	if req.DryRun || len(records) == 0 {
@@ -230,11 +230,11 @@ func (c *Core) evictDecommissions(keep []kafka.NodeID) (records []metadata.Recor
 }
 
 // DescribeDecommissions returns the progress of all decommissions. The Response is an []operations.Decommission.
-func (c *Core) DescribeDecommissions(time.Time, struct{}) Result {
-	return Result{Response: c.describeDecommissions()}
+func (c *Core) DescribeDecommissions(now time.Time, _ struct{}) Result {
+	return Result{Response: c.describeDecommissions(now)}
 }
 
-func (c *Core) describeDecommissions() []operations.Decommission {
+func (c *Core) describeDecommissions(now time.Time) []operations.Decommission {
 	all := c.image.Decommissions()
 	var replicas map[kafka.NodeID]replicaCount
 	if slices.ContainsFunc(all, not((*metadata.Decommission).IsComplete)) {
@@ -264,7 +264,9 @@ func (c *Core) describeDecommissions() []operations.Decommission {
 			status.Phase = operations.DecommissionRemovingVote
 		}
 		// Report a vote that cannot be removed while the replicas still move, so that the operator can act early.
-		if stall, ok := c.voteStall(d.NodeID); ok && status.Voter {
+		// A new active controller first has to hear from the other voters.
+		settled := len(c.voters) == 1 || c.kraftVersion == 0 || now.Sub(c.stops.activeSince) >= voterSilenceTimeout
+		if stall, ok := c.voteStall(now, d.NodeID); ok && status.Voter && settled {
 			status.Stalls = append(status.Stalls, stall)
 		}
 	}

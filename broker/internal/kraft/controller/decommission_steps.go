@@ -20,27 +20,20 @@ type decommissionState struct {
 	nextStep time.Time
 	// drainedAt holds, for each leaving node without replicas, a metadata offset at which it had none.
 	drainedAt map[kafka.NodeID]kafka.Offset
-	// members is the quorum as of the last call of SetQuorumMembers.
-	members []QuorumMember
+	// metadataDirs holds the result of the last call of SetMetadataDirectories.
+	metadataDirs map[kafka.NodeID]kafka.UUID
 }
 
-// QuorumMember is the quorum leader's view of a controller that replicates the metadata log, with or without a vote.
-type QuorumMember struct {
-	ID kafka.NodeID
-	// DirectoryID identifies the controller's metadata log directory. It is zero if it is unknown.
-	DirectoryID kafka.UUID
-	// InSync is true if the controller has recently had all committed records.
-	InSync bool
-}
-
-// HasDecommissionStep reports whether a Tick at the given time advances decommissions. If so, call SetQuorumMembers
-// before that Tick and VoterToRemove after it.
+// HasDecommissionStep reports whether a Tick at the given time advances decommissions. If so, call
+// SetMetadataDirectories before that Tick and VoterToRemove after it.
 func (c *Core) HasDecommissionStep(now time.Time) bool {
 	return !c.decommissions.nextStep.IsZero() && !now.Before(c.decommissions.nextStep)
 }
 
-// SetQuorumMembers tells the Core the state of the controllers, which is not part of the metadata.
-func (c *Core) SetQuorumMembers(members []QuorumMember) { c.decommissions.members = members }
+// SetMetadataDirectories tells the Core the ID of each controller's metadata log directory, which only the quorum knows.
+func (c *Core) SetMetadataDirectories(dirs map[kafka.NodeID]kafka.UUID) {
+	c.decommissions.metadataDirs = dirs
+}
 
 // advanceDecommissions returns the records for the next step of one decommission, or nil if all of them must wait.
 func (c *Core) advanceDecommissions(now time.Time) []metadata.Record {
@@ -119,10 +112,8 @@ const maxDecommissionDirectories = 256
 // addDirectories adds the node's current directories to its decommission, and reports whether any was new.
 func (c *Core) addDirectories(d *metadata.Decommission) (added bool) {
 	var current []kafka.UUID
-	for _, m := range c.decommissions.members {
-		if m.ID == d.NodeID && !m.DirectoryID.IsZero() {
-			current = append(current, m.DirectoryID)
-		}
+	if dir := c.decommissions.metadataDirs[d.NodeID]; !dir.IsZero() {
+		current = append(current, dir)
 	}
 	if b := c.image.Broker(d.NodeID); b != nil {
 		current = append(current, b.Directories...)
@@ -138,14 +129,14 @@ func (c *Core) addDirectories(d *metadata.Decommission) (added bool) {
 
 // VoterToRemove returns a voter whose decommission waits for the removal of its vote, if that is safe now. The active
 // controller comes last, so that the leadership is transferred only once.
-func (c *Core) VoterToRemove() (id kafka.NodeID, ok bool) {
+func (c *Core) VoterToRemove(now time.Time) (id kafka.NodeID, ok bool) {
 	for _, voter := range c.voters {
 		_, drained := c.decommissions.drainedAt[voter]
 		d := c.image.Decommission(voter)
 		if !drained || d == nil || c.addDirectories(d) {
 			continue
 		}
-		if _, stalled := c.voteStall(voter); !stalled && (!ok || id == c.options.NodeID) {
+		if _, stalled := c.voteStall(now, voter); !stalled && (!ok || id == c.options.NodeID) {
 			id, ok = voter, true
 		}
 	}
@@ -153,12 +144,12 @@ func (c *Core) VoterToRemove() (id kafka.NodeID, ok bool) {
 }
 
 // voteStall explains why the vote of a node cannot be removed. It returns false if nothing prevents that.
-func (c *Core) voteStall(id kafka.NodeID) (stall operations.DecommissionStall, ok bool) {
+func (c *Core) voteStall(now time.Time, id kafka.NodeID) (stall operations.DecommissionStall, ok bool) {
 	remaining := without(c.voters, id)
-	lagging := slices.DeleteFunc(slices.Clone(remaining), func(voter kafka.NodeID) bool {
-		return !slices.ContainsFunc(c.decommissions.members, func(m QuorumMember) bool {
-			return m.ID == voter && !m.InSync
-		})
+	// A voter that has been admitted to stop still looks healthy, but cannot be relied on.
+	admitted := c.image.StopAdmission()
+	unavailable := filter(remaining, func(voter kafka.NodeID) bool {
+		return !c.isVoterCaughtUp(now, voter) || admitted != nil && admitted.NodeID == voter
 	})
 	switch {
 	case len(remaining) == 0:
@@ -167,9 +158,9 @@ func (c *Core) voteStall(id kafka.NodeID) (stall operations.DecommissionStall, o
 	case c.kraftVersion == 0:
 		stall.Reason = fmt.Sprintf("node %d is a voter of a static quorum, whose voters cannot change", id)
 		stall.Hint = "make the quorum dynamic with 'moldau cluster features upgrade kraft.version=1'"
-	case 2*len(lagging) >= len(remaining):
-		stall.Reason = fmt.Sprintf("the quorum would have no majority without node %d, because the voters %v are "+
-			"offline or behind", id, lagging)
+	case 2*len(unavailable) >= len(remaining):
+		stall.Reason = fmt.Sprintf("the metadata quorum would lose its majority (down, stopping or not caught up: %s)",
+			describeNodeList("voter", unavailable))
 		stall.Hint = "start these controllers, or decommission them too if they are lost"
 	default:
 		return stall, false

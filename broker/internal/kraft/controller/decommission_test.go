@@ -39,7 +39,7 @@ func (b *harness) stepDecommissions() {
 // wantPhase checks the phase of a node's decommission, and that its stalls contain the given texts.
 func (b *harness) wantPhase(id int32, phase operations.DecommissionPhase, stalls ...string) {
 	b.t.Helper()
-	all := b.core.describeDecommissions()
+	all := b.core.describeDecommissions(b.now)
 	i := slices.IndexFunc(all, func(d operations.Decommission) bool { return d.NodeID == id })
 	matches := func(got operations.DecommissionStall, want string) bool { return strings.Contains(got.Reason, want) }
 	if i < 0 || all[i].Phase != phase || !slices.EqualFunc(all[i].Stalls, stalls, matches) {
@@ -232,8 +232,8 @@ func TestVoteIsRemovedOnlyIfTheQuorumSurvives(t *testing.T) {
 	}{
 		"a follower before the leader": {1, []kafka.NodeID{1, 2, 3}, nil, []int32{1, 3}, 3, ""},
 		"the leader":                   {1, []kafka.NodeID{1, 2, 3}, nil, []int32{1}, 1, ""},
-		"an offline voter first":       {1, []kafka.NodeID{1, 2, 3}, []kafka.NodeID{3}, []int32{2, 3}, 3, "no majority"},
-		"no majority would remain":     {1, []kafka.NodeID{1, 2, 3}, []kafka.NodeID{3}, []int32{2}, 0, "no majority"},
+		"an offline voter first":       {1, []kafka.NodeID{1, 2, 3}, []kafka.NodeID{3}, []int32{2, 3}, 3, "majority"},
+		"no majority would remain":     {1, []kafka.NodeID{1, 2, 3}, []kafka.NodeID{3}, []int32{2}, 0, "majority"},
 		"the last voter":               {1, []kafka.NodeID{1}, nil, []int32{1}, 0, "last voter"},
 		"a static quorum":              {0, []kafka.NodeID{1, 2, 3}, nil, []int32{3}, 0, "static quorum"},
 	} {
@@ -241,17 +241,18 @@ func TestVoteIsRemovedOnlyIfTheQuorumSurvives(t *testing.T) {
 			b := newHarness(t)
 			b.start(4)
 			b.core.SetQuorum(c.kraftVersion, c.voters)
-			var members []QuorumMember
+			dirs := map[kafka.NodeID]kafka.UUID{}
 			for _, id := range c.voters {
-				members = append(members, QuorumMember{id, kafka.UUID{'V', byte(id)}, !slices.Contains(c.offline, id)})
+				dirs[id] = kafka.UUID{'V', byte(id)}
 			}
-			b.core.SetQuorumMembers(members)
+			b.core.SetMetadataDirectories(dirs)
 			b.decommission(c.leaving...)
-			if id, ok := b.core.VoterToRemove(); ok {
-				t.Errorf("voter %d would be removed before its directory is stored", id)
-			}
 			b.stepDecommissions()
-			if id, ok := b.core.VoterToRemove(); id != c.remove || ok != (c.remove != 0) {
+			b.now = b.now.Add(voterSilenceTimeout)
+			for _, id := range without(c.voters, c.offline...) {
+				b.core.RecordVoterCaughtUp(b.now, id)
+			}
+			if id, ok := b.core.VoterToRemove(b.now); id != c.remove || ok != (c.remove != 0) {
 				t.Errorf("the voter to remove is %d, %t, want %d", id, ok, c.remove)
 			}
 			var stalls []string

@@ -1,34 +1,29 @@
 package quorum
 
 import (
-	"slices"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/internal/kafka"
 )
 
-// members returns the state of the voters and learners for the controller's decisions about decommissions.
-func (q *Quorum) members(now time.Time) []controller.QuorumMember {
-	status := q.status()
-	var members []controller.QuorumMember
-	for _, v := range slices.Concat(status.Voters, status.Observers) {
-		if voter, ok := q.conf.byNode(v.ID); ok && voter.DirectoryID != v.DirectoryID {
-			continue // The observer has the ID of a voter but another disk, so it is another node.
-		}
-		members = append(members, controller.QuorumMember{
-			ID:          v.ID,
-			DirectoryID: v.DirectoryID,
-			InSync:      now.Sub(v.LastCaughtUp) < q.o.ElectionTimeout,
-		})
+// metadataDirectories returns the directory ID of each voter and learner. If two of them have the same node ID, the
+// voter takes precedence.
+func (q *Quorum) metadataDirectories() map[kafka.NodeID]kafka.UUID {
+	dirs := map[kafka.NodeID]kafka.UUID{}
+	for _, id := range q.learners() {
+		dirs[nodeOf(id)] = q.directories[id]
 	}
-	return members
+	for _, v := range q.conf.voters {
+		dirs[v.ID] = v.DirectoryID
+	}
+	return dirs
 }
 
 // removeDecommissionedVoter starts to remove a voter if the controller asks for that. If the voter is this node, it
 // transfers the leadership instead, and the next leader removes the voter. The result is not awaited, because the
 // controller asks again for as long as the voter remains.
 func (q *Quorum) removeDecommissionedVoter(now time.Time) {
-	id, ok := q.core().VoterToRemove()
+	id, ok := q.core().VoterToRemove(now)
 	if !ok || q.checkVoterChange() != nil {
 		return
 	}

@@ -241,7 +241,7 @@ func (q *Quorum) runTimers() error {
 	q.extendSessionsAfterStall(now)
 	q.core().SetNextOffset(q.proposedEnd)
 	if q.core().HasDecommissionStep(now) {
-		q.core().SetQuorumMembers(q.members(now))
+		q.core().SetMetadataDirectories(q.metadataDirectories())
 		// Change the voters last, because no record can be proposed once a leadership transfer has begun.
 		defer q.removeDecommissionedVoter(now)
 	}
