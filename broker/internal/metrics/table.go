@@ -458,11 +458,15 @@ var metrics = [numMetrics]metric{
 		"Bytes per second copied between log directories.",
 	},
 	moveRate: {
-		"moldau_move_bytes_per_second", []string{"direction"}, gauge,
+		"moldau_move_bytes_per_second",
+		[]string{"direction"},
+		gauge,
 		"Bytes per second that the broker copies for the moves that the controller has started by itself.",
 	},
 	decommissionReplicasLeft: {
-		"moldau_decommission_replicas_left", []string{"node"}, gauge,
+		"moldau_decommission_replicas_left",
+		[]string{"node"},
+		gauge,
 		"Replicas that remain on a node whose decommission is in progress. The series ends with the decommission.",
 	},
 	consumerLag: {

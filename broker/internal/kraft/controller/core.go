@@ -106,7 +106,7 @@ type Core struct {
 
 	stops             stopState
 	leadershipReturns map[kafka.NodeID]*leadershipReturn
-	decommissions decommissionState
+	decommissions     decommissionState
 }
 
 // New returns a Core with empty metadata.

@@ -123,7 +123,8 @@ func keep(first, last int32) operations.DecommissionRequest {
 func TestKeepDeclaresTheNodesOfTheCluster(t *testing.T) {
 	b := newHarness(t)
 	b.start(4)
-	b.operations()["register-controller"](`{"ControllerID": 1000}`)
+	b.operations()["register-controller"](
+		`{"ControllerID": 1000, "Listeners": [{"Name": "CONTROLLER"}], "Features": [{"Name": "metadata.version"}]}`)
 	want := func(req operations.DecommissionRequest, want string) {
 		t.Helper()
 		changes, err := b.alterDecommissions(req)
