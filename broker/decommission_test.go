@@ -31,6 +31,7 @@ type drainCluster struct {
 func newDrainCluster(t *testing.T, nodes []*virtualNode) *drainCluster {
 	client, err := kgo.NewClient(kgo.SeedBrokers("node1:9092", "node2:9092"), kgo.Dialer(nodes[1].cfg.Dial),
 		kgo.DisableClientMetrics(), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(100*time.Millisecond),
+		kgo.RecordDeliveryTimeout(5*time.Second),
 		kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(100_000), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {
 		t.Fatal(err)
@@ -142,7 +143,10 @@ func TestDecommissionedActiveControllerStaysOutUntilItIsCanceledOrReplaced(t *te
 			time.Sleep(settleTime)
 			c.wantMembers(with)
 		}
+		c.createTopic("orders", 8, 3)
+		stop := c.keepProducing("orders", 1)
 		decommission()
+		stop()
 		health := leaving.node.shared.health
 		if ready := health.Readiness(); !health.Liveness().OK || !strings.Contains(fmt.Sprint(ready), "can be stopped") {
 			t.Errorf("the liveness is %v, and the readiness is %v", health.Liveness(), ready)
@@ -176,4 +180,59 @@ func TestDecommissionedActiveControllerStaysOutUntilItIsCanceledOrReplaced(t *te
 			t.Errorf("a new disk has not ended the decommission: %v", all)
 		}
 	})
+}
+
+func TestDeadNodesAreDecommissionedAcrossAControllerFailover(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := newDrainCluster(t, grownCluster(t, 5, 3))
+		c.createTopic("orders", 10, 3)
+		c.must(c.produce("orders", 100))
+		c.nodes[4].stop()
+		c.alter(operations.DecommissionRequest{Keep: []operations.NodeRange{{First: 1, Last: 4}}})
+		c.nodes[0].stop()
+		startNodes(c.nodes[0])
+		c.await(5)
+		startNodes(c.nodes[4])
+		wantState("starting", c.nodes[4])
+		c.wantMembers("[1 2 3 4] [1 2 3] [1 2 3]")
+	})
+}
+
+func TestMovesAreThrottledOnTopOfTheIncomingTraffic(t *testing.T) {
+	t.Parallel()
+	// The one partition has 4 MB. Copying it takes eight seconds at the limit, whatever is produced meanwhile.
+	const limit, size = 500_000, 4000
+	for name, kilobytesPerTick := range map[string]int{"idle": 0, "traffic above the limit": 100} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				nodes := grownCluster(t, 3, 3)
+				c := newDrainCluster(t, nodes)
+				_, err := kadm.NewClient(c.client).AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{
+					{Name: "moldau.balancer.throttle.bytes.per.second", Value: new(fmt.Sprint(limit))},
+				})
+				c.must(err)
+				// The new replica must not count for min.insync.replicas, or the producer would fail.
+				_, err = kadm.NewClient(c.client).CreateTopic(t.Context(), 1, 2,
+					map[string]*string{"min.insync.replicas": new("3")}, "orders")
+				c.must(err)
+				c.must(c.produce("orders", size))
+				tp := kafka.TopicPartition{Topic: "orders"}
+				leaving := slices.DeleteFunc(slices.Clone(c.image().Partition(tp).Replicas),
+					func(id kafka.NodeID) bool { return id == 2 })[0]
+				c.alter(operations.DecommissionRequest{Start: []int32{int32(leaving)}})
+				for !c.image().Partition(tp).IsReassigning() {
+					time.Sleep(10 * time.Millisecond)
+				}
+				c.keepProducing("orders", kilobytesPerTick)
+				began := time.Now()
+				for c.image().Partition(tp).IsReassigning() && time.Since(began) < time.Minute {
+					time.Sleep(100 * time.Millisecond)
+				}
+				if took := time.Since(began); took < 7*time.Second || took > 10*time.Second {
+					t.Errorf("the move took %v, want about 8s", took)
+				}
+			})
+		})
+	}
 }

@@ -52,3 +52,12 @@ func (r MoveReason) String() string {
 	}
 	return moveReasonNames[r]
 }
+
+// SpareReplicas returns the number of replicas that the partition has beyond its replication factor because the
+// controller is moving it.
+func (p *Partition) SpareReplicas() int {
+	if p.MoveReason == NoMoveReason {
+		return 0
+	}
+	return min(len(p.AddingReplicas), len(p.RemovingReplicas))
+}

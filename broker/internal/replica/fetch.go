@@ -462,7 +462,7 @@ func (r *Replica) prepareRead(params FetchParams, w *FetchPartition) (f FetchRes
 		f.ReadReplica, f.Redirected = r.preferredReadReplica(params.Rack, w.Offset)
 	}
 	if f.catchUp = r.catchUpOf(params.Replica); f.catchUp != nil && err == nil && !f.Diverging {
-		f.catchUp.advance(r.manager.now(), w.Offset, f.leaderEnd, r.manager.throttles.moveOut)
+		f.catchUp.advance(w.Offset, f.leaderEnd)
 	}
 	end, f.retryAfter = r.fetchEndLocked(params, w)
 	return f, end, err

@@ -79,10 +79,9 @@ func (r *Replica) appendFetched(requested fetcher.Partition, p *kmsg.FetchRespon
 		}
 	}
 	if c := r.ownCatchUp(); c != nil {
-		now, in := r.manager.now(), r.manager.throttles.moveIn
-		c.advance(now, requested.LogEndOffset, kafka.Offset(p.HighWatermark), in)
-		c.addBytes(len(p.RecordBatches))
-		c.advance(now, r.Log().LogEndOffset(), kafka.Offset(p.HighWatermark), in)
+		c.advance(requested.LogEndOffset, kafka.Offset(p.HighWatermark))
+		c.record(r.manager.now(), len(p.RecordBatches))
+		c.advance(r.Log().LogEndOffset(), kafka.Offset(p.HighWatermark))
 	}
 	r.lag.Store(max(p.HighWatermark-int64(r.Log().LogEndOffset()), 0))
 	r.followHighWatermark(requested.LeaderEpoch, kafka.Offset(p.HighWatermark))

@@ -260,6 +260,7 @@ func registrationOf(p *metadata.Partition) partition.Registration {
 		PartitionEpoch: p.PartitionEpoch,
 		Replicas:       p.Replicas,
 		ISR:            p.ISR,
+		Spare:          p.SpareReplicas(),
 		Recovering:     p.LeaderRecoveryState == metadata.LeaderRecovering,
 	}
 }

@@ -96,30 +96,26 @@ func (m *Manager) MoveRates() (sent, received float64) {
 // catchUp tracks how one new replica catches up with its leader, and decides which of its bytes count against the
 // limit. The leader and the follower each have their own. It is safe for concurrent use.
 //
-// Every offset that the leader appends earns the replica one offset of credit. A chunk of copied records spends the
-// credit first, and only the rest of it is charged. The charged bytes therefore measure how much the lag has shrunk.
+// Every offset that the leader appends earns the replica one offset of credit. A chunk of records is free if the credit
+// covers it, and counts against the limit otherwise. The counted bytes therefore measure how much the lag has shrunk.
 type catchUp struct {
+	// pacer is the leader's or the follower's pacer.
+	pacer *pacer
+
 	mu sync.Mutex // mu guards the fields below. It is acquired before pacer.mu.
 	// offset and leaderEnd are the log end offsets of the replica and of its leader at the last call of advance. They
 	// are valid if started is true.
 	offset, leaderEnd kafka.Offset
 	started           bool
-	// size is the number of bytes that have been copied since the offset last advanced.
-	size int64
-	// credit is the number of offsets that may be copied for free. chunk is the number of offsets in the last chunk.
+	// credit is the number of offsets that may be copied for free. chunk is the number of offsets in the last chunk,
+	// which is the estimate for the next one.
 	credit, chunk int64
+	// spendsCredit is true if a free chunk is being copied.
+	spendsCredit bool
 }
 
-// addBytes records that a chunk of records is being copied.
-func (c *catchUp) addBytes(size int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.size += int64(size)
-}
-
-// advance records the log end offsets of the replica and of its leader. If the replica has made progress, it charges
-// the bytes from addBytes to the pacer.
-func (c *catchUp) advance(now time.Time, offset, leaderEnd kafka.Offset, p *pacer) {
+// advance records the log end offsets of the replica and of its leader.
+func (c *catchUp) advance(offset, leaderEnd kafka.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.started {
@@ -127,28 +123,43 @@ func (c *catchUp) advance(now time.Time, offset, leaderEnd kafka.Offset, p *pace
 	}
 	if c.started && offset > c.offset {
 		c.chunk = int64(offset - c.offset)
-		free := min(c.credit, c.chunk)
-		c.credit -= free
-		p.record(now, c.size, int64(float64(c.size)*float64(c.chunk-free)/float64(c.chunk)))
-		c.size = 0
+		if c.spendsCredit {
+			c.credit -= c.chunk
+		}
+		c.spendsCredit = false
 	}
 	c.offset, c.leaderEnd, c.started = offset, leaderEnd, true
 }
 
-// isFree reports whether the next chunk only makes up for what the producers have appended. That is always the
-// case once the replica has reached its leader's log end.
+// record reports a chunk of size bytes to the pacer. The next call of advance tells how many offsets the chunk has.
+func (c *catchUp) record(now time.Time, size int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	charged := size
+	if c.spendsCredit = c.isFreeLocked(); c.spendsCredit {
+		charged = 0
+	}
+	c.pacer.record(now, int64(size), int64(charged))
+}
+
+// isFree reports whether the next chunk only makes up for what the producers have appended. That is always the case
+// once the replica has reached its leader's log end.
 func (c *catchUp) isFree() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.isFreeLocked()
+}
+
+func (c *catchUp) isFreeLocked() bool {
 	return c.started && c.credit >= int64(c.leaderEnd-c.offset) || c.chunk > 0 && c.credit >= c.chunk
 }
 
 // delay returns how long the replica must wait before it may copy its next chunk.
-func (c *catchUp) delay(now time.Time, p *pacer) time.Duration {
+func (c *catchUp) delay(now time.Time) time.Duration {
 	if c.isFree() {
 		return 0
 	}
-	return p.delay(now)
+	return c.pacer.delay(now)
 }
 
 // trackMove updates the set of new replicas whose copying is throttled. The caller must hold Manager.applyMu.
@@ -159,8 +170,13 @@ func (r *Replica) trackMove(p *metadata.Partition) {
 	}
 	next := map[kafka.NodeID]*catchUp{}
 	for _, id := range p.AddingReplicas {
-		if next[id] = r.catchUpOf(id); next[id] == nil {
-			next[id] = new(catchUp)
+		switch c := r.catchUpOf(id); {
+		case c != nil:
+			next[id] = c
+		case id == r.manager.options.NodeID:
+			next[id] = &catchUp{pacer: r.manager.throttles.moveIn}
+		default:
+			next[id] = &catchUp{pacer: r.manager.throttles.moveOut}
 		}
 	}
 	r.catchUps.Store(&next)
@@ -189,7 +205,7 @@ func (r *Replica) moveDelayLocked(follower kafka.NodeID) time.Duration {
 	if r.core.WaitsFor(follower, now) {
 		return 0
 	}
-	return c.delay(now, r.manager.throttles.moveOut)
+	return c.delay(now)
 }
 
 // throttleMovesLocked omits the partitions from the next fetch request that must wait for the move throttle. It returns

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"sync/atomic"
+	"time"
 
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/historytag"
@@ -144,7 +145,7 @@ func (f *FetchResult) RecordStats(follower bool) {
 			f.throttle.record(f.Records.Size)
 		}
 		if f.catchUp != nil {
-			f.catchUp.addBytes(f.Records.Size)
+			f.catchUp.record(time.Now(), f.Records.Size)
 		}
 	default:
 		f.replica.stats.RecordBytesOut(int64(f.Records.Size))

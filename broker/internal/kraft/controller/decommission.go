@@ -1,8 +1,10 @@
 package controller
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -68,6 +70,7 @@ func (c *Core) AlterDecommissions(now time.Time, req operations.DecommissionRequ
 	changes.Decommissions = slices.DeleteFunc(next.describeDecommissions(now), func(d operations.Decommission) bool {
 		return !slices.Contains(start, kafka.NodeID(d.NodeID))
 	})
+	c.addMoveStalls(now, changes.Decommissions)
 	if req.DryRun || len(records) == 0 {
 		return Result{Response: changes}
 	}
@@ -231,7 +234,31 @@ func (c *Core) evictDecommissions(keep []kafka.NodeID) (records []metadata.Recor
 
 // DescribeDecommissions returns the progress of all decommissions. The Response is an []operations.Decommission.
 func (c *Core) DescribeDecommissions(now time.Time, _ struct{}) Result {
-	return Result{Response: c.describeDecommissions(now)}
+	described := c.describeDecommissions(now)
+	c.addMoveStalls(now, described)
+	return Result{Response: described}
+}
+
+// addMoveStalls adds the reasons why the balancer cannot move the replicas of the nodes. It must not be called on a
+// copy from withRecords, because the balancer follows only the records that are replayed.
+func (c *Core) addMoveStalls(now time.Time, described []operations.Decommission) {
+	if !slices.ContainsFunc(described, func(d operations.Decommission) bool { return d.PartitionsLeft > 0 }) {
+		return
+	}
+	for _, stall := range c.balancer.Stalls(now, c.image) {
+		i := slices.IndexFunc(described, func(d operations.Decommission) bool { return d.NodeID == stall.Broker })
+		if i < 0 || stall.Reason != metadata.MoveDecommission.String() {
+			continue
+		}
+		partitions := strings.Join(stall.Examples, ", ")
+		if more := stall.Partitions - len(stall.Examples); more > 0 {
+			partitions += fmt.Sprintf(" and %d more", more)
+		}
+		described[i].Stalls = append(described[i].Stalls, operations.DecommissionStall{
+			Reason: fmt.Sprintf("the replicas of %s cannot move, because %s", partitions, stall.Obstacle),
+			Hint:   stall.Hint,
+		})
+	}
 }
 
 func (c *Core) describeDecommissions(now time.Time) []operations.Decommission {

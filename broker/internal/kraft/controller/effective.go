@@ -56,7 +56,7 @@ func (c *Core) configuredMinISR(topic string) int {
 func (c *Core) effectiveMinISR(topic *metadata.Topic) int {
 	minISR := c.configuredMinISR(topic.Name)
 	if first := topic.Partition(0); first != nil {
-		minISR = min(minISR, len(first.Replicas))
+		minISR = min(minISR, len(first.Replicas)-first.SpareReplicas())
 	}
 	return minISR
 }

@@ -18,6 +18,8 @@ type Registration struct {
 	// Replicas and ISR are the assigned replicas and the in-sync replicas. The slices must not be modified.
 	Replicas []kafka.NodeID
 	ISR      []kafka.NodeID
+	// Spare is the number of Replicas that a move of the controller is adding to replace others.
+	Spare int
 	// Recovering is true if the leader was elected uncleanly and has not finished its recovery.
 	Recovering bool
 }
@@ -145,8 +147,12 @@ func (p *Partition) CheckLeader() error {
 
 // effectiveMinISR returns min.insync.replicas, capped at the number of replicas. A topic with one replica therefore
 // accepts acks=all regardless of the setting.
+//
+// Differs from Kafka: while the controller moves a partition by itself, the new replica does not raise the effective
+// min.insync.replicas. In Kafka, a partition with fewer replicas than that setting rejects writes with acks=all during
+// a reassignment.
 func (p *Partition) effectiveMinISR(minInSyncReplicas int) int {
-	return min(minInSyncReplicas, len(p.registration.Replicas))
+	return min(minInSyncReplicas, len(p.registration.Replicas)-p.registration.Spare)
 }
 
 // CheckEnoughReplicas returns NOT_ENOUGH_REPLICAS if the ISR is too small to accept a batch with acks=all.
