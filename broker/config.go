@@ -74,7 +74,13 @@ func (c Config) resolve() (*resolvedConfig, error) {
 		hooks.FS = vfs.Default
 	}
 	c.Logger = c.logger()
-	sources := config.Sources{File: c.File, Properties: c.Properties, Environ: c.Environ, Overrides: c.Overrides}
+	sources := config.Sources{
+		File:        c.File,
+		Properties:  c.Properties,
+		Environ:     c.Environ,
+		Overrides:   c.Overrides,
+		MemoryLimit: hooks.MemoryLimit,
+	}
 	static, err := settings.Load(sources, hooks.FS, c.Logger)
 	if err != nil {
 		return nil, &classifiedError{ErrInvalidConfig, err}

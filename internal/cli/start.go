@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"time"
 
@@ -62,7 +61,7 @@ until it is safe to stop. A second signal ends that wait.`,
 			if err != nil {
 				return err
 			}
-			hooks := nodehooks.Hooks{Services: services()}
+			hooks := nodehooks.Hooks{Services: services(), MemoryLimit: containerMemoryLimit()}
 			if env.OutIsTerminal() && env.ErrIsTerminal() && !log.isSet(cmd, os.Getenv) {
 				logger, hooks.OnReady = replaceLogWithSummary(env, logger, level)
 			}
@@ -87,6 +86,7 @@ until it is safe to stop. A second signal ends that wait.`,
 				return err
 			}
 			raiseGOMAXPROCS()
+			limitHeap(hooks.MemoryLimit)
 			delayFirstGC()
 			defer runtime.KeepAlive(cmdline.NewBallast(ballast))
 			return runNode(cmd.Context(), cfg)
@@ -163,37 +163,6 @@ func portOverrides(port uint16) []string {
 // avoids port conflicts with a node that uses the default ports. The services remain available under the paths
 // /registry/ and /rest/.
 func noServicePorts() []string { return []string{"moldau.registry.listener=", "moldau.rest.listener="} }
-
-// raiseGOMAXPROCS increases GOMAXPROCS by two on Linux, unless $GOMAXPROCS is set.
-//
-// The broker waits for client requests in a blocking epoll system call, which keeps one of the Go scheduler's
-// processors (Ps) busy for a while. Without a spare P, it would have to wait in a way that costs more CPU. An idle P
-// also keeps the scheduler from taking Ps away from goroutines that block on disk I/O. See
-// docs/internals/adr/0004-epoll.md.
-func raiseGOMAXPROCS() {
-	if runtime.GOOS == "linux" && os.Getenv("GOMAXPROCS") == "" {
-		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 2)
-	}
-}
-
-// ballast is the size in bytes of the heap ballast, which makes garbage collection less frequent. Most brokers have a
-// small heap. With 1 MB of live data, Go collects after every 3 MB of allocations. That is nine times per second at
-// 30,000 records per second, and each collection delays some requests.
-const ballast = 32 << 20
-
-// delayFirstGC postpones the first garbage collection, which would otherwise slow down the node's startup by 10%.
-//
-// Go first collects when the heap reaches 4 MiB times GOGC/100. The heap ballast alone would exceed that threshold. For
-// the first 100 ms, delayFirstGC therefore raises the threshold to its steady-state value, which is twice the size of
-// the ballast.
-func delayFirstGC() {
-	if os.Getenv("GOGC") != "" {
-		return
-	}
-	const defaultPercent = 100
-	debug.SetGCPercent(defaultPercent * 2 * ballast / (4 << 20))
-	time.AfterFunc(100*time.Millisecond, func() { debug.SetGCPercent(defaultPercent) })
-}
 
 // runNode runs a node until ctx is canceled or the node fails.
 func runNode(ctx context.Context, cfg broker.Config) error {

@@ -14,6 +14,8 @@ type Hooks struct {
 	// Services are the HTTP services that the node hosts, such as the schema registry. The caller supplies them, so
 	// that programs that do not use them do not link their code.
 	Services service.Services
+	// MemoryLimit is the memory limit of the node's container in bytes, or 0 if there is none.
+	MemoryLimit int64
 	// OnReady, if not nil, is called once, just before a successful broker.Start returns.
 	OnReady func(Probe)
 }

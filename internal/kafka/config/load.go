@@ -32,6 +32,8 @@ type Sources struct {
 	Hostname func() string
 	// ReadFile reads the properties file and the files of config providers. If it is nil, Load uses os.ReadFile.
 	ReadFile func(name string) ([]byte, error)
+	// MemoryLimit is the memory limit of the node's container in bytes, or 0 if there is none.
+	MemoryLimit int64
 }
 
 // Warning describes a configuration problem that does not prevent the node from starting.
@@ -71,6 +73,7 @@ func Load(src Sources) (*Static, []Warning, error) {
 		return nil, l.warnings, err
 	}
 	l.resolveProviders()
+	l.adaptToMemoryLimit()
 	s := l.build()
 	return s, l.warnings, errors.Join(l.errs...)
 }
