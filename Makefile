@@ -19,8 +19,8 @@ BINARY    := -binary $(CURDIR)/bin/moldau
 
 .PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
-  cluster-secured sasl hostile overload soak bench-micro clients client-examples docs docs-serve docs-test dist dist-test \
-  vulncheck lint-workflows clean
+  cluster-secured sasl hostile overload soak bench-micro clients client-examples docs docs-serve docs-test dist \
+  dist-test vulncheck lint-workflows clean kubernetes helm-test
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -209,6 +209,19 @@ cluster: build ## inject every fault ROUNDS times into clusters; writes docs/int
 cluster-secured: ## run the cluster test on three nodes with SASL_SSL, and then with mutual TLS
 	$(MAKE) cluster CLUSTER='-report= -run /3_nodes -security SASL_SSL $(CLUSTER)'
 	$(MAKE) cluster CLUSTER='-report= -run /3_nodes -security SSL $(CLUSTER)'
+
+bin/kubernetes/complete: test/faults/kubernetes/install.sh
+	$< $(CURDIR)/$(@D)
+	@touch $@
+
+kubernetes: bin/kubernetes/complete ## operate the Helm chart on a real Kubernetes under load (root on Debian; see CONTRIBUTING.md)
+	$(MAKE) dist FORMATS=image PLATFORMS=linux/$$($(GO) env GOARCH)
+	KUBERNETES_DIR=$(CURDIR)/bin/kubernetes KUBERNETES_IMAGE=$$(echo $(CURDIR)/dist/*.image.tar) \
+	  $(E2E) -count 1 -v -timeout 1h -exec '$(CURDIR)/test/faults/kubernetes/cluster.sh run' ./test/faults/kubernetes \
+	  $(KUBERNETES)
+
+helm-test: ## lint the Helm chart, and check what it renders (needs helm)
+	$(E2E) -count 1 ./test/e2e/helm
 
 sasl: build $(NEEDJARS) ## test every SASL mechanism with real clients (needs Java, Python and Kerberos; see CONTRIBUTING.md)
 	test/interop/clients/run install python

@@ -1,0 +1,33 @@
+{{- /* This file creates no object. It rejects combinations of values for which the schema cannot give a clear error. */}}
+{{- $v := .Values }}
+
+{{- if and $v.sasl.enabled (not $v.tls.enabled) }}
+{{- fail "sasl.enabled needs tls.enabled, because the nodes authenticate to each other with their certificate" }}
+{{- end }}
+
+{{- if and $v.tls.issuerRef $v.tls.subject }}
+{{- fail "remove tls.subject: with tls.issuerRef, the chart chooses the subject of the certificate" }}
+{{- end }}
+
+{{- if and (eq $v.external.type "LoadBalancer") (not (contains "{id}" $v.external.host)) }}
+{{- fail "external.type=LoadBalancer needs a DNS name for each broker: set external.host=kafka-{id}.example.com" }}
+{{- end }}
+
+{{- if and $v.external.type $v.tls.issuerRef (not $v.external.host) }}
+{{- fail "set external.host: the certificate must contain the name under which external clients reach the brokers" }}
+{{- end }}
+
+{{- range list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" "log.dirs" "log.dir"
+  "controller.quorum.voters" "controller.quorum.bootstrap.servers" "moldau.http.listener" "moldau.shutdown.wait.ms" }}
+{{- if hasKey $v.settings . }}
+{{- fail (printf "remove %s from settings, because the chart manages it" .) }}
+{{- end }}
+{{- end }}
+
+{{- /* New separate controllers would form a second cluster. This check needs access to Kubernetes. */}}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace (include "moldau.name" .) }}
+{{- $combined := contains "process.roles=broker,controller" (index .data "server.properties" | default "") }}
+{{- if ne $combined (eq (int $v.controllers.replicaCount) 0) }}
+{{- fail "controllers.replicaCount cannot change from 0 or to 0 after the installation: restore its previous value" }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,181 @@
+//go:build e2e
+
+package helm
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"moldau.dev/moldau/internal/base/version"
+	"moldau.dev/moldau/internal/kafka/config"
+)
+
+const chart = "deploy/helm/moldau"
+
+// helm runs helm in the root of the repository.
+func helm(t *testing.T, args ...string) (string, error) {
+	cmd := exec.CommandContext(t.Context(), "helm", args...)
+	cmd.Dir = "../../.."
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// objects maps KIND/NAME to a rendered object.
+type objects map[string]any
+
+// render renders the chart with the flags in args, which are separated by spaces.
+func render(t *testing.T, args string) objects {
+	t.Helper()
+	out, err := helm(t, strings.Fields("template moldau "+chart+" -n kafka "+args)...)
+	if err != nil {
+		t.Fatalf("helm template %s: %v\n%s", args, err, out)
+	}
+	all := objects{}
+	for decoder := yaml.NewDecoder(strings.NewReader(out)); ; {
+		var object map[string]any
+		if err := decoder.Decode(&object); errors.Is(err, io.EOF) {
+			return all
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		if object != nil {
+			all[at(object, "kind")+"/"+at(object, "metadata name")] = object
+		}
+	}
+}
+
+// at returns the value at a path of keys and indexes, which are separated by spaces.
+func at(value any, path string) string {
+	for key := range strings.FieldsSeq(path) {
+		switch v := value.(type) {
+		case objects:
+			value = v[key]
+		case map[string]any:
+			value = v[key]
+		case []any:
+			i, _ := strconv.Atoi(key)
+			value = v[i]
+		default:
+			value = nil
+		}
+	}
+	return fmt.Sprint(value)
+}
+
+const (
+	secured   = "-f examples/kubernetes/values.yaml --set-file apply.file=examples/kubernetes/cluster.yaml"
+	pod       = "StatefulSet/moldau spec template "
+	container = pod + "spec containers 0 "
+)
+
+func TestLint(t *testing.T) {
+	for _, args := range []string{"", secured} {
+		if out, err := helm(t, strings.Fields("lint --strict "+chart+" "+args)...); err != nil {
+			t.Errorf("%v\n%s", err, out)
+		}
+	}
+}
+
+func TestRenderedObjects(t *testing.T) {
+	for args, fields := range map[string][]struct{ path, want string }{
+		"": {
+			{"StatefulSet/moldau spec replicas", "3"},
+			{"PodDisruptionBudget/moldau spec maxUnavailable", "1"},
+			{"ConfigMap/moldau data server.properties", "\nmin.insync.replicas=2\n"},
+			{pod + "spec securityContext runAsNonRoot", "true"},
+			{container + "securityContext readOnlyRootFilesystem", "true"},
+			{container + "image", "moldau:" + version.Number},
+			{"StatefulSet/moldau metadata labels helm.sh/chart", "moldau-" + version.Number},
+			{"StatefulSet/moldau spec volumeClaimTemplates 0 spec", "storage:20Gi"},
+		},
+		`--set-json settings={"log.retention.bytes":10000000000,"moldau.audit.file":"a\\b"}`: {
+			{"ConfigMap/moldau data server.properties", "\nlog.retention.bytes=10000000000\n"},
+			{"ConfigMap/moldau data server.properties", "\nmoldau.audit.file=a\\\\b\n"},
+		},
+		`--set tls.enabled=true,tls.issuerRef.name=ca,external.type=LoadBalancer --set-json ` +
+			`external.host="k{id}.example.com",external.annotations={"dns":"k{id}.example.com"}`: {
+			{"Service/moldau-2-external spec type", "LoadBalancer"},
+			{"Service/moldau-2-external metadata annotations dns", "k2.example.com"},
+			{container + "command 2", "external=k${KAFKA_NODE_ID}.example.com:9092\n"},
+			{"Certificate/moldau spec secretName", "moldau-tls"},
+			{"Certificate/moldau spec usages", "client auth"},
+			{"Certificate/moldau spec dnsNames", "k2.example.com"},
+			{"Certificate/moldau spec dnsNames", "*.moldau-brokers.kafka.svc.cluster.local"},
+		},
+		"--set monitoring.enabled=true,monitoring.labels.release=prometheus --set-file " +
+			"monitoring.rules=deploy/prometheus/alerts.yml,monitoring.dashboard=deploy/grafana/moldau.json": {
+			{"PodMonitor/moldau metadata labels release", "prometheus"},
+			{"PodMonitor/moldau spec podMetricsEndpoints 0 port", "http"},
+			{"PrometheusRule/moldau spec groups 0 rules 0 alert", "MoldauNodeDown"},
+			{"ConfigMap/moldau-dashboard data moldau.json", `"panels"`},
+			{"PrometheusRule/moldau spec groups 0 rules 0 labels", "critical"},
+		},
+		"--set antiAffinity=required": {
+			{pod + "spec affinity podAntiAffinity requiredDuringSchedulingIgnoredDuringExecution 0", "hostname"},
+		},
+	} {
+		all := render(t, args)
+		for _, f := range fields {
+			if got := at(all, f.path); !strings.Contains(got, f.want) {
+				t.Errorf("with %q, %s is %.300q, want it to contain %q", args, f.path, got, f.want)
+			}
+		}
+	}
+}
+
+// A change of the pod template restarts all pods.
+func TestOnlySettingsChangeThePodTemplate(t *testing.T) {
+	const external = " --set external.type=NodePort"
+	base := at(render(t, secured+external), pod)
+	if at(render(t, secured+external+" --set replicaCount=5,controllers.replicaCount=5"), pod) != base {
+		t.Error("scaling changes the pod template")
+	}
+	if at(render(t, secured+external+" --set settings.a=b"), pod) == base {
+		t.Error("a new setting does not change the pod template")
+	}
+}
+
+func TestNodesAcceptTheirSettings(t *testing.T) {
+	for _, args := range []string{"", "--set replicaCount=1", secured, secured + " --set external.type=NodePort"} {
+		all := render(t, args)
+		for _, name := range []string{"ConfigMap/moldau", "ConfigMap/moldau-controller"} {
+			if all[name] == nil {
+				continue
+			}
+			_, warnings, err := config.Load(config.Sources{
+				File:      "server.properties",
+				ReadFile:  func(string) ([]byte, error) { return []byte(at(all, name+" data server.properties")), nil },
+				Overrides: []string{"node.id=0"},
+				Hostname:  func() string { return "moldau-0" },
+			})
+			if err != nil || len(warnings) > 0 {
+				t.Errorf("with %q, %s causes the error %v and the warnings %q", args, name, err, warnings)
+			}
+		}
+	}
+}
+
+func TestInvalidValuesAreRejected(t *testing.T) {
+	for values, want := range map[string]string{
+		"replicas=5":                 "replicas",
+		"replicaCount=0":             "replicaCount",
+		"controllers.replicaCount=2": "controllers",
+		"storage.size=20":            "size",
+		"external.type=Ingress":      "external",
+		"external.type=LoadBalancer": "set external.host",
+		"sasl.enabled=true":          "needs tls.enabled",
+		`settings.node\.id=1`:        "the chart manages it",
+	} {
+		out, err := helm(t, "template", "moldau", chart, "--set", values)
+		if err == nil || !strings.Contains(out, want) {
+			t.Errorf("--set %s: got %v and %.300q, want an error that contains %q", values, err, out, want)
+		}
+	}
+}
