@@ -85,6 +85,7 @@ nav:
   - Operations:
       - Deploy:
           - operations/production.md
+          - operations/kubernetes.md
           - operations/checklist.md
           - operations/sizing.md
           - operations/migrate.md

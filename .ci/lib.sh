@@ -33,6 +33,17 @@ need_docs_test_tools() {
   need ip iproute2 && need curl curl && need jq jq
 }
 
+# need_helm installs Helm into bin/helm, because Debian has no package for it.
+need_helm() {
+  PATH=$PATH:$PWD/bin/helm/bin
+  command -v helm >/dev/null && return
+  if ! command -v micromamba >/dev/null; then
+    echo "helm is missing and cannot be installed automatically. Install: helm or micromamba" >&2
+    return 1
+  fi
+  micromamba create -q -y -p "$PWD/bin/helm" -c conda-forge kubernetes-helm=4.2.0
+}
+
 # need_python installs Python 3 with its module for virtual environments.
 need_python() {
   python3 -c 'import ensurepip' 2>/dev/null || provide "Python's venv module" python3-venv
