@@ -116,7 +116,7 @@ func (c cluster) restartWithLaggingBroker(t *testing.T) {
 }
 
 const (
-	catchingUp    = "caught up"
+	catchingUp    = "not in sync yet"
 	waitingToStop = "Waiting until it is safe to stop"
 )
 
