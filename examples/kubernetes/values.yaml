@@ -21,3 +21,6 @@ schemaRegistry:
 # cluster.yaml reads SHOP_PASSWORD from this Secret.
 apply:
   secrets: [moldau-passwords]
+  registryLogin:
+    user: shop
+    passwordEnv: SHOP_PASSWORD

@@ -124,6 +124,11 @@ apply:
   file: ""
   # The names of Secrets whose keys become environment variables of the Job, for 'passwordEnv' in the file.
   secrets: []
+  # With sasl.enabled, the Job needs a login to register schemas. The file may itself create this user and its ACLs.
+  registryLogin:
+    user: ""
+    # The environment variable that holds the password.
+    passwordEnv: ""
 
 # The following values apply to all pods, including those of the Jobs.
 podLabels: {}

@@ -50,6 +50,7 @@ The exit code is 2 if the file has mistakes, in which case nothing is changed.`,
 	flags.StringArrayVarP(&a.files, "file", "f", nil, "YAML `file` to apply, or - for standard input (repeatable)")
 	flags.StringSliceVar(&a.prune, "prune", nil,
 		"delete resources of these `kinds` that the files do not declare: "+joinKinds(manifest.PrunableKinds()))
+	flags.StringSliceVar(&a.only, "only", nil, "apply only these `sections`: "+joinKinds(manifest.Sections()))
 	flags.BoolVar(&a.options.DryRun, "dry-run", false, "show the changes, and change nothing")
 	flags.BoolVar(&a.exitCode, "exit-code", false, "with --dry-run, exit with code 3 if there are changes")
 	flags.BoolVar(&a.options.ResetPasswords, "reset-passwords", false,
@@ -68,6 +69,7 @@ The exit code is 2 if the file has mistakes, in which case nothing is changed.`,
 
 type applyCommand struct {
 	files, prune []string
+	only         []string
 	exitCode     bool
 	throttle     human.Size
 	options      manifest.Options
@@ -84,6 +86,10 @@ func (a *applyCommand) load(env *cmdline.Env) (err error) {
 	if a.options.Prune, err = manifest.ParseKinds(a.prune, manifest.PrunableKinds()); err != nil {
 		return cmdline.Usagef("--prune: %w", err)
 	}
+	sections, err := manifest.ParseKinds(a.only, manifest.Sections())
+	if err != nil {
+		return cmdline.Usagef("--only: %w", err)
+	}
 	files := make([]manifest.File, len(a.files))
 	for i, name := range a.files {
 		files[i].Name = name
@@ -98,6 +104,9 @@ func (a *applyCommand) load(env *cmdline.Env) (err error) {
 		}
 	}
 	a.manifest, err = manifest.Parse(files, manifest.Environment{Getenv: env.Getenv, ReadFile: os.ReadFile})
+	if err == nil && len(sections) > 0 {
+		a.manifest = a.manifest.Only(sections)
+	}
 	return err
 }
 

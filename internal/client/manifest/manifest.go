@@ -21,6 +21,28 @@ type Manifest struct {
 	Schemas  List[Schema]     `json:"schemas,omitzero"  yaml:"schemas,omitempty"`
 }
 
+// Only returns a manifest that has only the given sections of m.
+func (m *Manifest) Only(sections []Kind) *Manifest {
+	only := new(Manifest)
+	for _, section := range sections {
+		switch section {
+		case Topics:
+			only.Topics = m.Topics
+		case BrokerSettings:
+			only.Settings = m.Settings
+		case Users:
+			only.Users = m.Users
+		case ACLs:
+			only.ACLs = m.ACLs
+		case Quotas:
+			only.Quotas = m.Quotas
+		case Schemas:
+			only.Schemas = m.Schemas
+		}
+	}
+	return only
+}
+
 // List is a section of a manifest. An empty list differs from a missing one, because only the former can be pruned.
 type List[T any] []T
 

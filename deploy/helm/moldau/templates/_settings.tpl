@@ -111,7 +111,8 @@ exec moldau start /mnt/shared/config/server.properties -o "advertised.listeners=
 bootstrap.servers={{ include "moldau.firstNodes" (list . $brokers 9094) }}
 {{- if .Values.tls.enabled }}
 security.protocol=SSL
-config.providers=dir
+config.providers=dir,env
+config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider
 config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider
 ssl.keystore.type=PEM
 ssl.keystore.key=${dir:/etc/kafka/secrets:tls.key}

@@ -1,3 +1,13 @@
+{{- define "moldau.applyScript" -}}
+file=/mnt/shared/config/cluster.yaml
+moldau cluster health --wait 10m
+{{- with .Values.apply.registryLogin }}{{ if .user }}
+moldau apply -f $file --yes --only users,acls
+echo 'basic.auth.user.info={{ .user }}:{{ printf "${env:%s}" .passwordEnv }}' >>"$MOLDAU_CONFIG"
+{{- end }}{{ end }}
+exec moldau apply -f $file --yes
+{{- end }}
+
 {{- with .Values.apply.file }}
 {{- /* The hash in the name of the ConfigMap makes a changed file start a new Job. */}}
 {{- $name := printf "%s-apply-%s" (include "moldau.name" $) (sha256sum . | trunc 6) }}
@@ -8,7 +18,7 @@ metadata:
 data:
   cluster.yaml: {{ quote . }}
 ---
-{{- $script := "moldau cluster health --wait 10m\nexec moldau apply -f /mnt/shared/config/cluster.yaml --yes" }}
+{{- $script := include "moldau.applyScript" $ }}
 {{ include "moldau.job" (list $ (dict "name" "apply" "hooks" "post-install,post-upgrade" "script" $script
   "configMap" $name "secrets" $.Values.apply.secrets)) }}
 {{- end }}

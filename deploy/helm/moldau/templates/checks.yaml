@@ -17,6 +17,10 @@
 {{- fail "set external.host: the certificate must contain the name under which external clients reach the brokers" }}
 {{- end }}
 
+{{- if and $v.apply.registryLogin.user (not (and $v.sasl.enabled $v.apply.registryLogin.passwordEnv)) }}
+{{- fail "apply.registryLogin.user needs sasl.enabled and apply.registryLogin.passwordEnv" }}
+{{- end }}
+
 {{- range list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" "log.dirs" "log.dir"
   "controller.quorum.voters" "controller.quorum.bootstrap.servers" "moldau.http.listener" "moldau.shutdown.wait.ms" }}
 {{- if hasKey $v.settings . }}
