@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -154,6 +155,10 @@ func TestNodesAcceptTheirSettings(t *testing.T) {
 				ReadFile:  func(string) ([]byte, error) { return []byte(at(all, name+" data server.properties")), nil },
 				Overrides: []string{"node.id=0"},
 				Hostname:  func() string { return "moldau-0" },
+			})
+			// The start script sets advertised.listeners.
+			warnings = slices.DeleteFunc(warnings, func(w config.Warning) bool {
+				return strings.Contains(string(w), "advertised.listeners is not set")
 			})
 			if err != nil || len(warnings) > 0 {
 				t.Errorf("with %q, %s causes the error %v and the warnings %q", args, name, err, warnings)

@@ -35,7 +35,9 @@ listeners: {{ join "," $listeners }}
 listener.security.protocol.map: CLIENTS:{{ $public }},EXTERNAL:{{ $public }},BROKERS:{{ $internal }},CONTROLLER:{{ $internal }}
 {{- /* The root of a volume may contain lost+found, which is not a partition. */}}
 log.dirs: /var/lib/kafka/data/logs
+{{- if $pool.isController }}
 default.replication.factor: {{ $replicas }}
+{{- end }}
 min.insync.replicas: {{ $minISR }}
 offsets.topic.replication.factor: {{ $replicas }}
 transaction.state.log.replication.factor: {{ $replicas }}
