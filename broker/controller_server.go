@@ -40,6 +40,7 @@ func startControllerServer(ctx context.Context, s *sharedServer) (*controllerSer
 		raft:               c.quorum,
 		quorum:             c.quorum,
 		kraftVersion:       c.quorum.KRaftVersion,
+		describeVoters:     c.member.DescribeVoters,
 		controllerAddress:  c.controllerAddress,
 		noControllerReason: c.member.NoControllerReason,
 		stallReason:        c.quorum.StallError,

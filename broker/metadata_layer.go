@@ -35,6 +35,8 @@ type raftRole struct {
 	// quorum is nil on a node without the controller role.
 	quorum       *quorum.Quorum
 	kraftVersion func() int16
+	// describeVoters is nil on a node without the controller role.
+	describeVoters func(context.Context) ([]quorum.Voter, error)
 	// controllerAddress returns the host:port of a controller.
 	controllerAddress func(kafka.NodeID) (string, bool)
 	// noControllerReason returns the reason why no controller is active, or nil if one is.
@@ -209,6 +211,7 @@ func (m *metadataLayer) localController() *channel.Local {
 	}
 	local := channel.NewLocal(m.role.quorum)
 	local.Quotas = m.quotas
+	local.DescribeVoters = m.role.describeVoters
 	return local
 }
 

@@ -28,6 +28,9 @@ type Local struct {
 	// Quotas limits how fast clients create and delete partitions. It is optional, and must be set before the first
 	// request.
 	Quotas *quota.Manager
+	// DescribeVoters returns the static voters with their directory IDs. Without it, kraft.version cannot be upgraded.
+	// It must be set before the first request.
+	DescribeVoters func(context.Context) ([]quorum.Voter, error)
 }
 
 var _ Controller = (*Local)(nil)
@@ -44,6 +47,10 @@ func (l *Local) Forward(ctx context.Context, caller Caller, req kmsg.Request) (k
 		return l.addRaftVoter(ctx, req)
 	case *kmsg.RemoveRaftVoterRequest:
 		return l.removeRaftVoter(ctx, req)
+	case *kmsg.UpdateFeaturesRequest:
+		if l.upgradesKRaftVersion(req) {
+			return l.upgradeKRaftVersion(ctx, req)
+		}
 	}
 	op, ok := adminOperation(caller, req)
 	if !ok {

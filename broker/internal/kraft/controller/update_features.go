@@ -106,15 +106,10 @@ func (c *Core) updateFeature(
 		return nil, invalid("Can't downgrade to a newer version.")
 	case update.Feature == metadata.FeatureMetadataVersion:
 		return c.updateMetadataVersion(metadata.MetadataVersion(level), update.UpgradeType == unsafeDowngrade)
-	case update.Feature == metadata.FeatureKRaftVersion && level > current:
-		// Differs from Kafka: a static quorum (controller.quorum.voters) cannot be upgraded to a dynamic quorum
-		// (kraft.version 1).
-		return nil, invalid("These controllers cannot convert a static quorum to a dynamic one yet. " +
-			"Apache Kafka's controllers can do that on the same directories: see docs/operations/migrate.md.")
 	case update.Feature == metadata.FeatureKRaftVersion && level < current:
 		return nil, invalid("Can't downgrade the version of this feature.")
 	case update.Feature == metadata.FeatureKRaftVersion:
-		return nil, nil
+		return nil, nil // The quorum stores this feature in a control record.
 	}
 	feature, known := metadata.LookupFeature(update.Feature)
 	if !known {
@@ -129,7 +124,7 @@ func (c *Core) updateFeature(
 }
 
 // finalizedLevel returns the current level of a feature. The level of kraft.version comes from the control records of
-// the log and cannot be changed.
+// the log.
 func (c *Core) finalizedLevel(feature string) int16 {
 	if feature == metadata.FeatureKRaftVersion {
 		return c.kraftVersion

@@ -200,13 +200,14 @@ func (q *Quorum) announceVoters() error {
 	if q.conf.kraftVersion == 0 || q.conf.offset >= 0 && slices.EqualFunc(updated, q.conf.voters, equalVoters) {
 		return nil
 	}
-	b := record.NewControlBatch(q.proposedEnd, q.leadership.epoch, q.o.Now().UnixMilli(),
-		record.ControlRecord{
-			Type:  record.ControlKRaftVersion,
-			Value: record.KRaftVersion{Level: q.conf.kraftVersion}.Value(),
-		},
-		record.ControlRecord{Type: record.ControlVoters, Value: (&record.Voters{Voters: updated}).Value()})
-	return q.proposeBatch(b)
+	return q.proposeBatch(q.versionAndVotersBatch(q.conf.kraftVersion, updated))
+}
+
+// versionAndVotersBatch returns the leader's next batch, which stores the kraft.version and the voter set.
+func (q *Quorum) versionAndVotersBatch(kraftVersion int16, voters []Voter) record.Batch {
+	return record.NewControlBatch(q.proposedEnd, q.leadership.epoch, q.o.Now().UnixMilli(),
+		record.ControlRecord{Type: record.ControlKRaftVersion, Value: record.KRaftVersion{Level: kraftVersion}.Value()},
+		record.ControlRecord{Type: record.ControlVoters, Value: (&record.Voters{Voters: voters}).Value()})
 }
 
 // advanceJoin continues a pending AddVoter. It promotes the new controller from raft learner to voter once it has
@@ -262,13 +263,16 @@ func (q *Quorum) reconfigure() {
 		return
 	}
 	added, removed := next.without(q.conf), q.conf.without(next)
+	q.setConf(next)
+	if q.raftIDsChanged {
+		return // The new raft node will start with this voter set.
+	}
 	for _, id := range added {
 		q.applyChange(raftpb.ConfChangeAddNode, id)
 	}
 	for _, id := range removed {
 		q.applyChange(raftpb.ConfChangeRemoveNode, id)
 	}
-	q.setConf(next)
 	if len(added)+len(removed) > 0 {
 		q.logger.Info("The voters of the metadata quorum have changed",
 			"voters", len(next.voters), "offset", int64(next.offset))

@@ -40,14 +40,16 @@ func (e logEnd) compare(other logEnd) int {
 
 // beginEmptyStart restricts this node's voting if it may have lost its disk, so that it cannot help to elect a leader
 // that lacks committed records. This applies to a static quorum with several voters, if the node's log is empty or the
-// node has not caught up since it started with an empty log.
+// node has not caught up since it started with an empty log. The latter also holds if the quorum has become
+// dynamic in the meantime.
 func (q *Quorum) beginEmptyStart() error {
-	if v := q.log.voters.latest(); v.kraftVersion > 0 || len(v.voters) <= 1 {
+	v := q.log.voters.latest()
+	if len(v.voters) <= 1 {
 		return nil
 	}
 	path := filepath.Join(q.dir, emptyStartFile)
 	marked, err := vfs.Exists(q.o.FS, path)
-	if err != nil || !marked && q.log.end.offset > 0 {
+	if err != nil || !marked && (v.kraftVersion > 0 || q.log.end.offset > 0) {
 		return err
 	}
 	q.emptyStart = &emptyStart{logEnds: map[uint64]logEnd{}}

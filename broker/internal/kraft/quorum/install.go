@@ -42,7 +42,7 @@ func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 	if id.Offset <= q.HighWatermark() {
 		// This node has already committed the records that the leader's snapshot covers, so skip the download. Still
 		// pass the snapshot message to raft, so that raft reports this node's log position to the leader.
-		q.runOnLoop(ctx, func() { q.step(m) })
+		q.runOnLoop(ctx, func() { q.stepTranslated(m) })
 		return
 	}
 	o, err := q.readFetchedSnapshot(ctx, id, m)
@@ -52,6 +52,9 @@ func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 		return
 	}
 	q.runOnLoop(ctx, func() {
+		if m.GetTo() != q.id {
+			return // The raft IDs have changed during the download.
+		}
 		if q.blockedWrite != nil {
 			// Ignore the received snapshot while a log write is waiting for disk space, because that write may still
 			// need the previous snapshot.

@@ -308,6 +308,16 @@ func (q *Quorum) admit(op *operation) error {
 
 // step passes a message from another voter to raft.
 func (q *Quorum) step(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgUnreachable {
+		q.node.ReportUnreachable(m.GetFrom())
+		return
+	}
+	q.translateInbound(m)
+	q.stepTranslated(m)
+}
+
+// stepTranslated is step for a message that has the kind of raft IDs that this node uses.
+func (q *Quorum) stepTranslated(m *raftpb.Message) {
 	from := m.GetFrom()
 	if err := q.checkMessage(m); err != nil {
 		q.logger.Warn("Dropping an invalid Raft message",
@@ -321,9 +331,6 @@ func (q *Quorum) step(m *raftpb.Message) {
 		q.reportMisaddressed(from)
 		return
 	case q.mustAbstain(m):
-		return
-	case m.GetType() == raftpb.MsgUnreachable:
-		q.node.ReportUnreachable(from)
 		return
 	case m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() > q.log.end.index() &&
 		m.GetTerm() >= q.node.BasicStatus().HardState.GetTerm():

@@ -28,7 +28,7 @@ func (q *Quorum) reportLostLog(m *raftpb.Message) {
 			"leader", int32(nodeOf(leader)), "logEndOffset", int64(q.log.end.offset),
 			"cause", "its disk was replaced, or its files were deleted or restored from a backup")
 	}
-	q.o.Transport.Send(q.voterOf(leader), &raftpb.Message{
+	q.transmit(q.voterOf(leader), &raftpb.Message{
 		Type: raftpb.MsgTransferLeader.Enum(),
 		From: new(q.id),
 		To:   new(leader),

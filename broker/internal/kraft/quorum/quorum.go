@@ -85,6 +85,10 @@ type Quorum struct {
 	emptyStart   *emptyStart      // Set while this voter has not caught up after starting with an empty disk.
 	// reportedLostLog is true once the warning about lost records has been logged.
 	reportedLostLog bool
+	// raftIDsChanged is true if node must be replaced, because kraft.version has changed since it was created.
+	raftIDsChanged bool
+	// dynamicPeers holds the raft IDs of the nodes that already use kraft.version 1, while this node does not.
+	dynamicPeers map[kafka.NodeID]uint64
 	leadership
 }
 
@@ -196,14 +200,23 @@ func (q *Quorum) votersOf(h snapshot.Header) voterSet {
 
 // openRaft restores raft's state from quorum-state and the log.
 func (q *Quorum) openRaft() error {
-	floor, end := q.log.floor, q.log.end
 	q.setConf(q.log.voters.latest())
-	q.applied = floor
+	q.applied = q.log.floor
+	if q.log.records.MinPriority() > metadatalog.PriorityIdle {
+		q.logger.Warn("Starting on a full disk", "dir", q.dir)
+	}
+	return q.newRaftNode()
+}
+
+// newRaftNode creates the raft node as a follower that has applied the log up to q.applied.
+func (q *Quorum) newRaftNode() error {
+	end := q.log.end
 	q.id = q.ownRaftID()
+	q.raftIDsChanged = false
 	hard := &raftpb.HardState{
 		Term:   new(uint64(max(q.state.epoch, end.epoch))),
 		Vote:   new(q.votedRaftID(end.epoch)),
-		Commit: new(floor.index()),
+		Commit: new(q.applied.index()),
 	}
 	q.storage = &raftStorage{log: q.log, snapshots: q.Snapshots, hard: hard, conf: q.conf.confState()}
 	var err error
@@ -212,7 +225,7 @@ func (q *Quorum) openRaft() error {
 		ElectionTick:             raftTicksPerElection,
 		HeartbeatTick:            raftTicksPerHeartbeat,
 		Storage:                  q.storage,
-		Applied:                  floor.index(),
+		Applied:                  q.applied.index(),
 		MaxSizePerMsg:            cmp.Or(q.o.entryBytes, maxRaftMessageBytes),
 		MaxCommittedSizePerReady: cmp.Or(q.o.entryBytes, maxApplyBytes),
 		MaxInflightMsgs:          256,
@@ -226,9 +239,6 @@ func (q *Quorum) openRaft() error {
 	})
 	q.leadership.leader = kafka.NoNode
 	q.recordRole(raft.SoftState{})
-	if q.log.records.MinPriority() > metadatalog.PriorityIdle {
-		q.logger.Warn("Starting on a full disk", "dir", q.dir)
-	}
 	q.updateGauges()
 	return err
 }
@@ -359,6 +369,7 @@ func (q *Quorum) Voters() []Voter { return q.gauges.voters.Load().voters }
 
 func (q *Quorum) setConf(voters voterSet) {
 	q.conf = voters
+	q.raftIDsChanged = q.raftIDsChanged || q.ownRaftID() != q.id
 	q.core().SetQuorum(voters.kraftVersion, voters.nodes())
 	q.gauges.voters.Store(&voters)
 }
@@ -387,6 +398,9 @@ func (q *Quorum) LeaderError() error {
 func (q *Quorum) Misaddressed() <-chan kafka.NodeID { return q.misaddressed }
 
 func (q *Quorum) reportMisaddressed(from uint64) {
+	if _, isVoter := q.conf.byNode(nodeOf(from)); isVoter && !hasDirectory(from) {
+		return // The sender has not received the upgrade of kraft.version yet.
+	}
 	if _, votes := q.conf.byRaftID(q.id); votes && q.conf.kraftVersion > 0 {
 		select {
 		case q.misaddressed <- nodeOf(from):
@@ -465,7 +479,7 @@ func entryBytes(m *raftpb.Message) (size int64) {
 
 // ReportUnreachable informs raft that a message to the voter was lost. It never blocks, so Transport.Send may call it.
 func (q *Quorum) ReportUnreachable(v Voter) {
-	q.Step(&raftpb.Message{Type: raftpb.MsgUnreachable.Enum(), From: new(raftIDOf(v)), To: new(q.id)})
+	q.Step(&raftpb.Message{Type: raftpb.MsgUnreachable.Enum(), From: new(raftIDOf(v))})
 }
 
 // runOnLoop runs f on the quorum loop and waits for it. It returns false without running f if the loop has stopped or

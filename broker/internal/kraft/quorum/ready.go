@@ -39,6 +39,9 @@ func (q *Quorum) handleReady(ctx context.Context, rd raft.Ready) error {
 		q.logger.Info("The metadata log can be written again", "dir", q.dir)
 	}
 	q.send(rd.Messages)
+	if q.raftIDsChanged {
+		return q.restartRaft()
+	}
 	if rd.SoftState != nil {
 		q.onLeaderChange(*rd.SoftState)
 	}
@@ -240,7 +243,7 @@ func (q *Quorum) send(messages []*raftpb.Message) {
 			// snapshots, and the snapshotsSent map is never nil on the leader.
 			q.snapshotsSent[m.GetTo()] = q.o.Now()
 		}
-		q.o.Transport.Send(to, m)
+		q.transmit(to, m)
 	}
 }
 

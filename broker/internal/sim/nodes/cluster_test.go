@@ -17,7 +17,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/kafka"
@@ -47,7 +46,7 @@ type cluster struct {
 	running   sync.WaitGroup
 }
 
-// newCluster formats the machines' disks but does not start the nodes. It must be called inside a synctest bubble.
+// newCluster creates the machines but does not start the nodes. It must be called inside a synctest bubble.
 func newCluster(t *testing.T, l layout) *cluster {
 	t.Helper()
 	var log bytes.Buffer
@@ -67,7 +66,6 @@ func newCluster(t *testing.T, l layout) *cluster {
 			t.Logf("%+v\n%s", l, &log)
 		}
 	})
-	var format broker.FormatOptions
 	for i, role := range l.roles {
 		m := &machine{
 			cluster:      c,
@@ -82,11 +80,10 @@ func newCluster(t *testing.T, l layout) *cluster {
 		}
 		if m.isController {
 			c.controllers = append(c.controllers, m)
-			format.InitialControllers = append(format.InitialControllers, fmt.Sprint(m.voter(), ":", kafka.NewUUID()))
 		}
 	}
 	for _, m := range c.machines {
-		m.insertDisk(format)
+		m.insertDisk()
 	}
 	c.clientHosts = []*simnet.Host{c.network.add("client1"), c.network.add("client2")}
 	out, _ := c.network.boundaryLinks(c.clientHosts...)

@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -140,13 +139,13 @@ func (s *injection) undoAtEnd(undo func()) {
 }
 
 // crashDuringDiskIO calls crash just before a randomly chosen disk write on one of the machines. If the machines do not
-// write, it calls crash within a second.
+// write, it calls crash after the timeout.
 //
 // Before the crash, it blocks all fsync calls and lets the other goroutines run as far as they can. This exposes code
 // that continues without waiting for an fsync.
-func (s *injection) crashDuringDiskIO(crash func(), machines ...*machine) {
+func (c *cluster) crashDuringDiskIO(rng sim.RNG, timeout time.Duration, crash func(), machines ...*machine) {
 	var left atomic.Int32
-	left.Store(1 + s.Int32N(30))
+	left.Store(1 + rng.Int32N(30))
 	reached, crashed := make(chan faultfs.Op, 1), make(chan struct{})
 	defer close(crashed)
 	for _, m := range machines {
@@ -168,11 +167,16 @@ func (s *injection) crashDuringDiskIO(crash func(), machines ...*machine) {
 		for range 500 {
 			runtime.Gosched()
 		}
-		s.logEvent("crash of %v before %v", machines, op)
-	case <-time.After(s.UpTo(time.Second)):
-		s.logEvent("crash of %v", machines)
+		c.logEvent("crash of %v before %v", machines, op)
+	case <-time.After(timeout):
+		c.logEvent("crash of %v", machines)
 	}
 	crash()
+}
+
+// crashDuringDiskIO is like cluster.crashDuringDiskIO, with a random timeout of at most a second.
+func (s *injection) crashDuringDiskIO(crash func(), machines ...*machine) {
+	s.cluster.crashDuringDiskIO(s.RNG, s.UpTo(time.Second), crash, machines...)
 }
 
 func (s *injection) kill() {
@@ -236,7 +240,7 @@ func (s *injection) fullOutage() {
 		}
 	}, s.machines...)
 	if !s.victim.isController && s.OneIn(2) {
-		s.victim.insertDisk(broker.FormatOptions{})
+		s.victim.insertDisk()
 	} else {
 		s.victim.losePageCache(memfs.CrashOptions{
 			Seed:        s.Uint64(),
@@ -286,7 +290,7 @@ func (s *injection) fullDisk() { s.undoAtEnd(s.victim.fillDisk()) }
 func (s *injection) replaceDisk() {
 	s.victim.kill()
 	if !s.victim.isController || s.dynamicQuorum && len(s.controllers) > 1 {
-		s.victim.insertDisk(broker.FormatOptions{NoInitialControllers: true})
+		s.victim.insertDisk()
 	}
 	s.undoAtEnd(s.victim.release)
 }
@@ -426,7 +430,6 @@ func (s *injection) removeVoter() {
 	}
 	voter := sim.Pick(s.RNG, parts.Raft.Voters()...)
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
-	req.ClusterID = new(clusterID)
 	req.VoterID = int32(voter.ID)
 	req.VoterDirectoryID = voter.DirectoryID
 	resp, err := req.RequestWith(s.active, s.operator)

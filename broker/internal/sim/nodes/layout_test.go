@@ -24,7 +24,7 @@ const (
 type layout struct {
 	// roles has one letter per node: b for a broker, c for a controller, and x for a combined node.
 	roles string
-	// dynamicQuorum allows voters to be added and removed (KIP-853).
+	// dynamicQuorum makes the nodes form the cluster from empty disks, and allows voters to change (KIP-853).
 	dynamicQuorum bool
 	// durable sets flush.messages=1 for all topics.
 	durable bool

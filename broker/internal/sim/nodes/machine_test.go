@@ -69,16 +69,15 @@ func (m *machine) config() broker.Config {
 	return broker.Config{Properties: m.cluster.properties(m), Logger: m.cluster.logger.With("node", int(m.id))}
 }
 
-// insertDisk replaces the machine's disk with a newly formatted disk.
-func (m *machine) insertDisk(o broker.FormatOptions) {
-	disk, cfg := memfs.New(), m.config()
-	if !m.isController || !m.cluster.dynamicQuorum {
-		o = broker.FormatOptions{}
+// insertDisk replaces the machine's disk. The new disk is formatted only for a static quorum.
+func (m *machine) insertDisk() {
+	disk := memfs.New()
+	if !m.cluster.dynamicQuorum {
+		cfg := m.config()
+		cfg.Internal = nodehooks.Hooks{FS: disk}
+		_, err := broker.Format(m.cluster.ctx, cfg, broker.FormatOptions{ClusterID: clusterID})
+		m.cluster.check(err)
 	}
-	cfg.Internal = nodehooks.Hooks{FS: disk}
-	o.ClusterID = clusterID
-	_, err := broker.Format(m.cluster.ctx, cfg, o)
-	m.cluster.check(err)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.disk = disk
