@@ -93,6 +93,7 @@ nav:
           - operations/cluster.md
           - operations/apply.md
           - operations/upgrade.md
+          - operations/replace-disk.md
           - operations/backup.md
       - Secure:
           - operations/security.md
@@ -135,6 +136,7 @@ nav:
           - internals/adr/0007-observers.md
           - internals/adr/0008-registry-writes.md
           - internals/adr/0009-unclean-recovery.md
+          - internals/adr/0012-cluster-formation.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

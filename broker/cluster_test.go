@@ -419,22 +419,3 @@ func TestFormatValidatesQuorumOptions(t *testing.T) {
 		t.Errorf("second format with IgnoreFormatted: %+v, %v", again, err)
 	}
 }
-
-// With a static quorum (controller.quorum.voters), the controller must reject an upgrade of kraft.version rather than
-// silently ignore it.
-func TestStaticQuorumRejectsKRaftVersionUpgrade(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 1, staticVoters)
-	c.start(0)
-	for level, want := range []int16{0, kerr.InvalidUpdateVersion.Code} {
-		req := kmsg.NewPtrUpdateFeaturesRequest()
-		req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{
-			Feature:         "kraft.version",
-			MaxVersionLevel: int16(level),
-			UpgradeType:     1,
-		}}
-		if resp, err := req.RequestWith(t.Context(), c.client()); err != nil || resp.ErrorCode != want {
-			t.Errorf("to level %d: %+v, %v", level, resp, err)
-		}
-	}
-}

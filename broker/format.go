@@ -59,8 +59,8 @@ type Formatted struct {
 	Already bool
 }
 
-// Format prepares the log directories of a stopped node. A single-node cluster does not need it, because Start formats
-// such a node itself.
+// Format prepares the log directories of a stopped node. It is optional, because Start formats new directories itself,
+// and controllers with the same controller.quorum.bootstrap.servers form a cluster.
 //
 // The error matches [ErrInvalidConfig] if cfg or o is invalid, [ErrLogDirLocked] if the node is running, and
 // [ErrAlreadyFormatted] if the node is formatted and o.IgnoreFormatted is not set. In the last case the result

@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/nodehooks"
@@ -247,5 +249,27 @@ func TestIdenticalNodesFormAClusterWithSCRAMAndACLs(t *testing.T) {
 		nodes[1].replaceDisk()
 		startNodes(nodes[1])
 		wantVoters(nodes...)
+	})
+}
+
+func TestDecommissionedControllerDoesNotJoinAgain(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		nodes := newIdenticalNodes(t, 4)
+		formCluster(nodes[:3]...)
+		d := &metadata.Decommission{NodeID: 4, Completed: time.Now()}
+		for _, v := range nodes[:3] {
+			// Only the active controller succeeds.
+			_, _ = v.node.controller.quorum.Do(t.Context(), 0, func(*controller.Core, time.Time) controller.Result {
+				return controller.Result{Records: []metadata.Record{d.Record()}}
+			})
+		}
+		p := nodes[3].cfg.Properties
+		p["process.roles"] = "controller"
+		p["listeners"] = "CONTROLLER://node4:9093"
+		log := logToFile(t, &nodes[3].cfg)
+		startNodes(nodes[3])
+		wantVoters(nodes[:3]...)
+		wantLogged(t, log(), map[string]int{"does not become a voter automatically": 1})
 	})
 }

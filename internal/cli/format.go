@@ -21,8 +21,9 @@ func newFormat(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "format [server.properties]",
 		Short: "Format the log directories of a node",
-		Long: `Format the log directories of a node in a multi-node cluster. A single-node cluster formats itself
-when it first starts. Pass the same arguments as to 'moldau start'.
+		Long: `Format the log directories of a node in advance. This is optional: nodes with the same
+controller.quorum.bootstrap.servers form a cluster when they first start. Pass the same arguments
+as to 'moldau start'.
 
 All nodes need the same cluster ID. With a static quorum (controller.quorum.voters), nothing else is
 required. With a dynamic quorum, also pass --standalone, --initial-controllers or

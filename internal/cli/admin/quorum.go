@@ -93,8 +93,8 @@ func (t *commandGroup) newQuorumAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NODE",
 		Short: "Make a controller a voter",
-		Long: `Make a controller a voter. The controller must be running and following the quorum:
-format it with 'moldau format --no-initial-controllers' and start it.
+		Long: `Make a controller a voter. The controller must be running and following the quorum.
+A controller that starts with an empty disk becomes a voter without this command.
 
 The command gets the controller's address from the active controller, through the
 controller listener. If that listener is not reachable from here, use --endpoint.`,

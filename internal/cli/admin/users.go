@@ -22,8 +22,8 @@ func newUsers(env *cmdline.Env) *cobra.Command {
 		Aliases: []string{"user"},
 		Short:   "List, add and delete the users that log in with SCRAM",
 		Long: `List, add and delete the users that log in with SCRAM-SHA-256 or SCRAM-SHA-512. The cluster stores
-only password hashes, and changes take effect immediately. 'moldau format --add-scram' creates the
-first user.`,
+only password hashes, and changes take effect immediately. The setting moldau.initial.scram.users
+creates the first users.`,
 		Example: `  moldau users set alice
   moldau users list`,
 	}

@@ -43,8 +43,7 @@ func (cl *Client) AddVoter(ctx context.Context, req AddVoterRequest) (_ *VoterCh
 	switch {
 	case r == nil:
 		return nil, withHint(fmt.Errorf("controller %d does not follow the quorum", node),
-			"format it with 'moldau format --no-initial-controllers', with controller.quorum.bootstrap.servers "+
-				"naming the others, and start it")
+			"start it with controller.quorum.bootstrap.servers naming the other controllers")
 	case r.Voter:
 		return nil, withHint(fmt.Errorf("controller %d is a voter already", node),
 			"if its disk was replaced, the vote still belongs to the old disk: run 'moldau quorum remove %d' first",
@@ -151,7 +150,8 @@ func staticVoterError(node int32) error {
 	return withHint(errors.New("it is a voter of a static quorum, which only controller.quorum.voters can change"),
 		"to replace it, start a new controller with the same node.id and address. To remove it, stop it, delete it "+
 			"from controller.quorum.voters on all nodes, restart them one at a time, and then run "+
-			"'moldau cluster unregister --controller %d'", node)
+			"'moldau cluster unregister --controller %d'. Or make the quorum dynamic with "+
+			"'moldau cluster features upgrade kraft.version=1'", node)
 }
 
 // RemoveVoter removes the voter of the plan (KIP-853).

@@ -104,9 +104,8 @@ func (m *Member) markSecondCluster(leader kafka.NodeID, address string) error {
 	reason := fmt.Sprintf("this node belongs to a second cluster with the ID %s: controller %d at %s leads the "+
 		"original cluster, which knows this node with an earlier disk. Records that this node has acknowledged "+
 		"since its disk was replaced exist only here. To join the original cluster, move the log directories away, "+
-		"add %s to controller.quorum.bootstrap.servers, run moldau format --cluster-id %s --no-initial-controllers, "+
-		"and start the node",
-		m.ClusterID, leader, address, address, m.ClusterID)
+		"add %s to controller.quorum.bootstrap.servers, and start the node",
+		m.ClusterID, leader, address, address)
 	return errors.Join(errors.New(reason),
 		vfs.WriteFileAtomic(m.FS, secondClusterPath(m.Config.MetadataDir), []byte(reason)))
 }

@@ -46,7 +46,8 @@ func CheckNoRunningCluster(ctx context.Context, peers peer.Options, addresses []
 		if id != "" {
 			return fmt.Errorf("this node would create a second, empty cluster, because the controller at %s "+
 				"belongs to the running cluster %s\n"+
-				"To join that cluster, format with --cluster-id %s --no-initial-controllers.\n"+
+				"To join that cluster, start the node without formatting, "+
+				"or format with --cluster-id %s --no-initial-controllers.\n"+
 				"To create a separate cluster, remove that address from controller.quorum.bootstrap.servers",
 				addresses[i], id, id)
 		}
