@@ -71,7 +71,7 @@ func TestIdenticalNodesFormOneCluster(t *testing.T) {
 		log := logToFile(t, &nodes[0].cfg)
 		startNodes(nodes[0], nodes[1], nodes[3], nodes[4])
 		wantState("starting", nodes[0], nodes[1], nodes[3], nodes[4])
-		wantLogged(t, log(), map[string]int{"no answer from node3:9093": 1, "Creating a new cluster": 0})
+		wantLogged(t, log(), map[string]int{"no response from node3:9093": 1, "Creating a new cluster": 0})
 
 		formCluster(nodes[2])
 		wantVoters(nodes[:4]...)

@@ -55,7 +55,7 @@ func TestStaticQuorumBecomesDynamic(t *testing.T) {
 
 		nodes[2].stop()
 		time.Sleep(settleTime)
-		if message := broker.upgradeKRaftVersion(false); !strings.Contains(message, "voter 3: no answer") {
+		if message := broker.upgradeKRaftVersion(false); !strings.Contains(message, "voter 3: no response") {
 			t.Fatalf("upgrade without a voter: %q", message)
 		}
 		startNodes(nodes[2])

@@ -34,7 +34,7 @@ type Dirs struct {
 	// dirs lists the log directories, with the metadata log directory first. They are formatted in this order, so if a
 	// crash during the first start leaves the metadata log directory unformatted, the others are unformatted too.
 	dirs []logDir
-	// reservedID is the ID that Format gives to the metadata log directory. If it is zero, Format generates one.
+	// reservedID is the ID that Format assigns to the metadata log directory. If it is zero, Format generates one.
 	reservedID kafka.UUID
 }
 

@@ -24,7 +24,7 @@ type Handlers struct {
 	ClusterID string
 	// ActiveController returns the ID of the active controller, or kafka.NoNode if there is none.
 	ActiveController func() kafka.NodeID
-	// ControllerState returns this controller's answer to a probe. It is nil on a broker listener.
+	// ControllerState returns this controller's response to a probe. It is nil on a broker listener.
 	ControllerState func() probe.State
 	// Logs and Cleaner are nil on a node without the broker role.
 	Logs    Logs

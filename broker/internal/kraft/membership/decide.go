@@ -13,17 +13,17 @@ import (
 // view holds what a controller without a metadata log has observed in one round of probes.
 type view struct {
 	self probe.State
-	// answers has one entry for each of self.Candidate.Servers, followed by entries for other controllers in contacts.
-	answers  []answer
-	contacts []contact
+	// responses has one entry for each of self.Candidate.Servers, followed by entries for other controllers in contacts.
+	responses []response
+	contacts  []contact
 	// hasListened is true if the listening time has passed.
 	hasListened bool
 	// rival is the result of findRival in this or an earlier round.
 	rival *probe.State
 }
 
-// answer is the result of probing one address. State is zero if err is set.
-type answer struct {
+// response is the result of probing one address. State is zero if err is set.
+type response struct {
 	address string
 	probe.State
 	err error
@@ -51,15 +51,15 @@ func (r *waitReason) Error() string {
 // decide is the core of a Formation. It returns an Outcome, a reason to wait, or an error that must stop the node.
 //
 // A cluster that any controller reports always takes precedence. A new cluster needs the agreement of all bootstrap
-// servers, not of a majority, because the one server that does not answer may have the only copy of the metadata.
+// servers, not of a majority, because the one server that does not respond may have the only copy of the metadata.
 func decide(v *view) (Outcome, *waitReason, error) {
-	members := slices.DeleteFunc(slices.Clone(v.answers), func(a answer) bool {
+	members := slices.DeleteFunc(slices.Clone(v.responses), func(a response) bool {
 		return a.err != nil || a.Candidate != nil
 	})
 	if len(members) > 0 {
 		return v.join(members)
 	}
-	servers := v.answers[:len(v.self.Candidate.Servers)]
+	servers := v.responses[:len(v.self.Candidate.Servers)]
 	if reason := v.checkAgreement(servers); reason != nil {
 		return Outcome{}, reason, nil
 	}
@@ -67,10 +67,10 @@ func decide(v *view) (Outcome, *waitReason, error) {
 }
 
 // join decides how this controller enters the cluster that members belong to.
-func (v *view) join(members []answer) (Outcome, *waitReason, error) {
+func (v *view) join(members []response) (Outcome, *waitReason, error) {
 	first := members[0]
 	clusterID := cmp.Or(v.self.ClusterID, first.ClusterID)
-	isForeign := func(a answer) bool { return a.ClusterID != clusterID }
+	isForeign := func(a response) bool { return a.ClusterID != clusterID }
 	if i := slices.IndexFunc(members, isForeign); i >= 0 && v.self.ClusterID == "" {
 		return Outcome{}, waitFor("correct controller.quorum.bootstrap.servers, or set CLUSTER_ID to choose a cluster",
 			"%s belongs to cluster %s, but %s belongs to cluster %s",
@@ -96,7 +96,7 @@ func (v *view) join(members []answer) (Outcome, *waitReason, error) {
 			joins.NeedsNewDirectoryID = true
 		}
 	}
-	if slices.ContainsFunc(members, answer.IsRunning) {
+	if slices.ContainsFunc(members, response.IsRunning) {
 		return joins, nil, nil
 	}
 	reason := waitFor("start a majority of the voters; if most of their disks are lost, "+
@@ -125,10 +125,10 @@ func formatVoters(voters []quorum.Voter) string {
 	return strings.Join(entries, ",")
 }
 
-// findRival returns another controller that answers at this controller's address and claims it too, or nil. The address
+// findRival returns another controller that responds at this controller's address and claims it too, or nil. The address
 // then belongs to a load balancer or to a DNS name for several controllers, and each of them would create a cluster.
 func (v *view) findRival() *probe.State {
-	for _, a := range v.answers {
+	for _, a := range v.responses {
 		if a.Candidate != nil && (a.NodeID != v.self.NodeID || a.DirectoryID != v.self.DirectoryID) &&
 			slices.Contains(a.Candidate.OwnServers, a.address) &&
 			slices.Contains(v.self.Candidate.OwnServers, a.address) {
@@ -143,7 +143,7 @@ const listEachHint = "to create a cluster, list each of its first controllers in
 
 // checkAgreement returns nil if the bootstrap servers are distinct, empty controllers with the same settings, and this
 // controller is one of them. None of servers is a member of a cluster.
-func (v *view) checkAgreement(servers []answer) *waitReason {
+func (v *view) checkAgreement(servers []response) *waitReason {
 	own := v.self.Candidate
 	silent, errs := describeFailures(servers)
 	switch {
@@ -158,7 +158,7 @@ func (v *view) checkAgreement(servers []answer) *waitReason {
 	case silent != "":
 		reason := waitFor("start these controllers, and check their addresses, TLS and SASL settings and super.users; "+
 			"a new cluster begins only when all bootstrap servers are empty, because any of them may have the metadata",
-			"no answer from %s", silent)
+			"no response from %s", silent)
 		reason.detail = errs
 		return reason
 	}
@@ -170,10 +170,10 @@ func (v *view) checkAgreement(servers []answer) *waitReason {
 	return nil
 }
 
-// describeFailures returns the addresses that did not answer, and their errors.
-func describeFailures(answers []answer) (addresses, errs string) {
+// describeFailures returns the addresses that did not respond, and their errors.
+func describeFailures(responses []response) (addresses, errs string) {
 	var silent, reasons []string
-	for _, a := range answers {
+	for _, a := range responses {
 		if a.err != nil {
 			silent = append(silent, a.address)
 			reasons = append(reasons, a.address+": "+a.err.Error())
@@ -183,10 +183,10 @@ func describeFailures(answers []answer) (addresses, errs string) {
 }
 
 // checkServer returns nil if the candidate a can create a cluster together with this controller and with earlier.
-func (v *view) checkServer(a answer, earlier []answer) *waitReason {
+func (v *view) checkServer(a response, earlier []response) *waitReason {
 	switch {
 	case !slices.Contains(a.Candidate.OwnServers, a.address):
-		return waitFor(listEachHint, "node %d answers at %s, but does not advertise that address", a.NodeID, a.address)
+		return waitFor(listEachHint, "node %d responds at %s, but does not advertise that address", a.NodeID, a.address)
 	case !slices.Equal(a.Candidate.Servers, v.self.Candidate.Servers):
 		return waitFor("use the same list on all controllers", "node %d has controller.quorum.bootstrap.servers=%s",
 			a.NodeID, strings.Join(a.Candidate.Servers, ","))
@@ -210,14 +210,14 @@ func (v *view) checkServer(a answer, earlier []answer) *waitReason {
 
 // create decides whether this controller creates the cluster that servers agree on. Only the controller with the lowest
 // ID does so. The others find themselves in its voter set afterwards.
-func (v *view) create(servers []answer) (Outcome, *waitReason, error) {
+func (v *view) create(servers []response) (Outcome, *waitReason, error) {
 	if !v.hasListened {
 		return Outcome{}, waitFor("", "listening for the nodes of an existing cluster"), nil
 	}
 	for _, c := range v.contacts {
 		if c.address != "" {
 			return Outcome{}, waitFor("check that this node can connect to it; stop it if its cluster is obsolete",
-				"controller %d of the existing cluster %s has contacted this node, but does not answer at %s",
+				"controller %d of the existing cluster %s has contacted this node, but does not respond at %s",
 				c.id, c.clusterID, c.address), nil
 		}
 	}

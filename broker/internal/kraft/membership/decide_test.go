@@ -16,13 +16,13 @@ import (
 func emptyView(servers ...string) *view {
 	v := &view{hasListened: true}
 	for i, address := range servers {
-		v.answers = append(v.answers, answer{address: address, State: probe.State{
+		v.responses = append(v.responses, response{address: address, State: probe.State{
 			NodeID:      kafka.NodeID(i + 1),
 			DirectoryID: kafka.UUID{byte(i + 1)},
 			Candidate:   &probe.Candidate{Servers: servers, OwnServers: []string{address}, Empty: true, Ready: true},
 		}})
 	}
-	v.self = v.answers[0].State
+	v.self = v.responses[0].State
 	return v
 }
 
@@ -57,32 +57,32 @@ func TestDecisionOfAControllerWithoutMetadataLog(t *testing.T) {
 		want   string
 	}{
 		"all are empty":           {func(*view) {}, `create "" with 3 voters`},
-		"one has a cluster ID":    {func(v *view) { v.answers[2].ClusterID = "X" }, `create "X" with 3 voters`},
-		"another has a lower ID":  {func(v *view) { v.self = v.answers[1].State }, "wait: all bootstrap servers are"},
+		"one has a cluster ID":    {func(v *view) { v.responses[2].ClusterID = "X" }, `create "X" with 3 voters`},
+		"another has a lower ID":  {func(v *view) { v.self = v.responses[1].State }, "wait: all bootstrap servers are"},
 		"this node is listening":  {func(v *view) { v.hasListened = false }, "wait: listening"},
-		"another is listening":    {func(v *view) { v.answers[1].Candidate.Ready = false }, "wait: node 2 is listening"},
+		"another is listening":    {func(v *view) { v.responses[1].Candidate.Ready = false }, "wait: node 2 is listening"},
 		"this node is not listed": {func(v *view) { v.self.Candidate.OwnServers = nil }, "wait: this controller is not"},
-		"a node ID is repeated":   {func(v *view) { v.answers[2].NodeID = 2 }, "wait: both b and c have node.id=2"},
+		"a node ID is repeated":   {func(v *view) { v.responses[2].NodeID = 2 }, "wait: both b and c have node.id=2"},
 		"one has used its disk": {
-			func(v *view) { v.answers[2].Candidate.Empty = false }, "wait: no controller has a metadata log",
+			func(v *view) { v.responses[2].Candidate.Empty = false }, "wait: no controller has a metadata log",
 		},
 		"a name does not resolve": {
-			func(v *view) { v.answers[2] = answer{address: "c", err: &net.DNSError{IsNotFound: true}} },
-			"wait: no answer from c",
+			func(v *view) { v.responses[2] = response{address: "c", err: &net.DNSError{IsNotFound: true}} },
+			"wait: no response from c",
 		},
 		"a name belongs to several controllers": {
-			func(v *view) { v.answers[1].Candidate.OwnServers = nil }, "wait: node 2 answers at b, but",
+			func(v *view) { v.responses[1].Candidate.OwnServers = nil }, "wait: node 2 responds at b, but",
 		},
 		"several controllers advertise one address": {
-			func(v *view) { v.answers[0].NodeID = 7 }, "wait: node 7 has the same address",
+			func(v *view) { v.responses[0].NodeID = 7 }, "wait: node 7 has the same address",
 		},
 		"the lists differ": {
-			func(v *view) { v.answers[1].Candidate.Servers = []string{"b"} }, "wait: node 2 has controller.quorum",
+			func(v *view) { v.responses[1].Candidate.Servers = []string{"b"} }, "wait: node 2 has controller.quorum",
 		},
 		"the cluster IDs differ": {
 			func(v *view) {
-				v.answers[1].ClusterID = "X"
-				v.answers[2].ClusterID = "Y"
+				v.responses[1].ClusterID = "X"
+				v.responses[2].ClusterID = "Y"
 			},
 			"wait: node 2 has the cluster ID X",
 		},
@@ -92,48 +92,48 @@ func TestDecisionOfAControllerWithoutMetadataLog(t *testing.T) {
 		"an unreachable controller expects a cluster": {
 			func(v *view) {
 				v.contacts = []contact{{id: 4, address: "d"}}
-				v.answers = append(v.answers, answer{address: "d", err: errors.New("timeout")})
+				v.responses = append(v.responses, response{address: "d", err: errors.New("timeout")})
 			},
 			"wait: controller 4 of the existing cluster",
 		},
 		"a controller outside the list has a cluster": {
-			func(v *view) { v.answers = append(v.answers, answer{address: "d", State: running(oldDisk)}) },
+			func(v *view) { v.responses = append(v.responses, response{address: "d", State: running(oldDisk)}) },
 			"join X, new directory ID: false",
 		},
 		"the cluster was created with this disk": {
-			func(v *view) { v.answers[1].State = memberOf("X", ownDisk) }, `create "X" with 1 voters`,
+			func(v *view) { v.responses[1].State = memberOf("X", ownDisk) }, `create "X" with 1 voters`,
 		},
 		"this disk has lost its metadata log": {
 			func(v *view) {
 				v.self.Candidate.Empty = false
-				v.answers[1].State = running(ownDisk)
+				v.responses[1].State = running(ownDisk)
 			},
 			"join X, new directory ID: true",
 		},
 		"the cluster has no leader": {
-			func(v *view) { v.answers[1].State = memberOf("X", oldDisk) }, "wait: cluster X exists, but has no leader",
+			func(v *view) { v.responses[1].State = memberOf("X", oldDisk) }, "wait: cluster X exists, but has no leader",
 		},
 		"the cluster runs an older version": {
-			func(v *view) { v.answers[1].State = probe.State{ClusterID: "X", Legacy: true} }, "join X",
+			func(v *view) { v.responses[1].State = probe.State{ClusterID: "X", Legacy: true} }, "join X",
 		},
 		"the cluster is static": {
 			func(v *view) {
-				v.answers[1].State = running(kafka.UUID{})
-				v.answers[1].KRaftVersion = 0
+				v.responses[1].State = running(kafka.UUID{})
+				v.responses[1].KRaftVersion = 0
 			},
 			"wait: cluster X has a static quorum",
 		},
 		"CLUSTER_ID does not match": {
 			func(v *view) {
 				v.self.ClusterID = "Y"
-				v.answers[1].State = running(oldDisk)
+				v.responses[1].State = running(oldDisk)
 			},
 			"fail: the controller at b belongs to cluster X",
 		},
 		"the servers have two clusters": {
 			func(v *view) {
-				v.answers[1].State = running(oldDisk)
-				v.answers[2].State = memberOf("Y", oldDisk)
+				v.responses[1].State = running(oldDisk)
+				v.responses[2].State = memberOf("Y", oldDisk)
 			},
 			"wait: b belongs to cluster X, but c belongs to cluster Y",
 		},

@@ -38,7 +38,7 @@ var probeBackoff = backoff.Policy{Min: 20 * time.Millisecond, Max: 500 * time.Mi
 // Formation decides whether a controller without a metadata log joins an existing cluster or creates a new one. Such a
 // controller is new, or its disk was replaced. In the latter case it must not create a second cluster.
 //
-// The controller repeatedly probes all of controller.quorum.bootstrap.servers, and answers the probes of the others. It
+// The controller repeatedly probes all of controller.quorum.bootstrap.servers, and responds to the probes of the others. It
 // also notes the requests of nodes that take it for a member of their cluster, which finds the controllers that are not
 // in the list. The function decide turns these observations into an Outcome. ADR 12 explains why this is safe.
 //
@@ -204,7 +204,7 @@ func (f *Formation) observe(ctx context.Context) *view {
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.Static.Broker.ControllerQuorumRequestTimeout)
 	defer cancel()
-	v.answers = make([]answer, len(addresses))
+	v.responses = make([]response, len(addresses))
 	var probes sync.WaitGroup
 	for i, address := range addresses {
 		probes.Go(func() {
@@ -213,14 +213,14 @@ func (f *Formation) observe(ctx context.Context) *view {
 				// A node need not be able to reach its own advertised address, for example behind NAT.
 				state, err = v.self, nil
 			}
-			v.answers[i] = answer{address: address, State: state, err: err}
+			v.responses[i] = response{address: address, State: state, err: err}
 		})
 	}
 	probes.Wait()
 	return v
 }
 
-// state returns this controller's answer to a probe.
+// state returns this controller's response to a probe.
 func (f *Formation) state(now time.Time) probe.State {
 	b := f.Static.Broker
 	return probe.State{

@@ -34,18 +34,18 @@ func (m *Member) describeVoter(ctx context.Context, id kafka.NodeID) (probe.Stat
 	state, err := probe.Controller(ctx, m.Peers, address)
 	switch {
 	case err != nil:
-		return state, fmt.Errorf("no answer from %s (%w); start all controllers, and try again", address, err)
+		return state, fmt.Errorf("no response from %s (%w); start all controllers, and try again", address, err)
 	case state.Legacy:
 		return state, errors.New("its version cannot convert a running quorum; upgrade it first")
 	case state.NodeID != id || state.ClusterID != m.ClusterID || len(state.Endpoints) == 0:
-		return state, fmt.Errorf("another node answers at %s; correct controller.quorum.voters", address)
+		return state, fmt.Errorf("another node responds at %s; correct controller.quorum.voters", address)
 	case !state.HasLeader:
 		return state, errors.New("it does not follow the active controller; wait until it does, and try again")
 	}
 	// After the upgrade, the controllers use the advertised address instead of the one in controller.quorum.voters.
 	if advertised := hostPort(state.Endpoints[0].Host, state.Endpoints[0].Port); advertised != address {
 		if same, err := probe.Controller(ctx, m.Peers, advertised); err != nil || same.DirectoryID != state.DirectoryID {
-			return state, fmt.Errorf("it does not answer at its advertised address %s; "+
+			return state, fmt.Errorf("it does not respond at its advertised address %s; "+
 				"correct its controller listener in advertised.listeners", advertised)
 		}
 	}

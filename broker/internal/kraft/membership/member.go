@@ -35,7 +35,7 @@ type Member struct {
 	Logger *slog.Logger
 }
 
-// State returns this controller's answer to a probe.
+// State returns this controller's response to a probe.
 func (m *Member) State() probe.State {
 	leader, _ := m.Quorum.Leader()
 	return probe.State{

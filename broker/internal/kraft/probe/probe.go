@@ -1,7 +1,7 @@
 // Package probe defines how a node asks a controller who it is and which cluster it belongs to. Controllers use the
-// answer to form a cluster (see package membership), and to convert a static quorum to a dynamic one.
+// response to form a cluster (see package membership), and to convert a static quorum to a dynamic one.
 //
-// The question and the answer are a tagged field of DescribeCluster on the controller listener, so the listener's TLS,
+// The request and the response are a tagged field of DescribeCluster on the controller listener, so the listener's TLS,
 // SASL and ACL settings apply. Apache Kafka and Moldau 0.1 ignore the field.
 package probe
 
@@ -39,7 +39,7 @@ type State struct {
 	KRaftVersion int16          `json:"kraftVersion"`
 	HasLeader    bool           `json:"hasLeader"`
 
-	// Legacy is true if the controller has ignored the question. Only ClusterID is then set.
+	// Legacy is true if the controller has ignored the tagged field. Only ClusterID is then set.
 	Legacy bool `json:"-"`
 }
 

@@ -99,7 +99,7 @@ func (q *Quorum) restartRaft() error {
 	return q.node.Campaign()
 }
 
-// translateInbound gives static raft IDs to a message from a dynamic node, if this node is static. It remembers the
+// translateInbound puts static raft IDs into a message from a dynamic node, if this node is static. It remembers the
 // sender's ID for the response.
 func (q *Quorum) translateInbound(m *raftpb.Message) {
 	if hasDirectory(q.id) {
