@@ -13,7 +13,7 @@ import (
 // view holds what a controller without a metadata log has observed in one round of probes.
 type view struct {
 	self probe.State
-	// responses has one entry for each of self.Candidate.Servers, followed by entries for other controllers in contacts.
+	// responses has one entry for each of self.Candidate.Servers, and then for the other controllers in contacts.
 	responses []response
 	contacts  []contact
 	// hasListened is true if the listening time has passed.
@@ -125,8 +125,8 @@ func formatVoters(voters []quorum.Voter) string {
 	return strings.Join(entries, ",")
 }
 
-// findRival returns another controller that responds at this controller's address and claims it too, or nil. The address
-// then belongs to a load balancer or to a DNS name for several controllers, and each of them would create a cluster.
+// findRival returns another controller that responds at this controller's address and claims it too, or nil. The
+// address then belongs to a load balancer or a DNS name for several controllers, which would each create a cluster.
 func (v *view) findRival() *probe.State {
 	for _, a := range v.responses {
 		if a.Candidate != nil && (a.NodeID != v.self.NodeID || a.DirectoryID != v.self.DirectoryID) &&
@@ -202,7 +202,8 @@ func (v *view) checkServer(a response, earlier []response) *waitReason {
 		}
 		if other.ClusterID != "" && a.ClusterID != "" && other.ClusterID != a.ClusterID {
 			return waitFor("set the same CLUSTER_ID on all controllers, or none",
-				"node %d has the cluster ID %s, but node %d has %s", other.NodeID, other.ClusterID, a.NodeID, a.ClusterID)
+				"node %d has the cluster ID %s, but node %d has %s",
+				other.NodeID, other.ClusterID, a.NodeID, a.ClusterID)
 		}
 	}
 	return nil
@@ -236,7 +237,7 @@ func (v *view) create(servers []response) (Outcome, *waitReason, error) {
 	}
 	switch {
 	case creator != v.self.NodeID:
-		return Outcome{}, waitFor("", "all bootstrap servers are empty, and node %d will create the cluster", creator), nil
+		return Outcome{}, waitFor("", "all bootstrap servers are empty, and node %d creates the cluster", creator), nil
 	case len(servers) == 1:
 		return Outcome{}, nil, nil
 	}

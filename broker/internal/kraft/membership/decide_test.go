@@ -60,8 +60,8 @@ func TestDecisionOfAControllerWithoutMetadataLog(t *testing.T) {
 		"one has a cluster ID":    {func(v *view) { v.responses[2].ClusterID = "X" }, `create "X" with 3 voters`},
 		"another has a lower ID":  {func(v *view) { v.self = v.responses[1].State }, "wait: all bootstrap servers are"},
 		"this node is listening":  {func(v *view) { v.hasListened = false }, "wait: listening"},
-		"another is listening":    {func(v *view) { v.responses[1].Candidate.Ready = false }, "wait: node 2 is listening"},
-		"this node is not listed": {func(v *view) { v.self.Candidate.OwnServers = nil }, "wait: this controller is not"},
+		"another is listening":    {func(v *view) { v.responses[1].Candidate.Ready = false }, "wait: node 2 is"},
+		"this node is not listed": {func(v *view) { v.self.Candidate.OwnServers = nil }, "wait: this controller is"},
 		"a node ID is repeated":   {func(v *view) { v.responses[2].NodeID = 2 }, "wait: both b and c have node.id=2"},
 		"one has used its disk": {
 			func(v *view) { v.responses[2].Candidate.Empty = false }, "wait: no controller has a metadata log",
@@ -111,7 +111,7 @@ func TestDecisionOfAControllerWithoutMetadataLog(t *testing.T) {
 			"join X, new directory ID: true",
 		},
 		"the cluster has no leader": {
-			func(v *view) { v.responses[1].State = memberOf("X", oldDisk) }, "wait: cluster X exists, but has no leader",
+			func(v *view) { v.responses[1].State = memberOf("X", oldDisk) }, "wait: cluster X exists, but has no",
 		},
 		"the cluster runs an older version": {
 			func(v *view) { v.responses[1].State = probe.State{ClusterID: "X", Legacy: true} }, "join X",

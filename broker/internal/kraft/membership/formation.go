@@ -38,9 +38,9 @@ var probeBackoff = backoff.Policy{Min: 20 * time.Millisecond, Max: 500 * time.Mi
 // Formation decides whether a controller without a metadata log joins an existing cluster or creates a new one. Such a
 // controller is new, or its disk was replaced. In the latter case it must not create a second cluster.
 //
-// The controller repeatedly probes all of controller.quorum.bootstrap.servers, and responds to the probes of the others. It
-// also notes the requests of nodes that take it for a member of their cluster, which finds the controllers that are not
-// in the list. The function decide turns these observations into an Outcome. ADR 12 explains why this is safe.
+// The controller repeatedly probes all of controller.quorum.bootstrap.servers, and responds to their probes. It also
+// notes the requests of nodes that take it for a member of their cluster, which finds the controllers that are not in
+// the list. The function decide turns these observations into an Outcome. ADR 12 explains why this is safe.
 //
 // The caller sets the exported fields and calls Run once.
 //

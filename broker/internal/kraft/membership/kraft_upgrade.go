@@ -44,7 +44,8 @@ func (m *Member) describeVoter(ctx context.Context, id kafka.NodeID) (probe.Stat
 	}
 	// After the upgrade, the controllers use the advertised address instead of the one in controller.quorum.voters.
 	if advertised := hostPort(state.Endpoints[0].Host, state.Endpoints[0].Port); advertised != address {
-		if same, err := probe.Controller(ctx, m.Peers, advertised); err != nil || same.DirectoryID != state.DirectoryID {
+		same, err := probe.Controller(ctx, m.Peers, advertised)
+		if err != nil || same.DirectoryID != state.DirectoryID {
 			return state, fmt.Errorf("it does not respond at its advertised address %s; "+
 				"correct its controller listener in advertised.listeners", advertised)
 		}

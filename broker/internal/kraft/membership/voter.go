@@ -179,7 +179,8 @@ func (t *voterTask) addVoter(ctx context.Context) error {
 	add.TimeoutMillis = int32(t.Config.ControllerQuorumRequestTimeout.Milliseconds())
 	add.AckWhenCommitted = false // Moldau always waits for the commit, and takes this as the sign of an automatic join.
 	for _, e := range t.Endpoints {
-		add.Listeners = append(add.Listeners, kmsg.AddRaftVoterRequestListener{Name: e.Name, Host: e.Host, Port: e.Port})
+		add.Listeners = append(add.Listeners,
+			kmsg.AddRaftVoterRequestListener{Name: e.Name, Host: e.Host, Port: e.Port})
 	}
 	if _, err := t.sendToLeader(ctx, add); err != nil {
 		return err
