@@ -45,3 +45,13 @@ func ReleaseLevel(f Feature, v MetadataVersion) int16 {
 	}
 	return f.DefaultLevel(v)
 }
+
+// ReleaseLevels returns the level of every feature, including metadata.version, in the release with the
+// metadata.version v.
+func ReleaseLevels(v MetadataVersion) map[string]int16 {
+	levels := map[string]int16{metadata.FeatureMetadataVersion: int16(v)}
+	for _, f := range ReleaseFeatures() {
+		levels[f.Name] = ReleaseLevel(f, v)
+	}
+	return levels
+}

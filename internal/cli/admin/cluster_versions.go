@@ -11,9 +11,9 @@ import (
 )
 
 func (t *commandGroup) newClusterFeatures() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "features",
-		Short: "List features with the levels that brokers support and the cluster uses",
+		Short: "List, upgrade and downgrade the feature levels of the cluster",
 		Long: `List the features of the cluster: the levels that its brokers support, the level
 that the cluster uses (finalized), and the meaning of that level. A level
 of "-" means that the feature is disabled.`,
@@ -22,6 +22,8 @@ of "-" means that the feature is disabled.`,
 		Args: cmdline.Args(0, 0),
 		RunE: t.run(clusterFeatures),
 	}
+	cmd.AddCommand(t.newFeaturesUpgrade(), t.newFeaturesDowngrade())
+	return cmd
 }
 
 // featureLevelText formats the finalized level of a feature, followed by the name of the matching release if it is

@@ -1,7 +1,6 @@
 package kafkascripts
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -92,7 +91,7 @@ func describeFeatures(ctx context.Context, in *invocation) error {
 	for _, f := range admin.ParseFeatures(resp) {
 		in.printf("Feature: %-40s  SupportedMinVersion: %-15s  SupportedMaxVersion: %-15s  "+
 			"FinalizedVersionLevel: %-15s  Epoch: %s\n", f.Feature, formatLevel(f.Feature, f.Min),
-			formatLevel(f.Feature, f.Max), formatLevel(f.Feature, *cmp.Or(f.Level, new(int16))), epoch)
+			formatLevel(f.Feature, f.Max), formatLevel(f.Feature, f.FinalizedLevel()), epoch)
 	}
 	return nil
 }
@@ -107,13 +106,6 @@ func formatLevel(feature string, level int16) string {
 		return fmt.Sprint("UNKNOWN ", level)
 	}
 }
-
-// These constants are the values of UpgradeType in an UpdateFeatures request.
-const (
-	featureUpgrade         = 1
-	featureSafeDowngrade   = 2
-	featureUnsafeDowngrade = 3
-)
 
 // changeFeatures runs the subcommands upgrade, downgrade and disable.
 func changeFeatures(ctx context.Context, in *invocation) error {
@@ -166,11 +158,9 @@ func requestedLevels(in *invocation) (map[string]int16, error) {
 		return nil, usagef("Can not specify `release-version` with other feature flags.")
 	case in.has("release-version"):
 		v, err := parseRelease(in.value("release-version"))
-		levels[admin.MetadataVersion] = int16(v)
-		for _, f := range offline.ReleaseFeatures() {
-			if level := offline.ReleaseLevel(f, v); level > 0 || in.command.name == "downgrade" {
-				levels[f.Name] = level
-			}
+		levels = offline.ReleaseLevels(v)
+		if in.command.name == "upgrade" {
+			maps.DeleteFunc(levels, func(_ string, level int16) bool { return level == 0 })
 		}
 		return levels, err
 	case in.has("metadata"):
@@ -225,38 +215,21 @@ func parseFeatureLevel(text string) (name string, level int16, _ error) {
 func updateFeatures(
 	ctx context.Context, in *invocation, c *cluster, levels map[string]int16,
 ) (map[string]error, error) {
-	upgradeType := int8(featureSafeDowngrade)
+	update := admin.FeatureUpdate{Levels: levels, Type: admin.SafeDowngrade, DryRun: in.has("dry-run")}
 	if in.command.name == "upgrade" {
-		upgradeType = featureUpgrade
+		update.Type = admin.Upgrade
 	} else if in.has("unsafe") {
-		upgradeType = featureUnsafeDowngrade
+		update.Type = admin.UnsafeDowngrade
 	}
-	req := kmsg.NewPtrUpdateFeaturesRequest()
-	req.TimeoutMillis = c.timeoutMs
-	req.ValidateOnly = in.has("dry-run")
-	for _, name := range slices.Sorted(maps.Keys(levels)) {
-		if levels[name] == 0 && upgradeType == featureUpgrade {
-			return nil, usagef("The upgradeType flag should be set to SAFE_DOWNGRADE or UNSAFE_DOWNGRADE when the " +
-				"provided maxVersionLevel:0 is < 1.")
-		}
-		req.FeatureUpdates = append(req.FeatureUpdates, kmsg.UpdateFeaturesRequestFeatureUpdate{
-			Feature:         name,
-			MaxVersionLevel: levels[name],
-			UpgradeType:     upgradeType,
-		})
+	if update.Type == admin.Upgrade && slices.Contains(slices.Collect(maps.Values(levels)), 0) {
+		return nil, usagef("The upgradeType flag should be set to SAFE_DOWNGRADE or UNSAFE_DOWNGRADE when the " +
+			"provided maxVersionLevel:0 is < 1.")
 	}
-	resp, err := req.RequestWith(ctx, c)
+	errs, err := update.Send(ctx, c, c.timeoutMs)
 	if err != nil {
 		return nil, err
 	}
 	c.awaitMetadata(ctx)
-	errs := map[string]error{}
-	for name := range levels {
-		errs[name] = responseError(resp.ErrorCode, resp.ErrorMessage)
-	}
-	for _, result := range resp.Results {
-		errs[result.Feature] = cmp.Or(errs[result.Feature], responseError(result.ErrorCode, result.ErrorMessage))
-	}
 	return errs, nil
 }
 
