@@ -20,7 +20,7 @@ BINARY    := -binary $(CURDIR)/bin/moldau
 .PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile overload soak bench-micro clients client-examples docs docs-serve docs-test dist \
-  dist-test vulncheck lint-workflows clean kubernetes helm-test
+  dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -43,6 +43,19 @@ race: ## run the tests with the race detector; add MOLDAU_TESTS=full for the ful
 
 e2e: build ## test the binary as a process, with short runs of the crash, hostile and soak tests (needs only Go)
 	$(E2E) -timeout 20m ./test/e2e/process ./test/faults/crash ./test/faults/hostile ./test/faults/soak $(BINARY)
+
+# PREVIOUS is the binary of the last release. By default it is built from the Git history, so the clone must be complete.
+RELEASED := 943e7d12
+PREVIOUS ?= bin/moldau-$(RELEASED)
+
+bin/moldau-$(RELEASED):
+	rm -rf $@.src && mkdir -p $@.src
+	git archive -o $@.src/source.tar $(RELEASED)
+	cd $@.src && tar -xf source.tar && CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -o $(CURDIR)/$@ ./cmd/moldau
+	rm -rf $@.src
+
+upgrade-test: build $(PREVIOUS) ## roll a loaded cluster from the last release to this code and back (needs Go and Git)
+	$(E2E) -timeout 20m -v ./test/e2e/process -run TestUpgradeAndRollback $(BINARY) -previous $(abspath $(PREVIOUS))
 
 docs-test: build ## run the commands in the documentation, or in one PAGE, and check their output (Linux, iproute2, curl, jq)
 	$(E2E) -timeout 30m ./test/e2e/docs $(if $(PAGE),-v -run 'TestPages/$(PAGE)') $(BINARY)

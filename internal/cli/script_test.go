@@ -31,6 +31,8 @@ func TestClusterScripts(t *testing.T) {
 				// Use one replica for __consumer_offsets, because the test scripts move all replicas off one of the
 				// three brokers.
 				"offsets.topic.replication.factor=1",
+				// Keep leadership away from a restarted broker, so that the scripts can elect it themselves.
+				"auto.leader.rebalance.enable=false",
 				// Use long quota windows, so that a throttled reassignment makes no progress until the test script
 				// removes the throttle.
 				"replication.quota.window.size.seconds=600", "alter.log.dirs.replication.quota.window.size.seconds=600",

@@ -173,7 +173,11 @@ func TestNoCommandChangesAnythingWithDryRun(t *testing.T) {
 		"partitions balance":    "orders -y",
 		"partitions elect":      "testdata/cluster/elect.txtar",
 		"apply":                 "testdata/script/apply.txtar",
+		"cluster may-stop":      "testdata/cluster/may_stop.txtar",
 		"log repair":            "logfiles/testdata/script/log_repair.txtar",
+
+		"cluster features upgrade":   "testdata/script/features.txtar",
+		"cluster features downgrade": "testdata/script/features.txtar",
 	}
 	before := state()
 	for _, cmd := range leaves(newTree()) {

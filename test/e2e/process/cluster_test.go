@@ -20,7 +20,9 @@ import (
 
 // cluster consists of three processes, each of which is both a broker and a controller. nodes[i] has the node.id i+1.
 type cluster struct {
-	t         *testing.T
+	t *testing.T
+	// binary and overrides apply to the nodes that are launched from now on.
+	binary    string
 	overrides []string
 	addresses []string // addresses holds the broker listeners, followed by the controller listeners.
 	dirs      []string
@@ -31,11 +33,17 @@ const clusterSize = 3
 
 func startCluster(t *testing.T, overrides ...string) *cluster {
 	t.Helper()
+	return startClusterOf(t, binary, overrides...)
+}
+
+func startClusterOf(t *testing.T, binary string, overrides ...string) *cluster {
+	t.Helper()
 	addresses, err := moldau.FreeAddresses(2 * clusterSize)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{t: t, overrides: overrides, addresses: addresses, nodes: make([]*moldau.Process, clusterSize)}
+	c := &cluster{t: t, binary: binary, overrides: overrides, addresses: addresses}
+	c.nodes = make([]*moldau.Process, clusterSize)
 	for i := range clusterSize {
 		c.dirs = append(c.dirs, t.TempDir())
 		c.launch(i)
@@ -49,24 +57,28 @@ func startCluster(t *testing.T, overrides ...string) *cluster {
 // launch starts a node without waiting for it to become ready.
 func (c *cluster) launch(i int) {
 	c.t.Helper()
+	c.nodes[i] = c.launchNode(c.dirs[i], fmt.Sprint("node.id=", i+1),
+		"listeners=PLAINTEXT://"+c.addresses[i]+",CONTROLLER://"+c.addresses[clusterSize+i])
+}
+
+// launchNode starts a process with the settings of the cluster and the given settings.
+func (c *cluster) launchNode(dir string, settings ...string) *moldau.Process {
+	c.t.Helper()
 	var voters []string
 	for n, address := range c.addresses[clusterSize:] {
 		voters = append(voters, fmt.Sprintf("%d@%s", n+1, address))
 	}
+	settings = append(settings, "controller.quorum.voters="+strings.Join(voters, ","))
 	p, err := moldau.Launch(moldau.Options{
-		Binary:  binary,
-		Dir:     c.dirs[i],
-		Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
-		Overrides: append([]string{
-			fmt.Sprint("node.id=", i+1),
-			"listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + c.addresses[clusterSize+i],
-			"controller.quorum.voters=" + strings.Join(voters, ","),
-		}, c.overrides...),
+		Binary:    c.binary,
+		Dir:       dir,
+		Environ:   []string{"CLUSTER_ID=MoldauTestCluster00001"},
+		Overrides: append(settings, c.overrides...),
 	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.nodes[i] = p
+	return p
 }
 
 // stop stops all nodes concurrently. If they stopped in sequence, the last node would have no quorum to approve its

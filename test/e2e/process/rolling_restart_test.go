@@ -5,13 +5,17 @@ package process
 import (
 	"context"
 	"fmt"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/test/harness/history"
+	"moldau.dev/moldau/test/harness/moldau"
 )
 
 const (
@@ -26,15 +30,75 @@ func TestRollingRestartCausesNoErrorsOrDataLoss(t *testing.T) {
 	c := startCluster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	admin := kadm.NewClient(c.client())
-	_, err := admin.CreateTopic(ctx, rollingPartitions, clusterSize,
+	finish := c.startLoad(ctx)
+	c.roll(ctx)
+	finish()
+	c.stop(ctx)
+}
+
+// Two nodes are told to stop at the same moment, and each is started again when it has exited. One of them is the
+// active controller. The second node must keep running until the first is back.
+func TestNodesWaitForEachOtherToStop(t *testing.T) {
+	c := startCluster(t, "moldau.shutdown.wait.ms=600000")
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	finish := c.startLoad(ctx)
+	first := int(activeController(ctx, t, c.client())) - 1
+	second := (first + 1) % clusterSize
+	c.nodes[first].Signal(syscall.SIGTERM)
+	c.nodes[second].Signal(syscall.SIGTERM)
+	select {
+	case <-c.nodes[first].Exited():
+	case <-c.nodes[second].Exited():
+		first, second = second, first
+	}
+	awaitLog(ctx, t, c.nodes[second], "Waiting until it is safe to stop")
+	c.launch(first)
+	await(t, c.nodes[first])
+	awaitLog(ctx, t, c.nodes[second], "The controller allows this node to stop")
+	<-c.nodes[second].Exited()
+	c.launch(second)
+	await(t, c.nodes[second])
+	finish()
+	c.stop(ctx)
+}
+
+func TestSecondSignalEndsTheWaitToStop(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, "moldau.shutdown.wait.ms=600000")
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	if out, code := runCommand(t, c.nodes[0], "cluster", "may-stop", "1", "--wait", "1m"); code != 0 {
+		t.Fatal(out)
+	}
+	c.nodes[1].Signal(syscall.SIGTERM)
+	awaitLog(ctx, t, c.nodes[1], "node 1 was allowed to stop")
+	stop(t, c.nodes[1])
+	awaitLog(ctx, t, c.nodes[1], "Stopping although it is not safe")
+}
+
+// awaitLog waits until a process has logged the text.
+func awaitLog(ctx context.Context, t *testing.T, p *moldau.Process, text string) {
+	t.Helper()
+	for !strings.Contains(p.Output(), text) {
+		if pause.For(ctx, 20*time.Millisecond) != nil {
+			t.Fatalf("the log does not contain %q:\n%s", text, p.Output())
+		}
+	}
+}
+
+// startLoad creates a topic and starts producers with default settings. Each of their errors fails the test. The
+// function finish stops them, and checks that the topic has exactly the acknowledged records.
+func (c *cluster) startLoad(ctx context.Context) (finish func()) {
+	t := c.t
+	_, err := kadm.NewClient(c.client()).CreateTopic(ctx, rollingPartitions, clusterSize,
 		map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}, rollingTopic)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ledger := history.NewLedger()
 	producing, stop := context.WithCancel(ctx)
-	defer stop()
+	t.Cleanup(stop)
 	done := make(chan *kgo.Client, rollingProducers)
 	for i := range rollingProducers {
 		cl := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -49,25 +113,30 @@ func TestRollingRestartCausesNoErrorsOrDataLoss(t *testing.T) {
 			})
 		}()
 	}
+	return func() {
+		stop()
+		for range rollingProducers {
+			if err := (<-done).Flush(ctx); err != nil {
+				t.Fatal(err)
+			}
+		}
+		t.Logf("%d records were acknowledged", ledger.AckedRecords())
+		if err := ledger.ReadAll(ctx, c.client()); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// roll restarts the nodes one at a time, and waits for the replicas after each.
+func (c *cluster) roll(ctx context.Context) {
+	c.t.Helper()
+	admin := kadm.NewClient(c.client())
 	for i, p := range c.nodes {
-		if err := p.Stop(ctx); err != nil {
-			t.Fatalf("%v\n%s", err, p.Output())
-		}
+		stop(c.t, p)
 		c.launch(i)
-		await(t, c.nodes[i])
-		awaitInSync(ctx, t, admin)
+		await(c.t, c.nodes[i])
+		awaitInSync(ctx, c.t, admin)
 	}
-	stop()
-	for range rollingProducers {
-		if err := (<-done).Flush(ctx); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("%d records were acknowledged", ledger.AckedRecords())
-	if err := ledger.ReadAll(ctx, c.client()); err != nil {
-		t.Error(err)
-	}
-	c.stop(ctx)
 }
 
 // awaitInSync waits until every partition has all of its replicas in sync.
