@@ -92,6 +92,7 @@ nav:
       - Maintain:
           - operations/cluster.md
           - operations/apply.md
+          - operations/rolling-restart.md
           - operations/upgrade.md
           - operations/replace-disk.md
           - operations/backup.md
@@ -136,6 +137,7 @@ nav:
           - internals/adr/0007-observers.md
           - internals/adr/0008-registry-writes.md
           - internals/adr/0009-unclean-recovery.md
+          - internals/adr/0010-safe-restarts.md
           - internals/adr/0012-cluster-formation.md
       - File formats:
           - internals/formats/README.md

@@ -22,6 +22,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          fetch-depth: 0 # make upgrade-test builds the last release from the history.
       - run: git config --global --add safe.directory "$PWD"
       # New vulnerabilities are reported even if the code has not changed.
       - run: make vulncheck

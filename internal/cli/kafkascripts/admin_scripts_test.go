@@ -97,7 +97,7 @@ func TestACLsAreRemovedOnlyAfterConfirmation(t *testing.T) {
 
 func TestPartitionAndClusterScripts(t *testing.T) {
 	t.Parallel()
-	c := moldautest.StartCluster(t, 2)
+	c := moldautest.StartCluster(t, 2, moldautest.WithConfig("auto.leader.rebalance.enable=false"))
 	const reassign = "kafka-reassign-partitions $B "
 	topics := " --topics-to-move-json-file " + writeFile(t, `{"topics": [{"topic": "a"}]}`)
 	plan := " --reassignment-json-file " +
