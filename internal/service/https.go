@@ -36,11 +36,11 @@ func (s *Server) EnableTLS(b *config.Broker) error {
 	}
 	var mu sync.Mutex // mu guards current and lastCheck.
 	lastCheck := time.Now()
-	s.tls = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	s.stores = func() *ssl.Context {
 		mu.Lock()
 		defer mu.Unlock()
 		if time.Since(lastCheck) < keyStoreCheckInterval {
-			return current.Server(), nil
+			return current
 		}
 		lastCheck = time.Now()
 		if current.IsStale() {
@@ -51,7 +51,18 @@ func (s *Server) EnableTLS(b *config.Broker) error {
 					"error", err)
 			}
 		}
-		return current.Server(), nil
+		return current
+	}
+	s.tls = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		return s.stores().Server(), nil
 	}}
 	return nil
+}
+
+// TLSContext returns the stores that a new connection would use, or nil if the server does not use TLS.
+func (s *Server) TLSContext() *ssl.Context {
+	if s.stores == nil {
+		return nil
+	}
+	return s.stores()
 }

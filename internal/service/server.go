@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/security/ssl"
 )
 
 const (
@@ -41,7 +42,9 @@ type Server struct {
 	// Stats, if not nil, counts the connections that were closed at a limit.
 	Stats *fair.Stats
 
-	tls     *tls.Config // tls is nil for plain HTTP.
+	// tls and stores are nil for plain HTTP. The function stores reloads the key store if it has changed.
+	tls     *tls.Config
+	stores  func() *ssl.Context
 	servers []*http.Server
 	serving sync.WaitGroup
 

@@ -197,7 +197,7 @@ func httpSettings(v values, raw map[string]string) HTTP {
 	_, chosen := raw["moldau.console.enable"]
 	h := HTTP{
 		ServiceListeners:        map[string]string{},
-		ConsoleEnable:           v.bool("moldau.console.enable") && (chosen || isLoopback(host)),
+		ConsoleEnable:           v.bool("moldau.console.enable") && (chosen || IsLoopback(host)),
 		RegistryURL:             v.text("moldau.registry.url"),
 		KafkaListener:           strings.ToUpper(v.text("moldau.http.kafka.listener")),
 		SSLEnable:               v.bool("moldau.http.ssl.enable"),

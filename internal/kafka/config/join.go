@@ -25,7 +25,7 @@ func (l *loader) adaptToJoin() {
 		if !ok || port == 0 || controller && (!listens || l.isOwnController(server)) {
 			return
 		}
-		allLoopback = allLoopback && isLoopback(host)
+		allLoopback = allLoopback && IsLoopback(host)
 	}
 	l.joins = true
 	defaults := map[string]string{"process.roles": "broker", "listeners": "PLAINTEXT://:9092"}
@@ -76,7 +76,7 @@ func (l *loader) isOwnController(server string) bool {
 		// A matching advertised host is not enough, so the port must match too. Another port on the same host may be
 		// mapped to a different container.
 		return true
-	case isLoopback(host):
+	case IsLoopback(host):
 		return own.isWildcard() || isLocalhost(host) && isLocalhost(own.Host)
 	case !own.isWildcard():
 		return false
@@ -119,7 +119,8 @@ func isLocalhost(host string) bool {
 	return strings.EqualFold(host, "localhost") || host == "127.0.0.1" || host == "::1"
 }
 
-func isLoopback(host string) bool {
+// IsLoopback reports whether host is "localhost" or a loopback address.
+func IsLoopback(host string) bool {
 	// If host is not an IP address, addr is the zero value, for which IsLoopback is false.
 	addr, _ := netip.ParseAddr(host)
 	return addr.IsLoopback() || strings.EqualFold(host, "localhost")

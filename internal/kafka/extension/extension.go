@@ -29,6 +29,10 @@ const (
 	// OperationTag carries a call to the active controller, and its result, in ListPartitionReassignments and
 	// AlterPartitionReassignments. Package operations defines the calls.
 	OperationTag = 20_002
+
+	// NodeReportTag carries the facts about a node that 'moldau doctor' checks in DescribeCluster. Package nodetag
+	// defines the payloads.
+	NodeReportTag = 20_050
 )
 
 // These tagged fields are exchanged between nodes.

@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/nodetag"
 )
 
 var endpointNames = map[int8]string{kafka.EndpointBroker: "BROKER", kafka.EndpointController: "CONTROLLER"}
@@ -22,6 +23,9 @@ func (h *Handlers) DescribeCluster(
 ) (*kmsg.DescribeClusterResponse, error) {
 	if message := relayMessage(&req.UnknownTags); message != nil && h.HandleRelayed != nil {
 		return h.relay(ctx, rc, req, message)
+	}
+	if query, ok := nodetag.QueryOf(req); ok && h.Reports != nil {
+		return h.reportNode(ctx, rc, req, kafka.NodeID(query.Node))
 	}
 	expected := kafka.EndpointBroker
 	if rc.OnControllerListener {

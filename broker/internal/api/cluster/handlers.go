@@ -36,6 +36,8 @@ type Handlers struct {
 	EnforcedACLImage func() *metadata.Image
 	// History is nil on a controller listener, and on a broker that keeps no history.
 	History History
+	// Reports is nil on a node that has not opened its metadata log.
+	Reports NodeReports
 	// HandleRelayed handles the message in a RelayRequest and returns the reply. It is nil on a controller listener.
 	HandleRelayed func(ctx context.Context, rc *request.Context, message []byte) ([]byte, error)
 }

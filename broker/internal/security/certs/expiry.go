@@ -26,10 +26,18 @@ type Certificate struct {
 	NotBefore, NotAfter time.Time
 }
 
-// Certificates returns the certificates in all stores. If a store has several with the same subject, only the one that
-// expires last is returned, because it supersedes the others.
+// Certificates returns the certificates in the stores of all listeners. See CertificatesOf.
 func (k *Keyring) Certificates() (all []Certificate) {
-	add := func(listener, store string, certificates []*x509.Certificate) {
+	for _, l := range k.listeners {
+		all = append(all, CertificatesOf(l.name, l.loaded.Load().Context)...)
+	}
+	return all
+}
+
+// CertificatesOf returns the certificates in the stores of a listener. If a store has several with the same subject,
+// only the one that expires last is returned, because it supersedes the others.
+func CertificatesOf(listener string, stores *ssl.Context) (all []Certificate) {
+	add := func(store string, certificates []*x509.Certificate) {
 		seen := map[string]bool{}
 		for _, c := range slices.SortedStableFunc(slices.Values(certificates), func(a, b *x509.Certificate) int {
 			return b.NotAfter.Compare(a.NotAfter)
@@ -40,11 +48,8 @@ func (k *Keyring) Certificates() (all []Certificate) {
 			}
 		}
 	}
-	for _, l := range k.listeners {
-		now := l.loaded.Load()
-		add(l.name, "keystore", now.KeyStoreCertificates())
-		add(l.name, "truststore", now.Trusted())
-	}
+	add("keystore", stores.KeyStoreCertificates())
+	add("truststore", stores.Trusted())
 	return all
 }
 

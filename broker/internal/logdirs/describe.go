@@ -1,0 +1,48 @@
+package logdirs
+
+import (
+	"path/filepath"
+	"strings"
+
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/kafka/extension/nodetag"
+)
+
+// Describe returns the free space of a data directory, and whether its storage is volatile.
+func Describe(fsys vfs.FS, dir string) nodetag.Dir {
+	d := nodetag.Dir{Path: dir}
+	if total, usable, err := fsys.DiskUsage(dir); err == nil {
+		d.TotalBytes, d.UsableBytes = total, usable
+	}
+	if absolute, err := filepath.Abs(dir); err == nil {
+		d.Path = absolute
+	}
+	if fsys != vfs.Default {
+		return d // The operating system knows nothing about the file systems of tests.
+	}
+	resolved, err := filepath.EvalSymlinks(d.Path)
+	if err != nil {
+		resolved = d.Path
+	}
+	mount, _ := vfs.MountOf(resolved) // If the mount is unknown, the path alone decides.
+	d.Volatile = volatility(resolved, mount)
+	return d
+}
+
+// volatility returns the reason why a directory on the given mount does not keep its files, or "" if there is none.
+func volatility(dir string, mount vfs.Mount) nodetag.Volatility {
+	switch root := nodetag.TempRoot(dir); {
+	case mount.Type == "tmpfs", mount.Type == "ramfs":
+		return nodetag.Memory
+	case strings.Contains(mount.Root, "/kubernetes.io~empty-dir/"):
+		return nodetag.EmptyDir
+	case root != "" && len(mount.Point) <= len(root):
+		// A volume that is mounted below the temporary directory is not cleaned. Containers often have one at Kafka's
+		// default, /tmp/kafka-logs.
+		return nodetag.TempDir
+	case mount.Type == "overlay", mount.Type == "fuse.fuse-overlayfs":
+		return nodetag.ContainerLayer
+	default:
+		return ""
+	}
+}

@@ -1,0 +1,153 @@
+// Package nodetag defines how a client reads the facts about a node that Kafka's APIs do not offer: its software
+// version, the storage of its data directories, the exposure of its listeners, and its certificates.
+//
+// The client sends a Query as JSON in a tagged field of DescribeCluster, and the broker returns a Report in the same
+// field. This requires the DESCRIBE_CONFIGS permission on the cluster. Clients usually cannot reach a node that is only
+// a controller, so the broker forwards a query for such a node to its controller listener, which requires the
+// CLUSTER_ACTION permission. Apache Kafka and Moldau 0.1 ignore the field.
+package nodetag
+
+import (
+	"errors"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
+)
+
+// maxQuerySize and maxReportSize limit the tagged field, in bytes.
+const maxQuerySize, maxReportSize = 1 << 10, 1 << 20
+
+// ErrUnsupported indicates that a node has ignored the query.
+var ErrUnsupported = kafka.Errorf(kerr.UnsupportedVersion, "The node does not run Moldau 0.2 or later.")
+
+// Query selects the node to report on. It is either the broker that receives the query, or a voter.
+type Query struct {
+	Node int32 `json:"node"`
+}
+
+// Report describes a node.
+type Report struct {
+	// Version is the node's release of Moldau, such as "0.2.0".
+	Version      string        `json:"version"`
+	Dirs         []Dir         `json:"dirs"`
+	Listeners    []Listener    `json:"listeners"`
+	Certificates []Certificate `json:"certificates"`
+	Access       Access        `json:"access"`
+}
+
+// Dir describes a log directory or the metadata log directory.
+type Dir struct {
+	// Path is absolute.
+	Path string `json:"path"`
+	// Volatile is empty if the node knows no reason why the directory would lose its files.
+	Volatile Volatility `json:"volatile,omitempty"`
+	// TotalBytes and UsableBytes are the size and the free space of the file system. Both are 0 if they are unknown.
+	TotalBytes  int64 `json:"totalBytes"`
+	UsableBytes int64 `json:"usableBytes"`
+}
+
+// Volatility is the reason why a directory does not keep its files.
+type Volatility string
+
+const (
+	// TempDir is a directory that the operating system cleans, such as /tmp.
+	TempDir Volatility = "temp-dir"
+	// Memory is a file system in memory, such as tmpfs.
+	Memory Volatility = "memory"
+	// ContainerLayer is the overlay file system of a container.
+	ContainerLayer Volatility = "container-layer"
+	// EmptyDir is a Kubernetes volume of type emptyDir.
+	EmptyDir Volatility = "empty-dir"
+)
+
+// TempRoot returns the temporary directory of Linux or macOS that contains the absolute path dir, or "" if none does.
+func TempRoot(dir string) string {
+	for _, root := range []string{
+		"/tmp", "/var/tmp", "/dev/shm", "/var/folders", "/private/tmp", "/private/var/tmp", "/private/var/folders",
+	} {
+		if strings.HasPrefix(path.Clean(dir)+"/", root+"/") {
+			return root
+		}
+	}
+	return ""
+}
+
+// Listener describes an open port.
+type Listener struct {
+	// Name is the name of a Kafka listener, or the configuration key of an HTTP listener.
+	Name    string `json:"name"`
+	Address string `json:"address"`
+	// HTTP is true for a port of the console, the schema registry or the REST proxy. A port that serves only health
+	// checks and metrics is not listed.
+	HTTP bool `json:"http,omitempty"`
+	// Remote is true if the port serves clients on other machines.
+	Remote bool `json:"remote"`
+	// Authenticated is true if clients must log in or present a certificate.
+	Authenticated bool `json:"authenticated"`
+	Encrypted     bool `json:"encrypted"`
+}
+
+// Certificate describes a certificate that a node uses.
+type Certificate struct {
+	Listener string `json:"listener"`
+	// Store is "keystore" or "truststore".
+	Store     string    `json:"store"`
+	Subject   string    `json:"subject"`
+	NotBefore time.Time `json:"notBefore"`
+	NotAfter  time.Time `json:"notAfter"`
+}
+
+// Access summarizes how a node authorizes requests.
+type Access struct {
+	// Authorizer is true if the node enforces ACLs.
+	Authorizer bool `json:"authorizer"`
+	// AllowIfNoACL is the value of allow.everyone.if.no.acl.found.
+	AllowIfNoACL bool `json:"allowIfNoAcl"`
+	// AnonymousSuperUser is true if super.users includes User:ANONYMOUS.
+	AnonymousSuperUser bool `json:"anonymousSuperUser"`
+}
+
+// NewRequest returns the request for the report of a node.
+func NewRequest(node int32) *kmsg.DescribeClusterRequest {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	extension.PutJSON(&req.UnknownTags, extension.NodeReportTag, Query{Node: node})
+	return req
+}
+
+// QueryOf returns the query in a request. It returns false if the request has no well-formed query.
+func QueryOf(req *kmsg.DescribeClusterRequest) (Query, bool) {
+	return extension.GetJSON[Query](&req.UnknownTags, extension.NodeReportTag, maxQuerySize)
+}
+
+// NewResponse returns the response to req that carries a report.
+func NewResponse(req *kmsg.DescribeClusterRequest, report *Report) *kmsg.DescribeClusterResponse {
+	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
+	extension.PutJSON(&resp.UnknownTags, extension.NodeReportTag, report)
+	return resp
+}
+
+// ReportOf returns the report in the response to a request from NewRequest. It returns ErrUnsupported if the node has
+// ignored the query, and a *kafka.Error if it has rejected the query.
+func ReportOf(resp *kmsg.DescribeClusterResponse) (*Report, error) {
+	if code := kerr.TypedErrorForCode(resp.ErrorCode); code != nil {
+		if errors.Is(code, kerr.UnsupportedVersion) {
+			return nil, ErrUnsupported
+		}
+		message := code.Description
+		if resp.ErrorMessage != nil {
+			message = *resp.ErrorMessage
+		}
+		return nil, kafka.Errorf(code, "%s", message)
+	}
+	report, ok := extension.GetJSON[Report](&resp.UnknownTags, extension.NodeReportTag, maxReportSize)
+	if !ok {
+		return nil, ErrUnsupported
+	}
+	return &report, nil
+}
