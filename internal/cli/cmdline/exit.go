@@ -18,6 +18,8 @@ const (
 	ExitUsage = 2
 	// ExitDrift indicates that the cluster differs from a file.
 	ExitDrift = 3
+	// ExitIncomplete indicates that a check has found no problem, but could not run completely.
+	ExitIncomplete = 4
 	// ExitInterrupted indicates that a signal canceled the command. Shells use this code for SIGINT.
 	ExitInterrupted = 130
 )
@@ -28,6 +30,9 @@ var ErrReported = errors.New("some operations failed; see above")
 
 // ErrDrift indicates that a command has printed differences. The process exits with ExitDrift and prints nothing more.
 var ErrDrift = fmt.Errorf("the cluster differs from the file: %w", ErrReported)
+
+// ErrIncomplete is like ErrReported, but the process exits with ExitIncomplete.
+var ErrIncomplete = fmt.Errorf("a check is incomplete: %w", ErrReported)
 
 // ErrDone ends a command early and successfully, for example after -X list. The process exits with ExitOK.
 var ErrDone = errors.New("done")
@@ -61,6 +66,8 @@ func ExitCode(err error) int {
 		return ExitDrift
 	case errors.As(err, &usage):
 		return ExitUsage
+	case errors.Is(err, ErrIncomplete):
+		return ExitIncomplete
 	default:
 		return ExitFailure
 	}
