@@ -28,7 +28,7 @@ const (
 
 // nodeReports collects the facts for 'moldau doctor' from the node's subsystems. It implements cluster.NodeReports.
 type nodeReports struct {
-	shared *sharedServer
+	shared            *sharedServer
 	controllerAddress func(kafka.NodeID) (string, bool)
 	// controllers has at most one connection to each controller, and a bounded queue for it.
 	controllers *peer.Client

@@ -203,8 +203,9 @@ func (cl *Client) readTopicInventories(ctx context.Context, details kadm.TopicDe
 // readTopicSettings sets Settings or SettingsErr of each topic.
 func (cl *Client) readTopicSettings(ctx context.Context, topics []TopicInventory) {
 	var resources []ConfigResource
+	denied := cl.topicsDenying(ctx, kmsg.ACLOperationDescribeConfigs)
 	for i, t := range topics {
-		if cl.isAllowed(ctx, kmsg.ACLResourceTypeTopic, t.Name, kmsg.ACLOperationDescribeConfigs) {
+		if !denied[t.Name] {
 			resources = append(resources, ConfigResource{kmsg.ConfigResourceTypeTopic, t.Name})
 		} else {
 			topics[i].SettingsErr = toError(client.ExplainError(kerr.TopicAuthorizationFailed, ""))
@@ -228,6 +229,24 @@ func (cl *Client) readTopicSettings(ctx context.Context, topics []TopicInventory
 			t.SettingsErr = toError(cmp.Or(t.SettingsErr, failed[r], err, missing))
 		}
 	}
+}
+
+// topicsDenying returns the topics on which the user is known to lack a permission. It needs one request, whereas
+// Options.Allowed may need one per topic. Without that option, denials are acceptable and it returns nil.
+func (cl *Client) topicsDenying(ctx context.Context, op kmsg.ACLOperation) map[string]bool {
+	if cl.opts.Allowed == nil {
+		return nil
+	}
+	resp, err := (&kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: true}).RequestWith(ctx, cl.kgo)
+	if err != nil {
+		return nil
+	}
+	denied := map[string]bool{}
+	for _, t := range resp.Topics {
+		// A negative value means that the broker is too old to report the operations.
+		denied[orEmpty(t.Topic)] = t.AuthorizedOperations >= 0 && t.AuthorizedOperations&(1<<op) == 0
+	}
+	return denied
 }
 
 func parseTopicSettings(values map[string]string) *TopicSettings {

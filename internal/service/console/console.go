@@ -3,9 +3,10 @@
 //
 // The package has no cluster logic of its own. Each API request calls internal/client/admin with the Kafka client of
 // the logged-in user, so ACLs, quotas and the audit log apply as for any other client. The command line uses the same
-// package, so a page can show the equivalent command beside each action. The overview and the long lists come from a
-// cluster snapshot that is cached per user for some seconds. The pages get records from the REST proxy and schemas from
-// the schema registry. The charts start with the history that Moldau's brokers keep (see package historytag).
+// package, so a page can show the equivalent command beside each action. The overview, the long lists, the moves and
+// the doctor's findings come from snapshots that are cached per user. The pages get records from the REST proxy and
+// schemas from the schema registry. The charts start with the history that Moldau's brokers keep (see package
+// historytag).
 //
 // Invariants:
 //
@@ -35,7 +36,9 @@ type console struct {
 	assets         map[string]asset
 	operations     map[string]operation
 	operationSlots *fair.Pool
-	snapshots      snapshotCache
+	views          *snapshotCache[view]
+	diagnoses      *snapshotCache[diagnosis]
+	moves          *snapshotCache[movesView]
 }
 
 // Open returns the HTTP handler of the console for a host.
@@ -46,13 +49,17 @@ func Open(h *service.Host) (service.Handler, error) {
 	}
 	c := &console{host: h, assets: assets, operations: operations()}
 	c.operationSlots = fair.NewPool(fair.Limit{Name: "console commands", Size: maxOperations, Revocable: true})
-	c.snapshots.slots = fair.NewPool(fair.Limit{Name: "console snapshots", Size: maxConcurrentSnapshots})
+	c.views = newSnapshotCache("console snapshots", minRefreshInterval, maxSnapshotAge, readView)
+	c.diagnoses = newSnapshotCache("console diagnoses", minDiagnosisInterval, maxDiagnosisAge, readDiagnosis)
+	c.moves = newSnapshotCache("console move lists", minMovesInterval, maxSnapshotAge, readMoves)
 	c.HandleFunc("GET /{$}", c.servePage)
 	c.HandleFunc("GET /{asset}", c.serveAsset)
 	c.HandleFunc("GET /api/v1/overview", c.fromSnapshot((*view).overviewPage))
 	c.HandleFunc("GET /api/v1/brokers", c.fromSnapshot((*view).brokersPage))
 	c.HandleFunc("GET /api/v1/topics", c.fromSnapshot((*view).topicsPage))
 	c.HandleFunc("GET /api/v1/groups", c.fromSnapshot((*view).groupsPage))
+	c.HandleFunc("GET /api/v1/doctor", apiHandler(c.serveDiagnosis))
+	c.HandleFunc("GET /api/v1/moves", apiHandler(c.serveMoves))
 	c.HandleFunc("GET /api/v1/lag-history", apiHandler(c.serveLagHistory))
 	c.HandleFunc("GET /api/v1/{noun}/{verb}", apiHandler(c.serveOperation))
 	c.HandleFunc("POST /api/v1/{noun}/{verb}", apiHandler(c.serveOperation))
@@ -60,7 +67,17 @@ func Open(h *service.Host) (service.Handler, error) {
 }
 
 // Close implements service.Handler.
-func (c *console) Close() { c.snapshots.running.Wait() }
+func (c *console) Close() {
+	c.views.running.Wait()
+	c.diagnoses.running.Wait()
+	c.moves.running.Wait()
+}
+
+// invalidate discards the snapshots that a change through the console may have made outdated.
+func (c *console) invalidate() {
+	c.views.invalidate()
+	c.diagnoses.invalidate()
+}
 
 // apiHandler returns a handler that requires a login and responds with the result of serve as JSON.
 func apiHandler(serve func(*http.Request, *service.Identity) (any, error)) http.HandlerFunc {

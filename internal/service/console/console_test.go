@@ -182,7 +182,7 @@ func TestRatesAreComputedFromConsecutiveSnapshots(t *testing.T) {
 		s := &admin.Snapshot{Topics: []admin.TopicSnapshot{{Written: written}}, Groups: []admin.GroupSnapshot{
 			{Topics: map[string]admin.TopicProgress{"": {Position: position, Lag: written - position}}},
 		}}
-		v = newView(s, time.Unix(second, 0), 0, v)
+		v = newView(s, time.Unix(second, 0), v)
 		return fmt.Sprint(orZero(v.topics[0].In), orZero(v.topics[0].Out), orZero(v.groups[0].Trend), len(v.traffic))
 	}
 	got := []string{observe(0, 100, 100), observe(10, 200, 160), observe(30, 200, 0), observe(9000, 900, 0)}

@@ -73,7 +73,7 @@ func groupOrders() sortOrders[*groupRow] {
 // fromSnapshot returns a handler that responds from the user's cached view of the cluster.
 func (c *console) fromSnapshot(respond func(*view, url.Values) (any, error)) http.HandlerFunc {
 	return apiHandler(func(r *http.Request, id *service.Identity) (any, error) {
-		v, err := c.snapshots.get(r.Context(), id)
+		v, err := c.views.get(r.Context(), id)
 		if err != nil {
 			return nil, err
 		}

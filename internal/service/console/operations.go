@@ -222,7 +222,7 @@ func (c *console) serveOperation(r *http.Request, id *service.Identity) (any, er
 		if err := c.host.CheckWritable(); err != nil {
 			return nil, err
 		}
-		defer c.snapshots.invalidate()
+		defer c.invalidate()
 	}
 	if err := op.checkArgs(name, call.args); err != nil {
 		return nil, err

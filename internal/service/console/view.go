@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"math"
 	"slices"
 	"strings"
@@ -8,9 +9,12 @@ import (
 
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/historytag"
+	"moldau.dev/moldau/internal/service"
 )
 
 const (
+	// A view is reused for at least minRefreshInterval, and is not served when it is older than maxSnapshotAge.
+	minRefreshInterval, maxSnapshotAge = time.Second, 30 * time.Second
 	// smoothingPeriod is the period over which rates are averaged. Averaging is needed because groups commit in bursts.
 	smoothingPeriod = 15 * time.Second
 	// chartPeriod is the period that the overview's chart covers. The chart has at most one point per
@@ -22,7 +26,6 @@ const (
 type view struct {
 	snapshot *admin.Snapshot
 	began    time.Time
-	took     time.Duration
 	// healthError explains why the cluster is unhealthy, and groupsProblem why the consumer groups could not be read.
 	// Both include a hint, and are empty if there is no error.
 	healthError, groupsProblem string
@@ -70,9 +73,23 @@ func find[R named](sorted []R, name string) (row R) {
 	return row
 }
 
+// readView reads a view as the user. previous is the user's last view, or nil if there is none.
+func readView(ctx context.Context, id *service.Identity, previous *view) (*view, error) {
+	began := time.Now()
+	snapshot, err := adminClient(id).Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	v := newView(snapshot, began, previous)
+	v.history = readTrafficHistory(ctx, adminClient(id), snapshot.Status.Health)
+	v.healthError = errorText(id, snapshot.Status.Health.Err())
+	v.groupsProblem = errorText(id, snapshot.GroupsErr)
+	return v, nil
+}
+
 // newView returns the view of a snapshot. previous is the user's last view, or nil if there is none.
-func newView(snapshot *admin.Snapshot, began time.Time, took time.Duration, previous *view) *view {
-	v := &view{snapshot: snapshot, began: began, took: took, traffic: [][3]float64{}}
+func newView(snapshot *admin.Snapshot, began time.Time, previous *view) *view {
+	v := &view{snapshot: snapshot, began: began, traffic: [][3]float64{}}
 	for i := range snapshot.Topics {
 		v.topics = append(v.topics, &topicRow{TopicSnapshot: &snapshot.Topics[i]})
 	}

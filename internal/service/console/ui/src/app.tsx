@@ -5,8 +5,10 @@ import { toggleTimeZone, utc } from "./format";
 import { Shortcuts, onKey, sectionLink, sections } from "./shortcuts";
 import { Access } from "./pages/access";
 import { Broker, Brokers } from "./pages/brokers";
+import { Doctor } from "./pages/doctor";
 import { Group, Groups } from "./pages/groups";
 import { Login } from "./pages/login";
+import { Moves } from "./pages/moves";
 import { Overview } from "./pages/overview";
 import { RecordPage } from "./pages/record";
 import { Reset } from "./pages/reset";
@@ -38,6 +40,10 @@ function View({ path: [section, name, part, partition, offset] }: { path: (strin
       return name ? <Subject name={name} /> : <Subjects />;
     case "brokers":
       return name ? <Broker id={name} /> : <Brokers />;
+    case "moves":
+      return <Moves />;
+    case "doctor":
+      return <Doctor />;
     case "access":
       return <Access part={name} />;
     case "transactions":

@@ -9,6 +9,8 @@ export const sections = {
   g: "Groups",
   s: "Schemas",
   b: "Brokers",
+  m: "Moves",
+  d: "Doctor",
   a: "Access",
   x: "Transactions",
 };

@@ -4,6 +4,7 @@ import { command } from "../command";
 import { bytes, number, rate } from "../format";
 import { href } from "../route";
 import { Facts, Link, Page, Problem, ShellCommand, Show, Table } from "../ui";
+import { Risks } from "./doctor";
 import { type GroupRow, trend } from "./groups";
 import type { TopicRow } from "./topics";
 
@@ -37,6 +38,7 @@ export function Overview() {
                 </>
               )}
             </p>
+            <Risks />
             <Facts
               of={{
                 Brokers: <a href={href(["brokers"])}>{c.brokers}</a>,

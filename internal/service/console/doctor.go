@@ -1,0 +1,51 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"moldau.dev/moldau/internal/client/doctor"
+	"moldau.dev/moldau/internal/service"
+)
+
+// The doctor's checks look up offsets in every partition, and risks change slowly. So a diagnosis is reused for longer
+// than the other snapshots.
+const minDiagnosisInterval, maxDiagnosisAge = 30 * time.Second, 10 * time.Minute
+
+// maxAffected is the number of affected items that the console sends for a finding.
+const maxAffected = 100
+
+// diagnosis is the JSON for the page of the doctor.
+type diagnosis struct {
+	CheckedAt time.Time      `json:"checkedAt"`
+	Local     bool           `json:"local"`
+	Findings  []finding      `json:"findings"`
+	Checks    []doctor.Check `json:"checks"`
+}
+
+type finding struct {
+	doctor.Finding
+	// Omitted is the number of affected items that are not listed.
+	Omitted int `json:"omitted"`
+}
+
+func readDiagnosis(ctx context.Context, id *service.Identity, _ *diagnosis) (*diagnosis, error) {
+	facts, err := doctor.Gather(ctx, adminClient(id), time.Now())
+	if err != nil {
+		return nil, err
+	}
+	report := doctor.Examine(facts, nil)
+	report.RewriteCommands(withBrokers(id))
+	d := &diagnosis{CheckedAt: facts.Now, Local: report.Local, Findings: []finding{}, Checks: report.Checks}
+	for _, f := range report.Findings {
+		omitted := max(len(f.Affected)-maxAffected, 0)
+		f.Affected = f.Affected[:len(f.Affected)-omitted]
+		d.Findings = append(d.Findings, finding{f, omitted})
+	}
+	return d, nil
+}
+
+func (c *console) serveDiagnosis(r *http.Request, id *service.Identity) (any, error) {
+	return c.diagnoses.get(r.Context(), id)
+}
