@@ -3,10 +3,10 @@ package doctor
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -168,8 +168,8 @@ func (e *examination) omitHiddenTopics() {
 			}
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(hidden)) {
-		e.omit("topic", name, "the user lacks the Describe permission")
+	if len(hidden) > 0 {
+		e.omitAll(human.Count(len(hidden), "topic") + " that the user may not describe")
 	}
 }
 

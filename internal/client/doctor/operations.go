@@ -164,7 +164,7 @@ func checkDecommissions(e *examination) {
 				Summary:  fmt.Sprintf("The decommission of node %d is stalled", d.NodeID),
 				Risk:     sentence(s.Reason) + " The node cannot be removed until this changes.",
 				Hint:     sentence(s.Hint),
-				Command:  "moldau cluster decommission --status",
+				Command:  "moldau cluster decommission",
 			})
 		}
 	}

@@ -314,6 +314,18 @@ const steps = {
     await checkPage("broker");
   },
 
+  async moves() {
+    await open("Moves");
+    await expectText("Balancer", "No partitions are moving");
+    await checkPage("moves");
+  },
+
+  async doctor() {
+    await open("Doctor");
+    await expectText("have a single replica", "moldau partitions move", "open-listeners");
+    await checkPage("doctor");
+  },
+
   async transactions() {
     await open("Transactions");
     await activate("Find hanging transactions");
@@ -382,6 +394,11 @@ const steps = {
     await runAction("Send a record", { Value: "x" }, "Send");
     await expectText(/User:alice does not have the ACL WRITE on topic orders/i);
     await checkPage("denied");
+    await open("Moves");
+    await expectText(/User:alice does not have the ACL DESCRIBE on cluster/i);
+    await open("Doctor");
+    await expectText(/the user lacks the Describe permission on the cluster/);
+    await expectNoText("payments");
   },
 };
 

@@ -1,0 +1,61 @@
+package console
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"moldau.dev/moldau/internal/client/admin"
+	ops "moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/servicetest"
+)
+
+func TestDiagnosisIsReusedUntilTheConsoleChangesTheCluster(t *testing.T) {
+	t.Parallel()
+	node := servicetest.Start(t, service.Services{Definition()}, 1)[0]
+	var first, second diagnosis
+	getJSON(t, node.Console+"/api/v1/doctor", &first)
+	getJSON(t, node.Console+"/api/v1/doctor", &second)
+	if !first.CheckedAt.Equal(second.CheckedAt) {
+		t.Errorf("the checks ran at %v and again at %v", first.CheckedAt, second.CheckedAt)
+	}
+	want := requester(t, node)
+	want("POST topics/create?arg=orders", 200)
+	want("GET doctor", 200, "moldau partitions move orders --replicas 3 -b "+node.Kafka)
+}
+
+func TestDoctorFindsOpenHTTPListener(t *testing.T) {
+	t.Parallel()
+	open := []string{"moldau.http.listener=0.0.0.0:0", "moldau.console.enable=true"}
+	// The services reject remote clients as long as the Kafka listener does, unless that listener is named.
+	start(t, open...)("GET doctor", 200, "!moldau.http.listener (")
+	start(t, append(open, "moldau.http.kafka.listener=PLAINTEXT")...)("GET doctor", 200, "moldau.http.listener (")
+}
+
+func TestDoctorAndMovesRespectACLs(t *testing.T) {
+	t.Parallel()
+	want := start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true")
+	want("POST topics/create?arg=seen&arg=secret", 200)
+	want("GET moves", 200, `"moves":[]`)
+	want("POST acls/allow?arg=ANONYMOUS&arg=describe&topic=seen", 200)
+	want("POST acls/allow?arg=other&arg=all&topic=secret", 200)
+	want("GET doctor", 200, "topic seen: the user lacks the DescribeConfigs permission", "1 topic that the user",
+		"!secret")
+	want("POST acls/allow?arg=other&arg=all&cluster=true", 200)
+	want("GET doctor", 200, "lacks the Describe permission on the cluster", `!"status":"passed","unchecked":["`)
+	want("GET moves", 403, "DESCRIBE on cluster")
+}
+
+func TestMovesHaveTheReasonsOfTheBalancer(t *testing.T) {
+	v := newMovesView(
+		[]admin.Reassignment{{Topic: "orders", Partition: 0}, {Topic: "orders", Partition: 1}},
+		&ops.BalancerStatus{Moves: []ops.BalancerMove{{Topic: "orders", Partition: 1, Reason: "rack"}}},
+		[]ops.Decommission{{Stalls: []ops.DecommissionStall{{Hint: "run 'moldau cluster nodes'"}}}},
+		func(command string) string { return command + " -b here" })
+	text, _ := json.Marshal(v)
+	if v.Moves[0].Reason != "" || v.Moves[1].Reason != "rack" || !strings.Contains(string(text), "nodes -b here'") {
+		t.Errorf("got %s", text)
+	}
+}
