@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/admin"
-	"moldau.dev/moldau/internal/cli/certs"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/doctor"
 )
@@ -15,7 +14,7 @@ import (
 func TestSuggestedCommandsExist(t *testing.T) {
 	for _, line := range doctor.SuggestedCommands() {
 		env, root := cmdline.NewEnv(nil, nil, nil), new(cobra.Command)
-		root.AddCommand(append(admin.New(env), certs.New(env))...)
+		root.AddCommand(admin.New(env)...)
 		cmd, args, err := root.Find(strings.Fields(line)[1:])
 		if err == nil {
 			err = cmd.ParseFlags(args)

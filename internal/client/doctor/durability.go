@@ -29,13 +29,11 @@ func checkReplication(e *examination) {
 		Risk:     "The records are unavailable while their broker restarts, and are lost with its disk.",
 		Affected: single,
 		Hint:     "Add replicas. Set default.replication.factor on the controllers for new topics.",
-		Command: fmt.Sprintf("moldau partitions move %s --replicas %d",
-			arguments(single), min(len(e.brokers), safeReplicas)),
+		Command:  fmt.Sprintf("moldau partitions move %s --replicas %d", arguments(single), safeReplicas),
 	}
-	if len(e.brokers) == 1 {
+	if len(e.brokers) < safeReplicas {
 		f.Hint = "Run three brokers for data that you cannot recreate, and then add replicas. " +
 			"See docs/operations/cluster.md."
-		f.Command = fmt.Sprintf("moldau partitions move %s --replicas %d", arguments(single), safeReplicas)
 	}
 	e.report(f)
 }

@@ -153,8 +153,7 @@ func (c *cluster) isLeaderless(move admin.Reassignment) bool {
 }
 
 func checkDecommissions(e *examination) {
-	// A controller that cannot decommission nodes has none in progress.
-	if err := e.Decommissions.Err; err != nil && !errors.Is(err, operations.ErrUnsupported) {
+	if err := e.Decommissions.Err; err != nil {
 		e.omitAll(explain(err, describeCluster))
 	}
 	for _, d := range e.Decommissions.Value {

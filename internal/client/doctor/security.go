@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -17,6 +18,7 @@ func checkCertificates(e *examination) {
 		notBefore, notAfter int64
 	}
 	var uses groups[identity]
+	user := map[identity]*node{}
 	for i := range e.nodes {
 		n := &e.nodes[i]
 		if n.Report == nil {
@@ -27,8 +29,9 @@ func checkCertificates(e *examination) {
 			continue
 		}
 		for _, c := range n.Report.Certificates {
-			uses.add(identity{c.Store, c.Subject, c.NotBefore.Unix(), c.NotAfter.Unix()},
-				fmt.Sprintf("listener %s on node %d", c.Listener, n.NodeID))
+			id := identity{c.Store, c.Subject, c.NotBefore.Unix(), c.NotAfter.Unix()}
+			uses.add(id, fmt.Sprintf("listener %s on node %d", c.Listener, n.NodeID))
+			user[id] = cmp.Or(user[id], n)
 		}
 	}
 	for _, c := range uses.keys {
@@ -44,9 +47,9 @@ func checkCertificates(e *examination) {
 				c.subject, human.Duration(left), expiry.UTC().Format(time.RFC3339)),
 			Risk:     "Clients and other nodes cannot open connections after the expiry.",
 			Affected: uses.items[c],
-			Hint: "Write a renewed certificate to the same file. Moldau reloads it without a restart. " +
-				"See docs/operations/tls.md.",
-			Command: "moldau certs show",
+			Hint: "Write a renewed certificate to the file that the node's settings name. The node reloads it " +
+				"without a restart. See docs/operations/tls.md.",
+			Command: describeNodeCommand(user[c]),
 		}
 		if left < 0 {
 			f.Summary = fmt.Sprintf("The certificate %s expired at %s", c.subject, expiry.UTC().Format(time.RFC3339))
@@ -61,6 +64,15 @@ func checkCertificates(e *examination) {
 		}
 		e.report(f)
 	}
+}
+
+// describeNodeCommand returns the command that shows the settings of a node. Clients cannot read those of a node that
+// is only a controller, so the command then shows its address.
+func describeNodeCommand(n *node) string {
+	if !n.Broker {
+		return "moldau cluster nodes"
+	}
+	return fmt.Sprint("moldau configs describe broker ", n.NodeID)
 }
 
 // exposure is a way in which a listener is open to other machines.
@@ -121,6 +133,7 @@ func exposureOf(l nodetag.Listener, access nodetag.Access) (exposure, bool) {
 func checkListeners(e *examination) {
 	e.omitUnknownControllers()
 	var open groups[exposure]
+	first := map[exposure]*node{}
 	for i := range e.nodes {
 		n := &e.nodes[i]
 		if n.listeners == nil {
@@ -131,6 +144,7 @@ func checkListeners(e *examination) {
 		for _, l := range n.listeners {
 			if x, ok := exposureOf(l, n.access); ok {
 				open.add(x, fmt.Sprintf("%s (%s) on node %d", l.Name, l.Address, n.NodeID))
+				first[x] = cmp.Or(first[x], n)
 			}
 		}
 	}
@@ -141,8 +155,7 @@ func checkListeners(e *examination) {
 			Risk:     x.risk,
 			Affected: open.items[x],
 			Hint:     x.hint,
-			Command: fmt.Sprintf("moldau configs describe broker %d listeners authorizer.class.name",
-				e.brokers[0].NodeID),
+			Command:  describeNodeCommand(first[x]),
 		})
 	}
 }
