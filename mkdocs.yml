@@ -103,6 +103,7 @@ nav:
           - operations/quotas.md
           - operations/http-services.md
       - Monitor and troubleshoot:
+          - operations/doctor.md
           - operations/monitoring.md
           - operations/telemetry.md
           - operations/runbook.md

@@ -28,7 +28,7 @@ func newDoctor(env *cmdline.Env) *cobra.Command {
 		Short: "Check a cluster for risks, and give a hint for each",
 		Long: `Check a cluster for risks, such as single replicas, data in a temporary directory, disks
 that will fill, expiring certificates, open listeners, skew and mixed versions. Each
-finding has a severity, says what is at risk, and gives a hint. The command changes
+finding has a severity, says what is at risk, and ends with a hint. The command changes
 nothing. These are the checks:
 
 ` + human.Wrap(strings.Join(doctor.CheckNames(), ", "), 88, "  ") + `
@@ -109,7 +109,7 @@ func reportText(env *cmdline.Env, r *doctor.Report) string {
 	}
 	summary := reportSummary(r)
 	if r.Local && len(r.Findings) > 0 {
-		summary += "\n" + env.Faint("Only this machine can reach the cluster, so a lack of redundancy is not a warning.")
+		summary += "\n" + env.Faint("The cluster accepts only local clients, so missing redundancy is no warning.")
 	}
 	return strings.Join(append(paragraphs, summary), "\n\n")
 }
@@ -151,7 +151,11 @@ func reportSummary(r *doctor.Report) string {
 	}
 	for _, status := range []doctor.Status{doctor.Passed, doctor.Found, doctor.Incomplete, doctor.Skipped} {
 		if n := countFunc(r.Checks, func(c doctor.Check) bool { return c.Status == status }); n > 0 {
-			checks = append(checks, fmt.Sprintf("%d %s", n, strings.Replace(string(status), "found", "with findings", 1)))
+			label := string(status)
+			if status == doctor.Found {
+				label = "with findings"
+			}
+			checks = append(checks, fmt.Sprintf("%d %s", n, label))
 		}
 	}
 	return fmt.Sprintf("Findings: %s. Checks: %s.", cmp.Or(strings.Join(findings, ", "), "none"),

@@ -41,7 +41,9 @@ type replicaTrend struct {
 }
 
 // newTrend returns the trend of a replica, with the write rate of the last hour or of the last day.
-func newTrend(now time.Time, size int64, s *admin.TopicSettings, r *admin.RecordAges, window time.Duration) replicaTrend {
+func newTrend(
+	now time.Time, size int64, s *admin.TopicSettings, r *admin.RecordAges, window time.Duration,
+) replicaTrend {
 	t := replicaTrend{size: float64(size), maxAge: math.Inf(1), maxSize: math.Inf(1)}
 	if r.Total == 0 {
 		return t
@@ -159,7 +161,7 @@ func checkForecast(e *examination, dir kadm.DescribedLogDir, window time.Duratio
 			dir.Dir, dir.Broker, human.Duration(after.Round(time.Minute))),
 		Risk: fmt.Sprintf("At the write rate of the last %s, the free %s are used before retention deletes enough. "+
 			"The broker then rejects writes.", period, human.Bytes(dir.UsableBytes)),
-		Hint:    "Lower retention.ms or retention.bytes of the topics that grow most, enlarge the disk, or add a broker.",
+		Hint:    "Lower the retention of the topics that grow most, enlarge the disk, or add a broker.",
 		Command: fmt.Sprintf("moldau configs describe topic %s retention.ms retention.bytes", arguments(topics[:1])),
 	}
 	if after <= day {

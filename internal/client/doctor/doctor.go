@@ -1,4 +1,4 @@
-// Package doctor checks a cluster for risks, and gives a hint for each. It serves 'moldau doctor' and the console.
+// Package doctor checks a cluster for risks, and suggests a remedy for each. It serves 'moldau doctor' and the console.
 //
 // [Gather] reads the [Facts] from the cluster. [Examine] is a pure function from the facts to a [Report]. Each check
 // states what it could not verify, for example because a node is down, runs Apache Kafka, or denies a request. Such a

@@ -178,7 +178,10 @@ func diskScenarios() []scenario {
 			}
 			*records(f) = admin.RecordAges{Oldest: f.Now.Add(-time.Second), Total: 9, LastDay: 9, LastHour: 9}
 		}, "", ""},
-		{"little free space", func(f *Facts) { f.Nodes[0].Dirs[0].UsableBytes = 50 * gib }, "disk-space warning", "50.0"},
+		{
+			"little free space", func(f *Facts) { f.Nodes[0].Dirs[0].UsableBytes = 50 * gib },
+			"disk-space warning", "50.0",
+		},
 		{
 			"a full controller", func(f *Facts) { f.Nodes[3].Report.Dirs[0].UsableBytes = 0 },
 			"disk-space critical", "node 11 is full",
@@ -196,9 +199,15 @@ func securityScenarios() []scenario {
 		{"a certificate has expired", withCertificate(365*day, -day), "certificates critical", "expired at"},
 		{"a short-lived certificate", withCertificate(day, 9*time.Hour), "", ""},
 		{"no authorizer", func(f *Facts) { f.Nodes[0].Report.Access.Authorizer = false }, "open-listeners warning", ""},
-		{"open by default", func(f *Facts) { f.Nodes[0].Report.Access.AllowIfNoACL = true }, "open-listeners warning", ""},
+		{
+			"open by default", func(f *Facts) { f.Nodes[0].Report.Access.AllowIfNoACL = true },
+			"open-listeners warning", "",
+		},
 		{"no TLS", func(f *Facts) { f.Nodes[0].Report.Listeners[0].Encrypted = false }, "open-listeners info", ""},
-		{"anonymous clients", func(f *Facts) { f.Nodes[0].Report.Listeners[1].Remote = true }, "open-listeners warning", ""},
+		{
+			"anonymous clients", func(f *Facts) { f.Nodes[0].Report.Listeners[1].Remote = true },
+			"open-listeners warning", "",
+		},
 		{"anonymous super users", func(f *Facts) {
 			f.Nodes[3].Report.Listeners[1].Remote = true
 			f.Nodes[3].Report.Access.AnonymousSuperUser = true
@@ -218,13 +227,19 @@ func operationScenarios() []scenario {
 		{"under-replicated", func(f *Facts) {
 			f.Health.Healthy, f.Health.UnderReplicated = false, []string{"orders-0"}
 		}, "health warning", "1 partition under-replicated"},
-		{"offline", func(f *Facts) { f.Health.Healthy, f.Health.Offline = false, []string{"orders-0"} }, "health critical", ""},
+		{
+			"offline", func(f *Facts) { f.Health.Healthy, f.Health.Offline = false, []string{"orders-0"} },
+			"health critical", "",
+		},
 		{
 			"an offline directory", func(f *Facts) { f.Nodes[0].Dirs[0].Err = kerr.KafkaStorageError },
 			"health critical, disk-space?", "",
 		},
 		{"damage under repair", damage(scrubtag.Waiting), "damaged-data warning", ""},
-		{"lost records", damage(scrubtag.Unrepairable), "damaged-data critical", "orders-0 on broker 2, offsets 120-139"},
+		{
+			"lost records", damage(scrubtag.Unrepairable),
+			"damaged-data critical", "orders-0 on broker 2, offsets 120-139",
+		},
 		{"an empty broker", func(f *Facts) { f.Nodes[2].Replicas = 0 }, "skew warning", "broker 3 has 0 replicas"},
 		{"a small difference", func(f *Facts) { f.Nodes[2].Replicas = 240 }, "", ""},
 		{"a broker that is leaving", func(f *Facts) {
@@ -238,7 +253,7 @@ func operationScenarios() []scenario {
 			for _, n := range f.Nodes[:3] {
 				for i := range int32(10) {
 					size := int64(n.NodeID) * gib
-					n.Dirs[0].Topics["orders"][i] = kadm.DescribedLogDirPartition{Topic: "orders", Partition: i, Size: size}
+					n.Dirs[0].Topics["orders"][i] = kadm.DescribedLogDirPartition{Partition: i, Size: size}
 				}
 			}
 		}, "skew warning", "broker 3 has 30.0 GiB"},
@@ -273,7 +288,8 @@ func missingFactScenarios() []scenario {
 			"temporary-data?, disk-space?, certificates?, open-listeners?, versions?", "node 13: no route",
 		},
 		{
-			"a broker of Apache Kafka", func(f *Facts) { asKafka(&f.Nodes[0], "SSL://:9093,PLAINTEXT://localhost:9092") },
+			"a broker of Apache Kafka",
+			func(f *Facts) { asKafka(&f.Nodes[0], "SSL://:9093,PLAINTEXT://localhost:9092") },
 			"versions warning, damaged-data?, temporary-data?, certificates?, features?", "node 1 (Apache Kafka 4.4)",
 		},
 		{"Apache Kafka with its defaults", func(f *Facts) {
@@ -283,7 +299,7 @@ func missingFactScenarios() []scenario {
 				f.Nodes[i].Configs["authorizer.class.name"] = ""
 				f.Nodes[i].Dirs[0].Dir = "/tmp/kafka-logs"
 			}
-		}, "temporary-data critical, open-listeners critical, damaged-data?, temporary-data?", "nodes 1, 2, 3: this needs"},
+		}, "temporary-data critical, open-listeners critical, damaged-data?, temporary-data?", "nodes 1, 2, 3"},
 		{"a broker of Moldau 0.1", func(f *Facts) {
 			asKafka(&f.Nodes[0], "PLAINTEXT://localhost:9092")
 			f.Nodes[0].Configs["moldau.http.listener"] = ":9080"

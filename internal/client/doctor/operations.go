@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	balancerCommand = "moldau cluster balancer"
+	balancerCommand = "moldau cluster balancer status"
 	movesCommand    = "moldau partitions status"
 )
 
@@ -83,7 +83,7 @@ func checkDamage(e *examination) {
 			Risk:     "The records have fewer intact copies than replicas, and the disk may be failing.",
 			Affected: files.items[c],
 			Hint:     sentence(c.hint),
-			Command:  "moldau partitions scrub --status",
+			Command:  "moldau partitions damaged",
 		}
 		if c.state == scrubtag.Unrepairable {
 			f.Severity = Critical

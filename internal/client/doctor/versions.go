@@ -71,7 +71,7 @@ func checkFeatures(e *examination) {
 		e.report(Finding{
 			Severity: severity,
 			Summary:  counted(len(behind), "feature", "is", "are") + " below the level that the nodes support",
-			Risk:     "The cluster does not use the improvements of these levels, and a later release may require them.",
+			Risk:     "The cluster lacks the improvements of these levels, and a later release may require them.",
 			Affected: behind,
 			Hint: "Raise the levels when you no longer need to return to the previous release. " +
 				"See docs/operations/upgrade.md.",

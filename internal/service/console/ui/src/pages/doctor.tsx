@@ -88,7 +88,7 @@ export function Doctor() {
               />
               <p class="muted">
                 Checked at {time(d.checkedAt)}.
-                {d.local && " Only its own machine can reach this cluster, so a lack of redundancy is not a warning."}
+                {d.local && " The cluster accepts only local clients, so missing redundancy is no warning."}
               </p>
             </>
           );
