@@ -17,15 +17,9 @@ func Describe(fsys vfs.FS, dir string) nodetag.Dir {
 	if absolute, err := filepath.Abs(dir); err == nil {
 		d.Path = absolute
 	}
-	if fsys != vfs.Default {
-		return d // The operating system knows nothing about the file systems of tests.
+	if fsys == vfs.Default { // The operating system knows nothing about the file systems of tests.
+		d.Volatile = volatility(vfs.Locate(d.Path))
 	}
-	resolved, err := filepath.EvalSymlinks(d.Path)
-	if err != nil {
-		resolved = d.Path
-	}
-	mount, _ := vfs.MountOf(resolved) // If the mount is unknown, the path alone decides.
-	d.Volatile = volatility(resolved, mount)
 	return d
 }
 

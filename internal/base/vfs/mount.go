@@ -1,7 +1,6 @@
 package vfs
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,19 +16,19 @@ type Mount struct {
 	Root string
 }
 
-// MountOf returns the mount that holds the file with the given absolute name, which must have no symbolic links. It
-// fails on systems other than Linux.
-func MountOf(name string) (Mount, error) {
-	const file = "/proc/self/mountinfo"
-	table, err := os.ReadFile(file)
+// Locate resolves the symbolic links in the absolute name of a file of the operating system, and returns the result
+// with the mount that holds it. It returns name if the links cannot be resolved. The mount is zero if it is unknown, as
+// on systems other than Linux.
+func Locate(name string) (resolved string, mount Mount) {
+	resolved, err := filepath.EvalSymlinks(name)
 	if err != nil {
-		return Mount{}, err
+		resolved = name
 	}
-	mount := findMount(string(table), filepath.ToSlash(name))
-	if mount.Point == "" {
-		return Mount{}, fmt.Errorf("%s has no mount for %s", file, name)
+	table, err := os.ReadFile("/proc/self/mountinfo")
+	if err != nil {
+		return resolved, Mount{}
 	}
-	return mount, nil
+	return resolved, findMount(string(table), resolved)
 }
 
 // findMount returns the innermost mount that contains name, from a table in the format of proc_pid_mountinfo(5). Of
