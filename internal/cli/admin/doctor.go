@@ -34,7 +34,7 @@ nothing. These are the checks:
 ` + human.Wrap(strings.Join(doctor.CheckNames(), ", "), 88, "  ") + `
 
 The exit code is 1 if there is a warning or a critical finding, or if the cluster is
-unreachable. Otherwise it is 3 if a check could not run completely, and 0 if all could.
+unreachable. Otherwise it is 4 if a check could not run completely, and 0 if all could.
 
 The user needs Describe and DescribeConfigs on the cluster and on all topics. Apache Kafka
 and Moldau 0.1 do not provide the facts for some checks. The output names those checks.`,
