@@ -34,6 +34,7 @@ linters:
             - "**/broker/internal/share/sharestate/*.go"
             - "**/broker/internal/share/sharepartition/*.go"
             - "**/broker/internal/kraft/controller/*.go"
+            - "**/broker/internal/kraft/balancer/*.go"
             - "**/broker/internal/metadata/*.go"
             - "**/broker/internal/group/*/*.go"
             - "!**/grouptest/*.go"

@@ -91,6 +91,8 @@ nav:
           - operations/migrate.md
       - Maintain:
           - operations/cluster.md
+          - operations/scale-up.md
+          - operations/balancing.md
           - operations/apply.md
           - operations/rolling-restart.md
           - operations/upgrade.md
@@ -139,6 +141,7 @@ nav:
           - internals/adr/0008-registry-writes.md
           - internals/adr/0009-unclean-recovery.md
           - internals/adr/0010-safe-restarts.md
+          - internals/adr/0011-balancer.md
           - internals/adr/0012-cluster-formation.md
       - File formats:
           - internals/formats/README.md

@@ -197,6 +197,17 @@ groups:
           description: >-
             When the disk is full, appends fail with KAFKA_STORAGE_ERROR until space is freed. Reads and deletions
             continue.
+      - alert: MoldauBalancerStalled
+        expr: moldau_balancer_stalls > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaubalancerstalled
+          summary: >-
+            The balancer cannot empty a broker or relieve a disk: run 'moldau cluster balancer status' for the obstacle
+          description: >-
+            A missing broker is not replaced, a decommission does not end, or a disk keeps filling up. Usually the
+            cluster needs another broker or more disk space.
       - alert: MoldauUncleanablePartitions
         expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
         for: 10m

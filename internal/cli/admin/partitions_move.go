@@ -126,8 +126,8 @@ func (t *commandGroup) newPartitionsBalance() *cobra.Command {
 		Short: "Spread replicas and leaders evenly over brokers and racks",
 		Long: `Spread the replicas and leaders of some or all topics evenly over the running brokers,
 and keep the replicas of a partition in different racks. As few replicas as possible move,
-so a new broker gets its share and nothing else changes. Partitions are counted without
-regard to their size.
+and partitions are counted without regard to their size. A new broker does not need this
+command, because it receives its share by itself (see 'moldau cluster balancer').
 
 The command shows the plan, asks for confirmation, and waits until the move is complete.`,
 		Example: `  moldau partitions balance --dry-run

@@ -55,7 +55,9 @@ func (b *Balancer) brokerState(id kafka.NodeID) *brokerState {
 
 // broker returns the properties of a broker, which are all false if it is unknown.
 func (b *Balancer) broker(id kafka.NodeID) broker {
-	i, found := slices.BinarySearchFunc(b.brokers, id, func(v broker, id kafka.NodeID) int { return cmp.Compare(v.id, id) })
+	i, found := slices.BinarySearchFunc(b.brokers, id, func(v broker, id kafka.NodeID) int {
+		return cmp.Compare(v.id, id)
+	})
 	if !found {
 		return broker{id: id}
 	}
@@ -81,8 +83,8 @@ func (b *Balancer) updateBrokers(now time.Time) {
 			remaining++
 		}
 	}
-	// The loss of a third of the brokers is more likely the outage of a zone or a network. Rebuilding all their replicas
-	// would overload the other brokers.
+	// The loss of a third of the brokers is more likely the outage of a zone or a network. Rebuilding all their
+	// replicas would overload the other brokers.
 	if offline > 1 && offline*3 >= remaining {
 		for i := range brokers {
 			brokers[i].outage, brokers[i].missing = brokers[i].missing, false

@@ -231,8 +231,8 @@ func (p *planner) relieveDisk(id kafka.NodeID, d disk) {
 	}
 }
 
-// fillNewBrokers moves replicas to the brokers that await their share. When no copies remain, it gives them their share
-// of the preferred leaderships. It returns false if no eligible broker awaits its share.
+// fillNewBrokers moves replicas to the brokers that await their share. When no copies remain, it evens out the
+// preferred leaders. It returns false if no eligible broker awaits its share.
 func (p *planner) fillNewBrokers() bool {
 	eligible := p.placement.Eligible()
 	targets := slices.DeleteFunc(convert[int32](p.image.BrokersAwaitingShare()), func(id int32) bool {

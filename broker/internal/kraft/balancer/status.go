@@ -46,8 +46,8 @@ func (b *Balancer) Stats() Stats {
 	return s
 }
 
-// refresh is like update, but also replaces an outdated plan if that is due. The answer to a client then reflects the
-// client's own recent changes.
+// refresh is like update, but also replaces an outdated plan if that is due. The response to a client then reflects
+// the client's own recent changes.
 func (b *Balancer) refresh(now time.Time, image *metadata.Image) bool {
 	if !b.update(now, image) {
 		return false
@@ -62,7 +62,8 @@ func (b *Balancer) refresh(now time.Time, image *metadata.Image) bool {
 func (b *Balancer) Status(now time.Time, image *metadata.Image) operations.BalancerStatus {
 	status := operations.BalancerStatus{Moves: []operations.BalancerMove{}, Stalls: b.Stalls(now, image)}
 	if b.index == nil {
-		status.Mode, status.State = b.resolveSettings().Mode, stateOf(&status, b.resolveSettings(), false)
+		settings := b.resolveSettings()
+		status.Mode, status.State = settings.Mode, stateOf(&status, settings, false)
 		return status
 	}
 	for key, partition := range b.index.moving {
@@ -82,6 +83,16 @@ func (b *Balancer) Status(now time.Time, image *metadata.Image) operations.Balan
 	pending := stats.QueuedMoves > 0 || b.outdated ||
 		slices.ContainsFunc(image.BrokersAwaitingShare(), func(id kafka.NodeID) bool { return b.broker(id).eligible })
 	status.State = stateOf(&status, *b.settings, pending)
+	if !pending {
+		// The delay is of no interest if no move waits for it.
+		status.Waiting = cmp.Or(b.repairsWait, b.disturbance(now))
+	}
+	status.StartedMoves = map[string]int64{}
+	for reason, n := range stats.Started {
+		if n > 0 {
+			status.StartedMoves[metadata.MoveReason(reason).String()] = n
+		}
+	}
 	return status
 }
 
@@ -150,7 +161,8 @@ func (b *Balancer) DryRun(now time.Time, image *metadata.Image, mode string) ope
 	result.Waiting, result.TotalMoves, result.Bytes = b.optionalWait, len(p.queue), p.queuedBytes
 	result.Stalls = append(result.Stalls, p.stalls...)
 	for _, s := range p.queue[:min(len(p.queue), maxListedMoves)] {
-		result.Moves = append(result.Moves, b.describe(s.key, s.reason, placement.Change{From: s.from, To: s.to}, s.bytes))
+		change := placement.Change{From: s.from, To: s.to}
+		result.Moves = append(result.Moves, b.describe(s.key, s.reason, change, s.bytes))
 	}
 	return result
 }

@@ -47,8 +47,9 @@ func (c *Core) awaitShare(id kafka.NodeID) []metadata.Record {
 
 // balance returns the records that start and cancel the balancer's moves.
 //
-// Differs from Kafka: the controller reassigns partitions by itself to fill new brokers, replace missing brokers, repair
-// rack violations and relieve full disks, unless moldau.balancer.mode is off. Kafka moves a partition only on request.
+// Differs from Kafka: the controller reassigns partitions by itself to fill new brokers, replace missing brokers,
+// repair rack violations and relieve full disks, unless moldau.balancer.mode is off. Kafka moves a partition only on
+// request.
 func (c *Core) balance(now time.Time) []metadata.Record {
 	actions, records := c.balancer.Step(now, c.image)
 	for _, action := range actions {

@@ -347,7 +347,10 @@ func (m *model) replicate() {
 	m.copied = copied
 	for _, leader := range slices.Sorted(maps.Keys(topics)) {
 		req := &kmsg.AlterPartitionRequest{
-			Version: 2, BrokerID: int32(leader), BrokerEpoch: int64(m.image.Broker(leader).Epoch), Topics: topics[leader],
+			Version:     2,
+			BrokerID:    int32(leader),
+			BrokerEpoch: int64(m.image.Broker(leader).Epoch),
+			Topics:      topics[leader],
 		}
 		m.apply(func() Result { return m.core.AlterPartition(m.now, req) })
 	}

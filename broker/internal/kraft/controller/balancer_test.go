@@ -64,7 +64,8 @@ func TestFourthBrokerReceivesItsShareWithFewMoves(t *testing.T) {
 			m.settle()
 			const minimum = 3000 * 3 / 4
 			moved := m.copies[metadata.MoveNewBroker]
-			t.Logf("%d replicas moved, %.2f times the minimum; %d leader changes", moved, float64(moved)/minimum, m.reorders)
+			t.Logf("%d replicas moved, %.2f times the minimum; %d leader changes",
+				moved, float64(moved)/minimum, m.reorders)
 			if moved > minimum*12/10 || len(m.copies) > 1 {
 				t.Errorf("the balancer made the copies %v, and the minimum is %d", m.copies, minimum)
 			}
@@ -218,7 +219,8 @@ func TestStatusShowsTheProgressOfAMove(t *testing.T) {
 	status := m.status()
 	left := 10*gib - 3*modelCopyRate*int64(modelStep.Seconds())
 	want := fmt.Sprintf(`{State:"moving" Mode:"auto" Moves:[{Topic:"a" Reason:"decommission" From:[2] To:[3] `+
-		`Replicas:[1 3] SizeBytes:%d BytesLeft:%d}] QueuedMoves:1 BytesLeft:%d Stalls:[]}`, 10*gib, left, left+10*gib)
+		`Replicas:[1 3] SizeBytes:%d BytesLeft:%d}] QueuedMoves:1 BytesLeft:%d Stalls:[] `+
+		`StartedMoves:map[decommission:1]}`, 10*gib, left, left+10*gib)
 	if got := show(status); got != want {
 		t.Errorf("the status is\n%s, want\n%s", got, want)
 	}

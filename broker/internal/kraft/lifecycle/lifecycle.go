@@ -99,8 +99,8 @@ type Lifecycle struct {
 	// until the logs are open.
 	logReports func() []logreport.Report
 
-	// loadRequested signals that the controller wants a load report. Its capacity is 1. loadReport is the report for the
-	// next heartbeat, or nil.
+	// loadRequested signals that the controller wants a load report. Its capacity is 1. loadReport is the report for
+	// the next heartbeat, or nil.
 	loadRequested chan struct{}
 	loadReport    atomic.Pointer[loadreport.Report]
 

@@ -7,7 +7,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/loadreport"
 )
 
-// RunLoadReports answers the controller's requests for a load report until ctx is done. It calls measure for each
+// RunLoadReports sends the load reports that the controller requests, until ctx is done. It calls measure for each
 // request, and sends the result in an extra heartbeat. measure may block on a disk without delaying any heartbeat.
 func (l *Lifecycle) RunLoadReports(ctx context.Context, measure func() *loadreport.Report) error {
 	last := time.Now()

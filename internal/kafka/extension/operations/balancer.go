@@ -59,6 +59,8 @@ type BalancerStatus struct {
 	// partitions of unknown size.
 	BytesLeft int64           `json:"bytesLeft"`
 	Stalls    []BalancerStall `json:"stalls"`
+	// StartedMoves counts, by reason, the moves that the balancer has started since the last controller failover.
+	StartedMoves map[string]int64 `json:"startedMoves,omitempty"`
 }
 
 // BalancerMove is the reassignment of one partition.
