@@ -31,6 +31,7 @@ func (b *brokerServer) serve(context.Context) error {
 	handlers := b.meta.commonHandlers(request.Forward(b.meta.controller), b.replicas.Image)
 	handlers.Cluster.Logs = b.logs
 	handlers.Cluster.Cleaner = b.cleaner.Load()
+	handlers.Cluster.Scrubber = b.scrubber.Load()
 	handlers.Cluster.AlterLogDir = b.replicas.AlterLogDir
 	handlers.Cluster.HandleRelayed = s.gateway.HandleRelayed
 	if s.cfg.hooks.Services.Has(service.Console) {

@@ -24,6 +24,7 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quota/rate"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/scrub"
 	"moldau.dev/moldau/broker/internal/security/audit"
 	"moldau.dev/moldau/broker/internal/share"
 	"moldau.dev/moldau/broker/internal/storage"
@@ -52,9 +53,9 @@ type brokerServer struct {
 	// producerIDs allocates producer IDs for idempotent producers and for the transaction coordinator.
 	producerIDs  *records.ProducerIDs
 	transactions *txn.Service
-	// cleaner is the log cleaner. The pointer is atomic because the metadata publisher can read it while the startup
-	// sets it.
+	// cleaner and scrubber are atomic because the metadata publisher can read them while the startup sets them.
 	cleaner    atomic.Pointer[cleaner.Cleaner]
+	scrubber   atomic.Pointer[scrub.Scrubber]
 	auditTopic audit.Topic
 
 	// producerConfig holds the dynamic settings for producer state that all logs share.
@@ -81,6 +82,7 @@ func startBrokerServer(ctx context.Context, s *sharedServer, m *metadataLayer) (
 		{recovering, b.startReplicas},
 		{loading, b.startCoordinators},
 		{loading, b.startCleaner},
+		{loading, b.startScrubber},
 		{"waiting for the active controller to unfence this broker", b.unfence},
 		{accepting, b.openAuditTopic},
 		{accepting, b.serve},

@@ -81,6 +81,9 @@ func (f *metadataPublisher) applyLocked(
 		if c := b.cleaner.Load(); c != nil {
 			c.Reconfigure()
 		}
+		if s := b.scrubber.Load(); s != nil {
+			s.Reconfigure()
+		}
 	} else if len(changedTopics) > 0 {
 		b.replicas.UpdateConfigs(changedTopics, current.Topic)
 	}

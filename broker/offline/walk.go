@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 
+	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -249,58 +250,7 @@ func (w *walker) resume(ctx context.Context, problem *Finding) (done bool, err e
 	return false, nil
 }
 
-// search scans forward from the current position for a magic 2 batch with a valid checksum and a plausible offset. To
-// bound its running time, it gives up after it has checksummed too many bytes without finding a valid batch.
+// search returns the position of the next batch with a valid checksum and a plausible offset.
 func (w *walker) search(ctx context.Context) (position int64, ok bool, err error) {
-	budget := 4*(w.size-w.position) + 16*windowBytes
-	for at := w.position + 1; at+record.HeaderSize <= w.size; {
-		if err := ctx.Err(); err != nil {
-			return 0, false, err
-		}
-		piece, err := w.bytesAt(at, windowBytes)
-		if err != nil {
-			return 0, false, err
-		}
-		i := 0
-		for ; i+record.HeaderSize <= len(piece); i++ {
-			if size := w.plausibleBatchSize(piece[i:], w.size-at-int64(i)); size > 0 {
-				budget -= int64(size)
-				if budget < 0 {
-					return 0, false, nil
-				}
-				b := batch{
-					Peeked:   record.Peeked{Size: size, Magic: record.Magic},
-					position: at + int64(i),
-					header:   append([]byte(nil), piece[i:i+record.HeaderSize]...),
-				}
-				if err := w.checksum(&b); err != nil {
-					return 0, false, err
-				}
-				if b.isValid() {
-					return b.position, true, nil
-				}
-				if piece, err = w.bytesAt(at, windowBytes); err != nil {
-					return 0, false, err
-				}
-			}
-		}
-		at += int64(i)
-	}
-	return 0, false, nil
-}
-
-// plausibleBatchSize returns the size of the batch whose header starts at b[0], or 0 if the header is implausible. A
-// plausible batch has a base offset that follows the batches read so far, and fits in the file. rest is the number of
-// bytes that remain in the file.
-func (w *walker) plausibleBatchSize(b []byte, rest int64) int {
-	const magicAt = 16
-	if b[magicAt] != record.Magic {
-		return 0
-	}
-	p, err := record.Peek(b)
-	if err != nil || int64(p.Size) > rest || p.Offset < w.next || p.Offset-w.next > 1<<31 ||
-		record.Batch(b[:record.HeaderSize]).LastOffsetDelta() < 0 {
-		return 0
-	}
-	return p.Size
+	return segment.SearchBatch(ctx, w.file, w.position+1, w.size, w.next)
 }

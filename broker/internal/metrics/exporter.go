@@ -23,6 +23,7 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/quota"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/scrub"
 	"moldau.dev/moldau/broker/internal/replica/fetchsession"
 	"moldau.dev/moldau/broker/internal/security/audit"
 	"moldau.dev/moldau/broker/internal/security/authorizer"
@@ -75,6 +76,7 @@ type Sources struct {
 	Loading   *storage.LoadProgress
 	Logs      *storage.Manager
 	Cleaner   *cleaner.Cleaner
+	Scrubber  *scrub.Scrubber
 	Replicas  *replica.Manager
 	Groups    *group.Service
 	// Brokers queries partition leaders to compute consumer lag. It must be set if Groups is set.
@@ -195,6 +197,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	}
 	if s.Cleaner != nil {
 		writeCleaner(e, s.Cleaner.Stats(), s.Logs.Dirs())
+	}
+	if s.Scrubber != nil {
+		writeScrub(e, s.Scrubber.Stats())
 	}
 	if s.Replicas != nil {
 		omitted["topics"] = writeTopics(e, s.Replicas, x.options.Limits.Topics)

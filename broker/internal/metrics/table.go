@@ -130,6 +130,12 @@ const (
 	cleanerDeadThreads
 	openFiles
 
+	scrubBytes
+	scrubRepairs
+	scrubCompleted
+	scrubDamagedSegments
+	scrubDamagedOffsets
+
 	totalShareFetchRequests
 	failedShareFetchRequests
 	totalShareAcknowledgementRequests
@@ -596,6 +602,20 @@ var metrics = [numMetrics]metric{
 		"Always 0, because an error only marks the affected partition as uncleanable.",
 	},
 	openFiles: {"moldau_log_open_files", nil, gauge, "Open log files."},
+
+	scrubBytes:   {"moldau_scrub_bytes_total", nil, counter, "Bytes that periodic and requested scrubs have read."},
+	scrubRepairs: {"moldau_scrub_repairs_total", nil, counter, "Damaged segments that were repaired."},
+	scrubCompleted: {
+		"moldau_scrub_completed_timestamp_seconds", nil, gauge,
+		"Unix time at which the last periodic scrub finished, or 0 if none has.",
+	},
+	scrubDamagedSegments: {"moldau_scrub_damaged_segments", nil, gauge, "Damaged segments that are not repaired yet."},
+	scrubDamagedOffsets: {
+		"moldau_scrub_damaged_offsets",
+		[]string{"topic", "partition", "offsets"},
+		gauge,
+		"Number of offsets in a damaged range, which the label offsets names. At most 100 ranges are listed.",
+	},
 
 	totalShareFetchRequests: topicMeter("TotalShareFetchRequests", "Partitions in share fetch responses."),
 	failedShareFetchRequests: topicMeter("FailedShareFetchRequests",

@@ -65,7 +65,7 @@ func (c CoordinatorLog) Read(
 		if err := ctx.Err(); err != nil {
 			return kafka.UnknownOffset, err
 		}
-		slice, err := r.Log().Read(next, coordinatorReadBytes, end, true)
+		slice, err := r.Log().ReadVerified(next, coordinatorReadBytes, end, true)
 		if err != nil {
 			return kafka.UnknownOffset, err
 		}

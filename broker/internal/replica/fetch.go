@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -36,6 +37,9 @@ type FetchParams struct {
 	// LeaderOnly rejects the fetch unless this node is the leader. It is set for followers, and for consumers that do
 	// not support follower fetching (before version 11).
 	LeaderOnly bool
+	// ForRepair is set if another broker copies records to repair its replica. It gets verified batches, and
+	// CORRUPT_MESSAGE for any that are damaged here too.
+	ForRepair bool
 	// Rack, if not empty, is the consumer's rack. The consumer is redirected to a replica in that rack if there is one
 	// (KIP-392).
 	Rack string
@@ -92,11 +96,11 @@ type FetchResult struct {
 	// the time when the fetch request was validated.
 	leaderEnd   kafka.Offset
 	leaderEpoch kafka.LeaderEpoch
-	// mayIdle is true if the fetch session is allowed to skip the partition until it changes. It is false for a
-	// follower outside the ISR, because the leader must check on every fetch whether that follower has caught up.
+	// catchingUp is true for a follower outside the ISR. The fetch session must not skip the partition then, because
+	// the leader checks on every fetch whether that follower has caught up.
 	//
 	// idle is true if the session currently skips the partition.
-	mayIdle, idle bool
+	catchingUp, idle bool
 	// replica is the replica whose counters include this fetch. It is nil after an error.
 	replica *Replica
 	// throttle is the replication quota against which the fetched bytes are counted when they are sent, or nil if they
@@ -412,10 +416,18 @@ func (r *Replica) readRecords(params FetchParams, w *FetchPartition, left int, m
 		return f, err
 	}
 	read := (*storage.Log).ReadForConsumer
-	if params.fromFollower() {
+	switch {
+	case params.ForRepair, f.catchingUp:
+		// Differs from Kafka: a leader verifies the batches that it sends to a follower outside the ISR. In Kafka, such
+		// a follower copies a damaged base offset or leader epoch, and retries a wrong checksum forever.
+		read = (*storage.Log).ReadVerified
+	case params.fromFollower():
 		read = (*storage.Log).Read
 	}
 	slice, err := read(r.Log(), w.Offset, min(left, w.MaxBytes), end, minOne)
+	if params.ForRepair && errors.Is(err, storage.ErrDamaged) {
+		return FetchResult{}, kerr.CorruptMessage
+	}
 	if err != nil {
 		return FetchResult{}, err
 	}
@@ -453,7 +465,7 @@ func (r *Replica) prepareRead(params FetchParams, w *FetchPartition) (f FetchRes
 		leaderEpoch:      r.core.LeaderEpoch(),
 		replica:          r,
 		throttle:         r.leaderThrottle(params),
-		mayIdle:          !params.fromFollower() || r.core.InISR(params.Replica),
+		catchingUp:       params.fromFollower() && !r.core.InISR(params.Replica),
 	}
 	if w.LastFetchedEpoch >= 0 {
 		err = r.checkDivergence(w, &f)
@@ -546,7 +558,7 @@ func (f *Fetch) markIdlePartitions() {
 	for i, r := range f.replicas {
 		w, got := &f.Partitions[i], &f.Results[i]
 		current := fetchsession.SentState{HighWatermark: got.HighWatermark, LogStartOffset: got.LogStartOffset}
-		if r == nil || got.Err != nil || got.Diverging || got.Redirected || got.Records.Size > 0 || !got.mayIdle ||
+		if r == nil || got.Err != nil || got.Diverging || got.Redirected || got.Records.Size > 0 || got.catchingUp ||
 			w.LastSent != current {
 			continue
 		}

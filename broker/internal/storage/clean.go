@@ -122,6 +122,10 @@ type cleaning struct {
 // KAFKA_STORAGE_ERROR if the log directory has failed. After any error, each segment is either unchanged or completely
 // replaced.
 func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
+	if !l.rewriting.CompareAndSwap(false, true) {
+		return CleanStats{}, ErrCleaningAborted
+	}
+	defer l.rewriting.Store(false)
 	c := &cleaning{Log: l, ctx: ctx, options: o}
 	if err := c.beginPass(); err != nil || c.pass == nil {
 		return c.stats, err
@@ -134,7 +138,9 @@ func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
 		// Report the abort instead of the I/O error, because the truncation or deletion that aborted the compaction may
 		// have caused that error by removing files.
 		err = ended
-	case errors.Is(err, ErrCleaningAborted), errors.As(err, &corrupt), isNotExist(err):
+	case errors.As(err, &corrupt):
+		l.reportSuspect(corrupt)
+	case errors.Is(err, ErrCleaningAborted), isNotExist(err):
 	case vfs.IsTransient(err):
 		// Do not mark the disk as full. Removing the compaction's temporary files has freed the space again.
 	default:
@@ -190,7 +196,7 @@ func (c *cleaning) checkAborted(segments ...*segment.Segment) error {
 	}
 	config, list := c.Config(), c.segmentList()
 	if c.closed.Load() || c.deleted.Load() || c.truncations.Load() != c.startTruncations || !config.Cleanup.Compact ||
-		config.MinCompactionLagMs > c.minLagMs ||
+		config.MinCompactionLagMs > c.minLagMs || c.AwaitsRepair() ||
 		len(segments) > 0 && list[floorSegmentIndex(list, segments[0].BaseOffset())] != segments[0] {
 		return ErrCleaningAborted
 	}
@@ -211,7 +217,8 @@ func (c *cleaning) run() error {
 		}
 	}
 	c.sources = c.sources[:floorSegmentIndex(c.sources, c.pass.End()-1)+1]
-	if err := c.prepareRecovery(); err != nil {
+	end := c.sources[len(c.sources)-1].NextOffset()
+	if err := c.prepareRecovery(c.ctx, end, func() error { return c.checkAborted() }); err != nil {
 		return err
 	}
 	// Compact the oldest segments first, so that an interrupted pass never leaves a value whose tombstone was removed.
@@ -239,22 +246,21 @@ func (c *cleaning) run() error {
 // prepareRecovery ensures that crash recovery does not need the records that compaction is about to remove. It syncs
 // the newer records and transaction markers that supersede them. It also deletes old producer snapshots. Such a
 // snapshot may list a transaction as open, and after compaction the log would have no marker to end it.
-func (c *cleaning) prepareRecovery() error {
-	end := c.sources[len(c.sources)-1].NextOffset()
-	if err := c.Flush(c.ctx, c.HighWatermark()); err != nil {
+func (l *Log) prepareRecovery(ctx context.Context, end kafka.Offset, check func() error) error {
+	if err := l.Flush(ctx, l.HighWatermark()); err != nil {
 		return err
 	}
-	if err := c.dir.ignoreTransient(c.dir.raiseRecoveryPoint(c.Log, end)); err != nil {
+	if err := l.dir.ignoreTransient(l.dir.raiseRecoveryPoint(l, end)); err != nil {
 		return err
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err := c.checkAborted(); err != nil {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := check(); err != nil {
 		return err
 	}
 	// Delete the old producer snapshots without syncing the directory. It is synced later, before a compacted segment
 	// replaces the originals.
-	return c.producers.DeleteSnapshotsBefore(noDirSyncFS{c.dir.disk}, c.Dir(), end)
+	return l.producers.DeleteSnapshotsBefore(noDirSyncFS{l.dir.disk}, l.Dir(), end)
 }
 
 // forEachBatch is like Segment.Batches, but throttled. It verifies each batch, so that corrupt data is never rewritten
@@ -299,7 +305,7 @@ type merge struct {
 	unread int64
 	// out is the new, compacted segment. It is created only once the output differs from the input, so that a single
 	// unchanged segment is not rewritten.
-	out     *segment.Cleaned
+	out     *replacement
 	aborted []segment.AbortedTxn
 }
 
@@ -318,11 +324,7 @@ func (c *cleaning) cleanGroup(old []*segment.Segment) error {
 	} else if m.out != nil {
 		c.discardCleaned(m.out)
 	}
-	if unfinished := c.finishSwap(); unfinished != nil {
-		c.dir.scheduleDeletion(0, c.finishSwap)
-		return cmp.Or(err, unfinished)
-	}
-	return err
+	return cmp.Or(err, c.finishSwapOrRetry())
 }
 
 func (m *merge) replace() error {
@@ -349,7 +351,8 @@ func (m *merge) replace() error {
 	if err := m.out.Complete(); err != nil {
 		return err
 	}
-	return m.swap(m.out, m.aborted, m.old)
+	m.out.aborted = m.aborted
+	return m.swap([]*replacement{m.out}, m.old, func() error { return m.checkAborted(m.old[0]) })
 }
 
 // filterBatch compacts one batch and writes the retained records to the new segment. The last batch of the old segments
@@ -388,14 +391,8 @@ func (m *merge) filterBatch(s *segment.Segment, b record.Batch) error {
 
 // beginOutput creates the new, compacted segment. If a single segment is being rewritten, it also copies that segment's
 // batches below offset end, which compaction has left unchanged.
-func (m *merge) beginOutput(end kafka.Offset) error {
-	m.fileOpsMu.Lock()
-	err := cmp.Or(m.finishSwapLocked(), m.checkAborted())
-	if err == nil {
-		m.out = segment.NewCleaned(m.path, m.old[0].BaseOffset(), m.dir.env.nowMs())
-		err = m.out.Create()
-	}
-	m.fileOpsMu.Unlock()
+func (m *merge) beginOutput(end kafka.Offset) (err error) {
+	m.out, err = m.createReplacement(m.old[0].BaseOffset(), func() error { return m.checkAborted() })
 	if err != nil || len(m.old) > 1 {
 		return err
 	}
@@ -419,12 +416,5 @@ func (m *merge) write(b record.Batch) error {
 func (m *merge) writeBuffer() error {
 	batches := m.buffer
 	m.buffer = m.buffer[:0]
-	if len(batches) == 0 {
-		return nil
-	}
-	if m.out.Size()+int64(len(batches)) > math.MaxInt32 {
-		// Compaction can make a segment grow, because setting a delete horizon re-encodes the record timestamps.
-		return &segment.CorruptError{File: m.old[0].Path(), Err: errors.New("the cleaned segment would exceed 2 GiB")}
-	}
-	return m.out.Append(batches, segment.Limits{IndexInterval: m.Config().IndexIntervalBytes})
+	return m.out.write(batches, m.Config().IndexIntervalBytes)
 }

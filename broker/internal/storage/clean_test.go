@@ -220,6 +220,9 @@ func viewOf(batches []record.Batch) view {
 
 func (fx *compactionFixture) check() {
 	fx.t.Helper()
+	if damaged := fx.scrub(); len(damaged) > 0 {
+		fx.t.Fatalf("the scrub finds damage: %v", damaged[0].Err)
+	}
 	batches := fx.read()
 	want, got := viewOf(fx.all), viewOf(batches)
 	if want, got := fmt.Sprint(want.latest, want.open, want.sequences,

@@ -32,6 +32,8 @@ type env struct {
 	producerConfig *producerstate.Config
 	// timedFlushes counts the logs that have flush.ms set.
 	timedFlushes atomic.Int64
+	// onSuspect is set by Manager.OnSuspectedDamage.
+	onSuspect atomic.Pointer[func(*Log, kafka.Offset)]
 	// flushes records the durations of segment syncs.
 	flushes histogram.Durations
 

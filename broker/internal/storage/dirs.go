@@ -31,6 +31,16 @@ type DirInfo struct {
 	BrokerEpoch kafka.BrokerEpoch
 }
 
+// OnlineDirs returns the paths of the log directories that are online, in the order in which they are configured.
+func (m *Manager) OnlineDirs() (paths []string) {
+	for _, d := range m.dirs {
+		if d.err() == nil {
+			paths = append(paths, d.path)
+		}
+	}
+	return paths
+}
+
 // Dirs describes the log directories in the order in which they are configured.
 func (m *Manager) Dirs() []DirInfo {
 	infos := make([]DirInfo, len(m.dirs))

@@ -11,11 +11,12 @@
 // goes offline and the other directories stay in service (KIP-112). If the files of one log are damaged, only that log
 // goes offline, and its files are not modified (see tailState).
 //
-// Three other operations change the files of a log:
+// Four other operations change the files of a log:
 //
 //   - A log that the cluster metadata does not assign to this node is renamed to a stray directory. It is restored if
 //     the metadata contains its topic ID again (see stray).
 //   - Compaction replaces old segments with cleaned ones (see Log.Clean and swap.go).
+//   - A repair replaces segments in which a scrub has found damage (see scrub.go and repair.go).
 //   - A log moves to another log directory by building a copy that then replaces it (see Future).
 //
 // Every Log maintains these invariants:

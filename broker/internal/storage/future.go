@@ -88,7 +88,7 @@ func (f *Future) copyLocked() (size int, caughtUp bool, err error) {
 	truncations := f.current.truncations.Load()
 	start, end := f.current.LogStartOffset(), f.current.LogEndOffset()
 	from := f.commonPrefixEnd(start, end)
-	slice, err := f.current.Read(from, copyBytes, end, true)
+	slice, err := f.current.ReadVerified(from, copyBytes, end, true)
 	if err == nil {
 		f.buffer, err = slice.ReadAll(f.buffer[:0])
 		slice.Release()

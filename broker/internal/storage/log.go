@@ -60,9 +60,11 @@ type Log struct {
 	// cleaningStarted indicates that a compaction pass has started since the log was opened. It is set while mu is
 	// held.
 	cleaningStarted atomic.Bool
-	// pendingSwap is a segment written by compaction whose temporary files have yet to be renamed or removed. It is
-	// guarded by fileOpsMu.
-	pendingSwap *segment.Cleaned
+	// rewriting is true while a compaction pass or a repair runs. Only one of them may write new segments at a time.
+	rewriting atomic.Bool
+	// pendingSwap holds the segments written by compaction or a repair whose temporary files have yet to be renamed or
+	// removed. It is guarded by fileOpsMu.
+	pendingSwap []*replacement
 	// closed is set when the log is closed or deleted. deleted is set only when it is deleted.
 	closed, deleted atomic.Bool
 	// future indicates that this is a future log, the copy made to move a replica to another log directory. Its log

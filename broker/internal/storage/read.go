@@ -26,15 +26,19 @@ var notFound = Found{Offset: kafka.UnknownOffset, Timestamp: record.NoTimestamp,
 // the first batch is larger than maxBytes, Read returns it in full if minOne is set, and returns an empty slice
 // otherwise. It returns OFFSET_OUT_OF_RANGE if from is below the log start offset or above the log end offset.
 func (l *Log) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool) (Slice, error) {
+	return l.readWithRetry(func() (Slice, error) { return l.read(from, maxBytes, upTo, minOne) })
+}
+
+func (l *Log) readWithRetry(read func() (Slice, error)) (Slice, error) {
 	if err := l.checkUsable(); err != nil {
 		return Slice{}, err
 	}
-	slice, err := l.read(from, maxBytes, upTo, minOne)
+	slice, err := read()
 	if err == nil || isProtocolError(err) {
 		return slice, err
 	}
 	err = l.retryUnderLock(func() error {
-		slice, err = l.read(from, maxBytes, upTo, minOne)
+		slice, err = read()
 		return err
 	})
 	return slice, err
@@ -82,6 +86,7 @@ func isProtocolError(err error) bool {
 func (l *Log) readError(err error) error {
 	if corrupt := (*segment.CorruptError)(nil); errors.As(err, &corrupt) {
 		l.dir.env.logger.Error("Stored records are corrupt", "partition", l.name, "error", err)
+		l.reportSuspect(corrupt)
 		return kafka.Errorf(kerr.CorruptMessage, "the log of %v is corrupt", l.tp)
 	}
 	if errors.Is(err, fs.ErrNotExist) && l.closed.Load() {
@@ -100,6 +105,9 @@ func (l *Log) read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bo
 	list := l.segmentList()
 	for i := floorSegmentIndex(list, from); i < len(list) && list[i].BaseOffset() < upTo; i++ {
 		slice, found, err := list[i].Read(from, maxBytes, upTo, minOne)
+		if errors.Is(err, segment.ErrDamaged) {
+			return Slice{}, l.damagedReadError(list[i], from)
+		}
 		if err != nil || found {
 			return slice, err
 		}

@@ -1,6 +1,8 @@
 package storage
 
 import (
+	"cmp"
+	"errors"
 	"math"
 	"path/filepath"
 	"slices"
@@ -21,53 +23,107 @@ import (
 //	5. Rename the indexes to their final names.     Continue the swap.
 //
 // finishSwaps performs steps 3 to 5, both in normal operation and during recovery.
+//
+// A repair may write several segments. The first one is renamed to .swap last, which commits all of them at once,
+// because recovery also removes the .swap files that follow a .cleaned file.
 
-// swap replaces old segments with a completed cleaned segment. If it fails, the log is unchanged.
-func (c *cleaning) swap(cleaned *segment.Cleaned, aborted []segment.AbortedTxn, old []*segment.Segment) error {
-	c.fileOpsMu.Lock()
-	defer c.fileOpsMu.Unlock()
-	if err := c.checkAborted(old[0]); err != nil {
+// replacement is a segment that compaction or a repair writes, and the entries for its transaction index.
+type replacement struct {
+	*segment.Cleaned
+	aborted []segment.AbortedTxn
+}
+
+// createReplacement creates the files of an empty replacement, unless check fails. If the result is not nil, it must be
+// swapped in or discarded, even after an error.
+func (l *Log) createReplacement(base kafka.Offset, check func() error) (*replacement, error) {
+	l.fileOpsMu.Lock()
+	defer l.fileOpsMu.Unlock()
+	if err := cmp.Or(l.finishSwapLocked(), check()); err != nil {
+		return nil, err
+	}
+	r := &replacement{Cleaned: segment.NewCleaned(l.path, base, l.dir.env.nowMs())}
+	return r, r.Create()
+}
+
+// write appends verified batches.
+func (r *replacement) write(batches []byte, indexInterval int) error {
+	if len(batches) == 0 {
+		return nil
+	}
+	if r.Size()+int64(len(batches)) > math.MaxInt32 {
+		// Compaction can make a segment grow, because setting a delete horizon re-encodes the record timestamps.
+		return &segment.CorruptError{File: r.Path(), Err: errors.New("the cleaned segment would exceed 2 GiB")}
+	}
+	return r.Append(batches, segment.Limits{IndexInterval: indexInterval})
+}
+
+// swap replaces old segments with completed new ones, unless check fails. If it fails, the log is unchanged.
+func (l *Log) swap(cleaned []*replacement, old []*segment.Segment, check func() error) error {
+	l.fileOpsMu.Lock()
+	defer l.fileOpsMu.Unlock()
+	if err := check(); err != nil {
 		return err
 	}
-	if err := cleaned.Prepare(aborted); err != nil {
-		return err
+	for _, c := range cleaned {
+		if err := c.Prepare(c.aborted); err != nil {
+			return err
+		}
 	}
-	if err := c.commitSwap(cleaned, old); err != nil {
+	for _, c := range cleaned[1:] {
+		if err := cmp.Or(c.Commit(), l.dir.disk.SyncDir(l.Dir())); err != nil {
+			return err
+		}
+	}
+	if err := l.commitSwap(cleaned, old, check); err != nil {
 		return err
 	}
 	for _, s := range old {
 		s.Retire()
 	}
-	c.pendingSwap = cleaned
+	l.pendingSwap = cleaned
 	return nil
 }
 
-// commitSwap irreversibly replaces the old segments with the compacted segment and updates the segment list. The
-// compacted segment's files still have temporary names afterwards. A later truncation completes the renames before it
-// modifies any file.
-func (c *cleaning) commitSwap(cleaned *segment.Cleaned, old []*segment.Segment) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err := c.checkAborted(old[0]); err != nil {
+// commitSwap irreversibly replaces the old segments with the new ones and updates the segment list. The files of the
+// new segments still have temporary names afterwards. A later truncation completes the renames before it modifies any
+// file.
+func (l *Log) commitSwap(cleaned []*replacement, old []*segment.Segment, check func() error) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := check(); err != nil {
 		return err
 	}
-	if err := cleaned.Commit(); err != nil {
+	if err := cleaned[0].Commit(); err != nil {
 		return err
 	}
-	list := c.segmentList()
+	var added []*segment.Segment
+	for _, c := range cleaned {
+		added = append(added, c.Segment)
+	}
+	list := l.segmentList()
 	first := slices.Index(list, old[0])
-	c.segments.Store(new(slices.Replace(slices.Clone(list), first, first+len(old), cleaned.Segment)))
+	l.segments.Store(new(slices.Replace(slices.Clone(list), first, first+len(old), added...)))
 	return nil
 }
 
-// discardCleaned discards a segment written by compaction that will not replace the originals. finishSwap removes its
-// files.
-func (l *Log) discardCleaned(cleaned *segment.Cleaned) {
-	cleaned.Retire()
-	cleaned.Release()
+// discardCleaned discards new segments that will not replace the originals. finishSwap removes their files.
+func (l *Log) discardCleaned(cleaned ...*replacement) {
+	for _, c := range cleaned {
+		c.Retire()
+		c.Release()
+	}
 	l.fileOpsMu.Lock()
 	defer l.fileOpsMu.Unlock()
-	l.pendingSwap = cleaned
+	l.pendingSwap = append(l.pendingSwap, cleaned...)
+}
+
+// finishSwapOrRetry calls finishSwap, and repeats it in the background if it fails.
+func (l *Log) finishSwapOrRetry() error {
+	err := l.finishSwap()
+	if err != nil {
+		l.dir.scheduleDeletion(0, l.finishSwap)
+	}
+	return err
 }
 
 // finishSwap renames the files of a newly compacted segment to their final names, or removes them if the compaction was
@@ -81,17 +137,21 @@ func (l *Log) finishSwap() error {
 // finishSwapLocked renames or removes the temporary files of the last compaction. The caller must hold l.fileOpsMu. It
 // must succeed before the files of old segments are modified or another compacted segment is created.
 func (l *Log) finishSwapLocked() error {
-	if l.pendingSwap == nil {
+	if len(l.pendingSwap) == 0 {
 		return nil
 	}
 	if l.checkUsable() != nil {
 		// The log is closed or offline, so leave the .swap files in place. They replace the old segments when the log
 		// is next opened.
-		l.pendingSwap.Retire()
+		for _, c := range l.pendingSwap {
+			c.Retire()
+		}
 	} else if err := finishSwaps(l.dir, l.Dir()); err != nil {
 		return err
 	}
-	l.pendingSwap.Release()
+	for _, c := range l.pendingSwap {
+		c.Release()
+	}
 	l.pendingSwap = nil
 	return nil
 }
@@ -115,16 +175,17 @@ func finishSwaps(d *logDir, path string) error {
 		return err
 	}
 	rename := func(name string) error { return d.disk.Rename(name, strings.TrimSuffix(name, segment.SwapSuffix)) }
-	for _, step := range []struct {
+	type step struct {
 		names []string
 		do    func(string) error
-	}{
-		{steps.unfinished, d.disk.Remove},
-		{steps.cleaned, d.disk.Remove},
-		{steps.replaced, d.disk.Remove},
-		{steps.logs, rename},
-		{steps.indexes, rename},
-	} {
+	}
+	all := []step{{steps.unfinished, d.disk.Remove}, {steps.cleaned, d.disk.Remove}, {steps.replaced, d.disk.Remove}}
+	// Make the renames of the .log files durable in ascending order. A renamed file between two .swap files would be
+	// taken for an old segment.
+	for _, name := range steps.logs {
+		all = append(all, step{[]string{name}, rename})
+	}
+	for _, step := range append(all, step{steps.indexes, rename}) {
 		if len(step.names) == 0 {
 			continue
 		}

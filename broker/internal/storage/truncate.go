@@ -2,6 +2,7 @@ package storage
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -59,6 +60,9 @@ func (l *Log) truncate(epoch kafka.LeaderEpoch, beginLocked func() error) error 
 		err = beginLocked()
 	}
 	l.mu.Unlock()
+	if _, corrupt := errors.AsType[*segment.CorruptError](err); corrupt {
+		return l.readError(err) // The log is unchanged, so the truncation can be repeated after a repair.
+	}
 	if err != nil {
 		return l.ioError("truncate", err)
 	}

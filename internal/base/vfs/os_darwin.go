@@ -28,3 +28,13 @@ func preallocate(fd uintptr, position, size int64) error {
 	store := unix.Fstore_t{Flags: unix.F_ALLOCATEALL, Posmode: unix.F_PEOFPOSMODE, Length: missing}
 	return unix.FcntlFstore(fd, unix.F_PREALLOCATE, &store)
 }
+
+// bypassCache sets whether reads add pages to the cache. Pages that are already cached are still read from there.
+func bypassCache(fd uintptr, on bool) error {
+	value := 0
+	if on {
+		value = 1
+	}
+	_, err := unix.FcntlInt(fd, unix.F_NOCACHE, value)
+	return err
+}

@@ -75,3 +75,13 @@ func (v volume) Sync() error {
 }
 
 func (v volume) Close() error { return v.dir.Close() }
+
+// bypassCache switches direct I/O on or off for a file that was opened without other status flags.
+func bypassCache(fd uintptr, on bool) error {
+	flags := 0
+	if on {
+		flags = unix.O_DIRECT
+	}
+	_, err := unix.FcntlInt(fd, unix.F_SETFL, flags)
+	return err
+}

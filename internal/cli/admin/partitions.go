@@ -29,7 +29,7 @@ working. 'moldau partitions status' shows the progress, also from another machin
 	}
 	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(t.newPartitionsStatus(), t.newPartitionsMove(), t.newPartitionsBalance(), t.newPartitionsThrottle(),
-		t.newPartitionsElect(), t.newPartitionsCancel())
+		t.newPartitionsElect(), t.newPartitionsCancel(), t.newPartitionsScrub(), t.newPartitionsDamaged())
 	addNameFlags(cmd, "topic")
 	return cmd
 }

@@ -3,14 +3,17 @@ package admin
 import (
 	"cmp"
 	"context"
-	"fmt"
+	"errors"
+	"maps"
 	"slices"
-	"strings"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 )
@@ -22,17 +25,7 @@ type DamagedReplica struct {
 }
 
 // OffsetsText formats the affected offsets, for example as "17, 120-139".
-func (d *DamagedReplica) OffsetsText() string {
-	var ranges []string
-	for _, r := range d.Offsets {
-		if r.First == r.Last {
-			ranges = append(ranges, fmt.Sprint(r.First))
-		} else {
-			ranges = append(ranges, fmt.Sprintf("%d-%d", r.First, r.Last))
-		}
-	}
-	return strings.Join(ranges, ", ")
-}
+func (d *DamagedReplica) OffsetsText() string { return scrubtag.FormatOffsets(d.Offsets) }
 
 // DamagedReplicas returns the damage that the brokers have found and not repaired yet, sorted by topic, partition and
 // broker. It requires the DESCRIBE permission on the cluster. Brokers that do not respond are partial failures. Brokers
@@ -48,6 +41,120 @@ func (cl *Client) DamagedReplicas(ctx context.Context) (_ []DamagedReplica, err 
 		return nil, firstError(nil, failed)
 	}
 	return listDamage(statuses, func(s scrubtag.Status) []scrubtag.Damage { return s.Damaged }), failed.partialError()
+}
+
+// scrubPollInterval is the longest delay between two polls of a running scrub.
+const scrubPollInterval = time.Second
+
+// ScrubResult is the result of a scrub. Replicas and Bytes include the scrubs that other clients have requested at the
+// same time.
+type ScrubResult struct {
+	// Replicas is the number of verified replicas, and Bytes is their size.
+	Replicas int   `json:"replicas"`
+	Bytes    int64 `json:"bytes"`
+	// Repaired lists the damage that was repaired during the scrub, and Damaged lists the damage that remains.
+	Repaired []DamagedReplica `json:"repaired"`
+	Damaged  []DamagedReplica `json:"damaged"`
+}
+
+// Scrub makes the running brokers verify their replicas of the given topics, or of all topics if there are none. It
+// waits until they have finished and have tried to repair the damage. It requires the ALTER and DESCRIBE permissions on
+// the cluster. Brokers that do not respond, restart meanwhile or have no scrub are partial failures.
+func (cl *Client) Scrub(ctx context.Context, topics []string) (result ScrubResult, err error) {
+	defer convertError(&err)
+	if len(topics) > 0 {
+		if _, failed, _, err := cl.selectTopics(ctx, Selection{Names: topics}); err != nil || len(failed) > 0 {
+			return result, firstError(err, failed)
+		}
+	}
+	started, failed, err := cl.startScrubs(ctx, topics)
+	if err != nil {
+		return result, err
+	}
+	ended, lost, err := cl.awaitScrubs(ctx, started)
+	if err != nil {
+		return result, err
+	}
+	for id, status := range ended {
+		result.Replicas += status.Requested.ReplicasDone
+		result.Bytes += status.Requested.BytesDone
+		isUnrelated := func(d scrubtag.Damage) bool { return excludes(topics, d.Topic) }
+		status.Damaged = slices.DeleteFunc(status.Damaged, isUnrelated)
+		status.Repaired = slices.DeleteFunc(status.Repaired, func(d scrubtag.Damage) bool {
+			return isUnrelated(d) || slices.ContainsFunc(started[id].Repaired, func(earlier scrubtag.Damage) bool {
+				return earlier.File == d.File && earlier.FoundAt.Equal(d.FoundAt)
+			})
+		})
+		ended[id] = status
+	}
+	result.Repaired = listDamage(ended, func(s scrubtag.Status) []scrubtag.Damage { return s.Repaired })
+	result.Damaged = listDamage(ended, func(s scrubtag.Status) []scrubtag.Damage { return s.Damaged })
+	failed = append(failed, lost...)
+	return result, failed.partialError()
+}
+
+// startScrubs starts a scrub on all running brokers. It returns an error if none has started one.
+func (cl *Client) startScrubs(ctx context.Context, topics []string) (map[int32]scrubtag.Status, failures, error) {
+	brokers, err := cl.kadm.ListBrokers(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	start := func(ctx context.Context, broker kmsg.Requestor) (*kmsg.Tags, error) {
+		req := kmsg.NewPtrAlterReplicaLogDirsRequest()
+		scrubtag.Put(&req.UnknownTags, scrubtag.Start{Topics: topics})
+		resp, err := req.RequestWith(ctx, broker)
+		if err != nil {
+			return nil, err
+		}
+		if _, ok := scrubtag.Get[scrubtag.Status](&resp.UnknownTags); !ok {
+			// The response has no error code of its own, so it cannot tell these two causes apart.
+			return nil, withHint(errors.New("the broker has not started a scrub"),
+				"a scrub needs the Alter permission on the cluster, and Moldau 0.2 or later")
+		}
+		return &resp.UnknownTags, nil
+	}
+	started, failed := cl.askScrubbers(ctx, brokers.NodeIDs(), start)
+	if len(started) == 0 {
+		return nil, nil, firstError(nil, failed)
+	}
+	return started, failed, nil
+}
+
+// awaitScrubs polls the brokers until their scrubs have ended, and returns the last status of each.
+func (cl *Client) awaitScrubs(
+	ctx context.Context, started map[int32]scrubtag.Status,
+) (statuses map[int32]scrubtag.Status, failed failures, err error) {
+	defer cl.progressDone()
+	statuses = maps.Clone(started)
+	for delay := pollInterval; ; delay = min(2*delay, scrubPollInterval) {
+		var running []int32
+		var done, total int64
+		for id, status := range statuses {
+			done += status.Requested.BytesDone
+			total += status.Requested.Bytes
+			if status.Requested.Running {
+				running = append(running, id)
+			}
+		}
+		if len(running) == 0 {
+			return statuses, failed, nil
+		}
+		cl.progressf("verified %s of %s", human.Bytes(done), human.Bytes(total))
+		if err := pause.For(ctx, delay); err != nil {
+			return nil, nil, err
+		}
+		current, lost := cl.askScrubbers(ctx, running, readScrubStatus)
+		failed = append(failed, lost...)
+		for _, id := range running {
+			status, ok := current[id]
+			if ok && status.Requested.Replicas == 0 && started[id].Requested.Replicas > 0 {
+				failed.add(errors.New("the broker has restarted before it finished"), "scrub of broker %d", id)
+			}
+			if statuses[id] = status; !ok {
+				delete(statuses, id)
+			}
+		}
+	}
 }
 
 // askScrubbers calls ask for all given brokers concurrently. The result has no entry for a broker without a scrub.

@@ -65,6 +65,7 @@ type Broker struct {
 	QuotaSettings
 	LogSettings
 	CleanerSettings
+	ScrubSettings
 	GroupCoordinatorSettings
 	ShareSettings
 	TransactionSettings
@@ -135,6 +136,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 		QuotaSettings:            quotaSettings(v),
 		LogSettings:              logSettings(v),
 		CleanerSettings:          cleanerSettings(v),
+		ScrubSettings:            scrubSettings(v),
 		GroupCoordinatorSettings: groupCoordinatorSettings(v),
 		ShareSettings:            shareSettings(v),
 		TransactionSettings:      transactionSettings(v),

@@ -41,6 +41,14 @@ const (
 	// receives the response. It requires the CLUSTER_ACTION permission.
 	RelayTag = 20_000
 
+	// RepairFetchTag is an empty tagged field of Fetch, with which a broker copies records to repair its own replica. It
+	// requires the CLUSTER_ACTION permission. Any replica responds, with verified batches up to its log end offset.
+	RepairFetchTag = 20_071
+
+	// SuccessorTag is a tagged field of a partition in AlterPartition. It holds the ID of an in-sync replica as JSON. A
+	// leader whose replica is damaged uses it to ask for the election of that replica.
+	SuccessorTag = 20_072
+
 	// TransactionListingTag is a tagged field of ListTransactions. It carries a transaction coordinator's state, which
 	// is used to detect hanging transactions. Package txn defines the payload.
 	TransactionListingTag = 10_000

@@ -34,7 +34,7 @@ func newRequest(key int16) kmsg.Request {
 // path.
 //
 // Produce and Fetch requests reuse the memory of req, so only their strings may be retained after the next call. Their
-// unknown tagged fields are dropped, except extension.FetchMinPriorityTag. For all other APIs req must be new, because
+// unknown tagged fields are dropped, except those of package extension. For all other APIs req must be new, because
 // kmsg does not reset fields that are absent from the body.
 func DecodeInto(req kmsg.Request, h Header, body []byte) error {
 	if h.Version < 0 || h.Version > req.MaxVersion() {

@@ -54,7 +54,7 @@ func decodeProduce(req *kmsg.ProduceRequest, body []byte) error {
 }
 
 // decodeFetch is equivalent to kmsg's ReadFrom, except that it drops unknown tagged fields other than
-// extension.FetchMinPriorityTag.
+// extension.FetchMinPriorityTag and extension.RepairFetchTag.
 func decodeFetch(req *kmsg.FetchRequest, body []byte) error {
 	version := req.Version
 	r := reader{kbin.Reader{Src: body}, req.IsFlexible()}
@@ -108,8 +108,8 @@ func decodeFetch(req *kmsg.FetchRequest, body []byte) error {
 			content.nullableText(&req.ClusterID)
 		case 1:
 			req.ReplicaState.ID, req.ReplicaState.Epoch = content.Int32(), content.Int64()
-		case extension.FetchMinPriorityTag:
-			req.UnknownTags.Set(extension.FetchMinPriorityTag, content.Src)
+		case extension.FetchMinPriorityTag, extension.RepairFetchTag:
+			req.UnknownTags.Set(tag, content.Src)
 		}
 	}
 	return r.Complete()

@@ -9,11 +9,13 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // AlterReplicaLogDirs starts moving replicas of this broker to other log directories (KIP-113). DescribeLogDirs reports
-// the progress. If the request lists a partition twice, the last entry takes effect.
+// the progress. If the request lists a partition twice, the last entry takes effect. The request can also start a
+// scrub (see package scrubtag).
 func (h *Handlers) AlterReplicaLogDirs(
 	_ context.Context, _ *request.Context, req *kmsg.AlterReplicaLogDirsRequest,
 ) (*kmsg.AlterReplicaLogDirsResponse, error) {
@@ -26,6 +28,9 @@ func (h *Handlers) AlterReplicaLogDirs(
 		}
 	}
 	resp := req.ResponseKind().(*kmsg.AlterReplicaLogDirsResponse)
+	if start, ok := scrubtag.Get[scrubtag.Start](&req.UnknownTags); ok {
+		scrubtag.Put(&resp.UnknownTags, h.Scrubber.Start(start.Topics))
+	}
 	for _, tp := range slices.SortedFunc(maps.Keys(dirs), kafka.TopicPartition.Compare) {
 		if n := len(resp.Topics); n == 0 || resp.Topics[n-1].Topic != tp.Topic {
 			t := kmsg.NewAlterReplicaLogDirsResponseTopic()

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/cleanertag"
+	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 )
 
 // DescribeLogDirs returns the log directories of this node, their disk usage, and the size of each replica in them
@@ -23,6 +24,9 @@ func (h *Handlers) DescribeLogDirs(
 	resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
 	if h.Logs == nil {
 		return resp, nil
+	}
+	if _, ok := scrubtag.Get[scrubtag.Query](&req.UnknownTags); ok {
+		scrubtag.Put(&resp.UnknownTags, h.Scrubber.Status())
 	}
 	wanted := requestedLogs(req)
 	byDir := map[string][]*storage.Log{}

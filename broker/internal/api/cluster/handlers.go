@@ -6,6 +6,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/scrub"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/cleaner"
 	"moldau.dev/moldau/internal/kafka"
@@ -26,9 +27,10 @@ type Handlers struct {
 	ActiveController func() kafka.NodeID
 	// ControllerState returns this controller's response to a probe. It is nil on a broker listener.
 	ControllerState func() probe.State
-	// Logs and Cleaner are nil on a node without the broker role.
-	Logs    Logs
-	Cleaner *cleaner.Cleaner
+	// Logs, Cleaner and Scrubber are nil on a node without the broker role.
+	Logs     Logs
+	Cleaner  *cleaner.Cleaner
+	Scrubber *scrub.Scrubber
 	// AlterLogDir starts moving a replica of this broker to the log directory with the path dir.
 	AlterLogDir func(tp kafka.TopicPartition, dir string) error
 	// EnforcedACLImage returns the metadata image whose ACLs are currently enforced. It is nil on a node without an

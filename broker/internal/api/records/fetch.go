@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica/fetchstats"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -49,7 +50,9 @@ type fetchRequest struct {
 	// busy is how long the handler ran before the fetch began to wait for records. It is measured only if a
 	// request_percentage quota is set. throttleTime is how long the client is throttled for exceeding a quota.
 	busy, throttleTime time.Duration
-	// forbidden indicates that the client claims to be a follower but does not have the CLUSTER_ACTION permission.
+	// isRepair indicates that another broker copies records to repair its replica.
+	isRepair bool
+	// forbidden indicates that the client claims to be a broker but does not have the CLUSTER_ACTION permission.
 	forbidden bool
 	// refs is the reference count of this struct. The response holds one reference. A fetch that is waiting for records
 	// holds a second one.
@@ -130,7 +133,12 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	f.response.version = f.req.Version
 	r.Release() // Release the request buffer, so that a waiting fetch does not hold it.
 	now := time.Now()
-	f.forbidden = f.isFromReplica() && f.rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster) != nil
+	f.isRepair = false
+	f.req.UnknownTags.Each(func(tag uint32, _ []byte) {
+		f.isRepair = f.isRepair || tag == extension.RepairFetchTag && !f.isFromReplica()
+	})
+	f.forbidden = (f.isFromReplica() || f.isRepair) &&
+		f.rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster) != nil
 	if err := h.Sessions.Begin(&f.session, f.sessionRequest(), now); err != nil {
 		f.throttle()
 		f.respondError(err)
@@ -240,6 +248,8 @@ func (f *fetchRequest) params() replica.FetchParams {
 		if f.req.Version >= fetchReplicaState {
 			p.ReplicaEpoch = kafka.BrokerEpoch(f.req.ReplicaState.Epoch)
 		}
+	case f.isRepair:
+		p.Isolation, p.ForRepair = replica.ReadLogEnd, true
 	case f.req.IsolationLevel == readCommitted:
 		p.Isolation = replica.ReadCommitted
 	}
@@ -284,7 +294,7 @@ func (f *fetchRequest) buildReads(image *metadata.Image) {
 // may not read the topic.
 func (f *fetchRequest) resolveReadableTopic(image *metadata.Image, p *fetchsession.Partition) (string, error) {
 	name, err := topicOf(image, f.req.Version >= fetchTopicIDs, p.Topic, p.TopicID)
-	if err == nil && !f.isFromReplica() {
+	if err == nil && !f.isFromReplica() && !f.isRepair {
 		err = f.rc.Authorize(kmsg.ACLOperationRead, request.Topic(name))
 	}
 	return name, err
@@ -300,7 +310,7 @@ func (f *fetchRequest) respond() {
 		f.respondEmpty(0, f.session.FinishEmpty())
 		return
 	}
-	follower := f.isFromReplica()
+	follower := f.isFromReplica() || f.isRepair
 	for i := range f.fetch.Results {
 		got := &f.fetch.Results[i]
 		got.RecordStats(follower)

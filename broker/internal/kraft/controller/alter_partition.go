@@ -10,12 +10,13 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 // AlterPartition applies the ISR changes that partition leaders request (KIP-497). STALE_BROKER_EPOCH rejects the whole
 // request, and all other errors are per partition. NEW_LEADER_ELECTED means that the change was made, but completed a
-// reassignment that moved the leadership away from the broker.
+// reassignment that moved the leadership away from the broker, or that the successor that it named was elected.
 func (c *Core) AlterPartition(_ time.Time, req *kmsg.AlterPartitionRequest) Result {
 	resp := kmsg.NewPtrAlterPartitionResponse()
 	resp.Version = req.Version
@@ -83,6 +84,10 @@ func (c *Core) alterPartition(
 		p.isr[i] = kafka.NodeID(member.BrokerID)
 	}
 	p.recovery = metadata.LeaderRecoveryState(req.LeaderRecoveryState)
+	const maxSuccessorSize = 16
+	if id, ok := extension.GetJSON[kafka.NodeID](&req.UnknownTags, extension.SuccessorTag, maxSuccessorSize); ok {
+		p.successor = id
+	}
 	record := p.record()
 	if record == nil {
 		fillAlterPartition(resp, partition)

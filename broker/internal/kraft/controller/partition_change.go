@@ -39,6 +39,8 @@ type partitionChange struct {
 	elrEnabled bool
 	// uncleanShutdown is a broker whose replicas may have lost data, or kafka.NoNode.
 	uncleanShutdown kafka.NodeID
+	// successor is the replica that the leader has asked to elect in its place, or kafka.NoNode.
+	successor kafka.NodeID
 
 	// The fields below hold the state that the partition will have after the change. newPartitionChange initializes
 	// them to the partition's current state.
@@ -63,6 +65,7 @@ func (c *Core) newPartitionChange(topic *metadata.Topic, id int32, partition *me
 		isLive:          c.isActive,
 		elrEnabled:      c.tracksELR(partition),
 		uncleanShutdown: kafka.NoNode,
+		successor:       kafka.NoNode,
 		isr:             partition.ISR,
 		replicas:        partition.Replicas,
 		removing:        partition.RemovingReplicas,
@@ -198,7 +201,7 @@ func (p *partitionChange) elect(r *metadata.PartitionChangeRecord) {
 }
 
 func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
-	candidates := []kafka.NodeID{p.partition.Leader}
+	candidates := []kafka.NodeID{p.successor, p.partition.Leader}
 	if p.election == electPreferred && len(p.replicas) > 0 {
 		candidates = []kafka.NodeID{p.replicas[0], p.partition.Leader}
 	}

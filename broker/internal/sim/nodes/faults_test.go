@@ -53,6 +53,7 @@ func faults(l layout) []fault {
 		{"disk error", weakens, (*injection).diskError},
 		{"full disk", weakens, (*injection).fullDisk},
 		{"new disk", losesData, (*injection).replaceDisk},
+		{"flipped bit", losesData, (*injection).flippedBit},
 		{"full outage", losesData, (*injection).fullOutage},
 		{"min.insync.replicas", harmless, (*injection).changeMinISR},
 		{"pause", harmless, (*injection).freeze},

@@ -92,6 +92,7 @@ func (c *cluster) properties(m *machine) map[string]string {
 		"log.roll.ms":                                     "5000",
 		"log.retention.check.interval.ms":                 "3000",
 		"log.segment.delete.delay.ms":                     "1000",
+		"moldau.scrub.interval.ms":                        "9000",
 		"log.cleaner.backoff.ms":                          "1000",
 		"log.flush.offset.checkpoint.interval.ms":         "7000",
 		"log.flush.start.offset.checkpoint.interval.ms":   "7000",

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/base/throttle"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/compaction"
 	"moldau.dev/moldau/internal/base/vfs"
@@ -35,7 +36,7 @@ type Options struct {
 // Cleaner compacts the logs of a node. It is safe for concurrent use.
 type Cleaner struct {
 	options  Options
-	throttle throttle
+	throttle throttle.Throttle
 	// wake signals Run that a cleaning has finished or that the settings have changed.
 	wake chan struct{}
 	// lastRolled holds the time at which the Cleaner last rolled each log. Only Run accesses it.
@@ -74,7 +75,7 @@ const minBackoff = 10 * time.Millisecond
 func New(o Options) *Cleaner {
 	return &Cleaner{
 		options:       o,
-		throttle:      newThrottle(),
+		throttle:      throttle.New(),
 		wake:          make(chan struct{}, 1),
 		lastRolled:    map[*storage.Log]time.Time{},
 		stats:         Stats{LastRun: time.Now()},
@@ -87,6 +88,13 @@ func New(o Options) *Cleaner {
 // Reconfigure notifies the Cleaner that its settings may have changed. Compaction passes that are already running keep
 // their offset map size.
 func (c *Cleaner) Reconfigure() { c.wakeUp() }
+
+// Retry makes the Cleaner forget that a log was uncleanable, because its damage has been repaired.
+func (c *Cleaner) Retry(l *storage.Log) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.uncleanable, l)
+}
 
 func (c *Cleaner) wakeUp() {
 	select {
@@ -215,7 +223,7 @@ func (c *Cleaner) checkInSync(l *storage.Log) bool {
 
 // canStart reports whether a cleaning of the log may start now.
 func (c *Cleaner) canStart(l *storage.Log) bool {
-	if c.options.Logs.IsMoving(l.TopicPartition()) {
+	if c.options.Logs.IsMoving(l.TopicPartition()) || l.AwaitsRepair() {
 		return false
 	}
 	c.mu.Lock()
@@ -250,7 +258,7 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 		LoadFactor:  loadFactor,
 		BufferSize:  settings.LogCleanerIOBufferSize / threads / 2,
 		KeepDeletes: !inSync,
-		Throttle:    func(size int) { c.throttle.wait(ctx, size, rate) },
+		Throttle:    func(size int) { c.throttle.Wait(ctx, size, rate) },
 	})
 	if err != nil {
 		return err
@@ -291,8 +299,7 @@ func (c *Cleaner) finish(ctx context.Context, done candidate, err error) {
 		backoff = damageBackoff
 		c.options.Logger.Error("Marking a partition as uncleanable. It keeps growing until the error is fixed.",
 			"partition", tp.String(), "error", err,
-			"hint", "run moldau log verify to find the damage, then move the replica to another broker and back, or "+
-				"stop the node and run moldau log repair")
+			"hint", "damaged records are repaired from another replica; 'moldau partitions damaged' shows the state")
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

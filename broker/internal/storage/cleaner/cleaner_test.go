@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/base/throttle"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/base/bubble"
@@ -158,7 +159,7 @@ func TestCompactionRateLimitIsSharedByLogsAndCanBeChanged(t *testing.T) {
 		n.want(a, "cleaning", 10)
 		n.want(b, "cleaning", 10)
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerIOMaxBytesPerSecond = 1e9 })
-		n.advance(throttleStep)
+		n.advance(throttle.Step)
 		n.want(a, "clean", 5)
 		n.set(func(s *config.CleanerSettings) { s.LogCleanerIOMaxBytesPerSecond = 0 })
 		n.write(0, 5, nil)

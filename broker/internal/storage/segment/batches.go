@@ -86,6 +86,15 @@ func (r *batchReader) next() (header, []byte, error) {
 	return h, b[:h.size:h.size], nil
 }
 
+// seek makes the next batch start at position.
+func (r *batchReader) seek(position int64) {
+	if position < r.start || position > r.start+int64(r.buf.Len()) {
+		r.buf.Reset()
+		r.start = position
+	}
+	r.position = position
+}
+
 // readChunkSize is the number of bytes that a batchReader reads at a time.
 const readChunkSize = 256 << 10
 

@@ -138,6 +138,11 @@ func (s *Segment) readIndex(h *handle, suffix string) ([]byte, error) {
 	if s.noIndexFiles {
 		return nil, nil
 	}
+	return s.readFile(h, suffix)
+}
+
+// readFile returns the content of one of the segment's files, or nil if the file does not exist.
+func (s *Segment) readFile(h *handle, suffix string) ([]byte, error) {
 	f, err := s.open(h, suffix, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil

@@ -13,8 +13,14 @@ import (
 )
 
 // positionFor returns a file position from which a forward scan finds the first batch whose last offset is at least
-// target. It is the position of the last index entry that is not above target.
+// target. It is the position of the last index entry that is not above target, or the end of a later
+// damaged range.
 func (s *Segment) positionFor(target kafka.Offset) (int64, error) {
+	position, err := s.indexedPositionFor(target)
+	return max(position, s.positionAfterDamage(target)), err
+}
+
+func (s *Segment) indexedPositionFor(target kafka.Offset) (int64, error) {
 	relative := int64(target - s.base)
 	keep := func(e []byte) bool { return int64(parseOffsetEntry(e).relative) <= relative }
 	position := int64(-1)

@@ -108,11 +108,18 @@ func (s *Slice) Release() {
 
 // Read returns up to maxBytes of the batches below offset upTo. It starts with the batch that contains offset from, or
 // with the next batch if compaction has left a gap. If minOne is set, the first batch is returned even if it exceeds
-// maxBytes. found is false if the segment ends before from.
+// maxBytes. found is false if the segment ends before from. The result ends before any known damage, and the error
+// is ErrDamaged if from is within it.
 func (s *Segment) Read(
 	from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool,
 ) (slice Slice, found bool, err error) {
 	size, next, first := s.tail.loadLast()
+	if damaged, ok := s.nextDamage(from); ok {
+		if from >= damaged.Start {
+			return Slice{}, false, ErrDamaged
+		}
+		size, next, first = damaged.Position, damaged.Start, header{}
+	}
 	if from >= next || size == 0 {
 		return Slice{}, false, nil
 	}

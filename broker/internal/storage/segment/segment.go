@@ -93,6 +93,8 @@ type Segment struct {
 	deleted atomic.Bool
 	// placeholders indicates that the segment may contain empty batches that compaction left to preserve offsets.
 	placeholders atomic.Bool
+	// damage is the result of the last verification if that has found defects.
+	damage atomic.Pointer[Damage]
 
 	log, offsetFile, timeFile, txnFile handle
 	// snapshot tracks whether the producer snapshot at the base offset is durable.

@@ -21,12 +21,15 @@ func (s *Segment) Truncate(offset kafka.Offset) (next kafka.Offset, err error) {
 		return next, nil
 	}
 	next = s.base
-	if size > 0 {
+	if damaged, ok := s.nextDamage(offset); ok && damaged.Start == offset {
+		size, next = damaged.Position, offset
+	} else if size > 0 {
 		if size, next, err = s.endBelow(offset, size); err != nil {
 			return 0, err
 		}
 	}
 	s.tail.store(size, next)
+	s.truncateDamage(size, next)
 	return next, nil
 }
 

@@ -7,6 +7,8 @@
 package scrubtag
 
 import (
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -65,14 +67,15 @@ const (
 type Damage struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// Offsets lists the records that cannot be read, in ascending order.
+	// Offsets lists the records that cannot be read, in ascending order. It is empty if only an index is damaged, or if
+	// the whole replica is offline because its log could not be opened.
 	Offsets []OffsetRange `json:"offsets"`
 	// File is the path of the file on the broker.
 	File string `json:"file"`
 	// Reason describes the first defect in the file, such as a wrong checksum.
 	Reason string `json:"reason"`
-	// FoundAt is the time at which the broker found the damage.
-	FoundAt time.Time `json:"foundAt"`
+	// FoundAt is the time at which the broker found the damage. It is zero for an offline replica.
+	FoundAt time.Time `json:"foundAt,omitzero"`
 	State   State     `json:"state"`
 	// Hint says what the broker is doing about the damage, or what the operator must do.
 	Hint string `json:"hint"`
@@ -82,6 +85,19 @@ type Damage struct {
 type OffsetRange struct {
 	First int64 `json:"first"`
 	Last  int64 `json:"last"`
+}
+
+// FormatOffsets formats ranges of offsets, for example as "17, 120-139".
+func FormatOffsets(ranges []OffsetRange) string {
+	var texts []string
+	for _, r := range ranges {
+		if r.First == r.Last {
+			texts = append(texts, fmt.Sprint(r.First))
+		} else {
+			texts = append(texts, fmt.Sprintf("%d-%d", r.First, r.Last))
+		}
+	}
+	return strings.Join(texts, ", ")
 }
 
 // Put stores a value in the tagged field.

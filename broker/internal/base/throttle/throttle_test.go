@@ -1,4 +1,4 @@
-package cleaner
+package throttle
 
 import (
 	"math"
@@ -21,10 +21,10 @@ func TestThrottleAllowsNoBurstAfterIdlePeriod(t *testing.T) {
 		{math.Inf(1), 0},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			throttle := newThrottle()
+			throttle := New()
 			for range 2 {
 				start := time.Now()
-				throttle.wait(t.Context(), 100, func() float64 { return test.bytesPerSecond })
+				throttle.Wait(t.Context(), 100, func() float64 { return test.bytesPerSecond })
 				if got := time.Since(start); (got - test.want).Abs() > time.Millisecond {
 					t.Errorf("100 bytes at %v bytes per second: got a delay of %v, want %v",
 						test.bytesPerSecond, got, test.want)

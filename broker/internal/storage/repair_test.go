@@ -1,0 +1,517 @@
+package storage
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// newReplicaFixture returns a log that has never been compacted, with two sealed segments and an active one. It has
+// several leader epochs, and transactions that span segments.
+func newReplicaFixture(t *testing.T) *compactionFixture {
+	t.Helper()
+	fx := newCompactionFixture(t)
+	for round := range 3 {
+		fx.put(0, "ab")
+		fx.endTxn(3, false)
+		fx.put(2, "c")
+		fx.epoch += 2
+		fx.put(1, "de")
+		fx.endTxn(2, round == 0)
+		fx.put(3, "f")
+		if round < 2 {
+			fx.roll()
+		}
+	}
+	commitAll(fx.l)
+	return fx
+}
+
+// replica returns a second fixture with the same files.
+func (fx *compactionFixture) replica() *compactionFixture {
+	fx.must(fx.l.Flush(context.Background(), fx.l.LogEndOffset()))
+	fx.l.dir.flusher.wait()
+	other := fx.startOn(fx.mem.CrashClone(memfs.CrashOptions{KeepPercent: 100}))
+	commitAll(other.l)
+	return other
+}
+
+// source reads the fixture's log in small pieces, as a broker serves a repair.
+func (fx *compactionFixture) source(_ context.Context, from kafka.Offset) ([]byte, error) {
+	slice, err := fx.l.ReadVerified(from, 200, math.MaxInt64, true)
+	if err != nil {
+		return nil, err
+	}
+	defer slice.Release()
+	return slice.ReadAll(nil)
+}
+
+func (fx *compactionFixture) flip(path string, position int64, bit int) {
+	fx.t.Helper()
+	f, err := fx.mem.OpenFile(path, os.O_RDWR, 0)
+	fx.must(err)
+	b := []byte{0}
+	_, err = f.ReadAt(b, position)
+	fx.must(err)
+	b[0] ^= 1 << bit
+	_, err = f.WriteAt(b, position)
+	fx.must(errors.Join(err, f.Sync(), f.Close()))
+}
+
+// flipBatch flips a bit in the last byte of the batch that contains offset.
+func (fx *compactionFixture) flipBatch(offset kafka.Offset) {
+	fx.t.Helper()
+	slice, err := fx.l.Read(offset, 1, math.MaxInt64, true)
+	fx.must(err)
+	defer slice.Release()
+	fx.flip(fx.l.floorSegment(slice.SegmentBase).Path(), slice.Position+int64(slice.Size)-1, 0)
+}
+
+func (fx *compactionFixture) scrub() []DamagedSegment {
+	fx.t.Helper()
+	for _, s := range fx.l.Segments() {
+		_, err := fx.l.Scrub(context.Background(), s.BaseOffset, nil)
+		fx.must(err)
+	}
+	return fx.l.DamagedSegments()
+}
+
+// scrubOne returns the only damaged segment.
+func (fx *compactionFixture) scrubOne() DamagedSegment {
+	fx.t.Helper()
+	damaged := fx.scrub()
+	if len(damaged) != 1 {
+		fx.t.Fatalf("the scrub found %d damaged segments, want 1", len(damaged))
+	}
+	return damaged[0]
+}
+
+func (fx *compactionFixture) repairFrom(others ...*compactionFixture) error {
+	var sources []Source
+	for _, other := range others {
+		sources = append(sources, other.source)
+	}
+	return fx.l.RepairSegment(context.Background(), fx.scrubOne(), sources)
+}
+
+// checkServesAllBut checks that reads fail in the damaged ranges, and that all other reads return the original batches.
+func (fx *compactionFixture) checkServesAllBut(damaged []segment.DamagedRange) {
+	fx.t.Helper()
+	for _, b := range fx.all {
+		unreadable := false
+		for _, r := range damaged {
+			unreadable = unreadable || r.Start <= b.BaseOffset() && b.BaseOffset() < r.End
+		}
+		slice, err := fx.l.Read(b.BaseOffset(), 1<<20, math.MaxInt64, true)
+		if unreadable {
+			if !errors.Is(err, ErrDamaged) {
+				fx.t.Fatalf("a read of the damaged offset %d returned %v", b.BaseOffset(), err)
+			}
+			continue
+		}
+		fx.must(err)
+		data, err := slice.ReadAll(nil)
+		slice.Release()
+		fx.must(err)
+		if len(data) == 0 || !bytes.HasPrefix(fx.originalFrom(b.BaseOffset()), data) {
+			fx.t.Fatalf("a read of offset %d returned other bytes than were written", b.BaseOffset())
+		}
+	}
+}
+
+func (fx *compactionFixture) originalFrom(offset kafka.Offset) (data []byte) {
+	for _, b := range fx.all {
+		if b.BaseOffset() >= offset {
+			data = append(data, b...)
+		}
+	}
+	return data
+}
+
+// The test flips one bit of each byte of a sealed and of the active segment, which includes the fields that no checksum
+// covers.
+func TestEveryFlippedBitIsFoundAndRepaired(t *testing.T) {
+	t.Parallel()
+	healthy := newReplicaFixture(t)
+	defer healthy.close()
+	for _, s := range healthy.l.Segments()[1:] {
+		for position := int64(0); position < s.Size; position += int64(faultStride(5)) {
+			fx := healthy.replica()
+			fx.t = labeledTB{t, fmt.Sprintf("byte %d of %s", position, s.Path)}
+			fx.flip(s.Path, position, int(position%3))
+			for _, b := range fx.all {
+				data, err := fx.source(t.Context(), b.BaseOffset())
+				if err == nil && !bytes.HasPrefix(fx.originalFrom(b.BaseOffset()), data) {
+					fx.t.Fatalf("a verified read of offset %d returned damage", b.BaseOffset())
+				}
+			}
+			d := fx.scrubOne()
+			if len(d.Unreadable) != 1 || d.Unreadable[0].End-d.Unreadable[0].Start > 2 {
+				fx.t.Fatalf("the damaged ranges are %v, want one batch", d.Unreadable)
+			}
+			fx.checkServesAllBut(d.Unreadable)
+			fx.must(fx.repairFrom(healthy))
+			fx.checkServesAllBut(nil)
+			fx.check()
+			fx.checkNoLeftovers()
+		}
+	}
+}
+
+// labeledTB adds a label to the failures of a test.
+type labeledTB struct {
+	*testing.T
+	label string
+}
+
+func (t labeledTB) Fatal(args ...any) {
+	t.Helper()
+	t.T.Fatal(t.label+":", fmt.Sprint(args...))
+}
+
+func (t labeledTB) Fatalf(format string, args ...any) {
+	t.Helper()
+	t.Fatal(fmt.Sprintf(format, args...))
+}
+
+func TestDamagedIndexIsRebuiltWithoutAnotherReplica(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		name, suffix string
+		position     int64
+	}{
+		{"offset", segment.IndexSuffix, 1},
+		{"position", segment.IndexSuffix, 7},
+		{"timestamp", segment.TimeIndexSuffix, 6},
+		{"offset of a timestamp", segment.TimeIndexSuffix, 9},
+		{"version of a transaction", segment.TxnIndexSuffix, 1},
+		{"producer of a transaction from an earlier segment", segment.TxnIndexSuffix, 9},
+		{"offset of an abort marker", segment.TxnIndexSuffix, 24},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			fx := newReplicaFixture(t)
+			path := strings.TrimSuffix(fx.l.Segments()[1].Path, segment.LogSuffix) + test.suffix
+			fx.close()
+			want, err := vfs.ReadFile(fx.mem, path)
+			fx.must(err)
+			fx.flip(path, test.position, 0)
+			fx = fx.startOn(fx.mem)
+			if d := fx.scrubOne(); len(d.Unreadable) > 0 {
+				t.Errorf("the records %v count as damaged", d.Unreadable)
+			}
+			fx.must(fx.repairFrom())
+			if got, err := vfs.ReadFile(fx.mem, path); err != nil || !bytes.Equal(got, want) {
+				t.Errorf("the rebuilt index is %x (error %v), want %x", got, err, want)
+			}
+			fx.check()
+			fx.checkNoLeftovers()
+		})
+	}
+}
+
+func TestReplicasWithDifferentDamageRepairEachOther(t *testing.T) {
+	t.Parallel()
+	a := newReplicaFixture(t)
+	b, c := a.replica(), a.replica()
+	a.flipBatch(8)
+	a.flipBatch(12)
+	b.flipBatch(8)
+	c.flipBatch(12)
+	for _, other := range []*compactionFixture{b, c} {
+		if err := a.repairFrom(other); !errors.Is(err, kerr.CorruptMessage) {
+			t.Fatalf("a repair from a replica with the same damage returned %v", err)
+		}
+		a.checkServesAllBut(a.scrubOne().Unreadable)
+	}
+	a.must(a.repairFrom(b, c))
+	b.must(b.repairFrom(c))
+	c.must(c.repairFrom(b))
+	for _, fx := range []*compactionFixture{a, b, c} {
+		fx.check()
+		fx.checkNoLeftovers()
+	}
+}
+
+func TestRepairRejectsRecordsOfAnotherLeaderEpoch(t *testing.T) {
+	t.Parallel()
+	fx := newReplicaFixture(t)
+	diverged, end := fx.replica(), fx.l.LogEndOffset()
+	defer diverged.close()
+	fx.put(0, "x")
+	diverged.epoch++
+	diverged.put(0, "y")
+	fx.flipBatch(end)
+	if err := fx.repairFrom(diverged); !errors.Is(err, ErrNoCopy) {
+		t.Errorf("the repair returned %v, want ErrNoCopy", err)
+	}
+	// The truncation to the new leader's log removes the damage.
+	fx.must(fx.l.TruncateTo(end))
+	fx.truncateModel()
+	fx.check()
+	fx.checkNoLeftovers()
+}
+
+func TestDamageInDeletedRecordsNeedsNoOtherReplica(t *testing.T) {
+	t.Parallel()
+	fx := newReplicaFixture(t)
+	fx.flipBatch(0)
+	d := fx.scrubOne()
+	if _, err := fx.l.Read(0, 1, math.MaxInt64, true); !errors.Is(err, kerr.KafkaStorageError) {
+		t.Errorf("a read during the repair returned %v, want KAFKA_STORAGE_ERROR", err)
+	}
+	fx.l.SetUnrepairable(d, true)
+	if _, err := fx.l.Read(0, 1, math.MaxInt64, true); !errors.Is(err, kerr.CorruptMessage) {
+		t.Errorf("a read of unrepairable records returned %v, want CORRUPT_MESSAGE", err)
+	}
+	fx.must(fx.l.IncrementLogStartOffset(d.Unreadable[0].End))
+	fx.must(fx.repairFrom())
+	fx.all = fx.all[1:]
+	fx.checkServesAllBut(nil)
+	if damaged := fx.scrub(); len(damaged) > 0 {
+		t.Errorf("damage remains: %v", damaged[0].Err)
+	}
+	fx.checkNoLeftovers()
+}
+
+func TestSegmentThatLostItsEndIsRepaired(t *testing.T) {
+	t.Parallel()
+	healthy := newReplicaFixture(t)
+	defer healthy.close()
+	fx := healthy.replica()
+	last, err := fx.l.Read(fx.l.Segments()[1].BaseOffset-4, 1, math.MaxInt64, true)
+	fx.must(err)
+	last.Release()
+	f, err := fx.mem.OpenFile(fx.l.Segments()[0].Path, os.O_RDWR, 0)
+	fx.must(err)
+	fx.close()
+	fx.must(errors.Join(f.Truncate(last.Position), f.Close()))
+	fx = fx.startOn(fx.mem)
+	changeConfig(fx.l, func(c *config.Topic) { c.Cleanup = config.Cleanup{Delete: true} })
+	fx.must(fx.repairFrom(healthy))
+	fx.check()
+	fx.checkNoLeftovers()
+}
+
+func TestUnreadableSectorIsRepairedAndKeepsTheDirectoryOnline(t *testing.T) {
+	t.Parallel()
+	healthy := newReplicaFixture(t)
+	defer healthy.close()
+	fx := healthy.replica()
+	s := fx.l.Segments()[0]
+	fault := fx.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Read}, Path: s.Path, Err: syscall.EIO})
+	fx.must(fx.repairFrom(healthy))
+	fault.Remove()
+	fx.check()
+	fx.checkNoLeftovers()
+}
+
+// The first reads fail, as if the disk were damaged below an intact page cache.
+func TestDamageOnDiskOnlyIsRepairedFromThePageCache(t *testing.T) {
+	t.Parallel()
+	fx := newReplicaFixture(t)
+	path := fx.l.Segments()[0].Path
+	fx.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Read}, Path: path, Times: 2, Err: syscall.EIO})
+	d := fx.scrubOne()
+	fx.checkServesAllBut(nil)
+	fx.must(fx.l.RepairSegment(t.Context(), d, nil))
+	fx.check()
+	fx.checkNoLeftovers()
+}
+
+// differentlyCompacted returns two replicas. Only the first one has removed a value, its tombstone, and an aborted
+// transaction. Its first batch, which held that value, is damaged.
+func differentlyCompacted(t *testing.T) (damaged, healthy *compactionFixture) {
+	t.Helper()
+	fx := newCompactionFixture(t)
+	fx.put(0, "ak")
+	fx.put(2, "b")
+	fx.roll()
+	fx.endTxn(2, false)
+	for _, keys := range []string{"A", "c", "d", "e", "f", "g", "h", "i", "j", "c", "d", "e", "f", "g", "h", "i", "j"} {
+		fx.put(0, keys)
+	}
+	fx.put(3, "l")
+	commitAll(fx.l)
+	healthy = fx.replica()
+	t.Cleanup(healthy.close)
+	for range 3 {
+		fx.roll()
+		fx.must(fx.clean(1000, nil))
+	}
+	fx.l.dir.checkpointCleaned()
+	fx.flipBatch(0)
+	return fx, healthy
+}
+
+func TestDifferentlyCompactedReplicaIsReplacedAsAWhole(t *testing.T) {
+	t.Parallel()
+	fx, healthy := differentlyCompacted(t)
+	if err := fx.repairFrom(healthy); !errors.Is(err, ErrReplicasDiffer) {
+		t.Fatalf("a repair that would restore a deleted value returned %v", err)
+	}
+	if err := fx.clean(1000, nil); !errors.Is(err, ErrCleaningAborted) {
+		t.Errorf("the compaction of a damaged log returned %v", err)
+	}
+	fx.must(fx.l.ReplaceRecords(t.Context(), healthy.source))
+	fx.check()
+	fx.endTxn(3, false)
+	fx.roll()
+	commitAll(fx.l)
+	fx.must(fx.clean(1000, nil))
+	fx.check()
+	fx.checkNoLeftovers()
+}
+
+func TestReplacementKeepsTheRecordsIfItCannotFinish(t *testing.T) {
+	t.Parallel()
+	for name, breakSource := range map[string]func(fx, source *compactionFixture){
+		"the source is damaged elsewhere": func(_, source *compactionFixture) { source.flipBatch(18) },
+		"the source lags":                 func(_, source *compactionFixture) { source.must(source.l.TruncateTo(18)) },
+		"the copy outlasts delete.retention.ms": func(fx, _ *compactionFixture) {
+			now := fx.m.env.now()
+			fx.m.env.now = func() time.Time {
+				now = now.Add(time.Second)
+				return now
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fx, source := differentlyCompacted(t)
+			breakSource(fx, source)
+			size := fx.l.Size()
+			if err := fx.l.ReplaceRecords(t.Context(), source.source); err == nil || fx.l.Size() != size {
+				t.Errorf("the replacement returned %v and left %d of %d bytes", err, fx.l.Size(), size)
+			}
+			fx.checkNoLeftovers()
+		})
+	}
+}
+
+// After a power failure at any step of a repair or of the recovery from it, the log has either its old or its new
+// segments, and the repair can be repeated.
+func TestPowerFailureDuringRepairIsSafe(t *testing.T) {
+	t.Parallel()
+	type repairFunc func(fx, healthy *compactionFixture) error
+	run := func(t *testing.T, fx, healthy *compactionFixture, repair repairFunc) {
+		t.Helper()
+		fx.must(fx.l.Flush(t.Context(), fx.l.LogEndOffset()))
+		fx.m.checkpointRecoveryPoints()
+		tried := 0
+		for _, first := range collectCrashStates(fx.mem, fx.fs, []int{50, 100}, func() { fx.must(repair(fx, healthy)) }) {
+			fs := faultfs.New(first)
+			for _, second := range collectCrashStates(first, fs, []int{60}, func() {
+				fx.must(finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, fx.l.Dir()))
+			}) {
+				if tried++; tried%faultStride(7) != 0 {
+					continue
+				}
+				after := fx.startOn(second)
+				if len(after.scrub()) > 0 {
+					after.must(repair(after, healthy))
+				}
+				after.check()
+				after.checkNoLeftovers()
+			}
+		}
+		fx.checkNoLeftovers()
+	}
+	t.Run("one segment", func(t *testing.T) {
+		healthy := newReplicaFixture(t)
+		defer healthy.close()
+		fx := healthy.replica()
+		fx.flipBatch(8)
+		run(t, fx, healthy, func(fx, healthy *compactionFixture) error { return fx.repairFrom(healthy) })
+	})
+	t.Run("all segments", func(t *testing.T) {
+		fx, healthy := differentlyCompacted(t)
+		run(t, fx, healthy, func(fx, healthy *compactionFixture) error {
+			return fx.l.ReplaceRecords(t.Context(), healthy.source)
+		})
+	})
+}
+
+func TestRepairSurvivesAFullDiskAtAnyStep(t *testing.T) {
+	t.Parallel()
+	for n, hit := 0, true; hit; n += faultStride(3) {
+		fx, healthy := differentlyCompacted(t)
+		injected := fx.fs.Inject(faultfs.Fault{Skip: n, Err: syscall.ENOSPC, Kinds: failingKinds(syscall.ENOSPC)})
+		err := fx.l.ReplaceRecords(t.Context(), healthy.source)
+		hit = injected.Hits() > 0
+		injected.Remove()
+		if err != nil {
+			fx.must(fx.l.ReplaceRecords(t.Context(), healthy.source))
+		}
+		fx.check()
+		fx.checkNoLeftovers()
+	}
+}
+
+func TestScrubAndRepairStopWhenTheLogChanges(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*compactionFixture){
+		"truncation": func(fx *compactionFixture) { fx.must(fx.l.TruncateTo(3)) },
+		"retention": func(fx *compactionFixture) {
+			fx.must(fx.l.IncrementLogStartOffset(fx.l.Segments()[1].BaseOffset))
+			_, err := fx.l.DeleteOldSegments(fx.m.env.now())
+			fx.must(err)
+		},
+		"deletion": func(fx *compactionFixture) { fx.must(fx.m.Delete(testPartition)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			healthy := newReplicaFixture(t)
+			scrubbed, repaired := healthy.replica(), healthy.replica()
+			if _, err := scrubbed.l.Scrub(t.Context(), 0, func(int) { change(scrubbed) }); !errors.Is(err, ErrLogChanged) {
+				t.Errorf("the scrub returned %v", err)
+			}
+			repaired.flipBatch(4)
+			source := func(ctx context.Context, from kafka.Offset) ([]byte, error) {
+				change(repaired)
+				return healthy.source(ctx, from)
+			}
+			err := repaired.l.RepairSegment(t.Context(), repaired.scrubOne(), []Source{source})
+			if !errors.Is(err, ErrLogChanged) {
+				t.Errorf("the repair returned %v", err)
+			}
+			for _, fx := range []*compactionFixture{healthy, scrubbed, repaired} {
+				fx.must(fx.l.Offline())
+				fx.close()
+			}
+		})
+	}
+}
+
+func TestDamagedLengthDoesNotAllocateItsValue(t *testing.T) {
+	fx := newCompactionFixture(t)
+	changeConfig(fx.l, func(c *config.Topic) { *c = *topicConfig(1 << 30) })
+	for range 12 {
+		fx.append(newBatch(1, 400<<10, 1))
+	}
+	fx.flip(fx.l.Segments()[0].Path, record.LogOverhead-3, 6) // This adds 4 MiB to the length of the first batch.
+	_, err := fx.l.Scrub(t.Context(), 0, func(size int) {
+		if size > 1<<20 {
+			t.Errorf("the scrub read %d bytes at once", size)
+		}
+	})
+	fx.must(err)
+	if r := fx.scrubOne().Unreadable; len(r) != 1 || r[0].End != 1 {
+		t.Errorf("the damaged ranges are %v, want only the first batch", r)
+	}
+	fx.close()
+}
