@@ -227,6 +227,10 @@ func (l *loader) epochMatches(offset kafka.Offset) (matches bool, err error) {
 		matches = b.LeaderEpoch() < 0 || ok && epoch == b.LeaderEpoch()
 		return false, nil
 	})
+	if _, corrupt := errors.AsType[*segment.CorruptError](err); corrupt {
+		// A damaged batch on the way says nothing about the cache. Keep the log online, so that it can be repaired.
+		return true, nil
+	}
 	return matches, err
 }
 

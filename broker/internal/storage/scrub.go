@@ -79,7 +79,9 @@ func (l *Log) damagedReadError(s *segment.Segment, from kafka.Offset) error {
 
 // OnSuspectedDamage sets a function that is called when a read or a compaction meets corrupt data in the segment with
 // the given base offset. The function must not block, because locks may be held.
-func (m *Manager) OnSuspectedDamage(report func(l *Log, base kafka.Offset)) { m.env.onSuspect.Store(&report) }
+func (m *Manager) OnSuspectedDamage(report func(l *Log, base kafka.Offset)) {
+	m.env.onSuspect.Store(&report)
+}
 
 func (l *Log) reportSuspect(corrupt *segment.CorruptError) {
 	base, _, ok := segment.ParseFileName(filepath.Base(corrupt.File))

@@ -15,7 +15,7 @@ import (
 // the defects that can make a lookup wrong or slow, so it accepts the entries of all versions of Apache Kafka.
 type indexVerifier struct {
 	segment *Segment
-	written  Written
+	written Written
 	// offsets, times and aborted hold the entries that no batch has matched yet.
 	offsets, times []byte
 	aborted        []AbortedTxn
@@ -32,7 +32,7 @@ type indexVerifier struct {
 func (s *Segment) newIndexVerifier(x Written) (*indexVerifier, error) {
 	v := &indexVerifier{
 		segment:      s,
-		written:       x,
+		written:      x,
 		largest:      record.NoTimestamp,
 		indexed:      record.NoTimestamp,
 		firstOffsets: map[kafka.ProducerID]kafka.Offset{},
