@@ -98,6 +98,7 @@ nav:
           - operations/upgrade.md
           - operations/replace-disk.md
           - operations/backup.md
+          - operations/scrubbing.md
       - Secure:
           - operations/security.md
           - operations/tls.md
@@ -143,6 +144,7 @@ nav:
           - internals/adr/0010-safe-restarts.md
           - internals/adr/0011-balancer.md
           - internals/adr/0012-cluster-formation.md
+          - internals/adr/0014-repair-by-replacing-segments.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

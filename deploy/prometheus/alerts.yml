@@ -208,6 +208,27 @@ groups:
           description: >-
             A missing broker is not replaced, a decommission does not end, or a disk keeps filling up. Usually the
             cluster needs another broker or more disk space.
+      - alert: MoldauDamagedRecords
+        expr: moldau_scrub_damaged_segments > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaudamagedrecords
+          summary: >-
+            {{ $value }} damaged segments on {{ $labels.instance }} are not repaired: run 'moldau partitions damaged'
+            and follow its hints
+          description: >-
+            The broker cannot serve the damaged records, and they may be lost if no other replica has them.
+      - alert: MoldauRepairedRecords
+        expr: increase(moldau_scrub_repairs_total[1d]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaurepairedrecords
+          summary: >-
+            {{ $labels.instance }} has repaired damaged segments in the last day: check its disks and its memory
+          description: >-
+            No record was lost, but hardware that has damaged data once is likely to do so again.
       - alert: MoldauUncleanablePartitions
         expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
         for: 10m

@@ -54,7 +54,7 @@ func (s *Scrubber) repair(ctx context.Context, l *storage.Log, d storage.Damaged
 	}
 	others := s.otherReplicas(p)
 	if len(others) == 0 {
-		return unrepairable(l.TopicPartition(), d, errNoOtherReplica.Error()), errNoOtherReplica
+		return unrepairable(d, errNoOtherReplica.Error()), errNoOtherReplica
 	}
 	var sources []storage.Source
 	var failures []error
@@ -133,13 +133,13 @@ func withoutSource(l *storage.Log, d storage.DamagedSegment, others []kafka.Node
 			return outcome{state: scrubtag.Waiting, hint: hint, awaitsBroker: true}
 		}
 	}
-	return unrepairable(l.TopicPartition(), d, "no other replica has an intact copy")
+	return unrepairable(d, "no other replica has an intact copy")
 }
 
-func unrepairable(tp kafka.TopicPartition, d storage.DamagedSegment, why string) outcome {
+func unrepairable(d storage.DamagedSegment, why string) outcome {
 	return outcome{state: scrubtag.Unrepairable, hint: fmt.Sprintf(
-		"%s; consumers of %v can continue at offset %d; restore the file from a backup, or stop the broker and drop "+
-			"the damaged records with 'moldau log repair'", why, tp, d.Unreadable[len(d.Unreadable)-1].End)}
+		"%s; consumers can continue at offset %d; stop the broker, and restore the file from a backup or drop the "+
+			"damaged records with 'moldau log repair'", why, d.Unreadable[len(d.Unreadable)-1].End)}
 }
 
 // sourceOn returns a Source that reads the replica of a log on another broker.

@@ -248,8 +248,8 @@ func explainFetch(topic string, partition int32, err error) error {
 	if partition >= 0 { // A negative partition means that the error applies to the whole topic.
 		where = fmt.Sprintf("%s-%d", topic, partition)
 	}
-	const repair = "stop the broker, run 'moldau log verify' to find the corruption, and run 'moldau log repair' to " +
-		"repair it"
+	const repair = "run 'moldau partitions scrub' to repair it from another replica. If there is none, stop the " +
+		"broker and run 'moldau log repair'"
 	known := (*kerr.Error)(nil)
 	switch {
 	case errors.Is(err, kerr.KafkaStorageError):
