@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // A log directory gets a new directory ID if its meta.properties was lost. The partitions in that directory stay
@@ -35,5 +36,32 @@ func TestLeaderIsElectedAfterDirectoryIDChange(t *testing.T) {
 	b.do(func() Result { return b.core.AssignReplicasToDirs(b.now, req) })
 	if leader() != 1 {
 		t.Errorf("got leader %d, want 1", leader())
+	}
+}
+
+func TestLeaderCanResignOnlyInFavorOfAnInSyncReplica(t *testing.T) {
+	b := newHarness(t)
+	b.start(3)
+	b.operations()["create-topics"](`{"Topics": [{"Topic": "t", "NumPartitions": -1, "ReplicationFactor": -1,
+		"ReplicaAssignment": [{"Partition": 0, "Replicas": [1, 2, 3]}]}]}`)
+	resign := func(successor kafka.NodeID) kafka.NodeID {
+		topic := b.core.Image().Topic("t")
+		p := kmsg.NewAlterPartitionRequestTopicPartition()
+		p.LeaderEpoch, p.PartitionEpoch = int32(topic.Partition(0).LeaderEpoch), int32(topic.Partition(0).PartitionEpoch)
+		p.NewISR = []int32{1, 3}
+		extension.PutJSON(&p.UnknownTags, extension.SuccessorTag, successor)
+		req := kmsg.NewPtrAlterPartitionRequest()
+		req.Version, req.BrokerID, req.BrokerEpoch = 2, 1, int64(b.core.Image().Broker(1).Epoch)
+		req.Topics = []kmsg.AlterPartitionRequestTopic{
+			{TopicID: topic.ID, Partitions: []kmsg.AlterPartitionRequestTopicPartition{p}},
+		}
+		b.do(func() Result { return b.core.AlterPartition(b.now, req) })
+		return b.core.Image().Topic("t").Partition(0).Leader
+	}
+	if leader := resign(2); leader != 1 {
+		t.Errorf("the leader is %d after it named a replica outside the ISR, want 1", leader)
+	}
+	if leader := resign(3); leader != 3 {
+		t.Errorf("the leader is %d after it named the in-sync replica 3", leader)
 	}
 }
