@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/nodehooks"
@@ -260,12 +261,53 @@ func TestOnlyReplicaKeepsServingItsOtherRecords(t *testing.T) {
 		}
 		read += fetches.NumRecords()
 	}
-	req := kmsg.NewPtrFetchRequest()
+	if err := fetchError(t, cl, n.newEventsFetch(4)); !errors.Is(err, kerr.CorruptMessage) {
+		t.Errorf("a fetch of the damaged offset returned %v, want CORRUPT_MESSAGE", err)
+	}
+}
+
+func (n *testNode) newEventsFetch(offset int64) *kmsg.FetchRequest {
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.FetchOffset, p.PartitionMaxBytes = 4, 1<<20
-	req.Topics = []kmsg.FetchRequestTopic{{TopicID: n.eventsLog().TopicID(), Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+	p.FetchOffset, p.PartitionMaxBytes = offset, 1<<20
+	req := kmsg.NewPtrFetchRequest()
+	req.Topics = []kmsg.FetchRequestTopic{
+		{TopicID: n.eventsLog().TopicID(), Partitions: []kmsg.FetchRequestTopicPartition{p}},
+	}
+	return req
+}
+
+// fetchError returns the error of the only partition of a fetch.
+func fetchError(t *testing.T, cl *kgo.Client, req *kmsg.FetchRequest) error {
+	t.Helper()
 	resp, err := req.RequestWith(t.Context(), cl.SeedBrokers()[0])
-	if err != nil || resp.Topics[0].Partitions[0].ErrorCode != kerr.CorruptMessage.Code {
-		t.Errorf("a fetch of the damaged offset returned %+v and %v, want CORRUPT_MESSAGE", resp, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+}
+
+func TestScrubAndRepairNeedPermissionsOnTheCluster(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, securedSettings()...)
+	root, alice := n.client(loginAs("root")), n.client(loginAs("alice"))
+	if _, err := kadm.NewClient(root).CreateTopic(t.Context(), 1, 1, nil, "events"); err != nil {
+		t.Fatal(err)
+	}
+	produceBatches(t, root, "a")
+	req := n.newEventsFetch(0)
+	req.UnknownTags.Set(extension.RepairFetchTag, nil)
+	if err := fetchError(t, alice, req); !errors.Is(err, kerr.TopicAuthorizationFailed) {
+		t.Errorf("a repair fetch without CLUSTER_ACTION returned %v", err)
+	}
+	if err := fetchError(t, root, req); err != nil {
+		t.Errorf("a repair fetch of a super user returned %v", err)
+	}
+	unprivileged := admin.New(alice, admin.Options{})
+	_, err := unprivileged.Scrub(t.Context(), nil)
+	if err == nil || n.broker.scrubber.Load().Status().Requested.Replicas > 0 {
+		t.Errorf("a scrub without ALTER returned %v", err)
+	}
+	if _, err := unprivileged.DamagedReplicas(t.Context()); !errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		t.Errorf("a listing without DESCRIBE returned %v", err)
 	}
 }
