@@ -102,6 +102,11 @@ func (c *cluster) startLoad(ctx context.Context) (finish func()) {
 	done := make(chan *kgo.Client, rollingProducers)
 	for i := range rollingProducers {
 		cl := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		// Get the producer ID before any node stops. franz-go does not retry that request if it is the first one on a
+		// connection that the broker closes.
+		if _, _, err := cl.ProducerID(ctx); err != nil {
+			t.Fatal(err)
+		}
 		go func() {
 			defer func() { done <- cl }()
 			ledger.Produce(producing, cl, history.SteadyProducer{
