@@ -63,9 +63,11 @@ func TestDiff(t *testing.T) {
 			[]string{"cannot prune topics"},
 		},
 		{
-			"managed and hidden settings are not pruned", "settings: {}",
+			"temporary and hidden settings are not pruned", "settings: {}",
 			&state{
-				defaults: settingsState{values: map[string]string{"min.insync.replicas": "1"}},
+				defaults: settingsState{values: map[string]string{
+					"min.insync.replicas": "1", "moldau.balancer.paused": "true",
+				}},
 				brokers: map[int32]settingsState{1: {
 					values: map[string]string{"cordoned.log.dirs": "*", "leader.replication.throttled.rate": "1"},
 					hidden: []string{"listener.name.ssl.ssl.key.password"},

@@ -21,9 +21,11 @@ const (
 	brokerType = kmsg.ConfigResourceTypeBroker
 )
 
-// isManaged reports whether the cluster or an operation such as a move sets a key temporarily. Such a key is neither
-// exported nor pruned.
-func isManaged(key string) bool { return admin.IsThrottleKey(key) || key == "cordoned.log.dirs" }
+// isTemporary reports whether a key is set for the duration of an operation, such as a move or a maintenance. Such a
+// key is neither exported nor pruned. The controller's own marks, such as decommissions, are not visible to clients.
+func isTemporary(key string) bool {
+	return admin.IsThrottleKey(key) || key == "cordoned.log.dirs" || key == config.BalancerPausedKey
+}
 
 func (p *parser) clusterSettings(e entry) {
 	if p.resolve(e.value) == nil {
@@ -76,8 +78,10 @@ func checkBrokerSetting(id, key, value string) error {
 	if k, ok := config.TopicKeys().Lookup(key); ok && len(k.Synonyms) > 0 {
 		return client.WithHint(err, "it is a topic setting; the default for all topics is %s", k.Synonyms[0])
 	}
-	if near, ok := config.BrokerKeys().Nearest(key); ok && config.IsPublic(brokerType, near) {
-		return client.WithHint(fmt.Errorf("unknown broker setting %s", key), "did you mean %s?", near)
+	for _, keys := range []*config.Def{config.BrokerKeys(), config.MoldauKeys()} {
+		if near, ok := keys.Nearest(key); ok && config.IsPublic(brokerType, near) {
+			return client.WithHint(fmt.Errorf("unknown broker setting %s", key), "did you mean %s?", near)
+		}
 	}
 	return client.WithHint(err, "set passwords and the settings of plug-ins with 'moldau configs set'")
 }
@@ -210,7 +214,7 @@ func (d *differ) settings(kind Kind, want Settings, have map[string]string) (det
 		}
 	}
 	for _, key := range sortedKeys(have) {
-		if _, declared := want[key]; !declared && d.prunes(kind) && !isManaged(key) {
+		if _, declared := want[key]; !declared && d.prunes(kind) && !isTemporary(key) {
 			details = append(details, removed(key, have[key]))
 		}
 	}
@@ -274,11 +278,11 @@ func (e *exporter) clusterSettings() {
 func (e *exporter) settings(description string, have settingsState) Settings {
 	settings := Settings{}
 	for key, value := range have.values {
-		if !isManaged(key) {
+		if !isTemporary(key) {
 			settings[key] = Value{Text: value}
 		}
 	}
-	if hidden := slices.DeleteFunc(slices.Clone(have.hidden), isManaged); len(hidden) > 0 {
+	if hidden := slices.DeleteFunc(slices.Clone(have.hidden), isTemporary); len(hidden) > 0 {
 		e.warnf("these %s are not exported, because their values are hidden: %s",
 			description, strings.Join(hidden, ", "))
 	}
