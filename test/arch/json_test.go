@@ -12,7 +12,8 @@ import (
 var snakeCase = regexp.MustCompile(`json:"[A-Za-z]*_`)
 
 // confluent matches the packages that implement Confluent's APIs, whose JSON uses snake case.
-var confluent = regexp.MustCompile(`^internal/(base/httperror|service/registry|service/rest)/|^internal/service/[^/]*$`)
+var confluent = regexp.MustCompile(
+	`^internal/(base/httperror|schema/registryclient|service/registry|service/rest)/|^internal/service/[^/]*$`)
 
 // JSON field names follow Kafka's own schemas and tools: topicId, not topic_id.
 func TestJSONNamesAreInCamelCase(t *testing.T) {

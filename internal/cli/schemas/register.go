@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -123,21 +124,18 @@ func (t *commandGroup) newCheck() *cobra.Command {
 }
 
 func (p *schemaFlags) check(ctx context.Context, subject string, content catalog.Content) error {
-	var resp map[string]any
-	if err := p.client.Do(ctx, http.MethodPost, fmt.Sprint("/compatibility", registryclient.SubjectPath(subject),
-		"/versions?verbose=true&normalize=", p.normalize), content, &resp); err != nil {
+	result, err := p.client.Check(ctx, subject, content, url.Values{"normalize": {strconv.FormatBool(p.normalize)}})
+	if err != nil {
 		return err
 	}
-	compatible, _ := resp["is_compatible"].(bool)
-	messages, _ := resp["messages"].([]any)
-	err := p.out.Write(map[string]any{"compatible": compatible, "messages": messages}, func() error {
-		if compatible {
+	err = p.out.Write(map[string]any{"compatible": result.Compatible, "messages": result.Messages}, func() error {
+		if result.Compatible {
 			return p.env.Printf("%s with %s.", p.env.Good("Compatible"), subject)
 		}
-		return p.env.Printf("%s with %s:"+strings.Repeat("\n  %v", len(messages)),
-			append([]any{p.env.Bad("Not compatible"), subject}, messages...)...)
+		heading := fmt.Sprintf("%s with %s:", p.env.Bad("Not compatible"), subject)
+		return p.env.Printf("%s", strings.Join(append([]string{heading}, result.Messages...), "\n  "))
 	})
-	if err == nil && !compatible {
+	if err == nil && !result.Compatible {
 		return cmdline.ErrReported
 	}
 	return err

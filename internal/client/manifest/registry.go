@@ -112,12 +112,7 @@ func (r registerSchema) validate(ctx context.Context, c *Cluster) error {
 	if !r.checkable {
 		return nil
 	}
-	var resp struct {
-		Compatible bool `json:"is_compatible"`
-		Messages   []string
-	}
-	target := "/compatibility" + registryclient.SubjectPath(r.subject) + "/versions?verbose=true"
-	err := c.Registry.Do(ctx, http.MethodPost, target, r.body(), &resp)
+	resp, err := c.Registry.Check(ctx, r.subject, r.body(), nil)
 	switch status := registryclient.StatusOf(err); {
 	case status == http.StatusNotFound: // Some registries respond in this way for a new subject.
 		return nil

@@ -170,6 +170,25 @@ func (c Client) Register(ctx context.Context, subject, schemaType, text string) 
 	return v.ID, err
 }
 
+// Compatibility is the result of a compatibility check.
+type Compatibility struct {
+	Compatible bool `json:"is_compatible"`
+	// Messages lists the reasons why the schema is not compatible.
+	Messages []string `json:"messages"`
+}
+
+// Check asks whether a schema could be registered as the next version of a subject. proposal is encoded as the body of
+// a registration, and query holds further URL parameters or is nil.
+func (c Client) Check(ctx context.Context, subject string, proposal any, query url.Values) (Compatibility, error) {
+	target := "/compatibility" + SubjectPath(subject) + "/versions?verbose=true"
+	if len(query) > 0 {
+		target += "&" + query.Encode()
+	}
+	var result Compatibility
+	err := c.Do(ctx, http.MethodPost, target, proposal, &result)
+	return result, err
+}
+
 // ContextsWithID returns the contexts that have a schema with the given ID. Confluent's registry ignores the ID and
 // returns all contexts. A registry that does not support contexts responds with status 404.
 func (c Client) ContextsWithID(ctx context.Context, id string) ([]string, error) {
