@@ -46,6 +46,32 @@ func TestScreenshots(t *testing.T) {
 		time.Sleep(*fill)
 		n.runBrowserScript("screenshots.js", "console", *images, "http://"+n.http+"/")
 	})
+	t.Run("operations", func(t *testing.T) {
+		cluster := openTerminal(t, newWorkDir(t))
+		cluster.run("./moldau cluster local --nodes 4 --override moldau.balancer.throttle.bytes.per.second=300000",
+			"stop all nodes.")
+		n := &node{T: t, kafka: "localhost:9092", http: "localhost:9080"}
+		n.startMoves()
+		n.runBrowserScript("screenshots.js", "moves", *images, "http://"+n.http+"/")
+		cluster.send("3\n", "")
+		n.runBrowserScript("screenshots.js", "doctor", *images, "http://"+n.http+"/")
+	})
+}
+
+// startMoves fills some topics, and then starts a decommission and a user's move. Both are throttled.
+func (n *node) startMoves() {
+	n.runCommands("topics create orders payments -p 3", "topics create notifications -p 4",
+		"topics create app-logs -p 1 --replicas 1", "partitions move app-logs --to 1 -y")
+	var records []*kgo.Record
+	for topic, count := range map[string]int{"orders": 180_000, "payments": 90_000, "app-logs": 70_000} {
+		for range count {
+			records = append(records, shopRecord(topic))
+		}
+	}
+	producer := n.connect(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	n.must(producer.ProduceSync(n.Context(), records...).FirstErr())
+	n.runCommands("partitions move app-logs --to 3 --throttle 300KB --no-wait -y",
+		"cluster decommission 4 --no-wait -y")
 }
 
 // newWorkDir returns a directory in which the binary is ./moldau, as it is after go build.

@@ -1,6 +1,6 @@
-// Takes the pictures of the documentation. TestScreenshots in test/e2e/console calls it in two ways:
+// Takes the pictures of the documentation. TestScreenshots in test/e2e/console calls it in these ways:
 //
-//   screenshots.js console DIRECTORY URL
+//   screenshots.js console|moves|doctor DIRECTORY URL
 //   screenshots.js terminal DIRECTORY SCREEN...
 
 import { launch } from "./browser.js";
@@ -23,6 +23,21 @@ async function takeConsole(url) {
   await page.goto(`${url}#/topics/orders?${search}`);
   await page.getByText("customer-").first().waitFor();
   await save("console-records");
+}
+
+async function takeMoves(url) {
+  await page.goto(`${url}#/moves`);
+  await page.getByText("Requested by a user").waitFor();
+  await page.waitForTimeout(7000);
+  await save("console-moves");
+}
+
+async function takeDoctor(url) {
+  await page.goto(`${url}#/brokers`);
+  await page.getByText("fenced").first().waitFor();
+  await page.goto(`${url}#/doctor`);
+  await page.getByText("Checked at").waitFor();
+  await save("console-doctor");
 }
 
 /** Converts a terminal's output to HTML. It supports the color codes that moldau prints. */
@@ -50,5 +65,6 @@ async function takeTerminal(screens) {
   await save("terminal");
 }
 
-await (subject === "console" ? takeConsole(args[0]) : takeTerminal(args));
+const pages = { console: takeConsole, moves: takeMoves, doctor: takeDoctor };
+await (subject === "terminal" ? takeTerminal(args) : pages[subject](args[0]));
 await browser.close();
