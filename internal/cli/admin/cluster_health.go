@@ -23,8 +23,8 @@ func (t *commandGroup) newClusterHealth() *cobra.Command {
 		Short: "Check whether the cluster is healthy, and exit with 1 if not",
 		Long: `Check whether the cluster is healthy: a controller is active and in contact with the other
 controllers, no broker is fenced, every partition has a working leader and all replicas
-in sync, and no disk is full. The exit code is 1 if the cluster is unhealthy or
-unreachable. 'moldau cluster status' shows the details.
+in sync, and no disk is full. Replicas that a move is still copying do not count. The exit
+code is 1 if the cluster is unhealthy or unreachable. 'moldau cluster status' shows details.
 
 With --wait the check is repeated until the cluster is healthy. Use this in scripts that
 start a cluster.`,

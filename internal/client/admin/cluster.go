@@ -134,6 +134,8 @@ type overview struct {
 	// MinISR maps each under-replicated topic to its min.insync.replicas. A topic is missing if the setting could not
 	// be read.
 	MinISR map[string]int
+	// Moves holds the reassignments in progress by partition. It is read only if a replica is not in sync.
+	Moves map[replicaKey]pendingMove
 }
 
 // readOverview reads the nodes, topics, features and quorum. It omits information that the cluster is too old to

@@ -154,6 +154,7 @@ func (cl *Client) readHealth(ctx context.Context, o *overview) *ClusterHealth {
 		}
 	}
 	if len(unhealthy) > 0 {
+		o.Moves = cl.readPendingMoves(ctx, o.Quorum)
 		// Ignore errors. If the user may not read min.insync.replicas, no partition is reported as under min ISR.
 		configs, _, _ := cl.describeConfigs(ctx, []string{minISR}, unhealthy...)
 		for topic, entries := range configs {
@@ -167,6 +168,57 @@ func (cl *Client) readHealth(ctx context.Context, o *overview) *ClusterHealth {
 	h := o.evaluateHealth(cl.readDisks(ctx))
 	cl.readAwaitedReplicas(ctx, h)
 	return h
+}
+
+// pendingMove describes a reassignment in progress.
+type pendingMove struct {
+	adding []int32
+	// byBalancer is true if the new replicas do not raise the effective min.insync.replicas.
+	byBalancer bool
+}
+
+// readPendingMoves returns the reassignments in progress. It returns nil if there is no active controller to ask.
+func (cl *Client) readPendingMoves(ctx context.Context, quorum *Quorum) map[replicaKey]pendingMove {
+	if quorum == nil || quorum.LeaderID < 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, electionTime)
+	defer cancel()
+	// Ignore errors. The new replicas then count as out of sync.
+	all, _ := cl.readReassignments(ctx)
+	if len(all) == 0 {
+		return nil
+	}
+	moves := map[replicaKey]pendingMove{}
+	for _, r := range all {
+		moves[replicaKey{topic: r.Topic, partition: r.Partition}] = pendingMove{adding: r.Adding}
+	}
+	if status, err := cl.BalancerStatus(ctx); err == nil {
+		for _, m := range status.Moves {
+			key := replicaKey{topic: m.Topic, partition: m.Partition}
+			moves[key] = pendingMove{adding: moves[key].adding, byBalancer: true}
+		}
+	}
+	return moves
+}
+
+// replicationState returns StateUnderMinISR, StateUnderReplicated or "" for a partition that has a leader. As in
+// Kafka's metrics, a replica that a move is still copying does not make its partition under-replicated.
+func (o *overview) replicationState(topic string, p kadm.PartitionDetail) string {
+	move := o.Moves[replicaKey{topic: topic, partition: p.Partition}]
+	required := len(p.Replicas)
+	if move.byBalancer {
+		required -= len(move.adding)
+	}
+	isMissing := func(id int32) bool { return !slices.Contains(p.ISR, id) && !slices.Contains(move.adding, id) }
+	switch {
+	case len(p.ISR) < min(o.MinISR[topic], required): // The brokers also cap the setting at the number of replicas.
+		return StateUnderMinISR
+	case slices.ContainsFunc(p.Replicas, isMissing):
+		return StateUnderReplicated
+	default:
+		return ""
+	}
 }
 
 func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
@@ -189,17 +241,14 @@ func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 	}
 	for _, t := range o.Topics.Sorted() {
 		for _, p := range t.Partitions.Sorted() {
-			name, state := fmt.Sprintf("%s-%d", t.Topic, p.Partition), ""
+			name, state := fmt.Sprintf("%s-%d", t.Topic, p.Partition), o.replicationState(t.Topic, p)
 			switch {
 			case isOffline(p), d.offline[replicaKey{t.Topic, p.Partition, p.Leader}]:
 				state = StateOffline
 				h.Offline = append(h.Offline, name)
-			case isUnderReplicated(p):
-				state = StateUnderReplicated
+			case state != "":
 				h.UnderReplicated = append(h.UnderReplicated, name)
-				// Like the brokers, cap min.insync.replicas at the partition's number of replicas.
-				if len(p.ISR) < min(o.MinISR[t.Topic], len(p.Replicas)) {
-					state = StateUnderMinISR
+				if state == StateUnderMinISR {
 					h.UnderMinISR = append(h.UnderMinISR, name)
 				}
 			default:

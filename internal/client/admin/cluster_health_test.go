@@ -57,3 +57,24 @@ func TestClusterHealthListsEachProblem(t *testing.T) {
 		}
 	}
 }
+
+func TestReplicaThatIsBeingCopiedIsNotMissing(t *testing.T) {
+	byUser, byBalancer := pendingMove{adding: []int32{4}}, pendingMove{adding: []int32{4}, byBalancer: true}
+	for name, test := range map[string]struct {
+		replicas, isr []int32
+		move          pendingMove
+		want          string
+	}{
+		"no move":                      {[]int32{1, 2, 4}, []int32{1, 2}, pendingMove{}, StateUnderReplicated},
+		"a move":                       {[]int32{1, 2, 3, 4}, []int32{1, 2, 3}, byUser, ""},
+		"a move and a lagging replica": {[]int32{1, 2, 3, 4}, []int32{1, 2, 4}, byUser, StateUnderReplicated},
+		"a user moves one replica":     {[]int32{1, 4}, []int32{1}, byUser, StateUnderMinISR},
+		"the balancer moves one":       {[]int32{1, 4}, []int32{1}, byBalancer, ""},
+	} {
+		o := overview{MinISR: map[string]int{"t": 2}, Moves: map[replicaKey]pendingMove{{topic: "t"}: test.move}}
+		got := o.replicationState("t", kadm.PartitionDetail{Replicas: test.replicas, ISR: test.isr})
+		if got != test.want {
+			t.Errorf("%s: got %q, want %q", name, got, test.want)
+		}
+	}
+}

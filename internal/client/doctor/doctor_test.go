@@ -271,6 +271,10 @@ func operationScenarios() []scenario {
 			f.Balancer.Value.Stalls = []operations.BalancerStall{{Reason: "rack", Obstacle: "no room", Hint: "act"}}
 		}, "moves warning", "No room."},
 		{"a stalled decommission", func(f *Facts) {
+			f.Moves.Value = []admin.Reassignment{
+				{Topic: "orders", Replicas: []int32{1, 2, 3, 4}, Adding: []int32{4}, Removing: []int32{4}},
+			}
+			f.Balancer.Value.Moves = []operations.BalancerMove{{Topic: "orders", Reason: "decommission"}}
 			f.Balancer.Value.Stalls = []operations.BalancerStall{{Reason: "decommission"}}
 			f.Decommissions.Value = []operations.Decommission{
 				{NodeID: 3, Stalls: []operations.DecommissionStall{{Reason: "too few brokers", Hint: "add one"}}},

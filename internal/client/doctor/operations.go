@@ -18,6 +18,9 @@ const (
 	movesCommand    = "moldau partitions status"
 )
 
+// reasonDecommission is the reason that the balancer reports for the moves of a decommission.
+const reasonDecommission = "decommission"
+
 func checkHealth(e *examination) {
 	e.omitHiddenTopics()
 	if e.Quorum == nil {
@@ -107,7 +110,7 @@ func checkMoves(e *examination) {
 		return
 	}
 	for _, s := range e.Balancer.Value.Stalls {
-		if s.Reason == "decommission" {
+		if s.Reason == reasonDecommission {
 			continue // The decommission reports this stall.
 		}
 		e.report(Finding{
@@ -124,9 +127,18 @@ func checkMoves(e *examination) {
 
 // checkReassignments finds the moves that cannot make progress, because they have no source or no destination.
 func checkReassignments(e *examination) {
+	draining := map[string]bool{} // A decommission reports the stalls of its own moves.
+	if status := e.Balancer.Value; status != nil {
+		for _, move := range status.Moves {
+			draining[fmt.Sprintf("%s-%d", move.Topic, move.Partition)] = move.Reason == reasonDecommission
+		}
+	}
 	var stalled groups[string]
 	for _, move := range e.Moves.Value {
 		name := fmt.Sprintf("%s-%d", move.Topic, move.Partition)
+		if draining[name] {
+			continue
+		}
 		isDown := func(id int32) bool { return !slices.Contains(e.Health.Brokers, id) }
 		if i := slices.IndexFunc(move.Adding, isDown); i >= 0 {
 			stalled.add(fmt.Sprintf("broker %d is down", move.Adding[i]), name)
@@ -139,9 +151,9 @@ func checkReassignments(e *examination) {
 		e.report(Finding{
 			Severity: Warning,
 			Summary:  counted(len(partitions), "move", "is", "are") + " stalled, because " + cause,
-			Risk:     "The partitions stay on their old brokers, and count as under-replicated.",
+			Risk:     "The partitions stay on their old brokers until the moves can continue.",
 			Affected: partitions,
-			Hint:     "Start the missing broker, or cancel the moves with 'moldau partitions cancel'.",
+			Hint:     "Start the missing broker, or cancel the moves with 'moldau partitions cancel TOPIC'.",
 			Command:  movesCommand,
 		})
 	}

@@ -11,7 +11,7 @@ import (
 
 // The doctor's checks look up offsets in every partition, and risks change slowly. So a diagnosis is reused for longer
 // than the other snapshots.
-const minDiagnosisInterval, maxDiagnosisAge = 30 * time.Second, 10 * time.Minute
+const minDiagnosisInterval, maxDiagnosisAge = 30 * time.Second, 3 * time.Minute
 
 // maxAffected is the number of affected items that the console sends for a finding.
 const maxAffected = 100

@@ -1,0 +1,29 @@
+package doctor_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"moldau.dev/moldau/internal/cli/admin"
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/doctor"
+)
+
+func TestSuggestedCommandsExist(t *testing.T) {
+	for _, line := range doctor.SuggestedCommands() {
+		env, root := cmdline.NewEnv(nil, nil, nil), new(cobra.Command)
+		root.AddCommand(admin.New(env)...)
+		cmd, args, err := root.Find(strings.Fields(line)[1:])
+		if err == nil {
+			err = cmd.ParseFlags(args)
+		}
+		if err == nil {
+			err = cmd.ValidateArgs(cmd.Flags().Args())
+		}
+		if err != nil || cmd.HasSubCommands() {
+			t.Errorf("%s is not a complete command: %v", line, err)
+		}
+	}
+}
