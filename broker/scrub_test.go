@@ -225,7 +225,8 @@ func TestDifferentlyCompactedReplicaIsRepaired(t *testing.T) {
 		t.Fatal(err)
 	}
 	leader.flipBit(11, inRecords)
-	if result := scrubNow(t, cl); len(result.Repaired) != 1 || !strings.Contains(result.Repaired[0].Hint, "all records") {
+	result := scrubNow(t, cl)
+	if len(result.Repaired) != 1 || !strings.Contains(result.Repaired[0].Hint, "all records") {
 		t.Errorf("the scrub returned %+v, want a copy of all records", result)
 	}
 	c.awaitStored(intact)

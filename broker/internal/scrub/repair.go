@@ -129,7 +129,8 @@ func withoutSource(l *storage.Log, d storage.DamagedSegment, others []kafka.Node
 			hint := "the replicas are compacted differently, so the repair waits until the leader has an intact copy"
 			return outcome{state: scrubtag.Waiting, hint: hint, awaitsBroker: true}
 		case !differs && !errors.Is(err, storage.ErrNoCopy):
-			hint := fmt.Sprintf("broker %d may have an intact copy, but cannot be read: start it or check its log", others[i])
+			hint := fmt.Sprintf("broker %d may have an intact copy, but cannot be read: start it or check its log",
+				others[i])
 			return outcome{state: scrubtag.Waiting, hint: hint, awaitsBroker: true}
 		}
 	}
@@ -188,7 +189,8 @@ func (s *Scrubber) resign(ctx context.Context, l *storage.Log, successor kafka.N
 	}
 	// The request leaves the ISR as it is, so a controller that does not know the tag changes nothing.
 	p := kmsg.NewAlterPartitionRequestTopicPartition()
-	p.Partition, p.LeaderEpoch, p.PartitionEpoch = tp.Partition, int32(current.LeaderEpoch), int32(current.PartitionEpoch)
+	p.Partition = tp.Partition
+	p.LeaderEpoch, p.PartitionEpoch = int32(current.LeaderEpoch), int32(current.PartitionEpoch)
 	for _, id := range current.ISR {
 		member := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
 		member.BrokerID, member.BrokerEpoch = int32(id), -1

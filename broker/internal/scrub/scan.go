@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// startDelay is how long a broker runs before it begins or resumes a periodic scrub, unless the interval is shorter.
-	// It keeps the disks free while the broker catches up.
+	// startDelay is how long a broker runs before it begins or resumes a periodic scrub, unless the interval is
+	// shorter. It keeps the disks free while the broker catches up.
 	startDelay = 10 * time.Minute
 	// checkpointInterval is the time between two checkpoints of a periodic scrub.
 	checkpointInterval = time.Minute

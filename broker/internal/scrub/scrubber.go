@@ -52,7 +52,8 @@ type Scrubber struct {
 	// saved is the content of the checkpoint file. It is guarded by saveMu.
 	saved []byte
 
-	mu sync.Mutex // mu guards the fields below. It is a leaf lock, because storage reports suspects with its locks held.
+	// mu guards the fields below. It is a leaf lock, because storage reports suspects with its locks held.
+	mu sync.Mutex
 	// schedule is the state of the periodic scrub, and interrupt stops that scrub while it runs.
 	schedule  schedule
 	interrupt context.CancelFunc

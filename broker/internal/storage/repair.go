@@ -108,7 +108,7 @@ func (l *Log) ReplaceRecords(ctx context.Context, source Source) error {
 		}
 		// The other replica may have removed a tombstone before it was copied, but after its value was.
 		if took := l.dir.env.now().Sub(began); took.Milliseconds() > l.Config().DeleteRetentionMs {
-			return fmt.Errorf("the copy took %v, so it may have missed tombstones: raise delete.retention.ms of the topic",
+			return fmt.Errorf("the copy took %v, so it may have missed tombstones: raise delete.retention.ms",
 				took.Round(time.Millisecond))
 		}
 		if err := l.prepareRecovery(ctx, end, r.checkUnchanged); err != nil {
@@ -269,7 +269,8 @@ func (r *repair) copyRecords(source Source, from, end kafka.Offset) error {
 	_, err := r.fetchBatches([]Source{source}, next, from, end, func(b record.Batch) error {
 		out := r.outputs[len(r.outputs)-1]
 		size := out.Size() + int64(len(r.buffer))
-		if size > 0 && size+int64(len(b)) > r.settings.Load().limits.SegmentBytes || !out.CanHoldOffset(b.LastOffset()) {
+		full := size > 0 && size+int64(len(b)) > r.settings.Load().limits.SegmentBytes
+		if full || !out.CanHoldOffset(b.LastOffset()) {
 			if b.LastOffset()-next > math.MaxInt32 {
 				next = b.BaseOffset()
 			}

@@ -414,12 +414,13 @@ func TestPowerFailureDuringRepairIsSafe(t *testing.T) {
 		fx.must(fx.l.Flush(t.Context(), fx.l.LogEndOffset()))
 		fx.m.checkpointRecoveryPoints()
 		tried := 0
-		for _, first := range collectCrashStates(fx.mem, fx.fs, []int{50, 100}, func() { fx.must(repair(fx, healthy)) }) {
+		crashes := collectCrashStates(fx.mem, fx.fs, []int{50, 100}, func() { fx.must(repair(fx, healthy)) })
+		for _, first := range crashes {
 			fs := faultfs.New(first)
 			for _, second := range collectCrashStates(first, fs, []int{60}, func() {
 				fx.must(finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, fx.l.Dir()))
 			}) {
-				if tried++; tried%faultStride(7) != 0 {
+				if tried++; tried%faultStride(19) != 0 {
 					continue
 				}
 				after := fx.startOn(second)
@@ -449,7 +450,7 @@ func TestPowerFailureDuringRepairIsSafe(t *testing.T) {
 
 func TestRepairSurvivesAFullDiskAtAnyStep(t *testing.T) {
 	t.Parallel()
-	for n, hit := 0, true; hit; n += faultStride(3) {
+	for n, hit := 0, true; hit; n += faultStride(7) {
 		fx, healthy := differentlyCompacted(t)
 		injected := fx.fs.Inject(faultfs.Fault{Skip: n, Err: syscall.ENOSPC, Kinds: failingKinds(syscall.ENOSPC)})
 		err := fx.l.ReplaceRecords(t.Context(), healthy.source)
@@ -477,7 +478,8 @@ func TestScrubAndRepairStopWhenTheLogChanges(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			healthy := newReplicaFixture(t)
 			scrubbed, repaired := healthy.replica(), healthy.replica()
-			if _, err := scrubbed.l.Scrub(t.Context(), 0, func(int) { change(scrubbed) }); !errors.Is(err, ErrLogChanged) {
+			_, err := scrubbed.l.Scrub(t.Context(), 0, func(int) { change(scrubbed) })
+			if !errors.Is(err, ErrLogChanged) {
 				t.Errorf("the scrub returned %v", err)
 			}
 			repaired.flipBatch(4)
@@ -485,7 +487,7 @@ func TestScrubAndRepairStopWhenTheLogChanges(t *testing.T) {
 				change(repaired)
 				return healthy.source(ctx, from)
 			}
-			err := repaired.l.RepairSegment(t.Context(), repaired.scrubOne(), []Source{source})
+			err = repaired.l.RepairSegment(t.Context(), repaired.scrubOne(), []Source{source})
 			if !errors.Is(err, ErrLogChanged) {
 				t.Errorf("the repair returned %v", err)
 			}

@@ -23,7 +23,8 @@ func TestUncachedReadsNeedNoAlignment(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	for _, r := range [][2]int{{0, 4096}, {1, 10}, {4095, 2}, {100, len(content) - 100}, {4096, 1 << 20}, {1 << 20, 1}} {
+	reads := [][2]int{{0, 4096}, {1, 10}, {4095, 2}, {100, len(content) - 100}, {4096, 1 << 20}, {1 << 20, 1}}
+	for _, r := range reads {
 		got := make([]byte, r[1])
 		n, err := f.ReadAt(got, int64(r[0]))
 		want := content[min(r[0], len(content)):min(r[0]+r[1], len(content))]

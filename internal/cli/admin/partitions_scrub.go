@@ -11,7 +11,6 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
-	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 )
 
 func (t *commandGroup) newPartitionsScrub() *cobra.Command {
@@ -75,7 +74,7 @@ func (s *session) writeDamage(all []admin.DamagedReplica) error {
 	}
 	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">BROKER", "OFFSETS", "STATE", "FILE")
 	for _, d := range all {
-		table.Row(d.Topic, d.Partition, d.Broker, cmp.Or(scrubtag.FormatOffsets(d.Offsets), "-"), string(d.State), d.File)
+		table.Row(d.Topic, d.Partition, d.Broker, cmp.Or(d.OffsetsText(), "-"), string(d.State), d.File)
 	}
 	if err := table.Write(); err != nil {
 		return err

@@ -41,8 +41,8 @@ const (
 	// receives the response. It requires the CLUSTER_ACTION permission.
 	RelayTag = 20_000
 
-	// RepairFetchTag is an empty tagged field of Fetch, with which a broker copies records to repair its own replica. It
-	// requires the CLUSTER_ACTION permission. Any replica responds, with verified batches up to its log end offset.
+	// RepairFetchTag is an empty tagged field of Fetch, with which a broker copies records to repair its own replica.
+	// It requires the CLUSTER_ACTION permission. Any replica responds, with verified batches up to its log end offset.
 	RepairFetchTag = 20_071
 
 	// SuccessorTag is a tagged field of a partition in AlterPartition. It holds the ID of an in-sync replica as JSON. A

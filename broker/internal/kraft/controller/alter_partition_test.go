@@ -47,7 +47,8 @@ func TestLeaderCanResignOnlyInFavorOfAnInSyncReplica(t *testing.T) {
 	resign := func(successor kafka.NodeID) kafka.NodeID {
 		topic := b.core.Image().Topic("t")
 		p := kmsg.NewAlterPartitionRequestTopicPartition()
-		p.LeaderEpoch, p.PartitionEpoch = int32(topic.Partition(0).LeaderEpoch), int32(topic.Partition(0).PartitionEpoch)
+		p.LeaderEpoch = int32(topic.Partition(0).LeaderEpoch)
+		p.PartitionEpoch = int32(topic.Partition(0).PartitionEpoch)
 		p.NewISR = []int32{1, 3}
 		extension.PutJSON(&p.UnknownTags, extension.SuccessorTag, successor)
 		req := kmsg.NewPtrAlterPartitionRequest()

@@ -40,9 +40,9 @@ type VerifyOptions struct {
 	OnRead func(size int) error
 }
 
-// Verify reads the written part of the segment and returns its damage, or nil if it has none. It verifies the checksums,
-// offsets and leader epochs of the batches, and compares the indexes with them. The result is meaningless if the
-// segment was truncated during the call.
+// Verify reads the written part of the segment and returns its damage, or nil if it has none. It verifies the
+// checksums, offsets and leader epochs of the batches, and compares the indexes with them. The result is meaningless if
+// the segment was truncated during the call.
 func (s *Segment) Verify(ctx context.Context, x Written, o VerifyOptions) (*Damage, error) {
 	if x.size == 0 {
 		return nil, nil

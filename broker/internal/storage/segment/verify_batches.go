@@ -168,7 +168,8 @@ func (v *batchVerifier) checkOffsets(h header) error {
 	// The batch overlaps one that follows a gap, so either of them may have moved. Both count as damaged, unless this
 	// batch is exactly where it would be without the gap.
 	v.next = v.gapStart
-	v.beginDamage(previous.position, fmt.Errorf("the batch with base offset %d overlaps the next one", previous.baseOffset))
+	v.beginDamage(previous.position,
+		fmt.Errorf("the batch with base offset %d overlaps the next one", previous.baseOffset))
 	if h.baseOffset == v.gapStart+previous.lastOffset+1-previous.baseOffset && h.lastOffset < v.end {
 		return nil
 	}
