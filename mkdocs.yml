@@ -92,6 +92,7 @@ nav:
       - Maintain:
           - operations/cluster.md
           - operations/scale-up.md
+          - operations/decommission.md
           - operations/balancing.md
           - operations/apply.md
           - operations/rolling-restart.md

@@ -32,6 +32,8 @@ func newDrainCluster(t *testing.T, nodes []*virtualNode) *drainCluster {
 	client, err := kgo.NewClient(kgo.SeedBrokers("node1:9092", "node2:9092"), kgo.Dialer(nodes[1].cfg.Dial),
 		kgo.DisableClientMetrics(), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(100*time.Millisecond),
 		kgo.RecordDeliveryTimeout(5*time.Second),
+		// The idempotent producer holds a mutex while it waits for its ID, which would stop the virtual time.
+		kgo.DisableIdempotentWrite(),
 		kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(100_000), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {
 		t.Fatal(err)
@@ -124,8 +126,12 @@ func (c *drainCluster) wantMembers(want string) {
 func TestDecommissionedActiveControllerStaysOutUntilItIsCanceledOrReplaced(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		c := newDrainCluster(t, grownCluster(t, 4, 4))
-		leaving := c.nodes[0]
+		nodes := newVirtualNodes(t, 4, map[string]string{bootstrapKey: "node1:9093"})
+		leaving := nodes[0]
+		// The node must regain its vote without this key too.
+		delete(leaving.cfg.Properties, "controller.quorum.auto.join.enable")
+		startNodes(nodes...)
+		c := newDrainCluster(t, nodes)
 		if !leaving.node.controller.quorum.IsActive() {
 			t.Fatal("node 1 is not the active controller")
 		}
@@ -201,7 +207,7 @@ func TestDeadNodesAreDecommissionedAcrossAControllerFailover(t *testing.T) {
 
 func TestMovesAreThrottledOnTopOfTheIncomingTraffic(t *testing.T) {
 	t.Parallel()
-	// The one partition has 4 MB. Copying it takes eight seconds at the limit, whatever is produced meanwhile.
+	// The one partition has 4 MB. After a burst of 1 MB, the rest takes six seconds, whatever is produced meanwhile.
 	const limit, size = 500_000, 4000
 	for name, kilobytesPerTick := range map[string]int{"idle": 0, "traffic above the limit": 100} {
 		t.Run(name, func(t *testing.T) {
@@ -229,8 +235,8 @@ func TestMovesAreThrottledOnTopOfTheIncomingTraffic(t *testing.T) {
 				for c.image().Partition(tp).IsReassigning() && time.Since(began) < time.Minute {
 					time.Sleep(100 * time.Millisecond)
 				}
-				if took := time.Since(began); took < 7*time.Second || took > 10*time.Second {
-					t.Errorf("the move took %v, want about 8s", took)
+				if took := time.Since(began); took < 5*time.Second || took > 8*time.Second {
+					t.Errorf("the move took %v, want about 6s", took)
 				}
 			})
 		})

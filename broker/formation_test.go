@@ -270,6 +270,6 @@ func TestDecommissionedControllerDoesNotJoinAgain(t *testing.T) {
 		log := logToFile(t, &nodes[3].cfg)
 		startNodes(nodes[3])
 		wantVoters(nodes[:3]...)
-		wantLogged(t, log(), map[string]int{"does not become a voter automatically": 1})
+		wantLogged(t, log(), map[string]int{"has been decommissioned and can be stopped": 1})
 	})
 }

@@ -26,6 +26,8 @@ type Decommission struct {
 	Completed time.Time `json:"completed,omitzero"`
 	// Partitions is the number of replicas that the node had at the start.
 	Partitions int `json:"partitions,omitempty"`
+	// Voter is true if the node had a vote at the start. It then asks for a vote again if the decommission is canceled.
+	Voter bool `json:"voter,omitempty"`
 	// Directories holds the IDs of the node's log directories and of its metadata log directory, as far as the
 	// controller has learned them. They distinguish the node from a later one with the same ID.
 	Directories []kafka.UUID `json:"directories,omitempty"`

@@ -24,8 +24,12 @@ import (
 // Differs from Kafka: reassignments that the controller starts by itself are throttled by default, without a change of
 // the replication throttle settings.
 
-// moveBurst is the longest time for which an unused rate can be made up.
-const moveBurst = 50 * time.Millisecond
+// The token bucket holds the bytes of moveBurst, but at least minMoveBurstBytes. If it held less than a large batch, the
+// waits of the leader and of the follower would add up.
+const (
+	moveBurst         = 50 * time.Millisecond
+	minMoveBurstBytes = 1 << 20
+)
 
 // pacer spreads the bytes of all moves of one direction evenly over time. It is safe for concurrent use.
 type pacer struct {
@@ -60,7 +64,8 @@ func (p *pacer) delay(now time.Time) time.Duration {
 }
 
 func (p *pacer) takeLocked(now time.Time, size int64) (left float64) {
-	return p.bucket.Take(now, float64(size), float64(p.limit), rate.Windows{Number: 1, Size: moveBurst})
+	burst := max(moveBurst, minMoveBurstBytes*time.Second/time.Duration(p.limit))
+	return p.bucket.Take(now, float64(size), float64(p.limit), rate.Windows{Number: 1, Size: burst})
 }
 
 func (p *pacer) byteRate(now time.Time) float64 {

@@ -16,7 +16,9 @@ func (t *commandGroup) newClusterUnregister() *cobra.Command {
 		Short: "Unregister a node that is permanently gone",
 		Long: `Unregister a broker that is stopped and has no replicas, or a controller that is not a
 voter. Until then, a broker counts as fenced and may be assigned new partitions. A
-registered node also blocks upgrades to features that it does not support.`,
+registered node also blocks upgrades to features that it does not support.
+
+'moldau cluster decommission' also moves the node's replicas and removes its vote.`,
 		Example: `  moldau cluster unregister 3
   moldau cluster unregister --controller 3`,
 		Args: cmdline.Args(1, 1),

@@ -22,12 +22,6 @@ func (l *Local) addRaftVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest)
 	if err := checkVoter(req.VoterID, req.VoterDirectoryID); err != nil {
 		return nil, err
 	}
-	// A controller that adds itself does not ask to wait for the commit, unlike an operator's tool (KIP-1186).
-	d := l.quorum.Metadata.Image().Decommission(kafka.NodeID(req.VoterID))
-	if !req.AckWhenCommitted && d != nil && d.AppliesTo(req.VoterDirectoryID) {
-		return nil, kafka.Errorf(kerr.InvalidRequest,
-			"Node %d is decommissioned, so it does not become a voter automatically.", req.VoterID)
-	}
 	voter := quorum.StandaloneVoter(kafka.NodeID(req.VoterID), req.VoterDirectoryID)
 	for _, listener := range req.Listeners {
 		voter.Endpoints = append(voter.Endpoints, quorum.Endpoint{

@@ -55,7 +55,12 @@ func (c *Core) AlterDecommissions(now time.Time, req operations.DecommissionRequ
 	for _, id := range start {
 		if !c.isDecommissioning(id) {
 			changes.Started = append(changes.Started, int32(id))
-			d := metadata.Decommission{NodeID: id, Started: now.UTC(), Partitions: replicas[id].total}
+			d := metadata.Decommission{
+				NodeID:     id,
+				Started:    now.UTC(),
+				Partitions: replicas[id].total,
+				Voter:      slices.Contains(c.voters, id),
+			}
 			records = append(records, d.Record())
 		}
 	}

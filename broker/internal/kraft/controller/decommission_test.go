@@ -39,7 +39,7 @@ func (b *harness) stepDecommissions() {
 // wantPhase checks the phase of a node's decommission, and that its stalls contain the given texts.
 func (b *harness) wantPhase(id int32, phase operations.DecommissionPhase, stalls ...string) {
 	b.t.Helper()
-	all := b.core.describeDecommissions(b.now)
+	all := b.core.DescribeDecommissions(b.now, struct{}{}).Response.([]operations.Decommission)
 	i := slices.IndexFunc(all, func(d operations.Decommission) bool { return d.NodeID == id })
 	matches := func(got operations.DecommissionStall, want string) bool { return strings.Contains(got.Reason, want) }
 	if i < 0 || all[i].Phase != phase || !slices.EqualFunc(all[i].Stalls, stalls, matches) {
@@ -289,6 +289,19 @@ func TestCancelStopsOnlyTheMovesOfTheDecommission(t *testing.T) {
 	if want := "[1 3] [1 4 3]"; got != want {
 		t.Errorf("the replicas are %s, want %s", got, want)
 	}
+}
+
+func TestDecommissionExplainsWhyReplicasCannotMove(t *testing.T) {
+	m := newModel(t, "- - -")
+	m.placeTopic("t", mib, []int32{3})
+	m.kill(3)
+	m.harness.decommission(3)
+	m.run(modelStep)
+	m.wantPhase(3, operations.DecommissionMovingReplicas, "t-0 cannot move, because these partitions have no leader")
+
+	m.startBroker(3)
+	m.runUntil("broker 3 is unregistered", func() bool { return m.image.Broker(3) == nil })
+	m.wantPhase(3, operations.DecommissionComplete)
 }
 
 func TestOldestCompleteDecommissionIsForgottenAtTheLimit(t *testing.T) {

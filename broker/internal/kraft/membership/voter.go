@@ -33,7 +33,8 @@ var voterBackoff = backoff.Policy{Min: 100 * time.Millisecond, Max: voterCheckIn
 //   - That key is not set, and the controller has started with an empty disk (see MarkJoining).
 //   - That key is not set, and the voter set lists this node with an earlier disk.
 //
-// MaintainVoter returns nil when ctx ends or when nothing is left to do.
+// A controller does not join while it is decommissioned. It regains the vote that it has lost to a decommission when
+// that is canceled, unless the key is false. MaintainVoter returns nil when ctx ends.
 //
 // Differs from Kafka: unless controller.quorum.auto.join.enable is set to false, a controller that has started with an
 // empty disk becomes a voter by itself, and replaces the voter of its earlier disk. It does so only once, so the
@@ -51,8 +52,11 @@ func (m *Member) MaintainVoter(ctx context.Context) error {
 	var log onceLog
 	for {
 		done, err := t.step(ctx)
-		if done || ctx.Err() != nil {
+		if ctx.Err() != nil || done && t.awaitDecommission(ctx) != nil {
 			return nil
+		}
+		if done {
+			continue
 		}
 		delay := voterCheckInterval
 		if err == nil {
@@ -80,6 +84,9 @@ type voterTask struct {
 
 // step does the next thing that this controller's entry needs. done is true if the entry will need nothing more.
 func (t *voterTask) step(ctx context.Context) (done bool, err error) {
+	if d := t.ownDecommission(t.Quorum.Metadata.Image()); d != nil {
+		return false, t.stepWhileDecommissioned(ctx, d)
+	}
 	voters := t.Quorum.Voters()
 	i := slices.IndexFunc(voters, func(v quorum.Voter) bool {
 		return v.ID == t.Config.NodeID && v.DirectoryID == t.DirectoryID
@@ -177,7 +184,7 @@ func (t *voterTask) addVoter(ctx context.Context) error {
 	add.VoterID = int32(t.Config.NodeID)
 	add.VoterDirectoryID = t.DirectoryID
 	add.TimeoutMillis = int32(t.Config.ControllerQuorumRequestTimeout.Milliseconds())
-	add.AckWhenCommitted = false // Moldau always waits for the commit, and takes this as the sign of an automatic join.
+	add.AckWhenCommitted = false
 	for _, e := range t.Endpoints {
 		add.Listeners = append(add.Listeners,
 			kmsg.AddRaftVoterRequestListener{Name: e.Name, Host: e.Host, Port: e.Port})

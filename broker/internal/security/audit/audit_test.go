@@ -23,6 +23,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -243,6 +244,8 @@ func TestAuditLinesDescribeAdminChanges(t *testing.T) {
 			Topics:  []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}},
 		},
 		"partition t-2: ABORT the transaction of producer 7": markers,
+		"decommission nodes [3 4]": operations.AlterDecommissions.NewRequest(
+			operations.DecommissionRequest{Start: []int32{3, 4}}, 1000),
 	} {
 		w.serve(req, kerr.ClusterAuthorizationFailed)
 		w.serve(req, kerr.RequestTimedOut)
@@ -252,6 +255,8 @@ func TestAuditLinesDescribeAdminChanges(t *testing.T) {
 	w.RecordChanges(func(context.Context, *request.Context, kmsg.Request) kmsg.Response {
 		return protocol.ErrorResponse(markers, nil)
 	})(t.Context(), &request.Context{ClientID: "broker-1-txn-marker-sender"}, markers)
+	dryRun := operations.DecommissionRequest{Start: []int32{3}, DryRun: true}
+	w.serve(operations.AlterDecommissions.NewRequest(dryRun, 1000), nil)
 	w.File.Flush(t.Context(), w.file)
 	w.want()
 }
