@@ -38,7 +38,8 @@ func TestCordonedLogDirsReceiveNoNewReplicas(t *testing.T) {
 		}
 		cordon := func(dirs string) {
 			t.Helper()
-			resp, err := adm.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "cordoned.log.dirs", Value: &dirs}}, 2)
+			change := []kadm.AlterConfig{{Name: "cordoned.log.dirs", Value: &dirs}}
+			resp, err := adm.AlterBrokerConfigs(t.Context(), change, 2)
 			c.must(errors.Join(err, resp[0].Err))
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -49,7 +50,8 @@ func TestCordonedLogDirsReceiveNoNewReplicas(t *testing.T) {
 		}
 		c.must(create("first", 2))
 		wantDirs("[/a 0 cordoned=true][/b 4 cordoned=false]")
-		moves, err := adm.AlterBrokerReplicaLogDirs(t.Context(), 2, kadm.AlterReplicaLogDirsReq{"/a": {"first": {0: {}}}})
+		moves, err := adm.AlterBrokerReplicaLogDirs(t.Context(), 2,
+			kadm.AlterReplicaLogDirsReq{"/a": {"first": {0: {}}}})
 		if err != nil || !errors.Is(moves["first"][0].Err, kerr.InvalidReplicaAssignment) {
 			t.Errorf("a move to a cordoned directory returned %v, %v", moves, err)
 		}

@@ -97,7 +97,8 @@ func (c *drainCluster) await(nodes ...int32) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
 	var last []operations.Decommission
-	if _, err := c.admin.AwaitDecommissions(ctx, nodes, func(all []operations.Decommission) { last = all }); err != nil {
+	_, err := c.admin.AwaitDecommissions(ctx, nodes, func(all []operations.Decommission) { last = all })
+	if err != nil {
 		c.t.Fatalf("%v: %+v", err, last)
 	}
 }
@@ -154,7 +155,8 @@ func TestDecommissionedActiveControllerStaysOutUntilItIsCanceledOrReplaced(t *te
 		decommission()
 		stop()
 		health := leaving.node.shared.health
-		if ready := health.Readiness(); !health.Liveness().OK || !strings.Contains(fmt.Sprint(ready), "can be stopped") {
+		ready := health.Readiness()
+		if !health.Liveness().OK || !strings.Contains(fmt.Sprint(ready), "can be stopped") {
 			t.Errorf("the liveness is %v, and the readiness is %v", health.Liveness(), ready)
 		}
 		cancel()

@@ -24,8 +24,8 @@ import (
 // Differs from Kafka: reassignments that the controller starts by itself are throttled by default, without a change of
 // the replication throttle settings.
 
-// The token bucket holds the bytes of moveBurst, but at least minMoveBurstBytes. If it held less than a large batch, the
-// waits of the leader and of the follower would add up.
+// The token bucket holds the bytes of moveBurst, but at least minMoveBurstBytes. If it held less than a large batch,
+// the waits of the leader and of the follower would add up.
 const (
 	moveBurst         = 50 * time.Millisecond
 	minMoveBurstBytes = 1 << 20

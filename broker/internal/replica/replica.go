@@ -30,8 +30,8 @@ type Replica struct {
 	lag atomic.Int64
 	// clientBytes counts the bytes that clients have produced and fetched since the last load report.
 	clientBytes atomic.Int64
-	// catchUps holds the progress of the replicas that a move of the controller is adding, by broker. It is nil if there
-	// is no such move. The map is never modified.
+	// catchUps holds the progress of the replicas that a move of the controller is adding, by broker. It is nil if
+	// there is no such move. The map is never modified.
 	catchUps atomic.Pointer[map[kafka.NodeID]*catchUp]
 	// sessions holds the fetch sessions to wake when the replica changes.
 	sessions fetchsession.Watchers

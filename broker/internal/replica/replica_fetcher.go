@@ -145,7 +145,9 @@ func (f *replicaFetcher) fetch() {
 	}
 }
 
-func (f *replicaFetcher) newFetchRequest(next *fetcher.Request, maxWait time.Duration, maxBytes int) *kmsg.FetchRequest {
+func (f *replicaFetcher) newFetchRequest(
+	next *fetcher.Request, maxWait time.Duration, maxBytes int,
+) *kmsg.FetchRequest {
 	m := f.manager
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = req.MaxVersion()

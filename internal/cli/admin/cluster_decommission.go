@@ -201,7 +201,8 @@ func writeDecommissions(s *session, all []operations.Decommission) error {
 func stallNotes(all []operations.Decommission) (notes []string) {
 	for _, d := range all {
 		for _, stall := range d.Stalls {
-			notes = append(notes, fmt.Sprintf("node %d cannot leave yet: %s\nhint: %s", d.NodeID, stall.Reason, stall.Hint))
+			notes = append(notes,
+				fmt.Sprintf("node %d cannot leave yet: %s\nhint: %s", d.NodeID, stall.Reason, stall.Hint))
 		}
 	}
 	return notes

@@ -83,8 +83,9 @@ func TestDecommissionUnderLoad(t *testing.T) {
 		ended.Sub(began).Round(time.Second), percentile(during, 50), percentile(during, 99), percentile(during, 100))
 	if *drainBaseline > 0 {
 		before := latencies.between(began.Add(-*drainBaseline), began)
-		t.Logf("before the drain: p50 %v, p99 %v; the p99 during the drain is %.2f times as high", percentile(before, 50),
-			percentile(before, 99), float64(percentile(during, 99))/float64(percentile(before, 99)))
+		t.Logf("before the drain: p50 %v, p99 %v; the p99 during the drain is %.2f times as high",
+			percentile(before, 50), percentile(before, 99),
+			float64(percentile(during, 99))/float64(percentile(before, 99)))
 	}
 	c.stop(ctx)
 }

@@ -194,7 +194,8 @@ func (c *Core) checkRemainingBrokers(leaving []kafka.NodeID) error {
 			staying = append(staying, b)
 		}
 	}
-	if len(staying) == 0 && slices.ContainsFunc(leaving, func(id kafka.NodeID) bool { return c.image.Broker(id) != nil }) {
+	isBroker := func(id kafka.NodeID) bool { return c.image.Broker(id) != nil }
+	if len(staying) == 0 && slices.ContainsFunc(leaving, isBroker) {
 		return kafka.Errorf(kerr.InvalidReplicationFactor, "No broker would remain in the cluster.")
 	}
 	for topic := range c.image.Topics() {

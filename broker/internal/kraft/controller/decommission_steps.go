@@ -30,7 +30,7 @@ func (c *Core) HasDecommissionStep(now time.Time) bool {
 	return !c.decommissions.nextStep.IsZero() && !now.Before(c.decommissions.nextStep)
 }
 
-// SetMetadataDirectories tells the Core the ID of each controller's metadata log directory, which only the quorum knows.
+// SetMetadataDirectories sets the ID of each controller's metadata log directory, which only the quorum knows.
 func (c *Core) SetMetadataDirectories(dirs map[kafka.NodeID]kafka.UUID) {
 	c.decommissions.metadataDirs = dirs
 }
