@@ -98,6 +98,7 @@ nav:
           - operations/rolling-restart.md
           - operations/upgrade.md
           - operations/replace-disk.md
+          - operations/failover.md
           - operations/backup.md
           - operations/scrubbing.md
       - Secure:
@@ -145,6 +146,7 @@ nav:
           - internals/adr/0010-safe-restarts.md
           - internals/adr/0011-balancer.md
           - internals/adr/0012-cluster-formation.md
+          - internals/adr/0013-frozen-brokers.md
           - internals/adr/0014-repair-by-replacing-segments.md
       - File formats:
           - internals/formats/README.md

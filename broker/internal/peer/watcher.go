@@ -54,7 +54,7 @@ const NoBrokerEpoch kafka.BrokerEpoch = -1
 // A listener that is down does not prove that its process has exited, because a restarting proxy looks the same. The
 // caller distinguishes the two cases by checking whether the node's own connections are still open (see
 // channel.Inbound). The Watcher does not detect a failed machine, packet loss, or a listener that was never reached.
-// The broker session timeout covers those cases.
+// Package liveness and the broker session timeout cover those cases.
 type Watcher struct {
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// onDown is called repeatedly while a monitored process refuses connections.

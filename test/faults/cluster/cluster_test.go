@@ -60,14 +60,18 @@ func reexecInNamespaces() error {
 	return syscall.Exec(unshare, append(args, os.Args...), append(os.Environ(), inNamespacesEnv+"=1"))
 }
 
-func TestClusterLosesNoDataUnderFaults(t *testing.T) {
+// prepareNamespaces gives a test an empty scratch directory. It skips the test unless the -binary flag is set.
+func prepareNamespaces(t *testing.T) {
 	if *binary == "" {
 		t.Skip("requires root on Linux, Java and Python; run it with make cluster")
 	}
-
-	t.Logf("-seed %d", *seed)
 	run(t, "mount", "-t", "tmpfs", "tmpfs", scratch)
 	run(t, "ip", "link", "set", "lo", "up")
+}
+
+func TestClusterLosesNoDataUnderFaults(t *testing.T) {
+	prepareNamespaces(t)
+	t.Logf("-seed %d", *seed)
 	results := make([]result, len(topologies))
 	t.Cleanup(func() {
 		if *report != "" {
@@ -77,7 +81,7 @@ func TestClusterLosesNoDataUnderFaults(t *testing.T) {
 	for i, s := range topologies {
 		t.Run(s.String(), func(t *testing.T) {
 			t.Parallel()
-			injectFaults(startCluster(t, i, s), &results[i])
+			injectFaults(startCluster(t, i, s, shortTimeouts), &results[i])
 		})
 	}
 }

@@ -27,6 +27,14 @@ const (
 	sessionTimeout = 3 * time.Second
 )
 
+// shortTimeouts makes the nodes detect failures sooner than by default.
+var shortTimeouts = []string{
+	fmt.Sprint("broker.session.timeout.ms=", sessionTimeout.Milliseconds()),
+	"broker.heartbeat.interval.ms=500",
+	"moldau.failure.detection.timeout.ms=2000",
+	fmt.Sprint("replica.lag.time.max.ms=", sessionTimeout.Milliseconds()),
+}
+
 // cluster is a cluster of moldau processes. Only the test's goroutine may use it.
 type cluster struct {
 	t      *testing.T
@@ -38,7 +46,9 @@ type cluster struct {
 	load   *load
 	topics int // topics is the number of topics created so far.
 
-	secured securitySettings
+	// timeouts holds the nodes' settings for failure detection.
+	timeouts []string
+	secured  securitySettings
 }
 
 type node struct {
@@ -52,8 +62,8 @@ type node struct {
 func (n *node) String() string { return fmt.Sprint("node ", n.id) }
 func (n *node) dir() string    { return filepath.Join(n.disk, "data") }
 
-func startCluster(t *testing.T, network int, s topology) *cluster {
-	c := &cluster{t: t, rng: rand.New(rand.NewPCG(*seed, uint64(network)))}
+func startCluster(t *testing.T, network int, s topology, timeouts []string) *cluster {
+	c := &cluster{t: t, timeouts: timeouts, rng: rand.New(rand.NewPCG(*seed, uint64(network)))}
 	for i, h := range newHosts(t, network, s.nodes) {
 		c.nodes = append(c.nodes, &node{host: h, id: int32(i + 1), log: newLog(t, fmt.Sprint("node-", i+1))})
 	}
@@ -110,17 +120,14 @@ func (c *cluster) launch(nodes ...*node) {
 			Dir:     n.dir(),
 			Log:     n.log,
 			Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
-			Overrides: append([]string{
+			Overrides: slices.Concat([]string{
 				fmt.Sprint("node.id=", n.id), "process.roles=" + roles, "listeners=" + listeners,
 				"controller.quorum.bootstrap.servers=", "controller.quorum.voters=" + strings.Join(voters, ","),
-				fmt.Sprint("broker.session.timeout.ms=", sessionTimeout.Milliseconds()),
-				"broker.heartbeat.interval.ms=500",
-				fmt.Sprint("replica.lag.time.max.ms=", sessionTimeout.Milliseconds()),
 				"min.insync.replicas=2", "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=5",
 				"transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2",
 				"transaction.state.log.num.partitions=3",
 				"group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false", "log.cleaner.backoff.ms=1000",
-			}, c.secured.nodes[n]...),
+			}, c.timeouts, c.secured.nodes[n]),
 		})
 		must(c.t, err)
 	}

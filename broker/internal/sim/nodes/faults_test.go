@@ -5,6 +5,7 @@ package nodes
 import (
 	"cmp"
 	"context"
+	"errors"
 	"runtime"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -104,9 +106,25 @@ func (c *cluster) injectRound(rng sim.RNG, choices []fault) {
 		})
 	}
 	injections.Wait()
+	if total == losesData {
+		c.await((*cluster).allServing, (*cluster).uncleanTopicHasLeaders)
+	}
 	if total == losesData || rng.OneIn(3) {
 		c.awaitRecovery()
 	}
+}
+
+// uncleanTopicHasLeaders requests an unclean election for the partitions of uncleanTopic that have no leader. With
+// min.insync.replicas=1, a node that loses its data may have been the only in-sync replica. The partition then waits for
+// this decision of an operator.
+func (c *cluster) uncleanTopicHasLeaders() error {
+	return c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) error {
+		if tp.Topic != uncleanTopic || p.Leader != kafka.NoNode {
+			return nil
+		}
+		_, err := c.admin.ElectLeaders(c.ctx, kadm.ElectLiveReplica, kadm.TopicsSet{tp.Topic: {tp.Partition: {}}})
+		return errors.Join(errors.New("there is no leader"), err)
+	})
 }
 
 // randomVictim picks the target of a fault. It prefers the active controller, coordinators and partition leaders.

@@ -155,13 +155,23 @@ func TestFranzGoFindsTheNewLeaderWithoutWaitingForItsTimeout(t *testing.T) {
 			kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		c.must(err)
 		defer client.Close()
+		produce := func(interval time.Duration) {
+			for p := range int32(3) {
+				client.Produce(c.ctx, &kgo.Record{Topic: "t", Partition: p}, nil)
+			}
+			time.Sleep(interval)
+		}
+		// franz-go requests metadata twice at its start, and at most once in five seconds.
+		for range 11 {
+			produce(time.Second)
+		}
 		c.running.Go(func() {
-			for p := int32(0); pause(c.ctx, 20*time.Millisecond); p++ {
-				client.Produce(c.ctx, &kgo.Record{Topic: "t", Partition: p % 3}, nil)
+			// Write often. Unlike with TCP, a later write to a closed connection would fail at once in this network,
+			// and franz-go would then reconnect without a metadata request.
+			for c.ctx.Err() == nil {
+				produce(10 * time.Millisecond)
 			}
 		})
-		// franz-go requests metadata twice at its start, and at most once in five seconds.
-		time.Sleep(11 * time.Second)
 		refuse()
 		defer c.network.isolate(victim.host)()
 		began := time.Now()
