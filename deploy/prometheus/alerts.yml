@@ -94,7 +94,7 @@ groups:
           summary: >-
             {{ $value }} brokers are registered but fenced: start them, or unregister those that are permanently gone
           description: >-
-            They have stopped sending heartbeats or answering the controllers' probes. If they are
+            They have stopped sending heartbeats or responding to the controllers' probes. If they are
             running, check the network between them and the controllers.
       - alert: MoldauUncleanLeaderElection
         expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m]) > 0

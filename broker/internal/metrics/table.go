@@ -784,7 +784,7 @@ var metrics = [numMetrics]metric{
 	},
 	frozenBrokers: {
 		"moldau_controller_frozen_brokers_total", nil, counter,
-		"Brokers that this controller has fenced because they did not answer its probes.",
+		"Brokers that this controller has fenced because they did not respond to its probes.",
 	},
 	raftCurrentLeader: raft("current-leader", "Node ID of the active controller; -1 if it is unknown."),
 	raftCurrentEpoch:  raft("current-epoch", "Epoch of the quorum."),

@@ -32,7 +32,7 @@ var moldauKeys = []Key{
 	{
 		Name: "moldau.failure.detection.timeout.ms", Type: Int, Default: int32(2000), Validator: atLeast(0),
 		Importance: Medium, MoldauOnly: true,
-		Doc: "The time in milliseconds after which the controllers fence a broker that does not answer their " +
+		Doc: "The time in milliseconds after which the controllers fence a broker that does not respond to their " +
 			"probes. 0 disables the probes, so that only broker.session.timeout.ms applies. " +
 			"The default is 0 if broker.session.timeout.ms is set.",
 	},

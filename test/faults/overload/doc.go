@@ -3,7 +3,7 @@
 //
 // Three combined nodes with default settings run as processes on loopback addresses, under a light load with acks=all.
 // Busy loops compete with them for the CPUs. The test prints the CPU utilization and the load average once per minute,
-// as well as every log line about a late answer to a probe, which shows how close a broker came to being fenced.
+// as well as every log line about a late response to a probe, which shows how close a broker came to being fenced.
 //
 // The test requires Linux, and runs only if the -duration flag is set.
 package overload

@@ -39,15 +39,15 @@ const (
 
 // counters holds the results of a run.
 type counters struct {
-	fenced, lateAnswers, elections, acked, failed atomic.Int64
+	fenced, lateResponses, elections, acked, failed atomic.Int64
 	// longestLatency is the highest produce latency since the last report, in nanoseconds.
 	longestLatency atomic.Int64
 }
 
 func (c *counters) String() string {
-	return fmt.Sprintf("%d brokers fenced, %d late answers to probes, %d controller elections, "+
+	return fmt.Sprintf("%d brokers fenced, %d late responses to probes, %d controller elections, "+
 		"%d records acknowledged, %d failed",
-		c.fenced.Load(), c.lateAnswers.Load(), c.elections.Load(), c.acked.Load(), c.failed.Load())
+		c.fenced.Load(), c.lateResponses.Load(), c.elections.Load(), c.acked.Load(), c.failed.Load())
 }
 
 func TestNoLiveBrokerIsFencedWhileTheCPUsAreSaturated(t *testing.T) {
@@ -94,9 +94,9 @@ type logWatcher struct {
 
 func (w logWatcher) Write(line []byte) (int, error) {
 	for message, counter := range map[string]*atomic.Int64{
-		"Fencing broker":                        &w.counters.fenced,
-		"A broker has answered a probe late":    &w.counters.lateAnswers,
-		"Elected leader of the metadata quorum": &w.counters.elections,
+		"Fencing broker":                         &w.counters.fenced,
+		"A broker has responded to a probe late": &w.counters.lateResponses,
+		"Elected leader of the metadata quorum":  &w.counters.elections,
 	} {
 		// The nodes fence each other when the test kills them at its end.
 		if text := string(line); strings.Contains(text, message) && w.t.Context().Err() == nil {

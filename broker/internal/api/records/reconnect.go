@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// reconnectDelay gives the other brokers time to learn the new leaders. A client that receives the old leaders
-	// would not ask again for several seconds.
+	// reconnectDelay is the time that the other brokers get to learn the new leaders. A client that receives the old
+	// leaders would not ask again for several seconds.
 	reconnectDelay = 100 * time.Millisecond
 	// reconnectPeriod is how long connections are closed. After that, the clients' own timeouts have expired.
 	reconnectPeriod = 30 * time.Second

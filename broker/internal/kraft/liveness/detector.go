@@ -13,7 +13,7 @@ const (
 	// silentRounds is how long a broker may be silent before it is probed. It is just above the intervals of the Raft
 	// heartbeats (400 ms) and of the metadata fetches (500 ms), so that a healthy cluster needs no probes.
 	silentRounds = 6
-	// probeRounds is how long a probe must remain unanswered.
+	// probeRounds is how long a probe may wait for its response.
 	probeRounds = 12
 	// reportRounds is how long it takes to collect the reports of the other voters, and how long a report is valid.
 	reportRounds = 2
@@ -29,7 +29,7 @@ const (
 // the next election. A watched broker passes through these states, and any message from it ends the suspicion:
 //
 //	suspected     It has been silent for silentRounds. This voter probes it, and asks the other voters to do so too.
-//	unresponsive  The probe has been unanswered for probeRounds. This voter reports that to the voters that ask.
+//	unresponsive  The probe has had no response for probeRounds. This voter reports that to the voters that ask.
 //	frozen        A majority of the voters, including this one, find it unresponsive.
 type Detector struct {
 	self  kafka.NodeID
@@ -40,7 +40,7 @@ type Detector struct {
 	askedAt map[kafka.NodeID]time.Time
 }
 
-// suspicion is the state of a broker with an unanswered probe.
+// suspicion is the state of a broker with a probe that awaits its response.
 type suspicion struct {
 	since time.Time
 	// rounds counts the rounds since the probe that have ended on time. roundEnd is the end of the current round.
@@ -69,14 +69,14 @@ type Decision struct {
 	Ask []kafka.NodeID
 	// Frozen lists the brokers to fence. Tick repeats a broker until it responds or leaves the view.
 	Frozen []kafka.NodeID
-	// Slow lists the brokers that have answered a probe, but only after a third or more of the permitted time.
-	Slow []SlowAnswer
+	// Slow lists the brokers that have responded to a probe, but only after a third or more of the permitted time.
+	Slow []SlowResponse
 	// Next is the latest time for the next call of Tick. Calling it earlier is harmless.
 	Next time.Time
 }
 
-// SlowAnswer describes a probe that a broker has answered late.
-type SlowAnswer struct {
+// SlowResponse describes a probe that a broker has responseed late.
+type SlowResponse struct {
 	Broker kafka.NodeID
 	Delay  time.Duration
 }
@@ -123,16 +123,16 @@ func (d *Detector) Tick(now time.Time, view View) Decision {
 	return decision
 }
 
-// endSuspicions forgets the brokers that have answered or are no longer watched. It returns the slow answers.
-func (d *Detector) endSuspicions(view View) (slow []SlowAnswer) {
+// endSuspicions forgets the brokers that have responded or are no longer watched. It returns the slow responses.
+func (d *Detector) endSuspicions(view View) (slow []SlowResponse) {
 	for _, id := range slices.Sorted(maps.Keys(d.suspicions)) {
 		s := d.suspicions[id]
 		heard, probed := view.LastHeard[id]
-		answered := probed && !heard.Before(s.since)
-		if answered && s.rounds >= probeRounds/3 {
-			slow = append(slow, SlowAnswer{Broker: id, Delay: heard.Sub(s.since)})
+		responded := probed && !heard.Before(s.since)
+		if responded && s.rounds >= probeRounds/3 {
+			slow = append(slow, SlowResponse{Broker: id, Delay: heard.Sub(s.since)})
 		}
-		if answered || !probed || !d.watches(id, view) {
+		if responded || !probed || !d.watches(id, view) {
 			delete(d.suspicions, id)
 		}
 	}
@@ -152,7 +152,7 @@ func (d *Detector) expectsMessages(id kafka.NodeID, view View) bool {
 }
 
 // endRound starts the next round if the current one is over, and reports whether it was. A round that ends more than a
-// round late does not count. This controller was paused or overloaded then, and may not have read the answer yet.
+// round late does not count. This controller was paused or overloaded then, and may not have read the response yet.
 func (s *suspicion) endRound(now time.Time, round time.Duration) bool {
 	late := now.Sub(s.roundEnd)
 	if late < 0 {
@@ -183,7 +183,7 @@ func (d *Detector) frozen(now time.Time, view View) []kafka.NodeID {
 	})
 }
 
-// Unresponsive returns the brokers that have not answered this voter's probe in time, as of the last Tick.
+// Unresponsive returns the brokers that have not responded to this voter's probe in time, as of the last Tick.
 func (d *Detector) Unresponsive() []kafka.NodeID { return d.suspectedFor(probeRounds) }
 
 func (d *Detector) suspectedFor(rounds int) []kafka.NodeID {

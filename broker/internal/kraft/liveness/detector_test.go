@@ -22,7 +22,7 @@ type scenario struct {
 	// witnesses lists the voters that confirm every suspicion, and talking lists the brokers that send messages.
 	witnesses, talking []kafka.NodeID
 	probes             []kafka.NodeID
-	slow               []SlowAnswer
+	slow               []SlowResponse
 }
 
 func newScenario() *scenario {
@@ -71,11 +71,15 @@ func TestWhichSilentBrokersAreFrozen(t *testing.T) {
 		"the leader and a witness agree": {prepare: func(*scenario) {}, want: []kafka.NodeID{3}},
 		"no witness":                     {prepare: func(s *scenario) { s.witnesses = nil }},
 		"the witness is not a voter":     {prepare: func(s *scenario) { s.witnesses = []kafka.NodeID{4} }},
-		"two of five voters":             {prepare: func(s *scenario) { s.view.Voters = []kafka.NodeID{1, 2, 3, 4, 5} }},
+		"two of five voters": {prepare: func(s *scenario) {
+			s.view.Voters = []kafka.NodeID{1, 2, 3, 4, 5}
+		}},
 		"the only voter needs no witness": {want: []kafka.NodeID{3}, prepare: func(s *scenario) {
 			s.view.Voters, s.witnesses = []kafka.NodeID{1}, nil
 		}},
-		"a follower watches the leader":     {prepare: func(s *scenario) { s.view.Leader = 3 }, want: []kafka.NodeID{3}},
+		"a follower watches the leader": {want: []kafka.NodeID{3}, prepare: func(s *scenario) {
+			s.view.Leader = 3
+		}},
 		"a follower ignores other brokers":  {prepare: func(s *scenario) { s.view.Leader = 2 }},
 		"most brokers are silent":           {prepare: func(s *scenario) { s.talking = nil }},
 		"the broker cannot be probed":       {prepare: func(s *scenario) { delete(s.view.LastHeard, 3) }},
@@ -107,17 +111,17 @@ func TestHealthyBrokersAreNotProbed(t *testing.T) {
 	}
 }
 
-func TestLateAnswerEndsTheSuspicionAndIsReported(t *testing.T) {
+func TestLateResponseEndsTheSuspicionAndIsReported(t *testing.T) {
 	s := newScenario()
 	if frozen, _ := s.run(timeout*3/4, 0); frozen != nil {
 		t.Fatalf("got %v before the timeout", frozen)
 	}
 	s.view.LastHeard[3] = s.now
 	if frozen, took := s.run(time.Minute, 0); took < timeout*3/4 {
-		t.Errorf("got %v only %v after the answer", frozen, took)
+		t.Errorf("got %v only %v after the response", frozen, took)
 	}
-	if want := []SlowAnswer{{Broker: 3, Delay: 900 * time.Millisecond}}; !slices.Equal(s.slow, want) {
-		t.Errorf("got the slow answers %v, want %v", s.slow, want)
+	if want := []SlowResponse{{Broker: 3, Delay: 900 * time.Millisecond}}; !slices.Equal(s.slow, want) {
+		t.Errorf("got the slow responses %v, want %v", s.slow, want)
 	}
 	if want := []kafka.NodeID{3, 3}; !slices.Equal(s.probes, want) {
 		t.Errorf("got the probes %v, want %v", s.probes, want)

@@ -3,7 +3,7 @@
 //
 // Silence alone is weak evidence, because a slow disk also delays heartbeats, metadata fetches and Raft messages. It
 // therefore only raises a suspicion, which a probe must confirm. Every node keeps one poll waiting at every voter. A
-// voter probes the node by responding to that poll, and the node answers by sending its next poll. This exchange
+// voter probes the node by responding to that poll, and the node replies by sending its next poll. This exchange
 // involves no disk and no event loop, and it uses a connection that the node has opened. It thus works wherever
 // heartbeats work, and it costs almost nothing while no node is suspected.
 //
@@ -12,7 +12,7 @@
 //   - Poller sends the polls of a node.
 //
 // Invariants:
-//   - A broker is reported as frozen only if a majority of the voters have each probed it without an answer.
+//   - A broker is reported as frozen only if a majority of the voters have each probed it without a response.
 //   - Time in which a controller itself was not scheduled does not count against a broker.
 //   - If most brokers are silent at once, none is reported, because the fault is probably not theirs.
 //   - A broker that sends no polls, such as an Apache Kafka broker, is never reported. Its session timeout applies.

@@ -146,9 +146,9 @@ func (m *Monitor) Run(ctx context.Context) error {
 		if polled {
 			due = time.After(time.Until(decision.Next))
 		}
-		for _, answer := range decision.Slow {
-			m.logger.Warn("A broker has answered a probe late", "broker", int32(answer.Broker),
-				"delay", answer.Delay.Round(time.Millisecond).String(),
+		for _, late := range decision.Slow {
+			m.logger.Warn("A broker has responded to a probe late", "broker", int32(late.Broker),
+				"delay", late.Delay.Round(time.Millisecond).String(),
 				"hint", "a longer pause fences the broker; check it for CPU throttling, swapping and packet loss")
 		}
 	}

@@ -22,8 +22,8 @@ const unsupportedRetry = time.Minute
 
 var retryBackoff = backoff.Policy{Min: 100 * time.Millisecond, Max: 2 * time.Second}
 
-// Poller keeps a poll of this node waiting at every other voter, and so answers their probes. It is safe for concurrent
-// use.
+// Poller keeps a poll of this node waiting at every other voter, and so responds to their probes. It is safe for
+// concurrent use.
 type Poller struct {
 	self    peer.Process
 	monitor *Monitor
@@ -96,8 +96,8 @@ func (p *Poller) run(ctx context.Context, voter kafka.NodeID) {
 	p.disconnect(voter)
 }
 
-// backOff waits before the next poll. It closes the connection first, because the voter expects an answer to its probes
-// as long as the connection is open.
+// backOff waits before the next poll. It closes the connection first, because the voter expects a response to its
+// probes as long as the connection is open.
 func (p *Poller) backOff(ctx context.Context, voter kafka.NodeID, delay time.Duration) {
 	p.disconnect(voter)
 	_ = pause.For(ctx, delay)

@@ -21,7 +21,7 @@ type poll struct {
 	Node kafka.NodeID `json:"node"`
 	// BrokerEpoch is peer.NoBrokerEpoch if the node is only a controller.
 	BrokerEpoch kafka.BrokerEpoch `json:"brokerEpoch"`
-	// Unresponsive lists the brokers that have not answered the sender's own probes.
+	// Unresponsive lists the brokers that have not responded to the sender's own probes.
 	Unresponsive []kafka.NodeID `json:"unresponsive,omitempty"`
 }
 

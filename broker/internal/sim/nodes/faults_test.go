@@ -115,8 +115,8 @@ func (c *cluster) injectRound(rng sim.RNG, choices []fault) {
 }
 
 // uncleanTopicHasLeaders requests an unclean election for the partitions of uncleanTopic that have no leader. With
-// min.insync.replicas=1, a node that loses its data may have been the only in-sync replica. The partition then waits for
-// this decision of an operator.
+// min.insync.replicas=1, a node that loses its data may have been the only in-sync replica. The partition then waits
+// for this decision of an operator.
 func (c *cluster) uncleanTopicHasLeaders() error {
 	return c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) error {
 		if tp.Topic != uncleanTopic || p.Leader != kafka.NoNode {
