@@ -40,7 +40,7 @@ type Detector struct {
 	askedAt map[kafka.NodeID]time.Time
 }
 
-// suspicion is the state of a broker with a probe that awaits its response.
+// suspicion is the state of a broker that has not responded to a probe yet.
 type suspicion struct {
 	since time.Time
 	// rounds counts the rounds since the probe that have ended on time. roundEnd is the end of the current round.
@@ -75,7 +75,7 @@ type Decision struct {
 	Next time.Time
 }
 
-// SlowResponse describes a probe that a broker has responseed late.
+// SlowResponse describes a probe that a broker has responded to late.
 type SlowResponse struct {
 	Broker kafka.NodeID
 	Delay  time.Duration

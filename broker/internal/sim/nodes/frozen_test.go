@@ -78,7 +78,9 @@ func TestFrozenBrokerIsFencedSoonAndReturnsAtOnce(t *testing.T) {
 		}
 	}
 	for _, roles := range []string{"xxx", "cbbb", "cccbbb", "xxxxx"} {
-		runFrozen(t, "broker", layout{roles: roles}, func(t *testing.T, c *livenessTest) { check(t, c, c.otherBroker()) })
+		runFrozen(t, "broker", layout{roles: roles}, func(t *testing.T, c *livenessTest) {
+			check(t, c, c.otherBroker())
+		})
 	}
 	for _, roles := range []string{"xxx", "xxxbb"} {
 		runFrozen(t, "active controller", layout{roles: roles}, func(t *testing.T, c *livenessTest) {
