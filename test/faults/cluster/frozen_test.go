@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // lostMachineBound leaves room for a busy machine, but is well below the default session timeout. The test prints the
@@ -42,15 +42,25 @@ func TestPartitionsOfALostMachineAcceptWritesSoon(t *testing.T) {
 	}
 }
 
+// awaitFullISRs asks every node, because a node that was cut off may not know yet that it has left the ISRs.
 func (c *cluster) awaitFullISRs(topic string) {
 	c.eventually("full ISRs", func(ctx context.Context) error {
-		topics, err := c.admin.ListTopics(ctx, topic)
-		inSync := 0
-		topics.EachPartition(func(p kadm.PartitionDetail) { inSync += len(p.ISR) })
-		if want := partitionsPerTopic * len(c.nodes); err == nil && inSync != want {
-			return fmt.Errorf("%d of %d replicas are in sync", inSync, want)
+		for _, n := range c.nodes {
+			req := kmsg.NewPtrMetadataRequest()
+			req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+			resp, err := req.RequestWith(ctx, c.client.Broker(int(n.id)))
+			if err != nil {
+				return err
+			}
+			inSync := 0
+			for _, p := range resp.Topics[0].Partitions {
+				inSync += len(p.ISR)
+			}
+			if want := partitionsPerTopic * len(c.nodes); inSync != want {
+				return fmt.Errorf("%v: %d of %d replicas are in sync", n, inSync, want)
+			}
 		}
-		return err
+		return nil
 	})
 }
 
