@@ -33,7 +33,7 @@ type response struct {
 type waitReason struct {
 	// summary stays the same as long as the situation does. detail may change from one round to the next.
 	summary, detail string
-	// hint is empty if the wait ends by itself within moments.
+	// hint is empty if the wait is a regular step of the formation.
 	hint string
 }
 

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -181,8 +182,13 @@ func (f *Formation) awaitOutcome(ctx context.Context) (Outcome, error) {
 			return outcome, err
 		}
 		f.waiting.Store(reason)
-		if reason.hint != "" && log.isDue(reason.summary, time.Now()) {
-			f.Logger.Warn("Waiting to join or create a cluster", "reason", reason.Error(), "hint", reason.hint)
+		quiet := quietTime
+		if reason.hint == "" {
+			quiet += listeningTime(f.Static) + contactExpiry
+		}
+		if log.isDue(reason.summary, quiet, time.Now()) {
+			f.Logger.Warn("Waiting to join or create a cluster", "reason", reason.Error(),
+				"hint", cmp.Or(reason.hint, "the log of that node shows what it waits for"))
 		}
 		if err := pause.For(ctx, probeBackoff.Delay(round)); err != nil {
 			return Outcome{}, err
@@ -245,28 +251,4 @@ func lostMetadataError(c contact) error {
 	return fmt.Errorf("this controller has no metadata log, but node %d of the existing cluster %s expects it to have "+
 		"one: mount or restore the disk, or add the other controllers to the configuration; if the metadata is "+
 		"permanently lost, stop that node, or run moldau format to create a new cluster", c.id, c.clusterID)
-}
-
-// onceLog selects the conditions of a retry loop that are worth a log line. The zero value is ready to use.
-type onceLog struct {
-	current string
-	since   time.Time
-	logged  []string
-}
-
-// maxLogged is the number of conditions that a onceLog remembers.
-const maxLogged = 100
-
-// isDue notes that a condition holds at the time now. It returns true once per condition, when the condition has lasted
-// for quietTime.
-func (l *onceLog) isDue(condition string, now time.Time) bool {
-	if condition != l.current {
-		l.current = condition
-		l.since = now
-	}
-	if now.Sub(l.since) < quietTime || slices.Contains(l.logged, condition) {
-		return false
-	}
-	l.logged = append(l.logged[max(0, len(l.logged)-maxLogged+1):], condition)
-	return true
 }

@@ -49,7 +49,7 @@ func (m *Member) MaintainVoter(ctx context.Context) error {
 	}
 	t := &voterTask{Member: m, marked: marked}
 	var failures backoff.Counter
-	var log onceLog
+	log := onceLog{}
 	for {
 		done, err := t.step(ctx)
 		if ctx.Err() != nil || done && t.awaitDecommission(ctx) != nil {
@@ -63,7 +63,7 @@ func (m *Member) MaintainVoter(ctx context.Context) error {
 			failures.Reset()
 		} else {
 			delay = failures.Next(voterBackoff)
-			if log.isDue(strconv.Itoa(int(protocol.Code(err))), time.Now()) {
+			if log.isDue(strconv.Itoa(int(protocol.Code(err))), quietTime, time.Now()) {
 				m.Logger.Info("Cannot update this controller's entry in the voter set yet", "error", err)
 			}
 		}
