@@ -56,7 +56,7 @@ func TestNodeDetectsThatQuorumBootstrapServerIsItself(t *testing.T) {
 		{"one:9094", "one:9093", "", false},
 		{"localhost:9093", "127.0.0.2:9093", "", false},
 		{"controllers:9093", ":9093", "PLAINTEXT://kafka-0.controllers:9092", false},
-		{"one:9093,two:9093", "one:9093", "", false},
+		{"one:9093,two:9093", "one:9093", "", true},
 	} {
 		properties := map[string]string{
 			"node.id": "1", "process.roles": "broker,controller", "controller.listener.names": "CONTROLLER",

@@ -25,9 +25,9 @@ var moldauKeys = []Key{
 	},
 	{
 		Name: "moldau.initial.scram.users", Type: Password, Importance: Low, MoldauOnly: true,
-		Doc: "The first SCRAM users of a cluster that is created without moldau format, separated by semicolons. " +
-			"Each has the form SCRAM-SHA-512=[name=alice,password=secret]. Use the same value on all controllers. " +
-			"It has no effect on an existing cluster, or if controller.quorum.voters lists several voters.",
+		Doc: "The first SCRAM users of a cluster that forms without moldau format, separated by semicolons, each as " +
+			"SCRAM-SHA-512=[name=alice,password=secret]. It has no effect on an existing cluster, or on a static " +
+			"quorum of several voters.",
 	},
 	{
 		Name: "moldau.failure.detection.timeout.ms", Type: Int, Default: int32(2000), Validator: atLeast(0),

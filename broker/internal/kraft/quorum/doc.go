@@ -17,6 +17,7 @@
 // and becomes a voter when it has caught up. A removed voter continues as such a learner. A leader transfers its
 // leadership before it stops or is removed. When the leader's process is known to have exited (ReportVoterDown), the
 // other voters hold an election immediately instead of waiting for their election timeouts.
+// UpgradeKRaftVersion converts a static quorum, whose voters are configured, to one that stores them in the log.
 //
 // Invariants:
 //   - Nothing depends on unsynced data. Votes, messages to other voters, responses to callers and published images all
