@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// leadershipReturnDelay is how long a broker must have been unfenced before it gets its leaderships back. It is also
-	// the pause between two batches of elections.
+	// leadershipReturnDelay is how long a broker must have been unfenced before it gets its leaderships back. It is
+	// also the pause between two batches of elections.
 	leadershipReturnDelay = time.Second
 	// leadershipReturnBackoff multiplies the delay each time that a broker fails soon after it was unfenced.
 	leadershipReturnBackoff = 4
@@ -68,7 +68,8 @@ func (c *Core) returnLeadership(now time.Time) []metadata.Record {
 			r.due = now.Add(leadershipReturnDelay)
 		}
 		if len(records) > 0 {
-			c.log.Info("Returning leadership to a broker that has caught up", "broker", b.ID, "partitions", len(records))
+			c.log.Info("Returning leadership to a broker that has caught up",
+				"broker", b.ID, "partitions", len(records))
 			return records
 		}
 	}

@@ -22,8 +22,8 @@ import (
 // that time is in no ISR and is not a responsive voter, so the other two conditions take over.
 
 const (
-	// admissionTimeout is how long an admitted node that has not come back keeps other nodes from stopping. It is longer
-	// than a controlled shutdown may take.
+	// admissionTimeout is how long an admitted node that has not come back keeps other nodes from stopping. It is
+	// longer than a controlled shutdown may take.
 	admissionTimeout = time.Minute
 	// stopRequestTimeout is how long a node counts as terminating after it has last asked to stop.
 	stopRequestTimeout = 5 * time.Second
@@ -232,7 +232,8 @@ func (c *Core) checkQuorumWithout(now time.Time, id kafka.NodeID, d *operations.
 	behind := filter(others, func(voter kafka.NodeID) bool { return !c.isVoterCaughtUp(now, voter) })
 	if len(others)-len(behind) < majority {
 		d.Obstacles = append(d.Obstacles, fmt.Sprintf(
-			"the metadata quorum would lose its majority (down or not caught up: %s)", describeNodeList("voter", behind)))
+			"the metadata quorum would lose its majority (down or not caught up: %s)",
+			describeNodeList("voter", behind)))
 	}
 }
 
