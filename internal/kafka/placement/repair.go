@@ -42,6 +42,9 @@ func (p *Plan) Evacuate(brokers []int32) (steps []Change, stranded []Stranded) {
 func (p *Plan) Shed(
 	broker int32, size int64, targets []int32, selected func(*Partition) bool,
 ) (steps []Change, left int64) {
+	if size <= 0 || len(targets) == 0 {
+		return nil, max(size, 0)
+	}
 	candidates := slices.DeleteFunc(p.all(), func(i int) bool {
 		partition := &p.partitions[i]
 		return partition.Fixed || partition.Size == 0 || !slices.Contains(partition.Replicas, broker) ||

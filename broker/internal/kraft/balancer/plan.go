@@ -206,13 +206,16 @@ func (p *planner) relieveDisks() {
 
 // relieveDisk moves the largest replicas off a full disk until it is reliefMargin below the limit.
 func (p *planner) relieveDisk(id kafka.NodeID, d disk) {
-	isOnDisk := func(partition *metadata.Partition) bool {
-		dir, isReplica := partition.Directory(id)
-		return isReplica && (dir == d.ID || len(p.index.brokers[id].Directories) < 2)
+	isOnDisk := func(topic string, partition int32) bool {
+		if len(p.index.brokers[id].Directories) < 2 {
+			return true
+		}
+		dir, _ := p.image.Topic(topic).Partition(partition).Directory(id)
+		return dir == d.ID
 	}
 	excess := d.excess(p.settings.DiskMaxPercent - reliefMargin)
 	for key, partition := range p.index.moving {
-		if slices.Contains(partition.RemovingReplicas, id) && isOnDisk(partition) {
+		if slices.Contains(partition.RemovingReplicas, id) && isOnDisk(p.image.TopicByID(key.topicID).Name, key.id) {
 			excess -= p.loads.of(key).size
 		}
 	}
@@ -223,7 +226,7 @@ func (p *planner) relieveDisk(id kafka.NodeID, d disk) {
 		return !known || free <= d.FreeBytes+d.FreeBytes/4
 	})
 	steps, left := p.placement.Shed(int32(id), excess, targets, func(candidate *placement.Partition) bool {
-		return !p.isExcluded(candidate.Topic) && isOnDisk(p.image.Topic(candidate.Topic).Partition(candidate.ID))
+		return !p.isExcluded(candidate.Topic) && isOnDisk(candidate.Topic, candidate.ID)
 	})
 	p.add(metadata.MoveFullDisk, steps)
 	if left > 0 && len(steps) == 0 {

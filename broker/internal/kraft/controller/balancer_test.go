@@ -459,7 +459,7 @@ func (m *model) checkGoals() {
 func BenchmarkBalancer(b *testing.B) {
 	m := newModel(b, "a b c a b c")
 	for i := range 100 {
-		m.createTopic(fmt.Sprint("t", i), 1000, 3, gib)
+		m.createTopic(fmt.Sprint("t", i), 1000, 3, 5*mib)
 	}
 	m.run(time.Minute)
 	b.Run("idle", func(b *testing.B) {
