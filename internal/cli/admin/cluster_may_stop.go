@@ -23,7 +23,7 @@ every partition keeps min.insync.replicas without it, and the metadata quorum ke
 majority. Partitions and quorums that are too small ever to meet this do not count.
 The exit code is 0 if the node may stop, and 1 if it may not or the cluster is unreachable.
 
-The command does not stop the node. After a positive answer, the controller refuses all
+The command does not stop the node. If the node may stop, the controller refuses all
 other nodes until this node has restarted and caught up, for at most one minute.
 
 A node with moldau.shutdown.wait.ms asks the same question itself when it is told to stop.`,
@@ -32,7 +32,7 @@ A node with moldau.shutdown.wait.ms asks the same question itself when it is tol
 		Args: cmdline.Args(1, 1),
 	}
 	cmd.Flags().DurationVarP(&wait, "wait", "w", 0, "wait up to this `duration` until the node may stop, such as 10m")
-	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "only answer, and do not keep other nodes from stopping")
+	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "only check, and do not keep other nodes from stopping")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if req.NodeID, err = parseNodeID(args[0]); err != nil {
 			return err
