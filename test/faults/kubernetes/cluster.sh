@@ -80,6 +80,11 @@ run() {
     echo "The Kubernetes test needs root and cgroup v1. See CONTRIBUTING.md." >&2
     exit 1
   fi
+  exec {lock}<"$KUBERNETES_DIR"
+  if ! flock -n $lock; then
+    echo "Another cluster is using $KUBERNETES_DIR. Wait until it has ended." >&2
+    exit 1
+  fi
   rm -rf "$state" "$logs"
   mkdir -p "$state" "$logs"
   trap remove_cluster EXIT

@@ -72,7 +72,7 @@ func (c cluster) awaitSteadyState(t *testing.T, n int) {
 }
 
 func (c cluster) upgradeImage(t *testing.T) {
-	c.upgrade(t, "image.tag=latest,resources.limits.memory=512Mi,resources.limits.cpu=1")
+	c.upgrade(t, "image.tag=latest,resources.requests.memory=512Mi,resources.limits.memory=512Mi,resources.limits.cpu=1")
 	c.awaitSteadyState(t, 3)
 	_, metrics, err := get(http.DefaultClient, "http://"+c.field(t, "moldau-0", ".status.podIP")+":9080/metrics")
 	// The heap may use three quarters of the memory limit, plus the ballast.
