@@ -130,9 +130,9 @@ func (b *Balancer) examine(now time.Time, id kafka.NodeID) broker {
 	track(&state.unreadySince, !online || b.index.lagging[id] > 0)
 
 	v := broker{id: id, rack: rackOf(registration), decommissioning: b.image.IsDecommissioning(id)}
-	v.missing = !v.decommissioning && b.index.replicas[id] > 0 && b.settings.ReplaceAfter >= 0 &&
-		hasLasted(state.offlineSince, now, b.settings.ReplaceAfter)
-	v.eligible = registration != nil && registration.HasUncordonedDirectory() && !v.decommissioning && !v.missing &&
+	absent := b.settings.ReplaceAfter >= 0 && hasLasted(state.offlineSince, now, b.settings.ReplaceAfter)
+	v.missing = absent && !v.decommissioning && b.index.replicas[id] > 0
+	v.eligible = registration != nil && registration.HasUncordonedDirectory() && !v.decommissioning && !absent &&
 		!hasLasted(state.unreadySince, now, graceTime)
 	for i := range state.disks {
 		state.disks[i].updateFull(b.settings.DiskMaxPercent)

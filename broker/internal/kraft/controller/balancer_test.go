@@ -278,6 +278,16 @@ func TestMissingBrokerIsReplacedAndFilledWhenItReturns(t *testing.T) {
 	}
 }
 
+func TestReplacedBrokerIsNoTargetWhileItIsOffline(t *testing.T) {
+	m := newModel(t, "- - -", "moldau.balancer.replace.after.ms=1000")
+	m.createTopic("a", 3, 2, mib)
+	m.kill(3)
+	m.run(30 * time.Second)
+	if status := m.status(); status.State != operations.BalancerIdle || m.replicas()[3] > 0 {
+		t.Errorf("the brokers have %v replicas, and the status is %+v", m.replicas(), status)
+	}
+}
+
 func TestBrokersAreNotReplacedDuringAnOutage(t *testing.T) {
 	m := newModel(t, "a b c a b c", "moldau.balancer.replace.after.ms=60000")
 	m.createTopic("a", 12, 3, gib)
