@@ -105,6 +105,10 @@ func (n *Node) start(ctx context.Context) (err error) {
 	}
 	n.startPoller()
 	components.CatchUpError = n.enableSafeRestart().Check
+	components.IsDecommissioned = func() bool {
+		d := m.metadata.Image().Decommission(s.nodeID())
+		return d != nil && d.IsComplete() && d.AppliesTo(s.directoryIDs()...)
+	}
 	s.health.SetRunning(components)
 	return nil
 }

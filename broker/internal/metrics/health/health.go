@@ -2,7 +2,6 @@ package health
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -49,6 +48,8 @@ type Components struct {
 	StallError func() error
 	// CatchUpError returns the reason why the node has not caught up since its start, or nil if it has.
 	CatchUpError func() error
+	// IsDecommissioned, if not nil, reports whether the node's decommission is complete.
+	IsDecommissioned func() bool
 	// Lifecycle and Logs are nil on a node without the broker role.
 	Lifecycle *lifecycle.Lifecycle
 	Logs      *storage.Manager
@@ -125,6 +126,10 @@ func (m *Monitor) Readiness() Report {
 		r.fail("start", "%s", m.progress())
 		return r
 	}
+	if c.IsDecommissioned != nil && c.IsDecommissioned() {
+		r.fail("controller", "%v", lifecycle.ErrDecommissioned)
+		return r
+	}
 	if err := c.NoControllerReason(); err != nil {
 		r.fail("controller", "no controller is active: %v", err)
 	}
@@ -138,9 +143,7 @@ func (m *Monitor) Readiness() Report {
 	if c.Lifecycle == nil {
 		return r
 	}
-	if err := c.Lifecycle.LostError(); errors.Is(err, lifecycle.ErrDecommissioned) {
-		r.fail("controller", "%v", err)
-	} else if err != nil {
+	if err := c.Lifecycle.LostError(); err != nil {
 		r.fail("controller", "the broker is not registered any more (%v): "+
 			"it was unregistered, or another node has its node.id; restart it to register it again", err)
 	} else if c.Lifecycle.IsFenced() && stalled == nil {
