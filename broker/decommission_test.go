@@ -29,7 +29,7 @@ type drainCluster struct {
 
 // newDrainCluster connects to running nodes.
 func newDrainCluster(t *testing.T, nodes []*virtualNode) *drainCluster {
-	client, err := kgo.NewClient(kgo.SeedBrokers("node1:9092", "node2:9092"), kgo.Dialer(nodes[1].cfg.Dial),
+	client, err := kgo.NewClient(kgo.SeedBrokers("node2:9092"), kgo.Dialer(nodes[1].cfg.Dial),
 		kgo.DisableClientMetrics(), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(100*time.Millisecond),
 		kgo.RecordDeliveryTimeout(5*time.Second),
 		// The idempotent producer holds a mutex while it waits for its ID, which would stop the virtual time.
@@ -172,6 +172,7 @@ func TestDecommissionedActiveControllerStaysOutUntilItIsCanceledOrReplaced(t *te
 		leaving.cfg.Properties["initial.broker.registration.timeout.ms"] = "5000"
 		startNodes(leaving)
 		wantState("starting", leaving)
+		c = newDrainCluster(t, nodes) // The old client may still know node 1, which does not respond while it waits.
 		c.wantMembers(without)
 		if n := strings.Count(log(), "has been decommissioned and can be stopped"); n != 1 {
 			t.Errorf("the log mentions the decommission %d times:\n%s", n, log())
