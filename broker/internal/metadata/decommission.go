@@ -24,7 +24,7 @@ type Decommission struct {
 	Started time.Time    `json:"started"`
 	// Completed is the time at which the node was unregistered. It is zero while the decommission is in progress.
 	Completed time.Time `json:"completed,omitzero"`
-	// Partitions is the number of replicas that the node had at the start.
+	// Partitions is the number of replicas that the node had when the decommission began.
 	Partitions int `json:"partitions,omitempty"`
 	// Voter is true if the node had a vote at the start. It then asks for a vote again if the decommission is canceled.
 	Voter bool `json:"voter,omitempty"`

@@ -65,8 +65,8 @@ type request struct {
 }
 
 // Start schedules a scrub of this broker's replicas of the given topics, or of all topics if there are none. It does
-// not block. The scrub takes precedence over the periodic one, and ends with an attempt to repair any damage. The
-// result is the status before the scrub, without the damage.
+// not block. The scrub takes precedence over the periodic one, and ends with an attempt to repair any damage. Start
+// returns the current status, but omits its list of damaged segments.
 func (s *Scrubber) Start(topics []string) scrubtag.Status {
 	selected := map[string]bool{}
 	for _, topic := range topics {

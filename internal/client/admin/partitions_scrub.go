@@ -157,7 +157,8 @@ func (cl *Client) awaitScrubs(
 	}
 }
 
-// askScrubbers calls ask for all given brokers concurrently. The result has no entry for a broker without a scrub.
+// askScrubbers calls ask for all given brokers concurrently. The result has no entry for a broker that does not support
+// scrubbing.
 func (cl *Client) askScrubbers(
 	ctx context.Context, brokers []int32, ask func(context.Context, kmsg.Requestor) (*kmsg.Tags, error),
 ) (statuses map[int32]scrubtag.Status, failed failures) {

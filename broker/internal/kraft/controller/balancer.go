@@ -36,8 +36,8 @@ func (c *Core) isPinned(topic *metadata.Topic) bool {
 	})
 }
 
-// awaitShare returns the record that makes the balancer fill a broker that is about to register, if it is new to a
-// cluster that has partitions.
+// awaitShare returns the record that tells the balancer to give a registering broker its share of the replicas. It
+// returns nil if the broker is already registered or the cluster has no partitions.
 func (c *Core) awaitShare(id kafka.NodeID) []metadata.Record {
 	if c.image.Broker(id) != nil || c.image.NumPartitions() == 0 {
 		return nil

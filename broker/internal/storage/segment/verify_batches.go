@@ -177,7 +177,8 @@ func (v *batchVerifier) checkOffsets(h header) error {
 }
 
 // checkEpoch returns an error if the leader epoch of a batch differs both from the leader epoch cache and from the
-// preceding batch. The cache has no checksum either, so it cannot outvote two batches.
+// preceding batch. Neither the epoch of a batch nor the cache has a checksum, so two batches that agree are trusted
+// over the cache.
 func (v *batchVerifier) checkEpoch(b record.Batch) error {
 	epoch, previous := b.LeaderEpoch(), v.epoch
 	v.epoch = epoch
