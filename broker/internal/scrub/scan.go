@@ -66,7 +66,7 @@ type request struct {
 
 // Start schedules a scrub of this broker's replicas of the given topics, or of all topics if there are none. It does
 // not block. The scrub takes precedence over the periodic one, and ends with an attempt to repair any damage. Start
-// returns the current status, but omits its list of damaged segments.
+// returns the progress and the completed repairs, but not the damage that is still unrepaired.
 func (s *Scrubber) Start(topics []string) scrubtag.Status {
 	selected := map[string]bool{}
 	for _, topic := range topics {
