@@ -118,6 +118,10 @@ func TestRenderedObjects(t *testing.T) {
 			{"ConfigMap/moldau-dashboard data moldau.json", `"panels"`},
 			{"PrometheusRule/moldau spec groups 0 rules 0 labels", "critical"},
 		},
+		// A Job that remains after a timeout must not start a canceled decommission again.
+		"--is-upgrade": {
+			{"Job/moldau-decommission spec backoffLimit", "0"},
+		},
 		"--set antiAffinity=required": {
 			{pod + "spec affinity podAntiAffinity requiredDuringSchedulingIgnoredDuringExecution 0", "hostname"},
 		},

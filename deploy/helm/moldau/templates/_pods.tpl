@@ -31,16 +31,18 @@ securityContext:
 {{- end }}
 
 {{/*
-moldau.job takes a list of the root context and a dictionary with the keys name, hooks and script, and optionally
-configMap and secrets. It returns a Job that runs the script, with the moldau command configured for the cluster.
+moldau.job takes a list of the root context and a dictionary with the keys name, hooks, retries and script, and
+optionally configMap and secrets. It returns a Job that runs the script, with the moldau command configured for the
+cluster. The Job does not mount the nodes' ConfigMap, because a hook may run before that exists.
 
-The Job does not use the nodes' ConfigMap, because a hook may run before that exists. Its name ends with a hash of its
-pod template, because 'kubectl apply' cannot change the template of an existing Job.
+In a Helm upgrade the name is fixed, so that Helm deletes the Job that an earlier, failed upgrade has left. Otherwise
+the name ends with a hash of the pod template, because 'kubectl apply' cannot change the template of an existing Job.
 */}}
 {{- define "moldau.job" -}}
 {{- $root := index . 0 }}{{ $job := index . 1 -}}
 {{- $template := include "moldau.jobTemplate" . -}}
-{{- $name := printf "%s-%s-%s" (include "moldau.name" $root) $job.name (sha256sum $template | trunc 6) -}}
+{{- $name := printf "%s-%s" (include "moldau.name" $root) $job.name -}}
+{{- if not $root.Release.IsUpgrade }}{{ $name = printf "%s-%s" $name (sha256sum $template | trunc 6) }}{{ end -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -50,7 +52,7 @@ metadata:
     helm.sh/hook: {{ $job.hooks }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
-  backoffLimit: 4
+  backoffLimit: {{ $job.retries }}
   ttlSecondsAfterFinished: 3600
   template:
     {{- $template | nindent 4 }}

@@ -19,6 +19,6 @@ data:
   cluster.yaml: {{ quote . }}
 ---
 {{- $script := include "moldau.applyScript" $ }}
-{{ include "moldau.job" (list $ (dict "name" "apply" "hooks" "post-install,post-upgrade" "script" $script
-  "configMap" $name "secrets" $.Values.apply.secrets)) }}
+{{ include "moldau.job" (list $ (dict "name" "apply" "hooks" "post-install,post-upgrade" "retries" 4
+  "script" $script "configMap" $name "secrets" $.Values.apply.secrets)) }}
 {{- end }}

@@ -16,4 +16,6 @@ fi
 exec moldau cluster decommission --keep {{ join "," $keep }} --yes
 {{- end }}
 {{- $script := include "moldau.decommissionScript" . }}
-{{ include "moldau.job" (list . (dict "name" "decommission" "hooks" "pre-upgrade,pre-rollback" "script" $script)) }}
+{{- /* The command fails when a later upgrade cancels the decommission. A retry would start it again. */}}
+{{ include "moldau.job" (list . (dict "name" "decommission" "hooks" "pre-upgrade,pre-rollback" "retries" 0
+  "script" $script)) }}
