@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -185,6 +187,50 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 		out, err := helm(t, "template", "moldau", chart, "--set", values)
 		if err == nil || !strings.Contains(out, want) {
 			t.Errorf("--set %s: got %v and %.300q, want an error that contains %q", values, err, out, want)
+		}
+	}
+}
+
+func TestDecommissionJob(t *testing.T) {
+	const (
+		separate = "--set controllers.replicaCount=3"
+		five     = "--set replicaCount=5"
+		absent   = "absent"
+	)
+	for _, c := range []struct {
+		name, installed, wanted string
+		down                    bool
+		// output is the end of the Job's output.
+		output string
+		fails  bool
+	}{
+		{"first sync of Argo CD", absent, "", true, "does not exist yet.", false},
+		{"scale down", five, "", false, "--keep 0-2 --yes", false},
+		{"cancel a scale-down", five, five, false, "--keep 0-4 --yes", false},
+		{"separate controllers", separate, separate, false, "--keep 0-2,1000-1002 --yes", false},
+		{"repair", "", "--set image.tag=good", true, "may repair the cluster.", false},
+		{"scale down during an outage", five, "", true, "--keep 0-2 --yes", true},
+		{"turn on TLS", "", "--set tls.enabled=true", true, "--keep 0-2 --yes", true},
+		{"remove all controllers", separate, "", false, "restore its previous value", true},
+		{"add the first controllers", "", separate, false, "restore its previous value", true},
+	} {
+		dir := t.TempDir()
+		fake := fmt.Appendf(nil, "#!/bin/sh\necho \"$*\"\n%t\n", !c.down)
+		if err := os.WriteFile(filepath.Join(dir, "moldau"), fake, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		job := render(t, "--is-upgrade "+c.wanted)["Job/moldau-decommission"]
+		const first = "spec template spec containers 0 "
+		cmd := exec.CommandContext(t.Context(), "bash", "-euc", at(job, first+"command 2"))
+		cmd.Env = []string{"PATH=" + dir, "MOLDAU_CONFIG=" + os.DevNull, "CLIENT_PROPERTIES="}
+		if c.installed != absent {
+			const source = first + "env 2 valueFrom configMapKeyRef "
+			path := "ConfigMap/" + at(job, source+"name") + " data " + at(job, source+"key")
+			cmd.Env = append(cmd.Env, at(job, first+"env 2 name")+"="+at(render(t, c.installed), path))
+		}
+		out, err := cmd.CombinedOutput()
+		if (err != nil) != c.fails || !strings.HasSuffix(string(out), c.output+"\n") {
+			t.Errorf("%s: the Job returned %v and printed %q, want %q (failure: %t)", c.name, err, out, c.output, c.fails)
 		}
 	}
 }

@@ -60,6 +60,20 @@ pool holds the controllers.
 {{- end }}
 {{- end }}
 
+{{/* moldau.nodeIDs returns the range of node IDs of each pool, such as 0-2,1000-1002. */}}
+{{- define "moldau.nodeIDs" -}}
+{{- $ranges := list -}}
+{{- range include "moldau.pools" . | fromYamlArray -}}
+{{- $ranges = append $ranges (printf "%d-%d" (int .firstID) (add .firstID .values.replicaCount -1)) -}}
+{{- end -}}
+{{ join "," $ranges }}
+{{- end }}
+
+{{/* moldau.layout describes the values that an upgrade may change only if the decommission Job reaches the cluster. */}}
+{{- define "moldau.layout" -}}
+nodes={{ include "moldau.nodeIDs" . }} tls={{ .Values.tls.enabled }}
+{{- end }}
+
 {{/*
 moldau.firstNodes takes a list of the root context, a pool and a port. It returns the addresses of the pool's first
 three nodes. They do not change when a pool of three or more nodes is scaled, so scaling restarts no pod.

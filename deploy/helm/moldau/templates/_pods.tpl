@@ -32,7 +32,7 @@ securityContext:
 
 {{/*
 moldau.job takes a list of the root context and a dictionary with the keys name, hooks, retries and script, and
-optionally configMap and secrets. It returns a Job that runs the script, with the moldau command configured for the
+optionally env, configMap and secrets. It returns a Job that runs the script, with the moldau command configured for the
 cluster. The Job does not mount the nodes' ConfigMap, because a hook may run before that exists.
 
 In a Helm upgrade the name is fixed, so that Helm deletes the Job that an earlier, failed upgrade has left. Otherwise
@@ -84,6 +84,7 @@ spec:
           value: /tmp/client.properties
         - name: CLIENT_PROPERTIES
           value: {{ include "moldau.clientProperties" $root | quote }}
+        {{- with $job.env }}{{ toYaml . | nindent 8 }}{{ end }}
       {{- with $job.secrets }}
       envFrom:
         {{- range . }}

@@ -1,21 +1,30 @@
 {{- /*
 The decommission Job drains the nodes that an upgrade is about to remove. It runs before every upgrade, and does
-nothing if the cluster has no such nodes. It asks the cluster instead of comparing with the previous values, because
-those are unknown to 'helm template' and to Argo CD. Argo CD also runs it before the first installation, when the
-Service does not exist yet.
+nothing if the cluster has no such nodes.
+
+The previous values are unknown to 'helm template' and to Argo CD, so the Job reads the installed layout from the
+brokers' ConfigMap, which the upgrade has not changed yet. Argo CD also runs the Job before the first installation.
 */}}
 {{- define "moldau.decommissionScript" -}}
-{{- $pools := include "moldau.pools" . | fromYamlArray }}{{ $keep := list -}}
-{{- range $pools -}}
-{{- $keep = append $keep (printf "%d-%d" (int .firstID) (add .firstID .values.replicaCount -1)) -}}
-{{- end -}}
-if nslookup -type=a {{ include "moldau.name" . }}.{{ include "moldau.domain" . }}. | grep -q NXDOMAIN; then
+wanted='{{ include "moldau.layout" . }}'
+if [ -z "${INSTALLED:-}" ]; then
   echo "The cluster does not exist yet."
   exit 0
 fi
-exec moldau cluster decommission --keep {{ join "," $keep }} --yes
+{{- /* Only a layout with separate controllers contains a comma. */}}
+if [ "${INSTALLED//[^,]/}" != "${wanted//[^,]/}" ]; then
+  echo "controllers.replicaCount cannot change from 0 or to 0 after the installation: restore its previous value" >&2
+  exit 1
+fi
+if [ "$INSTALLED" = "$wanted" ] && ! moldau cluster decommission; then
+  echo "The cluster does not respond. The upgrade continues, because it removes no node and may repair the cluster."
+  exit 0
+fi
+exec moldau cluster decommission --keep {{ include "moldau.nodeIDs" . }} --yes
 {{- end }}
 {{- $script := include "moldau.decommissionScript" . }}
+{{- $layout := dict "name" (include "moldau.name" .) "key" "layout" "optional" true }}
+{{- $env := list (dict "name" "INSTALLED" "valueFrom" (dict "configMapKeyRef" $layout)) }}
 {{- /* The command fails when a later upgrade cancels the decommission. A retry would start it again. */}}
 {{ include "moldau.job" (list . (dict "name" "decommission" "hooks" "pre-upgrade,pre-rollback" "retries" 0
-  "script" $script)) }}
+  "script" $script "env" $env)) }}

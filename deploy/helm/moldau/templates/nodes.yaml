@@ -13,6 +13,7 @@ data:
     {{- $properties | trim | nindent 4 }}
   client.properties: |
     {{- include "moldau.clientProperties" $ | nindent 4 }}
+  layout: {{ include "moldau.layout" $ }}
 ---
 apiVersion: v1
 kind: Service
