@@ -124,6 +124,14 @@ func TestRenderedObjects(t *testing.T) {
 		"--is-upgrade": {
 			{"Job/moldau-decommission spec backoffLimit", "0"},
 		},
+		// Helm removes a key that a values file leaves empty.
+		secured + " --set tls.issuerRef.name=ca,settings=null,podLabels=null,podAnnotations=null," +
+			"sasl.superUsers=null,console.hosts=null": {
+			{"ConfigMap/moldau data server.properties", "\nsuper.users=User:CN=moldau\n"},
+		},
+		`--is-upgrade --set enabled=true --set-json podLabels={"app.kubernetes.io/component":"broker"}`: {
+			{"Job/moldau-decommission spec template metadata labels app.kubernetes.io/component", "decommission"},
+		},
 		"--set antiAffinity=required": {
 			{pod + "spec affinity podAntiAffinity requiredDuringSchedulingIgnoredDuringExecution 0", "hostname"},
 		},

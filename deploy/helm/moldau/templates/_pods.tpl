@@ -60,11 +60,9 @@ spec:
 
 {{- define "moldau.jobTemplate" -}}
 {{- $root := index . 0 }}{{ $job := index . 1 }}{{ $v := $root.Values -}}
+{{- $labels := include "moldau.selector" $root | fromYaml | merge (dict "app.kubernetes.io/component" $job.name) -}}
 metadata:
-  labels:
-    {{- include "moldau.selector" $root | nindent 4 }}
-    app.kubernetes.io/component: {{ $job.name }}
-    {{- with $v.podLabels }}{{ toYaml . | nindent 4 }}{{ end }}
+  labels: {{ merge $labels ($v.podLabels | default dict) | toJson }}
   annotations: {{ toJson $v.podAnnotations }}
 spec:
   {{- include "moldau.podSpec" $root | nindent 2 }}

@@ -66,7 +66,7 @@ moldau.http.ssl.enable: true
 {{- if $v.sasl.enabled }}
 {{- $subject := $v.tls.subject | default (printf "CN=%s" (include "moldau.name" $root)) }}
 authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
-super.users: {{ prepend $v.sasl.superUsers (printf "User:%s" $subject) | join ";" | quote }}
+super.users: {{ prepend ($v.sasl.superUsers | default list) (printf "User:%s" $subject) | join ";" | quote }}
 sasl.enabled.mechanisms: {{ join "," $v.sasl.mechanisms }}
 {{- range $mechanism := $v.sasl.mechanisms }}
 {{- range list "clients" "external" }}

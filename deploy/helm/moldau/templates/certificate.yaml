@@ -23,7 +23,7 @@ spec:
   issuerRef: {{ toJson .Values.tls.issuerRef }}
   commonName: {{ $name }}
   dnsNames:
-    {{- concat $hosts .Values.console.hosts | uniq | toYaml | nindent 4 }}
+    {{- concat $hosts (.Values.console.hosts | default list) | uniq | toYaml | nindent 4 }}
   # The nodes also use the certificate as clients of each other.
   usages: [digital signature, server auth, client auth]
   privateKey:

@@ -1,5 +1,6 @@
 {{- /* This file creates no object. It rejects combinations of values for which the schema cannot give a clear error. */}}
 {{- $v := .Values }}
+{{- $settings := $v.settings | default dict }}
 
 {{- if and $v.sasl.enabled (not $v.tls.enabled) }}
 {{- fail "sasl.enabled needs tls.enabled, because the nodes authenticate to each other with their certificate" }}
@@ -23,7 +24,7 @@
 
 {{- range list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" "log.dirs" "log.dir"
   "controller.quorum.voters" "controller.quorum.bootstrap.servers" "moldau.http.listener" "moldau.shutdown.wait.ms" }}
-{{- if hasKey $v.settings . }}
+{{- if hasKey $settings . }}
 {{- fail (printf "remove %s from settings, because the chart manages it" .) }}
 {{- end }}
 {{- end }}

@@ -56,8 +56,9 @@ spec:
     matchLabels: {{ toJson $selector }}
   template:
     metadata:
-      labels: {{ merge (dict) $selector $v.podLabels | toJson }}
-      annotations: {{ merge (dict "checksum/settings" (sha256sum $properties)) $v.podAnnotations | toJson }}
+      labels: {{ merge (dict) $selector ($v.podLabels | default dict) | toJson }}
+      {{- $checksum := dict "checksum/settings" (sha256sum $properties) }}
+      annotations: {{ merge $checksum ($v.podAnnotations | default dict) | toJson }}
     spec:
       {{- include "moldau.podSpec" $ | nindent 6 }}
       # A node first waits until it is safe to stop. It then needs time to hand over its partitions and sync its logs.
