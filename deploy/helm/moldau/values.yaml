@@ -80,12 +80,13 @@ tls:
   # Encrypts all connections. The nodes authenticate to each other with their certificate. Choose before the
   # installation, because a change needs a restart of all nodes at the same time.
   enabled: false
-  # The Secret with tls.crt, tls.key and ca.crt. The default is the name of the release followed by "-tls". The nodes
-  # reload a changed Secret without a restart.
+  # The Secret with tls.crt, tls.key and ca.crt. The default is the name of the brokers' StatefulSet followed by "-tls".
+  # The nodes reload a changed Secret without a restart.
   secretName: ""
   # If this is set, the chart asks cert-manager for the certificate, for example {name: moldau-ca, kind: Issuer}.
   issuerRef: {}
-  # The subject of the certificate, which has full access. The default is "CN=" followed by the name of the release.
+  # The subject of the certificate, which has full access. The default is "CN=" followed by the name of the brokers'
+  # StatefulSet.
   subject: ""
 
 sasl:

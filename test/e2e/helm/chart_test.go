@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,7 +37,12 @@ type objects map[string]any
 // render renders the chart with the flags in args, which are separated by spaces.
 func render(t *testing.T, args string) objects {
 	t.Helper()
-	out, err := helm(t, strings.Fields("template moldau "+chart+" -n kafka "+args)...)
+	return renderRelease(t, "moldau", args)
+}
+
+func renderRelease(t *testing.T, release, args string) objects {
+	t.Helper()
+	out, err := helm(t, strings.Fields("template "+release+" "+chart+" -n kafka "+args)...)
 	if err != nil {
 		t.Fatalf("helm template %s: %v\n%s", args, err, out)
 	}
@@ -239,6 +245,23 @@ func TestDecommissionJob(t *testing.T) {
 		out, err := cmd.CombinedOutput()
 		if (err != nil) != c.fails || !strings.HasSuffix(string(out), c.output+"\n") {
 			t.Errorf("%s: the Job returned %v and printed %q, want %q (failure: %t)", c.name, err, out, c.output, c.fails)
+		}
+	}
+}
+
+func TestNamesAreValidAndUnique(t *testing.T) {
+	valid := regexp.MustCompile(`^[A-Za-z]+/[a-z]([a-z0-9-]{0,61}[a-z0-9])?$`)
+	long := strings.Repeat("a", 52)
+	owners := map[string]string{}
+	for _, release := range []string{"shop", "1st", "shop.eu", long + "1", long + "2"} {
+		for name := range renderRelease(t, release, secured+" --set external.type=NodePort") {
+			if !valid.MatchString(name) {
+				t.Errorf("the release %s has the invalid name %s", release, name)
+			}
+			if owner, ok := owners[name]; ok {
+				t.Errorf("the releases %s and %s both have %s", owner, release, name)
+			}
+			owners[name] = release
 		}
 	}
 }

@@ -1,8 +1,14 @@
-{{/* moldau.name is the prefix of the names of all objects. It leaves room for the longest suffix. */}}
+{{/*
+moldau.name is the prefix of the names of all objects. Unlike the name of a release, the name of a Service must start
+with a letter and contain no dot. A long name is shortened to leave room for the longest suffix, and ends with a hash to
+stay unique.
+*/}}
 {{- define "moldau.name" -}}
-{{- $name := .Release.Name -}}
+{{- $name := replace "." "-" .Release.Name -}}
+{{- if regexMatch "^[0-9]" $name }}{{ $name = printf "moldau-%s" $name }}{{ end -}}
 {{- if not (contains "moldau" $name) }}{{ $name = printf "%s-moldau" $name }}{{ end -}}
-{{- $name | trunc 40 | trimSuffix "-" -}}
+{{- if gt (len $name) 40 }}{{ $name = printf "%s-%s" (trunc 33 $name) (sha256sum $name | trunc 6) }}{{ end -}}
+{{- $name -}}
 {{- end }}
 
 {{- define "moldau.selector" -}}
