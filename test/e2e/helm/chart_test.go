@@ -197,6 +197,9 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 		"external.type=LoadBalancer": "set external.host",
 		"sasl.enabled=true":          "needs tls.enabled",
 		`settings.node\.id=1`:        "the chart manages it",
+
+		`tls.enabled=true,sasl.enabled=true,settings.super\.users=User:a`: "sasl.superUsers",
+		"external.type=NodePort,external.sourceRanges={192.0.2.0/24}":     "only for a LoadBalancer",
 	} {
 		out, err := helm(t, "template", "moldau", chart, "--set", values)
 		if err == nil || !strings.Contains(out, want) {

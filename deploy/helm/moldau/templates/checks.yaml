@@ -22,6 +22,14 @@
 {{- fail "apply.registryLogin.user needs sasl.enabled and apply.registryLogin.passwordEnv" }}
 {{- end }}
 
+{{- if and $v.sasl.enabled (hasKey $settings "super.users") }}
+{{- fail "move super.users from settings to sasl.superUsers: the setting would take the nodes' own access away" }}
+{{- end }}
+
+{{- if and $v.external.sourceRanges (eq $v.external.type "NodePort") }}
+{{- fail "remove external.sourceRanges: Kubernetes restricts the clients' addresses only for a LoadBalancer" }}
+{{- end }}
+
 {{- range list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" "log.dirs" "log.dir"
   "controller.quorum.voters" "controller.quorum.bootstrap.servers" "moldau.http.listener" "moldau.shutdown.wait.ms" }}
 {{- if hasKey $settings . }}
