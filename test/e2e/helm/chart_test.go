@@ -138,6 +138,9 @@ func TestRenderedObjects(t *testing.T) {
 		`--is-upgrade --set enabled=true --set-json podLabels={"app.kubernetes.io/component":"broker"}`: {
 			{"Job/moldau-decommission spec template metadata labels app.kubernetes.io/component", "decommission"},
 		},
+		"--set tls.enabled=true,tls.issuerRef.name=ca,external.type=NodePort,external.host=192.0.2.1": {
+			{"Certificate/moldau spec ipAddresses", "[192.0.2.1]"},
+		},
 		"--set antiAffinity=required": {
 			{pod + "spec affinity podAntiAffinity requiredDuringSchedulingIgnoredDuringExecution 0", "hostname"},
 		},

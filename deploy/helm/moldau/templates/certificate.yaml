@@ -14,6 +14,11 @@
 {{- $hosts = append $hosts (replace "{id}" (toString $id) $.Values.external.host) }}
 {{- end }}
 {{- end }}
+{{- $names := list }}{{ $addresses := list }}
+{{- range concat $hosts (.Values.console.hosts | default list) | uniq }}
+{{- if regexMatch "^[0-9.]+$|:" . }}{{ $addresses = append $addresses . }}
+{{- else }}{{ $names = append $names . }}{{ end }}
+{{- end }}
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
@@ -23,7 +28,10 @@ spec:
   issuerRef: {{ toJson .Values.tls.issuerRef }}
   commonName: {{ $name }}
   dnsNames:
-    {{- concat $hosts (.Values.console.hosts | default list) | uniq | toYaml | nindent 4 }}
+    {{- toYaml $names | nindent 4 }}
+  {{- with $addresses }}
+  ipAddresses: {{ toJson . }}
+  {{- end }}
   # The nodes also use the certificate as clients of each other.
   usages: [digital signature, server auth, client auth]
   privateKey:
