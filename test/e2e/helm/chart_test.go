@@ -97,6 +97,9 @@ func TestRenderedObjects(t *testing.T) {
 		"": {
 			{"StatefulSet/moldau spec replicas", "3"},
 			{"PodDisruptionBudget/moldau spec maxUnavailable", "1"},
+			{"Service/moldau-brokers spec ports", "port:9092"},
+			{"Service/moldau-brokers spec ports", "port:9093"},
+			{"Service/moldau-brokers spec ports", "port:9094"},
 			{"ConfigMap/moldau data server.properties", "\nmin.insync.replicas=2\n"},
 			{pod + "spec securityContext runAsNonRoot", "true"},
 			{container + "securityContext readOnlyRootFilesystem", "true"},

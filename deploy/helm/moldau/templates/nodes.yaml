@@ -24,8 +24,16 @@ spec:
   # A node must be reachable before it is ready, so that it can catch up, and while it waits to stop.
   publishNotReadyAddresses: true
   selector: {{ toJson $selector }}
+  # A service mesh applies its mutual TLS only to the listed ports, and needs to know their protocols.
   ports:
-    - {name: http, port: 9080}
+    - {name: http, port: 9080, appProtocol: {{ lower $scheme }}}
+    {{- if $pool.isBroker }}
+    - {name: clients, port: 9092, appProtocol: tcp}
+    - {name: brokers, port: 9094, appProtocol: tcp}
+    {{- end }}
+    {{- if $pool.isController }}
+    - {name: controller, port: 9093, appProtocol: tcp}
+    {{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
