@@ -232,15 +232,16 @@ func TestDecommissionJob(t *testing.T) {
 		{"cancel a scale-down", five, five, false, "--keep 0-4 --yes", false},
 		{"separate controllers", separate, separate, false, "--keep 0-2,1000-1002 --yes", false},
 		{"repair", "", "--set image.tag=good", true, "may repair the cluster.", false},
-		{"scale down during an outage", five, "", true, "--keep 0-2 --yes", true},
-		{"turn on TLS", "", "--set tls.enabled=true", true, "--keep 0-2 --yes", true},
+		{"scale down during an outage", five, "", true, "repair it first.", true},
+		{"turn on TLS", "", "--set tls.enabled=true", true, "repair it first.", true},
 		{"remove all controllers", separate, "", false, "restore its previous value", true},
 		{"add the first controllers", "", separate, false, "restore its previous value", true},
 	} {
 		dir := t.TempDir()
-		fake := fmt.Appendf(nil, "#!/bin/sh\necho \"$*\"\n%t\n", !c.down)
-		if err := os.WriteFile(filepath.Join(dir, "moldau"), fake, 0o700); err != nil {
-			t.Fatal(err)
+		for command, script := range map[string]string{"moldau": fmt.Sprint(`echo "$*"; `, !c.down), "sleep": ""} {
+			if err := os.WriteFile(filepath.Join(dir, command), []byte("#!/bin/sh\n"+script), 0o700); err != nil {
+				t.Fatal(err)
+			}
 		}
 		job := render(t, "--is-upgrade "+c.wanted)["Job/moldau-decommission"]
 		const first = "spec template spec containers 0 "

@@ -16,11 +16,18 @@ if [ "${INSTALLED//[^,]/}" != "${wanted//[^,]/}" ]; then
   echo "controllers.replicaCount cannot change from 0 or to 0 after the installation: restore its previous value" >&2
   exit 1
 fi
-if [ "$INSTALLED" = "$wanted" ] && ! moldau cluster decommission; then
-  echo "The cluster does not respond. The upgrade continues, because it removes no node and may repair the cluster."
-  exit 0
+{{- /* The network of a new pod may need a few seconds. Without arguments, the command changes nothing. */}}
+for _ in 1 2 3 4; do
+  if moldau cluster decommission; then
+    exec moldau cluster decommission --keep {{ include "moldau.nodeIDs" . }} --yes
+  fi
+  sleep 5
+done
+if [ "$INSTALLED" != "$wanted" ]; then
+  echo "The cluster does not respond, so it cannot change from $INSTALLED to $wanted: repair it first." >&2
+  exit 1
 fi
-exec moldau cluster decommission --keep {{ include "moldau.nodeIDs" . }} --yes
+echo "The cluster does not respond. The upgrade continues, because it removes no node and may repair the cluster."
 {{- end }}
 {{- $script := include "moldau.decommissionScript" . }}
 {{- $layout := dict "name" (include "moldau.name" .) "key" "layout" "optional" true }}
