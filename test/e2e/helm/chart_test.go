@@ -144,6 +144,9 @@ func TestRenderedObjects(t *testing.T) {
 		"--set tls.enabled=true,tls.issuerRef.name=ca,external.type=NodePort,external.host=192.0.2.1": {
 			{"Certificate/moldau spec ipAddresses", "[192.0.2.1]"},
 		},
+		secured + " --set tls.subject=O=Müller": {
+			{"ConfigMap/moldau data server.properties", "\nsuper.users=User:O=M\\u00fcller\n"},
+		},
 		"--set antiAffinity=required": {
 			{pod + "spec affinity podAntiAffinity requiredDuringSchedulingIgnoredDuringExecution 0", "hostname"},
 		},

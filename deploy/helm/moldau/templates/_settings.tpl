@@ -7,8 +7,10 @@ settings that differ between the nodes of a pool are added by moldau.startScript
 {{- $settings := include "moldau.defaultSettings" . | fromYaml -}}
 {{- range $key, $value := $v.settings }}{{ $_ := set $settings $key $value }}{{ end -}}
 {{- range $key, $value := $settings -}}
-{{/* toJson prints large numbers without an exponent. A backslash is an escape character in this file. */ -}}
-{{ $key }}={{ kindIs "string" $value | ternary $value (toJson $value) | replace "\\" "\\\\" | replace "\n" "\\n" }}
+{{- /* toJson prints large numbers without an exponent. */ -}}
+{{- $text := kindIs "string" $value | ternary $value (toJson $value) -}}
+{{- /* A properties file is not UTF-8. %+q escapes backslashes, line breaks and characters outside ASCII. */ -}}
+{{ $key }}={{ printf "%+q" $text | trimPrefix `"` | trimSuffix `"` }}
 {{ end -}}
 {{- end }}
 
