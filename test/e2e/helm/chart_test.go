@@ -257,7 +257,7 @@ func TestDecommissionJob(t *testing.T) {
 		}
 		out, err := cmd.CombinedOutput()
 		if (err != nil) != c.fails || !strings.HasSuffix(string(out), c.output+"\n") {
-			t.Errorf("%s: the Job returned %v and printed %q, want %q (failure: %t)", c.name, err, out, c.output, c.fails)
+			t.Errorf("%s: got %v and the output %q, want %q (failure: %t)", c.name, err, out, c.output, c.fails)
 		}
 	}
 }

@@ -75,7 +75,7 @@ pool holds the controllers.
 {{ join "," $ranges }}
 {{- end }}
 
-{{/* moldau.layout describes the values that an upgrade may change only if the decommission Job reaches the cluster. */}}
+{{/* moldau.layout lists the values that an upgrade may change only if the decommission Job reaches the cluster. */}}
 {{- define "moldau.layout" -}}
 nodes={{ include "moldau.nodeIDs" . }} tls={{ .Values.tls.enabled }}
 {{- end }}
