@@ -244,8 +244,8 @@ func TestAuditLinesDescribeAdminChanges(t *testing.T) {
 			Topics:  []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}},
 		},
 		"partition t-2: ABORT the transaction of producer 7": markers,
-		"decommission nodes [3 4]": operations.AlterDecommissions.NewRequest(
-			operations.DecommissionRequest{Start: []int32{3, 4}}, 1000),
+		"decommission node 3": operations.AlterDecommissions.NewRequest(
+			operations.DecommissionRequest{Start: []int32{3}}, 1000),
 	} {
 		w.serve(req, kerr.ClusterAuthorizationFailed)
 		w.serve(req, kerr.RequestTimedOut)
@@ -259,6 +259,35 @@ func TestAuditLinesDescribeAdminChanges(t *testing.T) {
 	w.serve(operations.AlterDecommissions.NewRequest(dryRun, 1000), nil)
 	w.File.Flush(t.Context(), w.file)
 	w.want()
+}
+
+func TestCallsAreAuditedOnlyWithTheirEffects(t *testing.T) {
+	w := newFixture(t)
+	serve := func(req kmsg.Request, result any) {
+		call, _ := operations.CallOf(req)
+		w.RecordChanges(func(context.Context, *request.Context, kmsg.Request) kmsg.Response {
+			return call.Response(result)
+		})(t.Context(), &request.Context{Key: req.Key()}, req)
+	}
+	guess := operations.PasswordGuess{User: "a", StoredKey: []byte("secret")}
+	serve(operations.CheckPassword.NewRequest(guess, 1000), operations.PasswordVerdict{Matches: true})
+
+	allowed, refused := operations.StopDecision{MayStop: true}, operations.StopDecision{}
+	serve(operations.MayStop.NewRequest(operations.MayStopArgs{NodeID: 1}, 1000), allowed)
+	serve(operations.MayStop.NewRequest(operations.MayStopArgs{NodeID: 2}, 1000), refused)
+	serve(operations.MayStop.NewRequest(operations.MayStopArgs{NodeID: 3, DryRun: true}, 1000), allowed)
+
+	keep := operations.DecommissionRequest{Keep: []operations.NodeRange{{First: 0, Last: 3}}}
+	serve(operations.AlterDecommissions.NewRequest(keep, 1000), operations.DecommissionChanges{})
+	serve(operations.AlterDecommissions.NewRequest(keep, 1000),
+		operations.DecommissionChanges{Started: []int32{4}, Canceled: []int32{3}})
+	// The repeated ID must not push the last one out of a line of limited length.
+	padded := operations.DecommissionRequest{Start: append(slices.Repeat([]int32{4}, maxText), 5)}
+	serve(operations.AlterDecommissions.NewRequest(padded, 1000), operations.DecommissionChanges{Started: []int32{5}})
+
+	w.File.Flush(t.Context(), w.file)
+	w.want("change allow node 1 to stop 0", "change decommission node 4 0",
+		"change cancel the decommission of node 3 0", "change decommission node 5 0")
 }
 
 // No matter which file operation fails, the audit files end with the newest lines, complete and in order, and stay

@@ -299,7 +299,7 @@ func (c changeRecorder) recordCluster(req kmsg.Request, resp kmsg.Response) {
 		}
 	case *kmsg.AlterPartitionAssignmentsResponse:
 		if call, ok := operations.CallOf(req); ok {
-			c.recordCall(call, resp.ErrorCode)
+			c.recordCall(call, resp)
 		}
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
@@ -328,23 +328,40 @@ func (c changeRecorder) recordCluster(req kmsg.Request, resp kmsg.Response) {
 	}
 }
 
-// recordCall records one of Moldau's own calls to the controller.
-func (c changeRecorder) recordCall(call operations.Call, code int16) {
-	var req operations.DecommissionRequest
-	switch {
-	case call.Method != operations.AlterDecommissions.Name || json.Unmarshal(call.Args, &req) != nil:
-		c(code, "%s %s", call.Method, call.Args)
-	case req.DryRun:
-	default:
-		if len(req.Start) > 0 {
-			c(code, "decommission nodes %v", req.Start)
+// recordCall records one of Moldau's own calls to the controller. The calls that are not listed here change nothing.
+// Their arguments must not be recorded, because those of CheckPassword are derived from a password.
+func (c changeRecorder) recordCall(call operations.Call, resp *kmsg.AlterPartitionAssignmentsResponse) {
+	switch call.Method {
+	case operations.AlterDecommissions.Name:
+		var req operations.DecommissionRequest
+		if json.Unmarshal(call.Args, &req) == nil && !req.DryRun {
+			c.recordDecommissions(req, resp)
 		}
-		if len(req.Cancel) > 0 {
-			c(code, "cancel the decommission of nodes %v", req.Cancel)
+	case operations.MayStop.Name:
+		var args operations.MayStopArgs
+		// Do not record refusals, because a node that waits to stop asks several times per second.
+		decision, err := operations.MayStop.ResultOf(resp)
+		if json.Unmarshal(call.Args, &args) == nil && !args.DryRun && (decision.MayStop || err != nil) {
+			c(resp.ErrorCode, "allow node %d to stop", args.NodeID)
 		}
-		if len(req.Keep) > 0 {
-			c(code, "decommission all nodes outside the ranges %v", req.Keep)
-		}
+	}
+}
+
+// recordDecommissions records the nodes that the controller has changed, or the request if there is no result.
+func (c changeRecorder) recordDecommissions(
+	req operations.DecommissionRequest, resp *kmsg.AlterPartitionAssignmentsResponse,
+) {
+	if changes, err := operations.AlterDecommissions.ResultOf(resp); err == nil {
+		req = operations.DecommissionRequest{Start: changes.Started, Cancel: changes.Canceled}
+	}
+	for _, id := range req.Start {
+		c(resp.ErrorCode, "decommission node %d", id)
+	}
+	for _, id := range req.Cancel {
+		c(resp.ErrorCode, "cancel the decommission of node %d", id)
+	}
+	if len(req.Keep) > 0 {
+		c(resp.ErrorCode, "decommission all nodes outside the ranges %v", req.Keep)
 	}
 }
 
