@@ -119,6 +119,8 @@ func TestRenderedObjects(t *testing.T) {
 			{"Certificate/moldau spec secretName", "moldau-tls"},
 			{"Certificate/moldau spec usages", "client auth"},
 			{"Certificate/moldau spec dnsNames", "k2.example.com"},
+			// Scaling down removes that name, and restarts no node.
+			{"ConfigMap/moldau data server.properties", "\nssl.allow.san.changes=true\n"},
 			{"Certificate/moldau spec dnsNames", "*.moldau-brokers.kafka.svc.cluster.local"},
 		},
 		"--set monitoring.enabled=true,monitoring.labels.release=prometheus --set-file " +

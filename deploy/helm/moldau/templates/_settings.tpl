@@ -64,6 +64,10 @@ ssl.truststore.location: /etc/kafka/secrets/ca.crt
 listener.name.brokers.ssl.client.auth: required
 listener.name.controller.ssl.client.auth: required
 moldau.http.ssl.enable: true
+{{- if $v.tls.issuerRef }}
+{{- /* Scaling down removes external names from the certificate. The nodes would reject it and all its renewals. */}}
+ssl.allow.san.changes: true
+{{- end }}
 {{- end }}
 {{- if $v.sasl.enabled }}
 {{- $subject := $v.tls.subject | default (printf "CN=%s" (include "moldau.name" $root)) }}
