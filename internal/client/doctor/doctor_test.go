@@ -112,6 +112,12 @@ func durabilityScenarios() []scenario {
 	return []scenario{
 		{"a healthy cluster", func(*Facts) {}, "", ""},
 		{"a single replica", func(f *Facts) { setReplicas(f, 1) }, "replication warning", "move orders --replicas 3"},
+		{"a topic whose name is a flag", func(f *Facts) {
+			f.Topics = append(f.Topics, admin.TopicInventory{
+				Name: "-bexample.com", Settings: f.Topics[0].Settings,
+				Partitions: []admin.PartitionInventory{{Leader: 1, Replicas: []int32{1}, Records: records(f)}},
+			})
+		}, "replication warning", "move TOPIC --replicas 3"},
 		{"a single replica that is moving", func(f *Facts) {
 			setReplicas(f, 2, 1)
 			f.Moves.Value = []admin.Reassignment{

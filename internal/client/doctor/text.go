@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -34,13 +35,16 @@ func counted(n int, noun, singular, plural string) string {
 	return human.Count(n, noun) + " " + plural
 }
 
-// arguments formats the first names as arguments of a shell command.
-func arguments(names []string) string {
+// arguments formats the first topics as arguments of a shell command. It leaves out the names that the command would
+// read as flags. The creator of the topic -bexample.com could otherwise make an administrator log in at that host.
+func arguments(topics []string) string {
 	var quoted []string
-	for _, name := range names[:min(len(names), maxArguments)] {
-		quoted = append(quoted, human.ShellQuote(name))
+	for _, name := range topics {
+		if len(quoted) < maxArguments && !strings.HasPrefix(name, "-") {
+			quoted = append(quoted, human.ShellQuote(name))
+		}
 	}
-	return strings.Join(quoted, " ")
+	return cmp.Or(strings.Join(quoted, " "), "TOPIC")
 }
 
 // sentence converts the text of an error or a hint to a sentence.
