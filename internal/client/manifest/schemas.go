@@ -395,11 +395,34 @@ func (e *exporter) schemas() {
 	e.manifest.Schemas = entries
 }
 
+// maxIndentGrowth limits the indentation of an exported schema, as a multiple of the schema's size. Any user of the
+// registry could otherwise register a deeply nested schema that grows to hundreds of megabytes.
+const maxIndentGrowth = 16
+
 // indent returns the text of a schema on several lines, so that changes are easy to review.
 func indent(v registeredSchema) string {
 	var indented bytes.Buffer
-	if schema.Type(v.Type) == schema.Protobuf || json.Indent(&indented, []byte(v.Text), "", "  ") != nil {
+	if schema.Type(v.Type) == schema.Protobuf || indentationSize(v.Text) > maxIndentGrowth*len(v.Text) ||
+		json.Indent(&indented, []byte(v.Text), "", "  ") != nil {
 		return v.Text
 	}
 	return indented.String() + "\n"
+}
+
+// indentationSize returns an upper bound for the number of spaces with which indent starts the lines of a JSON text.
+func indentationSize(text string) (size int) {
+	tokens := json.NewDecoder(strings.NewReader(text))
+	tokens.UseNumber() // A number that does not fit into a float64 must not end the loop.
+	for depth := 0; ; size += 2 * depth {
+		token, err := tokens.Token()
+		if err != nil {
+			return size
+		}
+		switch token {
+		case json.Delim('{'), json.Delim('['):
+			depth++
+		case json.Delim('}'), json.Delim(']'):
+			depth--
+		}
+	}
 }
