@@ -36,6 +36,7 @@ func (p *parser) acl(e entry) ACL {
 	var err error
 	a.bindings, err = a.expand()
 	p.add(e.at, err)
+	p.visited += len(a.bindings)
 	return a
 }
 

@@ -15,6 +15,8 @@ import (
 const (
 	maxNodes      = 2_000_000
 	maxMergeDepth = 16
+	// bytesPerNode is the length of text that counts as one more node.
+	bytesPerNode = 100
 )
 
 // decoder reads values from the YAML nodes of one file. A method that finds a mistake records it and returns the zero
@@ -38,13 +40,14 @@ func (d *decoder) position(n *yaml.Node) Position { return Position{d.file, n.Li
 
 // resolve follows an alias. It returns nil for a null value.
 func (d *decoder) resolve(n *yaml.Node) *yaml.Node {
-	d.visited++
-	if d.visited > maxNodes && !d.exhausted {
-		d.exhausted = true
-		d.addf(d.position(n), "the file expands to more than %d values", maxNodes)
-	}
+	at := d.position(n)
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
+	}
+	d.visited += 1 + len(n.Value)/bytesPerNode
+	if d.visited > maxNodes && !d.exhausted {
+		d.exhausted = true
+		d.addf(at, "the file expands to more than %d values", maxNodes)
 	}
 	if d.exhausted || n.ShortTag() == "!!null" {
 		return nil
@@ -91,7 +94,7 @@ func (d *decoder) mergedEntries(e entry, depth int) []entry {
 			all = append(all, next)
 		}
 	}
-	d.visited += len(all)
+	d.visited += len(n.Content)/2 + len(merged)
 	return all
 }
 

@@ -89,12 +89,20 @@ topics:
 }
 
 func TestExpansionOfAliasesIsLimited(t *testing.T) {
-	text := "topics:\n- &a0 {}\n"
+	merges := "topics:\n- &a0 {}\n"
 	for i := range 10 {
-		text += fmt.Sprintf("- &a%d {<<: [%s]}\n", i+1, strings.Repeat(fmt.Sprintf("*a%d,", i), 20))
+		merges += fmt.Sprintf("- &a%d {<<: [%s]}\n", i+1, strings.Repeat(fmt.Sprintf("*a%d,", i), 20))
 	}
-	if _, err := parseText(text); err == nil || !strings.Contains(err.Error(), "expands to more than") {
-		t.Errorf("got %v", err)
+	for name, text := range map[string]string{
+		"merges": merges,
+		"a long text": fmt.Sprintf("schemas: [&a {subject: a, schema: %s}%s]",
+			strings.Repeat("x", 100_000), strings.Repeat(",*a", 3000)),
+		"combinations in ACLs": fmt.Sprintf("acls: [&a {principal: a, operations: read, topics: [%s], hosts: [%s]}%s]",
+			strings.Repeat("t,", 100), strings.Repeat("'*',", 100), strings.Repeat(",*a", 210)),
+	} {
+		if _, err := parseText(text); err == nil || !strings.Contains(err.Error(), "the file expands to more than") {
+			t.Errorf("%s: got %v", name, err)
+		}
 	}
 }
 
