@@ -3,8 +3,9 @@ package operations
 // DescribeBalancer returns what the balancer is doing.
 var DescribeBalancer = Method[struct{}, BalancerStatus]{Name: "DescribeBalancer"}
 
-// PlanBalancer returns the moves that the balancer would start, and starts none of them.
-var PlanBalancer = Method[BalancerPlanRequest, BalancerPlan]{Name: "PlanBalancer"}
+// PlanBalancer returns the moves that the balancer would start, and starts none of them. It requires the ALTER
+// permission nevertheless, because the controller does nothing else while it plans the moves of all partitions.
+var PlanBalancer = Method[BalancerPlanRequest, BalancerPlan]{Name: "PlanBalancer", Alters: true}
 
 // BalancerPlanRequest holds the arguments of PlanBalancer.
 type BalancerPlanRequest struct {

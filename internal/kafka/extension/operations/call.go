@@ -1,10 +1,9 @@
 // Package operations defines Moldau's own calls to the active controller, for which Kafka has no API.
 //
-// A call travels as JSON in a tagged field of a request that names no partitions. A call that only reads uses
-// ListPartitionReassignments and requires the DESCRIBE permission on the cluster. A call that changes the cluster uses
-// AlterPartitionReassignments and requires the ALTER permission. Brokers therefore authorize and forward a call like
-// any other admin request. A controller that does not know the tag, such as Apache Kafka's, changes nothing and returns
-// an empty response.
+// A call travels as JSON in a tagged field of a request that names no partitions. A call that requires the DESCRIBE
+// permission on the cluster uses ListPartitionReassignments. A call that requires the ALTER permission uses
+// AlterPartitionReassignments. Brokers therefore authorize and forward a call like any other admin request. A
+// controller that does not know the tag, such as Apache Kafka's, changes nothing and returns an empty response.
 package operations
 
 import (
@@ -31,7 +30,7 @@ const maxCallSize = 64 << 10
 type Method[Args, Result any] struct {
 	// Name identifies the method on the wire and must never change.
 	Name string
-	// Alters is true if the method changes the state of the cluster.
+	// Alters is true if the method requires the ALTER permission, as every method that changes the cluster must.
 	Alters bool
 }
 
