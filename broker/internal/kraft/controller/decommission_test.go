@@ -82,6 +82,22 @@ func TestDecommissionedBrokerReceivesNoNewReplicas(t *testing.T) {
 	}
 }
 
+// A client with only the ALTER_CONFIGS permission must not start or cancel a decommission.
+func TestConfigAPIsCannotChangeDecommissions(t *testing.T) {
+	b := newHarness(t)
+	b.start(4)
+	b.decommission(4)
+	stored := metadata.RemoveDecommissionRecord(3)
+	for _, api := range []string{"incremental", "alter-configs"} {
+		result := b.operations()[api](fmt.Sprintf(
+			`{"Resources": [{"ResourceType": "BROKER", "ResourceName": %q, "Configs": [{"Name": %q, "Value": "{}"}]}]}`,
+			stored.ResourceName, stored.Name))
+		if b.core.isDecommissioning(3) || !b.core.isDecommissioning(4) {
+			t.Errorf("%s has changed the decommissions: %s", api, describeResult(result))
+		}
+	}
+}
+
 // Apache Kafka validates all brokers of the target, not only those that are added.
 func TestReassignmentMayNotKeepAReplicaOnACordonedBroker(t *testing.T) {
 	b := newHarness(t)
