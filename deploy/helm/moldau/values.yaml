@@ -12,7 +12,7 @@ image:
   pullSecrets: []
 
 # Settings of server.properties for all nodes. They take precedence over the chart's defaults. A change restarts the
-# nodes one at a time.
+# nodes one at a time. They are stored in a ConfigMap, so pass passwords from a Secret with extraEnv instead.
 settings: {}
 
 # The volume of each broker. Kubernetes does not allow a change of these values after the installation.
