@@ -46,6 +46,8 @@ type suspicion struct {
 	// rounds counts the rounds since the probe that have ended on time. roundEnd is the end of the current round.
 	rounds   int
 	roundEnd time.Time
+	// excused is true if most brokers have been silent together with this one. It then never becomes unresponsive.
+	excused bool
 	// reportedAt holds, for each other voter, the time of its last report that the broker is unresponsive.
 	reportedAt map[kafka.NodeID]time.Time
 }
@@ -119,6 +121,7 @@ func (d *Detector) Tick(now time.Time, view View) Decision {
 			decision.Next = due
 		}
 	}
+	d.excuseMassSilence(view)
 	decision.Frozen = d.frozen(now, view)
 	return decision
 }
@@ -165,12 +168,19 @@ func (s *suspicion) endRound(now time.Time, round time.Duration) bool {
 	return true
 }
 
-// frozen returns the brokers that a majority of the voters find unresponsive, unless most brokers are silent.
-func (d *Detector) frozen(now time.Time, view View) []kafka.NodeID {
+// excuseMassSilence leaves all suspected brokers to the session timeout if most brokers are silent. That must outlast
+// the mass silence, because the brokers respond one after another when a network outage ends.
+func (d *Detector) excuseMassSilence(view View) {
 	// Brokers that fall silent together are suspected at different times, so count the younger suspicions too.
 	if silent := d.suspectedFor(probeRounds - silentRounds); 2*len(silent) > view.Brokers {
-		return nil
+		for _, s := range d.suspicions {
+			s.excused = true
+		}
 	}
+}
+
+// frozen returns the brokers that a majority of the voters find unresponsive.
+func (d *Detector) frozen(now time.Time, view View) []kafka.NodeID {
 	return slices.DeleteFunc(d.Unresponsive(), func(id kafka.NodeID) bool {
 		witnesses := 0
 		for _, voter := range view.Voters {
@@ -184,7 +194,10 @@ func (d *Detector) frozen(now time.Time, view View) []kafka.NodeID {
 }
 
 // Unresponsive returns the brokers that have not responded to this voter's probe in time, as of the last Tick.
-func (d *Detector) Unresponsive() []kafka.NodeID { return d.suspectedFor(probeRounds) }
+func (d *Detector) Unresponsive() []kafka.NodeID {
+	isExcused := func(id kafka.NodeID) bool { return d.suspicions[id].excused }
+	return slices.DeleteFunc(d.suspectedFor(probeRounds), isExcused)
+}
 
 func (d *Detector) suspectedFor(rounds int) []kafka.NodeID {
 	var ids []kafka.NodeID

@@ -100,6 +100,21 @@ func TestWhichSilentBrokersAreFrozen(t *testing.T) {
 	}
 }
 
+// After a network outage, each connection resumes at its own next TCP retransmission.
+func TestLastBrokerToReturnFromAMassSilenceIsNotFrozen(t *testing.T) {
+	s := newScenario()
+	s.talking = nil
+	s.run(2*timeout, 0)
+	s.talking = []kafka.NodeID{2}
+	if frozen, took := s.run(2*timeout, 0); frozen != nil {
+		t.Fatalf("got %v, %v after the first broker has returned", frozen, took)
+	}
+	s.view.LastHeard[3] = s.now
+	if frozen, _ := s.run(time.Minute, 0); !slices.Equal(frozen, []kafka.NodeID{3}) {
+		t.Errorf("got %v after a later silence of only broker 3", frozen)
+	}
+}
+
 func TestHealthyBrokersAreNotProbed(t *testing.T) {
 	s := newScenario()
 	for range 100 {
