@@ -1,16 +1,23 @@
 package controller
 
-import "moldau.dev/moldau/internal/kafka"
+import (
+	"slices"
+
+	"moldau.dev/moldau/internal/kafka"
+)
 
 // FenceFrozen fences a broker that has stopped responding to probes (see package liveness). It returns
 // STALE_BROKER_EPOCH if epoch belongs to an earlier registration. The broker keeps its session, because its process may
 // still exist: no other process can register with its ID yet, and its next heartbeat unfences it.
 //
+// FenceFrozen does nothing if that could cause an unclean election. The broker may only be paused, so it gets its full
+// session before acknowledged records are given up.
+//
 // Differs from Kafka: a broker that hangs or is cut off is fenced after moldau.failure.detection.timeout.ms, which is
 // 2 seconds by default. In Kafka, all its partitions stall until broker.session.timeout.ms has passed.
 func (c *Core) FenceFrozen(id kafka.NodeID, epoch kafka.BrokerEpoch) Result {
 	b, err := c.checkBrokerEpoch(id, epoch)
-	if err != nil || b.Fenced {
+	if err != nil || b.Fenced || c.risksUncleanElection(id) {
 		return Result{Err: err}
 	}
 	c.brokerState(b).shutdownOffset = -1
@@ -19,4 +26,24 @@ func (c *Core) FenceFrozen(id kafka.NodeID, epoch kafka.BrokerEpoch) Result {
 		"hint", "check the broker's machine and network; if short pauses are normal there, "+
 			"increase moldau.failure.detection.timeout.ms on the controllers")
 	return Result{Records: c.fenceBroker(b)}
+}
+
+// risksUncleanElection reports whether the broker leads a partition that allows unclean elections, and that has other
+// replicas but no clean successor.
+func (c *Core) risksUncleanElection(id kafka.NodeID) bool {
+	for topic := range c.image.Topics() {
+		if !c.uncleanElectionEnabled(topic.Name) {
+			continue
+		}
+		for index, p := range topic.Partitions() {
+			if p.Leader != id || len(p.Replicas) == 1 {
+				continue
+			}
+			successors := without(union(p.ISR, p.ELR), id)
+			if !slices.ContainsFunc(successors, c.newPartitionChange(topic, index, p).canLead) {
+				return true
+			}
+		}
+	}
+	return false
 }

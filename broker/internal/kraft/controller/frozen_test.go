@@ -2,6 +2,7 @@ package controller
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -24,5 +25,26 @@ func TestFrozenBrokerLosesItsPartitionsButKeepsItsSession(t *testing.T) {
 	b.heartbeat(1, nil)
 	if b.image.Broker(1).Fenced {
 		t.Error("a heartbeat has not unfenced the broker")
+	}
+}
+
+func TestFrozenBrokerIsNotFencedAtTheCostOfAnUncleanElection(t *testing.T) {
+	for _, test := range []struct {
+		unclean, inSync, wantFenced bool
+	}{
+		{unclean: true},
+		{unclean: true, inSync: true, wantFenced: true},
+		{wantFenced: true},
+	} {
+		b, partition := withPartition(t, "[1, 2]", fmt.Sprintf(`{"Name": "min.insync.replicas", "Value": "1"},
+			{"Name": "unclean.leader.election.enable", "Value": "%t"}`, test.unclean))
+		if !test.inSync {
+			b.kill(2)
+			b.heartbeat(2, nil)
+		}
+		b.do(func() Result { return b.core.FenceFrozen(1, b.image.Broker(1).Epoch) })
+		if fenced := b.image.Broker(1).Fenced; fenced != test.wantFenced {
+			t.Errorf("%+v: fenced is %t, and the partition is %s", test, fenced, show(partition()))
+		}
 	}
 }

@@ -124,13 +124,15 @@ func (m *Monitor) wakeUp() {
 func (m *Monitor) Run(ctx context.Context) error {
 	defer close(m.stopped)
 	// Fencing waits for the disks of the quorum, so it runs on its own goroutine and cannot delay the probes.
-	verdicts := make(chan verdict)
+	verdicts := make(chan []verdict)
 	var fencing sync.WaitGroup
 	defer fencing.Wait()
 	defer close(verdicts)
 	fencing.Go(func() {
-		for v := range verdicts {
-			m.fence(ctx, v)
+		for frozen := range verdicts {
+			for _, v := range frozen {
+				m.fence(ctx, v)
+			}
 		}
 	})
 	var due <-chan time.Time
@@ -155,7 +157,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 }
 
 // tick runs the detector and carries out its decision. polled is false if no node polls this controller.
-func (m *Monitor) tick(verdicts chan<- verdict) (_ Decision, polled bool) {
+func (m *Monitor) tick(verdicts chan<- []verdict) (_ Decision, polled bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
@@ -170,10 +172,13 @@ func (m *Monitor) tick(verdicts chan<- verdict) (_ Decision, polled bool) {
 		m.probeLocked(id, probe{})
 	}
 	if len(decision.Frozen) > 0 && m.quorum.IsActive() {
-		id := decision.Frozen[0]
+		var frozen []verdict
+		for _, id := range decision.Frozen {
+			frozen = append(frozen, verdict{broker: id, brokerEpoch: m.polls[id].brokerEpoch, at: now})
+		}
 		select {
-		case verdicts <- verdict{broker: id, brokerEpoch: m.polls[id].brokerEpoch, at: now}:
-		default: // Another broker is being fenced. The next tick repeats the verdict.
+		case verdicts <- frozen:
+		default: // Another broker is being fenced. The next tick repeats the verdicts.
 		}
 	}
 	return decision, len(m.polls) > 0
