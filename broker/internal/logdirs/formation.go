@@ -64,11 +64,12 @@ func (d *Dirs) Prepare(outcome membership.Outcome) error {
 	if outcome.ClusterID != "" {
 		d.ClusterID = outcome.ClusterID
 	}
+	isNew := d.MetadataDirID().IsZero()
 	if outcome.NeedsNewDirectoryID {
 		d.metadataDir().meta.DirectoryID = kafka.UUID{}
 	}
-	if outcome.Joins && d.MetadataDirID().IsZero() {
-		// A directory that already has an ID was formatted by the operator, who also decides whether it gets a vote.
+	if outcome.Joins && isNew {
+		// A directory that already had an ID gets a vote only if it was a voter, or if the operator adds it.
 		return membership.MarkJoining(d.fs, d.config.MetadataDir)
 	}
 	return nil

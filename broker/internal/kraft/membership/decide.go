@@ -81,23 +81,19 @@ func (v *view) join(members []response) (Outcome, *waitReason, error) {
 			"directories of this node name cluster %s: correct or remove CLUSTER_ID, or correct "+
 			"controller.quorum.bootstrap.servers", first.address, first.ClusterID, clusterID)
 	}
-	joins := Outcome{ClusterID: clusterID, Joins: true}
 	for _, m := range members {
 		switch {
 		case !m.Legacy && m.KRaftVersion == 0 && len(m.Voters) > 0:
 			return Outcome{}, waitFor("set controller.quorum.voters as on the other controllers, "+
 				"or make the quorum dynamic with: moldau cluster features upgrade kraft.version=1",
 				"cluster %s has a static quorum", clusterID), nil
-		case !slices.ContainsFunc(m.Voters, v.isSelf):
-		case v.self.Candidate.Empty:
+		case v.self.Candidate.Empty && slices.ContainsFunc(m.Voters, v.isSelf):
 			// The cluster was created with this controller's agreement, and the controller has never voted.
 			return Outcome{ClusterID: clusterID, Voters: m.Voters}, nil, nil
-		default:
-			joins.NeedsNewDirectoryID = true
 		}
 	}
 	if slices.ContainsFunc(members, response.IsRunning) {
-		return joins, nil, nil
+		return Outcome{ClusterID: clusterID, Joins: true, NeedsNewDirectoryID: !v.self.Candidate.Empty}, nil, nil
 	}
 	reason := waitFor("start a majority of the voters; if most of their disks are lost, "+
 		"see docs/operations/replace-disk.md", "cluster %s exists, but has no leader that could add this controller",

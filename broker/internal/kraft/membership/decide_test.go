@@ -110,6 +110,20 @@ func TestDecisionOfAControllerWithoutMetadataLog(t *testing.T) {
 			},
 			"join X, new directory ID: true",
 		},
+		"this disk has lost its metadata log, and the member does not list it yet": {
+			func(v *view) {
+				v.self.Candidate.Empty = false
+				v.responses[1].State = running(oldDisk)
+			},
+			"join X, new directory ID: true",
+		},
+		"this disk has lost its metadata log, and the member reports no voters": {
+			func(v *view) {
+				v.self.Candidate.Empty = false
+				v.responses[1].State = probe.State{ClusterID: "X", Legacy: true}
+			},
+			"join X, new directory ID: true",
+		},
 		"the cluster has no leader": {
 			func(v *view) { v.responses[1].State = memberOf("X", oldDisk) }, "wait: cluster X exists, but has no",
 		},

@@ -77,8 +77,9 @@ type Outcome struct {
 	Voters []quorum.Voter
 	// Joins is true if the controller must fetch the metadata log from an existing quorum.
 	Joins bool
-	// NeedsNewDirectoryID is true if the quorum lists the controller's directory ID as a voter. That voter has cast
-	// votes and acknowledged records that the controller no longer has, so the controller must not act in its name.
+	// NeedsNewDirectoryID is true if the controller's directory ID may be that of a voter. That voter has cast votes
+	// and acknowledged records that the controller no longer has, so the controller must not act in its name. The
+	// probes cannot rule this out, because a member may lag behind or may not report its voters.
 	NeedsNewDirectoryID bool
 }
 
