@@ -344,8 +344,8 @@ func (l *Lifecycle) waitUnfenced(ctx context.Context) error {
 	}
 }
 
-// Run sends heartbeats until ctx is done. A failed heartbeat is logged and retried with back-off, at the latest after
-// one heartbeat interval.
+// Run sends heartbeats until ctx is done. A failed heartbeat is retried with back-off, at the latest after one
+// heartbeat interval.
 //
 // Differs from Kafka: a broker stops sending heartbeats after STALE_BROKER_EPOCH. Later heartbeats would fail too,
 // because a broker epoch never becomes valid again.
@@ -353,6 +353,7 @@ func (l *Lifecycle) Run(ctx context.Context) error {
 	timer := time.NewTimer(l.o.HeartbeatInterval)
 	defer timer.Stop()
 	var retries backoff.Counter
+	log := heartbeatLog{o: &l.o}
 	for {
 		select {
 		case <-ctx.Done():
@@ -362,16 +363,18 @@ func (l *Lifecycle) Run(ctx context.Context) error {
 		}
 		l.checkMetadata()
 		wait := l.o.HeartbeatInterval
+		sent := time.Now()
 		_, err := l.heartbeat(ctx)
 		switch {
 		case err == nil:
 			retries.Reset()
+			log.succeeded()
 		case errors.Is(err, kerr.StaleBrokerEpoch):
 			if err := l.rejoin(ctx, err); err != nil && ctx.Err() == nil {
 				return err
 			}
 		case ctx.Err() == nil:
-			l.o.Logger.Warn("The heartbeat to the controller failed", "brokerId", int32(l.o.NodeID), "err", err)
+			log.failed(sent, err)
 			wait = min(retries.Next(retryBackoff), wait)
 		}
 		timer.Reset(wait)

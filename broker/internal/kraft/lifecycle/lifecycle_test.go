@@ -541,7 +541,7 @@ func TestLostRegistrationIsLoggedOnce(t *testing.T) {
 	}
 }
 
-// inactiveController rejects registrations with NOT_CONTROLLER until activeAt.
+// inactiveController rejects registrations and heartbeats with NOT_CONTROLLER until activeAt.
 type inactiveController struct {
 	channel.Controller
 	activeAt time.Time
@@ -554,6 +554,43 @@ func (c *inactiveController) RegisterBroker(
 		return nil, kerr.NotController
 	}
 	return c.Controller.RegisterBroker(ctx, req)
+}
+
+func (c *inactiveController) BrokerHeartbeat(
+	ctx context.Context, req *kmsg.BrokerHeartbeatRequest,
+) (*kmsg.BrokerHeartbeatResponse, error) {
+	if time.Now().Before(c.activeAt) {
+		return nil, kerr.NotController
+	}
+	return c.Controller.BrokerHeartbeat(ctx, req)
+}
+
+func TestHeartbeatsWarnOnlyAboutLongElection(t *testing.T) {
+	for election, want := range map[time.Duration]int{4 * time.Second: 0, 20 * time.Second: 1, 90 * time.Second: 2} {
+		bubble.Test(t, func(t *testing.T) {
+			n := startNode(t, newFormattedFS(t))
+			defer n.stop()
+			var log bytes.Buffer
+			o := options(n)
+			c := &inactiveController{Controller: n.controller}
+			o.Controller = c
+			o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			l := New(o)
+			if err := errors.Join(l.Register(t.Context()), l.Unfence(t.Context())); err != nil {
+				t.Fatal(err)
+			}
+			c.activeAt = time.Now().Add(election)
+			ctx, cancel := context.WithTimeout(t.Context(), election+time.Minute)
+			defer cancel()
+			if err := l.Run(ctx); err != nil {
+				t.Fatal(err)
+			}
+			if strings.Count(log.String(), "level=WARN") != want ||
+				strings.Count(log.String(), "succeed again") != min(want, 1) {
+				t.Errorf("election of %v: want %d warnings, got:\n%s", election, want, &log)
+			}
+		})
+	}
 }
 
 // A short election is part of every start of a cluster, so only a long one is worth a warning.
