@@ -124,6 +124,22 @@ func TestNodeThatLostItsDiskReplacesItsVoterAndRefillsItsReplicas(t *testing.T) 
 	}
 }
 
+func TestNodeRegainsItsVoteWhenItsOldDiskIsPutBack(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		nodes := newIdenticalNodes(t, 3)
+		formCluster(nodes...)
+		oldDisk := nodes[2].cfg.Internal
+		nodes[2].replaceDisk()
+		startNodes(nodes[2])
+		wantVoters(nodes...)
+		nodes[2].stop()
+		nodes[2].cfg.Internal = oldDisk
+		startNodes(nodes[2])
+		wantVoters(nodes...)
+	})
+}
+
 func TestTwoEmptyNodesDoNotReplaceTheClusterOfTheThird(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {

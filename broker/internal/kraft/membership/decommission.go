@@ -15,19 +15,6 @@ func (m *Member) ownDecommission(image *metadata.Image) *metadata.Decommission {
 	return nil
 }
 
-// awaitDecommission blocks until the decommission of this controller starts, or ctx is done.
-func (m *Member) awaitDecommission(ctx context.Context) error {
-	for {
-		image := m.Quorum.Metadata.Image()
-		if m.ownDecommission(image) != nil {
-			return nil
-		}
-		if err := m.Quorum.Metadata.WaitOffset(ctx, image.Offset()+1); err != nil {
-			return err
-		}
-	}
-}
-
 // stepWhileDecommissioned keeps following the leader, so that this controller notices a cancellation. It writes the
 // join marker for a former voter, because the cancellation may come while the controller is stopped.
 func (t *voterTask) stepWhileDecommissioned(ctx context.Context, d *metadata.Decommission) error {

@@ -52,7 +52,7 @@ func (m *Member) MaintainVoter(ctx context.Context) error {
 	log := onceLog{}
 	for {
 		done, err := t.step(ctx)
-		if ctx.Err() != nil || done && t.awaitDecommission(ctx) != nil {
+		if ctx.Err() != nil || done && t.awaitLossOfVote(ctx) != nil {
 			return nil
 		}
 		if done {
@@ -82,15 +82,13 @@ type voterTask struct {
 	reportedObserver bool
 }
 
-// step does the next thing that this controller's entry needs. done is true if the entry will need nothing more.
+// step does the next thing that this controller's entry needs. done is true if the entry is up to date.
 func (t *voterTask) step(ctx context.Context) (done bool, err error) {
 	if d := t.ownDecommission(t.Quorum.Metadata.Image()); d != nil {
 		return false, t.stepWhileDecommissioned(ctx, d)
 	}
 	voters := t.Quorum.Voters()
-	i := slices.IndexFunc(voters, func(v quorum.Voter) bool {
-		return v.ID == t.Config.NodeID && v.DirectoryID == t.DirectoryID
-	})
+	i := slices.IndexFunc(voters, t.isSelf)
 	switch {
 	case i < 0:
 		return false, t.followOrJoin(ctx)
@@ -99,7 +97,28 @@ func (t *voterTask) step(ctx context.Context) (done bool, err error) {
 	case t.marked && !t.Quorum.AreVotersCommitted():
 		return false, nil
 	}
-	return !t.Config.ControllerQuorumAutoJoinEnable && !t.marked, t.unmark()
+	if err := t.unmark(); err != nil {
+		return false, err
+	}
+	return !t.Config.ControllerQuorumAutoJoinEnable, nil
+}
+
+func (m *Member) isSelf(v quorum.Voter) bool {
+	return v.ID == m.Config.NodeID && v.DirectoryID == m.DirectoryID
+}
+
+// awaitLossOfVote blocks until this controller is no longer a voter, its decommission starts, or ctx is done. A
+// controller that returns with a disk that was replaced in the meantime learns of its removal only from the log.
+func (m *Member) awaitLossOfVote(ctx context.Context) error {
+	for {
+		image := m.Quorum.Metadata.Image()
+		if m.ownDecommission(image) != nil || !slices.ContainsFunc(m.Quorum.Voters(), m.isSelf) {
+			return nil
+		}
+		if err := m.Quorum.Metadata.WaitOffset(ctx, image.Offset()+1); err != nil {
+			return err
+		}
+	}
 }
 
 func (t *voterTask) unmark() error {
