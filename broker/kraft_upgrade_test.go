@@ -104,3 +104,19 @@ func TestStaticQuorumOfOneBecomesDynamicAndGrows(t *testing.T) {
 		wantVoters(nodes...)
 	})
 }
+
+// After the upgrade, the other nodes would look for the controller at an address that does not work.
+func TestUpgradeChecksTheAdvertisedAddressOfTheActiveController(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		node := newVirtualNodes(t, 1, map[string]string{
+			votersKey:              "1@node1:9093",
+			"advertised.listeners": "PLAINTEXT://node1:9092,CONTROLLER://unknown:9093",
+		})[0]
+		formCluster(node)
+		if message := node.upgradeKRaftVersion(false); !strings.Contains(message, "advertised address unknown:9093") {
+			t.Errorf("got %q", message)
+		}
+		wantKRaftVersion(0, node)
+	})
+}

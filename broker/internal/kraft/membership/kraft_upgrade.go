@@ -15,23 +15,24 @@ import (
 func (m *Member) DescribeVoters(ctx context.Context) ([]quorum.Voter, error) {
 	var voters []quorum.Voter
 	for _, v := range m.Quorum.Voters() {
-		state := m.State()
-		if v.ID != state.NodeID {
-			var err error
-			if state, err = m.describeVoter(ctx, v.ID); err != nil {
-				return nil, fmt.Errorf("voter %d: %w", v.ID, err)
-			}
+		state, err := m.describeVoter(ctx, v.ID)
+		if err != nil {
+			return nil, fmt.Errorf("voter %d: %w", v.ID, err)
 		}
 		voters = append(voters, quorum.StandaloneVoter(v.ID, state.DirectoryID, state.Endpoints...))
 	}
 	return voters, nil
 }
 
-func (m *Member) describeVoter(ctx context.Context, id kafka.NodeID) (probe.State, error) {
+func (m *Member) describeVoter(ctx context.Context, id kafka.NodeID) (state probe.State, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*m.Config.ControllerQuorumRequestTimeout)
 	defer cancel()
 	address, _ := ControllerAddress(m.Quorum, m.Config, id)
-	state, err := probe.Controller(ctx, m.Peers, address)
+	if id == m.Config.NodeID {
+		state = m.State()
+	} else {
+		state, err = probe.Controller(ctx, m.Peers, address)
+	}
 	switch {
 	case err != nil:
 		return state, fmt.Errorf("no response from %s (%w); start all controllers, and try again", address, err)
