@@ -25,9 +25,11 @@ func (n *Node) startPoller() {
 	if s.failureDetectionTimeout() == 0 {
 		return
 	}
-	self := peer.Process{Node: s.nodeID(), BrokerEpoch: peer.NoBrokerEpoch}
-	if n.broker != nil {
-		self.BrokerEpoch = n.broker.lifecycle.BrokerEpoch()
+	self := func() peer.Process {
+		if n.broker == nil {
+			return peer.Process{Node: s.nodeID(), BrokerEpoch: peer.NoBrokerEpoch}
+		}
+		return peer.Process{Node: s.nodeID(), BrokerEpoch: n.broker.lifecycle.BrokerEpoch()}
 	}
 	poller := liveness.NewPoller(self, s.controllerPeers(m.role.controllerAddress), m.monitor)
 	s.tasks.OnClose(poller.Close)

@@ -25,7 +25,7 @@ var retryBackoff = backoff.Policy{Min: 100 * time.Millisecond, Max: 2 * time.Sec
 // Poller keeps a poll of this node waiting at every other voter, and so responds to their probes. It is safe for
 // concurrent use.
 type Poller struct {
-	self    peer.Process
+	self    func() peer.Process
 	monitor *Monitor
 	client  *peer.Client
 	running sync.WaitGroup
@@ -35,9 +35,10 @@ type Poller struct {
 	closed  bool
 }
 
-// NewPoller returns a Poller that sends no polls until Follow is called. peers configures its connections to the
-// controllers. monitor is nil on a node without the controller role. The caller must call Close.
-func NewPoller(self peer.Process, peers peer.Options, monitor *Monitor) *Poller {
+// NewPoller returns a Poller that sends no polls until Follow is called. self returns this node with its current broker
+// epoch, which changes when a decommission is canceled. peers configures the connections to the controllers. monitor is
+// nil on a node without the controller role. The caller must call Close.
+func NewPoller(self func() peer.Process, peers peer.Options, monitor *Monitor) *Poller {
 	peers.RequestTimeout = 2 * maxPollWait
 	return &Poller{
 		self:    self,
@@ -58,7 +59,7 @@ func (p *Poller) Follow(voters []quorum.Voter) {
 		}
 	}
 	for _, v := range voters {
-		if p.closed || v.ID == p.self.Node || p.cancels[v.ID] != nil {
+		if p.closed || v.ID == p.self().Node || p.cancels[v.ID] != nil {
 			continue
 		}
 		ctx, cancel := context.WithCancel(context.Background())
@@ -70,10 +71,12 @@ func (p *Poller) Follow(voters []quorum.Voter) {
 // run polls one voter until ctx is done.
 func (p *Poller) run(ctx context.Context, voter kafka.NodeID) {
 	var retries backoff.Counter
-	next := poll{Node: p.self.Node, BrokerEpoch: p.self.BrokerEpoch}
+	var unresponsive []kafka.NodeID
 	for ctx.Err() == nil {
+		self := p.self()
+		next := poll{Node: self.Node, BrokerEpoch: self.BrokerEpoch, Unresponsive: unresponsive}
 		resp, err := p.client.Do(ctx, voter, next.request())
-		next.Unresponsive = nil
+		unresponsive = nil
 		var payload probe
 		supported := false
 		if err == nil {
@@ -89,7 +92,7 @@ func (p *Poller) run(ctx context.Context, voter kafka.NodeID) {
 		default:
 			retries.Reset()
 			if p.monitor != nil {
-				next.Unresponsive = p.monitor.witness(payload.Suspects)
+				unresponsive = p.monitor.witness(payload.Suspects)
 			}
 		}
 	}

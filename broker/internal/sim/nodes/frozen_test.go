@@ -16,6 +16,8 @@ import (
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
 const (
@@ -87,6 +89,26 @@ func TestFrozenBrokerIsFencedSoonAndReturnsAtOnce(t *testing.T) {
 			check(t, c, c.activeController())
 		})
 	}
+}
+
+// The broker gets a new epoch without a restart.
+func TestFrozenBrokerIsFencedSoonAfterACanceledDecommission(t *testing.T) {
+	runFrozen(t, "broker", layout{roles: "cbbbb"}, func(t *testing.T, c *livenessTest) {
+		victim := c.otherBroker()
+		ids := []int32{int32(victim.id)}
+		operator := admin.New(c.operator, admin.Options{})
+		_, err := operator.AlterDecommissions(c.ctx, operations.DecommissionRequest{Start: ids})
+		c.must(err)
+		_, err = operator.AwaitDecommissions(c.ctx, ids, func([]operations.Decommission) {})
+		c.must(err)
+		_, err = operator.AlterDecommissions(c.ctx, operations.DecommissionRequest{Cancel: ids})
+		c.must(err)
+		time.Sleep(30 * time.Second) // The broker registers, and renews its polls.
+		defer c.network.isolate(victim.host)()
+		if took := c.timeUntilFenced(victim, true); took == 0 || took > frozenFailoverBound {
+			t.Errorf("fencing took %v", took)
+		}
+	})
 }
 
 func TestSessionTimeoutAppliesIfProbesAreDisabled(t *testing.T) {
