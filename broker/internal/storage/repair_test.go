@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
@@ -516,4 +517,22 @@ func TestDamagedLengthDoesNotAllocateItsValue(t *testing.T) {
 		t.Errorf("the damaged ranges are %v, want only the first batch", r)
 	}
 	fx.close()
+}
+
+// Apache Kafka's compaction leaves gaps between segments, so a read can begin before the damaged segment.
+func TestReadFromAGapDoesNotSkipADamagedSegment(t *testing.T) {
+	t.Parallel()
+	mem := memfs.New()
+	writeWithGaps(t, mem, "/data/"+testPartition.String(), kafka.NewUUID())
+	recoveryPoints := map[kafka.TopicPartition]kafka.Offset{testPartition: 22}
+	must(t, checkpoint.WriteOffsets(mem, "/data/"+checkpoint.RecoveryPointFile, recoveryPoints))
+	fx := (&compactionFixture{t: t}).startOn(mem)
+	defer fx.close()
+	fx.flipBatch(10)
+	fx.scrubOne()
+	slice, err := fx.l.Read(2, 1, math.MaxInt64, true)
+	defer slice.Release()
+	if !errors.Is(err, ErrDamaged) {
+		t.Errorf("the read returned offset %d and error %v, want ErrDamaged", slice.BaseOffset, err)
+	}
 }

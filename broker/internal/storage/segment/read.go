@@ -115,7 +115,8 @@ func (s *Segment) Read(
 ) (slice Slice, found bool, err error) {
 	size, next, first := s.tail.loadLast()
 	if damaged, ok := s.nextDamage(from); ok {
-		if from >= damaged.Start {
+		// from is below the base offset if it is in a gap at the end of the preceding segment.
+		if max(from, s.base) >= damaged.Start {
 			return Slice{}, false, ErrDamaged
 		}
 		size, next, first = damaged.Position, damaged.Start, header{}
