@@ -536,3 +536,53 @@ func TestReadFromAGapDoesNotSkipADamagedSegment(t *testing.T) {
 		t.Errorf("the read returned offset %d and error %v, want ErrDamaged", slice.BaseOffset, err)
 	}
 }
+
+// A damaged leader that resigns becomes a follower, and may have to truncate its log before the repair is complete.
+func TestTruncationAboveDamageWaitsForTheRepair(t *testing.T) {
+	t.Parallel()
+	const magicAt, producerIDAt = 16, 50
+	for name, position := range map[string]int64{"magic byte": magicAt, "producer ID": producerIDAt} {
+		t.Run(name, func(t *testing.T) {
+			healthy := newReplicaFixture(t)
+			defer healthy.close()
+			fx := healthy.replica()
+			end := fx.l.LogEndOffset()
+			fx.put(0, "x")
+			slice, err := fx.l.Read(fx.l.activeSegment().BaseOffset()+3, 1, math.MaxInt64, true)
+			fx.must(err)
+			slice.Release()
+			fx.flip(fx.l.activeSegment().Path(), slice.Position+position, 2)
+			d := fx.scrubOne()
+			if err := fx.l.TruncateTo(end); !errors.Is(err, ErrDamaged) {
+				t.Errorf("the truncation returned %v, want ErrDamaged", err)
+			}
+			if position == magicAt {
+				fx.l.SetUnrepairable(d, true)
+				if err := fx.l.TruncateTo(end); !errors.Is(err, kerr.CorruptMessage) {
+					t.Errorf("the truncation without a repair returned %v, want CORRUPT_MESSAGE", err)
+				}
+			}
+			fx.must(fx.l.Offline())
+			fx.must(fx.repairFrom(healthy))
+			fx.must(fx.l.TruncateTo(end))
+			fx.truncateModel()
+			fx.check()
+			fx.checkNoLeftovers()
+		})
+	}
+}
+
+func TestTruncationWithinTheBatchAfterUnrepairableDamage(t *testing.T) {
+	t.Parallel()
+	fx := newCompactionFixture(t)
+	defer fx.close()
+	for _, keys := range []string{"a", "b", "cd"} {
+		fx.put(0, keys)
+	}
+	fx.flipBatch(1)
+	fx.l.SetUnrepairable(fx.scrubOne(), true)
+	fx.must(fx.l.TruncateTo(3))
+	if end := fx.l.LogEndOffset(); end != 2 {
+		t.Errorf("the log ends at offset %d, want 2", end)
+	}
+}

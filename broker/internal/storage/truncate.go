@@ -27,7 +27,8 @@ var errTruncating = kafka.Errorf(kerr.KafkaStorageError, "a truncation of the lo
 // TruncateTo removes all records at and above offset, including the whole batch that contains offset. A follower calls
 // it when the leader's epochs show that its log has diverged. The high watermark is capped at the new log end offset.
 // An offset at or above the log end offset has no effect, and an offset below the log start offset empties the log. The
-// truncation is durable when TruncateTo returns nil.
+// truncation is durable when TruncateTo returns nil. It fails with ErrDamaged while the segment that contains offset
+// awaits the repair of earlier records.
 func (l *Log) TruncateTo(offset kafka.Offset) error {
 	return l.TruncateAsFollower(offset, kafka.NoLeaderEpoch)
 }
@@ -99,6 +100,9 @@ func (l *Log) beginTruncationLocked(offset kafka.Offset) error {
 		return l.beginFullTruncationLocked(offset)
 	}
 	keep := floorSegmentIndex(list, offset) + 1
+	if err := l.checkRetainedDamage(list[keep-1], offset); err != nil {
+		return err
+	}
 	end, err := list[keep-1].Truncate(offset)
 	if err != nil {
 		return err
@@ -116,6 +120,23 @@ func (l *Log) beginTruncationLocked(offset kafka.Offset) error {
 	l.failTruncatedWaiters(end)
 	l.assertInvariantsLocked()
 	return nil
+}
+
+// checkRetainedDamage returns an error if known damage below offset prevents the truncation of a segment. A truncation
+// rebuilds the producer state from the batches that remain, so it waits for their repair. If there will be none, the
+// batches must at least be separable, because a failure in the second phase takes the log directory offline.
+func (l *Log) checkRetainedDamage(s *segment.Segment, offset kafka.Offset) error {
+	d := s.Damage()
+	switch {
+	case d == nil || len(d.Ranges) == 0 || d.Ranges[0].Start >= offset:
+		return nil
+	case !d.Unrepairable:
+		return l.damagedReadError(s, d.Ranges[0].Start)
+	default:
+		return s.ForEachBatch(s.BaseOffset(), func(b record.Batch) (bool, error) {
+			return b.NextOffset() < offset, nil
+		})
+	}
 }
 
 func (l *Log) beginFullTruncationLocked(offset kafka.Offset) error {

@@ -41,7 +41,8 @@ func (s *Segment) endBelow(offset kafka.Offset, size int64) (position int64, nex
 		return 0, 0, err
 	}
 	defer s.dir.handles.unpin(&s.log)
-	if position, err = s.positionFor(offset - 1); err != nil {
+	// The scan must begin with a batch that is entirely below offset, which only an index entry guarantees.
+	if position, err = s.indexedPositionFor(offset - 1); err != nil {
 		return 0, 0, err
 	}
 	scan := s.scan(f, position, size)
