@@ -586,3 +586,20 @@ func TestTruncationWithinTheBatchAfterUnrepairableDamage(t *testing.T) {
 		t.Errorf("the log ends at offset %d, want 2", end)
 	}
 }
+
+// Compaction may leave a gap before every batch. A verified read needs only one further batch to confirm its offsets.
+func TestVerifiedReadDoesNotScanTheRestOfTheSegment(t *testing.T) {
+	t.Parallel()
+	fx := newCompactionFixture(t)
+	defer fx.close()
+	for offset := kafka.Offset(10); offset <= 50; offset += 10 {
+		_, err := fx.l.AppendAsFollower(fetched(offset, 0), 0)
+		fx.must(err)
+	}
+	fx.flipBatch(50)
+	slice, err := fx.l.ReadVerified(0, 1, math.MaxInt64, true)
+	defer slice.Release()
+	if err != nil {
+		t.Errorf("a read of the first batch has verified the last one: %v", err)
+	}
+}

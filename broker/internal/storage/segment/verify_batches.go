@@ -64,7 +64,8 @@ func newBatchVerifier(f vfs.File, part span, epochAt EpochFunc) *batchVerifier {
 // run verifies the batches that start before the position stop, and calls visit for each one that seems intact. The
 // next batch may still show that a visited batch has a wrong base offset. run returns only the errors of I/O and visit.
 func (v *batchVerifier) run(ctx context.Context, stop int64, visit func(header, []byte) error) error {
-	for r := &v.reader; r.position < r.limit && (r.position < stop || v.afterGap.size > 0); {
+	unconfirmed := func() bool { return v.afterGap.size > 0 && v.afterGap.position < stop }
+	for r := &v.reader; r.position < r.limit && (r.position < stop || unconfirmed()); {
 		position := r.position
 		h, b, err := v.readBatch()
 		if corrupt, ok := errors.AsType[*CorruptError](err); ok {
