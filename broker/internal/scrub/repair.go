@@ -78,7 +78,7 @@ func (s *Scrubber) repair(ctx context.Context, l *storage.Log, d storage.Damaged
 			if replaceErr == nil {
 				s.resign(ctx, l, id)
 			}
-			if replaceErr = l.ReplaceRecords(ctx, sources[i]); replaceErr == nil {
+			if replaceErr = s.options.Logs.ReplaceRecords(ctx, l, sources[i]); replaceErr == nil {
 				return finished(nil, fmt.Sprint("all records of the partition were copied from broker ", id))
 			}
 		}

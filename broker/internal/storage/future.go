@@ -46,7 +46,10 @@ type Future struct {
 	buffer []byte
 }
 
-var errMoveEnded = errors.New("the move has ended")
+var (
+	errMoveEnded = errors.New("the move has ended")
+	errReplacing = kafka.Errorf(kerr.KafkaStorageError, "a repair is replacing the records of the log")
+)
 
 // Log returns the future log. The caller must not modify it before Promote.
 func (f *Future) Log() *Log { return f.log }
@@ -80,6 +83,9 @@ func (f *Future) copyLocked() (size int, caughtUp bool, err error) {
 	if err := cmp.Or(f.Err(), f.current.ensureWritable()); err != nil {
 		return 0, false, err
 	}
+	if f.current.replacing.Load() {
+		return 0, false, errReplacing
+	}
 	if c := f.current.Config(); c != f.log.Config() {
 		f.log.UpdateConfig(c)
 	}
@@ -111,6 +117,16 @@ func (f *Future) copyLocked() (size int, caughtUp bool, err error) {
 	}
 	f.log.SetHighWatermark(max(f.current.HighWatermark(), start))
 	return slice.Size, f.log.LogEndOffset() == end, f.log.IncrementLogStartOffset(start)
+}
+
+// discardRecords durably empties the future log, unless the move has ended. Any goroutine may call it.
+func (f *Future) discardRecords() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.ended.Load() {
+		return nil
+	}
+	return f.log.TruncateFullyAndStartAt(f.current.LogStartOffset())
 }
 
 // commonPrefixEnd returns the offset in [start, end] up to which the future log matches the source log. If two logs

@@ -62,6 +62,8 @@ type Log struct {
 	cleaningStarted atomic.Bool
 	// rewriting is true while a compaction pass or a repair runs. Only one of them may write new segments at a time.
 	rewriting atomic.Bool
+	// replacing is true while Manager.ReplaceRecords runs. A Future copies no records meanwhile.
+	replacing atomic.Bool
 	// pendingSwap holds the segments written by compaction or a repair whose temporary files have yet to be renamed or
 	// removed. It is guarded by fileOpsMu.
 	pendingSwap []*replacement

@@ -98,7 +98,11 @@ func (l *Log) RepairSegment(ctx context.Context, d DamagedSegment, sources []Sou
 // ReplaceRecords replaces all records of a compacted log with those of one other replica. That replica must not have
 // missed a tombstone or transaction marker above this log's end. This holds if it is the leader, or if this replica is
 // in the ISR. ReplaceRecords needs disk space for the copy, and returns the same errors as RepairSegment.
-func (l *Log) ReplaceRecords(ctx context.Context, source Source) error {
+//
+// If the log is being moved to another log directory, the move begins again, because it would mix the records too.
+func (m *Manager) ReplaceRecords(ctx context.Context, l *Log, source Source) error {
+	l.replacing.Store(true)
+	defer l.replacing.Store(false)
 	began := l.dir.env.now()
 	start := l.LogStartOffset()
 	return l.runRepair(ctx, start, math.MaxInt64, func(r *repair, old []*segment.Segment) error {
@@ -113,6 +117,11 @@ func (l *Log) ReplaceRecords(ctx context.Context, source Source) error {
 		}
 		if err := l.prepareRecovery(ctx, end, r.checkUnchanged); err != nil {
 			return err
+		}
+		if f := m.Future(l.tp); f != nil {
+			if err := f.discardRecords(); err != nil {
+				return err
+			}
 		}
 		// The other replica may be less compacted, so all its records count as dirty.
 		l.cleaned.Store(min(l.cleaned.Load(), int64(r.first.BaseOffset())))

@@ -370,7 +370,7 @@ func TestDifferentlyCompactedReplicaIsReplacedAsAWhole(t *testing.T) {
 	if err := fx.clean(1000, nil); !errors.Is(err, ErrCleaningAborted) {
 		t.Errorf("the compaction of a damaged log returned %v", err)
 	}
-	fx.must(fx.l.ReplaceRecords(t.Context(), healthy.source))
+	fx.must(fx.m.ReplaceRecords(t.Context(), fx.l, healthy.source))
 	fx.check()
 	fx.endTxn(3, false)
 	fx.roll()
@@ -397,7 +397,7 @@ func TestReplacementKeepsTheRecordsIfItCannotFinish(t *testing.T) {
 			fx, source := differentlyCompacted(t)
 			breakSource(fx, source)
 			size := fx.l.Size()
-			if err := fx.l.ReplaceRecords(t.Context(), source.source); err == nil || fx.l.Size() != size {
+			if err := fx.m.ReplaceRecords(t.Context(), fx.l, source.source); err == nil || fx.l.Size() != size {
 				t.Errorf("the replacement returned %v and left %d of %d bytes", err, fx.l.Size(), size)
 			}
 			fx.checkNoLeftovers()
@@ -444,7 +444,7 @@ func TestPowerFailureDuringRepairIsSafe(t *testing.T) {
 	t.Run("all segments", func(t *testing.T) {
 		fx, healthy := differentlyCompacted(t)
 		run(t, fx, healthy, func(fx, healthy *compactionFixture) error {
-			return fx.l.ReplaceRecords(t.Context(), healthy.source)
+			return fx.m.ReplaceRecords(t.Context(), fx.l, healthy.source)
 		})
 	})
 }
@@ -454,11 +454,11 @@ func TestRepairSurvivesAFullDiskAtAnyStep(t *testing.T) {
 	for n, hit := 0, true; hit; n += faultStride(7) {
 		fx, healthy := differentlyCompacted(t)
 		injected := fx.fs.Inject(faultfs.Fault{Skip: n, Err: syscall.ENOSPC, Kinds: failingKinds(syscall.ENOSPC)})
-		err := fx.l.ReplaceRecords(t.Context(), healthy.source)
+		err := fx.m.ReplaceRecords(t.Context(), fx.l, healthy.source)
 		hit = injected.Hits() > 0
 		injected.Remove()
 		if err != nil {
-			fx.must(fx.l.ReplaceRecords(t.Context(), healthy.source))
+			fx.must(fx.m.ReplaceRecords(t.Context(), fx.l, healthy.source))
 		}
 		fx.check()
 		fx.checkNoLeftovers()
@@ -602,4 +602,37 @@ func TestVerifiedReadDoesNotScanTheRestOfTheSegment(t *testing.T) {
 	if err != nil {
 		t.Errorf("a read of the first batch has verified the last one: %v", err)
 	}
+}
+
+// The move has copied a value. Its tombstone is damaged, and the other replica has removed both.
+func TestMoveDoesNotMixRecordsFromBeforeAndAfterAReplacement(t *testing.T) {
+	t.Parallel()
+	fx := newCompactionFixture(t)
+	for _, keys := range []string{"ab", "Ac", "d"} {
+		fx.put(0, keys)
+	}
+	fx.roll()
+	commitAll(fx.l)
+	healthy := fx.replica()
+	defer healthy.close()
+	for _, keys := range []string{"e", "f", "g"} {
+		for _, replica := range []*compactionFixture{fx, healthy} {
+			replica.put(0, keys)
+			replica.roll()
+			commitAll(replica.l)
+		}
+		healthy.must(healthy.clean(1000, nil))
+	}
+	fx.flipBatch(2)
+	fx.scrubOne()
+	f := mustMove(t, fx.m, "/other")
+	_, _, err := f.Copy()
+	fx.must(err)
+	fx.must(fx.m.ReplaceRecords(t.Context(), fx.l, healthy.source))
+	fx.must(f.Promote(t.Context()))
+	fx.l = f.Log()
+	if value, ok := viewOf(fx.read()).latest["a"]; ok {
+		t.Errorf("the deleted key has the value %q again", value)
+	}
+	fx.close()
 }
