@@ -636,3 +636,21 @@ func TestMoveDoesNotMixRecordsFromBeforeAndAfterAReplacement(t *testing.T) {
 	}
 	fx.close()
 }
+
+// A partition's leader epoch is lower than that of its records if the metadata was restored from an older backup.
+func TestDecreasingLeaderEpochsAreNotDamage(t *testing.T) {
+	t.Parallel()
+	fx := newReplicaFixture(t).replica()
+	defer fx.close()
+	fx.epoch = 1
+	_, err := fx.l.Lead(fx.epoch)
+	fx.must(err)
+	fx.put(0, "x")
+	for _, b := range fx.all {
+		_, err := fx.source(t.Context(), b.BaseOffset())
+		fx.must(err)
+	}
+	if damaged := fx.scrub(); len(damaged) > 0 {
+		t.Errorf("the scrub finds damage: %v", damaged[0].Err)
+	}
+}

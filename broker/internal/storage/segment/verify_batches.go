@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"syscall"
 
 	"moldau.dev/moldau/internal/base/vfs"
@@ -32,8 +33,9 @@ type batchVerifier struct {
 	epochAt EpochFunc
 	// next and end bound the offsets that the remaining batches may have.
 	next, end kafka.Offset
-	// epoch is the leader epoch of the preceding batch.
-	epoch kafka.LeaderEpoch
+	// epoch is the leader epoch of the preceding batch, and epochDiffers is true if the cache has another one for it.
+	epoch        kafka.LeaderEpoch
+	epochDiffers bool
 	// afterGap is the preceding batch if an offset gap precedes it, and gapStart is the first offset of that gap. The
 	// base offset of such a batch is confirmed only by the batch that follows it.
 	afterGap header
@@ -141,7 +143,7 @@ func (v *batchVerifier) skipDamage(ctx context.Context, position int64, h header
 func (v *batchVerifier) accept(h header, b []byte) bool {
 	err := v.checkOffsets(h)
 	if err == nil && h.magic == record.Magic {
-		err = v.checkEpoch(record.Batch(b))
+		err = v.checkEpoch(h, b)
 	}
 	if err != nil {
 		v.beginDamage(h.position, err)
@@ -178,15 +180,23 @@ func (v *batchVerifier) checkOffsets(h header) error {
 }
 
 // checkEpoch returns an error if the leader epoch of a batch differs both from the leader epoch cache and from the
-// preceding batch. Neither the epoch of a batch nor the cache has a checksum, so two batches that agree are trusted
-// over the cache.
-func (v *batchVerifier) checkEpoch(b record.Batch) error {
-	epoch, previous := b.LeaderEpoch(), v.epoch
-	v.epoch = epoch
-	if epoch == previous {
+// preceding batch, unless the cache is wrong about an adjacent batch too. The cache has no checksum either, and it
+// cannot describe a log whose epochs decrease, for example one that is newer than the cluster's restored metadata.
+func (v *batchVerifier) checkEpoch(h header, b record.Batch) error {
+	err := v.epochAt.Check(b)
+	explained := b.LeaderEpoch() == v.epoch || v.epochDiffers
+	v.epoch, v.epochDiffers = b.LeaderEpoch(), err != nil
+	if err == nil || explained || v.followingEpochDiffers(h) {
 		return nil
 	}
-	return v.epochAt.Check(b)
+	return err
+}
+
+// followingEpochDiffers reports whether a batch follows h, and the cache has another leader epoch for it.
+func (v *batchVerifier) followingEpochDiffers(h header) bool {
+	b := make(record.Batch, record.HeaderSize)
+	n, _ := v.reader.file.ReadAt(b, h.end()) // The verification of that batch reports any error.
+	return n == len(b) && isPlausibleHeader(b, math.MaxInt64, h.lastOffset+1) && v.epochAt.Check(b) != nil
 }
 
 // Check returns an error if the leader epoch of a batch is known and the batch has another one.
