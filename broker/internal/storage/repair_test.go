@@ -654,3 +654,20 @@ func TestDecreasingLeaderEpochsAreNotDamage(t *testing.T) {
 		t.Errorf("the scrub finds damage: %v", damaged[0].Err)
 	}
 }
+
+func TestTransactionThatBeganInDeletedRecordsIsNotDamage(t *testing.T) {
+	t.Parallel()
+	fx := newCompactionFixture(t)
+	fx.put(2, "a")
+	fx.put(2, "b")
+	fx.endTxn(2, false)
+	commitAll(fx.l)
+	fx.must(fx.l.IncrementLogStartOffset(1))
+	fx.m.checkpointLogStarts()
+	recovered := fx.replica()
+	defer fx.close()
+	defer recovered.close()
+	if damaged := recovered.scrub(); len(damaged) > 0 {
+		t.Errorf("the scrub finds damage after a crash: %v", damaged[0].Err)
+	}
+}

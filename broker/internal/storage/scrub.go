@@ -157,12 +157,13 @@ func (i *inspection) explain(err error) error {
 }
 
 func (i *inspection) verifyOptions() segment.VerifyOptions {
-	return segment.VerifyOptions{EpochAt: i.retainedEpochAt, OnRead: func(size int) error {
+	onRead := func(size int) error {
 		if i.throttle != nil {
 			i.throttle(size)
 		}
 		return i.checkUnchanged()
-	}}
+	}
+	return segment.VerifyOptions{EpochAt: i.retainedEpochAt, LogStart: i.LogStartOffset(), OnRead: onRead}
 }
 
 // Scrub verifies the segment that contains offset, up to its current end, and returns the offset that follows the

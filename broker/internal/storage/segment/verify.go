@@ -30,11 +30,13 @@ func (s *Segment) Written(active *Segment) Written {
 	return x
 }
 
-// VerifyOptions configures the verification of batches. Only File is optional.
+// VerifyOptions configures the verification of batches. EpochAt and OnRead are required.
 type VerifyOptions struct {
 	// File is read instead of the segment's own open .log file.
 	File    vfs.File
 	EpochAt EpochFunc
+	// LogStart is the log start offset. The transaction index need not cover the records below it.
+	LogStart kafka.Offset
 	// OnRead is called before each read of the .log file with its size in bytes. It may block. If it returns an error,
 	// the verification stops with an error that wraps it.
 	OnRead func(size int) error
@@ -47,7 +49,7 @@ func (s *Segment) Verify(ctx context.Context, x Written, o VerifyOptions) (*Dama
 	if x.size == 0 {
 		return nil, nil
 	}
-	indexes, err := s.newIndexVerifier(x)
+	indexes, err := s.newIndexVerifier(x, o.LogStart)
 	if err != nil {
 		return nil, err
 	}

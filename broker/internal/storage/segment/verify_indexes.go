@@ -14,8 +14,9 @@ import (
 // indexVerifier compares the index files of a segment with its batches, which it must see in order. It reports only
 // the defects that can make a lookup wrong or slow, so it accepts the entries of all versions of Apache Kafka.
 type indexVerifier struct {
-	segment *Segment
-	written Written
+	segment  *Segment
+	written  Written
+	logStart kafka.Offset
 	// offsets, times and aborted hold the entries that no batch has matched yet.
 	offsets, times []byte
 	aborted        []AbortedTxn
@@ -29,10 +30,11 @@ type indexVerifier struct {
 	indexErr, txnErr error
 }
 
-func (s *Segment) newIndexVerifier(x Written) (*indexVerifier, error) {
+func (s *Segment) newIndexVerifier(x Written, logStart kafka.Offset) (*indexVerifier, error) {
 	v := &indexVerifier{
 		segment:      s,
 		written:      x,
+		logStart:     logStart,
 		largest:      record.NoTimestamp,
 		indexed:      record.NoTimestamp,
 		firstOffsets: map[kafka.ProducerID]kafka.Offset{},
@@ -105,7 +107,8 @@ func (v *indexVerifier) visitTransactional(b record.Batch) {
 	id, offset := b.ProducerID(), b.BaseOffset()
 	first, open := v.firstOffsets[id]
 	if !b.IsControl() {
-		if !open && b.Count() > 0 {
+		// Recovery and truncation rebuild the entries without the deleted records.
+		if !open && b.Count() > 0 && b.LastOffset() >= v.logStart {
 			v.firstOffsets[id] = offset
 		}
 		return
