@@ -190,7 +190,8 @@ func (i *inspection) fetchRange(r segment.DamagedRange, sources []Source, each f
 	}
 	// Compaction only removes records, so batches of the same total size are the same batches. The size is unknown if
 	// the file has lost its end, but a log without compaction has a record at every offset.
-	if size != r.EndPosition-r.Position && (covered < r.End || i.Config().Cleanup.Compact) {
+	sameSize := size > 0 && size == r.EndPosition-r.Position
+	if !sameSize && (covered < r.End || i.Config().Cleanup.Compact) {
 		return ErrReplicasDiffer
 	}
 	return nil

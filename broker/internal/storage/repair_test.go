@@ -304,6 +304,13 @@ func TestSegmentThatLostItsEndIsRepaired(t *testing.T) {
 	fx.close()
 	fx.must(errors.Join(f.Truncate(last.Position), f.Close()))
 	fx = fx.startOn(fx.mem)
+	withoutThem := func(ctx context.Context, _ kafka.Offset) ([]byte, error) {
+		return healthy.source(ctx, healthy.l.Segments()[1].BaseOffset)
+	}
+	err = fx.l.RepairSegment(t.Context(), fx.scrubOne(), []Source{withoutThem})
+	if !errors.Is(err, ErrReplicasDiffer) {
+		t.Fatalf("a repair from a replica with a gap at the lost offsets returned %v", err)
+	}
 	changeConfig(fx.l, func(c *config.Topic) { c.Cleanup = config.Cleanup{Delete: true} })
 	fx.must(fx.repairFrom(healthy))
 	fx.check()
