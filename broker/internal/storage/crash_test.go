@@ -131,6 +131,12 @@ func verify(fs *memfs.FS, acked kafka.Offset) error {
 		return fmt.Errorf("the log ends at %d, %d were acknowledged", l.LogEndOffset(), acked)
 	}
 	for from := l.LogStartOffset(); from < l.LogEndOffset(); {
+		if _, err := l.Scrub(context.Background(), from, nil); err != nil {
+			return fmt.Errorf("scrub at %d: %w", from, err)
+		}
+		if damaged := l.DamagedSegments(); len(damaged) > 0 {
+			return fmt.Errorf("the scrub finds damage: %w", damaged[0].Err)
+		}
 		s, err := l.Read(from, math.MaxInt32, l.LogEndOffset(), true)
 		if err != nil {
 			return fmt.Errorf("read at %d: %w", from, err)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -12,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -320,7 +322,8 @@ func (lm *logModel) kill(t *rapid.T) {
 // powerFailure simulates a power failure, which may lose or tear unsynced data.
 func (lm *logModel) powerFailure(t *rapid.T) {
 	lm.seed++
-	lm.crash(t, memfs.CrashOptions{Seed: lm.seed, KeepPercent: rapid.IntRange(0, 100).Draw(t, "keep"), TearPercent: 20})
+	keep, tear := rapid.IntRange(0, 100).Draw(t, "keep"), rapid.SampledFrom([]int{20, 20, 20, 0}).Draw(t, "tear")
+	lm.crash(t, memfs.CrashOptions{Seed: lm.seed, KeepPercent: keep, TearPercent: tear})
 	end := lm.log.LogEndOffset()
 	if end < lm.flushed || end > lm.end() {
 		t.Fatalf("the log ends at %d after a power failure, not within %d and %d", end, lm.flushed, lm.end())
@@ -343,6 +346,26 @@ func (lm *logModel) powerFailure(t *rapid.T) {
 		lm.sequences[p.ProducerID] = p.LastSequence + 1
 	}
 	lm.log.SetHighWatermark(end)
+	if tear > 0 {
+		lm.repairTornIndexes(t)
+	}
+}
+
+// repairTornIndexes repairs the time indexes in which recovery has kept a torn entry, because it is still in order.
+func (lm *logModel) repairTornIndexes(t *rapid.T) {
+	for _, s := range lm.log.Segments() {
+		if _, err := lm.log.Scrub(context.Background(), s.BaseOffset, nil); err != nil {
+			t.Fatalf("scrub: %v", err)
+		}
+	}
+	for _, d := range lm.log.DamagedSegments() {
+		if !strings.Contains(d.Err.Error(), segment.TimeIndexSuffix) {
+			t.Fatalf("the scrub finds damage: %v", d.Err)
+		}
+		if err := lm.log.RepairSegment(context.Background(), d, nil); err != nil {
+			t.Fatalf("repair: %v", err)
+		}
+	}
 }
 
 // check compares the log's offsets, a random read and a random timestamp lookup with the model.
@@ -357,8 +380,22 @@ func (lm *logModel) check(t *rapid.T) {
 	upTo := kafka.Offset(rapid.Int64Range(int64(from), int64(lm.end())).Draw(t, "up to"))
 	lm.checkRead(t, from, upTo, rapid.IntRange(0, 2000).Draw(t, "max bytes"))
 	lm.checkTimestamp(t, lm.clock-int64(rapid.IntRange(-5, 200).Draw(t, "ago")))
+	lm.checkNoDamage(t, from, upTo)
 	if _, err := lm.log.Read(lm.end()+1, 1, lm.end()+2, true); !errors.Is(err, kerr.OffsetOutOfRange) {
 		t.Fatalf("read beyond the end: %v", err)
+	}
+}
+
+// checkNoDamage checks that neither a scrub nor a verified read finds damage. An injected fault may interrupt them.
+func (lm *logModel) checkNoDamage(t *rapid.T, from, upTo kafka.Offset) {
+	_, _ = lm.log.Scrub(context.Background(), from, nil)
+	if damaged := lm.log.DamagedSegments(); len(damaged) > 0 {
+		t.Fatalf("the scrub finds damage: %v", damaged[0].Err)
+	}
+	s, err := lm.log.ReadVerified(from, 500, upTo, true)
+	s.Release()
+	if errors.Is(err, kerr.CorruptMessage) {
+		t.Fatalf("a verified read of offset %d finds damage", from)
 	}
 }
 
