@@ -678,3 +678,18 @@ func TestTransactionThatBeganInDeletedRecordsIsNotDamage(t *testing.T) {
 		t.Errorf("the scrub finds damage after a crash: %v", damaged[0].Err)
 	}
 }
+
+// A power failure can leave zeros in place of the first entry of a time index, and recovery keeps that entry.
+func TestZeroEntryAtTheStartOfATimeIndexIsNotDamage(t *testing.T) {
+	t.Parallel()
+	fx := newReplicaFixture(t)
+	path := strings.TrimSuffix(fx.l.Segments()[1].Path, segment.LogSuffix) + segment.TimeIndexSuffix
+	fx.close()
+	entries, err := vfs.ReadFile(fx.mem, path)
+	fx.must(err)
+	const entrySize = 12
+	fx.must(vfs.WriteFile(fx.mem, path, append(make([]byte, entrySize), entries...)))
+	fx = fx.startOn(fx.mem)
+	fx.check()
+	fx.close()
+}

@@ -43,6 +43,10 @@ func (s *Segment) newIndexVerifier(x Written, logStart kafka.Offset) (*indexVeri
 	var offsetsErr, timesErr error
 	v.offsets, offsetsErr = s.readEntries(&s.offsetFile, IndexSuffix, offsetEntrySize, x.offsetEntries)
 	v.times, timesErr = s.readEntries(&s.timeFile, TimeIndexSuffix, timeEntrySize, x.timeEntries)
+	if len(v.times) >= timeEntrySize && parseTimeEntry(v.times) == (timeEntry{}) {
+		// Recovery keeps a first entry that a power failure has left as zeros. It points to the start of the segment.
+		v.times = v.times[timeEntrySize:]
+	}
 	v.indexErr = cmp.Or(offsetsErr, timesErr)
 	v.aborted, _, v.txnErr = s.CollectAborted(nil, 0, math.MaxInt64)
 	for _, err := range []error{v.indexErr, v.txnErr} {
