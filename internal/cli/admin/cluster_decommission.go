@@ -70,11 +70,11 @@ func (c *clusterDecommission) parse(args []string) (err error) {
 	}
 	var nodes []int32
 	for _, arg := range args {
-		id, err := strconv.ParseUint(arg, 10, 31)
+		id, err := parseNodeID(arg)
 		if err != nil {
-			return cmdline.WithHint(cmdline.Usagef("%q is not a node ID", arg), "'moldau cluster nodes' lists them")
+			return err
 		}
-		nodes = append(nodes, int32(id))
+		nodes = append(nodes, id)
 	}
 	if c.cancel {
 		c.request.Cancel = nodes

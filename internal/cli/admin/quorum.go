@@ -82,8 +82,7 @@ func quorumDescribe(ctx context.Context, s *session, _ []string) error {
 func parseNodeID(arg string) (int32, error) {
 	id, err := strconv.ParseInt(arg, 10, 32)
 	if err != nil || id < 0 {
-		return 0, cmdline.WithHint(cmdline.Usagef("%q is not the node.id of a controller", arg),
-			"'moldau quorum describe' lists them")
+		return 0, cmdline.WithHint(cmdline.Usagef("%q is not a node ID", arg), "'moldau cluster nodes' lists them")
 	}
 	return int32(id), nil
 }

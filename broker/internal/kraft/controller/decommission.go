@@ -117,7 +117,7 @@ func (c *Core) selectDecommissions(
 		for _, id := range start {
 			switch {
 			case !slices.Contains(known, id):
-				return nil, nil, kafka.Errorf(kerr.BrokerIDNotRegistered, "The cluster has no node %d.", id)
+				return nil, nil, unknownNodeError(id)
 			case slices.Contains(cancel, id):
 				return nil, nil, kafka.Errorf(kerr.InvalidRequest,
 					"The request both starts and cancels the decommission of node %d.", id)
@@ -152,6 +152,10 @@ func (c *Core) knownNodes(replicas map[kafka.NodeID]replicaCount) []kafka.NodeID
 		ids = append(ids, d.NodeID)
 	}
 	return sortedSet(ids)
+}
+
+func unknownNodeError(id kafka.NodeID) error {
+	return kafka.Errorf(kerr.BrokerIDNotRegistered, "The cluster has no node %d.", id)
 }
 
 func sortedSet(ids []kafka.NodeID) []kafka.NodeID {

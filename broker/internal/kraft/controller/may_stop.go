@@ -67,9 +67,15 @@ func (c *Core) RecordVoterCaughtUp(now time.Time, id kafka.NodeID) {
 }
 
 // MayStop decides whether a node may stop, and admits it if so. The response is an operations.StopDecision. A node that
-// is already admitted is checked again, and its admission is renewed.
+// is already admitted is checked again, and its admission is renewed. MayStop returns BROKER_ID_NOT_REGISTERED for an
+// unknown node, unless that node is terminating.
 func (c *Core) MayStop(now time.Time, args operations.MayStopArgs) Result {
 	id := kafka.NodeID(args.NodeID)
+	// A terminating node may never have registered. In any other request, an unknown ID is a typing mistake, and the
+	// caller would take a positive decision as the permission to stop another node.
+	if !args.Terminating && !slices.Contains(c.knownNodes(nil), id) {
+		return Result{Err: unknownNodeError(id)}
+	}
 	d := operations.StopDecision{NodeID: args.NodeID, MayStop: true, Obstacles: []string{}, Notes: []string{}}
 	isVoter := slices.Contains(c.voters, id)
 	if args.Terminating && !args.DryRun && (isVoter || c.image.Broker(id) != nil) {

@@ -139,7 +139,12 @@ func (b *harness) mayStop(ids []kafka.NodeID, d *datadriven.TestData) string {
 			Terminating: d.HasArg("terminating"),
 			DryRun:      d.HasArg("dry-run"),
 		}
-		decision := b.do(func() Result { return b.core.MayStop(b.now, args) }).Response.(operations.StopDecision)
+		result := b.do(func() Result { return b.core.MayStop(b.now, args) })
+		if result.Err != nil {
+			fmt.Fprintf(&s, "%d: %v\n", id, result.Err)
+			continue
+		}
+		decision := result.Response.(operations.StopDecision)
 		fmt.Fprintf(&s, "%d: %t\n", id, decision.MayStop)
 		for _, obstacle := range decision.Obstacles {
 			fmt.Fprintf(&s, "  obstacle: %s\n", obstacle)
