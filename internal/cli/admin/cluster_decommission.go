@@ -111,6 +111,11 @@ func (c *clusterDecommission) run(ctx context.Context, s *session, args []string
 	if err != nil {
 		return err
 	}
+	for _, id := range c.request.Cancel {
+		if !slices.Contains(changes.Canceled, id) {
+			s.env.Notef("moldau: node %d has no decommission to cancel; 'moldau cluster decommission' lists them", id)
+		}
+	}
 	if c.dryRun {
 		return s.out.Write(changes, func() error { return writeDecommissionPlan(s, changes) })
 	}
