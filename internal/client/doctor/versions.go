@@ -75,7 +75,7 @@ func checkFeatures(e *examination) {
 			Affected: behind,
 			Hint: "Raise the levels when you no longer need to return to the previous release. " +
 				"See docs/operations/upgrade.md.",
-			Command: "moldau cluster features upgrade --dry-run",
+			Command: "moldau cluster features",
 		})
 	}
 }
