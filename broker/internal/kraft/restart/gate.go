@@ -25,8 +25,10 @@ const (
 	// noControllerTimeout is how long a node waits without any response. It is much longer than a controller failover,
 	// which is part of every rolling restart.
 	noControllerTimeout = 10 * time.Second
-	// logInterval is the minimum time between two log lines about an ongoing wait.
-	logInterval = 10 * time.Second
+	// logInterval is the minimum time between two log lines about an ongoing wait. repeatInterval applies instead while
+	// the reason stays the same.
+	logInterval    = 10 * time.Second
+	repeatInterval = 5 * time.Minute
 	// lingerTimeout limits how long a controller waits for the brokers when the whole cluster stops.
 	lingerTimeout = 5 * time.Second
 )
@@ -58,7 +60,8 @@ func (g *Gate) Wait(ctx context.Context) {
 	defer cancel()
 	began := time.Now()
 	lastResponse := began
-	var nextLog time.Time
+	var loggedAt time.Time
+	var logged string
 	obstacles := "the active controller has not responded"
 	for {
 		d, err := g.ask(ctx)
@@ -69,8 +72,8 @@ func (g *Gate) Wait(ctx context.Context) {
 		case err == nil:
 			lastResponse = time.Now()
 			obstacles = strings.Join(d.Obstacles, "; ")
-			if !lastResponse.Before(nextLog) {
-				nextLog = lastResponse.Add(logInterval)
+			if since := time.Since(loggedAt); since >= repeatInterval || since >= logInterval && obstacles != logged {
+				loggedAt, logged = lastResponse, obstacles
 				g.Logger.Info("Waiting until it is safe to stop", "reason", obstacles,
 					"remaining", (g.Timeout - time.Since(began)).Round(time.Second).String())
 			}

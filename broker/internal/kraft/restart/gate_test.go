@@ -64,6 +64,9 @@ func TestGateWaitsForAdmission(t *testing.T) {
 				if waited := time.Since(began); waited != test.waits || !strings.Contains(log.String(), test.logs) {
 					t.Errorf("waited %v, want %v and the log text %q:\n%s", waited, test.waits, test.logs, &log)
 				}
+				if strings.Count(log.String(), "Waiting until") > 1 {
+					t.Errorf("the same reason was logged repeatedly:\n%s", &log)
+				}
 			})
 		})
 	}
