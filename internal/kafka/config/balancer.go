@@ -15,6 +15,9 @@ const (
 	BalancerPausedKey = "moldau.balancer.paused"
 )
 
+// balancerThrottleKey is the only key of the balancer that the brokers read, so it may differ between them.
+const balancerThrottleKey = "moldau.balancer.throttle.bytes.per.second"
+
 // balancerKeys configure the balancer. The active controller reads them from the cluster-wide defaults and from its
 // static configuration.
 var balancerKeys = []Key{
@@ -96,7 +99,7 @@ var balancerKeys = []Key{
 			"Twenty partitions smaller than 4 MiB count as one.",
 	},
 	{
-		Name:       "moldau.balancer.throttle.bytes.per.second",
+		Name:       balancerThrottleKey,
 		Type:       Long,
 		Default:    int64(50 << 20),
 		Validator:  atLeast(1),
@@ -144,6 +147,6 @@ func balancerSettings(v values) BalancerSettings {
 		MaxMovesPerBroker: v.int("moldau.balancer.max.moves.per.broker"),
 		ExcludeTopics:     v.list("moldau.balancer.exclude.topics"),
 
-		ThrottleBytesPerSecond: v.int64("moldau.balancer.throttle.bytes.per.second"),
+		ThrottleBytesPerSecond: v.int64(balancerThrottleKey),
 	}
 }

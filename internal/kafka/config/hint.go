@@ -159,7 +159,11 @@ func suggestion(name string) string {
 		}
 		return ": it is a topic configuration"
 	}
-	if near, ok := brokerDef.Nearest(name); ok {
+	def := brokerDef
+	if strings.HasPrefix(name, "moldau.") {
+		def = moldauDef
+	}
+	if near, ok := def.Nearest(name); ok {
 		return "; did you mean " + near + "?"
 	}
 	return ""

@@ -311,8 +311,11 @@ func ValidateBroker(
 		overlay(v, raw, applicableEntries(dynBroker, true))
 	}
 	for _, name := range slices.Sorted(maps.Keys(next)) {
-		if was, set := before[name]; isStartupOnly(name) && (!set || was != next[name]) {
-			return invalidRequest("Invalid dynamic configuration: "+restartRequiredMessage, name)
+		if was, set := before[name]; set && was == next[name] {
+			continue
+		}
+		if err := checkTakesEffect(name, perBroker); err != nil {
+			return invalidRequest("Invalid dynamic configuration: %v", err)
 		}
 	}
 	b, errs := newBroker(v, raw)
@@ -329,6 +332,20 @@ func ValidateBroker(
 		// Differs from Kafka: if a dynamic configuration is invalid, the response states why. Kafka only logs the
 		// reason.
 		return invalidRequest("Invalid dynamic configuration: %v", err)
+	}
+	return nil
+}
+
+// checkTakesEffect returns an error if Kafka would accept a dynamic value for name, but the value would have no effect.
+func checkTakesEffect(name string, perBroker bool) error {
+	_, known := staticKey(name)
+	switch {
+	case isStartupOnly(name):
+		return messageError(restartRequiredMessage, name)
+	case !known && strings.HasPrefix(name, "moldau."):
+		return messageError("%s is not a known configuration%s", name, suggestion(name))
+	case perBroker && strings.HasPrefix(name, "moldau.balancer.") && name != balancerThrottleKey:
+		return messageError("%s applies to the whole cluster: set it as the default of all brokers", name)
 	}
 	return nil
 }

@@ -105,6 +105,29 @@ func TestAlterConfigsValidationMatchesKafka(t *testing.T) {
 	}
 }
 
+// An operator who turns the balancer off must not be told that it has worked when the value is ignored.
+func TestIgnoredMoldauKeysRejectDynamicUpdates(t *testing.T) {
+	static, _, err := Load(Sources{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]string{
+		"moldau.balancer.mod": "did you mean moldau.balancer.mode?",
+		BalancerModeKey:       "applies to the whole cluster",
+	} {
+		set := map[string]string{name: BalancerOff}
+		if got := formatResult(ValidateBroker(static, nil, nil, true, set)); !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %q", name, got, want)
+		}
+		if err := ValidateBroker(static, nil, set, true, set); err != nil {
+			t.Errorf("%s: a value stored by another version blocks other changes: %v", name, err)
+		}
+	}
+	if err := ValidateBroker(static, nil, nil, true, map[string]string{balancerThrottleKey: "1000"}); err != nil {
+		t.Errorf("the throttle of one broker: %v", err)
+	}
+}
+
 // Keys such as super.users take effect only at startup. A dynamic update must be rejected, because the operator would
 // otherwise assume that the new value is in use.
 func TestStartupOnlyKeysRejectDynamicUpdates(t *testing.T) {
