@@ -91,7 +91,8 @@ type CorruptError struct {
 }
 
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("%s is corrupt at position %d: %v", e.File, e.Position, e.Err)
+	// The output of a compaction or a repair stays open after it has been renamed, and still reports its first name.
+	return fmt.Sprintf("%s is corrupt at position %d: %v", strings.TrimSuffix(e.File, CleanedSuffix), e.Position, e.Err)
 }
 
 // Unwrap returns e.Err.

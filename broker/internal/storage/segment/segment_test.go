@@ -506,3 +506,10 @@ func TestTimestampLookupsReuseDecompressionBuffers(t *testing.T) {
 		t.Errorf("a lookup allocated %d bytes, want less than the decompressed size", took)
 	}
 }
+
+func TestCorruptErrorOmitsTemporarySuffix(t *testing.T) {
+	err := &CorruptError{File: "0.log" + CleanedSuffix, Position: 7, Err: errors.New("bad")}
+	if got, want := err.Error(), "0.log is corrupt at position 7: bad"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
