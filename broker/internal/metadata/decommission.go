@@ -1,21 +1,11 @@
 package metadata
 
 import (
-	"encoding/json"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"moldau.dev/moldau/internal/kafka"
 )
-
-// A decommission is stored as a config of the broker with the ID -1, whose name is decommissionPrefix followed by the
-// node ID. Apache Kafka and Moldau 0.1 keep such a config in their snapshots and otherwise ignore it. No node has a
-// negative ID, and the config APIs reject one, so a client can neither see nor change the config.
-const decommissionPrefix = "moldau.decommission."
-
-var decommissionResource = ConfigResource{Type: ResourceBroker, Name: "-1"}
 
 // Decommission is the durable request to remove a node from the cluster. It remains after the node has left, to keep
 // the node from joining again.
@@ -44,29 +34,18 @@ func (d *Decommission) AppliesTo(directories ...kafka.UUID) bool {
 }
 
 // Record returns the metadata record that stores the decommission.
-func (d *Decommission) Record() *ConfigRecord {
-	text, _ := json.Marshal(d) // Encoding fails only for a time after the year 9999.
-	r := RemoveDecommissionRecord(d.NodeID)
-	r.Value = new(string(text))
-	return r
-}
+func (d *Decommission) Record() *ConfigRecord { return markRecord(decommissionMarks.name(d.NodeID), d) }
 
 // RemoveDecommissionRecord returns the metadata record that deletes the decommission of a node.
 func RemoveDecommissionRecord(id kafka.NodeID) *ConfigRecord {
-	return &ConfigRecord{
-		ResourceType: decommissionResource.Type,
-		ResourceName: decommissionResource.Name,
-		Name:         decommissionName(id),
-	}
+	return removeMarkRecord(decommissionMarks.name(id))
 }
-
-func decommissionName(id kafka.NodeID) string { return decommissionPrefix + strconv.Itoa(int(id)) }
 
 // IsDecommissioning reports whether the decommission of a node is in progress or complete. Such a node must not receive
 // new replicas or become a voter.
 func (im *Image) IsDecommissioning(id kafka.NodeID) bool {
-	configs := im.Config(decommissionResource)
-	return len(configs) > 0 && configs[decommissionName(id)] != ""
+	marks := im.Config(markResource)
+	return len(marks) > 0 && marks[decommissionMarks.name(id)] != ""
 }
 
 // AcceptsReplicas reports whether new replicas may be placed on a broker. That requires an uncordoned log directory,
@@ -77,25 +56,18 @@ func (im *Image) AcceptsReplicas(b *Broker) bool {
 
 // Decommission returns the decommission of a node, or nil if there is none. The caller may modify the result.
 func (im *Image) Decommission(id kafka.NodeID) *Decommission {
-	if !im.IsDecommissioning(id) {
+	d := &Decommission{NodeID: id}
+	if !im.readMark(decommissionMarks.name(id), d) {
 		return nil
 	}
-	d := &Decommission{NodeID: id}
-	// Only Record writes the value. If a later version changes the type of a field, the other fields are still decoded.
-	_ = json.Unmarshal([]byte(im.Config(decommissionResource)[decommissionName(id)]), d)
 	return d
 }
 
 // Decommissions returns the decommissions that are in progress or complete, ordered by node ID.
 func (im *Image) Decommissions() []*Decommission {
 	var all []*Decommission
-	for name := range im.Config(decommissionResource) {
-		suffix, ok := strings.CutPrefix(name, decommissionPrefix)
-		id, err := strconv.ParseInt(suffix, 10, 32)
-		if d := im.Decommission(kafka.NodeID(id)); ok && err == nil && d != nil {
-			all = append(all, d)
-		}
+	for _, id := range decommissionMarks.nodes(im) {
+		all = append(all, im.Decommission(id))
 	}
-	slices.SortFunc(all, func(a, b *Decommission) int { return int(a.NodeID) - int(b.NodeID) })
 	return all
 }

@@ -1,16 +1,11 @@
 package metadata
 
 import (
-	"encoding/json"
 	"iter"
 	"slices"
 
 	"moldau.dev/moldau/internal/kafka"
 )
-
-// StopAdmissionConfig is the config that stores the StopAdmission. Like a decommission, it belongs to the broker with
-// the ID -1, which clients cannot see.
-const StopAdmissionConfig = "moldau.stop.admission"
 
 // StopAdmission names the one node that the controller has allowed to stop. It is replicated, so that a new active
 // controller does not admit a second node.
@@ -24,26 +19,18 @@ type StopAdmission struct {
 
 // StopAdmissionRecord returns the metadata record that stores the admission, or deletes it if a is nil.
 func StopAdmissionRecord(a *StopAdmission) *ConfigRecord {
-	r := &ConfigRecord{
-		ResourceType: decommissionResource.Type,
-		ResourceName: decommissionResource.Name,
-		Name:         StopAdmissionConfig,
+	if a == nil {
+		return removeMarkRecord(stopAdmissionMark)
 	}
-	if a != nil {
-		text, _ := json.Marshal(a) // Encoding these types cannot fail.
-		r.Value = new(string(text))
-	}
-	return r
+	return markRecord(stopAdmissionMark, a)
 }
 
 // StopAdmission returns the stored admission, or nil if there is none.
 func (im *Image) StopAdmission() *StopAdmission {
-	text, ok := im.Config(decommissionResource)[StopAdmissionConfig]
-	if !ok {
+	a := &StopAdmission{NodeID: kafka.NoNode} // An admission that cannot be decoded names no node, and expires.
+	if !im.readMark(stopAdmissionMark, a) {
 		return nil
 	}
-	a := &StopAdmission{NodeID: kafka.NoNode}
-	_ = json.Unmarshal([]byte(text), a) // An admission that cannot be decoded names no node, and expires as usual.
 	return a
 }
 

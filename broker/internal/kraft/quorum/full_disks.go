@@ -168,11 +168,9 @@ func recordPriority(r metadata.Record) metadatalog.Priority {
 			// internal topic and set this config in the same operation, and that must not fail.
 			return metadatalog.PriorityUpkeep
 		}
-		if r.Name == metadata.StopAdmissionConfig {
-			return metadatalog.PriorityUpkeep // A node may have to restart to get a larger disk.
-		}
-		if r.IsAwaitShare() {
-			return metadatalog.PriorityUpkeep // A new broker must be able to register, because it may relieve the disks.
+		if r.IsMark() {
+			// To get larger disks, the operator may have to restart, add and decommission nodes.
+			return metadatalog.PriorityUpkeep
 		}
 		if r.Value != nil && r.Name != "retention.ms" && r.Name != "retention.bytes" {
 			return metadatalog.PriorityGrowth

@@ -1,0 +1,69 @@
+package metadata
+
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// A mark is a durable fact of the controller for which Apache Kafka has no record type, such as a decommission. It is
+// stored as a config of markResource, with a JSON value. Apache Kafka and Moldau 0.1 keep such a config in their
+// snapshots and otherwise ignore it. The config APIs reject a negative broker ID, so a client can neither see nor
+// change a mark.
+var markResource = ConfigResource{Type: ResourceBroker, Name: "-1"}
+
+// These are the names of the marks. A node ID follows each prefix.
+const (
+	stopAdmissionMark = "moldau.stop.admission"
+	decommissionMarks = nodeMarks("moldau.decommission.")
+	awaitShareMarks   = nodeMarks("moldau.balancer.awaits.share.")
+)
+
+// IsMark reports whether the record stores or deletes a decommission, a stop admission, or the fact that a broker
+// awaits its share of the replicas.
+func (r *ConfigRecord) IsMark() bool {
+	return ConfigResource{r.ResourceType, r.ResourceName} == markResource
+}
+
+func markRecord(name string, value any) *ConfigRecord {
+	text, _ := json.Marshal(value) // Encoding a mark fails only for a time after the year 9999.
+	r := removeMarkRecord(name)
+	r.Value = new(string(text))
+	return r
+}
+
+func removeMarkRecord(name string) *ConfigRecord {
+	return &ConfigRecord{ResourceType: markResource.Type, ResourceName: markResource.Name, Name: name}
+}
+
+// readMark decodes a mark into value, and reports whether the mark exists. If a later version changes the type of a
+// field, that field keeps its value and the others are still decoded.
+func (im *Image) readMark(name string, value any) bool {
+	text, ok := im.Config(markResource)[name]
+	if ok {
+		_ = json.Unmarshal([]byte(text), value)
+	}
+	return ok
+}
+
+// nodeMarks is the common prefix of a kind of mark that each node can have.
+type nodeMarks string
+
+func (m nodeMarks) name(id kafka.NodeID) string { return string(m) + strconv.Itoa(int(id)) }
+
+// nodes returns the sorted IDs of the nodes that have the mark.
+func (m nodeMarks) nodes(im *Image) []kafka.NodeID {
+	var ids []kafka.NodeID
+	for name := range im.Config(markResource) {
+		if suffix, ok := strings.CutPrefix(name, string(m)); ok {
+			if id, err := strconv.ParseInt(suffix, 10, 32); err == nil {
+				ids = append(ids, kafka.NodeID(id))
+			}
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
