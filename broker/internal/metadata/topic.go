@@ -82,6 +82,9 @@ func (p *Partition) IsReassigning() bool {
 	return len(p.AddingReplicas) > 0 || len(p.RemovingReplicas) > 0
 }
 
+// ReplicationFactor returns the number of replicas that the partition has once its reassignment, if any, is complete.
+func (p *Partition) ReplicationFactor() int { return len(p.Replicas) - len(p.RemovingReplicas) }
+
 // Directory returns the log directory of a replica; ok is false for a node that
 // is not a replica.
 func (p *Partition) Directory(node kafka.NodeID) (dir kafka.UUID, ok bool) {

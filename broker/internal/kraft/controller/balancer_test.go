@@ -256,6 +256,17 @@ func TestUserTakesOverAMove(t *testing.T) {
 	}
 }
 
+func TestPartitionsAddedDuringAMoveKeepTheReplicationFactor(t *testing.T) {
+	m := newModel(t, "- - - -")
+	m.placeTopic("a", 100*gib, []int32{1, 2})
+	m.decommission(2)
+	m.runUntil("the move starts", m.isMoving)
+	m.operations()["create-partitions"](`{"Topics": [{"Topic": "a", "Count": 2}]}`)
+	if got := m.partition("a", 1).Replicas; len(got) != 2 {
+		t.Errorf("the new partition has the replicas %v", got)
+	}
+}
+
 func TestRacksAreNotRepairedUntilEveryBrokerHasOne(t *testing.T) {
 	m := newModel(t, "a a b -")
 	m.placeTopic("a", gib, []int32{1, 2})

@@ -69,11 +69,13 @@ func (c *Core) createPartitions(t *kmsg.CreatePartitionsRequestTopic) ([]metadat
 		return nil, kafka.Errorf(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
 	}
 	first := topic.Partition(0)
-	if first == nil || len(first.Replicas) > math.MaxInt16 {
+	if first == nil || first.ReplicationFactor() > math.MaxInt16 {
 		return nil, kafka.Errorf(kerr.UnknownServerError, "Invalid state: topic %s appears to have no partitions.",
 			t.Topic)
 	}
-	assignments, err := c.assignNewPartitions(t, have, additional, len(first.Replicas))
+	// Differs from Kafka: while the first partition of a topic is being reassigned, new partitions get the replication
+	// factor that it will have afterwards. Kafka counts both its old and its new replicas.
+	assignments, err := c.assignNewPartitions(t, have, additional, first.ReplicationFactor())
 	if err != nil {
 		return nil, err
 	}

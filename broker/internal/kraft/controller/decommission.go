@@ -213,7 +213,7 @@ func (c *Core) checkRemainingBrokers(leaving []kafka.NodeID) error {
 					usable++
 				}
 			}
-			if needed := len(p.Replicas) - len(p.RemovingReplicas); usable < needed {
+			if needed := p.ReplicationFactor(); usable < needed {
 				return kafka.Errorf(kerr.InvalidReplicationFactor,
 					"Topic %s has a replication factor of %d, but only %d broker(s) would remain that can hold its "+
 						"replicas.", topic.Name, needed, usable)
