@@ -267,6 +267,26 @@ func TestPartitionsAddedDuringAMoveKeepTheReplicationFactor(t *testing.T) {
 	}
 }
 
+func TestMoveOfASingleReplicaDoesNotGrowInternalTopics(t *testing.T) {
+	m := newModel(t, "-")
+	m.placeTopic(kafka.ConsumerOffsetsTopic, mib, []int32{1})
+	m.placeTopic("a", gib, []int32{1}, []int32{1})
+	m.addBroker("-")
+	m.settle()
+	if got := m.partition(kafka.ConsumerOffsetsTopic, 0).Replicas; len(got) != 1 || m.moves() == 0 {
+		t.Errorf("the internal topic has the replicas %v after %d moves", got, m.moves())
+	}
+}
+
+func TestGrowthOfInternalTopicsDoesNotBlockADecommission(t *testing.T) {
+	m := newModel(t, "- -")
+	m.placeTopic(kafka.ConsumerOffsetsTopic, mib, []int32{1, 2})
+	m.placeTopic("a", mib, []int32{1, 2})
+	m.decommission(2)
+	m.addBroker("-")
+	m.runUntil("broker 2 is unregistered", func() bool { return m.image.Broker(2) == nil })
+}
+
 func TestRacksAreNotRepairedUntilEveryBrokerHasOne(t *testing.T) {
 	m := newModel(t, "a a b -")
 	m.placeTopic("a", gib, []int32{1, 2})

@@ -90,7 +90,7 @@ func (c *Core) reliesOnSeveralBrokers() bool {
 		return true
 	}
 	for topic := range c.image.Topics() {
-		if p := topic.Partition(0); p != nil && len(p.Replicas) > 1 && !c.isInternalTopic(topic.Name) {
+		if p := topic.Partition(0); p != nil && p.ReplicationFactor() > 1 && !c.isInternalTopic(topic.Name) {
 			return true
 		}
 	}
@@ -148,7 +148,9 @@ func (c *Core) growInternalTopic(topic *metadata.Topic, replicationFactor int) [
 	added := without(filter(usable, c.isActive), hosts...)
 	var records []metadata.Record
 	for id, partition := range topic.Partitions() {
-		missing := min(replicationFactor-len(partition.Replicas), len(added))
+		// Leave a broker for each replica that a decommission has to move, or the decommission could never end.
+		leaving := filter(partition.Replicas, c.isDecommissioning)
+		missing := min(replicationFactor-len(partition.Replicas), len(added)-len(leaving))
 		if missing <= 0 || len(partition.RemovingReplicas) > 0 || !containsAll(partition.Replicas, hosts) {
 			continue
 		}
