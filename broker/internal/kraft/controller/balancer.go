@@ -18,22 +18,14 @@ func (c *Core) resetBalancer() {
 	c.balancer = balancer.New(balancer.Options{Config: c.options.Config, IsPinned: c.isPinned, Logger: c.log})
 }
 
-// isPinned reports whether the balancer's optional moves would do harm to a topic.
+// isPinned reports whether the balancer's optional moves would do harm to a topic. An internal topic that has yet to
+// grow must keep all its partitions on the same brokers (see growInternalTopics).
 func (c *Core) isPinned(topic *metadata.Topic) bool {
 	first := topic.Partition(0)
-	if first == nil {
-		return false
-	}
-	replicationFactor := len(first.Replicas) - len(first.RemovingReplicas)
-	// The effective min.insync.replicas is capped at the number of replicas, including those that are being added. If
-	// the configured value is higher, writes with acks=all fail until the new replica is in sync.
-	if c.configuredMinISR(topic.Name) > replicationFactor {
-		return true
-	}
-	// An internal topic that has yet to grow must keep all its partitions on the same brokers (see growInternalTopics).
-	return c.isInternalTopic(topic.Name) && slices.ContainsFunc(c.internalTopics(), func(t internalTopic) bool {
-		return t.name == topic.Name && replicationFactor < t.replicationFactor
-	})
+	return first != nil && c.isInternalTopic(topic.Name) &&
+		slices.ContainsFunc(c.internalTopics(), func(t internalTopic) bool {
+			return t.name == topic.Name && first.ReplicationFactor() < t.replicationFactor
+		})
 }
 
 // awaitShare returns the record that tells the balancer to give a registering broker its share of the replicas. It

@@ -161,10 +161,9 @@ func TestOptionalMovesWait(t *testing.T) {
 
 func TestOptionalMovesLeaveSomeTopicsAlone(t *testing.T) {
 	m := newModel(t, "- -", "moldau.balancer.exclude.topics=exact,prefix.*", "moldau.balancer.mode=continuous")
-	for _, topic := range []string{"exact", "prefix.a", "strict", kafka.SchemasTopic} {
+	for _, topic := range []string{"exact", "prefix.a", kafka.SchemasTopic} {
 		m.placeTopic(topic, gib, []int32{1}, []int32{1}, []int32{1})
 	}
-	m.write(topicMinISRRecord("strict", new("2")))
 	m.addBroker("-")
 	m.expectNoMoves(20 * time.Minute)
 	m.decommission(1)
@@ -285,6 +284,17 @@ func TestGrowthOfInternalTopicsDoesNotBlockADecommission(t *testing.T) {
 	m.decommission(2)
 	m.addBroker("-")
 	m.runUntil("broker 2 is unregistered", func() bool { return m.image.Broker(2) == nil })
+}
+
+func TestNewBrokerReceivesTopicsWithFewerReplicasThanTheMinimumISR(t *testing.T) {
+	m := newModel(t, "-")
+	m.placeTopic("a", 10*gib, []int32{1}, []int32{1})
+	m.write(topicMinISRRecord("a", new("2")))
+	m.addBroker("-")
+	m.runUntil("a move starts", m.isMoving)
+	if got := m.core.effectiveMinISR(m.image.Topic("a")); got != 1 {
+		t.Errorf("the move has raised the effective min.insync.replicas to %d", got)
+	}
 }
 
 func TestRacksAreNotRepairedUntilEveryBrokerHasOne(t *testing.T) {
