@@ -46,6 +46,9 @@ func (b *Balancer) cost(key partitionKey) int {
 func (b *Balancer) startMoves(now time.Time) []Action {
 	used := map[kafka.NodeID]int{}
 	for key, partition := range b.index.moving {
+		if partition.Leader == kafka.NoNode {
+			continue // This move copies nothing, and its leader may never return.
+		}
 		used[partition.Leader] += b.cost(key)
 		for _, id := range partition.AddingReplicas {
 			used[id] += b.cost(key)

@@ -297,6 +297,17 @@ func TestNewBrokerReceivesTopicsWithFewerReplicasThanTheMinimumISR(t *testing.T)
 	}
 }
 
+func TestMovesWithoutALeaderDoNotBlockOtherMoves(t *testing.T) {
+	m := newModel(t, "- - -", "moldau.balancer.max.moves.per.broker=1")
+	m.placeTopic("a", 100*gib, []int32{3})
+	m.placeTopic("b", gib, []int32{2, 3})
+	m.placeTopic("c", gib, []int32{2})
+	m.decommission(3)
+	m.runUntil("the first move starts", m.isMoving)
+	m.kill(3)
+	m.runUntil("b has moved", func() bool { return !m.partition("b", 0).HasReplica(3) })
+}
+
 func TestRacksAreNotRepairedUntilEveryBrokerHasOne(t *testing.T) {
 	m := newModel(t, "a a b -")
 	m.placeTopic("a", gib, []int32{1, 2})
