@@ -66,6 +66,9 @@ type Balancer struct {
 	// clock, and is replaced when the next plan is made.
 	restingUntil map[partitionKey]time.Time
 	started      [metadata.NumMoveReasons]int64
+	// progress holds the moves that should be copying, and motionless describes those of them that are not.
+	progress   map[partitionKey]progress
+	motionless stalls
 }
 
 // partitionKey identifies a partition.
@@ -194,6 +197,7 @@ func (b *Balancer) update(now time.Time, image *metadata.Image) bool {
 	}
 	b.updateBrokers(now)
 	b.updateWaits(now)
+	b.trackProgress(now)
 	return true
 }
 
@@ -224,7 +228,7 @@ func (b *Balancer) replan(now time.Time) {
 	previous := b.plan
 	b.plan = b.makePlan(now, b.settings.Mode)
 	b.plannedAt, b.outdated = now, false
-	b.logNewStalls(previous.stalls)
+	b.logNewStalls(previous.stalls, b.plan.stalls)
 }
 
 // awaitShareRecords returns the records that update which brokers await their share. A broker starts to await it when

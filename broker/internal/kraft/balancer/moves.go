@@ -17,7 +17,41 @@ const (
 	// moldau.balancer.max.moves.per.broker.
 	smallSize    = 4 << 20
 	smallPerSlot = 20
+	// A move is reported as stalled if the size of its new replica has not changed for noProgressTime.
+	noProgressTime = 5 * time.Minute
 )
+
+// progress records when the size of a move's new replica last changed.
+type progress struct {
+	copied int64
+	at     time.Time
+}
+
+// trackProgress updates b.progress and b.motionless. It skips the moves that have another known obstacle, and those
+// whose target does not report sizes.
+func (b *Balancer) trackProgress(now time.Time) {
+	previous, reported := b.progress, b.motionless
+	b.progress, b.motionless = map[partitionKey]progress{}, nil
+	for _, key := range b.index.movingKeys() {
+		p := b.index.moving[key]
+		if p.Leader == kafka.NoNode || p.SpareReplicas() == 0 {
+			continue
+		}
+		if target := b.brokerState(p.AddingReplicas[0]); !target.supportsReports || !target.offlineSince.IsZero() {
+			continue
+		}
+		last, ok := previous[key]
+		if copied := b.loads.of(key).copied; !ok || copied != last.copied {
+			last = progress{copied, now}
+		}
+		b.progress[key] = last
+		if hasLasted(last.at, now, noProgressTime) {
+			topic := b.image.TopicByID(key.topicID)
+			b.motionless.add(p.MoveReason, p.RemovingReplicas[0], noProgress, topic.Name, key.id)
+		}
+	}
+	b.logNewStalls(reported, b.motionless)
+}
 
 // mayStart reports whether moves with the given reason may start now.
 func (b *Balancer) mayStart(reason metadata.MoveReason) bool {

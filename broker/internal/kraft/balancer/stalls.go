@@ -30,6 +30,11 @@ var (
 		"another reassignment is moving these partitions",
 		"wait for it, or cancel it with 'moldau partitions cancel'",
 	}
+	noProgress = obstacle{
+		"their new replicas have copied nothing for five minutes",
+		"look for replication errors in the logs of the leader and the target, run 'moldau doctor' to find damaged " +
+			"records, and check the throttles",
+	}
 	manyMissing = obstacle{
 		"a third or more of the brokers are offline, which looks like an outage that will end",
 		"start the brokers, or give them up with 'moldau cluster decommission'",
@@ -76,9 +81,9 @@ func (s stalls) index(like operations.BalancerStall) int {
 	})
 }
 
-// logNewStalls logs the stalls of the current plan that the previous plan did not have.
-func (b *Balancer) logNewStalls(previous stalls) {
-	for _, stall := range b.plan.stalls {
+// logNewStalls logs the stalls that are in current but not in previous.
+func (b *Balancer) logNewStalls(previous, current stalls) {
+	for _, stall := range current {
 		if previous.index(stall) < 0 {
 			b.options.Logger.Warn("The balancer cannot move replicas off a broker", "broker", stall.Broker,
 				"reason", stall.Reason, "partitions", stall.Examples, "obstacle", stall.Obstacle, "hint", stall.Hint)

@@ -37,7 +37,7 @@ func (b *Balancer) Stats() Stats {
 		Moves:       len(b.index.moving),
 		QueuedMoves: len(b.plan.queue),
 		BytesLeft:   b.plan.queuedBytes,
-		Stalls:      len(b.plan.stalls),
+		Stalls:      len(b.plan.stalls) + len(b.motionless),
 		Started:     b.started,
 	}
 	for key := range b.index.moving {
@@ -121,6 +121,7 @@ func (b *Balancer) Stalls(now time.Time, image *metadata.Image) []operations.Bal
 		return all
 	}
 	all = append(all, b.plan.stalls...)
+	all = append(all, b.motionless...)
 	// Add the replicas of leaving brokers that wait for their target. Those stalls come and go without a new plan.
 	addIfUnready := func(key partitionKey, reason metadata.MoveReason, source, target kafka.NodeID) {
 		topic := image.TopicByID(key.topicID)

@@ -308,6 +308,23 @@ func TestMovesWithoutALeaderDoNotBlockOtherMoves(t *testing.T) {
 	m.runUntil("b has moved", func() bool { return !m.partition("b", 0).HasReplica(3) })
 }
 
+func TestMoveThatCopiesNothingIsAStall(t *testing.T) {
+	m := newModel(t, "- -")
+	m.placeTopic("a", 500*gib, []int32{2})
+	m.decommission(2)
+	m.run(10 * time.Minute)
+	m.wantPhase(2, operations.DecommissionMovingReplicas)
+	m.nodes[1].stuck = true
+	m.run(6 * time.Minute)
+	m.wantPhase(2, operations.DecommissionMovingReplicas, "a-0 cannot move, because their new replicas have copied")
+	if n := m.core.BalancerStats().Stalls; n != 1 {
+		t.Errorf("the metric shows %d stalls", n)
+	}
+	m.nodes[1].stuck = false
+	m.run(time.Minute)
+	m.wantPhase(2, operations.DecommissionMovingReplicas)
+}
+
 func TestRacksAreNotRepairedUntilEveryBrokerHasOne(t *testing.T) {
 	m := newModel(t, "a a b -")
 	m.placeTopic("a", gib, []int32{1, 2})
