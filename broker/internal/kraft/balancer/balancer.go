@@ -48,6 +48,8 @@ type Balancer struct {
 	brokerStates map[kafka.NodeID]*brokerState
 	// brokers lists the registered brokers and all others that have replicas, sorted by ID.
 	brokers []broker
+	// stopping is the node that the controller has admitted to stop, or kafka.NoNode.
+	stopping kafka.NodeID
 	// brokersChangedAt is when a broker last registered, was fenced, started to leave, or the like.
 	brokersChangedAt time.Time
 	// disturbedAt is when a broker last changed, was offline or lagged.

@@ -18,7 +18,7 @@ const graceTime = time.Minute
 // brokerState is what the balancer remembers about a broker.
 type brokerState struct {
 	// offlineSince is when this controller first saw the broker offline. unreadySince is when it first saw the broker
-	// offline or lagging. They are zero if the broker is not in that condition.
+	// offline, lagging or admitted to stop. They are zero if the broker is not in that condition.
 	offlineSince, unreadySince time.Time
 	// supportsReports is true if the broker's last heartbeat showed that it can send load reports. heardFrom is false
 	// if this controller has not received a heartbeat yet.
@@ -66,6 +66,10 @@ func (b *Balancer) broker(id kafka.NodeID) broker {
 
 // updateBrokers recomputes b.brokers, and marks the plan as outdated if they have changed.
 func (b *Balancer) updateBrokers(now time.Time) {
+	b.stopping = kafka.NoNode
+	if admission := b.image.StopAdmission(); admission != nil {
+		b.stopping = admission.NodeID
+	}
 	ids := b.brokerIDs()
 	brokers := make([]broker, len(ids))
 	offline, remaining := 0, 0
@@ -127,7 +131,7 @@ func (b *Balancer) examine(now time.Time, id kafka.NodeID) broker {
 		}
 	}
 	track(&state.offlineSince, !online)
-	track(&state.unreadySince, !online || b.index.lagging[id] > 0)
+	track(&state.unreadySince, !online || b.index.lagging[id] > 0 || id == b.stopping)
 
 	v := broker{id: id, rack: rackOf(registration), decommissioning: b.image.IsDecommissioning(id)}
 	absent := b.settings.ReplaceAfter >= 0 && hasLasted(state.offlineSince, now, b.settings.ReplaceAfter)
@@ -187,6 +191,8 @@ func (b *Balancer) disturbance(now time.Time) string {
 		state := b.brokerState(v.id)
 		switch {
 		case state.unreadySince.IsZero() || b.index.replicas[v.id] == 0:
+		case state.offlineSince.IsZero() && v.id == b.stopping:
+			return fmt.Sprintf("broker %d is restarting", v.id)
 		case state.offlineSince.IsZero():
 			return fmt.Sprintf("broker %d has %s out of sync", v.id, human.Count(b.index.lagging[v.id], "replica"))
 		case v.missing || v.decommissioning:

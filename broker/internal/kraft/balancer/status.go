@@ -129,7 +129,7 @@ func (b *Balancer) Stalls(now time.Time, image *metadata.Image) []operations.Bal
 			return
 		}
 		all.add(reason, source, obstacle{
-			fmt.Sprintf("their target, broker %d, is offline or out of sync", target),
+			fmt.Sprintf("their target, broker %d, is offline, restarting or out of sync", target),
 			"wait: the balancer looks for another target if this lasts for a minute",
 		}, topic.Name, key.id)
 	}

@@ -325,6 +325,38 @@ func TestMoveThatCopiesNothingIsAStall(t *testing.T) {
 	m.wantPhase(2, operations.DecommissionMovingReplicas)
 }
 
+func (m *model) mayStop(id int32) operations.StopDecision {
+	result := m.apply(func() Result { return m.core.MayStop(m.now, operations.MayStopArgs{NodeID: id}) })
+	return result.Response.(operations.StopDecision)
+}
+
+// If the move completed between the admission and the stop, only one replica would be left in sync.
+func TestTargetOfAMoveMayNotStopIfThePartitionWillDependOnIt(t *testing.T) {
+	m := newModel(t, "- - - - -")
+	m.placeTopic("a", 100*gib, []int32{1, 2, 3})
+	m.write(topicMinISRRecord("a", new("2")))
+	m.decommission(3)
+	m.runUntil("the move starts", m.isMoving)
+	target := int32(m.partition("a", 0).AddingReplicas[0])
+	if d := m.mayStop(target); !d.MayStop {
+		t.Errorf("the target may not stop although all other replicas are in sync: %+v", d)
+	}
+	m.kill(2)
+	if d := m.mayStop(target); d.MayStop {
+		t.Errorf("the target may stop: %+v", d)
+	}
+}
+
+func TestNoMoveStartsTowardABrokerThatIsAboutToStop(t *testing.T) {
+	m := newModel(t, "- -")
+	m.placeTopic("a", mib, []int32{1}, []int32{2})
+	m.mayStop(1)
+	m.decommission(2)
+	m.expectNoMoves(admissionTimeout / 2)
+	m.expectStall("decommission", 2, "restarting")
+	m.runUntil("broker 2 is unregistered", func() bool { return m.image.Broker(2) == nil })
+}
+
 func TestRacksAreNotRepairedUntilEveryBrokerHasOne(t *testing.T) {
 	m := newModel(t, "a a b -")
 	m.placeTopic("a", gib, []int32{1, 2})

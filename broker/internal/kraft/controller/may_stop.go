@@ -197,8 +197,14 @@ func (c *Core) checkPartitionsWithout(id kafka.NodeID, d *operations.StopDecisio
 	for topic := range c.image.Topics() {
 		minISR := c.effectiveMinISR(topic)
 		for index, p := range topic.Partitions() {
-			if p.Leader == kafka.NoNode || !slices.Contains(p.ISR, id) {
+			isAdding := slices.Contains(p.AddingReplicas, id)
+			if p.Leader == kafka.NoNode || !slices.Contains(p.ISR, id) && !isAdding {
 				continue
+			}
+			isr := without(p.ISR, id)
+			if isAdding {
+				// The broker may still join the ISR before it stops, and thereby complete the reassignment.
+				isr = union(without(isr, p.RemovingReplicas...), without(p.AddingReplicas, id))
 			}
 			// Count the replicas that the partition will have when a reassignment in progress is complete.
 			others := without(without(p.Replicas, p.RemovingReplicas...), id)
@@ -206,11 +212,11 @@ func (c *Core) checkPartitionsWithout(id kafka.NodeID, d *operations.StopDecisio
 			if len(others) < minISR {
 				required = min(len(others), 1)
 			}
-			switch inSync := len(p.ISR) - 1; {
+			switch inSync := len(isr); {
 			case inSync < required:
 				blocking = append(blocking, partitionName(topic.Name, index))
 				awaited = union(awaited, without(others, p.ISR...))
-			case inSync < minISR:
+			case inSync < minISR && !isAdding:
 				neverSafe = append(neverSafe, partitionName(topic.Name, index))
 			}
 		}
