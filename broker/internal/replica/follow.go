@@ -59,7 +59,17 @@ func (r *Replica) fetchState() fetcher.State {
 
 // isDurable reports whether the whole log may be reported to the leader as replicated. With flush.messages, records
 // must be synced first, so that an acknowledged record survives a power failure of all nodes.
-func (r *Replica) isDurable() bool { return r.Log().DurableEnd() >= r.Log().LogEndOffset() }
+//
+// Differs from Kafka: if the controller moves a replica by itself, the new replica syncs its copy to disk before it
+// joins the ISR. The old replica is deleted at that moment, so a power failure could otherwise lose records of any age.
+func (r *Replica) isDurable() bool {
+	log := r.Log()
+	end := log.LogEndOffset()
+	if c := r.ownCatchUp(); c != nil && log.RecoveryPoint() < min(kafka.Offset(c.syncEnd.Load()), end) {
+		return false
+	}
+	return log.DurableEnd() >= end
+}
 
 // appendFetched appends the records of a fetch response, and adopts the leader's high watermark and log start offset.
 func (r *Replica) appendFetched(requested fetcher.Partition, p *kmsg.FetchResponseTopicPartition) error {
@@ -81,7 +91,11 @@ func (r *Replica) appendFetched(requested fetcher.Partition, p *kmsg.FetchRespon
 	if c := r.ownCatchUp(); c != nil {
 		c.advance(requested.LogEndOffset, kafka.Offset(p.HighWatermark))
 		c.record(r.manager.now(), len(p.RecordBatches))
-		c.advance(r.Log().LogEndOffset(), kafka.Offset(p.HighWatermark))
+		end := r.Log().LogEndOffset()
+		c.advance(end, kafka.Offset(p.HighWatermark))
+		if end >= kafka.Offset(p.HighWatermark) {
+			c.syncEnd.CompareAndSwap(0, int64(end)) // The next fetch would let this replica join the ISR.
+		}
 	}
 	r.lag.Store(max(p.HighWatermark-int64(r.Log().LogEndOffset()), 0))
 	r.followHighWatermark(requested.LeaderEpoch, kafka.Offset(p.HighWatermark))

@@ -3,6 +3,7 @@ package replica
 import (
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -106,6 +107,9 @@ func (m *Manager) MoveRates() (sent, received float64) {
 type catchUp struct {
 	// pacer is the leader's or the follower's pacer.
 	pacer *pacer
+	// syncEnd is the log end offset at which the follower first reached its leader's high watermark, or 0 before that.
+	// See Replica.isDurable.
+	syncEnd atomic.Int64
 
 	mu sync.Mutex // mu guards the fields below. It is acquired before pacer.mu.
 	// offset and leaderEnd are the log end offsets of the replica and of its leader at the last call of advance. They

@@ -68,7 +68,7 @@ func (f *replicaFetcher) follow(r *Replica, epoch kafka.LeaderEpoch) {
 }
 
 // followDurable starts replicating the partition from the leader once the local log is synced to disk as far as
-// flush.messages requires.
+// isDurable requires.
 func (f *replicaFetcher) followDurable(r *Replica, epoch kafka.LeaderEpoch) {
 	if !r.isDurable() {
 		r.Log().OnFlushed(func(err error) {
@@ -326,7 +326,7 @@ func (f *replicaFetcher) reportOutcomes(done []outcome) {
 	}
 }
 
-// awaitSyncs waits for the fsyncs that flush.messages requires, so that the follower's next Fetch request can report
+// awaitSyncs waits for the fsyncs that isDurable requires, so that the follower's next Fetch request can report
 // the new offsets. It waits for at most replica.fetch.wait.max.ms. A partition whose fsync takes longer is left out of
 // Fetch requests until the fsync has finished. A slow disk therefore does not delay partitions on other disks.
 func (f *replicaFetcher) awaitSyncs(done []outcome) {
