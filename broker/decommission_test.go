@@ -212,6 +212,20 @@ func TestDeadNodesAreDecommissionedAcrossAControllerFailover(t *testing.T) {
 	})
 }
 
+// wantNoReplicationAlerts checks that no node reports partitions with too few in-sync replicas.
+func (c *drainCluster) wantNoReplicationAlerts() {
+	c.t.Helper()
+	for _, n := range c.nodes {
+		var text strings.Builder
+		c.must(n.node.shared.metrics.Write(c.t.Context(), &text))
+		for _, name := range []string{"underreplicatedpartitions", "underminisrpartitioncount"} {
+			if !strings.Contains(text.String(), "\nkafka_server_replicamanager_"+name+" 0\n") {
+				c.t.Errorf("the metric %s is not 0", name)
+			}
+		}
+	}
+}
+
 func TestMovesAreThrottledOnTopOfTheIncomingTraffic(t *testing.T) {
 	t.Parallel()
 	// The one partition has 4 MB. After a burst of 1 MB, the rest takes six seconds at the limit.
@@ -239,6 +253,8 @@ func TestMovesAreThrottledOnTopOfTheIncomingTraffic(t *testing.T) {
 				}
 				c.keepProducing("orders", kilobytesPerTick)
 				began := time.Now()
+				time.Sleep(time.Second)
+				c.wantNoReplicationAlerts()
 				for c.image().Partition(tp).IsReassigning() && time.Since(began) < time.Minute {
 					time.Sleep(100 * time.Millisecond)
 				}

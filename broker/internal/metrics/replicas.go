@@ -90,9 +90,9 @@ func (x *Exporter) snapshotReplicas(replicas *replica.Manager) []replicaInfo {
 			h.leader = p.Leader
 		}
 		if p != nil && p.Leader == x.options.NodeID {
-			minISR := min(h.log.Config().MinInSyncReplicas, len(p.Replicas))
+			minISR := min(h.log.Config().MinInSyncReplicas, len(p.Replicas)-p.SpareReplicas())
 			h.leads = true
-			h.underReplicated = len(p.ISR) < len(p.Replicas)
+			h.underReplicated = len(p.ISR) < len(p.Replicas)-len(p.AddingReplicas)
 			h.underMinISR = len(p.ISR) < minISR
 			h.atMinISR = len(p.ISR) == minISR
 			h.reassigning = p.IsReassigning()
