@@ -212,6 +212,24 @@ func TestDeadNodesAreDecommissionedAcrossAControllerFailover(t *testing.T) {
 	})
 }
 
+func TestManualPlansAvoidALeavingBroker(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := newDrainCluster(t, grownCluster(t, 3, 3))
+		c.createTopic("orders", 6, 1)
+		c.nodes[0].stop()
+		c.alter(operations.DecommissionRequest{Start: []int32{3}}) // The quorum needs node 3, so it stays registered.
+		time.Sleep(settleTime)
+		plan, err := c.admin.PlanBalance(t.Context(), admin.PartitionSelection{})
+		c.must(err)
+		for _, move := range plan.Partitions {
+			if slices.Contains(move.Replicas, 3) {
+				t.Errorf("the plan moves a replica to the leaving broker: %+v", move)
+			}
+		}
+	})
+}
+
 // wantNoReplicationAlerts checks that no node reports partitions with too few in-sync replicas.
 func (c *drainCluster) wantNoReplicationAlerts() {
 	c.t.Helper()

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
 	"moldau.dev/moldau/internal/kafka/placement"
 )
 
@@ -160,9 +161,17 @@ func (cl *Client) placementCluster(
 	for i, r := range inProgress {
 		moving[replicaKey{topic: r.Topic, partition: r.Partition}] = &inProgress[i]
 	}
+	decommissions, err := call(ctx, cl, operations.DescribeDecommissions, struct{}{})
+	if err != nil && !errors.Is(err, operations.ErrUnsupported) {
+		return nil, err
+	}
 	c := &placement.Cluster{}
 	for _, n := range nodes {
-		c.Brokers = append(c.Brokers, placement.Broker{ID: n.NodeID, Rack: orEmpty(n.Rack), Eligible: !n.Fenced})
+		leaves := slices.ContainsFunc(decommissions, func(d operations.Decommission) bool {
+			return d.NodeID == n.NodeID
+		})
+		c.Brokers = append(c.Brokers,
+			placement.Broker{ID: n.NodeID, Rack: orEmpty(n.Rack), Eligible: !n.Fenced && !leaves})
 	}
 	for _, d := range details.Sorted() {
 		for _, p := range d.Partitions.Sorted() {
@@ -185,7 +194,7 @@ func (cl *Client) placementCluster(
 }
 
 // checkBrokers returns an error if one of the named brokers does not exist. asTarget indicates that replicas will be
-// moved to the brokers. In that case, a fenced broker is also an error.
+// moved to the brokers. In that case, a fenced or leaving broker is also an error.
 func checkBrokers(c *placement.Cluster, named []int32, asTarget bool) error {
 	for _, id := range named {
 		i := slices.IndexFunc(c.Brokers, func(b placement.Broker) bool { return b.ID == id })
@@ -193,7 +202,7 @@ func checkBrokers(c *placement.Cluster, named []int32, asTarget bool) error {
 			return withHint(notFoundf("there is no broker %d", id), "'moldau cluster status' lists them")
 		}
 		if asTarget && !c.Brokers[i].Eligible {
-			return fmt.Errorf("broker %d is fenced: it cannot take replicas", id)
+			return fmt.Errorf("broker %d is fenced or is being decommissioned: it cannot take replicas", id)
 		}
 	}
 	return nil
