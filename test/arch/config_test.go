@@ -90,6 +90,7 @@ func loadWith(t *testing.T, more map[string]string) *config.Static {
 var otherValues = map[string]string{
 	"replica.selector.class": config.RackAwareReplicaSelector,
 	"moldau.audit.events":    "login",
+	"moldau.balancer.mode":   "off",
 	"moldau.audit.max.bytes": "100000000",
 	"listeners": "PLAINTEXT://localhost:9092,OTHER://localhost:9095,CONTROLLER:/" +
 		"/localhost:9093",
