@@ -17,7 +17,7 @@ const (
 	MoveRack
 	// MoveFullDisk moves a replica off a disk that is filling up.
 	MoveFullDisk
-	// MoveNewBroker gives a new broker its share of the replicas.
+	// MoveNewBroker fills a new broker with its share of the replicas.
 	MoveNewBroker
 	// MoveReplicaCount evens out the number of replicas per broker.
 	MoveReplicaCount

@@ -764,7 +764,8 @@ var metrics = [numMetrics]metric{
 		"moldau_balancer_queued_moves", nil, gauge, "Moves that the balancer has planned and not started yet.",
 	},
 	balancerRemainingBytes: {
-		"moldau_balancer_remaining_bytes", nil, gauge, "Bytes that the balancer's current and queued moves have to copy.",
+		"moldau_balancer_remaining_bytes", nil, gauge,
+		"Bytes that the balancer's current and queued moves have to copy.",
 	},
 	balancerStalls: {
 		"moldau_balancer_stalls", nil, gauge,

@@ -53,7 +53,9 @@ idle in time.`,
 		if err != nil {
 			return err
 		}
-		if err := t.out.Write(status, func() error { return writeBalancerStatus(t.env, status) }); err != nil || wait == 0 {
+		if err := t.out.Write(status, func() error {
+			return writeBalancerStatus(t.env, status)
+		}); err != nil || wait == 0 {
 			return err
 		}
 		return balancerNotIdle(status)
@@ -154,7 +156,8 @@ you set it. Changes of leaders are planned only when no copies remain.`,
   moldau cluster balancer plan --mode continuous`,
 		Args: cmdline.Args(0, 0),
 	}
-	cmd.Flags().StringVar(&mode, "mode", "", "plan for this `mode` instead of the configured one: off, auto or continuous")
+	cmd.Flags().StringVar(&mode, "mode", "",
+		"plan for this `mode` instead of the configured one: off, auto or continuous")
 	cmd.RunE = t.run(func(ctx context.Context, s *session, _ []string) error {
 		plan, err := s.admin.PlanBalancer(ctx, mode)
 		if err != nil {

@@ -48,7 +48,7 @@ start a cluster.`,
 }
 
 // awaitResult implements the flag --wait. It calls read until problem accepts the result or wait has elapsed, and
-// connects anew for each call. It returns the result of the last call, or the error of that call.
+// connects again for each call. It returns the result of the last call, or the error of that call.
 func awaitResult[T any](
 	t *commandGroup, cmd *cobra.Command, wait time.Duration,
 	problem func(T) error, read func(context.Context, *session) (T, error),

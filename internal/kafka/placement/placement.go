@@ -82,7 +82,7 @@ func Balance(c Cluster) []Change {
 	return p.changesSince(before)
 }
 
-// resize gives partition i the wanted number of replicas, none of them on a draining broker. It returns false if there
+// resize changes partition i to the wanted number of replicas, none on a draining broker. It returns false if there
 // are too few eligible brokers.
 func (p *Plan) resize(i, wanted int) bool {
 	partition := &p.partitions[i]

@@ -60,7 +60,7 @@ func reexecInNamespaces() error {
 	return syscall.Exec(unshare, append(args, os.Args...), append(os.Environ(), inNamespacesEnv+"=1"))
 }
 
-// prepareNamespaces gives a test an empty scratch directory. It skips the test unless the -binary flag is set.
+// prepareNamespaces creates an empty scratch directory for a test. It skips the test unless the -binary flag is set.
 func prepareNamespaces(t *testing.T) {
 	if *binary == "" {
 		t.Skip("requires root on Linux, Java and Python; run it with make cluster")

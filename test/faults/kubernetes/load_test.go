@@ -125,7 +125,7 @@ func (w *workload) during(t *testing.T, operation func(*testing.T)) (rejections 
 	stop()
 	producing.Wait()
 
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	if err := w.producer.Flush(ctx); err != nil {
 		t.Fatal("flush the producer:", err)
@@ -158,7 +158,7 @@ func (w *workload) awaitWrites(t *testing.T) {
 
 // verify checks that the topic contains exactly the acknowledged records.
 func (w *workload) verify(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	if err := w.ledger.ReadAll(ctx, w.client(t)); err != nil {
 		t.Fatal(err)
@@ -191,7 +191,8 @@ func (w *workload) awaitBalance(t *testing.T, n int) {
 		replicas, leaders := map[int32]int{}, map[int32]int{}
 		for _, p := range details {
 			if len(p.Replicas) != 3 || len(p.ISR) != 3 || p.Leader != p.Replicas[0] {
-				return fmt.Errorf("partition %d has replicas %v, ISR %v and leader %d", p.Partition, p.Replicas, p.ISR, p.Leader)
+				return fmt.Errorf("partition %d has replicas %v, ISR %v and leader %d",
+					p.Partition, p.Replicas, p.ISR, p.Leader)
 			}
 			leaders[p.Leader]++
 			for _, id := range p.Replicas {
@@ -200,7 +201,8 @@ func (w *workload) awaitBalance(t *testing.T, n int) {
 		}
 		for id := range int32(n) {
 			if len(brokers) != n || replicas[id] < 3*partitions/n-1 || leaders[id] == 0 {
-				return fmt.Errorf("the brokers %v have the replicas %v and the leaders %v", brokers.NodeIDs(), replicas, leaders)
+				return fmt.Errorf("the brokers %v have the replicas %v and the leaders %v",
+					brokers.NodeIDs(), replicas, leaders)
 			}
 		}
 		return nil

@@ -72,7 +72,8 @@ func (c cluster) awaitSteadyState(t *testing.T, n int) {
 }
 
 func (c cluster) upgradeImage(t *testing.T) {
-	c.upgrade(t, "image.tag=latest,resources.requests.memory=512Mi,resources.limits.memory=512Mi,resources.limits.cpu=1")
+	const resources = "resources.requests.memory=512Mi,resources.limits.memory=512Mi,resources.limits.cpu=1"
+	c.upgrade(t, "image.tag=latest,"+resources)
 	c.awaitSteadyState(t, 3)
 	_, metrics, err := get(http.DefaultClient, "http://"+c.field(t, "moldau-0", ".status.podIP")+":9080/metrics")
 	// The heap may use three quarters of the memory limit, plus the ballast.
@@ -133,7 +134,7 @@ func (c cluster) scale(t *testing.T, n int) {
 // disruption budget must block the drain of a second node.
 func (c cluster) drainNode(t *testing.T) {
 	first, second := c.field(t, "moldau-0", ".spec.nodeName"), c.field(t, "moldau-1", ".spec.nodeName")
-	c.kubectl(t, "drain", first, "--timeout", patience.String())
+	c.kubectl(t, "drain", first, "--timeout", waitLimit.String())
 	c.awaitOutOfSync(t, 0)
 	_, err := c.try("kubectl", "drain", second, "--timeout", "3s")
 	if err == nil || !strings.Contains(err.Error(), "disruption budget") {
@@ -147,7 +148,10 @@ func (c cluster) drainNode(t *testing.T) {
 func (c cluster) failNode(t *testing.T) {
 	number := strings.TrimPrefix(c.field(t, "moldau-1", ".spec.nodeName"), "node")
 	// The link goes down first, so that the other nodes learn nothing from the kernel of the failed node.
-	for _, command := range [][]string{{"ip", "link", "set", "veth" + number, "down"}, {"./cluster.sh", "kill", number}} {
+	for _, command := range [][]string{
+		{"ip", "link", "set", "veth" + number, "down"},
+		{"./cluster.sh", "kill", number},
+	} {
 		if _, err := execute("", command[0], command[1:]...); err != nil {
 			t.Fatal(err)
 		}
@@ -164,7 +168,8 @@ func (c cluster) failNode(t *testing.T) {
 	c.awaitSteadyState(t, 3)
 }
 
-// loseVolume gives the first node an empty volume. That node must join the existing cluster and not form a new one.
+// loseVolume restarts the first node with an empty volume. That node must join the existing cluster and not form a new
+// one.
 func (c cluster) loseVolume(t *testing.T) {
 	volume := []string{"get", "pvc", "data-moldau-0", "-o", "jsonpath={.spec.volumeName}"}
 	before := c.kubectl(t, volume...)

@@ -21,8 +21,8 @@ import (
 
 const (
 	chart = "../../../deploy/helm/moldau"
-	// patience limits every wait. It is generous, because three Kubernetes nodes share the CPUs of one machine.
-	patience = 6 * time.Minute
+	// waitLimit limits every wait. It is generous, because three Kubernetes nodes share the CPUs of one machine.
+	waitLimit = 6 * time.Minute
 	// volumesPerNode is the number of local volumes that each release gets on each Kubernetes node.
 	volumesPerNode = 4
 )
@@ -106,7 +106,7 @@ func (r release) saveDiagnostics(t *testing.T) {
 
 // execute runs a program and returns its standard output. An error includes both outputs.
 func execute(stdin, program string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience+time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit+time.Minute)
 	defer cancel()
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...)
@@ -146,18 +146,20 @@ func (r release) apply(t *testing.T, objects string) {
 // upgrade changes values of the release. It returns when the hooks have run, and does not wait for the pods.
 func (r release) upgrade(t *testing.T, values string) {
 	t.Helper()
-	r.run(t, "helm", "upgrade", "moldau", chart, "--reuse-values", "--timeout", patience.String(), "--set", values)
+	r.run(t, "helm", "upgrade", "moldau", chart, "--reuse-values", "--timeout", waitLimit.String(), "--set", values)
 }
 
 // awaitPods waits until the release has exactly n nodes, and all of them are up to date and ready.
 func (r release) awaitPods(t *testing.T, n int) {
 	t.Helper()
 	for set := range strings.FieldsSeq(r.kubectl(t, "get", "statefulsets", "-o", "name")) {
-		r.kubectl(t, "rollout", "status", set, "--timeout", patience.String())
+		r.kubectl(t, "rollout", "status", set, "--timeout", waitLimit.String())
 	}
 	eventually(t, func() error {
-		const format = `jsonpath={range .items[*]}{.metadata.deletionTimestamp}{.status.containerStatuses[0].ready} {end}`
-		out, err := r.try("kubectl", "get", "pods", "-l", "app.kubernetes.io/component in (broker,controller)", "-o", format)
+		const format = `jsonpath={range ` +
+			`.items[*]}{.metadata.deletionTimestamp}{.status.containerStatuses[0].ready} {end}`
+		out, err := r.try("kubectl", "get", "pods", "-l", "app.kubernetes.io/component in (broker,controller)",
+			"-o", format)
 		if err == nil && !slices.Equal(strings.Fields(out), slices.Repeat([]string{"true"}, n)) {
 			err = fmt.Errorf("the readiness of the pods is %q, want %d ready pods", out, n)
 		}
@@ -214,7 +216,7 @@ func get(client *http.Client, url string) (status int, body string, err error) {
 // eventually repeats check until it succeeds. It ends the test with the last error if that takes too long.
 func eventually(t *testing.T, check func() error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	for {
 		err := check()

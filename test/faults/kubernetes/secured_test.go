@@ -49,7 +49,7 @@ func TestSecured(t *testing.T) {
 		}, args...)...)
 	}
 	awaitJobs := func(t *testing.T) {
-		r.kubectl(t, "wait", "jobs", "--all", "--for", "condition=Complete", "--timeout", patience.String())
+		r.kubectl(t, "wait", "jobs", "--all", "--for", "condition=Complete", "--timeout", waitLimit.String())
 	}
 
 	step(t, "install", func(t *testing.T) {
@@ -109,7 +109,9 @@ func (r release) renewCertificate(t *testing.T, ca *ssl.CA, trust *tls.Config) {
 	renewed := r.issueCertificate(t, ca)
 	for id := range 3 {
 		controller := fmt.Sprintf("moldau-controller-%d.moldau-controllers.%s.svc.cluster.local", 1000+id, r.namespace)
-		for _, address := range []string{r.host(id) + ":9092", r.host(id) + ":9094", r.host(id) + ":9080", controller + ":9093"} {
+		for _, address := range []string{
+			r.host(id) + ":9092", r.host(id) + ":9094", r.host(id) + ":9080", controller + ":9093",
+		} {
 			eventually(t, func() error {
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				defer cancel()

@@ -34,7 +34,7 @@ type callHandler struct {
 func handleCall[Args, Result any](
 	method operations.Method[Args, Result], run func(*controller.Core, time.Time, Args) controller.Result,
 ) callHandler {
-	return callHandler{method.Name, method.Alters, func(c *controller.Core, now time.Time, text []byte) controller.Result {
+	decodeAndRun := func(c *controller.Core, now time.Time, text []byte) controller.Result {
 		var args Args
 		if err := json.Unmarshal(text, &args); err != nil {
 			return controller.Result{
@@ -42,7 +42,8 @@ func handleCall[Args, Result any](
 			}
 		}
 		return run(c, now, args)
-	}}
+	}
+	return callHandler{method.Name, method.Alters, decodeAndRun}
 }
 
 // callOperation returns the controller operation that runs a call. A method is found only in the kind of request that

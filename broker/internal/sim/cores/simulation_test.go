@@ -106,7 +106,8 @@ type simulation struct {
 	// replacesDisks enables faults that replace a broker's disk with an empty one. If it is set, reassignments never
 	// reduce a partition to a single replica.
 	replacesDisks bool
-	// balancing makes the balancer replace every broker that is offline for a moment, and fill it again when it returns.
+	// balancing makes the balancer replace every broker that is offline for a moment, and fill it again when it
+	// returns.
 	balancing  bool
 	keptMinISR int
 	producing  bool

@@ -31,8 +31,8 @@ type layout struct {
 	// keepsMetadata prevents the deletion of old metadata log segments, so that no node has to fetch a snapshot. It
 	// leaves metadata.max.retention.bytes at its large default.
 	keepsMetadata bool
-	// balancing makes the balancer replace every broker that is offline for a second, fill it again when it returns, and
-	// even out the load.
+	// balancing makes the balancer replace every broker that is offline for a second, fill it again when it returns,
+	// and even out the load.
 	balancing bool
 	// logDirs is the number of log directories per node.
 	logDirs int

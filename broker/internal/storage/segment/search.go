@@ -12,7 +12,7 @@ import (
 )
 
 // SearchBatch returns the position of the first batch of magic 2 in the byte range [position, size) of a damaged file
-// that has a valid checksum and a base offset of at least next. To bound its running time, it gives up after it has
+// that has a valid checksum and a base offset of at least next. To bound its running time, it stops after it has
 // computed the checksums of too many bytes without success.
 func SearchBatch(
 	ctx context.Context, f io.ReaderAt, position, size int64, next kafka.Offset,

@@ -1,4 +1,4 @@
-{{- /* This file creates no object. It rejects combinations of values for which the schema cannot give a clear error. */}}
+{{- /* This file creates no object. It rejects values for which the schema has no clear error message. */}}
 {{- $v := .Values }}
 {{- $settings := $v.settings | default dict }}
 
