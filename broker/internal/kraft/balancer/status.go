@@ -129,8 +129,8 @@ func (b *Balancer) Stalls(now time.Time, image *metadata.Image) []operations.Bal
 			return
 		}
 		all.add(reason, source, obstacle{
-			fmt.Sprintf("their target, broker %d, is offline, restarting or out of sync", target),
-			"wait: the balancer looks for another target if this lasts for a minute",
+			fmt.Sprintf("the target, broker %d, is offline, restarting or out of sync", target),
+			"the balancer looks for another target if this lasts for a minute",
 		}, topic.Name, key.id)
 	}
 	for _, s := range b.plan.queue {
