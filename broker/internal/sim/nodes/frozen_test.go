@@ -23,6 +23,8 @@ import (
 const (
 	// frozenFailoverBound is how long a frozen broker may stay unfenced with the default settings.
 	frozenFailoverBound = 2500 * time.Millisecond
+	// maxElectionTimeout is twice the default of controller.quorum.election.timeout.ms.
+	maxElectionTimeout = 2 * time.Second
 	// defaultSessionTimeout is the default of broker.session.timeout.ms.
 	defaultSessionTimeout = 9 * time.Second
 )
@@ -70,9 +72,13 @@ func (c *livenessTest) forbidFencingFor(d time.Duration) {
 func TestFrozenBrokerIsFencedSoonAndReturnsAtOnce(t *testing.T) {
 	check := func(t *testing.T, c *livenessTest, victim *machine) {
 		c.forbidFencing(victim)
+		epoch := c.image().Epoch()
 		thaw := c.network.isolate(victim.host)
-		if took := c.timeUntilFenced(victim, true); took > frozenFailoverBound {
-			t.Errorf("fencing took %v", took)
+		took := c.timeUntilFenced(victim, true)
+		// Raft's election timeouts are random, so the election of a new active controller may need several epochs.
+		splitVotes := max(c.image().Epoch()-epoch-1, 0)
+		if took > frozenFailoverBound+time.Duration(splitVotes)*maxElectionTimeout {
+			t.Errorf("fencing took %v with %d split votes", took, splitVotes)
 		}
 		thaw()
 		if took := c.timeUntilFenced(victim, false); took > failoverBound {
