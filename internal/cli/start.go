@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -167,6 +168,11 @@ func noServicePorts() []string { return []string{"moldau.registry.listener=", "m
 // runNode runs a node until ctx is canceled or the node fails.
 func runNode(ctx context.Context, cfg broker.Config) error {
 	node, err := broker.Start(ctx, cfg)
+	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
+		// A signal is the normal way to stop a node, also while it waits for a quorum or after its decommission.
+		cfg.Logger.Info("Stopped before the node was ready", "reason", err)
+		return nil
+	}
 	if err != nil {
 		return err
 	}
