@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/records"
 	"moldau.dev/moldau/broker/internal/api/topics"
 	"moldau.dev/moldau/broker/internal/group"
@@ -128,7 +129,12 @@ func (b *brokerServer) register(ctx context.Context) error {
 	}
 	b.lifecycle = lifecycle.New(options)
 	s.health.SetBlocker(b.lifecycle.RegistrationError)
-	if err := b.lifecycle.Register(ctx); err != nil {
+	err := b.lifecycle.Register(ctx)
+	if errors.Is(err, lifecycle.ErrDecommissioned) {
+		// This wait has no time limit, so make clients try another bootstrap server at once.
+		err = s.listenersOf(api.Broker).CloseDuring(ctx, b.lifecycle.RegisterAfterDecommission)
+	}
+	if err != nil {
 		return err
 	}
 	s.tasks.Go("broker lifecycle", b.lifecycle.Run)

@@ -41,6 +41,8 @@ type Config struct {
 	// any stream listener, such as a socket from systemd or an in-memory network. For a listener with port 0, the node
 	// advertises the port of the result's address. If Listen is nil, the node uses TCP with socket.listen.backlog.size,
 	// and also checks that its advertised addresses are reachable. The HTTP ports always use TCP.
+	//
+	// During its start, a node may close a socket and call Listen again for the same address.
 	Listen func(ctx context.Context, network, address string) (net.Listener, error)
 	// Dial opens connections to the listeners of nodes. If it is nil, the node uses TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)

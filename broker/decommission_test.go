@@ -2,10 +2,12 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -172,13 +174,15 @@ func TestDecommissionedActiveControllerStaysOutUntilItIsCanceledOrReplaced(t *te
 		leaving.cfg.Properties["initial.broker.registration.timeout.ms"] = "5000"
 		startNodes(leaving)
 		wantState("starting", leaving)
-		c = newDrainCluster(t, nodes) // The old client may still know node 1, which does not respond while it waits.
+		if _, err := leaving.cfg.Dial(t.Context(), "tcp", "node1:9092"); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Errorf("connecting to the waiting node returned %v, want a refusal", err)
+		}
 		c.wantMembers(without)
 		if n := strings.Count(log(), "has been decommissioned and can be stopped"); n != 1 {
 			t.Errorf("the log mentions the decommission %d times:\n%s", n, log())
 		}
 		cancel()
-		wantState("serving", leaving)
+		leaving.createMarkerTopic()
 
 		decommission()
 		leaving.replaceDisk()

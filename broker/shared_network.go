@@ -92,10 +92,7 @@ func (s *sharedServer) startServer(
 	s.metrics.Attach(func(m *metrics.Sources) { m.Servers = slices.Concat(m.Servers, []*network.Server{server}) })
 	s.mu.Unlock()
 
-	for _, l := range s.listeners {
-		if slices.Contains(s.static.Broker.ControllerListenerNames, l.Name) != (kind == api.Controller) {
-			continue
-		}
+	for _, l := range s.listenersOf(kind) {
 		s.metrics.RegisterListener(l.Name)
 		s.tasks.Go("listener "+l.Name, func(context.Context) error {
 			if err := server.Serve(l.Socket, l.Name); !errors.Is(err, network.ErrServerClosed) {
@@ -105,6 +102,13 @@ func (s *sharedServer) startServer(
 		})
 	}
 	s.tasks.OnStop("connections", server.Shutdown)
+}
+
+// listenersOf returns the sockets of either the broker listeners or the controller listeners.
+func (s *sharedServer) listenersOf(kind api.Listener) listeners.Set {
+	return slices.DeleteFunc(slices.Clone(s.listeners), func(l listeners.Bound) bool {
+		return slices.Contains(s.static.Broker.ControllerListenerNames, l.Name) != (kind == api.Controller)
+	})
 }
 
 // serveWithoutQuorum runs a temporary server on the controller listener while the node looks for an existing cluster.

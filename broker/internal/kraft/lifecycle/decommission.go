@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -22,6 +23,20 @@ func (o *Options) logDecommissioned() {
 	o.Logger.Warn("This node has been decommissioned and can be stopped", "node.id", int32(o.NodeID),
 		"hint", fmt.Sprintf("to use it again, run 'moldau cluster decommission --cancel %d'; "+
 			"the node then rejoins without a restart", o.NodeID))
+}
+
+// RegisterAfterDecommission continues a Register that has returned ErrDecommissioned. It waits without a timeout until
+// the decommission is canceled.
+func (l *Lifecycle) RegisterAfterDecommission(ctx context.Context) error {
+	l.o.logDecommissioned()
+	for {
+		if err := pause.For(ctx, retryBackoff.Max); err != nil {
+			return fmt.Errorf("register broker %d: %w", l.o.NodeID, err)
+		}
+		if err := l.Register(ctx); !errors.Is(err, ErrDecommissioned) {
+			return err
+		}
+	}
 }
 
 // awaitImage blocks until the local metadata meets the condition, or ctx is done.
@@ -84,7 +99,11 @@ func (l *Lifecycle) rejoin(ctx context.Context, lost error) error {
 		return l.rejoin(ctx, lost)
 	}
 	l.o.Logger.Info("The decommission of this node was canceled, so the broker registers again")
-	if err := l.Register(ctx); err != nil {
+	err := l.Register(ctx)
+	if errors.Is(err, ErrDecommissioned) {
+		err = l.RegisterAfterDecommission(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	l.setLostErr(nil)

@@ -150,23 +150,9 @@ func (l *Lifecycle) LostError() error {
 }
 
 // Register registers this incarnation as a fenced broker, and waits until the local metadata contains the registration.
-// It retries until RegistrationTimeout, but returns non-retriable errors immediately. A decommissioned broker waits
-// without a timeout until the decommission is canceled.
-func (l *Lifecycle) Register(ctx context.Context) error {
-	var logOnce sync.Once
-	for {
-		err := l.register(ctx)
-		if !isRefusedAsDecommissioned(err) {
-			return err
-		}
-		logOnce.Do(l.o.logDecommissioned)
-		if err := pause.For(ctx, retryBackoff.Max); err != nil {
-			return fmt.Errorf("register broker %d: %w", l.o.NodeID, err)
-		}
-	}
-}
-
-func (l *Lifecycle) register(parent context.Context) error {
+// It retries until RegistrationTimeout, but returns non-retriable errors immediately. It returns ErrDecommissioned if
+// the controller refuses the broker for that reason.
+func (l *Lifecycle) Register(parent context.Context) error {
 	ctx, cancel := context.WithTimeout(parent, l.o.RegistrationTimeout)
 	defer cancel()
 	var retries backoff.Counter
@@ -185,7 +171,7 @@ func (l *Lifecycle) register(parent context.Context) error {
 			return l.o.Metadata.WaitOffset(ctx, kafka.Offset(resp.BrokerEpoch))
 		case isRefusedAsDecommissioned(err):
 			l.setRegistrationErr(ErrDecommissioned)
-			return err
+			return ErrDecommissioned
 		case !isRetriable(err):
 			return fmt.Errorf("register broker %d: %w", l.o.NodeID, err)
 		case errors.Is(err, kerr.DuplicateBrokerRegistration):

@@ -12,16 +12,6 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// boundListener is a net.Listener stub that implements only Addr.
-type boundListener struct {
-	net.Listener
-	address string
-}
-
-func (l boundListener) Addr() net.Addr {
-	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(l.address))
-}
-
 func TestMappedContainerPortCausesNoWarning(t *testing.T) {
 	const docker, kubernetes, image = "/.dockerenv", "KUBERNETES_SERVICE_HOST=x", "KAFKA_ADVERTISED_LISTENERS=x"
 	const mapped, warning = "mapping=29092:9092", "level=WARN"
@@ -49,8 +39,9 @@ func TestMappedContainerPortCausesNoWarning(t *testing.T) {
 		}
 		var log strings.Builder
 		advertised := config.Listener{Name: "PLAINTEXT", Host: "localhost", Port: 29092}
+		bound := net.TCPAddrFromAddrPort(netip.MustParseAddrPort(test.bound))
 		check := AdvertisedCheck{
-			Listeners: Set{{Listener: advertised, Socket: boundListener{address: test.bound}}},
+			Listeners: Set{{Listener: advertised, Socket: &Socket{addr: bound}}},
 			FS:        disk,
 			Environ:   []string{test.variable},
 			Logger:    slog.New(slog.NewTextHandler(&log, nil)),

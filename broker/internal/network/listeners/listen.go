@@ -19,8 +19,18 @@ type ListenFunc = func(ctx context.Context, network, address string) (net.Listen
 // Bound is an open socket of a configured listener.
 type Bound struct {
 	config.Listener
-	Socket net.Listener
+	Socket *Socket
 }
+
+// Socket is a listening socket that Set.CloseDuring can close and open again.
+type Socket struct {
+	net.Listener
+	addr   net.Addr
+	listen ListenFunc
+}
+
+// Addr returns the local address. It may be called during Set.CloseDuring.
+func (s *Socket) Addr() net.Addr { return s.addr }
 
 // Set holds the open sockets of a node. A listener has several sockets if its host name has several addresses.
 type Set []Bound
@@ -28,15 +38,18 @@ type Set []Bound
 // Open opens the sockets of the configured listeners. If a custom ListenFunc is given, Open calls it once for each
 // listener. Otherwise it opens TCP sockets with the given backlog. After an error no socket remains open.
 func Open(ctx context.Context, configured []config.Listener, backlog int, custom ListenFunc) (Set, error) {
+	listen := custom
+	if custom == nil {
+		listen = func(ctx context.Context, _, address string) (net.Listener, error) {
+			return network.Listen(ctx, address, backlog)
+		}
+	}
 	open := func(address string) ([]net.Listener, error) {
 		if custom != nil {
 			socket, err := custom(ctx, "tcp", address)
 			return []net.Listener{socket}, err
 		}
-		return listenAll(ctx, address, lookupAddresses,
-			func(ctx context.Context, _, address string) (net.Listener, error) {
-				return network.Listen(ctx, address, backlog)
-			})
+		return listenAll(ctx, address, lookupAddresses, listen)
 	}
 	var set Set
 	for _, l := range configured {
@@ -46,7 +59,8 @@ func Open(ctx context.Context, configured []config.Listener, backlog int, custom
 			return nil, ListenError("listeners", l.Address(), err)
 		}
 		for _, socket := range sockets {
-			set = append(set, Bound{Listener: l, Socket: socket})
+			reopenable := &Socket{Listener: socket, addr: socket.Addr(), listen: listen}
+			set = append(set, Bound{Listener: l, Socket: reopenable})
 		}
 	}
 	return set, nil
@@ -57,6 +71,24 @@ func (s Set) Close() {
 	for _, b := range s {
 		_ = b.Socket.Close() // Ignore the error, because the server that used the socket has usually closed it already.
 	}
+}
+
+// CloseDuring closes the sockets, calls wait, and opens them again at the same addresses unless wait has failed. In the
+// meantime clients are refused, instead of waiting in the listen backlog. No server may use the sockets yet.
+func (s Set) CloseDuring(ctx context.Context, wait func(context.Context) error) error {
+	s.Close()
+	if err := wait(ctx); err != nil {
+		return err
+	}
+	for _, b := range s {
+		address := b.Socket.addr.String()
+		reopened, err := b.Socket.listen(ctx, "tcp", address)
+		if err != nil {
+			return ListenError("listeners", address, err)
+		}
+		b.Socket.Listener = reopened
+	}
+	return nil
 }
 
 // Addr returns the first local address of the named listener, or nil if there is no such listener.
