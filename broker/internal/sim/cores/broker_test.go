@@ -103,9 +103,10 @@ func (b *broker) heartbeat() {
 		func(resp *kmsg.BrokerHeartbeatResponse) {
 			b.after(700*time.Millisecond, b.heartbeat)
 			// A delayed registration from the broker's previous incarnation can replace the current registration. The
-			// broker exits if that happens.
+			// broker exits if that happens, or if a decommission has unregistered it.
 			known := b.image.Broker(b.id)
-			if resp != nil && resp.ShouldShutdown || known != nil && known.Epoch > b.epoch {
+			lost := b.image.Offset() >= kafka.Offset(b.epoch) && (known == nil || known.Epoch > b.epoch)
+			if resp != nil && resp.ShouldShutdown || lost {
 				b.cleanEpoch = b.epoch
 				for _, l := range b.logs {
 					if l != nil {

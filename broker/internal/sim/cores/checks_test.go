@@ -42,6 +42,7 @@ func (sm *simulation) onMetadataCommitted(before *metadata.Image) {
 		}
 		sm.checkElectable(i)
 	}
+	sm.checkDecommissions(before)
 }
 
 // onRecordsCommitted marks all records below the high watermark of the leader r as committed, and checks the

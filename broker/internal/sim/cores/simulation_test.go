@@ -142,6 +142,10 @@ func runSeed(t *testing.T, static *config.Static, seed uint64, trace io.Writer) 
 
 	sm.unreliable = !sm.OneIn(4)
 	choices := sim.Sample(sm.RNG, 2+sm.IntN(len(faults)-1), faults)
+	decommissioning := seed%8 == 1 || seed%8 == 6 // The second case includes the eager balancer.
+	if decommissioning {
+		choices = append(choices, decommissionFaults...)
+	}
 	for range 40 {
 		if f, b := sim.Pick(sm.RNG, choices...), sim.Pick(sm.RNG, sm.brokers...); !b.dead {
 			sm.tracef("fault: %s (%d)", f.name, b.id)
@@ -152,6 +156,9 @@ func runSeed(t *testing.T, static *config.Static, seed uint64, trace io.Writer) 
 	sm.unreliable = false
 	sm.tracef("no more faults")
 
+	if decommissioning {
+		sm.finishDecommissions()
+	}
 	sm.await(sm.checkInSync)
 	sm.awaitCommits()
 	sm.producing = false

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"runtime"
 	"slices"
 	"sync"
@@ -96,6 +97,17 @@ func (c *cluster) injectRound(rng sim.RNG, choices []fault) {
 	if total == losesData {
 		c.awaitRecovery()
 	}
+	c.injectTogether(rng, chosen)
+	if total == losesData {
+		c.await((*cluster).allServing, (*cluster).uncleanTopicHasLeaders)
+	}
+	if total == losesData || rng.OneIn(3) {
+		c.awaitRecovery()
+	}
+}
+
+// injectTogether injects faults that overlap in time, and returns when all of them have ended.
+func (c *cluster) injectTogether(rng sim.RNG, chosen []fault) {
 	var injections sync.WaitGroup
 	for _, f := range chosen {
 		rng := rng.Fork()
@@ -106,21 +118,20 @@ func (c *cluster) injectRound(rng sim.RNG, choices []fault) {
 		})
 	}
 	injections.Wait()
-	if total == losesData {
-		c.await((*cluster).allServing, (*cluster).uncleanTopicHasLeaders)
-	}
-	if total == losesData || rng.OneIn(3) {
-		c.awaitRecovery()
-	}
 }
 
-// uncleanTopicHasLeaders requests an unclean election for the partitions of uncleanTopic that have no leader. With
-// min.insync.replicas=1, a node that loses its data may have been the only in-sync replica. The partition then waits
-// for this decision of an operator.
+// uncleanTopicHasLeaders requests an unclean election for a partition of uncleanTopic whose only in-sync replica has
+// lost its log, which min.insync.replicas=1 allows. The partition then waits for this decision of an operator. In all
+// other cases the controller must find a leader by itself.
 func (c *cluster) uncleanTopicHasLeaders() error {
 	return c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) error {
 		if tp.Topic != uncleanTopic || p.Leader != kafka.NoNode {
 			return nil
+		}
+		for _, id := range slices.Concat(p.ELR, p.LastKnownELR, p.FormerISR) {
+			if _, err := c.machines[id-1].log(tp); err == nil {
+				return fmt.Errorf("there is no leader, although broker %d has its log: %+v", id, *p)
+			}
 		}
 		_, err := c.admin.ElectLeaders(c.ctx, kadm.ElectLiveReplica, kadm.TopicsSet{tp.Topic: {tp.Partition: {}}})
 		return errors.Join(errors.New("there is no leader"), err)

@@ -7,53 +7,77 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"testing"
+	"time"
 
 	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// flippedBit damages a segment of the target node, and waits until a scrub has repaired it. It damages only committed
-// records that another replica has too.
+// TestFlippedBitsAreRepaired also shows that the fault finds segments to damage.
+func TestFlippedBitsAreRepaired(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		rng, c := sim.NewRNG(seeds.First), startCluster(t, layout{roles: "xxx", logDirs: 1, latency: time.Millisecond})
+		want := totals.flippedBits.Load() + 20
+		c.runUnderLoad(rng, workloads, func() {
+			for totals.flippedBits.Load() < want {
+				c.inject(rng, fault{"flipped bit", losesData, (*injection).flippedBit}, c.randomVictim(rng), time.Second)
+				time.Sleep(rng.UpTo(time.Second))
+				c.must(nil)
+			}
+		})
+	})
+}
+
+// flippedBit damages a segment of the target node, and waits until it has been repaired.
+func (s *injection) flippedBit() {
+	for !s.flipBit() && pause(s.active, 50*time.Millisecond) {
+	}
+}
+
+// flipBit picks a segment, and returns false unless it has only committed records that another replica has too.
 //
 // The scrub follows at once, because clients are not protected from damage that has not been found yet.
-func (s *injection) flippedBit() {
+func (s *injection) flipBit() bool {
 	parts, serves := s.victim.components()
 	if !serves || parts.Scrubber == nil {
-		return
+		return false
 	}
 	tp := kafka.TopicPartition{Topic: sim.Pick(s.RNG, keptTopic, trimmedTopic, balancesTopic,
 		kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic)}
 	l, ok := parts.Logs.Log(tp)
 	if p := s.image().Partition(tp); !ok || p == nil || len(p.ISR) < 2 {
-		return
+		return false
 	}
 	segment := sim.Pick(s.RNG, l.Segments()...)
 	_, disk := s.victim.current()
 	content, err := vfs.ReadFile(disk, segment.Path)
 	if err != nil || len(content) == 0 || segment.NextOffset > l.HighWatermark() {
-		return
+		return false
 	}
 	position := s.IntN(len(content))
 	content[position] ^= 1 << s.IntN(8)
 	f, err := disk.OpenFile(segment.Path, os.O_RDWR, 0)
 	if err != nil {
-		return
+		return false
 	}
 	_, err = f.WriteAt(content[position:position+1], int64(position))
 	s.check(errors.Join(err, f.Close()))
 	s.logEvent("flipped a bit at byte %d of %s on %v", position, segment.Path, s.victim)
-	if l.Recheck(s.ctx, segment.BaseOffset) == nil && !l.AwaitsRepair() {
-		// The records were deleted, or a base offset has moved within a gap of a compacted log.
+	totals.flippedBits.Add(1)
+	if l.Recheck(s.ctx, segment.BaseOffset) == nil && !l.AwaitsRepair() && l.Config().Cleanup.Compact {
+		// The checksum does not cover the base offset, which may have moved within a gap.
 		s.logEvent("the flipped bit was not found")
+		return true
 	}
 	parts.Scrubber.Start([]string{tp.Topic})
 	s.await(func(*cluster) error {
-		current, _ := parts.Logs.Log(tp)
-		now, err := vfs.ReadFile(disk, segment.Path)
-		if current == l && l.AwaitsRepair() && err == nil && bytes.HasPrefix(now, content) {
+		if now, err := vfs.ReadFile(disk, segment.Path); err == nil && bytes.HasPrefix(now, content) {
 			return fmt.Errorf("%s on %v is not repaired: %+v", segment.Path, s.victim, parts.Scrubber.Status().Damaged)
 		}
 		return nil
 	})
+	return true
 }

@@ -108,6 +108,7 @@ func (m *machine) runProcess(ctx context.Context) {
 		case <-runCtx.Done():
 		case <-node.Done():
 		}
+		node.WaitUntilSafeToStop(alive)
 		p.probe.Store(nil)
 		err = node.Shutdown(alive)
 	} else if runCtx.Err() != nil || errors.Is(err, kerr.StaleBrokerEpoch) {

@@ -23,16 +23,16 @@ var (
 	only  = flag.String("faults", "",
 		"comma-separated names of the faults to inject; seeds whose layout supports none of them are skipped")
 	// totals accumulates statistics over all simulation runs.
-	totals struct{ seeds, faults, records, transactions, time atomic.Int64 }
+	totals struct{ seeds, faults, flippedBits, records, transactions, time atomic.Int64 }
 )
 
 func TestMain(m *testing.M) {
 	flag.Var(&seeds, "seeds", "a single seed, or a range as first:end")
 	m.Run()
-	fmt.Printf("nodes: %d seeds passed: %d faults, %d acknowledged records, %d committed transactions, %v of "+
-		"simulated time\n",
-		totals.seeds.Load(), totals.faults.Load(), totals.records.Load(), totals.transactions.Load(),
-		time.Duration(totals.time.Load()).Round(time.Second))
+	fmt.Printf("nodes: %d seeds passed: %d faults, %d flipped bits, %d acknowledged records, "+
+		"%d committed transactions, %v of simulated time\n",
+		totals.seeds.Load(), totals.faults.Load(), totals.flippedBits.Load(), totals.records.Load(),
+		totals.transactions.Load(), time.Duration(totals.time.Load()).Round(time.Second))
 }
 
 func TestSeeds(t *testing.T) {
