@@ -105,14 +105,15 @@ func (d *Detector) Tick(now time.Time, view View) Decision {
 		}
 		due := view.LastHeard[id].Add(maxSilence)
 		s := d.suspicions[id]
-		if s == nil && !now.Before(due) {
+		isNew := s == nil && !now.Before(due)
+		if isNew {
 			s = &suspicion{since: now, roundEnd: now.Add(d.round), reportedAt: map[kafka.NodeID]time.Time{}}
 			d.suspicions[id] = s
 			decision.Probe = append(decision.Probe, id)
 		}
 		if s != nil {
 			// Do not pass on the question of another voter, or two voters would keep each other asking.
-			if (s.since.Equal(now) || s.endRound(now, d.round)) && d.expectsMessages(id, view) {
+			if (isNew || s.endRound(now, d.round)) && d.expectsMessages(id, view) {
 				decision.Ask = append(decision.Ask, id)
 			}
 			due = s.roundEnd

@@ -193,3 +193,18 @@ func TestWitnessProbesOnlyWhileItIsAsked(t *testing.T) {
 		t.Errorf("still got %v as unresponsive", got)
 	}
 }
+
+// A voter's report causes a Tick. If that Tick asked again, the two voters would spin until the clock advances.
+func TestRepeatedTickAtTheSameTimeDoesNotAskAgain(t *testing.T) {
+	now := time.Unix(1000, 0)
+	d := NewDetector(1, 2*time.Second)
+	view := View{
+		Leader:    1,
+		Voters:    []kafka.NodeID{1, 2, 3},
+		Brokers:   3,
+		LastHeard: map[kafka.NodeID]time.Time{2: now, 3: now.Add(-time.Second)},
+	}
+	if first, second := d.Tick(now, view).Ask, d.Tick(now, view).Ask; len(first) != 1 || len(second) != 0 {
+		t.Errorf("the ticks ask about %v and %v, want [3] and []", first, second)
+	}
+}
