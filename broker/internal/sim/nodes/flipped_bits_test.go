@@ -20,10 +20,11 @@ import (
 func TestFlippedBitsAreRepaired(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		rng, c := sim.NewRNG(seeds.First), startCluster(t, layout{roles: "xxx", logDirs: 1, latency: time.Millisecond})
+		f := fault{"flipped bit", losesData, (*injection).flippedBit}
 		want := totals.flippedBits.Load() + 20
 		c.runUnderLoad(rng, workloads, func() {
 			for totals.flippedBits.Load() < want {
-				c.inject(rng, fault{"flipped bit", losesData, (*injection).flippedBit}, c.randomVictim(rng), time.Second)
+				c.inject(rng, f, c.randomVictim(rng), time.Second)
 				time.Sleep(rng.UpTo(time.Second))
 				c.must(nil)
 			}
