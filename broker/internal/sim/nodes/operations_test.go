@@ -44,12 +44,16 @@ func TestDecommissionSeeds(t *testing.T) {
 				}}))
 				if completes {
 					c.await(func(*cluster) error { return c.alterDecommissions(start) })
-					c.await(victim.hasLeft)
+					// A disk that was full is no target until the broker's next load report, which takes a minute.
+					c.awaitWithin(recoveryBound+time.Minute, victim.hasLeft)
 					restarted := sim.Pick(rng, victim, c.machines[0])
 					c.inject(rng, fault{"restart", weakens, (*injection).restart}, restarted, 0)
 					time.Sleep(rng.UpTo(sessionTimeout))
 					c.await(victim.hasLeft)
 				}
+				// Cancel twice, because a start request that has timed out may still arrive after the first time.
+				c.await(func(*cluster) error { return c.alterDecommissions(cancel) })
+				time.Sleep(2 * sessionTimeout)
 				c.await(func(*cluster) error { return c.alterDecommissions(cancel) })
 				c.awaitRecovery()
 			}
