@@ -174,7 +174,7 @@ func TestNoCommandChangesAnythingWithDryRun(t *testing.T) {
 		"partitions elect":      "testdata/cluster/elect.txtar",
 		"apply":                 "testdata/script/apply.txtar",
 		"cluster may-stop":      "testdata/cluster/may_stop.txtar",
-		"cluster decommission":  "testdata/cluster/decommission.txtar",
+		"cluster decommission":  "testdata/script/decommission.txtar",
 		"log repair":            "logfiles/testdata/script/log_repair.txtar",
 
 		"cluster features upgrade":   "testdata/script/features.txtar",
