@@ -37,6 +37,8 @@ func newStableGroup(c *cluster) *stableGroup {
 	g := &stableGroup{cluster: c, commits: history.NewCommits()}
 	assigned := make(chan struct{}, 1)
 	cl := c.client(1, kgo.ConsumerGroup(stableGroupID), kgo.ConsumeTopics(keptTopic), kgo.DisableAutoCommit(),
+		// Send no heartbeats during the test. franz-go may rejoin if one fails, which changes the generation.
+		kgo.HeartbeatInterval(5*time.Minute), kgo.SessionTimeout(10*time.Minute),
 		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) {
 			select {
 			case assigned <- struct{}{}:
