@@ -219,7 +219,7 @@ func (c *controllerServer) register(m *metadataLayer) {
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
 	s.tasks.Go("controller registration", func(ctx context.Context) error {
-		if err := lifecycle.MaintainController(ctx, options, c.incarnation); err != nil && ctx.Err() == nil {
+		if err := lifecycle.MaintainController(ctx, options, c.incarnation); ctx.Err() == nil {
 			s.logger.Warn("The controller is not registered, so tools that list the controllers do not show it",
 				"error", err)
 		}

@@ -178,7 +178,7 @@ func (i *inspection) fetchRange(r segment.DamagedRange, sources []Source, each f
 	}
 	var size int64
 	covered := from // covered is the end of the offsets that all have a record.
-	_, err := i.fetchBatches(sources, r.Start, from, r.End, func(b record.Batch) error {
+	err := i.fetchBatches(sources, r.Start, from, r.End, func(b record.Batch) error {
 		size += int64(len(b))
 		if b.BaseOffset() <= covered && b.Count() == b.LastOffsetDelta()+1 {
 			covered = b.NextOffset()
@@ -197,30 +197,30 @@ func (i *inspection) fetchRange(r segment.DamagedRange, sources []Source, each f
 	return nil
 }
 
-// fetchBatches passes the verified batches that have offsets in [from, end) to each, and returns the offset after the
-// last of them. No batch may start below the offset low. When a source fails, it continues with another one.
+// fetchBatches passes the verified batches that have offsets in [from, end) to each. No batch may start below the
+// offset low. When a source fails, it continues with another one.
 func (i *inspection) fetchBatches(
 	sources []Source, low, from, end kafka.Offset, each func(record.Batch) error,
-) (next kafka.Offset, err error) {
-	for next = low; max(next, from) < end; {
+) error {
+	for next := low; max(next, from) < end; {
 		if err := i.checkUnchanged(); err != nil {
-			return next, err
+			return err
 		}
 		batches, err := i.fetchFromAny(sources, next, max(next, from), end)
 		if err != nil {
-			return next, err
+			return err
 		}
 		for _, b := range batches {
 			if b.BaseOffset() >= end {
-				return next, nil
+				return nil
 			}
 			if err := each(b); err != nil {
-				return next, err
+				return err
 			}
 			next = b.NextOffset()
 		}
 	}
-	return next, nil
+	return nil
 }
 
 // fetchFromAny returns at least one verified batch from the first source that has one.
@@ -276,7 +276,7 @@ func (r *repair) copyRecords(source Source, from, end kafka.Offset) error {
 	if err := r.beginOutput(next); err != nil {
 		return err
 	}
-	_, err := r.fetchBatches([]Source{source}, next, from, end, func(b record.Batch) error {
+	err := r.fetchBatches([]Source{source}, next, from, end, func(b record.Batch) error {
 		out := r.outputs[len(r.outputs)-1]
 		size := out.Size() + int64(len(r.buffer))
 		full := size > 0 && size+int64(len(b)) > r.settings.Load().limits.SegmentBytes

@@ -161,7 +161,7 @@ func (c cluster) failNode(t *testing.T) {
 
 	_, err := execute("", "ip", "link", "set", "veth"+number, "up")
 	// The node runs until cluster.sh removes the cluster.
-	node := exec.Command("./cluster.sh", "node", number) //nolint:noctx // The node must outlive this step.
+	node := exec.Command("./cluster.sh", "node", number)
 	if err := errors.Join(err, node.Start()); err != nil {
 		t.Fatal(err)
 	}

@@ -114,20 +114,19 @@ func (b *Balancer) Observe(delta *metadata.Delta) {
 		b.index.stale = true
 	}
 	for _, change := range delta.Topics() {
-		switch {
-		case change.New == nil:
+		if change.New == nil {
 			delete(b.loads, change.Old.ID)
 			for id, partition := range change.Old.Partitions() {
 				b.observePartition(partitionKey{change.Old.ID, id}, partition, nil)
 			}
-		default:
-			for _, id := range change.Partitions {
-				var before *metadata.Partition
-				if change.Old != nil {
-					before = change.Old.Partition(id)
-				}
-				b.observePartition(partitionKey{change.New.ID, id}, before, change.New.Partition(id))
+			continue
+		}
+		for _, id := range change.Partitions {
+			var before *metadata.Partition
+			if change.Old != nil {
+				before = change.Old.Partition(id)
 			}
+			b.observePartition(partitionKey{change.New.ID, id}, before, change.New.Partition(id))
 		}
 	}
 }
