@@ -118,7 +118,7 @@ func TestNodeThatLostItsDiskReplacesItsVoterAndRefillsItsReplicas(t *testing.T) 
 				if isr := nodes[1].node.meta.metadata.Image().Topic("replicated").Partition(0).ISR; len(isr) != 3 {
 					t.Errorf("the ISR is %v", isr)
 				}
-				wantLogged(t, log(), map[string]int{"Joining the existing cluster": 1, "new cluster": 0})
+				wantLogged(t, log(), map[string]int{"Joining the existing cluster": 1, "Creating a new cluster": 0})
 			})
 		})
 	}
