@@ -127,8 +127,8 @@ func otherValue(t *testing.T, k config.Key) string {
 		return value
 	}
 	candidates := []string{
-		"7", "3", "2", "1", "0.25", "40000", "10001", "3000", "500", "10000001", "true", "false", "compact", "SSL",
-		"gzip", "LogAppendTime", "required", "disabled", "ES256", "earliest",
+		"7", "3", "2", "1", "70", "0.25", "40000", "10001", "3000", "500", "10000001", "true", "false", "compact",
+		"SSL", "gzip", "LogAppendTime", "required", "disabled", "ES256", "earliest",
 		"read_committed", "range", "classic", "*", "/other",
 		"io.confluent.kafka.serializers.subject.RecordNameStrategy",
 	}

@@ -22,7 +22,8 @@ func TestSuggestedCommandsExist(t *testing.T) {
 		if err == nil {
 			err = cmd.ValidateArgs(cmd.Flags().Args())
 		}
-		if err != nil || cmd.HasSubCommands() {
+		// 'moldau cluster features' has subcommands, but lists the features without one.
+		if err != nil || cmd.HasSubCommands() && cmd.Name() != "features" {
 			t.Errorf("%s is not a complete command: %v", line, err)
 		}
 	}

@@ -11,9 +11,8 @@ var restartKeys = []Key{
 		Validator:  atLeast(0),
 		Importance: Medium,
 		MoldauOnly: true,
-		Doc: "How long a node that is told to stop keeps serving while it waits for the active controller to allow " +
-			"the stop. The controller allows one node at a time, and only if every partition keeps " +
-			"min.insync.replicas and the metadata quorum keeps its majority. If 0, the node stops without asking.",
+		Doc: "How long a node that is told to stop keeps serving until the controller confirms that every partition " +
+			"keeps min.insync.replicas and the quorum keeps its majority. If 0, the node stops without asking.",
 	},
 	{
 		Name:       "moldau.readiness.catch.up.timeout.ms",
