@@ -178,7 +178,8 @@ func (r *registrars) verify() {
 
 func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
 	o := newOperator(t, 3*clusterSize)
-	c := &cluster{t: t, addresses: o.addresses[clusterSize:], nodes: make([]*moldau.Process, clusterSize)}
+	c := &cluster{t: t, binary: binary, addresses: o.addresses[clusterSize:]}
+	c.nodes = make([]*moldau.Process, clusterSize)
 	o.addresses = o.addresses[:clusterSize]
 	launch := func(i int) {
 		c.overrides = []string{"moldau.registry.listener=" + o.addresses[i]}

@@ -100,7 +100,7 @@ func newWalkthrough(t *testing.T, quorum string) *walkthrough {
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	t.Cleanup(cancel)
 	w := &walkthrough{
-		cluster: &cluster{t: t, nodes: make([]*moldau.Process, clusterSize)},
+		cluster: &cluster{t: t, binary: binary, nodes: make([]*moldau.Process, clusterSize)},
 		ctx:     ctx,
 		dir:     t.TempDir(),
 		quorum:  quorum,
