@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
 // waitPollInterval is the delay between two checks with --wait.
@@ -68,7 +70,8 @@ func awaitResult[T any](
 		if why == nil {
 			why = problem(result)
 		}
-		if why == nil || cmdline.ExitCode(err) == cmdline.ExitUsage || !t.env.Now().Before(end) {
+		isPermanent := cmdline.ExitCode(err) == cmdline.ExitUsage || errors.Is(err, operations.ErrUnsupported)
+		if why == nil || isPermanent || !t.env.Now().Before(end) {
 			return result, err
 		}
 		progress.Update("waiting: %s", strings.ReplaceAll(why.Error(), "\n", " "))
