@@ -153,16 +153,45 @@ func TestTwoEmptyNodesDoNotReplaceTheClusterOfTheThird(t *testing.T) {
 		startNodes(nodes[:2]...)
 		startNodes(nodes[2])
 		wantState("starting", nodes...)
+		nodes[0].replaceLostVoter(clusterID, log())
+		wantVoters(nodes...)
+	})
+}
 
-		// Recover as docs/operations/replace-disk.md describes.
-		_, voters, _ := strings.Cut(log(), "its voters are ")
-		voters, _, _ = strings.Cut(voters, ")")
-		nodes[0].stop()
-		o := FormatOptions{ClusterID: clusterID, InitialControllers: strings.Split(voters, ",")}
-		if _, err := Format(t.Context(), nodes[0].cfg, o); err != nil {
-			t.Fatal(err)
+// replaceLostVoter formats and restarts an empty controller as docs/operations/replace-disk.md describes. log is the
+// controller's log.
+func (v *virtualNode) replaceLostVoter(clusterID, log string) {
+	v.t.Helper()
+	_, voters, _ := strings.Cut(log, "its voters are ")
+	voters, _, _ = strings.Cut(voters, ")")
+	v.stop()
+	o := FormatOptions{ClusterID: clusterID, InitialControllers: strings.Split(voters, ",")}
+	if _, err := Format(v.t.Context(), v.cfg, o); err != nil {
+		v.t.Fatal(err)
+	}
+	startNodes(v)
+}
+
+func TestClusterRecoversWhenASecondDiskIsLostWhileTheFirstNodeRejoins(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		nodes := newIdenticalNodes(t, 3)
+		formCluster(nodes...)
+		clusterID := nodes[0].node.ClusterID()
+		nodes[0].replaceDisk()
+		launchNodes(nodes[0])
+		for joining := false; !joining; time.Sleep(time.Millisecond) {
+			joining, _ = quorum.IsFormatted(nodes[0].fs(), "/data")
 		}
-		startNodes(nodes[0])
+		stopAll(nodes...)
+		nodes[1].replaceDisk()
+		firstLog, secondLog := logToFile(t, &nodes[0].cfg), logToFile(t, &nodes[1].cfg)
+		startNodes(nodes...)
+		wantState("starting", nodes...)
+		if !strings.Contains(firstLog(), "see docs/operations/replace-disk.md") {
+			t.Errorf("the node that had begun to rejoin does not point to the guide:\n%s", firstLog())
+		}
+		nodes[1].replaceLostVoter(clusterID, secondLog())
 		wantVoters(nodes...)
 	})
 }

@@ -387,6 +387,7 @@ func (q *Quorum) LeaderError() error {
 	if len(q.Voters()) == 0 {
 		return errors.New("this controller knows no voters, and waits to join an existing quorum: start the other " +
 			"controllers; if the quorum is static (kraft.version 0), set controller.quorum.voters; " +
+			"if most of them have lost their disks, see docs/operations/replace-disk.md; " +
 			"to create a new cluster instead, empty the log directories")
 	}
 	return errors.New("a majority of the quorum's voters is down, or the voters cannot reach each other")
