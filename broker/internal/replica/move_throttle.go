@@ -17,16 +17,17 @@ import (
 //
 //   - It limits only how fast a new replica reduces its lag. Copying as many records as the producers append is free,
 //     so a move finishes whatever the partition's traffic.
-//   - It paces the data with a token bucket that holds moveBurst. A replication quota averages over eleven seconds, and
-//     so permits a burst of that length at full speed.
+//   - It paces the data with a small token bucket (see moveBurst). A replication quota averages over eleven seconds,
+//     and so permits a burst of that length at full speed.
 //   - A follower fetches these partitions in small responses over a separate connection (see moveFetcher), so that the
 //     copying does not delay the fetches on which acks=all producers wait.
 //
 // Differs from Kafka: reassignments that the controller starts by itself are throttled by default, without a change of
 // the replication throttle settings.
 
-// The token bucket holds the bytes of moveBurst, but at least minMoveBurstBytes. If it held less than a large batch,
-// the waits of the leader and of the follower would add up.
+// The capacity of the token bucket is the limit multiplied by moveBurst, but at least minMoveBurstBytes. A bucket that
+// is smaller than a batch is full before the other broker has finished waiting. The leader and the follower would then
+// each wait for the same batch, and the copy would be slower than the limit.
 const (
 	moveBurst         = 50 * time.Millisecond
 	minMoveBurstBytes = 1 << 20

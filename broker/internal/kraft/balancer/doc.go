@@ -4,15 +4,20 @@
 // load reports of the brokers and the time. Its output is a few ordinary reassignments at a time, each of which moves
 // one replica or changes one preferred leader. It computes them with package placement, in a fixed order:
 //
-//	reason          goal                                        waits for
-//	decommission    empty the brokers that are leaving          nothing
-//	missing-broker  rebuild the replicas of a missing broker    a pause, and brokers without a balancer
-//	full-disk       keep log directories below their limit      the same
-//	rack            put a partition's replicas in several racks also brokers that restart or lag, and users' moves
-//	new-broker      give new brokers their share                the same
-//	replica-count   even out each topic (continuous mode)       the same
-//	size            even out the bytes (continuous mode)        the same
-//	traffic         even out the leaders (continuous mode)      the same
+//	reason          goal
+//	decommission    empty the brokers that are leaving
+//	missing-broker  rebuild the replicas of a missing broker
+//	full-disk       keep log directories below their limit
+//	rack            put a partition's replicas in several racks
+//	new-broker      give new brokers their share of the replicas
+//	leader-count    give new brokers their share of the leaders
+//	replica-count   even out each topic (continuous mode)
+//	size            even out the bytes (continuous mode)
+//	traffic         even out the leaders (continuous mode)
+//
+// Decommission moves never wait. All other moves wait while the balancer is paused, or while a broker runs Apache Kafka
+// or Moldau 0.1. The goals from rack onward also wait while a broker is offline or out of sync, and while a manual
+// reassignment is in progress.
 //
 // A goal never undoes the work of an earlier one, and each step brings its own goal closer. The balancer therefore
 // comes to rest unless the load changes.

@@ -169,10 +169,12 @@ func (s *suspicion) endRound(now time.Time, round time.Duration) bool {
 	return true
 }
 
-// excuseMassSilence leaves all suspected brokers to the session timeout if most brokers are silent. That must outlast
-// the mass silence, because the brokers respond one after another when a network outage ends.
+// excuseMassSilence marks all suspected brokers as excused if most brokers are silent, because the network is then the
+// likely cause. Only the session timeout fences an excused broker. A broker stays excused until it responds: when an
+// outage ends, the brokers respond one after another, and the last one must not be fenced.
 func (d *Detector) excuseMassSilence(view View) {
-	// Brokers that fall silent together are suspected at different times, so count the younger suspicions too.
+	// Brokers that fall silent together become suspects up to silentRounds apart. The shorter threshold counts the last
+	// of them by the time the first one reaches probeRounds.
 	if silent := d.suspectedFor(probeRounds - silentRounds); 2*len(silent) > view.Brokers {
 		for _, s := range d.suspicions {
 			s.excused = true

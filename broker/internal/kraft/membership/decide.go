@@ -16,7 +16,8 @@ type view struct {
 	// responses has one entry for each of self.Candidate.Servers, and then for the other controllers in contacts.
 	responses []response
 	contacts  []contact
-	// hasListened is true if the listening time has passed.
+	// hasListened is true once this controller has waited for listeningTime, so that the nodes of an existing cluster
+	// have had time to contact it.
 	hasListened bool
 	// rival is the result of findRival in this or an earlier round.
 	rival *probe.State
@@ -187,7 +188,7 @@ func (v *view) checkServer(a response, earlier []response) *waitReason {
 		return waitFor("use the same list on all controllers", "node %d has controller.quorum.bootstrap.servers=%s",
 			a.NodeID, strings.Join(a.Candidate.Servers, ","))
 	case !a.Candidate.Empty && len(v.self.Candidate.Servers) > 1:
-		// A single controller is exempt, because logdirs checks its directories and can suggest how to adopt them.
+		// With a single controller, package logdirs reports this case instead. Its error explains how to keep the data.
 		return waitFor("restore the metadata log of a controller, or empty all log directories to create a new cluster",
 			"no controller has a metadata log, but node %d has log directories of cluster %s", a.NodeID, a.ClusterID)
 	}
