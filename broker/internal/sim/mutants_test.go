@@ -76,10 +76,12 @@ var bugs = []bug{
 		violation:  lost,
 	},
 	{
-		name:       "acknowledge offset commits before they are replicated",
-		file:       "coordinator/batch.go",
-		right:      "p.raiseHighWatermark(p.rt.opts.Log.HighWatermark(p.tp))",
-		wrong:      "p.raiseHighWatermark(p.lastWritten)",
+		name:  "acknowledge offset commits before they are replicated",
+		file:  "coordinator/batch.go",
+		right: "p.raiseHighWatermark(p.rt.opts.Log.HighWatermark(p.tp))",
+		// The other coordinators share this code. They stay correct, so that their checks do not fail first.
+		wrong: `p.raiseHighWatermark(p.rt.opts.Log.HighWatermark(p.tp))
+			if p.tp.Topic == "__consumer_offsets" { p.raiseHighWatermark(p.lastWritten) }`,
 		simulation: nodesArgs("partition"),
 		violation:  "committed offset",
 	},
@@ -97,7 +99,7 @@ var bugs = []bug{
 		right:      "if duplicate != nil {",
 		wrong:      "if duplicate != nil && false {",
 		simulation: nodesArgs("resets,partition"),
-		violation:  "twice|second time|acknowledged with offset",
+		violation:  "twice|second time|duplicated write|acknowledged with offset",
 	},
 	{
 		name:       "skip the truncation of a diverging log",
