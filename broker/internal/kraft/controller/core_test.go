@@ -176,7 +176,13 @@ func (b *harness) start(brokers int32) {
 }
 
 func TestControllerDataDrivenScripts(t *testing.T) {
-	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
+	runScripts(t, "testdata/scripts", runCommand)
+}
+
+// runScripts runs each script in dir. The command "new" creates a harness, and run executes all other commands.
+func runScripts(t *testing.T, dir string, run func(*testing.T, *harness, *datadriven.TestData) string) {
+	t.Helper()
+	datadriven.Walk(t, dir, func(t *testing.T, path string) {
 		var b *harness
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			if d.Cmd == "new" {
@@ -184,7 +190,7 @@ func TestControllerDataDrivenScripts(t *testing.T) {
 				return ""
 			}
 			b.t = t
-			return runCommand(t, b, d)
+			return run(t, b, d)
 		})
 	})
 }

@@ -13,17 +13,7 @@ import (
 
 // The scripts in testdata/restart have the commands of the other scripts, and those of runRestartCommand.
 func TestRestartDataDrivenScripts(t *testing.T) {
-	datadriven.Walk(t, "testdata/restart", func(t *testing.T, path string) {
-		var b *harness
-		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			if d.Cmd == "new" {
-				b = newHarness(t, strings.Fields(d.Input)...)
-				return ""
-			}
-			b.t = t
-			return runRestartCommand(t, b, d)
-		})
-	})
+	runScripts(t, "testdata/restart", runRestartCommand)
 }
 
 func runRestartCommand(t *testing.T, b *harness, d *datadriven.TestData) string {

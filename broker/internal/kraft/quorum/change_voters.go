@@ -174,6 +174,11 @@ func (q *Quorum) proposeVoters(op *operation, voters []Voter) error {
 	set := newVoterSet(q.conf.kraftVersion, voters, q.proposedEnd)
 	b := record.NewControlBatch(q.proposedEnd, q.leadership.epoch, q.o.Now().UnixMilli(),
 		record.ControlRecord{Type: record.ControlVoters, Value: (&record.Voters{Voters: set.voters}).Value()})
+	return q.proposeVoterBatch(op, b)
+}
+
+// proposeVoterBatch proposes a batch that changes the voter set. op completes when the batch is committed.
+func (q *Quorum) proposeVoterBatch(op *operation, b record.Batch) error {
 	if err := q.log.records.EnsureSpace(q.unwrittenBytes+int64(len(b)), metadatalog.PriorityCritical); err != nil {
 		return err
 	}

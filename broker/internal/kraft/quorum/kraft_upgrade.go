@@ -9,7 +9,6 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -74,16 +73,7 @@ func (q *Quorum) proposeUpgrade(op *operation, voters []Voter) error {
 		return kafka.Errorf(kerr.InvalidUpdateVersion,
 			"The upgrade of kraft.version needs the directory IDs of exactly the voters %v.", q.conf.nodes())
 	}
-	b := q.versionAndVotersBatch(set.kraftVersion, set.voters)
-	if err := q.log.records.EnsureSpace(q.unwrittenBytes+int64(len(b)), metadatalog.PriorityCritical); err != nil {
-		return err
-	}
-	if err := q.proposeBatch(b); err != nil {
-		return err
-	}
-	op.commitOffset = q.proposedEnd
-	q.uncommitted = append(q.uncommitted, op)
-	return nil
+	return q.proposeVoterBatch(op, q.versionAndVotersBatch(set.kraftVersion, set.voters))
 }
 
 // restartRaft replaces the raft node after the raft IDs have changed. Everything that the old node has promised to
