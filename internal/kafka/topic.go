@@ -16,6 +16,10 @@ const (
 	ClusterMetadataTopic  = "__cluster_metadata"
 )
 
+// RemoteLogMetadataTopic is the topic that lists the segments in tiered storage. As in Kafka, it is not marked as
+// internal.
+const RemoteLogMetadataTopic = "__remote_log_metadata"
+
 // SchemasTopic is the topic in which schema registries store their state. It is not marked as internal.
 const SchemasTopic = "_schemas"
 

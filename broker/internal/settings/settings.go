@@ -99,7 +99,7 @@ func (s *Settings) Broker() *config.Broker { return s.current.Load().broker }
 // Topic returns the effective configuration of a topic. All topics without overrides share one value.
 func (s *Settings) Topic(name string) *config.Topic {
 	current := s.current.Load()
-	overrides := current.image.TopicConfig(name)
+	overrides := current.broker.OverridesOf(name, current.image.TopicConfig(name))
 	if len(overrides) == 0 {
 		return current.broker.TopicDefaults
 	}

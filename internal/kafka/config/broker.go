@@ -66,6 +66,7 @@ type Broker struct {
 	LogSettings
 	CleanerSettings
 	ScrubSettings
+	Store StoreSettings
 	GroupCoordinatorSettings
 	ShareSettings
 	TransactionSettings
@@ -137,6 +138,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 		LogSettings:              logSettings(v),
 		CleanerSettings:          cleanerSettings(v),
 		ScrubSettings:            scrubSettings(v),
+		Store:                    storeSettings(v, raw),
 		GroupCoordinatorSettings: groupCoordinatorSettings(v),
 		ShareSettings:            shareSettings(v),
 		TransactionSettings:      transactionSettings(v),

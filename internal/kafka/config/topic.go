@@ -51,6 +51,7 @@ type Topic struct {
 	DeadLetterQueueGroupEnable bool // errors.deadletterqueue.group.enable
 
 	Schemas SchemaValidation
+	Tier    TopicTier
 }
 
 // Cleanup is a topic's cleanup policy. If neither field is set, records are retained forever.
@@ -103,6 +104,8 @@ func topicValues(broker values, topic map[string]string) values {
 		v[k.Name] = k.Default
 		if len(k.Synonyms) > 0 {
 			v[k.Name] = brokerTopicValue(broker, k)
+		} else if k.Name == "remote.storage.enable" {
+			v[k.Name] = broker.tiersByDefault()
 		}
 		if raw, ok := topic[k.Name]; ok {
 			if value, err := k.Parse(raw); err == nil {
@@ -161,6 +164,7 @@ func newTopic(v values) *Topic {
 		LeaderThrottledReplicas:     parseThrottledReplicas(v.list("leader.replication.throttled.replicas")),
 		FollowerThrottledReplicas:   parseThrottledReplicas(v.list("follower.replication.throttled.replicas")),
 	}
+	t.Tier = topicTier(v, t.Cleanup)
 	if v.text("message.timestamp.type") == LogAppendTime.String() {
 		t.TimestampType = LogAppendTime
 	}

@@ -52,16 +52,23 @@ var unsupportedFeatures = []unsupportedFeature{
 		},
 	},
 	{
-		reason: "tiered storage is not supported yet",
-		hint:   "Remove it, and make sure that log.dirs has enough space for all retained data.",
-		broker: []string{"remote.log.storage.system.enable"},
+		reason: "tiered storage is built in, and uses the listener between brokers",
+		broker: []string{
+			"remote.log.storage.manager.class.path", "remote.log.metadata.manager.class.path",
+			"remote.log.metadata.manager.listener.name", "remote.log.metadata.custom.metadata.max.bytes",
+		},
 	},
 	{
-		reason: "tiered storage is not supported yet",
+		reason: "Java classes are not supported",
+		hint:   "Remove it only if the topic __remote_log_metadata lists all remote segments.",
+		broker: []string{"remote.log.metadata.manager.class.name"},
+	},
+	{
+		reason: "transfers are paced continuously, and indexes stay cached until their space is needed",
 		broker: []string{
-			"remote.*", "log.local.retention.*", "log.remote.copy.lag.*", "follower.fetch.last.tiered.offset.enable",
+			"remote.log.manager.copy.quota.*", "remote.log.manager.fetch.quota.*", "remote.log.index.file.cache.ttl.ms",
+			"remote.log.manager.thread.pool.size", "remote.log.manager.task.retry.jitter",
 		},
-		topic: []string{"remote.*", "local.retention.*"},
 	},
 	{
 		reason: "tickets and tokens are renewed at the first login after the window factor of their lifetime has " +

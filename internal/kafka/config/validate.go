@@ -54,7 +54,7 @@ func (d *Def) checkNames(raw map[string]string, code *kerr.Error, message string
 }
 
 // ValidateTopic validates a change of a topic's overrides from existing to topic. Both maps hold the complete set of
-// overrides. Errors are INVALID_CONFIG with Kafka's message.
+// overrides, and existing is nil for a new topic. Errors are INVALID_CONFIG with Kafka's message.
 func (b *Broker) ValidateTopic(existing, topic map[string]string) error {
 	return validateTopic(b.values, existing, topic)
 }
@@ -72,9 +72,10 @@ func validateTopic(broker values, existing, topic map[string]string) error {
 			"conflict topic config setting min.compaction.lag.ms (%d) > max.compaction.lag.ms (%d)", lowest, highest)
 	}
 	if v.bool("remote.storage.enable") {
-		return invalidConfig(checkTiered(broker, v))
+		return invalidConfig(checkTiered(broker, v, topic))
 	}
-	if strings.EqualFold(existing["remote.storage.enable"], "true") && !v.bool("remote.log.delete.on.disable") {
+	if existing != nil && topicValues(broker, existing).bool("remote.storage.enable") &&
+		!v.bool("remote.log.delete.on.disable") {
 		return kafka.Errorf(kerr.InvalidConfig,
 			"It is invalid to disable remote storage without deleting remote data. "+
 				"If you want to keep the remote data and turn to read only, please set "+
@@ -85,15 +86,30 @@ func validateTopic(broker values, existing, topic map[string]string) error {
 	return nil
 }
 
-// checkTiered checks the constraints on topics with tiered storage.
-func checkTiered(broker, v values) error {
-	if !broker.bool("remote.log.storage.system.enable") {
+// checkTiered checks the constraints on topics with tiered storage. v holds all values of the topic, and own its
+// overrides.
+//
+// Differs from Kafka: a compacted topic can use tiered storage.
+func checkTiered(broker, v values, own map[string]string) error {
+	if !broker.hasStore() {
 		return messageError("Tiered Storage functionality is disabled in the broker. " +
 			"Topic cannot be configured with remote log storage.")
 	}
-	if policy := v.list("cleanup.policy"); len(policy) > 0 && !slices.Equal(policy, []string{"delete"}) {
-		return messageError(
-			"Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list.")
+	if slices.Contains(v.list("cleanup.policy"), "compact") && v.bool("remote.log.copy.disable") {
+		return messageError("A compacted topic cannot have remote.log.copy.disable=true, because its remote records " +
+			"could no longer be compacted.")
+	}
+	if _, explicit := own["remote.storage.enable"]; !explicit {
+		// The client may know nothing about tiered storage, so the broker's defaults must not make its settings
+		// invalid.
+		v = maps.Clone(v)
+		for _, name := range []string{
+			"local.retention.ms", "local.retention.bytes", "remote.copy.lag.ms", "remote.copy.lag.bytes",
+		} {
+			if _, set := own[name]; !set {
+				v[name] = topicDef.index[name].Default
+			}
+		}
 	}
 	for _, unit := range []string{"bytes", "ms"} {
 		err := checkLocalRetention("local.retention."+unit, v.int64("local.retention."+unit), "retention."+unit,

@@ -33,6 +33,9 @@ const (
 	// NodeReportTag carries the facts about a node that 'moldau doctor' checks in DescribeCluster. Package nodetag
 	// defines the payloads.
 	NodeReportTag = 20_050
+	// StoreTag carries a call about tiered storage or backups, and its result, in DescribeCluster. Package storetag
+	// defines the calls.
+	StoreTag = 20_080
 )
 
 // These tagged fields are exchanged between nodes.
@@ -86,6 +89,9 @@ const FormerISRTag = 0x4d46
 // MoveReasonTag is a tagged field of PartitionRecord and PartitionChangeRecord. It marks a reassignment that the
 // balancer started, and tells why (ADR 11).
 const MoveReasonTag = 20_030
+
+// RemoteSegmentTag is a tagged field of the records in __remote_log_metadata. Package remotemeta defines the payloads.
+const RemoteSegmentTag = 20_081
 
 // AddressTokenPrefix is a prefix of the client software version in ApiVersions (KIP-511). It indicates that the field
 // holds a token that identifies an end user's IP address. Moldau's HTTP services send this token when they connect on

@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/nodetag"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
 var endpointNames = map[int8]string{kafka.EndpointBroker: "BROKER", kafka.EndpointController: "CONTROLLER"}
@@ -26,6 +27,9 @@ func (h *Handlers) DescribeCluster(
 	}
 	if query, ok := nodetag.QueryOf(req); ok && h.Reports != nil {
 		return h.reportNode(ctx, rc, req, kafka.NodeID(query.Node))
+	}
+	if call, ok := storetag.CallOf(req); ok {
+		return h.callStore(ctx, rc, req, call)
 	}
 	expected := kafka.EndpointBroker
 	if rc.OnControllerListener {

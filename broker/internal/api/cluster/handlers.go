@@ -31,6 +31,8 @@ type Handlers struct {
 	Logs     Logs
 	Cleaner  *cleaner.Cleaner
 	Scrubber *scrub.Scrubber
+	// StoreCalls holds the calls about tiered storage and backups that this node serves.
+	StoreCalls []StoreCall
 	// AlterLogDir starts moving a replica of this broker to the log directory with the path dir.
 	AlterLogDir func(tp kafka.TopicPartition, dir string) error
 	// EnforcedACLImage returns the metadata image whose ACLs are currently enforced. It is nil on a node without an

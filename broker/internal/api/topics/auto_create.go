@@ -216,6 +216,11 @@ func DefaultSettings(static *config.Static, name string) kmsg.CreateTopicsReques
 		addConfigs(&t, "cleanup.policy", "delete", "compression.type", "producer",
 			"min.insync.replicas", strconv.Itoa(int(b.ShareCoordinatorStateTopicMinISR)),
 			"segment.bytes", strconv.Itoa(b.ShareCoordinatorStateTopicSegmentBytes), "retention.ms", "-1")
+	case kafka.RemoteLogMetadataTopic:
+		t.NumPartitions = int32(b.Store.MetadataPartitions)
+		t.ReplicationFactor = int16(b.Store.MetadataReplicationFactor)
+		addConfigs(&t, "cleanup.policy", "delete", "retention.ms", "-1", "retention.bytes", "-1",
+			"unclean.leader.election.enable", "false", "min.insync.replicas", strconv.Itoa(b.Store.MetadataMinISR))
 	case b.AuditTopic:
 		t.NumPartitions, t.ReplicationFactor = 1, b.OffsetsTopicReplicationFactor
 		addConfigs(&t, "cleanup.policy", "delete", "retention.ms", "-1", "retention.bytes", fmt.Sprint(b.AuditMaxBytes),

@@ -164,6 +164,9 @@ func (c *Core) validateConfigs(resource metadata.ConfigResource, existing, next 
 		if err := kafka.ValidateTopicName(resource.Name); err != nil {
 			return err
 		}
+		if existing == nil && c.image.Topic(resource.Name) != nil {
+			existing = map[string]string{}
+		}
 		return c.options.Config.Broker.ValidateTopic(existing, next)
 	case metadata.ResourceBroker:
 		return checkBrokerName(resource.Name)

@@ -193,7 +193,8 @@ func (c *Core) assignNewTopic(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment
 	if replicationFactor == -1 {
 		replicationFactor = c.options.Config.Broker.DefaultReplicationFactor
 	}
-	if kafka.IsInternalTopic(t.Topic) || t.Topic == c.options.Config.Broker.AuditTopic {
+	if kafka.IsInternalTopic(t.Topic) || t.Topic == kafka.RemoteLogMetadataTopic ||
+		t.Topic == c.options.Config.Broker.AuditTopic {
 		replicationFactor = c.internalReplicationFactor(t.Topic, replicationFactor)
 	}
 	placed, err := newPlacer(c.options.Rand, c.image).place(partitions, replicationFactor)

@@ -26,6 +26,7 @@ func (c *Core) internalTopics() []internalTopic {
 		{kafka.TransactionStateTopic, int(b.TransactionStateLogReplicationFactor), transactionMinISR},
 		{kafka.ShareGroupStateTopic, int(b.ShareCoordinatorStateTopicReplicationFactor), shareMinISR},
 		{kafka.SchemasTopic, int(b.OffsetsTopicReplicationFactor), nil},
+		{kafka.RemoteLogMetadataTopic, b.Store.MetadataReplicationFactor, new(strconv.Itoa(b.Store.MetadataMinISR))},
 		{b.AuditTopic, int(b.OffsetsTopicReplicationFactor), nil},
 	}
 }
@@ -98,7 +99,8 @@ func (c *Core) reliesOnSeveralBrokers() bool {
 }
 
 func (c *Core) isInternalTopic(topic string) bool {
-	return kafka.IsInternalTopic(topic) || topic == kafka.SchemasTopic || topic == c.options.Config.Broker.AuditTopic
+	return kafka.IsInternalTopic(topic) || topic == kafka.SchemasTopic || topic == kafka.RemoteLogMetadataTopic ||
+		topic == c.options.Config.Broker.AuditTopic
 }
 
 // startGrowingInternalTopics returns the records that raise the replication factor of the internal topics after a

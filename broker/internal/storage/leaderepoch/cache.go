@@ -338,3 +338,17 @@ func parseEntry(fields []string) (Entry, bool) {
 	}
 	return Entry{Epoch: kafka.LeaderEpoch(epoch), StartOffset: kafka.Offset(startOffset)}, true
 }
+
+// Between returns the part of a non-empty history that covers the offsets in [start, end), without the epochs that have
+// no records. The first entry of the result begins at start, even if the history begins later.
+func Between(history []Entry, start, end kafka.Offset) []Entry {
+	part := []Entry{{Epoch: history[0].Epoch, StartOffset: start}}
+	for _, e := range history[1:] {
+		if last := &part[len(part)-1]; e.StartOffset <= last.StartOffset {
+			last.Epoch = e.Epoch
+		} else if e.StartOffset < end {
+			part = append(part, e)
+		}
+	}
+	return part
+}

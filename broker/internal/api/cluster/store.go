@@ -1,0 +1,62 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
+)
+
+// StoreCall implements one method of package storetag.
+type StoreCall struct {
+	name       string
+	permission kmsg.ACLOperation
+	run        func(ctx context.Context, rc *request.Context, args []byte) (any, error)
+}
+
+// HandleStoreCall returns the StoreCall that runs a function for authorized callers. A function that blocks must do so
+// inside rc.Wait.
+func HandleStoreCall[Args, Result any](
+	method storetag.Method[Args, Result], run func(context.Context, *request.Context, Args) (Result, error),
+) StoreCall {
+	return StoreCall{
+		method.Name, method.Permission, func(ctx context.Context, rc *request.Context, text []byte) (any, error) {
+			var args Args
+			if err := json.Unmarshal(text, &args); err != nil {
+				return nil, kafka.Errorf(kerr.InvalidRequest, "invalid arguments of %s: %v", method.Name, err)
+			}
+			return run(ctx, rc, args)
+		},
+	}
+}
+
+// callStore responds to a call of package storetag. The response has no tagged field if the method is unknown.
+func (h *Handlers) callStore(
+	ctx context.Context, rc *request.Context, req *kmsg.DescribeClusterRequest, call storetag.Call,
+) (*kmsg.DescribeClusterResponse, error) {
+	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
+	for _, c := range h.StoreCalls {
+		if c.name != call.Method {
+			continue
+		}
+		if err := rc.Authorize(c.permission, request.Cluster); err != nil {
+			return nil, err
+		}
+		result, err := c.run(ctx, rc, call.Args)
+		if _, hasCode := errors.AsType[*kerr.Error](err); err != nil && !hasCode {
+			err = kafka.Errorf(kerr.KafkaStorageError, "%v", err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		extension.PutJSON(&resp.UnknownTags, extension.StoreTag, result)
+	}
+	return resp, nil
+}

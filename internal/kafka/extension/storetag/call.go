@@ -1,0 +1,75 @@
+// Package storetag defines the calls with which clients and brokers ask one broker about tiered storage and backups.
+//
+// A call travels as JSON in a tagged field of DescribeCluster. A broker that does not know the tag, such as Apache
+// Kafka, responds without it.
+package storetag
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
+)
+
+// ErrUnsupported indicates that the broker is Apache Kafka, or a version of Moldau without the call.
+var ErrUnsupported = errors.New("the broker does not support this operation")
+
+// maxCallSize is the maximum size in bytes of an encoded call.
+const maxCallSize = 64 << 10
+
+// Method describes a call with arguments of type Args and a result of type Result. Both are encoded as JSON, so later
+// versions may add fields.
+type Method[Args, Result any] struct {
+	// Name identifies the method on the wire and must never change.
+	Name string
+	// Permission is the operation on the cluster that the caller must be allowed.
+	Permission kmsg.ACLOperation
+}
+
+// NewRequest returns the request that calls the method.
+func (m Method[Args, Result]) NewRequest(args Args) *kmsg.DescribeClusterRequest {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.Version = req.MaxVersion()
+	extension.PutJSON(&req.UnknownTags, extension.StoreTag, struct {
+		Method string `json:"method"`
+		Args   Args   `json:"args"`
+	}{m.Name, args})
+	return req
+}
+
+// ResultOf returns the result in the response to a request from NewRequest. It returns a *kafka.Error if the call
+// failed, and ErrUnsupported if the broker does not know the method.
+func (m Method[Args, Result]) ResultOf(response kmsg.Response) (result Result, err error) {
+	resp, ok := response.(*kmsg.DescribeClusterResponse)
+	if !ok {
+		return result, fmt.Errorf("call %s: unexpected response of type %T", m.Name, response)
+	}
+	if failure := kerr.TypedErrorForCode(resp.ErrorCode); failure != nil {
+		message := failure.Description
+		if resp.ErrorMessage != nil {
+			message = *resp.ErrorMessage
+		}
+		return result, kafka.Errorf(failure, "%s", message)
+	}
+	if result, ok = extension.GetJSON[Result](&resp.UnknownTags, extension.StoreTag, math.MaxInt); !ok {
+		return result, ErrUnsupported
+	}
+	return result, nil
+}
+
+// Call is a call as a broker receives it.
+type Call struct {
+	Method string          `json:"method"`
+	Args   json.RawMessage `json:"args"`
+}
+
+// CallOf returns the call that a request carries. It returns false if the request has no well-formed call.
+func CallOf(req *kmsg.DescribeClusterRequest) (Call, bool) {
+	return extension.GetJSON[Call](&req.UnknownTags, extension.StoreTag, maxCallSize)
+}

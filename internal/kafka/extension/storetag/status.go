@@ -1,0 +1,109 @@
+package storetag
+
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Status asks a broker for the state of its store, and of the tiered partitions that it leads.
+var Status = Method[StatusArgs, BrokerStatus]{Name: "status", Permission: kmsg.ACLOperationDescribe}
+
+// StatusArgs are the arguments of Status.
+type StatusArgs struct {
+	// Topics restricts the result to these topics, unless it is empty.
+	Topics []string `json:"topics,omitempty"`
+}
+
+// BrokerStatus is the result of Status.
+type BrokerStatus struct {
+	// URL is the location of the store. It is empty if tiered storage is disabled on the broker.
+	URL string `json:"url"`
+	// Error says why the broker cannot write to the store, and what to do. It is empty if the store is healthy.
+	Error string `json:"error,omitempty"`
+	// ReadOnly is true if the cluster reads a store that another cluster owns.
+	ReadOnly bool `json:"readOnly,omitempty"`
+	// CacheBytes and CacheLimitBytes are the current and the maximum size of the disk cache.
+	CacheBytes      int64 `json:"cacheBytes"`
+	CacheLimitBytes int64 `json:"cacheLimitBytes"`
+	// Partitions lists only the topics that the caller may describe.
+	Partitions []PartitionStatus `json:"partitions"`
+	// Damaged lists the remote segments that reads or checks on this broker have found damaged.
+	Damaged []Damage `json:"damaged"`
+	// Check describes the running or the last check on this broker. It is nil if there has been none since the start.
+	Check *CheckStatus `json:"check,omitempty"`
+}
+
+// PartitionStatus shows where the records of a tiered partition are.
+type PartitionStatus struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	// The store has the offsets in [LogStartOffset, RemoteEndOffset). The leader's disk has those from
+	// LocalStartOffset on.
+	LogStartOffset   int64 `json:"logStartOffset"`
+	LocalStartOffset int64 `json:"localStartOffset"`
+	RemoteEndOffset  int64 `json:"remoteEndOffset"`
+	HighWatermark    int64 `json:"highWatermark"`
+	LocalBytes       int64 `json:"localBytes"`
+	RemoteBytes      int64 `json:"remoteBytes"`
+	RemoteSegments   int   `json:"remoteSegments"`
+	// CopyLagBytes and CopyLagSegments count the closed segments that have not been uploaded.
+	CopyLagBytes    int64 `json:"copyLagBytes"`
+	CopyLagSegments int   `json:"copyLagSegments"`
+	// DeleteLagBytes and DeleteLagSegments count the remote segments that await deletion. They exclude the segments
+	// that a restore point keeps.
+	DeleteLagBytes    int64 `json:"deleteLagBytes"`
+	DeleteLagSegments int   `json:"deleteLagSegments"`
+	// RetentionPercent and LocalRetentionPercent are the total and the local size as a percentage of retention.bytes
+	// and local.retention.bytes. They are 0 if there is no such limit.
+	RetentionPercent      int `json:"retentionPercent"`
+	LocalRetentionPercent int `json:"localRetentionPercent"`
+	// CopyDisabled is true if the partition uploads no new segments.
+	CopyDisabled bool `json:"copyDisabled,omitempty"`
+	// Error is the failure of the partition's last upload, deletion or compaction.
+	Error string `json:"error,omitempty"`
+}
+
+// Damage describes a remote segment whose objects are missing or corrupt.
+type Damage struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	// StartOffset and EndOffset are the offsets of the segment, with EndOffset exclusive.
+	StartOffset int64  `json:"startOffset"`
+	EndOffset   int64  `json:"endOffset"`
+	Key         string `json:"key"`
+	Reason      string `json:"reason"`
+}
+
+// StartCheck makes a broker compare the whole store with the metadata, in the background. Status reports the progress
+// and the result. If a check is running, StartCheck returns its status and starts none.
+var StartCheck = Method[CheckArgs, CheckStatus]{Name: "start-check", Permission: kmsg.ACLOperationAlter}
+
+// CheckArgs are the arguments of StartCheck.
+type CheckArgs struct {
+	// Verify downloads every segment and verifies its checksums. Otherwise the check only lists the objects.
+	Verify bool `json:"verify,omitempty"`
+	// DeleteOrphans deletes the orphans that are older than a day.
+	DeleteOrphans bool `json:"deleteOrphans,omitempty"`
+}
+
+// CheckStatus is the progress or the result of a check. The damage that it finds is in BrokerStatus.Damaged.
+type CheckStatus struct {
+	CheckArgs
+	Started time.Time `json:"started"`
+	// Finished is zero while the check runs.
+	Finished time.Time `json:"finished,omitzero"`
+	// Error says why the check ended early.
+	Error string `json:"error,omitempty"`
+	// Objects is the number of objects listed so far.
+	Objects int `json:"objects"`
+	// Checked of Segments remote segments have been checked.
+	Segments int `json:"segments"`
+	Checked  int `json:"checked"`
+	// Orphans and OrphanBytes count the segment objects that neither the metadata nor a restore point refers to.
+	// OrphanKeys names the first 100 of them, and DeletedOrphans counts those that the check has deleted.
+	Orphans        int      `json:"orphans"`
+	OrphanBytes    int64    `json:"orphanBytes"`
+	OrphanKeys     []string `json:"orphanKeys"`
+	DeletedOrphans int      `json:"deletedOrphans"`
+}
