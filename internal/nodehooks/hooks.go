@@ -3,6 +3,7 @@ package nodehooks
 import (
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -11,6 +12,9 @@ import (
 type Hooks struct {
 	// FS replaces the file system of the operating system if it is not nil.
 	FS vfs.FS
+	// OpenStore opens an object store in a cloud. The caller supplies it, so that programs that embed a broker do not
+	// link the cloud SDKs. If it is nil, the store must be a directory.
+	OpenStore objstore.Opener
 	// Services are the HTTP services that the node hosts, such as the schema registry. The caller supplies them, so
 	// that programs that do not use them do not link their code.
 	Services service.Services

@@ -19,6 +19,7 @@ import (
 type Store interface {
 	// Create stores the size bytes of r as a new object. The object is durable when Create returns nil. It becomes
 	// visible completely or not at all, and never if r fails. If the key exists, the error matches fs.ErrExist.
+	// Create reads r to its end, and fails if r has a different size. It does not use r after it has returned.
 	Create(ctx context.Context, key string, r io.Reader, size int64) error
 	// Replace stores a small object atomically, whether or not the key exists.
 	Replace(ctx context.Context, key string, data []byte) error

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
@@ -43,6 +44,22 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	}
 	// Closing the file releases the lock.
 	return f, nil
+}
+
+// RenameNoReplace uses a hard link, because that is atomic also between the clients of an NFS server. On a file system
+// without hard links it checks first and then renames, so it can replace a file that was created in between.
+func (f osFS) RenameNoReplace(oldName, newName string) error {
+	err := os.Link(oldName, newName)
+	if err == nil {
+		return RemoveIfExists(f, oldName)
+	}
+	if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	if _, err = os.Lstat(newName); errors.Is(err, fs.ErrNotExist) {
+		return os.Rename(oldName, newName)
+	}
+	return &os.LinkError{Op: "rename", Old: oldName, New: newName, Err: cmp.Or(err, fs.ErrExist)}
 }
 
 // osFile extends os.File with the platform's sync and preallocation calls.

@@ -29,6 +29,8 @@ type FS interface {
 	// Rename replaces newName if it exists. The rename is durable after SyncDir has been called on both parent
 	// directories.
 	Rename(oldName, newName string) error
+	// RenameNoReplace renames a file, and fails with fs.ErrExist if newName exists. A crash may leave both names.
+	RenameNoReplace(oldName, newName string) error
 	MkdirAll(name string, perm fs.FileMode) error
 	// ReadDir lists a directory sorted by name.
 	ReadDir(name string) ([]fs.DirEntry, error)

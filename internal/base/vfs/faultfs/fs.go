@@ -141,6 +141,14 @@ func (f *FS) Rename(oldName, newName string) error {
 	return f.inner.Rename(oldName, newName)
 }
 
+// RenameNoReplace implements vfs.FS. The operation's kind is Rename.
+func (f *FS) RenameNoReplace(oldName, newName string) error {
+	if err := f.check(Op{Kind: Rename, Path: oldName, NewPath: newName}); err != nil {
+		return err
+	}
+	return f.inner.RenameNoReplace(oldName, newName)
+}
+
 // MkdirAll implements vfs.FS.
 func (f *FS) MkdirAll(name string, perm fs.FileMode) error {
 	if err := f.check(Op{Kind: MkdirAll, Path: name}); err != nil {

@@ -227,6 +227,20 @@ func (f *FS) Rename(oldName, newName string) error {
 	return nil
 }
 
+// RenameNoReplace moves a file, unless newName exists.
+func (f *FS) RenameNoReplace(oldName, newName string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	err := fs.ErrExist
+	if _, missing := f.find(newName); missing != nil {
+		err = f.rename(oldName, newName)
+	}
+	if err != nil {
+		return &os.LinkError{Op: "rename", Old: oldName, New: newName, Err: err}
+	}
+	return nil
+}
+
 func (f *FS) rename(oldName, newName string) error {
 	oldDir, oldBase, err := f.parent(oldName)
 	if err != nil {
