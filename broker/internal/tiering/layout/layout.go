@@ -54,7 +54,8 @@ type Key struct {
 // Reader reads one remote segment. It holds no connection and little memory, and is safe for concurrent use. Its errors
 // match fs.ErrNotExist if an object is missing, and ErrDamaged if one is malformed.
 type Reader interface {
-	// Log returns length bytes of the batches from position on, decrypted and decompressed.
+	// Log returns length bytes of the batches from position on, decrypted and decompressed. The result is shorter only
+	// if the range exceeds the size of the segment.
 	Log(ctx context.Context, position, length int64) (io.ReadCloser, error)
 	// Index returns one index. The result is empty if the segment has no transaction index.
 	Index(ctx context.Context, index Index) ([]byte, error)
