@@ -66,7 +66,8 @@ type Broker struct {
 	LogSettings
 	CleanerSettings
 	ScrubSettings
-	Store StoreSettings
+	Store  StoreSettings
+	Backup BackupSettings
 	GroupCoordinatorSettings
 	ShareSettings
 	TransactionSettings
@@ -139,6 +140,7 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 		CleanerSettings:          cleanerSettings(v),
 		ScrubSettings:            scrubSettings(v),
 		Store:                    storeSettings(v, raw),
+		Backup:                   backupSettings(v, raw),
 		GroupCoordinatorSettings: groupCoordinatorSettings(v),
 		ShareSettings:            shareSettings(v),
 		TransactionSettings:      transactionSettings(v),
