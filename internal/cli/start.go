@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/nodehooks"
+	"moldau.dev/moldau/internal/objstore/cloud"
 )
 
 // shutdownTimeout limits the duration of a clean shutdown. Logs that are not flushed by then are recovered at the next
@@ -62,7 +63,7 @@ until it is safe to stop. A second signal ends that wait.`,
 			if err != nil {
 				return err
 			}
-			hooks := nodehooks.Hooks{Services: services(), MemoryLimit: containerMemoryLimit()}
+			hooks := nodehooks.Hooks{Services: services(), OpenStore: cloud.Open, MemoryLimit: containerMemoryLimit()}
 			if env.OutIsTerminal() && env.ErrIsTerminal() && !log.isSet(cmd, os.Getenv) {
 				logger, hooks.OnReady = replaceLogWithSummary(env, logger, level)
 			}

@@ -1,0 +1,2 @@
+// Package azure implements objstore.Store for Azure Blob Storage.
+package azure
