@@ -20,7 +20,7 @@ BINARY    := -binary $(CURDIR)/bin/moldau
 .PHONY: help build test test-full race e2e nightly sim sim-planted lint fmt generate console console-test \
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile overload soak bench-micro clients client-examples docs docs-serve docs-test dist \
-  dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test
+  dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -235,6 +235,9 @@ kubernetes: bin/kubernetes/complete ## operate the Helm chart on a real Kubernet
 
 helm-test: ## lint the Helm chart, and check what it renders (needs helm)
 	$(E2E) -count 1 ./test/e2e/helm
+
+store-test: ## test the clients for S3 and Azure Blob Storage against real servers (needs minio and azurite-blob)
+	$(E2E) -count 1 ./test/e2e/stores
 
 sasl: build $(NEEDJARS) ## test every SASL mechanism with real clients (needs Java, Python and Kerberos; see CONTRIBUTING.md)
 	test/interop/clients/run install python

@@ -118,6 +118,7 @@ nav:
       - reference/commands.md
       - reference/kafka-scripts.md
       - reference/settings.md
+      - reference/stores.md
       - reference/metrics.md
       - reference/registry-api.md
       - reference/rest-api.md

@@ -33,15 +33,29 @@ need_docs_test_tools() {
   need ip iproute2 && need curl curl && need jq jq
 }
 
-# need_helm installs Helm into bin/helm, because Debian has no package for it.
-need_helm() {
-  PATH=$PATH:$PWD/bin/helm/bin
-  command -v helm >/dev/null && return
+# need_conda COMMAND PACKAGE installs a package that Debian lacks into bin/COMMAND, if the command is missing.
+need_conda() {
+  PATH=$PATH:$PWD/bin/$1/bin
+  command -v "$1" >/dev/null && return
   if ! command -v micromamba >/dev/null; then
-    echo "helm is missing and cannot be installed automatically. Install: helm or micromamba" >&2
+    echo "$1 is missing and cannot be installed automatically. Install: $1 or micromamba" >&2
     return 1
   fi
-  micromamba create -q -y -p "$PWD/bin/helm" -c conda-forge kubernetes-helm=4.2.0
+  micromamba create -q -y -p "$PWD/bin/$1" -c conda-forge "$2"
+}
+
+# need_helm installs Helm.
+need_helm() {
+  need_conda helm kubernetes-helm=4.2.0
+}
+
+# need_store_servers installs MinIO and Azurite, which 'make store-test' runs.
+need_store_servers() {
+  need_conda minio minio-server=2025.01.20.14.49.07 || return
+  PATH=$PATH:$PWD/bin/azurite/node_modules/.bin
+  command -v azurite-blob >/dev/null && return
+  need npm nodejs npm && mkdir -p bin/azurite && echo '{}' >bin/azurite/package.json &&
+    (cd bin/azurite && npm install --no-audit --no-fund --ignore-scripts --loglevel error azurite@3.35.0)
 }
 
 # need_python installs Python 3 with its module for virtual environments.

@@ -189,7 +189,10 @@ func (d *dirStore) writeTemp(name string, r io.Reader, size int64) (err error) {
 // prepare durably creates the root and the directory for uploads, and removes the uploads that crashes have left.
 func (d *dirStore) prepare() error {
 	uploads := filepath.Join(d.root, uploadsDir)
-	if err := d.fsys.MkdirAll(uploads, 0o755); err != nil {
+	if err := d.fsys.MkdirAll(uploads, 0o755); errors.Is(err, fs.ErrExist) {
+		// Do not wrap the error, because the caller would conclude that the object exists.
+		return fmt.Errorf("%s is below a file or a dangling symbolic link; check that it is mounted", uploads)
+	} else if err != nil {
 		return err
 	}
 	for dir := d.root; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {

@@ -76,6 +76,27 @@ func TestPackagesHaveNoForbiddenImports(t *testing.T) {
 	}
 }
 
+// Programs that embed a broker compile everything that it imports, directly or not.
+func TestEmbeddedBrokerLinksNoCloudSDK(t *testing.T) {
+	sdks := []string{"github.com/minio", "github.com/Azure", "github.com/AzureAD", "github.com/aws", "cloud.google.com"}
+	packages, seen := readPackages(t), map[string]bool{}
+	var visit func(path []string)
+	visit = func(path []string) {
+		name := path[len(path)-1]
+		if isBelow(name, sdks) {
+			t.Errorf("%s: pass the client in nodehooks.Hooks instead", strings.Join(path, " imports "))
+		}
+		if p := packages[name]; p != nil && !seen[name] {
+			seen[name] = true
+			for imported := range p.imports {
+				visit(append(path, imported))
+			}
+		}
+	}
+	visit([]string{"broker"})
+	visit([]string{"moldautest"})
+}
+
 // subsystem returns the directory of the subsystem that a package belongs to. Each child of broker/internal, broker and
 // internal is a subsystem, and so is each other top-level directory.
 func subsystem(name string) string {

@@ -70,6 +70,20 @@ func create(t *testing.T, fsys vfs.FS, name, content string) vfs.File {
 	return f
 }
 
+func TestRenameNoReplaceKeepsExistingFile(t *testing.T) {
+	forEach(t, func(t *testing.T, fsys vfs.FS, dir string) {
+		a, b, target := filepath.Join(dir, "a"), filepath.Join(dir, "b"), filepath.Join(dir, "target")
+		create(t, fsys, a, "a")
+		create(t, fsys, b, "b")
+		must(t, fsys.RenameNoReplace(a, target))
+		wantError(t, fsys.RenameNoReplace(b, target), fs.ErrExist)
+		wantError(t, fsys.RenameNoReplace(a, target+"2"), fs.ErrNotExist)
+		if content, err := vfs.ReadFile(fsys, target); string(content) != "a" {
+			t.Errorf("the target has %q, %v", content, err)
+		}
+	})
+}
+
 func TestReadAtAndWriteAtUseGivenOffset(t *testing.T) {
 	forEach(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		f := create(t, fsys, filepath.Join(dir, "f"), "hello")

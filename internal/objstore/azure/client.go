@@ -71,7 +71,8 @@ func applyConnectionString(l *objstore.Location) error {
 	}
 	l.Account = cmp.Or(l.Account, account)
 	l.Endpoint = cmp.Or(l.Endpoint, endpoint, fmt.Sprintf("%s://%s.blob.%s",
-		cmp.Or(fields["defaultendpointsprotocol"], "https"), account, cmp.Or(fields["endpointsuffix"], "core.windows.net")))
+		cmp.Or(fields["defaultendpointsprotocol"], "https"), account,
+		cmp.Or(fields["endpointsuffix"], "core.windows.net")))
 	return nil
 }
 

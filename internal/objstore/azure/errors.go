@@ -28,7 +28,9 @@ func (s *service) Explain(operation httpstore.Operation, err error) *httpstore.E
 	if !ok {
 		return nil
 	}
-	e := &httpstore.Error{Message: strings.TrimSpace(fmt.Sprint("the server responded with ", r.StatusCode, " ", r.ErrorCode))}
+	e := &httpstore.Error{
+		Message: strings.TrimSpace(fmt.Sprint("the server responded with ", r.StatusCode, " ", r.ErrorCode)),
+	}
 	switch code := r.ErrorCode; {
 	case code == "BlobNotFound":
 		e.Kind = fs.ErrNotExist
@@ -56,5 +58,6 @@ func (s *service) permissionHint(operation httpstore.Operation) string {
 	if s.credential == sasToken {
 		return fmt.Sprintf("use a SAS token with the permission %q on the container %s", operation, s.container)
 	}
-	return fmt.Sprintf("give the %s the role Storage Blob Data Contributor on the container %s", s.credential, s.container)
+	return fmt.Sprintf("give the %s the role Storage Blob Data Contributor on the container %s",
+		s.credential, s.container)
 }

@@ -93,7 +93,11 @@ func (s *service) List(ctx context.Context, prefix string, yield func(objstore.O
 			if valueOf(p.ResourceType) == "directory" {
 				continue // An account with a hierarchical namespace lists its directories.
 			}
-			o := objstore.Object{Key: valueOf(item.Name), Size: valueOf(p.ContentLength), Modified: valueOf(p.LastModified)}
+			o := objstore.Object{
+				Key:      valueOf(item.Name),
+				Size:     valueOf(p.ContentLength),
+				Modified: valueOf(p.LastModified),
+			}
 			if !yield(o) {
 				return nil
 			}

@@ -32,7 +32,8 @@ type Service interface {
 	List(ctx context.Context, prefix string, yield func(objstore.Object) bool) error
 	// Delete removes an object. It succeeds if the object does not exist.
 	Delete(ctx context.Context, name string) error
-	// Explain translates an error of the other methods. It returns nil for an error that is not specific to the service.
+	// Explain translates an error of the other methods. It returns nil for an error that is not specific to the
+	// service.
 	Explain(operation Operation, err error) *Error
 }
 

@@ -261,7 +261,8 @@ func TestAzurite(t *testing.T) {
 	t.Run("ConnectionString", func(t *testing.T) {
 		t.Setenv("AZURE_STORAGE_KEY", "")
 		t.Setenv("AZURE_STORAGE_CONNECTION_STRING",
-			fmt.Sprintf("AccountName=%s;AccountKey=%s;BlobEndpoint=%s;", storeserver.User, storeserver.Secret, server.Endpoint))
+			fmt.Sprintf("AccountName=%s;AccountKey=%s;BlobEndpoint=%s;", storeserver.User, storeserver.Secret,
+				server.Endpoint))
 		objstoretest.Create(t, open(t, server, func(l *objstore.Location) { l.Endpoint = "" }), "key", nil)
 	})
 	t.Run("MissingPermissions", func(t *testing.T) {

@@ -84,7 +84,8 @@ func StartAzurite(t testing.TB) *Server {
 		Env: []string{"AZURE_STORAGE_KEY=" + Secret},
 	}
 	start(t, s.Endpoint, []string{"AZURITE_ACCOUNTS=" + User + ":" + Secret}, "azurite-blob", "--silent",
-		"--blobHost", host, "--blobPort", port, "--location", t.TempDir(), "--skipApiVersionCheck", "--disableTelemetry")
+		"--blobHost", host, "--blobPort", port, "--location", t.TempDir(), "--skipApiVersionCheck",
+		"--disableTelemetry")
 	key, err := container.NewSharedKeyCredential(User, Secret)
 	if err != nil {
 		t.Fatal(err)
