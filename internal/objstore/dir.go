@@ -130,7 +130,7 @@ func (d *dirStore) Replace(ctx context.Context, key string, data []byte) error {
 
 type renameFunc func(oldName, newName string) error
 
-// put copies r to a temporary file, and then gives the file its name with rename.
+// put copies r to a temporary file, and then publishes the file with rename.
 func (d *dirStore) put(ctx context.Context, key string, r io.Reader, size int64, rename renameFunc) error {
 	name, err := d.fileName(key)
 	if err != nil {

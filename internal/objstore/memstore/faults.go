@@ -61,7 +61,7 @@ type Faults struct {
 	Inject func(Op) Fault
 }
 
-// Always returns a function for Faults.Inject that gives every operation the same fault.
+// Always returns a function for Faults.Inject that injects f into every operation.
 func Always(f Fault) func(Op) Fault { return func(Op) Fault { return f } }
 
 // Phase says when a Hook is called.

@@ -38,7 +38,7 @@ const (
 type keyring struct {
 	location objstore.Location
 	client   *http.Client
-	// signing gives the SDK the value of current.
+	// signing passes the value of current to the SDK.
 	signing *credentials.Credentials
 	current atomic.Pointer[lease]
 	loading singleflight.Group
