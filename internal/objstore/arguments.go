@@ -18,8 +18,13 @@ func CheckKey(key string) error {
 
 // Exactly returns a reader for implementations of Store.Create. It fails unless r ends cleanly after size bytes. It
 // withholds the last bytes until r has ended, so an error that r reports at its end, such as a wrong checksum, also
-// reaches callers like io.ReadFull that stop reading when they have enough.
-func Exactly(r io.Reader, size int64) io.Reader { return &exactReader{r: r, size: size} }
+// reaches callers like io.ReadFull that stop reading when they have enough. If size is UnknownSize, it returns r.
+func Exactly(r io.Reader, size int64) io.Reader {
+	if size == UnknownSize {
+		return r
+	}
+	return &exactReader{r: r, size: size}
+}
 
 type exactReader struct {
 	r          io.Reader

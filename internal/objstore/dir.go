@@ -158,7 +158,12 @@ func (d *dirStore) put(ctx context.Context, key string, r io.Reader, size int64,
 	return wait()
 }
 
-func copyBuffer(size int64) []byte { return make([]byte, min(max(size, 1), maxCopyBuffer)) }
+func copyBuffer(size int64) []byte {
+	if size == UnknownSize {
+		size = maxCopyBuffer
+	}
+	return make([]byte, min(max(size, 1), maxCopyBuffer))
+}
 
 func (d *dirStore) writeTemp(name string, r io.Reader, size int64) (err error) {
 	if last := d.prepared.Load(); last == nil || time.Since(*last) > staleUploadAge {

@@ -12,6 +12,9 @@ import (
 	"time"
 )
 
+// UnknownSize, as the size argument of Store.Create, accepts a reader of any length.
+const UnknownSize = -1
+
 // Store is a flat set of objects below one prefix of a bucket. A key is relative to that prefix, and consists of
 // non-empty elements that are separated by slashes. A Store is safe for concurrent use.
 //

@@ -112,7 +112,7 @@ func (l *aiven) Write(
 		return err
 	}
 	// The manifest is written last, so that its presence proves that the segment is complete.
-	m.Chunks = newChunkIndex(t, s.Size, l.chunkSize, encoder.sizes)
+	m.Chunks = encoder.index(s.Size)
 	data, err := json.Marshal(m)
 	if err != nil {
 		return err

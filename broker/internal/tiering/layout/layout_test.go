@@ -79,7 +79,7 @@ const (
 
 // variants maps names to the settings of Aiven's plug-in. The variant "files" is the layout of LocalTieredStorage.
 var variants = map[string]string{
-	"files": "", "plain": "", "encrypted": encryption,
+	"files": "", "plain": "", "compressed": compression, "encrypted": encryption, "both": compression + encryption,
 }
 
 func openAiven(t testing.TB, store objstore.Store, plugin string) Layout {

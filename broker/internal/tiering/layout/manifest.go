@@ -19,7 +19,7 @@ const (
 	// minChunkSize and maxChunkSize limit the chunks of a compressed or encrypted segment. A reader holds one chunk in
 	// memory, and the position of every compressed chunk.
 	minChunkSize = 4 << 10
-	maxChunkSize = 256 << 20
+	maxChunkSize = 128 << 20
 	maxChunks    = 1 << 31 / minChunkSize
 )
 
@@ -70,12 +70,13 @@ type segmentDescription struct {
 	Broker           kafka.NodeID                       `json:"brokerId"`
 	EventTimestampMs int64                              `json:"eventTimestampMs"`
 	Epochs           map[kafka.LeaderEpoch]kafka.Offset `json:"segmentLeaderEpochs"`
+	NoTxnIndex       bool                               `json:"txnIdxEmpty"`
 }
 
 func describe(p remotemeta.Partition, s *remotemeta.Segment) segmentDescription {
 	d := segmentDescription{
 		StartOffset: s.Start, LastOffset: s.End - 1, MaxTimestampMs: s.MaxTimestampMs, Broker: s.Broker,
-		EventTimestampMs: s.CreatedMs, Epochs: map[kafka.LeaderEpoch]kafka.Offset{},
+		EventTimestampMs: s.CreatedMs, NoTxnIndex: s.NoTxnIndex, Epochs: map[kafka.LeaderEpoch]kafka.Offset{},
 	}
 	d.ID.ID, d.ID.Partition.TopicID = s.ID.String(), p.TopicID.String()
 	d.ID.Partition.Name.Topic, d.ID.Partition.Name.Partition = p.Topic, p.Partition
@@ -119,20 +120,6 @@ type chunkIndex struct {
 	LastStoredSize *int32 `json:"finalTransformedChunkSize,omitempty"`
 	// StoredSizes is set for the type "variable". It holds the result of encodeSizes, compressed with zstd.
 	StoredSizes []byte `json:"transformedChunks,omitempty"`
-}
-
-// newChunkIndex returns the index of a segment that was written with t. It uses storedSizes only if t compresses.
-func newChunkIndex(t transform, size, chunkSize int32, storedSizes []uint32) chunkIndex {
-	index := chunkIndex{Type: "fixed", ChunkSize: chunkSize, Size: size}
-	if t.compress {
-		index.Type, index.StoredSizes = "variable", compressFrame(nil, encodeSizes(storedSizes))
-		return index
-	}
-	index.StoredSize, index.LastStoredSize = chunkSize+t.key.overhead(), new(int32)
-	if size > 0 {
-		*index.LastStoredSize = (size-1)%chunkSize + 1 + t.key.overhead()
-	}
-	return index
 }
 
 func (index chunkIndex) parse() (chunkMap, error) {

@@ -6,8 +6,11 @@ import (
 	"io"
 	"slices"
 
+	"github.com/klauspost/compress/zstd"
+
 	"moldau.dev/moldau/internal/base/invariant"
 	"moldau.dev/moldau/internal/kafka/compress"
+	"moldau.dev/moldau/internal/objstore"
 )
 
 // transform describes how Aiven's layout stores the chunks of one segment. Each chunk is first compressed and then
@@ -20,19 +23,21 @@ type transform struct {
 
 func (t transform) isIdentity() bool { return !t.compress && t.key == nil }
 
-// storedSize returns the size of the .log object for size bytes of batches, or -1 if it depends on their content.
+// storedSize returns the size of the .log object for size bytes of batches, if it does not depend on their content.
 func (t transform) storedSize(size, chunkSize int64) int64 {
 	if t.compress {
-		return -1
+		return objstore.UnknownSize
 	}
 	return size + countChunks(size, chunkSize)*int64(t.key.overhead())
 }
 
-// compressFrame appends src as one zstd frame.
-func compressFrame(dst, src []byte) []byte {
-	dst, err := compress.Compress(dst, compress.Zstd, compress.DefaultLevel, src)
-	invariant.Assert(err == nil, "compress a chunk: %v", err)
-	return dst
+// newCompressor returns an encoder whose frames always state their content size, without which the plug-in cannot read
+// them. Package compress omits the size of small frames.
+func newCompressor() *zstd.Encoder {
+	e, err := zstd.NewWriter(nil, zstd.WithSingleSegment(true), zstd.WithAllLitEntropyCompression(true),
+		zstd.WithEncoderConcurrency(1), zstd.WithLowerEncoderMem(true))
+	invariant.Assert(err == nil, "create a zstd encoder: %v", err)
+	return e
 }
 
 // beginsCompressed reports whether the first batch in r is compressed.
@@ -47,6 +52,7 @@ type chunkEncoder struct {
 	transform
 	r                    io.Reader
 	chunkSize, remaining int64
+	compressor           *zstd.Encoder
 	// sizes holds the stored size of each chunk so far.
 	sizes []uint32
 	// unread is the part of the current chunk that Read has not returned yet. It aliases one of the buffers.
@@ -66,7 +72,10 @@ func (e *chunkEncoder) Read(p []byte) (int, error) {
 		e.remaining -= int64(len(e.plain))
 		e.unread = e.plain
 		if e.compress {
-			e.compressed = compressFrame(e.compressed[:0], e.unread)
+			if e.compressor == nil {
+				e.compressor = newCompressor()
+			}
+			e.compressed = e.compressor.EncodeAll(e.unread, e.compressed[:0])
 			e.unread = e.compressed
 		}
 		if e.key != nil {
@@ -78,6 +87,21 @@ func (e *chunkEncoder) Read(p []byte) (int, error) {
 	n := copy(p, e.unread)
 	e.unread = e.unread[n:]
 	return n, nil
+}
+
+// index returns the chunk index of a segment with size bytes of batches. If the segment is compressed, it must have
+// been read to its end.
+func (e *chunkEncoder) index(size int32) chunkIndex {
+	index := chunkIndex{Type: "fixed", ChunkSize: int32(e.chunkSize), Size: size}
+	if e.compress {
+		index.Type, index.StoredSizes = "variable", e.compressor.EncodeAll(encodeSizes(e.sizes), nil)
+		return index
+	}
+	index.StoredSize, index.LastStoredSize = index.ChunkSize+e.key.overhead(), new(int32)
+	if size > 0 {
+		*index.LastStoredSize = (size-1)%index.ChunkSize + 1 + e.key.overhead()
+	}
+	return index
 }
 
 // chunkDecoder returns the batches from position to end. It reads the chunks that overlap this range.
