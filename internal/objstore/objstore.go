@@ -12,8 +12,11 @@ import (
 	"time"
 )
 
-// UnknownSize, as the size argument of Store.Create, accepts a reader of any length.
+// UnknownSize, as the size argument of Store.Create, accepts a reader of any length up to MaxUnknownSize.
 const UnknownSize = -1
+
+// MaxUnknownSize is the number of bytes that every store accepts with UnknownSize.
+const MaxUnknownSize = 4 << 30
 
 // Store is a flat set of objects below one prefix of a bucket. A key is relative to that prefix, and consists of
 // non-empty elements that are separated by slashes. A Store is safe for concurrent use.

@@ -60,8 +60,9 @@ func (u *upload) Put(ctx context.Context, index int, body httpstore.Body) error 
 	return err
 }
 
-func (u *upload) Commit(ctx context.Context) error {
-	_, err := u.blob.CommitBlockList(ctx, u.blocks, &blockblob.CommitBlockListOptions{AccessConditions: ifAbsent()})
+func (u *upload) Commit(ctx context.Context, parts int) error {
+	_, err := u.blob.CommitBlockList(ctx, u.blocks[:parts],
+		&blockblob.CommitBlockListOptions{AccessConditions: ifAbsent()})
 	if bloberror.HasCode(err, bloberror.InvalidBlockList) {
 		// The commit of a concurrent upload discards the blocks of this one.
 		if _, err := u.blob.GetProperties(ctx, nil); err == nil {

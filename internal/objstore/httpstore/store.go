@@ -23,7 +23,7 @@ const MaxAttempts = 3
 type Service interface {
 	// Put stores an object with one request. Unless overwrite is true, it fails if the object exists.
 	Put(ctx context.Context, name string, body Body, overwrite bool) error
-	// Begin starts the upload of an object in the given number of parts.
+	// Begin starts the upload of an object in at most the given number of parts.
 	Begin(ctx context.Context, name string, parts int) (Upload, error)
 	// Get reads length bytes from position on, or all remaining bytes if length is 0. It also returns the response's
 	// header Content-Range.

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/md5" //nolint:gosec // The protocols use MD5 to detect damage in transit.
+	"fmt"
 	"io"
 	"time"
 
@@ -43,8 +44,8 @@ func newBody(data []byte) Body {
 type Upload interface {
 	// Put uploads the part with the given index, which starts at 0. It is called concurrently.
 	Put(ctx context.Context, index int, body Body) error
-	// Commit makes the object visible. It fails if the object exists.
-	Commit(ctx context.Context) error
+	// Commit makes the object visible, given the number of parts that were uploaded. It fails if the object exists.
+	Commit(ctx context.Context, parts int) error
 	// Abort discards the parts.
 	Abort(ctx context.Context) error
 }
@@ -57,21 +58,46 @@ func (s *store) Create(ctx context.Context, key string, r io.Reader, size int64)
 	if size > s.location.PartSize {
 		return s.createInParts(ctx, key, r, size)
 	}
-	data := make([]byte, size+1) // The extra byte makes ReadAtLeast check the end of an empty source.
-	if _, err := io.ReadAtLeast(r, data, int(max(size, 1))); err != nil && err != io.EOF {
-		return s.wrap(Write, key, err)
+	if size == objstore.UnknownSize {
+		size = s.location.PartSize
 	}
-	return s.describe(ctx, Write, key, s.service.Put(ctx, s.location.Prefix+key, newBody(data[:size]), false))
+	data, ended, err := fill(make([]byte, size+1), r) // The extra byte makes fill find the end of r.
+	switch {
+	case err != nil:
+		return s.wrap(Write, key, err)
+	case !ended:
+		return s.createInParts(ctx, key, io.MultiReader(bytes.NewReader(data), r), objstore.MaxUnknownSize)
+	default:
+		return s.describe(ctx, Write, key, s.service.Put(ctx, s.location.Prefix+key, newBody(data), false))
+	}
 }
 
-func (s *store) createInParts(ctx context.Context, key string, r io.Reader, size int64) error {
-	partSize := max(s.location.PartSize, (size+maxParts-1)/maxParts)
-	upload, err := s.service.Begin(ctx, s.location.Prefix+key, int((size+partSize-1)/partSize))
+// fill reads until buffer is full or r has ended. Unlike io.ReadFull, it does not confuse the end of r with an
+// io.ErrUnexpectedEOF that r returns.
+func fill(buffer []byte, r io.Reader) (data []byte, ended bool, err error) {
+	n := 0
+	for n < len(buffer) && err == nil {
+		var more int
+		more, err = r.Read(buffer[n:])
+		n += more
+	}
+	if err == io.EOF { //nolint:errorlint // An error that only wraps io.EOF is a failure.
+		return buffer[:n], true, nil
+	}
+	return buffer[:n], false, err
+}
+
+// createInParts uploads r, which has at most limit bytes.
+func (s *store) createInParts(ctx context.Context, key string, r io.Reader, limit int64) error {
+	partSize := max(s.location.PartSize, (limit+maxParts-1)/maxParts)
+	most := int((limit + partSize - 1) / partSize)
+	upload, err := s.service.Begin(ctx, s.location.Prefix+key, most)
 	if err != nil {
 		return s.describe(ctx, Write, key, err)
 	}
-	if err = s.putParts(ctx, key, upload, r, size, partSize); err == nil {
-		err = s.describe(ctx, Write, key, upload.Commit(ctx))
+	parts, err := s.putParts(ctx, key, upload, r, most, partSize)
+	if err == nil {
+		err = s.describe(ctx, Write, key, upload.Commit(ctx, parts))
 	}
 	if err != nil {
 		abort(ctx, upload)
@@ -79,11 +105,13 @@ func (s *store) createInParts(ctx context.Context, key string, r io.Reader, size
 	return err
 }
 
-// putParts reads r sequentially, and uploads its parts in parallel.
+// putParts reads r sequentially, and uploads its parts in parallel. It returns their number, which is at most limit.
 //
 // Each upload has one buffer of its own, and takes more only while spare memory is available. An upload therefore never
 // waits for another one, which would look like a stall.
-func (s *store) putParts(ctx context.Context, key string, upload Upload, r io.Reader, size, partSize int64) error {
+func (s *store) putParts(
+	ctx context.Context, key string, upload Upload, r io.Reader, limit int, partSize int64,
+) (parts int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	group, ctx := errgroup.WithContext(ctx)
@@ -92,7 +120,7 @@ func (s *store) putParts(ctx context.Context, key string, upload Upload, r io.Re
 	var spares int64
 	defer func() { s.spareMemory.Release(spares * partSize) }()
 
-	for index := 0; size > 0; index++ {
+	for ended := false; !ended; parts++ {
 		if len(free) == 0 && 1+spares < maxParallelParts && s.spareMemory.TryAcquire(partSize) {
 			spares++
 			free <- make([]byte, partSize)
@@ -101,15 +129,20 @@ func (s *store) putParts(ctx context.Context, key string, upload Upload, r io.Re
 		select {
 		case part = <-free:
 		case <-ctx.Done():
-			return cmp.Or(group.Wait(), s.wrap(Write, key, context.Cause(ctx)))
+			return 0, cmp.Or(group.Wait(), s.wrap(Write, key, context.Cause(ctx)))
 		}
-		part = part[:min(size, partSize)]
-		size -= int64(len(part))
-		if _, err := io.ReadFull(r, part); err != nil {
+		if part, ended, err = fill(part, r); ended && len(part) == 0 {
+			break
+		}
+		if err == nil && parts == limit {
+			err = fmt.Errorf("the source of the upload has more than %d parts of %d bytes", limit, partSize)
+		}
+		if err != nil {
 			cancel()
 			_ = group.Wait() // The error of the source is the cause.
-			return s.wrap(Write, key, err)
+			return 0, s.wrap(Write, key, err)
 		}
+		index := parts
 		group.Go(func() error {
 			err := upload.Put(ctx, index, newBody(part))
 			if err == nil {
@@ -118,7 +151,7 @@ func (s *store) putParts(ctx context.Context, key string, upload Upload, r io.Re
 			return s.describe(ctx, Write, key, err)
 		})
 	}
-	return group.Wait()
+	return parts, group.Wait()
 }
 
 // abort discards the parts of an upload. If ctx ends, it continues in the background.

@@ -43,7 +43,7 @@ func (u partUpload) Put(ctx context.Context, index int, body Body) error {
 	return u.send(ctx, index, body)
 }
 
-func (u partUpload) Commit(context.Context) error {
+func (u partUpload) Commit(context.Context, int) error {
 	u.add(&u.committed, 1)
 	return nil
 }

@@ -31,6 +31,7 @@ func Run(t *testing.T, largeSize int, newStore func(*testing.T) objstore.Store) 
 	for _, size := range []int{0, 1000, largeSize} {
 		t.Run(fmt.Sprint("CreateOnce/", size), func(t *testing.T) { testCreateOnce(t, newStore(t), size) })
 		t.Run(fmt.Sprint("FailingSource/", size), func(t *testing.T) { testFailingSource(t, newStore(t), size) })
+		t.Run(fmt.Sprint("UnknownSize/", size), func(t *testing.T) { testUnknownSize(t, newStore(t), size) })
 	}
 }
 
@@ -98,6 +99,19 @@ func testCreateOnce(t *testing.T, s objstore.Store, size int) {
 		}
 	}
 	WantContent(t, s, "a/b", Content(byte(winner), size))
+}
+
+func testUnknownSize(t *testing.T, s objstore.Store, size int) {
+	data := Content(0, size)
+	broken := io.MultiReader(bytes.NewReader(data), iotest.ErrReader(io.ErrUnexpectedEOF))
+	if err := s.Create(t.Context(), "a", broken, objstore.UnknownSize); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("Create = %v, want the error of the source", err)
+	}
+	wantMissing(t, s, "a")
+	if err := s.Create(t.Context(), "a", bytes.NewReader(data), objstore.UnknownSize); err != nil {
+		t.Fatal(err)
+	}
+	WantContent(t, s, "a", data)
 }
 
 func testFailingSource(t *testing.T, s objstore.Store, size int) {

@@ -100,13 +100,13 @@ func (u *upload) Put(ctx context.Context, index int, body httpstore.Body) error 
 	return err
 }
 
-func (u *upload) Commit(ctx context.Context) error {
+func (u *upload) Commit(ctx context.Context, parts int) error {
 	if err := u.keys.ensure(ctx); err != nil {
 		return err
 	}
 	var options minio.PutObjectOptions
 	options.SetMatchETagExcept("*")
-	_, err := u.client.CompleteMultipartUpload(ctx, u.bucket, u.name, u.id, u.parts, options)
+	_, err := u.client.CompleteMultipartUpload(ctx, u.bucket, u.name, u.id, u.parts[:parts], options)
 	return err
 }
 
