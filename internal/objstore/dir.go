@@ -138,7 +138,7 @@ func (d *dirStore) put(ctx context.Context, key string, r io.Reader, size int64,
 	}
 	pr, pw := io.Pipe()
 	wait, err := d.start(ctx, func() error {
-		defer pr.Close()
+		defer func() { _ = pr.Close() }() // Closing a pipe never fails.
 		temp := filepath.Join(d.root, uploadsDir, rand.Text())
 		err := cmp.Or(d.writeTemp(temp, pr, size), context.Cause(ctx))
 		if err == nil {

@@ -19,9 +19,10 @@ const (
 	// maxParts is the limit of S3. That of Azure is higher.
 	maxParts = 10_000
 	// maxParallelParts is the number of buffers that one upload may use.
-	maxParallelParts = 6
-	// maxSpareMemory is the capacity of store.spareMemory in bytes.
-	maxSpareMemory = 96 << 20
+	maxParallelParts = 4
+	// maxSpareMemory is the capacity of store.spareMemory in bytes. Ten uploads then hold 104 MiB, which the garbage
+	// collector lets grow to twice as much.
+	maxSpareMemory = 24 << 20
 	// abortTimeout limits the cleanup after a failed upload.
 	abortTimeout = 10 * time.Second
 	// abortWait is the time for which that cleanup may delay a caller whose context has ended.

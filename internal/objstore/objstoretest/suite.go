@@ -145,9 +145,19 @@ func testRanges(t *testing.T, s objstore.Store) {
 		position, length int64
 		want             string
 	}{
-		{"digits", 0, -1, "0123456789"}, {"digits", 0, 1, "0"}, {"digits", 3, 4, "3456"}, {"digits", 7, -1, "789"},
-		{"digits", 7, 100, "789"}, {"digits", 7, math.MaxInt64, "789"}, {"digits", 0, 0, ""}, {"digits", 3, 0, ""},
-		{"digits", 10, -1, ""}, {"digits", 10, 1, ""}, {"digits", 50, 5, ""}, {"empty", 0, -1, ""}, {"empty", 0, 5, ""},
+		{"digits", 0, -1, "0123456789"},
+		{"digits", 0, 1, "0"},
+		{"digits", 3, 4, "3456"},
+		{"digits", 7, -1, "789"},
+		{"digits", 7, 100, "789"},
+		{"digits", 7, math.MaxInt64, "789"},
+		{"digits", 0, 0, ""},
+		{"digits", 3, 0, ""},
+		{"digits", 10, -1, ""},
+		{"digits", 10, 1, ""},
+		{"digits", 50, 5, ""},
+		{"empty", 0, -1, ""},
+		{"empty", 0, 5, ""},
 	} {
 		r, err := s.Open(t.Context(), c.key, c.position, c.length)
 		if err != nil {

@@ -117,7 +117,7 @@ func start(t testing.TB, readyURL string, env []string, command string, args ...
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer log.Close()
+	defer func() { _ = log.Close() }() // Only the server writes to the file.
 	cmd := exec.CommandContext(t.Context(), command, args...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), env...), log, log
 	if err := cmd.Start(); err != nil {
