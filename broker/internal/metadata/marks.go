@@ -18,12 +18,13 @@ var markResource = ConfigResource{Type: ResourceBroker, Name: "-1"}
 // These are the names of the marks. A node ID follows each prefix.
 const (
 	stopAdmissionMark = "moldau.stop.admission"
+	restoreMark       = "moldau.restore"
 	decommissionMarks = nodeMarks("moldau.decommission.")
 	awaitShareMarks   = nodeMarks("moldau.balancer.awaits.share.")
 )
 
-// IsMark reports whether the record stores or deletes a decommission, a stop admission, or the fact that a broker
-// awaits its share of the replicas.
+// IsMark reports whether the record stores or deletes a decommission, a stop admission, the state of a restore, or the
+// fact that a broker awaits its share of the replicas.
 func (r *ConfigRecord) IsMark() bool {
 	return ConfigResource{r.ResourceType, r.ResourceName} == markResource
 }

@@ -105,6 +105,29 @@ func Decode(b []byte) (Record, error) {
 	return r, nil
 }
 
+// EncodeAll returns the records as an array of byte strings, each of which is the result of Encode.
+func EncodeAll(records []Record) []byte {
+	c := flex.Encoder(nil)
+	flex.Array(&c, &records, 1, func(r *Record) { c.Bytes(new(Encode(*r))) })
+	return c.Buffer()
+}
+
+// DecodeAll is the inverse of EncodeAll.
+func DecodeAll(b []byte) (records []Record, err error) {
+	c := flex.Decoder(b)
+	flex.Array(&c, &records, 4, func(r *Record) {
+		var value []byte
+		c.Bytes(&value)
+		if *r, err = Decode(value); err != nil {
+			c.Fail(err)
+		}
+	})
+	if c.Err() == nil && len(c.Buffer()) > 0 {
+		return nil, fmt.Errorf("%d bytes follow the last metadata record", len(c.Buffer()))
+	}
+	return records, c.Err()
+}
+
 // newRecord returns an empty record for an API key, with defaults for the fields that the version may omit. It also
 // returns the newest supported version. For an unknown key, it returns nil.
 func newRecord(key, version uint32) (r Record, newest uint32) {

@@ -4,7 +4,7 @@
 // As a coordinator, Service runs the shards of __transaction_state (service.go) and delivers commit and abort markers
 // (delivery.go). As a partition leader, it verifies a transaction with the coordinator before accepting the first batch
 // (verify.go), writes markers (markers.go), and ends hanging transactions (hanging.go). Requests to other brokers are
-// batched (sender.go). Requests to this broker are direct calls.
+// batched (sender.go). Requests to this broker are direct calls. A backup can delay commits (hold.go).
 //
 // Invariants:
 //

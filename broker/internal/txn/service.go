@@ -67,6 +67,8 @@ type Service struct {
 	// elected is signaled when a partition leader may have changed, so that the scan for hanging transactions runs
 	// sooner. It has capacity 1.
 	elected chan struct{}
+	// hold is the latest hold of commits. It is nil before the first backup.
+	hold atomic.Pointer[CommitHold]
 
 	mu      sync.Mutex // mu guards stopped, and ensures that no task starts after stopped is set.
 	stopped bool
@@ -176,14 +178,27 @@ func (s *Service) InitProducerID(
 }
 
 // EndTxn commits or aborts a transaction, and returns the producer ID and epoch for the next transaction. The markers
-// are written asynchronously.
+// are written asynchronously. A commit first waits for the end of any CommitHold.
 func (s *Service) EndTxn(
 	ctx context.Context, req txnstate.Request, outcome txnstate.Outcome,
 ) (txnstate.Producer, error) {
-	return s.decide(ctx, req, clientWaitTimeout,
-		func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
-			return sh.EndTxn(now, req, outcome)
-		})
+	for {
+		producer, err := s.decide(ctx, req, clientWaitTimeout,
+			func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
+				if outcome == txnstate.Commit && s.hold.Load().isActive() {
+					return txnstate.Decision{Result: txnstate.Result{Soft: true}, Err: errHeld}
+				}
+				return sh.EndTxn(now, req, outcome)
+			})
+		if !errors.Is(err, errHeld) {
+			return producer, err
+		}
+		select {
+		case <-s.hold.Load().ended:
+		case <-ctx.Done():
+			return coordinator.NoProducer, responseError(ctx.Err())
+		}
+	}
 }
 
 // isValidID reports whether a transactional ID is non-empty and fits in a record key.

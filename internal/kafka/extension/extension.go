@@ -79,6 +79,10 @@ const (
 	// ControllerStateTag is a tagged field of DescribeCluster on a controller listener. It carries the controller's
 	// identity and its view of the quorum. Package probe defines the payload.
 	ControllerStateTag = 20_040
+
+	// RestoreTag is a tagged field of AllocateProducerIds, which only brokers may send. It turns the request into a
+	// step of a restore, and holds metadata records. The response has the same tag, which is empty.
+	RestoreTag = 20_090
 )
 
 // FormerISRTag is a tagged field of PartitionRecord and PartitionChangeRecord. It lists the replicas that have left

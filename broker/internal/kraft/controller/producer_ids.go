@@ -15,10 +15,13 @@ import (
 const producerIDBlockSize = 1000
 
 // AllocateProducerIDs assigns a block of unused producer IDs to a broker (KIP-730). It returns STALE_BROKER_EPOCH if
-// the broker has been replaced.
+// the broker has been replaced. A request with extension.RestoreTag is a step of a restore instead.
 func (c *Core) AllocateProducerIDs(_ time.Time, req *kmsg.AllocateProducerIDsRequest) Result {
 	if _, err := c.checkBrokerEpoch(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch)); err != nil {
 		return Result{Err: err}
+	}
+	if step, ok := restoreStepOf(req); ok {
+		return c.restore(req, step)
 	}
 	first := c.image.NextProducerID()
 	if first > math.MaxInt64-producerIDBlockSize {

@@ -1,0 +1,134 @@
+package group
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/broker/internal/group/offset"
+	"moldau.dev/moldau/broker/internal/group/share"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// Saved holds the progress of one group, as a backup stores it.
+type Saved struct {
+	Group string
+	// IsShare is true if the offsets are the start offsets of a share group.
+	IsShare bool
+	Offsets []SavedOffset
+}
+
+// SavedOffset is a group's position in one partition.
+type SavedOffset struct {
+	TopicID   kafka.UUID
+	Partition int32
+	Offset    kafka.Offset
+	// LeaderEpoch and Metadata are those of a committed offset. Share groups have neither.
+	LeaderEpoch kafka.LeaderEpoch
+	Metadata    string
+}
+
+// SaveCommits returns the committed offsets of all groups that this broker coordinates. It fails unless all their
+// partitions of __consumer_offsets are loaded.
+func (s *Service) SaveCommits(ctx context.Context) ([]Saved, error) {
+	return collectGroups(ctx, s, func(shard *Shard, id string) (Saved, bool) {
+		saved := Saved{Group: id}
+		for _, name := range shard.offsets.Topics(id) {
+			topic := shard.modern.Image.Topic(name)
+			for partition, c := range shard.offsets.OfTopic(id, name) {
+				// Skip the offsets of a deleted topic. Old brokers wrote offsets without a topic ID.
+				if topic != nil && (c.TopicID.IsZero() || c.TopicID == topic.ID) {
+					saved.Offsets = append(saved.Offsets,
+						SavedOffset{topic.ID, partition, c.Offset, c.LeaderEpoch, c.Metadata})
+				}
+			}
+		}
+		return saved, len(saved.Offsets) > 0
+	})
+}
+
+// SaveShareOffsets is like SaveCommits for the start offsets of share groups, which it reads from the share
+// coordinators.
+func (s *Service) SaveShareOffsets(ctx context.Context) (all []Saved, _ error) {
+	type shareGroup struct {
+		id         string
+		partitions common.Assignment
+	}
+	groups, err := collectGroups(ctx, s, func(shard *Shard, id string) (shareGroup, bool) {
+		g, err := find[*share.Group](shard, share.Kind, id)
+		if err != nil {
+			return shareGroup{}, false
+		}
+		return shareGroup{id, g.Initialized()}, true
+	})
+	for _, g := range groups {
+		saved := Saved{Group: g.id, IsShare: true}
+		for p, summary := range s.ShareSummaries(ctx, g.id, g.partitions) {
+			switch {
+			case summary.ErrorCode == kerr.UnknownTopicOrPartition.Code: // The topic has been deleted.
+			case summary.ErrorCode != 0:
+				return nil, fmt.Errorf("read the offsets of the share group %q: %w",
+					g.id, errorOf(summary.ErrorCode, summary.ErrorMessage))
+			case summary.StartOffset >= 0:
+				saved.Offsets = append(saved.Offsets, SavedOffset{
+					TopicID: p.TopicID, Partition: p.Index, Offset: kafka.Offset(summary.StartOffset),
+				})
+			}
+		}
+		all = append(all, saved)
+	}
+	return all, err
+}
+
+// collectGroups calls describe for the committed state of every group, and returns the results that it accepts.
+func collectGroups[T any](ctx context.Context, s *Service, describe func(*Shard, string) (T, bool)) ([]T, error) {
+	tps := s.runtime.Partitions()
+	found := make([][]T, len(tps))
+	for i, err := range s.read(ctx, tps, func(i int, shard *Shard) {
+		for id := range shard.groups {
+			if result, ok := describe(shard, id); ok {
+				found[i] = append(found[i], result)
+			}
+		}
+	}) {
+		if err != nil {
+			return nil, fmt.Errorf("read the groups in %v: %w", tps[i], err)
+		}
+	}
+	return slices.Concat(found...), nil
+}
+
+// Restore stores the offsets of a group that this broker coordinates. It keeps any offset that the group has committed,
+// so a repeated call is harmless. The retention period of the offsets starts again.
+func (s *Service) Restore(ctx context.Context, saved Saved) error {
+	if saved.IsShare {
+		offsets := map[common.Partition]int64{}
+		for _, o := range saved.Offsets {
+			offsets[common.Partition{TopicID: o.TopicID, Index: o.Partition}] = int64(o.Offset)
+		}
+		outcome, err := s.AlterShareOffsets(ctx, saved.Group, offsets)
+		if err != nil {
+			return err
+		}
+		return outcome.Err()
+	}
+	return s.runtime.Write(ctx, s.runtime.PartitionOf(saved.Group), func(shard *Shard, now now) (r result, _ error) {
+		for _, o := range saved.Offsets {
+			topic := shard.modern.Image.TopicByID(o.TopicID)
+			if topic == nil {
+				return result{}, kerr.UnknownTopicID
+			}
+			key := offset.Key{Group: saved.Group, Topic: topic.Name, Partition: o.Partition}
+			if _, exists := shard.offsets.Get(key); !exists {
+				r.Records = append(r.Records, OffsetCommit{Key: key, Value: &offset.Committed{
+					Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata, TopicID: o.TopicID,
+					CommitTimestamp: now.UnixMilli(), ExpireTimestamp: offset.NoExpiry,
+				}})
+			}
+		}
+		return r, nil
+	})
+}

@@ -1,0 +1,125 @@
+package controller
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/extension"
+)
+
+// restoreStepOf returns the encoded metadata records that a broker wants to import, if the request has any.
+func restoreStepOf(req *kmsg.AllocateProducerIDsRequest) (step []byte, ok bool) {
+	req.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag == extension.RestoreTag {
+			step, ok = value, true
+		}
+	})
+	return step, ok
+}
+
+// restore advances a restore by one stage. The first record of step is the new metadata.Restore, and the others are
+// imported atomically with it. A step that has already been taken changes nothing, so brokers can repeat it.
+//
+// Only a cluster without topics of its own can begin a restore, and a complete restore accepts no more records.
+func (c *Core) restore(req *kmsg.AllocateProducerIDsRequest, step []byte) Result {
+	records, err := metadata.DecodeAll(step)
+	if err != nil || len(records) == 0 {
+		return reject(kerr.InvalidRequest, "The step of the restore is malformed: %v.", err)
+	}
+	resp := req.ResponseKind().(*kmsg.AllocateProducerIDsResponse)
+	resp.UnknownTags.Set(extension.RestoreTag, nil)
+	current, next := c.image.Restore(), c.withRecords(records[0]).image.Restore()
+	switch {
+	case current.Stage != 0 && next.Point != current.Point:
+		return reject(kerr.InvalidRequest, "The cluster is restored from the point %s.", current.Point)
+	case current.Stage != 0 && next.Stage <= current.Stage:
+		return Result{Response: resp}
+	case next.Stage != current.Stage+1 || next.Stage > metadata.RestoreComplete:
+		return reject(kerr.InvalidRequest, "Stage %d of a restore cannot follow stage %d.", next.Stage, current.Stage)
+	case next.Stage == metadata.RestoreStarted:
+		if topic := c.image.TopicThatPreventsRestore(c.options.Config.Broker.AuditTopic); topic != nil {
+			return reject(kerr.InvalidRequest, "A restore needs a new cluster, but the topic %s exists.", topic.Name)
+		}
+	}
+	imported, err := c.importRecords(records[1:])
+	if err != nil {
+		return reject(kerr.InvalidRequest, "The metadata cannot be restored: %v.", err)
+	}
+	c.log.Info("The restore has advanced", "point", next.Point, "stage", int(next.Stage), "records", len(imported))
+	return Result{Records: append(c.withMinISRChanges(imported), next.Record()), Response: resp, Atomic: true}
+}
+
+// importRecords adapts the records of another cluster to this one, and checks that they can be replayed.
+func (c *Core) importRecords(records []metadata.Record) (imported []metadata.Record, _ error) {
+	placer := newPlacer(c.options.Rand, c.image)
+	acls := map[acl.Binding]bool{}
+	for r := range c.image.ACLs() {
+		acls[r.Binding()] = true
+	}
+	for _, record := range records {
+		switch r := record.(type) {
+		case *metadata.TopicRecord:
+			if err := kafka.ValidateTopicName(r.Name); err != nil {
+				return nil, err
+			}
+			// A node that stops during the restore may have created its audit topic.
+			if existing := c.image.Topic(r.Name); existing != nil && r.Name == c.options.Config.Broker.AuditTopic {
+				imported = append(imported, &metadata.RemoveTopicRecord{TopicID: existing.ID})
+			}
+		case *metadata.PartitionRecord:
+			var err error
+			if record, err = c.placeRestored(placer, r); err != nil {
+				return nil, err
+			}
+		case *metadata.ConfigRecord:
+			if r.ResourceType == metadata.ResourceBroker && r.ResourceName != "" {
+				return nil, fmt.Errorf("the config %s belongs to the node %s", r.Name, r.ResourceName)
+			}
+		case *metadata.ProducerIDsRecord:
+			r.NextProducerID = max(r.NextProducerID, c.image.NextProducerID())
+		case *metadata.AccessControlEntryRecord:
+			if acls[r.Binding()] {
+				continue
+			}
+		case *metadata.UserScramCredentialRecord:
+			// The nodes may log in with the credentials that they were formatted with.
+			if c.image.ScramCredential(r.Mechanism, r.Name) != nil {
+				continue
+			}
+		case *metadata.ClientQuotaRecord:
+		default:
+			return nil, fmt.Errorf("a restore does not import records of the type %T", r)
+		}
+		imported = append(imported, record)
+	}
+	trial := metadata.NewDelta(c.image)
+	for _, record := range imported {
+		if err := trial.Replay(record); err != nil {
+			return nil, err
+		}
+	}
+	return imported, nil
+}
+
+// placeRestored returns the record of a partition with new replicas. It keeps the replication factor as far as there
+// are enough brokers, and also the leader epoch and the recovery state.
+func (c *Core) placeRestored(placer *placer, old *metadata.PartitionRecord) (*metadata.PartitionRecord, error) {
+	placed, err := placer.place(1, min(len(old.Replicas), cmp.Or(placer.total, 1)))
+	if err != nil {
+		return nil, err
+	}
+	a := newAssignment{replicas: placed[0], isr: c.activeReplicas(placed[0])}
+	if old.LeaderRecoveryState == metadata.LeaderRecovering {
+		// Only the leader starts its log from the store. The followers are in sync once they have done so too.
+		a.isr = a.replicas[:1]
+	}
+	r := c.newPartitionRecord(old.TopicID, old.PartitionID, a)
+	r.LeaderEpoch, r.LeaderRecoveryState = old.LeaderEpoch, old.LeaderRecoveryState
+	return r, nil
+}

@@ -1,0 +1,45 @@
+package metadata
+
+import "moldau.dev/moldau/internal/kafka"
+
+// RestoreStage is the progress of a restore from a backup.
+type RestoreStage int
+
+// These are the stages of a restore, in their order. Each begins with one atomic change of the metadata.
+const (
+	// RestoreStarted indicates that the restore point is chosen, and that the old cluster was found to have stopped.
+	RestoreStarted RestoreStage = iota + 1
+	// RestoreHasTopics indicates that the remote segments, the topics and the configs are imported.
+	RestoreHasTopics
+	// RestoreComplete indicates that the schemas, group offsets, users, ACLs and quotas are imported too.
+	RestoreComplete
+)
+
+// Restore is the durable state of the restore that has created the cluster.
+type Restore struct {
+	// Point is the ID of the restore point.
+	Point string       `json:"point"`
+	Stage RestoreStage `json:"stage"`
+	// ReadOnly is true if the restore began with moldau.store.read.only.
+	ReadOnly bool `json:"readOnly,omitempty"`
+}
+
+// Record returns the metadata record that stores the state.
+func (r Restore) Record() *ConfigRecord { return markRecord(restoreMark, r) }
+
+// Restore returns the state of the restore. Its Stage is 0 if no restore has begun.
+func (im *Image) Restore() (r Restore) {
+	im.readMark(restoreMark, &r)
+	return r
+}
+
+// TopicThatPreventsRestore returns a topic that shows that clients have used the cluster, or nil if the cluster is new.
+// It ignores the topics that a broker creates without any client.
+func (im *Image) TopicThatPreventsRestore(auditTopic string) *Topic {
+	for t := range im.Topics() {
+		if t.Name != kafka.RemoteLogMetadataTopic && t.Name != auditTopic {
+			return t
+		}
+	}
+	return nil
+}
