@@ -28,9 +28,8 @@ const shutdownTimeout = 5 * time.Minute
 const slowStart = 3 * time.Second
 
 func newStart(env *cmdline.Env) *cobra.Command {
-	var overrides []string
-	var port uint16
-	var log logFlags
+	var node nodeFlags
+	var store string
 	cmd := &cobra.Command{
 		Use:   "start [server.properties]",
 		Short: "Run a node",
@@ -50,55 +49,92 @@ With a file, the node reads Kafka's settings from it. KAFKA_* environment
 variables take precedence over the file, and --override takes precedence over
 both.
 
+With --store, the node moves old records to a bucket or a directory, and creates
+a restore point there every hour. See 'moldau backup' and 'moldau restore'.
+
 The node logs to standard error. On a terminal, it prints a summary and logs only
 warnings and errors, unless --log-level or --log-format is set. SIGTERM, SIGINT
 and SIGHUP stop it cleanly. With moldau.shutdown.wait.ms, the node first waits
 until it is safe to stop. A second signal ends that wait.`,
 		Example: `  moldau start
   moldau start --port 9192                       # a second node on the same machine
+  moldau start --store s3://acme-kafka/prod      # with tiered storage and backups
   moldau start server.properties --override log.dirs=/var/lib/moldau`,
 		Args: cmdline.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			logger, level, err := log.newLogger(cmd.ErrOrStderr(), os.Getenv)
-			if err != nil {
-				return err
+			var settings []string
+			if store != "" {
+				settings = append(settings, "moldau.store.url="+store)
 			}
-			hooks := nodehooks.Hooks{Services: services(), OpenStore: cloud.Open, MemoryLimit: containerMemoryLimit()}
-			if env.OutIsTerminal() && env.ErrIsTerminal() && !log.isSet(cmd, os.Getenv) {
-				logger, hooks.OnReady = replaceLogWithSummary(env, logger, level)
-			}
-			cfg := broker.Config{
-				Overrides: overrides,
-				Environ:   os.Environ(),
-				Logger:    logger,
-				LogLevel:  level,
-				Internal:  hooks,
-			}
-			if len(args) == 1 {
-				cfg.File = args[0]
-			}
-			if cmd.Flags().Changed("port") {
-				if cfg.File != "" {
-					return cmdline.Usagef("--port cannot be used with a configuration file: change listeners in %s",
-						cfg.File)
-				}
-				cfg.Overrides = slices.Concat(portOverrides(port), overrides)
-			}
-			if err := checkOverrides(overrides); err != nil {
-				return err
-			}
-			raiseGOMAXPROCS()
-			limitHeap(hooks.MemoryLimit)
-			delayFirstGC()
-			defer runtime.KeepAlive(cmdline.NewBallast(ballast))
-			return runNode(cmd.Context(), cfg)
+			return node.run(env, cmd, args, settings, nil)
 		},
 	}
-	cmd.Flags().Uint16Var(&port, "port", defaultPort,
-		"client `port`; also shifts the controller and HTTP ports, and stores data in ./moldau-data-PORT")
-	log.addFlags(cmd)
-	addOverrides(cmd, &overrides)
+	cmd.Flags().StringVar(&store, "store", "",
+		"`URL` or directory for tiered storage and backups, such as s3://BUCKET/PREFIX")
+	node.addFlags(cmd)
 	return cmd
+}
+
+// nodeFlags holds the flags of the commands that run a node.
+type nodeFlags struct {
+	overrides []string
+	port      uint16
+	log       logFlags
+}
+
+func (f *nodeFlags) addFlags(cmd *cobra.Command) {
+	cmd.Flags().Uint16Var(&f.port, "port", defaultPort,
+		"client `port`; also shifts the controller and HTTP ports, and stores data in ./moldau-data-PORT")
+	f.log.addFlags(cmd)
+	addOverrides(cmd, &f.overrides)
+}
+
+// run runs a node with the configuration file in args, if there is one. settings holds the overrides that stand for the
+// command's own flags. onReady may be nil.
+func (f *nodeFlags) run(
+	env *cmdline.Env, cmd *cobra.Command, args, settings []string, onReady func(nodehooks.Probe),
+) error {
+	logger, level, err := f.log.newLogger(cmd.ErrOrStderr(), os.Getenv)
+	if err != nil {
+		return err
+	}
+	hooks := nodehooks.Hooks{
+		Services: services(), OpenStore: cloud.Open, MemoryLimit: containerMemoryLimit(), OnReady: onReady,
+	}
+	if env.OutIsTerminal() && env.ErrIsTerminal() && !f.log.isSet(cmd, os.Getenv) {
+		var printSummary func(nodehooks.Probe)
+		logger, printSummary = replaceLogWithSummary(env, logger, level)
+		hooks.OnReady = func(node nodehooks.Probe) {
+			if onReady != nil {
+				onReady(node)
+			}
+			printSummary(node)
+		}
+	}
+	cfg := broker.Config{
+		Overrides: slices.Concat(f.overrides, settings),
+		Environ:   os.Environ(),
+		Logger:    logger,
+		LogLevel:  level,
+		Internal:  hooks,
+	}
+	if len(args) == 1 {
+		cfg.File = args[0]
+	}
+	if cmd.Flags().Changed("port") {
+		if cfg.File != "" {
+			return cmdline.Usagef("--port cannot be used with a configuration file: change listeners in %s", cfg.File)
+		}
+		cfg.Overrides = slices.Concat(portOverrides(f.port), cfg.Overrides)
+	}
+	if err := checkOverrides(f.overrides); err != nil {
+		return err
+	}
+	raiseGOMAXPROCS()
+	limitHeap(hooks.MemoryLimit)
+	delayFirstGC()
+	defer runtime.KeepAlive(cmdline.NewBallast(ballast))
+	return runNode(cmd.Context(), cfg)
 }
 
 // replaceLogWithSummary hides the log below the level warn. It returns the logger for the node, and a function that

@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/cli/kafkascripts"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/nodehooks"
+	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -73,6 +74,9 @@ func (s startSummary) print() error {
 		}
 	}
 	add("Data", strings.Join(s.node.Config.LogDirs, ", "))
+	if store, err := objstore.ParseURL(s.node.Config.Store.URL); err == nil {
+		add("Store", store.String())
+	}
 	lines = append(lines, "")
 	if commands := s.commands(); len(commands) > 0 {
 		lines = append(lines, "Try it in another terminal:", "  "+strings.Join(commands, "\n  "), "")
