@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"time"
 
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/api/groups"
@@ -32,6 +33,7 @@ func (b *brokerServer) serve(context.Context) error {
 	handlers.Cluster.Logs = b.logs
 	handlers.Cluster.Cleaner = b.cleaner.Load()
 	handlers.Cluster.Scrubber = b.scrubber.Load()
+	handlers.Cluster.StoreCalls = b.storeCalls()
 	handlers.Cluster.AlterLogDir = b.replicas.AlterLogDir
 	handlers.Cluster.HandleRelayed = s.gateway.HandleRelayed
 	if s.cfg.hooks.Services.Has(service.Console) {
@@ -72,18 +74,19 @@ func (b *brokerServer) recordHandlers() *records.Handlers {
 	sessions := fetchsession.NewCache(s.settings.Broker().MaxIncrementalFetchSessionCacheSlots)
 	s.metrics.Attach(func(m *metrics.Sources) { m.Sessions = sessions })
 	return &records.Handlers{
-		Replicas:          b.replicas,
-		Sessions:          sessions,
-		Reconnector:       &b.reconnector,
-		Shares:            b.shares,
-		Inspector:         s.gateway.Inspector,
-		CountError:        s.metrics.CountError,
-		VerifyTransaction: b.transactions.Verify,
-		InitTransactions:  b.transactions.InitProducerID,
-		ProducerIDs:       b.producerIDs,
-		FetchMaxBytes:     s.settings.Broker().FetchMaxBytes,
-		RackAware:         s.static.Broker.ReplicaSelectorClass == config.RackAwareReplicaSelector,
-		Logger:            s.logger,
+		Replicas:                 b.replicas,
+		Sessions:                 sessions,
+		Reconnector:              &b.reconnector,
+		Shares:                   b.shares,
+		Inspector:                s.gateway.Inspector,
+		CountError:               s.metrics.CountError,
+		VerifyTransaction:        b.transactions.Verify,
+		InitTransactions:         b.transactions.InitProducerID,
+		ProducerIDs:              b.producerIDs,
+		FetchMaxBytes:            s.settings.Broker().FetchMaxBytes,
+		RemoteListOffsetsTimeout: func() time.Duration { return s.settings.Broker().Store.ListOffsetsTimeout },
+		RackAware:                s.static.Broker.ReplicaSelectorClass == config.RackAwareReplicaSelector,
+		Logger:                   s.logger,
 	}
 }
 

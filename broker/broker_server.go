@@ -31,6 +31,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/cleaner"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -41,16 +42,18 @@ const controlledShutdownTimeout = 30 * time.Second
 
 // brokerServer holds the components of the broker role. It corresponds to Kafka's BrokerServer.
 type brokerServer struct {
-	shared *sharedServer
-	meta   *metadataLayer
+	shared  *sharedServer
+	meta    *metadataLayer
+	creator *topics.Creator
 
 	// The steps of startBrokerServer initialize the following fields in the order of their declaration.
 	lifecycle *lifecycle.Lifecycle
 	logs      *storage.Manager
 	replicas  *replica.Manager
-	creator   *topics.Creator
-	shares    *share.Service
-	groups    *group.Service
+	// tier is nil without an object store.
+	tier   *tiering.Manager
+	shares *share.Service
+	groups *group.Service
 	// producerIDs allocates producer IDs for idempotent producers and for the transaction coordinator.
 	producerIDs  *records.ProducerIDs
 	transactions *txn.Service
@@ -68,7 +71,7 @@ type brokerServer struct {
 
 // startBrokerServer registers the broker, recovers its logs, and returns when the broker serves clients.
 func startBrokerServer(ctx context.Context, s *sharedServer, m *metadataLayer) (*brokerServer, error) {
-	b := &brokerServer{shared: s, meta: m}
+	b := &brokerServer{shared: s, meta: m, creator: topics.NewCreator(m.controller, s.static, s.logger)}
 	const (
 		recovering = "recovering logs"
 		loading    = "loading partitions and groups"
@@ -81,10 +84,12 @@ func startBrokerServer(ctx context.Context, s *sharedServer, m *metadataLayer) (
 		{recovering, m.loadACLs},
 		{recovering, b.openLogs},
 		{recovering, b.startReplicas},
+		{recovering, b.startTiering},
 		{loading, b.startCoordinators},
 		{loading, b.startCleaner},
 		{loading, b.startScrubber},
 		{"waiting for the active controller to unfence this broker", b.unfence},
+		{"checking the owner of the object store", b.checkStoreOwner},
 		{accepting, b.openAuditTopic},
 		{accepting, b.serve},
 		{accepting, b.checkAdvertisedListeners},
@@ -163,6 +168,7 @@ func (b *brokerServer) openLogs(ctx context.Context) (err error) {
 		HighWatermarkInterval:  c.ReplicaHighWatermarkCheckpointInterval,
 		ProducerExpiryInterval: c.ProducerIDExpirationCheckInterval,
 		Producers:              &b.producerConfig,
+		HasTier:                b.hasTier(),
 		MaxOpenFiles:           s.fileLimit.Logs(),
 		OnDirFailure:           b.onDirFailure,
 	})
@@ -250,7 +256,6 @@ func (b *brokerServer) startReplicas(context.Context) error {
 // startCoordinators starts the share, group and transaction coordinators in this order, because each depends on the one
 // before it. It then applies the current metadata to the replicas and the coordinators.
 func (b *brokerServer) startCoordinators(context.Context) error {
-	b.creator = topics.NewCreator(b.meta.controller, b.shared.static, b.shared.logger)
 	b.startShareCoordinator()
 	b.startGroupCoordinator()
 	b.startTransactionCoordinator()

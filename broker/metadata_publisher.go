@@ -87,6 +87,9 @@ func (f *metadataPublisher) applyLocked(
 	} else if len(changedTopics) > 0 {
 		b.replicas.UpdateConfigs(changedTopics, current.Topic)
 	}
+	if b.tier != nil {
+		b.tier.Follow(delta)
+	}
 	b.shares.Follow(delta, image)
 	b.groups.Follow(delta, image)
 	b.transactions.Follow(delta, image)

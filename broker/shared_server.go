@@ -27,9 +27,11 @@ import (
 	"moldau.dev/moldau/broker/internal/security/certs"
 	"moldau.dev/moldau/broker/internal/settings"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/tiering/layout"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/nodehooks"
+	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
@@ -53,7 +55,10 @@ type sharedServer struct {
 	// The start method initializes the following fields in the order of their declaration.
 	keyring *certs.Keyring
 	logins  *authn.Logins
-	dirs    *logdirs.Dirs
+	// store and layout are nil unless the node is a broker with an object store.
+	store  objstore.Store
+	layout layout.Layout
+	dirs   *logdirs.Dirs
 	// audit is nil if the node keeps no audit trail.
 	audit *audit.Trail
 	// authorizer is nil if the node has neither ACLs nor an audit trail.
@@ -145,6 +150,7 @@ func (s *sharedServer) start(ctx context.Context) error {
 	err := s.runSteps(ctx, []startupStep{
 		{"loading certificates", s.openKeyring},
 		{"reading the SASL settings", s.openLogins},
+		{"reading the settings of the object store", s.openStore},
 		{"locking the log directories", s.lockLogDirs},
 		{"opening the audit trail", s.startAudit},
 		{"opening the audit trail", s.startAuthorizer},

@@ -59,7 +59,7 @@ func (c CoordinatorLog) Read(
 	if err != nil {
 		return kafka.UnknownOffset, err
 	}
-	next, end := r.Log().LogStartOffset(), r.Log().LogEndOffset()
+	next, end := r.Log().LocalLogStartOffset(), r.Log().LogEndOffset()
 	var buf []byte
 	for next < end {
 		if err := ctx.Err(); err != nil {

@@ -81,6 +81,8 @@ type FetchResult struct {
 	// EndsEarly is true if Records stops at the end of a log segment although later segments have more records. The
 	// fetch then does not wait for MinBytes, because waiting cannot make Records larger.
 	EndsEarly bool
+	// Pending is true if Records is empty because they must first be read from the object store.
+	Pending bool
 	// Aborted lists the aborted transactions among the records. It is nil unless the isolation level is ReadCommitted.
 	Aborted []producerstate.AbortedTxn
 	// Diverging is set if the follower's log has diverged from this log. Records is then empty.
@@ -204,13 +206,25 @@ func (m *Manager) Fetch(f *Fetch) bool {
 }
 
 // canWait reports whether the fetch may long-poll. MaxWait and MinBytes must be positive, and at least one partition
-// must not have failed.
+// must not have failed. A fetch that awaits the object store may always wait.
 func (f *Fetch) canWait() bool {
+	if f.awaitsTier() {
+		return true
+	}
 	if f.MaxWait <= 0 || f.MinBytes <= 0 {
 		return false
 	}
 	return f.Session != nil && f.Session.HasIdle() ||
 		slices.ContainsFunc(f.Partitions, func(w FetchPartition) bool { return w.Err == nil })
+}
+
+func (f *Fetch) awaitsTier() bool {
+	for i := range f.Results {
+		if f.Results[i].Pending {
+			return true
+		}
+	}
+	return false
 }
 
 // partitionStatus summarizes what a fetch has found in one partition. It is used to decide whether to respond or to
@@ -261,6 +275,9 @@ func (m *Manager) AwaitFetch(f *Fetch) {
 		f.operation.Freed = f.Freed
 	}
 	wait := f.MaxWait
+	if f.awaitsTier() {
+		wait = m.tier.FetchMaxWait()
+	}
 	for i := range f.Results {
 		if retryAfter := f.Results[i].retryAfter; retryAfter > 0 {
 			wait = min(wait, retryAfter) // Nothing wakes the fetch when the move throttle permits more records.
@@ -424,23 +441,35 @@ func (r *Replica) readRecords(params FetchParams, w *FetchPartition, left int, m
 	case params.fromFollower():
 		read = (*storage.Log).Read
 	}
-	slice, err := read(r.Log(), w.Offset, min(left, w.MaxBytes), end, minOne)
-	if params.ForRepair && errors.Is(err, storage.ErrDamaged) {
-		return FetchResult{}, kerr.CorruptMessage
+	maxBytes, withAborted := min(left, w.MaxBytes), params.Isolation == ReadCommitted
+	slice, err := read(r.Log(), w.Offset, maxBytes, end, minOne)
+	if err == nil {
+		err = r.addAborted(&f, &slice, w.Offset, withAborted)
+	}
+	switch {
+	case err == nil:
+		f.Records, f.EndsEarly = slice, endsEarly(&slice, end)
+	case params.ForRepair && errors.Is(err, storage.ErrDamaged):
+		err = kerr.CorruptMessage
+	case errors.Is(err, storage.ErrOffloaded) && params.mayReadOffloaded():
+		err = r.readOffloaded(&f,
+			RemoteRead{From: w.Offset, UpTo: end, MaxBytes: maxBytes, MinOne: minOne, WithAborted: withAborted})
 	}
 	if err != nil {
 		return FetchResult{}, err
 	}
-	f.Records, f.EndsEarly = slice, endsEarly(&slice, end)
-	if params.Isolation == ReadCommitted && slice.Size > 0 {
-		if f.Aborted, err = r.Log().AbortedIn(&slice, w.Offset); err != nil {
-			f.Records.Release()
-			// Fail the read, because without the list of aborted transactions a read_committed consumer would see
-			// aborted records.
-			return FetchResult{}, err
+	return f, nil
+}
+
+// addAborted sets f.Aborted for records that were read from disk, if wanted is true. After an error it releases the
+// records, because a read_committed consumer would otherwise see aborted ones.
+func (r *Replica) addAborted(f *FetchResult, records *storage.Slice, from kafka.Offset, wanted bool) (err error) {
+	if wanted && records.Size > 0 {
+		if f.Aborted, err = r.Log().AbortedIn(records, from); err != nil {
+			records.Release()
 		}
 	}
-	return f, nil
+	return err
 }
 
 // endsEarly reports whether a log read stopped before the given end offset without reaching its size limit. This
@@ -559,7 +588,7 @@ func (f *Fetch) markIdlePartitions() {
 		w, got := &f.Partitions[i], &f.Results[i]
 		current := fetchsession.SentState{HighWatermark: got.HighWatermark, LogStartOffset: got.LogStartOffset}
 		if r == nil || got.Err != nil || got.Diverging || got.Redirected || got.Records.Size > 0 || got.catchingUp ||
-			w.LastSent != current {
+			got.Pending || w.LastSent != current {
 			continue
 		}
 		f.Session.Watch(i, &r.sessions)
@@ -640,6 +669,8 @@ func (f *Fetch) probePartition(r *Replica, w *FetchPartition, enough int) partit
 		return partitionStatus{failed: true}
 	case end <= w.Offset:
 		return status
+	case w.Offset < r.Log().LocalLogStartOffset():
+		return f.probeOffloaded(r, w, end, status)
 	case enough <= 1, f.shouldRespond(w, status, 0):
 		// The fetch will respond regardless of how many bytes are available, so do not read the log to count them.
 		status.size = 1

@@ -44,8 +44,22 @@ var noOffset = OffsetResult{Offset: kafka.UnknownOffset, Timestamp: noTimestamp,
 
 // ListOffset returns the offset for a timestamp, which may be a special value such as LatestTimestamp. A new leader's
 // high watermark may be stale until it reaches the start of the leader epoch. Until then, queries that depend on the
-// high watermark return OFFSET_NOT_AVAILABLE (KIP-207).
+// high watermark return OFFSET_NOT_AVAILABLE (KIP-207). If the object store must be searched, ListOffset returns
+// ErrRemotePending, and the caller must call ListRemoteOffset.
 func (m *Manager) ListOffset(tp kafka.TopicPartition, q OffsetQuery) (OffsetResult, error) {
+	return m.listOffset(tp, q, (*Replica).findLocalTimestamp)
+}
+
+// ListRemoteOffset is like ListOffset, but blocks while it searches the object store.
+func (m *Manager) ListRemoteOffset(ctx context.Context, tp kafka.TopicPartition, q OffsetQuery) (OffsetResult, error) {
+	return m.listOffset(tp, q, func(r *Replica, timestamp int64) (storage.Found, error) {
+		return r.findRemoteTimestamp(ctx, timestamp)
+	})
+}
+
+func (m *Manager) listOffset(
+	tp kafka.TopicPartition, q OffsetQuery, find func(*Replica, int64) (storage.Found, error),
+) (OffsetResult, error) {
 	r, err := m.Replica(tp)
 	if err != nil {
 		return noOffset, err
@@ -60,15 +74,18 @@ func (m *Manager) ListOffset(tp kafka.TopicPartition, q OffsetQuery) (OffsetResu
 			return noOffset, unavailable
 		}
 		return latest, nil
-	case EarliestTimestamp, EarliestLocalTimestamp:
-		return r.earliestOffset(), nil
+	case EarliestTimestamp:
+		return r.offsetWithEpoch(r.Log().LogStartOffset()), nil
+	case EarliestLocalTimestamp:
+		return r.offsetWithEpoch(r.Log().LocalLogStartOffset()), nil
 	case LatestTieredTimestamp, EarliestPendingUpload:
-		return noOffset, nil // Tiered storage is not supported.
+		return r.tieredOffset(q.Timestamp), nil
 	}
-	result, err := r.offsetForTimestamp(q.Timestamp)
+	found, err := find(r, q.Timestamp)
 	if err != nil {
 		return noOffset, err
 	}
+	result := OffsetResult(found)
 	if result.Offset == kafka.UnknownOffset || result.Offset >= latest.Offset {
 		return noOffset, unavailable
 	}
@@ -102,23 +119,25 @@ func (r *Replica) latestOffset(q OffsetQuery) (latest OffsetResult, unavailable,
 	return OffsetResult{Offset: end, Timestamp: noTimestamp, LeaderEpoch: r.core.LeaderEpoch()}, unavailable, nil
 }
 
-// earliestOffset returns the log start offset, and its leader epoch if the leader epoch cache has an entry for it.
-func (r *Replica) earliestOffset() OffsetResult {
-	start := r.Log().LogStartOffset()
-	result := OffsetResult{Offset: start, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
-	if epoch, ok := r.Log().EpochForOffset(start); ok {
-		result.LeaderEpoch = epoch
-	}
-	return result
+// offsetWithEpoch returns an offset, and its leader epoch if the leader epoch cache has an entry for it.
+func (r *Replica) offsetWithEpoch(offset kafka.Offset) OffsetResult {
+	epoch, _ := r.Log().EpochForOffset(offset)
+	return OffsetResult{Offset: offset, Timestamp: noTimestamp, LeaderEpoch: epoch}
 }
 
-func (r *Replica) offsetForTimestamp(timestamp int64) (OffsetResult, error) {
+// findLocalTimestamp searches the records on disk for a timestamp or for MaxTimestamp. If the log has other records
+// too, it returns the result with ErrRemotePending.
+func (r *Replica) findLocalTimestamp(timestamp int64) (found storage.Found, err error) {
 	if timestamp == MaxTimestamp {
-		found, err := r.Log().MaxTimestampOffset()
-		return OffsetResult{Offset: found.Offset, Timestamp: found.Timestamp, LeaderEpoch: found.LeaderEpoch}, err
+		found, err = r.Log().MaxTimestampOffset()
+	} else {
+		found, err = r.Log().OffsetForTimestamp(timestamp)
 	}
-	found, err := r.Log().OffsetForTimestamp(timestamp)
-	return OffsetResult{Offset: found.Offset, Timestamp: found.Timestamp, LeaderEpoch: found.LeaderEpoch}, err
+	// Check for offloaded records only now, so that a segment that is offloaded meanwhile is not missed.
+	if err == nil && r.manager.tier != nil && r.Log().HasOffloaded() {
+		err = ErrRemotePending
+	}
+	return found, err
 }
 
 // EpochEnd implements OffsetForLeaderEpoch. It returns the largest epoch that does not exceed the requested epoch, and

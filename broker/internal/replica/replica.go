@@ -159,9 +159,17 @@ func (r *Replica) update(registration partition.Registration, now time.Time) err
 		return err
 	}
 	r.mu.Lock()
+	begins := r.core.BeginsEpoch(registration)
 	r.core.Update(registration, end, now)
+	if begins && r.manager.tier != nil && r.Log().Config().Tier.Enabled && r.Log().Size() == 0 {
+		r.core.Hold()
+	}
+	held := r.core.IsHeld()
 	r.manager.isr.add(r, r.core.ProposeRecovered())
 	r.mu.Unlock()
+	if held {
+		r.manager.tier.Wake()
+	}
 	r.follow(registration)
 	r.moveHighWatermark()
 	r.wakeAll()
@@ -217,7 +225,7 @@ func (r *Replica) wakeAll() {
 // FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH if the epoch differs (KIP-320). It returns NOT_LEADER_OR_FOLLOWER if the
 // replica has been removed from this node, or if leaderOnly is set and it is a follower.
 func (r *Replica) checkReadable(epoch kafka.LeaderEpoch, leaderOnly bool) error {
-	if r.core.IsRetired() {
+	if r.core.IsRetired() || r.core.IsHeld() {
 		return kerr.NotLeaderForPartition
 	}
 	if err := r.core.CheckEpoch(epoch); err != nil {

@@ -261,6 +261,10 @@ func (f *replicaFetcher) processResponse(fetchResp *kmsg.FetchResponse) (outOfRa
 			case fetcher.Ignore:
 				continue
 			case fetcher.Pause:
+				if errors.Is(respErr, kerr.OffsetMovedToTieredStorage) && f.manager.tier != nil {
+					f.startFromTier(o.replica, requested)
+					continue
+				}
 				f.logPartitionError(o.replica, respErr)
 				continue
 			case fetcher.LookUpLogStart:

@@ -20,6 +20,9 @@ type TopicStats struct {
 	// ShareFetches and ShareAcknowledgements count ShareFetch and ShareAcknowledge operations. They are incremented
 	// once for each partition in a response.
 	ShareFetches, FailedShareFetches, ShareAcknowledgements, FailedShareAcknowledgements atomic.Int64
+	// RemoteCopy counts uploads of segments, RemoteFetch downloads from the object store, and RemoteDelete deletions of
+	// remote segments. RemoteFollowerStart counts the attempts of followers to skip offloaded records.
+	RemoteCopy, RemoteFetch, RemoteDelete, RemoteFollowerStart TransferStats
 	// InvalidSchemaRecords counts the records that failed schema validation, whether or not they were rejected.
 	InvalidSchemaRecords atomic.Int64
 
@@ -29,6 +32,19 @@ type TopicStats struct {
 }
 
 // add adds the counters of other to s.
+// TransferStats counts the operations of one kind on an object store.
+type TransferStats struct{ Requests, Errors, Bytes atomic.Int64 }
+
+// Record counts an operation that has transferred size bytes or has failed.
+func (s *TransferStats) Record(size int64, err error) {
+	s.Requests.Add(1)
+	if err != nil {
+		s.Errors.Add(1)
+	} else {
+		s.Bytes.Add(size)
+	}
+}
+
 func (s *TopicStats) add(other *TopicStats) {
 	from, to := other.counters(), s.counters()
 	for i := range to {
@@ -36,12 +52,16 @@ func (s *TopicStats) add(other *TopicStats) {
 	}
 }
 
-func (s *TopicStats) counters() [15]*atomic.Int64 {
-	return [...]*atomic.Int64{
+func (s *TopicStats) counters() []*atomic.Int64 {
+	all := []*atomic.Int64{
 		&s.MessagesIn, &s.BytesIn, &s.BytesRejected, &s.BytesOut, &s.ReplicationBytesOut, &s.ReplicationBytesIn,
 		&s.Produces, &s.FailedProduces, &s.Fetches, &s.FailedFetches, &s.InvalidSchemaRecords,
 		&s.ShareFetches, &s.FailedShareFetches, &s.ShareAcknowledgements, &s.FailedShareAcknowledgements,
 	}
+	for _, t := range []*TransferStats{&s.RemoteCopy, &s.RemoteFetch, &s.RemoteDelete, &s.RemoteFollowerStart} {
+		all = append(all, &t.Requests, &t.Errors, &t.Bytes)
+	}
+	return all
 }
 
 // traffic holds the totals of the topics that are not internal, so that they can be read without visiting each topic.

@@ -206,7 +206,7 @@ func (s *Scrubber) scanLog(ctx context.Context, next position, onRead func(size 
 		}
 		changed = false
 		for _, segment := range l.Segments() {
-			if segment.Size == 0 || segment.NextOffset <= max(next.Offset, l.LogStartOffset()) {
+			if segment.Size == 0 || segment.NextOffset <= max(next.Offset, l.LocalLogStartOffset()) {
 				continue
 			}
 			if s.throttle.Wait(ctx, segmentCost, rate); ctx.Err() != nil {

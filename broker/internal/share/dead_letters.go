@@ -158,6 +158,9 @@ func (b *dlqWriter) copyBatch() error {
 	if err != nil && !errors.Is(err, kerr.OffsetOutOfRange) && !errors.Is(err, kerr.CorruptMessage) {
 		return err
 	}
+	if got.Pending {
+		return kerr.OffsetNotAvailable // Retry when the record has been read from the object store.
+	}
 	stored, err := got.Records.ReadAll(nil)
 	got.Records.Release()
 	if err != nil {

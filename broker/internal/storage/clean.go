@@ -23,7 +23,7 @@ var ErrCleaningAborted = errors.New("the log changed while it was being cleaned"
 
 // FirstDirtyOffset returns the offset up to which the log is compacted.
 func (l *Log) FirstDirtyOffset() kafka.Offset {
-	return max(kafka.Offset(l.cleaned.Load()), l.LogStartOffset())
+	return max(kafka.Offset(l.cleaned.Load()), l.LocalLogStartOffset())
 }
 
 // Backlog returns the compaction work that is pending for the log. If a compaction lag is configured, it reads the
@@ -51,7 +51,12 @@ func (l *Log) backlogLocked() (compaction.Backlog, error) {
 	if err != nil {
 		return compaction.Backlog{}, l.readError(err)
 	}
-	return compaction.ComputeBacklog(segments, firstDirty, l.LastStableOffset(), c, l.dir.env.nowMs()), nil
+	stable, uploaded := l.LastStableOffset(), l.tierLimit(l.cleanLimit.Load())
+	backlog := compaction.ComputeBacklog(segments, firstDirty, min(stable, uploaded), c, l.dir.env.nowMs())
+	if backlog.Obstacle == compaction.Unstable && uploaded < stable {
+		backlog.Obstacle = compaction.NotUploaded
+	}
+	return backlog, nil
 }
 
 func describeSegments(list []*segment.Segment) []compaction.Segment {
@@ -170,9 +175,12 @@ func (c *cleaning) beginPass() error {
 		Producers:              c.producers.LastRecords(c.HighWatermark()),
 		NowMs:                  c.dir.env.nowMs(),
 		DeleteRetentionMs:      c.Config().DeleteRetentionMs,
-		KeepDeletes:            c.options.KeepDeletes,
+		DeletesEnd:             c.tierLimit(c.deletesLimit.Load()),
 		Memory:                 c.options.Memory,
 		LoadFactor:             c.options.LoadFactor,
+	}
+	if c.options.KeepDeletes {
+		o.DeletesEnd = 0
 	}
 	_, _ = rand.Read(o.Secret[:]) // crypto/rand.Read never fails.
 	list := c.segmentList()

@@ -28,6 +28,8 @@ type env struct {
 	// mayRoll, if not nil, reports whether a log may roll a new segment now. Only standalone logs set it (see
 	// StandaloneOptions.MayRoll).
 	mayRoll func() bool
+	// hasTier is Options.HasTier.
+	hasTier bool
 	// producerConfig is shared by the producer states of all logs.
 	producerConfig *producerstate.Config
 	// timedFlushes counts the logs that have flush.ms set.

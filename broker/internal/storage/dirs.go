@@ -4,8 +4,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
@@ -128,7 +126,7 @@ func (l *Log) AbortedIn(slice *Slice, from kafka.Offset) ([]AbortedTxn, error) {
 	}
 	all, err := l.CollectAborted(from, end)
 	if err == nil && slice.SegmentBase < l.segmentList()[0].BaseOffset() {
-		return nil, kafka.Errorf(kerr.OffsetOutOfRange, "offset %d of %v has just been deleted", from, l.tp)
+		return nil, l.notOnDisk(from)
 	}
 	return all, err
 }

@@ -19,6 +19,8 @@
 //   - A repair replaces segments in which a scrub has found damage (see scrub.go and repair.go).
 //   - A log moves to another log directory by building a copy that then replaces it (see Future).
 //
+// With tiered storage, the oldest records of a log may be missing on disk (see offload.go).
+//
 // Every Log maintains these invariants:
 //
 //	logStartOffset <= highWatermark <= logEndOffset

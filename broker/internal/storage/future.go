@@ -92,7 +92,7 @@ func (f *Future) copyLocked() (size int, caughtUp bool, err error) {
 	// Record the source log's truncation counter, so that the batches read below can be discarded if that log is
 	// truncated concurrently.
 	truncations := f.current.truncations.Load()
-	start, end := f.current.LogStartOffset(), f.current.LogEndOffset()
+	start, end := f.current.LocalLogStartOffset(), f.current.LogEndOffset()
 	from := f.commonPrefixEnd(start, end)
 	slice, err := f.current.ReadVerified(from, copyBytes, end, true)
 	if err == nil {
@@ -100,7 +100,8 @@ func (f *Future) copyLocked() (size int, caughtUp bool, err error) {
 		slice.Release()
 	}
 	switch {
-	case truncations&1 != 0, f.current.truncations.Load() != truncations, errors.Is(err, kerr.OffsetOutOfRange):
+	case truncations&1 != 0, f.current.truncations.Load() != truncations, errors.Is(err, kerr.OffsetOutOfRange),
+		errors.Is(err, ErrOffloaded):
 		return 0, false, nil
 	case err != nil:
 		return 0, false, f.current.readError(err)
@@ -116,7 +117,8 @@ func (f *Future) copyLocked() (size int, caughtUp bool, err error) {
 			"the log of %v has no records between offset %d and its end offset %d", f.log.tp, from, end)
 	}
 	f.log.SetHighWatermark(max(f.current.HighWatermark(), start))
-	return slice.Size, f.log.LogEndOffset() == end, f.log.IncrementLogStartOffset(start)
+	err = f.log.IncrementLogStartOffset(min(start, f.current.LogStartOffset()))
+	return slice.Size, f.log.LogEndOffset() == end, err
 }
 
 // discardRecords durably empties the future log, unless the move has ended. Any goroutine may call it.
@@ -132,7 +134,7 @@ func (f *Future) discardRecords() error {
 // commonPrefixEnd returns the offset in [start, end] up to which the future log matches the source log. If two logs
 // have the same leader epoch at an offset, they are identical up to that offset (KIP-101).
 func (f *Future) commonPrefixEnd(start, end kafka.Offset) kafka.Offset {
-	if f.log.LogStartOffset() > start {
+	if f.log.LocalLogStartOffset() > start || f.log.LogStartOffset() > f.current.LogStartOffset() {
 		return start
 	}
 	for at := min(f.log.LogEndOffset(), end); at > start; {
@@ -153,6 +155,13 @@ func (f *Future) commonPrefixEnd(start, end kafka.Offset) kafka.Offset {
 
 // prepareAppend truncates or rolls the future log so that the batches read at offset from can be appended to it.
 func (f *Future) prepareAppend(start, from kafka.Offset, read *Slice) error {
+	if from == start && f.current.HasOffloaded() {
+		o, err := f.current.offloadedPart()
+		if err != nil || o.End != start {
+			return cmp.Or(err, ErrLogChanged)
+		}
+		return f.log.RestartAfter(o, kafka.NoLeaderEpoch)
+	}
 	if from == start {
 		if read.Size > 0 {
 			// Start the future log at the base offset of the first batch, because the source's log start offset may be

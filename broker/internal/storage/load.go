@@ -26,6 +26,8 @@ type loader struct {
 	known   knownState
 	logger  *slog.Logger
 	limits  segment.Limits
+	// startOfEpochs is the start offset of the first leader epoch in the checkpoint, or -1 if there is none.
+	startOfEpochs kafka.Offset
 }
 
 // loadLog opens the log in an existing partition directory. It verifies the records above the recovery point unless the
@@ -174,7 +176,10 @@ func (l *loader) loadEpochs() error {
 	if err != nil {
 		return err
 	}
-	l.epochs = epochs
+	l.epochs, l.startOfEpochs = epochs, kafka.UnknownOffset
+	if _, ok := epochs.Latest(); ok {
+		l.startOfEpochs = l.firstEpochStart()
+	}
 	if l.known.logStart == kafka.UnknownOffset {
 		l.known.logStart = l.firstEpochStart()
 	}
@@ -194,7 +199,7 @@ func (l *loader) firstEpochStart() kafka.Offset {
 // mismatch it rebuilds the cache from all records. The check is needed because the checkpoint file has no checksum and
 // a power failure may leave it empty.
 func (l *loader) checkEpochs() error {
-	start, end := l.LogStartOffset(), l.LogEndOffset()
+	start, end := l.LocalLogStartOffset(), l.LogEndOffset()
 	if start == end {
 		return nil
 	}
@@ -235,7 +240,11 @@ func (l *loader) epochMatches(offset kafka.Offset) (matches bool, err error) {
 }
 
 func (l *loader) replayEpochs() error {
-	l.epochs.Clear()
+	if l.HasOffloaded() {
+		l.epochs.TruncateFromEnd(l.LocalLogStartOffset())
+	} else {
+		l.epochs.Clear()
+	}
 	for _, s := range l.segmentList() {
 		err := s.ForEachBatch(s.BaseOffset(), func(b record.Batch) (bool, error) {
 			l.recordEpoch(b)
@@ -384,7 +393,7 @@ func (l *loader) firstToRecover() int {
 // loadProducers loads the producer state of a cleanly closed log from its snapshot. If there is no snapshot, the log
 // has no producers.
 func (l *loader) loadProducers(end kafka.Offset) error {
-	start := max(l.known.logStart, l.segmentList()[0].BaseOffset())
+	start := l.startOffset()
 	if len(l.listing.snapshots) == 0 || end < start {
 		l.producers.SetMapEndOffset(end)
 		return nil
@@ -393,7 +402,7 @@ func (l *loader) loadProducers(end kafka.Offset) error {
 	if err != nil {
 		return err
 	}
-	return l.replayProducers(from, end)
+	return l.replayInto(l.producers, from, end)
 }
 
 // recover verifies every batch at or above from, starting with the segment at index first, and truncates the log at the
@@ -402,7 +411,7 @@ func (l *loader) loadProducers(end kafka.Offset) error {
 func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 	list := l.segmentList()
 	base := list[first].BaseOffset()
-	start := max(l.known.logStart, list[0].BaseOffset())
+	start := l.startOffset()
 	from = max(from, base)
 	l.producers.SetMapEndOffset(kafka.UnknownOffset)
 	replayed := min(start, from)
@@ -414,7 +423,7 @@ func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 		}
 	}
 	if replayed < base {
-		if err := l.replayProducers(replayed, base); err != nil {
+		if err := l.replayInto(l.producers, replayed, base); err != nil {
 			return 0, err
 		}
 		replayed = base
@@ -531,12 +540,26 @@ func (l *loader) truncateAfterSegment(i int, trailing segment.TrailingBytes) (ka
 	return end, nil
 }
 
+// startOffset returns the log start offset. It is below the first segment if the log may have offloaded records.
+func (l *loader) startOffset() kafka.Offset {
+	first := l.segmentList()[0].BaseOffset()
+	switch {
+	case l.Config().Tier.Enabled:
+		first = 0
+	case l.env.hasTier && l.startOfEpochs != kafka.UnknownOffset:
+		// The topic may have been tiered before. Kafka does not checkpoint the log start offset of other topics if it
+		// equals the first base offset, but the leader epochs show it.
+		first = min(first, l.startOfEpochs)
+	}
+	return max(l.known.logStart, first)
+}
+
 // setOffsets sets the log start offset, log end offset, high watermark and recovery point of a loaded log.
 func (l *loader) setOffsets(end kafka.Offset) {
-	start := max(l.known.logStart, l.segmentList()[0].BaseOffset())
+	start := l.startOffset()
 	l.logStart.Store(int64(start))
 	l.logEnd.Store(int64(end))
-	l.highWatermark.Store(int64(min(max(l.known.highWatermark, start), end)))
+	l.highWatermark.Store(int64(min(max(l.known.highWatermark, l.LocalLogStartOffset()), end)))
 	l.checkpointed, l.checkpointedStart = l.known.recoveryPoint, l.known.logStart
 	l.recovery.Store(int64(min(l.known.recoveryPoint, end)))
 }

@@ -42,6 +42,8 @@ type Log struct {
 	// cleaned is the offset up to which the log is compacted, or 0 if it has never been compacted.
 	cleaned atomic.Int64
 
+	// cleanLimit and deletesLimit are the arguments of LimitCompaction.
+	cleanLimit, deletesLimit atomic.Int64
 	// segments is the list of segments in offset order. It is never empty and is updated by copy-on-write.
 	segments atomic.Pointer[[]*segment.Segment]
 	// truncations is incremented at the start and at the end of each truncation. It is odd while a truncation is
@@ -54,8 +56,8 @@ type Log struct {
 	// truncated holds the segments that a truncation has removed from the log but whose files still exist. It is
 	// guarded by fileOpsMu while a truncation is in progress (the truncations counter is odd), and by mu otherwise.
 	truncated []*segment.Segment
-	// pendingRemoval holds the segments that retention has removed from the list but that could not be renamed to
-	// .deleted because the disk is full. It is guarded by fileOpsMu.
+	// pendingRemoval holds the segments that have left the list and must be removed in order (see removePending).
+	// It is guarded by fileOpsMu.
 	pendingRemoval []*segment.Segment
 	// cleaningStarted indicates that a compaction pass has started since the log was opened. It is set while mu is
 	// held.
@@ -157,7 +159,8 @@ func (l *Log) UpdateConfig(c *config.Topic) {
 	if old != nil {
 		l.syncIfDue()
 		was := old.config
-		if was.RetentionMs != c.RetentionMs || was.RetentionBytes != c.RetentionBytes || was.Cleanup != c.Cleanup {
+		if was.RetentionMs != c.RetentionMs || was.RetentionBytes != c.RetentionBytes || was.Cleanup != c.Cleanup ||
+			was.Tier.Enabled != c.Tier.Enabled {
 			l.requestRetention()
 		}
 	}
@@ -199,8 +202,12 @@ type SegmentInfo struct {
 }
 
 // Segments describes the log's segments in offset order.
-func (l *Log) Segments() []SegmentInfo {
-	list := l.segmentList()
+func (l *Log) Segments() []SegmentInfo { return segmentInfos(l.segmentList()) }
+
+// ActiveBaseOffset returns the base offset of the active segment.
+func (l *Log) ActiveBaseOffset() kafka.Offset { return l.activeSegment().BaseOffset() }
+
+func segmentInfos(list []*segment.Segment) []SegmentInfo {
 	infos := make([]SegmentInfo, len(list))
 	for i, s := range list {
 		infos[i] = SegmentInfo{BaseOffset: s.BaseOffset(), NextOffset: s.NextOffset(), Size: s.Size(), Path: s.Path()}

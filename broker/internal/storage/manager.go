@@ -52,6 +52,8 @@ type Options struct {
 	ProducerExpiryInterval time.Duration
 	// Producers holds producer.id.expiration.ms and related settings. It may be nil.
 	Producers *producerstate.Config
+	// HasTier is true if the cluster has used tiered storage, so that any log may have offloaded records.
+	HasTier bool
 	// Loading, if not nil, receives the progress of Open.
 	Loading *LoadProgress
 	// MaxOpenFiles limits the number of open files of all logs. Zero selects segment.DefaultMaxOpen.
@@ -131,7 +133,7 @@ func Open(ctx context.Context, opts Options) (*Manager, error) {
 		opts: opts, logs: make(map[kafka.TopicPartition]*Log), futures: make(map[kafka.TopicPartition][]*Future),
 		env: &env{
 			fs: opts.FS, handles: segment.NewHandles(opts.MaxOpenFiles), logger: opts.Logger,
-			now: opts.Now, producerConfig: opts.Producers,
+			now: opts.Now, producerConfig: opts.Producers, hasTier: opts.HasTier,
 		},
 	}
 	for _, path := range opts.Dirs {

@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// LogStartOffset returns the first offset that can be read.
+// LogStartOffset returns the first offset of the log. See also LocalLogStartOffset.
 func (l *Log) LogStartOffset() kafka.Offset { return kafka.Offset(l.logStart.Load()) }
 
 // LogEndOffset returns the offset that the next appended record will have.

@@ -24,7 +24,8 @@ var notFound = Found{Offset: kafka.UnknownOffset, Timestamp: record.NoTimestamp,
 // Read returns up to maxBytes from a single segment, starting with the batch that contains offset from. The first batch
 // may begin before from, and the last batch may be incomplete. Batches with offsets at or above upTo are excluded. If
 // the first batch is larger than maxBytes, Read returns it in full if minOne is set, and returns an empty slice
-// otherwise. It returns OFFSET_OUT_OF_RANGE if from is below the log start offset or above the log end offset.
+// otherwise. It returns OFFSET_OUT_OF_RANGE if from is below the log start offset or above the log end offset, and
+// ErrOffloaded if it is below the local log start offset.
 func (l *Log) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool) (Slice, error) {
 	return l.readWithRetry(func() (Slice, error) { return l.read(from, maxBytes, upTo, minOne) })
 }
@@ -50,19 +51,14 @@ func (l *Log) readWithRetry(read func() (Slice, error)) (Slice, error) {
 // Apache Kafka has no such batches in the middle of a log. The kafka-go client gets stuck on two consecutive empty
 // batches, or on a response that contains nothing but one empty batch.
 func (l *Log) ReadForConsumer(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool) (Slice, error) {
-	slice, err := l.Read(from, maxBytes, upTo, minOne)
-	for err == nil && (l.Config().Cleanup.Compact || l.cleaned.Load() > 0) {
-		if from, err = slice.AvoidPlaceholders(); err != nil {
-			slice.Release()
-			return Slice{}, l.readError(err)
-		}
-		if from == kafka.UnknownOffset || from >= upTo {
-			break
-		}
-		slice.Release()
-		slice, err = l.Read(from, maxBytes, upTo, minOne)
+	if !l.Config().Cleanup.Compact && l.cleaned.Load() == 0 {
+		return l.Read(from, maxBytes, upTo, minOne)
 	}
-	return slice, err
+	return l.readWithRetry(func() (Slice, error) {
+		return segment.SkipPlaceholders(from, upTo, func(from kafka.Offset) (Slice, error) {
+			return l.read(from, maxBytes, upTo, minOne)
+		})
+	})
 }
 
 // retryUnderLock repeats a failed read while holding the log's lock, because a concurrent truncation or deletion may
@@ -103,6 +99,9 @@ func (l *Log) read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bo
 		return Slice{}, nil
 	}
 	list := l.segmentList()
+	if from < list[0].BaseOffset() {
+		return Slice{}, l.notOnDisk(from)
+	}
 	for i := floorSegmentIndex(list, from); i < len(list) && list[i].BaseOffset() < upTo; i++ {
 		slice, found, err := list[i].Read(from, maxBytes, upTo, minOne)
 		if errors.Is(err, segment.ErrDamaged) {
@@ -113,6 +112,14 @@ func (l *Log) read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bo
 		}
 	}
 	return Slice{}, nil
+}
+
+// notOnDisk returns the error for a read of an offset below the first segment.
+func (l *Log) notOnDisk(offset kafka.Offset) error {
+	if offset >= l.LogStartOffset() {
+		return ErrOffloaded
+	}
+	return kafka.Errorf(kerr.OffsetOutOfRange, "offset %d of %v has just been deleted", offset, l.tp)
 }
 
 // floorSegmentIndex returns the index of the last segment whose base offset is at most offset, or 0 if there is none.

@@ -104,7 +104,7 @@ func (m *Manager) ReplaceRecords(ctx context.Context, l *Log, source Source) err
 	l.replacing.Store(true)
 	defer l.replacing.Store(false)
 	began := l.dir.env.now()
-	start := l.LogStartOffset()
+	start := l.LocalLogStartOffset()
 	return l.runRepair(ctx, start, math.MaxInt64, func(r *repair, old []*segment.Segment) error {
 		end := old[len(old)-1].NextOffset()
 		if err := r.copyRecords(source, max(start, r.first.BaseOffset()), end); err != nil {

@@ -43,7 +43,6 @@ func (l *Log) DeleteOldSegments(now time.Time) (int, error) {
 // expiredSegments describes the leading segments of a log that retention may delete, and the reasons.
 type expiredSegments struct {
 	segments int
-	bytes    int64
 	// start is the log start offset after the deletion.
 	start kafka.Offset
 	// belowStart, bySize and byTime are the numbers of segments that are deleted because of the log start offset,
@@ -138,7 +137,7 @@ func (l *Log) advanceStartForRetention(now time.Time) (expiredSegments, error) {
 func (l *Log) expiredLocked(nowMs int64) (expiredSegments, error) {
 	list, c := l.segmentList(), l.settings.Load().config
 	start, high := l.LogStartOffset(), l.HighWatermark()
-	excess, deletes := int64(-1), c.Cleanup.Delete && !l.future.Load()
+	excess, deletes := int64(-1), c.Cleanup.Delete && !l.future.Load() && !l.IsTiered()
 	if deletes && c.RetentionBytes >= 0 {
 		excess = l.Size() - c.RetentionBytes
 	}
@@ -171,7 +170,6 @@ func (l *Log) expiredLocked(nowMs int64) (expiredSegments, error) {
 			return old, nil
 		}
 		old.segments++
-		old.bytes += s.Size()
 		old.start = end
 	}
 	return old, nil
@@ -204,12 +202,18 @@ func (l *Log) deleteExpired(old expiredSegments) error {
 	if err := l.finishSwapLocked(); err != nil {
 		return l.readError(err)
 	}
-	gone, err := l.detachExpired(old)
+	return l.deleteSegmentsLocked(old.reason(l), func() kafka.Offset { return min(old.start, l.LogStartOffset()) })
+}
+
+// deleteSegmentsLocked removes the closed segments below an offset, which it gets from end while it holds l.mu. The
+// caller must hold l.fileOpsMu.
+func (l *Log) deleteSegmentsLocked(reason string, end func() kafka.Offset) error {
+	gone, first, err := l.detachSegments(reason, end)
 	if err != nil {
 		return err
 	}
 	for _, s := range gone {
-		if l.isLogStartCheckpointed(old.start) {
+		if l.isLogStartCheckpointed(first) {
 			if err = s.MarkDeleted(); err == nil {
 				l.dir.scheduleDeletion(l.Config().FileDeleteDelayMs, s.Remove)
 				continue
@@ -232,37 +236,39 @@ func (l *Log) deleteExpired(old expiredSegments) error {
 	return l.readError(err)
 }
 
-// detachExpired removes the expired segments from the segment list and returns them.
-func (l *Log) detachExpired(old expiredSegments) ([]*segment.Segment, error) {
+// detachSegments removes the closed segments below end() from the segment list. It returns them, and the base offset
+// of the first remaining segment.
+func (l *Log) detachSegments(reason string, end func() kafka.Offset) ([]*segment.Segment, kafka.Offset, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.checkReadyLocked(); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	list, n := l.segmentList(), 0
-	for start := min(old.start, l.LogStartOffset()); n+1 < len(list) && list[n+1].BaseOffset() <= start; {
-		n++
-	}
+	list := l.segmentList()
+	n := floorSegmentIndex(list, end())
 	if n == 0 {
-		// No expired segments remain, because the log was fully truncated after retention selected them.
-		return nil, nil
+		return nil, 0, nil // The log was truncated after the caller selected the segments.
+	}
+	var size int64
+	for _, s := range list[:n] {
+		size += s.Size()
 	}
 	gone, kept := list[:n:n], list[n:len(list):len(list)]
 	l.segments.Store(&kept)
 	if l.RecoveryPoint() < kept[0].BaseOffset() {
 		l.recovery.Store(int64(kept[0].BaseOffset()))
 	}
-	l.dir.env.logger.Info("Deleting old segments", "partition", l.name, "segments", n, "bytes", old.bytes,
-		"logStartOffset", int64(old.start), "reason", old.reason(l))
+	l.dir.env.logger.Info("Deleting old segments", "partition", l.name, "segments", n, "bytes", size,
+		"logStartOffset", int64(l.LogStartOffset()), "reason", reason)
 	// Delete the producer snapshots below the first retained segment. Keep the snapshot at its base offset, because
 	// replay starts there. No directory sync is needed: a snapshot that a power failure restores is below the log start
 	// offset and is ignored.
-	return gone, l.readError(l.dir.ignoreTransient(l.producers.DeleteSnapshotsBefore(noDirSyncFS{l.dir.disk}, l.Dir(),
-		kept[0].BaseOffset())))
+	err := l.producers.DeleteSnapshotsBefore(noDirSyncFS{l.dir.disk}, l.Dir(), kept[0].BaseOffset())
+	return gone, kept[0].BaseOffset(), l.readError(l.dir.ignoreTransient(err))
 }
 
-// removePending removes the files of the segments in l.pendingRemoval. These segments have expired, but a full disk
-// prevented checkpointing the log start offset or renaming their files to .deleted.
+// removePending removes the files of the segments in l.pendingRemoval. These segments are offloaded, or they have
+// expired and a full disk prevented checkpointing the log start offset or renaming their files to .deleted.
 //
 // The segments are removed durably and in offset order, so that a power failure cannot leave gaps in the log. Removing
 // the first one usually frees enough space to write the checkpoint.

@@ -38,7 +38,15 @@ func (l *Log) rollLocked(base kafka.Offset, nowMs int64) error {
 		return nil
 	}
 	if active.Size() == 0 {
-		return l.replaceEmptyLocked(base, nowMs)
+		isEmpty := l.LogStartOffset() == l.LogEndOffset() && len(list) == 1
+		err := l.replaceEmptyLocked(base, nowMs)
+		if err == nil && isEmpty {
+			// Offsets below the first segment would count as offloaded, so the empty log now starts at base.
+			l.logEnd.Store(int64(base))
+			l.highWatermark.Store(int64(base))
+			err = l.incrementLogStartLocked(base)
+		}
+		return err
 	}
 	// The producer snapshot lets recovery skip the earlier segments. It does not need to be synced yet, because
 	// recovery detects a torn snapshot and falls back to replaying more records.

@@ -96,8 +96,9 @@ func (l *Log) beginTruncationLocked(offset kafka.Offset) error {
 	if offset >= l.LogEndOffset() {
 		return nil
 	}
-	if offset <= list[0].BaseOffset() || offset < l.LogStartOffset() {
-		return l.beginFullTruncationLocked(offset)
+	if offset < l.LocalLogStartOffset() || offset == list[0].BaseOffset() && !l.HasOffloaded() {
+		// The log cannot end among its offloaded records, because it has no producer state for that offset.
+		return l.beginFullTruncationLocked(min(offset, l.LogStartOffset()))
 	}
 	keep := floorSegmentIndex(list, offset) + 1
 	if err := l.checkRetainedDamage(list[keep-1], offset); err != nil {
@@ -255,7 +256,7 @@ func (l *Log) truncateFilesLocked() error {
 	if err != nil {
 		return err
 	}
-	if err := l.replayProducers(from, end); err != nil {
+	if err := l.replayInto(l.producers, from, end); err != nil {
 		return err
 	}
 	l.dirEntries.Changed(l.dir.disk)
@@ -287,32 +288,6 @@ func (l *Log) restartLocked(offset kafka.Offset) error {
 		return err
 	}
 	l.endTruncationLocked()
-	return nil
-}
-
-// replayProducers applies the batches in the offset range [from, end) to the producer state.
-func (l *Log) replayProducers(from, end kafka.Offset) error {
-	list := l.segmentList()
-	for _, s := range list[floorSegmentIndex(list, from):] {
-		if s.BaseOffset() >= end {
-			break
-		}
-		err := s.ForEachBatch(max(from, s.BaseOffset()), func(b record.Batch) (bool, error) {
-			if b.BaseOffset() >= end {
-				return false, nil
-			}
-			if b.HasProducerID() {
-				if _, err := l.producers.Replay(b); err != nil {
-					return false, &segment.CorruptError{File: s.Path(), Err: err}
-				}
-			}
-			return true, nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	l.producers.SetMapEndOffset(end)
 	return nil
 }
 

@@ -32,6 +32,8 @@ type Handlers struct {
 	Inspector func() (validation.Inspector, error)
 	// FetchMaxBytes is the value of fetch.max.bytes.
 	FetchMaxBytes int
+	// RemoteListOffsetsTimeout returns remote.list.offsets.request.timeout.ms.
+	RemoteListOffsetsTimeout func() time.Duration
 	// RackAware directs consumers to a replica in their own rack. It is enabled by replica.selector.class.
 	RackAware bool
 	Logger    *slog.Logger

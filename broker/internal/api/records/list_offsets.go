@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/replica"
@@ -60,6 +61,7 @@ func (h *Handlers) ListOffsets(
 	repeated := repeatedPartitions(req)
 	deadline := time.Now().Add(newLeaderWait)
 	reads := maxTimestamps
+	var remote []remoteLookup
 	for _, t := range req.Topics {
 		if len(t.Partitions) == 0 {
 			continue
@@ -81,6 +83,10 @@ func (h *Handlers) ListOffsets(
 				rc.Wait(func() { h.Replicas.AwaitHighWatermark(ctx, tp, deadline) })
 				result, err = h.listOffset(req, tp, &p)
 			}
+			if errors.Is(err, replica.ErrRemotePending) {
+				remote = append(remote, remoteLookup{tp, queryOf(req, &p), len(resp.Topics), len(topic.Partitions)})
+				err = nil
+			}
 			partition := h.offsetResponse(req.Version, tp, result, err)
 			if offsets, requested := observed.Get[observed.Offsets](&p.UnknownTags); requested && err == nil {
 				offsets = offsets[:min(len(offsets), reads)]
@@ -91,7 +97,44 @@ func (h *Handlers) ListOffsets(
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
+	if len(remote) > 0 {
+		rc.Wait(func() { h.listRemoteOffsets(ctx, req, resp, remote) })
+	}
 	return resp, nil
+}
+
+// remoteLookup is a query that needs the object store, and the position of its result in the response.
+type remoteLookup struct {
+	tp               kafka.TopicPartition
+	query            replica.OffsetQuery
+	topic, partition int
+}
+
+// parallelLookups is the number of partitions for which one request searches the object store at a time.
+const parallelLookups = 8
+
+func (h *Handlers) listRemoteOffsets(
+	ctx context.Context, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse, lookups []remoteLookup,
+) {
+	timeout := h.RemoteListOffsetsTimeout()
+	if req.Version >= 10 && req.TimeoutMillis > 0 {
+		timeout = millis(req.TimeoutMillis)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var group errgroup.Group
+	group.SetLimit(parallelLookups)
+	for _, l := range lookups {
+		group.Go(func() error {
+			result, err := h.Replicas.ListRemoteOffset(ctx, l.tp, l.query)
+			if err != nil && ctx.Err() != nil {
+				err = kerr.RequestTimedOut
+			}
+			resp.Topics[l.topic].Partitions[l.partition] = h.offsetResponse(req.Version, l.tp, result, err)
+			return nil
+		})
+	}
+	_ = group.Wait() // The errors are in the response.
 }
 
 // noOffsetResult holds the offset, timestamp and leader epoch that ListOffsets returns for a partition with an error.
@@ -121,6 +164,10 @@ func (h *Handlers) listOffset(
 	if err := checkIsolation(req.IsolationLevel); err != nil {
 		return noOffsetResult, err
 	}
+	return h.Replicas.ListOffset(tp, queryOf(req, p))
+}
+
+func queryOf(req *kmsg.ListOffsetsRequest, p *kmsg.ListOffsetsRequestTopicPartition) replica.OffsetQuery {
 	query := replica.OffsetQuery{
 		Timestamp:          p.Timestamp,
 		CurrentLeaderEpoch: kafka.LeaderEpoch(p.CurrentLeaderEpoch),
@@ -129,7 +176,7 @@ func (h *Handlers) listOffset(
 	if req.IsolationLevel == readCommitted {
 		query.Isolation = replica.ReadCommitted
 	}
-	return h.Replicas.ListOffset(tp, query)
+	return query
 }
 
 func (h *Handlers) offsetResponse(

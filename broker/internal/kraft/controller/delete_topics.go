@@ -42,6 +42,14 @@ func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 		if skip {
 			continue
 		}
+		if topic != nil && err == nil && topic.Name == kafka.RemoteLogMetadataTopic &&
+			c.options.Config.Broker.Store.Enabled {
+			// Differs from Kafka: __remote_log_metadata cannot be deleted while tiered storage is enabled, because all
+			// remote records would become unreadable.
+			err = kafka.Errorf(kerr.PolicyViolation,
+				"The topic lists the segments in the object store, so it cannot be deleted while the cluster has "+
+					"a store.")
+		}
 		if topic != nil && err == nil {
 			err = c.checkMutationQuota(topic.Name, topic.NumPartitions())
 		}

@@ -206,7 +206,7 @@ func (p *Partition) ProposeShrink(leaderEnd kafka.Offset, limits Limits, now tim
 // it is, so no recovery work is needed first. It returns nil if the leader is not recovering or another change is in
 // flight.
 func (p *Partition) ProposeRecovered() *ISRChange {
-	if p.role != leader || p.pending != nil || !p.registration.Recovering {
+	if p.role != leader || p.pending != nil || !p.registration.Recovering || p.held {
 		return nil
 	}
 	return p.propose(p.registration.ISR)

@@ -33,6 +33,8 @@ type Partition struct {
 	role role
 	// epochStart is the log end offset at the time this node became the leader.
 	epochStart kafka.Offset
+	// held is true while a recovering leader must not serve requests.
+	held bool
 	// followers is the leader's view of the other replicas.
 	followers []follower
 	// pending is the ISR change that is in flight, or nil.
@@ -64,7 +66,7 @@ func (p *Partition) Update(r Registration, logEndOffset kafka.Offset, now time.T
 	if !begins && r.PartitionEpoch <= p.registration.PartitionEpoch {
 		return // Ignore partition metadata that is not newer than the current state.
 	}
-	p.registration, p.pending = r, nil
+	p.registration, p.pending, p.held = r, nil, p.held && !begins
 	if r.Leader != p.self {
 		p.role, p.followers = followerOf, nil
 		return
@@ -79,7 +81,7 @@ func (p *Partition) Update(r Registration, logEndOffset kafka.Offset, now time.T
 // Retire marks the replica as neither leader nor follower, after the partition was deleted or reassigned to other
 // brokers.
 func (p *Partition) Retire() {
-	p.role = retired
+	p.role, p.held = retired, false
 	p.followers = nil
 	p.pending = nil
 }
@@ -103,6 +105,20 @@ func (p *Partition) refreshFollowers(reset bool, now time.Time) {
 			continue
 		}
 		p.followers = append(p.followers, newFollower(id, slices.Contains(p.registration.ISR, id), now))
+	}
+}
+
+// Hold makes a recovering leader reject requests, and postpones the end of its recovery, until Release is called or the
+// leader epoch ends.
+func (p *Partition) Hold() { p.held = p.role == leader && p.registration.Recovering }
+
+// IsHeld reports whether Hold is in effect.
+func (p *Partition) IsHeld() bool { return p.held }
+
+// Release ends Hold in the given leader epoch, which now begins at epochStart.
+func (p *Partition) Release(epoch kafka.LeaderEpoch, epochStart kafka.Offset) {
+	if p.held && epoch == p.registration.LeaderEpoch {
+		p.held, p.epochStart = false, epochStart
 	}
 }
 
@@ -137,9 +153,9 @@ func (p *Partition) CheckEpoch(current kafka.LeaderEpoch) error {
 	}
 }
 
-// CheckLeader returns NOT_LEADER_OR_FOLLOWER unless this node leads.
+// CheckLeader returns NOT_LEADER_OR_FOLLOWER unless this node leads and serves requests.
 func (p *Partition) CheckLeader() error {
-	if p.role != leader {
+	if p.role != leader || p.held {
 		return kerr.NotLeaderForPartition
 	}
 	return nil

@@ -2,12 +2,10 @@ package audit
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
@@ -47,23 +45,6 @@ func (t Topic) Write(ctx context.Context, lines [][]byte) error {
 		batch.Append(now, key, line)
 	}
 	partition := int32(t.NodeID) % int32(topic.NumPartitions())
-	req := kmsg.NewPtrProduceRequest()
-	req.Version, req.Acks = req.MaxVersion(), -1
-	req.Topics = []kmsg.ProduceRequestTopic{{
-		Topic:      t.Name,
-		TopicID:    topic.ID,
-		Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch.Build()}},
-	}}
-	resp, err := t.Brokers.Do(ctx, topic.Partition(partition).Leader, req)
-	if err != nil {
-		return err
-	}
-	for _, topicResp := range resp.(*kmsg.ProduceResponse).Topics {
-		for _, p := range topicResp.Partitions {
-			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-				return fmt.Errorf("produce to %s-%d: %w", t.Name, partition, err)
-			}
-		}
-	}
-	return nil
+	_, err := t.Brokers.Produce(ctx, topic, partition, batch.Build())
+	return err
 }

@@ -242,7 +242,7 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 	}
 	share := settings.LogCleanerDedupeBufferSize / int64(threads)
 	loadFactor := settings.LogCleanerIOBufferLoadFactor
-	memory, free, err := allocate(compaction.MemoryFor(int64(backlog.FirstUncleanableOffset-backlog.FirstDirtyOffset),
+	memory, free, err := Allocate(compaction.MemoryFor(int64(backlog.FirstUncleanableOffset-backlog.FirstDirtyOffset),
 		share, loadFactor))
 	if err != nil {
 		return fmt.Errorf("allocate the offset map (log.cleaner.dedupe.buffer.size): %w", err)

@@ -2,7 +2,7 @@
 
 package cleaner
 
-// allocate returns size bytes of zeroed memory and a function that frees it.
-func allocate(size int) (memory []byte, free func(), err error) {
+// Allocate returns size bytes of zeroed memory and a function that frees it.
+func Allocate(size int) (memory []byte, free func(), err error) {
 	return make([]byte, size), func() {}, nil
 }

@@ -45,6 +45,7 @@ type Obstacle string
 const (
 	ActiveSegment Obstacle = "the active segment to roll"
 	Unstable      Obstacle = "the last stable offset"
+	NotUploaded   Obstacle = "the upload to the object store"
 	TooYoung      Obstacle = "min.compaction.lag.ms"
 )
 

@@ -73,7 +73,7 @@ func TestCompactionMatchesGoldenFiles(t *testing.T) {
 					Producers:              tr.producers.LastRecords(tr.end),
 					NowMs:                  arg("now", 0),
 					DeleteRetentionMs:      100,
-					KeepDeletes:            d.HasArg("keep-deletes"),
+					DeletesEnd:             deletesEnd(d.HasArg("keep-deletes")),
 					Memory:                 make([]byte, (2*arg("keys", 100)+1)*entrySize),
 					LoadFactor:             0.5,
 				}
@@ -286,4 +286,11 @@ func TestBatchEnlargedByDeleteHorizonCanBeCleaned(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
+}
+
+func deletesEnd(keepDeletes bool) kafka.Offset {
+	if keepDeletes {
+		return 0
+	}
+	return math.MaxInt64
 }

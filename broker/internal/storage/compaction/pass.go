@@ -22,8 +22,9 @@ type Options struct {
 	Producers map[kafka.ProducerID]producerstate.LastRecord
 	// NowMs is the current time in Unix milliseconds, and DeleteRetentionMs is delete.retention.ms.
 	NowMs, DeleteRetentionMs int64
-	// KeepDeletes retains tombstones and transaction markers even after their delete horizon.
-	KeepDeletes bool
+	// DeletesEnd is the offset from which tombstones and transaction markers are retained even after their delete
+	// horizon.
+	DeletesEnd kafka.Offset
 
 	// Memory backs the offset map. It must be zeroed and have at least MinMemory bytes. The Pass takes ownership of it.
 	Memory []byte
@@ -287,7 +288,7 @@ func (p *Pass) deleteHorizon(b record.Batch) (horizonMs int64, ok bool) {
 // isExpired reports whether the tombstones or the transaction marker in a batch may be removed.
 func (p *Pass) isExpired(b record.Batch) bool {
 	horizonMs, ok := p.deleteHorizon(b)
-	return ok && horizonMs <= p.o.NowMs && !p.o.KeepDeletes
+	return ok && horizonMs <= p.o.NowMs && b.NextOffset() <= p.o.DeletesEnd
 }
 
 func (p *Pass) withHorizon(b record.Batch) record.Options {

@@ -299,7 +299,7 @@ func (c *Cache) beginFlush(logEndOffset kafka.Offset) flush {
 	defer c.mu.Unlock()
 	f := flush{cache: c, dirtyFrom: c.dirtyFrom, path: c.path}
 	if c.dirtyFrom < logEndOffset && c.dirtyFrom != notDirty {
-		f.data = encode(c.entries)
+		f.data = Encode(c.entries)
 		c.dirtyFrom = notDirty
 	}
 	return f
@@ -316,12 +316,18 @@ func (f *flush) end(err error) error {
 	return err
 }
 
-func encode(entries []Entry) []byte {
+// Encode returns a history in the format of the checkpoint file.
+func Encode(entries []Entry) []byte {
 	return checkpoint.AppendEntries(nil, entries, func(dst []byte, e Entry) []byte {
 		dst = strconv.AppendInt(dst, int64(e.Epoch), 10)
 		dst = append(dst, ' ')
 		return strconv.AppendInt(dst, int64(e.StartOffset), 10)
 	})
+}
+
+// Parse parses the content of a checkpoint file with the given name. The error is a *checkpoint.CorruptError.
+func Parse(name string, data []byte) ([]Entry, error) {
+	return checkpoint.ParseEntries(name, data, parseEntry)
 }
 
 func parseEntry(fields []string) (Entry, bool) {

@@ -195,3 +195,21 @@ func (m *Manager) removeSnapshots(fsys vfs.FS, dir string, remove func(kafka.Off
 	}
 	return nil
 }
+
+// SnapshotOffsets returns the offsets of the snapshot files in ascending order.
+func (m *Manager) SnapshotOffsets() []kafka.Offset { return slices.Clone(m.snapshots) }
+
+// Snapshot returns the state in the format of a snapshot file.
+func (m *Manager) Snapshot() []byte { return encodeSnapshot(m.producers) }
+
+// FromSnapshot returns the state in a snapshot, without the producers that have expired at nowMs. The error is a
+// *CorruptSnapshotError.
+func FromSnapshot(partition kafka.TopicPartition, config *Config, snapshot []byte, nowMs int64) (*Manager, error) {
+	entries, err := decodeSnapshot(snapshot)
+	if err != nil {
+		return nil, err
+	}
+	m := New(partition, config)
+	m.restore(entries, nowMs)
+	return m, nil
+}

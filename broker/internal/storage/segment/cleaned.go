@@ -100,9 +100,9 @@ func (c *Cleaned) Release() {
 	c.pinned = nil
 }
 
-// errReplaced indicates that compaction has replaced the segment. The reader must retry with the log's current segment
-// list.
-var errReplaced = errors.New("compaction has replaced the segment")
+// ErrRetired indicates that Retire has been called, usually because compaction has replaced the segment. The reader
+// must retry with the current segments.
+var ErrRetired = errors.New("compaction has replaced the segment")
 
 // Retire closes the files of a segment that compaction has replaced and prevents them from being opened again, because
 // their names now belong to the new segment. Existing Slices remain readable.

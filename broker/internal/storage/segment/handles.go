@@ -55,7 +55,7 @@ type handle struct {
 	// bytes tracks whether the file has unsynced writes. closedEarly tracks whether the file was closed before they
 	// were synced, in which case only a sync of the whole file system makes them durable.
 	bytes, closedEarly vfs.Mark
-	// derived is true if the file is an offset or time index. Such a file can be rebuilt from the records, so it may be
+	// derived is true if the file is an offset index, a time index or a cache. Such a file can be rebuilt, so it may be
 	// closed without an fsync, even though a write-back error could then go unnoticed.
 	derived bool
 
@@ -100,7 +100,7 @@ func (hs *Handles) open(h *handle, disk *vfs.Disk, path func() string, flag int)
 		return f, nil
 	}
 	if h.retired {
-		return nil, errReplaced
+		return nil, ErrRetired
 	}
 	f, err := disk.OpenFile(path(), os.O_RDWR|flag, filePerm)
 	if err != nil && vfs.Classify(err) == vfs.TryAgain {

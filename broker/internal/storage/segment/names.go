@@ -61,6 +61,8 @@ type Dir struct {
 	disk    *vfs.Disk
 	handles *Handles
 	path    atomic.Pointer[string]
+	// prefix precedes the file names of a temporary segment.
+	prefix string
 }
 
 // NewDir returns the Dir at path. fsys is wrapped in a vfs.Disk unless it already is one. The directory's files are
@@ -78,7 +80,7 @@ func (d *Dir) Path() string { return *d.path.Load() }
 func (d *Dir) SetPath(path string) { d.path.Store(&path) }
 
 // Join returns the path of a file in the directory.
-func (d *Dir) Join(name string) string { return filepath.Join(d.Path(), name) }
+func (d *Dir) Join(name string) string { return filepath.Join(d.Path(), d.prefix+name) }
 
 // CorruptError indicates that the content of a segment file is corrupt or incomplete.
 type CorruptError struct {

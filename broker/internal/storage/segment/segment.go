@@ -497,7 +497,7 @@ func (s *Segment) SyncIndexes() error {
 func (s *Segment) sync(h *handle, suffix string) error {
 	return h.bytes.Sync(s.dir.disk, func() error {
 		_, err := s.open(h, suffix, 0)
-		if errors.Is(err, errReplaced) || errors.Is(err, fs.ErrNotExist) && (h != &s.log || s.Size() == 0) {
+		if errors.Is(err, ErrRetired) || errors.Is(err, fs.ErrNotExist) && (h != &s.log || s.Size() == 0) {
 			return nil
 		}
 		if err != nil {

@@ -1,0 +1,226 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/replica/fetcher"
+	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// ErrRemotePending indicates that an operation must wait for the object store.
+var ErrRemotePending = errors.New("the records are being read from the object store")
+
+// Tier gives replicas access to their records in an object store. Package tiering implements it. Only FindTimestamp and
+// FindLargest block.
+type Tier interface {
+	// Read is like storage.Log.Read for an offset below the local log start offset. If the records are not cached, it
+	// returns ErrRemotePending, and usually calls Replica.WakeReaders when they are.
+	Read(r *Replica, q RemoteRead) (RemoteRecords, error)
+	// FindTimestamp returns the first offloaded record whose timestamp is at least the given one.
+	FindTimestamp(ctx context.Context, r *Replica, timestamp int64) (storage.Found, bool, error)
+	// FindLargest returns the first offloaded record with the largest timestamp, if that is not below atLeast.
+	FindLargest(ctx context.Context, r *Replica, atLeast int64) (storage.Found, bool, error)
+	// End returns the offset that follows the uploaded records. It returns false if there are none.
+	End(r *Replica) (kafka.Offset, bool)
+	// StartFollower makes the log continue at an offset that the leader has on disk, and then calls done. After a
+	// failure it also calls done, and the next fetch shows that the follower must try again.
+	StartFollower(r *Replica, leader kafka.NodeID, epoch kafka.LeaderEpoch, done func())
+	// Wake tells the Tier that a replica waits for Replica.EndRecovery.
+	Wake()
+	// FetchMaxWait returns remote.fetch.max.wait.ms.
+	FetchMaxWait() time.Duration
+}
+
+// RemoteRead holds the arguments of Tier.Read. They have the same meaning as those of storage.Log.Read.
+type RemoteRead struct {
+	From, UpTo kafka.Offset
+	MaxBytes   int
+	MinOne     bool
+	// WithAborted requests the aborted transactions. UpTo must then not exceed the last stable offset.
+	WithAborted bool
+}
+
+// RemoteRecords is the result of Tier.Read.
+type RemoteRecords struct {
+	Records storage.Slice
+	Aborted []storage.AbortedTxn
+	// Resume is not 0 if the tier has no records below the local log start offset. The read continues on disk at this
+	// offset.
+	Resume kafka.Offset
+}
+
+// SetTier enables tiered storage. It must be called before the first call of Apply.
+func (m *Manager) SetTier(t Tier) { m.tier = t }
+
+// readOffloaded fills in the records of a consumer's fetch that starts below the local log start offset.
+func (r *Replica) readOffloaded(f *FetchResult, q RemoteRead) (err error) {
+	tier, log := r.manager.tier, r.Log()
+	if tier == nil {
+		return kafka.Errorf(kerr.KafkaStorageError,
+			"offset %d of %v is in an object store, but tiered storage is disabled", q.From, r.TopicPartition())
+	}
+	f.Records, err = segment.SkipPlaceholders(q.From, q.UpTo, func(from kafka.Offset) (storage.Slice, error) {
+		for q.From = from; ; {
+			if q.From < log.LocalLogStartOffset() {
+				got, err := tier.Read(r, q)
+				if f.Aborted = got.Aborted; err != nil || got.Resume == 0 {
+					return got.Records, err
+				}
+				q.From = got.Resume
+			}
+			slice, err := log.Read(q.From, q.MaxBytes, q.UpTo, q.MinOne)
+			if err == nil {
+				err = r.addAborted(f, &slice, q.From, q.WithAborted)
+			}
+			if !errors.Is(err, storage.ErrOffloaded) {
+				return slice, err
+			}
+		}
+	})
+	if f.Pending = errors.Is(err, ErrRemotePending); f.Pending {
+		return nil
+	}
+	f.EndsEarly = f.Records.Size > 0 // Waiting cannot make the result larger.
+	return err
+}
+
+// probeOffloaded is like probePartition for a fetch that starts below the local log start offset.
+func (f *Fetch) probeOffloaded(
+	r *Replica, w *FetchPartition, end kafka.Offset, status partitionStatus,
+) partitionStatus {
+	var got FetchResult
+	q := RemoteRead{From: w.Offset, UpTo: end, MinOne: true, WithAborted: f.Isolation == ReadCommitted}
+	if !f.mayReadOffloaded() || r.readOffloaded(&got, q) != nil {
+		return partitionStatus{failed: true}
+	}
+	defer got.Records.Release()
+	status.size, status.endsEarly = got.Records.Size, got.EndsEarly
+	return status
+}
+
+// mayReadOffloaded reports whether the fetch may read from the object store. Other brokers instead get
+// OFFSET_MOVED_TO_TIERED_STORAGE, because they do not need those records on disk.
+func (p *FetchParams) mayReadOffloaded() bool { return !p.fromFollower() && !p.ForRepair }
+
+// WakeReaders wakes the Fetch and ShareFetch requests that wait for the replica.
+func (r *Replica) WakeReaders() {
+	r.wakeFetches()
+	r.mu.RLock()
+	listeners := r.listeners
+	r.mu.RUnlock()
+	for _, l := range listeners {
+		l.fn(r.Log().HighWatermark())
+	}
+}
+
+// startFromTier stops fetching a partition whose next records the leader has offloaded, until the Tier has moved the
+// end of the local log past them.
+func (f *replicaFetcher) startFromTier(r *Replica, requested fetcher.Partition) {
+	f.mu.Lock()
+	f.core.Suspend(requested)
+	f.mu.Unlock()
+	f.manager.tier.StartFollower(r, f.leader, requested.LeaderEpoch, func() {
+		if _, epoch, _ := r.Leadership(); epoch == requested.LeaderEpoch {
+			f.mu.Lock()
+			f.urgent = true // Do not wait for the end of the current long poll.
+			f.mu.Unlock()
+			f.followDurable(r, epoch)
+			f.fetch()
+		}
+	})
+}
+
+// ChangeLog calls change with the replica's log, which does not move to another log directory during the call.
+func (r *Replica) ChangeLog(change func(*storage.Log) error) error { return r.writeLog(change) }
+
+// AdvanceLogStart raises the log start offset in the given leader epoch, and tells the followers.
+func (r *Replica) AdvanceLogStart(epoch kafka.LeaderEpoch, offset kafka.Offset) error {
+	if _, err := r.checkAppend(epoch, AcksLeader); err != nil {
+		return err
+	}
+	if err := r.writeLog(func(l *storage.Log) error { return l.IncrementLogStartOffset(offset) }); err != nil {
+		return err
+	}
+	r.wakeFetches()
+	return nil
+}
+
+// LowWatermark returns the lowest log start offset of the live replicas, or 0 if this node is not the leader. A leader
+// that has been replaced without noticing cannot raise it, because no follower fetches from that leader.
+func (r *Replica) LowWatermark() kafka.Offset {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	if r.core.CheckLeader() != nil {
+		return 0
+	}
+	return max(r.core.LowWatermark(r.Log().LogStartOffset(), r.manager.isAlive), 0)
+}
+
+// CommittedEnd returns the high watermark of the leader of the given epoch. It returns OFFSET_NOT_AVAILABLE if a former
+// leader may have had a higher one.
+func (r *Replica) CommittedEnd(epoch kafka.LeaderEpoch) (kafka.Offset, error) {
+	latest, unavailable, err := r.latestOffset(OffsetQuery{CurrentLeaderEpoch: epoch, Replica: kafka.NoNode})
+	return latest.Offset, errors.Join(err, unavailable)
+}
+
+// AwaitsRecovery reports whether this node has become the leader without having any records, and must take over the
+// records in the object store before it serves requests. This happens in a restore, and after all replicas were lost.
+func (r *Replica) AwaitsRecovery() bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.core.IsHeld()
+}
+
+// EndRecovery lets the leader of the given epoch serve requests. epochStart is the first offset of that epoch.
+func (r *Replica) EndRecovery(epoch kafka.LeaderEpoch, epochStart kafka.Offset) {
+	r.mu.Lock()
+	r.core.Release(epoch, epochStart)
+	r.manager.isr.add(r, r.core.ProposeRecovered())
+	r.mu.Unlock()
+	r.moveHighWatermark()
+	r.wakeAll()
+}
+
+// tieredOffset implements the ListOffsets queries LatestTieredTimestamp and EarliestPendingUpload.
+func (r *Replica) tieredOffset(query int64) OffsetResult {
+	log := r.Log()
+	if r.manager.tier == nil || !log.IsTiered() {
+		return noOffset
+	}
+	switch end, ok := r.manager.tier.End(r); {
+	case ok && query == LatestTieredTimestamp:
+		return r.offsetWithEpoch(end - 1)
+	case ok:
+		return r.offsetWithEpoch(end)
+	case query == EarliestPendingUpload && !log.HasOffloaded():
+		return r.offsetWithEpoch(log.LogStartOffset())
+	default:
+		return noOffset
+	}
+}
+
+// findRemoteTimestamp searches the whole log for a timestamp or for MaxTimestamp.
+func (r *Replica) findRemoteTimestamp(ctx context.Context, timestamp int64) (storage.Found, error) {
+	local, err := r.findLocalTimestamp(timestamp)
+	if !errors.Is(err, ErrRemotePending) {
+		return local, err
+	}
+	tier := r.manager.tier
+	var remote storage.Found
+	var found bool
+	if timestamp == MaxTimestamp {
+		remote, found, err = tier.FindLargest(ctx, r, local.Timestamp)
+	} else {
+		remote, found, err = tier.FindTimestamp(ctx, r, timestamp)
+	}
+	if found {
+		return remote, nil
+	}
+	return local, err
+}

@@ -1,0 +1,264 @@
+package storage
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"path/filepath"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// This file is all that a Log knows about tiered storage. Package tiering makes the decisions.
+//
+// The first records of a tiered log may be offloaded, which means that they exist only in an object store:
+//
+//	log start           local log start                    log end
+//	    |---- offloaded ------|----------- on disk -----------|
+//
+// The leader epoch cache covers both ranges, and the producer snapshot at the local log start summarizes the first.
+
+// ErrOffloaded is returned by a read below the local log start offset.
+var ErrOffloaded = kerr.OffsetMovedToTieredStorage
+
+// LocalLogStartOffset returns the first offset that can be read from disk.
+func (l *Log) LocalLogStartOffset() kafka.Offset {
+	return max(l.LogStartOffset(), l.segmentList()[0].BaseOffset())
+}
+
+// HasOffloaded reports whether some records of the log are not on disk.
+func (l *Log) HasOffloaded() bool { return l.segmentList()[0].BaseOffset() > l.LogStartOffset() }
+
+// IsTiered reports whether package tiering manages the log. Such a log does not apply retention by itself, and is
+// compacted only as far as LimitCompaction allows.
+func (l *Log) IsTiered() bool { return l.Config().Tier.Enabled || l.HasOffloaded() }
+
+// LimitCompaction lets the log cleaner compact a tiered log below end, and remove tombstones and transaction markers
+// below deletesEnd. Both are 0 when the log is opened.
+func (l *Log) LimitCompaction(end, deletesEnd kafka.Offset) {
+	l.cleanLimit.Store(int64(end))
+	l.deletesLimit.Store(int64(deletesEnd))
+}
+
+// tierLimit returns the value of a limit from LimitCompaction, or no limit if the log is not tiered.
+func (l *Log) tierLimit(limit int64) kafka.Offset {
+	if !l.IsTiered() {
+		return math.MaxInt64
+	}
+	return kafka.Offset(limit)
+}
+
+// RetentionTimestamps returns the result of Segments, and the timestamp by which each segment expires in Unix
+// milliseconds.
+func (l *Log) RetentionTimestamps() (segments []SegmentInfo, timestamps []int64, err error) {
+	list := l.segmentList()
+	timestamps = make([]int64, len(list))
+	for i, s := range list {
+		if s.Size() > 0 {
+			if timestamps[i], err = retentionTimestamp(s); err != nil {
+				return nil, nil, err // The log has probably changed, so the error says nothing about the disk.
+			}
+		}
+	}
+	return segmentInfos(list), timestamps, nil
+}
+
+// Offload removes the closed segments below end from disk, without changing the log start offset. The caller must know
+// that an object store has their records.
+func (l *Log) Offload(ctx context.Context, end kafka.Offset) error {
+	truncations := l.truncations.Load()
+	// Recovery cannot derive the producer state and the leader epochs from the records once these are gone.
+	if err := l.Flush(ctx, end); err != nil {
+		return err
+	}
+	l.fileOpsMu.Lock()
+	defer l.fileOpsMu.Unlock()
+	first := l.floorSegment(end)
+	if err := cmp.Or(l.checkUsable(), l.finishSwapLocked(), first.Sync(), l.epochs.FlushUpTo(end)); err != nil {
+		return l.ioError("offload", err)
+	}
+	if err := l.syncDirEntries(); err != nil {
+		return l.ioError("offload", err)
+	}
+	return l.deleteSegmentsLocked("they are in the object store", func() kafka.Offset {
+		if l.truncations.Load() != truncations {
+			return 0
+		}
+		return first.BaseOffset()
+	})
+}
+
+// Offloaded describes the records of a log that are not on disk.
+type Offloaded struct {
+	// Start is the log start offset, and End the offset at which the log continues on disk.
+	Start, End kafka.Offset
+	// Epochs is the leader epoch history below End, and Producers is the producer snapshot at End.
+	Epochs    []leaderepoch.Entry
+	Producers []byte
+}
+
+// RestartAfter removes all records and lets the log continue after records that are in an object store. It returns the
+// errors of RestartAsFollower. After an error or a crash, the log may be empty at o.Start instead.
+func (l *Log) RestartAfter(o Offloaded, currentLeaderEpoch kafka.LeaderEpoch) error {
+	if o.Start >= o.End {
+		return l.RestartAsFollower(o.End, currentLeaderEpoch)
+	}
+	if _, err := producerstate.FromSnapshot(l.tp, nil, o.Producers, 0); err != nil {
+		return err
+	}
+	if err := l.RestartAsFollower(o.Start, currentLeaderEpoch); err != nil {
+		return err
+	}
+	l.fileOpsMu.Lock()
+	defer l.fileOpsMu.Unlock()
+	// The log is empty and has no writer, so nothing waits for the lock during the syncs except a change of the leader.
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.checkWritableLocked(currentLeaderEpoch); err != nil {
+		return err
+	}
+	if l.LogEndOffset() != o.Start {
+		return ErrLogChanged
+	}
+	err := l.skipToLocked(o)
+	if err != nil && l.LogEndOffset() == o.Start {
+		l.epochs.Clear()
+	}
+	return l.ioError("restart", err)
+}
+
+// skipToLocked moves the end of an empty log to o.End. Recovery discards epochs and snapshots beyond the log end
+// offset, so they are written first, and the new segment file makes them valid.
+func (l *Log) skipToLocked(o Offloaded) error {
+	for _, e := range o.Epochs {
+		l.epochs.Assign(e.Epoch, e.StartOffset)
+	}
+	l.epochs.TruncateFromEnd(o.End)
+	l.epochs.TruncateFromStart(o.Start)
+	disk, nowMs := l.dir.disk, l.dir.env.nowMs()
+	snapshot := filepath.Join(l.Dir(), producerstate.SnapshotFileName(o.End))
+	if err := cmp.Or(l.epochs.Flush(), vfs.WriteFileAtomic(disk, snapshot, o.Producers)); err != nil {
+		return err
+	}
+	l.producers.SetMapEndOffset(kafka.UnknownOffset)
+	_, err := l.producers.Load(disk, l.Dir(), o.Start, o.End, nowMs)
+	if err == nil {
+		err = l.replaceEmptyLocked(o.End, nowMs)
+	}
+	if err != nil {
+		l.producers = producerstate.New(l.tp, l.dir.env.producerConfig)
+		return err
+	}
+	l.logEnd.Store(int64(o.End))
+	l.highWatermark.Store(int64(o.End))
+	l.recovery.Store(int64(o.End))
+	l.updateUnstableLocked()
+	l.dir.highWatermarksChanged.Store(true)
+	// Make the removal of the old file durable before the new one exists, because recovery would report the gap.
+	if err := disk.SyncDir(l.Dir()); err != nil {
+		return err
+	}
+	if err := l.activeSegment().TruncateFiles(l.limitsLocked()); err != nil {
+		return err
+	}
+	l.dirEntries.Changed(disk)
+	return disk.SyncDir(l.Dir())
+}
+
+// ProducerSnapshot is the producer state after the records below Offset, in the format of a .snapshot file.
+type ProducerSnapshot struct {
+	Offset kafka.Offset
+	Data   []byte
+}
+
+// ProducersAt returns the producer state at a batch boundary on disk. It replays the records after the nearest earlier
+// snapshot. That is a file of the log or known, which may be the zero value or an earlier result.
+func (l *Log) ProducersAt(offset kafka.Offset, known ProducerSnapshot) (ProducerSnapshot, error) {
+	config, nowMs := l.dir.env.producerConfig, l.dir.env.nowMs()
+	from := l.segmentList()[0].BaseOffset()
+	state := producerstate.New(l.tp, config)
+	if known.Data != nil && known.Offset >= from && known.Offset <= offset {
+		var err error
+		if state, err = producerstate.FromSnapshot(l.tp, config, known.Data, nowMs); err != nil {
+			return ProducerSnapshot{}, err
+		}
+		from = known.Offset
+	}
+	l.mu.Lock()
+	files := l.producers.SnapshotOffsets()
+	l.mu.Unlock()
+	for _, at := range slices.Backward(files) {
+		if at > offset || at < from {
+			continue
+		}
+		data, err := vfs.ReadFile(l.dir.disk, filepath.Join(l.Dir(), producerstate.SnapshotFileName(at)))
+		if err != nil && !isNotExist(err) {
+			return ProducerSnapshot{}, err
+		}
+		if loaded, err := producerstate.FromSnapshot(l.tp, config, data, nowMs); err == nil {
+			state, from = loaded, at
+			break
+		}
+	}
+	if err := l.replayInto(state, from, offset); err != nil {
+		return ProducerSnapshot{}, l.ReportCorruption(err)
+	}
+	state.RemoveExpired(nowMs)
+	return ProducerSnapshot{Offset: offset, Data: state.Snapshot()}, nil
+}
+
+// replayInto applies the batches in the offset range [from, end) to a producer state.
+func (l *Log) replayInto(state *producerstate.Manager, from, end kafka.Offset) error {
+	list := l.segmentList()
+	for _, s := range list[floorSegmentIndex(list, from):] {
+		if max(from, s.BaseOffset()) >= end {
+			break
+		}
+		err := s.ForEachBatch(max(from, s.BaseOffset()), func(b record.Batch) (bool, error) {
+			if b.BaseOffset() >= end {
+				return false, nil
+			}
+			if _, err := state.Replay(b); err != nil {
+				return false, &segment.CorruptError{File: s.Path(), Err: err}
+			}
+			return true, nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	state.SetMapEndOffset(end)
+	return nil
+}
+
+// LastRecords returns the last record of each known producer, which compaction must retain.
+func (l *Log) LastRecords() map[kafka.ProducerID]producerstate.LastRecord {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.producers.LastRecords(l.HighWatermark())
+}
+
+// ReportCorruption starts the repair of a segment if err is a *segment.CorruptError that names it. It returns err.
+func (l *Log) ReportCorruption(err error) error {
+	if corrupt, ok := errors.AsType[*segment.CorruptError](err); ok {
+		l.reportSuspect(corrupt)
+	}
+	return err
+}
+
+// offloadedPart describes the records below the local log start offset.
+func (l *Log) offloadedPart() (Offloaded, error) {
+	o := Offloaded{Start: l.LogStartOffset(), End: l.LocalLogStartOffset(), Epochs: l.Epochs()}
+	producers, err := l.ProducersAt(o.End, ProducerSnapshot{})
+	o.Producers = producers.Data
+	return o, err
+}

@@ -1,0 +1,295 @@
+package tiering
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/zeebo/xxh3"
+	"golang.org/x/sync/errgroup"
+
+	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/broker/internal/tiering/remoteread"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/objstore"
+)
+
+const (
+	// checkInterval is the time between the checks that the cluster starts by itself. They only list the objects.
+	checkInterval = 24 * time.Hour
+	// minOrphanAge is the age from which an orphan may be deleted.
+	minOrphanAge = 24 * time.Hour
+	// maxDamaged and maxOrphanKeys limit the findings that a broker remembers.
+	maxDamaged    = 1000
+	maxOrphanKeys = 100
+	// parallelChecks is the number of segments that a check verifies at a time.
+	parallelChecks = 4
+)
+
+// checkState holds the findings of reads and checks. It is guarded by Manager.mu.
+type checkState struct {
+	damaged map[kafka.UUID]damage
+	// last is the running or the last check, or nil.
+	last *storetag.CheckStatus
+	// due is the time of the next periodic check, or zero if it has not been scheduled.
+	due time.Time
+}
+
+type damage struct {
+	storetag.Damage
+	id remotemeta.Partition
+	// inRestorePoint is true if the segment is no longer in the metadata, and only a restore point needs it.
+	inRestorePoint bool
+}
+
+// onDamage records that an object of a segment is missing or corrupt, unless the segment has been deleted.
+func (m *Manager) onDamage(id remotemeta.Partition, s *remotemeta.Segment, err error) {
+	if m.isLive(id, s.ID) {
+		m.recordDamage(id, s, err, false)
+	}
+}
+
+func (m *Manager) isLive(id remotemeta.Partition, segment kafka.UUID) bool {
+	current := m.find(id, segment)
+	return current != nil && current.State == remotemeta.CopyFinished
+}
+
+func (m *Manager) recordDamage(id remotemeta.Partition, s *remotemeta.Segment, err error, inRestorePoint bool) {
+	d := damage{id: id, inRestorePoint: inRestorePoint, Damage: storetag.Damage{
+		Topic:       id.Topic,
+		Partition:   id.Partition,
+		StartOffset: int64(s.Start),
+		EndOffset:   int64(s.End),
+		Reason:      err.Error(),
+	}}
+	if keys := m.opts.Layout.Keys(id, s); len(keys) > 0 {
+		d.Key = keys[0].Name
+	}
+	if inRestorePoint {
+		d.Reason = "in a restore point: " + d.Reason
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if _, known := m.checks.damaged[s.ID]; known || len(m.checks.damaged) >= maxDamaged {
+		return
+	}
+	if m.checks.damaged == nil {
+		m.checks.damaged = map[kafka.UUID]damage{}
+	}
+	m.checks.damaged[s.ID] = d
+	m.opts.Logger.Error("A remote segment is damaged, and its damaged records are not served", "partition", id.String(),
+		"startOffset", d.StartOffset, "endOffset", d.EndOffset, "store", m.opts.Store.String(), "error", d.Reason,
+		"hint", "restore the object from a copy or an older version, or move consumers past these offsets")
+}
+
+// checkResults returns the damage in segments that still exist, and the status of the last check.
+func (m *Manager) checkResults() ([]storetag.Damage, *storetag.CheckStatus) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	all := []storetag.Damage{}
+	for id, d := range m.checks.damaged {
+		if d.inRestorePoint || m.isLive(d.id, id) {
+			all = append(all, d.Damage)
+		} else {
+			delete(m.checks.damaged, id)
+		}
+	}
+	slices.SortFunc(all, func(a, b storetag.Damage) int { return cmp.Compare(a.Key, b.Key) })
+	if m.checks.last == nil {
+		return all, nil
+	}
+	return all, new(*m.checks.last)
+}
+
+func (m *Manager) checkPeriodically() {
+	m.mu.Lock()
+	due := m.checks.due
+	if due.IsZero() || time.Now().After(due) {
+		m.checks.due = time.Now().Add(checkInterval)
+	}
+	m.mu.Unlock()
+	if !due.IsZero() && time.Now().After(due) {
+		m.StartCheck(storetag.CheckArgs{})
+	}
+}
+
+// StartCheck starts to compare the store with the metadata, unless a check is running. It returns the status of the
+// running check. Status reports the progress.
+func (m *Manager) StartCheck(args storetag.CheckArgs) storetag.CheckStatus {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if last := m.checks.last; last != nil && last.Finished.IsZero() {
+		return *last
+	}
+	c := &check{Manager: m, status: &storetag.CheckStatus{CheckArgs: args, Started: time.Now(), OrphanKeys: []string{}}}
+	m.checks.last = c.status
+	if m.ctx.Err() == nil {
+		m.tasks.Go(func() { c.finish(c.run(m.ctx)) })
+	}
+	return *c.status
+}
+
+// check is one comparison of the store with the metadata.
+type check struct {
+	*Manager
+	// status is guarded by Manager.mu, except for its arguments.
+	status *storetag.CheckStatus
+	// known holds the IDs of all segments that may have objects, and listed the hashes of the keys that exist.
+	known  map[kafka.UUID]bool
+	listed map[uint64]bool
+}
+
+// needed is a segment whose objects must exist.
+type needed struct {
+	id remotemeta.Partition
+	*remotemeta.Segment
+	inRestorePoint bool
+}
+
+func (c *check) update(change func(*storetag.CheckStatus)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change(c.status)
+}
+
+func (c *check) finish(err error) {
+	c.update(func(s *storetag.CheckStatus) {
+		if s.Finished = time.Now(); err != nil {
+			s.Error = err.Error()
+		}
+		if s.Orphans > s.DeletedOrphans {
+			c.opts.Logger.Warn("The object store has objects that no segment refers to", "objects", s.Orphans,
+				"bytes", s.OrphanBytes, "hint", "'moldau store check' lists them, and can delete them")
+		}
+	})
+}
+
+// run reads the metadata both before and after the listing. A segment must have its objects if it was finished before,
+// and an object is an orphan only if neither version has its segment.
+func (c *check) run(ctx context.Context) error {
+	c.known, c.listed = map[kafka.UUID]bool{}, map[uint64]bool{}
+	segments, err := c.readMetadata(ctx)
+	if err != nil {
+		return err
+	}
+	c.update(func(s *storetag.CheckStatus) { s.Segments = len(segments) })
+	var unknown []objstore.Object
+	for object, err := range c.opts.Store.List(ctx, "") {
+		if err != nil {
+			return err
+		}
+		c.update(func(s *storetag.CheckStatus) { s.Objects++ })
+		c.listed[xxh3.HashString(object.Key)] = true
+		if id, ok := c.opts.Layout.SegmentID(object.Key); ok && !c.known[id] {
+			unknown = append(unknown, object)
+		}
+	}
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelChecks)
+	for _, s := range segments {
+		group.Go(func() error { return c.checkSegment(groupCtx, s) })
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	if _, err := c.readMetadata(ctx); err != nil {
+		return err
+	}
+	for _, object := range unknown {
+		if err := c.checkOrphan(ctx, object); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readMetadata adds all segments to c.known, and returns those that must be intact.
+func (c *check) readMetadata(ctx context.Context) (all []needed, _ error) {
+	if err := c.meta.SyncAll(ctx); err != nil {
+		return nil, err
+	}
+	isNeeded := map[kafka.UUID]bool{}
+	add := func(s needed) {
+		if c.known[s.ID] = true; !isNeeded[s.ID] && (s.inRestorePoint || s.State == remotemeta.CopyFinished) {
+			all, isNeeded[s.ID] = append(all, s), true
+		}
+	}
+	c.meta.Read(func(x *remotemeta.Index) {
+		for id, segments := range x.All() {
+			for _, s := range segments {
+				add(needed{id: id, Segment: s})
+			}
+		}
+	})
+	if c.opts.Referenced == nil {
+		return all, nil
+	}
+	err := c.opts.Referenced(ctx, func(id remotemeta.Partition, s *remotemeta.Segment) { add(needed{id, s, true}) })
+	return all, err
+}
+
+func (c *check) checkSegment(ctx context.Context, s needed) error {
+	var err error
+	for _, key := range c.opts.Layout.Keys(s.id, s.Segment) {
+		if err == nil && !key.Optional && !c.listed[xxh3.HashString(key.Name)] {
+			err = c.checkExists(ctx, key.Name)
+		}
+	}
+	if err == nil && c.status.Verify {
+		var remote *remoteread.Segment
+		if remote, err = c.cache.Open(ctx, s.id, s.Segment); err == nil {
+			err = remote.Verify(ctx)
+		}
+	}
+	switch {
+	case err == nil && c.status.Verify:
+		c.update(func(*storetag.CheckStatus) { delete(c.checks.damaged, s.ID) })
+	case !remoteread.IsDamage(err) && err != nil:
+		return err
+	case err != nil && (s.inRestorePoint || c.isLive(s.id, s.ID)):
+		c.recordDamage(s.id, s.Segment, err, s.inRestorePoint)
+	}
+	c.update(func(s *storetag.CheckStatus) { s.Checked++ })
+	return nil
+}
+
+// checkExists reads an object directly, because a listing may be out of date.
+func (c *check) checkExists(ctx context.Context, key string) error {
+	r, err := c.opts.Store.Open(ctx, key, 0, 1)
+	if err != nil {
+		return err
+	}
+	return r.Close()
+}
+
+func (c *check) checkOrphan(ctx context.Context, object objstore.Object) error {
+	if id, _ := c.opts.Layout.SegmentID(object.Key); c.known[id] {
+		return nil
+	}
+	if err := c.checkExists(ctx, object.Key); errors.Is(err, fs.ErrNotExist) {
+		return nil // The segment was uploaded and deleted during the check.
+	} else if err != nil {
+		return err
+	}
+	c.update(func(s *storetag.CheckStatus) {
+		if s.Orphans, s.OrphanBytes = s.Orphans+1, s.OrphanBytes+object.Size; len(s.OrphanKeys) < maxOrphanKeys {
+			s.OrphanKeys = append(s.OrphanKeys, object.Key)
+		}
+	})
+	if !c.status.DeleteOrphans || time.Since(object.Modified) < minOrphanAge {
+		return nil
+	}
+	if err := c.confirmOwner(ctx); err != nil {
+		return fmt.Errorf("cannot delete orphans: %w", err)
+	}
+	if err := c.opts.Store.Delete(ctx, object.Key); err != nil {
+		return err
+	}
+	c.update(func(s *storetag.CheckStatus) { s.DeletedOrphans++ })
+	return nil
+}

@@ -1,0 +1,218 @@
+package tiering
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/cleaner"
+	"moldau.dev/moldau/broker/internal/storage/compaction"
+	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// cleanable returns the pieces that compaction considers. They are consecutive and begin at the log start offset.
+func (s *logState) cleanable() []remotemeta.Piece {
+	if _, incomplete := s.seedProgress(); incomplete {
+		return nil
+	}
+	return s.view.Between(s.start, min(s.view.End(s.start), s.highWatermark))
+}
+
+func describePieces(pieces []remotemeta.Piece) []compaction.Segment {
+	all := make([]compaction.Segment, len(pieces))
+	for i, p := range pieces {
+		all[i] = compaction.Segment{
+			BaseOffset: p.From, End: p.To, Size: int64(p.Size),
+			FirstTimestampMs: p.MaxTimestampMs, LargestTimestampMs: p.MaxTimestampMs,
+		}
+	}
+	return all
+}
+
+// compactionBacklog applies the topic's rules for compaction to its tier.
+func (t *term) compactionBacklog(s *logState) compaction.Backlog {
+	if !s.config.Cleanup.Compact || !s.config.Tier.Enabled || !t.m.opts.Config().LogCleanerEnable {
+		return compaction.Backlog{}
+	}
+	// The last element stands for the active segment, which ComputeBacklog skips.
+	segments := append(describePieces(s.cleanable()), compaction.Segment{})
+	return compaction.ComputeBacklog(segments, max(s.view.CleanedEnd, s.start), s.stable, s.config, s.nowMs)
+}
+
+// tierCleaning is one compaction pass over the tier of a partition. It is the counterpart of storage.Log.Clean.
+type tierCleaning struct {
+	*term
+	state *logState
+	pass  *compaction.Pass
+	// file receives the retained batches of one new segment at a time.
+	file                 vfs.File
+	bytesRead, bytesKept int64
+}
+
+// compact performs one compaction pass over the tier. It needs disk space for one segment.
+func (t *term) compact(ctx context.Context) error {
+	return t.m.compactors.Do(ctx, func() error {
+		if err := t.cleanUp(ctx, &t.failedRewrite); err != nil {
+			return err
+		}
+		s, err := t.state()
+		if err != nil {
+			return err
+		}
+		backlog := t.compactionBacklog(s)
+		if !backlog.Due {
+			return nil
+		}
+		settings := t.m.opts.Config()
+		share := settings.LogCleanerDedupeBufferSize / int64(max(settings.LogCleanerThreads, 1))
+		dirty := int64(backlog.FirstUncleanableOffset - backlog.FirstDirtyOffset)
+		memory, free, err := cleaner.Allocate(compaction.MemoryFor(dirty, share, settings.LogCleanerIOBufferLoadFactor))
+		if err != nil {
+			return fmt.Errorf("allocate the offset map (log.cleaner.dedupe.buffer.size): %w", err)
+		}
+		defer free()
+		c := &tierCleaning{term: t, state: s}
+		if err := c.beginPass(ctx, backlog, memory); err != nil {
+			return err
+		}
+		return c.rewriteAll(ctx, backlog.FirstDirtyOffset)
+	})
+}
+
+// beginPass creates c.pass, and adds the keys of the dirty pieces to its offset map.
+func (c *tierCleaning) beginPass(ctx context.Context, backlog compaction.Backlog, memory []byte) (err error) {
+	log, s := c.replica.Log(), c.state
+	o := compaction.Options{
+		FirstDirtyOffset:       backlog.FirstDirtyOffset,
+		FirstUncleanableOffset: backlog.FirstUncleanableOffset,
+		Producers:              log.LastRecords(),
+		NowMs:                  s.nowMs,
+		DeleteRetentionMs:      s.config.DeleteRetentionMs,
+		// A consumer may have read a deleted value from this disk, and may continue in the tier.
+		DeletesEnd: log.FirstDirtyOffset(),
+		Memory:     memory,
+		LoadFactor: c.m.opts.Config().LogCleanerIOBufferLoadFactor,
+	}
+	_, _ = rand.Read(o.Secret[:]) // crypto/rand.Read never fails.
+	remote := c.remoteLog()
+	remote.View = s.view
+	if o.Aborted, err = c.m.cache.Aborted(ctx, remote, s.start, o.FirstUncleanableOffset); err != nil {
+		return err
+	}
+	c.pass = compaction.NewPass(o)
+	for _, piece := range s.view.Between(o.FirstDirtyOffset, o.FirstUncleanableOffset) {
+		if piece.From >= c.pass.End() {
+			break
+		}
+		if err := c.eachBatch(ctx, piece, max(piece.From, o.FirstDirtyOffset), c.pass.Index); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *tierCleaning) eachBatch(
+	ctx context.Context, piece remotemeta.Piece, from kafka.Offset, each func(record.Batch) (bool, error),
+) error {
+	remote, err := c.m.cache.Open(ctx, c.id, piece.Segment)
+	if err != nil {
+		return err
+	}
+	return remote.Batches(ctx, from, piece.To, each)
+}
+
+// rewriteAll rewrites the pieces from the oldest to the newest, so that an interrupted pass never leaves a value whose
+// tombstone was removed.
+func (c *tierCleaning) rewriteAll(ctx context.Context, firstDirty kafka.Offset) error {
+	path, err := c.m.cache.TempPath()
+	if err == nil {
+		c.file, err = c.m.opts.FS.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { _, _ = c.file.Close(), c.m.opts.FS.Remove(path) }() // The next start removes the file otherwise.
+	began := time.Now()
+	for pieces := c.state.view.Between(c.state.start, c.pass.End()); len(pieces) > 0; {
+		n := compaction.GroupSize(describePieces(pieces), c.state.config)
+		if err := c.rewrite(ctx, pieces[:n], n == len(pieces)); err != nil {
+			return err
+		}
+		pieces = pieces[n:]
+	}
+	c.m.opts.Logger.Info("Compacted the remote segments of a partition", "partition", c.id.String(),
+		"dirtySection", fmt.Sprintf("[%d, %d)", firstDirty, c.pass.End()), "took", time.Since(began),
+		"startBytes", c.bytesRead, "endBytes", c.bytesKept)
+	return nil
+}
+
+// rewrite replaces consecutive pieces with one segment that holds their retained batches. It leaves a single piece
+// alone if nothing changes, except for the last one, which records how far the tier has been compacted.
+func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLast bool) error {
+	last := old[len(old)-1]
+	s := &remotemeta.Segment{Start: old[0].From, End: last.To, MaxTimestampMs: record.NoTimestamp}
+	s.SetExtras(remotemeta.Extra{CleanedEnd: min(s.End, c.pass.End()), SeedEnd: c.state.view.SeedEnd})
+	w := bufio.NewWriterSize(io.NewOffsetWriter(c.file, 0), 1<<20)
+	var aborted []storage.AbortedTxn
+	var size int64
+	changed := len(old) > 1 || isLast
+	for _, piece := range old {
+		err := c.eachBatch(ctx, piece, piece.From, func(b record.Batch) (bool, error) {
+			kept, err := c.pass.Filter(b)
+			if err != nil {
+				return false, err
+			}
+			if kept == nil && b.NextOffset() == s.End {
+				kept = c.pass.Placeholder(b) // It lets a consumer advance to the end of the segment.
+			}
+			c.bytesRead, size = c.bytesRead+int64(len(b)), size+int64(len(kept))
+			if changed = changed || !bytes.Equal(kept, b); kept == nil {
+				return true, nil
+			}
+			if txn, ok := c.pass.AbortedTxn(kept); ok && txn.LastOffset == kept.BaseOffset() {
+				aborted = append(aborted, txn)
+			}
+			s.Start, s.MaxTimestampMs = min(s.Start, kept.BaseOffset()), max(s.MaxTimestampMs, kept.MaxTimestamp())
+			_, err = w.Write(kept)
+			return true, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	c.bytesKept += size
+	if err := cmp.Or(w.Flush(), c.checkSettings()); err != nil || !changed {
+		return err
+	}
+	if size > math.MaxInt32 {
+		return errors.New("a compacted segment would exceed 2 GiB: lower segment.bytes")
+	}
+	s.Size = int32(size)
+	producers, err := c.producersAt(ctx, c.state.view, last.Segment, last.To)
+	if err != nil {
+		return err
+	}
+	return c.write(ctx, s, &c.failedRewrite,
+		content{name: c.file.Name(), batches: c.file, aborted: aborted, producers: producers})
+}
+
+// checkSettings returns errSuperseded if the topic's configuration no longer allows the pass.
+func (c *tierCleaning) checkSettings() error {
+	now := c.replica.Log().Config()
+	if !now.Tier.Enabled || !now.Cleanup.Compact || now.MinCompactionLagMs > c.state.config.MinCompactionLagMs {
+		return errSuperseded
+	}
+	return nil
+}

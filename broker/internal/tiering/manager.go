@@ -1,0 +1,280 @@
+package tiering
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/base/slots"
+	"moldau.dev/moldau/broker/internal/base/throttle"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/tiering/layout"
+	"moldau.dev/moldau/broker/internal/tiering/metalog"
+	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/broker/internal/tiering/remoteread"
+	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/objstore"
+)
+
+// These are the names of the cache directory and of the metadata snapshot in Options.Dir. Apache Kafka ignores the
+// file, and the directory is removed at shutdown.
+const (
+	cacheDir     = ".remote-cache"
+	snapshotFile = "remote-log-metadata.snapshot"
+)
+
+// Options configures a Manager. All fields are required unless they say otherwise.
+type Options struct {
+	NodeID    kafka.NodeID
+	ClusterID string
+	Store     objstore.Store
+	Layout    layout.Layout
+	Replicas  *replica.Manager
+	// Brokers configures the connections to all brokers, including this one.
+	Brokers peer.Options
+	FS      vfs.FS
+	// Dir is the log directory that holds the cache and the metadata snapshot.
+	Dir    string
+	Config func() *config.Broker
+	// CreateTopic creates __remote_log_metadata unless it exists, and returns when this node's metadata has it.
+	CreateTopic func(context.Context) error
+	// AwaitMetadata returns when this node has applied all cluster metadata that was committed before the call.
+	AwaitMetadata func(context.Context) error
+	// Kept, if not nil, returns a function that reports whether a restore point needs a segment in the state
+	// DeleteStarted. The objects of such a segment are not deleted yet.
+	Kept func(context.Context) (func(remotemeta.Partition, *remotemeta.Segment) bool, error)
+	// Referenced, if not nil, calls each for the segments of all restore points.
+	Referenced func(ctx context.Context, each func(remotemeta.Partition, *remotemeta.Segment)) error
+	// Restoring, if not nil, reports whether the cluster is being restored from the store. Meanwhile the store may
+	// belong to another cluster, and the metadata may list topics that do not exist yet.
+	Restoring func() bool
+	Logger    *slog.Logger
+}
+
+// Manager runs tiered storage on one broker. It implements replica.Tier, and is safe for concurrent use.
+type Manager struct {
+	opts  Options
+	meta  *metalog.Log
+	cache *remoteread.Cache
+	// brokers carries the requests of followers to their leaders.
+	brokers *peer.Client
+	// These pools limit the tasks of each kind that run at a time.
+	maintainers, uploaders, purgers, compactors, followerStarts slots.Pool
+	copyThrottle                                                throttle.Throttle
+	wake                                                        chan struct{}
+	// ctx ends when Run does. tasks counts the goroutines that Run must wait for.
+	ctx    context.Context
+	cancel context.CancelFunc
+	tasks  sync.WaitGroup
+	owner  atomic.Pointer[ownership]
+	// busyUploaders is the number of uploads that hold a slot.
+	busyUploaders atomic.Int64
+
+	mu         sync.Mutex // mu guards the fields below. It is acquired before partition.mu.
+	partitions map[remotemeta.Partition]*partition
+	cut        *Cut
+	checks     checkState
+}
+
+// maxMaintainers is the number of replicas that remove segments from disk at a time.
+const maxMaintainers = 4
+
+// New returns a Manager and registers it with o.Replicas. The caller must call Run.
+func New(o Options) (*Manager, error) {
+	m := &Manager{
+		opts:         o,
+		copyThrottle: throttle.New(),
+		wake:         make(chan struct{}, 1),
+		partitions:   map[remotemeta.Partition]*partition{},
+	}
+	m.maintainers = slots.New(func() int { return maxMaintainers })
+	m.uploaders = slots.New(func() int { return m.settings().Copiers })
+	m.purgers = slots.New(func() int { return m.settings().Deleters })
+	m.compactors = slots.New(func() int { return max(o.Config().LogCleanerThreads, 1) })
+	m.followerStarts = slots.New(func() int { return max(m.settings().FollowerStarts, m.settings().Readers) })
+	m.owner.Store(&ownership{err: errors.New("the owner of the store has not been checked yet")})
+	var err error
+	m.cache, err = remoteread.New(remoteread.Options{
+		Layout: o.Layout, FS: o.FS, Dir: filepath.Join(o.Dir, cacheDir), Config: m.settings,
+		OnDownload: m.onDownload, OnDamage: m.onDamage,
+	})
+	if err != nil {
+		return nil, err
+	}
+	m.ctx, m.cancel = context.WithCancel(context.Background())
+	o.Brokers.ClientID = fmt.Sprintf("broker-%d-tiering", o.NodeID)
+	m.brokers = peer.New(o.Brokers)
+	m.meta = metalog.Open(metalog.Options{
+		Image: o.Replicas.Image, Brokers: o.Brokers, FS: o.FS, SnapshotPath: filepath.Join(o.Dir, snapshotFile),
+		OnChange: m.onMetadataChange, Logger: o.Logger,
+	})
+	o.Replicas.SetTier(m)
+	return m, nil
+}
+
+func (m *Manager) settings() *config.StoreSettings { return &m.opts.Config().Store }
+
+// Store returns the object store. Keys below "_moldau/" do not belong to segments.
+func (m *Manager) Store() objstore.Store { return m.opts.Store }
+
+// Follow must be called with every change of the cluster metadata, after the replicas have applied it.
+func (m *Manager) Follow(delta *metadata.Delta) { m.meta.Follow(delta) }
+
+// Wake implements replica.Tier.
+func (m *Manager) Wake() {
+	select {
+	case m.wake <- struct{}{}:
+	default: // A scan is already pending.
+	}
+}
+
+// maxScanInterval is the longest time until the Manager notices a new segment or a change of the leader.
+const maxScanInterval = time.Second
+
+// Run performs the background work until ctx is done, and then closes the Manager.
+func (m *Manager) Run(ctx context.Context) error {
+	m.tasks.Go(func() { _ = m.meta.Run(m.ctx) }) // It always returns nil.
+	m.tasks.Go(m.runOwnership)
+	m.tasks.Go(m.runDeletedTopics)
+	ticker := time.NewTicker(min(m.settings().TaskInterval, maxScanInterval))
+	defer ticker.Stop()
+	for ctx.Err() == nil {
+		m.scan()
+		m.cache.Trim()
+		select {
+		case <-ctx.Done():
+		case <-ticker.C:
+		case <-m.wake:
+		}
+	}
+	m.mu.Lock()
+	m.cancel()
+	m.mu.Unlock()
+	m.tasks.Wait()
+	m.brokers.Close()
+	m.removeHeartbeat(context.WithoutCancel(ctx))
+	if err := m.cache.Close(); err != nil {
+		m.opts.Logger.Warn("Cannot remove the cache of remote records", "error", err)
+	}
+	return nil
+}
+
+// spawn runs a function in a goroutine that Run waits for. It reports false if the Manager is closed.
+func (m *Manager) spawn(run func()) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.ctx.Err() != nil {
+		return false
+	}
+	m.tasks.Go(run)
+	return true
+}
+
+// scan starts the maintenance of the replicas that need it, and forgets those that are no longer tiered.
+func (m *Manager) scan() {
+	current := map[*partition]bool{}
+	for _, r := range m.opts.Replicas.Replicas() {
+		if r.Log().Offline() != nil || !r.Log().IsTiered() && !r.AwaitsRecovery() && m.version(idOf(r)) == 0 {
+			continue
+		}
+		p := m.partitionOf(r)
+		current[p] = true
+		p.poll()
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.DeleteFunc(m.partitions, func(_ remotemeta.Partition, p *partition) bool {
+		if !current[p] {
+			p.close()
+		}
+		return !current[p]
+	})
+}
+
+func idOf(r *replica.Replica) remotemeta.Partition {
+	tp := r.TopicPartition()
+	return remotemeta.Partition{Topic: tp.Topic, TopicID: r.TopicID(), Partition: tp.Partition}
+}
+
+// partitionOf returns the state of a replica, and creates it if necessary.
+func (m *Manager) partitionOf(r *replica.Replica) *partition {
+	id := idOf(r)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	p := m.partitions[id]
+	if p == nil || p.replica != r {
+		if p != nil {
+			p.close()
+		}
+		p = &partition{m: m, id: id, replica: r}
+		m.partitions[id] = p
+	}
+	return p
+}
+
+// sortedPartitions returns the tiered replicas of this broker by topic and partition.
+func (m *Manager) sortedPartitions() []*partition {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.SortedFunc(maps.Values(m.partitions), func(a, b *partition) int {
+		return cmp.Or(cmp.Compare(a.id.Topic, b.id.Topic), cmp.Compare(a.id.Partition, b.id.Partition))
+	})
+}
+
+func (m *Manager) version(id remotemeta.Partition) (version uint64) {
+	m.meta.Read(func(x *remotemeta.Index) { version = x.Version(id) })
+	return version
+}
+
+func (m *Manager) segments(id remotemeta.Partition) (all []*remotemeta.Segment) {
+	m.meta.Read(func(x *remotemeta.Index) { all = slices.Clone(x.Segments(id)) })
+	return all
+}
+
+func (m *Manager) find(id remotemeta.Partition, segment kafka.UUID) (found *remotemeta.Segment) {
+	m.meta.Read(func(x *remotemeta.Index) { found = x.Find(id, segment) })
+	return found
+}
+
+// transition moves segments of one partition to another state. Some of them may have reached a later state meanwhile.
+func (m *Manager) transition(
+	ctx context.Context, id remotemeta.Partition, to remotemeta.State, segments ...*remotemeta.Segment,
+) error {
+	records := make([]remotemeta.Record, len(segments))
+	for i, s := range segments {
+		records[i] = remotemeta.Transition(id, s, to, m.opts.NodeID, time.Now().UnixMilli())
+	}
+	return m.meta.Append(ctx, records...)
+}
+
+// onMetadataChange wakes the fetches that have found no segment for their offset.
+func (m *Manager) onMetadataChange(id remotemeta.Partition) {
+	m.mu.Lock()
+	p := m.partitions[id]
+	m.mu.Unlock()
+	if p != nil && p.awaitsMetadata.Swap(false) {
+		p.replica.WakeReaders()
+	}
+}
+
+func (m *Manager) onDownload(id remotemeta.Partition, size int64, err error) {
+	if errors.Is(err, context.Canceled) {
+		return
+	}
+	m.opts.Replicas.StatsFor(id.Topic).RemoteFetch.Record(size, err)
+	if err != nil && !remoteread.IsDamage(err) {
+		m.opts.Logger.Warn("Cannot read remote records", "partition", id.String(), "error", err)
+	}
+}

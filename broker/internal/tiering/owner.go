@@ -1,0 +1,270 @@
+package tiering
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"time"
+
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/objstore"
+)
+
+// A store belongs to one cluster at a time. The objects _moldau/owners/1, _moldau/owners/2 and so on name its owners,
+// and the last one is the current owner. Each is written once, with a conditional request, so two clusters cannot both
+// succeed. The first cluster that uses a store creates the first object, and each restore creates the next.
+//
+// One broker of the owner also replaces the object _moldau/heartbeat every few seconds. A restore reads it to find out
+// whether the owner is still running.
+
+const (
+	heartbeatKey      = "_moldau/heartbeat"
+	heartbeatInterval = 5 * time.Second
+	// startupCheckTimeout limits how long an unavailable store delays the start of a broker.
+	startupCheckTimeout = 3 * time.Second
+	maxMarkerSize       = 4 << 10
+)
+
+func ownerKey(generation int) string { return fmt.Sprint("_moldau/owners/", generation) }
+
+// owner is the content of an owner object. The topic ID tells apart clusters that were given the same cluster ID.
+type owner struct {
+	ClusterID       string `json:"clusterId"`
+	MetadataTopicID string `json:"metadataTopicId"`
+}
+
+// ownership is what a broker knows about the owner of its store.
+type ownership struct {
+	// generation is the number of the last owner object that has been read, and current is its content.
+	generation int
+	current    owner
+	// wasOwner is true if any owner object names this cluster.
+	wasOwner bool
+	// err says why the cluster must not write to the store. It is nil for the owner.
+	err error
+	// failure is the error of the last attempt to reach the store, or nil.
+	failure error
+}
+
+var (
+	// ErrForeignStore indicates that the store belongs to a cluster that has nothing to do with this one.
+	ErrForeignStore = errors.New("the store belongs to another cluster")
+	errReadOnly     = errors.New("moldau.store.read.only is set")
+)
+
+// CheckWritable returns an error unless this cluster owns the store and may write to it. It does not block.
+func (m *Manager) CheckWritable() error {
+	if m.settings().ReadOnly {
+		return errReadOnly
+	}
+	return m.owner.Load().err
+}
+
+// CheckOwner returns ErrForeignStore if the broker must not start. It returns nil if the store is unavailable, because
+// the broker can still serve its local records.
+func (m *Manager) CheckOwner(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startupCheckTimeout)
+	defer cancel()
+	if err := m.confirmOwner(ctx); errors.Is(err, ErrForeignStore) && !m.isRestoring() {
+		return err
+	}
+	return nil
+}
+
+// confirmOwner reads the owner objects, claims a store that has none, and then returns the result of CheckWritable.
+func (m *Manager) confirmOwner(ctx context.Context) error {
+	return m.updateOwner(ctx, func(o *ownership) bool { return o.generation == 0 })
+}
+
+// TakeOver makes this cluster the owner of the store, unless it is read-only. The former owner stops writing within
+// seconds. TakeOver also creates __remote_log_metadata, and can be repeated.
+func (m *Manager) TakeOver(ctx context.Context) error {
+	err := m.updateOwner(ctx, func(o *ownership) bool { return !o.wasOwner })
+	if errors.Is(err, errReadOnly) {
+		return nil
+	}
+	return err
+}
+
+func (m *Manager) updateOwner(ctx context.Context, shouldClaim func(*ownership) bool) error {
+	before := m.owner.Load()
+	o := *before
+	o.failure = m.readOwners(ctx, &o, shouldClaim)
+	for o.generation >= before.generation && !m.owner.CompareAndSwap(before, &o) {
+		before = m.owner.Load()
+	}
+	if o.failure != nil {
+		return o.failure
+	}
+	return m.CheckWritable()
+}
+
+// readOwners brings o up to date. It adds this cluster as the next owner if shouldClaim returns true.
+func (m *Manager) readOwners(ctx context.Context, o *ownership, shouldClaim func(*ownership) bool) error {
+	store := m.opts.Store
+	if m.opts.Replicas.Image().Topic(kafka.RemoteLogMetadataTopic) == nil {
+		if err := m.opts.CreateTopic(ctx); err != nil {
+			return err
+		}
+	}
+	topic := m.opts.Replicas.Image().Topic(kafka.RemoteLogMetadataTopic)
+	if topic == nil {
+		return fmt.Errorf("the topic %s does not exist yet", kafka.RemoteLogMetadataTopic)
+	}
+	self := owner{ClusterID: m.opts.ClusterID, MetadataTopicID: topic.ID.String()}
+	for !m.settings().ReadOnly {
+		key := ownerKey(o.generation + 1)
+		data, err := objstore.ReadAll(ctx, store, key, maxMarkerSize)
+		if errors.Is(err, fs.ErrNotExist) {
+			if !shouldClaim(o) {
+				return nil
+			}
+			data, _ = json.Marshal(self) // It cannot fail for a struct of strings.
+			if err = store.Create(ctx, key, bytes.NewReader(data), int64(len(data))); errors.Is(err, fs.ErrExist) {
+				data, err = objstore.ReadAll(ctx, store, key, maxMarkerSize)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		var next owner
+		if err := json.Unmarshal(data, &next); err != nil {
+			return fmt.Errorf("the object %s in %v is damaged: %w", key, store, err)
+		}
+		o.generation, o.current, o.wasOwner = o.generation+1, next, o.wasOwner || next == self
+		o.err = m.ownerError(o, self)
+	}
+	return nil
+}
+
+func (m *Manager) ownerError(o *ownership, self owner) error {
+	switch {
+	case o.current == self:
+		return nil
+	case o.wasOwner:
+		return fmt.Errorf("cluster %s was restored from %v and has taken it over, so this cluster no longer writes to "+
+			"it: shut down this cluster, because the new one may delete its remote records",
+			o.current.ClusterID, m.opts.Store)
+	case o.current.ClusterID == self.ClusterID:
+		return fmt.Errorf("%w: %v was written by a cluster that had the same ID, but other disks: use another prefix, "+
+			"or run 'moldau restore' with empty log directories", ErrForeignStore, m.opts.Store)
+	default:
+		return fmt.Errorf("%w: %v is used by cluster %s, and this is cluster %s: use another prefix, or run "+
+			"'moldau restore' with empty log directories", ErrForeignStore, m.opts.Store, o.current.ClusterID,
+			self.ClusterID)
+	}
+}
+
+// Health returns the reason why the broker cannot use its store, or nil.
+func (m *Manager) Health() error {
+	o := m.owner.Load()
+	if o.failure != nil || m.settings().ReadOnly {
+		return o.failure
+	}
+	return o.err
+}
+
+// runOwnership checks the owner and writes the heartbeat periodically, and logs when the store fails or recovers.
+func (m *Manager) runOwnership() {
+	var reported string
+	for delay := time.Second; pause.For(m.ctx, delay) == nil; {
+		wasWritable := m.CheckWritable() == nil
+		err := m.confirmOwner(m.ctx)
+		if err == nil && m.IsLowestBroker() {
+			if err = m.writeHeartbeat(m.ctx); err != nil {
+				o := *m.owner.Load()
+				o.failure = err
+				m.owner.Store(&o)
+			}
+			m.checkPeriodically()
+		}
+		switch err = m.Health(); {
+		case m.ctx.Err() != nil, m.isRestoring():
+		case err != nil && reported == "":
+			reported = err.Error()
+			m.opts.Logger.Error("Cannot write to the object store, so records stay on disk", "error", err)
+		case err == nil && reported != "":
+			reported = ""
+			m.opts.Logger.Info("The object store works again", "store", m.opts.Store.String())
+		}
+		if delay = heartbeatInterval; m.owner.Load().generation == 0 && !m.settings().ReadOnly {
+			delay = time.Second
+		}
+		if !wasWritable && m.CheckWritable() == nil {
+			m.restartMaintenance()
+		}
+	}
+}
+
+// restartMaintenance makes all replicas look for work at the next scan.
+func (m *Manager) restartMaintenance() {
+	for _, p := range m.sortedPartitions() {
+		t := p.currentTerm()
+		p.mu.Lock()
+		t.seen = trigger{}
+		p.mu.Unlock()
+	}
+}
+
+// IsLowestBroker reports whether no unfenced broker has a lower ID than this one. That broker does the work that one
+// broker must do for the whole cluster.
+func (m *Manager) IsLowestBroker() bool {
+	for b := range m.opts.Replicas.Image().Brokers() {
+		if !b.Fenced && b.ID < m.opts.NodeID {
+			return false
+		}
+	}
+	return true
+}
+
+func (m *Manager) writeHeartbeat(ctx context.Context) error {
+	return m.opts.Store.Replace(ctx, heartbeatKey, []byte(time.Now().UTC().Format(time.RFC3339Nano)+"\n"))
+}
+
+// removeHeartbeat spares a later restore the wait in AwaitAbandoned, if this is the last broker that shuts down.
+func (m *Manager) removeHeartbeat(ctx context.Context) {
+	for b := range m.opts.Replicas.Image().Brokers() {
+		if !b.Fenced && b.ID != m.opts.NodeID {
+			return
+		}
+	}
+	if m.CheckWritable() == nil && m.Health() == nil {
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_ = m.opts.Store.Delete(ctx, heartbeatKey) // After a failure, a restore only takes a few seconds longer.
+	}
+}
+
+// AwaitAbandoned returns an error if the cluster that owns a store is running. It takes up to 12 seconds if that
+// cluster has stopped only minutes ago.
+func AwaitAbandoned(ctx context.Context, store objstore.Store, logger *slog.Logger) error {
+	const watchTime, maxClockSkew = 2*heartbeatInterval + 2*time.Second, 5 * time.Minute
+	first, err := objstore.ReadAll(ctx, store, heartbeatKey, maxMarkerSize)
+	at, parseErr := time.Parse(time.RFC3339Nano, string(bytes.TrimSpace(first)))
+	if errors.Is(err, fs.ErrNotExist) || err == nil && parseErr == nil && time.Since(at) > maxClockSkew {
+		return nil
+	}
+	if err == nil {
+		logger.Info("Checking that the original cluster has stopped", "lastHeartbeat", at, "takes", watchTime.String())
+	}
+	for deadline := time.Now().Add(watchTime); err == nil && time.Now().Before(deadline); {
+		var latest []byte
+		if err = pause.For(ctx, time.Second); err == nil {
+			latest, err = objstore.ReadAll(ctx, store, heartbeatKey, maxMarkerSize)
+		}
+		if err == nil && !bytes.Equal(latest, first) {
+			return fmt.Errorf("the cluster that owns %v is still running: "+
+				"stop it first, or add --read-only to test the "+
+				"restore without changing the store", store)
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}

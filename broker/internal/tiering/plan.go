@@ -1,0 +1,231 @@
+package tiering
+
+import (
+	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+)
+
+// extent is a range of a log that retention deletes as a whole: a local segment or a piece of a remote one.
+type extent struct {
+	start, end kafka.Offset
+	size       int64
+	// timestampMs is the time by which the extent expires, in Unix milliseconds.
+	timestampMs int64
+}
+
+// logState is a snapshot of a replica, from which all decisions about its tier are made.
+type logState struct {
+	config *config.Topic
+	view   *remotemeta.View
+	self   kafka.NodeID
+	nowMs  int64
+	// start is the log start offset, localStart the local one, and stable the last stable offset.
+	start, localStart, stable, highWatermark kafka.Offset
+	// local holds the segments on disk. The last one is the active segment.
+	local []extent
+}
+
+func (s *logState) active() extent { return s.local[len(s.local)-1] }
+
+// tierEnd returns the offset up to which the tier can replace the disk. It is not below the local log start offset.
+func (s *logState) tierEnd() kafka.Offset {
+	if _, incomplete := s.seedProgress(); incomplete {
+		return s.localStart
+	}
+	return s.view.End(s.localStart)
+}
+
+// seedProgress reports whether the upload of a compacted log's seed has begun but is incomplete. If so, it returns the
+// last piece of the attempt that has precedence.
+func (s *logState) seedProgress() (last remotemeta.Piece, incomplete bool) {
+	first, ok := s.view.At(s.start)
+	if !ok || s.view.CleanedEnd > 0 || s.start < s.localStart || first.Extras().SeedEnd <= s.start {
+		return last, false
+	}
+	seedEnd := first.Extras().SeedEnd
+	for last = first; last.To < seedEnd; {
+		next, ok := s.view.At(last.To)
+		if !ok || next.Broker != first.Broker || next.Extras().SeedEnd != seedEnd {
+			return last, true
+		}
+		last = next
+	}
+	return last, false
+}
+
+// uploadPlan is the offset range [from, to) that is due for upload. It is empty if from is not below to.
+type uploadPlan struct {
+	from, to kafka.Offset
+	// seedEnd is the value of remotemeta.Extra.SeedEnd for the new segments.
+	seedEnd kafka.Offset
+}
+
+// noCut is the argument of planUpload if no backup is in progress.
+const noCut = kafka.UnknownOffset
+
+// planUpload returns the records that the leader must upload next. During a backup, these are exactly the records
+// below cut. Otherwise they are the closed segments below the last stable offset that remote.copy.lag.* allows.
+func (s *logState) planUpload(cut kafka.Offset) uploadPlan {
+	tier := s.config.Tier
+	if !tier.Enabled || tier.CopyDisabled {
+		return uploadPlan{}
+	}
+	plan := uploadPlan{from: s.tierEnd(), to: cut}
+	committed := cut
+	if cut == noCut {
+		plan.to, committed = s.dueForUpload(), s.highWatermark
+	}
+	last, incomplete := s.seedProgress()
+	_, hasTier := s.view.At(s.start)
+	switch {
+	case incomplete && last.Broker == s.self && last.Extras().SeedEnd <= committed:
+		return uploadPlan{from: last.To, to: last.Extras().SeedEnd, seedEnd: last.Extras().SeedEnd}
+	case incomplete, s.config.Cleanup.Compact && !hasTier && s.start == s.localStart && plan.from < plan.to:
+		return uploadPlan{from: s.start, to: committed, seedEnd: committed}
+	}
+	return plan
+}
+
+// dueForUpload returns the end of the last closed segment that may be uploaded (KIP-1241).
+func (s *logState) dueForUpload() (end kafka.Offset) {
+	tier, newer := s.config.Tier, totalSize(s.local)
+	for _, e := range s.local[:len(s.local)-1] {
+		newer -= e.size
+		age := s.nowMs - e.timestampMs
+		isOld := tier.CopyLagMs >= 0 && (age >= tier.CopyLagMs || age < 0)
+		if e.end > s.stable || !isOld && (tier.CopyLagBytes < 0 || newer < tier.CopyLagBytes) {
+			break
+		}
+		end = e.end
+	}
+	return end
+}
+
+func totalSize(extents []extent) (size int64) {
+	for _, e := range extents {
+		size += e.size
+	}
+	return size
+}
+
+// expiredEnd returns the end of the leading extents that exceed a time or size limit, or 0 if there are none. It stops
+// at the offset limit. A negative time or size means no limit.
+func expiredEnd(extents []extent, maxAgeMs, maxBytes, nowMs int64, limit kafka.Offset) (end kafka.Offset) {
+	remaining := totalSize(extents)
+	for _, e := range extents {
+		remaining -= e.size
+		tooOld := maxAgeMs >= 0 && e.timestampMs < nowMs-maxAgeMs
+		if e.end > limit || e.start == e.end || !tooOld && (maxBytes < 0 || remaining < maxBytes) {
+			break
+		}
+		end = e.end
+	}
+	return end
+}
+
+// whole returns the extents of the whole log. Records that are both in the tier and on disk count once.
+func (s *logState) whole() (all []extent) {
+	end := s.tierEnd()
+	for _, p := range s.view.Between(s.start, end) {
+		e := extent{start: p.From, end: p.To, size: p.Bytes(), timestampMs: p.MaxTimestampMs}
+		if e.timestampMs < 0 {
+			e.timestampMs = p.CreatedMs
+		}
+		all = append(all, e)
+	}
+	return append(all, s.localFrom(end)...)
+}
+
+// localFrom returns the local segments that have records at or after offset. The size of the first is estimated.
+func (s *logState) localFrom(offset kafka.Offset) (all []extent) {
+	for _, e := range s.local {
+		if e.start < offset && offset < e.end {
+			e.size, e.start = int64(float64(e.size)*float64(e.end-offset)/float64(e.end-e.start)), offset
+		}
+		if e.end > offset {
+			all = append(all, e)
+		}
+	}
+	return all
+}
+
+// firstAvailable returns the first offset that the tier or the disk has. It is above the log start offset if a former
+// leader has deleted remote segments without this replica's knowledge.
+func (s *logState) firstAvailable() kafka.Offset {
+	if pieces := s.view.Between(s.start, s.localStart); len(pieces) > 0 {
+		return max(s.start, pieces[0].From)
+	}
+	return s.localStart
+}
+
+// planLogStart returns the log start offset that the leader must set.
+func (s *logState) planLogStart() kafka.Offset {
+	c, start := s.config, s.firstAvailable()
+	if s.deletesTier() {
+		return s.localStart
+	}
+	if c.Cleanup.Delete {
+		start = max(start, expiredEnd(s.whole(), c.RetentionMs, c.RetentionBytes, s.nowMs, s.highWatermark))
+	}
+	return start
+}
+
+// deletesTier reports whether the topic has left tiered storage, and its remote segments must be deleted.
+func (s *logState) deletesTier() bool { return !s.config.Tier.Enabled && s.config.Tier.DeleteOnDisable }
+
+// planOffload returns the offset below which closed segments are removed from disk, and whether the active segment must
+// be rolled so that it can follow. The segments below urgent are removed regardless of the local retention.
+func (s *logState) planOffload(urgent kafka.Offset) (end kafka.Offset, roll bool) {
+	tier := s.config.Tier
+	if !tier.Enabled || tier.CopyDisabled {
+		return 0, false
+	}
+	due := expiredEnd(s.local, tier.LocalRetentionMs, tier.LocalRetentionBytes, s.nowMs, s.stable)
+	uploaded, active := min(s.tierEnd(), s.stable), s.active()
+	// Do not roll while uploads are behind, because that would only create small segments.
+	roll = active.size > 0 && due == active.end && uploaded >= active.start
+	if s.start < s.localStart {
+		urgent = max(urgent, s.view.SeedEnd) // A crash has interrupted the removal of the seed.
+	}
+	for _, e := range s.local[:len(s.local)-1] {
+		if e.end <= uploaded && (e.end <= due || e.start < urgent) {
+			end = e.end
+		}
+	}
+	if s.config.Cleanup.Compact && end < s.view.SeedEnd {
+		end = 0
+	}
+	return end, roll
+}
+
+// staleUploadMs is the age at which an upload of a former leader is aborted. The abort is safe at any age, but Apache
+// Kafka brokers in the same cluster would apply it even if the upload had just finished.
+const staleUploadMs = 60_000
+
+// planDeletions returns the segments whose deletion the leader of the given epoch must start. lowWatermark is the log
+// start offset that all live replicas have reached. isUploading reports whether this leader is working on a segment.
+func (s *logState) planDeletions(
+	epoch kafka.LeaderEpoch, lowWatermark kafka.Offset, isUploading func(*remotemeta.Segment) bool,
+) (all []*remotemeta.Segment) {
+	seen := map[*remotemeta.Segment]bool{}
+	add := func(segment *remotemeta.Segment, due bool) {
+		if due && segment.UploaderEpoch <= epoch && !seen[segment] {
+			all, seen[segment] = append(all, segment), true
+		}
+	}
+	everything := s.deletesTier() && lowWatermark >= s.localStart
+	for _, p := range s.view.Pieces {
+		add(p.Segment, everything || p.End <= lowWatermark)
+	}
+	for _, segment := range s.view.Forked {
+		add(segment, everything || segment.End <= lowWatermark)
+	}
+	for _, segment := range s.view.Superseded {
+		add(segment, true)
+	}
+	for _, segment := range s.view.Unfinished {
+		add(segment, !isUploading(segment) && s.nowMs-segment.CreatedMs >= staleUploadMs)
+	}
+	return all
+}

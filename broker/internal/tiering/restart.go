@@ -1,0 +1,274 @@
+package tiering
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/broker/internal/tiering/remoteread"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// This file lets a replica continue its log after records that only the tier has.
+
+// followerBackoff is the delay before a follower fetches again after it could not start from the tier.
+const followerBackoff = time.Second
+
+// StartFollower implements replica.Tier.
+func (m *Manager) StartFollower(r *replica.Replica, leader kafka.NodeID, epoch kafka.LeaderEpoch, done func()) {
+	m.spawn(func() {
+		defer done()
+		p := m.partitionOf(r)
+		f := follower{partition: p, leader: leader, epoch: epoch}
+		err := m.followerStarts.Do(m.ctx, func() error { return f.start(m.ctx) })
+		r.Stats().RemoteFollowerStart.Record(0, err)
+		if _, current, _ := r.Leadership(); err != nil && current == epoch && m.ctx.Err() == nil {
+			m.opts.Logger.Warn("Cannot start a follower after the records that its leader has offloaded, retrying",
+				"partition", p.id.String(), "leader", int32(leader), "error", err)
+			_ = pause.For(m.ctx, followerBackoff) // An early end only means that the Manager is closing.
+		}
+	})
+}
+
+// follower is one attempt of a replica to skip the records that its leader has offloaded.
+type follower struct {
+	*partition
+	leader kafka.NodeID
+	epoch  kafka.LeaderEpoch
+}
+
+func (f follower) start(ctx context.Context) error {
+	start, _, err := f.listOffset(ctx, replica.EarliestTimestamp)
+	if err != nil {
+		return err
+	}
+	// The leader may have compacted its disk up to the end of the tier, and removed markers that the producer state at
+	// an earlier offset still expects.
+	query := replica.EarliestLocalTimestamp
+	if f.m.settings().StartAtTierEnd || f.replica.Log().Config().Cleanup.Compact {
+		query = replica.EarliestPendingUpload
+	}
+	target, epoch, err := f.listOffset(ctx, query)
+	if err != nil {
+		return err
+	}
+	if target < 0 {
+		return errors.New("the leader does not know the end of the tier yet")
+	}
+	o := storage.Offloaded{Start: start, End: target}
+	if start < target {
+		if o, err = f.describeOffloaded(ctx, o, epoch); err != nil {
+			return err
+		}
+	}
+	f.m.opts.Logger.Info("Starting a follower after the records in the object store",
+		"partition", f.id.String(), "logStartOffset", int64(o.Start), "offset", int64(o.End))
+	return f.replica.ChangeLog(func(l *storage.Log) error { return l.RestartAfter(o, f.epoch) })
+}
+
+// describeOffloaded completes o from the tier. It may raise o.End to the end of a remote segment. epoch is the leader
+// epoch of offset o.End in the leader's log.
+func (f follower) describeOffloaded(
+	ctx context.Context, o storage.Offloaded, epoch kafka.LeaderEpoch,
+) (_ storage.Offloaded, err error) {
+	if epoch > 0 {
+		previous, end, err := f.epochEnd(ctx, epoch-1)
+		if err != nil {
+			return o, err
+		}
+		if end >= o.End {
+			epoch = previous
+		}
+	}
+	if err := f.m.meta.Sync(ctx, f.id); err != nil {
+		return o, err
+	}
+	// A segment with the leader's epoch at one offset also has the leader's records at all lower offsets.
+	segments := f.m.segments(f.id)
+	matching := slices.DeleteFunc(slices.Clone(segments), func(s *remotemeta.Segment) bool {
+		return s.State != remotemeta.CopyFinished || o.End <= s.Start || o.End > s.End || s.EpochAt(o.End-1) != epoch
+	})
+	if len(matching) == 0 {
+		return o, fmt.Errorf("%w for offset %d in leader epoch %d", remoteread.ErrGap, o.End-1, epoch)
+	}
+	last := slices.MinFunc(matching, func(a, b *remotemeta.Segment) int { return cmp.Compare(a.End, b.End) })
+	if last.End > o.End {
+		lastEpoch := last.EpochAt(last.End - 1)
+		found, end, err := f.epochEnd(ctx, lastEpoch)
+		if err != nil {
+			return o, err
+		}
+		if found == lastEpoch && end >= last.End {
+			o.End = last.End
+		}
+	}
+	if o.Epochs, err = f.historyOf(ctx, last); err != nil {
+		return o, err
+	}
+	o.Producers, err = f.producersAt(ctx, remotemeta.NewView(segments, o.Epochs), last, o.End)
+	return o, err
+}
+
+func (p *partition) historyOf(ctx context.Context, s *remotemeta.Segment) ([]leaderepoch.Entry, error) {
+	remote, err := p.m.cache.Open(ctx, p.id, s)
+	if err != nil {
+		return nil, err
+	}
+	return remote.History(ctx)
+}
+
+// producersAt returns the producer snapshot at an offset in a remote segment. A segment has only the snapshot at its
+// end. The offset is lower if an unclean election has removed the segment's last records from the log. The snapshot is
+// then built from that of an earlier segment.
+func (p *partition) producersAt(
+	ctx context.Context, view *remotemeta.View, s *remotemeta.Segment, offset kafka.Offset,
+) ([]byte, error) {
+	remote, err := p.m.cache.Open(ctx, p.id, s)
+	if err != nil {
+		return nil, err
+	}
+	if offset == s.End {
+		return remote.Producers(ctx)
+	}
+	state := producerstate.New(p.replica.TopicPartition(), nil)
+	if previous, ok := view.At(s.Start - 1); ok {
+		snapshot, err := p.producersAt(ctx, view, previous.Segment, s.Start)
+		if err != nil {
+			return nil, err
+		}
+		if state, err = producerstate.FromSnapshot(p.replica.TopicPartition(), nil, snapshot, 0); err != nil {
+			return nil, err
+		}
+	}
+	err = remote.Batches(ctx, s.Start, offset, func(b record.Batch) (bool, error) {
+		_, err := state.Replay(b)
+		return true, err
+	})
+	return state.Snapshot(), err
+}
+
+func (f follower) listOffset(ctx context.Context, timestamp int64) (kafka.Offset, kafka.LeaderEpoch, error) {
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Version, req.ReplicaID = req.MaxVersion(), int32(f.m.opts.NodeID)
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: f.id.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{
+		{Partition: f.id.Partition, CurrentLeaderEpoch: int32(f.epoch), Timestamp: timestamp},
+	}}}
+	resp, err := f.m.brokers.Do(ctx, f.leader, req)
+	if err != nil {
+		return 0, 0, err
+	}
+	for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
+		for _, p := range t.Partitions {
+			return kafka.Offset(p.Offset), kafka.LeaderEpoch(p.LeaderEpoch), kerr.ErrorForCode(p.ErrorCode)
+		}
+	}
+	return 0, 0, kerr.UnknownServerError
+}
+
+// epochEnd returns the leader's largest epoch that is not above the given one, and its end offset.
+func (f follower) epochEnd(ctx context.Context, epoch kafka.LeaderEpoch) (kafka.LeaderEpoch, kafka.Offset, error) {
+	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
+	req.Version, req.ReplicaID = req.MaxVersion(), int32(f.m.opts.NodeID)
+	req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{
+		Topic: f.id.Topic,
+		Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{
+			{Partition: f.id.Partition, CurrentLeaderEpoch: int32(f.epoch), LeaderEpoch: int32(epoch)},
+		},
+	}}
+	resp, err := f.m.brokers.Do(ctx, f.leader, req)
+	if err != nil {
+		return 0, 0, err
+	}
+	for _, t := range resp.(*kmsg.OffsetForLeaderEpochResponse).Topics {
+		for _, p := range t.Partitions {
+			return kafka.LeaderEpoch(p.LeaderEpoch), kafka.Offset(p.EndOffset), kerr.ErrorForCode(p.ErrorCode)
+		}
+	}
+	return 0, 0, kerr.UnknownServerError
+}
+
+// recoverLeader lets a leader without records take over those in the tier, and then ends its recovery. It can be
+// repeated after a failure or a crash.
+//
+// Differs from Kafka: after all replicas of a tiered partition were lost, the log continues at the end of the tier.
+// Kafka starts again at offset 0, and deletes the remote segments.
+func (t *term) recoverLeader(ctx context.Context) error {
+	var last *remotemeta.Segment
+	var o storage.Offloaded
+	segments := t.m.segments(t.id)
+	for _, s := range segments {
+		o.Start = max(o.Start, s.Extras().LogStart)
+		if s.State == remotemeta.CopyFinished && (last == nil ||
+			cmp.Or(cmp.Compare(s.EpochAt(s.End-1), last.EpochAt(last.End-1)), cmp.Compare(s.End, last.End)) > 0) {
+			last = s
+		}
+	}
+	if o.End = o.Start; last != nil && last.End > o.Start && last.End > t.replica.Log().LogEndOffset() {
+		err := t.m.followerStarts.Do(ctx, func() (err error) {
+			if o.Epochs, err = t.historyOf(ctx, last); err == nil {
+				o.Producers, err = t.producersAt(ctx, nil, last, last.End)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		// The next step of the maintenance raises the log start offset to the first segment.
+		o.End, o.Start = last.End, max(o.Start, t.replica.Log().LogStartOffset())
+		if len(o.Epochs) > 0 {
+			o.Start = max(o.Start, o.Epochs[0].StartOffset)
+		}
+	}
+	var epochStart kafka.Offset
+	err := t.replica.ChangeLog(func(l *storage.Log) (err error) {
+		if l.Size() == 0 && o.End > l.LogEndOffset() {
+			t.m.opts.Logger.Info("Continuing an empty log after its records in the object store",
+				"partition", t.id.String(), "logStartOffset", int64(o.Start), "offset", int64(o.End))
+			if err := l.RestartAfter(o, t.epoch); err != nil {
+				return err
+			}
+		}
+		if epochStart, err = l.Lead(t.epoch); err != nil {
+			return err
+		}
+		return t.abortOpenTransactions(ctx, l)
+	})
+	if err == nil {
+		t.replica.EndRecovery(t.epoch, epochStart)
+	}
+	return err
+}
+
+// abortOpenTransactions durably aborts the transactions that are open at the end of the tier. Their coordinators will
+// send no markers, because those were lost with the rest of the log.
+func (t *term) abortOpenTransactions(ctx context.Context, l *storage.Log) error {
+	var markers []byte
+	next := l.LogEndOffset()
+	for _, p := range l.ActiveProducers() {
+		if p.CurrentTxnFirstOffset == kafka.UnknownOffset {
+			continue
+		}
+		b := record.NewEndTxnBatch(record.EndTxnMarker{CoordinatorEpoch: p.CoordinatorEpoch}, time.Now().UnixMilli(),
+			p.ProducerID, p.ProducerEpoch)
+		b.SetBaseOffset(next)
+		b.SetLeaderEpoch(t.epoch)
+		markers, next = append(markers, b...), b.NextOffset()
+	}
+	if _, err := l.AppendAsFollower(markers, t.epoch); err != nil {
+		return err
+	}
+	return l.Flush(ctx, next)
+}

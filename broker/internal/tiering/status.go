@@ -1,0 +1,100 @@
+package tiering
+
+import (
+	"slices"
+
+	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
+)
+
+// Status describes the store, and the tiered partitions that this broker leads. It includes only the topics for which
+// visible returns true.
+func (m *Manager) Status(visible func(topic string) bool) storetag.BrokerStatus {
+	settings := m.settings()
+	status := storetag.BrokerStatus{
+		URL: m.opts.Store.String(), ReadOnly: settings.ReadOnly, CacheLimitBytes: settings.CacheBytes,
+		Partitions: []storetag.PartitionStatus{},
+	}
+	if err := m.Health(); err != nil {
+		status.Error = err.Error()
+	}
+	status.CacheBytes, _ = m.cache.Stats()
+	for _, p := range m.sortedPartitions() {
+		if t := p.currentTerm(); t.isLeader && visible(p.id.Topic) {
+			status.Partitions = append(status.Partitions, t.status())
+		}
+	}
+	status.Damaged, status.Check = m.checkResults()
+	status.Damaged = slices.DeleteFunc(status.Damaged, func(d storetag.Damage) bool { return !visible(d.Topic) })
+	return status
+}
+
+func (t *term) status() storetag.PartitionStatus {
+	status := storetag.PartitionStatus{Topic: t.id.Topic, Partition: t.id.Partition}
+	t.mu.Lock()
+	for _, k := range t.tasks() {
+		if k.err != nil && status.Error == "" {
+			status.Error = k.err.Error()
+		}
+	}
+	t.mu.Unlock()
+	s, err := t.state()
+	if err != nil {
+		status.Error = err.Error()
+		return status
+	}
+	end, tier := s.tierEnd(), s.config.Tier
+	status.LogStartOffset, status.LocalStartOffset = int64(s.start), int64(s.localStart)
+	status.RemoteEndOffset, status.HighWatermark = int64(end), int64(s.highWatermark)
+	status.LocalBytes, status.CopyDisabled = totalSize(s.local), !tier.Enabled || tier.CopyDisabled
+	for _, p := range s.view.Between(s.start, s.highWatermark) {
+		status.RemoteBytes += p.Bytes()
+		status.RemoteSegments++
+	}
+	for _, e := range s.localFrom(end) {
+		if e.end <= s.active().start && !status.CopyDisabled {
+			status.CopyLagBytes += e.size
+			status.CopyLagSegments++
+		}
+	}
+	var kept map[kafka.UUID]bool
+	if stored := t.kept.Load(); stored != nil {
+		kept = *stored
+	}
+	for _, segment := range slices.Concat(s.view.Deleting, t.deletions(s)) {
+		if !kept[segment.ID] {
+			status.DeleteLagBytes += int64(segment.Size)
+			status.DeleteLagSegments++
+		}
+	}
+	status.RetentionPercent = percent(totalSize(s.whole()), s.config.RetentionBytes)
+	status.LocalRetentionPercent = percent(status.LocalBytes, tier.LocalRetentionBytes)
+	return status
+}
+
+func percent(size, limit int64) int {
+	if limit <= 0 {
+		return 0
+	}
+	return int(float64(size) * 100 / float64(limit))
+}
+
+// Load describes how busy the Manager is.
+type Load struct {
+	// Uploads is the number of running uploads, and MaxUploads is remote.log.manager.copier.thread.pool.size.
+	Uploads, MaxUploads int
+	// Downloads is the number of running and queued downloads, and MaxDownloads is remote.log.reader.threads.
+	Downloads, MaxDownloads int
+	// Segments is the number of remote segments in the cluster.
+	Segments int
+}
+
+// Load returns the current load.
+func (m *Manager) Load() Load {
+	settings := m.settings()
+	load := Load{Uploads: int(m.busyUploaders.Load()), MaxUploads: settings.Copiers, MaxDownloads: settings.Readers}
+	_, load.Downloads = m.cache.Stats()
+	m.meta.Read(func(x *remotemeta.Index) { load.Segments = x.Len() })
+	return load
+}
