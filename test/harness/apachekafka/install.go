@@ -27,6 +27,7 @@ const (
 	ConsumerGroupCommand = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
 	QuorumCommand        = "org.apache.kafka.tools.MetadataQuorumCommand"
 	ReassignCommand      = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
+	ConsoleConsumer      = "org.apache.kafka.tools.consumer.ConsoleConsumer"
 	MetadataShell        = "org.apache.kafka.shell.MetadataShell"
 	ProducerPerformance  = "org.apache.kafka.tools.ProducerPerformance"
 	ConsumerPerformance  = "org.apache.kafka.tools.ConsumerPerformance"
@@ -99,6 +100,11 @@ func (i *Install) PerfTest(ctx context.Context, class string, args ...string) *e
 	return i.jvm(ctx, i.tools, "", append([]string{"-Xmx512M"}, runClassFlags...), class, args...)
 }
 
+// Tool returns a command that runs a command-line tool. The caller must start the command.
+func (i *Install) Tool(ctx context.Context, class string, args ...string) *exec.Cmd {
+	return i.command(ctx, "", class, args...)
+}
+
 // command returns the command that runs a main class.
 func (i *Install) command(ctx context.Context, log4j, class string, args ...string) *exec.Cmd {
 	libs := i.libs
@@ -125,7 +131,7 @@ func (i *Install) jvm(ctx context.Context, libs, log4j string, flags []string, c
 // end of its output.
 func (i *Install) RunTool(ctx context.Context, class string, args ...string) (stdout, stderr string, err error) {
 	var out, errs bytes.Buffer
-	cmd := i.command(ctx, "", class, args...)
+	cmd := i.Tool(ctx, class, args...)
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	if err := cmd.Run(); err != nil {
 		return out.String(), errs.String(), fmt.Errorf("%s: %w\n%s%s",

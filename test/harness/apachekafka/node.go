@@ -100,6 +100,24 @@ func (i *Install) NewNode(o Options) (*Node, error) {
 	return n, os.WriteFile(n.log4j, []byte(log4jProperties), 0o600)
 }
 
+// TierProperties returns the settings with which brokers keep a tier in dir, using LocalTieredStorage. The intervals
+// are short, so that a closed segment is uploaded and deleted locally within a second or two.
+func TierProperties(dir string, metadataReplicas int) map[string]string {
+	const metadataTopic = "rlmm.config.remote.log.metadata.topic."
+	return map[string]string{
+		"remote.log.storage.system.enable":          "true",
+		"remote.log.storage.manager.class.name":     "org.apache.kafka.server.log.remote.storage.LocalTieredStorage",
+		"rsm.config.dir":                            dir,
+		"remote.log.metadata.manager.listener.name": "PLAINTEXT",
+		metadataTopic + "num.partitions":            "5",
+		metadataTopic + "replication.factor":        fmt.Sprint(metadataReplicas),
+		metadataTopic + "min.isr":                   "1",
+		"remote.log.manager.task.interval.ms":       "200",
+		"log.retention.check.interval.ms":           "200",
+		"log.initial.task.delay.ms":                 "200",
+	}
+}
+
 // log4jProperties sends the broker's log to its standard output.
 const log4jProperties = `rootLogger.level=INFO
 rootLogger.appenderRef.console.ref=console

@@ -17,6 +17,13 @@
       <version>4.4.0</version>
     </dependency>
     <dependency>
+      <!-- This jar contains LocalTieredStorage. -->
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-storage</artifactId>
+      <version>4.4.0</version>
+      <classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
       <groupId>org.apache.logging.log4j</groupId>
       <artifactId>log4j-slf4j-impl</artifactId>
       <version>2.25.3</version>

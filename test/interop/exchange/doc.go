@@ -3,6 +3,8 @@
 // The next broker must serve the same records, configurations, IDs, committed offsets, epochs and group members. Apache
 // Kafka's dump-log tool must also read every file that Moldau leaves without reporting a problem.
 //
+// Another test exchanges a log directory together with its tier, which Kafka's LocalTieredStorage keeps in a directory.
+//
 // The tests need Java and Apache Kafka's jars (see package apachekafka) and skip themselves without them. `make
 // exchange` downloads the jars and runs the tests.
 package exchange

@@ -110,6 +110,8 @@ type scenario struct {
 	release string
 	// properties holds additional settings for both Apache Kafka and Moldau.
 	properties map[string]string
+	// afterStart, if not nil, runs before the state of a broker is compared with that of the previous one.
+	afterStart func(ctx context.Context, w *writer)
 }
 
 func newChain(t *testing.T, c scenario) *chain {
@@ -157,6 +159,9 @@ func (ch *chain) runBroker(kind string, work func(ctx context.Context, w *writer
 	ctx, cancel := context.WithTimeout(ch.t.Context(), 120*time.Second)
 	defer cancel()
 	w := newWriter(ch.t, ch.node.Addr(), fmt.Sprintf("%d-%s", ch.round, kind))
+	if ch.afterStart != nil {
+		ch.afterStart(ctx, w)
+	}
 	if ch.last != nil {
 		now := capture(ctx, ch.t, ch.node.Addr())
 		ch.compareWithLast(now)
@@ -230,8 +235,9 @@ var logProblems = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ ` +
 //   - Moldau writes no index files for small segments.
 //   - Some settings have no effect in Moldau.
 //   - After a kill, the high watermark checkpoint may be older than the log start offset checkpoint.
+//   - The timestamps of some test records are up to a second in the future.
 var expectedWarnings = regexp.MustCompile(`Could not find offset index file corresponding to log file|` +
-	`have no effect|Non-monotonic update of high watermark`)
+	`have no effect|Non-monotonic update of high watermark|LogFutureTimestampLogger`)
 
 func (ch *chain) checkLog(kind, output string) {
 	ch.t.Helper()

@@ -125,6 +125,11 @@ func (c *cluster) logf(format string, args ...any) {
 
 // formatAndStart formats the nodes with Apache Kafka's storage tool and starts them as Apache Kafka nodes.
 func (c *cluster) formatAndStart(nodes ...*node) {
+	c.format(nodes...)
+	c.start(byKafka, nodes...)
+}
+
+func (c *cluster) format(nodes ...*node) {
 	for _, n := range nodes {
 		args := []string{
 			"format", "--cluster-id", "MoldauMixedCluster0001", "--release-version", c.release, "--config",
@@ -136,7 +141,6 @@ func (c *cluster) formatAndStart(nodes ...*node) {
 		_, _, err := c.kafka.RunTool(c.ctx, apachekafka.StorageTool, args...)
 		check(c.t, err, "format")
 	}
-	c.start(byKafka, nodes...)
 }
 
 // launch starts a node without waiting until it is ready, because a controller cannot become ready alone. A quorum

@@ -1,0 +1,148 @@
+//go:build e2e
+
+package exchange
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	mkafka "moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/test/harness/apachekafka"
+)
+
+const tieredTopic = "tiered"
+
+// These are the special timestamps of a ListOffsets request.
+const (
+	latest int64 = -1 - iota
+	earliest
+	maxTimestamp
+	earliestLocal
+	latestTiered
+	earliestPendingUpload
+)
+
+// TestTierSurvivesBrokerSwitch passes a log directory and its tier from Apache Kafka to Moldau, and back. Each broker
+// uploads segments and deletes them locally, so that the next one can serve those records only from the tier.
+func TestTierSurvivesBrokerSwitch(t *testing.T) {
+	if kafkaError != nil {
+		t.Skip(kafkaError)
+	}
+	// responses maps timestamps to the ListOffsets responses of the previous broker.
+	responses := map[int64]listedOffset{}
+	ch := newChain(t, scenario{
+		properties: apachekafka.TierProperties(t.TempDir(), 1),
+		afterStart: func(ctx context.Context, w *writer) { w.awaitResponses(ctx, responses) },
+	})
+	check(t, ch.node.Format(t.Context(), mkafka.NewUUID().String(), ""), "format")
+	fillTier := func(ctx context.Context, w *writer) {
+		if ch.round == 1 {
+			configs := map[string]*string{"remote.storage.enable": new("true"), "local.retention.bytes": new("1")}
+			maps.Copy(configs, smallSegments)
+			w.createTopic(ctx, tieredTopic, 1, configs)
+		}
+		written := w.writeLongTransactions(ctx)
+		w.produce(ctx, tieredTopic, 1, multiSegmentBytes)
+		w.poll(ctx, "the local deletion of all closed segments", func() bool {
+			return countFiles(t, ch.dirs[0], tieredTopic+"-0", "*.log") == 1
+		})
+		w.consume(ctx, classicGroup, tieredTopic)
+		state := w.readPartition(ctx, tieredTopic)
+		if local := w.listOffset(ctx, earliestLocal).Offset; state.Start != 0 || local <= written {
+			t.Fatalf("the log starts at %d and its local part at %d, want 0 and more than %d",
+				state.Start, local, written)
+		}
+		if len(state.Committed) >= len(state.Records) {
+			t.Error("read_committed did not filter out the aborted records")
+		}
+		timestamps := []int64{0, latest, earliest, maxTimestamp, earliestLocal, latestTiered, earliestPendingUpload}
+		for i := 0; i < len(state.Records); i += len(state.Records) / 40 {
+			timestamps = append(timestamps, state.Records[i].Timestamp)
+		}
+		clear(responses)
+		for _, timestamp := range timestamps {
+			responses[timestamp] = w.listOffset(ctx, timestamp)
+		}
+	}
+	ch.runBroker("kafka", fillTier)
+	ch.runBroker("moldau", fillTier)
+	ch.runBroker("kafka", func(ctx context.Context, w *writer) {
+		// Apache Kafka must also be able to delete the segments that Moldau uploaded.
+		w.alterTopic(ctx, tieredTopic, "retention.bytes", "1")
+		w.poll(ctx, "an empty tier", func() bool {
+			return countFiles(t, ch.properties["rsm.config.dir"], "kafka-tiered-storage", "*", "*") == 0
+		})
+	})
+}
+
+// writeLongTransactions writes alternately committed and aborted transactions. Most of them end in a later segment than
+// the one in which they begin. It returns the offset of the last record.
+func (w *writer) writeLongTransactions(ctx context.Context) (last int64) {
+	w.t.Helper()
+	cl := dial(w.t, w.cl.OptValue(kgo.SeedBrokers).([]string)[0], kgo.TransactionalID("tier"),
+		kgo.DefaultProduceTopic(tieredTopic), kgo.ProducerBatchMaxBytes(40<<10),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
+	defer cl.Close()
+	random := rand.New(rand.NewPCG(1, 2))
+	for i, count := range []int{1000, 3500, 10, 10, 1500, 1000} {
+		records := make([]*kgo.Record, count)
+		for j := range records {
+			records[j] = &kgo.Record{Key: fmt.Append(nil, i), Value: w.value(random, j)}
+		}
+		check(w.t, cl.BeginTransaction(), "begin")
+		check(w.t, cl.ProduceSync(ctx, records...).FirstErr(), "produce in a transaction")
+		check(w.t, cl.EndTransaction(ctx, i%2 == 0), "end")
+		last = records[count-1].Offset
+	}
+	w.awaitStable(ctx, tieredTopic)
+	return last
+}
+
+type listedOffset struct {
+	ErrorCode         int16
+	Offset, Timestamp int64
+	LeaderEpoch       int32
+}
+
+func (w *writer) listOffset(ctx context.Context, timestamp int64) listedOffset {
+	w.t.Helper()
+	partition := kmsg.NewListOffsetsRequestTopicPartition()
+	partition.Timestamp = timestamp
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Topics = []kmsg.ListOffsetsRequestTopic{
+		{Topic: tieredTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{partition}},
+	}
+	resp, err := req.RequestWith(ctx, w.cl.Broker(apachekafka.NodeID))
+	check(w.t, err, "list offsets")
+	p := resp.Topics[0].Partitions[0]
+	if timestamp == latest {
+		p.LeaderEpoch = 0 // Each restart begins a new epoch.
+	}
+	return listedOffset{p.ErrorCode, p.Offset, p.Timestamp, p.LeaderEpoch}
+}
+
+// awaitResponses waits until the broker returns the wanted ListOffsets responses. Apache Kafka returns other ones until
+// it has loaded the metadata of the tier.
+func (w *writer) awaitResponses(ctx context.Context, want map[int64]listedOffset) {
+	w.t.Helper()
+	for deadline := time.Now().Add(40 * time.Second); ; time.Sleep(200 * time.Millisecond) {
+		got := map[int64]listedOffset{}
+		for timestamp := range want {
+			got[timestamp] = w.listOffset(ctx, timestamp)
+		}
+		if maps.Equal(want, got) {
+			return
+		}
+		if time.Now().After(deadline) {
+			w.t.Fatalf("ListOffsets by timestamp (-before +after):\n%s", cmp.Diff(want, got))
+		}
+	}
+}
