@@ -3,8 +3,12 @@ package admin
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
-	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // MigrationObstacle is a feature that a cluster uses and Moldau does not support.
@@ -18,24 +22,17 @@ type MigrationObstacle struct {
 // kind ErrPartial if there is such a feature, or if a check failed.
 func (cl *Client) CheckMigration(ctx context.Context) (_ []MigrationObstacle, err error) {
 	defer convertError(&err)
-	found := []MigrationObstacle{}
-	var failed failures
-	for _, check := range []struct {
-		what, effect string
-		users        func(context.Context) ([]string, error)
-	}{
-		{
-			"tiered storage", "records that exist only in remote storage cannot be read",
-			cl.topicsWith("remote.storage.enable", "true"),
-		},
-	} {
-		users, err := check.users(ctx)
-		failed.add(err, "look for %s", check.what)
-		slices.Sort(users)
-		if len(users) > 0 {
-			found = append(found, MigrationObstacle{check.what, slices.Compact(users), check.effect})
-		}
+	brokers, err := cl.kadm.ListBrokers(ctx)
+	if err != nil {
+		return nil, err
 	}
+	described, err := cl.kadm.DescribeBrokerConfigs(ctx, brokers.NodeIDs()...)
+	var failed failures
+	failed.add(err, "describe the settings of the brokers")
+	for _, broker := range described {
+		failed.add(broker.Err, "describe the settings of broker %s", broker.Name)
+	}
+	found := foreignTierPlugins(described)
 	if len(found) > 0 {
 		failed = append(failed, withHint(errors.New("the cluster uses features that Moldau does not support yet"),
 			"stop using them, or stay with Apache Kafka; see docs/operations/migrate.md"))
@@ -43,23 +40,31 @@ func (cl *Client) CheckMigration(ctx context.Context) (_ []MigrationObstacle, er
 	return found, failed.partialError()
 }
 
-// topicsWith returns a function that lists topics by configuration. It selects the non-internal topics whose setting
-// for the given key contains the given value as a substring.
-func (cl *Client) topicsWith(key, value string) func(context.Context) ([]string, error) {
-	return func(ctx context.Context) (names []string, err error) {
-		topics, err := cl.kadm.ListTopics(ctx)
-		if err != nil {
-			return nil, err
+// foreignTierPlugins returns the plug-ins of tiered storage that the brokers use, and whose formats Moldau cannot read.
+func foreignTierPlugins(brokers kadm.ResourceConfigs) []MigrationObstacle {
+	builtIn := map[string][]string{
+		"remote.log.storage.manager.class.name":  {config.LocalTieredStorageClass, config.AivenStorageClass},
+		"remote.log.metadata.manager.class.name": {config.TopicMetadataManagerClass},
+	}
+	users := map[string][]string{}
+	for _, broker := range brokers {
+		values := map[string]string{}
+		for _, c := range broker.Configs {
+			values[c.Key] = c.MaybeValue()
 		}
-		described, err := cl.kadm.DescribeTopicConfigs(ctx, topics.Names()...)
-		for _, topic := range described {
-			err = errors.Join(err, topic.Err)
-			for _, c := range topic.Configs {
-				if c.Key == key && strings.Contains(c.MaybeValue(), value) {
-					names = append(names, topic.Name)
-				}
+		for key, classes := range builtIn {
+			class := values[key]
+			if values["remote.log.storage.system.enable"] == "true" && class != "" && !slices.Contains(classes, class) {
+				users[class] = append(users[class], "broker "+broker.Name)
 			}
 		}
-		return names, err
 	}
+	found := []MigrationObstacle{}
+	for _, class := range slices.Sorted(maps.Keys(users)) {
+		slices.Sort(users[class])
+		found = append(found, MigrationObstacle{
+			"tiered storage with " + class, users[class], "records that exist only in remote storage cannot be read",
+		})
+	}
+	return found
 }

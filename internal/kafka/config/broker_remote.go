@@ -37,7 +37,7 @@ var remoteKeys = []Key{
 	{
 		Name:       "remote.log.metadata.manager.class.name",
 		Type:       String,
-		Default:    "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager",
+		Default:    TopicMetadataManagerClass,
 		Validator:  nonEmptyText{},
 		Importance: Medium,
 		Doc:        "The class of the remote log metadata manager, which tracks remote segments.",

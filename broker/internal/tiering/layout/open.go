@@ -17,8 +17,8 @@ import (
 
 // These are the values of remote.log.storage.manager.class.name that Moldau accepts.
 const (
-	filesClass = "org.apache.kafka.server.log.remote.storage.LocalTieredStorage"
-	aivenClass = "io.aiven.kafka.tieredstorage.RemoteStorageManager"
+	filesClass = config.LocalTieredStorageClass
+	aivenClass = config.AivenStorageClass
 )
 
 // Open returns the store that the settings describe, and the layout of its segments. It reads key files from fsys, but
