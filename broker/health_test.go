@@ -252,8 +252,8 @@ func TestUnsupportedSettingsAreRejectedOrLogged(t *testing.T) {
 			warned: "metric.reporters (metrics are served in Prometheus format",
 		},
 		"metric.reporters=org.apache.kafka.common.metrics.JmxReporter": {},
-		"log.local.retention.ms=5": {
-			warned: "log.local.retention.ms (tiered storage is not supported yet)",
+		"num.io.threads=5": {
+			warned: "num.io.threads (Moldau does not use these thread pools",
 		},
 	} {
 		var log bytes.Buffer

@@ -28,13 +28,9 @@ func TestSettingIgnoredConfigIsLogged(t *testing.T) {
 	if err != nil || altered[0].Err != nil {
 		t.Fatal(err, altered)
 	}
-	n.createTopic("plain", 1, map[string]*string{"retention.ms": kadm.StringPtr("1000")})
-	n.createTopic("profiles", 1, map[string]*string{"local.retention.ms": kadm.StringPtr("5")})
 	n.stop()
 	for _, want := range []string{
 		`"Dynamic configurations have no effect here" configs="num.network.threads (`,
-		`"Configurations of topics have no effect here" configs="local.retention.ms (tiered storage is not supported ` +
-			`yet)" topics=[profiles] count=1`,
 	} {
 		if strings.Count(log.String(), want) != 1 {
 			t.Errorf("want exactly one log line with %s", want)

@@ -2,7 +2,6 @@ package settings
 
 import (
 	"log/slog"
-	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -11,7 +10,6 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -42,30 +40,16 @@ func New(static *config.Static, logger *slog.Logger) *Settings {
 	return s
 }
 
-// maxLoggedTopics limits the number of topic names in one log line.
-const maxLoggedTopics = 10
-
 // Follow switches to a new metadata image, and logs the changed settings that have no effect. It returns the topics
 // whose own configuration has changed, and reports whether the broker's configuration has changed. A change of the
 // broker's configuration can affect every topic.
 func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics []string, brokerChanged bool) {
 	next := &snapshot{image: image, broker: s.Broker()}
 	self := strconv.Itoa(int(s.static.Broker.NodeID))
-	// ineffective collects topic configs that are set but have no effect. It maps a description of those configs to the
-	// names of the topics that set them.
-	ineffective := map[string][]string{}
 	for _, resource := range delta.Configs() {
 		switch {
 		case resource.Type == metadata.ResourceTopic:
 			topics = append(topics, resource.Name)
-			if kafka.IsInternalTopic(resource.Name) {
-				// Do not warn about ineffective configs of an internal topic, because the broker set them, not the
-				// user.
-				continue
-			}
-			if keys := config.TopicKeys().Ineffective(image.TopicConfig(resource.Name)); keys != "" {
-				ineffective[keys] = append(ineffective[keys], resource.Name)
-			}
 		case resource.Type == metadata.ResourceBroker && (resource.Name == "" || resource.Name == self):
 			brokerChanged = true
 		}
@@ -83,11 +67,6 @@ func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics 
 				s.logger.Warn("Dynamic configurations have no effect here", "configs", keys)
 			}
 		}
-	}
-	for _, keys := range slices.Sorted(maps.Keys(ineffective)) {
-		names := ineffective[keys]
-		s.logger.Warn("Configurations of topics have no effect here",
-			"configs", keys, "topics", names[:min(len(names), maxLoggedTopics)], "count", len(names))
 	}
 	s.current.Store(next)
 	return topics, brokerChanged

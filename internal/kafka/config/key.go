@@ -113,10 +113,8 @@ var (
 	moldauDef = newDef(moldauKeys, restartKeys, balancerKeys, scrubKeys, objectStoreKeys, sslFileKeys,
 		backupKeys, httpKeys, auditKeys)
 	// dynamicQuotaDef holds the broker keys that exist only as dynamic configs.
-	dynamicQuotaDef = newDef(dynamicQuotaKeys)
-	topicDef        = newDef(topicKeys, schemaKeys).markUnsupported(func(l *unsupportedFeature) []string {
-		return l.topic
-	})
+	dynamicQuotaDef  = newDef(dynamicQuotaKeys)
+	topicDef         = newDef(topicKeys, schemaKeys)
 	groupDef         = newDef(groupKeys).markUnsupported(func(l *unsupportedFeature) []string { return l.group })
 	clientMetricsDef = newDef(clientMetricsKeys)
 )

@@ -463,8 +463,9 @@ func TestLoadWarnsAboutUnknownAndIneffectiveKeys(t *testing.T) {
 		{"super.users=User:a", ""},
 		{"num.io.threads=8\nnum.network.threads=3", ""},
 		{
-			"num.io.threads=16\nlog.local.retention.ms=5\nnum.network.threads=8",
-			"These settings have no effect: log.local.retention.ms (tiered storage is not supported yet); " +
+			"num.io.threads=16\nremote.log.manager.thread.pool.size=5\nnum.network.threads=8",
+			"These settings have no effect: remote.log.manager.thread.pool.size (transfers are paced " +
+				"continuously, and indexes stay cached until their space is needed); " +
 				"num.io.threads, num.network.threads (Moldau does not use these thread pools",
 		},
 		{

@@ -14,9 +14,9 @@ type unsupportedFeature struct {
 	// hint is advice for the operator. It is set only if ignoring the unsupported feature would endanger security or
 	// data. If hint is set, configuring the feature is an error. Otherwise it only causes a warning.
 	hint string
-	// broker, topic and group list the configuration keys of the unsupported feature, by resource type. A trailing *
+	// broker and group list the configuration keys of the unsupported feature, by resource type. A trailing *
 	// matches any suffix.
-	broker, topic, group []string
+	broker, group []string
 }
 
 // unsupportedFeatures lists the Kafka features that Moldau does not implement, with their configuration keys. A test in

@@ -8,7 +8,6 @@ import (
 func TestUnsupportedFeaturesListOnlyDefinedConfigKeys(t *testing.T) {
 	defs := map[*Def]func(*unsupportedFeature) []string{
 		brokerDef: func(l *unsupportedFeature) []string { return l.broker },
-		topicDef:  func(l *unsupportedFeature) []string { return l.topic },
 		groupDef:  func(l *unsupportedFeature) []string { return l.group },
 	}
 	for def, names := range defs {
@@ -35,18 +34,18 @@ func TestIneffectiveListsUnsupportedSettings(t *testing.T) {
 		set  map[string]string
 		want string
 	}{
-		{map[string]string{"cleanup.policy": "delete", "retention.ms": "1", "nonsense": "1"}, ""},
-		{map[string]string{"local.retention.ms": "-2"}, ""},
+		{map[string]string{"log.cleanup.policy": "delete", "log.retention.ms": "1", "nonsense": "1"}, ""},
+		{map[string]string{"num.io.threads": "8"}, ""},
 		{
-			map[string]string{"local.retention.bytes": "5", "local.retention.ms": "5"},
-			"local.retention.bytes, local.retention.ms (tiered storage is not",
+			map[string]string{"num.network.threads": "5", "num.io.threads": "5"},
+			"num.io.threads, num.network.threads (Moldau does not use",
 		},
 		{
-			map[string]string{"errors.deadletterqueue.group.enable": "true", "local.retention.ms": "5"},
-			"local.retention.ms (tiered storage is not supported yet)",
+			map[string]string{"log.local.retention.ms": "5", "num.io.threads": "5"},
+			"num.io.threads (Moldau does not use these thread pools, queues and buffers)",
 		},
 	} {
-		if got := topicDef.Ineffective(c.set); !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
+		if got := brokerDef.Ineffective(c.set); !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%v: %q, want %q", c.set, got, c.want)
 		}
 	}
@@ -54,11 +53,11 @@ func TestIneffectiveListsUnsupportedSettings(t *testing.T) {
 
 func TestIneffectiveNoteIsExtractedFromKeyDocumentation(t *testing.T) {
 	for _, c := range []struct{ name, value, want string }{
-		{"local.retention.ms", "5", "local.retention.ms=5 has no effect here: tiered storage is not supported yet"},
-		{"local.retention.ms", "-2", ""},
-		{"cleanup.policy", "delete", ""},
+		{"num.io.threads", "5", "num.io.threads=5 has no effect here: Moldau does not use these thread pools, queues and buffers"},
+		{"num.io.threads", "8", ""},
+		{"log.cleanup.policy", "delete", ""},
 	} {
-		k, _ := topicDef.Lookup(c.name)
+		k, _ := brokerDef.Lookup(c.name)
 		value, err := k.Parse(c.value)
 		if err != nil {
 			t.Fatal(err)

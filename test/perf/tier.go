@@ -1,0 +1,332 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/errgroup"
+
+	"moldau.dev/moldau/internal/client/loadgen"
+	"moldau.dev/moldau/test/harness/apachekafka"
+)
+
+// offloadedConfigs are the `moldau bench` flags for a topic whose records all leave the disk.
+var offloadedConfigs = []string{
+	"--config", "remote.storage.enable=true", "--config", "local.retention.ms=1000", "--config", "retention.ms=-1",
+	"--config", "file.delete.delay.ms=0",
+}
+
+// measureTier measures the CPU cost of fetching remote records. Both brokers use LocalTieredStorage's directory, which
+// is in the page cache. Moldau's disk cache holds the whole topic.
+func (s *suite) measureTier(ctx context.Context) (err error) {
+	args := func(consumers int, duration time.Duration) []string {
+		return slices.Concat([]string{
+			"consume", "-t", "remote", "--keep", "--fill", fetchVolume, "--config", "segment.bytes=67108864",
+			"-c", fmt.Sprint(consumers), "-d", duration.String(), "--warmup", loadWarmup,
+		}, offloadedConfigs)
+	}
+	pair, err := s.warmPair(ctx, func(ctx context.Context, kind string) (*broker, error) {
+		properties := apachekafka.TierProperties(filepath.Join(s.installation.dir, kind+"-tier"), 1)
+		properties["moldau.store.cache.bytes"] = fmt.Sprint(2 << 30)
+		return s.installation.newBrokerWith(ctx, kind, properties)
+	}, func(ctx context.Context, b *broker) error {
+		if _, err := s.load(ctx, b, "warm-up", -1, args(1, time.Second)...); err != nil {
+			return err
+		}
+		if err := awaitOffloaded(ctx, b, "remote", 0); err != nil {
+			return err
+		}
+		_, err := s.load(ctx, b, "warm-up", -1, args(8, 20*time.Second)...)
+		return err
+	})
+	defer func() { err = errors.Join(err, remove(pair)) }()
+	if err != nil {
+		return err
+	}
+	return s.alternate(ctx, pair, group{groupTier, func(ctx context.Context, b *broker, round int) error {
+		for _, consumers := range []int{1, 8} {
+			name := fmt.Sprint("tier-", consumers)
+			r, err := s.load(ctx, b, name, round, args(consumers, s.options.duration)...)
+			if err != nil {
+				return err
+			}
+			s.recordTransfer(name, b.kind, round, r)
+		}
+		return nil
+	}})
+}
+
+// awaitOffloaded waits until no partition of a topic has more than the given number of offsets on disk.
+func awaitOffloaded(ctx context.Context, b *broker, topic string, local int64) error {
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Minute)
+	defer cancel()
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.MetadataMinAge(pollInterval))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	for admin := kadm.NewClient(client); ; {
+		starts, startErr := admin.ListLocalLogStartOffsets(ctx, topic)
+		ends, endErr := admin.ListEndOffsets(ctx, topic)
+		done := errors.Join(startErr, endErr, starts.Error(), ends.Error()) == nil
+		ends.Each(func(end kadm.ListedOffset) { done = done && end.Offset-starts[topic][end.Partition].Offset <= local })
+		if done {
+			return nil
+		}
+		if err := wait(ctx, pollInterval); err != nil {
+			return fmt.Errorf("wait until %s is offloaded: %w\n%s", topic, err, b.logTail())
+		}
+	}
+}
+
+// startOnDirectory starts Moldau with a tier in Aiven's layout in the directory that it returns.
+func (s *suite) startOnDirectory(ctx context.Context) (b *broker, dir string, err error) {
+	if dir, err = os.MkdirTemp(s.installation.dir, "bucket-"); err != nil {
+		return nil, "", err
+	}
+	b, err = s.installation.newBrokerWith(ctx, moldau, map[string]string{
+		"remote.log.storage.system.enable":      "true",
+		"remote.log.storage.manager.class.name": "io.aiven.kafka.tieredstorage.RemoteStorageManager",
+		"rsm.config.storage.backend.class":      "io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage",
+		"rsm.config.storage.root":               dir,
+		"remote.log.manager.task.interval.ms":   "1000",
+	})
+	if err == nil {
+		err = b.start(anyCPU)
+	}
+	if err == nil {
+		err = b.awaitReady(ctx)
+	}
+	return b, dir, err
+}
+
+// measureColdTier measures one consumer that reads a partition from a slow S3 server, and its effect on producers.
+func (s *suite) measureColdTier(ctx context.Context) (err error) {
+	b, dir, err := s.startOnDirectory(ctx)
+	if b != nil {
+		defer func() { err = errors.Join(err, b.remove(), os.RemoveAll(dir)) }()
+	}
+	if err != nil {
+		return err
+	}
+	fill := []string{"produce", "-t", "cold", "--keep", "-p", "1", "--bytes", "3GB", "--warmup", "0s",
+		"--config", "segment.bytes=268435456"}
+	if _, err := s.loadOn(ctx, []*broker{b}, anyCPU, "fill", -1, append(fill, offloadedConfigs...)...); err != nil {
+		return err
+	}
+	if err := awaitOffloaded(ctx, b, "cold", 0); err != nil {
+		return err
+	}
+	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	server := &http.Server{Handler: slowBucket(dir), ReadHeaderTimeout: time.Minute}
+	go func() { _ = server.Serve(listener) }() // It ends with Close.
+	defer server.Close()
+	onDirectory := b.command
+	b.command = func() *exec.Cmd {
+		cmd := onDirectory()
+		cmd.Env = append(os.Environ(), "AWS_ACCESS_KEY_ID=bench", "AWS_SECRET_ACCESS_KEY=bench")
+		for _, setting := range []string{
+			"rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.s3.S3Storage",
+			"rsm.config.storage.s3.bucket.name=bucket", "rsm.config.storage.s3.region=us-east-1",
+			"rsm.config.storage.s3.endpoint.url=http://" + listener.Addr().String(),
+			"rsm.config.storage.s3.path.style.access.enabled=true", "moldau.store.read.only=true",
+		} {
+			cmd.Args = append(cmd.Args, "-o", setting)
+		}
+		return cmd
+	}
+	for round := range s.options.rounds {
+		if err := s.readCold(ctx, b, round); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readCold restarts the broker, which empties its cache, and measures a producer without and with the consumer.
+func (s *suite) readCold(ctx context.Context, b *broker, round int) error {
+	if err := errors.Join(b.stop(ctx), b.start(anyCPU), b.awaitReady(ctx), prepareMachine()); err != nil {
+		return err
+	}
+	produce := func(name string) (*loadgen.Result, error) {
+		return s.loadWithoutPrefault(ctx, []*broker{b}, anyCPU, name, round,
+			"produce", "--rate", "5000", "-d", "4s", "--warmup", loadWarmup, "--config", keepFiles)
+	}
+	alone, err := produce("tier-cold-alone")
+	if err != nil {
+		return err
+	}
+	var beside *loadgen.Result
+	var group errgroup.Group
+	group.Go(func() (err error) {
+		beside, err = produce("tier-cold-beside")
+		return err
+	})
+	began := time.Now()
+	size, err := consumeAll(ctx, b, "cold")
+	took := time.Since(began)
+	if err := errors.Join(err, group.Wait()); err != nil {
+		return err
+	}
+	for metric, value := range map[string]float64{
+		"tier-cold": float64(size) / 1e6 / took.Seconds(), "tier-cold-p99": beside.Latency.P99 / alone.Latency.P99,
+		"tier-cold-p99-alone": alone.Latency.P99, "tier-cold-p99-beside": beside.Latency.P99,
+	} {
+		s.record(measurement{Metric: metric, Broker: b.kind, Round: round, Value: value})
+	}
+	return nil
+}
+
+// consumeAll reads the first partition of a topic with franz-go's defaults, and returns the size of its values.
+func consumeAll(ctx context.Context, b *broker, topic string) (size int64, err error) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.ConsumeTopics(topic))
+	if err != nil {
+		return 0, err
+	}
+	defer client.Close()
+	for done := false; !done && err == nil; {
+		fetches := client.PollFetches(ctx)
+		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
+			for _, r := range p.Records {
+				size, done = size+int64(len(r.Value)), r.Offset+1 == p.HighWatermark
+			}
+		})
+		err = fetches.Err()
+	}
+	return size, err
+}
+
+// slowBucket serves the files in a directory as the objects of the bucket "bucket". Each response begins after 50 ms
+// and is sent at 50 MB/s.
+func slowBucket(dir string) http.Handler {
+	files := http.StripPrefix("/bucket/", http.FileServer(http.Dir(dir)))
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(50 * time.Millisecond)
+		w.Header().Set("ETag", `"0"`)
+		files.ServeHTTP(&pacedWriter{ResponseWriter: w, due: time.Now()}, r)
+	})
+}
+
+type pacedWriter struct {
+	http.ResponseWriter
+	// due is the time at which the bytes written so far may have been sent.
+	due time.Time
+}
+
+// ReadFrom sends the body in pieces. It uses sendfile, so that the server takes little CPU time from the broker.
+func (w *pacedWriter) ReadFrom(r io.Reader) (sent int64, err error) {
+	const piece, perByte = 256 << 10, time.Second / 50e6
+	body, ok := r.(*io.LimitedReader)
+	if !ok {
+		return 0, errors.New("the size of the body is unknown")
+	}
+	for body.N > 0 && err == nil {
+		n := min(body.N, piece)
+		w.due = w.due.Add(time.Duration(n) * perByte)
+		time.Sleep(time.Until(w.due))
+		n, err = io.CopyN(w.ResponseWriter, body.R, n)
+		sent, body.N = sent+n, body.N-n
+	}
+	return sent, err
+}
+
+// measureTierRestart measures restarts with 1,000 remote segments in each of 100 partitions. The memory is compared
+// with that of a broker that has one remote segment in each.
+func (s *suite) measureTierRestart(ctx context.Context) (err error) {
+	const partitions, segments = 100, 1000
+	b, dir, err := s.startOnDirectory(ctx)
+	if b != nil {
+		defer func() { err = errors.Join(err, b.remove(), os.RemoveAll(dir)) }()
+	}
+	if err != nil {
+		return err
+	}
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.MetadataMinAge(pollInterval),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	// Each record is large enough for a segment of its own.
+	if _, err := kadm.NewClient(client).CreateTopic(ctx, partitions, 1, map[string]*string{
+		"remote.storage.enable": new("true"), "local.retention.bytes": new("1"), "internal.segment.bytes": new("1024"),
+	}, "many"); err != nil {
+		return err
+	}
+	extend := func(count int) error {
+		for range count {
+			var records []*kgo.Record
+			for p := range int32(partitions) {
+				records = append(records, &kgo.Record{Topic: "many", Partition: p, Value: make([]byte, 600)})
+			}
+			if err := client.ProduceSync(ctx, records...).FirstErr(); err != nil {
+				return err
+			}
+		}
+		return awaitOffloaded(ctx, b, "many", 1)
+	}
+	if err := extend(2); err != nil {
+		return err
+	}
+	_, baseline, err := restartTiered(ctx, b, "many", partitions)
+	if err := errors.Join(err, extend(segments-1)); err != nil {
+		return err
+	}
+	for round := range s.options.rounds {
+		took, rss, err := restartTiered(ctx, b, "many", partitions)
+		if err != nil {
+			return err
+		}
+		s.record(measurement{Metric: "tier-restart", Broker: b.kind, Round: round, Value: took.Seconds()})
+		s.record(measurement{Metric: "tier-restart-rss", Broker: b.kind, Round: round, Value: float64(rss-baseline) / (1 << 20)})
+	}
+	return nil
+}
+
+// restartTiered restarts the broker. It returns the time until every partition has returned its first record, and the
+// resident memory in bytes a little later.
+func restartTiered(ctx context.Context, b *broker, topic string, partitions int) (time.Duration, int64, error) {
+	if err := b.stop(ctx); err != nil {
+		return 0, 0, err
+	}
+	syncDisks()
+	began := time.Now()
+	if err := b.start(anyCPU); err != nil {
+		return 0, 0, err
+	}
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.ConsumeTopics(topic), kgo.MetadataMinAge(10*time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
+	if err != nil {
+		return 0, 0, err
+	}
+	defer client.Close()
+	for served := map[int32]bool{}; len(served) < partitions; {
+		fetches := client.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			return 0, 0, err
+		}
+		fetches.EachRecord(func(r *kgo.Record) { served[r.Partition] = true })
+		client.PauseFetchPartitions(map[string][]int32{topic: slices.Collect(maps.Keys(served))})
+	}
+	took := time.Since(began)
+	if err := wait(ctx, 3*settleDelay); err != nil {
+		return 0, 0, err
+	}
+	process, err := loadgen.ReadProcess(b.pid())
+	return took, process.RSS, err
+}
