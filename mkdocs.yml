@@ -149,6 +149,7 @@ nav:
           - internals/adr/0012-cluster-formation.md
           - internals/adr/0013-frozen-brokers.md
           - internals/adr/0014-repair-by-replacing-segments.md
+          - internals/adr/0015-tiered-storage.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

@@ -1,0 +1,172 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+func tieredConfig() *config.Topic {
+	c := topicConfig(700)
+	c.Tier.Enabled = true
+	return c
+}
+
+// fillTiered appends one batch for each of the producers 0 to 19. Every five of them are in a new leader epoch.
+func fillTiered(t *testing.T, l *Log) {
+	t.Helper()
+	for id := range 20 {
+		o := record.NewOptions(0)
+		o.ProducerID, o.ProducerEpoch, o.BaseSequence = kafka.ProducerID(id), 0, 0
+		b := record.NewBuilder(o)
+		b.Append(time.Now().UnixMilli(), nil, make([]byte, 100))
+		if _, err := l.AppendAsLeader(b.Build(), kafka.LeaderEpoch(id/5), clientAppend); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l.SetHighWatermark(l.LogEndOffset())
+}
+
+// checkHistory returns an error unless a log that holds a prefix of the records of fillTiered knows all their producers
+// and leader epochs.
+func checkHistory(l *Log) error {
+	if err := l.Offline(); err != nil {
+		return err
+	}
+	end := l.LogEndOffset()
+	if l.LogStartOffset() != 0 || l.NumProducers() != int(end) || l.HighWatermark() < l.LocalLogStartOffset() {
+		return fmt.Errorf("%v has %d producers and begins on disk at %d", l, l.NumProducers(), l.LocalLogStartOffset())
+	}
+	for offset := range end {
+		if epoch, _ := l.EpochForOffset(offset); epoch != kafka.LeaderEpoch(offset/5) {
+			return fmt.Errorf("%v has leader epoch %d at offset %d", l, epoch, offset)
+		}
+	}
+	if _, err := l.Read(0, 1, end, true); l.HasOffloaded() != errors.Is(err, ErrOffloaded) {
+		return fmt.Errorf("a read of offset 0 of %v returns %w", l, err)
+	}
+	return nil
+}
+
+// crashDuring simulates power failures before every write of change, and after it. It checks the recovered logs.
+func crashDuring(t *testing.T, prepare, change func(*Log)) {
+	mem := memfs.New()
+	fs := faultfs.New(mem)
+	m := mustOpen(t, testOptions(fs, tieredConfig(), "/data"))
+	l := mustCreate(t, m, testPartition)
+	prepare(l)
+	var mu sync.Mutex
+	var crashes []*memfs.FS
+	crash := func(op faultfs.Op) {
+		mu.Lock()
+		defer mu.Unlock()
+		for _, keep := range []int{0, 50, 50, 100} {
+			if op.Kind.IsMutation() {
+				crashes = append(crashes, mem.CrashClone(memfs.CrashOptions{Seed: uint64(len(crashes)), KeepPercent: keep}))
+			}
+		}
+	}
+	fs.SetHook(crash)
+	change(l)
+	if err := checkHistory(l); err != nil {
+		t.Fatal(err)
+	}
+	localStart := l.LocalLogStartOffset()
+	last := mem.CrashClone(memfs.CrashOptions{})
+	mustClose(t, m)
+	for i, clone := range append(crashes, last, mem) {
+		m := mustOpen(t, testOptions(clone, tieredConfig(), "/data"))
+		if l, ok := m.Log(testPartition); ok {
+			if err := checkHistory(l); err != nil || i >= len(crashes) && l.LocalLogStartOffset() != localStart {
+				t.Fatalf("crash %d of %d: %v, on disk from %d", i, len(crashes), err, l.LocalLogStartOffset())
+			}
+		}
+		if err := m.Close(t.Context(), checkpoint.NoBrokerEpoch); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestOffloadSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
+	t.Parallel()
+	crashDuring(t, func(l *Log) { fillTiered(t, l) }, func(l *Log) {
+		if err := errors.Join(l.Offload(t.Context(), 9), l.Roll(), l.Offload(t.Context(), 20)); err != nil {
+			t.Fatal(err)
+		}
+		if l.LocalLogStartOffset() != 20 {
+			t.Fatalf("the log begins on disk at %d", l.LocalLogStartOffset())
+		}
+	})
+}
+
+func TestRestartAfterSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
+	t.Parallel()
+	m := mustOpen(t, testOptions(memfs.New(), tieredConfig(), "/data"))
+	defer mustClose(t, m)
+	leader := mustCreate(t, m, testPartition)
+	fillTiered(t, leader)
+	producers, err := leader.ProducersAt(13, ProducerSnapshot{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	crashDuring(t, func(*Log) {}, func(l *Log) {
+		if err := l.RestartAfter(Offloaded{End: 13, Epochs: leader.Epochs(), Producers: producers.Data}, 4); err != nil {
+			t.Fatal(err)
+		}
+		if l.LocalLogStartOffset() != 13 || l.LogEndOffset() != 13 {
+			t.Fatalf("%v does not continue at offset 13", l)
+		}
+	})
+}
+
+func TestTruncationKeepsTheStateOfOffloadedRecords(t *testing.T) {
+	t.Parallel()
+	m := mustOpen(t, testOptions(memfs.New(), tieredConfig(), "/data"))
+	defer mustClose(t, m)
+	l := mustCreate(t, m, testPartition)
+	fillTiered(t, l)
+	if err := l.Offload(t.Context(), 9); err != nil {
+		t.Fatal(err)
+	}
+	start := l.LocalLogStartOffset()
+	for _, step := range []struct{ offset, wantEnd kafka.Offset }{{start, start}, {start - 1, 0}} {
+		if err := errors.Join(l.TruncateTo(step.offset), checkHistory(l)); err != nil || l.LogEndOffset() != step.wantEnd {
+			t.Errorf("truncation to %d gives %v: %v", step.offset, l, err)
+		}
+	}
+}
+
+func TestMoveKeepsTheStateOfOffloadedRecords(t *testing.T) {
+	t.Parallel()
+	options := testOptions(memfs.New(), tieredConfig(), "/a", "/b")
+	m := mustOpen(t, options)
+	l := mustCreate(t, m, testPartition)
+	fillTiered(t, l)
+	if err := l.Offload(t.Context(), 9); err != nil {
+		t.Fatal(err)
+	}
+	f, err := m.Move(testPartition, options.Dirs[1-slices.Index(options.Dirs, l.LogDir())])
+	if err == nil {
+		err = f.Promote(t.Context())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	mustClose(t, m)
+	m = mustOpen(t, options)
+	defer mustClose(t, m)
+	moved, _ := m.Log(testPartition)
+	if err := checkHistory(moved); err != nil || moved.LogDir() == l.LogDir() || moved.LogEndOffset() != 20 {
+		t.Errorf("the moved log is %v: %v", moved, err)
+	}
+}

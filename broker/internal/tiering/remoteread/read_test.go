@@ -1,0 +1,134 @@
+package remoteread
+
+import (
+	"bytes"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/broker/internal/tiering/layout"
+	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/objstore/memstore"
+)
+
+const (
+	cacheBytes = 2 << 20 // The chunks then have 128 KiB.
+	latency    = 50 * time.Millisecond
+)
+
+// fixture is a Cache in front of a log with one batch of about 10 KB per offset.
+type fixture struct {
+	*Cache
+	t     *testing.T
+	store *memstore.Store
+	log   *Log
+	size  int64
+}
+
+func newFixture(t *testing.T, segments, perSegment kafka.Offset) *fixture {
+	f := &fixture{t: t, store: memstore.New(), log: &Log{End: segments * perSegment}}
+	f.log.Partition = remotemeta.Partition{Topic: "events", TopicID: kafka.NewUUID()}
+	settings := &config.StoreSettings{
+		URL: "s3://bucket", Timeout: time.Minute, CacheBytes: cacheBytes, IndexCacheBytes: 1 << 20, Readers: 10,
+		MaxPendingReads: 100, FetchBytesPerSecond: 1 << 60,
+	}
+	objects, _, err := layout.Open(*settings, memfs.New(), f.store.Opener())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all []*remotemeta.Segment
+	for start := kafka.Offset(0); start < f.log.End; start += perSegment {
+		var data []byte
+		for offset := start; offset < start+perSegment; offset++ {
+			b := record.NewBuilder(record.NewOptions(offset))
+			b.Append(1, nil, make([]byte, 10_000))
+			data = append(data, b.Build()...)
+		}
+		s := &remotemeta.Segment{
+			ID: kafka.NewUUID(), Start: start, End: start + perSegment, Size: int32(len(data)),
+			State: remotemeta.CopyFinished, UploaderEpoch: kafka.NoLeaderEpoch,
+		}
+		err := objects.Write(t.Context(), f.log.Partition, s, bytes.NewReader(data), func() (indexes layout.Indexes) {
+			index := segment.IndexBuilder{Base: start}
+			index.Add(data)
+			indexes[layout.OffsetIndex], indexes[layout.TimeIndex] = index.Finish()
+			return indexes
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		all, f.size = append(all, s), f.size+int64(len(data))
+	}
+	f.log.View = remotemeta.NewView(all, nil)
+	f.store.SetFaults(memstore.Faults{Latency: latency})
+	f.Cache, err = New(Options{
+		Layout: objects, FS: memfs.New(), Dir: "/cache", Config: func() *config.StoreSettings { return settings },
+		OnDownload: func(remotemeta.Partition, int64, error) {},
+		OnDamage:   func(_ remotemeta.Partition, _ *remotemeta.Segment, err error) { t.Error(err) },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = f.Close() })
+	return f
+}
+
+// consume reads the offsets in [from, to) one by one.
+func (f *fixture) consume(from, to kafka.Offset) {
+	for offset := from; offset < to; offset++ {
+		got, err := await(f.t.Context(), func() (Result, error) {
+			f.Trim()
+			return f.Read(f.log, Query{From: offset, UpTo: to, MinOne: true})
+		})
+		got.Records.Release()
+		if used, _ := f.Stats(); err != nil || got.Records.BaseOffset != offset || used > cacheBytes*5/4 {
+			f.t.Errorf("offset %d: got %d with %d cached bytes: %v", offset, got.Records.BaseOffset, used, err)
+			return
+		}
+	}
+}
+
+func TestReadAheadCrossesSegments(t *testing.T) {
+	for name, perSegment := range map[string]kafka.Offset{"large segments": 200, "small segments": 10} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t, 1000/perSegment, perSegment)
+			began := time.Now()
+			f.consume(0, 1000)
+			// The time is virtual, so this counts the round trips that the consumer has waited for.
+			if trips, requests := int(time.Since(began)/latency), f.store.Stats().Requests[memstore.Open]; trips > requests/3 {
+				t.Errorf("%s: %d requests took %d round trips", name, requests, trips)
+			}
+		})
+	}
+}
+
+func TestConsumersShareDownloads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 2, 50)
+		var consumers sync.WaitGroup
+		for range 20 {
+			consumers.Go(func() { f.consume(0, 100) })
+		}
+		consumers.Wait()
+		if read := f.store.Stats().BytesRead; read > f.size*101/100 {
+			t.Errorf("%d bytes were downloaded for a log of %d", read, f.size)
+		}
+	})
+}
+
+func TestMoreConsumersThanChunksAllMakeProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 40, 40)
+		var consumers sync.WaitGroup
+		for i := range kafka.Offset(40) {
+			consumers.Go(func() { f.consume(40*i, 40*i+40) })
+		}
+		consumers.Wait()
+	})
+}
