@@ -33,6 +33,10 @@ func fillTiered(t *testing.T, l *Log) {
 		if _, err := l.AppendAsLeader(b.Build(), kafka.LeaderEpoch(id/5), clientAppend); err != nil {
 			t.Fatal(err)
 		}
+		// Recovery cannot notice the loss of a first segment that was never synced.
+		if err := l.Flush(t.Context(), 1); err != nil {
+			t.Fatal(err)
+		}
 	}
 	l.SetHighWatermark(l.LogEndOffset())
 }

@@ -233,6 +233,13 @@ func (l *Log) deleteSegmentsLocked(reason string, end func() kafka.Offset) error
 		})
 		return nil
 	}
+	if err == nil && len(gone) > 0 {
+		// Delete the producer snapshots last, because recovery needs the one at the first remaining segment. No directory
+		// sync is needed: a snapshot that a power failure restores is older than that one.
+		l.mu.Lock()
+		err = l.dir.ignoreTransient(l.producers.DeleteSnapshotsBefore(noDirSyncFS{l.dir.disk}, l.Dir(), first))
+		l.mu.Unlock()
+	}
 	return l.readError(err)
 }
 
@@ -260,11 +267,7 @@ func (l *Log) detachSegments(reason string, end func() kafka.Offset) ([]*segment
 	}
 	l.dir.env.logger.Info("Deleting old segments", "partition", l.name, "segments", n, "bytes", size,
 		"logStartOffset", int64(l.LogStartOffset()), "reason", reason)
-	// Delete the producer snapshots below the first retained segment. Keep the snapshot at its base offset, because
-	// replay starts there. No directory sync is needed: a snapshot that a power failure restores is below the log start
-	// offset and is ignored.
-	err := l.producers.DeleteSnapshotsBefore(noDirSyncFS{l.dir.disk}, l.Dir(), kept[0].BaseOffset())
-	return gone, kept[0].BaseOffset(), l.readError(l.dir.ignoreTransient(err))
+	return gone, kept[0].BaseOffset(), nil
 }
 
 // removePending removes the files of the segments in l.pendingRemoval. These segments are offloaded, or they have
