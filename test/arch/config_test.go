@@ -44,7 +44,8 @@ func TestEveryConfigKeyIsUsedOrMarkedUnsupported(t *testing.T) {
 		fields := changed(plain.Broker, other)
 		if k.Name == "remote.log.storage.system.enable" { // It has no effect together with moldau.store.url.
 			off := map[string]string{"moldau.store.url": ""}
-			fields = changed(loadWith(t, off).Broker, loadWith(t, map[string]string{"moldau.store.url": "", k.Name: "true"}).Broker)
+			fields = changed(loadWith(t, off).Broker,
+				loadWith(t, map[string]string{"moldau.store.url": "", k.Name: "true"}).Broker)
 		}
 		for _, own := range []map[string]string{nil, least, most} {
 			maps.Copy(fields, changed(plain.Broker.ResolveGroup(own), other.ResolveGroup(own)))

@@ -150,21 +150,33 @@ var targetRows = []row{
 		"Compaction with a log.cleaner.dedupe.buffer.size of 128 MiB: peak resident memory", "MiB",
 		target{atMost: 192},
 	},
-	{groupTier, "tier-1", "Fetch remote records from a warm cache, 1 consumer: broker CPU per GB", "s/GB", target{speedup: 4}},
-	{groupTier, "tier-8", "Fetch remote records from a warm cache, 8 consumers: broker CPU per GB", "s/GB", target{speedup: 4}},
 	{
-		groupTierCold, "tier-cold", "One consumer of one partition on S3 (50 ms latency, 50 MB/s per connection): throughput",
+		groupTier, "tier-1", "Fetch remote records from a warm cache, 1 consumer: broker CPU per GB", "s/GB",
+		target{speedup: 4},
+	},
+	{
+		groupTier, "tier-8", "Fetch remote records from a warm cache, 8 consumers: broker CPU per GB", "s/GB",
+		target{speedup: 4},
+	},
+	{
+		groupTierCold, "tier-cold",
+		"One consumer of one partition on S3 (50 ms latency, 50 MB/s per connection): throughput",
 		"MB/s", target{atLeast: 200},
 	},
 	{
-		groupTierCold, "tier-cold-p99", "One consumer on S3: produce p99 relative to that without the consumer", "times",
+		groupTierCold, "tier-cold-p99", "One consumer on S3: produce p99 relative to that without the consumer",
+		"times",
 		target{atMost: 1.3},
 	},
 	{
-		groupTierRestart, "tier-restart", "100,000 remote segments: restart, until all partitions serve remote records", "s",
+		groupTierRestart, "tier-restart", "100,000 remote segments: restart, until all partitions serve remote records",
+		"s",
 		target{atMost: 1},
 	},
-	{groupTierRestart, "tier-restart-rss", "100,000 remote segments: additional resident memory", "MiB", target{atMost: 20}},
+	{
+		groupTierRestart, "tier-restart-rss", "100,000 remote segments: additional resident memory", "MiB",
+		target{atMost: 20},
+	},
 	{
 		groupMembers, "groups-restart",
 		"100 classic groups of 5 members: time until all are stable after a broker restart", "s",

@@ -81,7 +81,9 @@ func awaitOffloaded(ctx context.Context, b *broker, topic string, local int64) e
 		starts, startErr := admin.ListLocalLogStartOffsets(ctx, topic)
 		ends, endErr := admin.ListEndOffsets(ctx, topic)
 		done := errors.Join(startErr, endErr, starts.Error(), ends.Error()) == nil
-		ends.Each(func(end kadm.ListedOffset) { done = done && end.Offset-starts[topic][end.Partition].Offset <= local })
+		ends.Each(func(end kadm.ListedOffset) {
+			done = done && end.Offset-starts[topic][end.Partition].Offset <= local
+		})
 		if done {
 			return nil
 		}
@@ -293,7 +295,12 @@ func (s *suite) measureTierRestart(ctx context.Context) (err error) {
 			return err
 		}
 		s.record(measurement{Metric: "tier-restart", Broker: b.kind, Round: round, Value: took.Seconds()})
-		s.record(measurement{Metric: "tier-restart-rss", Broker: b.kind, Round: round, Value: float64(rss-baseline) / (1 << 20)})
+		s.record(measurement{
+			Metric: "tier-restart-rss",
+			Broker: b.kind,
+			Round:  round,
+			Value:  float64(rss-baseline) / (1 << 20),
+		})
 	}
 	return nil
 }
@@ -309,7 +316,8 @@ func restartTiered(ctx context.Context, b *broker, topic string, partitions int)
 	if err := b.start(anyCPU); err != nil {
 		return 0, 0, err
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.ConsumeTopics(topic), kgo.MetadataMinAge(10*time.Millisecond),
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.ConsumeTopics(topic),
+		kgo.MetadataMinAge(10*time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
 	if err != nil {
 		return 0, 0, err

@@ -76,7 +76,8 @@ func crashDuring(t *testing.T, prepare, change func(*Log)) {
 		defer mu.Unlock()
 		for _, keep := range []int{0, 50, 50, 100} {
 			if op.Kind.IsMutation() {
-				crashes = append(crashes, mem.CrashClone(memfs.CrashOptions{Seed: uint64(len(crashes)), KeepPercent: keep}))
+				crashes = append(crashes,
+					mem.CrashClone(memfs.CrashOptions{Seed: uint64(len(crashes)), KeepPercent: keep}))
 			}
 		}
 	}
@@ -124,7 +125,8 @@ func TestRestartAfterSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
 		t.Fatal(err)
 	}
 	crashDuring(t, func(*Log) {}, func(l *Log) {
-		if err := l.RestartAfter(Offloaded{End: 13, Epochs: leader.Epochs(), Producers: producers.Data}, 4); err != nil {
+		if err := l.RestartAfter(Offloaded{End: 13, Epochs: leader.Epochs(), Producers: producers.Data},
+			4); err != nil {
 			t.Fatal(err)
 		}
 		if l.LocalLogStartOffset() != 13 || l.LogEndOffset() != 13 {
@@ -144,7 +146,8 @@ func TestTruncationKeepsTheStateOfOffloadedRecords(t *testing.T) {
 	}
 	start := l.LocalLogStartOffset()
 	for _, step := range []struct{ offset, wantEnd kafka.Offset }{{start, start}, {start - 1, 0}} {
-		if err := errors.Join(l.TruncateTo(step.offset), checkHistory(l)); err != nil || l.LogEndOffset() != step.wantEnd {
+		if err := errors.Join(l.TruncateTo(step.offset),
+			checkHistory(l)); err != nil || l.LogEndOffset() != step.wantEnd {
 			t.Errorf("truncation to %d gives %v: %v", step.offset, l, err)
 		}
 	}

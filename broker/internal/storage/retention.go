@@ -234,8 +234,8 @@ func (l *Log) deleteSegmentsLocked(reason string, end func() kafka.Offset) error
 		return nil
 	}
 	if err == nil && len(gone) > 0 {
-		// Delete the producer snapshots last, because recovery needs the one at the first remaining segment. No directory
-		// sync is needed: a snapshot that a power failure restores is older than that one.
+		// Delete the producer snapshots last, because recovery needs the one at the first remaining segment. No
+		// directory sync is needed: a snapshot that a power failure restores is older than that one.
 		l.mu.Lock()
 		err = l.dir.ignoreTransient(l.producers.DeleteSnapshotsBefore(noDirSyncFS{l.dir.disk}, l.Dir(), first))
 		l.mu.Unlock()

@@ -37,7 +37,9 @@ func stateOf(localStart kafka.Offset, change func(*config.Topic), segments ...*r
 	return s
 }
 
-func compacted(c *config.Topic) { c.Cleanup, c.Tier.LocalRetentionMs = config.Cleanup{Compact: true}, 750 }
+func compacted(c *config.Topic) {
+	c.Cleanup, c.Tier.LocalRetentionMs = config.Cleanup{Compact: true}, 750
+}
 
 func TestPlanUpload(t *testing.T) {
 	unstable := stateOf(0, nil)
@@ -47,17 +49,26 @@ func TestPlanUpload(t *testing.T) {
 		cut   kafka.Offset
 		want  uploadPlan
 	}{
-		"closed segments":            {stateOf(0, nil), noCut, uploadPlan{to: 300}},
-		"other boundaries":           {stateOf(0, nil, remote(0, 150, 2, 0)), noCut, uploadPlan{from: 150, to: 300}},
-		"an open transaction":        {unstable, noCut, uploadPlan{to: 200}},
-		"a backup":                   {unstable, 380, uploadPlan{to: 380}},
-		"remote.copy.lag.ms":         {stateOf(0, func(c *config.Topic) { c.Tier.CopyLagMs = 850 }), noCut, uploadPlan{to: 100}},
-		"remote.copy.lag.bytes":      {stateOf(0, func(c *config.Topic) { c.Tier.CopyLagMs, c.Tier.CopyLagBytes = 850, 200 }), noCut, uploadPlan{to: 200}},
-		"remote.log.copy.disable":    {stateOf(0, func(c *config.Topic) { c.Tier.CopyDisabled = true }), noCut, uploadPlan{}},
-		"a new seed":                 {stateOf(0, compacted), noCut, uploadPlan{to: 400, seedEnd: 400}},
-		"this broker's seed":         {stateOf(0, compacted, remote(0, 100, 1, 350)), noCut, uploadPlan{100, 350, 350}},
-		"a seed of another broker":   {stateOf(0, compacted, remote(0, 100, 2, 350)), noCut, uploadPlan{0, 400, 400}},
-		"a complete seed of another": {stateOf(0, compacted, remote(0, 150, 2, 150)), noCut, uploadPlan{from: 150, to: 300}},
+		"closed segments":     {stateOf(0, nil), noCut, uploadPlan{to: 300}},
+		"other boundaries":    {stateOf(0, nil, remote(0, 150, 2, 0)), noCut, uploadPlan{from: 150, to: 300}},
+		"an open transaction": {unstable, noCut, uploadPlan{to: 200}},
+		"a backup":            {unstable, 380, uploadPlan{to: 380}},
+		"remote.copy.lag.ms": {
+			stateOf(0, func(c *config.Topic) { c.Tier.CopyLagMs = 850 }), noCut, uploadPlan{to: 100},
+		},
+		"remote.copy.lag.bytes": {
+			stateOf(0, func(c *config.Topic) { c.Tier.CopyLagMs, c.Tier.CopyLagBytes = 850, 200 }), noCut,
+			uploadPlan{to: 200},
+		},
+		"remote.log.copy.disable": {
+			stateOf(0, func(c *config.Topic) { c.Tier.CopyDisabled = true }), noCut, uploadPlan{},
+		},
+		"a new seed":               {stateOf(0, compacted), noCut, uploadPlan{to: 400, seedEnd: 400}},
+		"this broker's seed":       {stateOf(0, compacted, remote(0, 100, 1, 350)), noCut, uploadPlan{100, 350, 350}},
+		"a seed of another broker": {stateOf(0, compacted, remote(0, 100, 2, 350)), noCut, uploadPlan{0, 400, 400}},
+		"a complete seed of another": {
+			stateOf(0, compacted, remote(0, 150, 2, 150)), noCut, uploadPlan{from: 150, to: 300},
+		},
 	} {
 		if got := c.state.planUpload(c.cut); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
@@ -77,7 +88,9 @@ func TestPlanLogStart(t *testing.T) {
 		"retention.bytes":            {stateOf(100, func(c *config.Topic) { c.RetentionBytes = 350 }, tier...), 50},
 		"records that await upload":  {stateOf(100, func(c *config.Topic) { c.RetentionMs = 650 }, tier...), 300},
 		"deleted by a former leader": {stateOf(100, nil, tier[1]), 50},
-		"the tier is disabled":       {stateOf(100, func(c *config.Topic) { c.Tier = config.TopicTier{DeleteOnDisable: true} }, tier...), 100},
+		"the tier is disabled": {
+			stateOf(100, func(c *config.Topic) { c.Tier = config.TopicTier{DeleteOnDisable: true} }, tier...), 100,
+		},
 	} {
 		if got := c.state.planLogStart(); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
@@ -94,11 +107,14 @@ func TestPlanOffload(t *testing.T) {
 	}{
 		"within the local retention": {state: stateOf(0, nil, remote(0, 300, 1, 0))},
 		"a full disk":                {state: stateOf(0, nil, remote(0, 250, 1, 0)), urgent: 400, want: 200},
-		"a gap in the tier":          {state: stateOf(0, expired, remote(0, 120, 1, 0), remote(130, 300, 1, 0)), want: 100},
-		"everything has expired":     {state: stateOf(0, expired, remote(0, 300, 1, 0)), want: 300, roll: true},
-		"a part of the seed":         {state: stateOf(0, compacted, remote(0, 250, 1, 250))},
-		"the whole seed":             {state: stateOf(0, compacted, remote(0, 200, 1, 200)), want: 200},
-		"the rest of the seed":       {state: stateOf(200, compacted, remote(0, 300, 1, 250)), want: 300},
+		"a gap in the tier": {
+			state: stateOf(0, expired, remote(0, 120, 1, 0), remote(130, 300, 1, 0)),
+			want:  100,
+		},
+		"everything has expired": {state: stateOf(0, expired, remote(0, 300, 1, 0)), want: 300, roll: true},
+		"a part of the seed":     {state: stateOf(0, compacted, remote(0, 250, 1, 250))},
+		"the whole seed":         {state: stateOf(0, compacted, remote(0, 200, 1, 200)), want: 200},
+		"the rest of the seed":   {state: stateOf(200, compacted, remote(0, 300, 1, 250)), want: 300},
 	} {
 		if got, roll := c.state.planOffload(c.urgent); got != c.want || roll != c.roll {
 			t.Errorf("%s: got %d and %t, want %d and %t", name, got, roll, c.want, c.roll)
@@ -116,7 +132,8 @@ func TestFormerLeaderDeletesNothingOfItsSuccessor(t *testing.T) {
 	if got := s.planDeletions(1, 0, idle); len(got) > 0 {
 		t.Errorf("the former leader deletes %v", got)
 	}
-	if got := s.planDeletions(4, 100, idle); len(got) != 3 || got[0] != own || got[1] != replaced || got[2] != unfinished {
+	if got := s.planDeletions(4, 100, idle); len(got) != 3 || got[0] != own || got[1] != replaced ||
+		got[2] != unfinished {
 		t.Errorf("the current leader deletes %v", got)
 	}
 }

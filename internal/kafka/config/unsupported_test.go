@@ -53,7 +53,10 @@ func TestIneffectiveListsUnsupportedSettings(t *testing.T) {
 
 func TestIneffectiveNoteIsExtractedFromKeyDocumentation(t *testing.T) {
 	for _, c := range []struct{ name, value, want string }{
-		{"num.io.threads", "5", "num.io.threads=5 has no effect here: Moldau does not use these thread pools, queues and buffers"},
+		{
+			"num.io.threads", "5",
+			"num.io.threads=5 has no effect here: Moldau does not use these thread pools, queues and buffers",
+		},
 		{"num.io.threads", "8", ""},
 		{"log.cleanup.policy", "delete", ""},
 	} {

@@ -22,7 +22,8 @@ func snapshotOf(t testing.TB, count int) (snapshotHeader, []*remotemeta.Segment,
 		segments = append(segments, s)
 	}
 	var file bytes.Buffer
-	if err := writeSnapshot(&file, header, map[remotemeta.Partition][]*remotemeta.Segment{events: segments}); err != nil {
+	if err := writeSnapshot(&file, header,
+		map[remotemeta.Partition][]*remotemeta.Segment{events: segments}); err != nil {
 		t.Fatal(err)
 	}
 	return header, segments, file.Bytes()

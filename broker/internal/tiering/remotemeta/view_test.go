@@ -26,7 +26,11 @@ func TestViewMatchesAModel(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
 		var index Index
 		for i := range rapid.IntRange(0, 8).Draw(t, "segments") {
-			s := Segment{ID: kafka.UUID{byte(i)}, State: CopyFinished, CreatedMs: rapid.Int64Range(0, 3).Draw(t, "created")}
+			s := Segment{
+				ID:        kafka.UUID{byte(i)},
+				State:     CopyFinished,
+				CreatedMs: rapid.Int64Range(0, 3).Draw(t, "created"),
+			}
 			s.Start = kafka.Offset(rapid.IntRange(0, end-1).Draw(t, "start"))
 			s.End = kafka.Offset(rapid.IntRange(int(s.Start)+1, end).Draw(t, "end"))
 			s.UploaderEpoch = kafka.LeaderEpoch(rapid.IntRange(-1, 2).Draw(t, "uploader"))
@@ -43,7 +47,8 @@ func TestViewMatchesAModel(t *testing.T) {
 		for offset := kafka.Offset(end - 1); offset >= 0; offset-- {
 			var want *Segment
 			for _, s := range segments {
-				if s.Start <= offset && offset < s.End && matches(s, offset) && (want == nil || comparePrecedence(s, want) > 0) {
+				if s.Start <= offset && offset < s.End && matches(s, offset) &&
+					(want == nil || comparePrecedence(s, want) > 0) {
 					want = s
 				}
 			}
@@ -51,12 +56,14 @@ func TestViewMatchesAModel(t *testing.T) {
 				gap = offset
 			}
 			if got, _ := view.At(offset); got.Segment != want || view.End(offset) != gap {
-				t.Fatalf("offset %d is in %+v and continues to %d, want %+v and %d", offset, got, view.End(offset), want, gap)
+				t.Fatalf("offset %d is in %+v and continues to %d, want %+v and %d",
+					offset, got, view.End(offset), want, gap)
 			}
 		}
 		for _, s := range segments {
 			isOwn := matches(s, s.End-1)
-			if slices.Contains(view.Superseded, s) != (!used[s] && isOwn) || slices.Contains(view.Forked, s) != (!used[s] && !isOwn) {
+			if slices.Contains(view.Superseded, s) != (!used[s] && isOwn) ||
+				slices.Contains(view.Forked, s) != (!used[s] && !isOwn) {
 				t.Fatalf("%+v is misclassified", s)
 			}
 		}

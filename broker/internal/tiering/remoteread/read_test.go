@@ -101,7 +101,8 @@ func TestReadAheadCrossesSegments(t *testing.T) {
 			began := time.Now()
 			f.consume(0, 1000)
 			// The time is virtual, so this counts the round trips that the consumer has waited for.
-			if trips, requests := int(time.Since(began)/latency), f.store.Stats().Requests[memstore.Open]; trips > requests/3 {
+			if trips, requests := int(time.Since(began)/latency),
+				f.store.Stats().Requests[memstore.Open]; trips > requests/3 {
 				t.Errorf("%s: %d requests took %d round trips", name, requests, trips)
 			}
 		})
