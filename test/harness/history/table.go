@@ -14,7 +14,7 @@ import (
 )
 
 // Table is the model of a compacted topic without transactions. It keeps every record that was acknowledged. It is safe
-// for concurrent use. Call the Check methods only after all records have been acknowledged.
+// for concurrent use. Call CheckReads and CheckReplica only after all records have been acknowledged.
 type Table struct {
 	topic  string
 	minLag time.Duration
@@ -136,6 +136,37 @@ func (t *Table) CheckReplica(partition int32, batches []byte) (removed int, err 
 		want.commit(want.rows[offset])
 	}
 	return len(want.rows) - len(got.rows), want.compare(got)
+}
+
+// CheckRecord checks that a consumed record equals the one that was acknowledged with its offset, if there is one yet.
+func (t *Table) CheckRecord(r *kgo.Record) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if sent := t.acked[r.Partition][r.Offset]; sent != nil && rowOf(sent) != rowOf(r) {
+		return fmt.Errorf("compaction has changed a record: %+v became %+v", rowOf(sent), rowOf(r))
+	}
+	return nil
+}
+
+// CheckNoStaleValue checks that the batches of a replica end with no value that an acknowledged record within their
+// offset range has replaced or deleted.
+func (t *Table) CheckNoStaleValue(partition int32, batches []byte) error {
+	got, err := readCompacted(batches)
+	if err != nil {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for offset, r := range t.acked[partition] {
+		latest, found := got.latest[string(r.Key)]
+		// A replica may end with records that were never committed, and that hide the acknowledged one.
+		_, hidden := got.rows[offset]
+		if found && !hidden && !latest.tombstone && latest.offset < offset && offset < int64(got.end) {
+			return fmt.Errorf("compaction has changed the latest value of key %q: %+v became %+v",
+				r.Key, rowOf(r), latest)
+		}
+	}
+	return nil
 }
 
 // CompareCompacted compares the batches of two replicas that were compacted independently. The replicas must agree on

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
+	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/segment"
@@ -80,8 +82,14 @@ func (c *cluster) recordSuccess(client string) { c.successes.Store(client, time.
 // blocked.
 func (c *cluster) watchInvariants() {
 	checker, checked := sim.NewChecker(), map[*machine]*metadata.Image{}
-	for pause(c.ctx, 47*time.Millisecond) {
+	for round := 0; pause(c.ctx, 47*time.Millisecond); round++ {
 		synctest.Wait()
+		if c.tier.enabled && round%4 == 0 {
+			c.check(c.checkTier())
+		}
+		if check := c.tableInvariant.Load(); check != nil && round%16 == 0 {
+			c.check((*check)(c))
+		}
 		for _, m := range c.machines {
 			parts, serves := m.components()
 			if !serves {
@@ -185,36 +193,77 @@ func compareReplicas(tp kafka.TopicPartition, leader, follower *machine) error {
 		return fmt.Errorf("the leader has [%d, %d), but the follower has committed [%d, %d)",
 			original.LogStartOffset(), original.LogEndOffset(), start, replica.HighWatermark())
 	}
-	want, err := leader.readBatches(original, start)
+	want, err := leader.readBatches(tp, start)
 	if err != nil {
 		return err
 	}
-	got, err := follower.readBatches(replica, start)
-	if err == nil && original.Config().Cleanup.Compact {
+	got, err := follower.readBatches(tp, start)
+	switch {
+	case err != nil:
+		return err
+	case original.Config().Cleanup.Compact:
 		return history.CompareCompacted(want, got)
-	}
-	if err == nil && !bytes.Equal(got, want) {
+	case !bytes.Equal(got, want):
 		return fmt.Errorf("the leader's %d bytes and the follower's %d bytes from offset %d differ",
 			len(want), len(got), start)
+	case start == 0 && !maps.Equal(original.LastRecords(), replica.LastRecords()):
+		return fmt.Errorf("the leader knows the producers %v, and the follower %v",
+			original.LastRecords(), replica.LastRecords())
 	}
-	return err
+	return nil
 }
 
-func (m *machine) log(tp kafka.TopicPartition) (*storage.Log, error) {
+func (m *machine) replica(tp kafka.TopicPartition) (*replica.Replica, error) {
 	parts, serves := m.components()
 	if !serves {
 		return nil, fmt.Errorf("%v is not serving", m)
 	}
-	r, err := parts.Replicas.Replica(tp)
+	return parts.Replicas.Replica(tp)
+}
+
+func (m *machine) log(tp kafka.TopicPartition) (*storage.Log, error) {
+	r, err := m.replica(tp)
 	if err != nil {
 		return nil, err
 	}
 	return r.Log(), nil
 }
 
-// readBatches reads a log directly from the disk, bypassing the node. Offsets must be contiguous unless the log is
-// compacted.
-func (m *machine) readBatches(log *storage.Log, next kafka.Offset) (all []byte, err error) {
+// readBatches reads a log directly from the store and the disk, bypassing the node. Offsets must be contiguous unless
+// the log is compacted.
+func (m *machine) readBatches(tp kafka.TopicPartition, next kafka.Offset) (all []byte, err error) {
+	r, err := m.replica(tp)
+	if err != nil {
+		return nil, err
+	}
+	log := r.Log()
+	parts, err := m.readSegments(log)
+	if local := log.LocalLogStartOffset(); err == nil && next < local && log.HasOffloaded() {
+		parts = slices.Insert(parts, 0, nil)
+		parts[0], err = m.cluster.readOffloaded(r, next, local)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for b, err := range record.Batches(slices.Concat(parts...)) {
+		switch {
+		case err != nil:
+			return nil, err
+		case all == nil && b.NextOffset() <= next:
+		case b.BaseOffset() > next && !log.Config().Cleanup.Compact || all != nil && b.BaseOffset() < next:
+			return nil, fmt.Errorf("on %v offset %d follows %d", m, b.BaseOffset(), next-1)
+		default:
+			all, next = append(all, b...), b.NextOffset()
+		}
+	}
+	if next != log.LogEndOffset() {
+		return nil, fmt.Errorf("on %v the files end at offset %d, and the log at %d", m, next, log.LogEndOffset())
+	}
+	return all, nil
+}
+
+// readSegments returns the contents of a log's segment files.
+func (m *machine) readSegments(log *storage.Log) (all [][]byte, err error) {
 	_, disk := m.current()
 	files, err := disk.ReadDir(log.Dir())
 	if err != nil {
@@ -228,20 +277,7 @@ func (m *machine) readBatches(log *storage.Log, next kafka.Offset) (all []byte, 
 		if err != nil {
 			return nil, err
 		}
-		for b, err := range record.Batches(data) {
-			switch {
-			case err != nil:
-				return nil, err
-			case all == nil && b.NextOffset() <= next:
-			case b.BaseOffset() > next && !log.Config().Cleanup.Compact || all != nil && b.BaseOffset() < next:
-				return nil, fmt.Errorf("on %v offset %d follows %d", m, b.BaseOffset(), next-1)
-			default:
-				all, next = append(all, b...), b.NextOffset()
-			}
-		}
-	}
-	if next != log.LogEndOffset() {
-		return nil, fmt.Errorf("on %v the files end at offset %d, and the log at %d", m, next, log.LogEndOffset())
+		all = append(all, data)
 	}
 	return all, nil
 }
@@ -265,8 +301,8 @@ func (c *cluster) noStrays() error {
 			}
 			for _, e := range entries {
 				partitionDir := path.Join(dir, e.Name())
-				if e.IsDir() && !used[partitionDir] && !strings.HasSuffix(partitionDir, "-stray") &&
-					!strings.HasSuffix(partitionDir, "-delete") {
+				if e.IsDir() && !used[partitionDir] && e.Name() != ".remote-cache" &&
+					!strings.HasSuffix(partitionDir, "-stray") && !strings.HasSuffix(partitionDir, "-delete") {
 					return fmt.Errorf("stray directory: %v still has %s", m, partitionDir)
 				}
 			}

@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/objstore/memstore"
 	"moldau.dev/moldau/test/harness/history"
 )
 
@@ -39,6 +40,11 @@ type cluster struct {
 	operator    *kgo.Client
 	admin       *kadm.Client
 	ledger      *history.Ledger
+	// bucket and catalog stay empty unless the layout has a tier.
+	bucket  *bucket
+	catalog *catalog
+	// tableInvariant is the invariant of the compacted topic. It is nil unless that workload runs with a tier.
+	tableInvariant atomic.Pointer[condition]
 	// clockError is the offset, in nanoseconds, that producers add to record timestamps.
 	clockError atomic.Int64
 	// successes maps each client's name to the time of its last successful operation.
@@ -56,6 +62,8 @@ func newCluster(t *testing.T, l layout) *cluster {
 		logger:  slog.New(slog.NewTextHandler(&log, nil)),
 		network: newNetwork(l.latency),
 		ledger:  history.NewLedger(),
+		bucket:  &bucket{Store: memstore.New(), faults: map[*storeFault]bool{}},
+		catalog: newCatalog(),
 	}
 	c.ctx, c.cancel = context.WithCancel(t.Context())
 	time.AfterFunc(15*time.Minute, func() { c.check(errors.New("no progress: the simulation run does not finish")) })

@@ -43,6 +43,10 @@ func compactedRecords(l *load) func() error {
 		table.Read(r)
 		return nil
 	}, func(context.Context) { l.recordSuccess(consumer) })
+	l.reread(compactedTopic, func() func(*kgo.Record) error { return table.CheckRecord })
+	if l.tier.enabled {
+		l.tableInvariant.Store(new(condition(func(c *cluster) error { return c.checkNoStaleValue(table) })))
+	}
 	return func() error {
 		// Wait an extra minute for compaction, because the log cleaner skips a log for that long after an error.
 		l.awaitWithin(time.Minute+recoveryBound, func(c *cluster) error {
@@ -57,6 +61,27 @@ func compactedRecords(l *load) func() error {
 	}
 }
 
+// checkNoStaleValue checks that the tier and the disk of a replica never combine to bring back a deleted key. They are
+// compacted independently, so a later pass could hide such a state from the check at the end of the run.
+func (c *cluster) checkNoStaleValue(table *history.Table) error {
+	return c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) error {
+		for i := 0; tp.Topic == compactedTopic && i < len(p.ISR); i++ {
+			m := c.machines[p.ISR[i]-1]
+			log, err := m.log(tp)
+			if err != nil || log.Offline() != nil {
+				continue
+			}
+			// A fault may make the replica unreadable for a while.
+			if batches, err := m.readBatches(tp, 0); err == nil {
+				if err := table.CheckNoStaleValue(tp.Partition, batches); err != nil {
+					return fmt.Errorf("%w on %v, whose disk begins at offset %d", err, m, log.LocalLogStartOffset())
+				}
+			}
+		}
+		return nil
+	})
+}
+
 // checkCompacted checks that a replica is compacted up to its log end offset, as max.compaction.lag.ms requires, and
 // that it has the expected value for each key.
 func (m *machine) checkCompacted(tp kafka.TopicPartition, table *history.Table) error {
@@ -67,9 +92,28 @@ func (m *machine) checkCompacted(tp kafka.TopicPartition, table *history.Table) 
 	if log.FirstDirtyOffset() < log.LogEndOffset() {
 		return fmt.Errorf("%v has compacted up to offset %d of %d", m, log.FirstDirtyOffset(), log.LogEndOffset())
 	}
-	batches, err := m.readBatches(log, 0)
+	if log.IsTiered() {
+		if err := m.checkTierCompacted(tp); err != nil {
+			return err
+		}
+	}
+	batches, err := m.readBatches(tp, 0)
 	if err == nil {
 		_, err = table.CheckReplica(tp.Partition, batches)
 	}
+	return err
+}
+
+func (m *machine) checkTierCompacted(tp kafka.TopicPartition) error {
+	r, err := m.replica(tp)
+	if err != nil {
+		return err
+	}
+	_, err = m.cluster.readCatalog(func(x *catalog) error {
+		if cleaned, end := x.view(r).CleanedEnd, r.Log().LogEndOffset(); cleaned < end {
+			return fmt.Errorf("the tier is compacted up to offset %d of %d", cleaned, end)
+		}
+		return nil
+	})
 	return err
 }

@@ -73,6 +73,7 @@ func faults(l layout) []fault {
 		{"preferred election", harmless, (*injection).preferredElection},
 		{"unclean election", harmless, (*injection).uncleanElection},
 	}
+	all = append(all, storeFaults(l)...)
 	if l.dynamicQuorum {
 		all = append(all, fault{"voter removed", weakens, (*injection).removeVoter})
 	}
@@ -388,6 +389,9 @@ func (s *injection) reassignment() {
 	for pause(s.active, s.UpTo(time.Second)) {
 		topic := sim.Pick(s.RNG, keptTopic, trimmedTopic, balancesTopic, kafka.ConsumerOffsetsTopic,
 			kafka.TransactionStateTopic, kafka.ShareGroupStateTopic)
+		if s.tier.enabled && s.OneIn(2) {
+			topic = sim.Pick(s.RNG, compactedTopic, paymentsTopic, kafka.RemoteLogMetadataTopic)
+		}
 		partition := s.Int32N(partitions)
 		var replicas []int32
 		for _, m := range sim.Sample(s.RNG, sim.Pick(s.RNG, 0, 2, 3, 3, 3), s.brokers) {

@@ -37,6 +37,7 @@ type layout struct {
 	// logDirs is the number of log directories per node.
 	logDirs int
 	latency time.Duration
+	tier    tierLayout
 	// proxied makes each broker advertise the address of its proxy, which the test must start.
 	proxied bool
 	// defaultTimeouts leaves the settings for failure detection at their defaults.
@@ -106,6 +107,7 @@ func (c *cluster) properties(m *machine) map[string]string {
 		delete(p, "moldau.failure.detection.timeout.ms")
 		delete(p, "replica.lag.time.max.ms")
 	}
+	maps.Copy(p, c.tier.properties())
 	var roles, listeners, voters, addresses []string
 	if m.isBroker {
 		maps.Copy(p, c.brokerProperties)

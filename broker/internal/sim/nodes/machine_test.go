@@ -63,6 +63,12 @@ type process struct {
 	listeners []net.Listener
 }
 
+func (p *process) isKilled() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.killed
+}
+
 func (m *machine) String() string { return m.host.Name() }
 
 func (m *machine) config() broker.Config {
@@ -99,7 +105,10 @@ func (m *machine) runProcess(ctx context.Context) {
 		return
 	}
 	cfg := m.config()
-	cfg.Internal = nodehooks.Hooks{FS: p.files, OnReady: func(probe nodehooks.Probe) { p.probe.Store(&probe) }}
+	cfg.Internal = nodehooks.Hooks{
+		FS: p.files, OpenStore: m.storeClient(p).Opener(),
+		OnReady: func(probe nodehooks.Probe) { p.probe.Store(&probe) },
+	}
 	cfg.Listen = func(ctx context.Context, _, address string) (net.Listener, error) { return m.listen(ctx, p, address) }
 	cfg.Dial = func(ctx context.Context, _, address string) (net.Conn, error) { return m.dial(ctx, p, address) }
 	node, err := broker.Start(runCtx, cfg)

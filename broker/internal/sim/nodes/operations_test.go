@@ -19,13 +19,14 @@ import (
 )
 
 // lightWorkloads leaves out the workloads that cost the most CPU time.
-var lightWorkloads = []workload{keptRecords, trimmedRecords, uncleanRecords, transientTopics}
+var lightWorkloads = []workload{keptRecords, trimmedRecords, uncleanRecords, transientTopics, lateTiering}
 
 // TestDecommissionSeeds decommissions a node during other faults. It cancels the decommission either while the faults
 // last or after its completion, and the node must then return.
 func TestDecommissionSeeds(t *testing.T) {
-	forEachSeed(t, func(t *testing.T, rng sim.RNG) {
+	forEachSeed(t, func(t *testing.T, rng sim.RNG, tier tierLayout) {
 		l := randomLayout(rng)
+		l.tier = tier
 		l.roles = sim.Pick(rng, "xxxxx", "xxxb", "cccbbbb")
 		l.dynamicQuorum = true
 		choices := slices.DeleteFunc(faults(l), func(f fault) bool { return f.severity == losesData })
@@ -91,8 +92,9 @@ func (m *machine) hasLeft(c *cluster) error {
 // TestSafeStopSeeds terminates several nodes at once. They must restart one at a time, also while the active controller
 // changes and the balancer moves replicas.
 func TestSafeStopSeeds(t *testing.T) {
-	forEachSeed(t, func(t *testing.T, rng sim.RNG) {
+	forEachSeed(t, func(t *testing.T, rng sim.RNG, tier tierLayout) {
 		l := randomLayout(rng)
+		l.tier = tier
 		l.roles = sim.Pick(rng, "xxx", "xxxxx", "cccbbb")
 		l.balancing = rng.OneIn(2)
 		l.brokerProperties = map[string]string{"moldau.shutdown.wait.ms": "300000"}
@@ -137,10 +139,10 @@ func (c *cluster) checkAvailability() error {
 }
 
 // forEachSeed runs test in a synctest bubble for each seed of the flag -seeds.
-func forEachSeed(t *testing.T, test func(*testing.T, sim.RNG)) {
+func forEachSeed(t *testing.T, test func(*testing.T, sim.RNG, tierLayout)) {
 	for seed := seeds.First; seed < seeds.End; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) { test(t, sim.NewRNG(seed)) })
+			bubble.Test(t, func(t *testing.T) { test(t, sim.NewRNG(seed), randomTier(seed)) })
 		})
 	}
 }

@@ -23,21 +23,21 @@ var (
 	only  = flag.String("faults", "",
 		"comma-separated names of the faults to inject; seeds whose layout supports none of them are skipped")
 	// totals accumulates statistics over all simulation runs.
-	totals struct{ seeds, faults, flippedBits, records, transactions, time atomic.Int64 }
+	totals struct{ seeds, faults, flippedBits, records, transactions, objects, time atomic.Int64 }
 )
 
 func TestMain(m *testing.M) {
 	flag.Var(&seeds, "seeds", "a single seed, or a range as first:end")
 	m.Run()
 	fmt.Printf("nodes: %d seeds passed: %d faults, %d flipped bits, %d acknowledged records, "+
-		"%d committed transactions, %v of simulated time\n",
+		"%d committed transactions, %d uploaded objects, %v of simulated time\n",
 		totals.seeds.Load(), totals.faults.Load(), totals.flippedBits.Load(), totals.records.Load(),
-		totals.transactions.Load(), time.Duration(totals.time.Load()).Round(time.Second))
+		totals.transactions.Load(), totals.objects.Load(), time.Duration(totals.time.Load()).Round(time.Second))
 }
 
 func TestSeeds(t *testing.T) {
 	for seed := seeds.First; seed < seeds.End; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { runSeed(t, seed, *only) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { runSeed(t, seed, *only, randomTier(seed)) })
 	}
 }
 
@@ -56,16 +56,16 @@ func TestRegressionSeeds(t *testing.T) {
 		"a removed voter learns of its removal":                                   {11, "voter removed"},
 		"a deleted partition directory does not reappear next to its replacement": {135, "blackout"},
 	} {
-		t.Run(name, func(t *testing.T) { runSeed(t, found.seed, found.faults) })
+		t.Run(name, func(t *testing.T) { runSeed(t, found.seed, found.faults, tierLayout{}) })
 	}
 }
 
-func runSeed(t *testing.T, seed uint64, only string) {
+func runSeed(t *testing.T, seed uint64, only string, tier tierLayout) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
 		rng, began := sim.NewRNG(seed), time.Now()
 		l := randomLayout(rng)
-		l.balancing = seed%4 == 2
+		l.balancing, l.tier = seed%4 == 2, tier
 		choices := faults(l)
 		if only == "" {
 			// Enable only a few kinds of faults per run. This makes it much more likely that those particular kinds

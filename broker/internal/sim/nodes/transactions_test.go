@@ -62,6 +62,9 @@ func transactions(l *load) func() error {
 			l.recordSuccess("read_committed")
 		}
 	})
+	for _, topic := range h.Topics() {
+		l.reread(topic, func() func(*kgo.Record) error { return h.Read })
+	}
 	return func() error {
 		var outcome history.Outcome
 		l.awaitWithin(timeout+2*sessionTimeout, func(*cluster) (err error) {

@@ -35,7 +35,7 @@ type workload func(*load) (verify func() error)
 // workloads lists the client workloads in the order in which they start. Each may use the topics of earlier ones.
 var workloads = []workload{
 	keptRecords, trimmedRecords, compactedRecords, uncleanRecords, transientTopics, committedOffsets, groupMembers,
-	transactions, consumerGroupMembers, sharedRecords,
+	transactions, consumerGroupMembers, sharedRecords, lateTiering,
 }
 
 // load holds the producers, consumers and admin clients that generate load on a simulated cluster.
@@ -65,6 +65,9 @@ func (c *cluster) runUnderLoad(rng sim.RNG, workloads []workload, injectFaults f
 	c.await(quiescent...)
 	for _, verify := range verifiers {
 		c.must(verify())
+	}
+	if c.tier.enabled {
+		c.verifyTier()
 	}
 	totals.records.Add(c.ledger.AckedRecords())
 }
@@ -183,6 +186,7 @@ func keptRecords(l *load) func() error {
 	l.createTopic(keptTopic, 3, nil)
 	l.produce(0, keptTopic)
 	l.produce(1, keptTopic)
+	l.reread(keptTopic, func() func(*kgo.Record) error { return l.ledger.Reader().Read })
 	var seen [partitions][]*kgo.Record
 	reader, rack := l.ledger.Reader(), sim.Pick(l.RNG, "", l.brokers[0].String())
 	l.consume("consumer", l.client(1, kgo.ConsumeTopics(keptTopic), kgo.Rack(rack)), func(r *kgo.Record) error {

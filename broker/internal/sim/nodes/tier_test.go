@@ -1,0 +1,132 @@
+//go:build synctests
+
+package nodes
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/objstore/memstore"
+)
+
+// TestClientsWorkWhileTheStoreHangs checks that only the readers of offloaded records need the store, even if a node
+// restarts.
+func TestClientsWorkWhileTheStoreHangs(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := layout{roles: "xxx", logDirs: 1, latency: time.Millisecond, tier: eagerTier}
+		l.tier.localRetention, l.tier.localLimit = "log.local.retention.ms", "5000"
+		rng, c := sim.NewRNG(0), startCluster(t, l)
+		c.runUnderLoad(rng, workloads, func() {
+			time.Sleep(10 * time.Second)
+			defer c.bucket.add(storeFault{inject: memstore.Always(memstore.Hang)})()
+			time.Sleep(30 * time.Second)
+			for name := range c.successes.Range {
+				if strings.HasPrefix(name.(string), rereader) {
+					c.successes.Delete(name)
+				}
+			}
+			c.inject(rng, fault{"kill", weakens, (*injection).kill}, c.leader(keptTopic, 0), time.Second)
+			c.awaitRecovery()
+		})
+	})
+}
+
+// lateTiering enables tiered storage for one existing topic after another, if they were created without it.
+func lateTiering(l *load) func() error {
+	topics := []string{keptTopic, trimmedTopic, compactedTopic, uncleanTopic, paymentsTopic, balancesTopic}
+	enable := func(topic string) error {
+		ctx, cancel := context.WithTimeout(l.ctx, 2*sessionTimeout)
+		defer cancel()
+		resp, err := l.admin.AlterTopicConfigs(ctx,
+			[]kadm.AlterConfig{{Name: "remote.storage.enable", Value: new("true")}}, topic)
+		if err == nil {
+			err = resp[0].Err
+		}
+		l.logEvent("enable tiered storage for %s: %v", topic, err)
+		return err
+	}
+	for _, topic := range topics {
+		if delay := l.UpTo(40 * time.Second); l.tier.late && l.image().Topic(topic) != nil {
+			l.clients.Go(func() {
+				for pause(l.working, delay) && enable(topic) != nil {
+					delay = time.Second
+				}
+			})
+		}
+	}
+	return func() error { return nil }
+}
+
+// rereader is the prefix of the names of the clients that reread starts.
+const rereader = "rereader-"
+
+// reread reads the committed records of a topic from offset 0 again and again, if the cluster has a store. Each fetch
+// goes to a random replica. newCheck returns the function that checks the records of one pass over one partition.
+func (l *load) reread(topic string, newCheck func() func(*kgo.Record) error) {
+	if !l.tier.enabled {
+		return
+	}
+	cl, name := l.client(l.IntN(2)), rereader+topic
+	var check func(*kgo.Record) error
+	at := kgo.ProcessFetchPartitionOpts{Topic: topic, IsolationLevel: kgo.ReadCommitted()}
+	l.repeat(name, time.Second, func(ctx context.Context, rng sim.RNG) {
+		if check == nil {
+			check, at.Partition, at.Offset = newCheck(), rng.Int32N(partitions), 0
+		}
+		for range 8 {
+			m, fetched := l.fetchFromReplica(ctx, rng, cl, at)
+			if fetched == nil {
+				return
+			}
+			if fetched.LogStartOffset > 0 {
+				l.check(fmt.Errorf("records are lost: %v has %s-%d from offset %d",
+					m, topic, at.Partition, fetched.LogStartOffset))
+			}
+			result, next := kgo.ProcessFetchPartition(at, fetched, kgo.DefaultDecompressor(), nil)
+			for _, r := range result.Records {
+				if err := check(r); err != nil {
+					l.check(fmt.Errorf("%w (fetched from %v at offset %d)", err, m, at.Offset))
+				}
+			}
+			if result.Err == nil && (next > at.Offset || next >= fetched.LastStableOffset) {
+				l.recordSuccess(name)
+			}
+			if at.Offset = next; result.Err == nil && next >= fetched.LastStableOffset {
+				check = nil
+				return
+			}
+		}
+	})
+}
+
+// fetchFromReplica sends one read_committed fetch to a random in-sync replica. The response is nil after a failure.
+func (c *cluster) fetchFromReplica(
+	ctx context.Context, rng sim.RNG, cl *kgo.Client, at kgo.ProcessFetchPartitionOpts,
+) (*machine, *kmsg.FetchResponseTopicPartition) {
+	topic := c.image().Topic(at.Topic)
+	if topic == nil || len(topic.Partition(at.Partition).ISR) == 0 {
+		return nil, nil
+	}
+	m := c.machines[sim.Pick(rng, topic.Partition(at.Partition).ISR...)-1]
+	p := kmsg.NewFetchRequestTopicPartition()
+	p.Partition, p.FetchOffset, p.PartitionMaxBytes = at.Partition, at.Offset, sim.Pick[int32](rng, 1000, 1<<20, 1<<20)
+	req := kmsg.NewPtrFetchRequest()
+	req.ReplicaID, req.IsolationLevel, req.MinBytes, req.MaxWaitMillis = int32(kafka.NoNode), 1, 1, 200
+	req.Topics = []kmsg.FetchRequestTopic{{TopicID: topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+	resp, err := req.RequestWith(ctx, cl.SeedBrokers()[slices.Index(c.brokers, m)])
+	if err != nil || len(resp.Topics) == 0 {
+		return m, nil
+	}
+	return m, &resp.Topics[0].Partitions[0]
+}
